@@ -27,6 +27,12 @@ type (
 	tried struct{ id coterie.NodeID }
 	// identified reports which member is at the address of a seed.
 	identified struct{ seed, id coterie.NodeID }
+	// admitted reports that another member has taken an incarnation of this member, and with it the address.
+	admitted struct {
+		by       coterie.NodeID
+		inc      uint32
+		forSeeds bool // see speaksForSeeds
+	}
 )
 
 // reborn acts on a member that was started again at another address. The member does not know yet that others remember
@@ -79,6 +85,21 @@ func (c *Core) seedMember(seed coterie.NodeID) *member {
 	return c.table.get(id)
 }
 
+// speaksForSeeds reports whether a member's answer ends a Join that names no seeds. The member must be a seed, unless
+// no seed is up: a group outlives its seeds.
+func (c *Core) speaksForSeeds(id coterie.NodeID) bool {
+	none := true
+	for _, seed := range c.cfg.Seeds {
+		if m := c.seedMember(seed); m != nil && m != c.self && m.up() {
+			if m.nodeID() == id {
+				return true
+			}
+			none = false
+		}
+	}
+	return none
+}
+
 // refused adapts to a transport that has refused a packet for its size.
 func (c *Core) refused(size int) {
 	if size > c.cfg.MaxPacket {
@@ -109,6 +130,9 @@ func (c *Core) sendView(to coterie.NodeID, reply bool) {
 		most, parts = c.room(), partsAlone
 		first := c.rand.IntN(len(all))
 		all = append(all[first:], all[:first]...)
+		if i := slices.Index(all, c.table.get(string(to))); i > 0 {
+			all[0], all[i] = all[i], all[0] // a member that joins waits for its own record
+		}
 	}
 	c.begin()
 	c.packet = c.appendSync(c.packet, false)

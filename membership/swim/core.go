@@ -55,7 +55,7 @@ type Core struct {
 	contacts  []contact // seeds that are known by their addresses
 	datagrams bool      // the transport carries nothing larger than MaxPacket
 
-	joining bool             // no seed has answered yet
+	joining bool             // no answer has listed this member yet
 	joins   uint             // rounds of asking them
 	host    coterie.NodeID   // whose view this member is taking over
 	gone    []*member        // unreachable ones, and some that are no longer

@@ -306,6 +306,41 @@ func TestPacketsFitADatagram(t *testing.T) {
 	require.Equal(t, 1400, c.room()+c.overhead())
 }
 
+// Over datagrams a large view is cut short. The receiver's own record is always in it, because Join waits for it.
+func TestShortenedViewHasItsReceiver(t *testing.T) {
+	c := newTestCore(t, Config{})
+	for i := range 1000 {
+		mustStep(t, c, packet(says{id: fmt.Sprint("m", i), life: 1, meta: string(make([]byte, inlineMeta))}))
+	}
+	c.Ready()
+	c.refused(viewPart)
+	c.sendView("m7", true)
+	sent := c.Ready().Send
+	require.Len(t, sent, partsAlone)
+	msgs, err := decode(nil, sent[0].Payload[1:])
+	require.NoError(t, err)
+	require.Equal(t, "m7", string(msgs[1].rec.id))
+}
+
+// A Core asks its seeds until one of them has its present incarnation.
+func TestCoreAsksUntilItIsListed(t *testing.T) {
+	c := newTestCore(t, Config{Seeds: []coterie.NodeID{"peer"}})
+	peer := says{id: "peer", life: 1}
+	mustStep(t, c, view(peer, says{id: "self", state: membership.Left, inc: 1, life: c.self.life + 1}))
+	require.True(t, c.joining)
+	mustStep(t, c, view(peer, says{id: "self", inc: 2, life: c.self.life}))
+	require.False(t, c.joining)
+}
+
+// The host may handle an admission after a later call of Join has raised the incarnation.
+func TestEarlierAdmissionEndsNoJoin(t *testing.T) {
+	n := &Node{joins: []*join{{inc: 2, done: make(chan struct{})}}}
+	n.handle(admitted{by: "peer", inc: 1, forSeeds: true})
+	require.Len(t, n.joins, 1)
+	n.handle(admitted{by: "peer", inc: 2, forSeeds: true})
+	require.Empty(t, n.joins)
+}
+
 func TestGoldenPacket(t *testing.T) {
 	b := packet(
 		says{id: "node-a", state: membership.Alive, inc: 3, life: 0x01020304, addr: "10.0.0.1:7946", meta: "zone=1"},

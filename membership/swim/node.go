@@ -36,10 +36,11 @@ type Node struct {
 	goodbye chan struct{}
 }
 
-// join is a Join that waits for an answer from one of the seeds, or from any member if there are no seeds.
+// join is a Join that waits until one of its seeds has admitted this member.
 type join struct {
-	seeds []coterie.NodeID
-	heard []coterie.NodeID // members whose view has come
+	seeds []coterie.NodeID // empty for the seeds of Config
+	inc   uint32           // admissions of earlier incarnations do not count
+	heard []coterie.NodeID // members that have admitted this member
 	done  chan struct{}
 }
 
@@ -197,10 +198,10 @@ func (n *Node) handle(event any) {
 		if f := n.receive.Load(); f != nil {
 			(*f)(e)
 		}
-	case Synced:
+	case admitted:
 		n.eachJoin(func(j *join) {
-			if !slices.Contains(j.heard, e.With) {
-				j.heard = append(j.heard, e.With)
+			if e.inc >= j.inc && (e.forSeeds || len(j.seeds) > 0) && !slices.Contains(j.heard, e.by) {
+				j.heard = append(j.heard, e.by)
 			}
 		})
 	case identified:
@@ -302,35 +303,52 @@ func (n *Node) Receive(handle func(Message)) {
 	n.receive.Store(&handle)
 }
 
-// Join asks more seeds for the others and waits until one of them has answered; without an argument the seeds of Config
-// are asked again. A seed may be an address alone, transport.At("host:7946"). Errors: the error of ctx, after which the
-// seeds are still asked, and coterie.ErrClosed.
+// Join asks more seeds for the others. It waits until one of these seeds lists this member as alive, with its present
+// incarnation and address. This holds also if the seed knew the member as left, suspect or dead, or at another address.
+// The other members learn of it by gossip.
 //
-// If the seed remembers an earlier life of this member, it learns of the return one message after Join has returned.
+// Without an argument the seeds of Config are asked again. If none of them is up, any member's answer counts. A seed may
+// be an address alone, transport.At("host:7946"). A member is not its own seed.
+//
+// Errors: the error of ctx, after which the seeds are still asked, and coterie.ErrClosed.
 func (n *Node) Join(ctx context.Context, seeds ...coterie.NodeID) error {
 	n.settle(seeds)
 	j := &join{seeds: slices.Clone(seeds), done: make(chan struct{})}
-	n.core.do(func(c *Core) {
-		if c.ups == 1 && slices.ContainsFunc(seeds, func(id coterie.NodeID) bool { return boundTo(id) == "" }) {
-			j.seeds = nil // the member that answers first is at one of the addresses
-		}
-	})
-	n.mu.Lock()
-	n.joins = append(n.joins, j)
-	n.mu.Unlock()
 	defer func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.joins = slices.DeleteFunc(n.joins, func(other *join) bool { return other == j })
 	}()
-	if err := n.do(ctx, "join", func(now time.Time, c *Core) error { return c.Join(now, seeds...) }); err != nil {
+	var cfg Config
+	err := n.do(ctx, "join", func(now time.Time, c *Core) error {
+		err := c.Join(now, seeds...)
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		j.inc, cfg = c.self.inc, c.cfg
+		n.joins = append(n.joins, j)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	asked := "the seeds of Config"
 	if len(seeds) > 0 {
 		asked = fmt.Sprint(seeds)
 	}
-	return n.await(ctx, "join: no answer from "+asked, j.done)
+	what := "join: no answer from " + asked
+	for round := uint(0); err == nil; round++ {
+		select {
+		case <-j.done:
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("swim: %s: %w", what, ctx.Err())
+		case <-n.host.Done():
+			return fmt.Errorf("swim: %s: %w", what, coterie.ErrClosed)
+		case <-time.After(cfg.joinPause(round)):
+			err = n.do(ctx, what, func(_ time.Time, c *Core) error { c.askAgain(seeds); return nil })
+		}
+	}
+	return err
 }
 
 // Leave announces to the other members that this one leaves, so that they do not take it for failed. It waits until

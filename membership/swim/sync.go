@@ -21,8 +21,8 @@ type Goodbye struct{}
 // ErrUnknownMember is returned for an id that this member has never heard of, or has forgotten.
 var ErrUnknownMember = errors.New("swim: unknown member")
 
-// Join asks more seeds, and asks again now and then until one answers; a [Synced] event reports the answer. A member
-// that has left comes back.
+// Join asks more seeds, and asks again now and then until an answer lists this member as alive. A [Synced] event
+// reports each answer. A member that has left comes back.
 func (c *Core) Join(now time.Time, seeds ...coterie.NodeID) error {
 	for _, id := range seeds {
 		if id == "" || len(id) > maxID {
@@ -41,6 +41,8 @@ func (c *Core) Join(now time.Time, seeds ...coterie.NodeID) error {
 		c.count(c.self)
 		c.leaveAt = never
 		c.spread(c.self, nil)
+	} else if c.ups > 1 {
+		c.speakUp(c.self.inc) // a seed may suspect this member, and the hash of a view does not show suspicions
 	}
 	c.joining, c.joins = true, 0
 	c.joinSeeds()
@@ -57,10 +59,28 @@ func (c *Core) joinSeeds() {
 		}
 	}
 	c.joining = asked
-	const first = 100 * time.Millisecond
-	pause := min(c.cfg.RetryInterval, first<<min(c.joins, 20))
+	pause := c.cfg.joinPause(c.joins)
 	c.joins++
 	c.retryAt = c.now + int64(pause)/2 + c.within(pause)/2
+}
+
+// joinPause is the time between a round of asking the seeds and the next round.
+func (c Config) joinPause(round uint) time.Duration {
+	const first = 100 * time.Millisecond
+	return min(c.RetryInterval, first<<min(round, 20))
+}
+
+// askAgain repeats the question to the seeds of a Join, or to all seeds if the Join names none. The Core stops asking
+// at the first admission by any member, but a Join waits for its own seeds.
+func (c *Core) askAgain(seeds []coterie.NodeID) {
+	if c.joining || c.self.state == membership.Left {
+		return
+	}
+	for _, id := range c.cfg.Seeds {
+		if id != c.cfg.ID && (len(seeds) == 0 || slices.Contains(seeds, id)) {
+			c.sendDigest(id)
+		}
+	}
 }
 
 // retry tries one unreachable member, or a seed, at a low rate. After a partition this brings the halves together.
@@ -158,9 +178,21 @@ func (c *Core) stepSync(from coterie.NodeID, msgs []message) bool {
 	if head.reply && c.hash != head.number {
 		c.sendView(from, false)
 	}
-	c.joining = c.joining && c.ups == 1
+	if from != c.cfg.ID && c.listedIn(msgs) {
+		c.joining = c.joining && c.ups == 1
+		c.out.Emit(admitted{by: from, inc: c.self.inc, forSeeds: c.speaksForSeeds(from)})
+	}
 	c.out.Emit(Synced{With: from})
 	return true
+}
+
+// listedIn reports whether a part of a view shows that its sender has this member's present incarnation. An equal hash
+// shows it too, because the hash covers the incarnation and life of each member that is up.
+func (c *Core) listedIn(part []message) bool {
+	isSelf := func(m message) bool {
+		return m.kind == kindRecord && string(m.rec.id) == c.self.id() && same(&m.rec, c.self)
+	}
+	return c.self.up() && (part[0].number == c.hash || slices.ContainsFunc(part, isSelf))
 }
 
 // Leave announces that this member leaves on purpose. A [Goodbye] event reports that enough other members have heard
