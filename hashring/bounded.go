@@ -23,7 +23,8 @@ type Bounded[N comparable] struct {
 
 	mu     sync.Mutex // guards the fields below
 	load   map[N]int
-	old    map[N]int // held by earlier incarnations of nodes that were removed
+	old    map[N]int  // held by earlier incarnations of nodes that were removed
+	leased map[N]*int // the part of load that Hold has added; each incarnation has its own counter
 	total  int
 	weight float64 // of all nodes; 0 if it must be summed again
 }
@@ -33,7 +34,9 @@ func NewBounded[N comparable](nodes Locator[N], epsilon float64) (*Bounded[N], e
 	if !(epsilon > 0) || math.IsInf(epsilon, 0) {
 		return nil, errors.New("hashring: NewBounded: epsilon is not a positive number")
 	}
-	return &Bounded[N]{Locator: nodes, epsilon: epsilon, load: make(map[N]int), old: make(map[N]int)}, nil
+	return &Bounded[N]{
+		Locator: nodes, epsilon: epsilon, load: make(map[N]int), old: make(map[N]int), leased: make(map[N]*int),
+	}, nil
 }
 
 // Acquire picks a node for a key and adds 1 to the node's load until Done. The error is ErrEmpty. As long as there are
@@ -42,6 +45,36 @@ func (b *Bounded[N]) Acquire(key string) (N, error) {
 	hash := xxhash.Sum64String(key)
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	return b.acquire(hash)
+}
+
+// Hold is Acquire for nodes that may be removed and added again. Call release in place of Done; a second call does
+// nothing. Load from before a removal never counts against the node's next incarnation. The error is ErrEmpty.
+func (b *Bounded[N]) Hold(key string) (node N, release func(), err error) {
+	hash := xxhash.Sum64String(key)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if node, err = b.acquire(hash); err != nil {
+		return node, nil, err
+	}
+	count := b.leased[node]
+	if count == nil {
+		count = new(int)
+		b.leased[node] = count
+	}
+	*count++
+	return node, sync.OnceFunc(func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if b.leased[node] == count && giveBack(b.load, node) {
+			*count--
+			b.total--
+		}
+	}), nil
+}
+
+// acquire picks a node and adds 1 to its load; the caller holds mu.
+func (b *Bounded[N]) acquire(hash uint64) (N, error) {
 	node := b.LocateHash(hash)
 	if !b.room(node) {
 		var found bool
@@ -66,7 +99,8 @@ func (b *Bounded[N]) next(hash uint64) (N, bool) {
 }
 
 // Done subtracts 1 from the load that Acquire added to a node. Call it once for each Acquire, even if the node has been
-// removed since. Load from before the removal then does not count against the node's next incarnation.
+// removed since. Done cannot tell the requests of two incarnations apart, and ends the older requests first. While old
+// requests hang, the load of the next incarnation may therefore be too high by their number. [Bounded.Hold] is exact.
 func (b *Bounded[N]) Done(node N) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -137,11 +171,16 @@ func (b *Bounded[N]) Remove(nodes ...N) error {
 	}
 	b.weight = 0
 	for _, node := range nodes {
-		if held := b.load[node]; held > 0 {
-			b.old[node] += held
-			b.total -= held
-			delete(b.load, node)
+		held := b.load[node]
+		b.total -= held
+		if count := b.leased[node]; count != nil {
+			held -= *count // no Done follows for these requests
 		}
+		if held > 0 {
+			b.old[node] += held
+		}
+		delete(b.load, node)
+		delete(b.leased, node)
 	}
 	return nil
 }
