@@ -33,6 +33,7 @@ type Anchor[N comparable] struct {
 	removed []uint32 // buckets without a node, the last removed at the end
 	l, w    []uint32 // of the paper: where a bucket stands among the working ones, and these
 	domains map[string][]string
+	sorted  []member[N] // result of byName, kept for Order; nil after a change
 }
 
 // anchorTables is the part that readers use. All arrays have the same length. For each bucket, a holds A of the paper:
@@ -68,7 +69,7 @@ func (a *Anchor[N]) reset(capacity, first int) {
 	t.size.Store(uint32(capacity))
 	a.l, a.w = make([]uint32, capacity), make([]uint32, capacity)
 	a.removed = make([]uint32, 0, capacity)
-	a.where, a.domains = make(map[string]uint32), make(map[string][]string)
+	a.where, a.domains, a.sorted = make(map[string]uint32), make(map[string][]string), nil
 	for b := range uint32(capacity) {
 		t.k[b].Store(b)
 		a.l[b], a.w[b] = b, b
@@ -163,7 +164,7 @@ func (a *Anchor[N]) add(m *member[N]) {
 		a.grow()
 	}
 	node := m.node // not to hold on to all of m
-	a.where[m.name] = a.addBucket(&node)
+	a.where[m.name], a.sorted = a.addBucket(&node), nil
 	if len(m.domains) > 0 {
 		a.domains[m.name] = m.domains
 	}
@@ -235,6 +236,7 @@ func (a *Anchor[N]) remove(name string) {
 	a.removeBucket(a.where[name])
 	delete(a.where, name)
 	delete(a.domains, name)
+	a.sorted = nil
 }
 
 // removeBucket is REMOVEBUCKET of the paper.
@@ -291,7 +293,10 @@ func (a *Anchor[N]) Order(hash uint64) iter.Seq[N] {
 	return nearThenRanked(near, hash, func() []member[N] {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		return a.byName()
+		if a.sorted == nil {
+			a.sorted = a.byName()
+		}
+		return a.sorted
 	})
 }
 

@@ -152,6 +152,26 @@ func TestHoldIgnoresHangingRequestsOfAnEarlierIncarnation(t *testing.T) {
 	require.Equal(t, 1, b.total)
 }
 
+// A long order of an Anchor sorts the nodes once after each change, not once for each key.
+func TestAnchorSortsOncePerChange(t *testing.T) {
+	named := 0
+	a, err := NewAnchor(Config[string]{hashName: func(s string) uint64 { named++; return Hash(s) }})
+	require.NoError(t, err)
+	empty, err := a.AppendBinary(nil)
+	require.NoError(t, err)
+	for i := range 100 {
+		require.NoError(t, a.Add(fmt.Sprint(i)))
+		require.Len(t, a.LocateN("key", 200), i+1)
+	}
+	require.NoError(t, a.Remove("7"))
+	require.Len(t, a.LocateN("key", 200), 99)
+	named = 0
+	require.Len(t, a.LocateN("other", 200), 99)
+	require.Zero(t, named)
+	require.NoError(t, a.UnmarshalBinary(empty))
+	require.Empty(t, a.LocateN("key", 200))
+}
+
 func BenchmarkLocateN(b *testing.B) {
 	nodes := make([]string, 1000)
 	for i := range nodes {
