@@ -14,6 +14,9 @@ import (
 // one load. The price is movement. When a node joins or leaves, a few keys also move between the other nodes: about 1%
 // with the default size and 100 nodes. Use it for caches and connection tables that tolerate this.
 //
+// A node's share is rounded down to whole entries. A node with less than 1/Config.TableSize of the total weight may
+// therefore get no key. Raise Config.TableSize for such nodes, or use a Table.
+//
 // The owner depends only on the set of nodes and weights. A change rebuilds the table, which takes about 0.1 us per
 // entry. It is safe for concurrent use.
 type Maglev[N comparable] struct {
