@@ -51,6 +51,7 @@ type Berkeley struct {
 	sent    time.Time
 	offsets map[coterie.NodeID]time.Duration // answers of the present poll; nil if there is none
 	open    bool                             // member: round was answered, and its Adjust has not arrived
+	earlier []uint64                         // member: the last rounds of the master's earlier incarnations, at most maxEarlier
 }
 
 // NewBerkeley returns a core. Errors name the field.
@@ -103,7 +104,12 @@ func (c *Berkeley) Step(now time.Time, from coterie.NodeID, payload []byte) erro
 		// The message is from a former master, or a node is configured wrongly.
 	case m.kind == kindAsk && c.round-m.round-1 < maxLate:
 		// The poll is from an earlier round: its Adjust would undo the correction of a later round.
+	case m.kind == kindAsk && slices.ContainsFunc(c.earlier, func(last uint64) bool { return last-m.round < maxLate }):
+		// The poll is from before a restart of the master.
 	case m.kind == kindAsk:
+		if m.round-c.round > maxLate {
+			c.earlier = append(c.earlier[max(0, len(c.earlier)+1-maxEarlier):], c.round)
+		}
 		c.open = c.open || m.round != c.round // a repeated Ask must not open a round again that has ended
 		c.round = m.round
 		c.out.Send(from, message{kindTime, m.round, c.cfg.Clock().UnixNano()}.encode())
@@ -116,6 +122,9 @@ func (c *Berkeley) Step(now time.Time, from coterie.NodeID, payload []byte) erro
 
 // maxLate is a number of rounds. A message that is late by more counts as sent by a restarted master.
 const maxLate = 1 << 20
+
+// maxEarlier is the number of the master's restarts after which a member still recognises a repeated poll.
+const maxEarlier = 16
 
 // answer handles a member's time.
 func (c *Berkeley) answer(now time.Time, from coterie.NodeID, m message) {

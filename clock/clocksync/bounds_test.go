@@ -1,6 +1,7 @@
 package clocksync
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -84,6 +85,31 @@ func TestBerkeleyTurnsOnceForEachRound(t *testing.T) {
 		require.Len(t, slices.Compact(slices.Clone(rounds)), len(rounds), "seed %d: %v", seed, rounds)
 	}
 	require.NotZero(t, turned[2])
+}
+
+// The master restarts three times, and the network repeats the messages of all its incarnations.
+func TestBerkeleyTurnsOnceAcrossRestartsOfTheMaster(t *testing.T) {
+	c, err := NewBerkeley(BerkeleyConfig{ID: "a", Master: "m", Seed: 1, Clock: time.Now})
+	require.NoError(t, err)
+	rounds := []uint64{mix(2), mix(3), mix(4), mix(5)}
+	var turned []uint64
+	for _, round := range slices.Concat(rounds, rounds, []uint64{mix(5) + 1}) {
+		require.NoError(t, c.Step(time.Time{}, "m", message{kind: kindAsk, round: round}.encode()))
+		require.NoError(t, c.Step(time.Time{}, "m", message{kindAdjust, round, 50}.encode()))
+		for _, e := range c.Ready().Events {
+			turned = append(turned, e.(Adjust).Round)
+		}
+	}
+	require.Equal(t, append(rounds, mix(5)+1), turned)
+}
+
+// A difference of times saturates, so a source with the zero time has the least offset that a Duration holds.
+func TestSelectOutvotesAnExtremeSource(t *testing.T) {
+	for _, offset := range []time.Duration{math.MinInt64, math.MaxInt64} {
+		e, err := Select([]Sample{{Offset: offset, Error: 5}, {Offset: 10, Error: 5}, {Offset: 11, Error: 5}, {Offset: 12, Error: 5}})
+		require.NoError(t, err)
+		require.Equal(t, Estimate{Offset: 11, Error: 4, Truechimers: []int{1, 2, 3}, Falsetickers: []int{0}}, e)
+	}
 }
 
 // Stratum 0 has two meanings: a server that has no time yet, and one that asks to be left alone.

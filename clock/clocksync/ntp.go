@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"time"
 )
@@ -132,7 +133,9 @@ func Select(samples []Sample) (Estimate, error) {
 	n := len(samples)
 	edges := make([]edge[time.Duration], 0, 2*n)
 	for _, s := range samples {
-		edges = append(edges, edge[time.Duration]{s.Offset - s.Error, 1}, edge[time.Duration]{s.Offset + s.Error, -1})
+		// The ends saturate. An end that overflows would hide the agreement of the other samples.
+		low, high := max(s.Offset, math.MinInt64+s.Error)-s.Error, min(s.Offset, math.MaxInt64-s.Error)+s.Error
+		edges = append(edges, edge[time.Duration]{low, 1}, edge[time.Duration]{high, -1})
 	}
 	for allow := 0; 2*allow < n; allow++ {
 		low, high, ok := span(edges, cmp.Compare, n-allow)
