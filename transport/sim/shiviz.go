@@ -114,6 +114,11 @@ func (t *Trace) shivizText(e *entry) string {
 // shivizHost writes an id as a host, which has no spaces in the log and needs no escapes in JSON. Each byte that could
 // harm stands as %XX, so different ids stay different.
 func shivizHost(id string) string {
+	switch id { // ShiViz keeps hosts in plain JavaScript objects, which inherit these properties
+	case "constructor", "hasOwnProperty", "isPrototypeOf", "propertyIsEnumerable", "toLocaleString", "toString", "valueOf",
+		"__proto__", "__defineGetter__", "__defineSetter__", "__lookupGetter__", "__lookupSetter__":
+		return fmt.Sprintf("%%%02X%s", id[0], id[1:])
+	}
 	safe := func(r rune) bool {
 		return r != utf8.RuneError && r != '%' && r != '"' && r != '\\' && r != ' ' && unicode.IsPrint(r)
 	}

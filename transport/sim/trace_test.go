@@ -241,6 +241,8 @@ func TestShiVizClocks(t *testing.T) {
 // ShiViz finds the host of a line in its clock, whatever the id of the node is.
 func TestShiVizTakesAnyID(t *testing.T) {
 	ids := []coterie.NodeID{"a b", "a_b", "a%20b", "tab\t", `quote"\\`, "\u2028", "\xe280A8", "\xe2\x80", "é", "{}", "\u00a0", "line\nbreak\r", "[::1]:80"}
+	inherited := []coterie.NodeID{"__proto__", "constructor", "hasOwnProperty"} // by every JavaScript object
+	ids = append(ids, inherited...)
 	trace := &sim.Trace{}
 	b := newBench(t, sim.Config{Trace: trace}, nil, ids...)
 	for _, id := range ids {
@@ -260,6 +262,7 @@ func TestShiVizTakesAnyID(t *testing.T) {
 		var counts map[string]uint64
 		require.NoError(t, json.Unmarshal([]byte(clock), &counts))
 		require.NotZero(t, counts[host], texts[i])
+		require.NotContains(t, inherited, coterie.NodeID(host))
 		hosts[host] = true
 	}
 	require.Len(t, hosts, len(ids), "each node is a host of its own")
