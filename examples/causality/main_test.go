@@ -70,6 +70,7 @@ func TestAskNTP(t *testing.T) {
 		}
 	}()
 	var out strings.Builder
+	require.GreaterOrEqual(t, headway, 2*time.Second, "the pause of the program, by RFC 5905")
 	const pause = 20 * time.Millisecond
 	begin := time.Now()
 	require.NoError(t, askNTP(&out, conn.LocalAddr().String(), pause))
