@@ -55,8 +55,9 @@ type Config struct {
 	ElectionTimeout time.Duration // without progress before another node orders; Total only; default 1 s
 	MaxMessage      int           // bytes of one message; Transport must carry a little more, and 320 KiB; default 1 MiB
 	// MaxBytes bounds the messages that are kept for nodes that do not have them yet, in bytes. Each message counts 128
-	// more, and with Causal 8 more for each node. Beyond the bound the oldest messages are dropped; see [Behind] and
-	// [Missed]. Default 64 MiB, or 2 messages of MaxMessage for each node if that is more.
+	// more, and with Causal 8 more for each node. Each sender has an equal share, MaxBytes / len(Peers). Beyond its
+	// share a sender's oldest messages are dropped; see [Behind] and [Missed]. Default 64 MiB, or 2 messages of
+	// MaxMessage for each node if that is more.
 	MaxBytes int
 
 	Transport coterie.Transport // of this node; not closed by the Node

@@ -51,9 +51,9 @@
 //
 // # Limits
 //
-// A node keeps messages that another node does not have yet, up to Config.MaxBytes. Beyond that it drops the oldest
-// delivered messages, and reports the other node as [Behind]. When that node is back, it gets a [Missed] event for the
-// dropped messages, and the order continues after them.
+// A node keeps messages that another node does not have yet, up to Config.MaxBytes / len(Peers) for each sender.
+// Beyond that it drops the oldest delivered messages, and reports the other node as [Behind]. When that node is back, it
+// gets a [Missed] event for the dropped messages, and the order continues after them.
 //
 // If a node sends faster than its messages are delivered, Broadcast returns coterie.ErrOverloaded.
 //
