@@ -63,6 +63,20 @@ func TestMovedPeerIsLookedUpAtOnce(t *testing.T) {
 	}, 10*time.Second, time.Millisecond)
 }
 
+// A seed that is known by its host name alone may have moved since the last attempt to reach it.
+func TestHostOfAFirstContactIsLookedUpAgainSoon(t *testing.T) {
+	node, err := Start(Config{ID: "a", Listen: "127.0.0.1:0"})
+	require.NoError(t, err)
+	defer node.Close()
+	for id, soon := range map[coterie.NodeID]bool{"b": false, transport.At("localhost:9"): true} {
+		p := newPeer(id, "localhost:9")
+		node.wg.Add(1)
+		node.resolve(p, p.address)
+		require.True(t, p.at.IsValid())
+		require.Equal(t, soon, time.Until(p.resolved.Add(resolveAgain)) <= time.Second, id)
+	}
+}
+
 func TestDatagramRoundTrip(t *testing.T) {
 	id := rapid.StringN(1, 20, maxID)
 	rapid.Check(t, func(t *rapid.T) {

@@ -61,7 +61,8 @@ type peer struct {
 	idle      *time.Timer // closes it
 }
 
-// resolveAgain is how long the address of a host name is used before it is looked up again.
+// resolveAgain is how long the address of a host name is used before it is looked up again. For an id that
+// transport.At has made, the time is one second.
 const resolveAgain = time.Minute
 
 // Start opens the socket. The error names every field of Config that is wrong.
@@ -233,6 +234,10 @@ func (t *Transport) resolve(p *peer, address string) {
 		p.resolved = time.Now().Add(time.Second - resolveAgain) // once a second
 	default:
 		p.at, p.resolved = at, time.Now()
+		if _, first := transport.AddressOf(p.id); first {
+			// Such an id serves the first contact, which is rare and is repeated while the host does not answer.
+			p.resolved = p.resolved.Add(time.Second - resolveAgain)
+		}
 	}
 }
 
