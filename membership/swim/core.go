@@ -311,7 +311,7 @@ func (c *Core) speakUp(above uint32) {
 	c.count(m)
 	c.spread(m, nil)
 	if c.joining {
-		c.retryAt = c.now // the seeds have not believed what it said before
+		c.retryAt, c.joins = c.now, 0 // the seeds have not believed what it said before
 	}
 }
 

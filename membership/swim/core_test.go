@@ -328,6 +328,7 @@ func TestCoreAsksUntilItIsListed(t *testing.T) {
 	peer := says{id: "peer", life: 1}
 	mustStep(t, c, view(peer, says{id: "self", state: membership.Left, inc: 1, life: c.self.life + 1}))
 	require.True(t, c.joining)
+	require.Zero(t, c.joins, "the pauses are short again for the new incarnation")
 	mustStep(t, c, view(peer, says{id: "self", inc: 2, life: c.self.life}))
 	require.False(t, c.joining)
 }
