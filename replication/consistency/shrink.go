@@ -140,10 +140,17 @@ func ShrinkAccesses[V comparable](ctx context.Context, h History[Access[V], Answ
 	return result, nil
 }
 
+// fewTxns is the number of transactions from which ShrinkTxns leaves out the writers of values that were read.
+const fewTxns = 50
+
 // ShrinkTxns judges transactions by [ListAppend] or [ReadWrite]. Unless the history is strictly serializable, it finds
 // few transactions that alone show the first anomaly, and no kind of anomaly that the whole history lacks. It returns
 // the result about these transactions, and their indices. When ctx ends first, it returns the transactions that are
 // left at that moment.
+//
+// The transactions include the writers of all values that they read, if ShrinkTxns finds such a group of fewer than
+// 50. Otherwise the result ignores the values whose writers were left out, and [History.Pick] returns reads without
+// their writes.
 func ShrinkTxns(ctx context.Context, h TxnHistory,
 	judge func(context.Context, TxnHistory) (TxnResult, error),
 ) (TxnResult, []int, error) {
@@ -155,22 +162,32 @@ func ShrinkTxns(ctx context.Context, h TxnHistory,
 	for _, a := range result.Anomalies {
 		kinds[a.Kind] = true
 	}
+	flow := newDataFlow(h)
+	pick := flow.project
 	shows := func(keep []int) bool {
-		r, err := judge(ctx, h.Pick(keep))
+		r, err := judge(ctx, pick(keep))
 		return err == nil && len(r.Anomalies) > 0 && r.Anomalies[0].Kind == first.Kind &&
 			!slices.ContainsFunc(r.Anomalies, func(a Anomaly) bool { return !kinds[a.Kind] }) // such as a read of what nobody then wrote
 	}
-	start := allOps(len(h))
-	if near := behind(h, first.Txns); shows(near) {
-		start = near
+	kept := slices.Compact(slices.Sorted(slices.Values(first.Txns)))
+	if !shows(kept) { // other transactions have read the order of the writes
+		kept = allOps(len(h))
 	}
-	kept := minimize(ctx, start, nil, shows)
+	kept = minimize(ctx, kept, nil, shows)
+	whole := flow.behind(kept)
+	if !shows(whole) {
+		whole = allOps(len(h))
+	}
+	if len(whole) < fewTxns {
+		pick = h.Pick
+		kept = minimize(ctx, whole, nil, shows)
+	}
 	some := make(TxnHistory, len(h)) // the others are empty and of unknown outcome, which says nothing
 	for i := range h {
 		some[i] = Operation[[]TxnOp, TxnOut]{Client: h[i].Client, Call: h[i].Call, Unknown: true}
 	}
-	for _, i := range kept {
-		some[i] = h[i]
+	for n, t := range pick(kept) {
+		some[kept[n]] = t
 	}
 	// Linear in the history, so it may end after ctx.
 	if result, err = judge(context.WithoutCancel(ctx), some); err != nil {

@@ -210,12 +210,53 @@ func TestShrinkTxnsFindsARingAmongMany(t *testing.T) {
 		}
 		h = append(h, Operation[[]TxnOp, TxnOut]{Client: i % 20, Call: now, Return: now + 50, In: ops, Out: TxnOut{Ops: ops}})
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	begin := time.Now()
-	r, kept, err := ShrinkTxns(ctx, h, ListAppend)
-	require.NoError(t, err)
-	t.Logf("%v: %d left after %v", r.Anomalies[0].Kind, len(kept), time.Since(begin))
+	r, kept := shrinkInFewPasses(t, h, ListAppend)
 	require.Equal(t, members, kept)
 	require.ElementsMatch(t, members, r.Anomalies[0].Txns)
+}
+
+// shrinkInFewPasses fails if ShrinkTxns judges more than twenty times as many transactions as the history has.
+func shrinkInFewPasses(t *testing.T, h TxnHistory, judge func(context.Context, TxnHistory) (TxnResult, error)) (TxnResult, []int) {
+	t.Helper()
+	judged := 0
+	r, kept, err := ShrinkTxns(t.Context(), h, func(ctx context.Context, some TxnHistory) (TxnResult, error) {
+		judged += len(some)
+		require.Less(t, judged, 20*len(h))
+		return judge(ctx, some)
+	})
+	require.NoError(t, err)
+	return r, kept
+}
+
+// Each transaction reads the write of the transaction before it, so the anomaly at the end depends on all 10,000.
+func TestShrinkTxnsLeavesOutAChainOfWriters(t *testing.T) {
+	const n, size = 10_000, 17
+	chain := func(read, write func(key string, v int64) TxnOp) TxnHistory {
+		h := TxnHistory{txn(0, write("0", 1))}
+		for i := 1; i < n; i++ {
+			h = append(h, txn(i, read(fmt.Sprint(i-1), 1), write(fmt.Sprint(i), 1)))
+		}
+		return h
+	}
+	lists, registers := chain(func(key string, v int64) TxnOp { return rd(key, v) }, ap), chain(rr, wr)
+	last := fmt.Sprint(n - 1)
+	dirty := append(slices.Clone(lists), txn(n, ap("x", 1), ap("y", 1)), txn(n+1, ap("x", 2), ap("y", 2)),
+		txn(n+2, rd(last, 1), rd("x", 1, 2), rd("y", 2, 1)))
+	var ring []int
+	for j := range size {
+		own, next := fmt.Sprint("ring", j), fmt.Sprint("ring", (j+1)%size)
+		ring = append(ring, n+j)
+		lists = append(lists, txn(n+j, rd(last, 1), rd(next), ap(own, 1)))
+		registers = append(registers, txn(n+j, rr(last, 1), rr(next, 0), wr(own, 1)))
+	}
+
+	r, kept := shrinkInFewPasses(t, lists, ListAppend)
+	require.Equal(t, ring, kept)
+	require.Equal(t, SnapshotIsolation, r.Strongest, r)
+	r, kept = shrinkInFewPasses(t, registers, ReadWrite)
+	require.Equal(t, ring, kept)
+	require.Equal(t, SnapshotIsolation, r.Strongest, r)
+	r, kept = shrinkInFewPasses(t, dirty, ListAppend)
+	require.Equal(t, []int{n, n + 1, n + 2}, kept, "with the reader, which is not on the cycle")
+	require.Equal(t, DirtyWrite, r.Anomalies[0].Kind)
 }

@@ -156,27 +156,34 @@ func judgeTxns(ctx context.Context, h TxnHistory, infer func(*dependencies) erro
 	return r, nil
 }
 
-// behind returns the given transactions together with the transactions whose values they read, directly or through
-// others, in order.
-func behind(h TxnHistory, txns []int) []int {
-	type value struct {
-		key   string
-		value int64
-	}
-	writer := make(map[value]int)
-	steps := func(i int) []TxnOp {
-		if h[i].Unknown || h[i].Out.Aborted {
-			return h[i].In
-		}
-		return h[i].Out.Ops
-	}
+// dataFlow knows the writer of each value in a history.
+type dataFlow struct {
+	h      TxnHistory
+	writer map[version[int64]]int
+}
+
+func newDataFlow(h TxnHistory) dataFlow {
+	f := dataFlow{h: h, writer: make(map[version[int64]]int)}
 	for i := range h {
-		for _, op := range steps(i) {
+		for _, op := range f.steps(i) {
 			if op.Kind != Read {
-				writer[value{op.Key, op.Value}] = i
+				f.writer[version[int64]{op.Key, op.Value}] = i
 			}
 		}
 	}
+	return f
+}
+
+func (f dataFlow) steps(i int) []TxnOp {
+	if f.h[i].Unknown || f.h[i].Out.Aborted {
+		return f.h[i].In
+	}
+	return f.h[i].Out.Ops
+}
+
+// behind returns the given transactions together with the transactions whose values they read, directly or through
+// others, in order.
+func (f dataFlow) behind(txns []int) []int {
 	found := make(map[int]bool)
 	todo := slices.Clone(txns)
 	for len(todo) > 0 {
@@ -186,18 +193,40 @@ func behind(h TxnHistory, txns []int) []int {
 			continue
 		}
 		found[i] = true
-		for _, op := range steps(i) {
+		for _, op := range f.steps(i) {
 			if op.Kind != Read {
 				continue
 			}
 			for _, v := range append(slices.Clip(op.List), op.Value) {
-				if w, ok := writer[value{op.Key, v}]; ok && !found[w] {
+				if w, ok := f.writer[version[int64]{op.Key, v}]; ok && !found[w] {
 					todo = append(todo, w)
 				}
 			}
 		}
 	}
 	return sortedKeys(found)
+}
+
+// project returns the given transactions, which are sorted, without the values that they read from other transactions.
+// An order that explains the whole history explains the projection too, so the projection raises no false alarm.
+func (f dataFlow) project(txns []int) TxnHistory {
+	some := f.h.Pick(txns)
+	for i := range some {
+		var ops []TxnOp
+		for _, op := range some[i].Out.Ops {
+			foreign := func(v int64) bool {
+				w, written := f.writer[version[int64]{op.Key, v}]
+				_, kept := slices.BinarySearch(txns, w)
+				return written && !kept
+			}
+			if op.Value == 0 || !foreign(op.Value) {
+				op.List = slices.DeleteFunc(slices.Clone(op.List), foreign)
+				ops = append(ops, op)
+			}
+		}
+		some[i].Out.Ops = ops
+	}
+	return some
 }
 
 // dependencies is a history of transactions on its way to a graph. The nodes of the graph are the transactions by
