@@ -63,6 +63,7 @@ func TestTextbookAnomalies(t *testing.T) {
 			txn(0, ap("x", 1)), txn(1, ap("x", 2)), txn(2, rd("x", 1, 2)), txn(3, rd("x", 2)),
 		}},
 		{name: "internal", strongest: ReadCommitted, kind: Internal, h: TxnHistory{txn(0, ap("x", 1), rd("x"))}},
+		{name: "a read of its own later append", strongest: ReadCommitted, kind: Internal, h: TxnHistory{txn(0, rd("x", 1), ap("x", 1))}},
 		{name: "a second read sees more", strongest: ReadCommitted, kind: Internal, h: TxnHistory{
 			txn(0, ap("x", 1)), txn(1, rd("x"), rd("x", 1)),
 		}},
