@@ -53,8 +53,9 @@ func restoreBytes(s string) string {
 // mapStrings returns a value with f applied to every string that encoding/json would write by itself. It leaves the
 // value as it is.
 func mapStrings[T any](value T, f func(string) string) T {
-	changed := mapValue(reflect.ValueOf(&value).Elem(), f)
-	return changed.Interface().(T)
+	v := reflect.ValueOf(&value).Elem()
+	v.Set(mapValue(v, f))
+	return value
 }
 
 var marshaler = reflect.TypeFor[json.Marshaler]()
@@ -70,11 +71,7 @@ func mapValue(v reflect.Value, f func(string) string) reflect.Value {
 	case reflect.String:
 		out.SetString(f(v.String()))
 	case reflect.Struct:
-		for i := range t.NumField() {
-			if t.Field(i).IsExported() {
-				out.Field(i).Set(mapValue(v.Field(i), f))
-			}
-		}
+		mapFields(out, f)
 	case reflect.Slice:
 		if v.IsNil() || t.Elem().Kind() == reflect.Uint8 {
 			return v
@@ -107,4 +104,17 @@ func mapValue(v reflect.Value, f func(string) string) reflect.Value {
 	default:
 	}
 	return out
+}
+
+// mapFields changes the fields of a struct that encoding/json writes.
+func mapFields(v reflect.Value, f func(string) string) {
+	for i := range v.NumField() {
+		switch field := v.Type().Field(i); {
+		case field.Tag.Get("json") == "-": // it may be part of a cycle
+		case field.IsExported():
+			v.Field(i).Set(mapValue(v.Field(i), f))
+		case field.Anonymous && field.Type.Kind() == reflect.Struct:
+			mapFields(v.Field(i), f)
+		}
+	}
 }

@@ -37,7 +37,8 @@ type jsonOperation[In, Out any] struct {
 }
 
 // WriteJSON writes a history as JSON lines: a header, then one line for each operation. Strings keep every byte, also
-// where they are not UTF-8; versions before such histories were supported refuse to read them.
+// where they are not UTF-8; versions before such histories were supported refuse to read them. A type with its own
+// MarshalJSON or MarshalText must keep its bytes itself.
 func WriteJSON[In, Out any](w io.Writer, h History[In, Out]) error {
 	buffered := bufio.NewWriter(w)
 	enc := json.NewEncoder(buffered)

@@ -322,6 +322,7 @@ func TestKnossosMutex(t *testing.T) {
 
 // holder has text in every place where JSON has strings.
 type holder struct {
+	embedded
 	Text  string
 	List  []string
 	Map   map[string]string
@@ -330,6 +331,8 @@ type holder struct {
 	Bytes []byte
 	Pair  [2]string
 }
+
+type embedded struct{ Promoted string }
 
 func TestJSONKeepsEveryByte(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
@@ -342,6 +345,7 @@ func TestJSONKeepsEveryByte(t *testing.T) {
 			Text: text("text"), List: []string{text("list")}, Map: map[string]string{text("key"): text("value")},
 			Any: text("any"), Ptr: &s, Bytes: []byte(text("bytes") + "x"), Pair: [2]string{text("a"), text("b")},
 		}
+		in.Promoted = text("promoted")
 		h := History[holder, string]{{Return: 1, In: in, Out: text("out")}, {Call: 2, Unknown: true, In: in}}
 		var b bytes.Buffer
 		require.NoError(rt, WriteJSON(&b, h))
@@ -349,6 +353,20 @@ func TestJSONKeepsEveryByte(t *testing.T) {
 		require.NoError(rt, err)
 		require.Equal(rt, h, got)
 	})
+}
+
+func TestJSONTakesNilAndIgnoredCycles(t *testing.T) {
+	type node struct {
+		Name   string
+		Parent *node `json:"-"`
+	}
+	root := &node{Name: "\xff"}
+	root.Parent = root
+	var b bytes.Buffer
+	require.NoError(t, WriteJSON(&b, History[*node, any]{{In: root}}))
+	got, err := ReadJSON[*node, any](&b)
+	require.NoError(t, err)
+	require.Equal(t, History[*node, any]{{In: &node{Name: "\xff"}}}, got)
 }
 
 func TestJSONGoldenWithBytes(t *testing.T) {
