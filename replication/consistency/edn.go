@@ -66,6 +66,15 @@ func (r *ednReader) more() (bool, error) {
 	return false, nil
 }
 
+// end returns an error if another value follows.
+func (r *ednReader) end() error {
+	more, err := r.more()
+	if more {
+		return r.fail("text after the end of the entry: %.60s", r.text[r.at:])
+	}
+	return err
+}
+
 // value reads the next value.
 func (r *ednReader) value() (any, error) {
 	if r.depth++; r.depth > maxDepth {

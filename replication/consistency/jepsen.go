@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -56,8 +57,11 @@ func ReadJepsenMultiRegister(r io.Reader) (History[[]Access[string], []string], 
 	if err != nil {
 		return nil, err
 	}
-	return pair(ops, multiIn, func(op jepsenOp, _ []Access[string]) ([]string, error) {
+	return pair(ops, multiIn, func(op jepsenOp, in []Access[string]) ([]string, error) {
 		steps, err := multiIn(op)
+		if err == nil && !slices.EqualFunc(steps, in, func(a, b Access[string]) bool { return a.Kind == b.Kind && a.Key == b.Key }) {
+			err = fmt.Errorf("other steps than were invoked: %.60s", ednText(op.value))
+		}
 		values := make([]string, len(steps))
 		for i, step := range steps {
 			values[i] = step.Value
@@ -162,6 +166,9 @@ func porcupineLine(line string) (op jepsenOp, ok bool, err error) {
 		if err != nil {
 			return op, false, err
 		}
+		if err := reader.end(); err != nil {
+			return op, false, err
+		}
 		return jepsenEntry(v)
 	}
 	fields := utilLine.FindStringSubmatch(line)
@@ -181,6 +188,9 @@ func porcupineLine(line string) (op jepsenOp, ok bool, err error) {
 	if fields[4] != "" {
 		reader := ednReader{text: fields[4]}
 		op.value, err = reader.value()
+		if err == nil && op.kind != "fail" && op.kind != "info" { // these two may name an error after the value
+			err = reader.end()
+		}
 	}
 	return op, err == nil, err
 }
@@ -258,6 +268,7 @@ func jepsenEntry(v any) (op jepsenOp, ok bool, err error) {
 func pair[In, Out any](ops []jepsenOp, in func(jepsenOp) (In, error), out func(jepsenOp, In) (Out, error), aborts bool) (History[In, Out], error) {
 	var h History[In, Out]
 	var failed []bool
+	var called []ednKeyword // the :f of each of h
 	open := make(map[int]int)
 	last := time.Duration(-1)
 	for i, op := range ops {
@@ -272,12 +283,15 @@ func pair[In, Out any](ops []jepsenOp, in func(jepsenOp) (In, error), out func(j
 			}
 			open[op.process] = len(h)
 			h = append(h, Operation[In, Out]{Client: op.process, In: input, Call: last})
-			failed = append(failed, false)
+			failed, called = append(failed, false), append(called, op.f)
 			continue
 		}
 		n, ok := open[op.process]
 		if !ok {
 			return nil, fmt.Errorf("%w: entry %d ends an operation of process %d, which has none", ErrHistory, i, op.process)
+		}
+		if op.f != called[n] {
+			return nil, fmt.Errorf("%w: entry %d ends a :%s of process %d, which has invoked a :%s", ErrHistory, i, op.f, op.process, called[n])
 		}
 		delete(open, op.process)
 		switch op.kind {
@@ -339,7 +353,10 @@ func registerIn(op jepsenOp) (Access[string], error) {
 func registerOut(op jepsenOp, in Access[string]) (Answer[string], error) {
 	switch in.Kind {
 	case Read:
-		_, value := op.split()
+		key, value := op.split()
+		if key != nil && ednText(key) != in.Key {
+			return Answer[string]{}, fmt.Errorf("a read of key %q is answered for key %q", in.Key, ednText(key))
+		}
 		return Answer[string]{Value: ednText(value)}, nil
 	case CompareAndSet:
 		return Answer[string]{OK: op.kind == "ok"}, nil

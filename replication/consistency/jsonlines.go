@@ -84,11 +84,17 @@ func ReadJSON[In, Out any](r io.Reader) (History[In, Out], error) {
 		if len(line) == 0 {
 			return nil
 		}
-		var op jsonOperation[In, Out]
+		var op struct {
+			jsonOperation[In, Out]
+			Client *int `json:"client"` // nil if it is missing
+		}
 		if err := json.Unmarshal(line, &op); err != nil {
 			return fmt.Errorf("%w: line %d: %w", ErrHistory, n, err)
 		}
-		o := Operation[In, Out]{Client: op.Client, Call: op.Call, Return: op.Return, Unknown: op.Unknown, In: op.In}
+		if op.Client == nil {
+			return fmt.Errorf(`%w: line %d: an operation without "client": %.60s`, ErrHistory, n, line)
+		}
+		o := Operation[In, Out]{Client: *op.Client, Call: op.Call, Return: op.Return, Unknown: op.Unknown, In: op.In}
 		switch {
 		case op.Out != nil && !op.Unknown:
 			o.Out = *op.Out

@@ -110,7 +110,7 @@ func TestReadersRefuseWhatTheyDoNotKnow(t *testing.T) {
 	require.ErrorIs(t, read(`{"format":"coterie history","version":0}`), ErrHistory)
 	require.ErrorIs(t, read(`{"client":1}`), ErrHistory)
 	require.ErrorIs(t, read("{\"format\":\"coterie history\",\"version\":1}\n{"), ErrHistory)
-	require.ErrorIs(t, read("{\"format\":\"coterie history\",\"version\":1}\n{\"call\":5,\"return\":4}"), ErrHistory)
+	require.ErrorIs(t, read("{\"format\":\"coterie history\",\"version\":1}\n{\"client\":0,\"call\":5,\"return\":4}"), ErrHistory)
 
 	for in, want := range map[string]string{
 		`{:process 0 :type :ok :f :read}`:             "entry 0 ends an operation of process 0, which has none",
@@ -249,6 +249,7 @@ func TestReadersTakeAnyTextFile(t *testing.T) {
 func TestReadersSkipNothingSilently(t *testing.T) {
 	for _, line := range []string{
 		"INFO  jepsen.util - x\t:invoke\t:read\tnil", "INFO  jepsen.util: 0 invoke read", "0 :invoke :read nil", "nonsense", "INFO worker - 0 :invoke :read nil",
+		"INFO  jepsen.util - 0 :invoke :write 1 2", "{:process 0 :type :invoke :f :get} {:process 0 :type :ok :f :get :value 1}",
 	} {
 		_, err := ReadPorcupineLog(strings.NewReader("\n" + line))
 		require.ErrorIs(t, err, ErrHistory, line)
@@ -259,8 +260,30 @@ func TestReadersSkipNothingSilently(t *testing.T) {
 		require.ErrorIs(t, err, ErrHistory, process)
 		require.ErrorContains(t, err, ":process is no number")
 	}
+	for end, want := range map[string]string{
+		`:f :write :value [7 1]`: "ends a :write of process 0, which has invoked a :read",
+		`:f :read :value [8 1]`:  `a read of key "7" is answered for key "8"`,
+	} {
+		_, err := ReadJepsenRegisters(strings.NewReader(`{:process 0 :type :invoke :f :read :value [7 nil]} {:process 0 :type :ok ` + end + "}"))
+		require.ErrorIs(t, err, ErrHistory)
+		require.ErrorContains(t, err, want)
+	}
+	const header = `{"format":"coterie history","version":1}` + "\n"
+	for _, line := range []string{`{"process":1,"call":1,"return":2,"in":{"kind":0}}`, "null", header} {
+		_, err := ReadJSON[Access[int], Answer[int]](strings.NewReader(header + line))
+		require.ErrorIs(t, err, ErrHistory, line)
+		require.ErrorContains(t, err, `line 2: an operation without "client"`)
+	}
 	_, err := ReadJSON[Access[int], Answer[int]](strings.NewReader(""))
 	require.ErrorIs(t, err, ErrHistory)
+}
+
+func TestLogLineMayNameAnError(t *testing.T) {
+	for kind, operations := range map[string]int{":info": 1, ":fail": 0} {
+		h, err := ReadPorcupineLog(strings.NewReader("INFO jepsen.util - 0 :invoke :write 1\nINFO jepsen.util - 0 " + kind + " :write 1 timed out"))
+		require.NoError(t, err)
+		require.Len(t, h, operations)
+	}
 }
 
 func TestEDNAsClojurePrintsIt(t *testing.T) {
@@ -297,7 +320,10 @@ func TestKnossosMultiRegister(t *testing.T) {
 	require.Equal(t, Holds, read("[[:read :x 1] [:read :y 0]]"))
 	require.Equal(t, Holds, read("[[:read :x 1] [:read :y 2]]"))
 	require.Equal(t, Violated, read("[[:read :x 0] [:read :y 2]]"))
-	for _, bad := range []string{`:f :read :value 3`, `:f :txn :value [[:read :x]]`, `:f :txn :value [[:cas :x 1]]`} {
+	for _, bad := range []string{
+		`:f :read :value 3`, `:f :txn :value [[:read :x]]`, `:f :txn :value [[:cas :x 1]]`,
+		`:f :txn :value [[:r :x nil] [:r :y nil]]} {:process 0 :type :ok :f :txn :value [[:r :y 1] [:r :x 2]]`,
+	} {
 		_, err := ReadJepsenMultiRegister(strings.NewReader("{:process 0 :type :invoke " + bad + "}"))
 		require.ErrorIs(t, err, ErrHistory)
 	}
