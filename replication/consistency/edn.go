@@ -145,8 +145,8 @@ func (r *ednReader) mapping() (ednMap, error) {
 	return m, nil
 }
 
-// tagged reads what Clojure prints with a #: #{a set}, #"a regular expression", ##NaN, #<an object> of old versions, and
-// #tag value, of which the value counts.
+// tagged reads what Clojure prints with a #: #{a set}, #"a regular expression", ##NaN, #<an object> of old versions,
+// #'a-var, and #tag value, of which the value counts.
 func (r *ednReader) tagged() (any, error) {
 	r.at++
 	switch rest := r.text[r.at:]; {
@@ -167,6 +167,8 @@ func (r *ednReader) tagged() (any, error) {
 		}
 	case strings.HasPrefix(rest, "\""):
 		return r.until('"')
+	case strings.HasPrefix(rest, "'"):
+		return ednSymbol("#" + r.word()), nil
 	case strings.HasPrefix(rest, "<"):
 		return r.until('>')
 	}
@@ -210,6 +212,10 @@ func (r *ednReader) str() (string, error) {
 				b.WriteByte('\t')
 			case 'r':
 				b.WriteByte('\r')
+			case 'b':
+				b.WriteByte('\b')
+			case 'f':
+				b.WriteByte('\f')
 			case '\\', '"':
 				b.WriteByte(c)
 			case 'u':
@@ -274,6 +280,9 @@ func (r *ednReader) atom() (any, error) {
 	if c := w[0]; c >= '0' && c <= '9' || len(w) > 1 && (c == '-' || c == '+') && w[1] >= '0' && w[1] <= '9' {
 		if n, err := strconv.ParseInt(strings.TrimSuffix(strings.TrimPrefix(w, "+"), "N"), 10, 64); err == nil {
 			return n, nil
+		}
+		if big := strings.TrimSuffix(w, "N"); digits(big) {
+			return ednSymbol(big), nil // a float would make neighbours equal
 		}
 		if f, err := strconv.ParseFloat(strings.TrimSuffix(w, "M"), 64); err == nil {
 			return f, nil

@@ -291,6 +291,7 @@ func TestEDNAsClojurePrintsIt(t *testing.T) {
 		`#object[java.lang.Exception 0x6a2bcfcb "it: [failed]"] 7`: "[java.lang.Exception 0x6a2bcfcb it: [failed]]",
 		`##Inf 7`: "+Inf", `##-Inf 7`: "-Inf", `##NaN 7`: "NaN", `22/7 7`: "22/7", `-1/2 7`: "-1/2", `#"a\"\d+" 7`: `a\"\d+`,
 		`#<Foo a [b 1> 7`: "Foo a [b 1", `#jepsen.history.Op{:index 0} 7`: "{:index 0}",
+		`"\b\f" 7`: "\b\f", `#'a/b 7`: "#'a/b", `18446744073709551616N 7`: "18446744073709551616", `18446744073709551617 7`: "18446744073709551617",
 	} {
 		r := ednReader{text: text}
 		got, err := r.value()
