@@ -15,8 +15,9 @@ import (
 // Other models need a search, whose worst case is exponential in the number of operations in progress at once. Searches
 // of several keys take turns, so a key that is hard to judge does not hide the violation of another key.
 //
-// The verdict is Unknown when ctx ends first, or when the searches would need more than 1 GiB of memory. The error is
-// about a malformed history or model.
+// The verdict is Unknown when ctx ends first, or when the searches would need more than 1 GiB of memory. That amount
+// is an estimate, which leaves out data behind pointers and interfaces within a state. The error is about a malformed
+// history or model.
 func Linearizable[S, In, Out any](ctx context.Context, h History[In, Out], m Model[S, In, Out]) (Result, error) {
 	name := strings.TrimSpace("linearizable " + m.Name)
 	if err := m.check(); err != nil {

@@ -140,6 +140,28 @@ func TestSearchHasBoundedMemory(t *testing.T) {
 	}
 }
 
+func TestMemoryBoundCountsNestedStates(t *testing.T) {
+	type state struct {
+		sum   int64
+		pages map[int][1][][]byte
+	}
+	const pageBytes = 64 << 10
+	page, steps := make([]byte, pageBytes), 0
+	m := Model[state, CounterIn, int64]{
+		Init:   func() state { return state{} },
+		Equal:  func(a, b state) bool { return a.sum == b.sum },
+		memory: 16 * pageBytes,
+		Step: func(s state, in CounterIn, _ *int64) (state, bool) {
+			steps++
+			return state{s.sum + in.Delta, map[int][1][][]byte{0: {{page}}}}, in.Kind == CounterAdd
+		},
+	}
+	r, err := Linearizable(t.Context(), hardKey("hard", 40), m)
+	require.NoError(t, err)
+	require.Contains(t, r.Reason, "within 1 MiB of memory")
+	require.Less(t, steps, 2000)
+}
+
 // Each check ends soon after its context, wherever it is.
 func TestChecksEndWithTheirContext(t *testing.T) {
 	rng := rand.New(rand.NewPCG(4, 4))

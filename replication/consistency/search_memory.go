@@ -32,22 +32,39 @@ func (t *memory[S]) measure(state S) int {
 	return perNode + 8*t.words + t.extent
 }
 
-// referred estimates the bytes that a value refers to, without what its elements refer to.
+// referred estimates the bytes that a state refers to.
 func referred(v reflect.Value) int {
+	if k := v.Kind(); (k == reflect.Pointer || k == reflect.Interface) && !v.IsNil() {
+		return int(v.Elem().Type().Size()) + referred(v.Elem())
+	}
+	return contents(v)
+}
+
+// contents estimates the bytes of the strings, slices and maps in a value. It follows no pointer, because states
+// usually share the targets of their pointers.
+func contents(v reflect.Value) (n int) {
 	switch v.Kind() {
 	case reflect.String:
 		return v.Len()
+	case reflect.Struct:
+		for i := range v.NumField() {
+			n += contents(v.Field(i))
+		}
 	case reflect.Slice:
-		return v.Len() * int(v.Type().Elem().Size())
+		n = v.Len() * int(v.Type().Elem().Size())
+		fallthrough
+	case reflect.Array:
+		for i := range v.Len() {
+			n += contents(v.Index(i))
+		}
 	case reflect.Map:
-		return 2 * v.Len() * int(v.Type().Elem().Size()+v.Type().Key().Size())
-	case reflect.Pointer, reflect.Interface:
-		if !v.IsNil() {
-			return int(v.Elem().Type().Size()) + referred(v.Elem())
+		n = 2 * v.Len() * int(v.Type().Elem().Size()+v.Type().Key().Size())
+		for _, elem := range v.Seq2() {
+			n += contents(elem)
 		}
 	default:
 	}
-	return 0
+	return n
 }
 
 func (t *memory[S]) init(words int, equal func(a, b S) bool, hash func(S) uint64) {
