@@ -88,6 +88,9 @@ func refuteSequential[V comparable](ctx context.Context, h History[Access[V], An
 		if a.from[r] != initially {
 			continue
 		}
+		if ctx.Err() != nil {
+			return finding{}, false
+		}
 		for w := range a.writes[a.h[a.op[r]].In.Key].all() {
 			o.add(int32(r), w, byInitial, none)
 		}

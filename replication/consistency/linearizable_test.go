@@ -183,6 +183,47 @@ func TestChecksEndWithTheirContext(t *testing.T) {
 	}
 }
 
+// allocated returns the bytes that f allocates.
+func allocated(f func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+// The closure of 30,000 operations would take 112 MB.
+func TestNoQuadraticWorkBeyondContextOrMemory(t *testing.T) {
+	var h regHistory
+	for i := range 30_000 {
+		op := regOp{Call: time.Duration(2 * i), Return: time.Duration(2*i + 1)} // a read of the initial value
+		if i >= 200 {
+			op.In = Access[int]{Kind: Write, Value: i}
+		}
+		h = append(h, op)
+	}
+	sequential := func(memory int) Check[int] {
+		return func(ctx context.Context, h regHistory, initial int) (Result, error) {
+			m := CASRegister(initial)
+			m.memory = memory
+			return Sequential(ctx, h, m)
+		}
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	judge := func(ctx context.Context, name string, check Check[int]) {
+		require.Less(t, allocated(func() {
+			r, err := check(ctx, h, 0)
+			require.NoError(t, err)
+			require.NotEqual(t, Violated, r.Verdict, name)
+		}), uint64(60<<20), name)
+	}
+	judge(ended, "sequential", sequential(searchMemory))
+	judge(ended, "convergence", CausalConvergence[int])
+	judge(ended, "causal", Causal[int])
+	judge(t.Context(), "sequential within 1 MiB", sequential(1<<20))
+}
+
 func TestEmptyHistory(t *testing.T) {
 	for _, check := range []Check[int]{
 		func(ctx context.Context, h regHistory, initial int) (Result, error) {

@@ -163,6 +163,9 @@ func (o *order) close(ctx context.Context) bool {
 	if o.before == nil {
 		o.before = make([]set, n)
 		for i := range o.before {
+			if i%64 == 0 && ctx.Err() != nil { // the sets take n²/8 bytes
+				return true
+			}
 			o.before[i] = newSet(n)
 		}
 	}

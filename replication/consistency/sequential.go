@@ -23,7 +23,7 @@ func Sequential[S, In, Out any](ctx context.Context, h History[In, Out], m Model
 	if err := h.Validate(); err != nil {
 		return Result{Model: name}, err
 	}
-	if m.refute != nil {
+	if m.refute != nil && len(h)/8 <= m.withDefaults().memory/max(1, len(h)) { // refute takes n²/8 bytes
 		if f, ok := m.refute(ctx, h); ok {
 			return f.result(name), nil
 		}
