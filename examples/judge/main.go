@@ -29,6 +29,7 @@ func main() {
 	file := flag.String("file", "", "judge this history instead")
 	format := flag.String("format", "json", "of the file: json (text values), jepsen, jepsen-txn, jepsen-mutex, jepsen-multi-register or porcupine")
 	flag.StringVar(&j.out, "out", filepath.Join(os.TempDir(), "coterie-judge"), "folder for the pages")
+	flag.StringVar(&j.initial, "initial", "", "first value of each register of a jepsen-multi-register file (default nil)")
 	flag.DurationVar(&j.patience, "patience", 20*time.Second, "how long to search in one history")
 	usage.Parse("Finds the strongest consistency model that a recorded history satisfies, and the fewest operations that violate the next stronger one.")
 	var err error
@@ -49,6 +50,7 @@ type judge struct {
 	text     strings.Builder
 	out      string        // folder for the pages
 	patience time.Duration // for one history
+	initial  string        // first value of each register of a multi-register; empty for nil
 }
 
 // runs judges all stores and databases, or only the named one.
@@ -133,7 +135,7 @@ func (j *judge) multiRegister(name string, r io.Reader) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), j.patience)
 	defer cancel()
-	m := consistency.MultiRegister("")
+	m := consistency.MultiRegister(j.initial)
 	result, err := consistency.Shrink(ctx, h, m)
 	if err != nil {
 		return err

@@ -77,6 +77,15 @@ func TestPublishedHistories(t *testing.T) {
 	}
 }
 
+func TestMultiRegisterHasAnInitialValue(t *testing.T) {
+	const edn = `{:process 0 :type :invoke :f :txn :value [[:read :x nil]]} {:process 0 :type :ok :f :txn :value [[:read :x 0]]}`
+	for initial, want := range map[string]string{"": "violated", "0": "holds"} {
+		j := judge{out: t.TempDir(), patience: time.Minute, initial: initial}
+		require.NoError(t, j.multiRegister("zero", strings.NewReader(edn)))
+		require.Contains(t, j.text.String(), "multi-register: "+want)
+	}
+}
+
 func TestUndecidedHistories(t *testing.T) {
 	h := runStore(stores[0], 1, 5000)
 	for i := range h {
