@@ -4,9 +4,13 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"runtime"
 	"runtime/metrics"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -243,6 +247,30 @@ func BenchmarkLinearizable(b *testing.B) {
 				})
 				b.ReportMetric(unknown, "unknown")
 			})
+		}
+	}
+}
+
+// TestPorcupineHistoriesOfFiftyClients judges the two hardest histories of porcupine's tests, each within a second.
+func TestPorcupineHistoriesOfFiftyClients(t *testing.T) {
+	dir, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "github.com/anishathalye/porcupine").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]consistency.Verdict{"c50-bad.txt": consistency.Violated, "c50-ok.txt": consistency.Holds} {
+		text, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "test_data", "kv", name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		h, err := consistency.ReadPorcupineLog(strings.NewReader(string(text)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		r, err := consistency.Linearizable(ctx, h, consistency.KV())
+		cancel()
+		if err != nil || r.Verdict != want {
+			t.Errorf("%s: %v, %v; want %v", name, r, err, want)
 		}
 	}
 }
