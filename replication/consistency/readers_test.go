@@ -110,7 +110,7 @@ func TestReadersRefuseWhatTheyDoNotKnow(t *testing.T) {
 	require.ErrorIs(t, read(`{"format":"coterie history","version":0}`), ErrHistory)
 	require.ErrorIs(t, read(`{"client":1}`), ErrHistory)
 	require.ErrorIs(t, read("{\"format\":\"coterie history\",\"version\":1}\n{"), ErrHistory)
-	require.ErrorIs(t, read("{\"format\":\"coterie history\",\"version\":1}\n{\"call\":5,\"return\":4}"), ErrHistory)
+	require.ErrorIs(t, read("{\"format\":\"coterie history\",\"version\":1}\n{\"client\":0,\"call\":5,\"return\":4}"), ErrHistory)
 
 	for in, want := range map[string]string{
 		`{:process 0 :type :ok :f :read}`:             "entry 0 ends an operation of process 0, which has none",
@@ -249,6 +249,7 @@ func TestReadersTakeAnyTextFile(t *testing.T) {
 func TestReadersSkipNothingSilently(t *testing.T) {
 	for _, line := range []string{
 		"INFO  jepsen.util - x\t:invoke\t:read\tnil", "INFO  jepsen.util: 0 invoke read", "0 :invoke :read nil", "nonsense", "INFO worker - 0 :invoke :read nil",
+		"INFO  jepsen.util - 0 :invoke :write 1 2", "{:process 0 :type :invoke :f :get} {:process 0 :type :ok :f :get :value 1}",
 	} {
 		_, err := ReadPorcupineLog(strings.NewReader("\n" + line))
 		require.ErrorIs(t, err, ErrHistory, line)
@@ -259,8 +260,30 @@ func TestReadersSkipNothingSilently(t *testing.T) {
 		require.ErrorIs(t, err, ErrHistory, process)
 		require.ErrorContains(t, err, ":process is no number")
 	}
+	for end, want := range map[string]string{
+		`:f :write :value [7 1]`: "ends a :write of process 0, which has invoked a :read",
+		`:f :read :value [8 1]`:  `a read of key "7" is answered for key "8"`,
+	} {
+		_, err := ReadJepsenRegisters(strings.NewReader(`{:process 0 :type :invoke :f :read :value [7 nil]} {:process 0 :type :ok ` + end + "}"))
+		require.ErrorIs(t, err, ErrHistory)
+		require.ErrorContains(t, err, want)
+	}
+	const header = `{"format":"coterie history","version":1}` + "\n"
+	for _, line := range []string{`{"process":1,"call":1,"return":2,"in":{"kind":0}}`, "null", header} {
+		_, err := ReadJSON[Access[int], Answer[int]](strings.NewReader(header + line))
+		require.ErrorIs(t, err, ErrHistory, line)
+		require.ErrorContains(t, err, `line 2: an operation without "client"`)
+	}
 	_, err := ReadJSON[Access[int], Answer[int]](strings.NewReader(""))
 	require.ErrorIs(t, err, ErrHistory)
+}
+
+func TestLogLineMayNameAnError(t *testing.T) {
+	for kind, operations := range map[string]int{":info": 1, ":fail": 0} {
+		h, err := ReadPorcupineLog(strings.NewReader("INFO jepsen.util - 0 :invoke :write 1\nINFO jepsen.util - 0 " + kind + " :write 1 timed out"))
+		require.NoError(t, err)
+		require.Len(t, h, operations)
+	}
 }
 
 func TestEDNAsClojurePrintsIt(t *testing.T) {
@@ -268,6 +291,7 @@ func TestEDNAsClojurePrintsIt(t *testing.T) {
 		`#object[java.lang.Exception 0x6a2bcfcb "it: [failed]"] 7`: "[java.lang.Exception 0x6a2bcfcb it: [failed]]",
 		`##Inf 7`: "+Inf", `##-Inf 7`: "-Inf", `##NaN 7`: "NaN", `22/7 7`: "22/7", `-1/2 7`: "-1/2", `#"a\"\d+" 7`: `a\"\d+`,
 		`#<Foo a [b 1> 7`: "Foo a [b 1", `#jepsen.history.Op{:index 0} 7`: "{:index 0}",
+		`"\b\f" 7`: "\b\f", `#'a/b 7`: "#'a/b", `18446744073709551616N 7`: "18446744073709551616", `18446744073709551617 7`: "18446744073709551617",
 	} {
 		r := ednReader{text: text}
 		got, err := r.value()
@@ -297,7 +321,10 @@ func TestKnossosMultiRegister(t *testing.T) {
 	require.Equal(t, Holds, read("[[:read :x 1] [:read :y 0]]"))
 	require.Equal(t, Holds, read("[[:read :x 1] [:read :y 2]]"))
 	require.Equal(t, Violated, read("[[:read :x 0] [:read :y 2]]"))
-	for _, bad := range []string{`:f :read :value 3`, `:f :txn :value [[:read :x]]`, `:f :txn :value [[:cas :x 1]]`} {
+	for _, bad := range []string{
+		`:f :read :value 3`, `:f :txn :value [[:read :x]]`, `:f :txn :value [[:cas :x 1]]`,
+		`:f :txn :value [[:r :x nil] [:r :y nil]]} {:process 0 :type :ok :f :txn :value [[:r :y 1] [:r :x 2]]`,
+	} {
 		_, err := ReadJepsenMultiRegister(strings.NewReader("{:process 0 :type :invoke " + bad + "}"))
 		require.ErrorIs(t, err, ErrHistory)
 	}
@@ -322,6 +349,7 @@ func TestKnossosMutex(t *testing.T) {
 
 // holder has text in every place where JSON has strings.
 type holder struct {
+	embedded
 	Text  string
 	List  []string
 	Map   map[string]string
@@ -330,6 +358,8 @@ type holder struct {
 	Bytes []byte
 	Pair  [2]string
 }
+
+type embedded struct{ Promoted string }
 
 func TestJSONKeepsEveryByte(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
@@ -342,6 +372,7 @@ func TestJSONKeepsEveryByte(t *testing.T) {
 			Text: text("text"), List: []string{text("list")}, Map: map[string]string{text("key"): text("value")},
 			Any: text("any"), Ptr: &s, Bytes: []byte(text("bytes") + "x"), Pair: [2]string{text("a"), text("b")},
 		}
+		in.Promoted = text("promoted")
 		h := History[holder, string]{{Return: 1, In: in, Out: text("out")}, {Call: 2, Unknown: true, In: in}}
 		var b bytes.Buffer
 		require.NoError(rt, WriteJSON(&b, h))
@@ -349,6 +380,20 @@ func TestJSONKeepsEveryByte(t *testing.T) {
 		require.NoError(rt, err)
 		require.Equal(rt, h, got)
 	})
+}
+
+func TestJSONTakesNilAndIgnoredCycles(t *testing.T) {
+	type node struct {
+		Name   string
+		Parent *node `json:"-"`
+	}
+	root := &node{Name: "\xff"}
+	root.Parent = root
+	var b bytes.Buffer
+	require.NoError(t, WriteJSON(&b, History[*node, any]{{In: root}}))
+	got, err := ReadJSON[*node, any](&b)
+	require.NoError(t, err)
+	require.Equal(t, History[*node, any]{{In: &node{Name: "\xff"}}}, got)
 }
 
 func TestJSONGoldenWithBytes(t *testing.T) {
