@@ -109,7 +109,8 @@ func (d *Delta) add(o *Delta) {
 
 // Merge applies the changes of d that t lacks. A change whose predecessors are missing waits for them; Pending returns
 // the number of waiting deltas. It returns ErrBehind, ErrTooLarge, or an error for a Delta that no Text can have
-// created. A change with an error leaves t as it was.
+// created. A change with an error leaves t as it was. The other changes of d may have been applied, unless d comes
+// from Since.
 func (t *Text) Merge(d Delta) error {
 	t.init()
 	err := t.take(&d)
@@ -271,19 +272,9 @@ func (t *Text) integrate(h uint32, o *op) {
 		t.extensible(b) {
 		t.extend(p, o.text, o.n)
 	} else {
-		switch {
-		case o.left && k > 0:
-			p = t.splitAt(p, k)
-		case !o.left && k+1 < t.blocks[p].n:
-			t.splitAt(p, k+1)
-		}
+		p = t.splitFor(p, k, o.left)
 		if o.dead {
-			deleted := block{
-				replica: h, seq: o.seq, n: o.n, dead: true,
-				parentReplica: parent.replica, parentSeq: parent.seq, isLeft: o.left, gen: o.gen,
-			}
-			deleted.setDeletion(t.handle(o.byID), o.bySeq)
-			x = t.appendBlock(deleted)
+			x = t.appendBlock(t.tombstone(h, o, parent))
 			if t.collects {
 				t.graves = append(t.graves, charID{h, o.seq})
 			}
@@ -304,6 +295,27 @@ func (t *Text) integrate(h uint32, o *op) {
 		b := &t.blocks[x]
 		t.notify(Change{Pos: t.rank(x) + int(o.seq-b.seq), Inserted: o.text, By: o.id, Remote: true})
 	}
+}
+
+// splitFor splits block p so that its character k can get a child on one side. It returns that character's block.
+func (t *Text) splitFor(p, k uint32, left bool) uint32 {
+	switch {
+	case left && k > 0:
+		return t.splitAt(p, k)
+	case !left && k+1 < t.blocks[p].n:
+		t.splitAt(p, k+1)
+	}
+	return p
+}
+
+// tombstone returns the block for an insertion of deleted characters by replica h.
+func (t *Text) tombstone(h uint32, o *op, parent charID) block {
+	b := block{
+		replica: h, seq: o.seq, n: o.n, dead: true,
+		parentReplica: parent.replica, parentSeq: parent.seq, isLeft: o.left, gen: o.gen,
+	}
+	b.setDeletion(t.handle(o.byID), o.bySeq)
+	return b
 }
 
 // killSpan deletes the characters of a span, except characters that were restored since.

@@ -16,9 +16,19 @@
 // An undo restores the text before a step. This works even if others have undone overlapping deletions, or if the
 // deleted text was collected. Restored characters keep their names, and anchors lead to them.
 //
-// Deleted text is collected by the rule of causal stability in package crdt. A replica that was absent during a
-// collection gets the whole text of another replica. If its own unsent changes depend on collected characters, it gets
-// ErrBehind.
+// # Collection
+//
+// Deleted text is collected by the rule of causal stability in package crdt. A replica can miss a collection, because
+// it was evicted or restored from an old copy. Then [Text.Since] refuses its version with [ErrBehind], and [Text.Merge]
+// refuses its changes that depend on collected characters. Two steps repair this, and no typed text is lost:
+//
+//  1. The absent replica merges the whole text of another replica.
+//  2. Each replica that refuses a change merges the whole text of the change's sender.
+//
+// Package gossip does both steps. They have two limits:
+//   - Two replicas that have each collected without the other cannot merge. Merge returns ErrBehind on both.
+//   - A replica that may be out of date must call [Text.Plain] with true until step 1 is done. Otherwise its undo can
+//     restore a character that others have since deleted twice, and the replicas may disagree on that character.
 //
 // # Cost
 //

@@ -402,6 +402,14 @@ func FuzzDelta(f *testing.F) {
 		require.NoError(f, err)
 		f.Add(b)
 	}
+	cleared, old := collectedWithout(f)
+	insert(f, old, "old", 8, "!")
+	for _, x := range []*Text{old, cleared} {
+		require.NoError(f, old.Merge(whole(f, x)))
+		b, err := old.MarshalBinary()
+		require.NoError(f, err)
+		f.Add(b)
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var d Delta
 		if d.UnmarshalBinary(b) != nil {
@@ -413,14 +421,25 @@ func FuzzDelta(f *testing.F) {
 		require.NoError(t, read.UnmarshalBinary(again))
 		var x Text
 		insert(t, &x, "a", 0, "hello")
-		before := x.String()
-		if err := x.Merge(d); err != nil && d.isState() {
-			require.Equal(t, before, x.String())
-		}
-		if len(x.blocks) < 1000 && x.Len() < 1000 {
-			require.Equal(t, x.Len(), len([]rune(x.String())))
+		for _, into := range []*Text{&x, cleared.Clone()} {
+			requireMergedOrUnchanged(t, into, d)
 		}
 	})
+}
+
+func requireMergedOrUnchanged(t *testing.T, x *Text, d Delta) {
+	t.Helper()
+	before := x.String()
+	if err := x.Merge(d); err != nil && d.isState() {
+		require.Equal(t, before, x.String())
+	}
+	for _, n := range x.Version().All() {
+		if n > 1000 { // the check visits each character
+			return
+		}
+	}
+	require.NoError(t, x.check())
+	require.Equal(t, x.Len(), len([]rune(x.String())))
 }
 
 // mergeWaiting gives x what waits at another text.

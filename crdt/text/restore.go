@@ -46,8 +46,10 @@ func (t *Text) nextGen(pos, n int) (gen uint8) {
 	return gen + 1
 }
 
-// Plain sets whether some replica has a version of this package without restored characters. If plain is true, an undo
-// inserts copies of deleted characters, as it also does when all replicas know the deletion.
+// Plain sets whether an undo always inserts copies of deleted characters, as it does when all replicas know the
+// deletion. Set it to true in two cases:
+//   - Some replica has a version of this package without restored characters.
+//   - This replica may have missed a collection; see the package comment.
 func (t *Text) Plain(plain bool) { t.plain = plain }
 
 // restore restores deleted characters at replica id. They must be deleted, and their fate not final.
@@ -79,26 +81,32 @@ func (t *Text) each(s span, f func(at, k, m uint32)) {
 	}
 }
 
-// revive restores the characters of an operation, except characters with a later known deletion.
+// revive applies a restoration of replica h, and records it for Since.
 func (t *Text) revive(h uint32, o *op, remote bool) {
-	t.again = true
-	t.hint.block = 0
 	text := o.text
 	for s := range o.allSpans {
-		next := s.seq
-		t.each(s, func(at, k, m uint32) {
-			seq := t.blocks[at].seq + k
-			text = text[bytesOf(text, seq-next):]
-			next = seq + m
-			size := bytesOf(text, m)
-			if t.blocks[at].gen < o.gen {
-				t.reviveBlock(t.isolate(at, k, m), text[:size], o, remote)
-			}
-			text = text[size:]
-		})
-		text = text[bytesOf(text, s.seq+s.n-next):]
+		text = t.reviveSpan(s, text, o, remote)
 		t.restored = append(t.restored, restored{charID{t.known(s.id), s.seq}, s.n, death{h, o.seq, o.gen}})
 	}
+}
+
+// reviveSpan makes characters visible in the generation of o, except characters with a later known deletion. It takes
+// their content from the beginning of text, and returns the rest.
+func (t *Text) reviveSpan(s span, text string, o *op, remote bool) (rest string) {
+	t.again = true
+	t.hint.block = 0
+	next := s.seq
+	t.each(s, func(at, k, m uint32) {
+		seq := t.blocks[at].seq + k
+		text = text[bytesOf(text, seq-next):]
+		next = seq + m
+		size := bytesOf(text, m)
+		if t.blocks[at].gen < o.gen {
+			t.reviveBlock(t.isolate(at, k, m), text[:size], o, remote)
+		}
+		text = text[size:]
+	})
+	return text[bytesOf(text, s.seq+s.n-next):]
 }
 
 func (t *Text) reviveBlock(at uint32, text string, o *op, remote bool) {

@@ -6,122 +6,12 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 )
 
-// takeState applies a delta of Since.
-func (t *Text) takeState(d *Delta) error {
-	version := t.Version()
-	if version.Covers(d.upto) && len(d.more) == 0 {
-		return nil
-	}
-	for id, n := range d.base.All() {
-		if version.Get(id) < n {
-			return t.pending.keep(id, uint32(n), *d)
-		}
-	}
-	inserted, err := t.checkState(d)
-	if err != nil {
-		return err
-	}
-	var dropped []span
-	if d.base.Len() == 0 && !version.Covers(d.gone) {
-		if dropped, err = t.droppedBy(d, inserted); err != nil {
-			return err
-		}
-	}
-	for o := range d.ops {
-		h := t.handle(o.id)
-		if o.n == 0 {
-			t.apply(h, o)
-			continue
-		}
-		known := uint32(version.Get(o.id))
-		if o.dead && o.seq <= known {
-			t.killSpan(span{o.id, o.seq, min(o.last(), known) - o.seq + 1}, death{t.handle(o.byID), o.bySeq, o.gen}, o.byID)
-		}
-		if o.last() > known {
-			o := o.trimmed(known)
-			t.integrate(h, &o)
-		}
-	}
-	for id, n := range d.upto.All() {
-		t.reach(t.handle(id), uint32(n))
-	}
-	for _, s := range dropped {
-		t.drop(s, d.gone)
-	}
-	t.finish(d.gone) // events that are stable at the sender are now stable here
-	return nil
-}
-
-// checkState checks that a state can be applied as a whole. Parents must come before their children, and the numbers
-// of one replica must be in order. No number may exceed the version that the state claims. It returns the characters
-// in the state, by replica.
-func (t *Text) checkState(d *Delta) (inserted map[coterie.NodeID][]span, err error) {
-	inserted = make(map[coterie.NodeID][]span)
-	size, gaps := len(t.bytes), uint64(0)
-	for id, n := range d.upto.All() {
-		if n > maxSeq {
-			return nil, fmt.Errorf("%w: operation %d of %s", ErrTooLarge, n, id)
-		}
-	}
-	within := func(id coterie.NodeID, last uint32) bool { return uint64(last) <= d.upto.Get(id) }
-	for o := range d.ops {
-		if !within(o.id, o.last()) || (o.dead && !within(o.byID, o.bySeq)) {
-			return nil, fmt.Errorf("text: operation %s:%d is beyond its state", o.id, o.seq)
-		}
-		for s := range o.allSpans {
-			if !within(s.id, s.seq+s.n-1) {
-				return nil, fmt.Errorf("text: deleted character %s:%d is beyond its state", s.id, s.seq)
-			}
-		}
-		size += len(o.text)
-		if uint64(size) > 1<<32-1 {
-			return nil, fmt.Errorf("%w: %d bytes", ErrTooLarge, size)
-		}
-		if o.n == 0 {
-			continue
-		}
-		of := inserted[o.id]
-		if n := len(of); n == 0 {
-			gaps += uint64(t.sparse(o.id, o.seq))
-		} else if end := of[n-1].seq + of[n-1].n; end <= o.seq {
-			gaps += uint64(o.seq - end)
-		} else {
-			return nil, fmt.Errorf("text: %s:%d out of order", o.id, o.seq)
-		}
-		if gaps > maxSparse {
-			return nil, fmt.Errorf("%w: %d numbers without a character", ErrTooLarge, gaps)
-		}
-		if !holds(inserted[o.parentID], o.parentSeq) {
-			if err := t.checkParent(o); err != nil {
-				return nil, err
-			}
-		}
-		inserted[o.id] = append(of, span{o.id, o.seq, o.n})
-	}
-	return inserted, nil
-}
-
-// holds reports whether sorted spans contain a number.
-func holds(spans []span, seq uint32) bool {
-	_, found := slices.BinarySearchFunc(spans, seq, func(s span, seq uint32) int {
-		switch {
-		case s.seq+s.n <= seq:
-			return -1
-		case s.seq > seq:
-			return 1
-		}
-		return 0
-	})
-	return found
-}
-
 // Since returns the changes that a replica with version v lacks. For the zero Vector it returns the whole text. It
 // returns ErrBehind if v does not cover the events that Stable has collected, because their deletions are no longer
-// known.
+// known. Send that replica the whole text instead.
 func (t *Text) Since(v clock.Vector) (Delta, error) {
 	if behind(v, t.frontier) {
 		return Delta{}, fmt.Errorf("%w: %v lacks part of %v", ErrBehind, v, t.frontier)

@@ -2,10 +2,8 @@ package text
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 )
 
@@ -169,75 +167,6 @@ func (t *Text) earlier(at uint32) uint32 {
 		p = t.blocks[p].later
 	}
 	return p
-}
-
-// behind reports whether a replica with this version was evicted. Such a replica has some of the events that all others
-// know, and lacks others. The missing events may include deletions of dropped characters. A replica without any of
-// these events is new, and has none of the dropped characters.
-func behind(version, frontier clock.Vector) bool {
-	if version.Covers(frontier) {
-		return false
-	}
-	for id := range version.All() {
-		if frontier.Get(id) > 0 {
-			return true
-		}
-	}
-	return false
-}
-
-// droppedBy returns the local characters that the sender of a whole text has dropped: the sender knows them, but its
-// text does not contain them. This replica was absent when all others collected them. It returns ErrBehind if a
-// character that the sender has not seen depends on a dropped one. No other replica can accept that character any more.
-func (t *Text) droppedBy(d *Delta, inserted map[coterie.NodeID][]span) (dropped []span, err error) {
-	gone := func(id coterie.NodeID, seq uint32) bool {
-		return seq > 0 && uint64(seq) <= d.upto.Get(id) && !holds(inserted[id], seq)
-	}
-	for h := 1; h < len(t.replicas); h++ {
-		id := t.replicas[h].id
-		known := uint32(d.upto.Get(id))
-		for at := t.replicas[h].oldest; at != 0; at = t.blocks[at].later {
-			b := &t.blocks[at]
-			parent, seq := t.replicas[b.parentReplica].id, b.parentSeq
-			if b.seq <= known && b.last().seq > known {
-				parent, seq = id, known
-			}
-			if b.last().seq > known && gone(parent, seq) {
-				return nil, fmt.Errorf("%w: %s:%d hangs on %s:%d", ErrBehind, id, max(b.seq, known+1), parent, seq)
-			}
-			for seq := b.seq; seq <= min(b.last().seq, known); seq++ {
-				if !gone(id, seq) {
-					continue
-				}
-				if n := len(dropped); n > 0 && dropped[n-1].id == id && dropped[n-1].seq+dropped[n-1].n == seq {
-					dropped[n-1].n++
-				} else {
-					dropped = append(dropped, span{id, seq, 1})
-				}
-			}
-		}
-	}
-	return dropped, nil
-}
-
-// drop deletes characters that are deleted at all other replicas, by events that the frontier covers.
-func (t *Text) drop(s span, frontier clock.Vector) {
-	var by coterie.NodeID
-	var seq uint64
-	for by, seq = range frontier.All() {
-		break
-	}
-	h := t.handle(by)
-	t.hint.block = 0
-	t.each(s, func(at, k, m uint32) {
-		if b := &t.blocks[at]; !b.dead {
-			pos := t.rank(at) + int(k)
-			t.kill(at, k, m, death{h, uint32(seq), b.gen + 1})
-			if len(t.watchers) > 0 {
-				t.notify(Change{Pos: pos, Deleted: int(m), By: by, Remote: true})
-			}
-		}
-	})
 }
 
 // Version returns the operations in the text, as a number for each replica.

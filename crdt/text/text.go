@@ -25,8 +25,8 @@ var (
 	//   - MaxPending waiting deltas, or 64 MiB of them
 	ErrTooLarge = fmt.Errorf("text: %w", coterie.ErrTooLarge)
 	// ErrBehind is returned if one side lacks events that the other side has already collected by Stable. The side that
-	// is behind was evicted, or restored from an old copy. The operation was not done. That replica must begin again
-	// from the full state, under a new id.
+	// is behind was evicted, or restored from an old copy. The operation was not done. Exchange whole texts instead;
+	// the package comment has the steps.
 	ErrBehind = fmt.Errorf("text: %w", crdt.ErrBehind)
 )
 

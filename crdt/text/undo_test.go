@@ -159,31 +159,6 @@ func TestPlainUndo(t *testing.T) {
 	require.Equal(t, "hello", x.String())
 }
 
-// A new replica that has typed before its first contact gets the document. One that was given up gets it too, unless it has
-// typed something that hangs on a character which all others have dropped.
-func TestWhoMayTakeAWholeText(t *testing.T) {
-	var x, fresh, old Text
-	require.NoError(t, old.Merge(insert(t, &x, "a", 0, "hello???")))
-	_, err := x.Delete("b", 5, 3)
-	require.NoError(t, err)
-	require.Equal(t, 3, x.Stable(x.Version(), x.Version()))
-	insert(t, &fresh, "n", 0, "mine ")
-	exchange(t, &x, &fresh)
-	require.Contains(t, x.String(), "mine ")
-
-	d, err := x.Since(clock.Vector{})
-	require.NoError(t, err)
-	typed := old.Clone()
-	insert(t, typed, "old", 8, "!")
-	require.ErrorIs(t, typed.Merge(d), ErrBehind)
-	require.Equal(t, "hello???!", typed.String())
-	insert(t, &old, "old", 0, "so ")
-	require.NoError(t, old.Merge(d))
-	exchange(t, &old, &x)
-	require.Contains(t, old.String(), "so hello")
-	require.NotContains(t, old.String(), "?")
-}
-
 // The version of many authors is a copy, not a computation.
 func TestVersionOfManyAuthors(t *testing.T) {
 	var x Text
