@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -89,8 +90,7 @@ type Evicted struct {
 }
 
 // Outdated is the event before a node stops with ErrOutdated. The node By knows Known changes of this node, but this
-// node itself knows only Own. Both are 0 in another case: the node lacks collected changes of others, and its own
-// changes depend on them.
+// node itself knows only Own.
 type Outdated struct {
 	By         coterie.NodeID
 	Known, Own uint64
@@ -102,7 +102,7 @@ type Metrics struct {
 	DeltasSent  uint64 // deltas in messages, repeated ones included
 	DeltasTaken uint64 // deltas of others merged
 	Duplicates  uint64 // deltas that came again
-	Gaps        uint64 // messages that came before others they build on
+	Gaps        uint64 // messages that build on missing or collected changes
 	StatesSent  uint64 // states, or differences, to peers too far behind for deltas
 	Digests     uint64 // digests sent
 	Diffs       uint64 // received digests of nodes that lacked something
@@ -136,22 +136,27 @@ type Core struct {
 	nextAE    time.Time
 	now       time.Time
 	refusal   time.Time // when an evicted node may get the state again
-	failed    error     // ErrEvicted or ErrOutdated
+	failed    error     // ErrEvicted, ErrOutdated or unmerged
+	unmerged  error     // see Replay
 	started   bool
+	replayed  bool // the state comes from a journal, which may be an old copy
+	plain     bool // see updatePlain
 	metrics   Metrics
 }
 
 // peer is the state of another node.
 type peer struct {
-	id     coterie.NodeID
-	epoch  uint64        // its incarnation
-	sent   uint64        // our deltas up to this number were sent
-	resend time.Time     // when to send unacknowledged deltas again; zero if all are acknowledged
-	wait   time.Duration // from one resend to the next
-	agreed bool
-	heard  bool   // since it was last asked for its digest
-	met    bool   // ever
-	view   uint64 // the members that it knows; 0 if it has not told
+	id      coterie.NodeID
+	epoch   uint64        // its incarnation
+	sent    uint64        // our deltas up to this number were sent
+	resend  time.Time     // when to send unacknowledged deltas again; zero if all are acknowledged
+	wait    time.Duration // from one resend to the next
+	agreed  bool
+	heard   bool      // since it was last asked for its digest
+	met     bool      // ever
+	view    uint64    // the members that it knows; 0 if it has not told
+	matched bool      // the local state has covered one of its versions since this node started
+	wanted  time.Time // when this node last asked for its whole state
 }
 
 // NewCore returns a Core that has not started. The error names the wrong field of Config.
@@ -208,6 +213,7 @@ func (c *Core) Tick(now time.Time) {
 	c.now = now
 	if !c.started {
 		c.started = true
+		c.failed = cmp.Or(c.failed, c.unmerged)
 		c.nextAE = now.Add(time.Duration(c.rng.Int64N(int64(c.cfg.AntiEntropy)) + 1))
 	}
 	c.tickParts(now)
@@ -229,6 +235,7 @@ func (c *Core) Tick(now time.Time) {
 
 // Ready sends the new deltas and ends the batch.
 func (c *Core) Ready() coterie.Ready {
+	c.updatePlain()
 	for i := range c.peers {
 		p := &c.peers[i]
 		if c.failed == nil && p.sent < c.log.Last() {

@@ -36,9 +36,12 @@
 // Nodes crash and restart with their journal. Messages may be lost, repeated, delayed and reordered. Nodes are not
 // Byzantine.
 //
-// A node that lost its journal must come back under a new id. If its journal is an older copy, the others know changes
-// of the node that the node itself does not know. It then stops with ErrOutdated.
-// A known fault: in rare runs with evictions and joins, a healthy node of a text also stops with this error.
+// A node that lost its journal must come back under a new id. An older copy of the journal has one of two effects:
+//   - The copy has all changes that this node has made. Then the node catches up, and may change the state at once.
+//     No change is lost, even if it depends on data that the others have collected.
+//   - The copy lacks changes of this node. Then the node stops with [ErrOutdated] when a peer shows these changes. The
+//     node compares only their number. If it has made as many new changes before, the states can differ unnoticed.
+//     So give a restored node a new id, unless you know that its copy is complete.
 //
 // The application evicts a node that stays away. From then on the others refuse its messages and send it the full
 // state. With this state it can begin again under a new id.

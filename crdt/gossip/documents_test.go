@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"testing"
 
@@ -18,16 +19,67 @@ import (
 type textDocument struct {
 	text.Text
 	history *text.History
+	kept    map[clock.Dot]bool // of all nodes: the characters that were inserted and never deleted
+	checked clock.Vector       // the version at the latest check of kept
+	refusal error              // of MergeBinary, since the latest check
 }
 
-func newTextDocument() document { return &textDocument{} }
+// textDocuments returns a function that makes the replicas of one text.
+func textDocuments() func() document {
+	kept := map[clock.Dot]bool{}
+	return func() document { return &textDocument{kept: kept} }
+}
 
-func (d *textDocument) replicated() gossip.Replicated { return &d.Text }
+func (d *textDocument) replicated() gossip.Replicated { return d }
 func (d *textDocument) version() string               { return d.Version().String() }
 func (d *textDocument) value() string                 { return d.String() }
-func (d *textDocument) check(id) error                { return nil }
+
+func (d *textDocument) MergeBinary(b []byte) error {
+	err := d.Text.MergeBinary(b)
+	d.refusal = errors.Join(d.refusal, err)
+	return err
+}
+
+// chars returns the names of the visible characters.
+func (d *textDocument) chars() map[clock.Dot]bool {
+	chars := make(map[clock.Dot]bool, d.Len())
+	for pos := range d.Len() {
+		chars[d.CharAt(pos)] = true
+	}
+	return chars
+}
+
+func (d *textDocument) check(id) (err error) {
+	if version := d.Version(); !d.checked.Covers(version) {
+		d.checked = version
+		visible := d.chars()
+		for c := range d.kept {
+			if version.Contains(c) && !visible[c] {
+				return fmt.Errorf("character %v is lost", c)
+			}
+		}
+	}
+	err, d.refusal = d.refusal, nil
+	return err
+}
 
 func (d *textDocument) edit(t *testing.T, rng *rand.Rand, by id) []byte {
+	before, own := d.chars(), d.Version().Get(by)
+	delta := d.draw(t, rng, by)
+	after := d.chars()
+	isNew := func(c clock.Dot) bool { return c.Node == by && c.Seq > own }
+	maps.DeleteFunc(d.kept, func(c clock.Dot, _ bool) bool {
+		return (before[c] && !after[c]) || isNew(c) // deleted now, or lost in a crash before it was durable
+	})
+	for c := range after {
+		if isNew(c) {
+			d.kept[c] = true
+		}
+	}
+	return delta
+}
+
+func (d *textDocument) draw(t *testing.T, rng *rand.Rand, by id) []byte {
 	if d.history == nil {
 		d.history = text.NewHistory(&d.Text, by)
 	}

@@ -34,6 +34,7 @@ func messages(t require.TestingT) (all [][]byte) {
 	c.sendAck("b", 1)
 	c.sendDigest("b", kindDigest)
 	c.Send("b", append(c.head(kindDiff), d...))
+	c.Send("b", c.head(kindWant))
 	for _, e := range c.Ready().Send {
 		all = append(all, e.Payload)
 	}

@@ -20,10 +20,16 @@ const (
 )
 
 // Replay restores a record.
+//
+// A truncated journal may begin with changes whose predecessors are gone. A later record with the whole state replaces
+// them. So an error in merging such a change counts only if no whole state follows. Then [Start] and [Core.Update]
+// return it, and the node does nothing.
 func (c *Core) Replay(record []byte) error {
 	if len(record) == 0 {
 		return errors.New("gossip: empty record")
 	}
+	c.replayed = true
+	defer c.updatePlain()
 	switch record[0] {
 	case recordEvicted:
 		c.evict(coterie.NodeID(record[1:]))
@@ -33,13 +39,20 @@ func (c *Core) Replay(record []byte) error {
 		c.view = c.viewOf()
 		return nil
 	case recordState: // stands for all before it, which the journal may still have
-		c.records = c.records[:0]
+		c.records, c.unmerged = c.records[:0], nil
 		if err := c.reset(); err != nil {
 			return err
 		}
 	}
 	c.records = append(c.records, record)
-	return c.restore(record)
+	err := c.restore(record)
+	if s, ok := c.cfg.State.(checker); ok && err != nil && record[0] == recordDelta && c.records[0][0] != recordState {
+		if c.unmerged == nil {
+			c.unmerged = fmt.Errorf("gossip: the journal has a change that cannot be merged: %w", err)
+		}
+		return s.CheckBinary(record[1:])
+	}
+	return err
 }
 
 // restore applies a record that is part of the state.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -27,8 +26,9 @@ const (
 	kindAnswer = 7 // a digest that answers one, and is not answered by another
 
 	// Nodes with the first version of this package do not know these kinds, and do not get them; see viewEntry.
-	kindPart = 8 // a part of a large message
-	kindGot  = 9 // which parts have arrived
+	kindPart = 8  // a part of a large message
+	kindGot  = 9  // which parts have arrived
+	kindWant = 10 // no content: asks for the whole state, as a kindDiff
 )
 
 type head struct {
@@ -133,7 +133,7 @@ func (c *Core) sendDigest(to coterie.NodeID, kind byte) {
 	c.metrics.Digests++
 }
 
-// Step handles a message.
+// Step handles a message. It returns an error for a malformed message, and for a sender that is no peer.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	r := wire.NewReader(payload)
@@ -146,7 +146,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	p := c.peer(from)
 	switch {
-	case h.kind < kindDeltas || h.kind > kindGot:
+	case h.kind < kindDeltas || h.kind > kindWant:
 		return fmt.Errorf("gossip: message of kind %d from %s", h.kind, from)
 	case c.failed != nil:
 		return nil
@@ -161,19 +161,20 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		}
 		return c.Step(now, from, whole)
 	}
-	if known, own := h.version.Get(c.cfg.ID), c.cfg.State.Version().Get(c.cfg.ID); known > own {
-		c.outdated(Outdated{By: from, Known: known, Own: own})
+	before := c.cfg.State.Version()
+	if known, own := h.version.Get(c.cfg.ID), before.Get(c.cfg.ID); known > own {
+		c.failed = ErrOutdated
+		c.Emit(Outdated{By: from, Known: known, Own: own})
 		return nil
 	}
 	c.hear(now, p, h)
 	comprised, err := c.handle(now, p, h, &r)
-	switch {
-	case errors.Is(err, crdt.ErrBehind):
-		c.outdated(Outdated{By: from})
-		return nil
-	case err != nil:
-		return fmt.Errorf("gossip: message from %s: %w", from, err)
+	if err != nil {
+		if err := c.recoverFrom(err, p, h, before); err != nil {
+			return fmt.Errorf("gossip: message from %s: %w", from, err)
+		}
 	}
+	p.matched = p.matched || c.cfg.State.Version().Covers(h.version)
 	for _, id := range h.evicted {
 		c.Evict(now, id)
 	}
@@ -190,19 +191,7 @@ func (c *Core) hear(now time.Time, p *peer, h head) {
 	if p.wait > c.cfg.Resend && !p.resend.IsZero() { // it is back
 		c.resendSoon(now, p)
 	}
-	if first := !p.met; first || p.view != h.view {
-		p.met, p.view = true, h.view
-		if s, ok := c.cfg.State.(interface{ Plain(plain bool) }); ok {
-			s.Plain(slices.ContainsFunc(c.peers, func(p peer) bool { return p.met && p.view == 0 }))
-		}
-	}
-	p.heard = true
-}
-
-// outdated stops the node, because others know changes of this node that the node itself lacks.
-func (c *Core) outdated(e Outdated) {
-	c.failed = ErrOutdated
-	c.Emit(e)
+	p.met, p.heard, p.view = true, true, h.view
 }
 
 // handle handles a message of a peer. The result comprised is true if the local state now has everything in the
@@ -231,8 +220,11 @@ func (c *Core) handle(now time.Time, p *peer, h head, r *wire.Reader) (comprised
 		return c.takeDigest(p, r.Rest(), false)
 	case kindGot:
 		return false, c.takeGot(now, p.id, r)
+	case kindWant:
+		return false, c.takeWant(p, r)
 	default: // kindDiff
-		return true, c.merge(p.id, r.Rest())
+		err := c.merge(p.id, r.Rest())
+		return err == nil, err
 	}
 }
 
@@ -311,7 +303,7 @@ func (c *Core) takeDigest(p *peer, digest []byte, answer bool) (same bool, err e
 		return false, err
 	}
 	diff, err := c.cfg.State.AppendDiff(nil, digest)
-	if errors.Is(err, crdt.ErrBehind) { // perhaps an old message; else the sender sees by the whole state that it is
+	if errors.Is(err, crdt.ErrBehind) { // the message is old, or the sender has missed a collection
 		diff, err = c.cfg.State.AppendBinary(nil)
 	}
 	if err != nil {
@@ -400,7 +392,7 @@ func (c *Core) Describe(payload []byte) string {
 	if err != nil {
 		return err.Error()
 	}
-	names := [...]string{"?", "deltas", "state", "ack", "digest", "diff", "refuse", "answer", "part", "got"}
+	names := [...]string{"?", "deltas", "state", "ack", "digest", "diff", "refuse", "answer", "part", "got", "want"}
 	name := names[0]
 	if int(h.kind) < len(names) {
 		name = names[h.kind]

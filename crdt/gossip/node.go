@@ -72,6 +72,9 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
+	if core.unmerged != nil { // only Replay writes it, and Replay has ended
+		return nil, errors.Join(core.unmerged, n.Close())
+	}
 	return n, nil
 }
 

@@ -1,6 +1,7 @@
 package gossip_test
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/gossip"
 	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -25,49 +27,44 @@ type document interface {
 	// version tells apart states that may have different values.
 	version() string
 	value() string
-	// check reports whether what by has put there, and not taken out since, is there.
+	// check returns an error if an element that was added and not removed is missing at node by. It returns
+	// crdt.ErrBehind once after the document has refused a change.
 	check(by id) error
 }
 
 // swarm is a group of nodes that edit one document while everything goes wrong: a third of the messages is lost, links
 // flap, nodes crash, come back from an old copy, leave, are evicted, and return under a new name.
 type swarm struct {
-	t       *testing.T
-	world   *sim.World
-	make    func() document
-	members []id // not evicted
-	docs    map[id]document
-	old     map[id]bool // the disk was replaced by an older copy
-	evicted map[id]bool
-	touched map[id]bool
-	seen    map[id][2]string // the version and value of each node
-	err     error
-	names   int
+	t        *testing.T
+	world    *sim.World
+	make     func() document
+	members  []id // not evicted
+	docs     map[id]document
+	backups  map[id]*backup // that will be restored
+	restored bool           // some node has returned from a backup
+	old      map[id]bool    // it has returned from a backup without some of its own changes
+	evicted  map[id]bool
+	touched  map[id]bool
+	seen     map[id][2]string // the version and value of each node
+	err      error
+	names    int
 }
 
-// patient is a Core that notes what it refuses, and forgets the end of its journal if it is to come from an old copy.
+// backup is a copy of a node's disk.
+type backup struct {
+	disk     sim.DiskCopy
+	rests    bool // the node makes no changes until the restore
+	outdated bool // the node has made changes since
+}
+
+// patient is a Core that notes its events and its errors.
 type patient struct {
 	*gossip.Core
-	s       *swarm
-	id      id
-	records [][]byte
-}
-
-func (p *patient) Replay(record []byte) error {
-	if p.s.old[p.id] {
-		p.records = append(p.records, record)
-		return nil
-	}
-	return p.Core.Replay(record)
+	s  *swarm
+	id id
 }
 
 func (p *patient) Tick(now time.Time) {
-	for _, r := range p.records[:len(p.records)/2] {
-		if err := p.Core.Replay(r); err != nil {
-			p.s.fail(fmt.Errorf("%s replays an old copy: %w", p.id, err))
-		}
-	}
-	p.records = nil
 	p.s.touched[p.id] = true
 	p.Core.Tick(now)
 }
@@ -161,18 +158,63 @@ func (s *swarm) tellEvictions() {
 	}
 }
 
-func (s *swarm) edit() {
-	n := s.members[s.world.Rand().IntN(len(s.members))]
+// edit makes a change at node n, if it is up.
+func (s *swarm) edit(n id) {
 	_ = s.world.Do(n, func(now time.Time, core coterie.Core) {
-		if s.old[n] { // it may be stopped any time
+		b := s.backups[n]
+		if s.old[n] || s.evicted[n] || (b != nil && b.rests) { // an old node would reuse the names of its lost changes
 			return
 		}
 		if delta := s.docs[n].edit(s.t, s.world.Rand(), n); delta != nil {
 			s.touched[n] = true
 			require.NoError(s.t, core.(*patient).Update(now, delta))
+			if b != nil {
+				b.outdated = true
+			}
 		}
 	})
 }
+
+// backUp copies the disk of a node, and restores the copy after a time. Then the node is edited before its first
+// contact. If the copy has all changes of the node, the node counts as healthy.
+func (s *swarm) backUp(n id, after time.Duration) {
+	w := s.world
+	if s.backups[n] != nil {
+		return
+	}
+	w.Crash(n) // so that each change is in the copy or lost
+	b := &backup{disk: w.CopyDisk(n), rests: w.Rand().IntN(4) > 0}
+	s.backups[n] = b
+	w.Restart(n)
+	w.After(after, func() {
+		delete(s.backups, n)
+		w.Crash(n)
+		require.True(s.t, w.RestoreDisk(n, b.disk))
+		s.restored, s.old[n] = true, s.old[n] || b.outdated
+		w.Restart(n)
+		for range w.Rand().IntN(5) {
+			s.edit(n)
+		}
+	})
+}
+
+// disturb draws a fault of one member. The faults end before the time left is over.
+func (s *swarm) disturb(left time.Duration, restores bool) {
+	w := s.world
+	s.join()
+	n, after := s.member(), time.Duration(w.Rand().Int64N(int64(min(left, 20*time.Second))))
+	switch what := w.Rand().IntN(40); {
+	case what == 0:
+		s.replace(n)
+	case what == 1:
+		w.Crash(n)
+		w.After(after, func() { w.Restart(n) })
+	case what < 6 && restores:
+		s.backUp(n, after)
+	}
+}
+
+func (s *swarm) member() id { return s.members[s.world.Rand().IntN(len(s.members))] }
 
 // check is the invariant after each event.
 func (s *swarm) check(*sim.World) error {
@@ -188,7 +230,8 @@ func (s *swarm) check(*sim.World) error {
 				return fmt.Errorf("at version %q, %s has %q, and %s %q", version, n, value, m, other[1])
 			}
 		}
-		if err := doc.check(n); err != nil {
+		// Only an old copy can make a change that is refused at first.
+		if err := doc.check(n); err != nil && (!s.restored || !errors.Is(err, crdt.ErrBehind)) {
 			return fmt.Errorf("%s: %w", n, err)
 		}
 	}
@@ -213,7 +256,7 @@ func play(t *testing.T, seed uint64, length time.Duration, doc func() document) 
 	require.NoError(t, err)
 	s := &swarm{
 		t: t, world: w, make: doc, docs: map[id]document{}, old: map[id]bool{}, evicted: map[id]bool{}, touched: map[id]bool{},
-		seen: map[id][2]string{},
+		seen: map[id][2]string{}, backups: map[id]*backup{},
 	}
 	for range 3 + w.Rand().IntN(2) {
 		s.add()
@@ -222,26 +265,10 @@ func play(t *testing.T, seed uint64, length time.Duration, doc func() document) 
 	first := slices.Clone(s.members)
 	require.NoError(t, w.Apply(sim.DrawSchedule(seed, sim.Limits{Nodes: first, Length: length, MaxFor: 3 * time.Second, MaxLoss: 0.5})))
 	for at := time.Duration(0); at < length; at += time.Duration(w.Rand().Int64N(int64(time.Second))) {
-		w.After(at, s.edit)
+		w.After(at, func() { s.edit(s.member()) })
 	}
 	for at := time.Second; at < length; at += time.Second {
-		w.After(at, func() {
-			s.join()
-			n := s.members[w.Rand().IntN(len(s.members))]
-			switch w.Rand().IntN(40) {
-			case 0:
-				s.replace(n)
-			case 1:
-				if w.Up(n) && len(s.old) == len(s.evicted) {
-					w.Crash(n)
-					s.old[n] = true
-					w.Restart(n)
-				}
-			case 2:
-				w.Crash(n)
-				w.After(time.Duration(w.Rand().Int64N(int64(20*time.Second))), func() { w.Restart(n) })
-			}
-		})
+		w.After(at, func() { s.disturb(length-at, at > length/3) })
 	}
 	require.NoError(t, w.Run(length))
 	for _, n := range slices.Clone(s.members) {
@@ -270,7 +297,7 @@ func play(t *testing.T, seed uint64, length time.Duration, doc func() document) 
 //	COTERIE_SOAK=1 go test -timeout 0 -run TestSwarm ./crdt/gossip
 func TestSwarmOfTexts(t *testing.T) {
 	simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
-		play(t, seed, swarmTime(), newTextDocument)
+		play(t, seed, swarmTime(), textDocuments())
 	})
 }
 
@@ -285,5 +312,5 @@ func swarmTime() time.Duration {
 	if testsize.Soak() {
 		return 10 * time.Minute
 	}
-	return 30 * time.Second
+	return 2 * time.Minute
 }

@@ -1,0 +1,61 @@
+package gossip
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// A node that runs on an old copy of its journal has forgotten its word. Its changes can depend on data that the
+// others have collected. Some nodes may still have this data and accept the changes, so the other nodes must accept
+// them too. They get the data back from the whole state of a node with the changes.
+
+// recoverFrom handles the error of a peer's message. It returns the error, unless the message depends on collected
+// data. The argument before is the local version before the message.
+func (c *Core) recoverFrom(err error, p *peer, h head, before clock.Vector) error {
+	if !before.Covers(c.cfg.State.Version()) { // a part was merged, and no record describes that part
+		c.compact()
+		c.Emit(Merged{p.id})
+	}
+	if p.view == 0 || !errors.Is(err, crdt.ErrBehind) {
+		return err
+	}
+	c.metrics.Gaps++
+	// The state of a peer that lacks collected events is of no use yet. That peer catches up by anti-entropy.
+	if h.version.Covers(c.frontier) && !c.now.Before(p.wanted.Add(c.cfg.AntiEntropy)) {
+		p.wanted = c.now
+		c.Send(p.id, c.head(kindWant))
+	}
+	return nil
+}
+
+// takeWant sends the whole state to a peer that cannot merge the changes of this node without it.
+func (c *Core) takeWant(p *peer, r *wire.Reader) error {
+	if err := r.Done(); err != nil {
+		return err
+	}
+	b, err := c.cfg.State.AppendBinary(c.head(kindDiff))
+	if err != nil {
+		return err
+	}
+	c.dispatch(p.id, b, true)
+	c.metrics.StatesSent++
+	return nil
+}
+
+// updatePlain tells a text whether its undo must insert copies; see text.Text.Plain. It must while a peer runs the
+// first version of this package. After a restart it also must until the state has caught up with each peer.
+func (c *Core) updatePlain() {
+	s, ok := c.cfg.State.(interface{ Plain(plain bool) })
+	if !ok {
+		return
+	}
+	plain := slices.ContainsFunc(c.peers, func(p peer) bool { return (p.met && p.view == 0) || (c.replayed && !p.matched) })
+	if plain != c.plain {
+		c.plain = plain
+		s.Plain(plain)
+	}
+}
