@@ -61,10 +61,12 @@ func TestTypingBesideCollectedCharactersIsKept(t *testing.T) {
 			require.ErrorIs(t, x.Merge(whole(t, old)), ErrBehind, "the sender must learn of the deletion first")
 			require.NoError(t, x.check())
 			require.Equal(t, "hello", x.String())
+			third := x.Clone()
 			repair(t, x, old, "hello!")
+			require.NoError(t, third.Merge(insert(t, x, "b", 5, " ")), "the tombstones get no further children")
 
-			remove(t, x, "b", 5, 1)
-			require.Greater(t, x.Stable(x.Version(), x.Version()), 1, "the tombstones are collected again")
+			remove(t, x, "b", 5, 2)
+			require.Greater(t, x.Stable(x.Version(), x.Version()), 2, "the tombstones are collected again")
 		}
 	}
 }
@@ -100,6 +102,23 @@ func TestAbsentReplicaLearnsOfAnUndo(t *testing.T) {
 	repair(t, &x, old, "hello")
 }
 
+// Characters are deleted, restored and deleted again. Two old copies saw them before and after the restoration.
+func TestOldCopiesDoNotReviveEachOther(t *testing.T) {
+	var x Text
+	insert(t, &x, "a", 0, "hello???")
+	before := x.Clone()
+	h := NewHistory(&x, "a")
+	_, err := h.Delete(5, 3)
+	require.NoError(t, err)
+	undo(t, h)
+	after := x.Clone()
+	remove(t, &x, "a", 5, 3)
+	require.Equal(t, 3, x.Stable(x.Version(), x.Version()))
+	require.NoError(t, before.Merge(whole(t, &x)))
+	require.NoError(t, before.Merge(whole(t, after)))
+	repair(t, before, after, "hello")
+}
+
 // A difference that is late repeats operations whose characters have been collected since.
 func TestLateDifferenceIsHarmless(t *testing.T) {
 	var x, y Text
@@ -119,7 +138,7 @@ func TestLateDifferenceIsHarmless(t *testing.T) {
 func TestDifferenceDeletesWhatAnOldCopyBrought(t *testing.T) {
 	x, old := collectedWithout(t)
 	var fresh Text
-	insert(t, &fresh, "n", 0, "!")
+	require.NoError(t, x.Merge(insert(t, &fresh, "n", 0, "!")))
 	d, err := x.Since(fresh.Version())
 	require.NoError(t, err)
 	require.NoError(t, fresh.Merge(whole(t, old)))
