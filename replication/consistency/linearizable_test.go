@@ -183,6 +183,27 @@ func TestChecksEndWithTheirContext(t *testing.T) {
 	}
 }
 
+// The search has 2^40 states, and its context ends during the thousandth step.
+func TestSequentialStopsItsSearch(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	steps := 0
+	r, err := Sequential(ctx, hardKey("hard", 40), Model[int64, CounterIn, int64]{
+		Init:  func() int64 { return 0 },
+		Equal: func(a, b int64) bool { return a == b },
+		Step: func(sum int64, in CounterIn, _ *int64) (int64, bool) {
+			if steps++; steps == 1000 {
+				cancel()
+			}
+			require.Less(t, steps, 200_000)
+			return sum + in.Delta, in.Kind == CounterAdd
+		},
+	})
+	require.NoError(t, err)
+	require.Equal(t, Unknown, r.Verdict)
+	require.GreaterOrEqual(t, steps, 1000)
+}
+
 // allocated returns the bytes that f allocates.
 func allocated(f func()) uint64 {
 	var before, after runtime.MemStats

@@ -226,7 +226,7 @@ func TestImpostorAtThePeersAddress(t *testing.T) {
 	}
 }
 
-// A length that nobody means to send is refused before anything is allocated for it.
+// A length that nobody means to send ends the connection when the header arrives.
 func TestFrameOf4GiBIsRefused(t *testing.T) {
 	v := newVictim(t, Config{})
 	v.befriend(t, nil)
