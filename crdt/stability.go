@@ -10,8 +10,7 @@ import (
 )
 
 // ErrBehind is returned for a state that lacks events that another replica has already collected. The state belongs to
-// an evicted replica, or was restored from an old copy. The replica must begin again from the full state, under a new
-// id.
+// an evicted replica, or was restored from an old copy. That replica must merge the whole state of another replica.
 var ErrBehind = errors.New("crdt: behind what was collected")
 
 // Stability computes which events are causally stable, by the rule of the package comment. All types of this package,
