@@ -54,9 +54,6 @@ func (b *block) visible() int {
 	return int(b.n)
 }
 
-// stride is the number of character numbers that share an entry of the replica's table.
-const stride = 64
-
 // allocBlock stores a block in the arena and returns its index.
 func (t *Text) allocBlock(b block) uint32 {
 	if n := len(t.freeBlocks); n > 0 {
@@ -85,53 +82,6 @@ func (t *Text) byteAt(b *block, k uint32) uint32 {
 	return n
 }
 
-// lookup returns the block that contains a character and the character's index in it, or 0.
-func (t *Text) lookup(c charID) (at, k uint32) {
-	if h := t.lastLookup; h != 0 {
-		if b := &t.blocks[h]; b.replica == c.replica && c.seq >= b.seq && c.seq-b.seq < b.n {
-			return h, c.seq - b.seq
-		}
-	}
-	table := t.replicas[c.replica].table
-	i := c.seq / stride
-	if int(i) >= len(table) {
-		return 0, 0
-	}
-	for at = table[i]; at != 0; at = t.blocks[at].later {
-		b := &t.blocks[at]
-		if b.seq > c.seq {
-			return 0, 0
-		}
-		if c.seq-b.seq < b.n {
-			t.lastLookup = at
-			return at, c.seq - b.seq
-		}
-	}
-	return 0, 0
-}
-
-// enter sets the entries of a replica's table for the numbers from..to, which are in block at. Each entry names a block
-// at or before the first character with one of the entry's numbers.
-func (t *Text) enter(at, from, to uint32) {
-	r := &t.replicas[t.blocks[at].replica]
-	for int(to/stride) >= len(r.table) {
-		r.table = append(r.table, at)
-	}
-	for i := (from + stride - 1) / stride; i <= to/stride; i++ {
-		r.table[i] = at
-	}
-}
-
-// redirect changes table entries that lead to a block for numbers beyond it, because the blocks between were dropped.
-// They then lead to the block given by instead.
-func (t *Text) redirect(at, instead uint32) {
-	b := &t.blocks[at]
-	table := t.replicas[b.replica].table
-	for i := int(b.last().seq/stride) + 1; i < len(table) && table[i] == at; i++ {
-		table[i] = instead
-	}
-}
-
 // appendBlock adds a new block with the next characters of its replica.
 func (t *Text) appendBlock(b block) uint32 {
 	at := t.allocBlock(b)
@@ -143,7 +93,7 @@ func (t *Text) appendBlock(b block) uint32 {
 		r.oldest = at
 	}
 	r.newest = at
-	t.enter(at, b.seq, b.seq+b.n-1)
+	t.enterBlock(at)
 	return at
 }
 
@@ -255,7 +205,6 @@ func (t *Text) absorb(at, other uint32) {
 	leaf := c.leaf
 	t.tree.remove(leaf, t.tree.nodes[leaf].slotOf(other))
 	t.enter(at, from, to)
-	t.redirect(other, at)
 	t.freeBlock(other)
 }
 

@@ -189,9 +189,6 @@ func (t *Text) takeOp(o op) error {
 		return t.pending.keep(id, seq, Delta{op: o})
 	}
 	if o.n > 0 {
-		if t.sparse(o.id, o.seq) > maxSparse {
-			return fmt.Errorf("%w: a gap before %s:%d", ErrTooLarge, o.id, o.seq)
-		}
 		if err := t.checkParent(&o); err != nil {
 			return err
 		}
@@ -325,7 +322,7 @@ func (t *Text) killSpan(s span, by death, byID coterie.NodeID) {
 	for s.n > 0 {
 		at, k := t.lookup(charID{h, s.seq})
 		if at == 0 { // dropped, or no character
-			skip := min(t.gap(h, s.seq), s.n)
+			skip := t.gap(h, s.seq, s.n)
 			s.seq, s.n = s.seq+skip, s.n-skip
 			continue
 		}
@@ -353,27 +350,3 @@ func (t *Text) killSpan(s span, by death, byID coterie.NodeID) {
 		s.seq, s.n = s.seq+m, s.n-m
 	}
 }
-
-// gap returns the distance from a number without a character to the next number with one.
-func (t *Text) gap(h, seq uint32) uint32 {
-	r := &t.replicas[h]
-	if int(seq/stride) < len(r.table) {
-		for at := r.table[seq/stride]; at != 0; at = t.blocks[at].later {
-			if b := &t.blocks[at]; b.seq > seq {
-				return b.seq - seq
-			}
-		}
-	}
-	return maxSeq
-}
-
-// sparse returns how many numbers lie between the newest character of a replica and a new one. Tables need memory for
-// these numbers, so their number is limited.
-func (t *Text) sparse(id coterie.NodeID, seq uint32) uint32 {
-	if h := t.known(id); h != 0 && t.replicas[h].newest != 0 {
-		return seq - min(seq, t.blocks[t.replicas[h].newest].last().seq)
-	}
-	return seq
-}
-
-const maxSparse = 1 << 26

@@ -150,7 +150,7 @@ func (t *Text) part(s *span) (at, k, n uint32, name charID) {
 	if at, k = t.lookup(name); at != 0 {
 		n = min(n, t.blocks[at].n-k)
 	} else {
-		n = min(n, t.gap(name.replica, name.seq))
+		n = t.gap(name.replica, name.seq, n)
 	}
 	s.seq, s.n = s.seq+n, s.n-n
 	return at, k, n, name

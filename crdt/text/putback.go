@@ -154,9 +154,6 @@ func (t *Text) putBack(runs []op) {
 		previous[h] = added[i]
 		t.graves = append(t.graves, b.first())
 	}
-	for h := range previous {
-		t.reindex(h)
-	}
 	for _, at := range added {
 		b := t.blocks[at]
 		p, k := t.lookup(charID{b.parentReplica, b.parentSeq})
@@ -164,7 +161,8 @@ func (t *Text) putBack(runs []op) {
 	}
 }
 
-// enlist inserts a block into the list of its replica. The search begins after the block from, or at the head for 0.
+// enlist inserts a block into the list and the table of its replica. The search for its place begins after the block
+// from, or at the head for 0.
 func (t *Text) enlist(at, from uint32) {
 	b := &t.blocks[at]
 	link := &t.replicas[b.replica].oldest
@@ -175,14 +173,8 @@ func (t *Text) enlist(at, from uint32) {
 		link = &t.blocks[*link].later
 	}
 	b.later, *link = *link, at
-}
-
-// reindex builds the table of replica h from its list of blocks.
-func (t *Text) reindex(h uint32) {
-	r := &t.replicas[h]
-	r.table = r.table[:0]
-	for at := r.oldest; at != 0; at = t.blocks[at].later {
-		r.newest = at
-		t.enter(at, t.blocks[at].seq, t.blocks[at].last().seq)
+	if b.later == 0 {
+		t.replicas[b.replica].newest = at
 	}
+	t.enterBlock(at)
 }

@@ -72,7 +72,7 @@ func (t *Text) each(s span, f func(at, k, m uint32)) {
 		at, k := t.lookup(charID{h, s.seq})
 		m := uint32(0)
 		if at == 0 { // dropped, or no character
-			m = min(t.gap(h, s.seq), s.n)
+			m = t.gap(h, s.seq, s.n)
 		} else {
 			m = min(t.blocks[at].n-k, s.n)
 			f(at, k, m)

@@ -107,66 +107,28 @@ func (t *Text) unlink(at uint32) (parent uint32) {
 
 // sweep removes blocks from the lists and tables of their replicas.
 func (t *Text) sweep(gone []uint32) {
-	slices.SortFunc(gone, func(a, b uint32) int { return cmp.Compare(t.blocks[a].seq, t.blocks[b].seq) })
-	survivors := make(map[uint32]uint32) // by handle: the oldest block that stays, or 0
-	for _, at := range gone {
-		if h := t.blocks[at].replica; t.replicas[h].oldest == at {
-			survivors[h] = t.firstLinked(at)
-		}
-	}
+	slices.SortFunc(gone, func(a, b uint32) int {
+		return cmp.Or(cmp.Compare(t.blocks[a].replica, t.blocks[b].replica), cmp.Compare(t.blocks[a].seq, t.blocks[b].seq))
+	})
+	var prev, next uint32 // the neighbours of the block that was removed last
 	for _, at := range gone {
 		b := &t.blocks[at]
 		r := &t.replicas[b.replica]
-		prev := t.earlier(at)
+		if at != next { // else the search would cross the same gap again
+			prev = t.earlier(at)
+		}
+		next = b.later
 		if prev == 0 {
-			r.oldest = b.later
+			r.oldest = next
 		} else {
-			t.blocks[prev].later = b.later
+			t.blocks[prev].later = next
 		}
 		if r.newest == at {
 			r.newest = prev
 		}
-		// Entries that lead to the block must lead to a neighbour that stays, so that each entry changes only once.
-		instead := cmp.Or(prev, survivors[b.replica])
-		for i := int(b.last().seq / stride); i >= 0 && (r.table[i] == at || uint32(i)*stride >= b.seq); i-- {
-			if r.table[i] == at {
-				r.table[i] = instead
-			}
-		}
-		t.redirect(at, instead)
-		if r.oldest == 0 {
-			r.table = nil
-		}
+		t.withdraw(at)
 		t.freeBlock(at)
 	}
-}
-
-// firstLinked returns the first block of a replica, from at on, that unlink has not removed, or 0.
-func (t *Text) firstLinked(at uint32) uint32 {
-	for at != 0 && t.blocks[at].leaf == 0 {
-		at = t.blocks[at].later
-	}
-	return at
-}
-
-// earlier returns the previous block of the same replica, by number, or 0.
-func (t *Text) earlier(at uint32) uint32 {
-	b := &t.blocks[at]
-	r := &t.replicas[b.replica]
-	if r.oldest == at {
-		return 0
-	}
-	p := r.oldest
-	for i := int(b.seq / stride); i >= 0; i-- {
-		if x := r.table[i]; t.blocks[x].seq < b.seq {
-			p = x
-			break
-		}
-	}
-	for t.blocks[p].later != at {
-		p = t.blocks[p].later
-	}
-	return p
 }
 
 // Version returns the operations in the text, as a number for each replica.

@@ -63,6 +63,10 @@ func (t *Text) applyNews(o *op, known uint32) {
 // upTo returns the characters of an insertion up to a number, which must not be below o.seq.
 func (o *op) upTo(last uint32) span { return span{o.id, o.seq, min(o.last(), last) - o.seq + 1} }
 
+// maxNews limits the operations that a state stands for. A few bytes can claim them, and each 65,536 need a page of a
+// table, even if they were collected.
+const maxNews = 1 << 36
+
 // checkState checks that a state can be applied as a whole. Parents must come before their children, and the numbers
 // of one replica must be in order. No number may exceed the version that the state claims.
 func (t *Text) checkState(d *Delta) error {
@@ -70,10 +74,10 @@ func (t *Text) checkState(d *Delta) error {
 		return fmt.Errorf("text: frontier %v is beyond its state %v", d.gone, d.upto)
 	}
 	inserted := make(map[coterie.NodeID][]span)
-	size, gaps := len(t.bytes), uint64(0)
+	size, news := len(t.bytes), uint64(0)
 	for id, n := range d.upto.All() {
-		if n > maxSeq {
-			return fmt.Errorf("%w: operation %d of %s", ErrTooLarge, n, id)
+		if news += n - min(n, d.base.Get(id)); n > maxSeq || news > maxNews {
+			return fmt.Errorf("%w: operation %d of %s, in a state of %d or more", ErrTooLarge, n, id, news)
 		}
 	}
 	within := func(id coterie.NodeID, last uint32) bool { return uint64(last) <= d.upto.Get(id) }
@@ -94,15 +98,8 @@ func (t *Text) checkState(d *Delta) error {
 			continue
 		}
 		of := inserted[o.id]
-		if n := len(of); n == 0 {
-			gaps += uint64(t.sparse(o.id, o.seq))
-		} else if end := of[n-1].seq + of[n-1].n; end <= o.seq {
-			gaps += uint64(o.seq - end)
-		} else {
+		if n := len(of); n > 0 && of[n-1].seq+of[n-1].n > o.seq {
 			return fmt.Errorf("text: %s:%d out of order", o.id, o.seq)
-		}
-		if gaps > maxSparse {
-			return fmt.Errorf("%w: %d numbers without a character", ErrTooLarge, gaps)
 		}
 		// A parent with a known number may have been collected. The method needed judges such parents.
 		if o.parentSeq == 0 || (!holds(inserted[o.parentID], o.parentSeq) && !t.has(o.parentID, o.parentSeq)) {

@@ -21,6 +21,7 @@ var (
 	ErrRange = errors.New("text: out of range")
 	// ErrTooLarge is returned at these limits; the operation was not done:
 	//   - 2^32-1 operations of one replica, where each inserted character counts as one
+	//   - 2^36 operations of all replicas in one Delta of Since
 	//   - 4 GiB of text
 	//   - MaxPending waiting deltas, or 64 MiB of them
 	ErrTooLarge = fmt.Errorf("text: %w", coterie.ErrTooLarge)
@@ -73,9 +74,9 @@ type Text struct {
 // replica is the state of one author.
 type replica struct {
 	id             coterie.NodeID
-	upto           uint32   // operations 1..upto are applied
-	table          []uint32 // see Text.enter
-	oldest, newest uint32   // blocks by number
+	upto           uint32 // operations 1..upto are applied
+	table          table
+	oldest, newest uint32 // blocks by number
 }
 
 // hint stores the block of the latest local change and the number of visible characters before it. Most changes are
@@ -366,7 +367,7 @@ func (t *Text) Clone() *Text {
 		tree: tree{nodes: slices.Clone(t.tree.nodes), root: t.tree.root, free: slices.Clone(t.tree.free)},
 	}
 	for h := range c.replicas {
-		c.replicas[h].table = slices.Clone(c.replicas[h].table)
+		c.replicas[h].table = c.replicas[h].table.clone()
 	}
 	return c
 }

@@ -2,6 +2,7 @@ package text
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -57,13 +58,18 @@ func (t *Text) check() error {
 	}
 	listed := 1
 	for h := 1; h < len(t.replicas); h++ {
-		for i, at := range t.replicas[h].table {
-			if b := &t.blocks[at]; b.n == 0 || b.replica != uint32(h) {
-				return fmt.Errorf("entry %d of replica %d leads to block %d, which is not its own", i, h, at)
+		r, want, newest := &t.replicas[h], table{}, uint32(0)
+		for at := r.oldest; at != 0; at = t.blocks[at].later {
+			listed, newest = listed+1, at
+			for i := t.blocks[at].seq / stride; i <= t.blocks[at].last().seq/stride; i++ {
+				if want.get(i) == 0 {
+					want.set(i, at)
+				}
 			}
 		}
-		for at := t.replicas[h].oldest; at != 0; at = t.blocks[at].later {
-			listed++
+		want = append(want, make(table, max(len(r.table)-len(want), 0))...)
+		if newest != r.newest || !slices.EqualFunc(r.table, want, slices.Equal) {
+			return fmt.Errorf("replica %d has the table %v up to block %d, not %v up to %d", h, r.table, r.newest, want, newest)
 		}
 	}
 	if listed != count {
