@@ -81,7 +81,7 @@ func decoded(k kind, err error) error {
 
 // appendElem appends an element. Strings are encoded as their bytes, and numbers as varints or 8 bytes. Types with a
 // BinaryAppender or BinaryMarshaler use that, and all others are encoded as JSON. It returns an error for elements
-// that JSON would change.
+// that decoding would change.
 func appendElem[E any](b []byte, e E) ([]byte, error) {
 	switch v := any(&e).(type) {
 	case *string:
@@ -95,10 +95,17 @@ func appendElem[E any](b []byte, e E) ([]byte, error) {
 	case *struct{}:
 		return b, nil
 	case encoding.BinaryAppender:
-		return v.AppendBinary(b)
+		whole, err := v.AppendBinary(b)
+		if err != nil {
+			return b, err
+		}
+		return whole, checkBinary(whole[len(b):], e)
 	case encoding.BinaryMarshaler:
 		p, err := v.MarshalBinary()
-		return append(b, p...), err
+		if err != nil {
+			return b, err
+		}
+		return append(b, p...), checkBinary(p, e)
 	}
 	switch v := reflect.ValueOf(&e).Elem(); v.Kind() {
 	case reflect.String:

@@ -72,9 +72,11 @@
 //
 // Strings and []byte are encoded as their bytes, and integers as varints. Types with a BinaryAppender or
 // BinaryMarshaler use that, and all others are encoded as JSON. Decoding must give back an equal element. For this
-// reason each time.Time is stored in UTC, without its monotonic reading. MarshalBinary returns an error for other
-// elements that decoding would change, such as structs with unexported fields or invalid UTF-8. The error names the
-// type and the field.
+// reason each time.Time is stored in UTC, without its monotonic reading. A time behind a pointer, slice or map is
+// memory of the caller: it keeps its offset, and other replicas get the same instant.
+//
+// MarshalBinary returns an error for other elements that decoding would change. Examples are unexported fields, invalid
+// UTF-8, and fields beside an embedded time.Time. The error names the type and the field.
 //
 // Replicas are trusted: a Byzantine replica can remove or forge any data. Several goroutines may read a value at once,
 // but a change excludes all other access.

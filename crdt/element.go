@@ -1,10 +1,12 @@
 package crdt
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"fmt"
 	"math"
+	"math/bits"
 	"reflect"
 	"sync"
 	"time"
@@ -114,24 +116,43 @@ func appendJSON[E any](b []byte, e E) ([]byte, error) {
 	if err := json.Unmarshal(p, &back); err != nil {
 		return b, fmt.Errorf("element of type %T: %w", e, err)
 	}
-	if where, same := unchanged(reflect.ValueOf(&e).Elem(), reflect.ValueOf(&back).Elem()); !same {
-		if where == "" {
-			where = "its value"
-		}
-		return b, fmt.Errorf("element of type %T: decoding would change %s", e, where)
+	if err := checkUnchanged(e, back); err != nil {
+		return b, err
 	}
 	return append(b, p...), nil
 }
 
-// unchanged reports whether a value is the same after JSON encoding and decoding. If not, it also returns the field
-// that differs. Numbers in interfaces become floats, and an empty slice or map may become nil; these do not count as
-// changes. It trusts types with their own JSON or text encoding.
-func unchanged(a, b reflect.Value) (where string, same bool) {
-	if encodesItself(a.Type()) {
-		return "", true
+// checkBinary returns an error if b, the element's own binary encoding, may come from an embedded field and loses
+// other fields.
+func checkBinary[E any](b []byte, e E) error {
+	if !embedsEncoder(reflect.TypeFor[E]()) {
+		return nil
 	}
+	back, err := readElem[E](b)
+	if err != nil {
+		return fmt.Errorf("element of type %T: %w", e, err)
+	}
+	return checkUnchanged(e, back)
+}
+
+// checkUnchanged returns an error that names the first difference between an element and its decoded form.
+func checkUnchanged[E any](e, back E) error {
+	where, same := unchanged(reflect.ValueOf(&e).Elem(), reflect.ValueOf(&back).Elem())
+	if same {
+		return nil
+	}
+	return fmt.Errorf("element of type %T: decoding would change %s", e, cmp.Or(where, "its value"))
+}
+
+// unchanged reports whether a value is the same after encoding and decoding. If not, it also returns the field that
+// differs. Numbers in interfaces become floats, and an empty slice or map may become nil; these do not count as changes.
+// It trusts types with their own JSON or text encoding.
+func unchanged(a, b reflect.Value) (where string, same bool) {
 	if a.Kind() != b.Kind() {
 		return "", number(a) == number(b)
+	}
+	if encodesItself(a.Type()) && !embedsEncoder(a.Type()) {
+		return "", a.Type() == b.Type() // in an interface it comes back as a plain string or map
 	}
 	switch a.Kind() {
 	case reflect.Struct:
@@ -152,7 +173,7 @@ func unchanged(a, b reflect.Value) (where string, same bool) {
 		}
 		return "", true
 	case reflect.Map:
-		if a.Len() != b.Len() {
+		if a.Len() != b.Len() || a.Type().Key() != b.Type().Key() {
 			return "", false
 		}
 		for _, k := range a.MapKeys() {
@@ -188,12 +209,27 @@ func encodesItself(t reflect.Type) bool {
 	return p.Implements(reflect.TypeFor[json.Marshaler]()) || p.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
-// number returns a number as JSON represents it, and NaN for every other value.
+// embedsEncoder reports whether a struct embeds a type such as time.Time beside other fields. The promoted methods of
+// that type encode only the embedded field.
+func embedsEncoder(t reflect.Type) bool {
+	if t.Kind() != reflect.Struct || t.NumField() < 2 {
+		return false
+	}
+	for f := range t.Fields() {
+		if f.Anonymous && encodesItself(f.Type) {
+			return true
+		}
+	}
+	return false
+}
+
+// number returns a number that a float64 holds exactly, and NaN for every other value.
 func number(v reflect.Value) float64 {
+	exact := func(n uint64) bool { return bits.Len64(n)-bits.TrailingZeros64(n) <= 53 }
 	switch {
-	case v.CanInt():
+	case v.CanInt() && exact(uint64(max(v.Int(), -v.Int()))):
 		return float64(v.Int())
-	case v.CanUint():
+	case v.CanUint() && exact(v.Uint()):
 		return float64(v.Uint())
 	case v.CanFloat():
 		return v.Float()

@@ -75,3 +75,27 @@ func TestLossyElementsAreRefused(t *testing.T) {
 	_, err = f.MarshalBinary()
 	require.Error(t, err)
 }
+
+func TestValuesThatDecodeDifferentlyAreRefused(t *testing.T) {
+	type event struct {
+		time.Time
+		Name string
+	}
+	now := time.Now()
+	require.ErrorContains(t, marshalValue(event{now, "launch"}), "change Name")
+	require.ErrorContains(t, marshalValue([]event{{now, "launch"}}), "change 0.Name")
+	require.NoError(t, marshalValue(event{Time: now}))
+	require.NoError(t, marshalValue(map[string][]time.Time{"k": {now}}))
+	for _, v := range []any{now, int64(1<<53 + 1), int64(-1<<53 - 1), uint64(math.MaxUint64), map[int]any{1: "x"}} {
+		require.ErrorContains(t, marshalValue(map[string]any{"k": v}), "change k", "%T", v)
+	}
+	for _, v := range []any{0, int64(1 << 53), int64(math.MinInt64), uint64(1 << 63)} {
+		require.NoError(t, marshalValue(map[string]any{"k": v}), v)
+	}
+}
+
+func marshalValue[T any](v T) error {
+	var r MVRegister[T]
+	_, err := r.Set("a", v).MarshalBinary()
+	return err
+}
