@@ -52,7 +52,7 @@ func (t *Text) catchUp(d *Delta, version clock.Vector) {
 func (t *Text) restoredAfter(version clock.Vector) map[charID]bool {
 	chars := make(map[charID]bool)
 	for _, r := range t.restored {
-		if uint64(r.by.seq) <= version.Get(t.replicas[r.by.replica].id) {
+		if r.by.gen == 0 || uint64(r.by.seq) <= version.Get(t.replicas[r.by.replica].id) {
 			continue
 		}
 		for k := range r.n {

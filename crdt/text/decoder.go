@@ -214,8 +214,10 @@ func (x *decoder) deletion(o *op) {
 		total += uint64(s.n)
 	}
 	switch {
-	case o.gen == 0:
-		x.dels.Fail("generation 0 of deleted characters")
+	case o.namesOriginals():
+		if s := o.span; len(o.spans) > 0 || s.n >= o.seq || (s.id == o.id && s.seq+s.n > o.seq-s.n) {
+			x.dels.Fail("%d originals from %d, of the characters before %d", total, s.seq, o.seq)
+		}
 	case o.returns():
 		o.text = x.text(total)
 	}

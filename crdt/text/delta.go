@@ -22,12 +22,12 @@ type Delta struct {
 }
 
 // op is one operation of a replica. It inserts a run of characters, each the right child of the previous one, or
-// deletes characters, or restores deleted characters. In a Delta of Since, inserted characters may be already deleted;
-// then the Delta omits their text.
+// deletes characters, or restores deleted characters, or names the originals of copies. In a Delta of Since, inserted
+// characters may be already deleted; then the Delta omits their text.
 type op struct {
 	id        coterie.NodeID
-	seq       uint32         // number of the first character inserted, or of the deletion or return
-	n         uint32         // characters inserted; 0 for a deletion or return
+	seq       uint32         // number of the first character inserted, or of the operation
+	n         uint32         // characters inserted; 0 for the other operations
 	text      string         // of characters that come to be visible
 	parentID  coterie.NodeID // of the first character; empty with parentSeq 0 for the beginning of the text
 	parentSeq uint32
@@ -36,7 +36,7 @@ type op struct {
 	gen       uint8 // generation of the characters afterwards: even if they are visible
 	byID      coterie.NodeID
 	bySeq     uint32
-	span      span   // characters that are deleted or come back
+	span      span   // characters that are deleted, come back, or were copied
 	spans     []span // and further ones
 }
 
@@ -213,6 +213,9 @@ func (t *Text) apply(h uint32, o *op) {
 		t.integrate(h, o)
 	case o.returns():
 		t.revive(h, o, true)
+	case o.namesOriginals():
+		t.copy(h, o)
+		t.restored = append(t.restored, restored{charID{t.known(o.span.id), o.span.seq}, o.span.n, death{h, o.seq, 0}})
 	default:
 		for s := range o.allSpans {
 			t.killSpan(s, death{h, o.seq, o.gen}, o.id)
@@ -221,7 +224,7 @@ func (t *Text) apply(h uint32, o *op) {
 }
 
 // returns reports whether the operation restores deleted characters.
-func (o *op) returns() bool { return o.n == 0 && o.gen%2 == 0 }
+func (o *op) returns() bool { return o.n == 0 && o.gen%2 == 0 && o.gen > 0 }
 
 // trimmed returns an insertion without the characters up to number upto.
 func (o *op) trimmed(upto uint32) op {

@@ -14,7 +14,7 @@
 // that its replica had seen. A malformed Delta gives an error and changes nothing.
 //
 // An undo restores the text before a step. This works even if others have undone overlapping deletions, or if the
-// deleted text was collected. Restored characters keep their names, and anchors lead to them.
+// deleted text was collected. Anchors lead to the restored characters. [History] states the limits.
 //
 // # Collection
 //

@@ -17,7 +17,7 @@ import (
 // so that older readers can read most encodings.
 const (
 	format         = 1
-	formatReturned = 2 // has the generation of each operation's characters, too
+	formatReturned = 2 // has the generation of each operation's characters, too; 0 in a deletion names originals
 )
 
 const (
@@ -219,7 +219,7 @@ func (t *Text) UnmarshalBinary(b []byte) error {
 	if err := read.Merge(d); err != nil {
 		return err
 	}
-	read.watchers, read.plain = t.watchers, t.plain
+	read.watchers, read.rewound, read.plain = t.watchers, t.rewound, t.plain
 	*t = read
 	return nil
 }

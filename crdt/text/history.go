@@ -12,10 +12,14 @@ import (
 // their places, unless another replica has restored them or deleted them again. Edits form a group, which is undone as
 // a whole, until Commit ends the group.
 //
-// Restored characters keep their names, so that anchors lead to them. They do not if Stable was called with a newer
-// frontier after their deletion. Then the History inserts copies, and only anchors at this replica lead to the copies.
-// Replicas with an older version of this package reject a Delta with restored characters with a *coterie.FormatError:
-// see Plain.
+// Restored characters keep their names, unless Stable was called with a newer frontier after their deletion. Then the
+// History inserts copies, and its delta names the originals. Either way anchors lead to the characters at every replica,
+// and no later undo restores them a second time. Copies have two limits:
+//   - If two replicas copy one character before they hear of each other, it appears twice.
+//   - A Text remembers the originals of the latest 32,768 runs of copies, and not across an encoding.
+//
+// Replicas with an older version of this package reject the Delta of an undone deletion with a *coterie.FormatError:
+// see [Text.Plain].
 //
 // It keeps the last MaxGroups groups. It is not safe for concurrent use, and neither is its Text.
 type History struct {
@@ -24,14 +28,16 @@ type History struct {
 	text       *Text
 	id         coterie.NodeID
 	undo, redo [][]change
-	open       bool // the last group of undo takes further changes
+	open       bool    // the last group of undo takes further changes
+	rewound    *rewind // the History knows the calls of Rewind up to this entry
 }
 
 // change is one edit: characters that became visible, or characters that were deleted, with their text.
 type change struct {
 	chars []span
 	text  string
-	gen   uint8 // of deleted characters
+	gen   uint8  // of deleted characters
+	upto  uint32 // operations of the replica after the edit
 	// The place of deleted characters: after and before these characters, at this position. Both are zero at an end of
 	// the text.
 	after, before clock.Dot
@@ -39,7 +45,12 @@ type change struct {
 }
 
 // NewHistory returns a History of edits at replica id. Only that replica itself may use its id.
-func NewHistory(t *Text, id coterie.NodeID) *History { return &History{text: t, id: id} }
+func NewHistory(t *Text, id coterie.NodeID) *History {
+	if t.rewound == nil {
+		t.rewound = &rewind{}
+	}
+	return &History{text: t, id: id, rewound: t.rewound}
+}
 
 // Insert inserts text like Text.Insert.
 func (h *History) Insert(pos int, s string) (Delta, error) {
@@ -74,7 +85,8 @@ func insertionOf(d *Delta) change { return change{chars: []span{{d.op.id, d.op.s
 
 // record adds an edit to the open group. After that, undone edits can no longer be redone.
 func (h *History) record(c change) {
-	h.redo = nil
+	h.forgetRewound()
+	h.redo, c.upto = nil, h.upto()
 	if !h.open {
 		h.undo = append(h.undo, nil)
 		h.open = true
@@ -90,6 +102,9 @@ func (h *History) record(c change) {
 	}
 }
 
+// upto returns the number of operations of the replica.
+func (h *History) upto() uint32 { return h.text.replicas[h.text.known(h.id)].upto }
+
 // Commit ends the group of edits. Later edits belong to a new group.
 func (h *History) Commit() { h.open = false }
 
@@ -102,6 +117,7 @@ func (h *History) Redo() (d Delta, ok bool, err error) { return h.revert(&h.redo
 // revert reverts the last group of one stack, last edit first. It pushes the edits that would cancel this onto the
 // other stack.
 func (h *History) revert(from, to *[][]change) (d Delta, ok bool, err error) {
+	h.forgetRewound()
 	if len(*from) == 0 {
 		return d, false, nil
 	}
@@ -116,6 +132,9 @@ func (h *History) revert(from, to *[][]change) (d Delta, ok bool, err error) {
 		if err != nil {
 			return d, true, err
 		}
+	}
+	for i := range back {
+		back[i].upto = h.upto()
 	}
 	*to = append(*to, back)
 	return d, true, nil
@@ -162,19 +181,18 @@ func (h *History) bringBack(c change) (d Delta, back []change, err error) {
 	text, came := c.text, change{}
 	for _, s := range c.chars {
 		for s.n > 0 {
+			original := charID{t.known(s.id), s.seq}
 			at, _, n, name := t.part(&s)
 			size := bytesOf(text, n)
 			chars := span{t.replicas[name.replica].id, name.seq, n}
 			var one Delta
 			switch b := &t.blocks[at]; {
-			case at != 0 && (!b.dead || b.gen > c.gen): // another replica restored it, and perhaps deleted it again
+			case name != original, at != 0 && (!b.dead || b.gen > c.gen): // restored by another, and perhaps deleted again
 			case at != 0 && b.fate == revocable && b.gen < lastGen && !t.plain:
 				one, err = t.restore(h.id, chars, text[:size])
 			default:
-				if one, err = t.Insert(h.id, h.place(c, at), text[:size]); err == nil {
-					chars = span{h.id, one.op.seq, n}
-					t.copy(name, n, charID{t.known(h.id), one.op.seq})
-				}
+				one, err = t.insertCopy(h.id, h.place(c, at), chars, text[:size])
+				chars = span{h.id, one.op.seq, n}
 			}
 			if err != nil {
 				return d, append(back, came), err

@@ -365,7 +365,11 @@ func goldenDeltas(t require.TestingT) map[string]Delta {
 	returned := undo(t, h)
 	again, err := x.Since(clock.Vector{})
 	require.NoError(t, err)
+	_, err = h.Delete(0, 2)
+	require.NoError(t, err)
+	x.Stable(x.Version(), clock.Vector{})
 	return map[string]Delta{
+		"copied":    undo(t, h),
 		"insertion": first, "deletion": deletion, "joined": first.Join(deletion), "whole": whole, "part": part,
 		"returned": returned, "whole-returned": again,
 	}

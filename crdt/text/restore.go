@@ -1,9 +1,7 @@
 package text
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"unicode/utf8"
 
 	"github.com/coterie-go/coterie"
@@ -14,18 +12,12 @@ import (
 // and each restoration. Characters of even generations are visible. If two operations concern the same character, the
 // higher generation wins.
 
-// restored describes characters that an operation restored. Since needs it until all replicas know the operation.
+// restored describes characters that an operation restored, or copied if by.gen is 0. Since needs it until all
+// replicas know the operation.
 type restored struct {
 	chars charID
 	n     uint32
 	by    death
-}
-
-// copied describes characters that were restored under new names, because their own names could no longer be used.
-type copied struct {
-	from charID
-	n    uint32
-	to   charID
 }
 
 // lastGen is the generation after which a character can only be copied.
@@ -46,8 +38,8 @@ func (t *Text) nextGen(pos, n int) (gen uint8) {
 	return gen + 1
 }
 
-// Plain sets whether an undo always inserts copies of deleted characters, as it does when all replicas know the
-// deletion. Set it to true in two cases:
+// Plain sets whether an undo always inserts copies of deleted characters, without naming the originals to other
+// replicas. Set it to true in two cases:
 //   - Some replica has a version of this package without restored characters.
 //   - This replica may have missed a collection; see the package comment.
 func (t *Text) Plain(plain bool) { t.plain = plain }
@@ -156,41 +148,4 @@ func (t *Text) checkRestored(o *op) error {
 		}
 	}
 	return nil
-}
-
-// copy records that n characters were restored under new names.
-func (t *Text) copy(from charID, n uint32, to charID) {
-	i, _ := t.copyOf(from)
-	t.copies = slices.Insert(t.copies, i, copied{from, n, to})
-}
-
-// copyOf returns the index of the first copies that do not end before a character, and whether they contain it.
-func (t *Text) copyOf(c charID) (int, bool) {
-	i, _ := slices.BinarySearchFunc(t.copies, c, func(x copied, c charID) int {
-		if x.from.replica != c.replica {
-			return cmp.Compare(x.from.replica, c.replica)
-		}
-		if x.from.seq+x.n <= c.seq {
-			return -1
-		}
-		return 1
-	})
-	return i, i < len(t.copies) && t.copies[i].from.replica == c.replica && t.copies[i].from.seq <= c.seq
-}
-
-// latest returns the latest name of a character. It also returns how many of the next n characters have consecutive
-// latest names.
-func (t *Text) latest(c charID, n uint32) (charID, uint32) {
-	for {
-		i, found := t.copyOf(c)
-		if !found {
-			if i < len(t.copies) && t.copies[i].from.replica == c.replica {
-				n = min(n, t.copies[i].from.seq-c.seq)
-			}
-			return c, n
-		}
-		x := &t.copies[i]
-		k := c.seq - x.from.seq
-		c, n = charID{x.to.replica, x.to.seq + k}, min(n, x.n-k)
-	}
 }

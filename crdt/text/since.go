@@ -135,7 +135,7 @@ func (w *writer) deletions() {
 	}
 }
 
-// returns writes the restorations of deleted characters that the receiver does not know.
+// returns writes the restorations and copies of deleted characters that the receiver does not know.
 func (w *writer) returns() {
 	for _, r := range w.t.restored {
 		if r.by.seq <= w.known[r.by.replica] {
@@ -143,6 +143,11 @@ func (w *writer) returns() {
 		}
 		o := op{id: w.t.replicas[r.by.replica].id, seq: r.by.seq, gen: r.by.gen}
 		id := w.t.replicas[r.chars.replica].id
+		if o.namesOriginals() {
+			o.span = span{id, r.chars.seq, r.n}
+			w.add(o)
+			continue
+		}
 		w.t.each(span{id, r.chars.seq, r.n}, func(at, k, m uint32) {
 			if b := &w.t.blocks[at]; !b.dead && b.gen == r.by.gen {
 				o.addSpan(span{id, b.seq + k, m})

@@ -3,6 +3,7 @@ package text
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -113,16 +114,19 @@ func requireCollected(t *testing.T, sites []*site, seed int) {
 
 func drawEdit(t *testing.T, rng *rand.Rand, s *site) (d Delta) {
 	var err error
-	n := s.text.Len()
+	n, most := s.text.Len(), 4
+	if rng.IntN(16) == 0 {
+		most = 3 * stride
+	}
 	switch pos := rng.IntN(n + 1); {
 	case rng.IntN(5) == 0:
 		d, _, err = s.history.Undo()
 	case rng.IntN(8) == 0:
 		d, _, err = s.history.Redo()
 	case pos < n && rng.IntN(2) == 0:
-		d, err = s.history.Delete(pos, 1+rng.IntN(min(n-pos, 4)))
+		d, err = s.history.Delete(pos, 1+rng.IntN(min(n-pos, most)))
 	default:
-		d, err = s.history.Insert(pos, "abcd"[:1+rng.IntN(4)])
+		d, err = s.history.Insert(pos, strings.Repeat("abcd", stride)[:1+rng.IntN(most)])
 	}
 	if rng.IntN(3) == 0 {
 		s.history.Commit()

@@ -46,7 +46,7 @@ func (t *Text) takeState(d *Delta) error {
 func (t *Text) applyNews(o *op, known uint32) {
 	h := t.handle(o.id)
 	if o.n == 0 {
-		if o.seq > known || !o.returns() { // a known restoration must not win over a tombstone of catchUp
+		if o.seq > known || o.gen%2 == 1 { // a known restoration must not win over a tombstone of catchUp
 			t.apply(h, o)
 		}
 		return

@@ -58,6 +58,7 @@ type Text struct {
 	pending    pending
 	ripe       []*Delta // no longer wait: Merge takes them
 	watchers   []*func(Change)
+	rewound    *rewind // the end of the list that Histories follow
 
 	version clock.Vector // but for replica ahead
 	ahead   uint32       // the replica of the latest change
@@ -66,9 +67,10 @@ type Text struct {
 	collects bool         // Stable was called
 	graves   []charID     // then: a character of each deleted block that is not settled
 	restored []restored
-	copies   []copied
-	again    bool // a deleted character was brought back
-	plain    bool // see Plain
+	copies   []copied // sorted by from
+	copied   uint32   // entries that were ever added to copies
+	again    bool     // a deleted character was brought back
+	plain    bool     // see Plain
 }
 
 // replica is the state of one author.
@@ -363,7 +365,7 @@ func (t *Text) Clone() *Text {
 		replicas: slices.Clone(t.replicas), handles: maps.Clone(t.handles), blocks: slices.Clone(t.blocks), freeBlocks: slices.Clone(t.freeBlocks),
 		bytes: slices.Clone(t.bytes), live: t.live, length: t.length,
 		version: t.version.Clone(), ahead: t.ahead, frontier: t.frontier.Clone(), collects: t.collects, graves: slices.Clone(t.graves),
-		restored: slices.Clone(t.restored), copies: slices.Clone(t.copies), again: t.again, plain: t.plain,
+		restored: slices.Clone(t.restored), copies: slices.Clone(t.copies), copied: t.copied, again: t.again, plain: t.plain,
 		tree: tree{nodes: slices.Clone(t.tree.nodes), root: t.tree.root, free: slices.Clone(t.tree.free)},
 	}
 	for h := range c.replicas {

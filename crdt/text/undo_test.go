@@ -33,7 +33,7 @@ func undo(t require.TestingT, h *History) Delta {
 
 // Two people delete parts that overlap, and both take it back: the text is there once, whoever hears of what and when.
 func TestUndoOfOverlappingDeletions(t *testing.T) {
-	for _, when := range []int{0, 1, 2, 3} { // bit 0: they exchange before the undos, bit 1: between them
+	for _, when := range []int{0, 1, 2, 3, 7} { // bit 0: they exchange before the undos, bit 1: between them, bit 2: they collect
 		var x, y Text
 		require.NoError(t, y.Merge(insert(t, &x, "a", 0, "abcdef")))
 		hx, hy := NewHistory(&x, "a"), NewHistory(&y, "b")
@@ -44,6 +44,10 @@ func TestUndoOfOverlappingDeletions(t *testing.T) {
 		if when&1 != 0 {
 			exchange(t, &x, &y)
 			require.Equal(t, "af", x.String())
+		}
+		if all := x.Version(); when&4 != 0 {
+			x.Stable(all, all)
+			y.Stable(all, all)
 		}
 		undo(t, hx)
 		if when&2 != 0 {
@@ -60,7 +64,7 @@ func TestUndoOfOverlappingDeletions(t *testing.T) {
 	}
 }
 
-// Anchors lead to characters that were deleted and came back, at every replica, and at this one after a collection too.
+// Anchors lead to characters that were deleted and came back, at every replica, also after a collection.
 func TestAnchorsSurviveAnUndoneDeletion(t *testing.T) {
 	var x, y Text
 	require.NoError(t, y.Merge(insert(t, &x, "a", 0, "hello world")))
@@ -79,10 +83,8 @@ func TestAnchorsSurviveAnUndoneDeletion(t *testing.T) {
 		undo(t, h)
 		exchange(t, &x, &y)
 		require.Equal(t, "hello world", x.String())
-		pos, err := x.Position(anchor)
-		require.NoError(t, err)
-		require.Equal(t, 8, pos)
-		if pos, err = y.Position(anchor); !collected {
+		for _, at := range []*Text{&x, &y} {
+			pos, err := at.Position(anchor)
 			require.NoError(t, err)
 			require.Equal(t, 8, pos)
 		}
@@ -95,7 +97,6 @@ func TestUndoAndRedoAreExact(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var x, y Text
 		h := NewHistory(&x, "a")
-		h2 := NewHistory(&y, "b")
 		texts := []string{""}
 		collect := func() {
 			if rapid.IntRange(0, 3).Draw(t, "collect") == 0 {
@@ -139,7 +140,6 @@ func TestUndoAndRedoAreExact(t *testing.T) {
 			collect()
 		}
 		exchange(t, &x, &y)
-		_ = h2
 	})
 }
 
