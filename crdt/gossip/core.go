@@ -139,8 +139,9 @@ type Core struct {
 	failed    error     // ErrEvicted, ErrOutdated or unmerged
 	unmerged  error     // see Replay
 	started   bool
-	replayed  bool // the state comes from a journal, which may be an old copy
-	plain     bool // see updatePlain
+	replayed  bool      // the journal had records
+	stopped   *Outdated // from the journal
+	plain     bool      // see updatePlain
 	metrics   Metrics
 }
 
@@ -153,7 +154,6 @@ type peer struct {
 	wait    time.Duration // from one resend to the next
 	agreed  bool
 	heard   bool      // since it was last asked for its digest
-	met     bool      // ever
 	view    uint64    // the members that it knows; 0 if it has not told
 	matched bool      // the local state has covered one of its versions since this node started
 	wanted  time.Time // when this node last asked for its whole state
@@ -175,6 +175,7 @@ func NewCore(cfg Config) (*Core, error) {
 		c.join(id)
 	}
 	c.view = c.viewOf()
+	c.updatePlain()
 	if c.initial, err = cfg.State.AppendBinary(nil); err != nil {
 		return nil, fmt.Errorf("gossip: Config.State: %w", err)
 	}
@@ -212,9 +213,7 @@ func (c *Core) resendSoon(now time.Time, p *peer) {
 func (c *Core) Tick(now time.Time) {
 	c.now = now
 	if !c.started {
-		c.started = true
-		c.failed = cmp.Or(c.failed, c.unmerged)
-		c.nextAE = now.Add(time.Duration(c.rng.Int64N(int64(c.cfg.AntiEntropy)) + 1))
+		c.start(now)
 	}
 	c.tickParts(now)
 	for i := range c.peers {
@@ -230,6 +229,19 @@ func (c *Core) Tick(now time.Time) {
 		if len(c.peers) > 0 {
 			c.sendDigest(c.peers[c.rng.IntN(len(c.peers))].id, kindDigest)
 		}
+	}
+}
+
+// start ends the replay.
+func (c *Core) start(now time.Time) {
+	c.started = true
+	c.failed = cmp.Or(c.failed, c.unmerged)
+	c.nextAE = now.Add(time.Duration(c.rng.Int64N(int64(c.cfg.AntiEntropy)) + 1))
+	if c.stopped != nil {
+		c.Emit(*c.stopped)
+	}
+	if !c.replayed && c.cfg.State.Version().Len() > 0 { // later changes build on it, and a restart may begin without it
+		c.compact()
 	}
 }
 

@@ -21,8 +21,9 @@
 // in any order. A node's own changes are durable before any other node sees them. Tombstones are collected by the rule
 // of causal stability in package crdt. The deletions of an LWWMap or LWWSet are never collected.
 //
-// A late or new node gets the difference in parts, so that the transport can carry a state of any size. An absent node
-// costs the others only the deltas that they store for it, up to Config.LogBytes.
+// A late or new node gets the difference in parts, so that the transport can carry a state of any size. A part of 64 KiB
+// must arrive within 300 times Config.Resend. An absent node costs the others only the deltas that they store for it, up
+// to Config.LogBytes.
 //
 // # Members
 //
@@ -43,8 +44,11 @@
 //     node compares only their number. If it has made as many new changes before, the states can differ unnoticed.
 //     So give a restored node a new id, unless you know that its copy is complete.
 //
+// An old copy may also lack a Join. Put all present members into Config.Peers of a restored node. A node that knows no
+// peer collects alone, and a text then cannot merge with the others any more.
+//
 // The application evicts a node that stays away. From then on the others refuse its messages and send it the full
-// state. With this state it can begin again under a new id.
+// state. To begin again under a new id, it unmarshals this state into its new Config.State, or starts empty.
 //
 // Papers:
 //   - Almeida, Shoker and Baquero, "Delta State Replicated Data Types" (2018), Algorithm 2, for the deltas.

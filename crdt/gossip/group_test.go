@@ -113,7 +113,75 @@ func TestOutdatedJournalStopsTheNode(t *testing.T) {
 		require.NoError(t, a.Close())
 		require.NoError(t, b.View(t.Context(), func() { require.EqualValues(t, 2, y.Value()) }))
 		require.NoError(t, b.Close())
+
+		x = crdt.PNCounter{}
+		a = g.start("a", gossip.State(&x), "b") // a supervisor starts it again, and no peer is up
+		synctest.Wait()
+		require.ErrorIs(t, a.Err(), gossip.ErrOutdated)
+		require.NoError(t, a.Close())
 	})
+}
+
+// A node begins with the state of its evicted predecessor, and restarts with an empty value.
+func TestFirstStateIsSaved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		var x, again text.Text
+		_, err := x.Insert("evicted", 0, "hello")
+		require.NoError(t, err)
+		a := g.start("a", &x)
+		update(t, a, func() (encoding.BinaryMarshaler, error) { return x.Insert("a", 5, "!") })
+		synctest.Wait()
+		require.NoError(t, a.Close())
+		require.NoError(t, g.start("a", &again).Close())
+		require.Equal(t, "hello!", again.String())
+	})
+}
+
+// The names of a refused insertion are used again. Undo must not delete the characters that have them now.
+func TestRefusedEditLeavesNoUndoStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var x text.Text
+		h := text.NewHistory(&x, "a")
+		a := newGroup(t).start("a", &x)
+		update(t, a, func() (encoding.BinaryMarshaler, error) { return x.Insert("a", 0, "hello") })
+		no := errors.New("no")
+		require.ErrorIs(t, a.Update(t.Context(), func() (encoding.BinaryMarshaler, error) {
+			d, err := h.Insert(5, "???")
+			return d, errors.Join(err, no)
+		}), no)
+		update(t, a, func() (encoding.BinaryMarshaler, error) { return x.Insert("a", 5, " world") })
+		require.NoError(t, a.Close())
+		_, ok, err := h.Undo()
+		require.NoError(t, err)
+		require.False(t, ok)
+		require.Equal(t, "hello world", x.String())
+	})
+}
+
+// A text of 1.5 MB compressed takes 100 s on this link, and arrives within a few times that.
+func TestLargeStateCrossesASlowLink(t *testing.T) {
+	for _, queue := range []time.Duration{time.Second, time.Hour} {
+		e := newEditors(t, sim.Link{Bandwidth: 16 << 10, MaxWait: queue})
+		require.NoError(t, e.world.Run(10*time.Second))
+		e.world.Crash("c")
+		e.edit("a", func(x *text.Text) (text.Delta, error) { return x.Insert("a", 0, newText(e.world)) })
+		require.NoError(t, e.world.RunUntil(func() bool { return e.texts["b"].Len() > 0 }, 6*time.Minute), queue)
+		require.Less(t, e.world.Core("a").(*gossip.Core).Metrics().Diffs, uint64(5), "the state is not encoded for each digest")
+	}
+}
+
+// The receiver restarts when it has some of the parts. The transfer begins again long before the sender gives it up.
+func TestTransferSurvivesARestartOfItsReceiver(t *testing.T) {
+	e := newEditors(t, sim.Link{Bandwidth: 1 << 20, MaxWait: time.Minute})
+	require.NoError(t, e.world.Run(10*time.Second))
+	e.world.Crash("c")
+	e.edit("a", func(x *text.Text) (text.Delta, error) { return x.Insert("a", 0, newText(e.world)) })
+	require.NoError(t, e.world.Run(time.Second))
+	require.Zero(t, e.texts["b"].Len())
+	e.world.Crash("b")
+	e.world.Restart("b")
+	require.NoError(t, e.world.RunUntil(func() bool { return e.texts["b"].Len() > 0 }, 15*time.Second))
 }
 
 // A third node joins two that run, and gets a state that no single message could carry.

@@ -12,11 +12,12 @@ import (
 
 // Kinds of record, by the first byte.
 const (
-	recordDelta   = 1 // a delta
-	recordState   = 2 // the whole state
-	recordEvicted = 3 // the id of a node that was evicted
-	recordStable  = 4 // a frontier that was given to the state's Stable
-	recordJoined  = 5 // the id of a node that was added
+	recordDelta    = 1 // a delta
+	recordState    = 2 // the whole state
+	recordEvicted  = 3 // the id of a node that was evicted
+	recordStable   = 4 // a frontier that was given to the state's Stable
+	recordJoined   = 5 // the id of a node that was added
+	recordOutdated = 6 // the fields of an Outdated; the node must never run again
 )
 
 // Replay restores a record.
@@ -29,11 +30,12 @@ func (c *Core) Replay(record []byte) error {
 		return errors.New("gossip: empty record")
 	}
 	c.replayed = true
-	defer c.updatePlain()
 	switch record[0] {
 	case recordEvicted:
 		c.evict(coterie.NodeID(record[1:]))
 		return nil
+	case recordOutdated:
+		return c.replayOutdated(record[1:])
 	case recordJoined:
 		c.join(coterie.NodeID(record[1:]))
 		c.view = c.viewOf()
@@ -84,6 +86,16 @@ func (c *Core) reset() error {
 
 // takeBack restores the state from before the application's latest change, which was not replicated.
 func (c *Core) takeBack() error {
+	if s, ok := c.cfg.State.(interface {
+		Rewind(reload func() error) error
+	}); ok {
+		return s.Rewind(c.reload)
+	}
+	return c.reload()
+}
+
+// reload builds the state from its records.
+func (c *Core) reload() error {
 	if err := c.reset(); err != nil {
 		return err
 	}

@@ -163,8 +163,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	before := c.cfg.State.Version()
 	if known, own := h.version.Get(c.cfg.ID), before.Get(c.cfg.ID); known > own {
-		c.failed = ErrOutdated
-		c.Emit(Outdated{By: from, Known: known, Own: own})
+		c.outdated(Outdated{By: from, Known: known, Own: own})
 		return nil
 	}
 	c.hear(now, p, h)
@@ -191,7 +190,7 @@ func (c *Core) hear(now time.Time, p *peer, h head) {
 	if p.wait > c.cfg.Resend && !p.resend.IsZero() { // it is back
 		c.resendSoon(now, p)
 	}
-	p.met, p.heard, p.view = true, true, h.view
+	p.heard, p.view = true, h.view
 }
 
 // handle handles a message of a peer. The result comprised is true if the local state now has everything in the
@@ -302,18 +301,13 @@ func (c *Core) takeDigest(p *peer, digest []byte, answer bool) (same bool, err e
 	if err != nil {
 		return false, err
 	}
-	diff, err := c.cfg.State.AppendDiff(nil, digest)
-	if errors.Is(err, crdt.ErrBehind) { // the message is old, or the sender has missed a collection
-		diff, err = c.cfg.State.AppendBinary(nil)
-	}
-	if err != nil {
-		return false, err
-	}
 	same = bytes.Equal(mine, digest)
-	p.agreed = same
-	if err := c.makeUp(p, diff, same); err != nil {
-		return same, err
+	if !c.busy(p.id) {
+		if err := c.makeUp(p, digest, same); err != nil {
+			return false, err
+		}
 	}
+	p.agreed = same
 	if answer {
 		c.sendDigest(p.id, kindAnswer) // the sender may have missing changes, or must learn that the states agree
 	}
@@ -323,7 +317,14 @@ func (c *Core) takeDigest(p *peer, digest []byte, answer bool) (same bool, err e
 // makeUp sends a peer the difference to its digest. If the log has dropped deltas for the peer, the difference replaces
 // all of them. An empty difference is sent, too, because the peer counts this node's word only after a comparison. Only
 // nodes with the first version of this package cannot read an empty one.
-func (c *Core) makeUp(p *peer, diff []byte, same bool) (err error) {
+func (c *Core) makeUp(p *peer, digest []byte, same bool) error {
+	diff, err := c.cfg.State.AppendDiff(nil, digest)
+	if errors.Is(err, crdt.ErrBehind) { // the message is old, or the peer has missed a collection
+		diff, err = c.cfg.State.AppendBinary(nil)
+	}
+	if err != nil {
+		return err
+	}
 	if len(diff) > 0 {
 		c.metrics.Diffs++
 		c.metrics.DiffBytes += uint64(len(diff))
@@ -362,7 +363,7 @@ func (c *Core) refuse(from coterie.NodeID, h head, r *wire.Reader) error {
 		return c.takeGot(c.now, from, r)
 	}
 	c.metrics.Refused++
-	if h.kind == kindRefuse || h.kind == kindAck || c.now.Before(c.refusal) {
+	if h.kind == kindRefuse || h.kind == kindAck || c.now.Before(c.refusal) || c.busy(from) {
 		return nil
 	}
 	state, err := c.cfg.State.AppendBinary(nil)

@@ -82,12 +82,13 @@ func Start(cfg Config) (*Node, error) {
 //
 //	err := node.Update(ctx, func() (encoding.BinaryMarshaler, error) { return set.Add("a", "milk"), nil })
 //
-// It returns when the change is made, not when other nodes have it. If change makes several changes, it must return the
-// merged deltas. A nil delta means no change. The function must not block, and must not call the Node.
+// It returns when the change is made, not when it is durable or other nodes have it. If the journal then fails, the node
+// stops; see [Node.Err]. If change makes several changes, it must return the merged deltas. A nil delta means no change.
+// The function must not block, and must not call the Node.
 //
 // If change returns an error, or a delta with an element that cannot be encoded, Update undoes the change. To do so, it
-// loads the State again from the saved records. This is slow for a large State, so check first, then change. Watchers
-// of a text are not notified of the undo.
+// loads the State again from the saved records. This is slow for a large State, so check first, then change. For a
+// text, text.Text.Rewind describes the effect on watchers and Histories.
 //
 // It returns the error of change or of the element, ErrEvicted or ErrOutdated. If ctx ends or the node is closed before
 // change runs, it returns the error of ctx or coterie.ErrClosed.

@@ -2,8 +2,10 @@ package gossip
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -12,6 +14,21 @@ import (
 // A node that runs on an old copy of its journal has forgotten its word. Its changes can depend on data that the
 // others have collected. Some nodes may still have this data and accept the changes, so the other nodes must accept
 // them too. They get the data back from the whole state of a node with the changes.
+
+// outdated stops the node, because a peer knows changes of this node that the node itself lacks. The record keeps it
+// stopped after a restart, when new changes could hide the loss.
+func (c *Core) outdated(e Outdated) {
+	c.failed = ErrOutdated
+	c.Save(wire.AppendUvarint(wire.AppendUvarint(wire.AppendString([]byte{recordOutdated}, e.By), e.Known), e.Own))
+	c.Emit(e)
+}
+
+// replayOutdated restores the record of outdated. The first Tick repeats its event.
+func (c *Core) replayOutdated(record []byte) error {
+	r := wire.NewReader(record)
+	c.failed, c.stopped = ErrOutdated, &Outdated{By: coterie.NodeID(r.String()), Known: r.Uvarint(), Own: r.Uvarint()}
+	return r.Done()
+}
 
 // recoverFrom handles the error of a peer's message. It returns the error, unless the message depends on collected
 // data. The argument before is the local version before the message.
@@ -22,6 +39,9 @@ func (c *Core) recoverFrom(err error, p *peer, h head, before clock.Vector) erro
 	}
 	if p.view == 0 || !errors.Is(err, crdt.ErrBehind) {
 		return err
+	}
+	if !h.version.Covers(c.frontier) && !before.Covers(h.frontier) {
+		return fmt.Errorf("both nodes have collected without the other; evict one, and start it under a new id: %w", err)
 	}
 	c.metrics.Gaps++
 	// The state of a peer that lacks collected events is of no use yet. That peer catches up by anti-entropy.
@@ -34,7 +54,7 @@ func (c *Core) recoverFrom(err error, p *peer, h head, before clock.Vector) erro
 
 // takeWant sends the whole state to a peer that cannot merge the changes of this node without it.
 func (c *Core) takeWant(p *peer, r *wire.Reader) error {
-	if err := r.Done(); err != nil {
+	if err := r.Done(); err != nil || c.busy(p.id) {
 		return err
 	}
 	b, err := c.cfg.State.AppendBinary(c.head(kindDiff))
@@ -47,13 +67,14 @@ func (c *Core) takeWant(p *peer, r *wire.Reader) error {
 }
 
 // updatePlain tells a text whether its undo must insert copies; see text.Text.Plain. It must while a peer runs the
-// first version of this package. After a restart it also must until the state has caught up with each peer.
+// first version of this package. It also must until the state has caught up with each peer, because the state may come
+// from an old copy.
 func (c *Core) updatePlain() {
 	s, ok := c.cfg.State.(interface{ Plain(plain bool) })
 	if !ok {
 		return
 	}
-	plain := slices.ContainsFunc(c.peers, func(p peer) bool { return (p.met && p.view == 0) || (c.replayed && !p.matched) })
+	plain := slices.ContainsFunc(c.peers, func(p peer) bool { return p.view == 0 || !p.matched })
 	if plain != c.plain {
 		c.plain = plain
 		s.Plain(plain)

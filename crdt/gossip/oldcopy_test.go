@@ -1,6 +1,7 @@
 package gossip_test
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,9 +22,9 @@ type editors struct {
 	texts map[id]*text.Text
 }
 
-func newEditors(t *testing.T) *editors {
+func newEditors(t *testing.T, link sim.Link) *editors {
 	t.Helper()
-	w, err := sim.New(sim.Config{Seed: 1})
+	w, err := sim.New(sim.Config{Seed: 1, Link: link})
 	require.NoError(t, err)
 	e := &editors{t, w, map[id]*text.Text{}}
 	for n, peers := range [][]id{{"b", "c"}, {"a", "c"}, {"a", "b"}} {
@@ -73,7 +74,7 @@ func (e *editors) restoreBehind() {
 func typeAtTheEnd(x *text.Text) (text.Delta, error) { return x.Insert("c", x.Len(), "!") }
 
 func TestOldCopyStopsNoHealthyNode(t *testing.T) {
-	e := newEditors(t)
+	e := newEditors(t, sim.Link{})
 	e.restoreBehind()
 	e.edit("c", typeAtTheEnd)
 	e.settle("hello!")
@@ -86,7 +87,7 @@ func TestOldCopyStopsNoHealthyNode(t *testing.T) {
 
 // After a restart b has the collected characters again, and accepts a change that a must refuse. Then its author is gone.
 func TestChangeOfAnOldCopyPassesThroughAHealthyNode(t *testing.T) {
-	e := newEditors(t)
+	e := newEditors(t, sim.Link{})
 	e.restoreBehind()
 	e.world.Partition([]id{"a"}, []id{"b", "c"})
 	e.world.Crash("b")
@@ -99,9 +100,9 @@ func TestChangeOfAnOldCopyPassesThroughAHealthyNode(t *testing.T) {
 	require.False(t, e.world.Up("c"))
 }
 
-// An undo keeps the names of characters only if the node knows that its journal was no old copy.
-func TestUndoAfterARestartInsertsCopies(t *testing.T) {
-	e := newEditors(t)
+// An undo keeps the names of characters only if the node knows that its state is from no old copy.
+func TestUndoBeforeTheFirstContactInsertsCopies(t *testing.T) {
+	e := newEditors(t, sim.Link{})
 	keepsNames := func() (keeps bool) {
 		e.edit("c", func(x *text.Text) (text.Delta, error) {
 			name, h := x.CharAt(0), text.NewHistory(x, "c")
@@ -117,6 +118,67 @@ func TestUndoAfterARestartInsertsCopies(t *testing.T) {
 	e.restoreBehind()
 	require.False(t, keepsNames())
 	require.True(t, keepsNames())
+
+	x := e.texts["a"].Clone() // a new node may have its state from an old copy too
+	newCore(t, "d", "a", x)
+	name, h := x.CharAt(0), text.NewHistory(x, "d")
+	_, err := h.Delete(0, 1)
+	require.NoError(t, err)
+	_, _, err = h.Undo()
+	require.NoError(t, err)
+	require.NotEqual(t, name, x.CharAt(0))
+}
+
+// People take seconds to undo. The deleted characters have been collected by then.
+func TestUndoOfOverlappingDeletionsAfterACollection(t *testing.T) {
+	e := newEditors(t, sim.Link{})
+	e.edit("a", func(x *text.Text) (text.Delta, error) { return x.Insert("a", 0, "abcdef") })
+	e.settle("abcdef")
+	anchor := e.texts["c"].Anchor(3, false)
+	ha, hb := text.NewHistory(e.texts["a"], "a"), text.NewHistory(e.texts["b"], "b")
+	e.edit("a", func(*text.Text) (text.Delta, error) { return ha.Delete(1, 3) })
+	e.edit("b", func(*text.Text) (text.Delta, error) { return hb.Delete(2, 3) })
+	e.settle("af")
+	undo := func(h *text.History) func(*text.Text) (text.Delta, error) {
+		return func(*text.Text) (text.Delta, error) {
+			d, _, err := h.Undo()
+			return d, err
+		}
+	}
+	e.edit("a", undo(ha))
+	e.settle("abcdf")
+	e.edit("b", undo(hb))
+	e.settle("abcdef")
+	pos, err := e.texts["c"].Position(anchor)
+	require.NoError(t, err)
+	require.Equal(t, 3, pos)
+}
+
+// A node without peers has collected alone. The error tells the operator what to do.
+func TestNodesThatCollectedApartAreReported(t *testing.T) {
+	var atA, atB text.Text
+	d, err := atA.Insert("a", 0, "ab")
+	require.NoError(t, errors.Join(err, atB.Merge(d)))
+	now := time.Unix(1, 0)
+	cores := map[id]*gossip.Core{}
+	for n, x := range map[id]*text.Text{"a": &atA, "b": &atB} {
+		_, err := x.Delete(n, int(n[0]-'a'), 1)
+		require.NoError(t, err)
+		cores[n], err = gossip.NewCore(gossip.Config{ID: n, State: x, Seed: 1})
+		require.NoError(t, err)
+		cores[n].Tick(now)
+		cores[n].Tick(now.Add(time.Second))
+		require.NoError(t, cores[n].Join(now, map[id]id{"a": "b", "b": "a"}[n]))
+	}
+	cores["a"].Tick(now.Add(2 * time.Second))
+	var refusals error
+	for _, from := range []id{"a", "b"} {
+		for _, m := range cores[from].Ready().Send {
+			refusals = errors.Join(refusals, cores[m.To].Step(now, from, m.Payload))
+		}
+	}
+	require.ErrorIs(t, refusals, text.ErrBehind)
+	require.ErrorContains(t, refusals, "evict one")
 }
 
 // A delta wakes a waiting delta that depends on a collected character. The first is merged, and must be saved.

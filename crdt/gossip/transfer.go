@@ -1,6 +1,8 @@
 package gossip
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -8,24 +10,30 @@ import (
 )
 
 // A message that is larger than maxMessage is sent in parts, so that any transport can carry it. The receiver
-// acknowledges each part with the number of the first missing part. Then only the missing part and its successors are
-// sent again. Only one such message at a time is sent to a node. A second one is dropped, and the protocol repeats it
-// later.
+// acknowledges each part with the number of the first missing part. After a time-out the missing parts are sent
+// again one by one, because they may still be on a slow link. Only one such message at a time is sent to a node. A
+// second one is dropped, and the protocol repeats it later.
 //
 //	kindPart: number of the message, of the part, of all parts, the bytes
 //	kindGot:  number of the message, of the first part that is missing
 
-// window is the number of parts that are sent before an acknowledgement.
-const window = 16
+const (
+	partBytes = 64 << 10
+	window    = 64  // parts that are sent before an acknowledgement
+	patience  = 300 // a message is given up after this multiple of Config.Resend without progress
+)
 
 // outgoing is a message that is sent in parts.
 type outgoing struct {
-	number  uint64
-	payload []byte
-	got     int // parts acknowledged
-	sent    int
-	resend  time.Time
-	wait    time.Duration
+	number   uint64
+	payload  []byte
+	got      int // parts acknowledged
+	sent     int
+	latest   int       // parts acknowledged by the latest answer: fewer than got if the receiver has lost its parts
+	doubtful int       // parts before this one were sent before a time-out, and may be lost too
+	progress time.Time // when got grew last
+	resend   time.Time
+	wait     time.Duration
 }
 
 // incoming holds the received parts of a message.
@@ -35,7 +43,7 @@ type incoming struct {
 	got    int // parts before the first that is missing
 }
 
-func (o *outgoing) parts() int { return (len(o.payload) + maxMessage - 1) / maxMessage }
+func (o *outgoing) parts() int { return (len(o.payload) + partBytes - 1) / partBytes }
 
 // dispatch sends a message. It uses parts if the message is too large and the receiver supports them.
 func (c *Core) dispatch(to coterie.NodeID, payload []byte, parts bool) {
@@ -43,11 +51,16 @@ func (c *Core) dispatch(to coterie.NodeID, payload []byte, parts bool) {
 		c.Send(to, payload)
 		return
 	}
-	if c.out[to] == nil {
+	if !c.busy(to) {
 		c.numbered++
-		c.out[to] = &outgoing{number: c.numbered, payload: payload, wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend)}
+		c.out[to] = &outgoing{
+			number: c.numbered, payload: payload, progress: c.now, wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend),
+		}
 	}
 }
+
+// busy reports whether a large message to a node is in flight. Encoding another state for that node would be wasted.
+func (c *Core) busy(to coterie.NodeID) bool { return c.out[to] != nil }
 
 // maxHead is the largest head that leaves a message undivided.
 const maxHead = 16 << 10
@@ -55,26 +68,34 @@ const maxHead = 16 << 10
 // sendParts sends the parts that are due.
 func (c *Core) sendParts(to coterie.NodeID, o *outgoing) {
 	for ; o.sent < min(o.got+window, o.parts()); o.sent++ {
-		b := wire.AppendUvarint(wire.AppendUvarint(c.head(kindPart), o.number), uint64(o.sent))
-		b = wire.AppendUvarint(b, uint64(o.parts()))
-		start := o.sent * maxMessage
-		c.Send(to, append(b, o.payload[start:min(start+maxMessage, len(o.payload))]...))
+		c.sendPart(to, o, o.sent)
 	}
+}
+
+func (c *Core) sendPart(to coterie.NodeID, o *outgoing, i int) {
+	b := wire.AppendUvarint(wire.AppendUvarint(c.head(kindPart), o.number), uint64(i))
+	b = wire.AppendUvarint(b, uint64(o.parts()))
+	c.Send(to, append(b, o.payload[i*partBytes:min((i+1)*partBytes, len(o.payload))]...))
 }
 
 // tickParts sends parts again that were not acknowledged in time. It gives up a message to a node that is silent for
 // long.
 func (c *Core) tickParts(now time.Time) {
-	for to, o := range c.out {
+	for _, to := range slices.Sorted(maps.Keys(c.out)) {
+		o := c.out[to]
 		switch {
 		case now.Before(o.resend):
-		case o.wait > maxResend*c.cfg.Resend/2:
+			continue
+		case now.Sub(o.progress) > patience*c.cfg.Resend:
 			delete(c.out, to)
+		case o.latest < o.got:
+			o.got, o.sent, o.doubtful = o.latest, o.latest, 0
 		default:
-			o.sent = o.got
-			o.wait *= 2
-			o.resend = now.Add(o.wait)
+			c.sendPart(to, o, o.got)
+			o.doubtful = o.sent
 		}
+		o.wait = min(2*o.wait, maxResend*c.cfg.Resend)
+		o.resend = now.Add(o.wait)
 	}
 }
 
@@ -116,14 +137,19 @@ func (c *Core) takeGot(now time.Time, from coterie.NodeID, r *wire.Reader) error
 		return err
 	}
 	o := c.out[from]
-	if o == nil || o.number != number || got > uint64(o.parts()) || int(got) <= o.got {
+	if o == nil || o.number != number || got > uint64(o.parts()) {
 		return nil
 	}
-	o.got, o.sent = int(got), max(o.sent, int(got))
-	o.wait = c.cfg.Resend
+	if o.latest = int(got); o.latest <= o.got {
+		return nil
+	}
+	o.got, o.sent, o.progress = o.latest, max(o.sent, o.latest), now
+	o.wait = max(o.wait/4, c.cfg.Resend) // not at once to the least: the link may be slow
 	o.resend = now.Add(o.wait)
 	if o.got == o.parts() {
 		delete(c.out, from)
+	} else if o.got < o.doubtful {
+		c.sendPart(from, o, o.got)
 	}
 	return nil
 }
