@@ -161,11 +161,14 @@ func TestRefusedEditLeavesNoUndoStep(t *testing.T) {
 
 // A text of 1.5 MB compressed takes 100 s on this link, and arrives within a few times that.
 func TestLargeStateCrossesASlowLink(t *testing.T) {
-	for _, queue := range []time.Duration{time.Second, time.Hour} {
+	for _, queue := range []time.Duration{time.Second, time.Minute, time.Hour} {
 		e := newEditors(t, sim.Link{Bandwidth: 16 << 10, MaxWait: queue})
 		require.NoError(t, e.world.Run(10*time.Second))
+		e.world.Crash("b")
 		e.world.Crash("c")
 		e.edit("a", func(x *text.Text) (text.Delta, error) { return x.Insert("a", 0, newText(e.world)) })
+		require.NoError(t, e.world.Run(time.Minute))
+		e.world.Restart("b")
 		require.NoError(t, e.world.RunUntil(func() bool { return e.texts["b"].Len() > 0 }, 6*time.Minute), queue)
 		require.Less(t, e.world.Core("a").(*gossip.Core).Metrics().Diffs, uint64(5), "the state is not encoded for each digest")
 	}

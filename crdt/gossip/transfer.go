@@ -10,9 +10,9 @@ import (
 )
 
 // A message that is larger than maxMessage is sent in parts, so that any transport can carry it. The receiver
-// acknowledges each part with the number of the first missing part. After a time-out the missing parts are sent
-// again one by one, because they may still be on a slow link. Only one such message at a time is sent to a node. A
-// second one is dropped, and the protocol repeats it later.
+// acknowledges each part with the number of the first missing part. After a time-out the sender repeats this part and
+// its successors, but only as many as the link carries in Config.Resend: the others may still be on a slow link. Only
+// one such message at a time is sent to a node. A second one is dropped, and the protocol repeats it later.
 //
 //	kindPart: number of the message, of the part, of all parts, the bytes
 //	kindGot:  number of the message, of the first part that is missing
@@ -20,7 +20,7 @@ import (
 const (
 	partBytes = 64 << 10
 	window    = 64  // parts that are sent before an acknowledgement
-	patience  = 300 // a message is given up after this multiple of Config.Resend without progress
+	patience  = 300 // a message is given up after this multiple of Config.Resend without an answer
 )
 
 // outgoing is a message that is sent in parts.
@@ -29,9 +29,10 @@ type outgoing struct {
 	payload  []byte
 	got      int // parts acknowledged
 	sent     int
-	latest   int       // parts acknowledged by the latest answer: fewer than got if the receiver has lost its parts
-	doubtful int       // parts before this one were sent before a time-out, and may be lost too
-	progress time.Time // when got grew last
+	latest   int           // parts acknowledged by the latest answer: fewer than got if the receiver has lost its parts
+	pace     time.Duration // usual time between two answers: the time of one part on the link
+	answered time.Time     // when the latest answer came
+	timedOut bool          // since then
 	resend   time.Time
 	wait     time.Duration
 }
@@ -54,7 +55,8 @@ func (c *Core) dispatch(to coterie.NodeID, payload []byte, parts bool) {
 	if !c.busy(to) {
 		c.numbered++
 		c.out[to] = &outgoing{
-			number: c.numbered, payload: payload, progress: c.now, wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend),
+			number: c.numbered, payload: payload, answered: c.now, pace: c.cfg.Resend,
+			wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend),
 		}
 	}
 }
@@ -65,9 +67,10 @@ func (c *Core) busy(to coterie.NodeID) bool { return c.out[to] != nil }
 // maxHead is the largest head that leaves a message undivided.
 const maxHead = 16 << 10
 
-// sendParts sends the parts that are due.
+// sendParts sends the parts that are due. The window opens with the acknowledgements, as in the slow start of TCP. A
+// whole window at once could fill the queue of a slow link for longer than the patience of the sender.
 func (c *Core) sendParts(to coterie.NodeID, o *outgoing) {
-	for ; o.sent < min(o.got+window, o.parts()); o.sent++ {
+	for ; o.sent < min(o.got+min(o.got+2, window), o.parts()); o.sent++ {
 		c.sendPart(to, o, o.sent)
 	}
 }
@@ -86,15 +89,16 @@ func (c *Core) tickParts(now time.Time) {
 		switch {
 		case now.Before(o.resend):
 			continue
-		case now.Sub(o.progress) > patience*c.cfg.Resend:
+		case now.Sub(o.answered) > patience*c.cfg.Resend:
 			delete(c.out, to)
 		case o.latest < o.got:
-			o.got, o.sent, o.doubtful = o.latest, o.latest, 0
+			o.got, o.sent = o.latest, o.latest
 		default:
-			c.sendPart(to, o, o.got)
-			o.doubtful = o.sent
+			for i := range min(max(int(c.cfg.Resend/o.pace), 1), o.sent-o.got) {
+				c.sendPart(to, o, o.got+i)
+			}
 		}
-		o.wait = min(2*o.wait, maxResend*c.cfg.Resend)
+		o.wait, o.timedOut = min(2*o.wait, maxResend*c.cfg.Resend), true
 		o.resend = now.Add(o.wait)
 	}
 }
@@ -140,16 +144,17 @@ func (c *Core) takeGot(now time.Time, from coterie.NodeID, r *wire.Reader) error
 	if o == nil || o.number != number || got > uint64(o.parts()) {
 		return nil
 	}
+	if !o.timedOut { // else the time since the previous answer says nothing about the link
+		o.pace = (3*o.pace+now.Sub(o.answered).Abs())/4 + 1
+		o.wait = min(max(c.cfg.Resend, o.wait/4, 2*now.Sub(o.answered)), maxResend*c.cfg.Resend)
+	}
+	o.answered, o.timedOut, o.resend = now, false, now.Add(o.wait)
 	if o.latest = int(got); o.latest <= o.got {
 		return nil
 	}
-	o.got, o.sent, o.progress = o.latest, max(o.sent, o.latest), now
-	o.wait = max(o.wait/4, c.cfg.Resend) // not at once to the least: the link may be slow
-	o.resend = now.Add(o.wait)
+	o.got, o.sent = o.latest, max(o.sent, o.latest)
 	if o.got == o.parts() {
 		delete(c.out, from)
-	} else if o.got < o.doubtful {
-		c.sendPart(from, o, o.got)
 	}
 	return nil
 }
