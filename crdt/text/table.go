@@ -10,11 +10,11 @@ const (
 // table finds the blocks of one replica by the numbers of their characters. Entry i is the first block with a number
 // from i*stride to (i+1)*stride-1, or 0 if no character has such a number. A page ends with its last block, so a long
 // range of collected characters costs almost no memory.
-type table [][]uint32
+type table struct{ pages [][]uint32 }
 
-func (t table) get(i uint32) uint32 {
-	if p := i / pageSize; int(p) < len(t) && int(i%pageSize) < len(t[p]) {
-		return t[p][i%pageSize]
+func (t *table) get(i uint32) uint32 {
+	if p := i / pageSize; int(p) < len(t.pages) && int(i%pageSize) < len(t.pages[p]) {
+		return t.pages[p][i%pageSize]
 	}
 	return 0
 }
@@ -22,10 +22,10 @@ func (t table) get(i uint32) uint32 {
 // set makes entry i lead to a block.
 func (t *table) set(i, at uint32) {
 	p, k := int(i/pageSize), int(i%pageSize)
-	if p >= len(*t) {
-		*t = append(*t, make(table, p+1-len(*t))...)
+	if p >= len(t.pages) {
+		t.pages = append(t.pages, make([][]uint32, p+1-len(t.pages))...)
 	}
-	page := &(*t)[p]
+	page := &t.pages[p]
 	for len(*page) <= k {
 		*page = append(*page, 0)
 	}
@@ -33,8 +33,8 @@ func (t *table) set(i, at uint32) {
 }
 
 // unset makes entry i, which leads to a block, lead to none.
-func (t table) unset(i uint32) {
-	page := t[i/pageSize]
+func (t *table) unset(i uint32) {
+	page := t.pages[i/pageSize]
 	page[i%pageSize] = 0
 	for len(page) > 0 && page[len(page)-1] == 0 {
 		page = page[:len(page)-1]
@@ -42,13 +42,13 @@ func (t table) unset(i uint32) {
 	if len(page) == 0 {
 		page = nil
 	}
-	t[i/pageSize] = page
+	t.pages[i/pageSize] = page
 }
 
 // first returns the block of the first entry in from..to that has a block, or 0.
-func (t table) first(from, to uint32) uint32 {
-	for i := from; i <= to && int(i/pageSize) < len(t); i++ {
-		if int(i%pageSize) >= len(t[i/pageSize]) {
+func (t *table) first(from, to uint32) uint32 {
+	for i := from; i <= to && int(i/pageSize) < len(t.pages); i++ {
+		if int(i%pageSize) >= len(t.pages[i/pageSize]) {
 			i |= pageSize - 1
 		} else if at := t.get(i); at != 0 {
 			return at
@@ -58,13 +58,13 @@ func (t table) first(from, to uint32) uint32 {
 }
 
 // before returns the block of the last entry before i that has a block, or 0. Entry i must have a block.
-func (t table) before(i uint32) uint32 {
-	for _, at := range slices.Backward(t[i/pageSize][:i%pageSize]) {
+func (t *table) before(i uint32) uint32 {
+	for _, at := range slices.Backward(t.pages[i/pageSize][:i%pageSize]) {
 		if at != 0 {
 			return at
 		}
 	}
-	for _, page := range slices.Backward(t[:i/pageSize]) {
+	for _, page := range slices.Backward(t.pages[:i/pageSize]) {
 		if len(page) > 0 {
 			return page[len(page)-1]
 		}
@@ -72,12 +72,12 @@ func (t table) before(i uint32) uint32 {
 	return 0
 }
 
-func (t table) clone() table {
-	c := slices.Clone(t)
+func (t *table) clone() table {
+	c := slices.Clone(t.pages)
 	for p := range c {
 		c[p] = slices.Clone(c[p])
 	}
-	return c
+	return table{c}
 }
 
 // lookup returns the block that contains a character and the character's index in it, or 0.
@@ -135,7 +135,7 @@ func (t *Text) withdraw(at uint32) {
 // earlier returns the previous block of the same replica, by number, or 0.
 func (t *Text) earlier(at uint32) uint32 {
 	b := &t.blocks[at]
-	table := t.replicas[b.replica].table
+	table := &t.replicas[b.replica].table
 	p := table.get(b.seq / stride)
 	if p == at {
 		p = table.before(b.seq / stride)

@@ -64,7 +64,7 @@ func TestLongLivedTextIsLoaded(t *testing.T) {
 	require.Equal(t, "still here", y.String())
 	require.Equal(t, "still here", follower.String())
 	entries := 0
-	for _, page := range y.replicas[1].table {
+	for _, page := range y.replicas[1].table.pages {
 		entries += len(page)
 	}
 	require.LessOrEqual(t, entries, pageSize)

@@ -67,8 +67,8 @@ func (t *Text) check() error {
 				}
 			}
 		}
-		want = append(want, make(table, max(len(r.table)-len(want), 0))...)
-		if newest != r.newest || !slices.EqualFunc(r.table, want, slices.Equal) {
+		want.pages = append(want.pages, make([][]uint32, max(len(r.table.pages)-len(want.pages), 0))...)
+		if newest != r.newest || !slices.EqualFunc(r.table.pages, want.pages, slices.Equal) {
 			return fmt.Errorf("replica %d has the table %v up to block %d, not %v up to %d", h, r.table, r.newest, want, newest)
 		}
 	}

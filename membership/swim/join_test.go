@@ -26,10 +26,11 @@ func newLAN() *lan {
 	return &lan{handlers: map[string]func(coterie.NodeID, []byte){}, cut: map[string]bool{}}
 }
 
-func (l *lan) mute(address string, on bool) {
+// muteA sets whether the packets of the member "a" are lost.
+func (l *lan) muteA(on bool) {
 	l.Lock()
 	defer l.Unlock()
-	l.cut[address] = on
+	l.cut["a:1"] = on
 }
 
 // start starts a member. The transport knows the members "a" and "c" at the addresses "a:1" and "c:1".
@@ -144,12 +145,12 @@ func TestJoinRefutesASuspicion(t *testing.T) {
 			a := l.start(t, swim.Config{ID: "a", Address: "a:1", Seed: 1})
 			b := l.start(t, swim.Config{ID: "b", Address: "b:1", Seed: 2, ProbeInterval: time.Hour})
 			requireAdmitted(t, a, b, "a")
-			l.mute("a:1", true) // b hears neither the probes nor the suspicion
+			l.muteA(true) // b hears neither the probes nor the suspicion
 			until(a, state)
 			joined := make(chan struct{})
 			time.AfterFunc(2*time.Second, func() { // the suspicion is no longer news, so no answer carries it
 				defer close(joined)
-				l.mute("a:1", false)
+				l.muteA(false)
 				requireAdmitted(t, a, b, "a")
 			})
 			<-joined
@@ -169,8 +170,8 @@ func TestJoinWaitsForItsOwnSeed(t *testing.T) {
 		a, b := calm("a", 1), calm("b", 2)
 		calm("c", 3)
 		require.NoError(t, b.Join(t.Context(), "c"))
-		l.mute("a:1", true)
-		time.AfterFunc(time.Second, func() { l.mute("a:1", false) })
+		l.muteA(true)
+		time.AfterFunc(time.Second, func() { l.muteA(false) })
 		begin := time.Now()
 		requireAdmitted(t, a, b, "a")
 		require.Greater(t, time.Since(begin), time.Second)

@@ -47,8 +47,8 @@ func contents(v reflect.Value) (n int) {
 	case reflect.String:
 		return v.Len()
 	case reflect.Struct:
-		for i := range v.NumField() {
-			n += contents(v.Field(i))
+		for _, field := range v.Fields() {
+			n += contents(field)
 		}
 	case reflect.Slice:
 		n = v.Len() * int(v.Type().Elem().Size())
