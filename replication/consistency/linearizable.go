@@ -34,7 +34,7 @@ func linearizable[S, In, Out any](ctx context.Context, h History[In, Out], m *Mo
 	undecided := finding{verdict: Holds}
 	t := turns[S, In, Out]{memory: m.memory, nodes: firstTurn}
 	for _, ops := range partition(h, m) {
-		f, s := judgeKey(h, ops, m)
+		f, s := judgeKey(ctx, h, ops, m)
 		if s != nil {
 			f = t.next(ctx, s)
 		}
@@ -57,7 +57,7 @@ func linearizable[S, In, Out any](ctx context.Context, h History[In, Out], m *Mo
 
 // linearizableKey judges the operations of one key.
 func linearizableKey[S, In, Out any](ctx context.Context, h History[In, Out], ops []int32, m *Model[S, In, Out]) finding {
-	f, s := judgeKey(h, ops, m)
+	f, s := judgeKey(ctx, h, ops, m)
 	if s != nil {
 		t := turns[S, In, Out]{memory: m.memory, nodes: math.MaxInt}
 		return t.next(ctx, s)
@@ -66,7 +66,7 @@ func linearizableKey[S, In, Out any](ctx context.Context, h History[In, Out], op
 }
 
 // judgeKey judges the operations of one key, or returns the search that has to.
-func judgeKey[S, In, Out any](h History[In, Out], ops []int32, m *Model[S, In, Out]) (finding, *search[S, In, Out]) {
+func judgeKey[S, In, Out any](ctx context.Context, h History[In, Out], ops []int32, m *Model[S, In, Out]) (finding, *search[S, In, Out]) {
 	h.sortByCall(ops)
 	if m.decide != nil {
 		if f, ok := m.decide(h, ops); ok {
@@ -74,6 +74,9 @@ func judgeKey[S, In, Out any](h History[In, Out], ops []int32, m *Model[S, In, O
 		}
 	}
 	if m.foresee != nil {
+		if len(ops) >= fewOps && holdsEasily(ctx, h, ops, m) {
+			return finding{verdict: Holds}, nil
+		}
 		wise := *m
 		m.foresee(h, ops, &wise)
 		m = &wise
@@ -81,11 +84,20 @@ func judgeKey[S, In, Out any](h History[In, Out], ops []int32, m *Model[S, In, O
 	return finding{}, newSearch(h, ops, m, nil)
 }
 
+// holdsEasily tries a short search without Model.foresee, which makes each step slower. Most keys need few wrong steps.
+func holdsEasily[S, In, Out any](ctx context.Context, h History[In, Out], ops []int32, m *Model[S, In, Out]) bool {
+	s := newSearch(h, ops, m, nil)
+	s.memory = m.memory / 16
+	return s.run(ctx, 8*len(ops)) == Holds
+}
+
 const (
 	// searchMemory bounds what all searches of a history remember, in bytes.
 	searchMemory = 1 << 30
 	// firstTurn is how many nodes a search looks at before another one has its turn. Each round is twice as long.
 	firstTurn = 1 << 12
+	// fewOps is the number of a key's operations below which Model.foresee costs too little to avoid it.
+	fewOps = 32
 )
 
 // turns lets several searches go on side by side within one bound of memory.
