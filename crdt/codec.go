@@ -94,6 +94,13 @@ func appendElem[E any](b []byte, e E) ([]byte, error) {
 		return wire.AppendUvarint(b, *v), nil
 	case *struct{}:
 		return b, nil
+	}
+	return appendOther(b, e)
+}
+
+// appendOther is the rest of appendElem. It is a separate function because e escapes here.
+func appendOther[E any](b []byte, e E) ([]byte, error) {
+	switch v := any(&e).(type) {
 	case encoding.BinaryAppender:
 		whole, err := v.AppendBinary(b)
 		if err != nil {

@@ -134,7 +134,7 @@ func (t *Text) take(d *Delta) error {
 		return t.takeState(d)
 	}
 	for o := range d.ops {
-		if err := t.takeOp(*o); err != nil {
+		if err := t.takeOp(o); err != nil {
 			return err
 		}
 	}
@@ -176,24 +176,25 @@ func (t *Text) lacks(o *op) (id coterie.NodeID, seq uint32, lacks bool) {
 }
 
 // takeOp applies one operation, in the order of its replica's operations.
-func (t *Text) takeOp(o op) error {
+func (t *Text) takeOp(o *op) error {
 	if h := t.known(o.id); h != 0 {
 		switch upto := t.replicas[h].upto; {
 		case o.last() <= upto:
 			return nil
-		case o.n > 0:
-			o = o.trimmed(upto)
+		case o.seq <= upto:
+			rest := o.trimmed(upto)
+			o = &rest
 		}
 	}
-	if id, seq, lacks := t.lacks(&o); lacks {
-		return t.pending.keep(id, seq, Delta{op: o})
+	if id, seq, lacks := t.lacks(o); lacks {
+		return t.pending.keep(id, seq, Delta{op: *o})
 	}
 	if o.n > 0 {
-		if err := t.checkParent(&o); err != nil {
+		if err := t.checkParent(o); err != nil {
 			return err
 		}
 	} else if o.returns() {
-		if err := t.checkRestored(&o); err != nil {
+		if err := t.checkRestored(o); err != nil {
 			return err
 		}
 	}
@@ -201,7 +202,7 @@ func (t *Text) takeOp(o op) error {
 	if err := t.room(h, int(max(o.n, 1)), len(o.text)); err != nil {
 		return err
 	}
-	t.apply(h, &o)
+	t.apply(h, o)
 	t.reach(h, o.last())
 	return nil
 }
