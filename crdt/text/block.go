@@ -182,7 +182,10 @@ func (t *Text) rank(at uint32) int {
 // count changes the number of visible characters of a block by d.
 func (t *Text) count(at uint32, d int) {
 	leaf := t.blocks[at].leaf
-	t.tree.add(leaf, t.tree.nodes[leaf].slotOf(at), d)
+	if x := &t.tree.nodes[leaf]; t.lastSlot >= int(x.n) || x.kids[t.lastSlot] != at {
+		t.lastSlot = x.slotOf(at)
+	}
+	t.tree.add(leaf, t.lastSlot, d)
 }
 
 // continues reports whether block other contains the characters directly after the characters of block at. Then the two

@@ -55,6 +55,7 @@ type Text struct {
 	length     int    // visible characters
 	hint       hint
 	lastLookup uint32 // block, or 0
+	lastSlot   int    // in its leaf, of the block that count changed last: typing changes one block again and again
 	pending    pending
 	ripe       []*Delta // no longer wait: Merge takes them
 	watchers   []*func(Change)
@@ -290,7 +291,9 @@ func (t *Text) extend(at uint32, s string, n uint32) {
 	from := b.seq + b.n
 	b.n += n
 	b.size += uint32(len(s))
-	t.enter(at, from, from+n-1)
+	if (from-1)/stride != (from+n-1)/stride { // most keystrokes need no new entry
+		t.enter(at, from, from+n-1)
+	}
 	t.count(at, int(n))
 }
 
