@@ -140,7 +140,7 @@ type Core struct {
 	unmerged  error     // see Replay
 	started   bool
 	replayed  bool      // the journal had records
-	stopped   *Outdated // from the journal
+	stopped   *Outdated // the event of ErrOutdated
 	plain     bool      // see updatePlain
 	metrics   Metrics
 }

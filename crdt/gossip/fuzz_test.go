@@ -94,6 +94,15 @@ func TestStrangerEvictsNobody(t *testing.T) {
 	require.ErrorIs(t, c.Update(now, nil), ErrEvicted)
 }
 
+// A compaction would drop the record that keeps an outdated node stopped.
+func TestOutdatedNodeDoesNotCompact(t *testing.T) {
+	c, _ := newTestCore(t, 1, "a", "b")
+	c.cfg.CompactBytes = 1
+	c.outdated(Outdated{By: "b", Known: 1})
+	c.Evict(time.Unix(1, 0), "b")
+	require.Zero(t, c.Ready().Keep)
+}
+
 func TestConfigIsChecked(t *testing.T) {
 	good := Config{ID: "a", Peers: []coterie.NodeID{"b"}, State: State(&crdt.GCounter{}), Seed: 1}
 	_, err := NewCore(good)

@@ -86,9 +86,7 @@ func (c *Core) reset() error {
 
 // takeBack restores the state from before the application's latest change, which was not replicated.
 func (c *Core) takeBack() error {
-	if s, ok := c.cfg.State.(interface {
-		Rewind(reload func() error) error
-	}); ok {
+	if s, ok := c.cfg.State.(interface{ Rewind(func() error) error }); ok {
 		return s.Rewind(c.reload)
 	}
 	return c.reload()
@@ -114,7 +112,7 @@ func (c *Core) save(kind byte, b []byte) {
 	if kind == recordDelta || kind == recordStable {
 		c.records = append(c.records, record)
 	}
-	if c.saved += len(record); c.saved >= c.cfg.CompactBytes {
+	if c.saved += len(record); c.saved >= c.cfg.CompactBytes && c.stopped == nil { // recordOutdated must stay
 		c.compact()
 	}
 }

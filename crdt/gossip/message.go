@@ -133,7 +133,8 @@ func (c *Core) sendDigest(to coterie.NodeID, kind byte) {
 	c.metrics.Digests++
 }
 
-// Step handles a message. It returns an error for a malformed message, and for a sender that is no peer.
+// Step handles a message. It returns an error for a malformed message, for a sender that is no peer, and for a text
+// that cannot merge because both nodes have collected without the other.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	r := wire.NewReader(payload)

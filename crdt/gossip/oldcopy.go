@@ -18,7 +18,7 @@ import (
 // outdated stops the node, because a peer knows changes of this node that the node itself lacks. The record keeps it
 // stopped after a restart, when new changes could hide the loss.
 func (c *Core) outdated(e Outdated) {
-	c.failed = ErrOutdated
+	c.failed, c.stopped = ErrOutdated, &e
 	c.Save(wire.AppendUvarint(wire.AppendUvarint(wire.AppendString([]byte{recordOutdated}, e.By), e.Known), e.Own))
 	c.Emit(e)
 }
