@@ -16,6 +16,7 @@ import (
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/gossip"
 	"github.com/coterie-go/coterie/crdt/text"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -161,6 +162,9 @@ func TestRefusedEditLeavesNoUndoStep(t *testing.T) {
 
 // A text of 1.5 MB compressed takes 100 s on this link, and arrives within a few times that.
 func TestLargeStateCrossesASlowLink(t *testing.T) {
+	if testsize.Race() {
+		t.Skip("it has one goroutine, and compression is slow under the race detector")
+	}
 	for _, queue := range []time.Duration{time.Second, time.Minute, time.Hour} {
 		e := newEditors(t, sim.Link{Bandwidth: 16 << 10, MaxWait: queue})
 		require.NoError(t, e.world.Run(10*time.Second))
