@@ -25,6 +25,9 @@
 // must arrive within 300 times Config.Resend. An absent node costs the others only the deltas that they store for it, up
 // to Config.LogBytes.
 //
+// After its start a node must catch up with each peer once. Until then an undo in a text inserts plain copies; see
+// text.Text.Plain. Anchors at other nodes do not lead to these copies, and another node's undo can double them.
+//
 // # Members
 //
 // Each node must have all others as peers. Join adds a node while the group runs, and Evict removes a node for ever.
