@@ -18,7 +18,7 @@ const (
 	kindOpen                    // opens a session, named by the unique number of this entry, or by its index
 	kindEnd                     // ends a session
 	kindTick                    // moves the log's clock on
-	kindEpoch                   // begins an epoch; no kind before it is newer than commit 358a3fa
+	kindEpoch                   // begins an epoch; no kind before it is newer than release 1
 	kindRestore                 // a piece of a backup
 )
 

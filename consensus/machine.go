@@ -247,7 +247,7 @@ func (m *Machine) Capture() (*Capture, error) {
 func (m *Machine) Written(size int64) { m.size = size }
 
 // A snapshot is: format byte | length of the header (uvarint) | header | state of the application. The header is: index |
-// the log's clock | sessions and, in format 2, epoch. Without an epoch a snapshot has format 1, for nodes of commit 358a3fa.
+// the log's clock | sessions and, in format 2, epoch. Without an epoch a snapshot has format 1, for nodes of release 1.
 // Format 3 adds: base | upload. Only a cluster that has begun a restore writes it.
 const snapshotFormat = 3
 

@@ -54,7 +54,7 @@ const (
 	queryTurn
 	queryLease
 	queryStatus
-	queryEvents // a watch whose answers can end within a revision; commit 358a3fa does not know it
+	queryEvents // a watch whose answers can end within a revision; release 1 does not know it
 	queryPin
 	queryPage
 	queryUnpin

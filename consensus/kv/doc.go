@@ -31,7 +31,7 @@
 //     date beside any number of other changes, and costs them nothing.
 //   - A lease ends when the log's clock has passed its TTL since the last renewal, at one place in the log. Its keys go with
 //     it, and no renewal brings it back. No other clock decides, also on an idle log.
-//   - After a restore from a backup no id of a lease is given again. This needs a cluster without members of commit 358a3fa.
+//   - After a restore from a backup no id of a lease is given again. This needs a cluster without members of release 1.
 //   - A command that is malformed, over a bound or refused changes nothing.
 //
 // The owner of a lease cannot see the log's clock. It counts by its own clocks, and gives up early (Lease). That is safe while

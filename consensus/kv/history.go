@@ -234,7 +234,7 @@ func (p position) after(revision uint64) position {
 }
 
 // since returns the events of a span from a position on, about maxAnswer bytes of them, and the next position. An answer to
-// a client of commit 358a3fa has whole revisions only.
+// a client of release 1 has whole revisions only.
 func (s *Store) since(span Span, at position, whole bool) (events []Event, next position, err error) {
 	size := 0
 	for at.revision <= s.revision && size < maxAnswer {

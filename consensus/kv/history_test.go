@@ -178,7 +178,7 @@ func TestWatchSeesADeletionLargerThanTheHistory(t *testing.T) {
 	require.Empty(t, l.s.late)
 }
 
-// oldStore is a store of commit 358a3fa: it does not know queryEvents.
+// oldStore is a store of release 1: it does not know queryEvents.
 type oldStore struct{ consensus.Replica }
 
 func (o oldStore) Read(ctx context.Context, b []byte) ([]byte, error) {

@@ -15,7 +15,7 @@ import (
 
 // A snapshot is: format | the log's clock | sequence | oldest revision | its keys | later revisions | leases | bounds.
 // Each later revision is the list of its events. Format 1 has no bounds. A list is its length and its elements.
-// As long as the log has no bounds a snapshot has format 1, for nodes of commit 358a3fa.
+// As long as the log has no bounds a snapshot has format 1, for nodes of release 1.
 // During a restore it has format 3, which ends with: leases | upload | whether bounds follow | bounds.
 const snapshotFormat = 3
 

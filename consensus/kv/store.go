@@ -15,7 +15,7 @@ import (
 )
 
 // Config tells a Store its bounds. The bounds of the leader count on every replica, for they travel in the log. To change
-// them, restart one replica after the other with the new Config. In a cluster with a member of commit 358a3fa they do not
+// them, restart one replica after the other with the new Config. In a cluster with a member of release 1 they do not
 // travel: then every replica must have the same Config.
 type Config struct {
 	MaxBytes     int64 // of keys and values, 64 bytes more for each key; default 1 GiB; beyond it a write is ErrFull

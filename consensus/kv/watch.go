@@ -63,7 +63,7 @@ func (c *Client) Watch(ctx context.Context, s Span, from uint64) iter.Seq2[Event
 func (c *Client) eventsOnce(ctx context.Context, q *query) ([]Event, position, error) {
 	r, _, err := c.askOnce(ctx, q)
 	if errors.Is(err, ErrBadCommand) && q.kind == queryEvents && q.from.skip == 0 {
-		q.kind = queryWatch // a replica of commit 358a3fa
+		q.kind = queryWatch // a replica of release 1
 		r, _, err = c.askOnce(ctx, q)
 	}
 	if err != nil {

@@ -90,7 +90,7 @@ func requireGolden(t *testing.T, file, text string) {
 	require.Equal(t, string(want), text)
 }
 
-// TestFolderIsGolden pins the record of the folder, which nodes of 358a3fa do not have.
+// TestFolderIsGolden pins the record of the folder, which nodes of release 1 do not have.
 func TestFolderIsGolden(t *testing.T) {
 	known := greeting.Folder{Group: 1 << 60, Disk: 1 << 59, Starts: 3, Incarnations: []greeting.ID{30, 20, 10}}
 	m := message{kind: kindFolder, folder: &folder{

@@ -23,7 +23,7 @@ type lone struct {
 	events  []any
 	friends map[coterie.NodeID]*greeting.Peers
 
-	silent   coterie.NodeID     // does not answer greetings, as 358a3fa
+	silent   coterie.NodeID     // does not answer greetings, as release 1
 	group    greeting.ID        // that friends name
 	settings []greeting.Setting // that friends have
 }

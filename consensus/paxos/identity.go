@@ -14,8 +14,8 @@ import (
 )
 
 // A cluster has an identity, so that two clusters never mix, even if an address or a config file is wrong. The first leader of
-// a new cluster draws it, and it is the first value of the log. A cluster of 358a3fa gets one as soon as all its members have
-// greeted with a version that knows identities. Until then nodes write only records that 358a3fa reads. Nodes of 358a3fa pass
+// a new cluster draws it, and it is the first value of the log. A cluster of release 1 gets one as soon as all its members have
+// greeted with a version that knows identities. Until then nodes write only records that release 1 reads. Nodes of release 1 pass
 // the value over, because it begins like a configuration without members.
 
 // growRemedy is for those who have written more Voters into their config files to make a cluster grow.
@@ -224,7 +224,7 @@ func (c *Core) remember(id coterie.NodeID, f greeting.Folder) {
 	c.saveFolder()
 }
 
-// belongs reports whether a message may count. A node without an identity, because it is new or has data of 358a3fa, takes part
+// belongs reports whether a message may count. A node without an identity, because it is new or has data of release 1, takes part
 // in any cluster. A node with an identity takes only answers and questions from a node without one, which is a member that does
 // not know the identity yet.
 func (c *Core) belongs(from coterie.NodeID, m *message) bool {
@@ -245,7 +245,7 @@ func (c *Core) name() {
 	l := c.lead
 	switch {
 	case c.folder.Group != 0 || l.named || l.change != nil || len(c.active()) > 1 || !c.current():
-	case l.inherited > 0 && !c.peers.All(greeting.Version): // a member may run 358a3fa
+	case l.inherited > 0 && !c.peers.All(greeting.Version): // a member may run release 1
 	default:
 		l.named = true
 		c.enqueue(c.identityValue(greeting.Draw(&c.rand)))
@@ -301,7 +301,7 @@ func (c *Core) enroll() {
 	c.measure()
 }
 
-// saveFolder makes the folder's identity durable. Nodes of 358a3fa cannot read this record.
+// saveFolder makes the folder's identity durable. Nodes of release 1 cannot read this record.
 func (c *Core) saveFolder() {
 	if c.folder.Disk == 0 {
 		return

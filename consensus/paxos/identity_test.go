@@ -38,7 +38,7 @@ func TestForeignLeaderIsRefused(t *testing.T) {
 	require.Contains(t, mismatch.Error(), "Reconfigure")
 }
 
-// legacy makes a lone core one with data of 358a3fa: slot 1 is chosen, and no identity is there.
+// legacy makes a lone core one with data of release 1: slot 1 is chosen, and no identity is there.
 func (n *lone) legacy() {
 	base := message{kind: kindBase, confs: []savedConf{{0, n.cfg.members()}}}
 	old := acceptOf(Ballot{1, "b"}, 1, "x")
@@ -48,11 +48,11 @@ func (n *lone) legacy() {
 	n.boot(bugs{})
 }
 
-// A cluster of 358a3fa gets its identity when all members have greeted. Until then nothing is saved or sent that the old
+// A cluster of release 1 gets its identity when all members have greeted. Until then nothing is saved or sent that the old
 // version does not read, and after that everything names the cluster.
 func TestOldClusterGetsAnIdentity(t *testing.T) {
 	n := newLone(t, bugs{}, "a", "b", "c")
-	n.silent = "c" // it runs 358a3fa
+	n.silent = "c" // it runs release 1
 	n.legacy()
 	b := n.candidate("b")
 	n.receive("b", message{kind: kindPromise, willing: true, ballot: b, first: 2, chosen: 1})

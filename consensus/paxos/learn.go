@@ -89,7 +89,7 @@ func (c *Core) learn() {
 	}
 	b.burst = max(b.burst, 1)
 	if g, _ := c.peers.Find(b.from); g.Version == 0 {
-		b.burst = 1 // nodes of 358a3fa do not look at the offset
+		b.burst = 1 // nodes of release 1 do not look at the offset
 	}
 	b.left, b.asked, b.due = b.burst, c.now, c.now+b.wait
 	c.metrics.Learns++

@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// The first byte of every message and record. Nodes of 358a3fa read format only.
+// The first byte of every message and record. Nodes of release 1 read format only.
 const (
 	format      = 1
 	formatNamed = 2 // the identity of the cluster follows the kind

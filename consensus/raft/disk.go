@@ -168,7 +168,7 @@ func (c *Core) claim(p *peer) {
 		c.send(p.id, &message{kind: kindClaim, term: c.term, index: p.match, at: at})
 		return
 	}
-	// A node of 358a3fa cannot be asked. It gets the log again from where it is.
+	// A node of release 1 cannot be asked. It gets the log again from where it is.
 	p.match, p.mode = 0, probing
 	p.forgetInflight()
 }

@@ -45,8 +45,8 @@
 //     Voters on a node that has data changes nothing; on nodes without data it begins a second cluster.
 //   - After the loss of a majority, UnsafeRecover makes a new cluster of the voters that it names.
 //
-// A cluster of commit 358a3fa gets an identity when all its members run a newer version. Until then nodes write only what
-// 358a3fa reads, so that each of them can go back.
+// A cluster of release 1 gets an identity when all its members run a newer version. Until then nodes write only what
+// release 1 reads, so that each of them can go back.
 //
 // # Features, and the test that holds each
 //

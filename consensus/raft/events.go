@@ -40,7 +40,7 @@ type Departed struct {
 // rarely.
 type Leaderless struct {
 	Attempts uint64
-	Unheard  []coterie.NodeID // members that have never answered this node; nodes of commit 358a3fa are among them
+	Unheard  []coterie.NodeID // members that have never answered this node; nodes of release 1 are among them
 }
 
 // reporter logs the events of a node that an operator needs.

@@ -238,7 +238,7 @@ func (m *member) snapshot() {
 	m.ready()
 }
 
-// released makes a new group one of nodes of 358a3fa, which know no greetings and no identity.
+// released makes a new group one of nodes of release 1, which know no greetings and no identity.
 func (g *group) released() {
 	g.deaf = true
 	for _, id := range g.ids {

@@ -12,7 +12,7 @@ import (
 
 // A cluster has an identity, so that two clusters never mix, even if an address or a config file is wrong. The first leader of
 // a new cluster draws it, and it stands in the configuration that is the cluster's first entry. Every message names it. A
-// cluster of 358a3fa gets an identity by a configuration entry as soon as all its members have greeted with a version that
+// cluster of release 1 gets an identity by a configuration entry as soon as all its members have greeted with a version that
 // knows identities. Until then messages and records have the format that those nodes read.
 
 // joinRemedy is for those who have written more Voters into their config files to make a cluster grow.
@@ -67,7 +67,7 @@ func (k kind) leads() bool {
 }
 
 // belongs reports whether a message comes from this node's cluster. A node without an identity, because it is new or has
-// data of 358a3fa, takes part in any cluster. From a node without an identity this node takes only answers and questions.
+// data of release 1, takes part in any cluster. From a node without an identity this node takes only answers and questions.
 func (c *Core) belongs(from coterie.NodeID, m *message) bool {
 	own := c.group()
 	if own == m.group || own == 0 || from == c.cfg.ID {
@@ -94,7 +94,7 @@ func (c *Core) settle() {
 		return
 	}
 	c.folder.former, c.folder.Group = c.group(), greeting.ID(id)
-	if c.folder.Starts == 0 { // a disk of 358a3fa: what is on it counts
+	if c.folder.Starts == 0 { // a disk of release 1: what is on it counts
 		c.folder.Start(&c.rand)
 	}
 	c.saveBase()
@@ -150,7 +150,7 @@ func (c *Core) knows(id coterie.NodeID) bool {
 	return g.Version > 0
 }
 
-// name gives a cluster of 358a3fa its identity when every member has announced that it knows identities. It asks all of them
+// name gives a cluster of release 1 its identity when every member has announced that it knows identities. It asks all of them
 // twice, for one of them may have gone back to the old version.
 func (c *Core) name() {
 	l := c.lead

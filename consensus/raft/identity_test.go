@@ -81,7 +81,7 @@ func TestClustersDoNotMix(t *testing.T) {
 	require.ErrorContains(t, reports[len(reports)-1].Err, "two groups that do not mix")
 }
 
-// TestOldClusterGetsAnIdentityWhenAllKnowIt: until then every record and message has the format that 358a3fa reads, so that
+// TestOldClusterGetsAnIdentityWhenAllKnowIt: until then every record and message has the format that release 1 reads, so that
 // an operator can go back.
 func TestOldClusterGetsAnIdentityWhenAllKnowIt(t *testing.T) {
 	g := newGroup(t, 3, nil)
@@ -116,7 +116,7 @@ func TestOldClusterGetsAnIdentityWhenAllKnowIt(t *testing.T) {
 	lost := g.cut
 	g.cut = map[coterie.NodeID]bool{"c": true}
 	g.advance(5 * testTimeout)
-	require.Zero(t, a.conf.Identity, "c may be a node of 358a3fa")
+	require.Zero(t, a.conf.Identity, "c may be a node of release 1")
 	g.cut = lost
 	g.advance(70 * testTimeout)
 	require.NotZero(t, a.group())

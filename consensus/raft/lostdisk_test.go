@@ -130,7 +130,7 @@ func TestCopyOfARunningNodeIsRecognised(t *testing.T) {
 	requireRecovered(t, g)
 }
 
-// TestOldNodeFromAnOlderCopyCatchesUp: a leader must not take the refusals of a node of 358a3fa for late ones for ever.
+// TestOldNodeFromAnOlderCopyCatchesUp: a leader must not take the refusals of a node of release 1 for late ones for ever.
 func TestOldNodeFromAnOlderCopyCatchesUp(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.released()

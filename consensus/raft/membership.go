@@ -54,7 +54,7 @@ func (m *Member) votes() bool { return m.Role != Learner }
 type Membership struct {
 	Members  []Member // sorted by ID
 	Outgoing []Member // the former voters and witnesses while a change is in progress, sorted by ID; else empty
-	// Identity is the random identity of the cluster. It is 0 for a cluster of commit 358a3fa until all its members run a newer
+	// Identity is the random identity of the cluster. It is 0 for a cluster of release 1 until all its members run a newer
 	// version.
 	Identity uint64
 }

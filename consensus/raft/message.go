@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// A message or record begins with its format. Nodes of 358a3fa know only the first.
+// A message or record begins with its format. Nodes of release 1 know only the first.
 const (
 	format       = 1
 	formatModern = 2 // the identity of the cluster follows the kind, and some kinds have more fields
@@ -190,7 +190,7 @@ func (m *message) appendBase(b []byte) []byte {
 	return b
 }
 
-// How a leader behaves: bits of one byte of an AppendEntries. Nodes of 358a3fa know the first alone.
+// How a leader behaves: bits of one byte of an AppendEntries. Nodes of release 1 know the first alone.
 const (
 	mannerQuiet = 1 << iota
 	mannerFree

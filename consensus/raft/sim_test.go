@@ -59,7 +59,7 @@ type simOptions struct {
 	unlike  bool              // one node has another setting of LeaseReads
 	script  func(*simCluster) // more that goes wrong
 	kinds   []sim.FaultKind   // beside the usual ones
-	old     bool              // the cluster begins as one of 358a3fa, and gets its identity on the way
+	old     bool              // the cluster begins as one of release 1, and gets its identity on the way
 }
 
 // simOp is a write under way.

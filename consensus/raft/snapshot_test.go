@@ -297,7 +297,7 @@ func TestCrashBetweenSnapshotAndForgetting(t *testing.T) {
 	require.Panics(t, a.boot, "forgotten before the snapshot was named")
 }
 
-// TestJoinerTakesNoSnapshotWithoutMembers: a node that joins a cluster of 358a3fa gets the log from its beginning, but not the
+// TestJoinerTakesNoSnapshotWithoutMembers: a node that joins a cluster of release 1 gets the log from its beginning, but not the
 // configuration before that. It takes a snapshot only where it knows the members: no other node would accept one without.
 func TestJoinerTakesNoSnapshotWithoutMembers(t *testing.T) {
 	g := newGroup(t, 3, nil)

@@ -11,7 +11,7 @@ import (
 // each peer, to recognise the peer after a restart. The zero value is an empty folder.
 type Folder struct {
 	Group        ID     // 0 until the group has one
-	Disk         ID     // drawn once for each folder; 0 for a folder of commit 358a3fa
+	Disk         ID     // drawn once for each folder; 0 for a folder of release 1
 	Starts       uint64 // how often a node was started on the folder
 	Incarnations []ID   // the newest ones, the newest first, at most 8
 }

@@ -51,7 +51,7 @@
 // group, even the first one. Then it puts the Group into its messages. Or, once All has reported true, it drops
 // messages of peers that Find does not know.
 //
-// # Nodes of commit 358a3fa
+// # Nodes of release 1
 //
 // Those nodes send no greetings. They drop a greeting as a message of a newer format, log the error, and continue.
 // Until [Peers.All] reports true, a protocol must write only records, and send only messages, that those nodes can
@@ -68,7 +68,7 @@ import (
 )
 
 // Version is the version number that this library announces. Increase it when a protocol begins to write data that
-// older nodes cannot read. Commit 358a3fa announces no version, which counts as 0.
+// older nodes cannot read. Release 1 announces no version, which counts as 0.
 const Version = 1
 
 // ID is the identity of a group, a folder or an incarnation. 0 is none.
@@ -86,7 +86,7 @@ func (id ID) String() string {
 }
 
 const (
-	mark       = 0xe7 // the first byte: no message of a protocol begins so, and nodes of 358a3fa take it for a newer format
+	mark       = 0xe7 // the first byte: no message of a protocol begins so, and nodes of release 1 take it for a newer format
 	format     = 1
 	maxPayload = 16 << 10 // bytes; a longer greeting is malformed
 )

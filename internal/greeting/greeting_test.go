@@ -182,7 +182,7 @@ func TestEveryNodeIsKnownInTheEnd(t *testing.T) {
 	})
 }
 
-// TestPeerThatDoesNotAnswerIsGreetedRarely: a node of 358a3fa logs every greeting.
+// TestPeerThatDoesNotAnswerIsGreetedRarely: a node of release 1 logs every greeting.
 func TestPeerThatDoesNotAnswerIsGreetedRarely(t *testing.T) {
 	n := newNet(t, "a", "b")
 	delete(n.peers, "b")
@@ -329,7 +329,7 @@ func TestSettingsAreCompared(t *testing.T) {
 	require.NoError(t, a.Refusal("c"))
 }
 
-// TestFolderWithoutIdentityGetsOneLater: a folder of 358a3fa is known by an incarnation alone until its protocol may write
+// TestFolderWithoutIdentityGetsOneLater: a folder of release 1 is known by an incarnation alone until its protocol may write
 // the new record.
 func TestFolderWithoutIdentityGetsOneLater(t *testing.T) {
 	n := newNet(t, "a", "b")

@@ -20,7 +20,7 @@ type Config struct {
 	Remedy string
 }
 
-// maxRetry limits the retry interval to this multiple of Config.Retry. Nodes of 358a3fa never answer, and log each
+// maxRetry limits the retry interval to this multiple of Config.Retry. Nodes of release 1 never answer, and log each
 // greeting.
 const maxRetry = 64
 

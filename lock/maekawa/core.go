@@ -17,7 +17,7 @@
 // All nodes need the same Config.Peers and Config.Quorums. To change them, first stop the nodes that are not among the
 // new peers, then restart all others with the new values. A node asks its peers for their values when it starts for the
 // first time, or with a change. It enters no name before all have answered that theirs are the same. Nodes of version
-// 358a3fa cannot answer: upgrade all nodes before a change, and keep their journals.
+// release 1 cannot answer: upgrade all nodes before a change, and keep their journals.
 //
 // A request is blocked while one of these nodes is down, cut off or paused: an arbiter of its quorum, the holder of the
 // name, or a requester with a grant. A node that never returns blocks for ever the names that it held or had grants

@@ -75,7 +75,7 @@ func TestSameListNeedsNoAgreement(t *testing.T) {
 	require.NoError(t, w.RunUntil(func() bool { return len(w.Order) == 1 }, time.Second))
 	old, err := NewCore(Config{ID: "a", Peers: []coterie.NodeID{"a", "b"}})
 	require.NoError(t, err)
-	require.NoError(t, old.Replay(record{incarnation: 3}.append(nil)), "as version 358a3fa has written it")
+	require.NoError(t, old.Replay(record{incarnation: 3}.append(nil)), "as release 1 has written it")
 	old.Tick(time.Unix(1, 0))
 	require.Empty(t, old.untold)
 	require.Equal(t, uint64(1), restarts(old.incarnation))

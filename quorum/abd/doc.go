@@ -22,7 +22,7 @@
 //
 // Fault model: nodes crash and restart with their journal. The journal contains every register that the node has
 // acknowledged. The other servers notice a server that comes back with an empty journal or an older copy. Its answers
-// count again after it has fetched the registers from them. This requires Faulty = 0, and no server of version 358a3fa.
+// count again after it has fetched the registers from them. This requires Faulty = 0, and no server of release 1.
 // At any time, the number of servers with lost data must not exceed the number of servers that may be down. Messages
 // may be lost, repeated, delayed and reordered. An operation waits until a quorum answers or its context ends. A write
 // whose context ended may have taken effect. It may also take effect later, when a read finds its value. With Faulty >

@@ -23,7 +23,7 @@ import (
 const pageSize = 256 << 10
 
 // judgement is the longest time after a start that a server waits for the others to judge its folder. Until then it
-// does not report its registers. It waits that long only while a server is down or runs version 358a3fa.
+// does not report its registers. It waits that long only while a server is down or runs release 1.
 const judgement = time.Second
 
 // recovery is the progress of a server that has lost its data.

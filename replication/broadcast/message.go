@@ -31,7 +31,7 @@ const (
 	kindBound = 12
 	kindState = 13
 
-	kindFolder = 14 // see identity.go; nodes of 358a3fa do not know it
+	kindFolder = 14 // see identity.go; nodes of release 1 do not know it
 
 	maxNumber = 1 << 62 // of messages, rounds and ballots
 	maxSpans  = 64      // of what a node has beyond a gap, in one Ack

@@ -64,7 +64,7 @@ type Config struct {
 // maxMessageBytes is the approximate limit of an Update that repeats lost entries, or that begins with a batch.
 const maxMessageBytes = 1 << 20
 
-// The bytes of a snapshot in one message. A long message holds up other messages on a slow link, but a node of 358a3fa
+// The bytes of a snapshot in one message. A long message holds up other messages on a slow link, but a node of release 1
 // knows only releasedChunkBytes.
 const (
 	chunkBytes         = 64 << 10

@@ -44,7 +44,7 @@ func (c *Core) heard(f *follower, m *message) {
 	if round.round == m.echo && m.echo > 0 {
 		f.trip = c.now.Sub(round.at)
 	} else {
-		round.committed = c.committed // a learner of 358a3fa does not say which beat it answers
+		round.committed = c.committed // a learner of release 1 does not say which beat it answers
 	}
 	if c.term.boot == 0 || m.term != c.term {
 		return // it has not heard of this term; the stream, or what it lacks of it, will tell

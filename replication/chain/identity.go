@@ -23,7 +23,7 @@ import (
 // The chain has an identity too, so that two chains whose nodes have the same names do not mix. The head draws it when all
 // nodes of the view have announced a version that knows identities. It stands in an entry of the chain's own. Every node
 // that knows this entry to be committed, or is fed by such a node, stores the identity and names it in its messages. Until then messages and records
-// are such as commit 358a3fa reads.
+// are such as release 1 reads.
 type identity struct {
 	folder greeting.Folder
 	known  map[coterie.NodeID]greeting.Folder // of the others in the view
@@ -43,7 +43,7 @@ type identity struct {
 	lease      time.Duration // the least Config.Lease
 }
 
-// mutePatience is how long a node may speak without a greeting until it is taken for one of commit 358a3fa.
+// mutePatience is how long a node may speak without a greeting until it is taken for one of release 1.
 const mutePatience = 2 * time.Second
 
 func newIdentity(cfg Config) identity {
@@ -66,7 +66,7 @@ func (c *Core) introduce() {
 	} else {
 		i.folder = greeting.Passing(&i.source)
 	}
-	released := c.boot > 1 && i.folder.Disk == 0 // a journal of 358a3fa has nothing to compare
+	released := c.boot > 1 && i.folder.Disk == 0 // a journal of release 1 has nothing to compare
 	i.outside = !c.view.Has(c.cfg.ID)
 	i.checked = released || i.outside
 	c.say()
@@ -160,7 +160,7 @@ func (c *Core) fits() bool {
 	return true
 }
 
-// released reports whether a node runs commit 358a3fa: it speaks, and has not greeted for long.
+// released reports whether a node runs release 1: it speaks, and has not greeted for long.
 func (c *Core) released(id coterie.NodeID) bool {
 	since, mute := c.identity.mute[id]
 	return mute && c.now.Sub(since) >= mutePatience

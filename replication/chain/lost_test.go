@@ -196,7 +196,7 @@ func TestLeastSettingsCount(t *testing.T) {
 	require.Equal(t, 1, len(w.apps["b"].times))
 }
 
-// TestOldNodeIsTakenForOneInTheEnd: nodes of 358a3fa do not greet. A new node waits for a greeting, but not for ever.
+// TestOldNodeIsTakenForOneInTheEnd: nodes of release 1 do not greet. A new node waits for a greeting, but not for ever.
 func TestOldNodeIsTakenForOneInTheEnd(t *testing.T) {
 	c, err := NewCore(Config{ID: "a", View: View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}})
 	require.NoError(t, err)

@@ -80,7 +80,7 @@ func (c *Core) replayState(m *message) {
 	if c.torn {
 		c.committed = 0 // it was of entries whose beginning was missing
 	}
-	c.torn = m.group != 0 && c.hist.last() != m.committed // else a checkpoint of 358a3fa repeats what is missing
+	c.torn = m.group != 0 && c.hist.last() != m.committed // else a checkpoint of release 1 repeats what is missing
 	c.committed = max(c.committed, m.seq)
 	c.joined = m.joined
 	c.enter(m.view)
@@ -144,7 +144,7 @@ func (c *Core) checkpoint() {
 	c.out.Keep(int(c.saves - oldest + 1))
 }
 
-// repeatAll saves the state and repeats all entries behind it, as 358a3fa must find them.
+// repeatAll saves the state and repeats all entries behind it, as release 1 must find them.
 func (c *Core) repeatAll() {
 	c.save(c.encode(c.state()))
 	records := 1

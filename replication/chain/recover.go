@@ -23,7 +23,7 @@ type recovery struct {
 func (c *Core) recovered() bool {
 	r := &c.recovery
 	if !r.done && (len(c.view.Chain) == 1 || c.identity.folder.Disk == 0 || c.released(c.view.Chain[1]) || c.bugs.noRecovery) {
-		r.done = true // nobody to ask, or perhaps a node of 358a3fa, which has no answer
+		r.done = true // nobody to ask, or perhaps a node of release 1, which has no answer
 	}
 	if !r.done && r.asked.IsZero() {
 		r.from = c.hist.last()

@@ -23,7 +23,7 @@ import (
 // The group has an identity, so that two groups whose nodes have the same names do not mix. The primary draws it when all
 // nodes of the view have announced a version that knows identities, and appends it as an internal entry. When every backup
 // has this entry, the primary stores the identity and names it in its messages, and so does every node that it feeds. So the
-// identity outlives any failover. Until then messages and records are such as commit 358a3fa reads.
+// identity outlives any failover. Until then messages and records are such as release 1 reads.
 type identity struct {
 	folder greeting.Folder
 	known  map[coterie.NodeID]greeting.Folder // of the others in the view

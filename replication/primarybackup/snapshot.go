@@ -92,7 +92,7 @@ func (c *Core) beginTransfer(p *peer) {
 	}
 	most := c.cfg.MaxInflightBytes
 	if c.identity.folder.Group == 0 {
-		most = 0 // a node of 358a3fa takes one chunk at a time
+		most = 0 // a node of release 1 takes one chunk at a time
 	}
 	p.begun, p.window = c.now, snap.NewWindow(0, p.snapshot.Size, c.cfg.ChunkBytes, most, patience*c.cfg.Heartbeat)
 	c.readChunks(p)

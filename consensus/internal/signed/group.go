@@ -42,7 +42,7 @@ func NewGroup(protocol, name string, voters map[coterie.NodeID]string, keys map[
 		g.keys = append(g.keys, keys[id])
 		b = wire.AppendBytes(wire.AppendString(b, id), keys[id])
 	}
-	if name != "" { // groups of 358a3fa have none
+	if name != "" { // groups of release 1 have none
 		b = wire.AppendString(b, name)
 	}
 	g.Domain = sha256.Sum256(b)

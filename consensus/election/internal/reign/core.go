@@ -13,7 +13,7 @@ import (
 )
 
 // An epoch is a counter of claims, then 24 bits of the checksum of its leader's name, then the leader's place among the
-// peers. The name keeps the epochs of different leaders apart when Peers has changed. Nodes of 358a3fa know only the
+// peers. The name keeps the epochs of different leaders apart when Peers has changed. Nodes of release 1 know only the
 // place, take all else for the counter, and count on from there.
 const (
 	maxPeers = 256 // a place is one byte of an epoch
