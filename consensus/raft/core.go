@@ -73,6 +73,7 @@ type Core struct {
 	committed uint64
 	emitted   uint64 // the entries through it went out as Committed or in an Installed
 	applied   uint64
+	loading   bool         // the state machine has not restored the snapshot of the last Installed yet
 	unapplied part.Backlog // what was emitted beyond applied
 	pending   int          // bytes in the log beyond emitted
 
@@ -84,6 +85,10 @@ type Core struct {
 	introduced Membership      // from the leader; empty once this log has the leader's configuration
 	agreed     Membership      // the configuration that was committed last
 	settled    uint64          // index of the configuration that was last announced as committed
+	arrivals   arrivals        // how the learners came to their addresses
+	founder    founder         // while the log is empty
+	recovery   *recovery       // nil unless UnsafeRecover is in progress
+	renamed    bool            // UnsafeRecover has made a new cluster since this node started
 
 	peers      *greeting.Peers // what the members say of themselves
 	expelled   bool            // a leader has said that this node is no member
@@ -188,6 +193,7 @@ func (c *Core) boot(now time.Time) {
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 	if c.base.snapshot.Name != "" {
+		c.loading = true
 		c.out.Emit(consensus.Installed{Index: c.base.index, Snapshot: c.base.snapshot})
 	}
 	c.adoptNewest()
@@ -221,7 +227,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if err := m.decode(payload); err != nil {
 		return err
 	}
-	if !c.belongs(from, m) {
+	if m.kind != kindAppend && (c.recovery != nil || c.founding()) {
+		c.overhear(now, from, m)
+	}
+	if m.kind == kindStanding || !c.belongs(from, m) {
 		return nil
 	}
 	if err := c.check(from, m); err != nil {
@@ -268,9 +277,20 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.handleClaim(from, m)
 	case kindWhole:
 		c.handleWhole(from, m)
-	case kindState, kindBase, kindGreeting:
+	case kindState, kindBase, kindGreeting, kindStanding:
 	}
 	return nil
+}
+
+// overhear shows a message to the two steps that learn from other clusters too.
+func (c *Core) overhear(now time.Time, from coterie.NodeID, m *message) {
+	c.enter(now)
+	if c.founding() {
+		c.hearSettler(from, m)
+	}
+	if c.recovery != nil {
+		c.hearSurvivor(from, m)
+	}
 }
 
 // check refuses what no correct node sends, before anything has changed. The entries of an append are decoded into
@@ -295,7 +315,7 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 			return m.wrong("from the node itself")
 		}
 	case kindAppendReply, kindVoteReply, kindSnapshotReply, kindTimeoutNow, kindRead, kindReadReply,
-		kindIntroduce, kindGreeting:
+		kindIntroduce, kindGreeting, kindStanding:
 	}
 	if m.kind == kindAppend && m.count > 0 {
 		if m.count > manyEntries {
@@ -388,6 +408,7 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 // Applied says how far the state machine is.
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
+	c.loading = c.loading && index < c.applied
 	if index <= c.applied || index > c.emitted {
 		return
 	}
@@ -399,6 +420,9 @@ func (c *Core) Applied(now time.Time, index uint64) {
 // Ready ends a batch. It encodes the messages of the batch once for all peers.
 func (c *Core) Ready() coterie.Ready {
 	if c.booted {
+		if c.recovery != nil {
+			c.proceedRecovery()
+		}
 		if c.lead != nil {
 			c.replicate()
 		}
@@ -430,6 +454,9 @@ func (c *Core) wake() {
 		at = c.lead.due()
 	}
 	at = min(at, c.ask.Due)
+	if r := c.recovery; r != nil {
+		at = min(at, r.askAt, r.deadline)
+	}
 	if at != never {
 		c.out.Wake(c.origin.Add(at))
 	}

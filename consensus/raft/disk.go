@@ -60,11 +60,20 @@ func (c *Core) abstains(m *message) bool {
 // pollFormer asks for the votes of the nodes that count only in the committed configuration. These votes elect no node,
 // but they back this node.
 func (c *Core) pollFormer(m *message) {
-	for _, id := range c.membersAt(c.committed).Voters() {
+	for _, id := range c.former().Voters() {
 		if id != c.cfg.ID && !slices.Contains(c.conf.System().Nodes(), id) {
 			c.send(id, m)
 		}
 	}
+}
+
+// former returns the committed configuration, whose members a change may still need. The members from before a recovery are
+// of another cluster, and no step waits for them.
+func (c *Core) former() Membership {
+	if m := c.membersAt(c.committed); m.Identity == c.conf.Identity {
+		return m
+	}
+	return Membership{}
 }
 
 // askUnsure asks those again who abstained because of their disks, once enough others have voted for this node.
@@ -130,7 +139,7 @@ func (c *Core) proven(p *peer) bool {
 // across reports whether every majority, of the newest and of the committed configuration, that has a lost node has also
 // one of the nodes for which has reports true. None of these is lost.
 func (c *Core) across(has func(coterie.NodeID) bool) bool {
-	for _, members := range [][]Member{c.conf.Members, c.conf.Outgoing, c.membersAt(c.committed).Members} {
+	for _, members := range [][]Member{c.conf.Members, c.conf.Outgoing, c.former().Members} {
 		voters, have := 0, 0
 		for i := range members {
 			if members[i].votes() {

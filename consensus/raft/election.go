@@ -33,9 +33,14 @@ func (c *Core) campaign() {
 		return
 	}
 	c.becomeFollower(c.term, "")
+	if c.loading && c.attempts == 0 && len(c.conf.System().Nodes()) > 1 {
+		c.attempts++ // as the leader it could answer nothing yet, so the others get one time-out more
+		return
+	}
 	c.role = PreCandidate
 	c.metrics.PreCampaigns++
 	c.complain()
+	c.reportSettler()
 	c.trace(TraceBecome, nil, "")
 	c.poll(&message{kind: kindVote, term: c.term + 1, pre: true})
 	c.backers = append(c.backers, c.cfg.ID)
@@ -79,7 +84,6 @@ func (c *Core) poll(m *message) {
 	c.backers, c.unsure = c.backers[:0], c.unsure[:0]
 	for _, id := range c.conf.System().Nodes() {
 		if id != c.cfg.ID {
-			c.reclaim(id)
 			c.send(id, m)
 		}
 	}
@@ -90,13 +94,19 @@ func (c *Core) poll(m *message) {
 
 // handleVote answers RequestVote (figure 2) and its pre-form.
 func (c *Core) handleVote(from coterie.NodeID, m *message) {
+	if m.pre && m.forced {
+		c.answerSurvey(from)
+		return
+	}
 	reply := message{kind: kindVoteReply, term: c.term, pre: m.pre}
-	upToDate := m.at > c.log.lastTerm() || m.at == c.log.lastTerm() && m.index >= c.log.last() || c.bugs.anyCandidate
 	switch {
-	case !upToDate:
+	case !c.upToDate(m), m.index == 0 && c.heldBack() != "":
 		reply.refused = true
 	case c.abstains(m):
 		reply.refused, reply.lost = true, max(c.folder.lost, 1)
+		if m.pre && m.term > c.term {
+			reply.term = m.term - 1 // the candidate's own, or it would take the answer for a late one
+		}
 	case m.pre:
 		reply.refused = m.term <= c.term || c.protectsLeader()
 		if !reply.refused {
@@ -116,9 +126,19 @@ func (c *Core) handleVote(from coterie.NodeID, m *message) {
 		}
 	}
 	c.send(from, &reply)
-	if m.pre && reply.refused {
+	if !m.pre {
+		return
+	}
+	c.meetRival(from, m, !reply.refused)
+	if reply.refused {
+		c.warnFounder(from, m)
 		c.showLeader(from)
 	}
+}
+
+// upToDate reports whether the log of a candidate is at least as up to date as this log (§5.4.1).
+func (c *Core) upToDate(m *message) bool {
+	return m.at > c.log.lastTerm() || m.at == c.log.lastTerm() && m.index >= c.log.last() || c.bugs.anyCandidate
 }
 
 // showLeader answers a node that asks for votes because a leader, if there is one, does not reach it. The leader sends
@@ -162,7 +182,7 @@ func (c *Core) count(outcome quorum.Outcome) {
 	case outcome == quorum.Lost:
 		c.role = Follower
 		c.trace(TraceBecome, nil, "")
-	case outcome == quorum.Won && c.role == PreCandidate:
+	case outcome == quorum.Won && c.role == PreCandidate && c.heldBack() == "":
 		c.elect(false)
 	case outcome == quorum.Won && c.role == Candidate:
 		c.becomeLeader()
@@ -172,7 +192,7 @@ func (c *Core) count(outcome quorum.Outcome) {
 // becomeLeader begins to lead (§5.2, §8): an entry of its own term tells the leader what is committed.
 func (c *Core) becomeLeader() {
 	c.role, c.leader = Leader, c.cfg.ID
-	c.electionDue = never
+	c.electionDue, c.orphaned, c.expelled = never, false, false
 	c.recv = receiving{} // a leader has every committed entry already (§5.4.1)
 	c.metrics.Elections++
 	c.lead = newLeadership(c)

@@ -43,6 +43,12 @@ type Leaderless struct {
 	Unheard  []coterie.NodeID // members that have never answered this node; nodes of release 1 are among them
 }
 
+// ClusterExists is an event: this node has an empty folder, and founds no cluster, because another node of Config.Voters
+// belongs to one. It waits for the data of that cluster.
+type ClusterExists struct {
+	ID coterie.NodeID // the other node
+}
+
 // reporter logs the events of a node that an operator needs.
 type reporter struct {
 	log     *slog.Logger
@@ -74,6 +80,9 @@ func (r *reporter) report(event any) {
 		r.log.Warn("raft: member has a new or an older disk; it does not count until it is up to date", "node", r.id, "peer", e.ID)
 	case DiskRestored:
 		r.log.Info("raft: member is up to date and counts", "node", r.id, "peer", e.ID)
+	case ClusterExists:
+		r.log.Warn("raft: a voter belongs to a cluster, so this node founds none; add this node there, recover that cluster, "+
+			"or stop that voter and empty its folder", "node", r.id, "peer", e.ID)
 	case Leaderless:
 		r.log.Warn("raft: no leader; check the addresses of the members and whether a majority of them runs",
 			"node", r.id, "attempts", e.Attempts, "members", r.members, "unheard", e.Unheard)

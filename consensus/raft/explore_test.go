@@ -110,6 +110,7 @@ func voters(planted bugs) explore.Model[seen] {
 		Ignore: []string{
 			"Core.peers", "Core.metrics", "Core.in", "Core.arena", "Core.kept", "Core.attempts", "Core.saves", "Core.marks",
 			"Core.cfg", "Core.origin", "Core.folder", "leadership.batches", "Core.cut", "Core.backers", "peer.heard", "leadership.workAt",
+			"peer.pace",
 		},
 		Times: []string{
 			"Core.now", "electionTimer.heard", "electionTimer.electionDue", "stamp.at", "leadership.beatDue",

@@ -36,6 +36,7 @@ func (c *Core) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 		return
 	}
 	c.note(from, m)
+	defer c.followIdentity(m)
 	if m.index > c.log.last() || !c.precedes(m) {
 		if !c.ack.refused || m.index < c.ack.index {
 			c.ack.refused, c.ack.index, c.ack.at = true, m.index, m.at
@@ -148,6 +149,7 @@ func (c *Core) flushReply() {
 		return
 	}
 	m := message{kind: kindAppendReply, term: a.term, index: a.match, round: a.round, epoch: a.epoch, lost: c.folder.lost}
+	m.hint = c.reportApplied()
 	if refused {
 		m.refused, m.index = true, a.index
 		m.hint, m.at = c.mayAgree(a.index, a.at)

@@ -17,18 +17,31 @@ type pendingChange struct {
 	wish  *Change
 	added []coterie.NodeID // the learners that were no members before
 	since instant
+	until instant // if not 0, the change fails when a new voter is not fit by then
 }
 
 // Reconfigure changes the members. The answer is a Done with the id, when the new configuration is committed. Only one
 // change runs at a time, and none before the leader has committed an entry of its term. Otherwise two majorities that
 // do not meet could come about (raft-dev, "bug in single-server membership changes", 2015).
 //
-// New voters are learners until they have caught up. If one of them does not answer for four election time-outs, the change is
-// withdrawn, with ErrNotCaughtUp. If a majority of the next voters does not answer within two election time-outs, the change is
-// refused, with coterie.ErrNoQuorum.
+// A node is fit if it has answered lately and has applied the log. New voters are learners until they are fit. If one of them
+// does not answer for four election time-outs, the change is withdrawn, with ErrNotCaughtUp. If no majority of the next voters is
+// fit within two election time-outs, the change is refused, with coterie.ErrNoQuorum. A new witness is not fit, because it gets
+// the log only as a member.
 func (c *Core) Reconfigure(now time.Time, id uint64, change Change) {
 	c.enter(now)
 	defer c.checkInvariants()
+	c.reconfigure(id, change, 0)
+}
+
+// busy reports whether a change of members must wait.
+func (c *Core) busy() bool {
+	l := c.lead
+	return l.transfer.pending() || c.conf.Joint() || c.conf.index > c.committed || l.change.id != 0 ||
+		c.committed < l.begin && !c.bugs.changeEarly
+}
+
+func (c *Core) reconfigure(id uint64, change Change, until instant) {
 	l := c.lead
 	if l == nil {
 		c.finish(id, c.notLeader())
@@ -39,18 +52,21 @@ func (c *Core) Reconfigure(now time.Time, id uint64, change Change) {
 		l.change.id = id
 		return
 	}
-	if l.transfer.target != "" || c.conf.Joint() || c.conf.index > c.committed || l.change.id != 0 ||
-		c.committed < l.begin && !c.bugs.changeEarly {
+	if c.busy() {
 		c.finish(id, ErrBusy)
 		return
 	}
-	next, err := change.apply(c.conf.Membership)
+	var next Membership
+	change, err := c.arrivals.resolve(change, c.conf.Membership)
+	if err == nil {
+		next, err = change.apply(c.conf.Membership)
+	}
 	if err != nil || next.Equal(c.conf.Membership) {
 		c.finish(id, err)
 		return
 	}
 	c.rouse()
-	l.change = pendingChange{id: id, wish: &change, since: c.now}
+	l.change = pendingChange{id: id, wish: &change, since: c.now, until: until}
 	if entry, added := c.withNewcomers(next); len(added) > 0 {
 		l.change.added = added
 		c.appendMembers(entry)
@@ -77,7 +93,7 @@ func (c *Core) withNewcomers(next Membership) (m Membership, added []coterie.Nod
 	return m, added
 }
 
-// proceed appends the configuration that was wished for, once its new voters have caught up.
+// proceed appends the configuration that was wished for, once its new voters are fit.
 func (c *Core) proceed() {
 	l := c.lead
 	if l.change.wish == nil || c.conf.index > c.committed {
@@ -91,7 +107,9 @@ func (c *Core) proceed() {
 			continue
 		}
 		switch p := l.find(m.ID); {
-		case c.caughtUp(p):
+		case c.fit(p):
+		case l.change.until != 0 && c.now >= l.change.until:
+			err = ErrNotCaughtUp
 		case c.now >= max(p.heard, l.change.since)+4*c.cfg.ElectionTimeout:
 			err = fmt.Errorf("%w: %s does not answer at %q", ErrNotCaughtUp, m.ID, m.Address)
 		default:
@@ -124,44 +142,30 @@ func (c *Core) withdraw(err error) {
 	}
 }
 
-// feasible returns an error unless a majority of the next voters answer: else the change could not be committed, nor taken
+// feasible returns an error unless a majority of the next voters is fit: else the change could not be committed, nor taken
 // back.
 func (c *Core) feasible(next Membership) error {
-	patience := c.patience(c.cfg.ElectionTimeout)
 	up, voters := 0, next.Voters()
 	var down []coterie.NodeID
 	for _, id := range voters {
-		p := c.lead.find(id)
-		if id == c.cfg.ID || p == nil || p.lost == 0 && p.round > 0 && c.now-p.heard <= patience {
-			up++ // a new witness is nobody's peer yet
+		if p := c.lead.find(id); id == c.cfg.ID || p != nil && !p.leaving && c.fit(p) {
+			up++
 			continue
 		}
 		down = append(down, id)
 	}
 	if 2*up <= len(voters) {
-		return fmt.Errorf("%w: %v do not answer or are not up to date, of the voters %v that the change would leave",
+		return fmt.Errorf("%w: %v do not answer, are not up to date or are new witnesses, of the voters %v that the change would leave",
 			coterie.ErrNoQuorum, down, voters)
 	}
 	return nil
 }
 
-// caughtUp reports whether a peer has all entries that were committed one round trip ago. Under a steady load it never has
-// those that are committed now.
-func (c *Core) caughtUp(p *peer) bool {
-	return p.mode == replicating && p.lost == 0 && c.now-p.heard <= c.cfg.ElectionTimeout && (p.current || p.match >= c.committed)
-}
-
-// measure finds out whether a peer has the entries that were committed when the round began that the peer answers.
-func (c *Core) measure(p *peer, round uint64) {
-	if round >= p.goalIn {
-		p.current = p.match >= p.goal
-		p.goal, p.goalIn = c.committed, c.lead.round+1
-	}
-}
-
-// Promote makes a learner that has caught up a voter. The answer is a Done with the id.
+// Promote makes a learner that has caught up a voter. If the learner has the log, the call waits up to two election time-outs
+// for its state machine. The answer is a Done with the id.
 func (c *Core) Promote(now time.Time, id uint64, learner coterie.NodeID) {
 	c.enter(now)
+	defer c.checkInvariants()
 	m, ok := c.conf.Find(learner)
 	if c.lead != nil {
 		if !ok || m.Role != Learner {
@@ -173,19 +177,17 @@ func (c *Core) Promote(now time.Time, id uint64, learner coterie.NodeID) {
 			return
 		}
 	}
-	m.ID, m.Role, m.AutoPromote = learner, Voter, false
-	c.Reconfigure(now, id, Change{Set: []Member{m}})
+	c.reconfigure(id, Change{Set: []Member{{ID: learner, Priority: m.Priority}}}, c.now+2*c.cfg.ElectionTimeout)
 }
 
-// promote makes a learner that asks for it a voter once it has caught up.
+// promote makes a learner that asks for it a voter once it is fit.
 func (c *Core) promote() {
-	l := c.lead
-	if c.conf.Joint() || c.conf.index > c.committed || c.committed < l.begin || l.change.id != 0 || l.transfer.target != "" {
+	if c.busy() {
 		return
 	}
-	for _, p := range l.peers {
+	for _, p := range c.lead.peers {
 		m, ok := c.conf.Find(p.id)
-		if !ok || m.Role != Learner || !m.AutoPromote || !c.caughtUp(p) {
+		if !ok || m.Role != Learner || !m.AutoPromote || !c.fit(p) {
 			continue
 		}
 		m.Role, m.AutoPromote = Voter, false

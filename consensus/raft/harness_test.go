@@ -181,6 +181,9 @@ func (m *member) event(event any) {
 	case consensus.Installed:
 		m.index, m.applied = e.Index, nil
 		m.applied = slices.AppendSeq(m.applied, lines(m.files[e.Snapshot.Name]))
+		if !m.lazy {
+			m.Applied(m.g.now, m.index)
+		}
 	case consensus.ReadChunk:
 		f, ok := m.files[e.Name]
 		if !ok {

@@ -11,9 +11,10 @@ import (
 )
 
 // A cluster has an identity, so that two clusters never mix, even if an address or a config file is wrong. The first leader of
-// a new cluster draws it, and it stands in the configuration that is the cluster's first entry. Every message names it. A
-// cluster of release 1 gets an identity by a configuration entry as soon as all its members have greeted with a version that
-// knows identities. Until then messages and records have the format that those nodes read.
+// a new cluster draws it, and it stands in the configuration that is the cluster's first entry. Every message names it, and
+// a follower takes it from its leader. A cluster of release 1 gets an identity by a configuration entry as soon as all its
+// members have greeted with a version that knows identities. Until then messages and records have the format that those nodes
+// read.
 
 // joinRemedy is for those who have written more Voters into their config files to make a cluster grow.
 const joinRemedy = "make the one cluster grow by a node of the other: start that node with Config.Join and an empty folder, then call " +
@@ -41,7 +42,7 @@ func (c *Core) group() uint64 { return uint64(c.folder.Group) }
 
 // modern reports whether this node writes and sends formatModern: its cluster has an identity, or is about to begin.
 func (c *Core) modern() bool {
-	return c.conf.Identity != 0 || c.log.last() == 0 && !c.legacy
+	return c.conf.Identity != 0 || c.group() != 0 || c.folder.lost != 0 || c.log.last() == 0 && !c.legacy
 }
 
 // stamp gives a message or record the format and identity that this node uses now. A leader or candidate names the identity in
@@ -51,7 +52,7 @@ func (c *Core) stamp(m *message) {
 		return
 	}
 	m.modern, m.group = true, c.group()
-	if m.kind.leads() {
+	if m.group == 0 && m.kind.leads() {
 		m.group = c.conf.Identity
 	}
 }
@@ -66,18 +67,31 @@ func (k kind) leads() bool {
 	}
 }
 
-// belongs reports whether a message comes from this node's cluster. A node without an identity, because it is new or has
-// data of release 1, takes part in any cluster. From a node without an identity this node takes only answers and questions.
+// belongs reports whether a message comes from this node's cluster. From a node without an identity this node takes only
+// answers and questions.
 func (c *Core) belongs(from coterie.NodeID, m *message) bool {
-	own := c.group()
-	if own == m.group || own == 0 || from == c.cfg.ID {
+	switch own := c.group(); {
+	case from == c.cfg.ID, own != 0 && own == m.group:
 		return true
-	}
-	if m.group == 0 && (!m.kind.leads() || m.kind == kindVote && m.pre) {
+	case own == 0 && c.invited(m):
+		return true
+	case own != 0 && m.group == 0 && (!m.kind.leads() || m.kind == kindVote && m.pre):
 		return true
 	}
 	c.metrics.Foreign++
 	return false
+}
+
+// invited reports whether a node without an identity takes a message. The node is new, or has data of release 1. It follows any
+// cluster that lists it, but it believes nothing else that another cluster says.
+func (c *Core) invited(m *message) bool {
+	switch {
+	case m.kind == kindIntroduce:
+		return m.members.has(c.cfg.ID) || c.log.last() > 0 && m.group == c.conf.Identity
+	case m.kind.leads():
+		return true
+	}
+	return m.group == 0 || m.group == c.conf.Identity
 }
 
 // converse makes a node with an empty log use the format of its leader.
@@ -87,19 +101,28 @@ func (c *Core) converse(from coterie.NodeID, m *message) {
 	}
 }
 
-// settle stores the identity of the cluster once it is committed. From then on this node refuses other clusters.
-func (c *Core) settle() {
-	id := c.membersAt(c.committed).Identity
-	if id == 0 || id == c.group() || id == c.folder.former {
-		return
+// followIdentity takes the identity of the leader, once the leader has committed its newest configuration. The log alone does
+// not tell the identity: a snapshot or an old entry can name the cluster from before a recovery. A node that had data before
+// it met this leader waits until its log has the identity too.
+func (c *Core) followIdentity(m *message) {
+	if c.group() == 0 && m.group != 0 && m.commit >= m.epoch && (c.folder.lost != 0 || c.conf.Identity == m.group) {
+		c.takeIdentity(m.group)
+	}
+}
+
+// takeIdentity stores the identity of the cluster. From then on this node refuses other clusters.
+func (c *Core) takeIdentity(id uint64) {
+	if c.group() == 0 {
+		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 	c.folder.former, c.folder.Group = c.group(), greeting.ID(id)
+	c.founder = founder{}
 	if c.folder.Starts == 0 { // a disk of release 1: what is on it counts
 		c.folder.Start(&c.rand)
 	}
 	c.saveBase()
+	c.findSelf()
 	c.introduceSelf()
-	c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 }
 
 // introduceSelf tells the members who this node is.
@@ -128,6 +151,9 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	if err != nil || r.Peer == "" {
 		return err
 	}
+	if c.founding() {
+		c.greetSettler(from, r.Greeting.Group)
+	}
 	if r.News {
 		c.maxCommand = int(c.peers.Least("MaxCommandBytes"))
 		c.leastTimeout = time.Duration(c.peers.Least("ElectionTimeout"))
@@ -154,8 +180,7 @@ func (c *Core) knows(id coterie.NodeID) bool {
 // twice, for one of them may have gone back to the old version.
 func (c *Core) name() {
 	l := c.lead
-	if c.conf.Identity != 0 || c.conf.Joint() || c.conf.index > c.committed || c.committed < l.begin || l.change.id != 0 ||
-		l.transfer.target != "" || !c.peers.All(greeting.Version) {
+	if c.conf.Identity != 0 || c.busy() || !c.peers.All(greeting.Version) {
 		return
 	}
 	if !l.asked {

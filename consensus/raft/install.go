@@ -109,6 +109,10 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 		if err != nil || len(data) == 0 {
 			// The file is gone or broken. The next heartbeat probes the peer again, and then it gets the newest snapshot.
 			c.metrics.ChunkErrors++
+			if t.base.snapshot.Name == c.base.snapshot.Name {
+				c.cut.damaged = true
+				c.demandSnapshot()
+			}
 			c.endSending(p, p.match+1)
 			p.asked = true
 			return
@@ -217,6 +221,9 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 	}
 	c.heardLeader(false)
 	c.epoch = max(c.epoch, m.epoch)
+	if m.index <= c.committed {
+		c.requireSame(m.index, m.at)
+	}
 	if !c.wants(m.index) {
 		// This node has all of it already.
 		c.note(from, m)
@@ -233,7 +240,8 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 		if r.writing != 0 {
 			return // the chunk of another snapshot is being written; this one will be sent again
 		}
-		name := fmt.Sprintf("received-%016x-%016x", m.index, m.at)
+		c.nextID++
+		name := fmt.Sprintf("received-%016x-%016x-%x", m.index, c.ask.Epoch, c.nextID) // the epoch names this incarnation
 		if m.snap.Size == 0 {
 			name = ""
 		}
@@ -318,8 +326,8 @@ func (c *Core) install() {
 	c.recv = receiving{}
 	if c.wants(r.base.index) {
 		c.replaceLog(r.base)
-	} else if r.base.snapshot.Name != "" {
-		c.out.Emit(consensus.Superseded{Name: r.base.snapshot.Name})
+	} else {
+		c.retire(r.base.snapshot.Name)
 	}
 	if r.from == c.leader {
 		c.note(r.from, &message{epoch: r.epoch})
@@ -343,7 +351,7 @@ func (c *Core) replaceLog(b base) {
 		c.log.reset(b.index, b.term)
 		c.confs = nil
 	}
-	c.base = b
+	c.base, c.arrivals = b, nil
 	c.rebased()
 	for len(c.confs) > 0 && c.confs[0].index <= b.index {
 		c.confs = c.confs[1:]
@@ -358,6 +366,7 @@ func (c *Core) replaceLog(b base) {
 	c.saveBase()
 	c.metrics.Installs++
 	if !c.witness {
+		c.loading = true
 		c.out.Emit(consensus.Installed{Index: b.index, Snapshot: b.snapshot})
 	}
 	c.trace(TraceSnapshot, nil, "")

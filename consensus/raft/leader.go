@@ -38,6 +38,7 @@ type peer struct {
 	whole                    bool      // it may count again, and has been told
 	goal, goalIn             uint64    // what was committed when that round was the next, see measure
 	current                  bool      // it had what was committed one round trip before its last answer
+	pace                     pace      // of its state machine
 	heard                    instant   // its last answer
 	gone                     bool      // its connection has closed since
 	silent                   bool      // it has not answered for long, and that was reported
@@ -120,7 +121,7 @@ func (c *Core) watch(p *peer) {
 // due returns when the leader has something to do.
 func (l *leadership) due() instant {
 	at := min(l.beatDue, l.contact.Until)
-	if l.transfer.target != "" {
+	if l.transfer.pending() {
 		at = min(at, l.transfer.deadline)
 	}
 	for _, p := range l.peers {
@@ -229,7 +230,7 @@ func (c *Core) leased() bool {
 // tickLeader does what has become due.
 func (c *Core) tickLeader() {
 	l := c.lead
-	if l.transfer.target != "" && c.now >= l.transfer.deadline {
+	if l.transfer.pending() && c.now >= l.transfer.deadline {
 		c.endTransfer(ErrTransferFailed)
 	}
 	c.tickTransfers()
@@ -261,7 +262,7 @@ func (c *Core) tickLeader() {
 // idle reports whether the group has no pending work.
 func (c *Core) idle() bool {
 	l := c.lead
-	if l.saved != c.log.last() || c.committed != c.log.last() || len(l.reads) > 0 || l.transfer.target != "" {
+	if l.saved != c.log.last() || c.committed != c.log.last() || len(l.reads) > 0 || l.transfer.pending() {
 		return false
 	}
 	for _, p := range l.peers {

@@ -49,6 +49,9 @@ type Member struct {
 // votes reports whether the member counts in quorums.
 func (m *Member) votes() bool { return m.Role != Learner }
 
+// bare reports whether the member has an address and an ID, and nothing else.
+func (m *Member) bare() bool { return m.Address != "" && *m == Member{ID: m.ID, Address: m.Address} }
+
 // Membership is a configuration of a cluster (§6). While it is joint, every decision needs a majority of the voters
 // among Members and one of Outgoing.
 type Membership struct {
@@ -77,6 +80,12 @@ func (m Membership) Find(id coterie.NodeID) (Member, bool) {
 		return Member{}, false
 	}
 	return m.Members[i], true
+}
+
+// has reports whether a node is a member, on either side.
+func (m Membership) has(id coterie.NodeID) bool {
+	is := func(x Member) bool { return x.ID == id }
+	return slices.ContainsFunc(m.Members, is) || slices.ContainsFunc(m.Outgoing, is)
 }
 
 // elects reports whether the member may lead: it is a voter, on either side.
@@ -140,8 +149,12 @@ func (m Membership) clone() Membership {
 // Change is a wish for another configuration. It is carried out through a joint configuration if more than one voter
 // comes or goes, else in a single step.
 type Change struct {
-	// Set adds members, or changes their role, address or priority. An empty address keeps the present one. An entry that gives
-	// a member another address, and nothing else but its ID, changes only the address.
+	// Set adds members, or changes their role, address or priority. An empty address keeps the present one.
+	//
+	// An entry with only the ID and an address of a member changes only the address, also when it is repeated; [Node.Move] says
+	// that more plainly. There is one exception: a learner that still has the address with which it was added becomes a voter, so
+	// that a call that adds a voter can be repeated too. If a snapshot hides how a learner got this address, the error is
+	// ErrInvalidChange.
 	Set    []Member
 	Remove []coterie.NodeID // to remove; it is an error if one of them is no member
 }
@@ -174,7 +187,7 @@ func (change Change) apply(m Membership) (Membership, error) {
 			continue
 		}
 		old := &next.Members[i]
-		if set.Address != "" && set.Address != old.Address && set == (Member{ID: set.ID, Address: set.Address}) {
+		if set.bare() && set.Address != old.Address {
 			old.Address = set.Address
 			continue
 		}

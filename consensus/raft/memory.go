@@ -29,6 +29,8 @@ type cutLog struct {
 	wanted uint64    // the entries after it are kept, until a snapshot that was asked for comes; at most the base's index if none was
 	askAt  instant   // not before then again
 
+	damaged bool // the newest snapshot could not be read, so that another one of its index may replace it
+
 	last    uint64  // of the log, when rest was last called
 	since   instant // that the log has ended there
 	rebased instant // when the newest snapshot was taken
@@ -71,6 +73,9 @@ func (c *Core) trim() {
 
 // termAt returns the term of an entry between the newest snapshot and the end of the log.
 func (c *Core) termAt(index uint64) uint64 {
+	if index == c.base.index {
+		return c.base.term
+	}
 	term, ok := c.log.term(index)
 	for i := 0; !ok; i++ {
 		term, ok = c.cut.runs[i].term, index <= c.cut.runs[i].last
@@ -80,7 +85,7 @@ func (c *Core) termAt(index uint64) uint64 {
 
 // rebased forgets what a new snapshot makes superfluous.
 func (c *Core) rebased() {
-	c.cut.rebased = c.now
+	c.cut.rebased, c.cut.damaged = c.now, false
 	for len(c.cut.runs) > 0 && c.cut.runs[0].last <= c.base.index {
 		c.cut.runs = c.cut.runs[1:]
 	}

@@ -36,6 +36,7 @@ const (
 	kindBase                          // record: what stands before the log: a snapshot, the members
 	kindClaim                         // the leader says how far a peer has acknowledged its log
 	kindWhole                         // the leader says that the copies of a lost disk count again
+	kindStanding                      // how far the log of a voter is; only in answer to the survey of a recovery
 )
 
 func (k kind) String() string {
@@ -43,7 +44,7 @@ func (k kind) String() string {
 		kindAppend: "AppendEntries", kindAppendReply: "AppendReply", kindVote: "RequestVote", kindVoteReply: "VoteReply",
 		kindSnapshot: "InstallSnapshot", kindSnapshotReply: "SnapshotReply", kindTimeoutNow: "TimeoutNow",
 		kindRead: "ReadIndex", kindReadReply: "ReadReply", kindIntroduce: "Introduce", kindState: "State", kindBase: "Base",
-		kindClaim: "Claim", kindWhole: "Whole",
+		kindClaim: "Claim", kindWhole: "Whole", kindStanding: "Standing",
 	}
 	if k == 0 || int(k) >= len(names) {
 		return fmt.Sprintf("kind(%d)", byte(k))
@@ -58,7 +59,7 @@ type message struct {
 	group uint64 // identity of the sender's cluster, 0 if it has none yet
 	index uint64 // the entry before (append), the last (vote, snapshot), matched or refused (reply), read index
 	at    uint64 // term of the entry at index
-	hint  uint64 // reply: refused, but the logs may agree here; snapshot: offset
+	hint  uint64 // refusal: the logs may agree here; other reply: see reportApplied; snapshot: offset; standing: term of commit
 	round uint64 // the leader's round, echoed by replies; reads: the number of the question
 	epoch uint64 // index of the leader's configuration, echoed by replies; reads: names the asking incarnation
 
@@ -70,7 +71,7 @@ type message struct {
 	modern  bool // it has formatModern: group is there, and the fields marked so
 	refused bool
 	pre     bool // the vote is a pre-vote
-	forced  bool // the vote was asked for by the leader itself: no one need protect it; append: be quiet
+	forced  bool // the vote was asked for by the leader itself: no one need protect it; pre-vote: a survey, see recover.go
 	quiet   bool // append: the leader will be silent for long
 	free    bool // append, modern: the leader never answers reads by lease, so that no promise protects it
 	vote    coterie.NodeID
@@ -169,6 +170,8 @@ func (m *message) encode(b []byte) []byte {
 	case kindWhole:
 		b = wire.AppendUvarint(b, m.lost)
 		b = wire.AppendUvarint(b, m.index)
+	case kindStanding:
+		b = m.appendStanding(b)
 	case kindState:
 		b = wire.AppendString(b, m.vote)
 	case kindBase:
@@ -176,6 +179,28 @@ func (m *message) encode(b []byte) []byte {
 	case kindGreeting: // package greeting encodes those
 	}
 	return b
+}
+
+func (m *message) appendStanding(b []byte) []byte {
+	for _, v := range [...]uint64{m.index, m.at, m.commit, m.hint, m.lost} {
+		b = wire.AppendUvarint(b, v)
+	}
+	return wire.AppendBool(b, m.refused)
+}
+
+func (m *message) readStanding(r *wire.Reader) {
+	m.index, m.at, m.commit, m.hint = readNumber(r), readNumber(r), readNumber(r), readNumber(r)
+	m.lost, m.refused = r.Uvarint(), r.Bool()
+}
+
+func (m *message) readBase(r *wire.Reader) {
+	m.vote = coterie.NodeID(r.String())
+	m.index, m.at = readNumber(r), readNumber(r)
+	m.readMembers(r)
+	m.snap = readSnapshot(r)
+	if m.modern {
+		m.folder = readFolder(r)
+	}
 }
 
 func (m *message) appendBase(b []byte) []byte {
@@ -303,14 +328,10 @@ func (m *message) decode(payload []byte) error {
 		m.lost, m.index = r.Uvarint(), readNumber(&r)
 	case kindState:
 		m.vote = coterie.NodeID(r.String())
+	case kindStanding:
+		m.readStanding(&r)
 	case kindBase:
-		m.vote = coterie.NodeID(r.String())
-		m.index, m.at = readNumber(&r), readNumber(&r)
-		m.readMembers(&r)
-		m.snap = readSnapshot(&r)
-		if m.modern {
-			m.folder = readFolder(&r)
-		}
+		m.readBase(&r)
 	default:
 		r.Fail("unknown %v", m.kind)
 	}
@@ -414,7 +435,7 @@ func describe(payload []byte) string {
 		return fmt.Sprintf("%s vote=%s", head, m.vote)
 	case kindBase:
 		return fmt.Sprintf("%s last=%d/%d snapshot=%q %v", head, m.index, m.at, m.snap.Name, m.members)
-	case kindClaim, kindWhole:
+	case kindClaim, kindWhole, kindStanding:
 		return fmt.Sprintf("%s index=%d", head, m.index)
 	case kindTimeoutNow, kindRead, kindIntroduce, kindGreeting:
 	}

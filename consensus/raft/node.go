@@ -164,15 +164,24 @@ func (n *Node) AddLearner(ctx context.Context, id coterie.NodeID, address string
 	return n.Reconfigure(ctx, Change{Set: []Member{{ID: id, Address: address, Role: Learner}}})
 }
 
-// Promote makes a learner a voter, on the leader. It is ErrNotCaughtUp as long as the learner lacks something that is
-// committed.
+// Promote makes a learner a voter, on the leader. It is ErrNotCaughtUp as long as the learner has not applied the log: try
+// again.
 func (n *Node) Promote(ctx context.Context, id coterie.NodeID) error {
 	return n.Call(ctx, func(now time.Time, core *Core, call uint64) { core.Promote(now, call, id) })
 }
 
-// Remove removes a member. Call it on the leader, which may be that member itself. Its id must not come back with an
-// empty disk. A former Witness may come back in any role on its old disk. That disk has no data. It counts for no copy
-// until a snapshot that is newer than all of its log has been taken and has arrived: see Snapshot.
+// Move gives a member another address, on the leader. Its role and its priority stay, and a repeated call changes nothing.
+// The errors are the same as for Reconfigure.
+func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) error {
+	if err := n.checkAddresses(Change{Set: []Member{{ID: id, Address: address}}}); err != nil {
+		return err
+	}
+	return n.Call(ctx, func(now time.Time, core *Core, call uint64) { core.Move(now, call, id, address) })
+}
+
+// Remove removes a member. Call it on the leader, which may be that member itself. The id may be added again, with its old
+// folder, or with Config.Join and an empty one. A former Witness may come back in any role on its old disk. That disk has no
+// data. It counts for no copy until a snapshot that is newer than all of its log has been taken and has arrived: see Snapshot.
 func (n *Node) Remove(ctx context.Context, id coterie.NodeID) error {
 	return n.Reconfigure(ctx, Change{Remove: []coterie.NodeID{id}})
 }
@@ -200,15 +209,15 @@ func (n *Node) checkAddresses(change Change) error {
 	return nil
 }
 
-// TransferLeadership makes another voter the leader. Call it on the leader. If id is empty, the voter that is furthest
-// in the log takes over. It returns when this node no longer leads, or with ErrTransferFailed after an election
-// timeout. Meanwhile the cluster accepts no proposals.
+// TransferLeadership makes another voter the leader. Call it on the leader. The voter must have answered lately and applied the
+// log. If id is empty, such a voter that is furthest in the log takes over. The call returns when this node no longer leads, or
+// with ErrTransferFailed. From the choice of the voter on, the cluster accepts no proposals. See [Core.Transfer] for the times.
 func (n *Node) TransferLeadership(ctx context.Context, id coterie.NodeID) error {
 	return n.Call(ctx, func(now time.Time, core *Core, call uint64) { core.Transfer(now, call, id) })
 }
 
 // UnsafeRecover makes the given voters the whole cluster, after the majority has been lost for good. This node must be
-// one of them. See [Core.UnsafeRecover] for the risks.
+// one of them. See [Core.UnsafeRecover] for the risks and the errors.
 func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) error {
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.UnsafeRecover(now, id, voters) })
 }

@@ -93,6 +93,9 @@ func (c *Core) handleReadReply(_ coterie.NodeID, m *message) {
 	if m.refused || !c.ask.Known(m.epoch, m.round) {
 		return // refused: by one that leads no more; it is asked again, or its successor
 	}
+	if m.index <= c.committed {
+		c.requireSame(m.index, m.at)
+	}
 	if c.lead == nil && c.log.matches(m.index, m.at) {
 		// The entry at that index is the committed one, so that this node need not wait to be told.
 		c.commitTo(m.index)

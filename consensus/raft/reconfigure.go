@@ -25,7 +25,6 @@ type Introduced struct {
 // introduce sends the members and their addresses to a peer that has not answered in this term. The peer may have
 // joined with an empty log, or its log may not name this leader. It could not answer then.
 func (c *Core) introduce(p *peer) {
-	c.reclaim(p.id)
 	for i := range c.conf.Members {
 		if c.conf.Members[i].Address != "" {
 			m := message{kind: kindIntroduce, term: c.term, members: c.conf.Membership}
@@ -38,7 +37,7 @@ func (c *Core) introduce(p *peer) {
 }
 
 func (c *Core) handleIntroduce(m *message) {
-	if c.lead != nil {
+	if c.lead != nil || m.term == 0 { // of term 0: see warnFounder
 		return
 	}
 	c.adoptIdentity(m)
@@ -70,8 +69,14 @@ func (c *Core) adopt(index uint64) {
 	if err != nil {
 		panic(fmt.Sprintf("raft: configuration entry %d in the log: %v", index, err))
 	}
-	c.confs = append(c.confs, configuration{index, members})
+	c.push(configuration{index, members})
 	c.adoptNewest()
+}
+
+// push notes the configuration of the log's newest such entry.
+func (c *Core) push(conf configuration) {
+	c.arrivals.note(c.membersAt(conf.index), conf.Membership)
+	c.confs = append(c.confs, conf)
 }
 
 // adoptNewest uses the newest configuration in the log.
@@ -100,7 +105,8 @@ func (c *Core) findSelf() {
 		}
 		c.mayLead = before.elects(c.cfg.ID)
 	}
-	c.mayLead = c.mayLead && !c.witness && c.folder.lost == 0
+	// A voter of a recovery takes the new identity before it gets the new configuration.
+	c.mayLead = c.mayLead && !c.witness && c.folder.lost == 0 && (c.group() == 0 || c.group() == c.conf.Identity)
 }
 
 // lacksCommands reports whether this disk may hold entries without their commands, because the node received them as a
@@ -133,7 +139,7 @@ func (c *Core) announce() {
 		c.announced = c.conf.Membership
 		c.trace(TraceConfig, nil, "")
 		c.out.Emit(ConfigChanged{Index: c.conf.index, Members: c.conf.clone(), Committed: c.conf.index <= c.committed})
-		if c.conf.index >= c.epoch {
+		if !c.outdated() {
 			c.introduced = Membership{}
 		}
 		if len(c.introduced.Members) > 0 {
@@ -162,10 +168,7 @@ func (c *Core) rebuildPeers() {
 				p = old[i]
 				p.voter, p.outgoing, p.witness, p.leaving = false, false, false, false
 			} else {
-				p = &peer{
-					id: m.ID, next: c.log.last() + 1, since: c.conf.index, heard: c.now, goal: c.committed, goalIn: l.round + 1,
-					window: c.cfg.MaxInflightBytes,
-				}
+				p = c.newPeer(m.ID)
 			}
 			l.peers = append(l.peers, p)
 		}
@@ -184,9 +187,9 @@ func (c *Core) rebuildPeers() {
 		add(m, true)
 	}
 	if c.conf.index > c.committed { // the change may need the former members, if a new one loses its disk
-		for _, m := range c.membersAt(c.committed).Members {
+		for _, m := range c.former().Members {
 			if l.find(m.ID) == nil && !slices.ContainsFunc(old, func(p *peer) bool { return p.id == m.ID }) {
-				old = append(old, &peer{id: m.ID, next: c.log.last() + 1, since: c.conf.index, heard: c.now})
+				old = append(old, c.newPeer(m.ID))
 			}
 		}
 	}
@@ -209,6 +212,14 @@ func (c *Core) rebuildPeers() {
 	c.extend()
 }
 
+// newPeer begins a membership.
+func (c *Core) newPeer(id coterie.NodeID) *peer {
+	return &peer{
+		id: id, next: c.log.last() + 1, since: c.conf.index, heard: c.now, goal: c.committed, goalIn: c.lead.round + 1,
+		window: c.cfg.MaxInflightBytes, pace: pace{goal: c.applied, goalAt: c.now, metAt: long},
+	}
+}
+
 // dropPeer ends what is done for a former member.
 func (c *Core) dropPeer(p *peer) {
 	c.lead.peers = slices.DeleteFunc(c.lead.peers, func(q *peer) bool { return q == p })
@@ -225,14 +236,22 @@ func (c *Core) depart(id coterie.NodeID) {
 	}
 }
 
-// departFormer does that on a follower for those who are in a former configuration only.
-func (c *Core) departFormer(former Membership) {
-	for i := range former.Members {
-		if c.lead == nil && len(c.conf.Members) > 0 {
-			c.depart(former.Members[i].ID)
+// departFormer does that on a follower for the nodes that the committed configuration has lost. A log that is catching up says
+// nothing on that: a node that an old entry removes may be a member again, and even the leader.
+func (c *Core) departFormer() {
+	if c.outdated() {
+		return
+	}
+	for i := range c.agreed.Members {
+		if id := c.agreed.Members[i].ID; c.lead == nil && len(c.conf.Members) > 0 {
+			c.depart(id)
 		}
 	}
+	c.agreed = c.conf.Membership
 }
+
+// outdated reports whether the leader has a newer configuration than this log.
+func (c *Core) outdated() bool { return c.conf.index < c.epoch }
 
 // afterCommit runs the steps that wait for a configuration to be committed. The present leader follows a joint
 // configuration with the new configuration alone (§6). A leader that is no voter any more steps down.
@@ -242,9 +261,10 @@ func (c *Core) afterCommit() {
 	}
 	if c.settled < c.conf.index {
 		c.settled = c.conf.index
-		c.departFormer(c.agreed)
-		c.agreed = c.conf.Membership
-		c.settle()
+		c.departFormer()
+		if c.lead != nil && c.group() == 0 && c.conf.Identity != 0 {
+			c.takeIdentity(c.conf.Identity)
+		}
 		c.findSelf()
 		c.out.Emit(ConfigChanged{Index: c.conf.index, Members: c.conf.clone(), Committed: true})
 	}
@@ -278,7 +298,8 @@ func (c *Core) outside() bool {
 		return true
 	}
 	_, member := c.conf.Find(c.cfg.ID)
-	return !member && !c.conf.Joint() && c.conf.index > 0 && c.conf.index <= c.committed && len(c.conf.Members) > 0 && c.lead == nil
+	return !member && !c.conf.Joint() && c.conf.index > 0 && c.conf.index <= c.committed && len(c.conf.Members) > 0 &&
+		c.lead == nil && !c.outdated()
 }
 
 // forsakeProposals rejects the uncommitted proposals of a node that is no member any more, because it will not learn

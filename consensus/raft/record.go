@@ -114,7 +114,7 @@ func (c *Core) replayAppend(m *message) error {
 			if err != nil {
 				return err
 			}
-			c.confs = append(c.confs, configuration{m.index + 1 + uint64(i), members})
+			c.push(configuration{m.index + 1 + uint64(i), members})
 		}
 	}
 	copy(c.log.room(len(entries)), entries)

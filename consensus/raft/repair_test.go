@@ -58,7 +58,7 @@ func TestLateRefusalOfAPreVoteIsForgotten(t *testing.T) {
 	a.Tick(g.now)
 	a.ready()
 	require.Equal(t, PreCandidate, a.role)
-	refused := message{kind: kindVoteReply, term: a.term, pre: true, refused: true}
+	refused := message{kind: kindVoteReply, term: a.term, pre: true, refused: true, modern: true}
 	granted := message{kind: kindVoteReply, term: a.term + 1, pre: true}
 	require.NoError(t, a.Step(g.now, "c", refused.encode(nil)))
 	require.NoError(t, a.Step(g.now, "c", granted.encode(nil)))

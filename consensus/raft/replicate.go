@@ -287,7 +287,7 @@ func (c *Core) handleAppendReply(from coterie.NodeID, m *message) {
 		p.mode = replicating
 	}
 	p.acknowledge()
-	c.measure(p, m.round)
+	c.measure(p, m)
 	p.behind = p.behind && (p.mode != replicating || !p.current)
 	if p.lost != 0 {
 		c.restoreDisk(p)
@@ -295,7 +295,7 @@ func (c *Core) handleAppendReply(from coterie.NodeID, m *message) {
 	if l.change.wish != nil {
 		c.proceed()
 	}
-	if l.transfer.target == p.id {
+	if l.transfer.pending() {
 		c.tryTransfer()
 	}
 	if p.leaving && p.match >= c.conf.index && c.committed >= c.conf.index && p.committed >= c.conf.index {

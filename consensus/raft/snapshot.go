@@ -17,11 +17,10 @@ type Compacted struct {
 func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot) {
 	c.enter(now)
 	defer c.checkInvariants()
-	if index <= c.base.index || index > c.applied || len(c.membersAt(index).Members) == 0 {
-		// A node that joins gets the log from its beginning, without the first configuration. A snapshot must name its members.
-		if snapshot.Name != c.base.snapshot.Name {
-			c.out.Emit(consensus.Superseded{Name: snapshot.Name})
-		}
+	needless := index < c.base.index || index == c.base.index && !c.cut.damaged
+	// A node that joins gets the log from its beginning, without the first configuration. A snapshot must name its members.
+	if needless || index > c.applied || len(c.membersAt(index).Members) == 0 {
+		c.retire(snapshot.Name)
 		return
 	}
 	c.compact(index, snapshot)
@@ -112,9 +111,9 @@ func (c *Core) compactWitness() {
 	}
 }
 
-// retire releases a snapshot that no record names any more: at once, or when its transfers have ended.
+// retire releases a snapshot, unless the journal names it: at once, or when its transfers have ended.
 func (c *Core) retire(name string) {
-	if name == "" {
+	if name == "" || name == c.base.snapshot.Name {
 		return
 	}
 	if c.lead != nil && slices.ContainsFunc(c.lead.peers, func(p *peer) bool { return p.sends(name) }) {

@@ -107,16 +107,16 @@ func TestSimFindsPlantedBugs(t *testing.T) {
 		climate func(*simOptions)
 		near    uint64 // the short form begins here, a little before the seed that found it last
 	}{
-		{"vote not saved before the reply", bugs{forgetVote: true}, splitVotes, 30},
-		{"commit by counting replicas of an old term", bugs{commitOldTerm: true}, churn, 910},
-		{"own copy counted before it is durable", bugs{countUnsaved: true}, slowDisks, 10},
+		{"vote not saved before the reply", bugs{forgetVote: true}, splitVotes, 52},
+		{"commit by counting replicas of an old term", bugs{commitOldTerm: true}, churn, 75},
+		{"own copy counted before it is durable", bugs{countUnsaved: true}, slowDisks, 24},
 		{"election restriction dropped", bugs{anyCandidate: true}, anyWeather, 12},
 		{"log not truncated on conflict", bugs{keepConflict: true}, anyWeather, 30},
-		{"snapshot installed over newer entries", bugs{installOld: true}, anyWeather, 228},
+		{"snapshot installed over newer entries", bugs{installOld: true}, anyWeather, 266},
 		{"lease that does not end", bugs{leaseForever: true}, handovers, 1},
 		{"lease that outlives a transfer", bugs{keepLease: true}, handovers, 1},
-		{"read confirmed by a round that began earlier", bugs{oldRound: true}, handovers, 66},
-		{"read before a commit in the leader's term", bugs{readEarly: true}, anyWeather, 180},
+		{"read confirmed by a round that began earlier", bugs{oldRound: true}, handovers, 126},
+		{"read before a commit in the leader's term", bugs{readEarly: true}, anyWeather, 205},
 	} {
 		t.Run(p.name, func(t *testing.T) {
 			swarmtest.RequireFound(t, p.near, func(seed uint64, planted bool) error {

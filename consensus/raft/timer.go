@@ -8,16 +8,13 @@ type electionTimer struct {
 	timeout     instant // this node's election time-out, drawn again at every change
 	electionDue instant
 	leaderFree  bool // the leader has said that it never answers reads by lease
-	orphaned    bool // the connection from the last leader has closed, and no other leader has been heard since
+	orphaned    bool // the connection from the last leader has closed; since then this node has heard no leader, nor given way
 }
 
 // resetTimeout draws a new election time-out (§5.2): between one and two of the configured one, and half of one more
 // for every voter that is preferred to this node.
 func (c *Core) resetTimeout() {
 	et := c.cfg.ElectionTimeout
-	if c.orphaned {
-		et /= orphanFactor // there is no leader to be patient with; only the other candidates must get their turn
-	}
 	c.timeout = et + time.Duration(c.rand.Uint64()%uint64(et))
 	if me, ok := c.conf.Find(c.cfg.ID); ok {
 		for i := range c.conf.Members {
@@ -34,11 +31,7 @@ func (c *Core) resetTimeout() {
 
 // heardLeader notes a message of the leader. The wait for the next message begins again; in a quiet group it is long.
 func (c *Core) heardLeader(quiet bool) {
-	if c.orphaned {
-		c.orphaned = false
-		c.resetTimeout()
-	}
-	c.heard = c.now
+	c.heard, c.orphaned = c.now, false
 	if quiet {
 		c.enterQuiet()
 	} else {

@@ -3,28 +3,33 @@ package raft
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// handover is a leadership transfer in progress (thesis §3.10).
+// handover is a leadership transfer in progress (thesis §3.10). It first waits for a fit voter, while proposals go on.
 type handover struct {
 	id       uint64
-	target   coterie.NodeID // "" if none is
-	deadline instant
+	wanted   coterie.NodeID // by the call; "" for any voter
+	target   coterie.NodeID // the fit voter; once it is set, proposals are refused
+	deadline instant        // of the present step; 0 if no transfer is in progress
 	sent     bool
 }
 
+func (h *handover) pending() bool { return h.deadline != 0 }
+
 // Errors of the administration of a cluster, beside coterie.ErrNotLeader and coterie.ErrUnknownOutcome.
 var (
-	// ErrTransferFailed is returned when the target did not take over within an election timeout; the leader stays.
+	// ErrTransferFailed is returned when the target was not fit, or did not take over, within an election timeout; the leader
+	// stays.
 	ErrTransferFailed = errors.New("raft: the target of the transfer did not take over")
 	// ErrBusy is returned while another transfer or change of members is in progress, or when the leader has just been
 	// elected. Nothing was done. Retry.
 	ErrBusy = errors.New("raft: another change is under way")
-	// ErrNotCaughtUp is returned by Promote for a learner that lacks something that is committed: as a voter it would
+	// ErrNotCaughtUp is returned by Promote for a learner that has not applied the log: as a voter it would
 	// only hold up the others. Retry.
 	ErrNotCaughtUp = errors.New("raft: the learner has not caught up")
 	// ErrRemoved is returned by a node that was removed from its cluster; nothing was done. Ask another node.
@@ -42,51 +47,45 @@ func (c *Core) finish(id uint64, err error) {
 	}
 }
 
-// Transfer hands leadership to a voter, or to the voter that is furthest in the log if target is empty. Proposals are
-// refused until the target has the whole log. The leader then tells the target to campaign at once. The answer is a
-// Done with the id.
+// Transfer hands leadership to a voter, or to the fit voter that is furthest in the log if target is empty. A voter is fit if it
+// has answered lately and has applied the log. The leader waits up to one election time-out for that. Then it refuses proposals
+// until the target has the whole log, and tells the target to campaign at once. The answer is a Done with the id.
 func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()
 	l := c.lead
-	if l == nil {
-		c.finish(id, c.notLeader())
-		return
-	}
-	if l.transfer.target != "" {
-		c.finish(id, ErrBusy)
-		return
-	}
-	if target == "" {
-		target = c.furthest()
-	}
-	p := l.find(target)
+	possible := func(p *peer) bool { return p.eligible() && (p.id == target || target == "" && p != l.self && !p.gone) }
 	switch {
-	case p == nil || !p.eligible():
+	case l == nil:
+		c.finish(id, c.notLeader())
+	case l.transfer.pending():
+		c.finish(id, ErrBusy)
+	case !slices.ContainsFunc(l.peers, possible):
 		c.finish(id, fmt.Errorf("%w: %q is no voter that could lead", ErrInvalidChange, target))
-	case p == l.self:
+	case target == c.cfg.ID:
 		c.finish(id, nil)
 	default:
-		c.rouse()
-		l.transfer = handover{id: id, target: target, deadline: c.now + c.cfg.ElectionTimeout}
-		c.metrics.Transfers++
-		c.tryTransfer()
+		c.beginHandover(id, target)
 	}
 }
 
-// eligible reports whether a peer could be the next leader: a voter of the newest configuration.
-func (p *peer) eligible() bool { return p.voter && !p.witness && p.lost == 0 }
+func (c *Core) beginHandover(id uint64, wanted coterie.NodeID) {
+	c.rouse()
+	c.lead.transfer = handover{id: id, wanted: wanted, deadline: c.now + c.cfg.ElectionTimeout}
+	c.metrics.Transfers++
+	c.tryTransfer()
+}
 
-// furthest returns the other voter with the longest log, "" if none is connected.
-func (c *Core) furthest() coterie.NodeID {
-	best := coterie.NodeID("")
-	match := uint64(0)
-	for _, p := range c.lead.peers {
-		if p != c.lead.self && p.eligible() && !p.gone && (best == "" || p.match > match) {
-			best, match = p.id, p.match
-		}
+// successor returns the fit voter that the transfer can go to, "" if there is none yet.
+func (c *Core) successor() coterie.NodeID {
+	wanted := c.lead.transfer.wanted
+	if wanted == "" {
+		return c.furthest()
 	}
-	return best
+	if p := c.lead.find(wanted); p != nil && p.eligible() && c.fit(p) {
+		return wanted
+	}
+	return ""
 }
 
 // tryTransfer tells the target to campaign as soon as it has the whole log. From then on the target may be elected at
@@ -94,6 +93,12 @@ func (c *Core) furthest() coterie.NodeID {
 // be late.
 func (c *Core) tryTransfer() {
 	l := c.lead
+	if l.transfer.target == "" {
+		if l.transfer.target = c.successor(); l.transfer.target == "" {
+			return
+		}
+		l.transfer.deadline = c.now + c.cfg.ElectionTimeout
+	}
 	p := l.find(l.transfer.target)
 	if p == nil {
 		c.endTransfer(ErrTransferFailed)
@@ -102,7 +107,7 @@ func (c *Core) tryTransfer() {
 	if l.transfer.sent || p.match < c.log.last() {
 		return
 	}
-	l.transfer.sent = true
+	l.transfer.sent, l.transfer.deadline = true, c.now+c.cfg.ElectionTimeout // on a slow link each step takes long
 	l.voidLease = !c.bugs.keepLease
 	c.send(p.id, &message{kind: kindTimeoutNow, term: c.term})
 }
@@ -116,23 +121,21 @@ func (c *Core) endTransfer(err error) {
 	c.finish(id, err)
 }
 
-// preferOther hands leadership to a voter of a higher priority that has caught up.
+// preferOther hands leadership to a voter of a higher priority that is fit.
 func (c *Core) preferOther() {
 	l := c.lead
 	me, ok := c.conf.Find(c.cfg.ID)
-	if !ok || l.transfer.target != "" || c.committed < l.begin || c.conf.Joint() || c.now < l.stayUntil {
+	if !ok || l.transfer.pending() || c.committed < l.begin || c.conf.Joint() || c.now < l.stayUntil {
 		return
 	}
 	best, priority := coterie.NodeID(""), me.Priority
 	for _, p := range l.peers {
 		m, ok := c.conf.Find(p.id)
-		if ok && p != l.self && p.eligible() && m.Priority > priority && c.caughtUp(p) {
+		if ok && p != l.self && p.eligible() && m.Priority > priority && c.fit(p) {
 			best, priority = p.id, m.Priority
 		}
 	}
 	if best != "" {
-		l.transfer = handover{target: best, deadline: c.now + c.cfg.ElectionTimeout}
-		c.metrics.Transfers++
-		c.tryTransfer()
+		c.beginHandover(0, best)
 	}
 }

@@ -256,11 +256,11 @@ func (p *Peers) All(version uint64) bool {
 }
 
 // Least returns the smallest limit that this node and its peers have announced for a setting. Peers that have not
-// greeted do not count.
+// greeted, or that belong to another group, do not count.
 func (p *Peers) Least(name string) uint64 {
 	s, _ := find(p.self.Settings, name)
 	for _, q := range p.peers {
-		if t, ok := find(q.said.Settings, name); ok {
+		if t, ok := find(q.said.Settings, name); ok && !foreign(&p.self, &q.said) {
 			s.Limit = min(s.Limit, t.Limit)
 		}
 	}

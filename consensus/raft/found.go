@@ -1,0 +1,93 @@
+package raft
+
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// A node with an empty folder cannot tell a new cluster from a wiped disk. So it asks the other Config.Voters, by its greeting
+// and by each pre-vote. While one of them belongs to a cluster, the node neither founds a cluster nor votes for a founder. A
+// voter that never answers delays nothing.
+
+// foundingPatience is how many election time-outs an answer holds a founder back, if the cluster does not list the founder. The
+// next pre-vote, which renews the answer, comes within two.
+const foundingPatience = 5
+
+// founder is what a node with an empty log knows of existing clusters. A restart asks again.
+type founder struct {
+	settlers []settler
+	told     bool // ClusterExists has been emitted
+}
+
+// settler is a node that belongs to a cluster.
+type settler struct {
+	id    coterie.NodeID
+	group uint64
+	until instant // the founder waits until then; never if the cluster lists the founder
+}
+
+// founding reports whether this node could still found a cluster.
+func (c *Core) founding() bool {
+	return c.log.last() == 0 && c.group() == 0 && len(c.conf.Members) > 0
+}
+
+// heldBack returns a node whose cluster keeps this node from founding one, "" if there is none.
+func (c *Core) heldBack() coterie.NodeID {
+	for _, s := range c.founder.settlers {
+		if c.now < s.until && c.founding() {
+			return s.id
+		}
+	}
+	return ""
+}
+
+// hearSettler looks for an existing cluster in a message, before the message can be refused as foreign.
+func (c *Core) hearSettler(from coterie.NodeID, m *message) {
+	switch {
+	case m.kind == kindIntroduce && m.term == 0 && m.members.has(c.cfg.ID):
+		c.noteSettler(settler{from, m.group, never})
+	case m.kind == kindVoteReply && m.refused && (m.group != 0 || !m.modern && !c.legacy): // or it has data of release 1
+		c.noteSettler(settler{from, m.group, c.now + foundingPatience*c.cfg.ElectionTimeout})
+	}
+}
+
+// greetSettler looks for an existing cluster in a greeting. The voter may also have lost its cluster.
+func (c *Core) greetSettler(from coterie.NodeID, group greeting.ID) {
+	c.founder.settlers = slices.DeleteFunc(c.founder.settlers, func(s settler) bool { return s.id == from && s.group != uint64(group) })
+	if group != 0 {
+		c.noteSettler(settler{from, uint64(group), c.now + foundingPatience*c.cfg.ElectionTimeout})
+	}
+}
+
+func (c *Core) noteSettler(s settler) {
+	if !c.conf.has(s.id) {
+		return
+	}
+	f := &c.founder
+	i := slices.IndexFunc(f.settlers, func(known settler) bool { return known.id == s.id })
+	if i < 0 {
+		f.settlers = append(f.settlers, s)
+		return
+	}
+	if f.settlers[i].group == s.group {
+		s.until = max(s.until, f.settlers[i].until)
+	}
+	f.settlers[i] = s
+}
+
+// warnFounder tells a founder that this node's cluster lists it. Term 0 says that the sender need not be a leader.
+func (c *Core) warnFounder(to coterie.NodeID, m *message) {
+	if m.index == 0 && m.group == 0 && c.group() != 0 && c.conf.Identity == c.group() && c.conf.has(to) {
+		c.send(to, &message{kind: kindIntroduce, members: c.conf.Membership})
+	}
+}
+
+// reportSettler tells the application once why this node founds no cluster.
+func (c *Core) reportSettler() {
+	if id := c.heldBack(); id != "" && !c.founder.told {
+		c.founder.told = true
+		c.out.Emit(ClusterExists{ID: id})
+	}
+}
