@@ -10,9 +10,14 @@ import (
 
 // Events that the driver's other goroutines add to the core's events.
 type (
-	hostDone        struct{} // nothing more will come
-	tickDue         struct{}
-	tickAnswered    struct{}
+	hostDone       struct{} // nothing more will come
+	tickDue        struct{}
+	tickAnswered   struct{}
+	pauseOver      func() // of the keeper
+	snapshotUnread struct {
+		name string
+		err  error
+	}
 	snapshotWanted  struct{ done chan error }
 	snapshotWritten struct {
 		index    uint64
@@ -62,13 +67,15 @@ func (d *Driver[C]) applyEvent(event any) (done bool, err error) {
 		}
 		d.restored(e)
 	case SnapshotDue:
-		if !d.capturing {
-			d.machine.due = true
-			d.capture(nil)
-		}
+		d.keeper.demand()
+		d.capture(nil)
 	case Superseded:
 		// Through here, for an Installed that came before must have been read.
-		d.files.Put(event)
+		d.keeper.supersede(e.Name)
+	case snapshotUnread:
+		d.keeper.unreadable(e.name, e.err)
+	case pauseOver:
+		e()
 	case snapshotWanted:
 		d.capture(e.done)
 	case snapshotWritten:
@@ -118,7 +125,7 @@ func (d *Driver[C]) tellCore() {
 
 // restored notes that the state now comes from a snapshot.
 func (d *Driver[C]) restored(in Installed) {
-	d.newest = in.Index
+	d.keeper.installed(in)
 	d.tellCore()
 }
 
@@ -141,59 +148,43 @@ func (d *Driver[C]) answerRead(id uint64) {
 // capture starts to write a snapshot if one is due, or if it is asked for.
 func (d *Driver[C]) capture(done chan error) {
 	asked := done != nil
-	switch {
-	case !asked && (d.capturing || !d.machine.SnapshotDue()):
-		return
-	case asked && d.machine.Index() == d.newest && !d.capturing:
-		done <- nil
-		return
-	case asked && d.capturing:
+	if asked && d.keeper.writing {
 		done <- fmt.Errorf("%w: a snapshot is being written", coterie.ErrOverloaded)
 		return
 	}
-	c, err := d.machine.Capture()
-	if err != nil {
-		d.cfg.Log.Error("no snapshot", "node", d.id, "err", err)
+	c, name, err := d.keeper.capture(asked)
+	if c == nil {
 		if asked {
 			done <- err
 		}
 		return
 	}
-	d.capturing = true
 	d.wg.Go(func() {
-		s, err := save(d.cfg.Snapshots, snapshotName(d.id, c.Index), c, &d.stopping)
+		s, err := save(d.cfg.Snapshots, name, c, &d.stopping)
 		d.events.Put(snapshotWritten{c.Index, s, err, done})
 	})
 }
 
 func (d *Driver[C]) written(e snapshotWritten) {
-	d.capturing = false
 	answer := func() {
 		if e.done != nil {
 			e.done <- e.err
 		}
 	}
-	switch {
-	case e.err != nil:
-		d.cfg.Log.Error("no snapshot", "node", d.id, "err", e.err)
+	if !d.keeper.written(e.index, e.snapshot, e.err) {
 		answer()
-	case e.index <= d.newest:
-		// A newer one was installed meanwhile.
-		d.files.Put(Superseded{e.snapshot.Name})
-		answer()
-	default:
-		d.newest = e.index
-		d.machine.Written(e.snapshot.Size)
-		_ = d.host.Post(func(now time.Time, core C) { // ended: it is an orphan
-			core.Compact(now, e.index, e.snapshot)
-			answer() // a Close that follows does not prevent what this round saves
-		})
+		return
 	}
+	d.files.Put(e.snapshot)
+	_ = d.host.Post(func(now time.Time, core C) { // ended: it is an orphan
+		core.Compact(now, e.index, e.snapshot)
+		answer() // a Close that follows does not prevent what this round saves
+	})
 }
 
 // Snapshot writes a snapshot of all that has been applied and gives it to the core, which may then compact its log. The
-// driver also does so by itself, at the intervals in Config. The error is ErrOverloaded while another snapshot is being
-// written.
+// driver also does so by itself, at the intervals in Config. Snapshot does not wait for the pause after a failed snapshot.
+// The error is ErrOverloaded while another snapshot is being written.
 func (d *Driver[C]) Snapshot(ctx context.Context) error {
 	done := make(chan error, 1)
 	d.events.Put(snapshotWanted{done})
@@ -285,16 +276,30 @@ func (d *Driver[C]) serveFiles() {
 	for {
 		taken = d.files.Take(taken)
 		for _, event := range taken {
-			if _, done := event.(hostDone); done {
+			switch e := event.(type) {
+			case hostDone:
 				return
-			}
-			answer, err := d.clerk.Handle(event)
-			if err != nil {
-				d.cfg.Log.Warn("superseded snapshot stays", "node", d.id, "err", err)
-			}
-			if answer != nil {
-				_ = d.host.Post(func(now time.Time, core C) { answer(now, core) }) // ended: nobody asks
+			case Snapshot: // before the core can ask for a piece of it
+				d.clerk.expect(e)
+			case ReadChunk:
+				answer, err := d.clerk.read(e)
+				d.answerCore(answer)
+				if err != nil { // after the answer: the core accepts the replacement because of the error
+					d.events.Put(snapshotUnread{e.Name, err})
+				}
+			default:
+				answer, err := d.clerk.Handle(event)
+				if err != nil {
+					d.cfg.Log.Warn("superseded snapshot stays", "node", d.id, "err", err)
+				}
+				d.answerCore(answer)
 			}
 		}
+	}
+}
+
+func (d *Driver[C]) answerCore(answer func(time.Time, Core)) {
+	if answer != nil {
+		_ = d.host.Post(func(now time.Time, core C) { answer(now, core) }) // ended: nobody asks
 	}
 }

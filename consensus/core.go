@@ -44,8 +44,13 @@ type Core interface {
 	// Compact says that the snapshot holds the state through index, which has been applied, and that its file is
 	// durable. The core saves a record that names it and may then forget the log up to index. If it has one as new
 	// already, this one is Superseded.
+	//
+	// There is one exception. After ChunkRead has reported an error for the core's newest snapshot, the driver writes a
+	// replacement, possibly with the same index. The core accepts it, saves a record with the new name, and then supersedes
+	// the old name. A core that refuses it gets further replacements for further errors, after growing pauses.
 	Compact(now time.Time, index uint64, snapshot Snapshot)
-	// ChunkRead answers a ReadChunk. The data may be shorter than asked for only at the snapshot's end.
+	// ChunkRead answers a ReadChunk. The data may be shorter than asked for only at the snapshot's end. A driver
+	// reports a file that is damaged or gone by an error, at the latest for the last chunk.
 	ChunkRead(now time.Time, id uint64, data []byte, err error)
 	// ChunkWritten answers a WriteChunk. After an error nothing of the snapshot is left, and the core must write it
 	// again from the beginning.
@@ -54,7 +59,7 @@ type Core interface {
 
 // Snapshot names a snapshot of the state machine in the node's coterie.Snapshots.
 type Snapshot struct {
-	Name     string // of the file; equal content may have another name on another node
+	Name     string // of the file, and never of another file of this node; equal content may have another name on another node
 	Size     int64  // bytes
 	Checksum uint64 // xxhash64 of the content
 }
@@ -124,9 +129,12 @@ type Done struct {
 // SnapshotDue is an event: the driver must now capture the state after the entries emitted so far, regardless of the
 // intervals in Config. A protocol whose nodes compare their snapshots, because they do not trust each other, emits it
 // at the same index on each. If a snapshot is being written, none is captured, and Compact is not called for this one.
+// The same holds if the newest snapshot has this index and is sound. After a failed snapshot the driver first ends its pause, and
+// then captures the state of that time.
 type SnapshotDue struct{}
 
-// Superseded is an event: no durable record names this snapshot any more; its file may be removed.
+// Superseded is an event: no durable record names this snapshot any more; its file may be removed. A driver keeps its only
+// snapshot, and the last one that was Installed, until a later snapshot has taken its place.
 type Superseded struct {
 	Name string
 }

@@ -79,7 +79,8 @@
 // The Core says which faults of nodes and networks it survives. The driver adds these:
 //   - A replica stops if its journal fails, if the checksum of a snapshot is wrong, or if a newer version has written the log.
 //     Done and Err tell that.
-//   - A snapshot that cannot be written is logged, and tried again later.
+//   - A snapshot that cannot be written is logged, and tried again after a pause that grows from 1 s to 30 s.
+//   - A replica that finds its snapshot damaged or gone while it sends it logs that, and writes a new snapshot from its state.
 //   - A wall clock can be wrong. While a node with a clock that is ahead leads, sessions and leases end early. After the clock
 //     was corrected they end at most a fifteenth of their time and one second late.
 //

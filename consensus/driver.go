@@ -57,17 +57,16 @@ type Driver[C Core] struct {
 	}
 
 	// Of the applying goroutine alone, but for events and stopping.
-	events    *mailbox.Mailbox // of the core, in order, and of the driver's other goroutines
-	machine   *Machine
-	answers   []answered
-	readable  func(id uint64)
-	newest    uint64 // index of the newest snapshot
-	capturing bool   // a snapshot is being written
-	ticking   bool   // a tick is proposed and not answered
-	ticked    time.Time
-	timer     *time.Timer // puts a tickDue; nil until one is needed
-	armed     time.Time   // what for; zero if it is not
-	stopping  atomic.Bool // a snapshot in progress is given up
+	events   *mailbox.Mailbox // of the core, in order, and of the driver's other goroutines
+	machine  *Machine
+	answers  []answered
+	readable func(id uint64)
+	keeper   keeper
+	ticking  bool // a tick is proposed and not answered
+	ticked   time.Time
+	timer    *time.Timer // puts a tickDue; nil until one is needed
+	armed    time.Time   // what for; zero if it is not
+	stopping atomic.Bool // a snapshot in progress is given up
 
 	closing  sync.Once
 	closeErr error
@@ -105,6 +104,11 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 			StateMachine: cfg.StateMachine, SnapshotBytes: cfg.SnapshotBytes, SnapshotEntries: cfg.SnapshotEntries, bug: cfg.bug,
 		}),
 		ended: make(chan struct{}),
+	}
+	d.keeper = keeper{
+		node: d.id, incarnation: rand.Uint64(), machine: d.machine, log: cfg.Log,
+		after:  func(wait time.Duration, f func()) { time.AfterFunc(wait, func() { d.events.Put(pauseOver(f)) }) },
+		remove: func(name string) { d.files.Put(Superseded{name}) },
 	}
 	d.checker, _ = cfg.StateMachine.(Checker)
 	d.drain, d.tell, d.readable = d.drainBatch, d.tellApplied, d.answerRead
@@ -180,6 +184,7 @@ func (d *Driver[C]) handle(now time.Time, event any) {
 		d.status.Lock()
 		d.status.committed = max(d.status.committed, e.Index)
 		d.status.Unlock()
+		d.files.Put(e.Snapshot)
 		d.events.Put(event)
 	case Superseded, SnapshotDue:
 		d.events.Put(event)

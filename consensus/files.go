@@ -2,7 +2,11 @@ package consensus
 
 import (
 	"io"
+	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/snap"
@@ -14,6 +18,7 @@ type SnapshotFiles struct {
 	node  coterie.NodeID
 	store coterie.Snapshots
 	clerk *snap.Clerk
+	saves atomic.Uint64
 }
 
 // NewSnapshotFiles returns the files of a node.
@@ -27,8 +32,8 @@ func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFil
 func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core), err error) {
 	switch e := event.(type) {
 	case ReadChunk:
-		data, err := f.clerk.Read(e.Name, e.Offset, e.Limit)
-		return func(now time.Time, core Core) { core.ChunkRead(now, e.ID, data, err) }, nil
+		answer, _ = f.read(e) // the Core gets the error
+		return answer, nil
 	case WriteChunk:
 		err := f.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
 		return func(now time.Time, core Core) { core.ChunkWritten(now, e.ID, err) }, nil
@@ -38,9 +43,24 @@ func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core)
 	return nil, nil
 }
 
-// Save writes a snapshot of the state through an index. It is durable on return: hand it to Core.Compact.
+// read serves a ReadChunk. It also returns the error that the answer gives to the Core.
+func (f *SnapshotFiles) read(e ReadChunk) (answer func(now time.Time, core Core), err error) {
+	data, err := f.clerk.Read(e.Name, e.Offset, e.Limit)
+	return func(now time.Time, core Core) { core.ChunkRead(now, e.ID, data, err) }, err
+}
+
+// expect makes read compare a file with its size and checksum.
+func (f *SnapshotFiles) expect(s Snapshot) { f.clerk.Expect(snap.File(s)) }
+
+// Save writes a snapshot of the state through an index, under a new name. It is durable on return: hand it to Core.Compact.
 func (f *SnapshotFiles) Save(index uint64, write func(io.Writer) error) (Snapshot, error) {
-	s, err := folder(f.store).Save(snapshotName(f.node, index), write, nil)
+	// The present files stand for the incarnation. A random number would keep a simulation from repeating.
+	names, err := f.store.Names()
+	if err != nil {
+		return Snapshot{}, err
+	}
+	name := snapshotName(f.node, index, xxhash.Sum64String(strings.Join(names, " ")), f.saves.Add(1))
+	s, err := folder(f.store).Save(name, write, nil)
 	return Snapshot(s), err
 }
 

@@ -24,7 +24,7 @@ type InlineConfig struct {
 	World     World          // required
 	WriteTime time.Duration  // how long a snapshot is being written while the log goes on; default 0
 	// Config is a Driver's. StateMachine and Clock, the World's, are required; Snapshots are the World's by default;
-	// Transport, Journal, Check and Log are not used.
+	// Transport, Journal and Check are not used.
 	Config
 }
 
@@ -41,13 +41,12 @@ type Inline struct {
 	status  coterie.Status
 	now     time.Time // of the newest event or call
 
-	orphans   []string // what stood in Snapshots at first, until it is known what the journal names
-	newest    uint64
-	capturing bool
-	telling   bool
-	ticking   bool
-	ticked    time.Time
-	armed     time.Time
+	orphans []string // what stood in Snapshots at first, until it is known what the journal names
+	keeper  keeper
+	telling bool
+	ticking bool
+	ticked  time.Time
+	armed   time.Time
 }
 
 // NewInline makes the application of the node's present incarnation: call it in sim.Node's New. It panics if a required
@@ -64,7 +63,7 @@ func NewInline(cfg InlineConfig) *Inline {
 	if err != nil {
 		panic(fmt.Errorf("consensus: snapshots: %w", err))
 	}
-	return &Inline{
+	n := &Inline{
 		cfg:  cfg,
 		life: cfg.World.Incarnation(cfg.ID),
 		machine: NewMachine(MachineConfig{
@@ -75,6 +74,12 @@ func NewInline(cfg InlineConfig) *Inline {
 		status:  coterie.Status{ID: cfg.ID},
 		orphans: names,
 	}
+	n.keeper = keeper{
+		node: cfg.ID, incarnation: n.life, machine: n.machine, log: cfg.Log,
+		after:  func(wait time.Duration, f func()) { n.after(wait, func() { f(); n.capture() }) },
+		remove: func(name string) { n.serve(Superseded{name}) },
+	}
+	return n
 }
 
 // do runs f with the core soon, unless the node crashes before.
@@ -174,17 +179,22 @@ func (n *Inline) Event(now time.Time, event any) {
 	case Installed:
 		n.removeOrphans(e.Snapshot.Name)
 		n.must(load(n.cfg.Snapshots, n.machine, e))
-		n.newest = e.Index
+		n.clerk.expect(e.Snapshot)
+		n.keeper.installed(e)
 		n.status.Committed = max(n.status.Committed, e.Index)
 		n.tellCore()
 	case SnapshotDue:
-		n.machine.due = !n.capturing // it is captured below
-	case Superseded, ReadChunk, WriteChunk:
-		answer, err := n.clerk.Handle(event)
-		n.must(err)
-		if answer != nil {
-			n.do(answer)
+		n.keeper.demand() // it is captured below
+	case Superseded:
+		n.keeper.supersede(e.Name)
+	case ReadChunk:
+		answer, err := n.clerk.read(e)
+		n.do(answer)
+		if err != nil {
+			n.keeper.unreadable(e.Name, err)
 		}
+	case WriteChunk:
+		n.serve(e)
 	case Leader:
 		n.status.Leader, n.status.Term = e.ID, e.Term
 	case Upgraded:
@@ -195,6 +205,14 @@ func (n *Inline) Event(now time.Time, event any) {
 	n.tick()
 	if n.cfg.Event != nil {
 		n.cfg.Event(now, event)
+	}
+}
+
+func (n *Inline) serve(event any) {
+	answer, err := n.clerk.Handle(event)
+	n.must(err)
+	if answer != nil {
+		n.do(answer)
 	}
 }
 
@@ -250,28 +268,17 @@ func (n *Inline) answerRead(id uint64) {
 }
 
 func (n *Inline) capture() {
-	if n.capturing || !n.machine.SnapshotDue() {
+	c, name, _ := n.keeper.capture(false) // the keeper logs the error and tries again
+	if c == nil {
 		return
 	}
-	c, err := n.machine.Capture()
-	n.must(err)
-	n.capturing = true
-	n.after(n.cfg.WriteTime, func() { n.write(c) })
-}
-
-func (n *Inline) write(c *Capture) {
-	n.capturing = false
-	s, err := save(n.cfg.Snapshots, snapshotName(n.cfg.ID, c.Index), c, nil)
-	switch {
-	case err != nil: // a Driver logs it and goes on
-	case c.Index <= n.newest:
-		_, err := n.clerk.Handle(Superseded{s.Name})
-		n.must(err)
-	default:
-		n.newest = c.Index
-		n.machine.Written(s.Size)
-		n.do(func(now time.Time, core Core) { core.Compact(now, c.Index, s) })
-	}
+	n.after(n.cfg.WriteTime, func() {
+		s, err := save(n.cfg.Snapshots, name, c, nil)
+		if n.keeper.written(c.Index, s, err) {
+			n.clerk.expect(s)
+			n.do(func(now time.Time, core Core) { core.Compact(now, c.Index, s) })
+		}
+	})
 }
 
 func (n *Inline) tick() {

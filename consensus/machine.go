@@ -57,7 +57,6 @@ type Machine struct {
 	upload dump.Upload // of a restore in progress
 	used   bool        // a command or a snapshot has reached the application; replicas may differ in it
 
-	due          bool  // the core wants a snapshot at this index
 	sinceBytes   int64 // applied since the last snapshot
 	sinceEntries int
 	size         int64 // of the last snapshot
@@ -218,7 +217,7 @@ func (m *Machine) next(ticked time.Time, upgraded bool) (envelope, time.Time) {
 
 // SnapshotDue reports whether enough was applied since the last snapshot.
 func (m *Machine) SnapshotDue() bool {
-	if m.due || m.cfg.SnapshotEntries > 0 && m.sinceEntries >= m.cfg.SnapshotEntries {
+	if m.cfg.SnapshotEntries > 0 && m.sinceEntries >= m.cfg.SnapshotEntries {
 		return true
 	}
 	return m.cfg.SnapshotBytes > 0 && m.sinceBytes >= max(m.cfg.SnapshotBytes, m.size)
@@ -234,7 +233,6 @@ type Capture struct {
 
 // Capture freezes the state, so that it can be written while the Machine goes on.
 func (m *Machine) Capture() (*Capture, error) {
-	m.due = false
 	write, err := m.cfg.StateMachine.Snapshot()
 	if err != nil {
 		return nil, fmt.Errorf("consensus: snapshot of the state machine at %d: %w", m.index, err)

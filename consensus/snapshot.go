@@ -30,10 +30,10 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// snapshotName returns a name that no other snapshot has, neither of this node nor of another. Thus no snapshot is
-// replaced while a record names it.
-func snapshotName(node coterie.NodeID, index uint64) string {
-	return fmt.Sprintf("%020d-%016x", index, xxhash.Sum64String(string(node)))
+// snapshotName returns a name that no other snapshot has: not of another node, not of another incarnation, and not of the same
+// index. Thus no snapshot is replaced or removed in the place of another. The serial counts the snapshots of an incarnation.
+func snapshotName(node coterie.NodeID, index, incarnation, serial uint64) string {
+	return fmt.Sprintf("%020d-%016x", index, xxhash.Sum64(fmt.Appendf(nil, "%s %d %d", node, incarnation, serial)))
 }
 
 // folder is where a driver keeps its snapshots.

@@ -41,18 +41,20 @@ func TestSnapshotsAreTakenAndRestored(t *testing.T) {
 			r.mustPropose(t, 1)
 			synctest.Wait()
 		}
+		var newest string
 		r.mustDo(t, func(s *solo) {
+			newest = s.snapshot.Name
 			assert.Len(t, s.compacts, 3)
 			assert.Equal(t, uint64(30), s.base)
 		})
 		synctest.Wait()
-		assert.Equal(t, []string{snapshotName("a", 30)}, r.names(t), "superseded snapshots stay")
+		assert.Equal(t, []string{newest}, r.names(t), "superseded snapshots stay")
 		r.stop(t)
 
 		r.store.files["orphan"] = nil
 		r.start(t)
 		synctest.Wait()
-		assert.Equal(t, []string{snapshotName("a", 30)}, r.names(t), "orphans stay")
+		assert.Equal(t, []string{newest}, r.names(t), "orphans stay")
 		assert.Equal(t, 1, r.sm.restored)
 		assert.Len(t, r.sm.entries, 5)
 		assert.Equal(t, 36, r.mustPropose(t, 1))
@@ -255,7 +257,8 @@ func TestSnapshotOvertakenByAnInstall(t *testing.T) {
 		for range 3 {
 			r.mustPropose(t, 1)
 		}
-		r.newest = 5
+		synctest.Wait()
+		r.keeper.files = []keptFile{{name: "received", index: 5}}
 		r.store.files["late"] = []byte("x")
 		r.events.Put(snapshotWritten{index: 3, snapshot: Snapshot{Name: "late"}})
 		synctest.Wait()

@@ -29,6 +29,7 @@ type solo struct {
 	compacts  []Installed
 
 	upgraded bool // Upgraded is emitted at the start
+	stubborn bool // Compact refuses every snapshot
 
 	refuse error    // what Propose and Read answer, if not nil
 	hold   bool     // nothing is committed or answered
@@ -117,6 +118,10 @@ func (s *solo) Applied(_ time.Time, index uint64) { s.applied = append(s.applied
 
 func (s *solo) Compact(_ time.Time, index uint64, snapshot Snapshot) {
 	s.compacts = append(s.compacts, Installed{index, snapshot})
+	if s.stubborn {
+		s.Emit(Superseded{snapshot.Name})
+		return
+	}
 	b := wire.AppendUvarint([]byte{soloSnapshot}, index)
 	b = wire.AppendString(b, snapshot.Name)
 	b = wire.AppendUvarint(b, uint64(snapshot.Size))

@@ -11,12 +11,13 @@ import (
 // Clerk reads and writes the pieces of snapshots that are sent between nodes. Only one goroutine may use it.
 type Clerk struct {
 	folder  Folder
-	readers []*reader // those last used, oldest first
-	writer  *writer   // the snapshot in progress; nil if there is none
+	readers []*reader         // those last used, oldest first
+	writer  *writer           // the snapshot in progress; nil if there is none
+	checks  map[string]*check // by name
 }
 
 // NewClerk returns a Clerk for a folder.
-func NewClerk(f Folder) *Clerk { return &Clerk{folder: f} }
+func NewClerk(f Folder) *Clerk { return &Clerk{folder: f, checks: map[string]*check{}} }
 
 // reader is an open snapshot and the offset of its next byte. A peer asks for the pieces in order.
 type reader struct {
@@ -38,8 +39,68 @@ func (c *Clerk) wrong(name string, offset int64, err error) error {
 	return fmt.Errorf("%s: snapshot %s at %d: %w", c.folder.Package, name, offset, err)
 }
 
-// Read returns limit bytes at an offset. It returns fewer only at the end.
+// check sums a snapshot while it is read. Each piece at offset 0 begins a new sum, because a file can decay between transfers.
+type check struct {
+	snapshot File
+	summed   int64 // bytes from the beginning
+	hash     *xxhash.Digest
+}
+
+// Expect makes Read compare a snapshot with its size and checksum, until Remove.
+func (c *Clerk) Expect(s File) { c.checks[s.Name] = &check{snapshot: s, hash: xxhash.New()} }
+
+// Read returns limit bytes at an offset. It returns fewer only at the end. If an expected snapshot is damaged, Read returns
+// an error, at the latest for the last piece.
 func (c *Clerk) Read(name string, offset int64, limit int) ([]byte, error) {
+	data, err := c.read(name, offset, limit)
+	k := c.checks[name]
+	if err != nil || k == nil {
+		return data, err
+	}
+	if int64(len(data)) != min(int64(limit), max(k.snapshot.Size-offset, 0)) {
+		err = fmt.Errorf("%w: the file does not have the %d bytes that the journal says", c.folder.Corrupt, k.snapshot.Size)
+	} else {
+		err = c.sum(k, offset, data)
+	}
+	if err != nil {
+		return nil, c.wrong(name, offset, err)
+	}
+	return data, nil
+}
+
+// sum adds a piece to the checksum, and compares the checksum at the last piece.
+func (c *Clerk) sum(k *check, offset int64, data []byte) error {
+	end := offset + int64(len(data))
+	if offset == 0 {
+		k.summed = 0
+		k.hash.Reset()
+	}
+	if offset <= k.summed && k.summed < end {
+		_, _ = k.hash.Write(data[k.summed-offset:]) // never fails
+		k.summed = end
+	}
+	if end != k.snapshot.Size {
+		return nil
+	}
+	if k.summed < end { // this transfer began in the middle, or another one has begun since
+		r, err := c.reader(k.snapshot.Name, k.summed)
+		if err != nil {
+			return err
+		}
+		n, err := io.CopyN(k.hash, r.file, end-k.summed)
+		k.summed += n
+		_ = r.file.Close() // read only: nothing is lost
+		if err != nil {
+			return err
+		}
+	}
+	if sum := k.hash.Sum64(); sum != k.snapshot.Checksum {
+		return fmt.Errorf("%w: checksum %016x, the journal says %016x", c.folder.Corrupt, sum, k.snapshot.Checksum)
+	}
+	return nil
+}
+
+func (c *Clerk) read(name string, offset int64, limit int) ([]byte, error) {
 	if offset < 0 || limit < 0 {
 		return nil, c.wrong(name, offset, fmt.Errorf("%d bytes", limit))
 	}
@@ -160,6 +221,7 @@ func (c *Clerk) Remove(name string) error {
 	}
 	clear(c.readers[len(kept):])
 	c.readers = kept
+	delete(c.checks, name)
 	return c.folder.Files.Remove(name)
 }
 

@@ -154,3 +154,24 @@ func TestDiscardLeavesNothing(t *testing.T) {
 	f.mustHave(t)
 	require.Error(t, c.Write(s, 5, []byte("56789")), "nothing of it is left")
 }
+
+// The last piece shows a flipped bit, wherever the transfer began, and whatever other transfers read meanwhile.
+func TestClerkComparesAnExpectedSnapshot(t *testing.T) {
+	for _, offsets := range [][]int64{{0, 2, 4}, {4}, {0, 2, 0, 4}, {0, 1, 3, 2, 4}} {
+		for content, want := range map[string]error{"abcdef": nil, "abcDef": errCorrupt, "abcde": errCorrupt} {
+			f := newFolder()
+			c := NewClerk(f)
+			c.Expect(mustSave(t, f, "s", "abcdef"))
+			mustSave(t, f, "s", content)
+			for _, at := range offsets[:len(offsets)-1] {
+				_, err := c.Read("s", at, 2)
+				require.NoError(t, err)
+			}
+			for range 2 {
+				_, err := c.Read("s", 4, 2)
+				require.ErrorIs(t, err, want, "%q at %v", content, offsets)
+			}
+			c.Close()
+		}
+	}
+}
