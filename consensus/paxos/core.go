@@ -53,6 +53,7 @@ type Core struct {
 	toldBallot Ballot
 	emitted    uint64 // the entries through it went out as Committed or in an Installed
 	applied    uint64
+	loaded     uint64       // as Applied last said: less than applied while the state machine loads a snapshot
 	unapplied  part.Backlog // what was emitted beyond applied
 	pending    int          // bytes queued, or in the log beyond emitted
 	behind     pull
@@ -61,6 +62,8 @@ type Core struct {
 	chunks     []chunkAsk // pieces that are being read for others
 	baseUntil  instant    // another node is fetching the base's snapshot, until then
 	confs      []*configuration
+	teacher    coterie.NodeID   // sent the last chosen values, while this node is behind
+	withheld   bool             // an address of a teacher, see locate
 	contacts   []coterie.NodeID // nodes named in the Config, sorted
 
 	// The proposer.
@@ -77,6 +80,7 @@ type Core struct {
 	shared     []greeting.Setting // that the members compare
 	peers      *greeting.Peers
 	met        map[coterie.NodeID]acquaintance
+	invited    greeting.ID   // the cluster that has last asked this node to take part in a ballot
 	founding   instant       // when to begin a cluster without the first voters that are absent; 0 from then on
 	askedAgain bool          // the absent ones
 	waits      uint64        // election timeouts in which the node was unsure
@@ -102,6 +106,7 @@ type base struct {
 	slot     uint64
 	snapshot consensus.Snapshot // Name is empty if there is none
 	known    bool               // a record says so
+	damaged  bool               // its file could not be read
 }
 
 // NewCore returns the Core of one node, to be given its records by Replay and then its first Tick.
@@ -193,6 +198,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.enter(now)
 	defer c.checkInvariants()
 	c.round = max(c.round, m.ballot.Round)
+	if m.invites() && m.group != 0 {
+		c.invited = m.group
+	}
 	switch m.kind {
 	case kindPrepare:
 		c.handlePrepare(from, m)
@@ -302,6 +310,7 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 // Applied says how far the state machine is.
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
+	c.loaded = max(c.loaded, min(index, c.emitted))
 	if index <= c.applied || index > c.emitted {
 		return
 	}
@@ -321,6 +330,7 @@ func (c *Core) Ready() coterie.Ready {
 			c.saveState()
 		}
 		c.emitChosen()
+		c.releaseAddress()
 		if now := (consensus.Leader{ID: c.leader, Term: c.promised.Round}); now != c.lastLeader {
 			c.lastLeader = now
 			c.out.Emit(now)

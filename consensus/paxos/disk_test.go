@@ -65,7 +65,7 @@ func TestWritesSurviveALostDisk(t *testing.T) {
 }
 
 // TestFirstVotersAgree: a was started with itself as the only voter, by mistake. The others name all three. They must not begin a
-// second cluster beside that of a, also if a is down when they start. They learn from it, and Reconfigure adds them.
+// second cluster beside that of a, also if a is down when they start. Reconfigure brings them its log, and adds them.
 func TestFirstVotersAgree(t *testing.T) {
 	s := still(t, func(id coterie.NodeID, cfg *Config) {
 		if id == "a" {

@@ -39,7 +39,7 @@
 // an older copy, while all members that met the newer state are down.
 //
 // A new cluster begins when all first voters have greeted each other. If some of them are absent, the others wait for 60 election
-// timeouts.
+// timeouts. An empty first voter takes the log of an existing cluster only if that cluster lists it, or is about to add it.
 //
 // # Papers
 //

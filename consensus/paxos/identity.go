@@ -199,7 +199,10 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 		met.verdict = r.Ours
 	}
 	c.met[from] = met
-	if r.Learned {
+	switch {
+	case r.Learned && c.isNew() && r.Greeting.Group != 0:
+		c.peers.Recall(from, c.remembered(from)) // the address may lead to another cluster: see rememberMembers
+	case r.Learned:
 		c.remember(from, r.Greeting.Folder)
 	}
 	if r.News || r.Foreign {
@@ -224,16 +227,40 @@ func (c *Core) remember(id coterie.NodeID, f greeting.Folder) {
 	c.saveFolder()
 }
 
-// belongs reports whether a message may count. A node without an identity, because it is new or has data of release 1, takes part
-// in any cluster. A node with an identity takes only answers and questions from a node without one, which is a member that does
-// not know the identity yet.
+// remembered returns the stored folder of a member, or the zero Folder.
+func (c *Core) remembered(id coterie.NodeID) greeting.Folder {
+	for _, m := range c.folder.members {
+		if m.id == id {
+			return m.folder
+		}
+	}
+	return greeting.Folder{}
+}
+
+// rememberMembers stores the folders of the members that named the cluster before this node knew it for its own.
+func (c *Core) rememberMembers() {
+	for _, id := range c.memberIDs() {
+		if g, _ := c.peers.Find(id); g.Group == c.folder.Group && g.Disk != 0 && !c.peers.Disk(id).Lost() {
+			c.peers.Recall(id, g.Folder)
+			c.remember(id, g.Folder)
+		}
+	}
+}
+
+// belongs reports whether a message may count:
+//   - A new first voter listens to an existing cluster only after that cluster has invited it. Otherwise one wrong address would
+//     give it the log and the identity of a foreign cluster.
+//   - Any other node without an identity, because it joins or has data of release 1, takes part in any cluster.
+//   - A node with an identity takes only answers and questions from a node without one, which is a member that does not know the
+//     identity yet.
 func (c *Core) belongs(from coterie.NodeID, m *message) bool {
 	if from == c.cfg.ID {
 		return true
 	}
 	own := c.folder.Group
 	met, ok := c.met[from]
-	if (met.fits || !ok) && (own == m.group || own == 0 || m.group == 0 && !m.leads()) {
+	stranger := c.isNew() && m.group != 0 && m.group != c.invited && !m.invites()
+	if (met.fits || !ok) && !stranger && (own == m.group || own == 0 || m.group == 0 && !m.leads()) {
 		return true
 	}
 	c.metrics.Foreign++
@@ -287,6 +314,7 @@ func (c *Core) setIdentity(id greeting.ID, alpha uint64) {
 	c.folder.Group, c.folder.alpha = id, alpha
 	if c.peers != nil { // else boot does the rest
 		c.enroll()
+		c.rememberMembers()
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 }

@@ -138,6 +138,7 @@ func (c *Core) handleChosen(from coterie.NodeID, m *message, payload []byte) {
 	}
 	c.save(payload, last)
 	c.metrics.Learned += last - c.chosen
+	c.teacher = from
 	c.advance()
 	if m.chosen > c.chosen {
 		c.lag(from, m.chosen)

@@ -136,6 +136,9 @@ func (m *message) leads() bool {
 	}
 }
 
+// invites reports whether the sender takes the receiver for a member, or for a nominee.
+func (m *message) invites() bool { return m.kind == kindPrepare || m.kind == kindAccept }
+
 func (m *message) encode(b []byte) []byte {
 	b = header(b, m.kind, m.group, m.ballot)
 	switch m.kind {

@@ -67,8 +67,8 @@ func (cfg Config) node() consensus.NodeConfig {
 func addressesIn(event any) iter.Seq2[coterie.NodeID, string] {
 	var members []Member
 	switch e := event.(type) {
-	case ConfigChanged:
-		members = e.Members
+	case located:
+		members = e
 	case Nominated:
 		members = e.Members
 	default:

@@ -214,7 +214,11 @@ func (c *Core) handlePrepare(from coterie.NodeID, m *message) {
 		if c.lead == nil && m.chosen > c.chosen {
 			c.lag(from, m.chosen)
 		}
-		c.send(from, &message{kind: kindPromise, poll: true, willing: willing, ballot: m.ballot, first: m.first, chosen: c.chosen})
+		through := c.chosen
+		if m.ballot == c.promised || !c.member() {
+			through = c.loaded // a leader probes this node, which is of no use until it has applied the log
+		}
+		c.send(from, &message{kind: kindPromise, poll: true, willing: willing, ballot: m.ballot, first: m.first, chosen: through})
 		return
 	}
 	switch {

@@ -9,11 +9,11 @@ import (
 	"github.com/coterie-go/coterie/quorum"
 )
 
-// ErrNotCaughtUp is returned by Reconfigure when a new member does not answer, or does not catch up with the chosen
+// ErrNotCaughtUp is returned by Reconfigure when a new member does not answer, or has not applied the chosen
 // slots. The members stay as they were. Check that the new member runs with Config.Join, and its address.
 var ErrNotCaughtUp = errors.New("paxos: a new member has not caught up")
 
-// probe finds out, before a configuration is proposed, whether its members run and know the chosen slots. A wrong name
+// probe finds out, before a configuration is proposed, whether its members run and have applied the chosen slots. A wrong name
 // or address would otherwise end the cluster, because no quorum could take the change back.
 type probe struct {
 	conf     *configuration
@@ -22,13 +22,14 @@ type probe struct {
 }
 
 // nominee is a member of the next configuration. The question to it is the poll that precedes a ballot, because every version
-// answers that and says how much it knows to be chosen.
+// answers that and says how far it is. A nominee is ready while it has caught up and has answered lately.
 type nominee struct {
 	id     coterie.NodeID
 	isNew  bool
 	ready  bool
 	open   bool    // a question is not answered yet
 	at     instant // when it was asked
+	heard  instant // when it last answered
 	asked  uint64  // what was chosen then
 	before uint64  // what was chosen at the question before: who knows that has caught up
 	knows  uint64
@@ -48,13 +49,18 @@ func (c *Core) newProbe(conf *configuration) *probe {
 	return p
 }
 
-// probeMembers asks those who are not ready, and proposes the change or gives it up.
+// probeMembers asks the nominees, and proposes the change or gives it up.
 func (c *Core) probeMembers() {
 	ch := c.lead.change
 	if ch == nil || ch.probe == nil {
 		return
 	}
 	p := ch.probe
+	for i := range p.nominees {
+		if n := &p.nominees[i]; n.ready && n.id != c.cfg.ID && c.now > n.heard+c.cfg.ElectionTimeout {
+			n.ready = false
+		}
+	}
 	switch {
 	case c.ready(p):
 		ch.probe = nil
@@ -62,7 +68,7 @@ func (c *Core) probeMembers() {
 		return
 	case c.now >= p.until:
 		c.lead.change = nil
-		err := p.err()
+		err := p.err(c.now - c.cfg.ElectionTimeout)
 		for _, m := range p.conf.members {
 			if refusal := c.peers.Refusal(m.ID); refusal != nil {
 				err = fmt.Errorf("%w; %w", err, refusal)
@@ -74,11 +80,14 @@ func (c *Core) probeMembers() {
 	}
 	for i := range p.nominees {
 		n := &p.nominees[i]
-		if n.ready || n.open && c.now < n.at+c.cfg.ElectionTimeout/2 {
+		if n.id == c.cfg.ID || n.open && c.now < n.at+c.cfg.ElectionTimeout/2 {
 			continue
 		}
-		n.open, n.at, n.asked = true, c.now, c.chosen
-		c.send(n.id, &message{kind: kindPrepare, poll: true, ballot: c.bid.ballot, first: c.chosen + 1, chosen: c.chosen})
+		if !n.open { // else the same question is repeated, so that a slow answer counts
+			n.asked = c.chosen
+		}
+		n.open, n.at = true, c.now
+		c.send(n.id, &message{kind: kindPrepare, poll: true, ballot: c.bid.ballot, first: n.asked + 1, chosen: c.chosen})
 	}
 }
 
@@ -102,12 +111,12 @@ func (c *Core) handleNominee(from coterie.NodeID, m *message) {
 	if !n.open || m.first != n.asked+1 {
 		return // late
 	}
-	n.open = false
-	if m.chosen > n.knows {
-		n.knows = m.chosen
+	n.open, n.heard = false, c.now
+	if m.chosen > n.knows && !n.ready {
 		ch.probe.until = c.now + patience*c.cfg.ElectionTimeout
 	}
-	n.ready = n.ready || m.chosen >= n.before
+	n.ready = n.ready && m.chosen >= n.knows || m.chosen >= n.before // after a restart it may be loading again
+	n.knows = max(n.knows, m.chosen)
 	n.before = n.asked
 	if c.ready(ch.probe) {
 		c.probeMembers()
@@ -134,12 +143,13 @@ func (c *Core) ready(p *probe) bool {
 	return read.IsQuorum(elects) && write.IsQuorum(accepts)
 }
 
-func (p *probe) err() error {
+// err names the nominees that are not ready. A nominee is silent if it has not answered since an instant.
+func (p *probe) err(since instant) error {
 	var silent, late []coterie.NodeID
 	for i := range p.nominees {
 		switch n := &p.nominees[i]; {
 		case n.ready:
-		case n.knows == 0 && n.open:
+		case n.heard < since:
 			silent = append(silent, n.id)
 		default:
 			late = append(late, n.id)

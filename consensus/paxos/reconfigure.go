@@ -170,6 +170,7 @@ func (c *Core) adoptChosen(slot uint64, e *consensus.Entry) {
 func (c *Core) configured() {
 	conf := c.confs[len(c.confs)-1]
 	c.out.Emit(ConfigChanged{From: conf.from, Members: slices.Clone(conf.members)})
+	c.locate()
 	if c.lead != nil {
 		c.lead.unsettled = true
 		c.lead.contact.At = long // the lease is of the former members, who do not keep the new ones from electing
@@ -181,10 +182,37 @@ func (c *Core) configured() {
 	}
 }
 
+// located is an event: the transport is to use these addresses.
+type located []Member
+
+// locate tells the addresses of the newest configuration, but not the address of the teacher. That address may be older than
+// the address at which the teacher has just answered, and the node would never get the rest of the log.
+func (c *Core) locate() {
+	members := slices.Clone(c.confs[len(c.confs)-1].members)
+	for i := range members {
+		if members[i].ID == c.teacher {
+			members[i].Address, c.withheld = "", true
+		}
+	}
+	c.out.Emit(located(members))
+}
+
+// releaseAddress tells the address that locate has withheld, once the node has caught up.
+func (c *Core) releaseAddress() {
+	if c.teacher == "" || c.learning() {
+		return
+	}
+	c.teacher = ""
+	if c.withheld {
+		c.withheld = false
+		c.locate()
+	}
+}
+
 // Reconfigure replaces the members. The answer is a Done with the id. It comes when the new configuration decides and
 // needs the former members no more. The new configuration decides Alpha slots after the slot in which it is chosen. The
 // leader fills the slots between them with no-ops if need be. As each slot has one configuration, the old and the new
-// one need not meet. Before anything is proposed, the new members must answer and catch up: otherwise the answer is
+// one need not meet. Before anything is proposed, the new members must answer and apply the log: otherwise the answer is
 // ErrNotCaughtUp.
 func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 	c.enter(now)

@@ -116,7 +116,7 @@ func (c *Core) replay(m *message) error {
 			return err
 		}
 		c.promised = m.ballot
-		c.base = base{m.chosen, m.snap, true}
+		c.base = base{slot: m.chosen, snapshot: m.snap, known: true}
 		c.confs = confs
 		c.log.compact(m.start)
 	case kindState:

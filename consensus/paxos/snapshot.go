@@ -83,7 +83,8 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	a := c.chunks[i]
 	c.chunks = slices.Delete(c.chunks, i, i+1)
 	if err != nil || len(data) == 0 {
-		c.metrics.ChunkErrors++ // the file is gone or broken; who asked asks again, and gets what is there then
+		c.metrics.ChunkErrors++
+		c.unreadable(a.of.base.snapshot.Name)
 		return
 	}
 	m := message{
@@ -91,6 +92,17 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 		offset: uint64(a.offset), body: data,
 	}
 	c.out.Send(a.to, m.encode(make([]byte, 0, len(data)+512)))
+}
+
+// unreadable notes that the file of a snapshot is damaged or gone. The other node asks again, and gets the newest snapshot.
+func (c *Core) unreadable(name string) {
+	if name == c.base.snapshot.Name {
+		c.base.damaged = true // the driver writes a replacement
+	}
+	if i := slices.IndexFunc(c.served, func(s serving) bool { return s.base.snapshot.Name == name }); i >= 0 {
+		c.served = slices.Delete(c.served, i, i+1)
+		c.out.Emit(consensus.Superseded{Name: name})
+	}
 }
 
 // handleSnapshot takes a piece of a snapshot.
@@ -116,12 +128,12 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 			}
 			return
 		}
-		name := fmt.Sprintf("received-%016x", m.chosen)
+		name := fmt.Sprintf("received-%016x-%x-%x", m.chosen, c.cfg.Seed, c.nextID) // its first piece takes the next id
 		// The window waits at most eight times as long. If it waited longer, another node would be asked, which may have another
 		// snapshot.
 		patience := c.cfg.ElectionTimeout / 8
 		*r = receiving{
-			base:  base{m.chosen, consensus.Snapshot{Name: name, Size: m.snap.Size, Checksum: m.snap.Checksum}, true},
+			base:  base{slot: m.chosen, snapshot: consensus.Snapshot{Name: name, Size: m.snap.Size, Checksum: m.snap.Checksum}, known: true},
 			confs: slices.Clone(m.confs), group: m.group,
 			window: snap.NewWindow(c.now, m.snap.Size, len(m.body), fetchBytes, patience),
 		}
@@ -232,6 +244,7 @@ func (c *Core) install() {
 	c.metrics.Installs++
 	c.out.Emit(consensus.Installed{Index: r.base.slot, Snapshot: r.base.snapshot})
 	c.retire(old, oldConfs)
+	c.teacher = c.behind.from
 	c.configured()
 	c.setIdentity(r.group, uint64(c.cfg.Alpha))
 	c.advance()
@@ -241,17 +254,17 @@ func (c *Core) install() {
 }
 
 // Compact does log compaction: it puts a snapshot in the place of the slots through index. It keeps a tail before the
-// snapshot for nodes that are a little late.
+// snapshot for nodes that are a little late. A snapshot that could not be read may be replaced at the same slot.
 func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot) {
 	c.enter(now)
 	defer c.checkInvariants()
-	if index <= c.base.slot || index > c.applied {
+	if index < c.base.slot || index == c.base.slot && !c.base.damaged || index > c.applied {
 		c.out.Emit(consensus.Superseded{Name: snapshot.Name})
 		return
 	}
 	old := c.base
 	oldConfs := c.savedConfs(old.slot)
-	c.base = base{index, snapshot, true}
+	c.base = base{slot: index, snapshot: snapshot, known: true}
 	for len(c.confs) > 1 && c.confs[1].from <= index+1 {
 		c.confs = c.confs[1:]
 	}
@@ -286,7 +299,8 @@ func (c *Core) retire(b base, confs []savedConf) {
 	if b.snapshot.Name == "" {
 		return
 	}
-	if slices.ContainsFunc(c.chunks, func(a chunkAsk) bool { return a.of.base.slot == b.slot }) || c.now < askedUntil {
+	asked := slices.ContainsFunc(c.chunks, func(a chunkAsk) bool { return a.of.base.slot == b.slot }) || c.now < askedUntil
+	if asked && !b.damaged {
 		c.served = append(c.served, serving{b, confs, c.now + 2*c.cfg.ElectionTimeout})
 		return
 	}
