@@ -12,9 +12,20 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// muxFormat is the first byte of every payload that a Mux sends: the format, the channel number as a varint, and the
-// channel's payload up to the end.
-const muxFormat = 1
+// The first byte of every payload that a Mux sends is its format. The channel's payload follows the head, up to the end.
+const (
+	muxFormat  = 1 // the head is the format and the channel number as a varint
+	laneFormat = 2 // the head is the format, the channel number and a lane; releases 1 and 2 drop it as malformed
+	sideLane   = 1 // the only lane so far, see SideCarrier
+)
+
+// SideCarrier is an optional interface of a transport that carries a second transport between the same nodes. A channel
+// of a Mux implements it. The nodes of package consensus forward calls to their leader on it.
+type SideCarrier interface {
+	// Side returns the second transport, the same one until that is closed. It closes with the first transport. It takes
+	// no channel number. A Mux of release 1 or 2 drops its payloads.
+	Side() coterie.Transport
+}
 
 // PartsSender is an optional interface of a transport that can send a payload given in two parts without joining them
 // first. A Mux uses it to put a channel's number ahead of a payload that it may not change. Package tcp implements it.
@@ -34,6 +45,9 @@ type Gatherer = PartsSender
 // are dropped and counted. A channel costs a few hundred bytes and no goroutine, so ten thousand Raft groups may share
 // a connection.
 //
+// A channel passes on the abilities of the transport below: it is a [PeerWatcher] and a [PeerLocator]. A peer keeps an
+// address while any open channel has that address. A channel is also a [SideCarrier].
+//
 // A payload is 2 to 11 bytes longer on the transport below than on a channel. It is copied once for that, unless the
 // transport below is a PartsSender.
 //
@@ -42,6 +56,7 @@ type Mux struct {
 	below  coterie.Transport
 	gather PartsSender // below, if it is one
 	events bool        // below reports events of peers
+	book   sharedBook
 	once   sync.Once
 
 	mu     sync.Mutex // guards opening and closing of channels; not taken to send or receive
@@ -55,7 +70,7 @@ const muxShards = 64
 
 // NewMux takes over a transport: it sets its handler, and Close closes it.
 func NewMux(below coterie.Transport) *Mux {
-	m := &Mux{below: below}
+	m := &Mux{below: below, book: sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
 	m.gather, _ = below.(PartsSender)
 	for i := range m.table {
 		m.table[i].Store(&map[uint64]*channel{})
@@ -73,7 +88,7 @@ func NewMux(below coterie.Transport) *Mux {
 func (m *Mux) Channel(number uint64) coterie.Transport {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &channel{mux: m, number: number, head: wire.AppendUvarint([]byte{muxFormat}, number)}
+	c := &channel{lane: lane{mux: m, number: number, head: wire.AppendUvarint([]byte{muxFormat}, number)}}
 	if m.closed {
 		c.closed.Store(true)
 		return c
@@ -132,10 +147,15 @@ func (m *Mux) deliver(from coterie.NodeID, payload []byte) {
 		return
 	}
 	c := (*m.shard(number).Load())[number]
-	switch {
-	case c == nil:
+	if c == nil {
 		m.unknown.Add(1)
-	case !c.inlet.Deliver(from, rest):
+		return
+	}
+	to := &c.lane
+	if payload[0] == laneFormat {
+		to = c.side.Load()
+	}
+	if to == nil || !to.inlet.Deliver(from, rest) {
 		m.unhandled.Add(1)
 	}
 }
@@ -149,15 +169,19 @@ func (m *Mux) event(peer coterie.NodeID, event PeerEvent) {
 	}
 }
 
-// decodeMux takes the channel number off a payload.
+// decodeMux takes the head off a payload.
 func decodeMux(payload []byte) (number uint64, rest []byte, err error) {
 	r := wire.NewReader(payload)
-	if format := r.Byte(); r.Err() == nil && format > muxFormat {
-		return 0, nil, &coterie.FormatError{What: "mux payload", Got: format, Max: muxFormat}
+	format := r.Byte()
+	if r.Err() == nil && format > laneFormat {
+		return 0, nil, &coterie.FormatError{What: "mux payload", Got: format, Max: laneFormat}
 	} else if r.Err() == nil && format < muxFormat {
 		r.Fail("mux payload of format %d", format)
 	}
 	number = r.Uvarint()
+	if format == laneFormat && r.Byte() != sideLane {
+		r.Fail("unknown lane")
+	}
 	if err := r.Err(); err != nil {
 		return 0, nil, fmt.Errorf("transport: mux payload: %w", err)
 	}
@@ -167,36 +191,69 @@ func decodeMux(payload []byte) (number uint64, rest []byte, err error) {
 	return number, rest, nil
 }
 
-// channel is one protocol's end of a Mux.
-type channel struct {
+// lane carries the payloads of a channel, or of its side.
+type lane struct {
 	mux    *Mux
 	number uint64
-	head   []byte // format and number, ahead of every payload
+	head   []byte // ahead of every payload
 	inlet  inlet.Inlet
-	watch  inlet.Of[PeerEvent]
 	closed atomic.Bool
 }
 
-var _ PeerWatcher = (*channel)(nil)
+func (l *lane) LocalID() coterie.NodeID { return l.mux.below.LocalID() }
 
-func (c *channel) LocalID() coterie.NodeID { return c.mux.below.LocalID() }
-
-func (c *channel) Send(to coterie.NodeID, payload []byte) error {
-	if c.closed.Load() {
-		return fmt.Errorf("send on mux channel %d: %w", c.number, coterie.ErrClosed)
+func (l *lane) Send(to coterie.NodeID, payload []byte) error {
+	if l.closed.Load() {
+		return l.errClosed("send")
 	}
-	if c.mux.gather != nil {
-		return c.mux.gather.SendParts(to, c.head, payload)
+	if l.mux.gather != nil {
+		return l.mux.gather.SendParts(to, l.head, payload)
 	}
-	joined := make([]byte, 0, len(c.head)+len(payload))
-	return c.mux.below.Send(to, append(append(joined, c.head...), payload...))
+	joined := make([]byte, 0, len(l.head)+len(payload))
+	return l.mux.below.Send(to, append(append(joined, l.head...), payload...))
 }
 
-func (c *channel) Receive(handle func(from coterie.NodeID, payload []byte)) {
-	c.inlet.Set(handle)
-	if c.closed.Load() {
-		c.inlet.Set(nil)
+func (l *lane) errClosed(action string) error {
+	return fmt.Errorf("%s on mux channel %d: %w", action, l.number, coterie.ErrClosed)
+}
+
+func (l *lane) Receive(handle func(from coterie.NodeID, payload []byte)) {
+	l.inlet.Set(handle)
+	if l.closed.Load() {
+		l.inlet.Set(nil)
 	}
+}
+
+func (l *lane) Close() error {
+	l.closed.Store(true)
+	l.inlet.Set(nil)
+	return nil
+}
+
+// channel is one protocol's end of a Mux.
+type channel struct {
+	lane
+	side    atomic.Pointer[lane] // nil until Side is called; written under mux.mu
+	watch   inlet.Of[PeerEvent]
+	located map[coterie.NodeID][]string // the addresses that LocatePeer gave; guarded by mux.book.mu
+}
+
+var (
+	_ PeerWatcher = (*channel)(nil)
+	_ PeerLocator = (*channel)(nil)
+	_ SideCarrier = (*channel)(nil)
+)
+
+func (c *channel) Side() coterie.Transport {
+	c.mux.mu.Lock()
+	defer c.mux.mu.Unlock()
+	side := c.side.Load()
+	if side == nil || side.closed.Load() && !c.closed.Load() {
+		side = &lane{mux: c.mux, number: c.number, head: append(wire.AppendUvarint([]byte{laneFormat}, c.number), sideLane)}
+		side.closed.Store(c.closed.Load())
+		c.side.Store(side)
+	}
+	return side
 }
 
 func (c *channel) WatchPeers(handle func(peer coterie.NodeID, event PeerEvent)) bool {
@@ -216,7 +273,10 @@ func (c *channel) Close() error {
 		shard.Store(&next)
 	}
 	c.mux.mu.Unlock()
-	c.inlet.Set(nil)
+	c.mux.book.release(c)
 	c.watch.Set(nil)
-	return nil
+	if side := c.side.Load(); side != nil {
+		_ = side.Close() // it has no error
+	}
+	return c.lane.Close()
 }

@@ -21,5 +21,6 @@
 // A node connects to a peer when it has something to send, and sends on that connection only. The peer sends on a
 // connection of its own. One goroutine for each peer writes all queued messages at once, so that many messages share a
 // system call. While there is no connection, the node tries again, with growing pauses and jitter. An incoming
-// connection from the peer shortens the pause.
+// connection from the peer shortens the pause. If a peer has several addresses ([Transport.LocatePeer]), the node dials
+// them in turn.
 package tcp

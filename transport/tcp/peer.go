@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,6 +29,9 @@ type peer struct {
 	id      coterie.NodeID
 	queue   *queue
 	running atomic.Bool // the goroutine was started
+	// unwanted is set when LocatePeer has left only the owner's address. The next failure then drops the queue, because a
+	// removed node would otherwise be dialled for ever.
+	unwanted atomic.Bool
 
 	ctx  context.Context // ends with the peer, or the Transport
 	stop context.CancelFunc
@@ -37,21 +41,61 @@ type peer struct {
 
 	lost time.Time // since when no connection could be made, zero while there is one; used by the peer's goroutine
 
-	mu      sync.Mutex // guards address and leave
-	address string
+	mu      sync.Mutex         // guards the fields below
+	address string             // the candidate that is dialled
+	owners  string             // the address from Config.Peers or SetPeer; may be empty
+	located []string           // the addresses from LocatePeer
 	leave   context.CancelFunc // ends the present connection or attempt
 }
 
 func newPeer(t *Transport, id coterie.NodeID, address string) *peer {
-	p := &peer{t: t, id: id, queue: newQueue(t.cfg.QueueBytes), address: address, rush: make(chan struct{}, 1)}
+	p := &peer{t: t, id: id, queue: newQueue(t.cfg.QueueBytes), address: address, owners: address, rush: make(chan struct{}, 1)}
 	p.ctx, p.stop = context.WithCancel(t.ctx)
 	return p
 }
 
-// move makes the peer leave the connection to its old address.
+// move sets the owner's address, and changes to it.
 func (p *peer) move(address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.owners = address
+	p.use(address)
+}
+
+// locate replaces the addresses from LocatePeer. It reports whether the peer still has an address.
+func (p *peer) locate(addresses []string, moved bool) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.located = addresses
+	p.unwanted.Store(len(addresses) == 0)
+	all := p.candidates()
+	if len(all) > 0 && (moved && len(addresses) > 0 || !slices.Contains(all, p.address)) {
+		p.use(all[0])
+	}
+	return len(all) > 0
+}
+
+// candidates returns all addresses of the peer. The caller holds p.mu.
+func (p *peer) candidates() []string {
+	if p.owners == "" || slices.Contains(p.located, p.owners) {
+		return p.located
+	}
+	return append(slices.Clip(p.located), p.owners)
+}
+
+// skip changes from an address that has failed to the next candidate. It returns the number of candidates.
+func (p *peer) skip(failed string) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := p.candidates()
+	if i := slices.Index(all, failed); i >= 0 && p.address == failed {
+		p.address = all[(i+1)%len(all)]
+	}
+	return len(all)
+}
+
+// use makes the peer leave the connection to its old address. The caller holds p.mu.
+func (p *peer) use(address string) {
 	if p.address == address {
 		return
 	}
@@ -83,11 +127,11 @@ func (p *peer) attempt() (context.Context, context.CancelFunc, string) {
 func (p *peer) run() {
 	defer p.t.wg.Done()
 	defer p.stop()
-	failures := 0
+	failures, skipped := 0, 0
 	for p.awaitWork() {
 		ctx, cancel, address := p.attempt()
 		began := time.Now()
-		err := p.connectAndWrite(ctx, address)
+		connected, err := p.connectAndWrite(ctx, address)
 		moved := ctx.Err() != nil
 		cancel()
 		if p.ctx.Err() != nil {
@@ -100,6 +144,13 @@ func (p *peer) run() {
 			continue
 		}
 		p.logFailure(address, err)
+		if skipped++; !connected && skipped < p.skip(address) {
+			continue // each candidate is dialled once between two pauses
+		}
+		skipped = 0
+		if p.unwanted.Swap(false) {
+			p.queue.dropAll()
+		}
 		p.pause(failures)
 		failures++
 	}
@@ -143,7 +194,7 @@ func backoff(shortest, longest time.Duration, failures int) time.Duration {
 }
 
 // connectAndWrite makes a connection and writes to it until it breaks or ctx ends.
-func (p *peer) connectAndWrite(ctx context.Context, address string) error {
+func (p *peer) connectAndWrite(ctx context.Context, address string) (connected bool, err error) {
 	t := p.t
 	t.counters.dials.Add(1)
 	out, err := p.connect(ctx, address)
@@ -153,10 +204,10 @@ func (p *peer) connectAndWrite(ctx context.Context, address string) error {
 		if ctx.Err() == nil {
 			t.counters.dialErrors.Add(1)
 		}
-		if errors.Is(err, coterie.ErrOverloaded) {
-			p.full.Store(&err)
+		if full := err; errors.Is(full, coterie.ErrOverloaded) {
+			p.full.Store(&full)
 		}
-		return err
+		return false, err
 	}
 	p.logConnected(address)
 	err = p.converse(ctx, out)
@@ -165,7 +216,7 @@ func (p *peer) connectAndWrite(ctx context.Context, address string) error {
 		t.counters.countStream(err)
 		t.cfg.Logger.Info("tcp: peer lost", "node", t.cfg.ID, "peer", p.id, "address", address, "error", err)
 	}
-	return err
+	return true, err
 }
 
 func (p *peer) logConnected(address string) {

@@ -62,6 +62,14 @@ func (q *queue) push(head, payload []byte) {
 	q.mu.Unlock()
 }
 
+func (q *queue) dropAll() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for len(q.blocks) > 0 {
+		q.dropOldest()
+	}
+}
+
 func (q *queue) dropOldest() {
 	first := &q.blocks[0]
 	size := frame.Size(first.buf[first.head:])

@@ -2,10 +2,12 @@ package tcp
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -45,6 +47,7 @@ type Transport struct {
 var (
 	_ transport.PartsSender = (*Transport)(nil)
 	_ transport.PeerWatcher = (*Transport)(nil)
+	_ transport.PeerLocator = (*Transport)(nil)
 )
 
 // Start listens, and connects to a peer when there is something to send to it.
@@ -144,7 +147,8 @@ func (t *Transport) WatchPeers(handle func(peer coterie.NodeID, event transport.
 	return true
 }
 
-// Peer returns the address of a peer as Config.Peers or SetPeer gave it, empty if the peer is unknown.
+// Peer returns the address at which a peer is dialled, as Config.Peers, SetPeer or LocatePeer gave it. It is empty if
+// the peer is unknown.
 func (t *Transport) Peer(id coterie.NodeID) (address string) {
 	p := (*t.peers.Load())[id]
 	if p == nil {
@@ -170,26 +174,67 @@ func (t *Transport) SetPeer(id coterie.NodeID, address string) error {
 	if t.closed {
 		return fmt.Errorf("tcp: SetPeer: %w", coterie.ErrClosed)
 	}
-	peers := *t.peers.Load()
-	p := peers[id]
-	switch {
+	switch p := (*t.peers.Load())[id]; {
 	case p != nil && address != "":
 		p.move(address)
-		return nil
 	case address != "":
-		peers = maps.Clone(peers)
-		peers[id] = newPeer(t, id, address)
+		t.add(newPeer(t, id, address))
 	case p != nil:
-		peers = maps.Clone(peers)
-		delete(peers, id)
-		p.stop()
-		t.removedDropped += p.queue.droppedFrames()
-		if in := t.inbound[id]; in != nil && !t.cfg.AcceptUnknown {
-			in.cut(errStranger)
+		t.remove(p)
+	}
+	return nil
+}
+
+// LocatePeer gives a peer addresses beside the one from Config.Peers or SetPeer; see transport.PeerLocator. When no
+// connection can be made at one address, the next address is dialled. LocatePeer skips an address that is not
+// "host:port", and returns an error for it. It also returns an error for an empty id, and after Close.
+func (t *Transport) LocatePeer(id coterie.NodeID, addresses []string, moved bool) error {
+	if slices.Equal(addresses, []string{""}) {
+		return nil
+	}
+	var valid []string
+	var errs []error
+	for i, address := range addresses {
+		if err := checkPeer(id, address); err != nil {
+			errs = append(errs, fmt.Errorf("tcp: LocatePeer: %w", err))
+			moved = moved && i > 0
+		} else {
+			valid = append(valid, address)
 		}
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return fmt.Errorf("tcp: LocatePeer: %w", coterie.ErrClosed)
+	}
+	switch p := (*t.peers.Load())[id]; {
+	case p == nil && len(valid) > 0:
+		p = newPeer(t, id, "")
+		p.locate(valid, true)
+		t.add(p)
+	case p != nil && !p.locate(valid, moved):
+		t.remove(p)
+	}
+	return errors.Join(errs...)
+}
+
+// add makes a peer known. The caller holds t.mu.
+func (t *Transport) add(p *peer) {
+	peers := maps.Clone(*t.peers.Load())
+	peers[p.id] = p
 	t.peers.Store(&peers)
-	return nil
+}
+
+// remove drops a peer, its queue and its connections. The caller holds t.mu.
+func (t *Transport) remove(p *peer) {
+	peers := maps.Clone(*t.peers.Load())
+	delete(peers, p.id)
+	t.peers.Store(&peers)
+	p.stop()
+	t.removedDropped += p.queue.droppedFrames()
+	if in := t.inbound[p.id]; in != nil && !t.cfg.AcceptUnknown {
+		in.cut(errStranger)
+	}
 }
 
 // run starts a peer's goroutine, unless it runs or must not.

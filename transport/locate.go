@@ -1,0 +1,161 @@
+package transport
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/coterie-go/coterie"
+)
+
+// PeerLocator is an optional interface of a transport. By it a protocol adds addresses to those that the owner of the
+// transport has set, and withdraws them again. Package tcp implements it, and so does a channel of a Mux.
+type PeerLocator interface {
+	// LocatePeer replaces the addresses that earlier calls gave for a peer. If moved is set, the transport changes to
+	// the first address at once. Otherwise it keeps its present address while that address is given and answers. A call
+	// without addresses leaves only the owner's address, or removes the peer if the owner has set none. A single empty
+	// address says that the caller needs the peer, but knows no address: the peer keeps the addresses that it has. The
+	// caller must not change addresses afterwards.
+	LocatePeer(id coterie.NodeID, addresses []string, moved bool) error
+}
+
+// Locator returns the PeerLocator of a transport, or nil if the transport uses no addresses.
+//
+// For a transport that has only a method SetPeer(id, address), Locator returns an adapter. The adapter cannot tell
+// whether an address answers, so it falls back to no other address. It restores the owner's address if the transport
+// also has a method Peer(id) that returns the address. Without Peer it removes no peer.
+func Locator(t coterie.Transport) PeerLocator {
+	switch t := t.(type) {
+	case PeerLocator:
+		return t
+	case addressBook:
+		return &bookLocator{book: t, changes: map[coterie.NodeID]change{}}
+	}
+	return nil
+}
+
+// addressBook is a transport that holds one address for each peer.
+type addressBook interface {
+	SetPeer(id coterie.NodeID, address string) error
+}
+
+// bookLocator is the PeerLocator of an addressBook.
+type bookLocator struct {
+	book addressBook
+
+	mu      sync.Mutex // guards changes
+	changes map[coterie.NodeID]change
+}
+
+// change is an address that a bookLocator has set, and the owner's address that it replaced.
+type change struct{ set, owners string }
+
+func (b *bookLocator) LocatePeer(id coterie.NodeID, addresses []string, moved bool) error {
+	if slices.Equal(addresses, []string{""}) {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	c := b.changes[id]
+	reader, readable := b.book.(interface{ Peer(coterie.NodeID) string })
+	if readable {
+		if present := reader.Peer(id); present != c.set {
+			c = change{owners: present}
+		}
+	}
+	if len(addresses) == 0 {
+		if !readable {
+			return nil
+		}
+		delete(b.changes, id)
+		if c.set == "" {
+			return nil
+		}
+		return b.book.SetPeer(id, c.owners)
+	}
+	unknown := readable && c == change{}
+	withdrawn := c.set != "" && !slices.Contains(addresses, c.set)
+	if !moved && !unknown && !withdrawn {
+		return nil
+	}
+	if err := b.book.SetPeer(id, addresses[0]); err != nil {
+		return err
+	}
+	b.changes[id] = change{set: addresses[0], owners: c.owners}
+	return nil
+}
+
+// sharedBook gives the transport below a Mux the addresses of all channels. An address stays while any channel has it.
+// The last addresses of a peer also stay while a channel needs the peer and has no address of it.
+type sharedBook struct {
+	below PeerLocator // nil if the transport uses no addresses
+
+	mu     sync.Mutex // guards claims and channel.located; held during calls of below, to keep them in order
+	claims map[coterie.NodeID][]claim
+}
+
+// claim is an address of a peer, and the number of channels that have it.
+type claim struct {
+	address  string
+	channels int
+}
+
+// LocatePeer implements [PeerLocator].
+func (c *channel) LocatePeer(id coterie.NodeID, addresses []string, moved bool) error {
+	book := &c.mux.book
+	if book.below == nil {
+		return nil
+	}
+	book.mu.Lock()
+	defer book.mu.Unlock()
+	if c.closed.Load() {
+		return c.errClosed("locate a peer")
+	}
+	former := c.located[id]
+	if c.located == nil {
+		c.located = map[coterie.NodeID][]string{}
+	}
+	if c.located[id] = addresses; len(addresses) == 0 {
+		delete(c.located, id)
+	}
+	return book.replace(id, former, addresses, moved)
+}
+
+// release withdraws the addresses of a closed channel.
+func (b *sharedBook) release(c *channel) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for id, addresses := range c.located {
+		_ = b.replace(id, addresses, nil, false) // the transport is closed, or another channel has heard the error
+	}
+	c.located = nil
+}
+
+// replace exchanges one channel's addresses of a peer. The caller holds b.mu.
+func (b *sharedBook) replace(id coterie.NodeID, former, addresses []string, moved bool) error {
+	claims := b.claims[id]
+	count := func(addresses []string, by int) {
+		for _, address := range addresses {
+			if i := slices.IndexFunc(claims, func(c claim) bool { return c.address == address }); i >= 0 {
+				claims[i].channels += by
+			} else {
+				claims = append(claims, claim{address, by})
+			}
+		}
+	}
+	count(addresses, 1)
+	count(former, -1)
+	claims = slices.DeleteFunc(claims, func(c claim) bool { return c.channels == 0 })
+	if b.claims[id] = claims; len(claims) == 0 {
+		delete(b.claims, id)
+	}
+	all := slices.Clone(addresses)
+	for _, c := range claims {
+		if !slices.Contains(all, c.address) {
+			all = append(all, c.address)
+		}
+	}
+	if len(all) > 1 {
+		all = slices.DeleteFunc(all, func(address string) bool { return address == "" })
+	}
+	return b.below.LocatePeer(id, all, moved && len(addresses) > 0 && addresses[0] != "")
+}
