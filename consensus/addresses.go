@@ -6,9 +6,11 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport/tcp"
 )
 
 // addresses finds the members of a cluster. The address that the cluster has committed counts. If that address does not
@@ -23,22 +25,70 @@ type addresses struct {
 	places map[coterie.NodeID]*place
 }
 
+// ownBook is the transport.PeerLocator of the network that StartNode opens.
+type ownBook struct {
+	places *addresses
+	link   *tcp.Transport
+}
+
+// LocatePeer commits the first address. The places know the configured address, and choose between the two.
+func (b ownBook) LocatePeer(id coterie.NodeID, addresses []string, _ bool) error {
+	if len(addresses) == 0 {
+		b.places.remove(id)
+		return b.link.SetPeer(id, "")
+	}
+	if addresses[0] == "" {
+		return nil
+	}
+	b.places.commit(id, addresses[0])
+	return b.link.SetPeer(id, addresses[0])
+}
+
 // place is where one member may be.
 type place struct {
-	candidates []string // the committed address, then the configured one
-	first      int      // of candidates, to be dialled first
-	conn       net.Conn // the newest
+	candidates []string   // the committed address, then the configured one
+	first      int        // of candidates, to be dialled first
+	conn       *witnessed // the newest
 	made       time.Time
 	met        bool // the right node was there
 	tries      int  // connections before that, in quick succession
 }
+
+// witnessed is a connection that notes whether it has ended before any answer. Such a connection proves nothing: a
+// proxy accepts and closes connections while its node starts.
+type witnessed struct {
+	net.Conn
+	answered, failed atomic.Bool
+}
+
+func (w *witnessed) Read(b []byte) (int, error) {
+	n, err := w.Conn.Read(b)
+	if n > 0 {
+		w.answered.Store(true)
+	}
+	return n, w.note(err)
+}
+
+func (w *witnessed) Write(b []byte) (int, error) {
+	n, err := w.Conn.Write(b)
+	return n, w.note(err)
+}
+
+func (w *witnessed) note(err error) error {
+	if err != nil {
+		w.failed.Store(true)
+	}
+	return err
+}
+
+func (w *witnessed) unanswered() bool { return w.failed.Load() && !w.answered.Load() }
 
 const (
 	// headStart is how long the first candidate has until the next one is dialled too.
 	headStart = 300 * time.Millisecond
 	// proven is how long a connection must last to show that the right node is at its end.
 	proven = 10 * time.Second
-	// strangerTries and strangerPause bound how often a node is dialled that takes connections but never greets. It may belong to
+	// strangerTries and strangerPause bound how often a node is dialled that answers connections but never greets. It may belong to
 	// another cluster, in which a node has the name of this one: each connection cuts off that node.
 	strangerTries = 3
 	strangerPause = 30 * time.Second
@@ -105,6 +155,9 @@ func (a *addresses) dial(ctx context.Context, address string) (net.Conn, error) 
 		a.mu.Unlock()
 		return a.dialer.DialContext(ctx, "tcp", address)
 	}
+	if p.conn != nil && p.conn.unanswered() {
+		p.conn, p.tries = nil, max(p.tries-1, 0)
+	}
 	since := time.Since(p.made)
 	if a.greets && !p.met && p.tries >= strangerTries*len(p.candidates) && since < strangerPause {
 		a.mu.Unlock()
@@ -124,8 +177,8 @@ func (a *addresses) dial(ctx context.Context, address string) (net.Conn, error) 
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	p.conn, p.made, p.first, p.tries = conn, time.Now(), at, p.tries+1
-	return conn, nil
+	p.conn, p.made, p.first, p.tries = &witnessed{Conn: conn}, time.Now(), at, p.tries+1
+	return p.conn, nil
 }
 
 // race dials the candidates one after the other, each with a head start, and returns the first connection.

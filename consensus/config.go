@@ -3,6 +3,7 @@ package consensus
 import (
 	"errors"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -17,7 +18,8 @@ type Config struct {
 
 	// Forward is another transport between the same nodes, such as a second channel of a transport.Mux. Over it a node
 	// that does not lead passes the requests of a Session on to the leader. The driver does not close it. Default none:
-	// sessions then work only at the leader. StartNode makes a Forward if it opens the network.
+	// sessions then work only at the leader. StartNode makes a Forward if it opens the network, or if Transport is a
+	// channel of a transport.Mux. Give a Forward to all nodes or to none.
 	Forward coterie.Transport
 
 	SnapshotBytes   int64 // bytes of log between two snapshots, see MachineConfig; default 64 MiB, negative is never
@@ -43,7 +45,8 @@ type Config struct {
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close bears with one hung sync; default 10 s
 
-	bug bug
+	bug            bug
+	forwardWarning *sync.Once // of one Driver, see warnOfForward
 }
 
 func (c Config) withDefaults() Config {
@@ -68,6 +71,7 @@ func (c Config) withDefaults() Config {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
+	c.forwardWarning = new(sync.Once)
 	return c
 }
 

@@ -9,40 +9,99 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // forwarder passes the requests of a Session on to the leader, from a node that does not lead. That is safe, because
 // the replicas apply each command of a session once, by however many ways it arrives. A request without a session stays
 // with its caller, whose error names the leader.
+//
+// The forwarder makes its endpoint for the first call or payload, because most groups of a large process are idle.
 type forwarder struct {
-	endpoint *rpc.Endpoint
-	server   *rpc.Server
+	link    coterie.Transport
+	replica Replica
+	inlet   inlet.Inlet // holds the handler of the endpoint
 
-	mu     sync.Mutex // guards what follows
-	leader coterie.NodeID
-	client *rpc.Client // of leader, the one that was asked last; nil before the first
+	mu       sync.Mutex // guards what follows
+	closed   bool
+	endpoint *rpc.Endpoint // nil until it is needed
+	server   *rpc.Server   // likewise
+	leader   coterie.NodeID
+	client   *rpc.Client // of leader, the one that was asked last; nil before the first
+	reign    context.Context
+	answered bool // leader has sent a payload in this reign
 }
 
-// forwardPatience is how long the node waits for an answer before it sends the same request once more, in case it was
-// lost. The leader deduplicates requests, so a slow request does not run twice.
-const forwardPatience = 2 * time.Second
+const (
+	// forwardPatience is how long the node waits for an answer before it sends the same request once more, in case it was
+	// lost. The leader deduplicates requests, so a slow request does not run twice.
+	forwardPatience = 2 * time.Second
+	// forwardSilence is how long a call waits for a leader's first answer before the node logs errUnanswered.
+	forwardSilence = 3 * forwardPatience
+)
+
+// These errors name the remedy when a call cannot reach the leader. The Session goes on until this node leads.
+var (
+	errNoForward = errors.New("this node cannot forward the call to the leader: " +
+		"set Driver.Forward on all nodes, or use a channel of a transport.Mux as the Transport")
+	errUnanswered = errors.New("the leader has answered no forwarded call: " +
+		"if it is reachable, upgrade it from release 1 or 2, or give all nodes the same Driver.Forward")
+)
 
 // newForwarder takes over a transport: it serves the replica to the other nodes on it.
 func newForwarder(t coterie.Transport, replica Replica) (*forwarder, error) {
-	server, err := rpc.NewServer(rpc.ServerConfig{ID: t.LocalID(), MaxMessage: maxRequest})
-	if err != nil {
-		return nil, fmt.Errorf("consensus: Config.Forward: %w", err)
+	f := &forwarder{link: t, replica: replica}
+	t.Receive(f.receive)
+	return f, nil
+}
+
+// relay is the transport of the endpoint. Its Receive may be called within the handler of the transport below.
+type relay struct {
+	coterie.Transport
+	inlet *inlet.Inlet
+}
+
+func (r relay) Receive(handle func(coterie.NodeID, []byte)) { r.inlet.Set(handle) }
+
+// open makes the endpoint, unless there is one. The caller holds f.mu.
+func (f *forwarder) open() error {
+	if f.closed {
+		return errStopped
 	}
-	Serve(server, replica)
-	return &forwarder{endpoint: rpc.NewEndpoint(t, server), server: server}, nil
+	if f.endpoint != nil {
+		return nil
+	}
+	server, err := rpc.NewServer(rpc.ServerConfig{ID: f.link.LocalID(), MaxMessage: maxRequest})
+	if err != nil {
+		return fmt.Errorf("consensus: Config.Forward: %w", err)
+	}
+	Serve(server, f.replica)
+	f.server, f.endpoint = server, rpc.NewEndpoint(relay{f.link, &f.inlet}, server)
+	return nil
+}
+
+func (f *forwarder) receive(from coterie.NodeID, payload []byte) {
+	f.mu.Lock()
+	err := f.open()
+	f.answered = f.answered || from == f.leader
+	f.mu.Unlock()
+	if err == nil {
+		f.inlet.Deliver(from, payload)
+	}
 }
 
 // to returns the client of a leader. The client of the former leader needs no Close: it holds only its calls, which end
 // with their contexts.
-func (f *forwarder) to(leader coterie.NodeID) (*rpc.Client, error) {
+func (f *forwarder) to(reign context.Context, leader coterie.NodeID) (*rpc.Client, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if err := f.open(); err != nil {
+		return nil, err
+	}
+	if f.reign != reign {
+		f.reign, f.answered = reign, false // the same leader may have restarted with an earlier release
+	}
 	if f.client != nil && f.leader == leader {
 		return f.client, nil
 	}
@@ -57,7 +116,24 @@ func (f *forwarder) to(leader coterie.NodeID) (*rpc.Client, error) {
 	return c, nil
 }
 
-func (f *forwarder) close() error { return errors.Join(f.endpoint.Close(), f.server.Close()) }
+// silent reports whether the leader that was asked last has answered nothing.
+func (f *forwarder) silent() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return !f.answered
+}
+
+func (f *forwarder) close() error {
+	f.link.Receive(nil)
+	f.mu.Lock()
+	f.closed = true
+	endpoint, server := f.endpoint, f.server
+	f.mu.Unlock()
+	if endpoint == nil {
+		return nil
+	}
+	return errors.Join(endpoint.Close(), server.Close())
+}
 
 // hereKey marks the context of a forwarded call. Only this node may answer such a call. If it cannot, the caller learns
 // which node leads, and no call goes round in circles.
@@ -68,7 +144,7 @@ func here(ctx context.Context) context.Context { return context.WithValue(ctx, h
 // passOn sends a request that this node has refused to the leader. It returns the error of the refusal if there is no
 // other node to ask. It waits as long as this node knows of no other leader.
 func (d *Driver[C]) passOn(ctx context.Context, refused error, a ask) ([]byte, error) {
-	if d.forward == nil || !errors.Is(refused, coterie.ErrNotLeader) || ctx.Value(hereKey{}) != nil {
+	if !errors.Is(refused, coterie.ErrNotLeader) || ctx.Value(hereKey{}) != nil {
 		return nil, refused
 	}
 	d.status.Lock()
@@ -77,12 +153,34 @@ func (d *Driver[C]) passOn(ctx context.Context, refused error, a ask) ([]byte, e
 	if leader == "" || leader == d.id {
 		return nil, refused
 	}
-	client, err := d.forward.to(leader)
+	if d.forward == nil {
+		d.warnOfForward(leader, errNoForward)
+		return nil, fmt.Errorf("%w; %w", refused, errNoForward)
+	}
+	client, err := d.forward.to(reign, leader)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	if d.forward.silent() {
+		defer time.AfterFunc(forwardSilence, func() {
+			if d.forward.silent() {
+				d.warnOfForward(leader, errUnanswered)
+			}
+		}).Stop()
+	}
+	during, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(reign, cancel)()
-	return askRPC(ctx, client, leader, a)
+	answer, err := askRPC(during, client, leader, a)
+	if err != nil && ctx.Err() != nil && d.forward.silent() {
+		err = fmt.Errorf("%w; %w", err, errUnanswered)
+	}
+	return answer, err
+}
+
+// warnOfForward logs once why calls do not reach the leader. A call without a deadline would return no error.
+func (d *Driver[C]) warnOfForward(leader coterie.NodeID, cause error) {
+	d.cfg.forwardWarning.Do(func() {
+		d.cfg.Log.Warn("consensus: calls of sessions wait until this node leads", "node", d.id, "leader", leader, "err", cause)
+	})
 }

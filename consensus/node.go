@@ -44,14 +44,15 @@ type NodeConfig struct {
 	// AcceptUnknown accepts nodes that are not among Peers, if their certificates prove their names. A cluster whose
 	// members change needs it: a node that is still unknown here may already lead.
 	AcceptUnknown bool
-	// Forward gives the sessions of every node a way to the leader, beside the core's messages on the network that StartNode
-	// opens. All nodes must have the same. It is for protocols whose nodes trust each other.
+	// Forward gives the sessions of every node a way to the leader, unless Driver.Forward is one. The way is on the network
+	// that StartNode opens, or on the side of a transport.SideCarrier, such as a channel of a transport.Mux. All nodes must
+	// have the same. It is for protocols whose nodes trust each other.
 	Forward bool
-	// Addresses yields the addresses that an event of the core names; nil of an event that names none. A transport with
-	// a method SetPeer(id, address) gets these addresses.
+	// Addresses yields the addresses that an event of the core names; nil of an event that names none. The transport
+	// gets these addresses and those in Peers, if it has a transport.Locator.
 	Addresses func(event any) iter.Seq2[coterie.NodeID, string]
-	// Departed returns the node that an event of the core reports as removed for good, or "". The node is not dialled any
-	// more. Optional.
+	// Departed returns the node that an event of the core reports as removed, or "". The transport keeps only the address
+	// that its owner has set for the node, until Addresses yields the node again. Optional.
 	Departed func(event any) coterie.NodeID
 	// Greets is set if the core greets its peers, by package internal/greeting, and emits the reports.
 	Greets bool
@@ -137,9 +138,12 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		d.Transport = transport.NewNetwork(transport.NetworkConfig{}).Join(cfg.ID)
 		own = append([]io.Closer{d.Transport}, own...)
 	}
-	link := d.Transport
 	var places *addresses
-	if link == nil {
+	book := transport.Locator(d.Transport)
+	if carrier, ok := d.Transport.(transport.SideCarrier); ok && cfg.Forward && d.Forward == nil {
+		d.Forward = carrier.Side()
+	}
+	if d.Transport == nil {
 		places = newAddresses(peers)
 		places.greets = cfg.Greets
 		t, err := tcp.Start(tcp.Config{
@@ -149,56 +153,28 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		if err != nil {
 			return d, own, err
 		}
-		link, d.Transport = t, t
+		d.Transport, book = t, ownBook{places, t}
 		own = append([]io.Closer{t}, own...)
 		if cfg.Forward {
 			mux := transport.NewMux(t)
 			d.Transport, d.Forward = mux.Channel(0), mux.Channel(1)
 		}
 	}
-	if book, ok := link.(addressBook); ok && cfg.Addresses != nil {
+	if book != nil && cfg.Addresses != nil {
 		d.Event = cfg.follow(book, peers, places)
 	}
 	return d, own, nil
 }
 
-// addressBook is a transport that knows where the others are.
-type addressBook interface {
-	SetPeer(id coterie.NodeID, address string) error
-}
-
-// follow returns a Config.Event that tells the transport of addresses. On a transport of the caller, which has no places, the
-// configured addresses count until the log has a newer one than at the start.
-func (cfg NodeConfig) follow(book addressBook, configured map[coterie.NodeID]string, places *addresses) func(time.Time, any) {
-	logged := map[coterie.NodeID]string{}
-	next := cfg.Driver.Event
-	learn := func(id coterie.NodeID, address string) {
-		old, known := logged[id]
-		if address == "" || address == old || id == cfg.ID {
-			return
-		}
-		logged[id] = address
-		if places != nil {
-			places.commit(id, address)
-		} else if !known && configured[id] != "" {
-			return
-		}
-		if err := book.SetPeer(id, address); err != nil {
-			cfg.Log.Warn("the cluster has a wrong address of a member", "node", cfg.ID, "peer", id, "err", err)
-		}
-	}
+// follow returns a Config.Event that tells the transport of addresses. places is nil on a transport of the caller.
+func (cfg NodeConfig) follow(book transport.PeerLocator, configured map[coterie.NodeID]string, places *addresses) func(time.Time, any) {
+	members := newDirectory(cfg.ID, book, configured, cfg.Log)
 	return func(now time.Time, event any) {
 		if found := cfg.Addresses(event); found != nil {
-			found(func(id coterie.NodeID, address string) bool { learn(id, address); return true })
+			members.learn(found)
 		}
 		if cfg.Departed != nil {
-			if id := cfg.Departed(event); id != "" && id != cfg.ID {
-				delete(logged, id)
-				if places != nil {
-					places.remove(id)
-				}
-				_ = book.SetPeer(id, "") // only a closed transport returns an error
-			}
+			members.forget(cfg.Departed(event))
 		}
 		if r, ok := event.(greeting.Report); ok && places != nil {
 			if r.Foreign {
@@ -207,7 +183,7 @@ func (cfg NodeConfig) follow(book addressBook, configured map[coterie.NodeID]str
 				places.meet(r.Peer)
 			}
 		}
-		if next != nil {
+		if next := cfg.Driver.Event; next != nil {
 			next(now, event)
 		}
 	}

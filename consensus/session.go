@@ -27,9 +27,10 @@ type Replica interface {
 // their snapshots too, for as long as the Session may retry.
 //
 // A Session stays with its Replica. A Session of a node works under every leader if the nodes can forward its commands
-// (Config.Forward). The Node of a protocol has Forward unless it was given a Transport. Without Forward the Session
-// waits until this node leads. A removed node learns of no further leader: its sessions fail once there is one. A
-// process without a node uses a Client (Dial), whose Propose is exactly once by itself.
+// (Config.Forward). The Node of a protocol has Forward on its own network and on a channel of a transport.Mux. Without
+// Forward the Session waits until this node leads. The log then names the remedy once, and so does the error when the
+// context ends. A removed node learns of no further leader: its sessions fail once there is one. A process without a
+// node uses a Client (Dial), whose Propose is exactly once by itself.
 //
 // Its methods are safe for concurrent use; commands of concurrent calls are applied in any order. At most 1,024
 // commands are in flight, counted from the oldest of them; further calls wait.
@@ -134,7 +135,7 @@ func retry(ctx context.Context, try func() error) error {
 		err := try()
 		unknown = unknown || errors.Is(err, coterie.ErrUnknownOutcome)
 		again := retryable(err)
-		if cause != nil && ctx.Err() != nil && (errors.Is(err, ctx.Err()) || again) {
+		if cause != nil && ctx.Err() != nil && (errors.Is(err, ctx.Err()) || again) && !errors.Is(err, errUnanswered) {
 			err = fmt.Errorf("%w: %w", cause, ctx.Err()) // this one had no time to find out
 		}
 		cause = err

@@ -1,0 +1,62 @@
+package consensus
+
+import (
+	"cmp"
+	"iter"
+	"log/slog"
+	"slices"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport"
+)
+
+// directory gives a transport two addresses of each member: the newest one in the log, and the configured one. After
+// its start only the host's goroutine uses it.
+type directory struct {
+	self       coterie.NodeID
+	book       transport.PeerLocator
+	configured map[coterie.NodeID]string
+	log        *slog.Logger
+
+	first   map[coterie.NodeID]string // the first address that the transport has of each member; may be empty
+	started bool                      // the first members have been learned
+}
+
+func newDirectory(self coterie.NodeID, book transport.PeerLocator, configured map[coterie.NodeID]string, log *slog.Logger) *directory {
+	d := &directory{self: self, book: book, configured: configured, log: log, first: map[coterie.NodeID]string{}}
+	for id, address := range configured {
+		d.locate(id, address, false)
+	}
+	return d
+}
+
+// learn takes the members that an event names. A member without an address keeps its address. If it was forgotten, it
+// gets the configured address again.
+func (d *directory) learn(members iter.Seq2[coterie.NodeID, string]) {
+	for id, logged := range members {
+		address := cmp.Or(logged, d.first[id], d.configured[id])
+		if first, known := d.first[id]; id == d.self || known && address == first {
+			continue
+		}
+		// At the start either the config file or the log may be the older one, so the transport tries both.
+		former := cmp.Or(d.first[id], d.configured[id])
+		d.locate(id, address, address != former && (d.started || former == ""))
+	}
+	d.started = true
+}
+
+func (d *directory) locate(id coterie.NodeID, address string, moved bool) {
+	d.first[id] = address
+	addresses := slices.Compact([]string{address, cmp.Or(d.configured[id], address)})
+	if err := d.book.LocatePeer(id, addresses, moved); err != nil {
+		d.log.Warn("the cluster has a wrong address of a member", "node", d.self, "peer", id, "err", err)
+	}
+}
+
+// forget withdraws the addresses of a removed node.
+func (d *directory) forget(id coterie.NodeID) {
+	if _, known := d.first[id]; known {
+		delete(d.first, id)
+		_ = d.book.LocatePeer(id, nil, false) // the transport is closed, or has reported the error before
+	}
+}
