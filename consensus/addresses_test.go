@@ -2,7 +2,9 @@ package consensus
 
 import (
 	"context"
+	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"testing"
 	"time"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/tcp"
 )
 
 // listener accepts connections and counts them.
@@ -96,4 +100,62 @@ func TestStrangerIsDialledRarely(t *testing.T) {
 	conn, err := a.dial(ctx, address)
 	require.NoError(t, err)
 	_ = conn.Close()
+}
+
+// A proxy accepts and closes connections while its node starts. Only connections with an answer lead to a pause.
+func TestConnectionWithoutAnAnswerProvesNothing(t *testing.T) {
+	address, accepted := listener(t)
+	a := newAddresses(map[coterie.NodeID]string{"b": address})
+	a.greets = true
+	connect := func(answer string) {
+		conn, err := a.dial(t.Context(), address)
+		require.NoError(t, err)
+		defer conn.Close()
+		far := <-accepted
+		_, err = io.WriteString(far, answer)
+		require.NoError(t, errors.Join(err, far.Close()))
+		got, err := io.ReadAll(conn)
+		require.NoError(t, err)
+		require.Equal(t, answer, string(got))
+	}
+	for range 3 * strangerTries {
+		connect("")
+	}
+	for range strangerTries {
+		connect("welcome")
+	}
+	_, err := a.dial(t.Context(), address)
+	require.ErrorContains(t, err, "never greeted")
+}
+
+func TestRemovedNodeIsAddedAgain(t *testing.T) {
+	for name, c := range map[string]struct{ configured, owners, again, want string }{
+		"at the same address":       {configured: "b:1", again: "b:1", want: "b:1"},
+		"at another address":        {configured: "b:1", again: "b:2", want: "b:2"},
+		"at the configured address": {configured: "b:1", want: "b:1"},
+		"at the owner's address":    {owners: "b:3", want: "b:3"},
+	} {
+		for _, kind := range []string{"own", "given", "channel"} {
+			if kind == "own" && c.owners != "" {
+				continue
+			}
+			link, err := tcp.Start(tcp.Config{ID: "a", Listen: "127.0.0.1:0"})
+			require.NoError(t, err)
+			t.Cleanup(func() { _ = link.Close() })
+			require.NoError(t, link.SetPeer("b", c.owners))
+			configured := map[coterie.NodeID]string{}
+			if c.configured != "" {
+				configured["b"] = c.configured
+			}
+			book := map[string]transport.PeerLocator{
+				"own": ownBook{newAddresses(configured), link}, "given": link, "channel": transport.Locator(transport.NewMux(link).Channel(1)),
+			}[kind]
+			d := newDirectory("a", book, configured, slog.New(slog.DiscardHandler))
+			d.learn(moved{"b": "b:1"}.addresses())
+			d.forget("b")
+			require.Equal(t, c.owners, link.Peer("b"), "%s, %s", kind, name)
+			d.learn(moved{"b": c.again}.addresses())
+			require.Equal(t, c.want, link.Peer("b"), "%s, %s", kind, name)
+		}
+	}
 }

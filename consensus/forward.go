@@ -173,7 +173,10 @@ func (d *Driver[C]) passOn(ctx context.Context, refused error, a ask) ([]byte, e
 	defer context.AfterFunc(reign, cancel)()
 	answer, err := askRPC(during, client, leader, a)
 	if err != nil && ctx.Err() != nil && d.forward.silent() {
-		err = fmt.Errorf("%w; %w", err, errUnanswered)
+		if !errors.Is(err, coterie.ErrUnknownOutcome) {
+			err = refused // the call was not sent, so the refusal stands
+		}
+		err = fmt.Errorf("%w; %w: %w", err, errUnanswered, ctx.Err())
 	}
 	return answer, err
 }

@@ -12,6 +12,7 @@ func FuzzMuxPayload(f *testing.F) {
 	f.Add([]byte{1, 0})
 	f.Add([]byte{1, 0xac, 0x02, 'x'})
 	f.Add([]byte{2, 1, 'x'})
+	f.Add([]byte{2, 7, 1, 'x'})
 	f.Add([]byte{1, 0xff})
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		number, rest, err := decodeMux(payload)

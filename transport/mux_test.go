@@ -219,3 +219,38 @@ func TestMuxPassesEventsOn(t *testing.T) {
 
 // The old name means the same type.
 var _ *transport.Gatherer = (*transport.PartsSender)(nil)
+
+func TestMuxSideIsApartFromItsChannel(t *testing.T) {
+	net := transport.NewNetwork(transport.NetworkConfig{Direct: true})
+	a, b := transport.NewMux(net.Join("a")), transport.NewMux(net.Join("b"))
+	defer a.Close()
+	defer b.Close()
+	side := func(c coterie.Transport) coterie.Transport { return c.(transport.SideCarrier).Side() }
+	got := ""
+	note := func(lane string) func(coterie.NodeID, []byte) {
+		return func(_ coterie.NodeID, payload []byte) { got += lane + ":" + string(payload) + " " }
+	}
+	from, to := a.Channel(7), b.Channel(7)
+	to.Receive(note("channel"))
+	require.NoError(t, side(from).Send("b", []byte("early")))
+	require.Equal(t, transport.MuxMetrics{Unhandled: 1}, b.Metrics())
+	side(to).Receive(note("side"))
+	require.NoError(t, side(from).Send("b", []byte("1")))
+	require.NoError(t, side(to).Close())
+	require.NoError(t, from.Send("b", []byte("2")))
+	side(to).Receive(note("next"))
+	require.NoError(t, side(from).Send("b", []byte("3")))
+	require.Equal(t, "side:1 channel:2 next:3 ", got)
+	require.NoError(t, from.Close())
+	require.ErrorIs(t, side(from).Send("b", nil), coterie.ErrClosed)
+}
+
+func TestMuxSideGolden(t *testing.T) {
+	want, err := os.ReadFile("testdata/golden/mux_side.hex")
+	require.NoError(t, err)
+	got := ""
+	m := transport.NewMux(captured{transport.NewNetwork(transport.NetworkConfig{}).Join("a"), func(p []byte) { got = hex.EncodeToString(p) }})
+	defer m.Close()
+	require.NoError(t, m.Channel(300).(transport.SideCarrier).Side().Send("b", []byte("side")))
+	require.Equal(t, strings.TrimSpace(string(want)), got)
+}
