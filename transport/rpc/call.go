@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"time"
@@ -44,7 +45,7 @@ func (s *Server) newCall(q *request, from origin, now time.Time) (*call, *Error)
 		return nil, refusal(TooLarge, "request of %d bytes, at most %d", len(q.payload), s.cfg.MaxMessage)
 	}
 	c := &call{from: from, id: q.id, method: m, tag: q.tag, payload: q.payload, forms: q.forms, began: now}
-	c.trace, c.workers = q.trace, s.workers
+	c.trace, c.server = q.trace, s
 	if q.timeout > 0 {
 		c.deadline = c.began.Add(time.Duration(min(q.timeout, maxTimeout)) * time.Microsecond)
 	}
@@ -154,6 +155,9 @@ func (s *Server) invoke(c *call, buf []byte) (payload []byte, failure *Error) {
 		err = c.method.stream(c, c.stream)
 	} else {
 		payload, err = c.method.unary(c, c.payload, buf[:0], c.forms)
+	}
+	if errors.Is(err, context.Canceled) && c.interrupted.Load() {
+		return nil, &Error{Code: UnknownOutcome, Message: "rpc: the server is shutting down and ended the wait", Detail: detailShutdown}
 	}
 	if err != nil {
 		return nil, toError(err)

@@ -139,7 +139,7 @@ func (c *clientConn) read(reader *frame.Reader) {
 // skipped ends the call, and no other, whose answer or message was over the limit: a server of an older version does not
 // know ClientConfig.MaxMessage.
 func (c *clientConn) skipped(err error) error {
-	id, large := skippedCall(err)
+	id, large := skippedCall(err, "answer")
 	if large == nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -14,7 +15,9 @@ type callContext struct {
 	deadline time.Time // zero for none
 	peer     coterie.NodeID
 	trace    Trace
-	workers  *workers // of the server
+	server   *Server
+
+	interrupted atomic.Bool // Shutdown has ended the context during a wait
 
 	mu    sync.Mutex // guards the fields below
 	err   error
@@ -34,17 +37,31 @@ func Peer(ctx context.Context) coterie.NodeID {
 	return id
 }
 
-// workersKey is the context key that Waiting uses.
-type workersKey struct{}
+// callKey is the context key that Waiting uses.
+type callKey struct{}
 
 // Waiting says that a handler begins to wait for an event. Until the handler calls resume, another call may use its
 // place among ServerConfig.MaxCalls. Waiting calls therefore do not keep others from running. At most 131,072 calls of
 // a server wait in this way; further calls keep their places. With the context of no handler it does nothing.
+//
+// [Server.Shutdown] ends the context of a waiting handler. If the handler then returns the context's error, the caller gets
+// coterie.ErrUnknownOutcome, because the handler has begun. An AtLeastOnce call goes on at another server.
 func Waiting(ctx context.Context) (resume func()) {
-	if w, _ := ctx.Value(workersKey{}).(*workers); w != nil && w.leave() {
-		return w.resume
+	c, _ := ctx.Value(callKey{}).(*callContext)
+	if c == nil {
+		return func() {}
 	}
-	return func() {}
+	stop := context.AfterFunc(c.server.waits, func() {
+		c.interrupted.Store(true)
+		c.cancel(context.Canceled)
+	})
+	left := c.server.workers.leave()
+	return func() {
+		stop()
+		if left {
+			c.server.workers.resume()
+		}
+	}
 }
 
 func (c *callContext) Deadline() (time.Time, bool) { return c.deadline, !c.deadline.IsZero() }
@@ -55,8 +72,8 @@ func (c *callContext) Value(key any) any {
 		return &c.trace
 	case peerKey:
 		return c.peer
-	case workersKey:
-		return c.workers
+	case callKey:
+		return c
 	}
 	return nil
 }

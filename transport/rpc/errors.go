@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/coterie-go/coterie"
 )
@@ -41,7 +42,7 @@ var (
 	// same Codec and compatible types.
 	ErrBadRequest = errors.New("rpc: bad request")
 	// ErrTooLarge is returned for a request, answer or stream message over MaxMessage. A request that is too large was
-	// not sent. If the answer is too large, the handler has run.
+	// not sent. If the answer is too large, the handler has run, and the error is also coterie.ErrUnknownOutcome.
 	ErrTooLarge = fmt.Errorf("rpc: message %w", coterie.ErrTooLarge)
 	// ErrSessionExpired is returned for an at-most-once call when the server has evicted the client's session and can
 	// no longer deduplicate. This try was not executed. The error is joined with coterie.ErrUnknownOutcome if an
@@ -99,6 +100,21 @@ func (e *Error) Unwrap() error {
 		}
 	}
 	return nil
+}
+
+// Is reports that an answer over the limit is also coterie.ErrUnknownOutcome: the handler has run, and its result is lost.
+// Only the text tells this error from a handler's own ErrTooLarge. Servers of all releases send the same text.
+func (e *Error) Is(target error) bool {
+	return target == coterie.ErrUnknownOutcome && e.Code == TooLarge && strings.Contains(e.Message, "rpc: answer")
+}
+
+// detailShutdown is the Detail of a waiting call that Shutdown has ended.
+const detailShutdown = "shutdown"
+
+// endedByShutdown reports whether Shutdown has ended a waiting call.
+func endedByShutdown(err error) bool {
+	e := (*Error)(nil)
+	return errors.As(err, &e) && e.Code == UnknownOutcome && e.Detail == detailShutdown
 }
 
 // CodeOf returns the code for an error on the wire: OK for nil, the code of an *Error, the code of a sentinel, or

@@ -18,8 +18,9 @@ import (
 // Errors:
 //
 //   - *Error: the error of the handler, or the reason why the handler did not run.
-//   - ErrUnreachable, coterie.ErrOverloaded, ErrTooLarge: the call was not executed.
-//   - coterie.ErrUnknownOutcome: the call may have been executed, or may still be.
+//   - ErrUnreachable, coterie.ErrOverloaded, ErrTooLarge without ErrUnknownOutcome: the call was not executed.
+//   - coterie.ErrUnknownOutcome: the call may have been executed, or may still be. With ErrTooLarge, the call was
+//     executed and its answer is over the limit.
 //   - The context's error, joined with ErrUnknownOutcome if the request was sent.
 //   - coterie.ErrClosed: the Client is closed.
 func Call[Req, Resp any](ctx context.Context, c *Client, method string, req Req) (Resp, error) {

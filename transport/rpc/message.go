@@ -237,7 +237,7 @@ const maxVarint = 10
 
 // skippedCall returns the call of a frame that was skipped because it was over the limit, and the error for that call.
 // The error is nil if err is another one.
-func skippedCall(err error) (id uint64, large *Error) {
+func skippedCall(err error, what string) (id uint64, large *Error) {
 	var skipped *frame.SkippedError
 	if !errors.As(err, &skipped) {
 		return 0, nil
@@ -251,7 +251,7 @@ func skippedCall(err error) (id uint64, large *Error) {
 	if id = r.Uvarint(); r.Err() != nil {
 		return 0, nil
 	}
-	return id, tooLarge("message", skipped.Length, skipped.Limit-maxOverhead)
+	return id, tooLarge(what, skipped.Length, skipped.Limit-maxOverhead)
 }
 
 // note is a body of a number and, of a credit, an amount.

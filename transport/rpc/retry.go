@@ -114,8 +114,10 @@ func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (answer
 			}
 			return answer, unknown, nil
 		}
-		unknown = unknown || sentUnanswered(err)
-		if !retryable(err) || ctx.Err() != nil || c.options.MaxTries > 0 && tries >= c.options.MaxTries {
+		// Only a call without a tag may run a second time.
+		moved := q.tag == (tag{}) && endedByShutdown(err)
+		unknown = unknown || moved || sentUnanswered(err)
+		if !moved && !retryable(err) || ctx.Err() != nil || c.options.MaxTries > 0 && tries >= c.options.MaxTries {
 			break
 		}
 		if c.member != nil && !c.member.holds(q, unknown) {

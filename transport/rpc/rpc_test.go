@@ -244,9 +244,11 @@ func TestAnswerOverTheLimit(t *testing.T) {
 	c := newTestClient(t, ClientConfig{Addr: mustListen(t, s)})
 	_, err := Call[[]byte, []byte](t.Context(), c, "big", nil)
 	require.ErrorIs(t, err, ErrTooLarge)
+	require.ErrorIs(t, err, coterie.ErrUnknownOutcome, "the handler has run")
 	_, err = Call[[]byte, []byte](t.Context(), c, "big", make([]byte, 1001))
 	require.ErrorIs(t, err, ErrTooLarge)
 	require.ErrorIs(t, err, coterie.ErrTooLarge)
+	require.NotErrorIs(t, err, coterie.ErrUnknownOutcome)
 }
 
 func TestCancelledCallFreesItsServerWork(t *testing.T) {

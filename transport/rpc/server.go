@@ -141,6 +141,9 @@ type Server struct {
 	active sync.WaitGroup // of calls accepted; Add under mu
 	once   sync.Once
 
+	waits    context.Context // ends with Shutdown; see Waiting
+	endWaits context.CancelFunc
+
 	mu        sync.Mutex // guards the fields below
 	draining  bool
 	parting   bool // Shutdown has chosen the connections to wait for
@@ -175,6 +178,7 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 		return nil, err
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.waits, s.endWaits = context.WithCancel(context.Background())
 	s.methods.Store(&map[string]*method{})
 	s.workers = newWorkers(cfg.MaxCalls, cfg.MaxQueue, s.run)
 	s.handle(&method{name: methodSession, unary: s.openSession})
@@ -286,9 +290,9 @@ func (s *Server) tick() {
 	}
 }
 
-// Shutdown drains the server: it refuses new connections and calls, tells the clients to use another server, waits for
-// the running calls and streams, and closes. If ctx ends first, it closes at once and returns ctx.Err(). A client that
-// keeps its connection open after its last answer is cut off after HandshakeTimeout.
+// Shutdown drains the server: it refuses new connections and calls, tells the clients to use another server, ends the
+// calls that are [Waiting], waits for the other calls and streams, and closes. If ctx ends first, it closes at once and
+// returns ctx.Err(). A client that keeps its connection open after its last answer is cut off after HandshakeTimeout.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.draining = true
@@ -301,6 +305,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		}
 	}
 	s.mu.Unlock()
+	s.endWaits()
 	idle := make(chan struct{})
 	go func() {
 		s.active.Wait()

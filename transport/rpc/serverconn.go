@@ -281,7 +281,7 @@ func (c *serverConn) read(reader *frame.Reader) error {
 // skipped refuses the call, and no other, whose request or message was over the limit: a client of an older version does
 // not know ServerConfig.MaxMessage.
 func (c *serverConn) skipped(err error) error {
-	id, large := skippedCall(err)
+	id, large := skippedCall(err, "message")
 	if large == nil {
 		return err
 	}
