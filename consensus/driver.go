@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/mailbox"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -264,7 +265,14 @@ func (d *Driver[C]) answer(who *waiter, o Outcome) {
 // ErrUnknownOutcome too unless the command has not left this node. The command may be changed after the return.
 func (d *Driver[C]) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	o, err := d.propose(ctx, &envelope{kind: kindPlain, body: command})
-	return o.Result, err
+	if err == nil || !callopt.Forwards(ctx) {
+		return o.Result, err
+	}
+	result, failure := d.passOn(ctx, err, ask{verb: verbPropose, body: command})
+	if errors.Is(failure, errUnreachable) { // nothing was done, and the caller knows only the errors of coterie.Replica
+		failure = fmt.Errorf("%w: %w", err, failure)
+	}
+	return result, failure
 }
 
 // ProposeAs is Propose of one try of a session's command: of all tries with one Tag at most one is applied, and all

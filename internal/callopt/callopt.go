@@ -1,0 +1,27 @@
+// Package callopt carries options of one call of a coterie.Replica in the call's context. The interface gets no new
+// methods, and a context also passes through a user's wrapper of a replica. A replica may ignore each option.
+package callopt
+
+import "context"
+
+type (
+	forwardKey struct{}
+	probeKey   struct{}
+)
+
+// Forward permits a follower to pass a plain Propose on to the leader. The call remains one try.
+func Forward(ctx context.Context) context.Context { return context.WithValue(ctx, forwardKey{}, true) }
+
+// Forwards reports whether the context comes from [Forward].
+func Forwards(ctx context.Context) bool { return ctx.Value(forwardKey{}) != nil }
+
+// Probe names a cheap query that does not wait. During a waiting read, a remote client uses it to check the replica.
+func Probe(ctx context.Context, query []byte) context.Context {
+	return context.WithValue(ctx, probeKey{}, query)
+}
+
+// ProbeOf returns the query of [Probe], or nil.
+func ProbeOf(ctx context.Context) []byte {
+	query, _ := ctx.Value(probeKey{}).([]byte)
+	return query
+}
