@@ -46,6 +46,7 @@ type Client struct {
 	target  coterie.NodeID // the leader, as far as is known
 	session *Session       // nil until one is open
 	closed  bool
+	probes  map[coterie.NodeID]*probe // of the replicas at which reads wait
 }
 
 // errUnreachable is a connection that was not made, or a replica that is closed: nothing was done.
@@ -73,7 +74,7 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 			TLSClientConfig: cfg.TLS, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute,
 		}}
 	}
-	c.target = c.nodes[0]
+	c.target, c.probes = c.nodes[0], make(map[coterie.NodeID]*probe)
 	err := retry(ctx, func() error {
 		_, err := c.call(ctx, ask{verb: verbStatus})
 		return err
@@ -147,11 +148,18 @@ func (c *Client) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return c.Wait(ctx, query, 0)
 }
 
-// Wait is Read for a query that can wait for so long: see Watchable. One replica is waited for by so much longer than
-// ClientConfig.TryTimeout.
+// Wait is Read for a query that can wait for so long: see Watchable. It leaves a hung replica within
+// ClientConfig.TryTimeout, as a write does. For that, all reads that wait at one replica share a probe, which asks the
+// replica up to four times in each TryTimeout.
 func (c *Client) Wait(ctx context.Context, query []byte, patience time.Duration) (result []byte, err error) {
+	left := 0 // replicas that seemed hung
 	err = retry(ctx, func() (err error) {
-		result, err = c.call(ctx, ask{verb: verbRead, body: query, patience: patience})
+		// If all replicas seemed hung, the link may be slow: the probe then waits behind a long answer to this read.
+		probed := patience > 0 && left < len(c.nodes)
+		result, err = c.call(ctx, ask{verb: verbRead, body: query, patience: patience, probed: probed})
+		if errors.Is(err, errHung) {
+			left++
+		}
 		return err
 	})
 	return result, err
@@ -213,8 +221,12 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 	c.mu.Lock()
 	target := c.target
 	c.mu.Unlock()
+	send := c.ask
+	if a.probed {
+		send = c.askProbed
+	}
 	for hop := 0; ; hop++ {
-		b, err := c.ask(ctx, target, a)
+		b, err := send(ctx, target, a)
 		next := c.next(target, err)
 		if next == target {
 			return b, err
@@ -241,11 +253,16 @@ func (c *Client) next(asked coterie.NodeID, err error) coterie.NodeID {
 		if _, ok := c.cfg.Addrs[not.Leader]; ok {
 			return not.Leader
 		}
-	case errors.Is(err, errUnreachable), errors.Is(err, coterie.ErrUnknownOutcome):
+	case unanswered(err):
 	default:
 		return asked
 	}
 	return c.nodes[(slices.Index(c.nodes, asked)+1)%len(c.nodes)]
+}
+
+// unanswered reports whether the asked node gave no clear answer.
+func unanswered(err error) bool {
+	return errors.Is(err, errUnreachable) || errors.Is(err, coterie.ErrUnknownOutcome) && !errors.Is(err, ErrResultTooLarge)
 }
 
 // verb is the kind of a request to a replica.
@@ -267,6 +284,7 @@ type ask struct {
 	body []byte
 
 	patience time.Duration // how long the replica can wait before it answers
+	probed   bool          // the wait ends when the replica fails its probe
 }
 
 // ask makes one request to one node.

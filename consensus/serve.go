@@ -25,6 +25,11 @@ var methods = [...]string{
 // codeExpired is the code of ErrSessionExpired.
 const codeExpired = rpc.FirstAppCode
 
+// ErrResultTooLarge is returned when a command was applied, but its result is over the limit of a connection. It wraps
+// coterie.ErrUnknownOutcome, because the caller does not learn the result. Do not repeat the command. Ask for less in one
+// command, or raise rpc.ServerConfig.MaxMessage. A follower gets results up to the payload limit of its transport.
+var ErrResultTooLarge = fmt.Errorf("consensus: the command was applied, but its result is too large (%w)", coterie.ErrUnknownOutcome)
+
 // Serve gives a replica to clients that Dial makes: it registers the methods consensus/propose, read, open, end and
 // status with the server. A server serves one replica, beside methods of others. A caller may do everything that the
 // replica can do, so give the server an Identity. Commands, queries and results may have as many bytes as
@@ -158,6 +163,13 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	}
 	failure := (*rpc.Error)(nil)
 	switch errors.As(err, &failure); {
+	case failure != nil && failure.Code == rpc.TooLarge && errors.Is(failure, coterie.ErrUnknownOutcome):
+		// The answer is too large, and would be so in every further try.
+		if a.verb == verbPropose {
+			err = fmt.Errorf("%w: %s", ErrResultTooLarge, failure.Message)
+		} else {
+			err = fmt.Errorf("%w: %s", rpc.ErrTooLarge, failure.Message)
+		}
 	case errors.Is(err, coterie.ErrUnknownOutcome), errors.Is(err, coterie.ErrNotLeader):
 	case failure != nil && failure.Code == codeExpired:
 		err = fmt.Errorf("%w (%w)", ErrSessionExpired, err)

@@ -159,7 +159,7 @@ func retry(ctx context.Context, try func() error) error {
 func retryable(err error) bool {
 	for _, e := range []error{coterie.ErrNotLeader, coterie.ErrOverloaded, coterie.ErrUnknownOutcome, coterie.ErrNoQuorum} {
 		if errors.Is(err, e) {
-			return !errors.Is(err, coterie.ErrClosed)
+			return !errors.Is(err, coterie.ErrClosed) && !errors.Is(err, ErrResultTooLarge)
 		}
 	}
 	return errors.Is(err, errUnreachable)

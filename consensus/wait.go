@@ -44,6 +44,7 @@ type Waiter interface {
 // A waiting query costs about 10 KiB of memory. It costs no time until one of its keys changes, and it takes no place among
 // the running calls of an rpc.Server. When its patience is at its end, or when no leader is known for a second, the query
 // goes to the replica itself. A replica that is cut off from the others then returns an error, and its watchers go elsewhere.
+// They also go elsewhere at once when the rpc.Server shuts down.
 func Watchable(replica Replica, store Waitable) Waiter {
 	w := &watchable{Replica: replica, store: store}
 	w.reigning, _ = replica.(reigning)
