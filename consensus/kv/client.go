@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -137,7 +138,8 @@ func (c *Client) Rollback(ctx context.Context, s Span, revision uint64) (changed
 	return res.Results[0].Count, nil
 }
 
-// Txn does a transaction.
+// Txn does a transaction. Each Get in it returns at least one key, so many Gets of large values can make a result that
+// is too large for the connection. The transaction is then done, and the error is [consensus.ErrResultTooLarge].
 func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
 	command, err := t.Command()
 	if err != nil {
@@ -170,7 +172,7 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration) (id uint64, err e
 
 // Renew gives a lease its full TTL again. ErrNoLease means that the lease has ended for ever. Renew retries without a
 // session. A repeated renewal does no harm. In a session it would wait behind a thousand other commands while the lease
-// runs out.
+// runs out. A follower forwards the renewal to the leader, as it forwards the commands of a session.
 func (c *Client) Renew(ctx context.Context, id uint64) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -178,7 +180,7 @@ func (c *Client) Renew(ctx context.Context, id uint64) error {
 	command := wire.AppendUvarint(start(cmdKeepAlive), id)
 	var b backoff
 	for {
-		a, err := c.replica.Propose(ctx, command)
+		a, err := c.replica.Propose(callopt.Forward(ctx), command)
 		if err == nil {
 			_, _, err = readAnswer(a)
 			return err
@@ -278,7 +280,7 @@ func (c *Client) askOnce(ctx context.Context, q *query) (r wire.Reader, revision
 	var a []byte
 	var err error
 	if c.waiter != nil && q.wait > 0 {
-		a, err = c.waiter.Wait(ctx, b, q.wait)
+		a, err = c.waiter.Wait(callopt.Probe(ctx, (&query{kind: queryStatus}).encode()), b, q.wait)
 	} else {
 		a, err = c.replica.Read(ctx, b)
 	}
@@ -295,7 +297,7 @@ func (c *Client) do(ctx context.Context, b []byte) (r wire.Reader, revision uint
 	}
 	var a []byte
 	if c.sessions == nil {
-		a, err = c.replica.Propose(ctx, b)
+		a, err = c.replica.Propose(callopt.Forward(ctx), b)
 	} else {
 		a, err = c.doOnce(ctx, b)
 	}

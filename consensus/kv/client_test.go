@@ -17,29 +17,50 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/deadline/deadlinetest"
-	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// bubble runs f within a bubble of synctest with a replica that leads itself.
+// bubble runs f within a bubble of synctest: with a replica that leads itself, and then with a follower.
 func bubble(t *testing.T, f func(t *testing.T, node *raft.Node, s *Store)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	for _, ids := range [][]coterie.NodeID{{"a"}, {"a", "b"}} {
+		t.Run(fmt.Sprint("nodes=", len(ids)), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				node, s := startNodes(t, ids...)
+				f(t, node, s)
+			})
+		})
+	}
+}
+
+// startNodes starts a cluster, and returns its only node or a follower.
+func startNodes(t *testing.T, ids ...coterie.NodeID) (*raft.Node, *Store) {
+	t.Helper()
+	network, voters, stores := transport.NewNetwork(transport.NetworkConfig{}), map[coterie.NodeID]string{}, map[*raft.Node]*Store{}
+	for _, id := range ids {
+		voters[id] = ""
+	}
+	for _, id := range ids {
 		s, err := New(Config{HistorySize: 100})
 		require.NoError(t, err)
-		folder, err := wal.OpenSnapshots(t.TempDir())
-		require.NoError(t, err)
-		joined := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+		joined := network.Join(id)
+		mux := transport.NewMux(joined)
 		node, err := raft.Start(raft.Config{
-			ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: s, Transport: joined,
-			Journal: &host.MemoryJournal{}, Snapshots: folder, ElectionTimeout: 200 * time.Millisecond,
+			ID: id, Voters: voters, StateMachine: s, Transport: mux.Channel(0), Driver: consensus.Config{Forward: mux.Channel(1)},
+			Journal: &host.MemoryJournal{}, Snapshots: &host.MemorySnapshots{}, ElectionTimeout: time.Second,
 		})
 		require.NoError(t, err)
-		f(t, node, s)
-		require.NoError(t, node.Close())
-		require.NoError(t, joined.Close())
-	})
+		t.Cleanup(func() { require.NoError(t, errors.Join(node.Close(), joined.Close())) })
+		stores[node] = s
+	}
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		for node, s := range stores {
+			if status := node.Status(); len(ids) == 1 || status.Leader != "" && status.Leader != status.ID {
+				return node, s
+			}
+		}
+	}
 }
 
 func newClient(t *testing.T, r coterie.Replica) *Client {
@@ -182,12 +203,17 @@ func TestWatch(t *testing.T) {
 				}
 				require.Equal(t, "k99", e.KV.Key)
 				if waits {
-					require.Less(t, time.Since(begin)-time.Minute, 10*time.Millisecond, "a watcher is told at once")
+					limit := 10 * time.Millisecond
+					if status := node.Status(); status.Leader != status.ID {
+						limit *= 3 // a follower learns of the commit later
+					}
+					require.Less(t, time.Since(begin)-time.Minute, limit, "a watcher is told at once")
 				}
 				cancel()
 			}
 			require.Error(t, ctx.Err())
 			require.NoError(t, c.Compact(t.Context(), 10))
+			synctest.Wait() // a follower serves the old revisions until it has applied the compaction
 			for _, err := range c.Watch(t.Context(), Prefix(""), 10) {
 				require.ErrorIs(t, err, ErrCompacted)
 			}

@@ -176,7 +176,7 @@ type Turn struct {
 	Spans []Span
 	Below int // default 1
 	// Revision is that which created the Key. A replica that has not come so far does not know the key yet, and must
-	// not say that it has gone.
+	// not say that it has gone. Without Revision, Await confirms a missing key by a linearizable read.
 	Revision uint64
 }
 

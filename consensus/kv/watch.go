@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// longWait is how long one query waits at a consensus.Waiter: long, so that thousands cost little, and not longer than
-	// a watch may hang at a replica that has stopped.
+	// longWait is how long one query waits at a consensus.Waiter: long, so that thousands cost little. A Client of
+	// consensus leaves a hung replica sooner.
 	longWait = 10 * time.Second
 	// shortWait is how long one query waits elsewhere: less than a Client of consensus waits for a replica.
 	shortWait = time.Second
@@ -103,8 +103,15 @@ func (c *Client) Await(ctx context.Context, t Turn) (there bool, err error) {
 			there, turn = r.Bool(), r.Bool()
 			err = wrong(r.Done())
 		}
-		if err == nil && (turn || !there) {
+		switch {
+		case err != nil:
+		case !there && t.Revision == 0 && q.wait > 0:
+			q.wait = 0 // a follower may not have the key yet: ask again, linearizably
+			continue
+		case turn || !there:
 			return there, nil
+		default:
+			q.wait = c.longestWait()
 		}
 		if err = b.pause(ctx, err, time.Since(asked) > q.wait/2); err != nil {
 			return false, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/callopt"
 )
 
 // ClientConfig says where the store is.
@@ -144,6 +145,9 @@ func (c *Client) Close(ctx context.Context) error {
 // maxPatience bounds one waiting query, so that a client notices a silent replica.
 const maxPatience = 10 * time.Second
 
+// probe is a cheap query that shows whether a replica works. The name need not exist.
+var probe = (&request{verb: verbInspect, name: "probe"}).encode()
+
 // await calls try until it finds something, or the time is over.
 func (c *Client) await(ctx context.Context, wait time.Duration, try func(context.Context, time.Duration) (bool, error)) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -186,7 +190,7 @@ func (c *Client) query(ctx context.Context, r *request, read func(*codec)) error
 	var result []byte
 	err = persist(ctx, func() (err error) {
 		if waiter, ok := c.replica.(consensus.Waiter); ok && patience > 0 {
-			result, err = waiter.Wait(ctx, query, patience)
+			result, err = waiter.Wait(callopt.Probe(ctx, probe), query, patience)
 		} else {
 			result, err = c.replica.Read(ctx, query)
 		}
@@ -221,7 +225,7 @@ func (c *Client) command(ctx context.Context, r *request, read func(*codec)) err
 func (c *Client) propose(ctx context.Context, command []byte) (result []byte, err error) {
 	replica, ok := c.replica.(consensus.Replica)
 	if !ok {
-		return c.replica.Propose(ctx, command)
+		return c.replica.Propose(callopt.Forward(ctx), command)
 	}
 	var session *consensus.Session
 	for {

@@ -50,6 +50,19 @@ func RaftBroker(t *testing.T, voters ...coterie.NodeID) Broker {
 	return newCluster(t, 0, voters...).Client
 }
 
+// FollowerBroker is a client on a node that never leads.
+func FollowerBroker(t *testing.T) Broker { return newFollower(t).Client }
+
+func newFollower(t *testing.T) *cluster {
+	c := newCluster(t, 0, "a")
+	leader := c.node
+	c.NoError(c.try(Batch{}))
+	c.add("b")
+	c.NoError(leader.AddLearner(c.ctx, "b", ""))
+	c.NoError(c.try(Batch{}))
+	return c
+}
+
 func onOneNode(t *testing.T, test func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) { test(newCluster(t, 0, "a")) })
 }

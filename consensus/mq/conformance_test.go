@@ -21,6 +21,10 @@ func TestConformanceOnThreeRaftNodes(t *testing.T) {
 	mqtest.Run(t, mqtest.Config{Synctest: true, New: func(t *testing.T) mq.Broker { return mq.RaftBroker(t, "a", "b", "c") }})
 }
 
+func TestConformanceOnAFollower(t *testing.T) {
+	mqtest.Run(t, mqtest.Config{Synctest: true, New: mq.FollowerBroker})
+}
+
 func TestConformanceOnChain(t *testing.T) {
 	mqtest.Run(t, mqtest.Config{Synctest: true, New: func(t *testing.T) (broker mq.Broker) {
 		network := transport.NewNetwork(transport.NetworkConfig{})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 )
 
 // grace is the time for cleanup after the caller's context has ended.
@@ -57,7 +58,7 @@ func persist(ctx context.Context, call func() error) error {
 }
 
 func temporary(err error) bool {
-	return err != nil && !errors.Is(err, coterie.ErrClosed) &&
+	return err != nil && !errors.Is(err, coterie.ErrClosed) && !errors.Is(err, consensus.ErrResultTooLarge) &&
 		(errors.Is(err, coterie.ErrNotLeader) || errors.Is(err, coterie.ErrNoQuorum) ||
 			errors.Is(err, coterie.ErrOverloaded) || errors.Is(err, coterie.ErrUnknownOutcome))
 }

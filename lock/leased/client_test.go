@@ -569,3 +569,24 @@ func TestEveryNodeLocksByItsOwnReplica(t *testing.T) {
 		}
 	})
 }
+
+// A lock that is held through a follower's own replica outlives its TTL, and the leader.
+func TestLockOnAFollowerSurvivesTheLeader(t *testing.T) {
+	runCluster(t, 3, false, func(t *testing.T, c *cluster) {
+		leader := c.leader()
+		var held []*lock.Lease
+		for _, id := range slices.DeleteFunc(slices.Clone(c.ids), func(id coterie.NodeID) bool { return id == leader }) {
+			client, err := New(Config{Replica: kv.Watchable(c.nodes[id], c.stores[id]), TTL: 5 * time.Second})
+			require.NoError(t, err)
+			defer client.Close()
+			held = append(held, mustAcquire(t, client, string(id), lock.Options{}))
+		}
+		time.Sleep(10 * time.Second)
+		c.stop(leader)
+		time.Sleep(10 * time.Second)
+		for _, l := range held {
+			require.NoError(t, l.Err())
+			require.NoError(t, l.Release(t.Context()))
+		}
+	})
+}

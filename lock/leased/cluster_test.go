@@ -28,6 +28,7 @@ type cluster struct {
 	ids      []coterie.NodeID
 	journals map[coterie.NodeID]*host.MemoryJournal
 	folders  map[coterie.NodeID]coterie.Snapshots
+	indirect bool // clients ask a follower
 
 	mu     sync.Mutex // guards what follows
 	nodes  map[coterie.NodeID]*raft.Node
@@ -35,14 +36,20 @@ type cluster struct {
 	joined map[coterie.NodeID]coterie.Transport
 }
 
-// bubble runs f with a cluster of n nodes within a bubble.
+// bubble runs f with a cluster of n nodes within a bubble. It runs f again with clients that ask only followers.
 func bubble(t *testing.T, n int, f func(t *testing.T, c *cluster)) {
+	t.Helper()
+	t.Run("leader", func(t *testing.T) { runCluster(t, n, false, f) })
+	t.Run("follower", func(t *testing.T) { runCluster(t, max(n, 2), true, f) })
+}
+
+func runCluster(t *testing.T, n int, indirect bool, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{
 			t: t, network: transport.NewNetwork(transport.NetworkConfig{}), journals: map[coterie.NodeID]*host.MemoryJournal{},
 			folders: map[coterie.NodeID]coterie.Snapshots{}, nodes: map[coterie.NodeID]*raft.Node{}, stores: map[coterie.NodeID]*kv.Store{},
-			joined: map[coterie.NodeID]coterie.Transport{},
+			joined: map[coterie.NodeID]coterie.Transport{}, indirect: indirect,
 		}
 		for i := range n {
 			id := coterie.NodeID(rune('a' + i))
@@ -148,6 +155,13 @@ func (f *follower) reach(ctx context.Context) (consensus.Replica, error) {
 	node, store := f.c.leading()
 	if node == nil {
 		return nil, &coterie.NotLeaderError{}
+	}
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	for _, id := range f.c.ids {
+		if other := f.c.nodes[id]; f.c.indirect && other != nil && other != node {
+			return kv.Watchable(other, f.c.stores[id]), nil
+		}
 	}
 	return kv.Watchable(node, store), nil
 }

@@ -29,9 +29,9 @@ type Config struct {
 	CommandKey func(command []byte) []byte
 	QueryKey   func(query []byte) []byte
 
-	// Master decides on the configurations: a Replica of a Master. It should find its leader, as the result of
-	// consensus.Dial does. A Replica that refuses commands while another one leads gets no reports from this node,
-	// above all about a learner that has caught up. Without a Master, call Configure.
+	// Master decides on the configurations: a Replica of a Master. It must reach its leader, as the result of
+	// consensus.Dial and a node that can forward do. A Replica that refuses commands while another one leads gets no
+	// reports from this node, above all about a learner that has caught up. Without a Master, call Configure.
 	Master coterie.Replica
 	Poll   time.Duration // how often the master is asked for a new view; default 250 ms
 	Join   bool          // ask the master to let this node in whenever the view lacks it

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/mailbox"
 	"github.com/coterie-go/coterie/replication/internal/fragment"
 	"github.com/coterie-go/coterie/transport/host"
@@ -460,7 +461,7 @@ func Join(ctx context.Context, master coterie.Replica, id coterie.NodeID) (Decis
 }
 
 func command(ctx context.Context, master coterie.Replica, d decree) (Decision, error) {
-	result, err := master.Propose(ctx, d.encode())
+	result, err := master.Propose(callopt.Forward(ctx), d.encode())
 	if err != nil {
 		return Decision{}, err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/mailbox"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -323,7 +324,7 @@ func ProposeView(ctx context.Context, m Master, c Change) (View, error) {
 		return View{}, errors.New("primarybackup: View.Epoch is 0")
 	}
 	c.View = c.View.sorted()
-	answer, err := m.Propose(ctx, c.encode())
+	answer, err := m.Propose(callopt.Forward(ctx), c.encode())
 	if err != nil {
 		return View{}, err
 	}

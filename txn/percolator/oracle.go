@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn/internal/codec"
 )
@@ -41,7 +42,7 @@ type Oracle struct {
 	last, bound uint64        // the times above last and up to bound are unused
 }
 
-// NewOracle returns an oracle on a replica whose state machine is an [OracleState]. The replica may be a node of this
+// NewOracle returns an oracle on a replica whose state machine is an [OracleState]. The replica may be any node of this
 // process, or the result of consensus.Dial.
 func NewOracle(replica coterie.Replica) *Oracle {
 	return &Oracle{replica: replica, turn: make(chan struct{}, 1)}
@@ -74,7 +75,7 @@ func (o *Oracle) confirm(ctx context.Context) error {
 			return err
 		}
 	}
-	bound, err := decodeBound(o.replica.Propose(ctx, []byte{format}))
+	bound, err := decodeBound(o.replica.Propose(callopt.Forward(ctx), []byte{format}))
 	if err != nil {
 		return err
 	}
