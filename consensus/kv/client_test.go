@@ -34,6 +34,8 @@ func bubble(t *testing.T, f func(t *testing.T, node *raft.Node, s *Store)) {
 	}
 }
 
+const sessionTTL = 5 * time.Minute
+
 // startNodes starts a cluster, and returns its only node or a follower.
 func startNodes(t *testing.T, ids ...coterie.NodeID) (*raft.Node, *Store) {
 	t.Helper()
@@ -47,7 +49,8 @@ func startNodes(t *testing.T, ids ...coterie.NodeID) (*raft.Node, *Store) {
 		joined := network.Join(id)
 		mux := transport.NewMux(joined)
 		node, err := raft.Start(raft.Config{
-			ID: id, Voters: voters, StateMachine: s, Transport: mux.Channel(0), Driver: consensus.Config{Forward: mux.Channel(1)},
+			ID: id, Voters: voters, StateMachine: s, Transport: mux.Channel(0),
+			Driver:  consensus.Config{Forward: mux.Channel(1), SessionTTL: sessionTTL},
 			Journal: &host.MemoryJournal{}, Snapshots: &host.MemorySnapshots{}, ElectionTimeout: time.Second,
 		})
 		require.NoError(t, err)
@@ -213,7 +216,8 @@ func TestWatch(t *testing.T) {
 			}
 			require.Error(t, ctx.Err())
 			require.NoError(t, c.Compact(t.Context(), 10))
-			synctest.Wait() // a follower serves the old revisions until it has applied the compaction
+			_, err := c.Status(t.Context()) // a follower serves the old revisions until it has applied the compaction
+			require.NoError(t, err)
 			for _, err := range c.Watch(t.Context(), Prefix(""), 10) {
 				require.ErrorIs(t, err, ErrCompacted)
 			}
@@ -365,7 +369,7 @@ func TestClientOpensAnotherSession(t *testing.T) {
 		c := newClient(t, node)
 		_, err := c.Put(t.Context(), "a", nil)
 		require.NoError(t, err)
-		time.Sleep(2 * time.Hour)
+		time.Sleep(2 * sessionTTL)
 		_, err = c.Put(t.Context(), "a", nil)
 		require.NoError(t, err)
 		k, err := c.Get(t.Context(), "a")

@@ -475,7 +475,9 @@ func TestCloseLosesWhatIsHeld(t *testing.T) {
 			waiting <- err
 		}()
 		synctest.Wait()
-		go a.Close()
+		var closing sync.WaitGroup
+		defer closing.Wait()
+		closing.Go(func() { _ = a.Close() })
 		require.ErrorIs(t, <-waiting, coterie.ErrClosed)
 		<-l.Lost()
 		begin := time.Now()
