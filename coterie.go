@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// NodeID names a node for ever. A restarted node keeps its NodeID. A node whose disk was wiped must get a new NodeID,
-// because it has forgotten its promises.
+// NodeID names a node for ever. A restarted node keeps its NodeID. A node whose disk was wiped has forgotten its
+// promises, so it needs a new NodeID unless its protocol notices the loss. A Raft node notices it and keeps its NodeID.
+// docs/operations.md has the rule of each protocol, under "Lost disks in other groups".
 type NodeID string
 
 // Core is one node's part of a protocol: a deterministic, single-threaded state machine. It does no I/O, starts no

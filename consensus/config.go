@@ -3,7 +3,6 @@ package consensus
 import (
 	"errors"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -45,8 +44,7 @@ type Config struct {
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close bears with one hung sync; default 10 s
 
-	bug            bug
-	forwardWarning *sync.Once // of one Driver, see warnOfForward
+	bug bug
 }
 
 func (c Config) withDefaults() Config {
@@ -71,7 +69,6 @@ func (c Config) withDefaults() Config {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
-	c.forwardWarning = new(sync.Once)
 	return c
 }
 

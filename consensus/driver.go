@@ -35,6 +35,8 @@ type Driver[C Core] struct {
 	own     []io.Closer      // what StartNode opened, to be closed in order
 	unwatch func()           // ends the reports of closed connections
 
+	forwardWarning sync.Once // see warnOfForward
+
 	calls   calls
 	waiters sync.Pool  // of *waiter
 	mu      sync.Mutex // guards desk and refusal
@@ -131,10 +133,7 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 		return nil, errors.Join(err, d.host.Close())
 	}
 	if cfg.Forward != nil {
-		if d.forward, err = newForwarder(cfg.Forward, d); err != nil {
-			d.stopping.Store(true)
-			return nil, errors.Join(err, d.host.Close())
-		}
+		d.forward = newForwarder(cfg.Forward, d)
 	}
 	d.unwatch = d.watchPeers(core)
 	d.wg.Go(d.apply)

@@ -15,7 +15,7 @@ import (
 
 // forwarder passes the requests of a Session on to the leader, from a node that does not lead. That is safe, because
 // the replicas apply each command of a session once, by however many ways it arrives. A request without a session stays
-// with its caller, whose error names the leader.
+// with its caller, whose error names the leader, unless its context comes from callopt.Forward.
 //
 // The forwarder makes its endpoint for the first call or payload, because most groups of a large process are idle.
 type forwarder struct {
@@ -50,10 +50,10 @@ var (
 )
 
 // newForwarder takes over a transport: it serves the replica to the other nodes on it.
-func newForwarder(t coterie.Transport, replica Replica) (*forwarder, error) {
+func newForwarder(t coterie.Transport, replica Replica) *forwarder {
 	f := &forwarder{link: t, replica: replica}
 	t.Receive(f.receive)
-	return f, nil
+	return f
 }
 
 // relay is the transport of the endpoint. Its Receive may be called within the handler of the transport below.
@@ -183,7 +183,7 @@ func (d *Driver[C]) passOn(ctx context.Context, refused error, a ask) ([]byte, e
 
 // warnOfForward logs once why calls do not reach the leader. A call without a deadline would return no error.
 func (d *Driver[C]) warnOfForward(leader coterie.NodeID, cause error) {
-	d.cfg.forwardWarning.Do(func() {
+	d.forwardWarning.Do(func() {
 		d.cfg.Log.Warn("consensus: calls of sessions wait until this node leads", "node", d.id, "leader", leader, "err", cause)
 	})
 }

@@ -40,8 +40,8 @@ type Config struct {
 	TLS *transport.Identity
 	// Listen is where to accept the other nodes, if not at the node's own address in Voters.
 	Listen string
-	// Transport is used instead of TCP at the addresses; the node does not close it. If it has a method SetPeer(id,
-	// address), it gets the members' addresses.
+	// Transport is used instead of TCP at the addresses; the node does not close it. It gets the members' addresses
+	// if transport.Locator accepts it. Unless it is a channel of a transport.Mux, followers need Driver.Forward to serve sessions.
 	Transport coterie.Transport
 	// Journal and Snapshots are used instead of Dir; the node does not close them.
 	Journal   coterie.Journal

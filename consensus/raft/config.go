@@ -39,8 +39,9 @@ type Config struct {
 	TLS *transport.Identity
 	// Listen is where to accept the other nodes, if not at the node's own address in Voters or Witnesses.
 	Listen string
-	// Transport is used instead of TCP at the addresses; the node does not close it. If it has a method SetPeer(id,
-	// address), it gets the members' addresses. Share one among many groups by transport.Mux.
+	// Transport is used instead of TCP at the addresses; the node does not close it. It gets the members' addresses
+	// if transport.Locator accepts it. Share one among many groups by transport.Mux. On a channel of a Mux a node can do all that
+	// it can do on its own TCP. On another Transport, followers need Driver.Forward to serve sessions.
 	Transport coterie.Transport
 	// Journal and Snapshots are used instead of Dir; the node does not close them. Share one wal.Log among many groups
 	// by its streams.

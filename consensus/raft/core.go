@@ -88,7 +88,7 @@ type Core struct {
 	arrivals   arrivals        // how the learners came to their addresses
 	founder    founder         // while the log is empty
 	recovery   *recovery       // nil unless UnsafeRecover is in progress
-	renamed    bool            // UnsafeRecover has made a new cluster since this node started
+	parting    *parting        // nil unless UnsafeRecover has made a new cluster since this node started
 
 	peers      *greeting.Peers // what the members say of themselves
 	expelled   bool            // a leader has said that this node is no member

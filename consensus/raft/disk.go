@@ -89,6 +89,9 @@ func (c *Core) askUnsure() {
 		c.send(id, &m)
 	}
 	c.unsure = c.unsure[:0]
+	if c.electionDue != never {
+		c.electionDue = c.now + c.timeout // this is one more round trip
+	}
 }
 
 // checkDisk looks at the answer of a peer whose disk is lost, or was. It reports whether the answer counts for anything.

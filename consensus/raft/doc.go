@@ -42,8 +42,12 @@
 // A cluster has a random identity, which every message and every folder names. A node refuses another cluster and logs both
 // identities, for example when an address is wrong. These ways lead to one cluster:
 //   - To grow, start the new node with Config.Join and an empty folder, then call AddLearner and Promote. Another list of
-//     Voters on a node that has data changes nothing; on nodes without data it begins a second cluster.
+//     Voters on a node that has data changes nothing; on nodes without data it can begin a second cluster.
 //   - After the loss of a majority, UnsafeRecover makes a new cluster of the voters that it names.
+//
+// A node with an empty folder asks the other Config.Voters before it founds a cluster. If one of them has a cluster that lists the
+// node, the node waits for the data of that cluster. If that cluster does not list the node, the node waits while that voter
+// answers, and at most ten election time-outs longer. A silent voter delays nothing: a majority of empty Voters founds a cluster.
 //
 // A cluster of release 1 gets an identity when all its members run a newer version. Until then nodes write only what
 // release 1 reads, so that each of them can go back.
@@ -54,6 +58,7 @@
 //	lost disks                         TestWritesSurviveAWipedDisk, TestOlderCopyIsRecognised
 //	pre-vote and check-quorum          TestRejoiningNodeDoesNotDisturb, TestLeaderWithoutQuorumResigns
 //	leadership transfer                TestTransferMovesLeadership
+//	fit successors and voters          TestLoadingNodeDoesNotLead, TestLearnerIsPromotedWhenItHasApplied
 //	learners, promotion                TestLearnerIsPromotedWhenCaughtUp
 //	changes that prove themselves      TestNewVoterMustAnswer, TestChangeNeedsAMajorityThatAnswers
 //	witnesses                          TestWitnessVotesWithoutData, TestWitnessDiskCountsForNothingOnAVoter
@@ -72,7 +77,8 @@
 //	trace of every event               TestTraceTellsEveryEvent
 //	exactly-once sessions              TestNodeSessionAppliesOnce
 //
-// TestSwarm checks the invariants of the paper's figure 3 after every event of thousands of simulated runs.
+// TestSwarm checks the invariants of the paper's figure 3 after every event of thousands of simulated runs. It also bounds the
+// time to the next commit after a lasting fault, on slow links and disks.
 //
 // # Memory
 //

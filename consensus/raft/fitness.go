@@ -20,7 +20,7 @@ func (c *Core) measure(p *peer, m *message) {
 		p.current = p.match >= p.goal
 		p.goal, p.goalIn = c.committed, c.lead.round+1
 	}
-	applied := m.index // of a witness, and of a node of release 1 or 2
+	applied := m.index // a witness applies nothing, and a node of release 1 or 2 does not report it
 	if m.hint > 0 {
 		applied = m.hint - 1
 	}
@@ -59,8 +59,8 @@ func (p *pace) note(now instant, peer, leader uint64) {
 	}
 }
 
-// furthest returns the other fit voter with the longest log, "" if there is none. Of two with one log it returns the voter
-// that has answered last.
+// furthest returns the other fit voter with the longest log, "" if there is none. Among equal logs the newest answer
+// decides.
 func (c *Core) furthest() coterie.NodeID {
 	var best *peer
 	for _, p := range c.lead.peers {

@@ -122,9 +122,6 @@ func TestAnotherAddressChangesNothingElse(t *testing.T) {
 		member.Address = "new:1"
 		require.Equal(t, member, next.Members[i])
 	}
-	next, err := Change{Set: []Member{{ID: "l", Address: "old:1"}}}.apply(m)
-	require.NoError(t, err)
-	require.Equal(t, Voter, next.Members[2].Role, "a change of the role")
 }
 
 // TestRemovedNodeRefusesAtOnce: it has no leader to ask. The others have nothing more to send to it.

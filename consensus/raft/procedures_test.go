@@ -1,7 +1,10 @@
 package raft_test
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,16 +43,66 @@ func TestProcedureMakeCertificates(t *testing.T) {
 	}
 }
 
-// startAll starts a cluster of three nodes that has counted to 5.
-func startAll(ctx context.Context, t *testing.T) *nodes {
-	c := newNodes(t, "a", "b", "c")
-	for _, id := range []coterie.NodeID{"a", "b", "c"} {
-		c.start(c.config(id, "a", "b", "c"))
-	}
-	require.Equal(t, "5", c.add(ctx, 5))
-	c.awaitCounted(ctx)
-	return c
+// bulky is a counter whose snapshot needs several messages.
+type bulky struct{ counter }
+
+const padding = 1 << 20 // bytes
+
+func (b *bulky) Snapshot() (func(io.Writer) error, error) {
+	write, err := b.counter.Snapshot()
+	return func(w io.Writer) error {
+		_, err := w.Write(make([]byte, padding))
+		return cmp.Or(err, write(w))
+	}, err
 }
+
+func (b *bulky) Restore(r io.Reader) error {
+	_, err := io.CopyN(io.Discard, r, padding)
+	return cmp.Or(err, b.counter.Restore(r))
+}
+
+// procedure runs steps on a cluster that has counted to 5. It does so twice: with a few small entries, and with more data than
+// one message holds and than the log keeps.
+func procedure(t *testing.T, ids []coterie.NodeID, steps func(ctx context.Context, t *testing.T, c *nodes)) {
+	t.Helper()
+	t.Parallel()
+	for _, size := range []string{"small", "large"} {
+		t.Run(size, func(t *testing.T) {
+			t.Parallel()
+			ctx, c := testContext(t), newNodes(t, ids...)
+			if size == "large" {
+				c.change = func(cfg *raft.Config) { cfg.StateMachine, cfg.TrailingEntries = &bulky{}, -1 }
+			}
+			for _, id := range ids {
+				c.start(c.config(id, ids...))
+			}
+			require.Equal(t, "5", c.addOnce(ctx, 5))
+			c.awaitCounted(ctx)
+			if size == "large" {
+				c.fill(ctx)
+			}
+			steps(ctx, t, c)
+		})
+	}
+}
+
+// fill makes a snapshot take the place of the log on every node, and writes a log of several messages behind it.
+func (c *nodes) fill(ctx context.Context) {
+	c.t.Helper()
+	for id, n := range c.running {
+		c.awaitApplied(ctx, id)
+		require.NoError(c.t, n.Snapshot(ctx))
+		require.Greater(c.t, n.Metrics().FirstIndex, uint64(1))
+	}
+	session, err := c.running["a"].NewSession(ctx)
+	require.NoError(c.t, err)
+	for range 2 {
+		_, err := session.Propose(ctx, []byte("0"+strings.Repeat(" ", 300<<10)))
+		require.NoError(c.t, err)
+	}
+}
+
+var three = []coterie.NodeID{"a", "b", "c"}
 
 // join starts a node with an empty folder that waits to be added.
 func (c *nodes) join(id coterie.NodeID, members ...coterie.NodeID) {
@@ -81,92 +134,87 @@ func (c *nodes) awaitApplied(ctx context.Context, id coterie.NodeID) {
 }
 
 func TestProcedureGrowAndShrink(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	c := startAll(ctx, t)
-	c.join("d", "a", "b", "c")
-	c.set(ctx, "d")
-	c.awaitApplied(ctx, "d")
-	c.admin(ctx, func(n *raft.Node) error { return n.Remove(ctx, "d") })
-	c.stop("d")
-	require.Equal(t, "6", c.add(ctx, 1))
+	procedure(t, three, func(ctx context.Context, t *testing.T, c *nodes) {
+		c.join("d", "a", "b", "c")
+		c.set(ctx, "d")
+		c.awaitApplied(ctx, "d")
+		c.admin(ctx, func(n *raft.Node) error { return n.Remove(ctx, "d") })
+		c.stop("d")
+		require.Equal(t, "6", c.add(ctx, 1))
+	})
 }
 
 func TestProcedureReplaceADeadNode(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	c := startAll(ctx, t)
-	c.stop("c")
-	require.NoError(t, os.RemoveAll(c.config("c", "a", "b", "c").Dir))
-	c.start(c.config("c", "a", "b", "c")) // the name stays
-	c.awaitApplied(ctx, "c")
-	require.Equal(t, "6", c.add(ctx, 1))
-	c.stop("c")
-	c.join("d", "a", "b") // a new name
-	c.set(ctx, "d")
-	c.admin(ctx, func(n *raft.Node) error { return n.Remove(ctx, "c") })
-	c.stop("a")
-	require.Equal(t, "7", c.add(ctx, 1))
+	procedure(t, three, func(ctx context.Context, t *testing.T, c *nodes) {
+		c.stop("c")
+		require.NoError(t, os.RemoveAll(c.config("c", "a", "b", "c").Dir))
+		cfg := c.config("c", "a", "b") // the name stays
+		cfg.Join = true
+		c.start(cfg)
+		c.awaitApplied(ctx, "c")
+		require.Equal(t, "6", c.add(ctx, 1))
+		c.stop("c")
+		c.join("d", "a", "b") // a new name
+		c.set(ctx, "d")
+		c.admin(ctx, func(n *raft.Node) error { return n.Remove(ctx, "c") })
+		c.stop("a")
+		require.Equal(t, "7", c.add(ctx, 1))
+	})
 }
 
 func TestProcedureMoveANode(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	c := startAll(ctx, t)
-	c.stop("b")
-	c.address["b"] = freeAddress(t)
-	c.set(ctx, "b")
-	c.start(c.config("b", "a", "b", "c"))
-	c.awaitApplied(ctx, "b")
+	procedure(t, three, func(ctx context.Context, t *testing.T, c *nodes) {
+		c.stop("b")
+		c.address["b"] = freeAddress(t)
+		c.admin(ctx, func(n *raft.Node) error { return n.Move(ctx, "b", c.address["b"]) })
+		c.start(c.config("b", "a", "b", "c"))
+		c.awaitApplied(ctx, "b")
+	})
 }
 
-func TestProcedureBackUpAndRestore(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	c := startAll(ctx, t)
-	c.awaitApplied(ctx, "a")
-	require.NoError(t, c.running["a"].Snapshot(ctx))
-	c.stop("a")
-	backup := t.TempDir()
-	dir := c.config("a", "a", "b", "c").Dir
-	require.NoError(t, os.CopyFS(filepath.Join(backup, "a"), os.DirFS(dir)))
-	c.start(c.config("a", "a", "b", "c"))
-	require.Equal(t, "105", c.add(ctx, 100)) // not in the backup
-	for _, id := range []coterie.NodeID{"a", "b", "c"} {
-		c.stop(id)
-		require.NoError(t, os.RemoveAll(c.config(id, "a", "b", "c").Dir))
-	}
-	require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join(backup, "a"))))
-	a := c.start(c.config("a", "a", "b", "c"))
-	require.NoError(t, a.UnsafeRecover(ctx, "a"))
-	for _, id := range []coterie.NodeID{"b", "c"} {
-		c.join(id, "a")
-		c.set(ctx, id)
-	}
-	require.Equal(t, "6", c.add(ctx, 1))
-	c.stop("a")
-	require.Equal(t, "7", c.add(ctx, 1))
+func TestProcedureRestoreFromACopiedFolder(t *testing.T) {
+	procedure(t, three, func(ctx context.Context, t *testing.T, c *nodes) {
+		c.awaitApplied(ctx, "a")
+		c.stop("a")
+		backup := t.TempDir()
+		dir := c.config("a", "a", "b", "c").Dir
+		require.NoError(t, os.CopyFS(filepath.Join(backup, "a"), os.DirFS(dir)))
+		c.start(c.config("a", "a", "b", "c"))
+		require.Equal(t, "105", c.add(ctx, 100)) // not in the backup
+		for _, id := range []coterie.NodeID{"a", "b", "c"} {
+			c.stop(id)
+			require.NoError(t, os.RemoveAll(c.config(id, "a", "b", "c").Dir))
+		}
+		require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join(backup, "a"))))
+		a := c.start(c.config("a", "a", "b", "c"))
+		require.NoError(t, a.UnsafeRecover(ctx, "a"))
+		for _, id := range []coterie.NodeID{"b", "c"} {
+			c.join(id, "a")
+			c.set(ctx, id)
+		}
+		require.Equal(t, "6", c.add(ctx, 1))
+		c.stop("a")
+		require.Equal(t, "7", c.add(ctx, 1))
+	})
 }
 
 func TestProcedureRecoverFromALostMajority(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	c := newNodes(t, "a", "b", "c", "d", "e")
-	all := []coterie.NodeID{"a", "b", "c", "d", "e"}
-	for _, id := range all {
-		c.start(c.config(id, all...))
-	}
-	require.Equal(t, "5", c.add(ctx, 5))
-	c.awaitCounted(ctx)
-	c.awaitApplied(ctx, "a")
-	c.awaitApplied(ctx, "b")
-	for _, id := range []coterie.NodeID{"c", "d", "e"} {
-		c.stop(id)
-	}
-	require.Eventually(t, func() bool { return c.running["a"].UnsafeRecover(ctx, "a", "b") == nil }, time.Minute, 10*time.Millisecond)
-	session, err := c.running["a"].NewSession(ctx)
-	require.NoError(t, err)
-	result, err := session.Propose(ctx, []byte("1"))
-	require.NoError(t, err)
-	require.Equal(t, "6", string(result))
+	procedure(t, []coterie.NodeID{"a", "b", "c", "d", "e"}, func(ctx context.Context, t *testing.T, c *nodes) {
+		c.awaitApplied(ctx, "a")
+		c.awaitApplied(ctx, "b")
+		for _, id := range []coterie.NodeID{"c", "d", "e"} {
+			c.stop(id)
+		}
+		require.Eventually(t, func() bool {
+			err := c.running["a"].UnsafeRecover(ctx, "a", "b")
+			if errors.Is(err, raft.ErrInvalidChange) {
+				err = c.running["b"].UnsafeRecover(ctx, "a", "b")
+			}
+			return err == nil
+		}, time.Minute, 10*time.Millisecond)
+		c.join("f", "a", "b")
+		c.set(ctx, "f")
+		c.awaitApplied(ctx, "f")
+		require.Equal(t, "6", c.addOnce(ctx, 1))
+	})
 }

@@ -32,6 +32,9 @@ type recovery struct {
 	askAt, deadline instant
 }
 
+// parting is the last entry of the former cluster in the log of a node that has recovered.
+type parting struct{ group, index, term uint64 }
+
 // survivor is the last answer of a voter that the call names.
 type survivor struct {
 	id    coterie.NodeID
@@ -51,17 +54,18 @@ type survivor struct {
 //
 // The node first asks the other voters, for at most five election time-outs. These errors mean that nothing has changed:
 //   - coterie.ErrNoQuorum names the voters that do not answer.
-//   - ErrInvalidChange names a voter with newer entries, on which the call belongs, or too many voters with empty disks.
+//   - ErrInvalidChange names a node with newer entries, on which the call belongs, or too many voters with empty disks.
 //   - ErrBusy says that the cluster has a leader, or that another recovery is in progress.
 //
 // The result is nil once the voters have a leader; a node that names only itself leads at once. If a voter fails in between, the
-// error is coterie.ErrUnknownOutcome: repeat the call. A repeated call is harmless.
+// error is coterie.ErrUnknownOutcome: repeat the call on the same node. A repeated call loses no entry. It changes nothing while
+// the same voters have a leader, with one exception. A single voter that has restarted may run on a copy of its folder, so it draws
+// another identity. It must then add its learners again.
 func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()
 	next, err := c.survivors(voters)
-	leads := c.lead != nil && !c.lead.alone && c.now < c.lead.contact.At+c.cfg.ElectionTimeout
-	if err == nil && (c.recovery != nil || leads && !c.recovered(next)) {
+	if err == nil && (c.recovery != nil || c.leadsMajority() && !c.recovered(next)) {
 		err = ErrBusy
 	}
 	if err != nil {
@@ -102,14 +106,19 @@ func (c *Core) survivors(voters []coterie.NodeID) (next Membership, err error) {
 	return next, nil
 }
 
-// recovered reports whether an earlier call has made these voters a cluster, and the cluster has a leader. A single voter that
-// has restarted since then recovers again: its folder may be a copy, which needs an identity of its own.
+// recovered reports whether an earlier call has made these voters a cluster, and the cluster has a leader.
 func (c *Core) recovered(next Membership) bool {
-	return c.led() && (c.renamed || c.folder.former != 0 && len(next.Members) > 1) && slices.Equal(c.conf.Voters(), next.Voters())
+	return c.led() && (c.parting != nil || c.folder.former != 0 && len(next.Members) > 1) && slices.Equal(c.conf.Voters(), next.Voters())
 }
 
 // led reports whether this node leads, or has heard a leader lately.
 func (c *Core) led() bool { return c.leader != "" && c.protectsLeader() }
+
+// leadsMajority reports whether other voters have confirmed this leader lately. Answers from lost disks can keep a leader in its
+// place, but they confirm nothing.
+func (c *Core) leadsMajority() bool {
+	return c.lead != nil && !c.lead.alone && c.now < c.lead.contact.At+c.cfg.ElectionTimeout
+}
 
 // proceedRecovery does what is due in a recovery.
 func (c *Core) proceedRecovery() {
@@ -156,11 +165,12 @@ func (c *Core) obstacle() error {
 	case r.decided && len(r.others) > 0 && !c.led():
 		return fmt.Errorf("raft: recovery: the voters have not elected a leader yet; repeat the call: %w", coterie.ErrUnknownOutcome)
 	case len(silent) > 0:
-		return fmt.Errorf("raft: recovery: %v do not answer; start them, or leave them out: %w", silent, coterie.ErrNoQuorum)
-	case r.decided, c.recovered(r.next), c.lead != nil && c.lead.alone:
+		return fmt.Errorf("raft: recovery: %v do not answer; start them, or leave them out; "+
+			"a node that has missed an earlier recovery needs Config.Join and an empty folder: %w", silent, coterie.ErrNoQuorum)
+	case r.decided, c.recovered(r.next), c.lead != nil && !c.leadsMajority():
 		return nil
 	case c.led():
-		return fmt.Errorf("%w: the cluster has a leader, %s", ErrBusy, c.leader)
+		return fmt.Errorf("%w: the cluster has a leader, %s; if it cannot commit, recover on that node", ErrBusy, c.leader)
 	case len(busy) > 0:
 		return fmt.Errorf("%w: %v have a leader, recover too, or run an earlier release and have newer entries", ErrBusy, busy)
 	}
@@ -171,6 +181,9 @@ func (c *Core) obstacle() error {
 func (c *Core) decide() error {
 	r := c.recovery
 	if !c.recovered(r.next) {
+		if id := c.heldBack(); id != "" {
+			return fmt.Errorf("%w: %s has an empty folder, but %s belongs to a cluster; recover on %[3]s", ErrInvalidChange, c.cfg.ID, id)
+		}
 		var lost []coterie.NodeID
 		for _, s := range r.others {
 			if s.lost {
@@ -180,11 +193,12 @@ func (c *Core) decide() error {
 		if 2*len(lost) > len(r.next.Members) { // they would vote for no node, see disk.go
 			return fmt.Errorf("%w: %v have empty or older disks; leave them out, and add them afterwards", ErrInvalidChange, lost)
 		}
+		c.parting = &parting{c.group(), c.log.last(), c.log.lastTerm()}
 		c.renameCluster(&r.next)
 		// A term that no lost node has reached, so that none of its entries is taken for one of this.
 		c.becomeFollower(c.term+recoveryTerms, "")
 		c.appendLoose(consensus.Entry{Term: c.term, Internal: true, Command: encodeMembership(r.next)})
-		c.heard, c.renamed = long, true
+		c.heard = long
 		for _, s := range r.others {
 			c.reclaim(s)
 		}
@@ -221,25 +235,31 @@ func (c *Core) renameCluster(next *Membership) {
 func (c *Core) survey(s survivor) {
 	groups := []uint64{c.group(), c.folder.former, s.group}
 	for i, group := range groups {
-		index, ok := c.lastOf(group)
+		last, ok := c.lastOf(group)
 		if ok && !slices.Contains(groups[:i], group) && (i == 0 || group != 0) {
-			m := message{kind: kindVote, term: c.recovery.term, pre: true, forced: true, index: index, at: c.termAt(index)}
+			m := message{kind: kindVote, term: c.recovery.term, pre: true, forced: true, index: last.index, at: last.term}
 			c.sendAs(group, s.id, &m)
 		}
 	}
 }
 
 // lastOf returns the last entry of this log that a node of a cluster can have. For a former cluster that is the entry before
-// the recovery; ok is false if a snapshot hides that entry.
-func (c *Core) lastOf(group uint64) (index uint64, ok bool) {
+// the recovery; ok is false if this node no longer knows that entry.
+func (c *Core) lastOf(group uint64) (last parting, ok bool) {
 	before := c.base.members.Identity
 	for _, conf := range c.confs {
 		if before == group && conf.Identity != group && group != 0 {
-			return conf.index - 1, true
+			return parting{group, conf.index - 1, c.termAt(conf.index - 1)}, true
 		}
 		before = conf.Identity
 	}
-	return c.log.last(), group == 0 || group == c.group() || group == c.conf.Identity
+	if group == 0 || group == c.group() || group == c.conf.Identity {
+		return parting{group, c.log.last(), c.log.lastTerm()}, true
+	}
+	if c.parting != nil && c.parting.group == group {
+		return *c.parting, true
+	}
+	return parting{}, false
 }
 
 // sendAs sends a message in the name of a cluster.
@@ -292,17 +312,17 @@ func (c *Core) hearSurvivor(from coterie.NodeID, m *message) {
 	}
 }
 
-// covers returns an error if the log of a voter has something that this log, through an index, lacks. An entry that the voter
+// covers returns an error if the log of a voter has something that this log, through its last entry, lacks. An entry that the voter
 // does not know as committed may be committed all the same. So the log of the voter must not be more up to date (§5.4.1).
-func (c *Core) covers(last uint64, voter coterie.NodeID, m *message) error {
+func (c *Core) covers(last parting, voter coterie.NodeID, m *message) error {
 	if c.recovery.decided && m.group == c.group() {
 		return nil // it may lead by now
 	}
-	if at := c.termAt(last); m.at > at || m.at == at && m.index > last {
+	if m.at > last.term || m.at == last.term && m.index > last.index {
 		return fmt.Errorf("%w: the log of %s ends with entry %d of term %d, the log of %s with entry %d of term %d; recover on %[2]s",
-			ErrInvalidChange, voter, m.index, m.at, c.cfg.ID, last, at)
+			ErrInvalidChange, voter, m.index, m.at, c.cfg.ID, last.index, last.term)
 	}
-	if m.commit > last || m.commit >= c.base.index && c.termAt(m.commit) != m.hint {
+	if m.commit > last.index || m.commit >= c.base.index && c.termAt(m.commit) != m.hint {
 		return fmt.Errorf("%w: %s has committed entry %d of term %d, which %s lacks; recover on %[2]s, and leave %[5]s out",
 			ErrInvalidChange, voter, m.commit, m.hint, c.cfg.ID)
 	}

@@ -60,6 +60,7 @@ type simOptions struct {
 	script  func(*simCluster) // more that goes wrong
 	kinds   []sim.FaultKind   // beside the usual ones
 	old     bool              // the cluster begins as one of release 1, and gets its identity on the way
+	blow    *blow             // see strike
 }
 
 // simOp is a write under way.
@@ -78,15 +79,16 @@ type simCluster struct {
 
 	foreign []coterie.NodeID // of another cluster, with the same names
 
-	inv    invariants
-	nextOp uint64
-	ops    map[uint64]simOp // proposals under way
+	inv       invariants
+	nextOp    uint64
+	lastAcked uint64           // the newest write that a client knows to be done
+	ops       map[uint64]simOp // proposals under way
 }
 
 func newSimCluster(o simOptions) *simCluster {
 	s := &simCluster{Cluster: swarmtest.New(o.Options), o: o, nodes: map[coterie.NodeID]*simNode{}, ops: map[uint64]simOp{}}
 	s.cfg = Config{
-		Voters: map[coterie.NodeID]string{}, ElectionTimeout: 150 * time.Millisecond,
+		Voters: map[coterie.NodeID]string{}, ElectionTimeout: swarmTimeout,
 		HeartbeatInterval: 30 * time.Millisecond, TrailingEntries: 8, SnapshotChunkBytes: 64, MaxMessageBytes: 256,
 		MaxInflightBytes: 1024,
 	}
@@ -372,6 +374,7 @@ func (s *simCluster) committed(id uint64) {
 	}
 	delete(s.ops, id)
 	s.Acked++
+	s.lastAcked = max(s.lastAcked, id)
 	o.log.Return(o.op, consistency.Answer[string]{})
 }
 

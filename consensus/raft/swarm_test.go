@@ -40,18 +40,29 @@ func drawOptions(seed uint64, nodes int) simOptions {
 }
 
 // TestSwarm runs many clusters through many climates of faults, and none may break an invariant of figure 3, lose or
-// repeat what a client was told, or stay down once the faults are over.
+// repeat what a client was told, or stay down once the faults are over. Two runs of three have slow links and disks.
+// They end with a fault that lasts, after which the time to the next commit has a bound: see strike.
 func TestSwarm(t *testing.T) {
 	for _, nodes := range []int{3, 5, 7} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			var seen Counters
-			runs, named := 0, 0
+			runs, named, blows := 0, 0, 0
 			simtest.Seeds(t, testsize.N(60, 1000), func(t *testing.T, seed uint64) {
 				o := drawOptions(seed, nodes)
 				o.old = seed%4 == 0
+				if seed%3 != 0 {
+					o.drawSlow()
+				}
 				s := newSimCluster(o)
 				if err := s.run(); err != nil {
 					t.Fatal(err)
+				}
+				if o.blow != nil {
+					if struck, err := s.strike(); err != nil {
+						t.Fatal(err)
+					} else if struck {
+						blows++
+					}
 				}
 				runs++
 				if o.old && s.inv.members().Identity != 0 {
@@ -72,6 +83,9 @@ func TestSwarm(t *testing.T) {
 			})
 			if runs < 60 {
 				return // one seed alone, or the race detector's few
+			}
+			if blows < runs/4 {
+				t.Errorf("only %d of %d runs ended with a lasting fault", blows, runs)
 			}
 			if named == 0 {
 				t.Error("no old cluster got an identity")

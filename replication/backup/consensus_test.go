@@ -42,6 +42,7 @@ func startCluster(t *testing.T, newMachine func() coterie.StateMachine, ids ...c
 	for _, id := range ids {
 		c.start(raft.Config{
 			ID: id, Voters: voters, Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), MaxCommandBytes: 4096,
+			TrailingBytes: 64 << 10,
 		})
 	}
 	t.Cleanup(func() { c.stop(ids...) })
@@ -112,6 +113,11 @@ func byClientAndByDriver(t *testing.T, test func(t *testing.T, way func(*cluster
 
 // The test follows "Back up" and "Restore" in docs/operations.md. See etcd-io/etcd#16028 for the watcher.
 func TestProcedureRestoreNeverGoesBackInNumbers(t *testing.T) {
+	t.Run("small", func(t *testing.T) { backUpAndRestore(t, 0) })
+	t.Run("more than a message holds and the log keeps", func(t *testing.T) { backUpAndRestore(t, 160) })
+}
+
+func backUpAndRestore(t *testing.T, values int) {
 	byClientAndByDriver(t, func(t *testing.T, way func(*cluster) sourceAndTarget) {
 		ctx, set, old := t.Context(), must(backup.Open(t.TempDir())), startKV(t, "a", "b", "c")
 		lock := func(c *cluster) (lease, revision uint64, key string) {
@@ -119,6 +125,14 @@ func TestProcedureRestoreNeverGoesBackInNumbers(t *testing.T) {
 			lease = must(client.Grant(ctx, time.Minute))
 			result := must(client.Txn(ctx, kv.Txn{Then: []kv.Op{kv.Put{Key: "lock/", Sequential: true, Lease: lease}}}))
 			return lease, result.Revision, result.Results[0].Key
+		}
+		client := old.client(t)
+		for i := range values {
+			must(client.Put(ctx, fmt.Sprint(i), bytes.Repeat([]byte{byte(i)}, 3500)))
+		}
+		if values > 0 {
+			require.NoError(t, old.leader().Snapshot(ctx))
+			require.Greater(t, old.leader().Metrics().FirstIndex, uint64(1))
 		}
 		lock(old)
 		id := must(set.Take(ctx, sources{"kv": way(old)}))
@@ -147,9 +161,9 @@ func TestProcedureRestoreNeverGoesBackInNumbers(t *testing.T) {
 		fresh.start(old.configs[stray])
 		settle()
 		require.Empty(t, fresh.nodes[stray].Status().Leader, "an old node cannot join")
-		require.Len(t, fresh.keys("a"), 2, "the restored lease has its TTL again")
+		require.Len(t, fresh.keys("a"), values+2, "the restored lease has its TTL again")
 		time.Sleep(time.Minute)
-		require.Empty(t, fresh.keys("a"))
+		require.Len(t, fresh.keys("a"), values)
 	})
 }
 

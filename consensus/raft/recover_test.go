@@ -1,0 +1,282 @@
+package raft
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+)
+
+// await lets time pass until the call with the id has its answer.
+func (m *member) await(id uint64) error {
+	m.g.t.Helper()
+	m.ready()
+	m.g.deliver()
+	for range 400 {
+		for _, d := range find[Done](m) {
+			if d.ID == id {
+				return d.Err
+			}
+		}
+		m.g.advance(testTimeout / 20)
+	}
+	m.g.t.Fatalf("call %d has no answer", id)
+	return nil
+}
+
+func (m *member) recover(id uint64, voters ...coterie.NodeID) error {
+	m.g.t.Helper()
+	m.UnsafeRecover(m.g.now, id, voters)
+	return m.await(id)
+}
+
+// commit makes the present leader commit a command, and waits until all have heard of it.
+func (g *group) commit(command string) {
+	g.t.Helper()
+	g.advance(3 * testTimeout)
+	for _, id := range g.ids {
+		if m := g.nodes[id]; m.role == Leader && !g.cut[id] {
+			m.propose(uint64(g.sent), command)
+			g.advance(testTimeout)
+			require.Contains(g.t, m.applied, command)
+			return
+		}
+	}
+	g.t.Fatal("no leader")
+}
+
+// bereft is a group of five with the write x. Only a and b remain.
+func bereft(t *testing.T) (g *group, a, b *member) {
+	t.Helper()
+	g = newGroup(t, 5, nil)
+	a = g.elect("a")
+	g.commit("x")
+	g.cut["c"], g.cut["d"], g.cut["e"] = true, true, true
+	return g, a, g.nodes["b"]
+}
+
+// copyDisk returns a function that restarts the node on its present disk.
+func (m *member) copyDisk() (restore func()) {
+	journal, files := slices.Clone(m.journal), maps.Clone(m.files)
+	return func() {
+		m.journal, m.files = journal, files
+		m.crash()
+	}
+}
+
+// TestRecoveredClusterGrows: the snapshot, or the first of many entries, names the identity from before the recovery.
+func TestRecoveredClusterGrows(t *testing.T) {
+	for _, snapshot := range []bool{false, true} {
+		g := newGroup(t, 3, func(c *Config) { c.MaxMessageBytes, c.MaxInflightMessages = 1, 1 })
+		a, b := g.elect("a"), g.nodes["b"]
+		g.commit("x")
+		if snapshot {
+			a.snapshot()
+		}
+		g.cut["b"], g.cut["c"] = true, true
+		g.advance(3 * testTimeout)
+		require.NoError(t, a.recover(1, "a"))
+		g.commit("y")
+		b.wipe()
+		b.cfg.Join, g.cut["b"] = true, false
+		b.crash()
+		a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "b"}}})
+		require.NoError(t, a.await(2))
+		require.Equal(t, a.group(), b.group())
+		require.Equal(t, []string{"x", "y"}, b.applied)
+	}
+}
+
+func TestRecoveryNamesASilentVoter(t *testing.T) {
+	g, a, _ := bereft(t)
+	g.advance(3 * testTimeout)
+	former, last := a.group(), a.log.last()
+	err := a.recover(1, "a", "b", "c")
+	require.ErrorIs(t, err, coterie.ErrNoQuorum)
+	require.ErrorContains(t, err, "[c] do not answer")
+	require.Equal(t, former, a.group())
+	require.Equal(t, last, a.log.last())
+}
+
+// TestRecoveryRefusesADeposedLeader: a has the longest log, but b has a write that a lacks. After a restart b does not even know
+// that the write is committed.
+func TestRecoveryRefusesADeposedLeader(t *testing.T) {
+	g := newGroup(t, 5, nil)
+	a, b := g.elect("a"), g.nodes["b"]
+	g.cut["a"] = true
+	for i := range 20 {
+		a.propose(uint64(i+1), "never committed")
+	}
+	g.commit("x")
+	g.cut = map[coterie.NodeID]bool{"c": true, "d": true, "e": true}
+	b.crash()
+	g.advance(3 * testTimeout)
+	require.Greater(t, a.log.last(), b.log.last())
+	err := a.recover(1, "a", "b")
+	require.ErrorIs(t, err, ErrInvalidChange)
+	require.ErrorContains(t, err, "recover on b")
+	require.NoError(t, b.recover(2, "a", "b"))
+	g.commit("y")
+	require.Equal(t, []string{"x", "y"}, a.applied)
+}
+
+// TestRecoveryComparesCommittedEntries: as in figure 8, the log with the newer last term can lack a committed entry.
+func TestRecoveryComparesCommittedEntries(t *testing.T) {
+	_, a, _ := bereft(t)
+	a.recovery = &recovery{}
+	last := a.log.last()
+	require.NoError(t, a.covers(parting{index: last, term: a.term}, "b", &message{index: last, at: a.term, commit: last, hint: a.term}))
+	require.ErrorContains(t, a.covers(parting{index: last, term: a.term}, "b", &message{index: last, at: a.term - 1, commit: last, hint: a.term - 1}), "b has committed")
+}
+
+func TestRecoveryWithEmptyVoters(t *testing.T) {
+	g, a, b := bereft(t)
+	g.cut["c"] = false
+	for _, m := range []*member{b, g.nodes["c"]} {
+		m.wipe()
+		m.crash()
+	}
+	g.cut["a"] = true
+	g.advance(3 * testTimeout)
+	g.cut["a"] = false
+	require.ErrorContains(t, a.recover(1, "a", "b", "c"), "[b c] have empty or older disks")
+	require.NoError(t, a.recover(2, "a", "b"))
+	g.commit("y")
+	require.Equal(t, []string{"x", "y"}, b.applied)
+}
+
+func TestRepeatedRecoveryChangesNothing(t *testing.T) {
+	g, a, b := bereft(t)
+	g.advance(3 * testTimeout)
+	require.NoError(t, a.recover(1, "a", "b"))
+	group := a.group()
+	require.NoError(t, a.recover(2, "a", "b"))
+	require.NoError(t, b.recover(3, "a", "b"))
+	require.ErrorIs(t, b.recover(4, "b"), ErrBusy, "the cluster has a leader")
+	g.commit("y")
+	require.Equal(t, []uint64{group, group}, []uint64{a.group(), b.group()})
+}
+
+// TestInterruptedRecoveryIsRepeated: b has answered, and then hears nothing of the new identity.
+func TestInterruptedRecoveryIsRepeated(t *testing.T) {
+	g, a, b := bereft(t)
+	g.advance(3 * testTimeout)
+	g.lose = func(m mail) bool { return m.kind() == kindIntroduce }
+	require.ErrorIs(t, a.recover(1, "a", "b"), coterie.ErrUnknownOutcome)
+	require.NotEqual(t, a.group(), b.group())
+	g.lose = nil
+	a.crash()
+	require.NoError(t, a.recover(2, "a", "b"))
+	g.commit("y")
+	require.Equal(t, []string{"x", "y"}, b.applied)
+}
+
+// TestVoterThatMissedARecoveryIsBroughtIn: the others have gone on, and a snapshot hides the recovery.
+func TestVoterThatMissedARecoveryIsBroughtIn(t *testing.T) {
+	g := newGroup(t, 7, nil)
+	a, c := g.elect("a"), g.nodes["c"]
+	g.cut = map[coterie.NodeID]bool{"d": true, "e": true, "f": true, "g": true}
+	g.advance(3 * testTimeout)
+	g.lose = func(m mail) bool { return m.to == "c" && m.kind() == kindIntroduce }
+	require.ErrorIs(t, a.recover(1, "a", "b", "c"), coterie.ErrUnknownOutcome)
+	g.commit("x")
+	a.snapshot()
+	g.lose = nil
+	require.NoError(t, a.recover(2, "a", "b", "c"))
+	g.advance(3 * testTimeout)
+	require.Equal(t, []string{"x"}, c.applied)
+}
+
+// TestLeaderOfALostDiskRecovers: c is dead, and b returns at once with an empty disk. Its answers keep a in its place.
+func TestLeaderOfALostDiskRecovers(t *testing.T) {
+	g := newGroup(t, 3, nil)
+	a, b := g.elect("a"), g.nodes["b"]
+	g.commit("x")
+	g.cut["c"] = true
+	b.wipe()
+	b.crash()
+	g.advance(10 * testTimeout)
+	require.NoError(t, a.recover(1, "a", "b"))
+	g.commit("y")
+	require.Equal(t, []string{"x", "y"}, b.applied)
+}
+
+func TestEmptyNodeDoesNotRecoverBesideANodeWithData(t *testing.T) {
+	g, a, b := bereft(t)
+	b.wipe()
+	b.crash()
+	a.crash()
+	g.advance(3 * testTimeout)
+	require.ErrorContains(t, b.recover(1, "b"), "recover on a")
+}
+
+func TestTwoRecoveriesAtOnceChangeNothing(t *testing.T) {
+	g, a, b := bereft(t)
+	g.advance(3 * testTimeout)
+	former := a.group()
+	b.UnsafeRecover(g.now, 1, []coterie.NodeID{"a", "b"})
+	require.ErrorIs(t, a.recover(1, "a", "b"), ErrBusy)
+	require.Equal(t, []uint64{former, former}, []uint64{a.group(), b.group()})
+}
+
+// TestRecoveryWithAVoterOfRelease2: such a node takes the survey for an ordinary pre-vote.
+func TestRecoveryWithAVoterOfRelease2(t *testing.T) {
+	g, a, b := bereft(t)
+	g.advance(3 * testTimeout)
+	g.lose = func(x mail) bool {
+		m := x.decode()
+		if m.kind != kindVote || !m.pre || !m.forced {
+			return false
+		}
+		m.forced = false
+		g.post(mail{x.from, x.to, m.encode(nil)})
+		return true
+	}
+	require.NoError(t, a.recover(1, "a", "b"))
+	g.commit("y")
+	require.Equal(t, []string{"x", "y"}, b.applied)
+}
+
+// TestForgottenFolderNeverAnswers: a and b are restored from copies. Then b runs on its folder of the old cluster, which is far
+// ahead. With an identity the folder is refused. A folder of release 1 stops its node.
+func TestForgottenFolderNeverAnswers(t *testing.T) {
+	for _, released := range []bool{false, true} {
+		g := newGroup(t, 3, nil)
+		if released {
+			g.released()
+		}
+		a, b := g.elect("a"), g.nodes["b"]
+		restoreA, restoreB := a.copyDisk(), b.copyDisk()
+		for range 10 {
+			g.commit("old")
+		}
+		b.snapshot()
+		forgotten := b.copyDisk()
+		g.cut["a"], g.cut["c"], g.mail, g.deaf = true, true, nil, false
+		restoreA()
+		restoreB()
+		g.mail, g.cut["a"] = nil, false
+		require.NoError(t, a.recover(1, "a", "b"))
+		g.commit("new")
+		forgotten()
+		b.events = nil
+		run := func() {
+			for i := range 20 {
+				b.Read(g.now, uint64(i+1))
+				g.advance(testTimeout / 2)
+			}
+		}
+		if released {
+			require.Panics(t, run)
+		} else {
+			run()
+			require.Error(t, a.recover(2, "a", "b"))
+			require.NotEqual(t, a.group(), b.group())
+		}
+		require.Empty(t, find[consensus.ReadAt](b))
+	}
+}
