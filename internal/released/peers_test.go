@@ -201,6 +201,10 @@ func startRicart(t *testing.T, p place) (locker, error) {
 	return ricart.Start(ricart.Config{ID: p.id, Peers: three, Transport: p.transport, Journal: openLog(t, p.dir, p.id)})
 }
 
+func startRicartKeep(t *testing.T, p place) (locker, error) {
+	return ricart.Start(ricart.Config{ID: p.id, Peers: three, Transport: p.transport, Journal: openLog(t, p.dir, p.id), Keep: true})
+}
+
 func startMaekawa(t *testing.T, p place) (locker, error) {
 	return maekawa.Start(maekawa.Config{ID: p.id, Peers: three, Transport: p.transport, Journal: openLog(t, p.dir, p.id)})
 }

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"compress/gzip"
 	"errors"
+	"flag"
 	"io"
 	"os"
 	"path/filepath"
@@ -44,6 +45,26 @@ var keepers = []keeper{
 	{"wal", writeLog, checkLog},
 	{"rpc", writeCalls, checkCalls},
 	{"values", writeValues, checkValues},
+	// Release 1 has no data of the following keepers.
+	{"raft-restored", writeRestored, checkRestored},
+	{"epaxos", writeEPaxos, checkEPaxos},
+	{"mq", writeBroker, checkBroker},
+	{"config", writeSettings, checkSettings},
+	{"percolator", writeAccounts, checkAccounts},
+	{"locking", writeLocking, checkLocking},
+	{"backup", writeBackups, checkBackups},
+	{"cache", writeUnflushed, checkUnflushed},
+	{"gossip-text", writeDocument, checkDocument},
+	{"ricart-keep", writeLock(startRicartKeep), checkLock(startRicartKeep)},
+	{"mvcc-history", writeHistory, checkHistory},
+}
+
+// TestMain runs more tests at a time than a small machine has cores, because most of them wait for an election or a sync.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", "6"); err != nil {
+		panic(err)
+	}
+	m.Run()
 }
 
 // TestStoredDataOpens opens copies of all data that released versions stored.

@@ -97,7 +97,7 @@ func startSagas(t *testing.T, dir string, pay func(ctx context.Context) error) *
 			{Name: "pay", Do: func(ctx context.Context, c saga.Call) ([]byte, error) {
 				switch string(c.Input) {
 				case "poor":
-					return nil, saga.Refuse(errors.New("no money")) //nolint:staticcheck // a program written against the first release
+					return nil, saga.Refuse(errors.New("no money")) //nolint:staticcheck // a program written against release 1
 				case "slow":
 					return nil, pay(ctx)
 				}
@@ -140,8 +140,10 @@ func openStore(t *testing.T, dir string) *mvcc.Store {
 	return store
 }
 
-func writeStore(t *testing.T, dir string) {
-	store := openStore(t, dir)
+func writeStore(t *testing.T, dir string) { fillStore(t, openStore(t, dir)) }
+func checkStore(t *testing.T, dir string) { checkFilled(t, openStore(t, dir)) }
+
+func fillStore(t *testing.T, store *mvcc.Store) {
 	for i := range 300 {
 		require.NoError(t, store.Update(t.Context(), func(tx *mvcc.Tx) error {
 			return errors.Join(tx.Put(fmt.Sprintf("k%03d", i), fmt.Appendf(nil, "v%d", i)), tx.Put("last", fmt.Append(nil, i)))
@@ -150,8 +152,8 @@ func writeStore(t *testing.T, dir string) {
 	require.NoError(t, store.Update(t.Context(), func(tx *mvcc.Tx) error { return tx.Delete("k007") }))
 }
 
-func checkStore(t *testing.T, dir string) {
-	require.NoError(t, openStore(t, dir).View(t.Context(), func(tx *mvcc.Tx) error {
+func checkFilled(t *testing.T, store *mvcc.Store) {
+	require.NoError(t, store.View(t.Context(), func(tx *mvcc.Tx) error {
 		n := 0
 		for key, value := range tx.Scan("k", "l") {
 			require.Equal(t, key, fmt.Sprintf("k%03s", value[1:]))

@@ -3,7 +3,10 @@ package released
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
 	"fmt"
+	"hash"
 	"io"
 	"os"
 	"os/exec"
@@ -22,49 +25,75 @@ import (
 	"github.com/coterie-go/coterie/internal/testport"
 )
 
-const firstRelease = "358a3fa"
-
-// TestRollingUpgrade replaces the nodes of a cluster of the first release one by one while clients write. Halfway, an
-// upgraded node goes back to the old binary.
+// TestRollingUpgrade replaces the nodes of a cluster of each release one by one while clients write. Halfway, an upgraded
+// node goes back to the old binary. Each replaced node catches up by a snapshot of many messages.
 func TestRollingUpgrade(t *testing.T) {
-	source := os.Getenv("COTERIE_RELEASED_SOURCE")
-	if source == "" {
-		t.Skip("COTERIE_RELEASED_SOURCE names a checkout of " + firstRelease + "; .ci/run released makes one")
+	sources := filepath.SplitList(os.Getenv("COTERIE_RELEASED_SOURCE"))
+	if len(sources) == 0 {
+		t.Skip("COTERIE_RELEASED_SOURCE lists checkouts of the releases, as PATH does; .ci/run released makes them")
 	}
-	bin := t.TempDir()
-	older, newer := build(t, source, filepath.Join(bin, "old")), build(t, filepath.Join("..", ".."), filepath.Join(bin, "new"))
+	newer := build(t, filepath.Join("..", ".."))
+	for _, source := range sources {
+		t.Run(filepath.Base(source), func(t *testing.T) {
+			program := filepath.Join(source, "internal", "released", "testdata", "node")
+			require.NoError(t, os.MkdirAll(program, 0o755))
+			writeFile(t, program, "main.go", readFile(t, filepath.Join("testdata", "node"), "main.go"))
+			upgrade(t, build(t, source), newer)
+		})
+	}
+}
 
+func upgrade(t *testing.T, older, newer string) {
 	c := newCluster(t)
 	for _, id := range three {
 		c.start(id, older)
 	}
 	for _, id := range three {
-		c.awaitReady(id)
+		c.ask(id, "digest large/") // waits until the node serves
 	}
 	load := startLoad(t, c.clients)
+	for range 8 { // more than raft.Config.MaxInflightBytes
+		load.putLarge()
+	}
 	for _, step := range []struct {
 		id     coterie.NodeID
 		binary string
-	}{{"a", newer}, {"b", newer}, {"a", older}, {"a", newer}, {"c", newer}} {
-		c.stop(step.id)
-		load.await(100)
-		c.start(step.id, step.binary)
-		c.awaitReady(step.id)
-		load.await(100)
+		leader coterie.NodeID
+	}{
+		{"a", newer, "b"}, // an old leader sends to a new follower
+		{"b", newer, "a"},
+		{"a", older, "b"}, // a new leader sends to an old follower
+		{"a", newer, "c"},
+		{"c", newer, "a"},
+	} {
+		for tries := 1; !replace(c, load, step.id, step.binary, step.leader); tries++ {
+			require.Less(t, tries, 3, "node %s gets no snapshot from %s", step.id, step.leader)
+		}
 	}
 	load.check()
+	for _, id := range three {
+		load.checkLarge(c, id)
+	}
+}
+
+// replace restarts a node with a binary, after the given leader has compacted its log. It reports whether that leader
+// sent a snapshot: on a busy machine an election may come between.
+func replace(c *cluster, load *load, id coterie.NodeID, binary string, leader coterie.NodeID) bool {
+	c.stop(id)
+	c.elect(leader)
+	load.await(100)
+	c.ask(leader, "compact")
+	load.putLarge() // travels in the log, behind the snapshot
+	c.start(id, binary)
+	load.checkLarge(c, id)
+	load.await(100)
+	return c.ask(id, "installs") != "0" && c.ask(leader, "leader") == string(leader)
 }
 
 // build makes the node program with the library in the given checkout.
-func build(t *testing.T, source, binary string) string {
+func build(t *testing.T, source string) (binary string) {
 	t.Helper()
-	program := filepath.Join(source, "internal", "released", "testdata", "node")
-	if _, err := os.Stat(program); err != nil { // the released version has no such program
-		require.NoError(t, os.MkdirAll(program, 0o755))
-		main, err := os.ReadFile(filepath.Join("testdata", "node", "main.go"))
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(filepath.Join(program, "main.go"), main, 0o644))
-	}
+	binary = filepath.Join(t.TempDir(), "node")
 	cmd := exec.Command("go", "build", "-o", binary, "./internal/released/testdata/node")
 	cmd.Dir = source
 	out, err := cmd.CombinedOutput()
@@ -82,10 +111,10 @@ type cluster struct {
 }
 
 type process struct {
-	cmd   *exec.Cmd
-	stdin io.Closer
-	ready chan struct{}
-	log   *os.File
+	cmd     *exec.Cmd
+	stdin   io.WriteCloser
+	answers chan string // closed when the process ends
+	log     *os.File
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -115,21 +144,43 @@ func (c *cluster) start(id coterie.NodeID, binary string) {
 	require.NoError(c.t, err)
 	cmd.Stderr = log
 	require.NoError(c.t, cmd.Start())
-	p := &process{cmd: cmd, stdin: stdin, ready: make(chan struct{}), log: log}
+	p := &process{cmd: cmd, stdin: stdin, answers: make(chan string, 1), log: log}
 	c.running[id] = p
 	go func() {
-		if bufio.NewScanner(stdout).Scan() {
-			close(p.ready)
+		defer close(p.answers)
+		for lines := bufio.NewScanner(stdout); lines.Scan(); {
+			p.answers <- lines.Text()
 		}
 	}()
 }
 
-func (c *cluster) awaitReady(id coterie.NodeID) {
+// ask gives a command to the program of a node, and returns its answer.
+func (c *cluster) ask(id coterie.NodeID, command string) string {
+	p := c.running[id]
+	_, _ = fmt.Fprintln(p.stdin, command) // an ended process gives no answer, which is reported below
 	select {
-	case <-c.running[id].ready:
+	case answer, ok := <-p.answers:
+		if ok {
+			return answer
+		}
 	case <-time.After(time.Minute):
-		log, _ := os.ReadFile(c.running[id].log.Name())
-		c.t.Fatalf("node %s does not catch up within a minute:\n%s", id, log)
+	}
+	log, _ := os.ReadFile(p.log.Name())
+	c.t.Fatalf("node %s has ended, or does not answer %q within a minute:\n%s", id, command, log)
+	return ""
+}
+
+// elect makes a node the leader.
+func (c *cluster) elect(leader coterie.NodeID) {
+	retry := time.Tick(10 * time.Millisecond)
+	var last string
+	for begun := time.Now(); c.ask(leader, "leader") != string(leader); <-retry {
+		require.Less(c.t, time.Since(begun), time.Minute, "node %s does not become the leader: %s", leader, last)
+		for id := range c.running {
+			if c.ask(id, "leader") == string(id) && id != leader {
+				last = c.ask(id, "transfer "+string(leader))
+			}
+		}
 	}
 }
 
@@ -150,7 +201,9 @@ type load struct {
 	written atomic.Int64
 	stop    context.CancelFunc
 	writers sync.WaitGroup
-	wrote   [4]int // acknowledged writes of each writer
+	wrote   [4]int    // acknowledged writes of each writer
+	large   int       // values that putLarge has written
+	digest  hash.Hash // of these values
 }
 
 func startLoad(t *testing.T, addrs map[coterie.NodeID]string) *load {
@@ -160,7 +213,7 @@ func startLoad(t *testing.T, addrs map[coterie.NodeID]string) *load {
 	client, err := kv.NewClient(kv.ClientConfig{Replica: replica})
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(t.Context())
-	l := &load{t: t, client: client, stop: stop}
+	l := &load{t: t, client: client, stop: stop, digest: sha256.New()}
 	for w := range l.wrote {
 		l.writers.Go(func() {
 			for ctx.Err() == nil { // a write that began ends, so that every outcome is known
@@ -177,6 +230,21 @@ func startLoad(t *testing.T, addrs map[coterie.NodeID]string) *load {
 	}
 	t.Cleanup(func() { stop(); l.writers.Wait() })
 	return l
+}
+
+// putLarge writes a value that is longer than raft.Config.MaxMessageBytes.
+func (l *load) putLarge() {
+	value := make([]byte, 640<<10)
+	rand.Read(value)
+	_, err := l.client.Put(l.t.Context(), fmt.Sprintf("large/%03d", l.large), value)
+	require.NoError(l.t, err)
+	l.large++
+	l.digest.Write(value)
+}
+
+// checkLarge compares the large values of a node's own replica with the written values.
+func (l *load) checkLarge(c *cluster, id coterie.NodeID) {
+	require.Equal(l.t, fmt.Sprintf("%x", l.digest.Sum(nil)), c.ask(id, "digest large/"), "node %s", id)
 }
 
 // await waits for so many more writes.

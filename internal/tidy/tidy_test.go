@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -284,6 +285,22 @@ func TestPackagesSayWhatTheyAre(t *testing.T) {
 		runnable := slices.ContainsFunc(doc.Examples(tests...), func(e *doc.Example) bool { return e.Output != "" || e.EmptyOutput })
 		if !runnable {
 			t.Errorf("%s: no Example with an Output comment", p.path)
+		}
+	}
+}
+
+// A reader of the documentation knows a release by its name, as in "release 1".
+func TestCommentsNameNoCommit(t *testing.T) {
+	hash := regexp.MustCompile(`\b[0-9a-f]{7}\b|\b[0-9a-f]{40}\b`)
+	for _, p := range load(t) {
+		for base, f := range p.files {
+			for _, comment := range f.Comments {
+				for _, word := range hash.FindAllString(comment.Text(), -1) {
+					if word != "ed25519" && strings.ContainsAny(word, "abcdef") && strings.ContainsAny(word, "0123456789") {
+						t.Errorf("%s/%s: a comment names commit %s; use the name from CHANGELOG.md", p.path, base, word)
+					}
+				}
+			}
 		}
 	}
 }

@@ -2,18 +2,21 @@
 //
 //	node ID DIR CLIENTS a=HOST:PORT,b=HOST:PORT,c=HOST:PORT
 //
-// It prints "ready" when it has caught up, and stops when its standard input ends.
+// It answers each line of its standard input by one line, and stops when the input ends. See answer for the commands.
+// The program must compile with every release.
 package main
 
 import (
+	"bufio"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
@@ -41,6 +44,7 @@ func run(id, dir, clients, peers string) (err error) {
 	}
 	node, err := raft.Start(raft.Config{
 		ID: coterie.NodeID(id), Voters: voters, Dir: dir, StateMachine: store, Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		TrailingEntries: -1, // a node that has missed a snapshot must receive it
 	})
 	if err != nil {
 		return err
@@ -57,19 +61,51 @@ func run(id, dir, clients, peers string) (err error) {
 		return err
 	}
 	go func() { _ = server.Serve(listener) }()
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() {
-		defer cancel()
-		_, _ = io.Copy(io.Discard, os.Stdin)
-	}()
 	client, err := kv.NewClient(kv.ClientConfig{Replica: kv.Watchable(node, store)})
 	if err != nil {
 		return err
 	}
-	if _, err := client.Status(ctx); err != nil { // a linearizable read: this node has applied all that was committed
-		return err
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		line, err := answer(context.Background(), node, client, input.Text())
+		if err != nil {
+			return fmt.Errorf("%s: %w", input.Text(), err)
+		}
+		fmt.Println(line)
 	}
-	fmt.Println("ready")
-	<-ctx.Done()
+	return nil
+}
+
+func answer(ctx context.Context, node *raft.Node, client *kv.Client, line string) (any, error) {
+	switch command, argument, _ := strings.Cut(line, " "); command {
+	case "digest": // of the values below a prefix; the read is linearizable, so the node catches up first
+		sum := sha256.New()
+		for got, err := range client.All(ctx, kv.Prefix(argument), 0) {
+			if err != nil {
+				return nil, err
+			}
+			sum.Write(got.Value)
+		}
+		return fmt.Sprintf("%x", sum.Sum(nil)), nil
+	case "transfer": // the answer is the error, because the caller tries again
+		return node.TransferLeadership(ctx, coterie.NodeID(argument)), nil
+	case "leader":
+		return node.Status().Leader, nil
+	case "compact":
+		return "done", compact(ctx, node)
+	case "installs":
+		return node.Metrics().Installs, nil
+	}
+	return nil, errors.New("unknown command")
+}
+
+// compact takes snapshots until the entries that are applied now have left the log. One snapshot may be too few, because a
+// leader keeps the log for a follower that has answered lately.
+func compact(ctx context.Context, node *raft.Node) error {
+	retry := time.Tick(200 * time.Millisecond)
+	for applied := node.Status().Applied; node.Metrics().FirstIndex <= applied; <-retry {
+		if err := node.Snapshot(ctx); err != nil && !errors.Is(err, coterie.ErrOverloaded) {
+			return err
+		}
+	}
 	return nil
 }
