@@ -87,7 +87,9 @@ func replace(c *cluster, load *load, id coterie.NodeID, binary string, leader co
 	c.start(id, binary)
 	load.checkLarge(c, id)
 	load.await(100)
-	return c.ask(id, "installs") != "0" && c.ask(leader, "leader") == string(leader)
+	installs, leads := c.ask(id, "installs"), c.ask(leader, "leader")
+	c.t.Logf("node %s has installed %s snapshots; the leader is %q", id, installs, leads)
+	return installs != "0" && leads == string(leader)
 }
 
 // build makes the node program with the library in the given checkout.

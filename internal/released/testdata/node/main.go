@@ -44,7 +44,8 @@ func run(id, dir, clients, peers string) (err error) {
 	}
 	node, err := raft.Start(raft.Config{
 		ID: coterie.NodeID(id), Voters: voters, Dir: dir, StateMachine: store, Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
-		TrailingEntries: -1, // a node that has missed a snapshot must receive it
+		// A stopped node must need a snapshot: neither the log nor the queue of the transport may hold all that it missed.
+		TrailingEntries: -1, MaxInflightMessages: 8,
 	})
 	if err != nil {
 		return err
