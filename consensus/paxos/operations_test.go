@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -245,9 +246,7 @@ func TestOldAddressWaitsUntilTheNodeHasCaughtUp(t *testing.T) {
 		n.ready()
 		for _, e := range n.events {
 			if found := addressesIn(e); found != nil {
-				for id, address := range found {
-					book[id] = address
-				}
+				maps.Insert(book, found)
 			}
 		}
 		require.Equal(t, fmt.Sprint("c:", slot), book["c"])

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -91,9 +92,9 @@ func (s *simCluster) strike() (struck bool, err error) {
 	if b.kill && b.closed {
 		s.closeConnections(leader.id)
 		if b.cuts == 0 {
-			// One election: the news of the crash, three round trips, and syncs that may each wait for another. That exceeds three
-			// time-outs only on the slowest links and disks together, where a silent crash takes longer still.
-			limit = swarmTimeout/2 + 7*b.delay + 9*b.sync
+			// One election without a split vote: the news of the crash, two rounds of votes, the first entry and the write. Under
+			// load each sync may wait for another.
+			limit = swarmTimeout/2 + 9*b.delay + 9*b.sync
 			if !s.nodes[voters[0]].core.leaderFree {
 				limit += swarmTimeout // the lease must end first
 			}
@@ -113,6 +114,31 @@ func (s *simCluster) closeConnections(dead coterie.NodeID) {
 			}
 		}
 		s.After(s.o.blow.delay, func() { n.do(func(now time.Time, c *Core) { c.Disconnected(now, dead) }) })
+	}
+}
+
+// TestKilledLeaderIsReplacedInTime runs with the default time-out of one second.
+func TestKilledLeaderIsReplacedInTime(t *testing.T) {
+	const ms = time.Millisecond
+	for _, test := range []struct{ roundTrip, sync, limit time.Duration }{
+		{ms, ms, 220 * ms}, {240 * ms, ms, 1400 * ms}, {ms, 200 * ms, 1500 * ms}, {400 * ms, 200 * ms, 3000 * ms},
+	} {
+		for seed := range uint64(20) {
+			ids := []coterie.NodeID{"a", "b", "c", "d", "e"}[:3+2*(seed%2)]
+			world := sim.Config{Seed: seed + 1, Link: sim.Link{Latency: sim.Fixed(test.roundTrip / 2)}, Disk: sim.Disk{Sync: sim.Fixed(test.sync)}}
+			w := newTown(t, world, consensus.Config{StateMachine: mass{}}, func(c *Config) { c.Seed += seed << 20 }, ids...)
+			w.elected()
+			w.run(10 * time.Second)
+			dead := w.elected()
+			w.Crash(dead)
+			w.After(test.roundTrip/2+time.Microsecond, func() {
+				for _, id := range ids {
+					_ = w.Do(id, func(now time.Time, c coterie.Core) { c.(*Core).Disconnected(now, dead) })
+				}
+			})
+			w.write(1, 1, 0)
+			require.NoError(t, w.RunUntil(func() bool { return w.written > 0 }, test.limit), "%+v", test)
+		}
 	}
 }
 

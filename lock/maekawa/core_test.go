@@ -228,7 +228,7 @@ func samples() []interface{ append([]byte) []byte } {
 func TestGoldenFormats(t *testing.T) {
 	c := arbiterCore(t)
 	all := samples()
-	first := len(all) - 2 // the formats of the first release; the others came with the exchange of lists
+	first := len(all) - 2 // the formats of release 1; the others came with the exchange of lists
 	for name, some := range map[string][]interface{ append([]byte) []byte }{
 		"testdata/formats.golden": all[:first], "testdata/lists.golden": all[first:],
 	} {
