@@ -101,7 +101,7 @@ type claim struct {
 
 // LocatePeer implements [PeerLocator].
 func (c *channel) LocatePeer(id coterie.NodeID, addresses []string, moved bool) error {
-	book := &c.mux.book
+	book := c.mux.book
 	if book.below == nil {
 		return nil
 	}

@@ -56,7 +56,7 @@ type Mux struct {
 	below  coterie.Transport
 	gather PartsSender // below, if it is one
 	events bool        // below reports events of peers
-	book   sharedBook
+	book   *sharedBook
 	once   sync.Once
 
 	mu     sync.Mutex // guards opening and closing of channels; not taken to send or receive
@@ -70,7 +70,7 @@ const muxShards = 64
 
 // NewMux takes over a transport: it sets its handler, and Close closes it.
 func NewMux(below coterie.Transport) *Mux {
-	m := &Mux{below: below, book: sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
+	m := &Mux{below: below, book: &sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
 	m.gather, _ = below.(PartsSender)
 	for i := range m.table {
 		m.table[i].Store(&map[uint64]*channel{})
