@@ -143,7 +143,10 @@ func (n *Network) linkLocked(from, to coterie.NodeID) *link {
 	}
 	l := incoming[from]
 	if l == nil {
-		l = &link{from: from, direct: n.cfg.Direct, limit: n.cfg.QueueBytes, to: n.ports[to]}
+		l = &link{from: from, direct: n.cfg.Direct, limit: n.cfg.QueueBytes}
+		if p := n.ports[to]; p != nil && !p.closed.Load() { // Close waits for deliveries, so no new one may begin
+			l.to = p
+		}
 		incoming[from] = l
 	}
 	return l
