@@ -23,7 +23,8 @@ const (
 // of a Mux implements it. The nodes of package consensus forward calls to their leader on it.
 type SideCarrier interface {
 	// Side returns the second transport, the same one until that is closed. It closes with the first transport. It takes
-	// no channel number. A Mux of release 1 or 2 drops its payloads.
+	// no channel number. A Mux of release 1 or 2 drops its payloads. A wrapper returns nil if the transport below it
+	// has no side.
 	Side() coterie.Transport
 }
 

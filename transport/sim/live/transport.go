@@ -1,6 +1,7 @@
 package live
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -11,8 +12,8 @@ import (
 	"github.com/coterie-go/coterie/internal/inlet"
 )
 
-// Transport wraps the transport of a node. The result keeps the optional methods of packages tcp and udp: SendParts, WatchPeers,
-// SetPeer, Peer and Addr. Closing it closes the wrapped transport.
+// Transport wraps the transport of a node. The result keeps the optional methods of packages tcp and udp, and of a
+// channel of a Mux: SendParts, WatchPeers, LocatePeer, SetPeer, Peer, Side and Addr. Closing it closes the wrapped transport.
 //
 // While a fault holds on a link, Send cannot return the errors of the wrapped transport. A refused message counts in Metrics.Lost.
 // When the fault ends, its delayed messages leave at once.
@@ -23,18 +24,24 @@ func (f *Faults) Transport(below coterie.Transport) coterie.Transport {
 	clear(f.implied)
 	f.mu.Unlock()
 
-	t := &faultyTransport{wrapper: wrapper{below}, faults: f, out: map[coterie.NodeID]*link{}, in: map[coterie.NodeID]*link{}}
-	for _, peer := range f.cfg.Nodes {
-		if peer != self {
-			t.out[peer] = &link{owner: t, from: self, to: peer, wake: make(chan struct{}, 1)}
-			t.in[peer] = &link{owner: t, from: peer, to: self, wake: make(chan struct{}, 1), incoming: true}
-		}
-	}
+	t := f.wrap(below)
 	if addr, ok := below.(addresser); ok {
 		return struct {
 			*faultyTransport
 			addresser
 		}{t, addr}
+	}
+	return t
+}
+
+func (f *Faults) wrap(below coterie.Transport) *faultyTransport {
+	self := below.LocalID()
+	t := &faultyTransport{wrapper: newWrapper(below), faults: f, out: map[coterie.NodeID]*link{}, in: map[coterie.NodeID]*link{}}
+	for _, peer := range f.cfg.Nodes {
+		if peer != self {
+			t.out[peer] = &link{owner: t, from: self, to: peer, wake: make(chan struct{}, 1)}
+			t.in[peer] = &link{owner: t, from: peer, to: self, wake: make(chan struct{}, 1), incoming: true}
+		}
 	}
 	return t
 }
@@ -50,6 +57,23 @@ type faultyTransport struct {
 
 	receiveMu sync.Mutex  // keeps the two copies of the handler equal
 	handler   inlet.Inlet // for delayed messages
+
+	sideMu sync.Mutex       // guards side
+	side   *faultyTransport // nil until Side has found one
+}
+
+// Side returns the side of the wrapped transport, under the same faults.
+func (t *faultyTransport) Side() coterie.Transport {
+	t.sideMu.Lock()
+	defer t.sideMu.Unlock()
+	if t.side == nil || t.side.closed.Load() {
+		below := t.wrapper.Side()
+		if below == nil {
+			return nil
+		}
+		t.side = t.faults.wrap(below)
+	}
+	return t.side
 }
 
 // quiet reports whether messages may bypass the links.
@@ -96,6 +120,11 @@ func (t *faultyTransport) Close() error {
 	for peer := range t.out {
 		t.out[peer].close()
 		t.in[peer].close()
+	}
+	t.sideMu.Lock()
+	defer t.sideMu.Unlock()
+	if t.side != nil {
+		err = errors.Join(err, t.side.Close())
 	}
 	return err
 }

@@ -228,6 +228,56 @@ func TestWrapperKeepsTheOptionalMethodsOfTCP(t *testing.T) {
 	require.Equal(t, below.Addr().String(), wrapped.Peer("a"))
 }
 
+// TestWrappersPassOnAllAddresses: by SetPeer alone a node would lose the address to fall back to.
+func TestWrappersPassOnAllAddresses(t *testing.T) {
+	for _, name := range []string{"faults", "capture"} {
+		below := &locating{Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("c")}
+		wrapped := newCluster(t, live.Config{}, "").Transport(below)
+		if name == "capture" {
+			var err error
+			wrapped, err = live.NewCapture(wrapped, live.CaptureConfig{Nodes: ids("abc")})
+			require.NoError(t, err)
+		}
+		require.NoError(t, transport.Locator(wrapped).LocatePeer("a", []string{"logged:1", "configured:1"}, false))
+		require.Equal(t, []string{"logged:1", "configured:1"}, below.addresses, name)
+		require.Nil(t, wrapped.(transport.SideCarrier).Side(), name)
+		require.NoError(t, wrapped.Close())
+	}
+}
+
+// locating notes the addresses of the last LocatePeer.
+type locating struct {
+	coterie.Transport
+	addresses []string
+}
+
+func (l *locating) LocatePeer(_ coterie.NodeID, addresses []string, _ bool) error {
+	l.addresses = addresses
+	return nil
+}
+
+func TestSideOfAWrappedChannelHasTheFaults(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, live.Config{}, "")
+		var wrapped coterie.Transport
+		for _, id := range ids("abc") {
+			channel := transport.NewMux(c.nodes[id]).Channel(7)
+			if id == "c" {
+				wrapped = c.Transport(channel)
+				channel = wrapped
+			}
+			c.attach(channel.(transport.SideCarrier).Side())
+		}
+		require.Same(t, c.nodes["c"], wrapped.(transport.SideCarrier).Side())
+		heal := c.hold(sim.Fault{Kind: sim.FaultPartition, Nodes: ids("c")})
+		require.Equal(t, "ac[]bc[]ca[]cb[]", c.probe())
+		heal()
+		require.Empty(t, c.probe())
+		require.NoError(t, wrapped.Close())
+		require.ErrorIs(t, c.nodes["c"].Send("a", nil), coterie.ErrClosed)
+	})
+}
+
 func TestWrappedTransportsConform(t *testing.T) {
 	for _, name := range []string{"faults", "capture"} {
 		t.Run(name, func(t *testing.T) {

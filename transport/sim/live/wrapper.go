@@ -8,7 +8,12 @@ import (
 )
 
 // wrapper forwards the optional methods of a transport. Without them a wrapped node would learn no addresses and no closed peers.
-type wrapper struct{ below coterie.Transport }
+type wrapper struct {
+	below   coterie.Transport
+	locator transport.PeerLocator // nil if below uses no addresses
+}
+
+func newWrapper(below coterie.Transport) wrapper { return wrapper{below, transport.Locator(below)} }
 
 // LocalID returns the id of the wrapped transport.
 func (w wrapper) LocalID() coterie.NodeID { return w.below.LocalID() }
@@ -17,6 +22,22 @@ func (w wrapper) LocalID() coterie.NodeID { return w.below.LocalID() }
 func (w wrapper) WatchPeers(handle func(coterie.NodeID, transport.PeerEvent)) bool {
 	watcher, ok := w.below.(transport.PeerWatcher)
 	return ok && watcher.WatchPeers(handle)
+}
+
+// LocatePeer implements [transport.PeerLocator]. It does nothing if the wrapped transport uses no addresses.
+func (w wrapper) LocatePeer(id coterie.NodeID, addresses []string, moved bool) error {
+	if w.locator == nil {
+		return nil
+	}
+	return w.locator.LocatePeer(id, addresses, moved)
+}
+
+// Side implements [transport.SideCarrier]. It returns the side of the wrapped transport, or nil if there is none.
+func (w wrapper) Side() coterie.Transport {
+	if carrier, ok := w.below.(transport.SideCarrier); ok {
+		return carrier.Side()
+	}
+	return nil
 }
 
 // SetPeer sets the address of a peer, if the wrapped transport uses addresses.
