@@ -138,6 +138,30 @@ func TestNetworkMayBeLeftAndJoinedAgain(t *testing.T) {
 }
 
 // A receiver that does not keep up costs its queue, and not without bound; nobody else waits for it.
+// TestNetworkQueuesNothingForAClosingNode: Close waits for a handler, and meanwhile another node sends for the first time.
+// A delivery that began now would outlast Close.
+func TestNetworkQueuesNothingForAClosingNode(t *testing.T) {
+	net := transport.NewNetwork(transport.NetworkConfig{})
+	a, b, c := net.Join("a"), net.Join("b"), net.Join("c")
+	defer a.Close()
+	defer c.Close()
+	entered, release, closed := make(chan struct{}), make(chan struct{}), make(chan error)
+	a.Receive(func(coterie.NodeID, []byte) {})
+	b.Receive(func(coterie.NodeID, []byte) { close(entered); <-release })
+	require.NoError(t, a.Send("b", nil))
+	<-entered
+	go func() { closed <- b.Close() }()
+	for b.Send("a", nil) == nil { // until Close has begun
+		runtime.Gosched()
+	}
+	before := net.Metrics().Lost
+	require.NoError(t, c.Send("b", nil))
+	lost := net.Metrics().Lost - before
+	close(release)
+	require.NoError(t, <-closed)
+	require.NotZero(t, lost)
+}
+
 func TestNetworkDropsWhenAQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := transport.NewNetwork(transport.NetworkConfig{QueueBytes: 1000})
