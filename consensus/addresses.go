@@ -47,7 +47,7 @@ func (b ownBook) LocatePeer(id coterie.NodeID, addresses []string, _ bool) error
 // place is where one member may be.
 type place struct {
 	candidates []string   // the committed address, then the configured one
-	first      int        // of candidates, to be dialled first
+	first      int        // the index of the candidate that is dialled first
 	conn       *witnessed // the newest
 	made       time.Time
 	met        bool // the right node was there

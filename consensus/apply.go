@@ -13,7 +13,7 @@ type (
 	hostDone       struct{} // nothing more will come
 	tickDue        struct{}
 	tickAnswered   struct{}
-	pauseOver      func() // of the keeper
+	pauseOver      func() // ends a pause of the keeper
 	snapshotUnread struct {
 		name string
 		err  error

@@ -46,7 +46,7 @@ type Client struct {
 	target  coterie.NodeID // the leader, as far as is known
 	session *Session       // nil until one is open
 	closed  bool
-	probes  map[coterie.NodeID]*probe // of the replicas at which reads wait
+	probes  map[coterie.NodeID]*probe // one probe for each replica at which reads wait
 }
 
 // errUnreachable is a connection that was not made, or a replica that is closed: nothing was done.

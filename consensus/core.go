@@ -59,7 +59,7 @@ type Core interface {
 
 // Snapshot names a snapshot of the state machine in the node's coterie.Snapshots.
 type Snapshot struct {
-	Name     string // of the file, and never of another file of this node; equal content may have another name on another node
+	Name     string // the file's name, which this node never uses twice; equal content may have another name on another node
 	Size     int64  // bytes
 	Checksum uint64 // xxhash64 of the content
 }
@@ -134,7 +134,7 @@ type Done struct {
 type SnapshotDue struct{}
 
 // Superseded is an event: no durable record names this snapshot any more; its file may be removed. A driver keeps its only
-// snapshot, and the last one that was Installed, until a later snapshot has taken its place.
+// snapshot, and the last Installed snapshot, until a later snapshot has taken its place.
 type Superseded struct {
 	Name string
 }

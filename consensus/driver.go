@@ -59,8 +59,8 @@ type Driver[C Core] struct {
 		endReign  context.CancelFunc
 	}
 
-	// Of the applying goroutine alone, but for events and stopping.
-	events   *mailbox.Mailbox // of the core, in order, and of the driver's other goroutines
+	// Only the applying goroutine uses these fields, except events and stopping.
+	events   *mailbox.Mailbox // the events of the core, in order, and of the driver's other goroutines
 	machine  *Machine
 	answers  []answered
 	readable func(id uint64)
@@ -68,7 +68,7 @@ type Driver[C Core] struct {
 	ticking  bool // a tick is proposed and not answered
 	ticked   time.Time
 	timer    *time.Timer // puts a tickDue; nil until one is needed
-	armed    time.Time   // what for; zero if it is not
+	armed    time.Time   // the log time for which the timer is set; zero if it is not set
 	stopping atomic.Bool // a snapshot in progress is given up
 
 	closing  sync.Once

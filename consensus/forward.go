@@ -28,7 +28,7 @@ type forwarder struct {
 	endpoint *rpc.Endpoint // nil until it is needed
 	server   *rpc.Server   // likewise
 	leader   coterie.NodeID
-	client   *rpc.Client // of leader, the one that was asked last; nil before the first
+	client   *rpc.Client // connected to leader, the node that was asked last; nil before the first call
 	reign    context.Context
 	answered bool // leader has sent a payload in this reign
 }

@@ -41,7 +41,7 @@ type Inline struct {
 	status  coterie.Status
 	now     time.Time // of the newest event or call
 
-	orphans []string // what stood in Snapshots at first, until it is known what the journal names
+	orphans []string // the files in Snapshots at the start; nil once the snapshot of the journal is known
 	keeper  keeper
 	telling bool
 	ticking bool

@@ -18,8 +18,8 @@ type keeper struct {
 	after       func(time.Duration, func()) // calls the function later, and then capture
 	remove      func(name string)
 
-	files   []keptFile // that the core has got and that are not removed, oldest first
-	serial  uint64     // of the last name
+	files   []keptFile // the files that the core has got and that still exist, oldest first
+	serial  uint64     // the serial number in the last name
 	writing bool       // a snapshot is being written
 	owed    bool       // the core has asked for a snapshot, or the last one failed
 	retry   pause      // after a failure

@@ -15,7 +15,7 @@ import (
 // next pre-vote, which renews the answer, comes within two.
 const foundingPatience = 5
 
-// founder is what a node with an empty log knows of existing clusters. A restart asks again.
+// founder lists the existing clusters that a node with an empty log has met. A restart asks again.
 type founder struct {
 	settlers []settler
 	told     bool // ClusterExists has been emitted

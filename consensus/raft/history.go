@@ -11,7 +11,7 @@ import (
 // history. Start the other node with Config.Join and an empty folder.
 type HistoryError struct {
 	Node, Leader coterie.NodeID
-	Index        uint64 // of the entry
+	Index        uint64 // the index of the entry
 	Ours, Theirs uint64 // its terms
 }
 
@@ -22,8 +22,8 @@ func (e *HistoryError) Error() string {
 		e.Node, e.Index, e.Ours, e.Leader, e.Theirs)
 }
 
-// requireSame stops the node if a leader contradicts a committed entry. Of an entry in its snapshot the node knows only that
-// the term is not newer than the term of the snapshot. That is enough to notice a recovery, which skips many terms.
+// requireSame stops the node if a leader contradicts a committed entry. For an entry in its snapshot the node knows only an
+// upper bound: the term of the snapshot. That is enough to notice a recovery, which skips many terms.
 func (c *Core) requireSame(index, term uint64) {
 	ours, known := c.log.term(max(index, c.log.start))
 	if known && (ours < term || ours > term && index >= c.log.start) && c.bugs == (bugs{}) {

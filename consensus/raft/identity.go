@@ -117,7 +117,7 @@ func (c *Core) takeIdentity(id uint64) {
 	}
 	c.folder.former, c.folder.Group = c.group(), greeting.ID(id)
 	c.founder = founder{}
-	if c.folder.Starts == 0 { // a disk of release 1: what is on it counts
+	if c.folder.Starts == 0 { // a disk of release 1: its data count
 		c.folder.Start(&c.rand)
 	}
 	c.saveBase()

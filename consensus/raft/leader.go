@@ -38,7 +38,7 @@ type peer struct {
 	whole                    bool      // it may count again, and has been told
 	goal, goalIn             uint64    // what was committed when that round was the next, see measure
 	current                  bool      // it had what was committed one round trip before its last answer
-	pace                     pace      // of its state machine
+	pace                     pace      // how far its state machine is behind
 	heard                    instant   // its last answer
 	gone                     bool      // its connection has closed since
 	silent                   bool      // it has not answered for long, and that was reported

@@ -152,8 +152,8 @@ type Change struct {
 	// Set adds members, or changes their role, address or priority. An empty address keeps the present one.
 	//
 	// An entry with only the ID and an address of a member changes only the address, also when it is repeated; [Node.Move] says
-	// that more plainly. There is one exception: a learner that still has the address with which it was added becomes a voter, so
-	// that a call that adds a voter can be repeated too. If a snapshot hides how a learner got this address, the error is
+	// that more plainly. There is one exception: a learner that still has the address with which it was added becomes a voter.
+	// Thus a call that adds a voter can be repeated too. If a snapshot hides how a learner got this address, the error is
 	// ErrInvalidChange.
 	Set    []Member
 	Remove []coterie.NodeID // to remove; it is an error if one of them is no member

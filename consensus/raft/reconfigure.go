@@ -37,7 +37,7 @@ func (c *Core) introduce(p *peer) {
 }
 
 func (c *Core) handleIntroduce(m *message) {
-	if c.lead != nil || m.term == 0 { // of term 0: see warnFounder
+	if c.lead != nil || m.term == 0 { // only warnFounder sends term 0
 		return
 	}
 	c.adoptIdentity(m)

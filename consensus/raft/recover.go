@@ -27,7 +27,7 @@ type recovery struct {
 	id              uint64
 	next            Membership
 	others          []survivor
-	term            uint64 // of the survey
+	term            uint64 // the term in the questions of the survey
 	decided         bool   // the first step is over
 	askAt, deadline instant
 }

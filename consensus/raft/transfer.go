@@ -15,7 +15,7 @@ type handover struct {
 	id       uint64
 	wanted   coterie.NodeID // by the call; "" for any voter
 	target   coterie.NodeID // the fit voter; once it is set, proposals are refused
-	deadline instant        // of the present step; 0 if no transfer is in progress
+	deadline instant        // the end of the present step; 0 if no transfer is in progress
 	sent     bool
 }
 

@@ -1,5 +1,5 @@
-// Package released holds no code: its tests open data that released versions of the library stored, and replace the nodes
-// of a running cluster of a released version one by one.
+// Package released holds no code. Its tests open data that released versions of the library stored. They also replace the
+// nodes of a running cluster of a released version one by one.
 //
 // Each release has a folder below testdata, named by its commit. The folder has one archive for each store, and never changes.
 // The code of the release must write it: copy this package into a checkout of the release, and run there

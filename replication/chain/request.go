@@ -234,7 +234,7 @@ func (c *Core) receiveRequest(from coterie.NodeID, m *message) {
 			return
 		}
 		if len(e.Command) > c.cfg.MaxCommandBytes {
-			continue // of a node of release 1, which does not know this limit; the others have nothing to do with it
+			continue // the sender runs release 1 and does not know this limit; the other requests go on
 		}
 		c.stage(Entry{Origin: c.intern(from), Boot: m.boot, ID: e.ID, Floor: m.floor, Command: e.Command})
 	}

@@ -290,8 +290,8 @@ func (s *Server) tick() {
 	}
 }
 
-// Shutdown drains the server: it refuses new connections and calls, tells the clients to use another server, ends the
-// calls that are [Waiting], waits for the other calls and streams, and closes. If ctx ends first, it closes at once and
+// Shutdown drains the server. It refuses new connections and calls, tells the clients to use another server, and ends the
+// calls that are [Waiting]. Then it waits for the other calls and streams, and closes. If ctx ends first, it closes at once and
 // returns ctx.Err(). A client that keeps its connection open after its last answer is cut off after HandshakeTimeout.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
