@@ -34,6 +34,25 @@ type receiving struct {
 	epoch   uint64
 }
 
+// startFor returns the index after which a peer can get the log as entries.
+func (c *Core) startFor(p *peer) uint64 { return max(c.log.start, p.floor) }
+
+// witnessedUntil returns the index of the configuration that ended the last time of a node as a witness; 0 if this log shows no
+// such time. A wiped node that replayed that time would take its disk for the disk of a witness, see lacksCommands.
+func (c *Core) witnessedUntil(id coterie.NodeID) (index uint64) {
+	witness := c.base.members.isWitness(id)
+	for i := c.log.start + 1; i <= c.log.last(); i++ {
+		if e := c.log.at(i); e.Internal && len(e.Command) > 0 {
+			members, _ := decodeMembership(e.Command) // it was checked before it entered the log
+			if witness {
+				index = i
+			}
+			witness = members.isWitness(id)
+		}
+	}
+	return index
+}
+
 // beginTransfer sends a peer the snapshot, because entries that it needs are gone (§7).
 func (c *Core) beginTransfer(p *peer) {
 	b := c.base
@@ -42,7 +61,7 @@ func (c *Core) beginTransfer(p *peer) {
 		if b, ok = c.witnessBase(p.id); !ok {
 			return // it would not know itself; the next heartbeat tries again
 		}
-	} else if b.index < c.log.start { // after the snapshot there would be a gap
+	} else if b.index < c.startFor(p) { // after the snapshot there would be a gap
 		p.behind = true
 		c.demandSnapshot()
 		return

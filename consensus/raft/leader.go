@@ -48,6 +48,7 @@ type peer struct {
 	window                   int       // bytes that may be in flight: few after a refusal, twice as many after each progress
 	transfer                 *transfer // while installing
 	behind                   bool      // since a snapshot was sent to it, the peer has not caught up
+	floor                    uint64    // it must get the entries through this index by a snapshot, see witnessedUntil
 }
 
 // span is a message in flight: the entries through last.

@@ -115,7 +115,7 @@ func (c *Core) feed(p *peer) {
 		c.introduce(p) // the entries that come now may hold addresses that the members have left
 	}
 	for p.next <= l.saved && c.maySend(p) {
-		if p.next <= c.log.start {
+		if p.next <= c.startFor(p) {
 			c.beginTransfer(p)
 			return
 		}
@@ -138,7 +138,7 @@ func (c *Core) feed(p *peer) {
 // refuses it. A peer that needs a snapshot is asked for nothing.
 func (c *Core) heartbeat(p *peer) {
 	prev := p.next - 1
-	if p.mode == installing || prev < c.log.start {
+	if p.mode == installing || prev < c.startFor(p) {
 		if p.mode != installing {
 			c.beginTransfer(p)
 		}
@@ -280,7 +280,7 @@ func (c *Core) handleAppendReply(from coterie.NodeID, m *message) {
 	if p.next <= p.match {
 		p.next = p.match + 1
 	}
-	if p.mode == installing && (p.match >= p.transfer.base.index || p.match >= c.log.start) {
+	if p.mode == installing && (p.match >= p.transfer.base.index || p.match >= c.startFor(p)) {
 		c.endSending(p, p.match+1)
 	}
 	if p.mode == probing && p.match+1 >= p.next {
@@ -334,6 +334,9 @@ func (c *Core) handleRefusal(p *peer, m *message) {
 		return
 	}
 	c.metrics.Refusals++
+	if m.hint == 0 && p.match == 0 && !p.witness {
+		p.floor = c.witnessedUntil(p.id)
+	}
 	// Of the leader's entries, none of a later term than the follower's at the hint can agree with it.
 	agree := min(m.hint, m.index-1)
 	for agree > p.match && agree > c.log.start {
