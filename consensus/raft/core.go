@@ -272,7 +272,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case kindReadReply:
 		c.handleReadReply(from, m)
 	case kindIntroduce:
-		c.handleIntroduce(m)
+		c.handleIntroduce(from, m)
 	case kindClaim:
 		c.handleClaim(from, m)
 	case kindWhole:
@@ -338,6 +338,8 @@ func (c *Core) admit(from coterie.NodeID, m *message) bool {
 		return true // a read index that a leader has confirmed stays right
 	case m.kind == kindVote && m.pre, m.kind == kindVoteReply && m.pre && !m.refused:
 		return true // speaks of a term that has not begun
+	case m.kind == kindIntroduce && m.term == 0:
+		return true // speaks of no term
 	case m.term > c.term:
 		if m.kind == kindVote && !m.forced && c.protectsLeader() {
 			c.metrics.VotesIgnored++

@@ -74,6 +74,7 @@ type message struct {
 	forced  bool // the vote was asked for by the leader itself: no one need protect it; pre-vote: a survey, see recover.go
 	quiet   bool // append: the leader will be silent for long
 	free    bool // append, modern: the leader never answers reads by lease, so that no promise protects it
+	witness bool // standing: the entries of the sender may lack their commands
 	vote    coterie.NodeID
 	members Membership
 	snap    consensus.Snapshot
@@ -185,12 +186,12 @@ func (m *message) appendStanding(b []byte) []byte {
 	for _, v := range [...]uint64{m.index, m.at, m.commit, m.hint, m.lost} {
 		b = wire.AppendUvarint(b, v)
 	}
-	return wire.AppendBool(b, m.refused)
+	return wire.AppendBool(wire.AppendBool(b, m.refused), m.witness)
 }
 
 func (m *message) readStanding(r *wire.Reader) {
 	m.index, m.at, m.commit, m.hint = readNumber(r), readNumber(r), readNumber(r), readNumber(r)
-	m.lost, m.refused = r.Uvarint(), r.Bool()
+	m.lost, m.refused, m.witness = r.Uvarint(), r.Bool(), r.Bool()
 }
 
 func (m *message) readBase(r *wire.Reader) {

@@ -71,7 +71,7 @@ func TestGoldenFormat(t *testing.T) {
 	requireGolden(t, "golden", goldenMessages())
 	requireGolden(t, "golden2", modernMessages())
 	requireGolden(t, "golden3", map[string]message{
-		"standing": {kind: kindStanding, modern: true, group: 9, term: 7, index: 300, at: 6, commit: 299, hint: 5, lost: 1 << 60, refused: true},
+		"standing": {kind: kindStanding, modern: true, group: 9, term: 7, index: 300, at: 6, commit: 299, hint: 5, lost: 1 << 60, refused: true, witness: true},
 	})
 	file := filepath.Join("testdata", "golden2", "configuration")
 	members := modernMessages()["introduce"].members

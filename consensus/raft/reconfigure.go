@@ -36,8 +36,12 @@ func (c *Core) introduce(p *peer) {
 	}
 }
 
-func (c *Core) handleIntroduce(m *message) {
-	if c.lead != nil || m.term == 0 { // only warnFounder sends term 0
+func (c *Core) handleIntroduce(from coterie.NodeID, m *message) {
+	if m.term == 0 { // the sender need not be a leader, see warnFounder and survey
+		c.meetStranger(from, m)
+		return
+	}
+	if c.lead != nil {
 		return
 	}
 	c.adoptIdentity(m)

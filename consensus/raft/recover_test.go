@@ -214,6 +214,163 @@ func TestEmptyNodeDoesNotRecoverBesideANodeWithData(t *testing.T) {
 	require.ErrorContains(t, b.recover(1, "b"), "recover on a")
 }
 
+func TestEmptyNodeAsksBeforeItRecovers(t *testing.T) {
+	g, _, b := bereft(t)
+	g.advance(3 * testTimeout)
+	b.wipe()
+	b.crash()
+	require.ErrorContains(t, b.recover(1, "b"), "recover on a")
+}
+
+// TestRecoveryRefusesAHealthyCluster: neither node has heard of a majority lately when the call comes.
+func TestRecoveryRefusesAHealthyCluster(t *testing.T) {
+	g := newGroup(t, 3, func(c *Config) { c.QuiesceAfter = testTimeout })
+	a, b := g.elect("a"), g.nodes["b"]
+	former := a.group()
+	g.advance(10 * testTimeout)
+	require.True(t, a.quiet)
+	require.ErrorIs(t, a.recover(1, "a"), ErrBusy, "the leader of a quiet group")
+	b.crash()
+	require.ErrorIs(t, b.recover(2, "b"), ErrBusy, "a follower that has just started")
+	require.Equal(t, []uint64{former, former}, []uint64{a.group(), b.group()})
+}
+
+// TestRecoveryAsksMembersThatItDoesNotName: only b has the write, as a learner or as a voter.
+func TestRecoveryAsksMembersThatItDoesNotName(t *testing.T) {
+	for _, role := range []Role{Voter, Learner} {
+		g := newGroup(t, 5, nil)
+		a, c := g.nodes["a"], g.elect("c")
+		g.commit("x")
+		c.Reconfigure(g.now, 1, Change{Set: []Member{{ID: "b", Role: role}}})
+		require.NoError(t, c.await(1))
+		g.cut["a"] = true
+		g.commit("y")
+		g.cut = map[coterie.NodeID]bool{"c": true, "d": true, "e": true}
+		g.advance(3 * testTimeout)
+		err := a.recover(1, "a")
+		require.ErrorIs(t, err, ErrInvalidChange)
+		require.ErrorContains(t, err, "recover on b")
+		require.NoError(t, g.nodes["b"].recover(2, "a", "b"))
+		g.commit("z")
+		require.Equal(t, []string{"x", "y", "z"}, a.applied)
+	}
+}
+
+// TestRecoveryIgnoresTheLogOfAWitness: the witness has seen the write, but cannot give it back.
+func TestRecoveryIgnoresTheLogOfAWitness(t *testing.T) {
+	g, a, _ := withWitness(t)
+	b := g.nodes["b"]
+	g.cut["b"] = true
+	g.commit("lost")
+	g.cut = map[coterie.NodeID]bool{a.cfg.ID: true}
+	g.advance(3 * testTimeout)
+	require.NoError(t, b.recover(1, "b"))
+}
+
+// withWitness is a group of the leader a, the voter b and the witness w.
+func withWitness(t *testing.T) (g *group, a, w *member) {
+	t.Helper()
+	g = newGroup(t, 3, func(c *Config) {
+		c.Voters, c.Witnesses = map[coterie.NodeID]string{"a": "", "b": ""}, map[coterie.NodeID]string{"c": ""}
+	})
+	a = g.elect("a")
+	g.commit("x")
+	return g, a, g.nodes["c"]
+}
+
+func TestRecoveryRefusesTheDiskOfAFormerWitness(t *testing.T) {
+	g, a, w := withWitness(t)
+	for i, change := range []Change{{Remove: []coterie.NodeID{"c"}}, {Set: []Member{{ID: "c", Role: Learner}}}} {
+		a.Reconfigure(g.now, uint64(i+1), change)
+		require.NoError(t, a.await(uint64(i+1)))
+	}
+	g.cut["b"] = true
+	g.advance(3 * testTimeout)
+	require.True(t, w.witness)
+	require.ErrorContains(t, a.recover(3, "a", "c"), "c is no member that holds data")
+}
+
+// TestWipedWitnessReturnsAsAVoter: the leader still has the log in which the node was a witness. The node gets a snapshot instead.
+func TestWipedWitnessReturnsAsAVoter(t *testing.T) {
+	g, a, w := withWitness(t)
+	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"c"}})
+	require.NoError(t, a.await(1))
+	w.wipe()
+	w.cfg.Join = true
+	w.crash()
+	a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "c"}}})
+	g.advance(testTimeout)
+	require.NotEmpty(t, find[consensus.SnapshotDue](a))
+	a.snapshot()
+	require.NoError(t, a.await(2))
+	g.commit("y")
+	require.Equal(t, []string{"x", "y"}, w.applied)
+}
+
+func TestRecoveryIsRepeatedAfterTwoInterruptions(t *testing.T) {
+	g, a, b := bereft(t)
+	g.advance(3 * testTimeout)
+	g.lose = func(m mail) bool { return m.kind() == kindIntroduce }
+	for id := range uint64(2) {
+		require.ErrorIs(t, a.recover(id+1, "a", "b"), coterie.ErrUnknownOutcome)
+	}
+	g.lose = nil
+	require.NoError(t, a.recover(3, "a", "b"))
+	g.commit("y")
+	require.Equal(t, []string{"x", "y"}, b.applied)
+}
+
+// TestSecondRecoveryLooksAtTheDisks: the same voters have a leader, but the leader can commit nothing.
+func TestSecondRecoveryLooksAtTheDisks(t *testing.T) {
+	g := newGroup(t, 7, nil)
+	a := g.elect("a")
+	g.cut = map[coterie.NodeID]bool{"d": true, "e": true, "f": true, "g": true}
+	g.advance(3 * testTimeout)
+	require.NoError(t, a.recover(1, "a", "b", "c"))
+	g.commit("x")
+	for _, m := range []*member{g.nodes["b"], g.nodes["c"]} {
+		m.wipe()
+		m.crash()
+	}
+	g.advance(3 * testTimeout)
+	require.ErrorContains(t, a.recover(2, "a", "b", "c"), "[b c] have empty or older disks")
+}
+
+func TestNodeRecoversThoughItsRemovalIsInItsLog(t *testing.T) {
+	g := newGroup(t, 3, nil)
+	a := g.elect("a")
+	g.commit("x")
+	g.cut["b"], g.cut["c"] = true, true
+	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"a"}})
+	require.ErrorIs(t, a.await(1), coterie.ErrUnknownOutcome)
+	require.False(t, a.conf.has("a"))
+	require.NoError(t, a.recover(2, "a"))
+	g.commit("y")
+}
+
+// TestSurveyGivesItsAddress: a was down while c joined again, so it has no address to answer to.
+func TestSurveyGivesItsAddress(t *testing.T) {
+	g := newGroup(t, 5, nil)
+	a, b, c := g.nodes["a"], g.elect("b"), g.nodes["c"]
+	g.commit("x")
+	b.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"c"}})
+	require.NoError(t, b.await(1))
+	g.advance(testTimeout)
+	g.cut["a"] = true
+	b.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "c", Address: "c:2"}}})
+	require.NoError(t, b.await(2))
+	g.cut = map[coterie.NodeID]bool{"b": true, "d": true, "e": true}
+	g.advance(3 * testTimeout)
+	require.ErrorContains(t, a.recover(3, "a", "c"), "if c was added lately, recover on c")
+	g.lose = func(m mail) bool {
+		return m.to == "c" && !slices.ContainsFunc(find[Introduced](a), func(e Introduced) bool {
+			found, _ := e.Members.Find("c")
+			return found.Address == "c:2"
+		})
+	}
+	require.NoError(t, c.recover(4, "a", "c"))
+}
+
 func TestTwoRecoveriesAtOnceChangeNothing(t *testing.T) {
 	g, a, b := bereft(t)
 	g.advance(3 * testTimeout)
