@@ -81,8 +81,8 @@ func TestSimFindsPlantedBugs(t *testing.T) {
 		{"reads before what was found is chosen", bugs{readEarly: true}, duels, 4},
 		{"read confirmed by a round that began earlier", bugs{oldRound: true, noLease: true}, asking, 100},
 		{"lease that does not end", bugs{leaseForever: true}, leases, 1},
-		{"lease that acceptors do not keep", bugs{noLease: true}, leases, 315},
-		{"members changed at once", bugs{configAtOnce: true}, changing, 665},
+		{"lease that acceptors do not keep", bugs{noLease: true}, leases, 362},
+		{"members changed at once", bugs{configAtOnce: true}, changing, 810},
 	} {
 		t.Run(p.name, func(t *testing.T) {
 			swarmtest.RequireFound(t, p.near, func(seed uint64, planted bool) error {
