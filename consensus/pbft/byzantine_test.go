@@ -124,14 +124,12 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	if testsize.Race() {
 		t.Skip("the same as without the race detector")
 	}
-	swarm := func(b bugs, liars map[coterie.NodeID]liar, change func(*options)) error {
-		for seed := range uint64(40) {
-			o := options{nodes: 4, seed: seed + 1, bugs: b, faults: true, byzantine: liars, link: sim.Link{Loss: 0.02, Reorder: 0.1}}
-			if change != nil {
-				change(&o)
-			}
+	// swarm tries the seeds 1 to 40. It begins with the seed that found the bug last.
+	swarm := func(b bugs, liars map[coterie.NodeID]liar, first uint64) error {
+		for i := range uint64(40) {
+			o := options{nodes: 4, seed: (first-1+i)%40 + 1, bugs: b, faults: true, byzantine: liars, link: sim.Link{Loss: 0.02, Reorder: 0.1}}
 			if err := newCluster(o).run(); err != nil {
-				return err
+				return fmt.Errorf("seed %d: %w", o.seed, err)
 			}
 		}
 		return nil
@@ -142,14 +140,14 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		run  func() error
 	}{
 		{"prepares without a record", func() error { return restarts(t, bugs{noSaveAccepted: true}, 40) }},
-		{"a quorum of f+1", func() error { return swarm(bugs{smallQuorum: true}, equivocate, nil) }},
-		{"votes are counted whatever they are on", func() error { return swarm(bugs{countAny: true}, equivocate, nil) }},
-		{"no timer", func() error { return swarm(bugs{noTimer: true}, map[coterie.NodeID]liar{"a": silent}, nil) }},
-		{"a new view begins empty", func() error { return swarm(bugs{newViewEmpty: true}, nil, nil) }},
+		{"a quorum of f+1", func() error { return swarm(bugs{smallQuorum: true}, equivocate, 1) }},
+		{"votes are counted whatever they are on", func() error { return swarm(bugs{countAny: true}, equivocate, 1) }},
+		{"no timer", func() error { return swarm(bugs{noTimer: true}, map[coterie.NodeID]liar{"a": silent}, 1) }},
+		{"a new view begins empty", func() error { return swarm(bugs{newViewEmpty: true}, nil, 9) }},
 		{"help is asked of one replica only", func() error {
-			return swarm(bugs{helpFromFirst: true}, map[coterie.NodeID]liar{"a": silent}, nil)
+			return swarm(bugs{helpFromFirst: true}, map[coterie.NodeID]liar{"a": silent}, 33)
 		}},
-		{"requests are executed twice", func() error { return swarm(bugs{executeTwice: true}, equivocate, nil) }},
+		{"requests are executed twice", func() error { return swarm(bugs{executeTwice: true}, equivocate, 21) }},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			start := time.Now()

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -39,6 +40,8 @@ type ledger struct {
 	Regs  map[string]string
 	Count int64
 	Times map[string]int
+
+	unchecked []string // the keys of Times that have changed since cluster.agree last checked them
 }
 
 func newLedger() *ledger { return &ledger{Regs: map[string]string{}, Times: map[string]int{}} }
@@ -50,6 +53,7 @@ func (l *ledger) Apply(e coterie.Entry) []byte {
 		return nil
 	}
 	l.Times[f[0]]++
+	l.unchecked = append(l.unchecked, f[0])
 	switch {
 	case f[1] == "add":
 		l.Count++
@@ -77,7 +81,9 @@ func (l *ledger) Snapshot() (func(io.Writer) error, error) {
 
 func (l *ledger) Restore(r io.Reader) error {
 	*l = *newLedger()
-	return json.NewDecoder(r).Decode(l)
+	err := json.NewDecoder(r).Decode(l)
+	l.unchecked = slices.Collect(maps.Keys(l.Times))
+	return err
 }
 
 // options are one run's.
@@ -154,13 +160,19 @@ func newCluster(o options) *cluster {
 	}
 	verifier, err := NewVerifier(c.cfg)
 	must(err)
+	verified := map[coterie.NodeID]map[string]bool{} // by sender and payload: all receivers of a message reach the same verdict
 	for _, id := range c.ids {
+		verified[id] = map[string]bool{}
 		must(w.Add(id, sim.Node{
 			New: func(incarnation uint64) (coterie.Core, sim.App) { return c.start(id, incarnation) },
 			Check: func(from coterie.NodeID, payload []byte) error {
+				if verified[from][string(payload)] {
+					return nil
+				}
 				if err := verifier.Verify(from, payload); err != nil {
 					return err
 				}
+				verified[from][string(payload)] = true
 				c.witness(payload)
 				return nil
 			},
@@ -217,14 +229,16 @@ func (c *cluster) agree(id coterie.NodeID, e consensus.Committed) {
 			c.broken("agreement: %s commits %q at %d, another %q", id, command, index, was)
 		}
 	}
-	for op, n := range c.apps[id].Times {
-		if n > 1 {
+	app := c.apps[id]
+	for _, op := range app.unchecked {
+		if n := app.Times[op]; n > 1 {
 			c.broken("integrity: %s has applied %s %d times", id, op, n)
 		}
 		if !c.issued[op] {
 			c.broken("validity: %s has applied %s, which nobody asked for", id, op)
 		}
 	}
+	app.unchecked = nil
 }
 
 // witness checks that no honest replica signs two different things for one view and number.
