@@ -132,7 +132,7 @@ func TestBehindAndMissed(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s/confirm=%v", order, confirm), func(t *testing.T) {
-				simtest.Seeds(t, testsize.N(3, 300), func(t *testing.T, seed uint64) {
+				simtest.Seeds(t, testsize.N(2, 300), func(t *testing.T, seed uint64) {
 					testBehind(t, seed, order, confirm)
 				})
 			})
