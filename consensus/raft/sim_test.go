@@ -26,6 +26,7 @@ type simNode struct {
 	s    *simCluster
 	id   coterie.NodeID
 	core *Core
+	seen seenLog // by the invariants
 
 	index   uint64
 	chain   uint64
@@ -125,6 +126,7 @@ func (s *simCluster) add(id coterie.NodeID, join bool) {
 		}
 		core.bugs, core.legacy = s.o.bugs, s.o.old
 		n := &simNode{s: s, id: id, core: core, regs: map[string]string{}, reads: map[uint64]simRead{}}
+		n.seen = seenLog{terms: []uint64{0}, hashes: []uint64{0}}
 		s.nodes[id] = n
 		s.order = slices.Collect(func(yield func(*simNode) bool) {
 			for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
@@ -133,7 +135,6 @@ func (s *simCluster) add(id coterie.NodeID, join bool) {
 				}
 			}
 		})
-		s.inv.restarted(id)
 		return core, n
 	}})
 	if err != nil {

@@ -18,7 +18,6 @@ type invariants struct {
 	decided []decision // by index, 0 for the beginning
 	leaders map[uint64]coterie.NodeID
 	prefix  map[[2]uint64]uint64 // hash of the log through an entry, by its index and term
-	seen    map[coterie.NodeID]*seenLog
 }
 
 // decision is what is known of a committed index.
@@ -32,11 +31,21 @@ type decision struct {
 
 // seenLog is a node's log when it was last looked at.
 type seenLog struct {
-	core      *Core
 	terms     []uint64 // by index; 0 where the node did not have it
 	hashes    []uint64
 	committed uint64
 	leads     uint64 // the term it leads, 0 if it does not
+}
+
+// sameLog reports whether the log of c still ends with the same index and term.
+func (l *seenLog) sameLog(c *Core) bool {
+	last := c.log.last()
+	return uint64(len(l.terms))-1 == last && l.terms[last] == c.log.lastTerm()
+}
+
+// current reports whether the log, the commit index and the leadership of c are unchanged. Most events change none of them.
+func (l *seenLog) current(c *Core) bool {
+	return l.sameLog(c) && l.committed == c.committed && (c.role == Leader && l.leads == c.term || c.role != Leader && l.leads == 0)
 }
 
 func (v *invariants) init(s *simCluster) {
@@ -44,10 +53,7 @@ func (v *invariants) init(s *simCluster) {
 	v.decided = []decision{{members: s.cfg.bootstrap()}}
 	v.leaders = map[uint64]coterie.NodeID{}
 	v.prefix = map[[2]uint64]uint64{}
-	v.seen = map[coterie.NodeID]*seenLog{}
 }
-
-func (v *invariants) restarted(id coterie.NodeID) { delete(v.seen, id) }
 
 func (v *invariants) decidedThrough() uint64 { return uint64(len(v.decided) - 1) }
 
@@ -65,7 +71,7 @@ func (v *invariants) check() error {
 		return err
 	}
 	for _, n := range v.s.order {
-		if !n.core.booted || !v.s.Up(n.id) {
+		if !n.core.booted || n.seen.current(n.core) || !v.s.Up(n.id) {
 			continue
 		}
 		if err := v.node(n); err != nil {
@@ -76,14 +82,8 @@ func (v *invariants) check() error {
 }
 
 func (v *invariants) node(n *simNode) error {
-	c := n.core
-	l := v.seen[n.id]
-	if l == nil || l.core != c {
-		l = &seenLog{core: c, terms: []uint64{0}, hashes: []uint64{0}}
-		v.seen[n.id] = l
-	}
+	c, l := n.core, &n.seen
 	last := c.log.last()
-	changed := uint64(len(l.terms))-1 != last || l.terms[last] != c.log.lastTerm()
 	if c.role == Leader {
 		if l.leads == c.term && uint64(len(l.terms))-1 > last {
 			return fmt.Errorf("leader append-only: %s's log went from %d back to %d", n.id, len(l.terms)-1, last)
@@ -94,7 +94,7 @@ func (v *invariants) node(n *simNode) error {
 			return fmt.Errorf("election safety: %s and %s lead term %d", other, n.id, c.term)
 		}
 	}
-	if changed {
+	if !l.sameLog(c) {
 		if err := v.log(n, l); err != nil {
 			return err
 		}

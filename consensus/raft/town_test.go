@@ -15,10 +15,13 @@ import (
 // mass is a state machine whose snapshot has a size, and that does nothing.
 type mass struct{ size int }
 
+// zeros is the content of every snapshot of a mass.
+var zeros [8 << 20]byte
+
 func (mass) Apply(coterie.Entry) []byte   { return nil }
 func (mass) Query([]byte) ([]byte, error) { return nil, nil }
 func (m mass) Snapshot() (func(io.Writer) error, error) {
-	return func(w io.Writer) error { _, err := w.Write(make([]byte, m.size)); return err }, nil
+	return func(w io.Writer) error { _, err := w.Write(zeros[:m.size]); return err }, nil
 }
 func (mass) Restore(r io.Reader) error { _, err := io.Copy(io.Discard, r); return err }
 
