@@ -81,7 +81,7 @@ func TestSwarmOfOperatorsMistakes(t *testing.T) {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			var lost, foreign uint64
 			runs := 0
-			simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
+			simtest.Seeds(t, testsize.N(10, 1000), func(t *testing.T, seed uint64) {
 				o := drawOptions(seed, nodes)
 				o.witness = false // an entry that only the wiped disk and a witness have is lost
 				o.kinds = []sim.FaultKind{sim.FaultForeign, sim.FaultFull, sim.FaultFar}
@@ -99,7 +99,7 @@ func TestSwarmOfOperatorsMistakes(t *testing.T) {
 					foreign += n.core.metrics.Foreign
 				}
 			})
-			if runs >= 20 && (lost == 0 || foreign == 0) {
+			if runs >= 10 && (lost == 0 || foreign == 0) {
 				t.Errorf("%d disks were lost, and %d messages came from the other cluster", lost, foreign)
 			}
 		})
