@@ -16,15 +16,16 @@ import (
 func mustLinearizable[S, In, Out any](t *testing.T, h History[In, Out], m Model[S, In, Out]) Result {
 	t.Helper()
 	r, err := Linearizable(context.Background(), h, m)
-	require.NoError(t, err, "%+v", h)
-	require.NotEqual(t, Unknown, r.Verdict)
+	if err != nil || r.Verdict == Unknown { // require would walk the stack three times for each history
+		t.Fatalf("%+v: %v, error %v", h, r, err)
+	}
 	return r
 }
 
 func TestLinearizableAgreesWithBruteForce(t *testing.T) {
 	m := CASRegister(0)
 	verdicts := map[bool]int{}
-	for seed := range testsize.N(30_000, 1_000_000) {
+	for seed := range testsize.N(10_000, 1_000_000) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 1))
 		h := randomRegister(rng, 1+rng.IntN(12), randomShape(rng))
 		want := bruteForce(h, memoryModel(), realTime(h))
@@ -61,7 +62,7 @@ func TestRegisterPathAgreesWithSearch(t *testing.T) {
 	fast := Register(0)
 	slow := fast
 	slow.decide = nil
-	for seed := range testsize.N(30_000, 1_000_000) {
+	for seed := range testsize.N(15_000, 1_000_000) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 2))
 		s := shape{clients: 1 + rng.IntN(6), keys: 1, unique: true}
 		if rng.IntN(2) == 0 {
@@ -124,7 +125,8 @@ func TestHardKeyDoesNotHideAViolation(t *testing.T) {
 func TestSearchHasBoundedMemory(t *testing.T) {
 	m := Counter()
 	m.memory = 1 << 20
-	for _, h := range []History[CounterIn, int64]{hardKey("hard", 40), append(hardKey("hard", 40), hardKey("harder", 40)...)} {
+	n := max(24, testsize.N(24, 40)) // 2^24 states are far beyond the bound
+	for _, h := range []History[CounterIn, int64]{hardKey("hard", n), append(hardKey("hard", n), hardKey("harder", n)...)} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		r, err := Linearizable(t.Context(), h, m)

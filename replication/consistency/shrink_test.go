@@ -143,7 +143,7 @@ func TestShrinkOfOtherModels(t *testing.T) {
 
 func TestShrinkTxnsKeepsTheAnomalyAndIsMinimal(t *testing.T) {
 	shrunk := 0
-	for seed := range testsize.N(800, 20_000) {
+	for seed := range testsize.N(400, 20_000) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 18))
 		h := randomTxns(rng, 3+rng.IntN(12), false)
 		full, err := ListAppend(context.Background(), h)

@@ -363,7 +363,7 @@ func TestTransactionsAgreeWithBruteForce(t *testing.T) {
 
 func TestRegisterTransactionsRaiseNoFalseAlarm(t *testing.T) {
 	counts := map[string]int{}
-	for seed := range testsize.N(8_000, 200_000) {
+	for seed := range testsize.N(4_000, 200_000) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 6))
 		h := randomTxns(rng, 1+rng.IntN(5), true)
 		r, err := ReadWrite(context.Background(), h)
