@@ -8,7 +8,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/quorum"
 )
 
 // A recovery has two steps. First the node surveys the other members, which changes nothing; see survey.go. Then it draws a new
@@ -47,7 +46,10 @@ type parting struct{ group, index, term uint64 }
 // call does not name. These errors mean that nothing has changed:
 //   - coterie.ErrNoQuorum names the voters that do not answer.
 //   - ErrInvalidChange names a running member with newer entries, on which the call belongs, or voters without data.
-//   - ErrBusy says that the cluster has a leader, or that another recovery is in progress.
+//   - ErrBusy says that the cluster has a leader or a majority without the named voters, or that another recovery is in progress.
+//
+// The node cannot ask a member whose addition or move it has missed. So name every remaining node that holds data, learners too.
+// Give a context of [Node.UnsafeRecover] ten election time-outs: the recovery goes on after the context has ended.
 //
 // The result is nil once the voters have a leader. If a voter fails in between, the error is coterie.ErrUnknownOutcome: repeat
 // the call on the same node. A repeated call loses no entry. It changes nothing while the same voters have a leader, with one
@@ -70,7 +72,7 @@ func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) 
 			r.others = append(r.others, survivor{id: v, heard: long})
 		}
 	}
-	for _, m := range slices.Concat(c.conf.Members, c.conf.Outgoing) {
+	for _, m := range c.knownMembers() {
 		if !next.has(m.ID) && findSurvivor(r.bystanders, m.ID) == nil {
 			r.bystanders = append(r.bystanders, survivor{id: m.ID, heard: long})
 		}
@@ -80,15 +82,35 @@ func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) 
 	c.proceedRecovery()
 }
 
+// knownMembers lists the members, each with its newest role first. A removal that is not committed may never be.
+func (c *Core) knownMembers() []Member {
+	return slices.Concat(c.conf.Members, c.conf.Outgoing, c.former().Members)
+}
+
+// lastRole returns this node as its newest configuration had it. Even a removed node can have the newest log that remains.
+func (c *Core) lastRole() (self Member, ok bool) {
+	for _, conf := range slices.Backward(c.confs) {
+		if self, ok = conf.Find(c.cfg.ID); ok {
+			return self, true
+		}
+	}
+	return c.base.members.Find(c.cfg.ID)
+}
+
 // survivors returns the configuration of the named voters.
 func (c *Core) survivors(voters []coterie.NodeID) (next Membership, err error) {
-	// A removal that is not committed may never be. The newest role of a member comes first.
-	known := slices.Concat(c.conf.Members, c.conf.Outgoing, c.former().Members)
+	known := c.knownMembers()
+	if self, ok := c.lastRole(); ok {
+		known = append(known, self)
+	}
 	for _, v := range voters {
 		i := slices.IndexFunc(known, func(m Member) bool { return m.ID == v })
-		if i < 0 {
-			return next, fmt.Errorf("%w: %s does not know %s as a member; if %[3]s was added lately, recover on %[3]s",
-				ErrInvalidChange, c.cfg.ID, v)
+		switch {
+		case i < 0 && v == c.cfg.ID:
+			return next, fmt.Errorf("%w: %s is no member; stop it, and recover on another node", ErrInvalidChange, v)
+		case i < 0:
+			return next, fmt.Errorf("%w: %s does not know %s as a member; if %[3]s was added lately, recover on %[3]s; "+
+				"if it was removed, leave it out", ErrInvalidChange, c.cfg.ID, v)
 		}
 		m := known[i]
 		if m.Role == Witness || v == c.cfg.ID && c.witness {
@@ -171,7 +193,9 @@ func (c *Core) obstacle() error {
 			"a node that has missed an earlier recovery needs Config.Join and an empty folder: %w", silent, coterie.ErrNoQuorum)
 	case r.decided, c.recovered(r.next):
 		return nil
-	case c.now < r.began+recoveryGrace*c.cfg.ElectionTimeout && (len(absent) > 0 && !c.namesQuorum() || c.doubtsMajority()):
+	case c.isMajority(r.bystanders):
+		return fmt.Errorf("%w: the majority is not lost: members that the call does not name have answered, and are a majority", ErrBusy)
+	case c.now < r.began+recoveryGrace*c.cfg.ElectionTimeout && (len(absent) > 0 && !c.namesMajority() || c.doubtsMajority()):
 		// This node may have started just now, or its group was quiet. The grace ends before the deadline.
 		return fmt.Errorf("%w: the other members may still answer", ErrBusy)
 	case c.lead != nil && !c.leadsMajority():
@@ -184,15 +208,11 @@ func (c *Core) obstacle() error {
 	return nil
 }
 
-// namesQuorum reports whether the named voters with sound disks are a majority. The other members can then have neither a leader
+// namesMajority reports whether the named voters with sound disks are a majority. The other members can then have neither a leader
 // nor a committed entry that the survey of the named voters would miss.
-func (c *Core) namesQuorum() bool {
-	sound := quorum.NewTally(c.conf.System(), 0)
-	outcome := sound.Add(c.cfg.ID, c.folder.lost == 0 && !c.empty())
-	for _, s := range c.recovery.others {
-		outcome = sound.Add(s.id, !s.lost)
-	}
-	return outcome == quorum.Won
+func (c *Core) namesMajority() bool {
+	self := survivor{id: c.cfg.ID, heard: c.now, lost: c.folder.lost != 0 || c.empty()}
+	return c.isMajority(append(slices.Clone(c.recovery.others), self))
 }
 
 // decide ends the first step: it makes the named voters the cluster, unless an earlier call has done so.

@@ -235,6 +235,53 @@ func TestRecoveryRefusesAHealthyCluster(t *testing.T) {
 	require.Equal(t, []uint64{former, former}, []uint64{a.group(), b.group()})
 }
 
+// TestRecoveryRefusesAMajorityWithoutALeader: all nodes have just started, and a start script repeats the call.
+func TestRecoveryRefusesAMajorityWithoutALeader(t *testing.T) {
+	g := newGroup(t, 3, nil)
+	a := g.elect("a")
+	g.commit("x")
+	former := a.group()
+	for _, id := range g.ids {
+		g.nodes[id].crash()
+	}
+	require.ErrorContains(t, a.recover(1, "a"), "the majority is not lost")
+	require.Equal(t, former, a.group())
+}
+
+// TestRecoveryAsksAMemberThatItWasRemoving: a has appended the removal of b while it was cut off, and b has a later write.
+func TestRecoveryAsksAMemberThatItWasRemoving(t *testing.T) {
+	g := newGroup(t, 5, nil)
+	a := g.elect("a")
+	g.commit("x")
+	g.cut["a"] = true
+	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"b"}})
+	require.ErrorIs(t, a.await(1), coterie.ErrUnknownOutcome)
+	require.False(t, a.conf.has("b"))
+	g.commit("y")
+	g.cut = map[coterie.NodeID]bool{"c": true, "d": true, "e": true}
+	g.advance(3 * testTimeout)
+	require.ErrorContains(t, a.recover(2, "a"), "recover on b")
+}
+
+// TestRemovedNodeWithTheNewestLogRecovers: a has missed a write and the removal of b.
+func TestRemovedNodeWithTheNewestLogRecovers(t *testing.T) {
+	g := newGroup(t, 5, nil)
+	a, b, c := g.nodes["a"], g.nodes["b"], g.elect("c")
+	g.commit("x")
+	g.cut["a"] = true
+	g.commit("y")
+	c.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"b"}})
+	require.NoError(t, c.await(1))
+	g.advance(testTimeout)
+	require.True(t, b.outside())
+	g.cut = map[coterie.NodeID]bool{"c": true, "d": true, "e": true}
+	g.advance(3 * testTimeout)
+	require.ErrorContains(t, a.recover(1, "a", "b"), "recover on b")
+	require.NoError(t, b.recover(2, "a", "b"))
+	g.commit("z")
+	require.Equal(t, []string{"x", "y", "z"}, a.applied)
+}
+
 // TestRecoveryAsksMembersThatItDoesNotName: only b has the write, as a learner or as a voter.
 func TestRecoveryAsksMembersThatItDoesNotName(t *testing.T) {
 	for _, role := range []Role{Voter, Learner} {

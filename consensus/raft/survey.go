@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/quorum"
 )
 
 // The survey of a recovery asks the other members how far their logs are, and whether they have a leader. Its question is a forced
@@ -41,10 +42,19 @@ func (c *Core) sortOut(all []survivor) (silent, busy []coterie.NodeID) {
 	return silent, busy
 }
 
+// isMajority reports whether a majority of the voters is among these members, has answered at any time, and has sound disks.
+func (c *Core) isMajority(all []survivor) bool {
+	sound := quorum.NewTally(c.conf.System(), 0)
+	for _, s := range all {
+		sound.Add(s.id, s.heard != long && !s.lost)
+	}
+	return sound.Outcome() == quorum.Won
+}
+
 // survey asks a member how far its log is, in the name of each cluster that the member may belong to. Each interrupted recovery
 // leaves one more of them in the log.
 func (c *Core) survey(s survivor) {
-	if s.heard == long && c.log.last() > 0 && c.conf.has(s.id) && c.group() == c.conf.Identity {
+	if s.heard == long && c.log.last() > 0 && c.group() == c.conf.Identity {
 		// The member may have missed the addition of this node, and needs an address to answer.
 		c.send(s.id, &message{kind: kindIntroduce, members: c.conf.Membership})
 	}
@@ -64,9 +74,9 @@ func (c *Core) survey(s survivor) {
 }
 
 // meetStranger takes the address of a member that is missing from this log. The sender is no leader, so its other addresses may
-// be old.
+// be old. A node with an empty log takes nothing, because the sender may belong to another cluster.
 func (c *Core) meetStranger(from coterie.NodeID, m *message) {
-	if stranger, ok := m.members.Find(from); ok && !c.conf.has(from) && !c.introduced.has(from) {
+	if stranger, ok := m.members.Find(from); ok && c.log.last() > 0 && !c.conf.has(from) && !c.introduced.has(from) {
 		known := c.conf.Members
 		if len(c.introduced.Members) > 0 {
 			known = c.introduced.Members
