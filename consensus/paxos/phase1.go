@@ -42,8 +42,8 @@ func (b *bid) promiseOf(id coterie.NodeID) *promise {
 	return &b.promises[len(b.promises)-1]
 }
 
-// becomeFollower gives up whatever ballot this node had. Proposals that were never sent are taken back; of those that
-// were, only their fate tells.
+// becomeFollower gives up whatever ballot this node had. Proposals that were never sent are taken back. Proposals that
+// were sent and are not chosen yet have an unknown outcome.
 func (c *Core) becomeFollower(leader coterie.NodeID) {
 	l := c.lead
 	c.lead, c.bid, c.leader = nil, nil, leader
@@ -54,6 +54,13 @@ func (c *Core) becomeFollower(leader coterie.NodeID) {
 }
 
 func (c *Core) stepDown(l *leadership) {
+	// The next leader may not know of these slots, and an idle cluster then never decides on them.
+	for i := c.chosen + 1; i <= c.log.last(); i++ {
+		if _, e := c.log.at(i); e.ID != 0 {
+			c.reject(e.ID, coterie.ErrUnknownOutcome)
+			e.ID = 0
+		}
+	}
 	for i := range l.queue {
 		c.pending -= len(l.queue[i].Command)
 		if l.queue[i].ID != 0 {

@@ -1,0 +1,35 @@
+package paxos
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+)
+
+// The next leader may never use the slot. If it does, the proposal gets no second answer.
+func TestDeposedLeaderAnswersItsProposals(t *testing.T) {
+	n := newLone(t, bugs{}, "a", "b", "c")
+	b := n.leads("b")
+	for id := range uint64(3) {
+		n.Propose(n.now, id+1, []byte("x"))
+	}
+	n.ready()
+	n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, 1}}})
+	n.events = nil
+	n.after(3 * time.Second)
+	require.Contains(t, n.events, consensus.Rejected{ID: 2, Err: coterie.ErrUnknownOutcome})
+	require.Contains(t, n.events, consensus.Rejected{ID: 3, Err: coterie.ErrUnknownOutcome})
+
+	n.events = nil
+	next := acceptOf(Ballot{9, "b"}, 2, "y")
+	next.body, next.count, next.chosen = appendOlder(next.body, &consensus.Entry{Command: []byte("x")}, b), 2, 3
+	n.receive("b", next)
+	require.Contains(t, n.events, consensus.Committed{Index: 2, Entries: []consensus.Entry{
+		{Term: 9, Command: []byte("y")}, {Term: b.Round, Command: []byte("x")},
+	}})
+	require.EqualValues(t, 2, n.metrics.Rejected)
+}
