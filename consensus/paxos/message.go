@@ -32,7 +32,7 @@ const (
 	kindSnapshot                  // a piece of a snapshot, for slots whose values are gone
 	kindRead                      // asks the leader for a slot fit for a read
 	kindReadReply                 //
-	kindState                     // record: the ballot promised
+	kindState                     // record: the ballot promised, and the last chosen slot
 	kindBase                      // record: what stands before the log, and stands alone
 	kindFolder                    // record: the identity of the folder and of the cluster
 )

@@ -284,6 +284,7 @@ func (c *Core) advance() {
 	}
 	for _, conf := range c.confs {
 		if conf.from > before+1 && conf.from <= c.chosen+1 {
+			c.saveState()    // the former members may be gone after a restart
 			c.rebuildPeers() // an older one decides no more
 			c.greetMembers()
 			break

@@ -17,7 +17,7 @@ func (c *Core) save(record []byte, last uint64) {
 	c.marks = append(c.marks, mark{number: c.saves, last: last})
 }
 
-// saveState makes the promise durable.
+// saveState makes the promise durable, and the slot through which all slots are chosen.
 func (c *Core) saveState() {
 	m := message{kind: kindState, ballot: c.promised, chosen: c.chosen}
 	c.out.Save(c.encode(&m))
@@ -122,6 +122,7 @@ func (c *Core) replay(m *message) error {
 	case kindState:
 		if c.base.known {
 			c.promised = m.ballot
+			c.replayChosen(m.chosen)
 		}
 	case kindFolder:
 		if err := c.replayFolder(m.folder); err != nil {
@@ -179,6 +180,17 @@ func (c *Core) replayRun(m *message) {
 		}
 		c.told = max(c.told, m.chosen)
 	}
+}
+
+// replayChosen marks the slots that were chosen when the state was saved. The earlier records hold their values. No
+// other record marks the last slots of a ballot, because heartbeats are not saved.
+func (c *Core) replayChosen(through uint64) {
+	for i := max(c.chosen, c.log.start) + 1; i <= min(through, c.log.last()); i++ {
+		if s, _ := c.log.at(i); s.state == accepted {
+			s.state = chosen
+		}
+	}
+	c.chosen = through // the next record continues here; boot counts again
 }
 
 // trimReplayed cuts from the head of the log what the records that are left do not hold wholly, of the slots before the

@@ -33,3 +33,30 @@ func TestDeposedLeaderAnswersItsProposals(t *testing.T) {
 	}})
 	require.EqualValues(t, 2, n.metrics.Rejected)
 }
+
+// Only a heartbeat says that the last slot of a ballot is chosen. That slot must not hide the later slots.
+func TestRestartKeepsTheSlotsOfFormerBallots(t *testing.T) {
+	n := newLone(t, bugs{}, "a", "b", "c")
+	first, second := Ballot{1, "b"}, Ballot{2, "b"}
+	n.receive("b", acceptOf(first, 1, "x"))
+	n.receive("b", acceptOf(first, 2, "never chosen"))
+	n.receive("b", message{kind: kindAccept, ballot: first, first: 2, chosen: 1})
+	n.receive("b", message{kind: kindPrepare, ballot: second, first: 2, chosen: 1})
+	n.crash()
+	require.EqualValues(t, 1, n.chosen)
+}
+
+// The former members may be gone once the change is done, so the new members must not need them after a restart.
+func TestRestartKeepsAChangeInForce(t *testing.T) {
+	n := newLone(t, bugs{}, "a", "b", "c")
+	n.cfg.Alpha = 8
+	n.boot(bugs{})
+	b := n.leads("b")
+	n.reconfigure(5, "a")
+	for range 2 { // the change, and the no-ops behind it
+		n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, n.log.last()}}})
+	}
+	require.Contains(t, n.events, Done{ID: 5})
+	n.crash()
+	require.Equal(t, []coterie.NodeID{"a"}, n.memberIDs())
+}
