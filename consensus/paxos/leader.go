@@ -1,6 +1,8 @@
 package paxos
 
 import (
+	"slices"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
@@ -44,6 +46,9 @@ type leadership struct {
 	beat    bool // a heartbeat to all is due
 	beatDue instant
 	reads   part.Reads // in the order of their rounds
+
+	addressDue   instant // when to look for silent peers again
+	addressRound uint64  // the round at the last look
 }
 
 // becomeLeader begins phase 2.
@@ -135,6 +140,35 @@ func (c *Core) tickLeader() {
 	c.probeMembers()
 	c.name()
 	c.resend()
+	c.tellAddress()
+}
+
+// tellAddress sends the leader's address to the peers that have answered no round for an election timeout. Such a peer
+// may have missed the addition or the move of this node. It could then neither answer nor ask for the log. The message is a
+// piece of a snapshot without bytes, which releases 1 and 2 ignore.
+func (c *Core) tellAddress() {
+	l := c.lead
+	if c.now < l.addressDue {
+		return
+	}
+	conf := c.confs[len(c.confs)-1]
+	i := slices.IndexFunc(conf.members, func(m Member) bool { return m.ID == c.cfg.ID && m.Address != "" })
+	if i >= 0 && conf.from > 0 { // each node has the first addresses from its own Config
+		m := message{kind: kindSnapshot, ballot: c.bid.ballot, chosen: c.chosen, confs: []savedConf{{conf.from, conf.members[i : i+1]}}}
+		for _, p := range l.peers {
+			if p != l.self && p.round <= l.addressRound {
+				c.send(p.id, &m)
+			}
+		}
+	}
+	l.addressDue, l.addressRound = c.now+c.cfg.ElectionTimeout, l.round
+}
+
+// handleAddress takes the address of the leader, unless this node's log is as new as the leader's log.
+func (c *Core) handleAddress(from coterie.NodeID, m *message) {
+	if from == c.leader && m.ballot == c.promised && m.chosen > c.chosen {
+		c.out.Emit(located(m.confs[0].members))
+	}
 }
 
 // phase1DoneAll reports whether phase 1 is done for all configurations in force.

@@ -29,7 +29,7 @@ const (
 	kindRefused                   // a higher ballot was promised
 	kindLearn                     // asks for what is chosen from a slot on
 	kindChosen                    // chosen values, for a run of slots. Also the record
-	kindSnapshot                  // a piece of a snapshot, for slots whose values are gone
+	kindSnapshot                  // a piece of a snapshot, for slots whose values are gone; without bytes it has the leader's address
 	kindRead                      // asks the leader for a slot fit for a read
 	kindReadReply                 //
 	kindState                     // record: the ballot promised, and the last chosen slot

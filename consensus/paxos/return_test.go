@@ -60,3 +60,32 @@ func TestRestartKeepsAChangeInForce(t *testing.T) {
 	n.crash()
 	require.Equal(t, []coterie.NodeID{"a"}, n.memberIDs())
 }
+
+// a was down while d was added, and hears from d before it has an address of d.
+func TestLeaderTellsASilentMemberItsAddress(t *testing.T) {
+	d := newLone(t, bugs{}, "d", "a", "b")
+	d.install(Member{"a", "a:1"}, Member{"b", "b:1"}, Member{"d", "d:1"})
+	d.confs[0].from = 50
+	b := d.candidate("b")
+	d.receive("b", message{kind: kindPromise, willing: true, ballot: b, first: 101, chosen: 100})
+	a := newLone(t, bugs{}, "a", "b", "c")
+	told := map[coterie.NodeID]int{}
+	for range 25 {
+		d.receive("b", message{kind: kindAccepted, ballot: b, round: d.lead.round})
+		d.after(100 * time.Millisecond)
+		for i, m := range d.answers() {
+			if m.kind == kindSnapshot {
+				told[d.sent[i].To]++
+			}
+			if d.sent[i].To == "a" {
+				a.receive("d", m)
+			}
+		}
+	}
+	require.Contains(t, a.events, located{{"d", "d:1"}})
+	require.Equal(t, map[coterie.NodeID]int{"a": 3}, told, "once in each election timeout, and not to a member that answers")
+
+	a.events = nil
+	a.receive("b", message{kind: kindSnapshot, ballot: Ballot{1, "b"}, chosen: 50, confs: []savedConf{{0, []Member{{"b", "old:1"}}}}})
+	require.Empty(t, a.events, "b leads no more")
+}

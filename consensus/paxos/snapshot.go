@@ -107,7 +107,11 @@ func (c *Core) unreadable(name string) {
 
 // handleSnapshot takes a piece of a snapshot.
 func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
-	if m.chosen <= c.chosen || len(m.body) == 0 || c.lead != nil {
+	if len(m.body) == 0 {
+		c.handleAddress(from, m)
+		return
+	}
+	if m.chosen <= c.chosen || c.lead != nil {
 		return // it is not newer than what this node has; a leader that lacks something first ceases to lead
 	}
 	c.lag(from, m.chosen)
