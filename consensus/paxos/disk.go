@@ -12,13 +12,18 @@ import (
 // The other members recognise the disk by its greeting, and say so in theirs. A node whose disk is empty is unsure
 // until all other first voters have said that they never met another disk under its name. They also have to agree on
 // the first Voters. Thus no second cluster begins beside an existing cluster. If some of them do not answer for
-// foundingPatience, the others begin without them.
+// foundingPatience, the others begin without them. A first voter whose cluster does not list the node holds it back only while
+// that voter answers.
 //
 // A node that has lost its disk counts again after two calls of Reconfigure: one without it, and then one with it. The members
 // forget the disk of a node that is removed.
 
 // foundingPatience is for how many election timeouts a new node waits for the other first voters.
 const foundingPatience = 60
+
+// outsiderPatience is for how many campaigns an outsider may be silent. A campaign comes within two election timeouts, so the
+// founding begins within ten.
+const outsiderPatience = 4
 
 // Unsure is an event: this node takes no part in ballots, because its disk is new, or may have been replaced. It needs a greeting
 // of these members, or, if it has lost data, a call of Reconfigure without it and then one with it. The event comes again,
@@ -61,6 +66,8 @@ func (c *Core) judgeDisk() {
 		switch {
 		case !ok && c.founding == 0:
 			// It has not answered for long.
+		case met.asked >= outsiderPatience && c.outsider(m.ID):
+			// It has fallen silent, and knew nothing of this node.
 		case !met.fits, met.verdict != greeting.FirstDisk && met.verdict != greeting.SameDisk:
 			sure = false
 		case c.folder.Group == 0:
@@ -76,6 +83,34 @@ func (c *Core) judgeDisk() {
 	case sure && c.folder.unsure:
 		c.folder.unsure = false
 		c.enroll()
+	}
+}
+
+// outsider reports whether a first voter of this new node has answered from a cluster that does not list this node.
+func (c *Core) outsider(id coterie.NodeID) bool {
+	met, ok := c.met[id]
+	return ok && c.isNew() && !met.lists && met.verdict == greeting.UnknownDisk && !c.says(id, voters)
+}
+
+// wantsAnswer reports whether a greeting asks for an answer. The first greeting to a member does. The answer to a node that
+// is no member never does.
+func wantsAnswer(from coterie.NodeID, payload []byte) bool {
+	var out coterie.Outbox
+	nobody := greeting.New(greeting.Config{})
+	nobody.Say(greeting.Folder{})
+	_, _ = nobody.Step(from, payload, &out) // the caller has decoded the greeting
+	return len(out.Take().Send) > 0
+}
+
+// askOutsiders greets again while an outsider holds this node back, because an outsider speaks only when it is asked.
+func (c *Core) askOutsiders() {
+	for _, id := range c.contacts {
+		if met := c.met[id]; c.folder.unsure && met.asked < outsiderPatience && c.outsider(id) {
+			met.asked++
+			c.met[id] = met
+			c.peers.Renew()
+			c.judgeDisk()
+		}
 	}
 }
 

@@ -40,6 +40,8 @@
 //
 // A new cluster begins when all first voters have greeted each other. If some of them are absent, the others wait for 60 election
 // timeouts. An empty first voter takes the log of an existing cluster only if that cluster lists it, or is about to add it.
+// If another first voter belongs to a cluster that lists the empty voter, the empty voter begins no cluster. If that cluster
+// does not list it, it waits while the other voter answers, and at most ten election timeouts longer.
 //
 // # Papers
 //

@@ -65,6 +65,8 @@ func readFolder(r *wire.Reader) *folder {
 type acquaintance struct {
 	fits    bool          // its settings fit
 	verdict greeting.Disk // what it thinks of this node's disk; UnknownDisk if it has not said
+	lists   bool          // it has greeted this new node of its own accord, as it greets the members of its cluster
+	asked   int           // greetings of askOutsiders since its last greeting
 }
 
 // maxMet bounds how many nodes are remembered. Nodes that were reached by a wrong address are among them.
@@ -195,6 +197,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 		clear(c.met)
 	}
 	met := acquaintance{fits: r.Err == nil || r.Foreign, verdict: c.met[from].verdict} // a foreign node's messages name its cluster
+	met.lists = c.met[from].lists || c.isNew() && wantsAnswer(from, payload)
 	if r.Ours != greeting.UnknownDisk {
 		met.verdict = r.Ours
 	}

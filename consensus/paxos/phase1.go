@@ -117,6 +117,7 @@ func (c *Core) campaign() {
 		if !c.learning() || c.now >= c.behind.heard+c.cfg.ElectionTimeout {
 			c.inquire()
 		}
+		c.askOutsiders()
 		c.tellUnsure()
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // The next leader may never use the slot. If it does, the proposal gets no second answer.
@@ -88,4 +89,35 @@ func TestLeaderTellsASilentMemberItsAddress(t *testing.T) {
 	a.events = nil
 	a.receive("b", message{kind: kindSnapshot, ballot: Ballot{1, "b"}, chosen: 50, confs: []savedConf{{0, []Member{{"b", "old:1"}}}}})
 	require.Empty(t, a.events, "b leads no more")
+}
+
+// b is empty like a, and the address of c leads to a node of an existing cluster.
+func TestFounderWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
+	for _, listed := range []bool{false, true} {
+		n := newLone(t, bugs{}, "a", "b", "c")
+		b, c := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), greeting.New(greeting.Config{ID: "c"})
+		b.Say(greeting.Folder{Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}}, greeting.Equal(voters, "a b c"))
+		c.Say(greeting.Folder{Group: cluster, Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
+		n.journal, n.friends = nil, map[coterie.NodeID]*greeting.Peers{"b": b, "c": c}
+		pass := func(timeouts int) {
+			for range 10 * timeouts {
+				n.after(100 * time.Millisecond)
+			}
+		}
+		if listed {
+			c.Greet("a")
+			n.silent = "b" // a's folder gets no identity, so that c cannot judge it
+		}
+		n.boot(bugs{})
+		pass(20)
+		require.True(t, n.folder.unsure)
+		n.silent = "c"
+		if listed {
+			pass(2 * foundingPatience)
+			require.True(t, n.folder.unsure, "the cluster of c may have counted on a's former disk")
+			continue
+		}
+		pass(10)
+		require.NotNil(t, n.bid)
+	}
 }
