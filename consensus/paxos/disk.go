@@ -92,16 +92,6 @@ func (c *Core) outsider(id coterie.NodeID) bool {
 	return ok && c.isNew() && !met.lists && met.verdict == greeting.UnknownDisk && !c.says(id, voters)
 }
 
-// wantsAnswer reports whether a greeting asks for an answer. The first greeting to a member does. The answer to a node that
-// is no member never does.
-func wantsAnswer(from coterie.NodeID, payload []byte) bool {
-	var out coterie.Outbox
-	nobody := greeting.New(greeting.Config{})
-	nobody.Say(greeting.Folder{})
-	_, _ = nobody.Step(from, payload, &out) // the caller has decoded the greeting
-	return len(out.Take().Send) > 0
-}
-
 // askOutsiders greets again while an outsider holds this node back, because an outsider speaks only when it is asked.
 func (c *Core) askOutsiders() {
 	for _, id := range c.contacts {

@@ -197,7 +197,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 		clear(c.met)
 	}
 	met := acquaintance{fits: r.Err == nil || r.Foreign, verdict: c.met[from].verdict} // a foreign node's messages name its cluster
-	met.lists = c.met[from].lists || c.isNew() && wantsAnswer(from, payload)
+	met.lists = c.met[from].lists || c.isNew() && r.Asks
 	if r.Ours != greeting.UnknownDisk {
 		met.verdict = r.Ours
 	}

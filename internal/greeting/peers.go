@@ -109,6 +109,7 @@ type Report struct {
 	News       bool  // it differs from the last Report on this peer: the application should hear of it
 	Err        error // why the peer is refused: a *MismatchError, or several joined
 	Foreign    bool  // it is of another group
+	Asks       bool  // it wants an answer, as a first greeting to a member does; an answer to a stranger never does
 	Disk       Disk  // the peer's folder, compared with the known one
 	Ours       Disk  // this node's folder, as the peer judges it
 	// Learned is true if Greeting.Folder becomes the known folder of the peer. A protocol that recognises its peers
@@ -123,7 +124,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 	if err != nil || from == p.cfg.ID {
 		return Report{}, err
 	}
-	r := Report{Self: p.cfg.ID, Peer: from, Greeting: l.Greeting, Ours: l.disk, Foreign: foreign(&p.self, &l.Greeting)}
+	r := Report{Self: p.cfg.ID, Peer: from, Greeting: l.Greeting, Ours: l.disk, Asks: l.ask, Foreign: foreign(&p.self, &l.Greeting)}
 	heard := checksum(&l.Greeting)
 	q := p.find(from)
 	if q == nil {
