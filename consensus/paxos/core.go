@@ -66,6 +66,8 @@ type Core struct {
 	withheld   bool             // an address of a teacher, see locate
 	contacts   []coterie.NodeID // nodes named in the Config, sorted
 
+	listed map[coterie.NodeID]string // the addresses in the Config
+
 	// The proposer.
 	round       uint64 // the highest heard of
 	bid         *bid   // the present ballot; nil unless candidate or leader
@@ -119,12 +121,12 @@ func NewCore(cfg Config) (*Core, error) {
 	if err != nil {
 		return nil, err
 	}
-	contacts, shared := slices.Sorted(maps.Keys(cfg.Voters)), cfg.settings()
+	contacts, listed, shared := slices.Sorted(maps.Keys(cfg.Voters)), maps.Clone(cfg.Voters), cfg.settings()
 	cfg.StateMachine, cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.Voters = nil, nil, nil, nil, nil
 	cfg.TLS, cfg.Log, cfg.Driver = nil, nil, consensus.Config{}
 	c := &Core{
 		cfg: cfg, electionDue: never, heard: long, confs: []*configuration{conf}, contacts: contacts, shared: shared,
-		met: map[coterie.NodeID]acquaintance{}, maxCommand: cfg.MaxCommandBytes,
+		met: map[coterie.NodeID]acquaintance{}, maxCommand: cfg.MaxCommandBytes, listed: listed,
 	}
 	c.rand.Seed(cfg.Seed, 0x7061786f73)
 	return c, nil

@@ -99,6 +99,12 @@ func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 // new member must already run, with Config.Join. Reconfigure returns when the new members decide. Nodes that are no
 // members any more may then be stopped. Errors: ErrInvalidChange, ErrBusy, ErrNotCaughtUp, ErrNotLeader, and
 // ErrUnknownOutcome if the leader lost its place or ctx ended meanwhile.
+//
+// A member whose address changes counts only if it answers at the new address. If no quorum answers, writes pause for about one
+// election time-out, and the error is ErrNotCaughtUp. A wrong address is still committed in these cases:
+//   - The member is the leader, or had no address, or the quorums do not need it.
+//   - The leader's Config has this address for the member. Use that if a new connection takes over half an election time-out.
+//   - The transport falls back to another address at which the member answers.
 func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.Reconfigure(now, id, members) })
 }

@@ -6,11 +6,13 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/quorum"
 )
 
 // ErrNotCaughtUp is returned by Reconfigure when a new member does not answer, or has not applied the chosen
-// slots. The members stay as they were. Check that the new member runs with Config.Join, and its address.
+// slots. The members stay as they were. Check that the new member runs with Config.Join, and its address. It is also returned
+// when no quorum answers at the new addresses.
 var ErrNotCaughtUp = errors.New("paxos: a new member has not caught up")
 
 // probe finds out, before a configuration is proposed, whether its members run and have applied the chosen slots. A wrong name
@@ -19,16 +21,17 @@ type probe struct {
 	conf     *configuration
 	nominees []nominee
 	until    instant // when to give up
+	trial    bool    // a member has a new address, which the transport uses already
 }
 
 // nominee is a member of the next configuration. The question to it is the poll that precedes a ballot, because every version
 // answers that and says how far it is. A nominee is ready while it has caught up and has answered lately.
 type nominee struct {
 	id     coterie.NodeID
-	isNew  bool
+	needed bool // a quorum of the other nominees is not enough
 	ready  bool
 	open   bool    // a question is not answered yet
-	at     instant // when it was asked
+	at     instant // when it was asked; before the first question, the earliest time for it
 	heard  instant // when it last answered
 	asked  uint64  // what was chosen then
 	before uint64  // what was chosen at the question before: who knows that has caught up
@@ -41,9 +44,16 @@ const patience = 4
 func (c *Core) newProbe(conf *configuration) *probe {
 	p := &probe{conf: conf, until: c.now + patience*c.cfg.ElectionTimeout}
 	now := c.active()[0]
+	moves := func(m Member) bool { return part.Untried(now.address(m.ID), m.Address, c.listed[m.ID]) }
+	// The leader cannot try its own address. If the leader moves, every member that moves with it must therefore answer.
+	leaderMoves := conf.has(c.cfg.ID) && moves(Member{c.cfg.ID, conf.address(c.cfg.ID)})
 	for _, m := range conf.members {
-		n := nominee{id: m.ID, isNew: !now.has(m.ID), before: c.chosen}
+		n := nominee{id: m.ID, needed: !now.has(m.ID) || leaderMoves && moves(m), before: c.chosen}
 		n.ready = m.ID == c.cfg.ID
+		if !n.ready && moves(m) {
+			// A question in this batch would leave before the transport hears of the address, over the old connection.
+			n.at, p.trial = c.now+c.cfg.HeartbeatInterval, true
+		}
 		p.nominees = append(p.nominees, n)
 	}
 	return p
@@ -66,9 +76,12 @@ func (c *Core) probeMembers() {
 		ch.probe = nil
 		c.queueChange()
 		return
-	case c.now >= p.until:
+	case c.now >= p.until || p.trial && c.lead.contact.Fading(c.now, c.cfg.ElectionTimeout):
 		c.lead.change = nil
 		err := p.err(c.now - c.cfg.ElectionTimeout)
+		if p.trial {
+			err = fmt.Errorf("%w; check the new addresses, and start the nodes there first", err)
+		}
 		for _, m := range p.conf.members {
 			if refusal := c.peers.Refusal(m.ID); refusal != nil {
 				err = fmt.Errorf("%w; %w", err, refusal)
@@ -80,7 +93,7 @@ func (c *Core) probeMembers() {
 	}
 	for i := range p.nominees {
 		n := &p.nominees[i]
-		if n.id == c.cfg.ID || n.open && c.now < n.at+c.cfg.ElectionTimeout/2 {
+		if n.id == c.cfg.ID || c.now < n.at || n.open && c.now < n.at+c.cfg.ElectionTimeout/2 {
 			continue
 		}
 		if !n.open { // else the same question is repeated, so that a slow answer counts
@@ -123,7 +136,7 @@ func (c *Core) handleNominee(from coterie.NodeID, m *message) {
 	}
 }
 
-// ready reports whether all new members are, and so many of all that they can elect and replicate. A member that is unsure of
+// ready reports whether all needed nominees are, and so many of all that they can elect and replicate. A member that is unsure of
 // its disk can do neither.
 func (c *Core) ready(p *probe) bool {
 	read, write := p.conf.quorums.Read(), p.conf.quorums.Write()
@@ -136,7 +149,7 @@ func (c *Core) ready(p *probe) bool {
 		if n.ready {
 			elects |= read.Set(n.id)
 			accepts |= write.Set(n.id)
-		} else if n.isNew {
+		} else if n.needed {
 			return false
 		}
 	}

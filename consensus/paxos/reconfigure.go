@@ -81,6 +81,14 @@ func (c *configuration) has(id coterie.NodeID) bool {
 	return slices.ContainsFunc(c.members, func(m Member) bool { return m.ID == id })
 }
 
+// address returns the address of a member, or "".
+func (c *configuration) address(id coterie.NodeID) string {
+	if i, ok := slices.BinarySearchFunc(c.members, Member{ID: id}, compareMembers); ok {
+		return c.members[i].Address
+	}
+	return ""
+}
+
 // chooses reports whether the votes are a phase 2 quorum.
 func (c *configuration) chooses(votes quorum.Set) bool {
 	if votes == c.wins && votes != 0 {

@@ -95,6 +95,8 @@ type Core struct {
 	legacy     bool            // an empty log, and a leader without formatModern
 	maxCommand int             // bytes, the least of all members'
 
+	listed map[coterie.NodeID]string // the addresses in the Config
+
 	leastTimeout time.Duration // of elections, of all members: a lease rests on what each of them promises
 
 	// Time.
@@ -146,7 +148,7 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Core{cfg: cfg.settings(), electionTimer: electionTimer{electionDue: never, heard: long}}
+	c := &Core{cfg: cfg.settings(), listed: cfg.addresses(), electionTimer: electionTimer{electionDue: never, heard: long}}
 	c.base.members = cfg.bootstrap() // unless a record says otherwise
 	c.maxCommand, c.leastTimeout = cfg.MaxCommandBytes, cfg.ElectionTimeout
 	c.rand.Seed(cfg.Seed, 0x72616674)

@@ -215,6 +215,7 @@ func (c *Core) stepDown() {
 	for _, r := range l.reads {
 		c.refuseRead(r)
 	}
+	c.endTrial(l.change)
 	if l.change.id != 0 {
 		c.finish(l.change.id, coterie.ErrUnknownOutcome)
 	}

@@ -18,6 +18,8 @@ type pendingChange struct {
 	added []coterie.NodeID // the learners that were no members before
 	since instant
 	until instant // if not 0, the change fails when a new voter is not fit by then
+
+	trialEnd instant // if not 0, the transport has the new addresses already; see tryAddresses
 }
 
 // Reconfigure changes the members. The answer is a Done with the id, when the new configuration is committed. Only one
@@ -27,7 +29,8 @@ type pendingChange struct {
 // A node is fit if it has answered lately and has applied the log. New voters are learners until they are fit. If one of them
 // does not answer for four election time-outs, the change is withdrawn, with ErrNotCaughtUp. If no majority of the next voters is
 // fit within two election time-outs, the change is refused, with coterie.ErrNoQuorum. A new witness is not fit, because it gets
-// the log only as a member.
+// the log only as a member. If that majority needs a voter whose address changes, the leader tries the address first: see
+// [Node.Move].
 func (c *Core) Reconfigure(now time.Time, id uint64, change Change) {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -122,6 +125,12 @@ func (c *Core) proceed() {
 			return // a new leader has not heard from everybody yet
 		}
 	}
+	if err == nil {
+		var pending bool
+		if pending, err = c.tryAddresses(next); pending {
+			return
+		}
+	}
 	if err != nil {
 		c.withdraw(err)
 		return
@@ -134,6 +143,7 @@ func (c *Core) proceed() {
 func (c *Core) withdraw(err error) {
 	change := c.lead.change
 	c.lead.change = pendingChange{}
+	c.endTrial(change)
 	c.finish(change.id, err)
 	if len(change.added) > 0 {
 		next := c.conf.clone()
@@ -143,12 +153,12 @@ func (c *Core) withdraw(err error) {
 }
 
 // feasible returns an error unless a majority of the next voters is fit: else the change could not be committed, nor taken
-// back.
-func (c *Core) feasible(next Membership) error {
+// back. The voters in except do not count.
+func (c *Core) feasible(next Membership, except ...coterie.NodeID) error {
 	up, voters := 0, next.Voters()
 	var down []coterie.NodeID
 	for _, id := range voters {
-		if p := c.lead.find(id); id == c.cfg.ID || p != nil && !p.leaving && c.fit(p) {
+		if p := c.lead.find(id); id == c.cfg.ID || p != nil && !p.leaving && c.fit(p) && p.heard >= p.countsFrom && !slices.Contains(except, id) {
 			up++
 			continue
 		}

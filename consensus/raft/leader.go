@@ -40,6 +40,7 @@ type peer struct {
 	current                  bool      // it had what was committed one round trip before its last answer
 	pace                     pace      // how far its state machine is behind
 	heard                    instant   // its last answer
+	countsFrom               instant   // it has moved, and an earlier answer may have come over its former address
 	gone                     bool      // its connection has closed since
 	silent                   bool      // it has not answered for long, and that was reported
 	until                    instant   // leaving: when to give up

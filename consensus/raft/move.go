@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
 // Move gives a member another address, and changes nothing else. The answer is a Done with the id.
@@ -22,6 +23,49 @@ func (c *Core) Move(now time.Time, id uint64, member coterie.NodeID, address str
 	default:
 		m.Address = address
 		c.reconfigure(id, Change{Set: []Member{m}}, 0)
+	}
+}
+
+// tryAddresses gives the transport the new addresses before the log has them, if the next majority needs a voter that moves. A wrong
+// address in the log would leave no majority to correct it. The trial lasts until no answer over a former address counts as recent.
+//
+// The leader cannot try its own address. If the leader moves, every member that moves with it must therefore answer.
+func (c *Core) tryAddresses(next Membership) (pending bool, err error) {
+	l, trial := c.lead, c.conf.clone()
+	var moved []coterie.NodeID
+	var leaderMoves bool
+	for i, old := range trial.Members {
+		switch m, ok := next.Find(old.ID); {
+		case !ok || !part.Untried(old.Address, m.Address, c.listed[m.ID]):
+		case m.ID == c.cfg.ID:
+			leaderMoves = true
+		default:
+			trial.Members[i].Address = m.Address
+			moved = append(moved, m.ID)
+		}
+	}
+	unfit := func(id coterie.NodeID) bool { return !c.fit(l.find(id)) }
+	switch {
+	case len(moved) == 0 || !leaderMoves && c.feasible(next, moved...) == nil:
+		for _, id := range moved {
+			l.find(id).countsFrom = c.now + c.cfg.ElectionTimeout
+		}
+		return false, nil
+	case l.change.trialEnd == 0:
+		l.change.trialEnd = c.now + 2*c.cfg.ElectionTimeout
+		c.locate(trial)
+	case l.contact.Fading(c.now, c.cfg.ElectionTimeout), leaderMoves && c.now >= l.change.trialEnd && slices.ContainsFunc(moved, unfit):
+		return false, fmt.Errorf("%w: too few of %v answer at their new addresses; check the addresses, and start the nodes there first",
+			coterie.ErrNoQuorum, moved)
+	}
+	c.rouse()
+	return c.now < l.change.trialEnd, nil
+}
+
+// endTrial gives the transport the addresses in the log again.
+func (c *Core) endTrial(change pendingChange) {
+	if change.trialEnd != 0 {
+		c.locate(c.conf.Membership)
 	}
 }
 

@@ -94,14 +94,19 @@ func (cfg Config) node() consensus.NodeConfig {
 	if _, witness := cfg.Witnesses[cfg.ID]; witness && d.StateMachine == nil {
 		d.StateMachine = nothing{}
 	}
-	peers := map[coterie.NodeID]string{}
-	maps.Copy(peers, cfg.Voters)
-	maps.Copy(peers, cfg.Witnesses)
 	return consensus.NodeConfig{
-		Protocol: "raft", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: peers, Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
+		Protocol: "raft", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.addresses(), Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
 		MaxPayload: maxPayload(&cfg), AcceptUnknown: true, Forward: true, Addresses: addressesIn, Departed: departedIn, Greets: true,
 		Alone: !cfg.Join && len(cfg.Voters) == 1 && len(cfg.Witnesses) == 0,
 	}
+}
+
+// addresses returns the addresses in Voters and Witnesses.
+func (cfg Config) addresses() map[coterie.NodeID]string {
+	all := map[coterie.NodeID]string{}
+	maps.Copy(all, cfg.Voters)
+	maps.Copy(all, cfg.Witnesses)
+	return all
 }
 
 // addressesIn yields the addresses of the members in an event. ConfigChanged can have old ones.
@@ -172,6 +177,13 @@ func (n *Node) Promote(ctx context.Context, id coterie.NodeID) error {
 
 // Move gives a member another address, on the leader. Its role and its priority stay, and a repeated call changes nothing.
 // The errors are the same as for Reconfigure.
+//
+// If the cluster has no majority without the member, the member must already run at the new address. The leader then tries the
+// address for two election time-outs. If the member does not answer, writes pause for about one time-out, and the error is
+// coterie.ErrNoQuorum, or ErrUnknownOutcome if the leader changes. A wrong address is still committed in these cases:
+//   - The member is the leader, or had no address, or the majority does not need it.
+//   - The leader's Config has this address for the member. Use that if a new connection takes over half an election time-out.
+//   - The transport falls back to another address at which the member answers.
 func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) error {
 	if err := n.checkAddresses(Change{Set: []Member{{ID: id, Address: address}}}); err != nil {
 		return err

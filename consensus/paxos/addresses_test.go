@@ -1,0 +1,73 @@
+package paxos
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+// addressed returns the leader a of the members a, b and c. The log has their addresses, and the Config has none.
+func addressed(t *testing.T) (*lone, Ballot) {
+	t.Helper()
+	n := newLone(t, bugs{}, "a", "b", "c")
+	n.journal[0] = encoded(message{kind: kindBase, confs: []savedConf{{0, []Member{{"a", "a:1"}, {"b", "b:1"}, {"c", "c:1"}}}}})
+	n.crash()
+	return n, n.leads("b")
+}
+
+// book returns the addresses that the transport has after the events.
+func (n *lone) book() map[coterie.NodeID]string {
+	book := map[coterie.NodeID]string{}
+	for _, e := range n.events {
+		if found := addressesIn(e); found != nil {
+			for id, address := range found {
+				if address != "" {
+					book[id] = address
+				}
+			}
+		}
+	}
+	return book
+}
+
+// run lets steps of half a heartbeat interval pass. The members b and c answer while the transport has no address "typo:1" for them. As with a host,
+// the messages of a batch leave before its events.
+func (n *lone) run(b Ballot, steps int) {
+	for range steps {
+		book := n.book()
+		n.after(n.Core.cfg.HeartbeatInterval / 2)
+		sent := n.sent
+		for i, m := range n.answers() {
+			switch to := sent[i].To; {
+			case book[to] == "typo:1" || to != "b" && to != "c":
+			case m.kind == kindPrepare && m.poll:
+				n.receive(to, message{kind: kindPromise, poll: true, ballot: b, first: m.first, chosen: n.chosen})
+			case m.kind == kindAccept:
+				n.receive(to, message{kind: kindAccepted, ballot: b, round: m.round})
+			}
+		}
+	}
+}
+
+func TestMovedMembersMustAnswerAtTheNewAddress(t *testing.T) {
+	for _, members := range [][]Member{
+		{{"a", "a:1"}, {"b", "typo:1"}, {"c", "typo:1"}},
+		{{"a", "new:1"}, {"b", "b:1"}, {"c", "typo:1"}},
+	} {
+		n, b := addressed(t)
+		n.run(b, 2)
+		n.Reconfigure(n.now, 1, members)
+		n.run(b, 100)
+		require.Zero(t, n.log.last(), "nothing was proposed")
+		done := n.events[slices.IndexFunc(n.events, func(e any) bool { _, ok := e.(Done); return ok })].(Done)
+		require.ErrorIs(t, done.Err, ErrNotCaughtUp)
+		require.ErrorContains(t, done.Err, "new addresses")
+
+		n.Reconfigure(n.now, 2, []Member{{"a", "a:1"}, {"b", "alias:1"}, {"c", "typo:1"}})
+		n.run(b, 6)
+		require.EqualValues(t, 1, n.log.last())
+	}
+}
