@@ -108,6 +108,7 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 		}),
 		ended: make(chan struct{}),
 	}
+	d.clerk.log = cfg.Log
 	d.keeper = keeper{
 		node: d.id, incarnation: rand.Uint64(), machine: d.machine, log: cfg.Log,
 		after:  func(wait time.Duration, f func()) { time.AfterFunc(wait, func() { d.events.Put(pauseOver(f)) }) },

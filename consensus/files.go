@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"io"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -19,7 +20,14 @@ type SnapshotFiles struct {
 	store coterie.Snapshots
 	clerk *snap.Clerk
 	saves atomic.Uint64
+
+	log      *slog.Logger // the log of a Driver or an Inline; else nil
+	broken   bool         // the last WriteChunk failed
+	warnedAt time.Time    // only the Core's goroutine uses it
 }
+
+// writeWarningPause is the least time between two warnings of a snapshot that cannot be received.
+const writeWarningPause = time.Minute
 
 // NewSnapshotFiles returns the files of a node.
 func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFiles {
@@ -35,8 +43,7 @@ func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core)
 		answer, _ = f.read(e) // the Core gets the error
 		return answer, nil
 	case WriteChunk:
-		err := f.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
-		return func(now time.Time, core Core) { core.ChunkWritten(now, e.ID, err) }, nil
+		return f.write(e), nil
 	case Superseded:
 		return nil, f.clerk.Remove(e.Name)
 	}
@@ -47,6 +54,20 @@ func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core)
 func (f *SnapshotFiles) read(e ReadChunk) (answer func(now time.Time, core Core), err error) {
 	data, err := f.clerk.Read(e.Name, e.Offset, e.Limit)
 	return func(now time.Time, core Core) { core.ChunkRead(now, e.ID, data, err) }, err
+}
+
+// write serves a WriteChunk.
+func (f *SnapshotFiles) write(e WriteChunk) (answer func(now time.Time, core Core)) {
+	err := f.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
+	cause := err != nil && (e.Offset == 0 || !f.broken) // the pieces after a failed piece fail only because of it
+	f.broken = err != nil
+	return func(now time.Time, core Core) {
+		if cause && f.log != nil && (f.warnedAt.IsZero() || now.Sub(f.warnedAt) >= writeWarningPause) {
+			f.warnedAt = now
+			f.log.Warn("incoming snapshot cannot be written, so this node stays behind; check the disk", "node", f.node, "err", err)
+		}
+		core.ChunkWritten(now, e.ID, err)
+	}
 }
 
 // expect makes read compare a file with its size and checksum.

@@ -74,6 +74,7 @@ func NewInline(cfg InlineConfig) *Inline {
 		status:  coterie.Status{ID: cfg.ID},
 		orphans: names,
 	}
+	n.clerk.log = cfg.Log
 	n.keeper = keeper{
 		node: cfg.ID, incarnation: n.life, machine: n.machine, log: cfg.Log,
 		after:  func(wait time.Duration, f func()) { n.after(wait, func() { f(); n.capture() }) },
