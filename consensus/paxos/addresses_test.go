@@ -1,12 +1,15 @@
 package paxos
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
+	"github.com/coterie-go/coterie/transport"
 )
 
 // addressed returns the leader a of the members a, b and c. The log has their addresses, and the Config has none.
@@ -69,5 +72,25 @@ func TestMovedMembersMustAnswerAtTheNewAddress(t *testing.T) {
 		n.Reconfigure(n.now, 2, []Member{{"a", "a:1"}, {"b", "alias:1"}, {"c", "typo:1"}})
 		n.run(b, 6)
 		require.EqualValues(t, 1, n.log.last())
+	}
+}
+
+func TestEmptyAddressKeepsThePresentAddress(t *testing.T) {
+	n, b := addressed(t)
+	n.Reconfigure(n.now, 1, []Member{{ID: "a"}, {ID: "b"}})
+	n.run(b, 6)
+	n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, 1}}})
+	require.Equal(t, []Member{{"a", "a:1"}, {"b", "b:1"}}, n.Metrics().Members)
+}
+
+func TestMalformedAddressIsRefusedOnlyOnOwnTCP(t *testing.T) {
+	for _, link := range []coterie.Transport{nil, transport.NewNetwork(transport.NetworkConfig{}).Join("a")} {
+		n, err := Start(Config{
+			ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Transport: link, Dir: t.TempDir(), StateMachine: &swarmtest.Sum{},
+		})
+		require.NoError(t, err)
+		err = n.Reconfigure(t.Context(), Member{"a", "no port here"})
+		require.NoError(t, n.Close())
+		require.Equal(t, link == nil, errors.Is(err, ErrInvalidChange), err)
 	}
 }

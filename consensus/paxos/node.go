@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"log/slog"
 	"math/rand/v2"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
 // Node is a running member of a cluster, and a coterie.Replica of its state machine. The Driver in it has the calls
@@ -20,6 +22,8 @@ import (
 // concurrent use.
 type Node struct {
 	*consensus.Driver[*Core]
+
+	ownsNetwork bool // Start has opened it
 }
 
 var _ consensus.Replica = (*Node)(nil)
@@ -48,7 +52,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	news.log.Info("paxos: started", "node", cfg.ID, "dir", cfg.Dir)
-	return &Node{d}, nil
+	return &Node{Driver: d, ownsNetwork: cfg.Transport == nil}, nil
 }
 
 // node returns the settings of a Node apart from its Core.
@@ -100,12 +104,18 @@ func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 // members any more may then be stopped. Errors: ErrInvalidChange, ErrBusy, ErrNotCaughtUp, ErrNotLeader, and
 // ErrUnknownOutcome if the leader lost its place or ctx ended meanwhile.
 //
+// An empty address keeps the present address of a member. Any other address must be "host:port", unless Config.Transport is given.
 // A member whose address changes counts only if it answers at the new address. If no quorum answers, writes pause for about one
 // election time-out, and the error is ErrNotCaughtUp. A wrong address is still committed in these cases:
 //   - The member is the leader, or had no address, or the quorums do not need it.
 //   - The leader's Config has this address for the member. Use that if a new connection takes over half an election time-out.
 //   - The transport falls back to another address at which the member answers.
 func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
+	for _, m := range members {
+		if err := part.CheckAddress(m.ID, m.Address); err != nil && n.ownsNetwork {
+			return fmt.Errorf("%w: %w", ErrInvalidChange, err)
+		}
+	}
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.Reconfigure(now, id, members) })
 }
 

@@ -1,6 +1,7 @@
 package paxos
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -221,11 +222,14 @@ func (c *Core) releaseAddress() {
 // needs the former members no more. The new configuration decides Alpha slots after the slot in which it is chosen. The
 // leader fills the slots between them with no-ops if need be. As each slot has one configuration, the old and the new
 // one need not meet. Before anything is proposed, the new members must answer and apply the log: otherwise the answer is
-// ErrNotCaughtUp.
+// ErrNotCaughtUp. An empty address keeps the present address of a member.
 func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 	c.enter(now)
 	members = slices.Clone(members)
 	slices.SortFunc(members, compareMembers)
+	for i, m := range members {
+		members[i].Address = cmp.Or(m.Address, c.confs[len(c.confs)-1].address(m.ID))
+	}
 	conf, err := newConfiguration(0, members, c.cfg.Quorums)
 	switch {
 	case c.lead == nil:

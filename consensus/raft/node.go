@@ -10,12 +10,12 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
 // Node is a running member of a cluster, and a coterie.Replica of its state machine. The Driver in it has the calls
@@ -211,11 +211,8 @@ func (n *Node) Reconfigure(ctx context.Context, change Change) error {
 // checkAddresses refuses addresses that the TCP transport of this package could not dial.
 func (n *Node) checkAddresses(change Change) error {
 	for _, m := range change.Set {
-		if m.Address == "" || !n.ownsNetwork {
-			continue
-		}
-		if _, _, err := net.SplitHostPort(m.Address); err != nil {
-			return fmt.Errorf("%w: address of %s: %w", ErrInvalidChange, m.ID, err)
+		if err := part.CheckAddress(m.ID, m.Address); err != nil && n.ownsNetwork {
+			return fmt.Errorf("%w: %w", ErrInvalidChange, err)
 		}
 	}
 	return nil
