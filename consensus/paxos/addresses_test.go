@@ -21,10 +21,13 @@ func addressed(t *testing.T) (*lone, Ballot) {
 	return n, n.leads("b")
 }
 
-// book returns the addresses that the transport has after the events.
-func (n *lone) book() map[coterie.NodeID]string {
+// addresses returns the addresses that the transport has after the events.
+func (n *lone) addresses() map[coterie.NodeID]string {
 	book := map[coterie.NodeID]string{}
 	for _, e := range n.events {
+		if gone := n.cfg.node().Departed; gone != nil {
+			delete(book, gone(e))
+		}
 		if found := addressesIn(e); found != nil {
 			for id, address := range found {
 				if address != "" {
@@ -40,7 +43,7 @@ func (n *lone) book() map[coterie.NodeID]string {
 // the messages of a batch leave before its events.
 func (n *lone) run(b Ballot, steps int) {
 	for range steps {
-		book := n.book()
+		book := n.addresses()
 		n.after(n.Core.cfg.HeartbeatInterval / 2)
 		sent := n.sent
 		for i, m := range n.answers() {
@@ -93,4 +96,24 @@ func TestMalformedAddressIsRefusedOnlyOnOwnTCP(t *testing.T) {
 		require.NoError(t, n.Close())
 		require.Equal(t, link == nil, errors.Is(err, ErrInvalidChange), err)
 	}
+}
+
+func TestRemovedAndRefusedNodesAreForgotten(t *testing.T) {
+	n, b := addressed(t)
+	rest := map[coterie.NodeID]string{"a": "a:1", "b": "b:1"}
+	n.Reconfigure(n.now, 1, []Member{{ID: "a"}, {ID: "b"}})
+	n.run(b, 6)
+	for range 2 { // the configuration, then the slots until it decides
+		n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, n.log.last()}}})
+	}
+	n.receive("b", message{kind: kindAccepted, ballot: b, chosen: n.chosen})
+	n.Reconfigure(n.now, 2, []Member{{ID: "a"}, {ID: "b"}, {"x", "x:1"}})
+	n.run(b, 2)
+	require.Len(t, n.addresses(), 4)
+	n.run(b, 120)
+	require.Equal(t, rest, n.addresses())
+
+	// This node has missed that c was added again.
+	n.receive("c", message{kind: kindAccept, ballot: Ballot{9, "c"}, first: n.chosen + 1000, chosen: n.chosen + 999})
+	require.Equal(t, "c:1", n.addresses()["c"])
 }

@@ -67,6 +67,7 @@ type Core struct {
 	contacts   []coterie.NodeID // nodes named in the Config, sorted
 
 	listed map[coterie.NodeID]string // the addresses in the Config
+	book   book
 
 	// The proposer.
 	round       uint64 // the highest heard of
@@ -126,7 +127,8 @@ func NewCore(cfg Config) (*Core, error) {
 	cfg.TLS, cfg.Log, cfg.Driver = nil, nil, consensus.Config{}
 	c := &Core{
 		cfg: cfg, electionDue: never, heard: long, confs: []*configuration{conf}, contacts: contacts, shared: shared,
-		met: map[coterie.NodeID]acquaintance{}, maxCommand: cfg.MaxCommandBytes, listed: listed,
+		met: map[coterie.NodeID]acquaintance{}, maxCommand: cfg.MaxCommandBytes,
+		listed: listed, book: book{listings: map[coterie.NodeID]*listing{}},
 	}
 	c.rand.Seed(cfg.Seed, 0x7061786f73)
 	return c, nil
@@ -199,6 +201,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	c.enter(now)
 	defer c.checkInvariants()
+	c.keepInBook(from)
 	c.round = max(c.round, m.ballot.Round)
 	if m.invites() && m.group != 0 {
 		c.invited = m.group
@@ -333,6 +336,7 @@ func (c *Core) Ready() coterie.Ready {
 		}
 		c.emitChosen()
 		c.releaseAddress()
+		c.departFormer()
 		if now := (consensus.Leader{ID: c.leader, Term: c.promised.Round}); now != c.lastLeader {
 			c.lastLeader = now
 			c.out.Emit(now)

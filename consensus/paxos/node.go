@@ -63,7 +63,7 @@ func (cfg Config) node() consensus.NodeConfig {
 	return consensus.NodeConfig{
 		Protocol: "paxos", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
 		MaxPayload:    max(8<<20, 2*max(full.MaxMessageBytes, full.MaxCommandBytes, full.SnapshotChunkBytes)+1<<20),
-		AcceptUnknown: true, Forward: true, Addresses: addressesIn, Alone: !cfg.Join && len(cfg.Voters) == 1,
+		AcceptUnknown: true, Forward: true, Addresses: addressesIn, Departed: departedIn, Alone: !cfg.Join && len(cfg.Voters) == 1,
 	}
 }
 
@@ -85,6 +85,12 @@ func addressesIn(event any) iter.Seq2[coterie.NodeID, string] {
 			}
 		}
 	}
+}
+
+// departedIn returns the node that an event reports as removed.
+func departedIn(event any) coterie.NodeID {
+	id, _ := event.(departed)
+	return coterie.NodeID(id)
 }
 
 // Propose replicates a command and returns the result of the state machine, as coterie.Replica says. Only a leader

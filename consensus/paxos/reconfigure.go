@@ -203,6 +203,7 @@ func (c *Core) locate() {
 			members[i].Address, c.withheld = "", true
 		}
 	}
+	c.enterInBook(members)
 	c.out.Emit(located(members))
 }
 
@@ -242,6 +243,7 @@ func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 		c.out.Emit(Done{ID: id, Err: ErrBusy})
 	default:
 		c.lead.change = &change{id: id, value: appendMembers(nil, members), probe: c.newProbe(conf)}
+		c.enterInBook(members)
 		c.out.Emit(Nominated{Members: members})
 		c.greetMembers()
 		c.probeMembers()
