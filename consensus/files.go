@@ -1,7 +1,9 @@
 package consensus
 
 import (
+	"errors"
 	"io"
+	"io/fs"
 	"log/slog"
 	"strings"
 	"sync/atomic"
@@ -77,7 +79,7 @@ func (f *SnapshotFiles) expect(s Snapshot) { f.clerk.Expect(snap.File(s)) }
 func (f *SnapshotFiles) Save(index uint64, write func(io.Writer) error) (Snapshot, error) {
 	// The present files stand for the incarnation. A random number would keep a simulation from repeating.
 	names, err := f.store.Names()
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // Create may make the folder again
 		return Snapshot{}, err
 	}
 	name := snapshotName(f.node, index, xxhash.Sum64String(strings.Join(names, " ")), f.saves.Add(1))

@@ -24,7 +24,7 @@ type Snapshots struct {
 	dir string
 	fs  vfs.FS
 
-	mu   sync.Mutex // guards tmps
+	mu   sync.Mutex // guards tmps; also keeps Create out of a remade folder until the folder is durable
 	tmps uint64     // counts temporary names
 }
 
@@ -73,6 +73,8 @@ func (s *Snapshots) path(name string) (string, error) {
 // that had the name before then still exists. There is one exception. If the very last step of Close fails, the sync of
 // the folder, the new snapshot is visible, but a crash may yet bring the old one back.
 //
+// If the folder is gone and its parent exists, Create makes the folder again.
+//
 // A name is a plain file name: no path, no leading dot, no ".tmp" at its end.
 func (s *Snapshots) Create(name string) (io.WriteCloser, error) {
 	path, err := s.path(name)
@@ -80,16 +82,29 @@ func (s *Snapshots) Create(name string) (io.WriteCloser, error) {
 		return nil, err
 	}
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.tmps++
 	tmp := path + "." + strconv.FormatUint(s.tmps, 10) + tmpSufx
-	s.mu.Unlock()
 	f, err := s.fs.Create(tmp, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = s.remake(); err == nil {
+			f, err = s.fs.Create(tmp, 0)
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("wal: %w", err)
 	}
 	w := &snapshotWriter{fs: s.fs, f: f, path: path, tmp: tmp}
 	w.buf = bufio.NewWriterSize(&appender{f: f}, chunkSize)
 	return w, nil
+}
+
+// remake makes the folder again, but not its parent: a missing parent may be a disk that is no longer mounted.
+func (s *Snapshots) remake() error {
+	if _, err := s.fs.List(filepath.Join(s.dir, "..")); err != nil {
+		return err
+	}
+	return s.fs.MkdirAll(s.dir)
 }
 
 // Open reads a snapshot. The reader goes on reading the same bytes when the snapshot is replaced or removed meanwhile.
@@ -119,7 +134,7 @@ func (s *Snapshots) Remove(name string) error {
 	if err := s.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("wal: %w", err)
 	}
-	if err := s.fs.SyncDir(s.dir); err != nil {
+	if err := s.fs.SyncDir(s.dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("wal: %w", err)
 	}
 	return nil
