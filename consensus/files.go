@@ -1,7 +1,10 @@
 package consensus
 
 import (
+	"errors"
 	"io"
+	"io/fs"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -19,7 +22,14 @@ type SnapshotFiles struct {
 	store coterie.Snapshots
 	clerk *snap.Clerk
 	saves atomic.Uint64
+
+	log      *slog.Logger // the log of a Driver or an Inline; else nil
+	broken   bool         // the last WriteChunk failed
+	warnedAt time.Time    // only the Core's goroutine uses it
 }
+
+// writeWarningPause is the least time between two warnings of a snapshot that cannot be received.
+const writeWarningPause = time.Minute
 
 // NewSnapshotFiles returns the files of a node.
 func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFiles {
@@ -35,8 +45,7 @@ func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core)
 		answer, _ = f.read(e) // the Core gets the error
 		return answer, nil
 	case WriteChunk:
-		err := f.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
-		return func(now time.Time, core Core) { core.ChunkWritten(now, e.ID, err) }, nil
+		return f.write(e), nil
 	case Superseded:
 		return nil, f.clerk.Remove(e.Name)
 	}
@@ -49,6 +58,20 @@ func (f *SnapshotFiles) read(e ReadChunk) (answer func(now time.Time, core Core)
 	return func(now time.Time, core Core) { core.ChunkRead(now, e.ID, data, err) }, err
 }
 
+// write serves a WriteChunk.
+func (f *SnapshotFiles) write(e WriteChunk) (answer func(now time.Time, core Core)) {
+	err := f.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
+	cause := err != nil && (e.Offset == 0 || !f.broken) // the pieces after a failed piece fail only because of it
+	f.broken = err != nil
+	return func(now time.Time, core Core) {
+		if cause && f.log != nil && (f.warnedAt.IsZero() || now.Sub(f.warnedAt) >= writeWarningPause) {
+			f.warnedAt = now
+			f.log.Warn("incoming snapshot cannot be written, so this node stays behind; check the disk", "node", f.node, "err", err)
+		}
+		core.ChunkWritten(now, e.ID, err)
+	}
+}
+
 // expect makes read compare a file with its size and checksum.
 func (f *SnapshotFiles) expect(s Snapshot) { f.clerk.Expect(snap.File(s)) }
 
@@ -56,7 +79,7 @@ func (f *SnapshotFiles) expect(s Snapshot) { f.clerk.Expect(snap.File(s)) }
 func (f *SnapshotFiles) Save(index uint64, write func(io.Writer) error) (Snapshot, error) {
 	// The present files stand for the incarnation. A random number would keep a simulation from repeating.
 	names, err := f.store.Names()
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // Create may make the folder again
 		return Snapshot{}, err
 	}
 	name := snapshotName(f.node, index, xxhash.Sum64String(strings.Join(names, " ")), f.saves.Add(1))

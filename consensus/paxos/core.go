@@ -66,6 +66,9 @@ type Core struct {
 	withheld   bool             // an address of a teacher, see locate
 	contacts   []coterie.NodeID // nodes named in the Config, sorted
 
+	listed map[coterie.NodeID]string // the addresses in the Config
+	book   book
+
 	// The proposer.
 	round       uint64 // the highest heard of
 	bid         *bid   // the present ballot; nil unless candidate or leader
@@ -119,12 +122,13 @@ func NewCore(cfg Config) (*Core, error) {
 	if err != nil {
 		return nil, err
 	}
-	contacts, shared := slices.Sorted(maps.Keys(cfg.Voters)), cfg.settings()
+	contacts, listed, shared := slices.Sorted(maps.Keys(cfg.Voters)), maps.Clone(cfg.Voters), cfg.settings()
 	cfg.StateMachine, cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.Voters = nil, nil, nil, nil, nil
 	cfg.TLS, cfg.Log, cfg.Driver = nil, nil, consensus.Config{}
 	c := &Core{
 		cfg: cfg, electionDue: never, heard: long, confs: []*configuration{conf}, contacts: contacts, shared: shared,
 		met: map[coterie.NodeID]acquaintance{}, maxCommand: cfg.MaxCommandBytes,
+		listed: listed, book: book{listings: map[coterie.NodeID]*listing{}},
 	}
 	c.rand.Seed(cfg.Seed, 0x7061786f73)
 	return c, nil
@@ -197,6 +201,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	c.enter(now)
 	defer c.checkInvariants()
+	c.keepInBook(from)
 	c.round = max(c.round, m.ballot.Round)
 	if m.invites() && m.group != 0 {
 		c.invited = m.group
@@ -331,6 +336,7 @@ func (c *Core) Ready() coterie.Ready {
 		}
 		c.emitChosen()
 		c.releaseAddress()
+		c.departFormer()
 		if now := (consensus.Leader{ID: c.leader, Term: c.promised.Round}); now != c.lastLeader {
 			c.lastLeader = now
 			c.out.Emit(now)

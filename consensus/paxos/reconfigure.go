@@ -1,6 +1,7 @@
 package paxos
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -79,6 +80,14 @@ func newConfiguration(from uint64, members []Member, quorums func([]coterie.Node
 
 func (c *configuration) has(id coterie.NodeID) bool {
 	return slices.ContainsFunc(c.members, func(m Member) bool { return m.ID == id })
+}
+
+// address returns the address of a member, or "".
+func (c *configuration) address(id coterie.NodeID) string {
+	if i, ok := slices.BinarySearchFunc(c.members, Member{ID: id}, compareMembers); ok {
+		return c.members[i].Address
+	}
+	return ""
 }
 
 // chooses reports whether the votes are a phase 2 quorum.
@@ -194,6 +203,7 @@ func (c *Core) locate() {
 			members[i].Address, c.withheld = "", true
 		}
 	}
+	c.enterInBook(members)
 	c.out.Emit(located(members))
 }
 
@@ -213,11 +223,14 @@ func (c *Core) releaseAddress() {
 // needs the former members no more. The new configuration decides Alpha slots after the slot in which it is chosen. The
 // leader fills the slots between them with no-ops if need be. As each slot has one configuration, the old and the new
 // one need not meet. Before anything is proposed, the new members must answer and apply the log: otherwise the answer is
-// ErrNotCaughtUp.
+// ErrNotCaughtUp. An empty address keeps the present address of a member.
 func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 	c.enter(now)
 	members = slices.Clone(members)
 	slices.SortFunc(members, compareMembers)
+	for i, m := range members {
+		members[i].Address = cmp.Or(m.Address, c.confs[len(c.confs)-1].address(m.ID))
+	}
 	conf, err := newConfiguration(0, members, c.cfg.Quorums)
 	switch {
 	case c.lead == nil:
@@ -230,6 +243,7 @@ func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 		c.out.Emit(Done{ID: id, Err: ErrBusy})
 	default:
 		c.lead.change = &change{id: id, value: appendMembers(nil, members), probe: c.newProbe(conf)}
+		c.enterInBook(members)
 		c.out.Emit(Nominated{Members: members})
 		c.greetMembers()
 		c.probeMembers()

@@ -10,12 +10,12 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
 // Node is a running member of a cluster, and a coterie.Replica of its state machine. The Driver in it has the calls
@@ -94,14 +94,19 @@ func (cfg Config) node() consensus.NodeConfig {
 	if _, witness := cfg.Witnesses[cfg.ID]; witness && d.StateMachine == nil {
 		d.StateMachine = nothing{}
 	}
-	peers := map[coterie.NodeID]string{}
-	maps.Copy(peers, cfg.Voters)
-	maps.Copy(peers, cfg.Witnesses)
 	return consensus.NodeConfig{
-		Protocol: "raft", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: peers, Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
+		Protocol: "raft", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.addresses(), Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
 		MaxPayload: maxPayload(&cfg), AcceptUnknown: true, Forward: true, Addresses: addressesIn, Departed: departedIn, Greets: true,
 		Alone: !cfg.Join && len(cfg.Voters) == 1 && len(cfg.Witnesses) == 0,
 	}
+}
+
+// addresses returns the addresses in Voters and Witnesses.
+func (cfg Config) addresses() map[coterie.NodeID]string {
+	all := map[coterie.NodeID]string{}
+	maps.Copy(all, cfg.Voters)
+	maps.Copy(all, cfg.Witnesses)
+	return all
 }
 
 // addressesIn yields the addresses of the members in an event. ConfigChanged can have old ones.
@@ -172,6 +177,13 @@ func (n *Node) Promote(ctx context.Context, id coterie.NodeID) error {
 
 // Move gives a member another address, on the leader. Its role and its priority stay, and a repeated call changes nothing.
 // The errors are the same as for Reconfigure.
+//
+// If the cluster has no majority without the member, the member must already run at the new address. The leader then tries the
+// address for two election time-outs. If the member does not answer, writes pause for about one time-out, and the error is
+// coterie.ErrNoQuorum, or ErrUnknownOutcome if the leader changes. A wrong address is still committed in these cases:
+//   - The member is the leader, or had no address, or the majority does not need it.
+//   - The leader's Config has this address for the member. Use that if a new connection takes over half an election time-out.
+//   - The transport falls back to another address at which the member answers.
 func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) error {
 	if err := n.checkAddresses(Change{Set: []Member{{ID: id, Address: address}}}); err != nil {
 		return err
@@ -199,11 +211,8 @@ func (n *Node) Reconfigure(ctx context.Context, change Change) error {
 // checkAddresses refuses addresses that the TCP transport of this package could not dial.
 func (n *Node) checkAddresses(change Change) error {
 	for _, m := range change.Set {
-		if m.Address == "" || !n.ownsNetwork {
-			continue
-		}
-		if _, _, err := net.SplitHostPort(m.Address); err != nil {
-			return fmt.Errorf("%w: address of %s: %w", ErrInvalidChange, m.ID, err)
+		if err := part.CheckAddress(m.ID, m.Address); err != nil && n.ownsNetwork {
+			return fmt.Errorf("%w: %w", ErrInvalidChange, err)
 		}
 	}
 	return nil
