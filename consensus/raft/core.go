@@ -163,6 +163,7 @@ func (c *Core) boot(now time.Time) {
 		c.base.known = true
 		c.conf = configuration{Membership: c.base.members}
 	}
+	c.dropHollowTail()
 	promised := c.folder.timeout
 	c.folder.timeout = c.cfg.ElectionTimeout
 	if c.folder.Starts > 0 {

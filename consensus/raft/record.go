@@ -131,25 +131,31 @@ func (c *Core) replayBase(m *message) error {
 	if m.term < m.at || len(m.members.Members) > 0 && len(m.members.Voters()) == 0 {
 		return m.wrong("makes no sense")
 	}
-	lacksCommands := c.lacksCommands()
 	c.term, c.vote = m.term, m.vote
 	c.base = base{m.index, m.at, m.members, m.snap, true}
 	if m.folder != nil {
 		c.folder = *m.folder
 	}
-	switch {
-	case m.index < c.log.start:
-	case !c.log.matches(m.index, m.at):
+	if m.index >= c.log.start && !c.log.matches(m.index, m.at) {
 		c.log.reset(m.index, m.at)
 		c.confs = nil
-	case lacksCommands:
-		c.log.compact(m.index) // no tail without data is kept for others
 	}
 	for len(c.confs) > 0 && c.confs[0].index <= m.index {
 		c.confs = c.confs[1:]
 	}
 	c.replayConf()
 	return nil
+}
+
+// dropHollowTail cuts the replayed log before the base if it has entries without commands, so that no follower gets them. The
+// node may have received them as a witness. The configuration that says so can be in a record that the journal has already released.
+func (c *Core) dropHollowTail() {
+	for i := c.base.index; i > c.log.start; i-- {
+		if e := c.log.at(i); !e.Internal && len(e.Command) == 0 {
+			c.log.compact(c.base.index)
+			return
+		}
+	}
 }
 
 func (c *Core) replayCut(last uint64) {

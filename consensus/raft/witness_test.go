@@ -358,3 +358,24 @@ func TestLateEntriesOfAFormerWitness(t *testing.T) {
 	require.Equal(t, []string{"x", "y", "z"}, a.applied)
 	require.Equal(t, a.applied, w.applied)
 }
+
+// TestEntriesOfAWitnessNeverReturnAsATail: the journal has released the record that made the node a witness, but not the later
+// records with entries that have no commands.
+func TestEntriesOfAWitnessNeverReturnAsATail(t *testing.T) {
+	g := rejoined(t, false)
+	a, w := g.nodes["a"], g.nodes["w"]
+	older := slices.Clone(w.journal)
+	a.snapshot()
+	g.advance(5 * testTimeout)
+	require.False(t, w.witness)
+	newer := slices.Clone(w.journal)
+	w.cfg.Witnesses, w.cfg.Join = nil, true
+	for released := range older {
+		w.journal = slices.Concat(older[released:], newer)
+		w.crash()
+		for i := w.log.start + 1; i <= w.log.last(); i++ {
+			e := w.log.at(i)
+			require.True(t, e.Internal || len(e.Command) > 0, "entry %d, with %d records released", i, released)
+		}
+	}
+}
