@@ -33,8 +33,10 @@
 // Nodes crash and come back with the records that their Journal made durable. Links lose, repeat, delay and reorder
 // messages. Clocks drift. No node is Byzantine.
 //
-// A cluster has an identity, which its first leader draws. Nodes of another cluster are refused, also if an address is wrong. A
-// member that comes back with an empty disk, or with an older copy of its disk, is recognised by the members that met it before.
+// A cluster has an identity, which its first leader draws. A node that knows it refuses other clusters, also if an address is
+// wrong. Until then a node follows any leader that invites it, so check the addresses before the first start.
+//
+// A member that comes back with an empty disk, or with an older copy of its disk, is recognised by the members that met it before.
 // It only learns, as if it were down, until Reconfigure has removed it and added it again. Two things at once are not recognised:
 // an older copy, while all members that met the newer state are down.
 //
