@@ -113,6 +113,10 @@ func TestRemovedAndRefusedNodesAreForgotten(t *testing.T) {
 	n.run(b, 120)
 	require.Equal(t, rest, n.addresses())
 
+	n.Reconfigure(n.now, 3, []Member{{ID: "a"}, {ID: "b"}, {ID: "x"}})
+	n.run(b, 2)
+	require.Equal(t, "x:1", n.addresses()["x"], "a node that is added again without an address")
+
 	// This node has missed that c was added again.
 	n.receive("c", message{kind: kindAccept, ballot: Ballot{9, "c"}, first: n.chosen + 1000, chosen: n.chosen + 999})
 	require.Equal(t, "c:1", n.addresses()["c"])

@@ -1,7 +1,6 @@
 package paxos
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -27,8 +26,9 @@ type listing struct {
 // enterInBook notes the members that an event gives to the transport.
 func (c *Core) enterInBook(members []Member) {
 	for _, m := range members {
-		if old := c.book.listings[m.ID]; old != nil {
-			m.Address = cmp.Or(m.Address, old.address)
+		if old := c.book.listings[m.ID]; old != nil && m.Address == "" {
+			c.keepInBook(m.ID) // the event does not bring back the address of a node that has departed
+			m.Address = old.address
 		}
 		c.book.listings[m.ID] = &listing{address: m.Address, needed: c.now}
 	}

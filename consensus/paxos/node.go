@@ -111,10 +111,11 @@ func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 // ErrUnknownOutcome if the leader lost its place or ctx ended meanwhile.
 //
 // An empty address keeps the present address of a member. Any other address must be "host:port", unless Config.Transport is given.
-// A member whose address changes counts only if it answers at the new address. If no quorum answers, writes pause for about one
-// election time-out, and the error is ErrNotCaughtUp. A wrong address is still committed in these cases:
+// A member whose address changes counts only if it answers at the new address. If the leader moves, every member that moves
+// with it must answer. If too few answer, writes can pause for four election time-outs, and the error is ErrNotCaughtUp.
+// A wrong address is still committed in these cases:
 //   - The member is the leader, or had no address, or the quorums do not need it.
-//   - The leader's Config has this address for the member. Use that if a new connection takes over half an election time-out.
+//   - The leader's Config has this address for the member. Use that if a new connection takes over one election time-out.
 //   - The transport falls back to another address at which the member answers.
 func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 	for _, m := range members {

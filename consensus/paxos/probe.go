@@ -56,6 +56,9 @@ func (c *Core) newProbe(conf *configuration) *probe {
 		}
 		p.nominees = append(p.nominees, n)
 	}
+	if p.trial {
+		c.lead.contact.Outlast(p.until, c.cfg.ElectionTimeout)
+	}
 	return p
 }
 
@@ -76,7 +79,7 @@ func (c *Core) probeMembers() {
 		ch.probe = nil
 		c.queueChange()
 		return
-	case c.now >= p.until || p.trial && c.lead.contact.Fading(c.now, c.cfg.ElectionTimeout):
+	case c.now >= p.until:
 		c.lead.change = nil
 		err := p.err(c.now - c.cfg.ElectionTimeout)
 		if p.trial {

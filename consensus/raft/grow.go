@@ -119,7 +119,7 @@ func (c *Core) proceed() {
 			return
 		}
 	}
-	if err == nil {
+	if err == nil && l.change.trialEnd == 0 {
 		err = c.feasible(next)
 		if err != nil && c.now < l.change.since+2*c.cfg.ElectionTimeout {
 			return // a new leader has not heard from everybody yet

@@ -264,7 +264,7 @@ func (c *Core) tickLeader() {
 // idle reports whether the group has no pending work.
 func (c *Core) idle() bool {
 	l := c.lead
-	if l.saved != c.log.last() || c.committed != c.log.last() || len(l.reads) > 0 || l.transfer.pending() {
+	if l.saved != c.log.last() || c.committed != c.log.last() || len(l.reads) > 0 || l.transfer.pending() || l.change.wish != nil {
 		return false
 	}
 	for _, p := range l.peers {

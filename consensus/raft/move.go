@@ -29,7 +29,7 @@ func (c *Core) Move(now time.Time, id uint64, member coterie.NodeID, address str
 // tryAddresses gives the transport the new addresses before the log has them, if the next majority needs a voter that moves. A wrong
 // address in the log would leave no majority to correct it. The trial lasts until no answer over a former address counts as recent.
 //
-// The leader cannot try its own address. If the leader moves, every member that moves with it must therefore answer.
+// The leader cannot try its own address. If the leader moves, every voter that moves with it must therefore answer.
 func (c *Core) tryAddresses(next Membership) (pending bool, err error) {
 	l, trial := c.lead, c.conf.clone()
 	var moved []coterie.NodeID
@@ -41,24 +41,26 @@ func (c *Core) tryAddresses(next Membership) (pending bool, err error) {
 			leaderMoves = true
 		default:
 			trial.Members[i].Address = m.Address
-			moved = append(moved, m.ID)
+			if m.votes() {
+				moved = append(moved, m.ID)
+			}
 		}
 	}
 	unfit := func(id coterie.NodeID) bool { return !c.fit(l.find(id)) }
 	switch {
-	case len(moved) == 0 || !leaderMoves && c.feasible(next, moved...) == nil:
+	case l.change.trialEnd == 0 && (len(moved) == 0 || !leaderMoves && c.feasible(next, moved...) == nil):
 		for _, id := range moved {
 			l.find(id).countsFrom = c.now + c.cfg.ElectionTimeout
 		}
 		return false, nil
 	case l.change.trialEnd == 0:
 		l.change.trialEnd = c.now + 2*c.cfg.ElectionTimeout
+		l.contact.Outlast(l.change.trialEnd, c.cfg.ElectionTimeout)
 		c.locate(trial)
-	case l.contact.Fading(c.now, c.cfg.ElectionTimeout), leaderMoves && c.now >= l.change.trialEnd && slices.ContainsFunc(moved, unfit):
+	case c.now >= l.change.trialEnd && (c.feasible(next) != nil || leaderMoves && slices.ContainsFunc(moved, unfit)):
 		return false, fmt.Errorf("%w: too few of %v answer at their new addresses; check the addresses, and start the nodes there first",
 			coterie.ErrNoQuorum, moved)
 	}
-	c.rouse()
 	return c.now < l.change.trialEnd, nil
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // addressed returns the leader a of a group whose members have the address "old:1". Its messages arrive only at addresses other
-// than "typo:1". Its Config has the address "listed:1" for b.
+// than "typo:1", and so do all messages to b. Its Config has the address "listed:1" for b.
 func addressed(t *testing.T, n int) (a *member, address func(coterie.NodeID) string) {
 	t.Helper()
 	g := newGroup(t, n, func(cfg *Config) {
@@ -26,7 +26,7 @@ func addressed(t *testing.T, n int) (a *member, address func(coterie.NodeID) str
 		told := find[Introduced](a)
 		return maps.Collect(told[len(told)-1].Members.addresses)[id]
 	}
-	g.lose = func(m mail) bool { return m.from == "a" && address(m.to) == "typo:1" }
+	g.lose = func(m mail) bool { return address(m.to) == "typo:1" && (m.from == "a" || m.to == "b") }
 	return a, address
 }
 
@@ -48,6 +48,34 @@ func TestVoterThatMovesWithTheLeaderMustAnswer(t *testing.T) {
 	a.Reconfigure(a.g.now, 1, Change{Set: []Member{{ID: "a", Address: "new:1"}, {ID: "c", Address: "typo:1"}}})
 	require.ErrorIs(t, a.await(1), coterie.ErrNoQuorum)
 	a.Reconfigure(a.g.now, 2, Change{Set: []Member{{ID: "a", Address: "new:1"}, {ID: "c", Address: "new:1"}}})
+	require.NoError(t, a.await(2))
+}
+
+// TestMoveWaitsForASlowConnection: b hears nothing for most of a time-out, while the transport dials the new address.
+func TestMoveWaitsForASlowConnection(t *testing.T) {
+	a, address := addressed(t, 2)
+	connected := a.g.now.Add(testTimeout * 9 / 10)
+	a.g.lose = func(m mail) bool { return m.to == "b" && address("b") == "alias:1" && a.g.now.Before(connected) }
+	a.Move(a.g.now, 1, "b", "alias:1")
+	require.NoError(t, a.await(1))
+}
+
+func TestStoppedLearnerMovesWithTheLeader(t *testing.T) {
+	a, _ := addressed(t, 3)
+	a.Reconfigure(a.g.now, 1, Change{Set: []Member{{ID: "c", Role: Learner}}})
+	require.NoError(t, a.await(1))
+	a.g.cut["c"] = true
+	a.Reconfigure(a.g.now, 2, Change{Set: []Member{{ID: "a", Address: "new:1"}, {ID: "c", Address: "new:1", Role: Learner}}})
+	require.NoError(t, a.await(2))
+}
+
+// TestChangeAfterAMoveKeepsTheGroupAwake: the voter that has moved counts only by a later answer.
+func TestChangeAfterAMoveKeepsTheGroupAwake(t *testing.T) {
+	a, _ := addressed(t, 3)
+	a.Core.cfg.QuiesceAfter = testTimeout / 4
+	a.Move(a.g.now, 1, "b", "alias:1")
+	require.NoError(t, a.await(1))
+	a.Reconfigure(a.g.now, 2, Change{Remove: []coterie.NodeID{"c"}})
 	require.NoError(t, a.await(2))
 }
 

@@ -178,11 +178,12 @@ func (n *Node) Promote(ctx context.Context, id coterie.NodeID) error {
 // Move gives a member another address, on the leader. Its role and its priority stay, and a repeated call changes nothing.
 // The errors are the same as for Reconfigure.
 //
-// If the cluster has no majority without the member, the member must already run at the new address. The leader then tries the
-// address for two election time-outs. If the member does not answer, writes pause for about one time-out, and the error is
-// coterie.ErrNoQuorum, or ErrUnknownOutcome if the leader changes. A wrong address is still committed in these cases:
+// If the cluster has no majority without the member, the member must already run at the new address. The same holds for a voter that
+// moves in one Reconfigure with the leader. The leader then tries the address for two election time-outs. If the member does not
+// answer, writes pause for that time, and the error is coterie.ErrNoQuorum. If the leader changes meanwhile, the error is
+// ErrUnknownOutcome: repeat the call. A wrong address is still committed in these cases:
 //   - The member is the leader, or had no address, or the majority does not need it.
-//   - The leader's Config has this address for the member. Use that if a new connection takes over half an election time-out.
+//   - The leader's Config has this address for the member. Use that if a new connection takes over one election time-out.
 //   - The transport falls back to another address at which the member answers.
 func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) error {
 	if err := n.checkAddresses(Change{Set: []Member{{ID: id, Address: address}}}); err != nil {

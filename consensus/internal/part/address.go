@@ -8,6 +8,8 @@ func Untried(present, next, configured string) bool {
 	return present != "" && next != present && next != configured
 }
 
-// Fading reports whether the leader has only a quarter of the time-out left to hear from a quorum. A trial of addresses must end
-// then, so that the leader can still reach its quorum at the former addresses.
-func (c *Contact) Fading(now Instant, timeout time.Duration) bool { return now >= c.Until-timeout/4 }
+// Outlast keeps the leader in its place until one time-out after the end of a trial of addresses. It can then still reach its
+// quorum at the former addresses. Reads and the lease do not rest on this.
+func (c *Contact) Outlast(trialEnd Instant, timeout time.Duration) {
+	c.Until = max(c.Until, trialEnd+timeout)
+}
