@@ -257,3 +257,37 @@ func TestRoundsOfTwoLivesDiffer(t *testing.T) {
 	step(t, again, testEpoch.Add(time.Second), "a", message{kind: kindBeat, term: term{1, 1}, echo: again.lease.round})
 	require.Len(t, again.lease.held, 1)
 }
+
+// TestRestartAfterTwoCheckpointsInARow: the second checkpoint keeps the record of the first, but not the entries that only the
+// first needed. The journal may begin at any record up to the oldest kept one.
+func TestRestartAfterTwoCheckpointsInARow(t *testing.T) {
+	c := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}})
+	c.identity.folder = greeting.Folder{Group: 7, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}}
+	var journal [][]byte
+	one, all := term{1, 1}, entriesOf(2*markEvery, term{1, 1})
+	for i := range all {
+		m := message{kind: kindUpdate, group: 7, term: one, seq: uint64(i), wrote: one, entries: all[i : i+1]}
+		if i > 0 {
+			m.at = one
+		}
+		step(t, c, testEpoch, "a", m)
+		journal = append(journal, c.Ready().Save...)
+	}
+	last, keep := uint64(len(all)), 0
+	for _, seq := range []uint64{10, last - 1} {
+		c.hist.trim(seq)
+		c.checkpoint()
+		ready := c.Ready()
+		journal, keep = append(journal, ready.Save...), ready.Keep
+	}
+	require.Less(t, keep, len(journal)-10)
+	for first := range len(journal) - keep + 1 {
+		restarted, err := NewCore(Config{ID: "b"})
+		require.NoError(t, err)
+		for _, record := range journal[first:] {
+			require.NoError(t, restarted.Replay(record))
+		}
+		require.False(t, restarted.torn, "from record %d", first)
+		require.Equal(t, []uint64{last - 1, last}, []uint64{restarted.hist.base, restarted.hist.last()})
+	}
+}

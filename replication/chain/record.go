@@ -72,8 +72,22 @@ func newestTerm(v View, id coterie.NodeID, boot uint64) term {
 
 func (c *Core) replayState(m *message) {
 	c.boot, c.waits, c.snapshot, c.time = m.boot, m.waits, m.snapshot, max(c.time, m.time)
+	// A State that a later checkpoint has replaced can stand among the kept records, while its first entries are gone. The later
+	// State needs the replayed entries, so they stay.
+	replaced := c.torn && m.group != 0 && m.seq < c.hist.base && m.committed == c.hist.last()
+	if !replaced {
+		c.replayBase(m)
+	}
+	c.joined = m.joined
+	c.enter(m.view)
+	c.regroup(false)
+	c.count()
+}
+
+// replayBase lets the history begin where a State says.
+func (c *Core) replayBase(m *message) {
 	if t, ok := c.hist.termAt(m.seq); ok && t == m.at {
-		c.hist.trim(m.seq) // what stands behind goes on
+		c.hist.trim(m.seq) // the entries behind it stay
 	} else {
 		c.hist = history{base: m.seq, baseTerm: m.at}
 	}
@@ -82,10 +96,6 @@ func (c *Core) replayState(m *message) {
 	}
 	c.torn = m.group != 0 && c.hist.last() != m.committed // else a checkpoint of release 1 repeats what is missing
 	c.committed = max(c.committed, m.seq)
-	c.joined = m.joined
-	c.enter(m.view)
-	c.regroup(false)
-	c.count()
 }
 
 func (c *Core) replayUpdate(m *message) {
