@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 	"github.com/coterie-go/coterie/transport/internal/frame"
-	"github.com/coterie-go/coterie/transport/internal/notice"
 )
 
 // connLink carries calls over connections, and makes them when they are needed. Small calls have a connection of their

@@ -4,8 +4,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
-	"github.com/coterie-go/coterie/transport/internal/notice"
 )
 
 // logConnected logs a new connection. The caller is a goroutine of l.wg and holds no lock: a log may make calls itself.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring/balance"
-	"github.com/coterie-go/coterie/transport/internal/notice"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // pool is the link of a Client with many servers. This file follows the list, member.go keeps the connections, and

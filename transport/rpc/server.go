@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/frame"
-	"github.com/coterie-go/coterie/transport/internal/notice"
 )
 
 // ServerConfig configures a Server. The zero value is ready to use.

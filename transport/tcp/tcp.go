@@ -13,8 +13,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/inlet"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
-	"github.com/coterie-go/coterie/transport/internal/notice"
 )
 
 // Transport is a node's coterie.Transport over TCP. It owns one goroutine that accepts, one for each peer to which

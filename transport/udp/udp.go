@@ -12,8 +12,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/inlet"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
-	"github.com/coterie-go/coterie/transport/internal/notice"
 )
 
 // Transport is a node's coterie.Transport over UDP. It owns the goroutine that reads, and while a host name is being
