@@ -175,7 +175,9 @@ func TestMistakesAreNamed(t *testing.T) {
 				var atB journal
 				b := mustStart(t, Config{ID: "b", AcceptUnknown: true, Identity: c.there, Logger: atB.logger()})
 				address = b.Addr().String()
-				defer func() { require.Contains(t, atB.String(), "set an Identity on both sides or on neither") }()
+				defer eventually(t, "the log of the listener names the mistake too", func() bool {
+					return strings.Contains(atB.String(), "set an Identity on both sides or on neither")
+				})
 			} else {
 				address = answering(t, c.answer)
 			}
