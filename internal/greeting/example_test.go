@@ -11,51 +11,70 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// pinger is a whole protocol: a node answers each "ping" of a node that fits to it. Its only record is its Folder.
+// pinger is a whole protocol: a node answers each "ping" that counts. Its only record is its Folder and the Gate's Memory.
 type pinger struct {
 	rand   rand.PCG
 	now    time.Time
 	out    coterie.Outbox
 	folder greeting.Folder
-	peers  *greeting.Peers
+	memory *greeting.Memory
+	gate   *greeting.Gate
 	size   int // a setting that must be equal
 }
 
 func (c *pinger) Replay(record []byte) error {
 	r := wire.NewReader(record)
 	c.folder = greeting.ReadFolder(&r)
+	if r.Bool() {
+		c.memory = greeting.ReadMemory(&r)
+	}
 	return r.Done()
+}
+
+func (c *pinger) save() {
+	record := wire.AppendBool(c.folder.Append(nil), c.memory != nil)
+	if c.memory != nil {
+		record = c.memory.Append(record)
+	}
+	c.out.Save(record)
+	c.out.Keep(1)
 }
 
 func (c *pinger) Tick(now time.Time) {
 	if c.now.IsZero() {
 		c.folder.Start(&c.rand)
-		c.out.Save(c.folder.Append(nil))
-		c.out.Keep(1)
-		c.peers.Say(c.folder, greeting.Equal("Size", c.size))
+		c.save()
+		c.gate.Say(c.folder, false, greeting.Equal("Size", c.size))
+		c.gate.Restore(c.memory)
 	}
 	c.now = now
 }
 
 func (c *pinger) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
-	switch {
-	case greeting.Is(payload):
-		report, err := c.peers.Step(from, payload, &c.out)
+	if greeting.Is(payload) {
+		report, err := c.gate.Step(from, payload, 0, &c.out)
 		if report.News {
 			c.out.Emit(report)
 		}
 		return err
-	case c.peers.Refusal(from) != nil:
-	case string(payload) == "ping":
+	}
+	if message, tag := greeting.Unwrap(payload); c.gate.Judge(from, tag) == greeting.Open && string(message) == "ping" {
 		c.out.Send(from, []byte("pong"))
 	}
 	return nil
 }
 
 func (c *pinger) Ready() coterie.Ready {
-	c.peers.Ready(c.now, &c.out)
-	return c.out.Take()
+	c.gate.Settle()
+	c.gate.Ready(c.now, &c.out)
+	if m := c.gate.Changed(); m != nil {
+		c.memory = m
+		c.save()
+	}
+	ready := c.out.Take()
+	c.gate.Seal(ready.Send)
+	return ready
 }
 
 // Example runs three nodes. One of them has another setting, and the others refuse it.
@@ -68,7 +87,7 @@ func Example() {
 	ids := []coterie.NodeID{"a", "b", "c"}
 	for i, id := range ids {
 		err = world.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
-			c := &pinger{size: 4, peers: greeting.New(greeting.Config{ID: id, Peers: ids})}
+			c := &pinger{size: 4, gate: greeting.NewGate(greeting.Config{ID: id, Peers: ids})}
 			c.rand.Seed(uint64(i), incarnation)
 			if id == "c" {
 				c.size = 5
@@ -86,7 +105,7 @@ func Example() {
 	}
 	fmt.Println(world.Run(time.Minute))
 	a := world.Core("a").(*pinger)
-	fmt.Println("all announce this version:", a.peers.All(greeting.Version))
+	fmt.Println("all announce this version:", a.gate.All(greeting.Version))
 	// Output:
 	// Size is 4 on a, but 5 on c: give both nodes the same value, and restart the corrected node
 	// <nil>

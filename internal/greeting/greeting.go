@@ -1,6 +1,5 @@
 // Package greeting lets the nodes of a group exchange their identities: the group, the data folder, the version of the
-// library, and the settings. It is for the authors of protocols: a [coterie.Core] embeds a [Peers] and gives it the
-// messages for which [Is] reports true.
+// library, and the settings. Its [Gate] decides from them whether the messages of a peer count. It is for the authors of protocols.
 //
 // A name is not an identity. The following identities are random and drawn once:
 //   - the group: its first leader draws it, and every node stores it with the data;
@@ -8,55 +7,35 @@
 //   - the incarnation: drawn at each start. The folder lists the newest ones, so that peers recognise an older copy.
 //
 // Nodes exchange greetings after each start, and again when something in them has changed. A peer that does not answer is
-// greeted again, at intervals that double from Config.Retry to 64 times that. Greetings never decide by themselves what a
-// protocol does: [Peers.Refusal], [Peers.Disk], [Peers.All] and [Peers.Least] answer its questions.
+// greeted again, at intervals that double from Config.Retry to 64 times that. [Peers] does this part alone, and decides nothing.
 //
-// # How a Core uses it
+// # How a Core uses the Gate
 //
-// The Example of this package is a whole protocol. In short:
+// The Example of this package is a whole protocol.
 //
-//	func (c *Core) Replay(record []byte) error { // of the kind that holds the Folder
-//		r := wire.NewReader(record[2:])
-//		c.folder = greeting.ReadFolder(&r)
-//		return r.Done()
-//	}
+//  1. At the first Tick, call [Folder.Start], and save the Folder. Then call [Gate.Say] and [Gate.Restore].
+//  2. In Step, give the payloads for which [Is] reports true to [Gate.Step], and emit each Report that has News.
+//  3. Pass every other payload through [Unwrap] and [Gate.Judge]. Drop it unless the verdict is Open.
+//  4. In Ready, call [Gate.Settle] and [Gate.Ready], save the result of [Gate.Changed], and end with [Gate.Seal].
 //
-//	func (c *Core) boot() { // the first Tick
-//		c.folder.Start(&c.rand) // a new incarnation, and an identity for an empty folder
-//		c.out.Save(c.folder.Append([]byte{format, kindFolder}))
-//		c.peers = greeting.New(greeting.Config{ID: c.cfg.ID, Peers: c.cfg.Peers})
-//		c.peers.Say(c.folder, greeting.Equal("Alpha", c.cfg.Alpha), greeting.Least("MaxBytes", c.cfg.MaxBytes))
-//	}
+// # The way back
 //
-//	func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
-//		if greeting.Is(payload) {
-//			report, err := c.peers.Step(from, payload, &c.out)
-//			if report.News {
-//				c.out.Emit(report) // the application calls report.Log
-//			}
-//			return err
-//		}
-//		if c.peers.Refusal(from) != nil {
-//			return nil // of another group, or with settings that do not fit: the report has said so
-//		}
-//		...
-//	}
+// Each protocol has its own proof that a node with a lost disk is up to date again. The Gate carries only the result:
 //
-//	func (c *Core) Ready() coterie.Ready {
-//		c.peers.Ready(c.now, &c.out) // greets, and asks for the next Tick
-//		return c.out.Take()
-//	}
+//  1. The node reads the verdict in Report.Ours. It saves that it is lost, begins an incarnation, and calls Say.
+//  2. Its peers judge its messages as Mending. The protocol takes only the messages that its proof needs.
+//  3. After the proof the node calls [Gate.Prove], and is Open again.
 //
-// A message can arrive before the first greeting of its sender. A protocol may have to reject every message of another
-// group, even the first one. Then it puts the Group into its messages. Or, once All has reported true, it drops
-// messages of peers that Find does not know.
+// A node that never does so stays Stale.
 //
-// # Nodes of release 1
+// # Earlier releases
 //
-// Those nodes send no greetings. They drop a greeting as a message of a newer format, log the error, and continue.
+// Nodes of release 1 send no greetings. They drop a greeting as a message of a newer format, log the error, and continue.
 // Until [Peers.All] reports true, a protocol must write only records, and send only messages, that those nodes can
 // read. They cannot read the record of the Folder. Until the protocol may write it, the node calls Say with a [Passing]
 // Folder. Then it calls Start, saves the Folder, and calls Say again.
+//
+// Nodes of release 2 greet, but their messages name no incarnation. The Gate judges these messages by the sender's last greeting.
 package greeting
 
 import (

@@ -1,0 +1,69 @@
+package greeting
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/coterie-go/coterie"
+)
+
+// An envelope names the incarnation that sent a message. Without it, a node that has lost its disk could speak under the greeting
+// of its former incarnation, as long as its own greeting is lost. Nodes of releases 1 and 2 read no envelopes, and get none.
+
+const envelopeMark = 0xe8 // the first byte: no message of a protocol begins so
+
+// EnvelopeBytes is the number of bytes that an envelope adds to a message.
+const EnvelopeBytes = 5
+
+// Tag stands for an incarnation in an envelope. 0 means that a message had no envelope.
+type Tag uint32
+
+func (f *Folder) tag() Tag { return max(Tag(f.incarnation()), 1) }
+
+// Unwrap returns the message inside an envelope, and the Tag of its sender. Any other payload stays as it is.
+func Unwrap(payload []byte) (message []byte, tag Tag) {
+	if len(payload) < EnvelopeBytes || payload[0] != envelopeMark {
+		return payload, 0
+	}
+	return payload[EnvelopeBytes:], Tag(binary.BigEndian.Uint32(payload[1:]))
+}
+
+// Envelope appends this node's envelope to b. [Gate.Seal] need not copy a message that was encoded behind it.
+func (g *Gate) Envelope(b []byte) []byte {
+	return binary.BigEndian.AppendUint32(append(b, envelopeMark), uint32(g.tag))
+}
+
+// Seal puts the messages of a batch into envelopes for the peers that read them, and takes them out for all others. Call it last
+// in each Ready.
+func (g *Gate) Seal(sends []coterie.Envelope) {
+	var plain, wrapped []byte // the last copy, which the next receiver may share
+	greets := false
+	for i := range sends {
+		e := &sends[i]
+		message, tag := Unwrap(e.Payload)
+		switch p := g.pass(e.To); {
+		case Is(e.Payload):
+			greets = true
+		case p == nil || !p.wraps():
+			e.Payload = message
+		case tag == 0:
+			if len(message) == 0 || len(message) != len(plain) || &message[0] != &plain[0] {
+				plain, wrapped = message, append(g.Envelope(make([]byte, 0, EnvelopeBytes+len(message))), message...)
+			}
+			e.Payload = wrapped
+		}
+	}
+	if greets {
+		slices.SortStableFunc(sends, func(a, b coterie.Envelope) int { return rank(a) - rank(b) })
+	}
+	// A batch that begins an incarnation may hold promises of the former one, so only the next batch gets the new tag.
+	g.tag = g.self.tag()
+}
+
+// rank sorts greetings before the messages whose way they open.
+func rank(e coterie.Envelope) int {
+	if Is(e.Payload) {
+		return 0
+	}
+	return 1
+}

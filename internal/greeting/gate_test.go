@@ -1,0 +1,328 @@
+package greeting
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// stored is the data folder of a gated node.
+type stored struct {
+	Folder
+	lost    bool
+	memory  []byte
+	history []ID // the incarnations whose promises the folder keeps: the oracle
+}
+
+// gated is a node of a pair.
+type gated struct {
+	*Gate
+	disk stored
+	out  coterie.Outbox
+}
+
+// pair is the nodes a and b of group 1.
+type pair struct {
+	t        require.TestingT
+	now      time.Time
+	rand     *rand.PCG
+	position uint64
+	nodes    map[coterie.NodeID]*gated
+}
+
+var other = map[coterie.NodeID]coterie.NodeID{"a": "b", "b": "a"}
+
+// newPair returns two nodes that have met, and store each other's folders.
+func newPair(t require.TestingT) *pair {
+	p := &pair{t: t, now: time.Unix(1000, 0), rand: rand.NewPCG(1, 2), nodes: map[coterie.NodeID]*gated{}}
+	p.start("a", stored{})
+	p.start("b", stored{})
+	for range 2 {
+		p.talk()
+		p.nodes["a"].Settle()
+	}
+	p.talk()
+	return p
+}
+
+func (p *pair) start(id coterie.NodeID, disk stored, settings ...Setting) *gated {
+	disk.Group = 1
+	disk.Start(p.rand)
+	disk.history = append(slices.Clip(disk.history), disk.incarnation())
+	n := &gated{Gate: NewGate(Config{ID: id, Peers: []coterie.NodeID{"a", "b"}}), disk: disk}
+	n.Say(disk.Folder, disk.lost, settings...)
+	if disk.memory != nil {
+		r := wire.NewReader(disk.memory)
+		n.Restore(ReadMemory(&r))
+		require.NoError(p.t, r.Done())
+	}
+	p.nodes[id] = n
+	return n
+}
+
+// flush ends a batch of a node, and returns its messages.
+func (p *pair) flush(id coterie.NodeID) []coterie.Envelope {
+	n := p.nodes[id]
+	n.Ready(p.now, &n.out)
+	if m := n.Changed(); m != nil {
+		n.disk.memory = m.Append(nil)
+	}
+	sends := n.out.Take().Send
+	n.Seal(sends)
+	return sends
+}
+
+// greet carries the greetings of a node, and reports whether it had any.
+func (p *pair) greet(from coterie.NodeID) (sent bool) {
+	for _, e := range p.flush(from) {
+		n := p.nodes[e.To]
+		_, err := n.Step(from, e.Payload, p.position, &n.out)
+		require.NoError(p.t, err)
+		sent = true
+	}
+	return sent
+}
+
+// talk carries greetings until none is due.
+func (p *pair) talk() {
+	for range 20 {
+		a := p.greet("a")
+		if b := p.greet("b"); !a && !b {
+			return
+		}
+	}
+	require.Fail(p.t, "greetings without end")
+}
+
+// sealed returns a message of a node as it travels. The greetings of its batch are lost.
+func (p *pair) sealed(from coterie.NodeID) []byte {
+	p.nodes[from].out.Send(other[from], []byte("promise"))
+	sends := p.flush(from)
+	return sends[len(sends)-1].Payload
+}
+
+// verdict returns a's verdict on a message of b.
+func (p *pair) verdict(payload []byte) Verdict {
+	message, tag := Unwrap(payload)
+	require.Equal(p.t, "promise", string(message))
+	return p.nodes["a"].Judge("b", tag)
+}
+
+// wait lets every greeting become due.
+func (p *pair) wait() { p.now = p.now.Add(maxRetry * time.Second) }
+
+// mend takes b one step on its way back, if it has heard that it needs one.
+func (p *pair) mend(promises []ID) {
+	switch b := p.nodes["b"]; {
+	case b.disk.lost:
+		p.prove(promises)
+	case b.find("a").ours.Lost():
+		b.disk.Disk, b.disk.lost = 0, true
+		b.disk.Start(p.rand)
+		b.Say(b.disk.Folder, true)
+		p.flush("b")
+	}
+}
+
+func (p *pair) prove(promises []ID) {
+	b := p.nodes["b"]
+	p.position++
+	b.disk.lost, b.disk.history = false, append(slices.Clip(promises), b.disk.incarnation())
+	b.Prove(p.position)
+}
+
+// TestStaleNodeNeverCounts: b restarts on any folder that it ever had, a restarts too, and any greeting may be lost. A message of b
+// counts only if its folder keeps the promises of the last incarnation that counted. In the end a sound folder counts.
+func TestStaleNodeNeverCounts(t *testing.T) {
+	testsize.Checks(t, 500, 100_000)
+	rapid.Check(t, func(t *rapid.T) {
+		p := newPair(t)
+		copies, all := []stored{{}}, []ID(nil) // all: every incarnation so far
+		counted := p.nodes["b"].disk.incarnation()
+		check := func() Verdict {
+			b := p.nodes["b"]
+			all = append(all, b.disk.incarnation())
+			v := p.verdict(p.sealed("b"))
+			if v == Open {
+				require.Contains(t, b.disk.history, counted)
+				require.False(t, b.disk.lost)
+				counted = b.disk.incarnation()
+			}
+			return v
+		}
+		starts := 0
+		restart := func(t *rapid.T, disk stored) {
+			if starts++; starts >= remembered {
+				t.Skip("beyond the limit of a Folder")
+			}
+			p.start("b", disk)
+		}
+		t.Repeat(map[string]func(*rapid.T){
+			"restart a": func(*rapid.T) { p.flush("a"); p.start("a", p.nodes["a"].disk) },
+			"restart b": func(t *rapid.T) { restart(t, p.nodes["b"].disk) },
+			"copy":      func(*rapid.T) { copies = append(copies, p.nodes["b"].disk) },
+			"put back":  func(t *rapid.T) { restart(t, rapid.SampledFrom(copies).Draw(t, "copy")) },
+			"a greets":  func(*rapid.T) { p.wait(); p.greet("a") },
+			"b greets":  func(*rapid.T) { p.wait(); p.greet("b") },
+			"lose":      func(*rapid.T) { p.flush("a") },
+			"way back":  func(*rapid.T) { p.mend(all) },
+			"":          func(*rapid.T) { check() },
+		})
+		for range 4 {
+			check()
+			p.wait()
+			p.talk()
+			p.mend(all)
+		}
+		require.Equal(t, Open, check())
+	})
+}
+
+func TestGateIsClosedUntilTheIncarnationHasGreeted(t *testing.T) {
+	p := newPair(t)
+	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	p.start("b", p.nodes["b"].disk)
+	require.Equal(t, Unjudged, p.verdict(p.sealed("b")), "without an envelope: b has not heard a yet")
+	p.greet("a") // the dropped message has made a ask
+	require.Equal(t, Unjudged, p.verdict(p.sealed("b")), "with an envelope")
+	p.now = p.now.Add(time.Second / asksPerRetry)
+	p.talk()
+	require.Equal(t, Open, p.verdict(p.sealed("b")))
+}
+
+func TestDroppedMessagesCauseFewGreetings(t *testing.T) {
+	p := newPair(t)
+	p.start("b", p.nodes["b"].disk)
+	greetings := 0
+	for range 1000 {
+		p.now = p.now.Add(time.Millisecond)
+		p.verdict(p.sealed("b"))
+		greetings += len(p.flush("a"))
+	}
+	require.Equal(t, asksPerRetry, greetings)
+}
+
+func TestPeerWithOtherSettingsIsRefused(t *testing.T) {
+	p := newPair(t)
+	p.start("a", p.nodes["a"].disk, Equal("Size", 1))
+	p.start("b", p.nodes["b"].disk, Equal("Size", 2))
+	p.talk()
+	require.Equal(t, Refused, p.verdict(p.sealed("b")))
+	p.start("b", p.nodes["b"].disk, Equal("Size", 1))
+	p.talk()
+	require.Equal(t, Open, p.verdict(p.sealed("b")))
+}
+
+// TestProvenDiskCountsAtAPeerThatWasAway: a second loss for the sake of a could leave the group without a majority.
+func TestProvenDiskCountsAtAPeerThatWasAway(t *testing.T) {
+	p := newPair(t)
+	former := p.nodes["b"].disk
+	p.start("b", stored{lost: true})
+	p.prove(nil)
+	p.talk()
+	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	p.start("a", p.nodes["a"].disk)
+	p.start("b", former)
+	p.talk()
+	require.Equal(t, Stale, p.verdict(p.sealed("b")))
+}
+
+// TestPromiseFromBeforeTheLossStaysStale: b votes, and hears the verdict in the same batch.
+func TestPromiseFromBeforeTheLossStaysStale(t *testing.T) {
+	p := newPair(t)
+	b := p.start("b", stored{})
+	p.talk()
+	b.disk.Start(p.rand)
+	b.Say(b.disk.Folder, true)
+	promise := p.sealed("b")
+	p.wait()
+	p.talk()
+	require.Equal(t, Unjudged, p.verdict(promise))
+	require.Equal(t, Mending, p.verdict(p.sealed("b")))
+}
+
+// TestStrangerWithTheNameOfAMemberDoesNotLockItOut: a wrong address leads an empty node, or a node of another group, to a.
+func TestStrangerWithTheNameOfAMemberDoesNotLockItOut(t *testing.T) {
+	for _, group := range []ID{0, 2} {
+		p := newPair(t)
+		stranger := Folder{Group: group}
+		stranger.Start(p.rand)
+		l := letter{Greeting: Greeting{Folder: stranger, Version: Version, Settings: []Setting{standing{lost: true}.setting()}}}
+		a := p.nodes["a"]
+		_, err := a.Step("b", l.encode(), 0, &a.out)
+		require.NoError(t, err)
+		require.Equal(t, Open, p.verdict(p.sealed("b")))
+		require.Equal(t, p.nodes["b"].disk.Folder, a.find("b").known)
+	}
+}
+
+// TestEarlierReleasesGetNoEnvelopeAndCauseNoRecord: b goes back to release 2, which has Peers without a Gate.
+func TestEarlierReleasesGetNoEnvelopeAndCauseNoRecord(t *testing.T) {
+	p := &pair{t: t, now: time.Unix(1000, 0), rand: rand.NewPCG(1, 2), nodes: map[coterie.NodeID]*gated{}}
+	a, b := p.start("a", stored{}), p.start("b", stored{})
+	p.talk()
+	require.Len(t, p.sealed("a"), EnvelopeBytes+len("promise"))
+
+	old := New(Config{ID: "b", Peers: []coterie.NodeID{"a"}})
+	b.disk.Start(p.rand)
+	old.Say(b.disk.Folder)
+	for range 3 { // the last greeting of b says that it has a Gate
+		a.Settle()
+	}
+	var out coterie.Outbox
+	old.Ready(p.now, &out)
+	_, err := a.Step("b", out.Take().Send[0].Payload, 0, &a.out)
+	require.NoError(t, err)
+	a.Settle()
+	require.Equal(t, "promise", string(p.sealed("a")))
+	require.Equal(t, Open, a.Judge("b", 0))
+	require.Nil(t, a.disk.memory)
+
+	first := NewGate(Config{ID: "a", Peers: []coterie.NodeID{"b"}})
+	first.Say(Passing(p.rand), false)
+	require.Equal(t, Open, first.Judge("b", 0), "release 1 never greets")
+	first.Say(a.disk.Folder, false)
+	require.Equal(t, Unjudged, first.Judge("b", 0), "a group with an identity has no node of release 1")
+}
+
+func TestVisitorsAreBounded(t *testing.T) {
+	p := newPair(t)
+	a := p.nodes["a"]
+	for i := range 1000 {
+		require.Equal(t, Unjudged, a.Judge(coterie.NodeID(fmt.Sprint(i)), 7))
+	}
+	require.Len(t, a.passes, 1+maxVisitors)
+	require.Equal(t, Open, p.verdict(p.sealed("b")))
+}
+
+// TestGoldenFormatsOfTheGate pins the envelope, the standing and the Memory. UPDATE_GOLDEN=1 writes the files of new formats.
+func TestGoldenFormatsOfTheGate(t *testing.T) {
+	own := standing{gated: true, lost: true, settled: true, proved: 300}
+	setting := own.setting()
+	memory := &Memory{proved: 300, peers: []remembrance{{"b", goldenLetter().Folder, 200}}}
+	for name, got := range map[string][]byte{
+		"envelope1": (&Gate{tag: 0x01020304}).Envelope(nil), "standing1": setting.append(nil), "memory1": memory.Append(nil),
+	} {
+		file := filepath.Join("testdata", "golden", name)
+		if os.Getenv("UPDATE_GOLDEN") == "1" {
+			require.NoError(t, os.WriteFile(file, got, 0o600))
+		}
+		want, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.Equal(t, want, got, name)
+	}
+	require.Equal(t, own, standingOf(&Greeting{Settings: []Setting{setting}}))
+	r := wire.NewReader(memory.Append(nil))
+	require.Equal(t, memory, ReadMemory(&r))
+}
