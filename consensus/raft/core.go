@@ -90,10 +90,11 @@ type Core struct {
 	recovery   *recovery       // nil unless UnsafeRecover is in progress
 	parting    *parting        // nil unless UnsafeRecover has made a new cluster since this node started
 
-	peers      *greeting.Peers // what the members say of themselves
-	expelled   bool            // a leader has said that this node is no member
-	legacy     bool            // an empty log, and a leader without formatModern
-	maxCommand int             // bytes, the least of all members'
+	peers      *greeting.Gate // the members' greetings, and the verdicts on their messages
+	suitor     coterie.NodeID // the last leader or candidate of a cluster that addressed this node while it had no identity
+	expelled   bool           // a leader has said that this node is no member
+	legacy     bool           // an empty log, and a leader without formatModern
+	maxCommand int            // bytes, the least of all members'
 
 	listed map[coterie.NodeID]string // the addresses in the Config
 
@@ -190,7 +191,7 @@ func (c *Core) boot(now time.Time) {
 	}
 	c.ask = part.NewQuestions(c.rand.Uint64())
 	c.trace(TraceInit, nil, "")
-	c.peers = greeting.New(greeting.Config{ID: c.cfg.ID, Retry: c.cfg.ElectionTimeout, Remedy: joinRemedy})
+	c.peers = greeting.NewGate(greeting.Config{ID: c.cfg.ID, Retry: c.cfg.ElectionTimeout, Remedy: joinRemedy})
 	c.introduceSelf()
 	if c.group() != 0 {
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
@@ -200,6 +201,7 @@ func (c *Core) boot(now time.Time) {
 		c.out.Emit(consensus.Installed{Index: c.base.index, Snapshot: c.base.snapshot})
 	}
 	c.adoptNewest()
+	c.peers.Restore(c.folder.memory)
 	c.becomeFollower(c.term, "")
 	if c.mayLead && len(c.conf.System().Nodes()) == 1 {
 		c.electionDue = c.now // there is nobody to wait for
@@ -226,6 +228,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
 		return c.handleGreeting(now, from, payload)
 	}
+	payload, tag := greeting.Unwrap(payload)
 	m := &c.in
 	if err := m.decode(payload); err != nil {
 		return err
@@ -241,6 +244,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	c.enter(now)
 	defer c.checkInvariants()
+	if !c.passes(from, tag, m) {
+		return nil
+	}
 	c.converse(from, m)
 	c.traceReceive(m, from)
 	admitted := c.admit(from, m)
@@ -251,6 +257,12 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if m.modern && (m.kind == kindAppend || m.kind == kindSnapshot) && c.empty() {
 		c.enroll(false)
 	}
+	c.dispatch(from, m, payload)
+	return nil
+}
+
+// dispatch hands a message that counts to its part of the protocol.
+func (c *Core) dispatch(from coterie.NodeID, m *message, payload []byte) {
 	switch m.kind {
 	case kindAppend:
 		c.handleAppend(from, m, payload)
@@ -282,7 +294,6 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.handleWhole(from, m)
 	case kindState, kindBase, kindGreeting, kindStanding:
 	}
-	return nil
 }
 
 // overhear shows a message to the two steps that learn from other clusters too.
@@ -437,7 +448,7 @@ func (c *Core) Ready() coterie.Ready {
 			c.saveState()
 		}
 		c.emitCommitted()
-		c.peers.Ready(c.origin.Add(c.now), &c.out)
+		c.flushGate()
 		if now := (consensus.Leader{ID: c.leader, Term: c.term}); now != c.lastLeader {
 			c.lastLeader = now
 			if now.ID != "" {
@@ -448,6 +459,9 @@ func (c *Core) Ready() coterie.Ready {
 		c.wake()
 	}
 	ready := c.out.Take()
+	if c.booted {
+		c.peers.Seal(ready.Send)
+	}
 	c.traceReady(ready)
 	return ready
 }
@@ -511,10 +525,10 @@ func (c *Core) send(to coterie.NodeID, m *message) {
 	c.out.Send(to, c.encode(m))
 }
 
-// encode puts a small message into memory that it shares with others, never used twice.
+// encode puts a small message, in its envelope, into memory that it shares with others, never used twice.
 func (c *Core) encode(m *message) []byte {
 	c.arena.reserve(c.now, 64)
 	begin := len(c.arena.piece)
-	c.arena.piece = m.encode(c.arena.piece)
+	c.arena.piece = m.encode(c.peers.Envelope(c.arena.piece))
 	return c.arena.piece[begin:len(c.arena.piece):len(c.arena.piece)]
 }

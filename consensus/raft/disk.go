@@ -40,7 +40,7 @@ func (c *Core) enroll(founder bool) {
 
 // forgot marks this node's disk as lost, because a peer knows of a newer state of the disk.
 func (c *Core) forgot() {
-	if c.folder.lost != 0 || c.folder.Starts == 0 {
+	if c.folder.lost != 0 || c.empty() {
 		return
 	}
 	if c.lead != nil {
@@ -168,6 +168,7 @@ func (c *Core) handleWhole(from coterie.NodeID, m *message) {
 	if c.vote == "" {
 		c.vote = from
 	}
+	c.peers.Prove(m.index)
 	c.saveBase()
 	c.adoptNewest()
 }

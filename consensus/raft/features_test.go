@@ -256,7 +256,8 @@ func TestStepThatCommitsAllocatesNothing(t *testing.T) {
 		require.NoError(t, a.Step(g.now, "a", (&message{kind: kindAppendReply, term: a.term, index: a.log.last(), epoch: a.conf.index}).encode(nil)))
 		answers = append(answers, (&message{
 			kind: kindAppendReply, term: a.term, index: a.log.last(), round: a.lead.round, epoch: a.conf.index,
-		}).encode(nil))
+			modern: true, group: a.group(),
+		}).encode(g.nodes["b"].peers.Envelope(nil)))
 	}
 	before, n := a.committed, 0
 	allocs := testing.AllocsPerRun(200, func() {

@@ -36,11 +36,17 @@ type mail struct {
 	payload  []byte
 }
 
-func (m mail) kind() kind { return kind(m.payload[1]) }
+// message is the payload without its envelope.
+func (m mail) message() []byte {
+	message, _ := greeting.Unwrap(m.payload)
+	return message
+}
+
+func (m mail) kind() kind { return kind(m.message()[1]) }
 
 func (m mail) decode() message {
 	var d message
-	if err := d.decode(m.payload); err != nil {
+	if err := d.decode(m.message()); err != nil {
 		panic(err)
 	}
 	return d
@@ -318,6 +324,7 @@ func (g *group) advance(d time.Duration) {
 // elect makes a node the leader: it alone campaigns.
 func (g *group) elect(id coterie.NodeID) *member {
 	g.t.Helper()
+	g.greet()
 	g.now = g.now.Add(2 * testTimeout) // nobody is protected any more
 	n := g.nodes[id]
 	n.electionDue = n.elapsed()
@@ -338,12 +345,17 @@ func (g *group) heartbeat(id coterie.NodeID) {
 	g.deliver()
 }
 
-// Step gives the core a message. One that a test has written by hand gets the identity of the core's cluster.
+// Step gives the core a message. One that a test has written by hand gets the identity of the core's cluster, and the
+// envelope of its sender, whose greeting comes first.
 func (m *member) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	var d message
 	if m.conf.Identity != 0 && len(payload) > 0 && payload[0] == format && d.decode(payload) == nil && d.kind != kindBase {
 		d.modern, d.group, d.members.Identity = true, m.conf.Identity, m.conf.Identity
 		payload = d.encode(nil)
+		if sender := m.g.nodes[from]; sender != nil {
+			m.g.greet()
+			payload = d.encode(sender.peers.Envelope(nil))
+		}
 	}
 	return m.Core.Step(now, from, payload)
 }

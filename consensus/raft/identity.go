@@ -26,11 +26,17 @@ type folder struct {
 	former          uint64        // identity that the cluster had before UnsafeRecover; 0 for none
 	timeout         time.Duration // of elections, as of the newest start: the node may have promised to wait for so long
 	lost            uint64        // not 0 while the copies on this disk do not count, see disk.go
+
+	memory *greeting.Memory // the folders of the members; nil while a member may go back to release 2
 }
 
 func (f *folder) append(b []byte) []byte {
 	b = f.Append(b)
-	return wire.AppendUvarint(wire.AppendUvarint(wire.AppendUint64(b, f.former), f.lost), uint64(f.timeout))
+	b = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUint64(b, f.former), f.lost), uint64(f.timeout))
+	if f.memory != nil {
+		b = f.memory.Append(b)
+	}
+	return b
 }
 
 func readFolder(r *wire.Reader) *folder {
@@ -94,8 +100,11 @@ func (c *Core) invited(m *message) bool {
 	return m.group == 0 || m.group == c.conf.Identity
 }
 
-// converse makes a node with an empty log use the format of its leader.
+// converse notes the leader or candidate of a node without an identity. A node with an empty log uses the format of that node.
 func (c *Core) converse(from coterie.NodeID, m *message) {
+	if c.group() == 0 && m.group != 0 && m.kind.leads() {
+		c.suitor = from
+	}
 	if c.log.last() == 0 && c.conf.Identity == 0 && from != c.cfg.ID && m.kind.leads() {
 		c.legacy = !m.modern
 	}
@@ -127,7 +136,7 @@ func (c *Core) takeIdentity(id uint64) {
 
 // introduceSelf tells the members who this node is.
 func (c *Core) introduceSelf() {
-	c.peers.Say(c.folder.Folder, c.cfg.shared...)
+	c.peers.Say(c.folder.Folder, c.folder.lost != 0, c.cfg.shared...)
 }
 
 // greetMembers greets the members of the newest configuration.
@@ -147,7 +156,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	c.enter(now)
 	defer c.checkInvariants()
 	c.traceGreeting(TraceReceive, from)
-	r, err := c.peers.Step(from, payload, &c.out)
+	r, err := c.peers.Step(from, payload, c.committed, &c.out)
 	if err != nil || r.Peer == "" {
 		return err
 	}
@@ -161,12 +170,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	if r.News || r.Foreign {
 		c.out.Emit(r)
 	}
-	if r.Disk.Lost() {
-		c.peers.Adopt(from) // the leader sees to it that the disk does not count
-	}
-	if r.Ours == greeting.OlderDisk {
-		c.forgot()
-	}
+	c.heed(r)
 	return nil
 }
 
@@ -180,6 +184,9 @@ func (c *Core) knows(id coterie.NodeID) bool {
 // twice, for one of them may have gone back to the old version.
 func (c *Core) name() {
 	l := c.lead
+	if c.group() != 0 {
+		c.peers.Settle()
+	}
 	if c.conf.Identity != 0 || c.busy() || !c.peers.All(greeting.Version) {
 		return
 	}

@@ -202,7 +202,7 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 	require.Equal(t, a.group(), c.group())
 }
 
-// TestSettingsOfTheStateMachineAreCompared: the members learn that they would apply a command differently.
+// TestSettingsOfTheStateMachineAreCompared: members that would apply a command differently refuse each other.
 func TestSettingsOfTheStateMachineAreCompared(t *testing.T) {
 	g := newGroup(t, 0, nil)
 	for i, id := range []coterie.NodeID{"a", "b"} {
@@ -211,9 +211,10 @@ func TestSettingsOfTheStateMachineAreCompared(t *testing.T) {
 			StateMachine: bounded(i), MaxCommandBytes: 100 * (i + 1),
 		})
 	}
-	a := g.elect("a")
-	b := g.nodes["b"]
+	g.advance(20 * testTimeout)
+	a, b := g.nodes["a"], g.nodes["b"]
 	require.ErrorContains(t, a.peers.Refusal("b"), "Bound is 0 on a, but 1 on b")
+	require.Zero(t, a.term+b.term, "neither votes for the other")
 	b.Propose(g.now, 1, make([]byte, 150))
 	b.ready()
 	require.ErrorIs(t, find[consensus.Rejected](b)[0].Err, ErrTooLarge, "a takes 100 bytes only")

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // A member answered, and then came back with an empty disk and an old config file: it can hear the leader, and not answer.
@@ -26,7 +27,7 @@ func TestSilentMemberLearnsAddresses(t *testing.T) {
 			for _, id := range []coterie.NodeID{"a", "b", "c"} {
 				cores[id].Tick(now)
 				for _, m := range cores[id].Ready().Send {
-					if m.To == cut && len(m.Payload) > 1 && kind(m.Payload[1]) == kindIntroduce {
+					if m.To == cut && !greeting.Is(m.Payload) && (mail{payload: m.Payload}).kind() == kindIntroduce {
 						told++
 					}
 					if id != cut && m.To != cut || id == m.To {

@@ -16,6 +16,7 @@ import (
 const (
 	format       = 1
 	formatModern = 2 // the identity of the cluster follows the kind, and some kinds have more fields
+	formatGated  = 3 // a base only: formatModern, and then the folders of the members
 )
 
 // kind is the second byte of every message and record. An append is both.
@@ -52,6 +53,13 @@ func (k kind) String() string {
 	return names[k]
 }
 
+func (k kind) newestFormat() byte {
+	if k == kindBase {
+		return formatGated
+	}
+	return formatModern
+}
+
 // message is any message or record, decoded. The meaning of a field depends on the kind; see the encoders below.
 type message struct {
 	kind  kind
@@ -85,9 +93,12 @@ type message struct {
 
 // header starts a message or record.
 func (m *message) header(b []byte) []byte {
-	if m.modern {
+	switch {
+	case m.folder != nil && m.folder.memory != nil:
+		b = wire.AppendUint64(append(b, formatGated, byte(m.kind)), m.group)
+	case m.modern:
 		b = wire.AppendUint64(append(b, formatModern, byte(m.kind)), m.group)
-	} else {
+	default:
 		b = append(b, format, byte(m.kind))
 	}
 	return wire.AppendUvarint(b, m.term)
@@ -194,13 +205,16 @@ func (m *message) readStanding(r *wire.Reader) {
 	m.lost, m.refused, m.witness = r.Uvarint(), r.Bool(), r.Bool()
 }
 
-func (m *message) readBase(r *wire.Reader) {
+func (m *message) readBase(r *wire.Reader, f byte) {
 	m.vote = coterie.NodeID(r.String())
 	m.index, m.at = readNumber(r), readNumber(r)
 	m.readMembers(r)
 	m.snap = readSnapshot(r)
 	if m.modern {
 		m.folder = readFolder(r)
+	}
+	if f == formatGated {
+		m.folder.memory = greeting.ReadMemory(r)
 	}
 }
 
@@ -278,16 +292,14 @@ func readNumber(r *wire.Reader) uint64 {
 func (m *message) decode(payload []byte) error {
 	*m = message{}
 	r := wire.NewReader(payload)
-	switch f := r.Byte(); {
-	case f == formatModern:
-		m.modern = true
-	case f > formatModern:
-		return &coterie.FormatError{What: "raft message", Got: f, Max: formatModern}
+	f := r.Byte()
+	m.kind, m.modern = kind(r.Byte()), f >= formatModern
+	switch newest := m.kind.newestFormat(); {
+	case f > newest:
+		return &coterie.FormatError{What: "raft message", Got: f, Max: newest}
 	case f < format:
 		r.Fail("format %d", f)
-	}
-	m.kind = kind(r.Byte())
-	if m.modern {
+	case m.modern:
 		m.group = r.Uint64()
 	}
 	m.term = readNumber(&r)
@@ -332,7 +344,7 @@ func (m *message) decode(payload []byte) error {
 	case kindStanding:
 		m.readStanding(&r)
 	case kindBase:
-		m.readBase(&r)
+		m.readBase(&r, f)
 	default:
 		r.Fail("unknown %v", m.kind)
 	}
@@ -409,6 +421,7 @@ func describe(payload []byte) string {
 	if greeting.Is(payload) {
 		return greeting.Describe(payload)
 	}
+	payload, _ = greeting.Unwrap(payload)
 	var m message
 	if err := m.decode(payload); err != nil {
 		return err.Error()

@@ -70,7 +70,10 @@ func modernMessages() map[string]message {
 func TestGoldenFormat(t *testing.T) {
 	requireGolden(t, "golden", goldenMessages())
 	requireGolden(t, "golden2", modernMessages())
+	gated := modernMessages()["base"]
+	gated.folder.memory = &greeting.Memory{}
 	requireGolden(t, "golden3", map[string]message{
+		"base":     gated,
 		"standing": {kind: kindStanding, modern: true, group: 9, term: 7, index: 300, at: 6, commit: 299, hint: 5, lost: 1 << 60, refused: true, witness: true},
 	})
 	file := filepath.Join("testdata", "golden2", "configuration")

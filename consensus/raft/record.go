@@ -34,7 +34,7 @@ func (c *Core) addMark(last uint64) {
 // saveState makes term and vote durable, both or neither.
 func (c *Core) saveState() {
 	m := message{kind: kindState, term: c.term, vote: c.vote}
-	c.out.Save(c.encode(&m))
+	c.out.Save(m.encode(nil))
 	c.saves++
 	c.dirty = false
 }

@@ -437,7 +437,7 @@ func TestRecoveryWithAVoterOfRelease2(t *testing.T) {
 			return false
 		}
 		m.forced = false
-		g.post(mail{x.from, x.to, m.encode(nil)})
+		g.post(mail{x.from, x.to, m.encode(g.nodes[x.from].peers.Envelope(nil))})
 		return true
 	}
 	require.NoError(t, a.recover(1, "a", "b"))

@@ -5,6 +5,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // replicate is the leader's end of a batch. New entries become records and messages of the same bytes. Peers that lag
@@ -87,7 +88,7 @@ func (c *Core) saveNew() {
 	}
 	for l.saved < c.log.last() {
 		b := c.encodeAppend(l.saved, false)
-		c.save(b.payload, b.last)
+		c.save(b.payload[greeting.EnvelopeBytes:], b.last)
 		l.saved = b.last
 	}
 	own := message{kind: kindAppendReply, term: c.term, index: l.saved, round: l.round, epoch: c.conf.index}
@@ -209,7 +210,7 @@ func (c *Core) encodeAppend(prev uint64, stripped bool) batch {
 	}
 	m := c.appendMessage(prev)
 	m.count = int(last - prev)
-	payload := appendHeader(m.header(make([]byte, 0, m.headerLen()+size)), &m)
+	payload := appendHeader(m.header(c.peers.Envelope(make([]byte, 0, greeting.EnvelopeBytes+m.headerLen()+size))), &m)
 	entries := c.log.slice(prev, last)
 	for i := range entries {
 		if stripped && !entries[i].Internal {

@@ -158,7 +158,7 @@ func (c *Core) traceAppend(payload []byte, to coterie.NodeID) {
 		return
 	}
 	var m message
-	if m.decode(payload) != nil {
+	if m.decode(payload[greeting.EnvelopeBytes:]) != nil {
 		return
 	}
 	m.entries = make([]consensus.Entry, m.count)

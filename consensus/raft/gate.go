@@ -1,0 +1,44 @@
+package raft
+
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// passes reports whether the gate lets a message in. A few messages count in no quorum, and are needed before the sender is Open.
+func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
+	switch c.peers.Judge(from, tag) {
+	case greeting.Open, greeting.Mending: // a mending node marks its answers, see disk.go
+		return true
+	case greeting.Stale: // an empty node abstains, and must hear that its cluster exists
+		return m.lost != 0 || m.kind == kindVote && m.pre && m.index == 0
+	case greeting.Unjudged: // this node may lack the sender's address, or the sender has renamed the cluster in a recovery
+		return m.kind == kindIntroduce || m.kind == kindVote && m.pre && m.forced
+	case greeting.Refused:
+	}
+	return false
+}
+
+// heed acts on the verdicts of a greeting: this node's on the peer's disk, and the peer's on this node's disk.
+func (c *Core) heed(r greeting.Report) {
+	if r.Disk.Lost() && (c.group() == 0 || !r.Greeting.Gated()) {
+		c.peers.Adopt(r.Peer) // the leader sees to it that the disk does not count
+	}
+	switch {
+	case r.Ours == greeting.OlderDisk && c.folder.Starts > 0:
+		c.forgot()
+	case r.Ours == greeting.OtherDisk && r.Greeting.Gated() && r.Greeting.Group != 0 && (c.group() != 0 || r.Peer == c.suitor):
+		// Another cluster has a node of this name too, so a node without an identity believes only the cluster that addresses it.
+		// A node of release 2 gives this verdict also on a disk that has been proven.
+		c.forgot()
+	}
+}
+
+// flushGate sends the greetings that are due, and saves the folders that they have shown.
+func (c *Core) flushGate() {
+	c.peers.Ready(c.origin.Add(c.now), &c.out)
+	if m := c.peers.Changed(); m != nil {
+		c.folder.memory = m
+		c.saveBase()
+	}
+}

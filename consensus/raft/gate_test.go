@@ -1,0 +1,116 @@
+package raft
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+// TestStaleFolderElectsNoLeader: a and b acknowledge writes that c lacks. Then a is cut off, and b returns on a folder without these
+// writes. c has met a later folder of b, so the two elect no leader.
+func TestStaleFolderElectsNoLeader(t *testing.T) {
+	older := func(b *member) (stale [][]byte) {
+		stale = slices.Clone(b.journal)
+		b.crash()
+		return stale
+	}
+	former := func(b *member) (stale [][]byte) {
+		stale = slices.Clone(b.journal)
+		b.wipe()
+		b.crash()
+		return stale
+	}
+	for name, folder := range map[string]func(*member) [][]byte{"older copy": older, "former disk": former} {
+		for _, mishap := range []string{"none", "c restarts", "greetings are lost", "the verdict is lost"} {
+			t.Run(name+"/"+mishap, func(t *testing.T) {
+				g := newGroup(t, 3, nil)
+				a, b, c := g.elect("a"), g.nodes["b"], g.nodes["c"]
+				g.advance(testTimeout)
+				stale := folder(b)
+				g.advance(5 * testTimeout)
+				g.cut["c"] = true
+				for i := range 11 {
+					a.propose(uint64(i+1), fmt.Sprint(i))
+					g.deliver()
+				}
+				require.Len(t, a.applied, 11)
+
+				g.cut["a"], g.cut["c"], g.deaf = true, false, mishap == "greetings are lost"
+				if mishap == "c restarts" {
+					c.crash()
+				}
+				b.journal = stale
+				b.crash()
+				if mishap == "the verdict is lost" {
+					g.hello = slices.DeleteFunc(g.hello, func(m mail) bool { return m.to != "c" })
+					require.NoError(t, c.Step(g.now, "b", g.hello[0].payload))
+					g.deaf = true
+				}
+				g.advance(20 * testTimeout)
+				require.Zero(t, b.metrics.Elections+c.metrics.Elections)
+				g.cut["a"], g.deaf = false, false
+				requireRecovered(t, g)
+			})
+		}
+	}
+}
+
+// TestCopyOfRelease1CatchesUp: the folder of b was copied before the cluster got its identity.
+func TestCopyOfRelease1CatchesUp(t *testing.T) {
+	g := newGroup(t, 3, nil)
+	g.released()
+	a, b := g.elect("a"), g.nodes["b"]
+	copied := slices.Clone(b.journal)
+	g.deaf = false
+	g.advance(10 * testTimeout)
+	require.NotZero(t, b.group())
+	for i := range 11 {
+		a.propose(uint64(i+1), fmt.Sprint(i))
+	}
+	g.deliver()
+	b.journal = copied
+	b.crash()
+	requireRecovered(t, g)
+	require.EqualValues(t, 1, b.metrics.DiskLosses)
+	require.EqualValues(t, 1, a.metrics.Elections)
+}
+
+// TestProvenDiskVotesForAMemberThatWasAway: e has missed that b lost its disk and got it back, and needs the vote of b.
+func TestProvenDiskVotesForAMemberThatWasAway(t *testing.T) {
+	g := newGroup(t, 5, nil)
+	g.elect("a")
+	g.advance(testTimeout)
+	g.cut["e"] = true
+	b := g.nodes["b"]
+	b.wipe()
+	b.crash()
+	g.advance(5 * testTimeout)
+	require.Zero(t, b.folder.lost)
+	b.crash()
+	g.nodes["e"].crash()
+	g.cut = map[coterie.NodeID]bool{"a": true, "c": true}
+	g.advance(20 * testTimeout)
+	require.NotContains(t, []coterie.NodeID{"", "a"}, b.leader)
+	require.Zero(t, b.metrics.DiskLosses)
+}
+
+// TestFoldersAreStoredWhenAllMembersHaveAGate: until then a node must be able to go back to release 2.
+func TestFoldersAreStoredWhenAllMembersHaveAGate(t *testing.T) {
+	g := newGroup(t, 3, nil)
+	stores := func(m *member) bool {
+		return slices.ContainsFunc(m.journal, func(record []byte) bool { return record[0] > formatModern })
+	}
+	g.cut["c"] = true
+	a := g.elect("a")
+	g.advance(10 * testTimeout)
+	require.False(t, stores(a) || stores(g.nodes["b"]), "c may run release 2")
+	g.cut["c"] = false
+	g.advance(20 * testTimeout)
+	for _, n := range g.nodes {
+		require.True(t, stores(n), n.cfg.ID)
+	}
+}
