@@ -1,7 +1,9 @@
 package raft
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
@@ -139,4 +142,51 @@ func TestSwarmOfOldCopies(t *testing.T) {
 	if runs >= 20 && lost == 0 {
 		t.Error("no copy was recognised")
 	}
+}
+
+// TestSwarmOfStaleFolders puts one node back to older copies and former disks, under every other fault. Its peers have stored a
+// later start of it. They may crash, and its greeting or their verdict may be lost.
+func TestSwarmOfStaleFolders(t *testing.T) {
+	runs, returns := 0, 0
+	simtest.Seeds(t, testsize.N(10, 1000), func(t *testing.T, seed uint64) {
+		o := drawOptions(seed, 3+2*int(seed%2))
+		o.witness, o.changes = false, false
+		o.script = func(s *simCluster) {
+			id := s.IDs[0]
+			var copies []sim.DiskCopy // each from before a start
+			s.Every(400*time.Millisecond, func() {
+				if !s.Up(id) || !s.formed() || !s.remembers(id) {
+					return
+				}
+				s.Crash(id)
+				present := s.CopyDisk(id)
+				switch n := len(copies); {
+				case n > 0 && s.Rand.IntN(3) > 0:
+					s.RestoreDisk(id, copies[s.Rand.IntN(n)])
+					returns++
+				case s.Rand.IntN(3) == 0:
+					s.Wipe(id)
+				}
+				copies = append(copies, present)
+				s.Restart(id)
+			})
+		}
+		if err := newSimCluster(o).run(); err != nil {
+			t.Fatal(err)
+		}
+		runs++
+	})
+	if runs >= 10 && returns < runs {
+		t.Errorf("only %d stale folders in %d runs", returns, runs)
+	}
+}
+
+// remembers reports whether the journals of all other nodes name the present incarnation of a node.
+func (s *simCluster) remembers(id coterie.NodeID) bool {
+	starts := s.nodes[id].core.folder.Incarnations
+	names := func(record []byte) bool {
+		return record[0] == formatGated && bytes.Contains(record, wire.AppendUint64(nil, uint64(starts[0])))
+	}
+	return s.nodes[id].core.booted &&
+		!slices.ContainsFunc(s.IDs, func(peer coterie.NodeID) bool { return peer != id && !slices.ContainsFunc(s.Records(peer), names) })
 }
