@@ -37,7 +37,7 @@ func (c *Core) heed(r greeting.Report) {
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (c *Core) flushGate() {
 	c.peers.Ready(c.origin.Add(c.now), &c.out)
-	if m := c.peers.Changed(); m != nil {
+	if m, ok := c.peers.Changed(); ok && m.Settled {
 		c.folder.memory = m
 		c.saveBase()
 	}

@@ -27,13 +27,13 @@ type folder struct {
 	timeout         time.Duration // of elections, as of the newest start: the node may have promised to wait for so long
 	lost            uint64        // not 0 while the copies on this disk do not count, see disk.go
 
-	memory *greeting.Memory // the folders of the members; nil while a member may go back to release 2
+	memory greeting.Memory // the folders of the members; stored only once it is settled
 }
 
 func (f *folder) append(b []byte) []byte {
 	b = f.Append(b)
 	b = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUint64(b, f.former), f.lost), uint64(f.timeout))
-	if f.memory != nil {
+	if f.memory.Settled {
 		b = f.memory.Append(b)
 	}
 	return b

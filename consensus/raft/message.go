@@ -94,7 +94,7 @@ type message struct {
 // header starts a message or record.
 func (m *message) header(b []byte) []byte {
 	switch {
-	case m.folder != nil && m.folder.memory != nil:
+	case m.folder != nil && m.folder.memory.Settled:
 		b = wire.AppendUint64(append(b, formatGated, byte(m.kind)), m.group)
 	case m.modern:
 		b = wire.AppendUint64(append(b, formatModern, byte(m.kind)), m.group)

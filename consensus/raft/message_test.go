@@ -71,7 +71,7 @@ func TestGoldenFormat(t *testing.T) {
 	requireGolden(t, "golden", goldenMessages())
 	requireGolden(t, "golden2", modernMessages())
 	gated := modernMessages()["base"]
-	gated.folder.memory = &greeting.Memory{}
+	gated.folder.memory.Settled = true
 	requireGolden(t, "golden3", map[string]message{
 		"base":     gated,
 		"standing": {kind: kindStanding, modern: true, group: 9, term: 7, index: 300, at: 6, commit: 299, hint: 5, lost: 1 << 60, refused: true, witness: true},

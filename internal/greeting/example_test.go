@@ -17,7 +17,7 @@ type pinger struct {
 	now    time.Time
 	out    coterie.Outbox
 	folder greeting.Folder
-	memory *greeting.Memory
+	memory greeting.Memory
 	gate   *greeting.Gate
 	size   int // a setting that must be equal
 }
@@ -32,8 +32,8 @@ func (c *pinger) Replay(record []byte) error {
 }
 
 func (c *pinger) save() {
-	record := wire.AppendBool(c.folder.Append(nil), c.memory != nil)
-	if c.memory != nil {
+	record := wire.AppendBool(c.folder.Append(nil), c.memory.Settled)
+	if c.memory.Settled {
 		record = c.memory.Append(record)
 	}
 	c.out.Save(record)
@@ -68,7 +68,7 @@ func (c *pinger) Step(now time.Time, from coterie.NodeID, payload []byte) error 
 func (c *pinger) Ready() coterie.Ready {
 	c.gate.Settle()
 	c.gate.Ready(c.now, &c.out)
-	if m := c.gate.Changed(); m != nil {
+	if m, ok := c.gate.Changed(); ok && m.Settled {
 		c.memory = m
 		c.save()
 	}

@@ -79,7 +79,9 @@ func (g *Gate) Say(folder Folder, lost bool, settings ...Setting) {
 	g.announce()
 	for _, q := range g.peers {
 		if q.heard != 0 && !foreign(&g.self, &q.said) {
-			g.judgeMember(q, q.known.Disk == 0 && q.judge())
+			known := q.known
+			q.judge()
+			g.judgeMember(q, known)
 		}
 	}
 }
@@ -91,6 +93,9 @@ func (g *Gate) announce() {
 // Prove ends a loss: the protocol has shown that this node is up to date through a position. A peer that met the former folder
 // before that position accepts the present one, even if it has missed everything in between.
 func (g *Gate) Prove(position uint64) {
+	if !g.own.lost && position == g.own.proved {
+		return
+	}
 	g.own.lost, g.own.proved, g.changed = false, position, true
 	g.announce()
 }
@@ -98,34 +103,41 @@ func (g *Gate) Prove(position uint64) {
 // Step handles a greeting, as [Peers.Step] does. position is the progress of the group as this node knows it, such as its last
 // committed index; see [Gate.Prove].
 func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *coterie.Outbox) (Report, error) {
+	var known Folder
+	q := g.find(from)
+	if q != nil {
+		known = q.known
+	}
 	r, err := g.Peers.Step(from, payload, out)
 	if r.Peer == "" || r.Foreign {
 		return r, err
 	}
 	g.position = position
-	q := g.find(from)
 	if q == nil {
 		g.rule(g.issue(from), &r.Greeting, r.Err, false)
 		return r, nil
 	}
-	if r.Disk = g.judgeMember(q, r.Learned); q.answered && g.self.Disk != 0 {
+	if r.Disk = g.judgeMember(q, known); q.answered && g.self.Disk != 0 {
 		g.issue(from).lenient = false
 	}
 	return r, nil
 }
 
-// judgeMember rules on the newest greeting of a member. It returns the comparison of the member's folder with the known one, even
-// if the member's folder is known from now on.
-func (g *Gate) judgeMember(q *peer, learned bool) Disk {
+// judgeMember rules on the newest greeting of a member. known is its known folder before that greeting. The result is the comparison
+// with that folder, even if the new folder is known from now on.
+func (g *Gate) judgeMember(q *peer, known Folder) Disk {
 	p, theirs := g.issue(q.id), standingOf(&q.said)
 	if q.said.Disk == 0 && q.known.Disk != 0 {
 		q.disk = OtherDisk // an empty folder, or a copy from before the folder got its identity
 	}
 	disk, ours := q.disk, q.said.Group == g.self.Group
-	if disk.Lost() && ours && (theirs.lost || theirs.proved > p.since) {
-		q.known, q.disk, learned = q.said.Folder, SameDisk, true
+	switch {
+	case g.self.Group == 0 && !ours:
+		q.known = known // a wrong address may lead to that group; Say judges again when this node has one
+	case disk.Lost() && ours && (theirs.lost || theirs.proved > p.since):
+		q.known, q.disk = q.said.Folder, SameDisk
 	}
-	if learned {
+	if q.known.incarnation() != known.incarnation() || q.known.Disk != known.Disk || q.known.Group != known.Group {
 		p.since, g.changed = max(p.since, g.position), true
 	}
 	if !q.disk.Lost() && theirs.proved > p.since {
@@ -168,7 +180,7 @@ func (g *Greeting) Gated() bool { return standingOf(g).gated }
 func (g *Gate) Adopt(id coterie.NodeID) {
 	if p := g.pass(id); p != nil && p.verdict == Stale {
 		p.verdict = Open
-		if p.said.Disk != 0 {
+		if p.said.Disk != 0 && p.said.Group == g.self.Group {
 			g.Peers.Adopt(id)
 			g.changed = true
 		}

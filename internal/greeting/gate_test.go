@@ -75,7 +75,7 @@ func (p *pair) start(id coterie.NodeID, disk stored, settings ...Setting) *gated
 func (p *pair) flush(id coterie.NodeID) []coterie.Envelope {
 	n := p.nodes[id]
 	n.Ready(p.now, &n.out)
-	if m := n.Changed(); m != nil {
+	if m, ok := n.Changed(); ok && m.Settled {
 		n.disk.memory = m.Append(nil)
 	}
 	sends := n.out.Take().Send
@@ -310,7 +310,7 @@ func TestVisitorsAreBounded(t *testing.T) {
 func TestGoldenFormatsOfTheGate(t *testing.T) {
 	own := standing{gated: true, lost: true, settled: true, proved: 300}
 	setting := own.setting()
-	memory := &Memory{proved: 300, peers: []remembrance{{"b", goldenLetter().Folder, 200}}}
+	memory := Memory{Settled: true, proved: 300, peers: []remembrance{{"b", goldenLetter().Folder, 200}}}
 	for name, got := range map[string][]byte{
 		"envelope1": (&Gate{tag: 0x01020304}).Envelope(nil), "standing1": setting.append(nil), "memory1": memory.Append(nil),
 	} {

@@ -16,7 +16,7 @@
 //  1. At the first Tick, call [Folder.Start], and save the Folder. Then call [Gate.Say] and [Gate.Restore].
 //  2. In Step, give the payloads for which [Is] reports true to [Gate.Step], and emit each Report that has News.
 //  3. Pass every other payload through [Unwrap] and [Gate.Judge]. Drop it unless the verdict is Open.
-//  4. In Ready, call [Gate.Settle] and [Gate.Ready], save the result of [Gate.Changed], and end with [Gate.Seal].
+//  4. In Ready, call [Gate.Settle] and [Gate.Ready], save the Memory of [Gate.Changed], and end with [Gate.Seal].
 //
 // # The way back
 //

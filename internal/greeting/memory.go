@@ -1,13 +1,18 @@
 package greeting
 
 import (
+	"slices"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Memory is the knowledge of a Gate that must survive a restart. A protocol stores it in a record that releases 1 and 2 cannot
-// read, so a Gate gives it out only after [Gate.Settle].
+// Memory is the knowledge of a Gate that must survive a restart. The zero value knows nothing.
 type Memory struct {
+	// Settled says that no member can go back to an earlier release, see [Gate.Settle]. Until then a protocol stores only what
+	// that release reads: nothing, or the output of AppendFolders.
+	Settled bool
+
 	proved uint64 // see Gate.Prove
 	peers  []remembrance
 }
@@ -19,57 +24,80 @@ type remembrance struct {
 	since  uint64 // see pass
 }
 
-// Append appends the encoded Memory to a record.
-func (m *Memory) Append(b []byte) []byte {
-	b = wire.AppendUvarint(wire.AppendUvarint(b, m.proved), uint64(len(m.peers)))
+// AppendFolders appends the known folders to a record.
+func (m *Memory) AppendFolders(b []byte) []byte {
+	b = wire.AppendUvarint(b, uint64(len(m.peers)))
 	for i := range m.peers {
-		r := &m.peers[i]
-		b = wire.AppendUvarint(r.folder.Append(wire.AppendString(b, r.id)), r.since)
+		b = m.peers[i].folder.Append(wire.AppendString(b, m.peers[i].id))
+	}
+	return b
+}
+
+// ReadFolders reads the output of AppendFolders. If it is malformed, the Reader has the error.
+func ReadFolders(r *wire.Reader) (m Memory) {
+	for range r.Count(2) {
+		m.peers = append(m.peers, remembrance{id: coterie.NodeID(r.String()), folder: ReadFolder(r)})
+	}
+	return m
+}
+
+// Append appends a Settled Memory to a record: the folders, and the positions of proofs.
+func (m *Memory) Append(b []byte) []byte {
+	b = wire.AppendUvarint(m.AppendFolders(b), m.proved)
+	for i := range m.peers {
+		b = wire.AppendUvarint(b, m.peers[i].since)
 	}
 	return b
 }
 
 // ReadMemory reads the output of Append. If it is malformed, the Reader has the error.
-func ReadMemory(r *wire.Reader) *Memory {
-	m := &Memory{proved: r.Uvarint()}
-	for range r.Count(20) {
-		m.peers = append(m.peers, remembrance{coterie.NodeID(r.String()), ReadFolder(r), r.Uvarint()})
+func ReadMemory(r *wire.Reader) Memory {
+	m := ReadFolders(r)
+	m.Settled, m.proved = true, r.Uvarint()
+	for i := range m.peers {
+		m.peers[i].since = r.Uvarint()
 	}
 	return m
 }
 
-// Changed returns the Memory if it has changed since the last call, and else nil. Call it after [Gate.Ready], and save the Memory
-// in the same batch: no verdict leaves before its reason is durable.
-func (g *Gate) Changed() *Memory {
-	if !g.changed || !g.own.settled {
-		return nil
+// Changed returns the Memory if it has changed since the last call. Call it after [Gate.Ready], and save the Memory in the same
+// batch: no verdict leaves before its reason is durable.
+func (g *Gate) Changed() (m Memory, ok bool) {
+	if !g.changed {
+		return m, false
 	}
-	g.changed = false
-	m := &Memory{proved: g.own.proved}
+	g.changed, m.Settled, m.proved = false, g.own.settled, g.own.proved
 	for _, q := range g.peers {
 		if q.known.Disk != 0 {
 			m.peers = append(m.peers, remembrance{q.id, q.known, g.issue(q.id).since})
 		}
 	}
-	return m
+	return m, true
 }
 
-// Restore takes back the Memory of an earlier incarnation. Call it in the first batch, after Greet and Say. nil changes nothing.
-func (g *Gate) Restore(m *Memory) {
-	if m == nil {
-		return
-	}
+// Restore takes back the Memory of an earlier incarnation. Call it in the first batch, after Greet and Say.
+func (g *Gate) Restore(m Memory) {
 	for _, r := range m.peers {
 		if q := g.find(r.id); q != nil && (r.folder.Group == 0 || r.folder.Group == g.self.Group) {
 			q.known, g.issue(r.id).since = r.folder, r.since
 		}
 	}
-	g.own.proved, g.own.settled = m.proved, true
+	g.own.proved, g.own.settled = m.proved, m.Settled
 	g.announce()
 }
 
-// Settle finds out whether all members have a Gate. From then on no node goes back to an earlier release, and [Gate.Changed] gives
-// out the Memory. It asks the members twice, because one of them may have gone back since it greeted.
+// Greet sets the members. It forgets the folders of all other nodes, so a node that was removed may return with another disk.
+func (g *Gate) Greet(ids ...coterie.NodeID) {
+	for _, q := range g.peers {
+		if q.known.Disk != 0 && !slices.Contains(ids, q.id) {
+			g.issue(q.id).since, g.changed = 0, true
+		}
+	}
+	g.Peers.Greet(ids...)
+}
+
+// Settle finds out whether all members have a Gate. From then on no node goes back to an earlier release, and the Memory is
+// Settled. It asks the members twice, because one of them may have gone back since it greeted.
 //
 // Call it from time to time on a node that knows the present members. The other nodes learn the result from its greeting.
 func (g *Gate) Settle() {
