@@ -28,7 +28,8 @@ type Config struct {
 	Join bool
 	// Quorums makes the quorum system of a set of members, the same on every node. Its reads elect (phase 1), and its
 	// writes replicate (phase 2). Every read quorum meets every write quorum. The members are sorted. Default
-	// quorum.Majority for both.
+	// quorum.Majority for both. The system of the present members must not change: a node with another system is refused, or
+	// does not start. To change it, give another system for other members, and call Reconfigure with those.
 	Quorums func(members []coterie.NodeID) (quorum.ReadWrite, error)
 
 	// StateMachine is the application.

@@ -81,9 +81,10 @@ type Core struct {
 	// The cluster, see identity.go and disk.go.
 	folder     folder
 	shared     []greeting.Setting // that the members compare
-	peers      *greeting.Peers
+	peers      *greeting.Gate
 	met        map[coterie.NodeID]acquaintance
 	invited    greeting.ID   // the cluster that has last asked this node to take part in a ballot
+	nominated  nomination    // by a leader, while this node is no member
 	founding   instant       // when to begin a cluster without the first voters that are absent; 0 from then on
 	askedAgain bool          // the absent ones
 	waits      uint64        // election timeouts in which the node was unsure
@@ -189,6 +190,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
 		return c.handleGreeting(now, from, payload)
 	}
+	payload, tag := greeting.Unwrap(payload)
 	m := &c.in
 	if err := m.decode(payload, c.promised); err != nil {
 		return err
@@ -202,10 +204,13 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.enter(now)
 	defer c.checkInvariants()
 	c.keepInBook(from)
-	c.round = max(c.round, m.ballot.Round)
 	if m.invites() && m.group != 0 {
 		c.invited = m.group
 	}
+	if !c.passes(from, tag, m) {
+		return nil
+	}
+	c.round = max(c.round, m.ballot.Round)
 	switch m.kind {
 	case kindPrepare:
 		c.handlePrepare(from, m)
@@ -341,10 +346,14 @@ func (c *Core) Ready() coterie.Ready {
 			c.lastLeader = now
 			c.out.Emit(now)
 		}
-		c.peers.Ready(c.origin.Add(c.now), &c.out)
+		c.flushGate()
 		c.wake()
 	}
-	return c.out.Take()
+	ready := c.out.Take()
+	if c.booted {
+		c.peers.Seal(ready.Send)
+	}
+	return ready
 }
 
 // wake asks for the next Tick.
@@ -403,14 +412,14 @@ func (c *Core) send(to coterie.NodeID, m *message) { c.out.Send(to, c.encode(m))
 // arenaSize is the piece of memory that small messages share.
 const arenaSize = 4096
 
-// encode puts a small message into memory that it shares with others, never used twice.
+// encode puts a small message, in its envelope, into memory that it shares with others, never used twice.
 func (c *Core) encode(m *message) []byte {
 	m.group = c.folder.Group
 	if cap(c.arena)-len(c.arena) < 128 {
 		c.arena = make([]byte, 0, arenaSize)
 	}
 	begin := len(c.arena)
-	b := m.encode(c.arena)
+	b := m.encode(c.peers.Envelope(c.arena))
 	if cap(b) == cap(c.arena) {
 		c.arena = b
 	} // else it was too long for it, and has memory of its own

@@ -16,7 +16,7 @@ import (
 // that voter answers.
 //
 // A node that has lost its disk counts again after two calls of Reconfigure: one without it, and then one with it. The members
-// forget the disk of a node that is removed.
+// forget the disk of a node that is removed. A member that has missed both calls accepts the disk by its proof, see hearNomination.
 
 // foundingPatience is for how many election timeouts a new node waits for the other first voters.
 const foundingPatience = 60
@@ -79,6 +79,9 @@ func (c *Core) judgeDisk() {
 		c.metrics.DiskLosses++
 		c.becomeFollower("")
 		c.folder.unsure = true
+		if c.folder.Starts > 0 {
+			c.folder.Start(&c.rand) // the promises of the former incarnation must not count when this one does
+		}
 		c.enroll()
 	case sure && c.folder.unsure:
 		c.folder.unsure = false
@@ -119,5 +122,37 @@ func (c *Core) tickFounding() {
 			c.enroll()
 		}
 		c.judgeDisk()
+	}
+}
+
+// nomination is a poll that a node has received while it may be no member.
+type nomination struct {
+	ballot Ballot
+	chosen uint64 // by the sender, when it first asked
+}
+
+// hearNomination proves this node's disk if a poll comes from Reconfigure. Only that call polls a node which is no member after the
+// sender's last chosen slot. All slots on which a former disk can have voted are chosen then, and this node has learned them.
+func (c *Core) hearNomination(from coterie.NodeID, m *message) {
+	conf := c.confs[len(c.confs)-1]
+	if n := c.nominated; n.ballot != m.ballot || n.chosen+1 < conf.from {
+		c.nominated = nomination{m.ballot, m.first - 1}
+	}
+	slot := c.nominated.chosen
+	if len(conf.members) == 0 || c.member() || c.chosen < slot || conf.from > slot+1 || c.folder.Group == 0 {
+		return
+	}
+	// A leader that has counted a former disk of this node knows that disk. The poll is then older than the loss.
+	if verdict := c.met[from].verdict; c.folder.unsure && verdict != greeting.FirstDisk && verdict != greeting.SameDisk {
+		return
+	}
+	c.peers.Prove(slot)
+	for id, met := range c.met {
+		met.verdict = greeting.UnknownDisk // the members judge again
+		c.met[id] = met
+	}
+	if c.folder.unsure {
+		c.folder.unsure = false
+		c.enroll()
 	}
 }

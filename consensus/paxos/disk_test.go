@@ -40,7 +40,7 @@ func TestWritesSurviveALostDisk(t *testing.T) {
 			s.Restart("a")
 			s.pass(t, 2*time.Second)
 			require.Greater(t, s.Acked, before)
-			require.True(t, s.caughtUp(), s.describe())
+			require.NoError(t, s.RunUntil(s.caughtUp, time.Second), s.describe())
 
 			// b counts again after it was removed and added.
 			reconfigure := func(ids ...coterie.NodeID) {

@@ -34,11 +34,12 @@
 // messages. Clocks drift. No node is Byzantine.
 //
 // A cluster has an identity, which its first leader draws. A node that knows it refuses other clusters, also if an address is
-// wrong. Until then a node follows any leader that invites it, so check the addresses before the first start.
+// wrong. So does a first voter that has met the other first voters. An empty node that has met none of them cannot tell its own
+// cluster from another one that lists its name, so check the addresses before the first start.
 //
 // A member that comes back with an empty disk, or with an older copy of its disk, is recognised by the members that met it before.
-// It only learns, as if it were down, until Reconfigure has removed it and added it again. Two things at once are not recognised:
-// an older copy, while all members that met the newer state are down.
+// It only learns, as if it were down, until Reconfigure has removed it and added it again. An older copy is not recognised while
+// all members that met a later start of the node are down.
 //
 // A new cluster begins when all first voters have greeted each other. If some of them are absent, the others wait for 60 election
 // timeouts. An empty first voter takes the log of an existing cluster only if that cluster lists it, or is about to add it.

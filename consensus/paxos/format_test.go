@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // goldenMessages are one of each kind of message and record.
@@ -93,16 +94,19 @@ func requireGolden(t *testing.T, file, text string) {
 // TestFolderIsGolden pins the record of the folder, which nodes of release 1 do not have.
 func TestFolderIsGolden(t *testing.T) {
 	known := greeting.Folder{Group: 1 << 60, Disk: 1 << 59, Starts: 3, Incarnations: []greeting.ID{30, 20, 10}}
-	m := message{kind: kindFolder, folder: &folder{
-		Folder: known, alpha: 4096, timeout: time.Second, unsure: true, members: []memory{{"b", known}, {"c", greeting.Folder{}}},
-	}}
-	b := m.encode(nil)
-	requireGolden(t, "testdata/folder.golden", hex.EncodeToString(b)+"\n")
-	var d message
-	require.NoError(t, d.decode(b, Ballot{}))
-	require.Equal(t, m.folder, d.folder)
-	for i := range b {
-		require.Error(t, d.decode(b[:i], Ballot{}), "cut to %d", i)
+	members := wire.NewReader(new(greeting.Folder).Append(wire.AppendString(known.Append([]byte{2, 1, 'b'}), "c")))
+	second := folder{Folder: known, alpha: 4096, timeout: time.Second, unsure: true, memory: greeting.ReadFolders(&members)}
+	gated := second
+	gated.memory.Settled, gated.quorums = true, quorumPrint{[]Member{{ID: "a"}}, 1 << 60}
+	for file, f := range map[string]*folder{"testdata/folder.golden": &second, "testdata/folder3.golden": &gated} {
+		b := (&message{kind: kindFolder, folder: f}).encode(nil)
+		requireGolden(t, file, hex.EncodeToString(b)+"\n")
+		var d message
+		require.NoError(t, d.decode(b, Ballot{}))
+		require.Equal(t, f, d.folder)
+		for i := range b {
+			require.Error(t, d.decode(b[:i], Ballot{}), "cut to %d", i)
+		}
 	}
 }
 

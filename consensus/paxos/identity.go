@@ -1,7 +1,7 @@
 package paxos
 
 import (
-	"fmt"
+	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -34,30 +34,28 @@ type folder struct {
 	alpha           uint64        // Config.Alpha of the cluster; 0 until it has an identity
 	timeout         time.Duration // Config.ElectionTimeout of the newest incarnation: the node may have promised to wait for so long
 	unsure          bool          // the disk may have been wiped or replaced, see disk.go
-	members         []memory      // the folders that the other members had
-}
 
-// memory is the folder that a member had when it last greeted.
-type memory struct {
-	id     coterie.NodeID
-	folder greeting.Folder
+	memory  greeting.Memory // the folders of the other members
+	quorums quorumPrint     // of the newest members; stored only once memory is settled
 }
 
 func (f *folder) append(b []byte) []byte {
 	b = wire.AppendUvarint(f.Append(b), f.alpha)
 	b = wire.AppendBool(wire.AppendUvarint(b, uint64(f.timeout)), f.unsure)
-	b = wire.AppendUvarint(b, uint64(len(f.members)))
-	for i := range f.members {
-		b = f.members[i].folder.Append(wire.AppendString(b, f.members[i].id))
+	if !f.memory.Settled {
+		return f.memory.AppendFolders(b)
 	}
-	return b
+	return wire.AppendUint64(appendMembers(f.memory.Append(b), f.quorums.members), f.quorums.sum)
 }
 
-func readFolder(r *wire.Reader) *folder {
+func readFolder(r *wire.Reader, settled bool) *folder {
 	f := &folder{Folder: greeting.ReadFolder(r), alpha: r.Uvarint(), timeout: time.Duration(r.Int(math.MaxInt64)), unsure: r.Bool()}
-	for range r.Count(2) {
-		f.members = append(f.members, memory{coterie.NodeID(r.String()), greeting.ReadFolder(r)})
+	if !settled {
+		f.memory = greeting.ReadFolders(r)
+		return f
 	}
+	f.memory = greeting.ReadMemory(r)
+	f.quorums = quorumPrint{readMembers(r), r.Uint64()}
 	return f
 }
 
@@ -96,11 +94,8 @@ func (cfg Config) settings() []greeting.Setting {
 // identify begins an incarnation, and greets the members.
 func (c *Core) identify() {
 	c.vow = c.folder.timeout
-	c.peers = greeting.New(greeting.Config{ID: c.cfg.ID, Retry: c.cfg.ElectionTimeout, Remedy: growRemedy})
+	c.peers = greeting.NewGate(greeting.Config{ID: c.cfg.ID, Retry: c.cfg.ElectionTimeout, Remedy: growRemedy})
 	c.greetMembers()
-	for _, m := range c.folder.members {
-		c.peers.Recall(m.id, m.folder)
-	}
 	if c.folder.Group != 0 || c.folder.Starts > 0 {
 		c.folder.Start(&c.rand)
 		c.saveFolder()
@@ -113,6 +108,7 @@ func (c *Core) identify() {
 		c.founding = foundingPatience * c.cfg.ElectionTimeout
 	}
 	c.introduce()
+	c.peers.Restore(c.folder.memory)
 	c.measure()
 	if c.folder.Group != 0 {
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
@@ -137,7 +133,10 @@ func (c *Core) introduce() {
 	if c.folder.unsure {
 		settings = append(settings, greeting.Least(unsure, 1))
 	}
-	c.peers.Say(c.folder.Folder, settings...)
+	for _, conf := range c.active() {
+		settings = append(settings, conf.print().setting())
+	}
+	c.peers.Say(c.folder.Folder, false, settings...) // an unsure node stays stale for its peers until it is nominated again
 }
 
 // says reports whether a node names a setting.
@@ -157,11 +156,6 @@ func (c *Core) greetMembers() {
 	}
 	if len(ids) == 0 {
 		ids = c.contacts
-	}
-	known := len(c.folder.members)
-	c.folder.members = slices.DeleteFunc(c.folder.members, func(m memory) bool { return !slices.Contains(ids, m.id) })
-	if len(c.folder.members) < known {
-		c.saveFolder()
 	}
 	if c.peers != nil { // else boot does it
 		c.peers.Greet(ids...)
@@ -189,7 +183,7 @@ func (c *Core) measure() {
 func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.enter(now)
 	defer c.checkInvariants()
-	r, err := c.peers.Step(from, payload, &c.out)
+	r, err := c.peers.Step(from, payload, c.chosen, &c.out)
 	if err != nil || r.Peer == "" {
 		return err
 	}
@@ -202,12 +196,6 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 		met.verdict = r.Ours
 	}
 	c.met[from] = met
-	switch {
-	case r.Learned && c.isNew() && r.Greeting.Group != 0:
-		c.peers.Recall(from, c.remembered(from)) // the address may lead to another cluster: see rememberMembers
-	case r.Learned:
-		c.remember(from, r.Greeting.Folder)
-	}
 	if r.News || r.Foreign {
 		c.out.Emit(r)
 	}
@@ -217,37 +205,6 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	}
 	c.judgeDisk()
 	return nil
-}
-
-// remember stores the folder of a member.
-func (c *Core) remember(id coterie.NodeID, f greeting.Folder) {
-	i := slices.IndexFunc(c.folder.members, func(m memory) bool { return m.id == id })
-	if i < 0 {
-		i = len(c.folder.members)
-		c.folder.members = append(c.folder.members, memory{id: id})
-	}
-	c.folder.members[i].folder = f
-	c.saveFolder()
-}
-
-// remembered returns the stored folder of a member, or the zero Folder.
-func (c *Core) remembered(id coterie.NodeID) greeting.Folder {
-	for _, m := range c.folder.members {
-		if m.id == id {
-			return m.folder
-		}
-	}
-	return greeting.Folder{}
-}
-
-// rememberMembers stores the folders of the members that named the cluster before this node knew it for its own.
-func (c *Core) rememberMembers() {
-	for _, id := range c.memberIDs() {
-		if g, _ := c.peers.Find(id); g.Group == c.folder.Group && g.Disk != 0 && !c.peers.Disk(id).Lost() {
-			c.peers.Recall(id, g.Folder)
-			c.remember(id, g.Folder)
-		}
-	}
 }
 
 // belongs reports whether a message may count:
@@ -261,9 +218,8 @@ func (c *Core) belongs(from coterie.NodeID, m *message) bool {
 		return true
 	}
 	own := c.folder.Group
-	met, ok := c.met[from]
 	stranger := c.isNew() && m.group != 0 && m.group != c.invited && !m.invites()
-	if (met.fits || !ok) && !stranger && (own == m.group || own == 0 || m.group == 0 && !m.leads()) {
+	if !stranger && (own == m.group || own == 0 || m.group == 0 && !m.leads()) {
 		return true
 	}
 	c.metrics.Foreign++
@@ -274,7 +230,9 @@ func (c *Core) belongs(from coterie.NodeID, m *message) bool {
 func (c *Core) name() {
 	l := c.lead
 	switch {
-	case c.folder.Group != 0 || l.named || l.change != nil || len(c.active()) > 1 || !c.current():
+	case c.folder.Group != 0:
+		c.peers.Settle()
+	case l.named || l.change != nil || len(c.active()) > 1 || !c.current():
 	case l.inherited > 0 && !c.peers.All(greeting.Version): // a member may run release 1
 	default:
 		l.named = true
@@ -317,7 +275,6 @@ func (c *Core) setIdentity(id greeting.ID, alpha uint64) {
 	c.folder.Group, c.folder.alpha = id, alpha
 	if c.peers != nil { // else boot does the rest
 		c.enroll()
-		c.rememberMembers()
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 }
@@ -337,7 +294,7 @@ func (c *Core) saveFolder() {
 	if c.folder.Disk == 0 {
 		return
 	}
-	c.folder.timeout = c.cfg.ElectionTimeout
+	c.folder.timeout, c.folder.quorums = c.cfg.ElectionTimeout, c.confs[len(c.confs)-1].print()
 	m := message{kind: kindFolder, folder: &c.folder}
 	c.out.Save(m.encode(nil))
 	c.saves++
@@ -345,8 +302,8 @@ func (c *Core) saveFolder() {
 
 // replayFolder takes back what saveFolder saved.
 func (c *Core) replayFolder(f *folder) error {
-	if f.alpha != 0 && f.alpha != uint64(c.cfg.Alpha) {
-		return fmt.Errorf("paxos: Config.Alpha is %d, but %d in this cluster: give it the former value", c.cfg.Alpha, f.alpha)
+	if err := errors.Join(c.checkAlpha(f.alpha), c.checkQuorums(f.quorums)); err != nil {
+		return err
 	}
 	if c.base.known {
 		c.folder = *f

@@ -166,7 +166,7 @@ func (c *Core) tellAddress() {
 
 // handleAddress takes the address of the leader, unless this node's log is as new as the leader's log.
 func (c *Core) handleAddress(from coterie.NodeID, m *message) {
-	if from == c.leader && m.ballot == c.promised && m.chosen > c.chosen {
+	if from == m.ballot.Node && !m.ballot.Less(c.promised) && m.chosen > c.chosen {
 		c.enterInBook(m.confs[0].members)
 		c.out.Emit(located(m.confs[0].members))
 	}

@@ -16,6 +16,7 @@ import (
 const (
 	format      = 1
 	formatNamed = 2 // the identity of the cluster follows the kind
+	formatGated = 3 // the record of a folder only: it has the gate's proofs and the quorums too
 )
 
 // kind is the second byte of every message and record.
@@ -140,6 +141,7 @@ func (m *message) leads() bool {
 func (m *message) invites() bool { return m.kind == kindPrepare || m.kind == kindAccept }
 
 func (m *message) encode(b []byte) []byte {
+	begin := len(b)
 	b = header(b, m.kind, m.group, m.ballot)
 	switch m.kind {
 	case kindPrepare:
@@ -187,7 +189,9 @@ func (m *message) encode(b []byte) []byte {
 		b = appendConfs(b, m.confs)
 		b = appendSnapshot(b, m.snap)
 	case kindFolder:
-		b = m.folder.append(b)
+		if b = m.folder.append(b); m.folder.memory.Settled {
+			b[begin] = formatGated
+		}
 	}
 	return b
 }
@@ -345,12 +349,19 @@ func readFormat(r *wire.Reader, what string, newest byte) (got byte, err error) 
 	return f, r.Err()
 }
 
+func newestFormat(payload []byte) byte {
+	if len(payload) > 1 && kind(payload[1]) == kindFolder {
+		return formatGated
+	}
+	return formatNamed
+}
+
 // decode reads a message or record, all but the values in body, which readValues takes.
 func (m *message) decode(payload []byte, like Ballot) error {
 	spans := m.spans[:0]
 	*m = message{entries: m.entries[:0], metas: m.metas[:0], spans: spans}
 	r := wire.NewReader(payload)
-	f, err := readFormat(&r, "paxos message", formatNamed)
+	f, err := readFormat(&r, "paxos message", newestFormat(payload))
 	if err != nil {
 		return err
 	}
@@ -402,7 +413,7 @@ func (m *message) decode(payload []byte, like Ballot) error {
 			r.Fail("log starts at %d, after the base %d", m.start, m.chosen)
 		}
 	case kindFolder:
-		m.folder = readFolder(&r)
+		m.folder = readFolder(&r, f == formatGated)
 	default:
 		r.Fail("unknown %v", m.kind)
 	}
@@ -430,6 +441,7 @@ func describe(payload []byte) string {
 	if greeting.Is(payload) {
 		return greeting.Describe(payload)
 	}
+	payload, _ = greeting.Unwrap(payload)
 	var m message
 	if err := m.decode(payload, Ballot{}); err != nil {
 		return err.Error()

@@ -226,7 +226,8 @@ func TestLateFounderRemembersTheDisks(t *testing.T) {
 	s.Restart("c")
 	require.NoError(t, s.World.Run(time.Second))
 	for _, id := range s.IDs[:2] {
-		require.Equal(t, s.nodes[id].core.folder.Disk, s.nodes["c"].core.remembered(id).Disk)
+		stored := s.nodes["c"].core.folder.memory.AppendFolders(nil)
+		require.Contains(t, string(stored), string(s.nodes[id].core.folder.Append(nil)))
 	}
 }
 
@@ -239,6 +240,7 @@ func TestOldAddressWaitsUntilTheNodeHasCaughtUp(t *testing.T) {
 		value := appendMembers(nil, []Member{{ID: "a"}, {"b", fmt.Sprint("b:", slot)}, {"c", fmt.Sprint("c:", slot)}})
 		l.extend([]consensus.Entry{{Term: 3, Internal: true, Command: value}}, l.era(Ballot{3, "b"}))
 		teacher := Core{log: l, chosen: 3, cfg: n.Core.cfg, folder: n.folder}
+		teacher.peers = greeting.NewGate(greeting.Config{ID: "b"}) // its envelopes name no incarnation
 		run, _ := teacher.encodeRun(kindChosen, Ballot{3, "b"}, slot, slot)
 		require.Empty(t, book["b"])
 		require.NoError(t, n.Step(n.now, "b", run))

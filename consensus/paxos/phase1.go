@@ -222,6 +222,7 @@ func (c *Core) handlePrepare(from coterie.NodeID, m *message) {
 		if c.lead == nil && m.chosen > c.chosen {
 			c.lag(from, m.chosen)
 		}
+		c.hearNomination(from, m)
 		through := c.chosen
 		if m.ballot == c.promised || !c.member() {
 			through = c.loaded // a leader probes this node, which is of no use until it has applied the log

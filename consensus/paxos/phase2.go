@@ -3,6 +3,7 @@ package paxos
 import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/quorum"
 )
 
@@ -118,7 +119,7 @@ func (c *Core) unqueue(n int) {
 // next slot.
 func (c *Core) accept(first, last uint64) uint64 {
 	payload, next := c.encodeAccept(first, last)
-	c.save(payload, next-1)
+	c.save(payload[greeting.EnvelopeBytes:], next-1)
 	c.toPeers(payload)
 	return next
 }
@@ -156,7 +157,8 @@ func (c *Core) encodeRun(k kind, ballot Ballot, first, last uint64) (payload []b
 	if c.lead != nil {
 		m.round = c.lead.round
 	}
-	b := m.appendRunHeader(header(make([]byte, 0, size+72+len(ballot.Node)), k, c.folder.Group, ballot))
+	b := c.peers.Envelope(make([]byte, 0, greeting.EnvelopeBytes+size+72+len(ballot.Node)))
+	b = m.appendRunHeader(header(b, k, c.folder.Group, ballot))
 	for i := first; i < next; i++ {
 		s, e := c.log.at(i)
 		if s.origin == of {

@@ -28,6 +28,7 @@ type probe struct {
 // answers that and says how far it is. A nominee is ready while it has caught up and has answered lately.
 type nominee struct {
 	id     coterie.NodeID
+	added  bool // it is no member yet
 	needed bool // a quorum of the other nominees is not enough
 	ready  bool
 	open   bool    // a question is not answered yet
@@ -48,7 +49,7 @@ func (c *Core) newProbe(conf *configuration) *probe {
 	// The leader cannot try its own address. If the leader moves, every member that moves with it must therefore answer.
 	leaderMoves := conf.has(c.cfg.ID) && moves(Member{c.cfg.ID, conf.address(c.cfg.ID)})
 	for _, m := range conf.members {
-		n := nominee{id: m.ID, needed: !now.has(m.ID) || leaderMoves && moves(m), before: c.chosen}
+		n := nominee{id: m.ID, added: !now.has(m.ID), needed: !now.has(m.ID) || leaderMoves && moves(m), before: c.chosen}
 		n.ready = m.ID == c.cfg.ID
 		if !n.ready && moves(m) {
 			// A question in this batch would leave before the transport hears of the address, over the old connection.
@@ -147,6 +148,9 @@ func (c *Core) ready(p *probe) bool {
 	for i := range p.nominees {
 		n := &p.nominees[i]
 		if n.ready && c.says(n.id, unsure) {
+			if g, _ := c.peers.Find(n.id); n.added && g.Gated() {
+				return false // one of the next questions makes it sure, see hearNomination
+			}
 			continue
 		}
 		if n.ready {

@@ -45,6 +45,7 @@ type configuration struct {
 	quorums quorum.ReadWrite
 	accepts quorum.System // phase 2
 	wins    quorum.Set    // the last set that was found to be a phase 2 quorum, for most votes are alike
+	sum     uint64        // see print; 0 until it is needed
 }
 
 func newConfiguration(from uint64, members []Member, quorums func([]coterie.NodeID) (quorum.ReadWrite, error)) (*configuration, error) {
@@ -170,6 +171,7 @@ func (c *Core) adoptChosen(slot uint64, e *consensus.Entry) {
 	if err != nil {
 		return
 	}
+	c.noteAlpha(slot)
 	c.confs = append(c.confs, conf)
 	c.metrics.ConfigChanges++
 	c.configured()
@@ -187,6 +189,8 @@ func (c *Core) configured() {
 	c.rebuildPeers()
 	c.greetMembers()
 	if c.peers != nil {
+		c.saveFolder()
+		c.introduce()
 		c.judgeDisk()
 	}
 }

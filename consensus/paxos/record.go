@@ -19,8 +19,8 @@ func (c *Core) save(record []byte, last uint64) {
 
 // saveState makes the promise durable, and the slot through which all slots are chosen.
 func (c *Core) saveState() {
-	m := message{kind: kindState, ballot: c.promised, chosen: c.chosen}
-	c.out.Save(c.encode(&m))
+	m := message{kind: kindState, group: c.folder.Group, ballot: c.promised, chosen: c.chosen}
+	c.out.Save(m.encode(nil))
 	c.saves++
 	c.dirty = false
 }
@@ -109,6 +109,11 @@ func (c *Core) replay(m *message) error {
 		}
 		if m.count == 0 {
 			return m.wrong("is a record without slots")
+		}
+		if m.kind == kindChosen && m.chosen == 0 { // see noteAlpha
+			if err := c.checkAlpha(m.round); err != nil {
+				return err
+			}
 		}
 	case kindBase:
 		confs, err := c.restoreConfs(m.confs)

@@ -237,8 +237,9 @@ func (c *Core) install() {
 	c.base, c.confs = r.base, confs
 	c.chosen, c.emitted, c.applied = r.base.slot, r.base.slot, r.base.slot
 	c.unapplied.Clear()
-	c.peers.Greet() // what this node knew of the members' disks is as old as its log
-	c.folder.members = nil
+	if !c.folder.memory.Settled {
+		c.peers.Greet() // the snapshot may hide that a node of release 2, which names no proof, was removed and added again
+	}
 	c.pending = 0
 	for i := c.log.start; i < c.log.last(); i++ {
 		_, e := c.log.at(i + 1)

@@ -1,0 +1,130 @@
+package paxos
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/quorum"
+)
+
+// TestOlderCopyCountsAtNoPeerThatKnowsBetter: the copy has not heard the verdict, and promises.
+func TestOlderCopyCountsAtNoPeerThatKnowsBetter(t *testing.T) {
+	n := newLone(t, bugs{}, "a", "b", "c")
+	copied := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
+	copied.Say(greeting.Folder{Group: cluster, Disk: 2, Starts: 1, Incarnations: []greeting.ID{9}})
+	n.friends["b"] = copied
+	n.crash()
+	b := n.candidate("c")
+	n.receive("b", promiseOf(b, 1, Ballot{}, ""))
+	require.Nil(t, n.lead)
+	n.receive("c", promiseOf(b, 1, Ballot{}, ""))
+	require.NotNil(t, n.lead)
+}
+
+// TestFounderFollowsNoForeignLeader: a has met the other first voters. Then an address of another cluster leads to it.
+func TestFounderFollowsNoForeignLeader(t *testing.T) {
+	n := newLone(t, bugs{}, "a", "b", "c")
+	n.journal, n.group, n.friends = nil, 0, map[coterie.NodeID]*greeting.Peers{}
+	n.settings = []greeting.Setting{greeting.Equal(voters, "a b c")}
+	n.boot(bugs{})
+	require.False(t, n.folder.unsure)
+	foreign := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
+	foreign.Say(greeting.Folder{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
+	n.friends["b"] = foreign
+	n.crash()
+	heartbeat := message{kind: kindAccept, group: cluster, ballot: Ballot{5, "b"}, first: 1}
+	require.NoError(t, n.Step(n.now, "b", heartbeat.encode(nil)))
+	require.Zero(t, n.promised)
+}
+
+// TestLostDiskProcedureWhileAMemberIsDown: the node counts afterwards, also for the member that has missed both calls.
+func TestLostDiskProcedureWhileAMemberIsDown(t *testing.T) {
+	o := simOptions{}
+	o.Nodes, o.Seed, o.Length, o.NoFaults = 5, 1, time.Hour, true
+	s := newSimCluster(o)
+	s.pass(t, 2*time.Second)
+	reconfigure := func(ids ...coterie.NodeID) {
+		var members []Member
+		for _, id := range ids {
+			members = append(members, Member{ID: id})
+		}
+		_ = s.Do(s.leading()[0], func(now time.Time, core coterie.Core) { core.(*Core).Reconfigure(now, 1, members) })
+		s.pass(t, 2*time.Second)
+	}
+	s.Crash("d")
+	s.Crash("e")
+	s.Wipe("d")
+	s.Restart("d")
+	s.pass(t, 2*time.Second)
+	require.True(t, s.nodes["d"].core.folder.unsure)
+	reconfigure("a", "b", "c", "e")
+	reconfigure("a", "b", "c", "d", "e")
+	require.False(t, s.nodes["d"].core.folder.unsure, s.describe())
+
+	s.Crash("a")
+	s.Crash("b")
+	s.Crash("d")
+	s.Restart("d")
+	s.Restart("e")
+	acked := s.Acked
+	s.pass(t, 5*time.Second)
+	require.Greater(t, s.Acked, acked, s.describe())
+	require.Zero(t, s.nodes["d"].core.metrics.DiskLosses)
+	require.NoError(t, s.Registers.Linearizable())
+}
+
+func replay(cfg Config, records [][]byte) error {
+	core, err := NewCore(cfg)
+	for i := 0; err == nil && i < len(records); i++ {
+		err = core.Replay(records[i])
+	}
+	return err
+}
+
+func writesToAll(members []coterie.NodeID) (quorum.ReadWrite, error) {
+	return quorum.FlexiblePaxos(len(members), members...)
+}
+
+func TestOtherQuorumsAreRefused(t *testing.T) {
+	s := still(t, func(id coterie.NodeID, cfg *Config) {
+		cfg.Quorums = nil
+		if id == "c" {
+			cfg.Quorums = writesToAll
+		}
+	})
+	s.pass(t, time.Second)
+	require.ErrorContains(t, s.nodes["a"].core.peers.Refusal("c"), "Quorums")
+	require.NoError(t, s.nodes["a"].core.peers.Refusal("b"))
+
+	s = still(t, func(_ coterie.NodeID, cfg *Config) { cfg.Quorums = nil })
+	s.pass(t, 2*time.Second)
+	cfg := s.cfg
+	cfg.ID, cfg.Seed, cfg.Quorums = "a", 1, writesToAll
+	require.ErrorContains(t, replay(cfg, s.Records("a")), "Config.Quorums gives other quorums")
+	cfg.Quorums = func(members []coterie.NodeID) (quorum.ReadWrite, error) { return quorum.FlexiblePaxos(2, members...) }
+	require.NoError(t, replay(cfg, s.Records("a")), "another way to write majorities")
+}
+
+// TestOtherAlphaIsRefusedBeforeTheIdentity: Alpha says from which slot on a chosen configuration decides.
+func TestOtherAlphaIsRefusedBeforeTheIdentity(t *testing.T) {
+	n := newLone(t, bugs{}, "a", "b", "c")
+	n.group, n.silent, n.friends = 0, "b", map[coterie.NodeID]*greeting.Peers{}
+	n.journal = [][]byte{(&message{kind: kindBase, ballot: Ballot{1, "b"}, confs: []savedConf{{0, n.cfg.members()}}}).encode(nil)}
+	n.boot(bugs{})
+	change := message{kind: kindAccept, ballot: Ballot{1, "b"}, first: 1, chosen: 1, count: 1}
+	change.body = appendOwn(nil, &consensus.Entry{Internal: true, Command: appendMembers(nil, []Member{{ID: "a"}, {ID: "b"}})})
+	require.NoError(t, n.Step(n.now, "b", change.encode(nil)))
+	n.ready()
+	for _, record := range n.journal {
+		require.EqualValues(t, format, record[0])
+		require.NotEqual(t, kindFolder, kind(record[1]), "release 1 must read every record")
+	}
+	require.NoError(t, replay(n.cfg, n.journal))
+	n.cfg.Alpha = 8
+	require.ErrorContains(t, replay(n.cfg, n.journal), "Config.Alpha is 8, but 4096")
+}

@@ -1,0 +1,88 @@
+package paxos
+
+import (
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// Config.Alpha and Config.Quorums say who decides on a slot. So they must be equal on all nodes, and must not change at a restart.
+
+// checkAlpha compares a stored Alpha with the Config. 0 is none.
+func (c *Core) checkAlpha(stored uint64) error {
+	if stored != 0 && stored != uint64(c.cfg.Alpha) {
+		return fmt.Errorf("paxos: Config.Alpha is %d, but %d in this cluster: give it the former value", c.cfg.Alpha, stored)
+	}
+	return nil
+}
+
+// noteAlpha stores Alpha beside a chosen configuration, while the folder has no record for it. The record must be one that release 1
+// reads, so it repeats the chosen slot, with Alpha in the field of the round. Only this record names no last chosen slot.
+func (c *Core) noteAlpha(slot uint64) {
+	if c.folder.alpha != 0 {
+		return
+	}
+	s, e := c.log.at(slot)
+	m := message{kind: kindChosen, ballot: c.promised, first: slot, round: uint64(c.cfg.Alpha), count: 1}
+	m.body = appendOlder(nil, e, c.log.ballot(s.origin))
+	c.save(m.encode(nil), slot)
+}
+
+// quorumPrint identifies the quorums that Config.Quorums gives for some members.
+type quorumPrint struct {
+	members []Member
+	sum     uint64
+}
+
+// exactPrint is the number of members up to which a print covers every set of them. Beyond it, a print covers as many sets, drawn
+// from a fixed seed.
+const exactPrint = 12
+
+// print returns a checksum of the sets that are quorums. Two ways to write one system have the same print.
+func (c *configuration) print() quorumPrint {
+	if c.sum != 0 || len(c.members) == 0 {
+		return quorumPrint{c.members, c.sum}
+	}
+	n, draw := len(c.members), rand.NewPCG(1, 1)
+	var answers []byte
+	var ids []coterie.NodeID
+	for set := range 1 << min(n, exactPrint) {
+		ids = ids[:0]
+		for i, m := range c.members {
+			if n <= exactPrint && set>>i&1 == 1 || n > exactPrint && int(draw.Uint64()%(1<<exactPrint)) < set {
+				ids = append(ids, m.ID)
+			}
+		}
+		read, write := c.quorums.Read(), c.quorums.Write()
+		answers = wire.AppendBool(wire.AppendBool(answers, read.IsQuorum(read.Set(ids...))), write.IsQuorum(write.Set(ids...)))
+	}
+	c.sum = max(xxhash.Sum64(answers), 1)
+	return quorumPrint{c.members, c.sum}
+}
+
+// setting is named after the members, so that only nodes with the same members compare it.
+func (p quorumPrint) setting() greeting.Setting {
+	var names []byte
+	for _, m := range p.members {
+		names = wire.AppendString(names, m.ID)
+	}
+	return greeting.Equal(fmt.Sprintf("the checksum of Quorums for %d members (%x)", len(p.members), xxhash.Sum64(names)), p.sum)
+}
+
+// checkQuorums compares a stored print with the Config.
+func (c *Core) checkQuorums(stored quorumPrint) error {
+	conf, err := newConfiguration(0, stored.members, c.cfg.Quorums)
+	if err != nil {
+		return fmt.Errorf("paxos: Config.Quorums for the members %v: %w", stored.members, err)
+	}
+	if conf.print().sum != stored.sum {
+		return fmt.Errorf("paxos: Config.Quorums gives other quorums for the members %v than before, which could lose chosen values: "+
+			"give it the former value for these members", stored.members)
+	}
+	return nil
+}
