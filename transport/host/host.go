@@ -13,7 +13,12 @@
 // leader.
 //
 // Fault model: a Host stops for good (fail-stop) when the journal returns an error, or when the core or the handler
-// panics. Err and Done report the stop. Malformed messages are counted and logged and change nothing.
+// panics. Err and Done report the stop. Malformed messages change nothing. Metrics counts each one, and the log has
+// one warning about each sender in ten minutes.
+//
+// A core spins if it keeps asking for a Tick at a time in the past, and the Tick saves, sends and emits nothing. After
+// 500 such Ticks the host logs a warning, and gives the core at most 1,000 of them a second. Messages and calls are not
+// delayed.
 //
 // Limits: the inbox is bounded, and its free space is shared fairly among the peers. When the inbox is more than half
 // full, a peer may occupy at most as much space as is still free. The host drops and counts each message over this
@@ -44,6 +49,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/overdue"
 )
 
 // ErrJournalStuck is returned by Close when the journal has hung, in a sync say, for longer than Config.CloseTimeout.
@@ -60,8 +67,11 @@ type Config struct {
 	Handle func(now time.Time, event any)
 	// Check, if set, sees each message before the core does, on a goroutine of its sender's, order kept; an error drops
 	// the message and counts it. It is the place for signatures, and must be safe for concurrent use.
-	Check        func(from coterie.NodeID, payload []byte) error
-	Log          *slog.Logger  // malformed input, the end of the host and, at level Debug, messages that cannot be sent; default silent
+	Check func(from coterie.NodeID, payload []byte) error
+	// TooLarge, if set, is called after the transport has refused a message of this size with coterie.ErrTooLarge. It runs
+	// as a function of Post does, so it may tell the core to send smaller pieces.
+	TooLarge     func(now time.Time, to coterie.NodeID, bytes int)
+	Log          *slog.Logger  // rare warnings, the end of the host and, at level Debug, messages that cannot be sent; default silent
 	InboxBytes   int           // payload bytes that may wait, half of them of one peer; default 64 MiB
 	InboxCount   int           // messages that may wait, at most half of them from one peer; also the number of waiting calls; default 65,536
 	CloseTimeout time.Duration // how long Close bears with one hung sync; default 10 s
@@ -118,7 +128,11 @@ type Host[C coterie.Core] struct {
 	armed time.Time   // when timer fires; zero if it does not
 	input input       // the current input, for a PanicError
 
-	costly bool // the last sync was worth sharing
+	costly  bool            // the last sync was worth sharing
+	overdue overdue.Counter // the Ticks that did nothing
+
+	// Each kind of warning has its own Limiter, so that many senders of one kind cannot hide another kind.
+	warned struct{ malformed, refused, tooLarge, spinning notice.Limiter }
 
 	started time.Time    // just before the host was
 	writing atomic.Int64 // nanoseconds from started to the start of the journal's current call; 0 for none, or abandoned
@@ -309,13 +323,16 @@ func (h *Host[C]) rounds() (err error) {
 	now := time.Now()
 	h.input = input{what: "Tick"}
 	h.core.Tick(now)
-	for {
+	for ticked := true; ; {
 		h.input = input{what: "Ready"}
 		ready := h.core.Ready()
 		if err := h.perform(now, ready); err != nil {
 			return err
 		}
 		h.wake = ready.Wake
+		if ticked {
+			h.pace(now, &ready)
+		}
 		if !h.wait() {
 			return nil
 		}
@@ -328,12 +345,12 @@ func (h *Host[C]) rounds() (err error) {
 		// at a time before it was made. A lease that has ended since would then still seem to be held.
 		h.batch = h.in.take(h.batch)
 		now = time.Now()
-		h.step(now)
+		ticked = h.step(now)
 	}
 }
 
-// step gives the core all that has come.
-func (h *Host[C]) step(now time.Time) {
+// step gives the core all that has come, and reports whether a Tick was due.
+func (h *Host[C]) step(now time.Time) (ticked bool) {
 	var steps, malformed uint64
 	for i, payload := range h.self {
 		if !h.stepOne(now, h.id, payload) {
@@ -360,7 +377,7 @@ func (h *Host[C]) step(now time.Time) {
 		}
 		*it = item[C]{}
 	}
-	if !h.wake.IsZero() && !now.Before(h.wake) {
+	if ticked = !h.wake.IsZero() && !now.Before(h.wake); ticked {
 		h.input = input{what: "Tick"}
 		h.core.Tick(now)
 		h.metrics.ticks.Add(1)
@@ -370,13 +387,16 @@ func (h *Host[C]) step(now time.Time) {
 	if malformed > 0 {
 		h.metrics.malformed.Add(malformed)
 	}
+	return ticked
 }
 
 // stepOne gives the core one message; false if it is malformed.
 func (h *Host[C]) stepOne(now time.Time, from coterie.NodeID, payload []byte) bool {
 	h.input = input{what: "a message", from: from, payload: payload}
 	if err := h.core.Step(now, from, payload); err != nil {
-		h.cfg.Log.Warn("malformed message", "node", h.id, "from", from, "err", err)
+		if h.warned.malformed.Due(string(from)) {
+			h.cfg.Log.Warn("malformed message", "node", h.id, "from", from, "err", err)
+		}
 		return false
 	}
 	return true
@@ -450,61 +470,25 @@ func (h *Host[C]) send(e *coterie.Envelope) {
 	}
 	h.metrics.sent.Add(1)
 	if err := h.cfg.Transport.Send(e.To, e.Payload); err != nil {
-		h.metrics.unsendable.Add(1)
-		h.cfg.Log.Debug("cannot send", "node", h.id, "to", e.To, "err", err)
+		h.unsendable(e.To, len(e.Payload), err)
+	}
+}
+
+// unsendable reports a message that the transport has refused. Only a message over the limit is worth a warning: the
+// core would repeat it for ever, and the transports report unreachable peers themselves.
+func (h *Host[C]) unsendable(to coterie.NodeID, bytes int, err error) {
+	h.metrics.unsendable.Add(1)
+	h.cfg.Log.Debug("cannot send", "node", h.id, "to", to, "err", err)
+	if !errors.Is(err, coterie.ErrTooLarge) {
+		return
+	}
+	if h.warned.tooLarge.Due(string(to)) {
+		h.cfg.Log.Warn("message over the limit of the transport", "node", h.id, "to", to, "err", err)
+	}
+	if h.cfg.TooLarge != nil {
+		h.in.put(item[C]{post: func(now time.Time, _ C) { h.cfg.TooLarge(now, to, bytes) }})
 	}
 }
 
 // costly is how long a sync takes that is worth a turn of the scheduler to share.
 const costly = 20 * time.Microsecond
-
-// grid is the step to which wake times are rounded up. Because it is aligned to wall time, all hosts of a machine share
-// one grid.
-const grid = 10 * time.Millisecond
-
-func roundUp(t time.Time) time.Time {
-	if over := t.UnixNano() % int64(grid); over > 0 {
-		return t.Add(grid - time.Duration(over))
-	}
-	return t
-}
-
-// wait returns when there is something to do, false if it is to end.
-func (h *Host[C]) wait() bool {
-	for {
-		select {
-		case <-h.stop:
-			return false
-		default:
-		}
-		if len(h.self) > 0 || !h.in.sleep() {
-			return true
-		}
-		h.arm()
-		select {
-		case <-h.in.signal:
-			return true
-		case <-h.stop:
-			return false
-		case <-h.timer.C:
-			h.armed = time.Time{}
-			if !h.wake.IsZero() && !time.Now().Before(h.wake) {
-				return true
-			}
-		}
-	}
-}
-
-// arm makes the timer fire in time for wake. A timer that fires too early costs less than moving it in each round,
-// as a wake time that every message pushes back would.
-func (h *Host[C]) arm() {
-	if h.wake.IsZero() {
-		return
-	}
-	at := roundUp(h.wake)
-	if !h.armed.IsZero() && !at.Before(h.armed) {
-		return
-	}
-	h.armed = at
-	h.timer.Reset(time.Until(at))
-}

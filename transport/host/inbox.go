@@ -207,11 +207,19 @@ func (in *inbox[C]) check(from coterie.NodeID, s *sender) {
 			}
 			in.mu.Unlock()
 			if err != nil {
-				in.host.metrics.refused.Add(1)
-				in.host.cfg.Log.Warn("message refused", "node", in.host.id, "from", from, "err", err)
+				in.refuse(from, err)
 			}
 			queue[i] = nil
 		}
+	}
+}
+
+// refuse reports a message that Config.Check has refused.
+func (in *inbox[C]) refuse(from coterie.NodeID, err error) {
+	h := in.host
+	h.metrics.refused.Add(1)
+	if h.warned.refused.Due(string(from)) {
+		h.cfg.Log.Warn("message refused", "node", h.id, "from", from, "err", err)
 	}
 }
 
