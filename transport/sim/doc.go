@@ -19,6 +19,9 @@
 // The World is harsher than a real host in one way, on purpose. While a Save is in progress, the core continues to
 // step, and later Saves queue behind it.
 //
+// A core that spins is a violation. A core spins if it keeps asking for a Tick at a time in the past, and 500 such Ticks
+// save, send and emit nothing. A core may ask for the time of the present call as often as it likes.
+//
 // # Fault model
 //
 // Links lose, repeat, delay and reorder messages, and may be cut in one direction. Nodes crash at any moment, also

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/overdue"
 )
 
 // node is one simulated machine. A crash loses the running program, but not the disk and the clock.
@@ -44,6 +45,7 @@ type node struct {
 	wakeAt      int64 // when the host's timer fires for it
 	wakeQueued  int64 // when the earliest queued evWake is
 	phase       int64 // of the host's timer grid
+	overdue     overdue.Counter
 }
 
 // mail is an item that waits at a node: a message or a typed call.
@@ -69,7 +71,7 @@ func (n *node) gen() uint32 { return uint32(n.incarnation) }
 func (n *node) start() {
 	n.incarnation++
 	n.up, n.ticked, n.dying, n.runQueued = true, false, false, false
-	n.pausedUntil, n.busyUntil = 0, n.w.now
+	n.pausedUntil, n.busyUntil, n.overdue = 0, n.w.now, overdue.Counter{}
 	n.wake, n.wakeAt, n.wakeQueued = never, never, never
 	if n.w.trace != nil {
 		n.w.trace.add(entry{at: n.w.now, kind: traceStart, node: n.index, peer: -1, id: n.incarnation})
@@ -220,16 +222,29 @@ func (n *node) batch() {
 	clear(self)
 	clear(inbox)
 	n.spare[0], n.spare[1] = self, inbox
-	if n.clock.elapsed(n.w.now) >= n.wake {
+	due := n.clock.elapsed(n.w.now) >= n.wake
+	if due {
 		n.w.stats.Ticks++
 		n.core.Tick(now)
 	}
 	if !n.ended() {
-		n.effects(n.core.Ready())
+		rd := n.core.Ready()
+		if due {
+			n.checkWake(now, &rd)
+		}
+		n.effects(rd)
 		n.ended()
 	}
 	n.inLoop = false
 	n.busyUntil = n.w.now + n.stepTime
+}
+
+// checkWake reports a core that spins. Here its Ticks wait for the timer grid, but on a host they would come at once.
+func (n *node) checkWake(now time.Time, rd *coterie.Ready) {
+	if n.overdue.Ticked(now, rd) > 0 && n.overdue.Spinning() {
+		n.w.fail("spin", fmt.Errorf("%s keeps asking for a Tick at a time in the past, now %v ago, and %d such Ticks did nothing",
+			n.id, now.Sub(rd.Wake), overdue.Limit))
+	}
 }
 
 // ended performs a crash that was asked for from within the loop.

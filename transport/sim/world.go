@@ -59,7 +59,7 @@ type ViolationError struct {
 	Time    time.Time     // virtual time at which it was seen
 	Elapsed time.Duration // since Config.Start
 	Event   uint64        // number of the event after which it was seen
-	Name    string        // the invariant's name; "panic", "replay", "immutable" or "livelock" are the world's own
+	Name    string        // the invariant's name; "panic", "replay", "immutable", "livelock" and "spin" are the world's own
 	Err     error         // the error of the invariant
 }
 
