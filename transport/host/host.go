@@ -69,8 +69,9 @@ type Config struct {
 	// the message and counts it. It is the place for signatures, and must be safe for concurrent use.
 	Check func(from coterie.NodeID, payload []byte) error
 	// TooLarge, if set, is called after the transport has refused a message of this size with coterie.ErrTooLarge. It runs
-	// as a function of Post does, so it may tell the core to send smaller pieces.
-	TooLarge     func(now time.Time, to coterie.NodeID, bytes int)
+	// as a function of Post does, so it may tell the core to send smaller pieces. Unless it returns true, the host logs a rare
+	// warning.
+	TooLarge     func(now time.Time, to coterie.NodeID, bytes int) (remedied bool)
 	Log          *slog.Logger  // rare warnings, the end of the host and, at level Debug, messages that cannot be sent; default silent
 	InboxBytes   int           // payload bytes that may wait, half of them of one peer; default 64 MiB
 	InboxCount   int           // messages that may wait, at most half of them from one peer; also the number of waiting calls; default 65,536
@@ -482,12 +483,20 @@ func (h *Host[C]) unsendable(to coterie.NodeID, bytes int, err error) {
 	if !errors.Is(err, coterie.ErrTooLarge) {
 		return
 	}
-	if h.warned.tooLarge.Due(string(to)) {
-		h.cfg.Log.Warn("message over the limit of the transport", "node", h.id, "to", to, "err", err)
+	warn := func() {
+		if h.warned.tooLarge.Due(string(to)) {
+			h.cfg.Log.Warn("message over the limit of the transport", "node", h.id, "to", to, "err", err)
+		}
 	}
-	if h.cfg.TooLarge != nil {
-		h.in.put(item[C]{post: func(now time.Time, _ C) { h.cfg.TooLarge(now, to, bytes) }})
+	if h.cfg.TooLarge == nil {
+		warn()
+		return
 	}
+	h.in.put(item[C]{post: func(now time.Time, _ C) {
+		if !h.cfg.TooLarge(now, to, bytes) {
+			warn()
+		}
+	}})
 }
 
 // costly is how long a sync takes that is worth a turn of the scheduler to share.

@@ -72,20 +72,25 @@ func TestBadMessagesAreAllCountedAndRarelyLogged(t *testing.T) {
 
 func TestMessagesOverTheLimitAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := transport.NewNetwork(transport.NetworkConfig{MaxPayload: 10})
-		network.Join("b")
+		warnings := func(tooLarge func(time.Time, coterie.NodeID, int) bool) int {
+			network := transport.NewNetwork(transport.NetworkConfig{MaxPayload: 10})
+			network.Join("b")
+			_, lines := logged(t, &clockwork{tick: func(out *coterie.Outbox, _ time.Time) {
+				for size := 10; size <= 12; size++ {
+					out.Send("b", make([]byte, size))
+				}
+				out.Send("unknown", nil)
+			}}, host.Config{Transport: network.Join("a"), TooLarge: tooLarge})
+			synctest.Wait()
+			return lines("level=WARN")
+		}
+		require.Equal(t, 1, warnings(nil))
+		require.Equal(t, 1, warnings(func(time.Time, coterie.NodeID, int) bool { return false }))
 		var sizes []int
-		_, lines := logged(t, &clockwork{tick: func(out *coterie.Outbox, _ time.Time) {
-			for size := 10; size <= 12; size++ {
-				out.Send("b", make([]byte, size))
-			}
-			out.Send("unknown", nil)
-		}}, host.Config{
-			Transport: network.Join("a"),
-			TooLarge:  func(_ time.Time, _ coterie.NodeID, bytes int) { sizes = append(sizes, bytes) },
-		})
-		synctest.Wait()
-		require.Equal(t, 1, lines("level=WARN"))
+		require.Zero(t, warnings(func(_ time.Time, _ coterie.NodeID, bytes int) bool {
+			sizes = append(sizes, bytes)
+			return true
+		}))
 		require.Equal(t, []int{11, 12}, sizes)
 	})
 }
