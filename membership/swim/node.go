@@ -105,14 +105,10 @@ type router struct {
 	core *guarded
 }
 
-// Send asks the core for the address of a member that the transport does not know. It also reports a packet that is too
-// large to the core. It is called by the host, between steps.
+// Send asks the core for the address of a member that the transport does not know. It is called by the host, between
+// steps.
 func (r router) Send(to coterie.NodeID, payload []byte) error {
 	err := r.Transport.Send(to, payload)
-	if errors.Is(err, transport.ErrTooLarge) {
-		r.core.do(func(c *Core) { c.refused(len(payload)) })
-		return err
-	}
 	book, ok := r.Transport.(addressBook)
 	if !ok || !errors.Is(err, transport.ErrUnknownPeer) {
 		return err
@@ -161,6 +157,10 @@ func Start(cfg Config) (*Node, error) {
 		Transport: router{cfg.Transport, n.core},
 		Handle:    func(_ time.Time, event any) { n.handle(event) },
 		Log:       cfg.Log,
+		TooLarge: func(_ time.Time, _ coterie.NodeID, bytes int) bool {
+			n.core.do(func(c *Core) { c.refused(bytes) })
+			return bytes > leastPacket
+		},
 	})
 	if err != nil {
 		return nil, err
