@@ -17,6 +17,7 @@
 //   - After a partition, and after any loss of messages, views become equal without an operator.
 //   - Accuracy is eventual and cannot be more. While messages take longer than suspicions last, healthy members are
 //     declared unreachable. They come back as soon as they are heard.
+//   - Metadata of any size reaches a member from its owner or from other members, so a cut link does not keep it away.
 //   - A broadcast arrives at each member at most once, and with high probability. There is no order.
 //
 // # Fault model

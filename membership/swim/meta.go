@@ -11,7 +11,7 @@ import (
 // fetch is metadata that is being received, in parts and in order.
 type fetch struct {
 	data  []byte
-	from  coterie.NodeID // the member that has it
+	from  coterie.NodeID // the member that is asked for it
 	parts int            // that came since the last request
 	at    int64          // when to ask again; never while it waits its turn
 }
@@ -70,18 +70,29 @@ func (c *Core) request(m *member) {
 	c.send(f.from)
 }
 
-// refetch asks the member itself if another member was too slow.
+// refetch repeats the requests without an answer. It asks the owner of the metadata and a random member in turn: another
+// member may lack the metadata, and the link to the owner may be cut.
 func (c *Core) refetch() {
 	c.fetchAt = never
 	c.startFetches()
 	for _, m := range c.fetching[:min(len(c.fetching), fetchesAtOnce)] {
 		f := m.ext.fetch
 		if f.at <= c.now {
-			f.from = m.nodeID()
+			f.from = c.nextSource(m)
 			c.request(m)
 		}
 		c.fetchAt = min(c.fetchAt, f.at)
 	}
+}
+
+// nextSource returns the member to ask for the metadata of m, after the previous source has not answered.
+func (c *Core) nextSource(m *member) coterie.NodeID {
+	if m.ext.fetch.from == m.nodeID() {
+		if other := c.pick(m); other != nil {
+			return other.nodeID()
+		}
+	}
+	return m.nodeID()
 }
 
 // serveMeta sends some parts from an offset on.
