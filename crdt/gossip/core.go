@@ -129,9 +129,10 @@ type Core struct {
 	view      uint64       // see viewOf
 	out       map[coterie.NodeID]*outgoing
 	in        map[coterie.NodeID]*incoming
-	numbered  uint64   // the latest outgoing
-	records   [][]byte // the records of the state, since the whole state was saved last
-	initial   []byte   // the state before the first record
+	limits    map[coterie.NodeID]int // see limit; only for nodes to which the transport has refused a message
+	numbered  uint64                 // the latest outgoing
+	records   [][]byte               // the records of the state, since the whole state was saved last
+	initial   []byte                 // the state before the first record
 	saved     int
 	nextAE    time.Time
 	now       time.Time
@@ -167,7 +168,7 @@ func NewCore(cfg Config) (*Core, error) {
 	}
 	c := &Core{
 		cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0)),
-		out: make(map[coterie.NodeID]*outgoing), in: make(map[coterie.NodeID]*incoming),
+		out: make(map[coterie.NodeID]*outgoing), in: make(map[coterie.NodeID]*incoming), limits: make(map[coterie.NodeID]int),
 	}
 	c.numbered = c.rng.Uint64() >> 1
 	c.log.MaxBytes = cfg.LogBytes

@@ -21,9 +21,10 @@
 // in any order. A node's own changes are durable before any other node sees them. Tombstones are collected by the rule
 // of causal stability in package crdt. The deletions of an LWWMap or LWWSet are never collected.
 //
-// A late or new node gets the difference in parts, so that the transport can carry a state of any size. A part of 64 KiB
-// must arrive within 300 times Config.Resend. An absent node costs the others only the deltas that they store for it, up
-// to Config.LogBytes.
+// A late or new node gets the difference in parts, so that the transport can carry a state of any size. A part has at
+// most 64 KiB, and must arrive within 300 times Config.Resend. If the transport refuses a message with
+// coterie.ErrTooLarge, a Node makes its messages and parts smaller until they fit. A peer with the first version of this
+// package takes no parts. An absent node costs the others only the deltas that they store for it, up to Config.LogBytes.
 //
 // After its start a node must catch up with each peer once. Until then an undo in a text inserts plain copies; see
 // text.Text.Plain. Anchors at other nodes do not lead to these copies, and another node's undo can double them.

@@ -77,8 +77,10 @@ func readHead(r *wire.Reader) (h head, err error) {
 	return h, r.Err()
 }
 
-// maxMessage is the largest number of bytes of deltas in one message. A single delta may be larger.
-const maxMessage = 256 << 10
+const (
+	maxMessage = 256 << 10 // bytes of deltas in one message; a single delta may be larger
+	maxLength  = 3         // bytes of the length before a delta of at most maxMessage
+)
 
 // sendDeltas sends a peer the deltas that were not sent to it yet. If the log has dropped some of them, it asks the
 // peer for its digest, unless the peer is silent. The method takeDigest then answers with the difference.
@@ -95,11 +97,15 @@ func (c *Core) sendDeltas(p *peer) {
 	if skip := p.sent + 1 - min(first, p.sent+1); skip < uint64(len(deltas)) {
 		first, deltas = first+skip, deltas[skip:]
 	}
+	room := c.room(p.id, maxMessage)
 	for len(deltas) > 0 {
 		n, size := 0, 0
-		for n < len(deltas) && (n == 0 || size+len(deltas[n]) <= maxMessage) {
-			size += len(deltas[n])
+		for n < len(deltas) && (n == 0 || size+len(deltas[n])+maxLength <= room) {
+			size += len(deltas[n]) + maxLength
 			n++
+		}
+		if size > room && p.view != 0 { // this delta needs parts, and only one message at a time is sent in parts
+			n = len(deltas)
 		}
 		b := wire.AppendUvarint(c.head(kindDeltas), c.log.Acked(p.id))
 		b = wire.AppendUvarint(wire.AppendUvarint(b, first), uint64(n))

@@ -51,7 +51,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n, ready := &Node{}, make(chan struct{})
 	n.host, err = host.Start(core, host.Config{
-		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log,
+		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, TooLarge: core.tooLarge,
 		Handle: func(_ time.Time, event any) {
 			switch e := event.(type) {
 			case Outdated:

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -9,32 +10,38 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// A message that is larger than maxMessage is sent in parts, so that any transport can carry it. The receiver
+// A message over the limit for its receiver is sent in parts, so that any transport can carry it. The receiver
 // acknowledges each part with the number of the first missing part. After a time-out the sender repeats this part and
 // its successors, but only as many as the link carries in Config.Resend: the others may still be on a slow link. Only
 // one such message at a time is sent to a node. A second one is dropped, and the protocol repeats it later.
+//
+// No transport tells its limit, and the limit can depend on the receiver. So the limit begins at maxMessage+maxHead, and
+// falls each time the transport refuses a message. The receiver takes parts of any size.
 //
 //	kindPart: number of the message, of the part, of all parts, the bytes
 //	kindGot:  number of the message, of the first part that is missing
 
 const (
-	partBytes = 64 << 10
+	maxPart   = 64 << 10 // bytes of a message in one part
+	minPart   = 256
+	maxFields = 32  // bytes of the numbers between the head and the content of a part, or of a run of deltas
 	window    = 64  // parts that are sent before an acknowledgement
 	patience  = 300 // a message is given up after this multiple of Config.Resend without an answer
 )
 
 // outgoing is a message that is sent in parts.
 type outgoing struct {
-	number   uint64
-	payload  []byte
-	got      int // parts acknowledged
-	sent     int
-	latest   int           // parts acknowledged by the latest answer: fewer than got if the receiver has lost its parts
-	pace     time.Duration // usual time between two answers: the time of one part on the link
-	answered time.Time     // when the latest answer came
-	timedOut bool          // since then
-	resend   time.Time
-	wait     time.Duration
+	number    uint64
+	payload   []byte
+	partBytes int
+	got       int // parts acknowledged
+	sent      int
+	latest    int           // parts acknowledged by the latest answer: fewer than got if the receiver has lost its parts
+	pace      time.Duration // usual time between two answers: the time of one part on the link
+	answered  time.Time     // when the latest answer came
+	timedOut  bool          // since then
+	resend    time.Time
+	wait      time.Duration
 }
 
 // incoming holds the received parts of a message.
@@ -44,20 +51,49 @@ type incoming struct {
 	got    int // parts before the first that is missing
 }
 
-func (o *outgoing) parts() int { return (len(o.payload) + partBytes - 1) / partBytes }
+func (o *outgoing) parts() int { return (len(o.payload) + o.partBytes - 1) / o.partBytes }
+
+// limit returns the size of the largest message that is sent to a node undivided.
+func (c *Core) limit(to coterie.NodeID) int { return cmp.Or(c.limits[to], maxMessage+maxHead) }
+
+// room returns the bytes that a message to a node has for its content, up to most.
+func (c *Core) room(to coterie.NodeID, most int) int {
+	if c.limits[to] == 0 {
+		return most
+	}
+	return min(max(c.limit(to)-len(c.head(kindPart))-maxFields, minPart), most)
+}
+
+// tooLarge halves the limit after the transport has refused a message. A transfer in progress begins again with smaller
+// parts, and the protocol repeats other messages later. It reports whether smaller messages can reach the node.
+func (c *Core) tooLarge(now time.Time, to coterie.NodeID, bytes int) bool {
+	c.now = now
+	c.limits[to] = min(c.limit(to), bytes/2)
+	room := c.room(to, maxPart)
+	if o := c.out[to]; o != nil && room < o.partBytes {
+		c.transfer(to, o.payload)
+	}
+	p := c.peer(to)
+	return room > minPart && (p == nil || p.view != 0)
+}
 
 // dispatch sends a message. It uses parts if the message is too large and the receiver supports them.
 func (c *Core) dispatch(to coterie.NodeID, payload []byte, parts bool) {
-	if !parts || len(payload) <= maxMessage+maxHead {
+	if !parts || len(payload) <= c.limit(to) {
 		c.Send(to, payload)
 		return
 	}
 	if !c.busy(to) {
-		c.numbered++
-		c.out[to] = &outgoing{
-			number: c.numbered, payload: payload, answered: c.now, pace: c.cfg.Resend,
-			wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend),
-		}
+		c.transfer(to, payload)
+	}
+}
+
+// transfer begins to send a message in parts.
+func (c *Core) transfer(to coterie.NodeID, payload []byte) {
+	c.numbered++
+	c.out[to] = &outgoing{
+		number: c.numbered, payload: payload, partBytes: c.room(to, maxPart), answered: c.now, pace: c.cfg.Resend,
+		wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend),
 	}
 }
 
@@ -78,7 +114,7 @@ func (c *Core) sendParts(to coterie.NodeID, o *outgoing) {
 func (c *Core) sendPart(to coterie.NodeID, o *outgoing, i int) {
 	b := wire.AppendUvarint(wire.AppendUvarint(c.head(kindPart), o.number), uint64(i))
 	b = wire.AppendUvarint(b, uint64(o.parts()))
-	c.Send(to, append(b, o.payload[i*partBytes:min((i+1)*partBytes, len(o.payload))]...))
+	c.Send(to, append(b, o.payload[i*o.partBytes:min((i+1)*o.partBytes, len(o.payload))]...))
 }
 
 // tickParts sends parts again that were not acknowledged in time. It gives up a message to a node that is silent for
