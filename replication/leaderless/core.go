@@ -147,7 +147,9 @@ type peer struct {
 	ring               uint64 // hash of its placement
 	serving            bool
 	member             bool
-	heardAt            time.Time // when the newest batch came that was not old
+	echoed             time.Time // the newest reading of this node's clock that it has sent back
+	heardAt            time.Time // when that reading came back: the links then worked in both directions
+	limit              int       // bytes of a batch to it, unless one message is larger
 
 	early, late []byte // what this batch says to it
 	size        int    // of the longer of these in the batch before
@@ -194,7 +196,7 @@ func NewCore(cfg Config) (*Core, error) {
 func (c *Core) peer(id coterie.NodeID) *peer {
 	p := c.peers[id]
 	if p == nil {
-		p = &peer{id: id, minted: map[uint64]event{}}
+		p = &peer{id: id, limit: maxBatch, minted: map[uint64]event{}}
 		c.peers[id] = p
 	}
 	return p
@@ -270,11 +272,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.metrics.Stale++
 	}
 	if fresh && !p.refused {
-		lately := !p.heardAt.IsZero() && now.Sub(p.heardAt) < c.cfg.HintAfter
-		if p.heardAt = now; !lately {
-			c.retryMints()
-			c.nudge(p)
-		}
+		c.onEcho(p, &h)
 	}
 	if p.refused && fresh && from != c.cfg.ID {
 		c.tellRefused(p)
@@ -297,6 +295,25 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.send(p, &message{kind: msgHello}, true)
 	}
 	return nil
+}
+
+// onEcho notes that a peer can be reached, if its batch shows that it has received more from this node. A batch alone
+// does not show that: a node that hears nobody keeps sending.
+func (c *Core) onEcho(p *peer, h *header) {
+	echoed := c.began.Add(time.Duration(h.echoClock) * time.Microsecond)
+	if !echoed.After(p.echoed) || c.now.Sub(echoed) > c.cfg.Timeout {
+		return
+	}
+	lately := c.reachable(p)
+	if p.echoed, p.heardAt = echoed, c.now; !lately {
+		c.retryMints()
+		c.nudge(p)
+	}
+}
+
+// reachable reports whether a peer has shown a moment ago that it hears this node.
+func (c *Core) reachable(p *peer) bool {
+	return !p.heardAt.IsZero() && c.now.Sub(p.heardAt) < c.cfg.HintAfter
 }
 
 // receive performs one message.
@@ -374,44 +391,4 @@ func (c *Core) wake() {
 	for _, p := range c.members {
 		c.out.Wake(p.sync.at)
 	}
-}
-
-// send puts a message into the batch for a node. Early is for messages that do not depend on this node's disk.
-func (c *Core) send(p *peer, m *message, early bool) {
-	if c.bugs.countEarly && p.id == c.cfg.ID && !m.kind.isRequest() {
-		c.onAnswer(p, m)
-		return
-	}
-	if !p.queued {
-		p.queued = true
-		c.lines = append(c.lines, p)
-	}
-	b := &p.late
-	if early && p.id != c.cfg.ID {
-		b = &p.early
-	}
-	if len(*b) > maxBatch {
-		c.flush(p, b, early)
-	}
-	if len(*b) == 0 {
-		h := header{
-			incarnation: c.meta.incarnation, start: c.meta.start, clock: c.reading(),
-			echoStart: p.start, echoClock: p.clock, ring: c.meta.ring, serving: c.serving(),
-		}
-		*b = appendHeader(make([]byte, 0, max(256, p.size)), &h)
-	}
-	before := len(*b)
-	*b = appendMessage(*b, m)
-	if p.id != c.cfg.ID && (!m.kind.isRequest() || m.kind == msgSync) {
-		p.answered += len(*b) - before
-	}
-}
-
-func (c *Core) flush(p *peer, b *[]byte, early bool) {
-	if early && p.id != c.cfg.ID {
-		c.out.SendEarly(p.id, *b)
-	} else {
-		c.out.Send(p.id, *b)
-	}
-	*b = nil
 }

@@ -51,8 +51,9 @@
 // replica assigns the write its version. It saves the write and at the same time sends it to the other replicas. The
 // write is acknowledged when W replicas have it on disk.
 //
-// A coordinator that is no replica asks one replica for the version, and chooses a replica that it has heard of a
-// moment ago. It asks no other replica afterwards. If the replica stops at this moment, the outcome is unknown.
+// A coordinator that is no replica asks one replica for the version. It chooses a replica that has shown within
+// Config.HintAfter that it hears the coordinator, and asks no other replica afterwards. If the replica stops or is cut
+// off in this time, the outcome is unknown.
 //
 // A read asks all replicas and answers with the joined values of R of them. It then updates the replicas that were
 // behind (read repair).
@@ -80,6 +81,8 @@
 //     which a replica wrote the key before a round of anti-entropy had ended with the others.
 //   - The tombstone of a deleted key takes its name and versions for the time of Grace.
 //   - Each key is in N-1 Merkle trees.
+//   - A Node fits its batches of messages to the limit of its transport, but does not divide a message. The transport
+//     must carry 64 KiB, and one key with all its siblings. Otherwise the node logs a warning.
 //
 // # Papers
 //

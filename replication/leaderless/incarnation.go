@@ -61,7 +61,7 @@ func (c *Core) heard(p *peer, h *header) bool {
 		return h.start == c.meta.start
 	}
 	if h.start > p.start {
-		p.start, p.clock, p.mintLow, p.heardAt = h.start, 0, 0, time.Time{}
+		p.start, p.clock, p.mintLow, p.echoed, p.heardAt = h.start, 0, 0, time.Time{}, time.Time{}
 		clear(p.minted)
 		if p.sync.exchange != nil { // it is not to be expected that the peer knows of it
 			c.endSync(p)

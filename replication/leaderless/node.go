@@ -96,7 +96,9 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: core.cfg, slots: make(chan struct{}, core.cfg.MaxPending), handle: cfg.Handle, waiting: map[uint64]chan answer{}}
 	n.node = n
-	n.host, err = host.Start(&ahead{Core: core}, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.event, Log: cfg.Log})
+	n.host, err = host.Start(&ahead{Core: core}, host.Config{
+		Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.event, Log: cfg.Log, TooLarge: core.tooLarge,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -149,7 +149,7 @@ func (c *Core) Cancel(id uint64) {
 	}
 }
 
-// askMint asks one replica to give a write its version. It asks a replica that was heard of a moment ago. Afterwards it
+// askMint asks one replica to give a write its version. It asks a replica that was reachable a moment ago. Afterwards it
 // asks no other replica, and no later start of this one, unless the replica refuses. Otherwise a write could get two
 // versions, and the second could appear after the first was deleted.
 func (c *Core) askMint(o *op) {
@@ -170,7 +170,7 @@ func (c *Core) askMint(o *op) {
 	c.tellOrDo(o.minter, &m, true)
 }
 
-// findMinter returns the first replica that was heard of lately. If there is none, it asks all whether they are up.
+// findMinter returns the first replica that is reachable. If there is none, it asks all whether they are up.
 func (c *Core) findMinter(o *op) *peer {
 	var list []*peer
 	for place := range (o.asked &^ o.nacked).All() {
@@ -182,7 +182,7 @@ func (c *Core) findMinter(o *op) *peer {
 		}
 	}
 	for _, p := range list {
-		if p.id == c.cfg.ID || !p.heardAt.IsZero() && c.now.Sub(p.heardAt) < c.cfg.HintAfter {
+		if p.id == c.cfg.ID || c.reachable(p) {
 			return p
 		}
 	}
@@ -205,7 +205,7 @@ func (c *Core) lowestMint() uint64 {
 	return c.minting[0].number
 }
 
-// retryMints goes on with the writes that wait for a replica to be heard of.
+// retryMints goes on with the writes that wait for a reachable replica.
 func (c *Core) retryMints() {
 	c.lowestMint()
 	for _, o := range c.minting {

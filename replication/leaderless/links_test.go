@@ -1,0 +1,36 @@
+package leaderless
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport/sim"
+)
+
+// A node that sends and cannot receive is heard of all the time, but must not be asked for the version of a write.
+func TestDeafReplicaFailsNoWrite(t *testing.T) {
+	w := quiet(t, 5, bugs{}, func(*Config) {})
+	for _, id := range w.all[1:] {
+		w.Cut(id, "a")
+	}
+	require.NoError(t, w.Run(time.Second))
+	for i := range 100 {
+		begun := w.Elapsed()
+		w.must(w.all[1+i%4], fmt.Sprint("key", i), "v", Got{})
+		require.Less(t, w.Elapsed()-begun, testConfig().Resend)
+		require.NoError(t, w.Run(20*time.Millisecond))
+	}
+}
+
+// A replica counts as reachable also if its answers take longer than HintAfter.
+func TestWritesSucceedOnSlowLinks(t *testing.T) {
+	w := quiet(t, 5, bugs{}, func(c *Config) { c.Timeout = 5 * time.Second })
+	require.NoError(t, w.SetLinks(sim.Link{Latency: sim.Fixed(2 * testConfig().HintAfter)}))
+	for i := range 20 {
+		w.must(coterie.NodeID("e"), fmt.Sprint("key", i), "v", Got{})
+	}
+}
