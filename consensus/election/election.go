@@ -12,6 +12,15 @@
 //	ring with Collect  one list goes round; 2n+1 messages for one starter, whatever the order of ids
 //
 // All elect the greatest live id. After each change they do so again within a bounded time, if links work.
+//
+// # Links that stay broken
+//
+//   - A leader can send and not receive. After three Timeouts the others begin an election without it.
+//   - The second greatest node does not hear the leader. It takes office once. Then it follows the leader again, for as
+//     long as a smaller node attests that the leader is alive.
+//
+// Nodes of releases 1 and 2 know neither rule. With them, or with several broken links, the leader may be deaf or may
+// keep changing.
 package election
 
 import "github.com/coterie-go/coterie"

@@ -15,8 +15,8 @@
 // crashes, restarts and partitions do not change that.
 //
 // A group has exactly one leader, its greatest id, within two Timeouts of the last fault. This holds while the links
-// between the live nodes of the group work within Timeout/4, there and back. Where links fail one way, or between some
-// nodes only, the leader may change for as long as that lasts.
+// between the live nodes of the group work within Timeout/4, there and back. Package election describes links that
+// fail one way, or between some nodes only.
 //
 // # Costs
 //
@@ -26,6 +26,7 @@
 //	found by the greatest live node  n: n-1 Coordinator, 1 Election
 //
 // An Election without an answer for Timeout/4 is sent once again. These repetitions and the heartbeats are not counted.
+// Neither are the answers to heartbeats: each follower sends about one per Timeout.
 //
 // # Paper
 //

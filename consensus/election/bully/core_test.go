@@ -43,6 +43,10 @@ func TestPlantedForgottenEpoch(t *testing.T) {
 	reigntest.RequireForgottenEpochIsFound(t, newCore)
 }
 
+func TestBrokenLinksLeaveOneLeader(t *testing.T) {
+	reigntest.RequireBrokenLinksLeaveOneLeader(t, newCore)
+}
+
 // The paper's counts: the leader has crashed, and one node finds out.
 func TestMessageCounts(t *testing.T) {
 	for n := 3; n <= 9; n++ {

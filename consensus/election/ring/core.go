@@ -18,7 +18,7 @@
 // After the last fault a group comes to have exactly one leader, its greatest id. This holds while the links between
 // the live nodes of the group work within Resend, there and back. It takes a few Timeouts, and three Resend more for
 // each neighbour that is down. If the links between two nodes fail one way only, the ring may not close. Then no node
-// is elected until the links work.
+// is elected until the links work. Package election describes lasting faults of the leader's links.
 //
 // # Costs
 //

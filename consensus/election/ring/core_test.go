@@ -68,6 +68,11 @@ func TestPlantedForgottenEpoch(t *testing.T) {
 	reigntest.RequireForgottenEpochIsFound(t, newCore(false, nil))
 }
 
+func TestBrokenLinksLeaveOneLeader(t *testing.T) {
+	reigntest.RequireBrokenLinksLeaveOneLeader(t, newCore(false, nil))
+	reigntest.RequireBrokenLinksLeaveOneLeader(t, newCore(true, nil))
+}
+
 // elect ticks the starters, delivers every message in order, and returns what was sent; the greatest id then leads.
 func elect(t *testing.T, peers []coterie.NodeID, collect bool, starters ...coterie.NodeID) map[reign.Kind]uint64 {
 	t.Helper()

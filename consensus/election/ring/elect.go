@@ -47,7 +47,7 @@ func (r *ring) Take(now time.Time, from int, m reign.Message) error {
 	m.Places = slices.Clone(m.Places)
 	switch m.Kind {
 	case reign.Coordinator:
-		r.announced(now, m)
+		r.announced(now, from, m)
 	case reign.Chosen:
 		r.core.See(m.Epoch)
 		if !r.core.Leads() || m.Epoch > r.core.Epoch() {
@@ -137,11 +137,11 @@ func (r *ring) collected(now time.Time, m reign.Message) {
 }
 
 // announced follows the new leader and tells the next one. It ends where it began.
-func (r *ring) announced(now time.Time, m reign.Message) {
+func (r *ring) announced(now time.Time, from int, m reign.Message) {
 	if m.Places[0] == r.core.Me {
 		return
 	}
-	r.core.Claimed(now, m.Places[0], m.Epoch)
+	r.core.Relayed(now, from, m.Places[0], m.Epoch)
 	r.pass(now, m)
 }
 

@@ -64,7 +64,9 @@ type Core struct {
 	seen    uint64 // the greatest one heard of
 	leader  int    // place, none if unknown
 	heardAt time.Time
-	beatAt  time.Time
+	beatAt  time.Time // when to beat, or to ask the witness
+	unheard uint64    // beats since the latest message of a peer, at most deaf
+	witness int       // the place of the node that attests the leader; none if this node hears the leader itself
 	started bool
 	forget  bool // planted bug: epochs are not saved
 }
@@ -97,7 +99,7 @@ func (c *Core) Init(pkg string, alg Algorithm, id coterie.NodeID, peers []coteri
 		}
 		names[nameOf(p)] = p
 	}
-	c.pkg, c.alg, c.ranks, c.timeout, c.leader = pkg, alg, ranks, timeout, none
+	c.pkg, c.alg, c.ranks, c.timeout, c.leader, c.witness = pkg, alg, ranks, timeout, none, none
 	c.Me = slices.Index(ranks, id)
 	c.sum = sumOf(peers)
 	for _, p := range peers {
@@ -137,16 +139,16 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		if len(m.Places) > 0 || place == c.Me || !c.Owns(place, m.Epoch) {
 			return fmt.Errorf("%s: %s beats by an epoch that is not its own", c.pkg, from)
 		}
-		c.Claimed(now, place, m.Epoch)
+		c.onBeat(now, place, m)
 	case Stale:
-		c.See(m.Epoch)
-		if c.Leads() && m.Epoch > c.epoch {
-			c.Claim(now)
-		}
+		c.onStale(now, place, m)
 	default:
 		if err := c.alg.Take(now, place, m); err != nil {
 			return err
 		}
+	}
+	if place != c.Me {
+		c.unheard = 0
 	}
 	c.check()
 	return nil
@@ -159,15 +161,15 @@ func (c *Core) Tick(now time.Time) {
 		c.alg.Start(now) // so that a node that is back finds out who leads, or does so itself
 	}
 	if c.Leads() && !now.Before(c.beatAt) {
-		c.beatAt = now.Add(c.timeout / beats)
-		for i := range c.ranks {
-			c.Send(i, Message{Kind: Beat, Epoch: c.epoch})
-		}
+		c.beat(now)
 	}
 	if c.leader != none && !c.Leads() && !now.Before(c.heardAt.Add(c.timeout)) {
-		c.leader = none
+		c.leader, c.witness = none, none
 		c.Out.Emit(election.Elected{Epoch: c.epoch})
 		c.alg.Start(now)
+	}
+	if c.witness != none && !now.Before(c.beatAt) {
+		c.inquire(now)
 	}
 	c.alg.Timer(now)
 	c.check()
@@ -175,10 +177,10 @@ func (c *Core) Tick(now time.Time) {
 
 // Ready returns the effects of the calls since the last one.
 func (c *Core) Ready() coterie.Ready {
-	switch {
-	case c.Leads():
+	if c.Leads() || c.witness != none {
 		c.Out.Wake(c.beatAt)
-	case c.leader != none:
+	}
+	if c.leader != none && !c.Leads() {
 		c.Out.Wake(c.heardAt.Add(c.timeout))
 	}
 	c.Out.Wake(c.alg.Due())
@@ -243,7 +245,7 @@ func (c *Core) Claimed(now time.Time, place int, epoch uint64) {
 	case place < c.Me:
 		c.alg.Start(now)
 	case epoch < c.epoch:
-		c.Send(place, Message{Kind: Stale, Epoch: c.epoch}) // perhaps an old message, perhaps it needs a greater one
+		c.Send(place, c.stale(now, place)) // perhaps an old message, perhaps it needs a greater one
 	default:
 		c.follow(now, place, epoch)
 	}
@@ -257,7 +259,7 @@ func (c *Core) follow(now time.Time, place int, epoch uint64) {
 	if epoch > c.epoch || c.leader != place {
 		c.Out.Emit(election.Elected{Leader: c.ranks[place], Epoch: epoch})
 	}
-	c.epoch, c.leader, c.heardAt = epoch, place, now
+	c.epoch, c.leader, c.heardAt, c.witness = epoch, place, now, none
 	c.See(epoch)
 	c.alg.Settled()
 }

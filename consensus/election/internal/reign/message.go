@@ -39,7 +39,7 @@ func (k Kind) String() string {
 type Message struct {
 	Kind   Kind
 	Epoch  uint64 // the greatest one the sender knows, or the one by which it leads
-	Number uint64 // ring: of the hop, for its Ack
+	Number uint64 // ring: of the hop, for its Ack; Beat, Stale: see links.go
 	Hops   int    // ring: how many it has made
 	Places []int  // ring: the candidate or the leader; those collected
 }
