@@ -94,3 +94,51 @@ func TestReplayEndsInTheSameState(t *testing.T) {
 		}
 	})
 }
+
+// Two truncations in a row leave a journal that may begin at any record up to the oldest kept one.
+func TestReplayFromEveryRecordAfterTwoTruncations(t *testing.T) {
+	cfg := testCore("a")
+	cfg.W = 1
+	now := time.Unix(5000, 0)
+	for name, truncate := range map[string]func(*Core){
+		"rebuilds": func(c *Core) { require.NoError(t, c.Rebuild(now)) },
+		"rewrites": func(c *Core) { // of the oldest records, which come due when the journal is long enough
+			c.ledger.last += 2 * slack
+			c.trimmable += c.ledger.links
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, err := NewCore(cfg)
+			require.NoError(t, err)
+			var journal [][]byte
+			oldest, truncations := 0, 0
+			for i := range uint64(30) {
+				key := fmt.Sprint(i % 7)
+				require.NoError(t, c.Put(now, i, key, []byte{byte(i)}, nil, Quorum{}))
+				c.owe(key, "b")
+				if i%5 == 4 {
+					c.settle(c.owed("b", key))
+				}
+				if i == 20 || i == 21 {
+					truncate(c)
+				}
+				ready := c.Ready()
+				if journal = append(journal, ready.Save...); ready.Keep > 0 {
+					oldest, truncations = len(journal)-ready.Keep, truncations+1
+				}
+			}
+			require.Equal(t, 2, truncations)
+			require.Greater(t, oldest, 20)
+			for first := range oldest + 1 {
+				again, err := NewCore(cfg)
+				require.NoError(t, err)
+				for _, record := range journal[first:] {
+					require.NoError(t, again.Replay(record))
+				}
+				require.Equal(t, c.state(), again.state(), "from record %d", first)
+				again.Tick(now)
+				require.NoError(t, again.check(), "from record %d", first)
+			}
+		})
+	}
+}
