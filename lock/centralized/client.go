@@ -16,6 +16,14 @@ type request struct {
 	token    uint64 // by which it is held; 0 while it waits
 	pause    time.Duration
 	repeatAt time.Time
+	answers
+}
+
+// answers are the coordinator's answers to the questions about a request, in the promised epoch; see try.go.
+type answers struct {
+	behind     bool // another node holds the name
+	questioned bool // the next repeated claim counts as an answer
+	claims     int  // the claims that counted
 }
 
 func (r *request) held() bool { return r.token != 0 }
@@ -50,7 +58,7 @@ func (c *Core) ask(now time.Time, r *request) {
 
 // askAgain sends a request to a coordinator that has not had it.
 func (c *Core) askAgain(now time.Time, r *request) {
-	r.pause = c.cfg.Resend
+	r.pause, r.answers = c.cfg.Resend, answers{}
 	r.repeatAt = now.Add(r.pause)
 	c.wakeAt(r.repeatAt)
 	if c.promised > 0 {
@@ -154,7 +162,9 @@ func (c *Core) onClaim(now time.Time, from int, m message) {
 	rises := m.epoch > c.promised
 	if rises {
 		c.overtaken(now, m.epoch)
-		c.promise(m.epoch)
+		c.promise(now, m.epoch)
+	} else if !m.over {
+		c.onRepeatedClaim()
 	}
 	if m.over {
 		c.forfeit(now, m.epoch)
@@ -168,9 +178,9 @@ func (c *Core) onClaim(now time.Time, from int, m message) {
 }
 
 // promise obeys no epoch lower than this one any more.
-func (c *Core) promise(epoch uint64) {
+func (c *Core) promise(now time.Time, epoch uint64) {
 	c.see(epoch)
-	c.promised = epoch
+	c.promised, c.promisedAt = epoch, now
 	c.save()
 }
 

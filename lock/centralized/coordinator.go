@@ -12,6 +12,9 @@ func (c *Core) atDesk(now time.Time, from int, m message) {
 	case m.epoch > d.epoch:
 		c.overtaken(now, m.epoch)
 		return
+	case m.isQuestion() && d.followers[from].answered:
+		c.onQuestion(from, m.name)
+		return
 	case m.epoch < d.epoch: // it does not know of this epoch, or did not when it sent this
 		c.claimFrom(now, from)
 		return
@@ -19,7 +22,10 @@ func (c *Core) atDesk(now time.Time, from int, m message) {
 	if m.number>>requestBits < d.followers[from].number>>requestBits {
 		return // sent before a restart
 	}
-	if d.hear(now, from, m.number) {
+	if m.kind == kindPromise || m.kind == kindHolding {
+		d.hear(now, from)
+	}
+	if d.restarted(from, m.number) {
 		c.nextOfAll(now)
 	}
 	if c.desk != d {

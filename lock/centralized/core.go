@@ -43,9 +43,10 @@ type Core struct {
 	seen        uint64 // the highest epoch heard of
 
 	// Of the client.
-	requests uint64 // numbered in this incarnation
-	names    map[string]*request
-	queued   []string // beyond MaxNames, first come first served
+	requests   uint64 // numbered in this incarnation
+	names      map[string]*request
+	promisedAt time.Time // when this incarnation made its latest promise
+	queued     []string  // beyond MaxNames, first come first served
 
 	// Of the coordinator.
 	elected int       // the peer that the election names
@@ -147,7 +148,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.onGrant(now, place, m)
 	case kindRefusal:
 		c.onRefusal(now, m.epoch)
-	case kindRequest, kindRelease, kindHolding, kindPromise:
+	case kindHolding:
+		c.onBehind(place, m)
+		c.atDesk(now, place, m)
+	case kindRequest, kindRelease, kindPromise:
 		c.atDesk(now, place, m)
 	}
 	return nil

@@ -32,7 +32,7 @@ type follower struct {
 	void     bool      // its holdings from earlier epochs are given up, and it has not confirmed that yet
 	from     string    // where its report goes on
 	asked    time.Time // when its promise was first asked for; zero if none is outstanding
-	heard    time.Time // last
+	heard    time.Time // when it last answered
 	number   uint64    // the highest of its requests heard of
 }
 
@@ -115,12 +115,18 @@ func (d *desk) drop(place int) {
 	}
 }
 
-// hear records a sign of life of a node. The number of the request contains the node's incarnation. hear ends the
-// holdings and requests of earlier incarnations, and reports whether the node has restarted.
-func (d *desk) hear(now time.Time, place int, number uint64) (restarted bool) {
+// hear records that a node has answered the coordinator. Requests and releases do not count: a node that cannot receive
+// sends them too, and would keep a name for ever whose grant it never gets.
+func (d *desk) hear(now time.Time, place int) {
 	p := &d.followers[place]
 	p.asked, p.heard = time.Time{}, now
-	restarted = p.number > 0 && number>>requestBits > p.number>>requestBits
+}
+
+// restarted reports whether the number of a request shows a new incarnation of a node. If so, it ends the holdings and
+// requests of earlier incarnations.
+func (d *desk) restarted(place int, number uint64) bool {
+	p := &d.followers[place]
+	restarted := p.number > 0 && number>>requestBits > p.number>>requestBits
 	p.number = max(p.number, number)
 	if !restarted {
 		return false

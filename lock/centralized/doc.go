@@ -33,6 +33,10 @@
 // coordinator. With Lost negative any crash blocks until the node is back: a holder's crash blocks its names, and any
 // node's crash blocks the next failover. A restarted node holds nothing and asks for nothing.
 //
+// A node that can send and not receive costs the others one such pause, also if it is the coordinator. So does one cut
+// link. The connected majority then enters as fast as before. If the fault is at the coordinator, the election must
+// settle on one node, as package election describes.
+//
 // Not tolerated: Byzantine peers, peers with different Config.Peers, and peers with a wiped journal. There are 2^32
 // epochs.
 //
@@ -45,6 +49,7 @@
 //
 //   - A node that waits longer than Config.Resend repeats its request, at intervals that double up to 16 times Resend.
 //   - The coordinator asks a holder that keeps others waiting, at the same intervals, whether it still holds the name.
+//   - A TryAcquire that waits for half of Config.TryWait asks the coordinator whether the name is held, until it knows.
 //   - A failover costs 2(n-1) messages if every peer answers.
 //
 // # Failover
@@ -63,7 +68,8 @@
 // The coordinator does not save the holders of names. After its restart it claims a new epoch, and asks the peers.
 //
 // If a holder keeps others waiting and does not answer for half of Lost, the coordinator claims its next epoch. There
-// the holder is given up by the same rule. Other names wait meanwhile, for up to the other half.
+// the holder is given up by the same rule. Other names wait meanwhile, for up to the other half. New requests of the
+// holder are no answer.
 //
 // The fencing token of an entry is the epoch in the high 32 bits and a count within it in the low 32.
 package centralized

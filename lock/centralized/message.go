@@ -14,7 +14,7 @@ const (
 	kindRequest byte = iota // with the epoch that the sender has promised, as all messages to a coordinator
 	kindGrant
 	kindRelease // this request and all before it of the sender, for this name, are over
-	kindHolding // the answer to a grant of a name that is already held
+	kindHolding // the answer to a grant of a name that is already held; of a coordinator: the answer to a question
 	kindClaim   // of a coordinator: promise, and report the names from this one on
 	kindPromise // the answer: the held names
 	kindRefusal // to a coordinator whose epoch is over
@@ -184,3 +184,6 @@ func (c *Core) Describe(payload []byte) string {
 	kinds := map[byte]string{kindRequest: "Request", kindRelease: "Release", kindHolding: "Holding"}
 	return fmt.Sprintf("%s %q epoch=%d number=%#x", kinds[m.kind], m.name, m.epoch, m.number)
 }
+
+// isQuestion reports whether a message asks if another node holds the name; see try.go. No real request has the number 0.
+func (m message) isQuestion() bool { return m.kind == kindRequest && m.epoch == 0 && m.number == 0 }

@@ -1,9 +1,12 @@
 package centralized
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"sync"
 	"time"
 
@@ -27,7 +30,7 @@ type Config struct {
 	Resend   time.Duration // silence before a message is repeated; default 100 ms
 	Lost     time.Duration // silence before a node's holdings are given up; at least 16 Resend; default 5 s or 16 Resend, if more; negative is never
 	MaxNames int           // held or asked for by this node at a time, others are queued; default 4096
-	TryWait  time.Duration // how long TryAcquire waits for the coordinator; default 100 ms
+	TryWait  time.Duration // how long TryAcquire waits for a name that another node holds; default 100 ms
 	Log      *slog.Logger  // default silent
 }
 
@@ -68,7 +71,8 @@ func (c Config) prepare() (Config, error) {
 // concurrent use.
 type Node struct {
 	*peer.Node[*Core]
-	unwatch func()
+	unwatch         func()
+	tryWait, resend time.Duration // Config.TryWait and Config.Resend, with their defaults
 }
 
 // Start runs a node until Close. The error names the wrong field of Config, or comes from the journal or from a record
@@ -81,14 +85,65 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Election == nil {
 		return nil, errors.New("centralized: Config.Election is required")
 	}
-	n, err := peer.Open("centralized", core, cfg.common())
+	common := cfg.common()
+	common.TryWait = math.MaxInt64 // Node.TryAcquire decides when to give up
+	n, err := peer.Open("centralized", core, common)
 	if err != nil {
 		return nil, err
 	}
 	unwatch := cfg.Election.Watch(func(e election.Elected) {
 		_ = n.Post(func(now time.Time, core *Core) { core.Follow(now, e.Leader) }) // it fails only at the end
 	})
-	return &Node{Node: n, unwatch: sync.OnceFunc(unwatch)}, nil
+	return &Node{Node: n, unwatch: sync.OnceFunc(unwatch), tryWait: cmp.Or(cfg.TryWait, 100*time.Millisecond), resend: core.cfg.Resend}, nil
+}
+
+// TryAcquire returns lock.ErrBusy in these cases:
+//   - Another caller on this node holds or wants the name.
+//   - Config.TryWait is over, and the coordinator has said that another node holds the name.
+//   - Config.TryWait is over, and this node holds or wants Config.MaxNames other names.
+//
+// It waits for the coordinator as long as ctx allows, also during a failover. It also returns the errors of Acquire.
+func (n *Node) TryAcquire(ctx context.Context, name string, o lock.Options) (*lock.Lease, error) {
+	try, end := context.WithCancelCause(ctx)
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		if n.isHeld(try, name) {
+			end(lock.ErrBusy)
+		}
+	})
+	lease, err := n.Node.TryAcquire(try, name, o)
+	end(nil)
+	asking.Wait()
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		return nil, fmt.Errorf("%q: %w", name, context.Cause(try))
+	}
+	return lease, err
+}
+
+// isHeld asks the coordinator until it says that the name is held. It returns false when ctx or the node has ended. The
+// first question leaves after half of Config.TryWait, so that its answer is usually there in time.
+func (n *Node) isHeld(ctx context.Context, name string) bool {
+	timer := time.NewTimer(n.tryWait / 2)
+	defer timer.Stop()
+	for first := true; ; first = false {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-timer.C:
+		}
+		held := false
+		if err := n.Do(ctx, func(now time.Time, core *Core) { held = core.question(now, name) }); err != nil {
+			return false
+		}
+		switch {
+		case first:
+			timer.Reset(n.tryWait - n.tryWait/2)
+		case held:
+			return true
+		default:
+			timer.Reset(n.resend)
+		}
+	}
 }
 
 // Close stops the node. Waiting callers get coterie.ErrClosed, and held names are lost. The other peers wait for these

@@ -26,7 +26,7 @@
 //	found by the greatest live node  n: n-1 Coordinator, 1 Election
 //
 // An Election without an answer for Timeout/4 is sent once again. These repetitions and the heartbeats are not counted.
-// Neither are the answers to heartbeats: each follower sends about one per Timeout.
+// Each follower also answers about one heartbeat per Timeout, which is not counted either.
 //
 // # Paper
 //
