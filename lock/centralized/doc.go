@@ -49,7 +49,7 @@
 //
 //   - A node that waits longer than Config.Resend repeats its request, at intervals that double up to 16 times Resend.
 //   - The coordinator asks a holder that keeps others waiting, at the same intervals, whether it still holds the name.
-//   - A TryAcquire that waits for half of Config.TryWait asks the coordinator whether the name is held, until it knows.
+//   - A TryAcquire that waits for 50 ms asks the coordinator whether the name is held, until it knows.
 //   - A failover costs 2(n-1) messages if every peer answers.
 //
 // # Failover

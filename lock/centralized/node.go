@@ -30,7 +30,7 @@ type Config struct {
 	Resend   time.Duration // silence before a message is repeated; default 100 ms
 	Lost     time.Duration // silence before a node's holdings are given up; at least 16 Resend; default 5 s or 16 Resend, if more; negative is never
 	MaxNames int           // held or asked for by this node at a time, others are queued; default 4096
-	TryWait  time.Duration // how long TryAcquire waits for a name that another node holds; default 100 ms
+	TryWait  time.Duration // how long TryAcquire waits for the coordinator; default as long as its context allows
 	Log      *slog.Logger  // default silent
 }
 
@@ -71,8 +71,9 @@ func (c Config) prepare() (Config, error) {
 // concurrent use.
 type Node struct {
 	*peer.Node[*Core]
-	unwatch         func()
-	tryWait, resend time.Duration // Config.TryWait and Config.Resend, with their defaults
+	unwatch func()
+	asks    bool          // Config.TryWait is 0, so TryAcquire asks the coordinator whether a name is held
+	resend  time.Duration // Config.Resend, with its default
 }
 
 // Start runs a node until Close. The error names the wrong field of Config, or comes from the journal or from a record
@@ -86,7 +87,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, errors.New("centralized: Config.Election is required")
 	}
 	common := cfg.common()
-	common.TryWait = math.MaxInt64 // Node.TryAcquire decides when to give up
+	common.TryWait = cmp.Or(cfg.TryWait, math.MaxInt64)
 	n, err := peer.Open("centralized", core, common)
 	if err != nil {
 		return nil, err
@@ -94,16 +95,20 @@ func Start(cfg Config) (*Node, error) {
 	unwatch := cfg.Election.Watch(func(e election.Elected) {
 		_ = n.Post(func(now time.Time, core *Core) { core.Follow(now, e.Leader) }) // it fails only at the end
 	})
-	return &Node{Node: n, unwatch: sync.OnceFunc(unwatch), tryWait: cmp.Or(cfg.TryWait, 100*time.Millisecond), resend: core.cfg.Resend}, nil
+	return &Node{Node: n, unwatch: sync.OnceFunc(unwatch), asks: cfg.TryWait == 0, resend: core.cfg.Resend}, nil
 }
 
 // TryAcquire returns lock.ErrBusy in these cases:
 //   - Another caller on this node holds or wants the name.
-//   - Config.TryWait is over, and the coordinator has said that another node holds the name.
-//   - Config.TryWait is over, and this node holds or wants Config.MaxNames other names.
+//   - After 100 ms or more, the coordinator has said that another node holds the name.
+//   - After 100 ms this node still holds or wants Config.MaxNames other names.
 //
-// It waits for the coordinator as long as ctx allows, also during a failover. It also returns the errors of Acquire.
+// It waits for the coordinator as long as ctx allows, also during a failover. If Config.TryWait is set, it instead returns
+// lock.ErrBusy after that time without a grant, whatever the cause. It also returns the errors of Acquire.
 func (n *Node) TryAcquire(ctx context.Context, name string, o lock.Options) (*lock.Lease, error) {
+	if !n.asks {
+		return n.Node.TryAcquire(ctx, name, o)
+	}
 	try, end := context.WithCancelCause(ctx)
 	var asking sync.WaitGroup
 	asking.Go(func() {
@@ -120,10 +125,13 @@ func (n *Node) TryAcquire(ctx context.Context, name string, o lock.Options) (*lo
 	return lease, err
 }
 
+// tryWait is how long TryAcquire gives a holder to release the name.
+const tryWait = 100 * time.Millisecond
+
 // isHeld asks the coordinator until it says that the name is held. It returns false when ctx or the node has ended. The
-// first question leaves after half of Config.TryWait, so that its answer is usually there in time.
+// first question leaves after half of tryWait, so that its answer is usually there in time.
 func (n *Node) isHeld(ctx context.Context, name string) bool {
-	timer := time.NewTimer(n.tryWait / 2)
+	timer := time.NewTimer(tryWait / 2)
 	defer timer.Stop()
 	for first := true; ; first = false {
 		select {
@@ -137,7 +145,7 @@ func (n *Node) isHeld(ctx context.Context, name string) bool {
 		}
 		switch {
 		case first:
-			timer.Reset(n.tryWait - n.tryWait/2)
+			timer.Reset(tryWait / 2)
 		case held:
 			return true
 		default:

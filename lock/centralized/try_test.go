@@ -106,3 +106,18 @@ func TestTryAcquireWaitsForTheCoordinatorUntilItsContextEnds(t *testing.T) {
 		require.ErrorIs(t, err, coterie.ErrClosed)
 	})
 }
+
+func TestTryWaitBoundsTheWaitForASilentCoordinator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, err := Start(Config{
+			ID: "a", Peers: []coterie.NodeID{"a", "b"}, Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a"),
+			Journal: &host.MemoryJournal{}, Election: appointed("b"), TryWait: time.Second,
+		})
+		require.NoError(t, err)
+		defer n.Close()
+		begun := time.Now()
+		_, err = n.TryAcquire(t.Context(), "x", lock.Options{})
+		require.ErrorIs(t, err, lock.ErrBusy)
+		require.Equal(t, time.Second, time.Since(begun))
+	})
+}
