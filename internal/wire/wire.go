@@ -11,10 +11,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
+
+	"github.com/coterie-go/coterie"
 )
 
-// ErrMalformed is wrapped by every error of a Reader: the input ended early, had bytes left over, or held a value
-// out of range.
+// ErrMalformed is wrapped by every error of a Reader, except for a newer format. The input ended early, had bytes
+// left over, or held a value out of range.
 var ErrMalformed = errors.New("malformed input")
 
 // AppendUvarint appends v in 1 to 10 bytes.
@@ -160,6 +163,22 @@ func (r *Reader) Byte() byte {
 	v := r.rest[0]
 	r.rest = r.rest[1:]
 	return v
+}
+
+// Format reads a format byte, which must be from 1 to newest. Any other byte fails the Reader. The returned error is
+// only for a newer format: a *coterie.FormatError. The words of what name the data in that error. Pass a name that is
+// not constant as several words, because a concatenation would allocate in every call.
+func (r *Reader) Format(newest byte, what ...string) (byte, error) {
+	format := r.Byte()
+	if format > newest {
+		err := &coterie.FormatError{What: strings.Join(what, " "), Got: format, Max: newest}
+		r.rest, r.err = nil, err
+		return 0, err
+	}
+	if format == 0 {
+		r.Fail("format 0")
+	}
+	return format, nil
 }
 
 // Bool reads one byte, which must be 0 or 1.
