@@ -1,0 +1,66 @@
+// Package waiting connects the blocking calls of a Node with the events of its Core that answer them.
+package waiting
+
+import (
+	"context"
+	"sync"
+
+	"github.com/coterie-go/coterie"
+)
+
+// Calls is a table of the calls that have no answer yet. The zero value is ready to use. Every method is safe for
+// concurrent use, and none blocks.
+type Calls[K comparable, V any] struct {
+	mu   sync.Mutex
+	open map[K]chan V
+}
+
+// Add registers a call, and returns the channel for Await. Call it before the Core can answer. The entry stays until
+// Answer or Forget.
+func (c *Calls[K, V]) Add(id K) <-chan V {
+	answer := make(chan V, 1)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.open == nil {
+		c.open = map[K]chan V{}
+	}
+	c.open[id] = answer
+	return answer
+}
+
+// Answer ends a call. It ignores a call that is unknown, answered or forgotten.
+func (c *Calls[K, V]) Answer(id K, value V) {
+	c.mu.Lock()
+	answer := c.open[id]
+	delete(c.open, id)
+	c.mu.Unlock()
+	if answer != nil {
+		answer <- value
+	}
+}
+
+// Forget removes a call that no longer waits.
+func (c *Calls[K, V]) Forget(id K) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.open, id)
+}
+
+// Await returns the answer, the error of ctx, or coterie.ErrClosed when stopped is closed. An answer that has arrived
+// wins over both errors, so a known outcome is never reported as unknown.
+func Await[V any](ctx context.Context, stopped <-chan struct{}, answer <-chan V) (value V, err error) {
+	select {
+	case value = <-answer:
+		return value, nil
+	case <-ctx.Done():
+		err = ctx.Err()
+	case <-stopped:
+		err = coterie.ErrClosed
+	}
+	select {
+	case value = <-answer:
+		return value, nil
+	default:
+		return value, err
+	}
+}
