@@ -44,7 +44,7 @@ func (s DotSet) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 // *coterie.FormatError.
 func (s *DotSet) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
-	if err := readFormat(&r, "dot set"); err != nil {
+	if _, err := r.Format(format, "dot set"); err != nil {
 		return err
 	}
 	count := r.Count(3)

@@ -222,7 +222,7 @@ func (s DVVSet[T]) AppendBinaryFunc(b []byte, encode func([]byte, T) ([]byte, er
 // *coterie.FormatError.
 func (s *DVVSet[T]) UnmarshalBinaryFunc(b []byte, decode func([]byte) (T, error)) error {
 	r := wire.NewReader(b)
-	if err := readFormat(&r, "sibling set"); err != nil {
+	if _, err := r.Format(format, "sibling set"); err != nil {
 		return err
 	}
 	var entries []siblings[T]

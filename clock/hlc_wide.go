@@ -62,7 +62,7 @@ func (t WideTimestamp) MarshalBinary() ([]byte, error) { return t.AppendBinary(n
 // UnmarshalBinary sets t from its encoding. An error leaves t as it was; a newer format gives a *coterie.FormatError.
 func (t *WideTimestamp) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
-	if err := readFormat(&r, "wide timestamp"); err != nil {
+	if _, err := r.Format(format, "wide timestamp"); err != nil {
 		return err
 	}
 	u := WideTimestamp{Wall: int64(r.Uint64()), Logical: r.Uint32(), Node: coterie.NodeID(r.Rest())}

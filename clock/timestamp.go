@@ -64,7 +64,7 @@ func (t Timestamp) MarshalBinary() ([]byte, error) {
 // leaves t as it was. A newer format gives a *coterie.FormatError.
 func (t *Timestamp) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
-	if err := readFormat(&r, "timestamp"); err != nil {
+	if _, err := r.Format(format, "timestamp"); err != nil {
 		return err
 	}
 	at := r.Uint64()
@@ -76,19 +76,5 @@ func (t *Timestamp) UnmarshalBinary(b []byte) error {
 		return fmt.Errorf("clock: timestamp %d: %w", at, ErrOverflow)
 	}
 	*t = Timestamp{Time: at, Node: coterie.NodeID(node)}
-	return nil
-}
-
-// readFormat reads the format byte at the start of every encoding.
-func readFormat(r *wire.Reader, what string) error {
-	got := r.Byte()
-	switch {
-	case r.Err() != nil:
-		return fmt.Errorf("clock: %s: %w", what, r.Err())
-	case got > format:
-		return &coterie.FormatError{What: what, Got: got, Max: format}
-	case got == 0:
-		return fmt.Errorf("clock: %s: %w: format 0", what, wire.ErrMalformed)
-	}
 	return nil
 }

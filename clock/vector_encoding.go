@@ -61,7 +61,7 @@ func (v *Vector) UnmarshalBinary(b []byte) error {
 // this one on.
 func scanVector(b []byte, f func(left int, id []byte, n uint64)) error {
 	r := wire.NewReader(b)
-	if err := readFormat(&r, "vector"); err != nil {
+	if _, err := r.Format(format, "vector"); err != nil {
 		return err
 	}
 	count := r.Count(2)

@@ -104,7 +104,7 @@ type VectorDecoder struct {
 // *coterie.FormatError.
 func (d *VectorDecoder) DecodeVector(b []byte, v *Vector) error {
 	r := wire.NewReader(b)
-	if err := readFormat(&r, "vector stream"); err != nil {
+	if _, err := r.Format(format, "vector stream"); err != nil {
 		return err
 	}
 	limit := d.MaxIDBytes

@@ -59,11 +59,8 @@ func appendHead(b []byte, k kind) []byte { return append(b, format, byte(k)) }
 
 // readHead reads the first two bytes.
 func readHead(r *wire.Reader, k kind) error {
-	if got := r.Byte(); r.Err() == nil && got != format {
-		if got > format {
-			return &coterie.FormatError{What: "crdt " + k.String(), Got: got, Max: format}
-		}
-		r.Fail("format %d", got)
+	if _, err := r.Format(format, "crdt", k.String()); err != nil {
+		return err
 	}
 	if got := kind(r.Byte()); r.Err() == nil && got != k {
 		r.Fail("a %v", got)

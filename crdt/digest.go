@@ -75,8 +75,8 @@ func (l *lane[P]) appendHashes(b []byte) []byte {
 // the removal of dots that may still be live there but no longer here.
 func (k *kernel[P]) diff(digest []byte) (d kernel[P], err error) {
 	r := wire.NewReader(digest)
-	if got := r.Byte(); r.Err() == nil && got != format {
-		return d, &coterie.FormatError{What: "crdt digest", Got: got, Max: format}
+	if _, err := r.Format(format, "crdt digest"); err != nil {
+		return d, err
 	}
 	var theirs clock.DotSet
 	if p := r.Bytes(); r.Err() == nil {

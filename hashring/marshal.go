@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -63,8 +62,8 @@ func readState[N comparable](data []byte, n naming[N], scheme byte, sizes []int)
 
 func readHeader(data []byte, scheme byte) (wire.Reader, error) {
 	r := wire.NewReader(data)
-	if f := r.Byte(); f > format {
-		return r, &coterie.FormatError{What: "hashring state", Got: f, Max: format}
+	if f, err := r.Format(format, "hashring state"); err != nil {
+		return r, err
 	} else if f != format {
 		return r, fmt.Errorf("hashring: state: %w: format %d", wire.ErrMalformed, f)
 	}

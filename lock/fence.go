@@ -310,10 +310,8 @@ func appendToken(b []byte, name string, token uint64) []byte {
 // replay restores a record. The journal may replay more records than requested, oldest first: the largest token counts.
 func (f *Fence) replay(record []byte) error {
 	r := wire.NewReader(record)
-	if format := r.Byte(); r.Err() == nil && format > fenceFormat {
-		return &coterie.FormatError{What: "fence record", Got: format, Max: fenceFormat}
-	} else if format == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(fenceFormat, "fence record"); err != nil {
+		return err
 	}
 	count := 1
 	switch kind := r.Byte(); kind {

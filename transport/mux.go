@@ -173,11 +173,9 @@ func (m *Mux) event(peer coterie.NodeID, event PeerEvent) {
 // decodeMux takes the head off a payload.
 func decodeMux(payload []byte) (number uint64, rest []byte, err error) {
 	r := wire.NewReader(payload)
-	format := r.Byte()
-	if r.Err() == nil && format > laneFormat {
-		return 0, nil, &coterie.FormatError{What: "mux payload", Got: format, Max: laneFormat}
-	} else if r.Err() == nil && format < muxFormat {
-		r.Fail("mux payload of format %d", format)
+	format, err := r.Format(laneFormat, "mux payload")
+	if err != nil {
+		return 0, nil, err
 	}
 	number = r.Uvarint()
 	if format == laneFormat && r.Byte() != sideLane {

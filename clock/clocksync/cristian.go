@@ -34,10 +34,8 @@ func (m message) encode() []byte {
 
 func decode(payload []byte) (message, error) {
 	r := wire.NewReader(payload)
-	if f := r.Byte(); r.Err() == nil && f > protocolFormat {
-		return message{}, &coterie.FormatError{What: "clock message", Got: f, Max: protocolFormat}
-	} else if f != protocolFormat {
-		r.Fail("format %d", f)
+	if _, err := r.Format(protocolFormat, "clock message"); err != nil {
+		return message{}, err
 	}
 	m := message{kind: r.Byte(), round: r.Uvarint()}
 	switch m.kind {

@@ -53,10 +53,8 @@ const format = 1
 // parse checks the format byte, and calls read for the rest.
 func parse(data []byte, read func(*wire.Reader)) error {
 	r := wire.NewReader(data)
-	if got := r.Byte(); got > format {
-		return &coterie.FormatError{What: "agreement message", Got: got, Max: format}
-	} else if got != format {
-		r.Fail("format %d", got)
+	if _, err := r.Format(format, "agreement message"); err != nil {
+		return err
 	}
 	read(&r)
 	if err := r.Done(); err != nil {

@@ -86,12 +86,9 @@ const format = 1
 
 // decode checks the format byte, and calls read for the rest.
 func decode(what string, data []byte, read func(*wire.Reader)) error {
-	if len(data) > 0 && data[0] > format {
-		return &coterie.FormatError{What: "blockchain " + what, Got: data[0], Max: format}
-	}
 	r := wire.NewReader(data)
-	if r.Byte() == 0 {
-		r.Fail("no format")
+	if _, err := r.Format(format, "blockchain", what); err != nil {
+		return err
 	}
 	if read(&r); r.Done() != nil {
 		return fmt.Errorf("blockchain: %s: %w", what, r.Err())

@@ -245,14 +245,8 @@ func readTxn(r *reader) (t Txn) {
 
 // begin takes the format byte and the kind.
 func begin(r *wire.Reader, what string) (kind byte, err error) {
-	f := r.Byte()
-	if r.Err() == nil && f > format {
-		return 0, &coterie.FormatError{What: what, Got: f, Max: format}
-	}
-	if f != format {
-		r.Fail("format %d", f)
-	}
-	return r.Byte(), nil
+	_, err = r.Format(format, what)
+	return r.Byte(), err
 }
 
 func readCommand(b []byte) (command, error) {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/dump"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -114,11 +113,9 @@ func (s *Store) Restore(from io.Reader) error {
 
 func readState(b []byte, p priorities) (*state, error) {
 	r := wire.NewReader(b)
-	f := r.Byte()
-	if r.Err() == nil && f > snapshotFormat {
-		return nil, &coterie.FormatError{What: "kv snapshot", Got: f, Max: snapshotFormat}
-	} else if f == 0 {
-		r.Fail("format 0")
+	f, err := r.Format(snapshotFormat, "kv snapshot")
+	if err != nil {
+		return nil, err
 	}
 	s := emptyState()
 	if n := r.Varint(); n != 0 {

@@ -3,7 +3,6 @@ package pbft
 import (
 	"fmt"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -34,14 +33,14 @@ func (m *message) decode(payload []byte) error {
 	if len(payload) < 2 {
 		return fmt.Errorf("pbft: %w", wire.ErrMalformed)
 	}
-	if payload[0] > format {
-		return &coterie.FormatError{What: "pbft message", Got: payload[0], Max: format}
+	r := wire.NewReader(payload)
+	if _, err := r.Format(format, "pbft message"); err != nil {
+		return err
 	}
-	if payload[0] == 0 {
+	if r.Err() != nil {
 		return fmt.Errorf("pbft: format 0: %w", wire.ErrMalformed)
 	}
 	body := payload[1:]
-	r := wire.NewReader(body)
 	m.kind = kind(r.Byte())
 	var err error
 	switch m.kind {

@@ -165,8 +165,9 @@ func (d *Delta) UnmarshalBinary(b []byte) error {
 	if len(b) < 2 {
 		return fmt.Errorf("text: delta: %w: ended early", wire.ErrMalformed)
 	}
-	if b[0] > formatReturned {
-		return &coterie.FormatError{What: "text delta", Got: b[0], Max: formatReturned}
+	head := wire.NewReader(b)
+	if _, err := head.Format(formatReturned, "text delta"); err != nil {
+		return err
 	}
 	raw := b[2:]
 	switch {

@@ -95,11 +95,12 @@ func readHeader(in *bufio.Reader, want Header) (Header, error) {
 		return Header{}, err
 	}
 	r := wire.NewReader(frame)
-	got, h := r.Byte(), Header{r.String(), r.Uvarint(), r.Uvarint()}
+	if _, err := r.Format(format, want.Kind, "backup"); err != nil {
+		return Header{}, err
+	}
+	h := Header{r.String(), r.Uvarint(), r.Uvarint()}
 	switch {
-	case got > format:
-		return h, &coterie.FormatError{What: want.Kind + " backup", Got: got, Max: format}
-	case got != format || h.Kind != want.Kind:
+	case h.Kind != want.Kind:
 		r.Fail("the backup is of a %.40q store, and the target is a %q store", h.Kind, want.Kind)
 	case h.Since != want.Since || h.Through < h.Since:
 		r.Fail("the changes from %d to %d do not follow %d", h.Since, h.Through, want.Since)

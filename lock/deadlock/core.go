@@ -199,7 +199,7 @@ func NewCore(cfg Config) (*Core, error) {
 // Replay restores the range of numbers that earlier incarnations of the node may have used.
 func (c *Core) Replay(record []byte) error {
 	r := wire.NewReader(record)
-	if err := checkFormat(&r, "deadlock record", recordFormat); err != nil {
+	if _, err := r.Format(recordFormat, "deadlock record"); err != nil {
 		return err
 	}
 	limit := r.Uint64()

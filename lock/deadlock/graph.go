@@ -131,7 +131,7 @@ func (g *Graph) MarshalBinary() ([]byte, error) { return g.AppendBinary(nil) }
 // version supports is a *coterie.FormatError.
 func (g *Graph) UnmarshalBinary(data []byte) error {
 	r := wire.NewReader(data)
-	if err := checkFormat(&r, "wait-for graph", graphFormat); err != nil {
+	if _, err := r.Format(graphFormat, "wait-for graph"); err != nil {
 		return err
 	}
 	n := r.Count(10)

@@ -56,23 +56,9 @@ func (m message) encode() []byte {
 	return b
 }
 
-func checkFormat(r *wire.Reader, what string, newest byte) error {
-	format := r.Byte()
-	if r.Err() == nil && format > newest {
-		return &coterie.FormatError{What: what, Got: format, Max: newest}
-	}
-	if r.Err() == nil && format == 0 {
-		r.Fail("format 0")
-	}
-	if err := r.Err(); err != nil {
-		return fmt.Errorf("deadlock: %s: %w", what, err)
-	}
-	return nil
-}
-
 func decodeMessage(payload []byte) (message, error) {
 	r := wire.NewReader(payload)
-	if err := checkFormat(&r, "deadlock message", messageFormat); err != nil {
+	if _, err := r.Format(messageFormat, "deadlock message"); err != nil {
 		return message{}, err
 	}
 	m := message{kind: r.Byte(), number: r.Uvarint()}

@@ -89,14 +89,7 @@ func restarts(incarnation uint64) uint64 {
 
 // readHead takes the format and the kind.
 func readHead(r *wire.Reader, what string) (kind, error) {
-	switch f := r.Byte(); {
-	case r.Err() != nil:
-		return 0, r.Err()
-	case f > format:
-		return 0, &coterie.FormatError{What: "maekawa " + what, Got: f, Max: format}
-	case f == 0:
-		r.Fail("format 0")
-	}
+	_, _ = r.Format(format, "maekawa", what)
 	return kind(r.Byte()), r.Err()
 }
 

@@ -1,9 +1,6 @@
 package ricart
 
-import (
-	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/wire"
-)
+import "github.com/coterie-go/coterie/internal/wire"
 
 // A message is: format byte | kind | time | name; the record, kindBound, is the same without a name.
 // A permission continues: answer | request.
@@ -45,11 +42,9 @@ func (m message) encode() []byte {
 
 func decode(payload []byte) (message, error) {
 	r := wire.NewReader(payload)
-	f := r.Byte()
-	if f > formatKeep {
-		return message{}, &coterie.FormatError{What: "ricart message", Got: f, Max: formatKeep}
-	} else if f == 0 {
-		r.Fail("format 0")
+	f, err := r.Format(formatKeep, "ricart message")
+	if err != nil {
+		return message{}, err
 	}
 	m := message{kind: r.Byte(), keep: f == formatKeep}
 	if m.kind < kindRequest || m.kind > kindPermission || m.kind != kindBound && m.keep != (m.kind == kindPermission) {

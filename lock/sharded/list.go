@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/hashring"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -45,13 +44,13 @@ func (l list) encode() []byte {
 
 func decodeList(value []byte) (list, error) {
 	r := wire.NewReader(value)
-	f := r.Byte()
-	if f > format {
-		return list{}, &coterie.FormatError{What: "list of primaries", Got: f, Max: format}
+	f, err := r.Format(format, "list of primaries")
+	if err != nil {
+		return list{}, err
 	}
 	l := list{epoch: r.Uvarint(), sample: r.Uvarint()}
 	n := r.Uvarint()
-	if f == 0 || l.epoch == 0 || l.epoch > maxEpoch || n == 0 || n > maxPrimaries {
+	if l.epoch == 0 || l.epoch > maxEpoch || n == 0 || n > maxPrimaries {
 		r.Fail("format %d, epoch %d, %d primaries", f, l.epoch, n)
 	}
 	for range min(n, maxPrimaries) {

@@ -3,7 +3,6 @@ package suzuki
 import (
 	"fmt"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -73,10 +72,8 @@ func appendToken(b []byte, t token) []byte {
 // decode reads a message among so many peers.
 func decode(payload []byte, peers int) (message, error) {
 	r := wire.NewReader(payload)
-	if f := r.Byte(); f > format {
-		return message{}, &coterie.FormatError{What: "suzuki message", Got: f, Max: format}
-	} else if f == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(format, "suzuki message"); err != nil {
+		return message{}, err
 	}
 	m := message{kind: kind(r.Byte()), name: r.String()}
 	switch m.kind {

@@ -3,7 +3,6 @@ package suzuki
 import (
 	"fmt"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -69,10 +68,8 @@ func readName(r *wire.Reader, peers int) *name {
 
 func decodeRecord(b []byte, peers int) (record, error) {
 	r := wire.NewReader(b)
-	if f := r.Byte(); f > format {
-		return record{}, &coterie.FormatError{What: "suzuki record", Got: f, Max: format}
-	} else if f == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(format, "suzuki record"); err != nil {
+		return record{}, err
 	}
 	var rec record
 	switch kind := r.Byte(); kind {

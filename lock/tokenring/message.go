@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -62,10 +61,8 @@ const maxHops = 1 << 20
 
 func decode(payload []byte) (message, error) {
 	r := wire.NewReader(payload)
-	if f := r.Byte(); r.Err() == nil && f > format {
-		return message{}, &coterie.FormatError{What: "tokenring message", Got: f, Max: format}
-	} else if f == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(format, "tokenring message"); err != nil {
+		return message{}, err
 	}
 	m := message{kind: r.Byte(), incarnation: r.Uvarint(), name: r.String()}
 	readToken := func() {
@@ -163,10 +160,8 @@ func appendRecord(incarnation uint64, rings []*ring) []byte {
 
 func decodeRecord(record []byte) (incarnation uint64, promised map[string]uint64, err error) {
 	r := wire.NewReader(record)
-	if f := r.Byte(); r.Err() == nil && f > format {
-		return 0, nil, &coterie.FormatError{What: "tokenring record", Got: f, Max: format}
-	} else if f == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(format, "tokenring record"); err != nil {
+		return 0, nil, err
 	}
 	if kind := r.Byte(); kind != kindRecord {
 		r.Fail("kind %d", kind)

@@ -24,7 +24,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -120,10 +119,8 @@ func (c Coordinate) MarshalBinary() ([]byte, error) {
 // finite or exceed 100 s. A newer format gives a *coterie.FormatError. After an error c is unchanged.
 func (c *Coordinate) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
-	if got := r.Byte(); got > format {
-		return &coterie.FormatError{What: "coordinate", Got: got, Max: format}
-	} else if got == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(format, "coordinate"); err != nil {
+		return err
 	}
 	read := func(least, most float64) float64 {
 		x := float64(math.Float32frombits(r.Uint32()))

@@ -254,11 +254,8 @@ func (c *Core) encode() []byte {
 // decode checks a whole heartbeat and returns its rows, by place.
 func (c *Core) decode(payload []byte) (map[int]row, error) {
 	r := wire.NewReader(payload)
-	if got := r.Byte(); r.Err() == nil && got != format {
-		if got > format {
-			return nil, &coterie.FormatError{What: "heartbeat", Got: got, Max: format}
-		}
-		return nil, fmt.Errorf("heartbeat: format %d", got)
+	if _, err := r.Format(format, "heartbeat"); err != nil {
+		return nil, err
 	}
 	if sum := r.Uint64(); r.Err() == nil && sum != c.sum {
 		return nil, errors.New("heartbeat: the sender was given other Members")

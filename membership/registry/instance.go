@@ -113,8 +113,8 @@ func (in Instance) MarshalBinary() ([]byte, error) {
 // UnmarshalBinary sets the instance from its encoding, and checks it as Register does. A newer format gives a
 // *coterie.FormatError. After an error the instance is unchanged.
 func (in *Instance) UnmarshalBinary(b []byte) error {
-	r, err := newReader(b, "registry instance")
-	if err != nil {
+	r := wire.NewReader(b)
+	if _, err := r.Format(format, "registry instance"); err != nil {
 		return err
 	}
 	read := Instance{
@@ -131,20 +131,9 @@ func (in *Instance) UnmarshalBinary(b []byte) error {
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("%w instance: %w", ErrInvalid, err)
 	}
-	if read, err = read.prepared(maxAttributeBytes); err == nil {
+	read, err := read.prepared(maxAttributeBytes)
+	if err == nil {
 		*in = read
 	}
 	return err
-}
-
-// newReader returns a reader that has passed the format byte.
-func newReader(b []byte, what string) (wire.Reader, error) {
-	r := wire.NewReader(b)
-	switch got := r.Byte(); {
-	case got > format:
-		return r, &coterie.FormatError{What: what, Got: got, Max: format}
-	case got == 0:
-		r.Fail("format 0")
-	}
-	return r, nil
 }

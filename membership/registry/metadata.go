@@ -39,8 +39,8 @@ func decodeMetadata(b []byte) (m metadata, err error) {
 	if len(b) == 0 {
 		return m, nil
 	}
-	r, err := newReader(b, "registry metadata")
-	if err != nil {
+	r := wire.NewReader(b)
+	if _, err := r.Format(format, "registry metadata"); err != nil {
 		return m, err
 	}
 	if len(b) > maxMetadata {

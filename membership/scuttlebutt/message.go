@@ -57,11 +57,11 @@ func (p *packet) addDelta(delta state) bool {
 
 func decode(payload []byte) (kind byte, parts []state, err error) {
 	r := wire.NewReader(payload)
-	got, kind := r.Byte(), r.Byte()
-	if got > format {
-		return 0, nil, &coterie.FormatError{What: "scuttlebutt packet", Got: got, Max: format}
+	got, err := r.Format(format, "scuttlebutt packet")
+	if err != nil {
+		return 0, nil, err
 	}
-	if got != format || kind < kindDigest || kind > kindDeltas || len(payload) > maxPacket {
+	if kind = r.Byte(); kind < kindDigest || kind > kindDeltas || len(payload) > maxPacket {
 		r.Fail("format %d, kind %d, %d bytes", got, kind, len(payload))
 	}
 	for r.Len() > 0 && r.Err() == nil {

@@ -82,12 +82,9 @@ func (m message) encode() []byte {
 // decodeMessage reads a payload. The value is a part of the payload. A key or a value may be longer than this node's
 // limits. It was written under the limits of another node or an earlier configuration, and must stay readable.
 func decodeMessage(payload []byte) (message, error) {
-	if len(payload) > 0 && payload[0] > format {
-		return message{}, &coterie.FormatError{What: "abd message", Got: payload[0], Max: format}
-	}
 	r := wire.NewReader(payload)
-	if r.Byte() != format {
-		r.Fail("no format byte")
+	if _, err := r.Format(format, "abd message"); err != nil {
+		return message{}, err
 	}
 	m := message{kind: r.Byte(), round: r.Uint64()}
 	switch m.kind {
@@ -148,11 +145,10 @@ func encodeRecord(key string, r register) []byte {
 }
 
 func decodeRecord(record []byte) (string, register, error) {
-	if len(record) > 0 && record[0] > folderFormat {
-		return "", register{}, &coterie.FormatError{What: "abd record", Got: record[0], Max: folderFormat}
-	}
 	r := wire.NewReader(record)
-	if r.Byte() != format {
+	if f, err := r.Format(folderFormat, "abd record"); err != nil {
+		return "", register{}, err
+	} else if f != format {
 		r.Fail("no format byte")
 	}
 	key := r.String()

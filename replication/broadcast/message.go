@@ -94,10 +94,8 @@ func (c *Core) head(kind byte, size int) []byte {
 // decode reads a payload or record into m, whose slices it uses again.
 func (c *Core) decode(payload []byte, m *message) error {
 	r := wire.NewReader(payload)
-	if f := r.Byte(); f > format {
-		return &coterie.FormatError{What: "broadcast message", Got: f, Max: format}
-	} else if f == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(format, "broadcast message"); err != nil {
+		return err
 	}
 	*m = message{kind: r.Byte(), batches: m.batches[:0], spans: m.spans[:0], cuts: m.cuts[:0]}
 	if group := r.Uint32(); r.Err() == nil && group != c.group {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/replication/internal/views"
 )
 
 const (
@@ -61,8 +60,8 @@ func (b *writeBehind[K, V]) decode(key, value []byte, absent bool) (u update[K, 
 }
 
 func (b *writeBehind[K, V]) replay(record []byte) error {
-	r, err := views.Open(record, "cache journal record", journalFormat)
-	if err != nil {
+	r := wire.NewReader(record)
+	if _, err := r.Format(journalFormat, "cache journal record"); err != nil {
 		return err
 	}
 	kind := r.Byte()

@@ -100,7 +100,7 @@ func (c *Core) do(op operation) error {
 // Replay restores one record.
 func (c *Core) Replay(record []byte) error {
 	r := wire.NewReader(record)
-	if err := link.CheckFormat(&r, "dgc record", format); err != nil {
+	if _, err := r.Format(format, "dgc record"); err != nil {
 		return err
 	}
 	op := readOperation(&r)

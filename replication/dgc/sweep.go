@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/replication/internal/link"
 	"github.com/coterie-go/coterie/replication/snapshot"
 )
 
@@ -60,7 +59,7 @@ func (c *Core) Sweep(cut snapshot.Cut) ([]ID, error) {
 
 func (c *Core) readGraph(graph []byte, links map[ID][]ID) (roots []ID, err error) {
 	r := wire.NewReader(graph)
-	if err := link.CheckFormat(&r, "dgc graph", format); err != nil {
+	if _, err := r.Format(format, "dgc graph"); err != nil {
 		return nil, err
 	}
 	if r.Uint64() != c.scope {

@@ -3,7 +3,6 @@ package merkle
 import (
 	"math"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -70,11 +69,8 @@ func (h header) append(b []byte) []byte {
 
 func readHeader(payload []byte) (header, wire.Reader, error) {
 	r := wire.NewReader(payload)
-	switch f := r.Byte(); {
-	case f > format:
-		return header{}, r, &coterie.FormatError{What: "merkle message", Got: f, Max: format}
-	case f == 0:
-		r.Fail("format 0")
+	if _, err := r.Format(format, "merkle message"); err != nil {
+		return header{}, r, err
 	}
 	h := header{kind: r.Byte(), exchange: r.Uint64(), number: r.Uvarint()}
 	if k := h.kind &^ replyBit; r.Err() == nil && (k < kindProbe || k > kindList) {

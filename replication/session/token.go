@@ -60,11 +60,11 @@ func (s *Session) load(token Token) error {
 		return err
 	}
 	r := wire.NewReader(token)
-	got, sum := r.Byte(), r.Uint32()
-	if got > format {
-		return fmt.Errorf("%w: %w", ErrToken, &coterie.FormatError{What: "session token", Got: got, Max: format})
+	got, err := r.Format(format, "session token")
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrToken, err)
 	}
-	if got != format || sum != s.checksum(token[len(token)-r.Len():]) {
+	if sum := r.Uint32(); got != format || sum != s.checksum(token[len(token)-r.Len():]) {
 		return fmt.Errorf("%w: it is damaged, or was not made with Config.Name %q", ErrToken, s.cfg.Name)
 	}
 	for range r.Int(maxFreshReads) {

@@ -75,7 +75,7 @@ func (c *Core) Unwrap() coterie.Core { return c.inner }
 // Replay restores one record.
 func (c *Core) Replay(record []byte) error {
 	r := wire.NewReader(record)
-	if err := link.CheckFormat(&r, "snapshot record", format); err != nil {
+	if _, err := r.Format(format, "snapshot record"); err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
 	incarnation := r.Uvarint()

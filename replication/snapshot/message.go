@@ -57,7 +57,7 @@ func (m *message) encode() []byte {
 
 func (m *message) decode(payload []byte) error {
 	r := wire.NewReader(payload)
-	if err := link.CheckFormat(&r, "snapshot header", format); err != nil {
+	if _, err := r.Format(format, "snapshot header"); err != nil {
 		return err
 	}
 	if m.serial.incarnation = r.Uvarint(); m.serial.incarnation != 0 {

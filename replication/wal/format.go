@@ -85,8 +85,9 @@ func decodeHeader(b []byte) (header, error) {
 	if string(b[1:1+len(magic)]) != magic {
 		return header{}, fmt.Errorf("no segment: the magic is missing")
 	}
-	if b[0] > format {
-		return header{}, &coterie.FormatError{What: "wal segment", Got: b[0], Max: format}
+	r := wire.NewReader(b)
+	if _, err := r.Format(format, "wal segment"); err != nil {
+		return header{}, err
 	}
 	if b[0] != format || crc32.Checksum(b[:headerSize-4], castagnoli) != le.Uint32(b[headerSize-4:headerSize]) {
 		return header{}, fmt.Errorf("header checksum does not match")

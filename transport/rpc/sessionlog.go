@@ -118,10 +118,8 @@ func readOutcome(r *wire.Reader) (*Error, []byte) {
 // decodeRecord reads any record but a snapshot.
 func decodeRecord(b []byte) (rec record, err error) {
 	r := wire.NewReader(b)
-	if format := r.Byte(); r.Err() == nil && format > recordFormat {
-		return record{}, &coterie.FormatError{What: "rpc session record", Got: format, Max: recordFormat}
-	} else if r.Err() == nil && format < recordFormat {
-		r.Fail("format %d", format)
+	if _, err := r.Format(recordFormat, "rpc session record"); err != nil {
+		return record{}, err
 	}
 	rec.what = r.Byte()
 	if rec.what < recordOpened || rec.what > recordSnapshot {

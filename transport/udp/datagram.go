@@ -37,12 +37,9 @@ func appendDatagram(b []byte, from, to coterie.NodeID, payload []byte) []byte {
 // readDatagram returns the parts of a datagram, which it does not copy. to is nil in a datagram to an address.
 func readDatagram(b []byte) (from, to, payload []byte, err error) {
 	r := wire.NewReader(b)
-	got := r.Byte()
-	if r.Err() == nil && got != format && got != formatAddress {
-		if got > formatAddress {
-			return nil, nil, nil, &coterie.FormatError{What: "udp datagram", Got: got, Max: formatAddress}
-		}
-		return nil, nil, nil, fmt.Errorf("udp: datagram of format %d", got)
+	got, err := r.Format(formatAddress, "udp datagram")
+	if err != nil {
+		return nil, nil, nil, err
 	}
 	sum := r.Uint32()
 	if r.Err() == nil && crc32.Checksum(b[headerSize:], castagnoli) != sum {

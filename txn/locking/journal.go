@@ -9,7 +9,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
-	"github.com/coterie-go/coterie/txn/internal/codec"
 )
 
 const (
@@ -39,8 +38,8 @@ func (rec *record) encode() []byte {
 }
 
 func decodeRecord(data []byte) (*record, error) {
-	r, err := codec.Open(data, "locking record", format)
-	if err != nil {
+	r := wire.NewReader(data)
+	if _, err := r.Format(format, "locking record"); err != nil {
 		return nil, err
 	}
 	rec := &record{id: txn.ID(r.String())}

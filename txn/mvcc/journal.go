@@ -275,10 +275,8 @@ func readWrites(r *wire.Reader) map[string]write {
 // replay restores one record. It is decoded wholly before anything changes.
 func (s *Store) replay(record []byte) error {
 	r := wire.NewReader(record)
-	if f := r.Byte(); f > format {
-		return &coterie.FormatError{What: "mvcc record", Got: f, Max: format}
-	} else if f != format {
-		r.Fail("format %d", f)
+	if _, err := r.Format(format, "mvcc record"); err != nil {
+		return err
 	}
 	s.appended += len(record)
 	switch kind := r.Byte(); kind {

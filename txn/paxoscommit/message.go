@@ -12,7 +12,6 @@ import (
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
-	"github.com/coterie-go/coterie/txn/internal/codec"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
 
@@ -115,8 +114,8 @@ func (c *Core) header(room int) []byte {
 
 // decode appends the messages of a payload or a record to list.
 func (c *Core) decode(list []message, data []byte) ([]message, error) {
-	r, err := codec.Open(data, "paxoscommit message", format)
-	if err != nil {
+	r := wire.NewReader(data)
+	if _, err := r.Format(format, "paxoscommit message"); err != nil {
 		return nil, err
 	}
 	if group := r.Uint32(); group != c.group && r.Err() == nil {

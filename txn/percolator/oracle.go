@@ -10,7 +10,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/txn/internal/codec"
 )
 
 // TimeSource gives out timestamps. It must be safe for concurrent use.
@@ -91,8 +90,8 @@ func decodeBound(data []byte, err error) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	r, err := codec.Open(data, "percolator oracle state", format)
-	if err != nil {
+	r := wire.NewReader(data)
+	if _, err := r.Format(format, "percolator oracle state"); err != nil {
 		return 0, err
 	}
 	bound := r.Uint64()
@@ -106,7 +105,8 @@ func (s *OracleState) encode() []byte { return wire.AppendUint64([]byte{format},
 
 // CheckCommand refuses a foreign command before it reaches the log.
 func (s *OracleState) CheckCommand(command []byte) error {
-	r, err := codec.Open(command, "percolator oracle command", format)
+	r := wire.NewReader(command)
+	_, err := r.Format(format, "percolator oracle command")
 	return cmp.Or(err, r.Done())
 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/txn/internal/codec"
 )
 
 const (
@@ -59,8 +58,8 @@ func loadRegistry(ctx context.Context, s Store) (g registry, version uint64, err
 	if err != nil || version == 0 {
 		return g, 0, err
 	}
-	r, err := codec.Open(data, "percolator client list", format)
-	if err != nil {
+	r := wire.NewReader(data)
+	if _, err := r.Format(format, "percolator client list"); err != nil {
 		return g, 0, err
 	}
 	g.newest = r.Uvarint()

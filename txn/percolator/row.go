@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/txn/internal/codec"
 )
 
 // format is the first byte of every stored value and of the oracle's commands.
@@ -162,8 +161,8 @@ func (r *row) encode() []byte {
 
 // decode replaces the row, and reuses its slices.
 func (r *row) decode(data []byte) error {
-	in, err := codec.Open(data, "percolator row", format)
-	if err != nil {
+	in := wire.NewReader(data)
+	if _, err := in.Format(format, "percolator row"); err != nil {
 		return err
 	}
 	*r = row{created: in.Uvarint(), rolledBack: in.Uvarint(), versions: r.versions[:0], decisions: r.decisions[:0]}

@@ -98,10 +98,8 @@ func (rec *record) encode() []byte {
 
 func decodeRecord(p []byte) (rec record, err error) {
 	r := wire.NewReader(p)
-	if f := r.Byte(); f > format {
-		return rec, &coterie.FormatError{What: "saga record", Got: f, Max: format}
-	} else if f < format {
-		r.Fail("format %d", f)
+	if _, err := r.Format(format, "saga record"); err != nil {
+		return rec, err
 	}
 	rec.kind = recordKind(r.Byte())
 	if rec.kind == recordCheckpoint {

@@ -24,8 +24,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
-	"github.com/coterie-go/coterie/txn/internal/codec"
 )
 
 // State is the progress of a node. A Core emits each new State as an event, once the State is durable.
@@ -97,7 +97,8 @@ func (c *Core) State() State { return c.state }
 func (c *Core) encode(kind byte) []byte { return []byte{format, kind, byte(c.state)} }
 
 func decode(data []byte) (kind byte, state State, err error) {
-	r, err := codec.Open(data, "threephase message", format)
+	r := wire.NewReader(data)
+	_, err = r.Format(format, "threephase message")
 	kind, state = byte(r.Int(int(kindInquire))), State(r.Int(int(Aborted)))
 	return kind, state, cmp.Or(err, r.Done())
 }

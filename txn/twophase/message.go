@@ -20,14 +20,8 @@ const (
 
 // readFormat reads the format byte, and reports whether timestamps follow at the end.
 func readFormat(r *wire.Reader, what string) (timed bool, err error) {
-	f := r.Byte()
-	if f > formatTimed {
-		return false, &coterie.FormatError{What: what, Got: f, Max: formatTimed}
-	}
-	if f < format {
-		r.Fail("format %d", f)
-	}
-	return f == formatTimed, nil
+	f, err := r.Format(formatTimed, what)
+	return f == formatTimed, err
 }
 
 // maxReason is how many bytes of a participant's reason for a No travel.

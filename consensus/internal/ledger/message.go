@@ -65,11 +65,8 @@ type packet struct {
 // open reads the format byte and the kind.
 func (g *Group) open(data []byte, what string) (r wire.Reader, kind byte, err error) {
 	r = wire.NewReader(data)
-	switch got := r.Byte(); {
-	case got > format:
-		return r, 0, &coterie.FormatError{What: g.rules.Name + " " + what, Got: got, Max: format}
-	case got == 0:
-		r.Fail("format 0")
+	if _, err := r.Format(format, g.rules.Name, what); err != nil {
+		return r, 0, err
 	}
 	kind = r.Byte()
 	return r, kind, nil

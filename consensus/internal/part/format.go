@@ -1,7 +1,6 @@
 package part
 
 import (
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -36,12 +35,7 @@ func hasKind(payload []byte, kind byte) bool {
 // Open checks the format byte, and returns a Reader of the rest. An error calls the payload by the name.
 func Open(name string, payload []byte) (wire.Reader, error) {
 	r := wire.NewReader(payload)
-	switch format := r.Byte(); {
-	case format > Format:
-		return r, &coterie.FormatError{What: name, Got: format, Max: Format}
-	case format < Format:
-		r.Fail("format %d", format)
-	}
+	_, _ = r.Format(Format, name)
 	return r, r.Err()
 }
 

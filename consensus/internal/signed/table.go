@@ -265,12 +265,12 @@ func (t *clients) Restore(r io.Reader) error {
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return fmt.Errorf("%s: table of clients: %w", t.protocol, err)
 	}
-	if head[0] > clientsFormat {
-		return &coterie.FormatError{What: t.protocol + " table of clients", Got: head[0], Max: clientsFormat}
+	h := wire.NewReader(head[:])
+	if _, err := h.Format(clientsFormat, t.protocol, "table of clients"); err != nil {
+		return err
 	}
-	h := wire.NewReader(head[1:])
 	size := h.Uint64()
-	if head[0] == 0 || size > 1<<40 {
+	if h.Err() != nil || size > 1<<40 {
 		return errors.New(t.protocol + ": table of clients is malformed")
 	}
 	var table bytes.Buffer // a false size takes no more memory than the input has bytes

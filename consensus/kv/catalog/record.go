@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -52,11 +51,12 @@ func encodeLink(target string) []byte { return append([]byte{format}, target...)
 
 // bodyOf returns a value without its format byte.
 func bodyOf(value []byte) ([]byte, error) {
-	switch {
-	case len(value) == 0 || value[0] == 0:
-		return nil, fmt.Errorf("catalog: value without a format: %w", wire.ErrMalformed)
-	case value[0] > format:
-		return nil, &coterie.FormatError{What: "catalog value", Got: value[0], Max: format}
+	r := wire.NewReader(value)
+	if _, err := r.Format(format, "catalog value"); err != nil {
+		return nil, err
 	}
-	return value[1:], nil
+	if r.Err() != nil {
+		return nil, fmt.Errorf("catalog: value without a format: %w", wire.ErrMalformed)
+	}
+	return r.Rest(), nil
 }

@@ -138,10 +138,8 @@ func encodeVersion(at time.Time, encoded []byte) []byte {
 
 func splitVersion(stored []byte) (at time.Time, encoded []byte, err error) {
 	r := wire.NewReader(stored)
-	if got := r.Byte(); got > format {
-		return at, nil, &coterie.FormatError{What: "config version", Got: got, Max: format}
-	} else if got == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(format, "config version"); err != nil {
+		return at, nil, err
 	}
 	return time.UnixMilli(r.Varint()), r.Bytes(), r.Done()
 }

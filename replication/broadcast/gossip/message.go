@@ -103,10 +103,8 @@ func encodeDigest(asks bool, of share, all []*heard) []byte {
 
 func decode(payload []byte) (message, error) {
 	r := wire.NewReader(payload)
-	if f := r.Byte(); f > format {
-		return message{}, &coterie.FormatError{What: "gossip message", Got: f, Max: format}
-	} else if f == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(format, "gossip message"); err != nil {
+		return message{}, err
 	}
 	m := message{kind: r.Byte()}
 	switch m.kind {

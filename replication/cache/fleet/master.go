@@ -186,8 +186,8 @@ func (s *state) encode() []byte {
 }
 
 func decodeState(b []byte) (state, error) {
-	r, err := views.Open(b, "state of a fleet master", format)
-	if err != nil {
+	r := wire.NewReader(b)
+	if _, err := r.Format(format, "state of a fleet master"); err != nil {
 		return state{}, err
 	}
 	s := state{
@@ -225,8 +225,8 @@ func encodeReports(reports ...report) []byte {
 }
 
 func decodeReports(command []byte) (reports []report, err error) {
-	r, err := views.Open(command, "command of a fleet master", format)
-	if err != nil {
+	r := wire.NewReader(command)
+	if _, err := r.Format(format, "command of a fleet master"); err != nil {
 		return nil, err
 	}
 	for _, id := range readIDs(&r) {

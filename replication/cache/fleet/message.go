@@ -7,7 +7,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/replication/internal/views"
 )
 
 // format begins each frame, and each command and state of the master.
@@ -107,8 +106,8 @@ func (m *message) append(b []byte) []byte {
 
 // decodeFrame appends the messages of a frame to a buffer. Their values point into the payload.
 func decodeFrame(payload []byte, messages []message) (header, []message, error) {
-	r, err := views.Open(payload, "fleet message", format)
-	if err != nil {
+	r := wire.NewReader(payload)
+	if _, err := r.Format(format, "fleet message"); err != nil {
 		return header{}, nil, err
 	}
 	h := header{r.Uvarint(), r.Uvarint(), r.Uvarint()}

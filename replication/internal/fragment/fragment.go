@@ -103,8 +103,9 @@ func (t *Transport) Receive(handle func(from coterie.NodeID, payload []byte)) {
 // join adds a fragment to the earlier fragments of its payload, and returns the payload when it is whole.
 func (t *Transport) join(from coterie.NodeID, fragment []byte) ([]byte, error) {
 	r := wire.NewReader(fragment)
-	if r.Byte(); r.Byte() != format {
-		r.Fail("format")
+	r.Byte() // the mark of a fragment
+	if _, err := r.Format(format, "fragment"); err != nil {
+		return nil, err
 	}
 	serial, length, offset := r.Uvarint(), r.Int(maxLength), r.Int(maxLength)
 	data := r.Rest()

@@ -51,12 +51,7 @@ func CheckMembers(id coterie.NodeID, members []coterie.NodeID) error {
 
 // CheckFormat reads a format byte. It returns a *coterie.FormatError if the format is over newest.
 func CheckFormat(r *wire.Reader, what string, newest byte) error {
-	switch got := r.Byte(); {
-	case got > newest:
-		return &coterie.FormatError{What: what, Got: got, Max: newest}
-	case got == 0:
-		r.Fail("%s has no format", what)
-	}
+	_, _ = r.Format(newest, what)
 	return r.Err()
 }
 
@@ -92,7 +87,7 @@ func (e *Endpoint) header(number uint64) []byte {
 // Receive passes the body of a new message to deliver. If deliver fails, the message counts as lost.
 func (e *Endpoint) Receive(from coterie.NodeID, message []byte, deliver func(body []byte) error) error {
 	r := wire.NewReader(message)
-	if err := CheckFormat(&r, "link message", format); err != nil {
+	if _, err := r.Format(format, "link message"); err != nil {
 		return err
 	}
 	p, scope, number, body := e.peers[from], r.Uvarint(), r.Uvarint(), r.Rest()

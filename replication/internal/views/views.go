@@ -55,15 +55,11 @@ func ReadNodes(r *wire.Reader, count, limit int) []coterie.NodeID {
 }
 
 // Open returns a Reader of the bytes after the format byte. A newer format is a *coterie.FormatError with the given name.
-// An older format fails the Reader.
+// Format 0 fails the Reader.
 func Open(b []byte, name string, format byte) (wire.Reader, error) {
 	r := wire.NewReader(b)
-	if f := r.Byte(); f > format {
-		return r, &coterie.FormatError{What: name, Got: f, Max: format}
-	} else if f < format {
-		r.Fail("format %d", f)
-	}
-	return r, nil
+	_, err := r.Format(format, name)
+	return r, err
 }
 
 // Snapshot returns the write function of a coterie.StateMachine whose state is already encoded.

@@ -97,7 +97,7 @@ func (c *Core) readVector(r *wire.Reader, required bool) Vector {
 // decode reads a message or record whose kind is from first to last.
 func (c *Core) decode(b []byte, first, last byte) (m message, err error) {
 	r := wire.NewReader(b)
-	if err := link.CheckFormat(&r, "recovery message or record", format); err != nil {
+	if _, err := r.Format(format, "recovery message or record"); err != nil {
 		return m, err
 	}
 	if m.kind = r.Byte(); m.kind < first || m.kind > last {

@@ -14,6 +14,7 @@ import (
 	"io"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 const (
@@ -128,8 +129,9 @@ func (r *Reader) Next() (kind byte, payload []byte, err error) {
 
 // check returns the length that a header claims.
 func (r *Reader) check(header []byte) (int, error) {
-	if header[0] > Format {
-		return 0, &coterie.FormatError{What: r.What, Got: header[0], Max: Format}
+	h := wire.NewReader(header)
+	if _, err := h.Format(Format, r.What); err != nil {
+		return 0, err
 	}
 	if header[0] != Format {
 		return 0, fmt.Errorf("%w: format %d", ErrBad, header[0])

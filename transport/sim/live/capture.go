@@ -130,11 +130,12 @@ var errNoHeader = errors.New("the header is missing; every node needs a Capture 
 
 func (c *Capture) decode(from coterie.NodeID, message []byte) (r record, payload []byte, err error) {
 	in := wire.NewReader(message)
-	switch format, checksum := in.Byte(), in.Uint32(); {
-	case checksum != c.checksum || format < headerFormat:
+	head := in // only the checksum tells a header from a payload without one
+	if format, checksum := in.Byte(), in.Uint32(); checksum != c.checksum || format < headerFormat {
 		return r, nil, errNoHeader
-	case format > headerFormat:
-		return r, nil, &coterie.FormatError{What: "capture header", Got: format, Max: headerFormat}
+	}
+	if _, err := head.Format(headerFormat, "capture header"); err != nil {
+		return r, nil, err
 	}
 	r = record{Kind: kindReceive, Peer: from, ID: in.Uint64(), Vector: make([]uint64, len(c.cfg.Nodes))}
 	for i := range r.Vector {

@@ -8,7 +8,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/snapshot/termination"
-	"github.com/coterie-go/coterie/txn/internal/codec"
 )
 
 // The limits. A step that emits events beyond them is rejected. So is a step whose share cannot be divided any more:
@@ -79,7 +78,8 @@ func (m message) encode() []byte {
 }
 
 func decodeMessage(data []byte) (m message, err error) {
-	r, err := codec.Open(data, "choreo message", format)
+	r := wire.NewReader(data)
+	_, err = r.Format(format, "choreo message")
 	m.kind, m.share = kind(r.Int(int(kindUndone))), termination.Share(r.Uvarint())
 	m.origin = origin{r.String(), r.String(), r.String()}
 	m.from, m.to, m.path, m.name, m.data = r.String(), r.String(), r.String(), r.String(), r.Bytes()

@@ -13,7 +13,6 @@ import (
 
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/snapshot/termination"
-	"github.com/coterie-go/coterie/txn/internal/codec"
 	"github.com/coterie-go/coterie/txn/saga"
 )
 
@@ -55,7 +54,8 @@ func (l *local[T]) progress(o origin) (progress, error) {
 	if !found || err != nil {
 		return progress{}, cmp.Or(err, unknownSaga(o))
 	}
-	r, err := codec.Open(data, "choreo saga", format)
+	r := wire.NewReader(data)
+	_, err = r.Format(format, "choreo saga")
 	p := progress{r.String(), r.Uint64(), termination.Share(r.Uvarint()), termination.Share(r.Uvarint()), r.String(), r.String()}
 	return p, cmp.Or(err, r.Done())
 }

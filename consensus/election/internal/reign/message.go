@@ -57,19 +57,9 @@ func (c *Core) Encode(m Message) []byte {
 	return b
 }
 
-func checkFormat(r *wire.Reader, what string) error {
-	if got := r.Byte(); r.Err() == nil && got != format {
-		if got > format {
-			return &coterie.FormatError{What: what, Got: got, Max: format}
-		}
-		return fmt.Errorf("election: %s of format %d", what, got)
-	}
-	return nil
-}
-
 func (c *Core) decode(payload []byte) (Message, error) {
 	r := wire.NewReader(payload)
-	if err := checkFormat(&r, "election message"); err != nil {
+	if _, err := r.Format(format, "election message"); err != nil {
 		return Message{}, err
 	}
 	m := Message{Kind: Kind(r.Byte())}
@@ -104,7 +94,7 @@ func encodeRecord(epoch uint64) []byte { return wire.AppendUvarint([]byte{format
 
 func decodeRecord(record []byte) (uint64, error) {
 	r := wire.NewReader(record)
-	if err := checkFormat(&r, "election record"); err != nil {
+	if _, err := r.Format(format, "election record"); err != nil {
 		return 0, err
 	}
 	epoch := r.Uvarint()
