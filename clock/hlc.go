@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // logicalMask covers the bits of a packed timestamp that count events within one step of the wall clock.
@@ -57,18 +58,12 @@ func (c HLCConfig) withDefaults() HLCConfig {
 }
 
 func (c HLCConfig) validate() error {
-	var errs []error
-	if c.MaxOffset < 0 {
-		errs = append(errs, fmt.Errorf("field MaxOffset: %v is negative", c.MaxOffset))
-	}
+	v := valid.New("field ")
+	v.Refuse(c.MaxOffset < 0, "MaxOffset: %v is negative", c.MaxOffset)
 	// A window of a few steps of the wall clock would call Persist for nearly every timestamp.
-	if c.Window < time.Millisecond || c.Window > time.Hour {
-		errs = append(errs, fmt.Errorf("field Window: %v is not within 1ms and 1h", c.Window))
-	}
-	if c.Floor.Time > MaxTime {
-		errs = append(errs, fmt.Errorf("field Floor: %d: %w", c.Floor.Time, ErrOverflow))
-	}
-	if err := errors.Join(errs...); err != nil {
+	v.Refuse(c.Window < time.Millisecond || c.Window > time.Hour, "Window: %v is not within 1ms and 1h", c.Window)
+	v.Refuse(c.Floor.Time > MaxTime, "Floor: %d: %w", c.Floor.Time, ErrOverflow)
+	if err := v.Err(); err != nil {
 		return fmt.Errorf("clock: HLCConfig: %w", err)
 	}
 	return nil

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // The layout of an ID.
@@ -74,11 +76,11 @@ type IDs struct {
 
 // NewIDs returns a source of ids. The error names the wrong field.
 func NewIDs(cfg IDsConfig) (*IDs, error) {
-	if cfg.Clock == nil {
-		return nil, errors.New("clock: IDsConfig.Clock is required")
-	}
-	if cfg.Worker < 0 || cfg.Worker > MaxWorker {
-		return nil, fmt.Errorf("clock: IDsConfig.Worker is %d, not 0 to %d", cfg.Worker, MaxWorker)
+	v := valid.New("clock: IDsConfig.")
+	v.Refuse(cfg.Clock == nil, "Clock is required")
+	v.Refuse(cfg.Worker < 0 || cfg.Worker > MaxWorker, "Worker is %d, not 0 to %d", cfg.Worker, MaxWorker)
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	g := &IDs{cfg: cfg}
 	// The previous incarnation may have used the millisecond in which the clock starts.

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Anchor is AnchorHash (Mendelson et al., 2020). Its balance is as even as the hash, and any node may be removed. A
@@ -50,11 +52,10 @@ type anchorTables[N comparable] struct {
 // ErrDuplicate.
 func NewAnchor[N comparable](cfg Config[N], nodes ...N) (*Anchor[N], error) {
 	n, err := cfg.naming()
-	if err != nil {
+	v := valid.New("hashring: Config.", err)
+	v.Refuse(cfg.Capacity < 0 || cfg.Capacity > 1<<30, "Capacity %d is not within 0 and 2^30", cfg.Capacity)
+	if err := v.Err(); err != nil {
 		return nil, err
-	}
-	if cfg.Capacity < 0 || cfg.Capacity > 1<<30 {
-		return nil, fmt.Errorf("hashring: Config.Capacity %d is not within 0 and 2^30", cfg.Capacity)
 	}
 	a := &Anchor[N]{naming: n}
 	capacity := max(cfg.Capacity, len(nodes), 1)

@@ -1,6 +1,7 @@
 package hashring
 
 import (
+	"errors"
 	"fmt"
 	"iter"
 	"math/big"
@@ -34,11 +35,8 @@ type entries struct {
 // ErrCapacity.
 func NewMaglev[N comparable](cfg Config[N], nodes ...N) (*Maglev[N], error) {
 	n, err := cfg.naming()
-	if err != nil {
-		return nil, err
-	}
 	m := &Maglev[N]{}
-	if err := m.size(cfg.TableSize); err != nil {
+	if err := errors.Join(err, m.size(cfg.TableSize)); err != nil {
 		return nil, err
 	}
 	return m, m.init(n, nodes, m.fill)

@@ -2,6 +2,7 @@ package hashring
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"iter"
 	"math"
@@ -61,11 +62,8 @@ const rankBits = 24
 // ErrCapacity.
 func NewRing[N comparable](cfg Config[N], nodes ...N) (*Ring[N], error) {
 	n, err := cfg.naming()
-	if err != nil {
-		return nil, err
-	}
 	r := &Ring[N]{}
-	if err := r.size(cfg.VirtualNodes); err != nil {
+	if err := errors.Join(err, r.size(cfg.VirtualNodes)); err != nil {
 		return nil, err
 	}
 	return r, r.init(n, nodes, r.draw)

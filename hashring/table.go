@@ -1,12 +1,14 @@
 package hashring
 
 import (
-	"fmt"
+	"errors"
 	"iter"
 	"math"
 	"math/bits"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Table splits the hash space into a fixed number of partitions and stores the owner of each in a table. A lookup is
@@ -48,11 +50,8 @@ type slots struct {
 // NewTable returns a Table with the given nodes. The error names the wrong field of Config, or is ErrDuplicate.
 func NewTable[N comparable](cfg Config[N], nodes ...N) (*Table[N], error) {
 	n, err := cfg.naming()
-	if err != nil {
-		return nil, err
-	}
 	t := &Table[N]{}
-	if err := t.size(cfg.Partitions, cfg.Replicas); err != nil {
+	if err := errors.Join(err, t.size(cfg.Partitions, cfg.Replicas)); err != nil {
 		return nil, err
 	}
 	return t, t.init(n, nodes, t.fill)
@@ -76,11 +75,12 @@ func (t *Table[N]) size(partitions, replicas int) error {
 	if replicas == 0 {
 		replicas = defaultReplicas
 	}
-	if partitions < 1 || partitions > 1<<28 || bits.OnesCount(uint(partitions)) != 1 {
-		return fmt.Errorf("hashring: Config.Partitions %d is not a power of two up to 2^28", partitions)
-	}
-	if replicas < 1 || replicas > 16 {
-		return fmt.Errorf("hashring: Config.Replicas %d is not within 1 and 16", replicas)
+	v := valid.New("hashring: Config.")
+	v.Refuse(partitions < 1 || partitions > 1<<28 || bits.OnesCount(uint(partitions)) != 1,
+		"Partitions %d is not a power of two up to 2^28", partitions)
+	v.Refuse(replicas < 1 || replicas > 16, "Replicas %d is not within 1 and 16", replicas)
+	if err := v.Err(); err != nil {
+		return err
 	}
 	t.bits, t.replicas = uint(bits.TrailingZeros(uint(partitions))), replicas
 	return nil

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // SearchConfig describes the system that Search looks for.
@@ -85,13 +86,10 @@ func Search(ctx context.Context, cfg SearchConfig) (SearchResult, error) {
 }
 
 func (cfg SearchConfig) validate() error {
-	if len(cfg.Nodes) == 0 || len(cfg.Nodes) > MaxNodes {
-		return fmt.Errorf("quorum: SearchConfig.Nodes has %d nodes; from 1 to %d", len(cfg.Nodes), MaxNodes)
-	}
-	if cfg.Resilience < 0 || cfg.Depth < 0 {
-		return fmt.Errorf("quorum: SearchConfig has Resilience %d and Depth %d; neither may be negative", cfg.Resilience, cfg.Depth)
-	}
-	if err := distinct("SearchConfig.Nodes", cfg.Nodes); err != nil {
+	v := valid.New("quorum: SearchConfig", distinct("SearchConfig.Nodes", cfg.Nodes))
+	v.Refuse(len(cfg.Nodes) == 0 || len(cfg.Nodes) > MaxNodes, ".Nodes has %d nodes; from 1 to %d", len(cfg.Nodes), MaxNodes)
+	v.Refuse(cfg.Resilience < 0 || cfg.Depth < 0, " has Resilience %d and Depth %d; neither may be negative", cfg.Resilience, cfg.Depth)
+	if err := v.Err(); err != nil {
 		return err
 	}
 	all, err := FromReads(Threshold(1, cfg.Nodes...))

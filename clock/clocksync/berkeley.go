@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // BerkeleyConfig configures a Berkeley core.
@@ -65,21 +66,16 @@ func NewBerkeley(cfg BerkeleyConfig) (*Berkeley, error) {
 	def(&cfg.Timeout, min(time.Second, cfg.Interval))
 	def(&cfg.MaxDelay, 100*time.Millisecond)
 	def(&cfg.MaxSkew, 500*time.Millisecond)
-	var errs []error
-	require := func(ok bool, what string) {
-		if !ok {
-			errs = append(errs, errors.New("field "+what))
-		}
-	}
-	require(cfg.ID != "", "ID is required")
-	require(cfg.Master != "", "Master is required")
-	require(cfg.Clock != nil, "Clock is required")
-	require(cfg.Seed != 0, "Seed is required")
-	require(cfg.Interval > 0, "Interval must be positive")
-	require(cfg.Timeout > 0 && cfg.Timeout <= cfg.Interval, "Timeout must be positive and at most Interval")
-	require(cfg.MaxDelay > 0, "MaxDelay must be positive")
-	require(cfg.MaxSkew > 0, "MaxSkew must be positive")
-	if err := errors.Join(errs...); err != nil {
+	v := valid.New("field ")
+	v.Require(cfg.ID != "", "ID is required")
+	v.Require(cfg.Master != "", "Master is required")
+	v.Require(cfg.Clock != nil, "Clock is required")
+	v.Require(cfg.Seed != 0, "Seed is required")
+	v.Require(cfg.Interval > 0, "Interval must be positive")
+	v.Require(cfg.Timeout > 0 && cfg.Timeout <= cfg.Interval, "Timeout must be positive and at most Interval")
+	v.Require(cfg.MaxDelay > 0, "MaxDelay must be positive")
+	v.Require(cfg.MaxSkew > 0, "MaxSkew must be positive")
+	if err := v.Err(); err != nil {
 		return nil, fmt.Errorf("clocksync: BerkeleyConfig: %w", err)
 	}
 	members := slices.DeleteFunc(slices.Clone(cfg.Members), func(id coterie.NodeID) bool { return id == cfg.ID })

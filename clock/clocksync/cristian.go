@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -103,17 +104,13 @@ func NewCristian(cfg CristianConfig) (*Cristian, error) {
 	if cfg.MaxDelay == 0 {
 		cfg.MaxDelay = time.Second
 	}
-	var errs []error
-	if cfg.Clock == nil {
-		errs = append(errs, errors.New("field Clock is required"))
-	}
-	if cfg.Seed == 0 {
-		errs = append(errs, errors.New("field Seed is required"))
-	}
+	v := valid.New("field ")
+	v.Refuse(cfg.Clock == nil, "Clock is required")
+	v.Refuse(cfg.Seed == 0, "Seed is required")
 	if cfg.Interval < 0 || cfg.MaxDelay < 0 || cfg.MinDelay < 0 {
-		errs = append(errs, errors.New("fields Interval, MaxDelay and MinDelay must not be negative"))
+		v.Add(errors.New("fields Interval, MaxDelay and MinDelay must not be negative"))
 	}
-	if err := errors.Join(errs...); err != nil {
+	if err := v.Err(); err != nil {
 		return nil, fmt.Errorf("clocksync: CristianConfig: %w", err)
 	}
 	return &Cristian{cfg: cfg, round: mix(cfg.Seed)}, nil

@@ -32,12 +32,12 @@
 package agreement
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -76,18 +76,11 @@ func (m members) find(id coterie.NodeID) (int, error) {
 
 // validate checks a group that needs more than factor times faulty nodes.
 func (m members) validate(self coterie.NodeID, faulty, factor int) error {
-	return errors.Join(
-		need(len(m) <= signed.MaxReplicas, "Nodes has %d nodes, over %d", len(m), signed.MaxReplicas),
-		need(len(slices.Compact(slices.Clone(m))) == len(m), "Nodes names a node twice"),
-		need(slices.Contains(m, self), "ID %q is not among the Nodes", self),
-		need(faulty >= 0 && faulty <= (len(m)-1)/factor, "Faulty is %d, but %d nodes tolerate 0 to %d", faulty, len(m), (len(m)-1)/factor),
-	)
-}
-
-// need returns an error about a field of a Config, unless the condition holds.
-func need(ok bool, text string, args ...any) error {
-	if ok {
-		return nil
-	}
-	return fmt.Errorf("agreement: Config."+text, args...)
+	v := valid.New("agreement: Config.")
+	v.Require(len(m) <= signed.MaxReplicas, "Nodes has %d nodes, over %d", len(m), signed.MaxReplicas)
+	v.Require(len(slices.Compact(slices.Clone(m))) == len(m), "Nodes names a node twice")
+	v.Require(slices.Contains(m, self), "ID %q is not among the Nodes", self)
+	v.Require(faulty >= 0 && faulty <= (len(m)-1)/factor,
+		"Faulty is %d, but %d nodes tolerate 0 to %d", faulty, len(m), (len(m)-1)/factor)
+	return v.Err()
 }

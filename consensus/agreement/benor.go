@@ -2,7 +2,6 @@ package agreement
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -83,7 +83,9 @@ func NewBenOr(cfg BenOrConfig) (*BenOr, error) {
 		factor = 5
 	}
 	cfg.Retry = cmp.Or(cfg.Retry, 100*time.Millisecond)
-	if err := errors.Join(nodes.validate(cfg.ID, cfg.Faulty, factor), need(cfg.Retry > 0, "Retry is negative")); err != nil {
+	v := valid.New("agreement: Config.", nodes.validate(cfg.ID, cfg.Faulty, factor))
+	v.Require(cfg.Retry > 0, "Retry is negative")
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	return &BenOr{cfg: cfg, nodes: nodes, votes: map[int]map[int]byte{}}, nil

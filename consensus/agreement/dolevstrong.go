@@ -3,11 +3,11 @@ package agreement
 import (
 	"bytes"
 	"crypto/ed25519"
-	"errors"
 	"fmt"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // DolevStrong is one node of Dolev and Strong's signed broadcast. In round r it takes a value only with at least r different
@@ -26,14 +26,14 @@ func NewDolevStrong(cfg Config) (*DolevStrong, error) {
 	c, voters := new(DolevStrong), map[coterie.NodeID]string{}
 	var err error
 	c.rounds, err = newRounds(cfg, 1, c)
-	bad := func(text string, args ...any) { err = errors.Join(err, need(false, text, args...)) }
+	v := valid.New("agreement: Config.", err)
 	for _, id := range cfg.Nodes {
 		if voters[id] = ""; len(cfg.Keys[id]) != ed25519.PublicKeySize {
-			bad("Keys has no public key for %q", id)
+			v.Fail("Keys has no public key for %q", id)
 		}
 	}
-	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, bad)
-	if err != nil {
+	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	c.signatureBytes = ed25519.SignatureSize

@@ -1,8 +1,9 @@
 package agreement
 
 import (
-	"errors"
 	"slices"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // OM is one general of the oral messages algorithm OM(m). Each lieutenant tells the others each value that it has heard, for m
@@ -19,11 +20,11 @@ func NewOM(cfg Config) (*OM, error) {
 	c := &OM{heard: map[string][]byte{}}
 	var err error
 	c.rounds, err = newRounds(cfg, 3, c)
-	if err := errors.Join(err,
-		need(cfg.Faulty <= maxFaulty, "Faulty %d is over %d: the messages of OM grow exponentially; use DolevStrong",
-			cfg.Faulty, maxFaulty),
-		need(len(cfg.Nodes) <= maxNodes, "Nodes has %d nodes, over %d for OM", len(cfg.Nodes), maxNodes),
-	); err != nil {
+	v := valid.New("agreement: Config.", err)
+	v.Require(cfg.Faulty <= maxFaulty, "Faulty %d is over %d: the messages of OM grow exponentially; use DolevStrong",
+		cfg.Faulty, maxFaulty)
+	v.Require(len(cfg.Nodes) <= maxNodes, "Nodes has %d nodes, over %d for OM", len(cfg.Nodes), maxNodes)
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	return c, nil

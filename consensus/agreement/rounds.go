@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/ed25519"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -73,13 +73,12 @@ func newRounds(cfg Config, factor int, p synchronous) (rounds, error) {
 	cfg.Round, cfg.Value, cfg.Default = cmp.Or(cfg.Round, time.Second), bytes.Clone(cfg.Value), bytes.Clone(cfg.Default)
 	c := rounds{cfg: cfg, nodes: nodes, protocol: p}
 	c.me, c.sender = byte(slices.Index(nodes, cfg.ID)), byte(slices.Index(nodes, cfg.Sender))
-	return c, errors.Join(
-		nodes.validate(cfg.ID, cfg.Faulty, factor),
-		need(slices.Contains(nodes, cfg.Sender), "Sender %q is not among the Nodes", cfg.Sender),
-		need(len(cfg.Value) <= MaxValueBytes, "Value is %w: %d bytes, over %d", coterie.ErrTooLarge, len(cfg.Value), MaxValueBytes),
-		need(!cfg.Start.IsZero(), "Start is required"),
-		need(cfg.Round >= time.Millisecond && cfg.Round <= time.Hour, "Round %v is not within 1ms and 1h", cfg.Round),
-	)
+	v := valid.New("agreement: Config.", nodes.validate(cfg.ID, cfg.Faulty, factor))
+	v.Require(slices.Contains(nodes, cfg.Sender), "Sender %q is not among the Nodes", cfg.Sender)
+	v.Require(len(cfg.Value) <= MaxValueBytes, "Value is %w: %d bytes, over %d", coterie.ErrTooLarge, len(cfg.Value), MaxValueBytes)
+	v.Require(!cfg.Start.IsZero(), "Start is required")
+	v.Require(cfg.Round >= time.Millisecond && cfg.Round <= time.Hour, "Round %v is not within 1ms and 1h", cfg.Round)
+	return c, v.Err()
 }
 
 func (c *rounds) decode(data []byte) (m relayed, err error) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -81,17 +82,13 @@ func NewCore(cfg Config) (*Core, error) {
 	if cfg.Rule != nil {
 		c.sealer, err = cfg.Rule.prepare(&c.cfg)
 	}
-	need := func(ok bool, fault string) {
-		if !ok {
-			err = errors.Join(err, errors.New("blockchain: Config."+fault))
-		}
-	}
-	need(cfg.ID != "" && len(cfg.ID) <= maxNameBytes, "ID must have 1 to 255 bytes")
-	need(!cfg.Genesis.IsZero(), "Genesis is required")
-	need(cfg.Interval >= time.Millisecond && cfg.Interval <= time.Hour, "Interval must be within 1ms and 1h")
-	need(cfg.HashRate >= 0 && cfg.HashRate <= 1<<20, "HashRate must be within 0 and 2^20")
-	need(cfg.MaxForkBytes > 0, "MaxForkBytes is negative")
-	if err != nil {
+	v := valid.New("blockchain: Config.", err)
+	v.Require(cfg.ID != "" && len(cfg.ID) <= maxNameBytes, "ID must have 1 to 255 bytes")
+	v.Require(!cfg.Genesis.IsZero(), "Genesis is required")
+	v.Require(cfg.Interval >= time.Millisecond && cfg.Interval <= time.Hour, "Interval must be within 1ms and 1h")
+	v.Require(cfg.HashRate >= 0 && cfg.HashRate <= 1<<20, "HashRate must be within 0 and 2^20")
+	v.Require(cfg.MaxForkBytes > 0, "MaxForkBytes is negative")
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	settings := fmt.Appendf(nil, "%x %d %d %x", cfg.Chain, cfg.Genesis.UnixNano(), cfg.Interval, c.sealer.identity())

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -112,20 +113,15 @@ type signer struct {
 }
 
 func newSigner(cfg *Config, rule []byte, producers []coterie.NodeID, producer func(uint64) coterie.NodeID) (sealer, error) {
-	var err error
-	bad := func(text string, args ...any) {
-		err = errors.Join(err, fmt.Errorf("blockchain: Config."+text, args...))
-	}
+	v := valid.New("blockchain: Config.")
 	for _, id := range producers {
-		if len(cfg.Keys[id]) != ed25519.PublicKeySize {
-			bad("Keys has no public key for %q", id)
-		}
+		v.Refuse(len(cfg.Keys[id]) != ed25519.PublicKeySize, "Keys has no public key for %q", id)
 		if id == cfg.ID {
-			signed.ValidateKey(id, cfg.Key, cfg.Keys, bad)
+			signed.ValidateKey(id, cfg.Key, cfg.Keys, v.Fail)
 		}
 		rule = append(wire.AppendString(rule, id), cfg.Keys[id]...)
 	}
-	return &signer{cfg, rule, producer}, err
+	return &signer{cfg, rule, producer}, v.Err()
 }
 
 func (s *signer) identity() string { return string(s.rule) }

@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -45,11 +46,11 @@ type Client struct {
 
 // NewClient makes a client. It asks nothing yet. The error names the field of the config.
 func NewClient(cfg ClientConfig) (*Client, error) {
-	if cfg.Replica == nil {
-		return nil, errors.New("kv: ClientConfig.Replica is required")
-	}
-	if cfg.LeaderTimeout < 0 {
-		return nil, errors.New("kv: ClientConfig.LeaderTimeout is negative")
+	v := valid.New("kv: ClientConfig.")
+	v.Refuse(cfg.Replica == nil, "Replica is required")
+	v.Refuse(cfg.LeaderTimeout < 0, "LeaderTimeout is negative")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	c := &Client{replica: cfg.Replica, leaderTimeout: cfg.LeaderTimeout, opening: make(chan struct{}, 1)}
 	c.sessions, _ = cfg.Replica.(consensus.Replica)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/deadline"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // LeaseConfig is how a Lease is kept alive.
@@ -29,13 +30,10 @@ func (cfg *LeaseConfig) prepare() error {
 	if cfg.Drift == 0 {
 		cfg.Drift = cfg.TTL / 5
 	}
-	switch {
-	case cfg.TTL < 0 || cfg.TTL > MaxTTL:
-		return fmt.Errorf("kv: LeaseConfig.TTL %v is not from 0 to %v", cfg.TTL, MaxTTL)
-	case cfg.Drift < 0 || cfg.Drift >= cfg.TTL:
-		return fmt.Errorf("kv: LeaseConfig.Drift %v is not from 0 to below the TTL, %v", cfg.Drift, cfg.TTL)
-	}
-	return nil
+	v := valid.New("kv: LeaseConfig.")
+	v.Refuse(cfg.TTL < 0 || cfg.TTL > MaxTTL, "TTL %v is not from 0 to %v", cfg.TTL, MaxTTL)
+	v.Refuse(cfg.TTL > 0 && (cfg.Drift < 0 || cfg.Drift >= cfg.TTL), "Drift %v is not from 0 to below the TTL, %v", cfg.Drift, cfg.TTL)
+	return v.Err()
 }
 
 // Lease is a lease of the store that is renewed until Close, three times as often as is needed. It counts as lost when the

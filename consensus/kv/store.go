@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -100,12 +101,12 @@ type state struct {
 
 // New makes an empty Store. The error names the field of the Config.
 func New(cfg Config) (*Store, error) {
-	for name, v := range map[string]int64{
-		"MaxBytes": cfg.MaxBytes, "HistorySize": int64(cfg.HistorySize), "HistoryBytes": cfg.HistoryBytes,
-	} {
-		if v < 0 {
-			return nil, fmt.Errorf("kv: Config.%s %d is negative", name, v)
-		}
+	v := valid.New("kv: Config.")
+	v.Refuse(cfg.MaxBytes < 0, "MaxBytes %d is negative", cfg.MaxBytes)
+	v.Refuse(cfg.HistorySize < 0, "HistorySize %d is negative", cfg.HistorySize)
+	v.Refuse(cfg.HistoryBytes < 0, "HistoryBytes %d is negative", cfg.HistoryBytes)
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	s := &Store{cfg: cfg.withDefaults(), priorities: newPriorities(), bulk: bulkKeys}
 	s.state = emptyState()

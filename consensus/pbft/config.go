@@ -2,7 +2,6 @@ package pbft
 
 import (
 	"crypto/ed25519"
-	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -116,18 +116,14 @@ func (cfg Config) withDefaults() Config {
 
 // validate joins all faults of a Config with its defaults.
 func (cfg Config) validate() error {
-	errs := []error{cfg.validateGroup()}
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf("pbft: Config."+format, args...)) }
+	v := valid.New("pbft: Config.", cfg.validateGroup())
 	if _, ok := cfg.Voters[cfg.ID]; !ok || cfg.ID == "" {
-		bad("Voters does not name the replica itself, %q", cfg.ID)
+		v.Fail("Voters does not name the replica itself, %q", cfg.ID)
 	}
-	if cfg.Seed == 0 {
-		bad("Seed is 0")
-	}
-	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, bad)
-	if cfg.StatusInterval <= 0 || cfg.ViewTimeout < cfg.StatusInterval {
-		bad("ViewTimeout %v is less than StatusInterval %v", cfg.ViewTimeout, cfg.StatusInterval)
-	}
+	v.Refuse(cfg.Seed == 0, "Seed is 0")
+	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
+	v.Refuse(cfg.StatusInterval <= 0 || cfg.ViewTimeout < cfg.StatusInterval,
+		"ViewTimeout %v is less than StatusInterval %v", cfg.ViewTimeout, cfg.StatusInterval)
 	for _, f := range []struct {
 		name  string
 		value int
@@ -135,28 +131,20 @@ func (cfg Config) validate() error {
 		{"SnapshotBytes", cfg.SnapshotBytes}, {"MaxInflight", cfg.MaxInflight}, {"MaxPendingBytes", cfg.MaxPendingBytes},
 		{"MaxUnapplied", cfg.MaxUnapplied}, {"SnapshotChunkBytes", cfg.SnapshotChunkBytes},
 	} {
-		if f.value < 0 {
-			bad("%s %d is negative", f.name, f.value)
-		}
+		v.Refuse(f.value < 0, "%s %d is negative", f.name, f.value)
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }
 
 // validateGroup checks the settings that all replicas share.
 func (cfg Config) validateGroup() error {
-	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf("pbft: Config."+format, args...)) }
-	signed.ValidateVoters(cfg.Voters, cfg.Keys, bad)
-	if cfg.CheckpointInterval < 1 || cfg.CheckpointInterval > 1<<16 {
-		bad("CheckpointInterval %d is not within 1 and 65,536", cfg.CheckpointInterval)
-	}
-	if cfg.MaxCommandBytes < 0 {
-		bad("MaxCommandBytes %d is negative", cfg.MaxCommandBytes)
-	}
-	if cfg.MaxBatchBytes < 0 {
-		bad("MaxBatchBytes %d is negative", cfg.MaxBatchBytes)
-	}
-	return errors.Join(errs...)
+	v := valid.New("pbft: Config.")
+	signed.ValidateVoters(cfg.Voters, cfg.Keys, v.Fail)
+	v.Refuse(cfg.CheckpointInterval < 1 || cfg.CheckpointInterval > 1<<16,
+		"CheckpointInterval %d is not within 1 and 65,536", cfg.CheckpointInterval)
+	v.Refuse(cfg.MaxCommandBytes < 0, "MaxCommandBytes %d is negative", cfg.MaxCommandBytes)
+	v.Refuse(cfg.MaxBatchBytes < 0, "MaxBatchBytes %d is negative", cfg.MaxBatchBytes)
+	return v.Err()
 }
 
 // maxReplicas bounds what a message may name.

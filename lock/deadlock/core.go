@@ -68,13 +68,13 @@
 package deadlock
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -120,23 +120,18 @@ func (cfg Config) withDefaults() Config {
 }
 
 func (cfg Config) validate() error {
-	var errs []error
-	fault := func(bad bool, text string) {
-		if bad {
-			errs = append(errs, errors.New("deadlock: Config."+text))
-		}
-	}
-	fault(cfg.ID == "", "ID is empty")
-	fault(!slices.Contains(cfg.Peers, cfg.ID), "Peers does not contain ID")
-	fault(slices.Contains(cfg.Peers, ""), "Peers contains an empty id")
+	v := valid.New("deadlock: Config.")
+	v.Refuse(cfg.ID == "", "ID is empty")
+	v.Require(slices.Contains(cfg.Peers, cfg.ID), "Peers does not contain ID")
+	v.Refuse(slices.Contains(cfg.Peers, ""), "Peers contains an empty id")
 	sorted := slices.Sorted(slices.Values(cfg.Peers))
-	fault(len(slices.Compact(sorted)) < len(cfg.Peers), "Peers contains an id twice")
-	fault(cfg.Delay < 0, "Delay is negative")
-	fault(cfg.Resend < 0, "Resend is negative")
-	fault(cfg.MaxWaits < 0, "MaxWaits is negative")
-	fault(cfg.MaxGrants < 0, "MaxGrants is negative")
-	fault(cfg.MaxCycle < 0, "MaxCycle is negative")
-	return errors.Join(errs...)
+	v.Refuse(len(slices.Compact(sorted)) < len(cfg.Peers), "Peers contains an id twice")
+	v.Refuse(cfg.Delay < 0, "Delay is negative")
+	v.Refuse(cfg.Resend < 0, "Resend is negative")
+	v.Refuse(cfg.MaxWaits < 0, "MaxWaits is negative")
+	v.Refuse(cfg.MaxGrants < 0, "MaxGrants is negative")
+	v.Refuse(cfg.MaxCycle < 0, "MaxCycle is negative")
+	return v.Err()
 }
 
 // Deadlock is the event of a Core: the processes of the cycle wait for each other. Every process on a cycle may find

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -56,20 +57,12 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Prefix == "" {
 		cfg.Prefix = "lock/"
 	}
-	var errs []error
-	if cfg.Replica == nil {
-		errs = append(errs, errors.New("leased: Config.Replica is required"))
-	}
-	if cfg.TTL < 0 || cfg.TTL > kv.MaxTTL {
-		errs = append(errs, fmt.Errorf("leased: Config.TTL %v is not from 0 to %v", cfg.TTL, kv.MaxTTL))
-	}
-	if cfg.Drift < 0 || cfg.TTL > 0 && cfg.Drift >= cfg.TTL {
-		errs = append(errs, fmt.Errorf("leased: Config.Drift %v is not from 0 to below the TTL, %v", cfg.Drift, cfg.TTL))
-	}
-	if len(cfg.Prefix) > kv.MaxKeyBytes/4 {
-		errs = append(errs, fmt.Errorf("leased: Config.Prefix of %d bytes", len(cfg.Prefix)))
-	}
-	if err := errors.Join(errs...); err != nil {
+	v := valid.New("leased: Config.")
+	v.Refuse(cfg.Replica == nil, "Replica is required")
+	v.Refuse(cfg.TTL < 0 || cfg.TTL > kv.MaxTTL, "TTL %v is not from 0 to %v", cfg.TTL, kv.MaxTTL)
+	v.Refuse(cfg.Drift < 0 || cfg.TTL > 0 && cfg.Drift >= cfg.TTL, "Drift %v is not from 0 to below the TTL, %v", cfg.Drift, cfg.TTL)
+	v.Refuse(len(cfg.Prefix) > kv.MaxKeyBytes/4, "Prefix of %d bytes", len(cfg.Prefix))
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	store, err := kv.NewClient(kv.ClientConfig{Replica: cfg.Replica})

@@ -53,10 +53,7 @@ type Node struct {
 // Start runs a node. The error names the wrong field of Config, or comes from the Journal.
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
-	if err != nil {
-		return nil, err
-	}
-	n, err := peer.Open("maekawa", core, cfg.common())
+	n, err := peer.Open("maekawa", core, cfg.common(), err)
 	if err != nil {
 		return nil, err
 	}

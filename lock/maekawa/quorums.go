@@ -1,11 +1,11 @@
 package maekawa
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // planes are difference sets of the finite projective planes, by number of points. Each difference of two elements
@@ -65,20 +65,17 @@ func (cfg Config) checkQuorums() error {
 	if len(cfg.Quorums) != len(cfg.Peers) {
 		return fmt.Errorf("maekawa: Config.Quorums has %d quorums of %d peers", len(cfg.Quorums), len(cfg.Peers))
 	}
-	var errs []error
+	v := valid.New("maekawa: Config.")
 	for i, a := range cfg.Peers {
 		members := make(map[coterie.NodeID]bool)
 		for _, id := range cfg.Quorums[a] {
-			if members[id] || !slices.Contains(cfg.Peers, id) {
-				errs = append(errs, fmt.Errorf("maekawa: Config.Quorums of %s names %q twice, or it is no peer", a, id))
-			}
+			v.Refuse(members[id] || !slices.Contains(cfg.Peers, id), "Quorums of %s names %q twice, or it is no peer", a, id)
 			members[id] = true
 		}
 		for _, b := range cfg.Peers[:i+1] {
-			if !slices.ContainsFunc(cfg.Quorums[b], func(id coterie.NodeID) bool { return members[id] }) {
-				errs = append(errs, fmt.Errorf("maekawa: Config.Quorums of %s and %s share no node", b, a))
-			}
+			v.Require(slices.ContainsFunc(cfg.Quorums[b], func(id coterie.NodeID) bool { return members[id] }),
+				"Quorums of %s and %s share no node", b, a)
 		}
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }

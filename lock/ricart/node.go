@@ -44,10 +44,7 @@ type Node struct {
 // of another package.
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
-	if err != nil {
-		return nil, err
-	}
-	n, err := peer.Open("ricart", core, cfg.common())
+	n, err := peer.Open("ricart", core, cfg.common(), err)
 	if err != nil {
 		return nil, err
 	}

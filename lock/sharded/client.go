@@ -34,6 +34,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/hashring"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -69,17 +70,11 @@ type Client struct {
 // Open registers a Client in the store. ctx bounds only this call.
 // The error names the wrong field of cfg, or comes from the store.
 func Open(ctx context.Context, cfg Config) (*Client, error) {
-	var errs []error
-	if cfg.Store == nil {
-		errs = append(errs, errors.New("sharded: Config.Store is required"))
-	}
-	if cfg.Locker == nil {
-		errs = append(errs, errors.New("sharded: Config.Locker is required"))
-	}
-	if cfg.TTL != 0 && cfg.TTL < time.Millisecond {
-		errs = append(errs, fmt.Errorf("sharded: Config.TTL %v is below 1ms", cfg.TTL))
-	}
-	if err := errors.Join(errs...); err != nil {
+	v := valid.New("sharded: Config.")
+	v.Refuse(cfg.Store == nil, "Store is required")
+	v.Refuse(cfg.Locker == nil, "Locker is required")
+	v.Refuse(cfg.TTL != 0 && cfg.TTL < time.Millisecond, "TTL %v is below 1ms", cfg.TTL)
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	cfg.TTL, cfg.Prefix = cmp.Or(cfg.TTL, 10*time.Second), cmp.Or(cfg.Prefix, "sharded/")

@@ -1,11 +1,11 @@
 package suzuki
 
 import (
-	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/internal/peer"
 )
@@ -35,17 +35,14 @@ func (cfg Config) common() peer.Config {
 // prepare checks the fields and fills in the defaults.
 func (cfg Config) prepare() (Config, error) {
 	common, err := cfg.common().Prepare("suzuki")
-	if err != nil {
-		return cfg, err
-	}
 	cfg.Peers, cfg.Resend, cfg.MaxNames = common.Peers, common.Resend, common.MaxNames
 	if cfg.Lost == 0 {
 		cfg.Lost = max(10*time.Second, 20*cfg.Resend)
 	}
-	if cfg.Lost > 0 && cfg.Lost < 2*backoff*cfg.Resend {
-		return cfg, fmt.Errorf("suzuki: Config.Lost %v is less than %d times Config.Resend %v", cfg.Lost, 2*backoff, cfg.Resend)
-	}
-	return cfg, nil
+	v := valid.New("suzuki: Config.", err)
+	v.Refuse(cfg.Lost > 0 && cfg.Lost < 2*backoff*cfg.Resend,
+		"Lost %v is less than %d times Config.Resend %v", cfg.Lost, 2*backoff, cfg.Resend)
+	return cfg, v.Err()
 }
 
 // Node is a running Core: a lock.Locker of exclusive locks. Its methods are safe for concurrent use.
@@ -58,10 +55,7 @@ var _ lock.Locker = (*Node)(nil)
 // Start runs a node. The error names the wrong field of Config, or says why the journal cannot be used.
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
-	if err != nil {
-		return nil, err
-	}
-	n, err := peer.Open("suzuki", core, cfg.common())
+	n, err := peer.Open("suzuki", core, cfg.common(), err)
 	if err != nil {
 		return nil, err
 	}

@@ -20,10 +20,7 @@ var _ lock.Locker = (*Node)(nil)
 // Start runs a peer. The error names the wrong field of Config, or comes from the journal.
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
-	if err != nil {
-		return nil, err
-	}
-	n, err := peer.Open("tokenring", core, peer.Config(cfg))
+	n, err := peer.Open("tokenring", core, peer.Config(cfg), err)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/membership"
 )
@@ -51,25 +52,16 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	switch {
-	case c.ID == "":
-		return errors.New("heartbeat: Config.ID is required")
-	case len(c.Members) == 0:
-		return errors.New("heartbeat: Config.Members is required")
-	case len(c.Members) > maxMembers:
-		return fmt.Errorf("heartbeat: Config.Members has %d, at most %d", len(c.Members), maxMembers)
-	case !slices.Contains(c.Members, c.ID):
-		return fmt.Errorf("heartbeat: Config.Members does not have Config.ID %q", c.ID)
-	case len(slices.Compact(slices.Clone(c.Members))) < len(c.Members):
-		return errors.New("heartbeat: Config.Members has one twice")
-	case c.Seed == 0:
-		return errors.New("heartbeat: Config.Seed is required: another one for each start")
-	case c.Interval < 0 || c.Timeout < 0:
-		return errors.New("heartbeat: Config.Interval or Config.Timeout is negative")
-	case c.New() == nil:
-		return errors.New("heartbeat: Config.New makes no estimator")
-	}
-	return nil
+	v := valid.New("heartbeat: Config.")
+	v.Refuse(c.ID == "", "ID is required")
+	v.Refuse(len(c.Members) == 0, "Members is required")
+	v.Refuse(len(c.Members) > maxMembers, "Members has %d, at most %d", len(c.Members), maxMembers)
+	v.Require(slices.Contains(c.Members, c.ID), "Members does not have Config.ID %q", c.ID)
+	v.Refuse(len(slices.Compact(slices.Clone(c.Members))) < len(c.Members), "Members has one twice")
+	v.Refuse(c.Seed == 0, "Seed is required: another one for each start")
+	v.Refuse(c.Interval < 0 || c.Timeout < 0, "Interval or Config.Timeout is negative")
+	v.Refuse(c.New() == nil, "New makes no estimator")
+	return v.Err()
 }
 
 // fixed is the default estimator.

@@ -1,14 +1,13 @@
 package heartbeat
 
 import (
-	"errors"
-	"fmt"
 	"iter"
 	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -55,14 +54,12 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Seed = rand.Uint64() | 1
 	}
 	core, err := NewCore(cfg)
-	if err != nil {
-		return nil, err
+	v := valid.New("heartbeat: Config.", err)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
 	}
-	switch {
-	case cfg.Transport == nil:
-		return nil, errors.New("heartbeat: Config.Transport is required")
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("heartbeat: Config.ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	n := &Node{core: &guarded{core: core}}
 	n.host, err = host.Start(n.core, host.Config{Transport: cfg.Transport, Handle: n.handle})

@@ -2,13 +2,12 @@ package phi
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // MonitorConfig configures a Monitor. Its zero value has an Accrual with its defaults for each peer.
@@ -42,8 +41,11 @@ var _ coterie.Detector = (*Monitor[coterie.NodeID])(nil)
 // NewMonitor makes a Monitor that knows no peer. The error names the field of MonitorConfig that is wrong.
 func NewMonitor[K cmp.Ordered](cfg MonitorConfig) (*Monitor[K], error) {
 	cfg.Dead = cmp.Or(cfg.Dead, 2)
-	if !(cfg.Dead >= 1) { // refuses NaN too
-		return nil, fmt.Errorf("phi: MonitorConfig.Dead is %v, not 1 or more", cfg.Dead)
+	v := valid.New("phi: MonitorConfig.")
+	v.Require(cfg.Dead >= 1, "Dead is %v, not 1 or more", cfg.Dead) // refuses NaN too
+	v.Require(cfg.New == nil || cfg.New() != nil, "New makes no detector")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	if cfg.New == nil {
 		cfg.New = func() Estimator {
@@ -53,8 +55,6 @@ func NewMonitor[K cmp.Ordered](cfg MonitorConfig) (*Monitor[K], error) {
 			}
 			return a
 		}
-	} else if cfg.New() == nil {
-		return nil, errors.New("phi: MonitorConfig.New makes no detector")
 	}
 	return &Monitor[K]{cfg: cfg, peers: make(map[K]*watched)}, nil
 }

@@ -2,12 +2,11 @@ package phi
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 )
 
@@ -49,19 +48,13 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	switch {
-	case c.Model > Exponential:
-		return fmt.Errorf("phi: Config.Model is %d, not Normal or Exponential", c.Model)
-	case !(c.Threshold > 0 && c.Threshold <= 1000): // refuses NaN too
-		return fmt.Errorf("phi: Config.Threshold is %v, not above 0 and up to 1000", c.Threshold)
-	case c.Window < 2 || c.Window > 1<<20:
-		return fmt.Errorf("phi: Config.Window is %d, not 2 to %d", c.Window, 1<<20)
-	case c.MinStdDev < 0:
-		return errors.New("phi: Config.MinStdDev is negative")
-	case c.First < 0:
-		return errors.New("phi: Config.First is negative")
-	}
-	return nil
+	v := valid.New("phi: Config.")
+	v.Refuse(c.Model > Exponential, "Model is %d, not Normal or Exponential", c.Model)
+	v.Require(c.Threshold > 0 && c.Threshold <= 1000, "Threshold is %v, not above 0 and up to 1000", c.Threshold) // refuses NaN too
+	v.Refuse(c.Window < 2 || c.Window > 1<<20, "Window is %d, not 2 to %d", c.Window, 1<<20)
+	v.Refuse(c.MinStdDev < 0, "MinStdDev is negative")
+	v.Refuse(c.First < 0, "First is negative")
+	return v.Err()
 }
 
 // Accrual is the phi-accrual failure detector of one peer. Make it by New. It is not safe for concurrent use.

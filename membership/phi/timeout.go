@@ -2,9 +2,10 @@ package phi
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Fixed suspects a peer that has been silent for a fixed time. Make it by NewFixed. It is not safe for concurrent use.
@@ -73,13 +74,12 @@ var _ Estimator = (*Chen)(nil)
 func NewChen(cfg ChenConfig) (*Chen, error) {
 	cfg.Margin = cmp.Or(cfg.Margin, cfg.Interval)
 	cfg.Window = cmp.Or(cfg.Window, 100)
-	switch {
-	case cfg.Interval <= 0:
-		return nil, errors.New("phi: ChenConfig.Interval is required")
-	case cfg.Margin < 0:
-		return nil, errors.New("phi: ChenConfig.Margin is negative")
-	case cfg.Window < 1 || cfg.Window > 1<<20:
-		return nil, fmt.Errorf("phi: ChenConfig.Window is %d, not 1 to %d", cfg.Window, 1<<20)
+	v := valid.New("phi: ChenConfig.")
+	v.Refuse(cfg.Interval <= 0, "Interval is required")
+	v.Refuse(cfg.Margin < 0, "Margin is negative")
+	v.Refuse(cfg.Window < 1 || cfg.Window > 1<<20, "Window is %d, not 1 to %d", cfg.Window, 1<<20)
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	return &Chen{cfg: cfg, window: newWindow(cfg.Window)}, nil
 }

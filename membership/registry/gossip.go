@@ -2,13 +2,13 @@ package registry
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"math/rand/v2"
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 )
 
@@ -44,11 +44,10 @@ type Gossip struct {
 
 // New returns a registry over a group. Close it before the group.
 func New(cfg Config) (*Gossip, error) {
-	if cfg.Group == nil {
-		return nil, errors.New("registry: Config.Group is required")
-	}
 	registrar, err := NewRegistrar(cfg.Options)
-	if err != nil {
+	v := valid.New("registry: Config.", err)
+	v.Require(cfg.Group != nil, "Group is required")
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	g := newGossip(cfg.Group, registrar)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Limits of the state of one node.
@@ -69,17 +70,11 @@ type Core struct {
 // NewCore makes the pure machine. The error names every wrong field of Config.
 func NewCore(cfg Config) (*Core, error) {
 	cfg.Interval, cfg.MaxPacket = cmp.Or(cfg.Interval, 200*time.Millisecond), cmp.Or(cfg.MaxPacket, 1400)
-	errs := []error{checkIDs("Config.ID", cfg.ID), checkIDs("Config.Peers", cfg.Peers...)}
-	if cfg.Seed == 0 {
-		errs = append(errs, errors.New("scuttlebutt: Config.Seed is required"))
-	}
-	if cfg.Interval < time.Millisecond {
-		errs = append(errs, fmt.Errorf("scuttlebutt: Config.Interval is %v, less than 1ms", cfg.Interval))
-	}
-	if cfg.MaxPacket < minPacket || cfg.MaxPacket > maxPacket {
-		errs = append(errs, fmt.Errorf("scuttlebutt: Config.MaxPacket is %d, not %d to %d", cfg.MaxPacket, minPacket, maxPacket))
-	}
-	if err := errors.Join(errs...); err != nil {
+	v := valid.New("scuttlebutt: Config.", checkIDs("Config.ID", cfg.ID), checkIDs("Config.Peers", cfg.Peers...))
+	v.Refuse(cfg.Seed == 0, "Seed is required")
+	v.Refuse(cfg.Interval < time.Millisecond, "Interval is %v, less than 1ms", cfg.Interval)
+	v.Refuse(cfg.MaxPacket < minPacket || cfg.MaxPacket > maxPacket, "MaxPacket is %d, not %d to %d", cfg.MaxPacket, minPacket, maxPacket)
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	c := &Core{cfg: cfg, rand: rand.New(rand.NewPCG(cfg.Seed, 0)), own: &state{owner: cfg.ID}}

@@ -3,11 +3,11 @@ package scuttlebutt
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -19,11 +19,10 @@ type Node struct{ host *host.Host[*Core] }
 func Start(cfg Config) (*Node, error) {
 	cfg.Seed = cmp.Or(cfg.Seed, rand.Uint64()|1)
 	core, err := NewCore(cfg)
-	if err != nil {
+	v := valid.New("scuttlebutt: Config.", err)
+	v.Refuse(cfg.Transport == nil || cfg.Transport.LocalID() != cfg.ID, "Transport must be the transport of %q", cfg.ID)
+	if err := v.Err(); err != nil {
 		return nil, err
-	}
-	if cfg.Transport == nil || cfg.Transport.LocalID() != cfg.ID {
-		return nil, fmt.Errorf("scuttlebutt: Config.Transport must be the transport of %q", cfg.ID)
 	}
 	h, err := host.Start(core, host.Config{Transport: cfg.Transport, Log: cfg.Log, Handle: func(_ time.Time, event any) {
 		if change, ok := event.(Change); ok && cfg.OnChange != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/quorum"
 )
 
@@ -64,30 +65,24 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	var faults []error
-	fault := func(bad bool, format string, args ...any) {
-		if bad {
-			faults = append(faults, fmt.Errorf("abd: Config."+format, args...))
-		}
-	}
-	fault(c.ID == "", "ID is required")
-	if err := errors.Join(c.System.Read().Err(), c.System.Write().Err()); err != nil {
-		return errors.Join(append(faults, fmt.Errorf("abd: Config.System: %w", err))...)
-	}
-	fault(c.Form > Safe, "Form is %d", c.Form)
-	fault(c.Faulty < 0, "Faulty is %d; it must not be negative", c.Faulty)
-	if c.Faulty > 0 {
-		fault(c.Form != Safe, "Form must be Safe if servers may lie (Faulty is %d)", c.Faulty)
+	v := valid.New("abd: Config.")
+	v.Refuse(c.ID == "", "ID is required")
+	broken := errors.Join(c.System.Read().Err(), c.System.Write().Err())
+	v.Refuse(broken != nil, "System: %w", broken)
+	v.Refuse(c.Form > Safe, "Form is %d", c.Form)
+	v.Refuse(c.Faulty < 0, "Faulty is %d; it must not be negative", c.Faulty)
+	if c.Faulty > 0 && broken == nil {
+		v.Refuse(c.Form != Safe, "Form must be Safe if servers may lie (Faulty is %d)", c.Faulty)
 		shared, resilience := c.System.Overlap(), c.System.Resilience()
-		fault(shared < 2*c.Faulty+1, "System: some read and write quorum share %d nodes only; to mask %d liars it takes %d",
+		v.Refuse(shared < 2*c.Faulty+1, "System: some read and write quorum share %d nodes only; to mask %d liars it takes %d",
 			shared, c.Faulty, 2*c.Faulty+1)
-		fault(resilience < c.Faulty, "System has no quorum left when %d nodes are silent", c.Faulty)
+		v.Refuse(resilience < c.Faulty, "System has no quorum left when %d nodes are silent", c.Faulty)
 	}
-	fault(c.Seed == 0, "Seed is 0; it must be set")
-	fault(c.Resend < 0, "Resend is negative")
-	fault(c.Hedge < 0, "Hedge is negative")
-	fault(c.MaxPending < 0 || c.MaxKey < 0 || c.MaxValue < 0, "MaxPending, MaxKey and MaxValue must not be negative")
-	return errors.Join(faults...)
+	v.Refuse(c.Seed == 0, "Seed is 0; it must be set")
+	v.Refuse(c.Resend < 0, "Resend is negative")
+	v.Refuse(c.Hedge < 0, "Hedge is negative")
+	v.Refuse(c.MaxPending < 0 || c.MaxKey < 0 || c.MaxValue < 0, "MaxPending, MaxKey and MaxValue must not be negative")
+	return v.Err()
 }
 
 // Errors of operations.

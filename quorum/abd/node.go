@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -40,16 +41,13 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Seed = rand.Uint64() | 1
 	}
 	core, err := NewCore(cfg)
-	if err != nil {
-		return nil, err
+	v := valid.New("abd: Config.", err)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
 	}
-	switch {
-	case cfg.Transport == nil:
-		return nil, errors.New("abd: Config.Transport is required")
-	case cfg.Journal == nil:
-		return nil, errors.New("abd: Config.Journal is required: a server that forgets what it stored is no server")
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("abd: Config.ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
+	v.Require(cfg.Journal != nil, "Journal is required: a server that forgets what it stored is no server")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)

@@ -1,13 +1,13 @@
 package broadcast
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Order is the guarantee of a broadcast. Each order after Reliable keeps the guarantees of the order before it.
@@ -105,40 +105,24 @@ func (c Config) least() int {
 }
 
 func (c Config) validate() error {
-	var errs []error
-	if c.ID == "" {
-		errs = append(errs, errors.New("broadcast: Config.ID is required"))
-	}
-	if !slices.Contains(c.Peers, c.ID) {
-		errs = append(errs, fmt.Errorf("broadcast: Config.Peers lacks %q, this node", c.ID))
-	}
-	if len(c.Peers) > maxPeers {
-		errs = append(errs, fmt.Errorf("broadcast: Config.Peers has %d nodes, over %d", len(c.Peers), maxPeers))
-	}
+	v := valid.New("broadcast: Config.")
+	v.Refuse(c.ID == "", "ID is required")
+	v.Require(slices.Contains(c.Peers, c.ID), "Peers lacks %q, this node", c.ID)
+	v.Refuse(len(c.Peers) > maxPeers, "Peers has %d nodes, over %d", len(c.Peers), maxPeers)
 	if sorted := slices.Sorted(slices.Values(c.Peers)); len(slices.Compact(sorted)) < len(c.Peers) {
-		errs = append(errs, errors.New("broadcast: Config.Peers names a node twice"))
+		v.Fail("Peers names a node twice")
 	}
-	if slices.Contains(c.Peers, "") {
-		errs = append(errs, errors.New("broadcast: Config.Peers has an empty id"))
-	}
-	if c.Order < BestEffort || c.Order > Total {
-		errs = append(errs, fmt.Errorf("broadcast: Config.Order %d is none of BestEffort, Reliable, FIFO, Causal and Total", c.Order))
-	}
-	if c.Confirm && c.Order == BestEffort {
-		errs = append(errs, errors.New("broadcast: Config.Confirm is not for BestEffort"))
-	}
-	if c.Resend < 0 || c.Resend > maxResend {
-		errs = append(errs, fmt.Errorf("broadcast: Config.Resend %v is not within 0 and %v", c.Resend, maxResend))
-	}
-	if c.ElectionTimeout < 0 || c.ElectionTimeout > maxResend {
-		errs = append(errs, fmt.Errorf("broadcast: Config.ElectionTimeout %v is not within 0 and %v", c.ElectionTimeout, maxResend))
-	}
-	if c.MaxMessage < 0 {
-		errs = append(errs, fmt.Errorf("broadcast: Config.MaxMessage %d is negative", c.MaxMessage))
-	}
+	v.Refuse(slices.Contains(c.Peers, ""), "Peers has an empty id")
+	v.Refuse(c.Order < BestEffort || c.Order > Total, "Order %d is none of BestEffort, Reliable, FIFO, Causal and Total", c.Order)
+	v.Refuse(c.Confirm && c.Order == BestEffort, "Confirm is not for BestEffort")
+	v.Refuse(c.Resend < 0 || c.Resend > maxResend, "Resend %v is not within 0 and %v", c.Resend, maxResend)
+	v.Refuse(c.ElectionTimeout < 0 || c.ElectionTimeout > maxResend,
+		"ElectionTimeout %v is not within 0 and %v", c.ElectionTimeout, maxResend)
+	v.Refuse(c.MaxMessage < 0, "MaxMessage %d is negative", c.MaxMessage)
 	if least := c.withDefaults().least(); c.MaxBytes < 0 || c.MaxBytes > 0 && c.MaxBytes < least {
-		errs = append(errs, fmt.Errorf("broadcast: Config.MaxBytes %d is below %d, 2 messages of Config.MaxMessage for each of %d nodes",
-			c.MaxBytes, least, len(c.Peers)))
+		v.Fail("MaxBytes %d is below %d, 2 messages of Config.MaxMessage for each of %d nodes",
+			c.MaxBytes, least, len(c.Peers))
 	}
-	return errors.Join(errs...)
+	v.Refuse(c.Seed == 0, "Seed is 0")
+	return v.Err()
 }

@@ -130,9 +130,6 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	if cfg.Seed == 0 {
-		return nil, errors.New("broadcast: Config.Seed is 0")
-	}
 	cfg = cfg.withDefaults()
 	peers := slices.Sorted(slices.Values(cfg.Peers))
 	self, _ := slices.BinarySearch(peers, cfg.ID)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -26,15 +27,13 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Seed = rand.Uint64()
 	}
 	core, err := NewCore(cfg)
-	switch {
-	case err != nil:
+	v := valid.New("broadcast: Config.", err)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "Transport is of %q, Config.ID is %q", cfg.Transport.LocalID(), cfg.ID)
+	}
+	v.Require(cfg.Journal != nil, "Journal is required: a node that forgets its numbers breaks the order")
+	if err := v.Err(); err != nil {
 		return nil, err
-	case cfg.Transport == nil:
-		return nil, errors.New("broadcast: Config.Transport is required")
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("broadcast: Config.Transport is of %q, Config.ID is %q", cfg.Transport.LocalID(), cfg.ID)
-	case cfg.Journal == nil:
-		return nil, errors.New("broadcast: Config.Journal is required: a node that forgets its numbers breaks the order")
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)

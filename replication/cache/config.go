@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // ErrNotFound is returned by Get for a key without a value. A load returns it to say that the key does not exist.
@@ -96,14 +96,9 @@ type Config[K comparable, V any] struct {
 }
 
 func (c *Config[K, V]) validate() error {
-	var errs []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("cache: Config."+format, args...))
-		}
-	}
-	check(c.MaxEntries != 0 || c.MaxBytes != 0 || c.Local != nil, "MaxEntries and MaxBytes are 0; set one of them")
-	check(c.MaxEntries == 0 || c.MaxBytes == 0, "MaxEntries and MaxBytes are both set; choose one")
+	v := valid.New("cache: Config.")
+	v.Require(c.MaxEntries != 0 || c.MaxBytes != 0 || c.Local != nil, "MaxEntries and MaxBytes are 0; set one of them")
+	v.Require(c.MaxEntries == 0 || c.MaxBytes == 0, "MaxEntries and MaxBytes are both set; choose one")
 	for _, field := range []struct {
 		name     string
 		negative bool
@@ -113,18 +108,18 @@ func (c *Config[K, V]) validate() error {
 		{"MaxDirty", c.MaxDirty < 0}, {"MaxDelay", c.MaxDelay < 0}, {"StoreTimeout", c.StoreTimeout < 0},
 		{"LoadTimeout", c.LoadTimeout < 0},
 	} {
-		check(!field.negative, "%s is negative", field.name)
+		v.Require(!field.negative, "%s is negative", field.name)
 	}
 	_, hasLength := length(*new(V))
-	check(c.MaxBytes == 0 || c.Size != nil || hasLength, "Size is nil; MaxBytes needs it for values of type %T", *new(V))
-	check(c.Policy == "" || slices.Contains(Policies(), c.Policy), "Policy is %q, not one of %v", c.Policy, Policies())
-	check(c.Policy == "" || c.Local == nil, "Policy must be empty, because Config.Local evicts")
-	check(c.Jitter >= 0 && c.Jitter <= 1, "Jitter is %v, not from 0 to 1", c.Jitter)
-	check(c.Stale <= 0 || c.loads(), "Stale needs Load or Backing to renew a value")
-	check(c.Write <= Around, "Write is %d, which is no write mode", c.Write)
-	check(c.Write == Aside || c.Backing != nil, "Backing is nil; Through, Behind and Around need a store")
-	check(c.Journal == nil || c.Write == Behind, "Journal is set, but Write is not Behind")
-	return errors.Join(errs...)
+	v.Require(c.MaxBytes == 0 || c.Size != nil || hasLength, "Size is nil; MaxBytes needs it for values of type %T", *new(V))
+	v.Require(c.Policy == "" || slices.Contains(Policies(), c.Policy), "Policy is %q, not one of %v", c.Policy, Policies())
+	v.Require(c.Policy == "" || c.Local == nil, "Policy must be empty, because Config.Local evicts")
+	v.Require(c.Jitter >= 0 && c.Jitter <= 1, "Jitter is %v, not from 0 to 1", c.Jitter)
+	v.Require(c.Stale <= 0 || c.loads(), "Stale needs Load or Backing to renew a value")
+	v.Require(c.Write <= Around, "Write is %d, which is no write mode", c.Write)
+	v.Require(c.Write == Aside || c.Backing != nil, "Backing is nil; Through, Behind and Around need a store")
+	v.Require(c.Journal == nil || c.Write == Behind, "Journal is set, but Write is not Behind")
+	return v.Err()
 }
 
 func (c *Config[K, V]) setDefaults() {

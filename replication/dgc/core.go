@@ -2,7 +2,6 @@ package dgc
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -12,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/internal/link"
 )
 
@@ -91,14 +91,10 @@ type reference struct {
 
 // NewCore returns a node without objects. The error names each wrong field of the Config.
 func NewCore(cfg Config) (*Core, error) {
-	err := link.CheckMembers(cfg.ID, cfg.Members)
-	if cfg.Method > Generational {
-		err = errors.Join(err, fmt.Errorf("Config.Method %d is unknown", cfg.Method))
-	}
-	if cfg.Resend < 0 || cfg.MaxBytes < 0 {
-		err = errors.Join(err, fmt.Errorf("Config.Resend %v or Config.MaxBytes %d is negative", cfg.Resend, cfg.MaxBytes))
-	}
-	if err != nil {
+	v := valid.New("Config.", link.CheckMembers(cfg.ID, cfg.Members))
+	v.Refuse(cfg.Method > Generational, "Method %d is unknown", cfg.Method)
+	v.Refuse(cfg.Resend < 0 || cfg.MaxBytes < 0, "Resend %v or Config.MaxBytes %d is negative", cfg.Resend, cfg.MaxBytes)
+	if err := v.Err(); err != nil {
 		return nil, fmt.Errorf("dgc: %w", err)
 	}
 	cfg.Members, cfg.Resend, cfg.MaxBytes = slices.Clone(cfg.Members), cmp.Or(cfg.Resend, 200*time.Millisecond), cmp.Or(cfg.MaxBytes, 64<<20)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/snapshot"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -24,13 +25,13 @@ type durable chan struct{}
 // Start runs a node until Close. The error names the wrong field of the Config, or a record that cannot be replayed.
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
-	switch {
-	case err != nil:
+	v := valid.New("dgc: Config.", err)
+	v.Refuse(cfg.Transport == nil || cfg.Journal == nil || cfg.Handle == nil, "Transport, Config.Journal and Config.Handle are required")
+	if cfg.Transport != nil {
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, cfg.Transport.LocalID())
+	}
+	if err := v.Err(); err != nil {
 		return nil, err
-	case cfg.Transport == nil || cfg.Journal == nil || cfg.Handle == nil:
-		return nil, errors.New("dgc: Config.Transport, Config.Journal and Config.Handle are required")
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("dgc: Config.ID is %q, but Config.Transport belongs to %q", cfg.ID, cfg.Transport.LocalID())
 	}
 	wrapped, err := core.withCuts()
 	if err != nil {

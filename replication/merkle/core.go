@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // ErrNoReply ends an exchange whose peer was silent for SyncConfig.GiveUp: the peer is down, cut off, or does not take
@@ -63,31 +64,19 @@ func (c SyncConfig) withDefaults() SyncConfig {
 const maxDuration = 10_000 * time.Hour
 
 func (c SyncConfig) validate() error {
-	var errs []error
-	if c.Tree == nil {
-		errs = append(errs, errors.New("merkle: SyncConfig.Tree is required"))
-	}
-	if c.Seed == 0 {
-		errs = append(errs, errors.New("merkle: SyncConfig.Seed is required"))
-	}
+	v := valid.New("merkle: SyncConfig.")
+	v.Refuse(c.Tree == nil, "Tree is required")
+	v.Refuse(c.Seed == 0, "Seed is required")
 	for _, d := range []struct {
 		field string
 		value time.Duration
 	}{{"Resend", c.Resend}, {"GiveUp", c.GiveUp}, {"Interval", c.Interval}} {
-		if d.value < 0 || d.value > maxDuration {
-			errs = append(errs, fmt.Errorf("merkle: SyncConfig.%s %v is not within 0 and %v", d.field, d.value, maxDuration))
-		}
+		v.Refuse(d.value < 0 || d.value > maxDuration, "%s %v is not within 0 and %v", d.field, d.value, maxDuration)
 	}
-	if c.MaxExchanges < 0 {
-		errs = append(errs, fmt.Errorf("merkle: SyncConfig.MaxExchanges %d is negative", c.MaxExchanges))
-	}
-	if c.MaxFound < 0 {
-		errs = append(errs, fmt.Errorf("merkle: SyncConfig.MaxFound %d is negative", c.MaxFound))
-	}
-	if slices.Contains(c.Peers, "") {
-		errs = append(errs, errors.New("merkle: SyncConfig.Peers has an empty id"))
-	}
-	return errors.Join(errs...)
+	v.Refuse(c.MaxExchanges < 0, "MaxExchanges %d is negative", c.MaxExchanges)
+	v.Refuse(c.MaxFound < 0, "MaxFound %d is negative", c.MaxFound)
+	v.Refuse(slices.Contains(c.Peers, ""), "Peers has an empty id")
+	return v.Err()
 }
 
 // Found is the event that an exchange found differing keys, at most 1024 in each event. Left is this node's side.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -31,9 +32,6 @@ type call struct {
 // Start runs a node until Close. The tree is the node's from then on: change it by Update. The error names the field of
 // the SyncConfig that is wrong.
 func Start(cfg SyncConfig) (*Node, error) {
-	if cfg.Transport == nil {
-		return nil, errors.New("merkle: SyncConfig.Transport is required")
-	}
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1
 	}
@@ -41,7 +39,9 @@ func Start(cfg SyncConfig) (*Node, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	core, err := NewCore(cfg)
-	if err != nil {
+	v := valid.New("merkle: SyncConfig.", err)
+	v.Require(cfg.Transport != nil, "Transport is required")
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	n := &Node{cfg: core.cfg, calls: map[uint64]*call{}}

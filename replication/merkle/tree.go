@@ -1,8 +1,9 @@
 package merkle
 
 import (
-	"fmt"
 	"iter"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config describes how a tree makes its digests. Replicas that are compared must have the same Config. The zero value
@@ -15,13 +16,10 @@ type Config struct {
 }
 
 func (c Config) validate() error {
-	switch {
-	case c.Hash > SHA256:
-		return fmt.Errorf("merkle: Config.Hash %d is unknown", c.Hash)
-	case c.Hash != SHA256 && len(c.Secret) > 0:
-		return fmt.Errorf("merkle: Config.Secret is for SHA256, Config.Hash is %v", c.Hash)
-	}
-	return nil
+	v := valid.New("merkle: Config.")
+	v.Refuse(c.Hash > SHA256, "Hash %d is unknown", c.Hash)
+	v.Refuse(c.Hash != SHA256 && len(c.Secret) > 0, "Secret is for SHA256, Config.Hash is %v", c.Hash)
+	return v.Err()
 }
 
 // Tree holds keys, each with the digest of its version, and the fingerprint of every subtree. It keeps the keys

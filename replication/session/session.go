@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/internal/position"
 )
 
@@ -80,18 +80,13 @@ const maxFreshReads = 16
 // Open continues the session of a token. An empty token starts a new session. Open does not call the store.
 // The error is [ErrToken] or a *coterie.FormatError, or names the wrong fields of the Config.
 func Open(cfg Config, token Token) (*Session, error) {
-	var err error
-	if cfg.Store == nil {
-		err = errors.New("session: Config.Store is required")
-	}
-	if cfg.Guarantees = cmp.Or(cfg.Guarantees, All); cfg.Guarantees > All {
-		err = errors.Join(err, fmt.Errorf("session: Config.Guarantees %d is unknown", cfg.Guarantees))
-	}
-	if cfg.MaxAge < 0 {
-		err = errors.Join(err, fmt.Errorf("session: Config.MaxAge %v is negative", cfg.MaxAge))
-	}
+	cfg.Guarantees = cmp.Or(cfg.Guarantees, All)
+	v := valid.New("session: Config.")
+	v.Refuse(cfg.Store == nil, "Store is required")
+	v.Refuse(cfg.Guarantees > All, "Guarantees %d is unknown", cfg.Guarantees)
+	v.Refuse(cfg.MaxAge < 0, "MaxAge %v is negative", cfg.MaxAge)
 	s := &Session{cfg: cfg}
-	if err = errors.Join(err, s.load(token)); err != nil {
+	if err := errors.Join(v.Err(), s.load(token)); err != nil {
 		return nil, err
 	}
 	return s, nil

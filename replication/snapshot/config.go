@@ -2,12 +2,11 @@ package snapshot
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/internal/link"
 )
 
@@ -31,20 +30,15 @@ type Config struct {
 }
 
 func (c Config) resolve() (Config, error) {
-	errs := []error{link.CheckMembers(c.ID, c.Members)}
-	check := func(ok bool, fault string) {
-		if !ok {
-			errs = append(errs, errors.New("Config."+fault))
-		}
-	}
+	v := valid.New("Config.", link.CheckMembers(c.ID, c.Members))
 	c.Members = slices.Sorted(slices.Values(c.Members))
 	c.Wait, c.Resend = cmp.Or(c.Wait, 500*time.Millisecond), cmp.Or(c.Resend, 100*time.Millisecond)
 	c.Timeout, c.MaxCuts, c.MaxBytes = cmp.Or(c.Timeout, 30*time.Second), cmp.Or(c.MaxCuts, 16), cmp.Or(c.MaxBytes, 64<<20)
-	check(c.State != nil, "State is required")
-	check(c.Wait > 0, "Wait is negative")
-	check(c.Resend > 0, "Resend is negative")
-	check(c.Timeout > c.Wait, fmt.Sprintf("Timeout %v must be over Config.Wait, %v", c.Timeout, c.Wait))
-	check(c.MaxCuts > 0, "MaxCuts is negative")
-	check(c.MaxBytes > 0, "MaxBytes is negative")
-	return c, errors.Join(errs...)
+	v.Require(c.State != nil, "State is required")
+	v.Require(c.Wait > 0, "Wait is negative")
+	v.Require(c.Resend > 0, "Resend is negative")
+	v.Require(c.Timeout > c.Wait, "Timeout %v must be over Config.Wait, %v", c.Timeout, c.Wait)
+	v.Require(c.MaxCuts > 0, "MaxCuts is negative")
+	v.Require(c.MaxBytes > 0, "MaxBytes is negative")
+	return c, v.Err()
 }

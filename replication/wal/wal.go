@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/wal/internal/vfs"
 )
 
@@ -52,17 +53,11 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	var errs []error
-	if c.Dir == "" {
-		errs = append(errs, errors.New("wal: Config.Dir is empty"))
-	}
-	if len(c.Owner) > maxOwner {
-		errs = append(errs, fmt.Errorf("wal: Config.Owner has %d bytes; at most %d", len(c.Owner), maxOwner))
-	}
-	if c.SegmentSize != 0 && c.SegmentSize < minSegmentSize {
-		errs = append(errs, fmt.Errorf("wal: Config.SegmentSize is %d; at least %d", c.SegmentSize, minSegmentSize))
-	}
-	return errors.Join(errs...)
+	v := valid.New("wal: Config.")
+	v.Refuse(c.Dir == "", "Dir is empty")
+	v.Refuse(len(c.Owner) > maxOwner, "Owner has %d bytes; at most %d", len(c.Owner), maxOwner)
+	v.Refuse(c.SegmentSize != 0 && c.SegmentSize < minSegmentSize, "SegmentSize is %d; at least %d", c.SegmentSize, minSegmentSize)
+	return v.Err()
 }
 
 // Log is a log in a folder, and itself the coterie.Journal of its default stream, the one with the empty name. Every

@@ -24,12 +24,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config describes one run.
@@ -54,18 +55,14 @@ const (
 )
 
 func (c Config) validate() error {
-	var errs []error
-	check := func(ok bool, field string, value any, rule string) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("load: Config.%s is %v; it must %s", field, value, rule))
-		}
-	}
-	check(c.Rate > 0 && c.Rate <= maxRate, "Rate", c.Rate, fmt.Sprint("be above 0 and at most ", maxRate))
-	check(c.Duration > 0, "Duration", c.Duration, "be above 0")
-	check(c.MaxInFlight >= 0 && c.MaxInFlight <= maxInFlight, "MaxInFlight", c.MaxInFlight, fmt.Sprint("be from 0 to ", maxInFlight))
-	check(c.Timeout >= 0, "Timeout", c.Timeout, "not be negative")
-	check(c.Interval >= 0, "Interval", c.Interval, "not be negative")
-	return errors.Join(errs...)
+	v := valid.New("load: Config.")
+	v.Require(c.Rate > 0 && c.Rate <= maxRate, "Rate is %v; it must be above 0 and at most %v", c.Rate, maxRate)
+	v.Require(c.Duration > 0, "Duration is %v; it must be above 0", c.Duration)
+	v.Require(c.MaxInFlight >= 0 && c.MaxInFlight <= maxInFlight,
+		"MaxInFlight is %v; it must be from 0 to %v", c.MaxInFlight, maxInFlight)
+	v.Require(c.Timeout >= 0, "Timeout is %v; it must not be negative", c.Timeout)
+	v.Require(c.Interval >= 0, "Interval is %v; it must not be negative", c.Interval)
+	return v.Err()
 }
 
 // arrivals yields the planned times, counted from the start.

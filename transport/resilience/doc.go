@@ -25,11 +25,11 @@
 package resilience
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Errors for refused callers. Each is coterie.ErrOverloaded: the work has not begun.
@@ -73,11 +73,9 @@ type field struct {
 
 // validate names the fields that are out of their range; not-a-number is out of any.
 func validate(config string, fields []field) error {
-	var errs []error
+	v := valid.New("resilience: " + config + ".")
 	for _, f := range fields {
-		if !(f.value >= f.min && f.value <= f.max) {
-			errs = append(errs, fmt.Errorf("resilience: %s.%s is %v, not %v to %v", config, f.name, f.value, f.min, f.max))
-		}
+		v.Require(f.value >= f.min && f.value <= f.max, "%s is %v, not %v to %v", f.name, f.value, f.min, f.max)
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }

@@ -2,8 +2,9 @@ package resilience
 
 import (
 	"container/list"
-	"errors"
 	"sync"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // PerKeyConfig configures a PerKey.
@@ -32,11 +33,11 @@ func NewPerKey[K comparable, V any](cfg PerKeyConfig[K, V]) (*PerKey[K, V], erro
 	if cfg.MaxKeys == 0 {
 		cfg.MaxKeys = 10000
 	}
-	if cfg.New == nil {
-		return nil, errors.New("resilience: PerKeyConfig.New is required")
-	}
-	if cfg.MaxKeys < 0 {
-		return nil, errors.New("resilience: PerKeyConfig.MaxKeys is negative")
+	v := valid.New("resilience: PerKeyConfig.")
+	v.Refuse(cfg.New == nil, "New is required")
+	v.Refuse(cfg.MaxKeys < 0, "MaxKeys is negative")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	return &PerKey[K, V]{cfg: cfg, byKey: make(map[K]*list.Element)}, nil
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring/balance"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -157,54 +158,41 @@ func (o Options) withDefaults(datagrams bool) Options {
 }
 
 func (o Options) validate() error {
-	errs := []error{positive("Options", []limit{
+	v := valid.New("rpc: Options.", positive("Options", []limit{
 		{"TryTimeout", int64(o.TryTimeout)}, {"MaxTries", int64(o.MaxTries)}, {"MinBackoff", int64(o.MinBackoff)},
 		{"Hedge", int64(o.Hedge)},
-	})}
-	if o.Semantics > AtMostOnce {
-		errs = append(errs, fmt.Errorf("rpc: Options.Semantics is unknown: %v", o.Semantics))
-	}
-	if o.MaxBackoff < o.MinBackoff {
-		errs = append(errs, errors.New("rpc: Options.MaxBackoff is less than MinBackoff"))
-	}
-	if o.Hedge > 0 && o.Semantics != AtLeastOnce {
-		errs = append(errs, fmt.Errorf("rpc: Options.Hedge would execute a call twice, and Semantics is %v", o.Semantics))
-	}
+	}))
+	v.Refuse(o.Semantics > AtMostOnce, "Semantics is unknown: %v", o.Semantics)
+	v.Refuse(o.MaxBackoff < o.MinBackoff, "MaxBackoff is less than MinBackoff")
+	v.Refuse(o.Hedge > 0 && o.Semantics != AtLeastOnce, "Hedge would execute a call twice, and Semantics is %v", o.Semantics)
 	for _, b := range o.Backups {
-		if b == nil {
-			errs = append(errs, errors.New("rpc: Options.Backups has a nil Client"))
-		}
+		v.Refuse(b == nil, "Backups has a nil Client")
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }
 
 func (c ClientConfig) validate() error {
-	errs := []error{c.Options.validate(), positive("ClientConfig", []limit{
+	v := valid.New("rpc: ClientConfig.", c.Options.validate(), positive("ClientConfig", []limit{
 		{"MaxMessage", int64(c.MaxMessage)}, {"MaxCalls", int64(c.MaxCalls)}, {"QueueBytes", int64(c.QueueBytes)},
 		{"Window", int64(c.Window)}, {"DialTimeout", int64(c.DialTimeout)}, {"IdleTimeout", int64(c.IdleTimeout)},
 		{"Subset", int64(c.Subset)}, {"MissingTimeout", int64(c.MissingTimeout)},
-	}), maxMessage("ClientConfig", c.MaxMessage), maxID("ClientConfig.ID", c.ID), maxID("ClientConfig.Peer", c.Peer)}
-	fail := func(text string) { errs = append(errs, errors.New("rpc: ClientConfig."+text)) }
+	}), maxMessage("ClientConfig", c.MaxMessage), maxID("ClientConfig.ID", c.ID), maxID("ClientConfig.Peer", c.Peer))
 	switch {
 	case c.Servers != nil && (c.Dial != nil || c.Endpoint != nil):
-		fail("Servers excludes Dial, Addr and Endpoint; use DialAddr for connections of your own")
+		v.Fail("Servers excludes Dial, Addr and Endpoint; use DialAddr for connections of your own")
 	case c.Servers == nil && (c.Dial == nil) == (c.Endpoint == nil):
-		fail("Dial, Addr or Endpoint is required, and one of them only; for many servers set Servers")
+		v.Fail("Dial, Addr or Endpoint is required, and one of them only; for many servers set Servers")
 	case c.Servers == nil && c.Balance != nil:
-		fail("Balance needs Servers")
+		v.Fail("Balance needs Servers")
 	}
-	if c.Peer == "" && c.Servers == nil && (c.Identity != nil || c.Endpoint != nil) {
-		fail("Peer is required with Identity or Endpoint")
-	}
+	v.Refuse(c.Peer == "" && c.Servers == nil && (c.Identity != nil || c.Endpoint != nil), "Peer is required with Identity or Endpoint")
 	if c.Identity != nil {
 		if err := errors.Join(c.Identity.Check(c.ID), c.Identity.CheckUsage(x509.ExtKeyUsageClientAuth)); err != nil {
-			errs = append(errs, fmt.Errorf("rpc: ClientConfig.Identity: %w", err))
+			v.Fail("Identity: %w", err)
 		}
 	}
-	if !(c.RetryRatio >= 0 && c.RetryRate >= 0) {
-		fail("RetryRatio and RetryRate must not be negative")
-	}
-	return errors.Join(errs...)
+	v.Require(c.RetryRatio >= 0 && c.RetryRate >= 0, "RetryRatio and RetryRate must not be negative")
+	return v.Err()
 }
 
 // Client makes calls to one server, many at a time over one connection. A second connection carries streams and messages

@@ -16,6 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
@@ -72,19 +73,20 @@ func (c ServerConfig) withDefaults() ServerConfig {
 }
 
 func (c ServerConfig) validate() error {
-	var errs []error
+	v := valid.New("rpc: ServerConfig.")
 	if c.Identity != nil {
 		if err := errors.Join(c.Identity.Check(c.ID), c.Identity.CheckUsage(x509.ExtKeyUsageServerAuth)); err != nil {
-			errs = append(errs, fmt.Errorf("rpc: ServerConfig.Identity: %w", err))
+			v.Fail("Identity: %w", err)
 		}
 	}
-	return errors.Join(append(errs, positive("ServerConfig", []limit{
+	v.Add(positive("ServerConfig", []limit{
 		{"MaxMessage", int64(c.MaxMessage)}, {"MaxCalls", int64(c.MaxCalls)}, {"MaxQueue", int64(c.MaxQueue)},
 		{"QueueBytes", int64(c.QueueBytes)}, {"Window", int64(c.Window)}, {"MaxConns", int64(c.MaxConns)},
 		{"MaxHandshakes", int64(c.MaxHandshakes)}, {"HandshakeTimeout", int64(c.HandshakeTimeout)},
 		{"IdleTimeout", int64(c.IdleTimeout)}, {"MaxSessions", int64(c.MaxSessions)},
 		{"MaxSessionBytes", int64(c.MaxSessionBytes)},
-	}), maxMessage("ServerConfig", c.MaxMessage), maxID("ServerConfig.ID", c.ID))...)
+	}), maxMessage("ServerConfig", c.MaxMessage), maxID("ServerConfig.ID", c.ID))
+	return v.Err()
 }
 
 // defaultIdle is the default IdleTimeout of both sides.
@@ -96,13 +98,11 @@ type limit struct {
 }
 
 func positive(config string, limits []limit) error {
-	var errs []error
+	v := valid.New("rpc: " + config + ".")
 	for _, l := range limits {
-		if l.value < 0 {
-			errs = append(errs, fmt.Errorf("rpc: %s.%s is negative", config, l.name))
-		}
+		v.Refuse(l.value < 0, "%s is negative", l.name)
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }
 
 // maxOverhead bounds the bytes of a frame beside the message: the method's name, the trace and the text of an error.

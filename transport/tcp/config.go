@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
@@ -68,36 +69,26 @@ func (c Config) withDefaults() Config {
 
 // validate names every field that is wrong.
 func (c Config) validate() error {
-	var errs []error
-	fail := func(format string, args ...any) {
-		errs = append(errs, fmt.Errorf("tcp: Config."+format, args...))
-	}
+	v := valid.New("tcp: Config.")
 	switch {
 	case c.ID == "":
-		fail("ID is required")
+		v.Fail("ID is required")
 	case len(c.ID) > maxID:
-		fail("ID is longer than %d bytes", maxID)
+		v.Fail("ID is longer than %d bytes", maxID)
 	}
-	if c.Listen == "" && c.Listener == nil {
-		fail("Listen is required")
-	}
+	v.Refuse(c.Listen == "" && c.Listener == nil, "Listen is required")
 	for id, address := range c.Peers {
 		if err := checkPeer(id, address); err != nil {
-			fail("Peers: %w", err)
+			v.Fail("Peers: %w", err)
 		}
 	}
 	if c.Identity != nil {
 		err := errors.Join(c.Identity.Check(c.ID), c.Identity.CheckUsage(x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth))
-		if err != nil {
-			fail("Identity: %w", err)
-		}
+		v.Refuse(err != nil, "Identity: %w", err)
 	}
-	if c.MaxPayload < 0 || c.MaxPayload > frame.MaxLength {
-		fail("MaxPayload is %d, not 1 to %d", c.MaxPayload, frame.MaxLength)
-	}
-	if c.QueueBytes < c.MaxPayload+frame.HeaderSize {
-		fail("QueueBytes is %d, less than a payload of MaxPayload %d takes", c.QueueBytes, c.MaxPayload)
-	}
+	v.Refuse(c.MaxPayload < 0 || c.MaxPayload > frame.MaxLength, "MaxPayload is %d, not 1 to %d", c.MaxPayload, frame.MaxLength)
+	v.Refuse(c.QueueBytes < c.MaxPayload+frame.HeaderSize,
+		"QueueBytes is %d, less than a payload of MaxPayload %d takes", c.QueueBytes, c.MaxPayload)
 	for _, f := range []struct {
 		name  string
 		value int64
@@ -108,14 +99,10 @@ func (c Config) validate() error {
 		{"IdleTimeout", int64(c.IdleTimeout)},
 		{"MinBackoff", int64(c.MinBackoff)},
 	} {
-		if f.value < 0 {
-			fail("%s is negative", f.name)
-		}
+		v.Refuse(f.value < 0, "%s is negative", f.name)
 	}
-	if c.MaxBackoff < c.MinBackoff {
-		fail("MaxBackoff is less than MinBackoff")
-	}
-	return errors.Join(errs...)
+	v.Refuse(c.MaxBackoff < c.MinBackoff, "MaxBackoff is less than MinBackoff")
+	return v.Err()
 }
 
 // maxID bounds a node's id, so that a hello of two fits its frame.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config configures a Transport.
@@ -56,29 +57,24 @@ const maxID = 1 << 10
 
 // validate names every field that is wrong.
 func (c Config) validate() error {
-	var errs []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("udp: Config."+format, args...))
-		}
-	}
-	check(c.ID != "", "ID is required")
-	check(len(c.ID) <= maxID, "ID is longer than %d bytes", maxID)
-	check(c.Listen != "" || c.Conn != nil, "Listen is required")
-	check(c.MaxDatagram >= 1 && c.MaxDatagram <= 60_000, "MaxDatagram is %d, not 1 to 60,000", c.MaxDatagram)
-	check(c.ReadBuffer >= 0, "ReadBuffer is negative")
-	check(c.StreamIdle >= 0, "StreamIdle is negative")
+	v := valid.New("udp: Config.")
+	v.Require(c.ID != "", "ID is required")
+	v.Require(len(c.ID) <= maxID, "ID is longer than %d bytes", maxID)
+	v.Require(c.Listen != "" || c.Conn != nil, "Listen is required")
+	v.Require(c.MaxDatagram >= 1 && c.MaxDatagram <= 60_000, "MaxDatagram is %d, not 1 to 60,000", c.MaxDatagram)
+	v.Require(c.ReadBuffer >= 0, "ReadBuffer is negative")
+	v.Require(c.StreamIdle >= 0, "StreamIdle is negative")
 	for id, address := range c.Peers {
 		if err := checkPeer(id, address); err != nil {
-			errs = append(errs, fmt.Errorf("udp: Config.Peers: %w", err))
+			v.Fail("Peers: %w", err)
 		}
 	}
 	if c.Stream != nil {
-		check(c.Stream.LocalID() == c.ID, "Stream is that of %q, not of %q", c.Stream.LocalID(), c.ID)
+		v.Require(c.Stream.LocalID() == c.ID, "Stream is that of %q, not of %q", c.Stream.LocalID(), c.ID)
 		_, book := c.Stream.(addressBook)
-		check(book || c.StreamIdle == 0, "StreamIdle needs a Stream that has SetPeer")
+		v.Require(book || c.StreamIdle == 0, "StreamIdle needs a Stream that has SetPeer")
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }
 
 func checkPeer(id coterie.NodeID, address string) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -58,11 +59,11 @@ type Store struct {
 
 // Open makes a store and replays its journal. A record of a newer version gives a *coterie.FormatError.
 func Open(cfg Config) (*Store, error) {
-	if cfg.Policy > Detect {
-		return nil, fmt.Errorf("locking: Config.Policy %d is unknown", cfg.Policy)
-	}
-	if cfg.CheckpointBytes < 0 {
-		return nil, errors.New("locking: Config.CheckpointBytes is negative")
+	v := valid.New("locking: Config.")
+	v.Refuse(cfg.Policy > Detect, "Policy %d is unknown", cfg.Policy)
+	v.Refuse(cfg.CheckpointBytes < 0, "CheckpointBytes is negative")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	cfg.CheckpointBytes = cmp.Or(cfg.CheckpointBytes, 64<<20)
 	s := &Store{

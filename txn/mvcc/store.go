@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -116,14 +117,12 @@ type tombstone struct {
 
 // Open makes a store, and replays its journal if it has one. The error names the record that cannot be replayed.
 func Open(cfg Config) (*Store, error) {
-	if cfg.Level > Snapshot {
-		return nil, fmt.Errorf("mvcc: Config.Level %d is unknown", cfg.Level)
-	}
-	if cfg.CheckpointBytes < 0 {
-		return nil, errors.New("mvcc: Config.CheckpointBytes is negative")
-	}
-	if cfg.History < 0 {
-		return nil, errors.New("mvcc: Config.History is negative")
+	v := valid.New("mvcc: Config.")
+	v.Refuse(cfg.Level > Snapshot, "Level %d is unknown", cfg.Level)
+	v.Refuse(cfg.CheckpointBytes < 0, "CheckpointBytes is negative")
+	v.Refuse(cfg.History < 0, "History is negative")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	if cfg.History == 0 && cfg.Interval != nil {
 		cfg.History = defaultHistory

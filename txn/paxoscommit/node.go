@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/resource"
@@ -36,11 +37,11 @@ type caller struct {
 // Start runs a node. The error names a wrong field of Config, or says why the journal cannot be used.
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
-	if err != nil {
+	v := valid.New("paxoscommit: Config.", err)
+	v.Refuse(cfg.Journal == nil || cfg.Transport == nil || cfg.Transport.LocalID() != cfg.ID,
+		"Journal and a Config.Transport of %q are required", cfg.ID)
+	if err := v.Err(); err != nil {
 		return nil, err
-	}
-	if cfg.Journal == nil || cfg.Transport == nil || cfg.Transport.LocalID() != cfg.ID {
-		return nil, fmt.Errorf("paxoscommit: Config.Journal and a Config.Transport of %q are required", cfg.ID)
 	}
 	n := &Node{cfg: core.cfg, callers: map[txn.ID]*caller{}}
 	hosted := make(chan struct{})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -64,20 +65,12 @@ type Config struct {
 }
 
 func (c Config) validate() error {
-	var errs []error
-	if c.Store == nil || c.Oracle == nil {
-		errs = append(errs, errors.New("percolator: Config.Store and Config.Oracle are required"))
-	}
-	if c.Level > Serializable {
-		errs = append(errs, fmt.Errorf("percolator: Config.Level %d is unknown", c.Level))
-	}
-	if c.LockTTL < 0 || c.OpenTimeout < 0 {
-		errs = append(errs, errors.New("percolator: Config.LockTTL and Config.OpenTimeout must not be negative"))
-	}
-	if c.ReaderTTL < time.Second {
-		errs = append(errs, fmt.Errorf("percolator: Config.ReaderTTL %v is below 1s", c.ReaderTTL))
-	}
-	return errors.Join(errs...)
+	v := valid.New("percolator: Config.")
+	v.Refuse(c.Store == nil || c.Oracle == nil, "Store and Config.Oracle are required")
+	v.Refuse(c.Level > Serializable, "Level %d is unknown", c.Level)
+	v.Refuse(c.LockTTL < 0 || c.OpenTimeout < 0, "LockTTL and Config.OpenTimeout must not be negative")
+	v.Refuse(c.ReaderTTL < time.Second, "ReaderTTL %v is below 1s", c.ReaderTTL)
+	return v.Err()
 }
 
 // DB is one client of a store. It is safe for concurrent use. It owns one goroutine, which ends with Close.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Step is one piece of a saga, or several pieces that run in parallel.
@@ -232,19 +233,12 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	switch {
-	case c.Journal == nil:
-		return errors.New("saga: Config.Journal is required")
-	case len(c.Definitions) == 0:
-		return errors.New("saga: Config.Definitions is required")
-	case c.MaxOpen < 0:
-		return errors.New("saga: Config.MaxOpen is negative")
-	case c.Retain < 0:
-		return errors.New("saga: Config.Retain is negative")
-	case c.UndoAttempts < 0:
-		return errors.New("saga: Config.UndoAttempts is negative")
-	case c.MaxBackoff < 0:
-		return errors.New("saga: Config.MaxBackoff is negative")
-	}
-	return nil
+	v := valid.New("saga: Config.")
+	v.Refuse(c.Journal == nil, "Journal is required")
+	v.Refuse(len(c.Definitions) == 0, "Definitions is required")
+	v.Refuse(c.MaxOpen < 0, "MaxOpen is negative")
+	v.Refuse(c.Retain < 0, "Retain is negative")
+	v.Refuse(c.UndoAttempts < 0, "UndoAttempts is negative")
+	v.Refuse(c.MaxBackoff < 0, "MaxBackoff is negative")
+	return v.Err()
 }

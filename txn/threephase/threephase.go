@@ -18,12 +18,12 @@ package threephase
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -81,11 +81,12 @@ type Core struct {
 // NewCore returns a node that has not replayed its journal. The error names the wrong field of Config.
 func NewCore(cfg Config) (*Core, error) {
 	rank := slices.Index(cfg.Nodes, cfg.ID)
-	if rank < 0 || len(slices.Compact(slices.Sorted(slices.Values(cfg.Nodes)))) < len(cfg.Nodes) {
-		return nil, fmt.Errorf("threephase: Config.Nodes must list Config.ID, %q, and no node twice", cfg.ID)
-	}
-	if cfg.MaxDelay < 0 {
-		return nil, errors.New("threephase: Config.MaxDelay is negative")
+	v := valid.New("threephase: Config.")
+	v.Refuse(rank < 0 || len(slices.Compact(slices.Sorted(slices.Values(cfg.Nodes)))) < len(cfg.Nodes),
+		"Nodes must list Config.ID, %q, and no node twice", cfg.ID)
+	v.Refuse(cfg.MaxDelay < 0, "MaxDelay is negative")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	cfg.Nodes, cfg.MaxDelay = slices.Clone(cfg.Nodes), cmp.Or(cfg.MaxDelay, 100*time.Millisecond)
 	return &Core{cfg: cfg, rank: rank}, nil

@@ -1,12 +1,11 @@
 package twophase
 
 import (
-	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -43,19 +42,12 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	switch {
-	case c.ID == "":
-		return errors.New("twophase: Config.ID is required")
-	case len(c.ID) > 255:
-		return fmt.Errorf("twophase: Config.ID has %d bytes, over 255", len(c.ID))
-	case c.PrepareTimeout < 0:
-		return errors.New("twophase: Config.PrepareTimeout is negative")
-	case c.Resend < 0:
-		return errors.New("twophase: Config.Resend is negative")
-	case c.InquireAfter < 0:
-		return errors.New("twophase: Config.InquireAfter is negative")
-	case c.MaxOpen < 0:
-		return errors.New("twophase: Config.MaxOpen is negative")
-	}
-	return nil
+	v := valid.New("twophase: Config.")
+	v.Refuse(c.ID == "", "ID is required")
+	v.Refuse(len(c.ID) > 255, "ID has %d bytes, over 255", len(c.ID))
+	v.Refuse(c.PrepareTimeout < 0, "PrepareTimeout is negative")
+	v.Refuse(c.Resend < 0, "Resend is negative")
+	v.Refuse(c.InquireAfter < 0, "InquireAfter is negative")
+	v.Refuse(c.MaxOpen < 0, "MaxOpen is negative")
+	return v.Err()
 }

@@ -3,10 +3,10 @@ package twophase
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/resource"
@@ -25,15 +25,13 @@ type Node struct {
 // (*coterie.FormatError).
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
-	switch {
-	case err != nil:
+	v := valid.New("twophase: Config.", err)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
+	}
+	v.Require(cfg.Journal != nil, "Journal is required: a node that forgets its votes breaks them")
+	if err := v.Err(); err != nil {
 		return nil, err
-	case cfg.Transport == nil:
-		return nil, errors.New("twophase: Config.Transport is required")
-	case cfg.Journal == nil:
-		return nil, errors.New("twophase: Config.Journal is required: a node that forgets its votes breaks them")
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("twophase: Config.ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
 	}
 	greeter := newGreeter(core.cfg)
 	n := &Node{Coordinator: &Coordinator{cfg: core.cfg, greeter: greeter, waiting: map[txn.ID]chan Decided{}}}

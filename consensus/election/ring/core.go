@@ -38,12 +38,12 @@ package ring
 
 import (
 	"cmp"
-	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election/internal/reign"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config configures a node. ID, Peers and, for Start, Transport and Journal are required.
@@ -101,11 +101,10 @@ func NewCore(cfg Config) (*Core, error) {
 	c.alg = ring{
 		core: &c.Core, collect: cfg.Collect, timeout: cfg.Timeout, resend: cfg.Resend, skip: make(map[int]time.Time),
 	}
-	if err := c.Init("ring", &c.alg, cfg.ID, cfg.Peers, cfg.Timeout); err != nil {
+	v := valid.New("ring: Config.", c.Init("ring", &c.alg, cfg.ID, cfg.Peers, cfg.Timeout))
+	v.Refuse(cfg.Timeout > 0 && (cfg.Resend <= 0 || cfg.Resend > cfg.Timeout/3), "Resend is not between 0 and a third of Config.Timeout")
+	if err := v.Err(); err != nil {
 		return nil, err
-	}
-	if cfg.Resend <= 0 || cfg.Resend > cfg.Timeout/3 {
-		return nil, errors.New("ring: Config.Resend is not between 0 and a third of Config.Timeout")
 	}
 	return c, nil
 }

@@ -9,10 +9,7 @@ type Node struct{ *reign.Node[*Core] }
 // Start runs a node. The error names the field of Config that is wrong.
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
-	if err != nil {
-		return nil, err
-	}
-	n, err := reign.Start("ring", core, reign.Config{ID: cfg.ID, Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log})
+	n, err := reign.Start("ring", core, reign.Config{ID: cfg.ID, Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log}, err)
 	if err != nil {
 		return nil, err
 	}

@@ -3,8 +3,6 @@ package ledger
 import (
 	"cmp"
 	"crypto/ed25519"
-	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"math"
@@ -14,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -74,32 +73,20 @@ func (l limits) blockBytes() int {
 	return max(l.MaxBatchBytes, l.MaxCommandBytes+commandOverhead) + requestOverhead
 }
 
-// faults collects the faults of a Config.
-type faults struct {
-	protocol string
-	errs     []error
-}
-
-func (f *faults) add(format string, args ...any) {
-	f.errs = append(f.errs, fmt.Errorf(f.protocol+": Config."+format, args...))
-}
-
 // NewGroup checks the shared settings of a Config. The error names the wrong fields.
 func NewGroup(rules Rules, cfg Config) (*Group, error) {
-	bad := faults{protocol: rules.Name}
-	signed.ValidateVoters(cfg.Voters, cfg.Keys, bad.add)
+	v := valid.New(rules.Name + ": Config.")
+	signed.ValidateVoters(cfg.Voters, cfg.Keys, v.Fail)
 	owners := map[string]coterie.NodeID{}
 	for _, id := range slices.Sorted(maps.Keys(cfg.Voters)) {
 		key := string(cfg.Keys[id])
 		if owner, taken := owners[key]; taken && key != "" {
-			bad.add("Keys has the same key for %q and %q", owner, id)
+			v.Fail("Keys has the same key for %q and %q", owner, id)
 		}
 		owners[key] = id
 	}
 	limit := func(name string, value, fallback, most int) int {
-		if value < 0 || value > most {
-			bad.add("%s %d is not within 0 and %d", name, value, most)
-		}
+		v.Refuse(value < 0 || value > most, "%s %d is not within 0 and %d", name, value, most)
 		return cmp.Or(value, fallback)
 	}
 	l := limits{
@@ -107,8 +94,8 @@ func NewGroup(rules Rules, cfg Config) (*Group, error) {
 		limit("MaxCommandBytes", cfg.MaxCommandBytes, 1<<20, maxLimit),
 		limit("MaxBatchBytes", cfg.MaxBatchBytes, 512<<10, maxLimit),
 	}
-	if bad.errs != nil {
-		return nil, errors.Join(bad.errs...)
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	g := &Group{signed.NewGroup(rules.Name, cfg.Group, cfg.Voters, cfg.Keys), rules, l}
 	g.EnableCache()
@@ -117,13 +104,12 @@ func NewGroup(rules Rules, cfg Config) (*Group, error) {
 
 // validateReplica checks the settings that belong to one replica.
 func (cfg Config) validateReplica(protocol string) error {
-	bad := faults{protocol: protocol}
+	v := valid.New(protocol + ": Config.")
 	if _, ok := cfg.Voters[cfg.ID]; !ok {
-		bad.add("Voters does not name the replica itself, %q", cfg.ID)
+		v.Fail("Voters does not name the replica itself, %q", cfg.ID)
 	}
-	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, bad.add)
-	if cfg.Timeout != 0 && (cfg.Timeout < time.Millisecond || cfg.Timeout > time.Hour) {
-		bad.add("Timeout %v is not within 1ms and 1h", cfg.Timeout)
-	}
-	return errors.Join(bad.errs...)
+	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
+	v.Refuse(cfg.Timeout != 0 && (cfg.Timeout < time.Millisecond || cfg.Timeout > time.Hour),
+		"Timeout %v is not within 1ms and 1h", cfg.Timeout)
+	return v.Err()
 }

@@ -1,7 +1,6 @@
 package part
 
 import (
-	"errors"
 	"fmt"
 	"math/bits"
 	"math/rand/v2"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -66,20 +66,15 @@ type Roster struct {
 // NewRoster checks the config. The Roster sends and saves through out.
 func NewRoster(cfg RosterConfig, out *coterie.Outbox) (*Roster, error) {
 	ids := slices.Compact(slices.Sorted(slices.Values(cfg.Members)))
-	var errs []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("%s: Config.%s", cfg.Protocol, fmt.Sprintf(format, args...)))
-		}
-	}
+	v := valid.New(cfg.Protocol + ": Config.")
 	self := slices.Index(ids, cfg.ID)
-	check(self >= 0, "ID %q is not in Config.%s", cfg.ID, cfg.Field)
-	check(len(ids) == len(cfg.Members) && !slices.Contains(ids, ""), "%s has an empty or repeated name", cfg.Field)
-	check(len(ids) <= MaxMembers, "%s has %d members; the limit is %d", cfg.Field, len(ids), MaxMembers)
-	check(cfg.Seed != 0, "Seed is 0")
-	check(cfg.Timeout >= time.Millisecond && cfg.Timeout <= time.Hour, "Timeout %v is not from 1 ms to 1 h", cfg.Timeout)
-	if len(errs) > 0 {
-		return nil, errors.Join(errs...)
+	v.Require(self >= 0, "ID %q is not in Config.%s", cfg.ID, cfg.Field)
+	v.Require(len(ids) == len(cfg.Members) && !slices.Contains(ids, ""), "%s has an empty or repeated name", cfg.Field)
+	v.Require(len(ids) <= MaxMembers, "%s has %d members; the limit is %d", cfg.Field, len(ids), MaxMembers)
+	v.Require(cfg.Seed != 0, "Seed is 0")
+	v.Require(cfg.Timeout >= time.Millisecond && cfg.Timeout <= time.Hour, "Timeout %v is not from 1 ms to 1 h", cfg.Timeout)
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	return &Roster{
 		IDs: ids, Self: self, Rand: rand.New(rand.NewPCG(cfg.Seed, uint64(self))), out: out, timeout: cfg.Timeout,

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // maxBody is the most bytes of one request or reply over HTTP.
@@ -88,15 +89,13 @@ func newClient(protocol string, cfg ClientConfig) (*Client, error) {
 	if cfg.Ask != nil {
 		c.nodes = slices.Sorted(slices.Values(cfg.Nodes))
 	}
-	switch {
-	case cfg.Ask != nil && len(cfg.Addrs) > 0:
-		return nil, errors.New(c.protocol + ": ClientConfig.Addrs is of no use beside Ask")
-	case len(c.nodes) == 0:
-		return nil, errors.New(c.protocol + ": ClientConfig.Addrs is empty, and Nodes and Ask are not both given")
-	case len(slices.Compact(slices.Clone(c.nodes))) < len(c.nodes):
-		return nil, errors.New(c.protocol + ": ClientConfig.Nodes names one twice")
-	case cfg.TryTimeout < 0:
-		return nil, errors.New(c.protocol + ": ClientConfig.TryTimeout is negative")
+	v := valid.New(protocol + ": ClientConfig.")
+	v.Refuse(cfg.Ask != nil && len(cfg.Addrs) > 0, "Addrs is of no use beside Ask")
+	v.Refuse(len(c.nodes) == 0 && len(cfg.Addrs) == 0, "Addrs is empty, and Nodes and Ask are not both given")
+	v.Refuse(len(slices.Compact(slices.Clone(c.nodes))) < len(c.nodes), "Nodes names one twice")
+	v.Refuse(cfg.TryTimeout < 0, "TryTimeout is negative")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	c.faulty = (len(c.nodes) - 1) / 3
 	if c.cfg.TryTimeout == 0 {

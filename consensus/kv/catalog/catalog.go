@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership/registry"
 )
 
@@ -53,16 +54,11 @@ var _ registry.Registry = (*Catalog)(nil)
 func New(cfg Config) (*Catalog, error) {
 	cfg.Prefix, cfg.TTL, cfg.Clusters = cmp.Or(cfg.Prefix, "catalog/"), cmp.Or(cfg.TTL, 10*time.Second), maps.Clone(cfg.Clusters)
 	registrar, err := registry.NewRegistrar(cfg.Options)
-	if cfg.Client == nil {
-		err = errors.Join(err, errors.New("catalog: Config.Client is required"))
-	}
-	if len(cfg.Prefix) > maxPrefix {
-		err = errors.Join(err, fmt.Errorf("catalog: Config.Prefix has %d bytes, at most %d", len(cfg.Prefix), maxPrefix))
-	}
-	if cfg.TTL < minTTL || cfg.TTL > kv.MaxTTL {
-		err = errors.Join(err, fmt.Errorf("catalog: Config.TTL is %v, not %v to %v", cfg.TTL, minTTL, kv.MaxTTL))
-	}
-	if err != nil {
+	v := valid.New("catalog: Config.", err)
+	v.Refuse(cfg.Client == nil, "Client is required")
+	v.Refuse(len(cfg.Prefix) > maxPrefix, "Prefix has %d bytes, at most %d", len(cfg.Prefix), maxPrefix)
+	v.Refuse(cfg.TTL < minTTL || cfg.TTL > kv.MaxTTL, "TTL is %v, not %v to %v", cfg.TTL, minTTL, kv.MaxTTL)
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	c := &Catalog{cfg: cfg, registrar: registrar, leasing: make(chan struct{}, 1), views: make(map[string]*view)}

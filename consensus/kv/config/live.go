@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/internal/follow"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/membership/registry"
 )
@@ -74,14 +75,14 @@ type state[T any] struct {
 // Open reads the value and begins to follow it. The context bounds only this call. Open returns an error if the store does
 // not answer within 5 s. It returns ErrInvalid if versions exist and this process refuses all of them.
 func Open[T any](ctx context.Context, cfg Config[T]) (*Live[T], error) {
-	if cfg.Client == nil {
-		return nil, errors.New("config: Config.Client is required")
-	}
+	v := valid.New("config: Config.")
+	v.Refuse(cfg.Client == nil, "Client is required")
 	if err := registry.CheckName(cfg.Name); err != nil {
-		return nil, fmt.Errorf("config: Config.Name: %w", err)
+		v.Fail("Name: %w", err)
 	}
-	if (cfg.Codec.Encode == nil) != (cfg.Codec.Decode == nil) {
-		return nil, errors.New("config: Config.Codec needs both Encode and Decode")
+	v.Refuse((cfg.Codec.Encode == nil) != (cfg.Codec.Decode == nil), "Codec needs both Encode and Decode")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	if cfg.Codec.Encode == nil {
 		cfg.Codec = membership.Codec[T]{Encode: membership.JSON[T]().Encode, Decode: decodeStrictly[T]}

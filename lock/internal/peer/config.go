@@ -1,13 +1,12 @@
 package peer
 
 import (
-	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config has the fields that the Configs of all algorithms share.
@@ -31,27 +30,22 @@ const maxResend = 1000 * time.Hour
 // Prepare returns the Config with defaults and with sorted Peers, as a core needs it. The error begins with the name of
 // the algorithm and names each wrong field.
 func (c Config) Prepare(algorithm string) (Config, error) {
-	var errs []error
-	fault := func(bad bool, format string, args ...any) {
-		if bad {
-			errs = append(errs, fmt.Errorf(algorithm+": Config."+format, args...))
-		}
-	}
+	v := valid.New(algorithm + ": Config.")
 	n := len(c.Peers)
 	c.Peers = slices.Sorted(slices.Values(c.Peers))
-	fault(c.ID == "", "ID is required")
-	fault(!slices.Contains(c.Peers, c.ID), "Peers lacks %q, this node", c.ID)
-	fault(n > MaxPeers, "Peers has %d nodes, over %d", n, MaxPeers)
-	fault(len(slices.Compact(slices.Clone(c.Peers))) < n, "Peers names a node twice")
-	fault(slices.Contains(c.Peers, ""), "Peers has an empty id")
-	fault(c.Resend < 0 || c.Resend > maxResend, "Resend %v is not within 0 and %v", c.Resend, maxResend)
-	fault(c.MaxNames < 0, "MaxNames %d is negative", c.MaxNames)
-	fault(c.TryWait < 0, "TryWait %v is negative", c.TryWait)
+	v.Refuse(c.ID == "", "ID is required")
+	v.Require(slices.Contains(c.Peers, c.ID), "Peers lacks %q, this node", c.ID)
+	v.Refuse(n > MaxPeers, "Peers has %d nodes, over %d", n, MaxPeers)
+	v.Refuse(len(slices.Compact(slices.Clone(c.Peers))) < n, "Peers names a node twice")
+	v.Refuse(slices.Contains(c.Peers, ""), "Peers has an empty id")
+	v.Refuse(c.Resend < 0 || c.Resend > maxResend, "Resend %v is not within 0 and %v", c.Resend, maxResend)
+	v.Refuse(c.MaxNames < 0, "MaxNames %d is negative", c.MaxNames)
+	v.Refuse(c.TryWait < 0, "TryWait %v is negative", c.TryWait)
 	if c.Resend == 0 {
 		c.Resend = 100 * time.Millisecond
 	}
 	if c.MaxNames == 0 {
 		c.MaxNames = 4096
 	}
-	return c, errors.Join(errs...)
+	return c, v.Err()
 }

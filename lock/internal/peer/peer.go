@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -40,15 +41,15 @@ type waiter struct {
 }
 
 // Open starts the core of an algorithm. Its errors begin with the algorithm's name. The core must come from a Config
-// that Prepare has accepted.
-func Open[C lock.PeerCore](algorithm string, core C, cfg Config) (*Node[C], error) {
-	switch {
-	case cfg.Transport == nil:
-		return nil, fmt.Errorf("%s: Config.Transport is required", algorithm)
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("%s: Config.Transport is of %q, Config.ID is %q", algorithm, cfg.Transport.LocalID(), cfg.ID)
-	case cfg.Journal == nil:
-		return nil, fmt.Errorf("%s: Config.Journal is required: a node must not forget what it has promised", algorithm)
+// that Prepare has accepted. It joins the earlier errors, such as the error of NewCore, with its own.
+func Open[C lock.PeerCore](algorithm string, core C, cfg Config, earlier ...error) (*Node[C], error) {
+	v := valid.New(algorithm+": Config.", earlier...)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "Transport is of %q, Config.ID is %q", cfg.Transport.LocalID(), cfg.ID)
+	}
+	v.Require(cfg.Journal != nil, "Journal is required: a node must not forget what it has promised")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	n, err := Start(core, cfg)
 	if err != nil {

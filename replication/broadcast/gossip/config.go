@@ -1,13 +1,13 @@
 package gossip
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Mode is how messages spread.
@@ -99,37 +99,26 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	var errs []error
-	if c.ID == "" {
-		errs = append(errs, errors.New("gossip: Config.ID is required"))
-	}
-	if slices.Contains(c.Peers, "") {
-		errs = append(errs, errors.New("gossip: Config.Peers has an empty id"))
-	}
-	if c.Mode < Push || c.Mode > Lazy {
-		errs = append(errs, fmt.Errorf("gossip: Config.Mode %d is none of Push, Pull, PushPull and Lazy", c.Mode))
-	}
-	if c.Fanout < 0 || c.Fanout > maxFanout {
-		errs = append(errs, fmt.Errorf("gossip: Config.Fanout %d is not within 0 and %d", c.Fanout, maxFanout))
-	}
+	v := valid.New("gossip: Config.")
+	v.Refuse(c.ID == "", "ID is required")
+	v.Refuse(slices.Contains(c.Peers, ""), "Peers has an empty id")
+	v.Refuse(c.Mode < Push || c.Mode > Lazy, "Mode %d is none of Push, Pull, PushPull and Lazy", c.Mode)
+	v.Refuse(c.Fanout < 0 || c.Fanout > maxFanout, "Fanout %d is not within 0 and %d", c.Fanout, maxFanout)
 	for _, d := range []struct {
 		name string
 		d    time.Duration
 	}{{"Interval", c.Interval}, {"Graft", c.Graft}, {"Keep", c.Keep}} {
-		if d.d < 0 || d.d > maxInterval {
-			errs = append(errs, fmt.Errorf("gossip: Config.%s %v is not within 0 and %v", d.name, d.d, maxInterval))
-		}
+		v.Refuse(d.d < 0 || d.d > maxInterval, "%s %v is not within 0 and %v", d.name, d.d, maxInterval)
 	}
 	for _, n := range []struct {
 		name string
 		n    int
 	}{{"Interest", c.Interest}, {"MaxBytes", c.MaxBytes}, {"MaxMessage", c.MaxMessage}, {"Remember", c.Remember}} {
-		if n.n < 0 {
-			errs = append(errs, fmt.Errorf("gossip: Config.%s %d is negative", n.name, n.n))
-		}
+		v.Refuse(n.n < 0, "%s %d is negative", n.name, n.n)
 	}
 	if d := c.withDefaults(); c.MaxBytes > 0 && c.MaxBytes < d.MaxMessage+overhead {
-		errs = append(errs, fmt.Errorf("gossip: Config.MaxBytes %d is less than one message of Config.MaxMessage", c.MaxBytes))
+		v.Fail("MaxBytes %d is less than one message of Config.MaxMessage", c.MaxBytes)
 	}
-	return errors.Join(errs...)
+	v.Refuse(c.Seed == 0, "Seed is 0")
+	return v.Err()
 }

@@ -63,9 +63,6 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	if cfg.Seed == 0 {
-		return nil, errors.New("gossip: Config.Seed is 0")
-	}
 	cfg = cfg.withDefaults()
 	peers := slices.Compact(slices.Sorted(slices.Values(cfg.Peers)))
 	peers = slices.DeleteFunc(peers, func(id coterie.NodeID) bool { return id == cfg.ID })

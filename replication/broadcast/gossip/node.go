@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -23,13 +24,12 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Seed = rand.Uint64()
 	}
 	core, err := NewCore(cfg)
-	switch {
-	case err != nil:
+	v := valid.New("gossip: Config.", err)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "Transport is of %q, Config.ID is %q", cfg.Transport.LocalID(), cfg.ID)
+	}
+	if err := v.Err(); err != nil {
 		return nil, err
-	case cfg.Transport == nil:
-		return nil, errors.New("gossip: Config.Transport is required")
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("gossip: Config.Transport is of %q, Config.ID is %q", cfg.Transport.LocalID(), cfg.ID)
 	}
 	h, err := host.Start(core, host.Config{
 		Transport: cfg.Transport, Log: cfg.Log,

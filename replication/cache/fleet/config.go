@@ -2,12 +2,12 @@ package fleet
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/cache"
 	"github.com/coterie-go/coterie/replication/internal/views"
 )
@@ -59,43 +59,34 @@ type CoreConfig struct {
 	HotAfter                int
 }
 
-// problems collects the errors of a configuration.
-type problems []error
-
-func (p *problems) check(ok bool, format string, args ...any) {
-	if !ok {
-		*p = append(*p, fmt.Errorf("fleet: Config."+format, args...))
-	}
-}
-
 // complete sets the defaults and names the wrong fields.
 func (c *CoreConfig) complete() error {
 	c.Lease = cmp.Or(c.Lease, 2*time.Second)
 	c.ClockDrift = cmp.Or(c.ClockDrift, 0.05)
 	c.HotAfter = cmp.Or(c.HotAfter, 2)
 	c.Policy = cmp.Or(c.Policy, cache.TinyLFU)
-	var p problems
-	p.check(c.ID != "" && len(c.ID) <= views.MaxIDBytes, "ID has %d bytes, not 1 to %d", len(c.ID), views.MaxIDBytes)
-	p.check(c.Seed != 0, "Seed is 0")
-	p.check(c.Coherence <= Timed, "Coherence is the unknown %v", c.Coherence)
-	p.check(c.MaxBytes > 0, "MaxBytes is %d; it must be positive", c.MaxBytes)
-	p.check(slices.Contains(cache.Policies(), c.Policy), "Policy is %q, not one of %v", c.Policy, cache.Policies())
-	p.check(c.TTL >= 0, "TTL is negative")
-	p.check(c.Stale >= 0, "Stale is negative")
-	p.check(c.NotFoundTTL >= 0, "NotFoundTTL is negative")
-	p.check(c.HotAfter <= 15, "HotAfter is %d, over 15", c.HotAfter)
-	p.check(c.ClockDrift > 0 && c.ClockDrift <= 0.4, "ClockDrift is %v, not from 0 to 0.4", c.ClockDrift)
-	p.check(c.Lease <= time.Hour, "Lease is %v, over an hour", c.Lease)
+	v := valid.New("fleet: Config.")
+	v.Require(c.ID != "" && len(c.ID) <= views.MaxIDBytes, "ID has %d bytes, not 1 to %d", len(c.ID), views.MaxIDBytes)
+	v.Require(c.Seed != 0, "Seed is 0")
+	v.Require(c.Coherence <= Timed, "Coherence is the unknown %v", c.Coherence)
+	v.Require(c.MaxBytes > 0, "MaxBytes is %d; it must be positive", c.MaxBytes)
+	v.Require(slices.Contains(cache.Policies(), c.Policy), "Policy is %q, not one of %v", c.Policy, cache.Policies())
+	v.Require(c.TTL >= 0, "TTL is negative")
+	v.Require(c.Stale >= 0, "Stale is negative")
+	v.Require(c.NotFoundTTL >= 0, "NotFoundTTL is negative")
+	v.Require(c.HotAfter <= 15, "HotAfter is %d, over 15", c.HotAfter)
+	v.Require(c.ClockDrift > 0 && c.ClockDrift <= 0.4, "ClockDrift is %v, not from 0 to 0.4", c.ClockDrift)
+	v.Require(c.Lease <= time.Hour, "Lease is %v, over an hour", c.Lease)
 	shortest := c.atMost(c.surely(c.atMost(c.Lease) - c.Lease/renewalsPerTerm))
-	p.check(shortest >= minLease, "Lease of %v leaves a copy %v at a ClockDrift of %v; it must leave %v",
+	v.Require(shortest >= minLease, "Lease of %v leaves a copy %v at a ClockDrift of %v; it must leave %v",
 		c.Lease, shortest, c.ClockDrift, minLease)
 	if c.Coherence == Timed {
-		p.check(c.TTL != 0, "TTL is 0; Timed needs one")
-		p.check(c.Stale == 0, "Stale must be 0, because Timed serves nothing beyond its TTL")
-		p.check(c.NotFoundTTL <= c.TTL, "NotFoundTTL is over the TTL of Timed")
+		v.Require(c.TTL != 0, "TTL is 0; Timed needs one")
+		v.Require(c.Stale == 0, "Stale must be 0, because Timed serves nothing beyond its TTL")
+		v.Require(c.NotFoundTTL <= c.TTL, "NotFoundTTL is over the TTL of Timed")
 	}
 	c.TTL, c.Stale, c.NotFoundTTL = min(cmp.Or(c.TTL, forever), forever), min(c.Stale, forever), min(c.NotFoundTTL, forever)
-	return errors.Join(p...)
+	return v.Err()
 }
 
 // Each node corrects for its own clock. Messages carry durations of true time.

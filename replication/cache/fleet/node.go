@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/cache"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -65,22 +66,22 @@ type Node[V any] struct {
 
 // Start starts a node, which joins the fleet in the background. The error names each wrong field of the Config.
 func Start[V any](cfg Config[V]) (*Node[V], error) {
-	var p problems
-	p.check(cfg.Transport != nil, "Transport is nil")
+	v := valid.New("fleet: Config.")
+	v.Require(cfg.Transport != nil, "Transport is nil")
 	if cfg.Transport != nil {
 		local := cfg.Transport.LocalID()
 		cfg.ID = cmp.Or(cfg.ID, local)
-		p.check(cfg.ID == local, "ID is %q, but the Transport belongs to %q", cfg.ID, local)
+		v.Require(cfg.ID == local, "ID is %q, but the Transport belongs to %q", cfg.ID, local)
 	}
-	p.check(cfg.Coherence == Timed || cfg.Master != nil, "Master is nil; only Timed works without one")
-	p.check(cfg.Coherence != Timed || cfg.Nodes != nil, "Nodes is nil; Timed needs it")
-	p.check(cfg.Timeout >= 0, "Timeout is negative")
+	v.Require(cfg.Coherence == Timed || cfg.Master != nil, "Master is nil; only Timed works without one")
+	v.Require(cfg.Coherence != Timed || cfg.Nodes != nil, "Nodes is nil; Timed needs it")
+	v.Require(cfg.Timeout >= 0, "Timeout is negative")
 	core, err := NewCore(CoreConfig{
 		ID: cfg.ID, Seed: rand.Uint64() | 1, Stores: cfg.Store != nil, Coherence: cfg.Coherence,
 		MaxBytes: cfg.MaxBytes, Policy: cfg.Policy, TTL: cfg.TTL, Stale: cfg.Stale, NotFoundTTL: cfg.NotFoundTTL,
 		Lease: cfg.Lease, ClockDrift: cfg.ClockDrift, HotAfter: cfg.HotAfter,
 	})
-	if err := errors.Join(append(p, err)...); err != nil {
+	if err := errors.Join(v.Err(), err); err != nil {
 		return nil, err
 	}
 	if cfg.Coherence == Timed {

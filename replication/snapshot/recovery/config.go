@@ -2,12 +2,11 @@ package recovery
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/internal/link"
 )
 
@@ -52,25 +51,16 @@ const (
 )
 
 func (c Config) resolve() (Config, error) {
-	errs := []error{link.CheckMembers(c.ID, c.Members)}
-	for _, rule := range []struct {
-		broken bool
-		text   string
-	}{
-		{len(c.Members) > maxMembers, fmt.Sprintf("Members has %d names; the limit is %d", len(c.Members), maxMembers)},
-		{c.Method > Independent, fmt.Sprintf("Method %d is unknown", c.Method)},
-		{c.State == nil, "State is required"},
-		{c.Restore == nil, "Restore is required"},
-		{c.Faults < 0, "Faults is negative"},
-		{c.Interval < 0, "Interval is negative"},
-		{c.CheckpointEvery < 0, "CheckpointEvery is negative"},
-		{c.MaxBytes < 0, "MaxBytes is negative"},
-	} {
-		if rule.broken {
-			errs = append(errs, errors.New("Config."+rule.text))
-		}
-	}
+	v := valid.New("Config.", link.CheckMembers(c.ID, c.Members))
+	v.Refuse(len(c.Members) > maxMembers, "Members has %d names; the limit is %d", len(c.Members), maxMembers)
+	v.Refuse(c.Method > Independent, "Method %d is unknown", c.Method)
+	v.Refuse(c.State == nil, "State is required")
+	v.Refuse(c.Restore == nil, "Restore is required")
+	v.Refuse(c.Faults < 0, "Faults is negative")
+	v.Refuse(c.Interval < 0, "Interval is negative")
+	v.Refuse(c.CheckpointEvery < 0, "CheckpointEvery is negative")
+	v.Refuse(c.MaxBytes < 0, "MaxBytes is negative")
 	c.Members, c.Faults, c.MaxBytes = slices.Sorted(slices.Values(c.Members)), cmp.Or(c.Faults, 1), cmp.Or(c.MaxBytes, 64<<20)
 	c.Interval, c.CheckpointEvery = cmp.Or(c.Interval, 50*time.Millisecond), cmp.Or(c.CheckpointEvery, time.Second)
-	return c, errors.Join(errs...)
+	return c, v.Err()
 }

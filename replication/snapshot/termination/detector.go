@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/link"
 )
@@ -65,17 +66,11 @@ type Node struct {
 }
 
 func newNode(cfg Config, build func(*Node) algorithm) (*Node, error) {
-	errs := []error{link.CheckMembers(cfg.ID, cfg.Members)}
-	if !slices.Contains(cfg.Members, cfg.Root) {
-		errs = append(errs, fmt.Errorf("Config.Root %q is not in Config.Members", cfg.Root))
-	}
-	if cfg.Send == nil {
-		errs = append(errs, errors.New("Config.Send is required"))
-	}
-	if cfg.MaxBytes < 0 {
-		errs = append(errs, fmt.Errorf("Config.MaxBytes %d is negative", cfg.MaxBytes))
-	}
-	if err := errors.Join(errs...); err != nil {
+	v := valid.New("Config.", link.CheckMembers(cfg.ID, cfg.Members))
+	v.Require(slices.Contains(cfg.Members, cfg.Root), "Root %q is not in Config.Members", cfg.Root)
+	v.Refuse(cfg.Send == nil, "Send is required")
+	v.Refuse(cfg.MaxBytes < 0, "MaxBytes %d is negative", cfg.MaxBytes)
+	if err := v.Err(); err != nil {
 		return nil, fmt.Errorf("termination: %w", err)
 	}
 	cfg.MaxBytes = cmp.Or(cfg.MaxBytes, 64<<20)

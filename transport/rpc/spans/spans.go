@@ -24,8 +24,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -33,6 +31,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -88,18 +87,12 @@ type Recorder struct {
 
 // NewRecorder returns an empty Recorder. The error names the wrong fields of Config.
 func NewRecorder(cfg Config) (*Recorder, error) {
-	var errs []error
-	if cfg.Node == "" {
-		errs = append(errs, errors.New("spans: Config.Node is required"))
-	}
-	if cfg.Capacity < 0 {
-		errs = append(errs, fmt.Errorf("spans: Config.Capacity is %d; it must not be negative", cfg.Capacity))
-	}
-	if !(cfg.Sample <= 1) {
-		errs = append(errs, fmt.Errorf("spans: Config.Sample is %v; it must be at most 1", cfg.Sample))
-	}
-	if errs != nil {
-		return nil, errors.Join(errs...)
+	v := valid.New("spans: Config.")
+	v.Refuse(cfg.Node == "", "Node is required")
+	v.Refuse(cfg.Capacity < 0, "Capacity is %d; it must not be negative", cfg.Capacity)
+	v.Require(cfg.Sample <= 1, "Sample is %v; it must be at most 1", cfg.Sample)
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	cfg.Capacity, cfg.Sample = cmp.Or(cfg.Capacity, defaultCapacity), cmp.Or(cfg.Sample, 1)
 	return &Recorder{cfg: cfg}, nil

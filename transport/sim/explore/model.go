@@ -1,12 +1,11 @@
 package explore
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Limits of a Model.
@@ -72,37 +71,32 @@ type Call struct {
 }
 
 func (m *Model[V]) validate() error {
-	var errs []error
-	fault := func(bad bool, format string, args ...any) {
-		if bad {
-			errs = append(errs, fmt.Errorf("explore: Model."+format, args...))
-		}
-	}
-	fault(len(m.Nodes) == 0, "Nodes is empty")
-	fault(len(m.Nodes) > maxNodes, "Nodes has %d nodes, over %d", len(m.Nodes), maxNodes)
+	v := valid.New("explore: Model.")
+	v.Refuse(len(m.Nodes) == 0, "Nodes is empty")
+	v.Refuse(len(m.Nodes) > maxNodes, "Nodes has %d nodes, over %d", len(m.Nodes), maxNodes)
 	for i, id := range m.Nodes {
-		fault(slices.Contains(m.Nodes[:i], id), "Nodes has %q twice", id)
+		v.Refuse(slices.Contains(m.Nodes[:i], id), "Nodes has %q twice", id)
 	}
-	fault(m.New == nil, "New is required")
-	fault(len(m.Calls) == 0, "Calls is empty")
-	fault(len(m.Calls) > maxCalls, "Calls has %d calls, over %d", len(m.Calls), maxCalls)
+	v.Refuse(m.New == nil, "New is required")
+	v.Refuse(len(m.Calls) == 0, "Calls is empty")
+	v.Refuse(len(m.Calls) > maxCalls, "Calls has %d calls, over %d", len(m.Calls), maxCalls)
 	for i, c := range m.Calls {
-		fault(!slices.Contains(m.Nodes, c.Node), "Calls[%d].Node %q is not in Nodes", i, c.Node)
-		fault(c.Do == nil, "Calls[%d].Do is required", i)
+		v.Require(slices.Contains(m.Nodes, c.Node), "Calls[%d].Node %q is not in Nodes", i, c.Node)
+		v.Refuse(c.Do == nil, "Calls[%d].Do is required", i)
 	}
-	fault(m.View == nil, "View is required")
-	fault(m.Always == nil && m.Finally == nil, "Always and Finally are nil: one of them is required")
+	v.Refuse(m.View == nil, "View is required")
+	v.Refuse(m.Always == nil && m.Finally == nil, "Always and Finally are nil: one of them is required")
 	for _, b := range []struct {
 		name string
 		n    int
 	}{{"Crashes", m.Crashes}, {"Repeats", m.Repeats}, {"Timers", m.Timers}} {
-		fault(b.n < 0 || b.n > maxBudget, "%s %d is not within 0 and %d", b.name, b.n, maxBudget)
+		v.Refuse(b.n < 0 || b.n > maxBudget, "%s %d is not within 0 and %d", b.name, b.n, maxBudget)
 	}
-	fault(m.Batch < 0 || m.Batch > 2, "Batch %d is not within 0 and 2", m.Batch)
-	fault(m.MaxDepth < 0, "MaxDepth %d is negative", m.MaxDepth)
-	fault(m.MaxStates < 0 || m.MaxStates >= int(none), "MaxStates %d is not within 0 and %d", m.MaxStates, none-1)
-	fault(m.MaxBytes < 0, "MaxBytes %d is negative", m.MaxBytes)
-	return errors.Join(errs...)
+	v.Refuse(m.Batch < 0 || m.Batch > 2, "Batch %d is not within 0 and 2", m.Batch)
+	v.Refuse(m.MaxDepth < 0, "MaxDepth %d is negative", m.MaxDepth)
+	v.Refuse(m.MaxStates < 0 || m.MaxStates >= int(none), "MaxStates %d is not within 0 and %d", m.MaxStates, none-1)
+	v.Refuse(m.MaxBytes < 0, "MaxBytes %d is negative", m.MaxBytes)
+	return v.Err()
 }
 
 // spec is a Model without its type parameter: views are numbers.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -65,16 +66,12 @@ func NewCapture(below coterie.Transport, cfg CaptureConfig) (*Capture, error) {
 	if below == nil {
 		return nil, errors.New("live: the transport to capture is nil")
 	}
-	errs := []error{checkNodes("CaptureConfig.Nodes", cfg.Nodes)}
+	v := valid.New("live: CaptureConfig.", checkNodes("CaptureConfig.Nodes", cfg.Nodes))
 	cfg.Nodes = distinct(cfg.Nodes)
 	self := slices.Index(cfg.Nodes, below.LocalID())
-	if self < 0 || len(cfg.Nodes) > maxNodes {
-		errs = append(errs, fmt.Errorf("live: CaptureConfig.Nodes must list %q, and at most %d nodes", below.LocalID(), maxNodes))
-	}
-	if cfg.Limit < 0 {
-		errs = append(errs, fmt.Errorf("live: CaptureConfig.Limit is %d; it must not be negative", cfg.Limit))
-	}
-	if err := errors.Join(errs...); err != nil {
+	v.Refuse(self < 0 || len(cfg.Nodes) > maxNodes, "Nodes must list %q, and at most %d nodes", below.LocalID(), maxNodes)
+	v.Refuse(cfg.Limit < 0, "Limit is %d; it must not be negative", cfg.Limit)
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	cfg.Limit, cfg.Logger = cmp.Or(cfg.Limit, defaultLimit), cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))

@@ -3,7 +3,6 @@ package live
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -37,20 +37,14 @@ type Config struct {
 }
 
 func (c Config) validate() error {
-	errs := []error{checkNodes("Config.Nodes", c.Nodes), checkNodes("Config.Targets", c.Targets)}
+	v := valid.New("live: Config.", checkNodes("Config.Nodes", c.Nodes), checkNodes("Config.Targets", c.Targets))
 	if unknown := outside(slices.Concat(c.Targets, c.Remote), c.Nodes); len(unknown) > 0 {
-		errs = append(errs, fmt.Errorf("live: Config.Targets or Config.Remote: %w %q", sim.ErrUnknownNode, unknown))
+		v.Fail("Targets or Config.Remote: %w %q", sim.ErrUnknownNode, unknown)
 	}
-	if c.MaxDown < 0 {
-		errs = append(errs, fmt.Errorf("live: Config.MaxDown is %d; it must not be negative", c.MaxDown))
-	}
-	if c.CheckInterval < 0 || c.CallbackTimeout < 0 {
-		errs = append(errs, errors.New("live: Config.CheckInterval and Config.CallbackTimeout must not be negative"))
-	}
-	if (c.Crash == nil) != (c.Restart == nil) {
-		errs = append(errs, errors.New("live: Config.Crash and Config.Restart must be set together"))
-	}
-	return errors.Join(errs...)
+	v.Refuse(c.MaxDown < 0, "MaxDown is %d; it must not be negative", c.MaxDown)
+	v.Refuse(c.CheckInterval < 0 || c.CallbackTimeout < 0, "CheckInterval and Config.CallbackTimeout must not be negative")
+	v.Refuse((c.Crash == nil) != (c.Restart == nil), "Crash and Config.Restart must be set together")
+	return v.Err()
 }
 
 func checkNodes(field string, nodes []coterie.NodeID) error {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn/saga"
 )
 
@@ -93,22 +94,16 @@ func Start[T Tx](ctx context.Context, cfg Config[T]) (*Service[T], error) {
 }
 
 func (c Config[T]) validate() error {
-	var errs []error
+	v := valid.New("choreo: Config.")
 	if err := checkSizes(nil, c.Name); err != nil {
-		errs = append(errs, fmt.Errorf("%w, in Config.Name", err))
+		v.Add(fmt.Errorf("%w, in Config.Name", err))
 	}
-	if c.Update == nil || c.Send == nil {
-		errs = append(errs, errors.New("choreo: Config.Update and Config.Send are required"))
-	}
-	if c.Resend < 0 || c.SendTimeout < 0 {
-		errs = append(errs, errors.New("choreo: Config.Resend and Config.SendTimeout must not be negative"))
-	}
+	v.Refuse(c.Update == nil || c.Send == nil, "Update and Config.Send are required")
+	v.Refuse(c.Resend < 0 || c.SendTimeout < 0, "Resend and Config.SendTimeout must not be negative")
 	for name, step := range c.Steps {
-		if step.Do == nil {
-			errs = append(errs, fmt.Errorf("choreo: Config.Steps[%q].Do is required", name))
-		}
+		v.Refuse(step.Do == nil, "Steps[%q].Do is required", name)
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }
 
 // Handle takes a payload of Config.Send. After an error, deliver the payload again later.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // An epoch is a counter of claims, then 24 bits of the checksum of its leader's name, then the leader's place among the
@@ -76,28 +77,23 @@ const none = -1
 // Init prepares a Core. The error names the field of Config.
 func (c *Core) Init(pkg string, alg Algorithm, id coterie.NodeID, peers []coterie.NodeID, timeout time.Duration) error {
 	ranks := slices.Sorted(slices.Values(peers))
-	switch {
-	case id == "":
-		return fmt.Errorf("%s: Config.ID is required", pkg)
-	case len(peers) == 0:
-		return fmt.Errorf("%s: Config.Peers is required", pkg)
-	case len(peers) > maxPeers:
-		return fmt.Errorf("%s: Config.Peers has %d, at most %d", pkg, len(peers), maxPeers)
-	case slices.Contains(peers, ""):
-		return fmt.Errorf("%s: Config.Peers has an empty id", pkg)
-	case len(slices.Compact(slices.Clone(ranks))) < len(peers):
-		return fmt.Errorf("%s: Config.Peers has one twice", pkg)
-	case !slices.Contains(peers, id):
-		return fmt.Errorf("%s: Config.Peers does not have Config.ID %q", pkg, id)
-	case timeout <= 0:
-		return fmt.Errorf("%s: Config.Timeout is negative", pkg)
+	v := valid.New(pkg + ": Config.")
+	v.Refuse(id == "", "ID is required")
+	if v.Require(len(peers) > 0, "Peers is required") {
+		v.Require(slices.Contains(peers, id), "Peers does not have Config.ID %q", id)
 	}
+	v.Refuse(len(peers) > maxPeers, "Peers has %d, at most %d", len(peers), maxPeers)
+	v.Refuse(slices.Contains(peers, ""), "Peers has an empty id")
+	v.Refuse(len(slices.Compact(slices.Clone(ranks))) < len(peers), "Peers has one twice")
+	v.Refuse(timeout <= 0, "Timeout is negative")
 	names := make(map[uint64]coterie.NodeID, len(peers))
 	for _, p := range ranks {
-		if other, taken := names[nameOf(p)]; taken {
-			return fmt.Errorf("%s: Config.Peers has %q and %q, whose epochs could be equal: rename one of them", pkg, other, p)
-		}
+		other, taken := names[nameOf(p)]
+		v.Refuse(taken && other != p, "Peers has %q and %q, whose epochs could be equal: rename one of them", other, p)
 		names[nameOf(p)] = p
+	}
+	if err := v.Err(); err != nil {
+		return err
 	}
 	c.pkg, c.alg, c.ranks, c.timeout, c.leader, c.witness = pkg, alg, ranks, timeout, none, none
 	c.Me = slices.Index(ranks, id)

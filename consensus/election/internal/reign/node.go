@@ -2,8 +2,6 @@ package reign
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -43,15 +42,15 @@ type Node[C Elector] struct {
 	next     int
 }
 
-// Start runs a core.
-func Start[C Elector](pkg string, core C, cfg Config) (*Node[C], error) {
-	switch {
-	case cfg.Transport == nil:
-		return nil, fmt.Errorf("%s: Config.Transport is required", pkg)
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("%s: Config.ID is %q, but Config.Transport is that of %q", pkg, cfg.ID, cfg.Transport.LocalID())
-	case cfg.Journal == nil:
-		return nil, errors.New(pkg + ": Config.Journal is required")
+// Start runs a core. It joins the earlier errors, such as the error of NewCore, with its own.
+func Start[C Elector](pkg string, core C, cfg Config, earlier ...error) (*Node[C], error) {
+	v := valid.New(pkg+": Config.", earlier...)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
+	}
+	v.Require(cfg.Journal != nil, "Journal is required")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	n := &Node[C]{watchers: make(map[int]func(election.Elected))}
 	var err error
