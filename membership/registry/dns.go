@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 const (
@@ -106,7 +108,7 @@ func (d *DNS) lookup(ctx context.Context, name string) ([]*net.SRV, error) {
 // Watch implements [Registry]. It yields the result of every lookup. DNS has no goodbye, so List.Left stays empty.
 func (d *DNS) Watch(ctx context.Context, q Query) iter.Seq2[List, error] {
 	return func(yield func(List, error) bool) {
-		for ok := q.Validate() == nil; ok; ok = sleep(ctx, d.cfg.Interval-rand.N(d.cfg.Interval/10+1)) {
+		for ok := q.Validate() == nil; ok; ok = backoff.Sleep(ctx, d.cfg.Interval-rand.N(d.cfg.Interval/10+1)) == nil {
 			if instances, err := d.Find(ctx, q); !yield(List{Instances: instances}, err) {
 				return
 			}

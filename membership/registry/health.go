@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -98,7 +99,7 @@ func newChecker(c Check, addr string) (*checker, error) {
 func (c *checker) run(ctx context.Context, report func(error)) {
 	var passes, failures int
 	var decided, healthy bool
-	for ok := true; ok; ok = sleep(ctx, c.Interval) {
+	for ok := true; ok; ok = backoff.Sleep(ctx, c.Interval) == nil {
 		err := c.probe(ctx)
 		if err == nil {
 			passes, failures = passes+1, 0
@@ -127,15 +128,5 @@ func (c *checker) probe(ctx context.Context) error {
 	case <-ctx.Done():
 		c.overdue = result
 		return fmt.Errorf("registry: probe: %w", ctx.Err())
-	}
-}
-
-// sleep waits for a duration. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
 	}
 }

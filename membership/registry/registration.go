@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // The pauses between failed writes double within these bounds.
@@ -72,7 +73,7 @@ func (r *Registration) Close(ctx context.Context) error {
 			return fmt.Errorf("registry: the goodbye continues in the background: %w", limited.Err())
 		}
 	}
-	if left := r.registrar.options.Drain - time.Since(r.endedAt); left > 0 && !sleep(ctx, left) {
+	if left := r.registrar.options.Drain - time.Since(r.endedAt); left > 0 && backoff.Sleep(ctx, left) != nil {
 		return ctx.Err()
 	}
 	return r.goodbyeErr
@@ -86,7 +87,7 @@ func (r *Registration) keep(ctx context.Context) error {
 	}
 	for {
 		r.await(ctx, written)
-		if !sleep(ctx, rand.N(minBackoff)) { // many instances lose their entries at the same moment
+		if backoff.Sleep(ctx, rand.N(minBackoff)) != nil { // many instances lose their entries at the same moment
 			return errClosed
 		}
 		err := r.retry(ctx, func(ctx context.Context) error {
@@ -128,7 +129,8 @@ func (r *Registration) setHealth(failure error) {
 
 // retry repeats a write until it succeeds, can never succeed, or ctx ends.
 func (r *Registration) retry(ctx context.Context, write func(context.Context) error) error {
-	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
+	pauses := backoff.Policy{First: minBackoff, Longest: maxBackoff}
+	for failures := 0; ; failures++ {
 		limited, cancel := context.WithTimeout(ctx, writeTimeout)
 		err := write(limited)
 		cancel()
@@ -136,10 +138,10 @@ func (r *Registration) retry(ctx context.Context, write func(context.Context) er
 			return err
 		}
 		r.registrar.writeErrors.Add(1)
-		if pause == minBackoff && ctx.Err() == nil {
+		if failures == 0 && ctx.Err() == nil {
 			r.log.Warn("registry: cannot write the instance; trying again", "error", err)
 		}
-		if !sleep(ctx, pause-rand.N(pause/2)) {
+		if pauses.Wait(ctx, failures) != nil {
 			return fmt.Errorf("registry: %w, after: %w", coterie.ErrClosed, err)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // Limiter limits a rate: a TokenBucket or a SlidingWindow.
@@ -97,18 +99,7 @@ func (b *TokenBucket) Wait(ctx context.Context) error {
 	case wait == 0:
 		return nil
 	}
-	return sleep(ctx, time.Duration(wait))
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return backoff.Sleep(ctx, time.Duration(wait))
 }
 
 // SlidingWindowConfig configures a SlidingWindow.

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // RetryConfig configures a Retry. The zero value is ready to use.
@@ -57,14 +57,14 @@ func NewRetry(cfg RetryConfig) (*Retry, error) {
 func (r *Retry) Do(ctx context.Context, fn func(context.Context) error) error {
 	r.earn()
 	err := fn(ctx)
-	for tries, pause := 1, r.cfg.MinBackoff; err != nil && tries < r.cfg.MaxTries; tries++ {
+	pauses := backoff.Policy{First: r.cfg.MinBackoff, Longest: r.cfg.MaxBackoff}
+	for tries := 1; err != nil && tries < r.cfg.MaxTries; tries++ {
 		if !r.cfg.If(err) || ctx.Err() != nil || !r.spend() {
 			return err
 		}
-		if ended := sleep(ctx, pause-rand.N(pause/2+1)); ended != nil {
+		if ended := pauses.Wait(ctx, tries-1); ended != nil {
 			return fmt.Errorf("%w, after: %w", ended, err)
 		}
-		pause = min(2*pause, r.cfg.MaxBackoff)
 		err = fn(ctx)
 	}
 	return err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring/balance"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -155,6 +156,10 @@ func (o Options) withDefaults(datagrams bool) Options {
 	o.MinBackoff = cmp.Or(o.MinBackoff, 5*time.Millisecond)
 	o.MaxBackoff = cmp.Or(o.MaxBackoff, max(time.Second, o.MinBackoff))
 	return o
+}
+
+func (o Options) pauses() backoff.Policy {
+	return backoff.Policy{First: o.MinBackoff, Longest: o.MaxBackoff}
 }
 
 func (o Options) validate() error {

@@ -256,7 +256,7 @@ func (l *connLink) pause(ctx context.Context, again int) error {
 		return nil
 	}
 	cfg := &l.core.cfg
-	timer := time.NewTimer(min(cfg.MinBackoff<<min(again-2, 10), cfg.MaxBackoff))
+	timer := time.NewTimer(cfg.pauses().Pause(again - 2))
 	defer timer.Stop()
 	select {
 	case <-timer.C:

@@ -2,11 +2,11 @@ package rpc
 
 import (
 	"cmp"
-	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // member is one server of a pool, with its own connections and sessions. Its goroutine connects ahead of the calls, so
@@ -52,12 +52,13 @@ func newMember(p *pool, t Target) *member {
 func (m *member) run() {
 	defer m.link.close()
 	ctx := m.core.ctx
-	for pause := minRedial; !m.retired.Load() && ctx.Err() == nil; pause = min(2*pause, maxRedial) {
+	pauses := backoff.Policy{First: minRedial, Longest: maxRedial}
+	for failures := 0; !m.retired.Load() && ctx.Err() == nil; failures++ {
 		if m.connect() > maxRedial {
-			pause = minRedial
+			failures = 0
 		}
 		select {
-		case <-time.After(pause - rand.N(pause/2)):
+		case <-time.After(pauses.Pause(failures)):
 		case <-m.redial:
 		case <-ctx.Done():
 		}

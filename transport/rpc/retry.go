@@ -103,8 +103,7 @@ func (c *Client) giveUp(q *request) {
 // its answer was lost.
 func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (answer []byte, unknown bool, err error) {
 	c.budget.earn(c.budget.ratio)
-	pause := c.options.MinBackoff
-	for tries, free := 1, maxFree; ; tries++ {
+	for tries, free, paused := 1, maxFree, 0; ; tries++ {
 		var more int
 		answer, more, err = c.tryFor(ctx, m, q, tries)
 		tries += more
@@ -127,7 +126,7 @@ func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (answer
 		if l, ok := c.link.(*connLink); ok && free > 0 && (errors.Is(err, ErrUnreachable) || errors.Is(err, errBroken)) {
 			back = l.connected()
 		}
-		early, ended := c.rest(ctx, pause-rand.N(pause/2+1), back)
+		early, ended := c.rest(ctx, c.options.pauses().Pause(paused), back)
 		if ended != nil {
 			err = fmt.Errorf("%w, after: %w", ended, err)
 			break
@@ -135,7 +134,7 @@ func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (answer
 		if early {
 			free--
 		}
-		pause = min(2*pause, c.options.MaxBackoff)
+		paused++
 		m.retries.Add(1)
 	}
 	if unknown && !errors.Is(err, coterie.ErrUnknownOutcome) {

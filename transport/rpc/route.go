@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -55,7 +54,7 @@ func (q *request) lastLink() *connLink {
 
 // once makes an at-most-once call. The call changes its server only while it has certainly not run.
 func (p *pool) once(ctx context.Context, o Options, m *clientMethod, q *request) (answer []byte, err error) {
-	for pause := o.MinBackoff; ; pause = min(2*pause, o.MaxBackoff) {
+	for paused := 0; ; paused++ {
 		err = p.route(ctx, q.lastLink(), func(to choice) (err error) {
 			answer, err = (&Client{clientCore: to.core, options: o}).once(ctx, m, q)
 			to.done(err, false)
@@ -64,7 +63,7 @@ func (p *pool) once(ctx context.Context, o Options, m *clientMethod, q *request)
 		if err == nil || !notBegun(err) || ctx.Err() != nil || o.MaxTries == 1 {
 			return answer, err
 		}
-		if _, ended := p.core.rest(ctx, pause-rand.N(pause/2+1), nil); ended != nil {
+		if _, ended := p.core.rest(ctx, o.pauses().Pause(paused), nil); ended != nil {
 			return nil, fmt.Errorf("%w, after: %w", ended, err)
 		}
 		o.MaxTries = max(o.MaxTries-1, 0)

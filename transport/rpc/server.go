@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
@@ -232,11 +233,11 @@ func (s *Server) Serve(l net.Listener) error {
 		s.mu.Unlock()
 		_ = l.Close()
 	}()
-	pause := time.Duration(0)
+	pauses, failures := backoff.Policy{First: 5 * time.Millisecond, Longest: time.Second}, 0
 	for {
 		raw, err := l.Accept()
 		if err == nil {
-			pause = 0
+			failures = 0
 			s.admit(raw)
 			continue
 		}
@@ -250,12 +251,10 @@ func (s *Server) Serve(l net.Listener) error {
 			return fmt.Errorf("rpc: serve: %w", err)
 		}
 		// Most likely there is no file descriptor left. Those that end will make room.
-		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+		pause := pauses.Pause(failures)
+		failures++
 		s.cfg.Logger.Warn("rpc: accept", "error", err, "retry", pause)
-		select {
-		case <-time.After(pause):
-		case <-s.ctx.Done():
-		}
+		_ = backoff.Sleep(s.ctx, pause) // the next Accept fails after Close
 	}
 }
 

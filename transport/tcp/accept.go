@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	retry "github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 	"github.com/coterie-go/coterie/transport/internal/frame"
@@ -50,23 +51,22 @@ func isClosed(err error) bool { return errors.Is(err, net.ErrClosed) }
 // accept admits connections until the listener is closed.
 func (t *Transport) accept() {
 	defer t.wg.Done()
-	pause := time.Duration(0)
+	pauses, failures := retry.Policy{First: 5 * time.Millisecond, Longest: time.Second}, 0
 	for {
 		raw, err := t.listener.Accept()
 		switch {
 		case err == nil:
-			pause = 0
+			failures = 0
 			t.admit(raw)
 		case t.ctx.Err() != nil:
 			return
 		default:
 			// Most likely there is no file descriptor left. Those that end will make room; to spin until then helps
 			// nobody.
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+			pause := pauses.Pause(failures)
+			failures++
 			t.cfg.Logger.Warn("tcp: accept", "node", t.cfg.ID, "error", err, "retry", pause)
-			select {
-			case <-time.After(pause):
-			case <-t.ctx.Done():
+			if retry.Sleep(t.ctx, pause) != nil {
 				return
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"runtime"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	retry "github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
@@ -182,15 +182,7 @@ func (p *peer) pause(failures int) {
 
 // backoff is a duration from half of to all of shortest, doubled for each failure up to longest.
 func backoff(shortest, longest time.Duration, failures int) time.Duration {
-	d := shortest
-	for range failures {
-		if d > longest/2 {
-			d = longest
-			break
-		}
-		d *= 2
-	}
-	return d - rand.N(d/2+1)
+	return retry.Policy{First: shortest, Longest: longest}.Pause(failures)
 }
 
 // connectAndWrite makes a connection and writes to it until it breaks or ctx ends.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
@@ -372,7 +373,7 @@ const maxPause = 100 * time.Millisecond
 func (t *Transport) read() {
 	defer t.wg.Done()
 	buffer := make([]byte, 1<<16)
-	pause := time.Duration(0)
+	pauses, failures := backoff.Policy{First: time.Microsecond, Longest: maxPause}, 0
 	for {
 		n, _, err := t.conn.ReadFromUDPAddrPort(buffer)
 		switch {
@@ -382,14 +383,11 @@ func (t *Transport) read() {
 			// The error may come from an earlier send to a port without a listener. Or the socket is broken, and every
 			// read fails at once.
 			t.counters.readErrors.Add(1)
-			pause = min(max(2*pause, time.Microsecond), maxPause)
-			select {
-			case <-time.After(pause):
-			case <-t.ctx.Done():
-			}
+			_ = pauses.Wait(t.ctx, failures) // the next read fails after Close
+			failures++
 			continue
 		}
-		pause = 0
+		failures = 0
 		t.take(buffer[:n])
 	}
 }

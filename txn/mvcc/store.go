@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -214,12 +215,12 @@ func (s *Store) try(ctx context.Context, readOnly bool, f func(tx *Tx) error) er
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	for pause := shortestPause; ; pause = min(2*pause, longestPause) {
+	for conflicts := 0; ; conflicts++ {
 		err := s.once(ctx, readOnly, f)
 		if !errors.Is(err, ErrConflict) {
 			return err
 		}
-		s.settle(ctx, pause)
+		s.settle(ctx, backoff.Policy{First: shortestPause, Longest: longestPause}.Pause(conflicts))
 		if ended := ctx.Err(); ended != nil {
 			return fmt.Errorf("%w, after %w", ended, err)
 		}
@@ -257,14 +258,8 @@ func (s *Store) settle(ctx context.Context, pause time.Duration) {
 		_ = l.wait(ctx)
 		return
 	}
-	if !prepared {
-		return
-	}
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
+	if prepared {
+		_ = backoff.Sleep(ctx, pause)
 	}
 }
 

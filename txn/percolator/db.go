@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -151,12 +151,8 @@ func (db *DB) attempt(ctx context.Context, f func(tx *Tx) error) error {
 
 // backOff waits for a random time that doubles with each try, up to about 100 ms.
 func backOff(ctx context.Context, try int) error {
-	least := 50 * time.Microsecond << min(try, 10)
-	select {
-	case <-time.After(least + rand.N(least)):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
+	const first = 100 * time.Microsecond
+	return backoff.Policy{First: first, Longest: first << 10}.Wait(ctx, try)
 }
 
 // Metrics counts the work of a DB.

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 var (
@@ -198,18 +200,8 @@ func survive(err *error) {
 
 // pause waits before the next try; false if ctx ends first.
 func (w *worker) pause(ctx context.Context, base time.Duration, attempt int) bool {
-	wait := base
-	for i := 1; i < attempt && wait < w.e.cfg.MaxBackoff; i++ {
-		wait *= 2
-	}
-	timer := time.NewTimer(min(wait, w.e.cfg.MaxBackoff))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	// Step.Backoff is documented without jitter.
+	return backoff.Sleep(ctx, backoff.Policy{First: base, Longest: w.e.cfg.MaxBackoff}.Exact(attempt-1)) == nil
 }
 
 // toUndo lists the steps that may have happened and can be undone, in the order of the definition.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -143,12 +144,11 @@ func (c *Caller) guard(f func() error) (err error) {
 
 // repeat calls f until it succeeds, with pauses that grow to a second. It returns false after Cancel.
 func (c *Caller) repeat(f func() error) bool {
-	for pause := 10 * time.Millisecond; c.guard(f) != nil; pause = min(2*pause, time.Second) {
+	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
+	for failures := 0; c.guard(f) != nil; failures++ {
 		c.retries.Add(1)
-		select {
-		case <-c.ctx.Done():
+		if pauses.Wait(c.ctx, failures) != nil {
 			return false
-		case <-time.After(pause):
 		}
 	}
 	return true
