@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -23,9 +23,8 @@ type Node struct {
 	log   *slog.Logger
 	slots chan struct{} // one for each operation in progress
 
-	mu      sync.Mutex             // guards the fields below
-	next    uint64                 // id of the next operation
-	waiting map[uint64]chan answer // by id
+	last  atomic.Uint64 // id of the newest operation
+	calls waiting.Calls[uint64, answer]
 
 	reads, quick, writes, concurrent atomic.Uint64
 }
@@ -52,7 +51,7 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	n := &Node{log: cfg.Log, slots: make(chan struct{}, core.cfg.MaxPending), waiting: map[uint64]chan answer{}}
+	n := &Node{log: cfg.Log, slots: make(chan struct{}, core.cfg.MaxPending)}
 	n.host, err = host.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, Handle: n.handle})
 	if err != nil {
 		return nil, err
@@ -105,32 +104,24 @@ func (n *Node) do(ctx context.Context, begin func(now time.Time, core *Core, id 
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	done := make(chan answer, 1)
-	n.mu.Lock()
-	n.next++
-	id := n.next
-	n.waiting[id] = done
-	n.mu.Unlock()
+	id := n.last.Add(1)
+	done := n.calls.Add(id)
 	err := n.host.Post(func(now time.Time, core *Core) {
 		if err := begin(now, core, id); err != nil {
-			n.finish(id, answer{err: err})
+			n.calls.Answer(id, answer{err: err})
 		}
 	})
 	if err != nil {
-		n.forget(id)
+		n.calls.Forget(id)
 		return nil, err
 	}
-	select {
-	case a := <-done:
-		return a.value, a.err
-	case <-ctx.Done():
-		n.forget(id)
+	a, err := waiting.Await(ctx, n.host.Done(), done)
+	if err != nil {
+		n.calls.Forget(id)
 		_ = n.host.Post(func(_ time.Time, core *Core) { core.Cancel(id) }) // if the host has ended so has the operation
-		return nil, &interruptedError{ctx.Err()}
-	case <-n.host.Done():
-		n.forget(id)
-		return nil, &interruptedError{coterie.ErrClosed}
+		return nil, &interruptedError{err}
 	}
+	return a.value, a.err
 }
 
 // handle handles the core's events, on the host's goroutine.
@@ -145,25 +136,11 @@ func (n *Node) handle(_ time.Time, event any) {
 		} else if e.Rounds == 1 {
 			n.quick.Add(1)
 		}
-		n.finish(e.ID, answer{e.Value, e.Err})
+		n.calls.Answer(e.ID, answer{e.Value, e.Err})
 	case WriteDone:
 		n.writes.Add(1)
-		n.finish(e.ID, answer{})
+		n.calls.Answer(e.ID, answer{})
 	}
-}
-
-func (n *Node) finish(id uint64, a answer) {
-	if done := n.forget(id); done != nil {
-		done <- a
-	}
-}
-
-func (n *Node) forget(id uint64) chan answer {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	done := n.waiting[id]
-	delete(n.waiting, id)
-	return done
 }
 
 // Metrics counts the operations of a node's clients.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/replication/snapshot"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -16,7 +17,7 @@ import (
 type Node struct {
 	core   *Core
 	host   *host.Host[*snapshot.Core]
-	sweeps map[uint64]chan snapshot.Cut // only the host's goroutine uses the map
+	sweeps waiting.Calls[uint64, snapshot.Cut]
 }
 
 // durable is the event that ends a call of Node.Do.
@@ -37,7 +38,7 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{core: core, sweeps: map[uint64]chan snapshot.Cut{}}
+	n := &Node{core: core}
 	if n.host, err = host.Start(wrapped, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log}); err != nil {
 		return nil, err
 	}
@@ -54,8 +55,7 @@ func (n *Node) handle(_ time.Time, event any) {
 	case durable:
 		close(e)
 	case snapshot.Cut:
-		n.sweeps[e.ID] <- e
-		delete(n.sweeps, e.ID)
+		n.sweeps.Answer(e.ID, e)
 	default:
 		n.core.cfg.Handle(event)
 	}
@@ -78,12 +78,11 @@ func (n *Node) Do(ctx context.Context, f func(*Core) error) (result error) {
 // Sweep takes a cut and passes it to [Core.Sweep]. Call it now and then on any node. It needs all members: after 30 s
 // without one of them the error is [snapshot.ErrIncomplete].
 func (n *Node) Sweep(ctx context.Context) (garbage []ID, err error) {
-	answer := make(chan snapshot.Cut, 1)
+	var answer <-chan snapshot.Cut
 	err = n.host.Do(ctx, func(now time.Time, cuts *snapshot.Core) {
-		if id, err := cuts.Take(now); err != nil {
-			answer <- snapshot.Cut{Err: err}
-		} else {
-			n.sweeps[id] = answer
+		id, refused := cuts.Take(now)
+		if answer = n.sweeps.Add(id); refused != nil {
+			n.sweeps.Answer(id, snapshot.Cut{Err: refused})
 		}
 	})
 	if err != nil {
@@ -97,13 +96,10 @@ func (n *Node) Sweep(ctx context.Context) (garbage []ID, err error) {
 	return garbage, err
 }
 
-func await[T any](ctx context.Context, n *Node, answer <-chan T) (value T, err error) {
-	select {
-	case value = <-answer:
-	case <-ctx.Done():
-		err = ctx.Err()
-	case <-n.host.Done():
-		err = errors.Join(coterie.ErrClosed, n.host.Err())
+func await[T any](ctx context.Context, n *Node, answer <-chan T) (T, error) {
+	value, err := waiting.Await(ctx, n.host.Done(), answer)
+	if errors.Is(err, coterie.ErrClosed) {
+		err = errors.Join(err, n.host.Err())
 	}
 	return value, err
 }

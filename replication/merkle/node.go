@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -115,18 +116,14 @@ func (n *Node) Sync(ctx context.Context, peer coterie.NodeID) ([]Difference, Sta
 	if err = errors.Join(err, refused); err != nil {
 		return nil, Stats{}, fmt.Errorf("merkle: sync with %s: %w", peer, err)
 	}
-	select {
-	case <-c.done:
-		if c.ended.Err != nil {
-			return c.found, c.ended.Stats, fmt.Errorf("merkle: sync with %s: %w", peer, c.ended.Err)
-		}
-		return c.found, c.ended.Stats, nil
-	case <-ctx.Done():
+	if _, err := waiting.Await(ctx, n.host.Done(), c.done); err != nil {
 		n.cancel(id)
-		return nil, Stats{}, fmt.Errorf("merkle: sync with %s: %w", peer, ctx.Err())
-	case <-n.host.Done():
-		return nil, Stats{}, fmt.Errorf("merkle: sync with %s: %w", peer, coterie.ErrClosed)
+		return nil, Stats{}, fmt.Errorf("merkle: sync with %s: %w", peer, err)
 	}
+	if c.ended.Err != nil {
+		return c.found, c.ended.Stats, fmt.Errorf("merkle: sync with %s: %w", peer, c.ended.Err)
+	}
+	return c.found, c.ended.Stats, nil
 }
 
 // cancel takes an exchange back, whenever the host comes to it.

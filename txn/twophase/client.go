@@ -13,6 +13,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
@@ -48,8 +50,8 @@ func (e *AbortedError) Unwrap() error { return e.Err }
 type Coordinator struct {
 	cfg     Config
 	host    *host.Host[*Core]
-	waiting map[txn.ID]chan Decided // of the host's goroutine alone
-	epoch   uint64                  // of this start
+	calls   waiting.Calls[txn.ID, Decided]
+	epoch   uint64 // the epoch of this start
 	greeter *greeter
 	open    atomic.Int64  // calls of Run in progress
 	low     atomic.Uint64 // no transaction of this start before it asks for votes any more
@@ -121,21 +123,22 @@ func (c *Coordinator) prepare(id txn.ID, members []member) {
 
 // begin gives a transaction its ID and lets the core know. Run passes each step to the core by Post, in order, and does
 // not wait, because a round of the host may take as long as a sync.
-func (c *Coordinator) begin(members []member) (txn.ID, chan Decided, error) {
-	done := make(chan Decided, 1)
+func (c *Coordinator) begin(members []member) (txn.ID, <-chan Decided, error) {
 	c.mu.Lock() // the core hears of the numbers in their order, on which its low rests
 	defer c.mu.Unlock()
 	seq := c.next
 	id := makeID(c.cfg.ID, position{c.epoch, seq})
+	done := c.calls.Add(id)
 	err := c.host.Post(func(now time.Time, core *Core) {
 		core.now = now
 		core.open(seq, members)
-		c.waiting[id] = done
 	})
-	if err == nil {
-		c.next++
+	if err != nil {
+		c.calls.Forget(id)
+		return id, nil, err
 	}
-	return id, done, err
+	c.next++
+	return id, done, nil
 }
 
 // admit returns an error for a transaction that must not begin.
@@ -183,29 +186,21 @@ func (c *Coordinator) abort(id txn.ID, err error) {
 
 // await waits for the decision. When ctx ends it asks for an abort and waits on, for at most another PrepareTimeout: the
 // answer is a batch away, unless the disk hangs.
-func (c *Coordinator) await(ctx context.Context, id txn.ID, done chan Decided) (clock.Timestamp, error) {
+func (c *Coordinator) await(ctx context.Context, id txn.ID, done <-chan Decided) (clock.Timestamp, error) {
+	d, err := waiting.Await(ctx, c.host.Done(), done)
 	var failed error
-	select {
-	case d := <-done:
-		return d.Time, d.result(nil)
-	case <-ctx.Done():
+	if err != nil && ctx.Err() != nil {
 		failed = ctx.Err()
 		c.abort(id, failed)
-	case <-c.host.Done():
+		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.PrepareTimeout)
+		defer cancel()
+		d, err = waiting.Await(grace, c.host.Done(), done)
 	}
-	timer := time.NewTimer(c.cfg.PrepareTimeout)
-	defer timer.Stop()
-	select {
-	case d := <-done:
+	if err == nil {
 		return d.Time, d.result(failed)
-	case <-c.host.Done():
-		select {
-		case d := <-done: // it was decided before the end
-			return d.Time, d.result(failed)
-		default:
-		}
-		failed = errors.Join(failed, coterie.ErrClosed)
-	case <-timer.C:
+	}
+	if errors.Is(err, coterie.ErrClosed) {
+		failed = errors.Join(failed, err)
 	}
 	c.unknown.Add(1)
 	return clock.Timestamp{}, fmt.Errorf("twophase: %s: %w", id, errors.Join(coterie.ErrUnknownOutcome, failed))
@@ -231,12 +226,8 @@ func (c *Coordinator) Settle(ctx context.Context) error {
 		}
 	})
 	for err == nil && len(open) > 0 {
-		timer := time.NewTimer(linger)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return ctx.Err()
-		case <-timer.C:
+		if err := backoff.Sleep(ctx, linger); err != nil {
+			return err
 		}
 		err = c.host.Do(ctx, func(_ time.Time, core *Core) {
 			left := open[:0]

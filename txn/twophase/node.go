@@ -34,7 +34,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	greeter := newGreeter(core.cfg)
-	n := &Node{Coordinator: &Coordinator{cfg: core.cfg, greeter: greeter, waiting: map[txn.ID]chan Decided{}}}
+	n := &Node{Coordinator: &Coordinator{cfg: core.cfg, greeter: greeter}}
 	n.resource = resource.New(resource.Config{
 		Protocol: "twophase", Node: cfg.ID, Resource: cfg.Resource, Log: cfg.Log,
 		Notify: func() { _ = n.host.Post(n.report) },
@@ -96,10 +96,7 @@ func (n *Node) handle(core *Core, event any, ready <-chan struct{}) {
 		} else {
 			n.aborted.Add(1)
 		}
-		if done := n.waiting[e.ID]; done != nil {
-			delete(n.waiting, e.ID)
-			done <- e
-		}
+		n.calls.Answer(e.ID, e)
 	}
 }
 
