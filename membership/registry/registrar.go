@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // Options are the settings of every registry that accepts registrations.
@@ -41,6 +43,8 @@ type Registrar struct {
 
 	registered                       atomic.Int64
 	rewrites, writeErrors, malformed atomic.Uint64
+
+	notices notice.Limiter
 }
 
 // NewRegistrar returns a Registrar. The error names the wrong field.
@@ -100,9 +104,9 @@ func (r *Registrar) add() bool {
 	return true
 }
 
-// Skipped counts a malformed entry of another process, and logs it ever more rarely.
+// Skipped counts a malformed entry of another process, and logs it at most once in ten minutes.
 func (r *Registrar) Skipped(source string, reason error) {
-	if n := r.malformed.Add(1); n&(n-1) == 0 {
+	if n := r.malformed.Add(1); r.notices.Due("skipped") {
 		r.options.Log.Warn("registry: malformed entry skipped", "source", source, "error", reason, "count", n)
 	}
 }

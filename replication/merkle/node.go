@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -20,6 +21,8 @@ type Node struct {
 	host  *host.Host[*Core]
 	cfg   SyncConfig       // with its defaults
 	calls map[uint64]*call // of the host's goroutine alone
+
+	notices notice.Limiter
 }
 
 // call is a Sync in progress.
@@ -65,7 +68,7 @@ func (n *Node) handle(_ time.Time, event any) {
 			n.cfg.Found(e.Peer, e.Differences)
 		}
 	case Ended:
-		if e.Err != nil {
+		if e.Err != nil && n.notices.Due(string(e.Peer)) {
 			n.cfg.Log.Warn("exchange failed", "peer", e.Peer, "err", e.Err)
 		}
 		if c := n.calls[e.ID]; c != nil {

@@ -253,7 +253,9 @@ func (s *Server) Serve(l net.Listener) error {
 		// Most likely there is no file descriptor left. Those that end will make room.
 		pause := pauses.Pause(failures)
 		failures++
-		s.cfg.Logger.Warn("rpc: accept", "error", err, "retry", pause)
+		if s.notices.Due("accept") {
+			s.cfg.Logger.Warn("rpc: accept", "error", err, "retry", pause)
+		}
 		_ = backoff.Sleep(s.ctx, pause) // the next Accept fails after Close
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -54,6 +55,7 @@ type Capture struct {
 	checksum uint32
 	start    time.Time
 	refused  atomic.Uint64
+	notices  notice.Limiter
 
 	mu       sync.Mutex
 	vector   []uint64
@@ -117,7 +119,7 @@ func (c *Capture) Receive(handle func(from coterie.NodeID, payload []byte)) {
 		if err == nil {
 			c.stamp(r)
 			handle(from, payload)
-		} else if n := c.refused.Add(1); n&(n-1) == 0 { // at powers of two, so ever more rarely
+		} else if n := c.refused.Add(1); c.notices.Due(fmt.Sprintf("%s %T", from, err)) { // by peer and kind of fault
 			c.cfg.Logger.Warn("live: message refused", "node", c.LocalID(), "peer", from, "refused", n, "error", err)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -51,6 +52,8 @@ type Caller struct {
 	calls   calls
 	results results
 	retries atomic.Uint64
+
+	notices notice.Limiter
 }
 
 // New returns a Caller. End it by Cancel and Wait.
@@ -134,7 +137,7 @@ func (c *Caller) guard(f func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("%s: the resource panicked: %v", c.cfg.Protocol, r)
-			if c.cfg.Log != nil {
+			if c.cfg.Log != nil && c.notices.Due(err.Error()) {
 				c.cfg.Log.Error(err.Error(), "node", c.cfg.Node, "stack", string(debug.Stack()))
 			}
 		}

@@ -78,7 +78,7 @@ func (s *Service[T]) relay(to string, news <-chan struct{}) {
 		if err == nil || s.ctx.Err() != nil {
 			failures = 0
 		} else {
-			if failures&(failures-1) == 0 {
+			if s.notices.Due(to) {
 				s.cfg.Log.Warn("choreo: cannot deliver, will retry", "service", s.cfg.Name, "to", to, "messages", failed, "err", err)
 			}
 			pause, failures = timer.Backoff(s.cfg.Resend, failures), failures+1

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn/saga"
 )
@@ -63,11 +64,12 @@ type Config[T Tx] struct {
 
 // Service is one party of sagas. It is safe for concurrent use. It has one goroutine for each destination, until Close.
 type Service[T Tx] struct {
-	cfg    Config[T]
-	prefix string // of all its keys
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	cfg     Config[T]
+	prefix  string // of all its keys
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+	notices notice.Limiter
 
 	mu      sync.Mutex               // guards the fields below
 	relays  map[string]chan struct{} // wakes the goroutine of a destination
