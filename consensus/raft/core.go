@@ -172,6 +172,9 @@ func (c *Core) boot(now time.Time) {
 	} else {
 		c.folder.Folder = greeting.Passing(&c.rand)
 	}
+	if c.folder.lost != 0 { // this may be a copy from during a loss that has ended, which the leader would take for late answers
+		c.folder.lost = uint64(greeting.Draw(&c.rand))
+	}
 	if fresh || c.folder.Starts > 0 {
 		c.saveBase()
 	}

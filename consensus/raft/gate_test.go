@@ -114,3 +114,19 @@ func TestFoldersAreStoredWhenAllMembersHaveAGate(t *testing.T) {
 		require.True(t, stores(n), n.cfg.ID)
 	}
 }
+
+// TestCopyFromDuringALossCatchesUp: the leader has ended that loss, and must take the copy for a new one.
+func TestCopyFromDuringALossCatchesUp(t *testing.T) {
+	g := written(t)
+	b := g.nodes["b"]
+	b.wipe()
+	b.crash()
+	g.advance(testTimeout / 2)
+	require.NotZero(t, b.folder.lost)
+	copied := slices.Clone(b.journal)
+	g.cut["c"] = false
+	requireRecovered(t, g)
+	b.journal = copied
+	b.crash()
+	requireRecovered(t, g)
+}

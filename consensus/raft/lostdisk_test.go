@@ -74,7 +74,7 @@ func TestWipedDiskDoesNotCount(t *testing.T) {
 	g.heartbeat("a")
 	require.Equal(t, before, a.committed)
 	require.Equal(t, a.log.last(), b.log.last(), "it has a copy")
-	require.Len(t, find[DiskLost](a), 1)
+	require.Equal(t, []DiskLost{{"b"}, {"b"}}, find[DiskLost](a), "one for each start")
 	g.cut["c"] = false
 	g.advance(20 * testTimeout)
 	require.Equal(t, "waits", a.applied[len(a.applied)-1])
