@@ -41,7 +41,8 @@
 //	6  txn            transactions across nodes
 //	5  lock           mutual exclusion, leases and fencing
 //	4  consensus      one log on many nodes, the driver that makes a Replica of it, a store and queues
-//	3  replication    logs on disk, copies, caches, backups, history checkers; membership: which nodes are alive
+//	3  replication    logs on disk, copies, caches, backups, history checkers; membership: which nodes are alive;
+//	                  the internal runtime that applies the entries of every replicated log
 //	2  transport      networks, the host, the simulator; crdt: types that merge
 //	1  clock, hashring, quorum: values and functions
 //	0  this package

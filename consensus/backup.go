@@ -28,12 +28,12 @@ const maxRestoreBytes = 64 << 30
 func (d *Driver[C]) Freeze(ctx context.Context) (backup.View, error) {
 	f, wall := new(frozen), stampOf(d.cfg.Clock())
 	err := d.inspect(ctx, func(m *Machine) (err error) {
-		f.index = m.base + m.index
+		f.index = m.app.Base + m.app.Index
 		d.mu.Lock()
 		now := max(m.now, d.desk.clock.read(time.Now(), wall))
 		d.mu.Unlock()
 		f.clock = wire.AppendVarint(wire.AppendVarint(nil, now), now-wall)
-		f.write, err = m.cfg.StateMachine.Snapshot()
+		f.write, err = m.app.Freeze()
 		return err
 	})
 	if err != nil {
@@ -111,11 +111,11 @@ func (d *Driver[C]) Restore(ctx context.Context, r io.Reader, gap uint64) error 
 
 func (m *Machine) checkEmpty() error {
 	empty := !m.used
-	if r, ok := m.cfg.StateMachine.(Restorable); ok {
+	if r := m.app.Restorable; r != nil {
 		empty = r.Empty()
 	}
 	if !empty {
-		return fmt.Errorf("consensus: the state machine is in use at entry %d: %w", m.index, backup.ErrNotEmpty)
+		return fmt.Errorf("consensus: the state machine is in use at entry %d: %w", m.app.Index, backup.ErrNotEmpty)
 	}
 	return nil
 }
@@ -146,15 +146,15 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 		}
 		frames = append(frames, bytes.Clone(frame.Rest()))
 	})
-	base, overflow := dump.Skip(max(h.Through, m.base), p.Gap)
+	base, overflow := dump.Skip(max(h.Through, m.app.Base), p.Gap)
 	if err = cmp.Or(err, overflow); err != nil {
 		return fmt.Errorf("consensus: restore: %w", err), nil
 	}
-	if err := m.cfg.StateMachine.Restore(dump.Join(frames)); err != nil {
+	if err := m.app.Replace(dump.Join(frames)); err != nil {
 		return nil, fmt.Errorf("consensus: the state machine cannot restore the backup: %w", err)
 	}
-	m.used, m.base, m.now = true, base, max(m.now, then, m.now+lead)
-	if r, ok := m.cfg.StateMachine.(Restorable); ok {
+	m.used, m.app.Base, m.now = true, base, max(m.now, then, m.now+lead)
+	if r := m.app.Restorable; r != nil {
 		r.Restored(m.Now(), max(p.Gap, 1))
 	}
 	return nil, nil

@@ -14,7 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/internal/mailbox"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -28,12 +28,10 @@ type Driver[C Core] struct {
 	cfg     Config
 	id      coterie.NodeID
 	host    *host.Host[C]
-	files   *mailbox.Mailbox // for the goroutine that serves chunks
-	clerk   *SnapshotFiles   // of that goroutine
-	checker Checker          // the state machine; nil if it is none
-	forward *forwarder       // nil without Config.Forward
-	own     []io.Closer      // what StartNode opened, to be closed in order
-	unwatch func()           // ends the reports of closed connections
+	run     applier
+	forward *forwarder  // nil without Config.Forward
+	own     []io.Closer // what StartNode opened, to be closed in order
+	unwatch func()      // ends the reports of closed connections
 
 	forwardWarning sync.Once // see warnOfForward
 
@@ -59,23 +57,10 @@ type Driver[C Core] struct {
 		endReign  context.CancelFunc
 	}
 
-	// Only the applying goroutine uses these fields, except events and stopping.
-	events   *mailbox.Mailbox // the events of the core, in order, and of the driver's other goroutines
-	machine  *Machine
-	answers  []answered
-	readable func(id uint64)
-	keeper   keeper
-	ticking  bool // a tick is proposed and not answered
-	ticked   time.Time
-	timer    *time.Timer // puts a tickDue; nil until one is needed
-	armed    time.Time   // the log time for which the timer is set; zero if it is not set
-	stopping atomic.Bool // a snapshot in progress is given up
+	answers []answered // of the applying goroutine
 
 	closing  sync.Once
 	closeErr error
-	wg       sync.WaitGroup
-	ended    chan struct{} // closed when nothing is accepted or applied any more
-	failure  error         // why the driver stopped by itself; written before ended is closed
 }
 
 // waiter is a call that waits for an answer. Waiters are reused.
@@ -96,115 +81,70 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	d := &Driver[C]{
-		cfg:    cfg,
-		id:     cfg.Transport.LocalID(),
-		files:  mailbox.New(),
-		clerk:  NewSnapshotFiles(cfg.Transport.LocalID(), cfg.Snapshots),
-		desk:   newDesk[*waiter](cfg.MaxPending, cfg.MaxPendingBytes),
-		events: mailbox.New(),
-		machine: NewMachine(MachineConfig{
-			StateMachine: cfg.StateMachine, SnapshotBytes: cfg.SnapshotBytes, SnapshotEntries: cfg.SnapshotEntries, bug: cfg.bug,
-		}),
-		ended: make(chan struct{}),
-	}
-	d.clerk.log = cfg.Log
-	d.keeper = keeper{
-		node: d.id, incarnation: rand.Uint64(), machine: d.machine, log: cfg.Log,
-		after:  func(wait time.Duration, f func()) { time.AfterFunc(wait, func() { d.events.Put(pauseOver(f)) }) },
-		remove: func(name string) { d.files.Put(Superseded{name}) },
-	}
-	d.checker, _ = cfg.StateMachine.(Checker)
-	d.drain, d.tell, d.readable = d.drainBatch, d.tellApplied, d.answerRead
+	d := &Driver[C]{cfg: cfg, id: cfg.Transport.LocalID(), desk: newDesk[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)}
+	d.drain, d.tell = d.drainBatch, d.tellApplied
 	d.waiters.New = func() any { return &waiter{answer: make(chan Outcome, 1)} }
 	d.status.reign, d.status.endReign = context.WithCancel(context.Background())
-	names, err := cfg.Snapshots.Names()
-	if err != nil {
-		return nil, fmt.Errorf("consensus: snapshots: %w", err)
-	}
-	d.host, err = host.Start(core, host.Config{
-		Transport: cfg.Transport, Journal: wholeJournal{cfg.Journal, names}, Handle: d.handle, Check: cfg.Check, Log: cfg.Log,
-		CloseTimeout: cfg.CloseTimeout,
+	d.run = applier{applied: d.answerApplied, post: func(f func(time.Time, Core)) {
+		_ = d.host.Post(func(now time.Time, core C) { f(now, core) }) // ended: nobody asks
+	}}
+	err := d.run.init(cfg, replica.Config{
+		Node: d.id, Incarnation: rand.Uint64(), Read: d.answerRead, Stopped: d.answerAll, Closed: errStopped,
+		Leader: &replica.Leader{State: d.leaderState, Propose: d.proposeOwn},
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := d.begin(names); err != nil {
-		d.stopping.Store(true)
-		return nil, errors.Join(err, d.host.Close())
+	d.host, err = replica.Host(d.run.Applier, core, host.Config{
+		Transport: cfg.Transport, Journal: cfg.Journal, Handle: d.handle, Check: cfg.Check, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout,
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := replica.Restore[Installed](d.run.Applier); err != nil {
+		return nil, err
 	}
 	if cfg.Forward != nil {
 		d.forward = newForwarder(cfg.Forward, d)
 	}
 	d.unwatch = d.watchPeers(core)
-	d.wg.Go(d.apply)
-	d.wg.Go(d.serveFiles)
-	d.wg.Go(func() {
-		<-d.host.Done()
-		d.events.Put(hostDone{})
-	})
+	d.run.Run()
 	return d, nil
-}
-
-// begin restores the state that the journal names and removes the snapshots that it does not name. It has the events
-// of the core's first Tick, for they come before any call.
-func (d *Driver[C]) begin(names []string) error {
-	if err := d.host.Do(context.Background(), func(time.Time, C) {}); err != nil {
-		return fmt.Errorf("consensus: %w", err)
-	}
-	named := ""
-	if in, ok := mailbox.TakeFirst[Installed](d.events); ok {
-		if err := load(d.cfg.Snapshots, d.machine, in); err != nil {
-			return err
-		}
-		d.restored(in)
-		named = in.Snapshot.Name
-	}
-	return folder(d.cfg.Snapshots).RemoveOrphans(names, named)
 }
 
 // handle takes the core's events, on the host's goroutine.
 func (d *Driver[C]) handle(now time.Time, event any) {
+	shown := true // to Config.Event
 	switch e := event.(type) {
 	case Committed:
 		d.status.Lock()
 		d.status.committed = e.Index + uint64(len(e.Entries)) - 1
 		d.status.Unlock()
-		d.events.Put(event)
-		return
-	case ReadAt:
-		d.events.Put(event)
-		return
+		shown = false
 	case Rejected:
 		d.reject(e)
-		return
-	case ReadChunk, WriteChunk:
-		d.files.Put(event)
-		return
+		shown = false
+	case ReadAt, ReadChunk, WriteChunk:
+		shown = false
 	case Installed:
 		d.status.Lock()
 		d.status.committed = max(d.status.committed, e.Index)
 		d.status.Unlock()
-		d.files.Put(e.Snapshot)
-		d.events.Put(event)
-	case Superseded, SnapshotDue:
-		d.events.Put(event)
 	case Done:
 		d.calls.answer(e)
 	case Upgraded:
 		d.mu.Lock()
 		d.desk.upgraded = true
 		d.mu.Unlock()
-		d.events.Put(event)
 	case Leader:
 		d.status.Lock()
 		d.status.leader, d.status.term = e.ID, e.Term
 		d.status.endReign()
 		d.status.reign, d.status.endReign = context.WithCancel(context.Background())
 		d.status.Unlock()
-		d.events.Put(event)
 	}
-	if d.cfg.Event != nil {
+	d.run.route(event)
+	if shown && d.cfg.Event != nil {
 		d.cfg.Event(now, event)
 	}
 }
@@ -259,7 +199,7 @@ func (d *Driver[C]) reject(e Rejected) {
 func (d *Driver[C]) answer(who *waiter, o Outcome) {
 	switch {
 	case who.tick:
-		d.events.Put(tickAnswered{})
+		d.run.Answered()
 	case who.answer != nil:
 		who.answer <- o
 	}
@@ -319,7 +259,7 @@ func (d *Driver[C]) propose(ctx context.Context, e *envelope) (Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return Outcome{}, err
 	}
-	if err := d.check(e); err != nil {
+	if err := d.run.check(e, d.Status); err != nil {
 		return Outcome{}, err
 	}
 	w := d.waiters.Get().(*waiter)
@@ -356,22 +296,6 @@ func (d *Driver[C]) propose(ctx context.Context, e *envelope) (Outcome, error) {
 		err = o.Err
 	}
 	return o, err
-}
-
-// check asks the state machine about a command. Only the leader may refuse a command: it may run a newer version than this
-// node.
-func (d *Driver[C]) check(e *envelope) error {
-	if d.checker == nil || len(e.body) == 0 || e.kind == kindRestore {
-		return nil
-	}
-	err := d.checker.CheckCommand(e.body)
-	if err == nil {
-		return nil
-	}
-	if leader := d.Status().Leader; leader != d.id {
-		return &coterie.NotLeaderError{Leader: leader}
-	}
-	return fmt.Errorf("consensus: command refused: %w", err)
 }
 
 // ask adds a proposal to the batch. The first of a batch makes the host drain it.
@@ -437,6 +361,11 @@ func (d *Driver[C]) Do(ctx context.Context, f func(now time.Time, core C)) error
 	return d.host.Do(ctx, f)
 }
 
+// Snapshot writes a snapshot of all that has been applied and gives it to the core, which may then compact its log. The
+// driver also does so by itself, at the intervals in Config. Snapshot does not wait for the pause after a failed snapshot.
+// The error is ErrOverloaded while another snapshot is being written.
+func (d *Driver[C]) Snapshot(ctx context.Context) error { return d.run.Snapshot(ctx) }
+
 // Status returns this node's present view of the cluster.
 func (d *Driver[C]) Status() coterie.Status {
 	d.status.Lock()
@@ -447,18 +376,11 @@ func (d *Driver[C]) Status() coterie.Status {
 }
 
 // Done is closed when the driver has stopped, by Close or by itself.
-func (d *Driver[C]) Done() <-chan struct{} { return d.ended }
+func (d *Driver[C]) Done() <-chan struct{} { return d.run.Done() }
 
 // Err tells why the driver stopped by itself: the host's error, a corrupt snapshot, a log of a newer version. It is
 // nil while it runs and after a Close.
-func (d *Driver[C]) Err() error {
-	select {
-	case <-d.ended:
-		return d.failure
-	default:
-		return nil
-	}
-}
+func (d *Driver[C]) Err() error { return d.run.Err() }
 
 // Close stops the driver and waits for its goroutines. A pending proposal gets ErrClosed, and also ErrUnknownOutcome if
 // it had reached the core. Close returns Err, or host.ErrJournalStuck if a sync hangs. Closing twice is harmless.
@@ -481,23 +403,12 @@ func (d *Driver[C]) CloseWith(own []io.Closer) error {
 }
 
 func (d *Driver[C]) halt() error {
-	d.stopping.Store(true)
 	d.refuse(errStopped)
 	d.unwatch()
 	if d.forward != nil {
 		_ = d.forward.close() // forwarded calls in flight get no answer
 	}
-	err := d.host.Close()
-	if errors.Is(err, host.ErrJournalStuck) {
-		d.events.Put(hostDone{}) // it will not end, but nothing more comes of it
-		<-d.ended
-		return err
-	}
-	d.wg.Wait()
-	if d.failure != nil {
-		return d.failure
-	}
-	return err
+	return d.run.Close()
 }
 
 // refuse makes the driver accept nothing more.

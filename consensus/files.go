@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -12,24 +11,18 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
 // SnapshotFiles does the work with files that a Core asks for by events. It is for a Core in a loop of your own; a
-// Driver has one. It is for one goroutine. Close it.
+// Driver does this work itself. It is for one goroutine. Close it.
 type SnapshotFiles struct {
 	node  coterie.NodeID
 	store coterie.Snapshots
 	clerk *snap.Clerk
 	saves atomic.Uint64
-
-	log      *slog.Logger // the log of a Driver or an Inline; else nil
-	broken   bool         // the last WriteChunk failed
-	warnedAt time.Time    // only the Core's goroutine uses it
 }
-
-// writeWarningPause is the least time between two warnings of a snapshot that cannot be received.
-const writeWarningPause = time.Minute
 
 // NewSnapshotFiles returns the files of a node.
 func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFiles {
@@ -42,38 +35,16 @@ func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFil
 func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core), err error) {
 	switch e := event.(type) {
 	case ReadChunk:
-		answer, _ = f.read(e) // the Core gets the error
-		return answer, nil
+		data, err := f.clerk.Read(e.Name, e.Offset, e.Limit)
+		return func(now time.Time, core Core) { core.ChunkRead(now, e.ID, data, err) }, nil
 	case WriteChunk:
-		return f.write(e), nil
+		err := f.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
+		return func(now time.Time, core Core) { core.ChunkWritten(now, e.ID, err) }, nil
 	case Superseded:
 		return nil, f.clerk.Remove(e.Name)
 	}
 	return nil, nil
 }
-
-// read serves a ReadChunk. It also returns the error that the answer gives to the Core.
-func (f *SnapshotFiles) read(e ReadChunk) (answer func(now time.Time, core Core), err error) {
-	data, err := f.clerk.Read(e.Name, e.Offset, e.Limit)
-	return func(now time.Time, core Core) { core.ChunkRead(now, e.ID, data, err) }, err
-}
-
-// write serves a WriteChunk.
-func (f *SnapshotFiles) write(e WriteChunk) (answer func(now time.Time, core Core)) {
-	err := f.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
-	cause := err != nil && (e.Offset == 0 || !f.broken) // the pieces after a failed piece fail only because of it
-	f.broken = err != nil
-	return func(now time.Time, core Core) {
-		if cause && f.log != nil && (f.warnedAt.IsZero() || now.Sub(f.warnedAt) >= writeWarningPause) {
-			f.warnedAt = now
-			f.log.Warn("incoming snapshot cannot be written, so this node stays behind; check the disk", "node", f.node, "err", err)
-		}
-		core.ChunkWritten(now, e.ID, err)
-	}
-}
-
-// expect makes read compare a file with its size and checksum.
-func (f *SnapshotFiles) expect(s Snapshot) { f.clerk.Expect(snap.File(s)) }
 
 // Save writes a snapshot of the state through an index, under a new name. It is durable on return: hand it to Core.Compact.
 func (f *SnapshotFiles) Save(index uint64, write func(io.Writer) error) (Snapshot, error) {
@@ -82,7 +53,7 @@ func (f *SnapshotFiles) Save(index uint64, write func(io.Writer) error) (Snapsho
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // Create may make the folder again
 		return Snapshot{}, err
 	}
-	name := snapshotName(f.node, index, xxhash.Sum64String(strings.Join(names, " ")), f.saves.Add(1))
+	name := replica.SnapshotName(f.node, index, xxhash.Sum64String(strings.Join(names, " ")), f.saves.Add(1))
 	s, err := folder(f.store).Save(name, write, nil)
 	return Snapshot(s), err
 }

@@ -24,7 +24,7 @@ func TestFailedReceiptOfASnapshotIsLoggedRarely(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		r.stop(t)
-		require.Equal(t, 2, strings.Count(log.String(), "level=WARN"))
-		require.Equal(t, 2, strings.Count(log.String(), "no space left"))
+		require.Equal(t, 1, strings.Count(log.String(), "level=WARN"))
+		require.Equal(t, 1, strings.Count(log.String(), "no space left"))
 	})
 }

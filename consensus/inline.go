@@ -1,12 +1,14 @@
 package consensus
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // World is the part of *sim.World that an Inline uses.
@@ -34,19 +36,12 @@ type InlineConfig struct {
 type Inline struct {
 	cfg     InlineConfig
 	life    uint64 // the incarnation
-	machine *Machine
+	run     applier
 	desk    *desk[func(Outcome)]
-	clerk   *SnapshotFiles
 	done    batch[func(Outcome)]
 	status  coterie.Status
 	now     time.Time // of the newest event or call
-
-	orphans []string // the files in Snapshots at the start; nil once the snapshot of the journal is known
-	keeper  keeper
-	telling bool
-	ticking bool
-	ticked  time.Time
-	armed   time.Time
+	telling bool      // a call that tells the core of the applied index is in progress
 }
 
 // NewInline makes the application of the node's present incarnation: call it in sim.Node's New. It panics if a required
@@ -59,27 +54,16 @@ func NewInline(cfg InlineConfig) *Inline {
 	if cfg.Snapshots == nil {
 		cfg.Snapshots = cfg.World.Snapshots(cfg.ID)
 	}
-	names, err := cfg.Snapshots.Names()
-	if err != nil {
-		panic(fmt.Errorf("consensus: snapshots: %w", err))
-	}
 	n := &Inline{
-		cfg:  cfg,
-		life: cfg.World.Incarnation(cfg.ID),
-		machine: NewMachine(MachineConfig{
-			StateMachine: cfg.StateMachine, SnapshotBytes: cfg.SnapshotBytes, SnapshotEntries: cfg.SnapshotEntries, bug: cfg.bug,
-		}),
-		desk:    newDesk[func(Outcome)](cfg.MaxPending, cfg.MaxPendingBytes),
-		clerk:   NewSnapshotFiles(cfg.ID, cfg.Snapshots),
-		status:  coterie.Status{ID: cfg.ID},
-		orphans: names,
+		cfg: cfg, life: cfg.World.Incarnation(cfg.ID), status: coterie.Status{ID: cfg.ID},
+		desk: newDesk[func(Outcome)](cfg.MaxPending, cfg.MaxPendingBytes),
 	}
-	n.clerk.log = cfg.Log
-	n.keeper = keeper{
-		node: cfg.ID, incarnation: n.life, machine: n.machine, log: cfg.Log,
-		after:  func(wait time.Duration, f func()) { n.after(wait, func() { f(); n.capture() }) },
-		remove: func(name string) { n.serve(Superseded{name}) },
-	}
+	n.run = applier{post: n.do, applied: n.answerApplied}
+	n.must(n.run.init(cfg.Config, replica.Config{
+		Node: cfg.ID, Incarnation: n.life, Read: n.answerRead,
+		Leader:    &replica.Leader{State: n.leaderState, Propose: n.proposeOwn},
+		Simulator: &replica.Simulator{After: n.after, Fail: n.must, WriteTime: cfg.WriteTime},
+	}))
 	return n
 }
 
@@ -91,14 +75,21 @@ func (n *Inline) do(f func(now time.Time, core Core)) {
 // after runs f once, a duration from now, unless the node crashes before.
 func (n *Inline) after(d time.Duration, f func()) {
 	n.cfg.World.After(d, func() {
-		if n.cfg.World.Up(n.cfg.ID) && n.cfg.World.Incarnation(n.cfg.ID) == n.life {
+		switch {
+		case !n.cfg.World.Up(n.cfg.ID) || n.cfg.World.Incarnation(n.cfg.ID) != n.life:
+		case n.run.machine.app.Proposes(): // that needs the node's time, which only its core is told
+			n.do(func(now time.Time, _ Core) {
+				n.now = now
+				f()
+			})
+		default:
 			f()
 		}
 	})
 }
 
 // Machine is the replicated state machine.
-func (n *Inline) Machine() *Machine { return n.machine }
+func (n *Inline) Machine() *Machine { return n.run.machine }
 
 // Status returns the same fields as [Driver.Status].
 func (n *Inline) Status() coterie.Status { return n.status }
@@ -124,7 +115,7 @@ func (n *Inline) EndSession(id uint64, done func(Outcome)) {
 }
 
 func (n *Inline) propose(e *envelope, done func(Outcome)) {
-	if err := n.desk.room(len(e.body) + maxHeader); err != nil {
+	if err := cmp.Or(n.run.check(e, n.Status), n.desk.room(len(e.body)+maxHeader)); err != nil {
 		done(Outcome{Err: err})
 		return
 	}
@@ -170,50 +161,21 @@ func (n *Inline) Event(now time.Time, event any) {
 	n.now = now
 	switch e := event.(type) {
 	case Committed:
-		n.removeOrphans("")
+		n.must(n.run.RemoveOrphans(""))
 		n.status.Committed = e.Index + uint64(len(e.Entries)) - 1
-		n.apply(e)
-	case ReadAt:
-		n.machine.ReadAt(e)
 	case Rejected:
 		n.reject(e)
 	case Installed:
-		n.removeOrphans(e.Snapshot.Name)
-		n.must(load(n.cfg.Snapshots, n.machine, e))
-		n.clerk.expect(e.Snapshot)
-		n.keeper.installed(e)
+		n.must(n.run.RemoveOrphans(e.Snapshot.Name))
 		n.status.Committed = max(n.status.Committed, e.Index)
-		n.tellCore()
-	case SnapshotDue:
-		n.keeper.demand() // it is captured below
-	case Superseded:
-		n.keeper.supersede(e.Name)
-	case ReadChunk:
-		answer, err := n.clerk.read(e)
-		n.do(answer)
-		if err != nil {
-			n.keeper.unreadable(e.Name, err)
-		}
-	case WriteChunk:
-		n.serve(e)
 	case Leader:
 		n.status.Leader, n.status.Term = e.ID, e.Term
 	case Upgraded:
 		n.desk.upgraded = true
 	}
-	n.machine.Readable(n.answerRead)
-	n.capture()
-	n.tick()
+	n.run.route(event)
 	if n.cfg.Event != nil {
 		n.cfg.Event(now, event)
-	}
-}
-
-func (n *Inline) serve(event any) {
-	answer, err := n.clerk.Handle(event)
-	n.must(err)
-	if answer != nil {
-		n.do(answer)
 	}
 }
 
@@ -223,32 +185,22 @@ func (n *Inline) must(err error) {
 	}
 }
 
-func (n *Inline) removeOrphans(named string) {
-	n.must(folder(n.cfg.Snapshots).RemoveOrphans(n.orphans, named))
-	n.orphans = nil
-}
-
-func (n *Inline) apply(c Committed) {
-	outcomes, err := n.machine.Apply(c)
-	n.must(err)
-	n.tellCore()
+// answerApplied tells the core the last applied entry, and gives the proposers their outcomes.
+func (n *Inline) answerApplied(outcomes []Outcome) {
+	n.status.Applied = n.run.machine.Index()
+	n.desk.clock.see(n.now, n.run.machine.now)
+	if !n.telling {
+		n.telling = true
+		n.do(func(now time.Time, core Core) {
+			n.telling = false
+			core.Applied(now, n.run.machine.Index())
+		})
+	}
 	for _, o := range outcomes {
 		if done, ok := n.desk.answered(o.ID); ok {
 			done(o)
 		}
 	}
-}
-
-func (n *Inline) tellCore() {
-	n.status.Applied = n.machine.Index()
-	if n.telling {
-		return
-	}
-	n.telling = true
-	n.do(func(now time.Time, core Core) {
-		n.telling = false
-		core.Applied(now, n.machine.Index())
-	})
 }
 
 func (n *Inline) reject(e Rejected) {
@@ -263,45 +215,18 @@ func (n *Inline) reject(e Rejected) {
 
 func (n *Inline) answerRead(id uint64) {
 	for _, r := range n.desk.answeredRead(id) {
-		result, err := n.machine.Query(r.query)
+		result, err := n.run.machine.Query(r.query)
 		r.who(Outcome{Result: result, Err: err})
 	}
 }
 
-func (n *Inline) capture() {
-	c, name, _ := n.keeper.capture(false) // the keeper logs the error and tries again
-	if c == nil {
-		return
-	}
-	n.after(n.cfg.WriteTime, func() {
-		s, err := save(n.cfg.Snapshots, name, c, nil)
-		if n.keeper.written(c.Index, s, err) {
-			n.clerk.expect(s)
-			n.do(func(now time.Time, core Core) { core.Compact(now, c.Index, s) })
-		}
-	})
+// leaderState is replica.Leader.State.
+func (n *Inline) leaderState() (clock time.Time, leads, upgraded bool) {
+	return logTime(n.desk.clock.read(n.now, stampOf(n.cfg.Clock()))), n.status.Leader == n.cfg.ID, n.desk.upgraded
 }
 
-func (n *Inline) tick() {
-	n.desk.clock.see(n.now, n.machine.now)
-	if n.ticking || n.status.Leader != n.cfg.ID {
-		return
-	}
-	e, at := n.machine.next(n.ticked, n.desk.upgraded)
-	if at.IsZero() || at.Equal(n.armed) {
-		return
-	}
-	clock := logTime(n.desk.clock.read(n.now, stampOf(n.cfg.Clock())))
-	if wait := at.Sub(clock); wait > 0 {
-		n.armed = at
-		n.after(min(wait, longestTimer), func() {
-			n.do(func(now time.Time, _ Core) {
-				n.now, n.armed = now, time.Time{}
-				n.tick()
-			})
-		})
-		return
-	}
-	n.ticked, n.ticking = clock, true
-	n.propose(&e, func(Outcome) { n.ticking = false })
+// proposeOwn is replica.Leader.Propose.
+func (n *Inline) proposeOwn(command []byte) error {
+	n.propose(ownEnvelope(command), func(Outcome) { n.run.Answered() })
+	return nil
 }

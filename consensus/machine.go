@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -43,23 +43,14 @@ const (
 //
 // A Machine is not safe for concurrent use.
 type Machine struct {
-	cfg      MachineConfig
-	deadline interface{ Deadline() time.Time } // nil if the application has none
-	settler  Settler                           // nil if the application is none
+	app      *replica.Machine // its Epoch comes from the newest kindEpoch; its Base is 0 unless a backup was restored
+	bug      bug
 	sessions *sessions
-	index    uint64 // the last one applied
-	now      int64  // the log's clock: the largest stamp so far
-	epoch    uint64 // of the newest kindEpoch; 0 before the first
+	now      int64 // the log's clock: the largest stamp so far
 	outcomes []Outcome
-	waiting  []ReadAt // reads whose index is not applied yet
 
-	base   uint64      // added to the indexes that the application sees; 0 unless a backup was restored
 	upload dump.Upload // of a restore in progress
 	used   bool        // a command or a snapshot has reached the application; replicas may differ in it
-
-	sinceBytes   int64 // applied since the last snapshot
-	sinceEntries int
-	size         int64 // of the last snapshot
 }
 
 // Outcome is the result of a proposal of this node.
@@ -72,17 +63,12 @@ type Outcome struct {
 
 // NewMachine makes a Machine that has applied nothing.
 func NewMachine(cfg MachineConfig) *Machine {
-	if cfg.SnapshotBytes == 0 {
-		cfg.SnapshotBytes = defaultSnapshotBytes
-	}
-	m := &Machine{cfg: cfg, sessions: newSessions()}
-	m.deadline, _ = cfg.StateMachine.(interface{ Deadline() time.Time })
-	m.settler, _ = cfg.StateMachine.(Settler)
-	return m
+	spacing := replica.Spacing{Bytes: cmp.Or(cfg.SnapshotBytes, defaultSnapshotBytes), Entries: cfg.SnapshotEntries}
+	return &Machine{app: replica.NewMachine("consensus", cfg.StateMachine, spacing), bug: cfg.bug, sessions: newSessions()}
 }
 
 // Index is the index of the last entry applied.
-func (m *Machine) Index() uint64 { return m.index }
+func (m *Machine) Index() uint64 { return m.app.Index }
 
 // Now is the log's clock, which never goes back: the largest wall time that a leader stamped an entry with.
 func (m *Machine) Now() time.Time { return logTime(m.now) }
@@ -94,38 +80,21 @@ func (m *Machine) Sessions() int { return m.sessions.order.Len() }
 // An error is final: the log has a gap, or a newer version of this library or of the state machine has written it. A state
 // machine says that by a panic with a *coterie.FormatError.
 func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			newer, ok := r.(*coterie.FormatError)
-			if !ok {
-				panic(r)
-			}
-			outcomes, err = nil, fmt.Errorf("consensus: state machine at entry %d: %w; upgrade this node", m.index+1, newer)
-		}
-	}()
 	m.outcomes = m.outcomes[:0]
-	for i := range c.Entries {
-		if index := c.Index + uint64(i); index != m.index+1 {
-			return nil, fmt.Errorf("consensus: entry %d committed after %d", index, m.index)
-		}
-		e := &c.Entries[i]
+	err = m.app.Advance(c.Index, len(c.Entries), func(i int) (size int, final error) {
+		e, index := &c.Entries[i], c.Index+uint64(i)
 		var o Outcome
 		if !e.Internal {
-			var final error
-			if o, final = m.applyCommand(m.index+1, e.Command); final != nil {
-				return nil, final
-			}
+			o, final = m.applyCommand(index, e.Command)
 		}
-		m.index++
-		m.sinceEntries++
-		m.sinceBytes += int64(len(e.Command)) + entryOverhead
 		if e.ID != 0 {
-			o.ID = e.ID
-			if o.Index == 0 {
-				o.Index = m.index
-			}
+			o.ID, o.Index = e.ID, cmp.Or(o.Index, index)
 			m.outcomes = append(m.outcomes, o)
 		}
+		return len(e.Command) + entryOverhead, final
+	})
+	if err != nil {
+		return nil, err
 	}
 	return m.outcomes, nil
 }
@@ -143,25 +112,22 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 	}
 	m.now = max(m.now, e.stamp)
 	m.sessions.expire(m.now)
-	entry := coterie.Entry{Index: m.base + index, Time: logTime(m.now), Command: e.body}
-	if m.epoch != 0 {
-		entry.Unique = m.epoch + index
-	}
 	switch e.kind {
 	case kindTick:
-		o.Result = m.cfg.StateMachine.Apply(entry)
+		o.Result = m.app.Apply(m.now, e.body)
 	case kindPlain:
-		o.Result = m.cfg.StateMachine.Apply(entry)
+		o.Result = m.app.Apply(m.now, e.body)
 		m.noteCommand()
 	case kindOf:
-		o.Result, o.Err = m.sessions.apply(e.tag, m.now, m.cfg.StateMachine, entry)
+		o.Result, o.Err = m.sessions.apply(e.tag, m.now, m.app, e.body)
 		m.noteCommand()
 	case kindOpen:
+		entry := m.app.Entry(m.now, nil)
 		o.Index = m.sessions.open(cmp.Or(entry.Unique, entry.Index), e.limits, m.now)
 	case kindEnd:
 		m.sessions.end(e.tag.Session)
 	case kindEpoch:
-		m.epoch = e.epoch
+		m.app.Epoch = e.epoch
 	case kindRestore:
 		o.Err, final = m.applyPiece(e.body)
 	}
@@ -169,80 +135,42 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 }
 
 // ReadAt takes the answer to a read.
-func (m *Machine) ReadAt(r ReadAt) { m.waiting = append(m.waiting, r) }
+func (m *Machine) ReadAt(r ReadAt) { m.app.Await(r.ID, r.Index) }
 
 // Readable calls f with the id of each read that the state is now fit to answer.
-func (m *Machine) Readable(f func(id uint64)) {
-	m.waiting = slices.DeleteFunc(m.waiting, func(r ReadAt) bool {
-		if r.Index > m.index {
-			return false
-		}
-		f(r.ID)
-		return true
-	})
-}
+func (m *Machine) Readable(f func(id uint64)) { m.app.Readable(f) }
 
 // Query asks the application.
-func (m *Machine) Query(query []byte) ([]byte, error) { return m.cfg.StateMachine.Query(query) }
-
-// minTick is the least time between two ticks whose deadline does not move on.
-const minTick = 10 * time.Millisecond
+func (m *Machine) Query(query []byte) ([]byte, error) { return m.app.Query(query) }
 
 // TickAt is the time of the log's clock at which a leader should propose a tick, an empty entry that brings that clock to the
 // application's deadline. Zero is never. ticked is the time of the last tick.
-func (m *Machine) TickAt(ticked time.Time) time.Time {
-	if m.deadline == nil {
-		return time.Time{}
-	}
-	at := m.deadline.Deadline()
-	if at.IsZero() {
-		return time.Time{}
-	}
-	if least := ticked.Add(minTick); at.Before(least) {
-		return least
-	}
-	return at
-}
-
-// next returns the next proposal that a leader makes by itself, and its time: the settings of the application, as soon as
-// every member can read them, or a tick. See TickAt.
-func (m *Machine) next(ticked time.Time, upgraded bool) (envelope, time.Time) {
-	if upgraded && m.settler != nil {
-		if command := m.settler.Settle(); command != nil {
-			return envelope{kind: kindPlain, body: command}, ticked.Add(minTick)
-		}
-	}
-	return envelope{kind: kindTick}, m.TickAt(ticked)
-}
+func (m *Machine) TickAt(ticked time.Time) time.Time { return m.app.TickAt(ticked) }
 
 // SnapshotDue reports whether enough was applied since the last snapshot.
-func (m *Machine) SnapshotDue() bool {
-	if m.cfg.SnapshotEntries > 0 && m.sinceEntries >= m.cfg.SnapshotEntries {
-		return true
-	}
-	return m.cfg.SnapshotBytes > 0 && m.sinceBytes >= max(m.cfg.SnapshotBytes, m.size)
-}
+func (m *Machine) SnapshotDue() bool { return m.app.SnapshotDue() }
 
 // Capture is the frozen state of a Machine.
 type Capture struct {
-	Index  uint64 // the last entry it holds
-	format byte
-	header []byte
-	write  func(io.Writer) error
+	Index uint64 // the last entry it holds
+	write func(io.Writer) error
 }
 
 // Capture freezes the state, so that it can be written while the Machine goes on.
 func (m *Machine) Capture() (*Capture, error) {
-	write, err := m.cfg.StateMachine.Snapshot()
+	write, err := m.capture()
 	if err != nil {
-		return nil, fmt.Errorf("consensus: snapshot of the state machine at %d: %w", m.index, err)
+		return nil, err
 	}
-	m.sinceBytes, m.sinceEntries = 0, 0
-	return &Capture{Index: m.index, format: m.format(), header: m.header(), write: write}, nil
+	return &Capture{Index: m.app.Index, write: write}, nil
+}
+
+func (m *Machine) capture() (write func(io.Writer) error, err error) {
+	return m.app.Capture(wire.AppendBytes([]byte{m.format()}, m.header()))
 }
 
 // Written tells the size of a snapshot that was written.
-func (m *Machine) Written(size int64) { m.size = size }
+func (m *Machine) Written(size int64) { m.app.Written(size) }
 
 // A snapshot is: format byte | length of the header (uvarint) | header | state of the application. The header is: index |
 // the log's clock | sessions and, in format 2, epoch. Without an epoch a snapshot has format 1, for nodes of release 1.
@@ -252,26 +180,26 @@ const snapshotFormat = 3
 // format returns the oldest format that can hold the state.
 func (m *Machine) format() byte {
 	switch {
-	case m.base != 0 || !m.upload.Idle():
+	case m.app.Base != 0 || !m.upload.Idle():
 		return 3
-	case m.epoch != 0:
+	case m.app.Epoch != 0:
 		return 2
 	}
 	return 1
 }
 
 func (m *Machine) header() []byte {
-	b := wire.AppendUvarint(nil, m.index)
+	b := wire.AppendUvarint(nil, m.app.Index)
 	b = wire.AppendUvarint(b, uint64(m.now))
-	if m.cfg.bug == bugSnapshotWithoutSessions {
+	if m.bug == bugSnapshotWithoutSessions {
 		return newSessions().append(b)
 	}
 	b = m.sessions.append(b)
 	if m.format() >= 2 {
-		b = wire.AppendUint64(b, m.epoch)
+		b = wire.AppendUint64(b, m.app.Epoch)
 	}
 	if m.format() >= 3 {
-		b = m.upload.Append(wire.AppendUvarint(b, m.base))
+		b = m.upload.Append(wire.AppendUvarint(b, m.app.Base))
 	}
 	return b
 }
@@ -279,10 +207,6 @@ func (m *Machine) header() []byte {
 // WriteTo writes the snapshot. It may be called once, beside the Machine's other methods.
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	counter := &countingWriter{w: w}
-	start := wire.AppendUvarint([]byte{c.format}, uint64(len(c.header)))
-	if _, err := counter.Write(append(start, c.header...)); err != nil {
-		return counter.n, err
-	}
 	err := c.write(counter)
 	return counter.n, err
 }
@@ -311,11 +235,10 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	if err := in.Done(); err != nil {
 		return fmt.Errorf("consensus: snapshot header: %w", err)
 	}
-	if err := m.cfg.StateMachine.Restore(rest); err != nil {
-		return fmt.Errorf("consensus: state machine restored at %d: %w", index, err)
+	if err := m.app.Restore(index, rest); err != nil {
+		return err
 	}
-	m.index, m.now, m.epoch, m.sessions = index, now, epoch, table
-	m.base, m.upload, m.used = base, upload, true
-	m.sinceBytes, m.sinceEntries = 0, 0
+	m.app.Epoch, m.app.Base = epoch, base
+	m.now, m.sessions, m.upload, m.used = now, table, upload, true
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -76,7 +77,7 @@ func TestSessionExpires(t *testing.T) {
 			assert.ErrorIs(t, err, ErrSessionExpired)
 		}
 		assert.Equal(t, 2, r.mustPropose(t, 0))
-		assert.Equal(t, 0, r.Driver.machine.Sessions())
+		assert.Equal(t, 0, r.run.machine.Sessions())
 
 		id = r.mustOpen(t)
 		require.NoError(t, r.EndSession(t.Context(), id))
@@ -254,7 +255,7 @@ func TestSessionsAgreeWithRememberingEverything(t *testing.T) {
 				k := key{rapid.SampledFrom(ids).Draw(t, "session"), uint64(rapid.IntRange(1, 8).Draw(t, "seq"))}
 				low := uint64(rapid.IntRange(1, int(k.seq)).Draw(t, "low"))
 				applied := len(sm.entries)
-				result, err := table.apply(Tag{k.session, k.seq, low}, now, sm, coterie.Entry{Command: []byte("1")})
+				result, err := table.apply(Tag{k.session, k.seq, low}, now, replica.NewMachine("", sm, replica.Spacing{}), []byte("1"))
 				before, repeated := results[k]
 				switch {
 				case err != nil:

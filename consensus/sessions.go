@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -90,7 +91,7 @@ func (t *sessions) remove(el *list.Element) {
 
 // apply applies the entry unless its command has been applied before, and returns its result either way. An error
 // means that it was not applied by this call.
-func (t *sessions) apply(tag Tag, now int64, sm coterie.StateMachine, entry coterie.Entry) ([]byte, error) {
+func (t *sessions) apply(tag Tag, now int64, app *replica.Machine, command []byte) ([]byte, error) {
 	el := t.byID[tag.Session]
 	if el == nil {
 		return nil, fmt.Errorf("%w: session %d", ErrSessionExpired, tag.Session)
@@ -113,7 +114,7 @@ func (t *sessions) apply(tag Tag, now int64, sm coterie.StateMachine, entry cote
 	if a := s.window[at]; a.applied {
 		return a.result, nil
 	}
-	result := sm.Apply(entry)
+	result := app.Apply(now, command)
 	s.window[at] = answer{applied: true, result: result}
 	t.bytes += len(result)
 	t.shrink()

@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"sync/atomic"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/snap"
@@ -18,6 +15,10 @@ import (
 // ErrCorruptSnapshot is returned by Start, and stops a running replica, when the file of a snapshot does not match the
 // journal. Remove the node's data and let it join again as a new one, or repair the disk.
 var ErrCorruptSnapshot = errors.New("consensus: corrupt snapshot")
+
+// ErrLogMissing is returned by Start when there are snapshots but the journal is empty: the disk of the log is not mounted, or
+// only a part was restored. Bring back the log. To begin with an empty node, remove the snapshots too.
+var ErrLogMissing = errors.New("consensus: the log is missing")
 
 type countingWriter struct {
 	w io.Writer
@@ -30,37 +31,9 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// snapshotName returns a name that no other snapshot has: not of another node, not of another incarnation, and not of the same
-// index. Thus no snapshot is replaced or removed in the place of another. The serial counts the snapshots of an incarnation.
-func snapshotName(node coterie.NodeID, index, incarnation, serial uint64) string {
-	return fmt.Sprintf("%020d-%016x", index, xxhash.Sum64(fmt.Appendf(nil, "%s %d %d", node, incarnation, serial)))
-}
-
 // folder is where a driver keeps its snapshots.
 func folder(store coterie.Snapshots) snap.Folder {
 	return snap.Folder{Files: store, Package: "consensus", Corrupt: ErrCorruptSnapshot}
-}
-
-// save writes a snapshot; it is durable on return. It gives up when stop is set.
-func save(store coterie.Snapshots, name string, c *Capture, stop *atomic.Bool) (Snapshot, error) {
-	var stopped func() bool
-	if stop != nil {
-		stopped = stop.Load
-	}
-	s, err := folder(store).Save(name, func(w io.Writer) error {
-		_, err := c.WriteTo(w)
-		return err
-	}, stopped)
-	return Snapshot(s), err
-}
-
-// load restores the machine from a snapshot.
-func load(store coterie.Snapshots, m *Machine, in Installed) error {
-	err := folder(store).Load(snap.File(in.Snapshot), func(r io.Reader) error { return m.Restore(in.Index, r) })
-	if err == nil {
-		m.Written(in.Snapshot.Size)
-	}
-	return err
 }
 
 // readHeader takes the header off a snapshot; rest reads the application's state.

@@ -83,7 +83,7 @@ func TestSnapshotDue(t *testing.T) {
 	assert.False(t, m.SnapshotDue())
 	apply(1)
 	assert.True(t, m.SnapshotDue())
-	m.cfg.SnapshotBytes = -1
+	m.app.Spacing.Bytes = -1
 	assert.False(t, m.SnapshotDue())
 }
 
@@ -138,9 +138,10 @@ func TestSnapshotDueEvent(t *testing.T) {
 		close(gate)
 		synctest.Wait()
 		require.Equal(t, []uint64{1}, compacted())
-		m := NewMachine(MachineConfig{StateMachine: new(tally)})
-		require.NoError(t, load(store, m, core.compacts[0]))
-		require.Equal(t, 3, m.cfg.StateMachine.(*tally).total)
+		state, in := new(tally), core.compacts[0]
+		m := NewMachine(MachineConfig{StateMachine: state})
+		require.NoError(t, NewSnapshotFiles("a", store).Load(in, func(r io.Reader) error { return m.Restore(in.Index, r) }))
+		require.Equal(t, 3, state.total)
 
 		do(func(now time.Time) {
 			propose(now, "7")
@@ -253,16 +254,20 @@ func fmtChunk(id int, data []byte) string {
 // A snapshot that a newer one overtook is removed and not given to the core.
 func TestSnapshotOvertakenByAnInstall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, Config{})
-		for range 3 {
-			r.mustPropose(t, 1)
+		ahead, r, gate := newRig(t, Config{}), newRig(t, Config{}), make(chan struct{})
+		for range 5 {
+			ahead.mustPropose(t, 1)
 		}
+		received := ahead.snapshot(t)
+		r.stop(t)
+		r.machine = gated{new(tally), gate}
+		r.start(t)
+		r.mustPropose(t, 1)
+		r.emit(t, SnapshotDue{}, WriteChunk{Snapshot: received, Data: ahead.store.files[received.Name]})
+		r.emit(t, Installed{5, received})
+		close(gate)
 		synctest.Wait()
-		r.keeper.files = []keptFile{{name: "received", index: 5}}
-		r.store.files["late"] = []byte("x")
-		r.events.Put(snapshotWritten{index: 3, snapshot: Snapshot{Name: "late"}})
-		synctest.Wait()
-		assert.Empty(t, r.names(t))
+		assert.Equal(t, []string{received.Name}, r.names(t))
 		r.mustDo(t, func(s *solo) { assert.Empty(t, s.compacts) })
 	})
 }
@@ -296,13 +301,14 @@ func TestGapStopsTheReplica(t *testing.T) {
 
 // What no driver proposes is skipped by every replica alike.
 func TestMalformedCommandChangesNothing(t *testing.T) {
-	m := NewMachine(MachineConfig{StateMachine: new(tally)})
+	state := new(tally)
+	m := NewMachine(MachineConfig{StateMachine: state})
 	for i, command := range [][]byte{nil, {}, {0}, {byte(kindPlain)}, {byte(kindOf), 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 1}, {byte(kindPlain), 0x80, 0, 0, 0, 0, 0, 0, 0}} {
 		out, err := m.Apply(Committed{uint64(i + 1), []Entry{{ID: 1, Command: command}}})
 		require.NoError(t, err)
 		require.ErrorIs(t, out[0].Err, wire.ErrMalformed)
 	}
-	assert.Empty(t, m.cfg.StateMachine.(*tally).entries)
+	assert.Empty(t, state.entries)
 	assert.Equal(t, time.Unix(0, 0).UTC(), m.Now())
 }
 

@@ -1,22 +1,16 @@
-package consensus
+package replica
 
 import (
-	"log/slog"
 	"slices"
 	"time"
-
-	"github.com/coterie-go/coterie"
 )
 
-// keeper decides, for a Driver or an Inline, when a snapshot is taken, how it is named, and when its file is removed. It
-// does no I/O, and belongs to the goroutine of its Machine.
+// keeper decides when a snapshot is taken, and when its file is removed. It does no I/O, and belongs to the applying
+// goroutine.
 type keeper struct {
-	node        coterie.NodeID
-	incarnation uint64 // differs at each start
-	machine     *Machine
-	log         *slog.Logger
-	after       func(time.Duration, func()) // calls the function later, and then capture
-	remove      func(name string)
+	after    func(time.Duration, func()) // calls the function later, and then begins
+	remove   func(name string)
+	emptyLog bool // the state before the first entry needs a file too
 
 	files   []keptFile // the files that the core has got and that still exist, oldest first
 	serial  uint64     // the serial number in the last name
@@ -29,7 +23,7 @@ type keeper struct {
 type keptFile struct {
 	name    string
 	index   uint64
-	named   bool // it came in an Installed, so a record has named it
+	named   bool // it was installed, so a record has named it
 	spared  bool // the core has superseded it, but no other snapshot had taken its place
 	damaged bool
 	missed  bool // the core has failed to read it since the last capture
@@ -46,7 +40,7 @@ const (
 	longestSnapshotPause = 30 * time.Second
 )
 
-func (k *keeper) begin(p *pause) {
+func (k *keeper) pause(p *pause) {
 	if p.running {
 		return
 	}
@@ -54,7 +48,7 @@ func (k *keeper) begin(p *pause) {
 	k.after(p.length, func() { p.running = false })
 }
 
-// newest returns the newest snapshot. Without one it returns the empty state, which needs no file.
+// newest returns the newest snapshot. Without one it returns the empty state.
 func (k *keeper) newest() keptFile {
 	if len(k.files) == 0 {
 		return keptFile{}
@@ -65,76 +59,71 @@ func (k *keeper) newest() keptFile {
 // covers reports whether a snapshot at the index would add nothing.
 func (k *keeper) covers(index uint64) bool {
 	f := k.newest()
-	return index < f.index || index == f.index && !f.damaged
+	return index < f.index || index == f.index && !f.damaged && (len(k.files) > 0 || !k.emptyLog)
 }
 
 func (k *keeper) find(name string) int {
 	return slices.IndexFunc(k.files, func(f keptFile) bool { return f.name == name })
 }
 
-// demand takes a SnapshotDue. Call capture next.
+// demand notes that the core has asked for a snapshot. Call begins next.
 func (k *keeper) demand() { k.owed = k.owed || !k.writing }
 
-// capture freezes the state if a snapshot is to be written now, and returns nil otherwise. The caller saves the state under
-// the name, and calls written. A snapshot that the user has asked for waits for no pause.
-func (k *keeper) capture(asked bool) (c *Capture, name string, err error) {
-	newest, due := k.newest(), asked || k.owed || k.machine.SnapshotDue()
+// begins reports whether a snapshot at the index is to be written now. The caller then saves the state, and calls written.
+// A snapshot that the user has asked for waits for no pause.
+func (k *keeper) begins(index uint64, due, asked bool) bool {
+	newest := k.newest()
+	due = due || asked || k.owed
 	if k.writing || !due && !newest.missed {
-		return nil, "", nil
+		return false
 	}
-	if k.covers(k.machine.Index()) {
+	if k.covers(index) {
 		k.owed = false
-		return nil, "", nil
+		return false
 	}
-	repairs := !due || k.machine.Index() == newest.index
+	repairs := !due || index == newest.index
 	if !asked && (k.retry.running || repairs && k.repair.running) {
-		return nil, "", nil
+		return false
 	}
 	if repairs {
-		k.begin(&k.repair)
+		k.pause(&k.repair)
 	} else {
 		k.repair.length = 0
 	}
 	if newest.missed {
 		k.files[len(k.files)-1].missed = false
 	}
-	if c, err = k.machine.Capture(); err != nil {
-		k.failed(err)
-		return nil, "", err
-	}
 	k.writing, k.owed = true, false
-	k.serial++
-	return c, snapshotName(k.node, c.Index, k.incarnation, k.serial), nil
+	return true
 }
 
-func (k *keeper) failed(err error) {
-	k.log.Error("no snapshot", "node", k.node, "err", err)
-	k.owed = true
-	k.begin(&k.retry)
-}
-
-// written takes the result of saving a capture, and reports whether the core must get it by Compact.
-func (k *keeper) written(index uint64, s Snapshot, err error) (compact bool) {
+// written takes the result of saving a snapshot, and reports whether the core must get it.
+func (k *keeper) written(name string, index uint64, err error) (compact bool) {
 	k.writing = false
 	if err != nil {
-		k.failed(err)
+		k.owed = true
+		k.pause(&k.retry)
 		return false
 	}
 	k.retry.length = 0
 	if k.covers(index) { // a newer snapshot was installed meanwhile
-		k.remove(s.Name)
+		k.remove(name)
 		return false
 	}
-	k.files = append(k.files, keptFile{name: s.Name, index: index})
-	k.machine.Written(s.Size)
+	k.add(name, index)
 	return true
 }
 
+// add notes a file that this node has written.
+func (k *keeper) add(name string, index uint64) {
+	k.files = append(k.files, keptFile{name: name, index: index})
+}
+
 // installed notes that the state now comes from a snapshot.
-func (k *keeper) installed(in Installed) {
-	k.files = slices.DeleteFunc(k.files, func(f keptFile) bool { return f.name == in.Snapshot.Name })
+func (k *keeper) installed(name string, index uint64) {
+	k.files = slices.DeleteFunc(k.files, func(f keptFile) bool { return f.name == name })
 	k.removeSpared(len(k.files))
-	k.files = append(k.files, keptFile{name: in.Snapshot.Name, index: in.Index, named: true})
+	k.files = append(k.files, keptFile{name: name, index: index, named: true})
 }
 
 // supersede removes a file, unless the journal may have no other snapshot to name. Such a file is spared until a later
@@ -166,15 +155,13 @@ func (k *keeper) removeSpared(n int) {
 	}
 }
 
-// unreadable takes the error of a ReadChunk. Call capture next.
-func (k *keeper) unreadable(name string, err error) {
+// unreadable notes that a piece of a file could not be read, and reports whether the damage is news. Call begins next.
+func (k *keeper) unreadable(name string) (news bool) {
 	i := k.find(name)
 	if i < 0 {
-		return // it was superseded
+		return false // it was superseded
 	}
 	f := &k.files[i]
-	if !f.damaged {
-		k.log.Error("snapshot is damaged or gone; a new snapshot replaces it; check the disk", "node", k.node, "name", name, "err", err)
-	}
-	f.damaged, f.missed = true, true
+	news, f.damaged, f.missed = !f.damaged, true, true
+	return news
 }

@@ -1,0 +1,167 @@
+package replica
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/snap"
+)
+
+// Config holds the resources of an Applier, and the parts that a protocol adds. The applying goroutine calls all its
+// functions.
+type Config struct {
+	Node        coterie.NodeID
+	Incarnation uint64 // differs at each start
+	Machine     *Machine
+	Folder      snap.Folder
+	Closed      error // for calls after Close; it is or wraps coterie.ErrClosed
+	LogMissing  error // wrapped by the error for snapshots beside an empty journal
+	Log         *slog.Logger
+	Simulator   *Simulator  // nil on goroutines
+	Lock        sync.Locker // held around calls of the application, if other goroutines query it; may be nil
+
+	// Event performs an event that was given to Put. An error stops the replica.
+	Event func(event any) error
+	// Read answers a read that Machine.Await has noted. It may be nil.
+	Read func(id uint64)
+	// Stopped answers all waiting calls, and refuses later calls with the cause.
+	Stopped func(cause error)
+	// Leader proposes ticks and limits. It is nil if the protocol has no leader.
+	Leader *Leader
+
+	// Capture calls Machine.Capture with the protocol's header.
+	Capture func() (write func(io.Writer) error, err error)
+	// Restore reads that header, and calls Machine.Restore.
+	Restore func(index uint64, r io.Reader) error
+	// Compact gives the Core a durable snapshot, and calls done in the Core's step. If it is nil, the protocol takes all
+	// snapshots by SnapshotNow.
+	Compact func(index uint64, file snap.File, done func())
+	// SnapshotsEmptyLog is set if the Core may need a snapshot before any entry is applied.
+	SnapshotsEmptyLog bool
+}
+
+// runner is the environment of an Applier: goroutines, or a simulation.
+type runner interface {
+	put(event any)                   // passes the event to handle
+	after(d time.Duration, f func()) // calls f later, on any goroutine
+	background(f func())             // calls f beside the applying goroutine
+	files(f func())                  // calls f after all earlier functions of files
+}
+
+// Applier performs the events of a Core on a Machine and a folder of snapshots. Its methods belong to the applying
+// goroutine, which calls Config.Event, unless their comments say otherwise.
+type Applier struct {
+	// Hold delays the next snapshot, because the Core has not taken the last one yet.
+	Hold bool
+
+	cfg     Config
+	runner  runner
+	threads *threads // the runner, unless it is a simulation
+	orphans []string // the snapshots that were there at the start, until the journal has named one
+	keeper  keeper
+	ticker  ticker
+
+	clerk       *snap.Clerk // of runner.files
+	writeFailed bool        // the last piece could not be written; of runner.files
+	warnings    notice.Limiter
+	stopping    atomic.Bool // a snapshot in progress is given up
+}
+
+// New returns an Applier that has performed no event.
+func New(cfg Config) (*Applier, error) {
+	names, err := cfg.Folder.Files.Names() // before a peer can send a snapshot
+	if err != nil {
+		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Folder.Package, err)
+	}
+	a := &Applier{cfg: cfg, orphans: names, clerk: snap.NewClerk(cfg.Folder)}
+	if cfg.Simulator != nil {
+		a.runner = &inline{Simulator: *cfg.Simulator, applier: a}
+	} else {
+		a.threads = newThreads()
+		a.runner = a.threads
+	}
+	a.keeper = keeper{after: a.After, remove: a.remove, emptyLog: cfg.SnapshotsEmptyLog}
+	return a, nil
+}
+
+// Put passes an event to Config.Event, after all earlier events. An event of type func() is called instead. Any
+// goroutine may call Put.
+func (a *Applier) Put(event any) { a.runner.put(event) }
+
+// After calls f later on the applying goroutine, unless the replica stops before. Any goroutine may call After.
+func (a *Applier) After(d time.Duration, f func()) { a.runner.after(d, func() { a.Put(f) }) }
+
+func (a *Applier) handle(event any) error {
+	if f, ok := event.(func()); ok {
+		f()
+		return nil
+	}
+	return a.cfg.Event(event)
+}
+
+// idle follows each batch of events.
+func (a *Applier) idle() {
+	a.cfg.Machine.Readable(a.cfg.Read)
+	a.capture(nil)
+	a.tick()
+}
+
+func (a *Applier) lock() {
+	if a.cfg.Lock != nil {
+		a.cfg.Lock.Lock()
+	}
+}
+
+func (a *Applier) unlock() {
+	if a.cfg.Lock != nil {
+		a.cfg.Lock.Unlock()
+	}
+}
+
+// Simulator runs an Applier within the calls of its user, in virtual time.
+type Simulator struct {
+	After     func(d time.Duration, f func()) // calls f later, unless the node crashes before
+	Fail      func(err error)                 // gets the error that would stop a Node
+	WriteTime time.Duration                   // to write a snapshot while the log goes on
+	PieceTime time.Duration                   // to read or write a piece of a snapshot, or to remove a file
+}
+
+// inline is the runner of a simulation.
+type inline struct {
+	Simulator
+	applier *Applier
+	queue   []any // its first event is in progress
+}
+
+func (s *inline) put(event any) {
+	if s.queue = append(s.queue, event); len(s.queue) > 1 {
+		return
+	}
+	for i := 0; i < len(s.queue); i++ {
+		if err := s.applier.handle(s.queue[i]); err != nil {
+			s.Fail(err)
+			return // the queue stays, so no later event is performed
+		}
+		s.applier.idle()
+	}
+	clear(s.queue)
+	s.queue = s.queue[:0]
+}
+
+func (s *inline) after(d time.Duration, f func()) { s.After(d, f) }
+
+func (s *inline) background(f func()) { s.After(s.WriteTime, f) }
+
+func (s *inline) files(f func()) {
+	if s.PieceTime == 0 {
+		f()
+		return
+	}
+	s.After(s.PieceTime, f)
+}

@@ -1,0 +1,16 @@
+// Package replica is the runtime that makes a replica of a Core. Every protocol with a state machine uses it.
+//
+// A [Machine] holds the application. It finds the optional methods, applies entries in order, and stops at a command of
+// a newer format. An [Applier] performs the events of a Core. It takes, restores, sends and removes snapshots, and it
+// proposes the ticks and the limits of the application. The same Applier runs on goroutines and in the simulator.
+//
+// A protocol keeps the parts that differ: its entries, its sessions, the header of its snapshots, and its waiting calls.
+// It passes them in a [Config], and starts a Node in these steps:
+//
+//	a, err := replica.New(cfg)
+//	h, err := replica.Host(a, core, host.Config{...}) // its Handle passes events to a.Put
+//	err = replica.Restore[Installed](a)
+//	a.Run()
+//
+// A simulation sets [Config.Simulator] instead, and only calls Put.
+package replica

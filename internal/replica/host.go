@@ -1,0 +1,192 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/mailbox"
+	"github.com/coterie-go/coterie/transport/host"
+)
+
+// threads is the runner of a Node. It has a goroutine that applies, a goroutine for pieces of snapshots, a goroutine that
+// waits for the host, and one more while a snapshot is written.
+type threads struct {
+	host interface {
+		Done() <-chan struct{}
+		Err() error
+		Close() error
+	}
+	firstTick func() error // waits for the events of the Core's first Tick
+
+	events, pieces *mailbox.Mailbox
+	wg             sync.WaitGroup
+	ended          chan struct{} // closed when nothing is applied any more
+	failure        error         // why the replica stopped by itself; written before ended is closed
+}
+
+// hostDone is the last item of a mailbox.
+type hostDone struct{}
+
+func newThreads() *threads {
+	return &threads{events: mailbox.New(), pieces: mailbox.New(), ended: make(chan struct{})}
+}
+
+func (t *threads) put(event any)                   { t.events.Put(event) }
+func (t *threads) after(d time.Duration, f func()) { time.AfterFunc(d, f) }
+func (t *threads) background(f func())             { t.wg.Go(f) }
+func (t *threads) files(f func())                  { t.pieces.Put(f) }
+
+// Host replays the journal into a Core, and starts its host. It refuses an empty journal beside snapshots: a node that
+// started on it would vote again, and remove the snapshots.
+func Host[C coterie.Core](a *Applier, core C, cfg host.Config) (*host.Host[C], error) {
+	cfg.Journal = wholeJournal{cfg.Journal, a.orphans, a.cfg.LogMissing}
+	h, err := host.Start(core, cfg)
+	if err != nil {
+		return nil, err
+	}
+	a.threads.host = h
+	a.threads.firstTick = func() error { return h.Do(context.Background(), func(time.Time, C) {}) }
+	return h, nil
+}
+
+// wholeJournal is a journal that is not replayed if the snapshots beside it show that its records are gone.
+type wholeJournal struct {
+	coterie.Journal
+	snapshots []string
+	missing   error
+}
+
+func (j wholeJournal) Replay(f func(record []byte) error) error {
+	records := 0
+	err := j.Journal.Replay(func(record []byte) error {
+		records++
+		return f(record)
+	})
+	if err == nil && records == 0 && len(j.snapshots) > 0 {
+		return fmt.Errorf("%w: the journal is empty, but there are snapshots: %q", j.missing, j.snapshots)
+	}
+	return err
+}
+
+// Restore restores the snapshot that the journal names, and removes all other snapshots. The Core's first Tick names it
+// by an event of type Installed. After an error the host is closed.
+func Restore[Installed any](a *Applier) error {
+	t := a.threads
+	err := t.firstTick()
+	if err != nil {
+		err = fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
+	} else if event, ok := mailbox.TakeFirst[Installed](t.events); ok {
+		err = a.handle(event)
+	}
+	if err == nil {
+		err = a.RemoveOrphans(a.keeper.newest().name)
+	}
+	if err != nil {
+		return errors.Join(err, t.host.Close())
+	}
+	return nil
+}
+
+// Run starts the goroutines.
+func (a *Applier) Run() {
+	t := a.threads
+	t.wg.Go(func() { a.stop(a.applyAll()) })
+	t.wg.Go(a.serveFiles)
+	t.wg.Go(func() {
+		<-t.host.Done()
+		t.events.Put(hostDone{})
+	})
+}
+
+// Go runs a goroutine of the Node. Close waits for it.
+func (a *Applier) Go(f func()) { a.threads.wg.Go(f) }
+
+// applyAll is the applying goroutine.
+func (a *Applier) applyAll() error {
+	var taken []any
+	for {
+		taken = a.threads.events.Take(taken)
+		for _, event := range taken {
+			if _, done := event.(hostDone); done {
+				return a.threads.host.Err()
+			}
+			if err := a.handle(event); err != nil {
+				a.cfg.Log.Error("replica stopped", "node", a.cfg.Node, "err", err)
+				return err
+			}
+		}
+		a.idle()
+	}
+}
+
+func (a *Applier) serveFiles() {
+	defer a.clerk.Close()
+	var taken []any
+	for {
+		taken = a.threads.pieces.Take(taken)
+		for _, item := range taken {
+			f, ok := item.(func())
+			if !ok {
+				return
+			}
+			f()
+		}
+	}
+}
+
+// stop ends the replica. The error is nil after Close.
+func (a *Applier) stop(err error) {
+	t := a.threads
+	a.stopping.Store(true)
+	t.failure = err
+	a.cfg.Stopped(a.cause(err))
+	t.pieces.Put(hostDone{})
+	close(t.ended)
+	if err != nil {
+		_ = t.host.Close() // err is why
+	}
+}
+
+func (a *Applier) cause(failure error) error {
+	if failure != nil {
+		return fmt.Errorf("%w: %w", coterie.ErrClosed, failure)
+	}
+	return a.cfg.Closed
+}
+
+// Done is closed when the replica has stopped. Any goroutine may call Done, Err, Cause and Close.
+func (a *Applier) Done() <-chan struct{} { return a.threads.ended }
+
+// Err tells why the replica stopped by itself. It is nil while the replica runs, and after Close.
+func (a *Applier) Err() error {
+	select {
+	case <-a.threads.ended:
+		return a.threads.failure
+	default:
+		return nil
+	}
+}
+
+// Cause is the error for a call of a replica that has stopped: coterie.ErrClosed, with Err.
+func (a *Applier) Cause() error { return a.cause(a.Err()) }
+
+// Close stops the host and waits for the goroutines. It returns Err, or host.ErrJournalStuck if a sync hangs.
+func (a *Applier) Close() error {
+	t := a.threads
+	a.stopping.Store(true)
+	err := t.host.Close()
+	if errors.Is(err, host.ErrJournalStuck) {
+		t.events.Put(hostDone{}) // the host will not end, but nothing more comes of it
+		<-t.ended
+		return err
+	}
+	t.wg.Wait()
+	if t.failure != nil {
+		return t.failure
+	}
+	return err
+}

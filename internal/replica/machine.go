@@ -1,0 +1,162 @@
+package replica
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// Spacing says how much of the log lies between two snapshots.
+type Spacing struct {
+	// Bytes rises to the size of the last snapshot, so that snapshots cost no more writes than the log does. If it is
+	// not positive, bytes do not count.
+	Bytes   int64
+	Most    int64 // the limit of that rise; 0 is none
+	Entries int   // if positive, so many entries make a snapshot due too
+}
+
+// Machine is an application and its position in the log. It is deterministic, and not safe for concurrent use.
+type Machine struct {
+	Methods
+	Spacing Spacing
+	Index   uint64 // of the last applied entry
+	Base    uint64 // added to the indexes that the application sees
+	Epoch   uint64 // added to an index to give Entry.Unique; while it is 0, entries have no Unique
+
+	protocol string // begins the errors
+	app      coterie.StateMachine
+	reads    []read // their index is not applied yet
+
+	sinceBytes   int64 // applied since the last snapshot
+	sinceEntries int
+	size         int64 // of the last snapshot
+}
+
+type read struct{ id, index uint64 }
+
+// NewMachine returns a Machine that has applied nothing.
+func NewMachine(protocol string, app coterie.StateMachine, spacing Spacing) *Machine {
+	return &Machine{Methods: Find(app), Spacing: spacing, protocol: protocol, app: app}
+}
+
+// Advance passes n committed entries, from the index first on. The function step decodes entry i, calls Apply unless
+// the entry is internal or a duplicate, and returns its size in bytes.
+//
+// An error is final: the log has a gap, step has failed, or the command has a newer format. An application reports a
+// newer format by a panic with a *coterie.FormatError. Index then names the entry before.
+func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err error)) (err error) {
+	if n > 0 && first != m.Index+1 {
+		return fmt.Errorf("%s: entry %d committed after %d", m.protocol, first, m.Index)
+	}
+	defer func() {
+		if r := recover(); r != nil {
+			newer, ok := r.(*coterie.FormatError)
+			if !ok {
+				panic(r)
+			}
+			err = fmt.Errorf("%s: state machine at entry %d: %w; upgrade this node", m.protocol, m.Index+1, newer)
+		}
+	}()
+	for i := range n {
+		size, err := step(i)
+		if err != nil {
+			return err
+		}
+		m.Index++
+		m.sinceEntries++
+		m.sinceBytes += int64(size)
+	}
+	return nil
+}
+
+// Entry returns the entry at which Advance stands. The stamp is the log's clock in Unix nanoseconds.
+func (m *Machine) Entry(stamp int64, command []byte) coterie.Entry {
+	e := coterie.Entry{Index: m.Base + m.Index + 1, Time: time.Unix(0, stamp).UTC(), Command: command}
+	if m.Epoch != 0 {
+		e.Unique = m.Epoch + m.Index + 1
+	}
+	return e
+}
+
+// Apply gives the application the entry at which Advance stands.
+func (m *Machine) Apply(stamp int64, command []byte) (result []byte) {
+	return m.app.Apply(m.Entry(stamp, command))
+}
+
+// Query asks the application.
+func (m *Machine) Query(query []byte) ([]byte, error) { return m.app.Query(query) }
+
+// Await notes a read that needs the state at an index.
+func (m *Machine) Await(id, index uint64) { m.reads = append(m.reads, read{id, index}) }
+
+// Readable calls f with the id of each read whose index is applied, and forgets the read.
+func (m *Machine) Readable(f func(id uint64)) {
+	m.reads = slices.DeleteFunc(m.reads, func(r read) bool {
+		if r.index > m.Index {
+			return false
+		}
+		f(r.id)
+		return true
+	})
+}
+
+// minTick is the least time between two proposals that a leader makes by itself.
+const minTick = 10 * time.Millisecond
+
+// TickAt returns the time of the log's clock at which a leader should propose a tick. Zero is never. The last tick was
+// at the time ticked.
+func (m *Machine) TickAt(ticked time.Time) time.Time {
+	if m.Deadline == nil {
+		return time.Time{}
+	}
+	at := m.Deadline()
+	if least := ticked.Add(minTick); !at.IsZero() && at.Before(least) {
+		return least
+	}
+	return at
+}
+
+// SnapshotDue reports whether enough was applied since the last snapshot.
+func (m *Machine) SnapshotDue() bool {
+	s, size := &m.Spacing, m.size
+	if s.Most > 0 {
+		size = min(size, s.Most)
+	}
+	return s.Entries > 0 && m.sinceEntries >= s.Entries || s.Bytes > 0 && m.sinceBytes >= max(s.Bytes, size)
+}
+
+// Freeze freezes the state of the application, and returns the function that writes it.
+func (m *Machine) Freeze() (write func(io.Writer) error, err error) { return m.app.Snapshot() }
+
+// Capture is Freeze for a snapshot of the log. The function writes the protocol's header first.
+func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error) {
+	state, err := m.Freeze()
+	if err != nil {
+		return nil, fmt.Errorf("%s: snapshot of the state machine at %d: %w", m.protocol, m.Index, err)
+	}
+	m.sinceBytes, m.sinceEntries = 0, 0
+	return func(w io.Writer) error {
+		if _, err := w.Write(header); err != nil {
+			return err
+		}
+		return state(w)
+	}, nil
+}
+
+// Written notes the size of the newest snapshot.
+func (m *Machine) Written(size int64) { m.size = size }
+
+// Replace replaces the state of the application, and keeps the position. After an error the Machine must not be used.
+func (m *Machine) Replace(r io.Reader) error { return m.app.Restore(r) }
+
+// Restore is Replace for a snapshot of the log through an index. The reader stands behind the protocol's header.
+func (m *Machine) Restore(index uint64, r io.Reader) error {
+	if err := m.Replace(r); err != nil {
+		return fmt.Errorf("%s: state machine restored at %d: %w", m.protocol, index, err)
+	}
+	m.Index, m.sinceBytes, m.sinceEntries = index, 0, 0
+	return nil
+}

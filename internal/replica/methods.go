@@ -1,0 +1,70 @@
+package replica
+
+import (
+	"fmt"
+	"time"
+)
+
+// Methods are the optional methods of a state machine. Package consensus documents them. A missing method is nil.
+type Methods struct {
+	CheckCommand func(command []byte) error
+	Settle       func() (command []byte)
+	Settings     func() map[string]string
+	Deadline     func() time.Time
+	Restorable   Restorable
+}
+
+// Restorable is consensus.Restorable.
+type Restorable interface {
+	Empty() bool
+	Restored(now time.Time, gap uint64)
+}
+
+// Wrapper is a state machine around another one. It begins with the result of [Find] for the inner machine, so that it
+// hides no method by accident.
+type Wrapper interface {
+	Methods() Methods
+}
+
+// Find returns the optional methods of a state machine.
+func Find(machine any) (m Methods) {
+	if w, ok := machine.(Wrapper); ok {
+		return w.Methods()
+	}
+	if x, ok := machine.(interface{ CheckCommand([]byte) error }); ok {
+		m.CheckCommand = x.CheckCommand
+	}
+	if x, ok := machine.(interface{ Settle() []byte }); ok {
+		m.Settle = x.Settle
+	}
+	if x, ok := machine.(interface{ Settings() map[string]string }); ok {
+		m.Settings = x.Settings
+	}
+	if x, ok := machine.(interface{ Deadline() time.Time }); ok {
+		m.Deadline = x.Deadline
+	}
+	m.Restorable, _ = machine.(Restorable)
+	return m
+}
+
+// Proposes reports whether a leader may have to propose entries for the state machine: ticks, or its limits.
+func (m *Methods) Proposes() bool { return m.Deadline != nil || m.Settle != nil }
+
+// CheckUnlessTick is Check for a protocol whose ticks are empty commands. The state machine is not asked about them.
+func (m *Methods) CheckUnlessTick(command []byte) error {
+	if len(command) == 0 {
+		return nil
+	}
+	return m.Check(command)
+}
+
+// Check asks the state machine about a command, before the log. Any goroutine may call it.
+func (m *Methods) Check(command []byte) error {
+	if m.CheckCommand == nil {
+		return nil
+	}
+	if err := m.CheckCommand(command); err != nil {
+		return fmt.Errorf("command refused: %w", err)
+	}
+	return nil
+}

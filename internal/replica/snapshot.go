@@ -1,0 +1,170 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/snap"
+)
+
+// SnapshotName returns a name that no other snapshot has: not of another node, not of another incarnation, and not of the
+// same index. Thus no snapshot is replaced or removed in the place of another. The serial counts the snapshots of an
+// incarnation.
+func SnapshotName(node coterie.NodeID, index, incarnation, serial uint64) string {
+	return fmt.Sprintf("%020d-%016x", index, xxhash.Sum64(fmt.Appendf(nil, "%s %d %d", node, incarnation, serial)))
+}
+
+// RemoveOrphans removes the snapshots that were there at the start, except the snapshot that the journal names. Later
+// calls do nothing.
+func (a *Applier) RemoveOrphans(named string) error {
+	names := a.orphans
+	a.orphans = nil
+	return a.cfg.Folder.RemoveOrphans(names, named)
+}
+
+// Expect makes ReadPiece compare a snapshot with its size and checksum. Call it for an installed snapshot before the Core
+// can ask for a piece. Any goroutine may call it.
+func (a *Applier) Expect(file snap.File) { a.runner.files(func() { a.clerk.Expect(file) }) }
+
+// Install restores the state from a snapshot, which holds the log through an index.
+func (a *Applier) Install(index uint64, file snap.File) error {
+	a.lock()
+	defer a.unlock()
+	if err := a.cfg.Folder.Load(file, func(r io.Reader) error { return a.cfg.Restore(index, r) }); err != nil {
+		return err
+	}
+	a.cfg.Machine.Written(file.Size)
+	a.keeper.installed(file.Name, index)
+	return nil
+}
+
+// Supersede removes a snapshot that no record names any more, or gives up its transfer. It must come through Put, so that
+// an earlier Install has read the file.
+func (a *Applier) Supersede(name string) { a.keeper.supersede(name) }
+
+func (a *Applier) remove(name string) {
+	a.runner.files(func() {
+		if err := a.clerk.Discard(name); err != nil && a.warnings.Due("remove") {
+			a.cfg.Log.Warn("superseded snapshot stays", "node", a.cfg.Node, "err", err)
+		}
+	})
+}
+
+// ReadPiece reads a piece of a snapshot for a peer. A damaged snapshot is logged and replaced. Any goroutine may call
+// ReadPiece, and another one calls answer.
+func (a *Applier) ReadPiece(name string, offset int64, limit int, answer func(data []byte, err error)) {
+	a.runner.files(func() {
+		data, err := a.clerk.Read(name, offset, limit)
+		answer(data, err)
+		if err == nil {
+			return
+		}
+		a.Put(func() { // after the answer: the Core accepts the replacement because of the error
+			if a.keeper.unreadable(name) {
+				a.cfg.Log.Error("snapshot is damaged or gone; a new snapshot replaces it; check the disk", "node", a.cfg.Node, "name", name, "err", err)
+			}
+		})
+	})
+}
+
+// WritePiece writes a piece of an incoming snapshot. Any goroutine may call it, and another one calls answer.
+func (a *Applier) WritePiece(file snap.File, offset int64, data []byte, answer func(err error)) {
+	a.runner.files(func() {
+		err := a.clerk.Write(file, offset, data)
+		cause := err != nil && (offset == 0 || !a.writeFailed) // the pieces after a failed piece fail only because of it
+		if a.writeFailed = err != nil; cause && a.warnings.Due("write") {
+			a.cfg.Log.Warn("incoming snapshot cannot be written, so this node stays behind; check the disk", "node", a.cfg.Node, "err", err)
+		}
+		answer(err)
+	})
+}
+
+// Demand starts a snapshot of the present state, because the Core has asked for one. It starts none while a snapshot is
+// being written, or if the newest snapshot has this index and is sound. After a failure it waits for the end of the pause.
+func (a *Applier) Demand() {
+	a.keeper.demand()
+	a.capture(nil)
+}
+
+// Snapshot writes a snapshot for the user, and waits until the Core has it. Any goroutine but the applying one may call it.
+func (a *Applier) Snapshot(ctx context.Context) error {
+	done := make(chan error, 1)
+	a.Put(func() { a.capture(done) })
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-a.Done():
+		return a.Cause()
+	}
+}
+
+// capture starts a snapshot if one is due, or if the user waits on done.
+func (a *Applier) capture(done chan<- error) {
+	m, k, asked := a.cfg.Machine, &a.keeper, done != nil
+	if a.cfg.Compact == nil || !k.begins(m.Index, !a.Hold && m.SnapshotDue(), asked) {
+		switch {
+		case asked && k.writing:
+			done <- fmt.Errorf("%w: a snapshot is being written", coterie.ErrOverloaded)
+		case asked:
+			done <- nil
+		}
+		return
+	}
+	index := m.Index
+	a.save(func(file snap.File, err error) {
+		answer := func() {
+			if asked {
+				done <- err
+			}
+		}
+		if !k.written(file.Name, index, err) {
+			answer()
+			return
+		}
+		m.Written(file.Size)
+		a.Expect(file)
+		a.cfg.Compact(index, file, answer)
+	})
+}
+
+// SnapshotNow writes a snapshot of the present state, and passes the result to compact. It is for a Core that spaces its
+// snapshots itself, and needs an answer to each request.
+func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
+	index := a.cfg.Machine.Index
+	a.save(func(file snap.File, err error) {
+		if err == nil {
+			a.keeper.add(file.Name, index)
+			a.Expect(file)
+		}
+		compact(file, err)
+	})
+}
+
+// save freezes the state and writes it in the background. The applying goroutine calls then.
+func (a *Applier) save(then func(file snap.File, err error)) {
+	finish := func(file snap.File, err error) {
+		if err != nil && !a.stopping.Load() {
+			a.cfg.Log.Error("no snapshot", "node", a.cfg.Node, "err", err)
+		}
+		then(file, err)
+	}
+	a.lock()
+	write, err := a.cfg.Capture()
+	a.unlock()
+	if err != nil {
+		finish(snap.File{}, err)
+		return
+	}
+	a.keeper.serial++
+	name := SnapshotName(a.cfg.Node, a.cfg.Machine.Index, a.cfg.Incarnation, a.keeper.serial)
+	a.runner.background(func() {
+		file, err := a.cfg.Folder.Save(name, write, a.stopping.Load)
+		a.Put(func() { finish(file, err) })
+	})
+}

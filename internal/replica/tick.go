@@ -1,0 +1,75 @@
+package replica
+
+import "time"
+
+// Leader holds the functions by which an Applier proposes entries of its own.
+type Leader struct {
+	// State returns the log's clock, and whether this node leads. The result upgraded says that every member knows the
+	// command that sets the limits of the application.
+	State func() (clock time.Time, leads, upgraded bool)
+	// Propose proposes a command, which is empty for a tick. Unless it returns an error, the protocol calls
+	// Applier.Answered when the proposal has its answer.
+	Propose func(command []byte) error
+}
+
+// ticker is the state of those proposals.
+type ticker struct {
+	pending bool      // a proposal has no answer yet
+	last    time.Time // the log's clock at the last proposal
+	armed   time.Time // the log's clock for which the earliest timer is set; zero if none is set
+}
+
+// longestTimer is when a deadline is looked at again at the latest, because the wall clock may have jumped.
+const longestTimer = 10 * time.Second
+
+// Answered says that the proposal of Leader.Propose has its answer. Any goroutine may call it.
+func (a *Applier) Answered() { a.Put(func() { a.ticker.pending = false }) }
+
+// tick proposes the limits of the application or a tick, if this node leads and one is due. Else it sets a timer.
+func (a *Applier) tick() {
+	t := &a.ticker
+	if !a.cfg.Machine.Proposes() || a.cfg.Leader == nil {
+		return // before the clocks are read: this runs for every batch
+	}
+	clock, leads, upgraded := a.cfg.Leader.State()
+	if t.pending || !leads {
+		return
+	}
+	command, at := a.next(upgraded)
+	if at.IsZero() {
+		return
+	}
+	if wait := at.Sub(clock); wait > 0 {
+		a.arm(at, wait)
+		return
+	}
+	t.last = clock
+	t.pending = a.cfg.Leader.Propose(command) == nil
+}
+
+// next returns the next proposal and its time. The limits go first.
+func (a *Applier) next(upgraded bool) (command []byte, at time.Time) {
+	a.lock()
+	defer a.unlock()
+	m := a.cfg.Machine
+	if upgraded && m.Settle != nil {
+		if command := m.Settle(); command != nil {
+			return command, a.ticker.last.Add(minTick)
+		}
+	}
+	return nil, m.TickAt(a.ticker.last)
+}
+
+// arm sets a timer, unless an earlier timer is set. Thus a deadline that keeps moving away costs few timers.
+func (a *Applier) arm(at time.Time, wait time.Duration) {
+	t := &a.ticker
+	if !t.armed.IsZero() && !at.Before(t.armed) {
+		return
+	}
+	t.armed = at
+	a.After(min(wait, longestTimer), func() {
+		if t.armed.Equal(at) {
+			t.armed = time.Time{}
+		}
+	})
+}
