@@ -6,8 +6,10 @@ import (
 	"io"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
@@ -15,54 +17,82 @@ import (
 // again. Bring back the disk, or move the data to a new cluster. A new node also gets it if an address leads to another cluster.
 var ErrDiskLost = errors.New("epaxos: this node has lost its disk")
 
-// runner connects an applier to the goroutines of a Node, or to a simulation.
-type runner interface {
+// owner is a Node, or a simulation.
+type owner interface {
 	post(f func(now time.Time, core *Core))
-	background(f func())
 	answer(id uint64, result []byte, err error)
+	stop(cause error)
 }
 
-// applier performs the events of a Core on the state machine and the snapshots. It is for one goroutine.
+// applier connects a Core to the runtime. Its methods belong to the applying goroutine, except route.
 type applier struct {
+	*replica.Applier
 	cfg      Config
-	runner   runner
-	stopped  func() bool // ends the writing of a snapshot; may be nil
-	folder   snap.Folder
-	clerk    *snap.Clerk
-	sessions []results // by member
-	current  string    // the name of the newest installed snapshot
-	captures uint64
-	untold   int // bytes applied since the last call of Core.Applied
+	owner    owner
+	machine  *replica.Machine // its Index counts the commands since the last restore
+	sessions []results        // by member
+	untold   int              // bytes applied since the last call of Core.Applied
 }
 
-func newApplier(cfg Config, r runner) *applier {
-	folder := snap.Folder{Files: cfg.Snapshots, Package: "epaxos", Corrupt: consensus.ErrCorruptSnapshot}
-	return &applier{cfg: cfg, runner: r, folder: folder, clerk: snap.NewClerk(folder), sessions: make([]results, len(cfg.Peers))}
+// unordered makes a coterie.StateMachine of an application, which sees neither an index nor a time.
+type unordered struct{ StateMachine }
+
+func (u unordered) Apply(e coterie.Entry) []byte { return u.StateMachine.Apply(e.Command) }
+
+// Methods implements replica.Wrapper.
+func (u unordered) Methods() replica.Methods { return replica.Find(u.StateMachine) }
+
+// newApplier makes the runtime of a replica. The simulator is nil outside of simulations.
+func newApplier(cfg Config, o owner, simulator *replica.Simulator) (a *applier, err error) {
+	a = &applier{
+		cfg: cfg, owner: o, sessions: make([]results, len(cfg.Peers)),
+		machine: replica.NewMachine("epaxos", unordered{cfg.StateMachine}, replica.Spacing{}), // the Core spaces the snapshots
+	}
+	a.Applier, err = replica.New(replica.Config{
+		Node: cfg.ID, Incarnation: cfg.Seed, Machine: a.machine, Log: cfg.Log, Simulator: simulator,
+		Folder: snap.Folder{Files: cfg.Snapshots, Package: "epaxos", Corrupt: consensus.ErrCorruptSnapshot},
+		Closed: errStopped, LogMissing: fmt.Errorf("epaxos: %w", consensus.ErrLogMissing),
+		Event: a.perform, Stopped: o.stop, Restore: a.restore,
+		Capture: func() (func(io.Writer) error, error) { return a.machine.Capture(encodeSessions(a.sessions)) },
+	})
+	return a, err
 }
 
-// handle performs one event. After an error the replica must stop.
-func (a *applier) handle(event any) error {
+// route takes an event on the goroutine of the Core.
+func (a *applier) route(_ time.Time, event any) {
+	switch e := event.(type) {
+	case consensus.ReadChunk:
+		a.ReadPiece(e.Name, e.Offset, e.Limit, func(data []byte, err error) {
+			a.owner.post(func(now time.Time, core *Core) { core.ChunkRead(now, e.ID, data, err) })
+		})
+	case consensus.WriteChunk:
+		a.WritePiece(snap.File(e.Snapshot), e.Offset, e.Data, func(err error) {
+			a.owner.post(func(now time.Time, core *Core) { core.ChunkWritten(now, e.ID, err) })
+		})
+	case consensus.Installed:
+		a.Expect(snap.File(e.Snapshot))
+		a.Put(event)
+	default:
+		a.Put(event)
+	}
+}
+
+// perform performs one event. After an error the replica stops.
+func (a *applier) perform(event any) error {
 	switch e := event.(type) {
 	case Executed:
-		a.apply(e)
+		return a.apply(e)
 	case consensus.Rejected:
-		a.runner.answer(e.ID, nil, e.Err)
+		a.owner.answer(e.ID, nil, e.Err)
 	case consensus.SnapshotDue:
-		a.capture()
+		a.SnapshotNow(func(file snap.File, err error) {
+			a.owner.post(func(now time.Time, core *Core) { core.Compact(now, consensus.Snapshot(file), err) })
+		})
 	case consensus.Installed:
 		a.cfg.Log.Info("epaxos: restoring a snapshot", "node", a.cfg.ID, "name", e.Snapshot.Name, "bytes", e.Snapshot.Size)
-		a.current = e.Snapshot.Name
-		return a.folder.Load(snap.File(e.Snapshot), a.restore)
-	case consensus.ReadChunk:
-		data, err := a.clerk.Read(e.Name, e.Offset, e.Limit)
-		a.warn("epaxos: cannot read a snapshot", err)
-		a.runner.post(func(now time.Time, core *Core) { core.ChunkRead(now, e.ID, data, err) })
-	case consensus.WriteChunk:
-		err := a.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
-		a.warn("epaxos: cannot store a received snapshot", err)
-		a.runner.post(func(now time.Time, core *Core) { core.ChunkWritten(now, e.ID, err) })
+		return a.Install(0, snap.File(e.Snapshot))
 	case consensus.Superseded:
-		a.warn("epaxos: cannot remove a snapshot", a.clerk.Discard(e.Name))
+		a.Supersede(e.Name)
 	case greeting.Report:
 		e.Log(a.cfg.Log)
 	case peerChanged:
@@ -77,67 +107,40 @@ func (a *applier) handle(event any) error {
 	return nil
 }
 
-func (a *applier) warn(text string, err error) {
-	if err != nil {
-		a.cfg.Log.Warn(text, "node", a.cfg.ID, "err", err)
-	}
-}
-
-func (a *applier) apply(e Executed) {
-	machine, session := a.cfg.StateMachine, &a.sessions[e.owner]
+func (a *applier) apply(e Executed) error {
+	session := &a.sessions[e.owner]
 	session.release(e.batch)
-	for _, command := range e.Commands {
+	err := a.machine.Advance(a.machine.Index+1, len(e.Commands), func(i int) (size int, _ error) {
 		var result []byte
 		var err error
+		command := e.Commands[i]
 		switch {
 		case command.once:
-			result = session.applyOnce(machine, command)
+			result = session.applyOnce(a.machine, command)
 		case !command.Read:
-			result = machine.Apply(command.Data)
+			result = a.machine.Apply(0, command.Data)
 		case e.Own:
-			result, err = machine.Query(command.Data)
+			result, err = a.machine.Query(command.Data)
 		}
 		if e.Own {
-			a.runner.answer(command.ID, result, err)
+			a.owner.answer(command.ID, result, err)
 		}
-	}
+		return len(command.Data), nil
+	})
 	// Each report costs the Core a round, and the Core only needs it long before its backlog is full.
 	if a.untold += e.batch.memory(); a.untold >= maxUnapplied/16 {
 		a.untold = 0
 		sequence := e.Sequence
-		a.runner.post(func(now time.Time, core *Core) { core.Applied(now, sequence) })
+		a.owner.post(func(now time.Time, core *Core) { core.Applied(now, sequence) })
 	}
+	return err
 }
 
-func (a *applier) capture() {
-	a.captures++
-	name := fmt.Sprintf("%016x-%d", a.cfg.Seed, a.captures)
-	if name == a.current { // an earlier incarnation had the same seed
-		name += "-again"
-	}
-	sessions := encodeSessions(a.sessions)
-	writeState, err := a.cfg.StateMachine.Snapshot()
-	write := func(w io.Writer) error {
-		if _, err := w.Write(sessions); err != nil {
-			return err
-		}
-		return writeState(w)
-	}
-	a.runner.background(func() {
-		var file snap.File
-		if err == nil {
-			file, err = a.folder.Save(name, write, a.stopped)
-		}
-		a.warn("epaxos: cannot take a snapshot", err)
-		a.runner.post(func(now time.Time, core *Core) { core.Compact(now, consensus.Snapshot(file), err) })
-	})
-}
-
-func (a *applier) restore(r io.Reader) error {
+func (a *applier) restore(index uint64, r io.Reader) error {
 	sessions, err := readSessions(r, len(a.sessions))
 	if err != nil {
 		return err
 	}
 	a.sessions = sessions
-	return a.cfg.StateMachine.Restore(r)
+	return a.machine.Restore(index, r)
 }

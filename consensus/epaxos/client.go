@@ -22,7 +22,9 @@ func (n *Node) NewSession(ctx context.Context) (*Session, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if n.stopped() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.refusal != nil {
 		return nil, n.refusal
 	}
 	return &Session{node: n}, nil

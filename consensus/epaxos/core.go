@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -61,6 +62,8 @@ type Core struct {
 	fence         vector // the floor that the executed barriers permit
 	sinceSnapshot int64
 	capturing     *base
+	damaged       bool         // a piece of the snapshot could not be read
+	repairAt      part.Instant // the earliest time of the next replacement
 	incoming      *incoming
 }
 
@@ -131,8 +134,8 @@ func NewCore(cfg Config) (*Core, error) {
 
 func (c *Core) settings() []greeting.Setting {
 	all := []greeting.Setting{greeting.Equal("MaxCommandBytes", c.cfg.MaxCommandBytes), greeting.Equal("Affecter", c.affecter != nil)}
-	if setter, ok := c.cfg.StateMachine.(consensus.Setter); ok {
-		values := setter.Settings()
+	if settings := replica.Find(c.cfg.StateMachine).Settings; settings != nil {
+		values := settings()
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			all = append(all, greeting.Equal(name, values[name]))
 		}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/mailbox"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -29,11 +29,9 @@ type Node struct {
 	cfg     Config
 	host    *host.Host[*Core]
 	applier *applier
-	events  *mailbox.Mailbox // for the goroutine of the applier
-	opened  []io.Closer      // by Start
-	workers sync.WaitGroup
-	replies sync.Pool // of chan outcome
-	spare   []Command // the previous queue; of the host's goroutine
+	opened  []io.Closer // by Start
+	replies sync.Pool   // of chan outcome
+	spare   []Command   // the previous queue; of the host's goroutine
 
 	mu           sync.Mutex // guards the fields below
 	lastID       uint64
@@ -41,8 +39,6 @@ type Node struct {
 	calls        map[uint64]call
 	pendingBytes int
 	refusal      error // not nil once the node has stopped
-	failure      error
-	done         chan struct{}
 
 	closeOnce func() error
 }
@@ -58,8 +54,7 @@ type outcome struct {
 	err    error
 }
 
-// hostStopped is the last event for the goroutine of the applier.
-type hostStopped struct{}
+var errStopped = fmt.Errorf("epaxos: %w", coterie.ErrClosed)
 
 // Start starts a replica, or restarts it from its disk. It does not wait for the peers. Close the Node. A damaged folder
 // gives consensus.ErrCorruptSnapshot or consensus.ErrLogMissing.
@@ -70,20 +65,13 @@ func Start(cfg Config) (*Node, error) {
 	if err := errors.Join(err, cfg.validateNode()); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, events: mailbox.New(), calls: map[uint64]call{}, done: make(chan struct{})}
+	n := &Node{cfg: cfg, calls: map[uint64]call{}}
 	n.replies.New = func() any { return make(chan outcome, 1) }
 	n.closeOnce = sync.OnceValue(n.shutDown)
 	if err := n.start(core); err != nil {
-		return nil, errors.Join(err, n.Close())
+		return nil, n.closeOpened(err)
 	}
-	n.workers.Go(n.applyEvents)
-	n.workers.Go(func() {
-		select {
-		case <-n.host.Done():
-		case <-n.done:
-		}
-		n.events.Put(hostStopped{})
-	})
+	n.applier.Run()
 	cfg.Log.Info("epaxos: started", "node", cfg.ID, "dir", cfg.Dir, "members", core.roster.IDs)
 	return n, nil
 }
@@ -96,44 +84,17 @@ func (n *Node) start(core *Core) error {
 	if err := n.openNetwork(); err != nil {
 		return err
 	}
-	names, err := cfg.Snapshots.Names()
-	if err != nil {
-		return fmt.Errorf("epaxos: snapshots: %w", err)
+	var err error
+	if n.applier, err = newApplier(*cfg, n, nil); err != nil {
+		return err
 	}
-	n.applier = newApplier(*cfg, n)
-	n.applier.stopped = n.stopped
-	n.host, err = host.Start(core, host.Config{
-		Transport: cfg.Transport, Journal: checkedJournal{cfg.Journal, names}, Log: cfg.Log,
-		Handle: func(_ time.Time, event any) { n.events.Put(event) },
+	n.host, err = replica.Host(n.applier.Applier, core, host.Config{
+		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, Handle: n.applier.route,
 	})
 	if err != nil {
 		return err
 	}
-	// The events of the first Tick come before any call.
-	if err := n.host.Do(context.Background(), func(time.Time, *Core) {}); err != nil {
-		return err
-	}
-	if installed, ok := mailbox.TakeFirst[consensus.Installed](n.events); ok {
-		if err := n.applier.handle(installed); err != nil {
-			return err
-		}
-	}
-	return n.applier.folder.RemoveOrphans(names, n.applier.current)
-}
-
-// checkedJournal refuses an empty journal beside snapshots, which would otherwise be removed as orphans.
-type checkedJournal struct {
-	coterie.Journal
-	snapshots []string
-}
-
-// Replay replays the journal.
-func (j checkedJournal) Replay(f func(record []byte) error) error {
-	missing := len(j.snapshots) > 0
-	if err := j.Journal.Replay(func(record []byte) error { missing = false; return f(record) }); err != nil || !missing {
-		return err
-	}
-	return fmt.Errorf("epaxos: %w beside the snapshots %q", consensus.ErrLogMissing, j.snapshots)
+	return replica.Restore[consensus.Installed](n.applier.Applier)
 }
 
 func (n *Node) openDisk() (err error) {
@@ -171,31 +132,9 @@ func (n *Node) openNetwork() (err error) {
 	return err
 }
 
-func (n *Node) applyEvents() {
-	defer n.applier.clerk.Close()
-	var events []any
-	for {
-		events = n.events.Take(events)
-		for _, event := range events {
-			if _, last := event.(hostStopped); last || n.stopped() {
-				n.stop(n.host.Err())
-				return
-			}
-			if err := n.applier.handle(event); err != nil {
-				n.cfg.Log.Error("epaxos: stopped", "node", n.cfg.ID, "err", err)
-				n.stop(err)
-				_ = n.host.Close() // Node.Close reports its error
-				return
-			}
-		}
-	}
-}
-
 func (n *Node) post(f func(now time.Time, core *Core)) {
 	_ = n.host.Post(f) // if the host has stopped, stop answers every call
 }
-
-func (n *Node) background(f func()) { n.workers.Go(f) }
 
 func (n *Node) answer(id uint64, result []byte, err error) {
 	n.mu.Lock()
@@ -227,9 +166,9 @@ func (n *Node) do(ctx context.Context, command Command) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if checker, ok := n.cfg.StateMachine.(consensus.Checker); ok && !command.Read {
-		if err := checker.CheckCommand(command.Data); err != nil {
-			return nil, fmt.Errorf("epaxos: command refused: %w", err)
+	if !command.Read {
+		if err := n.applier.machine.Check(command.Data); err != nil {
+			return nil, fmt.Errorf("epaxos: %w", err)
 		}
 	}
 	reply := n.replies.Get().(chan outcome)
@@ -296,51 +235,38 @@ func (n *Node) Metrics(ctx context.Context) (m Metrics, err error) {
 }
 
 // Done is closed when the node has stopped, by Close or by itself.
-func (n *Node) Done() <-chan struct{} { return n.done }
+func (n *Node) Done() <-chan struct{} { return n.applier.Done() }
 
-// Err tells why the node stopped by itself: a failed journal, a corrupt snapshot, or [ErrDiskLost]. Otherwise it is nil.
-func (n *Node) Err() error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.failure
-}
-
-func (n *Node) stopped() bool {
-	select {
-	case <-n.done:
-		return true
-	default:
-		return false
-	}
-}
+// Err tells why the node stopped by itself: a failed journal, a corrupt snapshot, a command of a newer format, or
+// [ErrDiskLost]. Otherwise it is nil.
+func (n *Node) Err() error { return n.applier.Err() }
 
 // stop ends all calls, and refuses later ones.
-func (n *Node) stop(failure error) {
+func (n *Node) stop(cause error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.refusal != nil {
 		return
 	}
-	n.failure, n.refusal = failure, errors.Join(fmt.Errorf("epaxos: %w", coterie.ErrClosed), failure)
+	n.refusal = cause
 	for _, c := range n.calls {
 		c.reply <- outcome{err: interrupted(c.read, n.refusal)}
 	}
 	clear(n.calls)
-	close(n.done)
 }
 
 // Close stops the node, waits for its goroutines, and closes the files and connections that Start opened. Its error includes
 // Err. Closing twice is harmless.
 func (n *Node) Close() error { return n.closeOnce() }
 
-func (n *Node) shutDown() (err error) {
-	n.stop(nil)
-	if n.host != nil {
-		err = n.host.Close()
-	}
+func (n *Node) shutDown() error {
+	n.stop(errStopped)
+	return n.closeOpened(n.applier.Close())
+}
+
+// closeOpened closes the files and connections that Start opened, and adds their errors to err.
+func (n *Node) closeOpened(err error) error {
 	stuck := errors.Is(err, host.ErrJournalStuck)
-	n.workers.Wait()
-	err = cmp.Or(n.Err(), err)
 	for _, c := range slices.Backward(n.opened) {
 		if _, journal := c.(coterie.Journal); !journal || !stuck { // the Close of a stuck journal would wait for its sync
 			err = errors.Join(err, c.Close())

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -36,12 +37,12 @@ func (r *results) release(b *batch) {
 	r.kept = r.kept[i:]
 }
 
-func (r *results) applyOnce(machine StateMachine, command Command) []byte {
+func (r *results) applyOnce(machine *replica.Machine, command Command) []byte {
 	i, found := r.search(command.ID)
 	if found {
 		return bytes.Clone(r.kept[i].result)
 	}
-	result := machine.Apply(command.Data)
+	result := machine.Apply(0, command.Data)
 	r.kept = slices.Insert(r.kept, i, keptResult{command.ID, bytes.Clone(result)})
 	return result
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -97,7 +98,11 @@ func newWorld(o swarmtest.Options, cfg Config, planted bugs) *world {
 				cfg.StateMachine = struct{ StateMachine }{n.machine} // no Affecter
 			}
 			n.Core, _ = NewCore(cfg)
-			n.bugs, n.transfer.PieceBytes, n.applier = planted, 64, newApplier(cfg, n)
+			n.bugs, n.transfer.PieceBytes = planted, 64
+			var err error
+			if n.applier, err = newApplier(cfg, n, &replica.Simulator{After: n.after, Fail: n.stop, WriteTime: 5 * time.Millisecond}); err != nil {
+				n.stop(err)
+			}
 			w.nodes[id] = n
 			return n, n
 		}})
@@ -136,11 +141,11 @@ func (n *simNode) Ready() coterie.Ready {
 	return ready
 }
 
-func (n *simNode) Event(_ time.Time, event any) {
+func (n *simNode) Event(now time.Time, event any) {
 	if e, ok := event.(durableCommit); ok {
 		n.checkCommit(e)
-	} else if err := n.applier.handle(event); err != nil {
-		n.w.Broken("%v", err)
+	} else {
+		n.applier.route(now, event)
 	}
 }
 
@@ -169,8 +174,10 @@ func (n *simNode) post(f func(time.Time, *Core)) {
 	n.w.Do(n.cfg.ID, func(now time.Time, _ coterie.Core) { f(now, n.Core) })
 }
 
-func (n *simNode) background(f func()) {
-	n.w.After(5*time.Millisecond, func() {
+func (n *simNode) stop(cause error) { n.w.Broken("%v", cause) }
+
+func (n *simNode) after(d time.Duration, f func()) {
+	n.w.After(d, func() {
 		if n.running() {
 			f()
 		}

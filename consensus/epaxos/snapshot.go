@@ -40,7 +40,7 @@ func (c *Core) snapshotDue() bool {
 		since /= 4 // a new snapshot would make the receiver of the current one begin again
 	}
 	// A large state is written less often, so that the work stays proportional to the commands.
-	return c.capturing == nil && since >= max(c.cfg.SnapshotBytes, c.transfer.Current.Size)
+	return c.capturing == nil && (c.damaged || since >= max(c.cfg.SnapshotBytes, c.transfer.Current.Size))
 }
 
 func (c *Core) needsBarrier() bool {
@@ -48,7 +48,7 @@ func (c *Core) needsBarrier() bool {
 }
 
 func (c *Core) capture(b base) {
-	c.capturing, c.sinceSnapshot = &b, 0
+	c.capturing, c.sinceSnapshot, c.damaged = &b, 0, false
 	c.out.Emit(consensus.SnapshotDue{})
 }
 
@@ -111,10 +111,13 @@ func (c *Core) handleSnapshot(from int, m *message) {
 	c.fetch(from)
 }
 
-// ChunkRead answers consensus.ReadChunk.
+// ChunkRead answers consensus.ReadChunk. After an error a new snapshot is due.
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.advance(now)
 	c.transfer.ChunkRead(id, data, err)
+	if err != nil && c.capturing == nil && c.now >= c.repairAt { // a disk that damages each file is not written without pause
+		c.damaged, c.repairAt = true, c.now+c.cfg.Timeout
+	}
 }
 
 // ChunkWritten answers consensus.WriteChunk.

@@ -18,6 +18,14 @@ type Spacing struct {
 	Entries int   // if positive, so many entries make a snapshot due too
 }
 
+// After returns the bytes of log that follow a snapshot of a size, until the next snapshot is due.
+func (s Spacing) After(size int64) int64 {
+	if s.Most > 0 {
+		size = min(size, s.Most)
+	}
+	return max(s.Bytes, size)
+}
+
 // Machine is an application and its position in the log. It is deterministic, and not safe for concurrent use.
 type Machine struct {
 	Methods
@@ -121,11 +129,8 @@ func (m *Machine) TickAt(ticked time.Time) time.Time {
 
 // SnapshotDue reports whether enough was applied since the last snapshot.
 func (m *Machine) SnapshotDue() bool {
-	s, size := &m.Spacing, m.size
-	if s.Most > 0 {
-		size = min(size, s.Most)
-	}
-	return s.Entries > 0 && m.sinceEntries >= s.Entries || s.Bytes > 0 && m.sinceBytes >= max(s.Bytes, size)
+	s := &m.Spacing
+	return s.Entries > 0 && m.sinceEntries >= s.Entries || s.Bytes > 0 && m.sinceBytes >= s.After(m.size)
 }
 
 // Freeze freezes the state of the application, and returns the function that writes it.

@@ -161,10 +161,19 @@ func (a *Applier) save(then func(file snap.File, err error)) {
 		finish(snap.File{}, err)
 		return
 	}
-	a.keeper.serial++
-	name := SnapshotName(a.cfg.Node, a.cfg.Machine.Index, a.cfg.Incarnation, a.keeper.serial)
+	name := a.newName()
 	a.runner.background(func() {
 		file, err := a.cfg.Folder.Save(name, write, a.stopping.Load)
 		a.Put(func() { finish(file, err) })
 	})
+}
+
+// newName returns a name that no kept snapshot has, even if an earlier incarnation had the same Config.Incarnation.
+func (a *Applier) newName() string {
+	for {
+		a.keeper.serial++
+		if name := SnapshotName(a.cfg.Node, a.cfg.Machine.Index, a.cfg.Incarnation, a.keeper.serial); a.keeper.find(name) < 0 {
+			return name
+		}
+	}
 }

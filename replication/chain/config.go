@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Config describes a node. ID is required; for Start also Transport, Journal, Snapshots and StateMachine.
@@ -16,16 +17,17 @@ type Config struct {
 	// that is to join later has none.
 	View View
 
-	StateMachine coterie.StateMachine // called by one goroutine at a time
-	Transport    coterie.Transport    // of this node; not closed by the Node
-	Journal      coterie.Journal      // not closed by the Node
-	Snapshots    coterie.Snapshots    // what is in it and not named by the journal is removed
+	// StateMachine is called by one goroutine at a time. It may have the methods of consensus.Checker and consensus.Settler.
+	StateMachine coterie.StateMachine
+	Transport    coterie.Transport // of this node; not closed by the Node
+	Journal      coterie.Journal   // not closed by the Node
+	Snapshots    coterie.Snapshots // what is in it and not named by the journal is removed
 
 	// CommandKey and QueryKey name the object that a command changes and a query asks for. A read then waits only for
 	// updates of its own object. A command must change nothing of other objects, and a query must see nothing of them;
 	// nil stands for all objects. Without these functions the state is one object. Leave them out where any command may
 	// end expired data. They are called from several goroutines, and never with an empty command, which counts as one
-	// of all objects.
+	// of all objects. CommandKey also gets the command of a consensus.Settler.
 	CommandKey func(command []byte) []byte
 	QueryKey   func(query []byte) []byte
 
@@ -49,10 +51,12 @@ type Config struct {
 	// into the queue of the transport. Default 1 MiB, or the space that MaxPendingBytes and MaxLogBytes leave.
 	MaxCommandBytes int
 	MaxPendingBytes int // of what is proposed or sent down and not committed; beyond it ErrOverloaded; default 64 MiB
-	SnapshotBytes   int // of entries between two snapshots; default 64 MiB
+	// SnapshotBytes is the size of the entries between two snapshots. It rises to the size of the last snapshot, as far as
+	// MaxLogBytes has room. Default 64 MiB.
+	SnapshotBytes int
 	// MaxLogBytes bounds the entries behind the newest snapshot; beyond it updates wait. A node that joins must receive
 	// a whole snapshot while no more than half of this is proposed, or it is sent the next snapshot. Default 4 *
-	// SnapshotBytes.
+	// SnapshotBytes, or four times the size of the last snapshot if that is more.
 	MaxLogBytes int
 	Seed        uint64 // of the random identities that the node draws; Start draws it if it is 0
 	// Clock tells the wall time for Entry.Time, which never goes back even if the clock does. Default time.Now, and for
@@ -77,6 +81,16 @@ func (c Config) promise() time.Duration { return c.Lease + c.Lease/4 }
 // roomForOne is how long a command may be that finds room when no other one waits and no snapshot is due.
 func (c Config) roomForOne() int {
 	return min(c.MaxPendingBytes, c.MaxLogBytes-c.SnapshotBytes) - entryOverhead
+}
+
+// spacing returns the distance between snapshots. If the user has limited the log, the longest command must fit until a
+// snapshot is due.
+func (c Config) spacing(limited bool) replica.Spacing {
+	s := replica.Spacing{Bytes: int64(c.SnapshotBytes)}
+	if limited {
+		s.Most = int64(max(c.SnapshotBytes, min(c.MaxLogBytes/4, c.MaxLogBytes-c.MaxCommandBytes-entryOverhead)))
+	}
+	return s
 }
 
 func (c Config) withDefaults() Config {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/pace"
 )
@@ -89,6 +90,9 @@ var (
 	// ErrCorruptSnapshot stops a node whose journal names a snapshot that is not there as it was. Remove the node's data,
 	// and let it join as a new one.
 	ErrCorruptSnapshot = errors.New("chain: corrupt snapshot")
+	// ErrLogMissing is returned by Start when there are snapshots but the journal is empty: the disk of the journal is not
+	// mounted, or only a part was restored. Bring back the journal. To begin with an empty node, remove the snapshots too.
+	ErrLogMissing = errors.New("chain: the log is missing")
 	// ErrView is returned for a View that cannot follow the present one.
 	ErrView = errors.New("chain: bad view")
 )
@@ -131,6 +135,8 @@ type Core struct {
 	time      int64  // of the newest entry
 
 	snapshot Snapshot
+	damaged  bool // a chunk of the snapshot could not be read
+	spacing  replica.Spacing
 	down     []*follower // the successor; of the tail, the learners
 	known    map[string]coterie.NodeID
 
@@ -177,11 +183,12 @@ const never = math.MaxUint64
 // NewCore makes a node without history; Replay restores the history of an earlier incarnation. The error names the
 // field of Config that is wrong. It does not use the fields that Config marks for Start.
 func NewCore(cfg Config) (*Core, error) {
+	limited := cfg.MaxLogBytes != 0
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Core{cfg: cfg, place: -1, joined: never, known: map[string]coterie.NodeID{}, identity: newIdentity(cfg)}
+	c := &Core{cfg: cfg, place: -1, joined: never, known: map[string]coterie.NodeID{}, identity: newIdentity(cfg), spacing: cfg.spacing(limited)}
 	c.requests.first, c.requests.unsent = 1, 1
 	c.lease.given = map[coterie.NodeID]time.Time{}
 	c.enter(cfg.View.clone())
@@ -332,6 +339,7 @@ func (c *Core) begin() {
 // The head may let commands wait, so that more of them share a sync: see package pace.
 func (c *Core) Ready() coterie.Ready {
 	c.identify()
+	c.startEpochs()
 	told := c.tell()
 	c.requests.flush(c)
 	if told {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -61,9 +62,9 @@ func namedSamples() []message {
 
 func sampleHeader(tb testing.TB) []byte {
 	tb.Helper()
-	m := newMachine(registers{})
+	m := newMachine(registers{}, replica.Spacing{})
 	for id := range uint64(3) {
-		m.apply(id+1, []Entry{{Origin: "b", Boot: 2, ID: 2*id + 1, Floor: id}}, func(*Entry, []byte) {})
+		require.NoError(tb, m.apply(id+1, []Entry{{Origin: "b", Boot: 2, ID: 2*id + 1, Floor: id}}, func(*Entry, []byte) {}))
 	}
 	write, err := m.snapshot()
 	require.NoError(tb, err)
@@ -125,7 +126,7 @@ func requireReadable(t *testing.T, golden string) {
 		require.NoError(t, err)
 		switch what {
 		case "header":
-			_, _, err = decodeHeader(p)
+			_, err = decodeHeader(p)
 		case "decree":
 			_, err = decodeDecree(p)
 		case "result":
@@ -149,10 +150,10 @@ func requireReadable(t *testing.T, golden string) {
 func TestNewerFormatsAreTold(t *testing.T) {
 	var newer *coterie.FormatError
 	core := begun(t, "a", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}})
-	require.ErrorAs(t, core.Step(testEpoch, "b", []byte{formatNamed + 1, byte(kindStable)}), &newer)
-	require.Equal(t, byte(formatNamed), newer.Max)
-	require.ErrorAs(t, core.Replay([]byte{formatNamed + 1, byte(kindState)}), &newer)
-	_, _, err := decodeHeader([]byte{format + 1})
+	require.ErrorAs(t, core.Step(testEpoch, "b", []byte{formatEpochs + 1, byte(kindStable)}), &newer)
+	require.Equal(t, byte(formatEpochs), newer.Max)
+	require.ErrorAs(t, core.Replay([]byte{formatEpochs + 1, byte(kindState)}), &newer)
+	_, err := decodeHeader([]byte{snapshotEpochs + 1})
 	require.ErrorAs(t, err, &newer)
 	_, err = decodeDecree([]byte{format + 1})
 	require.ErrorAs(t, err, &newer)
@@ -287,9 +288,9 @@ func FuzzMaster(f *testing.F) {
 func FuzzSnapshotHeader(f *testing.F) {
 	f.Add(wire.AppendBytes(nil, sampleHeader(f)))
 	f.Fuzz(func(t *testing.T, p []byte) {
-		m := newMachine(registers{})
-		before := m.applied
-		if err := m.restore(bytes.NewReader(p)); err != nil && m.applied != before {
+		m := newMachine(registers{}, replica.Spacing{})
+		before := m.Index
+		if err := m.restore(bytes.NewReader(p)); err != nil && m.Index != before {
 			t.Errorf("an error changed something: %v", err)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -25,10 +26,11 @@ import (
 // that knows this entry to be committed, or is fed by such a node, stores the identity and names it in its messages. Until then messages and records
 // are such as release 1 reads.
 type identity struct {
-	folder greeting.Folder
-	known  map[coterie.NodeID]greeting.Folder // of the others in the view
-	peers  *greeting.Peers
-	source rand.PCG // of the identities that this node draws
+	folder  greeting.Folder
+	known   map[coterie.NodeID]greeting.Folder // of the others in the view
+	peers   *greeting.Peers
+	upgrade replica.Upgrade
+	source  rand.PCG // of the identities that this node draws
 
 	outside  bool                         // the view lacks this node
 	checked  bool                         // the others have nothing against this node's folder: it takes part
@@ -73,7 +75,8 @@ func (c *Core) introduce() {
 }
 
 func (c *Core) say() {
-	c.identity.peers.Say(c.identity.folder, greeting.Least("MaxCommandBytes", c.cfg.MaxCommandBytes), greeting.Least("Lease", c.cfg.Lease))
+	i := &c.identity
+	i.peers.Say(i.folder, i.upgrade.Announce(greeting.Least("MaxCommandBytes", c.cfg.MaxCommandBytes), greeting.Least("Lease", c.cfg.Lease))...)
 }
 
 // receiveGreeting takes another node's report about itself, and about this node's folder.
@@ -146,6 +149,14 @@ func (c *Core) identify() {
 	if i.folder.Disk != 0 && i.folder.Group == 0 && !i.named && c.isHead() && c.settled && c.term.boot > 0 && i.peers.All(greeting.Version) {
 		i.named = true
 		c.stage(Entry{Command: wire.AppendUint64(c.members(), uint64(greeting.Draw(&i.source)))})
+	}
+}
+
+// startEpochs lets the head append the entry that starts epochs: see replica.Upgrade.
+func (c *Core) startEpochs() {
+	i := &c.identity
+	if i.folder.Group != 0 && i.checked && c.isHead() && c.term.boot == c.boot && i.upgrade.Due(i.peers, c.cfg.ID, c.view.Chain, c.view.Learners) {
+		c.stage(Entry{Command: wire.AppendBool(wire.AppendUint64(c.members(), uint64(i.folder.Group)), true)})
 	}
 }
 
@@ -222,6 +233,7 @@ func (c *Core) regroup(skipped bool) {
 	}
 	i.peers.Greet(c.others()...)
 	i.named, i.renewed = false, false
+	i.upgrade.NewTerm()
 	if !c.begun {
 		return
 	}
@@ -252,23 +264,41 @@ func (c *Core) members() []byte {
 	return appendNodes(nil, slices.Concat(c.view.Chain, c.view.Learners))
 }
 
-// readOwn reads an entry of the chain's own: the nodes of the view, and perhaps the identity of the chain.
-func readOwn(command []byte) (nodes []coterie.NodeID, group greeting.ID, err error) {
+// ownEntry is the command of an entry of the chain's own.
+type ownEntry struct {
+	nodes  []coterie.NodeID // the nodes of the view
+	group  greeting.ID      // the identity of the chain; may be 0
+	epochs bool             // the entry starts epochs
+}
+
+func readOwn(command []byte) (e ownEntry, err error) {
 	r := wire.NewReader(command)
-	nodes = readNodes(&r)
-	if rest := r.Rest(); len(rest) > 0 {
-		r = wire.NewReader(rest)
-		group = greeting.ID(r.Uint64())
+	e.nodes = readNodes(&r)
+	if r.Len() > 0 {
+		e.group = greeting.ID(r.Uint64())
 	}
-	return nodes, group, r.Done()
+	e.epochs = r.Len() > 0 && r.Bool()
+	return e, r.Done()
+}
+
+// startsEpochs reports whether one of the entries starts epochs.
+func startsEpochs(entries []Entry) bool {
+	for i := range entries {
+		if entries[i].Origin == "" {
+			if own, err := readOwn(entries[i].Command); err == nil && own.epochs {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // learnName looks for the identity in committed entries.
 func (c *Core) learnName(entries []Entry) {
 	for i := range entries {
 		if entries[i].Origin == "" && c.identity.folder.Group == 0 {
-			if _, group, err := readOwn(entries[i].Command); err == nil {
-				c.name(group)
+			if own, err := readOwn(entries[i].Command); err == nil {
+				c.name(own.group)
 			}
 		}
 	}

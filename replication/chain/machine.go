@@ -4,20 +4,20 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // machine applies the history to the application's state machine, each request once.
 type machine struct {
-	sm       coterie.StateMachine
+	*replica.Machine
 	sessions map[coterie.NodeID]*session
-	applied  uint64
 }
 
 // session records which proposals of a node were applied, in the node's newest incarnation.
@@ -30,23 +30,23 @@ type session struct {
 
 const minDone = 64
 
-func newMachine(sm coterie.StateMachine) *machine {
-	return &machine{sm: sm, sessions: map[coterie.NodeID]*session{}}
+func newMachine(sm coterie.StateMachine, spacing replica.Spacing) *machine {
+	return &machine{Machine: replica.NewMachine("chain", sm, spacing), sessions: map[coterie.NodeID]*session{}}
 }
 
 // apply applies committed entries in order, and reports each result. A request that was applied before has no result:
 // its proposer got the result then.
-func (m *machine) apply(first uint64, entries []Entry, tell func(e *Entry, result []byte)) {
-	for i := range entries {
+func (m *machine) apply(first uint64, entries []Entry, tell func(e *Entry, result []byte)) error {
+	return m.Advance(first, len(entries), func(i int) (int, error) {
 		e := &entries[i]
-		m.applied = first + uint64(i)
 		switch {
 		case e.Origin == "":
-			m.forget(e.Command)
+			m.applyOwn(e)
 		case m.fresh(e):
-			tell(e, m.sm.Apply(coterie.Entry{Index: m.applied, Time: time.Unix(0, e.Time).UTC(), Command: e.Command}))
+			tell(e, m.Apply(e.Time, e.Command))
 		}
-	}
+		return e.size(), nil
+	})
 }
 
 // fresh reports whether the request was not applied, and notes that it is now.
@@ -72,27 +72,26 @@ func (m *machine) fresh(e *Entry) bool {
 	return true
 }
 
-// forget drops the sessions of nodes that are no longer in the view: they propose nothing under it.
-func (m *machine) forget(view []byte) {
-	nodes, _, err := readOwn(view)
+// applyOwn applies an entry of the chain's own. It drops the sessions of nodes that are no longer in the view, because
+// they propose nothing under it. Each term begins with such an entry, and so has an epoch of its own.
+func (m *machine) applyOwn(e *Entry) {
+	own, err := readOwn(e.Command)
 	if err != nil {
 		return
 	}
-	for id := range m.sessions {
-		if !slices.Contains(nodes, id) {
-			delete(m.sessions, id)
-		}
+	maps.DeleteFunc(m.sessions, func(id coterie.NodeID, _ *session) bool { return !slices.Contains(own.nodes, id) })
+	if own.epochs || m.Epoch != 0 {
+		m.NextEpoch(uint64(own.group), e.term.epoch, e.term.boot, uint64(e.Time))
 	}
 }
 
+// snapshotEpochs is the format of a snapshot that has an epoch behind its sessions.
+const snapshotEpochs = 2
+
 // snapshot freezes the state and returns the function that writes it. The function writes the format, the applied
-// index, the sessions, and the application's state.
+// index, the sessions, the epoch if there is one, and the application's state.
 func (m *machine) snapshot() (func(io.Writer) error, error) {
-	write, err := m.sm.Snapshot()
-	if err != nil {
-		return nil, err
-	}
-	b := wire.AppendUvarint([]byte{format}, m.applied)
+	b := wire.AppendUvarint([]byte{format}, m.Index)
 	b = wire.AppendUvarint(b, uint64(len(m.sessions)))
 	names := make([]coterie.NodeID, 0, len(m.sessions))
 	for id := range m.sessions {
@@ -116,13 +115,11 @@ func (m *machine) snapshot() (func(io.Writer) error, error) {
 			b = wire.AppendUvarint(b, id)
 		}
 	}
-	header := wire.AppendBytes(nil, b)
-	return func(w io.Writer) error {
-		if _, err := w.Write(header); err != nil {
-			return err
-		}
-		return write(w)
-	}, nil
+	if m.Epoch != 0 {
+		b[0] = snapshotEpochs
+		b = wire.AppendUint64(b, m.Epoch)
+	}
+	return m.Capture(wire.AppendBytes(nil, b))
 }
 
 // maxHeader bounds the part of a snapshot before the application's state.
@@ -135,14 +132,14 @@ func (m *machine) restore(r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("chain: snapshot: %w", err)
 	}
-	applied, sessions, err := decodeHeader(header)
+	h, err := decodeHeader(header)
 	if err != nil {
 		return fmt.Errorf("chain: snapshot: %w", err)
 	}
-	if err := m.sm.Restore(buffered); err != nil {
-		return fmt.Errorf("chain: snapshot: %w", err)
+	if err := m.Restore(h.applied, buffered); err != nil {
+		return err
 	}
-	m.applied, m.sessions = applied, sessions
+	m.Epoch, m.sessions = h.epoch, h.sessions
 	return nil
 }
 
@@ -171,15 +168,21 @@ func readHeader(r *bufio.Reader) ([]byte, error) {
 	return header, err
 }
 
-func decodeHeader(header []byte) (applied uint64, sessions map[coterie.NodeID]*session, err error) {
+// snapshotHeader is the part of a snapshot before the application's state.
+type snapshotHeader struct {
+	applied, epoch uint64
+	sessions       map[coterie.NodeID]*session
+}
+
+func decodeHeader(header []byte) (snapshotHeader, error) {
 	r := wire.NewReader(header)
-	if f := r.Byte(); f > format {
-		return 0, nil, &coterie.FormatError{What: "chain snapshot", Got: f, Max: format}
+	f := r.Byte()
+	if f > snapshotEpochs {
+		return snapshotHeader{}, &coterie.FormatError{What: "chain snapshot", Got: f, Max: snapshotEpochs}
 	} else if f < format {
 		r.Fail("format %d", f)
 	}
-	applied = r.Uvarint()
-	sessions = map[coterie.NodeID]*session{}
+	h := snapshotHeader{applied: r.Uvarint(), sessions: map[coterie.NodeID]*session{}}
 	for range r.Count(4) {
 		id := coterie.NodeID(r.String())
 		s := &session{boot: r.Uvarint(), floor: r.Uvarint()}
@@ -188,12 +191,15 @@ func decodeHeader(header []byte) (applied uint64, sessions map[coterie.NodeID]*s
 		for range n {
 			s.done[r.Uvarint()] = true
 		}
-		if id == "" || sessions[id] != nil {
+		if id == "" || h.sessions[id] != nil {
 			r.Fail("session of %q", id)
 		}
-		sessions[id] = s
+		h.sessions[id] = s
 	}
-	return applied, sessions, r.Done()
+	if f == snapshotEpochs {
+		h.epoch = r.Uint64()
+	}
+	return h, r.Done()
 }
 
 // dirty records which objects have updates that this node has not applied (CRAQ, §2.3: an object's latest version is

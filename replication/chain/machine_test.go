@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testsize"
 )
 
@@ -28,7 +29,7 @@ func TestSessionsApplyEachRequestOnce(t *testing.T) {
 	testsize.Checks(t, 300, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
 		sm := counting{registers{}, map[string]int{}}
-		m, again := newMachine(sm), newMachine(registers{})
+		m, again := newMachine(sm, replica.Spacing{}), newMachine(registers{}, replica.Spacing{})
 		type origin struct {
 			boot, next uint64
 			open       map[uint64]bool // asked for, not answered
@@ -65,7 +66,7 @@ func TestSessionsApplyEachRequestOnce(t *testing.T) {
 				if err := write(&b); err != nil {
 					t.Fatal(err)
 				}
-				fresh := newMachine(sm)
+				fresh := newMachine(sm, replica.Spacing{})
 				if err := fresh.restore(&b); err != nil {
 					t.Fatal(err)
 				}
@@ -82,8 +83,8 @@ func TestSessionsApplyEachRequestOnce(t *testing.T) {
 						delete(o.open, e.ID)
 					}
 				}
-				m.apply(seq, []Entry{e}, tell)
-				again.apply(seq, []Entry{e}, func(*Entry, []byte) {})
+				require.NoError(t, m.apply(seq, []Entry{e}, tell))
+				require.NoError(t, again.apply(seq, []Entry{e}, func(*Entry, []byte) {}))
 			}
 		}
 		for command, n := range sm.times {
@@ -105,12 +106,12 @@ func TestSessionsApplyEachRequestOnce(t *testing.T) {
 
 // A session's memory is bounded by what is under way.
 func TestSessionsForget(t *testing.T) {
-	m := newMachine(registers{})
+	m := newMachine(registers{}, replica.Spacing{})
 	for id := uint64(1); id <= 10_000; id++ {
-		m.apply(id, []Entry{{Origin: "a", Boot: 1, ID: id, Floor: max(id, 10) - 9, Command: []byte("x=1")}}, func(*Entry, []byte) {})
+		require.NoError(t, m.apply(id, []Entry{{Origin: "a", Boot: 1, ID: id, Floor: max(id, 10) - 9, Command: []byte("x=1")}}, func(*Entry, []byte) {}))
 	}
 	require.LessOrEqual(t, len(m.sessions["a"].done), 2*minDone)
-	m.apply(10_001, []Entry{{Command: appendNodes(nil, []coterie.NodeID{"b"})}}, nil)
+	require.NoError(t, m.apply(10_001, []Entry{{Command: appendNodes(nil, []coterie.NodeID{"b"})}}, nil))
 	require.Empty(t, m.sessions)
 }
 

@@ -14,6 +14,9 @@ import (
 const (
 	format      = 1
 	formatNamed = 2 // the identity of the chain follows the kind: see identity
+	// formatEpochs is formatNamed for an Update with the entry that starts epochs. A node of release 2 would skip that entry,
+	// and then apply the later entries differently.
+	formatEpochs = 3
 )
 
 // kind is the second byte of every message and record. An update is both.
@@ -89,11 +92,7 @@ type message struct {
 
 func (m *message) encode() []byte {
 	b := make([]byte, 0, 72+m.size())
-	if m.group == 0 {
-		b = append(b, format, byte(m.kind))
-	} else {
-		b = wire.AppendUint64(append(b, formatNamed, byte(m.kind)), m.group)
-	}
+	b = m.appendHeader(b)
 	switch m.kind {
 	case kindUpdate, kindReturn:
 		b = m.appendUpdate(b)
@@ -160,6 +159,17 @@ func (m *message) encode() []byte {
 	return b
 }
 
+// appendHeader begins a message with the oldest format that can hold it.
+func (m *message) appendHeader(b []byte) []byte {
+	switch {
+	case m.kind != kindRequest && startsEpochs(m.entries):
+		return wire.AppendUint64(append(b, formatEpochs, byte(m.kind)), m.group)
+	case m.group != 0:
+		return wire.AppendUint64(append(b, formatNamed, byte(m.kind)), m.group)
+	}
+	return append(b, format, byte(m.kind))
+}
+
 func (m *message) appendState(b []byte) []byte {
 	b = wire.AppendString(b, m.node)
 	b = wire.AppendUvarint(b, m.boot)
@@ -204,14 +214,14 @@ func (m *message) size() int {
 func decode(payload []byte, known map[string]coterie.NodeID) (m message, err error) {
 	r := wire.NewReader(payload)
 	f := r.Byte()
-	if f > formatNamed {
-		return m, &coterie.FormatError{What: "chain message", Got: f, Max: formatNamed}
+	if f > formatEpochs {
+		return m, &coterie.FormatError{What: "chain message", Got: f, Max: formatEpochs}
 	} else if f < format {
 		r.Fail("format %d", f)
 	}
 	m.kind = kind(r.Byte())
-	if f == formatNamed {
-		if m.group = r.Uint64(); m.group == 0 {
+	if f >= formatNamed {
+		if m.group = r.Uint64(); m.group == 0 && f == formatNamed {
 			r.Fail("no identity")
 		}
 	}

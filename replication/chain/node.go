@@ -11,7 +11,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/internal/mailbox"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/replication/internal/fragment"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -24,21 +25,17 @@ var _ coterie.Replica = (*Node)(nil)
 type Node struct {
 	cfg  Config
 	host *host.Host[*Core]
-	hand func(time.Time, *Core) // take
-	wg   sync.WaitGroup
+	run  *replica.Applier
+	post func(func(time.Time, *Core)) // runs a function with the core soon, unless the node has stopped
+	hand func(time.Time, *Core)       // take
 
 	ctx    context.Context // ends with the node
 	cancel context.CancelFunc
 
-	events *mailbox.Mailbox // for the applying goroutine
-	files  *mailbox.Mailbox // for that of snapshots
-	kick   chan struct{}    // for the one that attends to the master: look at once
-	expire chan struct{}    // for the one that waits for the deadline: it is another
+	kick chan struct{} // for the goroutine that attends to the master: look at once
 
-	state    sync.Mutex // guards what follows; taken before mu
-	machine  *machine
-	expiring expiring  // the state machine, if it is one
-	deadline time.Time // its deadline
+	state   sync.Mutex // guards the machine; taken before mu
+	machine *machine
 
 	mu       sync.Mutex // guards what follows
 	dirty    dirty
@@ -57,16 +54,9 @@ type Node struct {
 
 	idle sync.Pool // of *call that have been answered
 
-	ended   chan struct{} // closed when the applying goroutine has ended
-	failure error         // written before
-
 	// Of the applying goroutine alone.
-	leftovers []string // the snapshots that were there at the start
-	boot      uint64   // which life of the node this is
-	capture   bool     // a snapshot is being written, or waits to be
-	behind    int      // bytes of entries applied since the newest snapshot
-	waiting   []*call  // reads whose state is not applied yet
-	answers   []told   // used again and again
+	boot    uint64 // the incarnation of the node
+	answers []told // used again and again
 }
 
 // firstRead is where the ids of reads begin. The core counts the ids of proposals from 1, so that no two ids are equal.
@@ -80,8 +70,16 @@ type call struct {
 	handed  bool   // the core has it; guarded by mu
 	gone    bool   // nobody waits; guarded by mu
 	id      uint64 // what the core calls it, once handed
-	seq     uint64 // of a read: what must be applied before
 	answer  chan answer
+	done    func(answer) // takes the answer in place of the channel, if no goroutine waits
+}
+
+func (c *call) reply(a answer) {
+	if c.done != nil {
+		c.done(a)
+		return
+	}
+	c.answer <- a
 }
 
 type answer struct {
@@ -90,7 +88,7 @@ type answer struct {
 }
 
 // Start runs a node until Close. It returns before the node can serve. Errors: an error that names the wrong field of
-// Config, an error of the journal, or an error for a record of another package.
+// Config, an error of the journal, [ErrLogMissing], or an error for a record of another package.
 func Start(cfg Config) (*Node, error) {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
@@ -102,51 +100,50 @@ func Start(cfg Config) (*Node, error) {
 	if err := errors.Join(err, cfg.validateNode()); err != nil {
 		return nil, err
 	}
-	cfg = core.cfg
-	n := &Node{
-		cfg: cfg, machine: newMachine(cfg.StateMachine),
-		dirty: newDirty(cfg.CommandKey),
-		calls: map[uint64]*call{}, lastRead: firstRead,
-		attendant: newAttendant(cfg.ID, cfg.Join),
-		events:    mailbox.New(), files: mailbox.New(),
-		ended: make(chan struct{}), kick: make(chan struct{}, 1), expire: make(chan struct{}, 1),
+	n, err := newNode(core, nil)
+	if err != nil {
+		return nil, err
 	}
-	if n.leftovers, err = cfg.Snapshots.Names(); err != nil { // before the node can be sent a new one
-		return nil, fmt.Errorf("chain: snapshots: %w", err)
-	}
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.expiring, _ = cfg.StateMachine.(expiring)
-	n.view = core.view
-	n.hand = n.take
-	if n.host, err = host.Start(core, host.Config{
-		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log,
+	n.post = func(f func(time.Time, *Core)) { _ = n.host.Post(f) } // if the host has ended, waiting calls see it
+	if n.host, err = replica.Host(n.run, core, host.Config{
+		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: n.cfg.Log,
 	}); err != nil {
-		n.cancel()
 		return nil, fmt.Errorf("chain: %w", err)
 	}
-	n.wg.Go(n.apply)
-	n.wg.Go(n.serveFiles)
-	n.wg.Go(func() {
-		<-n.host.Done()
-		n.events.Put(hostDone{})
-	})
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.run.Run()
 	if cfg.Master != nil {
-		n.wg.Go(n.attend)
-	}
-	if n.expiring != nil {
-		n.wg.Go(n.tick)
+		n.run.Go(n.attend)
 	}
 	return n, nil
+}
+
+// newNode returns a Node without a host, for a Core that has not begun. The caller sets post, and passes the events of the
+// Core to handle.
+func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
+	cfg := core.cfg
+	core.identity.upgrade.On = true
+	n = &Node{
+		cfg: cfg, machine: newMachine(cfg.StateMachine, core.spacing), dirty: newDirty(cfg.CommandKey), view: core.view,
+		calls: map[uint64]*call{}, lastRead: firstRead, attendant: newAttendant(cfg.ID, cfg.Join), kick: make(chan struct{}, 1),
+	}
+	n.hand = n.take
+	n.run, err = n.newApplier(simulator)
+	return n, err
 }
 
 // Propose appends a command at the head, from any node of the view. It returns the result of Apply when the command is
 // on the disk of every node of the chain. The command is applied once, however often it had to be sent and whichever
 // nodes failed, as long as this node runs. The command may be changed after the return. If nothing was done, the error
-// is [ErrNotMember], [ErrTooLarge], coterie.ErrOverloaded or the error of ctx. If the command may have been applied, or
-// may yet be, it is coterie.ErrUnknownOutcome with the error of ctx. A closed node returns coterie.ErrClosed.
+// is [ErrNotMember], [ErrTooLarge], coterie.ErrOverloaded, the error of a consensus.Checker, or the error of ctx. If the
+// command may have been applied, or may yet be, it is coterie.ErrUnknownOutcome with the error of ctx. A closed node returns
+// coterie.ErrClosed.
 func (n *Node) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
+	}
+	if err := n.machine.CheckUnlessTick(command); err != nil {
+		return nil, fmt.Errorf("chain: %w", err)
 	}
 	c := n.call()
 	c.command, c.size = command, len(command)+entryOverhead
@@ -184,7 +181,7 @@ func (n *Node) ask(c *call) error {
 	first := len(n.asked) == 1
 	n.mu.Unlock()
 	if first {
-		_ = n.host.Post(n.hand) // ended: await sees it
+		n.post(n.hand)
 	}
 	return nil
 }
@@ -237,7 +234,7 @@ func (n *Node) await(ctx context.Context, c *call) ([]byte, error) {
 		n.idle.Put(c) // the answering goroutine has released it before
 		return a.result, a.err
 	case <-ctx.Done():
-	case <-n.ended:
+	case <-n.run.Done():
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -250,17 +247,22 @@ func (n *Node) await(ctx context.Context, c *call) ([]byte, error) {
 	if cause == nil {
 		cause = n.closed
 	}
+	return nil, n.withdraw(c, cause)
+}
+
+// withdraw takes back a call that nobody waits for any more, and returns its error. The caller holds mu.
+func (n *Node) withdraw(c *call, cause error) error {
 	c.gone = true
 	if !c.handed {
-		return nil, cause
+		return cause
 	}
 	delete(n.calls, c.id)
 	if c.query != nil {
-		_ = n.host.Post(func(_ time.Time, core *Core) { core.ForgetRead(c.id) }) // ended: nothing to forget
-		return nil, cause
+		n.post(func(_ time.Time, core *Core) { core.ForgetRead(c.id) })
+		return cause
 	}
-	_ = n.host.Post(func(_ time.Time, core *Core) { core.Forget(c.id) }) // so too
-	return nil, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, cause)
+	n.post(func(_ time.Time, core *Core) { core.Forget(c.id) })
+	return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, cause)
 }
 
 // Read answers a query linearizably, at any node of the chain. It answers at once if the node holds a lease and no
@@ -275,7 +277,7 @@ func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 	if n.cfg.QueryKey != nil {
 		key = n.cfg.QueryKey(query)
 	}
-	if result, err, ok := n.readHere(query, key); ok {
+	if result, err, ok := n.readHere(time.Now, query, key); ok {
 		return result, err
 	}
 	c := n.call()
@@ -287,18 +289,18 @@ func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 }
 
 // readHere answers a query by this node alone, if it may.
-func (n *Node) readHere(query, key []byte) (result []byte, err error, ok bool) { //nolint:revive // ok is of the pair before it
+func (n *Node) readHere(now func() time.Time, query, key []byte) (result []byte, err error, ok bool) { //nolint:revive // ok is of the pair before it
 	n.state.Lock()
 	defer n.state.Unlock()
 	n.mu.Lock()
-	if ok = n.closed == nil && time.Now().Before(n.serving) && n.dirty.clean(key, n.machine.applied); ok {
+	if ok = n.closed == nil && now().Before(n.serving) && n.dirty.clean(key, n.machine.Index); ok {
 		n.metrics.CleanReads++
 	}
 	n.mu.Unlock()
 	if !ok {
 		return nil, nil, false
 	}
-	result, err = n.machine.sm.Query(query)
+	result, err = n.machine.Query(query)
 	return result, err, true
 }
 
@@ -353,51 +355,59 @@ func (n *Node) Metrics() Metrics {
 }
 
 // Done is closed when the node has stopped, by Close or by itself.
-func (n *Node) Done() <-chan struct{} { return n.ended }
+func (n *Node) Done() <-chan struct{} { return n.run.Done() }
 
-// Err tells why the node stopped by itself: its journal failed, its core panicked, a snapshot is corrupt. It is nil
-// while the node runs and after a Close.
-func (n *Node) Err() error {
-	select {
-	case <-n.ended:
-		return n.failure
-	default:
-		return nil
-	}
-}
+// Err tells why the node stopped by itself: its journal failed, its core panicked, a snapshot is corrupt, or a command has a
+// newer format. It is nil while the node runs and after a Close.
+func (n *Node) Err() error { return n.run.Err() }
 
 // Close stops the node and waits for its goroutines, unless its disk hangs in a sync: then it returns
 // host.ErrJournalStuck after a while. Calls that wait for an answer get coterie.ErrClosed. Close does not take the node
 // out of the chain, which stands still without it. Closing twice is harmless.
 func (n *Node) Close() error {
 	n.cancel()
-	if err := n.host.Close(); errors.Is(err, host.ErrJournalStuck) {
-		n.events.Put(hostDone{}) // it may never be done, but nothing more comes of it
-		<-n.ended
-		return err
-	}
-	n.wg.Wait()
-	return n.failure
+	return n.run.Close()
 }
 
-// handle takes the core's events, on the host's goroutine. An object must be marked dirty before this node confirms the
-// update, which happens in a later round.
+// handle takes the core's events, on the host's goroutine.
 func (n *Node) handle(_ time.Time, event any) {
+	switch e := event.(type) {
+	case ReadChunk:
+		n.run.ReadPiece(e.Name, e.Offset, e.Limit, func(data []byte, _ error) {
+			n.post(func(now time.Time, core *Core) { core.ChunkRead(now, e, data) })
+		})
+		return
+	case WriteChunk:
+		n.run.WritePiece(snap.File(e.Snapshot), e.Offset, e.Data, func(err error) {
+			n.post(func(now time.Time, core *Core) { core.ChunkWritten(now, e, err) })
+		})
+		return
+	case Installed:
+		n.run.Expect(snap.File(e.Snapshot))
+	}
+	if n.note(event) {
+		n.run.Put(event)
+	}
+}
+
+// note takes the facts of an event that calls need at once, and reports whether the applying goroutine needs the event. An
+// object must be marked dirty before this node confirms the update, which happens in a later round.
+func (n *Node) note(event any) (passOn bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch e := event.(type) {
 	case Appended:
 		n.dirty.append(e.First, e.Entries)
+		return false
 	case Serving:
 		n.serving = e.Until
+		return false
 	case ViewChanged:
 		if e.View.Epoch != n.view.Epoch {
 			n.metrics.Views++
 		}
 		n.view = e.View
-		n.events.Put(event) // to log it
 		signal(n.kick)
-		signal(n.expire) // this node may be the head now
 	case Settled:
 		n.settled = e.Epoch
 		signal(n.kick)
@@ -408,20 +418,14 @@ func (n *Node) handle(_ time.Time, event any) {
 		}
 	case Outdated:
 		n.outdated = e.Epoch
-		n.events.Put(event)
 		signal(n.kick)
-	case ReadChunk, WriteChunk:
-		n.files.Put(event)
 	case Committed:
 		n.known = e.First + uint64(len(e.Entries)) - 1
-		n.events.Put(event)
 	case Installed:
 		n.known = e.Seq
 		n.dirty.installed(e.Seq)
-		n.events.Put(event)
-	default:
-		n.events.Put(event)
 	}
+	return true
 }
 
 // signal wakes the goroutine that waits for the channel, which holds one signal.

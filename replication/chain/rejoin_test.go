@@ -36,7 +36,7 @@ func TestProposalOfBeforeANodeWasLeftOutIsNotAppliedAgain(t *testing.T) {
 	require.Equal(t, uint64(1), w.core(c).view.Epoch)
 
 	w.Heal()
-	require.NoError(t, w.RunUntil(func() bool { return w.apps[c].machine.applied == w.apps[a].machine.applied }, 10*time.Second))
+	require.NoError(t, w.RunUntil(func() bool { return w.apps[c].machine.Index == w.apps[a].machine.Index }, 10*time.Second))
 	require.NoError(t, w.Run(5*time.Second))
 	require.Equal(t, uint64(3), w.core(c).view.Epoch)
 }

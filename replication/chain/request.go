@@ -112,7 +112,7 @@ func cut[T any](s []T, n int) []T {
 // full reports whether the head must not take so much more.
 func (c *Core) full(size int) bool {
 	size += c.stagedBytes
-	return c.sent+size > c.cfg.MaxPendingBytes || c.hist.bytes+size > c.cfg.MaxLogBytes
+	return c.sent+size > c.cfg.MaxPendingBytes || c.hist.bytes+size > c.maxLogBytes()
 }
 
 // flush sends the unsent requests to the head, or appends them if this node is the head. Before it knows a head's term,

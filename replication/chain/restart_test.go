@@ -88,8 +88,12 @@ func TestOnlySnapshotsOfBeforeTheStartAreOrphans(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, w.Close())
 		}
+		cfg := Config{Journal: new(host.MemoryJournal), Snapshots: files}
+		n := startAlone(t, cfg)
+		synctest.Wait()
+		require.NoError(t, n.Close())
 		save("before")
-		n := startAlone(t, Config{Journal: new(host.MemoryJournal), Snapshots: files})
+		n = startAlone(t, cfg)
 		save("fetched")
 		synctest.Wait()
 		names, err := files.Names()

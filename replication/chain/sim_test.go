@@ -308,7 +308,7 @@ func TestAcknowledgedSurvivesAllButOne(t *testing.T) {
 		w.Restart(last)
 		c := w.read(last)
 		require.NoError(t, w.RunUntil(w.done(c), 3*time.Second))
-		v, _ := w.apps[last].machine.sm.Query([]byte("x"))
+		v, _ := w.apps[last].machine.Query([]byte("x"))
 		require.Equal(t, "2", string(v))
 		require.NoError(t, w.judge())
 	}

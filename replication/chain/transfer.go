@@ -2,6 +2,7 @@ package chain
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -27,25 +28,34 @@ const fetchBytes = 16 << 20
 
 // Compact says that a durable snapshot holds everything up to seq, which was committed and applied. The core may then
 // drop the entries up to seq (log compaction). Compact returns false if this must wait, because a learner is being sent
-// the older snapshot. Then call it again later. If there is a newer snapshot, this one is [Superseded].
+// the older snapshot. Then call it again later. If there is a newer snapshot, this one is [Superseded]. A snapshot
+// that could not be read is replaced at once, also by a snapshot of the same seq.
 func (c *Core) Compact(now time.Time, seq uint64, s Snapshot) (done bool) {
 	c.now = now
-	if _, ok := c.hist.termAt(seq); !ok || seq <= c.hist.base || seq > c.emitted {
+	if _, ok := c.hist.termAt(seq); !ok || seq == c.hist.base && !c.damaged || seq > c.emitted {
 		if s != c.snapshot {
 			c.out.Emit(Superseded{s.Name})
 		}
 		return true
 	}
 	served := !c.servedAt.IsZero() && now.Sub(c.servedAt) < 4*c.cfg.Heartbeat
-	if (served || c.repairs()) && c.hist.bytes < c.cfg.MaxLogBytes/2 {
+	if !c.damaged && (served || c.repairs()) && c.hist.bytes < c.maxLogBytes()/2 {
 		return false
 	}
 	old := c.snapshot
 	c.hist.trim(seq)
-	c.snapshot = s
+	c.snapshot, c.damaged = s, false
 	c.checkpoint()
 	c.supersede(old)
 	return true
+}
+
+// maxLogBytes bounds the entries behind the snapshot. The default grows with the state.
+func (c *Core) maxLogBytes() int {
+	if c.spacing.Most > 0 {
+		return c.cfg.MaxLogBytes
+	}
+	return int(min(4*c.spacing.After(c.snapshot.Size), math.MaxInt))
 }
 
 func (c *Core) supersede(old Snapshot) {
@@ -136,10 +146,12 @@ func (c *Core) receiveFetch(from coterie.NodeID, m *message) {
 	c.out.Emit(ReadChunk{To: from, Name: m.snapshot.Name, Offset: m.offset, Limit: limit})
 }
 
-// ChunkRead answers a ReadChunk with the data. If the data could not be read, the waiting node asks again.
+// ChunkRead answers a ReadChunk with the data. If the data could not be read, pass none, and give Compact a new snapshot.
+// The waiting node asks again.
 func (c *Core) ChunkRead(now time.Time, e ReadChunk, data []byte) {
 	c.now = now
 	if len(data) == 0 {
+		c.damaged = c.damaged || e.Name == c.snapshot.Name
 		return
 	}
 	c.out.SendEarly(e.To, c.encode(&message{kind: kindChunk, snapshot: Snapshot{Name: e.Name}, offset: e.Offset, data: data}))
@@ -196,7 +208,7 @@ func (c *Core) install() {
 		return
 	}
 	c.hist, c.gap = history{base: f.seq, baseTerm: f.at}, gap{}
-	c.snapshot, c.time, c.sent = f.snapshot, max(c.time, f.time), 0
+	c.snapshot, c.damaged, c.time, c.sent = f.snapshot, false, max(c.time, f.time), 0
 	c.committed, c.matched, c.emitted = f.seq, f.seq, f.seq
 	c.replayed = min(c.replayed, f.seq)             // the head's history has nothing of this node's beyond it
 	c.durable = 0                                   // until the record of it is

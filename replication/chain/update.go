@@ -150,8 +150,8 @@ func (c *Core) propagate(from coterie.NodeID, m *message, payload []byte) error 
 			break
 		}
 	}
-	room := c.cfg.MaxLogBytes - c.hist.bytes
-	if fresh < len(entries) && len(payload) > room && c.hist.bytes >= c.cfg.SnapshotBytes {
+	room := c.maxLogBytes() - c.hist.bytes
+	if fresh < len(entries) && len(payload) > room && int64(c.hist.bytes) >= c.spacing.After(c.snapshot.Size) {
 		return nil // until the snapshot that is due makes room; it will be sent again
 	}
 	c.take(m, entries[fresh:], prev+uint64(fresh), fresh == 0 && prev == m.seq, payload)

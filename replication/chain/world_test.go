@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/snap"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -81,31 +81,20 @@ type simWorld struct {
 	stats   struct{ reads, local, writes, unknown, views, installed, truncated, outdated int }
 }
 
-// simApp is what a Node is around a Core.
+// simApp runs a Node without goroutines, and checks its events.
 type simApp struct {
-	w       *simWorld
-	id      coterie.NodeID
-	life    uint64
-	boot    uint64
-	machine *machine
-	times   map[string]int
-	dirty   dirty
-	serving time.Time
-	store   coterie.Snapshots
-	clerk   *snap.Clerk
-	attendant
-	calls  map[uint64]*simCall
-	asking map[uint64]*simCall
-	waits  []*simCall
-	behind int
-	lastID uint64
+	*Node
+	w     *simWorld
+	id    coterie.NodeID
+	state registers
+	times map[string]int
 }
 
 type simCall struct {
 	client, op int
 	key        string
 	done       bool
-	seq        uint64
+	call       *call // of the Node; nil before it is made
 	then       func()
 }
 
@@ -132,7 +121,7 @@ func addSimWorld(tb testing.TB, world *sim.World, cluster string, chain, spare i
 	require.NoError(tb, err)
 	first := w.master.view.clone()
 	for i, id := range w.ids {
-		require.NoError(tb, w.Add(w.place(id), sim.Node{Name: id, New: func(life uint64) (coterie.Core, sim.App) {
+		require.NoError(tb, w.Add(w.place(id), sim.Node{Name: id, New: func(uint64) (coterie.Core, sim.App) {
 			c := Config{ID: id, Seed: uint64(len(cluster)), Lease: 500 * time.Millisecond, Clock: w.Clock(w.place(id)).Now, MaxPendingBytes: 100 * entryOverhead, SnapshotBytes: 1 << 12}
 			if i < chain {
 				c.View = first
@@ -140,14 +129,16 @@ func addSimWorld(tb testing.TB, world *sim.World, cluster string, chain, spare i
 			if change != nil {
 				change(&c)
 			}
+			a := &simApp{w: w, id: id, state: registers{}, times: map[string]int{}}
+			c.StateMachine, c.Snapshots, c.CommandKey, c.QueryKey, c.Join = simMachine{a.state, a}, w.Snapshots(w.place(id)), keyOf, keyOf, true
 			core, err := NewCore(c)
 			require.NoError(tb, err)
 			core.bugs = w.planted
-			a := &simApp{
-				w: w, id: id, life: life, machine: newMachine(nil), dirty: newDirty(keyOf),
-				attendant: newAttendant(id, true), calls: map[uint64]*simCall{}, asking: map[uint64]*simCall{}, times: map[string]int{},
-			}
-			a.machine.sm = simMachine{registers{}, a}
+			a.Node, err = newNode(core, &replica.Simulator{
+				After: a.after, Fail: func(err error) { w.fail("%s: %w", id, err) }, WriteTime: 2 * time.Millisecond, PieceTime: time.Millisecond,
+			})
+			require.NoError(tb, err)
+			a.post = a.do
 			w.apps[id] = a
 			a.poll()
 			return core, a
@@ -202,60 +193,33 @@ func (a *simApp) do(f func(now time.Time, core *Core)) {
 	}
 }
 
-// Event is Node.handle and Node.applyEvent.
-func (a *simApp) Event(_ time.Time, event any) {
+func (a *simApp) after(d time.Duration, f func()) {
+	a.w.After(d, func() {
+		if a.alive() {
+			f()
+		}
+	})
+}
+
+// Event counts and checks an event, and gives it to the Node.
+func (a *simApp) Event(now time.Time, event any) {
 	switch e := event.(type) {
-	case Began:
-		a.boot = e.Boot
-		a.store = a.w.Snapshots(a.w.place(a.id))
-		a.clerk = snap.NewClerk(folder(a.store))
-		names, err := a.store.Names()
-		require.NoError(a.w.t, err)
-		require.NoError(a.w.t, folder(a.store).RemoveOrphans(names, e.Snapshot.Name))
 	case Appended:
 		if e.First <= a.dirty.last {
 			a.w.stats.truncated++
 		}
-		a.dirty.append(e.First, e.Entries)
-	case Serving:
-		a.serving = e.Until
 	case ViewChanged:
 		a.w.stats.views++
-	case Settled:
-		a.settled = e.Epoch
 	case Outdated:
-		a.outdated = e.Epoch
 		a.w.stats.outdated++
-	case CaughtUp:
-		a.ready[e.ID] = e.Epoch
 	case Committed:
+		a.machine.Spacing = replica.Spacing{Entries: a.w.every}
 		a.committed(e)
-	case ReadAt:
-		if c := a.asking[e.ID]; c != nil {
-			delete(a.asking, e.ID)
-			c.seq = e.Seq
-			a.waits = append(a.waits, c)
-			a.answerReads()
-		}
-	case Rejected:
-		a.rejected(e)
 	case Installed:
 		a.w.stats.installed++
-		if err := loadSnapshot(a.store, a.machine, e); err != nil {
-			a.w.fail("%s: %w", a.id, err)
-		}
 		clear(a.times) // what the snapshot holds is not counted; the sessions are what is tested
-		a.dirty.applied(a.machine.applied)
-		a.answerReads()
-	case Superseded:
-		_ = a.clerk.Discard(e.Name)
-	case ReadChunk:
-		data, _ := a.clerk.Read(e.Name, e.Offset, e.Limit)
-		a.later(func() { a.do(func(now time.Time, core *Core) { core.ChunkRead(now, e, data) }) })
-	case WriteChunk:
-		err := a.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
-		a.later(func() { a.do(func(now time.Time, core *Core) { core.ChunkWritten(now, e, err) }) })
 	}
+	a.handle(now, event)
 }
 
 func (a *simApp) later(f func()) {
@@ -272,29 +236,12 @@ func (a *simApp) committed(e Committed) {
 		}
 		w.log[seq] = entry
 	}
-	if seq := a.machine.applied + 1; e.First != seq {
-		w.fail("%s: committed from %d on, applied through %d", a.id, e.First, seq-1)
-	}
 	core := w.core(a.id)
 	if core.isTail() {
 		w.replied(a.id, core, e.First+uint64(len(e.Entries))-1)
 	}
 	if w.noDedup {
 		a.machine.sessions = map[coterie.NodeID]*session{}
-	}
-	a.machine.apply(e.First, e.Entries, func(e *Entry, _ []byte) {
-		if e.Origin == a.id && e.Boot == a.boot {
-			if c := a.calls[e.ID]; c != nil {
-				delete(a.calls, e.ID)
-				a.finish(c, func() { w.rec.Return(c.op, reply{}) })
-			}
-		}
-	})
-	a.dirty.applied(a.machine.applied)
-	a.answerReads()
-	if a.behind += len(e.Entries); a.behind >= w.every {
-		a.behind = 0
-		a.capture()
 	}
 }
 
@@ -311,59 +258,19 @@ func (w *simWorld) replied(tail coterie.NodeID, core *Core, seq uint64) {
 	}
 }
 
-func (a *simApp) capture() {
-	write, err := a.machine.snapshot()
-	require.NoError(a.w.t, err)
-	seq := a.machine.applied
-	a.later(func() {
-		if !a.alive() {
-			return
-		}
-		if s, err := folder(a.store).Save(snapshotName(a.id, seq), write, nil); err == nil {
-			a.compact(seq, Snapshot(s))
-		}
-	})
-}
-
-func (a *simApp) compact(seq uint64, s Snapshot) {
-	a.do(func(now time.Time, core *Core) {
-		if !core.Compact(now, seq, s) {
-			a.w.After(100*time.Millisecond, func() { a.compact(seq, s) })
-		}
-	})
-}
-
-func (a *simApp) answerReads() {
-	a.waits = slices.DeleteFunc(a.waits, func(c *simCall) bool {
-		if c.seq > a.machine.applied {
-			return false
-		}
-		a.answer(c)
-		return true
-	})
-}
-
-func (a *simApp) answer(c *simCall) {
-	v, _ := a.machine.sm.Query([]byte(c.key))
-	a.w.stats.reads++
-	a.finish(c, func() { a.w.rec.Return(c.op, reply{Value: string(v)}) })
-}
-
-func (a *simApp) rejected(e Rejected) {
-	calls := a.calls
-	if e.Read {
-		calls = a.asking
-	}
-	c := calls[e.ID]
-	delete(calls, e.ID)
-	if c == nil {
-		return
-	}
+// answer records the answer of the Node.
+func (a *simApp) answer(c *simCall, read bool, got answer) {
 	a.finish(c, func() {
-		if errors.Is(e.Err, coterie.ErrUnknownOutcome) {
+		switch {
+		case errors.Is(got.err, coterie.ErrUnknownOutcome):
 			a.w.rec.Unknown(c.op)
-		} else {
+		case got.err != nil:
 			a.w.rec.Fail(c.op)
+		case read:
+			a.w.stats.reads++
+			a.w.rec.Return(c.op, reply{Value: string(got.result)})
+		default:
+			a.w.rec.Return(c.op, reply{})
 		}
 	})
 }
@@ -441,16 +348,10 @@ func (w *simWorld) client(n int) {
 	}
 	c.op = w.rec.Invoke(n, in)
 	w.After(time.Duration(1+r.Int64N(int64(2*time.Second))), func() {
-		a.finish(c, func() { w.stats.unknown++; w.rec.Unknown(c.op) })
-		if in.Kind == consistency.Write {
-			a.do(func(_ time.Time, core *Core) {
-				for id, call := range a.calls {
-					if call == c {
-						core.Forget(id)
-					}
-				}
-			})
+		if !c.done && c.call != nil {
+			_ = a.withdraw(c.call, errors.New("the client gives up"))
 		}
+		a.finish(c, func() { w.stats.unknown++; w.rec.Unknown(c.op) })
 	})
 	if in.Kind == consistency.Write {
 		w.stats.writes++
@@ -458,20 +359,29 @@ func (w *simWorld) client(n int) {
 	a.operate(c, in)
 }
 
-// operate is Node.Propose and Node.Read.
+// operate begins Node.Propose or Node.Read, without a goroutine that waits.
 func (a *simApp) operate(c *simCall, in access) {
-	a.do(func(now time.Time, core *Core) {
-		switch {
-		case c.done:
-		case in.Kind == consistency.Write:
-			a.calls[core.Propose(now, []byte(c.key+"="+in.Value))] = c
-		case now.Before(a.serving) && (a.w.local || a.dirty.clean([]byte(c.key), a.machine.applied)):
-			a.w.stats.local++
-			a.answer(c)
-		default:
-			a.lastID++
-			a.asking[a.lastID] = c
-			core.Read(now, a.lastID)
+	a.do(func(now time.Time, _ *Core) {
+		if c.done {
+			return
+		}
+		read, key := in.Kind == consistency.Read, []byte(c.key)
+		c.call = &call{done: func(got answer) { a.answer(c, read, got) }}
+		if read {
+			result, err, ok := a.readHere(func() time.Time { return now }, key, key)
+			if a.w.local && now.Before(a.serving) {
+				result, ok = []byte(a.state[c.key]), true
+			}
+			if c.call.query = key; ok {
+				a.w.stats.local++
+				c.call.reply(answer{result, err})
+				return
+			}
+		} else {
+			c.call.command = []byte(c.key + "=" + in.Value)
+		}
+		if err := a.ask(c.call); err != nil {
+			c.call.reply(answer{err: err})
 		}
 	})
 }
@@ -483,7 +393,7 @@ func (w *simWorld) even() bool {
 	}
 	for _, id := range w.ids {
 		a := w.apps[id]
-		if !a.alive() || w.core(id).view.Epoch != w.master.view.Epoch || a.machine.applied != w.apps[w.ids[0]].machine.applied {
+		if !a.alive() || w.core(id).view.Epoch != w.master.view.Epoch || a.machine.Index != w.apps[w.ids[0]].machine.Index {
 			return false
 		}
 	}

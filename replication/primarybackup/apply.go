@@ -2,81 +2,65 @@ package primarybackup
 
 import (
 	"fmt"
-	"slices"
+	"io"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/snap"
 )
 
-// Events that other goroutines put among the core's events.
-type (
-	hostDone       struct{} // nothing more will come
-	snapshotWanted struct{ done chan error }
-	snapshotSaved  struct {
-		meta Meta
-		err  error
-		done chan error // nil if nobody waits
-	}
-	localRead struct {
-		query     []byte
-		after     logPoint // must be in the state
-		checkOnly bool     // the query is not run
-		answer    chan localAnswer
-	}
-	localAnswer struct {
-		result []byte
-		logPoint
-		err error
-	}
-	deadlineDue  struct{}
-	tickAnswered struct{ failed bool }
-)
+// This file connects a Node to its runtime. The applying goroutine calls its methods.
 
-// applier is the state that belongs to the applying goroutine alone.
-type applier struct {
-	index     uint64     // applied
-	term      Term       // of that entry
-	termEnds  []logPoint // the last entries of earlier terms, since the last restore
-	reads     []ReadAt
-	answers   []answered
-	newest    uint64 // index of the newest snapshot
-	any       bool   // there is one
-	since     int    // bytes applied after it
-	capturing bool
-	ticking   bool        // an empty entry is proposed and not answered
-	timer     *time.Timer // puts a deadlineDue
-	armed     time.Time
+// localRead is an event: a read of this node's own state.
+type localRead struct {
+	query     []byte
+	after     logPoint // must be in the state
+	checkOnly bool     // the query is not run
+	answer    chan localAnswer
 }
 
+type localAnswer struct {
+	result []byte
+	logPoint
+	err error
+}
+
+// answered is an outcome on its way to its waiter.
 type answered struct {
 	id      uint64
 	w       *waiter
 	outcome outcome
 }
 
-func (n *Node) applyEvent(event any) error {
+// newApplier makes the runtime of a Node. The simulator is nil outside of simulations.
+func (n *Node) newApplier(simulator *replica.Simulator) (*replica.Applier, error) {
+	return replica.New(replica.Config{
+		Node: n.cfg.ID, Incarnation: n.cfg.Seed ^ uint64(n.cfg.Clock().UnixNano()), Machine: n.machine.Machine,
+		Folder: snap.Folder{Files: n.cfg.Snapshots, Package: "primarybackup", Corrupt: ErrCorruptSnapshot},
+		Closed: errStopped, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
+		Event: n.perform, Read: n.answerRead, Stopped: n.stopped, Leader: &replica.Leader{State: n.leaderState, Propose: n.proposeOwn},
+		Capture: n.capture, Restore: n.machine.restore, Compact: n.compact, SnapshotsEmptyLog: true,
+	})
+}
+
+func (s Meta) file() snap.File { return snap.File{Name: s.Name, Size: s.Size, Checksum: s.Checksum} }
+
+func (n *Node) perform(event any) error {
 	switch e := event.(type) {
 	case Committed:
-		n.applyCommitted(e)
+		return n.applyCommitted(e)
 	case ReadAt:
-		n.apply.reads = append(n.apply.reads, e)
+		n.machine.Await(e.ID, e.Index)
 	case Rejected:
 		n.reject(e)
 	case Installed:
-		if err := n.restore(e.Snapshot); err != nil {
-			return err
-		}
+		return n.install(e.Snapshot)
 	case Superseded:
-		n.files.Put(event) // through here, for an Installed that came before must have been read
+		n.run.Supersede(e.Name)
 	case SnapshotDue:
-		if !n.apply.capturing {
-			n.startCapture(nil)
-		}
-	case snapshotWanted:
-		n.capture(e.done)
-	case snapshotSaved:
-		n.saved(e)
+		n.run.Demand()
 	case greeting.Report:
 		e.Log(n.cfg.Log)
 	case ViewChanged:
@@ -85,63 +69,44 @@ func (n *Node) applyEvent(event any) error {
 		n.cfg.Log.Warn("the others know a newer state of this node's folder: its disk was wiped, or replaced by an older copy",
 			"node", n.cfg.ID, "epoch", e.Epoch)
 	case localRead:
-		a := localAnswer{logPoint: logPoint{n.apply.term, n.apply.index}, err: n.apply.includes(e.after)}
+		a := localAnswer{logPoint: n.machine.point(), err: n.machine.includes(e.after)}
 		if a.err == nil && !e.checkOnly {
-			a.result, a.err = n.cfg.StateMachine.Query(e.query)
+			a.result, a.err = n.machine.Query(e.query)
 		}
 		e.answer <- a
-	case deadlineDue:
-		n.apply.armed = time.Time{}
-	case tickAnswered:
-		if e.failed { // not so soon again
-			n.tickLater()
-			break
-		}
-		n.apply.ticking = false
 	}
 	return nil
 }
 
-func (n *Node) applyCommitted(c Committed) {
-	a := &n.apply
-	for i := range c.Entries {
-		e := &c.Entries[i]
-		a.advance(c.Index+uint64(i), e.Term)
-		a.since += len(e.Command)
-		if e.Internal {
-			continue
-		}
-		result := n.cfg.StateMachine.Apply(coterie.Entry{Index: a.index, Time: time.Unix(0, e.Time).UTC(), Command: e.Command})
-		if e.ID != 0 {
-			a.answers = append(a.answers, answered{id: e.ID, outcome: outcome{result: result, at: logPoint{a.term, a.index}}})
-		}
-	}
+func (n *Node) applyCommitted(c Committed) error {
+	err := n.machine.apply(c, func(id uint64, o outcome) { n.answers = append(n.answers, answered{id: id, outcome: o}) })
 	n.tellCore()
-	if len(a.answers) == 0 {
-		return
+	if len(n.answers) == 0 {
+		return err
 	}
 	n.mu.Lock()
-	for i := range a.answers {
-		x := &a.answers[i]
+	for i := range n.answers {
+		x := &n.answers[i]
 		if x.w = n.waiting[x.id]; x.w != nil {
 			n.forget(x.id, x.w)
 		}
 	}
 	n.mu.Unlock()
-	for i := range a.answers {
-		if x := &a.answers[i]; x.w != nil {
-			x.w.answer <- x.outcome
+	for i := range n.answers {
+		if x := &n.answers[i]; x.w != nil {
+			x.w.reply(x.outcome)
 		}
 	}
-	clear(a.answers)
-	a.answers = a.answers[:0]
+	clear(n.answers)
+	n.answers = n.answers[:0]
+	return err
 }
 
 // tellCore reports the applied index to the core; one call on its way reports everything.
 func (n *Node) tellCore() {
-	n.applied.Store(n.apply.index)
+	n.applied.Store(n.machine.Index)
 	if !n.telling.Swap(true) {
-		_ = n.host.Post(n.tell) // if it has ended, nobody needs to know
+		n.post(n.tell)
 	}
 }
 
@@ -150,19 +115,12 @@ func (n *Node) tellApplied(now time.Time, core *Core) {
 	core.Applied(now, n.applied.Load())
 }
 
-// answerReads answers the reads whose state has come.
-func (n *Node) answerReads() {
-	a := &n.apply
-	a.reads = slices.DeleteFunc(a.reads, func(r ReadAt) bool {
-		if r.Index > a.index {
-			return false
-		}
-		for _, w := range n.takeReads(r.ID) {
-			result, err := n.cfg.StateMachine.Query(w.query)
-			w.answer <- outcome{result, err, logPoint{a.term, a.index}}
-		}
-		return true
-	})
+// answerRead answers the reads that a read of the core serves.
+func (n *Node) answerRead(id uint64) {
+	for _, w := range n.takeReads(id) {
+		result, err := n.machine.Query(w.query)
+		w.reply(outcome{result, err, n.machine.point()})
+	}
 }
 
 func (n *Node) takeReads(id uint64) []*waiter {
@@ -179,7 +137,7 @@ func (n *Node) takeReads(id uint64) []*waiter {
 
 func (n *Node) reject(e Rejected) {
 	for _, w := range n.takeReads(e.ID) {
-		w.answer <- outcome{err: e.Err}
+		w.reply(outcome{err: e.Err})
 	}
 	n.mu.Lock()
 	w := n.waiting[e.ID]
@@ -188,18 +146,16 @@ func (n *Node) reject(e Rejected) {
 	}
 	n.mu.Unlock()
 	if w != nil {
-		w.answer <- outcome{err: e.Err}
+		w.reply(outcome{err: e.Err})
 	}
 }
 
-func (n *Node) restore(s Meta) error {
-	if err := loadSnapshot(n.cfg.Snapshots, s, n.cfg.StateMachine); err != nil {
+func (n *Node) install(s Meta) error {
+	if err := n.run.Install(s.Index, s.file()); err != nil {
 		return err
 	}
 	n.cfg.Log.Info("snapshot installed", "node", n.cfg.ID, "through", s.Index, "bytes", s.Size)
-	a := &n.apply
-	a.index, a.term, a.termEnds = s.Index, s.Term, nil
-	a.newest, a.any, a.since = s.Index, true, 0
+	n.machine.term = s.Term
 	n.mu.Lock()
 	n.metrics.Installs++
 	n.mu.Unlock()
@@ -207,42 +163,55 @@ func (n *Node) restore(s Meta) error {
 	return nil
 }
 
-// capture starts to write a snapshot if one is due, or if it is asked for.
-func (n *Node) capture(done chan error) {
-	a := &n.apply
-	switch {
-	case done == nil:
-		if !a.capturing && n.cfg.SnapshotBytes >= 0 && a.since >= n.cfg.SnapshotBytes && a.index > a.newest {
-			n.startCapture(nil)
-		}
-	case a.capturing:
-		done <- fmt.Errorf("%w: a snapshot is being written", coterie.ErrOverloaded)
-	case a.any && a.index == a.newest:
-		done <- nil
-	default:
-		n.startCapture(done)
-	}
+func (n *Node) capture() (write func(io.Writer) error, err error) {
+	n.captured = n.machine.term
+	return n.machine.snapshot()
 }
 
-func (n *Node) saved(e snapshotSaved) {
-	n.apply.capturing = false
-	if e.err != nil {
-		n.cfg.Log.Error("no snapshot", "node", n.cfg.ID, "err", e.err)
-		if e.done != nil {
-			e.done <- e.err
-		}
-		return
-	}
-	if e.meta.Index >= n.apply.newest {
-		n.apply.newest, n.apply.any = e.meta.Index, true
-	}
+func (n *Node) compact(index uint64, file snap.File, done func()) {
+	s := Meta{Name: file.Name, Index: index, Term: n.captured, Size: file.Size, Checksum: file.Checksum}
 	n.mu.Lock()
 	n.metrics.Snapshots++
 	n.mu.Unlock()
-	_ = n.host.Post(func(now time.Time, core *Core) { // ended: it is an orphan
-		core.Compact(now, e.meta)
-		if e.done != nil {
-			e.done <- nil // a Close that follows does not prevent what this round saves
-		}
+	n.post(func(now time.Time, core *Core) { // if the node has stopped, the file is an orphan
+		core.Compact(now, s)
+		done() // a Close that follows does not prevent what this round saves
 	})
+}
+
+// leaderState is replica.Leader.State.
+func (n *Node) leaderState() (clock time.Time, leads, upgraded bool) {
+	return n.cfg.Clock(), n.primary() == n.cfg.ID, n.machine.Epoch != 0
+}
+
+// proposeOwn is replica.Leader.Propose.
+func (n *Node) proposeOwn(command []byte) error {
+	_, err := n.propose(command, &waiter{done: func(outcome) { n.run.Answered() }})
+	return err
+}
+
+// stopped answers all waiting calls, and refuses later calls.
+func (n *Node) stopped(cause error) {
+	n.refuse(cause)
+	n.mu.Lock()
+	cause = n.refusal
+	for id, w := range n.waiting {
+		o := outcome{err: cause}
+		if w.handed {
+			o.err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, cause)
+		}
+		n.forget(id, w)
+		w.reply(o)
+	}
+	reads := n.reads
+	for id, more := range n.reading {
+		reads = append(reads, more...)
+		delete(n.reading, id)
+	}
+	n.reads, n.asked = nil, nil
+	n.mu.Unlock()
+	for _, w := range reads {
+		w.reply(outcome{err: cause})
+	}
+	n.cancel()
 }

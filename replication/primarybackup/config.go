@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Window bounds the writes that an Async primary may have acknowledged although they are not on every backup.
@@ -25,7 +26,7 @@ type Config struct {
 	Transport    coterie.Transport    // Start: required; not closed by the Node
 	Journal      coterie.Journal      // Start: required; not closed by the Node
 	Snapshots    coterie.Snapshots    // Start: required; what is in it and was not written by this node is removed
-	StateMachine coterie.StateMachine // Start: required; called by one goroutine
+	StateMachine coterie.StateMachine // Start: required; called by one goroutine; may be a consensus.Checker and a consensus.Settler
 
 	Master   Master           // Start: decides on views; without one they come by Node.Install alone
 	Group    string           // Start: which of the Master's groups this is; default ""
@@ -45,7 +46,9 @@ type Config struct {
 	MaxUnapplied     int // bytes of commands handed to the state machine and not applied; a backup takes no more than twice so many; default 16 MiB
 	RetainBytes      int // of commands kept in memory, beside those since the last snapshot, for nodes that lag; default 16 MiB
 	ChunkBytes       int // of a snapshot in one message; default 256 KiB
-	SnapshotBytes    int // of commands between two snapshots, up to 4 times as much while a node is sent one; default 64 MiB, negative is never
+	// SnapshotBytes is the size of the commands between two snapshots. It rises to the size of the last snapshot. While a
+	// node is sent a snapshot, it is up to 4 times as much. Default 64 MiB; negative is never.
+	SnapshotBytes int
 
 	Poll         time.Duration    // Start: between two looks at the Master's view; default 1 s
 	MasterWait   time.Duration    // Start: how long one call of the Master may take; default 5 s
@@ -90,6 +93,8 @@ func (c Config) withDefaults() Config {
 	}
 	return c
 }
+
+func (c Config) spacing() replica.Spacing { return replica.Spacing{Bytes: int64(c.SnapshotBytes)} }
 
 func (c Config) validate() error {
 	var errs []error

@@ -52,6 +52,7 @@ type Core struct {
 	cand     *candidacy // while it wants to see somebody promoted
 	scratch  []Entry    // of the messages decoded
 	incoming *incoming  // the snapshot that is being taken
+	damaged  bool       // a chunk of the snapshot could not be read
 	tickets  uint64     // ids of chunks given so far
 	live     map[coterie.NodeID]coterie.Liveness
 	deadAt   time.Time // since when the primary is taken for dead, if it is
@@ -192,6 +193,7 @@ func (c *Core) Ready() coterie.Ready {
 	if c.begun {
 		told := c.emit()
 		c.identify()
+		c.startEpochs()
 		if c.lead != nil {
 			c.replicate(told)
 		}

@@ -76,7 +76,7 @@ func (c *Core) setView(v *View) {
 	c.greetMembers()
 	switch {
 	case before.Epoch == 0:
-		c.identity.peers.Say(c.identity.folder) // what the others think of this node's folder counts from now on
+		c.say() // what the others think of this node's folder counts from now on
 	case v.Primary != before.Primary: // it was chosen with what it has
 		c.adopt(v.Primary)
 		c.identity.outdated = c.identity.outdated && v.Primary != c.cfg.ID
@@ -134,6 +134,7 @@ func (c *Core) renew(l *reign) {
 	slices.SortFunc(l.peers, func(a, b *peer) int { return compareIDs(a.id, b.id) })
 	l.open, l.beat, l.beatDue = false, false, c.now
 	c.identity.named = false
+	c.identity.upgrade.NewTerm()
 	l.pending, l.fencedBy = View{}, 0
 	l.beats = [keptBeats]beat{}
 	for i := range l.reads { // what was confirmed was another view's

@@ -21,6 +21,9 @@ var (
 	// ErrCorruptSnapshot is returned by Start, and stops a node, if a snapshot's file differs from its description in
 	// the journal.
 	ErrCorruptSnapshot = errors.New("primarybackup: corrupt snapshot")
+	// ErrLogMissing is returned by Start when there are snapshots but the journal is empty: the disk of the journal is not
+	// mounted, or only a part was restored. Bring back the journal. To begin with an empty node, remove the snapshots too.
+	ErrLogMissing = errors.New("primarybackup: the log is missing")
 )
 
 // Events of a Core, in the order in which the application must take them. The data to which they point never changes.

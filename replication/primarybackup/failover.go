@@ -40,7 +40,7 @@ func (c *Core) dead(id coterie.NodeID) bool { return c.live[id] == coterie.Dead 
 // govern asks the master for another view if one is wanted, and is called with every Tick.
 func (c *Core) govern() {
 	switch {
-	case c.recovery.restarted && c.view.Primary == c.cfg.ID && c.sealed <= c.view.Epoch && !c.identity.outdated:
+	case c.resumes():
 		c.takeOffice()
 	case c.view.Epoch == 0 || c.cfg.Manual && (c.lead == nil || c.lead.pending.Epoch == 0):
 	case c.lead != nil:
@@ -49,21 +49,31 @@ func (c *Core) govern() {
 		c.askForOffice()
 	case c.abdicates():
 		c.candidate()
-	case c.dead(c.view.Primary) && c.view.isBackup(c.cfg.ID) && !c.identity.outdated:
+	case c.succeeds():
 		c.candidate()
 	default:
 		c.cand = nil
 	}
 }
 
+// resumes reports whether this node has restarted as the primary, and may lead again.
+func (c *Core) resumes() bool {
+	return c.recovery.restarted && c.view.Primary == c.cfg.ID && c.sealed <= c.view.Epoch && !c.identity.outdated
+}
+
+// succeeds reports whether this node is a backup that may replace a dead primary.
+func (c *Core) succeeds() bool {
+	return c.dead(c.view.Primary) && c.view.isBackup(c.cfg.ID) && !c.identity.outdated
+}
+
 // abdicates reports whether this node is the primary of its view and lacks entries that it had. It then has the group
 // promote the node with the most entries.
 func (c *Core) abdicates() bool { return c.view.Primary == c.cfg.ID && c.identity.outdated }
 
-// governAt is when govern has something to do next.
+// governAt is when govern has something to do next. Its conditions must match the conditions of govern, or the node spins.
 func (c *Core) governAt() time.Time {
 	switch {
-	case c.lead == nil && c.recovery.asking != "":
+	case c.lead == nil && c.resumes() && c.recovery.asking != "":
 		return c.recovery.due
 	case c.lead != nil || c.view.Epoch == 0 || c.cfg.Manual:
 		return zeroTime // with the beats
@@ -73,7 +83,7 @@ func (c *Core) governAt() time.Time {
 		return c.candidateAt()
 	case c.view.Primary == c.cfg.ID:
 		return c.askDue
-	case c.dead(c.view.Primary) && c.view.isBackup(c.cfg.ID):
+	case c.succeeds():
 		return c.candidateAt()
 	}
 	return zeroTime

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -25,10 +26,11 @@ import (
 // has this entry, the primary stores the identity and names it in its messages, and so does every node that it feeds. So the
 // identity outlives any failover. Until then messages and records are such as release 1 reads.
 type identity struct {
-	folder greeting.Folder
-	known  map[coterie.NodeID]greeting.Folder // of the others in the view
-	peers  *greeting.Peers
-	source rand.PCG // of the identities that this node draws
+	folder  greeting.Folder
+	known   map[coterie.NodeID]greeting.Folder // of the others in the view
+	peers   *greeting.Peers
+	upgrade replica.Upgrade
+	source  rand.PCG // of the identities that this node draws
 
 	outdated bool // the others know a newer state of this node's folder
 	foreign  bool // a node of another group has greeted under the name of one of this group
@@ -62,8 +64,10 @@ func (c *Core) introduce() {
 	for id, f := range i.known {
 		i.peers.Recall(id, f)
 	}
-	i.peers.Say(i.folder)
+	c.say()
 }
+
+func (c *Core) say() { c.identity.peers.Say(c.identity.folder, c.identity.upgrade.Announce()...) }
 
 func (c *Core) greetMembers() {
 	if c.view.Epoch > 0 {
@@ -157,7 +161,7 @@ func (c *Core) identify() {
 		}
 		i.folder.Start(&i.source)
 		c.saveFolder()
-		i.peers.Say(i.folder)
+		c.say()
 	}
 	l := c.lead
 	switch {
@@ -169,6 +173,17 @@ func (c *Core) identify() {
 		c.append(Entry{Time: c.clock, Internal: true, Command: wire.AppendUint64(nil, uint64(greeting.Draw(&i.source)))})
 	}
 }
+
+// startEpochs lets the primary append the entry that starts epochs: see replica.Upgrade.
+func (c *Core) startEpochs() {
+	i := &c.identity
+	if c.lead != nil && c.lead.open && i.folder.Group != 0 && i.upgrade.Due(i.peers, c.cfg.ID, c.view.Backups, c.view.Learners) {
+		c.append(Entry{Time: c.clock, Internal: true, Command: append(wire.AppendUint64(nil, uint64(i.folder.Group)), 1)})
+	}
+}
+
+// startsEpochs reports whether an entry starts epochs. Its command is the identity of the group, and one more byte.
+func (e *Entry) startsEpochs() bool { return e.Internal && len(e.Command) == 9 }
 
 // findName looks for the identity in the entries that were committed after an index.
 func (c *Core) findName(after uint64, entries []Entry) {
@@ -188,7 +203,7 @@ func (c *Core) name(group uint64) {
 	}
 	i.folder.Group = greeting.ID(group)
 	c.saveFolder()
-	i.peers.Say(i.folder)
+	c.say()
 }
 
 // accepts reports whether a message of another node counts. Messages of another group do not count, and messages of a

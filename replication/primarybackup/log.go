@@ -25,7 +25,7 @@ type Entry struct {
 	ID       uint64 // what Core.Propose called it; 0 if another node or incarnation did
 	Term     Term   // of the primary that wrote it
 	Time     int64  // the log's clock, Unix nanoseconds, never decreasing
-	Internal bool   // the first of a term, no command for the state machine
+	Internal bool   // the protocol's own, such as the first of a term; no command for the state machine
 	Command  []byte
 
 	sum uint64 // bytes of the commands from the log's beginning in memory through this one

@@ -13,6 +13,9 @@ import (
 const (
 	format      = 1
 	formatNamed = 2
+	// formatEpochs is formatNamed for a message with the entry that starts epochs. A node of release 2 would skip that
+	// entry, and then apply the later entries differently.
+	formatEpochs = 3
 )
 
 type kind byte
@@ -85,11 +88,7 @@ func (m *message) encode() []byte {
 		size += len(m.entries[i].Command) + 16
 	}
 	b := make([]byte, 0, size+len(m.data))
-	if m.group == 0 {
-		b = append(b, format, byte(m.kind))
-	} else {
-		b = wire.AppendUint64(append(b, formatNamed, byte(m.kind)), m.group)
-	}
+	b = m.appendHeader(b)
 	switch m.kind {
 	case kindAppend, kindReturn:
 		b = appendTerm(b, m.term)
@@ -149,6 +148,19 @@ func (m *message) encode() []byte {
 	return b
 }
 
+// appendHeader begins a message with the oldest format that can hold it.
+func (m *message) appendHeader(b []byte) []byte {
+	for i := range m.entries {
+		if m.entries[i].startsEpochs() {
+			return wire.AppendUint64(append(b, formatEpochs, byte(m.kind)), m.group)
+		}
+	}
+	if m.group != 0 {
+		return wire.AppendUint64(append(b, formatNamed, byte(m.kind)), m.group)
+	}
+	return append(b, format, byte(m.kind))
+}
+
 // decode reads a payload or a record wholly, or fails. The result shares the bytes of the payload.
 func decode(payload []byte) (message, error) { return decodeInto(payload, nil) }
 
@@ -156,8 +168,8 @@ func decode(payload []byte) (message, error) { return decodeInto(payload, nil) }
 func decodeInto(payload []byte, entries []Entry) (message, error) {
 	r := wire.NewReader(payload)
 	f := r.Byte()
-	if f > formatNamed {
-		return message{}, &coterie.FormatError{What: "primarybackup message", Got: f, Max: formatNamed}
+	if f > formatEpochs {
+		return message{}, &coterie.FormatError{What: "primarybackup message", Got: f, Max: formatEpochs}
 	} else if f == 0 {
 		r.Fail("format 0")
 	}
@@ -165,8 +177,8 @@ func decodeInto(payload []byte, entries []Entry) (message, error) {
 	if m.kind == 0 || m.kind >= lastKind || m.kind == kindFolder {
 		r.Fail("kind %d", m.kind)
 	}
-	if f == formatNamed {
-		if m.group = r.Uint64(); m.group == 0 {
+	if f >= formatNamed {
+		if m.group = r.Uint64(); m.group == 0 && f == formatNamed {
 			r.Fail("no identity")
 		}
 	}

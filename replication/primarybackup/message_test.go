@@ -124,7 +124,7 @@ func TestGoldenMessages(t *testing.T) {
 func TestNewerFormatsAreTold(t *testing.T) {
 	var newer *coterie.FormatError
 	payload := (&message{kind: kindSeal, sealed: 3}).encode()
-	payload[0] = formatNamed + 1
+	payload[0] = formatEpochs + 1
 	core := mustCore(t, "a", Config{})
 	require.ErrorAs(t, core.Step(time0, "b", payload), &newer)
 	require.ErrorAs(t, core.Replay(payload), &newer)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/mailbox"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/internal/fragment"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -26,7 +26,8 @@ type Node struct {
 	host   *host.Host[*Core]
 	ctx    context.Context // of calls of the Master
 	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	run    *replica.Applier
+	post   func(func(time.Time, *Core)) // runs a function with the core soon, unless the node has stopped
 
 	waiters sync.Pool                       // of *waiter
 	drain   func(now time.Time, core *Core) // hands the core what was asked
@@ -53,17 +54,16 @@ type Node struct {
 	group       atomic.Uint64 // the identity of the group, once a SessionStore has found it
 	groupMisses atomic.Uint64
 	telling     atomic.Bool // a call that tells the core of applied is in progress
-	stopping    atomic.Bool
 
-	events *mailbox.Mailbox // for the applying goroutine
-	files  *mailbox.Mailbox // for the one that serves chunks
 	wanted chan Change
-	apply  applier
+
+	// Of the applying goroutine alone.
+	machine  machine
+	answers  []answered // used again and again
+	captured Term       // the last term in the snapshot that is being written
 
 	closing  sync.Once
 	closeErr error
-	ended    chan struct{} // closed when nothing is accepted or applied any more
-	failure  error         // why the node stopped by itself; written before ended is closed
 }
 
 var _ coterie.Replica = (*Node)(nil)
@@ -76,12 +76,21 @@ type asked struct {
 
 // waiter is a caller that waits for an answer. Waiters are used again and again.
 type waiter struct {
-	answer     chan outcome // holds one
-	begin, end int          // the query, in the buffer it came with
+	answer     chan outcome  // holds one
+	done       func(outcome) // takes the answer in place of the channel, if no goroutine waits
+	begin, end int           // the query, in the buffer it came with
 	query      []byte
 	size       int
 	handed     bool   // to the core
 	read       uint64 // the core's that serves it
+}
+
+func (w *waiter) reply(o outcome) {
+	if w.done != nil {
+		w.done(o)
+		return
+	}
+	w.answer <- o
 }
 
 type outcome struct {
@@ -90,8 +99,8 @@ type outcome struct {
 	at     logPoint // of the state machine, if it was called
 }
 
-// Start runs a node until Close. It returns an error that names the wrong field of Config, an error of the journal, or
-// [ErrCorruptSnapshot].
+// Start runs a node until Close. It returns an error that names the wrong field of Config, an error of the journal,
+// [ErrLogMissing] or [ErrCorruptSnapshot].
 func Start(cfg Config) (*Node, error) {
 	if cfg.Master == nil {
 		cfg.Manual = true
@@ -117,34 +126,49 @@ func Start(cfg Config) (*Node, error) {
 	case cfg.StateMachine == nil:
 		return nil, errors.New("primarybackup: Config.StateMachine is required")
 	}
-	n := &Node{
-		cfg: core.cfg, waiting: map[uint64]*waiter{}, reading: map[uint64][]*waiter{}, seals: map[uint64][]chan Position{},
-		moved: make(chan struct{}), events: mailbox.New(), files: mailbox.New(), wanted: make(chan Change, 1), ended: make(chan struct{}),
-	}
-	n.waiters.New = func() any { return &waiter{answer: make(chan outcome, 1)} }
-	n.drain, n.tell = n.drainAsked, n.tellApplied
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	names, err := cfg.Snapshots.Names()
+	n, err := newNode(core, nil)
 	if err != nil {
-		return nil, fmt.Errorf("primarybackup: snapshots: %w", err)
+		return nil, err
 	}
-	n.host, err = host.Start(core, host.Config{
+	n.post = func(f func(time.Time, *Core)) { _ = n.host.Post(f) } // if the host has ended, all waiting callers are told
+	n.host, err = replica.Host(n.run, core, host.Config{
 		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("primarybackup: %w", err)
 	}
-	if err := n.begin(names); err != nil {
-		n.cancel()
-		return nil, errors.Join(err, n.host.Close())
+	if err := replica.Restore[Installed](n.run); err != nil {
+		return nil, err
 	}
-	n.run()
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.run.Run()
+	if cfg.Master != nil {
+		n.run.Go(n.askMaster)
+	}
+	if cfg.Detector != nil {
+		n.run.Go(n.watch)
+	}
 	return n, nil
 }
 
+// newNode returns a Node without a host, for a Core that has not begun. The caller sets post, and passes the events of the
+// Core to handle.
+func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
+	core.identity.upgrade.On = true
+	n = &Node{
+		cfg: core.cfg, waiting: map[uint64]*waiter{}, reading: map[uint64][]*waiter{}, seals: map[uint64][]chan Position{},
+		moved: make(chan struct{}), wanted: make(chan Change, 1),
+		machine: machine{Machine: replica.NewMachine("primarybackup", core.cfg.StateMachine, core.cfg.spacing())},
+	}
+	n.waiters.New = func() any { return &waiter{answer: make(chan outcome, 1)} }
+	n.drain, n.tell = n.drainAsked, n.tellApplied
+	n.run, err = n.newApplier(simulator)
+	return n, err
+}
+
 // Propose replicates a command and returns the result of the state machine. It works on the primary only. If ctx ends
-// first the error is ctx.Err(), and coterie.ErrUnknownOutcome too unless the command has not left this node. The
-// command may be changed after the return.
+// first the error is ctx.Err(), and coterie.ErrUnknownOutcome too unless the command has not left this node. A
+// consensus.Checker may refuse the command. The command may be changed after the return.
 func (n *Node) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	o := n.proposeAndWait(ctx, command)
 	return o.result, o.err
@@ -154,15 +178,15 @@ func (n *Node) proposeAndWait(ctx context.Context, command []byte) outcome {
 	if err := ctx.Err(); err != nil {
 		return outcome{err: err}
 	}
+	if err := n.check(command); err != nil {
+		return outcome{err: err}
+	}
 	w := n.waiters.Get().(*waiter)
-	n.mu.Lock()
-	if err := n.room(len(command)); err != nil {
-		n.mu.Unlock()
+	id, err := n.propose(command, w)
+	if err != nil {
 		n.waiters.Put(w)
 		return outcome{err: err}
 	}
-	id := n.propose(command, w)
-	n.mu.Unlock()
 	select {
 	case o := <-w.answer:
 		n.waiters.Put(w)
@@ -188,8 +212,32 @@ func (n *Node) proposeAndWait(ctx context.Context, command []byte) outcome {
 	return outcome{err: ctx.Err()}
 }
 
-// propose queues a proposal. The first of a batch makes the host take it. The caller holds mu.
-func (n *Node) propose(command []byte, w *waiter) (id uint64) {
+// check asks the state machine about a command. Only the primary may refuse it, because it may run a newer version than
+// this node.
+func (n *Node) check(command []byte) error {
+	err := n.machine.CheckUnlessTick(command)
+	if err == nil {
+		return nil
+	}
+	if primary := n.primary(); primary != n.cfg.ID {
+		return &coterie.NotLeaderError{Leader: primary}
+	}
+	return fmt.Errorf("primarybackup: %w", err)
+}
+
+func (n *Node) primary() coterie.NodeID {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.view.Primary
+}
+
+// propose queues a proposal. The first of a batch makes the host take it.
+func (n *Node) propose(command []byte, w *waiter) (id uint64, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err := n.room(len(command)); err != nil {
+		return 0, err
+	}
 	n.lastID++
 	id = n.lastID
 	begin := len(n.buf)
@@ -201,9 +249,9 @@ func (n *Node) propose(command []byte, w *waiter) (id uint64) {
 	first := len(n.asked)+len(n.reads) == 0
 	n.asked = append(n.asked, asked{id, begin, len(n.buf)})
 	if first {
-		_ = n.host.Post(n.drain) // if it has ended, all waiting callers are told
+		n.post(n.drain)
 	}
-	return id
+	return id, nil
 }
 
 // forget takes a proposal's waiter out. The caller holds mu.
@@ -237,11 +285,26 @@ func (n *Node) readAndWait(ctx context.Context, query []byte) outcome {
 		return outcome{err: err}
 	}
 	w := n.waiters.Get().(*waiter)
-	n.mu.Lock()
-	if err := n.room(len(query)); err != nil {
-		n.mu.Unlock()
+	if err := n.read(query, w); err != nil {
 		n.waiters.Put(w)
 		return outcome{err: err}
+	}
+	select {
+	case o := <-w.answer:
+		n.waiters.Put(w)
+		return o
+	case <-ctx.Done():
+		n.withdraw(w)
+		return outcome{err: ctx.Err()} // the waiter is not used again: its answer may be on its way
+	}
+}
+
+// read queues a read. The first of a batch makes the host take it.
+func (n *Node) read(query []byte, w *waiter) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err := n.room(len(query)); err != nil {
+		return err
 	}
 	w.begin, w.size, w.read = len(n.buf), len(query), 0
 	n.buf = append(n.buf, query...)
@@ -251,17 +314,9 @@ func (n *Node) readAndWait(ctx context.Context, query []byte) outcome {
 	first := len(n.asked)+len(n.reads) == 0
 	n.reads = append(n.reads, w)
 	if first {
-		_ = n.host.Post(n.drain)
+		n.post(n.drain)
 	}
-	n.mu.Unlock()
-	select {
-	case o := <-w.answer:
-		n.waiters.Put(w)
-		return o
-	case <-ctx.Done():
-		n.withdraw(w)
-		return outcome{err: ctx.Err()} // the waiter is not used again: its answer may be on its way
-	}
+	return nil
 }
 
 // withdraw takes out a read that nobody waits for any more: a primary that is cut off has no answer to it.
@@ -286,7 +341,7 @@ func (n *Node) withdraw(w *waiter) {
 		n.reading[id] = queue
 	default:
 		delete(n.reading, id)
-		_ = n.host.Post(func(_ time.Time, core *Core) { core.forgetRead(id) }) // ended: nothing is left to forget
+		n.post(func(_ time.Time, core *Core) { core.forgetRead(id) })
 	}
 }
 
@@ -336,13 +391,13 @@ func (n *Node) ReadLocal(ctx context.Context, query []byte) (result []byte, inde
 
 func (n *Node) readLocal(ctx context.Context, l localRead) localAnswer {
 	l.answer = make(chan localAnswer, 1)
-	n.events.Put(l)
+	n.run.Put(l)
 	select {
 	case a := <-l.answer:
 		return a
 	case <-ctx.Done():
 		return localAnswer{err: ctx.Err()}
-	case <-n.ended:
+	case <-n.run.Done():
 		return localAnswer{err: n.closed()}
 	}
 }
@@ -383,7 +438,7 @@ func (n *Node) Install(ctx context.Context, v View) error {
 		case <-moved:
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ctx.Err())
-		case <-n.ended:
+		case <-n.run.Done():
 			return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, n.closed())
 		}
 	}
@@ -416,7 +471,7 @@ func (n *Node) Seal(ctx context.Context, epoch uint64) (Position, error) {
 		return p, nil
 	case <-ctx.Done():
 		return Position{}, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ctx.Err())
-	case <-n.ended:
+	case <-n.run.Done():
 		return Position{}, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, n.closed())
 	}
 }
@@ -428,18 +483,7 @@ func (n *Node) Liveness(ctx context.Context, id coterie.NodeID, l coterie.Livene
 
 // Snapshot writes a snapshot of the applied state, and truncates the log up to it. The node does so by itself as
 // Config.SnapshotBytes says. It returns coterie.ErrOverloaded if a snapshot is being written.
-func (n *Node) Snapshot(ctx context.Context) error {
-	done := make(chan error, 1)
-	n.events.Put(snapshotWanted{done})
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-n.ended:
-		return n.closed()
-	}
-}
+func (n *Node) Snapshot(ctx context.Context) error { return n.run.Snapshot(ctx) }
 
 // View returns the view that this node knows; Epoch 0 means that there is none yet.
 func (n *Node) View() View {
@@ -481,35 +525,19 @@ func (n *Node) Metrics() Metrics {
 }
 
 // Done is closed when the node has stopped, by Close or by itself; Err then tells why.
-func (n *Node) Done() <-chan struct{} { return n.ended }
+func (n *Node) Done() <-chan struct{} { return n.run.Done() }
 
-// Err tells why the node stopped by itself: its journal failed, a snapshot is broken. It is nil while the node runs
-// and after a Close.
-func (n *Node) Err() error {
-	select {
-	case <-n.ended:
-		return n.failure
-	default:
-		return nil
-	}
-}
+// Err tells why the node stopped by itself: its journal failed, a snapshot is broken, or a command has a newer format. It is
+// nil while the node runs and after a Close.
+func (n *Node) Err() error { return n.run.Err() }
 
 // Close stops the node and waits for its goroutines. It does not take the node out of the view. A waiting proposal gets
 // coterie.ErrClosed, and coterie.ErrUnknownOutcome too if it had reached the core. Closing twice is harmless.
 func (n *Node) Close() error {
 	n.closing.Do(func() {
-		n.stopping.Store(true)
 		n.refuse(errStopped)
 		n.cancel()
-		if n.closeErr = n.host.Close(); errors.Is(n.closeErr, host.ErrJournalStuck) {
-			n.events.Put(hostDone{}) // it will not end, but nothing more comes of it
-			<-n.ended
-			return
-		}
-		n.wg.Wait()
-		if n.failure != nil {
-			n.closeErr = n.failure
-		}
+		n.closeErr = n.run.Close()
 	})
 	return n.closeErr
 }

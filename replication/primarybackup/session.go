@@ -45,23 +45,23 @@ func decodePoint(b []byte, group uint64) (logPoint, error) {
 	return p, nil
 }
 
-// advance notes the next applied entry.
-func (a *applier) advance(index uint64, term Term) {
-	if term != a.term {
-		a.termEnds = append(a.termEnds[max(0, len(a.termEnds)-maxTermEnds+1):], logPoint{a.term, a.index})
+// enter notes the term of the next entry.
+func (m *machine) enter(term Term) {
+	if term != m.term {
+		m.termEnds = append(m.termEnds[max(0, len(m.termEnds)-maxTermEnds+1):], m.point())
+		m.term = term
 	}
-	a.index, a.term = index, term
 }
 
 // includes returns nil if the applied state includes a point. Terms never fall along a log, so a point of an earlier
 // term cannot come any more.
-func (a *applier) includes(p logPoint) error {
-	switch order := p.term.Compare(a.term); {
-	case p.index == 0, order == 0 && p.index <= a.index:
+func (m *machine) includes(p logPoint) error {
+	switch order := p.term.Compare(m.term); {
+	case p.index == 0, order == 0 && p.index <= m.Index:
 		return nil
 	case order >= 0:
 		return position.ErrBehind
-	case slices.ContainsFunc(a.termEnds, func(end logPoint) bool { return end.term == p.term && end.index >= p.index }):
+	case slices.ContainsFunc(m.termEnds, func(end logPoint) bool { return end.term == p.term && end.index >= p.index }):
 		return nil
 	}
 	return p.lost()

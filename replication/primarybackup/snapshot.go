@@ -28,11 +28,13 @@ type chunkAsked struct {
 // Compact says that a snapshot holds the state through its Index, which has been applied, and that its file is durable.
 // Its Term is the term of the last entry applied. If the log has another term there, the state has been lost meanwhile.
 // The log up to the snapshot is dropped, except for Config.RetainBytes in memory. The snapshot is Superseded at once if
-// an equally new one was installed meanwhile, or if the one before is on its way to another node.
+// an equally new one was installed meanwhile, or if the one before is on its way to another node. After ChunkRead has
+// reported an error, a snapshot of the same Index replaces the damaged one.
 func (c *Core) Compact(now time.Time, s Meta) {
 	c.now = now
 	t, ok := c.log.term(s.Index)
-	if c.sending() || s.Index < c.meta.Index || s.Index == c.meta.Index && c.meta.Name != "" || s.Index > c.applied || !ok || t != s.Term {
+	needless := !c.damaged && (c.sending() || s.Index == c.meta.Index && c.meta.Name != "")
+	if needless || s.Index < c.meta.Index || s.Index > c.applied || !ok || t != s.Term {
 		c.out.Emit(Superseded{s.Name})
 		return
 	}
@@ -52,7 +54,7 @@ func (c *Core) Compact(now time.Time, s Meta) {
 // would have to begin again. It no longer counts if another node waits for a newer one, or if the log has grown too
 // long meanwhile.
 func (c *Core) sending() (sends bool) {
-	if c.lead == nil || c.log.bytes(c.log.start, c.log.last()) >= 4*c.cfg.SnapshotBytes {
+	if c.lead == nil || int64(c.log.bytes(c.log.start, c.log.last())) >= 4*c.cfg.spacing().After(c.meta.Size) {
 		return false
 	}
 	for _, p := range c.lead.peers {
@@ -76,7 +78,7 @@ func (c *Core) replaceSnapshot(s Meta) {
 		c.out.Emit(Superseded{old})
 	}
 	older := s.Index < c.meta.Index
-	c.meta = s
+	c.meta, c.damaged = s, false
 	c.saveBase(older)
 }
 
@@ -127,6 +129,7 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 		offset := p.reading[i].offset
 		p.reading = slices.Delete(p.reading, i, i+1)
 		if err != nil { // superseded meanwhile, or the disk fails: the next beats try again
+			c.damaged = c.damaged || p.snapshot == c.meta
 			p.snapshot, p.reading = Meta{}, nil
 			return
 		}

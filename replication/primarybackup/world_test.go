@@ -5,17 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -29,18 +26,28 @@ type (
 type store struct {
 	Values map[string]string
 	Seen   map[string]bool
-	index  uint64
-	term   Term
 }
 
 func newStore() *store { return &store{Values: map[string]string{}, Seen: map[string]bool{}} }
 
-func (s *store) apply(command []byte) {
-	key, value, ok := strings.Cut(string(command), "=")
-	if ok {
+func (s *store) Apply(e coterie.Entry) []byte {
+	if key, value, ok := strings.Cut(string(e.Command), "="); ok {
 		s.Values[key] = value
 		s.Seen[value] = true
 	}
+	return nil
+}
+
+func (s *store) Query(key []byte) ([]byte, error) { return []byte(s.Values[string(key)]), nil }
+
+func (s *store) Snapshot() (func(io.Writer) error, error) {
+	frozen, err := json.Marshal(s)
+	return func(w io.Writer) error { _, err := w.Write(frozen); return err }, err
+}
+
+func (s *store) Restore(r io.Reader) error {
+	*s = *newStore()
+	return json.NewDecoder(r).Decode(s)
 }
 
 // world is a group in the simulator, with a master that is slow and loses calls, detectors that go by silence, and
@@ -85,25 +92,14 @@ type loss struct {
 	first, last    time.Duration // when those were acknowledged
 }
 
-// app is one incarnation's driver.
+// app runs one incarnation of a Node without goroutines, and checks its events.
 type app struct {
-	w       *world
-	id      coterie.NodeID
-	core    *Core
-	state   *store
-	waiting map[uint64]func(result string, err error)
-	reads   []waitingRead
-	nextID  uint64
-	heard   map[coterie.NodeID]time.Time
-	writer  io.WriteCloser
-	written uint64
-	since   int
-	busy    bool // a snapshot is under way
-}
-
-type waitingRead struct {
-	id, index uint64
-	key       string
+	node  *Node
+	w     *world
+	id    coterie.NodeID
+	core  *Core
+	state *store
+	heard map[coterie.NodeID]time.Time
 }
 
 // watched is a core whose messages tell a detector who is alive.
@@ -144,10 +140,17 @@ func addWorld(t *testing.T, sw *sim.World, group string, n int, core Config, pla
 		require.NoError(t, sw.Add(w.place(id), sim.Node{Name: id, New: func(incarnation uint64) (coterie.Core, sim.App) {
 			c := w.cfg
 			c.ID, c.Seed = id, uint64(len(group))
+			state := newStore()
+			c.StateMachine, c.Snapshots, c.Clock = state, w.Snapshots(w.place(id)), w.Clock(w.place(id)).Now
 			inner, err := NewCore(c)
 			require.NoError(t, err)
 			inner.bugs = planted
-			a := &app{w: w, id: id, core: inner, state: newStore(), waiting: map[uint64]func(string, error){}, heard: map[coterie.NodeID]time.Time{}}
+			a := &app{w: w, id: id, core: inner, state: state, heard: map[coterie.NodeID]time.Time{}}
+			a.node, err = newNode(inner, &replica.Simulator{
+				After: a.after, Fail: func(err error) { w.fail("%s: %v", id, err) }, WriteTime: 5 * time.Millisecond, PieceTime: time.Millisecond,
+			})
+			require.NoError(t, err)
+			a.node.post, a.node.machine.Spacing = a.do, replica.Spacing{Entries: 40}
 			w.apps[id] = a
 			w.After(0, func() { a.look(incarnation) })
 			return &watched{inner, a}, a
@@ -245,96 +248,69 @@ func (a *app) master(c Change) {
 	})
 }
 
-// Event takes the core's events, as a Node does.
-func (a *app) Event(_ time.Time, event any) {
-	w := a.w
+// after runs f in a later batch of the node.
+func (a *app) after(d time.Duration, f func()) {
+	a.w.After(d, func() { a.do(func(time.Time, *Core) { f() }) })
+}
+
+// Event counts and checks an event, and gives it to the Node.
+func (a *app) Event(now time.Time, event any) {
 	switch e := event.(type) {
 	case Committed:
-		a.applied(e)
-	case ReadAt:
-		for i, r := range a.reads {
-			if r.id == e.ID {
-				a.reads[i].index = max(e.Index, 1)
-			}
-		}
-		a.answerReads()
-	case Rejected:
-		if f := a.waiting[e.ID]; f != nil {
-			delete(a.waiting, e.ID)
-			f("", e.Err)
-		}
+		a.committed(e)
 	case Installed:
-		w.installs++
-		a.restore(e.Snapshot)
-	case Superseded:
-		_ = w.Snapshots(w.place(a.id)).Remove(e.Name)
-	case SnapshotDue:
-		a.snapshot()
-	case ReadChunk:
-		a.readChunk(e)
-	case WriteChunk:
-		a.writeChunk(e)
+		a.w.installs++
 	case Wanted:
 		a.master(e.Change)
+		return
 	case ViewChanged:
 		a.inOffice(e.View)
-	case Sealed, greeting.Report:
 	case Outdated:
-		w.outdated++
-	default:
-		w.fail("event %T", event)
+		a.w.outdated++
 	}
+	a.node.handle(now, event)
 }
 
-func (a *app) applied(e Committed) {
+func (a *app) committed(e Committed) {
 	w := a.w
-	if e.Index != a.state.index+1 {
-		w.fail("%s has applied %d, and gets %d", a.id, a.state.index, e.Index)
-	}
 	for i := range e.Entries {
-		entry := &e.Entries[i]
-		a.state.index, a.state.term = e.Index+uint64(i), entry.Term
+		index, entry := e.Index+uint64(i), &e.Entries[i]
 		if w.cfg.Initial.Mode != Async {
-			if t, ok := w.places[a.state.index]; ok && t != entry.Term {
-				w.fail("%s commits %d of term %v, which was of term %v", a.id, a.state.index, entry.Term, t)
+			if t, ok := w.places[index]; ok && t != entry.Term {
+				w.fail("%s commits %d of term %v, which was of term %v", a.id, index, entry.Term, t)
 			}
-			w.places[a.state.index] = entry.Term
+			w.places[index] = entry.Term
 		}
-		if entry.Internal {
-			continue
-		}
-		a.state.apply(entry.Command)
-		a.since++
-		if f := a.waiting[entry.ID]; f != nil && entry.ID != 0 {
-			delete(a.waiting, entry.ID)
-			if ruler, ok := w.rulers[entry.Term.Epoch]; ok && ruler != a.id {
-				w.fail("%s and %s both acknowledge in epoch %d", ruler, a.id, entry.Term.Epoch)
-			}
-			w.rulers[entry.Term.Epoch] = a.id
-			_, value, _ := strings.Cut(string(entry.Command), "=")
-			w.acked = append(w.acked, write{value, len(entry.Command), a.state.index, entry.Term, w.Elapsed()})
-			f("", nil)
-		}
-	}
-	index := a.state.index
-	a.do(func(now time.Time, core *Core) { core.Applied(now, index) })
-	a.answerReads()
-	if a.since >= 40 {
-		a.snapshot()
 	}
 }
 
-func (a *app) answerReads() {
-	a.reads = slices.DeleteFunc(a.reads, func(r waitingRead) bool {
-		if r.index == 0 || a.state.index < r.index {
-			return false
+// acknowledged notes a write that the Node has confirmed.
+func (a *app) acknowledged(in access, at logPoint) {
+	w := a.w
+	if ruler, ok := w.rulers[at.term.Epoch]; ok && ruler != a.id {
+		w.fail("%s and %s both acknowledge in epoch %d", ruler, a.id, at.term.Epoch)
+	}
+	w.rulers[at.term.Epoch] = a.id
+	w.acked = append(w.acked, write{in.Value, len(in.Key + "=" + in.Value), at.index, at.term, w.Elapsed()})
+}
+
+// operate begins Node.Propose or Node.Read, without a goroutine that waits.
+func (a *app) operate(in access, finish func(result string, err error)) {
+	call := &waiter{done: func(o outcome) {
+		if o.err == nil && in.Kind == consistency.Write {
+			a.acknowledged(in, o.at)
 		}
-		if f := a.waiting[r.id]; f != nil {
-			delete(a.waiting, r.id)
-			f(a.state.Values[r.key], nil)
-		}
-		return true
-	})
+		finish(string(o.result), o.err)
+	}}
+	var err error
+	if in.Kind == consistency.Read {
+		err = a.node.read([]byte(in.Key), call)
+	} else {
+		_, err = a.node.propose([]byte(in.Key+"="+in.Value), call)
+	}
+	if err != nil {
+		finish("", err)
+	}
 }
 
 // inOffice measures what a promotion has lost.
@@ -379,87 +355,6 @@ func (a *app) inOffice(v View) {
 	}
 }
 
-func (a *app) snapshot() {
-	if a.busy {
-		return
-	}
-	a.busy, a.since = true, 0
-	frozen, err := json.Marshal(a.state)
-	require.NoError(a.w.t, err)
-	index, term := a.state.index, a.state.term
-	a.w.After(5*time.Millisecond, func() {
-		if !a.w.alive(a) {
-			return
-		}
-		a.busy = false
-		s := Meta{Name: fmt.Sprintf("%d-%s-%d", index, a.id, a.w.Elapsed()), Index: index, Term: term, Size: int64(len(frozen)), Checksum: xxhash.Sum64(frozen)}
-		f, err := a.w.Snapshots(a.w.place(a.id)).Create(s.Name)
-		if err == nil {
-			_, err = f.Write(frozen)
-		}
-		if err == nil {
-			err = f.Close()
-		}
-		if err == nil {
-			a.do(func(now time.Time, core *Core) { core.Compact(now, s) })
-		}
-	})
-}
-
-func (a *app) restore(s Meta) {
-	f, err := a.w.Snapshots(a.w.place(a.id)).Open(s.Name)
-	if err != nil {
-		a.w.fail("%s: %v", a.id, err)
-		return
-	}
-	content, _ := io.ReadAll(f)
-	if xxhash.Sum64(content) != s.Checksum {
-		a.w.fail("%s: snapshot %v is not what it was", a.id, s)
-		return
-	}
-	a.state = newStore()
-	if err := json.Unmarshal(content, a.state); err != nil {
-		a.w.fail("%s: %v", a.id, err)
-	}
-	a.state.index, a.state.term = s.Index, s.Term
-}
-
-func (a *app) readChunk(e ReadChunk) {
-	var data []byte
-	f, err := a.w.Snapshots(a.w.place(a.id)).Open(e.Name)
-	if err == nil {
-		data, err = io.ReadAll(f)
-	}
-	if err == nil {
-		data = data[min(int(e.Offset), len(data)):]
-		data = data[:min(e.Limit, len(data))]
-	}
-	a.w.After(time.Millisecond, func() {
-		a.do(func(now time.Time, core *Core) { core.ChunkRead(now, e.ID, data, err) })
-	})
-}
-
-func (a *app) writeChunk(e WriteChunk) {
-	var err error
-	if e.Offset == 0 {
-		a.written = 0
-		a.writer, err = a.w.Snapshots(a.w.place(a.id)).Create(e.Snapshot.Name)
-	}
-	if err == nil && a.written != uint64(e.Offset) {
-		err = errors.New("not where it ends")
-	}
-	if err == nil {
-		_, err = a.writer.Write(e.Data)
-		a.written += uint64(len(e.Data))
-	}
-	if err == nil && a.written == uint64(e.Snapshot.Size) {
-		err = a.writer.Close()
-	}
-	a.w.After(time.Millisecond, func() {
-		a.do(func(now time.Time, core *Core) { core.ChunkWritten(now, e.ID, err) })
-	})
-}
-
 // client calls one node after the other, one operation at a time.
 func (w *world) client(number int) {
 	if !w.busy {
@@ -495,17 +390,7 @@ func (w *world) client(number int) {
 		}
 		again()
 	}
-	a.do(func(now time.Time, core *Core) {
-		a.nextID++
-		id := a.nextID
-		a.waiting[id] = finish
-		if in.Kind == consistency.Read {
-			a.reads = append(a.reads, waitingRead{id: id, key: in.Key})
-			core.Read(now, id)
-		} else {
-			core.Propose(now, id, w.Clock(w.place(a.id)).Now().UnixNano(), []byte(in.Key+"="+in.Value))
-		}
-	})
+	a.do(func(time.Time, *Core) { a.operate(in, finish) })
 	w.After(400*time.Millisecond, func() { finish("", coterie.ErrUnknownOutcome) })
 }
 
@@ -537,7 +422,7 @@ func (w *world) equal() bool {
 	}
 	for _, id := range w.ids {
 		core, ok := w.Core(w.place(id)).(*Core)
-		if !ok || core.committed != leader.committed || w.apps[id].state.index != leader.committed || len(core.view.Backups) != len(w.ids)-1 {
+		if !ok || core.committed != leader.committed || w.apps[id].node.machine.Index != leader.committed || len(core.view.Backups) != len(w.ids)-1 {
 			return false
 		}
 		if len(w.apps[id].state.Seen) != len(w.apps[v.Primary].state.Seen) {

@@ -1,0 +1,70 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// NextEpoch begins another epoch. Its value comes from the last epoch and from facts of the present entry, which must be
+// equal on all replicas. Two histories that part at an entry with different facts give different values of Entry.Unique.
+func (m *Machine) NextEpoch(facts ...uint64) {
+	b := wire.AppendUint64(nil, m.Epoch)
+	for _, fact := range facts {
+		b = wire.AppendUint64(b, fact)
+	}
+	m.Epoch = xxhash.Sum64(b)>>1 | 1 // with room for the index of every later entry, and never 0
+}
+
+// Upgrade decides, inside a Core, when a leader appends the entry that starts epochs. After that entry, each entry has its
+// Unique, and the limits of the application travel in the log. Nodes of release 2 cannot read it, so every member must
+// first announce that it can.
+//
+// The zero value announces nothing, and is never due. It is for a Core that runs without an Applier.
+type Upgrade struct {
+	On bool // an Applier runs the Core; set it before the first Tick
+
+	renewed bool // the members were asked again in this term
+	done    bool // the entry was appended in this term
+}
+
+const epochsSetting = "Epochs"
+
+// Announce adds this node's ability to the settings of its greeting.
+func (u *Upgrade) Announce(settings ...greeting.Setting) []greeting.Setting {
+	if !u.On {
+		return settings
+	}
+	return append(settings, greeting.Least(epochsSetting, 1))
+}
+
+// NewTerm makes the entry due once more, because the last term may have lost it.
+func (u *Upgrade) NewTerm() { u.renewed, u.done = false, false }
+
+// Due reports whether the leader must append the entry now. It returns true once in a term.
+func (u *Upgrade) Due(peers *greeting.Peers, self coterie.NodeID, members ...[]coterie.NodeID) bool {
+	if !u.On || u.done || !peers.All(greeting.Version) {
+		return false
+	}
+	for _, ids := range members {
+		for _, id := range ids {
+			g, _ := peers.Find(id)
+			if id != self && !slices.ContainsFunc(g.Settings, func(s greeting.Setting) bool { return s.Name == epochsSetting }) {
+				return false
+			}
+		}
+	}
+	if !u.renewed { // a member may have gone back to the old version since its greeting
+		u.renewed = true
+		peers.Renew()
+		if !peers.All(greeting.Version) {
+			return false
+		}
+	}
+	u.done = true
+	return true
+}

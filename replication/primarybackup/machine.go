@@ -1,0 +1,76 @@
+package primarybackup
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// machine applies the log to the application's state machine. It belongs to the applying goroutine.
+type machine struct {
+	*replica.Machine
+	term     Term       // the term of the last applied entry
+	termEnds []logPoint // the last entries of earlier terms, since the last restore
+}
+
+// point returns the last applied entry.
+func (m *machine) point() logPoint { return logPoint{m.term, m.Index} }
+
+// apply applies committed entries, and reports the result of each proposal of this node.
+func (m *machine) apply(c Committed, tell func(id uint64, o outcome)) error {
+	return m.Advance(c.Index, len(c.Entries), func(i int) (int, error) {
+		e := &c.Entries[i]
+		m.enter(e.Term)
+		switch {
+		case !e.Internal:
+			if result := m.Apply(e.Time, e.Command); e.ID != 0 {
+				tell(e.ID, outcome{result: result, at: logPoint{e.Term, c.Index + uint64(i)}})
+			}
+		case m.Epoch != 0 || e.startsEpochs(): // each term begins with an internal entry, and so has an epoch of its own
+			m.NextEpoch(xxhash.Sum64(e.Command), e.Term.Epoch, e.Term.Start, uint64(e.Time))
+		}
+		return len(e.Command), nil
+	})
+}
+
+// A snapshot's file is: format byte | in snapshotEpochs, the epoch (8 bytes) | state of the application.
+const (
+	snapshotFormat = 1
+	snapshotEpochs = 2
+)
+
+// snapshot freezes the state, and returns the function that writes it in the oldest format that can hold it.
+func (m *machine) snapshot() (write func(io.Writer) error, err error) {
+	if m.Epoch == 0 {
+		return m.Capture([]byte{snapshotFormat})
+	}
+	return m.Capture(wire.AppendUint64([]byte{snapshotEpochs}, m.Epoch))
+}
+
+// restore replaces the state by a snapshot through an index. The caller sets the term.
+func (m *machine) restore(index uint64, r io.Reader) error {
+	buffered := bufio.NewReaderSize(r, 64<<10)
+	var epoch [8]byte
+	format, err := buffered.ReadByte()
+	switch {
+	case err != nil:
+	case format > snapshotEpochs:
+		err = &coterie.FormatError{What: "primarybackup snapshot", Got: format, Max: snapshotEpochs}
+	case format == 0:
+		err = fmt.Errorf("%w: format 0", ErrCorruptSnapshot)
+	case format == snapshotEpochs:
+		_, err = io.ReadFull(buffered, epoch[:])
+	}
+	if err != nil {
+		return err
+	}
+	header := wire.NewReader(epoch[:])
+	m.Epoch, m.termEnds = header.Uint64(), nil
+	return m.Restore(index, buffered)
+}
