@@ -78,8 +78,8 @@ func (a *applier) compact(index uint64, file snap.File, done func()) {
 	})
 }
 
-// check asks the state machine about a proposal. Only the leader may refuse a command, because it may run a newer version
-// than this node.
+// check asks the state machine about a proposal. If the nodes trust each other, only the leader may refuse a command,
+// because it may run a newer version than this node.
 func (a *applier) check(e *envelope, status func() coterie.Status) error {
 	if e.kind == kindRestore {
 		return nil
@@ -88,7 +88,7 @@ func (a *applier) check(e *envelope, status func() coterie.Status) error {
 	if err == nil {
 		return nil
 	}
-	if s := status(); s.Leader != s.ID {
+	if s := status(); s.Leader != s.ID && !a.machine.app.Leaderless {
 		return &coterie.NotLeaderError{Leader: s.Leader}
 	}
 	return fmt.Errorf("consensus: %w", err)

@@ -17,7 +17,7 @@ import (
 )
 
 // The first frame of a backup is: the log's clock | its lead over the wall clock. The other frames are the snapshot of
-// the state machine.
+// the state machine. The kind of the state machine is the tag of the dump. It does not travel through the log.
 const dumpKind = "consensus"
 
 const maxRestoreBytes = 64 << 30
@@ -26,7 +26,7 @@ const maxRestoreBytes = 64 << 30
 // The function that Snapshot returns may run beside the function of another snapshot. The View writes the whole state, once.
 // Sessions and members are not a part of the backup.
 func (d *Driver[C]) Freeze(ctx context.Context) (backup.View, error) {
-	f, wall := new(frozen), stampOf(d.cfg.Clock())
+	f, wall := &frozen{kind: dump.Tag(dumpKind, d.run.machine.app.Kind)}, stampOf(d.cfg.Clock())
 	err := d.inspect(ctx, func(m *Machine) (err error) {
 		f.index = m.app.Base + m.app.Index
 		d.mu.Lock()
@@ -50,6 +50,7 @@ func (d *Driver[C]) inspect(ctx context.Context, f func(*Machine) error) error {
 
 // frozen is the backup.View of a Driver.
 type frozen struct {
+	kind  string
 	index uint64
 	clock []byte
 	write func(io.Writer) error
@@ -60,7 +61,7 @@ func (f *frozen) Write(ctx context.Context, _ uint64, w io.Writer) (through uint
 	if f.write = nil; write == nil {
 		return 0, fmt.Errorf("consensus: a view is written only once: %w", coterie.ErrClosed)
 	}
-	return 0, dump.Write(w, dump.Header{Kind: dumpKind, Through: f.index}, func(frames io.Writer) error {
+	return 0, dump.Write(w, dump.Header{Kind: f.kind, Through: f.index}, func(frames io.Writer) error {
 		if _, err := frames.Write(f.clock); err != nil {
 			return err
 		}
@@ -76,6 +77,10 @@ func (f *frozen) Close() error {
 
 // CheckRestore implements [backup.Checker].
 func (d *Driver[C]) CheckRestore(ctx context.Context, r io.Reader) error {
+	r, err := d.untag(r)
+	if err != nil {
+		return err
+	}
 	if err := cmp.Or(dump.Check(r, dumpKind), d.inspect(ctx, (*Machine).checkEmpty)); err != nil {
 		return err
 	}
@@ -93,10 +98,15 @@ func (d *Driver[C]) CheckRestore(ctx context.Context, r io.Reader) error {
 //
 // Limits:
 //   - The cluster is empty if it has applied no command and loaded no snapshot, or if its [Restorable] says so.
+//   - A [Kinded] state machine refuses the backup of another kind.
 //   - Each replica holds the backup in memory, at most 64 GiB.
 //   - If Restore of the state machine fails, the replicas stop, as for any bad snapshot.
 //   - Protocols that tolerate Byzantine nodes refuse a restore, because one node could replace the state.
 func (d *Driver[C]) Restore(ctx context.Context, r io.Reader, gap uint64) error {
+	r, err := d.untag(r)
+	if err != nil {
+		return err
+	}
 	return dump.Send(r, rand.Uint64(), gap, func(p dump.Piece) error {
 		// Only this node judges whether the state is empty. A command after the second check ends the upload on all nodes.
 		if p.Offset == 0 || len(p.Data) == 0 {
@@ -107,6 +117,18 @@ func (d *Driver[C]) Restore(ctx context.Context, r io.Reader, gap uint64) error 
 		_, err := d.propose(ctx, &envelope{kind: kindRestore, body: p.Append(nil)})
 		return err
 	})
+}
+
+// untag checks the kind of the state machine in a backup, and returns the backup as the replicas read it.
+func (d *Driver[C]) untag(r io.Reader) (io.Reader, error) {
+	kind, plain, err := dump.Untag(r)
+	if err != nil {
+		return nil, fmt.Errorf("consensus: restore: %w", err)
+	}
+	if err := d.run.machine.app.CheckKind(kind); err != nil {
+		return nil, fmt.Errorf("consensus: %w: %w", backup.ErrForeign, err)
+	}
+	return plain, nil
 }
 
 func (m *Machine) checkEmpty() error {

@@ -86,8 +86,8 @@
 //
 // # State machines
 //
-// A StateMachine can have the methods of Checker, Settler, Setter and Waitable, and a method Deadline. Package consensustest
-// checks a StateMachine of your own.
+// A StateMachine can have the methods of Checker, Settler, SettleChecker, Setter, Kinded, Restorable and Waitable, and a
+// method Deadline. Package consensustest checks a StateMachine of your own.
 //
 // # A loop of your own
 //

@@ -7,6 +7,8 @@ import "time"
 
 // Checker is a StateMachine that refuses a command before the command reaches the log. There an error is final: a replica
 // that does not know a command can only stop. The error goes to the proposer. Any goroutine may call CheckCommand.
+//
+// The result must not depend on the state: in a Byzantine group each replica checks a command before it votes.
 type Checker interface {
 	CheckCommand(command []byte) error
 }
@@ -16,6 +18,20 @@ type Checker interface {
 // command, unless a member of the cluster runs a version of this library that has no Settler.
 type Settler interface {
 	Settle() (command []byte)
+}
+
+// SettleChecker is a Settler for Byzantine groups. CheckSettle returns an error for a command that would set other settings
+// than this replica has, and nil for every other command. No correct replica votes for a refused command, so one faulty
+// replica cannot change the settings. Any goroutine may call CheckSettle, and its result must not depend on the state.
+type SettleChecker interface {
+	CheckSettle(command []byte) error
+}
+
+// Kinded is a StateMachine that names the kind of its data. A node stores the kind beside its snapshots, and in a backup.
+// It refuses the folder and the backup of another kind. A state machine without this method
+// is never refused, and data without a kind is adopted.
+type Kinded interface {
+	MachineKind() string // such as "kv"; at most 64 bytes; it never changes
 }
 
 // Setter is a StateMachine with settings that must be equal on every replica and cannot travel in the log, such as the

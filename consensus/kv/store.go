@@ -16,8 +16,8 @@ import (
 )
 
 // Config tells a Store its bounds. The bounds of the leader count on every replica, for they travel in the log. To change
-// them, restart one replica after the other with the new Config. In a cluster with a member of release 1 they do not
-// travel: then every replica must have the same Config.
+// them, restart one replica after the other with the new Config. In a Byzantine group, and while a member runs an earlier
+// release, every replica must have the same Config.
 type Config struct {
 	MaxBytes     int64 // of keys and values, 64 bytes more for each key; default 1 GiB; beyond it a write is ErrFull
 	HistorySize  int   // revisions that can be read and watched from beside the newest; default 10,000
@@ -166,6 +166,20 @@ func (s *Store) Settle() []byte {
 	}
 	return s.cfg.bounds().append(start(cmdSettle))
 }
+
+// CheckSettle refuses a command that sets other bounds than this Store has: see consensus.SettleChecker.
+func (s *Store) CheckSettle(command []byte) error {
+	if len(command) < 2 || command[1] != cmdSettle {
+		return nil
+	}
+	if c, err := readCommand(command); err == nil && c.bounds != s.cfg.bounds() {
+		return fmt.Errorf("%w: the command sets the bounds %+v, but Config has %+v", ErrInvalid, c.bounds, s.cfg.bounds())
+	}
+	return nil
+}
+
+// MachineKind returns "kv": see consensus.Kinded.
+func (*Store) MachineKind() string { return "kv" }
 
 // Settings names the settings that must be equal on all replicas and cannot travel: see consensus.Setter.
 func (s *Store) Settings() map[string]string {

@@ -39,7 +39,6 @@ func TestBadInputDoesNotReachTheLog(t *testing.T) {
 			"Queue.InOrder":              declare(Queue{Name: "q"}),
 			"Group.Lease":                declare(Group{Name: "g", Log: "l", Lease: -1}),
 			"by value":                   declare((*Queue)(nil)),
-			"Message.Priority":           publish(1, Message{Topic: "q", Priority: 1}),
 			"Message.Topic":              publish(1, Message{Topic: "a..b"}),
 			"Message.Delay":              publish(1, Message{Topic: "q", Delay: math.MaxInt64}),
 			"Message.Number":             publish(1, Message{Topic: "q", Producer: "p"}),
@@ -55,6 +54,9 @@ func TestBadInputDoesNotReachTheLog(t *testing.T) {
 			c.ErrorContains(err, text)
 		}
 		c.Equal(before, c.entries())
+		err := publish(1, Message{Topic: "q", Priority: 1}) // it depends on the state, so Apply refuses it
+		c.ErrorIs(err, ErrInvalid)
+		c.ErrorContains(err, "Message.Priority")
 	})
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// Config holds the limits of a Store. With the protocols of package consensus the leader's limits travel in the log, and count
-// on every replica. With other replicas, such as replication/chain, all nodes must have the same Config.
+// Config holds the limits of a Store. The leader's limits travel in the log, and count on every replica. In a Byzantine
+// group, and while a member runs an earlier release, all nodes must have the same Config.
 type Config struct {
 	// MaxBytes bounds all messages together. A message counts with its fields and 80 more bytes, once in each queue or log.
 	// Beyond the limit a publish gets coterie.ErrOverloaded. Keep the retention of logs below it. Default 1 GiB.
@@ -159,16 +159,21 @@ func (s *Store) CheckCommand(command []byte) error {
 	}
 	r := requests.Get().(*request)
 	defer r.recycle()
-	err := r.parse(command)
-	for i := 0; err == nil && i < len(r.batch.Publish); i++ {
-		if m := &r.batch.Publish[i]; m.Priority != 0 {
-			s.mu.Lock()
-			_, err = s.state.route(m)
-			s.mu.Unlock()
-		}
-	}
-	return err
+	return r.parse(command)
 }
+
+// CheckSettle refuses a command that sets other limits than this Store has: see [consensus.SettleChecker].
+func (s *Store) CheckSettle(command []byte) error {
+	r := requests.Get().(*request)
+	defer r.recycle()
+	if r.parse(command) == nil && r.verb == verbSettle && r.limits != s.cfg {
+		return fmt.Errorf("%w: the command sets the limits %+v, but Config is %+v", ErrInvalid, r.limits, s.cfg)
+	}
+	return nil
+}
+
+// MachineKind returns "mq": see [consensus.Kinded].
+func (*Store) MachineKind() string { return "mq" }
 
 // Settle returns the command that gives all replicas the limits of this Store: see [consensus.Settler].
 func (s *Store) Settle() []byte {

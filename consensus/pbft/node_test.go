@@ -187,9 +187,9 @@ func TestRequestsOfTheFutureAreNotOrdered(t *testing.T) {
 			q := &request{commands: [][]byte{c}}
 			return &message{kind: k, request: q, batch: &batch{requests: []*request{q}}}
 		}
-		require.NoError(t, g.checkFuture(message(command(body(time.Minute)))))
-		require.NoError(t, g.checkFuture(message(command(signed.Local(body(time.Hour))))), "not a client's")
-		if late := g.checkFuture(message(command(body(time.Hour)))); k == kindDecided {
+		require.NoError(t, g.checkFresh(message(command(body(time.Minute)))))
+		require.NoError(t, g.checkFresh(message(command(signed.Local(body(time.Hour))))), "not a client's")
+		if late := g.checkFresh(message(command(body(time.Hour)))); k == kindDecided {
 			require.NoError(t, late, "a quorum has ordered it")
 		} else {
 			require.ErrorContains(t, late, "ahead of this replica's clock")

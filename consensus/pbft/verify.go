@@ -27,6 +27,7 @@ type group struct {
 	command  int              // most bytes of a command
 	commands int              // most bytes of commands in a batch
 	keys     *signed.Group
+	app      signed.Checker
 
 	now func() time.Time // by which the Verifier judges the timestamps of clients; nil if it does not
 }
@@ -37,7 +38,7 @@ func newGroup(cfg *Config) *group {
 	return &group{
 		keys: keys, ids: keys.IDs, faulty: keys.Faulty, quorum: keys.Quorum,
 		interval: uint64(cfg.CheckpointInterval), window: 2 * uint64(cfg.CheckpointInterval),
-		command: cfg.MaxCommandBytes, commands: max(cfg.MaxBatchBytes, cfg.MaxCommandBytes),
+		command: cfg.MaxCommandBytes, commands: max(cfg.MaxBatchBytes, cfg.MaxCommandBytes), app: signed.NewChecker(cfg.StateMachine),
 	}
 }
 
@@ -57,8 +58,8 @@ func (g *group) verify(from int, text, sig []byte) error {
 // Verifier checks messages before a Core sees them. It is safe for concurrent use.
 type Verifier struct{ group *group }
 
-// NewVerifier returns the Verifier of a group. It uses only the settings that are the same on every replica. The error
-// names the wrong fields of Config.
+// NewVerifier returns the Verifier of a group. It uses only the settings that are the same on every replica, and the checks
+// of Config.StateMachine if there is one. The error names the wrong fields of Config.
 func NewVerifier(cfg Config) (*Verifier, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validateGroup(); err != nil {
@@ -79,16 +80,16 @@ func (v *Verifier) Verify(from coterie.NodeID, payload []byte) error {
 	if err := m.decode(payload); err != nil {
 		return err
 	}
-	if err := v.group.checkFuture(&m); err != nil {
+	if err := v.group.checkFresh(&m); err != nil {
 		return err
 	}
 	return v.group.check(&m)
 }
 
-// checkFuture refuses to order requests with timestamps of the future. It accepts requests that a quorum has already
-// ordered.
-func (g *group) checkFuture(m *message) error {
-	if g.now == nil || m.kind != kindRequest && m.kind != kindPrePrepare {
+// checkFresh refuses to order requests with timestamps of the future, and commands that the application refuses.
+// It accepts requests that a quorum has already ordered.
+func (g *group) checkFresh(m *message) error {
+	if m.kind != kindRequest && m.kind != kindPrePrepare {
 		return nil
 	}
 	var requests []*request
@@ -97,9 +98,12 @@ func (g *group) checkFuture(m *message) error {
 	} else if m.batch != nil {
 		requests = m.batch.requests
 	}
-	now := g.now()
 	for _, q := range requests {
-		if err := signed.CheckFuture(now, q.commands); err != nil {
+		err := g.app.Check(q.commands...)
+		if err == nil && g.now != nil {
+			err = signed.CheckFuture(g.now(), q.commands)
+		}
+		if err != nil {
 			return fmt.Errorf("pbft: %w", err)
 		}
 	}

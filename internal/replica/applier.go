@@ -64,6 +64,7 @@ type Applier struct {
 	runner  runner
 	threads *threads // the runner, unless it is a simulation
 	orphans []string // the snapshots that were there at the start, until the journal has named one
+	kindDue bool     // the folder lacks the kind of the state machine
 	keeper  keeper
 	ticker  ticker
 
@@ -73,13 +74,16 @@ type Applier struct {
 	stopping    atomic.Bool // a snapshot in progress is given up
 }
 
-// New returns an Applier that has performed no event.
+// New returns an Applier that has performed no event. It refuses the folder of another kind of state machine.
 func New(cfg Config) (*Applier, error) {
 	names, err := cfg.Folder.Files.Names() // before a peer can send a snapshot
 	if err != nil {
 		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Folder.Package, err)
 	}
-	a := &Applier{cfg: cfg, orphans: names, clerk: snap.NewClerk(cfg.Folder)}
+	a := &Applier{cfg: cfg, clerk: snap.NewClerk(cfg.Folder)}
+	if a.orphans, err = a.readKind(names); err != nil {
+		return nil, err
+	}
 	if cfg.Simulator != nil {
 		a.runner = &inline{Simulator: *cfg.Simulator, applier: a}
 	} else {
@@ -102,7 +106,11 @@ func (a *Applier) handle(event any) error {
 		f()
 		return nil
 	}
-	return a.cfg.Event(event)
+	err := a.cfg.Event(event)
+	if a.kindDue && err == nil {
+		a.storeKind()
+	}
+	return err
 }
 
 // idle follows each batch of events.

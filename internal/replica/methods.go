@@ -9,9 +9,14 @@ import (
 type Methods struct {
 	CheckCommand func(command []byte) error
 	Settle       func() (command []byte)
+	CheckSettle  func(command []byte) error
 	Settings     func() map[string]string
 	Deadline     func() time.Time
 	Restorable   Restorable
+	Kind         string // empty without the method
+
+	// Leaderless says that any replica may refuse a command, because all replicas check it before they vote.
+	Leaderless bool
 }
 
 // Restorable is consensus.Restorable.
@@ -36,6 +41,12 @@ func Find(machine any) (m Methods) {
 	}
 	if x, ok := machine.(interface{ Settle() []byte }); ok {
 		m.Settle = x.Settle
+	}
+	if x, ok := machine.(interface{ CheckSettle([]byte) error }); ok {
+		m.CheckSettle = x.CheckSettle
+	}
+	if x, ok := machine.(interface{ MachineKind() string }); ok {
+		m.Kind = x.MachineKind()
 	}
 	if x, ok := machine.(interface{ Settings() map[string]string }); ok {
 		m.Settings = x.Settings

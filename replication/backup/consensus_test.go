@@ -369,3 +369,21 @@ func FuzzRefusedRestoreChangesNothing(f *testing.F) {
 		}
 	})
 }
+
+type kindedDiary struct{ diary }
+
+func (*kindedDiary) MachineKind() string { return "diary" }
+
+func TestBackupOfAnotherStateMachineIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, newKinded := t.Context(), func() coterie.StateMachine { return new(kindedDiary) }
+		set, err := backup.Open(t.TempDir())
+		require.NoError(t, err)
+		id, err := set.Take(ctx, map[string]backup.Source{"store": startKV(t, "a").leader(), "plain": startCluster(t, newDiary, "a").leader()})
+		require.NoError(t, err)
+		target := startCluster(t, newKinded, "a").leader()
+		require.ErrorIs(t, set.Restore(ctx, id, backup.Into{"store": target}), backup.ErrForeign)
+		require.NoError(t, set.Restore(ctx, id, backup.Into{"plain": target}), "a backup without a kind is adopted")
+		require.NoError(t, set.Restore(ctx, id, backup.Into{"store": startCluster(t, newDiary, "a").leader()}), "a machine without a kind takes any")
+	})
+}

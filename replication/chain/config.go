@@ -21,7 +21,7 @@ type Config struct {
 	StateMachine coterie.StateMachine
 	Transport    coterie.Transport // of this node; not closed by the Node
 	Journal      coterie.Journal   // not closed by the Node
-	Snapshots    coterie.Snapshots // what is in it and not named by the journal is removed
+	Snapshots    coterie.Snapshots // snapshots that the journal does not name are removed
 
 	// CommandKey and QueryKey name the object that a command changes and a query asks for. A read then waits only for
 	// updates of its own object. A command must change nothing of other objects, and a query must see nothing of them;

@@ -164,6 +164,9 @@ func (m *Master) Snapshot() (func(io.Writer) error, error) {
 // maxMaster bounds what Restore reads.
 const maxMaster = 1 << 20
 
+// MachineKind returns "chain.Master": see consensus.Kinded.
+func (*Master) MachineKind() string { return "chain.Master" }
+
 // Restore takes back what Snapshot wrote.
 func (m *Master) Restore(from io.Reader) error {
 	b, err := io.ReadAll(io.LimitReader(from, maxMaster))

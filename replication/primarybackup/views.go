@@ -155,6 +155,9 @@ func (s *Views) Snapshot() (write func(io.Writer) error, err error) {
 	return views.Snapshot(b), nil
 }
 
+// MachineKind returns "primarybackup.Views": see consensus.Kinded.
+func (*Views) MachineKind() string { return "primarybackup.Views" }
+
 // Restore replaces the views by the views of a snapshot.
 func (s *Views) Restore(from io.Reader) error {
 	b, err := io.ReadAll(from)

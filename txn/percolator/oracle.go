@@ -131,6 +131,9 @@ func (s *OracleState) Snapshot() (func(io.Writer) error, error) {
 	}, nil
 }
 
+// MachineKind returns "percolator.OracleState": see consensus.Kinded.
+func (*OracleState) MachineKind() string { return "percolator.OracleState" }
+
 // Restore reads a snapshot. After an error the state is unchanged.
 func (s *OracleState) Restore(from io.Reader) error {
 	bound, err := decodeBound(io.ReadAll(io.LimitReader(from, 64)))

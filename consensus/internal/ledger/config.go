@@ -63,6 +63,7 @@ type Group struct {
 	*signed.Group
 	rules  Rules
 	limits limits
+	app    signed.Checker
 }
 
 // limits are the settings that must be equal on all replicas. Each status carries them.
@@ -97,7 +98,7 @@ func NewGroup(rules Rules, cfg Config) (*Group, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	g := &Group{signed.NewGroup(rules.Name, cfg.Group, cfg.Voters, cfg.Keys), rules, l}
+	g := &Group{signed.NewGroup(rules.Name, cfg.Group, cfg.Voters, cfg.Keys), rules, l, signed.NewChecker(cfg.StateMachine)}
 	g.EnableCache()
 	return g, nil
 }

@@ -57,6 +57,9 @@ func Start[C Core](core C, g *Group, runs consensus.NodeConfig) (*Node[C], error
 			logger.Log(context.Background(), g.rules.LeaderLevel, "new leader", "leader", e.ID, "term", e.Term)
 		case consensus.Installed:
 			logger.Info("snapshot installed", "index", e.Index)
+		case diverged:
+			logger.Error("the state of a replica differs from the attested state; give it the build of the others, and an empty folder",
+				"replica", e.replica, "height", e.height)
 		case unattested:
 			logger.Warn("too few replicas attest the snapshot; equal states must give equal bytes", "index", e.index)
 		}

@@ -59,6 +59,7 @@ type Metrics struct {
 	BadSnapshots uint64 // incoming snapshots with false content
 	Ignored      uint64 // valid votes and proposals for another height, round or branch
 	Refused      uint64 // messages that a Node's Verifier dropped
+	Diverged     uint64 // snapshots, own or of a peer, that differ from an attested snapshot; the log names the replica
 }
 
 // Replica is a consensus.Core around a Protocol. It trusts that its messages have passed Group.Check.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -47,13 +48,14 @@ func (g *Group) readCheckpoint(r *wire.Reader) checkpoint {
 }
 
 type snapshots struct {
-	base      checkpoint   // stands before the journal's blocks
-	logBytes  int64        // since the last checkpoint block
-	due       []checkpoint // the newest states for which the driver was asked
-	candidate *scan        // the newest own snapshot, until it becomes the base
-	skipped   int          // candidates that were replaced since the base
-	votes     Tally        // the newest attestation of each replica
-	served    time.Time    // when a peer last asked for a piece of the base
+	base      checkpoint     // stands before the journal's blocks
+	logBytes  int64          // since the last checkpoint block
+	due       []checkpoint   // the newest states for which the driver was asked
+	candidate *scan          // the newest own snapshot, until it becomes the base
+	skipped   int            // candidates that were replaced since the base
+	votes     Tally          // the newest attestation of each replica
+	differed  map[int]uint64 // by replica: the newest height at which it was reported as diverged
+	served    time.Time      // when a peer last asked for a piece of the base
 	download  *download
 	lastID    uint64 // of ReadChunk and WriteChunk
 }
@@ -160,6 +162,7 @@ func (r *Replica) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	default:
 		c.pending, c.content = 0, Digest(c.sum.Sum(nil))
 		r.snap.votes[r.Me] = r.Vote(c.statement())
+		r.compareDigests(c.state.height)
 		r.tickCandidate()
 	}
 }
@@ -175,11 +178,38 @@ func (r *Replica) tickCandidate() {
 func (r *Replica) handleAttest(from int, v Vote) {
 	if signer := v.Signature.From; signer != r.Me && v.Height >= r.snap.votes[signer].Height {
 		r.snap.votes[signer] = v
+		r.compareDigests(v.Height)
 	}
 	if v.Height == r.snap.base.state.height {
 		r.offer(from)
 	}
 	r.promote()
+}
+
+// diverged is an event: the snapshot of a replica differs from the snapshot that f+1 replicas attest at a height.
+type diverged struct {
+	replica coterie.NodeID
+	height  uint64
+}
+
+// compareDigests reports each replica whose attestation differs from an attested snapshot, once for a height. One of f+1
+// replicas is correct, so no faulty replica can bring a report about a correct one.
+func (r *Replica) compareDigests(height uint64) {
+	s := &r.snap
+	right := slices.IndexFunc(s.votes, func(v Vote) bool { return v.Height == height && s.votes.Count(v.Statement) > r.Faulty })
+	if right < 0 {
+		return
+	}
+	for i, v := range s.votes {
+		if v.Height == height && v.Statement != s.votes[right].Statement && s.differed[i] < height {
+			if s.differed == nil {
+				s.differed = map[int]uint64{}
+			}
+			s.differed[i] = height
+			r.Counts.Diverged++
+			r.out.Emit(diverged{r.IDs[i], height})
+		}
+	}
 }
 
 // promote makes the candidate the base, if it is attested and no peer downloads the present base.

@@ -102,7 +102,8 @@ func (g *Group) checkRequests(wall time.Time, requests []*Request) error {
 	return nil
 }
 
-// checkCommand also refuses a command of a newer version, which would stop each replica that applies it.
+// checkCommand also refuses a command of a newer version, which would stop each replica that applies it, and a
+// command that the application refuses.
 func (g *Group) checkCommand(command []byte) error {
 	if len(command) > g.limits.MaxCommandBytes {
 		if size := signed.BodyBytes(command); size > g.limits.MaxCommandBytes {
@@ -110,7 +111,10 @@ func (g *Group) checkCommand(command []byte) error {
 				g.rules.Name, coterie.ErrTooLarge, size, g.limits.MaxCommandBytes)
 		}
 	}
-	return consensus.CheckCommand(command)
+	if err := consensus.CheckCommand(command); err != nil {
+		return err
+	}
+	return g.app.Check(command)
 }
 
 // Verifier checks the messages of a Core that runs without a Node. It is safe for concurrent use.

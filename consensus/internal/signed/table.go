@@ -127,22 +127,9 @@ type client struct {
 	said []byte // and its reply; empty if it is not kept
 }
 
-// ticking is a clients whose application wants the log's clock moved on.
-type ticking struct {
-	*clients
-	deadline interface{ Deadline() time.Time }
-}
-
-// Deadline is the application's.
-func (t ticking) Deadline() time.Time { return t.deadline.Deadline() }
-
 // NewTable puts the table of clients before an application. The name of the protocol begins the errors.
 func NewTable(protocol string, app coterie.StateMachine) coterie.StateMachine {
-	t := &clients{protocol: protocol, app: app, byKey: map[[ed25519.PublicKeySize]byte]*list.Element{}}
-	if d, ok := app.(interface{ Deadline() time.Time }); ok {
-		return ticking{t, d}
-	}
-	return t
+	return &clients{protocol: protocol, app: app, byKey: map[[ed25519.PublicKeySize]byte]*list.Element{}}
 }
 
 // Apply executes one entry. Every replica answers an invalid request in the same way, and the request changes nothing.

@@ -163,6 +163,9 @@ func (m *Master) Snapshot() (func(io.Writer) error, error) {
 	return views.Snapshot(m.state.encode()), nil
 }
 
+// MachineKind returns "fleet.Master": see consensus.Kinded.
+func (*Master) MachineKind() string { return "fleet.Master" }
+
 // Restore replaces the node list by a snapshot.
 func (m *Master) Restore(from io.Reader) error {
 	b, err := io.ReadAll(io.LimitReader(from, 1<<20))

@@ -1,0 +1,76 @@
+package signed
+
+import (
+	"crypto/ed25519"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
+)
+
+// Methods implements replica.Wrapper. The commands of the table are the commands of the application with a header.
+func (t *clients) Methods() replica.Methods {
+	m := replica.Find(t.app)
+	m.CheckCommand, m.CheckSettle, m.Leaderless = checkOf(m), nil, true
+	if settle := m.Settle; settle != nil {
+		m.Settle = func() []byte {
+			if command := settle(); command != nil {
+				return Local(command)
+			}
+			return nil
+		}
+	}
+	return m
+}
+
+// checkOf returns the check of a command with its header, or nil if the application checks nothing.
+func checkOf(m replica.Methods) func(command []byte) error {
+	if m.CheckCommand == nil && m.CheckSettle == nil {
+		return nil
+	}
+	return func(command []byte) (err error) {
+		body := executed(command)
+		if len(body) > 0 && m.CheckCommand != nil {
+			err = m.CheckCommand(body)
+		}
+		if len(body) > 0 && m.CheckSettle != nil && err == nil {
+			err = m.CheckSettle(body)
+		}
+		return err
+	}
+}
+
+// executed returns the part of a command that can reach Apply of the application.
+func executed(command []byte) []byte {
+	switch {
+	case len(command) == 0:
+	case command[0] == opLocal:
+		return command[1:]
+	case command[0] == OpExecute && len(command) >= clientHeader+ed25519.SignatureSize:
+		return command[clientHeader : len(command)-ed25519.SignatureSize]
+	}
+	return nil
+}
+
+// Checker asks an application about commands before a replica votes for them. The zero value accepts every command. It is
+// safe for concurrent use.
+type Checker struct{ methods replica.Methods }
+
+// NewChecker returns the Checker of an application, which may be nil.
+func NewChecker(app coterie.StateMachine) Checker {
+	return Checker{replica.Methods{CheckCommand: checkOf(replica.Find(app))}}
+}
+
+// Check returns an error if the application refuses one of the commands, which are in the driver's envelope. Do not check
+// commands that a quorum has ordered: they may be older than the check, or than the settings.
+func (c *Checker) Check(commands ...[]byte) error {
+	if c.methods.CheckCommand == nil {
+		return nil
+	}
+	for _, command := range commands {
+		if err := c.methods.Check(command[len(command)-consensus.CommandBytes(command):]); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,35 @@
+package dump
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"strings"
+
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// Tag returns a Header.Kind that also names the content of the store. The tag may be empty.
+func Tag(kind, tag string) string {
+	if tag == "" {
+		return kind
+	}
+	return kind + "/" + tag
+}
+
+// Untag returns the tag of a dump, and the dump without it. Release 2 reads only such a dump. Untag leaves the checks of the
+// header to Check and Read.
+func Untag(r io.Reader) (tag string, plain io.Reader, err error) {
+	in := bufio.NewReader(r)
+	frame, err := readFrame(in, nil)
+	if err != nil {
+		return "", nil, err
+	}
+	if header := wire.NewReader(frame); header.Byte() == format {
+		var kind string
+		if kind, tag, _ = strings.Cut(header.String(), "/"); tag != "" {
+			frame = append(wire.AppendString([]byte{format}, kind), header.Rest()...)
+		}
+	}
+	return tag, io.MultiReader(bytes.NewReader(wire.AppendBytes(nil, frame)), in), nil
+}

@@ -1,0 +1,232 @@
+package replica_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/hotstuff"
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/tendermint"
+	"github.com/coterie-go/coterie/replication/chain"
+	"github.com/coterie-go/coterie/replication/primarybackup"
+	"github.com/coterie-go/coterie/transport/host"
+)
+
+const (
+	withLeader = "raft chain primarybackup"
+	trusting   = withLeader + " epaxos"
+	byzantine  = "pbft hotstuff tendermint"
+)
+
+func TestCommandIsCheckedBeforeTheLog(t *testing.T) {
+	check := func(g *group) {
+		for _, id := range g.founders {
+			g.start(id, new(tally))
+		}
+		m := g.members[g.founders[len(g.founders)-1]]
+		g.write(m, 1)
+		_, err := patiently(m.Propose, "bad")
+		require.ErrorIs(g, err, errBad)
+		require.Equal(g, "1", g.read(m))
+	}
+	onEach(t, trusting, "a", check)
+	onEach(t, byzantine, "abcd", check)
+}
+
+func TestNoCorrectReplicaVotesForARefusedCommand(t *testing.T) {
+	onEach(t, byzantine, "abcd", func(g *group) {
+		for _, id := range g.founders {
+			g.start(id, &tally{lenient: id == "a"})
+		}
+		_, err := patiently(g.members["a"].Propose, "bad")
+		require.ErrorIs(g, err, context.DeadlineExceeded)
+		g.write(g.members["b"], 1)
+		require.Equal(g, "1", g.read(g.members["c"]))
+	})
+}
+
+func TestOneReplicaCannotSetTheLimits(t *testing.T) {
+	for name, newStore := range map[string]func(maxBytes int64) (coterie.StateMachine, error){
+		"kv": func(maxBytes int64) (coterie.StateMachine, error) { return kv.New(kv.Config{MaxBytes: maxBytes}) },
+		"mq": func(maxBytes int64) (coterie.StateMachine, error) { return mq.New(mq.Config{MaxBytes: maxBytes}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onEach(t, "pbft hotstuff", "abcd", func(g *group) {
+				settle := map[coterie.NodeID]string{}
+				for id, maxBytes := range map[coterie.NodeID]int64{"a": 0, "b": 0, "c": 0, "d": 1} {
+					store, err := newStore(maxBytes)
+					require.NoError(g, err)
+					settle[id] = string(store.(consensus.Settler).Settle())
+					g.start(id, store)
+				}
+				_, err := patiently(g.members["a"].Propose, settle["a"])
+				require.NoError(g, err)
+				_, err = patiently(g.members["d"].Propose, settle["d"])
+				require.ErrorIs(g, err, context.DeadlineExceeded)
+			})
+		})
+	}
+}
+
+func TestNewerCommandStopsTheReplica(t *testing.T) {
+	onEach(t, trusting, "a", func(g *group) {
+		a := g.start("a", new(tally))
+		_, err := patiently(a.Propose, "newer")
+		require.ErrorIs(g, err, coterie.ErrUnknownOutcome)
+		<-a.Done()
+		require.ErrorAs(g, a.Err(), new(*coterie.FormatError))
+		require.Contains(g, a.log.String(), "upgrade this node")
+	})
+}
+
+func TestReplayTakesTheLimitsFromTheLog(t *testing.T) {
+	onEach(t, withLeader, "a", func(g *group) {
+		a := g.start("a", &tally{limit: 100})
+		g.write(a, 10)
+		require.NoError(g, a.Close())
+		g.start("a", &tally{limit: 3})
+		require.Equal(g, "10", g.read(a))
+		time.Sleep(time.Second)
+		g.write(a, 1)
+		require.Equal(g, "10", g.read(a), "the new limit counts from now on")
+	})
+}
+
+func TestEachEntryHasItsUnique(t *testing.T) {
+	onEach(t, withLeader, "a", func(g *group) {
+		g.snapshotBytes = 1000
+		var uniques []string
+		for _, wiped := range []bool{false, true, false} {
+			a := g.start("a", new(tally))
+			time.Sleep(5 * time.Second)
+			uniques = append(uniques, g.write(a, 8)...)
+			require.NoError(g, a.Close())
+			if wiped {
+				a.journal, a.files = new(host.MemoryJournal), new(countedFiles)
+			}
+		}
+		require.NotContains(g, uniques, "0")
+		require.Len(g, slices.Compact(slices.Sorted(slices.Values(uniques))), len(uniques))
+	})
+}
+
+func TestSnapshotsWithoutTheirJournalAreRefused(t *testing.T) {
+	onEach(t, trusting, "a", func(g *group) {
+		g.snapshotBytes = 1000
+		a := g.start("a", new(tally))
+		g.write(a, 10)
+		require.NoError(g, a.Close())
+		before := g.names(a)
+		require.NotEmpty(g, before)
+		a.journal = new(host.MemoryJournal)
+		require.ErrorContains(g, g.tryStart("a", new(tally)), "the log is missing")
+		require.Equal(g, before, g.names(a))
+	})
+}
+
+func TestSnapshotsAreSpacedByTheSizeOfTheState(t *testing.T) {
+	onEach(t, trusting, "a", func(g *group) {
+		g.snapshotBytes = 1000
+		a := g.start("a", &tally{state: tallyState{Padding: strings.Repeat("p", 30_000)}})
+		g.write(a, 200)
+		require.InDelta(g, 3, a.files.created.Load(), 2)
+	})
+}
+
+func TestFolderOfAnotherKindIsRefused(t *testing.T) {
+	onEach(t, trusting, "a", func(g *group) {
+		for i, kind := range []string{"", "a/b", "", "a/b"} { // the folder is adopted; a machine without a kind is never refused
+			a := g.start("a", &tally{kind: kind})
+			g.write(a, 1)
+			require.Equal(g, strconv.Itoa(i+1), g.read(a))
+			require.NoError(g, a.Close())
+		}
+		require.ErrorContains(g, g.tryStart("a", &tally{kind: "c"}), `"a/b" state machine`)
+		require.Equal(g, "4", g.read(g.start("a", &tally{kind: "a/b"})))
+	})
+}
+
+// flip damages each snapshot of a member.
+func (g *group) flip(m *member) {
+	g.Helper()
+	require.NotEmpty(g, g.names(m))
+	for _, name := range g.names(m) {
+		r, err := m.files.Open(name)
+		require.NoError(g, err)
+		content, err := io.ReadAll(r)
+		require.NoError(g, err)
+		content[len(content)/2] ^= 1
+		w, err := m.files.Create(name)
+		require.NoError(g, err)
+		_, err = w.Write(content)
+		require.NoError(g, errors.Join(err, w.Close()))
+	}
+}
+
+func TestDamagedSnapshotOfTheSenderIsReplaced(t *testing.T) {
+	onEach(t, "chain primarybackup", "a", func(g *group) {
+		g.snapshotBytes = 1000
+		a, late := g.start("a", new(tally)), new(tally)
+		g.write(a, 20)
+		g.flip(a)
+		learners := []coterie.NodeID{"b"}
+		for _, m := range []*member{a, g.start("b", late)} {
+			switch n := m.node.(type) {
+			case *chain.Node:
+				require.NoError(g, n.Configure(g.Context(), chain.View{Epoch: 2, Chain: g.founders, Learners: learners}))
+			case *primarybackup.Node:
+				require.NoError(g, n.Install(g.Context(), primarybackup.View{Epoch: 2, Primary: "a", Learners: learners}))
+			}
+		}
+		time.Sleep(10 * time.Second)
+		require.NoError(g, g.members["b"].Close())
+		require.Equal(g, 20, late.state.Count)
+		require.Equal(g, 1, strings.Count(a.log.String(), "damaged or gone"))
+	})
+	onEach(t, "epaxos", "abc", func(g *group) {
+		g.snapshotBytes = 1000
+		a, b, c := g.start("a", new(tally)), g.start("b", new(tally)), g.start("c", new(tally))
+		g.write(c, 1)
+		require.NoError(g, errors.Join(c.Close(), c.link.Close()))
+		g.write(a, 30)
+		time.Sleep(time.Second)
+		g.flip(a)
+		g.flip(b)
+		c.link = g.network.Join("c")
+		require.Equal(g, "31", g.read(g.start("c", new(tally))))
+		require.Contains(g, a.log.String()+b.log.String(), "damaged or gone")
+	})
+}
+
+func TestDivergedReplicaIsNamed(t *testing.T) {
+	onEach(t, "hotstuff tendermint", "abcd", func(g *group) {
+		g.snapshotBytes = 2000
+		for id, count := range map[coterie.NodeID]int{"a": 0, "b": 0, "c": 0, "d": 1} {
+			g.start(id, &tally{state: tallyState{Count: count}})
+		}
+		g.write(g.members["a"], 8)
+		for _, m := range g.members {
+			require.Contains(g, m.log.String(), "replica=d")
+			require.NotRegexp(g, "replica=[abc]", m.log.String())
+			switch n := m.node.(type) {
+			case *hotstuff.Node:
+				metrics, _ := n.Metrics(g.Context())
+				require.Positive(g, metrics.Diverged)
+			case *tendermint.Node:
+				metrics, _ := n.Metrics(g.Context())
+				require.Positive(g, metrics.Diverged)
+			}
+		}
+	})
+}
