@@ -1,0 +1,64 @@
+package tidy
+
+import (
+	"go/ast"
+	"go/types"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestOnePackageAppliesEntries looks for the traces of a second runtime: a coterie.Entry that is made for a state
+// machine, a type assertion for an optional method, or a clerk of snapshots.
+func TestOnePackageAppliesEntries(t *testing.T) {
+	inRuntime := map[string]bool{}
+	for _, p := range load(t) {
+		if p.isTest() || strings.HasPrefix(p.path, "examples/") {
+			continue
+		}
+		for base, f := range p.files {
+			ast.Inspect(f, func(n ast.Node) bool {
+				switch duty := dutyOf(n); {
+				case duty == "", duty == "snap.NewClerk" && p.path == "consensus" && base == "files.go": // for a user's own loop
+				case p.path == "internal/replica":
+					inRuntime[duty] = true
+				default:
+					t.Errorf("%s: %s is a duty of internal/replica", p.fset.Position(n.Pos()), duty)
+				}
+				return true
+			})
+		}
+	}
+	for _, duty := range []string{"coterie.Entry", "snap.NewClerk", "CheckCommand"} {
+		if !inRuntime[duty] {
+			t.Errorf("internal/replica has no %s: the test looks for the wrong thing", duty)
+		}
+	}
+}
+
+// dutyOf returns the name of the duty that a piece of code performs, or "". A Core may look for a consensus.Setter, because it
+// compares the settings without a runtime.
+func dutyOf(n ast.Node) (duty string) {
+	optional := []string{"CheckCommand", "Checker", "CheckSettle", "SettleChecker", "Settle", "Settler", "MachineKind", "Kinded", "Restorable"}
+	switch n := n.(type) {
+	case *ast.CompositeLit:
+		if n.Type != nil && types.ExprString(n.Type) == "coterie.Entry" {
+			return "coterie.Entry"
+		}
+	case *ast.CallExpr:
+		if types.ExprString(n.Fun) == "snap.NewClerk" {
+			return "snap.NewClerk"
+		}
+	case *ast.TypeAssertExpr:
+		if n.Type == nil || !strings.Contains(strings.ToLower(types.ExprString(n.X)), "machine") {
+			return ""
+		}
+		ast.Inspect(n.Type, func(n ast.Node) bool {
+			if id, ok := n.(*ast.Ident); ok && (id.Name == "Deadline" || slices.Contains(optional, id.Name)) {
+				duty = id.Name
+			}
+			return true
+		})
+	}
+	return duty
+}
