@@ -11,12 +11,16 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-const format = 1
+const (
+	format       = 1
+	formatTagged = 2 // the kind has a tag, see Tag
+)
 
 // FrameBytes is the usual size of a frame.
 const FrameBytes = 64 << 10
@@ -33,6 +37,9 @@ type frameWriter struct{ w io.Writer }
 // Write writes a whole dump, whose frames come from fill.
 func Write(w io.Writer, h Header, fill func(frames io.Writer) error) error {
 	header := wire.AppendUvarint(wire.AppendUvarint(wire.AppendString([]byte{format}, h.Kind), h.Since), h.Through)
+	if strings.Contains(h.Kind, tagMark) {
+		header[0] = formatTagged
+	}
 	if _, err := (frameWriter{w}).Write(header); err != nil {
 		return err
 	}
@@ -95,7 +102,7 @@ func readHeader(in *bufio.Reader, want Header) (Header, error) {
 		return Header{}, err
 	}
 	r := wire.NewReader(frame)
-	if _, err := r.Format(format, want.Kind, "backup"); err != nil {
+	if _, err := r.Format(formatTagged, want.Kind, "backup"); err != nil {
 		return Header{}, err
 	}
 	h := Header{r.String(), r.Uvarint(), r.Uvarint()}

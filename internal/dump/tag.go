@@ -9,12 +9,14 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
+const tagMark = "/"
+
 // Tag returns a Header.Kind that also names the content of the store. The tag may be empty.
 func Tag(kind, tag string) string {
 	if tag == "" {
 		return kind
 	}
-	return kind + "/" + tag
+	return kind + tagMark + tag
 }
 
 // Untag returns the tag of a dump, and the dump without it. Release 2 reads only such a dump. Untag leaves the checks of the
@@ -25,11 +27,10 @@ func Untag(r io.Reader) (tag string, plain io.Reader, err error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if header := wire.NewReader(frame); header.Byte() == format {
+	if header := wire.NewReader(frame); header.Byte() == formatTagged {
 		var kind string
-		if kind, tag, _ = strings.Cut(header.String(), "/"); tag != "" {
-			frame = append(wire.AppendString([]byte{format}, kind), header.Rest()...)
-		}
+		kind, tag, _ = strings.Cut(header.String(), tagMark)
+		frame = append(wire.AppendString([]byte{format}, kind), header.Rest()...)
 	}
 	return tag, io.MultiReader(bytes.NewReader(wire.AppendBytes(nil, frame)), in), nil
 }
