@@ -1,0 +1,153 @@
+package conditions
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"errors"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/epaxos"
+	"github.com/coterie-go/coterie/consensus/hotstuff"
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/paxos"
+	"github.com/coterie-go/coterie/consensus/pbft"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/consensus/tendermint"
+	"github.com/coterie-go/coterie/quorum"
+)
+
+var raftAdapter = adapter{name: "consensus/raft", has: replicated | procedure, settings: storeSettings, start: onReplica(openRaft)}
+
+func openRaft(p *process, sm coterie.StateMachine) (*raft.Node, error) {
+	cfg := raft.Config{
+		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
+		Seed: p.seed, Driver: driver(p), TrailingBytes: pick(p.small, smallLog), MaxMessageBytes: piece(p), SnapshotChunkBytes: piece(p),
+	}
+	if p.mux == nil {
+		cfg.Driver.Forward = p.link(1)
+	}
+	return raft.Start(cfg)
+}
+
+var paxosAdapter = adapter{
+	name: "consensus/paxos", has: replicated | procedure, settings: append([]string{"Quorums", "Alpha"}, storeSettings...),
+	start: onReplica(func(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
+		cfg := paxos.Config{
+			ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
+			Seed: p.seed, Driver: driver(p), TrailingBytes: pick(p.small, smallLog), MaxMessageBytes: piece(p), SnapshotChunkBytes: piece(p),
+			Alpha: pick(p.setting == "Alpha", 16),
+		}
+		if p.setting == "Quorums" {
+			cfg.Quorums = func([]id) (quorum.ReadWrite, error) { return onlyOne(p), nil }
+		}
+		return paxos.Start(cfg)
+	}),
+	replace: func(g *group, lost id) error {
+		g.start(lost)
+		reconfigure := func(ids []id) error {
+			var members []paxos.Member
+			for _, n := range ids {
+				members = append(members, paxos.Member{ID: n})
+			}
+			return retry(patience, func() error {
+				return g.ask(g.roles()[0], func(ctx context.Context, at *node) error { return at.api.(*paxos.Node).Reconfigure(ctx, members...) })
+			})
+		}
+		return errors.Join(reconfigure(without(g.ids, lost)), reconfigure(g.ids))
+	},
+}
+
+// onlyOne returns the quorums in which one node decides alone: the first node that starts with the setting.
+func onlyOne(p *process) quorum.ReadWrite {
+	weights := map[id]int{}
+	for _, n := range p.peers {
+		weights[n] = 1
+	}
+	weights[beside(p, func() id { return p.id })] = len(p.peers)
+	return must(quorum.Symmetric(quorum.Weighted(weights, len(p.peers))))
+}
+
+// EPaxos has no log and no clock, so the store has neither leases nor a limit that travels.
+var epaxosAdapter = adapter{
+	name: "consensus/epaxos", has: replicated &^ (wallClock | leases), settings: []string{"ValidateVersion"},
+	start: func(p *process) (*node, error) {
+		s := newStore(p)
+		var sm epaxos.StateMachine = unorderedStore{s}
+		if p.otherMachine {
+			sm = unorderedQueues{must(mq.New(mq.Config{}))}
+		}
+		n, err := epaxos.Start(epaxos.Config{
+			ID: p.id, Peers: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
+			Seed: p.seed, SnapshotBytes: pick[int64](p.small, smallLog),
+		})
+		if err != nil {
+			return nil, err
+		}
+		r := noLeader{n}
+		return s.node(r, plainClient(r)), nil
+	},
+}
+
+type (
+	unorderedStore  struct{ store }
+	unorderedQueues struct{ *mq.Store }
+	noLeader        struct{ *epaxos.Node }
+)
+
+func (s unorderedStore) Apply(c []byte) []byte     { return s.store.Apply(coterie.Entry{Command: c}) }
+func (unorderedStore) Conflicts(_, _ []byte) bool  { return true }
+func (s unorderedQueues) Apply(c []byte) []byte    { return s.Store.Apply(coterie.Entry{Command: c}) }
+func (unorderedQueues) Conflicts(_, _ []byte) bool { return true }
+func (noLeader) Status() coterie.Status            { return coterie.Status{} }
+
+// signing returns the keys of a Byzantine group. Each group has its own.
+func signing(p *process) (map[id]ed25519.PublicKey, ed25519.PrivateKey) {
+	private := beside(p, func() map[id]ed25519.PrivateKey {
+		all := map[id]ed25519.PrivateKey{}
+		for _, n := range p.peers {
+			seed := sha256.Sum256([]byte(p.group.name + string(n)))
+			all[n] = ed25519.NewKeyFromSeed(seed[:])
+		}
+		return all
+	})
+	public := map[id]ed25519.PublicKey{}
+	for n, key := range private {
+		public[n] = key.Public().(ed25519.PublicKey)
+	}
+	return public, private[p.id]
+}
+
+var pbftAdapter = adapter{
+	name: "consensus/pbft", size: 4, has: replicated, settings: storeSettings,
+	start: onReplica(func(p *process, sm coterie.StateMachine) (*pbft.Node, error) {
+		keys, key := signing(p)
+		return pbft.Start(pbft.Config{
+			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
+			Log: p.log, Seed: p.seed, Driver: driver(p), SnapshotBytes: pick(p.small, smallLog), CheckpointInterval: pick(p.small, 4),
+			MaxBatchBytes: piece(p), SnapshotChunkBytes: piece(p),
+		})
+	}),
+}
+
+var hotstuffAdapter = adapter{
+	name: "consensus/hotstuff", size: 4, has: replicated, settings: storeSettings,
+	start: onReplica(func(p *process, sm coterie.StateMachine) (*hotstuff.Node, error) {
+		keys, key := signing(p)
+		return hotstuff.Start(hotstuff.Config{
+			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
+			Log: p.log, Driver: driver(p), SnapshotBytes: pick(p.small, smallLog), MaxBatchBytes: piece(p),
+		})
+	}),
+}
+
+var tendermintAdapter = adapter{
+	name: "consensus/tendermint", size: 4, has: replicated, settings: storeSettings,
+	start: onReplica(func(p *process, sm coterie.StateMachine) (*tendermint.Node, error) {
+		keys, key := signing(p)
+		return tendermint.Start(tendermint.Config{
+			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
+			Log: p.log, Driver: driver(p), SnapshotBytes: pick(p.small, smallLog), MaxBatchBytes: piece(p),
+		})
+	}),
+}

@@ -1,0 +1,282 @@
+package conditions
+
+import (
+	"context"
+	"encoding"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/crdt/gossip"
+	"github.com/coterie-go/coterie/hashring"
+	"github.com/coterie-go/coterie/membership/heartbeat"
+	"github.com/coterie-go/coterie/quorum"
+	"github.com/coterie-go/coterie/quorum/abd"
+	"github.com/coterie-go/coterie/replication/broadcast"
+	"github.com/coterie-go/coterie/replication/chain"
+	"github.com/coterie-go/coterie/replication/dgc"
+	"github.com/coterie-go/coterie/replication/leaderless"
+	"github.com/coterie-go/coterie/replication/primarybackup"
+)
+
+// views is the state of a master that never fails.
+type views struct {
+	mu sync.Mutex
+	coterie.StateMachine
+}
+
+// master is the way of one node to the views. A node that hears nobody does not reach them.
+type master struct {
+	*views
+	from *process
+}
+
+func (m master) call(ctx context.Context, f func()) error {
+	g := m.from.group
+	time.Sleep(2 * g.delay)
+	if !slices.Contains(g.reachable(), m.from.id) {
+		return errors.Join(coterie.ErrNoQuorum, ctx.Err())
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f()
+	return nil
+}
+
+func (m master) Propose(ctx context.Context, command []byte) (result []byte, err error) {
+	err = m.call(ctx, func() { result = m.Apply(coterie.Entry{Command: command}) })
+	return result, err
+}
+
+func (m master) Read(ctx context.Context, query []byte) (result []byte, err error) {
+	lost := m.call(ctx, func() { result, err = m.Query(query) })
+	return result, errors.Join(lost, err)
+}
+
+func (master) Status() coterie.Status { return coterie.Status{} }
+func (master) Close() error           { return nil }
+
+// withDetector gives a replica a failure detector on the second transport of its process.
+func withDetector[R replica](open func(*process, coterie.StateMachine, coterie.Detector) (R, error)) func(*process) (*node, error) {
+	return func(p *process) (*node, error) {
+		detector := must(heartbeat.Start(heartbeat.Config{ID: p.id, Members: p.peers, Transport: p.link(1), Seed: p.seed}))
+		n, err := onReplica(func(p *process, sm coterie.StateMachine) (R, error) { return open(p, sm, detector) })(p)
+		if err != nil {
+			return nil, errors.Join(err, detector.Close())
+		}
+		closeReplica := n.close
+		n.close = func() error { return errors.Join(closeReplica(), detector.Close()) }
+		return n, nil
+	}
+}
+
+var chainAdapter = adapter{
+	name: "replication/chain", has: replicated | procedure, settings: storeSettings,
+	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*chain.Node, error) {
+		shared := beside(p, func() *views { return &views{StateMachine: must(chain.NewMaster(p.peers...))} })
+		return chain.Start(chain.Config{
+			ID: p.id, View: chain.View{Epoch: 1, Chain: p.peers}, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
+			Log: p.log, Seed: p.seed, Clock: p.clock, Master: master{shared, p}, Join: true, Detector: detector,
+			SnapshotBytes: pick(p.small, 4*smallLog), MaxCommandBytes: piece(p),
+		})
+	}),
+}
+
+var backupAdapter = adapter{
+	name: "replication/primarybackup", has: replicated | procedure, settings: storeSettings,
+	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*primarybackup.Node, error) {
+		shared := beside(p, func() *views { return &views{StateMachine: &primarybackup.Views{}} })
+		return primarybackup.Start(primarybackup.Config{
+			ID: p.id, Initial: primarybackup.View{Epoch: 1, Primary: p.peers[0], Backups: p.peers[1:]}, StateMachine: sm,
+			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock,
+			Master: master{shared, p}, Detector: detector, SnapshotBytes: pick(p.small, smallLog), RetainBytes: pick(p.small, smallLog),
+			MaxMessageBytes: piece(p), ChunkBytes: piece(p),
+		})
+	}),
+}
+
+var abdAdapter = adapter{
+	name: "quorum/abd", has: peers | journal | state | values | procedure, settings: []string{"System"},
+	start: func(p *process) (*node, error) {
+		system := must(quorum.Symmetric(quorum.Majority(p.peers...)))
+		if p.setting == "System" {
+			system = onlyOne(p)
+		}
+		n, err := abd.Start(abd.Config{ID: p.id, System: system, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed})
+		if err != nil {
+			return nil, err
+		}
+		return &node{close: n.Close, err: n.Err, write: n.Write, read: func(ctx context.Context, key string) (bool, error) {
+			value, err := n.Read(ctx, key)
+			return len(value) > 0, err
+		}}, nil
+	},
+}
+
+var leaderlessAdapter = adapter{
+	name: "replication/leaderless", has: peers | journal | state | values | wallClock, settings: []string{"N"},
+	start: func(p *process) (*node, error) {
+		n, err := leaderless.Start(leaderless.Config{
+			ID: p.id, Ring: must(hashring.New(hashring.Config[id]{Partitions: 16}, p.peers...)), N: pick(p.setting == "N", 1),
+			Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock, MaxHintBytes: pick(p.small, smallLog),
+			Merge: func(_ string, a, b []byte) []byte { return []byte(max(string(a), string(b))) },
+		})
+		if err != nil {
+			return nil, err
+		}
+		c := n.With(leaderless.Quorum{})
+		return &node{
+			close: n.Close, err: n.Err,
+			write: func(ctx context.Context, key string, value []byte) error { return c.Put(ctx, key, value, nil) },
+			read: func(ctx context.Context, key string) (bool, error) {
+				value, err := c.Get(ctx, key)
+				return len(value.Siblings) > 0, err
+			},
+		}, nil
+	},
+}
+
+// message joins a key and a value for packages that carry plain bytes.
+func message(key string, value []byte) []byte { return append([]byte(key+"="), value...) }
+
+func keyOf(message []byte) string {
+	key, _, _ := strings.Cut(string(message[:min(len(message), 64)]), "=")
+	return strings.Clone(key)
+}
+
+// A broadcast counts as acknowledged when its sender has delivered it.
+var broadcastAdapter = adapter{
+	name: "replication/broadcast", has: peers | journal | values | procedure | eventual, settings: []string{"Order"},
+	start: func(p *process) (*node, error) {
+		var own sync.Map // numbers of this node's delivered messages
+		order := broadcast.Total
+		if p.setting == "Order" {
+			order = broadcast.FIFO
+		}
+		n, err := broadcast.Start(broadcast.Config{
+			ID: p.id, Peers: p.peers, Order: order, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed,
+			MaxMessage: pick(p.small, 2*smallLog), MaxBytes: pick(p.small, 5*smallLog*len(p.peers)),
+			Handle: func(event any) {
+				if d, ok := event.(broadcast.Delivered); ok {
+					if p.disk.note(keyOf(d.Payload)); d.From == p.id {
+						own.Store(d.Number, true)
+					}
+				}
+			},
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &node{
+			close: n.Close, err: n.Err,
+			read: func(_ context.Context, key string) (bool, error) { return p.disk.noted(key), n.Err() },
+			write: func(ctx context.Context, key string, value []byte) error {
+				number, err := n.Broadcast(ctx, message(key, value))
+				for pause := time.Millisecond; err == nil; pause += pause / 4 {
+					if _, delivered := own.LoadAndDelete(number); delivered {
+						break
+					}
+					select {
+					case <-time.After(pause):
+					case <-ctx.Done():
+						err = ctx.Err()
+					case <-n.Done():
+						err = errors.Join(coterie.ErrClosed, n.Err())
+					}
+				}
+				return err
+			},
+		}, nil
+	},
+	replace: func(g *group, lost id) error {
+		running := g.up()
+		g.kill(running...)
+		g.ids = append(without(g.ids, lost), "z")
+		g.locked(func() { g.acked = nil }) // a new member gets only the later messages
+		for _, n := range append(running, "z") {
+			if err := g.try(n); err != nil {
+				return err
+			}
+		}
+		return nil
+	},
+}
+
+var crdtAdapter = adapter{
+	name: "crdt/gossip", has: peers | journal | state | values | eventual, settings: []string{"LogBytes"},
+	start: func(p *process) (*node, error) {
+		var registers crdt.ORMap[string, crdt.MVRegister[string]]
+		n, err := gossip.Start(gossip.Config{
+			ID: p.id, Peers: without(p.peers, p.id), State: gossip.State(&registers), Transport: p.link(0), Journal: p.disk, Log: p.log,
+			Seed: p.seed, LogBytes: pick(p.small, smallLog) + pick(p.setting == "LogBytes", 1), CompactBytes: pick(p.small, smallLog),
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &node{
+			close: n.Close, err: n.Err,
+			write: func(ctx context.Context, key string, value []byte) error {
+				return n.Update(ctx, func() (encoding.BinaryMarshaler, error) {
+					return registers.Update(key, func(r *crdt.MVRegister[string]) crdt.MVRegister[string] { return r.Set(p.id, string(value)) }), nil
+				})
+			},
+			read: func(ctx context.Context, key string) (found bool, err error) {
+				err = n.View(ctx, func() { found = registers.Contains(key) })
+				return found, err
+			},
+		}, nil
+	},
+}
+
+// A write of dgc creates an object, and gives each node a reference. No node drops one, so no object may be freed.
+var dgcAdapter = adapter{
+	name: "replication/dgc", has: peers | journal | eventual | further, settings: []string{"Method"},
+	start: func(p *process) (*node, error) {
+		objects := beside(p, func() *sync.Map { return new(sync.Map) }) // from a key to its dgc.ID, and back
+		n, err := dgc.Start(dgc.Config{
+			ID: p.id, Members: p.peers, Group: p.group.name, Method: pick(p.setting == "Method", dgc.Generational),
+			Transport: p.link(0), Journal: p.disk, Log: p.log,
+			Handle: func(event any) {
+				if freed, ok := event.(dgc.Freed); ok {
+					p.group.trial.wrong("%v is freed while nodes hold it", freed.Object)
+				}
+			},
+		})
+		if err != nil {
+			return nil, err
+		}
+		write := func(ctx context.Context, key string, _ []byte) error {
+			var object dgc.ID
+			err := n.Do(ctx, func(c *dgc.Core) (err error) {
+				object = c.Create()
+				for _, peer := range without(p.peers, p.id) {
+					err = errors.Join(err, c.Send(peer, object, nil))
+				}
+				return err
+			})
+			if err != nil {
+				return err
+			}
+			if earlier, taken := objects.LoadOrStore(object, key); taken {
+				p.group.trial.wrong("the object of %q gets the ID of the live object of %q", key, earlier)
+			}
+			objects.Store(key, object)
+			return nil
+		}
+		read := func(ctx context.Context, key string) (found bool, err error) {
+			object, _ := objects.Load(key)
+			err = n.Do(ctx, func(c *dgc.Core) error { found = object != nil && c.Roots()[object.(dgc.ID)] > 0; return nil })
+			return found, err
+		}
+		sweep := func(ctx context.Context) error {
+			garbage, err := n.Sweep(ctx)
+			return errors.Join(err, pick(len(garbage) > 0, fmt.Errorf("a sweep calls the live objects %v garbage", garbage)))
+		}
+		return &node{close: n.Close, write: write, read: read, calls: map[string]func(context.Context) error{"Sweep": sweep}}, nil
+	},
+}

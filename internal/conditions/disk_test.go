@@ -1,0 +1,161 @@
+package conditions
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// folder is the stored data of one node. Its byte slices never change, so copies share them.
+type folder struct {
+	records   [][]byte
+	second    [][]byte // the records of a second journal
+	snapshots map[string][]byte
+	keys      map[string]bool // the application's own file, for packages that only deliver messages
+}
+
+func emptyFolder() folder { return folder{snapshots: map[string][]byte{}, keys: map[string]bool{}} }
+
+func (f folder) clone() folder {
+	return folder{slices.Clone(f.records), slices.Clone(f.second), maps.Clone(f.snapshots), maps.Clone(f.keys)}
+}
+
+func (f folder) equal(o folder) bool {
+	return slices.EqualFunc(f.records, o.records, bytes.Equal) && slices.EqualFunc(f.second, o.second, bytes.Equal) &&
+		maps.EqualFunc(f.snapshots, o.snapshots, bytes.Equal)
+}
+
+func (f folder) size() (n int) {
+	for _, b := range slices.Concat(f.records, slices.Collect(maps.Values(f.snapshots))) {
+		n += cap(b)
+	}
+	return n
+}
+
+var errKilled = errors.New("the process was killed")
+
+// disk is a folder that one process has opened. It is a coterie.Journal and a coterie.Snapshots.
+type disk struct {
+	mu sync.Mutex
+	folder
+	sync  time.Duration // of each write
+	fault error         // of all further writes
+}
+
+func (d *disk) change(f func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f()
+}
+
+// copy returns the folder as a crash would leave it.
+func (d *disk) copy() (f folder) {
+	d.change(func() { f = d.clone() })
+	return f
+}
+
+func (d *disk) fill() { d.change(func() { d.fault = syscall.ENOSPC }) }
+
+// write calls f unless the disk has a fault.
+func (d *disk) write(f func()) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.fault == nil {
+		f()
+	}
+	return d.fault
+}
+
+func (d *disk) Replay(f func([]byte) error) error {
+	for _, record := range d.copy().records {
+		if err := f(record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *disk) Append(records ...[]byte) error {
+	time.Sleep(d.sync)
+	return d.write(func() {
+		for _, record := range records {
+			d.records = append(d.records, bytes.Clone(record))
+		}
+	})
+}
+
+func (d *disk) Keep(newest int) error {
+	return d.write(func() { d.records = slices.Clone(d.records[max(0, len(d.records)-newest):]) })
+}
+
+func (d *disk) Close() error { return nil }
+
+func (d *disk) Create(name string) (io.WriteCloser, error) { return &draft{disk: d, name: name}, nil }
+
+func (d *disk) Open(name string) (io.ReadCloser, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b, ok := d.snapshots[name]
+	if !ok {
+		return nil, fs.ErrNotExist
+	}
+	return io.NopCloser(bytes.NewReader(b)), nil
+}
+
+func (d *disk) Remove(name string) error { return d.write(func() { delete(d.snapshots, name) }) }
+
+func (d *disk) Names() (names []string, _ error) {
+	d.change(func() { names = slices.Sorted(maps.Keys(d.snapshots)) })
+	return names, nil
+}
+
+// note and noted write and read the application's own file.
+func (d *disk) note(key string) { d.change(func() { d.keys[key] = true }) }
+
+func (d *disk) noted(key string) (found bool) {
+	d.change(func() { found = d.keys[key] })
+	return found
+}
+
+func (d *disk) notes() []string { return slices.Sorted(maps.Keys(d.copy().keys)) }
+
+// secondJournal is another journal in the same folder, as a stream of a wal.Log is. It never truncates.
+type secondJournal struct{ *disk }
+
+func (j secondJournal) Replay(f func([]byte) error) error {
+	return (&disk{folder: folder{records: j.copy().second}}).Replay(f)
+}
+
+func (j secondJournal) Append(records ...[]byte) error {
+	time.Sleep(j.sync)
+	return j.write(func() { j.second = append(j.second, records...) })
+}
+
+func (secondJournal) Keep(int) error { return nil }
+
+// draft is a snapshot that is being written.
+type draft struct {
+	disk *disk
+	name string
+	data []byte
+}
+
+func (w *draft) Write(p []byte) (int, error) {
+	w.data = append(w.data, p...)
+	return len(p), nil
+}
+
+func (w *draft) Abort() { w.data = nil }
+
+func (w *draft) Close() error {
+	time.Sleep(w.disk.sync)
+	data := w.data
+	w.data = nil
+	return w.disk.write(func() { w.disk.snapshots[w.name] = data })
+}

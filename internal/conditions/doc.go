@@ -1,0 +1,11 @@
+// Package conditions runs the packages for services through fifteen hard conditions, as whole Nodes and in virtual time.
+// It has tests only. docs/guarantees.md shows their results.
+//
+// Each row of the table is a few scenarios that name no package. A scenario sees a group of nodes that write and read
+// keys. An adapter gives that shape to one package, and states which features the package has.
+//
+//   - To add a package, write an adapter and list it in adapters_test.go.
+//   - A scenario that fails must have a line in failing_test.go. Delete the line when the fault is corrected.
+//   - After each such change, run: go test ./internal/conditions -run Page -update
+//   - To see the logs of one scenario, run: go test ./internal/conditions -v -run 'Row04/^abd$/empty' -logs
+package conditions

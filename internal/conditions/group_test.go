@@ -1,0 +1,259 @@
+package conditions
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport"
+)
+
+// options are the choices of a scenario that an adapter turns into a Config.
+type options struct {
+	small        bool   // keep little log, and take snapshots often
+	otherMachine bool   // run another kind of state machine
+	setting      string // one of adapter.settings, which gets its unusual value
+}
+
+// process is one start of a node. It holds all that an adapter needs.
+type process struct {
+	options
+	group  *group
+	id     id
+	peers  []id // all members, this one among them
+	disk   *disk
+	log    *slog.Logger
+	seed   uint64
+	socket *socket
+	mux    *transport.Mux // nil unless the scenario shares one transport
+	node   *node
+}
+
+// link returns the transport of the protocol (0), or a second one between the same nodes (1).
+func (p *process) link(number int) coterie.Transport {
+	if p.mux != nil {
+		return p.mux.Channel(uint64(number) + 1)
+	}
+	return &p.socket.lanes[number]
+}
+
+// clock is the wall clock of the process.
+func (p *process) clock() time.Time {
+	if ahead := p.group.ahead.Load(); ahead != nil && *ahead == p.id {
+		return time.Now().Add(30 * 24 * time.Hour)
+	}
+	return time.Now()
+}
+
+// addresses returns the members with empty addresses.
+func (p *process) addresses() map[id]string {
+	all := map[id]string{}
+	for _, peer := range p.peers {
+		all[peer] = ""
+	}
+	return all
+}
+
+// group is the nodes of one package in one scenario. Its fields above mu belong to the goroutine of the scenario.
+type group struct {
+	*adapter
+	*network
+	options // of the next starts
+	trial   *trial
+	name    string
+	ids     []id
+	sync    time.Duration // of the disks of the next starts
+	shared  bool          // the next starts use a channel of a transport.Mux
+	folders map[id]folder // of the stopped nodes
+	refused map[id]error  // nodes whose last start failed
+	starts  int
+	outside any // services beside the nodes, such as a master; see beside
+	ahead   atomic.Pointer[id]
+
+	mu      sync.Mutex
+	running map[id]*process
+	away    map[id]bool // nodes that hear nobody
+	acked   []string    // keys of the acknowledged writes
+	lines   []string    // of the log, from level Warn
+}
+
+// beside returns the service that all nodes of the group share. It outlives their crashes and their disks.
+func beside[T any](p *process, create func() T) T {
+	if p.group.outside == nil {
+		p.group.outside = create()
+	}
+	return p.group.outside.(T)
+}
+
+func (g *group) locked(f func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f()
+}
+
+// Write takes one line of the log.
+func (g *group) Write(line []byte) (int, error) {
+	g.trial.print(string(line))
+	if !strings.Contains(string(line), "level=INFO") {
+		g.locked(func() { g.lines = append(g.lines, string(line)) })
+	}
+	return len(line), nil
+}
+
+// warnings counts the lines of the log that match.
+func (g *group) warnings(pattern *regexp.Regexp) (n int) {
+	g.locked(func() {
+		for _, line := range g.lines {
+			if pattern.MatchString(line) {
+				n++
+			}
+		}
+	})
+	return n
+}
+
+func (g *group) clearLog() { g.locked(func() { g.lines = nil }) }
+
+func (g *group) process(n id) (p *process) {
+	g.locked(func() { p = g.running[n] })
+	return p
+}
+
+// up lists the running nodes.
+func (g *group) up() (ids []id) {
+	g.locked(func() { ids = slices.Sorted(maps.Keys(g.running)) })
+	return ids
+}
+
+// reachable lists the running nodes that are not cut off.
+func (g *group) reachable() []id {
+	ids := g.up()
+	g.locked(func() { ids = slices.DeleteFunc(ids, func(n id) bool { return g.away[n] }) })
+	return ids
+}
+
+// connected lists the reachable nodes that have sound links with all other reachable nodes.
+func (g *group) connected() (ids []id) {
+	all := g.reachable()
+	g.change(func() {
+		ids = slices.DeleteFunc(slices.Clone(all), func(n id) bool {
+			return slices.ContainsFunc(all, func(o id) bool { return g.cut[link{n, o}] || g.cut[link{o, n}] })
+		})
+	})
+	return ids
+}
+
+// try starts a node on its folder. The node may refuse.
+func (g *group) try(n id) error {
+	f, ok := g.folders[n]
+	if !ok {
+		f = emptyFolder()
+	}
+	delete(g.folders, n)
+	g.starts++
+	seed := fnv.New64a()
+	fmt.Fprint(seed, g.name, n, g.starts)
+	p := &process{
+		options: g.options, group: g, id: n, peers: slices.Clone(g.ids), disk: &disk{folder: f.clone(), sync: g.sync},
+		log: slog.New(slog.NewTextHandler(g, nil)).With("at", g.name+"/"+string(n)), seed: seed.Sum64() | 1, socket: g.plug(n),
+	}
+	if g.shared {
+		p.mux = transport.NewMux(&p.socket.lanes[0])
+	}
+	var err error
+	p.node, err = g.adapter.start(p)
+	g.trial.print(fmt.Sprintf("start of %s/%s: %v", g.name, n, err))
+	if g.refused[n] = err; err != nil {
+		g.end(p)
+		return err
+	}
+	g.locked(func() { g.running[n] = p })
+	return nil
+}
+
+// start starts nodes that have no reason to refuse.
+func (g *group) start(ids ...id) {
+	for _, n := range ids {
+		if err := g.try(n); err != nil {
+			fail("%s does not start: %v", n, err)
+		}
+	}
+}
+
+// end takes the network and the disk from a process, so that its Close has no effect on them.
+func (g *group) end(p *process) {
+	p.socket.unplug()
+	p.disk.change(func() { p.disk.fault = errKilled })
+	g.folders[p.id] = p.disk.copy()
+	if p.mux != nil {
+		p.mux.Close()
+	}
+}
+
+// kill ends processes at one moment and without a farewell. Their connections close.
+func (g *group) kill(ids ...id) {
+	killed := map[id]*process{}
+	for _, n := range ids {
+		if p := g.process(n); p != nil {
+			g.trial.print(fmt.Sprintf("kill of %s/%s", g.name, n))
+			g.locked(func() { delete(g.running, n) })
+			g.end(p)
+			killed[n] = p
+		}
+	}
+	each(slices.Collect(maps.Keys(killed)), func(n id) error {
+		return g.call(time.Minute, func(context.Context) error { return killed[n].node.close() })
+	})
+}
+
+func (g *group) restart(ids ...id) {
+	g.kill(ids...)
+	g.start(ids...)
+}
+
+// deafen loses all messages to a node.
+func (g *group) deafen(n id) {
+	g.locked(func() { g.away[n] = true })
+	for _, peer := range without(g.ids, n) {
+		g.drop(peer, n)
+	}
+}
+
+// isolate loses all messages to and from a node.
+func (g *group) isolate(n id) {
+	g.deafen(n)
+	for _, peer := range without(g.ids, n) {
+		g.drop(n, peer)
+	}
+}
+
+func (g *group) heal() {
+	g.locked(func() { clear(g.away) })
+	g.change(func() { clear(g.cut); clear(g.detours) })
+}
+
+// roles lists the reachable nodes. The leader is first, if there is one.
+func (g *group) roles() []id {
+	ids := g.reachable()
+	for _, n := range ids {
+		if leader := g.process(n).node.leader; leader != nil {
+			if l := leader(); slices.Contains(ids, l) {
+				return append([]id{l}, without(ids, l)...)
+			}
+		}
+	}
+	return ids
+}
+
+func without[T comparable](all []T, some ...T) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(x T) bool { return slices.Contains(some, x) })
+}

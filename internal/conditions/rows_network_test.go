@@ -1,0 +1,236 @@
+package conditions
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestRow01SlowLinksAndDisks(t *testing.T) { runRow(t, slowRow, true) }
+func TestRow02KilledNode(t *testing.T)        { runRow(t, killRow, true) }
+func TestRow03BrokenLink(t *testing.T)        { runRow(t, linkRow, true) }
+func TestRow06WrongAddress(t *testing.T)      { runRow(t, addressRow, true) }
+func TestRow08BadInput(t *testing.T)          { runRow(t, inputRow, true) }
+
+var slowRow = row{
+	1, "round trips of 300 ms; syncs of 150 ms", "with the default settings, each node takes a write within 10 s",
+	always(scenario{"writes", 0, func(g *group) {
+		g.slow()
+		g.begin()
+		for i := range 2 {
+			g.progress(10*time.Second, fmt.Sprint("slow", i), g.ids...)
+		}
+		g.intact(g.ids...)
+	}}, scenario{"other calls", further, func(g *group) {
+		g.slow()
+		g.begin()
+		g.otherCalls()
+	}}),
+}
+
+func (g *group) slow() { g.delay, g.sync = 150*time.Millisecond, 150*time.Millisecond }
+
+// otherCalls demands that the further calls of each node succeed, there or at the node that the error names.
+func (g *group) otherCalls() {
+	for _, n := range g.up() {
+		for _, name := range slices.Sorted(maps.Keys(g.process(n).node.calls)) {
+			if err := g.ask(n, func(ctx context.Context, at *node) error { return at.calls[name](ctx) }); err != nil {
+				fail("%s at %s: %v", name, n, err)
+			}
+		}
+	}
+}
+
+var killRow = row{
+	2, "a node is killed and its connections close, also under row 1", "each other node takes a write within 15 s; under row 1 within 30 s",
+	always(
+		scenario{"leader", peers, func(g *group) { g.survives(g.begin()[0], 15*time.Second) }},
+		scenario{"follower", peers, func(g *group) { g.survives(g.begin()[1], 15*time.Second) }},
+		scenario{"slow leader", peers, func(g *group) { g.slow(); g.survives(g.begin()[0], 30*time.Second) }},
+	),
+}
+
+func (g *group) survives(victim id, limit time.Duration) {
+	g.kill(victim)
+	err := each(g.up(), func(n id) error {
+		return retry(limit, func() error {
+			if alive := g.process(n).node.alive; alive != nil && !slices.Equal(alive(), g.up()) {
+				return fmt.Errorf("the live members seem to be %v", alive())
+			}
+			return g.put(n, "after-"+string(n), tiny)
+		})
+	})
+	if err != nil {
+		fail("no progress within %v after the end of %s: %v", limit, victim, err)
+	}
+	g.intact(g.up()...)
+}
+
+// latencyFactor is how much slower a write may be beside a broken link.
+const latencyFactor = 5
+
+var linkRow = row{
+	3, "one link is cut, or works one way only, or a node hears nobody; the fault stays",
+	"after 15 s no write fails at the other nodes, and the median takes at most 5 times as long as before",
+	always(
+		brokenLink("cut", func(g *group, a, b id) []id { g.drop(a, b); g.drop(b, a); return []id{a, b} }),
+		brokenLink("from the leader", func(g *group, a, b id) []id { g.drop(a, b); return []id{a, b} }),
+		brokenLink("to the leader", func(g *group, a, b id) []id { g.drop(b, a); return []id{a, b} }),
+		brokenLink("deaf leader", func(g *group, a, _ id) []id { g.deafen(a); return []id{a} }),
+		brokenLink("deaf follower", func(g *group, _, b id) []id { g.deafen(b); return []id{b} }),
+		scenario{"large values", peers | values | eventual, func(g *group) {
+			g.resize(5)
+			ids := g.begin()
+			g.drop(ids[0], ids[1])
+			g.drop(ids[1], ids[0])
+			for i := range 10 {
+				g.load(1, 50_000, numbered(fmt.Sprint("large", i)))
+				g.intact(ids...)
+			}
+		}},
+	),
+}
+
+// brokenLink measures the nodes that the fault does not touch. The clients of the touched nodes go on writing.
+func brokenLink(name string, fault func(g *group, leader, follower id) (touched []id)) scenario {
+	return scenario{name, peers, func(g *group) {
+		if g.size == 0 {
+			g.resize(5)
+		}
+		g.delay = 10 * time.Millisecond
+		ids := g.begin()
+		usual := max(g.median("usual", 3, ids[2:]), 2*g.delay)
+		touched := fault(g, ids[0], ids[1])
+		stop := g.busy(touched...)
+		defer stop()
+		time.Sleep(15 * time.Second)
+		sound := without(ids, touched...)
+		if now := g.median("broken", 11, sound); now > latencyFactor*usual {
+			fail("the median write takes %v, and took %v before", now, usual)
+		}
+		g.intact(sound...)
+	}}
+}
+
+// median writes at the nodes in turn. Each write must succeed at the first attempt.
+func (g *group) median(key string, count int, ids []id) time.Duration {
+	times := make([]time.Duration, count)
+	for i := range times {
+		n, began := ids[i%len(ids)], time.Now()
+		if err := g.put(n, fmt.Sprint(key, i), tiny); err != nil {
+			fail("a write at %s fails: %v", n, err)
+		}
+		times[i] = time.Since(began)
+		time.Sleep(70 * time.Millisecond)
+	}
+	slices.Sort(times)
+	return times[len(times)/2]
+}
+
+var otherGroup = regexp.MustCompile(`(?i)(other|foreign|different) (cluster|group)|belongs to|refused|signature|decrypt`)
+
+var addressRow = row{
+	6, "an address leads to another group with the same node names",
+	"no data mixes, and both groups work when the address is corrected; a package without data must log the refusal",
+	always(
+		scenario{"one way", peers, func(g *group) { g.wrongAddress(false) }},
+		scenario{"both ways", peers, func(g *group) { g.wrongAddress(true) }},
+	),
+}
+
+// wrongAddress gives the address of a stopped node to the node of that name in another group.
+func (g *group) wrongAddress(answers bool) {
+	other := g.trial.newGroup(g.adapter, "theirs")
+	other.begin()
+	moved := g.begin()[1]
+	g.load(3, 10, numbered("more"))
+	g.kill(moved)
+	for _, n := range g.up() {
+		g.change(func() { g.detours[link{n, moved}] = other.network })
+		if answers {
+			other.change(func() { other.detours[link{moved, n}] = g.network })
+		}
+	}
+	other.restart(moved) // at the address, and perhaps with the addresses, of our group
+	for i := range 2 {
+		g.offer(fmt.Sprint("ours", i), tiny)
+		other.offer(fmt.Sprint("theirs", i), tiny)
+		time.Sleep(settle)
+	}
+	if answers && g.has&state == 0 && g.warnings(otherGroup)+other.warnings(otherGroup) == 0 {
+		fail("the groups exchange messages, and no node logs a refusal")
+	}
+	g.heal()
+	other.heal()
+	g.start(moved)
+	for _, x := range []*group{g, other} {
+		x.progress(patience, x.name+"-later", x.ids...)
+		x.intact(x.ids...)
+	}
+	g.lacks(other.acknowledged()...)
+	other.lacks(g.acknowledged()...)
+}
+
+var anyLine = regexp.MustCompile(``)
+
+// newerFormat is a format byte that no release uses.
+const newerFormat = 0x0f
+
+var inputRow = row{
+	8, "a command or message of a newer version, or a malformed one",
+	"no panic; the group goes on; a bad command is refused; 1,000 bad messages in 10 s cause at most 20 lines of log",
+	always(
+		scenario{"messages", peers, func(g *group) {
+			g.badMessages()
+			g.progress(patience, "after", g.ids...)
+			g.intact(g.ids...)
+		}},
+		scenario{"log", peers, func(g *group) {
+			if lines := g.badMessages(); lines > 20 {
+				fail("1,000 bad messages cause %d lines of log", lines)
+			}
+		}},
+		scenario{"command", machine, func(g *group) {
+			for _, n := range g.begin() {
+				propose := func(command ...byte) error {
+					return g.ask(n, func(ctx context.Context, at *node) error { return at.propose(ctx, command) })
+				}
+				propose(1, 1, 0xff) // the state machine may answer a malformed command by a result
+				if propose(newerFormat, 1, 2, 3) == nil {
+					fail("%s accepts a command of a newer format", n)
+				}
+			}
+			g.progress(patience, "after", g.ids...)
+			g.restart(g.ids...)
+			g.intact(g.ids...)
+		}},
+	),
+}
+
+// badMessages sends the leader real messages of a peer with a newer format byte, or cut short. It counts the lines of log.
+func (g *group) badMessages() (lines int) {
+	g.recorded = map[link][][]byte{}
+	ids := g.begin()
+	var real [][]byte
+	g.change(func() {
+		for _, to := range ids {
+			real = append(real, g.recorded[link{ids[1], to}]...)
+		}
+	})
+	g.clearLog()
+	for i := range 1000 {
+		payload := slices.Clone(real[i%len(real)])
+		if i%2 == 0 {
+			payload[0] = 0x70 | newerFormat // beyond the kinds of messages too
+		} else {
+			payload = payload[:min(i/2%3, len(payload)-1)]
+		}
+		g.process(ids[1]).socket.post(ids[0], packet{payload: payload})
+		time.Sleep(10 * time.Millisecond)
+	}
+	return g.warnings(anyLine)
+}

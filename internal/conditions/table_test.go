@@ -1,0 +1,210 @@
+package conditions
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/coterie-go/coterie/internal/testsize"
+)
+
+var logs = flag.Bool("logs", false, "print the logs of the nodes and the steps of the scenarios")
+
+// feature is a thing that a row names, and that a package may lack.
+type feature uint
+
+const (
+	peers     feature = 1 << iota // nodes that exchange messages
+	journal                       // a folder
+	snapshots                     // snapshots in files, which nodes send to each other
+	machine                       // a state machine of the user: node.propose, options.otherMachine
+	state                         // data that a late node gets from its peers
+	values                        // writes that carry bytes of the user
+	bounded                       // a store with a limit: node.remove, and the setting "MaxBytes"
+	wallClock                     // a Config that takes a wall clock
+	leases                        // keys that expire: node.lease
+	waits                         // calls that can wait for ever by design: node.wait
+	eventual                      // reads that may lack an acknowledged write for a while
+	further                       // calls beside write and read: node.calls
+	procedure                     // a procedure in the manual for a lost disk: adapter.replace
+)
+
+// adapter joins one package to the table.
+type adapter struct {
+	name     string // the import path below the module
+	size     int    // of a group; default 3
+	has      feature
+	settings []string // fields that options.setting can change
+	start    func(*process) (*node, error)
+	// replace does the steps of the manual for a stopped node whose disk is lost. By default the node only starts.
+	replace func(g *group, lost id) error
+}
+
+// node is a running Node. The fields write, read and close are required.
+type node struct {
+	write func(ctx context.Context, key string, value []byte) error
+	read  func(ctx context.Context, key string) (found bool, err error)
+	close func() error
+
+	err     func() error                                                   // the reason why the node has stopped by itself
+	leader  func() id                                                      // as far as this node knows
+	list    func(context.Context) ([]string, error)                        // reads all keys by one call, which saves time
+	holds   func(key string) bool                                          // looks into the node's own copy; default read
+	alive   func() []id                                                    // the members that the node takes for alive
+	propose func(ctx context.Context, command []byte) error                // passes raw bytes to the state machine
+	remove  func(ctx context.Context, key string) error                    // makes room
+	lease   func(ctx context.Context, key string, ttl time.Duration) error // writes a key that expires
+	wait    func(ctx context.Context) error                                // waits for a client or a handler that never answers
+	calls   map[string]func(context.Context) error                         // further calls, which succeed in a sound group
+	api     any                                                            // the Node itself, for adapter.replace
+}
+
+// scenario is one way to bring about the condition of a row. It runs for the packages that have all its needs.
+type scenario struct {
+	name  string
+	needs feature
+	run   func(*group)
+}
+
+// row is one condition.
+type row struct {
+	number            int
+	condition, demand string
+	scenarios         func(*adapter) []scenario
+}
+
+func always(all ...scenario) func(*adapter) []scenario {
+	return func(*adapter) []scenario { return all }
+}
+
+// of lists the scenarios that apply to a package.
+func (r row) of(a *adapter) []scenario {
+	return slices.DeleteFunc(slices.Clone(r.scenarios(a)), func(s scenario) bool { return s.needs&^a.has != 0 })
+}
+
+// failure is the panic by which a scenario ends early.
+type failure string
+
+func fail(format string, args ...any) { panic(failure(fmt.Sprintf(format, args...))) }
+
+// trial is one run of a scenario.
+type trial struct {
+	t      *testing.T
+	ctx    context.Context // ends after the scenario
+	groups []*group
+
+	mu     sync.Mutex
+	faults []string
+}
+
+// wrong records a wrong result. Any goroutine may call it.
+func (r *trial) wrong(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.faults = append(r.faults, fmt.Sprintf(format, args...))
+}
+
+func (r *trial) print(line string) {
+	if *logs {
+		r.t.Log(time.Now().Format("04:05.000"), strings.TrimSpace(line))
+	}
+}
+
+// newGroup returns a group in which no node runs yet. All groups use the same names for their nodes.
+func (r *trial) newGroup(a *adapter, name string) *group {
+	g := &group{
+		adapter: a, network: newNetwork(), trial: r, name: name, ids: []id{"a", "b", "c"},
+		folders: map[id]folder{}, refused: map[id]error{}, running: map[id]*process{}, away: map[id]bool{},
+	}
+	if a.size > 0 {
+		g.resize(a.size)
+	}
+	r.groups = append(r.groups, g)
+	return g
+}
+
+func (g *group) resize(size int) { g.ids = []id{"a", "b", "c", "d", "e"}[:size] }
+
+// play runs a scenario in virtual time, and returns its first fault, or "".
+func play(t *testing.T, a *adapter, s scenario) (fault string) {
+	r := &trial{t: t}
+	defer func() {
+		// synctest.Test panics if goroutines remain in the bubble.
+		if p := recover(); p != nil {
+			r.wrong("a goroutine stays after Close: %v", p)
+		}
+		if len(r.faults) > 0 {
+			fault = r.faults[0]
+		}
+	}()
+	synctest.Test(t, func(*testing.T) {
+		ctx, cancel := context.WithCancel(context.Background())
+		r.ctx = ctx
+		defer func() {
+			p := recover()
+			if f, ok := p.(failure); ok {
+				r.wrong("%s", f)
+			} else if p != nil {
+				panic(p)
+			}
+			cancel()
+			for _, g := range r.groups {
+				g.kill(g.up()...)
+			}
+			time.Sleep(time.Minute) // calls and messages in flight end
+		}()
+		s.run(r.newGroup(a, "ours"))
+	})
+	return ""
+}
+
+// check compares the result of a scenario with the list of failing scenarios.
+func check(t *testing.T, r row, a *adapter, s scenario) {
+	known, listed := knownFault(a.name, r.number, s.name)
+	if listed && known.mode == notRun {
+		t.Skip("it would stop the test:", known.effect)
+	}
+	switch fault := play(t, a, s); {
+	case fault != "" && !listed:
+		t.Errorf("%s, row %d, %q fails: %s", a.name, r.number, s.name, fault)
+	case fault == "" && listed && known.mode == everyRun:
+		t.Errorf("%s, row %d, %q holds now: delete it from failing_test.go, and run the tests with -run Page -update", a.name, r.number, s.name)
+	case fault != "":
+		t.Log("fails as listed:", fault)
+	}
+}
+
+// runRow runs all cells of a row. The rows run one after the other, so that a row can measure the heap.
+func runRow(t *testing.T, r row, parallel bool) {
+	for i, a := range adapters {
+		if testsize.Race() && (i+r.number)%raceShare != 0 {
+			continue
+		}
+		t.Run(shortName(a.name), func(t *testing.T) {
+			if parallel {
+				t.Parallel()
+			}
+			for _, s := range r.of(a) {
+				t.Run(s.name, func(t *testing.T) { check(t, r, a, s) })
+			}
+		})
+	}
+}
+
+// raceShare says that one of so many cells runs under the race detector.
+const raceShare = 10
+
+// shortName names the subtest of a package. A slash would begin another level of subtests.
+func shortName(name string) string {
+	if path.Base(name) == "gossip" {
+		return path.Base(path.Dir(name)) + "-gossip"
+	}
+	return path.Base(name)
+}
