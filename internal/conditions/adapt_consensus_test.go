@@ -70,7 +70,7 @@ func onlyOne(p *process) quorum.ReadWrite {
 
 // EPaxos has no log and no clock, so the store has neither leases nor a limit that travels.
 var epaxosAdapter = adapter{
-	name: "consensus/epaxos", has: replicated &^ (wallClock | leases), settings: []string{"ValidateVersion"},
+	name: "consensus/epaxos", has: replicated &^ (wallClock | leases), settings: []string{"ValidateVersion", alone},
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		var sm epaxos.StateMachine = unorderedStore{s}

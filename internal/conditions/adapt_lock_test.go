@@ -7,59 +7,54 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election/bully"
+	"github.com/coterie-go/coterie/consensus/election/ring"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/centralized"
 	"github.com/coterie-go/coterie/lock/leased"
+	"github.com/coterie-go/coterie/lock/maekawa"
+	"github.com/coterie-go/coterie/lock/ricart"
+	"github.com/coterie-go/coterie/lock/suzuki"
+	"github.com/coterie-go/coterie/lock/tokenring"
+	"github.com/coterie-go/coterie/membership/heartbeat"
 )
 
 // guarded is the resource that the locks of a group protect. It refuses old tokens, as a lock.Fence does.
 type guarded struct {
-	mu     sync.Mutex
-	newest uint64
-	tokens map[uint64]bool
-	keys   map[string]bool
-	tries  int
+	mu      sync.Mutex
+	newest  uint64
+	holders map[uint64]any // by token
+	keys    map[string]bool
+	tries   atomic.Int32
 }
 
-// lockNode writes and reads the resource under one lock. Two grants with the same token are a wrong result.
-func lockNode(p *process, l lock.Locker, close func() error) *node {
-	r := beside(p, func() *guarded { return &guarded{tokens: map[uint64]bool{}, keys: map[string]bool{}} })
-	locked := func(ctx context.Context, f func()) error {
-		lease, err := l.Acquire(ctx, "resource", lock.Options{})
-		if err != nil {
-			return err
-		}
-		defer lease.Release(ctx)
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		token := lease.Token()
-		if r.tokens[token] {
-			p.group.trial.wrong("%s gets the token %d, which an earlier holder had", p.id, token)
-		}
-		if r.tokens[token] = true; token < r.newest {
-			return fmt.Errorf("token %d after %d: %w", token, r.newest, lock.ErrStale)
-		}
-		r.newest = token
-		f()
-		return nil
+func guardedOf(p *process) *guarded {
+	return beside(p, func() *guarded { return &guarded{holders: map[uint64]any{}, keys: map[string]bool{}} })
+}
+
+// enter calls f unless the token is old. A token with two holders is a wrong result.
+func (r *guarded) enter(p *process, holder any, token uint64, f func()) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if earlier := r.holders[token]; earlier != nil && earlier != holder {
+		p.group.trial.wrong("%s gets the token %d, which an earlier holder had", p.id, token)
 	}
-	tryFree := func(ctx context.Context) error {
-		r.mu.Lock()
-		r.tries++
-		name := fmt.Sprint("free", r.tries)
-		r.mu.Unlock()
-		lease, err := l.TryAcquire(ctx, name, lock.Options{})
-		if err != nil {
-			return err
-		}
-		return lease.Release(ctx)
+	if r.holders[token] = holder; token < r.newest {
+		return fmt.Errorf("token %d after %d: %w", token, r.newest, lock.ErrStale)
 	}
+	r.newest = token
+	f()
+	return nil
+}
+
+// node writes and reads the keys inside the function locked.
+func (r *guarded) node(locked func(context.Context, func()) error) *node {
 	return &node{
-		close: close, calls: map[string]func(context.Context) error{"TryAcquire of a free name": tryFree},
 		write: func(ctx context.Context, key string, _ []byte) error {
 			return locked(ctx, func() { r.keys[key] = true })
 		},
@@ -71,17 +66,54 @@ func lockNode(p *process, l lock.Locker, close func() error) *node {
 			err = locked(ctx, func() { keys = slices.Collect(maps.Keys(r.keys)) })
 			return keys, err
 		},
-		wait: func(ctx context.Context) error { // the first caller keeps the lock, and waits for it too
-			if _, err := l.Acquire(ctx, "kept", lock.Options{}); err != nil {
-				return err
-			}
-			return second(l.Acquire(ctx, "kept", lock.Options{}))
-		},
 	}
 }
 
+// locker is a Node of a lock package.
+type locker interface {
+	lock.Locker
+	Close() error
+}
+
+// lockNode uses the resource under one lock. With epochs a holder may be fenced. Without them an old token is a wrong result.
+func lockNode(p *process, l locker, epochs bool) *node {
+	r := guardedOf(p)
+	n := r.node(func(ctx context.Context, f func()) error {
+		lease, err := l.Acquire(ctx, "resource", lock.Options{})
+		if err != nil {
+			return err
+		}
+		defer lease.Release(ctx)
+		if err = r.enter(p, lease, lease.Token(), f); err != nil && !epochs {
+			p.group.trial.wrong("%s gets an old token: %v", p.id, err)
+		}
+		return err
+	})
+	n.close = l.Close
+	n.calls = map[string]func(context.Context) error{"TryAcquire of a free name": func(ctx context.Context) error {
+		lease, err := l.TryAcquire(ctx, fmt.Sprint("free", r.tries.Add(1)), lock.Options{})
+		if err != nil {
+			return err
+		}
+		return lease.Release(ctx)
+	}}
+	n.wait = func(ctx context.Context) error { // the first caller keeps the lock, and waits for it too
+		if _, err := l.Acquire(ctx, "kept", lock.Options{}); err != nil {
+			return err
+		}
+		return second(l.Acquire(ctx, "kept", lock.Options{}))
+	}
+	if stops, ok := l.(interface{ Err() error }); ok {
+		n.err = stops.Err
+	}
+	return n
+}
+
+// locks are the features of all lock packages.
+const locks = peers | journal | waits | further
+
 var centralizedAdapter = adapter{
-	name: "lock/centralized", has: peers | journal | waits | further, settings: []string{"Lost"},
+	name: "lock/centralized", has: locks, settings: []string{"Lost", alone},
 	start: func(p *process) (*node, error) {
 		election, err := bully.Start(bully.Config{ID: p.id, Peers: p.peers, Transport: p.link(1), Journal: secondJournal{p.disk}, Log: p.log})
 		if err != nil {
@@ -94,7 +126,8 @@ var centralizedAdapter = adapter{
 		if err != nil {
 			return nil, errors.Join(err, election.Close())
 		}
-		n := lockNode(p, l, func() error { return errors.Join(l.Close(), election.Close()) })
+		n := lockNode(p, l, true)
+		n.close = func() error { return errors.Join(l.Close(), election.Close()) }
 		n.err = func() error { return errors.Join(l.Err(), election.Err()) }
 		n.leader = func() id { leader, _ := election.Leader(); return leader }
 		return n, nil
@@ -103,7 +136,7 @@ var centralizedAdapter = adapter{
 
 // leasedAdapter runs the locks on a kv.Store on Raft.
 var leasedAdapter = adapter{
-	name: "lock/leased", has: peers | journal | waits | further | wallClock | procedure, settings: []string{"TTL"},
+	name: "lock/leased", has: locks | wallClock | procedure, settings: []string{"TTL"},
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		r, err := openRaft(p, s)
@@ -111,8 +144,118 @@ var leasedAdapter = adapter{
 			return nil, err
 		}
 		l := must(leased.New(leased.Config{Replica: kv.Watchable(r, s.Store), TTL: pick(p.setting == "TTL", 3*time.Second)}))
-		n := lockNode(p, l, func() error { return errors.Join(l.Close(), r.Close()) })
+		n := lockNode(p, l, false)
+		n.close = func() error { return errors.Join(l.Close(), r.Close()) }
 		n.err, n.leader = r.Err, func() id { return r.Status().Leader }
 		return n, nil
 	},
+}
+
+// onLocker makes the start of an adapter for a lock among peers.
+func onLocker[L locker](epochs bool, open func(*process) (L, error)) func(*process) (*node, error) {
+	return func(p *process) (*node, error) {
+		l, err := open(p)
+		if err != nil {
+			return nil, err
+		}
+		return lockNode(p, l, epochs), nil
+	}
+}
+
+var ricartAdapter = adapter{
+	name: "lock/ricart", has: locks, settings: []string{"Keep", alone},
+	start: onLocker(false, func(p *process) (*ricart.Node, error) {
+		return ricart.Start(ricart.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Keep: p.setting != ""})
+	}),
+}
+
+var maekawaAdapter = adapter{
+	name: "lock/maekawa", has: locks | procedure, settings: []string{"Quorums", alone},
+	start: onLocker(false, func(p *process) (*maekawa.Node, error) {
+		cfg := maekawa.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log}
+		if p.setting == "Quorums" {
+			cfg.Quorums = map[id][]id{}
+			for _, n := range p.peers {
+				cfg.Quorums[n] = p.peers[1:2]
+			}
+		}
+		return maekawa.Start(cfg)
+	}),
+}
+
+var suzukiAdapter = adapter{
+	name: "lock/suzuki", has: locks, settings: []string{"Lost", alone},
+	start: onLocker(true, func(p *process) (*suzuki.Node, error) {
+		return suzuki.Start(suzuki.Config{
+			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Lost: pick(p.setting != "", 2*time.Second),
+		})
+	}),
+}
+
+var tokenringAdapter = adapter{
+	name: "lock/tokenring", has: locks, settings: []string{"MaxNames", alone},
+	start: func(p *process) (*node, error) {
+		l, err := tokenring.Start(tokenring.Config{
+			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, MaxNames: pick(p.setting != "", 2),
+		})
+		if err != nil {
+			return nil, err
+		}
+		detector := must(heartbeat.Start(heartbeat.Config{ID: p.id, Members: p.peers, Transport: p.link(1), Seed: p.seed}))
+		detector.Watch(func(peer id, opinion coterie.Liveness) {
+			l.Post(func(now time.Time, c *tokenring.Core) { c.Liveness(now, peer, opinion) })
+		})
+		n := lockNode(p, l, true)
+		n.close = func() error { return errors.Join(detector.Close(), l.Close()) }
+		return n, nil
+	},
+}
+
+// elector is a Node of an election.
+type elector interface {
+	Leader() (id, uint64)
+	Elect(context.Context) error
+	Err() error
+	Close() error
+}
+
+// onElector makes the start of an adapter for an election. The leader uses the resource, with its epoch as the token.
+func onElector[E elector](open func(*process) (E, error)) func(*process) (*node, error) {
+	return func(p *process) (*node, error) {
+		e, err := open(p)
+		if err != nil {
+			return nil, err
+		}
+		r, closed := guardedOf(p), new(atomic.Bool)
+		n := r.node(func(_ context.Context, f func()) error {
+			leader, epoch := e.Leader()
+			if closed.Load() { // Leader returns no error
+				return coterie.ErrClosed
+			}
+			if leader != p.id {
+				return &coterie.NotLeaderError{Leader: leader}
+			}
+			return r.enter(p, p, epoch, f)
+		})
+		n.close = func() error { closed.Store(true); return e.Close() }
+		n.err, n.calls = e.Err, map[string]func(context.Context) error{"Elect": e.Elect}
+		n.leader = func() id { leader, _ := e.Leader(); return leader }
+		return n, nil
+	}
+}
+
+var bullyAdapter = adapter{
+	name: "consensus/election/bully", has: peers | journal | further, settings: []string{"Timeout", alone},
+	start: onElector(func(p *process) (*bully.Node, error) {
+		return bully.Start(bully.Config{
+			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Timeout: pick(p.setting != "", 100*time.Millisecond),
+		})
+	}),
+}
+
+var ringAdapter = adapter{
+	name: "consensus/election/ring", has: peers | journal | further, settings: []string{"Collect", alone},
+	start: onElector(func(p *process) (*ring.Node, error) {
+		return ring.Start(ring.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Collect: p.setting != ""})
+	}),
 }

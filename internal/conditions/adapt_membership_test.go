@@ -2,6 +2,7 @@ package conditions
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"slices"
@@ -10,7 +11,9 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/membership"
+	"github.com/coterie-go/coterie/membership/scuttlebutt"
 	"github.com/coterie-go/coterie/membership/swim"
+	"github.com/coterie-go/coterie/replication/broadcast/gossip"
 )
 
 // living lists the members in the state Alive.
@@ -50,6 +53,52 @@ var swimAdapter = adapter{
 				has := func(m membership.Member[[]byte]) bool { return bytes.Contains(m.Meta, []byte(";"+key+";")) }
 				return slices.ContainsFunc(n.Members(), has), nil
 			},
+		}, nil
+	},
+}
+
+// A scuttlebutt node saves nothing, so the application sets its keys again after a restart. Values are cut to the limit.
+var scuttlebuttAdapter = adapter{
+	name: "membership/scuttlebutt", has: peers | state | eventual, settings: []string{"MaxPacket"},
+	start: func(p *process) (*node, error) {
+		n, err := scuttlebutt.Start(scuttlebutt.Config{
+			ID: p.id, Peers: p.peers, Transport: p.link(0), Log: p.log, Seed: p.seed, MaxPacket: pick(p.setting != "", 1024),
+		})
+		if err != nil {
+			return nil, err
+		}
+		write := func(ctx context.Context, key string, value []byte) error {
+			p.disk.note(key)
+			return n.Set(ctx, key, string(value[:min(len(value), 400)]))
+		}
+		for _, key := range p.disk.notes() {
+			write(context.Background(), key, tiny)
+		}
+		return &node{close: n.Close, write: write, read: func(ctx context.Context, key string) (bool, error) {
+			found, err := n.Values(ctx, key)
+			return len(found) > 0, err
+		}}, nil
+	},
+}
+
+var rumourAdapter = adapter{
+	name: "replication/broadcast/gossip", has: peers | values | eventual, settings: []string{"Mode", "MaxMessage"},
+	start: func(p *process) (*node, error) {
+		n, err := gossip.Start(gossip.Config{
+			ID: p.id, Peers: p.peers, Transport: p.link(0), Log: p.log, Seed: p.seed, MaxBytes: pick(p.small, 4*smallLog),
+			Mode:       cmp.Or(pick(p.setting == "Mode", gossip.Lazy), gossip.PushPull),
+			MaxMessage: cmp.Or(pick(p.setting == "MaxMessage", 1<<10), pick(p.small, 2*smallLog)),
+			Handle:     func(d gossip.Delivered) { p.disk.note(keyOf(d.Payload)) },
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &node{
+			close: n.Close, err: n.Err,
+			write: func(ctx context.Context, key string, value []byte) error {
+				return second(n.Broadcast(ctx, message(key, value)))
+			},
+			read: func(_ context.Context, key string) (bool, error) { return p.disk.noted(key), n.Err() },
 		}, nil
 	},
 }

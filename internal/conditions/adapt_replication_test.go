@@ -151,7 +151,7 @@ func keyOf(message []byte) string {
 
 // A broadcast counts as acknowledged when its sender has delivered it.
 var broadcastAdapter = adapter{
-	name: "replication/broadcast", has: peers | journal | values | procedure | eventual, settings: []string{"Order"},
+	name: "replication/broadcast", has: peers | journal | values | procedure | eventual, settings: []string{"Order", alone},
 	start: func(p *process) (*node, error) {
 		var own sync.Map // numbers of this node's delivered messages
 		order := broadcast.Total
@@ -235,7 +235,7 @@ var crdtAdapter = adapter{
 
 // A write of dgc creates an object, and gives each node a reference. No node drops one, so no object may be freed.
 var dgcAdapter = adapter{
-	name: "replication/dgc", has: peers | journal | eventual | further, settings: []string{"Method"},
+	name: "replication/dgc", has: peers | journal | eventual | further, settings: []string{"Method", alone},
 	start: func(p *process) (*node, error) {
 		objects := beside(p, func() *sync.Map { return new(sync.Map) }) // from a key to its dgc.ID, and back
 		n, err := dgc.Start(dgc.Config{

@@ -13,7 +13,7 @@ import (
 )
 
 // replicated are the features of a coterie.Replica that runs a kv.Store.
-const replicated = peers | journal | snapshots | machine | state | values | bounded | wallClock | leases
+const replicated = peers | journal | snapshots | machine | kinds | state | values | bounded | wallClock | leases
 
 // storeSettings are a limit that travels in the log, and a setting that nodes must compare.
 var storeSettings = []string{"MaxBytes", "ValidateVersion"}
@@ -179,8 +179,10 @@ var mqAdapter = adapter{
 		c := must(mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(r, s)}))
 		return &node{
 			close: closeClient(c.Close, r), err: r.Err, remove: c.Delete,
-			leader:  func() id { return r.Status().Leader },
-			propose: func(ctx context.Context, command []byte) error { return second(r.Propose(ctx, command)) },
+			leader: func() id { return r.Status().Leader },
+			propose: func(ctx context.Context, command []byte) error { // two letters follow the format byte
+				return second(r.Propose(ctx, slices.Insert(command, 1, 'm', 'q')))
+			},
 			write: func(ctx context.Context, key string, value []byte) error {
 				if err := c.Declare(ctx, mq.Log{Name: key, Topics: []string{key}, MaxMessages: 1}); err != nil {
 					return err

@@ -24,6 +24,9 @@ type options struct {
 	setting      string // one of adapter.settings, which gets its unusual value
 }
 
+// alone is a setting that needs no code in an adapter: the node lists only itself as a member.
+const alone = "Peers"
+
 // process is one start of a node. It holds all that an adapter needs.
 type process struct {
 	options
@@ -165,6 +168,9 @@ func (g *group) try(n id) error {
 	p := &process{
 		options: g.options, group: g, id: n, peers: slices.Clone(g.ids), disk: &disk{folder: f.clone(), sync: g.sync},
 		log: slog.New(slog.NewTextHandler(g, nil)).With("at", g.name+"/"+string(n)), seed: seed.Sum64() | 1, socket: g.plug(n),
+	}
+	if g.setting == alone {
+		p.peers = []id{n}
 	}
 	if g.shared {
 		p.mux = transport.NewMux(&p.socket.lanes[0])

@@ -77,10 +77,11 @@ func cell(a *adapter, r row, faults, reasons *notes) string {
 const introduction = `# Guarantees under hard conditions
 
 The tests of ` + "`internal/conditions`" + ` run whole Nodes through the conditions below, in virtual time. They also write this page.
-A group has three nodes, or four if it is Byzantine. Some scenarios use five. Disks and links are simulated in memory.
+A group has three nodes, or four if it is Byzantine. Some scenarios use five. ` + "`mvcc` and `locking`" + ` have one. Disks and links are simulated in memory.
 
 - The replicas run a ` + "`kv.Store`. `kv`, `mq` and `leased`" + ` run on Raft.
 - ` + "`chain` and `primarybackup` have a master that never fails, and `heartbeat` as their detector. `primarybackup` runs in the mode `Sync`." + `
+- With a lock or an election, a write uses a fenced resource. With a commit protocol it is a transaction of the connected nodes.
 - In rows 4 to 8 and 12 a node may refuse, with an error or a warning that names the cause.
 
 ## Conditions

@@ -150,7 +150,7 @@ var folderRow = row{
 			g.refuses(ids[1])
 		}},
 		scenario{"other group", peers | journal, (*group).folderOfOtherGroup},
-		scenario{"other machine", machine, func(g *group) {
+		scenario{"other machine", kinds, func(g *group) {
 			g.kill(g.begin()...)
 			g.otherMachine = true
 			g.refuses(g.ids...)
@@ -213,15 +213,16 @@ func (g *group) folderOfOtherGroup() {
 	other.lacks(g.acknowledged()...)
 }
 
-var otherSetting = regexp.MustCompile(`(?i)setting|differ|Config\.|other (peers|members|acceptors|order|method)|refused|is full|overloaded`)
+var otherSetting = regexp.MustCompile(`(?i)setting|differ|Config\.|members|other (peers|acceptors|order|method)|refused|is full|overloaded`)
 
 var settingsRow = row{
 	7, "settings or limits differ between nodes, or change at a restart", "each node shows all acknowledged writes, or refuses",
 	func(a *adapter) (all []scenario) {
 		for _, name := range a.settings {
-			all = append(all,
-				scenario{"one " + name, peers, func(g *group) { g.oneDiffers(name) }},
-				scenario{"all " + name, journal, func(g *group) { g.allChange(name) }})
+			all = append(all, scenario{"one " + name, peers, func(g *group) { g.oneDiffers(name) }})
+			if name != alone { // nodes that all are alone are no group
+				all = append(all, scenario{"all " + name, journal, func(g *group) { g.allChange(name) }})
+			}
 		}
 		return all
 	},

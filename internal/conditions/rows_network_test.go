@@ -135,7 +135,7 @@ var otherGroup = regexp.MustCompile(`(?i)(other|foreign|different) (cluster|grou
 
 var addressRow = row{
 	6, "an address leads to another group with the same node names",
-	"no data mixes, and both groups work when the address is corrected; a package without data must log the refusal",
+	"no data mixes, and both groups work when the address is corrected; a package that carries no values must log the refusal",
 	always(
 		scenario{"one way", peers, func(g *group) { g.wrongAddress(false) }},
 		scenario{"both ways", peers, func(g *group) { g.wrongAddress(true) }},
@@ -161,9 +161,6 @@ func (g *group) wrongAddress(answers bool) {
 		other.offer(fmt.Sprint("theirs", i), tiny)
 		time.Sleep(settle)
 	}
-	if answers && g.has&state == 0 && g.warnings(otherGroup)+other.warnings(otherGroup) == 0 {
-		fail("the groups exchange messages, and no node logs a refusal")
-	}
 	g.heal()
 	other.heal()
 	g.start(moved)
@@ -173,6 +170,9 @@ func (g *group) wrongAddress(answers bool) {
 	}
 	g.lacks(other.acknowledged()...)
 	other.lacks(g.acknowledged()...)
+	if answers && g.has&(state|values) == 0 && g.warnings(otherGroup)+other.warnings(otherGroup) == 0 {
+		fail("the groups exchange messages, and no node logs a refusal")
+	}
 }
 
 var anyLine = regexp.MustCompile(``)

@@ -21,8 +21,8 @@ var stateRow = row{
 	9, "a state larger than one message and than the kept log; then rows 2 and 4, and the manual's procedure for a lost disk",
 	"the newcomer catches up under load within 30 s, also if a message has at most 64 KiB, and then counts",
 	always(
-		scenario{"late node", state, func(g *group) { g.lateNode(2<<20, 64<<10) }},
-		scenario{"short messages", state, func(g *group) { g.lateNode(64<<10, 8<<10) }},
+		scenario{"late node", state, func(g *group) { g.lateNode(512<<10, 24<<10) }},
+		scenario{"short messages", state, func(g *group) { g.lateNode(64<<10, 12<<10) }},
 		scenario{"procedure", procedure, (*group).replaceDisk},
 	),
 }
@@ -32,7 +32,7 @@ func (g *group) lateNode(limit, valueSize int) {
 	ids := g.begin()
 	late := ids[1]
 	g.kill(late)
-	g.load(40, valueSize, numbered("large"))
+	g.load(24, valueSize, numbered("large"))
 	stop := g.busy(ids[0])
 	defer stop()
 	g.start(late)

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"path"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,12 @@ import (
 
 var logs = flag.Bool("logs", false, "print the logs of the nodes and the steps of the scenarios")
 
+// The scenarios make much short-lived garbage beside a small heap.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(800)
+	m.Run()
+}
+
 // feature is a thing that a row names, and that a package may lack.
 type feature uint
 
@@ -24,7 +31,8 @@ const (
 	peers     feature = 1 << iota // nodes that exchange messages
 	journal                       // a folder
 	snapshots                     // snapshots in files, which nodes send to each other
-	machine                       // a state machine of the user: node.propose, options.otherMachine
+	machine                       // a state machine of the user: node.propose
+	kinds                         // a folder that another kind of store could open: options.otherMachine
 	state                         // data that a late node gets from its peers
 	values                        // writes that carry bytes of the user
 	bounded                       // a store with a limit: node.remove, and the setting "MaxBytes"
@@ -135,6 +143,8 @@ func (g *group) resize(size int) { g.ids = []id{"a", "b", "c", "d", "e"}[:size] 
 // play runs a scenario in virtual time, and returns its first fault, or "".
 func play(t *testing.T, a *adapter, s scenario) (fault string) {
 	r := &trial{t: t}
+	// A goroutine that never waits stops virtual time. Nothing can end it, so only the name of the scenario can be saved.
+	defer time.AfterFunc(3*time.Minute, func() { debug.SetTraceback("all"); panic(t.Name() + " spins") }).Stop()
 	defer func() {
 		// synctest.Test panics if goroutines remain in the bubble.
 		if p := recover(); p != nil {
@@ -177,7 +187,7 @@ func check(t *testing.T, r row, a *adapter, s scenario) {
 	case fault == "" && listed && known.mode == everyRun:
 		t.Errorf("%s, row %d, %q holds now: delete it from failing_test.go, and run the tests with -run Page -update", a.name, r.number, s.name)
 	case fault != "":
-		t.Log("fails as listed:", fault)
+		t.Logf("%s, row %d, %q fails, as listed: %s", a.name, r.number, s.name, fault)
 	}
 }
 
