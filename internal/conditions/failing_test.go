@@ -43,7 +43,7 @@ var failing = []fault{
 
 	{"maekawa", 2, "leader, follower, slow leader", everyRun, needsAll},
 	{"ricart", 2, "leader, follower, slow leader", everyRun, needsAll},
-	{"suzuki", 2, "follower", everyRun, tokenStaysLost},
+	{"suzuki", 2, "leader, follower, slow leader", someRuns, tokenStaysLost},
 
 	{"centralized", 3, "from the leader, deaf leader", everyRun, lockBlocked},
 	{"chain", 3, "cut, from the leader, to the leader", everyRun, viewChurn},
@@ -68,14 +68,14 @@ var failing = []fault{
 	{"kv", 4, "former, lost greeting, peer restarts", everyRun, staleCounts},
 	{"leaderless", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", everyRun, staleCounts},
 	{"leased", 4, "former, lost greeting, peer restarts", everyRun, oldToken},
-	{"maekawa", 4, "older writer", everyRun, oldToken},
+	{"maekawa", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", someRuns, oldToken},
 	{"mq", 4, "former, lost greeting, peer restarts", everyRun, staleCounts},
 	{"paxos", 4, "lost greeting", everyRun, staleCounts},
 	{"paxoscommit", 4, "empty writer, empty halfway", everyRun, split},
 	{"primarybackup", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", notRun, staleSpins},
 	{"raft", 4, "former, lost greeting, peer restarts", everyRun, staleCounts},
-	{"ricart", 4, "former", everyRun, oldToken},
-	{"suzuki", 4, "empty, empty writer, empty halfway, older, former, lost greeting, peer restarts", everyRun, oldToken},
+	{"ricart", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", someRuns, oldToken},
+	{"suzuki", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", someRuns, oldToken},
 	{"twophase", 4, "empty writer", everyRun, inDoubt},
 
 	{"abd", 5, "other group", everyRun, foreignFolder},
@@ -224,7 +224,7 @@ var failing = []fault{
 
 	{"maekawa", 11, "peer", everyRun, needsAll},
 	{"ricart", 11, "peer", everyRun, needsAll},
-	{"suzuki", 11, "peer", everyRun, tokenStaysLost},
+	{"suzuki", 11, "peer", someRuns, tokenStaysLost},
 
 	{"crdt-gossip", 12, "disk", everyRun, notDurable},
 

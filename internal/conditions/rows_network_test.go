@@ -215,15 +215,15 @@ var inputRow = row{
 func (g *group) badMessages() (lines int) {
 	g.recorded = map[link][][]byte{}
 	ids := g.begin()
-	var real [][]byte
+	var genuine [][]byte
 	g.change(func() {
 		for _, to := range ids {
-			real = append(real, g.recorded[link{ids[1], to}]...)
+			genuine = append(genuine, g.recorded[link{ids[1], to}]...)
 		}
 	})
 	g.clearLog()
 	for i := range 1000 {
-		payload := slices.Clone(real[i%len(real)])
+		payload := slices.Clone(genuine[i%len(genuine)])
 		if i%2 == 0 {
 			payload[0] = 0x70 | newerFormat // beyond the kinds of messages too
 		} else {
