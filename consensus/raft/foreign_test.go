@@ -118,12 +118,15 @@ func TestSwarmOfOldCopies(t *testing.T) {
 		o.witness, o.NoFaults, o.changes, o.Disk = false, true, false, nil
 		o.script = func(s *simCluster) {
 			copies := map[coterie.NodeID]sim.DiskCopy{}
+			var since uint64 // what was decided at the last restore
+			behind := func(n *simNode) bool { return n.index <= since }
 			s.Every(300*time.Millisecond, func() { id := s.AnyID(); copies[id] = s.CopyDisk(id) })
 			s.Every(2*time.Second, func() {
 				id := s.AnyID()
-				if _, ok := copies[id]; !ok || !s.formed() {
-					return
+				if _, ok := copies[id]; !ok || !s.formed() || slices.ContainsFunc(s.order, behind) {
+					return // two of three disks at once would stop the cluster, and rightly so
 				}
+				since = s.inv.decidedThrough()
 				s.Crash(id)
 				s.RestoreDisk(id, copies[id])
 				clear(copies)
