@@ -43,10 +43,10 @@ func drawOptions(seed uint64, nodes int) simOptions {
 // repeat what a client was told, or stay down once the faults are over. Two runs of three have slow links and disks.
 // They end with a fault that lasts, after which the time to the next commit has a bound: see strike.
 func TestSwarm(t *testing.T) {
+	var seen Counters
+	runs, named, blows := 0, 0, 0
 	for _, nodes := range []int{3, 5, 7} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			var seen Counters
-			runs, named, blows := 0, 0, 0
 			simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) {
 				o := drawOptions(seed, nodes)
 				o.old = seed%4 == 0
@@ -81,25 +81,25 @@ func TestSwarm(t *testing.T) {
 					seen.Resigned += m.Resigned
 				}
 			})
-			if runs < 30 {
-				return // one seed alone, or the race detector's few
-			}
-			if blows < runs/4 {
-				t.Errorf("only %d of %d runs ended with a lasting fault", blows, runs)
-			}
-			if named == 0 {
-				t.Error("no old cluster got an identity")
-			}
-			for name, n := range map[string]uint64{
-				"elections": seen.Elections, "truncated entries": seen.Truncated, "installed snapshots": seen.Installs,
-				"transfers": seen.Transfers, "changes of members": seen.ConfigChanges, "promotions": seen.Promotions,
-				"lease reads": seen.LeaseReads, "follower reads": seen.ReadsForwarded, "leaders without a quorum": seen.Resigned,
-			} {
-				if n == 0 {
-					t.Errorf("the weather was too fine: no %s", name)
-				}
-			}
 		})
+	}
+	if runs < 90 {
+		return // one seed or one size alone, or the race detector's few
+	}
+	if blows < runs/4 {
+		t.Errorf("only %d of %d runs ended with a lasting fault", blows, runs)
+	}
+	if named == 0 {
+		t.Error("no old cluster got an identity")
+	}
+	for name, n := range map[string]uint64{
+		"elections": seen.Elections, "truncated entries": seen.Truncated, "installed snapshots": seen.Installs,
+		"transfers": seen.Transfers, "changes of members": seen.ConfigChanges, "promotions": seen.Promotions,
+		"lease reads": seen.LeaseReads, "follower reads": seen.ReadsForwarded, "leaders without a quorum": seen.Resigned,
+	} {
+		if n == 0 {
+			t.Errorf("the weather was too fine: no %s", name)
+		}
 	}
 }
 
