@@ -80,7 +80,9 @@ func (c *Core) judgeDisk() {
 		c.becomeFollower("")
 		c.folder.unsure = true
 		if c.folder.Starts > 0 {
-			c.folder.Start(&c.rand) // the promises of the former incarnation must not count when this one does
+			// The promises of the former incarnation must not count when this one does, and no restart may end the loss.
+			c.folder.Disk = 0
+			c.folder.Start(&c.rand)
 		}
 		c.enroll()
 	case sure && c.folder.unsure:

@@ -128,3 +128,35 @@ func TestOtherAlphaIsRefusedBeforeTheIdentity(t *testing.T) {
 	n.cfg.Alpha = 8
 	require.ErrorContains(t, replay(n.cfg, n.journal), "Config.Alpha is 8, but 4096")
 }
+
+func TestRestartsDoNotEndALoss(t *testing.T) {
+	o := simOptions{}
+	o.Nodes, o.Seed, o.Length, o.NoFaults = 3, 1, time.Hour, true
+	s := newSimCluster(o)
+	s.pass(t, 2*time.Second)
+	restart := func() {
+		s.Restart("c")
+		s.pass(t, 200*time.Millisecond)
+		s.Crash("c")
+	}
+	s.Crash("c")
+	copied := s.CopyDisk("c")
+	restart()
+	s.RestoreDisk("c", copied)
+	restart()
+	for range 12 {
+		restart()
+		require.True(t, s.nodes["c"].core.folder.unsure)
+	}
+}
+
+// TestReconfigureWaitsForTheGreetingOfANewMember: only the greeting says whether the node's disk needs a proof.
+func TestReconfigureWaitsForTheGreetingOfANewMember(t *testing.T) {
+	n := newLone(t, bugs{}, "a", "b", "c")
+	n.leads("b")
+	conf := n.confs[len(n.confs)-1]
+	p := &probe{conf: conf, nominees: []nominee{{id: "a", ready: true}, {id: "b", ready: true}, {id: "c", ready: true, added: true}}}
+	require.True(t, n.Core.ready(p))
+	n.peers.Greet("a", "b")
+	require.False(t, n.Core.ready(p))
+}

@@ -147,8 +147,12 @@ func (c *Core) ready(p *probe) bool {
 	var elects, accepts quorum.Set
 	for i := range p.nominees {
 		n := &p.nominees[i]
+		g, greeted := c.peers.Find(n.id)
+		if n.ready && n.added && !greeted && c.folder.Group != 0 {
+			return false // only its greeting says whether it is unsure
+		}
 		if n.ready && c.says(n.id, unsure) {
-			if g, _ := c.peers.Find(n.id); n.added && g.Gated() {
+			if n.added && g.Gated() {
 				return false // one of the next questions makes it sure, see hearNomination
 			}
 			continue

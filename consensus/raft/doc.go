@@ -33,7 +33,7 @@
 // had ever acknowledged. Other voters must confirm that: both of them in a cluster of three, the other one in a cluster of two.
 // Thus a cluster of 2f+1 voters bears f lost disks. If more disks are lost, committed entries may be lost. These limits remain:
 //   - An older copy is recognised by a peer that has met a later start of the node, or by the leader that had its answers. If
-//     all of these are down, the node counts at once.
+//     all of these are down, the node counts at once. So no peer recognises a copy that was made of the leader while it ran.
 //   - Until every member has once run a version after release 2, a peer forgets the starts that it has met when it restarts.
 //   - An entry that a witness and one voter hold is lost with the disk of that voter.
 //   - Until the last founding member has been up to date once, it counts as a lost disk.

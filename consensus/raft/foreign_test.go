@@ -117,12 +117,18 @@ func TestSwarmOfOldCopies(t *testing.T) {
 		o := drawOptions(seed, 3+2*int(seed%2))
 		o.witness, o.NoFaults, o.changes, o.Disk = false, true, false, nil
 		o.script = func(s *simCluster) {
-			copies := map[coterie.NodeID]sim.DiskCopy{}
+			copies, starts := map[coterie.NodeID]sim.DiskCopy{}, map[coterie.NodeID]uint64{}
 			var since uint64 // what was decided at the last restore
 			behind := func(n *simNode) bool { return n.index <= since }
-			s.Every(300*time.Millisecond, func() { id := s.AnyID(); copies[id] = s.CopyDisk(id) })
+			s.Every(300*time.Millisecond, func() {
+				id := s.AnyID()
+				copies[id], starts[id] = s.CopyDisk(id), s.nodes[id].core.folder.Starts
+			})
 			s.Every(2*time.Second, func() {
 				id := s.AnyID()
+				if c := s.nodes[id].core; c.lead != nil && c.folder.Starts == starts[id] {
+					return // only a leader recognises a copy from the node's last start
+				}
 				if _, ok := copies[id]; !ok || !s.formed() || slices.ContainsFunc(s.order, behind) {
 					return // two of three disks at once would stop the cluster, and rightly so
 				}

@@ -10,8 +10,11 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 	switch c.peers.Judge(from, tag) {
 	case greeting.Open, greeting.Mending: // a mending node marks its answers, see disk.go
 		return true
-	case greeting.Stale: // an empty node abstains, and must hear that its cluster exists
-		return m.lost != 0 || m.kind == kindVote && m.pre && m.index == 0
+	case greeting.Stale: // an empty node must hear that its cluster exists, and a candidate may need it, see askUnsure
+		if g, _ := c.peers.Find(from); m.lost != 0 && !g.Gated() {
+			c.peers.Adopt(from) // a node of release 2 has no other way to say that it has saved the loss
+		}
+		return m.lost != 0 || m.pre && (m.kind == kindVote && m.index == 0 || m.kind == kindVoteReply)
 	case greeting.Unjudged: // this node may lack the sender's address, or the sender has renamed the cluster in a recovery
 		return m.kind == kindIntroduce || m.kind == kindVote && m.pre && m.forced
 	case greeting.Refused:
@@ -21,7 +24,7 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 
 // heed acts on the verdicts of a greeting: this node's on the peer's disk, and the peer's on this node's disk.
 func (c *Core) heed(r greeting.Report) {
-	if r.Disk.Lost() && (c.group() == 0 || !r.Greeting.Gated()) {
+	if r.Disk.Lost() && (c.group() == 0 || !r.Greeting.Gated() && !c.folder.memory.Settled) {
 		c.peers.Adopt(r.Peer) // the leader sees to it that the disk does not count
 	}
 	switch {

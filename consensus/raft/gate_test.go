@@ -130,3 +130,22 @@ func TestCopyFromDuringALossCatchesUp(t *testing.T) {
 	b.crash()
 	requireRecovered(t, g)
 }
+
+// TestEmptyNodeElectsTheOtherOfTwo: the cluster has no leader when the node returns, and needs its vote.
+func TestEmptyNodeElectsTheOtherOfTwo(t *testing.T) {
+	g := newGroup(t, 2, nil)
+	a, b := g.elect("a"), g.nodes["b"]
+	for i := range 11 {
+		a.propose(uint64(i+1), fmt.Sprint(i))
+	}
+	g.advance(5 * testTimeout)
+	g.cut["b"] = true
+	g.advance(5 * testTimeout)
+	require.Nil(t, a.lead)
+	b.wipe()
+	b.cfg.Voters, b.cfg.Join = nil, true
+	b.crash()
+	g.cut["b"] = false
+	requireRecovered(t, g)
+	require.EqualValues(t, 1, a.metrics.LostDisks)
+}

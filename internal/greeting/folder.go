@@ -94,9 +94,10 @@ func (d Disk) String() string {
 // Lost reports whether the peer may have lost data that it acknowledged.
 func (d Disk) Lost() bool { return d == OtherDisk || d == OlderDisk }
 
-// precedes reports whether the incarnation of f is an earlier incarnation of newer. Then a greeting with f is late.
+// precedes reports whether the incarnation of f is an earlier incarnation of newer. A node that gets the same seed at each start
+// repeats its incarnations, so the starts decide too.
 func (f *Folder) precedes(newer *Folder) bool {
-	return len(newer.Incarnations) > 0 && slices.Contains(newer.Incarnations[1:], f.incarnation())
+	return f.Starts < newer.Starts && len(newer.Incarnations) > 0 && slices.Contains(newer.Incarnations[1:], f.incarnation())
 }
 
 // compare compares the known folder f with next, the folder of a new incarnation.

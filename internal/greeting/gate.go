@@ -134,12 +134,13 @@ func (g *Gate) judgeMember(q *peer, known Folder) Disk {
 	switch {
 	case g.self.Group == 0 && !ours:
 		q.known = known // a wrong address may lead to that group; Say judges again when this node has one
-	case disk.Lost() && ours && (theirs.lost || theirs.proved > p.since):
+	case disk.Lost() && (ours && theirs.lost || theirs.proved > p.since): // a node may get its proof before it learns the Group
 		q.known, q.disk = q.said.Folder, SameDisk
 	}
 	if q.known.incarnation() != known.incarnation() || q.known.Disk != known.Disk || q.known.Group != known.Group {
 		p.since, g.changed = max(p.since, g.position), true
 	}
+	g.changed = g.changed || q.known.Starts != known.Starts
 	if !q.disk.Lost() && theirs.proved > p.since {
 		p.since, g.changed = theirs.proved, true
 	}

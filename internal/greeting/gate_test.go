@@ -326,3 +326,68 @@ func TestGoldenFormatsOfTheGate(t *testing.T) {
 	r := wire.NewReader(memory.Append(nil))
 	require.Equal(t, memory, ReadMemory(&r))
 }
+
+// TestOriginalBesideItsCopyIsToldSo: a copy of b's folder has run for a moment, and b has never stopped.
+func TestOriginalBesideItsCopyIsToldSo(t *testing.T) {
+	p := newPair(t)
+	original := p.nodes["b"]
+	p.start("b", original.disk)
+	p.talk()
+	p.nodes["b"] = original
+	for range 2 {
+		require.Equal(t, Open, p.nodes["b"].Judge("a", p.nodes["a"].tag))
+		require.NotEqual(t, Open, p.verdict(p.sealed("b")))
+		p.wait()
+		p.talk()
+	}
+	require.Equal(t, OlderDisk, original.find("a").ours)
+	p.mend(nil)
+	p.talk()
+	p.mend(nil)
+	p.talk()
+	require.Equal(t, Open, p.verdict(p.sealed("b")))
+}
+
+func TestLateGreetingOfAnEarlierStartIsNoLoss(t *testing.T) {
+	p := newPair(t)
+	a, b := p.nodes["a"], p.nodes["b"]
+	b.Renew()
+	late := p.flush("b")[0].Payload
+	b = p.start("b", b.disk)
+	for range 3 {
+		p.talk()
+		r, err := a.Step("b", late, 0, &a.out)
+		require.NoError(t, err)
+		require.Zero(t, r)
+	}
+	p.talk()
+	require.Equal(t, SameDisk, b.find("a").ours)
+	require.Equal(t, Open, p.verdict(p.sealed("b")))
+}
+
+func TestSameSeedAtEachStart(t *testing.T) {
+	p := newPair(t)
+	for range 4 {
+		p.rand = rand.NewPCG(7, 7)
+		p.start("b", p.nodes["b"].disk)
+		p.talk()
+	}
+	p.start("a", p.nodes["a"].disk)
+	p.talk()
+	require.Equal(t, Open, p.verdict(p.sealed("b")))
+}
+
+// TestRestartsDoNotRenewAnOlderCopy: b never hears the verdict, and restarts more often than a folder remembers.
+func TestRestartsDoNotRenewAnOlderCopy(t *testing.T) {
+	p := newPair(t)
+	copied := p.nodes["b"].disk
+	p.start("b", copied)
+	p.talk()
+	for range 3 * remembered {
+		copied = p.start("b", copied).disk
+		p.greet("b")
+		require.Equal(t, OlderDisk, p.nodes["a"].Disk("b"))
+		p.flush("a")
+		p.start("a", p.nodes["a"].disk)
+	}
+}

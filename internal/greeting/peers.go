@@ -45,6 +45,7 @@ type peer struct {
 
 	adopt    bool // its folder is to be known from the next greeting on
 	stale    bool // Renew has asked it again
+	doubted  bool // an earlier incarnation has greeted since said, and this node's greeting is newer than that
 	answered bool // it has the newest greeting of this node
 	owed     bool // a greeting, now
 	due      time.Time
@@ -135,9 +136,10 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		}
 		return r, nil
 	}
-	if q.late(&l.Greeting) {
+	if p.late(q, &l) {
 		return Report{}, nil
 	}
+	q.doubted = false
 	if l.heard != p.sum {
 		r.Ours = UnknownDisk // it refers to an earlier greeting of this node
 	}
@@ -165,14 +167,29 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 }
 
 // late reports whether the peer has already sent a newer greeting.
-func (q *peer) late(g *Greeting) bool {
-	return g.precedes(&q.said.Folder) || g.precedes(&q.known) ||
-		g.incarnation() == q.said.incarnation() && g.serial < q.said.serial
+//
+// An earlier incarnation still runs if the newer one was started on a copy of its folder. A Gate would drop its messages for
+// ever. So it makes a new greeting: only a node that still runs can answer that.
+func (p *Peers) late(q *peer, l *letter) bool {
+	switch {
+	case l.incarnation() == q.said.incarnation() && l.Starts == q.said.Starts:
+		return l.serial < q.said.serial
+	case l.incarnation() == q.said.incarnation() && l.Starts < q.said.Starts, l.precedes(&q.said.Folder), l.precedes(&q.known):
+		if !q.doubted && p.self.Gated() {
+			q.doubted = true
+			p.Say(p.self.Folder, p.self.Settings...)
+		}
+		return !q.doubted || l.heard != p.sum
+	}
+	return false
 }
 
 // judge compares the peer's folder with the known folder. It reports whether the peer's folder becomes the known one.
 func (q *peer) judge() (learned bool) {
 	q.disk = q.known.compare(&q.said.Folder)
+	if q.disk == OlderDisk {
+		q.known.Starts = max(q.known.Starts, q.said.Starts) // or its restarts would make it seem new, see remembered
+	}
 	if q.said.Disk == 0 || q.disk.Lost() || q.known.incarnation() == q.said.incarnation() && q.known.Group == q.said.Group {
 		return false
 	}
