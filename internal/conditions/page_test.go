@@ -67,7 +67,7 @@ func cell(a *adapter, r row, faults, reasons *notes) string {
 	verdict := "holds"
 	for _, f := range failing {
 		if f.pkg == name && f.row == r.number {
-			faults.add(f.effect+pick(f.mode == someRuns, " Only some runs show it.")+pick(f.mode == notRun, " The test does not run this case."), name)
+			faults.add(f.effect+pick(f.mode == someRuns, " Only some runs show it."), name)
 			verdict = "**fails**"
 		}
 	}

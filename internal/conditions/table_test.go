@@ -178,9 +178,6 @@ func play(t *testing.T, a *adapter, s scenario) (fault string) {
 // check compares the result of a scenario with the list of failing scenarios.
 func check(t *testing.T, r row, a *adapter, s scenario) {
 	known, listed := knownFault(a.name, r.number, s.name)
-	if listed && known.mode == notRun {
-		t.Skip("it would stop the test:", known.effect)
-	}
 	switch fault := play(t, a, s); {
 	case fault != "" && !listed:
 		t.Errorf("%s, row %d, %q fails: %s", a.name, r.number, s.name, fault)
