@@ -4,7 +4,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -139,10 +138,11 @@ func CommandBytes(command []byte) int {
 // command. Any other error is the same in every version.
 func decode(b []byte) (envelope, error) {
 	r := wire.NewReader(b)
-	e := envelope{kind: kind(r.Byte())}
-	if byte(e.kind) > maxKind {
-		return envelope{}, &coterie.FormatError{What: "command", Got: byte(e.kind), Max: maxKind}
+	head := r // a copy, so that kind 0 fails below like any unknown kind
+	if _, err := head.Format(maxKind, "command"); err != nil {
+		return envelope{}, err
 	}
+	e := envelope{kind: kind(r.Byte())}
 	e.stamp = int64(r.Uint64())
 	if e.stamp < 0 {
 		r.Fail("negative stamp")

@@ -103,10 +103,8 @@ func appendProposal(b []byte, tag Tag, command []byte) []byte {
 
 func decodeProposal(b []byte) (tag Tag, command []byte, err error) {
 	r := wire.NewReader(b)
-	if format := r.Byte(); r.Err() == nil && format > proposalFormat {
-		return Tag{}, nil, &coterie.FormatError{What: "proposal", Got: format, Max: proposalFormat}
-	} else if r.Err() == nil && format < proposalFormat {
-		r.Fail("format %d", format)
+	if _, err := r.Format(proposalFormat, "proposal"); err != nil {
+		return Tag{}, nil, err
 	}
 	tag = Tag{Session: r.Uvarint(), Seq: r.Uvarint(), Low: r.Uvarint()}
 	if tag != (Tag{}) && (tag.Session == 0 || tag.Low == 0 || tag.Low > tag.Seq) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/snap"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // ErrCorruptSnapshot is returned by Start, and stops a running replica, when the file of a snapshot does not match the
@@ -43,8 +44,9 @@ func readHeader(r io.Reader) (header []byte, rest io.Reader, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("consensus: snapshot header: %w", err)
 	}
-	if format > snapshotFormat {
-		return nil, nil, &coterie.FormatError{What: "consensus snapshot", Got: format, Max: snapshotFormat}
+	head := wire.NewReader([]byte{format})
+	if _, err := head.Format(snapshotFormat, "consensus snapshot"); err != nil {
+		return nil, nil, err
 	}
 	if format == 0 {
 		return nil, nil, errors.New("consensus: snapshot header: format 0")

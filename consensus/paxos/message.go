@@ -6,7 +6,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -336,19 +335,6 @@ func readSnapshot(r *wire.Reader) consensus.Snapshot {
 	return s
 }
 
-func readFormat(r *wire.Reader, what string, newest byte) (got byte, err error) {
-	f := r.Byte()
-	switch {
-	case r.Err() != nil:
-		return 0, r.Err()
-	case f > newest:
-		return 0, &coterie.FormatError{What: what, Got: f, Max: newest}
-	case f < format:
-		r.Fail("format %d", f)
-	}
-	return f, r.Err()
-}
-
 func newestFormat(payload []byte) byte {
 	if len(payload) > 1 && kind(payload[1]) == kindFolder {
 		return formatGated
@@ -361,8 +347,8 @@ func (m *message) decode(payload []byte, like Ballot) error {
 	spans := m.spans[:0]
 	*m = message{entries: m.entries[:0], metas: m.metas[:0], spans: spans}
 	r := wire.NewReader(payload)
-	f, err := readFormat(&r, "paxos message", newestFormat(payload))
-	if err != nil {
+	f, _ := r.Format(newestFormat(payload), "paxos message") // r keeps the error
+	if err := r.Err(); err != nil {
 		return err
 	}
 	m.kind = kind(r.Byte())

@@ -126,7 +126,7 @@ func (m *synodMessage) encode() []byte {
 
 func (m *synodMessage) decode(payload []byte) error {
 	r := wire.NewReader(payload)
-	if _, err := readFormat(&r, "paxos synod message", format); err != nil {
+	if _, err := r.Format(format, "paxos synod message"); err != nil {
 		return err
 	}
 	m.kind = synodKind(r.Byte())

@@ -292,14 +292,14 @@ func readNumber(r *wire.Reader) uint64 {
 func (m *message) decode(payload []byte) error {
 	*m = message{}
 	r := wire.NewReader(payload)
-	f := r.Byte()
-	m.kind, m.modern = kind(r.Byte()), f >= formatModern
-	switch newest := m.kind.newestFormat(); {
-	case f > newest:
-		return &coterie.FormatError{What: "raft message", Got: f, Max: newest}
-	case f < format:
-		r.Fail("format %d", f)
-	case m.modern:
+	if len(payload) > 1 {
+		m.kind = kind(payload[1]) // the newest format depends on the kind
+	}
+	f, err := r.Format(m.kind.newestFormat(), "raft message")
+	if err != nil {
+		return err
+	}
+	if m.kind, m.modern = kind(r.Byte()), f >= formatModern; m.modern {
 		m.group = r.Uint64()
 	}
 	m.term = readNumber(&r)

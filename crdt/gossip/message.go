@@ -56,10 +56,8 @@ func (c *Core) head(kind byte) []byte {
 }
 
 func readHead(r *wire.Reader) (h head, err error) {
-	if got := r.Byte(); r.Err() == nil && got > format {
-		return h, &coterie.FormatError{What: "gossip message", Got: got, Max: format}
-	} else if got != format {
-		r.Fail("format %d", got)
+	if _, err := r.Format(format, "gossip message"); err != nil {
+		return h, err
 	}
 	h.kind, h.epoch = r.Byte(), r.Uint64()
 	for _, v := range []*clock.Vector{&h.version, &h.frontier} {

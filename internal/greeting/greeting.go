@@ -42,7 +42,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -115,8 +114,8 @@ func decode(payload []byte) (letter, error) {
 	if r.Byte() != mark {
 		r.Fail("no greeting")
 	}
-	if f := r.Byte(); f > format && r.Err() == nil {
-		return l, &coterie.FormatError{What: "greeting", Got: f, Max: format}
+	if _, err := r.Format(format, "greeting"); err != nil {
+		return l, err
 	}
 	l.heard, l.disk, l.ask = r.Uint64(), Disk(r.Byte()), r.Bool()
 	l.Folder = ReadFolder(&r)

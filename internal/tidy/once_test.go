@@ -23,11 +23,11 @@ var mechanisms = []mechanism{
 	{
 		home: "internal/wire", isCopy: makesFormatError,
 		sample: `return &coterie.FormatError{}`,
-		// These formats are not a first byte alone: they are in JSON, or depend on the following bytes.
-		apart: []string{"consensus/kv", "consensus/mq", "replication/consistency", "transport/sim/live"},
-		copies: []string{
-			"consensus", "consensus/paxos", "consensus/raft", "crdt/gossip", "internal/greeting", "lock/centralized",
-			"membership/swim", "replication/backup", "replication/chain", "replication/leaderless", "replication/primarybackup",
+		apart: []string{
+			// These formats are not a first byte alone: they are in JSON, or depend on the following bytes.
+			"consensus/kv", "consensus/mq", "replication/consistency", "transport/sim/live",
+			"consensus/raft",  // it accepts a configuration entry of format 0, and a log must replay as before
+			"membership/swim", // its released error for format 0 is a FormatError too
 		},
 	},
 	{

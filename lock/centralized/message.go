@@ -3,7 +3,6 @@ package centralized
 import (
 	"fmt"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -68,10 +67,8 @@ func (m message) encode() []byte {
 // open takes format and kind off.
 func open(payload []byte) (wire.Reader, byte, error) {
 	r := wire.NewReader(payload)
-	if f := r.Byte(); f > format {
-		return r, 0, &coterie.FormatError{What: "centralized message", Got: f, Max: format}
-	} else if f == 0 {
-		r.Fail("format 0")
+	if _, err := r.Format(format, "centralized message"); err != nil {
+		return r, 0, err
 	}
 	return r, r.Byte(), nil
 }

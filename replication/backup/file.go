@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Causes of a [FileError], beside fs.ErrNotExist, *coterie.FormatError and errors of the storage.
@@ -155,12 +156,13 @@ func (r *fileReader) open() error {
 		return err
 	}
 	r.file, r.sum, r.buffer = file, xxhash.New(), make([]byte, blockBytes)
-	switch _, err := io.ReadFull(file, r.buffer[:1]); {
-	case err != nil:
+	if _, err := io.ReadFull(file, r.buffer[:1]); err != nil {
 		return err
-	case r.buffer[0] > format:
-		return &coterie.FormatError{What: "backup file", Got: r.buffer[0], Max: format}
-	case r.buffer[0] != format:
+	}
+	head := wire.NewReader(r.buffer[:1])
+	if f, err := head.Format(format, "backup file"); err != nil {
+		return err
+	} else if f == 0 {
 		return fmt.Errorf("%w: format 0", ErrCorrupt)
 	}
 	r.offset = 1

@@ -176,11 +176,9 @@ type snapshotHeader struct {
 
 func decodeHeader(header []byte) (snapshotHeader, error) {
 	r := wire.NewReader(header)
-	f := r.Byte()
-	if f > snapshotEpochs {
-		return snapshotHeader{}, &coterie.FormatError{What: "chain snapshot", Got: f, Max: snapshotEpochs}
-	} else if f < format {
-		r.Fail("format %d", f)
+	f, err := r.Format(snapshotEpochs, "chain snapshot")
+	if err != nil {
+		return snapshotHeader{}, err
 	}
 	h := snapshotHeader{applied: r.Uvarint(), sessions: map[coterie.NodeID]*session{}}
 	for range r.Count(4) {

@@ -68,8 +68,8 @@ func (d decree) encode() []byte {
 }
 
 func decodeDecree(command []byte) (d decree, err error) {
-	r, err := views.Open(command, "chain master's command", format)
-	if err != nil {
+	r := wire.NewReader(command)
+	if _, err := r.Format(format, "chain master's command"); err != nil {
 		return d, err
 	}
 	d.kind, d.epoch, d.id = decreeKind(r.Byte()), r.Uvarint(), coterie.NodeID(r.String())
@@ -137,8 +137,8 @@ func (m *Master) result(refused error) []byte {
 }
 
 func decodeResult(result []byte) (d Decision, err error) {
-	r, err := views.Open(result, "chain master's result", format)
-	if err != nil {
+	r := wire.NewReader(result)
+	if _, err := r.Format(format, "chain master's result"); err != nil {
 		return d, err
 	}
 	d.View, d.Active = readView(&r, false), r.Bool()
@@ -173,8 +173,8 @@ func (m *Master) Restore(from io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("chain: master's snapshot: %w", err)
 	}
-	r, err := views.Open(b, "chain master's snapshot", format)
-	if err != nil {
+	r := wire.NewReader(b)
+	if _, err := r.Format(format, "chain master's snapshot"); err != nil {
 		return err
 	}
 	v, active, refused, full := readView(&r, false), r.Bool(), r.String(), r.Int(maxNodes)

@@ -213,11 +213,9 @@ func (m *message) size() int {
 // stream of entries allocates none.
 func decode(payload []byte, known map[string]coterie.NodeID) (m message, err error) {
 	r := wire.NewReader(payload)
-	f := r.Byte()
-	if f > formatEpochs {
-		return m, &coterie.FormatError{What: "chain message", Got: f, Max: formatEpochs}
-	} else if f < format {
-		r.Fail("format %d", f)
+	f, err := r.Format(formatEpochs, "chain message")
+	if err != nil {
+		return m, err
 	}
 	m.kind = kind(r.Byte())
 	if f >= formatNamed {

@@ -184,12 +184,8 @@ func (l limits) readKey(r *wire.Reader) string {
 
 func readFormat(b []byte, what string) (wire.Reader, error) {
 	r := wire.NewReader(b)
-	if f := r.Byte(); f > format {
-		return r, &coterie.FormatError{What: "leaderless " + what, Got: f, Max: format}
-	} else if f < format {
-		r.Fail("format %d", f)
-	}
-	return r, nil
+	_, err := r.Format(format, "leaderless", what)
+	return r, err
 }
 
 // decodeBatch reads a payload wholly; the messages are appended to list.

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie/internal/wire"
-	links "github.com/coterie-go/coterie/replication/internal/link"
 	"github.com/coterie-go/coterie/replication/internal/position"
 )
 
@@ -47,12 +46,13 @@ func decodePosition(b []byte, key string) (own dependency, others []dependency, 
 		return own, nil, nil
 	}
 	r := wire.NewReader(b)
-	for err = links.CheckFormat(&r, "leaderless position", positionFormat); err == nil && r.Len() > 0; err = r.Err() {
+	_, _ = r.Format(positionFormat, "leaderless position") // r keeps the error
+	for r.Len() > 0 {
 		if others = append(others, dependency{r.String(), readSet(&r)}); len(others) > 1 && len(b) > maxPositionBytes {
 			r.Fail("position of %d bytes", len(b))
 		}
 	}
-	if err != nil {
+	if err := r.Err(); err != nil {
 		return own, nil, fmt.Errorf("%w: %w", position.ErrToken, err)
 	}
 	if i := slices.IndexFunc(others, func(d dependency) bool { return d.key == key }); i >= 0 {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // A context records the writes of a key that a client has seen. It consists of the format byte, a checksum of 8 bytes
@@ -33,9 +33,13 @@ func decodeContext(key string, token []byte) (seen []byte, err error) {
 		return nil, nil
 	case len(token) > maxContext:
 		return nil, fmt.Errorf("%d bytes, limit %d: %w", len(token), maxContext, ErrTooLarge)
-	case token[0] > format:
-		return nil, &coterie.FormatError{What: "leaderless context", Got: token[0], Max: format}
-	case token[0] < format || len(token) < 9 || binary.BigEndian.Uint64(token[1:9]) != contextSum(key, token[9:]):
+	}
+	head := wire.NewReader(token)
+	f, err := head.Format(format, "leaderless context")
+	if err != nil {
+		return nil, err
+	}
+	if f == 0 || len(token) < 9 || binary.BigEndian.Uint64(token[1:9]) != contextSum(key, token[9:]) {
 		return nil, ErrContext
 	}
 	if _, err := parseParts(nil, token[9:], true); err != nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -58,10 +57,12 @@ func (m *machine) restore(index uint64, r io.Reader) error {
 	buffered := bufio.NewReaderSize(r, 64<<10)
 	var epoch [8]byte
 	format, err := buffered.ReadByte()
-	switch {
+	if err != nil {
+		return err
+	}
+	head := wire.NewReader([]byte{format})
+	switch _, err = head.Format(snapshotEpochs, "primarybackup snapshot"); {
 	case err != nil:
-	case format > snapshotEpochs:
-		err = &coterie.FormatError{What: "primarybackup snapshot", Got: format, Max: snapshotEpochs}
 	case format == 0:
 		err = fmt.Errorf("%w: format 0", ErrCorruptSnapshot)
 	case format == snapshotEpochs:

@@ -3,7 +3,6 @@ package primarybackup
 import (
 	"fmt"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -167,11 +166,9 @@ func decode(payload []byte) (message, error) { return decodeInto(payload, nil) }
 // decodeInto is decode into a slice that is used again.
 func decodeInto(payload []byte, entries []Entry) (message, error) {
 	r := wire.NewReader(payload)
-	f := r.Byte()
-	if f > formatEpochs {
-		return message{}, &coterie.FormatError{What: "primarybackup message", Got: f, Max: formatEpochs}
-	} else if f == 0 {
-		r.Fail("format 0")
+	f, err := r.Format(formatEpochs, "primarybackup message")
+	if err != nil {
+		return message{}, err
 	}
 	m := message{kind: kind(r.Byte())}
 	if m.kind == 0 || m.kind >= lastKind || m.kind == kindFolder {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/replication/internal/link"
 	"github.com/coterie-go/coterie/replication/internal/position"
 )
 
@@ -31,12 +30,9 @@ func decodePoint(b []byte, group uint64) (logPoint, error) {
 		return logPoint{}, nil
 	}
 	r := wire.NewReader(b)
-	err := link.CheckFormat(&r, "primarybackup position", positionFormat)
+	_, _ = r.Format(positionFormat, "primarybackup position") // r keeps the error
 	of, p := r.Uint64(), logPoint{Term{r.Uvarint(), r.Uvarint()}, r.Uvarint()}
-	if err == nil {
-		err = r.Done()
-	}
-	switch {
+	switch err := r.Done(); {
 	case err != nil:
 		return p, fmt.Errorf("%w: %w", position.ErrToken, err)
 	case of != 0 && group != 0 && of != group:

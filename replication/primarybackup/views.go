@@ -136,7 +136,7 @@ func (c *Change) sealed(have, v *View) error {
 // Query answers a group's name with its view.
 func (s *Views) Query(query []byte) ([]byte, error) {
 	r := wire.NewReader(query)
-	checkFormat(&r, "primarybackup query")
+	_ = checkFormat(&r, "primarybackup query") // a newer query counts as malformed
 	group := r.String()
 	if err := r.Done(); err != nil {
 		return nil, fmt.Errorf("primarybackup: query: %w", err)
@@ -164,11 +164,10 @@ func (s *Views) Restore(from io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("primarybackup: views: %w", err)
 	}
-	if len(b) > 0 && b[0] > viewsFormat {
-		return &coterie.FormatError{What: "primarybackup views", Got: b[0], Max: viewsFormat}
-	}
 	r := wire.NewReader(b)
-	checkFormat(&r, "primarybackup views")
+	if err := checkFormat(&r, "primarybackup views"); err != nil {
+		return err
+	}
 	groups := map[string]View{}
 	for range r.Count(8) {
 		group := r.String()
@@ -181,10 +180,14 @@ func (s *Views) Restore(from io.Reader) error {
 	return nil
 }
 
-func checkFormat(r *wire.Reader, what string) {
+// checkFormat reads the format byte, and fails r for any other format. It also returns an error for a newer format.
+func checkFormat(r *wire.Reader, what string) error {
+	head := *r
 	if f := r.Byte(); f != viewsFormat {
 		r.Fail("%s of format %d", what, f)
 	}
+	_, err := head.Format(viewsFormat, what)
+	return err
 }
 
 func (c *Change) encode() []byte {
@@ -203,11 +206,10 @@ func (c *Change) encode() []byte {
 }
 
 func decodeChange(command []byte) (Change, error) {
-	if len(command) > 0 && command[0] > viewsFormat {
-		return Change{}, &coterie.FormatError{What: "primarybackup change", Got: command[0], Max: viewsFormat}
-	}
 	r := wire.NewReader(command)
-	checkFormat(&r, "primarybackup change")
+	if err := checkFormat(&r, "primarybackup change"); err != nil {
+		return Change{}, err
+	}
 	c := Change{Group: r.String(), Prev: r.Uvarint(), View: readView(&r), Prepared: r.Bool(), Force: r.Bool()}
 	for range r.Count(5) {
 		c.Seals = append(c.Seals, Position{Node: coterie.NodeID(r.String()), Epoch: r.Uvarint(), Term: readTerm(&r), Index: r.Uvarint()})
@@ -223,11 +225,10 @@ func decodeChange(command []byte) (Change, error) {
 
 // decodeAnswer reads an answer of Apply or Query.
 func decodeAnswer(answer []byte) (reason string, v View, err error) {
-	if len(answer) > 0 && answer[0] > viewsFormat {
-		return "", View{}, &coterie.FormatError{What: "primarybackup answer of a master", Got: answer[0], Max: viewsFormat}
-	}
 	r := wire.NewReader(answer)
-	checkFormat(&r, "primarybackup answer of a master")
+	if err := checkFormat(&r, "primarybackup answer of a master"); err != nil {
+		return "", View{}, err
+	}
 	reason, v = r.String(), readView(&r)
 	if err := r.Done(); err != nil {
 		return "", View{}, fmt.Errorf("primarybackup: answer of a master: %w", err)

@@ -49,12 +49,6 @@ func CheckMembers(id coterie.NodeID, members []coterie.NodeID) error {
 	return nil
 }
 
-// CheckFormat reads a format byte. It returns a *coterie.FormatError if the format is over newest.
-func CheckFormat(r *wire.Reader, what string, newest byte) error {
-	_, _ = r.Format(newest, what)
-	return r.Err()
-}
-
 // New returns an Endpoint that refuses messages of another scope.
 func New(scope uint64, members []coterie.NodeID, send func(to coterie.NodeID, message []byte)) *Endpoint {
 	e := &Endpoint{scope: scope, send: send, members: slices.Sorted(slices.Values(members)), peers: map[coterie.NodeID]*peer{}}

@@ -54,14 +54,6 @@ func ReadNodes(r *wire.Reader, count, limit int) []coterie.NodeID {
 	return nodes
 }
 
-// Open returns a Reader of the bytes after the format byte. A newer format is a *coterie.FormatError with the given name.
-// Format 0 fails the Reader.
-func Open(b []byte, name string, format byte) (wire.Reader, error) {
-	r := wire.NewReader(b)
-	_, err := r.Format(format, name)
-	return r, err
-}
-
 // Snapshot returns the write function of a coterie.StateMachine whose state is already encoded.
 func Snapshot(state []byte) func(io.Writer) error {
 	return func(w io.Writer) error {
