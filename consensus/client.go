@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -55,14 +56,14 @@ var errUnreachable = errors.New("unreachable")
 // Dial makes a Client. It returns when one of the replicas answers, be there a leader or not, or with an error when ctx
 // ends. The client's session is opened by its first Propose.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
-	if len(cfg.Addrs) == 0 {
-		return nil, errors.New("consensus: ClientConfig.Addrs is required")
+	v := valid.New("consensus: ClientConfig.")
+	v.Refuse(len(cfg.Addrs) == 0, "Addrs is required")
+	v.Refuse(cfg.TryTimeout < 0, "TryTimeout is negative")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	if cfg.TryTimeout == 0 {
 		cfg.TryTimeout = 2 * time.Second
-	}
-	if cfg.TryTimeout < 0 {
-		return nil, errors.New("consensus: ClientConfig.TryTimeout is negative")
 	}
 	c := &Client{cfg: cfg, http: cfg.HTTP, nodes: slices.Sorted(maps.Keys(cfg.Addrs)), opening: make(chan struct{}, 1)}
 	if err := c.makeRPC(); err != nil {

@@ -1,11 +1,11 @@
 package consensus
 
 import (
-	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config holds the resources and limits of a Driver.
@@ -73,25 +73,20 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	var errs []error
-	check := func(ok bool, fault string) {
-		if !ok {
-			errs = append(errs, errors.New("consensus: Config."+fault))
-		}
-	}
-	check(c.Transport != nil, "Transport is required")
-	check(c.Journal != nil, "Journal is required")
-	check(c.Snapshots != nil, "Snapshots is required")
-	check(c.StateMachine != nil, "StateMachine is required")
-	check(c.SnapshotEntries >= 0, "SnapshotEntries is negative")
-	check(c.MaxPending >= 0, "MaxPending is negative")
-	check(c.MaxPending <= 1<<24, "MaxPending is over 16,777,216")
-	check(c.MaxPendingBytes >= 0, "MaxPendingBytes is negative")
-	check(c.SessionTTL >= 0, "SessionTTL is negative")
-	check(c.MaxSessions >= 0, "MaxSessions is negative")
-	check(c.MaxSessionBytes >= 0, "MaxSessionBytes is negative")
-	check(c.CloseTimeout >= 0, "CloseTimeout is negative")
-	return errors.Join(errs...)
+	v := valid.New("consensus: Config.")
+	v.Require(c.Transport != nil, "Transport is required")
+	v.Require(c.Journal != nil, "Journal is required")
+	v.Require(c.Snapshots != nil, "Snapshots is required")
+	v.Require(c.StateMachine != nil, "StateMachine is required")
+	v.Require(c.SnapshotEntries >= 0, "SnapshotEntries is negative")
+	v.Require(c.MaxPending >= 0, "MaxPending is negative")
+	v.Require(c.MaxPending <= 1<<24, "MaxPending is over 16,777,216")
+	v.Require(c.MaxPendingBytes >= 0, "MaxPendingBytes is negative")
+	v.Require(c.SessionTTL >= 0, "SessionTTL is negative")
+	v.Require(c.MaxSessions >= 0, "MaxSessions is negative")
+	v.Require(c.MaxSessionBytes >= 0, "MaxSessionBytes is negative")
+	v.Require(c.CloseTimeout >= 0, "CloseTimeout is negative")
+	return v.Err()
 }
 
 func (c Config) limits() limits {

@@ -3,7 +3,6 @@ package consensus
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
 	"log/slog"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
@@ -63,27 +63,20 @@ type NodeConfig struct {
 
 // Validate joins the faults of the config, each with the name of its field in the protocol's Config.
 func (cfg NodeConfig) Validate() error {
-	var errs []error
-	bad := func(format string, args ...any) {
-		errs = append(errs, fmt.Errorf(cfg.Protocol+": Config."+format, args...))
-	}
+	v := valid.New(cfg.Protocol + ": Config.")
 	d := cfg.Driver
-	if d.StateMachine == nil {
-		bad("StateMachine is nil")
-	}
-	if cfg.Dir == "" && (d.Journal == nil || d.Snapshots == nil) {
-		bad("Dir is empty, and Journal and Snapshots are not both given")
-	}
+	v.Refuse(d.StateMachine == nil, "StateMachine is nil")
+	v.Refuse(cfg.Dir == "" && (d.Journal == nil || d.Snapshots == nil), "Dir is empty, and Journal and Snapshots are not both given")
 	switch {
 	case d.Transport == nil && cfg.listen() == "" && !cfg.Alone:
-		bad("Listen is empty, and no member's address is that of this node")
+		v.Fail("Listen is empty, and no member's address is that of this node")
 	case d.Transport == nil:
 	case d.Transport.LocalID() != cfg.ID:
-		bad("Transport is that of %q, not of %q", d.Transport.LocalID(), cfg.ID)
+		v.Fail("Transport is that of %q, not of %q", d.Transport.LocalID(), cfg.ID)
 	case cfg.TLS != nil:
-		bad("TLS is of no use to the Transport that is given")
+		v.Fail("TLS is of no use to the Transport that is given")
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }
 
 func (cfg NodeConfig) listen() string { return cmp.Or(cfg.Listen, cfg.Peers[cfg.ID]) }

@@ -2,13 +2,13 @@ package epaxos
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -84,38 +84,31 @@ func (cfg Config) withDefaults() Config {
 	return cfg
 }
 
-func invalidIf(wrong bool, format string, args ...any) error {
-	if !wrong {
-		return nil
-	}
-	return errors.New("epaxos: Config." + fmt.Sprintf(format, args...))
-}
-
 func (cfg Config) validateCore() error {
-	return errors.Join(
-		invalidIf(cfg.StateMachine == nil, "StateMachine is nil"),
-		invalidIf(cfg.MaxCommandBytes < 0 || cfg.MaxCommandBytes > maxFlightBytes,
-			"MaxCommandBytes %d is not from 1 to %d", cfg.MaxCommandBytes, maxFlightBytes),
-		invalidIf(cfg.MaxPendingBytes < 0, "MaxPendingBytes %d is negative", cfg.MaxPendingBytes),
-		invalidIf(cfg.SnapshotBytes < 0, "SnapshotBytes %d is negative", cfg.SnapshotBytes),
-	)
+	v := valid.New("epaxos: Config.")
+	v.Refuse(cfg.StateMachine == nil, "StateMachine is nil")
+	v.Refuse(cfg.MaxCommandBytes < 0 || cfg.MaxCommandBytes > maxFlightBytes,
+		"MaxCommandBytes %d is not from 1 to %d", cfg.MaxCommandBytes, maxFlightBytes)
+	v.Refuse(cfg.MaxPendingBytes < 0, "MaxPendingBytes %d is negative", cfg.MaxPendingBytes)
+	v.Refuse(cfg.SnapshotBytes < 0, "SnapshotBytes %d is negative", cfg.SnapshotBytes)
+	return v.Err()
 }
 
 func (cfg Config) validateNode() error {
-	err := invalidIf(cfg.Dir == "" && (cfg.Journal == nil || cfg.Snapshots == nil),
-		"Dir is empty, and Journal and Snapshots are not both given")
+	v := valid.New("epaxos: Config.")
+	v.Refuse(cfg.Dir == "" && (cfg.Journal == nil || cfg.Snapshots == nil), "Dir is empty, and Journal and Snapshots are not both given")
 	if t := cfg.Transport; t != nil {
-		return errors.Join(err,
-			invalidIf(t.LocalID() != cfg.ID, "Transport belongs to %q, not to %q", t.LocalID(), cfg.ID),
-			invalidIf(cfg.TLS != nil, "TLS has no effect on a given Transport"))
+		v.Refuse(t.LocalID() != cfg.ID, "Transport belongs to %q, not to %q", t.LocalID(), cfg.ID)
+		v.Refuse(cfg.TLS != nil, "TLS has no effect on a given Transport")
+		return v.Err()
 	}
 	for id, address := range cfg.Peers {
 		if id == cfg.ID {
 			address = cfg.Listen
 		}
-		err = errors.Join(err, invalidIf(address == "" && len(cfg.Peers) > 1, "Peers has no address of %q", id))
+		v.Refuse(address == "" && len(cfg.Peers) > 1, "Peers has no address of %q", id)
 	}
-	return err
+	return v.Err()
 }
 
 // checkSize refuses a call of size bytes while calls of pending bytes wait. One call may always wait.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -135,35 +136,25 @@ func majorities(members []coterie.NodeID) (quorum.ReadWrite, error) {
 
 // validate joins all faults of a Config with its defaults.
 func (cfg Config) validate() error {
-	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf("paxos: Config."+format, args...)) }
-	if cfg.ID == "" {
-		bad("ID is empty")
-	}
-	if cfg.Seed == 0 {
-		bad("Seed is 0")
-	}
+	v := valid.New("paxos: Config.")
+	v.Refuse(cfg.ID == "", "ID is empty")
+	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	_, voter := cfg.Voters[cfg.ID]
 	switch {
 	case cfg.Join:
 	case len(cfg.Voters) == 0:
-		bad("Voters is empty; a node that is added to a cluster sets Join")
+		v.Fail("Voters is empty; a node that is added to a cluster sets Join")
 	case !voter:
-		bad("Voters does not name the node itself, %q; a node that is added to a cluster sets Join", cfg.ID)
+		v.Fail("Voters does not name the node itself, %q; a node that is added to a cluster sets Join", cfg.ID)
 	default:
 		if _, err := newConfiguration(0, cfg.members(), cfg.Quorums); err != nil {
-			bad("Voters and Quorums: %w", err)
+			v.Fail("Voters and Quorums: %w", err)
 		}
 	}
-	if cfg.HeartbeatInterval <= 0 || cfg.ElectionTimeout < 2*cfg.HeartbeatInterval {
-		bad("ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
-	}
-	if cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5 {
-		bad("ClockDrift %g is not within 0 and 0.5", cfg.ClockDrift)
-	}
-	if cfg.Alpha > 1<<20 {
-		bad("Alpha %d is over 1,048,576", cfg.Alpha)
-	}
+	v.Refuse(cfg.HeartbeatInterval <= 0 || cfg.ElectionTimeout < 2*cfg.HeartbeatInterval,
+		"ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
+	v.Refuse(cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5, "ClockDrift %g is not within 0 and 0.5", cfg.ClockDrift)
+	v.Refuse(cfg.Alpha > 1<<20, "Alpha %d is over 1,048,576", cfg.Alpha)
 	for _, f := range []struct {
 		name  string
 		value int
@@ -176,11 +167,9 @@ func (cfg Config) validate() error {
 		{"SnapshotChunkBytes", cfg.SnapshotChunkBytes},
 		{"TrailingBytes", cfg.TrailingBytes},
 	} {
-		if f.value < 0 {
-			bad("%s %d is negative", f.name, f.value)
-		}
+		v.Refuse(f.value < 0, "%s %d is negative", f.name, f.value)
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }
 
 // members returns the members that a new cluster begins with, none on a node that joins.

@@ -56,10 +56,13 @@ const (
 func NewFastSynod(cfg FastSynodConfig) (*FastSynod, error) {
 	classic, fast := quorum.FastPaxos(cfg.Acceptors...)
 	quorums, err := quorum.Symmetric(classic)
+	shared := SynodConfig{ID: cfg.ID, Quorums: quorums, Seed: cfg.Seed, Timeout: cfg.Timeout}
 	if err != nil {
-		return nil, fmt.Errorf("paxos: FastSynodConfig.Acceptors: %w", err)
+		v := shared.faults()
+		v.Add(fmt.Errorf("paxos: FastSynodConfig.Acceptors: %w", err))
+		return nil, v.Err()
 	}
-	synod, err := NewSynod(SynodConfig{ID: cfg.ID, Quorums: quorums, Seed: cfg.Seed, Timeout: cfg.Timeout})
+	synod, err := NewSynod(shared)
 	if err != nil {
 		return nil, err
 	}

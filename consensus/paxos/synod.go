@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/quorum"
 )
@@ -57,26 +58,24 @@ type Chosen struct {
 // Unchosen is an event of a Synod, the answer to Read: no value has been chosen before the Read began to be answered.
 type Unchosen struct{}
 
+// faults checks the fields that a FastSynodConfig has too.
+func (cfg SynodConfig) faults() *valid.Faults {
+	v := valid.New("paxos: SynodConfig.")
+	v.Refuse(cfg.ID == "", "ID is empty")
+	v.Refuse(cfg.Seed == 0, "Seed is 0")
+	v.Refuse(cfg.Timeout < 0, "Timeout %v is negative", cfg.Timeout)
+	return v
+}
+
 // NewSynod returns the Synod of one node.
 func NewSynod(cfg SynodConfig) (*Synod, error) {
-	var errs []error
-	if cfg.ID == "" {
-		errs = append(errs, errors.New("paxos: SynodConfig.ID is empty"))
-	}
-	if cfg.Seed == 0 {
-		errs = append(errs, errors.New("paxos: SynodConfig.Seed is 0"))
-	}
-	if len(cfg.Quorums.Nodes()) == 0 {
-		errs = append(errs, errors.New("paxos: SynodConfig.Quorums has no nodes"))
+	v := cfg.faults()
+	v.Refuse(len(cfg.Quorums.Nodes()) == 0, "Quorums has no nodes")
+	if err := v.Err(); err != nil {
+		return nil, err
 	}
 	if cfg.Timeout == 0 {
 		cfg.Timeout = 100 * time.Millisecond
-	}
-	if cfg.Timeout < 0 {
-		errs = append(errs, fmt.Errorf("paxos: SynodConfig.Timeout %v is negative", cfg.Timeout))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return nil, err
 	}
 	s := &Synod{
 		cfg: cfg, proposer: NewProposer(cfg.ID, cfg.Quorums), learner: NewLearner(cfg.Quorums),

@@ -1,8 +1,6 @@
 package raft
 
 import (
-	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -11,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -139,59 +138,46 @@ func (cfg Config) withDefaults() Config {
 
 // validate joins all faults of a Config with its defaults.
 func (cfg Config) validate() error {
-	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf("raft: Config."+format, args...)) }
-	if cfg.ID == "" {
-		bad("ID is empty")
-	}
-	if cfg.Seed == 0 {
-		bad("Seed is 0")
-	}
+	v := valid.New("raft: Config.")
+	v.Refuse(cfg.ID == "", "ID is empty")
+	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	_, voter := cfg.Voters[cfg.ID]
 	_, witness := cfg.Witnesses[cfg.ID]
 	switch {
 	case len(cfg.Voters) == 0 && !cfg.Join:
-		bad("Voters is empty; a node that is added to a cluster sets Join")
+		v.Fail("Voters is empty; a node that is added to a cluster sets Join")
 	case !cfg.Join && !voter && !witness:
-		bad("Voters does not name the node itself, %q; a node that is added to a cluster sets Join", cfg.ID)
+		v.Fail("Voters does not name the node itself, %q; a node that is added to a cluster sets Join", cfg.ID)
 	}
 	for id := range cfg.Voters {
 		if _, both := cfg.Witnesses[id]; both {
-			bad("Witnesses names %q, which is in Voters too", id)
+			v.Fail("Witnesses names %q, which is in Voters too", id)
 		}
-		if id == "" {
-			bad("Voters names a node \"\"")
-		}
+		v.Refuse(id == "", "Voters names a node \"\"")
 	}
 	if !cfg.Join && len(cfg.Voters) > 0 {
 		if err := cfg.bootstrap().sound(); err != nil {
-			bad("Voters and Witnesses: %w", err)
+			v.Fail("Voters and Witnesses: %w", err)
 		}
 	}
 	if cfg.ElectionTimeout < time.Millisecond {
-		bad("ElectionTimeout %v is below 1ms; a number without a unit counts nanoseconds: write %d*time.Millisecond",
+		v.Fail("ElectionTimeout %v is below 1ms; a number without a unit counts nanoseconds: write %d*time.Millisecond",
 			cfg.ElectionTimeout, int64(max(cfg.ElectionTimeout, 1)))
 	} else if cfg.HeartbeatInterval <= 0 || cfg.ElectionTimeout < 2*cfg.HeartbeatInterval {
-		bad("ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
+		v.Fail("ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
 	}
-	if cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5 {
-		bad("ClockDrift %g is not within 0 and 0.5", cfg.ClockDrift)
-	}
-	if cfg.QuiesceAfter < 0 {
-		bad("QuiesceAfter %v is negative", cfg.QuiesceAfter)
-	}
-	for name, v := range map[string]int{
+	v.Refuse(cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5, "ClockDrift %g is not within 0 and 0.5", cfg.ClockDrift)
+	v.Refuse(cfg.QuiesceAfter < 0, "QuiesceAfter %v is negative", cfg.QuiesceAfter)
+	for name, n := range map[string]int{
 		"MaxCommandBytes": cfg.MaxCommandBytes, "MaxMessageBytes": cfg.MaxMessageBytes,
 		"MaxInflightBytes": cfg.MaxInflightBytes, "MaxInflightMessages": cfg.MaxInflightMessages,
 		"MaxPendingBytes": cfg.MaxPendingBytes, "MaxUnapplied": cfg.MaxUnapplied,
 		"SnapshotChunkBytes": cfg.SnapshotChunkBytes, "TrailingBytes": cfg.TrailingBytes,
 		"MaxLogBytes": cfg.MaxLogBytes,
 	} {
-		if v < 0 {
-			bad("%s %d is negative", name, v)
-		}
+		v.Refuse(n < 0, "%s %d is negative", name, n)
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }
 
 // settings is the part of its Config that a Core keeps. It is small, because a thousand Cores may share a process.

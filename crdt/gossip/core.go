@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // ErrEvicted is returned by Update after the other nodes have evicted this node. The delta was not accepted. Begin
@@ -52,17 +53,16 @@ type Config struct {
 }
 
 func (cfg Config) withDefaults() (Config, error) {
-	switch {
-	case cfg.ID == "":
-		return cfg, errors.New("gossip: Config.ID is empty")
-	case cfg.State == nil:
-		return cfg, errors.New("gossip: Config.State is nil")
-	case cfg.Seed == 0:
-		return cfg, errors.New("gossip: Config.Seed is 0")
-	case slices.Contains(cfg.Peers, cfg.ID):
-		return cfg, fmt.Errorf("gossip: Config.Peers has ID %q", cfg.ID)
-	case cfg.Resend < 0 || cfg.AntiEntropy < 0 || cfg.LogBytes < 0 || cfg.CompactBytes < 0:
-		return cfg, errors.New("gossip: Config has a negative number")
+	v := valid.New("gossip: Config.")
+	v.Refuse(cfg.ID == "", "ID is empty")
+	v.Refuse(cfg.State == nil, "State is nil")
+	v.Refuse(cfg.Seed == 0, "Seed is 0")
+	v.Refuse(slices.Contains(cfg.Peers, cfg.ID), "Peers has ID %q", cfg.ID)
+	if cfg.Resend < 0 || cfg.AntiEntropy < 0 || cfg.LogBytes < 0 || cfg.CompactBytes < 0 {
+		v.Add(errors.New("gossip: Config has a negative number"))
+	}
+	if err := v.Err(); err != nil {
+		return cfg, err
 	}
 	peers := slices.Clone(cfg.Peers)
 	slices.Sort(peers)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -31,15 +32,14 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Seed = rand.Uint64()
 	}
 	core, err := NewCore(cfg)
-	switch {
-	case err != nil:
+	v := valid.New("gossip: Config.", err)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		id := cfg.Transport.LocalID()
+		v.Require(id == cfg.ID, "Transport is of %q, Config.ID is %q", id, cfg.ID)
+	}
+	v.Require(cfg.Journal != nil, "Journal is required: a node that forgets what it did must take a new ID")
+	if err := v.Err(); err != nil {
 		return nil, err
-	case cfg.Transport == nil:
-		return nil, errors.New("gossip: Config.Transport is required")
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("gossip: Config.Transport is of %q, Config.ID is %q", cfg.Transport.LocalID(), cfg.ID)
-	case cfg.Journal == nil:
-		return nil, errors.New("gossip: Config.Journal is required: a node that forgets what it did must take a new ID")
 	}
 	handle := cfg.Handle
 	if handle == nil {

@@ -96,4 +96,8 @@ func TestStartNamesWhatIsWrong(t *testing.T) {
 		_, err := gossip.Start(cfg)
 		require.ErrorContains(t, err, field)
 	}
+	_, err := gossip.Start(gossip.Config{})
+	for _, field := range []string{"ID", "State", "Transport", "Journal"} {
+		require.ErrorContains(t, err, "Config."+field, "one error names all faults")
+	}
 }

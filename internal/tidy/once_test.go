@@ -33,10 +33,6 @@ var mechanisms = []mechanism{
 	{
 		home: "internal/valid", isCopy: checksConfigByHand,
 		sample: `if a { return errors.New("p: Config.A is required") }; return fmt.Errorf("p: Config.B %d is negative", b)`,
-		copies: []string{
-			"consensus", "consensus/epaxos", "consensus/paxos", "consensus/raft", "crdt/gossip", "membership/swim",
-			"replication/chain", "replication/leaderless", "replication/primarybackup", "transport/host",
-		},
 	},
 	{
 		home: "internal/backoff", isCopy: doublesPause,

@@ -2,12 +2,11 @@ package swim
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config configures a member. Only ID and, for Start, Transport are required.
@@ -86,22 +85,17 @@ func (c Config) withDefaults() Config {
 
 // validate returns an error that names every wrong field.
 func (c Config) validate() error {
-	var errs []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("swim: Config."+format, args...))
-		}
-	}
-	check(c.ID != "", "ID is required")
-	check(len(c.ID) <= maxID, "ID is longer than %d bytes", maxID)
-	check(c.Seed != 0, "Seed is required: another one for each member and each start")
-	check(len(c.Address) <= maxID, "Address is longer than %d bytes", maxID)
-	check(len(c.Meta) <= MaxMeta, "Meta has %d bytes, at most %d", len(c.Meta), MaxMeta)
+	v := valid.New("swim: Config.")
+	v.Require(c.ID != "", "ID is required")
+	v.Require(len(c.ID) <= maxID, "ID is longer than %d bytes", maxID)
+	v.Require(c.Seed != 0, "Seed is required: another one for each member and each start")
+	v.Require(len(c.Address) <= maxID, "Address is longer than %d bytes", maxID)
+	v.Require(len(c.Meta) <= MaxMeta, "Meta has %d bytes, at most %d", len(c.Meta), MaxMeta)
 	for _, seed := range c.Seeds {
-		check(seed != "" && len(seed) <= maxID, "Seeds has an id of %d bytes, not 1 to %d", len(seed), maxID)
+		v.Require(seed != "" && len(seed) <= maxID, "Seeds has an id of %d bytes, not 1 to %d", len(seed), maxID)
 	}
 	if _, err := newKeyring(c.Keys); err != nil {
-		errs = append(errs, fmt.Errorf("swim: Config.Keys: %w", err))
+		v.Fail("Keys: %w", err)
 	}
 	const least, most = time.Millisecond, 24 * 365 * time.Hour
 	for _, d := range []struct {
@@ -111,10 +105,10 @@ func (c Config) validate() error {
 		{"ProbeInterval", c.ProbeInterval}, {"ProbeTimeout", c.ProbeTimeout}, {"SyncInterval", c.SyncInterval},
 		{"RetryInterval", c.RetryInterval}, {"ForgetAfter", c.ForgetAfter},
 	} {
-		check(d.value >= least && d.value <= most, "%s is %v, not %v to %v", d.name, d.value, least, most)
+		v.Require(d.value >= least && d.value <= most, "%s is %v, not %v to %v", d.name, d.value, least, most)
 	}
-	check(c.ProbeTimeout < c.ProbeInterval, "ProbeTimeout %v is not less than ProbeInterval %v", c.ProbeTimeout, c.ProbeInterval)
-	check(c.SuspicionMult >= 1 && c.SuspicionMult <= 1000, "SuspicionMult is %d, not 1 to 1000", c.SuspicionMult)
-	check(c.MaxPacket >= leastPacket && c.MaxPacket <= 65_000, "MaxPacket is %d, not 512 to 65,000", c.MaxPacket)
-	return errors.Join(errs...)
+	v.Require(c.ProbeTimeout < c.ProbeInterval, "ProbeTimeout %v is not less than ProbeInterval %v", c.ProbeTimeout, c.ProbeInterval)
+	v.Require(c.SuspicionMult >= 1 && c.SuspicionMult <= 1000, "SuspicionMult is %d, not 1 to 1000", c.SuspicionMult)
+	v.Require(c.MaxPacket >= leastPacket && c.MaxPacket <= 65_000, "MaxPacket is %d, not 512 to 65,000", c.MaxPacket)
+	return v.Err()
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -128,24 +129,24 @@ func (r router) Send(to coterie.NodeID, payload []byte) error {
 // Start runs a member. It asks the members in Config.Seeds for the others until one answers; a member without seeds
 // waits to be asked. The error names the field of Config that is wrong.
 func Start(cfg Config) (*Node, error) {
-	if cfg.Transport == nil {
-		return nil, errors.New("swim: Config.Transport is required")
-	}
-	if id := cfg.Transport.LocalID(); id != cfg.ID {
-		return nil, fmt.Errorf("swim: Config.ID is %q, but Config.Transport is that of %q", cfg.ID, id)
+	v := valid.New("swim: Config.")
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		id := cfg.Transport.LocalID()
+		v.Require(id == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, id)
 	}
 	if cfg.Seed == 0 {
 		cfg.Seed = drawSeed()
 	}
 	if at, ok := cfg.Transport.(interface{ Addr() net.Addr }); ok && cfg.Address == "" {
 		host, _, err := net.SplitHostPort(at.Addr().String())
-		if ip := net.ParseIP(host); err != nil || ip == nil || ip.IsUnspecified() {
-			return nil, fmt.Errorf("swim: Config.Address is required: Config.Transport listens at %v, where nobody can reach it", at.Addr())
-		}
+		ip := net.ParseIP(host)
+		v.Refuse(err != nil || ip == nil || ip.IsUnspecified(),
+			"Address is required: Config.Transport listens at %v, where nobody can reach it", at.Addr())
 		cfg.Address = at.Addr().String()
 	}
 	core, err := NewCore(cfg)
-	if err != nil {
+	v.Add(err)
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	if cfg.Log == nil {

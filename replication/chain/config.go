@@ -1,13 +1,12 @@
 package chain
 
 import (
-	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config describes a node. ID is required; for Start also Transport, Journal, Snapshots and StateMachine.
@@ -123,44 +122,34 @@ func (c Config) withDefaults() Config {
 
 // validate joins the errors of a Config with its defaults.
 func (c Config) validate() error {
-	var errs []error
-	check := func(ok bool, fault string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("chain: Config."+fault, args...))
-		}
-	}
-	check(c.ID != "" && len(c.ID) <= maxNodeID, "ID has %d bytes, not 1 to %d", len(c.ID), maxNodeID)
+	v := valid.New("chain: Config.")
+	v.Require(c.ID != "" && len(c.ID) <= maxNodeID, "ID has %d bytes, not 1 to %d", len(c.ID), maxNodeID)
 	if !c.View.Equal(View{}) {
 		err := c.View.validate()
-		check(err == nil, "View: %v", err)
+		v.Require(err == nil, "View: %v", err)
 	}
-	check(c.Lease >= 10*time.Millisecond && c.Lease <= time.Hour, "Lease %v is not within 10 ms and 1 h", c.Lease)
-	check(c.Heartbeat > 0 && c.Heartbeat <= c.Lease/2, "Heartbeat %v is not within 0 and half of Lease", c.Heartbeat)
-	check(c.Poll > 0, "Poll %v is negative", c.Poll)
-	check(c.MaxPendingBytes > 0, "MaxPendingBytes %d is negative", c.MaxPendingBytes)
-	check(c.SnapshotBytes > 0, "SnapshotBytes %d is negative", c.SnapshotBytes)
-	check(c.MaxLogBytes > c.SnapshotBytes, "MaxLogBytes %d is not more than SnapshotBytes", c.MaxLogBytes)
-	check(c.MaxCommandBytes > 0 && c.MaxCommandBytes <= c.roomForOne(),
+	v.Require(c.Lease >= 10*time.Millisecond && c.Lease <= time.Hour, "Lease %v is not within 10 ms and 1 h", c.Lease)
+	v.Require(c.Heartbeat > 0 && c.Heartbeat <= c.Lease/2, "Heartbeat %v is not within 0 and half of Lease", c.Heartbeat)
+	v.Require(c.Poll > 0, "Poll %v is negative", c.Poll)
+	v.Require(c.MaxPendingBytes > 0, "MaxPendingBytes %d is negative", c.MaxPendingBytes)
+	v.Require(c.SnapshotBytes > 0, "SnapshotBytes %d is negative", c.SnapshotBytes)
+	v.Require(c.MaxLogBytes > c.SnapshotBytes, "MaxLogBytes %d is not more than SnapshotBytes", c.MaxLogBytes)
+	v.Require(c.MaxCommandBytes > 0 && c.MaxCommandBytes <= c.roomForOne(),
 		"MaxCommandBytes %d is not within 1 and %d, for which MaxPendingBytes, and MaxLogBytes beyond SnapshotBytes, have room",
 		c.MaxCommandBytes, c.roomForOne())
-	check((c.CommandKey == nil) == (c.QueryKey == nil), "CommandKey and QueryKey go together")
-	return errors.Join(errs...)
+	v.Require((c.CommandKey == nil) == (c.QueryKey == nil), "CommandKey and QueryKey go together")
+	return v.Err()
 }
 
 // validateNode joins the errors of the fields that only Start needs.
 func (c Config) validateNode() error {
-	var errs []error
-	check := func(ok bool, fault string) {
-		if !ok {
-			errs = append(errs, errors.New("chain: Config."+fault))
-		}
-	}
-	check(c.StateMachine != nil, "StateMachine is required")
-	check(c.Transport != nil, "Transport is required")
-	check(c.Transport == nil || c.Transport.LocalID() == c.ID, "Transport is of another node than ID")
-	check(c.Journal != nil, "Journal is required")
-	check(c.Snapshots != nil, "Snapshots is required")
-	check(c.Detector == nil || c.Master != nil, "Detector is of no use without Master")
-	check(!c.Join || c.Master != nil, "Join is of no use without Master")
-	return errors.Join(errs...)
+	v := valid.New("chain: Config.")
+	v.Require(c.StateMachine != nil, "StateMachine is required")
+	v.Require(c.Transport != nil, "Transport is required")
+	v.Require(c.Transport == nil || c.Transport.LocalID() == c.ID, "Transport is of another node than ID")
+	v.Require(c.Journal != nil, "Journal is required")
+	v.Require(c.Snapshots != nil, "Snapshots is required")
+	v.Require(c.Detector == nil || c.Master != nil, "Detector is of no use without Master")
+	v.Require(!c.Join || c.Master != nil, "Join is of no use without Master")
+	return v.Err()
 }

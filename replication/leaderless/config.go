@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config describes one node. Ring, N, R, W, Merge, Grace and HintTTL must be the same on every node.
@@ -91,19 +92,14 @@ func (c Config) withDefaults() Config {
 const maxReplicas = 16
 
 func (c Config) validate() error {
-	var faults []error
-	fault := func(bad bool, format string, args ...any) {
-		if bad {
-			faults = append(faults, fmt.Errorf("leaderless: Config."+format, args...))
-		}
-	}
-	fault(c.ID == "", "ID is required")
-	fault(len(c.ID) > maxID, "ID has %d bytes, over %d", len(c.ID), maxID)
-	fault(strings.ContainsRune(string(c.ID), 0), "ID %q has a zero byte", c.ID)
-	fault(c.Ring == nil, "Ring is required")
-	fault(c.N < 1 || c.N > maxReplicas, "N %d is not within 1 and %d", c.N, maxReplicas)
-	fault(c.R < 1 || c.R > c.N, "R %d is not within 1 and N %d", c.R, c.N)
-	fault(c.W < 1 || c.W > c.N, "W %d is not within 1 and N %d", c.W, c.N)
+	v := valid.New("leaderless: Config.")
+	v.Refuse(c.ID == "", "ID is required")
+	v.Refuse(len(c.ID) > maxID, "ID has %d bytes, over %d", len(c.ID), maxID)
+	v.Refuse(strings.ContainsRune(string(c.ID), 0), "ID %q has a zero byte", c.ID)
+	v.Refuse(c.Ring == nil, "Ring is required")
+	v.Refuse(c.N < 1 || c.N > maxReplicas, "N %d is not within 1 and %d", c.N, maxReplicas)
+	v.Refuse(c.R < 1 || c.R > c.N, "R %d is not within 1 and N %d", c.R, c.N)
+	v.Refuse(c.W < 1 || c.W > c.N, "W %d is not within 1 and N %d", c.W, c.N)
 	for _, d := range []struct {
 		name string
 		span time.Duration
@@ -111,10 +107,12 @@ func (c Config) validate() error {
 		{"Timeout", c.Timeout}, {"Resend", c.Resend}, {"HintAfter", c.HintAfter}, {"HintTTL", c.HintTTL},
 		{"SyncEvery", c.SyncEvery}, {"Grace", c.Grace},
 	} {
-		fault(d.span < 0 || d.span > maxSpan, "%s %v is not within 0 and %v", d.name, d.span, maxSpan)
+		v.Refuse(d.span < 0 || d.span > maxSpan, "%s %v is not within 0 and %v", d.name, d.span, maxSpan)
 	}
-	fault(c.Timeout > c.Grace/2, "Timeout %v is over half of Grace %v: what is sent again so late may have been deleted", c.Timeout, c.Grace)
-	fault(c.HintTTL > c.Grace/4, "HintTTL %v is over a quarter of Grace %v: what a hint brings back may have been deleted", c.HintTTL, c.Grace)
+	v.Refuse(c.Timeout > c.Grace/2,
+		"Timeout %v is over half of Grace %v: what is sent again so late may have been deleted", c.Timeout, c.Grace)
+	v.Refuse(c.HintTTL > c.Grace/4,
+		"HintTTL %v is over a quarter of Grace %v: what a hint brings back may have been deleted", c.HintTTL, c.Grace)
 	for _, n := range []struct {
 		name  string
 		value int
@@ -122,11 +120,11 @@ func (c Config) validate() error {
 		{"MaxPending", c.MaxPending}, {"MaxKey", c.MaxKey}, {"MaxValue", c.MaxValue}, {"MaxSiblings", c.MaxSiblings},
 		{"MaxHintBytes", c.MaxHintBytes},
 	} {
-		fault(n.value < 0, "%s %d is negative", n.name, n.value)
+		v.Refuse(n.value < 0, "%s %d is negative", n.name, n.value)
 	}
-	fault(c.Clock == nil, "Clock is required")
-	fault(c.Seed == 0, "Seed is 0; it must be set")
-	return errors.Join(faults...)
+	v.Refuse(c.Clock == nil, "Clock is required")
+	v.Refuse(c.Seed == 0, "Seed is 0; it must be set")
+	return v.Err()
 }
 
 // maxSpan bounds durations, so that sums of them stay in range.

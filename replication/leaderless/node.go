@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -84,15 +85,14 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Clock = time.Now
 	}
 	core, err := NewCore(cfg)
-	switch {
-	case err != nil:
+	v := valid.New("leaderless: Config.", err)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		id := cfg.Transport.LocalID()
+		v.Require(id == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, id)
+	}
+	v.Require(cfg.Journal != nil, "Journal is required: a replica that forgets is none")
+	if err := v.Err(); err != nil {
 		return nil, err
-	case cfg.Transport == nil:
-		return nil, errors.New("leaderless: Config.Transport is required")
-	case cfg.Journal == nil:
-		return nil, errors.New("leaderless: Config.Journal is required: a replica that forgets is none")
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("leaderless: Config.ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
 	}
 	n := &Node{cfg: core.cfg, slots: make(chan struct{}, core.cfg.MaxPending), handle: cfg.Handle, waiting: map[uint64]chan answer{}}
 	n.node = n

@@ -1,13 +1,12 @@
 package primarybackup
 
 import (
-	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Window bounds the writes that an Async primary may have acknowledged although they are not on every backup.
@@ -97,32 +96,27 @@ func (c Config) withDefaults() Config {
 func (c Config) spacing() replica.Spacing { return replica.Spacing{Bytes: int64(c.SnapshotBytes)} }
 
 func (c Config) validate() error {
-	var errs []error
-	check := func(ok bool, fault string) {
-		if !ok {
-			errs = append(errs, errors.New("primarybackup: Config."+fault))
-		}
-	}
-	check(c.ID != "", "ID is required")
-	check(len(c.ID) <= 255, "ID has over 255 bytes")
+	v := valid.New("primarybackup: Config.")
+	v.Require(c.ID != "", "ID is required")
+	v.Require(len(c.ID) <= 255, "ID has over 255 bytes")
 	if c.Initial.Primary != "" {
 		if err := c.Initial.Check(); err != nil {
-			errs = append(errs, fmt.Errorf("primarybackup: Config.Initial: %w", err))
+			v.Fail("Initial: %w", err)
 		}
-		check(c.Initial.Epoch <= 1, "Initial.Epoch is over 1")
+		v.Require(c.Initial.Epoch <= 1, "Initial.Epoch is over 1")
 	}
-	for name, v := range map[string]int{
+	for name, n := range map[string]int{
 		"Window.Records": c.Window.Records, "Window.Bytes": c.Window.Bytes, "MaxCommandBytes": c.MaxCommandBytes,
 		"MaxMessageBytes": c.MaxMessageBytes, "MaxInflightBytes": c.MaxInflightBytes, "MaxPendingBytes": c.MaxPendingBytes,
 		"MaxPending": c.MaxPending, "MaxUnapplied": c.MaxUnapplied, "RetainBytes": c.RetainBytes, "ChunkBytes": c.ChunkBytes,
 	} {
-		check(v >= 0, name+" is negative")
+		v.Require(n >= 0, "%s is negative", name)
 	}
-	for name, v := range map[string]time.Duration{
+	for name, n := range map[string]time.Duration{
 		"Window.Age": c.Window.Age, "Heartbeat": c.Heartbeat, "FailoverWait": c.FailoverWait, "Poll": c.Poll,
 		"MasterWait": c.MasterWait, "CloseTimeout": c.CloseTimeout,
 	} {
-		check(v >= 0 && v <= 1000*time.Hour, name+" is negative or over 1000 h")
+		v.Require(n >= 0 && n <= 1000*time.Hour, "%s is negative or over 1000 h", name)
 	}
-	return errors.Join(errs...)
+	return v.Err()
 }

@@ -2,7 +2,6 @@ package primarybackup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/internal/fragment"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -112,19 +112,16 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Seed = rand.Uint64()
 	}
 	core, err := NewCore(cfg)
-	switch {
-	case err != nil:
+	v := valid.New("primarybackup: Config.", err)
+	if v.Require(cfg.Transport != nil, "Transport is required") {
+		id := cfg.Transport.LocalID()
+		v.Require(id == cfg.ID, "Transport is of %q, Config.ID is %q", id, cfg.ID)
+	}
+	v.Require(cfg.Journal != nil, "Journal is required")
+	v.Require(cfg.Snapshots != nil, "Snapshots is required")
+	v.Require(cfg.StateMachine != nil, "StateMachine is required")
+	if err := v.Err(); err != nil {
 		return nil, err
-	case cfg.Transport == nil:
-		return nil, errors.New("primarybackup: Config.Transport is required")
-	case cfg.Transport.LocalID() != cfg.ID:
-		return nil, fmt.Errorf("primarybackup: Config.Transport is of %q, Config.ID is %q", cfg.Transport.LocalID(), cfg.ID)
-	case cfg.Journal == nil:
-		return nil, errors.New("primarybackup: Config.Journal is required")
-	case cfg.Snapshots == nil:
-		return nil, errors.New("primarybackup: Config.Snapshots is required")
-	case cfg.StateMachine == nil:
-		return nil, errors.New("primarybackup: Config.StateMachine is required")
 	}
 	n, err := newNode(core, nil)
 	if err != nil {

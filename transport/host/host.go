@@ -51,6 +51,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/overdue"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // ErrJournalStuck is returned by Close when the journal has hung, in a sync say, for longer than Config.CloseTimeout.
@@ -95,17 +96,12 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	switch {
-	case c.Transport == nil:
-		return errors.New("host: Config.Transport is required")
-	case c.InboxBytes < 0:
-		return errors.New("host: Config.InboxBytes is negative")
-	case c.InboxCount < 0:
-		return errors.New("host: Config.InboxCount is negative")
-	case c.CloseTimeout < 0:
-		return errors.New("host: Config.CloseTimeout is negative")
-	}
-	return nil
+	v := valid.New("host: Config.")
+	v.Refuse(c.Transport == nil, "Transport is required")
+	v.Refuse(c.InboxBytes < 0, "InboxBytes is negative")
+	v.Refuse(c.InboxCount < 0, "InboxCount is negative")
+	v.Refuse(c.CloseTimeout < 0, "CloseTimeout is negative")
+	return v.Err()
 }
 
 // Host runs one core. It owns one goroutine, and while messages wait for Check one more for each of their senders;
