@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // Replica is a coterie.Replica that knows sessions: a Driver, a protocol's Node, or a Client far away.
@@ -122,16 +122,12 @@ func (s *Session) finish(seq uint64) {
 	s.lowers = make(chan struct{})
 }
 
-const (
-	firstPause = 2 * time.Millisecond
-	maxPause   = 200 * time.Millisecond
-)
-
 // retry calls try until it succeeds, fails for good, or ctx ends.
 func retry(ctx context.Context, try func() error) error {
 	unknown := false
 	var cause error // why the try before this one failed
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	pauses := backoff.Policy{First: 3 * time.Millisecond, Longest: 300 * time.Millisecond}
+	for earlier := 0; ; earlier++ {
 		err := try()
 		unknown = unknown || errors.Is(err, coterie.ErrUnknownOutcome)
 		again := retryable(err)
@@ -140,14 +136,10 @@ func retry(ctx context.Context, try func() error) error {
 		}
 		cause = err
 		if again && ctx.Err() == nil {
-			timer := time.NewTimer(pause/2 + rand.N(pause)) // jitter, so that many clients do not come back at once
-			select {
-			case <-timer.C:
+			if pauses.Wait(ctx, earlier) == nil {
 				continue
-			case <-ctx.Done():
-				timer.Stop()
-				err = fmt.Errorf("%w: %w", err, ctx.Err())
 			}
+			err = fmt.Errorf("%w: %w", err, ctx.Err())
 		}
 		if err != nil && unknown && !errors.Is(err, coterie.ErrUnknownOutcome) {
 			err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)

@@ -179,7 +179,7 @@ func (c *Client) Renew(ctx context.Context, id uint64) error {
 		return err
 	}
 	command := wire.AppendUvarint(start(cmdKeepAlive), id)
-	var b backoff
+	var b pacer
 	for {
 		a, err := c.replica.Propose(callopt.Forward(ctx), command)
 		if err == nil {
@@ -256,7 +256,7 @@ func (c *Client) Close(ctx context.Context) error {
 
 // ask asks until there is an answer: a question may be repeated.
 func (c *Client) ask(ctx context.Context, q *query) (r wire.Reader, revision uint64, err error) {
-	b := c.newBackoff()
+	b := c.newPacer()
 	for {
 		r, revision, err = c.askOnce(ctx, q)
 		if err == nil || !passing(err) {

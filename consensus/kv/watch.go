@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"math/rand/v2"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 const (
@@ -18,8 +18,8 @@ const (
 	shortWait = time.Second
 
 	// A replica that does not wait is asked again after such pauses.
-	firstPoll = 2 * time.Millisecond
-	maxPoll   = 100 * time.Millisecond
+	firstPoll = 3 * time.Millisecond
+	maxPoll   = 150 * time.Millisecond
 )
 
 // Watch yields every change of the keys of a span, from a revision on. The changes come in order, each once, also when
@@ -41,7 +41,7 @@ func (c *Client) Watch(ctx context.Context, s Span, from uint64) iter.Seq2[Event
 			from = newest + 1
 		}
 		q := query{kind: queryEvents, span: s, from: position{revision: from}, wait: c.longestWait()}
-		b := c.newBackoff()
+		b := c.newPacer()
 		for {
 			asked := time.Now()
 			events, next, err := c.eventsOnce(ctx, &q)
@@ -94,7 +94,7 @@ func (c *Client) longestWait() time.Duration {
 // for Watch.
 func (c *Client) Await(ctx context.Context, t Turn) (there bool, err error) {
 	q := query{kind: queryTurn, turn: t, wait: c.longestWait()}
-	b := c.newBackoff()
+	b := c.newPacer()
 	for {
 		asked := time.Now()
 		r, _, err := c.askOnce(ctx, &q)
@@ -119,19 +119,19 @@ func (c *Client) Await(ctx context.Context, t Turn) (there bool, err error) {
 	}
 }
 
-// backoff says how long to wait before a question is asked again.
-type backoff struct {
-	wait     time.Duration
+// pacer says how long to wait before a question is asked again.
+type pacer struct {
+	earlier  int           // pauses since the last news
 	patience time.Duration // how long errors that may pass are borne; 0 is until ctx ends
 	failing  time.Time     // since when there is nothing else; zero if the last try succeeded
 	cause    error         // the last one, a missing leader perhaps
 }
 
-func (c *Client) newBackoff() backoff { return backoff{patience: c.leaderTimeout} }
+func (c *Client) newPacer() pacer { return pacer{patience: c.leaderTimeout} }
 
 // pause waits after an answer without news, or after an error that may pass. It returns a permanent error. It does not
 // wait after a slow answer, because the replica has already waited.
-func (b *backoff) pause(ctx context.Context, err error, atOnce bool) error {
+func (b *pacer) pause(ctx context.Context, err error, atOnce bool) error {
 	switch {
 	case ctx.Err() != nil:
 		if err == nil || errors.Is(err, ctx.Err()) {
@@ -150,18 +150,15 @@ func (b *backoff) pause(ctx context.Context, err error, atOnce bool) error {
 		b.cause = err
 	}
 	if atOnce && err == nil {
-		b.wait = 0
+		b.earlier = 0
 		return nil
 	}
-	b.wait = min(max(2*b.wait, firstPoll), maxPoll)
-	timer := time.NewTimer(b.wait/2 + rand.N(b.wait))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return errors.Join(ctx.Err(), b.cause)
+	pauses := backoff.Policy{First: firstPoll, Longest: maxPoll}
+	if err := pauses.Wait(ctx, b.earlier); err != nil {
+		return errors.Join(err, b.cause)
 	}
+	b.earlier++
+	return nil
 }
 
 // passing reports whether a read may succeed later.

@@ -154,8 +154,7 @@ func (c *Client) await(ctx context.Context, wait time.Duration, try func(context
 	defer cancel()
 	defer context.AfterFunc(c.alive, cancel)()
 	end := time.Now().Add(wait)
-	var b backoff
-	for {
+	for earlier := 0; ; {
 		begun := time.Now()
 		found, err := try(ctx, min(max(end.Sub(begun), 0), maxPatience))
 		if err != nil && c.alive.Err() != nil && !errors.Is(err, errClosed) {
@@ -165,7 +164,8 @@ func (c *Client) await(ctx context.Context, wait time.Duration, try func(context
 			return err
 		}
 		if time.Since(begun) < maxPatience { // The replica cannot wait, or another consumer was faster.
-			b.pause(ctx) // the next try reports the end of ctx
+			_ = pauses().Wait(ctx, earlier) // the next try reports the end of ctx
+			earlier++
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // Consume joins a group, and passes the records of this member's partitions to handle. The records of one partition come in
@@ -35,7 +37,7 @@ func Consume(ctx context.Context, b Broker, group string, handle func(context.Co
 	defer fail(nil)
 	c := consumer{broker: b, log: g.Log, handle: handle, fail: fail, readers: map[uint64]context.CancelFunc{}}
 	beat := Heartbeat{Group: group, Member: rand.Text()}
-	for more := true; more; more = sleep(ctx, min(g.Lease/3, time.Second)) {
+	for more := true; more; more = backoff.Sleep(ctx, min(g.Lease/3, time.Second)) == nil {
 		receipt, err := commitPersistently(ctx, b, Batch{Heartbeat: beat})
 		if err != nil {
 			fail(err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -243,7 +244,7 @@ func TestQueueGrowsFromOneNodeToThreeUnderLoad(t *testing.T) {
 		first, client := c.node, c.Client
 		stop := c.background(func(ctx context.Context) error {
 			return Process(ctx, client, "q", 1, func(ctx context.Context, d Delivery) ([]Message, error) {
-				sleep(ctx, 20*time.Millisecond)
+				_ = backoff.Sleep(ctx, 20*time.Millisecond)
 				return []Message{d.Message}, nil
 			})
 		})

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // Outbox holds messages that an application wrote in the transactions of its own database. [SQLOutbox] is an Outbox.
@@ -28,17 +30,18 @@ func Relay(ctx context.Context, b Broker, producer string, outbox Outbox) error 
 	if outbox == nil {
 		return fmt.Errorf("%w: outbox is nil", ErrInvalid)
 	}
-	var idle backoff
+	idle := 0 // pauses since the last message
 	for ctx.Err() == nil {
 		messages, err := outbox.Pending(ctx)
 		if err != nil {
 			return fmt.Errorf("mq: read the outbox: %w", errors.Join(err, ctx.Err()))
 		}
 		if len(messages) == 0 {
-			idle.pause(ctx)
+			_ = backoff.Sleep(ctx, pauses().Exact(idle)) // the loop checks ctx
+			idle++
 			continue
 		}
-		idle = backoff{}
+		idle = 0
 		for i := range messages {
 			messages[i].Producer = producer
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // grace is the time for cleanup after the caller's context has ended.
@@ -17,7 +18,7 @@ const grace = 5 * time.Second
 func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		sleep(longer, grace)
+		_ = backoff.Sleep(longer, grace)
 		cancel()
 	})
 	return longer, func() {
@@ -26,32 +27,19 @@ func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 	}
 }
 
-// sleep reports whether ctx is still alive after the time.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
-// backoff makes pauses that double from 1 ms to 100 ms.
-type backoff struct{ last time.Duration }
-
-func (b *backoff) pause(ctx context.Context) bool {
-	b.last = min(max(2*b.last, time.Millisecond), 100*time.Millisecond)
-	return sleep(ctx, b.last)
+// pauses returns the pauses between two tries or polls.
+func pauses() backoff.Policy {
+	return backoff.Policy{First: time.Millisecond, Longest: 100 * time.Millisecond}
 }
 
 // persist repeats a call while its error is temporary. A repeat of the call must be harmless.
 func persist(ctx context.Context, call func() error) error {
-	var b backoff
-	for {
+	for earlier := 0; ; earlier++ {
 		err := call()
 		if !temporary(err) {
 			return err
 		}
-		if !b.pause(ctx) {
+		if pauses().Wait(ctx, earlier) != nil {
 			return fmt.Errorf("%w: %w", err, ctx.Err())
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // ErrPermanent marks a failure that no retry can fix. If a handler's error wraps it, the message is dead at once.
@@ -122,10 +123,9 @@ func (w *worker) run(ctx context.Context, d Delivery) error {
 
 // publish publishes results that no token guards. So it tries again only if the broker has certainly refused them.
 func (w *worker) publish(results []Message) error {
-	var b backoff
-	for {
+	for earlier := 0; ; earlier++ {
 		err := Publish(w.cleanup, w.broker, results...)
-		if !temporary(err) || errors.Is(err, coterie.ErrUnknownOutcome) || !b.pause(w.cleanup) {
+		if !temporary(err) || errors.Is(err, coterie.ErrUnknownOutcome) || pauses().Wait(w.cleanup, earlier) != nil {
 			return err
 		}
 	}
@@ -159,7 +159,7 @@ func (w *worker) hold(ctx context.Context, d Delivery) (held context.Context, st
 	done := make(chan struct{})
 	timer := time.AfterFunc(d.AckWait/3, func() {
 		defer close(done)
-		for more := true; more; more = sleep(extending, d.AckWait/3) {
+		for more := true; more; more = backoff.Sleep(extending, d.AckWait/3) == nil {
 			if _, err := commitPersistently(extending, w.broker, Batch{Extend: []Delivery{d}}); err != nil {
 				lose(err)
 				return

@@ -12,7 +12,6 @@ import (
 // is 0 for the first pause.
 type Policy struct {
 	First, Longest time.Duration // must not be negative
-	Rand           *rand.Rand    // a Core passes its seeded source; default the global source
 }
 
 // Exact returns First, doubled for each earlier pause, and at most Longest. It is for a delay that is documented
@@ -24,12 +23,10 @@ func (p Policy) Exact(earlier int) time.Duration {
 	return p.Longest
 }
 
-// Pause returns Exact, shortened at random by up to a half.
+// Pause returns Exact, shortened at random by up to a half. A Core must not call it, because it draws from the global
+// source.
 func (p Policy) Pause(earlier int) time.Duration {
 	d := p.Exact(earlier)
-	if p.Rand != nil {
-		return d - time.Duration(p.Rand.Int64N(int64(d/2+1)))
-	}
 	return d - rand.N(d/2+1)
 }
 

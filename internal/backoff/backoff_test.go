@@ -3,7 +3,6 @@ package backoff
 import (
 	"context"
 	"math"
-	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,21 +20,12 @@ func TestExactDoublesUpToLongest(t *testing.T) {
 }
 
 func TestPauseCoversTheUpperHalf(t *testing.T) {
-	for _, source := range []*rand.Rand{nil, rand.New(rand.NewPCG(1, 2))} {
-		seen := map[time.Duration]bool{}
-		for range 200 {
-			seen[Policy{2, 100, source}.Pause(1)] = true
-		}
-		require.Equal(t, map[time.Duration]bool{2: true, 3: true, 4: true}, seen)
+	seen := map[time.Duration]bool{}
+	for range 200 {
+		seen[Policy{2, 100}.Pause(1)] = true
 	}
+	require.Equal(t, map[time.Duration]bool{2: true, 3: true, 4: true}, seen)
 	require.Zero(t, Policy{}.Pause(0))
-}
-
-func TestEqualSeedsGiveEqualPauses(t *testing.T) {
-	a, b := Policy{time.Second, time.Hour, rand.New(rand.NewPCG(1, 2))}, Policy{time.Second, time.Hour, rand.New(rand.NewPCG(1, 2))}
-	for earlier := range 10 {
-		require.Equal(t, a.Pause(earlier), b.Pause(earlier))
-	}
 }
 
 func TestWaitEndsWithThePauseOrTheContext(t *testing.T) {

@@ -37,7 +37,6 @@ var mechanisms = []mechanism{
 	{
 		home: "internal/backoff", isCopy: doublesPause,
 		sample: `for { pause = min(2*pause, longest); time.Sleep(pause) }`,
-		copies: []string{"consensus", "consensus/kv", "consensus/kv/internal/follow", "replication/internal/position"},
 	},
 	{
 		home: "internal/waiting", isCopy: isTableOfCalls,

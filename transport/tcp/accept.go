@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	retry "github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 	"github.com/coterie-go/coterie/transport/internal/frame"
@@ -51,7 +51,7 @@ func isClosed(err error) bool { return errors.Is(err, net.ErrClosed) }
 // accept admits connections until the listener is closed.
 func (t *Transport) accept() {
 	defer t.wg.Done()
-	pauses, failures := retry.Policy{First: 5 * time.Millisecond, Longest: time.Second}, 0
+	pauses, failures := backoff.Policy{First: 5 * time.Millisecond, Longest: time.Second}, 0
 	for {
 		raw, err := t.listener.Accept()
 		switch {
@@ -65,8 +65,10 @@ func (t *Transport) accept() {
 			// nobody.
 			pause := pauses.Pause(failures)
 			failures++
-			t.cfg.Logger.Warn("tcp: accept", "node", t.cfg.ID, "error", err, "retry", pause)
-			if retry.Sleep(t.ctx, pause) != nil {
+			if t.notices.Due("accept") {
+				t.cfg.Logger.Warn("tcp: accept", "node", t.cfg.ID, "error", err, "retry", pause)
+			}
+			if backoff.Sleep(t.ctx, pause) != nil {
 				return
 			}
 		}

@@ -305,11 +305,14 @@ func TestAcceptErrorsArePatientlyRetried(t *testing.T) {
 		a := p.start(t, Config{ID: "a", Peers: peers("b")})
 		defer a.Close()
 		require.NoError(t, a.Send("b", nil))
+		synctest.Wait()
+		require.EqualValues(t, 4, l.fail.Load(), "a pause follows the first failure")
 		time.Sleep(time.Second)
 		synctest.Wait()
+		require.Negative(t, l.fail.Load(), "all five failures were retried")
 		require.Equal(t, uint64(1), b.Metrics().Received)
 		require.NoError(t, b.Close())
-		require.Equal(t, 5, strings.Count(log.String(), "too many open files"))
+		require.Equal(t, 1, strings.Count(log.String(), "too many open files"), "the warning is not repeated")
 	})
 }
 

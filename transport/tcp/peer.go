@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	retry "github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
@@ -171,18 +171,13 @@ func (p *peer) awaitWork() bool {
 // pause waits before the next attempt: longer after each failure, and not as long as others do, so that not all of a
 // restarted node's peers come back in the same instant.
 func (p *peer) pause(failures int) {
-	timer := time.NewTimer(backoff(p.t.cfg.MinBackoff, p.t.cfg.MaxBackoff, failures))
+	timer := time.NewTimer(backoff.Policy{First: p.t.cfg.MinBackoff, Longest: p.t.cfg.MaxBackoff}.Pause(failures))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 	case <-p.rush:
 	case <-p.ctx.Done():
 	}
-}
-
-// backoff is a duration from half of to all of shortest, doubled for each failure up to longest.
-func backoff(shortest, longest time.Duration, failures int) time.Duration {
-	return retry.Policy{First: shortest, Longest: longest}.Pause(failures)
 }
 
 // connectAndWrite makes a connection and writes to it until it breaks or ctx ends.

@@ -2,9 +2,7 @@ package tcp
 
 import (
 	"bytes"
-	"math"
 	"testing"
-	"time"
 
 	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport/internal/frame"
@@ -89,24 +87,4 @@ func TestQueueAllocatesNothing(t *testing.T) {
 			q.recycle(b)
 		}
 	}))
-}
-
-func TestBackoffDoublesUpToItsLongest(t *testing.T) {
-	const most = time.Duration(math.MaxInt64)
-	for _, c := range []struct{ shortest, longest, want time.Duration }{
-		{time.Second, time.Minute, time.Minute},
-		{20 * time.Second, time.Minute, time.Minute}, // shifted by 29 bits that would be negative
-		{time.Hour, most, most},
-		{most, most, most},
-	} {
-		for failures := range 100 {
-			d := backoff(c.shortest, c.longest, failures)
-			require.LessOrEqual(t, d, c.longest)
-			require.GreaterOrEqual(t, d, c.shortest/2)
-			if failures > 60 {
-				require.GreaterOrEqual(t, d, c.want/2)
-			}
-		}
-	}
-	require.LessOrEqual(t, backoff(time.Second, time.Minute, 2), 4*time.Second)
 }

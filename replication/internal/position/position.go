@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // Package session exports and documents these errors.
@@ -17,14 +19,13 @@ var (
 
 // Await repeats try while its error is ErrBehind, with growing pauses that sum to at most patience.
 func Await(ctx context.Context, patience time.Duration, try func() error) error {
-	for pause := 100 * time.Microsecond; ; pause = min(2*pause, 20*time.Millisecond) {
-		err := try()
+	pauses := backoff.Policy{First: 100 * time.Microsecond, Longest: 20 * time.Millisecond}
+	for earlier := 0; ; earlier++ {
+		pause, err := pauses.Exact(earlier), try()
 		if patience -= pause; patience < 0 || !errors.Is(err, ErrBehind) {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if backoff.Sleep(ctx, pause) != nil {
 			return fmt.Errorf("%w: %w", err, ctx.Err())
 		}
 	}

@@ -7,12 +7,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 const (
@@ -28,7 +28,8 @@ var ErrRestart = errors.New("follow: begin again")
 // Repeat runs attempts, with growing pauses, until ctx ends. It reports their errors, except ErrRestart and
 // kv.ErrCompacted.
 func Repeat(ctx context.Context, attempt func(context.Context) error, report func(error)) {
-	for pause := minPause; ctx.Err() == nil; pause = min(2*pause, maxPause) {
+	pauses := backoff.Policy{First: minPause, Longest: maxPause}
+	for earlier := 0; ctx.Err() == nil; earlier++ {
 		began := time.Now()
 		err := attempt(ctx)
 		restart := errors.Is(err, ErrRestart) || errors.Is(err, kv.ErrCompacted)
@@ -36,12 +37,9 @@ func Repeat(ctx context.Context, attempt func(context.Context) error, report fun
 			report(err)
 		}
 		if restart || time.Since(began) > maxPause {
-			pause = minPause
+			earlier = 0
 		}
-		select {
-		case <-time.After(pause - rand.N(pause/2)):
-		case <-ctx.Done():
-		}
+		_ = pauses.Wait(ctx, earlier) // the loop checks ctx
 	}
 }
 
