@@ -131,7 +131,7 @@ func (d *Driver[C]) handle(now time.Time, event any) {
 		d.status.committed = max(d.status.committed, e.Index)
 		d.status.Unlock()
 	case Done:
-		d.calls.answer(e)
+		d.calls.Answer(e.ID, e.Err)
 	case Upgraded:
 		d.mu.Lock()
 		d.desk.upgraded = true

@@ -211,7 +211,7 @@ func TestCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Config{})
 		defer r.stop(t)
-		calls := func() int { r.calls.mu.Lock(); defer r.calls.mu.Unlock(); return len(r.calls.waiting) }
+		calls := r.calls.Len
 		require.NoError(t, r.Call(t.Context(), func(_ time.Time, s *solo, id uint64) { s.Emit(Done{ID: id}) }))
 		err := r.Call(t.Context(), func(_ time.Time, s *solo, id uint64) { s.Emit(Done{id, io.ErrNoProgress}) })
 		require.Equal(t, io.ErrNoProgress, err)

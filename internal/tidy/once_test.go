@@ -16,7 +16,6 @@ type mechanism struct {
 	isCopy func(ast.Node) bool // the rule
 	sample string              // statements that the rule must find
 	apart  []string            // packages whose code only looks alike
-	copies []string            // packages that are not converted; the list must not grow
 }
 
 var mechanisms = []mechanism{
@@ -42,7 +41,6 @@ var mechanisms = []mechanism{
 		home: "internal/waiting", isCopy: isTableOfCalls,
 		sample: `var calls map[uint64]chan answer`,
 		apart:  []string{"replication/cache/fleet"}, // its table shares the lock of the Core, and a refusal ends all calls
-		copies: []string{"consensus", "replication/leaderless"},
 	},
 	{
 		home: "internal/notice", isCopy: logsAtPowersOfTwo,
@@ -53,7 +51,7 @@ var mechanisms = []mechanism{
 func TestSmallMechanismsExistOnce(t *testing.T) {
 	for _, p := range load(t) {
 		for _, m := range mechanisms {
-			if p.isTest() || p.path == m.home || slices.Contains(m.apart, p.path) || slices.Contains(m.copies, p.path) {
+			if p.isTest() || p.path == m.home || slices.Contains(m.apart, p.path) {
 				continue
 			}
 			for _, f := range p.files {

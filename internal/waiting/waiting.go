@@ -46,6 +46,13 @@ func (c *Calls[K, V]) Forget(id K) {
 	delete(c.open, id)
 }
 
+// Len returns the number of calls that wait.
+func (c *Calls[K, V]) Len() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.open)
+}
+
 // Await returns the answer, the error of ctx, or coterie.ErrClosed when stopped is closed. An answer that has arrived
 // wins over both errors, so a known outcome is never reported as unknown.
 func Await[V any](ctx context.Context, stopped <-chan struct{}, answer <-chan V) (value V, err error) {

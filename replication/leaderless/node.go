@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -38,13 +39,12 @@ type Node struct {
 	host   *host.Host[*ahead]
 	slots  chan struct{} // one for each operation in progress
 	handle func(any)
+	calls  waiting.Calls[uint64, answer] // by id
 
-	mu      sync.Mutex             // guards what follows
-	next    uint64                 // id of the next operation
-	waiting map[uint64]chan answer // by id
-	asked   []request              // what the core was not given yet; the host runs drain if there is anything
-	spare   []request              // its memory next time
-	idle    []chan answer          // empty ones, for the next operations
+	mu    sync.Mutex // guards what follows
+	next  uint64     // id of the next operation
+	asked []request  // what the core was not given yet; the host runs drain if there is anything
+	spare []request  // its memory next time
 }
 
 // request is an operation as a client asks for it.
@@ -94,7 +94,7 @@ func Start(cfg Config) (*Node, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: core.cfg, slots: make(chan struct{}, core.cfg.MaxPending), handle: cfg.Handle, waiting: map[uint64]chan answer{}}
+	n := &Node{cfg: core.cfg, slots: make(chan struct{}, core.cfg.MaxPending), handle: cfg.Handle}
 	n.node = n
 	n.host, err = host.Start(&ahead{Core: core}, host.Config{
 		Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.event, Log: cfg.Log, TooLarge: core.tooLarge,
@@ -180,28 +180,18 @@ func (n *Node) do(ctx context.Context, r request) answer {
 	if err != nil {
 		return answer{err: err}
 	}
-	interrupted := coterie.ErrClosed
-	select {
-	case a := <-done:
-		n.recycle(done)
-		return a
-	case <-ctx.Done():
-		interrupted = ctx.Err()
-	case <-n.host.Done():
-	}
-	if n.forget(id) == nil { // the answer is about to be there
-		a := <-done
-		n.recycle(done)
+	a, err := waiting.Await(ctx, n.host.Done(), done)
+	if err == nil {
 		return a
 	}
-	n.recycle(done)
+	n.calls.Forget(id)
 	_ = n.host.Post(func(_ time.Time, core *ahead) { core.Cancel(id) }) // if the host has ended so has the operation
-	return answer{err: &interruptedError{interrupted}}
+	return answer{err: &interruptedError{err}}
 }
 
 // submit hands an operation to the host's goroutine, together with all operations that are submitted before that
 // goroutine takes them.
-func (n *Node) submit(r request) (id uint64, done chan answer, err error) {
+func (n *Node) submit(r request) (id uint64, done <-chan answer, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.asked) == 0 {
@@ -209,23 +199,11 @@ func (n *Node) submit(r request) (id uint64, done chan answer, err error) {
 			return 0, nil, err
 		}
 	}
-	if last := len(n.idle) - 1; last >= 0 {
-		done, n.idle = n.idle[last], n.idle[:last]
-	} else {
-		done = make(chan answer, 1)
-	}
 	n.next++
 	r.id = n.next
-	n.waiting[r.id] = done
+	done = n.calls.Add(r.id)
 	n.asked = append(n.asked, r)
 	return r.id, done, nil
-}
-
-// recycle takes back a channel on which nothing will come any more.
-func (n *Node) recycle(done chan answer) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.idle = append(n.idle, done)
 }
 
 // drain begins the submitted operations, on the host's goroutine.
@@ -236,7 +214,7 @@ func (n *Node) drain(now time.Time, core *ahead) {
 	n.mu.Unlock()
 	for i := range batch {
 		if err := batch[i].begin(now, core.Core); err != nil {
-			n.finish(batch[i].id, answer{err: err})
+			n.calls.Answer(batch[i].id, answer{err: err})
 		} else if batch[i].traced {
 			core.byID[batch[i].id].traced = true // it is still open: even the reply of this node is a message
 		}
@@ -251,30 +229,16 @@ func (n *Node) drain(now time.Time, core *ahead) {
 func (n *Node) event(_ time.Time, event any) {
 	switch e := event.(type) {
 	case Got:
-		n.finish(e.ID, answer{value: Value{e.Values, e.Context}, err: e.Err})
+		n.calls.Answer(e.ID, answer{value: Value{e.Values, e.Context}, err: e.Err})
 	case *traced:
-		n.finish(e.id, answer{trace: e})
+		n.calls.Answer(e.id, answer{trace: e})
 	case Done:
-		n.finish(e.ID, answer{err: e.Err})
+		n.calls.Answer(e.ID, answer{err: e.Err})
 	default:
 		if n.handle != nil {
 			n.handle(event)
 		}
 	}
-}
-
-func (n *Node) finish(id uint64, a answer) {
-	if done := n.forget(id); done != nil {
-		done <- a
-	}
-}
-
-func (n *Node) forget(id uint64) chan answer {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	done := n.waiting[id]
-	delete(n.waiting, id)
-	return done
 }
 
 // call runs f with the core.
