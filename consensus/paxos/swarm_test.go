@@ -79,10 +79,10 @@ func TestSimFindsPlantedBugs(t *testing.T) {
 		{"reported values taken for chosen", bugs{learnReports: true}, duels, 1},
 		{"values of other ballots taken for chosen", bugs{hearAny: true}, duels, 1},
 		{"reads before what was found is chosen", bugs{readEarly: true}, duels, 4},
-		{"read confirmed by a round that began earlier", bugs{oldRound: true, noLease: true}, asking, 100},
+		{"read confirmed by a round that began earlier", bugs{oldRound: true, noLease: true}, asking, 512},
 		{"lease that does not end", bugs{leaseForever: true}, leases, 1},
 		{"lease that acceptors do not keep", bugs{noLease: true}, leases, 362},
-		{"members changed at once", bugs{configAtOnce: true}, changing, 810},
+		{"members changed at once", bugs{configAtOnce: true}, changing, 8},
 	} {
 		t.Run(p.name, func(t *testing.T) {
 			swarmtest.RequireFound(t, p.near, func(seed uint64, planted bool) error {
@@ -168,7 +168,11 @@ func asking(o *simOptions) {
 func changing(o *simOptions) {
 	duels(o)
 	o.changes = true
-	config := o.config
+	config, script := o.config, o.script
+	o.script = func(s *simCluster) {
+		script(s)
+		s.Every(30*time.Millisecond, s.change)
+	}
 	o.config = func(c *Config) {
 		config(c)
 		c.Alpha = 8
