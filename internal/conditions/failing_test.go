@@ -63,7 +63,7 @@ var failing = []fault{
 	{"leaderless", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", everyRun, staleCounts},
 	{"maekawa", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", someRuns, oldToken},
 	{"paxoscommit", 4, "empty writer, empty halfway", everyRun, split},
-	{"primarybackup", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", everyRun, staleCounts},
+	{"primarybackup", 4, "older, former, lost greeting, peer restarts", everyRun, staleCounts},
 	{"ricart", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", someRuns, oldToken},
 	{"suzuki", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", someRuns, oldToken},
 	{"twophase", 4, "empty writer", everyRun, inDoubt},
