@@ -33,13 +33,13 @@
 // Nodes crash and come back with the records that their Journal made durable. Links lose, repeat, delay and reorder
 // messages. Clocks drift. No node is Byzantine.
 //
-// A cluster has an identity, which its first leader draws. A node that knows it refuses other clusters, also if an address is
-// wrong. So does a first voter that has met the other first voters. An empty node that has met none of them cannot tell its own
-// cluster from another one that lists its name, so check the addresses before the first start.
+// A cluster has an identity, which its first leader draws. A node refuses other clusters if it knows this identity, or if it is a
+// first voter that has met the other first voters. An empty node that has met none of them follows any cluster that lists its
+// name. So check the addresses before the first start.
 //
 // A member that comes back with an empty disk, or with an older copy of its disk, is recognised by the members that met it before.
 // It only learns, as if it were down, until Reconfigure has removed it and added it again. An older copy is not recognised while
-// all members that met a later start of the node are down.
+// all members that met a later start of the node are down. A copy that was made during the node's last run is never recognised.
 //
 // A new cluster begins when all first voters have greeted each other. If some of them are absent, the others wait for 60 election
 // timeouts. An empty first voter takes the log of an existing cluster only if that cluster lists it, or is about to add it.
