@@ -8,12 +8,16 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
 // TestFarFollowerCatchesUpUnderLoad: a follower 50 ms away has lost so much that it needs a snapshot, while the others
 // write 4 MB a second. One snapshot is enough, because the log behind it is still there when it has arrived.
 func TestFarFollowerCatchesUpUnderLoad(t *testing.T) {
+	if testsize.Race() {
+		t.Skip("it runs on one goroutine, and the race detector would check each copy of 8 MiB")
+	}
 	w := newTown(t, sim.Config{Link: sim.Link{Latency: sim.Fixed(500 * time.Microsecond), Bandwidth: 100_000_000}},
 		consensus.Config{StateMachine: mass{8 << 20}, SnapshotBytes: 1 << 20, SnapshotEntries: 100},
 		func(c *Config) { c.TrailingEntries = 50 }, "a", "b", "c")

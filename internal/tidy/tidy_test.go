@@ -12,7 +12,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
+
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 const module = "github.com/coterie-go/coterie"
@@ -47,9 +50,22 @@ type pkg struct {
 	tests map[string]*ast.File
 }
 
-// load parses every package of the root module.
+// load returns every package of the root module. The tests share the result, and must not change it.
 func load(t *testing.T) []*pkg {
 	t.Helper()
+	if testsize.Race() {
+		t.Skip("the rules read source files on one goroutine")
+	}
+	all, err := loadOnce()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+var loadOnce = sync.OnceValues(parseModule)
+
+func parseModule() ([]*pkg, error) {
 	root := filepath.Join("..", "..")
 	var all []*pkg
 	err := filepath.WalkDir(root, func(dir string, d fs.DirEntry, err error) error {
@@ -71,10 +87,7 @@ func load(t *testing.T) []*pkg {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return all
+	return all, err
 }
 
 func parse(root, dir string) (*pkg, error) {
