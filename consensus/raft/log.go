@@ -1,28 +1,65 @@
 package raft
 
-import "github.com/coterie-go/coterie/consensus"
+import (
+	"slices"
+	"sort"
+
+	"github.com/coterie-go/coterie/consensus"
+)
 
 // entryLog is the part of the log that is in memory: everything after index start. Its entries are shared with
-// Committed events, so a committed entry is never written again. The slice has spare capacity beyond the last entry.
+// Committed events, so a committed entry is never written again.
+//
+// The entries stand in pages. In one slice, each doubling would copy the whole log, and no heartbeat would leave meanwhile.
 type entryLog struct {
 	start     uint64 // index before the first entry held
 	startTerm uint64
-	entries   []consensus.Entry
-	dead      int // entries cut off at the head whose memory the slice still holds
-	size      int // bytes that the entries take
-	grown     int // bytes that those after the newest snapshot take, also if they are cut off
+	full      []page // the pages before the tail; none is empty
+	tail      page   // has spare capacity beyond the last entry
+	size      int    // bytes that the entries take
+	grown     int    // bytes that those after the newest snapshot take, also if they are cut off
 }
+
+// page is a run of entries.
+type page struct {
+	after   uint64 // index before the first entry
+	entries []consensus.Entry
+	dead    int // entries cut off at the head whose memory the slice still holds
+}
+
+// pageEntries is the capacity of a new page of a long log. One message may bring a longer page.
+const pageEntries = 4096
+
+func (p *page) last() uint64 { return p.after + uint64(len(p.entries)) }
+
+// move gives the entries new memory of a capacity.
+func (p *page) move(capacity int) {
+	p.entries, p.dead = append(make([]consensus.Entry, 0, capacity), p.entries...), 0
+}
+
+// shrink gives back most of the spare memory.
+func (p *page) shrink() { p.move(len(p.entries) + len(p.entries)/4 + 8) }
 
 // costOf returns about how many bytes of memory an entry takes.
 func costOf(e *consensus.Entry) int { return len(e.Command) + 64 }
 
-func (l *entryLog) last() uint64 { return l.start + uint64(len(l.entries)) }
+// cost returns the sum of costOf for the entries after one index and up to another.
+func (l *entryLog) cost(after, through uint64) (bytes int) {
+	for after < through {
+		run := l.run(after, through)
+		for i := range run {
+			bytes += costOf(&run[i])
+		}
+		after += uint64(len(run))
+	}
+	return bytes
+}
+
+func (l *entryLog) last() uint64 { return l.tail.last() }
 
 func (l *entryLog) lastTerm() uint64 {
-	if n := len(l.entries); n > 0 {
-		return l.entries[n-1].Term
-	}
-	return l.startTerm
+	term, _ := l.term(l.last())
+	return term
 }
 
 // term returns the term of the entry at an index; ok is false if the log does not know it.
@@ -33,7 +70,7 @@ func (l *entryLog) term(index uint64) (term uint64, ok bool) {
 	case index < l.start || index > l.last():
 		return 0, false
 	}
-	return l.entries[index-l.start-1].Term, true
+	return l.at(index).Term, true
 }
 
 // matches reports whether the log holds the entry of this term at this index (§5.3).
@@ -42,34 +79,66 @@ func (l *entryLog) matches(index, term uint64) bool {
 	return ok && got == term
 }
 
-// at returns the entry at an index that the log holds.
-func (l *entryLog) at(index uint64) *consensus.Entry { return &l.entries[index-l.start-1] }
+// fullThrough returns the number of full pages that end at an index or before it.
+func (l *entryLog) fullThrough(index uint64) int {
+	return sort.Search(len(l.full), func(i int) bool { return l.full[i].last() > index })
+}
 
-// slice returns the entries after one index and up to another, with no room behind them.
+// pageAfter returns the page of the entry that follows an index.
+func (l *entryLog) pageAfter(index uint64) *page {
+	if index >= l.tail.after {
+		return &l.tail
+	}
+	return &l.full[l.fullThrough(index)]
+}
+
+// at returns the entry at an index that the log holds.
+func (l *entryLog) at(index uint64) *consensus.Entry {
+	p := l.pageAfter(index - 1)
+	return &p.entries[index-1-p.after]
+}
+
+// run is slice, but it stops at the end of a page.
+func (l *entryLog) run(after, through uint64) []consensus.Entry {
+	p := l.pageAfter(after)
+	end := min(through, p.last()) - p.after
+	return p.entries[after-p.after : end : end]
+}
+
+// slice returns the entries after one index and up to another, with no room behind them. It copies entries of several pages.
 func (l *entryLog) slice(after, through uint64) []consensus.Entry {
-	lo, hi := after-l.start, through-l.start
-	return l.entries[lo:hi:hi]
+	if run := l.run(after, through); uint64(len(run)) == through-after {
+		return run
+	}
+	joined := make([]consensus.Entry, 0, through-after)
+	for len(joined) < cap(joined) {
+		joined = append(joined, l.run(after+uint64(len(joined)), through)...)
+	}
+	return joined
 }
 
 // room returns space for n entries behind the last; extend makes them part of the log.
 func (l *entryLog) room(n int) []consensus.Entry {
-	have := len(l.entries)
-	if have+n > cap(l.entries) {
-		grown := make([]consensus.Entry, have, max(2*have, have+n, 4))
-		copy(grown, l.entries)
-		l.entries, l.dead = grown, 0
+	t := &l.tail
+	switch have := len(t.entries); {
+	case have+n <= cap(t.entries):
+	case have < pageEntries/2:
+		t.move(max(2*have, have+n, 4))
+	default:
+		l.full = append(l.full, *t)
+		*t = page{after: t.last(), entries: make([]consensus.Entry, 0, max(n, pageEntries))}
 	}
-	return l.entries[have : have+n]
+	return t.entries[len(t.entries):][:n]
 }
 
 func (l *entryLog) extend(n int) {
-	l.entries = l.entries[:len(l.entries)+n]
-	bytes := 0
-	for i := len(l.entries) - n; i < len(l.entries); i++ {
-		bytes += costOf(&l.entries[i])
+	have := len(l.tail.entries)
+	l.tail.entries = l.tail.entries[:have+n]
+	for i := have; i < have+n; i++ {
+		bytes := costOf(&l.tail.entries[i])
+		l.size += bytes
+		l.grown += bytes
 	}
-	l.size += bytes
-	l.grown += bytes
 }
 
 func (l *entryLog) append(e consensus.Entry) {
@@ -79,40 +148,37 @@ func (l *entryLog) append(e consensus.Entry) {
 
 // truncate forgets the entries after an index that the log holds.
 func (l *entryLog) truncate(last uint64) {
-	for i := last - l.start; i < uint64(len(l.entries)); i++ {
-		bytes := costOf(&l.entries[i])
-		l.size -= bytes
-		l.grown -= bytes
-	}
-	l.entries = l.entries[:last-l.start]
+	bytes := l.cost(last, l.last())
+	l.size -= bytes
+	l.grown -= bytes
+	l.tail = *l.pageAfter(last)
+	l.tail.entries = l.tail.entries[:last-l.tail.after]
+	l.full = slices.Delete(l.full, l.fullThrough(last), len(l.full))
 }
 
 // tidy gives back room that a message took whose entries were not.
 func (l *entryLog) tidy() {
-	if n := len(l.entries); cap(l.entries) > 2*n+manyEntries {
-		l.entries, l.dead = append(make([]consensus.Entry, 0, n+n/4+8), l.entries...), 0
+	if cap(l.tail.entries) > 2*len(l.tail.entries)+manyEntries {
+		l.tail.shrink()
 	}
 }
 
-// compact forgets the entries through an index that the log holds. Memory is given back once half of it is dead, so
+// compact forgets the entries through an index that the log holds. A page gives memory back once half of it is dead, so
 // that a copy is paid for by as many cuts.
 func (l *entryLog) compact(through uint64) {
-	term, _ := l.term(through)
-	n := int(through - l.start)
-	for i := range l.entries[:n] {
-		l.size -= costOf(&l.entries[i])
-	}
-	l.entries = l.entries[n:]
-	l.start, l.startTerm = through, term
-	l.dead += n
-	if l.dead > len(l.entries) {
-		live := make([]consensus.Entry, len(l.entries), len(l.entries)+len(l.entries)/4+8)
-		copy(live, l.entries)
-		l.entries, l.dead = live, 0
+	l.size -= l.cost(l.start, through)
+	l.startTerm, _ = l.term(through)
+	l.start = through
+	l.full = slices.Delete(l.full, 0, l.fullThrough(through))
+	p := l.pageAfter(through)
+	n := int(through - p.after)
+	p.after, p.entries, p.dead = through, p.entries[n:], p.dead+n
+	if p.dead > len(p.entries) {
+		p.shrink()
 	}
 }
 
 // reset forgets everything: the log begins after an index.
 func (l *entryLog) reset(start, term uint64) {
-	*l = entryLog{start: start, startTerm: term}
+	*l = entryLog{start: start, startTerm: term, tail: page{after: start}}
 }

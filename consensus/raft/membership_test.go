@@ -129,7 +129,7 @@ func TestWitnessVotesWithoutData(t *testing.T) {
 	for _, r := range w.journal {
 		require.False(t, bytes.Contains(r, []byte("secret")))
 	}
-	require.Less(t, len(w.log.entries), 2*witnessLog)
+	require.Less(t, int(w.log.last()-w.log.start), 2*witnessLog)
 	require.Empty(t, find[consensus.Committed](w))
 	g.cut["a"] = true
 	g.advance(10 * testTimeout)

@@ -85,12 +85,12 @@ func TestMalformedAppendTakesNoMemory(t *testing.T) {
 	m := message{kind: kindAppend, term: 1, count: n, body: make([]byte, 2*n)}
 	m.body[2*n-1] = 9 // the last command is longer than what is left
 	require.Error(t, b.Step(g.now, "a", m.encode(nil)))
-	require.Less(t, cap(b.log.entries), 100)
+	require.Less(t, cap(b.log.tail.entries), 100)
 
 	m.body[2*n-1] = 0
 	m.index, m.at = 7, 1 // the log has no entry 7
 	require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
-	require.Less(t, cap(b.log.entries), 2000, "well formed, but not taken")
+	require.Less(t, cap(b.log.tail.entries), 2000, "well formed, but not taken")
 }
 
 // TestSmallEntryDoesNotKeepItsBuffer: a payload may be a part of a large buffer. A small entry is copied out of it.
