@@ -138,11 +138,11 @@ func CommandBytes(command []byte) int {
 // command. Any other error is the same in every version.
 func decode(b []byte) (envelope, error) {
 	r := wire.NewReader(b)
-	head := r // a copy, so that kind 0 fails below like any unknown kind
-	if _, err := head.Format(maxKind, "command"); err != nil {
+	format, err := r.Format(maxKind, "command")
+	if err != nil {
 		return envelope{}, err
 	}
-	e := envelope{kind: kind(r.Byte())}
+	e := envelope{kind: kind(format)}
 	e.stamp = int64(r.Uint64())
 	if e.stamp < 0 {
 		r.Fail("negative stamp")
@@ -167,8 +167,6 @@ func decode(b []byte) (envelope, error) {
 			r.Fail("epoch 0")
 		}
 	case kindTick:
-	default:
-		r.Fail("kind %d", e.kind)
 	}
 	if err := r.Done(); err != nil {
 		return envelope{}, err
