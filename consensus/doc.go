@@ -19,12 +19,14 @@
 //
 // Take raft unless one of these reasons holds:
 //   - Take paxos for quorums that are not majorities, for example a small quorum for commits and a large one for elections.
-//   - Take epaxos if clients in several regions write, and most commands commute. It has no log, so it has its own StateMachine
-//     and Node. With 7 replicas its single round trip needs 5 of them.
 //   - Take pbft if the replicas belong to parties that do not trust each other. It costs signatures and more replicas.
-//   - Take hotstuff for many such replicas, and tendermint if no party may control the order for long.
 //
 // Only raft and paxos can change their members. Raft also has learners, witnesses and a hand-over of the leadership.
+//
+// Three of these packages have a Node, but are for study:
+//   - Package epaxos suits clients in several regions whose commands mostly commute. It has no log, so it has its own
+//     StateMachine and Node. With 7 replicas its single round trip needs 5 of them.
+//   - Package hotstuff suits many Byzantine replicas, and tendermint a group in which no party may control the order for long.
 //
 // The other protocols have only a Core:
 //

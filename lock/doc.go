@@ -25,6 +25,17 @@
 // apart, as long as clocks do. The other packages need no replicated log. Their comments say exactly which faults block
 // them, and when two nodes may hold a name at once.
 //
+// # Locks for study
+//
+// The packages ricart, maekawa, tokenring and suzuki are for study, because of these limits:
+//
+//   - A node that can send but not receive blocks the lock for all nodes.
+//   - One broken link blocks ricart and maekawa for other nodes too. It delays each round of tokenring by a time-out.
+//   - Suzuki does not replace a lost token while each caller waits for less than its Config.Lost.
+//   - On slow links, TryAcquire can call a free name busy.
+//   - The nodes do not recognise an older or a foreign journal, or the messages of another group. Tokens can then go back.
+//   - A node with other Peers gets no clear refusal.
+//
 // # What a lease promises
 //
 // The service gives a name to one holder at a time, by the service's clock. The holder measures the lease by its own

@@ -1,8 +1,8 @@
-// Package epaxos replicates a state machine without a leader, by Egalitarian Paxos.
+// Package epaxos is for study: it replicates a state machine without a leader, by Egalitarian Paxos.
 //
-// Use it if clients in several regions write, and most concurrent commands commute. Every replica commits a command in one
-// round trip to its nearest peers, unless a conflicting command is in progress. Use package raft within one data centre, if
-// most commands conflict, or if the members must change.
+// It cannot replace a lost member, so a service takes package raft. The protocol suits clients in several regions whose
+// concurrent commands mostly commute. Every replica commits a command in one round trip to its nearest peers, unless a
+// conflicting command is in progress. It has no advantage within one data centre, or if most commands conflict.
 //
 // Replicas execute commands that commute in different orders. So there is no log: a [StateMachine] gets no index and no time,
 // and a [Node] is no coterie.Replica.

@@ -1,8 +1,9 @@
-// Package hotstuff is chained HotStuff: 3f+1 replicas agree on one log although f of them are Byzantine.
+// Package hotstuff is for study: by chained HotStuff, 3f+1 replicas agree on one log although f of them are Byzantine.
 //
-// Use it for many replicas that do not trust each other. Votes go only to the leader, so the messages of a commit grow
-// linearly with the group. With few or distant replicas use consensus/pbft, which needs half the round trips. Where machines
-// only crash, use consensus/raft.
+// It has no tested procedure to replace a lost member. Where machines only crash, a service takes consensus/raft.
+//
+// The protocol suits many replicas that do not trust each other. Votes go only to the leader, so the messages of a commit grow
+// linearly with the group. With few or distant replicas, consensus/pbft is better: it needs half the round trips.
 //
 // [Start] runs a replica, which its caller trusts. [Dial] makes a client that trusts no single replica. Keys and clients follow
 // the rules of consensus/pbft.

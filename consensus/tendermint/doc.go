@@ -1,8 +1,10 @@
-// Package tendermint is Tendermint consensus: 3f+1 replicas agree on one log although f of them are Byzantine.
+// Package tendermint is for study: by Tendermint consensus, 3f+1 replicas agree on one log although f of them are Byzantine.
 //
-// Use it where the replicas do not trust each other, and no party may control the order for long: each block has another
-// proposer. For many replicas use consensus/hotstuff, which sends fewer messages. Where machines only crash, use
-// consensus/raft. The package is no blockchain framework, and does not speak the protocols of CometBFT.
+// It has no tested procedure to replace a lost member. Where machines only crash, a service takes consensus/raft.
+//
+// The protocol suits replicas that do not trust each other, if no party may control the order for long: each block has another
+// proposer. With many replicas, consensus/hotstuff sends fewer messages. The package is no blockchain framework, and does not
+// speak the protocols of CometBFT.
 //
 // [Start] runs a replica, which its caller trusts. [Dial] makes a client that trusts no single replica. Keys and clients follow
 // the rules of consensus/pbft.

@@ -17,11 +17,6 @@ import (
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/centralized"
 	"github.com/coterie-go/coterie/lock/leased"
-	"github.com/coterie-go/coterie/lock/maekawa"
-	"github.com/coterie-go/coterie/lock/ricart"
-	"github.com/coterie-go/coterie/lock/suzuki"
-	"github.com/coterie-go/coterie/lock/tokenring"
-	"github.com/coterie-go/coterie/membership/heartbeat"
 )
 
 // guarded is the resource that the locks of a group protect. It refuses old tokens, as a lock.Fence does.
@@ -147,66 +142,6 @@ var leasedAdapter = adapter{
 		n := lockNode(p, l, false)
 		n.close = func() error { return errors.Join(l.Close(), r.Close()) }
 		n.err, n.leader = r.Err, func() id { return r.Status().Leader }
-		return n, nil
-	},
-}
-
-// onLocker makes the start of an adapter for a lock among peers.
-func onLocker[L locker](epochs bool, open func(*process) (L, error)) func(*process) (*node, error) {
-	return func(p *process) (*node, error) {
-		l, err := open(p)
-		if err != nil {
-			return nil, err
-		}
-		return lockNode(p, l, epochs), nil
-	}
-}
-
-var ricartAdapter = adapter{
-	name: "lock/ricart", has: locks, settings: []string{"Keep", alone},
-	start: onLocker(false, func(p *process) (*ricart.Node, error) {
-		return ricart.Start(ricart.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Keep: p.setting != ""})
-	}),
-}
-
-var maekawaAdapter = adapter{
-	name: "lock/maekawa", has: locks | procedure, settings: []string{"Quorums", alone},
-	start: onLocker(false, func(p *process) (*maekawa.Node, error) {
-		cfg := maekawa.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log}
-		if p.setting == "Quorums" {
-			cfg.Quorums = map[id][]id{}
-			for _, n := range p.peers {
-				cfg.Quorums[n] = p.peers[1:2]
-			}
-		}
-		return maekawa.Start(cfg)
-	}),
-}
-
-var suzukiAdapter = adapter{
-	name: "lock/suzuki", has: locks, settings: []string{"Lost", alone},
-	start: onLocker(true, func(p *process) (*suzuki.Node, error) {
-		return suzuki.Start(suzuki.Config{
-			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Lost: pick(p.setting != "", 2*time.Second),
-		})
-	}),
-}
-
-var tokenringAdapter = adapter{
-	name: "lock/tokenring", has: locks, settings: []string{"MaxNames", alone},
-	start: func(p *process) (*node, error) {
-		l, err := tokenring.Start(tokenring.Config{
-			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, MaxNames: pick(p.setting != "", 2),
-		})
-		if err != nil {
-			return nil, err
-		}
-		detector := must(heartbeat.Start(heartbeat.Config{ID: p.id, Members: p.peers, Transport: p.link(1), Seed: p.seed}))
-		detector.Watch(func(peer id, opinion coterie.Liveness) {
-			l.Post(func(now time.Time, c *tokenring.Core) { c.Liveness(now, peer, opinion) })
-		})
-		n := lockNode(p, l, true)
-		n.close = func() error { return errors.Join(detector.Close(), l.Close()) }
 		return n, nil
 	},
 }

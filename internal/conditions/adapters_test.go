@@ -5,7 +5,7 @@ var adapters = []*adapter{
 	&raftAdapter, &paxosAdapter, &epaxosAdapter, &pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &kvAdapter, &mqAdapter,
 	&bullyAdapter, &ringAdapter,
 	&chainAdapter, &backupAdapter, &leaderlessAdapter, &broadcastAdapter, &rumourAdapter, &dgcAdapter, &abdAdapter, &crdtAdapter,
-	&leasedAdapter, &centralizedAdapter, &ricartAdapter, &maekawaAdapter, &suzukiAdapter, &tokenringAdapter,
+	&leasedAdapter, &centralizedAdapter,
 	&twophaseAdapter, &paxoscommitAdapter, &mvccAdapter, &lockingAdapter,
 	&swimAdapter, &scuttlebuttAdapter,
 }

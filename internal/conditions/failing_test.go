@@ -34,24 +34,10 @@ func knownFault(pkg string, row int, scenario string) (fault, bool) {
 
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
 var failing = []fault{
-	{"maekawa", 1, "other calls", everyRun, tryBusy},
-	{"ricart", 1, "other calls", everyRun, tryBusy},
-	{"suzuki", 1, "other calls", everyRun, tryBusy},
-	{"tokenring", 1, "other calls", everyRun, tryBusy},
-
-	{"maekawa", 2, "leader, follower, slow leader", everyRun, needsAll},
-	{"ricart", 2, "leader, follower, slow leader", everyRun, needsAll},
-	{"suzuki", 2, "leader, follower, slow leader", someRuns, tokenStaysLost},
-
 	{"chain", 3, "cut, from the leader, to the leader", someRuns, viewChurn},
 	{"chain", 3, "deaf leader, deaf follower", everyRun, deafMember},
 	{"epaxos", 3, "deaf leader, deaf follower", everyRun, deafProposer},
-	{"maekawa", 3, "cut, from the leader, to the leader, deaf leader, deaf follower", everyRun, linkBlocks},
 	{"primarybackup", 3, "deaf leader, deaf follower", everyRun, deafMember},
-	{"ricart", 3, "cut, from the leader, to the leader, deaf leader, deaf follower", everyRun, linkBlocks},
-	{"suzuki", 3, "deaf leader, deaf follower", everyRun, lockBlocked},
-	{"tokenring", 3, "from the leader", everyRun, slowRing},
-	{"tokenring", 3, "deaf leader, deaf follower", everyRun, lockBlocked},
 
 	{"abd", 4, "empty, empty writer, empty halfway, lost greeting", everyRun, staleCounts},
 	{"broadcast", 4, "empty, empty halfway", everyRun, ownWritesLost},
@@ -61,11 +47,8 @@ var failing = []fault{
 	{"crdt-gossip", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", everyRun, ownWritesLost},
 	{"dgc", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", everyRun, sameID},
 	{"leaderless", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", everyRun, staleCounts},
-	{"maekawa", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", someRuns, oldToken},
 	{"paxoscommit", 4, "empty writer, empty halfway", everyRun, split},
 	{"primarybackup", 4, "older, former, lost greeting, peer restarts", everyRun, staleCounts},
-	{"ricart", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", someRuns, oldToken},
-	{"suzuki", 4, "empty, empty writer, empty halfway, older, older writer, former, lost greeting, peer restarts", someRuns, oldToken},
 	{"twophase", 4, "empty writer", everyRun, inDoubt},
 
 	{"abd", 5, "other group", everyRun, foreignFolder},
@@ -80,22 +63,14 @@ var failing = []fault{
 	{"kv", 5, "other node", everyRun, otherNode},
 	{"leaderless", 5, "other group", everyRun, foreignFolder},
 	{"leased", 5, "other node", everyRun, otherNode},
-	{"maekawa", 5, "other node", everyRun, otherNode},
-	{"maekawa", 5, "other group", everyRun, foreignFolder},
 	{"mq", 5, "other node", everyRun, otherNode},
 	{"paxos", 5, "other node", everyRun, otherNode},
 	{"paxoscommit", 5, "other group", everyRun, foreignFolder},
 	{"pbft", 5, "other node", everyRun, otherNode},
 	{"pbft", 5, "other group", everyRun, foreignFolder},
 	{"raft", 5, "other node", everyRun, otherNode},
-	{"ricart", 5, "other node", everyRun, otherNode},
-	{"ricart", 5, "other group", everyRun, foreignFolder},
 	{"ring", 5, "other node", everyRun, otherNode},
 	{"ring", 5, "other group", everyRun, foreignFolder},
-	{"suzuki", 5, "other node", everyRun, otherNode},
-	{"suzuki", 5, "other group", everyRun, foreignFolder},
-	{"tokenring", 5, "other node", everyRun, otherNode},
-	{"tokenring", 5, "other group", everyRun, foreignFolder},
 	{"twophase", 5, "other group", everyRun, foreignFolder},
 
 	{"abd", 6, "one way, both ways", everyRun, groupsMix},
@@ -105,12 +80,8 @@ var failing = []fault{
 	{"centralized", 6, "both ways", everyRun, noRefusal},
 	{"crdt-gossip", 6, "one way, both ways", everyRun, groupsMix},
 	{"leaderless", 6, "both ways", everyRun, groupsMix},
-	{"maekawa", 6, "both ways", everyRun, noRefusal},
 	{"paxoscommit", 6, "both ways", everyRun, mixedVotes},
-	{"ricart", 6, "both ways", everyRun, noRefusal},
 	{"ring", 6, "both ways", everyRun, noRefusal},
-	{"suzuki", 6, "both ways", everyRun, noRefusal},
-	{"tokenring", 6, "both ways", everyRun, noRefusal},
 	{"twophase", 6, "both ways", everyRun, mixedVotes},
 
 	{"abd", 7, "one System", everyRun, otherQuorums},
@@ -125,7 +96,6 @@ var failing = []fault{
 	{"hotstuff", 7, "all ValidateVersion", everyRun, replayValidate},
 	{"kv", 7, "all ValidateVersion", everyRun, replayValidate},
 	{"leaderless", 7, "one N", everyRun, otherQuorums},
-	{"maekawa", 7, "one Peers", everyRun, otherPeers},
 	{"paxos", 7, "all ValidateVersion", everyRun, replayValidate},
 	{"pbft", 7, "one MaxBytes, all MaxBytes", everyRun, otherLimit},
 	{"pbft", 7, "one ValidateVersion", everyRun, otherValidate},
@@ -133,29 +103,21 @@ var failing = []fault{
 	{"primarybackup", 7, "one ValidateVersion", everyRun, otherValidate},
 	{"primarybackup", 7, "all ValidateVersion", everyRun, replayValidate},
 	{"raft", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"ricart", 7, "one Peers", everyRun, otherPeers},
 	{"ring", 7, "one Peers", everyRun, otherPeers},
-	{"suzuki", 7, "one Peers", everyRun, otherPeers},
 	{"tendermint", 7, "one MaxBytes, all MaxBytes", everyRun, otherLimit},
 	{"tendermint", 7, "one ValidateVersion", everyRun, otherValidate},
 	{"tendermint", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"tokenring", 7, "one Peers", everyRun, otherPeers},
 
 	{"abd", 9, "procedure", everyRun, neverCounts},
 	{"broadcast", 9, "procedure", everyRun, noNewName},
 	{"epaxos", 9, "short messages", everyRun, longPieces},
 	{"hotstuff", 9, "short messages", everyRun, longPieces},
-	{"maekawa", 9, "procedure", everyRun, needsAll},
 	{"pbft", 9, "short messages", everyRun, longPieces},
 	{"primarybackup", 9, "procedure", everyRun, refilledStalls},
 	{"tendermint", 9, "short messages", everyRun, longPieces},
 
 	{"hotstuff", 10, "damaged, gone", everyRun, noNewSnapshot},
 	{"tendermint", 10, "damaged, gone", everyRun, noNewSnapshot},
-
-	{"maekawa", 11, "peer", everyRun, needsAll},
-	{"ricart", 11, "peer", everyRun, needsAll},
-	{"suzuki", 11, "peer", someRuns, tokenStaysLost},
 
 	{"crdt-gossip", 12, "disk", everyRun, notDurable},
 
@@ -165,15 +127,9 @@ var failing = []fault{
 
 // The effects, as docs/guarantees.md shows them.
 const (
-	tryBusy        = "TryAcquire calls a free name busy."
-	needsAll       = "A node that is down or silent blocks the lock."
-	tokenStaysLost = "A lost token is not replaced while each caller waits for less than `Config.Lost`."
-	lockBlocked    = "A node that can send but not receive blocks the lock for all nodes."
 	viewChurn      = "The two ends of the link have each other removed again and again, and writes fail."
 	deafMember     = "A node that hears nobody stays in the view, and all writes wait."
 	deafProposer   = "A replica that hears nobody delays each conflicting write by about one time-out."
-	linkBlocks     = "One broken link blocks the lock for other nodes too."
-	slowRing       = "The token waits for a time-out at the broken link in each round."
 	staleCounts    = "The node counts as if it had its data, and reads miss acknowledged writes."
 	ownWritesLost  = "The node acknowledges writes that the other nodes never get."
 	oldToken       = "A token or an epoch is given out twice, or goes back."

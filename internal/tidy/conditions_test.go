@@ -81,21 +81,42 @@ func tableOfConditions(p *pkg) (joined, notYet []string) {
 	return joined, notYet
 }
 
-func TestPackagesForServicesJoinTheTableOfConditions(t *testing.T) {
-	list, err := os.ReadFile("../../docs/packages.md")
+// listForStudy returns the packages in the section "For study" of docs/packages.md.
+func listForStudy(t *testing.T) (paths []string) {
+	page, err := os.ReadFile("../../docs/packages.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The purpose of such a package begins or ends with the mark. A mark in the middle is about a part of the package.
-	forStudy := func(path string) bool {
-		return regexp.MustCompile("(?m)^\\| `" + path + "` \\| (for study|[^|]*, for study \\|)").Match(list)
+	_, section, _ := strings.Cut(string(page), "\n## For study\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, row := range regexp.MustCompile("(?m)^\\| `([^`]+)` \\|").FindAllStringSubmatch(section, -1) {
+		paths = append(paths, row[1])
 	}
+	return paths
+}
+
+func TestFirstLineOfAPackageAgreesWithTheListForStudy(t *testing.T) {
+	forStudy := listForStudy(t)
+	for _, p := range load(t) {
+		says := false
+		for _, f := range p.files {
+			first, _, _ := strings.Cut(f.Doc.Text(), "\n")
+			says = says || strings.Contains(strings.ToLower(first), "for study")
+		}
+		if listed := slices.Contains(forStudy, p.path); says != listed {
+			t.Errorf(`%s: "for study" in the first line of its comment: %t; in that section of docs/packages.md: %t`, p.path, says, listed)
+		}
+	}
+}
+
+func TestPackagesForServicesJoinTheTableOfConditions(t *testing.T) {
+	forStudy := listForStudy(t)
 	all := load(t)
 	joined, notYet := tableOfConditions(all[slices.IndexFunc(all, func(p *pkg) bool { return p.path == "internal/conditions" })])
 	var due []string
 	for _, p := range all {
 		hidden := strings.Contains("/"+p.path, "/internal/") || strings.HasPrefix(p.path, "examples/") || p.isTest()
-		if hidden || !p.takesResource() || forStudy(p.path) || slices.Contains(belowNodes, p.path) {
+		if hidden || !p.takesResource() || slices.Contains(forStudy, p.path) || slices.Contains(belowNodes, p.path) {
 			continue
 		}
 		due = append(due, p.path)

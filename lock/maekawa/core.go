@@ -1,7 +1,7 @@
-// Package maekawa is mutual exclusion among peers, without a server, in which a node asks only about √n of the n nodes.
+// Package maekawa is for study: mutual exclusion among peers, in which a node asks only about √n of the n nodes.
 //
-// Use it where peers have no consensus group and messages should be few and evenly spread. Do not use it where a node
-// may fail for good or stay away long: take lock/leased then.
+// It needs no server, and its messages are few and evenly spread. But a node that fails for good or stays away long blocks
+// other nodes. A service takes lock/leased; package lock lists the reasons.
 //
 // # Guarantees and faults
 //

@@ -1,8 +1,8 @@
-// Package ricart is mutual exclusion among peers by permission of all. A node enters when every other node has answered
-// its request. A node that holds the name, or that asked earlier, defers its answer until it leaves.
+// Package ricart is for study: mutual exclusion among peers by permission of all. A node enters when every other node has
+// answered its request. A node that holds the name, or that asked earlier, defers its answer until it leaves.
 //
-// Use it for few nodes that want a name in the order in which they asked, without a server and without a log. The
-// message count grows with the number of nodes, and every node is needed. If that is a problem, take lock/leased.
+// The nodes get a name in the order in which they asked, without a server and without a log. The message count grows with the
+// number of nodes, and every node is needed. A service takes lock/leased; package lock lists the reasons.
 //
 // # What it guarantees
 //

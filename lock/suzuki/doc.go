@@ -1,6 +1,7 @@
-// Package suzuki is mutual exclusion among peers by one token per name. A node asks for the token by broadcast.
+// Package suzuki is for study: mutual exclusion among peers by one token per name. A node asks for the token by broadcast.
+// A service takes lock/leased; package lock lists the reasons.
 //
-// Use it among a few peers with few names, where one node often enters again and again. An entry costs no message if
+// It suits a few peers with few names, where one node often enters again and again. An entry costs no message if
 // the node has the token, and n messages otherwise: n-1 requests and the token. The next holder enters one message
 // delay after the former one left.
 //

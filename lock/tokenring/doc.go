@@ -1,9 +1,9 @@
-// Package tokenring is mutual exclusion by a token for each name that travels along a logical ring: only the node with
-// the token may hold the name.
+// Package tokenring is for study: mutual exclusion by a token for each name that travels along a logical ring. Only the node
+// with the token may hold the name. A service takes lock/leased; package lock lists the reasons.
 //
-// Use it where many peers want a name again and again. When all want it, an entry costs one message, less than in any
-// other algorithm among peers. Where a name is wanted seldom, lock/suzuki finds the token faster. Where a crash must
-// not block the name until a failure detector reports the dead node, use lock/leased.
+// It suits many peers that want a name again and again. When all want it, an entry costs one message, less than in any
+// other algorithm among peers. Where a name is wanted seldom, lock/suzuki finds the token faster. A crash blocks the name
+// until a failure detector reports the dead node.
 //
 // # Guarantees and faults
 //

@@ -1,7 +1,7 @@
-// Package dgc finds shared objects to which no node has a reference any more.
+// Package dgc is for study: it finds shared objects to which no node has a reference any more.
 //
-// Use it when nodes pass references to blobs, files or actors among each other, and the owner must know when to delete
-// one. If holders may vanish for good, use the leases of consensus/kv instead. It does not collect Go heap objects.
+// Nodes pass references to blobs, files or actors among each other, and the owner must know when to delete one. The package
+// cannot replace a lost member, so a service takes the leases of consensus/kv. It does not collect Go heap objects.
 //
 // An object is an [ID]; its content is yours. A root is a reference that your program holds. A link is a reference that
 // an object holds. The owner emits [Freed] when an object has neither, and no reference to it is in flight.

@@ -1,7 +1,7 @@
-// Package paxoscommit commits a transaction on several nodes or on none, and decides even while its coordinator is down.
+// Package paxoscommit is for study: it commits a transaction on several nodes or on none, even while the coordinator is down.
 //
-// Use it instead of txn/twophase when participants must not hold their locks until a coordinator returns. It has the
-// same Run and the same txn.Participant. If coordinators restart quickly, txn/twophase needs fewer nodes and messages.
+// It cannot replace a lost acceptor, so a service takes txn/twophase, which has the same Run and the same txn.Participant.
+// Paxos Commit needs more nodes and messages. In return, participants do not hold their locks until a coordinator returns.
 //
 // The vote of each participant is one instance of Paxos among 2F+1 acceptors. The transaction commits if every instance
 // chooses "prepared". Any acceptor can close the open instances as "aborted". With F = 0 this is two-phase commit.

@@ -1,6 +1,6 @@
 // Package threephase is for study, in under 500 lines: three-phase commit, which survives crashes but no partition.
 //
-// Run it in transport/sim to see why a commit protocol needs quorums. Do not use it in a service: take txn/paxoscommit.
+// Run it in transport/sim to see why a commit protocol needs quorums. Do not use it in a service: take txn/twophase.
 //
 // A state "pre-committed" stands between the vote and the commit. No node commits before all running nodes are
 // pre-committed. If the coordinator is silent, the next node moves all others to its own state. It then commits if that
