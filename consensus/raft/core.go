@@ -508,10 +508,12 @@ func (c *Core) emitCommitted() {
 		c.compactWitness()
 		return
 	}
-	c.out.Emit(consensus.Committed{Index: c.emitted + 1, Entries: c.log.slice(c.emitted, through)})
 	c.unapplied.Add(through, bytes)
 	c.metrics.Committed += through - c.emitted
-	c.emitted = through
+	for run := range c.log.runs(c.emitted, through) {
+		c.out.Emit(consensus.Committed{Index: c.emitted + 1, Entries: run})
+		c.emitted += uint64(len(run))
+	}
 }
 
 func (c *Core) reject(id uint64, err error) {

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"iter"
 	"slices"
 	"sort"
 
@@ -45,12 +46,10 @@ func costOf(e *consensus.Entry) int { return len(e.Command) + 64 }
 
 // cost returns the sum of costOf for the entries after one index and up to another.
 func (l *entryLog) cost(after, through uint64) (bytes int) {
-	for after < through {
-		run := l.run(after, through)
+	for run := range l.runs(after, through) {
 		for i := range run {
 			bytes += costOf(&run[i])
 		}
-		after += uint64(len(run))
 	}
 	return bytes
 }
@@ -98,23 +97,18 @@ func (l *entryLog) at(index uint64) *consensus.Entry {
 	return &p.entries[index-1-p.after]
 }
 
-// run is slice, but it stops at the end of a page.
-func (l *entryLog) run(after, through uint64) []consensus.Entry {
-	p := l.pageAfter(after)
-	end := min(through, p.last()) - p.after
-	return p.entries[after-p.after : end : end]
-}
-
-// slice returns the entries after one index and up to another, with no room behind them. It copies entries of several pages.
-func (l *entryLog) slice(after, through uint64) []consensus.Entry {
-	if run := l.run(after, through); uint64(len(run)) == through-after {
-		return run
+// runs yields the entries after one index and up to another, page by page, with no room behind them.
+func (l *entryLog) runs(after, through uint64) iter.Seq[[]consensus.Entry] {
+	return func(yield func([]consensus.Entry) bool) {
+		for from := after; from < through; {
+			p := l.pageAfter(from)
+			to := min(through, p.last())
+			if !yield(p.entries[from-p.after : to-p.after : to-p.after]) {
+				return
+			}
+			from = to
+		}
 	}
-	joined := make([]consensus.Entry, 0, through-after)
-	for len(joined) < cap(joined) {
-		joined = append(joined, l.run(after+uint64(len(joined)), through)...)
-	}
-	return joined
 }
 
 // room returns space for n entries behind the last; extend makes them part of the log.
@@ -125,6 +119,7 @@ func (l *entryLog) room(n int) []consensus.Entry {
 	case have < pageEntries/2:
 		t.move(max(2*have, have+n, 4))
 	default:
+		clear(t.entries[have:cap(t.entries)]) // dropped or refused entries would keep their commands as long as the page lives
 		l.full = append(l.full, *t)
 		*t = page{after: t.last(), entries: make([]consensus.Entry, 0, max(n, pageEntries))}
 	}

@@ -10,10 +10,11 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-func entryIDs(entries []consensus.Entry) []uint64 {
-	ids := make([]uint64, len(entries))
-	for i := range entries {
-		ids[i] = entries[i].ID
+func entryIDs(l *entryLog, after, through uint64) (ids []uint64) {
+	for run := range l.runs(after, through) {
+		for i := range run {
+			ids = append(ids, run[i].ID)
+		}
 	}
 	return ids
 }
@@ -57,7 +58,7 @@ func TestPagesActAsOneSlice(t *testing.T) {
 				after := index(t, l.start)
 				through := index(t, after)
 				require.True(t, l.matches(after, model[after]))
-				require.True(t, slices.Equal(model[after+1:through+1], entryIDs(l.slice(after, through))))
+				require.True(t, slices.Equal(model[after+1:through+1], entryIDs(&l, after, through)))
 			},
 		})
 	})
@@ -73,4 +74,17 @@ func TestLongLogGrowsWithoutACopy(t *testing.T) {
 		l.append(consensus.Entry{})
 	}
 	require.Same(t, first, l.at(1))
+}
+
+func TestFullPageKeepsNoDroppedCommand(t *testing.T) {
+	var l entryLog
+	room := l.room(pageEntries)
+	for i := range room {
+		room[i].Command = []byte("x")
+	}
+	l.extend(pageEntries)
+	l.truncate(pageEntries - 1)
+	l.room(2)
+	require.Len(t, l.full, 1)
+	require.Nil(t, room[pageEntries-1].Command)
 }

@@ -211,13 +211,14 @@ func (c *Core) encodeAppend(prev uint64, stripped bool) batch {
 	m := c.appendMessage(prev)
 	m.count = int(last - prev)
 	payload := appendHeader(m.header(c.peers.Envelope(make([]byte, 0, greeting.EnvelopeBytes+m.headerLen()+size))), &m)
-	entries := c.log.slice(prev, last)
-	for i := range entries {
-		if stripped && !entries[i].Internal {
-			payload = appendEntry(payload, &consensus.Entry{Term: entries[i].Term}, c.term)
-			continue
+	for entries := range c.log.runs(prev, last) {
+		for i := range entries {
+			if stripped && !entries[i].Internal {
+				payload = appendEntry(payload, &consensus.Entry{Term: entries[i].Term}, c.term)
+				continue
+			}
+			payload = appendEntry(payload, &entries[i], c.term)
 		}
-		payload = appendEntry(payload, &entries[i], c.term)
 	}
 	b := batch{prev, last, bytes, stripped, payload}
 	l.batches = append(l.batches, b)
