@@ -29,12 +29,13 @@
 //
 // The packages ricart, maekawa, tokenring and suzuki are for study, because of these limits:
 //
-//   - A node that can send but not receive blocks the lock for all nodes.
+//   - A node that can send but not receive can block the lock for the other nodes too.
+//   - A node that is down blocks ricart for all nodes, and maekawa for the nodes whose quorum contains it.
 //   - One broken link blocks ricart and maekawa for other nodes too. It delays each round of tokenring by a time-out.
 //   - Suzuki does not replace a lost token while each caller waits for less than its Config.Lost.
 //   - On slow links, TryAcquire can call a free name busy.
 //   - The nodes do not recognise an older or a foreign journal, or the messages of another group. Tokens can then go back.
-//   - A node with other Peers gets no clear refusal.
+//   - A node with other Peers may get no clear refusal. Its calls can wait for ever, or tokens can go back.
 //
 // # What a lease promises
 //

@@ -1,5 +1,5 @@
 // For study: package blockchain is Nakamoto's consensus by the heaviest chain, with proof of work, stake or delegated stake. For a
-// service use consensus/tendermint or consensus/hotstuff, whose blocks are final.
+// service use consensus/pbft, whose decisions are final.
 //
 // A [Core] is one node, for transport/sim. Its [Rule] says which node may make the next block: [Work], [Stake] or [Delegated].
 // A block can be undone. So the events are [Extended] and [Reorganized], and there is no coterie.Replica. [DoubleSpend] gives the

@@ -19,8 +19,8 @@ type FastSynodConfig struct {
 	Timeout   time.Duration    // of the fast round, and of the first classic round; default 100 ms
 }
 
-// FastSynod is for study: it is Fast Paxos (Lamport 2006). Use [Synod] to choose one value, and package epaxos for a service
-// without a leader.
+// FastSynod is for study: it is Fast Paxos (Lamport 2006). Use [Synod] to choose one value. Package epaxos, also for study,
+// replicates a state machine without a leader.
 //
 // Round 0 is fast: each acceptor votes for the first value that it gets from any proposer. About three quarters of the
 // acceptors choose a value in one round trip. After a collision or a time-out the proposer coordinates classic rounds. They

@@ -3,7 +3,7 @@
 //
 // Use it in a system that has a cluster of three or five replicas, or can afford one. It is the only Locker of this
 // library that continues after any crash without waiting for the crashed node. Where few nodes compete and there is no
-// replicated log, see lock/ricart and its neighbours. Where the state itself can be kept in consensus/kv, a transaction
+// replicated log, see lock/centralized. Where the state itself can be kept in consensus/kv, a transaction
 // needs no lock.
 //
 // A process uses it through a [Client], over its own replica or over a connection to remote replicas from
