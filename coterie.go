@@ -210,6 +210,9 @@ var (
 	ErrTooLarge = errors.New("too large")
 	// ErrNoQuorum is returned when too few nodes answered.
 	ErrNoQuorum = errors.New("coterie: no quorum")
+	// ErrLostDisk is the reason why a node stops if a peer has met it with a later journal, and its protocol has no way
+	// back. The node runs on an empty disk or on an older copy. Start it on its own folder, or replace it by a node with a new name.
+	ErrLostDisk = errors.New("coterie: the node has lost its disk")
 )
 
 // NotLeaderError is an ErrNotLeader that may know the leader.

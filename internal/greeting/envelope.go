@@ -29,8 +29,15 @@ func Unwrap(payload []byte) (message []byte, tag Tag) {
 }
 
 // Envelope appends this node's envelope to b. [Gate.Seal] need not copy a message that was encoded behind it.
-func (g *Gate) Envelope(b []byte) []byte {
-	return binary.BigEndian.AppendUint32(append(b, envelopeMark), uint32(g.tag))
+func (g *Gate) Envelope(b []byte) []byte { return g.tag.append(b) }
+
+func (t Tag) append(b []byte) []byte {
+	return binary.BigEndian.AppendUint32(append(b, envelopeMark), uint32(t))
+}
+
+// wrap returns a copy of a message in an envelope.
+func (t Tag) wrap(message []byte) []byte {
+	return append(t.append(make([]byte, 0, EnvelopeBytes+len(message))), message...)
 }
 
 // Seal puts the messages of a batch into envelopes for the peers that read them, and takes them out for all others. Call it last
@@ -48,7 +55,7 @@ func (g *Gate) Seal(sends []coterie.Envelope) {
 			e.Payload = message
 		case tag == 0:
 			if len(message) == 0 || len(message) != len(plain) || &message[0] != &plain[0] {
-				plain, wrapped = message, append(g.Envelope(make([]byte, 0, EnvelopeBytes+len(message))), message...)
+				plain, wrapped = message, g.tag.wrap(message)
 			}
 			e.Payload = wrapped
 		}

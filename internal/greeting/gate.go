@@ -36,6 +36,7 @@ type Gate struct {
 	settings []Setting // of the protocol
 	tag      Tag       // in this node's envelopes
 	passes   []*pass
+	visitors int    // the bound of their passes
 	position uint64 // as Step last said
 
 	asking  bool // a pass has ask
@@ -62,7 +63,9 @@ type pass struct {
 func (p *pass) wraps() bool { return p.gated && p.said.Disk != 0 }
 
 // NewGate returns a Gate. It sends no greetings before Say.
-func NewGate(cfg Config) *Gate { return &Gate{Peers: New(cfg), own: standing{gated: true}} }
+func NewGate(cfg Config) *Gate {
+	return &Gate{Peers: New(cfg), own: standing{gated: true}, visitors: maxVisitors}
+}
 
 // Say sets the information that this node announces, and sends it to all peers. lost says that the node has saved that its disk
 // does not count, until [Gate.Prove]. A node that learns so begins a new incarnation first, so that its earlier promises stay Stale.
@@ -252,7 +255,7 @@ func (g *Gate) issue(id coterie.NodeID) *pass {
 	if p := g.pass(id); p != nil {
 		return p
 	}
-	if len(g.passes) >= len(g.peers)+maxVisitors {
+	if len(g.passes) >= len(g.peers)+g.visitors {
 		oldest := slices.IndexFunc(g.passes, func(p *pass) bool { return g.find(p.id) == nil })
 		g.passes = slices.Delete(g.passes, oldest, oldest+1)
 	}

@@ -11,6 +11,9 @@
 //
 // # How a Core uses the Gate
 //
+// A protocol without a leader, whose earlier releases did not greet, needs none of these steps. Its Node runs the Core
+// behind a [Guard], by package gated. The known folders then stand for the identity of the group.
+//
 // The Example of this package is a whole protocol.
 //
 //  1. At the first Tick, call [Folder.Start], and save the Folder. Then call [Gate.Say] and [Gate.Restore].

@@ -86,6 +86,16 @@ func (g *Gate) Restore(m Memory) {
 	g.announce()
 }
 
+// expectGates lets the first messages after Restore leave in envelopes. It is right if only nodes with a Gate ever named a folder.
+func (g *Gate) expectGates() {
+	for _, q := range g.peers {
+		if q.known.Disk != 0 {
+			p := g.issue(q.id)
+			p.gated, p.said.Disk = true, q.known.Disk
+		}
+	}
+}
+
 // Greet sets the members. It forgets the folders of all other nodes, so a node that was removed may return with another disk.
 func (g *Gate) Greet(ids ...coterie.NodeID) {
 	for _, q := range g.peers {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -19,6 +21,15 @@ type Setting struct {
 // Equal returns a setting that must be the same on all nodes. Values are compared as fmt.Sprint writes them. For a long
 // list pass a checksum.
 func Equal(name string, value any) Setting { return Setting{Name: name, Value: fmt.Sprint(value)} }
+
+// Checksum is Equal for a list of names, which may be too long for a greeting.
+func Checksum(name string, ids []coterie.NodeID) Setting {
+	var b []byte
+	for _, id := range ids {
+		b = wire.AppendString(b, id)
+	}
+	return Equal("the checksum of "+name, ID(xxhash.Sum64(b)))
+}
 
 // Least returns a setting for which the smallest value of all nodes counts. See Peers.Least.
 func Least[N ~int | ~int64 | ~uint64](name string, limit N) Setting {

@@ -49,6 +49,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/overdue"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -423,6 +424,9 @@ func (h *Host[C]) perform(now time.Time, ready coterie.Ready) error {
 	if h.cfg.Handle != nil {
 		h.input = input{what: "an event, in Config.Handle"}
 		for _, event := range ready.Events {
+			if stop, ok := event.(greeting.Stop); ok {
+				return stop.Err
+			}
 			h.cfg.Handle(now, event)
 		}
 	}

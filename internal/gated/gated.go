@@ -1,0 +1,116 @@
+// Package gated runs a Core on a host, behind a greeting.Guard. A Node takes it in the place of package host.
+package gated
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/transport/host"
+)
+
+// Host is a host.Host whose calls get the guarded Core. Its methods are safe for concurrent use.
+type Host[C coterie.Core] struct {
+	*host.Host[*greeting.Guard[C]]
+
+	guard    *greeting.Guard[C]
+	log      *slog.Logger
+	id       coterie.NodeID
+	warned   notice.Limiter
+	standing atomic.Pointer[greeting.Standing]
+	judged   chan struct{}
+	judge    func() // closes judged
+}
+
+// Start is host.Start. It sets guard.ID and guard.Source, and logs the events of the Guard.
+func Start[C coterie.Core](core C, cfg host.Config, guard greeting.GuardConfig) (h *Host[C], err error) {
+	// A seed of the user may be the same at each start, and then an empty folder would get the identity of the lost one.
+	guard.ID, guard.Source = cfg.Transport.LocalID(), rand.NewPCG(rand.Uint64(), rand.Uint64())
+	judged := make(chan struct{})
+	h = &Host[C]{
+		guard: greeting.NewGuard(core, guard), log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: guard.ID,
+		judged: judged, judge: sync.OnceFunc(func() { close(judged) }),
+	}
+	h.standing.Store(&greeting.Standing{})
+	handle := cfg.Handle
+	cfg.Handle = func(now time.Time, event any) {
+		if !h.handle(event) && handle != nil {
+			handle(now, event)
+		}
+	}
+	if h.Host, err = host.Start(h.guard, cfg); err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+// handle takes the events of the Guard, and reports false for all others.
+func (h *Host[C]) handle(event any) bool {
+	switch e := event.(type) {
+	case greeting.Report:
+		if e.Err == nil && !e.Disk.Lost() && !e.Ours.Lost() {
+			h.log.Debug("peer greets", "node", h.id, "peer", e.Peer)
+		} else if h.warned.Due("report " + string(e.Peer)) {
+			e.Log(h.log)
+		}
+	case greeting.Stranger:
+		if h.warned.Due("stranger " + string(e.Peer)) {
+			h.log.Warn("peer refused", "node", h.id, "peer", e.Peer, "err", e)
+		}
+	case greeting.Standing:
+		switch was := h.standing.Swap(&e); {
+		case e.Lost && !was.Lost:
+			h.log.Warn("this node has lost its disk, or runs on an older copy; it counts again when its peers have answered", "node", h.id)
+		case was.Lost && !e.Lost:
+			h.log.Info("this node counts again", "node", h.id)
+		}
+		if e.Judged {
+			h.judge()
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+// Refusal returns an error while the node has met only members that refuse it. Check it before a write.
+func (h *Host[C]) Refusal() error { return h.standing.Load().Refusal }
+
+// Admit is Refusal for a write that needs no peer. After the start it first waits for the verdicts on this node's folder,
+// so that a node with a lost disk acknowledges nothing. It waits at most GuardConfig.Patience, and half the time that ctx has left.
+func (h *Host[C]) Admit(ctx context.Context) error {
+	if s := h.standing.Load(); s.Judged {
+		return s.Refusal
+	}
+	if end, ok := ctx.Deadline(); ok {
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/2)
+		defer cancel()
+	}
+	select {
+	case <-h.judged:
+	case <-ctx.Done():
+	case <-h.Done():
+	}
+	return h.Refusal()
+}
+
+// Wrap is greeting.Guard.Wrap.
+func (h *Host[C]) Wrap(message []byte) []byte { return h.guard.Wrap(message) }
+
+// Do is host.Host.Do.
+func (h *Host[C]) Do(ctx context.Context, f func(now time.Time, core C)) error {
+	return h.Host.Do(ctx, func(now time.Time, g *greeting.Guard[C]) { g.At(now); f(now, g.Core) })
+}
+
+// Post is host.Host.Post.
+func (h *Host[C]) Post(f func(now time.Time, core C)) error {
+	return h.Host.Post(func(now time.Time, g *greeting.Guard[C]) { g.At(now); f(now, g.Core) })
+}
