@@ -6,7 +6,6 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,24 +19,18 @@ import (
 type Host[C coterie.Core] struct {
 	*host.Host[*greeting.Guard[C]]
 
-	guard    *greeting.Guard[C]
 	log      *slog.Logger
 	id       coterie.NodeID
 	warned   notice.Limiter
 	standing atomic.Pointer[greeting.Standing]
 	judged   chan struct{}
-	judge    func() // closes judged
 }
 
 // Start is host.Start. It sets guard.ID and guard.Source, and logs the events of the Guard.
 func Start[C coterie.Core](core C, cfg host.Config, guard greeting.GuardConfig) (h *Host[C], err error) {
 	// A seed of the user may be the same at each start, and then an empty folder would get the identity of the lost one.
 	guard.ID, guard.Source = cfg.Transport.LocalID(), rand.NewPCG(rand.Uint64(), rand.Uint64())
-	judged := make(chan struct{})
-	h = &Host[C]{
-		guard: greeting.NewGuard(core, guard), log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: guard.ID,
-		judged: judged, judge: sync.OnceFunc(func() { close(judged) }),
-	}
+	h = &Host[C]{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: guard.ID, judged: make(chan struct{})}
 	h.standing.Store(&greeting.Standing{})
 	handle := cfg.Handle
 	cfg.Handle = func(now time.Time, event any) {
@@ -45,7 +38,7 @@ func Start[C coterie.Core](core C, cfg host.Config, guard greeting.GuardConfig) 
 			handle(now, event)
 		}
 	}
-	if h.Host, err = host.Start(h.guard, cfg); err != nil {
+	if h.Host, err = host.Start(greeting.NewGuard(core, guard), cfg); err != nil {
 		return nil, err
 	}
 	return h, nil
@@ -65,14 +58,15 @@ func (h *Host[C]) handle(event any) bool {
 			h.log.Warn("peer refused", "node", h.id, "peer", e.Peer, "err", e)
 		}
 	case greeting.Standing:
-		switch was := h.standing.Swap(&e); {
+		was := h.standing.Swap(&e)
+		switch {
 		case e.Lost && !was.Lost:
 			h.log.Warn("this node has lost its disk, or runs on an older copy; it counts again when its peers have answered", "node", h.id)
 		case was.Lost && !e.Lost:
 			h.log.Info("this node counts again", "node", h.id)
 		}
-		if e.Judged {
-			h.judge()
+		if e.Judged && !was.Judged {
+			close(h.judged)
 		}
 	default:
 		return false
@@ -102,8 +96,8 @@ func (h *Host[C]) Admit(ctx context.Context) error {
 	return h.Refusal()
 }
 
-// Wrap is greeting.Guard.Wrap.
-func (h *Host[C]) Wrap(message []byte) []byte { return h.guard.Wrap(message) }
+// Wrap is greeting.Standing.Wrap.
+func (h *Host[C]) Wrap(message []byte) []byte { return h.standing.Load().Wrap(message) }
 
 // Do is host.Host.Do.
 func (h *Host[C]) Do(ctx context.Context, f func(now time.Time, core C)) error {

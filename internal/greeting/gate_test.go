@@ -306,13 +306,15 @@ func TestVisitorsAreBounded(t *testing.T) {
 	require.Equal(t, Open, p.verdict(p.sealed("b")))
 }
 
-// TestGoldenFormatsOfTheGate pins the envelope, the standing and the Memory. UPDATE_GOLDEN=1 writes the files of new formats.
+// TestGoldenFormatsOfTheGate pins the envelope, the standing and the records. UPDATE_GOLDEN=1 writes the files of new formats.
 func TestGoldenFormatsOfTheGate(t *testing.T) {
 	own := standing{gated: true, lost: true, settled: true, proved: 300}
 	setting := own.setting()
 	memory := Memory{Settled: true, proved: 300, peers: []remembrance{{"b", goldenLetter().Folder, 200}}}
+	guard := guardRecord{owner: "a", folder: goldenLetter().Folder, lost: true, mark: 7, memory: memory}
 	for name, got := range map[string][]byte{
 		"envelope1": (&Gate{tag: 0x01020304}).Envelope(nil), "standing1": setting.append(nil), "memory1": memory.Append(nil),
+		"guard1": guard.encode(),
 	} {
 		file := filepath.Join("testdata", "golden", name)
 		if os.Getenv("UPDATE_GOLDEN") == "1" {
@@ -325,6 +327,9 @@ func TestGoldenFormatsOfTheGate(t *testing.T) {
 	require.Equal(t, own, standingOf(&Greeting{Settings: []Setting{setting}}))
 	r := wire.NewReader(memory.Append(nil))
 	require.Equal(t, memory, ReadMemory(&r))
+	decoded, err := decodeGuardRecord(guard.encode())
+	require.NoError(t, err)
+	require.Equal(t, guard, decoded)
 }
 
 // TestOriginalBesideItsCopyIsToldSo: a copy of b's folder has run for a moment, and b has never stopped.

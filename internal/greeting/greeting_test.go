@@ -54,6 +54,7 @@ func TestGoldenFormat(t *testing.T) {
 func FuzzStep(f *testing.F) {
 	l := goldenLetter()
 	f.Add(l.encode())
+	f.Add((&guardRecord{owner: "a", folder: l.Folder}).encode())
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var out coterie.Outbox
 		p := New(Config{ID: "a", Peers: []coterie.NodeID{"b"}})
@@ -63,6 +64,9 @@ func FuzzStep(f *testing.F) {
 		}
 		p.Ready(time.Unix(0, 0), &out)
 		_ = Describe(payload)
+		if IsRecord(payload) {
+			_, _ = decodeGuardRecord(payload)
+		}
 		if l, err := decode(payload); err == nil {
 			again, err := decode(l.encode())
 			if err != nil || !bytes.Equal(again.encode(), l.encode()) {

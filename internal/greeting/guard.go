@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -23,8 +22,8 @@ type GuardConfig struct {
 	Patience time.Duration
 	Hold     bool // the Core gets its first Tick only when the node is judged, and is neither lost nor refused
 
-	Mender Mender // the way back after a lost disk; without it the node stops for good
-	Remedy string // for the error of a node that stops
+	Mender Mender // the way back after a lost disk; without it the node stops
+	Remedy string // completes "If that folder is gone, ..." in the error of a node that stops
 }
 
 // Fixed returns a GuardConfig.Members for members that never change.
@@ -38,6 +37,17 @@ type Standing struct {
 	Judged  bool  // all members have accepted the folder, or Patience is over; it stays true
 	Lost    bool  // the node waits for the marks of its peers; see Mender
 	Refusal error // the node has met only members that refuse it; it wraps coterie.ErrNoQuorum
+
+	tag Tag // 0 until the folder has an identity
+}
+
+// Wrap prepares a message to a member that leaves beside the Core. The Guard must have no Mender, because a message of a former
+// incarnation could get the envelope of the next one.
+func (s *Standing) Wrap(message []byte) []byte {
+	if s.tag == 0 {
+		return message
+	}
+	return s.tag.wrap(message)
 }
 
 // Stranger is an event: a peer and this node each know another folder under the other's name.
@@ -78,8 +88,6 @@ type Guard[C coterie.Core] struct {
 	running       bool      // the Core has had its first Tick
 	ungated       bool      // a member without a Gate was heard
 	stopped       bool
-
-	tag atomic.Uint32 // for Wrap; 0 until the folder has an identity
 }
 
 // NewGuard wraps a Core that has not started.
@@ -93,7 +101,7 @@ func NewGuard[C coterie.Core](core C, cfg GuardConfig) *Guard[C] {
 // maxGuests is maxVisitors for a Guard. Nodes that only coordinate are no members, and there can be many.
 const maxGuests = 1024
 
-// Replay refuses the journal of another node, and of a node that has stopped for good.
+// Replay refuses the journal of another node.
 func (g *Guard[C]) Replay(record []byte) error {
 	if !IsRecord(record) {
 		g.journal.records++
@@ -105,8 +113,6 @@ func (g *Guard[C]) Replay(record []byte) error {
 		return err
 	case saved.owner != g.cfg.ID:
 		return OtherNode(saved.owner, g.cfg.ID)
-	case saved.lost && g.cfg.Mender == nil:
-		return g.lostError("a peer")
 	}
 	g.saved = saved
 	g.journal.own()
@@ -123,15 +129,6 @@ func (g *Guard[C]) At(now time.Time) { g.now = now }
 
 // Running reports whether the Core has had its first Tick; see GuardConfig.Hold.
 func (g *Guard[C]) Running() bool { return g.running }
-
-// Wrap prepares a message to a member that leaves beside the Core. Any goroutine may call it. The Guard must have no Mender,
-// because a message of a former incarnation could get the envelope of the next one.
-func (g *Guard[C]) Wrap(message []byte) []byte {
-	if tag := Tag(g.tag.Load()); tag != 0 {
-		return tag.wrap(message)
-	}
-	return message
-}
 
 // Tick implements coterie.Core.
 func (g *Guard[C]) Tick(now time.Time) {
@@ -183,7 +180,8 @@ func (g *Guard[C]) run() {
 func (g *Guard[C]) begin() {
 	g.saved.folder.Start(g.cfg.Source)
 	g.dirty = true
-	g.tag.Store(uint32(g.saved.folder.tag()))
+	g.standing.tag = g.saved.folder.tag()
+	g.out.Emit(g.standing)
 	g.say()
 }
 
@@ -247,7 +245,9 @@ func (g *Guard[C]) onGreeting(from coterie.NodeID, payload []byte) error {
 }
 
 // stranger reports whether the peer belongs to another group.
-func (q *peer) stranger() bool { return q.disk == OtherDisk && q.ours == OtherDisk }
+func (q *peer) stranger() bool {
+	return q.disk == OtherDisk && q.ours == OtherDisk && q.said.Disk.lineage() != q.known.Disk.lineage()
+}
 
 // review draws the conclusions from the newest greetings of the members.
 func (g *Guard[C]) review() {
@@ -274,7 +274,8 @@ func (g *Guard[C]) review() {
 		}
 	}
 	old := g.standing
-	next := Standing{Lost: g.saved.lost, Judged: old.Judged || g.ungated || answered && !g.saved.lost || !g.now.Before(g.deadline)}
+	next := Standing{Lost: g.saved.lost, tag: old.tag}
+	next.Judged = old.Judged || g.ungated || answered && !next.Lost || !g.now.Before(g.deadline)
 	if !fits && refusal != nil {
 		next.Refusal = fmt.Errorf("%w: the peers have refused this node: %w", coterie.ErrNoQuorum, refusal)
 	}

@@ -1,6 +1,7 @@
 package greeting
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/coterie-go/coterie"
@@ -58,6 +59,14 @@ func ReadMemory(r *wire.Reader) Memory {
 		m.peers[i].since = r.Uvarint()
 	}
 	return m
+}
+
+// Check returns an error if the Memory is that of another node: it lists this node as a peer. Call it during the replay.
+func (m *Memory) Check(self coterie.NodeID) error {
+	if slices.ContainsFunc(m.peers, func(r remembrance) bool { return r.id == self }) {
+		return fmt.Errorf("the journal is that of a peer of node %q: give each node its own", self)
+	}
+	return nil
 }
 
 // Changed returns the Memory if it has changed since the last call. Call it after [Gate.Ready], and save the Memory in the same

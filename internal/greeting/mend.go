@@ -31,42 +31,50 @@ type loss struct {
 // accuserRetries is the wait for the accuser's mark, in units of Config.Retry.
 const accuserRetries = 4
 
+// branchBits is the number of low bits of a Disk that a node draws again when it learns of its loss. The folder that it has lost
+// may return later, and the number of starts cannot tell the two apart.
+const branchBits = 32
+
+// lineage returns the part of a Disk that all copies of a folder keep.
+func (id ID) lineage() ID { return id >> branchBits << branchBits }
+
 // markName names the setting with the mark for one incarnation.
 func markName(f *Folder) string { return "coterie.mark " + f.incarnation().String() }
 
 // accused takes the verdict of a peer that this node's disk is lost.
 func (g *Guard[C]) accused(by coterie.NodeID) {
-	if g.saved.lost {
+	if g.cfg.Mender == nil {
+		// The node neither says nor saves that it is lost. The peers go on waiting for the folder that they know, and a verdict
+		// that came from a wrong address leaves no trace.
+		g.stopped, g.running = true, false
+		g.out.Emit(Stop{fmt.Errorf("%w: %s has met %s with a later journal, or belongs to another group. "+
+			"Check the addresses, and start the node on its own folder. If that folder is gone, %s",
+			coterie.ErrLostDisk, by, g.cfg.ID, g.cfg.Remedy)})
 		return
 	}
 	s := &g.saved
-	s.lost, s.confirmed, g.dirty = true, false, true
-	if g.cfg.Mender == nil {
-		// The node does not say that it is lost. So the peers go on waiting for the folder that they know.
-		g.stopped, g.running = true, false
-		g.out.Emit(Stop{g.lostError(string(by))})
+	if s.lost {
 		return
 	}
+	s.lost, s.confirmed = true, false
 	g.loss.accuser, g.loss.until = by, g.now.Add(accuserRetries*g.gate.cfg.Retry)
 	g.gate.own.settled = true // or the peer would know no folder
 	if s.folder.Disk == 0 {
 		s.folder.Start(g.cfg.Source) // this keeps the incarnation
 	}
+	s.folder.Disk = s.folder.Disk.lineage() | max(Draw(g.cfg.Source)>>branchBits, 1)
 	g.begin()
-}
-
-func (g *Guard[C]) lostError(by string) error {
-	return fmt.Errorf("%w: %s has met %s with a later journal than this one. Start the node on its own folder, or %s",
-		coterie.ErrLostDisk, by, g.cfg.ID, g.cfg.Remedy)
 }
 
 // giveMarks announces a mark for each member that is Mending.
 func (g *Guard[C]) giveMarks() {
 	var marks []Setting
 	for _, q := range g.gate.peers {
-		if g.gate.issue(q.id).verdict != Mending {
+		p := g.gate.issue(q.id)
+		if p.verdict != Mending {
 			continue
 		}
+		p.admitted = 0 // a late message of the lost folder could outdate the mark
 		mark, given := find(g.loss.marks, markName(&q.said.Folder))
 		if !given {
 			mark = Least(markName(&q.said.Folder), g.cfg.Mender.Mark(q.id))

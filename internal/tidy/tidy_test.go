@@ -238,6 +238,7 @@ func (p *pkg) runsCores() bool {
 func TestCoresArePure(t *testing.T) {
 	banned := []string{"sync", "sync/atomic", "os", "net", "net/http", "math/rand", "crypto/rand", "context"}
 	clock := []string{"Now", "Since", "Until", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick", "Sleep"}
+	sources := []string{"Rand", "PCG", "Source"}
 	cores := 0
 	for _, p := range load(t) {
 		if p.runsCores() || !p.declaresCore() {
@@ -265,7 +266,7 @@ func TestCoresArePure(t *testing.T) {
 					if x.Name == "time" && slices.Contains(clock, n.Sel.Name) {
 						t.Errorf("%s: a core reads no clock; time is its argument", p.fset.Position(n.Pos()))
 					}
-					if x.Name == "rand" && !strings.HasPrefix(n.Sel.Name, "New") && ast.IsExported(n.Sel.Name) && n.Sel.Name != "Rand" && n.Sel.Name != "PCG" {
+					if x.Name == "rand" && !strings.HasPrefix(n.Sel.Name, "New") && ast.IsExported(n.Sel.Name) && !slices.Contains(sources, n.Sel.Name) {
 						t.Errorf("%s: a core draws from the seed in its Config only", p.fset.Position(n.Pos()))
 					}
 				}
