@@ -21,6 +21,15 @@
 //
 // Nodes of releases 1 and 2 know neither rule. With them, or with several broken links, the leader may be deaf or may
 // keep changing.
+//
+// # Lost journals and wrong addresses
+//
+// Nodes remember each other's journals. A node that starts waits for its peers to recognise its journal, for at most half a
+// Timeout. A node with an empty journal or an older copy takes no part until a peer has told it the greatest epoch. It then skips
+// 1,024 terms of office, which covers terms that the peer has missed. If no peer answers in time, the node may repeat an epoch.
+//
+// Nodes refuse a peer with other Peers, and a node of another group. A node that all its reachable peers refuse elects nobody.
+// A Core without its Node makes none of these checks.
 package election
 
 import "github.com/coterie-go/coterie"

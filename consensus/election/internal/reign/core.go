@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -106,6 +107,9 @@ func (c *Core) Init(pkg string, alg Algorithm, id coterie.NodeID, peers []coteri
 
 // Replay takes back an epoch. Its leader may have had another place, or may be no peer any more.
 func (c *Core) Replay(record []byte) error {
+	if greeting.IsRecord(record) {
+		return nil
+	}
 	epoch, err := decodeRecord(record)
 	if err != nil {
 		return err
@@ -260,6 +264,16 @@ func (c *Core) follow(now time.Time, place int, epoch uint64) {
 	c.alg.Settled()
 }
 
+// resign follows nobody, and from now on no epoch below the given one.
+func (c *Core) resign(epoch uint64) {
+	if c.leader != none {
+		c.Out.Emit(election.Elected{Epoch: c.epoch})
+	}
+	c.epoch, c.leader, c.witness = epoch, none, none
+	c.Out.Save(encodeRecord(epoch))
+	c.Out.Keep(1)
+}
+
 // Send sends a message and counts it. To oneself it does nothing.
 func (c *Core) Send(to int, m Message) {
 	if to != c.Me {
@@ -270,6 +284,14 @@ func (c *Core) Send(to int, m Message) {
 
 // Resend sends without counting.
 func (c *Core) Resend(to int, m Message) { c.Out.Send(c.ranks[to], c.Encode(m)) }
+
+// guard configures the gate in front of a Node. The first claim waits for the peers, because the journal may be an older copy.
+func (c *Core) guard(settings []greeting.Setting) greeting.GuardConfig {
+	return greeting.GuardConfig{
+		Members: greeting.Fixed(c.ranks), Settings: append(settings, greeting.Equal("the checksum of Config.Peers", c.sum)),
+		Patience: c.timeout / 2, Hold: true, Mender: mender{c},
+	}
+}
 
 // Forget plants a bug: epochs are not saved.
 func (c *Core) Forget() { c.forget = true }

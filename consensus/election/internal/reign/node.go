@@ -10,6 +10,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election"
+	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -19,6 +21,7 @@ type Elector interface {
 	coterie.Core
 	Elect(now time.Time)
 	Leader() (coterie.NodeID, uint64)
+	guard([]greeting.Setting) greeting.GuardConfig
 }
 
 // Config holds the settings of a Node apart from its core.
@@ -27,12 +30,13 @@ type Config struct {
 	Transport coterie.Transport
 	Journal   coterie.Journal
 	Log       *slog.Logger
+	Settings  []greeting.Setting // of the algorithm, which must be the same on all nodes
 }
 
 // Node is a running core. It owns its host's goroutine, which has ended when Close returns. Its methods are safe for
 // concurrent use.
 type Node[C Elector] struct {
-	host *host.Host[C]
+	host *gated.Host[C]
 
 	mu      sync.Mutex // guards current
 	current election.Elected
@@ -54,14 +58,14 @@ func Start[C Elector](pkg string, core C, cfg Config, earlier ...error) (*Node[C
 	}
 	n := &Node[C]{watchers: make(map[int]func(election.Elected))}
 	var err error
-	n.host, err = host.Start(core, host.Config{
+	n.host, err = gated.Start(core, host.Config{
 		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) {
 			if e, ok := event.(election.Elected); ok {
 				n.publish(e)
 			}
 		},
-	})
+	}, core.guard(cfg.Settings))
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +115,11 @@ func (n *Node[C]) Watch(f func(election.Elected)) (cancel func()) {
 
 // Elect begins an election now, for a caller that knows before the time-out that the leader is gone.
 func (n *Node[C]) Elect(ctx context.Context) error {
-	return n.host.Do(ctx, func(now time.Time, core C) { core.Elect(now) })
+	return n.host.Host.Do(ctx, func(now time.Time, g *greeting.Guard[C]) {
+		if g.At(now); g.Running() { // else the first Tick begins an election
+			g.Core.Elect(now)
+		}
+	})
 }
 
 // Err tells why the node stopped by itself; nil while it runs and after a Close.
