@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/internal/peer"
@@ -99,6 +100,9 @@ func NewCore(cfg Config) (*Core, error) {
 
 // Replay restores an incarnation and a promise.
 func (c *Core) Replay(b []byte) error {
+	if greeting.IsRecord(b) {
+		return nil
+	}
 	s, err := decodeState(b)
 	if err != nil {
 		return err

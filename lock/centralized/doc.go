@@ -37,8 +37,11 @@
 // link. The connected majority then enters as fast as before. If the fault is at the coordinator, the election must
 // settle on one node, as package election describes.
 //
-// Not tolerated: Byzantine peers, peers with different Config.Peers, and peers with a wiped journal. There are 2^32
-// epochs.
+// A Node that returns with an empty journal or an older copy counts for nothing until it has asked its peers for the newest
+// epoch. It needs half of all peers for that, rounded up, and with Lost negative all others. Then it works again, and holds
+// nothing. Nodes refuse a peer with other Config.Peers, and a node of another group. A Core without its Node makes none of these checks.
+//
+// Byzantine peers are not tolerated. There are 2^32 epochs.
 //
 // # What it costs
 //

@@ -93,7 +93,7 @@ func newRig(t *testing.T) *rig {
 	t.Helper()
 	link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
 	core := newFake()
-	n, err := Start(core, Config{Transport: link})
+	n, err := start(core, Config{Transport: link}, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, n.Close())
@@ -364,15 +364,15 @@ func TestOptions(t *testing.T) {
 		_, err := r.Acquire(t.Context(), "x", lock.Options{TTL: -1})
 		require.ErrorContains(t, err, "Options.TTL")
 		require.Empty(t, r.called())
-		_, err = Start(newFake(), Config{TryWait: -1})
+		_, err = start(newFake(), Config{TryWait: -1}, nil)
 		require.ErrorContains(t, err, "Config.TryWait")
-		_, err = Start(newFake(), Config{})
+		_, err = start(newFake(), Config{}, nil)
 		require.ErrorContains(t, err, "Config.Transport")
 		journal := &host.MemoryJournal{}
 		require.NoError(t, journal.Append([]byte{1}))
 		link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
 		defer link.Close()
-		_, err = Start(newFake(), Config{Transport: link, Journal: journal})
+		_, err = start(newFake(), Config{Transport: link, Journal: journal}, nil)
 		require.ErrorContains(t, err, "record of another")
 	})
 }
@@ -414,7 +414,7 @@ func TestCloseWhileTheDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
 		journal := &stuck{free: make(chan struct{})}
-		n, err := Start(newFake(), Config{Transport: link, Journal: journal})
+		n, err := start(newFake(), Config{Transport: link, Journal: journal}, nil)
 		require.NoError(t, err)
 		r := &rig{t: t, Node: n}
 		held, waits := r.held(), r.acquire(t.Context(), "x")
@@ -434,7 +434,7 @@ func TestHostFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
 		defer link.Close()
-		n, err := Start(newFake(), Config{Transport: link})
+		n, err := start(newFake(), Config{Transport: link}, nil)
 		require.NoError(t, err)
 		r := &rig{t: t, Node: n}
 		held, waits := r.held(), r.acquire(t.Context(), "x")

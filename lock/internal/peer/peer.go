@@ -9,22 +9,32 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
 // Node is a running core. It owns its host's goroutine and another that waits for the host's end. Both have ended when
-// Close returns, unless the journal hangs. Both have ended when Close returns, unless the journal hangs. Its methods
-// are safe for concurrent use.
+// Close returns, unless the journal hangs. Its methods are safe for concurrent use.
 type Node[C lock.PeerCore] struct {
-	host    *host.Host[C]
+	host    runner[C]
 	tryWait time.Duration
 	ended   chan struct{} // closed when the host has ended, and all were told
 
 	mu     sync.Mutex // guards the fields below; taken inside the host's goroutine too, so that no call of the host is made under it
 	names  map[string]*queue
 	closed bool
+}
+
+// runner is a host.Host or a gated.Host.
+type runner[C any] interface {
+	Do(ctx context.Context, f func(now time.Time, core C)) error
+	Post(f func(now time.Time, core C)) error
+	Done() <-chan struct{}
+	Err() error
+	Close() error
 }
 
 // queue lists the callers on this node that want a name, in the order of their calls. It exists as long as a caller
@@ -43,6 +53,11 @@ type waiter struct {
 // Open starts the core of an algorithm. Its errors begin with the algorithm's name. The core must come from a Config
 // that Prepare has accepted. It joins the earlier errors, such as the error of NewCore, with its own.
 func Open[C lock.PeerCore](algorithm string, core C, cfg Config, earlier ...error) (*Node[C], error) {
+	return OpenGated(algorithm, core, cfg, nil, earlier...)
+}
+
+// OpenGated is Open with a gate in front of the core, unless guard is nil.
+func OpenGated[C lock.PeerCore](algorithm string, core C, cfg Config, guard *greeting.GuardConfig, earlier ...error) (*Node[C], error) {
 	v := valid.New(algorithm+": Config.", earlier...)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
 		v.Require(cfg.Transport.LocalID() == cfg.ID, "Transport is of %q, Config.ID is %q", cfg.Transport.LocalID(), cfg.ID)
@@ -51,15 +66,14 @@ func Open[C lock.PeerCore](algorithm string, core C, cfg Config, earlier ...erro
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	n, err := Start(core, cfg)
+	n, err := start(core, cfg, guard)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", algorithm, err)
 	}
 	return n, nil
 }
 
-// Start runs a core.
-func Start[C lock.PeerCore](core C, cfg Config) (*Node[C], error) {
+func start[C lock.PeerCore](core C, cfg Config, guard *greeting.GuardConfig) (*Node[C], error) {
 	if cfg.TryWait < 0 {
 		return nil, errors.New("lock: Config.TryWait is negative")
 	}
@@ -67,11 +81,16 @@ func Start[C lock.PeerCore](core C, cfg Config) (*Node[C], error) {
 		cfg.TryWait = 100 * time.Millisecond
 	}
 	n := &Node[C]{tryWait: cfg.TryWait, ended: make(chan struct{}), names: make(map[string]*queue)}
-	var err error
-	n.host, err = host.Start(core, host.Config{
+	hosting := host.Config{
 		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) { n.handle(event) },
-	})
+	}
+	var err error
+	if guard == nil {
+		n.host, err = host.Start(core, hosting)
+	} else {
+		n.host, err = gated.Start(core, hosting, *guard)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -152,6 +171,11 @@ func supported(o lock.Options) error {
 
 // enqueue adds a waiter. The first one makes the core request the name.
 func (n *Node[C]) enqueue(name string, alone bool) (*waiter, error) {
+	if h, ok := n.host.(*gated.Host[C]); ok {
+		if err := h.Refusal(); err != nil {
+			return nil, fmt.Errorf("%q: %w", name, err)
+		}
+	}
 	w := &waiter{granted: make(chan *lock.Lease, 1)}
 	n.mu.Lock()
 	if n.closed {

@@ -47,7 +47,7 @@ func TestNameThatComesBetweenTwoWaiters(t *testing.T) {
 	for _, forfeited := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			core := &granting{state: map[string]string{}}
-			n, err := Start(core, Config{Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")})
+			n, err := start(core, Config{Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")}, nil)
 			require.NoError(t, err)
 			acquire := func() (context.CancelFunc, chan *lock.Lease) {
 				ctx, cancel := context.WithCancel(t.Context())
