@@ -41,12 +41,15 @@
 // Nodes crash and restart with their journal. Messages may be lost, repeated, delayed and reordered. Nodes are not
 // Byzantine.
 //
-// A node that lost its journal must come back under a new id. An older copy of the journal has one of two effects:
-//   - The copy has all changes that this node has made. Then the node catches up, and may change the state at once.
-//     No change is lost, even if it depends on data that the others have collected.
-//   - The copy lacks changes of this node. Then the node stops with [ErrOutdated] when a peer shows these changes. The
-//     node compares only their number. If it has made as many new changes before, the states can differ unnoticed.
-//     So give a restored node a new id, unless you know that its copy is complete.
+// Nodes remember each other's journals. They take no message from a node with an empty journal or an older copy, until all
+// peers of that node have told it how many of its changes they know. Then one of two things happens:
+//   - The journal has all changes that this node has made. The node catches up. It may change the state at once, and no
+//     change is lost, even if it depends on data that the others have collected.
+//   - The journal lacks changes of this node. The node stops with [ErrOutdated], and must come back under a new id. Its changes
+//     since the start have reached no peer.
+//
+// Nodes also refuse a node of another group. A Core without its Node, and a group with a node of release 1 or 2, only compare the
+// number of changes. There a restored node needs a new id, unless you know that its copy is complete.
 //
 // An old copy may also lack a Join. Put all present members into Config.Peers of a restored node. A node that knows no
 // peer collects alone, and a text then cannot merge with the others any more.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // Kinds of record, by the first byte.
@@ -28,6 +29,9 @@ const (
 func (c *Core) Replay(record []byte) error {
 	if len(record) == 0 {
 		return errors.New("gossip: empty record")
+	}
+	if greeting.IsRecord(record) {
+		return nil
 	}
 	c.replayed = true
 	switch record[0] {

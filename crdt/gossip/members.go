@@ -54,6 +54,13 @@ func (c *Core) join(id coterie.NodeID) {
 	}
 }
 
+func (c *Core) appendPeers(ids []coterie.NodeID) []coterie.NodeID {
+	for i := range c.peers {
+		ids = append(ids, c.peers[i].id)
+	}
+	return ids
+}
+
 // viewEntry is an entry in the version in a message's head. Its value is a hash of the sender's members, so nodes with
 // the same members send the same value. A node with the first version of this package takes the entry for a node whose
 // events it lacks. Such a node collects nothing while a newer node is in the group.

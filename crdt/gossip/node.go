@@ -12,14 +12,17 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
 // Node is a running Core. It keeps the State of its Config equal to the states of its peers. It owns the goroutine of
 // its host, which has ended when Close returns. Its methods are safe for concurrent use.
 type Node struct {
-	host     *host.Host[*Core]
+	host     *gated.Host[*Core]
 	outdated atomic.Bool    // see ErrOutdated
 	closing  sync.WaitGroup // the goroutine that closes the host after ErrOutdated
 }
@@ -50,10 +53,13 @@ func Start(cfg Config) (*Node, error) {
 		log = slog.New(slog.DiscardHandler)
 	}
 	n, ready := &Node{}, make(chan struct{})
-	n.host, err = host.Start(core, host.Config{
+	n.host, err = gated.Start(core, host.Config{
 		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, TooLarge: core.tooLarge,
 		Handle: func(_ time.Time, event any) {
 			switch e := event.(type) {
+			case durable:
+				close(e)
+				return
 			case Outdated:
 				log.Error("gossip: stopped: others know changes of this node that its journal lacks; begin again under a new id",
 					"node", cfg.ID, "by", e.By, "known", e.Known, "own", e.Own)
@@ -67,7 +73,7 @@ func Start(cfg Config) (*Node, error) {
 			}
 			handle(event)
 		},
-	})
+	}, greeting.GuardConfig{Members: core.appendPeers, Patience: core.cfg.Resend, Mender: mender{core}})
 	close(ready)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
@@ -82,21 +88,35 @@ func Start(cfg Config) (*Node, error) {
 //
 //	err := node.Update(ctx, func() (encoding.BinaryMarshaler, error) { return set.Add("a", "milk"), nil })
 //
-// It returns when the change is made, not when it is durable or other nodes have it. If the journal then fails, the node
-// stops; see [Node.Err]. If change makes several changes, it must return the merged deltas. A nil delta means no change.
-// The function must not block, and must not call the Node.
+// It returns when the change is durable, and does not wait for other nodes to get it. Only just after Start it waits for the
+// peers to recognise the journal, for at most Config.Resend. If change makes several changes, it must return the merged
+// deltas. A nil delta means no change. The function must not block, and must not call the Node.
 //
 // If change returns an error, or a delta with an element that cannot be encoded, Update undoes the change. To do so, it
 // loads the State again from the saved records. This is slow for a large State, so check first, then change. For a
 // text, text.Text.Rewind describes the effect on watchers and Histories.
 //
 // It returns the error of change or of the element, ErrEvicted or ErrOutdated. If ctx ends or the node is closed before
-// change runs, it returns the error of ctx or coterie.ErrClosed.
+// change runs, it returns the error of ctx or coterie.ErrClosed. If that happens later, or the journal fails, the error is
+// coterie.ErrUnknownOutcome too. It returns coterie.ErrNoQuorum while the node has met only peers of another group.
 func (n *Node) Update(ctx context.Context, change func() (delta encoding.BinaryMarshaler, err error)) error {
+	if err := n.host.Admit(ctx); err != nil {
+		return fmt.Errorf("gossip: %w", err)
+	}
 	var failed error
-	err := n.host.Do(ctx, func(now time.Time, core *Core) { failed = core.change(now, change) })
-	return errors.Join(err, failed)
+	saved := make(durable)
+	err := n.host.Do(ctx, func(now time.Time, core *Core) { failed = core.change(now, change); core.Emit(saved) })
+	if err != nil || failed != nil {
+		return errors.Join(err, failed)
+	}
+	if _, err := waiting.Await(ctx, n.host.Done(), saved); err != nil {
+		return fmt.Errorf("gossip: %w: %w", coterie.ErrUnknownOutcome, errors.Join(err, n.host.Err()))
+	}
+	return nil
 }
+
+// durable is the event that ends a call of Update.
+type durable chan struct{}
 
 func (c *Core) change(now time.Time, change func() (encoding.BinaryMarshaler, error)) error {
 	if c.failed != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
@@ -21,6 +22,23 @@ func (c *Core) outdated(e Outdated) {
 	c.failed, c.stopped = ErrOutdated, &e
 	c.Save(wire.AppendUvarint(wire.AppendUvarint(wire.AppendString([]byte{recordOutdated}, e.By), e.Known), e.Own))
 	c.Emit(e)
+}
+
+// mender is the way back of a Node on an empty journal or an older copy, as a greeting.Mender. A mark counts the changes of one
+// node. The peers take no message from the node meanwhile, so its new changes cannot hide the lost ones.
+type mender struct{ core *Core }
+
+func (m mender) Mark(id coterie.NodeID) uint64 { return m.core.cfg.State.Version().Get(id) }
+
+// Mend waits for all peers, because any of them may be the only one that has a lost change.
+func (m mender) Mend(_ time.Time, own uint64, marks map[coterie.NodeID]uint64) bool {
+	c := m.core
+	for i := range c.peers {
+		if id := c.peers[i].id; marks[id] > own && c.failed == nil {
+			c.outdated(Outdated{By: id, Known: marks[id], Own: own})
+		}
+	}
+	return c.stopped == nil && len(marks) == len(c.peers)
 }
 
 // replayOutdated restores the record of outdated. The first Tick repeats its event.
