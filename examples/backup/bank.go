@@ -77,7 +77,9 @@ func (b *bank) startShard(dir string, link coterie.Transport) error {
 		return err
 	}
 	b.opened = append(b.opened, b.stores[id])
-	b.coordinator, err = twophase.Start(twophase.Config{ID: id, Transport: link, Journal: log.Stream("commit"), Resource: b.stores[id]})
+	b.coordinator, err = twophase.Start(twophase.Config{
+		ID: id, Peers: shards, Transport: link, Journal: log.Stream("commit"), Resource: b.stores[id],
+	})
 	if err == nil {
 		b.opened = append(b.opened, b.coordinator)
 	}

@@ -23,7 +23,8 @@
 // A node's whole table is in memory, and must fit one record of its journal. A sweep gathers the references of all
 // nodes at one node.
 //
-// A node that has lost its journal must not return. It would give out its IDs again, and the other nodes do not detect this.
+// A node that has lost its journal must not return. The other nodes take none of its messages, and it stops with
+// coterie.ErrLostDisk. If it hears no peer within Config.Resend after its start, it can give out its IDs again before it stops.
 //
 // # Papers
 //

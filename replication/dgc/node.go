@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/replication/snapshot"
@@ -16,7 +18,7 @@ import (
 // Node is a running [Core] that takes part in sweeps. It is safe for concurrent use.
 type Node struct {
 	core   *Core
-	host   *host.Host[*snapshot.Core]
+	host   *gated.Host[*snapshot.Core]
 	sweeps waiting.Calls[uint64, snapshot.Cut]
 }
 
@@ -39,7 +41,9 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{core: core}
-	if n.host, err = host.Start(wrapped, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log}); err != nil {
+	n.host, err = gated.Start(wrapped, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log},
+		greeting.GuardConfig{Members: greeting.Fixed(cfg.Members), Patience: core.cfg.Resend, Remedy: "start the whole group again with empty journals"})
+	if err != nil {
 		return nil, err
 	}
 	return n, nil
@@ -63,8 +67,11 @@ func (n *Node) handle(_ time.Time, event any) {
 
 // Do runs f with the Core, and returns the error of f when its calls are durable. It is no transaction: the calls before
 // an error or a crash may stay. The function f must not block. If ctx or the node ends after f has run, the error is also
-// [coterie.ErrUnknownOutcome].
+// [coterie.ErrUnknownOutcome]. Just after Start, Do waits for the peers to recognise the journal, for at most Config.Resend.
 func (n *Node) Do(ctx context.Context, f func(*Core) error) (result error) {
+	if err := n.host.Admit(ctx); err != nil {
+		return fmt.Errorf("dgc: %w", err)
+	}
 	saved := make(durable)
 	if err := n.host.Do(ctx, func(time.Time, *snapshot.Core) { result = f(n.core); n.core.out.Emit(saved) }); err != nil {
 		return err
@@ -103,6 +110,12 @@ func await[T any](ctx context.Context, n *Node, answer <-chan T) (T, error) {
 	}
 	return value, err
 }
+
+// Done is closed when the node has stopped, by Close or by itself.
+func (n *Node) Done() <-chan struct{} { return n.host.Done() }
+
+// Err returns the reason why the node stopped by itself: [coterie.ErrLostDisk], or the error of the journal.
+func (n *Node) Err() error { return n.host.Err() }
 
 // Close stops the node and waits for its goroutine. Closing twice is harmless.
 func (n *Node) Close() error { return n.host.Close() }

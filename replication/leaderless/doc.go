@@ -32,7 +32,10 @@
 // # Fault model
 //
 //   - Nodes crash at any moment and come back with their journal. A node that lost its journal must come back under a
-//     new name.
+//     new name. Under its old name a Node with an empty journal or an older copy counts in no quorum, and stops with
+//     coterie.ErrLostDisk.
+//   - Nodes refuse a node with another Config.N, and a node of another group. A Node that has met only such peers answers
+//     each request with coterie.ErrNoQuorum.
 //   - Messages are lost, repeated, delayed and reordered. A node drops a message that is older than a quarter of
 //     Config.Grace, or was meant for an earlier start of the node.
 //   - Nodes are not Byzantine.

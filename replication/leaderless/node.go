@@ -1,6 +1,7 @@
 package leaderless
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -36,7 +39,7 @@ type Client struct {
 type Node struct {
 	Client
 	cfg    Config // with defaults
-	host   *host.Host[*ahead]
+	host   *gated.Host[*ahead]
 	slots  chan struct{} // one for each operation in progress
 	handle func(any)
 	calls  waiting.Calls[uint64, answer] // by id
@@ -96,13 +99,23 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: core.cfg, slots: make(chan struct{}, core.cfg.MaxPending), handle: cfg.Handle}
 	n.node = n
-	n.host, err = host.Start(&ahead{Core: core}, host.Config{
+	n.host, err = gated.Start(&ahead{Core: core}, host.Config{
 		Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.event, Log: cfg.Log, TooLarge: core.tooLarge,
+	}, greeting.GuardConfig{
+		Members: core.appendMembers, Settings: []greeting.Setting{greeting.Equal("Config.N", core.cfg.N)},
+		Remedy: "replace it in the ring by a node with a new name",
 	})
 	if err != nil {
 		return nil, err
 	}
 	return n, nil
+}
+
+func (c *Core) appendMembers(ids []coterie.NodeID) []coterie.NodeID {
+	for _, p := range c.members {
+		ids = append(ids, p.id)
+	}
+	return ids
 }
 
 // With returns a Client whose requests take a Quorum of their own.
@@ -173,7 +186,7 @@ func (n *Node) do(ctx context.Context, r request) answer {
 		}
 	}
 	defer func() { <-n.slots }()
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), n.host.Refusal()); err != nil {
 		return answer{err: err}
 	}
 	id, done, err := n.submit(r)

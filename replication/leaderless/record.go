@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -222,6 +223,10 @@ func decodeRecord(p []byte) (rec record, err error) {
 // that had to be kept, so that a record may be about a thing that is gone. This is harmless, because the last record
 // about a thing decides its state.
 func (c *Core) Replay(p []byte) error {
+	if greeting.IsRecord(p) {
+		c.ledger.last++
+		return nil
+	}
 	rec, err := decodeRecord(p)
 	if err != nil {
 		return err

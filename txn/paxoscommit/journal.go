@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
@@ -70,6 +71,9 @@ func (c *Core) checkpoint() {
 
 // Replay implements coterie.Core. It refuses the journal of another node, or of other acceptors.
 func (c *Core) Replay(record []byte) error {
+	if greeting.IsRecord(record) {
+		return nil
+	}
 	list, err := c.decode(nil, record)
 	if err != nil {
 		return err

@@ -11,6 +11,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
@@ -20,7 +22,7 @@ import (
 // Node is a running Core with its resource. It is safe for concurrent use. Its goroutines end with Close.
 type Node struct {
 	cfg      Config
-	host     *host.Host[*Core]
+	host     *gated.Host[*Core]
 	resource *resource.Caller
 	callers  map[txn.ID]*caller // used by the goroutine of the host alone
 	open     atomic.Int64       // calls of Run in progress
@@ -53,7 +55,9 @@ func Start(cfg Config) (*Node, error) {
 		},
 	})
 	core.emit = n.handle
-	if n.host, err = host.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log}); err != nil {
+	n.host, err = gated.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log},
+		greeting.GuardConfig{Members: greeting.Fixed(cfg.Acceptors), Remedy: "leave it down: the other acceptors go on while they are a majority"})
+	if err != nil {
 		n.resource.Cancel()
 		return nil, err
 	}
@@ -153,7 +157,7 @@ func (n *Node) unknownOutcome(cause error) error {
 }
 
 func (n *Node) begin(ctx context.Context, members []coterie.NodeID, hasWork bool) (*caller, error) {
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), n.host.Refusal()); err != nil {
 		return nil, err
 	}
 	call := &caller{events: make(chan any, 2)}

@@ -1,6 +1,7 @@
 package twophase
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,9 +15,9 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -49,7 +50,7 @@ func (e *AbortedError) Unwrap() error { return e.Err }
 // Coordinator is the part of a Node that runs transactions. Its methods are safe for concurrent use.
 type Coordinator struct {
 	cfg     Config
-	host    *host.Host[*Core]
+	host    *gated.Host[*Core]
 	calls   waiting.Calls[txn.ID, Decided]
 	epoch   uint64 // the epoch of this start
 	greeter *greeter
@@ -115,9 +116,15 @@ func (c *Coordinator) prepare(id txn.ID, members []member) {
 		return // await sees the host's end
 	}
 	for i := range members {
-		if m := &members[i]; m.node != c.cfg.ID {
-			_ = c.greeter.Send(m.node, q.to(m)) // the core repeats it
+		m := &members[i]
+		if m.node == c.cfg.ID {
+			continue
 		}
+		payload := q.to(m)
+		if slices.Contains(c.cfg.Peers, m.node) {
+			payload = c.host.Wrap(payload)
+		}
+		_ = c.greeter.Send(m.node, payload) // the core repeats it
 	}
 }
 
@@ -143,7 +150,7 @@ func (c *Coordinator) begin(members []member) (txn.ID, <-chan Decided, error) {
 
 // admit returns an error for a transaction that must not begin.
 func (c *Coordinator) admit(ctx context.Context, participants []coterie.NodeID) error {
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), c.host.Refusal()); err != nil {
 		return err
 	}
 	if len(participants) == 0 {

@@ -2,6 +2,7 @@ package twophase
 
 import (
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -23,6 +24,11 @@ type Config struct {
 	InquireAfter   time.Duration // without news until a participant asks, then twice as long, up to 16 times; default 1 s
 	MaxOpen        int           // unfinished transactions in each role; default 65,536
 	Log            *slog.Logger  // Start only; nil is silent
+
+	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their journals, and refuses
+	// a peer that returns with an empty journal or an older copy, or that belongs to another group. A node that is not listed
+	// may take part too, unchecked. Set it in every service.
+	Peers []coterie.NodeID
 }
 
 func (c Config) withDefaults() Config {
@@ -38,6 +44,7 @@ func (c Config) withDefaults() Config {
 	if c.MaxOpen == 0 {
 		c.MaxOpen = 1 << 16
 	}
+	c.Peers = slices.Clone(c.Peers)
 	return c
 }
 

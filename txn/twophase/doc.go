@@ -44,8 +44,12 @@
 //
 // # Fault model
 //
-// Nodes crash at any moment and return with their journal. Messages are lost, repeated, delayed and reordered. A node
-// that lost its journal must not return under its old name. Byzantine nodes are not tolerated.
+// Nodes crash at any moment and return with their journal. Messages are lost, repeated, delayed and reordered. Byzantine
+// nodes are not tolerated.
+//
+// A node that lost its journal must not return under its old name, because it would answer "aborted" for its former commits.
+// Set Config.Peers to enforce that: the listed node then counts for nothing, and stops with coterie.ErrLostDisk. If the lost
+// journal had the only copy of a decision, participants stay in doubt. [Node.Status] lists their transactions.
 //
 // # Papers
 //

@@ -24,7 +24,9 @@ func Example() {
 	banks := map[coterie.NodeID]*bank{"paris": newBank(map[string]int{"ada": 50}), "rome": newBank(map[string]int{"bob": 0})}
 	nodes := map[coterie.NodeID]*twophase.Node{}
 	for id, b := range banks {
-		node, err := twophase.Start(twophase.Config{ID: id, Transport: net.Join(id), Journal: &host.MemoryJournal{}, Resource: b})
+		node, err := twophase.Start(twophase.Config{
+			ID: id, Peers: []coterie.NodeID{"paris", "rome"}, Transport: net.Join(id), Journal: &host.MemoryJournal{}, Resource: b,
+		})
 		if err != nil {
 			fmt.Println(err)
 			return

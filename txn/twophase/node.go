@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
@@ -41,10 +43,10 @@ func Start(cfg Config) (*Node, error) {
 	})
 	ready := make(chan struct{}) // closed when n.host is set: events come before Start returns
 	core.early = func(event any) { n.handle(core, event, ready) }
-	n.host, err = host.Start(core, host.Config{
+	n.host, err = gated.Start(core, host.Config{
 		Transport: greeter, Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) { n.handle(core, event, ready) },
-	})
+	}, greeting.GuardConfig{Members: greeting.Fixed(cfg.Peers), Remedy: "give it a new name, and end its prepared transactions by hand"})
 	if err != nil {
 		n.resource.Cancel()
 		return nil, err

@@ -53,8 +53,9 @@ func newCluster(t *testing.T, n int, resource func(coterie.NodeID, *bank) txn.Pa
 		nodes: map[coterie.NodeID]*twophase.Node{}, ports: map[coterie.NodeID]coterie.Transport{},
 		journals: map[coterie.NodeID]*slowJournal{}, banks: map[coterie.NodeID]*bank{}}
 	for i := range n {
-		id := coterie.NodeID(rune('a' + i))
-		c.ids = append(c.ids, id)
+		c.ids = append(c.ids, coterie.NodeID(rune('a'+i)))
+	}
+	for _, id := range c.ids {
 		c.journals[id] = &slowJournal{}
 		c.banks[id] = newBank(map[string]int{"x": 100, "y": 100})
 		c.start(id)
@@ -70,7 +71,7 @@ func (c *cluster) start(id coterie.NodeID) {
 	if c.resource != nil {
 		r = c.resource(id, c.banks[id])
 	}
-	n, err := twophase.Start(twophase.Config{ID: id, Transport: c.ports[id], Journal: c.journals[id], Resource: r})
+	n, err := twophase.Start(twophase.Config{ID: id, Peers: c.ids, Transport: c.ports[id], Journal: c.journals[id], Resource: r})
 	require.NoError(c.t, err)
 	c.nodes[id] = n
 }
@@ -102,6 +103,15 @@ func inBubble(t *testing.T, n int, resource func(coterie.NodeID, *bank) txn.Part
 		c := newCluster(t, n, resource)
 		defer c.close()
 		f(t, c)
+	})
+}
+
+// Prepare leaves beside the core. If the gate of its receiver dropped it, the commit would wait for the repetition.
+func TestFirstPreparePassesTheGate(t *testing.T) {
+	inBubble(t, 2, nil, func(t *testing.T, c *cluster) {
+		began := time.Now()
+		require.NoError(t, c.transfer(t.Context(), "a", "b", 1))
+		require.Less(t, time.Since(began), 100*time.Millisecond)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -129,6 +130,9 @@ func readOpen(r *wire.Reader) []openTxn {
 
 // Replay restores one record. It refuses the journal of another node.
 func (c *Core) Replay(p []byte) error {
+	if greeting.IsRecord(p) {
+		return nil
+	}
 	rec, err := decodeRecord(p)
 	if err != nil {
 		return fmt.Errorf("twophase: record: %w", err)
