@@ -52,7 +52,7 @@ type Config struct {
 
 	Keep       time.Duration // how long a message is kept for others; default 30 s
 	MaxBytes   int           // how much is kept, the newest of it, each message counted 128 bytes longer; default 64 MiB or one message
-	MaxMessage int           // bytes of one message; give all nodes the same, for a longer one is dropped; default 1 MiB
+	MaxMessage int           // bytes of one message that this node broadcasts; default 1 MiB
 	Remember   int           // senders of which it is remembered what came, those heard of last; default 65,536
 
 	Transport coterie.Transport // of this node; not closed by the Node
@@ -60,6 +60,11 @@ type Config struct {
 	// them.
 	Handle func(Delivered)
 	Log    *slog.Logger // default silent
+
+	// Group names the group. Nodes with different names refuse each other, so a wrong address mixes no messages. A node
+	// without a name mixes with all, so a running group can get its name node by node. Releases 1 and 2 cannot read the
+	// messages of a node with a name: upgrade all nodes first.
+	Group string
 }
 
 const (

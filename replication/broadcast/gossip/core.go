@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -28,6 +29,7 @@ type Delivered struct {
 // A Core is not safe for concurrent use.
 type Core struct {
 	cfg     Config
+	label   []byte // of Config.Group
 	rng     *rand.Rand
 	now     time.Time
 	started bool
@@ -52,7 +54,7 @@ type Metrics struct {
 	Digests    uint64 // digests, announcements and feedback sent
 	Grafts     uint64 // Lazy: links taken into the tree
 	Prunes     uint64 // Lazy: links taken out of it
-	TooLarge   uint64 // messages over this node's Config.MaxMessage, which were dropped
+	TooLarge   uint64 // delivered messages over this node's Config.MaxMessage: their sender has a larger limit
 	Evicted    uint64 // messages forgotten before their time, for Config.MaxBytes
 	Kept       int    // messages kept
 	KeptBytes  int    // and what they count
@@ -66,7 +68,7 @@ func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	peers := slices.Compact(slices.Sorted(slices.Values(cfg.Peers)))
 	peers = slices.DeleteFunc(peers, func(id coterie.NodeID) bool { return id == cfg.ID })
-	c := &Core{cfg: cfg, peers: peers, rng: rand.New(rand.NewPCG(cfg.Seed, 0))}
+	c := &Core{cfg: cfg, label: labelOf(cfg.Group), peers: peers, rng: rand.New(rand.NewPCG(cfg.Seed, 0))}
 	c.store.init()
 	c.tree.init()
 	c.meetNeighbours()
@@ -134,8 +136,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if from == c.cfg.ID || from == "" {
 		return fmt.Errorf("gossip: message from %q", from)
 	}
+	payload, foreign := c.unlabel(payload)
 	m, err := decode(payload)
-	if err != nil {
+	if err = cmp.Or(foreign, err); err != nil {
 		return fmt.Errorf("gossip: message from %s: %w", from, err)
 	}
 	c.now = now
@@ -169,10 +172,8 @@ func (c *Core) receive(from coterie.NodeID, m *message) (old []id) {
 			old = append(old, r.id)
 			continue
 		}
-		if len(r.body) > c.cfg.MaxMessage { // another node has a larger limit; what comes with this message counts
+		if len(r.body) > c.cfg.MaxMessage { // the sender has a larger limit, and has accepted the message
 			c.metrics.TooLarge++
-			c.store.note(r.id, c.now, c.cfg.Remember)
-			continue
 		}
 		c.take(&rumor{id: r.id, hops: min(r.hops+1, maxHops), body: slices.Clone(r.body), from: from})
 	}
@@ -227,7 +228,9 @@ func (c *Core) Ready() coterie.Ready {
 		c.out.Wake(c.roundAt)
 	}
 	c.out.Wake(c.tree.next())
-	return c.out.Take()
+	r := c.out.Take()
+	c.addLabels(r.Send)
+	return r
 }
 
 // Metrics returns the counters.

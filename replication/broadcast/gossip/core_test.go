@@ -188,12 +188,12 @@ func TestBounds(t *testing.T) {
 		h.add(1 + 2*i)
 	}
 	require.Len(t, h.spans, maxSpans)
-	// What is longer than this node takes is dropped, does not come again, and stops nothing else.
+	// The limit of the sender counts.
 	delivered := c.Metrics().Delivered
 	both := encodeRumors(kindGive, []*rumor{rumorOf("x", 1, strings.Repeat("x", 101)), rumorOf("x", 2, "short")})
 	require.NoError(t, c.Step(start, "b", both))
 	require.NoError(t, c.Step(start, "b", both))
-	require.Equal(t, delivered+1, c.Metrics().Delivered)
+	require.Equal(t, delivered+2, c.Metrics().Delivered)
 	require.EqualValues(t, 1, c.Metrics().TooLarge)
 	_, err := c.Broadcast(start, make([]byte, 101))
 	require.ErrorContains(t, err, "Config.MaxMessage")

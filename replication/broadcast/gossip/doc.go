@@ -22,7 +22,7 @@
 // delivered to it again. Messages that it sent just before the crash may be lost.
 //
 // The application names the peers. Up and Down report changes, perhaps from a coterie.Detector. A peer that is down
-// costs the messages that are sent to it.
+// costs the messages that are sent to it. Give the group a name, Config.Group, so that a wrong address mixes no messages.
 //
 // # Which mode?
 //
