@@ -302,7 +302,7 @@ func (c *Core) saveFolder() {
 
 // replayFolder takes back what saveFolder saved.
 func (c *Core) replayFolder(f *folder) error {
-	if err := errors.Join(c.checkAlpha(f.alpha), c.checkQuorums(f.quorums)); err != nil {
+	if err := errors.Join(f.memory.Check(c.cfg.ID), c.checkAlpha(f.alpha), c.checkQuorums(f.quorums)); err != nil {
 		return err
 	}
 	if c.base.known {

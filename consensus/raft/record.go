@@ -134,6 +134,9 @@ func (c *Core) replayBase(m *message) error {
 	c.term, c.vote = m.term, m.vote
 	c.base = base{m.index, m.at, m.members, m.snap, true}
 	if m.folder != nil {
+		if err := m.folder.memory.Check(c.cfg.ID); err != nil {
+			return err
+		}
 		c.folder = *m.folder
 	}
 	if m.index >= c.log.start && !c.log.matches(m.index, m.at) {
