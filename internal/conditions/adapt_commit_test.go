@@ -120,11 +120,12 @@ func (d database) node(g *group, c committer) *node {
 }
 
 var twophaseAdapter = adapter{
-	name: "txn/twophase", has: peers | journal | waits | eventual, settings: []string{"PrepareTimeout"},
+	name: "txn/twophase", has: peers | journal | waits | eventual | direct, settings: []string{"PrepareTimeout"},
 	start: func(p *process) (*node, error) {
 		d := databaseOf(p)
 		n, err := twophase.Start(twophase.Config{
-			ID: p.id, Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log, PrepareTimeout: pick(p.setting != "", time.Second),
+			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log,
+			PrepareTimeout: pick(p.setting != "", time.Second),
 		})
 		if err != nil {
 			return nil, err

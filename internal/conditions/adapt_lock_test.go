@@ -108,7 +108,7 @@ func lockNode(p *process, l locker, epochs bool) *node {
 const locks = peers | journal | waits | further
 
 var centralizedAdapter = adapter{
-	name: "lock/centralized", has: locks, settings: []string{"Lost", alone},
+	name: "lock/centralized", has: locks | procedure, settings: []string{"Lost", alone},
 	start: func(p *process) (*node, error) {
 		election, err := bully.Start(bully.Config{ID: p.id, Peers: p.peers, Transport: p.link(1), Journal: secondJournal{p.disk}, Log: p.log})
 		if err != nil {
@@ -180,7 +180,7 @@ func onElector[E elector](open func(*process) (E, error)) func(*process) (*node,
 }
 
 var bullyAdapter = adapter{
-	name: "consensus/election/bully", has: peers | journal | further, settings: []string{"Timeout", alone},
+	name: "consensus/election/bully", has: peers | journal | further | procedure, settings: []string{"Timeout", alone},
 	start: onElector(func(p *process) (*bully.Node, error) {
 		return bully.Start(bully.Config{
 			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Timeout: pick(p.setting != "", 100*time.Millisecond),
@@ -189,7 +189,7 @@ var bullyAdapter = adapter{
 }
 
 var ringAdapter = adapter{
-	name: "consensus/election/ring", has: peers | journal | further, settings: []string{"Collect", alone},
+	name: "consensus/election/ring", has: peers | journal | further | procedure, settings: []string{"Collect", alone},
 	start: onElector(func(p *process) (*ring.Node, error) {
 		return ring.Start(ring.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Collect: p.setting != ""})
 	}),

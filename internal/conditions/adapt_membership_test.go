@@ -85,7 +85,8 @@ var rumourAdapter = adapter{
 	name: "replication/broadcast/gossip", has: peers | values | eventual, settings: []string{"Mode", "MaxMessage"},
 	start: func(p *process) (*node, error) {
 		n, err := gossip.Start(gossip.Config{
-			ID: p.id, Peers: p.peers, Transport: p.link(0), Log: p.log, Seed: p.seed, MaxBytes: pick(p.small, 4*smallLog),
+			ID: p.id, Peers: p.peers, Group: p.group.name, Transport: p.link(0), Log: p.log, Seed: p.seed,
+			MaxBytes:   pick(p.small, 4*smallLog),
 			Mode:       cmp.Or(pick(p.setting == "Mode", gossip.Lazy), gossip.PushPull),
 			MaxMessage: cmp.Or(pick(p.setting == "MaxMessage", 1<<10), pick(p.small, 2*smallLog)),
 			Handle:     func(d gossip.Delivered) { p.disk.note(keyOf(d.Payload)) },

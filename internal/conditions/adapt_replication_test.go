@@ -208,7 +208,7 @@ var broadcastAdapter = adapter{
 }
 
 var crdtAdapter = adapter{
-	name: "crdt/gossip", has: peers | journal | state | values | eventual, settings: []string{"LogBytes"},
+	name: "crdt/gossip", has: peers | journal | state | values | eventual | procedure, settings: []string{"LogBytes"},
 	start: func(p *process) (*node, error) {
 		var registers crdt.ORMap[string, crdt.MVRegister[string]]
 		n, err := gossip.Start(gossip.Config{
@@ -219,7 +219,7 @@ var crdtAdapter = adapter{
 			return nil, err
 		}
 		return &node{
-			close: n.Close, err: n.Err,
+			close: n.Close, err: n.Err, api: n,
 			write: func(ctx context.Context, key string, value []byte) error {
 				return n.Update(ctx, func() (encoding.BinaryMarshaler, error) {
 					return registers.Update(key, func(r *crdt.MVRegister[string]) crdt.MVRegister[string] { return r.Set(p.id, string(value)) }), nil
@@ -231,11 +231,20 @@ var crdtAdapter = adapter{
 			},
 		}, nil
 	},
+	replace: func(g *group, lost id) error {
+		g.ids = append(without(g.ids, lost), "z")
+		defer g.start("z")
+		return each(g.up(), func(n id) error {
+			return g.ask(n, func(ctx context.Context, at *node) error {
+				return errors.Join(at.api.(*gossip.Node).Evict(ctx, lost), at.api.(*gossip.Node).Join(ctx, "z"))
+			})
+		})
+	},
 }
 
 // A write of dgc creates an object, and gives each node a reference. No node drops one, so no object may be freed.
 var dgcAdapter = adapter{
-	name: "replication/dgc", has: peers | journal | eventual | further, settings: []string{"Method", alone},
+	name: "replication/dgc", has: peers | journal | eventual | direct | further, settings: []string{"Method", alone},
 	start: func(p *process) (*node, error) {
 		objects := beside(p, func() *sync.Map { return new(sync.Map) }) // from a key to its dgc.ID, and back
 		n, err := dgc.Start(dgc.Config{
@@ -277,6 +286,6 @@ var dgcAdapter = adapter{
 			garbage, err := n.Sweep(ctx)
 			return errors.Join(err, pick(len(garbage) > 0, fmt.Errorf("a sweep calls the live objects %v garbage", garbage)))
 		}
-		return &node{close: n.Close, write: write, read: read, calls: map[string]func(context.Context) error{"Sweep": sweep}}, nil
+		return &node{close: n.Close, err: n.Err, write: write, read: read, calls: map[string]func(context.Context) error{"Sweep": sweep}}, nil
 	},
 }

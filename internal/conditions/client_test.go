@@ -61,7 +61,7 @@ func (g *group) put(n id, key string, value []byte) error {
 	g.trial.print(fmt.Sprintf("write of %s at %s/%s: %v", key, g.name, n, err))
 	g.locked(func() {
 		if err == nil && !slices.Contains(g.acked, key) {
-			g.acked = append(g.acked, key)
+			g.acked, g.writers[key] = append(g.acked, key), n
 		}
 	})
 	return err

@@ -84,9 +84,10 @@ type group struct {
 
 	mu      sync.Mutex
 	running map[id]*process
-	away    map[id]bool // nodes that hear nobody
-	acked   []string    // keys of the acknowledged writes
-	lines   []string    // of the log, from level Warn
+	away    map[id]bool   // nodes that hear nobody
+	acked   []string      // keys of the acknowledged writes
+	writers map[string]id // of these writes
+	lines   []string      // of the log, from level Warn
 }
 
 // beside returns the service that all nodes of the group share. It outlives their crashes and their disks.

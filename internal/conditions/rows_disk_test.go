@@ -20,7 +20,7 @@ var lostDisk = regexp.MustCompile(`(?i)disk|folder|journal|older|outdated`)
 
 var diskRow = row{
 	4, "one node returns with an empty disk, an older copy or a former disk; also after a lost greeting, or a restart of the peer that knew better",
-	"no acknowledged write is lost and no decision splits",
+	"no acknowledged write is lost and no decision splits; a node that had the only copy of a write stops, and names its disk",
 	always(
 		stale{empty: true}.scenario("empty"),
 		stale{empty: true, writer: true, halfway: true}.scenario("empty writer"),
@@ -63,6 +63,7 @@ func (s stale) run(g *group) {
 	if s.writer {
 		writer, helper = victim, partner
 	}
+	everywhere := g.acknowledged()
 	if s.halfway {
 		g.cutHalfway(writer, witness)
 	} else {
@@ -94,7 +95,25 @@ func (s stale) run(g *group) {
 	g.mayRefuse(partner, lostDisk)
 	time.Sleep(settle)
 	g.offer("after", tiny)
+	g.excuse(victim, without(g.acknowledged(), everywhere...))
 	g.intactOrRefused(lostDisk)
+}
+
+// excuse gives up the writes that only the victim could have passed on, if the victim has stopped and reports its loss. Such writes
+// exist only in packages that acknowledge a write before other nodes have it.
+func (g *group) excuse(victim id, keys []string) {
+	if g.has&eventual == 0 || !g.reports(victim, nil, lostDisk) {
+		return
+	}
+	if g.has&direct == 0 {
+		for _, n := range without(g.up(), victim) {
+			found, _ := g.among(n, keys)
+			keys = without(keys, found...)
+		}
+	}
+	g.locked(func() {
+		g.acked = slices.DeleteFunc(g.acked, func(key string) bool { return g.writers[key] == victim && slices.Contains(keys, key) })
+	})
 }
 
 // cutHalfway begins a write after each message delay, and then cuts a node off. So it misses each write from another step on.

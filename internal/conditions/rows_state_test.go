@@ -68,6 +68,11 @@ func (g *group) replaceDisk() {
 	g.resize(5)
 	ids := g.begin()
 	lost := ids[1]
+	for i := range 3 { // the peers come to know counters that the new disk lacks
+		g.restart(lost)
+		g.progress(patience, fmt.Sprint("restart", i), lost)
+	}
+	time.Sleep(settle)
 	g.kill(ids[4])
 	g.load(12, 16<<10, numbered("large"))
 	g.kill(lost)
@@ -81,6 +86,7 @@ func (g *group) replaceDisk() {
 	}
 	time.Sleep(10 * time.Second)
 	stop()
+	g.progress(patience, "replaced", g.up()...)
 	g.survives(without(g.roles(), lost)[0], patience)
 }
 

@@ -40,6 +40,7 @@ const (
 	leases                        // keys that expire: node.lease
 	waits                         // calls that can wait for ever by design: node.wait
 	eventual                      // reads that may lack an acknowledged write for a while
+	direct                        // only the writer sends a write to the other nodes
 	further                       // calls beside write and read: node.calls
 	procedure                     // a procedure in the manual for a lost disk: adapter.replace
 )
@@ -130,6 +131,7 @@ func (r *trial) newGroup(a *adapter, name string) *group {
 	g := &group{
 		adapter: a, network: newNetwork(), trial: r, name: name, ids: []id{"a", "b", "c"},
 		folders: map[id]folder{}, refused: map[id]error{}, running: map[id]*process{}, away: map[id]bool{},
+		writers: map[string]id{},
 	}
 	if a.size > 0 {
 		g.resize(a.size)
