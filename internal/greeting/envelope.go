@@ -74,3 +74,12 @@ func rank(e coterie.Envelope) int {
 	}
 	return 1
 }
+
+// JudgeRelayed is [Gate.Judge] for a message that its sender may have passed on in the envelope of its author, to save a copy. The
+// author's incarnation must be Open. The sender is then judged by its last greeting, so the message must promise nothing about it.
+func (g *Gate) JudgeRelayed(from coterie.NodeID, tag Tag) Verdict {
+	if tag != 0 && slices.ContainsFunc(g.passes, func(p *pass) bool { return p.tag == tag && p.verdict == Open }) {
+		tag = g.issue(from).tag
+	}
+	return g.Judge(from, tag)
+}

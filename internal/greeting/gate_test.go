@@ -396,3 +396,15 @@ func TestRestartsDoNotRenewAnOlderCopy(t *testing.T) {
 		p.start("a", p.nodes["a"].disk)
 	}
 }
+
+func TestRelayedMessageNeedsAnOpenAuthorAndSender(t *testing.T) {
+	p := newPair(t)
+	a, author := p.nodes["a"], p.nodes["b"].tag
+	require.Equal(t, Unjudged, a.JudgeRelayed("c", author))
+	relay := Greeting{Folder: Folder{Group: 1, Disk: 2, Incarnations: []ID{3}}, Settings: []Setting{standing{}.setting()}}
+	a.rule(a.issue("c"), &relay, nil, false)
+	require.Equal(t, Open, a.JudgeRelayed("c", author))
+	require.Equal(t, Unjudged, a.JudgeRelayed("c", author+1))
+	a.rule(a.issue("c"), &relay, nil, true)
+	require.Equal(t, Stale, a.JudgeRelayed("c", author))
+}
