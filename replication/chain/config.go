@@ -16,7 +16,8 @@ type Config struct {
 	// that is to join later has none.
 	View View
 
-	// StateMachine is called by one goroutine at a time. It may have the methods of consensus.Checker and consensus.Settler.
+	// StateMachine is called by one goroutine at a time. It may have the methods of consensus.Checker, consensus.Settler and
+	// consensus.Setter.
 	StateMachine coterie.StateMachine
 	Transport    coterie.Transport // of this node; not closed by the Node
 	Journal      coterie.Journal   // not closed by the Node
@@ -35,9 +36,10 @@ type Config struct {
 	// reports from this node, above all about a learner that has caught up. Without a Master, call Configure.
 	Master coterie.Replica
 	Poll   time.Duration // how often the master is asked for a new view; default 250 ms
-	Join   bool          // ask the master to let this node in whenever the view lacks it
+	Join   bool          // ask the master to let this node in whenever the view lacks it, and it reaches all nodes of the chain
 	// Detector tells of nodes that are dead; the master is asked to remove them. It may be wrong: that costs the node its
-	// place, never an update.
+	// place, never an update. With a Detector, the master is also asked to remove a node that speaks but has not heard this
+	// node for three times Lease, and at least 3 s.
 	Detector coterie.Detector
 
 	// Lease is how long a node may answer reads after it last asked the others whether the view still holds. A node

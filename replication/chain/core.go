@@ -119,12 +119,13 @@ type Core struct {
 	announced  bool // Settled was emitted for this epoch
 	waits      bool // a restart must wait for leases: the newest state record was saved while this node did
 
-	term      term     // of the head, as far as known; boot 0 if it was not heard of in this epoch
-	hist      history  // all entries, also those that are still being written to disk
-	durable   uint64   // the last entry that is on this disk
-	matched   uint64   // up to here the history is known to be that of the head in term
-	vouched   []uint64 // by place: so much each predecessor has on disk, in term; of the tail
-	lives     []uint64 // by place: the newest boot in which it has confirmed entries; 0 of a chain without identity
+	term      term      // of the head, as far as known; boot 0 if it was not heard of in this epoch
+	hist      history   // all entries, also those that are still being written to disk
+	durable   uint64    // the last entry that is on this disk
+	matched   uint64    // up to here the history is known to be that of the head in term
+	vouched   []uint64  // by place: so much each predecessor has on disk, in term; of the tail
+	lives     []uint64  // by place: the newest boot in which it has confirmed entries; 0 of a chain without identity
+	contacts  []contact // by place + 1; the first one takes the facts about all other nodes
 	committed uint64
 	replayed  uint64 // the last entry that the journal had at the start; what was committed then is no newer
 	told      uint64 // the last entry of the head when it first spoke in this view; 0 before
@@ -204,7 +205,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
 		return c.receiveGreeting(now, from, payload)
 	}
-	m, err := decode(payload, c.known)
+	plain, tag := greeting.Unwrap(payload)
+	m, err := decode(plain, c.known)
 	if err != nil {
 		return err
 	}
@@ -212,7 +214,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return fmt.Errorf("chain: %v from %q: %w", m.kind, from, wire.ErrMalformed)
 	}
 	c.now = now
-	if !c.accepts(from, &m) {
+	if !c.passes(from, tag, &m) {
 		return nil
 	}
 	switch m.kind {
@@ -228,6 +230,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case kindChunk:
 		c.receiveChunk(from, &m)
 		return nil
+	case kindBeat: // of any view, because a deaf node does not learn of a new one
+		k := c.contact(from)
+		c.listen(from, m.echo > k.echo)
+		k.echo = max(k.echo, m.echo)
 	default: // has an epoch
 	}
 	if !c.current(from, m.term.epoch) {
@@ -284,6 +290,9 @@ func (c *Core) Tick(now time.Time) {
 	}
 	if !now.Before(c.beatAt) {
 		c.beatAt = now.Add(c.cfg.Heartbeat)
+		if c.identity.outdated {
+			c.beats() // to hear of the view that leaves it out
+		}
 		if !c.identity.checked {
 			return
 		}
@@ -339,7 +348,7 @@ func (c *Core) begin() {
 // The head may let commands wait, so that more of them share a sync: see package pace.
 func (c *Core) Ready() coterie.Ready {
 	c.identify()
-	c.startEpochs()
+	c.leaveReleases()
 	told := c.tell()
 	c.requests.flush(c)
 	if told {
@@ -358,6 +367,9 @@ func (c *Core) Ready() coterie.Ready {
 	}
 	c.tellServing()
 	c.answerReads()
+	if c.begun {
+		c.flushGate()
+	}
 	if c.saved || again {
 		m := message{kind: kindSaved, boot: c.boot, term: term{epoch: c.savedEpoch}, seq: c.durable}
 		if c.saved {
@@ -375,13 +387,14 @@ func (c *Core) Ready() coterie.Ready {
 		c.out.Wake(c.gap.since.Add(c.gapPatience()))
 	}
 	if c.begun {
-		c.identity.peers.Ready(c.now, &c.out)
 		c.out.Wake(c.beatAt)
 		if c.lease.hold.After(c.now) {
 			c.out.Wake(c.lease.hold)
 		}
 	}
-	return c.out.Take()
+	ready := c.out.Take()
+	c.identity.gate.Seal(ready.Send)
+	return ready
 }
 
 // receiveSaved takes this node's message to itself: its saved records are durable.
@@ -398,8 +411,9 @@ func (c *Core) receiveSaved(m *message) {
 	c.lead()
 }
 
-// save makes a record durable, with the batch.
+// save makes a record durable, with the batch. The journal holds no envelopes.
 func (c *Core) save(record []byte) {
+	record, _ = greeting.Unwrap(record)
 	c.out.Save(record)
 	c.saved = true
 	c.saves++
@@ -418,6 +432,7 @@ func (c *Core) View() View { return c.view.clone() }
 
 // Describe returns a short description of a message or a record.
 func (c *Core) Describe(payload []byte) string {
+	payload, _ = greeting.Unwrap(payload)
 	switch {
 	case greeting.Is(payload):
 		return greeting.Describe(payload)

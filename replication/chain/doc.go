@@ -35,8 +35,10 @@
 // then goes on in the same view. A node stops when its disk fails. Nodes are not Byzantine.
 //
 // A node can also come back with an empty disk, or with an older copy of it, as long as another node of the chain has
-// kept its own. The others recognise such a node, and it counts as down ([ErrOutdated]). It must be left out and let in
-// again; with Config.Master and Config.Join it asks for that itself. Data of another chain is refused.
+// kept its own. The others recognise such a node and drop its messages, so it counts as down ([ErrOutdated]). It must be
+// left out and let in again; with Config.Master and Config.Join the nodes ask for that themselves. A node that had the only
+// copy reports ErrOutdated when it meets a node that knew its former disk. Data of another chain is refused, and so is a node
+// whose state machine has other settings (consensus.Setter).
 //
 // While any node of the chain is down or cut off, there are no updates, and after Lease no reads. This lasts until the
 // node is back or left out. After it was left out, updates wait until the leases granted to it have ended.

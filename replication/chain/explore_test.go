@@ -43,6 +43,7 @@ func TestEveryRunWithAChangeOfView(t *testing.T) {
 			}},
 			{Node: "b", Name: "propose", Do: propose},
 		},
+		Ignore:    []string{"Core.contacts"}, // they only cause requests to a master
 		MaxStates: exploretest.MaxStates(),
 		View: func(_ coterie.Core, history string, events []any) string {
 			for _, event := range events {

@@ -104,7 +104,9 @@ func TestGoldenNamedFormat(t *testing.T) {
 	}
 	c := begun(t, "a", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}})
 	c.identity.folder = greeting.Folder{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
-	c.identity.known["b"] = greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	known := greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	r := wire.NewReader(known.Append(wire.AppendString([]byte{1}, "b")))
+	c.identity.memory = greeting.ReadFolders(&r)
 	c.saveFolder()
 	folder := c.Ready().Save[0]
 	fmt.Fprintf(&b, "Folder %x\n", folder)
@@ -161,6 +163,8 @@ func TestNewerFormatsAreTold(t *testing.T) {
 	require.ErrorAs(t, err, &newer)
 	require.ErrorAs(t, new(Master).Restore(bytes.NewReader([]byte{format + 1})), &newer)
 }
+
+func (m *message) encode() []byte { return m.append(nil) }
 
 // begun is a core whose start is durable.
 func begun(tb testing.TB, id coterie.NodeID, v View) *Core {

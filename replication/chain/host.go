@@ -2,6 +2,7 @@ package chain
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -58,12 +59,24 @@ func (n *Node) consult() error {
 			return err
 		}
 	}
+	if err := n.host.Do(ctx, n.survey); err != nil {
+		return err
+	}
+	var refused error
 	for _, c := range n.wishes(d) {
-		if _, err := command(ctx, n.cfg.Master, c); err != nil {
-			return err
+		next, err := command(ctx, n.cfg.Master, c)
+		if refused = errors.Join(refused, err); next.View.Epoch != d.View.Epoch {
+			break
 		}
 	}
-	return nil
+	return refused
+}
+
+// survey takes the core's findings, on the host's goroutine.
+func (n *Node) survey(now time.Time, core *Core) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.found = core.findings(now)
 }
 
 func (n *Node) wishes(d Decision) []decree {

@@ -2,7 +2,6 @@ package chain
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -15,43 +14,38 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// identity is a node's knowledge of the folders, versions and settings in a view: see package greeting.
-//
-// A node that starts takes no part in the chain at first. Every other node of the chain must first compare its folder
-// with its earlier one. So a node whose disk was wiped, or replaced by an older copy, does no harm. It waits to be left
-// out of the chain and let in again, as if it were down.
+// identity is a node's folder, its gate, and its standing with the others: see package greeting, and gate.go.
 //
 // The chain has an identity too, so that two chains whose nodes have the same names do not mix. The head draws it when all
 // nodes of the view have announced a version that knows identities. It stands in an entry of the chain's own. Every node
 // that knows this entry to be committed, or is fed by such a node, stores the identity and names it in its messages. Until then messages and records
 // are such as release 1 reads.
 type identity struct {
-	folder  greeting.Folder
-	known   map[coterie.NodeID]greeting.Folder // of the others in the view
-	peers   *greeting.Peers
-	upgrade replica.Upgrade
-	source  rand.PCG // of the identities that this node draws
+	folder   greeting.Folder
+	gate     *greeting.Gate
+	memory   greeting.Memory    // of the gate, as the journal has it
+	settings []greeting.Setting // that the nodes compare
+	upgrade  replica.Upgrade
+	source   rand.PCG // of the identities that this node draws
 
-	outside  bool                         // the view lacks this node
-	checked  bool                         // the others have nothing against this node's folder: it takes part
-	outdated bool                         // they know a newer state of it
-	fits     map[coterie.NodeID]bool      // nodes that have compared this folder and found no loss
-	mute     map[coterie.NodeID]time.Time // since when a node speaks that has not greeted
-	foreign  bool                         // a node of another chain has greeted under the name of one of this chain
-	renewed  bool                         // all were asked a second time whether they know identities
-	named    bool                         // this head has proposed an identity in this view
+	outside   bool                         // the view lacks this node
+	checked   bool                         // the others have nothing against this node's folder: it takes part
+	confirmed bool                         // the node was not alone in the chain when it was checked
+	outdated  bool                         // the others know a newer state of this node's folder
+	fits      map[coterie.NodeID]bool      // nodes that have compared this folder and found no loss
+	mute      map[coterie.NodeID]time.Time // since when a node speaks that has not greeted
+	renewed   bool                         // all were asked a second time whether they know identities
+	named     bool                         // this head has proposed an identity in this view
 
 	maxCommand int           // the least Config.MaxCommandBytes of all nodes
 	lease      time.Duration // the least Config.Lease
 }
 
-// mutePatience is how long a node may speak without a greeting until it is taken for one of release 1.
-const mutePatience = 2 * time.Second
-
 func newIdentity(cfg Config) identity {
 	return identity{
-		known: map[coterie.NodeID]greeting.Folder{}, peers: greeting.New(greeting.Config{ID: cfg.ID, Retry: cfg.Lease}),
-		fits: map[coterie.NodeID]bool{}, mute: map[coterie.NodeID]time.Time{}, maxCommand: cfg.MaxCommandBytes, lease: cfg.Lease,
+		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.Lease}),
+		settings: []greeting.Setting{greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("Lease", cfg.Lease)},
+		fits:     map[coterie.NodeID]bool{}, mute: map[coterie.NodeID]time.Time{}, maxCommand: cfg.MaxCommandBytes, lease: cfg.Lease,
 	}
 }
 
@@ -59,9 +53,6 @@ func newIdentity(cfg Config) identity {
 func (c *Core) introduce() {
 	i := &c.identity
 	i.source.Seed(c.cfg.Seed^xxhash.Sum64String(string(c.cfg.ID)), uint64(c.now.UnixNano()))
-	for id, f := range i.known {
-		i.peers.Recall(id, f)
-	}
 	if i.folder.Disk != 0 {
 		i.folder.Start(&i.source)
 		c.saveFolder()
@@ -72,60 +63,13 @@ func (c *Core) introduce() {
 	i.outside = !c.view.Has(c.cfg.ID)
 	i.checked = released || i.outside
 	c.say()
+	i.gate.Restore(i.memory)
 }
 
 func (c *Core) say() {
 	i := &c.identity
-	i.peers.Say(i.folder, i.upgrade.Announce(greeting.Least("MaxCommandBytes", c.cfg.MaxCommandBytes), greeting.Least("Lease", c.cfg.Lease))...)
+	i.gate.Say(i.folder, false, i.upgrade.Announce(slices.Clip(i.settings)...)...)
 }
-
-// receiveGreeting takes another node's report about itself, and about this node's folder.
-func (c *Core) receiveGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
-	c.now = now
-	i := &c.identity
-	r, err := i.peers.Step(from, payload, &c.out)
-	if err != nil || r.Peer == "" {
-		return err
-	}
-	if r.News {
-		c.out.Emit(r)
-		i.maxCommand, i.lease = int(i.peers.Least("MaxCommandBytes")), time.Duration(i.peers.Least("Lease"))
-	}
-	switch {
-	case r.Err != nil:
-		i.foreign = true
-		return nil
-	case !c.view.Has(from) && c.view.Epoch > 0 && i.checked:
-		c.out.Send(from, c.encode(&message{kind: kindView, view: c.view})) // it was left out, and may not know
-		return nil
-	}
-	delete(i.mute, from)
-	if r.Learned {
-		if old := i.known[from].Incarnations; len(old) > 0 && old[0] != r.Greeting.Incarnations[0] {
-			c.restarted(from)
-		}
-		i.known[from] = r.Greeting.Folder
-		c.saveFolder()
-	}
-	switch {
-	case r.Ours == greeting.UnknownDisk:
-	case !r.Ours.Lost():
-		i.fits[from] = true
-	case !i.checked && !i.outdated:
-		c.outdate()
-	}
-	return nil
-}
-
-// outdate makes the node wait until it is left out of the chain.
-func (c *Core) outdate() {
-	c.identity.outdated = true
-	c.out.Emit(Outdated{Epoch: c.view.Epoch})
-	c.requests.reject(c, errOutdated) // nothing of them has left this node
-	c.reads.reject(c, errOutdated)
-}
-
-var errOutdated = fmt.Errorf("%w: %w", ErrNotMember, ErrOutdated)
 
 // identify does the remaining steps with each Ready, until the chain has an identity and this node takes part.
 func (c *Core) identify() {
@@ -133,10 +77,10 @@ func (c *Core) identify() {
 	if i.checked && i.folder.Group != 0 || !c.begun || !c.view.Has(c.cfg.ID) {
 		return
 	}
-	if i.folder.Disk == 0 && i.peers.All(greeting.Version) {
+	if i.folder.Disk == 0 && i.gate.All(greeting.Version) {
 		if c.boot > 1 && !i.renewed { // one of them may have gone back to the old version
 			i.renewed = true
-			i.peers.Renew()
+			i.gate.Renew()
 			return
 		}
 		i.folder.Start(&i.source)
@@ -146,117 +90,23 @@ func (c *Core) identify() {
 	if !i.checked && !i.outdated && c.fits() {
 		c.takePart()
 	}
-	if i.folder.Disk != 0 && i.folder.Group == 0 && !i.named && c.isHead() && c.settled && c.term.boot > 0 && i.peers.All(greeting.Version) {
+	if i.folder.Disk != 0 && i.folder.Group == 0 && !i.named && c.isHead() && c.settled && c.term.boot > 0 && i.gate.All(greeting.Version) {
 		i.named = true
 		c.stage(Entry{Command: wire.AppendUint64(c.members(), uint64(greeting.Draw(&i.source)))})
 	}
 }
 
-// startEpochs lets the head append the entry that starts epochs: see replica.Upgrade.
-func (c *Core) startEpochs() {
+// leaveReleases lets the head start the formats that release 2 cannot read, once all nodes know them. These are the entry that
+// starts epochs (see replica.Upgrade), and the whole memory of the gate.
+func (c *Core) leaveReleases() {
 	i := &c.identity
-	if i.folder.Group != 0 && i.checked && c.isHead() && c.term.boot == c.boot && i.upgrade.Due(i.peers, c.cfg.ID, c.view.Chain, c.view.Learners) {
-		c.stage(Entry{Command: wire.AppendBool(wire.AppendUint64(c.members(), uint64(i.folder.Group)), true)})
-	}
-}
-
-// fits reports whether all others of the chain know this node's folder as it is, or cannot know it.
-func (c *Core) fits() bool {
-	i := &c.identity
-	for _, id := range c.view.Chain {
-		if id != c.cfg.ID && !i.fits[id] && !c.released(id) {
-			return false
-		}
-	}
-	return true
-}
-
-// released reports whether a node runs release 1: it speaks, and has not greeted for long.
-func (c *Core) released(id coterie.NodeID) bool {
-	since, mute := c.identity.mute[id]
-	return mute && c.now.Sub(since) >= mutePatience
-}
-
-func (c *Core) takePart() {
-	c.identity.checked = true
-	c.beatAt = c.now
-	c.lead()
-}
-
-// accepts reports whether a message of another node counts: one of another chain does not. Before this node takes part, it
-// only learns of newer views.
-func (c *Core) accepts(from coterie.NodeID, m *message) bool {
-	i := &c.identity
-	own := uint64(i.folder.Group)
-	switch {
-	case from == c.cfg.ID:
-		return true
-	case own != 0 && m.group == 0:
-		if g, greeted := i.peers.Find(from); !greeted || g.Group != 0 { // else it is about to learn the identity
-			return false
-		}
-	case own != 0 && m.group != own:
-		return false
-	case i.foreign && i.peers.Refusal(from) != nil:
-		c.greetAgain(from)
-	}
-	if i.checked && (c.recovery.done || !c.isHead()) {
-		return true
-	}
-	if _, greeted := i.peers.Find(from); !greeted && i.mute[from].IsZero() {
-		i.mute[from] = c.now
-	}
-	if i.checked {
-		return true
-	}
-	if m.term.epoch > c.view.Epoch {
-		c.current(from, m.term.epoch)
-	}
-	return m.kind == kindView
-}
-
-// greetAgain asks a node who it is: a node of another chain had greeted under its name.
-func (c *Core) greetAgain(id coterie.NodeID) {
-	i := &c.identity
-	i.foreign = false
-	others := c.others()
-	i.peers.Greet(slices.DeleteFunc(slices.Clone(others), func(other coterie.NodeID) bool { return other == id })...)
-	i.peers.Greet(others...)
-	i.peers.Recall(id, i.known[id])
-}
-
-// regroup follows a change of the view. A node that the view lacks is forgotten: it may come back with any folder.
-func (c *Core) regroup(skipped bool) {
-	i := &c.identity
-	if skipped { // by a view that may have lacked any of them
-		i.peers.Greet()
-	}
-	i.peers.Greet(c.others()...)
-	i.named, i.renewed = false, false
-	i.upgrade.NewTerm()
-	if !c.begun {
+	if i.folder.Group == 0 || !i.checked || !c.isHead() || c.term.boot != c.boot {
 		return
 	}
-	maps.DeleteFunc(i.known, func(id coterie.NodeID, _ greeting.Folder) bool { return skipped || !c.view.Has(id) })
-	left := !c.view.Has(c.cfg.ID)
-	switch {
-	case left:
-		i.checked = true
-	case i.outside: // or so it seems: the node may have forgotten that it was in the chain
-		i.checked, i.fits = false, map[coterie.NodeID]bool{}
-		c.say()
+	if i.upgrade.Due(i.gate.Peers, c.cfg.ID, c.view.Chain, c.view.Learners) {
+		c.stage(Entry{Command: wire.AppendBool(wire.AppendUint64(c.members(), uint64(i.folder.Group)), true)})
 	}
-	i.outside = left
-	switch {
-	case i.outdated && left:
-		i.outdated = false
-		i.folder = greeting.Folder{Group: i.folder.Group}
-		i.folder.Start(&i.source)
-		c.say()
-	case i.outdated:
-		c.out.Emit(Outdated{Epoch: c.view.Epoch}) // as before
-	}
-	c.saveFolder()
+	i.gate.Settle()
 }
 
 // members lists the nodes of the view, as the chain's own entries do.
@@ -315,44 +165,40 @@ func (c *Core) name(group greeting.ID) {
 	c.say()
 }
 
-// saveFolder saves what must be known after a restart.
+// saveFolder saves this node's folder, and the memory of its gate.
 func (c *Core) saveFolder() {
-	i := &c.identity
-	if i.folder.Disk == 0 {
-		return
+	switch i := &c.identity; {
+	case i.folder.Disk == 0:
+	case i.memory.Settled:
+		c.save(i.memory.Append(i.folder.Append([]byte{formatEpochs, byte(kindFolder)})))
+	default:
+		c.save(i.memory.AppendFolders(i.folder.Append([]byte{formatNamed, byte(kindFolder)})))
 	}
-	b := i.folder.Append([]byte{formatNamed, byte(kindFolder)})
-	b = wire.AppendUvarint(b, uint64(len(i.known)))
-	for _, id := range slices.Sorted(maps.Keys(i.known)) {
-		f := i.known[id]
-		b = f.Append(wire.AppendString(b, id))
-	}
-	c.save(b)
 }
 
 func isFolder(record []byte) bool {
-	return len(record) > 1 && record[0] == formatNamed && kind(record[1]) == kindFolder
+	return len(record) > 1 && (record[0] == formatNamed || record[0] == formatEpochs) && kind(record[1]) == kindFolder
 }
 
 func (c *Core) replayFolder(record []byte) error {
-	r := wire.NewReader(record[2:])
-	folder, known := greeting.ReadFolder(&r), map[coterie.NodeID]greeting.Folder{}
-	for range r.Count(18) {
-		id := coterie.NodeID(r.String())
-		known[id] = greeting.ReadFolder(&r)
+	r, read := wire.NewReader(record[2:]), greeting.ReadFolders
+	if record[0] == formatEpochs {
+		read = greeting.ReadMemory
 	}
+	folder, memory := greeting.ReadFolder(&r), read(&r)
 	if folder.Disk == 0 {
 		r.Fail("a folder without identity")
 	}
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("chain: record: %w", err)
 	}
-	c.identity.folder, c.identity.known = folder, known
+	c.identity.folder, c.identity.memory = folder, memory
 	return nil
 }
 
-// encode encodes a message or record of this node, which names the chain.
+// encode encodes a message or record of this node, which names the chain. It stands in this node's envelope, so that the gate
+// need not copy it.
 func (c *Core) encode(m *message) []byte {
 	m.group = uint64(c.identity.folder.Group)
-	return m.encode()
+	return m.append(c.identity.gate.Envelope(make([]byte, 0, greeting.EnvelopeBytes+m.size())))
 }

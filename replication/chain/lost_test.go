@@ -170,7 +170,7 @@ func TestFolderOfAnotherChainIsRefused(t *testing.T) {
 	require.NoError(t, w.Run(10*time.Second))
 	require.EqualValues(t, 9, w.core("b").view.Epoch)
 	require.False(t, w.core("b").identity.checked)
-	require.Error(t, w.core("c").identity.peers.Refusal("b"))
+	require.Error(t, w.core("c").identity.gate.Refusal("b"))
 	for _, id := range []coterie.NodeID{"a", "c"} {
 		require.EqualValues(t, 1, w.core(id).view.Epoch)
 		require.Equal(t, "production", w.apps[id].state["x"])

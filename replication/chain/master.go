@@ -196,30 +196,41 @@ type attendant struct {
 	outdated uint64                    // the newest epoch in which the others knew a newer state of this node's folder
 	ready    map[coterie.NodeID]uint64 // learners that have caught up, and in which epoch
 	dead     map[coterie.NodeID]bool
+	detects  bool // the node has a Detector, so nodes that fail are to be removed
+	found    findings
 }
 
 func newAttendant(id coterie.NodeID, join bool) attendant {
 	return attendant{id: id, join: join, ready: map[coterie.NodeID]uint64{}, dead: map[coterie.NodeID]bool{}}
 }
 
-// wishes returns the decisions for which the node asks the master next. All are about one epoch: when another node was
-// faster, the master refuses.
+// wishes returns the decisions for which the node asks the master next, the most urgent first. All are about one epoch, so the
+// master refuses the rest after a change of the view, also if another node was faster.
 func (a *attendant) wishes(d Decision) (all []decree) {
-	epoch := d.View.Epoch
-	switch {
-	case a.outdated == epoch && d.View.Has(a.id):
+	epoch, found := d.View.Epoch, a.found
+	if a.outdated == epoch && d.View.Has(a.id) {
 		return []decree{{kind: decreeRemove, epoch: epoch, id: a.id}}
-	case a.join && !d.View.Has(a.id) && (a.outdated == 0 || d.Active): // once the others have forgotten what it proposed
-		return []decree{{kind: decreeJoin, epoch: epoch, id: a.id}}
 	}
-	if !slices.Contains(d.View.Chain, a.id) {
-		return nil // cut off, it would take all others for dead
+	if found.epoch != epoch {
+		found = findings{}
 	}
-	if a.settled == epoch && !d.Active { // first: it decides whether the master can remove the head
+	dead := func(id coterie.NodeID) bool { return a.dead[id] && id != a.id }
+	inChain := slices.Contains(d.View.Chain, a.id)  // any other node may be cut off, and would take all others for dead
+	if inChain && a.settled == epoch && !d.Active { // first: it decides whether the master can remove the head
 		all = append(all, decree{kind: decreeActivate, epoch: epoch})
 	}
+	for _, id := range found.unfit {
+		all = append(all, decree{kind: decreeRemove, epoch: epoch, id: id})
+	}
+	// In an active view the others have forgotten this node's proposals. With a broken link it would be left out again.
+	if a.join && d.Active && found.reaches && !slices.ContainsFunc(d.View.Chain, dead) {
+		all = append(all, decree{kind: decreeJoin, epoch: epoch, id: a.id})
+	}
+	if !inChain {
+		return all
+	}
 	for _, id := range slices.Concat(d.View.Chain, d.View.Learners) {
-		if a.dead[id] && id != a.id {
+		if dead(id) || a.detects && slices.Contains(found.deaf, id) {
 			return append(all, decree{kind: decreeRemove, epoch: epoch, id: id})
 		}
 	}

@@ -15,7 +15,7 @@ const (
 	format      = 1
 	formatNamed = 2 // the identity of the chain follows the kind: see identity
 	// formatEpochs is formatNamed for an Update with the entry that starts epochs. A node of release 2 would skip that entry,
-	// and then apply the later entries differently.
+	// and then apply the later entries differently. It is also the format of a Folder record with the gate's whole memory.
 	formatEpochs = 3
 )
 
@@ -90,8 +90,7 @@ type message struct {
 	data     []byte
 }
 
-func (m *message) encode() []byte {
-	b := make([]byte, 0, 72+m.size())
+func (m *message) append(b []byte) []byte {
 	b = m.appendHeader(b)
 	switch m.kind {
 	case kindUpdate, kindReturn:
@@ -202,7 +201,7 @@ func (m *message) appendUpdate(b []byte) []byte {
 
 // size is about how long the encoding gets.
 func (m *message) size() int {
-	n := len(m.data)
+	n := 72 + len(m.data)
 	for i := range m.entries {
 		n += len(m.entries[i].Command) + len(m.entries[i].Origin) + 24
 	}

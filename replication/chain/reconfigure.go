@@ -35,6 +35,8 @@ func (c *Core) Configure(now time.Time, v View) error {
 func (c *Core) receiveView(from coterie.NodeID, v View) {
 	if v.Epoch > c.view.Epoch && v.Has(from) {
 		c.change(v)
+	} else if v.Epoch == c.view.Epoch {
+		c.contact(from).answered = true
 	}
 }
 
@@ -63,6 +65,9 @@ func (c *Core) change(v View) {
 		c.requests.restart()
 		c.reads.enter()
 	}
+	if c.place < 0 {
+		c.requests.renumber(v.Epoch)
+	}
 	c.beatAt = c.now
 }
 
@@ -75,6 +80,7 @@ func (c *Core) enter(v View) {
 	c.settled, c.announced, c.told, c.recovery = false, false, 0, recovery{}
 	c.gap = gap{}
 	c.vouched, c.lives = make([]uint64, len(v.Chain)), make([]uint64, len(v.Chain))
+	c.contacts = make([]contact, len(v.Chain)+1)
 	c.lease.enter(c)
 	c.staged, c.stagedBytes, c.pace = nil, 0, pace.Pace{} // of an older term; what this node proposed is sent again
 	if c.fetch.from != c.predecessor() {
@@ -143,7 +149,9 @@ func (c *Core) beats() {
 // beat tells one node; missing says that its Update did not fit.
 func (c *Core) beat(to coterie.NodeID, missing bool) {
 	m := message{kind: kindBeat, term: term{epoch: c.view.Epoch}} // asks for a newer view, and says nothing else
-	if c.identity.checked {
+	if c.identity.outside && c.cfg.Join && c.view.Epoch > 0 {
+		m.term.epoch-- // asks for the present view too: the answer shows that the link works both ways
+	} else if c.identity.checked {
 		m = message{
 			kind: kindBeat, term: c.term, round: c.lease.round, echo: c.lease.grant(c, to), seq: c.matched, stable: c.stable(),
 			committed: c.committed, want: missing,

@@ -162,6 +162,15 @@ func (r *requests) overdue(c *Core) {
 	}
 }
 
+// renumber gives a node outside the chain ids that no earlier epoch had. A node with a lost disk repeats its boots, and would take
+// an entry of its former disk for the answer to a new proposal.
+func (r *requests) renumber(epoch uint64) {
+	if len(r.list) == 0 {
+		r.first = max(r.first, epoch%(1<<29)<<32) // below firstRefused
+		r.unsent = r.first
+	}
+}
+
 // restart sends all requests again that are not in the history: to a new head.
 func (r *requests) restart() { r.retryAt, r.unsent = time.Time{}, r.first }
 

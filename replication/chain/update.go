@@ -229,11 +229,14 @@ func (c *Core) receiveStable(from coterie.NodeID, t term, seq, boot uint64) {
 	c.vouched[place] = max(c.vouched[place], seq)
 }
 
-// restarted drops the confirmations of a node, before that node takes part again.
-func (c *Core) restarted(id coterie.NodeID) {
+// restarted drops the confirmations of a node that may have restarted, before that node takes part again. If the restart is
+// certain, late confirmations do not count either: the gate cannot tell them if the node runs release 2.
+func (c *Core) restarted(id coterie.NodeID, certain bool) {
 	if place := slices.Index(c.view.Chain, id); place >= 0 && c.lives[place] > 0 {
-		c.lives[place]++ // its boots count up
 		c.vouched[place] = 0
+		if certain {
+			c.lives[place]++ // its boots count up
+		}
 	}
 }
 

@@ -305,6 +305,7 @@ func (a *simApp) attend(d Decision) {
 				a.w.fail("%s: %w", a.id, err)
 			}
 		}
+		a.survey(now, core)
 		for _, id := range d.View.Chain {
 			held := core.lease.held[id]
 			a.dead[id] = id != a.id && core.place >= 0 && !held.IsZero() && now.Sub(held) > 700*time.Millisecond || a.w.Rand().IntN(3000) == 0

@@ -1,0 +1,174 @@
+package chain
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// The gate drops the messages of a stale node, so the chain stands still as if that node were down. The way back leads
+// through a view without the node. Then no commit rests on its former promises, and it returns as a learner, like a new node.
+// The epoch in which the chain accepts the learner is its proof, for the nodes that have missed these views.
+//
+// Any single node can be the whole next view, and then no gate stands between it and its clients. So a node that starts takes
+// no part until every other node of the chain has judged its folder. And any node that knows it to be stale tells the master.
+
+// passes reports whether a message counts. Before this node takes part, it only learns of newer views.
+func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
+	i := &c.identity
+	var verdict greeting.Verdict
+	switch {
+	case from == c.cfg.ID:
+		return true
+	case m.group != 0 && i.folder.Group != 0 && m.group != uint64(i.folder.Group):
+		return false
+	case m.kind == kindUpdate: // it goes down the chain as it came, and confirms nothing
+		verdict = i.gate.JudgeRelayed(from, tag)
+	default:
+		verdict = i.gate.Judge(from, tag)
+	}
+	if verdict != greeting.Open {
+		return false
+	}
+	if m.group == 0 {
+		g, greeted := i.gate.Find(from)
+		if i.folder.Group != 0 && (!greeted || g.Group != 0) { // else it is about to learn the identity
+			return false
+		}
+		if !greeted && c.view.Has(from) && i.mute[from].IsZero() {
+			i.mute[from] = c.now
+		}
+	}
+	if !i.checked && m.term.epoch > c.view.Epoch {
+		c.current(from, m.term.epoch)
+	}
+	return i.checked || m.kind == kindView
+}
+
+// receiveGreeting takes another node's report about itself, and about this node's folder.
+func (c *Core) receiveGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
+	c.now = now
+	i := &c.identity
+	before, _ := i.gate.Find(from)
+	r, err := i.gate.Step(from, payload, c.view.Epoch, &c.out)
+	if err != nil || r.Peer == "" {
+		return err
+	}
+	if r.News {
+		c.out.Emit(r)
+		i.maxCommand, i.lease = int(i.gate.Least("MaxCommandBytes")), time.Duration(i.gate.Least("Lease"))
+	}
+	if r.Err != nil {
+		return nil
+	}
+	delete(i.mute, from)
+	c.listen(from, !r.Asks || r.Ours != greeting.UnknownDisk)
+	if r.Learned {
+		c.restarted(from, len(before.Incarnations) > 0 && slices.Contains(r.Greeting.Incarnations[1:], before.Incarnations[0]))
+	}
+	if !c.view.Has(from) && c.view.Epoch > 0 && i.checked {
+		c.out.Send(from, c.encode(&message{kind: kindView, view: c.view})) // it was left out, and may not know
+	}
+	c.heed(r)
+	return nil
+}
+
+// heed takes a peer's verdict on this node's folder. A node that took part without a witness still yields to a late one. The
+// verdict of a node outside the view may be about an earlier incarnation, so it does not stop a view that has settled.
+func (c *Core) heed(r greeting.Report) {
+	switch i := &c.identity; {
+	case r.Ours == greeting.UnknownDisk || i.outdated || i.outside:
+	case !r.Ours.Lost():
+		i.fits[r.Peer] = true
+	case !i.checked, !i.confirmed && r.Greeting.Gated() && (c.view.Has(r.Peer) || !c.settled):
+		c.outdate()
+	}
+}
+
+// flushGate sends the greetings that are due, and saves the folders that they have shown.
+func (c *Core) flushGate() {
+	i := &c.identity
+	i.gate.Ready(c.now, &c.out)
+	if m, ok := i.gate.Changed(); ok {
+		i.memory = m
+		c.saveFolder()
+	}
+}
+
+// fits reports whether all others of the chain know this node's folder as it is, or cannot know it.
+func (c *Core) fits() bool {
+	return !slices.ContainsFunc(c.view.Chain, func(id coterie.NodeID) bool {
+		return id != c.cfg.ID && !c.identity.fits[id] && !c.released(id)
+	})
+}
+
+// mutePatience is how long a node may speak without a greeting until it is taken for one of release 1.
+const mutePatience = 2 * time.Second
+
+// released reports whether a node runs release 1: it speaks, names no chain, and has not greeted for long.
+func (c *Core) released(id coterie.NodeID) bool {
+	since, mute := c.identity.mute[id]
+	return mute && c.now.Sub(since) >= mutePatience
+}
+
+func (c *Core) takePart() {
+	i := &c.identity
+	i.checked, i.confirmed = true, c.learner || len(c.view.Chain) > 1
+	if c.learner {
+		i.gate.Prove(c.view.Epoch)
+	}
+	c.beatAt = c.now
+	c.lead()
+}
+
+var errOutdated = fmt.Errorf("%w: %w", ErrNotMember, ErrOutdated)
+
+// outdate makes the node wait until it is left out of the chain.
+func (c *Core) outdate() {
+	i, err := &c.identity, errOutdated
+	if i.checked { // its requests may have left
+		err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ErrOutdated)
+	}
+	i.outdated, i.checked = true, false
+	c.enter(c.view) // ends its term and its lease
+	c.out.Emit(Outdated{Epoch: c.view.Epoch})
+	c.requests.reject(c, err)
+	c.reads.reject(c, errOutdated)
+}
+
+// regroup follows a change of the view. The gate forgets a node that the view lacks: it may come back with any folder.
+func (c *Core) regroup(skipped bool) {
+	i := &c.identity
+	switch { // a skipped view may have lacked any node
+	case skipped && i.memory.Settled:
+		i.gate.Greet(c.view.Chain...) // such a node has its proof by now
+	case skipped:
+		i.gate.Greet()
+	}
+	i.gate.Greet(c.others()...)
+	i.named, i.renewed = false, false
+	i.upgrade.NewTerm()
+	if !c.begun {
+		return
+	}
+	left := !c.view.Has(c.cfg.ID)
+	switch {
+	case left:
+		if i.outdated {
+			i.folder = greeting.Folder{Group: i.folder.Group}
+			i.folder.Start(&i.source)
+			c.saveFolder()
+			c.say()
+		}
+		i.checked, i.outdated = true, false
+	case i.outside: // or so it seems: the node may have forgotten that it was in the chain
+		i.checked, i.fits = false, map[coterie.NodeID]bool{}
+		c.say()
+	case i.outdated:
+		c.out.Emit(Outdated{Epoch: c.view.Epoch}) // as before
+	}
+	i.outside = left
+}

@@ -1,0 +1,215 @@
+package chain
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/transport/sim"
+)
+
+// commit writes a value at a node, and waits for the acknowledgement.
+func (w *simWorld) commit(at coterie.NodeID, value string) {
+	w.t.Helper()
+	require.NoError(w.t, w.RunUntil(w.done(w.write(at, value)), 10*time.Second))
+	require.Equal(w.t, value, w.apps[at].state["x"])
+}
+
+// enter gives nodes a view, and lets them work in it.
+func (w *simWorld) enter(v View, ids ...coterie.NodeID) {
+	w.t.Helper()
+	for _, id := range ids {
+		w.apps[id].do(func(now time.Time, c *Core) { require.NoError(w.t, c.Configure(now, v)) })
+	}
+	require.NoError(w.t, w.Run(time.Second))
+}
+
+func (w *simWorld) wipe(id coterie.NodeID) {
+	w.Crash(id)
+	w.Wipe(id)
+	w.Restart(id)
+}
+
+func (w *simWorld) findings(id coterie.NodeID) (f findings) {
+	w.apps[id].do(func(now time.Time, c *Core) { f = c.findings(now) })
+	return f
+}
+
+func viewOf(epoch uint64, chain, learners string) View {
+	v := View{Epoch: epoch}
+	for _, id := range chain {
+		v.Chain = append(v.Chain, coterie.NodeID(id))
+	}
+	for _, id := range learners {
+		v.Learners = append(v.Learners, coterie.NodeID(id))
+	}
+	return v
+}
+
+// A peer of release 2 greets without a gate. It gets no envelopes, its messages count without them, and this node can go back.
+func TestChainWithANodeOfRelease2(t *testing.T) {
+	c, err := NewCore(Config{ID: "a", View: viewOf(1, "a", "b")})
+	require.NoError(t, err)
+	old, folder := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), greeting.Folder{}
+	folder.Start(rand.NewPCG(1, 2))
+	old.Say(folder)
+	var out coterie.Outbox
+	for round := range 30 {
+		now := testEpoch.Add(time.Duration(round) * 100 * time.Millisecond)
+		c.Tick(now)
+		ready := c.Ready()
+		for _, record := range ready.Save {
+			require.LessOrEqual(t, record[0], byte(formatNamed))
+		}
+		for _, e := range ready.Send {
+			switch {
+			case e.To == "a":
+				require.NoError(t, c.Step(now, "a", e.Payload))
+			case greeting.Is(e.Payload):
+				_, err := old.Step("a", e.Payload, &out)
+				require.NoError(t, err)
+			default:
+				require.LessOrEqual(t, e.Payload[0], byte(formatNamed))
+			}
+		}
+		old.Ready(now, &out)
+		for _, e := range out.Take().Send {
+			require.NoError(t, c.Step(now, "b", e.Payload))
+		}
+	}
+	require.NotZero(t, c.identity.folder.Group)
+	step(t, c, c.now, "b", message{kind: kindBeat, term: c.term, seq: c.committed, stable: c.committed})
+	require.Contains(t, c.Ready().Events, any(CaughtUp{Epoch: 1, ID: "b"}))
+}
+
+func TestFormatOfTheGateIsPinned(t *testing.T) {
+	c := begun(t, "a", viewOf(1, "ab", ""))
+	c.identity.folder = greeting.Folder{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
+	known := greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	r := wire.NewReader(append(known.Append(wire.AppendString([]byte{1}, "b")), 8, 9))
+	c.identity.memory = greeting.ReadMemory(&r)
+	c.saveFolder()
+	line := fmt.Sprintf("Folder %x\n", c.Ready().Save[0])
+	goldentest.Equal(t, "gate-3.golden", []byte(line))
+	requireReadable(t, line)
+}
+
+// One array is the head's record, its message, the next record and the next message.
+func TestUpdateIsNotCopied(t *testing.T) {
+	w := quiet(t, 3)
+	require.NoError(t, w.Run(time.Second))
+	a, b, c := w.core("a"), w.core("b"), w.core("c")
+	a.stage(Entry{Origin: "a", Boot: 1, ID: 1, Command: []byte("x=1")})
+	a.appendStaged()
+	ready := a.Ready()
+	sent := ready.Send[0].Payload
+	require.Same(t, &sent[greeting.EnvelopeBytes], &ready.Save[0][0])
+	require.NoError(t, b.Step(b.now, "a", sent))
+	ready = b.Ready()
+	require.Same(t, &sent[greeting.EnvelopeBytes], &ready.Save[0][0])
+	require.Same(t, &sent[0], &ready.Send[0].Payload[0])
+	require.NoError(t, c.Step(c.now, "b", sent))
+	require.Equal(t, a.hist.last(), c.hist.last())
+}
+
+// A stale node spreads no view, and the others can name it to the master.
+func TestStaleNodeChangesNoView(t *testing.T) {
+	w := quiet(t, 3)
+	require.NoError(t, w.Run(time.Second))
+	w.wipe("b")
+	w.enter(viewOf(2, "ba", ""), "b")
+	require.EqualValues(t, 1, w.core("a").view.Epoch)
+	require.Equal(t, []coterie.NodeID{"b"}, w.findings("a").unfit)
+}
+
+// The witness is outside the view, and has missed a view.
+func TestNodeWithTheOnlyCopyReportsItsLoss(t *testing.T) {
+	w := quiet(t, 3)
+	require.NoError(t, w.Run(time.Second))
+	alone := viewOf(3, "a", "")
+	w.Crash("b")
+	w.enter(alone, "a", "c")
+	w.commit("a", "only here")
+	w.wipe("a")
+	w.enter(alone, "a")
+	require.True(t, w.core("a").identity.outdated)
+	require.NoError(t, w.RunUntil(w.done(w.read("a")), time.Second))
+	require.NoError(t, w.judge())
+}
+
+// A node that was away while another one got a new disk accepts that disk by its proof.
+func TestReplacedDiskCountsForANodeThatWasAway(t *testing.T) {
+	w := quiet(t, 3)
+	require.NoError(t, w.Run(time.Second))
+	w.Crash("c")
+	w.enter(viewOf(2, "ab", ""), "a")
+	w.wipe("b")
+	w.enter(viewOf(2, "ab", ""), "b")
+	require.True(t, w.core("b").identity.outdated)
+	for _, v := range []View{viewOf(3, "a", ""), viewOf(4, "a", "b"), viewOf(5, "ab", ""), viewOf(6, "ab", "c")} {
+		w.enter(v, "a")
+	}
+	w.Crash("b")
+	w.Restart("b")
+	w.Restart("c")
+	require.NoError(t, w.Run(2*time.Second))
+	w.commit("c", "fed by b")
+}
+
+// A wiped node counts its starts from 1 again, so the history has entries with its name and its boot.
+func TestOldEntryAnswersNoProposalOfAWipedNode(t *testing.T) {
+	w := quiet(t, 2)
+	w.commit("b", "old")
+	w.enter(viewOf(2, "a", ""), "a")
+	w.wipe("b")
+	w.Partition([]coterie.NodeID{"b"})
+	w.enter(viewOf(2, "a", ""), "b")
+	w.enter(viewOf(3, "a", "b"), "a", "b")
+	var result []byte
+	require.NoError(t, w.apps["b"].ask(&call{command: []byte("x=new"), done: func(a answer) { result = a.result }}))
+	w.Heal()
+	require.NoError(t, w.RunUntil(func() bool { return result != nil }, 10*time.Second))
+	require.Equal(t, "new", string(result))
+}
+
+func TestDeafNodeIsFound(t *testing.T) {
+	w := quiet(t, 3)
+	w.Pause("b")
+	w.After(20*time.Second, func() { w.Resume("b") })
+	for range 500 {
+		require.NoError(t, w.Run(50*time.Millisecond))
+		require.Empty(t, w.findings("a").deaf, "silence is for the Detector")
+	}
+	w.Cut("b", "a")
+	w.Cut("b", "c")
+	require.NoError(t, w.Run(5*time.Second))
+	require.Empty(t, w.findings("b").deaf, "nobody hears b, so the others go first")
+
+	w = quiet(t, 3)
+	w.Cut("a", "b")
+	w.Crash("b")
+	w.Restart("b") // so it only greets
+	require.NoError(t, w.Run(8*time.Second))
+	require.Equal(t, []coterie.NodeID{"b"}, w.findings("a").deaf)
+}
+
+func TestNodeWithABrokenLinkStaysOutside(t *testing.T) {
+	for _, link := range [][2]coterie.NodeID{{"a", "b"}, {"b", "a"}} {
+		w := newSimWorld(t, sim.Config{Seed: 1}, 3, 0)
+		w.manual = true
+		require.NoError(t, w.Run(time.Second))
+		w.Cut(link[0], link[1])
+		w.enter(viewOf(2, "ac", ""), "a", "b")
+		require.False(t, w.findings("b").reaches)
+		w.Heal()
+		require.NoError(t, w.Run(200*time.Millisecond))
+		require.True(t, w.findings("b").reaches)
+	}
+}
