@@ -92,8 +92,14 @@ func (c *Core) heed(r greeting.Report) {
 func (c *Core) flushGate() {
 	i := &c.identity
 	i.gate.Ready(c.now, &c.out)
-	if m, ok := i.gate.Changed(); ok {
+	m, changed := i.gate.Changed()
+	if changed {
 		i.memory = m
+	}
+	if !i.proofs && i.memory.Settled && c.term.boot > 0 { // a node in an outdated view may have missed a disk that has no proof
+		i.proofs, changed = true, true
+	}
+	if changed {
 		c.saveFolder()
 	}
 }
@@ -143,7 +149,7 @@ func (c *Core) outdate() {
 func (c *Core) regroup(skipped bool) {
 	i := &c.identity
 	switch { // a skipped view may have lacked any node
-	case skipped && i.memory.Settled:
+	case skipped && i.proofs:
 		i.gate.Greet(c.view.Chain...) // such a node has its proof by now
 	case skipped:
 		i.gate.Greet()

@@ -94,7 +94,7 @@ func TestFormatOfTheGateIsPinned(t *testing.T) {
 	c.identity.folder = greeting.Folder{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
 	known := greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
 	r := wire.NewReader(append(known.Append(wire.AppendString([]byte{1}, "b")), 8, 9))
-	c.identity.memory = greeting.ReadMemory(&r)
+	c.identity.memory, c.identity.proofs = greeting.ReadMemory(&r), true
 	c.saveFolder()
 	line := fmt.Sprintf("Folder %x\n", c.Ready().Save[0])
 	goldentest.Equal(t, "gate-3.golden", []byte(line))
@@ -144,23 +144,35 @@ func TestNodeWithTheOnlyCopyReportsItsLoss(t *testing.T) {
 	require.NoError(t, w.judge())
 }
 
-// A node that was away while another one got a new disk accepts that disk by its proof.
+// A node that was away while another one got a new disk accepts that disk by its proof. Under release 2 there were no proofs.
 func TestReplacedDiskCountsForANodeThatWasAway(t *testing.T) {
-	w := quiet(t, 3)
-	require.NoError(t, w.Run(time.Second))
-	w.Crash("c")
-	w.enter(viewOf(2, "ab", ""), "a")
-	w.wipe("b")
-	w.enter(viewOf(2, "ab", ""), "b")
-	require.True(t, w.core("b").identity.outdated)
-	for _, v := range []View{viewOf(3, "a", ""), viewOf(4, "a", "b"), viewOf(5, "ab", ""), viewOf(6, "ab", "c")} {
-		w.enter(v, "a")
+	for _, released := range []bool{false, true} {
+		w := quiet(t, 3)
+		require.NoError(t, w.Run(time.Second))
+		if i := &w.core("c").identity; released {
+			w.apps["c"].do(func(_ time.Time, c *Core) {
+				c.save(i.memory.AppendFolders(i.folder.Append([]byte{formatNamed, byte(kindFolder)})))
+			})
+			require.NoError(t, w.Run(time.Second))
+		}
+		w.Crash("c")
+		w.enter(viewOf(2, "ab", ""), "a")
+		w.wipe("b")
+		w.enter(viewOf(2, "ab", ""), "b")
+		require.True(t, w.core("b").identity.outdated)
+		for _, v := range []View{viewOf(3, "a", ""), viewOf(4, "a", "b"), viewOf(5, "ab", ""), viewOf(6, "ab", "c")} {
+			w.enter(v, "a")
+		}
+		if released {
+			w.core("b").identity.gate.Prove(0)
+			require.NoError(t, w.Run(time.Second))
+		}
+		w.Crash("b")
+		w.Restart("b")
+		w.Restart("c")
+		require.NoError(t, w.Run(2*time.Second))
+		w.commit("c", "fed by b")
 	}
-	w.Crash("b")
-	w.Restart("b")
-	w.Restart("c")
-	require.NoError(t, w.Run(2*time.Second))
-	w.commit("c", "fed by b")
 }
 
 // A wiped node counts its starts from 1 again, so the history has entries with its name and its boot.

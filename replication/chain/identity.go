@@ -34,6 +34,7 @@ type identity struct {
 	outdated  bool                         // the others know a newer state of this node's folder
 	fits      map[coterie.NodeID]bool      // nodes that have compared this folder and found no loss
 	mute      map[coterie.NodeID]time.Time // since when a node speaks that has not greeted
+	proofs    bool                         // all nodes of a view in which this node has worked have a gate, so they prove new disks
 	renewed   bool                         // all were asked a second time whether they know identities
 	named     bool                         // this head has proposed an identity in this view
 
@@ -169,7 +170,7 @@ func (c *Core) name(group greeting.ID) {
 func (c *Core) saveFolder() {
 	switch i := &c.identity; {
 	case i.folder.Disk == 0:
-	case i.memory.Settled:
+	case i.proofs:
 		c.save(i.memory.Append(i.folder.Append([]byte{formatEpochs, byte(kindFolder)})))
 	default:
 		c.save(i.memory.AppendFolders(i.folder.Append([]byte{formatNamed, byte(kindFolder)})))
@@ -192,7 +193,7 @@ func (c *Core) replayFolder(record []byte) error {
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("chain: record: %w", err)
 	}
-	c.identity.folder, c.identity.memory = folder, memory
+	c.identity.folder, c.identity.memory, c.identity.proofs = folder, memory, memory.Settled
 	return nil
 }
 
