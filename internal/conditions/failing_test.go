@@ -34,14 +34,11 @@ func knownFault(pkg string, row int, scenario string) (fault, bool) {
 
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
 var failing = []fault{
-	{"chain", 3, "cut, from the leader, to the leader", someRuns, viewChurn},
-	{"chain", 3, "deaf leader, deaf follower", everyRun, deafMember},
 	{"epaxos", 3, "deaf leader, deaf follower", everyRun, deafProposer},
 	{"primarybackup", 3, "deaf leader, deaf follower", everyRun, deafMember},
 
 	{"abd", 4, "empty, empty writer, empty halfway, lost greeting", everyRun, staleCounts},
 	{"broadcast", 4, "empty, empty halfway", everyRun, ownWritesLost},
-	{"chain", 4, "empty, empty writer, empty halfway, lost greeting", everyRun, staleCounts},
 	{"dgc", 4, "lost greeting", everyRun, sameID},
 	{"primarybackup", 4, "older, former, lost greeting, peer restarts", everyRun, staleCounts},
 
@@ -55,7 +52,6 @@ var failing = []fault{
 	{"broadcast", 6, "one way, both ways", everyRun, groupsMix},
 
 	{"abd", 7, "one System", everyRun, otherQuorums},
-	{"chain", 7, "one ValidateVersion", everyRun, otherValidate},
 	{"chain", 7, "all ValidateVersion", everyRun, replayValidate},
 	{"epaxos", 7, "all ValidateVersion", everyRun, replayValidate},
 	{"hotstuff", 7, "one MaxBytes, all MaxBytes", everyRun, otherLimit},
@@ -90,7 +86,6 @@ var failing = []fault{
 
 // The effects, as docs/guarantees.md shows them.
 const (
-	viewChurn      = "The two ends of the link have each other removed again and again, and writes fail."
 	deafMember     = "A node that hears nobody stays in the view, and all writes wait."
 	deafProposer   = "A replica that hears nobody delays each conflicting write by about one time-out."
 	staleCounts    = "The node counts as if it had its data, and reads miss acknowledged writes."
