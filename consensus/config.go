@@ -12,7 +12,7 @@ import (
 type Config struct {
 	Transport    coterie.Transport    // required; names this node; not closed by the driver
 	Journal      coterie.Journal      // required; not closed by the driver
-	Snapshots    coterie.Snapshots    // required; snapshots that the journal does not name are removed; see also Kinded
+	Snapshots    coterie.Snapshots    // required; snapshots that the journal does not name are removed; see Kinded and Setter
 	StateMachine coterie.StateMachine // required; a panic of it ends the process
 
 	// Forward is another transport between the same nodes, such as a second channel of a transport.Mux. Over it a node

@@ -36,6 +36,12 @@ type Kinded interface {
 
 // Setter is a StateMachine with settings that must be equal on every replica and cannot travel in the log, such as the
 // number of a function's version. Nodes compare the settings when they connect, and refuse a node that has another value.
+//
+// A node also stores the settings beside its snapshots, in the file "settings". It does not start with other values, because
+// its replay would give other results. To change a value:
+//  1. Make the new version decide all earlier commands as the old version did. Let a later command switch the new rule on.
+//  2. Stop all nodes, remove that file on each node, and start the new version.
+//  3. Propose the command that switches the new rule on.
 type Setter interface {
 	Settings() map[string]string // by the name of the field, "kv.Config.ValidateVersion"
 }

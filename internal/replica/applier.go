@@ -64,7 +64,7 @@ type Applier struct {
 	runner  runner
 	threads *threads // the runner, unless it is a simulation
 	orphans []string // the snapshots that were there at the start, until the journal has named one
-	kindDue bool     // the folder lacks the kind of the state machine
+	labels  []label  // the folder lacks them
 	keeper  keeper
 	ticker  ticker
 
@@ -74,14 +74,18 @@ type Applier struct {
 	stopping    atomic.Bool // a snapshot in progress is given up
 }
 
-// New returns an Applier that has performed no event. It refuses the folder of another kind of state machine.
+// New returns an Applier that has performed no event. It refuses the folder of a state machine of another kind,
+// or with other settings.
 func New(cfg Config) (*Applier, error) {
 	names, err := cfg.Folder.Files.Names() // before a peer can send a snapshot
 	if err != nil {
 		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Folder.Package, err)
 	}
 	a := &Applier{cfg: cfg, clerk: snap.NewClerk(cfg.Folder)}
-	if a.orphans, err = a.readKind(names); err != nil {
+	if names, err = a.readKind(names); err != nil {
+		return nil, err
+	}
+	if a.orphans, err = a.readSettings(names); err != nil {
 		return nil, err
 	}
 	if cfg.Simulator != nil {
@@ -107,8 +111,8 @@ func (a *Applier) handle(event any) error {
 		return nil
 	}
 	err := a.cfg.Event(event)
-	if a.kindDue && err == nil {
-		a.storeKind()
+	if a.labels != nil && err == nil && a.cfg.Machine.Index > 0 {
+		a.storeLabels()
 	}
 	return err
 }

@@ -36,7 +36,8 @@ import (
 type tally struct {
 	limit   int // configured
 	kind    string
-	lenient bool // it refuses nothing
+	version string // of its rules; default none
+	lenient bool   // it refuses nothing
 	state   tallyState
 }
 
@@ -68,6 +69,13 @@ func (m *tally) Snapshot() (func(io.Writer) error, error) {
 
 func (m *tally) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&m.state) }
 func (m *tally) MachineKind() string       { return m.kind }
+
+func (m *tally) Settings() map[string]string {
+	if m.version == "" {
+		return nil
+	}
+	return map[string]string{"Version": m.version}
+}
 
 func (m *tally) CheckCommand(command []byte) error {
 	if string(command) == "bad" && !m.lenient {

@@ -22,7 +22,7 @@ func (m *Methods) CheckKind(kind string) error {
 // readKind checks the kind among the names in the folder, and returns the names of the snapshots.
 func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 	m := a.cfg.Machine
-	a.kindDue = m.Kind != "" && a.cfg.Simulator == nil // a simulated node keeps its state machine
+	due := m.Kind != "" && a.cfg.Simulator == nil // a simulated node keeps its state machine
 	for _, name := range names {
 		escaped, ok := strings.CutPrefix(name, kindPrefix)
 		kind, err := url.QueryUnescape(escaped)
@@ -33,24 +33,32 @@ func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 		if err := m.CheckKind(kind); err != nil {
 			return nil, fmt.Errorf("%s: wrong folder: %w; give each store a folder of its own", a.cfg.Folder.Package, err)
 		}
-		a.kindDue = false
+		due = false
+	}
+	if due { // the content is for an operator; only the name is read
+		a.labels = append(a.labels, label{kindPrefix + url.QueryEscape(m.Kind), []byte(m.Kind + "\n")})
 	}
 	return snapshots, nil
 }
 
-// storeKind stores the kind once the state machine has accepted data of the folder. Before that the journal may be empty,
-// and an earlier release would refuse the file beside it.
-func (a *Applier) storeKind() {
-	m := a.cfg.Machine
-	if m.Index == 0 {
-		return
+// label is a small file beside the snapshots that describes the state machine: its kind, or its settings.
+type label struct {
+	name    string
+	content []byte
+}
+
+// storeLabels stores the missing labels once the state machine has accepted data of the folder. Before that the journal may
+// be empty, and an earlier release would refuse the files beside it.
+func (a *Applier) storeLabels() {
+	for _, l := range a.labels {
+		_, err := a.cfg.Folder.Save(l.name, func(w io.Writer) error {
+			_, err := w.Write(l.content)
+			return err
+		}, nil)
+		if err != nil {
+			a.cfg.Log.Warn("a file that describes the state machine is not stored until the next start; check the disk",
+				"node", a.cfg.Node, "err", err)
+		}
 	}
-	a.kindDue = false
-	_, err := a.cfg.Folder.Save(kindPrefix+url.QueryEscape(m.Kind), func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, m.Kind) // for an operator; only the name is read
-		return err
-	}, nil)
-	if err != nil {
-		a.cfg.Log.Warn("the kind of the state machine is not stored until the next start; check the disk", "node", a.cfg.Node, "err", err)
-	}
+	a.labels = nil
 }

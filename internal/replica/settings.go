@@ -1,0 +1,94 @@
+package replica
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// Settings are the settings of a state machine that decide its results and cannot travel in the log, by name.
+type Settings map[string]string
+
+// Append encodes the settings. Equal settings give equal bytes.
+func (s Settings) Append(b []byte) []byte {
+	b = wire.AppendUvarint(b, uint64(len(s)))
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		b = wire.AppendString(wire.AppendString(b, name), s[name])
+	}
+	return b
+}
+
+// ReadSettings decodes the result of Append.
+func ReadSettings(r *wire.Reader) Settings {
+	s := Settings{}
+	for range r.Count(2) {
+		name := r.String()
+		s[name] = r.String()
+	}
+	return s
+}
+
+// Differs returns the first setting that has another value in other. A setting that only one side has is not compared, so
+// that a new version can add one.
+func (s Settings) Differs(other Settings) (name string, differs bool) {
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		if value, both := other[name]; both && value != s[name] {
+			return name, true
+		}
+	}
+	return "", false
+}
+
+// A replay under other settings would give other results than the callers have got. So a file beside the snapshots holds
+// the settings: format byte | Settings. An earlier release treats the file as it treats the file of the kind.
+const (
+	settingsFile   = "settings"
+	settingsFormat = 1
+)
+
+const settingsRemedy = "start with the former settings; to change them on purpose, make sure that the new settings decide " +
+	"all earlier commands as before, and remove the file %q from the folder of the snapshots"
+
+// readSettings compares the stored settings with those of the state machine, and returns the names of the other files.
+func (a *Applier) readSettings(names []string) (others []string, err error) {
+	others = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == settingsFile })
+	if a.cfg.Machine.Settings == nil || a.cfg.Simulator != nil {
+		return others, nil
+	}
+	own, stored := Settings(a.cfg.Machine.Settings()), Settings{}
+	if len(others) < len(names) {
+		if stored, err = a.loadSettings(); err != nil {
+			return nil, fmt.Errorf("%s: stored settings: %w; if the file %q in the folder of the snapshots is damaged, remove it, "+
+				"and start with the former settings", a.cfg.Folder.Package, err, settingsFile)
+		}
+	}
+	if name, differs := own.Differs(stored); differs {
+		return nil, fmt.Errorf("%s: %s is %s, but the log in this folder was applied with %s: "+settingsRemedy,
+			a.cfg.Folder.Package, name, own[name], stored[name], settingsFile)
+	}
+	known := len(stored)
+	if maps.Copy(stored, own); len(stored) > known {
+		a.labels = append(a.labels, label{settingsFile, stored.Append([]byte{settingsFormat})})
+	}
+	return others, nil
+}
+
+func (a *Applier) loadSettings() (Settings, error) {
+	file, err := a.cfg.Folder.Files.Open(settingsFile)
+	if err != nil {
+		return nil, err
+	}
+	content, err := io.ReadAll(file)
+	_ = file.Close() // read only: nothing is lost
+	if err != nil {
+		return nil, err
+	}
+	r := wire.NewReader(content)
+	_, err = r.Format(settingsFormat, "settings")
+	stored := ReadSettings(&r)
+	return stored, cmp.Or(err, r.Done())
+}
