@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // This file holds the methods of a Driver that its applying goroutine calls.
@@ -57,10 +58,10 @@ func (d *Driver[C]) answerRead(id uint64) {
 
 // leaderState is replica.Leader.State.
 func (d *Driver[C]) leaderState() (clock time.Time, leads, upgraded bool) {
-	now, wall := time.Now(), stampOf(d.cfg.Clock())
+	now, wall := time.Now(), replica.StampOf(d.cfg.Clock())
 	d.mu.Lock()
-	d.desk.clock.see(now, d.run.machine.now)
-	clock, upgraded = logTime(d.desk.clock.read(now, wall)), d.desk.upgraded
+	d.desk.clock.See(now, d.run.machine.now)
+	clock, upgraded = logTime(d.desk.clock.Read(now, wall)), d.desk.upgraded
 	d.mu.Unlock()
 	return clock, d.Status().Leader == d.id, upgraded
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/backup"
 )
@@ -26,11 +27,11 @@ const maxRestoreBytes = 64 << 30
 // The function that Snapshot returns may run beside the function of another snapshot. The View writes the whole state, once.
 // Sessions and members are not a part of the backup.
 func (d *Driver[C]) Freeze(ctx context.Context) (backup.View, error) {
-	f, wall := &frozen{kind: dump.Tag(dumpKind, d.run.machine.app.Kind)}, stampOf(d.cfg.Clock())
+	f, wall := &frozen{kind: dump.Tag(dumpKind, d.run.machine.app.Kind)}, replica.StampOf(d.cfg.Clock())
 	err := d.inspect(ctx, func(m *Machine) (err error) {
 		f.index = m.app.Base + m.app.Index
 		d.mu.Lock()
-		now := max(m.now, d.desk.clock.read(time.Now(), wall))
+		now := max(m.now, d.desk.clock.Read(time.Now(), wall))
 		d.mu.Unlock()
 		f.clock = wire.AppendVarint(wire.AppendVarint(nil, now), now-wall)
 		f.write, err = m.app.Freeze()

@@ -36,17 +36,3 @@ func TestOneClockThatIsAheadDelaysNoDeadline(t *testing.T) {
 		})
 	}
 }
-
-// The log's clock waits for wall clocks that are a little behind it, and slows down for those that are far behind.
-func TestLogClock(t *testing.T) {
-	var c logClock
-	start := time.Unix(1000, 0)
-	wall := func(d time.Duration) int64 { return stampOf(start.Add(d)) }
-	c.see(start, wall(0))
-	assert.Equal(t, wall(time.Minute), c.read(start, wall(time.Minute)), "follows a wall clock that is ahead")
-	assert.Equal(t, wall(0), c.read(start.Add(time.Minute), wall(-maxAhead)), "waits")
-	assert.Equal(t, wall(15*time.Second), c.read(start.Add(16*time.Second), wall(-time.Hour)))
-	c.see(start.Add(time.Minute), wall(-time.Second))
-	assert.Equal(t, wall(0), c.read(start, wall(0)), "never goes back")
-	assert.Equal(t, wall(0), c.read(start.Add(-time.Minute), wall(-time.Hour)))
-}

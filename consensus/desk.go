@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // desk holds the calls that wait for an answer; W is the type of a waiter. It also gathers the next batch: all requests
@@ -25,7 +26,7 @@ type desk[W any] struct {
 	batch batch[W]
 	reads map[uint64][]read[W] // by the id of the core's read that serves them
 
-	clock    logClock
+	clock    replica.Clock
 	upgraded bool   // every member knows kindEpoch
 	epochID  uint64 // of the proposal that began this node's epoch; 0 if there is none, or it was rejected
 }
@@ -126,8 +127,7 @@ func (d *desk[W]) read(query []byte, who W) {
 
 // take stamps the batch and starts the next one, with the slices of a batch that is done with.
 func (d *desk[W]) take(now time.Time, wall int64, done batch[W]) batch[W] {
-	stamp := d.clock.read(now, wall)
-	d.clock.see(now, stamp)
+	stamp := d.clock.Stamp(now, wall)
 	taken := d.batch
 	clear(done.proposals)
 	// A buffer of the last one's size saves its growth, unless that was a burst.

@@ -151,7 +151,7 @@ func (d *Driver[C]) handle(now time.Time, event any) {
 
 // drainBatch hands the core all that has been asked since the last time.
 func (d *Driver[C]) drainBatch(now time.Time, core C) {
-	wall := stampOf(d.cfg.Clock())
+	wall := replica.StampOf(d.cfg.Clock())
 	d.mu.Lock()
 	if d.desk.onlyReads() {
 		// Reads wait for no disk. A busy node would therefore serve them one by one, with a round of its goroutines for
@@ -160,7 +160,7 @@ func (d *Driver[C]) drainBatch(now time.Time, core C) {
 		runtime.Gosched()
 		d.mu.Lock()
 	}
-	d.desk.clock.see(now, d.clock.Load())
+	d.desk.clock.See(now, d.clock.Load())
 	if d.desk.needsEpoch() {
 		d.desk.beginEpoch(rand.Uint64(), new(waiter))
 	}

@@ -94,21 +94,6 @@ func setStamp(b []byte, stamp int64) {
 	_ = wire.AppendUint64(b[:stampAt], uint64(stamp))
 }
 
-// latestWall is the latest time that is taken from a wall clock. The log's clock can go on beyond it until the year 2262, so
-// that no wrong wall clock stops it.
-var latestWall = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
-
-// stampOf is a wall clock as a stamp. A clock outside 1970 to 2200 stands still at its end.
-func stampOf(wall time.Time) int64 {
-	switch {
-	case wall.Unix() < 0:
-		return 0
-	case wall.After(latestWall):
-		return latestWall.UnixNano()
-	}
-	return wall.UnixNano()
-}
-
 // logTime is a stamp as a time.
 func logTime(stamp int64) time.Time { return time.Unix(0, stamp).UTC() }
 

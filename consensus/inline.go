@@ -141,7 +141,7 @@ func (n *Inline) Read(query []byte, done func(Outcome)) {
 
 func (n *Inline) drain(now time.Time, core Core) {
 	n.now = now
-	wall := stampOf(n.cfg.Clock())
+	wall := replica.StampOf(n.cfg.Clock())
 	if n.desk.needsEpoch() {
 		// As random as this incarnation: a simulation with the same seed repeats it.
 		n.desk.beginEpoch(xxhash.Sum64String(fmt.Sprint(n.cfg.ID, n.life, wall)), func(Outcome) {})
@@ -188,7 +188,7 @@ func (n *Inline) must(err error) {
 // answerApplied tells the core the last applied entry, and gives the proposers their outcomes.
 func (n *Inline) answerApplied(outcomes []Outcome) {
 	n.status.Applied = n.run.machine.Index()
-	n.desk.clock.see(n.now, n.run.machine.now)
+	n.desk.clock.See(n.now, n.run.machine.now)
 	if !n.telling {
 		n.telling = true
 		n.do(func(now time.Time, core Core) {
@@ -222,7 +222,7 @@ func (n *Inline) answerRead(id uint64) {
 
 // leaderState is replica.Leader.State.
 func (n *Inline) leaderState() (clock time.Time, leads, upgraded bool) {
-	return logTime(n.desk.clock.read(n.now, stampOf(n.cfg.Clock()))), n.status.Leader == n.cfg.ID, n.desk.upgraded
+	return logTime(n.desk.clock.Read(n.now, replica.StampOf(n.cfg.Clock()))), n.status.Leader == n.cfg.ID, n.desk.upgraded
 }
 
 // proposeOwn is replica.Leader.Propose.
