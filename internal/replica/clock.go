@@ -88,7 +88,7 @@ func (c *SharedClock) by(method func(c *Clock, now time.Time, wall int64) int64)
 	return time.Unix(0, method(&c.clock, now, wall))
 }
 
-// See notes the stamp of an entry or of a snapshot.
+// See notes the stamp of a committed entry.
 func (c *SharedClock) See(stamp int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -229,4 +230,38 @@ func TestDivergedReplicaIsNamed(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The node restarts with a correct clock, from its log or from a snapshot. Only a tick can end the lease.
+func TestLeaseEndsAfterAClockWasAhead(t *testing.T) {
+	for _, snapshotBytes := range []int{0, 1000} {
+		onEach(t, "chain primarybackup", "a", func(g *group) {
+			g.snapshotBytes, g.clock = snapshotBytes, func() time.Time { return time.Now().AddDate(0, 1, 0) }
+			start := func() (*kv.Store, *member) {
+				store, err := kv.New(kv.Config{})
+				require.NoError(g, err)
+				return store, g.start("a", store)
+			}
+			_, a := start()
+			time.Sleep(5 * time.Second)
+			client, err := kv.NewClient(kv.ClientConfig{Replica: a.node.(coterie.Replica)})
+			require.NoError(g, err)
+			lease, err := client.Grant(g.Context(), 10*time.Second)
+			require.NoError(g, err)
+			for created, done := a.files.created.Load(), false; !done; done = snapshotBytes == 0 || a.files.created.Load() > created {
+				_, err = client.Txn(g.Context(), kv.Txn{Then: []kv.Op{kv.Put{Key: "k", Value: make([]byte, 200), Lease: lease}}})
+				require.NoError(g, err)
+				synctest.Wait()
+			}
+			time.Sleep(time.Second)
+			require.NoError(g, errors.Join(client.Close(g.Context()), a.Close()))
+
+			g.clock = time.Now
+			store, _ := start()
+			time.Sleep(9 * time.Second)
+			require.Equal(g, 1, store.View().Len(kv.Key("k")))
+			time.Sleep(4 * time.Second)
+			require.Zero(g, store.View().Len(kv.Key("k")))
+		})
+	}
 }

@@ -150,6 +150,7 @@ type group struct {
 	protocol      string
 	founders      []coterie.NodeID
 	snapshotBytes int
+	clock         func() time.Time // of chain and primarybackup
 	network       *transport.Network
 	members       map[coterie.NodeID]*member
 }
@@ -212,13 +213,13 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 		return raft.Start(cfg)
 	case "chain":
 		return chain.Start(chain.Config{
-			ID: id, View: chain.View{Epoch: 1, Chain: g.founders}, SnapshotBytes: g.snapshotBytes,
+			ID: id, View: chain.View{Epoch: 1, Chain: g.founders}, SnapshotBytes: g.snapshotBytes, Clock: g.clock,
 			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
 		})
 	case "primarybackup":
 		return primarybackup.Start(primarybackup.Config{
 			ID: id, Initial: primarybackup.View{Primary: g.founders[0], Backups: g.founders[1:]}, SnapshotBytes: g.snapshotBytes, RetainBytes: 1,
-			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
+			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log, Clock: g.clock,
 		})
 	case "epaxos":
 		return epaxos.Start(epaxos.Config{

@@ -77,6 +77,7 @@ func (n *Node) applyCommitted(c Committed) (err error) {
 	answers := n.answers[:0]
 	for len(c.Entries) > 0 && err == nil {
 		k := min(slice, len(c.Entries))
+		n.clock.See(c.Entries[k-1].Time)
 		n.state.Lock()
 		err = n.machine.apply(c.First, c.Entries[:k], func(e *Entry, result []byte) {
 			if e.Origin == n.cfg.ID && e.Boot == n.boot {
@@ -173,7 +174,7 @@ func (n *Node) compact(seq uint64, file snap.File, done func()) {
 
 // leaderState is replica.Leader.State. The head leads.
 func (n *Node) leaderState() (clock time.Time, leads, upgraded bool) {
-	return n.cfg.Clock(), n.Status().Leader == n.cfg.ID, n.machine.Epoch != 0
+	return n.clock.Read(), n.Status().Leader == n.cfg.ID, n.machine.Epoch != 0
 }
 
 // proposeOwn is replica.Leader.Propose.

@@ -32,6 +32,8 @@ type Node struct {
 	post func(func(time.Time, *Core)) // runs a function with the core soon, unless the node has stopped
 	hand func(time.Time, *Core)       // take
 
+	clock *replica.SharedClock // the log's clock
+
 	ctx    context.Context // ends with the node
 	cancel context.CancelFunc
 
@@ -137,6 +139,8 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 		}
 	}
 	n.hand, n.detects = n.take, cfg.Detector != nil
+	n.clock = replica.NewSharedClock(cfg.Clock, simulator)
+	core.cfg.Clock = n.clock.Stamp
 	n.run, err = n.newApplier(simulator)
 	return n, err
 }

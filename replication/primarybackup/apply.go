@@ -79,6 +79,9 @@ func (n *Node) perform(event any) error {
 }
 
 func (n *Node) applyCommitted(c Committed) error {
+	if len(c.Entries) > 0 {
+		n.clock.See(c.Entries[len(c.Entries)-1].Time)
+	}
 	err := n.machine.apply(c, func(id uint64, o outcome) { n.answers = append(n.answers, answered{id: id, outcome: o}) })
 	n.tellCore()
 	if len(n.answers) == 0 {
@@ -181,7 +184,7 @@ func (n *Node) compact(index uint64, file snap.File, done func()) {
 
 // leaderState is replica.Leader.State.
 func (n *Node) leaderState() (clock time.Time, leads, upgraded bool) {
-	return n.cfg.Clock(), n.primary() == n.cfg.ID, n.machine.Epoch != 0
+	return n.clock.Read(), n.primary() == n.cfg.ID, n.machine.Epoch != 0
 }
 
 // proposeOwn is replica.Leader.Propose.

@@ -29,6 +29,8 @@ type Node struct {
 	run    *replica.Applier
 	post   func(func(time.Time, *Core)) // runs a function with the core soon, unless the node has stopped
 
+	clock *replica.SharedClock // the log's clock
+
 	waiters sync.Pool                       // of *waiter
 	drain   func(now time.Time, core *Core) // hands the core what was asked
 	tell    func(now time.Time, core *Core) // tells it what was applied
@@ -159,6 +161,7 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 	}
 	n.waiters.New = func() any { return &waiter{answer: make(chan outcome, 1)} }
 	n.drain, n.tell = n.drainAsked, n.tellApplied
+	n.clock = replica.NewSharedClock(n.cfg.Clock, simulator)
 	n.run, err = n.newApplier(simulator)
 	return n, err
 }
@@ -347,7 +350,6 @@ func (n *Node) drainAsked(now time.Time, core *Core) {
 	// One sync serves a whole batch. The callers of the batch before were just answered and may be about to ask again,
 	// so they go first. A batch of one would make all others wait for another sync.
 	runtime.Gosched()
-	stamp := n.cfg.Clock().UnixNano()
 	n.mu.Lock()
 	batch, reads, buf := n.asked, n.reads, n.buf
 	// A buffer of the last one's size saves its growth, unless that was a burst.
@@ -369,8 +371,11 @@ func (n *Node) drainAsked(now time.Time, core *Core) {
 		n.reading[readID] = reads
 	}
 	n.mu.Unlock()
-	for _, a := range kept {
-		core.Propose(now, a.id, stamp, buf[a.begin:a.end:a.end])
+	if len(kept) > 0 {
+		stamp := n.clock.Stamp().UnixNano()
+		for _, a := range kept {
+			core.Propose(now, a.id, stamp, buf[a.begin:a.end:a.end])
+		}
 	}
 	n.spare = batch
 	if readID != 0 {
