@@ -26,3 +26,16 @@ func (d *Driver[C]) watchPeers(core C) (stop func()) {
 	})
 	return func() { watcher.WatchPeers(nil) }
 }
+
+// fitter is an optional interface of a Core: it sends shorter pieces after the transport has refused a message.
+type fitter interface {
+	TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bool)
+}
+
+// tooLarge returns the host.Config.TooLarge of a core, or nil.
+func tooLarge(core Core) func(time.Time, coterie.NodeID, int) bool {
+	if f, ok := core.(fitter); ok {
+		return f.TooLarge
+	}
+	return nil
+}

@@ -97,6 +97,7 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 	}
 	d.host, err = replica.Host(d.run.Applier, core, host.Config{
 		Transport: cfg.Transport, Journal: cfg.Journal, Handle: d.handle, Check: cfg.Check, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout,
+		TooLarge: tooLarge(core),
 	})
 	if err != nil {
 		return nil, err

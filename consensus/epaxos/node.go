@@ -89,7 +89,7 @@ func (n *Node) start(core *Core) error {
 		return err
 	}
 	n.host, err = replica.Host(n.applier.Applier, core, host.Config{
-		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, Handle: n.applier.route,
+		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, Handle: n.applier.route, TooLarge: core.TooLarge,
 	})
 	if err != nil {
 		return err

@@ -120,6 +120,12 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	}
 }
 
+// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces for that replica
+// are shorter from now on. It is meant for host.Config.TooLarge.
+func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
+	return c.transfer.TooLarge(to, bytes)
+}
+
 // ChunkWritten answers consensus.WriteChunk.
 func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 	c.advance(now)

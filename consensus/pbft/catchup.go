@@ -1,6 +1,11 @@
 package pbft
 
-import "github.com/coterie-go/coterie/internal/wire"
+import (
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
+)
 
 // Messages are lost, so each replica reports its progress to the others now and then. They repeat the messages that it
 // lacks (§5.2 of the TOCS version). All replicas repeat short messages. Long ones come only from the replica that is
@@ -100,12 +105,21 @@ func (c *Core) help(from int, s *status) {
 	var batches []decided
 	size := 0
 	for n := s.executed - start; n < uint64(len(c.log)) && len(batches) < helpBatches && size < helpBytes; n++ {
+		if size += len(c.log[n].batch.raw) + minVote*c.group.quorum; len(batches) > 0 && size > c.fit.Bytes(from, size) {
+			break
+		}
 		batches = append(batches, c.log[n].decided)
-		size += len(c.log[n].batch.raw) + minVote*c.group.quorum
 	}
 	if len(batches) > 0 {
 		c.out.Send(to, appendDecided([]byte{format, byte(kindDecided)}, batches))
 	}
+}
+
+// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces for that replica
+// are shorter from now on. It is meant for host.Config.TooLarge.
+func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
+	replica, _ := c.group.find(to)
+	return c.fit.Refused(replica, bytes)
 }
 
 // handleDecided takes batches that are proven to be committed.

@@ -59,6 +59,7 @@ type Core struct {
 	statusWant bool // say at once how far this is
 	asked      int  // who is to help next
 	snap       snapshots
+	fit        part.Fit
 
 	lastLeader consensus.Leader
 	in         message

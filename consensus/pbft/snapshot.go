@@ -277,7 +277,7 @@ func (c *Core) handleAskChunk(from int, seq uint64, offset int64) {
 	}
 	c.snap.nextID++
 	c.snap.reading[c.snap.nextID] = chunkAsked{from, seq, offset}
-	limit := min(int64(c.cfg.SnapshotChunkBytes), c.base.snapshot.Size-offset)
+	limit := min(int64(c.fit.Bytes(from, c.cfg.SnapshotChunkBytes)), c.base.snapshot.Size-offset)
 	c.out.Emit(consensus.ReadChunk{ID: c.snap.nextID, Name: c.base.snapshot.Name, Offset: offset, Limit: int(limit)})
 }
 

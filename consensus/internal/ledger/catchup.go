@@ -110,7 +110,11 @@ func (r *Replica) help(to int, position uint64) uint64 {
 		} else {
 			b = tail[position-r.tip.Height-1]
 		}
-		body = wire.AppendBytes(b.Certificate.Encode(body), b.raw)
+		certified := b.Certificate.Encode(body)
+		if body != nil && len(certified)+len(b.raw) > r.fit.Bytes(to, maxPayload) {
+			break
+		}
+		body = wire.AppendBytes(certified, b.raw)
 	}
 	more := position
 	if position > end {

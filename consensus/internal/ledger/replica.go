@@ -16,6 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -46,6 +47,9 @@ type Core interface {
 	coterie.Describer
 	// Metrics returns the counters.
 	Metrics() Metrics
+	// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces for that replica
+	// are shorter from now on. It is meant for host.Config.TooLarge.
+	TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bool)
 }
 
 // Metrics counts the work of a replica since it started.
@@ -76,6 +80,7 @@ type Replica struct {
 	leader   consensus.Leader
 	journal  journal
 	pauses   map[longMessage]pause
+	fit      part.Fit
 
 	state   state
 	tip     Certificate // of the last committed block
@@ -194,6 +199,11 @@ func (r *Replica) send(to int, payload []byte) {
 			r.out.Send(id, payload)
 		}
 	}
+}
+
+// TooLarge notes a message that the transport has refused.
+func (r *Replica) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
+	return r.fit.Refused(slices.Index(r.IDs, to), bytes)
 }
 
 // SetLeader tells the driver which replica leads.

@@ -16,6 +16,7 @@ type download struct {
 	from    int
 	moved   time.Time
 	arrived map[int64][]byte // by offset, the pieces that wait to be written
+	partial map[int64][]byte // by offset, the beginnings of pieces that come in several messages
 }
 
 // chunkWindow is the number of pieces in flight. The receiver asks for each piece, so a Byzantine sender cannot push more.
@@ -46,7 +47,7 @@ func (r *Replica) handleOffer(from int, offered checkpoint) {
 	}
 	s.lastID++
 	offered.file.Name = fmt.Sprintf("received-%x-%x-%x", offered.state.height, r.own.last.incarnation, s.lastID)
-	s.download = &download{scan{checkpoint: offered, sum: sha256.New()}, from, r.Now, map[int64][]byte{}}
+	s.download = &download{scan{checkpoint: offered, sum: sha256.New()}, from, r.Now, map[int64][]byte{}, map[int64][]byte{}}
 	r.askChunks(0)
 }
 
@@ -91,25 +92,36 @@ func (r *Replica) serveChunk(id uint64, data []byte, err error) {
 	for to := range r.catchUp.peers {
 		p := &r.catchUp.peers[to]
 		if i := slices.IndexFunc(p.reading, func(c askedChunk) bool { return c.id == id }); i >= 0 {
-			if err == nil {
-				r.send(to, chunkPayload(kindChunk, p.reading[i].height, p.reading[i].offset, data))
+			if asked := p.reading[i]; err == nil {
+				for offset, short := range r.fit.Split(to, int64(asked.offset), data) {
+					r.send(to, chunkPayload(kindChunk, asked.height, uint64(offset), short))
+				}
 			}
 			p.reading = slices.Delete(p.reading, i, i+1)
 		}
 	}
 }
 
-// handleChunk takes a whole piece of the window.
+// handleChunk takes a piece of the window, or a part of a piece. Only a whole piece counts as progress, so that a Byzantine
+// sender cannot keep its turn with single bytes.
 func (r *Replica) handleChunk(p *packet) {
-	d, offset := r.snap.download, int64(p.position)
+	d, within := r.snap.download, int(p.position%chunkBytes)
+	offset := int64(p.position) - int64(within)
 	if d == nil || d.from != p.sender || d.state.height != p.height || d.arrived[offset] != nil {
 		return
 	}
 	inWindow := offset >= d.offset && offset < min(d.offset+chunkWindow*chunkBytes, d.file.Size)
-	if inWindow && offset%chunkBytes == 0 && len(p.data) == chunkAt(d.file, offset) {
-		d.arrived[offset], d.moved = p.data, r.Now
-		r.writeChunk()
+	piece, end := d.partial[offset], within+len(p.data)
+	if !inWindow || within > len(piece) || end <= len(piece) || end > chunkAt(d.file, offset) {
+		return
 	}
+	if piece = append(piece, p.data[len(piece)-within:]...); end < chunkAt(d.file, offset) {
+		d.partial[offset] = piece
+		return
+	}
+	delete(d.partial, offset)
+	d.arrived[offset], d.moved = piece, r.Now
+	r.writeChunk()
 }
 
 // writeChunk writes the next piece, if it has come. The last piece makes the file durable, so the digest is compared before.

@@ -2,8 +2,10 @@ package part
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -26,6 +28,7 @@ type Transfer struct {
 	lastID   uint64           // of a ReadChunk or WriteChunk
 	reading  map[uint64]piece // by the id of the ReadChunk
 	download *download
+	fit      Fit
 }
 
 type piece struct {
@@ -115,9 +118,17 @@ func (t *Transfer) Step(now Instant, from int, payload []byte) error {
 // ChunkRead sends the piece that was read.
 func (t *Transfer) ChunkRead(id uint64, data []byte, err error) {
 	if p, ok := t.reading[id]; ok && err == nil {
-		t.roster.Send(p.member, wire.AppendBytes(p.header(kindPiece), data))
+		for offset, short := range t.fit.Split(p.member, p.offset, data) {
+			p.offset = offset
+			t.roster.Send(p.member, wire.AppendBytes(p.header(kindPiece), short))
+		}
 	}
 	delete(t.reading, id)
+}
+
+// TooLarge notes that the transport has refused a message, and reports whether pieces are shorter from now on.
+func (t *Transfer) TooLarge(to coterie.NodeID, bytes int) (shorter bool) {
+	return t.fit.Refused(slices.Index(t.roster.IDs, to), bytes)
 }
 
 // ChunkWritten returns the snapshot once it is whole and durable. Pass it to Replace or to Discard.
