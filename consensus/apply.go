@@ -88,7 +88,7 @@ func (a *applier) check(e *envelope, status func() coterie.Status) error {
 	if err == nil {
 		return nil
 	}
-	if s := status(); s.Leader != s.ID && !a.machine.app.Leaderless {
+	if s := status(); s.Leader != s.ID && !a.machine.app.Byzantine {
 		return &coterie.NotLeaderError{Leader: s.Leader}
 	}
 	return fmt.Errorf("consensus: %w", err)

@@ -47,7 +47,8 @@ type Core interface {
 	//
 	// There is one exception. After ChunkRead has reported an error for the core's newest snapshot, the driver writes a
 	// replacement, possibly with the same index. The core accepts it, saves a record with the new name, and then supersedes
-	// the old name. A core that refuses it gets further replacements for further errors, after growing pauses.
+	// the old name. A core that refuses it gets further replacements for further errors, after growing pauses. The
+	// Nodes of this library for Byzantine groups get no replacement: their cores bring about the next SnapshotDue.
 	Compact(now time.Time, index uint64, snapshot Snapshot)
 	// ChunkRead answers a ReadChunk. The data may be shorter than asked for only at the snapshot's end. A driver
 	// reports a file that is damaged or gone by an error, at the latest for the last chunk.

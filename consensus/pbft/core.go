@@ -363,6 +363,7 @@ func (c *Core) Tick(now time.Time) {
 // Ready ends a batch of calls: new requests and pre-prepares are made here, of all that the batch brought.
 func (c *Core) Ready() coterie.Ready {
 	if c.booted {
+		c.fill()
 		c.sendOwn()
 		c.order()
 		c.execute()

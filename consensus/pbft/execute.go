@@ -149,6 +149,7 @@ func (c *Core) takeCheckpoint() {
 	if c.snapshotDue(&c.state) {
 		c.snap.due = c.state.clone()
 		c.out.Emit(consensus.SnapshotDue{})
+		c.snap.filling.End(c.now)
 	}
 	c.tellCheckpoint()
 }
@@ -234,7 +235,9 @@ func (c *Core) loseOwn() {
 		c.own.sent = append(c.own.sent[:0], c.own.sent[1:]...)
 		c.own.pending -= lost.bytes
 		for _, id := range lost.ids {
-			c.out.Emit(consensus.Rejected{ID: id, Err: coterie.ErrUnknownOutcome})
+			if id != 0 {
+				c.out.Emit(consensus.Rejected{ID: id, Err: coterie.ErrUnknownOutcome})
+			}
 		}
 		for _, id := range lost.reads {
 			c.out.Emit(consensus.ReadAt{ID: id, Index: c.state.index}) // the snapshot holds the point it marked

@@ -25,11 +25,27 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 		c.out.Emit(consensus.Rejected{ID: id, Err: err})
 		return
 	}
-	f := &c.own.fresh
+	c.own.add(id, command)
+}
+
+// add queues a command for the next request. The id is 0 if no caller waits for it.
+func (o *ownRequests) add(id uint64, command []byte) {
+	f := &o.fresh
 	f.ids = append(f.ids, id)
 	f.commands = append(f.commands, command)
 	f.bytes += len(command)
-	c.own.pending += len(command)
+	o.pending += len(command)
+}
+
+// fill proposes the commands of a signed.Filling.
+func (c *Core) fill() {
+	for {
+		filler := c.snap.filling.Next(c.own.pending, min(c.cfg.MaxBatchBytes, c.cfg.SnapshotBytes), c.cfg.MaxCommandBytes)
+		if filler == nil {
+			return
+		}
+		c.own.add(0, filler)
+	}
 }
 
 // Read asks for a point in the log. A request without commands, or the next request with commands, is ordered after the

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -28,6 +29,7 @@ type snapshots struct {
 	recv    *receiving
 	fetched time.Time // when another replica last asked for a piece of the present snapshot
 	skipped int       // snapshots that were given up for it
+	filling signed.Filling
 }
 
 // maxSkipped is how many new snapshots may be dropped in favour of a snapshot that another replica is fetching. Each
@@ -154,6 +156,8 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 		delete(c.snap.reading, id)
 		if err == nil && len(data) > 0 {
 			c.out.Send(c.group.ids[asked.to], appendChunk(asked.seq, asked.offset, data))
+		} else if asked.seq == c.base.state.seq {
+			c.baseUnreadable()
 		}
 		return
 	}
@@ -163,6 +167,7 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	}
 	if err != nil || len(data) == 0 {
 		c.snap.hashing = nil // it is not attested
+		c.baseUnreadable()
 		return
 	}
 	_, _ = h.sum.Write(data) // never fails
@@ -181,6 +186,12 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.metrics.Vouched++
 	c.broadcast(payloadOf(v.append(nil)))
 	c.makeOffer()
+}
+
+// baseUnreadable notes that the present snapshot is damaged or gone.
+func (c *Core) baseUnreadable() {
+	c.snap.fetched = time.Time{} // no replica can fetch it, so no new snapshot is dropped for it
+	c.snap.filling.Repair(c.now, c.cfg.ViewTimeout)
 }
 
 func (c *Core) handleVouch(v vouch) {
@@ -347,6 +358,7 @@ func (c *Core) install(r *receiving) {
 	c.unapplied.Clear()
 	c.log = nil
 	c.metrics.Installs++
+	c.snap.filling.End(c.now)
 	c.out.Emit(consensus.Installed{Index: c.state.index, Snapshot: r.snapshot})
 	c.loseOwn()
 	c.relive()

@@ -94,7 +94,7 @@ func New(cfg Config) (*Applier, error) {
 		a.threads = newThreads()
 		a.runner = a.threads
 	}
-	a.keeper = keeper{after: a.After, remove: a.remove, emptyLog: cfg.SnapshotsEmptyLog}
+	a.keeper = keeper{after: a.After, remove: a.remove, emptyLog: cfg.SnapshotsEmptyLog, attested: cfg.Machine.Byzantine}
 	return a, nil
 }
 

@@ -195,6 +195,22 @@ func TestDamagedSnapshotOfTheSenderIsReplaced(t *testing.T) {
 		require.Equal(g, 20, late.state.Count)
 		require.Equal(g, 1, strings.Count(a.log.String(), "damaged or gone"))
 	})
+	onEach(t, byzantine, "abcd", func(g *group) {
+		g.snapshotBytes = 4000
+		a, b, c, d := g.start("a", new(tally)), g.start("b", new(tally)), g.start("c", new(tally)), g.start("d", new(tally))
+		require.NoError(g, errors.Join(d.Close(), d.link.Close()))
+		g.write(a, 32)
+		time.Sleep(time.Second)
+		g.flip(a)
+		g.flip(b)
+		g.flip(c)
+		d.link = g.network.Join("d")
+		require.Equal(g, "32", g.read(g.start("d", new(tally))), "the state machine gets no filler")
+		time.Sleep(time.Second)
+		committed := a.node.(coterie.Replica).Status().Committed
+		time.Sleep(20 * time.Second)
+		require.Equal(g, committed, a.node.(coterie.Replica).Status().Committed, "the repair has ended")
+	})
 	onEach(t, "epaxos", "abc", func(g *group) {
 		g.snapshotBytes = 1000
 		a, b, c := g.start("a", new(tally)), g.start("b", new(tally)), g.start("c", new(tally))

@@ -228,7 +228,7 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 		})
 	case "pbft":
 		return pbft.Start(pbft.Config{
-			ID: id, Voters: voters, Keys: keys, Key: keyOf(id),
+			ID: id, Voters: voters, Keys: keys, Key: keyOf(id), SnapshotBytes: g.snapshotBytes, CheckpointInterval: 4,
 			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
 		})
 	case "hotstuff":

@@ -11,6 +11,7 @@ type keeper struct {
 	after    func(time.Duration, func()) // calls the function later, and then begins
 	remove   func(name string)
 	emptyLog bool // the state before the first entry needs a file too
+	attested bool // only the core replaces a damaged file; another snapshot could make the replica miss the core's request
 
 	files   []keptFile // the files that the core has got and that still exist, oldest first
 	serial  uint64     // the serial number in the last name
@@ -162,6 +163,6 @@ func (k *keeper) unreadable(name string) (news bool) {
 		return false // it was superseded
 	}
 	f := &k.files[i]
-	news, f.damaged, f.missed = !f.damaged, true, true
+	news, f.damaged, f.missed = !f.damaged, true, !k.attested
 	return news
 }

@@ -15,8 +15,9 @@ type Methods struct {
 	Restorable   Restorable
 	Kind         string // empty without the method
 
-	// Leaderless says that any replica may refuse a command, because all replicas check it before they vote.
-	Leaderless bool
+	// Byzantine says that any replica may refuse a command, because all replicas check it before they vote. It
+	// also says that the Core chooses the index of each snapshot, because other replicas must attest it.
+	Byzantine bool
 }
 
 // Restorable is consensus.Restorable.

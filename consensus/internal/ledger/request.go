@@ -51,6 +51,11 @@ func (r *Replica) Propose(now time.Time, id uint64, command []byte) {
 		r.out.Emit(consensus.Rejected{ID: id, Err: coterie.ErrOverloaded})
 		return
 	}
+	o.add(id, command)
+}
+
+// add queues a command for the next request. The id is 0 if no caller waits for it.
+func (o *own) add(id uint64, command []byte) {
 	o.fresh.proposals, o.commands, o.bytes = append(o.fresh.proposals, id), append(o.commands, command), o.bytes+len(command)
 }
 
@@ -60,10 +65,21 @@ func (r *Replica) Read(now time.Time, id uint64) {
 	r.own.fresh.reads = append(r.own.fresh.reads, id)
 }
 
+// fill proposes the commands of a signed.Filling.
+func (r *Replica) fill() {
+	for {
+		filler := r.snap.filling.Next(r.own.bytes, min(r.limits.MaxBatchBytes, r.limits.SnapshotBytes), r.limits.MaxCommandBytes)
+		if filler == nil {
+			return
+		}
+		r.own.add(0, filler)
+	}
+}
+
 // submit makes a request of the fresh commands and reads, and reports whether it made one.
 func (r *Replica) submit() bool {
 	o := &r.own
-	if len(o.sent) >= r.rules.Inflight || len(o.commands)+len(o.fresh.reads) == 0 {
+	if r.fill(); len(o.sent) >= r.rules.Inflight || len(o.commands)+len(o.fresh.reads) == 0 {
 		return false
 	}
 	n, size := 0, 0
@@ -98,7 +114,9 @@ func (r *Replica) settleOwn() {
 	for len(o.sent) > 0 && o.sent[0].request.serial.compare(executed) <= 0 {
 		lost := o.take(o.sent[0].request)
 		for _, id := range lost.proposals {
-			r.out.Emit(consensus.Rejected{ID: id, Err: coterie.ErrUnknownOutcome})
+			if id != 0 {
+				r.out.Emit(consensus.Rejected{ID: id, Err: coterie.ErrUnknownOutcome})
+			}
 		}
 		o.fresh.reads = append(o.fresh.reads, lost.reads...)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -57,6 +58,7 @@ type snapshots struct {
 	differed  map[int]uint64 // by replica: the newest height at which it was reported as diverged
 	served    time.Time      // when a peer last asked for a piece of the base
 	download  *download
+	filling   signed.Filling
 	lastID    uint64 // of ReadChunk and WriteChunk
 }
 
@@ -107,6 +109,7 @@ func (r *Replica) askForSnapshot() {
 	s := &r.snap
 	s.due = append(s.due[max(0, len(s.due)-remembered):], checkpoint{state: r.state.clone(), tip: r.tip})
 	r.results.add(consensus.SnapshotDue{}, 0)
+	s.filling.End(r.Now)
 }
 
 // discard removes a file, after the state machine has got all earlier events. An earlier Installed may name the file.

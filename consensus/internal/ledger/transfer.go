@@ -96,9 +96,20 @@ func (r *Replica) serveChunk(id uint64, data []byte, err error) {
 				for offset, short := range r.fit.Split(to, int64(asked.offset), data) {
 					r.send(to, chunkPayload(kindChunk, asked.height, uint64(offset), short))
 				}
+			} else if asked.height == r.snap.base.state.height {
+				r.baseUnreadable()
 			}
 			p.reading = slices.Delete(p.reading, i, i+1)
 		}
+	}
+}
+
+// baseUnreadable notes that a peer could not get a piece of the base.
+func (r *Replica) baseUnreadable() {
+	s := &r.snap
+	s.served = time.Time{} // that download cannot end, so no candidate waits for it
+	if s.candidate == nil {
+		s.filling.Repair(r.Now, r.Timeout)
 	}
 }
 
@@ -167,6 +178,7 @@ func (r *Replica) install(d *download) {
 	}
 	r.Counts.Installs++
 	r.dropCandidate()
+	r.snap.filling.End(r.Now)
 	r.restore(d.checkpoint)
 	r.prune()
 	r.rebase(d.checkpoint)

@@ -11,7 +11,7 @@ import (
 // Methods implements replica.Wrapper. The commands of the table are the commands of the application with a header.
 func (t *clients) Methods() replica.Methods {
 	m := replica.Find(t.app)
-	m.CheckCommand, m.CheckSettle, m.Leaderless = checkOf(m), nil, true
+	m.CheckCommand, m.CheckSettle, m.Byzantine = checkOf(m), nil, true
 	if settle := m.Settle; settle != nil {
 		m.Settle = func() []byte {
 			if command := settle(); command != nil {

@@ -1,0 +1,53 @@
+package signed
+
+import (
+	"bytes"
+	"time"
+)
+
+// Filling makes a group take its next snapshot soon. A replica cannot replace a damaged snapshot alone, because a snapshot
+// needs attestations, and the other replicas take one only after Config.SnapshotBytes of log. So the replica fills the log
+// with commands that do nothing.
+//
+// A message that asks for an early snapshot would be cheaper. But replicas of earlier releases would not follow it, and a
+// Byzantine replica could cause a snapshot with each message. The zero value is idle.
+type Filling struct {
+	active bool
+	pause  time.Duration // after the present filling; it doubles, because the disk may damage each file
+	next   time.Time     // the end of the last pause
+}
+
+// The pause between two repairs, in time-outs.
+const (
+	firstRepairPause   = 8
+	longestRepairPause = 512
+)
+
+// Repair begins a filling for a damaged snapshot, unless the last one has ended a moment ago.
+func (f *Filling) Repair(now time.Time, timeout time.Duration) {
+	if !f.active && !now.Before(f.next) {
+		f.active, f.pause = true, min(max(2*f.pause, firstRepairPause*timeout), longestRepairPause*timeout)
+	}
+}
+
+// End notes that a snapshot is due, or was installed.
+func (f *Filling) End(now time.Time) {
+	if f.active {
+		f.active, f.next = false, now.Add(f.pause)
+	}
+}
+
+// fillerHead is the driver's envelope: of a session | the stamp 0 | session 0 | its first command. No such session is open,
+// so no release applies the command.
+const fillerHead = "\x02" + "\x00\x00\x00\x00\x00\x00\x00\x00" + "\x00" + "\x01\x00"
+
+// Next returns the next command to propose, or nil. The replica's own commands of pending bytes wait already. Together they
+// take half of a batch, so that the commands of other replicas still pass.
+func (f *Filling) Next(pending, batchBytes, commandBytes int) []byte {
+	room := (batchBytes+1)/2 - pending
+	if !f.active || room <= 0 || commandBytes < len(fillerHead) {
+		return nil
+	}
+	body := max(min(room, commandBytes)-len(fillerHead), 0)
+	return append([]byte(fillerHead), bytes.Repeat([]byte{0xff}, body)...) // no check takes the body for a request
+}
