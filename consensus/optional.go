@@ -23,6 +23,9 @@ type Settler interface {
 // SettleChecker is a Settler for Byzantine groups. CheckSettle returns an error for a command that would set other settings
 // than this replica has, and nil for every other command. No correct replica votes for a refused command, so one faulty
 // replica cannot change the settings. Any goroutine may call CheckSettle, and its result must not depend on the state.
+//
+// A replica proposes its settings while all replicas run this version of the library, and a quorum has the same settings. It
+// calls Settle once at its start, before the first entry, to compare them.
 type SettleChecker interface {
 	CheckSettle(command []byte) error
 }
@@ -36,6 +39,7 @@ type Kinded interface {
 
 // Setter is a StateMachine with settings that must be equal on every replica and cannot travel in the log, such as the
 // number of a function's version. Nodes compare the settings when they connect, and refuse a node that has another value.
+// In a Byzantine group a replica refuses all work while more than f replicas have another value.
 //
 // A node also stores the settings beside its snapshots, in the file "settings". It does not start with other values, because
 // its replay would give other results. To change a value:

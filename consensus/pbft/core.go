@@ -9,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/consensus/internal/signed"
 )
 
 // Core is one replica: a consensus.Core. It trusts that its messages have passed Verifier.Verify. Its invariants, held
@@ -59,6 +60,7 @@ type Core struct {
 	statusWant bool // say at once how far this is
 	asked      int  // who is to help next
 	snap       snapshots
+	terms      *signed.Terms
 	fit        part.Fit
 
 	lastLeader consensus.Leader
@@ -183,6 +185,7 @@ func NewCore(cfg Config) (*Core, error) {
 		state: newState(n), active: true, next: 1, pools: make([]pool, n), peers: make([]peer, n),
 	}
 	c.me, _ = g.find(cfg.ID)
+	c.terms = signed.NewTerms(g.keys, c.me, cfg.Key, cfg.StateMachine, &c.out, func(b []byte) []byte { return appendChunk(0, 0, b) })
 	c.base.state = c.state.clone()
 	c.rand.Seed(cfg.Seed, 0x70626674)
 	c.hold(newBatch(nil), 0)
@@ -200,6 +203,7 @@ func (c *Core) boot() {
 	c.booted = true
 	c.life++
 	c.save(kindLife, c.life)
+	c.terms.Start(c.cfg.Seed + c.life)
 	c.state = c.base.state.clone()
 	c.applied = c.state.index
 	c.dropSettled() // of what came before the base
@@ -255,6 +259,12 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return fmt.Errorf("pbft: %v is no message", m.kind)
 	}
 	c.enter(now)
+	if m.kind == kindChunk && m.seq == 0 {
+		return c.terms.Step(c.now, i, m.data)
+	}
+	if c.terms.Refusal() != nil && i != c.me {
+		return nil
+	}
 	switch m.kind {
 	case kindRequest:
 		c.handleRequest(i, m.request)
@@ -363,6 +373,7 @@ func (c *Core) Tick(now time.Time) {
 // Ready ends a batch of calls: new requests and pre-prepares are made here, of all that the batch brought.
 func (c *Core) Ready() coterie.Ready {
 	if c.booted {
+		c.terms.Ready(c.now)
 		c.fill()
 		c.sendOwn()
 		c.order()

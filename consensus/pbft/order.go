@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -14,7 +15,7 @@ import (
 // no driver makes, see consensus.CheckCommand, is Rejected.
 func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.enter(now)
-	err := consensus.CheckCommand(command)
+	err := cmp.Or(c.terms.Refusal(), consensus.CheckCommand(command))
 	switch {
 	case len(command) > c.cfg.MaxCommandBytes:
 		err = fmt.Errorf("%w: %d bytes with its header, Config.MaxCommandBytes is %d", ErrTooLarge, len(command), c.cfg.MaxCommandBytes)
@@ -54,6 +55,10 @@ func (c *Core) fill() {
 // version).
 func (c *Core) Read(now time.Time, id uint64) {
 	c.enter(now)
+	if err := c.terms.Refusal(); err != nil {
+		c.out.Emit(consensus.Rejected{ID: id, Err: err})
+		return
+	}
 	c.own.fresh.reads = append(c.own.fresh.reads, id)
 }
 

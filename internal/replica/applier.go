@@ -98,19 +98,26 @@ func New(cfg Config) (*Applier, error) {
 	return a, nil
 }
 
-// Put passes an event to Config.Event, after all earlier events. An event of type func() is called instead. Any
-// goroutine may call Put.
+// Put passes an event to Config.Event, after all earlier events. An event of type func() is called instead, and the
+// Applier takes a Consent and a Mismatch itself. Any goroutine may call Put.
 func (a *Applier) Put(event any) { a.runner.put(event) }
 
 // After calls f later on the applying goroutine, unless the replica stops before. Any goroutine may call After.
 func (a *Applier) After(d time.Duration, f func()) { a.runner.after(d, func() { a.Put(f) }) }
 
-func (a *Applier) handle(event any) error {
-	if f, ok := event.(func()); ok {
-		f()
-		return nil
+func (a *Applier) handle(event any) (err error) {
+	switch e := event.(type) {
+	case func():
+		e()
+	case Consent:
+		a.ticker.consent = e
+	case Mismatch:
+		if a.warnings.Due("mismatch " + string(e.Peer)) {
+			a.cfg.Log.Warn("the state machine of a peer differs in its settings", "node", a.cfg.Node, "peer", e.Peer, "err", e.Err)
+		}
+	default:
+		err = a.cfg.Event(event)
 	}
-	err := a.cfg.Event(event)
 	if a.labels != nil && err == nil && a.cfg.Machine.Index > 0 {
 		a.storeLabels()
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -41,6 +42,12 @@ func (s Settings) Differs(other Settings) (name string, differs bool) {
 		}
 	}
 	return "", false
+}
+
+// Mismatch is an event for the log: the state machine of a peer has other settings or limits.
+type Mismatch struct {
+	Peer coterie.NodeID
+	Err  error
 }
 
 // A replay under other settings would give other results than the callers have got. So a file beside the snapshots holds

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"context"
 	"errors"
 	"io"
 	"strconv"
@@ -98,5 +99,54 @@ func TestPlannedChangeOfValidate(t *testing.T) {
 		require.Equal(g, "a rules/2", found.KVs[0].Key+" "+found.KVs[1].Key)
 		require.ErrorIs(g, put(c, "a"), kv.ErrInvalid)
 		require.NoError(g, put(c, "b"))
+	})
+}
+
+func TestNewByzantineReplicaWithOtherSettingsIsRefused(t *testing.T) {
+	onEach(t, byzantine, "abcd", func(g *group) {
+		for id, version := range map[coterie.NodeID]string{"a": "1", "b": "1", "c": "1", "d": "2"} {
+			g.start(id, &tally{version: version})
+		}
+		a, d := g.members["a"], g.members["d"]
+		time.Sleep(2 * time.Second)
+		g.write(a, 2)
+		for _, call := range []func(context.Context, []byte) ([]byte, error){d.Read, d.Propose} {
+			_, err := patiently(call, "x")
+			require.ErrorContains(g, err, `Version is "2" on d, but "1" on a`)
+		}
+		require.Contains(g, a.log.String(), "peer=d")
+		require.NoError(g, d.Close())
+		require.Equal(g, "2", g.read(g.start("d", &tally{version: "1"})), "its folder has no trace of the mistake")
+	})
+}
+
+// The replicas are restarted one by one with a lower limit. The odd replica "a" leads at first.
+func TestByzantineLimitsFollowAQuorum(t *testing.T) {
+	onEach(t, byzantine, "abcd", func(g *group) {
+		restart := func(id coterie.NodeID, maxBytes int64) {
+			if m := g.members[id]; m != nil {
+				require.NoError(g, m.Close())
+			}
+			store, err := kv.New(kv.Config{MaxBytes: maxBytes})
+			require.NoError(g, err)
+			g.start(id, store)
+		}
+		put := func(id coterie.NodeID, key string) error {
+			client, err := kv.NewClient(kv.ClientConfig{Replica: struct{ coterie.Replica }{g.members[id].node.(coterie.Replica)}})
+			require.NoError(g, err)
+			_, err = client.Put(g.Context(), key, make([]byte, 1000))
+			return errors.Join(err, client.Close(g.Context()))
+		}
+		for id, maxBytes := range map[coterie.NodeID]int64{"a": 100, "b": 0, "c": 0, "d": 0} {
+			restart(id, maxBytes)
+		}
+		time.Sleep(8 * time.Second)
+		require.NoError(g, put("a", "1"))
+		restart("b", 100)
+		time.Sleep(4 * time.Second)
+		require.NoError(g, put("b", "2"), "two replicas neither set the limit, nor block themselves by proposing it")
+		restart("c", 100)
+		time.Sleep(8 * time.Second)
+		require.ErrorIs(g, put("d", "3"), kv.ErrFull)
 	})
 }

@@ -12,8 +12,13 @@ type Leader struct {
 	Propose func(command []byte) error
 }
 
+// Consent is an event of a Byzantine group: it says whether enough replicas would vote for the limits of this replica. While
+// they would, the replica proposes its limits, even if it does not lead.
+type Consent bool
+
 // ticker is the state of those proposals.
 type ticker struct {
+	consent Consent
 	pending bool      // a proposal has no answer yet
 	last    time.Time // the log's clock at the last proposal
 	armed   time.Time // the log's clock for which the earliest timer is set; zero if none is set
@@ -25,17 +30,18 @@ const longestTimer = 10 * time.Second
 // Answered says that the proposal of Leader.Propose has its answer. Any goroutine may call it.
 func (a *Applier) Answered() { a.Put(func() { a.ticker.pending = false }) }
 
-// tick proposes the limits of the application or a tick, if this node leads and one is due. Else it sets a timer.
+// tick proposes the limits of the application or a tick, if this node may and one is due. Else it sets a timer.
 func (a *Applier) tick() {
 	t := &a.ticker
 	if !a.cfg.Machine.Proposes() || a.cfg.Leader == nil {
 		return // before the clocks are read: this runs for every batch
 	}
 	clock, leads, upgraded := a.cfg.Leader.State()
-	if t.pending || !leads {
+	settles := leads && upgraded || bool(t.consent)
+	if t.pending || !leads && !settles {
 		return
 	}
-	command, at := a.next(upgraded)
+	command, at := a.next(settles, leads)
 	if at.IsZero() {
 		return
 	}
@@ -48,14 +54,17 @@ func (a *Applier) tick() {
 }
 
 // next returns the next proposal and its time. The limits go first.
-func (a *Applier) next(upgraded bool) (command []byte, at time.Time) {
+func (a *Applier) next(settles, ticks bool) (command []byte, at time.Time) {
 	a.lock()
 	defer a.unlock()
 	m := a.cfg.Machine
-	if upgraded && m.Settle != nil {
+	if settles && m.Settle != nil {
 		if command := m.Settle(); command != nil {
 			return command, a.ticker.last.Add(minTick)
 		}
+	}
+	if !ticks {
+		return nil, time.Time{}
 	}
 	return nil, m.TickAt(a.ticker.last)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -80,6 +81,7 @@ type Replica struct {
 	leader   consensus.Leader
 	journal  journal
 	pauses   map[longMessage]pause
+	terms    *signed.Terms
 	fit      part.Fit
 
 	state   state
@@ -101,12 +103,14 @@ func NewReplica(rules Rules, cfg Config, p Protocol) (*Replica, error) {
 		return nil, err
 	}
 	n, me := len(g.IDs), slices.Index(g.IDs, cfg.ID)
-	return &Replica{
+	r := &Replica{
 		Group: g, Me: me, Timeout: cmp.Or(cfg.Timeout, time.Second), protocol: p, key: cfg.Key, pauses: map[longMessage]pause{},
 		journal: journal{replayed: &replayed{blocks: map[Digest]*Block{}, commits: map[uint64]Digest{}}},
 		state:   state{executed: make([]serial, n)}, pools: make([]pool, n),
 		catchUp: catchUp{helper: me, peers: make([]peer, n)}, snap: snapshots{votes: make(Tally, n)},
-	}, nil
+	}
+	r.terms = signed.NewTerms(g.Group, me, cfg.Key, cfg.StateMachine, &r.out, func(b []byte) []byte { return chunkPayload(kindChunk, 0, 0, b) })
+	return r, nil
 }
 
 func (r *Replica) enter(now time.Time) {
@@ -125,6 +129,12 @@ func (r *Replica) Step(now time.Time, from coterie.NodeID, payload []byte) error
 		return err
 	}
 	r.enter(now)
+	if p.kind == kindChunk && p.height == 0 {
+		return r.terms.Step(r.Now, p.sender, p.data)
+	}
+	if r.terms.Refusal() != nil && p.sender != r.Me {
+		return nil
+	}
 	r.catchUp.peers[p.sender].heard = r.Now
 	if r.results.bytes > maxUnapplied && p.sender != r.Me {
 		return nil // the state machine is far behind; the replica catches up later
@@ -168,6 +178,7 @@ func (r *Replica) Tick(now time.Time) {
 // Ready ends a batch of calls. All commands of the batch share one request.
 func (r *Replica) Ready() coterie.Ready {
 	if r.journal.replayed == nil {
+		r.terms.Ready(r.Now)
 		r.submit()
 		deadline := r.protocol.Advance()
 		for r.submit() { // a commit has made room for another request

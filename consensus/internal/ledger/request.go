@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"time"
@@ -43,7 +44,7 @@ func (o *own) take(q *Request) callers {
 func (r *Replica) Propose(now time.Time, id uint64, command []byte) {
 	r.enter(now)
 	o := &r.own
-	if err := r.checkCommand(command); err != nil {
+	if err := cmp.Or(r.terms.Refusal(), r.checkCommand(command)); err != nil {
 		r.out.Emit(consensus.Rejected{ID: id, Err: err})
 		return
 	}
@@ -62,6 +63,10 @@ func (o *own) add(id uint64, command []byte) {
 // Read asks for a point in the log. The replica's next request marks that point.
 func (r *Replica) Read(now time.Time, id uint64) {
 	r.enter(now)
+	if err := r.terms.Refusal(); err != nil {
+		r.out.Emit(consensus.Rejected{ID: id, Err: err})
+		return
+	}
 	r.own.fresh.reads = append(r.own.fresh.reads, id)
 }
 

@@ -1,0 +1,136 @@
+package signed
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"encoding/hex"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
+)
+
+// configured is a state machine with a setting and a limit.
+type configured struct {
+	coterie.StateMachine
+	version, limit string
+}
+
+func (m configured) Settings() map[string]string { return map[string]string{"Version": m.version} }
+func (m configured) Settle() []byte              { return []byte(m.limit) }
+func (configured) CheckSettle([]byte) error      { return nil }
+
+// announcers is a group of four replicas. A nil replica is silent, as one of an earlier release is.
+type announcers struct {
+	testing.TB
+	group   *Group
+	all     [4]*Terms
+	now     time.Time
+	starts  uint64
+	toFirst [4][]byte // the last announcement of each replica to the replica 0
+}
+
+func keyOf(i int) ed25519.PrivateKey {
+	return ed25519.NewKeyFromSeed(bytes.Repeat([]byte{byte(i)}, ed25519.SeedSize))
+}
+
+func newAnnouncers(t testing.TB) *announcers {
+	voters, keys := map[coterie.NodeID]string{}, map[coterie.NodeID]ed25519.PublicKey{}
+	for i, id := range []coterie.NodeID{"a", "b", "c", "d"} {
+		voters[id], keys[id] = "", keyOf(i).Public().(ed25519.PublicKey)
+	}
+	return &announcers{TB: t, group: NewGroup("test", "", voters, keys), now: time.Unix(1000, 0)}
+}
+
+func (g *announcers) start(version, limit string, replicas ...int) {
+	for _, i := range replicas {
+		g.starts++
+		g.all[i] = NewTerms(g.group, i, keyOf(i), configured{nil, version, limit}, new(coterie.Outbox), bytes.Clone)
+		g.all[i].Start(g.starts)
+	}
+}
+
+func (g *announcers) run(seconds int) {
+	for range 4 * seconds {
+		g.now = g.now.Add(time.Second / 4)
+		for from, sender := range g.all {
+			if sender == nil {
+				continue
+			}
+			sender.Ready(g.now)
+			for _, e := range slices.Clone(sender.out.Take().Send) {
+				if to := slices.Index(g.group.IDs, e.To); g.all[to] != nil {
+					require.NoError(g, g.all[to].Step(g.now, from, e.Payload))
+				}
+				if e.To == "a" {
+					g.toFirst[from] = e.Payload
+				}
+			}
+		}
+	}
+}
+
+func TestConsentNeedsAllReplicasAtOnceAndAnEqualQuorum(t *testing.T) {
+	g := newAnnouncers(t)
+	expect := func(seconds int, want replica.Consent, why string) {
+		g.run(seconds)
+		require.Equal(t, want, g.all[0].consent, why)
+	}
+	g.start("1", "x", 0, 1, 2)
+	expect(5, false, "d runs an earlier release")
+	g.all[2] = nil
+	g.start("1", "x", 3)
+	for range 4 {
+		expect(1, false, "c has gone back as d was upgraded")
+	}
+	g.start("1", "y", 2)
+	expect(3, true, "a quorum has the limit")
+	require.False(t, bool(g.all[2].consent))
+	g.start("1", "y", 3)
+	expect(2, false, "two replicas have the limit")
+}
+
+func TestOnlyMoreThanFReplicasCauseARefusal(t *testing.T) {
+	g := newAnnouncers(t)
+	g.start("1", "x", 0, 1, 2)
+	g.start("2", "x", 3)
+	g.run(2)
+	require.NoError(t, g.all[0].Refusal())
+	require.ErrorContains(t, g.all[3].Refusal(), `Version is "2" on d, but "1" on a`)
+	require.ErrorContains(t, g.all[0].Step(g.now, 1, g.toFirst[3]), "not the signature of b")
+
+	g.start("2", "x", 2)
+	g.run(2)
+	require.Error(t, g.all[0].Refusal())
+	old := g.toFirst
+	g.start("1", "x", 2)
+	g.run(2)
+	require.NoError(t, g.all[0].Refusal(), "the refusal ends with its cause")
+
+	g.start("1", "x", 0)
+	for _, from := range []int{2, 3} {
+		require.NoError(t, g.all[0].Step(g.now, from, old[from]))
+	}
+	require.NoError(t, g.all[0].Refusal(), "announcements to an earlier incarnation do not count")
+}
+
+func FuzzAnnouncement(f *testing.F) {
+	g := newAnnouncers(f)
+	g.start("1", "x", 0, 1)
+	g.run(1)
+	valid := g.toFirst[1]
+	require.Equal(f, "01"+"0000000000000002"+"0000000000000001"+
+		"202d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"+"01"+"0756657273696f6e"+"0131",
+		hex.EncodeToString(valid[:len(valid)-ed25519.SignatureSize]), "the format is fixed")
+	f.Add(valid)
+	f.Add(valid[1:])
+	f.Add([]byte{})
+	f.Fuzz(func(t *testing.T, data []byte) {
+		_, err := g.all[0].read(1, data)
+		require.Equal(t, bytes.Equal(data, valid), err == nil)
+	})
+}
