@@ -83,7 +83,7 @@ func (a *applier) compact(index uint64, file snap.File, done func()) {
 // check asks the state machine about a proposal. If the nodes trust each other, only the leader may refuse a command,
 // because it may run a newer version than this node.
 func (a *applier) check(e *envelope, status func() coterie.Status) error {
-	if e.kind == kindRestore {
+	if e.kind == kindRestore || e.skipped() && !a.machine.app.Byzantine {
 		return nil
 	}
 	err := a.machine.app.CheckUnlessTick(e.body)

@@ -33,6 +33,7 @@ type Driver[C Core] struct {
 	own     []io.Closer // what StartNode opened, to be closed in order
 	unwatch func()      // ends the reports of closed connections
 
+	comparer       comparer  // the core, in a Byzantine group
 	forwardWarning sync.Once // see warnOfForward
 
 	calls   calls
@@ -89,11 +90,14 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 		_ = d.host.Post(func(now time.Time, core C) { f(now, core) }) // ended: nobody asks
 	}}
 	err := d.run.init(cfg, replica.Config{
-		Node: d.id, Incarnation: rand.Uint64(), Read: d.answerRead, Stopped: d.answerAll, Closed: errStopped,
+		Node: d.id, Incarnation: rand.Uint64(), Read: d.answerRead, Stopped: d.answerAll, Closed: errStopped, Diverged: d.diverged,
 		Leader: &replica.Leader{State: d.leaderState, Propose: d.proposeOwn},
 	})
 	if err != nil {
 		return nil, err
+	}
+	if d.comparer, _ = any(core).(comparer); d.comparer == nil {
+		d.run.machine.compare = d.run.Compare
 	}
 	d.host, err = replica.Host(d.run.Applier, core, host.Config{
 		Transport: cfg.Transport, Journal: cfg.Journal, Handle: d.handle, Check: cfg.Check, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout,

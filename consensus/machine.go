@@ -48,6 +48,7 @@ type Machine struct {
 	sessions *sessions
 	now      int64 // the log's clock: the largest stamp so far
 	outcomes []Outcome
+	compare  func(entry []byte) (ours bool) // replica.Applier.Compare; nil if the replica takes no part in comparisons
 
 	upload dump.Upload // of a restore in progress
 	used   bool        // a command or a snapshot has reached the application; replicas may differ in it
@@ -119,6 +120,9 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 		o.Result = m.app.Apply(m.now, e.body)
 		m.noteCommand()
 	case kindOf:
+		if e.skipped() && m.compare != nil && m.compare(e.body) {
+			break
+		}
 		o.Result, o.Err = m.sessions.apply(e.tag, m.now, m.app, e.body)
 		m.noteCommand()
 	case kindOpen:

@@ -93,6 +93,7 @@ type Metrics struct {
 	Vouched     uint64 // snapshots of this replica that it attested
 	Caught      uint64 // batches learned from another replica's log
 	BadChunks   uint64 // snapshots given up because their content was not the attested one
+	Diverged    uint64 // snapshots, own or of a peer, that differ from an attested snapshot; the log names the replica
 }
 
 // base is the state that stands before the log, and its snapshot.

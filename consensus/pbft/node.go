@@ -36,6 +36,14 @@ func Start(cfg Config) (*Node, error) {
 	}
 	verifier.group.now = time.Now
 	runs.Driver.Check = verifier.Verify
+	runs.Driver.Event = func(now time.Time, event any) {
+		if e, ok := event.(diverged); ok && cfg.Log != nil {
+			cfg.Log.Error(signed.DissentReport, "node", cfg.ID, "replica", e.replica, "seq", e.seq)
+		}
+		if cfg.Driver.Event != nil {
+			cfg.Driver.Event(now, event)
+		}
+	}
 	d, err := consensus.StartNode(core, runs)
 	if err != nil {
 		return nil, err

@@ -30,6 +30,7 @@ type snapshots struct {
 	fetched time.Time // when another replica last asked for a piece of the present snapshot
 	skipped int       // snapshots that were given up for it
 	filling signed.Filling
+	dissent signed.Dissent
 }
 
 // maxSkipped is how many new snapshots may be dropped in favour of a snapshot that another replica is fetching. Each
@@ -201,6 +202,7 @@ func (c *Core) handleVouch(v vouch) {
 	if c.snap.vouches[v.from].seq <= v.seq {
 		v.sig = append([]byte(nil), v.sig...)
 		c.snap.vouches[v.from] = v
+		c.compareDigests(v.seq)
 	}
 	c.makeOffer()
 }

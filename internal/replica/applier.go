@@ -32,6 +32,8 @@ type Config struct {
 	Read func(id uint64)
 	// Stopped answers all waiting calls, and refuses later calls with the cause.
 	Stopped func(cause error)
+	// Diverged says that the state at an index differs from the state of a peer. Only Compare needs it.
+	Diverged func(index uint64, peer coterie.NodeID)
 	// Leader proposes ticks and limits. It is nil if the protocol has no leader.
 	Leader *Leader
 
@@ -67,6 +69,8 @@ type Applier struct {
 	labels  []label  // the folder lacks them
 	keeper  keeper
 	ticker  ticker
+
+	comparison *comparison // nil before the first request
 
 	clerk       *snap.Clerk // of runner.files
 	writeFailed bool        // the last piece could not be written; of runner.files

@@ -58,8 +58,7 @@ func Start[C Core](core C, g *Group, runs consensus.NodeConfig) (*Node[C], error
 		case consensus.Installed:
 			logger.Info("snapshot installed", "index", e.Index)
 		case diverged:
-			logger.Error("the state of a replica differs from the attested state; give it the build of the others, and an empty folder",
-				"replica", e.replica, "height", e.height)
+			logger.Error(signed.DissentReport, "replica", e.replica, "height", e.height)
 		case unattested:
 			logger.Warn("too few replicas attest the snapshot; equal states must give equal bytes", "index", e.index)
 		}

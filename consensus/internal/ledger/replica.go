@@ -48,6 +48,8 @@ type Core interface {
 	coterie.Describer
 	// Metrics returns the counters.
 	Metrics() Metrics
+	// CompareStates fills the log up to the next snapshot, at which the replicas compare their states.
+	CompareStates(now time.Time)
 	// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces for that replica
 	// are shorter from now on. It is meant for host.Config.TooLarge.
 	TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bool)

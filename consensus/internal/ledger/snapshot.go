@@ -49,14 +49,14 @@ func (g *Group) readCheckpoint(r *wire.Reader) checkpoint {
 }
 
 type snapshots struct {
-	base      checkpoint     // stands before the journal's blocks
-	logBytes  int64          // since the last checkpoint block
-	due       []checkpoint   // the newest states for which the driver was asked
-	candidate *scan          // the newest own snapshot, until it becomes the base
-	skipped   int            // candidates that were replaced since the base
-	votes     Tally          // the newest attestation of each replica
-	differed  map[int]uint64 // by replica: the newest height at which it was reported as diverged
-	served    time.Time      // when a peer last asked for a piece of the base
+	base      checkpoint   // stands before the journal's blocks
+	logBytes  int64        // since the last checkpoint block
+	due       []checkpoint // the newest states for which the driver was asked
+	candidate *scan        // the newest own snapshot, until it becomes the base
+	skipped   int          // candidates that were replaced since the base
+	votes     Tally        // the newest attestation of each replica
+	dissent   signed.Dissent
+	served    time.Time // when a peer last asked for a piece of the base
 	download  *download
 	filling   signed.Filling
 	lastID    uint64 // of ReadChunk and WriteChunk
@@ -195,23 +195,23 @@ type diverged struct {
 	height  uint64
 }
 
-// compareDigests reports each replica whose attestation differs from an attested snapshot, once for a height. One of f+1
-// replicas is correct, so no faulty replica can bring a report about a correct one.
+// CompareStates fills the log up to the next snapshot, at which the replicas compare their states.
+func (r *Replica) CompareStates(now time.Time) {
+	r.enter(now)
+	r.snap.filling.Begin()
+}
+
+// compareDigests reports each replica whose attestation differs from an attested snapshot, once for a height.
 func (r *Replica) compareDigests(height uint64) {
-	s := &r.snap
-	right := slices.IndexFunc(s.votes, func(v Vote) bool { return v.Height == height && s.votes.Count(v.Statement) > r.Faulty })
-	if right < 0 {
-		return
-	}
-	for i, v := range s.votes {
-		if v.Height == height && v.Statement != s.votes[right].Statement && s.differed[i] < height {
-			if s.differed == nil {
-				s.differed = map[int]uint64{}
-			}
-			s.differed[i] = height
-			r.Counts.Diverged++
-			r.out.Emit(diverged{r.IDs[i], height})
+	digests := make([][sha256.Size]byte, len(r.IDs))
+	for i, v := range r.snap.votes {
+		if v.Height == height {
+			digests[i] = v.Digest
 		}
+	}
+	for _, i := range r.snap.dissent.Find(r.Faulty, height, digests) {
+		r.Counts.Diverged++
+		r.out.Emit(diverged{r.IDs[i], height})
 	}
 }
 

@@ -30,6 +30,9 @@ func (f *Filling) Repair(now time.Time, timeout time.Duration) {
 	}
 }
 
+// Begin begins a filling for a caller.
+func (f *Filling) Begin() { f.active = true }
+
 // End notes that a snapshot is due, or was installed.
 func (f *Filling) End(now time.Time) {
 	if f.active {

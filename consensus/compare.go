@@ -1,0 +1,59 @@
+package consensus
+
+import (
+	"context"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
+)
+
+// Diverged is an event for Config.Event: after [Driver.CompareStates] at the node Peer, the state of this node differs from
+// the state of Peer.
+type Diverged struct {
+	Index uint64 // of the entry at which the states were compared
+	Peer  coterie.NodeID
+}
+
+// comparer is the Core of a Byzantine group. It compares the digests of snapshots, because no single replica may be believed.
+type comparer interface {
+	CompareStates(now time.Time)
+}
+
+// CompareStates makes all replicas compare a digest of their state at one index of the log. It finds a state machine that is
+// not deterministic, and a replica with another build. Equal states must give snapshots of equal bytes. Each replica pays
+// for one Snapshot of the state machine, whose write function may run beside the function of another snapshot.
+//
+// The result comes later, in the logs and in Metrics.Diverged. A nil error only says that the comparison has begun.
+//   - If the nodes trust each other, call it on the leader. Each replica logs whether its state equals the leader's. A replica
+//     logs nothing if it runs release 1 or 2, or if a snapshot brings it past the index.
+//   - In a Byzantine group, call it on any replica. That replica fills the log up to the next snapshot, which costs up to
+//     Config.SnapshotBytes of the protocol. Each replica then names the replicas that differ from f+1 others.
+func (d *Driver[C]) CompareStates(ctx context.Context) error {
+	if d.comparer != nil {
+		return d.Do(ctx, func(now time.Time, _ C) { d.comparer.CompareStates(now) })
+	}
+	if _, err := d.propose(ctx, skippedEnvelope([]byte(replica.DigestRequest))); err != nil {
+		return err
+	}
+	digest, err := d.run.Digest(ctx)
+	if err == nil {
+		_, err = d.propose(ctx, skippedEnvelope(digest))
+	}
+	return err
+}
+
+// skippedEnvelope returns the envelope of an entry that no release gives to the state machine: it belongs to the session 0,
+// which is never open.
+func skippedEnvelope(body []byte) *envelope {
+	return &envelope{kind: kindOf, tag: Tag{Seq: 1, Low: 1}, body: body}
+}
+
+func (e *envelope) skipped() bool { return e.kind == kindOf && e.tag.Session == 0 }
+
+// diverged is replica.Config.Diverged.
+func (d *Driver[C]) diverged(index uint64, peer coterie.NodeID) {
+	if d.cfg.Event != nil {
+		_ = d.host.Post(func(now time.Time, _ C) { d.cfg.Event(now, Diverged{index, peer}) }) // ended: nobody asks
+	}
+}

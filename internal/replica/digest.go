@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// Replicas that trust each other compare their states by two entries of the log:
+//  1. At [DigestRequest] each replica freezes its state, and hashes it in the background.
+//  2. The proposer of the request then proposes its own digest, and each replica compares that digest with its own.
+//
+// Both entries begin with digestMark. The second goes on with: index of the request | name of the proposer | digest.
+const (
+	digestMark = "\xffdigest 1"
+	// DigestRequest is the first entry of a comparison.
+	DigestRequest = digestMark
+)
+
+// comparison is the state of the newest request. An older request is given up.
+type comparison struct {
+	index       uint64
+	peer        coterie.NodeID // the proposer
+	own, theirs []byte         // nil until they are known
+	err         error          // why there is no own digest
+	givenUp     atomic.Bool
+	done        chan struct{} // closed when own or err is set
+}
+
+// Compare takes an entry that is no command of the application, and reports whether it belongs to a comparison. Call it
+// within Machine.Advance.
+func (a *Applier) Compare(entry []byte) (ours bool) {
+	rest, ours := bytes.CutPrefix(entry, []byte(digestMark))
+	if !ours {
+		return false
+	}
+	if len(rest) == 0 {
+		a.beginDigest()
+		return true
+	}
+	r := wire.NewReader(rest)
+	index, peer, digest := r.Uvarint(), coterie.NodeID(r.String()), r.Fixed(sha256.Size)
+	if c := a.comparison; r.Done() == nil && c != nil && c.index == index && c.theirs == nil {
+		c.peer, c.theirs = peer, bytes.Clone(digest)
+		a.judge(c)
+	}
+	return true
+}
+
+func (a *Applier) beginDigest() {
+	if a.comparison != nil {
+		a.comparison.givenUp.Store(true)
+	}
+	c := &comparison{index: a.cfg.Machine.Index + 1, done: make(chan struct{})}
+	a.comparison = c
+	write, err := a.cfg.Machine.Freeze()
+	a.runner.background(func() {
+		sum := sha256.New()
+		if err == nil {
+			err = write(writerFunc(func(p []byte) (int, error) {
+				if c.givenUp.Load() || a.stopping.Load() {
+					return 0, fmt.Errorf("%w: a later comparison has begun, or the node stops", coterie.ErrOverloaded)
+				}
+				return sum.Write(p)
+			}))
+		}
+		a.Put(func() {
+			if c.err = err; err == nil {
+				c.own = sum.Sum(nil)
+			} else if !c.givenUp.Load() {
+				a.cfg.Log.Warn("no digest, so this replica is not compared", "node", a.cfg.Node, "index", c.index, "err", err)
+			}
+			close(c.done)
+			a.judge(c)
+		})
+	})
+}
+
+type writerFunc func(p []byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+// judge reports the result once both digests are known.
+func (a *Applier) judge(c *comparison) {
+	switch {
+	case c.own == nil || c.theirs == nil:
+	case bytes.Equal(c.own, c.theirs):
+		a.cfg.Log.Info("the states are equal", "node", a.cfg.Node, "peer", c.peer, "index", c.index)
+	default:
+		a.cfg.Log.Error("the state of this replica differs from the state of the peer; if the other replicas say so too, the peer is wrong; "+
+			"correct the build of the wrong replica, and replace its disk", "replica", a.cfg.Node, "peer", c.peer, "index", c.index)
+		a.cfg.Diverged(c.index, c.peer)
+	}
+}
+
+// Digest waits for the digest of the newest request, and returns the second entry of the comparison. Any goroutine but the
+// applying one may call it, after a request was applied.
+func (a *Applier) Digest(ctx context.Context) (entry []byte, err error) {
+	var c *comparison
+	var done chan struct{}
+	newest := make(chan *comparison, 1)
+	a.Put(func() { newest <- a.comparison })
+	for {
+		select {
+		case c = <-newest:
+			done = c.done
+		case <-done:
+			if c.err != nil {
+				return nil, fmt.Errorf("%s: digest at %d: %w", a.cfg.Folder.Package, c.index, c.err)
+			}
+			return append(wire.AppendString(wire.AppendUvarint([]byte(digestMark), c.index), a.cfg.Node), c.own...), nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-a.Done():
+			return nil, a.Cause()
+		}
+	}
+}
