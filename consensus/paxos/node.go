@@ -8,6 +8,7 @@ import (
 	"iter"
 	"log/slog"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -23,7 +24,8 @@ import (
 type Node struct {
 	*consensus.Driver[*Core]
 
-	ownsNetwork bool // Start has opened it
+	ownsNetwork bool          // Start has opened it
+	diverged    atomic.Uint64 // for Metrics
 }
 
 var _ consensus.Replica = (*Node)(nil)
@@ -37,9 +39,13 @@ func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
 	runs := cfg.node()
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}
+	n := &Node{ownsNetwork: cfg.Transport == nil}
 	outer := runs.Driver.Event
 	runs.Driver.Event = func(now time.Time, event any) {
 		news.report(event)
+		if _, ok := event.(consensus.Diverged); ok {
+			n.diverged.Add(1)
+		}
 		if outer != nil {
 			outer(now, event)
 		}
@@ -47,12 +53,11 @@ func Start(cfg Config) (*Node, error) {
 	if err := errors.Join(err, runs.Validate()); err != nil {
 		return nil, err
 	}
-	d, err := consensus.StartNode(core, runs)
-	if err != nil {
+	if n.Driver, err = consensus.StartNode(core, runs); err != nil {
 		return nil, err
 	}
 	news.log.Info("paxos: started", "node", cfg.ID, "dir", cfg.Dir)
-	return &Node{Driver: d, ownsNetwork: cfg.Transport == nil}, nil
+	return n, nil
 }
 
 // node returns the settings of a Node apart from its Core.
@@ -131,5 +136,6 @@ func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 func (n *Node) Metrics(ctx context.Context) (Metrics, error) {
 	var m Metrics
 	err := n.Do(ctx, func(_ time.Time, core *Core) { m = core.Metrics() })
+	m.Diverged = n.diverged.Load()
 	return m, err
 }

@@ -21,6 +21,7 @@ type Metrics struct {
 	MembersFrom    uint64   `metric:"gauge"` // the slot from which they decide
 	Cluster        string   `metric:"-"`     // the cluster's identity; "none" until it has one
 	Unsure         bool     // the node only learns, because its disk may have been wiped or replaced by an older copy
+	Diverged       uint64   // calls of CompareStates at a leader whose state differed from the state of this Node
 
 	Counters
 }

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -25,7 +26,8 @@ import (
 type Node struct {
 	*consensus.Driver[*Core]
 
-	ownsNetwork bool // Start has opened it
+	ownsNetwork bool          // Start has opened it
+	diverged    atomic.Uint64 // for Metrics
 	leaving     sync.Once
 	patience    time.Duration // with a voter that takes over at Close
 
@@ -51,6 +53,9 @@ func Start(cfg Config) (*Node, error) {
 	runs.Driver.Event = func(now time.Time, event any) {
 		n.tellWatchers(event)
 		news.report(event)
+		if _, ok := event.(consensus.Diverged); ok {
+			n.diverged.Add(1)
+		}
 		if outer != nil {
 			outer(now, event)
 		}
@@ -253,6 +258,7 @@ func (n *Node) Metrics() Metrics {
 	if err == nil {
 		n.metrics = m
 	}
+	n.metrics.Diverged = n.diverged.Load()
 	return n.metrics
 }
 

@@ -16,6 +16,7 @@ type Metrics struct {
 	DiskLost       bool           // this node began with an empty or older disk, and does not count for majorities yet
 	Members        Membership     `metric:"-"`
 	Peers          []PeerMetrics  `metric:"label=peer"` // of a leader; empty elsewhere
+	Diverged       uint64         // calls of CompareStates at a leader whose state differed from the state of this Node
 
 	Counters
 }

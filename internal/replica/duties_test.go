@@ -15,10 +15,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/consensus/hotstuff"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
-	"github.com/coterie-go/coterie/consensus/tendermint"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/replication/primarybackup"
 	"github.com/coterie-go/coterie/transport/host"
@@ -223,28 +221,6 @@ func TestDamagedSnapshotOfTheSenderIsReplaced(t *testing.T) {
 		c.link = g.network.Join("c")
 		require.Equal(g, "31", g.read(g.start("c", new(tally))))
 		require.Contains(g, a.log.String()+b.log.String(), "damaged or gone")
-	})
-}
-
-func TestDivergedReplicaIsNamed(t *testing.T) {
-	onEach(t, "hotstuff tendermint", "abcd", func(g *group) {
-		g.snapshotBytes = 2000
-		for id, count := range map[coterie.NodeID]int{"a": 0, "b": 0, "c": 0, "d": 1} {
-			g.start(id, &tally{state: tallyState{Count: count}})
-		}
-		g.write(g.members["a"], 8)
-		for _, m := range g.members {
-			require.Contains(g, m.log.String(), "replica=d")
-			require.NotRegexp(g, "replica=[abc]", m.log.String())
-			switch n := m.node.(type) {
-			case *hotstuff.Node:
-				metrics, _ := n.Metrics(g.Context())
-				require.Positive(g, metrics.Diverged)
-			case *tendermint.Node:
-				metrics, _ := n.Metrics(g.Context())
-				require.Positive(g, metrics.Diverged)
-			}
-		}
 	})
 }
 

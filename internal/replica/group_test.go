@@ -23,6 +23,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/epaxos"
 	"github.com/coterie-go/coterie/consensus/hotstuff"
+	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/pbft"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/consensus/tendermint"
@@ -211,6 +212,8 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 		cfg := raft.Config{ID: id, Voters: voters, StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log}
 		cfg.Driver.SnapshotBytes = int64(g.snapshotBytes)
 		return raft.Start(cfg)
+	case "paxos":
+		return paxos.Start(paxos.Config{ID: id, Voters: voters, StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log})
 	case "chain":
 		return chain.Start(chain.Config{
 			ID: id, View: chain.View{Epoch: 1, Chain: g.founders}, SnapshotBytes: g.snapshotBytes, Clock: g.clock,
