@@ -15,8 +15,38 @@ type download struct {
 	scan
 	from    int
 	moved   time.Time
-	arrived map[int64][]byte // by offset, the pieces that wait to be written
-	partial map[int64][]byte // by offset, the beginnings of pieces that come in several messages
+	arrived map[int64][]byte        // by offset, the pieces that wait to be written
+	partial map[int64]*partialChunk // by offset, the pieces that come in several messages
+}
+
+// partialChunk collects the parts of a piece, in any order.
+type partialChunk struct {
+	data    []byte
+	has     []bool // for each byte
+	missing int
+}
+
+// assemble adds a part to the piece at an offset, and returns the piece once it is whole.
+func (d *download) assemble(offset int64, within int, part []byte) (whole []byte) {
+	size, c := chunkAt(d.file, offset), d.partial[offset]
+	if len(part) < size {
+		if c == nil {
+			c = &partialChunk{make([]byte, size), make([]bool, size), size}
+			d.partial[offset] = c
+		}
+		for i := range copy(c.data[within:], part) {
+			if !c.has[within+i] {
+				c.has[within+i] = true
+				c.missing--
+			}
+		}
+		if c.missing > 0 {
+			return nil
+		}
+		part = c.data
+	}
+	delete(d.partial, offset)
+	return part
 }
 
 // chunkWindow is the number of pieces in flight. The receiver asks for each piece, so a Byzantine sender cannot push more.
@@ -47,7 +77,7 @@ func (r *Replica) handleOffer(from int, offered checkpoint) {
 	}
 	s.lastID++
 	offered.file.Name = fmt.Sprintf("received-%x-%x-%x", offered.state.height, r.own.last.incarnation, s.lastID)
-	s.download = &download{scan{checkpoint: offered, sum: sha256.New()}, from, r.Now, map[int64][]byte{}, map[int64][]byte{}}
+	s.download = &download{scan{checkpoint: offered, sum: sha256.New()}, from, r.Now, map[int64][]byte{}, map[int64]*partialChunk{}}
 	r.askChunks(0)
 }
 
@@ -122,17 +152,13 @@ func (r *Replica) handleChunk(p *packet) {
 		return
 	}
 	inWindow := offset >= d.offset && offset < min(d.offset+chunkWindow*chunkBytes, d.file.Size)
-	piece, end := d.partial[offset], within+len(p.data)
-	if !inWindow || within > len(piece) || end <= len(piece) || end > chunkAt(d.file, offset) {
+	if !inWindow || within+len(p.data) > chunkAt(d.file, offset) {
 		return
 	}
-	if piece = append(piece, p.data[len(piece)-within:]...); end < chunkAt(d.file, offset) {
-		d.partial[offset] = piece
-		return
+	if piece := d.assemble(offset, within, p.data); piece != nil {
+		d.arrived[offset], d.moved = piece, r.Now
+		r.writeChunk()
 	}
-	delete(d.partial, offset)
-	d.arrived[offset], d.moved = piece, r.Now
-	r.writeChunk()
 }
 
 // writeChunk writes the next piece, if it has come. The last piece makes the file durable, so the digest is compared before.

@@ -73,6 +73,7 @@ func Suite(t *testing.T, p Protocol) {
 	t.Run("groups of any size commit and then rest", func(t *testing.T) { commitAndRest(t, p) })
 	t.Run("f+1 Byzantine replicas break agreement", func(t *testing.T) { tooManyTwins(t, p) })
 	t.Run("a late replica refuses a false snapshot and fetches a true one in two round trips", func(t *testing.T) { falseSnapshot(t, p) })
+	t.Run("short pieces may come in any order", func(t *testing.T) { shortPieces(t, p) })
 	t.Run("all replicas restart from snapshots", func(t *testing.T) { restartAll(t, p) })
 	t.Run("a replica with an empty disk can propose", func(t *testing.T) { emptyDisk(t, p) })
 	t.Run("a replica with an empty disk reads nothing stale", func(t *testing.T) { readAfterLostDisk(t, p) })
@@ -125,6 +126,23 @@ func falseSnapshot(t *testing.T, p Protocol) {
 	c.Heal()
 	require.NoError(t, c.RunUntil(func() bool { return c.Replicas["d"].Metrics().Installs == 1 }, 2*Timeout))
 	require.NoError(t, c.Commit("d", 1))
+}
+
+func shortPieces(t *testing.T, p Protocol) {
+	o := Calm(4)
+	o.Padding = func(coterie.NodeID) string { return strings.Repeat("true state", 30_000) } // two pieces
+	c := NewCluster(p, o)
+	c.Crash("d")
+	for c.Replicas["a"].Metrics().Snapshots < 2 {
+		require.NoError(t, c.Commit("b", 1))
+	}
+	for _, r := range c.Replicas {
+		r.TooLarge(c.Now(), "d", 10_000)
+	}
+	require.NoError(t, c.SetLinks(sim.Link{Latency: sim.Uniform(time.Millisecond, Timeout/10), Reorder: 0.5, Duplicate: 0.2, Loss: 0.02}))
+	c.Restart("d")
+	require.NoError(t, c.RunUntil(func() bool { return c.Replicas["d"].Metrics().Installs == 1 }, 10*Timeout))
+	require.Zero(t, c.Replicas["d"].Metrics().BadSnapshots)
 }
 
 func restartAll(t *testing.T, p Protocol) {
