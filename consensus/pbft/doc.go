@@ -37,6 +37,8 @@
 //
 // The state machine must be deterministic. The bytes of its snapshots must be deterministic too, or a replica that is
 // far behind cannot be brought up to date. It takes a snapshot only if f+1 replicas attest the digest of its content.
+// A replica replaces a damaged snapshot by filling the log up to the next one, with about Config.SnapshotBytes. Pieces of
+// snapshots shrink to the limit of the transport. Batches do not, so Config.MaxBatchBytes must fit that limit.
 //
 // Requests, pre-prepares, prepares, commits, checkpoints, view changes and new views are signed, as in the OSDI
 // version. The later version replaces most signatures by authenticators. A [Verifier] checks the signatures before the

@@ -92,8 +92,9 @@ func (a *Applier) judge(c *comparison) {
 	case bytes.Equal(c.own, c.theirs):
 		a.cfg.Log.Info("the states are equal", "node", a.cfg.Node, "peer", c.peer, "index", c.index)
 	default:
-		a.cfg.Log.Error("the state of this replica differs from the state of the peer; if the other replicas say so too, the peer is wrong; "+
-			"correct the build of the wrong replica, and replace its disk", "replica", a.cfg.Node, "peer", c.peer, "index", c.index)
+		a.cfg.Log.Error("the state of this replica differs from the state of the peer; "+
+			"if the other replicas say so too, the peer is wrong; correct the build of the wrong replica, and replace its disk",
+			"replica", a.cfg.Node, "peer", c.peer, "index", c.index)
 		a.cfg.Diverged(c.index, c.peer)
 	}
 }

@@ -2,7 +2,8 @@
 //
 // A [Machine] holds the application. It finds the optional methods, applies entries in order, and stops at a command of
 // a newer format. An [Applier] performs the events of a Core. It takes, restores, sends and removes snapshots, and it
-// proposes the ticks and the limits of the application. The same Applier runs on goroutines and in the simulator.
+// proposes the ticks and the limits of the application. The same Applier runs on goroutines and in the simulator. It
+// refuses the folder of a state machine of another kind or with other [Settings]. A leader stamps entries by a [Clock].
 //
 // A protocol keeps the parts that differ: its entries, its sessions, the header of its snapshots, and its waiting calls.
 // It passes them in a [Config], and starts a Node in these steps:

@@ -213,7 +213,9 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 		cfg.Driver.SnapshotBytes = int64(g.snapshotBytes)
 		return raft.Start(cfg)
 	case "paxos":
-		return paxos.Start(paxos.Config{ID: id, Voters: voters, StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log})
+		return paxos.Start(paxos.Config{
+			ID: id, Voters: voters, StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
+		})
 	case "chain":
 		return chain.Start(chain.Config{
 			ID: id, View: chain.View{Epoch: 1, Chain: g.founders}, SnapshotBytes: g.snapshotBytes, Clock: g.clock,

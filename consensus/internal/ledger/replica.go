@@ -111,7 +111,8 @@ func NewReplica(rules Rules, cfg Config, p Protocol) (*Replica, error) {
 		state:   state{executed: make([]serial, n)}, pools: make([]pool, n),
 		catchUp: catchUp{helper: me, peers: make([]peer, n)}, snap: snapshots{votes: make(Tally, n)},
 	}
-	r.terms = signed.NewTerms(g.Group, me, cfg.Key, cfg.StateMachine, &r.out, func(b []byte) []byte { return chunkPayload(kindChunk, 0, 0, b) })
+	wrap := func(announcement []byte) []byte { return chunkPayload(kindChunk, 0, 0, announcement) }
+	r.terms = signed.NewTerms(g.Group, me, cfg.Key, cfg.StateMachine, &r.out, wrap)
 	return r, nil
 }
 

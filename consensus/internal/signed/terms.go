@@ -167,8 +167,8 @@ func (t *Terms) compare(from int, a announcement) {
 			name, t.own.settings[name], t.group.IDs[t.me], a.settings[name], peer)
 		t.out.Emit(replica.Mismatch{Peer: peer, Err: p.mismatch})
 	} else if !bytes.Equal(a.limits, t.own.limits) {
-		t.out.Emit(replica.Mismatch{Peer: peer, Err: fmt.Errorf(
-			"the peer has other limits; the limits in the log count, and change when all replicas run and %d have the same", t.group.Quorum)})
+		t.out.Emit(replica.Mismatch{Peer: peer, Err: fmt.Errorf("the peer has other limits; "+
+			"the limits in the log count, and change when all replicas run and %d have the same", t.group.Quorum)})
 	}
 	t.refusal = nil
 	others := slices.DeleteFunc(slices.Clone(t.peers), func(p termsPeer) bool { return p.mismatch == nil })
