@@ -16,8 +16,9 @@ import (
 )
 
 // Config tells a Store its bounds. The bounds of the leader count on every replica, for they travel in the log. To change
-// them, restart one replica after the other with the new Config. In a Byzantine group, and while a member runs an earlier
-// release, every replica must have the same Config.
+// them, restart one replica after the other with the new Config. In a Byzantine group the bounds of a quorum count, once
+// all replicas have run at the same time. Until then, and while a member runs an earlier release, every replica must have
+// the same Config.
 type Config struct {
 	MaxBytes     int64 // of keys and values, 64 bytes more for each key; default 1 GiB; beyond it a write is ErrFull
 	HistorySize  int   // revisions that can be read and watched from beside the newest; default 10,000
@@ -28,7 +29,8 @@ type Config struct {
 	// the keys that go with an ended lease. Default none.
 	Validate func(before, after View, changes []Event) error
 	// ValidateVersion is the version of Validate, a number of your own. Change it whenever Validate decides differently than
-	// before, and stop all replicas for that change. Replicas with different numbers refuse each other.
+	// before, by the steps of [consensus.Setter]: a key in the View before can switch the new rule on. Replicas with different
+	// numbers refuse each other, and a replica does not start on a folder that was used with another number.
 	ValidateVersion int
 }
 
