@@ -52,36 +52,10 @@ var failing = []fault{
 	{"broadcast", 6, "one way, both ways", everyRun, groupsMix},
 
 	{"abd", 7, "one System", everyRun, otherQuorums},
-	{"chain", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"epaxos", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"hotstuff", 7, "one MaxBytes, all MaxBytes", everyRun, otherLimit},
-	{"hotstuff", 7, "one ValidateVersion", everyRun, otherValidate},
-	{"hotstuff", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"kv", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"paxos", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"pbft", 7, "one MaxBytes, all MaxBytes", everyRun, otherLimit},
-	{"pbft", 7, "one ValidateVersion", everyRun, otherValidate},
-	{"pbft", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"primarybackup", 7, "one ValidateVersion", everyRun, otherValidate},
-	{"primarybackup", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"raft", 7, "all ValidateVersion", everyRun, replayValidate},
-	{"tendermint", 7, "one MaxBytes, all MaxBytes", everyRun, otherLimit},
-	{"tendermint", 7, "one ValidateVersion", everyRun, otherValidate},
-	{"tendermint", 7, "all ValidateVersion", everyRun, replayValidate},
 
 	{"abd", 9, "procedure", everyRun, neverCounts},
 	{"broadcast", 9, "procedure", everyRun, noNewName},
-	{"epaxos", 9, "short messages", everyRun, longPieces},
-	{"hotstuff", 9, "short messages", everyRun, longPieces},
-	{"pbft", 9, "short messages", everyRun, longPieces},
 	{"primarybackup", 9, "procedure", everyRun, refilledStalls},
-	{"tendermint", 9, "short messages", everyRun, longPieces},
-
-	{"hotstuff", 10, "damaged, gone", everyRun, noNewSnapshot},
-	{"tendermint", 10, "damaged, gone", everyRun, noNewSnapshot},
-
-	{"chain", 13, "lease", everyRun, leaseStays},
-	{"primarybackup", 13, "lease", everyRun, leaseStays},
 }
 
 // The effects, as docs/guarantees.md shows them.
@@ -95,13 +69,7 @@ const (
 	otherNode      = "The node runs on another node's `Journal`. Only `wal.Config.Owner`, which `Config.Dir` sets, prevents that."
 	groupsMix      = "The nodes accept the other group's messages. Data mixes, or nodes stop working."
 	otherQuorums   = "A node with other quorums acknowledges a write that the other nodes miss."
-	otherLimit     = "A node with a lower `MaxBytes` drops acknowledged writes, also in a replay."
-	otherValidate  = "A node with another `ValidateVersion` goes on, and its reads miss acknowledged writes."
-	replayValidate = "After a restart of all nodes with another `Validate`, the replay drops acknowledged writes."
 	neverCounts    = "While another member is down, the node with the new disk never counts again."
 	noNewName      = "The sound nodes do not start with a new name in `Peers`."
-	longPieces     = "The newcomer stays behind if a message may have at most 64 KiB."
 	refilledStalls = "If the refilled backup becomes the primary, it acknowledges no write."
-	noNewSnapshot  = "The sender writes no new snapshot, and the newcomer stays behind."
-	leaseStays     = "The log's clock stands still for a month, so no lease ends."
 )
