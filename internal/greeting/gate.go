@@ -218,6 +218,14 @@ func (g *Gate) Judge(from coterie.NodeID, tag Tag) Verdict {
 	return verdict
 }
 
+// Verdict returns the verdict on the newest greeting of a node. Unlike [Gate.Judge], it asks for no greeting.
+func (g *Gate) Verdict(id coterie.NodeID) Verdict {
+	if p := g.pass(id); p != nil {
+		return p.verdict
+	}
+	return Unjudged
+}
+
 // Ready sends the greetings that are due, and asks for the next Tick. Call it in the Ready of each batch.
 func (g *Gate) Ready(now time.Time, out *coterie.Outbox) {
 	if g.asking && g.sum != 0 {
