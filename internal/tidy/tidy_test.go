@@ -239,6 +239,7 @@ func TestCoresArePure(t *testing.T) {
 	banned := []string{"sync", "sync/atomic", "os", "net", "net/http", "math/rand", "crypto/rand", "context"}
 	clock := []string{"Now", "Since", "Until", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick", "Sleep"}
 	sources := []string{"Rand", "PCG", "Source"}
+	shell := []string{"node.go", "calls.go", "host.go", "client.go"} // these files run the core, or call it from afar
 	cores := 0
 	for _, p := range load(t) {
 		if p.runsCores() || !p.declaresCore() {
@@ -246,7 +247,7 @@ func TestCoresArePure(t *testing.T) {
 		}
 		cores++
 		for base, f := range p.files {
-			if base == "node.go" || base == "host.go" || base == "client.go" { // what runs the core, or calls it from afar
+			if slices.Contains(shell, base) {
 				continue
 			}
 			for _, spec := range f.Imports {
