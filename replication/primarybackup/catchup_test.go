@@ -66,3 +66,14 @@ func TestSnapshotThatTravelsIsNotSuperseded(t *testing.T) {
 	l.now = l.now.Add(time.Minute)
 	require.Equal(t, []Superseded{{"third"}}, compact("fourth"))
 }
+
+// The view changes while the last chunk is being written. The file has a name of this node, not the name that its sender uses.
+func TestUnfinishedSnapshotOfAFormerPrimaryIsSuperseded(t *testing.T) {
+	l := newLab(t, "c", Config{Initial: trio, Manual: true})
+	r := l.step("a", message{kind: kindInstall, term: Term{1, 1}, meta: Meta{Name: "s", Index: 50, Term: Term{1, 1}, Size: 1}, data: []byte("s")})
+	chunk := events[WriteChunk](r)[0]
+	r = l.step("b", message{kind: kindView, view: View{Epoch: 2, Primary: "b", Backups: []coterie.NodeID{"a", "c"}}})
+	require.Equal(t, []Superseded{{chunk.Snapshot.Name}}, events[Superseded](r))
+	l.core.ChunkWritten(l.now, chunk.ID, nil)
+	require.Empty(t, events[Installed](l.ready()))
+}

@@ -92,3 +92,22 @@ func TestWindowsAgeOutlivesARestart(t *testing.T) {
 	l.acks(3, "b", "c")
 	require.EqualValues(t, 4, l.core.Committed())
 }
+
+// The detector calls all nodes alive. An application without a detector wants no view to change.
+func TestNodeThatNeverAnswersIsReplaced(t *testing.T) {
+	for _, watched := range []bool{false, true} {
+		primary, backup := newLab(t, "a", Config{}), newLab(t, "b", Config{})
+		for _, l := range []*lab{primary, backup} {
+			require.NoError(t, l.core.Adopt(l.now, trio))
+			if watched {
+				l.core.Liveness(l.now, "c", coterie.Alive)
+			}
+			for range 15 {
+				l.tick()
+				l.acks(0, "b")
+			}
+		}
+		require.Equal(t, watched, primary.core.asked.isLearner("c"))
+		require.Equal(t, watched, backup.core.cand != nil)
+	}
+}

@@ -28,14 +28,16 @@ type Config struct {
 	StateMachine coterie.StateMachine // Start: required; called by one goroutine; may be a consensus.Checker and a consensus.Settler
 
 	Master   Master           // Start: decides on views; without one they come by Node.Install alone
-	Group    string           // Start: which of the Master's groups this is; default ""
-	Detector coterie.Detector // Start: reports dead nodes; without one no node is ever promoted or taken out
+	Group    string           // Start: which of the Master's groups this is, the same on every node; default ""
+	Detector coterie.Detector // Start: reports dead nodes; without one only an outdated primary is replaced
 	Manual   bool             // ask nobody for another view: Install alone brings them; set by Start without a Master
 
-	Seed         uint64        // of the random identities that the node draws; Start draws it if it is 0
-	Window       Window        // of Async
-	Heartbeat    time.Duration // between messages of an idle primary, and until lost ones are repeated; default 50 ms
-	FailoverWait time.Duration // how long a candidate waits for backups to answer; later ones begin so much later; default 250 ms
+	Seed      uint64        // of the random identities that the node draws; Start draws it if it is 0
+	Window    Window        // of Async
+	Heartbeat time.Duration // between messages of an idle primary, and until lost ones are repeated; default 50 ms
+	// FailoverWait is how long a candidate waits for backups to answer; later candidates begin so much later. A backup that does
+	// not answer for 20 times as long, and for 20 heartbeats, counts as dead. Default 250 ms.
+	FailoverWait time.Duration
 
 	MaxCommandBytes  int // of one command; default 4 MiB
 	MaxMessageBytes  int // of the commands in one message, beyond the first; default 1 MiB

@@ -48,6 +48,7 @@ type Core struct {
 
 	identity identity
 	recovery recovery
+	silence  silence
 	lead     *reign     // while this node leads
 	cand     *candidacy // while it wants to see somebody promoted
 	scratch  []Entry    // of the messages decoded
@@ -97,10 +98,11 @@ func NewCore(cfg Config) (*Core, error) {
 // Step takes one message. A malformed message, or a message that its sender must not send, is an error and changes
 // nothing.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
-	if greeting.Is(payload) {
-		return c.onGreeting(now, from, payload)
-	}
 	c.now = now
+	if greeting.Is(payload) {
+		return c.onGreeting(from, payload)
+	}
+	payload, tag := greeting.Unwrap(payload)
 	m, err := decodeInto(payload, c.scratch)
 	if err != nil {
 		return fmt.Errorf("primarybackup: message from %s: %w", from, err)
@@ -111,7 +113,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if own := m.kind == kindSaved; m.kind >= kindState && m.kind < kindForgot || own && from != c.cfg.ID || !own && m.kind != kindSealed && from == c.cfg.ID {
 		return fmt.Errorf("primarybackup: %v from %s: %w", &m, from, wire.ErrMalformed)
 	}
-	if !c.accepts(from, &m) {
+	if !c.passes(from, tag, &m) {
 		return nil
 	}
 	switch m.kind {
@@ -141,6 +143,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.onAsk(from, &m)
 	case kindReturn:
 		err = c.onReturn(from, &m)
+	case kindWhole:
+		c.onWhole(from, &m)
 	case kindState, kindBase, kindFolder, lastKind:
 	}
 	if err != nil {
@@ -159,6 +163,7 @@ func (c *Core) Tick(now time.Time) {
 	if l := c.lead; l != nil && !now.Before(l.beatDue) {
 		l.beat = true
 	}
+	c.endPeriod()
 	c.govern()
 }
 
@@ -193,14 +198,16 @@ func (c *Core) Ready() coterie.Ready {
 	if c.begun {
 		told := c.emit()
 		c.identify()
-		c.startEpochs()
+		c.upgrade()
 		if c.lead != nil {
 			c.replicate(told)
 		}
 		c.wake()
-		c.identity.peers.Ready(c.now, &c.out)
+		c.flushGate()
 	}
-	return c.out.Take()
+	ready := c.out.Take()
+	c.identity.gate.Seal(ready.Send)
+	return ready
 }
 
 func (c *Core) wake() {
@@ -208,6 +215,7 @@ func (c *Core) wake() {
 		c.out.Wake(l.beatDue)
 	}
 	c.out.Wake(c.governAt())
+	c.out.Wake(c.silence.due)
 }
 
 // emit reports committed entries, as many as may be unapplied, and returns whether there were any.

@@ -47,6 +47,8 @@ func TestConfigNamesTheFault(t *testing.T) {
 	}
 }
 
+func (m *message) encode() []byte { return m.append(nil) }
+
 // lab drives one core by hand.
 type lab struct {
 	t    *testing.T
@@ -65,12 +67,17 @@ func newLab(t *testing.T, id coterie.NodeID, cfg Config) *lab {
 }
 
 func (l *lab) start() {
+	l.boot()
+	l.ready()
+}
+
+// boot begins an incarnation, and leaves its first batch to the caller.
+func (l *lab) boot() {
 	l.core = mustCore(l.t, l.id, l.cfg)
 	for _, record := range l.disk {
 		require.NoError(l.t, l.core.Replay(record))
 	}
 	l.core.Tick(l.now)
-	l.ready()
 }
 
 // ready performs what is to be saved; mail to oneself is left to the caller.
@@ -120,7 +127,8 @@ func sent(t *testing.T, r coterie.Ready, to coterie.NodeID) (messages []message)
 	t.Helper()
 	for _, e := range r.Send {
 		if e.To == to && !greeting.Is(e.Payload) {
-			m, err := decode(e.Payload)
+			payload, _ := greeting.Unwrap(e.Payload)
+			m, err := decode(payload)
 			require.NoError(t, err)
 			messages = append(messages, m)
 		}

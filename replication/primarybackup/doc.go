@@ -50,9 +50,16 @@
 // reordered. Nodes are not Byzantine. Failure detectors may be wrong at any time: that costs failovers, not writes.
 // While the master does not answer, views stay as they are. Reads and writes then go on unless a node fails.
 //
-// One node may also come back with an empty disk, or with an older copy of it. A backup gets the entries that it lacks
-// before it counts again. A primary takes its entries back from the backups, or makes room for another primary. Without
-// a Master an operator must then Install another primary. Data of another group is refused.
+// One node may also come back with an empty disk, or with an older copy of it. Each member that has met a later start of the
+// node refuses it, and the node becomes [Outdated]. It counts again when the primary has filled it, and all other backups of the
+// view have answered the primary. The backups replace an outdated primary. Without a Master an operator must Install another
+// primary. An outdated node leads only if an operator installs it, or if a new view gives it no backups.
+//
+// No member can recognise a copy that was made during the node's last incarnation. A backup is then filled again, and a primary
+// takes its entries back from the backups. Writes are lost if such a backup is promoted before the primary has answered it.
+//
+// A node is refused if it has data of another group, another Config.Group, or other settings of its state machine. An empty node
+// with a Master joins a running group only after it has read the Master's view.
 //
 // # Views
 //
@@ -61,6 +68,9 @@
 //
 // The primary takes dead backups out of the view, down to View.MinBackups, and brings them back in when they have
 // caught up. Between the proposal of such a change and its answer, a write needs the copies that both views require.
+//
+// A node that sends but hears nothing counts as dead too, if the application has a failure detector. With the default
+// Config.FailoverWait, such a backup leaves the view after 5 s, and such a primary is replaced after 10 s.
 //
 // With two nodes, the node that remains after a failure has every acknowledged write. It acknowledges no more writes
 // until the other node is back; MinBackups -1 lets it go on alone.

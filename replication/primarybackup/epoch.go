@@ -1,6 +1,7 @@
 package primarybackup
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -44,6 +45,9 @@ func (c *Core) Install(now time.Time, v View) error {
 		return fmt.Errorf("%w: the master is being asked for %v", coterie.ErrOverloaded, c.lead.pending)
 	}
 	if c.lead == nil || v.Primary != c.cfg.ID || v.Epoch <= c.view.Epoch {
+		if v.Primary == c.cfg.ID && v.Epoch > c.view.Epoch && v.Check() == nil {
+			c.overrule()
+		}
 		return c.Adopt(now, v)
 	}
 	c.now = now
@@ -69,17 +73,13 @@ func (c *Core) learn(v *View) {
 
 // setView takes up a newer view.
 func (c *Core) setView(v *View) {
-	old, before := c.lead, c.view
+	old := c.lead
 	c.view = *v
-	c.cand, c.deadAt = nil, c.now
+	c.cand, c.deadAt, c.silence.primary = nil, c.now, 0
 	c.identity.renewed, c.recovery = false, recovery{restarted: c.recovery.restarted}
 	c.greetMembers()
-	switch {
-	case before.Epoch == 0:
-		c.say() // what the others think of this node's folder counts from now on
-	case v.Primary != before.Primary: // it was chosen with what it has
-		c.adopt(v.Primary)
-		c.identity.outdated = c.identity.outdated && v.Primary != c.cfg.ID
+	if v.Primary == c.cfg.ID && len(v.Backups) == 0 { // by force, or this node had the only copy
+		c.overrule()
 	}
 	stays := old != nil && v.Primary == c.cfg.ID && c.sealed <= v.Epoch
 	if old != nil && !stays {
@@ -124,8 +124,9 @@ func (c *Core) renew(l *reign) {
 	for _, id := range c.view.members()[1:] {
 		p := &peer{id: id, next: c.log.last() + 1}
 		if i := slices.IndexFunc(old, func(p *peer) bool { return p.id == id }); i >= 0 {
-			p.match, p.next, p.lost = old[i].match, old[i].match+1, old[i].lost
+			p.match, p.next, p.mending, p.silent = old[i].match, old[i].match+1, old[i].mending, old[i].silent
 		}
+		c.review(p)
 		if live := c.live[id]; live != coterie.Dead {
 			p.heard = c.now
 		}
@@ -177,11 +178,14 @@ var errFenced = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ErrFenced)
 
 // Seal promises to obey no epoch before this one. It is for an operator who will decide on a view of this epoch, and
 // who learns from the answers which entries each node has. Sealed answers when the promise is durable. A primary steps
-// down.
+// down. A node that is [Outdated] returns an error, because its log may lack acknowledged writes.
 func (c *Core) Seal(now time.Time, epoch uint64) error {
 	c.now = now
 	if epoch <= c.view.Epoch || epoch < c.sealed {
 		return fmt.Errorf("%w: seal for epoch %d, sealed for %d, have %v", ErrOldView, epoch, c.sealed, c.view)
+	}
+	if c.identity.outdated {
+		return errOutdated
 	}
 	if c.lead != nil {
 		c.stepDown()
@@ -190,6 +194,8 @@ func (c *Core) Seal(now time.Time, epoch uint64) error {
 	c.out.Emit(Sealed{c.position()})
 	return nil
 }
+
+var errOutdated = errors.New("primarybackup: this node has lost its disk, and is not filled again yet; seal the other nodes")
 
 func (c *Core) seal(epoch uint64) {
 	if epoch > c.sealed {
@@ -205,7 +211,7 @@ func (c *Core) position() Position {
 // onSeal is a candidate's request. A primary does not answer: it is not dead, and goes on if the others let it.
 func (c *Core) onSeal(from coterie.NodeID, m *message) {
 	switch {
-	case c.lead != nil, c.identity.outdated && c.view.Primary != c.cfg.ID: // nobody may be promoted by what it has
+	case c.lead != nil, c.identity.outdated: // nobody may be promoted by what it has
 	case m.sealed <= c.view.Epoch || m.sealed < c.sealed:
 		c.refuse(from)
 	default:

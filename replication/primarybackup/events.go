@@ -74,8 +74,8 @@ type (
 	// ViewChanged reports a view that this node has taken up.
 	ViewChanged struct{ View View }
 	// Outdated says that the others know a newer state of this node's folder: its disk was wiped, or replaced by an
-	// older copy. A backup counts again when the primary has sent it the entries that it lacks. A primary has stepped
-	// down: another node of the group must take its place.
+	// older copy. The node counts again when the primary has sent it the entries that it lacks; a restart does not end
+	// this state. A primary has stepped down: another node of the group must take its place.
 	Outdated struct{ Epoch uint64 }
 	// Sealed answers Core.Seal.
 	Sealed struct{ Position Position }

@@ -19,7 +19,7 @@ type candidacy struct {
 
 // Liveness reports a failure detector's opinion of a node. It is meant for coterie.Detector's Watch.
 func (c *Core) Liveness(now time.Time, id coterie.NodeID, l coterie.Liveness) {
-	c.now = now
+	c.now, c.silence.watched = now, true
 	if l == coterie.Dead && c.live[id] != coterie.Dead && id == c.view.Primary {
 		c.deadAt = now
 	}
@@ -35,7 +35,10 @@ func (c *Core) Liveness(now time.Time, id coterie.NodeID, l coterie.Liveness) {
 // maxWatched bounds the opinions kept.
 const maxWatched = 1024
 
-func (c *Core) dead(id coterie.NodeID) bool { return c.live[id] == coterie.Dead }
+// dead reports whether a node has failed: the detector says so, it does not answer, or it is the primary and has lost its disk.
+func (c *Core) dead(id coterie.NodeID) bool {
+	return c.live[id] == coterie.Dead || c.silent(id) || id == c.view.Primary && c.lost(id)
+}
 
 // govern asks the master for another view if one is wanted, and is called with every Tick.
 func (c *Core) govern() {
@@ -66,9 +69,11 @@ func (c *Core) succeeds() bool {
 	return c.dead(c.view.Primary) && c.view.isBackup(c.cfg.ID) && !c.identity.outdated
 }
 
-// abdicates reports whether this node is the primary of its view and lacks entries that it had. It then has the group
-// promote the node with the most entries.
-func (c *Core) abdicates() bool { return c.view.Primary == c.cfg.ID && c.identity.outdated }
+// abdicates reports whether this node is the primary of its view and lacks entries that it had. Backups of release 2 do
+// not replace it by themselves, so it has them promote the node with the most entries.
+func (c *Core) abdicates() bool {
+	return c.view.Primary == c.cfg.ID && c.identity.outdated && slices.ContainsFunc(c.view.Backups, c.ungated)
+}
 
 // governAt is when govern has something to do next. Its conditions must match the conditions of govern, or the node spins.
 func (c *Core) governAt() time.Time {
@@ -81,7 +86,7 @@ func (c *Core) governAt() time.Time {
 		return c.cand.due
 	case c.abdicates():
 		return c.candidateAt()
-	case c.view.Primary == c.cfg.ID:
+	case c.view.Primary == c.cfg.ID && !c.identity.outdated:
 		return c.askDue
 	case c.succeeds():
 		return c.candidateAt()
@@ -155,7 +160,7 @@ func (c *Core) fit(p *peer) bool {
 			newest = b
 		}
 	}
-	return !c.dead(p.id) && newest.round > 0 && p.match >= max(l.floor, newest.committed) && c.now.Sub(p.heard) < 4*c.cfg.Heartbeat
+	return !c.dead(p.id) && p.mending == nil && newest.round > 0 && p.match >= max(l.floor, newest.committed) && c.now.Sub(p.heard) < 4*c.cfg.Heartbeat
 }
 
 // fenced reports whether some node obeys only a later epoch, and none has come.

@@ -15,6 +15,9 @@ func (c *Core) onAppend(from coterie.NodeID, m *message, payload []byte) error {
 	if ok, err := c.obeys(from, m.term, &m.view); !ok || err != nil {
 		return err
 	}
+	if m.view.Epoch == 0 || m.commit > c.silence.commit { // see silence.go
+		c.silence.primary, c.silence.commit = 0, m.commit
+	}
 	status, index := c.compare(m)
 	if status == diverged && c.forgotten(m) {
 		c.send(from, &message{kind: kindForgot, term: m.term})
@@ -34,7 +37,6 @@ func (c *Core) onAppend(from coterie.NodeID, m *message, payload []byte) error {
 		c.saveEntries(payload, index)
 	}
 	c.committed = max(c.committed, min(m.commit, index))
-	c.name(m.group)
 	c.verified = verified{primary: from, start: m.term.Start, index: max(index, c.equalThrough())}
 	c.send(from, &message{kind: kindAck, term: m.term, status: taken, index: index, round: m.round})
 	return nil
@@ -69,12 +71,14 @@ func (c *Core) obeys(from coterie.NodeID, t Term, v *View) (bool, error) {
 	case t.Compare(c.term) < 0:
 		return false, nil // sent before the primary's restart
 	case t.Compare(c.term) > 0:
-		c.term = t
+		c.term, c.silence.primary = t, 0
 		c.giveUp()
 		c.diverged = false
 		c.saveState()
 	}
-	c.heard = c.now
+	if c.silence.primary < primaryDeadAfter { // the appends of a deaf primary must not put off its replacement
+		c.heard = c.now
+	}
 	return true, nil
 }
 

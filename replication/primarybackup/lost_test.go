@@ -2,7 +2,6 @@ package primarybackup
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -47,16 +46,6 @@ func (w *world) String() string {
 	return b
 }
 
-// withoutStrays drops the wrong addresses that a node has after a wipe. A node with an empty disk cannot tell the two groups
-// apart, and carries the view of one group into the other.
-func withoutStrays(schedule sim.Schedule) sim.Schedule {
-	return slices.DeleteFunc(slices.Clone(schedule), func(f sim.Fault) bool {
-		return f.Kind == sim.FaultForeign && slices.ContainsFunc(schedule, func(wipe sim.Fault) bool {
-			return wipe.Kind == sim.FaultWipe && slices.Equal(wipe.Nodes, f.Nodes) && f.At+f.Duration > wipe.At
-		})
-	})
-}
-
 func TestSurvivesItsOperators(t *testing.T) {
 	outdated, installs := 0, 0
 	simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) {
@@ -71,7 +60,6 @@ func TestSurvivesItsOperators(t *testing.T) {
 			Nodes: w.ids, Length: 5 * time.Second, Foreign: []coterie.NodeID{"x/a", "x/b"}, MaxDown: 1,
 			Kinds: append(sim.FaultKinds(), sim.FaultFar, sim.FaultWipe, sim.FaultRewind, sim.FaultForeign),
 		})
-		schedule = withoutStrays(schedule)
 		require.NoError(t, w.Play(schedule), "%v%v", schedule, w)
 		for _, group := range []*world{w, other} {
 			require.NoError(t, group.settle(), "%v%v", schedule, group)

@@ -13,7 +13,7 @@ const (
 	format      = 1
 	formatNamed = 2
 	// formatEpochs is formatNamed for a message with the entry that starts epochs. A node of release 2 would skip that
-	// entry, and then apply the later entries differently.
+	// entry, and then apply the later entries differently. It is also the format of a folder's record once no member can go back.
 	formatEpochs = 3
 )
 
@@ -35,6 +35,7 @@ const (
 	kindForgot                    // backup to a primary that lacks what it has committed in this epoch
 	kindAsk                       // restarted primary to a backup: what do you have behind this entry?
 	kindReturn                    // the answer, an append for the primary
+	kindWhole                     // primary to an outdated node with a gate: its disk counts again
 	lastKind
 )
 
@@ -79,14 +80,19 @@ type message struct {
 	meta    Meta    // install, base
 	offset  uint64  // install, installed
 	data    []byte  // install
+	disk    uint64  // whole: the identity of the folder that is proved
 }
 
-func (m *message) encode() []byte {
-	size := 128
+// size returns the number of bytes that usually hold the encoded message.
+func (m *message) size() int {
+	size := 128 + len(m.data)
 	for i := range m.entries {
 		size += len(m.entries[i].Command) + 16
 	}
-	b := make([]byte, 0, size+len(m.data))
+	return size
+}
+
+func (m *message) append(b []byte) []byte {
 	b = m.appendHeader(b)
 	switch m.kind {
 	case kindAppend, kindReturn:
@@ -142,6 +148,8 @@ func (m *message) encode() []byte {
 		b = appendTerm(b, m.term)
 		b = appendTerm(wire.AppendUvarint(b, m.index), m.at)
 		b = wire.AppendUvarint(wire.AppendUvarint(b, m.commit), m.start)
+	case kindWhole:
+		b = wire.AppendUint64(wire.AppendUvarint(appendTerm(b, m.term), m.index), m.disk)
 	case kindFolder, lastKind:
 	}
 	return b
@@ -236,6 +244,8 @@ func (m *message) decodeFields(r *wire.Reader) {
 		m.term = readTerm(r)
 	case kindAsk:
 		m.term, m.index, m.at, m.commit, m.start = readTerm(r), r.Uvarint(), readTerm(r), r.Uvarint(), r.Uvarint()
+	case kindWhole:
+		m.term, m.index, m.disk = readTerm(r), r.Uvarint(), r.Uint64()
 	case kindFolder, lastKind:
 	}
 }
@@ -333,6 +343,7 @@ func readEntries(r *wire.Reader, t Term, entries []Entry) []Entry {
 
 // Describe returns a short description of a payload or a record, for traces.
 func (c *Core) Describe(payload []byte) string {
+	payload, _ = greeting.Unwrap(payload)
 	switch {
 	case greeting.Is(payload):
 		return greeting.Describe(payload)
@@ -382,6 +393,8 @@ func (m *message) String() string {
 		return fmt.Sprintf("Ask after=%d/%v", m.index, m.at)
 	case kindReturn:
 		return fmt.Sprintf("Return after=%d/%v entries=%d", m.index, m.at, len(m.entries))
+	case kindWhole:
+		return fmt.Sprintf("Whole term=%v index=%d disk=%v", m.term, m.index, greeting.ID(m.disk))
 	case kindFolder, lastKind:
 	}
 	return fmt.Sprintf("kind %d", m.kind)

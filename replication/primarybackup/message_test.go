@@ -16,6 +16,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -64,14 +65,16 @@ func TestGoldenNamedMessages(t *testing.T) {
 	}
 	c := mustCore(t, "a", Config{})
 	c.identity.folder = greeting.Folder{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
-	c.identity.known["b"] = greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	known := greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	r := wire.NewReader(known.Append(wire.AppendString([]byte{1}, "b")))
+	c.identity.memory = greeting.ReadFolders(&r)
 	c.saveFolder()
 	folder := c.out.Take().Save[0]
 	fmt.Fprintf(&text, "%x folder\n", folder)
 	again := mustCore(t, "a", Config{})
 	require.NoError(t, again.Replay(folder))
 	require.Equal(t, c.identity.folder, again.identity.folder)
-	require.Equal(t, c.identity.known, again.identity.known)
+	require.Equal(t, c.identity.memory, again.identity.memory)
 	require.ErrorIs(t, mustCore(t, "b", Config{}).Replay(folder), errJournal)
 
 	golden := filepath.Join("testdata", "formats2.golden")

@@ -121,12 +121,13 @@ func Start(cfg Config) (*Node, error) {
 // newNode returns a Node without a host, for a Core that has not begun. The caller sets post, and passes the events of the
 // Core to handle.
 func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
-	core.identity.upgrade.On = true
+	core.identity.upgrade.On, core.silence.watched = true, core.cfg.Detector != nil
 	n = &Node{
 		cfg: core.cfg, waiting: map[uint64]*waiter{}, reading: map[uint64][]*waiter{}, seals: map[uint64][]chan Position{},
 		moved: make(chan struct{}), wanted: make(chan Change, 1),
 		machine: machine{Machine: replica.NewMachine("primarybackup", core.cfg.StateMachine, core.cfg.spacing())},
 	}
+	core.identity.settings = sharedSettings(core.cfg, &n.machine.Methods)
 	n.waiters.New = func() any { return &waiter{answer: make(chan outcome, 1)} }
 	n.drain, n.tell = n.drainAsked, n.tellApplied
 	n.clock = replica.NewSharedClock(n.cfg.Clock, simulator)
@@ -177,7 +178,7 @@ func (n *Node) Install(ctx context.Context, v View) error {
 }
 
 // Seal makes this node promise, durably, to obey no epoch before this one, and returns the end of its log. A primary
-// steps down. It is for an operator who is about to Install another primary.
+// steps down. It is for an operator who is about to Install another primary. A node that is [Outdated] returns an error.
 func (n *Node) Seal(ctx context.Context, epoch uint64) (Position, error) {
 	answer := make(chan Position, 1)
 	n.mu.Lock()

@@ -23,7 +23,7 @@ func (c *Core) saveEntries(record []byte, last uint64) {
 // saveState makes the node's promises durable.
 func (c *Core) saveState() {
 	m := message{kind: kindState, term: c.term, start: c.start, sealed: c.sealed, view: c.view, pending: c.asked}
-	c.save(c.encode(&m))
+	c.save(c.record(&m))
 }
 
 // saveBase makes a snapshot the beginning of the journal. Records before it that have entries after the snapshot are
@@ -42,7 +42,7 @@ func (c *Core) saveBase(older bool) {
 		m.entries = c.log.slice(c.meta.Index, through)
 		c.marks = nil
 	}
-	c.save(c.encode(&m))
+	c.save(c.record(&m))
 	oldest := c.saves
 	if len(m.entries) > 0 {
 		c.marks = append(c.marks, span{c.saves, through})

@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// A node that has restarted may run on a disk that has returned to an earlier moment, and nothing in its folder tells.
+// A node that has restarted may run on a copy that was made during its last incarnation, and the gate cannot see that.
 // But its backups have everything that it has acknowledged. Before it leads for the first time since, it therefore
 // takes the entries that it lacks from its backups. It asks as many backups as have all of these entries together. In
 // Async a restart loses no more than the window, as any failover does.
@@ -48,11 +48,11 @@ func (c *Core) recovers() bool {
 	return r.restarted
 }
 
-// askNext asks the next backup that is alive and has not answered. If there is none, no view has one to ask for either.
+// askNext asks the next backup that is alive, has its disk, and has not answered. If there is none, no view has one to ask for either.
 func (c *Core) askNext() {
 	r := &c.recovery
 	open := slices.DeleteFunc(slices.Clone(c.view.Backups), func(id coterie.NodeID) bool {
-		return c.dead(id) || slices.Contains(r.answered, id)
+		return c.dead(id) || c.lost(id) || slices.Contains(r.answered, id)
 	})
 	if len(open) == 0 {
 		r.restarted = false
@@ -142,7 +142,7 @@ func (c *Core) onReturn(from coterie.NodeID, m *message) error {
 	}
 	if c.merge(m.index, m.entries) {
 		record := message{kind: kindAppend, term: m.term, index: m.index, at: m.at, entries: m.entries}
-		c.saveEntries(c.encode(&record), m.index+uint64(len(m.entries)))
+		c.saveEntries(c.record(&record), m.index+uint64(len(m.entries)))
 	}
 	r.from = c.log.last()
 	c.ask()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/pace"
@@ -57,10 +58,12 @@ type peer struct {
 	round uint64 // the newest it has confirmed
 	sent  uint64 // the newest it was asked about
 	met   bool   // it has answered in this term, and so knows the view
-	lost  bool   // its disk was wiped or went back, and it is sent again what it lacks
 	asked bool   // probing: a message is in progress
 	told  bool   // it was sent one in this Ready
 	heard time.Time
+
+	silent  int      // periods since its last answer, see silence.go
+	mending *mending // not nil while its disk does not count
 
 	inflight      []batch // sent and not answered; without payloads
 	inflightBytes int
@@ -101,6 +104,14 @@ func (l *reign) find(id coterie.NodeID) *peer {
 // match returns the index through which a node is known to have the log; 0 if it is not in the view.
 func (l *reign) match(id coterie.NodeID) uint64 {
 	if p := l.find(id); p != nil {
+		return p.match
+	}
+	return 0
+}
+
+// counted is match, but 0 for a node whose disk does not count.
+func (l *reign) counted(id coterie.NodeID) uint64 {
+	if p := l.find(id); p != nil && p.mending == nil {
 		return p.match
 	}
 	return 0
@@ -209,7 +220,7 @@ func (c *Core) saveNew() {
 	for l.saved < c.log.last() {
 		b := c.encodeBatch(l.saved, c.log.last())
 		l.batches = append(l.batches, b)
-		c.saveEntries(b.payload, b.last)
+		c.saveEntries(b.payload[greeting.EnvelopeBytes:], b.last)
 		l.saved = b.last
 	}
 	l.pace.Appended(c.now, l.saved)
@@ -355,19 +366,22 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	if m.round > l.round || m.status == taken && m.index > c.log.last() {
 		return fmt.Errorf("%w: of what was never sent", wire.ErrMalformed)
 	}
-	p.heard, p.met = c.now, true
+	if p.mending != nil && m.round < p.mending.round {
+		return nil // the former disk may have sent it
+	}
+	p.heard, p.silent = c.now, 0
+	p.met = m.group == uint64(c.identity.folder.Group) // a node takes the identity only together with the view, see joins
 	if m.status == gapped && m.index < p.match && m.round >= p.round && p.mode != installing {
-		c.lostBy(from) // its disk has returned to an earlier moment
+		p.restart(c.log.last()) // it runs on a copy that was made during its last incarnation, which the gate cannot see
 	}
 	p.round = max(p.round, m.round)
 	switch m.status {
 	case taken:
 		p.acknowledge(m.index)
-		c.advance()
-		if p.lost && p.match >= max(c.committed, l.floor) {
-			p.lost = false
-			c.adopt(from)
+		if p.mending != nil {
+			c.prove(p)
 		}
+		c.advance()
 	case gapped, conflicts, compacted:
 		if p.mode == installing || p.mode == replicating && m.refused <= p.match || p.mode == probing && m.refused != p.next-1 {
 			break // an answer to what was sent before
@@ -409,6 +423,12 @@ func (p *peer) acknowledge(index uint64) {
 	p.asked = false
 }
 
+// restart forgets which entries the peer has. last is the end of the primary's log.
+func (p *peer) restart(last uint64) {
+	p.match, p.next = 0, last+1
+	p.probe()
+}
+
 func (p *peer) probe() {
 	p.mode, p.asked = probing, false
 	p.inflight, p.inflightBytes = p.inflight[:0], 0
@@ -419,16 +439,16 @@ func (p *peer) probe() {
 // term commits, with all before it: a later primary might lack an entry of an older term.
 func (c *Core) advance() {
 	l := c.lead
-	target := c.view.held(l.durable, l.match)
+	target := c.view.held(l.durable, l.counted)
 	if l.pending.Epoch > 0 {
-		if pending := l.pending.held(l.durable, l.match); c.bugs.jointless {
+		if pending := l.pending.held(l.durable, l.counted); c.bugs.jointless {
 			target = pending
 		} else {
 			target = min(target, pending)
 		}
 	}
 	if c.bugs.sloppySync && c.view.Mode == Sync && len(c.view.Backups) > 1 {
-		target = (&View{Backups: c.view.Backups, Mode: SemiSync, Acks: 1}).held(l.durable, l.match)
+		target = (&View{Backups: c.view.Backups, Mode: SemiSync, Acks: 1}).held(l.durable, l.counted)
 	}
 	async := c.view.Mode == Async || l.pending.Epoch > 0 && l.pending.Mode == Async
 	if async && !c.bugs.anyWindow {
@@ -446,9 +466,9 @@ func (c *Core) advance() {
 // safe returns the index through which every backup has the log, including the backups of a view to come.
 func (c *Core) safe() uint64 {
 	l := c.lead
-	safe := c.view.everywhere(l.saved, l.match)
+	safe := c.view.everywhere(l.saved, l.counted)
 	if l.pending.Epoch > 0 {
-		safe = l.pending.everywhere(safe, l.match)
+		safe = l.pending.everywhere(safe, l.counted)
 	}
 	return safe
 }

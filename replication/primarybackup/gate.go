@@ -1,0 +1,152 @@
+package primarybackup
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
+)
+
+// sharedSettings returns the settings that must be equal on all nodes of a group.
+func sharedSettings(cfg Config, machine *replica.Methods) (list []greeting.Setting) {
+	if cfg.Master != nil {
+		list = append(list, greeting.Equal("Config.Group", cfg.Group))
+	}
+	if machine.Settings != nil {
+		settings := machine.Settings()
+		for _, name := range slices.Sorted(maps.Keys(settings)) {
+			list = append(list, greeting.Equal(name, settings[name]))
+		}
+	}
+	return list
+}
+
+// passes reports whether the gate lets a message in. Of a node that has lost its disk, only the messages of its way back pass.
+func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
+	i := &c.identity
+	own := uint64(i.folder.Group)
+	if own != 0 && m.group != 0 && m.group != own {
+		return false
+	}
+	switch i.gate.Judge(from, tag) {
+	case greeting.Open:
+		return m.group == own || own == 0 && c.joins(from, m) || own != 0 && c.belongs(from, m)
+	case greeting.Stale:
+		if !c.ungated(from) { // a node of release 2 cannot say that it has saved its loss
+			return false
+		}
+	case greeting.Mending:
+	case greeting.Unjudged, greeting.Refused:
+		return false
+	}
+	switch m.kind {
+	case kindAck, kindInstalled: // they count for nothing before the proof
+		return true
+	case kindRefused, kindForgot: // they can only stop a primary
+		return m.group == own
+	default:
+		return false
+	}
+}
+
+// ungated reports whether a member runs release 2.
+func (c *Core) ungated(id coterie.NodeID) bool {
+	g, greeted := c.identity.gate.Find(id)
+	return greeted && !g.Gated() && !c.identity.memory.Settled
+}
+
+// belongs reports whether a node with an identity takes a message that names no group. It does so from a member that is about
+// to learn the identity, and from a primary that was deposed before and must hear of that.
+func (c *Core) belongs(from coterie.NodeID, m *message) bool {
+	g, _ := c.identity.gate.Find(from)
+	return from == c.cfg.ID || g.Disk != 0 && g.Group == 0 || m.kind == kindAck || m.kind == kindInstalled ||
+		m.kind == kindAppend && m.term.Epoch < c.view.Epoch
+}
+
+// joins reports whether a node without an identity takes a message that names a group. The node then takes that identity.
+//
+// A founder of the group knows the sender's folder, or has the identity in its log. An empty node has neither, and a wrong address
+// may lead it to another group. So it follows only a primary whose view is the view of its own master, and only while no two
+// members name different groups.
+func (c *Core) joins(from coterie.NodeID, m *message) bool {
+	i := &c.identity
+	switch {
+	case i.gate.Disk(from) == greeting.SameDisk || slices.ContainsFunc(c.log.entries, func(e Entry) bool { return e.group() == m.group }):
+	case c.rival(greeting.ID(m.group)) != "":
+		return false
+	case m.kind != kindAppend: // an outdated primary needs the answers of release 2, see abdicates
+		return i.outdated && c.ungated(from) && (m.kind == kindSealed || m.kind == kindRefused)
+	case c.ungated(from): // release 2 does not repeat its view
+	case m.view.Epoch == 0 || !c.cfg.Manual && !m.view.equal(&c.view):
+		return false
+	}
+	c.name(m.group)
+	return true
+}
+
+// rival returns a member that has greeted with the identity of another group than the given one, or "".
+func (c *Core) rival(group greeting.ID) coterie.NodeID {
+	for _, id := range c.view.members() {
+		if g, _ := c.identity.gate.Find(id); group != 0 && g.Group != 0 && g.Group != group {
+			return id
+		}
+	}
+	return ""
+}
+
+// onGreeting takes another node's report about itself, and about this node's folder.
+func (c *Core) onGreeting(from coterie.NodeID, payload []byte) error {
+	i := &c.identity
+	r, err := i.gate.Step(from, payload, c.committed, &c.out)
+	if err != nil || r.Peer == "" {
+		return err
+	}
+	if _, member := i.gate.Find(from); member && r.Err == nil {
+		c.heed(r)
+	}
+	if !r.News {
+		return nil
+	}
+	if rival := c.rival(r.Greeting.Group); rival != "" && i.folder.Group == 0 && r.Err == nil {
+		g, _ := i.gate.Find(rival)
+		r.Err = &greeting.MismatchError{
+			What: "group", Self: rival, Peer: from, Ours: g.Group.String(), Theirs: r.Greeting.Group.String(),
+			Remedy: "this node joins neither group until its addresses lead to one group only",
+		}
+	}
+	c.out.Emit(r)
+	return nil
+}
+
+// greetAgain asks for new greetings while the last ones keep this node or a member out. A member greets only after a change, so
+// the greeting of a stranger under its name would stay for ever.
+func (c *Core) greetAgain() {
+	i := &c.identity
+	if i.outdated || slices.ContainsFunc(c.view.members(), func(id coterie.NodeID) bool {
+		g, _ := i.gate.Find(id)
+		return c.lost(id) || i.folder.Group == 0 && g.Group != 0
+	}) {
+		i.gate.Renew()
+	}
+}
+
+// flushGate sends the greetings that are due, and saves the folders that they have shown.
+func (c *Core) flushGate() {
+	i := &c.identity
+	i.gate.Ready(c.now, &c.out)
+	if m, ok := i.gate.Changed(); ok {
+		i.memory = m
+		c.saveFolder()
+	}
+}
+
+// encode encodes a message of this node inside its envelope. The message names the group.
+func (c *Core) encode(m *message) []byte {
+	m.group = uint64(c.identity.folder.Group)
+	return m.append(c.identity.gate.Envelope(make([]byte, 0, greeting.EnvelopeBytes+m.size())))
+}
+
+// record is encode without the envelope.
+func (c *Core) record(m *message) []byte { return c.encode(m)[greeting.EnvelopeBytes:] }

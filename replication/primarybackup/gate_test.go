@@ -1,0 +1,310 @@
+package primarybackup
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// bench connects labs. Its messages take no time.
+type bench struct {
+	t     *testing.T
+	view  View
+	seed  uint64
+	labs  map[coterie.NodeID]*lab // of the running nodes
+	older map[coterie.NodeID]*release2
+	wire  []coterie.Envelope // all messages so far
+}
+
+// release2 is the greeter of a node of release 2. The test sends its other messages.
+type release2 struct {
+	*greeting.Peers
+	out  coterie.Outbox
+	ours greeting.Disk // its last verdict from the other node
+}
+
+func newBench(t *testing.T, v View, seed uint64, ids ...coterie.NodeID) *bench {
+	b := &bench{t: t, view: v, seed: seed, labs: map[coterie.NodeID]*lab{}, older: map[coterie.NodeID]*release2{}}
+	for _, id := range ids {
+		b.wipe(id)
+	}
+	b.beats(5)
+	return b
+}
+
+// wipe starts a node on an empty disk.
+func (b *bench) wipe(id coterie.NodeID) *lab {
+	b.seed++
+	l := &lab{t: b.t, id: id, cfg: Config{Initial: b.view, Manual: true, Seed: b.seed}, now: time0}
+	b.labs[id] = l
+	l.boot()
+	return l
+}
+
+// greetAs starts a node of release 2 on a folder.
+func (b *bench) greetAs(id coterie.NodeID, folder greeting.Folder) *release2 {
+	old := &release2{Peers: greeting.New(greeting.Config{ID: id, Peers: b.view.members()})}
+	old.Say(folder)
+	b.older[id] = old
+	return old
+}
+
+// beats lets heartbeats go by, and delivers all messages.
+func (b *bench) beats(n int) {
+	for range n {
+		for _, l := range b.labs {
+			l.now = l.now.Add(l.core.cfg.Heartbeat)
+			l.core.Tick(l.now)
+		}
+		for b.deliver() {
+		}
+	}
+}
+
+func (b *bench) deliver() (busy bool) {
+	for _, id := range b.view.members() {
+		var sends []coterie.Envelope
+		if l := b.labs[id]; l != nil {
+			sends = l.ready().Send
+		} else if old := b.older[id]; old != nil {
+			old.Ready(time0, &old.out)
+			sends = old.out.Take().Send
+		}
+		for _, e := range sends {
+			busy, b.wire = true, append(b.wire, e)
+			if l := b.labs[e.To]; l != nil {
+				require.NoError(b.t, l.core.Step(l.now, id, e.Payload))
+			} else if old := b.older[e.To]; old != nil && greeting.Is(e.Payload) {
+				r, err := old.Step(id, e.Payload, &old.out)
+				require.NoError(b.t, err)
+				old.ours = r.Ours
+			}
+		}
+	}
+	return busy
+}
+
+// write reports whether the primary commits a command.
+func (b *bench) write(primary coterie.NodeID) bool {
+	l := b.labs[primary]
+	l.core.Propose(l.now, 1, 0, []byte("x"))
+	b.beats(5)
+	return l.core.Leading() && l.core.committed == l.core.log.last()
+}
+
+// readable demands that no message to a node and no record of another node has a newer format than the given one.
+func (b *bench) readable(to coterie.NodeID, newest byte) {
+	for _, e := range b.wire {
+		require.True(b.t, e.To != to || greeting.Is(e.Payload) || e.Payload[0] <= newest && kind(e.Payload[1]) < kindWhole, "%x", e.Payload)
+	}
+	for _, l := range b.labs {
+		for _, record := range l.disk {
+			require.LessOrEqual(b.t, record[0], newest)
+		}
+	}
+}
+
+var semiTrio = View{Epoch: 1, Primary: "a", Backups: []coterie.NodeID{"b", "c"}, Mode: SemiSync, Acks: 1}
+
+// The absent backup may be a candidate with a seal that the wiped backup has forgotten.
+func TestWipedBackupCountsAfterTheOtherBackupsHaveConfirmed(t *testing.T) {
+	b := newBench(t, semiTrio, 0, "a", "b", "c")
+	require.True(t, b.write("a"))
+	away := b.labs["c"]
+	delete(b.labs, "c")
+	wiped := b.wipe("b")
+	require.False(t, b.write("a"))
+	require.Equal(t, b.labs["a"].core.log.last(), wiped.core.log.last(), "it is filled meanwhile")
+	b.labs["a"].core.Read(time0, 9)
+	b.beats(2)
+	require.Len(t, b.labs["a"].core.lead.reads, 1, "it confirms no read")
+
+	wiped.boot()
+	require.False(t, b.write("a"), "a restart is no proof")
+	require.ErrorIs(t, wiped.core.Seal(wiped.now, 2), errOutdated)
+
+	b.labs["c"] = away
+	b.beats(5)
+	delete(b.labs, "c")
+	wiped.boot()
+	require.True(t, b.write("a"))
+	require.NoError(t, wiped.core.Seal(wiped.now, 2))
+}
+
+func TestOperatorMayInstallAnOutdatedPrimary(t *testing.T) {
+	b := newBench(t, trio, 0, "a", "b", "c")
+	a := b.labs["a"]
+	copied := slices.Clone(a.disk)
+	a.boot()
+	b.beats(5)
+	require.True(t, b.write("a"))
+	written := a.core.committed
+	a.disk = copied
+	a.boot()
+	require.False(t, b.write("a"))
+	next := trio
+	next.Epoch++
+	require.NoError(t, a.core.Install(a.now, next))
+	b.beats(10)
+	require.True(t, b.write("a"))
+	require.Equal(t, []byte("x"), a.core.log.at(written).Command, "it has asked its backups first")
+}
+
+// Both groups have the same view, so only the greeting of the other member shows the wrong address.
+func TestEmptyNodeBetweenTwoGroupsJoinsNeither(t *testing.T) {
+	ours, theirs := newBench(t, trio, 0, "a", "b", "c"), newBench(t, trio, 10, "a", "b", "c")
+	primary := ours.labs["a"]
+	ours.labs["a"] = theirs.labs["a"]
+	wiped := ours.wipe("b")
+	ours.beats(30)
+	require.Zero(t, wiped.core.identity.folder.Group)
+	require.Zero(t, wiped.core.log.last())
+	ours.labs["a"] = primary
+	ours.beats(30)
+	require.True(t, ours.write("a"))
+}
+
+// The only peer that the node reaches belongs to another group.
+func TestEmptyNodeFollowsOnlyTheViewOfItsMaster(t *testing.T) {
+	b := newBench(t, trio, 0, "a", "b", "c")
+	delete(b.labs, "c")
+	stray := newLab(t, "b", Config{})
+	b.labs["b"] = stray
+	b.beats(5)
+	require.NoError(t, stray.core.Adopt(stray.now, View{Epoch: 1, Primary: "a", Backups: []coterie.NodeID{"b"}}))
+	b.beats(30)
+	require.Zero(t, stray.core.identity.folder.Group)
+	require.Zero(t, stray.core.log.last())
+}
+
+// An empty node that reaches another group tells that group the view of its own master.
+func TestViewOfANodeWithoutIdentityIsNotBelieved(t *testing.T) {
+	b := newBench(t, trio, 0, "a", "b", "c")
+	stranger := newLab(t, "z", Config{})
+	require.NoError(t, stranger.core.Adopt(time0, View{Epoch: 5, Primary: "a", Backups: []coterie.NodeID{"z"}}))
+	sends := stranger.ready().Send
+	for _, e := range sends {
+		require.NoError(t, b.labs["a"].core.Step(time0, "z", e.Payload))
+	}
+	require.Len(t, sends, 2, "its greeting and its view")
+	require.Equal(t, trio, b.labs["a"].core.view)
+}
+
+// With two values of Config.Group, the master would give out each epoch twice.
+func TestNodeOfAnotherGroupOfTheMasterIsRefused(t *testing.T) {
+	b := newBench(t, trio, 0, "a", "b", "c")
+	for id, l := range b.labs {
+		cfg := Config{Master: struct{ Master }{}}
+		if id == "c" {
+			cfg.Group = "other"
+		}
+		l.core.identity.settings = sharedSettings(cfg, &replica.Methods{})
+		l.core.say()
+	}
+	b.beats(1)
+	require.False(t, b.write("a"))
+	require.Equal(t, greeting.Open, b.labs["a"].core.identity.gate.Verdict("b"))
+	require.ErrorContains(t, b.labs["a"].core.identity.gate.Refusal("c"), "Config.Group")
+}
+
+func TestMemberOfRelease1ReadsAllMessagesAndRecords(t *testing.T) {
+	b := newBench(t, semiTrio, 0, "a", "b") // c never greets
+	require.True(t, b.write("a"))
+	delete(b.labs, "b")
+	require.False(t, b.write("a"))
+	a := b.labs["a"]
+	a.acks(a.core.log.last(), "c")
+	require.Equal(t, a.core.log.last(), a.core.committed)
+	b.readable("c", format)
+}
+
+func TestBackupOfRelease2IsFilledAndCountsAgain(t *testing.T) {
+	b := newBench(t, semiTrio, 0, "a", "b")
+	a := b.labs["a"]
+	ack := func(index uint64) {
+		group := uint64(a.core.identity.folder.Group)
+		a.step("c", message{kind: kindAck, group: group, term: a.core.term, index: index, round: a.core.lead.round})
+		b.beats(2)
+	}
+	b.greetAs("c", greeting.Folder{Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
+	b.beats(5)
+	ack(a.core.log.last())
+	group := a.core.identity.folder.Group
+	require.NotZero(t, group)
+
+	wiped := b.wipe("b") // the record of its loss must be readable too
+	b.beats(5)
+	require.True(t, wiped.core.identity.outdated)
+	ack(a.core.log.last())
+	require.False(t, wiped.core.identity.outdated)
+
+	old := b.greetAs("c", greeting.Folder{Group: group, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
+	b.beats(2)
+	require.Equal(t, greeting.OtherDisk, old.ours)
+	ack(1)
+	require.Zero(t, a.core.lead.counted("c"))
+	ack(a.core.log.last())
+	require.Equal(t, a.core.log.last(), a.core.lead.counted("c"))
+	b.readable("c", formatNamed)
+}
+
+func TestPrimaryOfRelease2FillsAWipedBackup(t *testing.T) {
+	b := newBench(t, trio, 0, "b")
+	l := b.labs["b"]
+	old := b.greetAs("a", greeting.Folder{Group: 7, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
+	old.Recall("b", greeting.Folder{Group: 7, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
+	b.beats(1)
+	term := Term{1, 1}
+	l.step("a", message{kind: kindAppend, group: 7, term: term, commit: 1, entries: []Entry{{Term: term, Internal: true}}})
+	b.beats(30)
+	require.True(t, l.core.identity.outdated)
+	old.Adopt("b")
+	b.beats(30)
+	require.False(t, l.core.identity.outdated)
+	b.readable("a", formatNamed)
+}
+
+func TestRecordAndMessagesOfAnAppendShareTheirBytes(t *testing.T) {
+	a := newBench(t, trio, 0, "a", "b", "c").labs["a"]
+	a.core.Propose(a.now, 1, 0, []byte("x"))
+	r := a.ready()
+	receivers := map[coterie.NodeID]bool{}
+	for _, e := range r.Send {
+		if e.To != "a" {
+			receivers[e.To] = true
+			require.Same(t, &r.Save[0][0], &e.Payload[greeting.EnvelopeBytes])
+		}
+	}
+	require.Equal(t, trio.Backups, slices.Sorted(maps.Keys(receivers)))
+}
+
+func TestFormatsOfTheGateArePinned(t *testing.T) {
+	whole := message{kind: kindWhole, group: 7, term: Term{1, 2}, index: 3, disk: 4}
+	decoded, err := decode(whole.encode())
+	require.NoError(t, err)
+	require.Equal(t, whole, decoded)
+	text := fmt.Appendf(nil, "%x %v\n", whole.encode(), &whole)
+
+	known := greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	for _, read := range []func(*wire.Reader) greeting.Memory{greeting.ReadFolders, greeting.ReadMemory} {
+		r := wire.NewReader(append(known.Append(wire.AppendString([]byte{1}, "b")), 8, 9))
+		c, again := mustCore(t, "a", Config{}), mustCore(t, "a", Config{})
+		c.identity.folder = greeting.Folder{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
+		c.identity.memory, c.identity.outdated = read(&r), true
+		c.saveFolder()
+		record := c.out.Take().Save[0]
+		text = fmt.Appendf(text, "%x outdated folder\n", record)
+		require.NoError(t, again.Replay(record))
+		require.Equal(t, c.identity, again.identity)
+	}
+	goldentest.Equal(t, "gate-3.golden", text)
+}

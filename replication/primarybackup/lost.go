@@ -1,0 +1,129 @@
+package primarybackup
+
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// A node whose disk was wiped, or replaced by an older copy, has forgotten entries and seals. When a member tells it so, it
+// saves that it is outdated. It then gives no seal, asks for none, and does not lead. If it was the primary, the backups replace it.
+//
+// The primary sends it the log, but counts its answers for no write and no read. The disk counts again when both conditions hold:
+//
+//  1. The node has the log that the primary had when it heard of the loss. So it has every entry that it has ever confirmed, and
+//     that was acknowledged.
+//  2. All other backups with a sound disk have confirmed a round that began after that moment. A candidate seals itself first,
+//     and then confirms no round. So no candidate holds a seal that the node has forgotten. A dead backup delays the proof until
+//     it leaves the view; the master then refuses all candidates of the former view.
+
+// mending is the primary's knowledge of a peer whose disk does not count.
+type mending struct {
+	disk    greeting.ID // the folder that is being filled
+	round   uint64      // the first round after the primary has heard of the loss
+	through uint64      // the end of the primary's log at that moment
+}
+
+// lost reports whether the gate says that the disk of a node does not count.
+func (c *Core) lost(id coterie.NodeID) bool {
+	v := c.identity.gate.Verdict(id)
+	return v == greeting.Stale || v == greeting.Mending
+}
+
+// heed acts on the verdicts of a member's greeting: this node's on the member's disk, and the member's on this node's disk.
+func (c *Core) heed(r greeting.Report) {
+	i := &c.identity
+	switch {
+	case r.Ours.Lost() && (i.folder.Group == 0 || r.Greeting.Group == i.folder.Group):
+		c.outdate()
+	case i.outdated && r.Peer == c.view.Primary && c.ungated(r.Peer) && r.Ours != greeting.UnknownDisk && c.caughtUp():
+		c.mend(c.committed) // a primary of release 2 sends no proof, but accepts the folder when it has filled it
+	}
+	switch {
+	case c.lead != nil:
+		if p := c.lead.find(r.Peer); p != nil {
+			c.review(p)
+			c.advance()
+		}
+	case r.Peer != c.view.Primary && c.ungated(r.Peer):
+		i.gate.Adopt(r.Peer) // only the primary learns when a node of release 2 is filled
+	case r.Peer == c.view.Primary && r.News && c.lost(r.Peer):
+		c.deadAt = c.now
+	}
+}
+
+// caughtUp reports whether this backup has committed an entry of the present term.
+func (c *Core) caughtUp() bool {
+	t, _ := c.log.term(c.committed)
+	return t == c.term
+}
+
+// outdate saves that this node lacks entries that it had. The folder gets another identity, so that all members see the loss,
+// and no proof of an earlier loss fits.
+func (c *Core) outdate() {
+	i := &c.identity
+	if i.outdated {
+		return
+	}
+	i.outdated, i.folder.Disk = true, 0
+	i.folder.Start(&i.source)
+	c.saveFolder()
+	c.say()
+	c.out.Emit(Outdated{Epoch: c.view.Epoch})
+	if c.lead != nil {
+		c.stepDown()
+	}
+	c.cand, c.deadAt = nil, c.now
+}
+
+// mend lets this node's disk count again. The disk holds the log through the index. flushGate saves the change.
+func (c *Core) mend(index uint64) {
+	c.identity.outdated = false
+	c.identity.gate.Prove(index + 1) // a member may have met the former folder at this very index
+}
+
+// overrule lets an outdated node lead, because an operator has decided so. It first asks its backups for entries.
+func (c *Core) overrule() {
+	if c.identity.outdated {
+		c.mend(c.log.last())
+		c.recovery.restarted = true
+	}
+}
+
+// review makes the primary count a peer as the gate says. After a loss it finds out again which entries the peer has.
+func (c *Core) review(p *peer) {
+	g, _ := c.identity.gate.Find(p.id)
+	switch {
+	case !c.lost(p.id):
+		p.mending = nil
+	case p.mending == nil || p.mending.disk != g.Disk:
+		p.mending = &mending{disk: g.Disk, round: c.lead.round + 1, through: c.log.last()}
+		p.met, p.round = false, 0
+		p.restart(c.log.last())
+	}
+}
+
+// prove tells a peer that its disk counts again, if the two conditions hold. The peer's next greeting ends the repetition.
+func (c *Core) prove(p *peer) {
+	l := c.lead
+	if p.match < max(p.mending.through, l.floor) || slices.ContainsFunc(l.peers, func(q *peer) bool {
+		return q.mending == nil && q.round < p.mending.round && (c.view.isBackup(q.id) || l.pending.isBackup(q.id))
+	}) {
+		return
+	}
+	if c.ungated(p.id) {
+		c.identity.gate.Adopt(p.id)
+		c.review(p)
+		return
+	}
+	c.send(p.id, &message{kind: kindWhole, term: c.term, index: p.match, disk: uint64(p.mending.disk)})
+}
+
+// onWhole takes the primary's proof.
+func (c *Core) onWhole(from coterie.NodeID, m *message) {
+	i := &c.identity
+	if i.outdated && from == c.view.Primary && m.term == c.term && greeting.ID(m.disk) == i.folder.Disk && m.index <= c.equalThrough() {
+		c.mend(m.index)
+	}
+}
