@@ -134,13 +134,7 @@ func NewCore(cfg Config) (*Core, error) {
 
 func (c *Core) settings() []greeting.Setting {
 	all := []greeting.Setting{greeting.Equal("MaxCommandBytes", c.cfg.MaxCommandBytes), greeting.Equal("Affecter", c.affecter != nil)}
-	if settings := replica.Find(c.cfg.StateMachine).Settings; settings != nil {
-		values := settings()
-		for _, name := range slices.Sorted(maps.Keys(values)) {
-			all = append(all, greeting.Equal(name, values[name]))
-		}
-	}
-	return all
+	return append(all, replica.Shared(c.cfg.StateMachine)...)
 }
 
 // Metrics returns the counters.

@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -77,18 +78,7 @@ func (cfg Config) settings() []greeting.Setting {
 		greeting.Equal("Alpha", cfg.Alpha), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes),
 	}
-	if named, ok := cfg.StateMachine.(consensus.Setter); ok {
-		own := named.Settings()
-		names := make([]string, 0, len(own))
-		for name := range own {
-			names = append(names, name)
-		}
-		slices.Sort(names)
-		for _, name := range names {
-			list = append(list, greeting.Equal(name, own[name]))
-		}
-	}
-	return list
+	return append(list, replica.Shared(cfg.StateMachine)...)
 }
 
 // identify begins an incarnation, and greets the members.

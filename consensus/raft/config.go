@@ -3,12 +3,12 @@ package raft
 import (
 	"log/slog"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -223,13 +223,7 @@ func (cfg Config) shared() []greeting.Setting {
 	list := []greeting.Setting{
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
 	}
-	if named, ok := cfg.StateMachine.(interface{ Settings() map[string]string }); ok {
-		settings := named.Settings()
-		for _, name := range slices.Sorted(maps.Keys(settings)) {
-			list = append(list, greeting.Equal(name, settings[name]))
-		}
-	}
-	return list
+	return append(list, replica.Shared(cfg.StateMachine)...)
 }
 
 // bootstrap returns the configuration that a new cluster begins with.

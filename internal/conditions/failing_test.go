@@ -35,12 +35,10 @@ func knownFault(pkg string, row int, scenario string) (fault, bool) {
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
 var failing = []fault{
 	{"epaxos", 3, "deaf leader, deaf follower", everyRun, deafProposer},
-	{"primarybackup", 3, "deaf leader, deaf follower", everyRun, deafMember},
 
 	{"abd", 4, "empty, empty writer, empty halfway, lost greeting", everyRun, staleCounts},
 	{"broadcast", 4, "empty, empty halfway", everyRun, ownWritesLost},
 	{"dgc", 4, "lost greeting", everyRun, sameID},
-	{"primarybackup", 4, "older, former, lost greeting, peer restarts", everyRun, staleCounts},
 
 	{"abd", 5, "other group", everyRun, foreignFolder},
 	{"broadcast", 5, "other group", everyRun, foreignFolder},
@@ -55,21 +53,18 @@ var failing = []fault{
 
 	{"abd", 9, "procedure", everyRun, neverCounts},
 	{"broadcast", 9, "procedure", everyRun, noNewName},
-	{"primarybackup", 9, "procedure", everyRun, refilledStalls},
 }
 
 // The effects, as docs/guarantees.md shows them.
 const (
-	deafMember     = "A node that hears nobody stays in the view, and all writes wait."
-	deafProposer   = "A replica that hears nobody delays each conflicting write by about one time-out."
-	staleCounts    = "The node counts as if it had its data, and reads miss acknowledged writes."
-	ownWritesLost  = "The node acknowledges writes that the other nodes never get."
-	sameID         = "Until the node hears a peer, a new object can get the ID of a live object. Then the node stops."
-	foreignFolder  = "The node runs on a folder of another group, and no log says so."
-	otherNode      = "The node runs on another node's `Journal`. Only `wal.Config.Owner`, which `Config.Dir` sets, prevents that."
-	groupsMix      = "The nodes accept the other group's messages. Data mixes, or nodes stop working."
-	otherQuorums   = "A node with other quorums acknowledges a write that the other nodes miss."
-	neverCounts    = "While another member is down, the node with the new disk never counts again."
-	noNewName      = "The sound nodes do not start with a new name in `Peers`."
-	refilledStalls = "If the refilled backup becomes the primary, it acknowledges no write."
+	deafProposer  = "A replica that hears nobody delays each conflicting write by about one time-out."
+	staleCounts   = "The node counts as if it had its data, and reads miss acknowledged writes."
+	ownWritesLost = "The node acknowledges writes that the other nodes never get."
+	sameID        = "Until the node hears a peer, a new object can get the ID of a live object. Then the node stops."
+	foreignFolder = "The node runs on a folder of another group, and no log says so."
+	otherNode     = "The node runs on another node's `Journal`. Only `wal.Config.Owner`, which `Config.Dir` sets, prevents that."
+	groupsMix     = "The nodes accept the other group's messages. Data mixes, or nodes stop working."
+	otherQuorums  = "A node with other quorums acknowledges a write that the other nodes miss."
+	neverCounts   = "While another member is down, the node with the new disk never counts again."
+	noNewName     = "The sound nodes do not start with a new name in `Peers`."
 )

@@ -8,11 +8,23 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Settings are the settings of a state machine that decide its results and cannot travel in the log, by name.
 type Settings map[string]string
+
+// Shared returns the settings of a state machine for a greeting. The machine may be nil.
+func Shared(machine any) (list []greeting.Setting) {
+	if settings := Find(machine).Settings; settings != nil {
+		values := settings()
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			list = append(list, greeting.Equal(name, values[name]))
+		}
+	}
+	return list
+}
 
 // Append encodes the settings. Equal settings give equal bytes.
 func (s Settings) Append(b []byte) []byte {

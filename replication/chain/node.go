@@ -5,15 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/replication/internal/fragment"
@@ -132,12 +129,7 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 		cfg: cfg, machine: newMachine(cfg.StateMachine, core.spacing), dirty: newDirty(cfg.CommandKey), view: core.view,
 		calls: map[uint64]*call{}, lastRead: firstRead, attendant: newAttendant(cfg.ID, cfg.Join), kick: make(chan struct{}, 1),
 	}
-	if n.machine.Settings != nil {
-		own := n.machine.Settings()
-		for _, name := range slices.Sorted(maps.Keys(own)) {
-			core.identity.settings = append(core.identity.settings, greeting.Equal(name, own[name]))
-		}
-	}
+	core.identity.settings = append(core.identity.settings, replica.Shared(cfg.StateMachine)...)
 	n.hand, n.detects = n.take, cfg.Detector != nil
 	n.clock = replica.NewSharedClock(cfg.Clock, simulator)
 	core.cfg.Clock = n.clock.Stamp

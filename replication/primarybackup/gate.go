@@ -1,7 +1,6 @@
 package primarybackup
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/coterie-go/coterie"
@@ -10,17 +9,11 @@ import (
 )
 
 // sharedSettings returns the settings that must be equal on all nodes of a group.
-func sharedSettings(cfg Config, machine *replica.Methods) (list []greeting.Setting) {
+func sharedSettings(cfg Config) (list []greeting.Setting) {
 	if cfg.Master != nil {
 		list = append(list, greeting.Equal("Config.Group", cfg.Group))
 	}
-	if machine.Settings != nil {
-		settings := machine.Settings()
-		for _, name := range slices.Sorted(maps.Keys(settings)) {
-			list = append(list, greeting.Equal(name, settings[name]))
-		}
-	}
-	return list
+	return append(list, replica.Shared(cfg.StateMachine)...)
 }
 
 // passes reports whether the gate lets a message in. Of a node that has lost its disk, only the messages of its way back pass.

@@ -11,7 +11,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/goldentest"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -207,7 +206,7 @@ func TestNodeOfAnotherGroupOfTheMasterIsRefused(t *testing.T) {
 		if id == "c" {
 			cfg.Group = "other"
 		}
-		l.core.identity.settings = sharedSettings(cfg, &replica.Methods{})
+		l.core.identity.settings = sharedSettings(cfg)
 		l.core.say()
 	}
 	b.beats(1)

@@ -127,7 +127,7 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 		moved: make(chan struct{}), wanted: make(chan Change, 1),
 		machine: machine{Machine: replica.NewMachine("primarybackup", core.cfg.StateMachine, core.cfg.spacing())},
 	}
-	core.identity.settings = sharedSettings(core.cfg, &n.machine.Methods)
+	core.identity.settings = sharedSettings(core.cfg)
 	n.waiters.New = func() any { return &waiter{answer: make(chan outcome, 1)} }
 	n.drain, n.tell = n.drainAsked, n.tellApplied
 	n.clock = replica.NewSharedClock(n.cfg.Clock, simulator)
