@@ -314,7 +314,7 @@ func TestGoldenFormatsOfTheGate(t *testing.T) {
 	guard := guardRecord{owner: "a", folder: goldenLetter().Folder, lost: true, mark: 7, memory: memory}
 	for name, got := range map[string][]byte{
 		"envelope1": (&Gate{tag: 0x01020304}).Envelope(nil), "standing1": setting.append(nil), "memory1": memory.Append(nil),
-		"guard1": guard.encode(),
+		"guard1": guard.encode(), "label1": LabelOf("prod"),
 	} {
 		file := filepath.Join("testdata", "golden", name)
 		if os.Getenv("UPDATE_GOLDEN") == "1" {

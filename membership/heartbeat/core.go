@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/membership"
@@ -27,6 +29,12 @@ type Config struct {
 	// New makes the estimator of a member; default a time-out of Timeout. A member is suspected at level 1 and given up
 	// at level 2.
 	New func() membership.Estimator
+
+	// Group names the group. Members with different names refuse each other, so a wrong address keeps no dead member alive. A
+	// member without a name mixes with all, so a running group can get its name member by member. Releases 1 and 2 cannot read
+	// the heartbeats of a member with a name: upgrade all members first.
+	Group string
+	Log   *slog.Logger // Start: refused and malformed heartbeats; default silent
 }
 
 const (
@@ -93,6 +101,7 @@ func (s *set) add(i int)      { s[i/64] |= 1 << (i % 64) }
 // use.
 type Core struct {
 	cfg    Config
+	label  greeting.Label // of Config.Group
 	me     int
 	sum    uint64 // of Members: a member with another list is not understood
 	peers  []peer
@@ -116,7 +125,7 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Core{cfg: cfg, me: slices.Index(cfg.Members, cfg.ID), peers: make([]peer, len(cfg.Members))}
+	c := &Core{cfg: cfg, label: greeting.LabelOf(cfg.Group), me: slices.Index(cfg.Members, cfg.ID), peers: make([]peer, len(cfg.Members))}
 	h := fnv.New64a()
 	for i, id := range cfg.Members {
 		_, _ = h.Write(wire.AppendString(nil, id))
@@ -276,8 +285,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !ok {
 		return fmt.Errorf("heartbeat: %q is not one of the members", from)
 	}
+	payload, foreign := c.label.Cut(payload)
 	rows, err := c.decode(payload)
-	if err != nil {
+	if err = cmp.Or(foreign, err); err != nil {
 		return err
 	}
 	if _, ok := rows[sender]; !ok || sender == c.me {
@@ -318,7 +328,7 @@ func (c *Core) heard(now time.Time, i int) {
 // Ready returns the effects of the calls since the last one.
 func (c *Core) Ready() coterie.Ready {
 	c.out.Wake(c.beatAt)
-	return c.out.Take()
+	return c.label.Add(c.out.Take())
 }
 
 // Members returns the known state of each member: values that are safe to keep. Incarnation counts its heartbeats.

@@ -62,7 +62,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{core: &guarded{core: core}}
-	n.host, err = host.Start(n.core, host.Config{Transport: cfg.Transport, Handle: n.handle})
+	n.host, err = host.Start(n.core, host.Config{Transport: cfg.Transport, Handle: n.handle, Log: cfg.Log})
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // Delivered is the event of a message that came to this node, its own included.
@@ -29,7 +30,7 @@ type Delivered struct {
 // A Core is not safe for concurrent use.
 type Core struct {
 	cfg     Config
-	label   []byte // of Config.Group
+	label   greeting.Label // of Config.Group
 	rng     *rand.Rand
 	now     time.Time
 	started bool
@@ -68,7 +69,7 @@ func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	peers := slices.Compact(slices.Sorted(slices.Values(cfg.Peers)))
 	peers = slices.DeleteFunc(peers, func(id coterie.NodeID) bool { return id == cfg.ID })
-	c := &Core{cfg: cfg, label: labelOf(cfg.Group), peers: peers, rng: rand.New(rand.NewPCG(cfg.Seed, 0))}
+	c := &Core{cfg: cfg, label: greeting.LabelOf(cfg.Group), peers: peers, rng: rand.New(rand.NewPCG(cfg.Seed, 0))}
 	c.store.init()
 	c.tree.init()
 	c.meetNeighbours()
@@ -136,7 +137,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if from == c.cfg.ID || from == "" {
 		return fmt.Errorf("gossip: message from %q", from)
 	}
-	payload, foreign := c.unlabel(payload)
+	payload, foreign := c.label.Cut(payload)
 	m, err := decode(payload)
 	if err = cmp.Or(foreign, err); err != nil {
 		return fmt.Errorf("gossip: message from %s: %w", from, err)
@@ -228,9 +229,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.out.Wake(c.roundAt)
 	}
 	c.out.Wake(c.tree.next())
-	r := c.out.Take()
-	c.addLabels(r.Send)
-	return r
+	return c.label.Add(c.out.Take())
 }
 
 // Metrics returns the counters.

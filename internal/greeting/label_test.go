@@ -1,0 +1,21 @@
+package greeting
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+func TestOnlyTwoDifferentNamesRefuseEachOther(t *testing.T) {
+	groups := []string{"", "prod", "test"}
+	for _, from := range groups {
+		sent := LabelOf(from).Add(coterie.Ready{Send: []coterie.Envelope{{Payload: []byte("a long message")}}}).Send[0].Payload
+		for _, to := range groups {
+			message, err := LabelOf(to).Cut(sent)
+			require.Equal(t, "a long message", string(message))
+			require.Equal(t, from != "" && to != "" && from != to, err != nil, "from %q to %q", from, to)
+		}
+	}
+}
