@@ -194,3 +194,22 @@ var ringAdapter = adapter{
 		return ring.Start(ring.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Collect: p.setting != ""})
 	}),
 }
+
+// A write gives the Fence the token 2 for a key, and a read finds out whether it refuses the token 1. A Fence has no Close.
+var fenceAdapter = adapter{
+	name: "lock", size: 1, has: journal | kinds, settings: []string{"Retain"},
+	start: either(func(p *process) (*node, error) {
+		f, err := lock.NewFence(lock.FenceConfig{Journal: p.disk, Retain: pick(p.setting != "", time.Hour)})
+		if err != nil {
+			return nil, err
+		}
+		return &node{
+			close: func() error { p.disk.change(func() { p.disk.fault = errKilled }); return nil },
+			write: func(_ context.Context, key string, _ []byte) error { return f.Check(key, 2) },
+			read: func(_ context.Context, key string) (bool, error) {
+				err := f.Check(key, 1)
+				return errors.Is(err, lock.ErrStale), pick(!errors.Is(err, lock.ErrStale), err)
+			},
+		}, nil
+	}, startMVCC),
+}

@@ -8,12 +8,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/membership"
+	"github.com/coterie-go/coterie/membership/heartbeat"
 	"github.com/coterie-go/coterie/membership/scuttlebutt"
 	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/replication/broadcast/gossip"
+	"github.com/coterie-go/coterie/replication/merkle"
 )
 
 // living lists the members in the state Alive.
@@ -100,6 +104,67 @@ var rumourAdapter = adapter{
 				return second(n.Broadcast(ctx, message(key, value)))
 			},
 			read: func(_ context.Context, key string) (bool, error) { return p.disk.noted(key), n.Err() },
+		}, nil
+	},
+}
+
+// A write of heartbeat succeeds at a member that sees a majority. The keys are beside the nodes.
+var heartbeatAdapter = adapter{
+	name: "membership/heartbeat", has: peers, settings: []string{"Interval", alone},
+	start: func(p *process) (*node, error) {
+		n, err := heartbeat.Start(heartbeat.Config{
+			ID: p.id, Members: p.peers, Group: p.group.name, Transport: p.link(0), Log: p.log, Seed: p.seed,
+			Interval: pick(p.setting == "Interval", 100*time.Millisecond),
+		})
+		if err != nil {
+			return nil, err
+		}
+		keys := beside(p, func() *sync.Map { return new(sync.Map) })
+		var closed atomic.Bool
+		return &node{
+			close: func() error { closed.Store(true); return n.Close() },
+			alive: func() []id { return living(n.Members()) },
+			write: func(_ context.Context, key string, _ []byte) error {
+				if closed.Load() || !n.Report().Majority { // Report returns no error
+					return coterie.ErrNoQuorum
+				}
+				keys.Store(key, true)
+				return nil
+			},
+			read: func(_ context.Context, key string) (bool, error) { _, ok := keys.Load(key); return ok, nil },
+		}, nil
+	},
+}
+
+// A write of merkle sets a key in the node's own tree. Each node copies the keys that its exchanges find at a peer.
+var merkleAdapter = adapter{
+	name: "replication/merkle", has: peers | state | eventual | further, settings: []string{"Resend"},
+	start: func(p *process) (*node, error) {
+		tree := must(merkle.New(merkle.Config{Hash: merkle.SHA256, Secret: []byte(p.group.name)}))
+		for _, key := range p.disk.notes() {
+			tree.Set(key, nil)
+		}
+		var n atomic.Pointer[merkle.Node]
+		write := func(ctx context.Context, key string, _ []byte) error {
+			return n.Load().Update(ctx, func(t *merkle.Tree) { t.Set(key, nil); p.disk.note(key) })
+		}
+		others := without(p.peers, p.id)
+		n.Store(must(merkle.Start(merkle.SyncConfig{
+			Tree: tree, Peers: others, Interval: 500 * time.Millisecond, Transport: p.link(0), Log: p.log, Seed: p.seed,
+			Resend: pick(p.setting != "", time.Second),
+			Found: func(_ id, differences []merkle.Difference) {
+				for _, d := range differences {
+					go write(p.group.trial.ctx, d.Key, nil)
+				}
+			},
+		})))
+		return &node{
+			close: n.Load().Close, write: write,
+			read: func(_ context.Context, key string) (bool, error) { return p.disk.noted(key), nil },
+			calls: map[string]func(context.Context) error{"Sync": func(ctx context.Context) error {
+				_, _, err := n.Load().Sync(ctx, others[0])
+				return err
+			}},
 		}, nil
 	},
 }

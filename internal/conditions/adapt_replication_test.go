@@ -49,7 +49,7 @@ func (m master) call(ctx context.Context, f func()) error {
 }
 
 func (m master) Propose(ctx context.Context, command []byte) (result []byte, err error) {
-	err = m.call(ctx, func() { result = m.Apply(coterie.Entry{Command: command}) })
+	err = m.call(ctx, func() { result = m.Apply(coterie.Entry{Time: time.Now(), Command: command}) })
 	return result, err
 }
 

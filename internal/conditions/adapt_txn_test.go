@@ -3,10 +3,16 @@ package conditions
 import (
 	"context"
 	"errors"
+	"sync"
+	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/txn/locking"
 	"github.com/coterie-go/coterie/txn/mvcc"
+	"github.com/coterie-go/coterie/txn/percolator"
+	"github.com/coterie-go/coterie/txn/saga"
 )
 
 // The stores of one process are each other's other kind of state machine.
@@ -66,4 +72,90 @@ func startLocking(p *process) (*node, error) {
 			return errors.Join(s.Begin().Put(ctx, "kept", tiny), s.Begin().Put(ctx, "kept", tiny))
 		},
 	}, nil
+}
+
+// A write is a saga of one step, with the key as its ID.
+var sagaAdapter = adapter{
+	name: "txn/saga", size: 1, has: journal | kinds | waits, settings: []string{"UndoAttempts"},
+	start: either(func(p *process) (*node, error) {
+		do := func(ctx context.Context, call saga.Call) ([]byte, error) {
+			if string(call.Input) == stuck {
+				<-ctx.Done()
+			}
+			return nil, ctx.Err()
+		}
+		e, err := saga.Start(saga.Config{
+			Journal: p.disk, Owner: p.id, Definitions: []saga.Definition{{Name: "write", Steps: []saga.Step{{Name: "do", Do: do}}}},
+			UndoAttempts: pick(p.setting != "", 1),
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &node{
+			close: e.Close, err: e.Err,
+			write: func(ctx context.Context, key string, value []byte) error { return e.Run(ctx, "write", key, value) },
+			wait:  func(ctx context.Context) error { return e.Run(ctx, "write", stuck, []byte(stuck)) },
+			read: func(_ context.Context, key string) (bool, error) {
+				s, err := e.Status(key)
+				return len(s.Done) > 0, pick(!errors.Is(err, saga.ErrUnknown), err)
+			},
+		}, nil
+	}, startMVCC),
+}
+
+// percolatorAdapter runs its clients on a kv.Store on Raft. The oracle is beside the nodes, and never fails.
+var percolatorAdapter = adapter{
+	name: "txn/percolator", has: peers | journal | wallClock | waits | procedure, settings: []string{"LockTTL"},
+	start: func(p *process) (*node, error) {
+		s := newStore(p)
+		r, err := openRaft(p, s)
+		if err != nil {
+			return nil, err
+		}
+		client := must(kv.NewClient(kv.ClientConfig{Replica: kv.Watchable(r, s.Store)}))
+		oracle := percolator.NewOracle(master{beside(p, func() *views { return &views{StateMachine: new(percolator.OracleState)} }), p})
+		// Open needs a majority, so it runs beside the start of the other nodes.
+		var db *percolator.DB
+		opened, stop := make(chan struct{}), make(chan struct{})
+		go func() {
+			defer close(opened)
+			for db == nil {
+				db, _ = percolator.Open(percolator.Config{
+					Store: percolator.KV(client, ""), Oracle: oracle, LockTTL: pick(p.setting != "", time.Second),
+				})
+				select {
+				case <-stop:
+					return
+				case <-time.After(10 * time.Millisecond):
+				}
+			}
+		}()
+		use := func(ctx context.Context, f func() error) error {
+			select {
+			case <-opened:
+				if db == nil {
+					return coterie.ErrClosed
+				}
+				return f()
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		return &node{
+			err: r.Err, leader: func() id { return r.Status().Leader },
+			close: sync.OnceValue(func() error {
+				close(stop)
+				err := closeClient(client.Close, r)()
+				return errors.Join(err, use(context.Background(), func() error { return db.Close() }))
+			}),
+			write: func(ctx context.Context, key string, value []byte) error {
+				return use(ctx, func() error { return db.Update(ctx, func(tx *percolator.Tx) error { return tx.Put(key, value) }) })
+			},
+			read: func(ctx context.Context, key string) (bool, error) {
+				err := use(ctx, func() error { return db.View(ctx, func(tx *percolator.Tx) error { return second(tx.Get(ctx, key)) }) })
+				return err == nil, pick(!errors.Is(err, percolator.ErrNotFound), err)
+			},
+			wait: func(ctx context.Context) error { return use(ctx, func() error { return second(db.Begin(ctx)) }) }, // it never ends
+		}, nil
+	},
 }

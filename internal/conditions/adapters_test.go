@@ -5,15 +5,10 @@ var adapters = []*adapter{
 	&raftAdapter, &paxosAdapter, &epaxosAdapter, &pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &kvAdapter, &mqAdapter,
 	&bullyAdapter, &ringAdapter,
 	&chainAdapter, &backupAdapter, &leaderlessAdapter, &broadcastAdapter, &rumourAdapter, &dgcAdapter, &abdAdapter, &crdtAdapter,
-	&leasedAdapter, &centralizedAdapter,
-	&twophaseAdapter, &paxoscommitAdapter, &mvccAdapter, &lockingAdapter,
-	&swimAdapter, &scuttlebuttAdapter,
-}
-
-// notYet lists the packages for services that take a transport, a journal or a replica, and have no adapter.
-var notYet = []string{
-	"lock", "membership/heartbeat", "replication/cache", "replication/cache/fleet", "replication/merkle", "transport/rpc",
-	"txn/percolator", "txn/saga",
+	&merkleAdapter, &cacheAdapter, &fleetAdapter,
+	&fenceAdapter, &leasedAdapter, &centralizedAdapter,
+	&twophaseAdapter, &paxoscommitAdapter, &mvccAdapter, &lockingAdapter, &percolatorAdapter, &sagaAdapter,
+	&swimAdapter, &scuttlebuttAdapter, &heartbeatAdapter, &rpcAdapter,
 }
 
 // pick returns the first value if the condition holds, and otherwise the zero value, which selects a default.

@@ -34,6 +34,8 @@ func knownFault(pkg string, row int, scenario string) (fault, bool) {
 
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
 var failing = []fault{
+	{"percolator", 1, "writes", someRuns, manyRounds},
+
 	{"epaxos", 3, "deaf leader, deaf follower", everyRun, deafProposer},
 
 	{"abd", 4, "empty, empty writer, empty halfway, lost greeting", everyRun, staleCounts},
@@ -45,9 +47,12 @@ var failing = []fault{
 	{"epaxos", 5, "other group", everyRun, foreignFolder},
 	{"pbft", 5, "other node", everyRun, otherNode},
 	{"pbft", 5, "other group", everyRun, foreignFolder},
+	{"rpc", 5, "other node", everyRun, otherNode},
+	{"rpc", 5, "other group", everyRun, foreignFolder},
 
 	{"abd", 6, "one way, both ways", everyRun, groupsMix},
 	{"broadcast", 6, "one way, both ways", everyRun, groupsMix},
+	{"rpc", 6, "both ways", everyRun, otherServer},
 
 	{"abd", 7, "one System", everyRun, otherQuorums},
 
@@ -57,6 +62,8 @@ var failing = []fault{
 
 // The effects, as docs/guarantees.md shows them.
 const (
+	manyRounds    = "A commit takes many rounds of the store, together 5 to 11 s."
+	otherServer   = "A server of the other group executes the call. Only certificates of different authorities prevent that."
 	deafProposer  = "A replica that hears nobody delays each conflicting write by about one time-out."
 	staleCounts   = "The node counts as if it had its data, and reads miss acknowledged writes."
 	ownWritesLost = "The node acknowledges writes that the other nodes never get."

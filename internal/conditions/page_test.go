@@ -77,12 +77,12 @@ func cell(a *adapter, r row, faults, reasons *notes) string {
 const introduction = `# Guarantees under hard conditions
 
 The tests of ` + "`internal/conditions`" + ` run whole Nodes through the conditions below, in virtual time. They also write this page.
-A group has three nodes, or four if it is Byzantine. Some scenarios use five. ` + "`mvcc` and `locking`" + ` have one. Disks and links are simulated in memory.
+A group has three nodes, or four if it is Byzantine. Some scenarios use five. ` + "`mvcc`, `locking`, `saga`, `cache` and the `Fence` of `lock`" + ` have one. Disks and links are simulated in memory.
 
 - The replicas run a ` + "`kv.Store`. `kv`, `mq` and `leased`" + ` run on Raft.
 - ` + "`chain` and `primarybackup` have a master that never fails, and `heartbeat` as their detector. `primarybackup` runs in the mode `Sync`." + `
 - With a lock or an election, a write uses a fenced resource. With a commit protocol it is a transaction of the connected nodes.
-- ` + "`twophase` has `Config.Peers`, and `broadcast/gossip` and `dgc` have `Config.Group`." + `
+- ` + "`twophase` has `Config.Peers`, and `heartbeat`, `broadcast/gossip` and `dgc` have `Config.Group`." + `
 - In rows 4 to 8 and 12 a node may refuse, with an error or a warning that names the cause.
 
 ## Conditions
@@ -107,9 +107,6 @@ func page() string {
 			fmt.Fprintf(&p, " %s |", cell(a, r, &faults[i], &reasons[i]))
 		}
 		p.WriteString("\n")
-	}
-	if len(notYet) > 0 {
-		fmt.Fprintf(&p, "\nNot in the table yet: `%s`.\n", strings.Join(notYet, "`, `"))
 	}
 	p.WriteString("\n## Cells that fail\n\n| row | packages | effect |\n|---|---|---|\n")
 	for i, r := range rows {

@@ -45,8 +45,8 @@ func isIdent(e ast.Expr, name string) bool {
 // belowNodes names the packages that carry or run the Nodes of other packages, and have no protocol of their own.
 var belowNodes = []string{"consensus", "transport", "transport/host", "transport/udp", "transport/sim/live"}
 
-// tableOfConditions returns the names of the adapters of internal/conditions, and its list notYet.
-func tableOfConditions(p *pkg) (joined, notYet []string) {
+// tableOfConditions returns the names of the adapters of internal/conditions.
+func tableOfConditions(p *pkg) (joined []string) {
 	text := func(e ast.Expr) (s string) {
 		if literal, ok := e.(*ast.BasicLit); ok {
 			s, _ = strconv.Unquote(literal.Value)
@@ -75,10 +75,7 @@ func tableOfConditions(p *pkg) (joined, notYet []string) {
 	for _, e := range lists["adapters"] {
 		joined = append(joined, names[e.(*ast.UnaryExpr).X.(*ast.Ident).Name])
 	}
-	for _, e := range lists["notYet"] {
-		notYet = append(notYet, text(e))
-	}
-	return joined, notYet
+	return joined
 }
 
 // listForStudy returns the packages in the section "For study" of docs/packages.md.
@@ -112,21 +109,14 @@ func TestFirstLineOfAPackageAgreesWithTheListForStudy(t *testing.T) {
 func TestPackagesForServicesJoinTheTableOfConditions(t *testing.T) {
 	forStudy := listForStudy(t)
 	all := load(t)
-	joined, notYet := tableOfConditions(all[slices.IndexFunc(all, func(p *pkg) bool { return p.path == "internal/conditions" })])
-	var due []string
+	joined := tableOfConditions(all[slices.IndexFunc(all, func(p *pkg) bool { return p.path == "internal/conditions" })])
 	for _, p := range all {
 		hidden := strings.Contains("/"+p.path, "/internal/") || strings.HasPrefix(p.path, "examples/") || p.isTest()
 		if hidden || !p.takesResource() || slices.Contains(forStudy, p.path) || slices.Contains(belowNodes, p.path) {
 			continue
 		}
-		due = append(due, p.path)
-		if !slices.Contains(joined, p.path) && !slices.Contains(notYet, p.path) {
+		if !slices.Contains(joined, p.path) {
 			t.Errorf("%s takes a transport, a journal or a replica, and has no adapter in internal/conditions", p.path)
-		}
-	}
-	for _, path := range notYet {
-		if slices.Contains(joined, path) || !slices.Contains(due, path) {
-			t.Errorf("%s has an adapter, or needs none: delete it from the list notYet in internal/conditions", path)
 		}
 	}
 }

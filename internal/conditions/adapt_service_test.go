@@ -1,0 +1,153 @@
+package conditions
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/coterie-go/coterie/replication/cache"
+	"github.com/coterie-go/coterie/replication/cache/fleet"
+	"github.com/coterie-go/coterie/transport/rpc"
+)
+
+// backing is the database behind a cache or a server. It is beside the nodes, and keeps only the keys.
+type backing struct {
+	keys   sync.Map
+	master views // of a fleet
+}
+
+func backingOf(p *process) *backing {
+	return beside(p, func() *backing { return &backing{master: views{StateMachine: new(fleet.Master)}} })
+}
+
+// load never answers for the key stuck.
+func (b *backing) load(ctx context.Context, key string) ([]byte, error) {
+	if key == stuck {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	_, found := b.keys.Load(key)
+	return tiny, pick(!found, cache.ErrNotFound)
+}
+
+func (b *backing) Load(context.Context, []string) (map[string][]byte, error) {
+	panic("Config.Load is set")
+}
+func (b *backing) Delete(context.Context, []string) error { panic("no scenario deletes") }
+
+func (b *backing) Store(_ context.Context, values map[string][]byte) error {
+	for key := range values {
+		b.keys.Store(key, true)
+	}
+	return nil
+}
+
+// cached is a cache.Cache or a fleet.Node.
+type cached interface {
+	Get(ctx context.Context, key string) ([]byte, error)
+	Set(ctx context.Context, key string, value []byte) error
+	Close() error
+}
+
+func cacheNode(c cached) *node {
+	return &node{
+		close: c.Close, write: c.Set,
+		wait: func(ctx context.Context) error { return second(c.Get(ctx, stuck)) },
+		read: func(ctx context.Context, key string) (bool, error) {
+			_, err := c.Get(ctx, key)
+			return err == nil, pick(!errors.Is(err, cache.ErrNotFound), err)
+		},
+	}
+}
+
+// The cache writes behind. Its database takes no write from a process that was killed.
+var cacheAdapter = adapter{
+	name: "replication/cache", size: 1, has: journal | kinds | waits, settings: []string{"MaxDirty"},
+	start: either(func(p *process) (*node, error) {
+		b := backingOf(p)
+		c, err := cache.New(cache.Config[string, []byte]{
+			MaxEntries: 4, Load: b.load, Backing: untilKilled{b, p}, Write: cache.Behind, Journal: p.disk, Log: p.log,
+			MaxDelay: time.Minute, MaxDirty: pick(p.setting != "", 2),
+		})
+		if err != nil {
+			return nil, err
+		}
+		return cacheNode(c), nil
+	}, startMVCC),
+}
+
+type untilKilled struct {
+	*backing
+	p *process
+}
+
+func (u untilKilled) Store(ctx context.Context, values map[string][]byte) error {
+	if err := u.p.disk.write(func() {}); errors.Is(err, errKilled) {
+		return err
+	}
+	return u.backing.Store(ctx, values)
+}
+
+var fleetAdapter = adapter{
+	name: "replication/cache/fleet", has: peers | values | waits, settings: []string{"Lease", "Coherence"},
+	start: func(p *process) (*node, error) {
+		b := backingOf(p)
+		n, err := fleet.Start(fleet.Config[[]byte]{
+			Transport: p.link(0), Master: master{&b.master, p}, MaxBytes: 1 << 20, Log: p.log, Load: b.load,
+			Store: func(_ context.Context, key string, _ []byte) error { b.keys.Store(key, true); return nil },
+			Lease: pick(p.setting == "Lease", time.Second), Coherence: pick(p.setting == "Coherence", fleet.Update),
+		})
+		if err != nil {
+			return nil, err
+		}
+		return cacheNode(n), nil
+	},
+}
+
+// A write of rpc is an at-most-once call of the next connected peer, or else of any peer. The servers of a group share a database.
+var rpcAdapter = adapter{
+	name: "transport/rpc", has: peers | journal | kinds | values | waits, settings: []string{"MaxSessions"},
+	start: either(func(p *process) (*node, error) {
+		s, err := rpc.NewServer(rpc.ServerConfig{
+			ID: p.id, Journal: p.disk, Logger: p.log, MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: pick(p.small, smallLog),
+		})
+		if err != nil {
+			return nil, err
+		}
+		b := backingOf(p)
+		rpc.Handle(s, "write", func(_ context.Context, m []byte) ([]byte, error) { b.keys.Store(keyOf(m), true); return nil, nil })
+		rpc.Handle(s, "read", func(ctx context.Context, key string) (bool, error) {
+			_, err := b.load(ctx, key)
+			return err == nil, ctx.Err()
+		})
+		endpoint := rpc.NewEndpoint(p.link(0), s)
+		clients := map[id]*rpc.Client{}
+		for _, peer := range without(p.peers, p.id) {
+			clients[peer] = must(rpc.NewClient(rpc.ClientConfig{
+				Endpoint: endpoint, ID: p.id, Peer: peer, Options: rpc.Options{Semantics: rpc.AtMostOnce}, Logger: p.log,
+			}))
+		}
+		client := func() *rpc.Client {
+			connected := p.group.connected()
+			later := connected[slices.Index(connected, p.id)+1:]
+			return clients[without(slices.Concat(later, connected, p.peers), p.id)[0]]
+		}
+		read := func(ctx context.Context, key string) (bool, error) {
+			return rpc.Call[string, bool](ctx, client(), "read", key)
+		}
+		return &node{
+			read: read, wait: func(ctx context.Context) error { return second(read(ctx, stuck)) },
+			write: func(ctx context.Context, key string, value []byte) error {
+				return second(rpc.Call[[]byte, []byte](ctx, client(), "write", message(key, value)))
+			},
+			close: func() (err error) {
+				for _, c := range clients {
+					err = errors.Join(err, c.Close())
+				}
+				return errors.Join(err, endpoint.Close(), s.Close())
+			},
+		}, nil
+	}, startMVCC),
+}
