@@ -71,6 +71,7 @@ type Applier struct {
 	ticker  ticker
 
 	comparison *comparison // nil before the first request
+	onDigest   func(entry []byte)
 
 	clerk       *snap.Clerk // of runner.files
 	writeFailed bool        // the last piece could not be written; of runner.files

@@ -15,9 +15,10 @@ import (
 //  1. At [DigestRequest] each replica freezes its state, and hashes it in the background.
 //  2. The proposer of the request then proposes its own digest, and each replica compares that digest with its own.
 //
-// Both entries begin with digestMark. The second goes on with: index of the request | name of the proposer | digest.
+// Both entries begin with digestMark, which is longer than the internal entries of primarybackup.
+// The second goes on with: index of the request | name of the proposer | digest.
 const (
-	digestMark = "\xffdigest 1"
+	digestMark = "\xffdigest 01"
 	// DigestRequest is the first entry of a comparison.
 	DigestRequest = digestMark
 )
@@ -25,9 +26,10 @@ const (
 // comparison is the state of the newest request. An older request is given up.
 type comparison struct {
 	index       uint64
-	peer        coterie.NodeID // the proposer
-	own, theirs []byte         // nil until they are known
-	err         error          // why there is no own digest
+	peer        coterie.NodeID     // the proposer
+	own, theirs []byte             // nil until they are known
+	err         error              // why there is no own digest
+	tell        func(entry []byte) // see OnDigest; nil at other replicas
 	givenUp     atomic.Bool
 	done        chan struct{} // closed when own or err is set
 }
@@ -56,8 +58,8 @@ func (a *Applier) beginDigest() {
 	if a.comparison != nil {
 		a.comparison.givenUp.Store(true)
 	}
-	c := &comparison{index: a.cfg.Machine.Index + 1, done: make(chan struct{})}
-	a.comparison = c
+	c := &comparison{index: a.cfg.Machine.Index + 1, tell: a.onDigest, done: make(chan struct{})}
+	a.comparison, a.onDigest = c, nil
 	write, err := a.cfg.Machine.Freeze()
 	a.runner.background(func() {
 		sum := sha256.New()
@@ -75,7 +77,9 @@ func (a *Applier) beginDigest() {
 			} else if !c.givenUp.Load() {
 				a.cfg.Log.Warn("no digest, so this replica is not compared", "node", a.cfg.Node, "index", c.index, "err", err)
 			}
-			close(c.done)
+			if close(c.done); c.tell != nil && err == nil {
+				c.tell(a.digestEntry(c))
+			}
 			a.judge(c)
 		})
 	})
@@ -99,6 +103,14 @@ func (a *Applier) judge(c *comparison) {
 	}
 }
 
+func (a *Applier) digestEntry(c *comparison) []byte {
+	return append(wire.AppendString(wire.AppendUvarint([]byte(digestMark), c.index), a.cfg.Node), c.own...)
+}
+
+// OnDigest is Digest for a protocol whose internal entries have no answer. Call it before the request can be committed. It calls f,
+// on the applying goroutine, with the second entry of the next comparison.
+func (a *Applier) OnDigest(f func(entry []byte)) { a.Put(func() { a.onDigest = f }) }
+
 // Digest waits for the digest of the newest request, and returns the second entry of the comparison. Any goroutine but the
 // applying one may call it, after a request was applied.
 func (a *Applier) Digest(ctx context.Context) (entry []byte, err error) {
@@ -114,7 +126,7 @@ func (a *Applier) Digest(ctx context.Context) (entry []byte, err error) {
 			if c.err != nil {
 				return nil, fmt.Errorf("%s: digest at %d: %w", a.cfg.Folder.Package, c.index, c.err)
 			}
-			return append(wire.AppendString(wire.AppendUvarint([]byte(digestMark), c.index), a.cfg.Node), c.own...), nil
+			return a.digestEntry(c), nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-a.Done():

@@ -15,6 +15,8 @@ import (
 	"github.com/coterie-go/coterie/consensus/pbft"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/consensus/tendermint"
+	"github.com/coterie-go/coterie/replication/chain"
+	"github.com/coterie-go/coterie/replication/primarybackup"
 )
 
 func (g *group) compareAt(id coterie.NodeID) error {
@@ -24,6 +26,10 @@ func (g *group) compareAt(id coterie.NodeID) error {
 func (g *group) diverged(id coterie.NodeID) uint64 {
 	switch n := g.members[id].node.(type) {
 	case *raft.Node:
+		return n.Metrics().Diverged
+	case *chain.Node:
+		return n.Metrics().Diverged
+	case *primarybackup.Node:
 		return n.Metrics().Diverged
 	case *paxos.Node:
 		m, _ := n.Metrics(g.Context())
@@ -55,7 +61,7 @@ func (m slow) Snapshot() (func(io.Writer) error, error) {
 
 // The digest of the follower comes after the digest of the leader, and the log goes on meanwhile.
 func TestFollowerThatDiffersSaysSo(t *testing.T) {
-	onEach(t, "raft paxos", "abcde", func(g *group) {
+	onEach(t, "raft paxos chain primarybackup", "abcde", func(g *group) {
 		for _, id := range g.founders {
 			g.start(id, new(tally))
 		}

@@ -22,7 +22,7 @@ func (n *Node) newApplier(simulator *replica.Simulator) (*replica.Applier, error
 		Folder: snap.Folder{Files: n.cfg.Snapshots, Package: "chain", Corrupt: ErrCorruptSnapshot},
 		Closed: coterie.ErrClosed, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
 		Event: n.perform, Read: n.answerRead, Stopped: n.stopped, Leader: &replica.Leader{State: n.leaderState, Propose: n.proposeOwn},
-		Capture: n.machine.snapshot, Restore: n.restore, Compact: n.compact,
+		Capture: n.machine.snapshot, Restore: n.restore, Compact: n.compact, Diverged: n.diverged,
 	})
 }
 
@@ -180,4 +180,11 @@ func (n *Node) leaderState() (clock time.Time, leads, upgraded bool) {
 // proposeOwn is replica.Leader.Propose.
 func (n *Node) proposeOwn(command []byte) error {
 	return n.ask(&call{command: command, size: len(command) + entryOverhead, done: func(answer) { n.run.Answered() }})
+}
+
+// diverged is replica.Config.Diverged.
+func (n *Node) diverged(uint64, coterie.NodeID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.metrics.Diverged++
 }

@@ -115,6 +115,15 @@ func (c *Core) members() []byte {
 	return appendNodes(nil, slices.Concat(c.view.Chain, c.view.Learners))
 }
 
+// note appends an entry of a comparison of states. It is an entry of the chain's own that is no ownEntry, so each release skips it.
+func (c *Core) note(entry []byte) error {
+	if !c.isHead() || !c.identity.checked || c.term.boot != c.boot {
+		return &coterie.NotLeaderError{Leader: c.view.Head()}
+	}
+	c.stage(Entry{Command: entry})
+	return nil
+}
+
 // ownEntry is the command of an entry of the chain's own.
 type ownEntry struct {
 	nodes  []coterie.NodeID // the nodes of the view

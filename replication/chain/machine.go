@@ -17,6 +17,7 @@ import (
 // machine applies the history to the application's state machine, each request once.
 type machine struct {
 	*replica.Machine
+	compare  func(entry []byte) (ours bool) // replica.Applier.Compare; nil without an Applier
 	sessions map[coterie.NodeID]*session
 }
 
@@ -77,6 +78,9 @@ func (m *machine) fresh(e *Entry) bool {
 func (m *machine) applyOwn(e *Entry) {
 	own, err := readOwn(e.Command)
 	if err != nil {
+		if m.compare != nil {
+			m.compare(e.Command)
+		}
 		return
 	}
 	maps.DeleteFunc(m.sessions, func(id coterie.NodeID, _ *session) bool { return !slices.Contains(own.nodes, id) })

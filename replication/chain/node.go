@@ -2,6 +2,7 @@ package chain
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,7 +134,9 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 	n.hand, n.detects = n.take, cfg.Detector != nil
 	n.clock = replica.NewSharedClock(cfg.Clock, simulator)
 	core.cfg.Clock = n.clock.Stamp
-	n.run, err = n.newApplier(simulator)
+	if n.run, err = n.newApplier(simulator); err == nil {
+		n.machine.compare = n.run.Compare
+	}
 	return n, err
 }
 
@@ -340,6 +343,23 @@ func (n *Node) Status() coterie.Status {
 	return coterie.Status{ID: n.cfg.ID, Leader: n.view.Head(), Term: n.view.Epoch, Committed: n.known, Applied: n.applied}
 }
 
+// CompareStates makes all nodes compare a digest of their state with the digest of the head, at one entry. It finds a state machine
+// that is not deterministic, and a node with another build. Equal states must give snapshots of equal bytes. Each node pays for one
+// Snapshot of the state machine, whose write function may run beside the function of another snapshot.
+//
+// Call it on the head; other nodes return a *coterie.NotLeaderError. A nil error only says that the comparison has begun. The
+// result comes later, in each node's log and in Metrics.Diverged. Nodes of releases 1 and 2 take no part.
+func (n *Node) CompareStates(ctx context.Context) (refused error) {
+	err := n.host.Do(ctx, func(_ time.Time, core *Core) {
+		if refused = core.note([]byte(replica.DigestRequest)); refused == nil {
+			n.run.OnDigest(func(digest []byte) {
+				n.post(func(_ time.Time, core *Core) { _ = core.note(digest) }) // without it the nodes log no result
+			})
+		}
+	})
+	return cmp.Or(err, refused)
+}
+
 // Metrics counts what a Node has done since it started.
 type Metrics struct {
 	Views      uint64 // taken up
@@ -348,6 +368,7 @@ type Metrics struct {
 	CleanReads uint64 // answered at once, by this node alone
 	DirtyReads uint64 // that waited for the tail's answer, for an update to be applied, or for a lease
 	Host       host.Metrics
+	Diverged   uint64 // calls of CompareStates at a head whose state differed from this node's
 }
 
 // Metrics returns the counters.

@@ -41,7 +41,7 @@ func (n *Node) newApplier(simulator *replica.Simulator) (*replica.Applier, error
 		Folder: snap.Folder{Files: n.cfg.Snapshots, Package: "primarybackup", Corrupt: ErrCorruptSnapshot},
 		Closed: errStopped, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
 		Event: n.perform, Read: n.answerRead, Stopped: n.stopped, Leader: &replica.Leader{State: n.leaderState, Propose: n.proposeOwn},
-		Capture: n.capture, Restore: n.machine.restore, Compact: n.compact, SnapshotsEmptyLog: true,
+		Capture: n.capture, Restore: n.machine.restore, Compact: n.compact, Diverged: n.diverged, SnapshotsEmptyLog: true,
 	})
 }
 
@@ -217,4 +217,11 @@ func (n *Node) stopped(cause error) {
 		w.reply(outcome{err: cause})
 	}
 	n.cancel()
+}
+
+// diverged is replica.Config.Diverged.
+func (n *Node) diverged(uint64, coterie.NodeID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.metrics.Diverged++
 }

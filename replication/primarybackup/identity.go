@@ -109,6 +109,15 @@ func (c *Core) upgrade() {
 	}
 }
 
+// note appends an entry of a comparison of states. Each release skips an internal entry of such a length.
+func (c *Core) note(entry []byte) error {
+	if c.lead == nil {
+		return c.notLeader()
+	}
+	c.append(Entry{Time: c.clock, Internal: true, Command: entry})
+	return nil
+}
+
 // startsEpochs reports whether an entry starts epochs. Its command is the identity of the group, and one more byte.
 func (e *Entry) startsEpochs() bool { return e.Internal && len(e.Command) == 9 }
 

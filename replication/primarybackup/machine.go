@@ -14,8 +14,9 @@ import (
 // machine applies the log to the application's state machine. It belongs to the applying goroutine.
 type machine struct {
 	*replica.Machine
-	term     Term       // the term of the last applied entry
-	termEnds []logPoint // the last entries of earlier terms, since the last restore
+	compare  func(entry []byte) (ours bool) // replica.Applier.Compare; nil without an Applier
+	term     Term                           // the term of the last applied entry
+	termEnds []logPoint                     // the last entries of earlier terms, since the last restore
 }
 
 // point returns the last applied entry.
@@ -31,6 +32,7 @@ func (m *machine) apply(c Committed, tell func(id uint64, o outcome)) error {
 			if result := m.Apply(e.Time, e.Command); e.ID != 0 {
 				tell(e.ID, outcome{result: result, at: logPoint{e.Term, c.Index + uint64(i)}})
 			}
+		case m.compare != nil && m.compare(e.Command):
 		case m.Epoch != 0 || e.startsEpochs(): // each term begins with an internal entry, and so has an epoch of its own
 			m.NextEpoch(xxhash.Sum64(e.Command), e.Term.Epoch, e.Term.Start, uint64(e.Time))
 		}

@@ -1,6 +1,7 @@
 package primarybackup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -131,7 +132,9 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 	n.waiters.New = func() any { return &waiter{answer: make(chan outcome, 1)} }
 	n.drain, n.tell = n.drainAsked, n.tellApplied
 	n.clock = replica.NewSharedClock(n.cfg.Clock, simulator)
-	n.run, err = n.newApplier(simulator)
+	if n.run, err = n.newApplier(simulator); err == nil {
+		n.machine.compare = n.run.Compare
+	}
 	return n, err
 }
 
@@ -231,6 +234,23 @@ func (n *Node) Status() coterie.Status {
 	return coterie.Status{ID: n.cfg.ID, Leader: v.Primary, Term: v.Epoch, Committed: n.committed.Load(), Applied: n.applied.Load()}
 }
 
+// CompareStates makes all nodes compare a digest of their state with the digest of the primary, at one entry. It finds a state machine
+// that is not deterministic, and a node with another build. Equal states must give snapshots of equal bytes. Each node pays for one
+// Snapshot of the state machine, whose write function may run beside the function of another snapshot.
+//
+// Call it on the primary; other nodes return a *coterie.NotLeaderError. A nil error only says that the comparison has begun. The
+// result comes later, in each node's log and in Metrics.Diverged. Nodes of releases 1 and 2 take no part.
+func (n *Node) CompareStates(ctx context.Context) (refused error) {
+	err := n.host.Do(ctx, func(_ time.Time, core *Core) {
+		if refused = core.note([]byte(replica.DigestRequest)); refused == nil {
+			n.run.OnDigest(func(digest []byte) {
+				n.post(func(_ time.Time, core *Core) { _ = core.note(digest) }) // without it the nodes log no result
+			})
+		}
+	})
+	return cmp.Or(err, refused)
+}
+
 // Metrics counts what a Node has done since it started.
 type Metrics struct {
 	Views      uint64 // taken up
@@ -239,6 +259,7 @@ type Metrics struct {
 	LagRecords int    // acknowledged writes that, as far as a primary knows, are not on every backup
 	LagBytes   int    // of their commands
 	Host       host.Metrics
+	Diverged   uint64 // calls of CompareStates at a primary whose state differed from this node's
 }
 
 // Metrics returns the counters. If its disk blocks the node for a second, the lag is an earlier value.
