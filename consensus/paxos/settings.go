@@ -2,12 +2,12 @@ package paxos
 
 import (
 	"fmt"
-	"math/rand/v2"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/quorumsum"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -39,29 +39,16 @@ type quorumPrint struct {
 	sum     uint64
 }
 
-// exactPrint is the number of members up to which a print covers every set of them. Beyond it, a print covers as many sets, drawn
-// from a fixed seed.
-const exactPrint = 12
-
 // print returns a checksum of the sets that are quorums. Two ways to write one system have the same print.
 func (c *configuration) print() quorumPrint {
 	if c.sum != 0 || len(c.members) == 0 {
 		return quorumPrint{c.members, c.sum}
 	}
-	n, draw := len(c.members), rand.NewPCG(1, 1)
-	var answers []byte
-	var ids []coterie.NodeID
-	for set := range 1 << min(n, exactPrint) {
-		ids = ids[:0]
-		for i, m := range c.members {
-			if n <= exactPrint && set>>i&1 == 1 || n > exactPrint && int(draw.Uint64()%(1<<exactPrint)) < set {
-				ids = append(ids, m.ID)
-			}
-		}
-		read, write := c.quorums.Read(), c.quorums.Write()
-		answers = wire.AppendBool(wire.AppendBool(answers, read.IsQuorum(read.Set(ids...))), write.IsQuorum(write.Set(ids...)))
+	ids := make([]coterie.NodeID, len(c.members))
+	for i, m := range c.members {
+		ids[i] = m.ID
 	}
-	c.sum = max(xxhash.Sum64(answers), 1)
+	c.sum = quorumsum.Of(c.quorums, ids)
 	return quorumPrint{c.members, c.sum}
 }
 
