@@ -160,7 +160,8 @@ var broadcastAdapter = adapter{
 		}
 		n, err := broadcast.Start(broadcast.Config{
 			ID: p.id, Peers: p.peers, Order: order, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed,
-			MaxMessage: pick(p.small, 2*smallLog), MaxBytes: pick(p.small, 5*smallLog*len(p.peers)),
+			FormerPeers: *beside(p, func() *[][]id { return new([][]id) }),
+			MaxMessage:  pick(p.small, 2*smallLog), MaxBytes: pick(p.small, 5*smallLog*len(p.peers)),
 			Handle: func(event any) {
 				if d, ok := event.(broadcast.Delivered); ok {
 					if p.disk.note(keyOf(d.Payload)); d.From == p.id {
@@ -196,6 +197,7 @@ var broadcastAdapter = adapter{
 	replace: func(g *group, lost id) error {
 		running := g.up()
 		g.kill(running...)
+		*g.outside.(*[][]id) = [][]id{g.ids}
 		g.ids = append(without(g.ids, lost), "z")
 		g.locked(func() { g.acked = nil }) // a new member gets only the later messages
 		for _, n := range append(running, "z") {

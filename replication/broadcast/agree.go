@@ -59,7 +59,7 @@ func (c *Core) beginAgree() {
 			c.miss(i, l.delivered+1, n)
 		}
 	}
-	if c.self == 0 && !c.replayed {
+	if a.seen = c.firstBallot(); c.self == 0 && !c.replayed && a.seen == 0 {
 		a.leading = true
 		c.save(c.encodeBallot(kindPrepare, 0)) // so that the next incarnation knows that it is not the first
 	} else if c.owner(a.promised) == c.self {
@@ -155,7 +155,7 @@ func (c *Core) onPromise(from int, m *message) {
 	if m.round > a.learn {
 		a.learn, a.learnFrom = m.round, from
 	}
-	if bits.OnesCount64(a.promises) >= c.majority {
+	if c.elected(a.promises, a.reports) {
 		a.electing, a.leading, a.patience = false, true, 0
 		a.repeatAt = c.now.Add(c.cfg.Resend)
 		if a.learn > a.decided {
@@ -193,7 +193,12 @@ func (c *Core) propose() {
 	a.repeatAt = c.now.Add(c.cfg.Resend)
 }
 
+// unordered reports whether a round is needed. A new generation needs one even without messages, so that its later elections do not
+// depend on the earlier members.
 func (c *Core) unordered() bool {
+	if c.agree.accepted.ballot < c.firstBallot() {
+		return true
+	}
 	last := c.agree.cut(c.agree.decided)
 	for i := range c.ledgers {
 		if c.ledgers[i].ready > last[i] {
@@ -287,7 +292,7 @@ func (c *Core) tickAgree() {
 	}
 	if !a.askAt.IsZero() && !c.now.Before(a.askAt) {
 		a.askAt = c.now.Add(c.cfg.Resend)
-		if leader := c.owner(a.promised); leader != c.self {
+		if leader := c.owner(a.promised); leader != c.self && c.member(leader) {
 			c.out.Send(c.peers[leader], c.encodeBallot(kindNeed, a.decided))
 		}
 	}

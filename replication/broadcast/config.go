@@ -3,6 +3,7 @@ package broadcast
 import (
 	"fmt"
 	"log/slog"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -45,6 +46,10 @@ type Config struct {
 	Peers []coterie.NodeID // all nodes, this one among them; the same on each; at most 64
 	Order Order            // what is promised; the same on each
 	Seed  uint64           // of time-outs, a new one per incarnation; Start draws one for 0
+
+	// FormerPeers has the earlier values of Peers, the oldest first; the same on each node. See "Replacing a node" in the package
+	// comment. A name that has left must not return, and all lists together have at most 64 names. Default none.
+	FormerPeers [][]coterie.NodeID
 
 	// Confirm makes deliveries at least once. A message that was delivered and not confirmed ([Core.Confirm]) is kept,
 	// and is delivered again after a restart. By default deliveries are at most once: a message that was delivered to a
@@ -99,7 +104,7 @@ func (c Config) withDefaults() Config {
 func (c Config) least() int {
 	most := c.MaxMessage + overhead
 	if c.Order == Causal {
-		most += 8 * len(c.Peers)
+		most += 8 * len(newRoster(c).peers)
 	}
 	return 2 * len(c.Peers) * most
 }
@@ -113,6 +118,7 @@ func (c Config) validate() error {
 		v.Fail("Peers names a node twice")
 	}
 	v.Refuse(slices.Contains(c.Peers, ""), "Peers has an empty id")
+	c.checkFormerPeers(v)
 	v.Refuse(c.Order < BestEffort || c.Order > Total, "Order %d is none of BestEffort, Reliable, FIFO, Causal and Total", c.Order)
 	v.Refuse(c.Confirm && c.Order == BestEffort, "Confirm is not for BestEffort")
 	v.Refuse(c.Resend < 0 || c.Resend > maxResend, "Resend %v is not within 0 and %v", c.Resend, maxResend)
@@ -125,4 +131,22 @@ func (c Config) validate() error {
 	}
 	v.Refuse(c.Seed == 0, "Seed is 0")
 	return v.Err()
+}
+
+func (c Config) checkFormerPeers(v *valid.Faults) {
+	if len(c.FormerPeers) == 0 {
+		return
+	}
+	r := newRoster(c)
+	if len(r.peers) > maxPeers || len(c.FormerPeers) > maxPeers {
+		v.Fail("FormerPeers has %d lists, and with Peers %d names; the limit of each is %d", len(c.FormerPeers), len(r.peers), maxPeers)
+		return
+	}
+	for i, g := range r.generations[:len(c.FormerPeers)] {
+		next, left := r.generations[i+1].members, (1<<g.places-1)&^g.members
+		v.Refuse(bits.OnesCount64(g.members) != len(c.FormerPeers[i]), "FormerPeers[%d] names a node twice", i)
+		v.Refuse(next&left != 0, "FormerPeers[%d] lacks a name that returns in the next list: choose a new name", i)
+		v.Refuse(2*bits.OnesCount64(g.members&next) < max(len(c.FormerPeers[i]), 1),
+			"FormerPeers[%d]: fewer than half of its nodes stay in the next list", i)
+	}
 }

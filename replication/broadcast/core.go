@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -49,12 +47,9 @@ type Behind struct{ Peer coterie.NodeID }
 //
 // A Core is not safe for concurrent use.
 type Core struct {
-	cfg      Config
-	peers    []coterie.NodeID // all, sorted
-	self     int              // place in peers
-	all      uint64           // a bit for each place
-	majority int
-	group    uint32
+	cfg Config
+	roster
+	self     int // place in peers
 	rng      *rand.Rand
 	now      time.Time
 	started  bool
@@ -83,9 +78,10 @@ type Core struct {
 	expelled bool              // this folder has forgotten
 	metrics  Metrics
 
-	in   message // scratch of decode
-	out  coterie.Outbox
-	bugs bugs
+	in    message // scratch of decode
+	width int     // of the vectors that decode is reading
+	out   coterie.Outbox
+	bugs  bugs
 }
 
 // peer is the state of another node, except for the messages that it has.
@@ -131,20 +127,16 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	cfg = cfg.withDefaults()
-	peers := slices.Sorted(slices.Values(cfg.Peers))
-	self, _ := slices.BinarySearch(peers, cfg.ID)
-	n := len(peers)
+	r := newRoster(cfg)
+	n := len(r.peers)
 	c := &Core{
-		cfg: cfg, peers: peers, self: self, all: 1<<n - 1, majority: n/2 + 1, rng: rand.New(rand.NewPCG(cfg.Seed, 0)),
+		cfg: cfg, roster: r, self: slices.Index(r.peers, cfg.ID), rng: rand.New(rand.NewPCG(cfg.Seed, 0)),
 		ledgers: make([]ledger, n), know: make([][]uint64, n), peer: make([]peer, n),
 	}
-	ids := []byte{byte(cfg.Order)}
-	for i, id := range peers {
-		ids = wire.AppendString(ids, id)
+	for i := range n {
 		c.know[i] = make([]uint64, n)
 		c.peer[i].wait = cfg.Resend
 	}
-	c.group = uint32(xxhash.Sum64(ids))
 	c.welcome()
 	c.agree.init(n)
 	return c, nil
@@ -208,8 +200,8 @@ func (c *Core) delivered() []uint64 {
 // error without Config.Confirm, and for a message that was not delivered.
 func (c *Core) Confirm(now time.Time, from coterie.NodeID, number uint64) error {
 	c.now = now
-	origin, ok := slices.BinarySearch(c.peers, from)
-	if !ok || !c.cfg.Confirm {
+	origin := slices.Index(c.peers, from)
+	if origin < 0 || !c.cfg.Confirm {
 		return fmt.Errorf("broadcast: Confirm of %q, Config.Confirm is %v", from, c.cfg.Confirm)
 	}
 	l := &c.ledgers[origin]
@@ -245,8 +237,8 @@ func (c *Core) note(origin int, first, last uint64) {
 
 // Step takes a message of another node, or of this one to itself.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
-	place, ok := slices.BinarySearch(c.peers, from)
-	if !ok {
+	place := slices.Index(c.peers, from)
+	if !c.member(place) {
 		return fmt.Errorf("broadcast: message from %q, which is no peer", from)
 	}
 	if greeting.Is(payload) {
@@ -278,6 +270,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 // check returns an error for a message that no node of this group sends.
 func (c *Core) check(from int, m *message) error {
 	switch {
+	case m.group != c.group:
+		return fmt.Errorf("of a group with earlier peers: %w", wire.ErrMalformed)
 	case m.kind >= kindDone, m.kind > kindAck && c.cfg.Order != Total:
 		return fmt.Errorf("kind %d: %w", m.kind, wire.ErrMalformed)
 	case m.kind == kindData && from == c.self:
@@ -341,7 +335,7 @@ func (c *Core) begin() {
 	c.introduce()
 	c.greet.Ready(c.now, &c.out) // before the first Ack, which asks for messages
 	if len(c.peers) > 1 && c.cfg.Order != BestEffort {
-		c.sendOthers(c.encodeAck(c.all, true), 0)
+		c.sendOthers(c.encodeAck(c.origins(), true), 0)
 	}
 	c.beginAgree()
 }

@@ -37,8 +37,19 @@
 //   - Total also needs one node of that majority to be heard by the others within Config.ElectionTimeout. This node
 //     orders the messages, and is replaced when it is silent.
 //
-// The group is fixed: a node that is gone for good still counts when a majority is formed. A node whose journal was
-// wiped must not come back under its old id.
+// A node that is gone for good still counts when a majority is formed, until it is replaced.
+//
+// # Replacing a node
+//
+// A node that has lost its journal, or runs on an older copy, would use its numbers a second time. The other nodes refuse it, and
+// its Broadcast returns an error. Give the node its latest journal back, or replace it:
+//
+//  1. Upgrade all nodes from releases 1 and 2.
+//  2. On each node, append the value of Config.Peers to Config.FormerPeers. Then put a new name into Peers, in the place of the old name.
+//  3. Restart the nodes, and start the new node with an empty journal. A node that is down gets the same Config when it returns.
+//
+// Only nodes with the same lists work together. Total goes on when at least half of the former nodes run with the new lists. The
+// new node gets the messages that the other nodes still keep, and a [Missed] event for the earlier ones.
 //
 // # Restarts
 //

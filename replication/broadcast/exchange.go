@@ -83,7 +83,7 @@ func (c *Core) urge(origin int, number uint64, e *entry) {
 // acquire notes that a node has a message.
 func (c *Core) acquire(origin int, number uint64, node int) {
 	e := c.ledgers[origin].peek(number)
-	if e == nil || e.have&(1<<node) != 0 {
+	if e == nil || e.have&(1<<node) != 0 || !c.member(node) {
 		return
 	}
 	e.have |= 1 << node
@@ -140,7 +140,7 @@ func (c *Core) onAck(from int, m *message) {
 		return
 	}
 	if m.asks {
-		c.reack, c.reackTo = c.all, c.reackTo|1<<from
+		c.reack, c.reackTo = c.origins(), c.reackTo|1<<from
 	}
 	if progress {
 		c.helpOn(from)
@@ -202,7 +202,7 @@ func (c *Core) sendAcks() {
 // sendOthers sends to all nodes except this one and a given set.
 func (c *Core) sendOthers(payload []byte, but uint64) {
 	for i, id := range c.peers {
-		if i != c.self && but&(1<<i) == 0 {
+		if i != c.self && (c.all&^but)&(1<<i) != 0 {
 			c.out.Send(id, payload)
 		}
 	}
@@ -212,7 +212,7 @@ func (c *Core) sendOthers(payload []byte, but uint64) {
 func (c *Core) wake() {
 	for i := range c.peer {
 		p := &c.peer[i]
-		if i != c.self && p.at.IsZero() && c.lacks(i) {
+		if i != c.self && c.member(i) && p.at.IsZero() && c.lacks(i) {
 			p.at = c.now.Add(c.cfg.Resend)
 		}
 		c.out.Wake(p.at)

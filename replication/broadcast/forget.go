@@ -54,7 +54,7 @@ func (c *Core) popFirst(l *ledger) {
 }
 
 // limit is how many bytes of one origin's messages a node keeps.
-func (c *Core) limit() int { return c.cfg.MaxBytes / len(c.peers) }
+func (c *Core) limit() int { return c.cfg.MaxBytes / len(c.cfg.Peers) }
 
 // window is how many numbers of one origin may be here at a time: as many messages as limit allows, and at least 65,536.
 func (c *Core) window() uint64 { return uint64(max(c.limit()/overhead, 1<<16)) }

@@ -15,11 +15,12 @@ import (
 // can read it, so that the group can go back to an older version until then.
 
 var errExpelled = errors.New("broadcast: the other nodes remember an earlier folder of this node, or a later state of this one: " +
-	"give the node a new name, or its folder back")
+	"start the node on its latest folder, or replace it: on all nodes, append Config.Peers to Config.FormerPeers, and " +
+	"put a new name into Config.Peers")
 
 // welcome prepares greetings.
 func (c *Core) welcome() {
-	c.greet = greeting.New(greeting.Config{ID: c.cfg.ID, Peers: c.peers})
+	c.greet = greeting.New(greeting.Config{ID: c.cfg.ID, Peers: c.cfg.Peers})
 	c.known = make([]greeting.Folder, len(c.peers))
 }
 
@@ -43,7 +44,7 @@ func (c *Core) say() {
 }
 
 // leastLimit is the limit of the node that keeps the least.
-func (c *Core) leastLimit() int { return int(c.greet.Least("MaxBytes")) / len(c.peers) }
+func (c *Core) leastLimit() int { return int(c.greet.Least("MaxBytes")) / len(c.cfg.Peers) }
 
 // enroll gives the folder its identity as soon as all peers can read it.
 func (c *Core) enroll() {
@@ -92,7 +93,7 @@ func (c *Core) saveFolder() {
 
 func (c *Core) readFolders(r *wire.Reader, m *message) {
 	m.owner = coterie.NodeID(r.String())
-	for range len(c.peers) + 1 {
+	for range c.width + 1 {
 		m.folders = append(m.folders, greeting.ReadFolder(r))
 	}
 }

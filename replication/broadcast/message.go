@@ -3,6 +3,7 @@ package broadcast
 import (
 	"fmt"
 	"math/bits"
+	"slices"
 	"strings"
 
 	"github.com/coterie-go/coterie"
@@ -11,8 +12,8 @@ import (
 )
 
 // A payload or record is: format byte | kind | group (4 bytes) | fields. The group is a checksum of the order and the
-// ids of all nodes. Nodes that do not agree on them would misread each other's numbers. A node is written as its place
-// in the order of ids.
+// ids of all nodes. Nodes that do not agree on them would misread each other's numbers. A node is written as its place;
+// see roster.go.
 const (
 	format = 1
 
@@ -60,6 +61,7 @@ type batch struct {
 // message is every payload and record of the package; which fields count depends on its kind.
 type message struct {
 	kind    byte
+	group   uint32
 	batches []batch
 	spans   []span // Ack: the first of an origin begins at 1; Done: what was delivered, or confirmed
 	asks    bool   // Ack: the sender wants one back
@@ -98,8 +100,11 @@ func (c *Core) decode(payload []byte, m *message) error {
 		return err
 	}
 	*m = message{kind: r.Byte(), batches: m.batches[:0], spans: m.spans[:0], cuts: m.cuts[:0]}
-	if group := r.Uint32(); r.Err() == nil && group != c.group {
-		r.Fail("of a group with other peers or another order")
+	m.group, c.width = r.Uint32(), len(c.peers)
+	if i := slices.IndexFunc(c.generations, func(g generation) bool { return g.sum == m.group }); i >= 0 {
+		c.width = c.generations[i].places
+	} else if r.Err() == nil {
+		r.Fail("of a group with other peers or another order; if Config.Peers has changed, Config.FormerPeers must have the earlier lists")
 	}
 	switch m.kind {
 	case kindData:
@@ -120,7 +125,7 @@ func (c *Core) decode(payload []byte, m *message) error {
 		m.ballot, m.round = readNumber(&r), readNumber(&r)
 	case kindDecide:
 		m.round, m.last = readNumber(&r), readNumber(&r)
-		for range r.Count(len(c.peers)) {
+		for range r.Count(c.width) {
 			m.cuts = append(m.cuts, c.readVector(&r))
 		}
 	case kindNeed:
@@ -150,15 +155,15 @@ func readNumber(r *wire.Reader) uint64 {
 	return v
 }
 
-func (c *Core) readPlace(r *wire.Reader) int { return r.Int(len(c.peers) - 1) }
+func (c *Core) readPlace(r *wire.Reader) int { return r.Int(c.width - 1) }
 
 func (c *Core) readVector(r *wire.Reader) []uint64 {
-	if r.Len() < len(c.peers) {
+	if r.Len() < c.width {
 		r.Fail("ended early")
 		return nil
 	}
 	v := make([]uint64, len(c.peers))
-	for i := range v {
+	for i := range c.width {
 		v[i] = readNumber(r)
 	}
 	return v
@@ -242,7 +247,7 @@ func (c *Core) readState(r *wire.Reader, m *message) {
 	m.inner = c.readAccepted(r)
 	m.round = readNumber(r)
 	m.cuts = append(m.cuts, c.readVector(r)) // before the first round that follows
-	for range r.Count(len(c.peers)) {
+	for range r.Count(c.width) {
 		m.cuts = append(m.cuts, c.readVector(r))
 	}
 }

@@ -144,7 +144,7 @@ func (c *Core) forgetRounds() {
 	a := &c.agree
 	known := a.walked
 	for i := range c.peer {
-		if i != c.self {
+		if i != c.self && c.member(i) {
 			known = min(known, c.peer[i].decided)
 		}
 	}
@@ -155,7 +155,7 @@ func (c *Core) forgetRounds() {
 			}
 		}
 		for i := range c.peer {
-			if i != c.self && c.peer[i].decided <= a.base {
+			if i != c.self && c.member(i) && c.peer[i].decided <= a.base {
 				c.fallBehind(1 << i)
 			}
 		}

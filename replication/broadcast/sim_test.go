@@ -38,22 +38,24 @@ type name struct {
 // world is a cluster in the simulator, judged by what its applications were told.
 type world struct {
 	*sim.World
-	t      *testing.T
-	cfg    Config
-	ids    []coterie.NodeID
-	cores  map[coterie.NodeID]*Core // of the present incarnations
-	sent   map[name]uint64          // what each message was, by its serial
-	before map[name][]name          // Causal: the newest of each origin that its sender had been told of
-	serial uint64
-	logs   map[coterie.NodeID]*log
-	order  []name // Total: who stands at which position
-	times  map[name]clock.Vector
-	trace  []consistency.Delivery  // for the judge of histories
-	dead   map[coterie.NodeID]bool // for good
-	missed int
-	behind map[coterie.NodeID]int
-	broken error
-	busy   bool
+	t       *testing.T
+	cfg     Config // of the next starts
+	seed    uint64
+	planted bugs
+	ids     []coterie.NodeID
+	cores   map[coterie.NodeID]*Core // of the present incarnations
+	sent    map[name]uint64          // what each message was, by its serial
+	before  map[name][]name          // Causal: the newest of each origin that its sender had been told of
+	serial  uint64
+	logs    map[coterie.NodeID]*log
+	order   []name // Total: who stands at which position
+	times   map[name]clock.Vector
+	trace   []consistency.Delivery  // for the judge of histories
+	dead    map[coterie.NodeID]bool // for good
+	missed  int
+	behind  map[coterie.NodeID]int
+	broken  error
+	busy    bool
 }
 
 // log is what one node was told, in all its incarnations.
@@ -77,18 +79,9 @@ func newWorld(t *testing.T, n int, simcfg sim.Config, cfg Config, planted bugs) 
 		before: map[name][]name{}, logs: map[coterie.NodeID]*log{}, dead: map[coterie.NodeID]bool{},
 		behind: map[coterie.NodeID]int{}, times: map[name]clock.Vector{},
 	}
-	for i, id := range c.ids {
-		c.logs[id] = &log{told: map[name]bool{}, missed: map[name]bool{}}
-		require.NoError(t, w.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
-			cfg := cfg
-			cfg.ID, cfg.Peers, cfg.Seed = id, c.ids, simcfg.Seed*1000+uint64(i)*100+incarnation
-			core, err := NewCore(cfg)
-			require.NoError(t, err)
-			core.bugs = planted
-			c.cores[id] = core
-			c.restarted(id, cfg)
-			return core, sim.EventFunc(func(_ time.Time, event any) { c.event(id, event) })
-		}}))
+	c.cfg.Peers, c.seed, c.planted = c.ids, simcfg.Seed, planted
+	for _, id := range c.ids {
+		c.add(id)
 	}
 	w.Invariant("promises", func(*sim.World) error { return c.broken })
 	w.Invariant("core", func(*sim.World) error {
@@ -105,6 +98,21 @@ func newWorld(t *testing.T, n int, simcfg sim.Config, cfg Config, planted bugs) 
 		return nil
 	})
 	return c
+}
+
+// add starts one of c.ids for the first time.
+func (c *world) add(id coterie.NodeID) {
+	c.logs[id] = &log{told: map[name]bool{}, missed: map[name]bool{}}
+	require.NoError(c.t, c.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
+		cfg := c.cfg
+		cfg.ID, cfg.Seed = id, c.seed*1000+uint64(slices.Index(c.ids, id))*100+incarnation
+		core, err := NewCore(cfg)
+		require.NoError(c.t, err)
+		core.bugs = c.planted
+		c.cores[id] = core
+		c.restarted(id, cfg)
+		return core, sim.EventFunc(func(_ time.Time, event any) { c.event(id, event) })
+	}}))
 }
 
 // restarted begins what the promises are about anew where they hold for one incarnation only.
@@ -127,7 +135,10 @@ func (c *world) restarted(id coterie.NodeID, cfg Config) {
 // noted reports whether on disk, when the node began, a message was delivered or missed: that was told, or would have been
 // but for the crash.
 func (l *log) noted(m name) bool {
-	place, _ := slices.BinarySearch(l.shadow.peers, m.from)
+	place := slices.Index(l.shadow.peers, m.from)
+	if place < 0 {
+		return false
+	}
 	ledger := &l.shadow.ledgers[place]
 	e := ledger.peek(m.number)
 	return m.number <= max(ledger.base, ledger.done) || e != nil && e.done || ledger.gone(m.number)
