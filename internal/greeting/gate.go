@@ -36,8 +36,9 @@ type Gate struct {
 	settings []Setting // of the protocol
 	tag      Tag       // in this node's envelopes
 	passes   []*pass
-	visitors int    // the bound of their passes
-	position uint64 // as Step last said
+	index    map[coterie.NodeID]*pass // of passes, for a Gate with Config.Clients
+	visitors int                      // the bound of their passes
+	position uint64                   // as Step last said
 
 	asking  bool // a pass has ask
 	changed bool // the Memory
@@ -64,7 +65,11 @@ func (p *pass) wraps() bool { return p.gated && p.said.Disk != 0 }
 
 // NewGate returns a Gate. It sends no greetings before Say.
 func NewGate(cfg Config) *Gate {
-	return &Gate{Peers: New(cfg), own: standing{gated: true}, visitors: maxVisitors}
+	g := &Gate{Peers: New(cfg), own: standing{gated: true}, visitors: max(maxVisitors, cfg.Clients)}
+	if cfg.Clients > 0 {
+		g.index = map[coterie.NodeID]*pass{}
+	}
+	return g
 }
 
 // Say sets the information that this node announces, and sends it to all peers. lost says that the node has saved that its disk
@@ -123,6 +128,7 @@ func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *c
 	if r.Disk = g.judgeMember(q, known); q.answered && g.self.Disk != 0 {
 		g.issue(from).lenient = false
 	}
+	r.Stranger = g.self.Group == 0 && q.said.Group == 0 && q.stranger()
 	return r, nil
 }
 
@@ -134,10 +140,11 @@ func (g *Gate) judgeMember(q *peer, known Folder) Disk {
 		q.disk = OtherDisk // an empty folder, or a copy from before the folder got its identity
 	}
 	disk, ours := q.disk, q.said.Group == g.self.Group
+	q.withheld = false
 	switch {
 	case g.self.Group == 0 && !ours:
 		q.known = known // a wrong address may lead to that group; Say judges again when this node has one
-	case disk.Lost() && (ours && theirs.lost || theirs.proved > p.since): // a node may get its proof before it learns the Group
+	case disk.Lost() && (ours && theirs.lost || theirs.proved > p.since) && g.accepts(q): // a node may get its proof before it learns the Group
 		q.known, q.disk = q.said.Folder, SameDisk
 	}
 	if q.known.incarnation() != known.incarnation() || q.known.Disk != known.Disk || q.known.Group != known.Group {
@@ -250,6 +257,9 @@ func (g *Gate) askAgain(id coterie.NodeID, out *coterie.Outbox) {
 }
 
 func (g *Gate) pass(id coterie.NodeID) *pass {
+	if g.index != nil {
+		return g.index[id]
+	}
 	for _, p := range g.passes {
 		if p.id == id {
 			return p
@@ -265,8 +275,12 @@ func (g *Gate) issue(id coterie.NodeID) *pass {
 	}
 	if len(g.passes) >= len(g.peers)+g.visitors {
 		oldest := slices.IndexFunc(g.passes, func(p *pass) bool { return g.find(p.id) == nil })
+		delete(g.index, g.passes[oldest].id)
 		g.passes = slices.Delete(g.passes, oldest, oldest+1)
 	}
-	g.passes = append(g.passes, &pass{id: id})
-	return g.passes[len(g.passes)-1]
+	p := &pass{id: id}
+	if g.passes = append(g.passes, p); g.index != nil {
+		g.index[id] = p
+	}
+	return p
 }

@@ -5,6 +5,9 @@ import "log/slog"
 // Log writes a Report to a log. The level is Warn if an operator must act on it. Call it for reports with News only.
 func (r Report) Log(log *slog.Logger) {
 	with := log.With("node", r.Self, "peer", r.Peer)
+	if r.Err == nil && r.Stranger {
+		r.Err = Stranger{r.Peer}
+	}
 	if r.Err != nil {
 		with.Warn("peer refused", "err", r.Err)
 		return

@@ -18,6 +18,12 @@ type Config struct {
 	// Remedy completes the sentence "these are two groups: correct the address, or ...". Default: start the node that is to
 	// change its group with an empty folder.
 	Remedy string
+	// Clients is the number of nodes outside Peers whose verdicts a Gate keeps, if the protocol has clients that no member lists.
+	Clients int
+	// Mutual is for members of a group without a Group. The Gate accepts the loss or the proof of a peer only after that peer has
+	// accepted this node's folder. A node of another group never does. A member must forget all known folders when it learns of
+	// its own loss.
+	Mutual bool
 }
 
 // maxRetry limits the retry interval to this multiple of Config.Retry. Nodes of release 1 never answer, and log each
@@ -43,6 +49,7 @@ type peer struct {
 	disk    Disk   // the comparison of the folder in said with known
 	ours    Disk   // the peer's judgement of this node's folder
 
+	withheld bool // it is not told disk yet, see Gate.accepts
 	adopt    bool // its folder is to be known from the next greeting on
 	stale    bool // Renew has asked it again
 	doubted  bool // an earlier incarnation has greeted since said, and this node's greeting is newer than that
@@ -113,6 +120,8 @@ type Report struct {
 	Asks       bool  // it wants an answer, as a first greeting to a member does; an answer to a stranger never does
 	Disk       Disk  // the peer's folder, compared with the known one
 	Ours       Disk  // this node's folder, as the peer judges it
+	Answers    bool  // it answers this node's newest greeting
+	Stranger   bool  // see the type Stranger; only a Gate says so
 	// Learned is true if Greeting.Folder becomes the known folder of the peer. A protocol that recognises its peers
 	// after a restart saves the folder, and passes it to Recall during the replay.
 	Learned bool
@@ -162,7 +171,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		q.answered = false // another node may answer under this name later, so it is asked again, more and more rarely
 	}
 	p.quiet = p.quiet && !q.owed && q.answered
-	r.Err, r.Disk = q.refused, q.disk
+	r.Err, r.Disk, r.Answers = q.refused, q.disk, l.heard == p.sum
 	return r, nil
 }
 
@@ -230,7 +239,11 @@ func (p *Peers) Ready(now time.Time, out *coterie.Outbox) {
 	p.quiet = true
 	for _, q := range p.peers {
 		if q.owed || !q.answered && !now.Before(q.due) {
-			out.Send(q.id, (&letter{Greeting: p.self, heard: q.heard, disk: q.disk, ask: !q.answered}).encode())
+			l := letter{Greeting: p.self, heard: q.heard, disk: q.disk, ask: !q.answered}
+			if q.withheld {
+				l.disk = UnknownDisk
+			}
+			out.Send(q.id, l.encode())
 			if q.adopt {
 				q.known, q.disk, q.adopt = q.said.Folder, SameDisk, false
 			}
