@@ -2,6 +2,7 @@ package abd
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 	"time"
 
@@ -32,6 +33,18 @@ func (c *Core) begin(op *operation, answers quorum.System) {
 	c.rounds[c.round] = op
 }
 
+// repeatRounds discards the answers to the rounds in progress, and asks again. See recovery.go.
+func (c *Core) repeatRounds() {
+	for _, id := range slices.Sorted(maps.Keys(c.pending)) {
+		if op := c.pending[id]; op.storing {
+			c.writeBack(c.now, op)
+		} else {
+			op.reports = nil
+			c.query(c.now, op)
+		}
+	}
+}
+
 // end removes the operation.
 func (c *Core) end(op *operation) {
 	delete(c.rounds, op.tally.Ballot())
@@ -51,10 +64,17 @@ func (c *Core) ask(now time.Time, op *operation) {
 	}
 	for _, id := range c.nodes {
 		if _, answered := op.tally.Answered(id); !answered {
-			c.out.SendEarly(id, op.request)
+			c.request(id, op)
 		}
 	}
 	c.resendAt(now.Add(c.cfg.Resend), op)
+}
+
+// request sends the request of the present round, unless the server may belong to another group.
+func (c *Core) request(to coterie.NodeID, op *operation) {
+	if c.counts(to) {
+		c.out.SendEarly(to, op.request)
+	}
 }
 
 // askFew asks the first servers that form a quorum.
@@ -64,7 +84,7 @@ func (c *Core) askFew(op *operation) {
 		system = c.cfg.System.Write()
 	}
 	for _, id := range c.nodes {
-		c.out.SendEarly(id, op.request)
+		c.request(id, op)
 		if op.asked |= system.Set(id); system.IsQuorum(op.asked) {
 			return
 		}
@@ -97,7 +117,7 @@ func (c *Core) resendAt(at time.Time, op *operation) {
 // reported handles a server's answer to the first round.
 func (c *Core) reported(now time.Time, from coterie.NodeID, m message) {
 	op := c.rounds[m.round]
-	if op == nil || op.storing || c.barred[from] {
+	if op == nil || op.storing {
 		return
 	}
 	if _, again := op.tally.Answered(from); again || !c.cfg.System.Read().Has(from) {

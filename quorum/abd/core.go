@@ -24,7 +24,8 @@ const (
 	Safe                // any value or none; but the last value if nothing is being written
 )
 
-// Config describes one node. Every node has the same System, Form and Faulty.
+// Config describes one node. Every node has the same System, Form and Faulty, or the nodes refuse each other. System must
+// not change at a restart.
 type Config struct {
 	ID     coterie.NodeID   // required; a node outside of the System is a client only
 	System quorum.ReadWrite // required; the servers, and which of them must answer
@@ -125,14 +126,12 @@ type Core struct {
 	chance    *rand.Rand          // spreads compactions
 	patience  float64             // of the next one, 0.75 to 1
 
-	folder   greeting.Folder // of this node
-	known    map[coterie.NodeID]greeting.Folder
-	greet    *greeting.Peers             // nil before the first Tick, and if Faulty > 0
-	barred   map[coterie.NodeID]bool     // servers that lost data: their reports do not count
-	recovery *recovery                   // nil if this node has its data
-	listings map[coterie.NodeID][]string // keys to send to those that recover
-	judged   time.Time                   // when to report registers even if no other server has judged the folder
-	now      time.Time
+	identity
+	recovery  *recovery                   // nil if this node has its data
+	recovered bool                        // a recovery has ended since the start
+	listings  map[coterie.NodeID]*listing // for the servers that recover
+	fencing   bool                        // this batch has begun an incarnation for one of them, but its messages still name the former
+	now       time.Time
 
 	nonce   uint64                // of the timestamps of this incarnation
 	lastSeq uint64                // the greatest sequence number used in one of them
@@ -186,9 +185,8 @@ func NewCore(cfg Config) (*Core, error) {
 		patience:  1 - rng.Float64()/4,
 		nonce:     rng.Uint64(),
 		round:     rng.Uint64() >> 1, // far from those of other incarnations, whose replies may still come
-		known:     map[coterie.NodeID]greeting.Folder{},
-		barred:    map[coterie.NodeID]bool{},
-		listings:  map[coterie.NodeID][]string{},
+		identity:  newIdentity(cfg),
+		listings:  map[coterie.NodeID]*listing{},
 		rounds:    map[uint64]*operation{},
 		pending:   map[uint64]*operation{},
 	}, nil
@@ -217,6 +215,7 @@ func (c *Core) Write(now time.Time, id uint64, key string, value []byte) error {
 }
 
 func (c *Core) start(now time.Time, op *operation) error {
+	c.now = now
 	switch {
 	case len(op.key) > c.cfg.MaxKey:
 		return fmt.Errorf("%w: key of %d bytes, limit %d", ErrTooLarge, len(op.key), c.cfg.MaxKey)
@@ -244,10 +243,11 @@ func (c *Core) Cancel(id uint64) {
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	if greeting.Is(payload) {
-		return c.onGreeting(now, from, payload)
+		return c.onGreeting(from, payload)
 	}
+	payload, tag := greeting.Unwrap(payload)
 	m, err := decodeMessage(payload)
-	if err != nil {
+	if err != nil || !c.passes(from, tag, m.kind) {
 		return err
 	}
 	switch m.kind {
@@ -270,8 +270,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 // Tick sends requests again if their answers are late.
 func (c *Core) Tick(now time.Time) {
 	c.now = now
-	c.meet(now)
-	c.askPages(now)
+	if c.started.IsZero() {
+		c.meet()
+	}
+	c.askPages()
 	for len(c.resends) > 0 && !c.resends[0].at.After(now) {
 		round := c.resends[0].round
 		c.resends = c.resends[1:]
@@ -283,6 +285,9 @@ func (c *Core) Tick(now time.Time) {
 
 // Ready ends a batch.
 func (c *Core) Ready() coterie.Ready {
+	if !c.started.IsZero() {
+		c.flushGate()
+	}
 	for len(c.resends) > 0 && c.rounds[c.resends[0].round] == nil {
 		c.resends = c.resends[1:]
 	}
@@ -292,8 +297,8 @@ func (c *Core) Ready() coterie.Ready {
 	if c.recovery != nil {
 		c.out.Wake(c.recovery.again)
 	}
-	if c.greet != nil {
-		c.greet.Ready(c.now, &c.out)
-	}
-	return c.out.Take()
+	ready := c.out.Take()
+	c.gate.Seal(ready.Send)
+	c.fencing = false
+	return ready
 }

@@ -393,7 +393,7 @@ func TestMalformedInputIsAnErrorAndChangesNothing(t *testing.T) {
 		if name == "record" {
 			step = c.Replay
 		}
-		newer := append([]byte{folderFormat + 1}, good[1:]...)
+		newer := append([]byte{gatedFormat + 1}, good[1:]...)
 		var unknown *coterie.FormatError
 		require.ErrorAs(t, step(newer), &unknown, name)
 		require.Error(t, step(append([]byte{0}, good[1:]...)))
@@ -458,16 +458,17 @@ func FuzzRecord(f *testing.F) {
 
 // The record of the identities, whose format is newer than those of the other golden files.
 func TestGoldenFolderRecord(t *testing.T) {
-	c := newNet(t, Atomic, "a", "b", "c").cores["a"]
-	c.folder = greeting.Folder{Disk: 1, Starts: 2, Incarnations: []greeting.ID{4, 3}}
-	c.known["b"] = greeting.Folder{Disk: 5, Starts: 1, Incarnations: []greeting.ID{6}}
-	c.saveFolder()
-	record := c.Ready().Save[0]
-	require.Equal(t, "020161000000000000000000000000000000010202000000000000000400000000000000030101620000000000000000000000000000000501010000000000000006", hex.EncodeToString(record))
-	again := newNet(t, Atomic, "a", "b", "c").cores["a"]
-	require.NoError(t, again.Replay(record))
-	require.Equal(t, c.folder, again.folder)
-	require.Equal(t, c.known, again.known)
+	const folders = "0161000000000000000000000000000000010202000000000000000400000000000000030101620000000000000000000000000000000501010000000000000006"
+	for _, golden := range []string{"02" + folders, "03" + folders + "0709" + "01" + "1c9c78335f3175c4"} {
+		record, err := hex.DecodeString(golden)
+		require.NoError(t, err)
+		c := newNet(t, Atomic, "a", "b", "c").cores["a"]
+		require.NoError(t, c.Replay(record))
+		require.Equal(t, greeting.Folder{Disk: 1, Starts: 2, Incarnations: []greeting.ID{4, 3}}, c.folder)
+		require.Equal(t, record[0] == gatedFormat, c.recovery != nil)
+		c.saveFolder()
+		require.Equal(t, [][]byte{record}, c.Ready().Save)
+	}
 }
 
 func TestPagesComeBack(t *testing.T) {

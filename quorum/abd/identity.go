@@ -2,203 +2,189 @@ package abd
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/quorumsum"
 	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/quorum"
 )
 
-// A server that comes back with an empty folder, or with an older copy, has lost writes that it acknowledged. Servers
-// know each other's folders, so they notice. The reports of such a server do not count until it has fetched all
-// registers from other servers. It needs one server of each write quorum for that. Then it has every value that it had
-// acknowledged, or a newer one.
+// Every message passes the gate. Servers and clients greet the servers, and store their folders. A server does not store the
+// folder of a client, because a client promises nothing. The known folders stand for the identity of the group. So the sender of
+// a request keeps it from a server of another group.
 //
-// Byzantine servers (Config.Faulty) could claim falsely that another server has lost its data. So with Faulty > 0 this
-// mechanism is off, and a folder must never be lost.
+// A Byzantine server could give false verdicts. So with Config.Faulty > 0 no folder gets an identity, and the gate compares only the
+// settings. A server that has lost its disk is then one of the faulty servers.
 
-// pageSize is the approximate number of bytes of registers that a server sends at a time.
-const pageSize = 256 << 10
+// maxClients is the number of clients whose greetings a server keeps. An earlier client must greet again.
+const maxClients = 1 << 14
 
-// judgement is the longest time after a start that a server waits for the others to judge its folder. Until then it
-// does not report its registers. It waits that long only while a server is down or runs release 1.
+// judgement is how long a server waits for verdicts on its folder, until the gate is settled. Servers of release 1 give none.
 const judgement = time.Second
 
-// recovery is the progress of a server that has lost its data.
-type recovery struct {
-	done  map[coterie.NodeID]bool   // have sent everything
-	after map[coterie.NodeID]string // the last key of the others
-	round uint64
-	again time.Time
+// identity is the state of a node that concerns folders.
+type identity struct {
+	gate      *greeting.Gate
+	folder    greeting.Folder // of this node
+	memory    greeting.Memory // of the gate, as last saved
+	system    uint64          // the checksum of Config.System
+	started   time.Time       // of the first Tick
+	witnesses quorum.Set      // the servers that have found no fault with this folder since the start
 }
 
-// meet begins to greet the other servers after a start.
-func (c *Core) meet(now time.Time) {
-	if c.greet != nil || c.cfg.Faulty > 0 {
-		return
+func newIdentity(cfg Config) identity {
+	servers := cfg.System.Nodes()
+	sum := wire.AppendUint64(nil, quorumsum.Of(cfg.System, servers))
+	for _, id := range servers {
+		sum = wire.AppendString(sum, id)
 	}
-	c.greet = greeting.New(greeting.Config{ID: c.cfg.ID, Peers: c.cfg.System.Nodes()})
-	for id, folder := range c.known {
-		c.greet.Recall(id, folder)
-	}
+	gate := greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: servers, Clients: maxClients, Mutual: slices.Contains(servers, cfg.ID)})
+	return identity{gate: gate, system: xxhash.Sum64(sum)}
+}
+
+func (c *Core) isServer(id coterie.NodeID) bool { return c.cfg.System.Set(id) != 0 }
+
+// meet begins to greet the servers after a start.
+func (c *Core) meet() {
+	c.started = c.now
 	if c.folder.Disk == 0 {
 		c.folder = greeting.Passing(c.chance)
+		c.say()
 	} else {
-		c.folder.Start(c.chance)
-		c.saveFolder()
+		c.incarnate()
 	}
-	c.greet.Say(c.folder)
-	c.enroll()
-	if len(c.nodes) > 1 && c.cfg.System.Read().Has(c.cfg.ID) {
-		c.judged = now.Add(judgement)
-	}
+	c.gate.Restore(c.memory)
 }
 
-// enroll gives the folder its identity as soon as all servers can read that record.
-func (c *Core) enroll() {
-	if c.folder.Disk == 0 && c.greet.All(greeting.Version) {
-		c.folder.Start(c.chance)
-		c.saveFolder()
-		c.greet.Say(c.folder)
-	}
+// incarnate begins an incarnation. The first one gives the folder its identity, which release 1 cannot read.
+func (c *Core) incarnate() {
+	c.folder.Start(c.chance)
+	c.saveFolder()
+	c.say()
 }
 
-// recovered is the setting by which a server announces that it has all registers again. Its value is the incarnation.
-const recovered = "recovered"
-
-// onGreeting handles a server's greeting.
-func (c *Core) onGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
-	if c.greet == nil {
-		return nil
+func (c *Core) say() {
+	settings := []greeting.Setting{
+		greeting.Equal("the checksum of Config.System", c.system),
+		greeting.Equal("Config.Form", c.cfg.Form),
+		greeting.Equal("Config.Faulty", c.cfg.Faulty),
 	}
-	report, err := c.greet.Step(from, payload, &c.out)
+	if c.recovered {
+		settings = append(settings, recoveredSetting(c.folder))
+	}
+	c.gate.Say(c.folder, c.lost(), settings...)
+}
+
+// onGreeting handles the greeting of a server or a client.
+func (c *Core) onGreeting(from coterie.NodeID, payload []byte) error {
+	before, _ := c.gate.Find(from)
+	r, err := c.gate.Step(from, payload, 0, &c.out)
 	if err != nil {
 		return fmt.Errorf("abd: %w", err)
 	}
-	if report.News {
-		c.out.Emit(report)
+	if r.News {
+		c.out.Emit(r)
 	}
-	said := report.Greeting.Folder
-	if len(said.Incarnations) == 0 || !slices.Contains(c.cfg.System.Nodes(), from) {
-		return nil // late, or of a client
+	if !c.isServer(r.Peer) || r.Err != nil || c.cfg.Faulty > 0 || c.started.IsZero() {
+		return nil
 	}
-	lost := c.greet.Disk(from).Lost()
-	if lost && slices.ContainsFunc(report.Greeting.Settings, func(s greeting.Setting) bool {
-		return s.Name == recovered && s.Limit == uint64(said.Incarnations[0])
-	}) {
-		c.greet.Adopt(from)
-		lost, report.Learned = false, true
+	if !r.Greeting.Gated() && slices.Contains(r.Greeting.Settings, recoveredSetting(r.Greeting.Folder)) {
+		c.gate.Adopt(from)
 	}
-	if report.Learned {
-		c.known[from] = said
-		if c.folder.Disk != 0 {
-			c.saveFolder()
-		}
+	if !slices.Equal(before.Incarnations, r.Greeting.Incarnations) || before.Disk != r.Greeting.Disk {
+		c.repeatRounds()
+		c.askPage(from)
 	}
-	c.barred[from] = lost || said.Disk == 0 && c.known[from].Disk != 0
-	if report.Ours != greeting.UnknownDisk {
-		c.judged = time.Time{}
+	if !c.gate.Disk(from).Lost() { // or it is a stranger, or its knowledge is as old as its folder
+		c.heed(r)
 	}
-	if report.Ours.Lost() && c.recovery == nil {
-		c.round++
-		c.recovery = &recovery{done: map[coterie.NodeID]bool{}, after: map[coterie.NodeID]string{}, round: c.round}
-		c.askPages(now)
-	}
-	c.enroll()
 	return nil
 }
 
-// askPages asks the other servers for their next registers.
-func (c *Core) askPages(now time.Time) {
-	r := c.recovery
-	if r == nil || now.Before(r.again) {
+// heed acts on a server's verdict on this node's folder.
+func (c *Core) heed(r greeting.Report) {
+	switch {
+	case r.Ours == greeting.UnknownDisk:
+	case !r.Ours.Lost():
+		c.witnesses |= c.cfg.System.Set(r.Peer)
+	case c.recovered && !r.Greeting.Gated(): // release 2 repeats its verdict once more when it accepts the folder
+	case c.recovery == nil:
+		c.beginRecovery()
+	}
+}
+
+// whole reports whether this server may take its registers for complete. The gates of other nodes do not suffice: a server reads
+// from itself, and a new client knows no earlier folder.
+func (c *Core) whole() bool {
+	switch {
+	case c.recovery != nil:
+		return false
+	case c.witnesses != 0 && c.cfg.System.IsRead(c.witnesses|c.cfg.System.Set(c.cfg.ID)), len(c.nodes) == 1, c.cfg.Faulty > 0:
+		return true
+	}
+	return !c.memory.Settled && c.now.Sub(c.started) >= judgement
+}
+
+// passes reports whether the gate lets a message in.
+func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, kind byte) bool {
+	verdict := c.gate.Judge(from, tag)
+	switch kind {
+	case msgAskPage: // a server that cannot save its loss stays Stale
+		return verdict != greeting.Unjudged && verdict != greeting.Refused && c.isServer(from)
+	case msgQuery, msgStore: // the operations of a mending server rely on other servers
+		return (verdict == greeting.Open || verdict == greeting.Mending) && c.counts(from)
+	}
+	return verdict == greeting.Open && c.counts(from)
+}
+
+// counts reports whether this node works with another node. Once the gate is settled, a server whose folder has no identity is out
+// of touch with the other servers. A new client must not read from it.
+func (c *Core) counts(id coterie.NodeID) bool {
+	if g, greeted := c.gate.Find(id); greeted && g.Disk == 0 && c.memory.Settled {
+		c.gate.Ask(id)
+		return false
+	}
+	return c.cfg.Faulty > 0 || c.gate.Counts(id)
+}
+
+// flushGate sends the greetings that are due, and saves the folders that they have shown.
+func (c *Core) flushGate() {
+	if c.cfg.Faulty > 0 {
+		c.gate.Ready(c.now, &c.out)
 		return
 	}
-	r.again = now.Add(max(c.cfg.Resend, time.Second))
-	for _, id := range c.nodes {
-		if id != c.cfg.ID && !r.done[id] {
-			c.askPage(id)
-		}
+	c.gate.Settle()
+	c.remember()
+	if c.folder.Disk == 0 && (c.memory.Settled || c.gate.All(greeting.Version)) {
+		c.incarnate()
+	}
+	c.gate.Ready(c.now, &c.out)
+	c.remember()
+}
+
+func (c *Core) remember() {
+	if m, ok := c.gate.Changed(); ok {
+		c.memory = m
+		c.saveFolder()
 	}
 }
 
-func (c *Core) askPage(of coterie.NodeID) {
-	after, more := c.recovery.after[of]
-	c.out.Send(of, message{kind: msgAskPage, round: c.recovery.round, wantValue: more, key: after}.encode())
-}
-
-// sendPage answers with the registers after a key, or with the first registers. The keys are sorted once for all pages.
-func (c *Core) sendPage(to coterie.NodeID, m message) {
-	keys, found := c.listings[to]
-	if !found || !m.wantValue {
-		keys = slices.Sorted(maps.Keys(c.registers))
-	}
-	if m.wantValue {
-		i, at := slices.BinarySearch(keys, m.key)
-		if at {
-			i++
-		}
-		keys = keys[i:]
-	}
-	c.listings[to] = keys
-	page := message{kind: msgPage, round: m.round, key: m.key}
-	for size := 0; len(keys) > 0; keys = keys[1:] {
-		record := encodeRecord(keys[0], c.registers[keys[0]])
-		if size += len(record); size > pageSize && len(page.page) > 0 {
-			break
-		}
-		page.page = append(page.page, record)
-	}
-	if len(keys) == 0 {
-		delete(c.listings, to)
-		page.wantValue = true // the last one
-	}
-	c.out.Send(to, page.encode())
-}
-
-// onPage stores registers received from another server.
-func (c *Core) onPage(from coterie.NodeID, m message) error {
-	r := c.recovery
-	if r == nil || m.round != r.round || r.done[from] || m.key != r.after[from] || c.barred[from] {
-		return nil
-	}
-	for _, record := range m.page {
-		key, reg, err := decodeRecord(record)
-		if err != nil {
-			return err
-		}
-		if reg.at.after(c.registers[key].at) {
-			c.save(key, reg)
-		}
-		r.after[from] = key
-	}
-	if r.done[from] = m.wantValue; !m.wantValue {
-		c.askPage(from)
-		return nil
-	}
-	write := c.cfg.System.Write()
-	rest := write.Set(c.cfg.ID)
-	for _, id := range write.Nodes() {
-		if !r.done[id] {
-			rest |= write.Set(id)
-		}
-	}
-	if !write.IsQuorum(rest) {
-		c.recovery = nil
-		c.greet.Say(c.folder, greeting.Least(recovered, uint64(c.folder.Incarnations[0])))
-	}
-	return nil
-}
-
-// saveFolder saves the identities: this node's name and folder, then the names and folders of the servers.
+// saveFolder saves this node's name and folder, and the folders of the servers. Release 2 can read the record until the gate is settled.
 func (c *Core) saveFolder() {
+	if c.folder.Disk == 0 {
+		return
+	}
 	b := c.folder.Append(wire.AppendString([]byte{folderFormat}, c.cfg.ID))
-	b = wire.AppendUvarint(b, uint64(len(c.known)))
-	for _, id := range slices.Sorted(maps.Keys(c.known)) {
-		folder := c.known[id]
-		b = folder.Append(wire.AppendString(b, id))
+	if c.memory.Settled {
+		b[0] = gatedFormat
+		b = wire.AppendUint64(wire.AppendBool(c.memory.Append(b), c.lost()), c.system)
+	} else {
+		b = c.memory.AppendFolders(b)
 	}
 	c.out.Save(b)
 	c.records++
@@ -206,19 +192,27 @@ func (c *Core) saveFolder() {
 
 func (c *Core) replayFolder(record []byte) error {
 	r := wire.NewReader(record[1:])
-	owner := coterie.NodeID(r.String())
-	folder, known := greeting.ReadFolder(&r), map[coterie.NodeID]greeting.Folder{}
-	for range r.Count(2) {
-		id := coterie.NodeID(r.String())
-		known[id] = greeting.ReadFolder(&r)
+	owner, folder := coterie.NodeID(r.String()), greeting.ReadFolder(&r)
+	var memory greeting.Memory
+	lost, system := false, c.system
+	if record[0] == gatedFormat {
+		memory, lost, system = greeting.ReadMemory(&r), r.Bool(), r.Uint64()
+	} else {
+		memory = greeting.ReadFolders(&r)
 	}
-	if err := r.Done(); err != nil {
+	switch err := r.Done(); {
+	case err != nil:
 		return fmt.Errorf("abd: record: %w", err)
+	case owner != c.cfg.ID:
+		return fmt.Errorf("abd: %w", greeting.OtherNode(owner, c.cfg.ID))
+	case system != c.system:
+		return fmt.Errorf("abd: Config.System is %v, but the journal was written with other quorums: "+
+			"give it the former value, or copy the registers into a new group", c.cfg.System)
 	}
-	if owner != c.cfg.ID {
-		return fmt.Errorf("abd: the journal is that of node %q, not of %q: give each node its own", owner, c.cfg.ID)
+	c.folder, c.memory, c.recovery = folder, memory, nil
+	if lost {
+		c.recovery = c.newRecovery()
 	}
-	c.folder, c.known = folder, known
 	c.records++
 	return nil
 }

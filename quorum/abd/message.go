@@ -12,9 +12,15 @@ import (
 // format is the version of messages and records, their first byte.
 const format = 1
 
-// folderFormat is the first byte of the record of the identities. The record is written only when all servers can read
-// it.
-const folderFormat = 2
+// The first bytes of the record of the identities. Each format is written only when all servers can read it.
+const (
+	folderFormat = 2
+	gatedFormat  = 3 // adds the gate's proofs, a recovery in progress, and the checksum of the System
+)
+
+func isFolder(record []byte) bool {
+	return len(record) > 0 && (record[0] == folderFormat || record[0] == gatedFormat)
+}
 
 // The kinds of messages, the second byte.
 const (
@@ -146,7 +152,7 @@ func encodeRecord(key string, r register) []byte {
 
 func decodeRecord(record []byte) (string, register, error) {
 	r := wire.NewReader(record)
-	if f, err := r.Format(folderFormat, "abd record"); err != nil {
+	if f, err := r.Format(gatedFormat, "abd record"); err != nil {
 		return "", register{}, err
 	} else if f != format {
 		r.Fail("no format byte")
@@ -164,7 +170,8 @@ func (c *Core) Describe(payload []byte) string {
 	if greeting.Is(payload) {
 		return greeting.Describe(payload)
 	}
-	if len(payload) > 0 && payload[0] == folderFormat {
+	payload, _ = greeting.Unwrap(payload)
+	if isFolder(payload) {
 		return "folders"
 	}
 	if m, err := decodeMessage(payload); err == nil {

@@ -10,7 +10,7 @@ import (
 // answerQuery reports this server's register. The report leaves only when the register is on disk. A read that finds
 // the same value at a whole quorum relies on all its servers to keep it.
 func (c *Core) answerQuery(from coterie.NodeID, m message) {
-	if c.recovery != nil || c.now.Before(c.judged) {
+	if !c.whole() {
 		return // it may have had a newer one
 	}
 	r := c.registers[m.key]
@@ -52,9 +52,7 @@ func (c *Core) compact() {
 		c.out.Save(encodeRecord(key, c.registers[key]))
 	}
 	c.records = len(c.registers)
-	if c.folder.Disk != 0 {
-		c.saveFolder()
-	}
+	c.saveFolder()
 	c.out.Keep(c.records)
 	c.patience = 1 - c.chance.Float64()/4
 }
@@ -62,7 +60,7 @@ func (c *Core) compact() {
 // Replay restores a register that this server saved. Records that compact has released may still come, and change
 // nothing.
 func (c *Core) Replay(record []byte) error {
-	if len(record) > 0 && record[0] == folderFormat {
+	if isFolder(record) {
 		return c.replayFolder(record)
 	}
 	key, r, err := decodeRecord(record)

@@ -153,6 +153,8 @@ func (c *world) event(id coterie.NodeID, event any) {
 			return
 		}
 		c.rec.Return(op.op, reply{})
+	default:
+		return
 	}
 	c.done++
 	delete(c.under, id)
