@@ -71,12 +71,8 @@ type Core struct {
 	records int    // ... and records
 	behind  uint64 // nodes that were told of
 
-	greet    *greeting.Peers
-	folder   greeting.Folder   // this node's
-	known    []greeting.Folder // by place: those of the peers at the last contact
-	barred   uint64            // peers whose messages do not count
-	expelled bool              // this folder has forgotten
-	metrics  Metrics
+	identity
+	metrics Metrics
 
 	in    message // scratch of decode
 	width int     // of the vectors that decode is reading
@@ -137,7 +133,7 @@ func NewCore(cfg Config) (*Core, error) {
 		c.know[i] = make([]uint64, n)
 		c.peer[i].wait = cfg.Resend
 	}
-	c.welcome()
+	c.gate = greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: cfg.Peers})
 	c.agree.init(n)
 	return c, nil
 }
@@ -160,9 +156,9 @@ func (c *Core) Broadcast(now time.Time, payload []byte) (number uint64, err erro
 		return 0, errors.New("broadcast: before the first Tick")
 	case c.expelled:
 		return 0, errExpelled
-	case uint64(len(payload)) > c.greet.Least("MaxMessage"):
+	case uint64(len(payload)) > c.gate.Least("MaxMessage"):
 		return 0, fmt.Errorf("broadcast: message %w: %d bytes, over the %d of Config.MaxMessage, the least of all nodes",
-			coterie.ErrTooLarge, len(payload), c.greet.Least("MaxMessage"))
+			coterie.ErrTooLarge, len(payload), c.gate.Least("MaxMessage"))
 	case l.undone+size > c.leastLimit()/2, it.number == maxNumber, !c.makeRoom(c.self, it.number, size):
 		return 0, fmt.Errorf("broadcast: %d bytes wait to be delivered: %w", l.undone, coterie.ErrOverloaded)
 	}
@@ -170,11 +166,7 @@ func (c *Core) Broadcast(now time.Time, payload []byte) (number uint64, err erro
 	c.metrics.Broadcasts++
 	if c.cfg.Order == BestEffort && c.number > c.bound {
 		c.bound = c.number + spareNumbers
-		keep := 1
-		if c.folder.Disk != 0 {
-			c.saveFolder()
-			keep++
-		}
+		keep := 1 + c.saveFolder()
 		c.save(c.encodeBallot(kindBound, c.bound))
 		c.out.Keep(keep)
 	}
@@ -245,8 +237,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.now = now
 		return c.onGreeting(place, payload)
 	}
-	if c.barred&(1<<place) != 0 {
-		return nil // its greeting has said why
+	payload, tag := greeting.Unwrap(payload)
+	if c.now = now; !c.passes(place, tag) {
+		return nil
 	}
 	m := &c.in
 	if err := c.decode(payload, m); err != nil {
@@ -255,7 +248,6 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if err := c.check(place, m); err != nil {
 		return fmt.Errorf("broadcast: %s from %s: %w", c.Describe(payload), from, err)
 	}
-	c.now = now
 	switch m.kind {
 	case kindData:
 		c.onData(place, m, payload)
@@ -333,7 +325,6 @@ func (c *Core) begin() {
 		}
 	}
 	c.introduce()
-	c.greet.Ready(c.now, &c.out) // before the first Ack, which asks for messages
 	if len(c.peers) > 1 && c.cfg.Order != BestEffort {
 		c.sendOthers(c.encodeAck(c.origins(), true), 0)
 	}
@@ -342,22 +333,22 @@ func (c *Core) begin() {
 
 // Ready ends a batch: it sends, delivers, acknowledges and drops messages, for the whole batch at once.
 func (c *Core) Ready() coterie.Ready {
-	if c.started {
-		c.sendNew()
-		for i := range c.ledgers {
-			c.ledgers[i].settle(c.majority)
-		}
-		if c.cfg.Order == Total {
-			c.propose()
-		}
-		c.deliver()
-		c.sendAcks()
-		c.forget()
-		c.compact()
-		c.greet.Ready(c.now, &c.out)
-		c.wake()
+	if !c.started {
+		return c.out.Take()
 	}
-	return c.out.Take()
+	c.sendNew()
+	for i := range c.ledgers {
+		c.ledgers[i].settle(c.majority)
+	}
+	if c.cfg.Order == Total {
+		c.propose()
+	}
+	c.deliver()
+	c.sendAcks()
+	c.forget()
+	c.compact()
+	c.wake()
+	return c.seal()
 }
 
 func (c *Core) save(record []byte) {

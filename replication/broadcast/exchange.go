@@ -141,6 +141,7 @@ func (c *Core) onAck(from int, m *message) {
 	}
 	if m.asks {
 		c.reack, c.reackTo = c.origins(), c.reackTo|1<<from
+		c.resendTo(from, 0) // a gate has just opened, and has dropped the messages so far
 	}
 	if progress {
 		c.helpOn(from)

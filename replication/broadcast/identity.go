@@ -1,94 +1,126 @@
 package broadcast
 
 import (
-	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Each folder has a random identity. A node stores its own identity, and the identity of each peer at the first
-// contact. A peer that comes back with another folder, or with an older copy, has forgotten its acknowledgements and
-// the numbers that it has used. Its messages do not count. Nothing is stored before all peers announce a version that
-// can read it, so that the group can go back to an older version until then.
+// Every message passes the gate, and the known folders stand for the identity of the group. A peer that comes back with another
+// folder, or with an older copy, has forgotten its acknowledgements and the numbers that it has used. It has no way back under its
+// name; see roster.go. Release 2 reads the record of the folders, and it is not saved while a peer may run release 1.
 
-var errExpelled = errors.New("broadcast: the other nodes remember an earlier folder of this node, or a later state of this one: " +
-	"start the node on its latest folder, or replace it: on all nodes, append Config.Peers to Config.FormerPeers, and " +
-	"put a new name into Config.Peers")
+var errExpelled = fmt.Errorf("broadcast: %w: the other nodes remember another folder of this node, or a later state of this one. "+
+	"Start the node on its latest folder, or replace it: on all nodes, append Config.Peers to Config.FormerPeers, and "+
+	"put a new name into Config.Peers", coterie.ErrLostDisk)
 
-// welcome prepares greetings.
-func (c *Core) welcome() {
-	c.greet = greeting.New(greeting.Config{ID: c.cfg.ID, Peers: c.cfg.Peers})
-	c.known = make([]greeting.Folder, len(c.peers))
+// identity is the state of a node that concerns folders.
+type identity struct {
+	gate      *greeting.Gate
+	folder    greeting.Folder // of this node
+	memory    greeting.Memory // of the gate, as last saved
+	witnesses uint64          // the peers that have found no fault with this folder since the start
+	expelled  bool            // a peer knows a later folder of this node
 }
 
 // introduce greets the peers after a start.
 func (c *Core) introduce() {
-	for i, id := range c.peers {
-		c.greet.Recall(id, c.known[i])
-	}
 	if c.folder.Disk == 0 {
 		c.folder = greeting.Passing(c.rng)
+		c.say()
 	} else {
-		c.folder.Start(c.rng)
-		c.saveFolder()
+		c.incarnate()
 	}
+	c.gate.Restore(c.memory)
+}
+
+// incarnate begins an incarnation. The first one gives the folder its identity.
+func (c *Core) incarnate() {
+	c.folder.Start(c.rng)
+	c.saveFolder()
 	c.say()
-	c.enroll()
 }
 
 func (c *Core) say() {
-	c.greet.Say(c.folder, greeting.Least("MaxMessage", c.cfg.MaxMessage), greeting.Least("MaxBytes", c.cfg.MaxBytes))
+	c.gate.Say(c.folder, false, greeting.Equal("the checksum of Config.Order, Config.Peers and Config.FormerPeers", c.group),
+		greeting.Least("MaxMessage", c.cfg.MaxMessage), greeting.Least("MaxBytes", c.cfg.MaxBytes))
 }
 
 // leastLimit is the limit of the node that keeps the least.
-func (c *Core) leastLimit() int { return int(c.greet.Least("MaxBytes")) / len(c.cfg.Peers) }
-
-// enroll gives the folder its identity as soon as all peers can read it.
-func (c *Core) enroll() {
-	if c.folder.Disk == 0 && c.greet.All(greeting.Version) {
-		c.folder.Start(c.rng)
-		c.saveFolder()
-		c.say()
-	}
-}
+func (c *Core) leastLimit() int { return int(c.gate.Least("MaxBytes")) / len(c.cfg.Peers) }
 
 // onGreeting takes the greeting of a peer.
 func (c *Core) onGreeting(from int, payload []byte) error {
-	report, err := c.greet.Step(c.peers[from], payload, &c.out)
+	r, err := c.gate.Step(c.peers[from], payload, 0, &c.out)
 	if err != nil {
 		return fmt.Errorf("broadcast: %w", err)
 	}
-	c.barred &^= 1 << from
-	if report.Err != nil || c.greet.Disk(c.peers[from]).Lost() {
-		c.barred |= 1 << from
+	if r.News {
+		c.out.Emit(r)
 	}
-	if report.Ours.Lost() {
+	switch {
+	case r.Peer == "" || r.Err != nil || r.Stranger:
+	case !r.Answers && (r.Greeting.Disk != 0 || c.gate.Disk(r.Peer).Lost()): // a founder has stored no folder to judge by
+	case r.Ours.Lost():
 		c.expelled = true
-	}
-	if report.Learned {
-		c.known[from] = report.Greeting.Folder
-		if c.folder.Disk != 0 {
-			c.saveFolder()
+	case c.witnesses&(1<<from) == 0:
+		if c.witnesses |= 1 << from; c.cfg.Order != BestEffort {
+			c.out.Send(r.Peer, c.encodeAck(c.origins(), true)) // the gates may have dropped the first one
 		}
+		c.resendTo(from, 0)
 	}
-	if report.News {
-		c.out.Emit(report)
-	}
-	c.enroll()
 	return nil
 }
 
-// saveFolder saves the identities: this node's name and folder, then the folders of all peers.
-func (c *Core) saveFolder() {
-	b := wire.AppendString(c.head(kindFolder, 64*len(c.peers)), c.cfg.ID)
-	b = c.folder.Append(b)
-	for i := range c.known {
-		b = c.known[i].Append(b)
+// passes reports whether the message of a peer counts. A peer that greets must have judged this node's folder first. Otherwise
+// its acknowledgements may refer to the messages of a later folder, whose numbers this node uses again.
+func (c *Core) passes(from int, tag greeting.Tag) bool {
+	id := c.peers[from]
+	if c.expelled || c.gate.Judge(id, tag) != greeting.Open || !c.gate.Counts(id) {
+		return false
+	}
+	if _, greets := c.gate.Find(id); greets && c.witnesses&(1<<from) == 0 {
+		c.gate.Ask(id)
+		return false
+	}
+	return true
+}
+
+// seal ends a batch. It drops the messages to peers that do not count, sends the greetings that are due, and saves the folders that
+// they have shown.
+func (c *Core) seal() coterie.Ready {
+	c.gate.Settle()
+	if m, ok := c.gate.Changed(); ok {
+		c.memory = m
+		c.saveFolder()
+	}
+	if c.folder.Disk == 0 && (c.memory.Settled || c.gate.All(greeting.Version)) {
+		c.incarnate()
+	}
+	c.gate.Ready(c.now, &c.out)
+	ready := c.out.Take()
+	ready.Send = slices.DeleteFunc(ready.Send, func(e coterie.Envelope) bool {
+		return !greeting.Is(e.Payload) && (c.expelled || !c.gate.Counts(e.To))
+	})
+	c.gate.Seal(ready.Send)
+	return ready
+}
+
+// saveFolder saves this node's name and folder, then the folders of all places. It returns the number of records.
+func (c *Core) saveFolder() (records int) {
+	if c.folder.Disk == 0 {
+		return 0
+	}
+	b := c.folder.Append(wire.AppendString(c.head(kindFolder, 64*len(c.peers)), c.cfg.ID))
+	for _, id := range c.peers {
+		known := c.memory.Known(id)
+		b = known.Append(b)
 	}
 	c.save(b)
+	return 1
 }
 
 func (c *Core) readFolders(r *wire.Reader, m *message) {
@@ -100,9 +132,11 @@ func (c *Core) readFolders(r *wire.Reader, m *message) {
 
 func (c *Core) replayFolder(m *message) error {
 	if m.owner != c.cfg.ID {
-		return fmt.Errorf("broadcast: the journal is that of node %q, not of %q: give each node its own", m.owner, c.cfg.ID)
+		return fmt.Errorf("broadcast: %w", greeting.OtherNode(m.owner, c.cfg.ID))
 	}
-	c.folder = m.folders[0]
-	copy(c.known, m.folders[1:])
+	c.folder, c.memory = m.folders[0], greeting.Memory{}
+	for i, known := range m.folders[1:] {
+		c.memory.Add(c.peers[i], known)
+	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -58,7 +59,7 @@ func TestNodeThatHasForgottenIsNotHeard(t *testing.T) {
 			}))
 			require.NoError(t, c.Run(time.Second))
 			require.Len(t, c.logs[c.ids[0]].delivered, before, "wiped %v, %v", wiped, order)
-			require.NotZero(t, c.cores[c.ids[0]].barred)
+			require.False(t, c.cores[c.ids[0]].gate.Counts(c.ids[2]))
 			require.True(t, c.broadcast(c.ids[0]))
 			require.NoError(t, c.RunUntil(func() bool { return len(c.logs[c.ids[1]].delivered) > before }, 10*time.Second))
 		}
@@ -113,7 +114,7 @@ func TestGoldenFolderRecord(t *testing.T) {
 	const path = "testdata/folder.golden"
 	c := newCore(t, FIFO)
 	c.folder = greeting.Folder{Disk: 1, Starts: 2, Incarnations: []greeting.ID{4, 3}}
-	c.known[0] = greeting.Folder{Disk: 5, Starts: 1, Incarnations: []greeting.ID{6}}
+	c.memory.Add("a", greeting.Folder{Disk: 5, Starts: 1, Incarnations: []greeting.ID{6}})
 	c.saveFolder()
 	record := c.out.Take().Save[0]
 	if os.Getenv("COTERIE_UPDATE") == "1" {
@@ -125,5 +126,93 @@ func TestGoldenFolderRecord(t *testing.T) {
 	again := newCore(t, FIFO)
 	require.NoError(t, again.Replay(record))
 	require.Equal(t, c.folder, again.folder)
-	require.Equal(t, c.known, again.known)
+	require.Equal(t, c.memory.Known("a"), again.memory.Known("a"))
+}
+
+// earlier makes a Core look like release 1 or 2, which read no envelopes.
+type earlier struct {
+	*Core
+	t     *testing.T
+	peers *greeting.Peers // nil for release 1
+	out   coterie.Outbox
+}
+
+func (e *earlier) Step(now time.Time, from coterie.NodeID, payload []byte) (err error) {
+	switch e.now = now; {
+	case !greeting.Is(payload):
+		require.EqualValues(e.t, format, payload[0])
+		err = e.Core.Step(now, from, payload)
+	case e.peers != nil:
+		_, err = e.peers.Step(from, payload, &e.out)
+	}
+	return err
+}
+
+func (e *earlier) Ready() coterie.Ready {
+	if e.peers != nil {
+		e.peers.Ready(e.now, &e.out)
+	}
+	r := e.Core.Ready()
+	r.Send = append(slices.DeleteFunc(r.Send, func(m coterie.Envelope) bool { return greeting.Is(m.Payload) }), e.out.Take().Send...)
+	return r
+}
+
+// Node b is upgraded, and forms a majority with a, which is not.
+func TestNodesOfEarlierReleasesTakePart(t *testing.T) {
+	for release := 1; release <= 2; release++ {
+		w, err := sim.New(calm)
+		require.NoError(t, err)
+		old, cores := &earlier{t: t}, map[coterie.NodeID]*Core{}
+		if release == 2 {
+			old.peers = greeting.New(greeting.Config{ID: "a", Peers: []coterie.NodeID{"b", "c"}})
+			old.peers.Say(greeting.Folder{Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
+		}
+		for _, id := range []coterie.NodeID{"a", "b", "c"} {
+			require.NoError(t, w.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
+				cores[id] = newCore(t, Total, func(cfg *Config) { cfg.ID, cfg.Seed = id, uint64(id[0])<<8+incarnation })
+				if id == "a" {
+					old.Core = cores[id]
+					return old, nil
+				}
+				return cores[id], nil
+			}}))
+		}
+		require.NoError(t, w.Run(time.Second))
+		w.Crash("c")
+		w.Crash("b")
+		w.Restart("b")
+		require.NoError(t, w.Run(time.Second))
+		for _, id := range []coterie.NodeID{"a", "b"} {
+			require.NoError(t, w.Do(id, func(now time.Time, _ coterie.Core) {
+				_, err := cores[id].Broadcast(now, nil)
+				require.NoError(t, err)
+			}))
+		}
+		require.NoError(t, w.RunUntil(func() bool { return cores["a"].metrics.Delivered+cores["b"].metrics.Delivered == 4 }, time.Minute))
+		require.Equal(t, release == 2, slices.ContainsFunc(w.Records("b"), func(r []byte) bool { return r[1] == kindFolder }))
+	}
+}
+
+// The node with the empty disk hears a peer that does not hear it. The peer's acknowledgement is for number 1 of the lost disk.
+func TestAcknowledgementsCountOnlyAfterTheVerdict(t *testing.T) {
+	c := newWorld(t, 3, calm, Config{Order: FIFO}, bugs{})
+	require.NoError(t, c.Run(time.Second))
+	require.True(t, c.broadcast("n02"))
+	require.NoError(t, c.Run(time.Second))
+	c.Crash("n02")
+	c.Wipe("n02")
+	c.Cut("n02", "n00")
+	c.Cut("n02", "n01")
+	c.Crash("n00")
+	c.Restart("n00")
+	c.Restart("n02")
+	require.NoError(t, c.Run(2*time.Second))
+	victim, peer := c.cores["n02"], c.cores["n00"]
+	require.NoError(t, c.Do("n02", func(now time.Time, _ coterie.Core) {
+		_, err := victim.Broadcast(now, make([]byte, 8))
+		require.NoError(t, err)
+		require.NoError(t, victim.Step(now, "n00", append(peer.gate.Envelope(nil), peer.encodeAck(peer.origins(), false)...)))
+	}))
+	require.NoError(t, c.Run(time.Second))
+	require.Zero(t, victim.metrics.Delivered)
 }

@@ -372,6 +372,7 @@ func (c *Core) Describe(payload []byte) string {
 	if greeting.Is(payload) {
 		return greeting.Describe(payload)
 	}
+	payload, _ = greeting.Unwrap(payload)
 	var m message
 	if err := c.decode(payload, &m); err != nil {
 		return fmt.Sprintf("not broadcast's: %v", err)

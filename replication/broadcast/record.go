@@ -126,11 +126,7 @@ func (c *Core) compact() {
 	for i := range c.ledgers {
 		records += c.saveLedger(i)
 	}
-	if c.folder.Disk != 0 {
-		c.saveFolder()
-		records++
-	}
-	c.out.Keep(records)
+	c.out.Keep(records + c.saveFolder())
 }
 
 // saveLedger saves the messages of an origin, and tells in how many records.

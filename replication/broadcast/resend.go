@@ -33,7 +33,7 @@ func (c *Core) resend() {
 			continue
 		}
 		p.at = time.Time{}
-		sent, next := c.resendTo(node)
+		sent, next := c.resendTo(node, c.cfg.Resend)
 		switch {
 		case sent:
 			p.at = c.now.Add(p.wait)
@@ -44,8 +44,9 @@ func (c *Core) resend() {
 	}
 }
 
-// resendTo sends a node a part of the messages that it lacks. If none is due yet, it returns when the next one is.
-func (c *Core) resendTo(node int) (sent bool, next time.Time) {
+// resendTo sends a node a part of the messages that it lacks. This node's own messages are due at the given age. If no message is
+// due yet, resendTo returns when the next one is.
+func (c *Core) resendTo(node int, age time.Duration) (sent bool, next time.Time) {
 	var batches, size int
 	var body []byte
 	silence := int(c.peer[node].wait / c.cfg.Resend)
@@ -61,7 +62,7 @@ func (c *Core) resendTo(node int) (sent bool, next time.Time) {
 			if !e.held || e.have&(1<<node) != 0 || e.have&(1<<c.self) == 0 {
 				continue
 			}
-			due := e.born.Add(c.cfg.Resend * time.Duration(1+2*c.rank(i)))
+			due := e.born.Add(age + c.cfg.Resend*time.Duration(2*c.rank(i)))
 			if c.now.Before(due) {
 				if next.IsZero() || due.Before(next) {
 					next = due
