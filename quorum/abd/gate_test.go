@@ -173,10 +173,10 @@ func TestOlderCopyAccusesNobody(t *testing.T) {
 // Only a and b have a write. Neither time nor a restart lets b report before it has recovered from a.
 func TestServerWithALostDiskReportsToNoNewClient(t *testing.T) {
 	s := newStage(t, 3).add("a", "b", "c")
-	s.Crash("c")
+	s.Cut("a", "c")
 	s.write("a", "v")
 	s.Crash("a")
-	s.Restart("c")
+	s.Join("a", "c")
 	s.Cut("b", "c")
 	s.Cut("c", "b")
 	s.wipe("b")
