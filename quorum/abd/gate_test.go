@@ -195,6 +195,17 @@ func TestServerWithALostDiskReportsToNoNewClient(t *testing.T) {
 	require.Equal(t, "v", s.read("client"))
 }
 
+func TestRestartedServerReportsSoonAfterALongPartition(t *testing.T) {
+	s := newStage(t, 3).add("a", "b", "c", "client")
+	s.write("a", "v")
+	s.Crash("a")
+	s.Cut("b", "c")
+	s.restart("b")
+	require.NoError(t, s.Run(10*time.Minute))
+	s.Join("b", "c")
+	require.Equal(t, "v", s.read("client"))
+}
+
 // The folder of another group has a proof that is newer than all that this group knows.
 func TestRecoveredServerOfAnotherGroupStaysOut(t *testing.T) {
 	other := newStage(t, 3)

@@ -130,6 +130,15 @@ func (c *Core) whole() bool {
 	return !c.memory.Settled && c.now.Sub(c.started) >= judgement
 }
 
+// askWitnesses greets the servers whose verdicts are missing. After a long partition the next greeting could be a minute away.
+func (c *Core) askWitnesses() {
+	for _, id := range c.nodes {
+		if id != c.cfg.ID && c.witnesses&c.cfg.System.Set(id) == 0 && c.recovery == nil && c.memory.Settled {
+			c.gate.Ask(id)
+		}
+	}
+}
+
 // passes reports whether the gate lets a message in.
 func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, kind byte) bool {
 	verdict := c.gate.Judge(from, tag)

@@ -11,6 +11,7 @@ import (
 // the same value at a whole quorum relies on all its servers to keep it.
 func (c *Core) answerQuery(from coterie.NodeID, m message) {
 	if !c.whole() {
+		c.askWitnesses()
 		return // it may have had a newer one
 	}
 	r := c.registers[m.key]
