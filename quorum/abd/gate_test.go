@@ -170,6 +170,28 @@ func TestOlderCopyAccusesNobody(t *testing.T) {
 	require.Equal(t, "v", s.read("c"))
 }
 
+// The original folder has more starts than a folder lists, so it looks like a successor of the recovered copy.
+func TestOriginalIsLostAfterItsCopyHasRecovered(t *testing.T) {
+	s := newStage(t, 3).add("a", "b", "c")
+	restore := func(disk sim.DiskCopy) {
+		s.Crash("b")
+		s.RestoreDisk("b", disk)
+		s.Restart("b")
+		s.wait()
+	}
+	older := s.CopyDisk("b")
+	for range 20 {
+		s.restart("b")
+	}
+	original := s.CopyDisk("b")
+	restore(older)
+	s.Cut("a", "c")
+	s.write("a", "v")
+	s.Crash("a")
+	restore(original)
+	require.Equal(t, noAnswer, s.read("c"))
+}
+
 // Only a and b have a write. Neither time nor a restart lets b report before it has recovered from a.
 func TestServerWithALostDiskReportsToNoNewClient(t *testing.T) {
 	s := newStage(t, 3).add("a", "b", "c")

@@ -60,6 +60,7 @@ func (c *Core) beginRecovery() {
 	c.gate.Greet(c.cfg.System.Nodes()...)
 	c.remember()
 	c.recovery, c.recovered = c.newRecovery(), false
+	c.folder.Disk = greeting.Draw(c.chance) // or the original of a copy could pass for the copy's successor
 	c.incarnate()
 	c.askPages()
 }

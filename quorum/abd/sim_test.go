@@ -165,7 +165,7 @@ func (c *world) event(id coterie.NodeID, event any) {
 func (c *world) settle() {
 	c.HealAll()
 	done := c.done
-	require.NoError(c.t, c.RunUntil(func() bool { return c.done > done+5*len(c.ids) }, 20*time.Second))
+	require.NoError(c.t, c.RunUntil(func() bool { return c.done > done+7*len(c.ids) }, 20*time.Second))
 	c.stop = true
 	require.NoError(c.t, c.RunUntil(func() bool { return len(c.under) == 0 }, 5*time.Second))
 	require.NoError(c.t, c.Run(c.pause)) // until every client has seen that it is to stop
