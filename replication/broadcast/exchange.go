@@ -197,7 +197,10 @@ func (c *Core) sendAcks() {
 			c.out.Send(c.peers[bits.TrailingZeros64(to)], ack)
 		}
 	}
-	c.changed, c.reack, c.reackTo = 0, 0, 0
+	if c.opened != 0 && c.cfg.Order != BestEffort {
+		c.sendOthers(c.encodeAck(c.origins(), true), ^c.opened) // the gates may have dropped the first one
+	}
+	c.changed, c.reack, c.reackTo, c.opened = 0, 0, 0, 0
 }
 
 // sendOthers sends to all nodes except this one and a given set.

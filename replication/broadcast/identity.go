@@ -23,6 +23,7 @@ type identity struct {
 	folder    greeting.Folder // of this node
 	memory    greeting.Memory // of the gate, as last saved
 	witnesses uint64          // the peers that have found no fault with this folder since the start
+	opened    uint64          // the witnesses that are new in this batch
 	expelled  bool            // a peer knows a later folder of this node
 }
 
@@ -67,9 +68,7 @@ func (c *Core) onGreeting(from int, payload []byte) error {
 	case r.Ours.Lost():
 		c.expelled = true
 	case c.witnesses&(1<<from) == 0:
-		if c.witnesses |= 1 << from; c.cfg.Order != BestEffort {
-			c.out.Send(r.Peer, c.encodeAck(c.origins(), true)) // the gates may have dropped the first one
-		}
+		c.witnesses, c.opened = c.witnesses|1<<from, c.opened|1<<from
 		c.resendTo(from, 0)
 	}
 	return nil

@@ -216,3 +216,14 @@ func TestAcknowledgementsCountOnlyAfterTheVerdict(t *testing.T) {
 	require.NoError(t, c.Run(time.Second))
 	require.Zero(t, victim.metrics.Delivered)
 }
+
+// A batch may bring a message and then a greeting. The ledger is not ready for an acknowledgement before the end of the batch.
+func TestAcknowledgementForANewWitnessIsWellFormed(t *testing.T) {
+	b, c := newCore(t, FIFO), newCore(t, FIFO, func(cfg *Config) { cfg.ID, cfg.Seed = "c", 2 })
+	b.Tick(start)
+	b.Ready()
+	c.Tick(start)
+	require.NoError(t, b.Step(start, "a", data(b, 0, 1, nil, 1)))
+	require.NoError(t, b.Step(start, "c", c.Ready().Send[0].Payload))
+	require.Contains(t, said(b), "to c Ack a=1-1 b=1-0 c=1-0 asks")
+}
