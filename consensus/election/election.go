@@ -27,6 +27,7 @@
 // Nodes remember each other's journals. A node that starts waits for its peers to recognise its journal, for at most half a
 // Timeout. A node with an empty journal or an older copy takes no part until a peer has told it the greatest epoch. It then skips
 // 1,024 terms of office, which covers terms that the peer has missed. If no peer answers in time, the node may repeat an epoch.
+// So may a copy from the node's last run, which the peers do not recognise: start that node with an empty journal instead.
 //
 // Nodes refuse a peer with other Peers, and a node of another group. A node that all its reachable peers refuse elects nobody.
 // A Core without its Node makes none of these checks.

@@ -48,8 +48,12 @@
 //   - The journal lacks changes of this node. The node stops with [ErrOutdated], and must come back under a new id. Its changes
 //     since the start have reached no peer.
 //
-// Nodes also refuse a node of another group. A Core without its Node, and a group with a node of release 1 or 2, only compare the
-// number of changes. There a restored node needs a new id, unless you know that its copy is complete.
+// The peers recognise a copy only if they have met a later start of the node. They miss a copy from the node's last run, such as
+// the snapshot of a volume. So do a Core without its Node, and a group with a node of release 1 or 2. The node then compares only
+// the number of its changes. If it has made as many new changes as it has lost, the states differ unnoticed. So give a restored
+// node a new id, unless you know that its copy is complete.
+//
+// Nodes refuse a node of another group.
 //
 // An old copy may also lack a Join. Put all present members into Config.Peers of a restored node. A node that knows no
 // peer collects alone, and a text then cannot merge with the others any more.

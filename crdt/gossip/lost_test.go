@@ -16,9 +16,10 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// shelves is the running nodes a and b, each with a set.
+// shelves is running nodes, each with a set.
 type shelves struct {
 	t        *testing.T
+	ids      []id
 	network  *transport.Network
 	journals map[id]*host.MemoryJournal
 	nodes    map[id]*gossip.Node
@@ -26,13 +27,13 @@ type shelves struct {
 	sets     map[id]*crdt.ORSet[string]
 }
 
-func newShelves(t *testing.T) *shelves {
+func newShelves(t *testing.T, ids ...id) *shelves {
 	s := &shelves{
-		t: t, network: transport.NewNetwork(transport.NetworkConfig{}), journals: map[id]*host.MemoryJournal{"a": {}, "b": {}},
+		t: t, network: transport.NewNetwork(transport.NetworkConfig{}), ids: ids, journals: map[id]*host.MemoryJournal{},
 		nodes: map[id]*gossip.Node{}, links: map[id]coterie.Transport{}, sets: map[id]*crdt.ORSet[string]{},
 	}
-	for _, n := range []id{"a", "b"} {
-		s.links[n] = s.network.Join(n)
+	for _, n := range ids {
+		s.links[n], s.journals[n] = s.network.Join(n), new(host.MemoryJournal)
 		s.restart(n)
 		t.Cleanup(func() { _, _ = s.nodes[n].Close(), s.links[n].Close() })
 	}
@@ -46,7 +47,7 @@ func (s *shelves) restart(n id) {
 	}
 	s.sets[n] = new(crdt.ORSet[string])
 	node, err := gossip.Start(gossip.Config{
-		ID: n, Peers: slices.DeleteFunc([]id{"a", "b"}, func(p id) bool { return p == n }), State: gossip.State(s.sets[n]),
+		ID: n, Peers: slices.DeleteFunc(slices.Clone(s.ids), func(p id) bool { return p == n }), State: gossip.State(s.sets[n]),
 		Transport: s.links[n], Journal: s.journals[n],
 	})
 	require.NoError(s.t, err)
@@ -77,7 +78,7 @@ func (s *shelves) has(n id, element string) (found bool) {
 func TestRestoredNodeCannotHideALostChange(t *testing.T) {
 	for _, complete := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newShelves(t)
+			s := newShelves(t, "a", "b")
 			s.add("a", "saved")
 			backup := s.backUp("a")
 			if s.add("b", "missed"); !complete {
@@ -99,4 +100,26 @@ func TestRestoredNodeCannotHideALostChange(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Only c has met a's empty volume. Its verdict comes after b has taken a new change of a.
+func TestLateVerdictStopsNoSoundNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShelves(t, "a", "b", "c")
+		own := s.journals["a"]
+		s.network.Cut("a", "b")
+		s.journals["a"] = new(host.MemoryJournal)
+		s.restart("a")
+		time.Sleep(time.Second)
+		s.network.Cut("a", "c")
+		s.journals["a"] = own
+		s.restart("a")
+		s.network.Heal("a", "b")
+		time.Sleep(5 * time.Second)
+		s.add("a", "first")
+		s.network.Heal("a", "c")
+		time.Sleep(time.Minute)
+		s.add("a", "second")
+		require.True(t, s.has("c", "second"))
+	})
 }

@@ -73,7 +73,7 @@ func Start(cfg Config) (*Node, error) {
 			}
 			handle(event)
 		},
-	}, greeting.GuardConfig{Members: core.appendPeers, Patience: core.cfg.Resend, Mender: mender{core}})
+	}, greeting.GuardConfig{Members: core.appendPeers, Mender: mender{core}})
 	close(ready)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
@@ -89,7 +89,7 @@ func Start(cfg Config) (*Node, error) {
 //	err := node.Update(ctx, func() (encoding.BinaryMarshaler, error) { return set.Add("a", "milk"), nil })
 //
 // It returns when the change is durable, and does not wait for other nodes to get it. Only just after Start it waits for the
-// peers to recognise the journal, for at most Config.Resend. If change makes several changes, it must return the merged
+// peers to recognise the journal, for at most 1 s. If change makes several changes, it must return the merged
 // deltas. A nil delta means no change. The function must not block, and must not call the Node.
 //
 // If change returns an error, or a delta with an element that cannot be encoded, Update undoes the change. To do so, it

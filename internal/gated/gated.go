@@ -32,6 +32,9 @@ func Start[C coterie.Core](core C, cfg host.Config, guard greeting.GuardConfig) 
 	guard.ID, guard.Source = cfg.Transport.LocalID(), rand.NewPCG(rand.Uint64(), rand.Uint64())
 	h = &Host[C]{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: guard.ID, judged: make(chan struct{})}
 	h.standing.Store(&greeting.Standing{})
+	if guard.Accept {
+		h.log.Warn("Config.AcceptJournal is set, so this node counts even if it has lost data; unset it for the next start", "node", h.id)
+	}
 	handle := cfg.Handle
 	cfg.Handle = func(now time.Time, event any) {
 		if !h.handle(event) && handle != nil {
@@ -57,6 +60,8 @@ func (h *Host[C]) handle(event any) bool {
 		if h.warned.Due("stranger " + string(e.Peer)) {
 			h.log.Warn("peer refused", "node", h.id, "peer", e.Peer, "err", e)
 		}
+	case greeting.Unguarded:
+		h.log.Warn("no lost disk is noticed until these members have run this release", "node", h.id, "members", e.Peers)
 	case greeting.Standing:
 		was := h.standing.Swap(&e)
 		switch {

@@ -58,6 +58,10 @@ type pass struct {
 
 	ask   bool // a message was dropped in this batch
 	asked time.Time
+
+	// Only a Guard sets these fields.
+	greeted time.Time // of its newest greeting
+	mute    bool      // it has spoken without a greeting, as an earlier release does
 }
 
 // wraps reports whether the peer expects envelopes. A node whose folder has no identity may go back to release 1 without a word.
@@ -155,7 +159,7 @@ func (g *Gate) judgeMember(q *peer, known Folder) Disk {
 		p.since, g.changed = theirs.proved, true
 	}
 	g.rule(p, &q.said, q.refused, q.disk.Lost() && !q.adopt)
-	if p.verdict == Open && ours && theirs.settled && !g.own.settled {
+	if p.verdict == Open && ours && theirs.settled && !g.own.settled && g.sameMembers(&q.said) {
 		g.own.settled, g.changed = true, true
 		g.announce()
 	}

@@ -311,7 +311,7 @@ func TestGoldenFormatsOfTheGate(t *testing.T) {
 	own := standing{gated: true, lost: true, settled: true, proved: 300}
 	setting := own.setting()
 	memory := Memory{Settled: true, proved: 300, peers: []remembrance{{"b", goldenLetter().Folder, 200}}}
-	guard := guardRecord{owner: "a", folder: goldenLetter().Folder, lost: true, mark: 7, memory: memory}
+	guard := guardRecord{owner: "a", folder: goldenLetter().Folder, lost: true, mark: 7, agreed: 8, memory: memory}
 	for name, got := range map[string][]byte{
 		"envelope1": (&Gate{tag: 0x01020304}).Envelope(nil), "standing1": setting.append(nil), "memory1": memory.Append(nil),
 		"guard1": guard.encode(), "label1": LabelOf("prod"),

@@ -18,11 +18,12 @@ type GuardConfig struct {
 	Settings []Setting
 	Source   rand.Source // must differ in each incarnation
 
-	// Patience is how long after its start the node waits for the verdicts of its peers; see Standing. Default 200 ms.
+	// Patience is how long after its start the node waits for the verdicts of its peers; see Standing. Default 1 s.
 	Patience time.Duration
 	Hold     bool // the Core gets its first Tick only when the node is judged, and is neither lost nor refused
 
 	Mender Mender // the way back after a lost disk; without it the node stops
+	Accept bool   // without a Mender: the operator has decided that the folder counts, whatever it has lost
 	Remedy string // completes "If that folder is gone, ..." in the error of a node that stops
 }
 
@@ -30,32 +31,6 @@ type GuardConfig struct {
 func Fixed(members []coterie.NodeID) func([]coterie.NodeID) []coterie.NodeID {
 	members = slices.Clone(members)
 	return func(ids []coterie.NodeID) []coterie.NodeID { return append(ids, members...) }
-}
-
-// Standing is an event: the members' view of this node has changed.
-type Standing struct {
-	Judged  bool  // all members have accepted the folder, or Patience is over; it stays true
-	Lost    bool  // the node waits for the marks of its peers; see Mender
-	Refusal error // the node has met only members that refuse it; it wraps coterie.ErrNoQuorum
-
-	tag Tag // 0 until the folder has an identity
-}
-
-// Wrap prepares a message to a member that leaves beside the Core. The Guard must have no Mender, because a message of a former
-// incarnation could get the envelope of the next one.
-func (s *Standing) Wrap(message []byte) []byte {
-	if s.tag == 0 {
-		return message
-	}
-	return s.tag.wrap(message)
-}
-
-// Stranger is an event: a peer and this node each know another folder under the other's name.
-type Stranger struct{ Peer coterie.NodeID }
-
-// Error names the causes and the remedy.
-func (s Stranger) Error() string {
-	return fmt.Sprintf("%s belongs to another group: correct the address that leads there, or give each node its own folder back", s.Peer)
 }
 
 // Stop is an event that ends the host with an error.
@@ -81,21 +56,36 @@ type Guard[C coterie.Core] struct {
 	out      coterie.Outbox
 
 	members, scratch []coterie.NodeID
+	settings         uint64 // the checksum of cfg.Settings
+	changedSettings  error  // see refusal
+	early            []early
+	earlyBytes       int
 
-	now, deadline time.Time // deadline ends Patience; it is zero before the first Tick
-	wake          time.Time // of the Core
-	again         time.Time // when to greet the strangers: nothing else shows that an address was corrected
-	running       bool      // the Core has had its first Tick
-	ungated       bool      // a member without a Gate was heard
-	stopped       bool
+	now      time.Time
+	deadline time.Time // of the wait for verdicts; zero before the first Tick
+	wake     time.Time // of the Core
+	again    time.Time // of greetOdd
+	warnAt   time.Time // of warnUnguarded
+	running  bool      // the Core has had its first Tick
+	stopped  bool
 }
+
+// early is a message that has come before the greeting of its sender. It waits for that greeting, which saves a repetition.
+type early struct {
+	from    coterie.NodeID
+	payload []byte
+}
+
+// The bounds of the early messages. The oldest ones are dropped.
+const (
+	maxEarly      = 256
+	maxEarlyBytes = 1 << 20
+)
 
 // NewGuard wraps a Core that has not started.
 func NewGuard[C coterie.Core](core C, cfg GuardConfig) *Guard[C] {
-	cfg.Patience = cmp.Or(cfg.Patience, 200*time.Millisecond)
-	gate := NewGate(Config{ID: cfg.ID})
-	gate.visitors = maxGuests
-	return &Guard[C]{Core: core, cfg: cfg, gate: gate}
+	cfg.Patience = cmp.Or(cfg.Patience, time.Second)
+	return &Guard[C]{Core: core, cfg: cfg, gate: NewGate(Config{ID: cfg.ID, Clients: maxGuests}), settings: sumOf(cfg.Settings)}
 }
 
 // maxGuests is maxVisitors for a Guard. Nodes that only coordinate are no members, and there can be many.
@@ -133,22 +123,21 @@ func (g *Guard[C]) Running() bool { return g.running }
 // Tick implements coterie.Core.
 func (g *Guard[C]) Tick(now time.Time) {
 	g.now = now
+	due := func(at time.Time) bool { return !at.IsZero() && !now.Before(at) }
 	switch {
 	case g.deadline.IsZero():
 		g.start()
-	case g.running && !g.wake.IsZero() && !now.Before(g.wake):
+	case g.running && due(g.wake):
 		g.Core.Tick(now)
 	}
 	if !g.standing.Judged || g.saved.lost {
 		g.review()
 	}
-	if !g.again.IsZero() && !now.Before(g.again) {
-		g.again = time.Time{}
-		for _, q := range g.gate.peers {
-			if q.stranger() {
-				g.gate.askAgain(q.id, &g.out)
-			}
-		}
+	if due(g.again) {
+		g.greetOdd()
+	}
+	if due(g.warnAt) {
+		g.warnUnguarded()
 	}
 }
 
@@ -162,13 +151,15 @@ func (g *Guard[C]) start() {
 	}
 	g.greet()
 	if g.saved.folder.Disk == 0 {
-		g.saved.folder = Passing(g.cfg.Source)
+		g.saved.folder, g.warnAt = Passing(g.cfg.Source), g.now.Add(unguardedAfter)
 		g.say()
 		return
 	}
 	g.begin()
 	g.gate.Restore(g.saved.memory)
-	g.gate.expectGates()
+	for _, q := range g.gate.peers {
+		g.gate.expectGate(q)
+	}
 }
 
 func (g *Guard[C]) run() {
@@ -179,14 +170,14 @@ func (g *Guard[C]) run() {
 // begin starts an incarnation, or gives a Passing folder its identity.
 func (g *Guard[C]) begin() {
 	g.saved.folder.Start(g.cfg.Source)
-	g.dirty = true
+	g.dirty, g.warnAt = true, time.Time{}
 	g.standing.tag = g.saved.folder.tag()
 	g.out.Emit(g.standing)
 	g.say()
 }
 
 func (g *Guard[C]) say() {
-	g.gate.Say(g.saved.folder, g.saved.lost, append(slices.Clip(g.cfg.Settings), g.loss.marks...)...)
+	g.gate.Say(g.saved.folder, g.saved.lost, slices.Concat(g.cfg.Settings, g.loss.marks, []Setting{membersSetting(g.cfg.ID, g.members)})...)
 }
 
 // greet follows the members of the Core. It reports whether they have changed.
@@ -211,12 +202,17 @@ func (g *Guard[C]) Step(now time.Time, from coterie.NodeID, payload []byte) erro
 		return g.onGreeting(from, payload)
 	}
 	message, tag := Unwrap(payload)
-	if g.gate.Judge(from, tag) != Open {
+	if verdict := g.gate.Judge(from, tag); verdict != Open {
+		if verdict == Unjudged && tag != 0 {
+			g.keepEarly(early{from, payload})
+		}
 		return nil
 	}
-	if tag == 0 && !g.ungated && g.gate.find(from) != nil && !g.gate.issue(from).gated {
-		g.ungated = true
-		g.review()
+	if tag == 0 {
+		if p := g.gate.issue(from); p.tag == 0 && !p.mute {
+			p.mute = true
+			g.review()
+		}
 	}
 	if !g.running {
 		return nil
@@ -224,73 +220,56 @@ func (g *Guard[C]) Step(now time.Time, from coterie.NodeID, payload []byte) erro
 	return g.Core.Step(now, from, message)
 }
 
+func (g *Guard[C]) keepEarly(e early) {
+	e.payload = slices.Clone(e.payload[:min(len(e.payload), maxEarlyBytes+1)]) // a longer one is dropped below
+	g.early, g.earlyBytes = append(g.early, e), g.earlyBytes+len(e.payload)
+	for len(g.early) > maxEarly || g.earlyBytes > maxEarlyBytes {
+		g.earlyBytes -= len(g.early[0].payload)
+		g.early = slices.Delete(g.early, 0, 1)
+	}
+}
+
+// stepEarly takes the early messages of a peer that has just greeted. They get no further chance.
+func (g *Guard[C]) stepEarly(from coterie.NodeID) (err error) {
+	g.early = slices.DeleteFunc(g.early, func(e early) bool {
+		if e.from != from {
+			return false
+		}
+		g.earlyBytes -= len(e.payload)
+		if message, tag := Unwrap(e.payload); g.running && g.gate.Judge(from, tag) == Open {
+			err = cmp.Or(err, g.Core.Step(g.now, from, message))
+		}
+		return true
+	})
+	return err
+}
+
 func (g *Guard[C]) onGreeting(from coterie.NodeID, payload []byte) error {
 	r, err := g.gate.Step(from, payload, 0, &g.out)
 	if r.Peer == "" {
 		return err
 	}
-	q := g.gate.find(from)
-	switch {
-	case q != nil && q.stranger():
+	if r.Stranger {
 		g.out.Emit(Stranger{from})
-		g.again = cmp.Or(g.again, g.now.Add(g.gate.cfg.Retry))
-	case r.News:
+	} else if r.News {
 		g.out.Emit(r)
 	}
-	if q != nil && r.Err == nil && r.Ours.Lost() && !q.stranger() {
+	q := g.gate.find(from)
+	switch g.gate.issue(from).greeted = g.now; {
+	case q == nil:
+	case q.odd():
+		g.again = cmp.Or(g.again, g.now.Add(g.gate.cfg.Retry))
+	case r.Ours.Lost():
 		g.accused(from)
 	}
 	g.review()
-	return nil
-}
-
-// stranger reports whether the peer belongs to another group.
-func (q *peer) stranger() bool {
-	return q.disk == OtherDisk && q.ours == OtherDisk && q.said.Disk.lineage() != q.known.Disk.lineage()
-}
-
-// review draws the conclusions from the newest greetings of the members.
-func (g *Guard[C]) review() {
-	if g.stopped {
-		return
-	}
-	if g.cfg.Mender != nil {
-		g.giveMarks()
-		g.mend()
-	}
-	fits, answered, refusal := g.ungated, true, error(nil)
-	for _, q := range g.gate.peers {
-		answered = answered && q.answered && !q.stranger()
-		switch {
-		case g.gate.issue(q.id).admitted != 0:
-			fits = true
-		case q.refused != nil:
-			refusal = q.refused
-		case q.stranger():
-			refusal = Stranger{q.id}
-		}
-		if s := &g.saved; g.cfg.Mender != nil && !s.lost && !s.confirmed && q.answered && (q.ours == FirstDisk || q.ours == SameDisk) {
-			s.confirmed, g.dirty = true, true
-		}
-	}
-	old := g.standing
-	next := Standing{Lost: g.saved.lost, tag: old.tag}
-	next.Judged = old.Judged || g.ungated || answered && !next.Lost || !g.now.Before(g.deadline)
-	if !fits && refusal != nil {
-		next.Refusal = fmt.Errorf("%w: the peers have refused this node: %w", coterie.ErrNoQuorum, refusal)
-	}
-	if next.Judged != old.Judged || next.Lost != old.Lost || (next.Refusal == nil) != (old.Refusal == nil) {
-		g.standing = next
-		g.out.Emit(next)
-	}
-	if !g.running && next.Judged && !next.Lost && next.Refusal == nil {
-		g.run()
-	}
+	return g.stepEarly(from)
 }
 
 // Ready adds the greetings and the record of the Guard to the effects of the Core.
 func (g *Guard[C]) Ready() coterie.Ready {
 	if g.greet() {
+		g.say()
 		g.review()
 	}
 	if len(g.gate.peers) > 0 { // a node alone may yet join nodes of an earlier release
@@ -313,6 +292,10 @@ func (g *Guard[C]) Ready() coterie.Ready {
 	}
 	g.out.Wake(g.loss.until)
 	g.out.Wake(g.again)
+	g.out.Wake(g.warnAt)
+	if !g.again.IsZero() { // a refused peer may have forgotten this node's greeting, and take it for an earlier release
+		r.Send = slices.DeleteFunc(r.Send, func(e coterie.Envelope) bool { return g.gate.Refusal(e.To) != nil })
+	}
 	if cut := g.journal.pass(&r); (g.dirty || cut) && g.saved.folder.Disk != 0 {
 		g.saved.owner, g.dirty = g.cfg.ID, false
 		g.journal.add(&r, g.saved.encode())

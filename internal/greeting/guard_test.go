@@ -102,8 +102,8 @@ func (c *numberer) Mend(_ time.Time, _ uint64, marks map[coterie.NodeID]uint64) 
 type numbering struct {
 	*sim.World
 	t       *testing.T
-	old     map[coterie.NodeID]bool // these nodes start without a Guard
-	noWay   bool                    // the Guards have no Mender
+	old     map[coterie.NodeID]bool     // these nodes start without a Guard
+	tune    func(*greeting.GuardConfig) // at each start; may be nil
 	starts  uint64
 	groups  map[uint64]string                   // by stamp
 	stamps  map[string]uint64                   // by receiver, sender and number
@@ -136,8 +136,8 @@ func (n *numbering) add(group string) {
 				return c, app
 			}
 			cfg := greeting.GuardConfig{ID: name, Members: greeting.Fixed(trio), Source: rand.NewPCG(n.Seed(), n.starts), Mender: c}
-			if n.noWay {
-				cfg.Mender = nil
+			if n.tune != nil {
+				n.tune(&cfg)
 			}
 			return greeting.NewGuard(c, cfg), app
 		}}))
@@ -216,9 +216,11 @@ func TestGuardLetsNoLostDiskCount(t *testing.T) {
 	}
 }
 
+func noWayBack(cfg *greeting.GuardConfig) { cfg.Mender = nil }
+
 func TestGuardWithoutAWayBackWaitsForTheKnownFolder(t *testing.T) {
 	n := newNumbering(t, 1)
-	n.noWay = true
+	n.tune = noWayBack
 	n.add("")
 	n.works("")
 	n.Crash("a")
@@ -236,9 +238,9 @@ func TestGuardWithoutAWayBackWaitsForTheKnownFolder(t *testing.T) {
 }
 
 func TestGuardsOfTwoGroupsLeaveNoTrace(t *testing.T) {
-	for _, noWay := range []bool{false, true} {
+	for _, tune := range []func(*greeting.GuardConfig){nil, noWayBack} {
 		n := newNumbering(t, 1)
-		n.noWay = noWay
+		n.tune = tune
 		n.add("x/")
 		n.add("y/")
 		n.works("x/")
@@ -279,5 +281,95 @@ func TestGuardSavesNothingBeforeTheLastUpgrade(t *testing.T) {
 	}
 	for _, at := range trio {
 		require.True(t, slices.ContainsFunc(n.Records(at), greeting.IsRecord))
+	}
+}
+
+// Each backup knows a start of the nodes whose backups are earlier.
+func TestOperatorMayRestoreBackupsThatWereTakenOneByOne(t *testing.T) {
+	n := newNumbering(t, 1)
+	n.tune = noWayBack
+	n.add("")
+	backups := map[coterie.NodeID]sim.DiskCopy{}
+	for _, id := range trio {
+		n.works("")
+		n.Crash(id)
+		backups[id] = n.CopyDisk(id)
+		n.Restart(id)
+	}
+	n.tune = func(cfg *greeting.GuardConfig) { cfg.Mender, cfg.Accept = nil, true }
+	for _, id := range trio {
+		n.Crash(id)
+		n.RestoreDisk(id, backups[id])
+	}
+	clear(n.stamps) // the numbers since the backups are given up
+	for range 2 {
+		for _, id := range trio {
+			n.restart(id)
+		}
+		n.works("")
+		n.tune = noWayBack
+	}
+}
+
+func TestOnlyTheNodeWithChangedSettingsIsRefused(t *testing.T) {
+	n := newNumbering(t, 1)
+	size := func(size int) {
+		n.tune = func(cfg *greeting.GuardConfig) { cfg.Settings = []greeting.Setting{greeting.Equal("Size", size)} }
+	}
+	size(1)
+	n.add("")
+	n.works("")
+	n.Crash("c")
+	n.restart("a")
+	size(2)
+	n.restart("b")
+	n.run(2 * time.Second)
+	require.NoError(t, n.refusal["a"])
+	n.Crash("a")
+	n.run(time.Minute)
+	require.ErrorContains(t, n.refusal["b"], "Size is 2 on b")
+}
+
+func TestRefusedNodeMayGoBackToAnEarlierRelease(t *testing.T) {
+	n := newNumbering(t, 1)
+	n.tune = func(cfg *greeting.GuardConfig) {
+		cfg.Settings = []greeting.Setting{greeting.Equal("Odd", cfg.ID == "a")}
+	}
+	n.add("")
+	n.run(2 * time.Minute)
+	require.Error(t, n.refusal["a"])
+	require.Less(t, n.took[[2]coterie.NodeID{"b", "a"}], time.Second)
+	n.old["a"] = true
+	n.restart("a")
+	n.works("")
+}
+
+// a lists only b, so it cannot know that c runs an earlier release.
+func TestPeerWithOtherMembersEndsNoUpgrade(t *testing.T) {
+	n := newNumbering(t, 1)
+	n.old["c"] = true
+	n.tune = func(cfg *greeting.GuardConfig) {
+		if cfg.ID == "a" {
+			cfg.Members = greeting.Fixed(trio[:2])
+		}
+	}
+	n.add("")
+	n.run(2 * time.Minute)
+	require.False(t, slices.ContainsFunc(n.Records("b"), greeting.IsRecord))
+	require.Contains(t, n.events["b"], greeting.Unguarded{Peers: []coterie.NodeID{"c"}})
+}
+
+func TestMessageThatOvertakesTheGreetingIsNotLost(t *testing.T) {
+	n := newNumbering(t, 1)
+	n.add("")
+	n.works("")
+	n.Cut("a", "b") // b does not learn of the restart, so it sends numbers and no greeting
+	n.restart("a")
+	n.run(time.Second)
+	require.Greater(t, n.Elapsed()-n.took[[2]coterie.NodeID{"a", "b"}], 900*time.Millisecond)
+	n.Heal()
+	n.works("")
+	for number := 1; number < 100; number++ {
+		require.Contains(t, n.stamps, fmt.Sprint(coterie.NodeID("a"), " from ", coterie.NodeID("b"), ": ", number))
 	}
 }

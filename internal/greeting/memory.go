@@ -95,13 +95,11 @@ func (g *Gate) Restore(m Memory) {
 	g.announce()
 }
 
-// expectGates lets the first messages after Restore leave in envelopes. It is right if only nodes with a Gate ever named a folder.
-func (g *Gate) expectGates() {
-	for _, q := range g.peers {
-		if q.known.Disk != 0 {
-			p := g.issue(q.id)
-			p.gated, p.said.Disk = true, q.known.Disk
-		}
+// expectGate lets the first messages to a known peer leave in envelopes. It is right if only nodes with a Gate ever named a folder.
+func (g *Gate) expectGate(q *peer) {
+	if q.known.Disk != 0 {
+		p := g.issue(q.id)
+		p.gated, p.said.Disk = true, q.known.Disk
 	}
 }
 

@@ -14,8 +14,9 @@ type Mender interface {
 	// Mark returns the number that a node needs from this node after it has lost its disk, such as the greatest epoch.
 	Mark(lost coterie.NodeID) uint64
 	// Mend reports whether the Core may count again, and saves the records that this needs. It is called until it returns true.
-	// own is this node's Mark for itself, from before it did anything that its peers may not have seen. The peers took their
-	// marks after they had learned of the loss. A peer that has lost its disk too is listed only if all peers are.
+	// own is this node's Mark for itself, from before it did anything that its peers may not have seen. If another peer
+	// has accepted the folder since then, own is from the moment of the verdict. The peers took their marks after they had learned of
+	// the loss. A peer that has lost its disk too is listed only if all peers are.
 	Mend(now time.Time, own uint64, marks map[coterie.NodeID]uint64) bool
 }
 
@@ -43,18 +44,22 @@ func markName(f *Folder) string { return "coterie.mark " + f.incarnation().Strin
 
 // accused takes the verdict of a peer that this node's disk is lost.
 func (g *Guard[C]) accused(by coterie.NodeID) {
-	if g.cfg.Mender == nil {
+	if g.cfg.Mender == nil && !g.cfg.Accept && !g.saved.lost {
 		// The node neither says nor saves that it is lost. The peers go on waiting for the folder that they know, and a verdict
 		// that came from a wrong address leaves no trace.
 		g.stopped, g.running = true, false
 		g.out.Emit(Stop{fmt.Errorf("%w: %s has met %s with a later journal, or belongs to another group. "+
-			"Check the addresses, and start the node on its own folder. If that folder is gone, %s",
+			"Check the addresses, and start the node on its own folder. If that folder is gone, %s. "+
+			"After a restore of the whole group, set Config.AcceptJournal for one start",
 			coterie.ErrLostDisk, by, g.cfg.ID, g.cfg.Remedy)})
 		return
 	}
 	s := &g.saved
 	if s.lost {
 		return
+	}
+	if s.confirmed && g.cfg.Mender != nil { // another peer has accepted this folder, and may have its newer work
+		s.mark = g.cfg.Mender.Mark(g.cfg.ID)
 	}
 	s.lost, s.confirmed = true, false
 	g.loss.accuser, g.loss.until = by, g.now.Add(accuserRetries*g.gate.cfg.Retry)
@@ -77,7 +82,9 @@ func (g *Guard[C]) giveMarks() {
 		p.admitted = 0 // a late message of the lost folder could outdate the mark
 		mark, given := find(g.loss.marks, markName(&q.said.Folder))
 		if !given {
-			mark = Least(markName(&q.said.Folder), g.cfg.Mender.Mark(q.id))
+			if mark.Name = markName(&q.said.Folder); g.cfg.Mender != nil {
+				mark.Limit = g.cfg.Mender.Mark(q.id)
+			}
 		}
 		marks = append(marks, mark)
 	}
@@ -110,7 +117,7 @@ func (g *Guard[C]) mend() {
 	if len(all) == len(g.gate.peers) {
 		sound = all
 	}
-	if g.cfg.Mender.Mend(g.now, g.saved.mark, sound) {
+	if g.cfg.Mender == nil || g.cfg.Mender.Mend(g.now, g.saved.mark, sound) {
 		g.saved.lost = false
 		g.begin() // the messages from before the proof stay void
 	}

@@ -23,13 +23,14 @@ type guardRecord struct {
 	lost      bool
 	confirmed bool   // a peer has accepted the folder since mark was taken
 	mark      uint64 // the argument own of Mender.Mend
+	agreed    uint64 // the checksum of the settings that a peer has last accepted; 0 for none
 	memory    Memory
 }
 
 func (s *guardRecord) encode() []byte {
 	b := s.folder.Append(wire.AppendString([]byte{recordMark, recordFormat}, s.owner))
 	b = wire.AppendBool(wire.AppendBool(b, s.lost), s.confirmed)
-	return s.memory.Append(wire.AppendUvarint(b, s.mark))
+	return s.memory.Append(wire.AppendUint64(wire.AppendUvarint(b, s.mark), s.agreed))
 }
 
 func decodeGuardRecord(record []byte) (s guardRecord, err error) {
@@ -37,7 +38,7 @@ func decodeGuardRecord(record []byte) (s guardRecord, err error) {
 	if _, err := r.Format(recordFormat, "record of the folder"); err != nil {
 		return s, err
 	}
-	s = guardRecord{coterie.NodeID(r.String()), ReadFolder(&r), r.Bool(), r.Bool(), r.Uvarint(), ReadMemory(&r)}
+	s = guardRecord{coterie.NodeID(r.String()), ReadFolder(&r), r.Bool(), r.Bool(), r.Uvarint(), r.Uint64(), ReadMemory(&r)}
 	if err := r.Done(); err != nil {
 		return s, fmt.Errorf("record of the folder: %w", err)
 	}

@@ -40,6 +40,7 @@
 // A Node that returns with an empty journal or an older copy counts for nothing until it has asked its peers for the newest
 // epoch. It needs half of all peers for that, rounded up, and with Lost negative all others. Then it works again, and holds
 // nothing. Nodes refuse a peer with other Config.Peers, and a node of another group. A Core without its Node makes none of these checks.
+// The peers miss a copy from the node's last run, such as the snapshot of a volume: start that node with an empty journal instead.
 //
 // Byzantine peers are not tolerated. There are 2^32 epochs.
 //

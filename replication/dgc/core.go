@@ -54,6 +54,11 @@ type Config struct {
 	Journal   coterie.Journal   // required; not closed by the Node
 	Handle    func(event any)   // gets Received and Freed; must not block or call the Node; required
 	Log       *slog.Logger      // default silent
+
+	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one
+	// start after a restore of the whole group, or after a copy has run beside this node.
+	// If the journal lacks a change, a live object can be freed.
+	AcceptJournal bool
 }
 
 // Core is one node's objects and references. It is not safe for concurrent use.

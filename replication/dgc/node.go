@@ -42,7 +42,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n := &Node{core: core}
 	n.host, err = gated.Start(wrapped, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log},
-		greeting.GuardConfig{Members: greeting.Fixed(cfg.Members), Patience: core.cfg.Resend, Remedy: "start the whole group again with empty journals"})
+		greeting.GuardConfig{Members: greeting.Fixed(cfg.Members), Accept: cfg.AcceptJournal, Remedy: "start the whole group again with empty journals"})
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (n *Node) handle(_ time.Time, event any) {
 
 // Do runs f with the Core, and returns the error of f when its calls are durable. It is no transaction: the calls before
 // an error or a crash may stay. The function f must not block. If ctx or the node ends after f has run, the error is also
-// [coterie.ErrUnknownOutcome]. Just after Start, Do waits for the peers to recognise the journal, for at most Config.Resend.
+// [coterie.ErrUnknownOutcome]. Just after Start, Do waits for the peers to recognise the journal, for at most 1 s.
 func (n *Node) Do(ctx context.Context, f func(*Core) error) (result error) {
 	if err := n.host.Admit(ctx); err != nil {
 		return fmt.Errorf("dgc: %w", err)

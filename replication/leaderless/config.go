@@ -58,6 +58,11 @@ type Config struct {
 	// may not call the Node. If it is nil, the events are dropped.
 	Handle func(event any)
 	Log    *slog.Logger // Start only; nil is silent
+
+	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one
+	// start after a restore of the whole group, or after a copy has run beside this node.
+	// Reads can miss the writes that the journal lacks.
+	AcceptJournal bool
 }
 
 func (c Config) withDefaults() Config {

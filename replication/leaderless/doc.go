@@ -33,7 +33,8 @@
 //
 //   - Nodes crash at any moment and come back with their journal. A node that lost its journal must come back under a
 //     new name. Under its old name a Node with an empty journal or an older copy counts in no quorum, and stops with
-//     coterie.ErrLostDisk.
+//     coterie.ErrLostDisk. The peers miss a copy from the node's last run, such as the snapshot of a volume, and reads can
+//     then miss writes. Just after Start, requests wait up to 1 s for the peers to recognise the journal.
 //   - Nodes refuse a node with another Config.N, and a node of another group. A Node that has met only such peers answers
 //     each request with coterie.ErrNoQuorum.
 //   - Messages are lost, repeated, delayed and reordered. A node drops a message that is older than a quarter of

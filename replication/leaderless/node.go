@@ -103,7 +103,7 @@ func Start(cfg Config) (*Node, error) {
 		Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.event, Log: cfg.Log, TooLarge: core.tooLarge,
 	}, greeting.GuardConfig{
 		Members: core.appendMembers, Settings: []greeting.Setting{greeting.Equal("Config.N", core.cfg.N)},
-		Remedy: "replace it in the ring by a node with a new name",
+		Accept: cfg.AcceptJournal, Remedy: "replace it in the ring by a node with a new name",
 	})
 	if err != nil {
 		return nil, err
@@ -186,7 +186,7 @@ func (n *Node) do(ctx context.Context, r request) answer {
 		}
 	}
 	defer func() { <-n.slots }()
-	if err := cmp.Or(ctx.Err(), n.host.Refusal()); err != nil {
+	if err := cmp.Or(n.host.Admit(ctx), ctx.Err()); err != nil {
 		return answer{err: err}
 	}
 	id, done, err := n.submit(r)
@@ -295,10 +295,10 @@ func (n *Node) Metrics(ctx context.Context) (m Metrics, err error) {
 	return m, err
 }
 
-// Done is closed when the node has stopped, by Close or because its journal failed; Err tells why.
+// Done is closed when the node has stopped, by Close or by itself; Err tells why.
 func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 
-// Err returns why the node stopped by itself, nil if it did not.
+// Err returns why the node stopped by itself: coterie.ErrLostDisk, or the error of the journal. It is nil otherwise.
 func (n *Node) Err() error { return n.host.Err() }
 
 // Close stops the node and waits for its goroutine. Operations in progress end with coterie.ErrClosed, writes with

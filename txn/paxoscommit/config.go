@@ -33,6 +33,11 @@ type Config struct {
 	Resend         time.Duration // until a message is repeated, then twice as long, up to 16 times; default 250 ms
 	MaxOpen        int           // unfinished transactions in each role; default 65,536
 	Log            *slog.Logger  // Start only; nil is silent
+
+	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one
+	// start after a restore of the whole group, or after a copy has run beside this node.
+	// If the journal lacks a vote or a promise, a decision can split.
+	AcceptJournal bool
 }
 
 func (c Config) withDefaults() Config {

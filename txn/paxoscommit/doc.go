@@ -17,8 +17,8 @@
 // # Limits
 //
 // The acceptors are fixed. Nodes with different lists refuse each other. A node that lost its journal must not return
-// under its old name. An acceptor that does so counts for nothing, and its Node stops with coterie.ErrLostDisk. Other nodes are
-// not recognised. A resource must not serve txn/twophase at the same time.
+// under its old name. An acceptor that does so counts for nothing, and its Node stops with coterie.ErrLostDisk. The peers miss
+// the loss at other nodes, and a copy from an acceptor's last run. A resource must not serve txn/twophase at the same time.
 //
 // Acceptors keep a decision until its participants and its coordinator have acknowledged it. Later, an old message can
 // cause a Commit or Abort of the finished transaction. The resource must ignore that call, as txn.Participant demands.

@@ -55,8 +55,10 @@ func Start(cfg Config) (*Node, error) {
 		},
 	})
 	core.emit = n.handle
-	n.host, err = gated.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log},
-		greeting.GuardConfig{Members: greeting.Fixed(cfg.Acceptors), Remedy: "leave it down: the other acceptors go on while they are a majority"})
+	n.host, err = gated.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log}, greeting.GuardConfig{
+		Members: greeting.Fixed(cfg.Acceptors), Accept: cfg.AcceptJournal,
+		Remedy: "leave it down: the other acceptors go on while they are a majority",
+	})
 	if err != nil {
 		n.resource.Cancel()
 		return nil, err
@@ -225,7 +227,7 @@ func (n *Node) Metrics() Metrics {
 	return Metrics{n.committed.Load(), n.aborted.Load(), n.unknown.Load(), n.resource.Retries(), h.Malformed, h.Syncs}
 }
 
-// Done is closed when the node has stopped, by Close or because its journal failed.
+// Done is closed when the node has stopped, by Close or because its journal failed or was refused.
 func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 
 // Err returns the error that stopped the node by itself, or nil.

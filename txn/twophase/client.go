@@ -16,6 +16,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/gated"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
@@ -121,7 +122,7 @@ func (c *Coordinator) prepare(id txn.ID, members []member) {
 			continue
 		}
 		payload := q.to(m)
-		if slices.Contains(c.cfg.Peers, m.node) {
+		if slices.Contains(c.cfg.Peers, m.node) || c.greeter.hasGate(m.node) {
 			payload = c.host.Wrap(payload)
 		}
 		_ = c.greeter.Send(m.node, payload) // the core repeats it
@@ -271,6 +272,7 @@ type greeter struct {
 
 	mu    sync.Mutex // guards the fields below
 	peers map[coterie.NodeID]*peer
+	gated map[coterie.NodeID]bool // these nodes have sent a greeting of the gate, so they may expect envelopes
 }
 
 // peer is a participant as the greeter knows it. One question at a time is in flight to a participant, and its answer
@@ -286,7 +288,7 @@ type peer struct {
 func newGreeter(cfg Config) *greeter {
 	return &greeter{
 		Transport: cfg.Transport, resend: max(cfg.Resend/4, time.Millisecond), patience: max(cfg.Resend, cfg.PrepareTimeout/10),
-		peers: map[coterie.NodeID]*peer{},
+		peers: map[coterie.NodeID]*peer{}, gated: map[coterie.NodeID]bool{},
 	}
 }
 
@@ -297,10 +299,30 @@ func (g *greeter) Receive(handle func(from coterie.NodeID, payload []byte)) {
 		return
 	}
 	g.Transport.Receive(func(from coterie.NodeID, payload []byte) {
+		if greeting.Is(payload) {
+			g.noteGate(from)
+		}
 		if !g.take(from, payload) {
 			handle(from, payload)
 		}
 	})
+}
+
+// maxGated bounds the names in greeter.gated. A further node gets its first Prepare only by the repetition.
+const maxGated = 1 << 12
+
+func (g *greeter) noteGate(id coterie.NodeID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.gated) < maxGated {
+		g.gated[id] = true
+	}
+}
+
+func (g *greeter) hasGate(id coterie.NodeID) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.gated[id]
 }
 
 // take handles a message about an incarnation, and reports whether it was one.

@@ -27,8 +27,13 @@ type Config struct {
 
 	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their journals, and refuses
 	// a peer that returns with an empty journal or an older copy, or that belongs to another group. A node that is not listed
-	// may take part too, unchecked. Set it in every service.
+	// may take part too, unchecked. Set it in every service, once no node runs release 1 or 2.
 	Peers []coterie.NodeID
+
+	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one
+	// start after a restore of the whole group, or after a copy has run beside this node.
+	// If the journal lacks a vote or a decision, a decision can split.
+	AcceptJournal bool
 }
 
 func (c Config) withDefaults() Config {

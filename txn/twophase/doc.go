@@ -51,6 +51,9 @@
 // Set Config.Peers to enforce that: the listed node then counts for nothing, and stops with coterie.ErrLostDisk. If the lost
 // journal had the only copy of a decision, participants stay in doubt. [Node.Status] lists their transactions.
 //
+// Never restore one node from a copy of its journal. The peers recognise the copy only if they have met a later start of the
+// node. A copy from its last run, such as the snapshot of a volume, can split a decision.
+//
 // # Papers
 //
 // Mohan, Lindsay and Obermarck, "Transaction Management in the R* Distributed Database Management System", ACM TODS

@@ -46,7 +46,9 @@ func Start(cfg Config) (*Node, error) {
 	n.host, err = gated.Start(core, host.Config{
 		Transport: greeter, Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) { n.handle(core, event, ready) },
-	}, greeting.GuardConfig{Members: greeting.Fixed(cfg.Peers), Remedy: "give it a new name, and end its prepared transactions by hand"})
+	}, greeting.GuardConfig{
+		Members: greeting.Fixed(cfg.Peers), Accept: cfg.AcceptJournal, Remedy: "give it a new name, and end its prepared transactions by hand",
+	})
 	if err != nil {
 		n.resource.Cancel()
 		return nil, err
@@ -135,7 +137,7 @@ func (n *Node) Metrics() Metrics {
 	}
 }
 
-// Done is closed when the node has stopped, by Close or because its journal failed. Err returns the reason.
+// Done is closed when the node has stopped, by Close or because its journal failed or was refused. Err returns the reason.
 func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 
 // Err returns the error that stopped the node. It is nil if the node did not stop by itself.

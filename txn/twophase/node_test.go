@@ -109,9 +109,18 @@ func inBubble(t *testing.T, n int, resource func(coterie.NodeID, *bank) txn.Part
 // Prepare leaves beside the core. If the gate of its receiver dropped it, the commit would wait for the repetition.
 func TestFirstPreparePassesTheGate(t *testing.T) {
 	inBubble(t, 2, nil, func(t *testing.T, c *cluster) {
-		began := time.Now()
-		require.NoError(t, c.transfer(t.Context(), "a", "b", 1))
-		require.Less(t, time.Since(began), 100*time.Millisecond)
+		for range 2 {
+			began := time.Now()
+			require.NoError(t, c.transfer(t.Context(), "a", "b", 1))
+			require.Less(t, time.Since(began), 100*time.Millisecond)
+
+			all := c.ids
+			c.crash("a")
+			c.ids = all[:1] // only b lists the other node
+			c.start("a")
+			c.ids = all
+			time.Sleep(5 * time.Second)
+		}
 	})
 }
 
