@@ -1,6 +1,8 @@
 // Package snap stores the snapshots of a replicated state machine and sends them between nodes. A [Folder] writes the
 // files, and compares them with their description in the journal. A [Clerk] reads and writes the pieces of a snapshot.
-// A [Window] and an [Intake] decide, inside a coterie.Core, when to send each piece.
+//
+// A [Sender] and a [Receiver] are the two ends of a transfer inside a coterie.Core. They hold its state and its rules. The
+// protocol encodes the messages, emits the events, and chooses the snapshot. Times are those of a [Window].
 package snap
 
 import (

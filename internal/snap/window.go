@@ -3,11 +3,8 @@ package snap
 import "time"
 
 // Window controls the transfer of a snapshot in pieces between two nodes. It decides which piece to send next, how many
-// may be in flight, and when to send a piece again. It works in both directions:
-//   - A sender reads each piece that Next returns, calls Sent, and sends it. It calls Arrived with the offset in each
-//     answer, which is the number of bytes that the receiver has written.
-//   - A receiver asks for each piece that Next returns. It calls Arrived with Intake.Written after each piece that it has
-//     written, or that Intake.Add refused.
+// may be in flight, and when to send a piece again. It stands at the end that drives the transfer: in a [Push], or in a
+// [Receiver] that pulls.
 //
 // The number of pieces in flight grows while round trips stay short. It shrinks when they take more than twice the
 // shortest time, because more pieces would only wait in a queue, in front of other messages. A lost piece is sent again
@@ -26,6 +23,7 @@ type Window struct {
 	next    int64 // offset of the next piece
 	repeats int64 // pieces that end before it may have been sent twice: their round trips say nothing
 	flights []flight
+	unread  int // pieces that a Sender is reading: a slow disk is no silence of the other side
 
 	limit    int   // pieces in flight, now
 	round    int64 // the limit changes once a round trip: when everything before this offset has arrived
@@ -79,6 +77,7 @@ func (w *Window) Next(now time.Duration) (offset int64, length int, ok bool) {
 // Sent records that a piece leaves only now, because it had to be read from a file after Next. It returns false if the
 // piece need not be sent: Next will return it again, or it has arrived.
 func (w *Window) Sent(now time.Duration, offset int64) bool {
+	w.unread = max(w.unread-1, 0)
 	for i := range w.flights {
 		if f := &w.flights[i]; f.offset == offset {
 			f.at = now
@@ -169,8 +168,10 @@ func (w *Window) back(limit int) {
 	w.next, w.flights, w.limit, w.steady = w.arrived, w.flights[:0], limit, true
 }
 
-// Due returns the time at which to call Expired, or false while nothing is in flight.
-func (w *Window) Due() (at time.Duration, ok bool) { return w.heard + w.wait, len(w.flights) > 0 }
+// Due returns the time at which to call Expired, or false while nothing is in flight or a piece is being read.
+func (w *Window) Due() (at time.Duration, ok bool) {
+	return w.heard + w.wait, len(w.flights) > 0 && w.unread == 0
+}
 
 // Expired reports whether the other side has been silent for too long. Next then returns the first missing piece again, and
 // the next silence may be twice as long.

@@ -3,7 +3,6 @@ package snap
 import (
 	"bytes"
 	"container/heap"
-	"errors"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -54,7 +53,7 @@ type world struct {
 	writeTime time.Duration
 	pushed    bool // the sender has the Window; else the receiver has it, and asks
 	window    Window
-	intake    Intake
+	receiver  Receiver
 	data      []byte
 	got       []byte
 	sent      int // bytes of pieces
@@ -98,7 +97,7 @@ func (w *world) pump() {
 }
 
 func (w *world) take(offset int64, piece []byte) {
-	if !w.intake.Add(offset, piece, 1<<20) {
+	if !w.receiver.Add(w.now, offset, piece) {
 		w.report()
 		return
 	}
@@ -106,14 +105,14 @@ func (w *world) take(offset int64, piece []byte) {
 }
 
 func (w *world) write() {
-	offset, data, ok := w.intake.Next()
+	offset, data, ok := w.receiver.Next()
 	if !ok {
 		return
 	}
 	w.after(w.writeTime, func() {
 		require.EqualValues(w.t, len(w.got), offset)
 		w.got = append(w.got, data...)
-		w.intake.Wrote(nil)
+		w.receiver.Wrote(w.now, nil)
 		w.report()
 		w.write()
 	})
@@ -121,7 +120,7 @@ func (w *world) write() {
 
 // report tells the side that has the Window how much is written.
 func (w *world) report() {
-	written := w.intake.Written()
+	written := w.receiver.Written()
 	arrived := func() {
 		w.window.Arrived(w.now, written)
 		w.pump()
@@ -159,6 +158,7 @@ func newWorld(t require.TestingT, size, piece int, l link, pushed bool, seed uin
 	for i := range w.data {
 		w.data[i] = byte(i * 7 / 5)
 	}
+	w.receiver = Receiver{Size: int64(size), Most: 1 << 20}
 	w.window = NewWindow(0, int64(size), piece, 4<<20, 500*time.Millisecond)
 	return w
 }
@@ -291,32 +291,4 @@ func TestWindowCountsFromTheSending(t *testing.T) {
 	require.False(t, w.Expired(time.Minute+time.Second-1))
 	require.True(t, w.Expired(time.Minute+time.Second))
 	require.False(t, w.Sent(time.Hour, 0), "Next returns it again")
-}
-
-func TestIntakeWritesInOrder(t *testing.T) {
-	var in Intake
-	_, _, ok := in.Next()
-	require.False(t, ok)
-	require.False(t, in.Add(3, []byte("def"), 6), "a gap")
-	require.True(t, in.Add(0, []byte("abc"), 6))
-	offset, data, ok := in.Next()
-	require.True(t, ok)
-	require.Zero(t, offset)
-	require.Equal(t, "abc", string(data))
-	require.True(t, in.Add(3, []byte("def"), 6))
-	require.False(t, in.Add(3, []byte("def"), 6), "a repetition")
-	require.True(t, in.Add(5, []byte("fgh"), 6), "overlaps: only the rest is new")
-	require.False(t, in.Add(8, []byte("ij"), 6), "too much waits")
-	_, _, ok = in.Next()
-	require.False(t, ok, "one is being written")
-	in.Wrote(nil)
-	require.EqualValues(t, 3, in.Written())
-	_, data, _ = in.Next()
-	require.Equal(t, "def", string(data))
-	in.Wrote(nil)
-	offset, data, _ = in.Next()
-	require.EqualValues(t, 6, offset)
-	require.Equal(t, "gh", string(data))
-	in.Wrote(errors.New("disk full"))
-	require.Equal(t, Intake{}, in, "begins again")
 }

@@ -1,47 +1,6 @@
 package part
 
-import (
-	"iter"
-	"slices"
-)
+import "github.com/coterie-go/coterie/internal/snap"
 
-// minFit is the least size of a piece. A transport with a lower limit cannot carry a protocol.
-const minFit = 1 << 10
-
-// Fit learns how long a message to each member may be, from the messages that the transport refuses. It never falls below
-// half of the true limit. The zero value knows no limit.
-type Fit struct{ most map[int]int }
-
-// Refused notes a message that was too long, and reports whether pieces are shorter from now on.
-func (f *Fit) Refused(member, bytes int) (shorter bool) {
-	half := max(bytes/2, minFit)
-	if most, known := f.most[member]; known && most <= half {
-		return false
-	}
-	if f.most == nil {
-		f.most = map[int]int{}
-	}
-	f.most[member] = half
-	return true
-}
-
-// Bytes returns the size of a piece for a member, which is at most wanted.
-func (f *Fit) Bytes(member, wanted int) int {
-	if most, known := f.most[member]; known {
-		return min(most, wanted)
-	}
-	return wanted
-}
-
-// Split cuts data, which stands at an offset of a file, into pieces for a member. It yields them with their offsets.
-func (f *Fit) Split(member int, offset int64, data []byte) iter.Seq2[int64, []byte] {
-	return func(yield func(int64, []byte) bool) {
-		at := offset
-		for piece := range slices.Chunk(data, max(f.Bytes(member, len(data)), 1)) {
-			if !yield(at, piece) {
-				return
-			}
-			at += int64(len(piece))
-		}
-	}
-}
+// Fit is a snap.Fit for members that have numbers.
+type Fit = snap.Fit[int]

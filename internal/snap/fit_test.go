@@ -1,4 +1,4 @@
-package part
+package snap
 
 import (
 	"maps"
@@ -10,7 +10,7 @@ import (
 func TestFitEndsBetweenHalfTheLimitAndTheLimit(t *testing.T) {
 	const header = 20
 	for _, limit := range []int{1100, 5000, 64 << 10, 256 << 10} {
-		var f Fit
+		var f Fit[int]
 		for f.Bytes(1, 256<<10)+header > limit {
 			require.True(t, f.Refused(1, f.Bytes(1, 256<<10)+header))
 		}
@@ -21,7 +21,7 @@ func TestFitEndsBetweenHalfTheLimitAndTheLimit(t *testing.T) {
 }
 
 func TestFitSplitsAtOffsets(t *testing.T) {
-	var f Fit
+	var f Fit[int]
 	data := make([]byte, 2*minFit+1)
 	require.Equal(t, map[int64][]byte{7: data}, maps.Collect(f.Split(0, 7, data)))
 	f.Refused(0, 10)
