@@ -7,19 +7,17 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/snap"
-	"github.com/coterie-go/coterie/replication/internal/shelf"
 )
 
 // fetch is a snapshot on its way to this node, which asks for several chunks at a time.
 type fetch struct {
+	snap.Receiver
 	from     coterie.NodeID // empty if none is in progress
 	name     string         // what from calls the snapshot
 	snapshot Snapshot       // what it is called here: no two fetches write one file
 	seq      uint64         // it holds all up to here
 	at       term
 	time     int64
-	window   snap.Window
-	intake   shelf.Shelf
 	begun    time.Time
 }
 
@@ -78,7 +76,7 @@ func (c *Core) offer(f *follower) {
 // node lacks.
 func (c *Core) receiveOffer(from coterie.NodeID, m *message) {
 	f := &c.fetch
-	if from != c.predecessor() || m.seq <= c.committed || f.intake.Writing() || f.from == from && f.name == m.snapshot.Name {
+	if from != c.predecessor() || m.seq <= c.committed || f.Writing() || f.from == from && f.name == m.snapshot.Name {
 		return
 	}
 	if t, ok := c.hist.termAt(m.seq); ok && t == m.at {
@@ -94,32 +92,24 @@ func (c *Core) receiveOffer(from coterie.NodeID, m *message) {
 	}
 	*f = fetch{
 		from: from, name: m.snapshot.Name, snapshot: m.snapshot, seq: m.seq, at: m.at, time: m.time, begun: c.now,
-		window: snap.NewWindow(0, m.snapshot.Size, piece, fetchBytes, 4*c.cfg.Heartbeat),
+		Receiver: snap.Receiver{Size: m.snapshot.Size, Most: fetchBytes, Reorder: true},
 	}
+	f.Pull(0, piece, 4*c.cfg.Heartbeat)
 	f.snapshot.Name = fmt.Sprintf("%020d-fetched-%d-%d", m.seq, c.boot, c.fetches)
 	c.sendFetches()
 }
 
 // sendFetches asks for the chunks that may be in flight.
 func (c *Core) sendFetches() {
-	f := &c.fetch
-	if f.from == "" {
-		return
-	}
-	now := c.now.Sub(f.begun)
-	f.window.Expired(now)
-	for {
-		offset, length, ok := f.window.Next(now)
-		if !ok {
-			return
-		}
+	f, now := &c.fetch, c.now.Sub(c.fetch.begun)
+	for offset, length, ok := f.Ask(now); ok; offset, length, ok = f.Ask(now) {
 		c.out.SendEarly(f.from, c.encode(&message{kind: kindFetch, snapshot: Snapshot{Name: f.name, Size: int64(length)}, offset: offset}))
 	}
 }
 
 // due is when sendFetches must be called next; zero if nothing is in flight.
 func (f *fetch) due() time.Time {
-	if at, ok := f.window.Due(); ok && f.from != "" {
+	if at, ok := f.Due(); ok {
 		return f.begun.Add(at)
 	}
 	return time.Time{}
@@ -160,11 +150,10 @@ func (c *Core) ChunkRead(now time.Time, e ReadChunk, data []byte) {
 // receiveChunk takes a chunk that was asked for.
 func (c *Core) receiveChunk(from coterie.NodeID, m *message) {
 	f := &c.fetch
-	if from != f.from || m.snapshot.Name != f.name || len(m.data) == 0 || int64(len(m.data)) > f.snapshot.Size-m.offset {
+	if from != f.from || m.snapshot.Name != f.name {
 		return
 	}
-	if !f.intake.Put(m.offset, m.data, fetchBytes) {
-		f.window.Arrived(c.now.Sub(f.begun), f.intake.Written())
+	if !f.Add(c.now.Sub(f.begun), m.offset, m.data) {
 		c.sendFetches()
 	}
 	c.writeChunk()
@@ -172,7 +161,7 @@ func (c *Core) receiveChunk(from coterie.NodeID, m *message) {
 
 // writeChunk has the application write the next chunk, if it has come.
 func (c *Core) writeChunk() {
-	if offset, data, ok := c.fetch.intake.Next(); ok {
+	if offset, data, ok := c.fetch.Next(); ok {
 		c.out.Emit(WriteChunk{Snapshot: c.fetch.snapshot, Offset: offset, Data: data})
 	}
 }
@@ -182,21 +171,19 @@ func (c *Core) writeChunk() {
 func (c *Core) ChunkWritten(now time.Time, e WriteChunk, err error) {
 	c.now = now
 	f := &c.fetch
-	if f.snapshot != e.Snapshot || !f.intake.Writing() || f.intake.Written() != e.Offset {
+	if f.snapshot != e.Snapshot || !f.Writing() || f.Written() != e.Offset {
 		c.out.Emit(Superseded{e.Snapshot.Name}) // of a fetch that was given up
 		return
 	}
-	if f.intake.Wrote(err); err != nil {
+	switch whole := f.Wrote(now.Sub(f.begun), err); {
+	case err != nil:
 		*f = fetch{}
-		return
-	}
-	f.window.Arrived(now.Sub(f.begun), f.intake.Written())
-	if f.intake.Written() == f.snapshot.Size {
+	case whole:
 		c.install()
-		return
+	default:
+		c.writeChunk()
+		c.sendFetches()
 	}
-	c.writeChunk()
-	c.sendFetches()
 }
 
 // install restarts the history behind the fetched snapshot, which is durable.
