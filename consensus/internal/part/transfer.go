@@ -25,34 +25,26 @@ type Transfer struct {
 
 	roster   *Roster
 	timeout  time.Duration
-	lastID   uint64           // of a ReadChunk or WriteChunk
-	reading  map[uint64]piece // by the id of the ReadChunk
+	sender   snap.Sender
+	begun    uint64 // downloads so far
 	download *download
-	fit      Fit
-}
-
-type piece struct {
-	member   int
-	checksum uint64 // names the snapshot
-	offset   int64
-}
-
-func (p piece) header(kind byte) []byte {
-	return wire.AppendUvarint(wire.AppendUint64([]byte{Format, kind}, p.checksum), uint64(p.offset))
 }
 
 type download struct {
+	snap.Receiver
 	source   int
 	file     consensus.Snapshot
-	window   snap.Window
-	intake   snap.Intake
-	writing  uint64 // the id of the WriteChunk
 	progress Instant
+}
+
+// pieceHeader begins a piece or its request. The checksum names the snapshot.
+func pieceHeader(kind byte, checksum uint64, offset int64) []byte {
+	return wire.AppendUvarint(wire.AppendUint64([]byte{Format, kind}, checksum), uint64(offset))
 }
 
 // NewTransfer returns a Transfer that gives up a download after three time-outs without progress.
 func NewTransfer(roster *Roster, timeout time.Duration) *Transfer {
-	return &Transfer{PieceBytes: pieceBytes, Served: Long, roster: roster, timeout: timeout, reading: map[uint64]piece{}}
+	return &Transfer{PieceBytes: pieceBytes, Served: Long, roster: roster, timeout: timeout}
 }
 
 // Replace makes a snapshot the current one. Save its record in the same batch.
@@ -72,8 +64,9 @@ func (t *Transfer) Discard(file consensus.Snapshot) {
 // Begin begins to download the current snapshot of a member. The copy gets a name of its own.
 func (t *Transfer) Begin(now Instant, source int, file consensus.Snapshot) {
 	file.Name = fmt.Sprintf("received-%016x", t.roster.Rand.Uint64())
-	window := snap.NewWindow(now, file.Size, t.PieceBytes, piecesInFlight*t.PieceBytes, t.timeout/2)
-	t.download = &download{source: source, file: file, window: window, progress: now}
+	t.begun++
+	t.download = &download{snap.Receiver{ID: t.begun, Size: file.Size, Most: piecesInFlight * t.PieceBytes}, source, file, now}
+	t.download.Pull(now, t.PieceBytes, t.timeout/2)
 }
 
 // Active reports whether a download is in progress.
@@ -95,56 +88,45 @@ func IsTransfer(payload []byte) bool {
 // Step handles a piece, or the request for a piece.
 func (t *Transfer) Step(now Instant, from int, payload []byte) error {
 	r := wire.NewReader(payload[2:])
-	p := piece{member: from, checksum: r.Uint64(), offset: int64(ReadNumber(&r))}
-	if payload[1] == kindPull {
-		length := r.Int(pieceBytes)
-		if r.Done() == nil && p.checksum == t.Current.Checksum && p.offset < t.Current.Size && len(t.reading) < 4*piecesInFlight {
-			t.lastID++
-			t.reading[t.lastID], t.Served = p, now
-			t.roster.out.Emit(consensus.ReadChunk{ID: t.lastID, Name: t.Current.Name, Offset: p.offset, Limit: length})
+	checksum, offset := r.Uint64(), int64(ReadNumber(&r))
+	if payload[1] == kindPiece {
+		if data, d := r.Bytes(), t.download; r.Done() == nil && d != nil && checksum == d.file.Checksum {
+			d.Add(now, offset, data)
 		}
-		return r.Done()
+	} else if length := r.Int(pieceBytes); r.Done() == nil && checksum == t.Current.Checksum {
+		if p, ok := t.sender.Serve(t.roster.IDs[from], snap.File(t.Current), offset, length); ok {
+			t.Served = now
+			t.roster.out.Emit(consensus.ReadChunk{ID: p.ID, Name: p.File.Name, Offset: p.Offset, Limit: p.Length})
+		}
 	}
-	data, d := r.Bytes(), t.download
-	if r.Done() != nil || d == nil || p.checksum != d.file.Checksum || len(data) == 0 || p.offset+int64(len(data)) > d.file.Size {
-		return r.Done()
-	}
-	if !d.intake.Add(p.offset, data, piecesInFlight*t.PieceBytes) {
-		d.window.Arrived(now, d.intake.Written())
-	}
-	return nil
+	return r.Done()
 }
 
-// ChunkRead sends the piece that was read.
+// ChunkRead sends the piece that was read. The receiver has chosen its length, so it may take several messages.
 func (t *Transfer) ChunkRead(id uint64, data []byte, err error) {
-	if p, ok := t.reading[id]; ok && err == nil {
-		for offset, short := range t.fit.Split(p.member, p.offset, data) {
-			p.offset = offset
-			t.roster.Send(p.member, wire.AppendBytes(p.header(kindPiece), short))
+	if p, ok := t.sender.Done(id); ok && err == nil {
+		for offset, short := range t.sender.Split(p.To, p.Offset, data) {
+			t.roster.Send(slices.Index(t.roster.IDs, p.To), wire.AppendBytes(pieceHeader(kindPiece, p.File.Checksum, offset), short))
 		}
 	}
-	delete(t.reading, id)
 }
 
 // TooLarge notes that the transport has refused a message, and reports whether pieces are shorter from now on.
 func (t *Transfer) TooLarge(to coterie.NodeID, bytes int) (shorter bool) {
-	return t.fit.Refused(slices.Index(t.roster.IDs, to), bytes)
+	return t.sender.Refused(to, bytes)
 }
 
 // ChunkWritten returns the snapshot once it is whole and durable. Pass it to Replace or to Discard.
 func (t *Transfer) ChunkWritten(now Instant, id uint64, err error) (file consensus.Snapshot, whole bool) {
 	d := t.download
-	if d == nil || d.writing != id {
+	if d == nil || d.ID != id || !d.Writing() {
 		return file, false
 	}
 	if err != nil {
 		t.Abort()
 		return file, false
 	}
-	d.intake.Wrote(nil)
-	d.window.Arrived(now, d.intake.Written())
-	d.progress = now
-	if d.intake.Written() < d.file.Size {
+	if d.progress = now; !d.Wrote(now, nil) {
 		return file, false
 	}
 	t.download = nil
@@ -157,18 +139,14 @@ func (t *Transfer) Ready(now Instant) {
 	if d == nil {
 		return
 	}
-	if offset, data, ok := d.intake.Next(); ok {
-		t.lastID++
-		d.writing = t.lastID
-		t.roster.out.Emit(consensus.WriteChunk{ID: t.lastID, Snapshot: d.file, Offset: offset, Data: data})
+	if offset, data, ok := d.Next(); ok {
+		t.roster.out.Emit(consensus.WriteChunk{ID: d.ID, Snapshot: d.file, Offset: offset, Data: data})
 	}
-	if !d.intake.Writing() && now-d.progress > 3*t.timeout {
+	if !d.Writing() && now-d.progress > 3*t.timeout {
 		t.Abort()
 		return
 	}
-	d.window.Expired(now)
-	for offset, length, ok := d.window.Next(now); ok; offset, length, ok = d.window.Next(now) {
-		p := piece{checksum: d.file.Checksum, offset: offset}
-		t.roster.Send(d.source, wire.AppendUvarint(p.header(kindPull), uint64(length)))
+	for offset, length, ok := d.Ask(now); ok; offset, length, ok = d.Ask(now) {
+		t.roster.Send(d.source, wire.AppendUvarint(pieceHeader(kindPull, d.file.Checksum, offset), uint64(length)))
 	}
 }
