@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -49,12 +50,13 @@ type Core struct {
 	identity identity
 	recovery recovery
 	silence  silence
-	lead     *reign     // while this node leads
-	cand     *candidacy // while it wants to see somebody promoted
-	scratch  []Entry    // of the messages decoded
-	incoming *incoming  // the snapshot that is being taken
-	damaged  bool       // a chunk of the snapshot could not be read
-	tickets  uint64     // ids of chunks given so far
+	lead     *reign      // while this node leads
+	cand     *candidacy  // while it wants to see somebody promoted
+	scratch  []Entry     // of the messages decoded
+	incoming *incoming   // the snapshot that is being taken
+	damaged  bool        // a chunk of the snapshot could not be read
+	taken    uint64      // snapshots that began to come in
+	sender   snap.Sender // of snapshots
 	live     map[coterie.NodeID]coterie.Liveness
 	deadAt   time.Time // since when the primary is taken for dead, if it is
 	heard    time.Time // of the primary, last

@@ -68,12 +68,11 @@ type peer struct {
 	inflight      []batch // sent and not answered; without payloads
 	inflightBytes int
 
-	base     uint64       // of one that has diverged: its log begins after
-	snapshot Meta         // installing: which
-	window   snap.Window  // of its chunks
-	begun    time.Time    // when the window did
-	reading  []chunkAsked // chunks that are being read
-	quiet    int          // beats without a snapshot to send
+	base     uint64    // of one that has diverged: its log begins after
+	snapshot Meta      // installing: which
+	push     snap.Push // of its chunks
+	begun    time.Time // when the push did
+	quiet    int       // beats without a snapshot to send
 }
 
 type peerMode byte

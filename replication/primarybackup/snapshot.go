@@ -2,27 +2,18 @@ package primarybackup
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/replication/internal/shelf"
 )
 
 // incoming is a snapshot that is being taken, chunk by chunk.
 type incoming struct {
-	meta   Meta // as the primary names it
-	file   Meta // as it is called here: no two transfers write one file
-	intake shelf.Shelf
-	ticket uint64 // of the chunk that is being written; 0 if none is
-}
-
-// chunkAsked is a chunk that the application is reading.
-type chunkAsked struct {
-	ticket uint64
-	offset uint64
+	snap.Receiver
+	meta Meta // as the primary names it
+	file Meta // as it is called here: no two transfers write one file
 }
 
 // Compact says that a snapshot holds the state through its Index, which has been applied, and that its file is durable.
@@ -86,7 +77,7 @@ func (c *Core) replaceSnapshot(s Meta) {
 // there is no snapshot, it asks for one of the present state.
 func (c *Core) beginTransfer(p *peer) {
 	p.probe()
-	p.mode, p.snapshot, p.reading, p.quiet = installing, c.meta, nil, 0
+	p.mode, p.snapshot, p.quiet = installing, c.meta, 0
 	if c.meta.Name == "" || c.meta.Index < min(p.base, p.match) { // one so old would cost the peer what is counted
 		p.snapshot = Meta{}
 		c.out.Emit(SnapshotDue{})
@@ -96,45 +87,31 @@ func (c *Core) beginTransfer(p *peer) {
 	if c.identity.folder.Group == 0 {
 		most = 0 // a node of release 1 takes one chunk at a time
 	}
-	p.begun, p.window = c.now, snap.NewWindow(0, p.snapshot.Size, c.cfg.ChunkBytes, most, patience*c.cfg.Heartbeat)
+	p.begun, p.push = c.now, c.sender.Begin(0, p.id, p.snapshot.file(), c.cfg.ChunkBytes, most, patience*c.cfg.Heartbeat)
 	c.readChunks(p)
 }
 
 // readChunks has the application read the chunks that may be in flight.
 func (c *Core) readChunks(p *peer) {
-	now := c.now.Sub(p.begun)
-	p.window.Expired(now)
-	for {
-		offset, length, ok := p.window.Next(now)
-		if !ok {
-			return
-		}
-		c.tickets++
-		p.reading = append(p.reading, chunkAsked{c.tickets, uint64(offset)})
-		c.out.Emit(ReadChunk{ID: c.tickets, Name: p.snapshot.Name, Offset: offset, Limit: length})
+	for _, piece := range c.sender.Next(c.now.Sub(p.begun), &p.push) {
+		c.out.Emit(ReadChunk{ID: piece.ID, Name: piece.File.Name, Offset: piece.Offset, Limit: piece.Length})
 	}
 }
 
 // ChunkRead answers a ReadChunk. The data may be shorter than asked for only at the snapshot's end.
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.now = now
-	if c.lead == nil {
+	piece, ok := c.sender.Done(id)
+	if !ok || c.lead == nil {
 		return
 	}
-	for _, p := range c.lead.peers {
-		i := slices.IndexFunc(p.reading, func(a chunkAsked) bool { return a.ticket == id })
-		if i < 0 || p.mode != installing {
-			continue
-		}
-		offset := p.reading[i].offset
-		p.reading = slices.Delete(p.reading, i, i+1)
-		if err != nil { // superseded meanwhile, or the disk fails: the next beats try again
-			c.damaged = c.damaged || p.snapshot == c.meta
-			p.snapshot, p.reading = Meta{}, nil
-			return
-		}
-		c.send(p.id, &message{kind: kindInstall, term: c.term, index: p.match, meta: p.snapshot, offset: offset, data: data})
-		return
+	switch p := c.lead.find(piece.To); {
+	case p == nil || p.mode != installing || p.snapshot.file() != piece.File:
+	case err != nil: // superseded meanwhile, or the disk fails: the next beats try again
+		c.damaged = c.damaged || p.snapshot == c.meta
+		p.snapshot = Meta{}
+	case p.push.Sent(now.Sub(p.begun), piece.Offset):
+		c.send(p.id, &message{kind: kindInstall, term: c.term, index: p.match, meta: p.snapshot, offset: uint64(piece.Offset), data: data})
 	}
 }
 
@@ -170,13 +147,13 @@ func (c *Core) onInstall(from coterie.NodeID, m *message) error {
 	}
 	if c.incoming == nil || c.incoming.meta != m.meta {
 		c.giveUp()
-		c.tickets++
+		c.taken++
 		file := m.meta
-		file.Name = fmt.Sprintf("%020d-fetched-%x-%x", file.Index, c.start, c.tickets)
-		c.incoming = &incoming{meta: m.meta, file: file}
+		file.Name = fmt.Sprintf("%020d-fetched-%x-%x", file.Index, c.start, c.taken)
+		c.incoming = &incoming{snap.Receiver{ID: c.taken, Size: file.Size, Most: 2 * c.cfg.MaxInflightBytes, Reorder: true}, m.meta, file}
 	}
-	if in := c.incoming; !in.intake.Put(int64(m.offset), m.data, 2*c.cfg.MaxInflightBytes) {
-		c.send(from, &message{kind: kindInstalled, term: m.term, index: m.meta.Index, offset: uint64(in.intake.Written())})
+	if in := c.incoming; !in.Add(0, int64(m.offset), m.data) {
+		c.send(from, &message{kind: kindInstalled, term: m.term, index: m.meta.Index, offset: uint64(in.Written())})
 	}
 	c.writeChunk()
 	return nil
@@ -185,10 +162,8 @@ func (c *Core) onInstall(from coterie.NodeID, m *message) error {
 // writeChunk has the application write the next chunk, if it has come.
 func (c *Core) writeChunk() {
 	in := c.incoming
-	if offset, data, ok := in.intake.Next(); ok {
-		c.tickets++
-		in.ticket = c.tickets
-		c.out.Emit(WriteChunk{ID: in.ticket, Snapshot: in.file, Offset: offset, Data: data})
+	if offset, data, ok := in.Next(); ok {
+		c.out.Emit(WriteChunk{ID: in.ID, Snapshot: in.file, Offset: offset, Data: data})
 	}
 }
 
@@ -204,21 +179,19 @@ func (c *Core) giveUp() {
 func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 	c.now = now
 	in := c.incoming
-	if in == nil || in.ticket != id {
+	if in == nil || in.ID != id || !in.Writing() {
 		return
 	}
-	in.ticket = 0
-	if in.intake.Wrote(err); err != nil {
+	switch whole := in.Wrote(0, err); {
+	case err != nil:
 		return // the primary repeats its chunks in time, and hears that then: a full disk is not filled without end
-	}
-	written := in.intake.Written()
-	if written == in.meta.Size {
+	case whole:
 		c.incoming = nil
 		c.install(in.file)
-	} else {
+	default:
 		c.writeChunk()
 	}
-	c.send(c.view.Primary, &message{kind: kindInstalled, term: c.term, index: in.meta.Index, offset: uint64(written)})
+	c.send(c.view.Primary, &message{kind: kindInstalled, term: c.term, index: in.meta.Index, offset: uint64(in.Written())})
 }
 
 // install makes a snapshot the beginning of the log. Entries behind the snapshot stay only if the log has the
@@ -267,12 +240,11 @@ func (c *Core) onInstalled(from coterie.NodeID, m *message) {
 	case m.offset == uint64(p.snapshot.Size):
 		p.probe()
 		p.next = max(p.snapshot.Index, p.match) + 1
-		p.reading = nil
 	case m.offset > uint64(p.snapshot.Size):
-	case m.offset < uint64(p.window.Offset()) && now-p.window.Heard() > patience*c.cfg.Heartbeat:
+	case m.offset < uint64(p.push.Offset()) && now-p.push.Heard() > patience*c.cfg.Heartbeat:
 		c.beginTransfer(p) // its disk has failed, or it has restarted: nothing is left of what it had
 	default:
-		p.window.Arrived(now, int64(m.offset))
+		p.push.Arrived(now, int64(m.offset))
 		c.readChunks(p)
 	}
 }
