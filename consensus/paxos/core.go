@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/snap"
 )
 
 // instant is a point of the node's monotonic clock, counted from its first Tick.
@@ -57,10 +58,10 @@ type Core struct {
 	unapplied  part.Backlog // what was emitted beyond applied
 	pending    int          // bytes queued, or in the log beyond emitted
 	behind     pull
-	recv       receiving  // the snapshot that is coming in
-	served     []serving  // former snapshots that still travel
-	chunks     []chunkAsk // pieces that are being read for others
-	baseUntil  instant    // another node is fetching the base's snapshot, until then
+	recv       receiving   // the snapshot that is coming in
+	served     []serving   // former snapshots that still travel
+	sender     snap.Sender // of snapshots
+	baseUntil  instant     // another node is fetching the base's snapshot, until then
 	confs      []*configuration
 	teacher    coterie.NodeID   // sent the last chosen values, while this node is behind
 	withheld   bool             // an address of a teacher, see locate
@@ -101,7 +102,7 @@ type Core struct {
 	lastLeader consensus.Leader
 	in         message // under Step
 	arena      []byte  // where small messages are encoded
-	nextID     uint64  // of pieces of snapshots
+	received   uint64  // snapshots that began to come in
 	metrics    Counters
 }
 

@@ -83,7 +83,6 @@ func (c *Core) learn() {
 		b.due = never
 		return
 	case c.recv.base.slot > c.chosen:
-		c.recv.window.Expired(c.now)
 		c.fetch()
 		return
 	}
@@ -153,7 +152,7 @@ func (c *Core) handleChosen(from coterie.NodeID, m *message, payload []byte) {
 // delay the leader's heartbeats.
 func (c *Core) taught(from coterie.NodeID, through uint64) {
 	b := &c.behind
-	if from == b.from && c.recv.writing == 0 {
+	if from == b.from && !c.recv.Writing() {
 		c.recv = receiving{} // the other node has the values: no snapshot is needed
 	}
 	took := c.now - b.asked

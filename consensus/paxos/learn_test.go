@@ -103,7 +103,7 @@ func TestSnapshotShorterThanAskedFor(t *testing.T) {
 	n.ready()
 	n.events = nil
 	n.receive("c", message{kind: kindLearn, first: 1, start: 1, offset: 6})
-	require.Contains(t, n.events, consensus.ReadChunk{ID: n.nextID, Name: "s", Offset: 0, Limit: 4})
+	require.Contains(t, n.events, consensus.ReadChunk{ID: 1, Name: "s", Offset: 0, Limit: 4})
 }
 
 // P2: "If a proposal with value v is chosen, then every higher-numbered proposal that is chosen has value v" (Lamport
@@ -194,7 +194,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	require.GreaterOrEqual(t, n.chosen, uint64(90), "the transfer has begun anew again and again")
 
 	n = join()
-	for n.recv.intake.Written() < 20 {
+	for n.recv.Written() < 20 {
 		tick(n, "")
 	}
 	gone := n.behind.from

@@ -171,10 +171,10 @@ func TestDamagedFormerSnapshotIsNotServed(t *testing.T) {
 	n.Compact(n.now, 1, consensus.Snapshot{Name: "needless", Size: 4})
 	compact(2, "new")
 	require.Contains(t, n.events, consensus.Superseded{Name: "needless"})
-	n.ChunkRead(n.now, n.nextID, nil, consensus.ErrCorruptSnapshot)
+	n.ChunkRead(n.now, 1, nil, consensus.ErrCorruptSnapshot)
 	n.receive("c", message{kind: kindLearn, first: 1, start: 1})
 	require.Contains(t, n.events, consensus.Superseded{Name: "old"})
-	require.Contains(t, n.events, consensus.ReadChunk{ID: n.nextID, Name: "new", Limit: 4})
+	require.Contains(t, n.events, consensus.ReadChunk{ID: 2, Name: "new", Limit: 4})
 }
 
 func TestEmptyNodesFoundNoSecondCluster(t *testing.T) {

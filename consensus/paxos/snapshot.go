@@ -13,13 +13,10 @@ import (
 
 // receiving is a snapshot that is coming in.
 type receiving struct {
-	base    base
-	confs   []savedConf
-	group   greeting.ID // of the cluster whose state it is
-	window  snap.Window // of the pieces that are asked for
-	intake  snap.Intake
-	next    uint64 // offset of the next piece that the intake takes
-	writing uint64 // id of the WriteChunk in progress, else 0
+	snap.Receiver
+	base  base
+	confs []savedConf
+	group greeting.ID // of the cluster whose state it is
 }
 
 // fetchBytes is how many bytes of a snapshot may be in flight, or wait to be written.
@@ -32,77 +29,66 @@ type serving struct {
 	until instant
 }
 
-// chunkAsk is a chunk that is being read for another node.
-type chunkAsk struct {
-	id     uint64
-	to     coterie.NodeID
-	of     serving
-	offset int64
-}
-
-// maxChunkAsks is how many chunks are read at a time. A node that asks for more must ask again.
-const maxChunkAsks = 64
-
 // serve reads a piece of the snapshot that is on its way to the other node, or of the newest.
 func (c *Core) serve(to coterie.NodeID, slot uint64, offset int64) {
-	of := serving{base: c.base, confs: c.savedConfs(c.base.slot)}
+	of := c.base
 	for i := range c.served {
 		if c.served[i].base.slot == slot {
 			c.served[i].until = c.now + 2*c.cfg.ElectionTimeout
-			of = c.served[i]
+			of = c.served[i].base
 			slices.SortStableFunc(c.served, func(a, b serving) int { return int(a.until - b.until) })
 			break
 		}
 	}
-	if of.base.slot != slot || offset >= of.base.snapshot.Size {
+	if of.slot != slot || offset >= of.snapshot.Size {
 		offset = 0
 	}
-	if of.base.slot == c.base.slot {
+	if of.slot == c.base.slot {
 		c.baseUntil = c.now + 2*c.cfg.ElectionTimeout
 	}
-	limit := min(int64(c.cfg.SnapshotChunkBytes), of.base.snapshot.Size-offset)
-	if of.base.snapshot.Name == "" || limit <= 0 || len(c.chunks) >= maxChunkAsks {
-		return
+	// The other node takes the length of the first piece for all pieces.
+	if p, ok := c.sender.Serve(to, snap.File(of.snapshot), offset, c.sender.Bytes(to, c.cfg.SnapshotChunkBytes)); ok {
+		c.metrics.ChunksSent++
+		c.out.Emit(consensus.ReadChunk{ID: p.ID, Name: p.File.Name, Offset: p.Offset, Limit: p.Length})
 	}
-	if slices.ContainsFunc(c.chunks, func(a chunkAsk) bool { return a.to == to && a.of.base.slot == of.base.slot && a.offset == offset }) {
-		return // it asked twice
-	}
-	c.nextID++
-	c.chunks = append(c.chunks, chunkAsk{c.nextID, to, of, offset})
-	c.metrics.ChunksSent++
-	c.out.Emit(consensus.ReadChunk{ID: c.nextID, Name: of.base.snapshot.Name, Offset: offset, Limit: int(limit)})
+}
+
+// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces of snapshots for
+// that node are shorter from now on. It is meant for host.Config.TooLarge.
+func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
+	return c.sender.Refused(to, bytes) && bytes/2 < c.cfg.SnapshotChunkBytes
 }
 
 // ChunkRead sends a piece that was asked for.
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.enter(now)
-	i := slices.IndexFunc(c.chunks, func(a chunkAsk) bool { return a.id == id })
-	if i < 0 {
+	p, ok := c.sender.Done(id)
+	if !ok {
 		return
 	}
-	a := c.chunks[i]
-	c.chunks = slices.Delete(c.chunks, i, i+1)
-	if err != nil || len(data) == 0 {
+	current := p.File.Name == c.base.snapshot.Name
+	former := slices.IndexFunc(c.served, func(s serving) bool { return s.base.snapshot.Name == p.File.Name })
+	switch {
+	case err != nil || len(data) == 0: // damaged or gone: the other node asks again, and gets the newest snapshot
 		c.metrics.ChunkErrors++
-		c.unreadable(a.of.base.snapshot.Name)
-		return
+		c.base.damaged = c.base.damaged || current // the driver writes a replacement
+		if former >= 0 {
+			c.served = slices.Delete(c.served, former, former+1)
+			c.out.Emit(consensus.Superseded{Name: p.File.Name})
+		}
+	case current:
+		c.sendPiece(p, c.base, c.savedConfs(c.base.slot), data)
+	case former >= 0:
+		c.sendPiece(p, c.served[former].base, c.served[former].confs, data)
 	}
-	m := message{
-		kind: kindSnapshot, group: c.folder.Group, ballot: c.promised, chosen: a.of.base.slot, confs: a.of.confs, snap: a.of.base.snapshot,
-		offset: uint64(a.offset), body: data,
-	}
-	c.out.Send(a.to, m.encode(make([]byte, 0, len(data)+512)))
 }
 
-// unreadable notes that the file of a snapshot is damaged or gone. The other node asks again, and gets the newest snapshot.
-func (c *Core) unreadable(name string) {
-	if name == c.base.snapshot.Name {
-		c.base.damaged = true // the driver writes a replacement
+func (c *Core) sendPiece(p snap.Piece, of base, confs []savedConf, data []byte) {
+	m := message{
+		kind: kindSnapshot, group: c.folder.Group, ballot: c.promised, chosen: of.slot, confs: confs, snap: of.snapshot,
+		offset: uint64(p.Offset), body: data,
 	}
-	if i := slices.IndexFunc(c.served, func(s serving) bool { return s.base.snapshot.Name == name }); i >= 0 {
-		c.served = slices.Delete(c.served, i, i+1)
-		c.out.Emit(consensus.Superseded{Name: name})
-	}
+	c.out.Send(p.To, m.encode(make([]byte, 0, len(data)+512)))
 }
 
 // handleSnapshot takes a piece of a snapshot.
@@ -120,7 +106,7 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 	}
 	r := &c.recv
 	if r.base.slot != m.chosen || r.base.snapshot.Checksum != m.snap.Checksum || r.base.snapshot.Size != m.snap.Size {
-		if r.writing != 0 {
+		if r.Writing() {
 			return // a piece of another one is being written
 		}
 		if m.offset != 0 {
@@ -132,36 +118,30 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 			}
 			return
 		}
-		name := fmt.Sprintf("received-%016x-%x-%x", m.chosen, c.cfg.Seed, c.nextID) // its first piece takes the next id
-		// The window waits at most eight times as long. If it waited longer, another node would be asked, which may have another
-		// snapshot.
-		patience := c.cfg.ElectionTimeout / 8
+		c.received++
+		name := fmt.Sprintf("received-%016x-%x-%x", m.chosen, c.cfg.Seed, c.received)
 		*r = receiving{
-			base:  base{slot: m.chosen, snapshot: consensus.Snapshot{Name: name, Size: m.snap.Size, Checksum: m.snap.Checksum}, known: true},
-			confs: slices.Clone(m.confs), group: m.group,
-			window: snap.NewWindow(c.now, m.snap.Size, len(m.body), fetchBytes, patience),
+			Receiver: snap.Receiver{ID: c.received, Size: m.snap.Size, Most: fetchBytes},
+			base:     base{slot: m.chosen, snapshot: consensus.Snapshot{Name: name, Size: m.snap.Size, Checksum: m.snap.Checksum}, known: true},
+			confs:    slices.Clone(m.confs), group: m.group,
 		}
+		// The Receiver waits at most eight times as long. If it waited longer, another node would be asked, which may have
+		// another snapshot.
+		r.Pull(c.now, len(m.body), c.cfg.ElectionTimeout/8)
 	}
 	c.behind.heard, c.behind.left = c.now, 0
-	switch {
-	case r.intake.Add(int64(m.offset), m.body, fetchBytes):
-		r.next = m.offset + uint64(len(m.body))
+	if r.Add(c.now, int64(m.offset), m.body) {
 		c.writePiece()
-	case m.offset >= r.next: // a piece before it is missing
-		r.window.Arrived(c.now, r.intake.Written())
-		c.fetch()
+	} else {
+		c.fetch() // a piece before it may be missing
 	}
 }
 
 // fetch asks for the next pieces of the snapshot that is coming in.
 func (c *Core) fetch() {
 	r := &c.recv
-	if r.intake.Written() > 0 { // else the first piece is being written
-		for {
-			offset, _, ok := r.window.Next(c.now)
-			if !ok {
-				break
-			}
+	if r.Written() > 0 { // else the first piece is being written
+		for offset, _, ok := r.Ask(c.now); ok; offset, _, ok = r.Ask(c.now) {
 			c.metrics.Learns++
 			c.send(c.behind.from, &message{
 				kind: kindLearn, ballot: c.promised, first: c.chosen + 1, start: r.base.slot, offset: uint64(offset),
@@ -169,7 +149,7 @@ func (c *Core) fetch() {
 		}
 	}
 	c.behind.due = c.now + c.cfg.ElectionTimeout
-	if at, ok := r.window.Due(); ok {
+	if at, ok := r.Due(); ok {
 		c.behind.due = at
 	}
 }
@@ -177,10 +157,8 @@ func (c *Core) fetch() {
 // writePiece has the next piece written, if none is being written.
 func (c *Core) writePiece() {
 	r := &c.recv
-	if offset, data, ok := r.intake.Next(); ok {
-		c.nextID++
-		r.writing = c.nextID
-		c.out.Emit(consensus.WriteChunk{ID: r.writing, Snapshot: r.base.snapshot, Offset: offset, Data: data})
+	if offset, data, ok := r.Next(); ok {
+		c.out.Emit(consensus.WriteChunk{ID: r.ID, Snapshot: r.base.snapshot, Offset: offset, Data: data})
 	}
 }
 
@@ -189,25 +167,21 @@ func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 	c.enter(now)
 	defer c.checkInvariants()
 	r := &c.recv
-	if id == 0 || r.writing != id {
+	if r.ID != id || !r.Writing() {
 		return
 	}
-	r.writing = 0
-	r.intake.Wrote(err)
 	c.behind.heard = c.now // the time that writing took was not from's
-	if err != nil {
+	switch whole := r.Wrote(c.now, err); {
+	case err != nil:
 		c.metrics.ChunkErrors++
 		*r = receiving{}
 		c.behind.due = c.now + c.cfg.ElectionTimeout // a disk that is full is not filled without end at the network's speed
-		return
-	}
-	if r.intake.Written() == r.base.snapshot.Size {
+	case whole:
 		c.install()
-		return
+	default:
+		c.writePiece()
+		c.fetch()
 	}
-	r.window.Arrived(c.now, r.intake.Written())
-	c.writePiece()
-	c.fetch()
 }
 
 // install puts the received snapshot in the place of the slots through its own. Later slots stay as they are: the
@@ -304,7 +278,7 @@ func (c *Core) retire(b base, confs []savedConf) {
 	if b.snapshot.Name == "" {
 		return
 	}
-	asked := slices.ContainsFunc(c.chunks, func(a chunkAsk) bool { return a.of.base.slot == b.slot }) || c.now < askedUntil
+	asked := c.sender.Reading(func(p snap.Piece) bool { return p.File.Name == b.snapshot.Name }) || c.now < askedUntil
 	if asked && !b.damaged {
 		c.served = append(c.served, serving{b, confs, c.now + 2*c.cfg.ElectionTimeout})
 		return
