@@ -9,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/quorum"
 )
 
@@ -124,7 +125,8 @@ type Core struct {
 	arena      arena            // where small messages are encoded
 	kept       arena            // where small entries are kept
 	cut        cutLog
-	nextID     uint64 // of chunks
+	received   uint64      // snapshots that began to come in
+	sender     snap.Sender // of snapshots
 	metrics    Counters
 	told       told // by Config.Trace
 }

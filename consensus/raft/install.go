@@ -12,26 +12,18 @@ import (
 
 // transfer is the leader's side of InstallSnapshot (§7): a snapshot on its way to a peer.
 type transfer struct {
+	snap.Push
 	base   base
-	window snap.Window
-	reads  []chunkRead // pieces that are being read from the file, oldest first
-	sentAt instant     // of the last message of a snapshot without data
-}
-
-// chunkRead is a piece that is being read.
-type chunkRead struct {
-	id     uint64
-	offset int64
+	sentAt instant // of the last message of a snapshot without data
 }
 
 // receiving is the follower's side: a snapshot that is coming in.
 type receiving struct {
-	from    coterie.NodeID
-	base    base
-	intake  snap.Intake
-	writing uint64  // id of the WriteChunk in progress, else 0
-	pause   instant // after an error nothing is written until then
-	epoch   uint64
+	snap.Receiver
+	from  coterie.NodeID
+	base  base
+	pause instant // after an error nothing is written until then
+	epoch uint64
 }
 
 // startFor returns the index after which a peer can get the log as entries.
@@ -68,42 +60,36 @@ func (c *Core) beginTransfer(p *peer) {
 	}
 	p.mode, p.asked, p.behind = installing, false, true
 	p.forgetInflight()
-	p.transfer = &transfer{base: b, window: c.newWindow(b)}
+	p.transfer = &transfer{base: b}
 	c.metrics.SnapshotsSent++
+	c.pushSnapshot(p)
 	if b.snapshot.Size == 0 {
 		c.sendChunk(p, 0, nil)
-		return
 	}
-	c.readChunks(p)
 }
 
-func (c *Core) newWindow(b base) snap.Window {
-	return snap.NewWindow(c.now, b.snapshot.Size, c.cfg.SnapshotChunkBytes, c.cfg.MaxInflightBytes, c.cfg.ElectionTimeout/2)
+// pushSnapshot sends the snapshot from its first piece on. The answer of a peer that has more moves the transfer forward.
+func (c *Core) pushSnapshot(p *peer) {
+	file := snap.File(p.transfer.base.snapshot)
+	p.transfer.Push = c.sender.Begin(c.now, p.id, file, c.cfg.SnapshotChunkBytes, c.cfg.MaxInflightBytes, c.cfg.ElectionTimeout/2)
+	c.readChunks(p)
 }
 
 // welcome goes on at once with a snapshot for a peer that answers after a long silence. The log behind the snapshot may be
 // gone by then: a peer that has nothing of the snapshot gets the newest one instead.
 func (c *Core) welcome(p *peer) {
 	t := p.transfer
-	if t.base.index < c.log.start && t.window.Offset() == 0 {
+	if t.base.index < c.log.start && t.Offset() == 0 {
 		c.endSending(p, p.match+1)
 		return
 	}
-	t.window, t.reads = c.newWindow(t.base), nil
-	c.readChunks(p)
+	c.pushSnapshot(p)
 }
 
 // readChunks asks for the pieces that may be sent now.
 func (c *Core) readChunks(p *peer) {
-	t := p.transfer
-	for {
-		offset, length, ok := t.window.Next(c.now)
-		if !ok {
-			return
-		}
-		c.nextID++
-		t.reads = append(t.reads, chunkRead{c.nextID, offset})
-		c.out.Emit(consensus.ReadChunk{ID: c.nextID, Name: t.base.snapshot.Name, Offset: offset, Limit: length})
+	for _, piece := range c.sender.Next(c.now, &p.transfer.Push) {
+		c.out.Emit(consensus.ReadChunk{ID: piece.ID, Name: piece.File.Name, Offset: piece.Offset, Limit: piece.Length})
 	}
 }
 
@@ -111,36 +97,37 @@ func (c *Core) readChunks(p *peer) {
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.enter(now)
 	defer c.checkInvariants()
-	if c.lead == nil {
+	piece, ok := c.sender.Done(id)
+	if !ok || c.lead == nil {
 		return
 	}
-	for _, p := range c.lead.peers {
-		if p.transfer == nil {
-			continue
+	switch p := c.lead.find(piece.To); {
+	case p == nil || p.transfer == nil: // the transfer is over
+	case err != nil || len(data) == 0:
+		// The file is gone or broken. The next heartbeat probes the peer again, and then it gets the newest snapshot.
+		c.metrics.ChunkErrors++
+		if piece.File.Name == c.base.snapshot.Name {
+			c.cut.damaged = true
+			c.demandSnapshot()
 		}
-		t := p.transfer
-		i := slices.IndexFunc(t.reads, func(r chunkRead) bool { return r.id == id })
-		if i < 0 {
-			continue // it was read for a transfer that is over, or will be read again
-		}
-		offset := t.reads[i].offset
-		t.reads = slices.Delete(t.reads, i, i+1)
-		if err != nil || len(data) == 0 {
-			// The file is gone or broken. The next heartbeat probes the peer again, and then it gets the newest snapshot.
-			c.metrics.ChunkErrors++
-			if t.base.snapshot.Name == c.base.snapshot.Name {
-				c.cut.damaged = true
-				c.demandSnapshot()
-			}
-			c.endSending(p, p.match+1)
-			p.asked = true
-			return
-		}
-		if t.window.Sent(c.now, offset) {
-			c.sendChunk(p, offset, data)
-		}
-		return
+		c.endSending(p, p.match+1)
+		p.asked = true
+	case p.transfer.Sent(c.now, piece.Offset):
+		c.sendChunk(p, piece.Offset, data)
 	}
+}
+
+// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces of the snapshot
+// for that peer are shorter from now on. It is meant for host.Config.TooLarge.
+func (c *Core) TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bool) {
+	if c.enter(now); c.lead == nil {
+		return false
+	}
+	p := c.lead.find(to)
+	if shorter = p != nil && p.transfer != nil && c.sender.Refused(to, bytes); shorter {
+		c.pushSnapshot(p)
+	}
+	return shorter
 }
 
 func (c *Core) sendChunk(p *peer, offset int64, data []byte) {
@@ -155,18 +142,10 @@ func (c *Core) sendChunk(p *peer, offset int64, data []byte) {
 	c.out.SendEarly(p.id, m.encode(make([]byte, 0, len(data)+512)))
 }
 
-// due returns when tickTransfers has something to do for the transfer.
-func (t *transfer) due() instant {
-	if at, ok := t.window.Due(); ok && len(t.reads) == 0 {
-		return at
-	}
-	return never
-}
-
 // tickTransfers sends again what a peer has not confirmed in time.
 func (c *Core) tickTransfers() {
 	for _, p := range c.lead.peers {
-		if t := p.transfer; t != nil && len(t.reads) == 0 && t.window.Expired(c.now) {
+		if p.transfer != nil {
 			c.readChunks(p)
 		}
 	}
@@ -177,8 +156,8 @@ func (c *Core) tickTransfers() {
 func (c *Core) renew(p *peer) {
 	t := p.transfer
 	switch {
-	case t == nil || c.now-max(t.sentAt, t.window.Heard()) < c.cfg.ElectionTimeout/2:
-	case t.window.Offset() == 0 && t.base.index < c.base.index:
+	case t == nil || c.now-max(t.sentAt, t.Heard()) < c.cfg.ElectionTimeout/2:
+	case t.Offset() == 0 && t.base.index < c.base.index:
 		c.endSending(p, p.match+1)
 	case t.base.snapshot.Size == 0:
 		c.sendChunk(p, 0, nil)
@@ -199,7 +178,7 @@ func (c *Core) handleSnapshotReply(from coterie.NodeID, m *message) {
 	if m.hint > uint64(t.base.snapshot.Size) {
 		return
 	}
-	t.window.Arrived(c.now, int64(m.hint))
+	t.Arrived(c.now, int64(m.hint))
 	c.readChunks(p)
 }
 
@@ -256,22 +235,22 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 	r.from, r.epoch = from, m.epoch
 	if r.base.index != m.index || r.base.term != m.at || r.base.snapshot.Checksum != m.snap.Checksum ||
 		r.base.snapshot.Size != m.snap.Size {
-		if r.writing != 0 {
+		if r.Writing() {
 			return // the chunk of another snapshot is being written; this one will be sent again
 		}
-		c.nextID++
-		name := fmt.Sprintf("received-%016x-%016x-%x", m.index, c.ask.Epoch, c.nextID) // the epoch names this incarnation
+		c.received++
+		name := fmt.Sprintf("received-%016x-%016x-%x", m.index, c.ask.Epoch, c.received) // the epoch names this incarnation
 		if m.snap.Size == 0 {
 			name = ""
 		}
 		r.base = base{m.index, m.at, m.members, consensus.Snapshot{Name: name, Size: m.snap.Size, Checksum: m.snap.Checksum}, true}
-		r.intake = snap.Intake{}
+		r.Receiver = snap.Receiver{ID: c.received, Size: m.snap.Size, Most: c.cfg.MaxInflightBytes}
 	}
 	switch {
 	case m.snap.Size == 0:
 		c.install()
 	case c.now < r.pause:
-	case r.intake.Add(int64(m.hint), m.body, c.cfg.MaxInflightBytes):
+	case r.Add(c.now, int64(m.hint), m.body):
 		c.writeChunk()
 	default:
 		c.sendProgress() // a gap, or an answer was lost
@@ -289,10 +268,8 @@ func (c *Core) resumeIntake() {
 // writeChunk has the next chunk written, if none is being written. Several may have come meanwhile.
 func (c *Core) writeChunk() {
 	r := &c.recv
-	if offset, data, ok := r.intake.Next(); ok {
-		c.nextID++
-		r.writing = c.nextID
-		c.out.Emit(consensus.WriteChunk{ID: r.writing, Snapshot: r.base.snapshot, Offset: offset, Data: data})
+	if offset, data, ok := r.Next(); ok {
+		c.out.Emit(consensus.WriteChunk{ID: r.ID, Snapshot: r.base.snapshot, Offset: offset, Data: data})
 	}
 }
 
@@ -301,23 +278,20 @@ func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 	c.enter(now)
 	defer c.checkInvariants()
 	r := &c.recv
-	if id == 0 || r.writing != id {
+	if r.ID != id || !r.Writing() {
 		return
 	}
-	r.writing = 0
-	r.intake.Wrote(err)
-	if err != nil {
+	switch whole := r.Wrote(c.now, err); {
+	case err != nil:
 		// The snapshot begins again after a pause: a disk that is full is not filled without end at the network's speed.
 		c.metrics.ChunkErrors++
 		r.pause = c.now + c.cfg.ElectionTimeout/2
-		return
-	}
-	if r.intake.Written() < r.base.snapshot.Size {
+	case whole:
+		c.install()
+	default:
 		c.sendProgress()
 		c.writeChunk()
-		return
 	}
-	c.install()
 }
 
 // wants reports whether a snapshot through an index is newer than the state of this node. A node whose entries have no data
@@ -333,7 +307,7 @@ func (c *Core) sendProgress() {
 	r := &c.recv
 	if r.from == c.leader {
 		c.send(r.from, &message{
-			kind: kindSnapshotReply, term: c.term, index: r.base.index, hint: uint64(r.intake.Written()), epoch: r.epoch,
+			kind: kindSnapshotReply, term: c.term, index: r.base.index, hint: uint64(r.Written()), epoch: r.epoch,
 		})
 	}
 }

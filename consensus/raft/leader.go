@@ -128,7 +128,9 @@ func (l *leadership) due() instant {
 	}
 	for _, p := range l.peers {
 		if p.transfer != nil {
-			at = min(at, p.transfer.due())
+			if due, ok := p.transfer.Due(); ok {
+				at = min(at, due)
+			}
 		}
 	}
 	return at

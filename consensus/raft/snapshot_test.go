@@ -246,7 +246,7 @@ func TestBrokenChunksAreTriedAgain(t *testing.T) {
 	require.Equal(t, Leader, a.role)
 	a.files[a.base.snapshot.Name] = file
 	c := g.nodes["c"]
-	c.ChunkWritten(g.now, c.recv.writing, errAny)
+	c.ChunkWritten(g.now, c.recv.ID, errAny)
 	g.advance(10 * testTimeout)
 	require.Equal(t, a.applied, c.applied)
 }

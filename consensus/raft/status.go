@@ -70,7 +70,7 @@ func (c *Core) Metrics() Metrics {
 			if p != c.lead.self {
 				pm := PeerMetrics{ID: p.id, Mode: p.mode.String(), Match: p.match, Next: p.next, InflightBytes: p.inflightBytes}
 				if p.transfer != nil {
-					pm.SnapshotOffset = p.transfer.window.Offset()
+					pm.SnapshotOffset = p.transfer.Offset()
 				}
 				m.Peers = append(m.Peers, pm)
 			}
