@@ -22,7 +22,7 @@ var raftAdapter = adapter{name: "consensus/raft", has: replicated | procedure, s
 func openRaft(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 	cfg := raft.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
-		Seed: p.seed, Driver: driver(p), TrailingBytes: pick(p.small, smallLog), MaxMessageBytes: piece(p), SnapshotChunkBytes: piece(p),
+		Seed: p.seed, Driver: driver(p), TrailingBytes: pick(p.small, smallLog), MaxMessageBytes: piece(p),
 	}
 	if p.mux == nil {
 		cfg.Driver.Forward = p.link(1)
@@ -35,7 +35,7 @@ var paxosAdapter = adapter{
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
 		cfg := paxos.Config{
 			ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
-			Seed: p.seed, Driver: driver(p), TrailingBytes: pick(p.small, smallLog), MaxMessageBytes: piece(p), SnapshotChunkBytes: piece(p),
+			Seed: p.seed, Driver: driver(p), TrailingBytes: pick(p.small, smallLog), MaxMessageBytes: piece(p),
 			Alpha: pick(p.setting == "Alpha", 16),
 		}
 		if p.setting == "Quorums" {

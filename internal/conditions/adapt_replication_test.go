@@ -95,7 +95,7 @@ var backupAdapter = adapter{
 			ID: p.id, Initial: primarybackup.View{Epoch: 1, Primary: p.peers[0], Backups: p.peers[1:]}, StateMachine: sm,
 			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock,
 			Master: master{shared, p}, Detector: detector, SnapshotBytes: pick(p.small, smallLog), RetainBytes: pick(p.small, smallLog),
-			MaxMessageBytes: piece(p), ChunkBytes: piece(p),
+			MaxMessageBytes: piece(p),
 		})
 	}),
 }
