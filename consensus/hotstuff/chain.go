@@ -33,6 +33,15 @@ func (r *replica) Learn(b *ledger.Block, c ledger.Certificate) {
 	}
 }
 
+// Excludes reports whether the certificate ranks at least as high as a tip that begins three certified blocks of one view. A quorum
+// has then locked the tip. Lower certificates may belong to abandoned blocks. A tip from a snapshot may lack such blocks.
+func (r *replica) Excludes(s ledger.Statement) bool {
+	tip := r.Tip().Statement
+	return compare(s, tip) >= 0 && slices.ContainsFunc(r.Held(), func(b *ledger.Block) bool {
+		return b.Height == tip.Height+2 && b.Certificate.Phase != 0 && b.Round == tip.Round
+	})
+}
+
 // update takes a certificate. Three certified blocks in a row, all of one view, commit the first of them.
 func (r *replica) update(c ledger.Certificate) {
 	if b := r.Block(c.Digest); b != nil {

@@ -49,6 +49,20 @@ func TestCommitsGoOnWithinFPlusOneViewsWhicheverReplicaIsSilent(t *testing.T) {
 	require.EqualValues(t, 2, c.Replicas["g"].Tip().Round)
 }
 
+func TestCertificateOfAnAbandonedBlockIsNoFork(t *testing.T) {
+	b := ledgertest.NewBench(t, correct)
+	abandoned := extend(b, 0, nil, "x")
+	var last *ledger.Block
+	for range 4 {
+		last = extend(b, 1, last, "y")
+	}
+	require.EqualValues(t, 1, b.Tip().Height)
+	b.Deliver(ledger.Message{Certificate: b.Certificate(confirm(abandoned))})
+	require.Zero(t, b.Metrics().Diverged)
+	b.Deliver(ledger.Message{Certificate: b.Certificate(confirm(proposal(b, 2, nil, "z").Block))})
+	require.EqualValues(t, 1, b.Metrics().Diverged)
+}
+
 func TestVoteIsDurableBeforeItLeaves(t *testing.T) {
 	for _, planted := range []bool{false, true} {
 		b := ledgertest.NewBench(t, with(bugs{forgetVote: planted}))

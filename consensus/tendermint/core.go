@@ -127,6 +127,9 @@ func (r *replica) Resume() {
 	r.repeatVotes(r.Me)
 }
 
+// Excludes reports true, because each certificate decides its block.
+func (*replica) Excludes(ledger.Statement) bool { return true }
+
 // Learn decides a block that a quorum has precommitted, in any round.
 func (r *replica) Learn(b *ledger.Block, c ledger.Certificate) {
 	if b.Height == r.Tip().Height+1 {

@@ -84,7 +84,7 @@ func Start(cfg Config) (*Node, error) {
 //	BadSnapshots  incoming snapshots with false content
 //	Ignored       valid votes and proposals for another height, round or branch
 //	Refused       messages that a Node dropped as malformed or falsely signed
-//	Diverged      snapshots, own or of a peer, that differ from an attested snapshot; the log names the replica
+//	Diverged      snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
 type Metrics = ledger.Metrics
 
 // ErrProof is wrapped by the error of a [Verifier] for a false signature or certificate. The sender is faulty, or belongs to

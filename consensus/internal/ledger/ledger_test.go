@@ -26,6 +26,8 @@ func (*follower) Repeat(int, uint64, uint64) {}
 func (*follower) Advance() time.Time         { return time.Time{} }
 func (*follower) Position() (uint64, int)    { return 0, ledger.All }
 
+func (*follower) Excludes(ledger.Statement) bool { return true }
+
 func (f *follower) Learn(b *ledger.Block, c ledger.Certificate) {
 	f.Certify(f.Hold(b), c)
 	f.Commit(b)

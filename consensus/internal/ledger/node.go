@@ -59,6 +59,8 @@ func Start[C Core](core C, g *Group, runs consensus.NodeConfig) (*Node[C], error
 			logger.Info("snapshot installed", "index", e.Index)
 		case diverged:
 			logger.Error(signed.DissentReport, "replica", e.replica, "height", e.height)
+		case forked:
+			logger.Error(signed.ForkReport, "peer", g.IDs[e.peer], "height", e.height)
 		case unattested:
 			logger.Warn("too few replicas attest the snapshot; equal states must give equal bytes", "index", e.index)
 		}

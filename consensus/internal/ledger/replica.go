@@ -31,6 +31,9 @@ type Protocol interface {
 	Handle(from int, m Message)
 	// Learn takes a certified block whose parent is the tip or a held block.
 	Learn(b *Block, c Certificate)
+	// Excludes takes the statement of a certificate whose block lies beside the committed blocks. It reports whether no such
+	// certificate can exist while at most f replicas are faulty.
+	Excludes(s Statement) bool
 	// Repeat sends a peer the messages that it may lack. The peer has committed a height, and is in a round.
 	Repeat(to int, height, round uint64)
 	// Advance ends a batch of calls. It acts on time-outs and new requests, and returns the next deadline, or the zero time.
@@ -66,7 +69,7 @@ type Metrics struct {
 	BadSnapshots uint64 // incoming snapshots with false content
 	Ignored      uint64 // valid votes and proposals for another height, round or branch
 	Refused      uint64 // messages that a Node's Verifier dropped
-	Diverged     uint64 // snapshots, own or of a peer, that differ from an attested snapshot; the log names the replica
+	Diverged     uint64 // snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
 }
 
 // Replica is a consensus.Core around a Protocol. It trusts that its messages have passed Group.Check.
@@ -85,6 +88,7 @@ type Replica struct {
 	pauses   map[longMessage]pause
 	terms    *signed.Terms
 	fit      part.Fit
+	forked   bool // a fork was reported
 
 	state   state
 	tip     Certificate // of the last committed block
@@ -142,6 +146,7 @@ func (r *Replica) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	if r.results.bytes > maxUnapplied && p.sender != r.Me {
 		return nil // the state machine is far behind; the replica catches up later
 	}
+	r.watchFork(&p)
 	switch p.kind {
 	case kindProtocol:
 		r.protocol.Handle(p.sender, p.Message)

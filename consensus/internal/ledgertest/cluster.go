@@ -216,6 +216,12 @@ func (c *Cluster) Swarm() error {
 			c.Submit(either[c.Rand.IntN(2)])
 		})
 	}
+	c.Invariant("no false report of a fork", func(*sim.World) error {
+		if i := slices.IndexFunc(c.Correct, func(id coterie.NodeID) bool { return c.Replicas[id].Counts.Diverged > 0 }); i >= 0 {
+			return fmt.Errorf("%s reports a fork", c.Correct[i])
+		}
+		return nil
+	})
 	return c.Run(swarmtest.Protocol{
 		Write: func() { c.operate(true) }, Read: func() { c.operate(false) },
 		Timeout: Timeout, CaughtUp: c.CaughtUp, Describe: c.describe,

@@ -72,6 +72,7 @@ func Swarm(t *testing.T, p Protocol) {
 func Suite(t *testing.T, p Protocol) {
 	t.Run("groups of any size commit and then rest", func(t *testing.T) { commitAndRest(t, p) })
 	t.Run("f+1 Byzantine replicas break agreement", func(t *testing.T) { tooManyTwins(t, p) })
+	t.Run("a fork after two empty disks is reported", func(t *testing.T) { forkIsReported(t, p) })
 	t.Run("a late replica refuses a false snapshot and fetches a true one in two round trips", func(t *testing.T) { falseSnapshot(t, p) })
 	t.Run("short pieces may come in any order", func(t *testing.T) { shortPieces(t, p) })
 	t.Run("all replicas restart from snapshots", func(t *testing.T) { restartAll(t, p) })
@@ -104,6 +105,23 @@ func tooManyTwins(t *testing.T, p Protocol) {
 	c.Partition([]coterie.NodeID{"a", "b", "c"})
 	require.NoError(t, c.Commit("c", 1))
 	require.ErrorContains(t, errors.Join(c.Commit("d", 1), c.Failed()), "agreement")
+}
+
+func forkIsReported(t *testing.T, p Protocol) {
+	c := NewCluster(p, Calm(4))
+	c.Partition([]coterie.NodeID{"a", "b", "c"})
+	require.NoError(t, c.Commit("a", 1))
+	c.Partition([]coterie.NodeID{"b", "c", "d"})
+	c.Correct = []coterie.NodeID{"d"}
+	clear(c.log)
+	for _, id := range []coterie.NodeID{"b", "c"} {
+		c.Crash(id)
+		c.Wipe(id)
+		c.Restart(id)
+	}
+	require.NoError(t, c.Commit("d", 3))
+	c.Heal()
+	require.NoError(t, c.RunUntil(func() bool { return c.Replicas["a"].Metrics().Diverged > 0 }, 5*Timeout))
 }
 
 func falseSnapshot(t *testing.T, p Protocol) {
