@@ -53,6 +53,10 @@ type Config struct {
 	// Log receives reports of faults; default silent.
 	Log *slog.Logger
 
+	// Rejoin must be set if this replica's folder was lost, or restored from an older copy. Keep it set, also over restarts, until
+	// Metrics.Rejoining is false. Then clear it for the next start. See "Replace a lost replica" in the package comment.
+	Rejoin bool
+
 	// Seed is the random seed of the replica's timers. NewCore needs it; Start draws it if it is 0.
 	Seed uint64
 
@@ -121,6 +125,8 @@ func (cfg Config) validate() error {
 		v.Fail("Voters does not name the replica itself, %q", cfg.ID)
 	}
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
+	v.Refuse(cfg.Rejoin && cfg.MaxCommandBytes < probeBytes, "Rejoin needs a MaxCommandBytes of at least %d", probeBytes)
+	v.Refuse(cfg.Rejoin && len(cfg.Voters) < 4, "Rejoin needs at least 4 Voters: a smaller group tolerates no lost folder")
 	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
 	v.Refuse(cfg.StatusInterval <= 0 || cfg.ViewTimeout < cfg.StatusInterval,
 		"ViewTimeout %v is less than StatusInterval %v", cfg.ViewTimeout, cfg.StatusInterval)

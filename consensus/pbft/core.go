@@ -62,6 +62,8 @@ type Core struct {
 	snap       snapshots
 	terms      *signed.Terms
 	fit        part.Fit
+	rejoin     rejoining
+	forked     bool // a fork was reported
 
 	lastLeader consensus.Leader
 	in         message
@@ -93,7 +95,8 @@ type Metrics struct {
 	Vouched     uint64 // snapshots of this replica that it attested
 	Caught      uint64 // batches learned from another replica's log
 	BadChunks   uint64 // snapshots given up because their content was not the attested one
-	Diverged    uint64 // snapshots, own or of a peer, that differ from an attested snapshot; the log names the replica
+	Diverged    uint64 // snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
+	Rejoining   bool   // the replica still needs Config.Rejoin
 }
 
 // base is the state that stands before the log, and its snapshot.
@@ -203,6 +206,10 @@ func (s *state) clone() state {
 func (c *Core) boot() {
 	c.booted = true
 	c.life++
+	if c.cfg.Rejoin {
+		c.beginRejoin()
+	}
+	c.saveRecord(c.ownerRecord())
 	c.save(kindLife, c.life)
 	c.terms.Start(c.cfg.Seed + c.life)
 	c.state = c.base.state.clone()
@@ -375,6 +382,7 @@ func (c *Core) Tick(now time.Time) {
 func (c *Core) Ready() coterie.Ready {
 	if c.booted {
 		c.terms.Ready(c.now)
+		c.advanceRejoin()
 		c.fill()
 		c.sendOwn()
 		c.order()
@@ -392,7 +400,11 @@ func (c *Core) Ready() coterie.Ready {
 }
 
 // Metrics returns the counters.
-func (c *Core) Metrics() Metrics { return c.metrics }
+func (c *Core) Metrics() Metrics {
+	m := c.metrics
+	m.Rejoining = c.cfg.Rejoin && (!c.booted || c.rejoin.probe != nil)
+	return m
+}
 
 // View returns the view this replica is in and whether it is active, that is, not waiting for its NEW-VIEW.
 func (c *Core) View() (view uint64, active bool) { return c.view, c.active }

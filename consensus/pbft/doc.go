@@ -24,12 +24,27 @@
 //
 // At most f replicas are Byzantine: they do anything except break ed25519 or SHA-256. The others may crash, restart
 // with their journal, be slow or be cut off. Messages may be lost, repeated, delayed and reordered. A disk that loses
-// durable records makes its replica faulty.
+// durable records makes its replica faulty, unless the replica starts with Config.Rejoin.
 //
 // A faulty replica can propose commands of its own, and can open and end sessions. It can stamp commands with a wrong
 // wall clock. The log's clock never goes back, but leases and sessions may then expire early. Replicas do not order
 // requests of clients whose clocks are over ten minutes ahead of their own. Thus a faulty replica cannot make the
 // requests of all others too old. Sessions (consensus.Session) are for clients that trust their replica.
+//
+// More than f faults can fork the history. A replica logs an error when a stable checkpoint contradicts its own history. It
+// refuses the journal of another replica or group, unless only earlier releases have written that journal.
+//
+// # Replace a lost replica
+//
+// Replace one replica at a time. Its old process must have ended for good.
+//
+//  1. Start the replica with its ID, its Key, an empty folder and Config.Rejoin.
+//  2. Wait until Metrics.Rejoining is false. That takes up to three times Config.CheckpointInterval batches, which the replica
+//     proposes itself. Then clear Config.Rejoin for the next start.
+//  3. The replica votes from the next view on, and answers its callers more slowly until then. If its Status names no leader, stop
+//     the primary until a write has succeeded under another primary.
+//
+// During step 2 the replica does not vote, so a quorum of the others must run: 3 in a group of 4, and 5 in a group of 7.
 //
 // # Limits and costs
 //

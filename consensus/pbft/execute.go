@@ -54,6 +54,7 @@ func (c *Core) run(s *slot, b *batch) {
 		}
 		c.state.index += uint64(len(q.commands))
 		if own != nil {
+			c.noteProbe(q, s.decided[0].view)
 			for _, id := range own.reads {
 				reads = append(reads, consensus.ReadAt{ID: id, Index: c.state.index})
 			}
@@ -121,6 +122,9 @@ func (c *Core) relive() {
 	if o.life < c.life || o.life == c.life && o.next <= c.own.num+1 && !passed {
 		return
 	}
+	if !c.cfg.Rejoin {
+		c.out.Emit(forgetful{})
+	}
 	c.life = o.life + 1
 	c.save(kindLife, c.life)
 	var again proposal
@@ -167,6 +171,9 @@ func (c *Core) snapshotDue(s *state) bool {
 // digest. It also does so for a state from a snapshot, its own after a restart or another replica's. Its vote may be
 // the missing one. Once the log fills the window, nothing is ordered until a checkpoint is stable.
 func (c *Core) tellCheckpoint() {
+	if c.state.seq == c.stable.seq && c.stable.seq > 0 {
+		c.compareHistory(c.state.digest())
+	}
 	if c.state.seq <= c.stable.seq || c.state.seq%c.group.interval != 0 {
 		return
 	}
@@ -206,6 +213,9 @@ func (c *Core) becomeStable(proof certificate) {
 		}
 	}
 	for len(c.checks) > 0 && c.checks[0].seq <= seq {
+		if c.checks[0].seq == seq {
+			c.compareHistory(c.checks[0].digest)
+		}
 		c.checks = append(c.checks[:0], c.checks[1:]...)
 	}
 	c.next = max(c.next, seq+1)
@@ -234,6 +244,7 @@ func (c *Core) loseOwn() {
 		lost := c.own.sent[0]
 		c.own.sent = append(c.own.sent[:0], c.own.sent[1:]...)
 		c.own.pending -= lost.bytes
+		c.rejoin.asked = false
 		for _, id := range lost.ids {
 			if id != 0 {
 				c.out.Emit(consensus.Rejected{ID: id, Err: coterie.ErrUnknownOutcome})

@@ -64,9 +64,10 @@ func samples(tb testing.TB) (names []string, payloads [][]byte) {
 	core.view, core.life = 6, 2
 	core.stable = checkpoint{5, cert[3:]}
 	core.rewrite()
-	for i, r := range core.out.Take().Save[:3] {
-		add([]string{"record base", "record life", "record view"}[i], r)
-	}
+	records := core.out.Take().Save // TestJournalNamesItsOwner pins the second
+	add("record base", records[0])
+	add("record life", records[2])
+	add("record view", records[3])
 	add("record accepted", appendAccepted(nil, &v, b))
 	add("record prepared", cert[:2].append([]byte{format, byte(kindPrepared)}))
 	add("record committed", cert[2:3].append([]byte{format, byte(kindCommitted)}))

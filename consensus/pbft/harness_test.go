@@ -202,6 +202,9 @@ func (c *cluster) start(id coterie.NodeID, incarnation uint64) (coterie.Core, si
 			if e, ok := event.(consensus.Committed); ok && lies == nil {
 				c.agree(id, e)
 			}
+			if _, ok := event.(forked); ok && lies == nil {
+				c.broken("agreement: %s reports a fork", id)
+			}
 		},
 	}}
 	c.runs[id] = consensus.NewInline(in)

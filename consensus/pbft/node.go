@@ -37,8 +37,8 @@ func Start(cfg Config) (*Node, error) {
 	verifier.group.now = time.Now
 	runs.Driver.Check = verifier.Verify
 	runs.Driver.Event = func(now time.Time, event any) {
-		if e, ok := event.(diverged); ok && cfg.Log != nil {
-			cfg.Log.Error(signed.DissentReport, "node", cfg.ID, "replica", e.replica, "seq", e.seq)
+		if cfg.Log != nil {
+			cfg.logEvent(event)
 		}
 		if cfg.Driver.Event != nil {
 			cfg.Driver.Event(now, event)
@@ -49,6 +49,20 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	return &Node{d}, nil
+}
+
+func (cfg *Config) logEvent(event any) {
+	switch e := event.(type) {
+	case diverged:
+		cfg.Log.Error(signed.DissentReport+" with Config.Rejoin", "node", cfg.ID, "replica", e.replica, "seq", e.seq)
+	case forked:
+		cfg.Log.Error(signed.ForkReport+". First check that Config.SnapshotBytes is equal on all replicas", "node", cfg.ID, "seq", e.seq)
+	case forgetful:
+		cfg.Log.Warn("this replica has lost its disk or runs on an older copy, and counts as faulty; restart it with Config.Rejoin",
+			"node", cfg.ID)
+	case rejoined:
+		cfg.Log.Info("this replica has rejoined; clear Config.Rejoin for its next start", "node", cfg.ID)
+	}
 }
 
 // node returns the settings of a Node apart from its Core.

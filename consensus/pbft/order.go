@@ -211,7 +211,7 @@ func (c *Core) settlePool(from int) {
 
 // order assigns numbers to the requests that wait, on a primary (§4.2).
 func (c *Core) order() {
-	if !c.active || !c.isPrimary() {
+	if !c.active || !c.isPrimary() || c.abstains() {
 		return
 	}
 	for c.next <= c.state.seq+uint64(c.cfg.MaxInflight) && c.inWindow(c.next) {
@@ -352,6 +352,9 @@ func appendAccepted(r []byte, v *vote, b *batch) []byte {
 
 // sendPrepare says that this replica accepts the pre-prepare of a slot.
 func (c *Core) sendPrepare(s *slot) {
+	if c.abstains() {
+		return
+	}
 	v := c.signVote(kindPrepare, s.pre.view, s.pre.seq, s.pre.digest)
 	c.broadcast(payloadOf(v.append(nil)))
 }
@@ -402,7 +405,7 @@ func (c *Core) progress(seq uint64) {
 	if s == nil {
 		return
 	}
-	if s.pre.seq != 0 && s.pre.view == c.view && c.active && !s.committed && c.find(s.pre.digest) != nil &&
+	if s.pre.seq != 0 && s.pre.view == c.view && c.active && !s.committed && !c.abstains() && c.find(s.pre.digest) != nil &&
 		s.prepares[c.group.primary(c.view)].agrees(&s.pre) && c.count(s.prepares, &s.pre) >= c.quorum() {
 		c.prepared(s)
 	}
@@ -432,7 +435,7 @@ func (c *Core) prepared(s *slot) {
 
 // repeatVotes sends this replica's votes on a slot again, to one replica or, if to is negative, to all.
 func (c *Core) repeatVotes(s *slot, to int) {
-	if s.pre.seq == 0 || s.pre.view != c.view || !c.active {
+	if s.pre.seq == 0 || s.pre.view != c.view || !c.active || c.abstains() {
 		return
 	}
 	send := func(payload []byte) {

@@ -38,6 +38,7 @@ func (c *Core) rewrite() {
 	b = wire.AppendString(b, c.base.snapshot.Name)
 	b = wire.AppendUvarint(b, uint64(c.base.snapshot.Size))
 	save(wire.AppendUint64(b, c.base.snapshot.Checksum))
+	save(c.ownerRecord())
 	save(wire.AppendUvarint([]byte{format, byte(kindLife)}, c.life))
 	if c.active && c.change.newView != nil {
 		save(c.change.newView)
@@ -96,7 +97,7 @@ func (c *Core) Replay(record []byte) error {
 			s.pre, s.committed = v, false
 		}
 	case kindLife:
-		c.life = m.seq
+		return c.replayLife(m.seq)
 	case kindStable:
 		if m.proof[0].seq > c.stable.seq {
 			c.stable = checkpoint{m.proof[0].seq, m.proof}

@@ -176,6 +176,7 @@ func TestReplicaWithoutItsDiskIsHeardAgain(t *testing.T) {
 		}
 		var again *request
 		b.count(kindRequest, func(m *message) bool { again = m.request; return true })
+		require.Contains(t, b.events, forgetful{})
 		require.EqualValues(t, 2, again.life)
 		require.EqualValues(t, 1, again.num)
 		require.Equal(t, [][]byte{command("new")}, again.commands)

@@ -19,6 +19,9 @@ func (c *Core) timeout() time.Duration { return c.cfg.ViewTimeout << min(c.chang
 
 // deadline is when the primary is given up; zero if nothing is waited for.
 func (c *Core) deadline() time.Time {
+	if c.abstains() {
+		return time.Time{} // it follows the views of the others
+	}
 	if !c.active {
 		return c.change.deadline
 	}
@@ -74,6 +77,9 @@ func (c *Core) startViewChange(view uint64) {
 // sendViewChange sends this replica's state to all replicas: its last stable checkpoint, and for each number above it
 // the newest proof that it prepared (§4.4).
 func (c *Core) sendViewChange() {
+	if c.abstains() {
+		return
+	}
 	vc := viewChange{view: c.view, from: c.me, stable: c.stable.seq, proof: c.stable.proof}
 	for _, n := range c.sortedSlots() {
 		if s := c.slots[n]; n > c.stable.seq && s.prepared != nil {
@@ -112,7 +118,7 @@ func (c *Core) handleViewChange(vc *viewChange) {
 // timeout, which begins when a quorum wants this view or a later one. A replica that has gone on to a later view no
 // longer repeats its VIEW-CHANGE for this view, and the earlier copies may have been lost.
 func (c *Core) considerNewView() {
-	if c.active {
+	if c.active || c.abstains() {
 		return
 	}
 	var changes []*viewChange

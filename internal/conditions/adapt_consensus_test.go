@@ -119,15 +119,29 @@ func signing(p *process) (map[id]ed25519.PublicKey, ed25519.PrivateKey) {
 }
 
 var pbftAdapter = adapter{
-	name: "consensus/pbft", size: 4, has: replicated, settings: storeSettings,
+	name: "consensus/pbft", size: 4, has: replicated | procedure, settings: storeSettings,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*pbft.Node, error) {
 		keys, key := signing(p)
 		return pbft.Start(pbft.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Seed: p.seed, Driver: driver(p), SnapshotBytes: pick(p.small, smallLog), CheckpointInterval: pick(p.small, 4),
-			MaxBatchBytes: piece(p), SnapshotChunkBytes: piece(p),
+			MaxBatchBytes: piece(p), SnapshotChunkBytes: piece(p), Rejoin: p.setting == "Rejoin",
 		})
 	}),
+	replace: func(g *group, lost id) error {
+		g.setting = "Rejoin"
+		g.start(lost)
+		g.setting = ""
+		return retry(patience, func() error {
+			return g.ask(lost, func(ctx context.Context, at *node) error {
+				m, err := at.api.(*pbft.Node).Metrics(ctx)
+				if m.Rejoining {
+					return errors.New("the replica is still rejoining")
+				}
+				return err
+			})
+		})
+	},
 }
 
 var hotstuffAdapter = adapter{

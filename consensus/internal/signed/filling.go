@@ -44,6 +44,9 @@ func (f *Filling) End(now time.Time) {
 // so no release applies the command.
 const fillerHead = "\x02" + "\x00\x00\x00\x00\x00\x00\x00\x00" + "\x00" + "\x01\x00"
 
+// Filler returns a command that does nothing, and ends with the given bytes.
+func Filler(tail []byte) []byte { return append([]byte(fillerHead+"\xff"), tail...) }
+
 // Next returns the next command to propose, or nil. The replica's own commands of pending bytes wait already. Together they
 // take half of a batch, so that the commands of other replicas still pass.
 func (f *Filling) Next(pending, batchBytes, commandBytes int) []byte {
