@@ -221,6 +221,14 @@ func (p *Peers) Recall(id coterie.NodeID, known Folder) {
 	}
 }
 
+// Known returns the known folder of a peer, or the zero Folder.
+func (p *Peers) Known(id coterie.NodeID) Folder {
+	if q := p.find(id); q != nil {
+		return q.known
+	}
+	return Folder{}
+}
+
 // Renew asks all peers for a new greeting. Until a peer has answered, All reports false: it may have returned to an
 // older version.
 func (p *Peers) Renew() {
