@@ -43,6 +43,9 @@ type RosterConfig struct {
 
 // Roster holds the members of a cluster whose members never change. Two members talk only after they have compared their
 // settings and recognised each other's disk. It emits a greeting.Report for each change.
+//
+// A greeting.Gate knows the folders and gives the verdicts. The messages keep the envelope of release 2, which names the disk and
+// not the incarnation. That is enough, because a node sends nothing to a member until that member has accepted its incarnation.
 type Roster struct {
 	IDs  []coterie.NodeID // sorted
 	Self int              // the position of this node
@@ -53,9 +56,10 @@ type Roster struct {
 
 	out      *coterie.Outbox
 	settings []greeting.Setting
-	peers    *greeting.Peers
-	folders  []greeting.Folder // of each member
-	approved Set               // these members have recognised this node's disk
+	gate     *greeting.Gate
+	folder   greeting.Folder // of this node
+	replayed greeting.Memory
+	approved Set // these members have recognised this node's disk
 	refused  Set
 
 	strangers Set // another disk has greeted under the names of these members
@@ -81,8 +85,7 @@ func NewRoster(cfg RosterConfig, out *coterie.Outbox) (*Roster, error) {
 		settings: append([]greeting.Setting{
 			greeting.Equal("Protocol", cfg.Protocol), greeting.Equal(cfg.Field, namesChecksum(ids)), greeting.Equal("Timeout", cfg.Timeout),
 		}, cfg.Settings...),
-		peers:   greeting.New(greeting.Config{ID: cfg.ID, Peers: ids, Retry: cfg.Timeout / 32}),
-		folders: make([]greeting.Folder, len(ids)), approved: Set(0).With(self),
+		gate: greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: ids, Retry: cfg.Timeout / 32}), approved: Set(0).With(self),
 	}, nil
 }
 
@@ -96,23 +99,36 @@ func (r *Roster) Majority() int { return len(r.IDs)/2 + 1 }
 // IsRoster reports whether a record belongs to Roster.Replay.
 func IsRoster(record []byte) bool { return hasKind(record, kindRoster) }
 
-// Save saves one record, which replaces all earlier records of the Roster.
+// Save saves one record, which replaces all earlier records of the Roster. It lists the folders as a greeting.Memory does,
+// but of all members, because release 2 reads the names of the members from it.
 func (r *Roster) Save() {
 	b := wire.AppendUvarint(wire.AppendString([]byte{Format, kindRoster}, r.IDs[r.Self]), uint64(len(r.IDs)))
-	for i, id := range r.IDs {
-		b = r.folders[i].Append(wire.AppendString(b, id))
+	for member, id := range r.IDs {
+		folder := r.known(member)
+		b = folder.Append(wire.AppendString(b, id))
 	}
 	r.out.Save(b)
+}
+
+func (r *Roster) known(member int) greeting.Folder {
+	if member == r.Self {
+		return r.folder
+	}
+	return r.gate.Known(r.IDs[member])
 }
 
 // Replay restores a record of Save. It refuses the record of another node or of other members.
 func (r *Roster) Replay(record []byte) error {
 	in := wire.NewReader(record[2:])
 	owner := coterie.NodeID(in.String())
+	list := in
 	ids := make([]coterie.NodeID, in.Int(MaxMembers))
-	folders := make([]greeting.Folder, len(ids))
+	var own greeting.Folder
 	for i := range ids {
-		ids[i], folders[i] = coterie.NodeID(in.String()), greeting.ReadFolder(&in)
+		ids[i] = coterie.NodeID(in.String())
+		if folder := greeting.ReadFolder(&in); ids[i] == owner {
+			own = folder
+		}
 	}
 	if err := in.Done(); err != nil {
 		return err
@@ -120,21 +136,19 @@ func (r *Roster) Replay(record []byte) error {
 	if owner != r.IDs[r.Self] || !slices.Equal(ids, r.IDs) {
 		return fmt.Errorf("the journal belongs to %q of %q, not to %q of %q: the members cannot change", owner, ids, r.IDs[r.Self], r.IDs)
 	}
-	r.folders = folders
+	r.folder, r.replayed = own, greeting.ReadFolders(&list)
 	return nil
 }
 
 // Start begins an incarnation, after the replay. It returns the number of the incarnation, from 1.
 func (r *Roster) Start() uint64 {
-	for i, id := range r.IDs {
-		r.peers.Recall(id, r.folders[i])
-	}
-	own := &r.folders[r.Self]
+	own := &r.folder
 	// A caller that repeats its seed must not repeat the identities and file names of an earlier incarnation.
 	r.Rand = rand.New(rand.NewPCG(r.Rand.Uint64(), own.Starts))
 	own.Start(r.Rand)
+	r.gate.Say(*own, false, r.settings...)
+	r.gate.Restore(r.replayed)
 	r.Save()
-	r.peers.Say(*own, r.settings...)
 	return own.Starts
 }
 
@@ -151,7 +165,10 @@ func (r *Roster) Admit(from coterie.NodeID, payload []byte) (member int, ok bool
 		err = r.checkSender(member, payload)
 		return member, err == nil, err
 	}
-	report, err := r.peers.Step(from, payload, r.out)
+	report, err := r.gate.Step(from, payload, 0, r.out)
+	if _, changed := r.gate.Changed(); changed {
+		r.Save()
+	}
 	if report.Peer != "" {
 		r.judge(member, report)
 	}
@@ -161,7 +178,7 @@ func (r *Roster) Admit(from coterie.NodeID, payload []byte) (member int, ok bool
 // checkSender refuses a node of another cluster that has the name of a member. It need not greet first: addresses can change.
 func (r *Roster) checkSender(member int, payload []byte) error {
 	_, disk := Unwrap(payload)
-	known := r.folders[member].Disk
+	known := r.known(member).Disk
 	if disk == known || r.TrustAll {
 		return nil
 	}
@@ -172,6 +189,9 @@ func (r *Roster) checkSender(member int, payload []byte) error {
 }
 
 func (r *Roster) judge(member int, report greeting.Report) {
+	if report.Disk == greeting.OtherDisk && report.Ours == greeting.OtherDisk {
+		report.Err = greeting.Stranger{Peer: report.Peer}
+	}
 	if report.News {
 		r.out.Emit(report)
 	}
@@ -179,13 +199,9 @@ func (r *Roster) judge(member int, report greeting.Report) {
 		r.strangers = r.strangers.With(member)
 		return
 	}
-	if report.Learned {
-		r.folders[member] = report.Greeting.Folder
-		r.Save()
-	}
 	r.refused &^= Set(0).With(member)
 	switch {
-	case report.Err != nil, report.Disk.Lost():
+	case r.gate.Verdict(report.Peer) != greeting.Open:
 		r.refused = r.refused.With(member) // it may belong to another cluster, so its verdict on this disk does not count
 	case report.Ours.Lost():
 		r.Lost = true
@@ -211,7 +227,7 @@ func (r *Roster) Wrap(message []byte) []byte {
 		return message
 	}
 	b := append(make([]byte, 0, envelopeBytes+len(message)), Format, kindEnvelope)
-	return append(wire.AppendUint64(b, uint64(r.folders[r.Self].Disk)), message...)
+	return append(wire.AppendUint64(b, uint64(r.folder.Disk)), message...)
 }
 
 // Send sends a payload to a member, if the member is trusted.
@@ -235,7 +251,7 @@ func (r *Roster) Broadcast(payload []byte, except Set) {
 func (r *Roster) Ready(now time.Time) {
 	if r.strangers&^r.approved != 0 && !now.Before(r.renewAt) { // a stranger's answer must not end the search for the member
 		r.renewAt = now.Add(r.timeout)
-		r.peers.Renew()
+		r.gate.Renew()
 	}
-	r.peers.Ready(now, r.out)
+	r.gate.Ready(now, r.out)
 }
