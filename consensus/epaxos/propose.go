@@ -47,7 +47,9 @@ func (c *Core) mayOpen() bool {
 	// If the next own instance depends on a later one, both are in a cycle. Each new instance could join the cycle and delay
 	// it again, for ever (efficient/epaxos#14). New commands therefore wait until the cycle has executed.
 	inCycle := c.closures[c.self].needed[c.self] > next && !c.bugs.noPause
-	return !inCycle && c.rows[c.self].top()+1 < next+maxFlights && c.flightBytes < maxFlightBytes &&
+	// A replica that hears no majority cannot commit. Its instances would delay the commands of the others until their recovery.
+	heard := c.countAlive() >= c.roster.Majority()
+	return !inCycle && heard && c.rows[c.self].top()+1 < next+maxFlights && c.flightBytes < maxFlightBytes &&
 		c.incoming == nil && c.roster.Trusted().Len() >= c.roster.Majority()
 }
 
