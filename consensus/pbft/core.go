@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/snap"
 )
 
 // Core is one replica: a consensus.Core. It trusts that its messages have passed Verifier.Verify. Its invariants, held
@@ -61,7 +62,7 @@ type Core struct {
 	asked      int  // who is to help next
 	snap       snapshots
 	terms      *signed.Terms
-	fit        part.Fit
+	fit        snap.Fit[int]
 	rejoin     rejoining
 	forked     bool // a fork was reported
 

@@ -36,13 +36,8 @@ func knownFault(pkg string, row int, scenario string) (fault, bool) {
 var failing = []fault{
 	{"percolator", 1, "writes", someRuns, manyRounds},
 
-	{"epaxos", 3, "deaf leader, deaf follower", everyRun, deafProposer},
-
 	{"dgc", 4, "lost greeting", everyRun, sameID},
 
-	{"epaxos", 5, "other group", everyRun, foreignFolder},
-	{"pbft", 5, "other node", everyRun, otherNode},
-	{"pbft", 5, "other group", everyRun, foreignFolder},
 	{"rpc", 5, "other node", everyRun, otherNode},
 	{"rpc", 5, "other group", everyRun, foreignFolder},
 
@@ -53,7 +48,6 @@ var failing = []fault{
 const (
 	manyRounds    = "A commit takes many rounds of the store, together 5 to 11 s."
 	otherServer   = "A server of the other group executes the call. Only certificates of different authorities prevent that."
-	deafProposer  = "A replica that hears nobody delays each conflicting write by about one time-out."
 	sameID        = "Until the node hears a peer, a new object can get the ID of a live object. Then the node stops."
 	foreignFolder = "The node runs on a folder of another group, and no log says so."
 	otherNode     = "The node runs on another node's `Journal`. Only `wal.Config.Owner`, which `Config.Dir` sets, prevents that."

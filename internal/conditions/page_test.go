@@ -77,7 +77,7 @@ func cell(a *adapter, r row, faults, reasons *notes) string {
 const introduction = `# Guarantees under hard conditions
 
 The tests of ` + "`internal/conditions`" + ` run whole Nodes through the conditions below, in virtual time. They also write this page.
-A group has three nodes, or four if it is Byzantine. Some scenarios use five. ` + "`mvcc`, `locking`, `saga`, `cache` and the `Fence` of `lock`" + ` have one. Disks and links are simulated in memory.
+A group has three nodes, or four if it is Byzantine. Some scenarios use five or seven. ` + "`mvcc`, `locking`, `saga`, `cache` and the `Fence` of `lock`" + ` have one. Disks and links are simulated in memory.
 
 - The replicas run a ` + "`kv.Store`. `kv`, `mq` and `leased`" + ` run on Raft.
 - ` + "`chain` and `primarybackup` have a master that never fails, and `heartbeat` as their detector. `primarybackup` runs in the mode `Sync`." + `

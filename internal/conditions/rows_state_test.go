@@ -62,10 +62,10 @@ func (g *group) catchesUp(n id) {
 	}
 }
 
-// replaceDisk follows the manual in a group of five of which one member is down. Then the leader crashes.
+// replaceDisk follows the manual in a group that tolerates two faults, with one member down. Then the leader crashes.
 func (g *group) replaceDisk() {
 	g.small = true
-	g.resize(5)
+	g.resize(max(5, 2*g.size-1)) // a Byzantine group needs seven
 	ids := g.begin()
 	lost := ids[1]
 	for i := range 3 { // the peers come to know counters that the new disk lacks

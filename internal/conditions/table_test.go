@@ -140,7 +140,7 @@ func (r *trial) newGroup(a *adapter, name string) *group {
 	return g
 }
 
-func (g *group) resize(size int) { g.ids = []id{"a", "b", "c", "d", "e"}[:size] }
+func (g *group) resize(size int) { g.ids = []id{"a", "b", "c", "d", "e", "f", "g"}[:size] }
 
 // play runs a scenario in virtual time, and returns its first fault, or "".
 func play(t *testing.T, a *adapter, s scenario) (fault string) {

@@ -62,3 +62,31 @@ func dutyOf(n ast.Node) (duty string) {
 	}
 	return duty
 }
+
+// TestOnePackageKnowsTheFolders looks for the traces of a second table of folders: greetings without a Gate, or a map of folders.
+func TestOnePackageKnowsTheFolders(t *testing.T) {
+	gates := 0
+	for _, p := range load(t) {
+		for _, f := range p.files {
+			ast.Inspect(f, func(n ast.Node) bool {
+				var trace string
+				switch n := n.(type) {
+				case *ast.CallExpr:
+					trace = types.ExprString(n.Fun)
+				case *ast.MapType:
+					trace = strings.TrimPrefix(types.ExprString(n.Value), "*")
+				}
+				switch trace {
+				case "greeting.NewGate":
+					gates++
+				case "greeting.New", "greeting.Folder":
+					t.Errorf("%s: only a greeting.Gate remembers the folders of peers", p.fset.Position(n.Pos()))
+				}
+				return true
+			})
+		}
+	}
+	if gates == 0 {
+		t.Error("no package has a Gate: the test looks for the wrong thing")
+	}
+}

@@ -16,8 +16,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -87,7 +87,7 @@ type Replica struct {
 	journal  journal
 	pauses   map[longMessage]pause
 	terms    *signed.Terms
-	fit      part.Fit
+	fit      snap.Fit[int]
 	forked   bool // a fork was reported
 
 	state   state
