@@ -82,6 +82,9 @@ func (h *Host[C]) handle(event any) bool {
 // Refusal returns an error while the node has met only members that refuse it. Check it before a write.
 func (h *Host[C]) Refusal() error { return h.standing.Load().Refusal }
 
+// Doubted is greeting.Standing.Doubted.
+func (h *Host[C]) Doubted() bool { return h.standing.Load().Doubted }
+
 // Admit is Refusal for a write that needs no peer. After the start it first waits for the verdicts on this node's folder,
 // so that a node with a lost disk acknowledges nothing. It waits at most GuardConfig.Patience, and half the time that ctx has left.
 func (h *Host[C]) Admit(ctx context.Context) error {

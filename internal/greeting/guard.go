@@ -155,6 +155,7 @@ func (g *Guard[C]) start() {
 		g.say()
 		return
 	}
+	g.standing.Doubted = true
 	g.begin()
 	g.gate.Restore(g.saved.memory)
 	for _, q := range g.gate.peers {

@@ -19,7 +19,7 @@ const (
 	labelBytes = 9
 )
 
-var errOtherGroup = errors.New("the sender belongs to another group: correct the address that leads here, or Config.Group")
+var errOtherGroup = errors.New("the sender belongs to another group: correct the address that leads here, or the Group in the Config")
 
 // LabelOf returns the Label for a Config.Group.
 func LabelOf(group string) Label {

@@ -14,6 +14,7 @@ import (
 // Standing is an event: the members' view of this node has changed.
 type Standing struct {
 	Judged  bool  // all members have accepted the folder, or the wait for them is over; it stays true
+	Doubted bool  // the folder has run before, and no member has accepted it since the start
 	Lost    bool  // the node waits for the marks of its peers; see Mender
 	Refusal error // the node has met only members that refuse it; it wraps coterie.ErrNoQuorum
 
@@ -60,7 +61,7 @@ func (g *Guard[C]) review() {
 	}
 	g.giveMarks()
 	g.mend()
-	fits, ungated, answered := false, false, true
+	fits, ungated, answered, doubted := false, false, true, g.standing.Doubted
 	for _, q := range g.gate.peers {
 		answered = answered && q.answered && !q.stranger()
 		p := g.gate.issue(q.id)
@@ -68,15 +69,16 @@ func (g *Guard[C]) review() {
 		fits = fits || ungated || p.admitted != 0
 		if q.answered && !g.saved.lost && (q.ours == FirstDisk || q.ours == SameDisk) {
 			g.accepted()
+			doubted = false
 		}
 	}
 	old := g.standing
-	next := Standing{Lost: g.saved.lost, tag: old.tag}
+	next := Standing{Lost: g.saved.lost, Doubted: doubted, tag: old.tag}
 	next.Judged = old.Judged || ungated || answered && !next.Lost || !g.now.Before(g.deadline)
 	if !fits {
 		next.Refusal = g.refusal()
 	}
-	if next.Judged != old.Judged || next.Lost != old.Lost || (next.Refusal == nil) != (old.Refusal == nil) {
+	if next.Judged != old.Judged || next.Lost != old.Lost || doubted != old.Doubted || (next.Refusal == nil) != (old.Refusal == nil) {
 		g.standing = next
 		g.out.Emit(next)
 	}

@@ -24,7 +24,8 @@
 // nodes at one node.
 //
 // A node that has lost its journal must not return. The other nodes take none of its messages, and it stops with
-// coterie.ErrLostDisk. If it hears no peer within 1 s after its start, it can give out its IDs again before it stops.
+// coterie.ErrLostDisk. If a node with an empty journal hears no peer within 1 s, it can give out its IDs again before it stops.
+// A restarted node that hears no peer skips a random range of numbers instead.
 //
 // # Papers
 //

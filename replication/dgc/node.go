@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -19,6 +21,7 @@ import (
 type Node struct {
 	core   *Core
 	host   *gated.Host[*snapshot.Core]
+	skip   sync.Once // see skipIDs
 	sweeps waiting.Calls[uint64, snapshot.Cut]
 }
 
@@ -73,13 +76,27 @@ func (n *Node) Do(ctx context.Context, f func(*Core) error) (result error) {
 		return fmt.Errorf("dgc: %w", err)
 	}
 	saved := make(durable)
-	if err := n.host.Do(ctx, func(time.Time, *snapshot.Core) { result = f(n.core); n.core.out.Emit(saved) }); err != nil {
+	err := n.host.Do(ctx, func(time.Time, *snapshot.Core) {
+		if n.host.Doubted() {
+			n.skip.Do(n.skipIDs)
+		}
+		result = f(n.core)
+		n.core.out.Emit(saved)
+	})
+	if err != nil {
 		return err
 	}
 	if _, err := await(ctx, n, saved); err != nil {
 		return fmt.Errorf("dgc: %w: %w", coterie.ErrUnknownOutcome, err)
 	}
 	return result
+}
+
+// skipIDs moves the numbers of new objects ahead by a random amount. No peer has confirmed the journal, so it may be an older copy,
+// whose next numbers name live objects.
+func (n *Node) skipIDs() {
+	n.core.created += 1<<32 + rand.Uint64N(1<<40)
+	n.core.saveTable()
 }
 
 // Sweep takes a cut and passes it to [Core.Sweep]. Call it now and then on any node. It needs all members: after 30 s
