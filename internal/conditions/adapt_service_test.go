@@ -111,7 +111,8 @@ var rpcAdapter = adapter{
 	name: "transport/rpc", has: peers | journal | kinds | values | waits, settings: []string{"MaxSessions"},
 	start: either(func(p *process) (*node, error) {
 		s, err := rpc.NewServer(rpc.ServerConfig{
-			ID: p.id, Journal: p.disk, Logger: p.log, MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: pick(p.small, smallLog),
+			ID: p.id, Group: p.group.name, Journal: p.disk, Logger: p.log,
+			MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: pick(p.small, smallLog),
 		})
 		if err != nil {
 			return nil, err

@@ -34,21 +34,5 @@ func knownFault(pkg string, row int, scenario string) (fault, bool) {
 
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
 var failing = []fault{
-	{"percolator", 1, "writes", someRuns, manyRounds},
-
-	{"dgc", 4, "lost greeting", everyRun, sameID},
-
-	{"rpc", 5, "other node", everyRun, otherNode},
-	{"rpc", 5, "other group", everyRun, foreignFolder},
-
-	{"rpc", 6, "both ways", everyRun, otherServer},
+	{"percolator", 1, "writes", someRuns, "All clients announce their snapshots in one key, and compete for it. A write then takes 5 to 11 s."},
 }
-
-// The effects, as docs/guarantees.md shows them.
-const (
-	manyRounds    = "A commit takes many rounds of the store, together 5 to 11 s."
-	otherServer   = "A server of the other group executes the call. Only certificates of different authorities prevent that."
-	sameID        = "Until the node hears a peer, a new object can get the ID of a live object. Then the node stops."
-	foreignFolder = "The node runs on a folder of another group, and no log says so."
-	otherNode     = "The node runs on another node's `Journal`. Only `wal.Config.Owner`, which `Config.Dir` sets, prevents that."
-)

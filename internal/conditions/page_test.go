@@ -82,7 +82,7 @@ A group has three nodes, or four if it is Byzantine. Some scenarios use five or 
 - The replicas run a ` + "`kv.Store`. `kv`, `mq` and `leased`" + ` run on Raft.
 - ` + "`chain` and `primarybackup` have a master that never fails, and `heartbeat` as their detector. `primarybackup` runs in the mode `Sync`." + `
 - With a lock or an election, a write uses a fenced resource. With a commit protocol it is a transaction of the connected nodes.
-- ` + "`twophase` has `Config.Peers`, and `heartbeat`, `broadcast/gossip` and `dgc` have `Config.Group`." + `
+- ` + "`twophase` has `Config.Peers`, and `heartbeat`, `broadcast/gossip`, `dgc` and `rpc` have a `Group`." + `
 - In rows 4 to 8 and 12 a node may refuse, with an error or a warning that names the cause.
 
 ## Conditions

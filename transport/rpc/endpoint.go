@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -25,6 +27,8 @@ type Endpoint struct {
 	transport coterie.Transport
 	server    *Server
 	malformed atomic.Uint64
+	label     greeting.Label // of ServerConfig.Group
+	warned    notice.Limiter
 
 	mu      sync.Mutex // guards the fields below
 	next    uint64
@@ -51,6 +55,7 @@ func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 		calls: make(map[uint64]*datagramCall), running: make(map[remoteCall]*call),
 	}
 	if s != nil {
+		e.label = greeting.LabelOf(s.cfg.Group)
 		s.mu.Lock()
 		s.endpoints[e] = struct{}{}
 		s.mu.Unlock()
@@ -59,7 +64,7 @@ func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 	return e
 }
 
-// Malformed returns the number of received payloads that do not have the format of an Endpoint.
+// Malformed returns the number of received payloads that do not have the format of an Endpoint, or come from another group.
 func (e *Endpoint) Malformed() uint64 { return e.malformed.Load() }
 
 // Close stops receiving from the transport, which stays open. Outgoing calls in flight return
@@ -98,11 +103,14 @@ func (e *Endpoint) cancelRunning() {
 
 // receive is the transport's handler: it does not block.
 func (e *Endpoint) receive(from coterie.NodeID, payload []byte) {
-	if len(payload) < 2 || payload[0] != endpointFormat {
+	payload, err := e.label.Cut(payload)
+	if err != nil && e.warned.Due(string(from)) { // only an Endpoint with a server has a name
+		e.server.cfg.Logger.Warn("rpc: peer refused", "node", e.transport.LocalID(), "peer", from, "err", err)
+	}
+	if err != nil || len(payload) < 2 || payload[0] != endpointFormat {
 		e.malformed.Add(1)
 		return
 	}
-	var err error
 	switch body := payload[2:]; payload[1] {
 	case kindRequest:
 		err = e.request(from, body)
@@ -179,8 +187,13 @@ func (e *Endpoint) answer(c *call, buf []byte, failure *Error, payload []byte) [
 	return buf
 }
 
+// begin starts a payload of about so many bytes.
+func (e *Endpoint) begin(kind byte, size int) []byte {
+	return append(append(make([]byte, 0, len(e.label)+size), e.label...), endpointFormat, kind)
+}
+
 func (e *Endpoint) send(to coterie.NodeID, p *response) error {
-	b := append(make([]byte, 0, 32+len(p.payload)), endpointFormat, kindResponse)
+	b := e.begin(kindResponse, 32+len(p.payload))
 	return e.transport.Send(to, append(p.appendHead(b), p.payload...))
 }
 
@@ -239,7 +252,7 @@ func (l *endpointLink) call(tryCtx, callCtx context.Context, q *request) ([]byte
 	if deadline, ok := callCtx.Deadline(); ok {
 		q.timeout = uint64(max(time.Until(deadline)/time.Microsecond, 1))
 	}
-	b := append(make([]byte, 0, 64+len(q.method)+len(q.payload)), endpointFormat, kindRequest)
+	b := e.begin(kindRequest, 64+len(q.method)+len(q.payload))
 	if err := e.transport.Send(l.to, append(q.appendHead(b), q.payload...)); err != nil {
 		e.forget(q.id)
 		if errors.Is(err, transport.ErrTooLarge) {
@@ -271,7 +284,7 @@ func (l *endpointLink) call(tryCtx, callCtx context.Context, q *request) ([]byte
 
 // cancel tells the server that the caller has given up a call.
 func (l *endpointLink) cancel(q *request) {
-	_ = l.on.transport.Send(l.to, wire.AppendUvarint([]byte{endpointFormat, kindCancel}, q.id))
+	_ = l.on.transport.Send(l.to, wire.AppendUvarint(l.on.begin(kindCancel, 16), q.id))
 }
 
 func (e *Endpoint) forget(id uint64) {

@@ -365,6 +365,7 @@ func TestSessionsAreCompacted(t *testing.T) {
 		journal := &memory{}
 		tb, err := newTable(journal, 10, 64<<10)
 		require.NoError(t, err)
+		require.NoError(t, tb.setOwner("prod", "a"))
 		id, err := tb.open(true)
 		require.NoError(t, err)
 		payload := make([]byte, 4<<10)
@@ -383,6 +384,8 @@ func TestSessionsAreCompacted(t *testing.T) {
 		again, err := newTable(journal, 10, 64<<10)
 		require.NoError(t, err)
 		require.Equal(t, tb.bytes, again.bytes)
+		require.Equal(t, "\x01\x05"+`"a" of the group "prod"`, string(again.log.owner), "the format is fixed")
+		require.ErrorContains(t, again.setOwner("prod", "b"), `belongs to "a" of the group "prod"`)
 		for seq := uint64(1); seq <= 500; seq++ {
 			o, mine, _, refused := again.begin(tag{session: id, seq: seq, low: 1}, nil)
 			require.False(t, mine)

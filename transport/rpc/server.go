@@ -26,6 +26,11 @@ import (
 type ServerConfig struct {
 	ID coterie.NodeID // this node; required with Identity, and a client that looks for another is turned away
 
+	// Group names the group of this server. The Server then refuses a Journal of another Group or ID, and its Endpoint refuses the
+	// Endpoints of another Group. An Endpoint without a name mixes with all. Releases 1 and 2 read neither the messages nor the
+	// Journal of a server with a name: upgrade all nodes first. Connections do not carry the name; they have Identity.
+	Group string
+
 	// Identity requires mutual TLS 1.3 on every connection, so that [Peer] returns a verified id. Without it all data
 	// travels unencrypted and a caller's id is not verified.
 	Identity *transport.Identity
@@ -176,6 +181,9 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	}
 	var err error
 	if s.table, err = newTable(cfg.Journal, cfg.MaxSessions, cfg.MaxSessionBytes); err != nil {
+		return nil, err
+	}
+	if err := s.table.setOwner(cfg.Group, cfg.ID); err != nil {
 		return nil, err
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())

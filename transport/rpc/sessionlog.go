@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"bytes"
 	"container/list"
 	"fmt"
 	"sync"
@@ -14,6 +15,7 @@ import (
 type log struct {
 	journal  coterie.Journal
 	snapshot func() []byte // the whole table, as a record
+	owner    []byte        // the record of the owner; nil if the journal has none
 
 	// The table's mutex guards the fields below.
 	waiting  [][]byte
@@ -54,6 +56,9 @@ func (l *log) flush(mu *sync.Mutex) {
 			record := l.snapshot()
 			records = append(records, record)
 			l.size, l.large, keep = 0, len(record), 1
+			if l.owner != nil {
+				records, keep = append(records, l.owner), 2
+			}
 		}
 		err := l.err
 		if err == nil {
@@ -78,6 +83,7 @@ const (
 	recordBegun    = 2 // a call, before its handler runs
 	recordEnded    = 3 // a call, with its answer
 	recordSnapshot = 4 // the whole table; replaces the earlier records
+	recordOwner    = 5 // ServerConfig.Group and ID
 )
 
 type record struct {
@@ -149,8 +155,28 @@ func wrapRecord(err error) error {
 	return nil
 }
 
+// setOwner refuses the journal of another server, and names the owner in a journal that has none. A server without a group does neither.
+func (t *table) setOwner(group string, id coterie.NodeID) error {
+	if t.log == nil || group == "" {
+		return nil
+	}
+	owner := fmt.Appendf([]byte{recordFormat, recordOwner}, "%q of the group %q", id, group)
+	switch {
+	case t.log.owner == nil:
+		t.log.owner = owner
+		return t.log.journal.Append(owner)
+	case !bytes.Equal(t.log.owner, owner):
+		return fmt.Errorf("rpc: ServerConfig.Journal belongs to %.600s, not to %s: give each server its own", t.log.owner[2:], owner[2:])
+	}
+	return nil
+}
+
 // replay restores a record, before the first call.
 func (t *table) replay(b []byte) error {
+	if bytes.HasPrefix(b, []byte{recordFormat, recordOwner}) {
+		t.log.owner = b
+		return nil
+	}
 	rec, err := decodeRecord(b)
 	if err != nil {
 		return err
