@@ -120,7 +120,7 @@ func (d database) node(g *group, c committer) *node {
 }
 
 var twophaseAdapter = adapter{
-	name: "txn/twophase", has: peers | journal | waits | eventual | direct, settings: []string{"PrepareTimeout"},
+	name: "txn/twophase", has: peers | journal | waits | eventual | direct | procedure, settings: []string{"PrepareTimeout"},
 	start: func(p *process) (*node, error) {
 		d := databaseOf(p)
 		n, err := twophase.Start(twophase.Config{
@@ -131,6 +131,13 @@ var twophaseAdapter = adapter{
 			return nil, err
 		}
 		return d.node(p.group, n), nil
+	},
+	replace: func(g *group, lost id) error {
+		g.ids = append(without(g.ids, lost), "z")
+		for _, n := range g.up() {
+			g.restart(n)
+		}
+		return g.try("z")
 	},
 }
 

@@ -118,11 +118,15 @@ var abdAdapter = adapter{
 	},
 }
 
+func ringOf(ids []id) *hashring.Table[id] {
+	return must(hashring.New(hashring.Config[id]{Partitions: 16}, ids...))
+}
+
 var leaderlessAdapter = adapter{
-	name: "replication/leaderless", has: peers | journal | state | values | wallClock, settings: []string{"N"},
+	name: "replication/leaderless", has: peers | journal | state | values | wallClock | procedure, settings: []string{"N"},
 	start: func(p *process) (*node, error) {
 		n, err := leaderless.Start(leaderless.Config{
-			ID: p.id, Ring: must(hashring.New(hashring.Config[id]{Partitions: 16}, p.peers...)), N: pick(p.setting == "N", 1),
+			ID: p.id, Ring: ringOf(p.peers), N: pick(p.setting == "N", 1) + pick(p.small, len(p.peers)), // row 9 takes two faults
 			Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock, MaxHintBytes: pick(p.small, smallLog),
 			Merge: func(_ string, a, b []byte) []byte { return []byte(max(string(a), string(b))) },
 		})
@@ -131,7 +135,7 @@ var leaderlessAdapter = adapter{
 		}
 		c := n.With(leaderless.Quorum{})
 		return &node{
-			close: n.Close, err: n.Err,
+			close: n.Close, err: n.Err, api: n,
 			write: func(ctx context.Context, key string, value []byte) error { return c.Put(ctx, key, value, nil) },
 			read: func(ctx context.Context, key string) (bool, error) {
 				value, err := c.Get(ctx, key)
@@ -139,6 +143,30 @@ var leaderlessAdapter = adapter{
 			},
 		}, nil
 	},
+	replace: replaceInRing,
+}
+
+// replaceInRing does the steps of leaderless.Placement.
+func replaceInRing(g *group, lost id) error {
+	before, after := g.ids, append(without(g.ids, lost), "z")
+	g.start("z")
+	g.ids = after
+	onAll := func(f func(context.Context, *leaderless.Node) error) error {
+		return each(g.up(), func(n id) error {
+			return retry(patience, func() error {
+				return g.ask(n, func(ctx context.Context, at *node) error { return f(ctx, at.api.(*leaderless.Node)) })
+			})
+		})
+	}
+	place := func(ring, also []id) error {
+		return onAll(func(ctx context.Context, n *leaderless.Node) error {
+			return n.SetPlacement(ctx, leaderless.Placement{Ring: ringOf(ring), Also: pick(also != nil, ringOf(also))})
+		})
+	}
+	return errors.Join(place(before, after), onAll(func(ctx context.Context, n *leaderless.Node) error {
+		s, err := n.Status(ctx)
+		return errors.Join(err, n.Sync(ctx), pick(len(s.SyncedWith) < len(g.up())-1, errMissing))
+	}), place(after, before), place(after, nil))
 }
 
 // message joins a key and a value for packages that carry plain bytes.
