@@ -26,9 +26,10 @@ type desk[W any] struct {
 	batch batch[W]
 	reads map[uint64][]read[W] // by the id of the core's read that serves them
 
-	clock    replica.Clock
-	upgraded bool   // every member knows kindEpoch
-	epochID  uint64 // of the proposal that began this node's epoch; 0 if there is none, or it was rejected
+	clock     replica.Clock
+	upgraded  bool   // every member knows kindEpoch
+	unanimous bool   // the same in a Byzantine group, whose epochs must be aligned
+	epochID   uint64 // of the proposal that began this node's epoch; 0 if there is none, or it was rejected
 }
 
 type slot[W any] struct {
@@ -96,13 +97,16 @@ func (d *desk[W]) propose(e *envelope, who W) (id uint64) {
 // anything else that it proposes. An epoch is random, and ids rest on it. After a restore from a backup the new ids
 // therefore differ from the ids that the cluster had given since the backup.
 func (d *desk[W]) needsEpoch() bool {
-	return d.upgraded && d.epochID == 0 && len(d.batch.proposals) > 0
+	return (d.upgraded || d.unanimous) && d.epochID == 0 && len(d.batch.proposals) > 0
 }
 
 // beginEpoch puts an epoch before the batch.
 func (d *desk[W]) beginEpoch(random uint64, who W) {
-	// With room for the index of every later entry, and never 0.
-	d.epochID = d.propose(&envelope{kind: kindEpoch, epoch: random>>1 | 1}, who)
+	epoch := random>>1 | 1 // with room for the index of every later entry, and never 0
+	if d.unanimous {
+		epoch = replica.AlignedEpoch(random)
+	}
+	d.epochID = d.propose(&envelope{kind: kindEpoch, epoch: epoch}, who)
 	last := len(d.batch.proposals) - 1
 	first := d.batch.proposals[last]
 	copy(d.batch.proposals[1:], d.batch.proposals[:last])

@@ -141,6 +141,10 @@ func (d *Driver[C]) handle(now time.Time, event any) {
 		d.mu.Lock()
 		d.desk.upgraded = true
 		d.mu.Unlock()
+	case replica.Unanimous:
+		d.mu.Lock()
+		d.desk.unanimous = true
+		d.mu.Unlock()
 	case Leader:
 		d.status.Lock()
 		d.status.leader, d.status.term = e.ID, e.Term

@@ -172,6 +172,8 @@ func (n *Inline) Event(now time.Time, event any) {
 		n.status.Leader, n.status.Term = e.ID, e.Term
 	case Upgraded:
 		n.desk.upgraded = true
+	case replica.Unanimous:
+		n.desk.unanimous = true
 	}
 	n.run.route(event)
 	if n.cfg.Event != nil {

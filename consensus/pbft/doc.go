@@ -29,7 +29,10 @@
 // A faulty replica can propose commands of its own, and can open and end sessions. It can stamp commands with a wrong
 // wall clock. The log's clock never goes back, but leases and sessions may then expire early. Replicas do not order
 // requests of clients whose clocks are over ten minutes ahead of their own. Thus a faulty replica cannot make the
-// requests of all others too old. Sessions (consensus.Session) are for clients that trust their replica.
+// requests of all others too old. Sessions (consensus.Session) are for clients that trust their replica: a
+// faulty replica can also set the limits of their table, until a correct replica opens the next session.
+//
+// Entries have their Unique once all replicas have run a release after release 2 at one moment. A silent replica delays that.
 //
 // More than f faults can fork the history. A replica logs an error when a stable checkpoint contradicts its own history. It
 // refuses the journal of another replica or group, unless only earlier releases have written that journal.

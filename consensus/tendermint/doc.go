@@ -32,6 +32,8 @@
 //   - Pieces of snapshots shrink to the limit of the transport. Blocks do not, so Config.MaxBatchBytes must fit that limit.
 //   - The log stays in memory: about twice Config.SnapshotBytes, and up to ten times while snapshots wait for peers.
 //   - A Byzantine replica can propose commands, end sessions, and move the log's clock ahead, so that leases end early.
+//     It can set the limits of the table of sessions, until a correct replica opens the next session.
+//   - Entries have their Unique once all replicas have run a release after release 2 at one moment. A silent replica delays that.
 //   - Without Config.TLS an outsider can read all messages and delay late replicas. It cannot forge votes.
 //
 // # Papers

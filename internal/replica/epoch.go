@@ -20,6 +20,18 @@ func (m *Machine) NextEpoch(facts ...uint64) {
 	m.Epoch = xxhash.Sum64(b)>>1 | 1 // with room for the index of every later entry, and never 0
 }
 
+// Unanimous is an event of a Byzantine group: all replicas have run this release at one moment. From then on the replica
+// begins epochs, by [AlignedEpoch].
+type Unanimous struct{}
+
+const indexBits = 48
+
+// AlignedEpoch makes an epoch for a Byzantine group of a random number. It returns an aligned epoch unchanged.
+//
+// A faulty replica may begin an epoch of its choice at any index. So the low bits of an epoch must be 0. They then hold the
+// index in each Unique, and no sequence of epochs gives two of the first 2^48 entries the same Unique.
+func AlignedEpoch(random uint64) uint64 { return max(random&(1<<63-1)>>indexBits, 1) << indexBits }
+
 // Upgrade decides, inside a Core, when a leader appends the entry that starts epochs. After that entry, each entry has its
 // Unique, and the limits of the application travel in the log. Nodes of release 2 cannot read it, so every member must
 // first announce that it can.

@@ -2,6 +2,8 @@ package signed
 
 import (
 	"crypto/ed25519"
+	"encoding/binary"
+	"fmt"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
@@ -52,7 +54,7 @@ func executed(command []byte) []byte {
 	return nil
 }
 
-// Checker asks an application about commands before a replica votes for them. The zero value accepts every command. It is
+// Checker asks an application about commands before a replica votes for them. The zero value has no application. It is
 // safe for concurrent use.
 type Checker struct{ methods replica.Methods }
 
@@ -61,16 +63,37 @@ func NewChecker(app coterie.StateMachine) Checker {
 	return Checker{replica.Methods{CheckCommand: checkOf(replica.Find(app))}}
 }
 
-// Check returns an error if the application refuses one of the commands, which are in the driver's envelope. Do not check
-// commands that a quorum has ordered: they may be older than the check, or than the settings.
+// Check returns an error if the application refuses one of the commands, or if one begins an epoch that is not aligned. The
+// commands are in the driver's envelope. Do not check commands that a quorum has ordered: they may be older than the check,
+// or than the settings.
 func (c *Checker) Check(commands ...[]byte) error {
-	if c.methods.CheckCommand == nil {
-		return nil
-	}
 	for _, command := range commands {
+		if err := checkEpoch(command); err != nil {
+			return err
+		}
+		if c.methods.CheckCommand == nil {
+			continue
+		}
 		if err := c.methods.Check(command[len(command)-consensus.CommandBytes(command):]); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// The driver's envelope that begins an epoch is: kind | stamp (8) | epoch (8).
+const (
+	epochKind = 6
+	epochAt   = 1 + 8
+)
+
+// checkEpoch refuses an epoch that could give an entry the Unique of another entry.
+func checkEpoch(command []byte) error {
+	if len(command) != epochAt+8 || command[0] != epochKind {
+		return nil
+	}
+	if epoch := binary.BigEndian.Uint64(command[epochAt:]); epoch != replica.AlignedEpoch(epoch) {
+		return fmt.Errorf("command refused: the epoch %#x is not aligned", epoch)
 	}
 	return nil
 }

@@ -18,11 +18,12 @@ import (
 //   - If more than f peers announce other settings, a correct replica has other settings. This replica then refuses to work.
 //   - If all replicas announce, all know the command that sets limits. If a quorum also has the limits of this replica, that
 //     command will get its votes. Only then may the runtime propose it, because a refused request blocks all later ones.
+//   - If all replicas announce, all can read the entry that begins an epoch.
 //
 // An announcement is signed, and repeats a number that the receiver has chosen at its start. So no replica can forge one, or
 // use an old one again. It travels as a piece of the snapshot 0, which earlier releases ignore without a warning.
 //
-// Terms emits replica.Consent and replica.Mismatch. It does nothing if the state machine has nothing to compare.
+// Terms emits replica.Consent, replica.Unanimous and replica.Mismatch. It does nothing without a state machine.
 type Terms struct {
 	group *Group
 	key   ed25519.PrivateKey
@@ -30,12 +31,28 @@ type Terms struct {
 	out   *coterie.Outbox
 	wrap  func(announcement []byte) (payload []byte)
 
-	own     announcement
-	peers   []termsPeer // nil if there is nothing to compare
-	sendAt  time.Time
-	fitting time.Time // since when the announcements permit a proposal of the limits; zero if they do not
-	consent replica.Consent
-	refusal error
+	own       announcement
+	peers     []termsPeer // nil without a state machine
+	sendAt    time.Time
+	complete  streak // all peers announce
+	fitting   streak // the announcements permit a proposal of the limits
+	unanimous bool   // replica.Unanimous was emitted
+	consent   replica.Consent
+	refusal   error
+}
+
+// streak is the time since which a condition on the announcements holds. It is zero while the condition does not hold.
+type streak struct{ since time.Time }
+
+// confirmed reports whether the condition holds, and each peer has announced again since it began to hold. Thus all replicas
+// have run this release at one moment. The peer that was silent for longest was heard at oldest.
+func (s *streak) confirmed(holds bool, now, oldest time.Time) bool {
+	if !holds {
+		s.since = time.Time{}
+	} else if s.since.IsZero() {
+		s.since = now
+	}
+	return holds && !oldest.Before(s.since)
 }
 
 // announcement is: format byte | the fields in this order | signature.
@@ -73,7 +90,7 @@ func NewTerms(g *Group, me int, key ed25519.PrivateKey, app coterie.StateMachine
 		sum := sha256.Sum256(m.Settle())
 		t.own.limits = sum[:]
 	}
-	if len(t.own.settings)+len(t.own.limits) > 0 {
+	if app != nil {
 		t.peers = make([]termsPeer, len(g.IDs))
 	}
 	return t
@@ -97,7 +114,7 @@ func (t *Terms) Ready(now time.Time) {
 				t.send(i)
 			}
 		}
-		t.judgeLimits(now)
+		t.judge(now)
 	}
 	t.out.Wake(t.sendAt)
 }
@@ -140,7 +157,7 @@ func (t *Terms) Step(now time.Time, from int, data []byte) error {
 		t.compare(from, a)
 	}
 	p.heard = now
-	t.judgeLimits(now)
+	t.judge(now)
 	return nil
 }
 
@@ -177,9 +194,8 @@ func (t *Terms) compare(from int, a announcement) {
 	}
 }
 
-// judgeLimits gives the consent once each peer has announced again after the announcements began to fit. Thus all replicas
-// have run this release at one moment.
-func (t *Terms) judgeLimits(now time.Time) {
+// judge tells the runtime whether it may propose epochs, and its limits.
+func (t *Terms) judge(now time.Time) {
 	equal, oldest := 1, now
 	for i, p := range t.peers {
 		if i == t.me {
@@ -192,13 +208,13 @@ func (t *Terms) judgeLimits(now time.Time) {
 			equal++
 		}
 	}
-	fits := t.own.limits != nil && equal >= t.group.Quorum && now.Sub(oldest) < termsLife
-	if !fits {
-		t.fitting = time.Time{}
-	} else if t.fitting.IsZero() {
-		t.fitting = now
+	all := now.Sub(oldest) < termsLife
+	if !t.unanimous && t.complete.confirmed(all, now, oldest) {
+		t.unanimous = true
+		t.out.Emit(replica.Unanimous{})
 	}
-	if consent := replica.Consent(fits && !oldest.Before(t.fitting)); consent != t.consent {
+	fits := all && t.own.limits != nil && equal >= t.group.Quorum
+	if consent := replica.Consent(t.fitting.confirmed(fits, now, oldest)); consent != t.consent {
 		t.consent = consent
 		t.out.Emit(consent)
 	}
