@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/epaxos"
 	"github.com/coterie-go/coterie/consensus/hotstuff"
 	"github.com/coterie-go/coterie/consensus/paxos"
@@ -215,6 +216,7 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 	case "paxos":
 		return paxos.Start(paxos.Config{
 			ID: id, Voters: voters, StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
+			Driver: consensus.Config{SnapshotBytes: int64(g.snapshotBytes)},
 		})
 	case "chain":
 		return chain.Start(chain.Config{
