@@ -121,16 +121,16 @@ func TestSimFindsPlantedBugs(t *testing.T) {
 		climate func(*simOptions)
 		near    uint64 // the short form begins here, at the seed that found it last
 	}{
-		{"vote not saved before the reply", bugs{forgetVote: true}, splitVotes, 55},
-		{"commit by counting replicas of an old term", bugs{commitOldTerm: true}, churn, 78},
-		{"own copy counted before it is durable", bugs{countUnsaved: true}, slowDisks, 27},
+		{"vote not saved before the reply", bugs{forgetVote: true}, splitVotes, 76},
+		{"commit by counting replicas of an old term", bugs{commitOldTerm: true}, churn, 252},
+		{"own copy counted before it is durable", bugs{countUnsaved: true}, slowDisks, 43},
 		{"election restriction dropped", bugs{anyCandidate: true}, anyWeather, 14},
-		{"log not truncated on conflict", bugs{keepConflict: true}, anyWeather, 30},
-		{"snapshot installed over newer entries", bugs{installOld: true}, anyWeather, 269},
+		{"log not truncated on conflict", bugs{keepConflict: true}, anyWeather, 32},
+		{"snapshot installed over newer entries", bugs{installOld: true}, anyWeather, 449},
 		{"lease that does not end", bugs{leaseForever: true}, handovers, 1},
-		{"lease that outlives a transfer", bugs{keepLease: true}, handovers, 1},
-		{"read confirmed by a round that began earlier", bugs{oldRound: true}, handovers, 129},
-		{"read before a commit in the leader's term", bugs{readEarly: true}, anyWeather, 208},
+		{"lease that outlives a transfer", bugs{keepLease: true}, handovers, 4},
+		{"read confirmed by a round that began earlier", bugs{oldRound: true}, handovers, 179},
+		{"read before a commit in the leader's term", bugs{readEarly: true}, anyWeather, 244},
 	} {
 		t.Run(p.name, func(t *testing.T) {
 			swarmtest.RequireFound(t, p.near, func(seed uint64, planted bool) error {

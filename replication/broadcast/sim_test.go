@@ -437,8 +437,8 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		promise string
 		seed    uint64 // the search begins here, where it has succeeded before
 	}{
-		{bugs{eager: true}, Reliable, false, "uniform agreement", 39},
-		{bugs{eager: true}, Total, false, "uniform agreement", 247},
+		{bugs{eager: true}, Reliable, false, "uniform agreement", 99},
+		{bugs{eager: true}, Total, false, "uniform agreement", 467},
 		{bugs{noRelay: true}, Reliable, false, "uniform agreement", 7},
 		{bugs{anyOrder: true}, FIFO, false, "FIFO", 1},
 		{bugs{noDeps: true}, Causal, false, "causal order", 1},
@@ -446,8 +446,8 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		{bugs{twice: true}, Reliable, false, "no duplication", 1},
 		{bugs{twice: true}, Total, false, "no duplication", 2},
 		{bugs{freeChoice: true}, Total, false, "total order", 7},
-		{bugs{forgetRound: true}, Total, false, "total order", 17},
-		{bugs{keepBallot: true, forgetRound: true}, Total, false, "total order", 13},
+		{bugs{forgetRound: true}, Total, false, "total order", 72},
+		{bugs{keepBallot: true, forgetRound: true}, Total, false, "total order", 72},
 	} {
 		t.Run(fmt.Sprintf("%s/%d", test.order, i), func(t *testing.T) {
 			for seed := test.seed; seed <= 1000; seed++ {

@@ -105,7 +105,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		seed  uint64 // the search begins here, where it has succeeded before
 	}{
 		{"early stable", func(w *simWorld) { w.planted.earlyStable = true }, 1},
-		{"any prefix", func(w *simWorld) { w.planted.anyPrefix, w.planted.noRecovery = true, true }, 24},
+		{"any prefix", func(w *simWorld) { w.planted.anyPrefix, w.planted.noRecovery = true, true }, 36},
 		{"no vouching", func(w *simWorld) { w.planted.noVouching = true }, 1},
 		{"same boot", func(w *simWorld) { w.planted.sameBoot, w.planted.noRecovery = true, true }, 1},
 		{"hasty", func(w *simWorld) { w.planted.hasty = true }, 45},

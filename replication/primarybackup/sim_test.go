@@ -96,14 +96,14 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		bugs bugs
 		seed uint64 // the search begins here, where it has succeeded before
 	}{
-		{"one backup is taken for all", Sync, bugs{sloppySync: true}, 101},
+		{"one backup is taken for all", Sync, bugs{sloppySync: true}, 148},
 		{"reads ask nobody", Sync, bugs{localRead: true}, 1},
-		{"the new view's rule alone", SemiSync, bugs{jointless: true}, 69},
+		{"the new view's rule alone", SemiSync, bugs{jointless: true}, 100},
 		{"beyond the window", Async, bugs{anyWindow: true}, 12},
 		{"no way back to the common point", Sync, bugs{keepSuffix: true}, 12},
 		{"an epoch that is over is obeyed", Sync, bugs{obeyOld: true}, 12},
 		{"too few seals", SemiSync, bugs{shortSeal: true}, 100},
-		{"acknowledged before it is durable", Sync, bugs{alreadyDone: true, noRecovery: true}, 121},
+		{"acknowledged before it is durable", Sync, bugs{alreadyDone: true, noRecovery: true}, 180},
 	} {
 		t.Run(planted.name, func(t *testing.T) {
 			if testsize.Race() {
