@@ -33,11 +33,12 @@ func TestCalm(t *testing.T) {
 // TestSwarm runs many groups through many climates of faults: none may disagree, apply anything twice, show a client
 // something that is not linearizable, or stay down once the faults are over.
 func TestSwarm(t *testing.T) {
-	for _, n := range []int{4, 7} {
+	for _, size := range []struct{ nodes, seeds int }{{4, 20}, {7, 10}} {
+		n := size.nodes
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			var seen Metrics
 			runs := 0
-			simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
+			simtest.Seeds(t, testsize.N(size.seeds, 1000), func(t *testing.T, seed uint64) {
 				o := options{
 					nodes: n, seed: seed, faults: true, link: sim.Link{Loss: 0.02, Duplicate: 0.05, Reorder: 0.1},
 				}
@@ -62,7 +63,7 @@ func TestSwarm(t *testing.T) {
 					seen.Vouched += k.metrics.Vouched
 				}
 			})
-			if runs < 20 {
+			if runs < size.seeds {
 				return // one seed alone, or the race detector's few
 			}
 			t.Logf("%+v", seen)

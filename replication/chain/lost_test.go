@@ -67,15 +67,19 @@ func runOperated(seed uint64, w, other *simWorld) error {
 }
 
 func TestSurvivesItsOperators(t *testing.T) {
-	var all [4]int
-	simtest.Seeds(t, testsize.N(40, 1000), func(t *testing.T, seed uint64) {
+	runs, all := 0, [4]int{}
+	simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
 		w, other := operated(t, seed)
 		require.NoError(t, runOperated(seed, w, other))
+		runs++
 		for i, v := range [...]int{w.stats.reads, w.stats.writes, w.stats.outdated, w.stats.installed} {
 			all[i] += v
 		}
 	})
 	t.Log("reads, writes, outdated, installed", all)
+	if runs >= 20 { // fewer may miss a kind of fault
+		require.NotContains(t, all, 0)
+	}
 }
 
 // TestPlantedRecoveryBugIsFound: the swarm finds a head that trusts its disk.

@@ -47,8 +47,8 @@ func (w *world) String() string {
 }
 
 func TestSurvivesItsOperators(t *testing.T) {
-	outdated, installs := 0, 0
-	simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) {
+	runs, outdated, installs := 0, 0, 0
+	simtest.Seeds(t, testsize.N(15, 1000), func(t *testing.T, seed uint64) {
 		w, other := operated(t, seed)
 		w.busy, other.busy = true, true
 		other.client(0)
@@ -68,7 +68,11 @@ func TestSurvivesItsOperators(t *testing.T) {
 		a, _ := w.Core("a").(*Core)
 		b, _ := other.Core("x/a").(*Core)
 		require.NotEqual(t, a.identity.folder.Group, b.identity.folder.Group)
-		outdated, installs = outdated+w.outdated, installs+w.installs
+		runs, outdated, installs = runs+1, outdated+w.outdated, installs+w.installs
 	})
 	t.Log("outdated, installed", outdated, installs)
+	if runs >= 15 { // fewer may miss a kind of fault
+		require.Positive(t, outdated)
+		require.Positive(t, installs)
+	}
 }

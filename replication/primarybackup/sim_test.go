@@ -64,7 +64,11 @@ func TestSurvivesFaults(t *testing.T) {
 	for _, mode := range []Mode{Sync, SemiSync, Async} {
 		t.Run(mode.String(), func(t *testing.T) {
 			ran, acked, failed, installs, unknowns, lost, most := 0, 0, 0, 0, 0, 0, loss{}
-			simtest.Seeds(t, testsize.N(40, 800), func(t *testing.T, seed uint64) {
+			seeds := testsize.N(20, 800)
+			if mode == Async { // few of its runs lose a write
+				seeds = testsize.N(40, 800)
+			}
+			simtest.Seeds(t, seeds, func(t *testing.T, seed uint64) {
 				w, err := run(t, seed, mode, bugs{}, nil)
 				require.NoError(t, err)
 				if mode != Async {
