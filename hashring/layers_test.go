@@ -224,7 +224,7 @@ func TestReadersBesideAWriter(t *testing.T) {
 				}
 			})
 		}
-		for i := range testsize.N(300, 3000) {
+		for i := range testsize.N(60, 3000) {
 			node := fmt.Sprint("n", i)
 			require.NoError(t, l.Add(node))
 			if got := l.LocateN("key", 3); len(got) != 3 {

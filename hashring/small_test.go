@@ -27,8 +27,9 @@ func TestSmallestWeights(t *testing.T) {
 		for i := range uint64(keys) {
 			hash := mix(i)
 			order := slices.Collect(ring.Order(hash))
-			require.Len(t, order, n)
-			require.Equal(t, order[0], ring.LocateHash(hash))
+			if owner := ring.LocateHash(hash); len(order) != n || order[0] != owner { // require would take most of the time
+				t.Fatalf("hash %d has the owner %s and the order %v", hash, owner, order)
+			}
 			if order[0] == nodes[7] {
 				second[hash] = order[1]
 			}
@@ -46,7 +47,9 @@ func TestSmallestWeights(t *testing.T) {
 			if next, moved := second[hash]; moved {
 				owner = next
 			}
-			require.Equal(t, owner, ring.LocateHash(hash))
+			if got := ring.LocateHash(hash); got != owner {
+				t.Fatalf("hash %d goes to %s, want %s", hash, got, owner)
+			}
 		}
 		require.Zero(t, testing.AllocsPerRun(100, func() { ring.LocateHash(mix(5)) }))
 	}
