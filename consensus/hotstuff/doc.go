@@ -28,6 +28,7 @@
 //   - The members never change, and each has one vote.
 //   - The state machine and the bytes of its snapshots must be deterministic. A late replica takes only a snapshot that f+1
 //     replicas attest. The snapshot moves in pieces, with 2 MiB in flight.
+//   - A snapshot follows each Config.SnapshotBytes of log, whatever the size of the state. So set it to at least that size.
 //   - A replica replaces a damaged snapshot by filling the log up to the next one, with at most Config.SnapshotBytes.
 //   - Pieces of snapshots shrink to the limit of the transport. Blocks do not, so Config.MaxBatchBytes must fit that limit.
 //   - The log stays in memory: about twice Config.SnapshotBytes, and up to ten times while snapshots wait for peers.
