@@ -319,6 +319,7 @@ func (c *Core) begin() {
 		c.boot++
 	}
 	c.durable, c.replayed = c.hist.last(), c.hist.last()
+	c.requests.renumber(c.view.Epoch)
 	for _, id := range c.view.Chain {
 		c.lease.given[id] = c.now
 	}

@@ -56,6 +56,10 @@ func (c *Core) heard(f *follower, m *message) {
 	f.matched = m.seq
 	if m.seq < c.hist.base && (c.isTail() || m.want) {
 		c.offer(f) // a learner, or one that fell behind before it was promoted: no entry tells what it lacks any more
+		if c.isTail() && c.serving(f.trip) {
+			f.repair = nil // a learner that fetches would refuse the entries, and they would take the link from the snapshot
+			return
+		}
 	}
 	silent := c.now.Sub(f.moved) >= c.patience(f)
 	if silent && f.repair != nil && m.seq < f.repair.from {

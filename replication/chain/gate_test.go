@@ -191,6 +191,29 @@ func TestOldEntryAnswersNoProposalOfAWipedNode(t *testing.T) {
 	require.Equal(t, "new", string(result))
 }
 
+// The new disk reaches the boot of an old entry, which a restart of the whole chain applies once more.
+func TestOldEntryAnswersNoProposalOfALaterStart(t *testing.T) {
+	w := quiet(t, 2)
+	w.Crash("b")
+	w.Restart("b")
+	require.NoError(t, w.Run(time.Second))
+	w.commit("b", "old")
+	w.enter(viewOf(2, "a", ""), "a")
+	w.wipe("b")
+	for _, v := range []View{viewOf(2, "a", ""), viewOf(3, "a", "b"), viewOf(4, "ab", "")} {
+		w.enter(v, "a", "b")
+	}
+	for _, id := range []coterie.NodeID{"a", "b"} {
+		w.Crash(id)
+		w.Restart(id)
+	}
+	require.NoError(t, w.RunUntil(func() bool { return w.core("b").begun }, time.Second))
+	var result []byte
+	require.NoError(t, w.apps["b"].ask(&call{command: []byte("x=new"), done: func(a answer) { result = a.result }}))
+	require.NoError(t, w.RunUntil(func() bool { return result != nil }, 10*time.Second))
+	require.Equal(t, "new", string(result))
+}
+
 func TestDeafNodeIsFound(t *testing.T) {
 	w := quiet(t, 3)
 	w.Pause("b")

@@ -162,11 +162,11 @@ func (r *requests) overdue(c *Core) {
 	}
 }
 
-// renumber gives a node outside the chain ids that no earlier epoch had. A node with a lost disk repeats its boots, and would take
-// an entry of its former disk for the answer to a new proposal.
+// renumber gives a node ids that no earlier epoch had, at its start and while it is outside the chain. A node with a lost disk
+// repeats its boots, and would take an entry of its former disk for the answer to a new proposal.
 func (r *requests) renumber(epoch uint64) {
 	if len(r.list) == 0 {
-		r.first = max(r.first, epoch%(1<<29)<<32) // below firstRefused
+		r.first = max(r.first, (max(epoch, 1)-1)%(1<<29)<<32) // below firstRefused
 		r.unsent = r.first
 	}
 }

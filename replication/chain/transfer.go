@@ -36,8 +36,7 @@ func (c *Core) Compact(now time.Time, seq uint64, s Snapshot) (done bool) {
 		}
 		return true
 	}
-	served := !c.servedAt.IsZero() && now.Sub(c.servedAt) < 4*c.cfg.Heartbeat
-	if !c.damaged && (served || c.repairs()) && c.hist.bytes < c.maxLogBytes()/2 {
+	if !c.damaged && (c.serving(0) || c.repairs()) && c.hist.bytes < c.maxLogBytes()/2 {
 		return false
 	}
 	old := c.snapshot
@@ -113,6 +112,11 @@ func (f *fetch) due() time.Time {
 		return f.begun.Add(at)
 	}
 	return time.Time{}
+}
+
+// serving reports whether a node, whose messages take so long there and back, is fetching the snapshot.
+func (c *Core) serving(trip time.Duration) bool {
+	return !c.servedAt.IsZero() && c.now.Sub(c.servedAt) < 4*c.cfg.Heartbeat+trip
 }
 
 // giveUp ends a fetch. The application removes what there is of it.
