@@ -111,3 +111,17 @@ func TestNodeThatNeverAnswersIsReplaced(t *testing.T) {
 		require.Equal(t, watched, backup.core.cand != nil)
 	}
 }
+
+// The detector of a deaf node calls all nodes dead, but the node still reaches the master.
+func TestDeposedPrimaryThatHearsNobodyWaits(t *testing.T) {
+	l := newLab(t, "a", Config{})
+	require.NoError(t, l.core.Adopt(l.now, trio))
+	l.core.Liveness(l.now, "b", coterie.Dead)
+	l.core.Liveness(l.now, "c", coterie.Dead)
+	require.NoError(t, l.core.Adopt(l.now, View{Epoch: 2, Primary: "b", Backups: []coterie.NodeID{"a", "c"}}))
+	deposed := l.now
+	for l.core.cand == nil {
+		l.tick()
+	}
+	require.Greater(t, l.now.Sub(deposed), 7*time.Second, "its successor removes it after 5 s")
+}

@@ -74,6 +74,7 @@ func (c *Core) learn(v *View) {
 // setView takes up a newer view.
 func (c *Core) setView(v *View) {
 	old := c.lead
+	c.silence.deposed = (c.silence.deposed || c.view.Primary == c.cfg.ID) && v.Primary != c.cfg.ID
 	c.view = *v
 	c.cand, c.deadAt, c.silence.primary = nil, c.now, 0
 	c.identity.renewed, c.recovery = false, recovery{restarted: c.recovery.restarted}

@@ -64,8 +64,12 @@ func (c *Core) resumes() bool {
 	return c.recovery.restarted && c.view.Primary == c.cfg.ID && c.sealed <= c.view.Epoch && !c.identity.outdated
 }
 
-// succeeds reports whether this node is a backup that may replace a dead primary.
+// succeeds reports whether this node is a backup that may replace a dead primary. A deposed primary that hears nobody takes its
+// successor for dead. It waits until the successor has had the time to remove it from the view.
 func (c *Core) succeeds() bool {
+	if c.silence.deposed && c.silence.primary < primaryDeadAfter {
+		return false
+	}
 	return c.dead(c.view.Primary) && c.view.isBackup(c.cfg.ID) && !c.identity.outdated
 }
 

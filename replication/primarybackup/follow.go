@@ -15,6 +15,7 @@ func (c *Core) onAppend(from coterie.NodeID, m *message, payload []byte) error {
 	if ok, err := c.obeys(from, m.term, &m.view); !ok || err != nil {
 		return err
 	}
+	c.silence.deposed = false
 	if m.view.Epoch == 0 || m.commit > c.silence.commit { // see silence.go
 		c.silence.primary, c.silence.commit = 0, m.commit
 	}

@@ -93,8 +93,8 @@ func (b *bench) deliver() (busy bool) {
 }
 
 // write reports whether the primary commits a command.
-func (b *bench) write(primary coterie.NodeID) bool {
-	l := b.labs[primary]
+func (b *bench) write() bool {
+	l := b.labs["a"]
 	l.core.Propose(l.now, 1, 0, []byte("x"))
 	b.beats(5)
 	return l.core.Leading() && l.core.committed == l.core.log.last()
@@ -117,25 +117,25 @@ var semiTrio = View{Epoch: 1, Primary: "a", Backups: []coterie.NodeID{"b", "c"},
 // The absent backup may be a candidate with a seal that the wiped backup has forgotten.
 func TestWipedBackupCountsAfterTheOtherBackupsHaveConfirmed(t *testing.T) {
 	b := newBench(t, semiTrio, 0, "a", "b", "c")
-	require.True(t, b.write("a"))
+	require.True(t, b.write())
 	away := b.labs["c"]
 	delete(b.labs, "c")
 	wiped := b.wipe("b")
-	require.False(t, b.write("a"))
+	require.False(t, b.write())
 	require.Equal(t, b.labs["a"].core.log.last(), wiped.core.log.last(), "it is filled meanwhile")
 	b.labs["a"].core.Read(time0, 9)
 	b.beats(2)
 	require.Len(t, b.labs["a"].core.lead.reads, 1, "it confirms no read")
 
 	wiped.boot()
-	require.False(t, b.write("a"), "a restart is no proof")
+	require.False(t, b.write(), "a restart is no proof")
 	require.ErrorIs(t, wiped.core.Seal(wiped.now, 2), errOutdated)
 
 	b.labs["c"] = away
 	b.beats(5)
 	delete(b.labs, "c")
 	wiped.boot()
-	require.True(t, b.write("a"))
+	require.True(t, b.write())
 	require.NoError(t, wiped.core.Seal(wiped.now, 2))
 }
 
@@ -145,16 +145,16 @@ func TestOperatorMayInstallAnOutdatedPrimary(t *testing.T) {
 	copied := slices.Clone(a.disk)
 	a.boot()
 	b.beats(5)
-	require.True(t, b.write("a"))
+	require.True(t, b.write())
 	written := a.core.committed
 	a.disk = copied
 	a.boot()
-	require.False(t, b.write("a"))
+	require.False(t, b.write())
 	next := trio
 	next.Epoch++
 	require.NoError(t, a.core.Install(a.now, next))
 	b.beats(10)
-	require.True(t, b.write("a"))
+	require.True(t, b.write())
 	require.Equal(t, []byte("x"), a.core.log.at(written).Command, "it has asked its backups first")
 }
 
@@ -169,7 +169,7 @@ func TestEmptyNodeBetweenTwoGroupsJoinsNeither(t *testing.T) {
 	require.Zero(t, wiped.core.log.last())
 	ours.labs["a"] = primary
 	ours.beats(30)
-	require.True(t, ours.write("a"))
+	require.True(t, ours.write())
 }
 
 // The only peer that the node reaches belongs to another group.
@@ -210,16 +210,16 @@ func TestNodeOfAnotherGroupOfTheMasterIsRefused(t *testing.T) {
 		l.core.say()
 	}
 	b.beats(1)
-	require.False(t, b.write("a"))
+	require.False(t, b.write())
 	require.Equal(t, greeting.Open, b.labs["a"].core.identity.gate.Verdict("b"))
 	require.ErrorContains(t, b.labs["a"].core.identity.gate.Refusal("c"), "Config.Group")
 }
 
 func TestMemberOfRelease1ReadsAllMessagesAndRecords(t *testing.T) {
 	b := newBench(t, semiTrio, 0, "a", "b") // c never greets
-	require.True(t, b.write("a"))
+	require.True(t, b.write())
 	delete(b.labs, "b")
-	require.False(t, b.write("a"))
+	require.False(t, b.write())
 	a := b.labs["a"]
 	a.acks(a.core.log.last(), "c")
 	require.Equal(t, a.core.log.last(), a.core.committed)

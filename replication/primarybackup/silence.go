@@ -29,6 +29,7 @@ type silence struct {
 	due     time.Time // the end of this period
 	primary int       // periods since the last sign that the primary hears this backup
 	commit  uint64    // the primary's committed index at that sign
+	deposed bool      // this node was the primary, and has not heard a successor
 }
 
 // endPeriod counts a period if it is over.
