@@ -47,6 +47,10 @@ type Config struct {
 	Transport coterie.Transport // required by Start; not closed by the Node
 	Journal   coterie.Journal   // required by Start; not closed by the Node
 	Log       *slog.Logger      // default silent
+
+	// AcceptJournal makes the other nodes accept this server's journal, although they have met a later one. The server then fetches
+	// nothing. Set it for one start after a restore of all servers. Reads can miss the writes that the journal lacks.
+	AcceptJournal bool
 }
 
 func (c Config) withDefaults() Config {

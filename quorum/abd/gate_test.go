@@ -243,6 +243,30 @@ func TestRecoveredServerOfAnotherGroupStaysOut(t *testing.T) {
 	require.Empty(t, s.read("a"))
 }
 
+// Each backup knows a later start of the servers whose backups are earlier. So two servers would wait for each other's registers.
+func TestOperatorMayRestoreBackupsThatWereTakenOneByOne(t *testing.T) {
+	s := newStage(t, 3).add("a", "b", "c")
+	s.write("a", "v")
+	backups := map[nodeID]sim.DiskCopy{}
+	for _, id := range names(3) {
+		backups[id] = s.CopyDisk(id)
+		s.restart(id)
+	}
+	for _, id := range names(3) {
+		s.Crash(id)
+		s.RestoreDisk(id, backups[id])
+	}
+	for i, want := range []string{noAnswer, "v", "v"} {
+		s.cfg.AcceptJournal = i == 1
+		for _, id := range names(3) {
+			s.Crash(id)
+			s.Restart(id)
+		}
+		s.wait()
+		require.Equal(t, want, s.read("a"))
+	}
+}
+
 func TestManyClientsAreServedAtOnce(t *testing.T) {
 	s := newStage(t, 3).add("a", "b", "c")
 	s.write("a", "v")

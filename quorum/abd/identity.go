@@ -167,6 +167,9 @@ func (c *Core) flushGate() {
 		c.gate.Ready(c.now, &c.out)
 		return
 	}
+	if c.recovery != nil && c.cfg.AcceptJournal {
+		c.endRecovery()
+	}
 	c.gate.Settle()
 	c.remember()
 	if c.folder.Disk == 0 && (c.memory.Settled || c.gate.All(greeting.Version)) {
