@@ -3,9 +3,11 @@ package pbft
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 )
@@ -38,7 +40,7 @@ func Start(cfg Config) (*Node, error) {
 	runs.Driver.Check = verifier.Verify
 	runs.Driver.Event = func(now time.Time, event any) {
 		if cfg.Log != nil {
-			cfg.logEvent(event)
+			logEvent(cfg.Log, cfg.ID, event)
 		}
 		if cfg.Driver.Event != nil {
 			cfg.Driver.Event(now, event)
@@ -48,20 +50,24 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cfg.Rejoin && cfg.Log != nil {
+		cfg.Log.Warn("Config.Rejoin is set, so this replica does not vote until it has rejoined; a quorum of the others must run without it",
+			"node", cfg.ID)
+	}
 	return &Node{d}, nil
 }
 
-func (cfg *Config) logEvent(event any) {
+func logEvent(log *slog.Logger, id coterie.NodeID, event any) {
 	switch e := event.(type) {
 	case diverged:
-		cfg.Log.Error(signed.DissentReport+" with Config.Rejoin", "node", cfg.ID, "replica", e.replica, "seq", e.seq)
+		log.Error(signed.DissentReport+" with Config.Rejoin", "node", id, "replica", e.replica, "seq", e.seq)
 	case forked:
-		cfg.Log.Error(signed.ForkReport+". First check that Config.SnapshotBytes is equal on all replicas", "node", cfg.ID, "seq", e.seq)
+		log.Error(signed.ForkReport+". First check that Config.SnapshotBytes is equal on all replicas", "node", id, "seq", e.seq)
 	case forgetful:
-		cfg.Log.Warn("this replica has lost its disk or runs on an older copy, and counts as faulty; restart it with Config.Rejoin",
-			"node", cfg.ID)
+		log.Warn("this replica has lost its disk or runs on an older copy, and counts as faulty; restart it with Config.Rejoin",
+			"node", id)
 	case rejoined:
-		cfg.Log.Info("this replica has rejoined; clear Config.Rejoin for its next start", "node", cfg.ID)
+		log.Info("this replica has rejoined; clear Config.Rejoin for its next start", "node", id)
 	}
 }
 
