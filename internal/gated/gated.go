@@ -56,7 +56,7 @@ func (h *Host[C]) handle(event any) bool {
 		} else if h.warned.Due("report " + string(e.Peer)) {
 			e.Log(h.log)
 		}
-	case greeting.Stranger:
+	case greeting.StrangerError:
 		if h.warned.Due("stranger " + string(e.Peer)) {
 			h.log.Warn("peer refused", "node", h.id, "peer", e.Peer, "err", e)
 		}

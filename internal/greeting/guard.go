@@ -251,7 +251,7 @@ func (g *Guard[C]) onGreeting(from coterie.NodeID, payload []byte) error {
 		return err
 	}
 	if r.Stranger {
-		g.out.Emit(Stranger{from})
+		g.out.Emit(StrangerError{from})
 	} else if r.News {
 		g.out.Emit(r)
 	}

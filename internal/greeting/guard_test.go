@@ -191,12 +191,12 @@ func TestGuardLetsNoLostDiskCount(t *testing.T) {
 		var copies []sim.DiskCopy
 		for range 25 {
 			id := trio[random.IntN(len(trio))]
-			switch fault := random.IntN(6); {
-			case fault == 0:
+			switch fault := random.IntN(6); fault {
+			case 0:
 				n.Cut(id, trio[random.IntN(len(trio))])
-			case fault == 1:
+			case 1:
 				n.HealAll()
-			case fault == 2:
+			case 2:
 				n.restart(id)
 			default: // only a loses disks, so that b and c remember what they have taken
 				n.Crash("a")
@@ -256,7 +256,7 @@ func TestGuardsOfTwoGroupsLeaveNoTrace(t *testing.T) {
 		n.run(time.Minute)
 		require.ErrorContains(t, n.refusal["y/a"], "belongs to another group")
 		require.NoError(t, n.refusal["x/b"])
-		require.Contains(t, n.events["x/b"], greeting.Stranger{Peer: "a"})
+		require.Contains(t, n.events["x/b"], greeting.StrangerError{Peer: "a"})
 
 		route("x/", "x/")
 		route("y/", "y/")

@@ -6,7 +6,7 @@ import "log/slog"
 func (r Report) Log(log *slog.Logger) {
 	with := log.With("node", r.Self, "peer", r.Peer)
 	if r.Err == nil && r.Stranger {
-		r.Err = Stranger{r.Peer}
+		r.Err = StrangerError{r.Peer}
 	}
 	if r.Err != nil {
 		with.Warn("peer refused", "err", r.Err)

@@ -30,11 +30,11 @@ func (s *Standing) Wrap(message []byte) []byte {
 	return s.tag.wrap(message)
 }
 
-// Stranger is an event: a peer and this node each know another folder under the other's name.
-type Stranger struct{ Peer coterie.NodeID }
+// StrangerError is an event: a peer and this node each know another folder under the other's name.
+type StrangerError struct{ Peer coterie.NodeID }
 
 // Error names the causes and the remedy.
-func (s Stranger) Error() string {
+func (s StrangerError) Error() string {
 	return fmt.Sprintf("%s belongs to another group: correct the address that leads there, or give each node a folder of this group", s.Peer)
 }
 
@@ -108,7 +108,7 @@ func (g *Guard[C]) refusal() error {
 				g.changedSettings = cause
 			}
 		case q.stranger():
-			cause = Stranger{q.id}
+			cause = StrangerError{q.id}
 		}
 	}
 	if cause == nil {

@@ -111,13 +111,13 @@ func TestFirstPreparePassesTheGate(t *testing.T) {
 	inBubble(t, 2, nil, func(t *testing.T, c *cluster) {
 		for range 2 {
 			began := time.Now()
-			require.NoError(t, c.transfer(t.Context(), "a", "b", 1))
+			require.NoError(t, c.transfer(t.Context(), "b", "b", 1))
 			require.Less(t, time.Since(began), 100*time.Millisecond)
 
 			all := c.ids
-			c.crash("a")
-			c.ids = all[:1] // only b lists the other node
-			c.start("a")
+			c.crash("b")
+			c.ids = all[1:] // only a lists the other node
+			c.start("b")
 			c.ids = all
 			time.Sleep(5 * time.Second)
 		}

@@ -190,7 +190,7 @@ func (r *Roster) checkSender(member int, payload []byte) error {
 
 func (r *Roster) judge(member int, report greeting.Report) {
 	if report.Disk == greeting.OtherDisk && report.Ours == greeting.OtherDisk {
-		report.Err = greeting.Stranger{Peer: report.Peer}
+		report.Err = greeting.StrangerError{Peer: report.Peer}
 	}
 	if report.News {
 		r.out.Emit(report)

@@ -38,12 +38,12 @@ func keyOf(i int) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(bytes.Repeat([]byte{byte(i)}, ed25519.SeedSize))
 }
 
-func newAnnouncers(t testing.TB) *announcers {
+func newAnnouncers(tb testing.TB) *announcers {
 	voters, keys := map[coterie.NodeID]string{}, map[coterie.NodeID]ed25519.PublicKey{}
 	for i, id := range []coterie.NodeID{"a", "b", "c", "d"} {
 		voters[id], keys[id] = "", keyOf(i).Public().(ed25519.PublicKey)
 	}
-	return &announcers{TB: t, group: NewGroup("test", "", voters, keys), now: time.Unix(1000, 0)}
+	return &announcers{TB: tb, group: NewGroup("test", "", voters, keys), now: time.Unix(1000, 0)}
 }
 
 func (g *announcers) start(version, limit string, replicas ...int) {
