@@ -39,6 +39,7 @@ func keyOf(i int) ed25519.PrivateKey {
 }
 
 func newAnnouncers(tb testing.TB) *announcers {
+	tb.Helper()
 	voters, keys := map[coterie.NodeID]string{}, map[coterie.NodeID]ed25519.PublicKey{}
 	for i, id := range []coterie.NodeID{"a", "b", "c", "d"} {
 		voters[id], keys[id] = "", keyOf(i).Public().(ed25519.PublicKey)
