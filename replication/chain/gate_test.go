@@ -3,6 +3,7 @@ package chain
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -247,4 +248,19 @@ func TestNodeWithABrokenLinkStaysOutside(t *testing.T) {
 		require.NoError(t, w.Run(200*time.Millisecond))
 		require.True(t, w.findings("b").reaches)
 	}
+}
+
+// The master promotes no learner without the event. A snapshot of the whole history settles the view during the replay.
+func TestSettledIsAnnouncedAfterARestart(t *testing.T) {
+	w := quiet(t, 1)
+	w.every = 1
+	for h := &w.core("a").hist; h.base < h.last(); {
+		w.commit("a", strings.Repeat("v", 1<<10+int(h.last())))
+		require.NoError(t, w.Run(time.Second))
+		require.Less(t, h.last(), uint64(200), "no snapshot covers the history")
+	}
+	w.Crash("a")
+	w.Restart("a")
+	require.NoError(t, w.Run(time.Second))
+	require.EqualValues(t, 1, w.apps["a"].settled)
 }

@@ -310,11 +310,11 @@ func (c *Core) commit(seq uint64) {
 // must also know again of all entries that it knew to be committed before its restart. These may be all entries on its
 // disk.
 func (c *Core) settle() {
-	if c.settled || c.place < 0 {
+	if c.place < 0 {
 		return
 	}
-	c.announce()
-	if c.committed >= max(c.replayed, c.told) && (c.told > 0 || c.isHead()) || c.bugs.hasty {
+	c.announce() // a replay can settle the view before a record is known to be durable
+	if !c.settled && (c.committed >= max(c.replayed, c.told) && (c.told > 0 || c.isHead()) || c.bugs.hasty) {
 		t, _ := c.hist.termAt(c.committed)
 		c.settled = t.epoch == c.view.Epoch
 		c.lease.changed = c.lease.changed || c.settled
