@@ -384,8 +384,8 @@ func TestForgottenReadIsNotKept(t *testing.T) {
 	require.EqualValues(t, 3, l.core.lead.reads[1].id)
 }
 
-// A node that has diverged takes a snapshot that is older than its own, and keeps of its log what the new primary counts,
-// though its journal had forgotten it.
+// A node that has diverged takes a snapshot that is older than its own, and keeps its log behind that snapshot, though its
+// journal had forgotten it. The node may be the next primary. The present one replaces the entry that differs.
 func TestOlderSnapshotBringsItsEntriesAlong(t *testing.T) {
 	async := trio
 	async.Mode = Async
@@ -425,7 +425,7 @@ func TestOlderSnapshotBringsItsEntriesAlong(t *testing.T) {
 	for range 2 { // as it runs, and after a restart
 		require.EqualValues(t, 3, l.core.Committed())
 		last, at := l.core.Last()
-		require.EqualValues(t, 7, last)
+		require.EqualValues(t, 8, last)
 		require.Equal(t, old, at)
 		require.Equal(t, []byte("6"), l.core.log.at(7).Command)
 		l.start()
@@ -433,6 +433,7 @@ func TestOlderSnapshotBringsItsEntriesAlong(t *testing.T) {
 	r = l.step("c", message{kind: kindAppend, term: next, index: 7, at: old, commit: 8, entries: lost})
 	require.Equal(t, taken, sent(t, r, "c")[0].status)
 	require.EqualValues(t, 8, l.core.Committed())
+	require.Equal(t, next, l.core.log.at(8).Term)
 }
 
 // As in Raft (Ongaro and Ousterhout 2014, §5.4.2), an entry of a former term is committed by one of this term only.

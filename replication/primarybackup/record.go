@@ -27,7 +27,7 @@ func (c *Core) saveState() {
 }
 
 // saveBase makes a snapshot the beginning of the journal. Records before it that have entries after the snapshot are
-// still needed, and the others may be dropped. The base says how far the log goes: the entries that a diverged log had
+// still needed, and the others may be dropped. The base says how far the log goes: entries that the journal has
 // beyond are no part of it. A snapshot that is older than the one before brings its entries along, because the journal
 // has dropped them.
 func (c *Core) saveBase(older bool) {

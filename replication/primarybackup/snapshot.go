@@ -195,8 +195,8 @@ func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 }
 
 // install makes a snapshot the beginning of the log. Entries behind the snapshot stay only if the log has the
-// snapshot's last entry. Of a diverged log, only the entries that are known to equal the primary's stay, because the
-// primary counts them.
+// snapshot's last entry. Those of a diverged log are no longer committed then, so the primary can replace the ones that
+// differ. The others must stay: this node may be the next primary.
 func (c *Core) install(s Meta) {
 	if !c.diverged && s.Index <= c.committed { // the log was faster
 		if s.Name != c.meta.Name {
@@ -207,12 +207,7 @@ func (c *Core) install(s Meta) {
 	for index := c.emitted + 1; index <= c.committed; index++ { // of a time as the primary: they are not applied one by one
 		c.reject(index, errFenced)
 	}
-	equal := c.log.last()
-	if c.diverged {
-		equal = min(equal, c.equalThrough())
-	}
-	if t, ok := c.log.term(s.Index); ok && t == s.Term && equal >= s.Index {
-		c.log.truncate(equal)
+	if t, ok := c.log.term(s.Index); ok && t == s.Term {
 		c.log.compact(s.Index)
 	} else {
 		c.log.reset(s.Index, s.Term)
