@@ -78,7 +78,7 @@ func (b *bank) startShard(dir string, link coterie.Transport) error {
 	}
 	b.opened = append(b.opened, b.stores[id])
 	b.coordinator, err = twophase.Start(twophase.Config{
-		ID: id, Peers: shards, Transport: link, Journal: log.Stream("commit"), Resource: b.stores[id],
+		ID: id, Peers: twophase.NewPeers(shards...), Transport: link, Journal: log.Stream("commit"), Resource: b.stores[id],
 	})
 	if err == nil {
 		b.opened = append(b.opened, b.coordinator)

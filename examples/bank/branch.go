@@ -70,7 +70,7 @@ func (b *branch) start() (err error) {
 	}
 	b.wire = b.network.Join(b.id)
 	b.node, err = twophase.Start(twophase.Config{
-		ID: b.id, Peers: cities, Transport: b.wire, Journal: journal{b.log.Stream("twophase"), b.power}, Resource: b.store,
+		ID: b.id, Peers: twophase.NewPeers(cities...), Transport: b.wire, Journal: journal{b.log.Stream("twophase"), b.power}, Resource: b.store,
 	})
 	return err
 }

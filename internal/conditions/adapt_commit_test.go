@@ -124,7 +124,7 @@ var twophaseAdapter = adapter{
 	start: func(p *process) (*node, error) {
 		d := databaseOf(p)
 		n, err := twophase.Start(twophase.Config{
-			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log,
+			ID: p.id, Peers: twophase.NewPeers(p.peers...), Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log,
 			PrepareTimeout: pick(p.setting != "", time.Second),
 		})
 		if err != nil {

@@ -122,7 +122,7 @@ func (c *Coordinator) prepare(id txn.ID, members []member) {
 			continue
 		}
 		payload := q.to(m)
-		if slices.Contains(c.cfg.Peers, m.node) || c.greeter.hasGate(m.node) {
+		if slices.Contains(c.cfg.Peers.list(), m.node) || c.greeter.hasGate(m.node) {
 			payload = c.host.Wrap(payload)
 		}
 		_ = c.greeter.Send(m.node, payload) // the core repeats it

@@ -28,7 +28,7 @@ type Config struct {
 	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their journals, and refuses
 	// a peer that returns with an empty journal or an older copy, or that belongs to another group. A node that is not listed
 	// may take part too, unchecked. Set it in every service, once no node runs release 1 or 2.
-	Peers []coterie.NodeID
+	Peers *Peers
 
 	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one
 	// start after a restore of the whole group, or after a copy has run beside this node.
@@ -49,7 +49,6 @@ func (c Config) withDefaults() Config {
 	if c.MaxOpen == 0 {
 		c.MaxOpen = 1 << 16
 	}
-	c.Peers = slices.Clone(c.Peers)
 	return c
 }
 
@@ -62,4 +61,17 @@ func (c Config) validate() error {
 	v.Refuse(c.InquireAfter < 0, "InquireAfter is negative")
 	v.Refuse(c.MaxOpen < 0, "MaxOpen is negative")
 	return v.Err()
+}
+
+// Peers is an immutable list of nodes. Unlike a slice, a pointer to it keeps [Config] comparable. nil lists no node.
+type Peers struct{ ids []coterie.NodeID }
+
+// NewPeers returns a list for Config.Peers.
+func NewPeers(ids ...coterie.NodeID) *Peers { return &Peers{slices.Clone(ids)} }
+
+func (p *Peers) list() []coterie.NodeID {
+	if p == nil {
+		return nil
+	}
+	return p.ids
 }

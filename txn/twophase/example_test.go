@@ -25,7 +25,7 @@ func Example() {
 	nodes := map[coterie.NodeID]*twophase.Node{}
 	for id, b := range banks {
 		node, err := twophase.Start(twophase.Config{
-			ID: id, Peers: []coterie.NodeID{"paris", "rome"}, Transport: net.Join(id), Journal: &host.MemoryJournal{}, Resource: b,
+			ID: id, Peers: twophase.NewPeers("paris", "rome"), Transport: net.Join(id), Journal: &host.MemoryJournal{}, Resource: b,
 		})
 		if err != nil {
 			fmt.Println(err)

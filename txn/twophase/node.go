@@ -47,7 +47,8 @@ func Start(cfg Config) (*Node, error) {
 		Transport: greeter, Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) { n.handle(core, event, ready) },
 	}, greeting.GuardConfig{
-		Members: greeting.Fixed(cfg.Peers), Accept: cfg.AcceptJournal, Remedy: "give it a new name, and end its prepared transactions by hand",
+		Members: greeting.Fixed(cfg.Peers.list()), Accept: cfg.AcceptJournal,
+		Remedy: "give it a new name, and end its prepared transactions by hand",
 	})
 	if err != nil {
 		n.resource.Cancel()

@@ -71,7 +71,7 @@ func (c *cluster) start(id coterie.NodeID) {
 	if c.resource != nil {
 		r = c.resource(id, c.banks[id])
 	}
-	n, err := twophase.Start(twophase.Config{ID: id, Peers: c.ids, Transport: c.ports[id], Journal: c.journals[id], Resource: r})
+	n, err := twophase.Start(twophase.Config{ID: id, Peers: twophase.NewPeers(c.ids...), Transport: c.ports[id], Journal: c.journals[id], Resource: r})
 	require.NoError(c.t, err)
 	c.nodes[id] = n
 }
