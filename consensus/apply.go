@@ -66,7 +66,9 @@ func (a *applier) perform(event any) error {
 		}
 		a.applied(nil)
 	case SnapshotDue:
-		a.Demand()
+		if a.machine.app.Checkpoint() {
+			a.Demand()
+		}
 	case Superseded:
 		a.Supersede(e.Name)
 	}

@@ -123,6 +123,9 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 		if e.skipped() && m.compare != nil && m.compare(e.body) {
 			break
 		}
+		if e.skipped() { // a Byzantine group fills its log with such entries when it needs a snapshot
+			m.app.Hurry()
+		}
 		o.Result, o.Err = m.sessions.apply(e.tag, m.now, m.app, e.body)
 		m.noteCommand()
 	case kindOpen:

@@ -39,7 +39,7 @@ type Config struct {
 	// Timeout is how long a request may wait before the replica asks for the next leader. Choose at least ten round trips.
 	// Each view without a commit adds half of it. Default 1 s.
 	Timeout         time.Duration
-	SnapshotBytes   int // bytes of log between two snapshots; default 64 MiB, below 2 GiB
+	SnapshotBytes   int // least bytes of log between two snapshots; default 64 MiB, below 2 GiB
 	MaxCommandBytes int // a longer command is coterie.ErrTooLarge; default 1 MiB, at most 8 MiB
 	MaxBatchBytes   int // bytes of commands in a block; one command always fits; default 512 KiB, at most 8 MiB
 }

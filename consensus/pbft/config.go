@@ -70,8 +70,8 @@ type Config struct {
 	// window L is twice as much. Default 64.
 	CheckpointInterval int
 	// SnapshotBytes is how many bytes of log, each command counted 64 bytes longer, are executed between two snapshots,
-	// which are taken at checkpoints. It becomes up to five times as much while another replica fetches a snapshot, which
-	// must come to its end within that. Default 64 MiB.
+	// which are taken at checkpoints. A Node raises it to about the size of the state. It becomes up to five times as much
+	// while another replica fetches a snapshot, which must come to its end within that. Default 64 MiB.
 	SnapshotBytes int
 
 	// MaxCommandBytes is the longest command; longer ones are ErrTooLarge. Default 1 MiB.

@@ -55,7 +55,7 @@
 //
 // The state machine must be deterministic. The bytes of its snapshots must be deterministic too, or a replica that is
 // far behind cannot be brought up to date. It takes a snapshot only if f+1 replicas attest the digest of its content.
-// A snapshot follows each Config.SnapshotBytes of log, whatever the size of the state, so set it to at least that size.
+// The log between two snapshots is Config.SnapshotBytes, or from half to twice the size of a larger state. It stays in memory.
 // A replica replaces a damaged snapshot by filling the log up to the next one, with about Config.SnapshotBytes. Pieces of
 // snapshots shrink to the limit of the transport. Batches do not, so Config.MaxBatchBytes must fit that limit.
 //

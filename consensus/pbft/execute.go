@@ -43,6 +43,7 @@ func (c *Core) run(s *slot, b *batch) {
 			continue
 		}
 		c.metrics.Requests++
+		c.snap.filling.Executed(q.commands)
 		own := c.takeOwn(q)
 		for i, command := range q.commands {
 			e := consensus.Entry{Term: s.decided[0].view, Command: command}
@@ -153,7 +154,7 @@ func (c *Core) takeCheckpoint() {
 	if c.snapshotDue(&c.state) {
 		c.snap.due = c.state.clone()
 		c.out.Emit(consensus.SnapshotDue{})
-		c.snap.filling.End(c.now)
+		c.snap.filling.Checkpoint(c.now)
 	}
 	c.tellCheckpoint()
 }

@@ -76,7 +76,7 @@ func (cfg Config) node() consensus.NodeConfig {
 	d := cfg.Driver
 	d.Transport, d.Journal, d.Snapshots = cfg.Transport, cfg.Journal, cfg.Snapshots
 	if cfg.StateMachine != nil {
-		d.StateMachine = signed.NewTable("pbft", cfg.StateMachine)
+		d.StateMachine = signed.NewTable("pbft", cfg.StateMachine, cfg.withDefaults().SnapshotBytes)
 	}
 	d.SnapshotBytes, d.SnapshotEntries = -1, 0 // the core says when
 	return consensus.NodeConfig{

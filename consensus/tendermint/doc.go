@@ -28,10 +28,10 @@
 //   - The members never change, and each has one vote.
 //   - The state machine and the bytes of its snapshots must be deterministic. A late replica takes only a snapshot that f+1
 //     replicas attest. The snapshot moves in pieces, with 2 MiB in flight.
-//   - A snapshot follows each Config.SnapshotBytes of log, whatever the size of the state. So set it to at least that size.
+//   - The log between two snapshots is Config.SnapshotBytes, or from half to twice the size of a larger state.
 //   - A replica replaces a damaged snapshot by filling the log up to the next one, with at most Config.SnapshotBytes.
 //   - Pieces of snapshots shrink to the limit of the transport. Blocks do not, so Config.MaxBatchBytes must fit that limit.
-//   - The log stays in memory: about twice Config.SnapshotBytes, and up to ten times while snapshots wait for peers.
+//   - The log stays in memory: that of the last two snapshots, and of up to ten while snapshots wait for peers.
 //   - A Byzantine replica can propose commands, end sessions, and move the log's clock ahead, so that leases end early.
 //     It can set the limits of the table of sessions, until a correct replica opens the next session.
 //   - Entries have their Unique once all replicas have run a release after release 2 at one moment. A silent replica delays that.

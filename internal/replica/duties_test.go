@@ -143,6 +143,42 @@ func TestSnapshotsAreSpacedByTheSizeOfTheState(t *testing.T) {
 	})
 }
 
+// largeState starts replicas whose state is 15 times the log between two checkpoints.
+func (g *group) largeState(ids ...coterie.NodeID) {
+	g.snapshotBytes = 2000
+	for _, id := range ids {
+		g.start(id, &tally{state: tallyState{Padding: strings.Repeat("p", 30_000)}})
+	}
+	time.Sleep(3 * time.Second)
+}
+
+func TestByzantineReplicasSkipTheSameCheckpoints(t *testing.T) {
+	onEach(t, byzantine, "abcd", func(g *group) {
+		g.largeState(g.founders...)
+		a, d := g.members["a"], g.members["d"]
+		g.write(a, 1)
+		g.crash("d")
+		g.write(a, 120)
+		created := a.files.created.Load()
+		require.LessOrEqual(g, created, int64(12))
+		g.largeState("d")
+		require.Equal(g, "121", g.read(d), "the others attest a snapshot")
+		require.NoError(g, g.compareAt("d"))
+		time.Sleep(time.Second)
+		require.Greater(g, a.files.created.Load(), created, "a comparison waits for no large log")
+		require.NotContains(g, a.log.String(), "attest")
+	})
+}
+
+// The silent replica may run an earlier release, which takes a snapshot at each checkpoint.
+func TestNoCheckpointIsSkippedDuringAnUpgrade(t *testing.T) {
+	onEach(t, "pbft hotstuff", "abcd", func(g *group) {
+		g.largeState("a", "b", "c")
+		g.write(g.members["a"], 48)
+		require.GreaterOrEqual(g, g.members["a"].files.created.Load(), int64(6))
+	})
+}
+
 func TestFolderOfAnotherKindIsRefused(t *testing.T) {
 	onEach(t, trusting, "a", func(g *group) {
 		for i, kind := range []string{"", "a/b", "", "a/b"} { // the folder is adopted; a machine without a kind is never refused

@@ -178,7 +178,11 @@ func (g *group) member(id coterie.NodeID) *member {
 	if g.members[id] == nil {
 		m := &member{link: g.network.Join(id), journal: new(host.MemoryJournal), files: new(countedFiles)}
 		g.members[id] = m
-		g.Cleanup(func() { _ = m.link.Close() })
+		g.Cleanup(func() {
+			if m.link != nil {
+				_ = m.link.Close()
+			}
+		})
 	}
 	return g.members[id]
 }
@@ -189,8 +193,19 @@ func (g *group) start(id coterie.NodeID, machine coterie.StateMachine) *member {
 	return g.members[id]
 }
 
+// crash stops a member. No message waits for its next start.
+func (g *group) crash(id coterie.NodeID) {
+	g.Helper()
+	m := g.members[id]
+	require.NoError(g, errors.Join(m.Close(), m.link.Close()))
+	m.link = nil
+}
+
 func (g *group) tryStart(id coterie.NodeID, machine coterie.StateMachine) error {
 	m := g.member(id)
+	if m.link == nil {
+		m.link = g.network.Join(id)
+	}
 	n, err := g.open(id, m, machine)
 	if err == nil {
 		m.node = n

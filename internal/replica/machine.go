@@ -41,6 +41,7 @@ type Machine struct {
 	sinceBytes   int64 // applied since the last snapshot
 	sinceEntries int
 	size         int64 // of the last snapshot
+	checkpoints  checkpoints
 }
 
 type read struct{ id, index uint64 }
@@ -142,7 +143,7 @@ func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error
 	if err != nil {
 		return nil, fmt.Errorf("%s: snapshot of the state machine at %d: %w", m.protocol, m.Index, err)
 	}
-	m.sinceBytes, m.sinceEntries = 0, 0
+	m.sinceBytes, m.sinceEntries, m.checkpoints.passed = 0, 0, 0
 	return func(w io.Writer) error {
 		if _, err := w.Write(header); err != nil {
 			return err
@@ -162,6 +163,6 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	if err := m.Replace(r); err != nil {
 		return fmt.Errorf("%s: state machine restored at %d: %w", m.protocol, index, err)
 	}
-	m.Index, m.sinceBytes, m.sinceEntries = index, 0, 0
+	m.Index, m.sinceBytes, m.sinceEntries, m.checkpoints = index, 0, 0, checkpoints{last: index}
 	return nil
 }

@@ -18,6 +18,8 @@ type Methods struct {
 	// Byzantine says that any replica may refuse a command, because all replicas check it before they vote. It
 	// also says that the Core chooses the index of each snapshot, because other replicas must attest it.
 	Byzantine bool
+	// CheckpointBytes is the size of the log between two snapshots that such a Core asks for; see [Machine.Checkpoint].
+	CheckpointBytes int64
 }
 
 // Restorable is consensus.Restorable.

@@ -116,6 +116,7 @@ func (r *Replica) execute(b *Block) {
 		if !admit(r.state.executed, q) {
 			continue
 		}
+		r.snap.filling.Executed(q.commands)
 		first := len(entries)
 		entries = slices.Grow(entries, len(q.commands))
 		for _, command := range q.commands {

@@ -47,6 +47,8 @@ type Rules struct {
 	Shape func(m *Message, replicas int) bool
 }
 
+const defaultSnapshotBytes = 64 << 20
+
 const (
 	maxLimit     = 8 << 20   // of MaxCommandBytes and MaxBatchBytes
 	maxPending   = 64 << 20  // bytes of a replica's own commands that may wait
@@ -91,7 +93,7 @@ func NewGroup(rules Rules, cfg Config) (*Group, error) {
 		return cmp.Or(value, fallback)
 	}
 	l := limits{
-		limit("SnapshotBytes", cfg.SnapshotBytes, 64<<20, math.MaxInt32),
+		limit("SnapshotBytes", cfg.SnapshotBytes, defaultSnapshotBytes, math.MaxInt32),
 		limit("MaxCommandBytes", cfg.MaxCommandBytes, 1<<20, maxLimit),
 		limit("MaxBatchBytes", cfg.MaxBatchBytes, 512<<10, maxLimit),
 	}

@@ -31,7 +31,7 @@ func (cfg Config) NodeConfig(protocol string) consensus.NodeConfig {
 	d.Transport, d.Journal, d.Snapshots, d.StateMachine = cfg.Transport, cfg.Journal, cfg.Snapshots, nil
 	d.SnapshotBytes, d.SnapshotEntries = -1, 0 // the Core says when
 	if cfg.StateMachine != nil {
-		d.StateMachine = signed.NewTable(protocol, cfg.StateMachine)
+		d.StateMachine = signed.NewTable(protocol, cfg.StateMachine, cmp.Or(cfg.SnapshotBytes, defaultSnapshotBytes))
 	}
 	return runs
 }

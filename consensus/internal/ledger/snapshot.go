@@ -109,7 +109,7 @@ func (r *Replica) askForSnapshot() {
 	s := &r.snap
 	s.due = append(s.due[max(0, len(s.due)-remembered):], checkpoint{state: r.state.clone(), tip: r.tip})
 	r.results.add(consensus.SnapshotDue{}, 0)
-	s.filling.End(r.Now)
+	s.filling.Checkpoint(r.Now)
 }
 
 // discard removes a file, after the state machine has got all earlier events. An earlier Installed may name the file.

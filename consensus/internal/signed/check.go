@@ -14,6 +14,7 @@ import (
 func (t *clients) Methods() replica.Methods {
 	m := replica.Find(t.app)
 	m.CheckCommand, m.CheckSettle, m.Byzantine = checkOf(m), nil, true
+	m.CheckpointBytes = int64(t.checkpointBytes)
 	if settle := m.Settle; settle != nil {
 		m.Settle = func() []byte {
 			if command := settle(); command != nil {

@@ -44,7 +44,7 @@ func TestDialWithoutAgreement(t *testing.T) {
 // What a client's command does is done once, whoever repeats it, and never after a newer one (§4.1).
 func TestClientsTable(t *testing.T) {
 	app := new(swarmtest.Sum)
-	table := NewTable("pbft", app).(*clients)
+	table := NewTable("pbft", app, 0).(*clients)
 	_, keys := testKeys()
 	now := time.Unix(1000, 0)
 	at := func(timestamp int64, key, command string) string {
@@ -72,13 +72,13 @@ func TestClientsTable(t *testing.T) {
 		return b.Bytes()
 	}
 	first := bytesOf(table)
-	restored := NewTable("pbft", new(swarmtest.Sum)).(*clients)
+	restored := NewTable("pbft", new(swarmtest.Sum), 0).(*clients)
 	require.NoError(t, restored.Restore(bytes.NewReader(first)))
 	require.Equal(t, first, bytesOf(restored))
 	table = restored
 	require.Equal(t, "\x003", at(3, "a", "1"))
 	for n := range 60 {
-		require.Error(t, NewTable("pbft", new(swarmtest.Sum)).Restore(bytes.NewReader(first[:n])), "cut at %d", n)
+		require.Error(t, NewTable("pbft", new(swarmtest.Sum), 0).Restore(bytes.NewReader(first[:n])), "cut at %d", n)
 	}
 }
 
@@ -89,7 +89,7 @@ func tables(n int, app func() coterie.StateMachine, now func() time.Time) Client
 	for i := range n {
 		id := coterie.NodeID(rune('a' + i))
 		cfg.Nodes = append(cfg.Nodes, id)
-		replicas[id] = NewTable("pbft", app())
+		replicas[id] = NewTable("pbft", app(), 0)
 	}
 	var mu sync.Mutex
 	cfg.Ask = func(_ context.Context, to coterie.NodeID, signed []byte) ([]byte, error) {
@@ -129,7 +129,7 @@ func TestClientsTableIsBoundedInBytes(t *testing.T) {
 	if testsize.Race() {
 		t.Skip("much memory, and one goroutine")
 	}
-	table := NewTable("pbft", wordy{new(swarmtest.Sum)}).(*clients)
+	table := NewTable("pbft", wordy{new(swarmtest.Sum)}, 0).(*clients)
 	now := time.Unix(1000, 0)
 	ask := func(table *clients, n int) []byte {
 		seed := sha256.Sum256([]byte{byte(n)})
@@ -154,7 +154,7 @@ func TestClientsTableIsBoundedInBytes(t *testing.T) {
 	require.NoError(t, err)
 	var b bytes.Buffer
 	require.NoError(t, write(&b))
-	restored := NewTable("pbft", wordy{new(swarmtest.Sum)}).(*clients)
+	restored := NewTable("pbft", wordy{new(swarmtest.Sum)}, 0).(*clients)
 	require.NoError(t, restored.Restore(&b))
 	for _, table := range []*clients{table, restored} {
 		require.Contains(t, string(ask(table, 0)), "too old", "the command is not executed again")
@@ -195,7 +195,7 @@ func TestManyClientsAreKnown(t *testing.T) {
 		t.Skip("many signatures, and one goroutine")
 	}
 	app := new(swarmtest.Sum)
-	table := NewTable("pbft", app).(*clients)
+	table := NewTable("pbft", app, 0).(*clients)
 	now := time.Unix(1000, 0)
 	key := func(n int) (k [ed25519.PublicKeySize]byte) { copy(k[:], strconv.Itoa(n)); return k }
 	ask := func(n int, timestamp time.Time) string {

@@ -2,17 +2,19 @@ package signed
 
 import (
 	"bytes"
+	"slices"
 	"time"
 )
 
 // Filling makes a group take its next snapshot soon. A replica cannot replace a damaged snapshot alone, because a snapshot
-// needs attestations, and the other replicas take one only after Config.SnapshotBytes of log. So the replica fills the log
-// with commands that do nothing.
+// needs attestations, and the other replicas take one only at a checkpoint. So the replica fills the log with commands that do
+// nothing. The first checkpoint after such a command is a snapshot, whatever the size of the state.
 //
 // A message that asks for an early snapshot would be cheaper. But replicas of earlier releases would not follow it, and a
 // Byzantine replica could cause a snapshot with each message. The zero value is idle.
 type Filling struct {
 	active bool
+	seen   bool          // a filler was executed during this filling
 	pause  time.Duration // after the present filling; it doubles, because the disk may damage each file
 	next   time.Time     // the end of the last pause
 }
@@ -33,10 +35,24 @@ func (f *Filling) Repair(now time.Time, timeout time.Duration) {
 // Begin begins a filling for a caller.
 func (f *Filling) Begin() { f.active = true }
 
-// End notes that a snapshot is due, or was installed.
+// Executed takes the commands of a request that was executed.
+func (f *Filling) Executed(commands [][]byte) {
+	if f.active && !f.seen {
+		f.seen = slices.ContainsFunc(commands, func(c []byte) bool { return bytes.HasPrefix(c, []byte(fillerHead)) })
+	}
+}
+
+// Checkpoint ends the filling if a filler has made this checkpoint a snapshot.
+func (f *Filling) Checkpoint(now time.Time) {
+	if f.seen {
+		f.End(now)
+	}
+}
+
+// End notes that the replica has a new snapshot.
 func (f *Filling) End(now time.Time) {
 	if f.active {
-		f.active, f.next = false, now.Add(f.pause)
+		f.active, f.seen, f.next = false, false, now.Add(f.pause)
 	}
 }
 

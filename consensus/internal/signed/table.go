@@ -110,7 +110,8 @@ func reply(result []byte, err error) []byte {
 // clients is the application's state machine with the table of clients before it (§4.1: a replica remembers the last
 // reply it sent to each client). It is replicated, as the application is.
 type clients struct {
-	protocol string // begins the errors
+	protocol        string // begins the errors
+	checkpointBytes int
 
 	app   coterie.StateMachine
 	byKey map[[ed25519.PublicKeySize]byte]*list.Element // of *client
@@ -127,9 +128,10 @@ type client struct {
 	said []byte // and its reply; empty if it is not kept
 }
 
-// NewTable puts the table of clients before an application. The name of the protocol begins the errors.
-func NewTable(protocol string, app coterie.StateMachine) coterie.StateMachine {
-	return &clients{protocol: protocol, app: app, byKey: map[[ed25519.PublicKeySize]byte]*list.Element{}}
+// NewTable puts the table of clients before an application. The name of the protocol begins the errors. The Core asks for a
+// snapshot after each checkpointBytes of log.
+func NewTable(protocol string, app coterie.StateMachine, checkpointBytes int) coterie.StateMachine {
+	return &clients{protocol: protocol, checkpointBytes: checkpointBytes, app: app, byKey: map[[ed25519.PublicKeySize]byte]*list.Element{}}
 }
 
 // Apply executes one entry. Every replica answers an invalid request in the same way, and the request changes nothing.

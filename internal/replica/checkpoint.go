@@ -1,0 +1,36 @@
+package replica
+
+import "math/bits"
+
+// The replicas of a Byzantine group must take their snapshots at the same indexes, because they attest each other's. So the Core
+// names checkpoints, one after each Methods.CheckpointBytes of log. A large state takes a snapshot at only some of them: where
+// the index passes a multiple of a power of two.
+//
+// A count from the last snapshot would be simpler. But a replica that has missed one snapshot would never meet the others again.
+// With powers of two, a replica that knows a smaller size takes all snapshots of the others, and some more.
+
+// checkpoints is the progress of a Machine through the checkpoints.
+type checkpoints struct {
+	last    uint64 // the index of the last checkpoint
+	passed  int64  // checkpoints since the last snapshot
+	hurried bool   // an entry since the last checkpoint has asked for a snapshot
+}
+
+// Hurry makes the next checkpoint a snapshot. An entry of the log must cause the call, so that all replicas make it.
+func (m *Machine) Hurry() { m.checkpoints.hurried = true }
+
+// Checkpoint notes that the Core asks for a snapshot, and reports whether to take it. Before the first epoch it always reports
+// true, because a replica of an earlier release may need the attestation.
+func (m *Machine) Checkpoint() (take bool) {
+	c := m.checkpoints
+	m.checkpoints = checkpoints{last: m.Index, passed: c.passed + 1}
+	if m.CheckpointBytes <= 0 || m.Epoch == 0 || c.hurried {
+		return true
+	}
+	stride := m.size / m.CheckpointBytes
+	if stride < 2 || c.passed+1 >= 2*stride { // a faulty leader could choose its entries so that no multiple counts
+		return true
+	}
+	shift := bits.Len64((m.Index - c.last) * uint64(stride) >> 1)
+	return c.last>>shift != m.Index>>shift
+}
