@@ -1,10 +1,12 @@
 package consensus
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -28,6 +30,7 @@ type Config struct {
 	MaxPendingBytes int // bytes of them; default 64 MiB
 
 	// The bounds of the table of sessions count when this node's driver proposes to open one: they travel in the log.
+	// In a Byzantine group they count once all replicas run and a quorum has the same bounds.
 	SessionTTL      time.Duration // of the log's clock, that a session may be idle; default 1 h
 	MaxSessions     int           // default 65,536; beyond it the one idle for longest is forgotten
 	MaxSessionBytes int           // results kept for all sessions; default 64 MiB
@@ -54,15 +57,9 @@ func (c Config) withDefaults() Config {
 	if c.MaxPendingBytes == 0 {
 		c.MaxPendingBytes = 64 << 20
 	}
-	if c.SessionTTL == 0 {
-		c.SessionTTL = time.Hour
-	}
-	if c.MaxSessions == 0 {
-		c.MaxSessions = 1 << 16
-	}
-	if c.MaxSessionBytes == 0 {
-		c.MaxSessionBytes = 64 << 20
-	}
+	c.SessionTTL = cmp.Or(c.SessionTTL, replica.DefaultSessionTTL)
+	c.MaxSessions = cmp.Or(c.MaxSessions, replica.DefaultMaxSessions)
+	c.MaxSessionBytes = cmp.Or(c.MaxSessionBytes, replica.DefaultMaxSessionBytes)
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}

@@ -19,16 +19,17 @@ const (
 	kindTick                    // moves the log's clock on
 	kindEpoch                   // begins an epoch; no kind before it is newer than release 1
 	kindRestore                 // a piece of a backup
+	kindLimits                  // fixes the limits of the sessions, so that no kindOpen changes them; for Byzantine groups
 )
 
-const maxKind = byte(kindRestore)
+const maxKind = byte(kindLimits)
 
 // envelope is the frame that the driver puts around a command. Its stamp is the proposing leader's wall clock.
 type envelope struct {
 	kind   kind
 	stamp  int64  // Unix nanoseconds
 	tag    Tag    // of kindOf; of kindEnd the Session alone
-	limits limits // of kindOpen
+	limits limits // of kindOpen and kindLimits
 	epoch  uint64 // of kindEpoch: random
 	body   []byte // of kindPlain, kindOf and kindRestore
 }
@@ -47,7 +48,7 @@ type limits struct {
 	bytes int
 }
 
-// The encoding is kind | stamp (8 bytes) | kindOf: session, seq, seq-low; kindOpen: limits; kindEnd: session;
+// The encoding is kind | stamp (8 bytes) | kindOf: session, seq, seq-low; kindOpen, kindLimits: limits; kindEnd: session;
 // kindEpoch: epoch (8 bytes) | body.
 // The stamp has a fixed place, so that a batch is stamped when it leaves.
 
@@ -61,7 +62,7 @@ func (e *envelope) append(b []byte) []byte {
 		b = wire.AppendUvarint(b, e.tag.Session)
 		b = wire.AppendUvarint(b, e.tag.Seq)
 		b = wire.AppendUvarint(b, e.tag.Seq-e.tag.Low)
-	case kindOpen:
+	case kindOpen, kindLimits:
 		b = appendLimits(b, e.limits)
 	case kindEnd:
 		b = wire.AppendUvarint(b, e.tag.Session)
@@ -143,7 +144,7 @@ func decode(b []byte) (envelope, error) {
 		}
 		e.tag.Low = e.tag.Seq - behind
 		e.body = r.Rest()
-	case kindOpen:
+	case kindOpen, kindLimits:
 		e.limits = readLimits(&r)
 	case kindEnd:
 		e.tag.Session = r.Uvarint()

@@ -131,6 +131,8 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 	case kindOpen:
 		entry := m.app.Entry(m.now, nil)
 		o.Index = m.sessions.open(cmp.Or(entry.Unique, entry.Index), e.limits, m.now)
+	case kindLimits:
+		m.sessions.fix(e.limits)
 	case kindEnd:
 		m.sessions.end(e.tag.Session)
 	case kindEpoch:
@@ -181,12 +183,15 @@ func (m *Machine) Written(size int64) { m.app.Written(size) }
 
 // A snapshot is: format byte | length of the header (uvarint) | header | state of the application. The header is: index |
 // the log's clock | sessions and, in format 2, epoch. Without an epoch a snapshot has format 1, for nodes of release 1.
-// Format 3 adds: base | upload. Only a cluster that has begun a restore writes it.
-const snapshotFormat = 3
+// Format 3 adds: base | upload. Only a cluster that has begun a restore writes it. Format 4 adds a byte that says that the
+// limits of the sessions are fixed. Only a Byzantine group writes it.
+const snapshotFormat = 4
 
 // format returns the oldest format that can hold the state.
 func (m *Machine) format() byte {
 	switch {
+	case m.sessions.fixed:
+		return 4
 	case m.app.Base != 0 || !m.upload.Idle():
 		return 3
 	case m.app.Epoch != 0:
@@ -207,6 +212,9 @@ func (m *Machine) header() []byte {
 	}
 	if m.format() >= 3 {
 		b = m.upload.Append(wire.AppendUvarint(b, m.app.Base))
+	}
+	if m.format() >= 4 {
+		b = wire.AppendBool(b, true)
 	}
 	return b
 }
@@ -236,6 +244,7 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	if in.Len() > 0 {
 		base, upload = in.Uvarint(), dump.ReadUpload(&in)
 	}
+	table.fixed = in.Len() > 0 && in.Bool()
 	if now < 0 || at != index {
 		in.Fail("state through %d where %d was expected", at, index)
 	}

@@ -26,6 +26,7 @@ const sessionWindow = 1024
 // Invariant: the list orders the sessions by the log time of their last use, oldest first.
 type sessions struct {
 	limits limits
+	fixed  bool                     // a kindLimits has set the limits
 	byID   map[uint64]*list.Element // of *session
 	order  list.List
 	bytes  int // of results
@@ -50,7 +51,9 @@ func newSessions() *sessions {
 
 // open adds a session, makes room for it, and returns its id: the one given, or the next free one.
 func (t *sessions) open(id uint64, l limits, now int64) uint64 {
-	t.limits = l
+	if !t.fixed {
+		t.limits = l
+	}
 	t.expire(now)
 	for t.byID[id] != nil {
 		id++
@@ -58,6 +61,12 @@ func (t *sessions) open(id uint64, l limits, now int64) uint64 {
 	t.byID[id] = t.order.PushBack(&session{id: id, active: now, low: 1})
 	t.shrink()
 	return id
+}
+
+// fix sets the limits until the next call.
+func (t *sessions) fix(l limits) {
+	t.limits, t.fixed = l, true
+	t.shrink()
 }
 
 // end forgets a session.

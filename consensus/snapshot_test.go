@@ -357,7 +357,7 @@ func drawEnvelope(t *rapid.T) envelope {
 		e.tag.Seq = rapid.Uint64Min(1).Draw(t, "seq")
 		e.tag.Low = rapid.Uint64Range(1, e.tag.Seq).Draw(t, "low")
 		e.body = rapid.SliceOf(rapid.Byte()).Draw(t, "body")
-	case kindOpen:
+	case kindOpen, kindLimits:
 		e.limits = limits{rapid.Int64Min(0).Draw(t, "ttl"), rapid.IntRange(0, 1<<40).Draw(t, "count"), rapid.IntRange(0, 1<<60).Draw(t, "bytes")}
 	case kindEnd:
 		e.tag.Session = rapid.Uint64().Draw(t, "session")

@@ -1,6 +1,7 @@
 // Package hotstuff is for study: by chained HotStuff, 3f+1 replicas agree on one log although f of them are Byzantine.
 //
-// It has no tested procedure to replace a lost member. Where machines only crash, a service takes consensus/raft.
+// A replica without a link to the leader commits slowly. A service takes consensus/pbft, or consensus/raft where
+// machines only crash.
 //
 // The protocol suits many replicas that do not trust each other. Votes go only to the leader, so the messages of a commit grow
 // linearly with the group. With few or distant replicas, consensus/pbft is better: it needs half the round trips.
@@ -11,12 +12,17 @@
 // # Guarantees
 //
 // At most f of 3f+1 replicas may be Byzantine. The others may crash and restart with their journal. Messages may be lost,
-// repeated, delayed and reordered. A replica that loses its disk counts as Byzantine.
+// repeated, delayed and reordered. A replica that loses its disk counts as Byzantine until its way back has ended.
 //   - Correct replicas execute the same commands in the same order, each once, regardless of the network.
 //   - Proposals and reads at correct replicas are linearizable.
 //   - A vote is durable before it leaves, so a replica never contradicts itself after a restart.
 //   - A leader stays while it commits. A leader that is silent or passes over a replica's requests is replaced.
 //   - Once messages arrive in time, commits go on within f+1 views.
+//
+// # Lost disks
+//
+// Start the replica with its key, and an empty folder or an older copy. Peers that have met a later start drop its votes until
+// the group has committed one new request of it. That needs a quorum of other replicas, or else Config.AcceptJournal.
 //
 // # Limits and costs
 //
@@ -33,8 +39,9 @@
 //   - Pieces of snapshots shrink to the limit of the transport. Blocks do not, so Config.MaxBatchBytes must fit that limit.
 //   - The log stays in memory: that of the last two snapshots, and of up to ten while snapshots wait for peers.
 //   - A Byzantine replica can propose commands, end sessions, and move the log's clock ahead, so that leases end early.
-//     It can set the limits of the table of sessions, until a correct replica opens the next session.
-//   - Entries have their Unique once all replicas have run a release after release 2 at one moment. A silent replica delays that.
+//   - Four things begin once all replicas have run a release after release 2 at one moment. A silent replica delays them.
+//     Entries get their Unique, large states get fewer snapshots, lost disks are noticed, and only a quorum sets the limits
+//     of sessions.
 //   - Without Config.TLS an outsider can read all messages and delay late replicas. It cannot forge votes.
 //
 // # Papers

@@ -53,9 +53,12 @@ type Config struct {
 	// Log receives reports of faults; default silent.
 	Log *slog.Logger
 
-	// Rejoin must be set if this replica's folder was lost, or restored from an older copy. Keep it set, also over restarts, until
+	// Rejoin says that this replica's folder was lost, or restored from an older copy. Keep it set, also over restarts, until
 	// Metrics.Rejoining is false. Then clear it for the next start. See "Replace a lost replica" in the package comment.
 	Rejoin bool
+	// AcceptJournal makes the other replicas count this replica's votes at once, although they have met a later journal. Set it
+	// for one start if no quorum of other replicas can run. With more than f such or faulty replicas, the history can fork.
+	AcceptJournal bool
 
 	// Seed is the random seed of the replica's timers. NewCore needs it; Start draws it if it is 0.
 	Seed uint64

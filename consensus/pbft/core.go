@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
@@ -97,7 +98,7 @@ type Metrics struct {
 	Caught      uint64 // batches learned from another replica's log
 	BadChunks   uint64 // snapshots given up because their content was not the attested one
 	Diverged    uint64 // snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
-	Rejoining   bool   // the replica still needs Config.Rejoin
+	Rejoining   bool   // the replica has lost its folder, and does not vote yet
 }
 
 // base is the state that stands before the log, and its snapshot.
@@ -208,6 +209,8 @@ func (c *Core) boot() {
 	c.booted = true
 	c.life++
 	if c.cfg.Rejoin {
+		// The clock keeps the incarnation new. Otherwise an old request in the log could answer a new read.
+		c.life = max(c.life, uint64(max(c.now.UnixMilli(), 0)))
 		c.beginRejoin()
 	}
 	c.saveRecord(c.ownerRecord())
@@ -257,6 +260,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !ok {
 		return fmt.Errorf("pbft: %q is not a replica", from)
 	}
+	payload, tag := greeting.Unwrap(payload)
 	m := &c.in
 	if err := m.decode(payload); err != nil {
 		return err
@@ -269,9 +273,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	c.enter(now)
 	if m.kind == kindChunk && m.seq == 0 {
-		return c.terms.Step(c.now, i, m.data)
+		return c.terms.Step(c.now, i, m.data, c.state.seq)
 	}
-	if c.terms.Refusal() != nil && i != c.me {
+	if c.terms.Refusal() != nil && i != c.me || m.kind.binds() && !c.terms.Counts(i, tag) {
 		return nil
 	}
 	switch m.kind {
@@ -382,7 +386,6 @@ func (c *Core) Tick(now time.Time) {
 // Ready ends a batch of calls: new requests and pre-prepares are made here, of all that the batch brought.
 func (c *Core) Ready() coterie.Ready {
 	if c.booted {
-		c.terms.Ready(c.now)
 		c.advanceRejoin()
 		c.fill()
 		c.sendOwn()
@@ -392,18 +395,19 @@ func (c *Core) Ready() coterie.Ready {
 			c.statusWant = false
 			c.sendStatus()
 		}
+		c.terms.Ready(c.now)
 		c.out.Wake(c.statusAt)
 		if !c.bugs.noTimer {
 			c.out.Wake(c.deadline())
 		}
 	}
-	return c.out.Take()
+	return c.terms.Take()
 }
 
 // Metrics returns the counters.
 func (c *Core) Metrics() Metrics {
 	m := c.metrics
-	m.Rejoining = c.cfg.Rejoin && (!c.booted || c.rejoin.probe != nil)
+	m.Rejoining = c.cfg.Rejoin && !c.booted || c.abstains()
 	return m
 }
 

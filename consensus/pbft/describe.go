@@ -1,9 +1,14 @@
 package pbft
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/coterie-go/coterie/internal/greeting"
+)
 
 // Describe returns a payload or a record as text, for traces: "Prepare view=1 seq=7 by 2".
 func (c *Core) Describe(payload []byte) string {
+	payload, _ = greeting.Unwrap(payload)
 	var m message
 	if err := m.decode(payload); err != nil {
 		return err.Error()

@@ -24,15 +24,19 @@
 //
 // At most f replicas are Byzantine: they do anything except break ed25519 or SHA-256. The others may crash, restart
 // with their journal, be slow or be cut off. Messages may be lost, repeated, delayed and reordered. A disk that loses
-// durable records makes its replica faulty, unless the replica starts with Config.Rejoin.
+// durable records makes its replica faulty, unless the replica starts with Config.Rejoin. Peers that have met a later start of
+// that replica drop its votes until it has rejoined. If f+1 peers say so, the replica rejoins by itself.
 //
 // A faulty replica can propose commands of its own, and can open and end sessions. It can stamp commands with a wrong
 // wall clock. The log's clock never goes back, but leases and sessions may then expire early. Replicas do not order
 // requests of clients whose clocks are over ten minutes ahead of their own. Thus a faulty replica cannot make the
-// requests of all others too old. Sessions (consensus.Session) are for clients that trust their replica: a
-// faulty replica can also set the limits of their table, until a correct replica opens the next session.
+// requests of all others too old. Sessions (consensus.Session) are for clients that trust their replica.
 //
-// Entries have their Unique once all replicas have run a release after release 2 at one moment. A silent replica delays that.
+// Four things begin once all replicas have run a release after release 2 at one moment. A silent replica delays them.
+//   - Entries get their Unique.
+//   - Large states get fewer snapshots.
+//   - Replicas notice the lost disks of their peers.
+//   - Only a quorum with equal limits in Config.Driver sets the limits of sessions.
 //
 // More than f faults can fork the history. A replica logs an error when a stable checkpoint contradicts its own history. It
 // refuses the journal of another replica or group, unless only earlier releases have written that journal.
@@ -48,6 +52,7 @@
 //     the primary until a write has succeeded under another primary.
 //
 // During step 2 the replica does not vote, so a quorum of the others must run: 3 in a group of 4, and 5 in a group of 7.
+// If they cannot, Config.AcceptJournal in the place of Rejoin lets the replica vote at once, as one of the f faulty replicas.
 //
 // # Limits and costs
 //

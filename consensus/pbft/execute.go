@@ -123,7 +123,7 @@ func (c *Core) relive() {
 	if o.life < c.life || o.life == c.life && o.next <= c.own.num+1 && !passed {
 		return
 	}
-	if !c.cfg.Rejoin {
+	if !c.cfg.Rejoin && !c.abstains() {
 		c.out.Emit(forgetful{})
 	}
 	c.life = o.life + 1

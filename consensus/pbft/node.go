@@ -37,6 +37,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	verifier.group.now = time.Now
+	core.terms.Run(cfg.Driver, cfg.AcceptJournal, &verifier.group.app, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	runs.Driver.Check = verifier.Verify
 	runs.Driver.Event = func(now time.Time, event any) {
 		if cfg.Log != nil {
@@ -64,10 +65,11 @@ func logEvent(log *slog.Logger, id coterie.NodeID, event any) {
 	case forked:
 		log.Error(signed.ForkReport+". First check that Config.SnapshotBytes is equal on all replicas", "node", id, "seq", e.seq)
 	case forgetful:
-		log.Warn("this replica has lost its disk or runs on an older copy, and counts as faulty; restart it with Config.Rejoin",
+		log.Warn("this replica has lost its disk or runs on an older copy, and counts as faulty; "+
+			"restart it with Config.Rejoin, unless Metrics.Rejoining shows that it rejoins by itself",
 			"node", id)
 	case rejoined:
-		log.Info("this replica has rejoined; clear Config.Rejoin for its next start", "node", id)
+		log.Info("this replica has rejoined; if Config.Rejoin is set, clear it for the next start", "node", id)
 	}
 }
 

@@ -26,6 +26,9 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 		c.out.Emit(consensus.Rejected{ID: id, Err: err})
 		return
 	}
+	if due := c.terms.Due(); due != nil && len(due) <= c.cfg.MaxCommandBytes {
+		c.own.add(0, due)
+	}
 	c.own.add(id, command)
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -71,10 +72,14 @@ func (c *Core) rewrite() {
 		}
 	}
 	c.out.Keep(n)
+	c.terms.Save()
 }
 
 // Replay takes back one record. The first may be of the middle of a history: each says all that it is about.
 func (c *Core) Replay(record []byte) error {
+	if greeting.IsRecord(record) {
+		return c.terms.Restore(record)
+	}
 	m := &c.in
 	if err := m.decode(record); err != nil {
 		return fmt.Errorf("record: %w", err)

@@ -17,7 +17,8 @@ import (
 //  3. No quorum had left v before the loss. So the replica had voted in no later view, and had asked for v+1 at most. It keeps
 //     that possible promise: it leaves v, and votes again from v+1 on.
 
-// rejoining is the progress of a replica with Config.Rejoin. The zero value is a replica that has its journal.
+// rejoining is the progress of a replica that has lost its journal. It knows of the loss from Config.Rejoin, or from f+1 peers.
+// Fewer peers could lie, and so keep a correct replica from voting. The zero value is a replica that has its journal.
 type rejoining struct {
 	probe   []byte // nil unless the replica is rejoining
 	asked   bool   // the probe is among the own requests
@@ -25,7 +26,7 @@ type rejoining struct {
 	view    uint64 // v
 }
 
-// rejoined is an event: the replica needs Config.Rejoin no longer.
+// rejoined is an event: the replica votes again.
 type rejoined struct{}
 
 // forgetful is an event: the log holds requests of this replica that its journal lacks. They bear its own signature.
@@ -35,9 +36,12 @@ type forgetful struct{}
 const probeBytes = 32
 
 func (c *Core) beginRejoin() {
-	// The clock keeps the incarnation new. Otherwise an old request in the log could answer a new read.
-	c.life = max(c.life, uint64(max(c.now.UnixMilli(), 0)))
 	c.rejoin.probe = signed.Filler(wire.AppendUint64(wire.AppendUint64(nil, c.cfg.Seed), uint64(c.now.UnixNano())))
+}
+
+// binds reports whether a message of the kind is a promise, which a replica without its journal could break.
+func (k kind) binds() bool {
+	return k == kindPrePrepare || k == kindPrepare || k == kindCommit || k == kindViewChange || k == kindNewView
 }
 
 // abstains reports whether the replica must sign no pre-prepare, prepare, commit or VIEW-CHANGE.
@@ -55,6 +59,10 @@ func (c *Core) noteProbe(q *request, view uint64) {
 func (c *Core) advanceRejoin() {
 	switch r := &c.rejoin; {
 	case r.probe == nil:
+		if c.terms.Accusers() > c.group.faulty && c.cfg.MaxCommandBytes >= probeBytes {
+			c.beginRejoin()
+			c.advanceRejoin()
+		}
 	case r.horizon == 0:
 		if !r.asked {
 			r.asked = true
@@ -73,6 +81,7 @@ func (c *Core) advanceRejoin() {
 		} else if !c.active {
 			c.sendViewChange()
 		}
+		c.terms.Prove(c.state.seq)
 		c.out.Emit(rejoined{})
 	}
 }

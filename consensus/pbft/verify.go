@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // ErrProof is returned by Verify, wrapped, for a message whose signature or proof does not hold. Its sender is faulty,
@@ -73,12 +74,19 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 // the replicas that apply them, are refused too. It is meant as host.Config.Check and sim.Node.Check, so that
 // signatures are verified beside the core and not within it. For a false signature or proof the error wraps ErrProof.
 func (v *Verifier) Verify(from coterie.NodeID, payload []byte) error {
-	if _, ok := v.group.find(from); !ok {
+	sender, ok := v.group.find(from)
+	if !ok {
 		return fmt.Errorf("pbft: %q is not a replica", from)
 	}
+	payload, _ = greeting.Unwrap(payload)
 	var m message
 	if err := m.decode(payload); err != nil {
 		return err
+	}
+	if m.kind == kindChunk && m.seq == 0 {
+		if err := v.group.keys.CheckAnnouncement(sender, m.data); err != nil {
+			return fmt.Errorf("%w: %w", ErrProof, err)
+		}
 	}
 	if err := v.group.checkFresh(&m); err != nil {
 		return err

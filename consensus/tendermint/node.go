@@ -42,6 +42,10 @@ type Config struct {
 	SnapshotBytes   int // least bytes of log between two snapshots; default 64 MiB, below 2 GiB
 	MaxCommandBytes int // a longer command is coterie.ErrTooLarge; default 1 MiB, at most 8 MiB
 	MaxBatchBytes   int // bytes of commands in a block; one command always fits; default 512 KiB, at most 8 MiB
+
+	// AcceptJournal makes the other replicas count this replica's votes at once, although they have met a later journal. Set it
+	// for one start if no quorum of other replicas can run. With more than f such or faulty replicas, the history can fork.
+	AcceptJournal bool
 }
 
 // Node is a running replica, and a [consensus.Replica] whose caller trusts this one machine. Every replica takes proposals and
@@ -66,7 +70,7 @@ func Start(cfg Config) (*Node, error) {
 	if err := errors.Join(err, runs.Validate()); err != nil {
 		return nil, err
 	}
-	node, err := ledger.Start(core, core.replica.Group, runs)
+	node, err := ledger.Start(core, core.replica.Replica, runs, cfg.AcceptJournal)
 	if err != nil {
 		return nil, err
 	}

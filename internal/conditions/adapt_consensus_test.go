@@ -145,7 +145,7 @@ var pbftAdapter = adapter{
 }
 
 var hotstuffAdapter = adapter{
-	name: "consensus/hotstuff", size: 4, has: replicated, settings: storeSettings,
+	name: "consensus/hotstuff", size: 4, has: replicated | procedure, settings: storeSettings,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*hotstuff.Node, error) {
 		keys, key := signing(p)
 		return hotstuff.Start(hotstuff.Config{
@@ -156,7 +156,7 @@ var hotstuffAdapter = adapter{
 }
 
 var tendermintAdapter = adapter{
-	name: "consensus/tendermint", size: 4, has: replicated, settings: storeSettings,
+	name: "consensus/tendermint", size: 4, has: replicated | procedure, settings: storeSettings,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*tendermint.Node, error) {
 		keys, key := signing(p)
 		return tendermint.Start(tendermint.Config{

@@ -159,7 +159,7 @@ func (g *Gate) judgeMember(q *peer, known Folder) Disk {
 		p.since, g.changed = theirs.proved, true
 	}
 	g.rule(p, &q.said, q.refused, q.disk.Lost() && !q.adopt)
-	if p.verdict == Open && ours && theirs.settled && !g.own.settled && g.sameMembers(&q.said) {
+	if p.verdict == Open && ours && theirs.settled && !g.own.settled && g.sameMembers(&q.said) && g.settledPeers() > g.cfg.Faulty {
 		g.own.settled, g.changed = true, true
 		g.announce()
 	}

@@ -12,7 +12,8 @@
 // # How a Core uses the Gate
 //
 // A protocol without a leader, whose earlier releases did not greet, needs none of these steps. Its Node runs the Core
-// behind a [Guard], by package gated. The known folders then stand for the identity of the group.
+// behind a [Guard], by package gated. The known folders then stand for the identity of the group. A Byzantine
+// protocol takes a [Jury].
 //
 // The Example of this package is a whole protocol.
 //

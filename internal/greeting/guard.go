@@ -97,16 +97,8 @@ func (g *Guard[C]) Replay(record []byte) error {
 		g.journal.records++
 		return g.Core.Replay(record)
 	}
-	saved, err := decodeGuardRecord(record)
-	switch {
-	case err != nil:
-		return err
-	case saved.owner != g.cfg.ID:
-		return OtherNode(saved.owner, g.cfg.ID)
-	}
-	g.saved = saved
 	g.journal.own()
-	return nil
+	return g.saved.replay(record, g.cfg.ID)
 }
 
 // OtherNode returns the error for the journal of another node.
@@ -157,10 +149,7 @@ func (g *Guard[C]) start() {
 	}
 	g.standing.Doubted = true
 	g.begin()
-	g.gate.Restore(g.saved.memory)
-	for _, q := range g.gate.peers {
-		g.gate.expectGate(q)
-	}
+	g.gate.resume(g.saved.memory)
 }
 
 func (g *Guard[C]) run() {

@@ -95,6 +95,14 @@ func (g *Gate) Restore(m Memory) {
 	g.announce()
 }
 
+// resume is Restore for a group in which only nodes with a Gate ever named a folder.
+func (g *Gate) resume(m Memory) {
+	g.Restore(m)
+	for _, q := range g.peers {
+		g.expectGate(q)
+	}
+}
+
 // expectGate lets the first messages to a known peer leave in envelopes. It is right if only nodes with a Gate ever named a folder.
 func (g *Gate) expectGate(q *peer) {
 	if q.known.Disk != 0 {
@@ -137,4 +145,14 @@ func (g *Gate) Settle() {
 	}
 	g.own.settled, g.changed = true, true
 	g.announce()
+}
+
+// settledPeers returns the number of peers that claim to be Settled.
+func (g *Gate) settledPeers() (n int) {
+	for _, q := range g.peers {
+		if standingOf(&q.said).settled {
+			n++
+		}
+	}
+	return n
 }

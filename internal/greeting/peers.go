@@ -24,6 +24,8 @@ type Config struct {
 	// accepted this node's folder. A node of another group never does. A member must forget all known folders when it learns of
 	// its own loss.
 	Mutual bool
+	// Faulty is the number of peers that may lie. The Gate learns that it is Settled only from more peers than that.
+	Faulty int
 }
 
 // maxRetry limits the retry interval to this multiple of Config.Retry. Nodes of release 1 never answer, and log each

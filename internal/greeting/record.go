@@ -13,10 +13,10 @@ const (
 	recordFormat = 1
 )
 
-// IsRecord reports whether a Guard has saved the record. A Core that runs without its Guard passes over such records.
+// IsRecord reports whether a Guard or a Jury has saved the record. A Core that runs without them passes over such records.
 func IsRecord(record []byte) bool { return len(record) > 0 && record[0] == recordMark }
 
-// guardRecord is the durable state of a Guard. Each record replaces the earlier ones.
+// guardRecord is the durable state of a Guard or a Jury. Each record replaces the earlier ones.
 type guardRecord struct {
 	owner     coterie.NodeID
 	folder    Folder
@@ -43,6 +43,19 @@ func decodeGuardRecord(record []byte) (s guardRecord, err error) {
 		return s, fmt.Errorf("record of the folder: %w", err)
 	}
 	return s, nil
+}
+
+// replay takes a record of the node self.
+func (s *guardRecord) replay(record []byte, self coterie.NodeID) error {
+	saved, err := decodeGuardRecord(record)
+	switch {
+	case err != nil:
+		return err
+	case saved.owner != self:
+		return OtherNode(saved.owner, self)
+	}
+	*s = saved
+	return nil
 }
 
 // interleaving knows where the records of a Guard stand among the records of its Core. The Core counts only its own in Keep.

@@ -104,7 +104,7 @@ func New(cfg Config) (*Applier, error) {
 }
 
 // Put passes an event to Config.Event, after all earlier events. An event of type func() is called instead, and the
-// Applier takes a Consent and a Mismatch itself. Any goroutine may call Put.
+// Applier takes a Consent and a Warning itself. Any goroutine may call Put.
 func (a *Applier) Put(event any) { a.runner.put(event) }
 
 // After calls f later on the applying goroutine, unless the replica stops before. Any goroutine may call After.
@@ -116,10 +116,8 @@ func (a *Applier) handle(event any) (err error) {
 		e()
 	case Consent:
 		a.ticker.consent = e
-	case Mismatch:
-		if a.warnings.Due("mismatch " + string(e.Peer)) {
-			a.cfg.Log.Warn("the state machine of a peer differs in its settings", "node", a.cfg.Node, "peer", e.Peer, "err", e.Err)
-		}
+	case Warning:
+		a.warn(e)
 	default:
 		err = a.cfg.Event(event)
 	}

@@ -42,9 +42,8 @@ func TestByzantineEntriesHaveAUniqueOnceAllReplicasAnnounce(t *testing.T) {
 	})
 }
 
-// proposeEpoch passes by the driver, as a faulty replica can.
-func (g *group) proposeEpoch(m *member, epoch uint64) {
-	command := wire.AppendUint64(wire.AppendUint64([]byte{6}, 0), epoch)
+// proposeRaw passes by the driver, as a faulty replica can.
+func (g *group) proposeRaw(m *member, command []byte) {
 	var err error
 	switch n := m.node.(type) {
 	case *pbft.Node:
@@ -65,7 +64,7 @@ func TestNoChoiceOfEpochsRepeatsAUnique(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		uniques := g.write(g.members["b"], 1)
 		for _, epoch := range []uint64{1 << 48, 1 << 48, 1002, 1000} {
-			g.proposeEpoch(g.members["d"], epoch)
+			g.proposeRaw(g.members["d"], wire.AppendUint64(wire.AppendUint64([]byte{6}, 0), epoch))
 			uniques = append(uniques, g.write(g.members["b"], 1)...)
 		}
 		g.requireDistinct(uniques)

@@ -117,6 +117,10 @@ type member struct {
 	journal *host.MemoryJournal
 	files   *countedFiles
 	log     lockedText
+
+	// Settings of a Byzantine replica.
+	driver consensus.Config
+	accept bool
 }
 
 type countedFiles struct {
@@ -250,17 +254,18 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 		})
 	case "pbft":
 		return pbft.Start(pbft.Config{
-			ID: id, Voters: voters, Keys: keys, Key: keyOf(id), SnapshotBytes: g.snapshotBytes, CheckpointInterval: 4,
-			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
+			ID: id, Voters: voters, Keys: keys, Key: keyOf(id), Driver: m.driver, AcceptJournal: m.accept, SnapshotBytes: g.snapshotBytes,
+			CheckpointInterval: 4,
+			StateMachine:       machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
 		})
 	case "hotstuff":
 		return hotstuff.Start(hotstuff.Config{
-			ID: id, Voters: voters, Keys: keys, Key: keyOf(id), SnapshotBytes: g.snapshotBytes,
+			ID: id, Voters: voters, Keys: keys, Key: keyOf(id), Driver: m.driver, AcceptJournal: m.accept, SnapshotBytes: g.snapshotBytes,
 			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
 		})
 	}
 	return tendermint.Start(tendermint.Config{
-		ID: id, Voters: voters, Keys: keys, Key: keyOf(id), SnapshotBytes: g.snapshotBytes,
+		ID: id, Voters: voters, Keys: keys, Key: keyOf(id), Driver: m.driver, AcceptJournal: m.accept, SnapshotBytes: g.snapshotBytes,
 		StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
 	})
 }

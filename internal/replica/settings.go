@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
@@ -56,10 +57,28 @@ func (s Settings) Differs(other Settings) (name string, differs bool) {
 	return "", false
 }
 
-// Mismatch is an event for the log: the state machine of a peer has other settings or limits.
-type Mismatch struct {
-	Peer coterie.NodeID
-	Err  error
+// The default limits of a table of sessions.
+const (
+	DefaultSessionTTL      = time.Hour
+	DefaultMaxSessions     = 1 << 16
+	DefaultMaxSessionBytes = 64 << 20
+)
+
+// Warning is an event for the log. The same Text about the same Peer is logged rarely.
+type Warning struct {
+	Text string
+	Peer coterie.NodeID // may be empty
+	Err  error          // the cause and the remedy; nil without a Peer
+}
+
+func (a *Applier) warn(w Warning) {
+	switch {
+	case !a.warnings.Due(w.Text + string(w.Peer)):
+	case w.Peer == "":
+		a.cfg.Log.Warn(w.Text, "node", a.cfg.Node)
+	default:
+		a.cfg.Log.Warn(w.Text, "node", a.cfg.Node, "peer", w.Peer, "err", w.Err)
+	}
 }
 
 // A replay under other settings would give other results than the callers have got. So a file beside the snapshots holds

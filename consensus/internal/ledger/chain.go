@@ -142,7 +142,12 @@ func (r *Replica) execute(b *Block) {
 		r.askForSnapshot()
 	}
 	for _, id := range reads {
-		r.results.add(consensus.ReadAt{ID: id, Index: r.state.index}, 0)
+		if id == probeID && r.probing {
+			r.probing = false
+			r.terms.Prove(b.Height)
+		} else {
+			r.results.add(consensus.ReadAt{ID: id, Index: r.state.index}, 0)
+		}
 	}
 }
 

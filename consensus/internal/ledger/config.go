@@ -36,6 +36,7 @@ type Config struct {
 
 	Timeout                                       time.Duration
 	SnapshotBytes, MaxCommandBytes, MaxBatchBytes int
+	AcceptJournal                                 bool
 }
 
 // Rules describe a protocol, apart from its state.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -63,6 +64,7 @@ func (r *Replica) rewrite() {
 	base := &r.snap.base
 	r.out.Save(r.incarnationRecord())
 	r.out.Keep(1)
+	r.terms.Save()
 	r.out.Save(wire.AppendString(base.append([]byte{format, recordCheckpoint}), base.file.Name))
 	for _, b := range slices.Concat(r.logAfter(base.state.height), r.held) {
 		r.out.Save(blockRecord(b))
@@ -80,6 +82,9 @@ func (r *Replica) rewrite() {
 
 // Replay takes back one record.
 func (r *Replica) Replay(record []byte) error {
+	if greeting.IsRecord(record) {
+		return r.terms.Restore(record)
+	}
 	in, kind, err := r.open(record, "record")
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -60,6 +61,7 @@ type packet struct {
 	blocks        []Message
 	checkpoint    checkpoint
 	data          []byte
+	tag           greeting.Tag
 }
 
 // open reads the format byte and the kind.
@@ -77,6 +79,7 @@ func (g *Group) decode(from coterie.NodeID, payload []byte) (p packet, err error
 	if !known {
 		return p, fmt.Errorf("%s: %q is not a replica", g.rules.Name, from)
 	}
+	payload, p.tag = greeting.Unwrap(payload)
 	if len(payload) > maxPayload {
 		return p, fmt.Errorf("%s: message %w: %d bytes, over %d", g.rules.Name, coterie.ErrTooLarge, len(payload), maxPayload)
 	}
@@ -134,6 +137,7 @@ func (g *Group) Decode(payload []byte) (Message, bool) {
 
 // Describe returns a short line for a message or a record.
 func (g *Group) Describe(payload []byte) string {
+	payload, _ = greeting.Unwrap(payload)
 	names := []string{
 		kindRequest: "Request", "Status", "Blocks", "Attest", "Offer", "AskChunk", "Chunk",
 		"Incarnation", "Block", "Certificate", "Commit", "Checkpoint", "Votes",

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // Node is a running replica. Every method is safe for concurrent use.
@@ -25,7 +27,7 @@ type Node[C Core] struct {
 func (cfg Config) NodeConfig(protocol string) consensus.NodeConfig {
 	runs := consensus.NodeConfig{
 		Protocol: protocol, ID: cfg.ID, Driver: cfg.Driver, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS,
-		Log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), MaxPayload: maxPayload,
+		Log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), MaxPayload: maxPayload + greeting.EnvelopeBytes,
 	}
 	d := &runs.Driver
 	d.Transport, d.Journal, d.Snapshots, d.StateMachine = cfg.Transport, cfg.Journal, cfg.Snapshots, nil
@@ -36,9 +38,10 @@ func (cfg Config) NodeConfig(protocol string) consensus.NodeConfig {
 	return runs
 }
 
-// Start runs a Core. The group must be the Core's own, so that the checks know the signatures that the Core has made.
-func Start[C Core](core C, g *Group, runs consensus.NodeConfig) (*Node[C], error) {
-	n := &Node[C]{protocol: runs.Protocol}
+// Start runs a Core, whose Replica is r. The argument accept is Config.AcceptJournal.
+func Start[C Core](core C, r *Replica, runs consensus.NodeConfig, accept bool) (*Node[C], error) {
+	n, g := &Node[C]{protocol: runs.Protocol}, r.Group
+	r.terms.Run(runs.Driver, accept, &g.app, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	wall, observe := runs.Driver.Clock, runs.Driver.Event
 	if wall == nil {
 		wall = time.Now

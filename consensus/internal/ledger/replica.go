@@ -89,6 +89,7 @@ type Replica struct {
 	terms    *signed.Terms
 	fit      snap.Fit[int]
 	forked   bool // a fork was reported
+	probing  bool // see probe
 
 	state   state
 	tip     Certificate // of the last committed block
@@ -137,7 +138,7 @@ func (r *Replica) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	}
 	r.enter(now)
 	if p.kind == kindChunk && p.height == 0 {
-		return r.terms.Step(r.Now, p.sender, p.data)
+		return r.terms.Step(r.Now, p.sender, p.data, r.tip.Height)
 	}
 	if r.terms.Refusal() != nil && p.sender != r.Me {
 		return nil
@@ -149,7 +150,9 @@ func (r *Replica) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	r.watchFork(&p)
 	switch p.kind {
 	case kindProtocol:
-		r.protocol.Handle(p.sender, p.Message)
+		if r.terms.Counts(p.sender, p.tag) {
+			r.protocol.Handle(p.sender, p.Message)
+		}
 	case kindRequest:
 		r.enqueue(p.request)
 	case kindStatus:
@@ -186,17 +189,18 @@ func (r *Replica) Tick(now time.Time) {
 // Ready ends a batch of calls. All commands of the batch share one request.
 func (r *Replica) Ready() coterie.Ready {
 	if r.journal.replayed == nil {
-		r.terms.Ready(r.Now)
+		r.probe()
 		r.submit()
 		deadline := r.protocol.Advance()
 		for r.submit() { // a commit has made room for another request
 			deadline = r.protocol.Advance()
 		}
 		r.emitResults()
+		r.terms.Ready(r.Now)
 		r.out.Wake(deadline)
 		r.out.Wake(r.catchUp.statusAt)
 	}
-	return r.out.Take()
+	return r.terms.Take()
 }
 
 // Metrics returns the counters.

@@ -2,7 +2,6 @@ package signed
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"fmt"
@@ -10,8 +9,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
-	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Terms compares the settings and the limits of the replicas' state machines. No decision rests on f replicas or fewer.
@@ -20,10 +19,7 @@ import (
 //     command will get its votes. Only then may the runtime propose it, because a refused request blocks all later ones.
 //   - If all replicas announce, all can read the entry that begins an epoch.
 //
-// An announcement is signed, and repeats a number that the receiver has chosen at its start. So no replica can forge one, or
-// use an old one again. It travels as a piece of the snapshot 0, which earlier releases ignore without a warning.
-//
-// Terms emits replica.Consent, replica.Unanimous and replica.Mismatch. It does nothing without a state machine.
+// Terms emits replica.Consent, replica.Unanimous and replica.Warning. It does nothing without a state machine.
 type Terms struct {
 	group *Group
 	key   ed25519.PrivateKey
@@ -39,6 +35,13 @@ type Terms struct {
 	unanimous bool   // replica.Unanimous was emitted
 	consent   replica.Consent
 	refusal   error
+
+	sessions    streak // as fitting, for the limits of the sessions
+	sessionsFit bool   // that streak is confirmed
+	sessionsDue bool   // and the replica has not proposed its limits since
+
+	jury   *greeting.Jury // nil without Run
+	accept bool
 }
 
 // streak is the time since which a condition on the announcements holds. It is zero while the condition does not hold.
@@ -55,29 +58,25 @@ func (s *streak) confirmed(holds bool, now, oldest time.Time) bool {
 	return holds && !oldest.Before(s.since)
 }
 
-// announcement is: format byte | the fields in this order | signature.
-type announcement struct {
-	nonce, echo uint64 // of the sender's incarnation, and of the receiver's
-	limits      []byte // the digest of the command that sets them; empty if there is no such command
-	settings    replica.Settings
-}
-
+// termsPeer is the state of the announcements to one peer and from it.
 type termsPeer struct {
-	nonce    uint64
-	payload  []byte // for the peer; nil if it must be signed again
-	said     []byte // the last announcement with the right echo
+	met     uint64 // incarnations of the peer; each one changes the challenge
+	echo    uint64 // the peer's challenge
+	letter  []byte // for the peer
+	payload []byte // for the peer; nil if it must be signed again
+	owed    bool   // the payload leaves in this batch
+
+	said     announcement // the newest fresh one
+	unread   bool         // the gate has not got its letter
 	heard    time.Time
-	limits   []byte
 	mismatch error // of the settings
-	checks   int   // of signatures, in this interval
+	letters  int   // that the gate has got in this interval
 }
 
 const (
-	termsFormat     = 1
-	termsInterval   = time.Second       // between two announcements
-	termsLife       = 3 * termsInterval // then the peer may have gone back to an earlier release
-	maxTermsChecks  = 4                 // so that a Byzantine peer cannot keep the Core busy
-	maxAnnouncement = 64 << 10
+	termsInterval = time.Second       // between two announcements
+	termsLife     = 3 * termsInterval // then the peer may have gone back to an earlier release
+	maxLetters    = 16                // of one peer in an interval, because a letter can cost a record
 )
 
 // NewTerms returns the Terms of a replica. The application has applied nothing yet, and may be nil.
@@ -96,95 +95,106 @@ func NewTerms(g *Group, me int, key ed25519.PrivateKey, app coterie.StateMachine
 	return t
 }
 
-// Start takes a number that no earlier incarnation of this replica had. It comes before Step and Ready.
-func (t *Terms) Start(nonce uint64) { t.own.nonce = nonce }
+// Start takes a number that no earlier incarnation of this replica had. It comes after the replay, and before Step and Ready.
+func (t *Terms) Start(incarnation uint64) {
+	t.own.incarnation += incarnation
+	if t.jury != nil {
+		t.jury.Start()
+	}
+}
 
 // Refusal returns why this replica must take no calls and no other messages of its peers, or nil.
 func (t *Terms) Refusal() error { return t.refusal }
 
-// Ready repeats the announcements. Call it in each Ready.
+// Ready sends the announcements that have changed, and repeats all of them from time to time. Call it in each Ready.
 func (t *Terms) Ready(now time.Time) {
 	if t.peers == nil {
 		return
 	}
-	if !now.Before(t.sendAt) {
+	if t.jury != nil {
+		t.postLetters(t.jury.Ready(now))
+	}
+	repeat := !now.Before(t.sendAt)
+	if repeat {
 		t.sendAt = now.Add(termsInterval)
-		for i := range t.peers {
-			if t.peers[i].checks = 0; i != t.me {
-				t.send(i)
-			}
-		}
 		t.judge(now)
+	}
+	for i := range t.peers {
+		p := &t.peers[i]
+		if repeat {
+			p.letters = 0
+		}
+		if i != t.me && (repeat || p.owed) {
+			t.send(i)
+		}
 	}
 	t.out.Wake(t.sendAt)
 }
 
+// challenge returns the number that the next incarnation of a peer must repeat.
+func (t *Terms) challenge(p *termsPeer) uint64 { return t.own.incarnation + p.met<<32 }
+
 func (t *Terms) send(to int) {
 	p := &t.peers[to]
 	if p.payload == nil {
-		b := wire.AppendUint64(wire.AppendUint64([]byte{termsFormat}, t.own.nonce), p.nonce)
-		b = t.own.settings.Append(wire.AppendBytes(b, t.own.limits))
-		p.payload = t.wrap(append(b, t.group.Sign(t.key, termsText(to, b))...))
+		t.own.serial++
+		a := t.own
+		a.to, a.challenge, a.echo, a.letter = to, t.challenge(p), p.echo, p.letter
+		p.payload = t.wrap(a.sign(t.group, t.key))
 	}
+	p.owed = false
 	t.out.Send(t.group.IDs[to], p.payload)
 }
 
-// termsText is the signed text of an announcement. No other signed text begins with this byte.
-func termsText(to int, unsigned []byte) []byte { return append([]byte{0xff, byte(to)}, unsigned...) }
-
-// Step takes an announcement.
-func (t *Terms) Step(now time.Time, from int, data []byte) error {
+// Step takes an announcement that has passed Group.CheckAnnouncement. The replica has executed the log through a position.
+func (t *Terms) Step(now time.Time, from int, data []byte, position uint64) error {
 	if t.peers == nil || from == t.me {
 		return nil
 	}
+	a, err := readAnnouncement(bytes.Clone(data))
 	p := &t.peers[from]
-	if p.said == nil || !bytes.Equal(data, p.said) {
-		if p.checks++; p.checks > maxTermsChecks {
-			return nil
-		}
-		a, err := t.read(from, data)
-		if err != nil {
-			return fmt.Errorf("announcement of settings: %w", err)
-		}
-		if a.nonce != p.nonce {
-			p.nonce, p.payload = a.nonce, nil
-			t.send(from)
-		}
-		if a.echo != t.own.nonce {
-			return nil
-		}
-		p.said, p.limits = bytes.Clone(data), bytes.Clone(a.limits)
-		t.compare(from, a)
+	if err != nil || a.to != t.me || !t.fresh(p, &a) {
+		return err
+	}
+	if a.incarnation != p.said.incarnation || a.serial != p.said.serial {
+		p.said, p.unread = a, true
+		t.compare(from)
+	}
+	if p.unread && p.letters < maxLetters {
+		p.letters, p.unread = p.letters+1, false
+		err = t.takeLetter(from, a.letter, position)
 	}
 	p.heard = now
 	t.judge(now)
-	return nil
+	return err
 }
 
-func (t *Terms) read(from int, data []byte) (a announcement, err error) {
-	if len(data) <= ed25519.SignatureSize || len(data) > maxAnnouncement {
-		return a, fmt.Errorf("%w: %d bytes", wire.ErrMalformed, len(data))
+// fresh reports whether no later announcement of the peer was taken before. It answers a new challenge in either case.
+func (t *Terms) fresh(p *termsPeer, a *announcement) bool {
+	known := p.met > 0 && a.incarnation == p.said.incarnation
+	if known && a.serial < p.said.serial {
+		return false
 	}
-	unsigned, signature := data[:len(data)-ed25519.SignatureSize], data[len(data)-ed25519.SignatureSize:]
-	r := wire.NewReader(unsigned)
-	_, err = r.Format(termsFormat, "announcement")
-	a = announcement{nonce: r.Uint64(), echo: r.Uint64(), limits: r.Bytes(), settings: replica.ReadSettings(&r)}
-	if err := cmp.Or(err, r.Done()); err != nil {
-		return a, err
+	if a.challenge != p.echo { // if it is an old one, the peer's next repetition corrects the echo
+		p.echo, p.payload, p.owed = a.challenge, nil, true
 	}
-	return a, t.group.Verify(from, termsText(t.me, unsigned), signature)
+	if !known && a.echo == t.challenge(p) {
+		p.met, p.payload, known = p.met+1, nil, true
+	}
+	return known
 }
 
 // compare reports the differences to a peer, and decides on the refusal.
-func (t *Terms) compare(from int, a announcement) {
+func (t *Terms) compare(from int) {
 	p, peer := &t.peers[from], t.group.IDs[from]
+	const text = "the state machine of a peer differs in its settings"
 	p.mismatch = nil
-	if name, differs := t.own.settings.Differs(a.settings); differs {
+	if name, differs := t.own.settings.Differs(p.said.settings); differs {
 		p.mismatch = fmt.Errorf("%s is %q on %s, but %.64q on %s: give all replicas the same value, and restart the corrected replica",
-			name, t.own.settings[name], t.group.IDs[t.me], a.settings[name], peer)
-		t.out.Emit(replica.Mismatch{Peer: peer, Err: p.mismatch})
-	} else if !bytes.Equal(a.limits, t.own.limits) {
-		t.out.Emit(replica.Mismatch{Peer: peer, Err: fmt.Errorf("the peer has other limits; "+
+			name, t.own.settings[name], t.group.IDs[t.me], p.said.settings[name], peer)
+		t.out.Emit(replica.Warning{Text: text, Peer: peer, Err: p.mismatch})
+	} else if !bytes.Equal(p.said.limits, t.own.limits) || !bytes.Equal(p.said.sessions, t.own.sessions) {
+		t.out.Emit(replica.Warning{Text: text, Peer: peer, Err: fmt.Errorf("the peer has other limits, of its state or its sessions; "+
 			"the limits in the log count, and change when all replicas run and %d have the same", t.group.Quorum)})
 	}
 	t.refusal = nil
@@ -196,7 +206,7 @@ func (t *Terms) compare(from int, a announcement) {
 
 // judge tells the runtime whether it may propose epochs, and its limits.
 func (t *Terms) judge(now time.Time) {
-	equal, oldest := 1, now
+	equal, equalSessions, oldest := 1, 1, now
 	for i, p := range t.peers {
 		if i == t.me {
 			continue
@@ -204,8 +214,11 @@ func (t *Terms) judge(now time.Time) {
 		if p.heard.Before(oldest) {
 			oldest = p.heard
 		}
-		if p.mismatch == nil && bytes.Equal(p.limits, t.own.limits) {
+		if p.mismatch == nil && bytes.Equal(p.said.limits, t.own.limits) {
 			equal++
+		}
+		if p.mismatch == nil && bytes.Equal(p.said.sessions, t.own.sessions) {
+			equalSessions++
 		}
 	}
 	all := now.Sub(oldest) < termsLife
@@ -217,5 +230,8 @@ func (t *Terms) judge(now time.Time) {
 	if consent := replica.Consent(t.fitting.confirmed(fits, now, oldest)); consent != t.consent {
 		t.consent = consent
 		t.out.Emit(consent)
+	}
+	if fits = t.sessions.confirmed(all && equalSessions >= t.group.Quorum, now, oldest); fits != t.sessionsFit {
+		t.sessionsFit, t.sessionsDue = fits, fits
 	}
 }

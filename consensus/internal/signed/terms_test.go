@@ -65,7 +65,7 @@ func (g *announcers) run(seconds int) {
 			sender.Ready(g.now)
 			for _, e := range slices.Clone(sender.out.Take().Send) {
 				if to := slices.Index(g.group.IDs, e.To); g.all[to] != nil {
-					require.NoError(g, g.all[to].Step(g.now, from, e.Payload))
+					require.NoError(g, g.all[to].Step(g.now, from, e.Payload, 0))
 				}
 				if e.To == "a" {
 					g.toFirst[from] = e.Payload
@@ -102,7 +102,7 @@ func TestOnlyMoreThanFReplicasCauseARefusal(t *testing.T) {
 	g.run(2)
 	require.NoError(t, g.all[0].Refusal())
 	require.ErrorContains(t, g.all[3].Refusal(), `Version is "2" on d, but "1" on a`)
-	require.ErrorContains(t, g.all[0].Step(g.now, 1, g.toFirst[3]), "not the signature of b")
+	require.ErrorContains(t, g.group.CheckAnnouncement(1, g.toFirst[3]), "not the signature of b")
 
 	g.start("2", "x", 2)
 	g.run(2)
@@ -114,9 +114,27 @@ func TestOnlyMoreThanFReplicasCauseARefusal(t *testing.T) {
 
 	g.start("1", "x", 0)
 	for _, from := range []int{2, 3} {
-		require.NoError(t, g.all[0].Step(g.now, from, old[from]))
+		require.NoError(t, g.all[0].Step(g.now, from, old[from], 0))
 	}
 	require.NoError(t, g.all[0].Refusal(), "announcements to an earlier incarnation do not count")
+}
+
+func TestOldAnnouncementsOfAPeerDoNotCount(t *testing.T) {
+	g := newAnnouncers(t)
+	g.start("1", "x", 0, 1, 2, 3)
+	g.run(2)
+	g.start("2", "x", 2, 3)
+	g.run(2)
+	old := g.toFirst
+	g.start("1", "x", 2, 3)
+	g.run(2)
+	for _, from := range []int{2, 3} {
+		require.NoError(t, g.all[0].Step(g.now, from, old[from], 0))
+	}
+	require.NoError(t, g.all[0].Refusal())
+	g.start("2", "x", 2, 3)
+	g.run(2)
+	require.Error(t, g.all[0].Refusal(), "the next incarnations are heard")
 }
 
 func FuzzAnnouncement(f *testing.F) {
@@ -124,14 +142,13 @@ func FuzzAnnouncement(f *testing.F) {
 	g.start("1", "x", 0, 1)
 	g.run(1)
 	valid := g.toFirst[1]
-	require.Equal(f, "01"+"0000000000000002"+"0000000000000001"+
-		"202d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"+"01"+"0756657273696f6e"+"0131",
+	require.Equal(f, "0100"+"0000000000000002"+"0000000000000004"+"0000000100000002"+"0000000100000001"+
+		"202d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"+"00"+"01"+"0756657273696f6e"+"0131"+"00",
 		hex.EncodeToString(valid[:len(valid)-ed25519.SignatureSize]), "the format is fixed")
 	f.Add(valid)
 	f.Add(valid[1:])
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		_, err := g.all[0].read(1, data)
-		require.Equal(t, bytes.Equal(data, valid), err == nil)
+		require.Equal(t, bytes.Equal(data, valid), g.group.CheckAnnouncement(1, data) == nil)
 	})
 }

@@ -1,0 +1,114 @@
+package signed
+
+import (
+	"errors"
+	"math/rand/v2"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
+)
+
+// A replica that has lost its journal may contradict its earlier votes, so it is one of the f faulty replicas. Two such replicas
+// of four could fork the history. Therefore a replica drops the votes of a peer whose later folder it knows, until that peer's
+// protocol has proved that the forgotten votes cannot matter. All other messages pass, because they carry their own proofs.
+//
+// The letters of the gate travel in the announcements. A Core that runs without a Node has no gate: it cannot draw an identity.
+
+var (
+	errPeerLost = errors.New("its votes count again when it has proved itself up to date; that needs a quorum of other replicas")
+	errOwnLoss  = errors.New("this replica has lost its disk or runs on an older copy, unless the peer is faulty; " +
+		`see "Lost disks in other groups" in docs/operations.md`)
+)
+
+// Run adds the duties of a Node, before the replay: the gate, and the limits of the driver's sessions, which check then
+// enforces. With accept the replica answers each accusation by a proof without a reason.
+//
+// The source must not come from a seed of the user, which may be the same for an empty folder and for the lost one.
+func (t *Terms) Run(driver consensus.Config, accept bool, check *Checker, source rand.Source) {
+	t.own.sessions = sessionLimits(driver)
+	check.sessions = t.own.sessions
+	t.jury = greeting.NewJury(t.group.IDs[t.me], t.group.IDs, t.group.Faulty, source)
+	t.own.incarnation, t.accept = source.Uint64(), accept
+	if accept {
+		t.out.Emit(replica.Warning{Text: "Config.AcceptJournal is set, so this node counts even if it has lost data; unset it for the next start"})
+	}
+}
+
+// Restore takes a record for which greeting.IsRecord reports true.
+func (t *Terms) Restore(record []byte) error {
+	if t.jury == nil {
+		return nil
+	}
+	return t.jury.Replay(record)
+}
+
+// Save saves the record of the gate again, because the Core releases its older records.
+func (t *Terms) Save() {
+	if t.jury != nil {
+		t.jury.Save(t.out)
+	}
+}
+
+// Counts reports whether a vote of a replica counts. The tag is from greeting.Unwrap.
+func (t *Terms) Counts(from int, tag greeting.Tag) bool {
+	return t.jury == nil || t.jury.Counts(t.group.IDs[from], tag)
+}
+
+// Accusers returns the number of peers that wait for a proof from this replica. Up to f of them may lie.
+func (t *Terms) Accusers() int {
+	if t.jury == nil || t.accept {
+		return 0
+	}
+	return t.jury.Accusers()
+}
+
+// Prove tells the peers that no forgotten vote of this replica can matter any more. The replica has executed through a position.
+func (t *Terms) Prove(position uint64) {
+	if t.jury != nil {
+		t.jury.Prove(position)
+	}
+}
+
+// Take takes the effects of a batch from the Outbox, and names this incarnation in the messages. Call it last in each Ready.
+func (t *Terms) Take() coterie.Ready {
+	r := t.out.Take()
+	if t.jury != nil {
+		t.jury.Seal(r.Send)
+	}
+	return r
+}
+
+// takeLetter passes the letter in a fresh announcement to the gate.
+func (t *Terms) takeLetter(from int, letter []byte, position uint64) error {
+	if t.jury == nil || len(letter) == 0 {
+		return nil
+	}
+	r, err := t.jury.Step(t.group.IDs[from], letter, position)
+	if r.News && r.Disk.Lost() && !t.jury.Open(r.Peer) {
+		t.out.Emit(replica.Warning{Text: "peer has lost its disk, or runs on an older copy", Peer: r.Peer, Err: errPeerLost})
+	}
+	if r.News && r.Ours.Lost() {
+		t.out.Emit(replica.Warning{Text: "peer knows a later folder of this replica", Peer: r.Peer, Err: errOwnLoss})
+	}
+	if t.accept && t.jury.Accusers() > 0 {
+		t.jury.Prove(position)
+	}
+	return err
+}
+
+// postLetters puts the new letters of the gate into the announcements.
+func (t *Terms) postLetters(r coterie.Ready) {
+	for _, record := range r.Save {
+		t.out.Save(record)
+	}
+	for _, e := range r.Send {
+		for i, id := range t.group.IDs {
+			if p := &t.peers[i]; id == e.To {
+				p.letter, p.payload, p.owed = e.Payload, nil, true
+			}
+		}
+	}
+	t.out.Wake(r.Wake)
+}
