@@ -52,7 +52,7 @@ func newApplier(cfg Config, o owner, simulator *replica.Simulator) (a *applier, 
 		Node: cfg.ID, Incarnation: cfg.Seed, Machine: a.machine, Log: cfg.Log, Simulator: simulator,
 		Folder: snap.Folder{Files: cfg.Snapshots, Package: "epaxos", Corrupt: consensus.ErrCorruptSnapshot},
 		Closed: errStopped, LogMissing: fmt.Errorf("epaxos: %w", consensus.ErrLogMissing),
-		Event: a.perform, Stopped: o.stop, Restore: a.restore,
+		Event: a.perform, Stopped: o.stop, Restore: a.restore, Diverged: a.diverged,
 		Capture: func() (func(io.Writer) error, error) { return a.machine.Capture(encodeSessions(a.sessions)) },
 	})
 	return a, err
@@ -108,7 +108,7 @@ func (a *applier) perform(event any) error {
 }
 
 func (a *applier) apply(e Executed) error {
-	session := &a.sessions[e.owner]
+	session := &a.sessions[e.id.owner]
 	session.release(e.batch)
 	err := a.machine.Advance(a.machine.Index+1, len(e.Commands), func(i int) (size int, _ error) {
 		var result []byte
@@ -119,8 +119,10 @@ func (a *applier) apply(e Executed) error {
 			result = session.applyOnce(a.machine, command)
 		case !command.Read:
 			result = a.machine.Apply(0, command.Data)
-		case e.Own:
+		case e.Own && !command.barrier:
 			result, err = a.machine.Query(command.Data)
+		case e.batch.barrier:
+			a.CompareAt(e.id.place(i), command.Data)
 		}
 		if e.Own {
 			a.owner.answer(command.ID, result, err)

@@ -111,10 +111,10 @@ func (cfg Config) validateNode() error {
 	return v.Err()
 }
 
-// checkSize refuses a call of size bytes while calls of pending bytes wait. One call may always wait.
-func checkSize(cfg *Config, size, pending int) error {
-	switch {
-	case size > cfg.MaxCommandBytes:
+// checkSize refuses a call while calls of pending bytes wait. One call may always wait.
+func checkSize(cfg *Config, command Command, pending int) error {
+	switch size := len(command.Data); {
+	case size > cfg.MaxCommandBytes && !command.barrier:
 		return fmt.Errorf("epaxos: %w: %d bytes are over Config.MaxCommandBytes, %d", coterie.ErrTooLarge, size, cfg.MaxCommandBytes)
 	case pending > 0 && pending+size+callOverhead > cfg.MaxPendingBytes:
 		return fmt.Errorf("epaxos: %w: waiting calls fill Config.MaxPendingBytes, %d", coterie.ErrOverloaded, cfg.MaxPendingBytes)

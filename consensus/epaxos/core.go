@@ -84,7 +84,7 @@ type Executed struct {
 	Own      bool   // this incarnation proposed the commands, and their ids are valid
 	Commands []Command
 
-	owner int
+	id    instanceID
 	batch *batch
 }
 
@@ -109,6 +109,7 @@ type Metrics struct {
 	Installs     uint64 // snapshots received
 	Instances    int    // in memory now
 	PendingBytes int    // see Config.MaxPendingBytes
+	Diverged     uint64 // calls of CompareStates at a peer whose state differed from the state of this Node
 }
 
 // NewCore returns the Core of one replica. The error names each wrong field.

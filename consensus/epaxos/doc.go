@@ -14,6 +14,7 @@
 //   - The cluster works while a majority is connected. If a replica fails, only commands that depend on its unfinished commands
 //     wait. The other replicas begin to finish those commands after one or two Config.Timeout.
 //   - A steady stream of conflicts does not starve execution.
+//   - [Node.CompareStates] finds a replica whose state differs.
 //
 // Nodes may crash and come back with their disks. Links may lose, repeat, delay and reorder messages. Safety needs no clock.
 // No node is Byzantine.

@@ -43,6 +43,8 @@ type Command struct {
 	Data []byte // the command or the query; it must not be changed
 	Read bool
 	once bool // of a session: it may be proposed again, and the replicas deduplicate it
+	// barrier marks a command of the library, on the proposer's node. Its batch is a barrier, so Conflicts and Affects never see it.
+	barrier bool
 }
 
 // batch is the proposal of an instance's owner. The instance commits either this batch or a no-op.

@@ -202,7 +202,7 @@ func (n *Node) enqueue(command Command, reply chan outcome) error {
 	if n.refusal != nil {
 		return n.refusal
 	}
-	if err := checkSize(&n.cfg, len(command.Data), n.pendingBytes); err != nil {
+	if err := checkSize(&n.cfg, command, n.pendingBytes); err != nil {
 		return err
 	}
 	n.lastID++

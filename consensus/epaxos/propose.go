@@ -22,7 +22,7 @@ func (c *Core) Read(now time.Time, id uint64, query []byte) {
 }
 
 func (c *Core) submit(command Command) {
-	if err := checkSize(&c.cfg, len(command.Data), c.pendingBytes); err != nil {
+	if err := checkSize(&c.cfg, command, c.pendingBytes); err != nil {
 		c.out.Emit(consensus.Rejected{ID: command.ID, Err: err})
 		return
 	}
@@ -58,6 +58,7 @@ func (c *Core) open(commands []Command, barrier bool) int {
 	count, size := 0, 0
 	for count < min(len(commands), maxBatchCommands) && (count == 0 || size+len(commands[count].Data) <= maxBatchBytes) {
 		size += len(commands[count].Data)
+		barrier = barrier || commands[count].barrier
 		count++
 	}
 	// Executed instances delay nothing. As dependencies they need no comparison, here and on the other replicas.

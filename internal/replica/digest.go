@@ -36,13 +36,17 @@ type comparison struct {
 
 // Compare takes an entry that is no command of the application, and reports whether it belongs to a comparison. Call it
 // within Machine.Advance.
-func (a *Applier) Compare(entry []byte) (ours bool) {
+func (a *Applier) Compare(entry []byte) (ours bool) { return a.CompareAt(a.cfg.Machine.Index+1, entry) }
+
+// CompareAt is Compare for a protocol without a log. The number at takes the place of the index. It must name the entry on all
+// replicas, and all replicas must have applied the same commands before the entry.
+func (a *Applier) CompareAt(at uint64, entry []byte) (ours bool) {
 	rest, ours := bytes.CutPrefix(entry, []byte(digestMark))
 	if !ours {
 		return false
 	}
 	if len(rest) == 0 {
-		a.beginDigest()
+		a.beginDigest(at)
 		return true
 	}
 	r := wire.NewReader(rest)
@@ -54,11 +58,11 @@ func (a *Applier) Compare(entry []byte) (ours bool) {
 	return true
 }
 
-func (a *Applier) beginDigest() {
+func (a *Applier) beginDigest(index uint64) {
 	if a.comparison != nil {
 		a.comparison.givenUp.Store(true)
 	}
-	c := &comparison{index: a.cfg.Machine.Index + 1, tell: a.onDigest, done: make(chan struct{})}
+	c := &comparison{index: index, tell: a.onDigest, done: make(chan struct{})}
 	a.comparison, a.onDigest = c, nil
 	write, err := a.cfg.Machine.Freeze()
 	a.runner.background(func() {
