@@ -35,18 +35,27 @@ type applier struct {
 }
 
 // unordered makes a coterie.StateMachine of an application, which sees neither an index nor a time.
-type unordered struct{ StateMachine }
+type unordered struct {
+	StateMachine
+	unique UniqueApplier // may be nil
+}
 
-func (u unordered) Apply(e coterie.Entry) []byte { return u.StateMachine.Apply(e.Command) }
+func (u unordered) Apply(e coterie.Entry) []byte {
+	if e.Unique != 0 && u.unique != nil {
+		return u.unique.ApplyUnique(e.Command, e.Unique)
+	}
+	return u.StateMachine.Apply(e.Command)
+}
 
 // Methods implements replica.Wrapper.
 func (u unordered) Methods() replica.Methods { return replica.Find(u.StateMachine) }
 
 // newApplier makes the runtime of a replica. The simulator is nil outside of simulations.
 func newApplier(cfg Config, o owner, simulator *replica.Simulator) (a *applier, err error) {
+	unique, _ := cfg.StateMachine.(UniqueApplier)
 	a = &applier{
 		cfg: cfg, owner: o, sessions: make([]results, len(cfg.Peers)),
-		machine: replica.NewMachine("epaxos", unordered{cfg.StateMachine}, replica.Spacing{}), // the Core spaces the snapshots
+		machine: replica.NewMachine("epaxos", unordered{cfg.StateMachine, unique}, replica.Spacing{}), // the Core spaces the snapshots
 	}
 	a.Applier, err = replica.New(replica.Config{
 		Node: cfg.ID, Incarnation: cfg.Seed, Machine: a.machine, Log: cfg.Log, Simulator: simulator,
@@ -116,9 +125,9 @@ func (a *applier) apply(e Executed) error {
 		command := e.Commands[i]
 		switch {
 		case command.once:
-			result = session.applyOnce(a.machine, command)
+			result = session.applyOnce(a.machine, e.uniqueOf(i), command)
 		case !command.Read:
-			result = a.machine.Apply(0, command.Data)
+			result = a.machine.ApplyUnordered(e.uniqueOf(i), command.Data)
 		case e.Own && !command.barrier:
 			result, err = a.machine.Query(command.Data)
 		case e.batch.barrier:

@@ -13,7 +13,7 @@ import (
 )
 
 // StateMachine is the application that the replicas keep equal. One goroutine calls Apply, Query, Snapshot and Restore. It
-// may also be an [Affecter], a consensus.Checker or a consensus.Setter.
+// may also be an [Affecter], a [UniqueApplier], a consensus.Checker or a consensus.Setter.
 type StateMachine interface {
 	// Apply executes a command. It must be deterministic, and must not change the command. The proposer gets the result.
 	Apply(command []byte) (result []byte)
@@ -32,6 +32,16 @@ type StateMachine interface {
 type Affecter interface {
 	// Affects reports whether a command can change the answer to a query. Like Conflicts, it must not look at the state.
 	Affects(command, query []byte) bool
+}
+
+// UniqueApplier is a StateMachine that needs ids. ApplyUnique takes the place of Apply for each command that has a Unique: a
+// number that is equal on all replicas, is never 0, and that no other command has. See coterie.Entry.Unique.
+//
+// Commands get their Unique once all members have run at one moment, each with a UniqueApplier. A silent member delays that.
+// Earlier commands go to Apply on all replicas, also in a replay. From then on each member must keep the method, and no member
+// can go back to release 2.
+type UniqueApplier interface {
+	ApplyUnique(command []byte, unique uint64) (result []byte)
 }
 
 // Config configures a Node or a Core. Members refuse each other if they differ in the names of Peers, in Timeout or in

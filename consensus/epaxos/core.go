@@ -65,6 +65,10 @@ type Core struct {
 	damaged       bool         // a piece of the snapshot could not be read
 	repairAt      part.Instant // the earliest time of the next replacement
 	incoming      *incoming
+
+	uniques    replica.Upgrade
+	nextUnique uint64 // of the next own command; 0 before the first
+	numbered   bool   // all members are known to have a UniqueApplier
 }
 
 // bugs are planted by tests.
@@ -83,6 +87,7 @@ type Executed struct {
 	Sequence uint64 // counts these events in this incarnation; other replicas have another order
 	Own      bool   // this incarnation proposed the commands, and their ids are valid
 	Commands []Command
+	Unique   uint64 // Commands[i] has the Unique of this number plus i; 0 if they have none, see [UniqueApplier]
 
 	id    instanceID
 	batch *batch
@@ -117,6 +122,7 @@ func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	c := &Core{cfg: cfg}
 	c.affecter, _ = cfg.StateMachine.(Affecter)
+	c.findAbilities()
 	roster, err := part.NewRoster(part.RosterConfig{
 		Protocol: "epaxos", Field: "Peers", ID: cfg.ID, Members: slices.Collect(maps.Keys(cfg.Peers)), Seed: cfg.Seed,
 		Timeout: cfg.Timeout, Settings: c.settings(),
@@ -135,7 +141,7 @@ func NewCore(cfg Config) (*Core, error) {
 
 func (c *Core) settings() []greeting.Setting {
 	all := []greeting.Setting{greeting.Equal("MaxCommandBytes", c.cfg.MaxCommandBytes), greeting.Equal("Affecter", c.affecter != nil)}
-	return append(all, replica.Shared(c.cfg.StateMachine)...)
+	return c.announce(append(all, replica.Shared(c.cfg.StateMachine)...))
 }
 
 // Metrics returns the counters.
@@ -157,6 +163,7 @@ func (c *Core) Replay(record []byte) error {
 	if err := m.decode(record, len(c.rows)); err != nil {
 		return err
 	}
+	c.learnUpgrade(m.batch)
 	switch m.kind {
 	case kindSnapshot:
 		c.transfer.Current = m.file
@@ -228,6 +235,7 @@ func (c *Core) Step(now time.Time, sender coterie.NodeID, payload []byte) error 
 		c.out.Emit(DiskLost{Witness: sender})
 		return nil
 	}
+	c.learnUpgrade(m.batch)
 	switch m.kind {
 	case kindPreAccept, kindAccept, kindRecover, kindValidate:
 		if from != c.coordinator(m.id, m.promised) {
@@ -334,6 +342,7 @@ func (c *Core) Tick(now time.Time) {
 // Ready ends a batch of calls. The proposals of the batch share an instance.
 func (c *Core) Ready() coterie.Ready {
 	if c.incarnation > 0 {
+		c.upgrade()
 		c.roster.Ready(c.origin.Add(c.now))
 		c.transfer.Ready(c.now)
 		c.installIncoming()

@@ -5,7 +5,7 @@
 // conflicting command is in progress. It has no advantage within one data centre, or if most commands conflict.
 //
 // Replicas execute commands that commute in different orders. So there is no log: a [StateMachine] gets no index and no time,
-// and a [Node] is no coterie.Replica.
+// and a [Node] is no coterie.Replica. A [UniqueApplier] gets a number with each command, for ids.
 //
 // # Guarantees
 //

@@ -100,7 +100,7 @@ func (c *Core) executeInstance(in *instance) {
 		c.emitted++
 		c.metrics.Executed += uint64(len(b.commands))
 		c.backlog.Add(c.emitted, size)
-		c.out.Emit(Executed{Sequence: c.emitted, Own: own, Commands: b.commands, id: in.id, batch: b})
+		c.out.Emit(Executed{Sequence: c.emitted, Own: own, Commands: b.commands, Unique: b.unique, id: in.id, batch: b})
 	}
 }
 

@@ -28,9 +28,16 @@ func samples() (payloads [][]byte) {
 	return payloads
 }
 
+func uniqueSample() []byte {
+	b := &batch{initial: vector{1, 0, 2}, incarnation: 3, unique: 1<<62 + 5, commands: []Command{{Data: []byte("x")}}}
+	b.encode(1)
+	return (&message{kind: kindPreAccept, id: instanceID{p2, 1}, state: state{batch: b}}).encode()
+}
+
 func TestFormatsAreGolden(t *testing.T) {
 	s := newScript(t, 3, bugs{})
 	swarmtest.RequireGolden(t, "messages.golden", s.cores[p1], append(samples(), s.journals[p1]...))
+	swarmtest.RequireGolden(t, "unique.golden", s.cores[p1], [][]byte{uniqueSample()})
 	sessions := []results{{}, {incarnation: 2, kept: []keptResult{{7, []byte("ok")}}}}
 	swarmtest.RequireGolden(t, "sessions.golden", nil, [][]byte{encodeSessions(sessions)})
 	read, err := readSessions(bytes.NewReader(encodeSessions(sessions)), 2)
@@ -41,11 +48,11 @@ func TestFormatsAreGolden(t *testing.T) {
 func TestMalformedInputChangesNothing(t *testing.T) {
 	c := newScript(t, 3, bugs{}).cores[p1]
 	var newer *coterie.FormatError
-	for _, payload := range samples() {
+	for _, payload := range append(samples(), uniqueSample()) {
 		for length := range payload {
 			require.Error(t, c.Step(time.Time{}, "b", payload[:length]))
 		}
-		payload[0]++
+		payload[0] = formatUnique + 1
 		require.ErrorAs(t, c.Step(time.Time{}, "b", payload), &newer)
 		require.ErrorAs(t, c.Replay(payload), &newer)
 	}
@@ -57,7 +64,7 @@ func TestMalformedInputChangesNothing(t *testing.T) {
 
 // FuzzDecoders checks that no input makes a decoder panic, and that a decoded message can be encoded again.
 func FuzzDecoders(f *testing.F) {
-	for _, payload := range samples() {
+	for _, payload := range append(samples(), uniqueSample()) {
 		f.Add(payload)
 	}
 	f.Fuzz(func(t *testing.T, payload []byte) {

@@ -35,6 +35,9 @@ var kindNames = [...]string{
 	"Refuse", "Instance", "Status", "Fetch", "Fetched", "Snapshot",
 }
 
+// formatUnique is the format of a message or record whose batch ends with a Unique. All others keep part.Format, which release 2 reads.
+const formatUnique = 2
+
 // message is a message or a record. The ballot of a message is state.promised.
 type message struct {
 	kind kind
@@ -48,10 +51,13 @@ type message struct {
 
 func (m *message) encode() []byte {
 	var body []byte
+	format := byte(part.Format)
 	if m.batch != nil {
-		body = m.batch.encoded
+		if body = m.batch.encoded; m.batch.unique != 0 {
+			format = formatUnique
+		}
 	}
-	b := appendVector(append(make([]byte, 0, 20+4*len(m.deps)+len(body)), part.Format, byte(m.kind)), m.deps)
+	b := appendVector(append(make([]byte, 0, 20+4*len(m.deps)+len(body)), format, byte(m.kind)), m.deps)
 	if m.kind <= kindInstance {
 		b = append(appendID(b, m.id), byte(m.phase))
 		b = wire.AppendBytes(wire.AppendUvarint(wire.AppendUvarint(b, m.promised), m.voted), body)
@@ -69,7 +75,8 @@ func (m *message) encode() []byte {
 }
 
 func (m *message) decode(payload []byte, members int) error {
-	r, err := part.Open("epaxos message", payload)
+	r := wire.NewReader(payload)
+	format, err := r.Format(formatUnique, "epaxos message")
 	if err != nil {
 		return err
 	}
@@ -78,7 +85,7 @@ func (m *message) decode(payload []byte, members int) error {
 		m.id, m.phase = readID(&r, members), phase(r.Int(int(committed)))
 		m.promised, m.voted = part.ReadNumber(&r), part.ReadNumber(&r)
 		if body := r.Bytes(); body != nil {
-			if m.batch, err = decodeBatch(body, members); err != nil {
+			if m.batch, err = decodeBatch(body, format, members); err != nil {
 				return err
 			}
 		}
@@ -157,7 +164,7 @@ const (
 
 // encode sets b.encoded. The commands then share its memory. They have size bytes together.
 func (b *batch) encode(size int) {
-	out := wire.AppendBool(appendVector(make([]byte, 0, 32+4*len(b.initial)+size+6*len(b.commands)), b.initial), b.barrier)
+	out := wire.AppendBool(appendVector(make([]byte, 0, 40+4*len(b.initial)+size+6*len(b.commands)), b.initial), b.barrier)
 	out = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUvarint(out, b.incarnation), b.oldest), uint64(len(b.commands)))
 	for i := range b.commands {
 		command := &b.commands[i]
@@ -172,10 +179,13 @@ func (b *batch) encode(size int) {
 		out = wire.AppendBytes(out, command.Data)
 		command.Data = out[len(out)-len(command.Data) : len(out) : len(out)]
 	}
+	if b.unique != 0 {
+		out = wire.AppendUint64(out, b.unique)
+	}
 	b.encoded = out
 }
 
-func decodeBatch(encoded []byte, members int) (*batch, error) {
+func decodeBatch(encoded []byte, format byte, members int) (*batch, error) {
 	r := wire.NewReader(encoded)
 	b := &batch{initial: readVector(&r, members), barrier: r.Bool(), incarnation: r.Uvarint(), oldest: r.Uvarint(), encoded: encoded}
 	if b.initial == nil {
@@ -194,6 +204,11 @@ func decodeBatch(encoded []byte, members int) (*batch, error) {
 			r.Fail("command of kind %d", kind)
 		}
 		command.Data = r.Bytes()
+	}
+	if format == formatUnique {
+		if b.unique = r.Uint64(); b.unique == 0 {
+			r.Fail("a batch with the Unique 0")
+		}
 	}
 	return b, r.Done()
 }

@@ -63,7 +63,7 @@ func (c *Core) open(commands []Command, barrier bool) int {
 	}
 	// Executed instances delay nothing. As dependencies they need no comparison, here and on the other replicas.
 	b := &batch{initial: slices.Clone(c.executed), barrier: barrier, incarnation: c.incarnation}
-	b.commands = slices.Clone(commands[:count])
+	b.commands, b.unique = slices.Clone(commands[:count]), c.takeUniques(count)
 	if count > 0 {
 		b.oldest = c.oldestInFlight(commands[0].ID)
 	}

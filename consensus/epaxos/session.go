@@ -37,12 +37,12 @@ func (r *results) release(b *batch) {
 	r.kept = r.kept[i:]
 }
 
-func (r *results) applyOnce(machine *replica.Machine, command Command) []byte {
+func (r *results) applyOnce(machine *replica.Machine, unique uint64, command Command) []byte {
 	i, found := r.search(command.ID)
 	if found {
 		return bytes.Clone(r.kept[i].result)
 	}
-	result := machine.Apply(0, command.Data)
+	result := machine.ApplyUnordered(unique, command.Data)
 	r.kept = slices.Insert(r.kept, i, keptResult{command.ID, bytes.Clone(result)})
 	return result
 }

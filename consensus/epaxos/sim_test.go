@@ -64,13 +64,16 @@ func peersOf(n int) map[coterie.NodeID]string {
 	return peers
 }
 
-// world is a simulated cluster. It checks Agreement and Visibility for each durable commit, and the order of each write.
+// world is a simulated cluster. It checks Agreement and Visibility for each durable commit, and the order and the
+// Unique of each write.
 type world struct {
 	*swarmtest.Cluster
 	cfg       Config
 	nodes     map[coterie.NodeID]*simNode
 	decided   map[instanceID]state
 	positions map[string]int
+	uniques   map[string]uint64 // by command
+	commands  map[uint64]string // by Unique
 	lastID    uint64
 }
 
@@ -86,7 +89,7 @@ func newWorld(o swarmtest.Options, cfg Config, planted bugs) *world {
 	cfg.Peers = peersOf(o.Nodes)
 	w := &world{
 		Cluster: swarmtest.New(o), cfg: cfg.withDefaults(), nodes: map[coterie.NodeID]*simNode{},
-		decided: map[instanceID]state{}, positions: map[string]int{},
+		decided: map[instanceID]state{}, positions: map[string]int{}, uniques: map[string]uint64{}, commands: map[uint64]string{},
 	}
 	for _, id := range w.IDs {
 		w.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
@@ -96,6 +99,8 @@ func newWorld(o swarmtest.Options, cfg Config, planted bugs) *world {
 			cfg.ID, cfg.Seed, cfg.StateMachine, cfg.Snapshots = id, o.Seed<<16+incarnation, n.machine, w.Snapshots(id)
 			if o.Seed%5 == 0 {
 				cfg.StateMachine = struct{ StateMachine }{n.machine} // no Affecter
+			} else if o.Seed%3 == 0 {
+				cfg.StateMachine = numbering{n.machine, w.observeUnique}
 			}
 			n.Core, _ = NewCore(cfg)
 			n.bugs, n.transfer.PieceBytes = planted, 64
@@ -116,6 +121,16 @@ func (w *world) observe(command string, position int) {
 		w.Broken("%q is write %d of its key, and was write %d", command, position, old)
 	}
 	w.positions[command] = position
+}
+
+func (w *world) observeUnique(command string, unique uint64) {
+	if old, ok := w.uniques[command]; ok && old != unique {
+		w.Broken("%q has the Unique %d, and had %d", command, unique, old)
+	}
+	if other, ok := w.commands[unique]; ok && other != command && unique != 0 {
+		w.Broken("%q and %q have the Unique %d", command, other, unique)
+	}
+	w.uniques[command], w.commands[unique] = unique, command
 }
 
 // durableCommit is an event that the simulator delivers once the record of the commit is durable.

@@ -103,7 +103,7 @@ func TestReplayTakesTheLimitsFromTheLog(t *testing.T) {
 }
 
 func TestEachEntryHasItsUnique(t *testing.T) {
-	onEach(t, withLeader, "a", func(g *group) {
+	onEach(t, trusting, "a", func(g *group) {
 		g.snapshotBytes = 1000
 		var uniques []string
 		for _, wiped := range []bool{false, true, false} {

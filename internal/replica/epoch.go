@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -12,12 +13,15 @@ import (
 
 // NextEpoch begins another epoch. Its value comes from the last epoch and from facts of the present entry, which must be
 // equal on all replicas. Two histories that part at an entry with different facts give different values of Entry.Unique.
-func (m *Machine) NextEpoch(facts ...uint64) {
-	b := wire.AppendUint64(nil, m.Epoch)
+func (m *Machine) NextEpoch(facts ...uint64) { m.Epoch = EpochAfter(m.Epoch, facts...) }
+
+// EpochAfter returns the value of the next epoch. Before the first epoch, last is 0.
+func EpochAfter(last uint64, facts ...uint64) uint64 {
+	b := wire.AppendUint64(nil, last)
 	for _, fact := range facts {
 		b = wire.AppendUint64(b, fact)
 	}
-	m.Epoch = xxhash.Sum64(b)>>1 | 1 // with room for the index of every later entry, and never 0
+	return xxhash.Sum64(b)>>1 | 1 // with room for the index of every later entry, and never 0
 }
 
 // Unanimous is an event of a Byzantine group: all replicas have run this release at one moment. From then on the replica
@@ -38,20 +42,21 @@ func AlignedEpoch(random uint64) uint64 { return max(random&(1<<63-1)>>indexBits
 //
 // The zero value announces nothing, and is never due. It is for a Core that runs without an Applier.
 type Upgrade struct {
-	On bool // an Applier runs the Core; set it before the first Tick
+	On      bool   // an Applier runs the Core; set it before the first Tick
+	Ability string // the name that members announce; default "Epochs"
 
 	renewed bool // the members were asked again in this term
 	done    bool // the entry was appended in this term
 }
 
-const epochsSetting = "Epochs"
+func (u *Upgrade) setting() string { return cmp.Or(u.Ability, "Epochs") }
 
 // Announce adds this node's ability to the settings of its greeting.
 func (u *Upgrade) Announce(settings ...greeting.Setting) []greeting.Setting {
 	if !u.On {
 		return settings
 	}
-	return append(settings, greeting.Least(epochsSetting, 1))
+	return append(settings, greeting.Least(u.setting(), 1))
 }
 
 // NewTerm makes the entry due once more, because the last term may have lost it.
@@ -65,7 +70,7 @@ func (u *Upgrade) Due(peers *greeting.Peers, self coterie.NodeID, members ...[]c
 	for _, ids := range members {
 		for _, id := range ids {
 			g, _ := peers.Find(id)
-			if id != self && !slices.ContainsFunc(g.Settings, func(s greeting.Setting) bool { return s.Name == epochsSetting }) {
+			if id != self && !slices.ContainsFunc(g.Settings, func(s greeting.Setting) bool { return s.Name == u.setting() }) {
 				return false
 			}
 		}

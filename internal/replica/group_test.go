@@ -96,10 +96,11 @@ func (m *tally) Settle() []byte {
 // conflicting is a tally for epaxos.
 type conflicting struct{ *tally }
 
-func (m conflicting) Apply(command []byte) []byte {
-	return m.tally.Apply(coterie.Entry{Command: command})
+func (m conflicting) ApplyUnique(command []byte, unique uint64) []byte {
+	return m.tally.Apply(coterie.Entry{Command: command, Unique: unique})
 }
-func (conflicting) Conflicts(_, _ []byte) bool { return true }
+func (m conflicting) Apply(command []byte) []byte { return m.ApplyUnique(command, 0) }
+func (conflicting) Conflicts(_, _ []byte) bool    { return true }
 
 // node is the part that the Nodes of all protocols share.
 type node interface {

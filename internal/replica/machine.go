@@ -95,6 +95,11 @@ func (m *Machine) Apply(stamp int64, command []byte) (result []byte) {
 	return m.app.Apply(m.Entry(stamp, command))
 }
 
+// ApplyUnordered is Apply for a protocol without a log. Its entries have no index and no time, and bring their Unique along.
+func (m *Machine) ApplyUnordered(unique uint64, command []byte) (result []byte) {
+	return m.app.Apply(coterie.Entry{Command: command, Unique: unique})
+}
+
 // Query asks the application.
 func (m *Machine) Query(query []byte) ([]byte, error) { return m.app.Query(query) }
 

@@ -221,6 +221,9 @@ func (r *Roster) Trusted() Set {
 	return r.approved &^ r.refused
 }
 
+// Greetings returns the newest greetings of the members, for a replica.Upgrade.
+func (r *Roster) Greetings() *greeting.Peers { return r.gate.Peers }
+
 // Wrap returns a copy of a message that names this node's disk. Send and Broadcast call it.
 func (r *Roster) Wrap(message []byte) []byte {
 	if r.TrustAll {

@@ -1,0 +1,112 @@
+package epaxos
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// numbering is a UniqueApplier that reports the Unique of each command, or 0.
+type numbering struct {
+	*registers
+	report func(command string, unique uint64)
+}
+
+func (n numbering) Apply(command []byte) []byte { return n.ApplyUnique(command, 0) }
+
+func (n numbering) ApplyUnique(command []byte, unique uint64) []byte {
+	n.report(string(command), unique)
+	return n.registers.Apply(command)
+}
+
+// uniqueLog holds the Unique of each command. All replicas and all replays must report the same.
+type uniqueLog struct {
+	t  *testing.T
+	mu sync.Mutex
+	of map[string]uint64
+}
+
+func (l *uniqueLog) report(command string, unique uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if old, ok := l.of[command]; ok && old != unique {
+		l.t.Errorf("%q has the Unique %d, and had %d", command, unique, old)
+	}
+	l.of[command] = unique
+}
+
+func (l *uniqueLog) start(cfg Config) *Node {
+	cfg.StateMachine = numbering{newRegisters(), l.report}
+	n := startAll(l.t, cfg)[0]
+	synctest.Wait()
+	return n
+}
+
+// write proposes a new command, and returns its Unique.
+func (l *uniqueLog) write(n *Node) uint64 {
+	command := fmt.Sprint("x", len(l.of))
+	_, err := n.Propose(l.t.Context(), []byte(command))
+	require.NoError(l.t, err)
+	synctest.Wait()
+	return l.of[command]
+}
+
+// A member without a UniqueApplier looks like a member of release 2.
+func TestCommandsHaveAUniqueOnceAllMembersAnnounce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		configs, l := memoryConfigs(t, 3), &uniqueLog{t: t, of: map[string]uint64{}}
+		a, b := l.start(configs[0]), l.start(configs[1])
+		require.Zero(t, l.write(a), "a member is silent")
+		old := startAll(t, configs[2])[0]
+		require.Zero(t, l.write(old))
+		require.Zero(t, l.write(b), "a member lacks the method")
+		require.NoError(t, configs[2].Journal.Replay(func(record []byte) error {
+			require.NotEqualValues(t, formatUnique, record[0])
+			return nil
+		}))
+		require.NoError(t, old.Close())
+		for _, n := range []*Node{l.start(configs[2]), a, b, a} {
+			require.NotZero(t, l.write(n))
+		}
+		require.Len(t, slices.Compact(slices.Sorted(maps.Values(l.of))), 1+4)
+	})
+}
+
+func TestUniquesGoOnAfterARestartWithoutOneMember(t *testing.T) {
+	for _, writes := range []int{1, 40} { // from the journal alone, and behind snapshots
+		synctest.Test(t, func(t *testing.T) {
+			configs, l := memoryConfigs(t, 3), &uniqueLog{t: t, of: map[string]uint64{}}
+			for i := range configs {
+				configs[i].Seed = 1
+			}
+			nodes := []*Node{l.start(configs[0]), l.start(configs[1]), l.start(configs[2])}
+			for range writes {
+				require.NotZero(t, l.write(nodes[0]))
+			}
+			for _, n := range nodes {
+				require.NoError(t, n.Close())
+			}
+			for _, n := range []*Node{l.start(configs[0]), l.start(configs[1])} {
+				require.NotZero(t, l.write(n))
+			}
+			require.Len(t, slices.Compact(slices.Sorted(maps.Values(l.of))), writes+2)
+		})
+	}
+}
+
+func TestCopyOfAFolderGivesOtherUniques(t *testing.T) {
+	first := func(now time.Time) uint64 {
+		c, err := NewCore(Config{ID: "a", Peers: peersOf(1), StateMachine: numbering{}, Seed: 1})
+		require.NoError(t, err)
+		c.Propose(now, 1, []byte("x"))
+		c.Ready()
+		return c.flights[0].batch.unique
+	}
+	require.NotEqual(t, first(time.Unix(1, 0)), first(time.Unix(2, 0)))
+}
