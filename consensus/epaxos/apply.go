@@ -22,6 +22,7 @@ type owner interface {
 	post(f func(now time.Time, core *Core))
 	answer(id uint64, result []byte, err error)
 	stop(cause error)
+	leader() *replica.Leader // proposes the limits of the application; may be nil
 }
 
 // applier connects a Core to the runtime. Its methods belong to the applying goroutine, except route.
@@ -61,7 +62,7 @@ func newApplier(cfg Config, o owner, simulator *replica.Simulator) (a *applier, 
 		Node: cfg.ID, Incarnation: cfg.Seed, Machine: a.machine, Log: cfg.Log, Simulator: simulator,
 		Folder: snap.Folder{Files: cfg.Snapshots, Package: "epaxos", Corrupt: consensus.ErrCorruptSnapshot},
 		Closed: errStopped, LogMissing: fmt.Errorf("epaxos: %w", consensus.ErrLogMissing),
-		Event: a.perform, Stopped: o.stop, Restore: a.restore, Diverged: a.diverged,
+		Event: a.perform, Stopped: o.stop, Restore: a.restore, Diverged: a.diverged, Leader: o.leader(),
 		Capture: func() (func(io.Writer) error, error) { return a.machine.Capture(encodeSessions(a.sessions)) },
 	})
 	return a, err

@@ -13,7 +13,10 @@ import (
 )
 
 // StateMachine is the application that the replicas keep equal. One goroutine calls Apply, Query, Snapshot and Restore. It
-// may also be an [Affecter], a [UniqueApplier], a consensus.Checker or a consensus.Setter.
+// may also be an [Affecter], a [UniqueApplier], a consensus.Checker, a consensus.Kinded, a consensus.Setter or a consensus.Settler.
+//
+// The limits of a Settler are the limits of the member whose name sorts first. After each start, that member proposes them once it
+// has met all members, and all run a Settler on a release after release 2. Until the first such proposal, keep the limits equal.
 type StateMachine interface {
 	// Apply executes a command. It must be deterministic, and must not change the command. The proposer gets the result.
 	Apply(command []byte) (result []byte)

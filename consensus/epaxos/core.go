@@ -66,6 +66,7 @@ type Core struct {
 	repairAt      part.Instant // the earliest time of the next replacement
 	incoming      *incoming
 
+	limits     replica.Upgrade
 	uniques    replica.Upgrade
 	nextUnique uint64 // of the next own command; 0 before the first
 	numbered   bool   // all members are known to have a UniqueApplier

@@ -147,6 +147,20 @@ func (n *Node) answer(id uint64, result []byte, err error) {
 	}
 }
 
+// leader proposes no ticks, because commands have no time. It proposes the limits after a replica.Consent.
+func (n *Node) leader() *replica.Leader {
+	return &replica.Leader{
+		State: func() (clock time.Time, leads, upgraded bool) { return time.Now(), false, false },
+		Propose: func(command []byte) error {
+			n.applier.Go(func() {
+				_, _ = n.do(context.Background(), Command{Data: command, barrier: true}) // after an error the runtime proposes again
+				n.applier.Answered()
+			})
+			return nil
+		},
+	}
+}
+
 // Propose replicates a command, and returns the result of this replica's state machine. The caller may change the command
 // after the return. Without a majority Propose waits until ctx ends.
 //
@@ -166,7 +180,7 @@ func (n *Node) do(ctx context.Context, command Command) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if !command.Read {
+	if !command.Read && !command.barrier {
 		if err := n.applier.machine.Check(command.Data); err != nil {
 			return nil, fmt.Errorf("epaxos: %w", err)
 		}

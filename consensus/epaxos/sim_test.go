@@ -191,6 +191,8 @@ func (n *simNode) post(f func(time.Time, *Core)) {
 
 func (n *simNode) stop(cause error) { n.w.Broken("%v", cause) }
 
+func (*simNode) leader() *replica.Leader { return nil }
+
 func (n *simNode) after(d time.Duration, f func()) {
 	n.w.After(d, func() {
 		if n.running() {

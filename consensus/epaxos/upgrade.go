@@ -16,10 +16,11 @@ import (
 func (c *Core) findAbilities() {
 	_, unique := c.cfg.StateMachine.(UniqueApplier)
 	c.uniques = replica.Upgrade{On: unique, Ability: "UniqueApplier"}
+	c.limits = replica.Upgrade{On: replica.Find(c.cfg.StateMachine).Settle != nil, Ability: "Settler"}
 }
 
 func (c *Core) announce(settings []greeting.Setting) []greeting.Setting {
-	return c.uniques.Announce(settings...)
+	return c.limits.Announce(c.uniques.Announce(settings...)...)
 }
 
 // upgrade begins to use the abilities that all members have announced.
@@ -28,6 +29,10 @@ func (c *Core) upgrade() {
 		return
 	}
 	c.numbered = c.numbered || c.uniques.Due(c.roster.Greetings(), c.cfg.ID, c.roster.IDs)
+	// Only the first member proposes its limits. Two members with different limits would overwrite each other for ever.
+	if c.self == 0 && c.limits.Due(c.roster.Greetings(), c.cfg.ID, c.roster.IDs) {
+		c.out.Emit(replica.Consent(true))
+	}
 }
 
 // learnUpgrade takes the batch of each message and record, which may be nil.

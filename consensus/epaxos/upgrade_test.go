@@ -100,6 +100,48 @@ func TestUniquesGoOnAfterARestartWithoutOneMember(t *testing.T) {
 	}
 }
 
+// limited is a Settler whose limit is the register 'L'.
+type limited struct {
+	*registers
+	limit string
+}
+
+func (l limited) Settle() []byte {
+	if l.Values['L'] == l.limit {
+		return nil
+	}
+	return []byte(l.limit)
+}
+
+func TestLimitsOfTheFirstMemberCountOnceAllMembersAnnounce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		configs := memoryConfigs(t, 3)
+		old := startAll(t, configs[2])[0]
+		for i := range configs {
+			configs[i].StateMachine = limited{newRegisters(), fmt.Sprint("L", i)}
+		}
+		nodes := startAll(t, configs[:2]...)
+		requireLimit := func(want string) {
+			synctest.Wait()
+			limit, err := nodes[1].Read(t.Context(), []byte("L"))
+			require.NoError(t, err)
+			require.Equal(t, want, string(limit))
+		}
+		requireLimit("")
+		require.NoError(t, old.Close())
+		startAll(t, configs[2])
+		requireLimit("L0")
+
+		require.NoError(t, nodes[0].Close())
+		configs[0].StateMachine = limited{newRegisters(), "L3"}
+		startAll(t, configs[0])
+		requireLimit("L3")
+		writes, err := nodes[1].Propose(t.Context(), []byte("L3"))
+		require.NoError(t, err)
+		require.Equal(t, "3", string(writes), "each limit is proposed once")
+	})
+}
+
 func TestCopyOfAFolderGivesOtherUniques(t *testing.T) {
 	first := func(now time.Time) uint64 {
 		c, err := NewCore(Config{ID: "a", Peers: peersOf(1), StateMachine: numbering{}, Seed: 1})

@@ -68,9 +68,9 @@ func onlyOne(p *process) quorum.ReadWrite {
 	return must(quorum.Symmetric(quorum.Weighted(weights, len(p.peers))))
 }
 
-// EPaxos has no log and no clock, so the store has neither leases nor a limit that travels.
+// EPaxos has no log and no clock, so the store has no leases.
 var epaxosAdapter = adapter{
-	name: "consensus/epaxos", has: replicated &^ (wallClock | leases), settings: []string{"ValidateVersion", alone},
+	name: "consensus/epaxos", has: replicated &^ (wallClock | leases), settings: append([]string{alone}, storeSettings...),
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		var sm epaxos.StateMachine = unorderedStore{s}

@@ -23,9 +23,8 @@ import (
 )
 
 const (
-	withLeader = "raft chain primarybackup"
-	trusting   = withLeader + " epaxos"
-	byzantine  = "pbft hotstuff tendermint"
+	trusting  = "raft chain primarybackup epaxos"
+	byzantine = "pbft hotstuff tendermint"
 )
 
 func TestCommandIsCheckedBeforeTheLog(t *testing.T) {
@@ -90,7 +89,7 @@ func TestNewerCommandStopsTheReplica(t *testing.T) {
 }
 
 func TestReplayTakesTheLimitsFromTheLog(t *testing.T) {
-	onEach(t, withLeader, "a", func(g *group) {
+	onEach(t, trusting, "a", func(g *group) {
 		a := g.start("a", &tally{limit: 100})
 		g.write(a, 10)
 		require.NoError(g, a.Close())

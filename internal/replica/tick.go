@@ -13,7 +13,7 @@ type Leader struct {
 }
 
 // Consent is an event of a Byzantine group: it says whether enough replicas would vote for the limits of this replica. While
-// they would, the replica proposes its limits, even if it does not lead.
+// they would, the replica proposes its limits, even if it does not lead. A group without a leader gives it to one replica.
 type Consent bool
 
 // ticker is the state of those proposals.
