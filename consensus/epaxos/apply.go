@@ -30,7 +30,7 @@ type applier struct {
 	*replica.Applier
 	cfg      Config
 	owner    owner
-	machine  *replica.Machine // its Index counts the commands since the last restore
+	machine  *replica.Machine // its Index counts the last restore as 1, and then the commands; at 0 the folder gets no kind
 	sessions []results        // by member
 	untold   int              // bytes applied since the last call of Core.Applied
 }
@@ -100,7 +100,7 @@ func (a *applier) perform(event any) error {
 		})
 	case consensus.Installed:
 		a.cfg.Log.Info("epaxos: restoring a snapshot", "node", a.cfg.ID, "name", e.Snapshot.Name, "bytes", e.Snapshot.Size)
-		return a.Install(0, snap.File(e.Snapshot))
+		return a.Install(1, snap.File(e.Snapshot))
 	case consensus.Superseded:
 		a.Supersede(e.Name)
 	case greeting.Report:

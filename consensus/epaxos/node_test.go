@@ -229,3 +229,30 @@ func TestLargestCommandsReachALateNode(t *testing.T) {
 		requireCounts(t, startAll(t, configs[2]), 18, 1)
 	})
 }
+
+type kinded struct {
+	*registers
+	kind string
+}
+
+func (k kinded) MachineKind() string { return k.kind }
+
+func TestFolderThatHoldsOnlyASnapshotGetsItsKind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := memoryConfigs(t, 1)[0]
+		cfg.SnapshotBytes = 1
+		nodes := startAll(t, cfg)
+		requireCounts(t, nodes, 0, 1)
+		synctest.Wait()
+		require.NoError(t, nodes[0].Close())
+
+		cfg.StateMachine = kinded{newRegisters(), "first"}
+		require.NoError(t, startAll(t, cfg)[0].Close())
+		cfg.StateMachine = kinded{newRegisters(), "second"}
+		n, err := Start(cfg)
+		if err == nil {
+			defer n.Close()
+		}
+		require.ErrorContains(t, err, "wrong folder")
+	})
+}
