@@ -56,7 +56,7 @@ type Core struct {
 	datagrams bool      // the transport carries nothing larger than MaxPacket
 
 	joining bool             // no answer has listed this member yet
-	joins   uint             // rounds of asking them
+	joins   int              // rounds of asking them
 	host    coterie.NodeID   // whose view this member is taking over
 	gone    []*member        // unreachable ones, and some that are no longer
 	targets []coterie.NodeID // scratch of retry

@@ -337,7 +337,7 @@ func (n *Node) Join(ctx context.Context, seeds ...coterie.NodeID) error {
 		asked = fmt.Sprint(seeds)
 	}
 	what := "join: no answer from " + asked
-	for round := uint(0); err == nil; round++ {
+	for round := 0; err == nil; round++ {
 		select {
 		case <-j.done:
 			return nil

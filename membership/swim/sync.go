@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/membership"
 )
@@ -65,9 +66,8 @@ func (c *Core) joinSeeds() {
 }
 
 // joinPause is the time between a round of asking the seeds and the next round.
-func (c Config) joinPause(round uint) time.Duration {
-	const first = 100 * time.Millisecond
-	return min(c.RetryInterval, first<<min(round, 20))
+func (c Config) joinPause(round int) time.Duration {
+	return backoff.Policy{First: 100 * time.Millisecond, Longest: c.RetryInterval}.Exact(round)
 }
 
 // askAgain repeats the question to the seeds of a Join, or to all seeds if the Join names none. The Core stops asking

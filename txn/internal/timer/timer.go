@@ -4,6 +4,8 @@ package timer
 import (
 	"container/heap"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // Timer stands in a transaction, in either role, and says when it wants attention.
@@ -81,4 +83,6 @@ func (h *Heap) Next() time.Time {
 func (t *Timer) Running() bool { return t.slot > 0 }
 
 // Backoff is how long to wait for the tries-th time: base, twice, four times, up to 16 times.
-func Backoff(base time.Duration, tries int) time.Duration { return base << min(tries, 4) }
+func Backoff(base time.Duration, tries int) time.Duration {
+	return backoff.Policy{First: base, Longest: 16 * base}.Exact(tries)
+}
