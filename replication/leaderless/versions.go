@@ -66,11 +66,8 @@ func parseParts(list parts, raw []byte, context bool) (parts, error) {
 		return list, nil
 	}
 	r := wire.NewReader(raw)
-	if r.Byte() != format {
-		if _, err := readFormat(raw, "versions"); err != nil {
-			return nil, err
-		}
-		r.Fail("format 0")
+	if _, err := r.Format(format, "leaderless", "versions"); err != nil {
+		return nil, err
 	}
 	for range r.Count(2) {
 		p := part{id: r.Bytes(), n: r.Uvarint()}

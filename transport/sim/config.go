@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Config describes a World. Only Seed is required.
@@ -181,28 +182,17 @@ func (c Config) withDefaults() Config {
 }
 
 func (c Config) validate() error {
-	var errs []error
-	if c.Seed == 0 {
-		errs = append(errs, errors.New("sim: Config.Seed is 0; it must be set"))
-	}
+	v := valid.New("sim: Config.")
+	v.Require(c.Seed != 0, "Seed is 0; it must be set")
 	for _, err := range []error{duration("StepTime", c.StepTime), notNegative("Inbox", c.Inbox)} {
-		if err != nil {
-			errs = append(errs, fmt.Errorf("sim: Config.%w", err))
-		}
+		v.Require(err == nil, "%w", err)
 	}
-	if c.MaxSkew < 0 || c.MaxSkew > farthest {
-		errs = append(errs, fmt.Errorf("sim: Config.MaxSkew is %v; it must be from 0 to %v", c.MaxSkew, farthest))
-	}
-	if !(c.MaxDrift >= 0 && c.MaxDrift <= 100_000) {
-		errs = append(errs, fmt.Errorf("sim: Config.MaxDrift is %v ppm; it must be from 0 to 100,000", c.MaxDrift))
-	}
-	if err := c.Link.validate(); err != nil {
-		errs = append(errs, fmt.Errorf("sim: Config.Link: %w", err))
-	}
-	if err := c.Disk.validate(); err != nil {
-		errs = append(errs, fmt.Errorf("sim: Config.Disk: %w", err))
-	}
-	return errors.Join(errs...)
+	v.Refuse(c.MaxSkew < 0 || c.MaxSkew > farthest, "MaxSkew is %v; it must be from 0 to %v", c.MaxSkew, farthest)
+	v.Require(c.MaxDrift >= 0 && c.MaxDrift <= 100_000, "MaxDrift is %v ppm; it must be from 0 to 100,000", c.MaxDrift)
+	link, disk := c.Link.validate(), c.Disk.validate()
+	v.Require(link == nil, "Link: %w", link)
+	v.Require(disk == nil, "Disk: %w", disk)
+	return v.Err()
 }
 
 func (l Link) withDefaults() Link {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -40,13 +41,10 @@ type peer struct {
 // CheckMembers returns an error unless the members are distinct and not empty, and id is one of them.
 func CheckMembers(id coterie.NodeID, members []coterie.NodeID) error {
 	distinct := slices.Compact(slices.Sorted(slices.Values(members)))
-	if len(distinct) != len(members) || slices.Contains(members, "") {
-		return fmt.Errorf("Config.Members %q has an empty or repeated name", members)
-	}
-	if !slices.Contains(members, id) {
-		return fmt.Errorf("Config.ID %q is not in Config.Members %q", id, members)
-	}
-	return nil
+	v := valid.New("Config.")
+	v.Refuse(len(distinct) != len(members) || slices.Contains(members, ""), "Members %q has an empty or repeated name", members)
+	v.Require(slices.Contains(members, id), "ID %q is not in Config.Members %q", id, members)
+	return v.Err()
 }
 
 // New returns an Endpoint that refuses messages of another scope.
