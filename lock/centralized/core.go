@@ -1,7 +1,6 @@
 package centralized
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -220,27 +219,4 @@ func (c *Core) send(to int, m message, count *uint64) {
 		*count++
 	}
 	c.out.Send(c.peers[to], m.encode())
-}
-
-// check returns an error for each broken invariant.
-func (c *Core) check() error {
-	var errs []error
-	if c.seen < c.promised {
-		errs = append(errs, fmt.Errorf("centralized: epoch %d promised, %d seen", c.promised, c.seen))
-	}
-	if len(c.names) > c.cfg.MaxNames || len(c.queued) > 0 && len(c.names) < c.cfg.MaxNames {
-		errs = append(errs, fmt.Errorf("centralized: %d names and %d queued", len(c.names), len(c.queued)))
-	}
-	for name, r := range c.names {
-		if r.name != name || r.token>>entryBits > c.promised {
-			errs = append(errs, fmt.Errorf("centralized: %q is held by token %#x, epoch %d promised", name, r.token, c.promised))
-		}
-	}
-	if c.desk == nil {
-		return errors.Join(errs...)
-	}
-	if c.desk.epoch != c.promised || c.owner(c.promised) != c.self {
-		errs = append(errs, fmt.Errorf("centralized: a desk of epoch %d, %d promised", c.desk.epoch, c.promised))
-	}
-	return errors.Join(append(errs, c.desk.check())...)
 }

@@ -2,6 +2,7 @@ package centralized
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -740,4 +741,47 @@ func TestDeskAgreesWithLists(t *testing.T) {
 			}
 		}
 	})
+}
+
+// check returns an error for each broken invariant.
+func (c *Core) check() error {
+	var errs []error
+	if c.seen < c.promised {
+		errs = append(errs, fmt.Errorf("centralized: epoch %d promised, %d seen", c.promised, c.seen))
+	}
+	if len(c.names) > c.cfg.MaxNames || len(c.queued) > 0 && len(c.names) < c.cfg.MaxNames {
+		errs = append(errs, fmt.Errorf("centralized: %d names and %d queued", len(c.names), len(c.queued)))
+	}
+	for name, r := range c.names {
+		if r.name != name || r.token>>entryBits > c.promised {
+			errs = append(errs, fmt.Errorf("centralized: %q is held by token %#x, epoch %d promised", name, r.token, c.promised))
+		}
+	}
+	if c.desk == nil {
+		return errors.Join(errs...)
+	}
+	if c.desk.epoch != c.promised || c.owner(c.promised) != c.self {
+		errs = append(errs, fmt.Errorf("centralized: a desk of epoch %d, %d promised", c.desk.epoch, c.promised))
+	}
+	return errors.Join(append(errs, c.desk.check())...)
+}
+
+func (d *desk) check() error {
+	var errs []error
+	for name, e := range d.names {
+		switch {
+		case e.name != name || e.holder == nobody && e.token != 0:
+			errs = append(errs, fmt.Errorf("centralized: entry %q is %+v", name, e))
+		case e.holder == nobody && d.open:
+			errs = append(errs, fmt.Errorf("centralized: nobody holds %q, and %d wait", name, len(e.queue)))
+		case (d.waited[name] == e) != (d.open && e.holder != nobody && len(e.queue) > 0):
+			errs = append(errs, fmt.Errorf("centralized: %q is waited for by %d, and not watched so", name, len(e.queue)))
+		case e.token>>entryBits == d.epoch && (!d.open || e.token&maxEntries > d.entries):
+			errs = append(errs, fmt.Errorf("centralized: %q has token %#x after %d entries", name, e.token, d.entries))
+		}
+	}
+	if len(d.waited) > len(d.names) {
+		errs = append(errs, errors.New("centralized: more names waited for than known"))
+	}
+	return errors.Join(errs...)
 }

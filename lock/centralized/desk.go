@@ -1,8 +1,6 @@
 package centralized
 
 import (
-	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -166,26 +164,6 @@ func (d *desk) adopt(place int, h holding) {
 func (d *desk) giveUp(place int) {
 	d.followers[place].void, d.followers[place].answered = true, false
 	d.drop(place)
-}
-
-func (d *desk) check() error {
-	var errs []error
-	for name, e := range d.names {
-		switch {
-		case e.name != name || e.holder == nobody && e.token != 0:
-			errs = append(errs, fmt.Errorf("centralized: entry %q is %+v", name, e))
-		case e.holder == nobody && d.open:
-			errs = append(errs, fmt.Errorf("centralized: nobody holds %q, and %d wait", name, len(e.queue)))
-		case (d.waited[name] == e) != (d.open && e.holder != nobody && len(e.queue) > 0):
-			errs = append(errs, fmt.Errorf("centralized: %q is waited for by %d, and not watched so", name, len(e.queue)))
-		case e.token>>entryBits == d.epoch && (!d.open || e.token&maxEntries > d.entries):
-			errs = append(errs, fmt.Errorf("centralized: %q has token %#x after %d entries", name, e.token, d.entries))
-		}
-	}
-	if len(d.waited) > len(d.names) {
-		errs = append(errs, errors.New("centralized: more names waited for than known"))
-	}
-	return errors.Join(errs...)
 }
 
 // sorted are entries in the order of their names.

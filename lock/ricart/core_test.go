@@ -2,6 +2,7 @@ package ricart
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -265,4 +266,30 @@ func FuzzStep(f *testing.F) {
 			require.Equal(t, m, back)
 		}
 	})
+}
+
+// check returns an error for each broken invariant.
+func (c *Core) check() error {
+	var errs []error
+	if c.clock > c.bound {
+		errs = append(errs, fmt.Errorf("ricart: clock %d over its durable bound %d", c.clock, c.bound))
+	}
+	if len(c.names) > c.cfg.MaxNames || len(c.queued) > 0 && len(c.names) < c.cfg.MaxNames && !c.exhausted() {
+		errs = append(errs, fmt.Errorf("ricart: %d names and %d queued", len(c.names), len(c.queued)))
+	}
+	for name, r := range c.names {
+		missing := len(c.peers) - 1
+		for place := range c.peers {
+			if r.answered[place] {
+				missing--
+			}
+			if d := r.deferred[place]; d > 0 && !r.held && !c.earlier(r, d, place) {
+				errs = append(errs, fmt.Errorf("ricart: %q: a request of time %d is put off by a later one of %d", name, d, r.time))
+			}
+		}
+		if r.missing != missing || r.held != (missing == 0) || r.time > c.clock || r.name != name {
+			errs = append(errs, fmt.Errorf("ricart: %q: %d answers missing, %d counted, held %v", name, missing, r.missing, r.held))
+		}
+	}
+	return errors.Join(errs...)
 }

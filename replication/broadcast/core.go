@@ -3,7 +3,6 @@ package broadcast
 import (
 	"errors"
 	"fmt"
-	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -373,33 +372,4 @@ func (c *Core) Metrics() Metrics {
 		}
 	}
 	return m
-}
-
-// invariants returns an error for a ledger that is out of order.
-func (c *Core) invariants() error {
-	var errs []error
-	for i := range c.ledgers {
-		l := &c.ledgers[i]
-		bytes, undone, ahead := 0, 0, 0
-		for n := l.base + 1; n <= l.last(); n++ {
-			e := l.peek(n)
-			if e.held {
-				bytes += e.size()
-				if n > l.got {
-					ahead += e.size()
-				}
-				if n > l.done {
-					undone += e.size()
-				}
-			}
-			if n <= l.got && !e.held && n > l.lost || bits.OnesCount64(e.have&^c.all) > 0 {
-				errs = append(errs, fmt.Errorf("broadcast: message %d of %s is not here", n, c.peers[i]))
-			}
-		}
-		if bytes != l.bytes || undone != l.undone || ahead != l.ahead || bytes > c.limit() && c.useless(i) || l.base > l.got || l.base > l.ready || l.done > l.delivered {
-			errs = append(errs, fmt.Errorf("broadcast: ledger of %s: %d bytes are %d, %d undone are %d, %d ahead are %d, base %d got %d ready %d delivered %d done %d",
-				c.peers[i], l.bytes, bytes, l.undone, undone, l.ahead, ahead, l.base, l.got, l.ready, l.delivered, l.done))
-		}
-	}
-	return errors.Join(errs...)
 }

@@ -58,16 +58,6 @@ func (s *Set) AddRange(r Range) {
 	*s = slices.Replace(*s, from, to, r)
 }
 
-// Count returns how many numbers of the set are at most limit.
-func (s *Set) Count(limit uint64) (n uint64) {
-	for _, r := range *s {
-		if r.First <= limit {
-			n += min(r.Last, limit) - r.First + 1
-		}
-	}
-	return n
-}
-
 // Append appends the encoding that ReadSet reads.
 func (s *Set) Append(b []byte) []byte {
 	b = wire.AppendUvarint(b, uint64(len(*s)))

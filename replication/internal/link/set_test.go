@@ -1,6 +1,7 @@
 package link
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -22,7 +23,7 @@ func TestSetAgreesWithAMap(t *testing.T) {
 			if model[n] {
 				count++
 			}
-			require.Equal(t, count, set.Count(n))
+			require.Equal(t, model[n], slices.ContainsFunc(set, func(r Range) bool { return r.First <= n && n <= r.Last }))
 			require.Equal(t, count == n, set.Floor() >= n)
 		}
 		r := wire.NewReader(set.Append(nil))
