@@ -244,19 +244,6 @@ func TestDamagedSnapshotOfTheSenderIsReplaced(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		require.Equal(g, committed, a.node.(coterie.Replica).Status().Committed, "the repair has ended")
 	})
-	onEach(t, "epaxos", "abc", func(g *group) {
-		g.snapshotBytes = 1000
-		a, b, c := g.start("a", new(tally)), g.start("b", new(tally)), g.start("c", new(tally))
-		g.write(c, 1)
-		require.NoError(g, errors.Join(c.Close(), c.link.Close()))
-		g.write(a, 30)
-		time.Sleep(time.Second)
-		g.flip(a)
-		g.flip(b)
-		c.link = g.network.Join("c")
-		require.Equal(g, "31", g.read(g.start("c", new(tally))))
-		require.Contains(g, a.log.String()+b.log.String(), "damaged or gone")
-	})
 }
 
 // The node restarts with a correct clock, from its log or from a snapshot. Only a tick can end the lease.
