@@ -242,6 +242,25 @@ func (n *Node) drain(now time.Time, core *Core) {
 	clear(n.spare)
 }
 
+// CompareStates makes all replicas compare a digest of their state with the digest of this replica, after the same set of
+// commands. It finds a state machine that is not deterministic, a replica with another build, and a conflict that
+// StateMachine.Conflicts misses. Equal states must give snapshots of equal bytes, whatever the order of commands that commute.
+// Each replica pays for one Snapshot of the state machine, whose write function may run beside the function of another snapshot.
+//
+// Call it on any one replica: a later comparison ends an earlier one. A nil error only says that the comparison has begun. The
+// result comes later, in each replica's log and in Metrics.Diverged. A replica logs nothing if it runs release 2, or if a
+// snapshot brings it past the comparison.
+func (n *Node) CompareStates(ctx context.Context) error {
+	if _, err := n.do(ctx, Command{Data: []byte(replica.DigestRequest), Read: true, barrier: true}); err != nil {
+		return err
+	}
+	digest, err := n.applier.Digest(ctx)
+	if err == nil {
+		_, err = n.do(ctx, Command{Data: digest, Read: true, barrier: true})
+	}
+	return err
+}
+
 // Metrics returns the counters of this replica. The error is the error of ctx, or coterie.ErrClosed.
 func (n *Node) Metrics(ctx context.Context) (m Metrics, err error) {
 	err = n.host.Do(ctx, func(_ time.Time, core *Core) { m = core.Metrics() })
