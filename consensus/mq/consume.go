@@ -16,11 +16,12 @@ import (
 // order. Different partitions run concurrently.
 //
 // Consume commits the positions of handled records only. After a crash or a change of the owner, up to 256 records of a
-// partition come again. A former owner may still be handling them until its next heartbeat. For an effect that happens once,
-// use Broker.Commit with Batch.Heartbeat, Batch.Positions and Batch.Publish.
+// partition come again. A former owner may still be handling them until its next heartbeat. A member that is cut off starts no
+// handler after its lease, by its own clock. For an effect that happens once, use Broker.Commit with Batch.Heartbeat,
+// Batch.Positions and Batch.Publish.
 //
-// Consume leaves the group and returns the cause when ctx ends, handle fails, or the broker has a lasting error. After a
-// [*TruncatedError], commit a newer position to accept the loss.
+// Consume leaves the group and returns the cause when ctx ends, handle fails or ends its goroutine, or the broker has a
+// lasting error. After a [*TruncatedError], commit a newer position to accept the loss.
 func Consume(ctx context.Context, b Broker, group string, handle func(context.Context, Record) error) error {
 	if handle == nil {
 		return errNoHandler
@@ -35,15 +36,9 @@ func Consume(ctx context.Context, b Broker, group string, handle func(context.Co
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	c := consumer{broker: b, log: g.Log, handle: handle, fail: fail, readers: map[uint64]context.CancelFunc{}}
+	c := consumer{broker: b, log: g.Log, handle: handle, fail: fail, readers: map[uint64]reader{}}
 	beat := Heartbeat{Group: group, Member: rand.Text()}
-	for more := true; more; more = backoff.Sleep(ctx, min(g.Lease/3, time.Second)) == nil {
-		receipt, err := commitPersistently(ctx, b, Batch{Heartbeat: beat})
-		if err != nil {
-			fail(err)
-		}
-		c.assign(ctx, receipt.Claims)
-	}
+	c.attend(ctx, beat, g.Lease)
 	c.running.Wait()
 	cleanup, cancel := withGrace(ctx)
 	defer cancel()
@@ -58,46 +53,98 @@ type consumer struct {
 	log     string
 	handle  func(context.Context, Record) error
 	fail    context.CancelCauseFunc
-	readers map[uint64]context.CancelFunc // by the token of the claim
-	busy    map[int]chan struct{}         // by partition; closed when the newest reader has ended
+	readers map[uint64]reader     // by the token of the claim
+	busy    map[int]chan struct{} // by partition; closed when the newest reader has ended
 	running sync.WaitGroup
 }
 
+// reader is the goroutine of one claim.
+type reader struct {
+	ended <-chan struct{}
+	stop  context.CancelFunc
+}
+
+// attend sends heartbeats until ctx ends.
+func (c *consumer) attend(ctx context.Context, beat Heartbeat, length time.Duration) {
+	var held context.Context // of the readers; it ends with the lease
+	var l *lease
+	for ctx.Err() == nil {
+		sent := time.Now()
+		receipt, err := commitPersistently(ctx, c.broker, Batch{Heartbeat: beat})
+		if err != nil {
+			c.fail(err)
+			break
+		}
+		if l == nil || held.Err() != nil {
+			var lose context.CancelCauseFunc
+			held, lose = context.WithCancelCause(ctx)
+			l = newLease(sent.Add(length), lose)
+		}
+		l.renew(sent.Add(length))
+		c.assign(held, l, receipt.Claims)
+		present := leaseOf(ctx, c.broker, beat.Group, length)
+		granted := min(length, present) // the change may have come before the heartbeat, or after it
+		l.renew(sent.Add(granted))
+		length = present
+		_ = backoff.Sleep(ctx, min(granted/3, time.Second)-time.Since(sent)) // the loop checks ctx
+	}
+	if l != nil {
+		l.stop()
+	}
+}
+
 // assign stops the readers of lost claims, and starts readers for new claims. The other readers go on.
-func (c *consumer) assign(ctx context.Context, claims []Claim) {
-	for token, stop := range c.readers {
+func (c *consumer) assign(held context.Context, l *lease, claims []Claim) {
+	for token, r := range c.readers {
 		if !slices.ContainsFunc(claims, func(claim Claim) bool { return claim.Token == token }) {
-			stop()
+			r.stop()
+		}
+		select {
+		case <-r.ended:
 			delete(c.readers, token)
+		default:
 		}
 	}
 	for _, claim := range claims {
-		if c.readers[claim.Token] != nil {
+		if _, runs := c.readers[claim.Token]; runs {
 			continue
 		}
-		ctx, stop := context.WithCancel(ctx)
+		ctx, stop := context.WithCancel(held)
 		predecessor, done := c.busy[claim.Partition], make(chan struct{})
-		c.readers[claim.Token] = stop
+		c.readers[claim.Token] = reader{ctx.Done(), stop}
 		set(&c.busy, claim.Partition, done)
 		c.running.Go(func() {
 			defer close(done)
 			if predecessor != nil {
 				<-predecessor
 			}
-			for ctx.Err() == nil {
-				if err := c.step(ctx, &claim, stop); err != nil && ctx.Err() == nil {
-					c.fail(err)
-				}
-			}
+			c.read(ctx, l, claim, stop)
 		})
 	}
 }
 
+// read handles the records of a claim until ctx ends.
+func (c *consumer) read(ctx context.Context, l *lease, claim Claim, lost func()) {
+	defer func() {
+		if ctx.Err() == nil {
+			c.fail(fmt.Errorf("mq: %w", errGoexit))
+		}
+	}()
+	for ctx.Err() == nil {
+		if err := c.step(ctx, l, &claim, lost); err != nil && ctx.Err() == nil {
+			c.fail(err)
+		}
+	}
+}
+
 // step handles the next records of a claim, and commits the position. It calls lost if the partition has another owner.
-func (c *consumer) step(ctx context.Context, claim *Claim, lost func()) error {
+func (c *consumer) step(ctx context.Context, l *lease, claim *Claim, lost func()) error {
 	from := claim.Next
 	records, failure := c.broker.Read(ctx, Read{Log: c.log, Partition: claim.Partition, From: from, Max: 256, Wait: maxPatience})
-	for i := 0; i < len(records) && failure == nil && ctx.Err() == nil; i++ {
+	for i := 0; i < len(records) && failure == nil; i++ {
+		if l.check(); ctx.Err() != nil {
+			break
+		}
 		if failure = c.handle(ctx, records[i]); failure == nil {
 			claim.Next = records[i].Position + 1
 		}

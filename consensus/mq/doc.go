@@ -14,9 +14,9 @@
 //		return send(ctx, d.Body) // nil acknowledges; an error tries again later
 //	})
 //
-// A message goes to every [Queue] and [Log] whose topics and [Filter] match. [Work] and [Process] consume a queue, and [Consume]
-// reads a log in a [Group]. [Request] waits for an answer. [Relay] publishes the rows of a SQL outbox. Other processes reach the
-// store by consensus.Serve and consensus.Dial, as in examples/scheduler.
+// A message goes to every [Queue] and [Log] whose topics and [Filter] match. [Work], [Process] and [Worker] consume a queue, and
+// [Consume] reads a log in a [Group]. [Request] waits for an answer. [Relay] publishes the rows of a SQL outbox. Other processes
+// reach the store by consensus.Serve and consensus.Dial, as in examples/scheduler.
 //
 // # Guarantees
 //

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // ErrPermanent marks a failure that no retry can fix. If a handler's error wraps it, the message is dead at once.
@@ -22,20 +24,22 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 
 // Work passes the messages of a queue to handle, with at most the given number of calls at a time.
 //   - If handle returns nil, Work acknowledges the message.
-//   - If handle returns an error or panics, the message comes again after the backoff, or is dead.
-//   - While handle runs, Work extends the deadline. So AckWait can be short, and a handler needs a time limit of its own.
-//   - If the delivery is lost nevertheless, the context of handle ends with the cause ErrStale.
+//   - If handle returns an error, panics or ends its goroutine, the message comes again after the backoff, or is dead.
+//   - While handle runs, Work extends the deadline, also after a change of AckWait. So AckWait can be short.
+//   - If the delivery is lost nevertheless, or no extension is confirmed in time, the context of handle ends with the cause ErrStale.
 //
 // When ctx ends, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
 // and counts no failure. Work returns earlier only for a lasting error of the broker, such as ErrNotFound.
+//
+// [Worker] adds a time limit for handle, and a log.
 func Work(ctx context.Context, b Broker, queue string, workers int, handle func(context.Context, Delivery) error) error {
-	if handle == nil {
-		return errNoHandler
-	}
-	return Process(ctx, b, queue, workers, func(ctx context.Context, d Delivery) ([]Message, error) { return nil, handle(ctx, d) })
+	return Worker{Broker: b, Queue: queue, Workers: workers}.Work(ctx, handle)
 }
 
-var errNoHandler = fmt.Errorf("%w: handle is nil", ErrInvalid)
+var (
+	errNoHandler = fmt.Errorf("%w: handle is nil", ErrInvalid)
+	errGoexit    = errors.New("the handler has ended its goroutine")
+)
 
 // Handler works on a delivery, and returns the messages that result from it.
 type Handler func(context.Context, Delivery) ([]Message, error)
@@ -44,67 +48,141 @@ type Handler func(context.Context, Delivery) ([]Message, error)
 // each message are published once. While their queue is full, Process waits. Any other refusal of the results counts as a
 // failure of handle. In an AtMostOnce queue it ends Process, because the message cannot come again.
 func Process(ctx context.Context, b Broker, queue string, workers int, handle Handler) error {
+	return Worker{Broker: b, Queue: queue, Workers: workers}.Process(ctx, handle)
+}
+
+// Worker holds the settings of [Work] and [Process].
+type Worker struct {
+	Broker  Broker // required
+	Queue   string // required
+	Workers int    // the most calls of the handler at a time; at least 1
+	// Timeout ends the context of a handler, whose error then counts as a failure. The deadline of the delivery is extended no
+	// longer, so the message of a handler that ignores its context comes again after AckWait. Default no limit.
+	Timeout time.Duration
+	// Log gets the failures of handlers: each one at the level Debug, and one in ten minutes at Warn. Default silent.
+	Log *slog.Logger
+}
+
+// Work is [Work] with the settings of the Worker.
+func (cfg Worker) Work(ctx context.Context, handle func(context.Context, Delivery) error) error {
 	if handle == nil {
 		return errNoHandler
 	}
-	if workers < 1 {
-		return fmt.Errorf("%w: workers is %d, and must be at least 1", ErrInvalid, workers)
+	return cfg.Process(ctx, func(ctx context.Context, d Delivery) ([]Message, error) { return nil, handle(ctx, d) })
+}
+
+// Process is [Process] with the settings of the Worker.
+func (cfg Worker) Process(ctx context.Context, handle Handler) error {
+	if err := cfg.validate(handle); err != nil {
+		return err
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	cleanup, cancel := withGrace(ctx)
 	defer cancel()
-	w := worker{broker: b, handle: handle, cleanup: cleanup}
-	var running sync.WaitGroup
-	defer running.Wait()
-	busy, jobs := make(chan struct{}, workers), make(chan Delivery, min(workers, 256))
-	defer close(jobs)
-	serve := func() { // A goroutine for each delivery would grow a new stack each time.
-		for d := range jobs {
-			if err := w.run(ctx, d); err != nil && !errors.Is(err, ErrStale) {
-				fail(err)
-			}
-			<-busy
-		}
-	}
+	w := worker{Worker: cfg, handle: handle, cleanup: cleanup, fail: fail}
+	defer w.running.Wait()
+	w.busy, w.jobs = make(chan struct{}, cfg.Workers), make(chan Delivery, min(cfg.Workers, 256))
+	defer close(w.jobs)
 	for started := 0; ctx.Err() == nil; {
-		busy <- struct{}{} // waits for a free worker
-		<-busy
-		deliveries, err := takePersistently(ctx, b, queue, min(workers-len(busy), MaxBatch))
+		w.busy <- struct{}{} // waits for a free worker
+		<-w.busy
+		deliveries, err := takePersistently(ctx, cfg.Broker, cfg.Queue, min(cfg.Workers-len(w.busy), MaxBatch))
 		if err != nil {
 			fail(err)
 		}
 		for _, d := range deliveries {
-			busy <- struct{}{}
-			if jobs <- d; started < len(busy) {
+			w.busy <- struct{}{}
+			if w.jobs <- d; started < len(w.busy) {
 				started++
-				running.Go(serve)
+				w.start(ctx)
 			}
 		}
 	}
 	return context.Cause(ctx)
 }
 
-type worker struct {
-	broker  Broker
-	handle  Handler
-	cleanup context.Context // outlives the context of Process by the grace period
+func (cfg Worker) validate(handle Handler) error {
+	switch {
+	case handle == nil:
+		return errNoHandler
+	case cfg.Workers < 1:
+		return fmt.Errorf("%w: workers is %d, and must be at least 1", ErrInvalid, cfg.Workers)
+	}
+	c := checker{owner: "Worker"}
+	c.require(cfg.Broker != nil, "Broker", "is required")
+	c.require(cfg.Timeout >= 0, "Timeout", "is negative")
+	return c.err
 }
 
-// run handles and settles one delivery. The error comes from the broker.
-func (w *worker) run(ctx context.Context, d Delivery) error {
+// worker is one call of Process.
+type worker struct {
+	Worker
+	handle  Handler
+	cleanup context.Context // outlives the context of Process by the grace period
+	fail    context.CancelCauseFunc
+
+	jobs     chan Delivery
+	busy     chan struct{} // holds one value for each delivery that is not settled
+	running  sync.WaitGroup
+	warnings notice.Limiter
+}
+
+// start starts a goroutine for many deliveries. A goroutine for each delivery would grow a new stack each time.
+func (w *worker) start(ctx context.Context) {
+	w.running.Go(func() {
+		exited := true
+		defer func() {
+			if exited {
+				w.start(ctx)
+			}
+		}()
+		for d := range w.jobs {
+			w.run(ctx, d)
+		}
+		exited = false
+	})
+}
+
+// run handles and settles one delivery. It settles in a deferred call, which also follows runtime.Goexit.
+func (w *worker) run(ctx context.Context, d Delivery) {
+	held, stopExtending, stop := w.hold(ctx, d)
+	var results []Message
+	failure := errGoexit
+	defer func() {
+		if value := recover(); value != nil {
+			failure = fmt.Errorf("panic: %v", value)
+		}
+		if err := w.settle(ctx, held, d, results, failure); err != nil && !errors.Is(err, ErrStale) {
+			w.fail(err)
+		}
+		stop()
+		<-w.busy
+	}()
+	if ctx.Err() != nil && d.AckWait != 0 {
+		failure = ctx.Err()
+		return
+	}
+	limited := held
+	if w.Timeout > 0 {
+		var cancel context.CancelFunc
+		limited, cancel = context.WithTimeout(held, w.Timeout)
+		defer cancel()
+		defer time.AfterFunc(w.Timeout, stopExtending).Stop()
+	}
+	results, failure = w.handle(limited, d)
+}
+
+// settle takes the outcome of a handler. The context held has ended if the delivery is lost. The error comes from the broker.
+func (w *worker) settle(ctx, held context.Context, d Delivery, results []Message, failure error) error {
 	if d.AckWait == 0 {
-		if results, failure := w.call(ctx, d); failure == nil && len(results) > 0 {
+		if failure != nil {
+			w.report(d, failure)
+		} else if len(results) > 0 {
 			return w.publish(results)
 		}
 		return nil
 	}
-	if ctx.Err() != nil {
-		return w.commit(ctx, Batch{Release: []Delivery{d}})
-	}
-	held, stop := w.hold(ctx, d)
-	defer stop()
-	results, failure := w.call(held, d)
 	if failure == nil {
 		failure = w.commit(ctx, Batch{Ack: []Delivery{d}, Publish: results})
 		if failure == nil || len(results) == 0 || errors.Is(failure, ErrStale) {
@@ -115,29 +193,32 @@ func (w *worker) run(ctx context.Context, d Delivery) error {
 		}
 	}
 	permanent := errors.Is(failure, ErrPermanent)
-	if ctx.Err() != nil && !permanent {
+	if interrupted := ctx.Err() != nil || errors.Is(context.Cause(held), ErrStale); interrupted && !permanent {
 		return w.commit(ctx, Batch{Release: []Delivery{d}})
 	}
+	w.report(d, failure)
 	return w.commit(ctx, Batch{Retry: []Retry{{Delivery: d, Reason: failure.Error(), Permanent: permanent}}})
+}
+
+func (w *worker) report(d Delivery, failure error) {
+	if w.Log == nil {
+		return
+	}
+	level := slog.LevelDebug
+	if w.warnings.Due("failure") {
+		level = slog.LevelWarn
+	}
+	w.Log.Log(w.cleanup, level, "mq: handler failed", "queue", d.Queue, "topic", d.Topic, "id", d.ID, "attempt", d.Attempt, "err", failure)
 }
 
 // publish publishes results that no token guards. So it tries again only if the broker has certainly refused them.
 func (w *worker) publish(results []Message) error {
 	for earlier := 0; ; earlier++ {
-		err := Publish(w.cleanup, w.broker, results...)
+		err := Publish(w.cleanup, w.Broker, results...)
 		if !temporary(err) || errors.Is(err, coterie.ErrUnknownOutcome) || pauses().Wait(w.cleanup, earlier) != nil {
 			return err
 		}
 	}
-}
-
-func (w *worker) call(ctx context.Context, d Delivery) (results []Message, err error) {
-	defer func() {
-		if value := recover(); value != nil {
-			err = fmt.Errorf("panic: %v", value)
-		}
-	}()
-	return w.handle(ctx, d)
 }
 
 // commit settles a delivery. A handler that ends during the shutdown gets a grace period of its own.
@@ -148,28 +229,48 @@ func (w *worker) commit(ctx context.Context, b Batch) error {
 		cleanup, cancel = withGrace(ctx)
 		defer cancel()
 	}
-	_, err := commitPersistently(cleanup, w.broker, b)
+	_, err := commitPersistently(cleanup, w.Broker, b)
 	return err
 }
 
-// hold extends the deadline of a delivery until stop is called. The returned context ends if the delivery is lost.
-func (w *worker) hold(ctx context.Context, d Delivery) (held context.Context, stop func()) {
+// hold extends the deadline of a delivery until one of the two functions is called. The returned context ends if the delivery
+// is lost. Call stop in any case.
+func (w *worker) hold(ctx context.Context, d Delivery) (held context.Context, stopExtending, stop func()) {
+	if d.AckWait == 0 {
+		return ctx, func() {}, func() {}
+	}
 	held, lose := context.WithCancelCause(ctx)
 	extending, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	done := make(chan struct{})
-	timer := time.AfterFunc(d.AckWait/3, func() {
+	taken, done := time.Now(), make(chan struct{})
+	timer := time.AfterFunc(d.AckWait/3, func() { // most handlers end before
 		defer close(done)
-		for more := true; more; more = backoff.Sleep(extending, d.AckWait/3) == nil {
-			if _, err := commitPersistently(extending, w.broker, Batch{Extend: []Delivery{d}}); err != nil {
-				lose(err)
-				return
-			}
+		l := newLease(taken.Add(d.AckWait), lose)
+		defer l.stop()
+		if err := w.extend(extending, d, l); err != nil && extending.Err() == nil {
+			lose(err)
 		}
 	})
-	return held, func() {
+	return held, cancel, func() {
 		lose(nil)
 		if cancel(); !timer.Stop() {
 			<-done
 		}
 	}
+}
+
+// extend renews the lease of a delivery until ctx ends or the broker refuses.
+func (w *worker) extend(ctx context.Context, d Delivery, l *lease) error {
+	for wait := d.AckWait; ctx.Err() == nil; {
+		sent := time.Now()
+		if _, err := commitPersistently(ctx, w.Broker, Batch{Extend: []Delivery{d}}); err != nil {
+			return err
+		}
+		l.renew(sent.Add(wait))
+		present := leaseOf(ctx, w.Broker, d.Queue, wait)
+		granted := min(wait, present) // the change may have come before the extension, or after it
+		l.renew(sent.Add(granted))
+		wait = present
+		_ = backoff.Sleep(ctx, granted/3-time.Since(sent)) // the loop checks ctx
+	}
+	return nil
 }
