@@ -29,7 +29,7 @@ type envelope struct {
 	kind   kind
 	stamp  int64  // Unix nanoseconds
 	tag    Tag    // of kindOf; of kindEnd the Session alone
-	limits limits // of kindOpen and kindLimits
+	limits limits // the bounds in a kindOpen or a kindLimits
 	epoch  uint64 // of kindEpoch: random
 	body   []byte // of kindPlain, kindOf and kindRestore
 }

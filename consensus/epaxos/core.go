@@ -68,7 +68,7 @@ type Core struct {
 
 	limits     replica.Upgrade
 	uniques    replica.Upgrade
-	nextUnique uint64 // of the next own command; 0 before the first
+	nextUnique uint64 // the Unique of the next own command; 0 before the first
 	numbered   bool   // all members are known to have a UniqueApplier
 }
 

@@ -53,7 +53,7 @@ type batch struct {
 	barrier     bool   // the batch conflicts with every batch; see snapshot.go
 	incarnation uint64 // of the owner
 	oldest      uint64 // the owner never proposes a command with a lower id again
-	unique      uint64 // of the first command, or 0; see upgrade.go
+	unique      uint64 // the Unique of the first command, or 0; see upgrade.go
 	commands    []Command
 	encoded     []byte
 }

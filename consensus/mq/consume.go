@@ -66,7 +66,7 @@ type reader struct {
 
 // attend sends heartbeats until ctx ends.
 func (c *consumer) attend(ctx context.Context, beat Heartbeat, length time.Duration) {
-	var held context.Context // of the readers; it ends with the lease
+	var held context.Context // the context of the readers; it ends with the lease
 	var l *lease
 	for ctx.Err() == nil {
 		sent := time.Now()

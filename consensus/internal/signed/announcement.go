@@ -17,7 +17,7 @@ import (
 type announcement struct {
 	to                  int
 	incarnation, serial uint64
-	challenge, echo     uint64 // of the sender, and of the receiver
+	challenge, echo     uint64 // the sender's challenge, and the receiver's
 	limits              []byte // the digest of the command that sets them; empty if there is no such command
 	sessions            []byte // the command that fixes their limits; may be empty
 	settings            replica.Settings

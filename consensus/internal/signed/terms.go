@@ -69,14 +69,14 @@ type termsPeer struct {
 	said     announcement // the newest fresh one
 	unread   bool         // the gate has not got its letter
 	heard    time.Time
-	mismatch error // of the settings
-	letters  int   // that the gate has got in this interval
+	mismatch error // the difference in the settings
+	letters  int   // the letters that the gate has got in this interval
 }
 
 const (
 	termsInterval = time.Second       // between two announcements
 	termsLife     = 3 * termsInterval // then the peer may have gone back to an earlier release
-	maxLetters    = 16                // of one peer in an interval, because a letter can cost a record
+	maxLetters    = 16                // the letters of one peer in an interval, because a letter can cost a record
 )
 
 // NewTerms returns the Terms of a replica. The application has applied nothing yet, and may be nil.
