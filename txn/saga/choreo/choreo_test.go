@@ -247,7 +247,11 @@ var sample = message{origin{"starter", "other", "a"}, kindDone, "a", "starter", 
 func TestBadInputChangesNothing(t *testing.T) {
 	inWorld(t, "", func(t *testing.T, w *world) {
 		s, before, m := w.services["starter"], w.store.Metrics().Commits, sample
-		for _, m.kind = range []kind{kindEvent, kindChildUndone, kindDone, kindUndone} {
+		for _, m.kind = range []kind{kindChildUndone, kindDone, kindRejected, kindUndone} {
+			require.NoError(t, s.Handle(ctx, m.encode()), "the sender would repeat the report of a forgotten saga for ever")
+		}
+		m.starter = "another"
+		for _, m.kind = range []kind{kindEvent, kindDone} {
 			require.ErrorIs(t, s.Handle(ctx, m.encode()), saga.ErrUnknown)
 		}
 		require.ErrorAs(t, s.Handle(ctx, []byte{format + 1}), new(*coterie.FormatError))

@@ -17,5 +17,6 @@
 //
 // Config.Send must deliver at least once. A saga waits for a service that is down; [Service.Status] names the service.
 // There is no time-out: call [Service.Cancel]. Services trust each other. Records stay until [Service.Forget].
+// A step that hangs delays other sagas once by Config.Resend at each try, while fewer than 256 hang between two services.
 // A step costs two messages, and a compensation three. See [MaxDataBytes] for the sizes.
 package choreo

@@ -1,21 +1,15 @@
 package choreo
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"math"
 	"strconv"
-	"sync"
-	"time"
 
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/txn/internal/timer"
 )
 
-const (
-	outbox   = "outbox/"
-	pageSize = 32 // messages in flight to one destination
-)
+const outbox = "outbox/"
 
 func outboxOf(to string) string { return outbox + strconv.Quote(to) + "/" }
 
@@ -26,7 +20,7 @@ func (l *local[T]) emit(to string, m message) error {
 	return l.put(outboxOf(to)+m.key(strconv.Itoa(int(m.kind))), m.encode())
 }
 
-// findDestinations notes the destinations of the messages that an earlier incarnation left.
+// findDestinations notes the destinations of the stored messages.
 func (l *local[T]) findDestinations() error {
 	for from := ""; ; {
 		first, err := l.list(outbox, from, 1)
@@ -41,15 +35,24 @@ func (l *local[T]) findDestinations() error {
 	}
 }
 
+// watchOutbox looks for the messages that another process of this service has left, until the service is closed.
+func (s *Service[T]) watchOutbox() {
+	for backoff.Sleep(s.ctx, timer.Backoff(s.cfg.Resend, math.MaxInt)) == nil {
+		if err := s.update(s.ctx, (*local[T]).findDestinations); err != nil && s.ctx.Err() == nil && s.notices.Due(outbox) {
+			s.cfg.Log.Warn("choreo: cannot read the outbox, will retry", "service", s.cfg.Name, "err", err)
+		}
+	}
+}
+
 // wake tells the relays and the waiters about the transaction.
 func (l *local[T]) wake() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, to := range l.destinations {
 		if l.relays[to] == nil && l.ctx.Err() == nil {
-			s, news := l.Service, make(chan struct{}, 1)
-			s.relays[to] = news
-			s.wg.Go(func() { s.relay(to, news) })
+			r, news := &relay[T]{Service: l.Service, to: to}, make(chan struct{}, 1)
+			l.relays[to] = news
+			l.wg.Go(func() { r.run(news) })
 		}
 		notify(l.relays[to])
 	}
@@ -68,67 +71,4 @@ func notify(c chan<- struct{}) {
 	case c <- struct{}{}:
 	default:
 	}
-}
-
-// relay sends the stored messages of one destination. An idle relay also polls, for commits that landed after an error.
-func (s *Service[T]) relay(to string, news <-chan struct{}) {
-	for failures := 0; s.ctx.Err() == nil; {
-		pause, interrupt := timer.Backoff(s.cfg.Resend, math.MaxInt), news
-		failed, err := s.flush(to)
-		if err == nil || s.ctx.Err() != nil {
-			failures = 0
-		} else {
-			if s.notices.Due(to) {
-				s.cfg.Log.Warn("choreo: cannot deliver, will retry", "service", s.cfg.Name, "to", to, "messages", failed, "err", err)
-			}
-			pause, failures = timer.Backoff(s.cfg.Resend, failures), failures+1
-		}
-		if failed >= pageSize {
-			interrupt = nil // otherwise each new message would repeat the whole backlog
-		}
-		select {
-		case <-interrupt:
-		case <-time.After(pause):
-		case <-s.ctx.Done():
-		}
-	}
-}
-
-// flush tries each message once, so that a refused message does not block the others. It returns the last error.
-func (s *Service[T]) flush(to string) (failed int, last error) {
-	for from := ""; ; {
-		var page, sent []entry
-		err := s.update(s.ctx, func(l *local[T]) (err error) {
-			page, err = l.list(outboxOf(to), from, pageSize)
-			return err
-		})
-		if err != nil || len(page) == 0 {
-			return failed, cmp.Or(err, last)
-		}
-		for i, err := range s.sendAll(to, page) {
-			if err != nil {
-				failed, last = failed+1, err
-			} else {
-				sent = append(sent, page[i])
-			}
-		}
-		last = cmp.Or(s.update(s.ctx, func(l *local[T]) error { return l.remove(sent) }), last)
-		from = page[len(page)-1].key + " " // the next key, because keys are printable
-	}
-}
-
-func (s *Service[T]) sendAll(to string, page []entry) []error {
-	ctx, cancel := context.WithTimeout(s.ctx, s.cfg.SendTimeout)
-	defer cancel()
-	errs := make([]error, len(page))
-	var wg sync.WaitGroup
-	for i, e := range page {
-		if to == s.cfg.Name {
-			wg.Go(func() { errs[i] = s.Handle(ctx, e.value) })
-		} else {
-			wg.Go(func() { errs[i] = s.cfg.Send(ctx, to, e.value) })
-		}
-	}
-	wg.Wait()
-	return errs
 }

@@ -59,10 +59,12 @@ type Config[T Tx] struct {
 
 	Resend      time.Duration // pause after a failed Send, then twice as long, up to 16 times; default 250 ms
 	SendTimeout time.Duration // of one Send; default 30 s
-	Log         *slog.Logger  // for messages that cannot be sent; nil is silent
+	Log         *slog.Logger  // for messages that cannot be sent or are dropped; nil is silent
 }
 
 // Service is one party of sagas. It is safe for concurrent use. It has one goroutine for each destination, until Close.
+//
+// Several processes may run a service on one database. Each of them sends the stored events of all, within 16 times Config.Resend.
 type Service[T Tx] struct {
 	cfg     Config[T]
 	prefix  string // of all its keys
@@ -76,7 +78,10 @@ type Service[T Tx] struct {
 	waiters map[chan struct{}]string // the calls of Wait, with the IDs of their sagas
 }
 
-var errClosed = fmt.Errorf("choreo: %w", coterie.ErrClosed)
+var (
+	errClosed    = fmt.Errorf("choreo: %w", coterie.ErrClosed)
+	errForgotten = errors.New("choreo: a report has no record")
+)
 
 // Start runs a service, and resumes the sending of stored events. The context bounds only the start.
 func Start[T Tx](ctx context.Context, cfg Config[T]) (*Service[T], error) {
@@ -92,6 +97,7 @@ func Start[T Tx](ctx context.Context, cfg Config[T]) (*Service[T], error) {
 	if err := s.update(ctx, (*local[T]).findDestinations); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+	s.wg.Go(s.watchOutbox)
 	return s, nil
 }
 
@@ -109,8 +115,8 @@ func (c Config[T]) validate() error {
 }
 
 // Handle takes a payload of Config.Send. After an error, deliver the payload again later.
-// An unknown saga, an unknown event name or a payload for another service gives [saga.ErrUnknown].
-// A newer format gives *coterie.FormatError. Both change nothing.
+// An unknown event name or a payload for another service gives [saga.ErrUnknown]. A newer format gives *coterie.FormatError.
+// Both change nothing. A report about an unknown saga is a repeat from before [Service.Forget], so Handle logs it and returns nil.
 func (s *Service[T]) Handle(ctx context.Context, payload []byte) error {
 	m, err := decodeMessage(payload)
 	if err != nil {
@@ -131,6 +137,13 @@ func (s *Service[T]) Handle(ctx context.Context, payload []byte) error {
 			return l.collect(m)
 		}
 	})
+	if errors.Is(err, errForgotten) {
+		if s.notices.Due("forgotten/" + m.from) {
+			s.cfg.Log.Warn("choreo: report dropped: its saga was forgotten, or belongs to another database",
+				"service", s.cfg.Name, "from", m.from, "saga", m.saga)
+		}
+		return nil
+	}
 	if m.kind == kindEvent && saga.IsRejected(err) { // the first transaction has rolled the partial work back
 		return s.update(ctx, func(l *local[T]) error {
 			return l.once(m, false, func(saga.Call) error { return l.reject(m, err.Error()) })

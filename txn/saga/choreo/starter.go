@@ -99,6 +99,9 @@ func (l *local[T]) note(m message, service string) (bool, error) {
 // collect counts the share of a report, once.
 func (l *local[T]) collect(m message) error {
 	p, err := l.progress(m.origin)
+	if errors.Is(err, saga.ErrUnknown) && m.starter == l.cfg.Name {
+		return errForgotten
+	}
 	if err != nil || p.ended() {
 		return err
 	}
@@ -202,8 +205,9 @@ func (s *Service[T]) Wait(ctx context.Context, id string) error {
 	}
 }
 
-// Forget deletes this service's records of a saga. Call it only after the end, when no message of the saga can arrive
-// any more. A later event would run its step again. The starter refuses to forget a saga that has not ended.
+// Forget deletes this service's records of a saga. Call it only after the end, when no event of the saga can arrive
+// any more. A later event would run its step again; a later report does no harm. The starter refuses to forget a saga that has
+// not ended.
 func (s *Service[T]) Forget(ctx context.Context, starter, id string) error {
 	o := origin{starter: starter, saga: id}
 	return s.update(ctx, func(l *local[T]) error {

@@ -100,10 +100,12 @@ func (l *local[T]) compensate(m message) error {
 func (l *local[T]) childUndone(m message) error {
 	child := int(m.path[len(m.path)-1])
 	m.path = m.path[:len(m.path)-1]
-	record, _, err := l.load(m.key(tableUndoing))
+	record, found, err := l.load(m.key(tableUndoing))
 	switch {
 	case err != nil:
 		return err
+	case !found:
+		return errForgotten
 	case child >= len(record.children):
 		return unknownSaga(m.origin)
 	case record.children[child] == "":
