@@ -25,6 +25,7 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -34,6 +35,9 @@ import (
 
 // uuidAttribute carries the UUID. Message.ID does not suit, because Watermill lets several messages share a UUID.
 const uuidAttribute = "_watermill_message_uuid"
+
+// lateLimit bounds the Publish of a message whose deadline has passed.
+const lateLimit = 30 * time.Second
 
 var (
 	errClosed = fmt.Errorf("watermill: %w", coterie.ErrClosed)
@@ -102,7 +106,8 @@ func (p *PubSub) bind(ctx context.Context) (context.Context, context.CancelFunc)
 }
 
 // Publish publishes the messages in order, and returns when they are durable. It gives up at Close, or at the deadline of the first
-// message's context. It ignores a cancellation of that context, so an acknowledged message can be published again.
+// message's context. It ignores a cancellation of that context, so an acknowledged message can be published again. If the
+// deadline has passed before the call, Publish takes up to 30 s. So a message that has timed out reaches a poison topic.
 func (p *PubSub) Publish(topic string, messages ...*message.Message) error {
 	if p.alive.Err() != nil {
 		return errClosed
@@ -124,6 +129,9 @@ func (p *PubSub) Publish(topic string, messages ...*message.Message) error {
 		}
 	}
 	if deadline, ok := messages[0].Context().Deadline(); ok {
+		if now := time.Now(); !now.Before(deadline) {
+			deadline = now.Add(lateLimit)
+		}
 		ctx, cancel := context.WithDeadline(p.alive, deadline)
 		defer cancel()
 		return p.publish(ctx, converted)
@@ -155,10 +163,12 @@ func (p *PubSub) declare(ctx context.Context, topic string) error {
 		if err != nil && !errors.Is(err, mq.ErrNotFound) {
 			return err
 		}
-		if existing, ok := info.Declaration.(mq.Queue); ok {
-			existing.Topics = q.Topics
-			q = existing
+		dead, ok := info.Declaration.(mq.Queue)
+		if !ok { // as mq would create it with the queue of the topic
+			dead = mq.Queue{Name: q.Name, MaxFailures: mq.Unlimited, MaxTimeouts: mq.Unlimited}
 		}
+		dead.Topics = q.Topics
+		q = dead
 	}
 	return p.cfg.Broker.Declare(ctx, q)
 }

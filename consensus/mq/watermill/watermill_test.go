@@ -1,8 +1,10 @@
 package watermill_test
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -69,4 +71,46 @@ func TestSubscribeToTheDeadLettersOfAnInOrderQueue(t *testing.T) {
 	require.NoError(t, p.Publish("t", message.NewMessage("1", nil)))
 	(<-messages).Nack()
 	require.Equal(t, "1", (<-dead).UUID)
+}
+
+func TestOrderOfSubscriptionsDoesNotChangeTheDeadLetters(t *testing.T) {
+	broker, stop := open()
+	defer stop()
+	p, err := watermill.New(watermill.Config{Broker: broker, Queue: mq.Queue{TTL: time.Minute, MaxFailures: 1}})
+	require.NoError(t, err)
+	defer p.Close()
+	for _, topic := range []string{"a", "a.dead", "b.dead", "b"} {
+		require.NoError(t, p.SubscribeInitialize(topic))
+	}
+	settings := func(name string) mq.Queue {
+		info, err := broker.Inspect(t.Context(), name)
+		require.NoError(t, err)
+		q := info.Declaration.(mq.Queue)
+		q.Name, q.Topics = "", nil
+		return q
+	}
+	require.Equal(t, settings("watermill.a.dead"), settings("watermill.b.dead"))
+}
+
+// silent is a Broker that never answers a Commit.
+type silent struct{ mq.Broker }
+
+func (silent) Commit(ctx context.Context, _ mq.Batch) (mq.Receipt, error) {
+	<-ctx.Done()
+	return mq.Receipt{}, ctx.Err()
+}
+
+func TestDeadlineThatHasPassedLeavesTimeToPublish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, err := watermill.New(watermill.Config{Broker: silent{}})
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		m := message.NewMessageWithContext(ctx, "1", nil)
+		for _, want := range []time.Duration{time.Second, 30 * time.Second} {
+			begun := time.Now()
+			require.ErrorIs(t, p.Publish("t", m), context.DeadlineExceeded)
+			require.Equal(t, want, time.Since(begun))
+		}
+	})
 }
