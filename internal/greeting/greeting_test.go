@@ -368,6 +368,24 @@ func TestRenewAsksAgain(t *testing.T) {
 	require.NotNil(t, old)
 }
 
+// While c runs an earlier release, b answers and goes back too. So the three never run this release at one moment.
+func TestAnswerOfANewIncarnationAsksAllPeersAgain(t *testing.T) {
+	n := newNet(t, "a", "b", "c")
+	n.run()
+	silent := coterie.NodeID("c")
+	n.lose = func(from, to coterie.NodeID) bool { return from == silent || to == silent }
+	n.peers["a"].Renew()
+	n.run()
+	silent = "b"
+	n.start("c", n.folders["c"])
+	n.run()
+	require.False(t, n.peers["a"].All(Version))
+	silent = ""
+	n.start("b", n.folders["b"])
+	n.run()
+	require.True(t, n.peers["a"].All(Version))
+}
+
 func TestReportsAreLogged(t *testing.T) {
 	n := newNet(t, "a", "b")
 	n.run()

@@ -151,6 +151,9 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		return Report{}, nil
 	}
 	q.doubted = false
+	if q.stale && l.incarnation() != q.said.incarnation() {
+		defer p.Renew() // it was not running when the others answered, and they may have gone back since
+	}
 	if l.heard != p.sum {
 		r.Ours = UnknownDisk // it refers to an earlier greeting of this node
 	}
@@ -232,7 +235,7 @@ func (p *Peers) Known(id coterie.NodeID) Folder {
 }
 
 // Renew asks all peers for a new greeting. Until a peer has answered, All reports false: it may have returned to an
-// older version.
+// older version. When all have answered, all of them have run at one moment.
 func (p *Peers) Renew() {
 	for _, q := range p.peers {
 		q.stale, q.owed, q.answered, q.wait = true, true, false, p.cfg.Retry
