@@ -12,7 +12,8 @@ import "math/bits"
 // checkpoints is the progress of a Machine through the checkpoints.
 type checkpoints struct {
 	last    uint64 // the index of the last checkpoint
-	passed  int64  // checkpoints since the last snapshot
+	bytes   int64  // the bytes of the entries since then
+	skipped int64  // the bytes of log between the last snapshot and the last checkpoint
 	hurried bool   // an entry since the last checkpoint has asked for a snapshot
 }
 
@@ -23,12 +24,13 @@ func (m *Machine) Hurry() { m.checkpoints.hurried = true }
 // true, because a replica of an earlier release may need the attestation.
 func (m *Machine) Checkpoint() (take bool) {
 	c := m.checkpoints
-	m.checkpoints = checkpoints{last: m.Index, passed: c.passed + 1}
+	bytes := max(c.bytes, m.CheckpointBytes) // a batch can overshoot, and reads have no entries
+	m.checkpoints = checkpoints{last: m.Index, skipped: c.skipped + bytes}
 	if m.CheckpointBytes <= 0 || m.Epoch == 0 || c.hurried {
 		return true
 	}
-	stride := m.size / m.CheckpointBytes
-	if stride < 2 || c.passed+1 >= 2*stride { // a faulty leader could choose its entries so that no multiple counts
+	stride := m.size / bytes
+	if stride < 2 || c.skipped+2*bytes > 2*m.size { // a faulty leader could choose its entries so that no multiple counts
 		return true
 	}
 	shift := bits.Len64((m.Index - c.last) * uint64(stride) >> 1)

@@ -15,7 +15,7 @@ func snapshotsAt(size int64, gaps []uint64, first int) (taken []int) {
 		if m.Index += gap; i < first {
 			m.checkpoints.last = m.Index
 		} else if m.Checkpoint() {
-			m.checkpoints.passed = 0
+			m.checkpoints.skipped = 0
 			taken = append(taken, i)
 		}
 	}
@@ -45,4 +45,13 @@ func TestReplicasMeetAtSnapshotsWhateverTheyHaveMissed(t *testing.T) {
 		first := rapid.IntRange(0, others[0]).Draw(t, "first")
 		require.Subset(t, snapshotsAt(rapid.Int64Range(0, size).Draw(t, "known size"), gaps, first), others)
 	})
+}
+
+func TestCheckpointAfterLargeEntriesIsNotSkipped(t *testing.T) {
+	m := &Machine{Methods: Methods{CheckpointBytes: 1}, Epoch: 1, size: 1000}
+	for range 10 {
+		require.NoError(t, m.Advance(m.Index+1, 1, func(int) (int, error) { return 1000, nil }))
+		require.True(t, m.Checkpoint())
+		m.checkpoints.skipped = 0
+	}
 }

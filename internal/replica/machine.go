@@ -77,6 +77,7 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 		m.Index++
 		m.sinceEntries++
 		m.sinceBytes += int64(size)
+		m.checkpoints.bytes += int64(size)
 	}
 	return nil
 }
@@ -148,7 +149,7 @@ func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error
 	if err != nil {
 		return nil, fmt.Errorf("%s: snapshot of the state machine at %d: %w", m.protocol, m.Index, err)
 	}
-	m.sinceBytes, m.sinceEntries, m.checkpoints.passed = 0, 0, 0
+	m.sinceBytes, m.sinceEntries, m.checkpoints.skipped = 0, 0, 0
 	return func(w io.Writer) error {
 		if _, err := w.Write(header); err != nil {
 			return err
