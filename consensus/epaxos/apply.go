@@ -118,6 +118,9 @@ func (a *applier) perform(event any) error {
 }
 
 func (a *applier) apply(e Executed) error {
+	if _, ok := a.cfg.StateMachine.(UniqueApplier); !ok && e.Unique != 0 {
+		return errors.New("epaxos: the other members apply a command by ApplyUnique, which this state machine lacks; add the method")
+	}
 	session := &a.sessions[e.id.owner]
 	session.release(e.batch)
 	err := a.machine.Advance(a.machine.Index+1, len(e.Commands), func(i int) (size int, _ error) {

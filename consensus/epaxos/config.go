@@ -41,8 +41,8 @@ type Affecter interface {
 // number that is equal on all replicas, is never 0, and that no other command has. See coterie.Entry.Unique.
 //
 // Commands get their Unique once all members have run at one moment, each with a UniqueApplier. A silent member delays that.
-// Earlier commands go to Apply on all replicas, also in a replay. From then on each member must keep the method, and no member
-// can go back to release 2.
+// Earlier commands go to Apply on all replicas, also in a replay. From then on a member without the method stops, and no
+// member can go back to release 2.
 type UniqueApplier interface {
 	ApplyUnique(command []byte, unique uint64) (result []byte)
 }

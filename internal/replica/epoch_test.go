@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/epaxos"
 	"github.com/coterie-go/coterie/consensus/hotstuff"
 	"github.com/coterie-go/coterie/consensus/pbft"
 	"github.com/coterie-go/coterie/consensus/tendermint"
@@ -76,4 +78,19 @@ func TestAlignedEpochLeavesRoomForTheIndex(t *testing.T) {
 		require.Equal(t, want, replica.AlignedEpoch(random))
 		require.Equal(t, want, replica.AlignedEpoch(want))
 	}
+}
+
+func TestEPaxosMemberWithoutApplyUniqueStops(t *testing.T) {
+	onEach(t, "epaxos", "a", func(g *group) {
+		a := g.start("a", new(tally))
+		g.write(a, 1)
+		require.NoError(g, a.Close())
+		n, err := epaxos.Start(epaxos.Config{
+			ID: "a", Peers: map[coterie.NodeID]string{"a": ""}, Transport: a.link, Journal: a.journal, Snapshots: a.files,
+			StateMachine: struct{ epaxos.StateMachine }{conflicting{new(tally)}},
+		})
+		require.NoError(g, err)
+		<-n.Done()
+		require.ErrorContains(g, n.Close(), "ApplyUnique")
+	})
 }
