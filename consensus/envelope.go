@@ -48,8 +48,8 @@ type limits struct {
 	bytes int
 }
 
-// The encoding is kind | stamp (8 bytes) | kindOf: session, seq, seq-low; kindOpen, kindLimits: limits; kindEnd: session;
-// kindEpoch: epoch (8 bytes) | body.
+// The encoding is kind | stamp (8 bytes) | kindOf: session, seq, seq-low; kindOpen: limits; kindEnd: session;
+// kindLimits: limits, proof; kindEpoch: epoch (8 bytes) | body.
 // The stamp has a fixed place, so that a batch is stamped when it leaves.
 
 const stampAt = 1
@@ -144,8 +144,11 @@ func decode(b []byte) (envelope, error) {
 		}
 		e.tag.Low = e.tag.Seq - behind
 		e.body = r.Rest()
-	case kindOpen, kindLimits:
+	case kindOpen:
 		e.limits = readLimits(&r)
+	case kindLimits:
+		e.limits = readLimits(&r)
+		r.Rest() // the protocol has checked the proof
 	case kindEnd:
 		e.tag.Session = r.Uvarint()
 	case kindEpoch:

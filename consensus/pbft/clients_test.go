@@ -20,7 +20,7 @@ var signedCommand = signed.Command
 
 // newClients returns the state machine that a Node runs for an application.
 func newClients(app coterie.StateMachine) coterie.StateMachine {
-	return Config{StateMachine: app}.node().Driver.StateMachine
+	return Config{StateMachine: app}.nodeConfig().Driver.StateMachine
 }
 
 // reply is the released encoding of a reply.

@@ -92,6 +92,7 @@ type Config struct {
 	// SnapshotChunkBytes is the size of the pieces a snapshot travels in. Default 256 KiB.
 	SnapshotChunkBytes int
 
+	node   bool // the Core runs in a Node, so its times come from the wall clock
 	hashed bool // tests of many seeds: signatures are hashes, which anybody could make, but are quick
 }
 
@@ -130,6 +131,7 @@ func (cfg Config) validate() error {
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	v.Refuse(cfg.Rejoin && cfg.MaxCommandBytes < probeBytes, "Rejoin needs a MaxCommandBytes of at least %d", probeBytes)
 	v.Refuse(cfg.Rejoin && len(cfg.Voters) < 4, "Rejoin needs at least 4 Voters: a smaller group tolerates no lost folder")
+	v.Refuse(cfg.Rejoin && cfg.AcceptJournal, "Rejoin and Config.AcceptJournal exclude each other")
 	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
 	v.Refuse(cfg.StatusInterval <= 0 || cfg.ViewTimeout < cfg.StatusInterval,
 		"ViewTimeout %v is less than StatusInterval %v", cfg.ViewTimeout, cfg.StatusInterval)

@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
@@ -139,6 +140,8 @@ type ownRequests struct {
 	num      uint64 // of the last request
 	pending  int    // bytes of commands without an answer
 	resendAt time.Time
+
+	journaled uint64 // the newest incarnation that the replica knows to have had before this one
 }
 
 // proposal is commands and reads, with the ids that name their answers.
@@ -207,10 +210,13 @@ func (s *state) clone() state {
 // boot is the first Tick.
 func (c *Core) boot() {
 	c.booted = true
+	c.own.journaled = c.life
 	c.life++
-	if c.cfg.Rejoin {
+	if c.cfg.Rejoin || c.cfg.node {
 		// The clock keeps the incarnation new. Otherwise an old request in the log could answer a new read.
 		c.life = max(c.life, uint64(max(c.now.UnixMilli(), 0)))
+	}
+	if c.cfg.Rejoin {
 		c.beginRejoin()
 	}
 	c.saveRecord(c.ownerRecord())
@@ -260,9 +266,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !ok {
 		return fmt.Errorf("pbft: %q is not a replica", from)
 	}
-	payload, tag := greeting.Unwrap(payload)
+	inner, _ := greeting.Unwrap(payload)
 	m := &c.in
-	if err := m.decode(payload); err != nil {
+	if err := m.decode(inner); err != nil {
 		return err
 	}
 	if err := c.sound(m); err != nil {
@@ -273,9 +279,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	c.enter(now)
 	if m.kind == kindChunk && m.seq == 0 {
-		return c.terms.Step(c.now, i, m.data, c.state.seq)
+		err := c.terms.Step(c.now, i, m.data, c.state.seq)
+		return cmp.Or(err, c.terms.StepEarly(func(vote []byte) error { return c.Step(now, from, vote) }))
 	}
-	if c.terms.Refusal() != nil && i != c.me || m.kind.binds() && !c.terms.Counts(i, tag) {
+	if c.terms.Refusal() != nil && i != c.me || m.kind.binds() && !c.terms.Counts(i, payload) {
 		return nil
 	}
 	switch m.kind {

@@ -36,7 +36,7 @@
 //   - Entries get their Unique.
 //   - Large states get fewer snapshots.
 //   - Replicas notice the lost disks of their peers.
-//   - Only a quorum with equal limits in Config.Driver sets the limits of sessions.
+//   - Sessions get only limits that a quorum has had in Config.Driver.
 //
 // More than f faults can fork the history. A replica logs an error when a stable checkpoint contradicts its own history. It
 // refuses the journal of another replica or group, unless only earlier releases have written that journal.

@@ -61,7 +61,9 @@ func (c *Core) run(s *slot, b *batch) {
 			}
 		}
 	}
-	if len(entries) > 0 {
+	if len(entries) == 0 {
+		c.countIdle(b)
+	} else {
 		c.out.Emit(consensus.Committed{Index: first, Entries: entries})
 		c.unapplied.Add(c.state.index, b.bytes)
 	}
@@ -120,11 +122,13 @@ func (c *Core) takeOwn(q *request) *outgoing {
 func (c *Core) relive() {
 	o := c.state.origins[c.me]
 	passed := len(c.own.sent) > 0 && c.own.sent[0].request.num < o.next
-	if o.life < c.life || o.life == c.life && o.next <= c.own.num+1 && !passed {
-		return
-	}
-	if !c.cfg.Rejoin && !c.abstains() {
+	current := o.life < c.life || o.life == c.life && o.next <= c.own.num+1 && !passed
+	if forgotten := !current || o.life > c.own.journaled && o.life < c.life; forgotten && !c.cfg.Rejoin && !c.abstains() {
 		c.out.Emit(forgetful{})
+		c.own.journaled = max(o.life, c.life)
+	}
+	if current {
+		return
 	}
 	c.life = o.life + 1
 	c.save(kindLife, c.life)

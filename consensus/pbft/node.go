@@ -27,8 +27,9 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1
 	}
+	cfg.node = true
 	core, err := NewCore(cfg)
-	runs := cfg.node()
+	runs := cfg.nodeConfig()
 	if err := errors.Join(err, runs.Validate()); err != nil {
 		return nil, err
 	}
@@ -37,7 +38,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	verifier.group.now = time.Now
-	core.terms.Run(cfg.Driver, cfg.AcceptJournal, &verifier.group.app, rand.NewPCG(rand.Uint64(), rand.Uint64()))
+	core.terms.Run(cfg.Driver, cfg.AcceptJournal, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	runs.Driver.Check = verifier.Verify
 	runs.Driver.Event = func(now time.Time, event any) {
 		if cfg.Log != nil {
@@ -73,8 +74,8 @@ func logEvent(log *slog.Logger, id coterie.NodeID, event any) {
 	}
 }
 
-// node returns the settings of a Node apart from its Core.
-func (cfg Config) node() consensus.NodeConfig {
+// nodeConfig returns the settings of a Node apart from its Core.
+func (cfg Config) nodeConfig() consensus.NodeConfig {
 	d := cfg.Driver
 	d.Transport, d.Journal, d.Snapshots = cfg.Transport, cfg.Journal, cfg.Snapshots
 	if cfg.StateMachine != nil {

@@ -26,7 +26,7 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 		c.out.Emit(consensus.Rejected{ID: id, Err: err})
 		return
 	}
-	if due := c.terms.Due(); due != nil && len(due) <= c.cfg.MaxCommandBytes {
+	if due := c.terms.Due(c.cfg.MaxCommandBytes); due != nil {
 		c.own.add(0, due)
 	}
 	c.own.add(id, command)

@@ -29,6 +29,7 @@ type snapshots struct {
 	recv    *receiving
 	fetched time.Time // when another replica last asked for a piece of the present snapshot
 	skipped int       // snapshots that were given up for it
+	idle    int64     // the bytes of batches without commands since the present snapshot
 	filling signed.Filling
 	dissent signed.Dissent
 }
@@ -135,7 +136,7 @@ func (s *state) advance(b *batch) {
 // beginHashing reads the present snapshot, to attest its content.
 func (c *Core) beginHashing() {
 	c.snap.hashing, c.snap.mine, c.snap.offer, c.snap.offered = nil, nil, nil, 0
-	c.snap.fetched, c.snap.skipped = time.Time{}, 0
+	c.snap.fetched, c.snap.skipped, c.snap.idle = time.Time{}, 0, 0
 	if c.base.snapshot.Size > 0 {
 		c.snap.hashing = &hashing{sum: sha256.New()}
 		c.hashNext()
@@ -187,6 +188,16 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.metrics.Vouched++
 	c.broadcast(payloadOf(v.append(nil)))
 	c.makeOffer()
+}
+
+// countIdle notes a batch without commands, such as a batch of reads. Only commands bring the next snapshot nearer, so the replica
+// fills the log when such batches have grown too large.
+func (c *Core) countIdle(b *batch) {
+	c.snap.idle += int64(len(b.raw) + 2*c.quorum()*minVote)
+	if c.cfg.node && c.snap.idle >= max(int64(c.cfg.SnapshotBytes), c.base.snapshot.Size) {
+		c.snap.idle = 0
+		c.snap.filling.Begin()
+	}
 }
 
 // baseUnreadable notes that the present snapshot is damaged or gone.

@@ -39,7 +39,7 @@ func newGroup(cfg *Config) *group {
 	return &group{
 		keys: keys, ids: keys.IDs, faulty: keys.Faulty, quorum: keys.Quorum,
 		interval: uint64(cfg.CheckpointInterval), window: 2 * uint64(cfg.CheckpointInterval),
-		command: cfg.MaxCommandBytes, commands: max(cfg.MaxBatchBytes, cfg.MaxCommandBytes), app: signed.NewChecker(cfg.StateMachine),
+		command: cfg.MaxCommandBytes, commands: max(cfg.MaxBatchBytes, cfg.MaxCommandBytes), app: signed.NewChecker(keys, cfg.StateMachine),
 	}
 }
 

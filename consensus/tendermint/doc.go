@@ -23,6 +23,7 @@
 //
 // Start the replica with its key, and an empty folder or an older copy. Peers that have met a later start drop its votes until
 // the group has committed one new request of it. That needs a quorum of other replicas, or else Config.AcceptJournal.
+// So replace one disk at a time: go on when a write at the replica has succeeded, and Metrics.Rejoining is false.
 //
 // # Limits and costs
 //
@@ -40,8 +41,8 @@
 //   - The log stays in memory for two such intervals, and for up to ten while snapshots wait for peers.
 //   - A Byzantine replica can propose commands, end sessions, and move the log's clock ahead, so that leases end early.
 //   - Four things begin once all replicas have run a release after release 2 at one moment. A silent replica delays them.
-//     Entries get their Unique, large states get fewer snapshots, lost disks are noticed, and only a quorum sets the limits
-//     of sessions.
+//     Entries get their Unique, large states get fewer snapshots, lost disks are noticed, and sessions get only limits that
+//     a quorum has had.
 //   - Without Config.TLS an outsider can read all messages and delay late replicas. It cannot forge votes.
 //
 // # Papers

@@ -58,8 +58,7 @@ type Guard[C coterie.Core] struct {
 	members, scratch []coterie.NodeID
 	settings         uint64 // the checksum of cfg.Settings
 	changedSettings  error  // see refusal
-	early            []early
-	earlyBytes       int
+	early            early
 
 	now      time.Time
 	deadline time.Time // of the wait for verdicts; zero before the first Tick
@@ -69,18 +68,6 @@ type Guard[C coterie.Core] struct {
 	running  bool      // the Core has had its first Tick
 	stopped  bool
 }
-
-// early is a message that has come before the greeting of its sender. It waits for that greeting, which saves a repetition.
-type early struct {
-	from    coterie.NodeID
-	payload []byte
-}
-
-// The bounds of the early messages. The oldest ones are dropped.
-const (
-	maxEarly      = 256
-	maxEarlyBytes = 1 << 20
-)
 
 // NewGuard wraps a Core that has not started.
 func NewGuard[C coterie.Core](core C, cfg GuardConfig) *Guard[C] {
@@ -192,10 +179,7 @@ func (g *Guard[C]) Step(now time.Time, from coterie.NodeID, payload []byte) erro
 		return g.onGreeting(from, payload)
 	}
 	message, tag := Unwrap(payload)
-	if verdict := g.gate.Judge(from, tag); verdict != Open {
-		if verdict == Unjudged && tag != 0 {
-			g.keepEarly(early{from, payload})
-		}
+	if g.early.judge(g.gate, from, payload) != Open {
 		return nil
 	}
 	if tag == 0 {
@@ -208,30 +192,6 @@ func (g *Guard[C]) Step(now time.Time, from coterie.NodeID, payload []byte) erro
 		return nil
 	}
 	return g.Core.Step(now, from, message)
-}
-
-func (g *Guard[C]) keepEarly(e early) {
-	e.payload = slices.Clone(e.payload[:min(len(e.payload), maxEarlyBytes+1)]) // a longer one is dropped below
-	g.early, g.earlyBytes = append(g.early, e), g.earlyBytes+len(e.payload)
-	for len(g.early) > maxEarly || g.earlyBytes > maxEarlyBytes {
-		g.earlyBytes -= len(g.early[0].payload)
-		g.early = slices.Delete(g.early, 0, 1)
-	}
-}
-
-// stepEarly takes the early messages of a peer that has just greeted. They get no further chance.
-func (g *Guard[C]) stepEarly(from coterie.NodeID) (err error) {
-	g.early = slices.DeleteFunc(g.early, func(e early) bool {
-		if e.from != from {
-			return false
-		}
-		g.earlyBytes -= len(e.payload)
-		if message, tag := Unwrap(e.payload); g.running && g.gate.Judge(from, tag) == Open {
-			err = cmp.Or(err, g.Core.Step(g.now, from, message))
-		}
-		return true
-	})
-	return err
 }
 
 func (g *Guard[C]) onGreeting(from coterie.NodeID, payload []byte) error {
@@ -253,7 +213,12 @@ func (g *Guard[C]) onGreeting(from coterie.NodeID, payload []byte) error {
 		g.accused(from)
 	}
 	g.review()
-	return g.stepEarly(from)
+	for _, payload := range g.early.take(g.gate, from) {
+		if message, _ := Unwrap(payload); g.running {
+			err = cmp.Or(err, g.Core.Step(g.now, from, message))
+		}
+	}
+	return err
 }
 
 // Ready adds the greetings and the record of the Guard to the effects of the Core.

@@ -16,6 +16,7 @@ type Jury struct {
 	source rand.Source
 	saved  guardRecord
 	dirty  bool // saved is not in the journal yet
+	early  early
 	out    coterie.Outbox
 }
 
@@ -49,8 +50,13 @@ func (j *Jury) Step(from coterie.NodeID, letter []byte, position uint64) (Report
 	return j.gate.Step(from, letter, position, &j.out)
 }
 
-// Counts reports whether a vote counts. The tag is from [Unwrap].
-func (j *Jury) Counts(from coterie.NodeID, tag Tag) bool { return j.gate.Judge(from, tag) == Open }
+// Counts reports whether a vote counts. The payload is still in its envelope.
+func (j *Jury) Counts(from coterie.NodeID, payload []byte) bool {
+	return j.early.judge(j.gate, from, payload) == Open
+}
+
+// Early returns the votes of a peer that came before its letter, and count now. Call it after Step.
+func (j *Jury) Early(from coterie.NodeID) [][]byte { return j.early.take(j.gate, from) }
 
 // Open reports whether the newest greeting of a peer was accepted.
 func (j *Jury) Open(id coterie.NodeID) bool { return j.gate.Verdict(id) == Open }

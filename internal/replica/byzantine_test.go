@@ -2,7 +2,9 @@ package replica_test
 
 import (
 	"context"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -163,5 +165,57 @@ func TestOneReplicaCannotSetTheLimitsOfSessions(t *testing.T) {
 		open(g.members["c"])
 		_, err = first.Propose(g.Context(), []byte("x"))
 		require.ErrorIs(g, err, consensus.ErrSessionExpired, "a quorum can set them")
+	})
+}
+
+// The replica b has heard that a quorum has its limits. Then c stops, and d, whose limits differ, must vote.
+func TestReplicaWithOtherLimitsOfSessionsBlocksNoWrite(t *testing.T) {
+	onEach(t, byzantine, "abcd", func(g *group) {
+		g.member("d").driver.MaxSessions = 1
+		g.meet()
+		g.crash("c")
+		g.write(g.members["b"], 2)
+	})
+}
+
+// Both incarnations begin with a read, so their first requests differ only in the number of the incarnation.
+func TestOldRequestAnswersNoReadOfAWipedReplica(t *testing.T) {
+	onEach(t, byzantine, "abcd", func(g *group) {
+		g.meet()
+		g.read(g.members["d"])
+		g.wipe("d")
+		for range 3 {
+			_, err := patiently(g.members["a"].Propose, strings.Repeat("x", 400_000))
+			require.NoError(g, err)
+		}
+		require.Equal(g, "4", g.read(g.start("d", new(tally))))
+	})
+}
+
+func TestReadsAloneDoNotFillTheJournal(t *testing.T) {
+	onEach(t, byzantine, "abcd", func(g *group) {
+		g.snapshotBytes = 2000
+		g.meet()
+		a, size := g.members["a"], 0
+		for range 60 {
+			g.read(a)
+			synctest.Wait()
+		}
+		g.crash("a")
+		require.NoError(g, a.journal.Replay(func(record []byte) error { size += len(record); return nil }))
+		require.Less(g, size, 30_000)
+	})
+}
+
+func TestVotesThatOvertakeTheGreetingsAreNotLost(t *testing.T) {
+	onEach(t, "pbft tendermint", "abcd", func(g *group) {
+		g.meet()
+		for _, id := range g.founders {
+			require.NoError(g, g.members[id].Close())
+		}
+		g.startAll()
+		begun := time.Now()
+		g.write(g.members["a"], 1)
+		require.Less(g, time.Since(begun), 100*time.Millisecond)
 	})
 }

@@ -101,7 +101,8 @@ func NewGroup(rules Rules, cfg Config) (*Group, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	g := &Group{signed.NewGroup(rules.Name, cfg.Group, cfg.Voters, cfg.Keys), rules, l, signed.NewChecker(cfg.StateMachine)}
+	keys := signed.NewGroup(rules.Name, cfg.Group, cfg.Voters, cfg.Keys)
+	g := &Group{keys, rules, l, signed.NewChecker(keys, cfg.StateMachine)}
 	g.EnableCache()
 	return g, nil
 }

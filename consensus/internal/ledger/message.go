@@ -61,7 +61,6 @@ type packet struct {
 	blocks        []Message
 	checkpoint    checkpoint
 	data          []byte
-	tag           greeting.Tag
 }
 
 // open reads the format byte and the kind.
@@ -79,7 +78,7 @@ func (g *Group) decode(from coterie.NodeID, payload []byte) (p packet, err error
 	if !known {
 		return p, fmt.Errorf("%s: %q is not a replica", g.rules.Name, from)
 	}
-	payload, p.tag = greeting.Unwrap(payload)
+	payload, _ = greeting.Unwrap(payload)
 	if len(payload) > maxPayload {
 		return p, fmt.Errorf("%s: message %w: %d bytes, over %d", g.rules.Name, coterie.ErrTooLarge, len(payload), maxPayload)
 	}

@@ -41,7 +41,7 @@ func (cfg Config) NodeConfig(protocol string) consensus.NodeConfig {
 // Start runs a Core, whose Replica is r. The argument accept is Config.AcceptJournal.
 func Start[C Core](core C, r *Replica, runs consensus.NodeConfig, accept bool) (*Node[C], error) {
 	n, g := &Node[C]{protocol: runs.Protocol}, r.Group
-	r.terms.Run(runs.Driver, accept, &g.app, rand.NewPCG(rand.Uint64(), rand.Uint64()))
+	r.terms.Run(runs.Driver, accept, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	wall, observe := runs.Driver.Clock, runs.Driver.Event
 	if wall == nil {
 		wall = time.Now

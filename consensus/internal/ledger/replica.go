@@ -70,6 +70,7 @@ type Metrics struct {
 	Ignored      uint64 // valid votes and proposals for another height, round or branch
 	Refused      uint64 // messages that a Node's Verifier dropped
 	Diverged     uint64 // snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
+	Rejoining    bool   // a peer drops the votes of this replica, or says so, until its way back has ended
 }
 
 // Replica is a consensus.Core around a Protocol. It trusts that its messages have passed Group.Check.
@@ -138,7 +139,8 @@ func (r *Replica) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	}
 	r.enter(now)
 	if p.kind == kindChunk && p.height == 0 {
-		return r.terms.Step(r.Now, p.sender, p.data, r.tip.Height)
+		err := r.terms.Step(r.Now, p.sender, p.data, r.tip.Height)
+		return cmp.Or(err, r.terms.StepEarly(func(vote []byte) error { return r.Step(now, from, vote) }))
 	}
 	if r.terms.Refusal() != nil && p.sender != r.Me {
 		return nil
@@ -150,7 +152,7 @@ func (r *Replica) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	r.watchFork(&p)
 	switch p.kind {
 	case kindProtocol:
-		if r.terms.Counts(p.sender, p.tag) {
+		if r.terms.Counts(p.sender, payload) {
 			r.protocol.Handle(p.sender, p.Message)
 		}
 	case kindRequest:
@@ -204,7 +206,11 @@ func (r *Replica) Ready() coterie.Ready {
 }
 
 // Metrics returns the counters.
-func (r *Replica) Metrics() Metrics { return r.Counts }
+func (r *Replica) Metrics() Metrics {
+	m := r.Counts
+	m.Rejoining = r.probing
+	return m
+}
 
 // Vote signs a statement.
 func (r *Replica) Vote(s Statement) Vote { return Vote{s, r.sign(s.Append(nil))} }

@@ -52,7 +52,7 @@ func (r *Replica) Propose(now time.Time, id uint64, command []byte) {
 		r.out.Emit(consensus.Rejected{ID: id, Err: coterie.ErrOverloaded})
 		return
 	}
-	if due := r.terms.Due(); due != nil {
+	if due := r.terms.Due(r.limits.MaxCommandBytes); due != nil {
 		o.add(0, due)
 	}
 	o.add(id, command)

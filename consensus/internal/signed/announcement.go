@@ -19,7 +19,8 @@ type announcement struct {
 	incarnation, serial uint64
 	challenge, echo     uint64 // the sender's challenge, and the receiver's
 	limits              []byte // the digest of the command that sets them; empty if there is no such command
-	sessions            []byte // the command that fixes their limits; may be empty
+	sessions            []byte // the limits of the sessions; may be empty
+	sessionsSignature   []byte // of these limits alone, for a proof; empty with them
 	settings            replica.Settings
 	letter              []byte // the newest letter of the sender's gate; may be empty
 }
@@ -37,7 +38,7 @@ func (a *announcement) sign(g *Group, key ed25519.PrivateKey) []byte {
 	for _, n := range []uint64{a.incarnation, a.serial, a.challenge, a.echo} {
 		b = wire.AppendUint64(b, n)
 	}
-	b = wire.AppendBytes(wire.AppendBytes(b, a.limits), a.sessions)
+	b = wire.AppendBytes(wire.AppendBytes(wire.AppendBytes(b, a.limits), a.sessions), a.sessionsSignature)
 	b = wire.AppendBytes(a.settings.Append(b), a.letter)
 	return append(b, g.Sign(key, announcedText(b))...)
 }
@@ -48,7 +49,9 @@ func readAnnouncement(data []byte) (announcement, error) {
 	}
 	r := wire.NewReader(data[:len(data)-ed25519.SignatureSize])
 	_, err := r.Format(announcementFormat, "announcement")
-	a := announcement{int(r.Byte()), r.Uint64(), r.Uint64(), r.Uint64(), r.Uint64(), r.Bytes(), r.Bytes(), replica.ReadSettings(&r), r.Bytes()}
+	a := announcement{
+		int(r.Byte()), r.Uint64(), r.Uint64(), r.Uint64(), r.Uint64(), r.Bytes(), r.Bytes(), r.Bytes(), replica.ReadSettings(&r), r.Bytes(),
+	}
 	if err := cmp.Or(err, r.Done()); err != nil {
 		return a, fmt.Errorf("announcement: %w", err)
 	}
@@ -57,7 +60,11 @@ func readAnnouncement(data []byte) (announcement, error) {
 
 // CheckAnnouncement returns an error unless data is an announcement with the signature of the replica from.
 func (g *Group) CheckAnnouncement(from int, data []byte) error {
-	if _, err := readAnnouncement(data); err != nil {
+	a, err := readAnnouncement(data)
+	if err == nil && len(a.sessions) > 0 {
+		err = g.Verify(from, sessionsText(a.sessions), a.sessionsSignature)
+	}
+	if err != nil {
 		return err
 	}
 	signed := len(data) - ed25519.SignatureSize

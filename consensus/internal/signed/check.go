@@ -56,24 +56,23 @@ func executed(command []byte) []byte {
 	return nil
 }
 
-// Checker asks an application about commands before a replica votes for them. The zero value has no application. It is
-// safe for concurrent use.
+// Checker asks an application about commands before a replica votes for them. It is safe for concurrent use.
 type Checker struct {
-	methods  replica.Methods
-	sessions []byte // the only command that may fix the limits of sessions; nil permits all
+	methods replica.Methods
+	group   *Group
 }
 
 // NewChecker returns the Checker of an application, which may be nil.
-func NewChecker(app coterie.StateMachine) Checker {
-	return Checker{methods: replica.Methods{CheckCommand: checkOf(replica.Find(app))}}
+func NewChecker(g *Group, app coterie.StateMachine) Checker {
+	return Checker{replica.Methods{CheckCommand: checkOf(replica.Find(app))}, g}
 }
 
 // Check returns an error if the application refuses one of the commands, or if one begins an epoch that is not aligned or
-// fixes other limits of sessions. The commands are in the driver's envelope. Do not check commands that a quorum has ordered:
+// fixes limits without a quorum. The commands are in the driver's envelope. Do not check commands that a quorum has ordered:
 // they may be older than the check, or than the settings.
 func (c *Checker) Check(commands ...[]byte) error {
 	for _, command := range commands {
-		if err := cmp.Or(checkEpoch(command), c.checkSessions(command)); err != nil {
+		if err := cmp.Or(checkEpoch(command), c.group.checkSessions(command)); err != nil {
 			return err
 		}
 		if c.methods.CheckCommand == nil {

@@ -1,6 +1,7 @@
 package signed
 
 import (
+	"cmp"
 	"errors"
 	"math/rand/v2"
 
@@ -22,13 +23,14 @@ var (
 		`see "Lost disks in other groups" in docs/operations.md`)
 )
 
-// Run adds the duties of a Node, before the replay: the gate, and the limits of the driver's sessions, which check then
-// enforces. With accept the replica answers each accusation by a proof without a reason.
+// Run adds the duties of a Node, before the replay: the gate, and the limits of the driver's sessions. With accept the
+// replica answers each accusation by a proof without a reason.
 //
 // The source must not come from a seed of the user, which may be the same for an empty folder and for the lost one.
-func (t *Terms) Run(driver consensus.Config, accept bool, check *Checker, source rand.Source) {
+func (t *Terms) Run(driver consensus.Config, accept bool, source rand.Source) {
 	t.own.sessions = sessionLimits(driver)
-	check.sessions = t.own.sessions
+	t.own.sessionsSignature = t.group.Sign(t.key, sessionsText(t.own.sessions))
+	t.peers[t.me].said = t.own
 	t.jury = greeting.NewJury(t.group.IDs[t.me], t.group.IDs, t.group.Faulty, source)
 	t.own.incarnation, t.accept = source.Uint64(), accept
 	if accept {
@@ -51,9 +53,19 @@ func (t *Terms) Save() {
 	}
 }
 
-// Counts reports whether a vote of a replica counts. The tag is from greeting.Unwrap.
-func (t *Terms) Counts(from int, tag greeting.Tag) bool {
-	return t.jury == nil || t.jury.Counts(t.group.IDs[from], tag)
+// Counts reports whether a vote of a replica counts. The payload is still in its envelope.
+func (t *Terms) Counts(from int, payload []byte) bool {
+	return t.jury == nil || t.jury.Counts(t.group.IDs[from], payload)
+}
+
+// StepEarly gives step the votes that have waited for the last announcement. Call it after Step.
+func (t *Terms) StepEarly(step func(payload []byte) error) (err error) {
+	early := t.early
+	t.early = nil
+	for _, payload := range early {
+		err = cmp.Or(err, step(payload))
+	}
+	return err
 }
 
 // Accusers returns the number of peers that wait for a proof from this replica. Up to f of them may lie.
@@ -86,6 +98,7 @@ func (t *Terms) takeLetter(from int, letter []byte, position uint64) error {
 		return nil
 	}
 	r, err := t.jury.Step(t.group.IDs[from], letter, position)
+	t.early = t.jury.Early(t.group.IDs[from])
 	if r.News && r.Disk.Lost() && !t.jury.Open(r.Peer) {
 		t.out.Emit(replica.Warning{Text: "peer has lost its disk, or runs on an older copy", Peer: r.Peer, Err: errPeerLost})
 	}

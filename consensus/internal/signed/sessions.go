@@ -3,7 +3,8 @@ package signed
 import (
 	"bytes"
 	"cmp"
-	"errors"
+	"crypto/ed25519"
+	"fmt"
 
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/replica"
@@ -11,34 +12,66 @@ import (
 )
 
 // Each entry that opens a session names limits for the table of sessions, so one faulty replica could set them. A further kind of
-// entry fixes the limits. A replica votes for such an entry only if it has the same limits.
+// entry fixes the limits, and holds the signatures of a quorum that has them. A faulty replica can at most bring back the limits
+// that a quorum had earlier.
+//
+// A vote only for one's own limits would need no signatures. But a replica's requests wait behind a refused one, and a restart
+// with other limits can come between the proposal and the vote.
 
-// The driver's envelope that fixes the limits is: kind | stamp (8) | time to live | sessions | bytes.
+// The driver's envelope that fixes the limits is: kind | stamp (8) | time to live | sessions | bytes | proof. The proof is a
+// list of: replica (1) | signature, by rising replica.
 const (
 	limitsKind = 8
 	limitsAt   = 1 + 8
 )
 
-// sessionLimits returns the command that fixes the limits of a driver.
 func sessionLimits(cfg consensus.Config) []byte {
-	b := wire.AppendUint64([]byte{limitsKind}, 0)
-	b = wire.AppendUvarint(b, uint64(cmp.Or(cfg.SessionTTL, replica.DefaultSessionTTL)))
+	b := wire.AppendUvarint(nil, uint64(cmp.Or(cfg.SessionTTL, replica.DefaultSessionTTL)))
 	b = wire.AppendUvarint(b, uint64(cmp.Or(cfg.MaxSessions, replica.DefaultMaxSessions)))
 	return wire.AppendUvarint(b, uint64(cmp.Or(cfg.MaxSessionBytes, replica.DefaultMaxSessionBytes)))
 }
 
-func (c *Checker) checkSessions(command []byte) error {
-	if c.sessions != nil && len(command) > limitsAt && command[0] == limitsKind && !bytes.Equal(command[limitsAt:], c.sessions[limitsAt:]) {
-		return errors.New("command refused: its limits differ from SessionTTL, MaxSessions or MaxSessionBytes in Config.Driver")
+// sessionsText is the signed text of limits. No other signed text begins with this byte.
+func sessionsText(limits []byte) []byte { return append([]byte{0xfe}, limits...) }
+
+// checkSessions refuses a command that fixes limits without a quorum.
+func (g *Group) checkSessions(command []byte) error {
+	if len(command) <= limitsAt || command[0] != limitsKind {
+		return nil
 	}
-	return nil
+	r := wire.NewReader(command[limitsAt:])
+	_, _, _ = r.Uvarint(), r.Uvarint(), r.Uvarint()
+	text, last := sessionsText(command[limitsAt:len(command)-r.Len()]), -1
+	for range g.Quorum {
+		signer, signature := int(r.Byte()), r.Fixed(ed25519.SignatureSize)
+		if r.Err() != nil || signer <= last || g.Verify(signer, text, signature) != nil {
+			return fmt.Errorf("command refused: the limits of sessions need the signatures of %d replicas", g.Quorum)
+		}
+		last = signer
+	}
+	return r.Done()
 }
 
-// Due returns a command that the replica must propose before its next one, or nil. An idle group thus stays idle.
-func (t *Terms) Due() []byte {
+// sameSessions reports whether a replica has announced the limits of this one.
+func (t *Terms) sameSessions(i int) bool {
+	return t.own.sessions != nil && bytes.Equal(t.peers[i].said.sessions, t.own.sessions)
+}
+
+// Due returns a command of at most so many bytes that the replica must propose before its next one, or nil. An idle group thus
+// stays idle.
+func (t *Terms) Due(maxBytes int) []byte {
 	if !t.sessionsDue {
 		return nil
 	}
 	t.sessionsDue = false
-	return t.own.sessions
+	command := append(wire.AppendUint64([]byte{limitsKind}, 0), t.own.sessions...)
+	for i, missing := 0, t.group.Quorum; missing > 0; i++ {
+		if t.sameSessions(i) {
+			command, missing = append(append(command, byte(i)), t.peers[i].said.sessionsSignature...), missing-1
+		}
+	}
+	if len(command) > maxBytes {
+		return nil
+	}
+	return command
 }

@@ -42,6 +42,7 @@ type Terms struct {
 
 	jury   *greeting.Jury // nil without Run
 	accept bool
+	early  [][]byte // for StepEarly
 }
 
 // streak is the time since which a condition on the announcements holds. It is zero while the condition does not hold.
@@ -137,13 +138,18 @@ func (t *Terms) challenge(p *termsPeer) uint64 { return t.own.incarnation + p.me
 func (t *Terms) send(to int) {
 	p := &t.peers[to]
 	if p.payload == nil {
-		t.own.serial++
-		a := t.own
-		a.to, a.challenge, a.echo, a.letter = to, t.challenge(p), p.echo, p.letter
-		p.payload = t.wrap(a.sign(t.group, t.key))
+		p.payload = t.announce(to, p.echo)
 	}
 	p.owed = false
 	t.out.Send(t.group.IDs[to], p.payload)
+}
+
+// announce returns the payload of a new announcement.
+func (t *Terms) announce(to int, echo uint64) []byte {
+	t.own.serial++
+	a, p := t.own, &t.peers[to]
+	a.to, a.challenge, a.echo, a.letter = to, t.challenge(p), echo, p.letter
+	return t.wrap(a.sign(t.group, t.key))
 }
 
 // Step takes an announcement that has passed Group.CheckAnnouncement. The replica has executed the log through a position.
@@ -153,7 +159,7 @@ func (t *Terms) Step(now time.Time, from int, data []byte, position uint64) erro
 	}
 	a, err := readAnnouncement(bytes.Clone(data))
 	p := &t.peers[from]
-	if err != nil || a.to != t.me || !t.fresh(p, &a) {
+	if err != nil || a.to != t.me || !t.fresh(from, &a) {
 		return err
 	}
 	if a.incarnation != p.said.incarnation || a.serial != p.said.serial {
@@ -169,19 +175,28 @@ func (t *Terms) Step(now time.Time, from int, data []byte, position uint64) erro
 	return err
 }
 
-// fresh reports whether no later announcement of the peer was taken before. It answers a new challenge in either case.
-func (t *Terms) fresh(p *termsPeer, a *announcement) bool {
-	known := p.met > 0 && a.incarnation == p.said.incarnation
-	if known && a.serial < p.said.serial {
+// fresh reports whether no later announcement of the peer was taken before.
+//
+// An announcement of an unknown incarnation without the challenge may be a first one, or an old one. It gets an answer of its
+// own, so that old announcements cannot displace the answer to the first one.
+func (t *Terms) fresh(from int, a *announcement) bool {
+	p := &t.peers[from]
+	switch {
+	case p.met > 0 && a.incarnation == p.said.incarnation:
+		if a.serial < p.said.serial {
+			return false
+		}
+	case a.echo == t.challenge(p):
+		p.met, p.payload = p.met+1, nil
+	default:
+		t.out.Send(t.group.IDs[from], t.announce(from, a.challenge))
+		p.payload = nil // its serial is outdated now
 		return false
 	}
-	if a.challenge != p.echo { // if it is an old one, the peer's next repetition corrects the echo
+	if a.challenge != p.echo {
 		p.echo, p.payload, p.owed = a.challenge, nil, true
 	}
-	if !known && a.echo == t.challenge(p) {
-		p.met, p.payload, known = p.met+1, nil, true
-	}
-	return known
+	return true
 }
 
 // compare reports the differences to a peer, and decides on the refusal.
@@ -217,7 +232,7 @@ func (t *Terms) judge(now time.Time) {
 		if p.mismatch == nil && bytes.Equal(p.said.limits, t.own.limits) {
 			equal++
 		}
-		if p.mismatch == nil && bytes.Equal(p.said.sessions, t.own.sessions) {
+		if t.sameSessions(i) {
 			equalSessions++
 		}
 	}
@@ -231,7 +246,7 @@ func (t *Terms) judge(now time.Time) {
 		t.consent = consent
 		t.out.Emit(consent)
 	}
-	if fits = t.sessions.confirmed(all && equalSessions >= t.group.Quorum, now, oldest); fits != t.sessionsFit {
+	if fits = t.sessions.confirmed(all && t.own.sessions != nil && equalSessions >= t.group.Quorum, now, oldest); fits != t.sessionsFit {
 		t.sessionsFit, t.sessionsDue = fits, fits
 	}
 }

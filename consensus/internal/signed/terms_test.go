@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"crypto/ed25519"
 	"encoding/hex"
+	"errors"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
@@ -32,6 +35,7 @@ type announcers struct {
 	now     time.Time
 	starts  uint64
 	toFirst [4][]byte // the last announcement of each replica to the replica 0
+	behind  []byte    // an attacker repeats it behind each message of the replica 1 to the replica 0
 }
 
 func keyOf(i int) ed25519.PrivateKey {
@@ -69,6 +73,9 @@ func (g *announcers) run(seconds int) {
 				}
 				if e.To == "a" {
 					g.toFirst[from] = e.Payload
+				}
+				if e.To == "a" && from == 1 && g.behind != nil {
+					require.NoError(g, g.all[0].Step(g.now, from, g.behind, 0))
 				}
 			}
 		}
@@ -137,13 +144,46 @@ func TestOldAnnouncementsOfAPeerDoNotCount(t *testing.T) {
 	require.Error(t, g.all[0].Refusal(), "the next incarnations are heard")
 }
 
+func TestOldAnnouncementDoesNotDisplaceTheAnswerToANewOne(t *testing.T) {
+	g := newAnnouncers(t)
+	g.start("1", "x", 0, 1)
+	g.run(1)
+	g.behind = g.toFirst[1]
+	g.start("1", "x", 1, 0)
+	g.run(2)
+	require.Equal(t, g.all[0].own.incarnation, g.all[1].peers[0].said.incarnation)
+	require.Equal(t, g.all[1].own.incarnation, g.all[0].peers[1].said.incarnation)
+}
+
+func TestLimitsOfSessionsNeedTheSignaturesOfAQuorum(t *testing.T) {
+	g := newAnnouncers(t)
+	g.start("1", "x", 0, 1, 2, 3)
+	for i, limit := range []int{7, 1, 7, 7} {
+		g.all[i].Run(consensus.Config{MaxSessions: limit}, false, rand.NewPCG(1, uint64(i)))
+		g.all[i].Start(1)
+	}
+	g.run(3)
+	require.Nil(t, g.all[1].Due(1000))
+	require.Nil(t, g.all[2].Due(100))
+	command := g.all[0].Due(1000)
+	require.Nil(t, g.all[0].Due(1000))
+	require.NoError(t, errors.Join(consensus.CheckCommand(command), g.group.checkSessions(command)))
+	const part = 1 + ed25519.SignatureSize
+	two := command[:len(command)-part]
+	require.Error(t, g.group.checkSessions(two))
+	require.Error(t, g.group.checkSessions(slices.Concat(two, two[len(two)-part:])), "one replica has signed twice")
+	require.Error(t, g.group.checkSessions(slices.Concat(two, []byte{9}, command[len(two)+1:])), "no such replica")
+	command[limitsAt]++
+	require.Error(t, g.group.checkSessions(command))
+}
+
 func FuzzAnnouncement(f *testing.F) {
 	g := newAnnouncers(f)
 	g.start("1", "x", 0, 1)
 	g.run(1)
 	valid := g.toFirst[1]
-	require.Equal(f, "0100"+"0000000000000002"+"0000000000000004"+"0000000100000002"+"0000000100000001"+
-		"202d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"+"00"+"01"+"0756657273696f6e"+"0131"+"00",
+	require.Equal(f, "0100"+"0000000000000002"+"0000000000000005"+"0000000100000002"+"0000000100000001"+
+		"202d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"+"0000"+"01"+"0756657273696f6e"+"0131"+"00",
 		hex.EncodeToString(valid[:len(valid)-ed25519.SignatureSize]), "the format is fixed")
 	f.Add(valid)
 	f.Add(valid[1:])
