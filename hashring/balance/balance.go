@@ -1,31 +1,3 @@
-// Package balance picks one of several backends for each request: in turn, at random, by load, by latency or by key.
-//
-// Do not use it to balance between data centres or by rules; use a proxy for that.
-//
-// Each balancer is a small type with its own New function. All implement [Balancer], so you can replace one by another:
-//
-//	RoundRobin        each in turn, by weight (smooth, as nginx does); requests that cost alike
-//	Random            by chance; many clients that must not march in step
-//	LeastConnections  the fewest in flight for its weight; long or uneven requests
-//	PowerOfTwo        the better of two by peak-EWMA latency and requests in flight (Mitzenmacher 2001; Finagle); the
-//	                  one to take when unsure
-//	ReportedLoad      the better of two by the load that backends report (Result.Load)
-//	Consistent        by key, with bounded loads (package hashring); caches and sessions
-//
-// Subset picks a few of many backends for one client to connect to.
-//
-// All balancers share these features:
-//   - weights
-//   - SetHealthy, for the results of a health check or a failure detector
-//   - ejection of outliers by Config.Eject, which gets each backend's failures
-//
-// An ejected backend gets no requests until its time is over. Then it gets single requests as probes until one
-// succeeds. If all backends are ejected at the same time, they are not outliers, and their ejection times do not grow.
-//
-// A fast failure never makes a backend look better. LeastConnections, PowerOfTwo and ReportedLoad avoid a backend whose
-// last request failed. It gets about an eighth of its usual requests.
-//
-// Pick and Done do not allocate. All types are safe for concurrent use.
 package balance
 
 import (
@@ -120,19 +92,37 @@ func (p Picked[B]) Done(r Result) { p.pool.done(p, r) }
 
 // Cancel ends a request whose outcome says nothing about the backend, such as a request that was never sent. Latency
 // and failure counts stay as they are. Call it instead of Done.
-func (p Picked[B]) Cancel() { p.b.pending.Add(-1) }
+func (p Picked[B]) Cancel() {
+	if p.b.pending.Add(-1) == 0 {
+		p.b.waitingSince.Store(0)
+	}
+}
+
+// Miss ends a request that did not succeed, although the backend may not be at fault: the application refused it, or the
+// caller gave up. Latency and failure counts stay as they are, so a miss ejects no backend. A backend with more misses than
+// the others gets fewer requests. Call it instead of Done.
+func (p Picked[B]) Miss() {
+	p.b.mu.Lock()
+	defer p.b.mu.Unlock()
+	p.b.end(false)
+}
 
 // backend is the state of one backend.
 type backend[B comparable] struct {
 	id      B
 	hash    uint64
 	pending atomic.Int64
-	failing atomic.Bool // its last request failed
+
+	// The times of the first and the newest request since a request has ended, as pool.stamp gives them.
+	waitingSince, askedAt atomic.Int64 // waitingSince is 0 if there is no such request
 
 	mu        sync.Mutex // guards the fields below
 	weight    float64
 	healthy   bool
+	index     int64 // its place in pool.live, while it is live
 	failures  int
+	missed    bool    // its last request did not succeed
+	misses    float64 // the fraction of its recent requests that did not succeed; below 1
 	ejections int
 	until     time.Time     // ejected till then, and due for a probe after; zero if it is not ejected
 	out       time.Duration // for how long it was ejected last
@@ -144,16 +134,18 @@ type backend[B comparable] struct {
 
 // pool holds the backends of a balancer.
 type pool[B comparable] struct {
-	cfg  Config[B]
-	hash func(B) uint64 // of a backend's name; nil if unused
+	cfg   Config[B]
+	hash  func(B) uint64            // of a backend's name; nil if unused
+	epoch atomic.Pointer[time.Time] // the time of the first request
 
 	mu      sync.Mutex // guards all; taken before a backend's
 	all     map[B]*backend[B]
 	order   []*backend[B]                 // the same, as they were added
-	live    atomic.Pointer[[]*backend[B]] // those to choose from, never changed
+	live    atomic.Pointer[lineup[B]]     // those to choose from, never changed
 	ejected atomic.Pointer[[]*backend[B]] // those that wait for a probe
 
 	lastLatency, lastLoad atomic.Uint64 // of the last success of any backend, as math.Float64bits
+	lastIndex             atomic.Int64  // backend.index of that success; after a change of live it may name another backend
 }
 
 func (p *pool[B]) init(cfg Config[B], backends []B) error {
@@ -177,17 +169,18 @@ func (p *pool[B]) init(cfg Config[B], backends []B) error {
 
 // publish rebuilds the lists, in the order of addition; the caller holds mu.
 func (p *pool[B]) publish() {
-	live := make([]*backend[B], 0, len(p.order))
+	live := lineup[B]{make([]*backend[B], 0, len(p.order)), make([]float64, 1, len(p.order)+1)}
 	var ejected []*backend[B]
 	for _, b := range p.order {
 		b.mu.Lock()
-		healthy, out := b.healthy, !b.until.IsZero()
+		healthy, out, weight := b.healthy, !b.until.IsZero(), b.weight
+		b.index = int64(len(live.backends))
 		b.mu.Unlock()
 		switch {
 		case healthy && out:
 			ejected = append(ejected, b)
 		case healthy:
-			live = append(live, b)
+			live.add(b, weight)
 		}
 	}
 	p.live.Store(&live)
@@ -268,7 +261,7 @@ func (p *pool[B]) SetHealthy(id B, healthy bool) error {
 		b.healthy = healthy
 		if healthy {
 			b.until, b.failures, b.ejections = time.Time{}, 0, 0
-			b.failing.Store(false)
+			b.missed, b.misses = false, 0
 		}
 	})
 }
@@ -318,15 +311,15 @@ func (p *pool[B]) probe(now time.Time) *backend[B] {
 }
 
 // pick implements Pick for balancers that choose from the live backends.
-func (p *pool[B]) pick(choose func(live []*backend[B], now time.Time) *backend[B]) (Picked[B], error) {
+func (p *pool[B]) pick(choose func(live *lineup[B], now time.Time) *backend[B]) (Picked[B], error) {
 	now := p.cfg.Now()
 	if b := p.probe(now); b != nil {
 		picked := p.begin(b, now)
 		picked.probe = true
 		return picked, nil
 	}
-	live := *p.live.Load()
-	if len(live) == 0 {
+	live := p.live.Load()
+	if len(live.backends) == 0 {
 		return Picked[B]{}, ErrNoBackend
 	}
 	return p.begin(choose(live, now), now), nil
@@ -335,13 +328,14 @@ func (p *pool[B]) pick(choose func(live []*backend[B], now time.Time) *backend[B
 // done updates a backend after a request.
 func (p *pool[B]) done(picked Picked[B], r Result) {
 	b, now := picked.b, p.cfg.Now()
-	b.pending.Add(-1)
 	b.mu.Lock()
+	b.end(r.Err == nil)
 	took := max(now.Sub(picked.began), 0).Seconds()
 	if r.Err == nil {
 		b.learn(now, took, r.Load, p.cfg.Decay)
 		p.lastLatency.Store(math.Float64bits(took))
 		p.lastLoad.Store(math.Float64bits(r.Load))
+		p.lastIndex.Store(b.index)
 	} else {
 		b.latency = max(b.latency, took, math.Float64frombits(p.lastLatency.Load()))
 		b.load = max(b.load, math.Float64frombits(p.lastLoad.Load()))
@@ -356,12 +350,15 @@ func (p *pool[B]) done(picked Picked[B], r Result) {
 			b.failures++
 		}
 	case r.Err == nil:
+		if wasEjected {
+			b.misses = 0
+		}
 		b.failures, b.ejections, b.until = 0, 0, time.Time{}
 	default:
 		b.failures++
 		if p.cfg.Eject != nil {
 			s := b.stats()
-			if len(*p.live.Load()) == 0 { // all have failed, and none is worse than the others
+			if len(p.live.Load().backends) == 0 { // all have failed, and none is worse than the others
 				s.Ejections = min(s.Ejections, 1)
 				if len(*p.ejected.Load()) > 1 {
 					s.Ejections = 0
@@ -373,7 +370,6 @@ func (p *pool[B]) done(picked Picked[B], r Result) {
 			}
 		}
 	}
-	b.failing.Store(b.failures > 0)
 	changed := wasEjected != !b.until.IsZero()
 	b.mu.Unlock()
 	if changed {
@@ -381,23 +377,4 @@ func (p *pool[B]) done(picked Picked[B], r Result) {
 		p.publish()
 		p.mu.Unlock()
 	}
-}
-
-// learn updates the peak-EWMA with a latency. A higher latency counts at once, a lower one gradually. The load is the
-// last reported one. It also fades gradually, so that a backend without requests gets requests again.
-func (b *backend[B]) learn(now time.Time, seconds, load float64, decay time.Duration) {
-	if seconds >= b.latency {
-		b.latency = seconds
-	} else {
-		keep := b.faded(1, now, decay)
-		b.latency = b.latency*keep + seconds*(1-keep)
-	}
-	b.load = load
-	b.updated = now
-}
-
-// faded returns the weight that an old value still has now; the caller holds mu. If the clock was set back, the age
-// counts as 0. Otherwise values would grow without limit.
-func (b *backend[B]) faded(value float64, now time.Time, decay time.Duration) float64 {
-	return value * math.Exp(-float64(max(now.Sub(b.updated), 0))/float64(decay))
 }

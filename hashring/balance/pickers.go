@@ -28,12 +28,12 @@ func NewRoundRobin[B comparable](cfg Config[B], backends ...B) (*RoundRobin[B], 
 // Pick chooses the backend whose turn it is.
 func (r *RoundRobin[B]) Pick(string) (Picked[B], error) { return r.pick(r.next) }
 
-func (r *RoundRobin[B]) next(live []*backend[B], _ time.Time) *backend[B] {
+func (r *RoundRobin[B]) next(live *lineup[B], _ time.Time) *backend[B] {
 	r.turn.Lock()
 	defer r.turn.Unlock()
 	var best *backend[B]
 	total := 0.0
-	for _, b := range live {
+	for _, b := range live.backends {
 		b.mu.Lock()
 		weight := b.weight
 		b.mu.Unlock()
@@ -59,18 +59,8 @@ func NewRandom[B comparable](cfg Config[B], backends ...B) (*Random[B], error) {
 // Pick chooses a backend at random.
 func (r *Random[B]) Pick(string) (Picked[B], error) { return r.pick(r.draw) }
 
-func (p *pool[B]) draw(live []*backend[B], _ time.Time) *backend[B] {
-	total := 0.0
-	for _, b := range live {
-		total += b.weightNow()
-	}
-	at := float64(p.cfg.Rand()>>11) / (1 << 53) * total
-	for _, b := range live {
-		if at -= b.weightNow(); at < 0 {
-			return b
-		}
-	}
-	return live[len(live)-1]
+func (p *pool[B]) draw(live *lineup[B], _ time.Time) *backend[B] {
+	return live.backends[live.draw(p.cfg.Rand())]
 }
 
 func (b *backend[B]) weightNow() float64 {
@@ -79,8 +69,8 @@ func (b *backend[B]) weightNow() float64 {
 	return b.weight
 }
 
-// LeastConnections picks the backend with the fewest requests in flight relative to its weight. It picks at random
-// among equal backends.
+// LeastConnections picks the backend with the fewest requests in flight relative to its weight. It picks by weight among
+// equal backends. Backends of different weights count as equal within one request.
 type LeastConnections[B comparable] struct{ pool[B] }
 
 // NewLeastConnections returns a LeastConnections. The error names the wrong field of Config, or is ErrDuplicate.
@@ -92,20 +82,26 @@ func NewLeastConnections[B comparable](cfg Config[B], backends ...B) (*LeastConn
 // Pick chooses the backend with the fewest requests in flight relative to its weight.
 func (l *LeastConnections[B]) Pick(string) (Picked[B], error) { return l.pick(l.least) }
 
-func (l *LeastConnections[B]) least(live []*backend[B], _ time.Time) *backend[B] {
+func (l *LeastConnections[B]) least(live *lineup[B], _ time.Time) *backend[B] {
 	random := l.cfg.Rand()
-	start := below(random, len(live))
-	var best *backend[B]
-	least, avoided := math.Inf(1), true
-	for i := range live {
-		b := live[(start+i)%len(live)]
-		cost := float64(b.pending.Load()+1) / b.weightNow()
-		avoid := b.failing.Load() && random%8 != 0 // a backend that fails fast has few requests in flight
-		if best == nil || avoided && !avoid || avoided == avoid && cost < least {
-			best, least, avoided = b, cost, avoid
+	i, n := live.draw(random), len(live.backends)
+	if n == 1 {
+		return live.backends[0]
+	}
+	var rival *backend[B]
+	var best standing
+	for step := 1; step < n; step++ {
+		b := live.backends[(i+step)%n]
+		s := b.standing()
+		// A backend that fails fast has few requests in flight.
+		if rival == nil || best.missed && !s.missed || best.missed == s.missed && (s.busy+1)/s.weight < (best.busy+1)/best.weight {
+			rival, best = b, s
 		}
 	}
-	return best
+	if drawn := live.backends[i].standing(); !drawn.yields(&best, 1, isTrial(random)) {
+		return live.backends[i]
+	}
+	return rival
 }
 
 // below scales 64 random bits to [0, n).
@@ -114,33 +110,9 @@ func below(random uint64, n int) int {
 	return int(hi)
 }
 
-// twoChoices draws two backends and takes the cheaper one. It takes a backend whose last request failed only now and
-// then, to notice its recovery.
-func (p *pool[B]) twoChoices(live []*backend[B], now time.Time, cost func(b *backend[B], now time.Time) float64) *backend[B] {
-	if len(live) == 1 {
-		return live[0]
-	}
-	random := p.cfg.Rand()
-	i := below(random, len(live))
-	j := below(random<<32|random>>32, len(live)-1)
-	if j >= i {
-		j++
-	}
-	a, b := live[i], live[j]
-	if random%8 != 0 && a.failing.Load() != b.failing.Load() {
-		if a.failing.Load() {
-			return b
-		}
-		return a
-	}
-	if cost(b, now) < cost(a, now) {
-		return b
-	}
-	return a
-}
-
-// PowerOfTwo draws two backends and compares the product of peak-EWMA latency and requests in flight, relative to
-// weight. It picks the backend with the lower product. Papers: two choices, Mitzenmacher, 2001; peak-EWMA, Finagle. It
+// PowerOfTwo draws two backends by weight, and compares the products of peak-EWMA latency and requests in flight. It picks
+// the first backend, unless the second has the lower product. Latencies within a factor of two count as equal. A lighter
+// backend must also be faster by the ratio of the weights. Papers: two choices, Mitzenmacher, 2001; peak-EWMA, Finagle. It
 // notices at once when a backend becomes slow, and trusts a faster backend gradually.
 type PowerOfTwo[B comparable] struct{ pool[B] }
 
@@ -153,19 +125,13 @@ func NewPowerOfTwo[B comparable](cfg Config[B], backends ...B) (*PowerOfTwo[B], 
 // Pick chooses the better of two backends.
 func (p *PowerOfTwo[B]) Pick(string) (Picked[B], error) { return p.pick(p.better) }
 
-func (p *PowerOfTwo[B]) better(live []*backend[B], now time.Time) *backend[B] {
-	return p.twoChoices(live, now, p.cost)
+func (p *PowerOfTwo[B]) better(live *lineup[B], now time.Time) *backend[B] {
+	return p.twoChoices(live, now, byLatency)
 }
 
-func (p *PowerOfTwo[B]) cost(b *backend[B], now time.Time) float64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	const floor = 1e-6 // seconds: if no latency is known, requests in flight decide
-	return (b.faded(b.latency, now, p.cfg.Decay) + floor) * float64(b.pending.Load()+1) / b.weight
-}
-
-// ReportedLoad draws two backends and picks the less loaded one, relative to weight. The load is the last reported load
-// plus the requests sent since then. A report fades with Config.Decay.
+// ReportedLoad draws two backends by weight, and compares the products of the last reported load and the requests in
+// flight. It picks the first backend, unless the second has the lower product. A lighter backend must also be less loaded by
+// the ratio of the weights. A report fades with Config.Decay.
 type ReportedLoad[B comparable] struct{ pool[B] }
 
 // NewReportedLoad returns a ReportedLoad. The error names the wrong field of Config, or is ErrDuplicate.
@@ -177,15 +143,8 @@ func NewReportedLoad[B comparable](cfg Config[B], backends ...B) (*ReportedLoad[
 // Pick chooses the less loaded of two backends.
 func (l *ReportedLoad[B]) Pick(string) (Picked[B], error) { return l.pick(l.better) }
 
-func (l *ReportedLoad[B]) better(live []*backend[B], now time.Time) *backend[B] {
-	return l.twoChoices(live, now, l.cost)
-}
-
-func (l *ReportedLoad[B]) cost(b *backend[B], now time.Time) float64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	const floor = 1e-9 // if no load is known, requests in flight decide
-	return (b.faded(b.load, now, l.cfg.Decay) + floor) * float64(b.pending.Load()+1) / b.weight
+func (l *ReportedLoad[B]) better(live *lineup[B], now time.Time) *backend[B] {
+	return l.twoChoices(live, now, byLoad)
 }
 
 // Consistent picks by key: the first live backend with free capacity in the key's rendezvous order. Each backend has a
@@ -216,7 +175,7 @@ func (c *Consistent[B]) Pick(key string) (Picked[B], error) {
 	hash := hashring.Hash(key)
 	c.one.Lock()
 	defer c.one.Unlock()
-	return c.pick(func(live []*backend[B], _ time.Time) *backend[B] { return c.first(live, hash) })
+	return c.pick(func(live *lineup[B], _ time.Time) *backend[B] { return c.first(live.backends, hash) })
 }
 
 func (c *Consistent[B]) first(live []*backend[B], hash uint64) *backend[B] {
