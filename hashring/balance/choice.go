@@ -55,6 +55,8 @@ func isTrial(random uint64) bool { return random%8 == 0 }
 const (
 	// tolerance is the factor within which two latencies, or two odds of success, differ by chance.
 	tolerance = 2
+	// jitter is the latency that a busy scheduler adds. It is no silence, and no reason to depart from the weights.
+	jitter = time.Millisecond
 	// memory is about the number of requests that backend.misses covers.
 	memory = 8
 	// negligible keeps backend.misses away from 1, and from numbers so small that they slow the processor.
@@ -88,8 +90,9 @@ func (b *backend[B]) standing() standing {
 }
 
 // yields reports whether a drawn backend passes its request to a rival. The number costlier is the ratio of their latencies
-// or loads. A tie stays with the drawn backend, so that equal backends get the shares of the draw.
-func (s *standing) yields(rival *standing, costlier float64, trial bool) bool {
+// or loads. Between different weights, requests in flight count as equal within the factor band.
+// A tie stays with the drawn backend, so that equal backends get the shares of the draw.
+func (s *standing) yields(rival *standing, costlier, band float64, trial bool) bool {
 	switch {
 	case rival.failing && !s.failing, rival.missed && !s.missed:
 		return false
@@ -100,9 +103,10 @@ func (s *standing) yields(rival *standing, costlier float64, trial bool) bool {
 	}
 	own, other := s.busy, rival.busy
 	if s.weight != rival.weight {
-		// Requests are whole, so that one request at the lighter backend shows no imbalance.
+		// Chance moves requests both ways, and that would level the shares. So only a clear imbalance counts. Requests are
+		// whole, so that one request at the lighter backend is none.
 		lighter := min(s.weight, rival.weight)
-		if own, other = own*(lighter/s.weight), other*(lighter/rival.weight); math.Abs(own-other) <= 1 {
+		if own, other = own*(lighter/s.weight), other*(lighter/rival.weight); max(own, other) <= band*min(own, other)+1 {
 			own = other
 		}
 	}
@@ -122,13 +126,17 @@ func (m measure) costlier(a, b *standing, now time.Time, decay time.Duration) fl
 		return 1
 	}
 	const leastLatency, leastLoad = 1e-6, 1e-9 // keep the ratio finite
-	ratio, margin := (a.latency+leastLatency)/(b.latency+leastLatency), float64(tolerance)
-	if m == byLoad {
-		ratio, margin = (max(a.load, 0)+leastLoad)/(max(b.load, 0)+leastLoad), 1
+	floor, margin := leastLatency, 1.0
+	if a.weight != b.weight { // the weights say that the backends differ, and how to share the requests in spite of that
+		floor, margin = jitter.Seconds(), max(a.weight/b.weight, b.weight/a.weight)
+	}
+	ratio := (max(a.load, 0) + leastLoad) / (max(b.load, 0) + leastLoad)
+	if m == byLatency {
+		ratio, margin = (a.latency+floor)/(b.latency+floor), margin*tolerance
 	}
 	switch {
 	case ratio > margin:
-		return max(ratio*fading(a.updated, now, decay)/(margin*max(a.weight/b.weight, 1)), 1)
+		return max(ratio*fading(a.updated, now, decay)/margin, 1)
 	case ratio*margin < 1:
 		return 1 / max(fading(b.updated, now, decay)/(ratio*margin), 1)
 	}
@@ -170,7 +178,7 @@ type contest[B comparable] struct {
 func (c *contest[B]) winner(drawn, rival *backend[B]) (_ *backend[B], overdue bool) {
 	a, b := drawn.standing(), rival.standing()
 	first, second := c.pool.overdue(drawn, a.latency, c.stamp), c.pool.overdue(rival, b.latency, c.stamp)
-	if first && !second || first == second && a.yields(&b, c.by.costlier(&a, &b, c.now, c.pool.cfg.Decay), c.trial) {
+	if first && !second || first == second && a.yields(&b, c.by.costlier(&a, &b, c.now, c.pool.cfg.Decay), tolerance, c.trial) {
 		return rival, second
 	}
 	return drawn, first
@@ -193,7 +201,8 @@ func (p *pool[B]) overdue(b *backend[B], latency float64, stamp int64) bool {
 	}
 	usual := max(latency, math.Float64frombits(p.lastLatency.Load())) * float64(time.Second)
 	waited, asked := stamp-since, b.askedAt.Load()-since
-	return usual > 0 && float64(waited) > patience*usual && waited < patience*asked && waited-asked < int64(maxShun)
+	late := usual > 0 && float64(waited) > patience*usual+float64(jitter)
+	return late && waited < patience*asked && waited-asked < int64(maxShun)
 }
 
 // end counts the end of a request; the caller holds mu.

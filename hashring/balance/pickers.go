@@ -98,7 +98,7 @@ func (l *LeastConnections[B]) least(live *lineup[B], _ time.Time) *backend[B] {
 			rival, best = b, s
 		}
 	}
-	if drawn := live.backends[i].standing(); !drawn.yields(&best, 1, isTrial(random)) {
+	if drawn := live.backends[i].standing(); !drawn.yields(&best, 1, 1, isTrial(random)) {
 		return live.backends[i]
 	}
 	return rival
@@ -111,8 +111,8 @@ func below(random uint64, n int) int {
 }
 
 // PowerOfTwo draws two backends by weight, and compares the products of peak-EWMA latency and requests in flight. It picks
-// the first backend, unless the second has the lower product. Latencies within a factor of two count as equal. A lighter
-// backend must also be faster by the ratio of the weights. Papers: two choices, Mitzenmacher, 2001; peak-EWMA, Finagle. It
+// the first backend, unless the second has the lower product. Latencies within a factor of two count as equal. Between
+// different weights that margin grows by their ratio. Papers: two choices, Mitzenmacher, 2001; peak-EWMA, Finagle. It
 // notices at once when a backend becomes slow, and trusts a faster backend gradually.
 type PowerOfTwo[B comparable] struct{ pool[B] }
 
@@ -130,8 +130,8 @@ func (p *PowerOfTwo[B]) better(live *lineup[B], now time.Time) *backend[B] {
 }
 
 // ReportedLoad draws two backends by weight, and compares the products of the last reported load and the requests in
-// flight. It picks the first backend, unless the second has the lower product. A lighter backend must also be less loaded by
-// the ratio of the weights. A report fades with Config.Decay.
+// flight. It picks the first backend, unless the second has the lower product. Loads within the ratio of the weights
+// count as equal. A report fades with Config.Decay.
 type ReportedLoad[B comparable] struct{ pool[B] }
 
 // NewReportedLoad returns a ReportedLoad. The error names the wrong field of Config, or is ErrDuplicate.
