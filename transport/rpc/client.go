@@ -73,7 +73,8 @@ type Options struct {
 
 // ClientConfig configures a Client.
 type ClientConfig struct {
-	// Dial makes a connection to the server. It is called when there is no connection and a call needs one. One of
+	// Dial makes a connection to the server. It is called when there is no connection and a call needs one. After 16
+	// quick failures in a row, the Client pauses for up to 100 ms between attempts, and calls meanwhile get the last error. One of
 	// Dial, Addr, Servers and Endpoint is required.
 	Dial func(ctx context.Context) (net.Conn, error)
 	Addr string // "host:port", instead of Dial
@@ -85,9 +86,11 @@ type ClientConfig struct {
 	// balance.PowerOfTwo with a Decay of 200 ms. Servers report no load, so balance.ReportedLoad counts calls in flight.
 	Balance balance.Balancer[coterie.NodeID]
 	// Subset is the number of Servers that the Client connects to; default 32. Each failure domain has its share in the
-	// subset. The Client replaces unreachable servers, and tries at most four times Subset servers at a time.
+	// subset. The Client replaces servers that do not answer, and tries at most four times Subset servers at a time. Each
+	// lower tier in use has a subset of its own.
 	Subset int
-	// MissingTimeout is how long a server stays in use after it left the list without a goodbye; default 5 s.
+	// MissingTimeout is how long a server stays in use after it left the list without a goodbye; default 5 s. Afterwards
+	// it gets calls only while too few other servers answer.
 	MissingTimeout time.Duration
 	// DialAddr connects to Addr, or to one of Servers; default TCP.
 	DialAddr func(ctx context.Context, addr string) (net.Conn, error)

@@ -36,9 +36,10 @@ type connLink struct {
 
 // lane is one of the connections of a connLink, with its later replacements.
 type lane struct {
-	live    atomic.Pointer[clientConn] // takes new calls; nil if there is none
-	dialing *dialing                   // nil if no goroutine dials; guarded by connLink.mu
-	spared  atomic.Pointer[time.Time]  // when the server had no room for one more connection; nil if it had
+	live     atomic.Pointer[clientConn] // takes new calls; nil if there is none
+	dialing  *dialing                   // nil if no goroutine dials; guarded by connLink.mu
+	refusals atomic.Pointer[refusals]   // nil after a dial that succeeded
+	spared   atomic.Pointer[time.Time]  // when the server had no room for one more connection; nil if it had
 }
 
 // largeMessage is the size in bytes from which a message goes by the large lane. On a link of 2 MB/s it takes 8 ms.
@@ -76,7 +77,7 @@ func (l *connLink) conn(ctx context.Context, q *request) (*clientConn, error) {
 	if since := on.spared.Load(); second != nil && since != nil && time.Since(*since) < spare {
 		return second, nil
 	}
-	c, err := l.connOf(ctx, on)
+	c, err := l.connAfterBackoff(ctx, on)
 	if err == nil || second == nil || ctx.Err() != nil || errors.Is(err, coterie.ErrClosed) {
 		return c, err
 	}
@@ -165,7 +166,9 @@ func (l *connLink) dial(on *lane, d *dialing) {
 	case err != nil:
 		l.core.dialErrors.Add(1)
 		d.err = fmt.Errorf("%w: %w", ErrUnreachable, err)
+		on.refused(d.err)
 	default:
+		on.refusals.Store(nil)
 		d.conn = conn
 		l.conns[conn] = struct{}{}
 		on.live.Store(conn)

@@ -19,20 +19,27 @@ type member struct {
 	users   atomic.Int64  // calls and streams in progress
 	retired atomic.Bool   // takes no more calls
 	wake    chan struct{} // of capacity 1: a connection has ended, or the member is retired or drained
-	redial  chan struct{} // of capacity 1: cut the pause before the next attempt short
+	redial  chan struct{} // of capacity 1: a call waits for the next attempt to connect
+
+	timeouts atomic.Int64 // calls in a row that ended at their deadline
+	silent   atomic.Bool  // its connection is open, and does not answer a ping; written under pool.mu
 
 	// pool.mu guards the fields below.
-	weight    float64
-	attempts  uint64      // to connect, that have ended
-	dialErr   error       // of the newest attempt
-	dismissed bool        // it said goodbye, or was missing for too long
-	timeout   *time.Timer // runs while it is missing from the list
+	weight   float64
+	attempts uint64 // to connect, that have ended
+	dialErr  error  // of the newest attempt
+	breaks   int    // connections in a row that ended within maxRedial
+	vitals
 }
 
 // The pause between attempts to connect doubles within these bounds. A restarted server gets calls within a second.
 const (
 	minRedial = 10 * time.Millisecond
 	maxRedial = 800 * time.Millisecond
+	// maxHurried replaces maxRedial while calls wait for the attempt.
+	maxHurried = 200 * time.Millisecond
+	// atOnce is the number of attempts in a row that waiting calls get without a pause.
+	atOnce = 3
 )
 
 func newMember(p *pool, t Target) *member {
@@ -42,6 +49,7 @@ func newMember(p *pool, t Target) *member {
 		cfg.Peer = cmp.Or(cfg.Peer, t.ID)
 	}
 	m := &member{pool: p, id: t.ID, wake: make(chan struct{}, 1), redial: make(chan struct{}, 1)}
+	m.dialing = time.Now()
 	m.core = newClientCore(p.core.ctx, cfg.withDefaults(), p.core.accounts)
 	m.link = newConnLink(m.core)
 	m.core.link, m.core.member = m.link, m
@@ -53,17 +61,31 @@ func (m *member) run() {
 	defer m.link.close()
 	ctx := m.core.ctx
 	pauses := backoff.Policy{First: minRedial, Longest: maxRedial}
-	for failures := 0; !m.retired.Load() && ctx.Err() == nil; failures++ {
+	for failures, hurried := 0, 0; !m.retired.Load() && ctx.Err() == nil; failures++ {
 		if m.connect() > maxRedial {
-			failures = 0
+			failures, hurried = 0, 0
 		}
-		select {
-		case <-time.After(pauses.Pause(failures)):
-		case <-m.redial:
-		case <-ctx.Done():
-		}
+		hurried = m.pause(pauses.Pause(failures), hurried)
 	}
 	m.waitWhile(func() bool { return m.users.Load() > 0 })
+}
+
+// pause waits before the next attempt to connect. A waiting call shortens the pause, and less so each time in a row. So time
+// bounds the attempts, whatever the number of calls. The argument and the result count the shortened pauses in a row.
+func (m *member) pause(usual time.Duration, hurried int) int {
+	began := time.Now()
+	select {
+	case <-time.After(usual):
+		return 0
+	case <-m.core.ctx.Done():
+		return 0
+	case <-m.redial:
+	}
+	if hurried >= atOnce && !m.retired.Load() {
+		short := backoff.Policy{First: minRedial, Longest: maxHurried}.Pause(hurried - atOnce)
+		_ = backoff.Sleep(m.core.ctx, min(short, usual)-time.Since(began)) // run checks the context
+	}
+	return hurried + 1
 }
 
 // connect makes a connection and offers it to the balancer while it takes calls. It returns how long that was.
@@ -71,15 +93,30 @@ func (m *member) connect() time.Duration {
 	_, err := m.link.connOf(m.core.ctx, &m.link.small)
 	m.pool.update(func() {
 		m.attempts++
-		m.dialErr = err
+		m.dialErr, m.vitals = err, vitals{attempted: time.Now()}
+		m.timeouts.Store(0)
+		m.silent.Store(false)
 		m.setHealthy(err == nil)
+		select {
+		case <-m.redial: // this attempt answers the calls that have asked for one
+		default:
+		}
+		if m.retired.Load() {
+			nudge(m.redial)
+		}
 	})
 	if err != nil {
 		return 0
 	}
 	began := time.Now()
 	m.waitWhile(func() bool { return m.connected() && !m.retired.Load() })
-	m.pool.update(func() { m.setHealthy(false) })
+	m.pool.update(func() {
+		m.dialing = time.Now()
+		if m.breaks++; time.Since(began) > maxRedial {
+			m.breaks = 0
+		}
+		m.setHealthy(false)
+	})
 	return time.Since(began)
 }
 
@@ -118,17 +155,9 @@ func (m *member) release() {
 }
 
 func (m *member) retire() {
-	m.stopTimeout()
 	m.retired.Store(true)
 	nudge(m.wake)
 	nudge(m.redial)
-}
-
-func (m *member) stopTimeout() {
-	if m.timeout != nil {
-		m.timeout.Stop()
-		m.timeout = nil
-	}
 }
 
 // holds reports whether a failed request must be tried again at this server. That is so for an at-most-once call that

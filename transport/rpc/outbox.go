@@ -240,10 +240,11 @@ func (o *outbox) awaitEmpty() {
 type pulse struct {
 	patience int // beats without a sign of life
 
-	heard atomic.Bool // something was read since the last beat
-	mute  int         // beats without
-	moved uint64      // as of the last beat
-	stuck int         // beats with a write in progress that did not move
+	heard           atomic.Bool // something was read since the last beat
+	heardSinceCheck atomic.Bool // likewise, since the last check of a pool
+	mute            int         // beats without
+	moved           uint64      // as of the last beat
+	stuck           int         // beats with a write in progress that did not move
 }
 
 // beats is how often within an IdleTimeout a peer gives a sign of life.
@@ -286,5 +287,8 @@ func (h heardReader) Read(b []byte) (int, error) {
 func (p *pulse) hear() {
 	if !p.heard.Load() {
 		p.heard.Store(true)
+	}
+	if !p.heardSinceCheck.Load() {
+		p.heardSinceCheck.Store(true)
 	}
 }

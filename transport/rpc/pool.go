@@ -12,8 +12,8 @@ import (
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
-// pool is the link of a Client with many servers. This file follows the list, member.go keeps the connections, and
-// route.go assigns the calls.
+// pool is the link of a Client with many servers. This file follows the list, tiers.go chooses the servers to use,
+// member.go keeps their connections, vitals.go notices the servers that do not answer, and route.go assigns the calls.
 type pool struct {
 	core      *clientCore
 	balancer  balance.Balancer[coterie.NodeID]
@@ -22,10 +22,12 @@ type pool struct {
 	failovers atomic.Uint64
 	notice    notice.Limiter
 	wg        sync.WaitGroup
+	alarm     *time.Timer // fires when a missing server is due for a change
 
-	mu                     sync.Mutex                // guards the fields below
-	listed                 map[coterie.NodeID]Target // the newest list; nil before the first
-	ranked                 []Target                  // the same, in the order of preference
+	mu                     sync.Mutex                  // guards the fields below
+	list                   *tiers                      // the newest list; nil before the first
+	missing                map[coterie.NodeID]*absence // the servers that were in use when they vanished from the list
+	lowerTiers             int                         // in use
 	listedAt               time.Time
 	listErr                error // nil if a list came after the last error
 	listErrors, badTargets uint64
@@ -35,19 +37,23 @@ type pool struct {
 const (
 	// defaultDecay is short, so that the slow first answer of a new server does not cost it its share for long.
 	defaultDecay = 200 * time.Millisecond
-	// maxSubsets bounds the servers that a pool tries to reach, as a multiple of ClientConfig.Subset.
+	// maxSubsets bounds the servers of one tier that a pool tries to reach, as a multiple of ClientConfig.Subset.
 	maxSubsets = 4
 	// rewatch is the pause after a watch that ended with an error.
 	rewatch = 500 * time.Millisecond
 )
 
 func newPool(c *clientCore) *pool {
-	p := &pool{core: c, balancer: c.cfg.Balance, seed: rand.Text(), listedAt: time.Now(), changed: make(chan struct{})}
+	p := &pool{
+		core: c, balancer: c.cfg.Balance, seed: rand.Text(), listedAt: time.Now(), changed: make(chan struct{}),
+		missing: make(map[coterie.NodeID]*absence), alarm: time.NewTimer(0),
+	}
 	if p.balancer == nil {
 		p.balancer, _ = balance.NewPowerOfTwo(balance.Config[coterie.NodeID]{Decay: defaultDecay}) // the Config is valid
 	}
 	p.members.Store(&map[coterie.NodeID]*member{})
 	p.wg.Go(p.watch)
+	p.wg.Go(p.monitor)
 	return p
 }
 
@@ -89,22 +95,24 @@ func (p *pool) takeError(err error) {
 }
 
 func (p *pool) takeList(list ServerList) {
-	listed := validTargets(list.Servers)
-	ranked := rank(p.seed, listed)
-	bad := len(list.Servers) - len(listed)
+	next, bad := newTiers(p.seed, list)
 	if bad > 0 && p.notice.Due("target") {
 		p.core.cfg.Logger.Warn("rpc: servers skipped: no address, an invalid weight or a repeated id", "node", p.core.cfg.ID, "count", bad)
 	}
 	p.update(func() {
-		p.listed, p.ranked, p.listErr = listed, ranked, nil
-		p.badTargets += uint64(bad)
-		if len(listed) > 0 {
-			p.listedAt = time.Now()
-		}
+		members := maps.Clone(*p.members.Load())
 		for _, id := range list.Left {
-			if m := (*p.members.Load())[id]; m != nil {
-				m.dismissed = true
+			if _, unhealthy := next.proven[id]; !unhealthy {
+				delete(p.missing, id)
+				p.drop(members, id)
 			}
+		}
+		p.members.Store(&members)
+		p.replaceList(next, members)
+		p.listErr = nil
+		p.badTargets += uint64(bad)
+		if len(next.best) > 0 {
+			p.listedAt = time.Now()
 		}
 	})
 }
@@ -112,18 +120,28 @@ func (p *pool) takeList(list ServerList) {
 // update makes a change under the lock. Then it adapts the members and wakes the calls that wait for a server.
 func (p *pool) update(change func()) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	change()
+	before := p.lowerTiers
+	p.adapt()
+	lowerTiers := p.lowerTiers
+	close(p.changed)
+	p.changed = make(chan struct{})
+	p.mu.Unlock()
+	if lowerTiers > before && p.notice.Due("tier") {
+		p.core.cfg.Logger.Warn("rpc: too few servers answer; backups, missing or unhealthy servers get calls", "node", p.core.cfg.ID)
+	}
+}
+
+// adapt makes the wanted servers the members. Here and in drop, the balancer has exactly the members.
+func (p *pool) adapt() {
 	members := maps.Clone(*p.members.Load())
-	subset := p.subset(members)
+	wanted := p.wanted(members)
 	for id, m := range members {
-		if !p.keeps(m, subset) {
-			delete(members, id)
-			_ = p.balancer.Remove(id) // here and below, the balancer has exactly the members
-			m.retire()
+		if wanted[id].Addr != m.core.cfg.Addr {
+			p.drop(members, id)
 		}
 	}
-	for id, t := range subset {
+	for id, t := range wanted {
 		if members[id] == nil {
 			members[id] = newMember(p, t)
 			_ = p.balancer.Add(id)
@@ -136,43 +154,13 @@ func (p *pool) update(change func()) {
 		}
 	}
 	p.members.Store(&members)
-	close(p.changed)
-	p.changed = make(chan struct{})
 }
 
-// subset returns the listed servers to connect to. Unreachable servers are included but do not count.
-func (p *pool) subset(members map[coterie.NodeID]*member) map[coterie.NodeID]Target {
-	if p.core.ctx.Err() != nil {
-		return nil
+// drop retires a member, if there is one with the id.
+func (p *pool) drop(members map[coterie.NodeID]*member, id coterie.NodeID) {
+	if m := members[id]; m != nil {
+		delete(members, id)
+		_ = p.balancer.Remove(id)
+		m.retire()
 	}
-	subset, size, usable := make(map[coterie.NodeID]Target), p.core.cfg.Subset, 0
-	for _, t := range p.ranked {
-		if usable == size || len(subset)/maxSubsets == size {
-			break
-		}
-		subset[t.ID] = t
-		if m := members[t.ID]; m == nil || m.dialErr == nil {
-			usable++
-		}
-	}
-	return subset
-}
-
-// keeps reports whether a member stays. It starts and stops the member's MissingTimeout.
-func (p *pool) keeps(m *member, subset map[coterie.NodeID]Target) bool {
-	if m.dismissed || p.core.ctx.Err() != nil {
-		return false
-	}
-	if _, listed := p.listed[m.id]; listed {
-		m.stopTimeout()
-		return subset[m.id].Addr == m.core.cfg.Addr
-	}
-	if len(p.listed) == 0 || p.listErr != nil {
-		m.stopTimeout()
-		return true
-	}
-	if m.timeout == nil {
-		m.timeout = time.AfterFunc(p.core.cfg.MissingTimeout, func() { p.update(func() { m.dismissed = m.timeout != nil }) })
-	}
-	return m.dialErr == nil
 }

@@ -141,14 +141,17 @@ type choice struct {
 	picked balance.Picked[coterie.NodeID] // zero if the balancer had no usable server
 }
 
-// done ends the choice and reports the outcome to the balancer. An error with a code of the application says nothing
-// about the server. Neither does a canceled call, unless it lost against its hedge.
+// done ends the choice and reports the outcome to the balancer. An error with a code of the application is no failure of the
+// server. Neither is a canceled call, unless it lost against its hedge. Both are no success either.
 func (c choice) done(err error, hedged bool) {
-	if c.picked.Backend == "" || err != nil && (CodeOf(err) >= FirstAppCode || errors.Is(err, context.Canceled) && !hedged) {
-		c.cancel()
-		return
+	c.countTimeout(err)
+	switch {
+	case c.picked.Backend == "":
+	case err != nil && (CodeOf(err) >= FirstAppCode || errors.Is(err, context.Canceled) && !hedged):
+		c.picked.Miss()
+	default:
+		c.picked.Done(balance.Result{Err: err})
 	}
-	c.picked.Done(balance.Result{Err: err})
 	c.release()
 }
 
@@ -160,8 +163,8 @@ func (c choice) cancel() {
 	c.release()
 }
 
-// pick acquires a connected server. The balancer may insist on an unusable server, or may have ejected all servers. Any
-// connected server is then better than none.
+// pick acquires a connected server that is not silent. The balancer may insist on an unusable server, or may have ejected all
+// servers. Any such server is then better than none.
 func (p *pool) pick(key string, tried []*member, avoid *connLink) (choice, bool) {
 	members := *p.members.Load()
 	acquire := func(m *member) bool { return m != nil && m.link != avoid && !slices.Contains(tried, m) && m.acquire() }
@@ -177,7 +180,25 @@ func (p *pool) pick(key string, tried []*member, avoid *connLink) (choice, bool)
 		picked.Cancel()
 	}
 	for _, m := range members {
-		if acquire(m) {
+		if !m.silent.Load() && acquire(m) {
+			return choice{member: m}, true
+		}
+	}
+	return choice{}, false
+}
+
+// pickSilent acquires a silent server, unless a replacement is being connected. The silence may be a short pause.
+func (p *pool) pickSilent(tried []*member) (choice, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	members := *p.members.Load()
+	for _, m := range members {
+		if m.attempts == 0 && !m.slow {
+			return choice{}, false
+		}
+	}
+	for _, m := range members {
+		if m.silent.Load() && !slices.Contains(tried, m) && m.acquire() {
 			return choice{member: m}, true
 		}
 	}
@@ -193,6 +214,9 @@ func (p *pool) await(ctx context.Context, key string, tried []*member, last erro
 	for {
 		changed, failure := p.redial(tried, attempts)
 		if to, ok := p.pick(key, tried, nil); ok {
+			return to, nil
+		}
+		if to, ok := p.pickSilent(tried); ok {
 			return to, nil
 		}
 		switch {
@@ -217,12 +241,12 @@ var (
 	errNoServer       = fmt.Errorf("%w: ClientConfig.Servers lists no usable server", ErrUnreachable)
 )
 
-// redial asks each untried member for one more attempt to connect, and notes its count of attempts. The failure is nil
+// redial asks each untried member for an early attempt to connect, and notes its count of attempts. The failure is nil
 // while an attempt or the first list is outstanding.
 func (p *pool) redial(tried []*member, attempts map[*member]uint64) (changed <-chan struct{}, failure error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	outstanding := p.listed == nil && p.listErr == nil
+	outstanding := p.list == nil && p.listErr == nil
 	failure = errNoServer
 	if p.listErr != nil {
 		// Only the text: an ErrUnknownOutcome or ErrClosed of the registry says nothing about this call.

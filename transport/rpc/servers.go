@@ -24,13 +24,26 @@ import (
 //     is gone: unreachable for DialTimeout, or unreachable and removed from the list.
 //   - A stream stays at the server that opened it.
 //   - Without a connection, a call waits for the first list and for one attempt to connect to each server. It waits at
-//     most DialTimeout. Then the try fails with ErrUnreachable.
+//     most DialTimeout. Then the try fails with ErrUnreachable. Calls share these attempts, whose pauses grow to 200 ms.
+//   - A silent server gets calls only if no other server is connected. A server is silent when a call waits there, and a ping
+//     has had no answer for a second.
 //
 // The Client treats lists as follows:
 //   - A new server gets calls as soon as the Client has connected to it.
 //   - A server in ServerList.Left gets no further calls. Its connections close when its calls and streams have ended.
-//   - A server that is merely missing stays in use for MissingTimeout, or until it refuses a connection.
+//   - A server that is merely missing stays in use for MissingTimeout. Then it joins the tier of missing servers. The Client
+//     forgets it when it refuses a connection, or was not needed for five minutes.
 //   - After an error or an empty list, all known servers stay in use while they accept connections.
+//
+// The servers form tiers: ServerList.Servers, each tier of Backups, the missing servers, and the Unhealthy servers. The Client
+// adds one whole tier after another until enough servers answer, and leaves a lower tier as soon as it is not needed. Enough
+// are half of the expected servers, and at least one. The expected servers are:
+//   - ServerList.Servers;
+//   - the Unhealthy servers that this Client has seen in Servers, so not the servers that are still starting;
+//   - with ServerList.Goodbyes, the missing servers.
+//
+// A server does not answer if it refuses connections or keeps closing them, takes over a second to connect, is silent, or has
+// let five calls in a row reach their deadline. An error of a handler is an answer.
 type Servers interface {
 	// Watch yields the whole list, first as it is and then after changes. It must return when ctx ends. It may continue
 	// after an error. If the sequence ends with an error, the Client calls Watch again after a pause.
@@ -49,6 +62,13 @@ type Target struct {
 type ServerList struct {
 	Servers []Target
 	Left    []coterie.NodeID // the servers that said goodbye since the previous list
+
+	Backups [][]Target // the tiers below Servers, the best first; default none
+	// Unhealthy has the servers that fail their health check. They are the lowest tier, also if Left names them.
+	Unhealthy []Target
+	// Goodbyes says that Left names each server that leaves on purpose. So a list that shrinks without goodbyes shows a fault
+	// of its source, and the Client stays spread over its missing servers.
+	Goodbyes bool
 }
 
 // Watch yields the list once. It makes a ServerList a [Servers] that never changes.
@@ -69,7 +89,8 @@ func WithKey(ctx context.Context, key string) context.Context {
 // BalanceMetrics describes the servers of a Client with ClientConfig.Servers.
 type BalanceMetrics struct {
 	Servers    map[coterie.NodeID]TargetMetrics `metric:"label=server"` // the servers that the Client uses or tries to reach
-	Listed     int                              // servers in the newest list
+	Listed     int                              // in ServerList.Servers of the newest list
+	LowerTiers int                              // tiers in use below ServerList.Servers, because too few servers answer
 	ListAge    time.Duration                    // since the newest list that was not empty, or since NewClient
 	ListErrors uint64                           // errors of Servers.Watch
 	BadTargets uint64                           // skipped: no address, an invalid weight, or a repeated id
@@ -92,8 +113,11 @@ func (c *Client) BalanceMetrics() BalanceMetrics {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	out := BalanceMetrics{
-		Servers: make(map[coterie.NodeID]TargetMetrics), Listed: len(p.ranked), ListAge: time.Since(p.listedAt),
+		Servers: make(map[coterie.NodeID]TargetMetrics), LowerTiers: p.lowerTiers, ListAge: time.Since(p.listedAt),
 		ListErrors: p.listErrors, BadTargets: p.badTargets, Failovers: p.failovers.Load(),
+	}
+	if p.list != nil {
+		out.Listed = len(p.list.best)
 	}
 	for id, m := range *p.members.Load() {
 		out.Servers[id] = TargetMetrics{Addr: m.core.cfg.Addr, Connected: m.connected(), Running: m.users.Load()}
