@@ -6,51 +6,89 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 const (
 	maxRecords = 1000
 	// zeroWeight stands for the SRV weight 0. Such a target gets few calls beside weighted targets.
 	zeroWeight = 0.01
+	// The pauses after failed or empty lookups double within these bounds, and are never longer than DNSConfig.Interval.
+	minRelookup = 100 * time.Millisecond
+	maxRelookup = 5 * time.Second
 )
 
-// Resolver looks up SRV records, as a *net.Resolver does.
+// errNoService is the answer by which RFC 2782 says that a service "is decidedly not available".
+var errNoService = fmt.Errorf(`%w SRV answer: its only target is ".", so the domain does not offer the service`, ErrInvalid)
+
+// Resolver looks up SRV records, as a *net.Resolver does. It may return good records together with an error.
 type Resolver interface {
 	LookupSRV(ctx context.Context, service, proto, name string) (cname string, records []*net.SRV, err error)
 }
 
+// HostResolver is a [Resolver] that also looks up A and AAAA records, as a *net.Resolver does.
+type HostResolver interface {
+	Resolver
+	LookupHost(ctx context.Context, host string) (addrs []string, err error)
+}
+
 // DNSConfig configures a [DNS]. The zero value is ready to use.
 type DNSConfig struct {
-	// Domain makes the service "orders" stand for "_orders._tcp." and the Domain. By default a service is the whole DNS name.
+	// Domain makes the service "orders" stand for "_orders._tcp." and the Domain, and the service "orders:80" for "orders."
+	// and the Domain. By default a service is the whole DNS name.
 	Domain   string
 	Interval time.Duration // between the lookups of a watch, because Go's resolver reports no TTL; default 10 s
 	Timeout  time.Duration // of one lookup; default 5 s
 	Resolver Resolver      // default net.DefaultResolver
+
+	// Port is the usual port of the services. A service without SRV records then has the addresses of its domain at this
+	// port, as in RFC 2782. It needs a HostResolver. Default none.
+	Port uint16
+	Log  *slog.Logger // malformed records; default silent
 }
 
-// DNS is a [Registry] over SRV records. Each record is an instance with the attribute "priority". Without a condition
-// in the query, only the records with the lowest priority count. To get all records, ask for Present("priority").
+// DNS is a [Registry] over SRV records (RFC 2782), or over A and AAAA records.
 //
-// DNS refuses an answer with more than 1,000 records, a record without a target, or port 0. The error is ErrInvalid.
-type DNS struct{ cfg DNSConfig }
+// Each record is an instance with the attribute "priority". Without a condition in the query, only the records with the lowest
+// priority count, and [Servers] passes the other records on as backups. To get all records, ask for Present("priority").
+//
+// A service with a port, such as "orders.example.com:8080", has an instance of priority 0 for each A and AAAA record of the
+// host. That needs a [HostResolver].
+//
+// A malformed record, such as one with port 0, is skipped and counted. These answers give ErrInvalid:
+//   - more than 1,000 records;
+//   - only malformed records;
+//   - the single target ".", which withdraws the service. A client of [Servers] then drops its servers.
+type DNS struct {
+	cfg       DNSConfig
+	registrar *Registrar // counts the malformed records
+}
 
-// NewDNS returns a registry over SRV records. It asks nothing yet, and needs no Close.
+// NewDNS returns a registry over DNS records. It asks nothing yet, and needs no Close.
 func NewDNS(cfg DNSConfig) (*DNS, error) {
-	if cfg.Interval < 0 || cfg.Timeout < 0 {
-		return nil, errors.New("registry: DNSConfig.Interval and Timeout must not be negative")
-	}
-	cfg.Interval, cfg.Timeout = cmp.Or(cfg.Interval, 10*time.Second), cmp.Or(cfg.Timeout, 5*time.Second)
 	if cfg.Resolver == nil {
 		cfg.Resolver = net.DefaultResolver
 	}
-	return &DNS{cfg}, nil
+	_, hosts := cfg.Resolver.(HostResolver)
+	registrar, err := NewRegistrar(Options{Log: cfg.Log})
+	v := valid.New("registry: DNSConfig.", err)
+	v.Refuse(cfg.Interval < 0 || cfg.Timeout < 0, "Interval and Timeout must not be negative")
+	v.Refuse(cfg.Port != 0 && !hosts, "Port needs a Resolver with the method LookupHost")
+	if err := v.Err(); err != nil {
+		return nil, err
+	}
+	cfg.Interval, cfg.Timeout = cmp.Or(cfg.Interval, 10*time.Second), cmp.Or(cfg.Timeout, 5*time.Second)
+	return &DNS{cfg, registrar}, nil
 }
 
 // Register returns errors.ErrUnsupported.
@@ -58,61 +96,173 @@ func (d *DNS) Register(context.Context, Instance) (*Registration, error) {
 	return nil, fmt.Errorf("registry: DNS is read-only: %w", errors.ErrUnsupported)
 }
 
+// Metrics returns the counters. Malformed counts a record at each lookup.
+func (d *DNS) Metrics() Metrics { return d.registrar.Metrics() }
+
 // Find implements [Registry] by one lookup.
 func (d *DNS) Find(ctx context.Context, q Query) ([]Instance, error) {
+	tiers, err := d.tiers(ctx, q)
+	return firstOf(tiers), err
+}
+
+// Watch implements [Registry]. It yields the result of every lookup. A failed or empty lookup is repeated after 100 ms, and
+// then with pauses that grow to 5 s. DNS has no goodbye, so List.Left stays empty.
+func (d *DNS) Watch(ctx context.Context, q Query) iter.Seq2[List, error] {
+	return func(yield func(List, error) bool) {
+		for tiers, err := range d.watchTiers(ctx, q) {
+			if !yield(List{Instances: firstOf(tiers)}, err) {
+				return
+			}
+		}
+	}
+}
+
+func firstOf(tiers [][]Instance) []Instance {
+	if len(tiers) == 0 {
+		return nil
+	}
+	return tiers[0]
+}
+
+func (d *DNS) watchTiers(ctx context.Context, q Query) iter.Seq2[[][]Instance, error] {
+	return func(yield func([][]Instance, error) bool) {
+		pauses := backoff.Policy{First: minRelookup, Longest: min(maxRelookup, d.cfg.Interval)}
+		for failures := 0; q.Validate() == nil; failures++ {
+			tiers, err := d.tiers(ctx, q)
+			if !yield(tiers, err) {
+				return
+			}
+			pause := pauses.Pause(failures)
+			if len(tiers) > 0 {
+				pause, failures = d.cfg.Interval-rand.N(d.cfg.Interval/10+1), -1
+			}
+			if backoff.Sleep(ctx, pause) != nil {
+				break
+			}
+		}
+		yield(nil, cmp.Or(q.Validate(), ctx.Err()))
+	}
+}
+
+// tiers returns the instances of a query by rising priority number. A query with conditions has one tier, and an answer
+// without records has none.
+func (d *DNS) tiers(ctx context.Context, q Query) (tiers [][]Instance, err error) {
 	if err := q.Validate(); err != nil {
 		return nil, err
 	}
 	records, err := d.lookup(ctx, q.Service)
-	if err != nil || len(records) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	instances, lowest := make([]Instance, len(records)), records[0].Priority
-	for i, r := range records {
-		if strings.Trim(r.Target, ".") == "" {
-			return nil, fmt.Errorf("%w SRV record of %q: it has no target", ErrInvalid, q.Service)
-		}
-		instances[i], err = Instance{
-			Service: q.Service, Addr: net.JoinHostPort(r.Target, strconv.Itoa(int(r.Port))), Weight: max(float64(r.Weight), zeroWeight),
-			Attributes: map[string]string{"priority": strconv.Itoa(int(r.Priority))},
-		}.prepared(maxAttributeBytes)
-		if err != nil {
-			return nil, fmt.Errorf("%w, in an SRV record of %q", err, q.Service)
-		}
-		lowest = min(lowest, r.Priority)
+	groups, err := d.byPriority(q.Service, records)
+	if len(groups) > 0 && len(q.Where) > 0 {
+		groups = [][]Instance{slices.Concat(groups...)}
 	}
-	if len(q.Where) == 0 {
-		q.Where = []Condition{Equal("priority", strconv.Itoa(int(lowest)))}
+	for _, group := range groups {
+		found, _ := tableOf(group...).Find(ctx, q) // the query is valid
+		tiers = append(tiers, found)
 	}
-	return tableOf(instances...).Find(ctx, q)
+	return tiers, err
 }
 
-func (d *DNS) lookup(ctx context.Context, name string) ([]*net.SRV, error) {
-	if d.cfg.Domain != "" {
-		name = "_" + name + "._tcp." + d.cfg.Domain
+// byPriority turns records into instances, and groups them. A repeated target counts with its lowest priority.
+func (d *DNS) byPriority(service string, records []*net.SRV) (groups [][]Instance, malformed error) {
+	best := make(map[string]uint16) // by id
+	instances := make(map[string]Instance)
+	for _, r := range records {
+		in, err := instanceOf(service, r)
+		if err != nil {
+			malformed = fmt.Errorf("%w, in a DNS record of %q", err, service)
+			d.registrar.Skipped(service, err)
+		} else if priority, repeated := best[in.ID]; !repeated || r.Priority < priority {
+			best[in.ID], instances[in.ID] = r.Priority, in
+		}
 	}
+	if len(instances) == 0 {
+		return nil, malformed
+	}
+	grouped := make(map[uint16][]Instance)
+	for id, in := range instances {
+		grouped[best[id]] = append(grouped[best[id]], in)
+	}
+	for _, priority := range slices.Sorted(maps.Keys(grouped)) {
+		groups = append(groups, grouped[priority])
+	}
+	return groups, nil
+}
+
+func instanceOf(service string, r *net.SRV) (Instance, error) {
+	if r == nil || strings.Trim(r.Target, ".") == "" {
+		return Instance{}, fmt.Errorf("%w SRV record: it has no target", ErrInvalid)
+	}
+	return Instance{
+		Service: service, Addr: net.JoinHostPort(r.Target, strconv.Itoa(int(r.Port))), Weight: max(float64(r.Weight), zeroWeight),
+		Attributes: map[string]string{"priority": strconv.Itoa(int(r.Priority))},
+	}.prepared(maxAttributeBytes)
+}
+
+// lookup returns the records of a service. It gives addresses the form of SRV records.
+func (d *DNS) lookup(ctx context.Context, service string) ([]*net.SRV, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.Timeout)
 	defer cancel()
+	if host, port, ok := d.hostAndPort(service); ok {
+		return d.lookupHost(ctx, host, port)
+	}
+	name := service
+	if d.cfg.Domain != "" {
+		name = "_" + service + "._tcp." + d.cfg.Domain
+	}
 	_, records, err := d.cfg.Resolver.LookupSRV(ctx, "", "", name)
-	switch failure, _ := errors.AsType[*net.DNSError](err); {
-	case failure != nil && failure.IsNotFound:
-		return nil, nil
+	switch err := d.judge(name, len(records), err); {
 	case err != nil:
-		return nil, fmt.Errorf("registry: %w", err)
-	case len(records) > maxRecords:
-		return nil, fmt.Errorf("%w SRV answer for %q: %d records, at most %d", ErrInvalid, name, len(records), maxRecords)
+		return nil, err
+	case len(records) == 1 && records[0] != nil && records[0].Target == ".":
+		return nil, fmt.Errorf("%w %q", errNoService, name)
+	case len(records) == 0 && d.cfg.Port != 0:
+		return d.lookupHost(ctx, domainOf(name), d.cfg.Port)
 	}
 	return records, nil
 }
 
-// Watch implements [Registry]. It yields the result of every lookup. DNS has no goodbye, so List.Left stays empty.
-func (d *DNS) Watch(ctx context.Context, q Query) iter.Seq2[List, error] {
-	return func(yield func(List, error) bool) {
-		for ok := q.Validate() == nil; ok; ok = backoff.Sleep(ctx, d.cfg.Interval-rand.N(d.cfg.Interval/10+1)) == nil {
-			if instances, err := d.Find(ctx, q); !yield(List{Instances: instances}, err) {
-				return
-			}
-		}
-		yield(List{}, cmp.Or(q.Validate(), ctx.Err()))
+// hostAndPort splits a service that stands for A and AAAA records.
+func (d *DNS) hostAndPort(service string) (host string, port uint16, ok bool) {
+	host, digits, err := net.SplitHostPort(service)
+	number, notNumber := strconv.ParseUint(digits, 10, 16)
+	if _, hosts := d.cfg.Resolver.(HostResolver); !hosts || err != nil || notNumber != nil {
+		return "", 0, false
 	}
+	if d.cfg.Domain != "" {
+		host += "." + d.cfg.Domain
+	}
+	return host, uint16(number), true
+}
+
+// domainOf returns a name without the labels of the service and the protocol.
+func domainOf(name string) string {
+	if labels := strings.SplitN(name, ".", 3); len(labels) == 3 && strings.HasPrefix(labels[0], "_") && strings.HasPrefix(labels[1], "_") {
+		return labels[2]
+	}
+	return name
+}
+
+func (d *DNS) lookupHost(ctx context.Context, host string, port uint16) (records []*net.SRV, err error) {
+	addrs, err := d.cfg.Resolver.(HostResolver).LookupHost(ctx, host)
+	for _, addr := range addrs {
+		records = append(records, &net.SRV{Target: addr, Port: port, Weight: 1})
+	}
+	return records, d.judge(host, len(addrs), err)
+}
+
+// judge returns an error if an answer is of no use. An unknown name is an answer without records.
+func (d *DNS) judge(name string, records int, err error) error {
+	switch failure, _ := errors.AsType[*net.DNSError](err); {
+	case records > maxRecords:
+		return fmt.Errorf("%w DNS answer for %q: %d records, at most %d", ErrInvalid, name, records, maxRecords)
+	case err == nil, failure != nil && failure.IsNotFound:
+		return nil
+	case records > 0: // the resolver has left out the malformed records
+		d.registrar.Skipped(name, err)
+		return nil
+	}
+	return fmt.Errorf("registry: %w", err)
 }

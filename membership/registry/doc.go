@@ -5,7 +5,7 @@
 //
 //	New                    gossip over a membership.Group, without a server; up to some thousands of instances
 //	consensus/kv/catalog   a replicated store; also aliases, delegation and worker numbers
-//	NewDNS                 SRV records that another system maintains; read-only
+//	NewDNS                 SRV, A and AAAA records that another system maintains; read-only
 //	NewFixed               a list from a file or a test; read-only
 //
 // Do not use a registry to choose the only writer of some data, because its lists may be out of date. Use lock/leased for

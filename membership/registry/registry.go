@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-
-	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // Registry knows the instances of services. Its methods are safe for concurrent use. Callers must not change the
@@ -46,42 +43,4 @@ type Metrics struct {
 	Rewrites    uint64 // entries written again, after a loss or a change of health
 	WriteErrors uint64 // failed writes in the background
 	Malformed   uint64 // entries of other processes that were skipped
-}
-
-// Servers returns the instances of a query as the servers of an rpc.Client. An instance that fails its check gets no more
-// calls, unless no healthy instance is left. Then the Client keeps its last servers, because the check may be at fault.
-func Servers(r Registry, q Query) rpc.Servers { return servers{r, q} }
-
-type servers struct {
-	registry Registry
-	query    Query
-}
-
-func (s servers) Watch(ctx context.Context) iter.Seq2[rpc.ServerList, error] {
-	return func(yield func(rpc.ServerList, error) bool) {
-		all := s.query
-		all.IncludeUnhealthy = true
-		for list, err := range s.registry.Watch(ctx, all) {
-			if !yield(s.convert(list), err) {
-				return
-			}
-		}
-	}
-}
-
-func (s servers) convert(list List) (out rpc.ServerList) {
-	for _, in := range list.Instances {
-		if id := coterie.NodeID(in.ID); in.Unhealthy && !s.query.IncludeUnhealthy {
-			out.Left = append(out.Left, id)
-		} else {
-			out.Servers = append(out.Servers, rpc.Target{ID: id, Addr: in.Addr, Weight: in.Weight, Domain: in.Domain})
-		}
-	}
-	if len(out.Servers) == 0 {
-		out.Left = nil
-	}
-	for _, id := range list.Left {
-		out.Left = append(out.Left, coterie.NodeID(id))
-	}
-	return out
 }

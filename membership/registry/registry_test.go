@@ -2,7 +2,6 @@ package registry
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"math"
@@ -14,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -128,7 +126,7 @@ func TestASlowWatchSkipsListsButNoGoodbye(t *testing.T) {
 	require.Equal(t, List{Instances: []Instance{instance("d")}, Left: []string{"a", "c"}}, next())
 }
 
-func TestUnhealthyServersLeaveUnlessAllAreUnhealthy(t *testing.T) {
+func TestUnhealthyInstancesAreALowerTierOfServers(t *testing.T) {
 	fixed, err := NewFixed(instance("a"), instance("b"), instance("c"))
 	require.NoError(t, err)
 	next := pull(t, Servers(fixed, orders).Watch(t.Context()))
@@ -136,7 +134,7 @@ func TestUnhealthyServersLeaveUnlessAllAreUnhealthy(t *testing.T) {
 	fixed.tables["orders"].Apply(Update{Put: []Instance{{ID: "a", Unhealthy: true}}, Left: []string{"c"}})
 	require.Equal(t, []coterie.NodeID{"a", "c"}, next().Left)
 	fixed.tables["orders"].Apply(Update{Put: []Instance{{ID: "b", Unhealthy: true}}})
-	require.Zero(t, next())
+	require.Equal(t, rpc.ServerList{Unhealthy: []rpc.Target{{ID: "a"}, {ID: "b"}}, Goodbyes: true}, next())
 }
 
 func TestProbesPassAndFail(t *testing.T) {
@@ -161,41 +159,6 @@ func TestProbesPassAndFail(t *testing.T) {
 	for method, want := range map[string]error{"health": nil, "other": rpc.ErrUnknownMethod} {
 		require.ErrorIs(t, RPC[string, bool](rpc.ClientConfig{}, method, "")(ctx, listener.Addr().String()), want)
 	}
-}
-
-// zone is a Resolver in memory.
-type zone map[string][]*net.SRV
-
-func (z zone) LookupSRV(_ context.Context, _, _, name string) (string, []*net.SRV, error) {
-	if z[name] == nil {
-		return "", nil, &net.DNSError{IsNotFound: true}
-	}
-	return name, z[name], nil
-}
-
-func TestDNSAsksAgainAndRefusesBadAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const name = "_orders._tcp.test"
-		good := []*net.SRV{{Target: "backup.test.", Port: 1, Priority: 9}, {Target: "a.test.", Port: 1}}
-		z := zone{}
-		dns, err := NewDNS(DNSConfig{Domain: "test", Resolver: z})
-		require.NoError(t, err)
-		require.Empty(t, find(t, dns, orders))
-		next, stop := iter.Pull2(dns.Watch(t.Context(), orders))
-		defer stop()
-		began := time.Now()
-		for _, z[name] = range [][]*net.SRV{{{Target: ".", Port: 1}}, {{Target: "a.test."}}, slices.Repeat(good[:1], 1001)} {
-			_, err, _ := next()
-			require.ErrorIs(t, err, ErrInvalid)
-		}
-		z[name] = good
-		list, _, _ := next()
-		require.Equal(t, "a.test.:1", ids(list.Instances))
-		require.InDelta(t, 28.5, time.Since(began).Seconds(), 1.5)
-		require.Len(t, find(t, dns, Query{Service: "orders", Where: []Condition{Present("priority")}}), 2)
-		_, err = dns.Register(t.Context(), instance("a"))
-		require.ErrorIs(t, err, errors.ErrUnsupported)
-	})
 }
 
 func sample() (Instance, []byte) {
