@@ -73,7 +73,7 @@ func (r *Registrar) Register(ctx context.Context, in Instance, entry Entry) (*Re
 		if reg.checker, err = newChecker(*in.Check, in.Addr); err != nil {
 			return nil, err
 		}
-		reg.instance.Check, reg.instance.Unhealthy = nil, true
+		reg.check, reg.instance.Check, reg.instance.Unhealthy = *in.Check, nil, true
 	}
 	if ctx.Err() != nil || !r.add() {
 		return nil, cmp.Or(ctx.Err(), errClosed)

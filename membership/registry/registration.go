@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -26,6 +27,7 @@ type Registration struct {
 	registrar *Registrar
 	entry     Entry
 	checker   *checker // nil without a Check
+	check     Check    // as Register got it
 	log       *slog.Logger
 	stop      context.CancelFunc
 
@@ -37,10 +39,22 @@ type Registration struct {
 	mu        sync.Mutex // guards the fields below
 	instance  Instance
 	interrupt context.CancelFunc // ends the current Entry.Wait
+	updates   []*update          // wait for the goroutine of keep, the oldest first
 }
 
-// Instance returns the instance with its defaults and its present health.
+// Instance returns a copy of the instance with its defaults, its Check and its present health. You may pass it to Register,
+// to return after ErrRemoved. To change a registered instance, use [Registration.Update].
 func (r *Registration) Instance() Instance {
+	in := r.stored()
+	in.Attributes = maps.Clone(in.Attributes)
+	if r.checker != nil {
+		in.Check = new(r.check)
+	}
+	return in
+}
+
+// stored returns the instance as its entry must have it.
+func (r *Registration) stored() Instance {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.instance
@@ -79,19 +93,25 @@ func (r *Registration) Close(ctx context.Context) error {
 	return r.goodbyeErr
 }
 
-// keep writes the entry again after each loss and each change of health. It returns why the registration ends.
+// keep writes the entry again after each loss, update and change of health. It returns why the registration ends.
 func (r *Registration) keep(ctx context.Context) error {
-	written := r.Instance()
+	written := r.stored()
 	if r.checker != nil {
 		r.registrar.wg.Go(func() { r.checker.run(ctx, r.setHealth) })
 	}
 	for {
 		r.await(ctx, written)
+		if u := r.nextUpdate(); u != nil {
+			var err error
+			if written, err = r.apply(ctx, u); err == nil {
+				continue
+			}
+		}
 		if backoff.Sleep(ctx, rand.N(minBackoff)) != nil { // many instances lose their entries at the same moment
 			return errClosed
 		}
 		err := r.retry(ctx, func(ctx context.Context) error {
-			written = r.Instance()
+			written = r.stored()
 			return r.entry.Write(ctx, written)
 		})
 		if err != nil {
@@ -108,7 +128,7 @@ func (r *Registration) await(ctx context.Context, written Instance) {
 	defer cancel()
 	r.mu.Lock()
 	r.interrupt = cancel
-	current := r.instance.Unhealthy == written.Unhealthy
+	current := r.instance.Unhealthy == written.Unhealthy && len(r.updates) == 0
 	r.mu.Unlock()
 	if current {
 		r.entry.Wait(ctx)
