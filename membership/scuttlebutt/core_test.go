@@ -121,6 +121,51 @@ func TestTheOldestChangesGoFirstInBoundedPacketsUnderAllFaults(t *testing.T) {
 	simtest.Seeds(t, testsize.N(10, 1000), func(t *testing.T, seed uint64) { runWithFaults(t, sim.Config{Seed: seed}) })
 }
 
+// busyCluster has 40 nodes. All but n0 rewrite more bytes than the packets carry.
+func busyCluster(t *testing.T, seed uint64) (c cluster, secondsUntil func(reached func(*Core) bool) int) {
+	c = newCluster(t, sim.Config{Seed: seed}, 40)
+	writes := 0
+	second := func() {
+		for _, id := range c.ids[1:] {
+			c.Do(id, func(time.Time, coterie.Core) {
+				for key := range 5 {
+					writes++
+					require.NoError(t, c.core(id).Set(fmt.Sprint(key), fmt.Sprintf("%0400d", writes)))
+				}
+			})
+		}
+		require.NoError(t, c.Run(time.Second))
+	}
+	for range 5 {
+		second()
+	}
+	return c, func(reached func(*Core) bool) (seconds int) {
+		for ; seconds < 300 && slices.ContainsFunc(c.ids, func(id coterie.NodeID) bool { return !reached(c.core(id)) }); seconds++ {
+			second()
+		}
+		return seconds
+	}
+}
+
+func TestBusyNodesStarveNoOtherNode(t *testing.T) {
+	simtest.Seeds(t, testsize.N(2, 50), func(t *testing.T, seed uint64) {
+		c, secondsUntil := busyCluster(t, seed)
+		set := func(key, value string) (has func(*Core) bool) {
+			c.Do("n0", func(time.Time, coterie.Core) { require.NoError(t, c.core("n0").Set(key, value)) })
+			return func(core *Core) bool { _, ok := core.Get("n0", key); return ok }
+		}
+		hasSetting := set("setting", "on")
+		require.Less(t, secondsUntil(hasSetting), 10, "one change")
+		c.Crash("n0")
+		c.Restart("n0")
+		require.Less(t, secondsUntil(func(core *Core) bool { return !hasSetting(core) }), 10, "a restart")
+		for key := range 200 {
+			set(fmt.Sprint(key), "")
+		}
+		require.Less(t, secondsUntil(set("last", "")), 300, "a lag above the lags of the busy nodes")
+	})
+}
+
 func TestTheSameSeedGivesTheSameTrace(t *testing.T) {
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) { runWithFaults(t, sim.Config{Seed: 3, Trace: trace}) })
 }

@@ -10,6 +10,7 @@
 //
 //   - When writes stop, all connected nodes converge, also after a partition.
 //   - The changes of one node travel oldest first. Readers may miss a value that was overwritten.
+//   - If the nodes write more than the packets carry, no node starves. Restarts and the changes of quiet nodes go first.
 //   - No packet exceeds Config.MaxPacket.
 //   - A restarted node begins without keys. Its new keys replace its old keys everywhere, also if its clock went back.
 //
@@ -26,5 +27,6 @@
 // 90 nodes. Larger groups need more rounds in proportion.
 //
 // The protocol is from van Renesse, Dumitriu, Gough and Thomas, Efficient Reconciliation and Flow Control for
-// Anti-Entropy Protocols, 2008. It uses the scuttle-depth order, and leaves out the flow control.
+// Anti-Entropy Protocols, 2008. It leaves out the flow control. Without it the scuttle-depth order would starve quiet
+// nodes, so the order here is another one.
 package scuttlebutt

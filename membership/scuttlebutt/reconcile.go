@@ -1,6 +1,7 @@
 package scuttlebutt
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/coterie-go/coterie"
@@ -22,29 +23,47 @@ func (c *Core) gossip() {
 	c.send(c.peers[c.rand.IntN(len(c.peers))].owner, p)
 }
 
-// push sends the entries that a peer lacks, in the scuttle-depth order: the owner with the most missing entries comes
-// first, and chance breaks ties. The entries of one owner must go oldest first, to keep the invariant.
+// push sends the entries that a peer lacks. The entries of one owner must go oldest first, to keep the invariant.
 func (c *Core) push(to coterie.NodeID, digest []state) {
-	var deltas []state
+	var lags []lag
 	for _, theirs := range digest {
 		ours := c.states[theirs.owner]
 		if ours == c.own {
 			c.outdo(theirs.mark)
 		}
 		if ours != nil && theirs.before(ours.mark) {
-			deltas = append(deltas, ours.since(theirs.mark))
+			l := lag{delta: ours.since(theirs.mark)}
+			if theirs.generation == ours.generation {
+				l.versions = ours.version - theirs.version
+			}
+			lags = append(lags, l)
 		}
 	}
-	c.rand.Shuffle(len(deltas), func(i, j int) { deltas[i], deltas[j] = deltas[j], deltas[i] })
-	slices.SortStableFunc(deltas, func(a, b state) int { return len(b.entries) - len(a.entries) })
+	c.order(lags)
 	p := newPacket(kindDeltas, c.cfg.MaxPacket)
-	for _, delta := range deltas {
-		if !p.addDelta(delta) {
+	for _, l := range lags {
+		if !p.addDelta(l.delta) {
 			c.metrics.Full++
 			break
 		}
 	}
 	c.send(to, p)
+}
+
+// lag is the part of one owner's state that a peer lacks.
+type lag struct {
+	delta    state
+	versions uint64 // that the peer is behind, with the overwritten ones; 0 if it has not heard of the generation
+}
+
+// order decides which owners get the space in a packet. Half of the packets begin with the restarted owners and continue with
+// the smallest lag. So a rare change spreads fast, however many owners are busy. The other packets take the owners by chance,
+// so that a large lag has its share too. The paper's scuttle-depth order, the largest lag first, starves the quiet owners.
+func (c *Core) order(lags []lag) {
+	c.rand.Shuffle(len(lags), func(i, j int) { lags[i], lags[j] = lags[j], lags[i] })
+	if len(lags) > 1 && c.rand.IntN(2) == 0 {
+		slices.SortStableFunc(lags, func(a, b lag) int { return cmp.Compare(a.versions, b.versions) })
+	}
 }
 
 // pull asks for the states of which the peer has more.
