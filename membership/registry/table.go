@@ -109,6 +109,16 @@ func (t *Table) Find(ctx context.Context, q Query) ([]Instance, error) {
 	return list.Instances, err
 }
 
+// FindStale answers from the instances of the last Apply, also after Fail or Close. It does not wait. The query must be valid.
+func (t *Table) FindStale(q Query) []Instance {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.index == nil {
+		t.index = newIndex(t.instances)
+	}
+	return t.index.find(q)
+}
+
 // Watch implements [Registry]. It does not compare the names of services.
 func (t *Table) Watch(ctx context.Context, q Query) iter.Seq2[List, error] {
 	return func(yield func(List, error) bool) {

@@ -21,6 +21,9 @@ type Config struct {
 	Client *kv.Client    // required; not closed by the Catalog
 	Prefix string        // of all keys, at most 1024 bytes; default "catalog/"
 	TTL    time.Duration // of leases, at least 100 ms; default 10 s
+	// MaxStale lets Find answer from memory during an outage, up to this age. Find then returns the instances together with a
+	// [*StaleError]. Default 0: only the error of the store.
+	MaxStale time.Duration
 	// Clusters has the catalogs of other clusters, under the names that Delegate uses. The Catalog does not close them.
 	Clusters map[string]*Catalog
 	registry.Options
@@ -44,8 +47,9 @@ type Catalog struct {
 	leasing chan struct{} // full while a goroutine uses lease
 	lease   *lease        // nil before the first registration
 
-	mu    sync.Mutex       // guards views, and the use of each view
+	mu    sync.Mutex       // guards the maps, and the use of each view
 	views map[string]*view // by the name that readers ask for
+	known map[string]*view // by name: the view that loaded it last, which may have stopped; empty without MaxStale
 }
 
 var _ registry.Registry = (*Catalog)(nil)
@@ -58,10 +62,13 @@ func New(cfg Config) (*Catalog, error) {
 	v.Refuse(cfg.Client == nil, "Client is required")
 	v.Refuse(len(cfg.Prefix) > maxPrefix, "Prefix has %d bytes, at most %d", len(cfg.Prefix), maxPrefix)
 	v.Refuse(cfg.TTL < minTTL || cfg.TTL > kv.MaxTTL, "TTL is %v, not %v to %v", cfg.TTL, minTTL, kv.MaxTTL)
+	v.Refuse(cfg.MaxStale < 0, "MaxStale is negative")
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	c := &Catalog{cfg: cfg, registrar: registrar, leasing: make(chan struct{}, 1), views: make(map[string]*view)}
+	c := &Catalog{
+		cfg: cfg, registrar: registrar, leasing: make(chan struct{}, 1), views: make(map[string]*view), known: make(map[string]*view),
+	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c, nil
 }

@@ -14,6 +14,7 @@
 //   - A watch survives compactions without an error. It reports an outage within 10 s, and continues afterwards.
 //   - A watch repeats its list every 5 s while the store answers. So the age of a list shows an outage.
 //   - Find sees the earlier writes of its own Catalog. It sees the writes of other processes as soon as a watch would.
+//   - During an outage Find returns an error. With Config.MaxStale it also returns the last known instances, and their age.
 //
 // # Limits
 //

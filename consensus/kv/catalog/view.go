@@ -27,21 +27,28 @@ type view struct {
 	stop    context.CancelFunc
 
 	// Catalog.mu guards the fields below.
-	at      place // zero until the name is resolved
-	readers int
-	used    bool // since the last look of expire
-	cached  bool // it is in Catalog.views
+	at        place // zero until the name is resolved
+	readers   int
+	confirmed time.Time // when the store last confirmed the table; only with MaxStale
+	used      bool      // since the last look of expire
+	cached    bool      // it is in Catalog.views
 }
 
 // Find implements [registry.Registry]. The first Find of a name reads the store, and later ones answer from memory. The
 // instances have the name to which the query's name resolves.
+//
+// With Config.MaxStale, Find returns old instances together with a [*StaleError] while the store does not answer.
 func (c *Catalog) Find(ctx context.Context, q registry.Query) ([]registry.Instance, error) {
 	v, err := c.acquire(q)
 	if err != nil {
 		return nil, err
 	}
 	defer v.release()
-	return v.table.Find(ctx, q)
+	found, err := v.table.Find(ctx, q)
+	if err != nil {
+		return c.findStale(q, err)
+	}
+	return found, nil
 }
 
 // Watch implements [registry.Registry].
@@ -147,15 +154,15 @@ func (v *view) follow(ctx context.Context) error {
 	for _, stored := range all {
 		full = v.add(full, at, kv.Event{KV: stored})
 	}
-	v.table.Apply(full)
+	v.apply(full)
 
 	group, ctx := errgroup.WithContext(ctx)
 	for _, l := range path {
 		group.Go(func() error { return follow.Next(ctx, l.catalog.cfg.Client, l.catalog.linkSpan(), l.revision) })
 	}
 	group.Go(func() error {
-		change := func(event kv.Event) { v.table.Apply(v.add(registry.Update{}, at, event)) }
-		return follow.Changes(ctx, at.client(), span, revision, change, func() { v.table.Apply(registry.Update{}) })
+		change := func(event kv.Event) { v.apply(v.add(registry.Update{}, at, event)) }
+		return follow.Changes(ctx, at.client(), span, revision, change, func() { v.apply(registry.Update{}) })
 	})
 	return fmt.Errorf("catalog: %q: %w", v.name, group.Wait())
 }
