@@ -31,6 +31,7 @@ type Config struct {
 
 const (
 	maxPrefix = 1024
+	maxID     = 255 // bytes, as in package registry
 	minTTL    = 100 * time.Millisecond
 )
 

@@ -193,6 +193,25 @@ func TestARemovedInstanceStaysRemovedUntilItRegistersAgain(t *testing.T) {
 	}
 }
 
+func TestARemovalOutlivesTheLeaseTheRemoverAndLaterHolders(t *testing.T) {
+	for wait, want := range map[time.Duration]error{0: nil, time.Minute: registry.ErrNotFound} {
+		withStore(t, func(t *testing.T, s *storetest.Store, a, b process) {
+			mine, remover := a.register("s", "x", 1), newProcess(t, s, nil)
+			a.Cut.Store(true)
+			time.Sleep(wait)
+			require.ErrorIs(t, Remove(t.Context(), remover.Catalog, "s", "x"), want)
+			require.NoError(t, remover.Close(t.Context()))
+			later := b.register("s", "x", 2)
+			require.NoError(t, later.Update(t.Context(), 2, nil), "the removal does not touch a later registration")
+			require.NoError(t, later.Close(t.Context()))
+			a.Cut.Store(false)
+			settle()
+			require.Empty(t, b.sees("s"))
+			require.ErrorIs(t, mine.Err(), registry.ErrRemoved)
+		})
+	}
+}
+
 func TestAWatchHidesACompactionAndReportsAnOutage(t *testing.T) {
 	withStore(t, func(t *testing.T, _ *storetest.Store, a, b process) {
 		next := b.watch("s")

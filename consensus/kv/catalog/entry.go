@@ -34,7 +34,7 @@ func (e *entry) Write(ctx context.Context, in registry.Instance) (err error) {
 			return err
 		}
 		e.key = e.at.key(in.ID)
-	} else if conditions, err = e.checkOwner(ctx); err != nil {
+	} else if conditions, err = e.checkOwner(ctx, in.ID); err != nil {
 		return err
 	}
 	in.Service = e.at.service
@@ -48,17 +48,21 @@ func (e *entry) Write(ctx context.Context, in registry.Instance) (err error) {
 }
 
 // checkOwner returns the conditions under which the registration may write its key again.
-func (e *entry) checkOwner(ctx context.Context) ([]kv.Compare, error) {
+func (e *entry) checkOwner(ctx context.Context, id string) ([]kv.Compare, error) {
 	stored, err := e.at.client().Get(ctx, e.key)
+	if err != nil && !errors.Is(err, kv.ErrNotFound) {
+		return nil, err
+	}
+	removal, err := e.at.client().Get(ctx, e.at.removedKey(id))
 	if err != nil && !errors.Is(err, kv.ErrNotFound) {
 		return nil, err
 	}
 	r, err := decodeRecord(stored)
 	newerFormat := errors.As(err, new(*coterie.FormatError))
-	if newerFormat || r.rank > e.rank || r.token == e.token && r.isTombstone() {
+	if newerFormat || removal.Mod > e.rank || r.rank > e.rank || r.token == e.token && r.isTombstone() {
 		return nil, registry.ErrRemoved
 	}
-	return []kv.Compare{kv.Unchanged(e.key, stored.Mod)}, nil
+	return []kv.Compare{kv.Unchanged(e.key, stored.Mod), kv.Unchanged(e.at.removedKey(id), removal.Mod)}, nil
 }
 
 func (e *entry) put(ctx context.Context, conditions []kv.Compare, instance []byte) error {
@@ -67,7 +71,7 @@ func (e *entry) put(ctx context.Context, conditions []kv.Compare, instance []byt
 		return err
 	}
 	e.lease = l
-	e.written, err = e.at.write(ctx, kv.Put{Key: e.key, Value: record{e.token, e.rank, instance}.encode(), Lease: l.ID()}, conditions...)
+	e.written, err = e.at.write(ctx, conditions, kv.Put{Key: e.key, Value: record{e.token, e.rank, instance}.encode(), Lease: l.ID()})
 	if err == nil && (e.rank == 0 || e.written < e.rank) { // as in decodeRecord
 		e.rank = e.written
 	}
@@ -75,8 +79,8 @@ func (e *entry) put(ctx context.Context, conditions []kv.Compare, instance []byt
 }
 
 // write makes one conditional change, and returns its revision.
-func (p place) write(ctx context.Context, op kv.Op, conditions ...kv.Compare) (uint64, error) {
-	result, err := p.client().Txn(ctx, kv.Txn{If: conditions, Then: []kv.Op{op}})
+func (p place) write(ctx context.Context, conditions []kv.Compare, ops ...kv.Op) (uint64, error) {
+	result, err := p.client().Txn(ctx, kv.Txn{If: conditions, Then: ops})
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("catalog: write an instance of %q: %w", p.service, err)
@@ -114,14 +118,15 @@ func (e *entry) Delete(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err = e.at.write(ctx, kv.Delete{Span: kv.Key(e.key)}, kv.Unchanged(e.key, stored.Mod))
+	_, err = e.at.write(ctx, []kv.Compare{kv.Unchanged(e.key, stored.Mod)}, kv.Delete{Span: kv.Key(e.key)})
 	return err
 }
 
-// putTombstone replaces a stored record, even a malformed one.
-func (p place) putTombstone(ctx context.Context, stored kv.KV, lease uint64) (uint64, error) {
+// putTombstone replaces a stored record, even a malformed or absent one. Further operations join the same write.
+func (p place) putTombstone(ctx context.Context, stored kv.KV, lease uint64, more ...kv.Op) (uint64, error) {
 	r, _ := decodeRecord(stored)
-	return p.write(ctx, kv.Put{Key: stored.Key, Value: r.tombstone().encode(), Lease: lease}, kv.Unchanged(stored.Key, stored.Mod))
+	put := kv.Put{Key: stored.Key, Value: r.tombstone().encode(), Lease: lease}
+	return p.write(ctx, []kv.Compare{kv.Unchanged(stored.Key, stored.Mod)}, append(more, put)...)
 }
 
 // tombstoneTTL is how long a removal waits for the instance's process to notice it.
@@ -129,7 +134,10 @@ const tombstoneTTL = 30 * 24 * time.Hour
 
 // Remove removes an instance of any process. The instance stays removed until its process calls Register again, and its
 // Registration ends with registry.ErrRemoved. Only a process that stays cut off from the store for 30 days misses the
-// removal. The error is registry.ErrNotFound if the instance is not registered now.
+// removal.
+//
+// The error is registry.ErrNotFound if the instance is not registered now. The removal holds even then, because the lease of
+// a process that is cut off may have ended.
 func Remove(ctx context.Context, c *Catalog, service, id string) error {
 	if err := registry.CheckName(service); err != nil {
 		return err
@@ -139,18 +147,28 @@ func Remove(ctx context.Context, c *Catalog, service, id string) error {
 		return err
 	}
 	defer c.forgetViewsOf(at)
+	notFound := fmt.Errorf("%w: %.80q of %q", registry.ErrNotFound, id, service)
 	for lease := uint64(0); ; {
 		stored, err := at.client().Get(ctx, at.key(id))
-		if r, malformed := decodeRecord(stored); errors.Is(err, kv.ErrNotFound) || malformed == nil && r.isTombstone() {
-			return fmt.Errorf("%w: %.80q of %q", registry.ErrNotFound, id, service)
+		if err != nil && !errors.Is(err, kv.ErrNotFound) {
+			return err
 		}
-		if err == nil && lease == 0 {
-			lease, err = at.client().Grant(ctx, tombstoneTTL)
+		r, malformed := decodeRecord(stored)
+		absent := err != nil || malformed == nil && r.isTombstone()
+		if absent && len(id) > maxID {
+			return notFound // no process can hold the id
 		}
-		if err == nil {
-			_, err = at.putTombstone(ctx, stored, lease)
+		if lease == 0 {
+			if lease, err = at.client().Grant(ctx, tombstoneTTL); err != nil {
+				return err
+			}
 		}
-		if !errors.Is(err, errConflict) {
+		// The next holder of the id overwrites the tombstone, so a second key keeps the removal.
+		stored.Key = at.key(id)
+		switch _, err = at.putTombstone(ctx, stored, lease, kv.Put{Key: at.removedKey(id), Lease: lease}); {
+		case err == nil && absent:
+			return notFound
+		case !errors.Is(err, errConflict):
 			return err
 		}
 	}

@@ -137,6 +137,10 @@ func (p place) key(id string) string {
 	return p.catalog.cfg.Prefix + instancesKey + p.service + "\x00" + id
 }
 
+func (p place) removedKey(id string) string {
+	return p.catalog.cfg.Prefix + removedKey + p.service + "\x00" + id
+}
+
 // resolve returns the place of a name, and the links of each cluster on the way.
 func (c *Catalog) resolve(ctx context.Context, name string) (at place, path []links, err error) {
 	at = place{c, name}

@@ -13,6 +13,7 @@ const (
 	format = 1
 
 	instancesKey = "instances/" // + service + "\x00" + id: a record
+	removedKey   = "removed/"   // + service + "\x00" + id: empty; its revision ends all earlier registrations of the id
 	linksKey     = "links/"     // empty; written with each change of a link
 	aliasKey     = "alias/"     // after linksKey, + name: the target name
 	delegateKey  = "delegate/"  // after linksKey, + subtree: the name of a cluster
