@@ -15,6 +15,7 @@
 //
 //   - An instance stays registered until its process closes it or dies, or until an operator removes it.
 //   - The process of an instance runs its health [Check]. So a dead host does not stay healthy: its entry ends with it.
+//   - A removed instance stays removed until its process registers it again, also if that process was cut off.
 //   - A newer registration of an id replaces the older registration. The end of the older one does not affect it.
 //   - A watch yields a full list first, then a full list after changes. A slow reader skips lists, but no goodbye.
 //   - A malformed instance is skipped and counted, and hides no other instance.

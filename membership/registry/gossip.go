@@ -29,6 +29,9 @@ type Gossip struct {
 	group     membership.Group
 	registrar *Registrar
 	empty     *Table
+	wake      chan struct{}  // of capacity 1: a removal may have to be published again
+	done      chan struct{}  // closed together with the registry
+	wg        sync.WaitGroup // of repeatRemovals
 
 	writing   chan struct{} // full while the metadata changes; guards published
 	published metadata
@@ -39,6 +42,7 @@ type Gossip struct {
 	claims     map[uint64]*claim       // by token
 	tombstones map[uint64]int          // by token: how many members publish it
 	own        map[uint64]*gossipEntry // by token
+	removals   removals
 	closed     bool
 }
 
@@ -54,6 +58,7 @@ func New(cfg Config) (*Gossip, error) {
 	for _, m := range g.group.Members() {
 		g.observe(membership.Event[[]byte]{Member: m})
 	}
+	g.wg.Go(g.repeatRemovals)
 	go func() {
 		defer g.shut()
 		for event := range g.group.Events() {
@@ -69,7 +74,7 @@ func newGossip(group membership.Group, registrar *Registrar) *Gossip {
 	return &Gossip{
 		group: group, registrar: registrar, empty: tableOf(), writing: make(chan struct{}, 1),
 		members: map[coterie.NodeID]*member{}, services: map[string]*service{}, claims: map[uint64]*claim{},
-		tombstones: map[uint64]int{}, own: map[uint64]*gossipEntry{},
+		tombstones: map[uint64]int{}, own: map[uint64]*gossipEntry{}, wake: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 }
 
@@ -116,7 +121,9 @@ func (g *Gossip) countWatch(name string, change int) *Table {
 // calls Register again. The error is ErrNotFound if this member does not know the instance.
 //
 // The removal spreads by gossip, so keep this member running for some seconds. Each member that has heard of the removal
-// keeps the instance hidden. The Registration ends with ErrRemoved when its member hears of it.
+// keeps the instance hidden, and tells the instance's member when that member returns. The Registration then ends with
+// ErrRemoved. Members remember at least 8,192 such removals, in memory. So a removal is lost only if all members that
+// have heard of it stop before the instance's member returns.
 func Remove(ctx context.Context, g *Gossip, service, id string) error {
 	return g.publish(ctx, func(m *metadata) error {
 		if !m.remove(g.claimsOf(service, id)) {
@@ -136,6 +143,7 @@ func (g *Gossip) Close(ctx context.Context) error {
 	defer cancel()
 	g.registrar.Close(ctx)
 	g.shut()
+	g.wg.Wait()
 	return ctx.Err()
 }
 
@@ -143,6 +151,9 @@ func (g *Gossip) Close(ctx context.Context) error {
 func (g *Gossip) shut() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if !g.closed {
+		close(g.done)
+	}
 	g.closed = true
 	g.empty.Close()
 	for _, s := range g.services {

@@ -57,6 +57,11 @@ func (g *Gossip) observe(event membership.Event[[]byte]) bool {
 			g.registrar.Skipped(string(m.id), err)
 		}
 		changed = g.replace(m, next)
+		for _, c := range changed {
+			if err == nil && g.claims[c.token] == nil { // its owner has withdrawn it, so it cannot return
+				delete(g.removals.order, c.token)
+			}
+		}
 	}
 	for _, r := range m.records {
 		if c := g.claims[r.token]; c != nil && stateChanged {
@@ -64,6 +69,12 @@ func (g *Gossip) observe(event membership.Event[[]byte]) bool {
 		}
 	}
 	g.elect(changed)
+	if len(g.removals.order) > 0 {
+		select {
+		case g.wake <- struct{}{}:
+		default:
+		}
+	}
 	return true
 }
 
@@ -83,7 +94,9 @@ func (g *Gossip) replace(m *member, next metadata) (changed []*claim) {
 		changed = append(changed, g.withdraw(m, token)...)
 	}
 	for _, token := range next.tombstones {
-		g.tombstones[token]++
+		if g.tombstones[token]++; g.tombstones[token] == 1 {
+			g.removals.add(token)
+		}
 		if c := g.claims[token]; c != nil && !c.removed {
 			c.removed = true
 			changed = append(changed, c)
@@ -104,7 +117,7 @@ func (g *Gossip) replace(m *member, next metadata) (changed []*claim) {
 // rewrite makes a claim of a new or changed record. It returns the old claim and the new claim, if they exist.
 func (g *Gossip) rewrite(m *member, r record) []*claim {
 	old := g.withdraw(m, r.token)
-	c := &claim{record: r, owner: m, removed: g.tombstones[r.token] > 0 || len(old) > 0 && old[0].removed}
+	c := &claim{record: r, owner: m, removed: g.tombstones[r.token] > 0 || g.removals.order[r.token] > 0 || len(old) > 0 && old[0].removed}
 	if err := c.UnmarshalBinary([]byte(r.instance)); err != nil || g.claims[r.token] != nil {
 		g.registrar.Skipped(string(m.id), cmp.Or(err, errForeignToken))
 		return old

@@ -139,6 +139,32 @@ func TestARemovedInstanceStaysRemovedUntilItRegistersAgain(t *testing.T) {
 	})
 }
 
+func TestARemovalOutlivesTheRemover(t *testing.T) {
+	inGroup(t, func(t *testing.T, a, b, c process) {
+		mine := b.register(instance("x"))
+		settle()
+		b.links((*transport.Network).Cut)
+		require.NoError(t, Remove(t.Context(), c.Gossip, "orders", "x"))
+		settle()
+		require.NoError(t, c.Close(t.Context()))
+		require.NoError(t, c.node.Update(t.Context(), nil)) // as after a restart
+		settle()
+		b.links((*transport.Network).Heal)
+		settle()
+		require.Empty(t, a.sees()+b.sees())
+		require.ErrorIs(t, mine.Err(), ErrRemoved)
+	})
+}
+
+func TestRemovalsAreBounded(t *testing.T) {
+	var r removals
+	for token := range uint64(3 * keptRemovals) {
+		r.add(token)
+		require.LessOrEqual(t, len(r.order), 2*keptRemovals)
+	}
+	require.Contains(t, r.order, uint64(2*keptRemovals))
+}
+
 // apache/dubbo#5135.
 func TestAnOldEntryNeitherBlocksNorRemovesTheNewEntry(t *testing.T) {
 	for _, heard := range []bool{true, false} {

@@ -21,6 +21,8 @@ type Query struct {
 	// Near sorts the instances by the distance of their Node, nearest first. Nodes without a coordinate come last. A
 	// changed distance alone does not wake a watch.
 	Near *coordinate.Tracker
+
+	lateGoodbyes bool // List.Left also names an instance that was lost first, because an rpc.Client may still call it
 }
 
 // Validate returns ErrInvalid for a wrong name or condition.

@@ -40,7 +40,7 @@ var (
 // Metrics counts the work of a registry in this process.
 type Metrics struct {
 	Registered  int    // registrations that this process keeps
-	Rewrites    uint64 // entries written again, after a loss or a change of health
+	Rewrites    uint64 // entries written again, after a loss, a change of health or a failed update
 	WriteErrors uint64 // failed writes in the background
 	Malformed   uint64 // entries of other processes that were skipped
 }

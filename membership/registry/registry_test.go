@@ -137,6 +137,17 @@ func TestUnhealthyInstancesAreALowerTierOfServers(t *testing.T) {
 	require.Equal(t, rpc.ServerList{Unhealthy: []rpc.Target{{ID: "a"}, {ID: "b"}}, Goodbyes: true}, next())
 }
 
+func TestAClientHearsOfTheRemovalOfALostInstance(t *testing.T) {
+	fixed, err := NewFixed(instance("a"), instance("b"))
+	require.NoError(t, err)
+	next := pull(t, Servers(fixed, orders).Watch(t.Context()))
+	next()
+	fixed.tables["orders"].Apply(Update{Lost: []string{"a"}})
+	require.Empty(t, next().Left)
+	fixed.tables["orders"].Apply(Update{Left: []string{"a"}})
+	require.Equal(t, []coterie.NodeID{"a"}, next().Left)
+}
+
 func TestProbesPassAndFail(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/ok", func(http.ResponseWriter, *http.Request) {})

@@ -31,7 +31,7 @@ type servers struct {
 func (s servers) Watch(ctx context.Context) iter.Seq2[rpc.ServerList, error] {
 	return func(yield func(rpc.ServerList, error) bool) {
 		all := s.query
-		all.IncludeUnhealthy = true
+		all.IncludeUnhealthy, all.lateGoodbyes = true, true
 		for list, err := range s.registry.Watch(ctx, all) {
 			out := s.convert(list)
 			if out.Goodbyes = err == nil; !yield(out, err) {

@@ -12,6 +12,9 @@ import (
 
 var errClosed = fmt.Errorf("registry: %w", coterie.ErrClosed)
 
+// maxLost bounds the lost instances whose goodbye one watch waits for.
+const maxLost = 1024
+
 // Table holds the instances of one service, and answers Find and Watch from memory. It is for implementations of
 // Registry. The zero value is ready to use: its readers wait for the first Apply or Fail. It is safe for concurrent use.
 type Table struct {
@@ -33,7 +36,7 @@ type Update struct {
 
 type watcher struct {
 	wake chan struct{}   // of capacity 1
-	left map[string]bool // for each id of its last list: whether the instance has said goodbye since
+	left map[string]bool // for each id of its last list, and with lateGoodbyes each lost id: whether the instance has said goodbye since
 }
 
 // Apply changes the table, ends the error of Fail, and wakes the watches.
@@ -178,6 +181,8 @@ func (t *Table) next(ctx context.Context, w *watcher, q Query) (list List, last 
 	for id, goodbye := range w.left {
 		if goodbye || t.instances[id] != nil {
 			list.Left = append(list.Left, id)
+		} else if q.lateGoodbyes && len(shown) < len(list.Instances)+maxLost {
+			shown[id] = false
 		}
 	}
 	slices.Sort(list.Left)
