@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 const usual = 10 * time.Millisecond
@@ -39,7 +41,7 @@ type call struct {
 func withCallers(t *testing.T, backends []string, test func(t *testing.T, c *callers)) {
 	t.Helper()
 	for _, kind := range []string{"least connections", "power of two", "reported load"} {
-		for _, n := range []int{1, 2, 8, 64} {
+		for _, n := range []int{8, 1, 2, 64}[:max(testsize.N(4, 4), 1)] {
 			t.Run(fmt.Sprint(kind, "/", n), func(t *testing.T) {
 				c := &callers{t: t, clock: newClock(), random: rand.New(rand.NewPCG(1, 2))}
 				var err error
@@ -66,7 +68,9 @@ func (c *callers) shares(behave func(backend string) outcome) map[string]float64
 		c.clock.move(next.ends.Sub(c.clock.Now()))
 		next.end()
 		p, err := c.l.Pick("")
-		require.NoError(c.t, err)
+		if err != nil {
+			c.t.Fatal(err)
+		}
 		shares[p.Backend] += 1.0 / requests
 		o := behave(p.Backend)
 		next = call{c.clock.Now().Add(o.after), func() { o.end(p) }}
@@ -110,7 +114,7 @@ func TestABadBackendGetsLessThanItsShareAndRecovers(t *testing.T) {
 						return c.healthy(backend)
 					})
 					require.Less(t, shares["bad"], map[int]float64{50: 0.3, 100: 0.07}[percent])
-					for until := c.clock.Now().Add(3 * time.Second); c.clock.Now().Before(until); {
+					for until := c.clock.Now().Add(time.Second); c.clock.Now().Before(until); {
 						c.shares(c.healthy)
 					}
 					require.InDelta(t, 1.0/3, c.shares(c.healthy)["bad"], 0.05)
