@@ -28,6 +28,7 @@ type pool struct {
 	list                   *tiers                      // the newest list; nil before the first
 	missing                map[coterie.NodeID]*absence // the servers that were in use when they vanished from the list
 	lowerTiers             int                         // in use
+	reserve                bool                        // a lower tier has servers, and is not in use
 	listedAt               time.Time
 	listErr                error // nil if a list came after the last error
 	listErrors, badTargets uint64

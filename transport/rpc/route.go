@@ -253,7 +253,7 @@ func (p *pool) redial(tried []*member, attempts map[*member]uint64) (changed <-c
 		failure = fmt.Errorf("%w: %s", errNoServer, p.listErr.Error())
 	}
 	for _, m := range *p.members.Load() {
-		if slices.Contains(tried, m) {
+		if slices.Contains(tried, m) && !p.reserve { // the next attempt at a server that shuts down opens the reserve
 			continue
 		}
 		if _, asked := attempts[m]; !asked {

@@ -100,11 +100,15 @@ func (p *pool) wanted(members map[coterie.NodeID]*member) map[coterie.NodeID]Tar
 		expected += len(missing)
 	}
 	answering := p.subset(p.list.best, members, wanted)
-	p.lowerTiers = 0
+	p.lowerTiers, p.reserve = 0, false
 	for _, tier := range append(slices.Clip(p.list.backups), missing, p.list.unhealthy) {
-		if len(tier) > 0 && 2*answering < max(expected, 1) {
+		switch {
+		case len(tier) == 0:
+		case 2*answering < max(expected, 1):
 			answering += p.subset(tier, members, wanted)
 			p.lowerTiers++
+		default:
+			p.reserve = true
 		}
 	}
 	return wanted

@@ -109,6 +109,18 @@ func TestABackupReplacesEveryKindOfServerThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
+func TestACallThatMeetsTheShutdownOfTheLastServerGoesToTheBackup(t *testing.T) {
+	onFarm(t, ClientConfig{}, func(t *testing.T, f *farm) {
+		f.publish(ServerList{Servers: targets("a"), Backups: [][]Target{targets("b")}, Left: []coterie.NodeID{"b", "c"}})
+		a := f.servers["a"]
+		a.mu.Lock()
+		a.draining = true // the client has not heard of the Shutdown yet
+		a.mu.Unlock()
+		time.AfterFunc(workTime, func() { a.Close() })
+		require.Equal(t, map[string]int{"b": 1}, f.shares(1))
+	})
+}
+
 func TestUnhealthyServersAreTheLowestTier(t *testing.T) {
 	onFarm(t, inTurn(Options{}), func(t *testing.T, f *farm) {
 		f.start("x", "y")

@@ -92,7 +92,8 @@ func (p *pool) checkMembers() (changed bool) {
 	p.mu.Unlock()
 	for _, m := range fallen {
 		if m.link.notice.Due("answer") {
-			p.core.cfg.Logger.Warn("rpc: server is connected and does not answer", "node", p.core.cfg.ID, "peer", m.id, "address", m.core.cfg.Addr)
+			p.core.cfg.Logger.Warn("rpc: server is connected and does not answer",
+				"node", p.core.cfg.ID, "peer", m.id, "address", m.core.cfg.Addr)
 		}
 	}
 	return changed
