@@ -15,6 +15,7 @@ type Fixed struct {
 }
 
 // NewFixed returns a registry of the given instances. It refuses invalid instances, repeated ids, and a Check.
+// It drops the Check of an instance from [Registration.Instance].
 func NewFixed(instances ...Instance) (*Fixed, error) {
 	f := &Fixed{tables: make(map[string]*Table), empty: tableOf()}
 	for _, given := range instances {
@@ -24,11 +25,12 @@ func NewFixed(instances ...Instance) (*Fixed, error) {
 		}
 		table := cmp.Or(f.tables[in.Service], new(Table))
 		switch {
-		case in.Check != nil:
+		case in.Check != nil && !in.Check.inherited:
 			return nil, fmt.Errorf("%w instance %q: a fixed list runs no Check", ErrInvalid, in.ID)
 		case table.instances[in.ID] != nil:
 			return nil, fmt.Errorf("%w instance %q: the id is repeated", ErrInvalid, in.ID)
 		}
+		in.Check = nil
 		table.Apply(Update{Put: []Instance{in}})
 		f.tables[in.Service] = table
 	}

@@ -19,6 +19,8 @@ type Check struct {
 	Timeout  time.Duration // after which a probe has failed; default Interval
 	Passes   int           // results in a row that make the instance healthy; default 2
 	Failures int           // results in a row that make the instance unhealthy; default 3
+
+	inherited bool // Registration.Instance has made this copy
 }
 
 // Probe tests the instance at an address once, and returns nil if it is healthy. It should return when ctx ends. While a

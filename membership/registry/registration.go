@@ -49,6 +49,7 @@ func (r *Registration) Instance() Instance {
 	in.Attributes = maps.Clone(in.Attributes)
 	if r.checker != nil {
 		in.Check = new(r.check)
+		in.Check.inherited = true
 	}
 	return in
 }

@@ -40,6 +40,10 @@ func TestTheInstanceOfARegistrationKeepsItsCheck(t *testing.T) {
 		broken.Store(true)
 		settle()
 		require.Empty(t, a.sees())
+
+		fixed, err := NewFixed(first.Instance())
+		require.NoError(t, err)
+		require.Nil(t, find(t, fixed, Query{Service: "orders", IncludeUnhealthy: true})[0].Check)
 	})
 }
 
