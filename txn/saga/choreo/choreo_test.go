@@ -34,6 +34,7 @@ type world struct {
 	t        *testing.T
 	store    *locking.Store
 	services map[string]*Service[*locking.Tx]
+	tree     map[string][]string
 	rejecter string
 
 	mu      sync.Mutex
@@ -44,9 +45,14 @@ type world struct {
 
 func inWorld(t *testing.T, rejecter string, f func(t *testing.T, w *world)) {
 	t.Helper()
+	inWorldOf(t, tree, rejecter, f)
+}
+
+func inWorldOf(t *testing.T, tree map[string][]string, rejecter string, f func(t *testing.T, w *world)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		store, _ := locking.Open(locking.Config{})
-		w := &world{t: t, store: store, rejecter: rejecter, services: map[string]*Service[*locking.Tx]{}}
+		w := &world{t: t, store: store, tree: tree, rejecter: rejecter, services: map[string]*Service[*locking.Tx]{}}
 		for name := range tree {
 			w.start(name)
 		}
@@ -96,7 +102,7 @@ func (w *world) start(name string) {
 		Steps: map[string]Step[*locking.Tx]{
 			"go": {
 				Do: func(_ context.Context, tx *locking.Tx, _ saga.Call) (next []Event, _ error) {
-					for _, to := range tree[name] {
+					for _, to := range w.tree[name] {
 						next = append(next, Event{To: to, Name: "go"})
 					}
 					return next, cmp.Or(appendLog(tx, name), map[string]error{w.rejecter: saga.Rejected(nil)}[name])
