@@ -210,6 +210,7 @@ func TestReadsAloneDoNotFillTheJournal(t *testing.T) {
 func TestVotesThatOvertakeTheGreetingsAreNotLost(t *testing.T) {
 	onEach(t, "pbft tendermint", "abcd", func(g *group) {
 		g.meet()
+		time.Sleep(time.Second) // the record of the last commit follows within a time-out
 		for _, id := range g.founders {
 			require.NoError(g, g.members[id].Close())
 		}
