@@ -168,6 +168,10 @@ func (c *Core) handleWhole(from coterie.NodeID, m *message) {
 	if c.vote == "" {
 		c.vote = from
 	}
+	// The proof counts only with the identity, and the leader may need this node for the commit that followIdentity awaits.
+	if g, _ := c.peers.Find(from); c.group() == 0 && g.Group != 0 && uint64(g.Group) == c.conf.Identity {
+		c.takeIdentity(c.conf.Identity)
+	}
 	c.peers.Prove(m.index)
 	c.saveBase()
 	c.adoptNewest()

@@ -149,3 +149,20 @@ func TestEmptyNodeElectsTheOtherOfTwo(t *testing.T) {
 	requireRecovered(t, g)
 	require.EqualValues(t, 1, a.metrics.LostDisks)
 }
+
+// TestProvenNodeNamesItsCluster: the other node of two has restarted, and commits nothing until the empty node counts. The proof of
+// a node without an identity would not count, because it may be of another cluster.
+func TestProvenNodeNamesItsCluster(t *testing.T) {
+	g := newGroup(t, 2, nil)
+	a, b := g.elect("a"), g.nodes["b"]
+	for i := range 11 {
+		a.propose(uint64(i+1), fmt.Sprint(i))
+	}
+	g.advance(5 * testTimeout)
+	b.wipe()
+	b.cfg.Voters, b.cfg.Join = nil, true
+	b.crash()
+	a.crash()
+	requireRecovered(t, g)
+	require.EqualValues(t, 1, a.metrics.LostDisks)
+}
