@@ -103,7 +103,8 @@ func (g *Gate) announce() {
 }
 
 // Prove ends a loss: the protocol has shown that this node is up to date through a position. A peer that met the former folder
-// before that position accepts the present one, even if it has missed everything in between.
+// before that position accepts the present one, even if it has missed everything in between. The proof counts only once this node
+// names the peer's Group, because a wrong address may lead to a group in which the position means nothing.
 func (g *Gate) Prove(position uint64) {
 	if !g.own.lost && position == g.own.proved {
 		return
@@ -148,7 +149,7 @@ func (g *Gate) judgeMember(q *peer, known Folder) Disk {
 	switch {
 	case g.self.Group == 0 && !ours:
 		q.known = known // a wrong address may lead to that group; Say judges again when this node has one
-	case disk.Lost() && (ours && theirs.lost || theirs.proved > p.since) && g.accepts(q): // a node may get its proof before it learns the Group
+	case disk.Lost() && ours && (theirs.lost || theirs.proved > p.since) && g.accepts(q):
 		q.known, q.disk = q.said.Folder, SameDisk
 	}
 	if q.known.incarnation() != known.incarnation() || q.known.Disk != known.Disk || q.known.Group != known.Group {
@@ -203,7 +204,7 @@ func (g *Gate) Adopt(id coterie.NodeID) {
 }
 
 // Judge returns the verdict on a message. tag is from [Unwrap]. If the sender is Unjudged or Stale, the next Ready greets it again,
-// so neither a lost greeting nor a lost verdict lasts.
+// so neither a lost greeting nor a lost verdict lasts. It also does so if a stranger has greeted under the sender's name since.
 func (g *Gate) Judge(from coterie.NodeID, tag Tag) Verdict {
 	if from == g.cfg.ID {
 		return Open
@@ -223,7 +224,7 @@ func (g *Gate) Judge(from coterie.NodeID, tag Tag) Verdict {
 	case !p.wraps() || p.lenient:
 		verdict = p.verdict
 	}
-	if verdict == Unjudged || verdict == Stale {
+	if verdict == Unjudged || verdict == Stale || tag != 0 && tag != p.tag {
 		p.ask, g.asking = true, true
 	}
 	return verdict

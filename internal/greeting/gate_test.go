@@ -408,3 +408,35 @@ func TestRelayedMessageNeedsAnOpenAuthorAndSender(t *testing.T) {
 	a.rule(a.issue("c"), &relay, nil, true)
 	require.Equal(t, Stale, a.JudgeRelayed("c", author))
 }
+
+// TestProofOfANodeWithoutAGroupReplacesNoFolder: the position may be of another group.
+func TestProofOfANodeWithoutAGroupReplacesNoFolder(t *testing.T) {
+	p := newPair(t)
+	a, folder := p.nodes["a"], Folder{}
+	folder.Start(p.rand)
+	l := letter{Greeting: Greeting{Folder: folder, Version: Version, Settings: []Setting{standing{proved: 5}.setting()}}}
+	_, err := a.Step("b", l.encode(), 0, &a.out)
+	require.NoError(t, err)
+	require.Equal(t, Stale, a.Judge("b", folder.tag()))
+	require.Equal(t, p.nodes["b"].disk.Folder, a.Known("b"))
+
+	l.Group, l.serial = 1, 1
+	_, err = a.Step("b", l.encode(), 0, &a.out)
+	require.NoError(t, err)
+	require.Equal(t, Open, a.Judge("b", folder.tag()), "it has learned the Group since")
+}
+
+// TestGreetingOfAStrangerEndsWithTheWrongAddress: the member has no reason to greet again by itself.
+func TestGreetingOfAStrangerEndsWithTheWrongAddress(t *testing.T) {
+	p := newPair(t)
+	member := p.nodes["b"]
+	stranger := &gated{Gate: NewGate(Config{ID: "b", Peers: []coterie.NodeID{"a"}})}
+	stranger.Say(Passing(p.rand), false)
+	p.nodes["b"] = stranger
+	p.talk()
+	require.Equal(t, OtherDisk, p.nodes["a"].Disk("b"))
+	p.nodes["b"] = member
+	require.Equal(t, Open, p.verdict(p.sealed("b")))
+	p.talk()
+	require.Equal(t, SameDisk, p.nodes["a"].Disk("b"))
+}

@@ -286,6 +286,12 @@ func (p *Peers) Disk(id coterie.NodeID) Disk {
 	return UnknownDisk
 }
 
+// Accepted reports whether the newest greeting of a peer has judged this node's folder, and found no loss.
+func (p *Peers) Accepted(by coterie.NodeID) bool {
+	q := p.find(by)
+	return q != nil && (q.ours == FirstDisk || q.ours == SameDisk)
+}
+
 // Find returns the newest greeting of a peer.
 func (p *Peers) Find(id coterie.NodeID) (g Greeting, ok bool) {
 	if q := p.find(id); q != nil && q.heard != 0 {
