@@ -239,6 +239,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !c.current(from, m.term.epoch) {
 		return nil
 	}
+	if c.empty() && from == c.predecessor() {
+		c.name(greeting.ID(m.group)) // before a term, a held Update or a snapshot, which must all be of one chain
+	}
 	switch m.kind {
 	case kindUpdate:
 		return c.receiveUpdate(from, &m, payload)

@@ -45,7 +45,25 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 	if !i.checked && m.term.epoch > c.view.Epoch {
 		c.current(from, m.term.epoch)
 	}
-	return i.checked || m.kind == kindView
+	if m.kind == kindView {
+		return c.takesView(from, m)
+	}
+	// Another chain may feed a node of this name. That chain knows another folder, unless it has just let its node in.
+	return i.checked && (m.group == 0 || !c.empty() || i.gate.Accepted(from))
+}
+
+// empty reports whether this node has nothing by which it could tell its chain from another chain.
+func (c *Core) empty() bool { return c.identity.folder.Group == 0 && c.hist.last() == 0 }
+
+// takesView reports whether the view in a message counts. If only one side names a chain, a wrong address may have joined the two.
+func (c *Core) takesView(from coterie.NodeID, m *message) bool {
+	switch i := &c.identity; {
+	case m.group == 0 && i.folder.Group != 0:
+		return slices.Contains(c.view.Chain, from) // a founder that is about to learn the identity
+	case m.group != 0 && c.empty():
+		return !i.guided
+	}
+	return true
 }
 
 // receiveGreeting takes another node's report about itself, and about this node's folder.

@@ -50,9 +50,15 @@ func (n *Node) opinion(id coterie.NodeID, l coterie.Liveness) {
 func (n *Node) consult() error {
 	ctx, cancel := context.WithTimeout(n.ctx, masterPatience)
 	defer cancel()
+	before := n.View()
 	d, err := ReadDecision(ctx, n.cfg.Master)
-	if err != nil {
+	answers := err == nil
+	if err := errors.Join(err, n.host.Do(n.ctx, func(_ time.Time, core *Core) { core.identity.guided = answers })); err != nil {
 		return err
+	}
+	if before.Epoch > d.View.Epoch && n.warnings.Due("ahead") {
+		n.cfg.Log.Warn("this node is in a view that its master has not decided: "+foreignViewRemedy,
+			"node", n.cfg.ID, "view", before.String(), "master", d.View.String())
 	}
 	if d.View.Epoch > n.View().Epoch {
 		if err := n.Configure(ctx, d.View); err != nil {

@@ -29,6 +29,7 @@ type identity struct {
 	source   rand.PCG // of the identities that this node draws
 
 	outside   bool                         // the view lacks this node
+	guided    bool                         // the master answers, so an empty node needs no view from a peer
 	checked   bool                         // the others have nothing against this node's folder: it takes part
 	confirmed bool                         // the node was not alone in the chain when it was checked
 	outdated  bool                         // the others know a newer state of this node's folder

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/replication/internal/fragment"
@@ -35,7 +36,8 @@ type Node struct {
 	ctx    context.Context // ends with the node
 	cancel context.CancelFunc
 
-	kick chan struct{} // for the goroutine that attends to the master: look at once
+	kick     chan struct{} // for the goroutine that attends to the master: look at once
+	warnings notice.Limiter
 
 	state   sync.Mutex // guards the machine; taken before mu
 	machine *machine
@@ -125,7 +127,7 @@ func Start(cfg Config) (*Node, error) {
 // Core to handle.
 func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 	cfg := core.cfg
-	core.identity.upgrade.On = true
+	core.identity.upgrade.On, core.identity.guided = true, cfg.Master != nil
 	n = &Node{
 		cfg: cfg, machine: newMachine(cfg.StateMachine, core.spacing), dirty: newDirty(cfg.CommandKey), view: core.view,
 		calls: map[uint64]*call{}, lastRead: firstRead, attendant: newAttendant(cfg.ID, cfg.Join), kick: make(chan struct{}, 1),

@@ -18,6 +18,8 @@ func (c *Core) Configure(now time.Time, v View) error {
 		return fmt.Errorf("%w: %w", ErrView, err)
 	}
 	switch {
+	case v.Epoch < c.view.Epoch && c.empty():
+		return fmt.Errorf("%w: its epoch is %d, this empty node is in %v: %s", ErrView, v.Epoch, c.view, foreignViewRemedy)
 	case v.Epoch < c.view.Epoch:
 		return fmt.Errorf("%w: its epoch is %d, this node is in %v", ErrView, v.Epoch, c.view)
 	case v.Epoch == c.view.Epoch && !v.Equal(c.view):
@@ -30,6 +32,8 @@ func (c *Core) Configure(now time.Time, v View) error {
 	c.change(v.clone())
 	return nil
 }
+
+const foreignViewRemedy = "if a wrong address has led the node to another chain, correct the address, and start the node with an empty folder"
 
 // receiveView takes a newer view from a node of that view.
 func (c *Core) receiveView(from coterie.NodeID, v View) {

@@ -86,6 +86,7 @@ type simApp struct {
 	*Node
 	w     *simWorld
 	id    coterie.NodeID
+	core  *Core
 	state registers
 	times map[string]int
 }
@@ -138,7 +139,7 @@ func addSimWorld(tb testing.TB, world *sim.World, cluster string, chain, spare i
 				After: a.after, Fail: func(err error) { w.fail("%s: %w", id, err) }, WriteTime: 2 * time.Millisecond, PieceTime: time.Millisecond,
 			})
 			require.NoError(tb, err)
-			a.post = a.do
+			a.post, a.core, core.identity.guided = a.do, core, !w.manual
 			w.apps[id] = a
 			a.poll()
 			return core, a
@@ -290,7 +291,8 @@ func (a *simApp) poll() {
 		if w.apps[a.id] != a {
 			return
 		}
-		if a.alive() && !w.cut[a.id] && !w.manual {
+		a.core.identity.guided = !w.cut[a.id] && !w.manual
+		if a.alive() && a.core.identity.guided {
 			d := Decision{View: w.master.view.clone(), Active: w.master.active}
 			a.later(func() { a.attend(d) })
 		}
