@@ -108,7 +108,7 @@ func (c *Core) takeOffice() {
 		return
 	}
 	c.diverged = false // from now on this log is the log
-	c.lead = &reign{saved: c.log.last(), beatDue: c.now, round: 1}
+	c.lead = &reign{saved: c.log.last(), found: c.log.last(), beatDue: c.now, round: 1}
 	c.renew(c.lead)
 	c.lead.pending = c.asked // before a restart: the master may have decided so
 	if c.lead.floor > 1 {

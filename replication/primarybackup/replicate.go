@@ -21,6 +21,7 @@ type reign struct {
 	durable uint64  // ... and they are durable
 	pace    pace.Pace
 	floor   uint64 // the first entry of the term: all that was acknowledged before stands before it
+	found   uint64 // the end of the log when this node took office; no caller waits for these entries
 
 	beat    bool // everybody is owed a message
 	beatDue time.Time
@@ -69,6 +70,7 @@ type peer struct {
 	inflightBytes int
 
 	base     uint64    // of one that has diverged: its log begins after
+	shared   uint64    // of a diverged backup in Async: its snapshot must reach this index, see onDiverged
 	snapshot Meta      // installing: which
 	push     snap.Push // of its chunks
 	begun    time.Time // when the push did
@@ -391,16 +393,28 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 		}
 		p.next = next
 	case diverged:
-		p.base = m.index
-		if m.index <= p.match && m.index > c.committed {
-			c.committed = m.index // an earlier primary committed what the peer has applied, and this log has it too
-		}
-		if p.mode != installing {
-			c.beginTransfer(p)
-		}
+		c.onDiverged(p, m.index)
 	case lastStatus:
 	}
 	return nil
+}
+
+// onDiverged sends a snapshot to a peer that has committed entries which this log lacks. The peer's log begins after base.
+//
+// A peer that has compacted beyond the snapshot drops its whole log. But a backup may be promoted at any moment, so in Async its
+// snapshot must hold every entry that the two logs can share. The window keeps this node from committing those entries by an entry
+// of its term while the backup lacks them. So it commits them at once, which acknowledges no write.
+func (c *Core) onDiverged(p *peer, base uint64) {
+	if p.base = base; base <= p.match {
+		c.committed = max(c.committed, base) // an earlier primary committed what the peer has applied, and this log has it too
+	}
+	if c.view.Mode == Async && c.view.isBackup(p.id) {
+		p.shared = c.lead.found
+		c.committed = max(c.committed, p.shared)
+	}
+	if p.mode != installing {
+		c.beginTransfer(p)
+	}
 }
 
 // acknowledge records that the peer's log is equal through index.

@@ -78,7 +78,7 @@ func (c *Core) replaceSnapshot(s Meta) {
 func (c *Core) beginTransfer(p *peer) {
 	p.probe()
 	p.mode, p.snapshot, p.quiet = installing, c.meta, 0
-	if c.meta.Name == "" || c.meta.Index < min(p.base, p.match) { // one so old would cost the peer what is counted
+	if c.meta.Name == "" || c.meta.Index < max(min(p.base, p.match), p.shared) { // one so old would cost the peer what is counted
 		p.snapshot = Meta{}
 		c.out.Emit(SnapshotDue{})
 		return
