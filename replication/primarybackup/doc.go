@@ -56,7 +56,7 @@
 // primary. An outdated node leads only if an operator installs it, or if a new view gives it no backups.
 //
 // No member can recognise a copy that was made during the node's last incarnation. A backup is then filled again, and a primary
-// takes its entries back from the backups. Writes are lost if such a backup is promoted before the primary has answered it.
+// takes its entries back from the backups. Writes are lost if such a backup is promoted before the primary has filled it.
 //
 // A node is refused if it has data of another group, another Config.Group, or other settings of its state machine. An empty node
 // with a Master joins a running group only after it has read the Master's view.

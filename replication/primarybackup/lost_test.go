@@ -2,6 +2,7 @@ package primarybackup
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -24,6 +25,28 @@ func operated(t *testing.T, seed uint64) (w, other *world) {
 	w, other = addWorld(t, sw, "", 3, cfg, bugs{}), addWorld(t, sw, "x/", 2, modeConfig(Sync, 2), bugs{})
 	w.lossy, other.lossy = true, true
 	return w, other
+}
+
+// noteStart compares the journal that a node has replayed with the node's last run. No peer can recognise a copy from that run. For
+// such a copy, rewound holds the last entry that the node had confirmed and the group has committed.
+func (w *world) noteStart(last, next *Core) {
+	id := next.cfg.ID
+	if !slices.Equal(last.identity.folder.Incarnations, next.identity.folder.Incarnations) {
+		delete(w.rewound, id)
+		return
+	}
+	for index := last.log.last(); w.lossy && index > next.log.last(); index-- {
+		if t, ok := last.log.term(index); !ok || t == w.places[index] {
+			w.rewound[id] = max(w.rewound[id], index)
+			return
+		}
+	}
+}
+
+// beyondTheBound reports whether a view promotes a backup that runs on a copy from its last run, and is not filled again. The package
+// makes no promise for that case, so the master loses the call. It promotes a node on any other copy.
+func (w *world) beyondTheBound(v View) bool {
+	return v.Primary != w.views.groups[""].Primary && w.apps[v.Primary].core.log.last() < w.rewound[v.Primary]
 }
 
 func (w *world) named() bool {

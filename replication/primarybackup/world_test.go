@@ -1,6 +1,7 @@
 package primarybackup
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -68,6 +69,7 @@ type world struct {
 	history  consistency.Recorder[access, answer]
 	acked    []write                   // acknowledged to clients
 	places   map[uint64]Term           // what was committed where, in Sync and SemiSync
+	rewound  map[coterie.NodeID]uint64 // see noteStart
 	rulers   map[uint64]coterie.NodeID // who acknowledged in an epoch
 	lost     map[string]bool
 	losses   map[uint64]loss // in the failover to an epoch
@@ -98,6 +100,7 @@ type app struct {
 	w     *world
 	id    coterie.NodeID
 	core  *Core
+	last  *Core // of the incarnation before, until this one has begun
 	state *store
 	heard map[coterie.NodeID]time.Time
 }
@@ -109,6 +112,14 @@ type watched struct {
 }
 
 func (c *watched) Unwrap() coterie.Core { return c.Core }
+
+func (c *watched) Tick(now time.Time) {
+	if a := c.app; a.last != nil {
+		a.w.noteStart(a.last, c.Core)
+		a.last = nil
+	}
+	c.Core.Tick(now)
+}
 
 func (c *watched) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.app.heard[from] = now
@@ -130,7 +141,7 @@ func addWorld(t *testing.T, sw *sim.World, group string, n int, core Config, pla
 	t.Helper()
 	w := &world{
 		World: sw, group: group, t: t, cfg: core, apps: map[coterie.NodeID]*app{}, views: &Views{}, places: map[uint64]Term{},
-		rulers: map[uint64]coterie.NodeID{}, lost: map[string]bool{}, losses: map[uint64]loss{},
+		rulers: map[uint64]coterie.NodeID{}, lost: map[string]bool{}, losses: map[uint64]loss{}, rewound: map[coterie.NodeID]uint64{},
 	}
 	w.history.Now = sw.Now
 	for i := range n {
@@ -151,6 +162,9 @@ func addWorld(t *testing.T, sw *sim.World, group string, n int, core Config, pla
 			})
 			require.NoError(t, err)
 			a.node.post, a.node.machine.Spacing = a.do, replica.Spacing{Entries: 40}
+			if before := w.apps[id]; before != nil {
+				a.last = cmp.Or(before.last, before.core)
+			}
 			w.apps[id] = a
 			w.After(0, func() { a.look(incarnation) })
 			return &watched{inner, a}, a
@@ -230,6 +244,9 @@ func (a *app) master(c Change) {
 		return
 	}
 	w.After(latency(), func() {
+		if w.beyondTheBound(c.View) {
+			return
+		}
 		reason, v, err := decodeAnswer(w.views.Apply(coterie.Entry{Command: c.encode()}))
 		if err != nil {
 			w.fail("master: %v", err)
