@@ -291,3 +291,21 @@ func TestRestartAfterTwoCheckpointsInARow(t *testing.T) {
 		require.Equal(t, []uint64{last - 1, last}, []uint64{restarted.hist.base, restarted.hist.last()})
 	}
 }
+
+// Late Updates overtake a snapshot that is being fetched. The node has confirmed the entries behind the snapshot, so they stay.
+func TestFetchedSnapshotKeepsALongerHistory(t *testing.T) {
+	c := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b", "c"}})
+	one, snapshot := term{1, 1}, Snapshot{Name: "s", Size: 1}
+	step(t, c, testEpoch, "a", message{kind: kindOffer, term: term{epoch: 1}, seq: 3, at: one, snapshot: snapshot})
+	step(t, c, testEpoch, "a", message{kind: kindChunk, snapshot: Snapshot{Name: "s"}, data: []byte("s")})
+	events := c.Ready().Events
+	write, ok := events[len(events)-1].(WriteChunk)
+	require.True(t, ok, "%v", events)
+	step(t, c, testEpoch, "a", message{kind: kindUpdate, term: one, wrote: one, entries: entriesOf(5, one)})
+	settle(t, c)
+	require.EqualValues(t, 5, c.stable())
+
+	c.ChunkWritten(testEpoch, write, nil)
+	require.EqualValues(t, 5, c.stable())
+	require.Contains(t, c.Ready().Events, any(Superseded{write.Snapshot.Name}))
+}

@@ -75,10 +75,7 @@ func (c *Core) offer(f *follower) {
 // node lacks.
 func (c *Core) receiveOffer(from coterie.NodeID, m *message) {
 	f := &c.fetch
-	if from != c.predecessor() || m.seq <= c.committed || f.Writing() || f.from == from && f.name == m.snapshot.Name {
-		return
-	}
-	if t, ok := c.hist.termAt(m.seq); ok && t == m.at {
+	if from != c.predecessor() || c.holds(m.seq, m.at) || f.Writing() || f.from == from && f.name == m.snapshot.Name {
 		return
 	}
 	if m.snapshot.Name == "" || m.snapshot.Size <= 0 {
@@ -96,6 +93,12 @@ func (c *Core) receiveOffer(from coterie.NodeID, m *message) {
 	f.Pull(0, piece, 4*c.cfg.Heartbeat)
 	f.snapshot.Name = fmt.Sprintf("%020d-fetched-%d-%d", m.seq, c.boot, c.fetches)
 	c.sendFetches()
+}
+
+// holds reports whether the history has all entries of a snapshot that ends with the given entry.
+func (c *Core) holds(seq uint64, at term) bool {
+	t, ok := c.hist.termAt(seq)
+	return seq <= c.committed || ok && t == at
 }
 
 // sendFetches asks for the chunks that may be in flight.
@@ -194,7 +197,7 @@ func (c *Core) ChunkWritten(now time.Time, e WriteChunk, err error) {
 func (c *Core) install() {
 	f, old := c.fetch, c.snapshot
 	c.fetch = fetch{}
-	if f.seq <= c.committed {
+	if c.holds(f.seq, f.at) { // late Updates were faster, and this node may have confirmed entries behind the snapshot
 		c.out.Emit(Superseded{f.snapshot.Name})
 		return
 	}
