@@ -22,11 +22,22 @@ func (c *world) give(p Placement, then func()) {
 		c.After(time.Duration(c.Rand().Int64N(int64(200*time.Millisecond))), func() {
 			c.placed[id] = p
 			c.place(id)
-			if left--; left == 0 {
-				then()
-			}
+			c.whenPlaced(id, func() {
+				if left--; left == 0 {
+					then()
+				}
+			})
 		})
 	}
+}
+
+// whenPlaced waits until a node has its placement or is down, as Placement says. A paused node takes it only when it goes on.
+func (c *world) whenPlaced(id coterie.NodeID, then func()) {
+	if core, p := c.core(id), c.placed[id]; core != nil && (core.read != p.Ring || core.also != p.Also) {
+		c.After(20*time.Millisecond, func() { c.whenPlaced(id, then) })
+		return
+	}
+	then()
 }
 
 // place gives a node its placement.
