@@ -12,3 +12,6 @@ func Lie(payload []byte, seq uint64, writer coterie.NodeID, value string) []byte
 	m.register = register{timestamp{seq, writer, 7}, []byte(value)}
 	return m.encode()
 }
+
+// Recovers reports whether the server is fetching the registers again.
+func (c *Core) Recovers() bool { return c.recovery != nil }

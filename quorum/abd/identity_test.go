@@ -36,6 +36,8 @@ func TestServersThatHaveForgottenRecover(t *testing.T) {
 			w.Restart(id)
 			w.Restart(late)
 			require.NoError(t, w.Run(2*time.Second))
+			// Each lost page costs a second, and two servers of the grid are a whole write quorum.
+			require.NoError(t, w.RunUntil(func() bool { return !w.Core(id).(*abd.Core).Recovers() }, 10*time.Second))
 		}
 		w.settle()
 		require.Equal(t, consistency.Holds, w.verdict().Verdict)
