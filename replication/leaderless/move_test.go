@@ -199,3 +199,28 @@ func TestEventsThatAnEarlierReplicaKnowsAreNotUsedAgain(t *testing.T) {
 	w.settle()
 	require.Equal(t, "first lost at a second", texts(w.mustGet("c", key, Quorum{}).Values))
 }
+
+// A write has begun during one change of the ring, and still waits when the next change begins. It cannot ask the new replica, whose
+// anti-entropy may pass before the write arrives anywhere. So it must not be acknowledged.
+func TestWriteThatOutlastsAChangeIsNotAcknowledged(t *testing.T) {
+	first, second, third := ring(t, "a", "b", "e"), ring(t, "a", "b", "c"), ring(t, "b", "c", "d")
+	w := quiet(t, 5, bugs{}, func(c *Config) { c.Ring, c.R, c.W = first, 1, 3 })
+	give := func(p Placement) {
+		for _, id := range w.all {
+			w.placed[id] = p
+			w.place(id)
+		}
+	}
+	give(Placement{Ring: second, Also: first})
+	w.Pause("c")
+	var results []error
+	w.put("b", "k", "v", nil, nil, func(err error) { results = append(results, err) })
+	require.NoError(t, w.Run(10*time.Millisecond))
+	give(Placement{Ring: second})
+	require.NoError(t, w.Run(10*time.Millisecond))
+	require.Empty(t, results)
+	give(Placement{Ring: second, Also: third})
+	w.Resume("c")
+	require.NoError(t, w.RunUntil(func() bool { return len(results) > 0 }, 5*time.Second))
+	require.ErrorIs(t, results[0], coterie.ErrUnknownOutcome)
+}

@@ -42,7 +42,8 @@ type spot struct {
 }
 
 // SetPlacement changes where keys are. It takes time in proportion to the keys that the node holds. Writes in progress
-// need W replicas of Also too, if Ring is unchanged; other operations end with the nodes where they began.
+// need W replicas of Also too, if Ring is unchanged. A write that still waits from an earlier change of the ring may end
+// with an unknown outcome. Other operations end with the nodes where they began.
 func (c *Core) SetPlacement(now time.Time, p Placement) error {
 	if p.Ring == nil {
 		return errors.New("leaderless: Placement.Ring is required")
@@ -68,7 +69,7 @@ func (c *Core) SetPlacement(now time.Time, p Placement) error {
 
 // widen sends the writes in progress to the replicas of Also too. The anti-entropy that fills those replicas may have
 // passed before such a write reached the others. The places of the nodes that were asked stay valid, because the nodes
-// of Ring come first.
+// of Ring come first. A write whose places would not stay valid fails, unless it already needs the quorums of both rings.
 func (c *Core) widen() {
 	for _, d := range c.due {
 		o := d.op
@@ -76,10 +77,20 @@ func (c *Core) widen() {
 			continue
 		}
 		s, asked := c.spot(o.key), o.spot.nodes
-		if len(s.nodes) > len(asked) && slices.Equal(s.nodes[:len(asked)], asked) {
+		switch {
+		case s.second == nil:
+		case len(s.nodes) >= len(asked) && slices.Equal(s.nodes[:len(asked)], asked):
 			o.at(s)
+		case !o.told && (!o.spot.lists(s, s.first) || !o.spot.lists(s, s.second)):
+			c.fail(o)
 		}
 	}
+}
+
+// lists reports whether one of the two rings of s has the replicas at the given places of another spot, in that order.
+func (s *spot) lists(other *spot, places []int) bool {
+	same := func(ours, theirs int) bool { return s.nodes[ours] == other.nodes[theirs] }
+	return slices.EqualFunc(s.first, places, same) || slices.EqualFunc(s.second, places, same)
 }
 
 // ringSum is a hash of the placement.
