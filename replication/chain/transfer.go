@@ -130,7 +130,7 @@ func (c *Core) giveUp() {
 	c.fetch = fetch{}
 }
 
-// receiveFetch has the application read a chunk.
+// receiveFetch has the application read a chunk. It keeps no snap.Sender, because an application need not answer a failed read.
 func (c *Core) receiveFetch(from coterie.NodeID, m *message) {
 	if !c.view.Has(from) || m.snapshot.Name != c.snapshot.Name || m.offset >= c.snapshot.Size {
 		return
