@@ -250,10 +250,14 @@ func (c *Core) onValue(call *call, epoch uint64, m *message) {
 
 // onRecall obeys a recall of any epoch, because removing a copy is always safe. Under Update the node asks for the new
 // value in the same frame, and the home answers when the write is done.
-func (c *Core) onRecall(from coterie.NodeID, m *message) {
+func (c *Core) onRecall(from process, m *message) {
+	if m.status == statusHold {
+		c.onHold(m.key)
+		return
+	}
 	e := c.valid(m.key)
 	c.dropCopy(m.key)
-	c.sendForWrite(from, message{kind: kindReleased, id: m.id, key: m.key})
+	c.sendForWrite(from.id, message{kind: kindReleased, id: m.id, key: m.key})
 	if c.cfg.Coherence == Update && e != nil && e.Item.leased && e.Item.unread < maxUnread {
 		c.begin(c.now, &call{message: message{kind: kindShare, key: m.key}, unread: e.Item.unread + 1})
 	}

@@ -46,9 +46,10 @@ const (
 
 // CoreConfig configures a Core. The fields without a comment mean the same as in [Config].
 type CoreConfig struct {
-	ID     coterie.NodeID
-	Seed   uint64 // required; another one for each node and each start
-	Stores bool   // a Set emits a Job that writes to the store
+	ID      coterie.NodeID
+	Seed    uint64 // required; another one for each node and each start
+	Stores  bool   // a Set emits a Job that writes to the store
+	Cancels bool   // the driver obeys [JobCancelled]; without that, a Store may overwrite a Set at the next home
 
 	Coherence               Coherence
 	MaxBytes                int64

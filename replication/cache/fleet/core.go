@@ -21,7 +21,7 @@ var _ coterie.Core = (*Core)(nil)
 //
 // Its driver has three duties:
 //   - Propose [Core.Renewal] to the master, and pass the answer to [Core.Renewed]. Under Timed, call [Core.SetNodes].
-//   - Run each [Job], and call [Core.Finish].
+//   - Run each [Job], and call [Core.Finish]. Stop the job at a [JobCancelled].
 //   - Pass each [Result] to its caller.
 //
 // These invariants hold under Invalidate and Update:
@@ -70,11 +70,12 @@ type Core struct {
 	popularity evict.Sketch
 	quarantine quarantine
 
-	// This node as a home: home.go, directory.go and session.go.
+	// This node as a home: home.go, job.go, directory.go and session.go.
 	lines        map[string]*line
 	waiting      map[origin]struct{}
 	waitingBytes int
-	orphans      int // running jobs for keys that have moved away
+	orphans      int                  // running jobs for keys that have moved away
+	held         map[string]time.Time // keys whose former home still runs a Store, and the end of each hold
 	directory    directory
 	sessions     map[process]*session
 }
@@ -84,13 +85,6 @@ type Result struct {
 	Call  uint64 // the number that the call returned
 	Value []byte // of a Get; nobody may change it
 	Err   error
-}
-
-// Job is an event: the driver must load a key or store a value, and then call [Core.Finish].
-type Job struct {
-	Key   string
-	Store bool
-	Value []byte // to store
 }
 
 // RenewalDue is an event: the driver should renew now, because the master or a peer has news.
@@ -108,6 +102,7 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 		entries: map[string]*entry{}, tagged: map[string]map[string]struct{}{},
 		calls: map[uint64]*call{}, attempts: map[uint64]*call{}, reading: map[string]reading{},
 		lines: map[string]*line{}, waiting: map[origin]struct{}{}, sessions: map[process]*session{},
+		held:       map[string]time.Time{},
 		quarantine: quarantine{tags: map[string]time.Time{}},
 		directory:  directory{sharers: map[string][]sharer{}, limit: max(cfg.MaxBytes/4, 1<<20)},
 	}
@@ -150,7 +145,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		case kindReply:
 			c.onReply(from, h.epoch, m)
 		case kindRecall:
-			c.onRecall(from, m)
+			c.onRecall(sender, m)
 		case kindReleased:
 			c.onReleased(sender, m)
 		case kindEpoch:
@@ -186,6 +181,7 @@ func (c *Core) onRequest(from process, epoch uint64, m *message) {
 func (c *Core) Tick(now time.Time) {
 	c.now, c.wake = now, time.Time{}
 	c.endHandovers()
+	c.endHolds()
 	c.expire()
 	c.directory.sweep(now, c.cfg.Lease)
 	c.advanceAll()

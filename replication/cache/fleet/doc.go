@@ -15,6 +15,8 @@
 // and reordered, and processes may crash or pause.
 //
 //   - With Config.Store, Get and Set are linearizable for each key.
+//   - A home cancels a running Store before the key moves, also if the home is cut off. While the next home hears from
+//     the old home, it also waits until that Store has returned.
 //   - After Delete, DeleteTag or Clear has returned, no later Get returns an older value. So a program may write to its
 //     database and then call Delete.
 //   - One load answers all readers of a key, also after its home has died.
@@ -30,8 +32,8 @@
 //   - The keys of a crashed home wait about two leases: until the master removes the node, and until its term has surely
 //     ended.
 //   - Gets that reach the home during a write wait for that write.
-//   - Without the master, all terms end within one lease, and all calls wait. The values stay in memory. Choose a Lease
-//     longer than an election of the master.
+//   - Without the master, all terms end within one lease, running Stores are cancelled, and all calls wait. The values
+//     stay in memory. Choose a Lease longer than an election of the master.
 //   - DeleteTag and Clear repeat until all nodes answer within half a lease. Choose a Lease of several round trips.
 //   - A node that reaches the master stays in the list. Nodes that cannot reach it wait for its keys.
 //
@@ -44,8 +46,9 @@
 //   - A hit takes one lock and decodes the value. A copy renews its lease by version, without the value.
 //   - Each change of the node list removes all copies, and the values whose home has changed.
 //   - Update stops refreshing a copy after 8 writes without a hit.
-//   - A Set with an unknown outcome may reach the database late, even after a newer Set. Under Timed, a home that restarts
-//     during a Set may store the value twice.
+//   - A Store may reach the database after a newer Set if it ignores its context, if its process pauses, or if the database
+//     completes a cancelled write. Only a check in the database, such as a version in the row, stops that Store.
+//   - Under Timed, two homes may store one key at once, and a home that restarts during a Set may store the value twice.
 //
 // The directory follows Censier and Feautrier, "A New Solution to Coherence Problems in Multicache Systems", 1978. The
 // leases follow Gray and Cheriton, "Leases: An Efficient Fault-Tolerant Mechanism for Distributed File Cache Consistency",

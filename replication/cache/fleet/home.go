@@ -39,14 +39,17 @@ type origin struct {
 
 // job is a load or a write to the store. Each key has at most one.
 type job struct {
-	write    *request // nil for a load
-	began    time.Time
-	outdated bool     // the result must not enter the cache
-	purged   []string // tags that were deleted during the job
-	orphan   bool     // the key has moved away
-	finished bool
-	item     item
-	err      error
+	write     *request // nil for a load
+	began     time.Time
+	outdated  bool     // the result must not enter the cache
+	purged    []string // tags that were deleted during the job
+	orphan    bool     // the key has moved away
+	stores    bool     // the job is a Store, even if it is an orphan and has no write
+	cancelled bool
+	holdAt    time.Time // when to repeat the hold of a cancelled Store
+	finished  bool
+	item      item
+	err       error
 }
 
 func (c *Core) line(key string) *line {
@@ -135,6 +138,7 @@ func (c *Core) advance(l *line) {
 			more = false
 		}
 	}
+	c.guardStore(l)
 	if l.job == nil && !l.renew && len(l.readers)+len(l.writes) == 0 {
 		delete(c.lines, l.key)
 	}
@@ -174,7 +178,7 @@ func (c *Core) write(l *line) bool {
 	l.writes[0], l.writes, l.renew = nil, l.writes[1:], false
 	it := item{key: l.key, value: w.value, tags: w.tags}
 	if stores {
-		l.job = &job{write: w, began: c.now, item: it}
+		l.job = &job{write: w, stores: true, began: c.now, item: it}
 		c.out.Emit(Job{Key: l.key, Store: true, Value: w.value})
 		return true
 	}
@@ -277,26 +281,4 @@ func replyOf(err error) message {
 		reply.status = statusTooLarge
 	}
 	return reply
-}
-
-var errMoved = errors.New("the key moved to another home during the write")
-
-// abandon ends the work on a key that has moved. The readers find the new home by themselves.
-func (c *Core) abandon(l *line) {
-	for _, r := range l.readers {
-		c.release(r)
-	}
-	for _, w := range l.writes {
-		c.answerWrite(w, message{status: statusMoved})
-	}
-	j := l.job
-	*l = line{key: l.key}
-	if j != nil && j.write != nil {
-		c.answerWrite(j.write, replyOf(errMoved))
-	}
-	if j != nil && !j.finished {
-		if l.job = (&job{orphan: true}); !j.orphan {
-			c.orphans++
-		}
-	}
 }

@@ -128,7 +128,16 @@ func (n *Node[V]) handle(_ time.Time, event any) {
 			}
 		})
 	case Job:
-		n.running.Go(func() { n.run(e) })
+		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timeout)
+		n.jobs.Store(e.Key, cancel)
+		n.running.Go(func() {
+			defer cancel()
+			n.run(ctx, e)
+		})
+	case JobCancelled:
+		if cancel, ok := n.jobs.Load(e.Key); ok {
+			cancel.(context.CancelFunc)()
+		}
 	case RenewalDue:
 		select {
 		case n.due <- struct{}{}:
@@ -137,9 +146,7 @@ func (n *Node[V]) handle(_ time.Time, event any) {
 	}
 }
 
-func (n *Node[V]) run(job Job) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timeout)
-	defer cancel()
+func (n *Node[V]) run(ctx context.Context, job Job) {
 	var data []byte
 	var tags []string
 	guard.Run(func() (err error) {
@@ -158,6 +165,7 @@ func (n *Node[V]) run(job Job) {
 		}
 		return err
 	}, func(err error) {
+		n.jobs.Delete(job.Key) // before Finish, which may begin the next job of the key
 		n.change(func(now time.Time, c *Core) { c.Finish(now, job.Key, data, tags, err) })
 	})
 }

@@ -49,6 +49,11 @@ const (
 	statusTooLarge  // the value is the text of the error
 )
 
+// Other kinds of message give some statuses a meaning of their own. Release 2 ignores the status of these kinds.
+const (
+	statusHold = statusMoved // of a Recall: the sender still runs a Store of the key; release 2 only removes its copy
+)
+
 // message has one layout for all kinds. An unused field takes one byte.
 type message struct {
 	kind    kind

@@ -33,6 +33,9 @@ type Config[V any] struct {
 	Load func(ctx context.Context, key string) (V, error)
 	// Store writes the value of a Set to the database, at its home. Without Store, Set changes only the cache, and an
 	// eviction or a new home loses the value. All nodes need the same Load, Store, Tags and Codec.
+	//
+	// Under Invalidate and Update, the context also ends when the key moves or the home's term ends. Store must not write
+	// afterwards. Only a check in the database, such as a version in the row, stops a Store that ignores its context.
 	Store   func(ctx context.Context, key string, value V) error
 	Timeout time.Duration                      // ends the context of one Load or Store; default 30 s
 	Tags    func(key string, value V) []string // the tags of a value, for DeleteTag; default none
@@ -60,6 +63,7 @@ type Node[V any] struct {
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
 	due     chan struct{}
+	jobs    sync.Map // the context.CancelFunc of each key with a running Job
 	running sync.WaitGroup
 	close   func() error
 }
@@ -77,7 +81,7 @@ func Start[V any](cfg Config[V]) (*Node[V], error) {
 	v.Require(cfg.Coherence != Timed || cfg.Nodes != nil, "Nodes is nil; Timed needs it")
 	v.Require(cfg.Timeout >= 0, "Timeout is negative")
 	core, err := NewCore(CoreConfig{
-		ID: cfg.ID, Seed: rand.Uint64() | 1, Stores: cfg.Store != nil, Coherence: cfg.Coherence,
+		ID: cfg.ID, Seed: rand.Uint64() | 1, Stores: cfg.Store != nil, Cancels: true, Coherence: cfg.Coherence,
 		MaxBytes: cfg.MaxBytes, Policy: cfg.Policy, TTL: cfg.TTL, Stale: cfg.Stale, NotFoundTTL: cfg.NotFoundTTL,
 		Lease: cfg.Lease, ClockDrift: cfg.ClockDrift, HotAfter: cfg.HotAfter,
 	})
@@ -129,7 +133,7 @@ func (n *Node[V]) Prefetch(ctx context.Context, key string) error {
 }
 
 // Set replaces a value in the fleet, and in the database if Config.Store is set. The error wraps coterie.ErrUnknownOutcome
-// if the context ends, the node closes, the store fails, or the home changes during the write.
+// if the context ends, the node closes, the store fails, or the home changes or loses its term during the write.
 func (n *Node[V]) Set(ctx context.Context, key string, value V) error {
 	data, tags, err := n.encode(key, value)
 	if err != nil {

@@ -48,8 +48,11 @@ type handover struct {
 	settled bool                           // the earlier homes and their sharers have stopped, so loads may begin
 }
 
-// rights reports whether the handovers let this home load and write a key.
+// rights reports whether the handovers and holds let this home load and write a key.
 func (c *Core) rights(key string) (load, write bool) {
+	if _, held := c.held[key]; held {
+		return false, false
+	}
 	load, write = true, true
 	for _, h := range c.handovers {
 		if h.before == nil || h.before.Locate(key) != c.self.id {

@@ -1,0 +1,69 @@
+package fleet
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
+)
+
+func TestAnOldStoreOverwritesNoSetOfTheNextHome(t *testing.T) {
+	joins := func(r *rig) { r.start("c") }
+	losesMaster := func(r *rig) { r.cutOff.Store(coterie.NodeID("a"), true) }
+	for name, c := range map[string]struct {
+		move     func(*rig)
+		stubborn bool // the Store ignores its context
+	}{
+		"a node joins": {joins, false}, "a node joins, stubborn": {joins, true},
+		"the home loses the master, stubborn": {losesMaster, true},
+		"the home is cut off": {move: func(r *rig) {
+			losesMaster(r)
+			r.network.Cut("a", "b")
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var db table
+				began, ended := make(chan struct{}), make(chan struct{})
+				r := newRig(t, Config[string]{Load: db.load, Store: func(ctx context.Context, key, value string) error {
+					if value == "older" {
+						close(began)
+						defer close(ended)
+						if c.stubborn {
+							ctx = context.WithoutCancel(ctx)
+						}
+						if err := backoff.Sleep(ctx, 20*lease); err != nil {
+							return err
+						}
+					}
+					db.rows.Store(key, value)
+					return nil
+				}}, "a", "b")
+				var keys []string
+				for _, key := range keysAt("c", 50, "a", "b", "c") {
+					if r.nodes["a"].Home(key) == "a" {
+						keys = append(keys, key)
+					}
+				}
+				go func() { assert.ErrorIs(t, r.nodes["a"].Set(t.Context(), keys[0], "older"), coterie.ErrUnknownOutcome) }()
+				<-began
+				moved, b := time.Now(), r.nodes["b"]
+				c.move(r)
+				require.Eventually(t, func() bool { return b.Home(keys[0]) != "a" }, time.Minute, lease/10)
+				require.NoError(t, b.Set(t.Context(), keys[1], "1"))
+				require.Less(t, time.Since(moved), 3*lease, "other keys do not wait for the Store")
+				require.NoError(t, b.Set(t.Context(), keys[0], "newer"))
+				<-ended
+				r.expect(keys[0], "newer", "b")
+				stored, _ := db.rows.Load(keys[0])
+				require.Equal(t, "newer", stored)
+			})
+		})
+	}
+}
