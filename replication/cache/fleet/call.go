@@ -92,7 +92,7 @@ func (c *Core) Cancel(number uint64) {
 	}
 	delete(c.calls, number)
 	delete(c.attempts, call.id)
-	c.callBytes -= call.size()
+	c.callBudget.add(&call.message, -1)
 	if call.kind != kindShare {
 		return
 	}
@@ -106,15 +106,15 @@ func (c *Core) Cancel(number uint64) {
 func (c *Core) begin(now time.Time, call *call) uint64 {
 	c.now, call.number = now, c.newID()
 	err := checkSizes(call.key, call.value, call.tags)
-	if err == nil && (len(c.calls) >= maxPending || c.callBytes >= maxPendingBytes) {
-		err = fmt.Errorf("%w: %d calls with %d bytes are in progress", coterie.ErrOverloaded, len(c.calls), c.callBytes)
+	if err == nil && !c.callBudget.admits(&call.message) {
+		err = fmt.Errorf("%w: %d calls with %d bytes are in progress", coterie.ErrOverloaded, len(c.calls), c.callBudget.total.bytes)
 	}
 	if err != nil {
 		c.end(call, nil, fmt.Errorf("fleet: %w", err))
 		return call.number
 	}
 	c.calls[call.number] = call
-	c.callBytes += call.size()
+	c.callBudget.add(&call.message, 1)
 	if call.kind == kindShare {
 		r := c.reading[call.key]
 		c.reading[call.key] = reading{r.calls + 1, r.spoiledThrough}
@@ -147,6 +147,9 @@ func (c *Core) attempt(call *call) {
 		call.to, call.home, call.from = []coterie.NodeID{home}, c.members[home], c.members[c.self.id]
 	}
 	if call.kind.writes() {
+		if len(c.writeIDs) > 2*len(c.attempts) { // a slow write keeps the ids behind it from leaving at the front
+			c.writeIDs = slices.DeleteFunc(c.writeIDs, func(id uint64) bool { return c.attempts[id] == nil })
+		}
 		c.writeIDs = append(c.writeIDs, call.id)
 	}
 	c.transmit(call)

@@ -110,6 +110,10 @@ func (c *CoreConfig) surely(d time.Duration) time.Duration {
 // retry is the time after which a node repeats an unanswered message.
 func (c *CoreConfig) retry() time.Duration { return min(c.Lease/8, 250*time.Millisecond) }
 
+// patience is the silence after which a home assumes that a caller has given up. A caller repeats its request at least
+// three times within it.
+func (c *CoreConfig) patience() time.Duration { return 12 * c.retry() }
+
 func checkSizes(key string, value []byte, tags []string) error {
 	longest := len(key)
 	for _, tag := range tags {

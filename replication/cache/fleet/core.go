@@ -64,20 +64,20 @@ type Core struct {
 	// This node as a caller: call.go and purge.go.
 	calls      map[uint64]*call // by the number that the driver knows
 	attempts   map[uint64]*call // by the id in messages
-	callBytes  int
+	callBudget budget
 	writeIDs   []uint64
 	reading    map[string]reading
 	popularity evict.Sketch
 	quarantine quarantine
 
 	// This node as a home: home.go, job.go, directory.go and session.go.
-	lines        map[string]*line
-	waiting      map[origin]struct{}
-	waitingBytes int
-	orphans      int                  // running jobs for keys that have moved away
-	held         map[string]time.Time // keys whose former home still runs a Store, and the end of each hold
-	directory    directory
-	sessions     map[process]*session
+	lines         map[string]*line
+	waiting       map[origin]*request
+	waitingBudget budget
+	orphans       int                  // running jobs for keys that have moved away
+	held          map[string]time.Time // keys whose former home still runs a Store, and the end of each hold
+	directory     directory
+	sessions      map[process]*session
 }
 
 // Result is the event that ends a call.
@@ -101,7 +101,7 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 		frames: map[coterie.NodeID][]byte{}, relayed: map[coterie.NodeID]relayedReport{},
 		entries: map[string]*entry{}, tagged: map[string]map[string]struct{}{},
 		calls: map[uint64]*call{}, attempts: map[uint64]*call{}, reading: map[string]reading{},
-		lines: map[string]*line{}, waiting: map[origin]struct{}{}, sessions: map[process]*session{},
+		lines: map[string]*line{}, waiting: map[origin]*request{}, sessions: map[process]*session{},
 		held:       map[string]time.Time{},
 		quarantine: quarantine{tags: map[string]time.Time{}},
 		directory:  directory{sharers: map[string][]sharer{}, limit: max(cfg.MaxBytes/4, 1<<20)},
@@ -184,6 +184,7 @@ func (c *Core) Tick(now time.Time) {
 	c.endHolds()
 	c.expire()
 	c.directory.sweep(now, c.cfg.Lease)
+	c.dropSilentReaders()
 	c.advanceAll()
 	for _, number := range slices.Sorted(maps.Keys(c.calls)) {
 		if call := c.calls[number]; !now.Before(call.repeatAt) {

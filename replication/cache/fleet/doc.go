@@ -31,7 +31,7 @@
 //     know the new list.
 //   - The keys of a crashed home wait about two leases: until the master removes the node, and until its term has surely
 //     ended.
-//   - Gets that reach the home during a write wait for that write.
+//   - Gets that reach the home during a write wait for that write. If it fails, their load goes before the next write.
 //   - Without the master, all terms end within one lease, running Stores are cancelled, and all calls wait. The values
 //     stay in memory. Choose a Lease longer than an election of the master.
 //   - DeleteTag and Clear repeat until all nodes answer within half a lease. Choose a Lease of several round trips.
@@ -41,7 +41,8 @@
 //
 //   - A fleet has at most 256 nodes. Each node sends the master four proposals in each lease.
 //   - A key or tag has at most 4 KiB, an encoded value 4 MiB and 32 tags. More is coterie.ErrTooLarge.
-//   - A node has at most 16,384 open calls with 64 MiB. More is coterie.ErrOverloaded.
+//   - A node has at most 16,384 open calls with 64 MiB. More is coterie.ErrOverloaded. The calls of a slow key count
+//     against other keys with a sixteenth of that limit, up to a total of twice the limit.
 //   - The directory takes up to a quarter of MaxBytes more, or 1 MiB. While it is full, readers get no new copies.
 //   - A hit takes one lock and decodes the value. A copy renews its lease by version, without the value.
 //   - Each change of the node list removes all copies, and the values whose home has changed.

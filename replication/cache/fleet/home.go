@@ -14,13 +14,14 @@ import (
 
 // line holds the work in progress for one key at its home.
 type line struct {
-	key      string
-	readers  []*request
-	writes   []*request
-	renew    bool // a reader got a stale value
-	job      *job
-	recall   uint64 // id of the recall in progress, or 0
-	repeatAt time.Time
+	key         string
+	readers     []*request
+	writes      []*request
+	renew       bool // a reader got a stale value
+	readersTurn bool // the last job was a Store that left the readers without a value
+	job         *job
+	recall      uint64 // id of the recall in progress, or 0
+	repeatAt    time.Time
 }
 
 // request is a message that waits at the home.
@@ -28,7 +29,8 @@ type request struct {
 	message
 	from    process
 	arrived time.Time
-	after   *job // the request arrived after a write or purge that may have outdated this job
+	heard   time.Time // when the caller last repeated the request
+	after   *job      // the request arrived after a write or purge that may have outdated this job
 }
 
 // origin identifies a request.
@@ -45,6 +47,7 @@ type job struct {
 	purged    []string // tags that were deleted during the job
 	orphan    bool     // the key has moved away
 	stores    bool     // the job is a Store, even if it is an orphan and has no write
+	renewal   bool     // the job renews a stale value, so it needs no readers
 	cancelled bool
 	holdAt    time.Time // when to repeat the hold of a cancelled Store
 	finished  bool
@@ -61,21 +64,22 @@ func (c *Core) line(key string) *line {
 
 // admit reserves room for a request. It returns false if the request waits already, or if the home is full.
 func (c *Core) admit(r *request) bool {
-	if _, repeated := c.waiting[origin{r.from, r.id}]; repeated {
+	if first := c.waiting[origin{r.from, r.id}]; first != nil {
+		first.heard = c.now
 		return false
 	}
-	if max(len(c.waiting), len(c.lines)) >= maxPending || c.waitingBytes >= maxPendingBytes {
+	if !c.waitingBudget.admits(&r.message) || len(c.lines) >= maxPending && c.lines[r.key] == nil {
 		c.metrics.Deferred++
 		return false
 	}
-	c.waiting[origin{r.from, r.id}] = struct{}{}
-	c.waitingBytes += r.size()
+	r.heard, c.waiting[origin{r.from, r.id}] = c.now, r
+	c.waitingBudget.add(&r.message, 1)
 	return true
 }
 
 func (c *Core) release(r *request) {
 	delete(c.waiting, origin{r.from, r.id})
-	c.waitingBytes -= r.size()
+	c.waitingBudget.add(&r.message, -1)
 }
 
 func (c *Core) onRead(from process, m *message) {
@@ -129,10 +133,10 @@ func (c *Core) advance(l *line) {
 		}
 		c.answerReaders(l)
 		switch mayLoad, mayWrite := c.rights(l.key); {
-		case mayWrite && len(l.writes) > 0:
+		case mayWrite && len(l.writes) > 0 && !(l.readersTurn && len(l.readers) > 0):
 			more = c.write(l)
 		case mayLoad && l.job == nil && (l.renew || len(l.readers) > 0) && c.recall(l):
-			l.job, l.renew = &job{began: c.now}, false
+			l.job, l.renew, l.readersTurn = &job{began: c.now, renewal: l.renew}, false, false
 			c.out.Emit(Job{Key: l.key})
 		default:
 			more = false
@@ -252,6 +256,7 @@ func (c *Core) conclude(l *line) {
 		c.answerReaders(l)
 	}
 	if j.write != nil {
+		l.readersTurn = len(l.readers) > 0
 		c.answerWrite(j.write, replyOf(j.err))
 		return
 	}
@@ -259,6 +264,8 @@ func (c *Core) conclude(l *line) {
 		switch {
 		case outdated && r.after == j, c.timed() && deadline.Elapsed(j.began, r.arrived) >= c.cfg.atMost(c.cfg.TTL):
 			return false // this reader needs a newer load
+		case j.cancelled && j.err != nil:
+			return false // this reader came after all others had left
 		case j.err != nil:
 			reply := replyOf(j.err)
 			reply.id = r.id

@@ -3,6 +3,7 @@ package fleet
 import (
 	"errors"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/deadline"
@@ -32,6 +33,24 @@ func (c *Core) cancel(l *line) {
 		j.cancelled = true
 		if c.cfg.Cancels {
 			c.out.Emit(JobCancelled{Key: l.key})
+		}
+	}
+}
+
+// dropSilentReaders releases the readers that no longer repeat their requests, and cancels the loads without readers.
+// A reader that was only cut off asks again.
+func (c *Core) dropSilentReaders() {
+	for _, key := range slices.Sorted(maps.Keys(c.lines)) {
+		l := c.lines[key]
+		l.readers = slices.DeleteFunc(l.readers, func(r *request) bool {
+			silent := c.now.Sub(r.heard) > c.cfg.patience()
+			if silent {
+				c.release(r)
+			}
+			return silent
+		})
+		if j := l.job; j != nil && !j.stores && !j.renewal && len(l.readers) == 0 {
+			c.cancel(l)
 		}
 	}
 }

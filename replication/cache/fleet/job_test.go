@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"testing"
 	"testing/synctest"
@@ -66,4 +67,44 @@ func TestAnOldStoreOverwritesNoSetOfTheNextHome(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestALoadIsCancelledWhenItsLastReaderHasLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cancelled, stop := make(chan time.Time, 1), make(chan struct{})
+		r := newRig(t, Config[string]{Timeout: time.Hour, Load: func(ctx context.Context, _ string) (string, error) {
+			select {
+			case <-stop:
+				return "1", nil
+			case <-ctx.Done():
+				cancelled <- time.Now()
+				<-stop
+				return "", ctx.Err()
+			}
+		}}, "a", "b")
+		key := keysAt("a", 1, "a", "b")[0]
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.ErrorIs(t, r.nodes["b"].Prefetch(ctx, key), context.DeadlineExceeded)
+		left := time.Now()
+		require.WithinRange(t, <-cancelled, left, left.Add(2*lease))
+		time.AfterFunc(lease, func() { close(stop) })
+		r.expect(key, "1", "b") // the failure of the cancelled load does not reach a later reader
+	})
+}
+
+func TestReadersGetTheirTurnBetweenFailingWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, Config[string]{Load: new(table).load, Store: func(ctx context.Context, _, _ string) error {
+			return cmp.Or(backoff.Sleep(ctx, lease/10), assert.AnError)
+		}}, "a")
+		require.Error(t, r.nodes["a"].Set(t.Context(), "k", "1"))
+		for range 50 {
+			go r.nodes["a"].Set(t.Context(), "k", "1")
+		}
+		synctest.Wait()
+		began := time.Now()
+		r.expect("k", "0", "a")
+		require.Less(t, time.Since(began), lease/5)
+	})
 }

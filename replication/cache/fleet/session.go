@@ -9,24 +9,41 @@ import (
 
 const (
 	maxSessions = 4 * maxNodes
+	maxReplies  = 8 * maxPending   // of one session
 	sessionIdle = 10 * time.Minute // Timed has no epoch that ends a session
 )
 
-var errNoStore = errors.New("this home has no Config.Store, but the writer has one; give all nodes the same Store")
+var (
+	errNoStore   = errors.New("this home has no Config.Store, but the writer has one; give all nodes the same Store")
+	errForgotten = errors.New("the request is so old that the home no longer knows whether it has performed the write")
+)
 
 // session deduplicates the writes of one caller. A repeated Set must not overwrite a newer value.
 type session struct {
-	floor   uint64
-	replies map[uint64]*message // nil while the write is in progress
-	order   []uint64
-	used    time.Time
+	floor     uint64
+	forgotten uint64              // a write up to this id may have happened, although replies lacks it
+	replies   map[uint64]*outcome // nil while the write is in progress
+	order     []uint64            // of the finished writes in replies, by their end
+	used      time.Time
 }
 
-func (s *session) raiseFloor(floor uint64) {
-	s.floor = max(s.floor, floor)
-	for len(s.order) > 0 && s.order[0] < s.floor {
-		delete(s.replies, s.order[0])
-		s.order = s.order[1:]
+// outcome is the reply to a finished write.
+type outcome struct {
+	status status
+	text   []byte
+	at     time.Time
+}
+
+// trim releases the replies below the floor. One slow write holds the floor down, so trim also releases the replies
+// for which a caller would have asked again by now. It releases no reply while the session has few of them.
+func (s *session) trim(old time.Time) {
+	for len(s.order) > 0 {
+		id := s.order[0]
+		if id >= s.floor && len(s.order) < maxReplies && (len(s.order) < maxPending || s.replies[id].at.After(old)) {
+			return
+		}
+		delete(s.replies, id)
+		s.forgotten, s.order = max(s.forgotten, id), s.order[1:]
 	}
 }
 
@@ -37,20 +54,22 @@ func (c *Core) onWrite(from process, m *message) {
 			c.metrics.Deferred++
 			return
 		}
-		s = &session{replies: map[uint64]*message{}}
+		s = &session{replies: map[uint64]*outcome{}}
 		c.sessions[from] = s
 	}
-	s.used = c.now
-	s.raiseFloor(m.floor)
+	s.used, s.floor = c.now, max(s.floor, m.floor)
+	s.trim(c.now.Add(-c.cfg.patience()))
 	w := request{message: *m, from: from}
 	switch reply, seen := s.replies[m.id]; {
 	case reply != nil:
-		c.sendForWrite(from.id, *reply)
+		c.sendForWrite(from.id, message{kind: kindReply, id: m.id, status: reply.status, value: reply.text})
 	case seen, m.id < s.floor:
-	case len(s.order) >= maxPending && m.id != s.floor: // the oldest write must pass, or the floor would never rise
-		c.metrics.Deferred++
+	case m.id <= s.forgotten && m.kind == kindSet:
+		failure := replyOf(errForgotten)
+		failure.id = m.id
+		c.sendForWrite(from.id, failure)
 	case c.admit(&w):
-		s.replies[m.id], s.order = nil, append(s.order, m.id)
+		s.replies[m.id] = nil
 		if !c.isHome(m.key) {
 			c.answerWrite(&w, message{status: statusMoved})
 			return
@@ -70,8 +89,8 @@ func (c *Core) answerWrite(w *request, reply message) {
 	c.release(w)
 	reply.kind, reply.id = kindReply, w.id
 	if s := c.sessions[w.from]; s != nil {
-		if _, open := s.replies[w.id]; open {
-			s.replies[w.id] = &reply
+		if earlier, known := s.replies[w.id]; known && earlier == nil {
+			s.replies[w.id], s.order = &outcome{reply.status, reply.value, c.now}, append(s.order, w.id)
 		}
 	}
 	c.sendForWrite(w.from.id, reply)
