@@ -1,40 +1,39 @@
 package fleet
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/hashring"
-)
-
-const (
-	popularKeys = 1 << 12 // size of the sketch that finds hot keys
-	maxUnread   = 8       // updates without a hit after which a node stops sharing a key
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // call is a request of this node. Each attempt has its own message id, and is repeated until it has an answer.
 type call struct {
 	message
 	number uint64
-	cached item  // the expired copy whose version the request names
-	unread uint8 // not 0 for an update, which has no caller
+
+	// Of a read.
+	reading  *reading
+	cached   item          // the expired copy whose version the request names
+	known    *versionReply // the home's answer to a follower that still lacks the value
+	unread   uint8         // not 0 for an update, which has no caller
+	detached bool          // the caller has left, but followers wait for the value
 
 	began      time.Time        // of the attempt; a lease counts from here, because its grant came later
 	to         []coterie.NodeID // the nodes that have yet to answer
 	home, from member           // both sides when the attempt began
 	repeats    int
 	repeatAt   time.Time
+	lastFull   int    // repeats when the request last left in full
+	probe      uint64 // the id of the probes since then, for a Set
+	resends    int
+	resendAt   time.Time
 }
 
-// reading tracks the Gets of one key. A recall can overtake a grant, so it spoils the grants of all attempts so far.
-type reading struct {
-	calls          int
-	spoiledThrough uint64
-}
+func (c *call) fetches() bool { return c.reading != nil && c.reading.fetcher == c }
 
 // RemoteError is the failure of Config.Load or Config.Store at the home of a key. Only the text of an error travels.
 type RemoteError struct {
@@ -49,26 +48,6 @@ func (e *RemoteError) Error() string { return fmt.Sprintf("fleet: at %s: %s", e.
 
 // Unwrap returns coterie.ErrUnknownOutcome for a write, coterie.ErrTooLarge for a value over the limit, or nil.
 func (e *RemoteError) Unwrap() error { return e.cause }
-
-// Get asks the home for a value. Like every call, it returns the number of its [Result].
-func (c *Core) Get(now time.Time, key string) uint64 {
-	c.metrics.Misses++
-	hash := uint32(hashring.Hash(key))
-	c.popularity.Add(hash, popularKeys/16) // fast ageing keeps cold keys from filling the counters
-	if c.entries[key] != nil || c.cfg.HotAfter > 0 && c.popularity.Count(hash) >= c.cfg.HotAfter {
-		return c.Prefetch(now, key)
-	}
-	return c.begin(now, &call{message: message{kind: kindGet, key: key}})
-}
-
-// Prefetch is a Get that keeps a copy, even if the key is not hot.
-func (c *Core) Prefetch(now time.Time, key string) uint64 {
-	call := &call{message: message{kind: kindShare, key: key}}
-	if e := c.entries[key]; e != nil {
-		call.cached, call.version = e.Item, e.Item.version
-	}
-	return c.begin(now, call)
-}
 
 // Set writes a value. Nobody may change the value or the tags afterwards.
 func (c *Core) Set(now time.Time, key string, value []byte, tags []string) uint64 {
@@ -86,20 +65,25 @@ func (c *Core) Delete(now time.Time, key string) uint64 {
 
 // Cancel ends a call without a Result. A write may still take effect.
 func (c *Core) Cancel(number uint64) {
-	call := c.calls[number]
-	if call == nil {
+	switch call := c.calls[number]; {
+	case call == nil:
+	case call.fetches() && call.reading.calls > 1:
+		call.detached = true
+	default:
+		c.forget(call)
+	}
+}
+
+func (c *Core) forget(call *call) {
+	if c.calls[call.number] == nil {
 		return
 	}
-	delete(c.calls, number)
+	delete(c.calls, call.number)
 	delete(c.attempts, call.id)
+	delete(c.probes, call.probe)
 	c.callBudget.add(&call.message, -1)
-	if call.kind != kindShare {
-		return
-	}
-	if r := c.reading[call.key]; r.calls > 1 {
-		c.reading[call.key] = reading{r.calls - 1, r.spoiledThrough}
-	} else {
-		delete(c.reading, call.key)
+	if call.reading != nil {
+		c.leaveReading(call)
 	}
 }
 
@@ -115,10 +99,9 @@ func (c *Core) begin(now time.Time, call *call) uint64 {
 	}
 	c.calls[call.number] = call
 	c.callBudget.add(&call.message, 1)
-	if call.kind == kindShare {
-		r := c.reading[call.key]
-		c.reading[call.key] = reading{r.calls + 1, r.spoiledThrough}
-	} else if !call.kind.reads() {
+	if call.kind.reads() {
+		c.joinReading(call)
+	} else {
 		c.metrics.Writes++
 	}
 	c.attempt(call)
@@ -126,8 +109,8 @@ func (c *Core) begin(now time.Time, call *call) uint64 {
 }
 
 func (c *Core) end(call *call, value []byte, err error) {
-	c.Cancel(call.number)
-	if call.unread == 0 {
+	c.forget(call)
+	if call.unread == 0 && !call.detached {
 		c.out.Emit(Result{Call: call.number, Value: value, Err: err})
 	}
 }
@@ -135,7 +118,7 @@ func (c *Core) end(call *call, value []byte, err error) {
 // attempt addresses a call by the present node list. A node outside the list waits until it has joined.
 func (c *Core) attempt(call *call) {
 	delete(c.attempts, call.id)
-	call.id, call.began, call.to, call.repeats = c.newID(), c.now, nil, 0
+	call.id, call.began, call.to, call.repeats, call.known = c.newID(), c.now, nil, 0, nil
 	if !c.isMember() || len(c.nodes) == 0 {
 		return
 	}
@@ -152,25 +135,54 @@ func (c *Core) attempt(call *call) {
 		}
 		c.writeIDs = append(c.writeIDs, call.id)
 	}
-	c.transmit(call)
+	c.transmit(call, true)
 }
 
-func (c *Core) transmit(call *call) {
+// transmit sends a request. Unless full is set, the request makes no large value travel: it only probes whether the value
+// is lost. A late answer may just mean a slow link or a slow Store.
+func (c *Core) transmit(call *call, full bool) {
 	call.repeatAt = c.now.Add(c.cfg.retry() << min(call.repeats/4, 2))
-	call.repeats++
-	if call.kind.writes() && call.to != nil {
+	if call.repeats++; call.to == nil || call.known != nil {
+		return
+	}
+	if full {
+		call.lastFull = call.repeats
+	}
+	m := call.message
+	switch large := len(m.value) > c.smallValue; {
+	case m.kind.reads() && !(full && call.fetches()):
+		m.floor = uint64(call.repeats)
+	case large && !full:
+		m = message{kind: kindRecall, status: statusProbe, id: call.probe, version: call.id}
+	case large:
+		delete(c.probes, call.probe)
+		call.probe = c.newID()
+		c.probes[call.probe] = call
+	}
+	if m.kind.writes() {
 		for c.attempts[c.writeIDs[0]] == nil {
 			c.writeIDs = c.writeIDs[1:]
 		}
-		call.floor = c.writeIDs[0]
+		m.floor = c.writeIDs[0]
 	}
 	for _, to := range call.to {
 		if call.kind.reads() && call.unread == 0 {
-			c.send(to, call.message)
+			c.send(to, m)
 		} else {
-			c.sendForWrite(to, call.message)
+			c.sendForWrite(to, m)
 		}
 	}
+}
+
+// resend repeats a request in full after a probe has found its value missing. The pauses grow, because a transport may let
+// a probe overtake a value.
+func (c *Core) resend(call *call) {
+	if c.now.Before(call.resendAt) {
+		return
+	}
+	call.resendAt = c.now.Add(backoff.Policy{First: c.cfg.retry(), Longest: 8 * c.cfg.retry()}.Exact(call.resends))
+	call.resends++
+	c.transmit(call, true)
 }
 
 // reroute continues the calls after a change of the node list. A Set stays with its first home, because only that node
@@ -182,7 +194,7 @@ func (c *Core) reroute() {
 			c.attempt(call)
 		case call.home == c.members[call.to[0]] && call.from == c.members[c.self.id] &&
 			(call.kind == kindSet || call.to[0] == c.Home(call.key)):
-			c.transmit(call)
+			c.transmit(call, true)
 		case call.kind != kindSet:
 			c.attempt(call)
 		default:
@@ -202,7 +214,7 @@ func (c *Core) onEpoch(from coterie.NodeID, epoch uint64) {
 	c.caughtUp[from] = true
 	for _, number := range slices.Sorted(maps.Keys(c.calls)) {
 		if call := c.calls[number]; slices.Contains(call.to, from) {
-			c.transmit(call)
+			c.transmit(call, true)
 		}
 	}
 }
@@ -222,55 +234,17 @@ func (c *Core) onReply(from coterie.NodeID, epoch uint64, m *message) {
 		} else if m.status == statusTooLarge {
 			err.cause = coterie.ErrTooLarge
 		}
-		c.end(call, nil, err)
+		if c.end(call, nil, err); call.reading != nil {
+			c.promote(call.reading)
+		}
 	case call.kind.writes():
 		if c.timed() && from != c.self.id { // no recall comes, and a writer expects to read its own write
 			c.dropCopy(call.key)
 		}
 		c.end(call, nil, nil)
+	case m.floor > 0:
+		c.onVersion(call, epoch, m)
 	default:
 		c.onValue(call, epoch, m)
-	}
-}
-
-func (c *Core) onValue(call *call, epoch uint64, m *message) {
-	if call.unread > 0 {
-		c.metrics.WriteMessages++ // the home cannot tell an update from a Get
-	}
-	it := call.cached
-	if m.status != statusUnchanged {
-		it = item{key: call.key, value: bytes.Clone(m.value), tags: m.tags, version: m.version, absent: m.status == statusAbsent}
-	} else if call.version == 0 {
-		return
-	}
-	if m.lease > 0 && epoch == c.epoch && call.id > c.reading[call.key].spoiledThrough && !c.quarantine.covers(call.began, it.tags) {
-		it.leased, it.unread, it.expires = true, call.unread, call.began.Add(c.cfg.atMost(min(m.lease, c.cfg.TTL)))
-		c.put(it)
-	}
-	value, err := it.result()
-	c.end(call, value, err)
-}
-
-// onRecall obeys a recall of any epoch, because removing a copy is always safe. Under Update the node asks for the new
-// value in the same frame, and the home answers when the write is done.
-func (c *Core) onRecall(from process, m *message) {
-	if m.status == statusHold {
-		c.onHold(m.key)
-		return
-	}
-	e := c.valid(m.key)
-	c.dropCopy(m.key)
-	c.sendForWrite(from.id, message{kind: kindReleased, id: m.id, key: m.key})
-	if c.cfg.Coherence == Update && e != nil && e.Item.leased && e.Item.unread < maxUnread {
-		c.begin(c.now, &call{message: message{kind: kindShare, key: m.key}, unread: e.Item.unread + 1})
-	}
-}
-
-func (c *Core) dropCopy(key string) {
-	if r, ok := c.reading[key]; ok {
-		c.reading[key] = reading{r.calls, c.lastID}
-	}
-	if e := c.entries[key]; e != nil && (e.Item.leased || c.timed()) {
-		c.remove(key, &c.metrics.EvictedByWrite)
 	}
 }

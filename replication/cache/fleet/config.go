@@ -35,6 +35,7 @@ const (
 	maxKeyBytes     = 4096 // also of a tag
 	maxTags         = 32
 	maxValueBytes   = 4 << 20
+	smallValueBytes = 512 // sending such a value twice costs less than another round trip
 	maxErrorBytes   = 2048
 	maxPending      = 1 << 14 // calls of one node, and requests that wait at one home
 	maxPendingBytes = 64 << 20

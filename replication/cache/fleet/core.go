@@ -29,12 +29,13 @@ var _ coterie.Core = (*Core)(nil)
 //   - The home's directory lists each valid copy. No lease outlasts the term in which it was granted.
 //   - The home recalls all copies before it writes or loads. All valid copies are therefore equal.
 type Core struct {
-	cfg     CoreConfig
-	self    process
-	lastID  uint64 // of requests, recalls and versions; it starts at random, so that no other start uses the same numbers
-	now     time.Time
-	wake    time.Time
-	metrics Metrics
+	cfg        CoreConfig
+	self       process
+	lastID     uint64 // of requests, recalls and versions; it starts at random, so that no other start uses the same numbers
+	now        time.Time
+	wake       time.Time
+	metrics    Metrics
+	smallValue int // bytes of a value that travels with every request and reply
 
 	out       coterie.Outbox
 	frames    map[coterie.NodeID][]byte
@@ -61,12 +62,13 @@ type Core struct {
 	start   time.Time // of the times in expiry
 	tagged  map[string]map[string]struct{}
 
-	// This node as a caller: call.go and purge.go.
+	// This node as a caller: call.go, read.go and purge.go.
 	calls      map[uint64]*call // by the number that the driver knows
 	attempts   map[uint64]*call // by the id in messages
 	callBudget budget
 	writeIDs   []uint64
-	reading    map[string]reading
+	probes     map[uint64]*call // the Sets with large values, by the id of their probes
+	reading    map[string]*reading
 	popularity evict.Sketch
 	quarantine quarantine
 
@@ -97,11 +99,12 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 	}
 	incarnation := rand.NewPCG(cfg.Seed, hashring.Hash(string(cfg.ID))).Uint64()>>2 + 1
 	c := &Core{
-		cfg: cfg, self: process{cfg.ID, incarnation}, lastID: incarnation,
+		cfg: cfg, self: process{cfg.ID, incarnation}, lastID: incarnation, smallValue: smallValueBytes,
 		frames: map[coterie.NodeID][]byte{}, relayed: map[coterie.NodeID]relayedReport{},
 		entries: map[string]*entry{}, tagged: map[string]map[string]struct{}{},
-		calls: map[uint64]*call{}, attempts: map[uint64]*call{}, reading: map[string]reading{},
-		lines: map[string]*line{}, waiting: map[origin]*request{}, sessions: map[process]*session{},
+		calls: map[uint64]*call{}, attempts: map[uint64]*call{}, probes: map[uint64]*call{},
+		reading: map[string]*reading{},
+		lines:   map[string]*line{}, waiting: map[origin]*request{}, sessions: map[process]*session{},
 		held:       map[string]time.Time{},
 		quarantine: quarantine{tags: map[string]time.Time{}},
 		directory:  directory{sharers: map[string][]sharer{}, limit: max(cfg.MaxBytes/4, 1<<20)},
@@ -145,7 +148,14 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		case kindReply:
 			c.onReply(from, h.epoch, m)
 		case kindRecall:
-			c.onRecall(sender, m)
+			switch m.status {
+			case statusHold:
+				c.onHold(m.key)
+			case statusProbe:
+				c.onProbe(sender, m)
+			default:
+				c.onRecall(sender, m)
+			}
 		case kindReleased:
 			c.onReleased(sender, m)
 		case kindEpoch:
@@ -188,7 +198,7 @@ func (c *Core) Tick(now time.Time) {
 	c.advanceAll()
 	for _, number := range slices.Sorted(maps.Keys(c.calls)) {
 		if call := c.calls[number]; !now.Before(call.repeatAt) {
-			c.transmit(call)
+			c.transmit(call, false)
 		}
 	}
 }

@@ -101,7 +101,9 @@ func (c *Core) recall(l *line) bool {
 }
 
 func (c *Core) onReleased(from process, m *message) {
-	if l := c.lines[m.key]; l != nil && l.recall != 0 && l.recall == m.id {
+	if set := c.probes[m.id]; set != nil {
+		c.resend(set)
+	} else if l := c.lines[m.key]; l != nil && l.recall != 0 && l.recall == m.id {
 		c.directory.drop(m.key, func(s sharer) bool { return s.process == from })
 		c.advance(l)
 	}

@@ -45,6 +45,8 @@
 //     against other keys with a sixteenth of that limit, up to a total of twice the limit.
 //   - The directory takes up to a quarter of MaxBytes more, or 1 MiB. While it is full, readers get no new copies.
 //   - A hit takes one lock and decodes the value. A copy renews its lease by version, without the value.
+//   - A value over 512 bytes crosses a link once for all concurrent Gets of a node, and once for a Set. It travels again
+//     only if a later, small message finds it missing.
 //   - Each change of the node list removes all copies, and the values whose home has changed.
 //   - Update stops refreshing a copy after 8 writes without a hit.
 //   - A Store may reach the database after a newer Set if it ignores its context, if its process pauses, or if the database

@@ -65,7 +65,7 @@ func (c *Core) line(key string) *line {
 // admit reserves room for a request. It returns false if the request waits already, or if the home is full.
 func (c *Core) admit(r *request) bool {
 	if first := c.waiting[origin{r.from, r.id}]; first != nil {
-		first.heard = c.now
+		first.heard, first.floor = c.now, min(first.floor, r.floor)
 		return false
 	}
 	if !c.waitingBudget.admits(&r.message) || len(c.lines) >= maxPending && c.lines[r.key] == nil {
@@ -104,15 +104,17 @@ func (c *Core) onRead(from process, m *message) {
 }
 
 func (c *Core) answerRead(to process, m *message, it *item, share bool) {
-	reply := message{kind: kindReply, id: m.id}
+	reply := message{kind: kindReply, id: m.id, version: it.version}
 	if share && m.kind == kindShare {
-		reply.lease, reply.version, reply.tags = c.grant(to, it), it.version, it.tags
+		reply.lease, reply.tags = c.grant(to, it), it.tags
 	}
 	switch {
 	case it.absent:
 		reply.status = statusAbsent
 	case it.version == m.version:
 		reply.status = statusUnchanged
+	case m.floor > 0 && len(it.value) > c.smallValue:
+		reply.floor = m.floor
 	default:
 		reply.value = it.value
 	}

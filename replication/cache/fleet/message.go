@@ -52,6 +52,9 @@ const (
 // Other kinds of message give some statuses a meaning of their own. Release 2 ignores the status of these kinds.
 const (
 	statusHold = statusMoved // of a Recall: the sender still runs a Store of the key; release 2 only removes its copy
+	// statusProbe marks a Recall without a key that asks about the Set whose id is in version. Released means "send the Set
+	// again", so the answer of release 2 is right too.
+	statusProbe = statusMustStore
 )
 
 // message has one layout for all kinds. An unused field takes one byte.
@@ -60,11 +63,13 @@ type message struct {
 	status  status
 	id      uint64
 	version uint64
-	floor   uint64 // the sender waits for no write with a lower id
-	lease   time.Duration
-	key     string
-	value   []byte
-	tags    []string
+	// In a write, the sender waits for no write with an id below floor. A read with a floor asks for no large value, and
+	// counts its repeats here. A reply repeats that floor if it leaves the value out. Release 2 always sends the value.
+	floor uint64
+	lease time.Duration
+	key   string
+	value []byte
+	tags  []string
 }
 
 func (m *message) size() int {

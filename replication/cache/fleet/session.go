@@ -34,6 +34,10 @@ type outcome struct {
 	at     time.Time
 }
 
+func (o *outcome) message(id uint64) message {
+	return message{kind: kindReply, id: id, status: o.status, value: o.text}
+}
+
 // trim releases the replies below the floor. One slow write holds the floor down, so trim also releases the replies
 // for which a caller would have asked again by now. It releases no reply while the session has few of them.
 func (s *session) trim(old time.Time) {
@@ -62,7 +66,7 @@ func (c *Core) onWrite(from process, m *message) {
 	w := request{message: *m, from: from}
 	switch reply, seen := s.replies[m.id]; {
 	case reply != nil:
-		c.sendForWrite(from.id, message{kind: kindReply, id: m.id, status: reply.status, value: reply.text})
+		c.sendForWrite(from.id, reply.message(m.id))
 	case seen, m.id < s.floor:
 	case m.id <= s.forgotten && m.kind == kindSet:
 		failure := replyOf(errForgotten)
@@ -83,6 +87,20 @@ func (c *Core) onWrite(from process, m *message) {
 		l.writes = append(l.writes, &w)
 		c.advance(l)
 	}
+}
+
+// onProbe repeats the reply to a Set, or asks for the Set if this home does not know it.
+func (c *Core) onProbe(from process, m *message) {
+	if s := c.sessions[from]; s != nil {
+		s.used = c.now
+		if reply, seen := s.replies[m.version]; seen {
+			if reply != nil {
+				c.sendForWrite(from.id, reply.message(m.version))
+			}
+			return
+		}
+	}
+	c.sendForWrite(from.id, message{kind: kindReleased, id: m.id})
 }
 
 func (c *Core) answerWrite(w *request, reply message) {

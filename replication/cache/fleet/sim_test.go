@@ -53,7 +53,7 @@ func storm(t *testing.T, seed uint64, trace *sim.Trace, cfg CoreConfig, client f
 		open := 0
 		for _, id := range everyone {
 			c := w.node(id)
-			open += len(c.calls) + len(c.attempts) + len(c.reading) + len(c.lines) + len(c.waiting)
+			open += len(c.calls) + len(c.attempts) + len(c.probes) + len(c.reading) + len(c.lines) + len(c.waiting)
 			open += len(c.callBudget.accounts) + len(c.waitingBudget.accounts) + c.orphans + int(c.directory.bytes)
 		}
 		return open == 0

@@ -71,6 +71,7 @@ func (w *world) add(id coterie.NodeID) {
 		cfg.ID, cfg.Seed = id, incarnation
 		core, err := NewCore(cfg)
 		require.NoError(w.t, err)
+		core.smallValue = 0 // the short values of the tests travel as large ones do
 		d := &driver{world: w, id: id, core: core, callers: map[uint64]func(Result){}}
 		d.renewAfter(0)
 		return core, d
