@@ -16,11 +16,13 @@ type call struct {
 	number uint64
 
 	// Of a read.
-	reading  *reading
-	cached   item          // the expired copy whose version the request names
-	known    *versionReply // the home's answer to a follower that still lacks the value
-	unread   uint8         // not 0 for an update, which has no caller
-	detached bool          // the caller has left, but followers wait for the value
+	reading      *reading
+	cached       item          // the expired copy whose version the request names
+	known        *versionReply // the home's answer to a follower that still lacks the value
+	unread       uint8         // not 0 for an update, which has no caller
+	detached     bool          // the caller has left, but followers wait for the value
+	scouts       bool          // the read only finds out whether its home answers again
+	fallbackFrom time.Time     // the start of a Get that may fall back, or zero
 
 	began      time.Time        // of the attempt; a lease counts from here, because its grant came later
 	to         []coterie.NodeID // the nodes that have yet to answer
@@ -142,6 +144,9 @@ func (c *Core) attempt(call *call) {
 // is lost. A late answer may just mean a slow link or a slow Store.
 func (c *Core) transmit(call *call, full bool) {
 	call.repeatAt = c.now.Add(c.cfg.retry() << min(call.repeats/4, 2))
+	if call.status == statusWatched && call.kind.reads() && !call.scouts && c.cfg.pulse() < call.repeatAt.Sub(c.now) {
+		call.repeatAt = c.now.Add(c.cfg.pulse())
+	}
 	if call.repeats++; call.to == nil || call.known != nil {
 		return
 	}
@@ -188,6 +193,7 @@ func (c *Core) resend(call *call) {
 // reroute continues the calls after a change of the node list. A Set stays with its first home, because only that node
 // knows whether the Set has happened.
 func (c *Core) reroute() {
+	c.resetContacts()
 	for _, number := range slices.Sorted(maps.Keys(c.calls)) {
 		switch call := c.calls[number]; {
 		case call.to == nil || call.kind.purges():
@@ -221,8 +227,16 @@ func (c *Core) onEpoch(from coterie.NodeID, epoch uint64) {
 
 func (c *Core) onReply(from coterie.NodeID, epoch uint64, m *message) {
 	call := c.attempts[m.id]
+	if call == nil || !slices.Contains(call.to, from) {
+		return
+	}
+	c.noteReply(from)
 	switch {
-	case call == nil || !slices.Contains(call.to, from):
+	case call.scouts:
+	case m.status == statusWatched:
+		if m.version != 0 && call.reading != nil {
+			call.reading.progress = c.now
+		}
 	case call.kind.purges():
 		c.onPurged(call, from)
 	case m.status == statusMoved:
@@ -238,7 +252,8 @@ func (c *Core) onReply(from coterie.NodeID, epoch uint64, m *message) {
 			c.promote(call.reading)
 		}
 	case call.kind.writes():
-		if c.timed() && from != c.self.id { // no recall comes, and a writer expects to read its own write
+		// A writer expects to read its own write. No recall comes under Timed, nor for an expired copy that a fallback serves.
+		if e := c.entries[call.key]; from != c.self.id && (c.timed() || c.cfg.FallbackAfter > 0 && e != nil && c.valid(call.key) == nil) {
 			c.dropCopy(call.key)
 		}
 		c.end(call, nil, nil)

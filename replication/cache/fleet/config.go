@@ -56,7 +56,7 @@ type CoreConfig struct {
 	MaxBytes                int64
 	Policy                  cache.Policy
 	TTL, Stale, NotFoundTTL time.Duration
-	Lease                   time.Duration
+	Lease, FallbackAfter    time.Duration
 	ClockDrift              float64
 	HotAfter                int
 }
@@ -76,6 +76,7 @@ func (c *CoreConfig) complete() error {
 	v.Require(c.TTL >= 0, "TTL is negative")
 	v.Require(c.Stale >= 0, "Stale is negative")
 	v.Require(c.NotFoundTTL >= 0, "NotFoundTTL is negative")
+	v.Require(c.FallbackAfter >= 0, "FallbackAfter is negative")
 	v.Require(c.HotAfter <= 15, "HotAfter is %d, over 15", c.HotAfter)
 	v.Require(c.ClockDrift > 0 && c.ClockDrift <= 0.4, "ClockDrift is %v, not from 0 to 0.4", c.ClockDrift)
 	v.Require(c.Lease <= time.Hour, "Lease is %v, over an hour", c.Lease)
@@ -110,6 +111,14 @@ func (c *CoreConfig) surely(d time.Duration) time.Duration {
 
 // retry is the time after which a node repeats an unanswered message.
 func (c *CoreConfig) retry() time.Duration { return min(c.Lease/8, 250*time.Millisecond) }
+
+// pulse is the time between two Ticks while work is open. A Get that may fall back asks for a sign of life so often.
+func (c *CoreConfig) pulse() time.Duration {
+	if c.FallbackAfter == 0 {
+		return c.retry()
+	}
+	return min(c.retry(), max(c.FallbackAfter/4, minLease))
+}
 
 // patience is the silence after which a home assumes that a caller has given up. A caller repeats its request at least
 // three times within it.

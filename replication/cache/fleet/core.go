@@ -62,13 +62,14 @@ type Core struct {
 	start   time.Time // of the times in expiry
 	tagged  map[string]map[string]struct{}
 
-	// This node as a caller: call.go, read.go and purge.go.
+	// This node as a caller: call.go, read.go, fallback.go and purge.go.
 	calls      map[uint64]*call // by the number that the driver knows
 	attempts   map[uint64]*call // by the id in messages
 	callBudget budget
 	writeIDs   []uint64
 	probes     map[uint64]*call // the Sets with large values, by the id of their probes
 	reading    map[string]*reading
+	contacts   map[coterie.NodeID]contact
 	popularity evict.Sketch
 	quarantine quarantine
 
@@ -103,8 +104,8 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 		frames: map[coterie.NodeID][]byte{}, relayed: map[coterie.NodeID]relayedReport{},
 		entries: map[string]*entry{}, tagged: map[string]map[string]struct{}{},
 		calls: map[uint64]*call{}, attempts: map[uint64]*call{}, probes: map[uint64]*call{},
-		reading: map[string]*reading{},
-		lines:   map[string]*line{}, waiting: map[origin]*request{}, sessions: map[process]*session{},
+		reading: map[string]*reading{}, contacts: map[coterie.NodeID]contact{},
+		lines: map[string]*line{}, waiting: map[origin]*request{}, sessions: map[process]*session{},
 		held:       map[string]time.Time{},
 		quarantine: quarantine{tags: map[string]time.Time{}},
 		directory:  directory{sharers: map[string][]sharer{}, limit: max(cfg.MaxBytes/4, 1<<20)},
@@ -197,7 +198,10 @@ func (c *Core) Tick(now time.Time) {
 	c.dropSilentReaders()
 	c.advanceAll()
 	for _, number := range slices.Sorted(maps.Keys(c.calls)) {
-		if call := c.calls[number]; !now.Before(call.repeatAt) {
+		if call := c.calls[number]; call != nil {
+			c.giveUpIfStalled(call)
+		}
+		if call := c.calls[number]; call != nil && !now.Before(call.repeatAt) {
 			c.transmit(call, false)
 		}
 	}
@@ -213,7 +217,7 @@ func (c *Core) wakeBy(at time.Time) {
 func (c *Core) Ready() coterie.Ready {
 	c.closeFrames()
 	if len(c.calls)+len(c.lines) > 0 {
-		c.wakeBy(c.now.Add(c.cfg.retry()))
+		c.wakeBy(c.now.Add(c.cfg.pulse()))
 	}
 	if len(c.handovers) > 0 {
 		c.wakeBy(c.handovers[0].until)
@@ -227,7 +231,7 @@ func (c *Core) Ready() coterie.Ready {
 type Metrics struct {
 	Hits         uint64        // Gets that this node answered from its own memory
 	Misses       uint64        // Gets that went to the home, which may be this node
-	StaleAnswers uint64        // Gets that this home answered with an expired value
+	StaleAnswers uint64        // Gets that this node answered with an expired value, as a home or in a fallback
 	Loads        uint64        // loads that have ended
 	LoadErrors   uint64        // loads that failed; ErrNotFound is no failure
 	LoadTime     time.Duration `metric:"counter"` // sum over the loads

@@ -12,7 +12,7 @@
 // # Guarantees
 //
 // These hold under Invalidate and Update, while each clock stays within Config.ClockDrift. Messages may be lost, repeated
-// and reordered, and processes may crash or pause.
+// and reordered, and processes may crash or pause. A Get that falls back is exempt.
 //
 //   - With Config.Store, Get and Set are linearizable for each key.
 //   - A home cancels a running Store before the key moves, also if the home is cut off. While the next home hears from
@@ -36,6 +36,16 @@
 //     stay in memory. Choose a Lease longer than an election of the master.
 //   - DeleteTag and Clear repeat until all nodes answer within half a lease. Choose a Lease of several round trips.
 //   - A node that reaches the master stays in the list. Nodes that cannot reach it wait for its keys.
+//
+// # Falling back
+//
+// With Config.FallbackAfter, a Get does not wait for an unreachable home or master. Writes and Prefetch still wait.
+//
+//   - The Get returns a value from memory that was the newest one at most Config.Stale ago. So it may miss a write.
+//   - Without such a value the node calls Config.Load itself, once for concurrent Gets, and keeps nothing. The database
+//     must bear these loads.
+//   - Only the first Gets wait for FallbackAfter. Later Gets for that home fall back at once, until the home answers.
+//   - A slow Load or Store at a reachable home causes no fallback.
 //
 // # Limits and costs
 //

@@ -93,6 +93,7 @@ func (c *Core) onRead(from process, m *message) {
 	}
 	r := &request{message: *m, from: from, arrived: c.now}
 	if !c.admit(r) {
+		c.showProgress(from, m)
 		return
 	}
 	l := c.line(m.key)

@@ -150,24 +150,38 @@ func (n *Node[V]) run(ctx context.Context, job Job) {
 	var data []byte
 	var tags []string
 	guard.Run(func() (err error) {
-		var value V
-		switch {
-		case job.Store:
-			if value, err = n.cfg.Codec.Unmarshal(job.Value); err == nil {
-				err = n.cfg.Store(ctx, job.Key, value)
-			}
-		case n.cfg.Load == nil:
-			err = cache.ErrNotFound
-		default:
-			if value, err = n.cfg.Load(ctx, job.Key); err == nil {
-				data, tags, err = n.encode(job.Key, value)
-			}
+		if !job.Store {
+			data, tags, err = n.load(ctx, job.Key)
+			return err
 		}
-		return err
+		value, err := n.cfg.Codec.Unmarshal(job.Value)
+		if err != nil {
+			return err
+		}
+		return n.cfg.Store(ctx, job.Key, value)
 	}, func(err error) {
 		n.jobs.Delete(job.Key) // before Finish, which may begin the next job of the key
 		n.change(func(now time.Time, c *Core) { c.Finish(now, job.Key, data, tags, err) })
 	})
+}
+
+func (n *Node[V]) load(ctx context.Context, key string) (data []byte, tags []string, err error) {
+	if n.cfg.Load == nil {
+		return nil, nil, cache.ErrNotFound
+	}
+	value, err := n.cfg.Load(ctx, key)
+	if err != nil {
+		return nil, nil, err
+	}
+	return n.encode(key, value)
+}
+
+func (n *Node[V]) loadDirectly(ctx context.Context, key string) ([]byte, error) {
+	if n.warnings.Due("fallback") {
+		n.cfg.Log.Warn("fleet: a home or the master is unreachable, so this node loads values itself", "home", n.Home(key))
+	}
+	data, _, err := n.load(ctx, key)
+	return data, err
 }
 
 // attend keeps the node list and the term fresh until the host stops.
@@ -238,6 +252,7 @@ func (n *Node[V]) renew() (pause time.Duration, err error) {
 func (n *Node[V]) shutDown() error {
 	err := n.host.Close() // first, so that no peer sees the cancelled loads as failures
 	n.cancel()
+	err = errors.Join(err, n.direct.Close())
 	n.running.Wait()
 	if n.cfg.Coherence != Timed {
 		n.leave()

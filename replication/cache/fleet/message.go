@@ -49,12 +49,15 @@ const (
 	statusTooLarge  // the value is the text of the error
 )
 
-// Other kinds of message give some statuses a meaning of their own. Release 2 ignores the status of these kinds.
+// Other kinds of message give some statuses a meaning of their own. Release 2 ignores the status of a Recall and of a read.
 const (
 	statusHold = statusMoved // of a Recall: the sender still runs a Store of the key; release 2 only removes its copy
 	// statusProbe marks a Recall without a key that asks about the Set whose id is in version. Released means "send the Set
 	// again", so the answer of release 2 is right too.
 	statusProbe = statusMustStore
+	// statusWatched marks a read that asks for signs of life, and the Reply that is such a sign. Its version is 1 if the home
+	// works on the key. Release 2 sends no signs.
+	statusWatched = statusMustStore
 )
 
 // message has one layout for all kinds. An unused field takes one byte.

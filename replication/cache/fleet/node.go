@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/cache"
 	"github.com/coterie-go/coterie/transport/host"
@@ -51,21 +52,28 @@ type Config[V any] struct {
 	Lease      time.Duration // length of a term, and longest life of a copy; the same on all nodes; default 2 s
 	ClockDrift float64       // the fraction by which this node's clock may be fast or slow, up to 0.4; default 0.05
 
-	Log *slog.Logger // node lists, trouble with the master, malformed messages; default silent
+	// FallbackAfter trades coherence for availability. A Get waits so long for a home or a master that does not answer. Then
+	// it returns a value from memory that was the newest one at most Stale ago, or calls Load on this node and keeps nothing.
+	// Choose several round trips. Default never: Get waits, and stays linearizable.
+	FallbackAfter time.Duration
+
+	Log *slog.Logger // node lists, trouble with the master, fallbacks, malformed messages; default silent
 }
 
 // Node is one process's part of a fleet. Its methods are safe for concurrent use. A call waits through failures of nodes
-// and of the master until its context ends.
+// and of the master until its context ends, except for a Get with Config.FallbackAfter.
 type Node[V any] struct {
-	cfg     Config[V]
-	shared  sharedCore
-	host    *host.Host[*sharedCore]
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	due     chan struct{}
-	jobs    sync.Map // the context.CancelFunc of each key with a running Job
-	running sync.WaitGroup
-	close   func() error
+	cfg      Config[V]
+	shared   sharedCore
+	host     *host.Host[*sharedCore]
+	ctx      context.Context // ends with Close
+	cancel   context.CancelFunc
+	due      chan struct{}
+	jobs     sync.Map // the context.CancelFunc of each key with a running Job
+	running  sync.WaitGroup
+	direct   *cache.Cache[string, []byte] // shares the loads of fallbacks, and keeps no value
+	warnings notice.Limiter
+	close    func() error
 }
 
 // Start starts a node, which joins the fleet in the background. The error names each wrong field of the Config.
@@ -83,7 +91,7 @@ func Start[V any](cfg Config[V]) (*Node[V], error) {
 	core, err := NewCore(CoreConfig{
 		ID: cfg.ID, Seed: rand.Uint64() | 1, Stores: cfg.Store != nil, Cancels: true, Coherence: cfg.Coherence,
 		MaxBytes: cfg.MaxBytes, Policy: cfg.Policy, TTL: cfg.TTL, Stale: cfg.Stale, NotFoundTTL: cfg.NotFoundTTL,
-		Lease: cfg.Lease, ClockDrift: cfg.ClockDrift, HotAfter: cfg.HotAfter,
+		Lease: cfg.Lease, ClockDrift: cfg.ClockDrift, HotAfter: cfg.HotAfter, FallbackAfter: cfg.FallbackAfter,
 	})
 	if err := errors.Join(v.Err(), err); err != nil {
 		return nil, err
@@ -99,6 +107,12 @@ func Start[V any](cfg Config[V]) (*Node[V], error) {
 		cfg.Codec = cache.DefaultCodec[V]{}
 	}
 	n := &Node[V]{cfg: cfg, shared: sharedCore{core: core, callers: map[uint64]chan Result{}}, due: make(chan struct{}, 1)}
+	n.direct, err = cache.New(cache.Config[string, []byte]{
+		MaxBytes: 1, Size: func(string, []byte) int { return 2 }, Policy: cache.FIFO, Load: n.loadDirectly, LoadTimeout: cfg.Timeout,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("fleet: %w", err)
+	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.shutDown)
 	n.shared.mu.Lock() // no job may start before n.host is set
@@ -112,11 +126,14 @@ func Start[V any](cfg Config[V]) (*Node[V], error) {
 }
 
 // Get returns the value of a key, from this node's memory or from the home. Each call decodes a value of its own. A key
-// that does not exist gives cache.ErrNotFound, and a failed load a [*RemoteError].
+// that does not exist gives cache.ErrNotFound, and a failed load at the home a [*RemoteError].
 func (n *Node[V]) Get(ctx context.Context, key string) (value V, err error) {
 	r, ok := n.shared.lookup(key)
 	if !ok {
 		r = n.call(ctx, func(now time.Time, c *Core) uint64 { return c.Get(now, key) })
+	}
+	if errors.Is(r.Err, ErrUnreachable) {
+		r.Value, r.Err = n.direct.Get(ctx, key)
 	}
 	if r.Err != nil {
 		return value, r.Err
@@ -127,7 +144,7 @@ func (n *Node[V]) Get(ctx context.Context, key string) (value V, err error) {
 	return value, nil
 }
 
-// Prefetch gives this node a copy of a key ahead of its readers. It fails as Get does.
+// Prefetch gives this node a copy of a key ahead of its readers. It fails as Get does, and never falls back.
 func (n *Node[V]) Prefetch(ctx context.Context, key string) error {
 	return n.call(ctx, func(now time.Time, c *Core) uint64 { return c.Prefetch(now, key) }).Err
 }

@@ -190,6 +190,7 @@ func TestStartNamesTheWrongField(t *testing.T) {
 		"TTL is negative": {TTL: -1}, "Stale must be 0": {Coherence: Timed, Stale: 1}, "Coherence": {Coherence: 7},
 		"Lease of 50ms": {Lease: 50 * time.Millisecond, ClockDrift: 0.4}, "Lease of -1ns": {Lease: -1},
 		"ClockDrift": {ClockDrift: 1}, "Policy": {Policy: "best"}, "HotAfter": {HotAfter: 16}, "Timeout": {Timeout: -1},
+		"FallbackAfter": {FallbackAfter: -1},
 	} {
 		_, err := Start(cfg)
 		require.ErrorContains(t, err, "Config."+text)

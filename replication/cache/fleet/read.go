@@ -21,8 +21,9 @@ const (
 type reading struct {
 	calls     int
 	fetcher   *call
-	followers []*call // by their start; some may have ended
-	last      item    // the value that arrived last
+	followers []*call   // by their start; some may have ended
+	progress  time.Time // when the home last said that it works on the key
+	last      item      // the value that arrived last
 	// A recall can overtake a grant, so it spoils the grants of all attempts up to this id.
 	spoiledThrough uint64
 }
@@ -39,9 +40,9 @@ func (c *Core) Get(now time.Time, key string) uint64 {
 	hash := uint32(hashring.Hash(key))
 	c.popularity.Add(hash, popularKeys/16) // fast ageing keeps cold keys from filling the counters
 	if c.entries[key] != nil || c.cfg.HotAfter > 0 && c.popularity.Count(hash) >= c.cfg.HotAfter {
-		return c.begin(now, c.newRead(kindShare, key))
+		return c.get(now, c.newRead(kindShare, key))
 	}
-	return c.begin(now, c.newRead(kindGet, key))
+	return c.get(now, c.newRead(kindGet, key))
 }
 
 // Prefetch is a Get that keeps a copy, even if the key is not hot.
@@ -63,7 +64,9 @@ func (c *Core) joinReading(read *call) {
 		r = &reading{}
 		c.reading[read.key] = r
 	}
-	read.reading = r
+	if read.reading = r; c.cfg.FallbackAfter > 0 {
+		read.status = statusWatched
+	}
 	if r.calls++; r.fetcher == nil {
 		r.fetcher = read
 		return

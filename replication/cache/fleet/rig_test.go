@@ -52,7 +52,9 @@ func newRig(t *testing.T, cfg Config[string], ids ...coterie.NodeID) *rig {
 		nodes = append(nodes, r.start(id))
 	}
 	awaitList(t, nodes)
-	require.NoError(t, nodes[0].Clear(t.Context()))
+	for _, id := range ids { // the first write waits for the handover
+		require.NoError(t, nodes[0].Delete(t.Context(), keysAt(id, 1, ids...)[0]))
+	}
 	return r
 }
 

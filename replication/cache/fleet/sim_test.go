@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"errors"
 	"math/rand/v2"
 	"strconv"
 	"testing"
@@ -117,6 +118,9 @@ func checkFreshness(t *testing.T, seed uint64, cfg CoreConfig, retire func(w *wo
 		}
 		floor := floors[key]
 		w.start(id, kindGet, key, "", func(r Result) {
+			if errors.Is(r.Err, ErrUnreachable) {
+				return
+			}
 			version, err := strconv.Atoi(string(r.Value))
 			require.NoError(t, err)
 			require.GreaterOrEqual(t, version, floor)
@@ -133,6 +137,15 @@ func TestNoGetAfterADeleteReturnsAnOlderValue(t *testing.T) {
 				require.NoError(t, r.Err)
 				done()
 			})
+		})
+	})
+}
+
+func TestAFallbackIsNeverStalerThanStale(t *testing.T) {
+	simtest.Seeds(t, testsize.N(10, 2000), func(t *testing.T, seed uint64) {
+		cfg := CoreConfig{Coherence: Coherence(seed % 2), FallbackAfter: lease / 10, Stale: lease}
+		checkFreshness(t, seed, cfg, func(w *world, id coterie.NodeID, key string, done func()) {
+			w.start(id, kindDelete, key, "", func(Result) { w.After(cfg.Stale*11/10, done) }) // a slow clock stretches Stale
 		})
 	})
 }

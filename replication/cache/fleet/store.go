@@ -74,6 +74,8 @@ func (c *Core) retention(it *item) time.Duration {
 	switch {
 	case c.timed():
 		return c.cfg.TTL
+	case it.leased && c.cfg.FallbackAfter > 0:
+		return max(10*c.cfg.Lease, c.cfg.Stale)
 	case it.leased:
 		return 10 * c.cfg.Lease
 	}
@@ -111,6 +113,14 @@ func (c *Core) valid(key string) *entry {
 		return nil
 	}
 	return e
+}
+
+// validUntil returns the time until which this node could serve an item.
+func (c *Core) validUntil(it *item) time.Time {
+	if !it.leased && !c.timed() && c.termEnd.Before(it.expires) {
+		return c.termEnd
+	}
+	return it.expires
 }
 
 // Lookup answers a Get from this node's memory. It has no effects, so no Ready needs to follow. If ok is false, call
