@@ -39,9 +39,9 @@ type Cache[K comparable, V any] struct {
 	sweepAt time.Duration
 	pruneAt int // number of entries at which to look for the evictions of Config.Local
 	links   links[K]
-	changes changes[K]
+	changes history
 	loads   map[K]*load[K, V]
-	storing map[K]chan struct{} // writes of Through and Around in progress
+	storing map[K]*storeCall // writes of Through and Around in progress
 	metrics Metrics
 	closed  bool
 }
@@ -56,7 +56,7 @@ func New[K comparable, V any](cfg Config[K, V]) (*Cache[K, V], error) {
 	c := &Cache[K, V]{
 		cfg: cfg, seed: maphash.MakeSeed(), start: time.Now(), sweepAt: never,
 		stripes: make([]stripe[K, V], min(2*runtime.GOMAXPROCS(0), 128)),
-		loads:   map[K]*load[K, V]{}, storing: map[K]chan struct{}{},
+		loads:   map[K]*load[K, V]{}, storing: map[K]*storeCall{},
 	}
 	c.table.resize(1)
 	policy, capacity := cmp.Or(cfg.Policy, TinyLFU), cfg.MaxBytes+int64(cfg.MaxEntries)

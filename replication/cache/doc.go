@@ -34,6 +34,8 @@
 //   - Dirty values that the policy has evicted take up to MaxBytes more.
 //   - The Journal syncs once for each write, of at most 8 MiB.
 //   - An evicted entry that has tags or dependencies takes its own dependents with it.
+//   - Changes of other keys and tags discard no load. Only if over 262,144 different tags change during one load, a value
+//     with tags is not kept. The same holds for keys and a value with dependencies.
 //   - Times follow the monotonic clock, which may stand still while the machine is suspended.
 //
 // The default policy is from Einziger, Friedman and Manes, "TinyLFU: A Highly Efficient Cache Admission Policy", 2017.

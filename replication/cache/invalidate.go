@@ -1,6 +1,11 @@
 package cache
 
-import "slices"
+import (
+	"hash/maphash"
+	"slices"
+
+	"github.com/coterie-go/coterie/replication/cache/internal/changes"
+)
 
 // source is a tag or a key on which entries depend.
 type source[K comparable] struct {
@@ -54,38 +59,54 @@ func (l *links[K]) remove(key K) {
 	}
 }
 
-// maxChanges bounds the memory of changes.
-const maxChanges = 1 << 14
-
-// changes numbers the changes of tags and keys. A load learns its tags and dependencies only at its end, and then asks here
-// whether one of them changed meanwhile.
-type changes[K comparable] struct {
-	count  uint64
-	floor  uint64 // every source counts as changed at this number
-	latest map[source[K]]uint64
+// history numbers the changes of tags and keys. Each kind has its own log, so that many writes do not crowd out the tags.
+type history struct {
+	count      uint64
+	tags, keys changes.Log
 }
 
-// add records a change. Without a load or a write in progress, nobody will ask for the details.
-func (c *changes[K]) add(s source[K], watched bool) {
-	if !watched || len(c.latest) == maxChanges {
-		c.addAll()
+func (h *history) addAll() {
+	h.count++
+	h.tags.AddAll(h.count)
+	h.keys.AddAll(h.count)
+}
+
+func (c *Cache[K, V]) logOf(s source[K]) (log *changes.Log, hash uint64) {
+	if s.isTag {
+		return &c.changes.tags, maphash.String(c.seed, s.tag)
+	}
+	return &c.changes.keys, maphash.Comparable(c.seed, s.key)
+}
+
+// noteChange records a change. Only writes to the store, and loads with Config.Options, will ask for the details.
+func (c *Cache[K, V]) noteChange(s source[K]) {
+	if len(c.storing) == 0 && (len(c.loads) == 0 || c.cfg.Options == nil) {
+		c.changes.addAll()
 		return
 	}
-	if c.latest == nil {
-		c.latest = map[source[K]]uint64{}
+	c.changes.count++
+	log, hash := c.logOf(s)
+	log.Add(hash, c.changes.count, c.oldestStart)
+}
+
+// oldestStart returns the count of changes at the start of the oldest load or write in progress.
+func (c *Cache[K, V]) oldestStart() uint64 {
+	oldest := c.changes.count
+	for _, l := range c.loads {
+		oldest = min(oldest, l.batch.began)
 	}
-	c.count++
-	c.latest[s] = c.count
+	for _, w := range c.storing {
+		oldest = min(oldest, w.began)
+	}
+	return oldest
 }
 
-func (c *changes[K]) addAll() {
-	c.count++
-	c.floor, c.latest = c.count, nil
-}
-
-// since reports whether one of the sources may have changed after the given count.
-func (c *changes[K]) since(count uint64, sources []source[K]) bool {
-	return slices.ContainsFunc(sources, func(s source[K]) bool { return max(c.floor, c.latest[s]) > count })
+// changedSince reports whether one of the sources may have changed after the given count.
+func (c *Cache[K, V]) changedSince(count uint64, sources []source[K]) bool {
+	return slices.ContainsFunc(sources, func(s source[K]) bool {
+		log, hash := c.logOf(s)
+		return log.Since(count, hash)
+	})
 }
 
 // Invalidate removes a key and its dependents from the cache. It does not change the store, and a dirty value stays.
@@ -127,6 +148,6 @@ func (c *Cache[K, V]) removeDependents(first source[K]) {
 			c.remove(c.find(key), &c.metrics.EvictedByDependency)
 			stack = append(stack, source[K]{key: key})
 		}
-		c.changes.add(s, len(c.loads)+len(c.storing) > 0)
+		c.noteChange(s)
 	}
 }

@@ -279,7 +279,7 @@ func (c *Cache[K, V]) finish(b *batch[K, V], took time.Duration, err error) {
 // way, the dependents of the key leave, as in evict.
 func (c *Cache[K, V]) keep(l *load[K, V]) {
 	sources, self := l.options.sources(), source[K]{key: l.key}
-	if c.changes.since(l.batch.began, sources) {
+	if c.changedSince(l.batch.began, sources) {
 		l.validThrough = l.batch.began
 	}
 	if old := c.links.sources[l.key]; l.validThrough == current && old != nil && !slices.Equal(old, sources) {

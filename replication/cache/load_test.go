@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -254,5 +255,24 @@ func TestAHungLoadDoesNotBlockAHotKeyForever(t *testing.T) {
 		}
 		require.Equal(t, "v", <-answers[5])
 		require.Contains(t, <-answers[4], "Config.LoadTimeout")
+	})
+}
+
+func TestUnrelatedChangesDiscardNoLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := make(feed)
+		c := open(t, config{MaxEntries: 9, Load: f.load, Options: func(key, _ string) options {
+			return options{Tags: []string{key}, DependsOn: []string{"base"}}
+		}})
+		ask(t.Context(), c, "kept")
+		ask(t.Context(), c, "outdated")
+		c.DeleteTag("outdated")
+		for i := range 40_000 {
+			c.Invalidate(strconv.Itoa(i))
+			c.DeleteTag(strconv.Itoa(i))
+		}
+		close(f)
+		synctest.Wait()
+		require.Equal(t, []string{"kept"}, keysOf(c))
 	})
 }

@@ -40,7 +40,7 @@ func (c *Cache[K, V]) write(ctx context.Context, u update[K, V]) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.storing[u.key] != nil { // the cache and the store must see the writes of a key in the same order
-		if err := c.waitUnlocked(ctx, c.storing[u.key]); err != nil {
+		if err := c.waitUnlocked(ctx, c.storing[u.key].done); err != nil {
 			return err
 		}
 	}
@@ -65,10 +65,16 @@ func (c *Cache[K, V]) apply(u *update[K, V]) {
 	}
 }
 
+// storeCall is a write of Through or Around in progress.
+type storeCall struct {
+	done  chan struct{}
+	began uint64 // count of changes
+}
+
 // writeThrough releases the caller's lock while the store works.
 func (c *Cache[K, V]) writeThrough(ctx context.Context, u update[K, V]) (err error) {
 	done, began := make(chan struct{}), c.changes.count
-	c.storing[u.key] = done
+	c.storing[u.key] = &storeCall{done, began}
 	c.running.Add(1)
 	defer c.running.Done()
 	c.mu.Unlock()
@@ -78,7 +84,7 @@ func (c *Cache[K, V]) writeThrough(ctx context.Context, u update[K, V]) (err err
 			c.metrics.StoreErrors++
 			err = fmt.Errorf("cache: write to the store: %w", failure)
 		}
-		if err != nil || c.cfg.Write == Around || c.changes.since(began, append(u.options.sources(), source[K]{key: u.key})) {
+		if err != nil || c.cfg.Write == Around || c.changedSince(began, append(u.options.sources(), source[K]{key: u.key})) {
 			u.absent = true
 		}
 		delete(c.storing, u.key)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
+	"github.com/coterie-go/coterie/replication/cache/internal/changes"
 	"github.com/coterie-go/coterie/replication/cache/internal/evict"
 )
 
@@ -79,6 +80,8 @@ type Core struct {
 	waitingBudget budget
 	orphans       int                  // running jobs for keys that have moved away
 	held          map[string]time.Time // keys whose former home still runs a Store, and the end of each hold
+	purges        uint64               // the number of purges so far
+	purgedTags    changes.Log
 	directory     directory
 	sessions      map[process]*session
 }

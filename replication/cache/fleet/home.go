@@ -43,11 +43,11 @@ type origin struct {
 type job struct {
 	write     *request // nil for a load
 	began     time.Time
-	outdated  bool     // the result must not enter the cache
-	purged    []string // tags that were deleted during the job
-	orphan    bool     // the key has moved away
-	stores    bool     // the job is a Store, even if it is an orphan and has no write
-	renewal   bool     // the job renews a stale value, so it needs no readers
+	outdated  bool   // the result must not enter the cache
+	purges    uint64 // Core.purges when the job began
+	orphan    bool   // the key has moved away
+	stores    bool   // the job is a Store, even if it is an orphan and has no write
+	renewal   bool   // the job renews a stale value, so it needs no readers
 	cancelled bool
 	holdAt    time.Time // when to repeat the hold of a cancelled Store
 	finished  bool
@@ -97,7 +97,7 @@ func (c *Core) onRead(from process, m *message) {
 		return
 	}
 	l := c.line(m.key)
-	if l.job != nil && (l.job.outdated || len(l.job.purged) > 0) {
+	if l.job != nil && (l.job.outdated || c.purges > l.job.purges) {
 		r.after = l.job
 	}
 	l.readers = append(l.readers, r)
@@ -139,7 +139,7 @@ func (c *Core) advance(l *line) {
 		case mayWrite && len(l.writes) > 0 && !(l.readersTurn && len(l.readers) > 0):
 			more = c.write(l)
 		case mayLoad && l.job == nil && (l.renew || len(l.readers) > 0) && c.recall(l):
-			l.job, l.renew, l.readersTurn = &job{began: c.now, renewal: l.renew}, false, false
+			l.job, l.renew, l.readersTurn = &job{began: c.now, purges: c.purges, renewal: l.renew}, false, false
 			c.out.Emit(Job{Key: l.key})
 		default:
 			more = false
@@ -185,7 +185,7 @@ func (c *Core) write(l *line) bool {
 	l.writes[0], l.writes, l.renew = nil, l.writes[1:], false
 	it := item{key: l.key, value: w.value, tags: w.tags}
 	if stores {
-		l.job = &job{write: w, stores: true, began: c.now, item: it}
+		l.job = &job{write: w, stores: true, began: c.now, purges: c.purges, item: it}
 		c.out.Emit(Job{Key: l.key, Store: true, Value: w.value})
 		return true
 	}
@@ -249,7 +249,7 @@ func (c *Core) Finish(now time.Time, key string, value []byte, tags []string, er
 func (c *Core) conclude(l *line) {
 	j := l.job
 	l.job = nil
-	outdated := j.outdated || slices.ContainsFunc(j.purged, func(tag string) bool { return slices.Contains(j.item.tags, tag) })
+	outdated := j.outdated || c.purgedDuring(j)
 	switch {
 	case j.err != nil, outdated:
 	case j.item.absent && c.cfg.NotFoundTTL == 0:

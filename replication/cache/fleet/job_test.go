@@ -3,6 +3,7 @@ package fleet
 import (
 	"cmp"
 	"context"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/transport/sim"
 )
 
 func TestAnOldStoreOverwritesNoSetOfTheNextHome(t *testing.T) {
@@ -107,4 +109,20 @@ func TestReadersGetTheirTurnBetweenFailingWrites(t *testing.T) {
 		r.expect("k", "0", "a")
 		require.Less(t, time.Since(began), lease/5)
 	})
+}
+
+func TestOnlyItsOwnTagDiscardsALoad(t *testing.T) {
+	w := newWorld(t, sim.Config{}, CoreConfig{})
+	kept, outdated := w.keyAt("a"), w.keyAt("a")
+	w.jobTime = func() time.Duration { return lease }
+	for _, key := range w.watched {
+		w.start("b", kindGet, key, "", func(Result) {})
+	}
+	w.run(lease / 10)
+	w.write("c", kindDeleteTag, outdated, "")
+	for i := range 2000 {
+		w.start("c", kindDeleteTag, "other "+strconv.Itoa(i), "", func(Result) {})
+	}
+	w.run(2 * lease)
+	require.Equal(t, []State{Shared, Invalid}, []State{w.state("a", kept), w.state("a", outdated)})
 }

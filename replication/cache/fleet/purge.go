@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/hashring"
 	"github.com/coterie-go/coterie/internal/deadline"
 )
 
@@ -63,16 +64,38 @@ func (c *Core) onPurge(from coterie.NodeID, m *message) {
 	for key := range keys {
 		c.remove(key, &c.metrics.EvictedByWrite)
 	}
+	c.notePurge(m)
+	c.sendForWrite(from, message{kind: kindReply, id: m.id})
+}
+
+// notePurge keeps the running jobs from storing purged values.
+func (c *Core) notePurge(m *message) {
+	c.purges++
+	if m.kind == kindDeleteTag && len(c.lines) > 0 {
+		c.purgedTags.Add(hashring.Hash(m.key), c.purges, c.oldestJob)
+		return
+	}
+	c.purgedTags.AddAll(c.purges)
 	for _, l := range c.lines {
-		switch {
-		case l.job == nil:
-		case m.kind == kindClear || len(l.job.purged) == maxTags:
+		if l.job != nil {
 			l.job.outdated = true
-		default:
-			l.job.purged = append(l.job.purged, m.key)
 		}
 	}
-	c.sendForWrite(from, message{kind: kindReply, id: m.id})
+}
+
+// oldestJob returns the number of purges before the oldest job began.
+func (c *Core) oldestJob() uint64 {
+	oldest := c.purges
+	for _, l := range c.lines {
+		if l.job != nil && !l.job.orphan {
+			oldest = min(oldest, l.job.purges)
+		}
+	}
+	return oldest
+}
+
+func (c *Core) purgedDuring(j *job) bool {
+	return slices.ContainsFunc(j.item.tags, func(tag string) bool { return c.purgedTags.Since(j.purges, hashring.Hash(tag)) })
 }
 
 func (c *Core) onPurged(call *call, from coterie.NodeID) {
