@@ -41,6 +41,7 @@ type Cache[K comparable, V any] struct {
 	links   links[K]
 	changes history
 	loads   map[K]*load[K, V]
+	failed  map[K]failure
 	storing map[K]*storeCall // writes of Through and Around in progress
 	metrics Metrics
 	closed  bool
@@ -56,7 +57,7 @@ func New[K comparable, V any](cfg Config[K, V]) (*Cache[K, V], error) {
 	c := &Cache[K, V]{
 		cfg: cfg, seed: maphash.MakeSeed(), start: time.Now(), sweepAt: never,
 		stripes: make([]stripe[K, V], min(2*runtime.GOMAXPROCS(0), 128)),
-		loads:   map[K]*load[K, V]{}, storing: map[K]*storeCall{},
+		loads:   map[K]*load[K, V]{}, failed: map[K]failure{}, storing: map[K]*storeCall{},
 	}
 	c.table.resize(1)
 	policy, capacity := cmp.Or(cfg.Policy, TinyLFU), cfg.MaxBytes+int64(cfg.MaxEntries)

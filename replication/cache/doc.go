@@ -6,6 +6,7 @@
 // # Guarantees
 //
 //   - One load runs for each key at a time. Its error or panic reaches all waiters, and the next Get loads again.
+//   - After a failed renewal, Gets of a stale value start no load for a pause. It doubles from 100 ms to 10 s, with jitter.
 //   - A load has its own context, which ends when no caller waits any more, or after Config.LoadTimeout.
 //   - A load that began before a Set, Delete or DeleteTag never stores its value afterwards. A later Get does not take
 //     that value: it begins a new load as soon as the old load has returned.

@@ -66,6 +66,7 @@ func (c *Cache[K, V]) put(u *update[K, V]) bool {
 		c.table.add(e)
 		c.policy.Add(e)
 	} else {
+		delete(c.failed, u.key)
 		c.expiry.Remove(old)
 		c.table.replace(old, e)
 		c.policy.Replace(old, e)
@@ -88,6 +89,7 @@ func (c *Cache[K, V]) remove(e *entry[K, V], cause *uint64) {
 	c.table.remove(e)
 	c.policy.Remove(e)
 	c.expiry.Remove(e)
+	delete(c.failed, e.Item.key)
 	c.links.remove(e.Item.key)
 	if c.cfg.Local != nil {
 		c.cfg.Local.Delete(e.Item.key)

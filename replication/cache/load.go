@@ -8,12 +8,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/replication/cache/internal/guard"
 )
 
 const (
 	current     = math.MaxUint64 // load.validThrough while nothing has changed
 	maxRenewals = 1024           // no renewal of a stale value starts beyond this number of loads
+
+	// The pauses after the failed renewals of a stale value.
+	firstRetry   = 100 * time.Millisecond
+	longestRetry = 10 * time.Second
 )
 
 // load is the load of one key. It stays in Cache.loads until the user's function has returned, even if it is outdated.
@@ -95,7 +100,7 @@ func (c *Cache[K, V]) join(ctx context.Context, reads []read[K, V], began uint64
 			continue
 		}
 		if c.readStale(r) {
-			if c.loads[r.key] == nil && len(c.loads) < maxRenewals {
+			if c.loads[r.key] == nil && len(c.loads) < maxRenewals && c.now() >= c.failed[r.key].retryAt {
 				stale = append(stale, c.newLoad(r.key))
 			}
 			continue
@@ -267,12 +272,27 @@ func (c *Cache[K, V]) finish(b *batch[K, V], took time.Duration, err error) {
 		c.metrics.LoadTime += took
 		if err != nil {
 			c.metrics.LoadErrors++
+			c.delayRenewal(l)
 		} else {
 			c.keep(l)
 		}
 	}
 	b.err, b.ended = err, true
 	close(b.done)
+}
+
+// failure is the state of a stale entry whose renewals fail. It leaves with the entry.
+type failure struct {
+	count   int
+	retryAt time.Duration
+}
+
+// delayRenewal keeps the readers of a stale value from passing all their traffic to a failing source.
+func (c *Cache[K, V]) delayRenewal(l *load[K, V]) {
+	if c.cfg.Stale > 0 && l.validThrough == current && c.find(l.key) != nil {
+		earlier := c.failed[l.key].count
+		c.failed[l.key] = failure{earlier + 1, c.now() + backoff.Policy{First: firstRetry, Longest: longestRetry}.Pause(earlier)}
+	}
 }
 
 // keep stores the result of a load, unless the key, a tag or a dependency has changed meanwhile. If links get lost on the

@@ -276,3 +276,22 @@ func TestUnrelatedChangesDiscardNoLoad(t *testing.T) {
 		require.Equal(t, []string{"kept"}, keysOf(c))
 	})
 }
+
+func TestFailedRenewalsPauseUntilANewValueComes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := open(t, config{MaxEntries: 9, TTL: time.Second, Stale: time.Hour,
+			Load: func(context.Context, string) (string, error) { return "", errDown }})
+		for range 2 {
+			c.Set(t.Context(), "k", "old")
+			require.Empty(t, c.failed)
+			before := c.Metrics().Loads
+			for range 600 {
+				require.Equal(t, "old", <-ask(t.Context(), c, "k"))
+				pass(100 * time.Millisecond)
+			}
+			require.InDelta(t, 15, c.Metrics().Loads-before, 6)
+		}
+		c.Clear()
+		require.Empty(t, c.failed)
+	})
+}

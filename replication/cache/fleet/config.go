@@ -40,6 +40,10 @@ const (
 	maxPending      = 1 << 14 // calls of one node, and requests that wait at one home
 	maxPendingBytes = 64 << 20
 
+	// The pauses after the failed renewals of a stale value.
+	firstRetry   = 100 * time.Millisecond
+	longestRetry = 10 * time.Second
+
 	renewalsPerTerm = 4
 	minLease        = 10 * time.Millisecond // the grid of the timers of a host
 	forever         = 50 * 365 * 24 * time.Hour

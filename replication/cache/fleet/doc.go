@@ -58,6 +58,7 @@
 //   - A value over 512 bytes crosses a link once for all concurrent Gets of a node, and once for a Set. It travels again
 //     only if a later, small message finds it missing.
 //   - Each change of the node list removes all copies, and the values whose home has changed.
+//   - After a failed renewal, a home starts no load of that stale value for a pause. It doubles from 100 ms to 10 s.
 //   - Update stops refreshing a copy after 8 writes without a hit.
 //   - A Store may reach the database after a newer Set if it ignores its context, if its process pauses, or if the database
 //     completes a cancelled write. Only a check in the database, such as a version in the row, stops that Store.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/deadline"
 	"github.com/coterie-go/coterie/replication/cache"
 )
@@ -161,7 +162,7 @@ func (c *Core) answerReaders(l *line) {
 		if e.Absent || deadline.Passed(c.now, e.Item.expires.Add(c.cfg.Stale)) {
 			return
 		}
-		l.renew = l.job == nil
+		l.renew = l.job == nil && !c.now.Before(e.Item.renewAt)
 		c.metrics.StaleAnswers += uint64(len(l.readers))
 	}
 	for _, r := range l.readers {
@@ -251,7 +252,12 @@ func (c *Core) conclude(l *line) {
 	l.job = nil
 	outdated := j.outdated || c.purgedDuring(j)
 	switch {
-	case j.err != nil, outdated:
+	case j.err != nil:
+		if e := c.entries[l.key]; e != nil { // or the readers of a stale value would pass all their traffic to the database
+			e.Item.renewAt = c.now.Add(backoff.Policy{First: firstRetry, Longest: longestRetry}.Exact(e.Item.failures))
+			e.Item.failures++
+		}
+	case outdated:
 	case j.item.absent && c.cfg.NotFoundTTL == 0:
 		c.remove(l.key, &c.metrics.EvictedByExpiry)
 	default:

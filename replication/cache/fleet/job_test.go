@@ -126,3 +126,16 @@ func TestOnlyItsOwnTagDiscardsALoad(t *testing.T) {
 	w.run(2 * lease)
 	require.Equal(t, []State{Shared, Invalid}, []State{w.state("a", kept), w.state("a", outdated)})
 }
+
+func TestFailedRenewalsOfAStaleValuePause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, Config[string]{TTL: lease, Stale: time.Hour,
+			Load: func(context.Context, string) (string, error) { return "", assert.AnError }}, "a")
+		require.NoError(t, r.nodes["a"].Set(t.Context(), "k", "old"))
+		for range 600 {
+			r.expect("k", "old", "a")
+			time.Sleep(100 * time.Millisecond)
+		}
+		require.InDelta(t, 12, r.nodes["a"].Metrics().Loads, 2)
+	})
+}

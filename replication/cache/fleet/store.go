@@ -27,6 +27,9 @@ type item struct {
 	absent  bool
 	leased  bool  // a copy from another node
 	unread  uint8 // updates since the last hit
+
+	failures int       // renewals of this stale value that have failed
+	renewAt  time.Time // no renewal begins earlier
 }
 
 type entry = evict.Node[item]
