@@ -66,16 +66,31 @@ func TestAnExpelledHomeKeepsItsTerm(t *testing.T) {
 	}
 }
 
-func TestAMissedEpochMakesEveryKeyNew(t *testing.T) {
-	w := newWorld(t, sim.Config{}, CoreConfig{})
-	key := w.keyAt("a")
-	w.expect(key, "0", "a")
-	visitor := report{process: process{"e", 1}, lease: lease}
-	w.master.state.renew(visitor)
-	visitor.leaving, w.database[key] = true, "1"
-	w.master.state.renew(visitor)
-	w.run(lease / 2)
-	w.expect(key, "1", "a")
+func TestAnUnseenVisitorMakesEveryKeyNewOnlyIfItCouldWrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		outage   time.Duration // of the master, before the visit
+		expelled bool
+		loads    int
+	}{"it leaves": {0, false, 1}, "it is expelled": {0, true, 2}, "the term has ended": {2 * lease, false, 2}} {
+		w := newWorld(t, sim.Config{}, CoreConfig{})
+		key := w.keyAt("a")
+		w.expect(key, "0", "a")
+		for _, id := range everyone {
+			w.cutOff[id] = true
+		}
+		w.run(lease/100 + c.outage)
+		visitor, s := report{process: process{"e", 1}, lease: lease}, &w.master.state
+		s.renew(visitor)
+		if visitor.leaving = true; c.expelled {
+			s.seats[len(everyone)].silence = 2 * lease
+			s.expel()
+		}
+		s.renew(visitor)
+		clear(w.cutOff)
+		w.run(lease / 2)
+		w.expect(key, "0", "a")
+		require.Equal(t, c.loads, w.loads[key], name)
+	}
 }
 
 func TestADeadSharerDelaysAWriteByOneLeaseAtMost(t *testing.T) {

@@ -57,7 +57,8 @@
 //   - A hit takes one lock and decodes the value. A copy renews its lease by version, without the value.
 //   - A value over 512 bytes crosses a link once for all concurrent Gets of a node, and once for a Set. It travels again
 //     only if a later, small message finds it missing.
-//   - Each change of the node list removes all copies, and the values whose home has changed.
+//   - Each change of the node list removes all copies, and the values whose home has changed. A node removes all its
+//     values if it has missed another node's whole stay, and that node may have written.
 //   - After a failed renewal, a home starts no load of that stale value for a pause. It doubles from 100 ms to 10 s.
 //   - Update stops refreshing a copy after 8 writes without a hit.
 //   - A Store may reach the database after a newer Set if it ignores its context, if its process pauses, or if the database

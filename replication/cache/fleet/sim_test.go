@@ -42,6 +42,14 @@ func storm(t *testing.T, seed uint64, trace *sim.Trace, cfg CoreConfig, client f
 		w.After(at, func() { w.cutOff[id] = true })
 		w.After(at+upTo(3*lease), func() { w.cutOff[id] = false })
 	}
+	for incarnation := range uint64(4) { // visitors that leave before any node has seen them
+		w.After(upTo(length), func() {
+			visitor := report{process: process{"visitor", incarnation + 1}, lease: lease, coherence: cfg.Coherence}
+			w.master.state.renew(visitor)
+			visitor.leaving = true
+			w.master.state.renew(visitor)
+		})
+	}
 	for range 600 {
 		w.After(upTo(length), func() { client(w, anyNode(), w.watched[random.IntN(3)]) })
 	}

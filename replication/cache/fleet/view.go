@@ -157,10 +157,13 @@ func (c *Core) adopt(s *state) error {
 			stayed++
 		}
 	}
-	// Each epoch is one arrival or departure. If the two lists do not show all of them, any key may have had another home.
-	changes := uint64(len(members) + len(c.members) - 2*stayed)
+	// Each epoch is one arrival or departure. If the two lists do not show all of them, a node has come and gone unseen.
+	// That visitor cannot have written while this node's term runs, because it waits one lease first. It can write later
+	// only if the master has expelled it. In all other cases, any key may have had another home.
+	sawAll := uint64(len(members)+len(c.members)-2*stayed) == s.epoch-c.epoch
+	harmless := c.serving() && s.doubt <= c.epoch
 	h := handover{epoch: s.epoch, until: c.now.Add(c.cfg.atLeast(s.lease))}
-	if s.fleet == c.fleet && c.isMember() && members[c.self.id] == c.members[c.self.id] && changes == s.epoch-c.epoch {
+	if s.fleet == c.fleet && c.isMember() && members[c.self.id] == c.members[c.self.id] && (sawAll || harmless) {
 		h.before = c.ring
 	}
 	if err := c.setMembers(members); err != nil {
