@@ -201,7 +201,7 @@ type Metrics struct {
 	LoadErrors   uint64        // keys whose load failed; ErrNotFound is no failure
 	LoadTime     time.Duration `metric:"counter"` // sum over these keys
 
-	EvictedBySize       uint64 // entries that made room for others
+	EvictedBySize       uint64 // entries that made room for others, and large loaded values that were not admitted
 	EvictedByExpiry     uint64 // entries whose time was over
 	EvictedByDelete     uint64 // entries that Delete, Invalidate or Clear removed
 	EvictedByDependency uint64 // entries that left with a tag or with another key

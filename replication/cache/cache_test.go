@@ -293,3 +293,44 @@ func TestTheTableBearsEqualHashes(t *testing.T) {
 		require.Nil(t, tab.get(key, 0))
 	}
 }
+
+// The limits are the best possible ratios, less ten points. See dgraph-io/ristretto#45.
+func TestTheDefaultPolicyFollowsMovingKeysAndKeepsALoop(t *testing.T) {
+	const size = 400
+	random := rand.New(rand.NewPCG(1, 1))
+	for name, c := range map[string]struct {
+		key  func(request int) int
+		best float64
+	}{
+		"moving":    {func(i int) int { return i/6000*size + random.IntN(300) }, 0.95},
+		"sliding":   {func(i int) int { return i/10 + random.IntN(200) }, 0.9},
+		"loop":      {func(i int) int { return i % 500 }, 0.8},
+		"long loop": {func(i int) int { return i % 1000 }, 0.4},
+	} {
+		ratio, err := Simulate("", size, func(yield func(int) bool) {
+			for i := 0; i < 60_000 && yield(c.key(i)); i++ {
+			}
+		})
+		require.NoError(t, err)
+		require.Greater(t, ratio, c.best-0.1, name)
+	}
+}
+
+func TestALargeValueEntersOnlyWhenItIsHotterThanItsVictims(t *testing.T) {
+	c := open(t, Config[int, string]{MaxBytes: 2000, Load: func(_ context.Context, key int) (string, error) {
+		if key < 0 {
+			return strings.Repeat("x", 1500), nil
+		}
+		return strings.Repeat("x", 10), nil
+	}})
+	for i := range 5 * 200 {
+		c.Get(t.Context(), i%200)
+	}
+	value, _ := c.Get(t.Context(), -1)
+	require.Len(t, value, 1500)
+	require.Equal(t, 200, c.Len())
+	for range 15 {
+		c.Get(t.Context(), -1)
+	}
+	require.NotNil(t, c.find(-1))
+}

@@ -30,8 +30,10 @@
 //
 //   - A hit never waits and does not allocate. Writes and loads share one lock for their bookkeeping.
 //   - The policy sees only a sample of the hits under contention, and after 1,024 hits without a write.
-//   - An entry with a string key takes about 105 bytes beside its content, and 16 more if it expires. The capacity does
-//     not count these bytes, tags or dependencies. An entry of 4 GiB or more is not kept.
+//   - An entry with a string key takes about 105 bytes beside its content, and 16 more if it expires. The default policy
+//     takes 9 more once it evicts. The capacity does not count these bytes, tags or dependencies.
+//   - An entry of 4 GiB or more is not kept. The default policy keeps a large loaded value only if it is requested more
+//     often than the entries that it would displace. Large is over 1% of MaxBytes and twice the mean size. A Set always enters.
 //   - Dirty values that the policy has evicted take up to MaxBytes more.
 //   - The Journal syncs once for each write, of at most 8 MiB.
 //   - An evicted entry that has tags or dependencies takes its own dependents with it.
@@ -40,7 +42,9 @@
 //   - Times follow the monotonic clock, which may stand still while the machine is suspended.
 //
 // The default policy is from Einziger, Friedman and Manes, "TinyLFU: A Highly Efficient Cache Admission Policy", 2017.
-// Here the frequencies fade more slowly and omit hits in the window, and an entry that wins a comparison moves up.
+// Here the frequencies fade more slowly and omit hits in the window, and an entry that wins a comparison moves up. To follow
+// moving keys it adds the admission rule of Jiang and Zhang, "LIRS: An Efficient Low Inter-reference Recency Set Replacement
+// Policy to Improve Buffer Cache Performance", 2002. The returns of evicted keys also size the window.
 //
 // [adapter for otter]: https://github.com/coterie-go/coterie/blob/main/benchmarks/cache_otter_test.go
 package cache

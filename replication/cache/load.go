@@ -305,7 +305,17 @@ func (c *Cache[K, V]) keep(l *load[K, V]) {
 	if old := c.links.sources[l.key]; l.validThrough == current && old != nil && !slices.Equal(old, sources) {
 		c.removeDependents(self)
 	}
-	if kept := l.validThrough == current && c.put(&l.update); !kept && len(sources) > 0 {
+	if kept := l.validThrough == current && c.admits(l) && c.put(&l.update); !kept && len(sources) > 0 {
 		c.removeDependents(self)
 	}
+}
+
+// admits reports whether a loaded value may displace other entries. A Set needs no admission, because its writer expects to
+// read it.
+func (c *Cache[K, V]) admits(l *load[K, V]) bool {
+	if l.absent || !c.policy.Fits(l.weight, false) || c.find(l.key) != nil || c.policy.Admits(c.hash(l.key), l.weight) {
+		return true
+	}
+	c.metrics.EvictedBySize++
+	return false
 }

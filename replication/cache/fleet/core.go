@@ -244,7 +244,7 @@ type Metrics struct {
 	// nodes, divided by the sum of Writes, is the number of messages per write.
 	WriteMessages uint64
 
-	EvictedBySize   uint64 // entries that made room for others
+	EvictedBySize   uint64 // entries that made room for others, and large values that were not admitted
 	EvictedByExpiry uint64 // entries whose time was over
 	EvictedByWrite  uint64 // entries that a write removed
 	EvictedByMove   uint64 // entries that a new node list removed

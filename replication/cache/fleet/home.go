@@ -260,6 +260,9 @@ func (c *Core) conclude(l *line) {
 	case outdated:
 	case j.item.absent && c.cfg.NotFoundTTL == 0:
 		c.remove(l.key, &c.metrics.EvictedByExpiry)
+	case j.write == nil:
+		c.offer(j.item)
+		c.answerReaders(l)
 	default:
 		c.put(j.item)
 		c.answerReaders(l)

@@ -47,7 +47,9 @@ func (c *Core) Get(now time.Time, key string) uint64 {
 
 // Prefetch is a Get that keeps a copy, even if the key is not hot.
 func (c *Core) Prefetch(now time.Time, key string) uint64 {
-	return c.begin(now, c.newRead(kindShare, key))
+	read := c.newRead(kindShare, key)
+	read.insists = true
+	return c.begin(now, read)
 }
 
 func (c *Core) newRead(k kind, key string) *call {
@@ -159,7 +161,11 @@ func (c *Core) finishRead(read *call, epoch uint64, reply *message, it item) {
 	it.tags = reply.tags
 	if reply.lease > 0 && epoch == c.epoch && read.id > read.reading.spoiledThrough && !c.quarantine.covers(read.began, it.tags) {
 		it.leased, it.unread, it.expires = true, read.unread, read.began.Add(c.cfg.atMost(min(reply.lease, c.cfg.TTL)))
-		c.put(it)
+		if read.insists {
+			c.put(it)
+		} else {
+			c.offer(it)
+		}
 	}
 	value, err := it.result()
 	c.end(read, value, err)

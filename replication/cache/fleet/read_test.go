@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -71,4 +72,20 @@ func TestAFetchOutlivesItsCallerOnlyForItsFollowers(t *testing.T) {
 	})
 	w.expect(key, "0", "b")
 	require.Empty(t, b.reading)
+}
+
+func TestALargeColdValueDisplacesNoHotValues(t *testing.T) {
+	w := newWorld(t, sim.Config{}, CoreConfig{MaxBytes: 30 * entryBytes})
+	for range 20 {
+		key := w.keyAt("a")
+		w.expect(key, "0", "a")
+	}
+	hot := w.watched
+	large := w.keyAt("a")
+	for _, key := range slices.Repeat(hot, 3) {
+		w.expect(key, "0", "a")
+	}
+	w.database[large] = strings.Repeat("x", 15*entryBytes)
+	w.expect(large, w.database[large], "a")
+	require.Equal(t, len(hot), w.node("a").Metrics().Entries)
 }

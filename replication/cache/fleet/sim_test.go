@@ -69,7 +69,9 @@ func storm(t *testing.T, seed uint64, trace *sim.Trace, cfg CoreConfig, client f
 	}
 	require.NoError(t, w.RunUntil(idle, 30*lease), "all calls end and leave nothing behind")
 	w.write("a", kindSet, "last", "1")
-	w.expect("last", "1", everyone...)
+	if cfg.FallbackAfter == 0 { // the links still lose messages, so a Get may fall back
+		w.expect("last", "1", everyone...)
+	}
 }
 
 func checkLinearizable(t *testing.T, seed uint64, trace *sim.Trace) {

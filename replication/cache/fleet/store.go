@@ -41,12 +41,27 @@ func (i *item) result() ([]byte, error) {
 	return i.value, nil
 }
 
-// put replaces the entry of a key. If the item is too large, the key has no entry afterwards.
-func (c *Core) put(it item) {
-	weight := int64(entryBytes + len(it.key) + len(it.value))
-	for _, tag := range it.tags {
+func (i *item) weight() int64 {
+	weight := int64(entryBytes + len(i.key) + len(i.value))
+	for _, tag := range i.tags {
 		weight += int64(tagBytes + len(tag))
 	}
+	return weight
+}
+
+// offer is put for a loaded value or a copy, which the policy may refuse if it is large and cold.
+func (c *Core) offer(it item) {
+	if weight := it.weight(); it.absent || c.entries[it.key] != nil || !c.policy.Fits(weight, false) ||
+		c.policy.Admits(uint32(hashring.Hash(it.key)), weight) {
+		c.put(it)
+	} else {
+		c.metrics.EvictedBySize++
+	}
+}
+
+// put replaces the entry of a key. If the item is too large, the key has no entry afterwards.
+func (c *Core) put(it item) {
+	weight := it.weight()
 	if !c.policy.Fits(weight, it.absent) {
 		c.metrics.TooLarge++
 		c.remove(it.key, &c.metrics.EvictedBySize)

@@ -9,9 +9,9 @@ type Node[T any] struct {
 	Weight uint32 // the share of the capacity, at least 1
 	Absent bool   // the entry says that its key has no value
 
-	queue      uint8 // index in Policy.queues
-	uses       uint8 // for S3-FIFO and SIEVE
-	timer      int32 // position in the Expiry plus 1; 0 is none
+	queue      uint8  // index in Policy.queues
+	uses       uint16 // for S3-FIFO and SIEVE; for W-TinyLFU the time of the last request
+	timer      int32  // position in the Expiry plus 1; 0 is none
 	prev, next *Node[T]
 }
 
@@ -108,6 +108,13 @@ func (p *Policy[T]) Weight() int64 { return p.weight }
 // Fits reports whether a node of this weight may be added.
 func (p *Policy[T]) Fits(weight int64, absent bool) bool {
 	return weight < 1<<32 && weight <= p.capacity && (!absent || weight <= p.capacity/10)
+}
+
+// Admits reports whether a loaded value that fits is worth the nodes that it would displace. A refusal counts as a request
+// of the key. Only W-TinyLFU refuses, and only values of over a hundredth of the capacity and twice the mean weight.
+func (p *Policy[T]) Admits(hash uint32, weight int64) bool {
+	t, judges := p.algorithm.(*tinyLFU[T])
+	return !judges || t.admits(hash, weight)
 }
 
 // Add adds a node that fits, and evicts other nodes for it.

@@ -1,10 +1,5 @@
 package evict
 
-import (
-	"cmp"
-	"math"
-)
-
 // The queues of W-TinyLFU. Probation and protected together are the main cache, a segmented LRU.
 const (
 	window = iota
@@ -16,26 +11,25 @@ const (
 	firstWindow    = 0.02 // share of the capacity
 	minWindow      = 0.01
 	maxWindow      = 0.8
-	protectedShare = 0.8  // of the main cache
-	firstStep      = 0.03 // by which the share of the window changes
-	stepDecay      = 0.97
-	newWorkload    = 0.05 // a change of the hit ratio that restores the first step
-	samplePerNode  = 10   // requests between two steps
+	protectedShare = 0.8 // of the main cache
 )
 
 // tinyLFU is W-TinyLFU (Einziger, Friedman and Manes 2017). New nodes enter an LRU window. A node passes from there to
-// the main cache only if its key is more frequent than the key that it displaces. Hill climbing adapts the window.
+// the main cache only if its key is more frequent than the key that it displaces.
+//
+// Frequencies describe the past, and mislead when the hot keys move. So the rule of LIRS (Jiang and Zhang 2002) is a second
+// way into the main cache: an evicted key that returns displaces a resident that has been idle for longer than the key
+// was away. The keys of a scan never return, and those of a loop return too late.
 type tinyLFU[T any] struct {
 	*Policy[T]
-	sketch         Sketch
-	share, step    float64
-	hits, requests int // of the present sample
-	lastRatio      float64
-	full           bool // the present sample has seen an eviction
+	sketch    Sketch
+	recency   recency
+	share     float64 // of the window in the capacity
+	returning bool    // the incoming node has won by the rule of LIRS
 }
 
 func newTinyLFU[T any](p *Policy[T]) *tinyLFU[T] {
-	t := &tinyLFU[T]{Policy: p, share: firstWindow, step: -firstStep}
+	t := &tinyLFU[T]{Policy: p, share: firstWindow}
 	t.sketch.Grow(int(min(p.capacity, 1<<14)))
 	return t
 }
@@ -45,19 +39,44 @@ func (t *tinyLFU[T]) windowLimit() int64 { return int64(t.share * float64(t.capa
 func (t *tinyLFU[T]) insert(n *Node[T]) {
 	t.sketch.Grow(t.count)
 	t.record(n)
+	t.returning = false
+	if gap, known := t.recency.gap(n.Hash); known && t.resident() != nil {
+		t.judgeReturn(n, gap)
+	}
 	t.makeRoom(int64(n.Weight))
+	if t.returning {
+		t.push(probation, n)
+		return
+	}
 	t.push(window, n)
 	for w := &t.queues[window]; w.weight > t.windowLimit() && w.oldest != n; {
 		t.move(probation, w.oldest)
 	}
 }
 
+// judgeReturn applies the rule of LIRS, and moves the border of the window by the node's weight, as ARC does. The window
+// grows if recency prefers the key and frequency does not. Each other return shrinks the window.
+func (t *tinyLFU[T]) judgeReturn(n *Node[T], gap int64) {
+	resident, step := t.resident(), -int64(n.Weight)
+	t.returning = gap < t.idle(resident)
+	if t.returning && t.sketch.Count(n.Hash) <= t.sketch.Count(resident.Hash) {
+		step = -step
+	}
+	t.resize(step)
+}
+
+func (t *tinyLFU[T]) resize(weight int64) {
+	t.share = min(max(t.share+float64(weight)/float64(t.capacity), minWindow), maxWindow)
+}
+
 func (t *tinyLFU[T]) touch(n *Node[T]) {
-	t.hits++
 	t.record(n)
 	if n.queue == window {
-		t.move(window, n)
-		return
+		if t.sketch.Count(n.Hash) < maxCount {
+			t.move(window, n)
+			return
+		}
+		t.resize(-int64(n.Weight)) // a hot key takes its room to the main cache, where no scan evicts it
 	}
 	t.move(protected, n)
 	for limit := int64(protectedShare * float64(t.capacity-t.windowLimit())); t.queues[protected].weight > limit; {
@@ -65,46 +84,68 @@ func (t *tinyLFU[T]) touch(n *Node[T]) {
 	}
 }
 
-func (t *tinyLFU[T]) victim(incoming int64) *Node[T] {
-	t.full = true
-	candidate, resident := t.queues[window].oldest, cmp.Or(t.queues[probation].oldest, t.queues[protected].oldest)
-	switch {
-	case resident == nil:
-		return candidate
-	case candidate == nil, t.queues[window].weight+incoming <= t.windowLimit():
-		return resident
-	case t.sketch.Count(candidate.Hash) > min(t.sketch.Count(resident.Hash), maxCount-1): // of two full counters, the newer wins
-		return resident
+func (t *tinyLFU[T]) idle(n *Node[T]) int64 { return t.recency.age(n.uses) }
+
+// resident returns the node that the main cache would give up, or nil. A protected node may be idle twice as long as a node
+// on probation. Without a limit, the keys that were hot before a move would keep most of the cache.
+func (t *tinyLFU[T]) resident() *Node[T] {
+	first, second := t.queues[probation].oldest, t.queues[protected].oldest
+	if first == nil || second != nil && t.idle(second) > 2*t.idle(first) {
+		return second
 	}
-	t.move(resident.queue, resident) // or one frequent resident would shield all rare residents behind it
-	return candidate
+	return first
 }
 
-// record counts a request. The sketch leaves out two kinds of request. Hits in the window are one burst, and say little
-// about later use. Requests to a half-empty cache would favour the first keys, which entered without a contest.
+func (t *tinyLFU[T]) victim(incoming int64) *Node[T] {
+	candidate, loser := t.queues[window].oldest, t.resident()
+	switch {
+	case loser == nil:
+		loser = candidate
+	case candidate == nil, t.returning, t.queues[window].weight+incoming <= t.windowLimit():
+	case !t.outnumbers(candidate, loser):
+		t.move(loser.queue, loser) // or one frequent resident would shield all rare residents behind it
+		loser = candidate
+	}
+	t.recency.remember(loser.Hash, loser.uses, t.count)
+	return loser
+}
+
+// outnumbers reports whether a candidate is more frequent than a resident by over a quarter. In a loop each candidate is one
+// request ahead, and must not displace the resident whose turn comes next.
+func (t *tinyLFU[T]) outnumbers(candidate, resident *Node[T]) bool {
+	return 4*t.sketch.Count(candidate.Hash) > 5*t.sketch.Count(resident.Hash)
+}
+
+// admits compares a large value with each node that it would displace. The window cannot do so: such a value evicts many
+// nodes before it has to leave the window. The value must be more frequent, or promise more hits for its weight.
+func (t *tinyLFU[T]) admits(hash uint32, weight int64) bool {
+	needed := weight - (t.capacity - t.weight)
+	if needed <= 0 || float64(weight) <= minWindow*float64(t.capacity) || weight <= 2*t.weight/int64(t.count) {
+		return true
+	}
+	count := t.sketch.Count(hash) + 1
+	gap, known := t.recency.gap(hash)
+	for _, index := range [...]uint8{probation, protected, window} {
+		q := &t.queues[index]
+		for n, left := q.oldest, q.weight; left > 0 && needed > 0; n = n.next {
+			if min(count, maxCount) <= t.sketch.Count(n.Hash) && !(known && gap*weight < t.idle(n)*int64(n.Weight)) {
+				t.sketch.Add(hash, t.count)
+				t.recency.advance(t.count)
+				t.recency.remember(hash, t.recency.now, t.count)
+				return false
+			}
+			left, needed = left-int64(n.Weight), needed-int64(n.Weight)
+		}
+	}
+	return true
+}
+
+// record counts a request. The sketch leaves out two kinds of request. Hits in the window within one tick are a burst,
+// and say little about later use. Requests to a half-empty cache would favour the first keys, which entered without a contest.
 func (t *tinyLFU[T]) record(n *Node[T]) {
-	if inWindow := n.next != nil && n.queue == window; !inWindow && (t.full || t.weight >= t.capacity/2) {
+	t.recency.advance(t.count)
+	burst := n.next != nil && n.queue == window && t.idle(n) <= 1
+	if n.uses = t.recency.now; !burst && t.weight >= t.capacity/2 {
 		t.sketch.Add(n.Hash, t.count)
 	}
-	if t.requests++; t.requests < samplePerNode*max(t.count, 64) {
-		return
-	}
-	if t.full {
-		t.climb(float64(t.hits) / float64(t.requests))
-	}
-	t.hits, t.requests, t.full = 0, 0, false
-}
-
-// climb moves the border of the window one step. It turns round if the last step lowered the hit ratio.
-func (t *tinyLFU[T]) climb(ratio float64) {
-	change := ratio - t.lastRatio
-	t.lastRatio = ratio
-	if change < 0 {
-		t.step = -t.step
-	}
-	if math.Abs(change) >= newWorkload {
-		t.step = math.Copysign(firstStep, t.step)
-	}
-	t.share = min(max(t.share+t.step, minWindow), maxWindow)
-	t.step *= stepDecay
 }
