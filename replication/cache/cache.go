@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/replication/cache/internal/evict"
 )
 
@@ -45,6 +46,11 @@ type Cache[K comparable, V any] struct {
 	storing map[K]*storeCall // writes of Through and Around in progress
 	metrics Metrics
 	closed  bool
+
+	evictions []eviction[K, V]
+	reporting int       // goroutines that call Config.OnEvict
+	quiet     sync.Cond // signals that reporting has fallen
+	warnings  notice.Limiter
 }
 
 // New returns an empty Cache. With a Journal, the cache first recovers the writes that the store lacks. The error names each
@@ -59,12 +65,13 @@ func New[K comparable, V any](cfg Config[K, V]) (*Cache[K, V], error) {
 		stripes: make([]stripe[K, V], min(2*runtime.GOMAXPROCS(0), 128)),
 		loads:   map[K]*load[K, V]{}, failed: map[K]failure{}, storing: map[K]*storeCall{},
 	}
+	c.quiet.L = &c.mu
 	c.table.resize(1)
 	policy, capacity := cmp.Or(cfg.Policy, TinyLFU), cfg.MaxBytes+int64(cfg.MaxEntries)
 	if cfg.Local != nil {
 		policy, capacity = FIFO, math.MaxInt64
 	}
-	c.policy = evict.New(string(policy), capacity, func(e *entry[K, V]) { c.evict(e, &c.metrics.EvictedBySize) })
+	c.policy = evict.New(string(policy), capacity, func(e *entry[K, V]) { c.evict(e, BySize) })
 	if cfg.Write == Behind {
 		if err := c.startBehind(); err != nil {
 			return nil, err
@@ -172,8 +179,9 @@ func (c *Cache[K, V]) Len() int {
 	return c.table.count
 }
 
-// Close cancels the loads, waits for them, writes all dirty entries and empties the cache. If the store fails, the error
-// counts the unwritten entries, and another Close tries again. Otherwise a second Close does nothing.
+// Close cancels the loads, waits for them and for Config.OnEvict, writes all dirty entries and empties the cache. If the
+// store fails, the error counts the unwritten entries, and another Close tries again. Otherwise a second Close does
+// nothing.
 func (c *Cache[K, V]) Close() error {
 	c.mu.Lock()
 	c.closed = true
@@ -189,6 +197,7 @@ func (c *Cache[K, V]) Close() error {
 	}
 	c.running.Wait()
 	c.Clear()
+	c.awaitReports()
 	return c.Flush(context.Background())
 }
 

@@ -233,7 +233,7 @@ func TestNewNamesTheWrongField(t *testing.T) {
 		"TTL is negative": {TTL: -1}, "MaxDelay is negative": {MaxDelay: -1}, "Size": {MaxBytes: 1},
 		"Backing": {Write: Behind}, "Write": {Write: 9}, "Jitter": {Jitter: math.NaN()}, "Stale": {Stale: 1},
 		"Policy is": {Policy: "best"}, "Policy must be empty": {Policy: LRU, Local: lastTen{}},
-		"Journal": {Journal: &host.MemoryJournal{}},
+		"OnEvict": {OnEvict: func(int, int, Cause) {}, Local: lastTen{}}, "Journal": {Journal: &host.MemoryJournal{}},
 	} {
 		_, err := New(cfg)
 		require.ErrorContains(t, err, "Config."+text)

@@ -76,6 +76,10 @@ type Config[K comparable, V any] struct {
 	NotFoundTTL time.Duration // how long the cache keeps an ErrNotFound of a load; default not at all
 	// Options returns the expiry, tags and dependencies of a value from a load or from Set. Default none.
 	Options func(K, V) Options[K]
+	// OnEvict is called once for each value that leaves the cache. It is not called for a value that never entered. It runs
+	// without a lock, on the goroutine of a write, a load or the expiry, so calls may overlap and come in any order. It may
+	// call the Cache, but not Close. A reader, or the queue of Behind, may still hold the value. Default none.
+	OnEvict func(key K, value V, cause Cause)
 
 	// Load fetches a missing value. It must return when its context ends. It may call the Cache, but must not wait for a
 	// Get of its own key. Default Backing.Load. Without both, a miss is ErrNotFound.
@@ -92,7 +96,7 @@ type Config[K comparable, V any] struct {
 	KeyCodec     Codec[K]        // for the Journal; default DefaultCodec
 	ValueCodec   Codec[V]        // for the Journal; default DefaultCodec
 
-	Log *slog.Logger // reports when the store of Behind fails and recovers; default silent
+	Log *slog.Logger // reports when the store of Behind fails and recovers, and a panic of OnEvict; default silent
 }
 
 func (c *Config[K, V]) validate() error {
@@ -114,6 +118,7 @@ func (c *Config[K, V]) validate() error {
 	v.Require(c.MaxBytes == 0 || c.Size != nil || hasLength, "Size is nil; MaxBytes needs it for values of type %T", *new(V))
 	v.Require(c.Policy == "" || slices.Contains(Policies(), c.Policy), "Policy is %q, not one of %v", c.Policy, Policies())
 	v.Require(c.Policy == "" || c.Local == nil, "Policy must be empty, because Config.Local evicts")
+	v.Require(c.OnEvict == nil || c.Local == nil, "OnEvict must be nil, because Config.Local evicts")
 	v.Require(c.Jitter >= 0 && c.Jitter <= 1, "Jitter is %v, not from 0 to 1", c.Jitter)
 	v.Require(c.Stale <= 0 || c.loads(), "Stale needs Load or Backing to renew a value")
 	v.Require(c.Write <= Around, "Write is %d, which is no write mode", c.Write)

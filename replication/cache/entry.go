@@ -46,7 +46,7 @@ func (c *Cache[K, V]) put(u *update[K, V]) bool {
 		if !u.absent {
 			c.metrics.TooLarge++
 		}
-		c.remove(old, &c.metrics.EvictedByDelete)
+		c.remove(old, ByDelete)
 		return false
 	}
 	e := &entry[K, V]{Hash: hash, Weight: uint32(u.weight), Absent: u.absent}
@@ -66,6 +66,7 @@ func (c *Cache[K, V]) put(u *update[K, V]) bool {
 		c.table.add(e)
 		c.policy.Add(e)
 	} else {
+		c.noteEviction(old, Replaced)
 		delete(c.failed, u.key)
 		c.expiry.Remove(old)
 		c.table.replace(old, e)
@@ -81,11 +82,11 @@ func (c *Cache[K, V]) put(u *update[K, V]) bool {
 }
 
 // remove takes an entry out of all indexes, and counts the cause. The entry may be nil.
-func (c *Cache[K, V]) remove(e *entry[K, V], cause *uint64) {
+func (c *Cache[K, V]) remove(e *entry[K, V], cause Cause) {
 	if e == nil {
 		return
 	}
-	*cause++
+	c.noteEviction(e, cause)
 	c.table.remove(e)
 	c.policy.Remove(e)
 	c.expiry.Remove(e)
@@ -98,7 +99,7 @@ func (c *Cache[K, V]) remove(e *entry[K, V], cause *uint64) {
 
 // evict removes an entry whose value has not changed. If the entry is in the middle of a chain of dependencies, its
 // dependents leave too. A later Delete could not find them any more.
-func (c *Cache[K, V]) evict(e *entry[K, V], cause *uint64) {
+func (c *Cache[K, V]) evict(e *entry[K, V], cause Cause) {
 	linked := len(c.links.sources[e.Item.key]) > 0
 	c.remove(e, cause)
 	if linked {
@@ -119,7 +120,7 @@ func (c *Cache[K, V]) prune() {
 	}
 	for e := range c.table.all {
 		if !e.Absent && !kept[e.Item.key] && c.find(e.Item.key) == e {
-			c.evict(e, &c.metrics.EvictedBySize)
+			c.evict(e, BySize)
 		}
 	}
 	c.pruneAt = max(2*c.table.count, minPrune)

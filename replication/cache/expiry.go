@@ -80,6 +80,7 @@ func (c *Cache[K, V]) sweepBy(at time.Duration) {
 
 // sweep frees expired entries. Readers check the time themselves and do not rely on it.
 func (c *Cache[K, V]) sweep() {
+	defer c.reportEvictions()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.applyHits() // the stripes must not keep expired values alive
@@ -95,7 +96,7 @@ func (c *Cache[K, V]) sweep() {
 		case c.end(e, c.cfg.Stale) > now:
 			c.expiry.Set(e, c.end(e, c.cfg.Stale))
 		default:
-			c.evict(e, &c.metrics.EvictedByExpiry)
+			c.evict(e, ByExpiry)
 		}
 	}
 	c.sweepBy(now)

@@ -111,6 +111,7 @@ func (c *Cache[K, V]) changedSince(count uint64, sources []source[K]) bool {
 
 // Invalidate removes a key and its dependents from the cache. It does not change the store, and a dirty value stays.
 func (c *Cache[K, V]) Invalidate(key K) {
+	defer c.reportEvictions()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.apply(&update[K, V]{key: key, absent: true})
@@ -118,6 +119,7 @@ func (c *Cache[K, V]) Invalidate(key K) {
 
 // DeleteTag removes the entries with a tag, and their dependents, as Invalidate does.
 func (c *Cache[K, V]) DeleteTag(tag string) {
+	defer c.reportEvictions()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.removeDependents(source[K]{tag: tag, isTag: true})
@@ -125,6 +127,7 @@ func (c *Cache[K, V]) DeleteTag(tag string) {
 
 // Clear removes all entries, as Invalidate does.
 func (c *Cache[K, V]) Clear() {
+	defer c.reportEvictions()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.applyHits()
@@ -133,7 +136,7 @@ func (c *Cache[K, V]) Clear() {
 	}
 	c.changes.addAll()
 	for e := range c.table.all {
-		c.remove(e, &c.metrics.EvictedByDelete)
+		c.remove(e, ByDelete)
 	}
 }
 
@@ -145,7 +148,7 @@ func (c *Cache[K, V]) removeDependents(first source[K]) {
 		stack = stack[:len(stack)-1]
 		for key := range c.links.dependents[s] {
 			c.outdateLoad(key)
-			c.remove(c.find(key), &c.metrics.EvictedByDependency)
+			c.remove(c.find(key), ByDependency)
 			stack = append(stack, source[K]{key: key})
 		}
 		c.noteChange(s)

@@ -217,6 +217,7 @@ func (c *Cache[K, V]) launch(caller context.Context, loads []*load[K, V], renewa
 			b.waiters++
 		}
 		c.running.Go(func() {
+			defer c.reportEvictions()
 			defer cancel()
 			start := c.now()
 			guard.Run(func() error { return c.call(ctx, part) }, func(err error) {

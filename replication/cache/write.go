@@ -34,6 +34,7 @@ func (c *Cache[K, V]) write(ctx context.Context, u update[K, V]) error {
 	if err := checkKey(u.key); err != nil {
 		return err
 	}
+	defer c.reportEvictions()
 	if c.behind != nil {
 		return c.behind.write(ctx, &dirty[K, V]{update: u})
 	}
@@ -59,7 +60,7 @@ func (c *Cache[K, V]) apply(u *update[K, V]) {
 	c.outdateLoad(u.key)
 	c.removeDependents(source[K]{key: u.key})
 	if u.absent {
-		c.remove(c.find(u.key), &c.metrics.EvictedByDelete)
+		c.remove(c.find(u.key), ByDelete)
 	} else {
 		c.put(u)
 	}
