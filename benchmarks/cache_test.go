@@ -50,10 +50,16 @@ func cacheOpen(b *testing.B, impl string, size int) cacheUnderTest {
 			return cacheUnderTest{c.GetIfPresent, func(k, v string) { c.Set(k, v) }}
 		}
 		cfg.Local = cacheOtterLocal[string, string]{c}
-	case "theine":
+	case "otter-bounded":
+		c := otter.Must(&otter.Options[string, string]{MaximumSize: size, Executor: func(evict func()) { evict() }})
+		return cacheUnderTest{c.GetIfPresent, func(k, v string) { c.Set(k, v) }}
+	case "theine", "theine-bounded":
 		c, err := theine.NewBuilder[string, string](int64(size)).Build()
 		cacheCheck(b, err)
 		b.Cleanup(c.Close)
+		if impl == "theine-bounded" {
+			return cacheUnderTest{c.Get, func(k, v string) { c.Set(k, v, 1); c.Wait() }}
+		}
 		return cacheUnderTest{c.Get, func(k, v string) { c.Set(k, v, 1) }}
 	case "ristretto":
 		c, err := ristretto.NewCache(&ristretto.Config[string, string]{
@@ -110,24 +116,59 @@ func cacheDiskTrace(b *testing.B) []string {
 	return strings.Fields(string(text))
 }
 
-// BenchmarkCacheHitRatio replays a trace on an empty cache. Each miss is followed by a Set.
+// cacheTrace lists the keys that a function gives to the numbers of the requests.
+func cacheTrace(key func(request int) int) []string {
+	trace := make([]string, cacheMillion())
+	for i := range trace {
+		trace[i] = "key-" + strconv.Itoa(key(i))
+	}
+	return trace
+}
+
+// cacheWorkload returns the requests of one row. The generated traces scale with the size of the cache.
+func cacheWorkload(b *testing.B, name string, size int) []string {
+	b.Helper()
+	random, hot := rand.New(rand.NewPCG(1, 2)), size*9/10
+	switch name {
+	case "zipf":
+		return cacheZipf(cacheMillion(), 1_000_000, 0)
+	case "zipf-scans":
+		return cacheZipf(cacheMillion(), 1_000_000, 30_000)
+	case "moving-fast": // the hot keys fit, and all of them change after 11 requests for each
+		return cacheTrace(func(i int) int { return i/(10*size)*size + random.IntN(hot) })
+	case "moving-slow":
+		return cacheTrace(func(i int) int { return i/(100*size)*size + random.IntN(hot) })
+	case "moving-zipf":
+		zipf := rand.NewZipf(random, 1.01, 1, uint64(100*size-1))
+		return cacheTrace(func(i int) int { return i/(20*size)*100*size + int(zipf.Uint64()) })
+	case "sliding": // one hot key changes after each 20 requests
+		return cacheTrace(func(i int) int { return i/20 + random.IntN(hot) })
+	case "loop":
+		return cacheTrace(func(i int) int { return i % (size * 4 / 3) })
+	}
+	return cacheDiskTrace(b)
+}
+
+// BenchmarkCacheHitRatio replays a trace on an empty cache. Each miss is followed by a Set. Otter and theine evict in the
+// background, and exceed their size meanwhile: on a loop otter then beats the best possible ratio. So here each Set waits
+// for their evictions.
 func BenchmarkCacheHitRatio(b *testing.B) {
+	bounded := map[string]string{"otter": "otter-bounded", "theine": "theine-bounded"}
 	for _, row := range []struct {
-		trace      string
-		size, cold int
-	}{{"zipf", 10_000, 0}, {"zipf-scans", 10_000, 30_000}, {"disk", 4900, 0}, {"disk", 14_700, 0}} {
+		trace string
+		size  int
+	}{
+		{"zipf", 10_000}, {"zipf-scans", 10_000}, {"disk", 4900}, {"disk", 14_700},
+		{"moving-fast", 1000}, {"moving-fast", 10_000}, {"moving-slow", 1000}, {"moving-zipf", 1000}, {"sliding", 1000},
+		{"loop", 750}, {"loop", 7500},
+	} {
 		b.Run(fmt.Sprintf("trace=%s/size=%d", row.trace, row.size), func(b *testing.B) {
-			var trace []string
-			if row.trace == "disk" {
-				trace = cacheDiskTrace(b)
-			} else {
-				trace = cacheZipf(cacheMillion(), 1_000_000, row.cold)
-			}
+			trace := cacheWorkload(b, row.trace, row.size)
 			for _, impl := range []string{"coterie", "coterie-s3fifo", "theine", "otter", "freelru"} {
 				b.Run("impl="+impl, func(b *testing.B) {
 					hits := 0
 					for b.Loop() {
-						c := cacheOpen(b, impl, row.size)
+						c := cacheOpen(b, cmp.Or(bounded[impl], impl), row.size)
 						for _, key := range trace {
 							if _, ok := c.get(key); ok {
 								hits++
