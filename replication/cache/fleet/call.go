@@ -20,7 +20,7 @@ type call struct {
 	cached       item          // the expired copy whose version the request names
 	known        *versionReply // the home's answer to a follower that still lacks the value
 	unread       uint8         // not 0 for an update, which has no caller
-	insists      bool          // the copy of a Prefetch needs no admission
+	insists      bool          // the read is a Prefetch, whose copy needs no admission
 	detached     bool          // the caller has left, but followers wait for the value
 	scouts       bool          // the read only finds out whether its home answers again
 	fallbackFrom time.Time     // the start of a Get that may fall back, or zero

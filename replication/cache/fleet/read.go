@@ -146,7 +146,7 @@ func (c *Core) deliver(read *call, epoch uint64, m *message, it item) {
 		case c.calls[f.number] == nil:
 		case f.known != nil && f.known.version == it.version:
 			c.finishRead(f, f.known.epoch, &f.known.message, it)
-		case f.number < read.id: // the home answered during this follower's call, so no stream of writes can starve it
+		case f.number < read.id && !f.insists: // the home answered during this call; a Prefetch needs its own lease
 			c.finishRead(f, epoch, &message{}, it)
 		}
 	}
