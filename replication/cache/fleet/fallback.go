@@ -46,7 +46,8 @@ func (c *Core) get(now time.Time, read *call) uint64 {
 // fallBack answers a Get from memory. The value was the newest one at most Stale ago.
 func (c *Core) fallBack(read *call) {
 	r := Result{Call: read.number, Err: ErrUnreachable}
-	if e := c.entries[read.key]; e != nil && !e.Absent && !deadline.Passed(c.now, c.validUntil(&e.Item).Add(c.cfg.Stale)) {
+	e, stale := c.entries[read.key], c.cfg.atMost(c.cfg.Stale)
+	if e != nil && !e.Absent && !deadline.Passed(c.now, c.validUntil(&e.Item).Add(stale)) {
 		c.metrics.StaleAnswers++
 		c.policy.Touch(e)
 		r.Value, r.Err = e.Item.value, nil

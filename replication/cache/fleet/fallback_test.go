@@ -33,7 +33,7 @@ func TestAGetFallsBackToMemoryAndThenToItsOwnLoad(t *testing.T) {
 				if c.cut == nil {
 					r.network.Cut("a", "b")
 				}
-				time.Sleep(stale - lease)
+				time.Sleep(stale - 3*lease)
 				began := time.Now()
 				for range 100 {
 					r.expect(keys[0], "0", "b")
@@ -41,7 +41,7 @@ func TestAGetFallsBackToMemoryAndThenToItsOwnLoad(t *testing.T) {
 				}
 				require.Less(t, time.Since(began), 2*after, "only the first Get waits")
 				require.EqualValues(t, 1+100, db.loads.Load())
-				time.Sleep(2 * lease)
+				time.Sleep(4 * lease)
 				r.expect(keys[0], "1", "b")
 
 				r.cutOff.Clear()

@@ -155,7 +155,7 @@ func TestAFallbackIsNeverStalerThanStale(t *testing.T) {
 	simtest.Seeds(t, testsize.N(10, 2000), func(t *testing.T, seed uint64) {
 		cfg := CoreConfig{Coherence: Coherence(seed % 2), FallbackAfter: lease / 10, Stale: lease}
 		checkFreshness(t, seed, cfg, func(w *world, id coterie.NodeID, key string, done func()) {
-			w.start(id, kindDelete, key, "", func(Result) { w.After(cfg.Stale*11/10, done) }) // a slow clock stretches Stale
+			w.start(id, kindDelete, key, "", func(Result) { w.After(cfg.Stale, done) })
 		})
 	})
 }
