@@ -308,7 +308,8 @@ func TestTheDefaultPolicyFollowsMovingKeysAndKeepsALoop(t *testing.T) {
 		"long loop": {func(i int) int { return i % 1000 }, 0.4},
 	} {
 		ratio, err := Simulate("", size, func(yield func(int) bool) {
-			for i := 0; i < 60_000 && yield(c.key(i)); i++ {
+			for i := range 60_000 {
+				yield(c.key(i))
 			}
 		})
 		require.NoError(t, err)

@@ -14,7 +14,7 @@ type Policy string
 
 // The policies. [Simulate] compares them on a trace.
 const (
-	TinyLFU Policy = "w-tinylfu" // admits keys by frequency or by a quick return, behind an adaptive LRU window; resists scans and loops
+	TinyLFU Policy = "w-tinylfu" // admits keys by frequency or a quick return, behind an adaptive LRU window; resists scans
 	LRU     Policy = "lru"       // evicts the least recently used entry
 	LFU     Policy = "lfu"       // evicts the entry with the fewest hits, counted up to 254
 	FIFO    Policy = "fifo"      // evicts the oldest entry

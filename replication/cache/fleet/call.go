@@ -156,7 +156,7 @@ func (c *Core) transmit(call *call, full bool) {
 	}
 	m := call.message
 	switch large := len(m.value) > c.smallValue; {
-	case m.kind.reads() && !(full && call.fetches()):
+	case m.kind.reads() && (!full || !call.fetches()):
 		m.floor = uint64(call.repeats)
 	case large && !full:
 		m = message{kind: kindRecall, status: statusProbe, id: call.probe, version: call.id}

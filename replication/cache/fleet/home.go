@@ -137,7 +137,7 @@ func (c *Core) advance(l *line) {
 		}
 		c.answerReaders(l)
 		switch mayLoad, mayWrite := c.rights(l.key); {
-		case mayWrite && len(l.writes) > 0 && !(l.readersTurn && len(l.readers) > 0):
+		case mayWrite && len(l.writes) > 0 && (!l.readersTurn || len(l.readers) == 0):
 			more = c.write(l)
 		case mayLoad && l.job == nil && (l.renew || len(l.readers) > 0) && c.recall(l):
 			l.job, l.renew, l.readersTurn = &job{began: c.now, purges: c.purges, renewal: l.renew}, false, false

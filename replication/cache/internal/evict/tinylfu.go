@@ -128,7 +128,7 @@ func (t *tinyLFU[T]) admits(hash uint32, weight int64) bool {
 	for _, index := range [...]uint8{probation, protected, window} {
 		q := &t.queues[index]
 		for n, left := q.oldest, q.weight; left > 0 && needed > 0; n = n.next {
-			if min(count, maxCount) <= t.sketch.Count(n.Hash) && !(known && gap*weight < t.idle(n)*int64(n.Weight)) {
+			if min(count, maxCount) <= t.sketch.Count(n.Hash) && (!known || gap*weight >= t.idle(n)*int64(n.Weight)) {
 				t.sketch.Add(hash, t.count)
 				t.recency.advance(t.count)
 				t.recency.remember(hash, t.recency.now, t.count)
