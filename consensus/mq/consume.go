@@ -8,8 +8,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // Consume joins a group, and passes the records of this member's partitions to handle. The records of one partition come in
@@ -17,8 +15,8 @@ import (
 //
 // Consume commits the positions of handled records only. After a crash or a change of the owner, up to 256 records of a
 // partition come again. A former owner may still be handling them until its next heartbeat. A member that is cut off starts no
-// handler after its lease, by its own clock. For an effect that happens once, use Broker.Commit with Batch.Heartbeat,
-// Batch.Positions and Batch.Publish.
+// handler after its lease, by its own clock. So the lease must exceed one and a half times the duration of a Commit. For an
+// effect that happens once, use Broker.Commit with Batch.Heartbeat, Batch.Positions and Batch.Publish.
 //
 // Consume leaves the group and returns the cause when ctx ends, handle fails or ends its goroutine, or the broker has a
 // lasting error. After a [*TruncatedError], commit a newer position to accept the loss.
@@ -68,26 +66,18 @@ type reader struct {
 func (c *consumer) attend(ctx context.Context, beat Heartbeat, length time.Duration) {
 	var held context.Context // the context of the readers; it ends with the lease
 	var l *lease
-	for ctx.Err() == nil {
-		sent := time.Now()
-		receipt, err := commitPersistently(ctx, c.broker, Batch{Heartbeat: beat})
-		if err != nil {
-			c.fail(err)
-			break
-		}
+	r := renewer{broker: c.broker, batch: Batch{Heartbeat: beat}, name: beat.Group, length: length, most: time.Second}
+	r.shortened = func(end time.Time) { l.renew(end) }
+	r.renewed = func(end time.Time, receipt Receipt) {
 		if l == nil || held.Err() != nil {
 			var lose context.CancelCauseFunc
 			held, lose = context.WithCancelCause(ctx)
-			l = newLease(sent.Add(length), lose)
+			l = newLease(end, lose)
 		}
-		l.renew(sent.Add(length))
+		l.renew(end)
 		c.assign(held, l, receipt.Claims)
-		present := leaseOf(ctx, c.broker, beat.Group, length)
-		granted := min(length, present) // the change may have come before the heartbeat, or after it
-		l.renew(sent.Add(granted))
-		length = present
-		_ = backoff.Sleep(ctx, min(granted/3, time.Second)-time.Since(sent)) // the loop checks ctx
 	}
+	c.fail(r.run(ctx))
 	if l != nil {
 		l.stop()
 	}

@@ -1,6 +1,7 @@
 package mq
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -62,21 +63,84 @@ func (l *lease) stop() {
 	}
 }
 
-// leaseOf returns the present AckWait of a queue or Lease of a group, which an operator may have changed. If the broker does not
-// say, it returns the last value.
-func leaseOf(ctx context.Context, b Broker, name string, last time.Duration) time.Duration {
-	ctx, cancel := context.WithTimeout(ctx, last/3) // the next renewal must not wait for it
+// renewer repeats a Commit that renews a lease, three times in each lease. It does not wait for the last answer, so a call may
+// take up to two thirds of the lease. It also follows the length of the lease, which an operator may change.
+type renewer struct {
+	broker Broker
+	batch  Batch
+	name   string        // the queue or group that has the length
+	length time.Duration // the last known length
+	most   time.Duration // the longest pause between two renewals
+
+	renewed   func(end time.Time, r Receipt)
+	shortened func(end time.Time)
+}
+
+const renewalsPerLease = 3
+
+type renewal struct {
+	sent    time.Time
+	length  time.Duration // as known at that time
+	receipt Receipt
+	err     error
+}
+
+// run begins with a renewal. It returns when ctx ends or the broker refuses.
+func (r *renewer) run(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers, lengths, due := make(chan renewal, renewalsPerLease), make(chan time.Duration, 1), time.NewTimer(0)
+	defer due.Stop()
+	var newest time.Time // when the newest confirmed renewal was sent
+	for flying, inspecting := 0, false; ; {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-due.C:
+			if due.Reset(r.pause()); flying < renewalsPerLease {
+				flying++
+				a := renewal{sent: time.Now(), length: r.length}
+				running.Go(func() {
+					a.receipt, a.err = commitPersistently(ctx, r.broker, r.batch)
+					answers <- a
+				})
+			}
+		case a := <-answers:
+			if flying--; a.err != nil {
+				return a.err
+			}
+			if a.sent.After(newest) {
+				newest = a.sent
+				r.renewed(newest.Add(min(a.length, r.length)), a.receipt)
+			}
+			if !inspecting {
+				inspecting = true
+				running.Go(func() { lengths <- leaseOf(ctx, r.broker, r.name) })
+			}
+		case length := <-lengths:
+			before := r.length
+			if inspecting, r.length = false, cmp.Or(length, before); r.length < before {
+				r.shortened(newest.Add(r.length))
+				due.Reset(r.pause() - time.Since(newest))
+			}
+		}
+	}
+}
+
+func (r *renewer) pause() time.Duration { return min(r.length/renewalsPerLease, r.most) }
+
+// leaseOf returns the AckWait of a queue or the Lease of a group, or 0 if the broker does not say.
+func leaseOf(ctx context.Context, b Broker, name string) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, maxPatience)
 	defer cancel()
 	info, _ := b.Inspect(ctx, name) // the next renewal reports a lasting error
-	var present time.Duration
 	switch d := info.Declaration.(type) {
 	case Queue:
-		present = d.AckWait
+		return d.AckWait
 	case Group:
-		present = d.Lease
+		return d.Lease
 	}
-	if present <= 0 {
-		return last
-	}
-	return present
+	return 0
 }

@@ -167,3 +167,39 @@ func TestWorkerLimitsTheTimeOfHandlersAndLogsRarely(t *testing.T) {
 		c.ErrorContains(err, "Worker.Timeout")
 	})
 }
+
+// distant is a Broker whose renewals and inspections take 600 ms.
+type distant struct{ Broker }
+
+func (b distant) Commit(ctx context.Context, batch Batch) (Receipt, error) {
+	time.Sleep(300 * time.Millisecond)
+	defer time.Sleep(300 * time.Millisecond)
+	return b.Broker.Commit(ctx, batch)
+}
+
+func (b distant) Inspect(ctx context.Context, name string) (Info, error) {
+	defer time.Sleep(600 * time.Millisecond)
+	return b.Broker.Inspect(ctx, name)
+}
+
+func TestShortLeaseHoldsOnASlowLink(t *testing.T) {
+	onOneNode(t, func(c *cluster) {
+		c.queue(Queue{Name: "q", AckWait: time.Second})
+		c.NoError(c.Declare(c.ctx, Log{Name: "l", Topics: []string{"q"}}))
+		c.NoError(c.Declare(c.ctx, Group{Name: "g", Log: "l", Lease: time.Second}))
+		c.publish(Message{Topic: "q"})
+		ended := make(chan error, 99)
+		handle := func(ctx context.Context) error {
+			time.Sleep(8 * time.Second)
+			ended <- context.Cause(ctx)
+			return nil
+		}
+		defer c.beside(func(ctx context.Context) error {
+			return Work(ctx, distant{c}, "q", 1, func(ctx context.Context, _ Delivery) error { return handle(ctx) })
+		})()
+		defer c.beside(func(ctx context.Context) error {
+			return Consume(ctx, distant{c}, "g", func(ctx context.Context, _ Record) error { return handle(ctx) })
+		})()
+		c.NoError(errors.Join(<-ended, <-ended))
+	})
+}

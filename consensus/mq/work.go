@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
@@ -25,7 +24,8 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 // Work passes the messages of a queue to handle, with at most the given number of calls at a time.
 //   - If handle returns nil, Work acknowledges the message.
 //   - If handle returns an error, panics or ends its goroutine, the message comes again after the backoff, or is dead.
-//   - While handle runs, Work extends the deadline, also after a change of AckWait. So AckWait can be short.
+//   - While handle runs, Work extends the deadline, also after a change of AckWait. So AckWait can be short, but
+//     must exceed one and a half times the duration of a Commit.
 //   - If the delivery is lost nevertheless, or no extension is confirmed in time, the context of handle ends with the cause ErrStale.
 //
 // When ctx ends, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
@@ -193,7 +193,10 @@ func (w *worker) settle(ctx, held context.Context, d Delivery, results []Message
 		}
 	}
 	permanent := errors.Is(failure, ErrPermanent)
-	if interrupted := ctx.Err() != nil || errors.Is(context.Cause(held), ErrStale); interrupted && !permanent {
+	if lost := context.Cause(held); !permanent && (ctx.Err() != nil || errors.Is(lost, ErrStale)) {
+		if ctx.Err() == nil {
+			w.report(d, lost)
+		}
 		return w.commit(ctx, Batch{Release: []Delivery{d}})
 	}
 	w.report(d, failure)
@@ -246,7 +249,11 @@ func (w *worker) hold(ctx context.Context, d Delivery) (held context.Context, st
 		defer close(done)
 		l := newLease(taken.Add(d.AckWait), lose)
 		defer l.stop()
-		if err := w.extend(extending, d, l); err != nil && extending.Err() == nil {
+		r := renewer{
+			broker: w.Broker, batch: Batch{Extend: []Delivery{d}}, name: d.Queue, length: d.AckWait, most: MaxDuration,
+			renewed: func(end time.Time, _ Receipt) { l.renew(end) }, shortened: l.renew,
+		}
+		if err := r.run(extending); extending.Err() == nil {
 			lose(err)
 		}
 	})
@@ -256,21 +263,4 @@ func (w *worker) hold(ctx context.Context, d Delivery) (held context.Context, st
 			<-done
 		}
 	}
-}
-
-// extend renews the lease of a delivery until ctx ends or the broker refuses.
-func (w *worker) extend(ctx context.Context, d Delivery, l *lease) error {
-	for wait := d.AckWait; ctx.Err() == nil; {
-		sent := time.Now()
-		if _, err := commitPersistently(ctx, w.Broker, Batch{Extend: []Delivery{d}}); err != nil {
-			return err
-		}
-		l.renew(sent.Add(wait))
-		present := leaseOf(ctx, w.Broker, d.Queue, wait)
-		granted := min(wait, present) // the change may have come before the extension, or after it
-		l.renew(sent.Add(granted))
-		wait = present
-		_ = backoff.Sleep(ctx, granted/3-time.Since(sent)) // the loop checks ctx
-	}
-	return nil
 }
