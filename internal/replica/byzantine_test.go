@@ -94,6 +94,7 @@ func TestByzantineReplicaVotesAgainAfterItsProof(t *testing.T) {
 		g.crash("b")
 		g.write(c, 1)
 		require.Equal(g, "4", g.read(g.members["a"]))
+		require.Contains(g, c.log.String(), "has rejoined")
 	})
 }
 

@@ -145,6 +145,7 @@ func (r *Replica) execute(b *Block) {
 		if id == probeID && r.probing {
 			r.probing = false
 			r.terms.Prove(b.Height)
+			r.out.Emit(rejoined{})
 		} else {
 			r.results.add(consensus.ReadAt{ID: id, Index: r.state.index}, 0)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // Node is a running replica. Every method is safe for concurrent use.
@@ -54,6 +55,7 @@ func Start[C Core](core C, r *Replica, runs consensus.NodeConfig, accept bool) (
 		return err
 	}
 	logger := runs.Log.With("protocol", runs.Protocol, "node", runs.ID)
+	var notices notice.Limiter
 	runs.Driver.Event = func(now time.Time, event any) {
 		switch e := event.(type) {
 		case consensus.Leader:
@@ -64,6 +66,10 @@ func Start[C Core](core C, r *Replica, runs consensus.NodeConfig, accept bool) (
 			logger.Error(signed.DissentReport, "replica", e.replica, "height", e.height)
 		case forked:
 			logger.Error(signed.ForkReport, "peer", g.IDs[e.peer], "height", e.height)
+		case rejoined:
+			if notices.Due("rejoined") { // a lying peer can cause many
+				logger.Info("this replica has rejoined, and its votes count again")
+			}
 		case unattested:
 			logger.Warn("too few replicas attest the snapshot; equal states must give equal bytes", "index", e.index)
 		}

@@ -11,6 +11,9 @@ package ledger
 // probeID names the probe, which is a read. A driver never uses that id.
 const probeID = 0
 
+// rejoined is an event: the probe is committed.
+type rejoined struct{}
+
 // probe begins the way back if a peer asks for it.
 func (r *Replica) probe() {
 	if !r.probing && r.terms.Accusers() > 0 {

@@ -188,6 +188,7 @@ func (t *Terms) fresh(from int, a *announcement) bool {
 		}
 	case a.echo == t.challenge(p):
 		p.met, p.payload = p.met+1, nil
+		t.complete, t.fitting, t.sessions = streak{}, streak{}, streak{} // the peer may have run an earlier release in between
 	default:
 		t.out.Send(t.group.IDs[from], t.announce(from, a.challenge))
 		p.payload = nil // its serial is outdated now

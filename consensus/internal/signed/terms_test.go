@@ -102,6 +102,21 @@ func TestConsentNeedsAllReplicasAtOnceAndAnEqualQuorum(t *testing.T) {
 	expect(2, false, "two replicas have the limit")
 }
 
+// At each moment one replica runs an earlier release, although each replica is heard within termsLife.
+func TestQuickRestartsEndNoUpgrade(t *testing.T) {
+	g := newAnnouncers(t)
+	g.start("1", "x", 0, 1, 2)
+	g.run(2)
+	for range 3 {
+		for _, step := range [][2]int{{2, 3}, {1, 2}, {3, 1}} {
+			g.all[step[0]] = nil
+			g.start("1", "x", step[1])
+			g.run(1)
+			require.False(t, g.all[0].unanimous || bool(g.all[0].consent))
+		}
+	}
+}
+
 func TestOnlyMoreThanFReplicasCauseARefusal(t *testing.T) {
 	g := newAnnouncers(t)
 	g.start("1", "x", 0, 1, 2)
