@@ -62,6 +62,10 @@ func (n *Node) consult() error {
 	}
 	if d.View.Epoch > n.View().Epoch {
 		if err := n.Configure(ctx, d.View); err != nil {
+			if errors.Is(err, ErrView) && n.warnings.Due("refused") {
+				n.cfg.Log.Warn("this node refuses the view of its master; the head of a new chain needs Config.View at its first start: "+
+					"if that was missing, start it with Config.View and an empty folder", "node", n.cfg.ID, "err", err)
+			}
 			return err
 		}
 	}

@@ -26,7 +26,8 @@ type identity struct {
 	memory   greeting.Memory    // of the gate, as the journal has it
 	settings []greeting.Setting // that the nodes compare
 	upgrade  replica.Upgrade
-	source   rand.PCG // of the identities that this node draws
+	source   rand.PCG   // of the identities that this node draws
+	replayed func(View) // tells a Node each view in the journal, before its Start returns; may be nil
 
 	outside   bool                         // the view lacks this node
 	guided    bool                         // the master answers, so an empty node needs no view from a peer

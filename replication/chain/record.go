@@ -30,7 +30,9 @@ func (c *Core) Replay(record []byte) error {
 	case m.kind == kindState && m.node != c.cfg.ID:
 		return fmt.Errorf("chain: the journal is that of %q, not of %q", m.node, c.cfg.ID)
 	case m.kind == kindState && c.follows(&m):
-		c.replayState(&m)
+		if c.replayState(&m); c.identity.replayed != nil {
+			c.identity.replayed(c.view.clone())
+		}
 	case m.kind == kindUpdate && (c.boot == 0 || c.torn || m.seq > c.hist.last()):
 		if t, ok := c.hist.termAt(m.seq); !ok || t != m.at || !c.torn {
 			c.hist, c.torn = history{base: m.seq, baseTerm: m.at}, true
