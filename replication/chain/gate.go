@@ -42,14 +42,15 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 			i.mute[from] = c.now
 		}
 	}
-	if !i.checked && m.term.epoch > c.view.Epoch {
-		c.current(from, m.term.epoch)
+	// Another chain may feed a node of this name. That chain knows another folder, unless it has just let its node in.
+	fed := i.checked && (m.group == 0 || !c.empty() || i.gate.Accepted(from))
+	if !fed && m.term.epoch > c.view.Epoch {
+		c.current(from, m.term.epoch) // asks for the view, without which an empty node greets nobody
 	}
 	if m.kind == kindView {
 		return c.takesView(from, m)
 	}
-	// Another chain may feed a node of this name. That chain knows another folder, unless it has just let its node in.
-	return i.checked && (m.group == 0 || !c.empty() || i.gate.Accepted(from))
+	return fed
 }
 
 // empty reports whether this node has nothing by which it could tell its chain from another chain.

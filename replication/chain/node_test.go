@@ -560,6 +560,21 @@ func TestOperator(t *testing.T) {
 	})
 }
 
+// The learner has missed the announcement of its view, and has no master to ask.
+func TestLateLearnerAsksForTheView(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		defer c.close()
+		_, err := c.propose("a", 7)
+		require.NoError(t, err)
+		next := chain.View{Epoch: 2, Chain: view1.Chain, Learners: []coterie.NodeID{"d"}}
+		require.NoError(t, c.nodes["a"].Configure(t.Context(), next))
+		time.Sleep(time.Minute)
+		c.start("d")
+		waitFor(t, func() bool { return c.nodes["c"].CaughtUp("d") })
+	})
+}
+
 // Over TCP and real files, and again.
 func TestRealNetworkAndFiles(t *testing.T) {
 	dir := t.TempDir()
