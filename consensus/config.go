@@ -38,6 +38,9 @@ type Config struct {
 	// Clock tells the wall time by which a leader stamps entries; default time.Now. It may be wrong. The log's clock never
 	// goes back. If it is more than a second ahead of Clock, it goes on by the monotonic clock, a sixteenth slower, until
 	// Clock has caught up.
+	//
+	// If Clock leaps more than an hour ahead of the monotonic clock, or of the entries of a busy leader, the leap counts after
+	// 15 minutes. So a mistake that is corrected in time ends no deadline. A node believes the time at which it starts.
 	Clock func() time.Time
 	// Check is the host's: it sees each message before the core does.
 	Check func(from coterie.NodeID, payload []byte) error

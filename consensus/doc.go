@@ -84,7 +84,8 @@
 //   - A snapshot that cannot be written is logged, and tried again after a pause that grows from 1 s to 30 s.
 //   - A replica that finds its snapshot damaged or gone while it sends it logs that, and writes a new snapshot from its state.
 //   - A wall clock can be wrong. While a node with a clock that is ahead leads, sessions and leases end early. After the clock
-//     was corrected they end at most a fifteenth of their time and one second late.
+//     was corrected they end at most a fifteenth of their time and one second late. A clock that leaps ahead by more
+//     than an hour counts only after 15 minutes; see Config.Clock.
 //
 // # State machines
 //

@@ -11,9 +11,28 @@ import (
 // The log's clock follows the leader's wall clock, and never goes back. One leader whose wall clock is ahead brings it
 // ahead for good. If it then stood still until the other wall clocks had caught up, no lease would end for so long.
 // Therefore it goes on by the leader's monotonic clock, a little slower, until the wall clocks have caught up.
+//
+// A leap ahead cannot be taken back, and ends all deadlines on its way. So a wall clock that is suddenly far ahead of the
+// monotonic clock, or of the running log, counts only when it has stayed there for some time.
 type Clock struct {
-	stamp int64     // the largest that this node knows
-	at    time.Time // when this node learned of it
+	reading           // the largest stamp that this node knows
+	trusted reading   // the last time that was believed
+	pace    reading   // since this stamp of another leader, the log has kept pace with the monotonic clock
+	leapt   time.Time // since then the wall clock is doubted; zero while it is believed
+}
+
+// reading is a time in Unix nanoseconds, and the moment at which this node learned of it.
+type reading struct {
+	stamp int64
+	at    time.Time
+}
+
+// ran returns the time since the reading, which is 0 if there is none.
+func (r reading) ran(now time.Time) time.Duration {
+	if r.at.IsZero() {
+		return 0
+	}
+	return max(0, now.Sub(r.at))
 }
 
 const (
@@ -21,27 +40,57 @@ const (
 	maxAhead = time.Second
 	// slower is the part of the time that the log's clock loses while it is further ahead.
 	slower = 16
+	// maxLeap is the largest leap of a wall clock that counts at once.
+	maxLeap = time.Hour
+	// probation is the time after which a larger leap counts.
+	probation = 15 * time.Minute
+	// inStep is for how long stamps must keep pace to be current. A replay and a catch-up are faster.
+	inStep = 5 * time.Second
 )
 
 // Read returns the log's clock at now, by this node's wall clock.
 func (c *Clock) Read(now time.Time, wall int64) int64 {
-	if wall >= c.stamp-int64(maxAhead) {
+	if wall = c.believe(now, wall); wall >= c.stamp-int64(maxAhead) {
 		return max(wall, c.stamp)
 	}
-	ran := max(0, now.Sub(c.at))
+	ran := c.ran(now)
 	return c.stamp + int64(ran-ran/slower)
 }
 
-// See notes a stamp.
+// believe returns the wall clock, without a leap that is on probation.
+func (c *Clock) believe(now time.Time, wall int64) int64 {
+	expected := c.trusted.stamp + int64(c.trusted.ran(now))
+	if !c.trusted.at.IsZero() && wall-max(expected, c.stamp+int64(c.ran(now))) > int64(maxLeap) {
+		if c.leapt.IsZero() {
+			c.leapt = now
+		}
+		if now.Sub(c.leapt) < probation {
+			return expected
+		}
+	}
+	c.trusted, c.leapt = reading{wall, now}, time.Time{}
+	return wall
+}
+
+// See notes the stamp of an entry.
 func (c *Clock) See(now time.Time, stamp int64) {
-	if stamp > c.stamp {
-		c.stamp, c.at = stamp, now
+	if stamp <= c.stamp {
+		return
+	}
+	c.reading = reading{stamp, now}
+	switch ran := c.pace.ran(now); {
+	case c.pace.at.IsZero(), (time.Duration(stamp-c.pace.stamp) - ran).Abs() > maxAhead:
+		c.pace = c.reading
+	case ran >= inStep:
+		c.pace, c.trusted, c.leapt = c.reading, c.reading, time.Time{}
 	}
 }
 
 // Stamp returns the stamp for the entries that a leader appends now.
 func (c *Clock) Stamp(now time.Time, wall int64) int64 {
-	c.See(now, c.Read(now, wall))
+	if stamp := c.Read(now, wall); stamp > c.stamp {
+		c.reading = reading{stamp, now}
+	}
 	return c.stamp
 }
 
