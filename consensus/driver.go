@@ -91,7 +91,7 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 	}}
 	err := d.run.init(cfg, replica.Config{
 		Node: d.id, Incarnation: rand.Uint64(), Read: d.answerRead, Stopped: d.answerAll, Closed: errStopped, Diverged: d.diverged,
-		Leader: &replica.Leader{State: d.leaderState, Propose: d.proposeOwn},
+		Leader: &replica.Leader{State: d.leaderState, Wall: cfg.Clock, Propose: d.proposeOwn},
 	})
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (d *Driver[C]) handle(now time.Time, event any) {
 	case Rejected:
 		d.reject(e)
 		shown = false
-	case ReadAt, ReadChunk, WriteChunk:
+	case ReadAt, ReadChunk, WriteChunk, replica.Agreed:
 		shown = false
 	case Installed:
 		d.status.Lock()

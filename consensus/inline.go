@@ -61,7 +61,7 @@ func NewInline(cfg InlineConfig) *Inline {
 	n.run = applier{post: n.do, applied: n.answerApplied}
 	n.must(n.run.init(cfg.Config, replica.Config{
 		Node: cfg.ID, Incarnation: n.life, Read: n.answerRead,
-		Leader:    &replica.Leader{State: n.leaderState, Propose: n.proposeOwn},
+		Leader:    &replica.Leader{State: n.leaderState, Wall: cfg.Clock, Propose: n.proposeOwn},
 		Simulator: &replica.Simulator{After: n.after, Fail: n.must, WriteTime: cfg.WriteTime},
 	}))
 	return n

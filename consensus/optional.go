@@ -30,6 +30,18 @@ type SettleChecker interface {
 	CheckSettle(command []byte) error
 }
 
+// Upgrader is a StateMachine whose Apply changes between versions of a program. A command switches the new rules on, so earlier
+// entries replay by the earlier rules, and a node can go back until all nodes are upgraded.
+//
+// Nodes announce Rules to each other. When all members have announced the same number, a node proposes the command of Upgrade.
+// The command may be applied more than once.
+type Upgrader interface {
+	// Rules returns the number of the newest rules that this version knows. It is positive and constant. Any goroutine may call it.
+	Rules() int
+	// Upgrade returns the command that switches these rules on, or nil if they are on.
+	Upgrade() (command []byte)
+}
+
 // Kinded is a StateMachine that names the kind of its data. A node stores the kind beside its snapshots, and in a backup.
 // It refuses the folder and the backup of another kind. A state machine without this method
 // is never refused, and data without a kind is adopted.

@@ -67,6 +67,7 @@ type Core struct {
 	incoming      *incoming
 
 	limits     replica.Upgrade
+	rules      replica.Upgrade
 	uniques    replica.Upgrade
 	nextUnique uint64 // the Unique of the next own command; 0 before the first
 	numbered   bool   // all members are known to have a UniqueApplier

@@ -147,7 +147,7 @@ func (n *Node) answer(id uint64, result []byte, err error) {
 	}
 }
 
-// leader proposes no ticks, because commands have no time. It proposes the limits after a replica.Consent.
+// leader proposes no ticks, because commands have no time. It proposes after a replica.Consent or a replica.Agreed.
 func (n *Node) leader() *replica.Leader {
 	return &replica.Leader{
 		State: func() (clock time.Time, leads, upgraded bool) { return time.Now(), false, false },

@@ -17,6 +17,7 @@ func (c *Core) findAbilities() {
 	_, unique := c.cfg.StateMachine.(UniqueApplier)
 	c.uniques = replica.Upgrade{On: unique, Ability: "UniqueApplier"}
 	c.limits = replica.Upgrade{On: replica.Find(c.cfg.StateMachine).Settle != nil, Ability: "Settler"}
+	c.rules = replica.RulesOf(c.cfg.StateMachine)
 }
 
 func (c *Core) announce(settings []greeting.Setting) []greeting.Setting {
@@ -28,10 +29,13 @@ func (c *Core) upgrade() {
 	if c.roster.Trusted().Len() < len(c.rows) { // a greeting may come from a node of another cluster
 		return
 	}
-	c.numbered = c.numbered || c.uniques.Due(c.roster.Greetings(), c.cfg.ID, c.roster.IDs)
+	c.numbered = c.numbered || c.uniques.Due(c.roster.Greetings())
 	// Only the first member proposes its limits. Two members with different limits would overwrite each other for ever.
-	if c.self == 0 && c.limits.Due(c.roster.Greetings(), c.cfg.ID, c.roster.IDs) {
+	if c.self == 0 && c.limits.Due(c.roster.Greetings()) {
 		c.out.Emit(replica.Consent(true))
+	}
+	if c.self == 0 && c.rules.Due(c.roster.Greetings()) {
+		c.out.Emit(replica.Agreed{Leaderless: true})
 	}
 }
 

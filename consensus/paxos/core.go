@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
@@ -83,6 +84,7 @@ type Core struct {
 	folder     folder
 	shared     []greeting.Setting // that the members compare
 	peers      *greeting.Gate
+	rules      replica.Upgrade // of the state machine
 	met        map[coterie.NodeID]acquaintance
 	invited    greeting.ID   // the cluster that has last asked this node to take part in a ballot
 	nominated  nomination    // by a leader, while this node is no member
@@ -125,10 +127,11 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	contacts, listed, shared := slices.Sorted(maps.Keys(cfg.Voters)), maps.Clone(cfg.Voters), cfg.settings()
+	rules := replica.RulesOf(cfg.StateMachine)
 	cfg.StateMachine, cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.Voters = nil, nil, nil, nil, nil
 	cfg.TLS, cfg.Log, cfg.Driver = nil, nil, consensus.Config{}
 	c := &Core{
-		cfg: cfg, electionDue: never, heard: long, confs: []*configuration{conf}, contacts: contacts, shared: shared,
+		cfg: cfg, electionDue: never, heard: long, confs: []*configuration{conf}, contacts: contacts, shared: shared, rules: rules,
 		met: map[coterie.NodeID]acquaintance{}, maxCommand: cfg.MaxCommandBytes,
 		listed: listed, book: book{listings: map[coterie.NodeID]*listing{}},
 	}

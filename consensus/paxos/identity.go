@@ -222,6 +222,9 @@ func (c *Core) name() {
 	switch {
 	case c.folder.Group != 0:
 		c.peers.Settle()
+		if c.rules.Due(c.peers.Peers) {
+			c.out.Emit(replica.Agreed{})
+		}
 	case l.named || l.change != nil || len(c.active()) > 1 || !c.current():
 	case l.inherited > 0 && !c.peers.All(greeting.Version): // a member may run release 1
 	default:

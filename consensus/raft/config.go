@@ -204,6 +204,7 @@ type settings struct {
 
 	Trace  func(TraceEvent)
 	shared []greeting.Setting // told to the other members, and compared
+	rules  replica.Upgrade    // of the state machine
 }
 
 func (cfg Config) settings() settings {
@@ -214,7 +215,7 @@ func (cfg Config) settings() settings {
 		MaxInflightMessages: cfg.MaxInflightMessages, MaxPendingBytes: cfg.MaxPendingBytes, MaxUnapplied: cfg.MaxUnapplied,
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,
 		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven,
-		shared: cfg.shared(),
+		shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -186,6 +187,9 @@ func (c *Core) name() {
 	l := c.lead
 	if c.group() != 0 {
 		c.peers.Settle()
+		if c.cfg.rules.Due(c.peers.Peers) {
+			c.out.Emit(replica.Agreed{})
+		}
 	}
 	if c.conf.Identity != 0 || c.busy() || !c.peers.All(greeting.Version) {
 		return

@@ -305,6 +305,14 @@ func (p *Peers) All(version uint64) bool {
 	return !slices.ContainsFunc(p.peers, func(q *peer) bool { return q.stale || q.said.Version < version })
 }
 
+// AllName reports whether the newest greeting of every peer has a setting.
+func (p *Peers) AllName(setting string) bool {
+	return !slices.ContainsFunc(p.peers, func(q *peer) bool {
+		_, ok := find(q.said.Settings, setting)
+		return !ok
+	})
+}
+
 // Least returns the smallest limit that this node and its peers have announced for a setting. Peers that have not
 // greeted, or that belong to another group, do not count.
 func (p *Peers) Least(name string) uint64 {

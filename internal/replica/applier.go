@@ -104,7 +104,7 @@ func New(cfg Config) (*Applier, error) {
 }
 
 // Put passes an event to Config.Event, after all earlier events. An event of type func() is called instead, and the
-// Applier takes a Consent and a Warning itself. Any goroutine may call Put.
+// Applier takes a Consent, an Agreed and a Warning itself. Any goroutine may call Put.
 func (a *Applier) Put(event any) { a.runner.put(event) }
 
 // After calls f later on the applying goroutine, unless the replica stops before. Any goroutine may call After.
@@ -116,6 +116,8 @@ func (a *Applier) handle(event any) (err error) {
 		e()
 	case Consent:
 		a.ticker.consent = e
+	case Agreed:
+		a.ticker.agreed = &e
 	case Warning:
 		a.warn(e)
 	default:

@@ -101,6 +101,20 @@ func TestReplayTakesTheLimitsFromTheLog(t *testing.T) {
 	})
 }
 
+// The first run has no Settle, as a machine of an earlier release on chain or primarybackup.
+func TestCommandsBeforeTheLimitsAreNotDecidedAgain(t *testing.T) {
+	onEach(t, "raft paxos chain primarybackup", "a", func(g *group) {
+		a := g.start("a", struct{ coterie.StateMachine }{&tally{limit: 100}})
+		g.write(a, 10)
+		for _, limit := range []int{100, 3} {
+			require.NoError(g, a.Close())
+			g.start("a", &tally{limit: limit})
+			time.Sleep(5 * time.Second)
+			require.Equal(g, "10", g.read(a))
+		}
+	})
+}
+
 func TestEachEntryHasItsUnique(t *testing.T) {
 	onEach(t, trusting, "a", func(g *group) {
 		g.snapshotBytes = 1000

@@ -40,12 +40,14 @@ type tally struct {
 	kind    string
 	version string // of its rules; default none
 	lenient bool   // it refuses nothing
+	rules   int    // the newest that it knows; default none
 	state   tallyState
 }
 
 type tallyState struct {
 	Count, Limit int
 	Padding      string
+	Rules        int `json:",omitempty"`
 }
 
 var errBad = errors.New("a bad command")
@@ -54,6 +56,8 @@ func (m *tally) Apply(e coterie.Entry) []byte {
 	switch limit, settles := strings.CutPrefix(string(e.Command), "limit="); {
 	case settles:
 		m.state.Limit, _ = strconv.Atoi(limit)
+	case limit == "upgrade":
+		m.state.Rules = m.rules
 	case limit == "newer":
 		panic(&coterie.FormatError{What: "tally command", Got: 2, Max: 1})
 	case m.state.Count < cmp.Or(m.state.Limit, m.limit, math.MaxInt):
@@ -62,7 +66,21 @@ func (m *tally) Apply(e coterie.Entry) []byte {
 	return strconv.AppendUint(nil, e.Unique, 10)
 }
 
-func (m *tally) Query([]byte) ([]byte, error) { return []byte(strconv.Itoa(m.state.Count)), nil }
+func (m *tally) Query(query []byte) ([]byte, error) {
+	if string(query) == "rules" {
+		return []byte(strconv.Itoa(m.state.Rules)), nil
+	}
+	return []byte(strconv.Itoa(m.state.Count)), nil
+}
+
+func (m *tally) Rules() int { return m.rules }
+
+func (m *tally) Upgrade() []byte {
+	if m.rules == m.state.Rules {
+		return nil
+	}
+	return []byte("upgrade")
+}
 
 func (m *tally) Snapshot() (func(io.Writer) error, error) {
 	frozen := m.state

@@ -42,6 +42,11 @@ type Machine struct {
 	sinceEntries int
 	size         int64 // of the last snapshot
 	checkpoints  checkpoints
+
+	// Commands before the entry with the limits were decided by this node's configuration, which may differ in a replay. So
+	// a snapshot follows that entry.
+	settled   bool // the state has had the limits of this node from the log
+	unsettled bool // commands came before, and no snapshot has followed
 }
 
 type read struct{ id, index uint64 }
@@ -93,12 +98,21 @@ func (m *Machine) Entry(stamp int64, command []byte) coterie.Entry {
 
 // Apply gives the application the entry at which Advance stands.
 func (m *Machine) Apply(stamp int64, command []byte) (result []byte) {
-	return m.app.Apply(m.Entry(stamp, command))
+	return m.apply(m.Entry(stamp, command))
 }
 
 // ApplyUnordered is Apply for a protocol without a log. Its entries have no index and no time, and bring their Unique along.
 func (m *Machine) ApplyUnordered(unique uint64, command []byte) (result []byte) {
-	return m.app.Apply(coterie.Entry{Command: command, Unique: unique})
+	return m.apply(coterie.Entry{Command: command, Unique: unique})
+}
+
+func (m *Machine) apply(e coterie.Entry) (result []byte) {
+	result = m.app.Apply(e)
+	if !m.settled && m.Settle != nil && !m.Byzantine && len(e.Command) > 0 {
+		m.settled = m.Settle() == nil
+		m.unsettled = m.unsettled || !m.settled
+	}
+	return result
 }
 
 // Query asks the application.
@@ -137,6 +151,9 @@ func (m *Machine) TickAt(ticked time.Time) time.Time {
 // SnapshotDue reports whether enough was applied since the last snapshot.
 func (m *Machine) SnapshotDue() bool {
 	s := &m.Spacing
+	if m.settled && m.unsettled {
+		return s.Entries > 0 || s.Bytes > 0
+	}
 	return s.Entries > 0 && m.sinceEntries >= s.Entries || s.Bytes > 0 && m.sinceBytes >= s.After(m.size)
 }
 
@@ -150,6 +167,7 @@ func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error
 		return nil, fmt.Errorf("%s: snapshot of the state machine at %d: %w", m.protocol, m.Index, err)
 	}
 	m.sinceBytes, m.sinceEntries, m.checkpoints.skipped = 0, 0, 0
+	m.unsettled = m.unsettled && !m.settled
 	return func(w io.Writer) error {
 		if _, err := w.Write(header); err != nil {
 			return err
@@ -170,5 +188,6 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 		return fmt.Errorf("%s: state machine restored at %d: %w", m.protocol, index, err)
 	}
 	m.Index, m.sinceBytes, m.sinceEntries, m.checkpoints = index, 0, 0, checkpoints{last: index}
+	m.settled, m.unsettled = m.Settle != nil && m.Settle() == nil, false
 	return nil
 }

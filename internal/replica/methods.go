@@ -12,6 +12,8 @@ type Methods struct {
 	CheckSettle  func(command []byte) error
 	Settings     func() map[string]string
 	Deadline     func() time.Time
+	Upgrade      func() (command []byte)
+	Rules        int // 0 without Upgrade
 	Restorable   Restorable
 	Kind         string // empty without the method
 
@@ -26,6 +28,12 @@ type Methods struct {
 type Restorable interface {
 	Empty() bool
 	Restored(now time.Time, gap uint64)
+}
+
+// upgrader is consensus.Upgrader.
+type upgrader interface {
+	Rules() int
+	Upgrade() (command []byte)
 }
 
 // Wrapper is a state machine around another one. It begins with the result of [Find] for the inner machine, so that it
@@ -57,12 +65,15 @@ func Find(machine any) (m Methods) {
 	if x, ok := machine.(interface{ Deadline() time.Time }); ok {
 		m.Deadline = x.Deadline
 	}
+	if x, ok := machine.(upgrader); ok {
+		m.Rules, m.Upgrade = x.Rules(), x.Upgrade
+	}
 	m.Restorable, _ = machine.(Restorable)
 	return m
 }
 
-// Proposes reports whether a leader may have to propose entries for the state machine: ticks, or its limits.
-func (m *Methods) Proposes() bool { return m.Deadline != nil || m.Settle != nil }
+// Proposes reports whether a leader may have to propose entries for the state machine: ticks, its limits, or its rules.
+func (m *Methods) Proposes() bool { return m.Deadline != nil || m.Settle != nil || m.Upgrade != nil }
 
 // CheckUnlessTick is Check for a protocol whose ticks are empty commands. The state machine is not asked about them.
 func (m *Methods) CheckUnlessTick(command []byte) error {

@@ -16,7 +16,7 @@ import (
 // Settings are the settings of a state machine that decide its results and cannot travel in the log, by name.
 type Settings map[string]string
 
-// Shared returns the settings of a state machine for a greeting. The machine may be nil.
+// Shared returns the settings and the rules of a state machine for a greeting. The machine may be nil.
 func Shared(machine any) (list []greeting.Setting) {
 	if settings := Find(machine).Settings; settings != nil {
 		values := settings()
@@ -24,7 +24,8 @@ func Shared(machine any) (list []greeting.Setting) {
 			list = append(list, greeting.Equal(name, values[name]))
 		}
 	}
-	return list
+	rules := RulesOf(machine)
+	return rules.Announce(list...)
 }
 
 // Append encodes the settings. Equal settings give equal bytes.

@@ -7,6 +7,8 @@ type Leader struct {
 	// State returns the log's clock, and whether this node leads. The result upgraded says that every member knows the
 	// command that sets the limits of the application.
 	State func() (clock time.Time, leads, upgraded bool)
+	// Wall returns the node's wall clock. It is needed only if the node can lead.
+	Wall func() time.Time
 	// Propose proposes a command, which is empty for a tick. Unless it returns an error, the protocol calls
 	// Applier.Answered when the proposal has its answer.
 	Propose func(command []byte) error
@@ -19,6 +21,7 @@ type Consent bool
 // ticker is the state of those proposals.
 type ticker struct {
 	consent Consent
+	agreed  *Agreed   // nil before that event
 	pending bool      // a proposal has no answer yet
 	last    time.Time // the log's clock at the last proposal
 	armed   time.Time // the log's clock for which the earliest timer is set; zero if none is set
@@ -27,21 +30,25 @@ type ticker struct {
 // longestTimer is when a deadline is looked at again at the latest, because the wall clock may have jumped.
 const longestTimer = 10 * time.Second
 
+// aheadTick is the time between two ticks while the log's clock is that far ahead of the wall clock. Then only the log can tell
+// a restarted node how much time has passed.
+const aheadTick = time.Minute
+
 // Answered says that the proposal of Leader.Propose has its answer. Any goroutine may call it.
 func (a *Applier) Answered() { a.Put(func() { a.ticker.pending = false }) }
 
-// tick proposes the limits of the application or a tick, if this node may and one is due. Else it sets a timer.
+// tick proposes the limits or the rules of the application, or a tick, if this node may and one is due. Else it sets a timer.
 func (a *Applier) tick() {
 	t := &a.ticker
 	if !a.cfg.Machine.Proposes() || a.cfg.Leader == nil {
 		return // before the clocks are read: this runs for every batch
 	}
 	clock, leads, upgraded := a.cfg.Leader.State()
-	settles := leads && upgraded || bool(t.consent)
-	if t.pending || !leads && !settles {
+	settles, upgrades := leads && upgraded || bool(t.consent), t.agreed != nil && (leads && upgraded || t.agreed.Leaderless)
+	if t.pending || !leads && !settles && !upgrades {
 		return
 	}
-	command, at := a.next(settles, leads)
+	command, at := a.next(clock, settles, upgrades, leads)
 	if at.IsZero() {
 		return
 	}
@@ -54,19 +61,27 @@ func (a *Applier) tick() {
 }
 
 // next returns the next proposal and its time. The limits go first.
-func (a *Applier) next(settles, ticks bool) (command []byte, at time.Time) {
+func (a *Applier) next(clock time.Time, settles, upgrades, ticks bool) (command []byte, at time.Time) {
 	a.lock()
 	defer a.unlock()
 	m := a.cfg.Machine
 	if settles && m.Settle != nil {
-		if command := m.Settle(); command != nil {
-			return command, a.ticker.last.Add(minTick)
-		}
+		command = m.Settle()
 	}
-	if !ticks {
+	if command == nil && upgrades && m.Upgrade != nil {
+		command = m.Upgrade()
+	}
+	if command != nil {
+		return command, a.ticker.last.Add(minTick)
+	}
+	if !ticks || m.Deadline == nil {
 		return nil, time.Time{}
 	}
-	return nil, m.TickAt(a.ticker.last)
+	at = m.TickAt(a.ticker.last)
+	if mark := a.ticker.last.Add(aheadTick); (at.IsZero() || mark.Before(at)) && clock.Sub(a.cfg.Leader.Wall()) > aheadTick {
+		at = mark
+	}
+	return nil, at
 }
 
 // arm sets a timer, unless an earlier timer is set. Thus a deadline that keeps moving away costs few timers.

@@ -21,7 +21,8 @@ func (n *Node) newApplier(simulator *replica.Simulator) (*replica.Applier, error
 		Node: n.cfg.ID, Incarnation: n.cfg.Seed ^ uint64(n.cfg.Clock().UnixNano()), Machine: n.machine.Machine, Lock: &n.state,
 		Folder: snap.Folder{Files: n.cfg.Snapshots, Package: "chain", Corrupt: ErrCorruptSnapshot},
 		Closed: coterie.ErrClosed, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
-		Event: n.perform, Read: n.answerRead, Stopped: n.stopped, Leader: &replica.Leader{State: n.leaderState, Propose: n.proposeOwn},
+		Event: n.perform, Read: n.answerRead, Stopped: n.stopped,
+		Leader:  &replica.Leader{State: n.leaderState, Wall: n.cfg.Clock, Propose: n.proposeOwn},
 		Capture: n.machine.snapshot, Restore: n.restore, Compact: n.compact, Diverged: n.diverged,
 	})
 }

@@ -26,6 +26,7 @@ type identity struct {
 	memory   greeting.Memory    // of the gate, as the journal has it
 	settings []greeting.Setting // that the nodes compare
 	upgrade  replica.Upgrade
+	rules    replica.Upgrade
 	source   rand.PCG   // of the identities that this node draws
 	replayed func(View) // tells a Node each view in the journal, before its Start returns; may be nil
 
@@ -106,8 +107,11 @@ func (c *Core) leaveReleases() {
 	if i.folder.Group == 0 || !i.checked || !c.isHead() || c.term.boot != c.boot {
 		return
 	}
-	if i.upgrade.Due(i.gate.Peers, c.cfg.ID, c.view.Chain, c.view.Learners) {
+	if i.upgrade.Due(i.gate.Peers) {
 		c.stage(Entry{Command: wire.AppendBool(wire.AppendUint64(c.members(), uint64(i.folder.Group)), true)})
+	}
+	if i.rules.Due(i.gate.Peers) {
+		c.out.Emit(replica.Agreed{})
 	}
 	i.gate.Settle()
 }

@@ -133,6 +133,7 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 		calls: map[uint64]*call{}, lastRead: firstRead, attendant: newAttendant(cfg.ID, cfg.Join), kick: make(chan struct{}, 1),
 	}
 	core.identity.settings = append(core.identity.settings, replica.Shared(cfg.StateMachine)...)
+	core.identity.rules = replica.RulesOf(cfg.StateMachine)
 	core.identity.replayed = func(v View) { n.view = v }
 	n.hand, n.detects = n.take, cfg.Detector != nil
 	n.clock = replica.NewSharedClock(cfg.Clock, simulator)

@@ -27,6 +27,7 @@ type identity struct {
 	memory   greeting.Memory    // of the gate, as it is saved
 	settings []greeting.Setting // must be equal on all nodes
 	upgrade  replica.Upgrade
+	rules    replica.Upgrade
 	source   rand.PCG // of the identities that this node draws
 
 	outdated bool // this node's disk does not count, see lost.go; durable
@@ -38,7 +39,8 @@ type identity struct {
 }
 
 func newIdentity(cfg Config) identity {
-	return identity{gate: greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: max(10*cfg.Heartbeat, time.Millisecond)})}
+	gate := greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: max(10*cfg.Heartbeat, time.Millisecond)})
+	return identity{gate: gate, rules: replica.RulesOf(cfg.StateMachine)}
 }
 
 // introduce begins an incarnation. It numbers the start so that an older copy of the folder never repeats a number: two logs
@@ -104,7 +106,10 @@ func (c *Core) upgrade() {
 		return
 	}
 	i.gate.Settle()
-	if i.upgrade.Due(i.gate.Peers, c.cfg.ID, c.view.Backups, c.view.Learners) {
+	if i.rules.Due(i.gate.Peers) {
+		c.out.Emit(replica.Agreed{})
+	}
+	if i.upgrade.Due(i.gate.Peers) {
 		c.append(Entry{Time: c.clock, Internal: true, Command: append(wire.AppendUint64(nil, uint64(i.folder.Group)), 1)})
 	}
 }

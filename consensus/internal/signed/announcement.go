@@ -18,6 +18,7 @@ type announcement struct {
 	to                  int
 	incarnation, serial uint64
 	challenge, echo     uint64 // the sender's challenge, and the receiver's
+	rules               uint64 // of the state machine; see consensus.Upgrader
 	limits              []byte // the digest of the command that sets them; empty if there is no such command
 	sessions            []byte // the limits of the sessions; may be empty
 	sessionsSignature   []byte // of these limits alone, for a proof; empty with them
@@ -35,7 +36,7 @@ func announcedText(unsigned []byte) []byte { return append([]byte{0xff}, unsigne
 
 func (a *announcement) sign(g *Group, key ed25519.PrivateKey) []byte {
 	b := []byte{announcementFormat, byte(a.to)}
-	for _, n := range []uint64{a.incarnation, a.serial, a.challenge, a.echo} {
+	for _, n := range []uint64{a.incarnation, a.serial, a.challenge, a.echo, a.rules} {
 		b = wire.AppendUint64(b, n)
 	}
 	b = wire.AppendBytes(wire.AppendBytes(wire.AppendBytes(b, a.limits), a.sessions), a.sessionsSignature)
@@ -50,7 +51,8 @@ func readAnnouncement(data []byte) (announcement, error) {
 	r := wire.NewReader(data[:len(data)-ed25519.SignatureSize])
 	_, err := r.Format(announcementFormat, "announcement")
 	a := announcement{
-		int(r.Byte()), r.Uint64(), r.Uint64(), r.Uint64(), r.Uint64(), r.Bytes(), r.Bytes(), r.Bytes(), replica.ReadSettings(&r), r.Bytes(),
+		int(r.Byte()), r.Uint64(), r.Uint64(), r.Uint64(), r.Uint64(), r.Uint64(),
+		r.Bytes(), r.Bytes(), r.Bytes(), replica.ReadSettings(&r), r.Bytes(),
 	}
 	if err := cmp.Or(err, r.Done()); err != nil {
 		return a, fmt.Errorf("announcement: %w", err)

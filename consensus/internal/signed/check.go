@@ -16,15 +16,21 @@ func (t *clients) Methods() replica.Methods {
 	m := replica.Find(t.app)
 	m.CheckCommand, m.CheckSettle, m.Byzantine = checkOf(m), nil, true
 	m.CheckpointBytes = int64(t.checkpointBytes)
-	if settle := m.Settle; settle != nil {
-		m.Settle = func() []byte {
-			if command := settle(); command != nil {
-				return Local(command)
-			}
-			return nil
-		}
-	}
+	m.Settle, m.Upgrade = local(m.Settle), local(m.Upgrade)
 	return m
+}
+
+// local adds the header to the commands of a method, which may be nil.
+func local(method func() []byte) func() []byte {
+	if method == nil {
+		return nil
+	}
+	return func() []byte {
+		if command := method(); command != nil {
+			return Local(command)
+		}
+		return nil
+	}
 }
 
 // checkOf returns the check of a command with its header, or nil if the application checks nothing.

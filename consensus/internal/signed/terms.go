@@ -18,8 +18,9 @@ import (
 //   - If all replicas announce, all know the command that sets limits. If a quorum also has the limits of this replica, that
 //     command will get its votes. Only then may the runtime propose it, because a refused request blocks all later ones.
 //   - If all replicas announce, all can read the entry that begins an epoch.
+//   - If all replicas announce the rules of this replica's state machine, the runtime may switch them on.
 //
-// Terms emits replica.Consent, replica.Unanimous and replica.Warning. It does nothing without a state machine.
+// Terms emits replica.Consent, replica.Unanimous, replica.Agreed and replica.Warning. It does nothing without a state machine.
 type Terms struct {
 	group *Group
 	key   ed25519.PrivateKey
@@ -35,6 +36,8 @@ type Terms struct {
 	unanimous bool   // replica.Unanimous was emitted
 	consent   replica.Consent
 	refusal   error
+	ruled     streak // all peers announce the same rules
+	agreed    bool   // replica.Agreed was emitted
 
 	sessions    streak // as fitting, for the limits of the sessions
 	sessionsFit bool   // that streak is confirmed
@@ -83,6 +86,7 @@ const (
 // NewTerms returns the Terms of a replica. The application has applied nothing yet, and may be nil.
 func NewTerms(g *Group, me int, key ed25519.PrivateKey, app coterie.StateMachine, out *coterie.Outbox, wrap func([]byte) []byte) *Terms {
 	t, m := &Terms{group: g, key: key, me: me, out: out, wrap: wrap}, replica.Find(app)
+	t.own.rules = uint64(max(m.Rules, 0))
 	if m.Settings != nil {
 		t.own.settings = m.Settings()
 	}
@@ -188,7 +192,8 @@ func (t *Terms) fresh(from int, a *announcement) bool {
 		}
 	case a.echo == t.challenge(p):
 		p.met, p.payload = p.met+1, nil
-		t.complete, t.fitting, t.sessions = streak{}, streak{}, streak{} // the peer may have run an earlier release in between
+		// The peer may have run an earlier release in between.
+		t.complete, t.fitting, t.sessions, t.ruled = streak{}, streak{}, streak{}, streak{}
 	default:
 		t.out.Send(t.group.IDs[from], t.announce(from, a.challenge))
 		p.payload = nil // its serial is outdated now
@@ -220,9 +225,9 @@ func (t *Terms) compare(from int) {
 	}
 }
 
-// judge tells the runtime whether it may propose epochs, and its limits.
+// judge tells the runtime whether it may propose epochs, its rules, and its limits.
 func (t *Terms) judge(now time.Time) {
-	equal, equalSessions, oldest := 1, 1, now
+	equal, equalSessions, oldest, sameRules := 1, 1, now, t.own.rules > 0
 	for i, p := range t.peers {
 		if i == t.me {
 			continue
@@ -236,11 +241,16 @@ func (t *Terms) judge(now time.Time) {
 		if t.sameSessions(i) {
 			equalSessions++
 		}
+		sameRules = sameRules && p.said.rules == t.own.rules
 	}
 	all := now.Sub(oldest) < termsLife
 	if !t.unanimous && t.complete.confirmed(all, now, oldest) {
 		t.unanimous = true
 		t.out.Emit(replica.Unanimous{})
+	}
+	if !t.agreed && t.ruled.confirmed(all && sameRules, now, oldest) {
+		t.agreed = true
+		t.out.Emit(replica.Agreed{Leaderless: true})
 	}
 	fits := all && t.own.limits != nil && equal >= t.group.Quorum
 	if consent := replica.Consent(t.fitting.confirmed(fits, now, oldest)); consent != t.consent {

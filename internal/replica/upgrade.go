@@ -1,0 +1,67 @@
+package replica
+
+import (
+	"cmp"
+	"strconv"
+
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// Upgrade decides, inside a Core, when a leader appends the entry that starts epochs. After that entry, each entry has its
+// Unique, and the limits of the application travel in the log. Nodes of release 2 cannot read it, so every member must
+// first announce that it can.
+//
+// The zero value announces nothing, and is never due. It is for a Core that runs without an Applier.
+type Upgrade struct {
+	On      bool   // an Applier runs the Core; set it before the first Tick
+	Ability string // the name that members announce; default "Epochs"
+
+	renewed bool // the members were asked again in this term
+	done    bool // the entry was appended in this term
+}
+
+func (u *Upgrade) setting() string { return cmp.Or(u.Ability, "Epochs") }
+
+// Announce adds this node's ability to the settings of its greeting.
+func (u *Upgrade) Announce(settings ...greeting.Setting) []greeting.Setting {
+	if !u.On {
+		return settings
+	}
+	return append(settings, greeting.Least(u.setting(), 1))
+}
+
+// NewTerm makes the entry due once more, because the last term may have lost it.
+func (u *Upgrade) NewTerm() { u.renewed, u.done = false, false }
+
+// Due reports whether the leader must append the entry now. It returns true once in a term. The peers are all other members.
+func (u *Upgrade) Due(peers *greeting.Peers) bool {
+	if !u.On || u.done || !peers.All(greeting.Version) {
+		return false
+	}
+	if !peers.AllName(u.setting()) {
+		u.renewed = false
+		return false
+	}
+	if !u.renewed { // a member may have gone back to the old version since its greeting
+		u.renewed = true
+		peers.Renew()
+		if !peers.All(greeting.Version) {
+			return false
+		}
+	}
+	u.done = true
+	return true
+}
+
+// RulesOf returns the Upgrade that finds out when all members have the rules of a state machine; see consensus.Upgrader.
+// [Shared] announces it. When it is due, the Core emits [Agreed]. The machine may be nil.
+func RulesOf(machine any) Upgrade {
+	rules := Find(machine).Rules
+	return Upgrade{On: rules > 0, Ability: "Rules " + strconv.Itoa(rules)}
+}
+
+// Agreed is an event: all members have run state machines with the rules of this node at one moment. The Applier then
+// proposes the command that switches the rules on.
+type Agreed struct {
+	Leaderless bool // this node proposes although it does not lead
+}
