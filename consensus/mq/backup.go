@@ -21,6 +21,10 @@ func (s *Store) Restored(now time.Time, gap uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state.lastStamp = skip(s.state.lastStamp, gap)
+	retired := s.state.retired.freeze()
+	for p := range retired.from(rank{}) {
+		s.state.retired.put(p.rank, skip(p.value, gap))
+	}
 	for _, r := range s.state.resources {
 		if l, ok := r.(*eventLog); ok {
 			for i := range l.partitions {

@@ -71,8 +71,10 @@ type Delivery struct {
 type Record struct {
 	Message
 	Partition int
-	Position  uint64 // counts from 1 in each partition, and never changes
-	Time      time.Time
+	// Position counts from 1 in each partition, and never changes. In a Store, a log that is deleted and declared again continues
+	// behind its old positions. After 65,536 deleted names, every new log may begin above 1.
+	Position uint64
+	Time     time.Time
 }
 
 // Batch is a set of changes that happen together. It has at most MaxBatch changes and MaxBatchBytes. The publishes come after
@@ -146,7 +148,7 @@ type Read struct {
 type Info struct {
 	Declaration Declaration   // with its defaults filled in
 	Depth       int           // messages held; for a group, the records that are not handled yet
-	Bytes       int64         // of the messages, as the limits count them
+	Bytes       int64         // of the messages; a Store counts their fields and 80 more bytes for each
 	OldestAge   time.Duration // of the oldest message, by the caller's clock
 
 	Waiting, Delayed, InFlight            int    // messages of a queue at present; Delayed includes backoff

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -28,6 +29,9 @@ type Client struct {
 	session chan *consensus.Session // holds the session or nil; empty while a caller opens a session
 	alive   context.Context         // ends with Close
 	stop    context.CancelFunc
+
+	rules    atomic.Uint32 // of the store; 0 before the first question
+	refusals refusals
 }
 
 var (
@@ -53,17 +57,32 @@ func (c *Client) Declare(ctx context.Context, d Declaration) error {
 	if err := c.query(ctx, &r, nil); err != nil {
 		return err
 	}
+	if c.rules.Load() == 0 {
+		if _, err := c.standing(ctx); err != nil {
+			return err
+		}
+	}
 	return c.command(ctx, &r, nil)
 }
 
-// Delete removes a queue, log or group with its content. The dead-letter queue of a queue stays.
+// Delete removes a queue, log or group with its content. The dead-letter queue of a queue stays; but see Queue.Lifetime.
 func (c *Client) Delete(ctx context.Context, name string) error {
 	return c.command(ctx, &request{verb: verbDelete, name: name}, nil)
 }
 
-// Commit applies all changes of the batch in one log entry, or none of them.
+// Commit applies all changes of the batch in one log entry, or none of them. For some seconds after a refusal for lack of space,
+// it asks first whether a batch for that topic fits. So callers that try again do not fill the log.
 func (c *Client) Commit(ctx context.Context, b Batch) (receipt Receipt, err error) {
-	err = c.command(ctx, &request{verb: verbCommit, batch: b}, func(in *codec) { in.receipt(&receipt) })
+	r := &request{verb: verbCommit, batch: b}
+	if c.refusals.recent(&b) {
+		err = c.rehearse(ctx, r)
+	}
+	if err == nil {
+		err = c.command(ctx, r, func(in *codec) { in.receipt(&receipt) })
+	}
+	if lacksSpace(err) {
+		c.refusals.note(&b)
+	}
 	return receipt, err
 }
 
@@ -119,9 +138,11 @@ func (c *Client) Read(ctx context.Context, r Read) (records []Record, err error)
 func (c *Client) Inspect(ctx context.Context, name string) (info Info, err error) {
 	var oldest uint64
 	err = c.query(ctx, &request{verb: verbInspect, name: name}, func(in *codec) { in.info(&info, &oldest) })
-	if oldest != 0 {
-		info.OldestAge = max(0, time.Since(time.Unix(0, int64(oldest))))
+	if err != nil || oldest == 0 {
+		return info, err
 	}
+	s, err := c.standing(ctx) // The log's clock may be ahead of this clock.
+	info.OldestAge = max(0, time.Since(time.Unix(0, int64(oldest))), time.Duration(s.now-oldest))
 	return info, err
 }
 

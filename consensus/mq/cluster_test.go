@@ -42,6 +42,7 @@ func newCluster(t *testing.T, planted bug, voters ...coterie.NodeID) *cluster {
 	for _, id := range voters {
 		c.add(id)
 	}
+	c.NoError(c.awaitUpgrade(ctx))
 	return c
 }
 

@@ -10,12 +10,18 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// header begins each request, snapshot and marshalled filter. The letters after the format byte tell a newer format from garbage.
-const header = "\x01mq"
+// A format byte and the magic begin each request, snapshot and marshalled filter. The magic tells a newer format from garbage.
+// Requests and snapshots have the format of the rules that they need.
+const magic = "mq"
+
+func encoder(format byte, size int) *codec {
+	return &codec{format: format, out: append(append(make([]byte, 0, size), format), magic...)}
+}
 
 // codec encodes or decodes. So a single function describes both directions of a format. Encoding never writes to a field.
 type codec struct {
 	reading bool
+	format  byte
 	in      wire.Reader
 	out     []byte
 	topic   string // the last decoded topic; a run of messages shares this string
@@ -24,14 +30,12 @@ type codec struct {
 func decoder(b []byte) *codec { return &codec{reading: true, in: wire.NewReader(b)} }
 
 // decode checks the header, and then that read consumes the rest.
-func decode(b []byte, what string, read func(*codec)) error {
+func decode(b []byte, what string, newest byte, read func(*codec)) error {
 	c := decoder(b)
-	got := string(c.in.Fixed(len(header)))
-	if got != "" && got[0] > header[0] && got[1:] == header[1:] {
-		return &coterie.FormatError{What: "mq " + what, Got: got[0], Max: header[0]}
-	}
-	if got != header {
+	if header := c.in.Fixed(1 + len(magic)); len(header) == 0 || header[0] == 0 || string(header[1:]) != magic {
 		c.in.Fail("bad header")
+	} else if c.format = header[0]; c.format > newest {
+		return &coterie.FormatError{What: "mq " + what, Got: c.format, Max: newest}
 	}
 	read(c)
 	if err := c.in.Done(); err != nil {
@@ -40,7 +44,7 @@ func decode(b []byte, what string, read func(*codec)) error {
 	return nil
 }
 
-func number[T ~int | ~int64 | ~uint8 | ~uint64](c *codec, fields ...*T) {
+func number[T ~int | ~int64 | ~uint8 | ~uint32 | ~uint64](c *codec, fields ...*T) {
 	for _, field := range fields {
 		if !c.reading {
 			c.out = wire.AppendUvarint(c.out, uint64(*field))
@@ -115,6 +119,14 @@ func (m content) names() (key, id []byte) {
 	r := wire.NewReader(m)
 	r.Uvarint()
 	return r.Bytes(), r.Bytes()
+}
+
+// tombstone reports whether the content stands for a deleted key. Every other content has a topic.
+func (m content) tombstone() bool {
+	r := wire.NewReader(m)
+	r.Uvarint()
+	_, _ = r.Bytes(), r.Bytes()
+	return len(r.Bytes()) == 0
 }
 
 func (c *codec) content(m *Message) {

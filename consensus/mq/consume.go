@@ -19,7 +19,7 @@ import (
 // effect that happens once, use Broker.Commit with Batch.Heartbeat, Batch.Positions and Batch.Publish.
 //
 // Consume leaves the group and returns the cause when ctx ends, handle fails or ends its goroutine, or the broker has a
-// lasting error. After a [*TruncatedError], commit a newer position to accept the loss.
+// lasting error. After a [*TruncatedError], accept the loss by [Client.Seek], or commit a newer position.
 func Consume(ctx context.Context, b Broker, group string, handle func(context.Context, Record) error) error {
 	if handle == nil {
 		return errNoHandler
@@ -131,6 +131,17 @@ func (c *consumer) read(ctx context.Context, l *lease, claim Claim, lost func())
 func (c *consumer) step(ctx context.Context, l *lease, claim *Claim, lost func()) error {
 	from := claim.Next
 	records, failure := c.broker.Read(ctx, Read{Log: c.log, Partition: claim.Partition, From: from, Max: 256, Wait: maxPatience})
+	if from == 0 && len(records) > 0 {
+		// The group gets a position when retention removes one of its records. That may have happened since the heartbeat.
+		info, err := c.broker.Inspect(ctx, claim.Group)
+		if err != nil {
+			return err
+		}
+		if claim.Partition < len(info.Partitions) && info.Partitions[claim.Partition].Next != 0 {
+			claim.Next = info.Partitions[claim.Partition].Next
+			return nil
+		}
+	}
 	for i := 0; i < len(records) && failure == nil; i++ {
 		if l.check(); ctx.Err() != nil {
 			break

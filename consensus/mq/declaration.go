@@ -29,20 +29,24 @@ type Queue struct {
 	TTL        time.Duration // the default of Message.TTL; default for ever
 
 	MaxFailures int // a message is dead after so many reported failures; default 10
-	MaxTimeouts int // a message is dead after so many deliveries without an answer; default 5
+	// MaxTimeouts makes a message dead after so many deliveries without an answer. Default 5. A message that kills its consumer
+	// takes the consumer's other deliveries along. So a Store hands out only one message at a time that has had half of its
+	// time-outs, rounded down. An extension lets the next one begin, unless the delivery is the last. The value 1 isolates nothing.
+	MaxTimeouts int
 	// DeadLetter names the queue for dead messages. It accepts them even when it is full. If it is missing, Declare creates it
 	// with both limits Unlimited. The default is Name + ".dead", or none if AtMostOnce is set or both limits are Unlimited.
 	DeadLetter string
 
 	MaxMessages int   // beyond it a publish gets coterie.ErrOverloaded; default no limit
-	MaxBytes    int64 // likewise, counted like Config.MaxBytes
+	MaxBytes    int64 // likewise, counted as in Info.Bytes
 
 	// AtMostOnce removes a message when it is handed out. A consumer that dies loses it. This setting cannot change.
 	AtMostOnce bool
 	// InOrder hands out one message of a key at a time, in the order of publishing. Keys take turns. A delayed message holds up
 	// its key. The empty key is a key like any other. This setting cannot change.
 	InOrder bool
-	// Lifetime deletes the queue with its messages this long after the last Declare. Default never.
+	// Lifetime deletes the queue with its messages this long after the last Declare. Default never. When such a queue has ended,
+	// a Store deletes its default dead-letter queue as soon as that is empty.
 	Lifetime time.Duration
 }
 

@@ -18,6 +18,9 @@
 // [Consume] reads a log in a [Group]. [Request] waits for an answer. [Relay] publishes the rows of a SQL outbox. Other processes
 // reach the store by consensus.Serve and consensus.Dial, as in examples/scheduler.
 //
+// Operators have [Client.List], [Client.Peek], [Client.Purge], [Client.Redrive], [Client.Seek] and [Client.DeleteKey]. The
+// procedures for a full store and for dead letters are in docs/operations.md.
+//
 // # Guarantees
 //
 // The replica decides which faults the store survives. Three raft nodes survive the loss of one node.
@@ -26,6 +29,9 @@
 //   - A late acknowledgement fails its whole Commit. So a handler may run twice, but its results are published once.
 //   - The repeats of a producer are dropped without a time window, also after restarts.
 //   - A dead letter moves in the log entry that ends its last attempt.
+//   - A full store can be worked off, also by a pipeline: see [Config].
+//   - A message that kills its consumers dies alone: see Queue.MaxTimeouts.
+//   - A reader that has missed records gets a [*TruncatedError], also after its log was deleted and declared again.
 //   - Only the log's clock decides delays and deadlines. They survive restarts, and they end on an idle log too.
 //   - In an InOrder queue a failing message delays only its own key, and keys take turns.
 //   - A partition has one owner in a group. A new member moves no more partitions than balance needs.
@@ -35,10 +41,19 @@
 //
 // A body has at most 512 KiB, and a batch at most 1 MB. A store has at most 65,536 queues, logs and groups. [Config] bounds
 // the bytes of all messages. A waiting message with a short topic takes under 100 bytes beside its body. An ID, a key of its
-// own, a delay or a TTL each add up to 100 bytes. Restore holds the old state, the snapshot and the new state in memory.
+// own, a delay or a TTL each add up to 100 bytes. Declarations and producers come on top of [Config].MaxBytes. Restore holds the
+// old state, the snapshot and the new state in memory. One log entry ends at most 10,000 deadlines, and further entries follow.
 //
-// A leader whose wall clock is ahead ends delays, deliveries and TTLs early. No Commit spans two stores. The package speaks no
-// AMQP, MQTT or Kafka protocol.
+// A leader whose wall clock is ahead ends delays, deliveries and TTLs early. A leap of more than an hour does no harm if it is
+// corrected within 15 minutes; see consensus.Config.Clock. No Commit spans two stores. The package speaks no AMQP, MQTT or
+// Kafka protocol.
+//
+// # Upgrades
+//
+// A store keeps the rules of earlier releases until all members run this release. Until then the calls for operators return
+// errors.ErrUnsupported, and CHANGELOG.md lists the rules that wait. The replicas of this library make the switch by themselves.
+// On a replica of your own, or behind a wrapper that hides [Store.Rules], propose the command of [Store.Upgrade] when all nodes
+// are upgraded. There a client switches a store that was never used, so all of its nodes must run this release.
 //
 // # From one node to three
 //

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/coterie-go/coterie"
 )
 
-// Errors of a Broker. They come wrapped: test with errors.Is. A full queue or store returns coterie.ErrOverloaded.
+// Errors of a Broker. They come wrapped: test with errors.Is. A full queue or store returns coterie.ErrOverloaded. If the
+// batch would not fit even into the empty queue or store, the error is coterie.ErrTooLarge too.
 var (
 	// ErrInvalid is returned for bad input, and its text names the field. Input over a size limit is coterie.ErrTooLarge too.
 	ErrInvalid = errors.New("mq: invalid input")
@@ -59,7 +61,12 @@ const (
 )
 
 // causes travel by their index, so new errors go to the end.
-var causes = []error{ErrInvalid, ErrNotFound, ErrUnrouted, ErrStale, ErrConflict, ErrProducerExpired, coterie.ErrOverloaded}
+var causes = []error{
+	ErrInvalid, ErrNotFound, ErrUnrouted, ErrStale, ErrConflict, ErrProducerExpired, coterie.ErrOverloaded, errors.ErrUnsupported,
+}
+
+// neverFits begins the text of a coterie.ErrOverloaded that is a coterie.ErrTooLarge too. An answer has space for one cause.
+const neverFits = "mq: the batch is too large to ever fit"
 
 // refusedError is an error of the store, as a client sees it.
 type refusedError struct {
@@ -70,7 +77,7 @@ type refusedError struct {
 func (e *refusedError) Error() string { return e.text }
 
 func (e *refusedError) Is(target error) bool {
-	return e.cause >= 0 && e.cause == slices.Index(causes, target)
+	return e.cause >= 0 && e.cause == slices.Index(causes, target) || target == coterie.ErrTooLarge && strings.HasPrefix(e.text, neverFits)
 }
 
 func (e *refusedError) code(c *codec) {

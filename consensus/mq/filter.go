@@ -121,7 +121,7 @@ func (f Filter) MarshalBinary() ([]byte, error) {
 	if err := f.check(1, new(filterSize)); err != nil {
 		return nil, fmt.Errorf("%w: Filter %w", ErrInvalid, err)
 	}
-	c := &codec{out: []byte(header)}
+	c := encoder(firstRules, 64)
 	c.filter(&f, 1)
 	return c.out, nil
 }
@@ -129,7 +129,7 @@ func (f Filter) MarshalBinary() ([]byte, error) {
 // UnmarshalBinary decodes a result of MarshalBinary. After an error the filter is unchanged.
 func (f *Filter) UnmarshalBinary(data []byte) error {
 	var decoded Filter
-	if err := decode(data, "filter", func(c *codec) { c.filter(&decoded, 1) }); err != nil {
+	if err := decode(data, "filter", firstRules, func(c *codec) { c.filter(&decoded, 1) }); err != nil {
 		return err
 	}
 	*f = decoded

@@ -25,6 +25,7 @@ type member struct {
 type assignment struct {
 	owner       string // empty while the group has no member
 	token, next uint64
+	first       uint64 // while next is 0: the first record that came after the group; 0 under firstRules
 }
 
 func declareGroup(existing resource, fresh entity, d Group) *group {
@@ -32,6 +33,8 @@ func declareGroup(existing resource, fresh entity, d Group) *group {
 	if !ok {
 		l := fresh.state.resources[d.Log].(*eventLog)
 		g = &group{entity: fresh, log: l, assignments: make([]assignment, l.Partitions)}
+		set(&l.groups, g, struct{}{})
+		fresh.state.touch(l)
 	}
 	d.Lease = cmp.Or(d.Lease, 10*time.Second)
 	g.Group = d
@@ -40,6 +43,33 @@ func declareGroup(existing resource, fresh entity, d Group) *group {
 
 func (g *group) declaration() Declaration  { return g.Group }
 func (g *group) links() ([]string, string) { return nil, g.Log }
+
+// begin notes the end of the log. The group must not miss a later record.
+func (g *group) begin() {
+	for i := range g.assignments {
+		g.assignments[i].first = g.log.partitions[i].last + 1
+	}
+}
+
+// position returns the next position of a partition. A group without a position gets one when retention removes a record that
+// came after the group. So its next Read fails.
+func (g *group) position(partition int) uint64 {
+	if a := g.assignments[partition]; a.next != 0 || a.first > g.log.partitions[partition].truncated {
+		return a.next
+	}
+	return g.assignments[partition].first
+}
+
+// move stores the position of a claim. The position 0 accepts all losses so far.
+func (g *group) move(claim Claim) {
+	a := &g.assignments[claim.Partition]
+	if claim.Next == 0 && g.position(claim.Partition) != 0 && g.state.upgraded() {
+		a.first = g.log.partitions[claim.Partition].last + 1
+	}
+	if a.next = claim.Next; g.log.tombstones > 0 {
+		g.state.touch(g.log)
+	}
+}
 
 func (g *group) indexOf(name string) int {
 	return slices.IndexFunc(g.members, func(m member) bool { return m.name == name })
@@ -83,7 +113,7 @@ func (g *group) heartbeat(h Heartbeat) (claims []Claim) {
 	}
 	for i, a := range g.assignments {
 		if a.owner == h.Member {
-			claims = append(claims, Claim{Group: g.Name, Partition: i, Token: a.token, Next: a.next})
+			claims = append(claims, Claim{Group: g.Name, Partition: i, Token: a.token, Next: g.position(i)})
 		}
 	}
 	return claims
@@ -127,6 +157,7 @@ func (g *group) deadline() (at uint64) {
 }
 
 func (g *group) expire() {
+	g.state.budget -= len(g.assignments)
 	g.members = slices.DeleteFunc(g.members, func(m member) bool { return g.state.passed(m.expires) })
 	g.rebalance()
 }
@@ -135,12 +166,9 @@ func (g *group) inspect() (info Info, oldest uint64) {
 	info.Declaration = g.Group
 	for i, a := range g.assignments {
 		p := &g.log.partitions[i]
-		info.Partitions = append(info.Partitions, PartitionInfo{Oldest: p.oldest(), End: p.last + 1, Owner: a.owner, Next: a.next})
-		for record := range p.records.from(rank{major: a.next}) {
-			info.Depth += p.records.countFrom(record.rank)
-			oldest = earliest(oldest, record.minor)
-			break
-		}
+		info.Partitions = append(info.Partitions, PartitionInfo{Oldest: p.oldest(), End: p.last + 1, Owner: a.owner, Next: g.position(i)})
+		info.Depth += p.records.countFrom(rank{major: a.next})
+		oldest = earliest(oldest, p.records.next(rank{major: a.next}).minor)
 	}
 	return info, oldest
 }

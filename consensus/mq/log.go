@@ -5,14 +5,20 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 type eventLog struct {
 	entity
 	Log
 	partitions []partition
-	keyless    uint64          // counts the messages without a key, which go to the partitions in turn
-	newest     map[string]rank // the newest record of each key
+	keyless    uint64              // counts the messages without a key, which go to the partitions in turn
+	newest     index[string, rank] // the newest record of each key
+	groups     map[*group]struct{}
+	overfull   int // the partitions that are over their limits, because an entry has spent its budget
+	tombstones int
 }
 
 type partition struct {
@@ -21,13 +27,16 @@ type partition struct {
 	truncated uint64          // the newest position that retention has removed
 	bytes     int64
 	newsKey   string // readers wait for this key
+
+	tombstones sorted[struct{}] // as records
+	overfull   bool
 }
 
 func declareLog(existing resource, fresh entity, d Log) *eventLog {
 	d.Partitions = max(d.Partitions, 1)
 	l, ok := existing.(*eventLog)
 	if !ok {
-		l = &eventLog{entity: fresh, partitions: make([]partition, d.Partitions), newest: map[string]rank{}}
+		l = &eventLog{entity: fresh, partitions: make([]partition, d.Partitions)}
 		for i := range l.partitions {
 			l.partitions[i].newsKey = d.Name + " " + strconv.Itoa(i)
 		}
@@ -39,19 +48,24 @@ func declareLog(existing resource, fresh entity, d Log) *eventLog {
 func (l *eventLog) declaration() Declaration  { return l.Log }
 func (l *eventLog) links() ([]string, string) { return l.Topics, "" }
 
-func (l *eventLog) append(key string, m content) (index int, position uint64) {
-	if key == "" {
-		index = int(l.keyless % uint64(l.Partitions))
-		l.keyless++
-	} else {
-		index = l.PartitionOf(key)
+// choose returns the partition of a message, and counts the message if it has no key.
+func (l *eventLog) choose(key string, keyless *uint64) int {
+	if key != "" {
+		return l.PartitionOf(key)
 	}
+	*keyless++
+	return int((*keyless - 1) % uint64(l.Partitions))
+}
+
+func (l *eventLog) append(key string, m content) (index int, position uint64) {
+	index = l.choose(key, &l.keyless)
 	p := &l.partitions[index]
-	if older, ok := l.newest[key]; ok && l.Compact {
-		l.remove(p, older)
+	if l.Compact && l.newest.get(key).major != 0 {
+		l.remove(p, l.newest.get(key))
 	}
 	p.last++
 	l.insert(p, rank{p.last, l.state.now}, key, m)
+	l.state.budget += 1 + int(m.size()/messageOverhead) // for the records that this record displaces
 	l.retain(p)
 	l.state.touch(l)
 	l.state.news.Changed(p.newsKey)
@@ -61,9 +75,13 @@ func (l *eventLog) append(key string, m content) (index int, position uint64) {
 func (l *eventLog) insert(p *partition, at rank, key string, m content) {
 	p.records.put(at, m)
 	p.bytes += m.size()
-	l.grow(m.size())
+	l.grow(m.size(), 0)
 	if key != "" {
-		l.newest[key] = at
+		l.newest.put(key, at)
+	}
+	if l.Compact && m.tombstone() {
+		p.tombstones.put(at, struct{}{})
+		l.tombstones++
 	}
 }
 
@@ -71,20 +89,84 @@ func (l *eventLog) remove(p *partition, at rank) {
 	m := p.records.get(at)
 	p.records.delete(at)
 	p.bytes -= m.size()
-	l.grow(-m.size())
-	if key, _ := m.names(); l.newest[string(key)] == at {
-		delete(l.newest, string(key))
+	l.grow(-m.size(), 0)
+	if key, _ := m.names(); len(key) > 0 && l.newest.get(string(key)) == at {
+		l.newest.delete(string(key))
+	}
+	if l.Compact && m.tombstone() {
+		p.tombstones.delete(at)
+		l.tombstones--
 	}
 }
 
 // retain removes the oldest records until the partition is within its limits.
 func (l *eventLog) retain(p *partition) {
-	for l.MaxMessages > 0 && p.records.len > l.MaxMessages ||
-		l.MaxBytes > 0 && p.bytes > l.MaxBytes && p.records.len > 1 ||
-		l.state.passed(l.expiry(p)) {
+	for s := l.state; s.budget > 0 && (l.exceeds(p.records.len, p.bytes) || s.passed(l.expiry(p))); s.budget-- {
 		oldest := p.records.first().rank
 		p.truncated = oldest.major
 		l.remove(p, oldest)
+	}
+	l.noteFill(p)
+}
+
+// exceeds reports whether a partition of that size is over the limits.
+func (l *eventLog) exceeds(records int, bytes int64) bool {
+	return l.MaxMessages > 0 && records > l.MaxMessages || l.MaxBytes > 0 && bytes > l.MaxBytes && records > 1
+}
+
+func (l *eventLog) noteFill(p *partition) {
+	if p.overfull {
+		l.overfull--
+	}
+	if p.overfull = l.exceeds(p.records.len, p.bytes); p.overfull {
+		l.overfull++
+	}
+}
+
+// keepTombstones is the least time for which readers can learn of a deleted key.
+const keepTombstones = 24 * time.Hour
+
+// tombstoneEnd returns when the oldest tombstone of a partition goes. It stays until every group has passed it.
+func (l *eventLog) tombstoneEnd(partition int) uint64 {
+	oldest := l.partitions[partition].tombstones.first()
+	if oldest.major == 0 {
+		return 0
+	}
+	for g := range l.groups {
+		if g.assignments[partition].next <= oldest.major {
+			return 0
+		}
+	}
+	return oldest.minor + uint64(keepTombstones)
+}
+
+// maxRetired bounds the deleted logs that are known by name.
+const maxRetired = 1 << 16
+
+func (l *eventLog) retiredRank() rank { return rank{major: xxhash.Sum64String(l.Name)} }
+
+// retire follows the removal of the log. It keeps the last position for a log of the same name.
+func (l *eventLog) retire() {
+	s, last := l.state, uint64(0)
+	for i := range l.partitions {
+		last = max(last, l.partitions[i].last)
+	}
+	if s.upgraded() && last > 0 {
+		s.retired.put(l.retiredRank(), last)
+	}
+	if first := s.retired.first(); s.retired.len > maxRetired {
+		s.floor = max(s.floor, first.value)
+		s.retired.delete(first.rank)
+	}
+}
+
+// succeed begins a new log behind the positions of a deleted one, so that a reader of the deleted log skips no record unawares.
+func (l *eventLog) succeed() {
+	s := l.state
+	last := max(s.floor, s.retired.get(l.retiredRank()))
+	s.retired.delete(l.retiredRank())
+	for i := range l.partitions {
+		l.partitions[i].last, l.partitions[i].truncated = last, last
 	}
 }
 
@@ -96,15 +178,22 @@ func (l *eventLog) expiry(p *partition) uint64 {
 }
 
 func (l *eventLog) deadline() (at uint64) {
-	for i := 0; l.MaxAge > 0 && i < len(l.partitions); i++ {
-		at = earliest(at, l.expiry(&l.partitions[i]))
+	if l.overfull > 0 {
+		return overdue
+	}
+	for i := 0; (l.MaxAge > 0 || l.tombstones > 0) && i < len(l.partitions); i++ {
+		at = earliest(earliest(at, l.expiry(&l.partitions[i])), l.tombstoneEnd(i))
 	}
 	return at
 }
 
 func (l *eventLog) expire() {
 	for i := range l.partitions {
-		l.retain(&l.partitions[i])
+		p := &l.partitions[i]
+		for s := l.state; s.budget > 0 && s.passed(l.tombstoneEnd(i)); s.budget-- {
+			l.remove(p, p.tombstones.first().rank)
+		}
+		l.retain(p)
 	}
 }
 

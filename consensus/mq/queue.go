@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/topic"
 )
 
 // phase is the situation of a message in a queue.
@@ -19,13 +21,30 @@ const (
 
 // progress is the history of a message in one queue.
 type progress struct {
-	phase   phase
 	until   uint64
 	expires uint64
 	token   uint64 // in flight: of the delivery; ready in an InOrder queue: the turn of the key
 
-	attempts, failures, timeouts int
-	lastError                    string
+	attempts           int
+	failures, timeouts uint32
+	lastError          string
+
+	origin  uint32 // of a dead letter: the mark of the queue in which it died; 0 is unknown
+	phase   phase
+	suspect bool // it may kill its consumers, so it is not in flight together with another suspect
+}
+
+// The reasons that the store gives itself. Messages share them, so they take no space.
+const (
+	reasonTimeout = "no acknowledgement within AckWait"
+	reasonDropped = "the store was too full to keep the error"
+)
+
+func (p *progress) reasonBytes() int64 {
+	if p.lastError == reasonTimeout || p.lastError == reasonDropped {
+		return 0
+	}
+	return int64(len(p.lastError))
 }
 
 // untouched is shared by all messages without a history, by their phase.
@@ -61,21 +80,29 @@ type queue struct {
 	Queue
 	ends                                  uint64 // of the Lifetime
 	accepted, acknowledged, dead, expired uint64
-	items                                 sorted[item] // by id, which is a stamp
+	orphan                                bool // it has the dead letters of a temporary queue that has ended, and ends when it is empty
+	backlog
+}
+
+// backlog holds the messages of a queue.
+type backlog struct {
+	items sorted[item] // by id, which is a stamp
 
 	// Indexes of the items.
-	ready   sorted[struct{}]    // by priority or turn, and id
-	timers  sorted[struct{}]    // by time and id
-	tokens  map[uint64]uint64   // the id of each delivery in flight
-	keys    map[string][]uint64 // InOrder: the ids of each key, oldest first
-	unique  map[string]int      // counts each Message.ID; only dead letters can share an ID
-	inPhase [inFlight + 1]int
+	ready          sorted[struct{}]        // by priority or turn, and id; without the suspects
+	suspects       sorted[struct{}]        // as ready
+	timers         sorted[struct{}]        // by time and id
+	tokens         index[uint64, uint64]   // the id of each delivery in flight
+	keys           index[string, []uint64] // InOrder: the ids of each key, oldest first
+	unique         index[string, int]      // counts each Message.ID; only dead letters can share an ID
+	inPhase        [inFlight + 1]int
+	flyingSuspects int
 }
 
 func declareQueue(existing resource, fresh entity, d Queue) *queue {
 	q, ok := existing.(*queue)
 	if !ok {
-		q = &queue{entity: fresh, tokens: map[uint64]uint64{}, keys: map[string][]uint64{}, unique: map[string]int{}}
+		q = &queue{entity: fresh}
 	}
 	q.Queue, q.ends = d.WithDefaults(), 0
 	if q.Lifetime > 0 {
@@ -86,8 +113,45 @@ func declareQueue(existing resource, fresh entity, d Queue) *queue {
 
 func (q *queue) declaration() Declaration  { return q.Queue }
 func (q *queue) links() ([]string, string) { return q.Topics, q.DeadLetter }
-func (q *queue) deadline() uint64          { return earliest(q.timers.first().major, q.ends) }
 func (q *queue) item(id uint64) item       { return q.items.get(rank{major: id}) }
+
+func (q *queue) deadline() uint64 {
+	if q.orphan && q.items.len == 0 {
+		return overdue
+	}
+	return earliest(q.timers.first().major, q.ends)
+}
+
+// takes reports whether the topics and the filter of the queue match a message.
+func (q *queue) takes(m *Message) bool {
+	matches := func(pattern string) bool { return topic.Matches(pattern, m.Topic) }
+	return slices.ContainsFunc(q.Topics, matches) && q.Filter.Match(m.Attributes)
+}
+
+// available returns the number of messages that Take can hand out.
+func (q *queue) available() int {
+	if q.flyingSuspects > 0 {
+		return q.ready.len
+	}
+	return q.ready.len + min(q.suspects.len, 1)
+}
+
+// next returns the id of the first available message.
+func (q *queue) next() uint64 {
+	first := q.ready.first().rank
+	if suspect := q.suspects.first().rank; q.available() > q.ready.len && (q.ready.len == 0 || suspect.less(first)) {
+		return suspect.minor
+	}
+	return first.minor
+}
+
+// line returns the index in which a ready item waits.
+func (q *queue) line(it item) *sorted[struct{}] {
+	if it.suspect {
+		return &q.suspects
+	}
+	return &q.ready
+}
 
 func (q *queue) readyRank(id uint64, it item) rank {
 	if q.InOrder && q.state.bug != bugNoTurns {
@@ -101,11 +165,15 @@ func (q *queue) enter(id uint64, it item) {
 	q.state.touch(q)
 	q.items.put(rank{major: id}, it)
 	q.inPhase[it.phase]++
+	q.grow(0, it.reasonBytes())
 	if it.phase == ready {
-		q.ready.put(q.readyRank(id, it), struct{}{})
+		q.line(it).put(q.readyRank(id, it), struct{}{})
 	}
 	if it.phase == inFlight {
-		q.tokens[it.token] = id
+		q.tokens.put(it.token, id)
+		if it.suspect {
+			q.flyingSuspects++
+		}
 	}
 	if at := it.timer(); at != 0 {
 		q.timers.put(rank{at, id}, struct{}{})
@@ -117,11 +185,15 @@ func (q *queue) leave(id uint64) (content, progress) {
 	q.state.touch(q)
 	it := q.item(id)
 	q.inPhase[it.phase]--
+	q.grow(0, -it.reasonBytes())
 	if it.phase == ready {
-		q.ready.delete(q.readyRank(id, it))
+		q.line(it).delete(q.readyRank(id, it))
 	}
 	if it.phase == inFlight {
-		delete(q.tokens, it.token)
+		q.tokens.delete(it.token)
+		if it.suspect {
+			q.flyingSuspects--
+		}
 	}
 	if at := it.timer(); at != 0 {
 		q.timers.delete(rank{at, id})
@@ -131,22 +203,23 @@ func (q *queue) leave(id uint64) (content, progress) {
 
 // register lists a new message by its key and ID. It reports whether an older message of the key blocks the new message.
 func (q *queue) register(id uint64, m content) (behind bool) {
-	q.grow(m.size())
 	key, name := m.names()
+	q.grow(m.size(), q.indexBytes(len(key), len(name)))
 	if len(name) > 0 {
-		q.unique[string(name)]++
+		q.unique.put(string(name), q.unique.get(string(name))+1)
 	}
 	if !q.InOrder {
 		return false
 	}
-	older := q.keys[string(key)]
-	q.keys[string(key)] = append(older, id)
+	older := q.keys.get(string(key))
+	q.keys.put(string(key), append(older, id))
 	return len(older) > 0
 }
 
-func (q *queue) accept(m content, delay, ttl time.Duration, lastError string) {
+// accept adds a message. Only a dead letter brings a progress along.
+func (q *queue) accept(m content, delay, ttl time.Duration, p progress) {
 	q.accepted++
-	id, p := q.state.stamp(), progress{lastError: lastError}
+	id := q.state.stamp()
 	if q.register(id, m) {
 		p.phase = blocked
 	}
@@ -162,21 +235,28 @@ func (q *queue) accept(m content, delay, ttl time.Duration, lastError string) {
 // remove ends a message after leave, and lets the next message of its key go on.
 func (q *queue) remove(id uint64, m content) {
 	q.items.delete(rank{major: id})
-	q.grow(-m.size())
 	key, name := m.names()
+	q.grow(-m.size(), -q.indexBytes(len(key), len(name)))
 	if len(name) > 0 && q.state.bug != bugStickyID {
-		decrement(q.unique, string(name))
+		if n := q.unique.get(string(name)); n > 1 {
+			q.unique.put(string(name), n-1)
+		} else {
+			q.unique.delete(string(name))
+		}
 	}
 	if !q.InOrder {
 		return
 	}
-	ids := q.keys[string(key)]
+	ids := q.keys.get(string(key))
 	i, _ := slices.BinarySearch(ids, id)
 	if ids = cut(ids, i); len(ids) == 0 {
-		delete(q.keys, string(key))
+		q.keys.delete(string(key))
 		return
 	}
-	q.keys[string(key)] = ids
+	if n := len(ids); n&(n-1) == 0 && n <= smallIndex { // The array may be far longer by now.
+		ids = slices.Clone(ids)
+	}
+	q.keys.put(string(key), ids)
 	if q.item(ids[0]).phase == blocked {
 		q.release(ids[0])
 	}
@@ -186,7 +266,7 @@ func (q *queue) remove(id uint64, m content) {
 func (q *queue) offer(id uint64, m content, p progress) {
 	p.phase, p.until, p.token = ready, 0, 0
 	if q.InOrder {
-		if key, _ := m.names(); q.keys[string(key)][0] == id {
+		if key, _ := m.names(); q.keys.get(string(key))[0] == id {
 			p.token = q.state.stamp()
 		} else {
 			p.phase = blocked
@@ -197,9 +277,15 @@ func (q *queue) offer(id uint64, m content, p progress) {
 
 // take hands out messages, and writes them to the answer.
 func (q *queue) take(limit int, c *codec) {
-	for ; limit > 0 && q.ready.len > 0 && len(c.out) < MaxBodyBytes; limit-- {
-		id := q.ready.first().minor
+	for steps := 0; limit > 0 && steps < 2*MaxBatch && q.available() > 0 && len(c.out) < MaxBodyBytes; steps++ {
+		id := q.next()
 		m, p := q.leave(id)
+		if q.state.passed(p.expires) { // beyond the budget of this entry
+			q.expired++
+			q.remove(id, m)
+			continue
+		}
+		limit--
 		p.attempts++
 		p.phase, p.until, p.token = inFlight, q.state.after(q.AckWait), q.state.stamp()
 		if q.state.bug == bugReusedToken {
@@ -215,79 +301,6 @@ func (q *queue) take(limit int, c *codec) {
 		}
 		c.delivery(&d)
 		c.out = append(c.out, m...)
-	}
-}
-
-func (q *queue) acknowledge(id uint64) {
-	m, _ := q.leave(id)
-	q.acknowledged++
-	q.remove(id, m)
-}
-
-func (q *queue) release(id uint64) {
-	m, p := q.leave(id)
-	q.offer(id, m, p)
-}
-
-func (q *queue) extend(id uint64) {
-	m, p := q.leave(id)
-	p.until = q.state.after(q.AckWait)
-	q.enter(id, newItem(m, p))
-}
-
-func (q *queue) retry(id uint64, r *Retry) {
-	m, p := q.leave(id)
-	p.failures++
-	p.lastError = r.Reason
-	if (r.Permanent || reached(p.failures, q.MaxFailures)) && q.bury(id, m, p) {
-		return
-	}
-	p.phase, p.token, p.until = delayed, 0, q.state.after(cmp.Or(r.After, q.BackoffAfter(p.failures)))
-	q.enter(id, newItem(m, p))
-}
-
-func reached(count, limit int) bool { return limit != Unlimited && count >= limit }
-
-// bury moves a message to the dead-letter queue after leave. It reports false if there is no such queue.
-func (q *queue) bury(id uint64, m content, p progress) bool {
-	target, ok := q.state.resources[q.DeadLetter].(*queue)
-	if !ok {
-		return false
-	}
-	q.dead++
-	q.remove(id, m)
-	if q.state.bug != bugLostDeadLetter {
-		target.accept(m, 0, 0, p.lastError)
-	}
-	return true
-}
-
-func (q *queue) expire() {
-	for q.state.passed(q.timers.first().major) {
-		id := q.timers.first().minor
-		switch m, p := q.leave(id); {
-		case p.phase == inFlight:
-			q.timeOut(id, m, p)
-		case q.state.passed(p.expires):
-			q.expired++
-			q.remove(id, m)
-		default:
-			q.offer(id, m, p)
-		}
-	}
-	if q.state.passed(q.ends) {
-		q.state.remove(q)
-	}
-}
-
-func (q *queue) timeOut(id uint64, m content, p progress) {
-	p.timeouts++
-	p.lastError = "no acknowledgement within AckWait"
-	if q.state.bug == bugSharedLimit {
-		p.failures++
-	}
-	if !reached(p.timeouts, q.MaxTimeouts) || !q.bury(id, m, p) {
-		q.offer(id, m, p)
 	}
 }
 

@@ -2,10 +2,9 @@ package mq
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
-	"regexp"
+	"math"
 
 	"github.com/coterie-go/coterie/internal/backoff"
 )
@@ -23,6 +22,10 @@ type Outbox interface {
 // crash and beside a second Relay. Each outbox needs a producer name of its own. Relay polls an empty outbox every 100 ms.
 //
 // Relay returns when ctx ends, the outbox fails, or the broker refuses a message. The refused message stays in the outbox.
+//
+// If the numbers of the outbox go back, as after a restore of its database, new messages would count as repeats. Relay then
+// returns an [*OutOfOrderError]. Let the next new message have the Previous that the error names, and start Relay again. A
+// SQLOutbox is checked before it numbers a row. Another Outbox is not noticed at a start if it has reached that number again.
 func Relay(ctx context.Context, b Broker, producer string, outbox Outbox) error {
 	if err := (Producer{Name: producer}).Validate(); err != nil {
 		return err
@@ -30,9 +33,13 @@ func Relay(ctx context.Context, b Broker, producer string, outbox Outbox) error 
 	if outbox == nil {
 		return fmt.Errorf("%w: outbox is nil", ErrInvalid)
 	}
+	r := relay{broker: b, outbox: outbox, producer: producer}
+	if err := r.askLast(ctx); err != nil {
+		return err
+	}
 	idle := 0 // pauses since the last message
 	for ctx.Err() == nil {
-		messages, err := outbox.Pending(ctx)
+		messages, err := r.pending(ctx)
 		if err != nil {
 			return fmt.Errorf("mq: read the outbox: %w", errors.Join(err, ctx.Err()))
 		}
@@ -52,8 +59,63 @@ func Relay(ctx context.Context, b Broker, producer string, outbox Outbox) error 
 		if err := outbox.Remove(ctx, through); err != nil {
 			return fmt.Errorf("mq: remove from the outbox: %w", errors.Join(err, ctx.Err()))
 		}
+		r.removed, r.last = through, max(r.last, through)
 	}
 	return ctx.Err()
+}
+
+// relay is one call of Relay.
+type relay struct {
+	broker   Broker
+	outbox   Outbox
+	producer string
+	last     uint64 // the broker has the messages through this number
+	counter  uint64 // the highest counter of a SQLOutbox so far
+	removed  uint64 // the outbox has removed the messages through this number
+}
+
+// askLast learns the last number of the producer from the refusal of a message that is out of order.
+func (r *relay) askLast(ctx context.Context) error {
+	m := Message{Topic: "_relay", AllowUnrouted: true, Producer: r.producer, Previous: math.MaxUint64 - 1, Number: math.MaxUint64}
+	_, err := commitPersistently(ctx, r.broker, Batch{Publish: []Message{m}})
+	if order, ok := errors.AsType[*OutOfOrderError](err); ok {
+		r.last = order.Last
+		return nil
+	}
+	if errors.Is(err, ErrProducerExpired) || errors.Is(err, errors.ErrUnsupported) { // the first message reports that
+		return nil
+	}
+	return err
+}
+
+// pending returns the next messages of the outbox, unless its numbers have gone back.
+func (r *relay) pending(ctx context.Context) (messages []Message, err error) {
+	switch o := r.outbox.(type) {
+	case SQLOutbox:
+		messages, err = o.pending(ctx, r.checkCounter)
+	case *SQLOutbox:
+		messages, err = o.pending(ctx, r.checkCounter)
+	default:
+		messages, err = o.Pending(ctx)
+	}
+	// Messages that were published and not removed came from one call of Pending, so they reach the last number.
+	if n := len(messages); err == nil && n > 0 && (messages[0].Number <= r.removed || messages[n-1].Number < r.last) {
+		return nil, r.wentBack(ctx, messages[0].Number)
+	}
+	return messages, err
+}
+
+func (r *relay) checkCounter(ctx context.Context, counter uint64) error {
+	if counter < max(r.last, r.counter) {
+		return r.wentBack(ctx, counter)
+	}
+	r.counter = counter
+	return nil
+}
+
+func (r *relay) wentBack(ctx context.Context, to uint64) error {
+	_ = r.askLast(ctx) // another relay may be further; else the error names the known number
+	return fmt.Errorf("its numbers have gone back to %d: %w", to, &OutOfOrderError{Producer: r.producer, Last: r.last})
 }
 
 // publishPrefix halves a refused batch, because the batch may be too large for a command or for a queue. It returns the last
@@ -68,109 +130,4 @@ func publishPrefix(ctx context.Context, b Broker, messages []Message) (uint64, e
 		return 0, fmt.Errorf("mq: relay message number %d: %w", messages[0].Number, err)
 	}
 	return messages[0].Number, nil
-}
-
-// SQLOutbox is an Outbox in two tables of PostgreSQL or SQLite. The application inserts topic, message_key and body:
-//
-//	CREATE TABLE outbox (
-//		id          BIGSERIAL PRIMARY KEY, -- SQLite: INTEGER PRIMARY KEY
-//		topic       TEXT NOT NULL,
-//		message_key TEXT,
-//		body        BYTEA,                 -- SQLite: BLOB
-//		number      BIGINT UNIQUE
-//	);
-//	CREATE TABLE outbox_counter (number BIGINT NOT NULL);
-//	INSERT INTO outbox_counter VALUES (0);
-//
-// Transactions do not commit in the order of their ids. Pending gives a row its number when it first sees the row, so a slow
-// transaction loses nothing. Correct a refused row, and do not delete it. If the counter goes back, as after a restore from a
-// backup, new rows would count as repeats. Then declare a new [Producer] whose Last precedes the first unsent number.
-type SQLOutbox struct {
-	DB    *sql.DB
-	Table string // "outbox" or "schema.outbox"; the second table has the suffix "_counter"
-}
-
-// The statements hold only the checked table name and integers. So they need no placeholders, which differ between databases.
-var tableName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)?$`)
-
-func (o SQLOutbox) validate() error {
-	c := checker{owner: "SQLOutbox"}
-	c.require(o.DB != nil, "DB", "is required")
-	c.require(tableName.MatchString(o.Table), "Table", "is not a plain SQL name")
-	return c.err
-}
-
-// Pending returns up to 100 rows. If no row has a number, it numbers the oldest rows first.
-func (o SQLOutbox) Pending(ctx context.Context) ([]Message, error) {
-	if err := o.validate(); err != nil {
-		return nil, err
-	}
-	if messages, err := o.numbered(ctx); err != nil || len(messages) > 0 {
-		return messages, err
-	}
-	var last uint64
-	if err := o.DB.QueryRowContext(ctx, "SELECT number FROM "+o.Table+"_counter").Scan(&last); err != nil {
-		return nil, fmt.Errorf("table %s_counter: %w", o.Table, err)
-	}
-	ids, err := selectAll(ctx, o.DB, "SELECT id FROM "+o.Table+" WHERE number IS NULL ORDER BY id LIMIT 100",
-		func(id *int64) []any { return []any{id} })
-	if err != nil || len(ids) == 0 {
-		return nil, err
-	}
-	if err := o.number(ctx, last, ids); err != nil {
-		return nil, err
-	}
-	return o.numbered(ctx)
-}
-
-func (o SQLOutbox) numbered(ctx context.Context) ([]Message, error) {
-	query := "SELECT number, number - 1, topic, COALESCE(message_key, ''), body FROM " + o.Table +
-		" WHERE number IS NOT NULL ORDER BY number LIMIT 100"
-	return selectAll(ctx, o.DB, query, func(m *Message) []any { return []any{&m.Number, &m.Previous, &m.Topic, &m.Key, &m.Body} })
-}
-
-// number gives the rows the numbers after last. It does nothing if another relay has moved the counter meanwhile.
-func (o SQLOutbox) number(ctx context.Context, last uint64, ids []int64) error {
-	updates := []string{fmt.Sprintf("UPDATE %s_counter SET number = number + %d WHERE number = %d", o.Table, len(ids), last)}
-	for _, id := range ids {
-		last++
-		updates = append(updates, fmt.Sprintf("UPDATE %s SET number = %d WHERE id = %d", o.Table, last, id))
-	}
-	tx, err := o.DB.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }() // without effect after Commit
-	for _, update := range updates {
-		result, err := tx.ExecContext(ctx, update)
-		if err != nil {
-			return err
-		}
-		if changed, err := result.RowsAffected(); err != nil || changed == 0 {
-			return err
-		}
-	}
-	return tx.Commit()
-}
-
-// Remove deletes the rows up to and including a number.
-func (o SQLOutbox) Remove(ctx context.Context, through uint64) error {
-	if err := o.validate(); err != nil {
-		return err
-	}
-	_, err := o.DB.ExecContext(ctx, fmt.Sprintf("DELETE FROM %s WHERE number <= %d", o.Table, through))
-	return err
-}
-
-func selectAll[T any](ctx context.Context, db *sql.DB, query string, columns func(*T) []any) (all []T, err error) {
-	rows, err := db.QueryContext(ctx, query)
-	if err != nil {
-		return nil, err
-	}
-	for err == nil && rows.Next() {
-		var row T
-		err = rows.Scan(columns(&row)...)
-		all = append(all, row)
-	}
-	return all, errors.Join(err, rows.Err(), rows.Close())
 }

@@ -15,11 +15,28 @@ const (
 	verbDeclare verb = iota + 1 // as a query: would the declaration be accepted?
 	verbTake                    // as a query: is a message ready?
 	verbDelete
-	verbCommit
-	verbSettle
+	verbCommit // as a query: would the batch be refused for lack of space?
+	verbSettle // as a query: which rules count, and which time has the log's clock?
 	verbRead
 	verbInspect
+
+	// The following verbs need secondRules.
+	verbUpgrade
+	verbResults // a Commit of the results of a message that has left an AtMostOnce queue
+	verbList
+	verbPeek
+	verbPurge
+	verbRedrive
+	verbSeek
+	verbDeleteKey
 )
+
+func (v verb) format() byte {
+	if v < verbUpgrade {
+		return firstRules
+	}
+	return secondRules
+}
 
 // request is a command or a query. The verb says which field counts.
 type request struct {
@@ -30,6 +47,10 @@ type request struct {
 	take        Take
 	read        Read
 	limits      Config
+	peek        Peek   // also of verbRedrive
+	until       uint64 // verbRedrive: the last place
+	claim       Claim
+	key         string
 }
 
 // requests saves each command the allocation of its messages, which are larger than their encoding.
@@ -42,12 +63,25 @@ func (r *request) recycle() {
 }
 
 func (r *request) code(c *codec) {
-	switch number(c, &r.verb); r.verb {
+	if number(c, &r.verb); r.verb.format() != c.format {
+		c.in.Fail("verb %d", r.verb)
+	}
+	switch r.verb {
 	case verbDeclare:
 		c.declaration(&r.declaration)
-	case verbDelete, verbInspect:
+	case verbUpgrade:
+	case verbDelete, verbInspect, verbList, verbPurge:
 		c.string(&r.name)
-	case verbCommit:
+	case verbDeleteKey:
+		c.string(&r.name)
+		c.string(&r.key)
+	case verbPeek, verbRedrive:
+		c.string(&r.peek.Queue)
+		number(c, &r.peek.Max)
+		number(c, &r.peek.After, &r.until)
+	case verbSeek:
+		c.claim(&r.claim)
+	case verbCommit, verbResults:
 		c.batch(&r.batch)
 	case verbSettle:
 		c.config(&r.limits)
@@ -73,8 +107,14 @@ func (r *request) validate() error {
 			return r.declaration.Validate()
 		}
 		return fmt.Errorf("%w: Declaration is a %T; pass a Queue, Log, Group or Producer by value", ErrInvalid, r.declaration)
-	case verbCommit:
+	case verbCommit, verbResults:
 		return r.batch.Validate()
+	case verbUpgrade, verbList:
+		return nil
+	case verbPeek, verbRedrive:
+		return r.peek.validate()
+	case verbSeek:
+		return Batch{Positions: []Claim{r.claim}}.Validate()
 	case verbSettle:
 		return r.limits.validate()
 	case verbTake:
@@ -84,6 +124,9 @@ func (r *request) validate() error {
 	default:
 		if err := topic.Check(r.name, false); err != nil {
 			return fmt.Errorf("%w: name %.64q %w", ErrInvalid, r.name, err)
+		}
+		if r.verb == verbDeleteKey && (r.key == "" || len(r.key) > maxString) {
+			return fmt.Errorf("%w: the key has %d bytes, and must have from 1 to %d", ErrInvalid, len(r.key), maxString)
 		}
 		return nil
 	}
@@ -96,14 +139,14 @@ func (r *request) encode() []byte {
 		m := &r.batch.Publish[i]
 		size += len(m.Topic) + len(m.Key) + len(m.ID) + len(m.Body) + 20
 	}
-	c := codec{out: append(make([]byte, 0, size), header...)}
-	r.code(&c)
+	c := encoder(r.verb.format(), size)
+	r.code(c)
 	return c.out
 }
 
 // parse fills the request from its bytes, and validates it.
 func (r *request) parse(b []byte) error {
-	if err := decode(b, "request", r.code); err != nil {
+	if err := decode(b, "request", secondRules, r.code); err != nil {
 		return err
 	}
 	return r.validate()

@@ -47,6 +47,7 @@ func persist(ctx context.Context, call func() error) error {
 
 func temporary(err error) bool {
 	return err != nil && !errors.Is(err, coterie.ErrClosed) && !errors.Is(err, consensus.ErrResultTooLarge) &&
+		!errors.Is(err, coterie.ErrTooLarge) &&
 		(errors.Is(err, coterie.ErrNotLeader) || errors.Is(err, coterie.ErrNoQuorum) ||
 			errors.Is(err, coterie.ErrOverloaded) || errors.Is(err, coterie.ErrUnknownOutcome))
 }

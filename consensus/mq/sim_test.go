@@ -21,22 +21,22 @@ import (
 func balanced(s *Store) error {
 	var total int64
 	for name, r := range s.state.resources {
-		total += r.base().bytes
+		total += r.base().bytes + r.base().extra
 		q, ok := r.(*queue)
 		if !ok {
 			continue
 		}
-		held := q.ready.len + q.inPhase[blocked] + q.inPhase[delayed] + len(q.tokens)
+		held := q.ready.len + q.suspects.len + q.inPhase[blocked] + q.inPhase[delayed] + q.tokens.len()
 		if q.accepted != q.acknowledged+q.dead+q.expired+uint64(held) || held != q.items.len {
 			info, _ := q.inspect()
 			return fmt.Errorf("queue %s does not add up: %+v", name, info)
 		}
-		if held == 0 && (q.bytes != 0 || q.timers.len+len(q.keys)+len(q.unique) > 0) {
+		if held == 0 && (q.bytes|q.extra != 0 || q.timers.len+q.keys.len()+q.unique.len()+q.flyingSuspects > 0) {
 			return fmt.Errorf("empty queue %s has entries in its indexes", name)
 		}
 	}
-	if total != s.state.bytes {
-		return fmt.Errorf("the store counts %d bytes and holds %d", s.state.bytes, total)
+	if total != s.state.bytes+s.state.extra {
+		return fmt.Errorf("the store counts %d bytes and holds %d", s.state.bytes+s.state.extra, total)
 	}
 	return nil
 }
@@ -58,7 +58,7 @@ func (w *world) start(id coterie.NodeID, incarnation uint64) (coterie.Core, sim.
 	driver := consensus.Config{StateMachine: w.stores[id], SnapshotEntries: 25, Clock: w.Clock(id).Now}
 	core := must(raft.NewCore(raft.Config{
 		ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, Seed: w.Rand().Uint64() + incarnation,
-		ElectionTimeout: 200 * time.Millisecond, TrailingEntries: 2,
+		ElectionTimeout: 200 * time.Millisecond, TrailingEntries: 2, StateMachine: w.stores[id],
 	}))
 	return core, consensus.NewInline(consensus.InlineConfig{ID: id, World: w.World, WriteTime: time.Millisecond, Config: driver})
 }

@@ -82,12 +82,13 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 	defer s.mu.Unlock()
 	frozen := s.state.globals
 	frozen.producers, frozen.dropped = s.state.producers.freeze(), s.state.dropped.freeze()
+	frozen.retired = s.state.retired.freeze()
 	resources := make([]resource, 0, len(s.state.resources))
 	for _, r := range s.state.resources {
 		resources = append(resources, r.freeze())
 	}
 	return func(w io.Writer) error {
-		c := &stream{codec: &codec{out: []byte(header)}, w: w}
+		c := &stream{codec: encoder(frozen.rules, 0), w: w}
 		frozen.code(c)
 		slices.SortFunc(resources, byID)
 		list(c.codec, &resources, maxResources, func(r *resource) {
@@ -109,7 +110,7 @@ func (s *Store) Restore(r io.Reader) error {
 	}
 	restored := newState(s.cfg, &s.news)
 	restored.bug = s.state.bug
-	if err := decode(data, "snapshot", func(c *codec) { restored.restore(&stream{codec: c}) }); err != nil {
+	if err := decode(data, "snapshot", secondRules, func(c *codec) { restored.restore(&stream{codec: c}) }); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -121,6 +122,7 @@ func (s *Store) Restore(r io.Reader) error {
 }
 
 func (s *state) restore(c *stream) {
+	s.rules = c.format
 	s.code(c)
 	c.require(s.limits.validate() == nil && max(s.now, s.lastStamp) <= math.MaxInt64, "limits or clock out of range")
 	for p := range s.producers.from(rank{}) {
@@ -154,6 +156,15 @@ func (g *globals) code(c *stream) {
 		number(c.codec, &p.last, &p.previous)
 	}, g.producers.put)
 	table(c, &g.dropped, math.MaxUint64, func(word *uint64) { number(c.codec, word) }, g.dropped.put)
+	if c.format >= secondRules {
+		position := func(last *uint64) {
+			number(c.codec, last)
+			c.require(*last <= math.MaxInt64, "position out of range")
+		}
+		number(c.codec, &g.excess)
+		position(&g.floor)
+		table(c, &g.retired, math.MaxUint64, position, g.retired.put)
+	}
 }
 
 func (q *queue) freeze() resource {
@@ -167,12 +178,15 @@ func (q *queue) freeze() resource {
 
 func (q *queue) code(c *stream) {
 	number(c.codec, &q.ends, &q.accepted, &q.acknowledged, &q.dead, &q.expired)
+	if c.format >= secondRules {
+		c.bool(&q.orphan)
+	}
 	table(c, &q.items, math.MaxUint64, c.item, func(at rank, it item) {
 		behind := q.register(at.major, it.content)
-		_, repeated := q.tokens[it.token]
+		repeated := q.tokens.get(it.token) != 0
 		c.require(it.phase == delayed || behind == (it.phase == blocked), "message out of turn")
 		c.require(it.phase != inFlight || !repeated, "repeated token")
-		if c.require(it.phase <= inFlight && max(at.major, it.token) <= q.state.lastStamp, "message out of range") {
+		if c.require(it.phase <= inFlight && at.major > 0 && max(at.major, it.token) <= q.state.lastStamp, "message out of range") {
 			q.enter(at.major, it)
 		}
 	})
@@ -189,10 +203,21 @@ func (c *stream) item(it *item) {
 	c.stored(&it.content)
 	number(c.codec, &p.phase)
 	number(c.codec, &p.until, &p.expires, &p.token)
-	number(c.codec, &p.attempts, &p.failures, &p.timeouts)
-	if c.string(&p.lastError); c.reading {
-		*it = newItem(it.content, p)
+	number(c.codec, &p.attempts)
+	number(c.codec, &p.failures, &p.timeouts)
+	if c.string(&p.lastError); c.format >= secondRules {
+		number(c.codec, &p.origin)
+		c.bool(&p.suspect)
 	}
+	if !c.reading {
+		return
+	}
+	for _, shared := range [...]string{reasonTimeout, reasonDropped} {
+		if p.lastError == shared {
+			p.lastError = shared
+		}
+	}
+	*it = newItem(it.content, p)
 }
 
 func (l *eventLog) freeze() resource {
@@ -213,8 +238,12 @@ func (l *eventLog) code(c *stream) {
 		table(c, &p.records, p.last, c.stored, func(at rank, m content) {
 			key, _ := m.names()
 			c.require(len(key) == 0 || l.PartitionOf(string(key)) == i, "record in the wrong partition")
+			c.require(at.major > 0, "position out of range")
 			l.insert(p, at, string(key), m)
 		})
+		if c.reading {
+			l.noteFill(p)
+		}
 	}
 }
 
@@ -230,6 +259,8 @@ func (g *group) code(c *stream) {
 	for i := range g.assignments {
 		a := &g.assignments[i]
 		c.string(&a.owner)
-		number(c.codec, &a.token, &a.next)
+		if number(c.codec, &a.token, &a.next); c.format >= secondRules {
+			number(c.codec, &a.first)
+		}
 	}
 }

@@ -69,6 +69,14 @@ func (s *sorted[V]) first() pair[V] {
 	return s.chunks[0].pairs[0]
 }
 
+// next returns the first pair at or after a rank, or the zero pair.
+func (s *sorted[V]) next(r rank) pair[V] {
+	if c, i, _ := s.find(r); c < len(s.chunks) {
+		return s.chunks[c].pairs[i]
+	}
+	return pair[V]{}
+}
+
 func (s *sorted[V]) put(r rank, value V) {
 	c, i, found := s.find(r)
 	p := pair[V]{value, r}
@@ -97,9 +105,16 @@ func (s *sorted[V]) delete(r rank) {
 		return
 	}
 	s.len--
-	s.chunks[c].pairs = cut(s.writable(c), i)
-	switch {
-	case len(s.chunks[c].pairs) == 0:
+	pairs := s.writable(c)
+	if c == 0 { // Most removals take the least pair.
+		pairs = cut(pairs, i)
+	} else if pairs = slices.Delete(pairs, i, i+1); len(pairs) < cap(pairs)/2 && c < len(s.chunks)-1 {
+		pairs = slices.Clone(pairs)
+	}
+	switch s.chunks[c].pairs = pairs; {
+	case s.len == 0 && cap(s.chunks) > 1:
+		s.chunks = nil
+	case len(pairs) == 0:
 		s.chunks = cut(s.chunks, c)
 	case !s.merge(c):
 		s.merge(c + 1)

@@ -3,6 +3,7 @@ package mq
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -20,9 +21,11 @@ type state struct {
 	alarms     sorted[resource]  // by deadline and id
 	dependents map[string]int    // the number of groups of a log, or of queues with this dead-letter queue
 	lastUse    map[string]uint64 // the rank of each producer
-	bytes      int64
+	bytes      int64             // of all messages, as Info counts them
+	extra      int64             // the further bytes that Config.MaxBytes counts under secondRules
 
 	changed []resource // by the present entry
+	budget  int        // the deadlines that the present entry may still end
 	plan    plan
 	news    *consensus.News
 	bug     bug
@@ -36,6 +39,12 @@ type globals struct {
 	settled   bool             // the limits come from the log
 	producers sorted[producer] // by last use
 	dropped   sorted[uint64]   // the words of the Bloom filter of dropped producers
+	rules     byte
+
+	// The following fields are zero under firstRules.
+	excess  int64          // by so much the store was over Config.MaxBytes when it got its limits or its rules
+	retired sorted[uint64] // the last position of each deleted log, by the hash of its name
+	floor   uint64         // the highest position that retired has dropped
 }
 
 // resource is a queue, log or group.
@@ -45,7 +54,7 @@ type resource interface {
 	declaration() Declaration
 	links() (patterns []string, dependency string)
 	deadline() uint64
-	// expire does all work that is due, so that the deadline lies in the future.
+	// expire does the work that is due, until the deadline lies in the future or the budget of the entry is spent.
 	expire()
 	inspect() (info Info, oldest uint64)
 	// freeze returns a copy on which another goroutine may call base, declaration and code.
@@ -59,21 +68,22 @@ type entity struct {
 	id      uint64 // a stamp; gives resources the same order on every replica
 	alarm   uint64 // the time under which state.alarms lists the resource
 	bytes   int64
+	extra   int64
 	changed bool
 }
 
 func (e *entity) base() *entity { return e }
 
-func (e *entity) grow(bytes int64) {
-	e.bytes += bytes
-	e.state.bytes += bytes
+func (e *entity) grow(bytes, extra int64) {
+	e.bytes, e.extra = e.bytes+bytes, e.extra+extra
+	e.state.bytes, e.state.extra = e.state.bytes+bytes, e.state.extra+extra
 }
 
 func byID(a, b resource) int { return cmp.Compare(a.base().id, b.base().id) }
 
 func newState(limits Config, news *consensus.News) *state {
 	return &state{
-		globals: globals{limits: limits}, news: news,
+		globals: globals{limits: limits, rules: firstRules}, news: news,
 		resources: map[string]resource{}, dependents: map[string]int{}, lastUse: map[string]uint64{},
 	}
 }
@@ -91,9 +101,19 @@ func (s *state) passed(at uint64) bool { return at != 0 && at <= s.now }
 
 func earliest(a, b uint64) uint64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
+// overdue is the deadline of work that is due at any time.
+const overdue = 1
+
+// advance begins an entry. Deadlines beyond its budget stay due, so the leader proposes ticks until they have ended.
 func (s *state) advance(now time.Time) {
-	s.now = max(s.now, uint64(max(now.UnixNano(), 1)))
-	for s.passed(s.alarms.first().major) {
+	s.now, s.budget = max(s.now, uint64(max(now.UnixNano(), overdue))), math.MaxInt/2
+	if s.upgraded() {
+		s.budget = MaxBatch
+	}
+	if s.used() <= s.limits.MaxBytes {
+		s.excess = 0
+	}
+	for s.budget > 0 && s.passed(s.alarms.first().major) {
 		r := s.alarms.first().value
 		r.expire()
 		s.schedule(r)
@@ -203,9 +223,25 @@ func (s *state) declare(d Declaration) error {
 		}
 		return nil
 	}
+	fresh := s.resources[d.name()] == nil
 	r := s.install(d, s.stamp())
-	if q, ok := r.(*queue); ok && q.DeadLetter != "" && s.resources[q.DeadLetter] == nil {
-		s.install(Queue{Name: q.DeadLetter, MaxFailures: Unlimited, MaxTimeouts: Unlimited}, s.stamp())
+	switch r := r.(type) {
+	case *queue:
+		r.orphan = false
+		if dead, ok := s.resources[r.DeadLetter].(*queue); ok {
+			dead.orphan = false
+			s.touch(dead)
+		} else if r.DeadLetter != "" {
+			s.install(Queue{Name: r.DeadLetter, MaxFailures: Unlimited, MaxTimeouts: Unlimited}, s.stamp())
+		}
+	case *eventLog:
+		if fresh {
+			r.succeed()
+		}
+	case *group:
+		if fresh && s.upgraded() {
+			r.begin()
+		}
 	}
 	r.expire() // the retention may be shorter now
 	return nil
@@ -242,12 +278,8 @@ func (s *state) unlink(r resource) {
 	for _, pattern := range patterns {
 		s.routes.Remove(pattern, r)
 	}
-	decrement(s.dependents, dependency)
-}
-
-func decrement(counts map[string]int, key string) {
-	if counts[key]--; counts[key] <= 0 {
-		delete(counts, key)
+	if s.dependents[dependency]--; s.dependents[dependency] <= 0 {
+		delete(s.dependents, dependency)
 	}
 }
 
@@ -268,8 +300,17 @@ func (s *state) delete(name string) error {
 
 func (s *state) remove(r resource) {
 	s.unlink(r)
-	s.bytes -= r.base().bytes
+	s.bytes, s.extra = s.bytes-r.base().bytes, s.extra-r.base().extra
 	s.plan.targets = nil // the buffer would keep the messages of the resource in memory
 	delete(s.resources, r.name())
 	s.touch(r)
+	switch r := r.(type) {
+	case *queue:
+		r.abandonDeadLetters()
+	case *eventLog:
+		r.retire()
+	case *group:
+		delete(r.log.groups, r)
+		s.touch(r.log)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -15,8 +16,14 @@ import (
 // group the limits of a quorum count, once all replicas have run at the same time. Until then, and while a member runs an
 // earlier release, all nodes must have the same Config.
 type Config struct {
-	// MaxBytes bounds all messages together. A message counts with its fields and 80 more bytes, once in each queue or log.
-	// Beyond the limit a publish gets coterie.ErrOverloaded. Keep the retention of logs below it. Default 1 GiB.
+	// MaxBytes bounds all messages together, which then take at most twice as much heap. Beyond the limit a publish gets
+	// coterie.ErrOverloaded. Keep the retention of logs below it. Default 1 GiB.
+	//
+	// A message counts once in each queue or log, as in Info.Bytes. In a queue it counts 48 more bytes, and its last error. Its
+	// ID, and its key in an InOrder queue, count a second time with 48 more bytes each.
+	//
+	// A full store can be worked off. A Commit that does not grow the store passes. A Commit with acknowledgements may exceed the
+	// limit by an eighth. If its messages go to empty queues, it may exceed the limit by a quarter, or by 8 MB if that is more.
 	MaxBytes int64
 	// MaxProducers bounds the table of producers. Default 65,536. The producer that was silent for longest is dropped, and gets
 	// ErrProducerExpired. A Bloom filter remembers the dropped names, so a new name can get that error too. After a million
@@ -35,6 +42,8 @@ func (cfg Config) validate() error {
 type Store struct {
 	cfg  Config
 	news consensus.News
+	// supervised says that a replica of this library has asked for Rules. That replica knows when all members are upgraded.
+	supervised atomic.Bool
 
 	mu      sync.Mutex // guards the following fields
 	state   *state
@@ -78,13 +87,27 @@ func (s *Store) Apply(e coterie.Entry) []byte {
 }
 
 func (s *Store) execute(r *request, c *codec) error {
+	if err := s.state.knows(r.verb); err != nil {
+		return err
+	}
 	switch r.verb {
 	case verbDeclare:
 		return s.state.declare(r.declaration)
 	case verbDelete:
 		return s.state.delete(r.name)
-	case verbCommit:
-		return s.state.commit(&r.batch, c)
+	case verbCommit, verbResults:
+		return s.state.commit(r, c)
+	case verbUpgrade:
+		s.state.upgrade()
+		return nil
+	case verbPurge:
+		return s.state.purge(r.name, c)
+	case verbRedrive:
+		return s.state.redrive(r.peek, r.until, c)
+	case verbSeek:
+		return s.state.seek(r.claim)
+	case verbDeleteKey:
+		return s.state.deleteKey(r.name, r.key)
 	case verbTake:
 		q, err := lookup[*queue](s.state, r.take.Queue)
 		if err == nil {
@@ -95,6 +118,7 @@ func (s *Store) execute(r *request, c *codec) error {
 	case verbSettle:
 		s.state.limits, s.state.settled = r.limits, true
 		s.state.trimProducers()
+		s.state.noteExcess()
 		return nil
 	default:
 		return fmt.Errorf("%w: a query was sent as a command", ErrInvalid)
@@ -121,12 +145,24 @@ func (s *Store) Query(query []byte) ([]byte, error) {
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		if r.verb == verbSettle && (s.state.upgraded() || s.state.lastStamp == 0 && !s.supervised.Load()) {
+			c.standing(&standing{s.state.rules, s.state.now})
+			return nil
+		}
 		return s.state.query(&r, c)
 	}), nil
 }
 
 func (s *state) query(r *request, c *codec) error {
+	if err := s.knows(r.verb); err != nil {
+		return err
+	}
 	switch r.verb {
+	case verbList:
+		s.list(r.name, c)
+		return nil
+	case verbPeek:
+		return s.peek(r.peek, c)
 	case verbDeclare:
 		return s.checkDeclaration(r.declaration)
 	case verbRead:
@@ -138,7 +174,7 @@ func (s *state) query(r *request, c *codec) error {
 	case verbTake:
 		q, err := lookup[*queue](s, r.take.Queue)
 		if err == nil {
-			c.bool(new(q.ready.len > 0))
+			c.bool(new(q.available() > 0))
 		}
 		return err
 	case verbInspect:
@@ -148,9 +184,15 @@ func (s *state) query(r *request, c *codec) error {
 			c.info(&info, &oldest)
 		}
 		return err
+	case verbCommit, verbResults:
+		if s.upgraded() { // Until then the replicas of a Byzantine group would give different answers.
+			defer s.plan.reset()
+			_, err := s.planBatch(r, keptCopies)
+			return err
+		}
 	default:
-		return fmt.Errorf("%w: a command was sent as a query", ErrInvalid)
 	}
+	return fmt.Errorf("%w: a command was sent as a query", ErrInvalid)
 }
 
 // CheckCommand refuses bad input before it reaches the log: see [consensus.Checker].

@@ -93,7 +93,7 @@ func TestGoldenFormats(t *testing.T) {
 }
 
 func TestNewerFormatsAreRefused(t *testing.T) {
-	s, newer := must(New(Config{})), []byte("\x02mq")
+	s, newer := must(New(Config{})), []byte("\x03mq")
 	for _, err := range []error{s.CheckCommand(newer), s.Restore(bytes.NewReader(newer)), new(Filter).UnmarshalBinary(newer)} {
 		require.ErrorAs(t, err, new(*coterie.FormatError))
 	}

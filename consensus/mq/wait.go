@@ -113,14 +113,14 @@ func (s *Store) wake(name string) {
 		return
 	}
 	q, exists := s.state.resources[name].(*queue)
-	for l.waiting.len > 0 && (!exists || l.expected < q.ready.len || s.state.bug == bugWakeAll && q.ready.len > 0) {
+	for l.waiting.len > 0 && (!exists || l.expected < q.available() || s.state.bug == bugWakeAll && q.available() > 0) {
 		next := l.waiting.first()
 		l.waiting.delete(next.rank)
 		next.value.woken = true
 		l.expected++
 		s.news.Changed(next.value.newsKey())
 	}
-	if !exists || q.ready.len == 0 {
+	if !exists || q.available() == 0 {
 		l.expected = 0
 	}
 	switch {

@@ -45,8 +45,9 @@ var (
 type Handler func(context.Context, Delivery) ([]Message, error)
 
 // Process is like [Work], and publishes the results of handle in the Commit that acknowledges the delivery. So the results of
-// each message are published once. While their queue is full, Process waits. Any other refusal of the results counts as a
-// failure of handle. In an AtMostOnce queue it ends Process, because the message cannot come again.
+// each message are published once. While their queue is full, Process waits. Results that can never fit, and any other refusal
+// of the results, count as a failure of handle. In an AtMostOnce queue a refusal ends Process, because the message cannot
+// come again.
 func Process(ctx context.Context, b Broker, queue string, workers int, handle Handler) error {
 	return Worker{Broker: b, Queue: queue, Workers: workers}.Process(ctx, handle)
 }
@@ -59,7 +60,8 @@ type Worker struct {
 	// Timeout ends the context of a handler, whose error then counts as a failure. The deadline of the delivery is extended no
 	// longer, so the message of a handler that ignores its context comes again after AckWait. Default no limit.
 	Timeout time.Duration
-	// Log gets the failures of handlers: each one at the level Debug, and one in ten minutes at Warn. Default silent.
+	// Log gets the failures of handlers: each one at the level Debug, and one in ten minutes at Warn. It also gets a
+	// warning when results wait for space. Default silent.
 	Log *slog.Logger
 }
 
@@ -217,7 +219,8 @@ func (w *worker) report(d Delivery, failure error) {
 // publish publishes results that no token guards. So it tries again only if the broker has certainly refused them.
 func (w *worker) publish(results []Message) error {
 	for earlier := 0; ; earlier++ {
-		err := Publish(w.cleanup, w.Broker, results...)
+		err := Publish(context.WithValue(w.cleanup, resultsKey{}, true), w.Broker, results...)
+		w.reportWait(err)
 		if !temporary(err) || errors.Is(err, coterie.ErrUnknownOutcome) || pauses().Wait(w.cleanup, earlier) != nil {
 			return err
 		}
@@ -232,8 +235,18 @@ func (w *worker) commit(ctx context.Context, b Batch) error {
 		cleanup, cancel = withGrace(ctx)
 		defer cancel()
 	}
-	_, err := commitPersistently(cleanup, w.Broker, b)
-	return err
+	return persist(cleanup, func() error {
+		_, err := w.Broker.Commit(cleanup, b)
+		w.reportWait(err)
+		return err
+	})
+}
+
+// reportWait takes the error of a Commit that is tried again if the error is temporary.
+func (w *worker) reportWait(err error) {
+	if w.Log != nil && temporary(err) && errors.Is(err, coterie.ErrOverloaded) && w.warnings.Due("full") {
+		w.Log.Warn("mq: results wait for space", "queue", w.Queue, "err", err)
+	}
 }
 
 // hold extends the deadline of a delivery until one of the two functions is called. The returned context ends if the delivery

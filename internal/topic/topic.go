@@ -39,6 +39,18 @@ func Check(s string, wildcards bool) error {
 	return nil
 }
 
+// Matches reports whether a valid pattern matches a valid topic.
+func Matches(pattern, topic string) bool {
+	for pattern != "" && topic != "" {
+		var want, word string
+		want, pattern, _ = strings.Cut(pattern, ".")
+		if word, topic, _ = strings.Cut(topic, "."); want != "*" && want != word {
+			return want == ">"
+		}
+	}
+	return pattern == topic
+}
+
 // Tree maps patterns to values. The zero value is empty. Calls of Match may run concurrently with each other.
 type Tree[V comparable] struct {
 	words  map[string]*Tree[V] // includes the wildcards

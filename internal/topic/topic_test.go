@@ -2,6 +2,7 @@ package topic
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,6 +33,7 @@ func TestTreeAgreesWithRegularExpressions(t *testing.T) {
 			if regexp.MustCompile("^" + translate.Replace(pattern) + "$").MatchString(topic) {
 				want = append(want, i)
 			}
+			require.Equal(t, slices.Contains(want, i), Matches(pattern, topic))
 		}
 		for i, pattern := range patterns {
 			require.ElementsMatch(t, want, tree.Match(nil, topic))

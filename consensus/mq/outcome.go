@@ -1,0 +1,108 @@
+package mq
+
+import (
+	"cmp"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// This file has the ways in which a delivery, a delay and a queue end.
+
+func (q *queue) acknowledge(id uint64) {
+	m, _ := q.leave(id)
+	q.acknowledged++
+	q.remove(id, m)
+}
+
+func (q *queue) release(id uint64) {
+	m, p := q.leave(id)
+	q.offer(id, m, p)
+}
+
+func (q *queue) extend(id uint64) {
+	m, p := q.leave(id)
+	p.until = q.state.after(q.AckWait)
+	// A long job must not hold up the other suspects, unless its next time-out is final.
+	p.suspect = p.suspect && reached(p.timeouts+1, q.MaxTimeouts)
+	q.enter(id, newItem(m, p))
+}
+
+func (q *queue) retry(id uint64, r *Retry) {
+	m, p := q.leave(id)
+	p.failures++
+	if p.lastError = r.Reason; !q.state.hasRoomFor(r.Reason) {
+		p.lastError = reasonDropped
+	}
+	if (r.Permanent || reached(p.failures, q.MaxFailures)) && q.bury(id, m, p) {
+		return
+	}
+	p.phase, p.token, p.until = delayed, 0, q.state.after(cmp.Or(r.After, q.BackoffAfter(int(p.failures))))
+	q.enter(id, newItem(m, p))
+}
+
+func reached(count uint32, limit int) bool { return limit != Unlimited && int64(count) >= int64(limit) }
+
+// bury moves a message to the dead-letter queue after leave. It reports false if there is no such queue.
+func (q *queue) bury(id uint64, m content, p progress) bool {
+	target, ok := q.state.resources[q.DeadLetter].(*queue)
+	if !ok {
+		return false
+	}
+	q.dead++
+	q.remove(id, m)
+	letter := progress{lastError: p.lastError}
+	if q.state.upgraded() {
+		letter.origin = q.mark()
+	}
+	if q.state.bug != bugLostDeadLetter {
+		target.accept(m, 0, 0, letter)
+	}
+	return true
+}
+
+func (q *queue) expire() {
+	for ; q.state.budget > 0 && q.state.passed(q.timers.first().major); q.state.budget-- {
+		id := q.timers.first().minor
+		switch m, p := q.leave(id); {
+		case p.phase == inFlight:
+			q.timeOut(id, m, p)
+		case q.state.passed(p.expires):
+			q.expired++
+			q.remove(id, m)
+		default:
+			q.offer(id, m, p)
+		}
+	}
+	if q.state.passed(q.ends) || q.orphan && q.items.len == 0 {
+		q.state.budget--
+		q.state.remove(q)
+	}
+}
+
+func (q *queue) timeOut(id uint64, m content, p progress) {
+	p.timeouts++
+	p.lastError = reasonTimeout
+	p.suspect = q.state.upgraded() && q.MaxTimeouts > 1 && reached(p.timeouts, q.MaxTimeouts/2)
+	if q.state.bug == bugSharedLimit {
+		p.failures++
+	}
+	if !reached(p.timeouts, q.MaxTimeouts) || !q.bury(id, m, p) {
+		q.offer(id, m, p)
+	}
+}
+
+// mark identifies the queue in its dead letters. It is never 0.
+func (q *queue) mark() uint32 { return max(uint32(xxhash.Sum64String(q.Name)), 1) }
+
+// abandonDeadLetters follows the removal of the queue. The default dead-letter queue of a temporary queue ends when it is empty.
+func (q *queue) abandonDeadLetters() {
+	s := q.state
+	dead, ok := s.resources[q.DeadLetter].(*queue)
+	if !ok || !s.upgraded() || q.Lifetime == 0 || q.DeadLetter != q.Name+".dead" || len(dead.Topics)+s.dependents[dead.Name] > 0 {
+		return
+	}
+	dead.orphan = true
+	if s.touch(dead); dead.items.len == 0 {
+		s.remove(dead)
+	}
+}

@@ -1,0 +1,226 @@
+package mq
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+)
+
+// plan holds the effects of a batch while it is checked. The state changes only after the whole batch has passed.
+type plan struct {
+	copies     []plannedCopy
+	maxCopies  int
+	incomplete bool // copies lacks some
+
+	total     growth // of the store, as Config.MaxBytes counts it
+	growth    map[*queue]growth
+	tight     bool  // the store would be over its limit
+	crowded   bool  // a message goes to a queue that is not empty
+	full      error // of the first queue that would be over its limits
+	acked     map[uniqueID]int
+	lastOfID  map[string]int // the last planned message with an ID, as its index + 1
+	sameID    map[int]int    // leads from such a number to that of the preceding message with the ID
+	producers map[string]producer
+
+	// Buffers.
+	targets []resource
+	encoder codec
+}
+
+// keptCopies bounds the copies that a plan lists before the batch has passed. So a wide fan-out that is refused takes no memory.
+const keptCopies = MaxBatch
+
+// plannedCopy is one message for one queue or log.
+type plannedCopy struct {
+	index   int // in Batch.Publish
+	content content
+	target  resource
+}
+
+// amount is a number of messages and their bytes.
+type amount struct {
+	messages int
+	bytes    int64
+}
+
+func (a *amount) add(messages int, bytes int64) {
+	a.messages, a.bytes = a.messages+messages, a.bytes+bytes
+}
+
+// growth is the effect of a batch on a queue or on the store.
+type growth struct{ published, acked amount }
+
+func (g growth) net() amount {
+	return amount{g.published.messages - g.acked.messages, g.published.bytes - g.acked.bytes}
+}
+
+type uniqueID struct {
+	queue *queue
+	id    string
+}
+
+func (p *plan) reset() {
+	if clear(p.copies); len(p.copies) > keptCopies { // A wide fan-out must not keep its buffer.
+		p.copies = nil
+	}
+	*p = plan{copies: p.copies[:0], targets: p.targets, encoder: p.encoder}
+}
+
+// set makes the map on first use, because most batches need none of the maps.
+func set[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = map[K]V{}
+	}
+	(*m)[key] = value
+}
+
+// planBatch checks a batch, and leaves its effects in the plan.
+func (s *state) planBatch(r *request, maxCopies int) (receipt Receipt, err error) {
+	b := &r.batch
+	if err := s.checkTokens(b); err != nil {
+		return receipt, err
+	}
+	s.plan.maxCopies = maxCopies
+	for i := 0; len(b.Publish) > 0 && i < len(b.Ack); i++ {
+		s.planAck(s.inFlight(&b.Ack[i]))
+	}
+	receipt.Published = make([]Published, len(b.Publish))
+	for i := range b.Publish {
+		if err := s.planPublish(b.Publish, i, &receipt.Published[i]); err != nil {
+			return receipt, err
+		}
+	}
+	if s.plan.full != nil || !s.plan.tight {
+		return receipt, s.plan.full
+	}
+	return receipt, s.checkReserve(b.Publish, len(b.Ack) > 0 || r.verb == verbResults)
+}
+
+func (s *state) planAck(q *queue, id uint64) {
+	p, it := &s.plan, q.item(id)
+	key, name := it.content.names()
+	p.total.acked.add(1, s.charge(it.content.size(), q.indexBytes(len(key), len(name))+it.reasonBytes()))
+	if q.limited() {
+		g := p.growth[q]
+		g.acked.add(1, it.content.size())
+		set(&p.growth, q, g)
+	}
+	if len(name) > 0 {
+		set(&p.acked, uniqueID{q, string(name)}, p.acked[uniqueID{q, string(name)}]+1)
+	}
+}
+
+// holds reports whether a queue would hold a message with an ID after the planned changes.
+func (p *plan) holds(q *queue, id string, messages []Message) bool {
+	if q.unique.get(id) > p.acked[uniqueID{q, id}] {
+		return true
+	}
+	for n := p.lastOfID[id]; n > 0; n = p.sameID[n] {
+		if q.takes(&messages[n-1]) {
+			return true
+		}
+	}
+	return false
+}
+
+// route returns the queues and logs that take a message. The result is valid until the next call.
+func (s *state) route(m *Message) (targets []resource, err error) {
+	s.plan.targets = s.routes.Match(s.plan.targets[:0], m.Topic)
+	slices.SortFunc(s.plan.targets, byID)
+	targets = slices.DeleteFunc(slices.Compact(s.plan.targets), func(r resource) bool {
+		if q, ok := r.(*queue); ok {
+			return !q.Filter.Match(m.Attributes)
+		}
+		return !r.(*eventLog).Filter.Match(m.Attributes)
+	})
+	for _, r := range targets {
+		if q, ok := r.(*queue); ok && q.InOrder && m.Priority != 0 {
+			return nil, fmt.Errorf("%w: Message.Priority is %d, and queue %q is InOrder", ErrInvalid, m.Priority, q.Name)
+		}
+	}
+	return targets, nil
+}
+
+func (s *state) planPublish(messages []Message, index int, result *Published) (err error) {
+	m := &messages[index]
+	if result.Duplicate, err = s.planNumber(m); result.Duplicate || err != nil {
+		return err
+	}
+	targets, err := s.route(m)
+	if err != nil {
+		return err
+	}
+	if len(targets) == 0 && !m.AllowUnrouted {
+		return fmt.Errorf("%w: topic %q", ErrUnrouted, m.Topic)
+	}
+	if err := checkNewest(m, targets); err != nil {
+		return err
+	}
+	p := &s.plan
+	p.encoder.out = p.encoder.out[:0]
+	p.encoder.content(m)
+	stored := content(bytes.Clone(p.encoder.out))
+	for _, target := range targets {
+		switch q, ok := target.(*queue); {
+		case !ok:
+			p.total.published.add(1, stored.size())
+		case m.ID != "" && p.holds(q, m.ID, messages):
+			result.Duplicate = true
+			continue
+		default:
+			p.total.published.add(1, s.charge(stored.size(), q.indexBytes(len(m.Key), len(m.ID))))
+			p.crowded = p.crowded || q.items.len > 0
+			if err := s.checkQueue(q, stored); err != nil {
+				return err
+			}
+		}
+		if err := s.checkStore(); err != nil {
+			return err
+		}
+		if p.incomplete = len(p.copies) == p.maxCopies; !p.incomplete {
+			p.copies = append(p.copies, plannedCopy{index, stored, target})
+		}
+	}
+	if m.ID != "" && index < len(messages)-1 {
+		if earlier := p.lastOfID[m.ID]; earlier > 0 {
+			set(&p.sameID, index+1, earlier)
+		}
+		set(&p.lastOfID, m.ID, index+1)
+	}
+	return nil
+}
+
+func (s *state) planNumber(m *Message) (repeat bool, err error) {
+	if m.Producer == "" {
+		return false, nil
+	}
+	p, ok := s.plan.producers[m.Producer]
+	if !ok {
+		if p, err = s.findProducer(m.Producer); err != nil {
+			return false, err
+		}
+	}
+	if repeat, err = p.repeats(m); !repeat && err == nil {
+		set(&s.plan.producers, m.Producer, producer{m.Producer, m.Number, m.Previous})
+	}
+	return repeat, err
+}
+
+func checkNewest(m *Message, targets []resource) error {
+	if m.IfNewest == nil {
+		return nil
+	}
+	logs, newest := 0, uint64(0)
+	for _, target := range targets {
+		if l, ok := target.(*eventLog); ok {
+			logs, newest = logs+1, l.newest.get(m.Key).major
+		}
+	}
+	if logs != 1 {
+		return fmt.Errorf("%w: Message.IfNewest needs one log, and %d logs take topic %q", ErrInvalid, logs, m.Topic)
+	}
+	if newest != *m.IfNewest {
+		return fmt.Errorf("%w: key %q is at %d, not at %d", ErrConflict, m.Key, newest, *m.IfNewest)
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package mq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/coterie-go/coterie/consensus"
+)
+
+// The versions of the rules of Apply. A store begins with firstRules, which releases 1 and 2 have. Under these rules each answer,
+// also the text of an error, must stay as it is: sessions store answers, and Byzantine groups compare them.
+const (
+	firstRules  = 1
+	secondRules = 2
+)
+
+var _ consensus.Upgrader = (*Store)(nil)
+
+// Rules returns the number of the newest rules of Apply: see [consensus.Upgrader], and "Upgrades" in the package comment.
+func (s *Store) Rules() int {
+	s.supervised.Store(true)
+	return secondRules
+}
+
+// Upgrade returns the command that switches the newest rules on, or nil if they are on: see [consensus.Upgrader].
+func (s *Store) Upgrade() []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.state.upgraded() {
+		return nil
+	}
+	return (&request{verb: verbUpgrade}).encode()
+}
+
+func (g *globals) upgraded() bool { return g.rules >= secondRules }
+
+var errNotUpgraded = fmt.Errorf("mq: %w until all members of the group run this release at the same time", errors.ErrUnsupported)
+
+// knows returns an error for a verb that the present rules lack.
+func (s *state) knows(v verb) error {
+	if v != verbUpgrade && v.format() > s.rules {
+		return errNotUpgraded
+	}
+	return nil
+}
+
+func (s *state) upgrade() {
+	if s.upgraded() {
+		return
+	}
+	s.rules = secondRules
+	s.noteExcess()
+	for _, r := range s.resources {
+		if g, ok := r.(*group); ok {
+			g.begin()
+		}
+	}
+}
+
+// standing is the answer to the query of verbSettle. Under firstRules a store refuses that query, as earlier releases do. Only a
+// new store that is not supervised answers. It has no data to keep and nobody else to upgrade it, so the client does that.
+type standing struct {
+	rules byte
+	now   uint64
+}
+
+func (c *codec) standing(s *standing) {
+	number(c, &s.rules)
+	number(c, &s.now)
+}
+
+// standing asks the store for its rules. It upgrades a new store that is not supervised.
+func (c *Client) standing(ctx context.Context) (s standing, err error) {
+	err = c.query(ctx, &request{verb: verbSettle, limits: Config{MaxBytes: 1, MaxProducers: 1}}, func(in *codec) { in.standing(&s) })
+	if _, refused := errors.AsType[*refusedError](err); refused {
+		s.rules, err = firstRules, nil
+	} else if err == nil && s.rules == firstRules {
+		s.rules, err = secondRules, c.command(ctx, &request{verb: verbUpgrade}, nil)
+	}
+	if err == nil {
+		c.rules.Store(uint32(s.rules))
+	}
+	return s, err
+}
+
+// awaitUpgrade returns nil if the store has secondRules. An earlier release would stop at a verb of these rules. It waits for the
+// grace period, because a group that has just started takes a moment to compare the versions of its members.
+func (c *Client) awaitUpgrade(ctx context.Context) error {
+	for earlier, begun := 0, time.Now(); c.rules.Load() < secondRules; earlier++ {
+		if time.Since(begun) > grace {
+			return errNotUpgraded
+		}
+		if earlier > 0 {
+			_ = pauses().Wait(ctx, earlier) // the query reports the end of ctx
+		}
+		if _, err := c.standing(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
