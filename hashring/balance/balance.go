@@ -121,8 +121,10 @@ type backend[B comparable] struct {
 	healthy   bool
 	index     int64 // its place in pool.live, while it is live
 	failures  int
-	missed    bool    // its last request did not succeed
-	misses    float64 // the fraction of its recent requests that did not succeed; below 1
+	missed    bool      // its last request did not succeed
+	misses    float64   // the fraction of its recent requests that did not succeed; below 1
+	arrears   float64   // recent requests that it passed on to other weights, less the requests that it took over
+	arrearsAt time.Time // when arrears last changed
 	ejections int
 	until     time.Time     // ejected till then, and due for a probe after; zero if it is not ejected
 	out       time.Duration // for how long it was ejected last

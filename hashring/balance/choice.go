@@ -74,6 +74,7 @@ type standing struct {
 	odds          float64 // the square of the fraction of successes: so misses cost more than their early end gains
 	failing       bool    // the last outcome was a failure
 	missed        bool    // the last outcome was a failure or a miss
+	arrears       float64
 	latency, load float64
 	updated       time.Time // zero while latency and load are unknown
 }
@@ -82,7 +83,7 @@ func (b *backend[B]) standing() standing {
 	b.mu.Lock()
 	s := standing{
 		weight: b.weight, odds: (1 - b.misses) * (1 - b.misses), failing: b.failures > 0, missed: b.missed,
-		latency: b.latency, load: b.load, updated: b.updated,
+		arrears: b.arrears, latency: b.latency, load: b.load, updated: b.updated,
 	}
 	b.mu.Unlock()
 	s.busy = float64(b.pending.Load()) / s.odds
@@ -150,7 +151,7 @@ func (p *pool[B]) twoChoices(live *lineup[B], now time.Time, by measure) *backen
 		return live.backends[0]
 	}
 	random := p.cfg.Rand()
-	c := contest[B]{p, by, now, p.stamp(now), isTrial(random)}
+	c := contest[B]{p, by, now, p.stamp(now), random}
 	i := live.draw(random)
 	chosen, overdue := c.winner(live.backends[i], live.backends[live.drawOther(random<<32|random>>32, i)])
 	if k := int(p.lastIndex.Load()); k < len(live.backends) {
@@ -167,21 +168,27 @@ func (p *pool[B]) twoChoices(live *lineup[B], now time.Time, by measure) *backen
 
 // contest has the terms under which backends compete for one request.
 type contest[B comparable] struct {
-	pool  *pool[B]
-	by    measure
-	now   time.Time
-	stamp int64
-	trial bool
+	pool   *pool[B]
+	by     measure
+	now    time.Time
+	stamp  int64
+	random uint64
 }
 
 // winner returns the better of two backends, and whether both are overdue.
 func (c *contest[B]) winner(drawn, rival *backend[B]) (_ *backend[B], overdue bool) {
 	a, b := drawn.standing(), rival.standing()
 	first, second := c.pool.overdue(drawn, a.latency, c.stamp), c.pool.overdue(rival, b.latency, c.stamp)
-	if first && !second || first == second && a.yields(&b, c.by.costlier(&a, &b, c.now, c.pool.cfg.Decay), tolerance, c.trial) {
-		return rival, second
+	moves := first
+	if first == second {
+		costlier := c.by.costlier(&a, &b, c.now, c.pool.cfg.Decay)
+		moves = a.yields(&b, costlier, tolerance, isTrial(c.random)) || b.reclaims(&a, 1/costlier, tolerance, c.random)
 	}
-	return drawn, first
+	if !moves {
+		return drawn, first
+	}
+	passOn(drawn, rival, &a, &b, c.now)
+	return rival, second
 }
 
 // stamp returns a time in a form that fits an atomic. It is 1 for the first request.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/internal/testsize"
@@ -169,4 +170,48 @@ func TestABackendWithWaitingRequestsIsAskedAgain(t *testing.T) {
 		count[answer()]++
 	}
 	require.InDelta(t, 100, count["a"], 30)
+}
+
+// A connection delivers its answers in batches, and the batch of the heavier backend takes longer.
+func TestAWeightIsAShareWhenAnswersComeInBatches(t *testing.T) {
+	for _, kind := range []string{"least connections", "power of two", "reported load"} {
+		for _, n := range []int{4, 8, 64} {
+			clock, random := newClock(), rand.New(rand.NewPCG(1, 2))
+			l, err := kinds[kind](Config[string]{Now: clock.Now, Rand: seeded(7)}, "heavy", "light")
+			require.NoError(t, err)
+			require.NoError(t, l.SetWeight("heavy", 3))
+			waiting, picks := map[string][]Picked[string]{}, map[string]float64{}
+			pick := func() {
+				p, _ := l.Pick("")
+				waiting[p.Backend] = append(waiting[p.Backend], p)
+				picks[p.Backend]++
+			}
+			for range n {
+				pick()
+			}
+			for picks["heavy"]+picks["light"] < 10_000 {
+				backend := []string{"heavy", "light"}[random.IntN(2)]
+				batch := waiting[backend]
+				waiting[backend] = nil
+				for _, p := range batch {
+					clock.move(time.Microsecond)
+					succeed(p)
+				}
+				for range batch {
+					pick()
+				}
+			}
+			assert.InDelta(t, 0.25, picks["light"]/(picks["heavy"]+picks["light"]), 0.03, "%s, %d callers", kind, n)
+		}
+	}
+}
+
+func TestABackendThatWasSlowGetsNoFlood(t *testing.T) {
+	withCallers(t, []string{"heavy", "light"}, func(t *testing.T, c *callers) {
+		require.NoError(t, c.l.SetWeight("heavy", 3))
+		c.shares(func(backend string) outcome {
+			return outcome{map[string]time.Duration{"heavy": usual, "light": 50 * usual}[backend], succeed}
+		})
+		require.Less(t, c.shares(c.healthy)["light"], 1.5*0.25)
+	})
 }

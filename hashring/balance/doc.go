@@ -28,7 +28,9 @@
 //   - Its last request failed, or far fewer of its requests succeed. It keeps about an eighth of its share.
 //   - It has stopped answering (PowerOfTwo, ReportedLoad). It gets single requests, at growing distances of up to 10 s.
 //
-// So a failure, a missing answer or an unknown latency never makes a backend look better. The other balancers give such a
+// Between different weights, a backend that was only busy or slow for a moment gets the passed requests back afterwards.
+//
+// A failure, a missing answer or an unknown latency never makes a backend look better. The other balancers give such a
 // backend its share, until it is ejected or unhealthy.
 //
 // Pick and Done do not allocate. All types are safe for concurrent use.

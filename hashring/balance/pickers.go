@@ -82,7 +82,7 @@ func NewLeastConnections[B comparable](cfg Config[B], backends ...B) (*LeastConn
 // Pick chooses the backend with the fewest requests in flight relative to its weight.
 func (l *LeastConnections[B]) Pick(string) (Picked[B], error) { return l.pick(l.least) }
 
-func (l *LeastConnections[B]) least(live *lineup[B], _ time.Time) *backend[B] {
+func (l *LeastConnections[B]) least(live *lineup[B], now time.Time) *backend[B] {
 	random := l.cfg.Rand()
 	i, n := live.draw(random), len(live.backends)
 	if n == 1 {
@@ -98,9 +98,11 @@ func (l *LeastConnections[B]) least(live *lineup[B], _ time.Time) *backend[B] {
 			rival, best = b, s
 		}
 	}
-	if drawn := live.backends[i].standing(); !drawn.yields(&best, 1, 1, isTrial(random)) {
+	drawn := live.backends[i].standing()
+	if !drawn.yields(&best, 1, 1, isTrial(random)) && !best.reclaims(&drawn, 1, 1, random) {
 		return live.backends[i]
 	}
+	passOn(live.backends[i], rival, &drawn, &best, now)
 	return rival
 }
 
