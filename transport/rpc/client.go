@@ -87,7 +87,7 @@ type ClientConfig struct {
 	Balance balance.Balancer[coterie.NodeID]
 	// Subset is the number of Servers that the Client connects to; default 32. Each failure domain has its share in the
 	// subset. The Client replaces servers that do not answer, and tries at most four times Subset servers at a time. Each
-	// lower tier in use has a subset of its own.
+	// lower tier in use has a subset of its own. A server with over 1/Subset of its tier's weight is in every subset.
 	Subset int
 	// MissingTimeout is how long a server stays in use after it left the list without a goodbye; default 5 s. Afterwards
 	// it gets calls only while too few other servers answer.

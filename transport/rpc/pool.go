@@ -96,7 +96,7 @@ func (p *pool) takeError(err error) {
 }
 
 func (p *pool) takeList(list ServerList) {
-	next, bad := newTiers(p.seed, list)
+	next, bad := newTiers(p.seed, p.core.cfg.Subset, list)
 	if bad > 0 && p.notice.Due("target") {
 		p.core.cfg.Logger.Warn("rpc: servers skipped: no address, an invalid weight or a repeated id", "node", p.core.cfg.ID, "count", bad)
 	}

@@ -23,14 +23,17 @@ type tiers struct {
 }
 
 // newTiers checks and ranks a list. An id that stands in two tiers counts in the better one.
-func newTiers(seed string, list ServerList) (t *tiers, bad int) {
+func newTiers(seed string, subset int, list ServerList) (t *tiers, bad int) {
 	t = &tiers{goodbyes: list.Goodbyes, all: make(map[coterie.NodeID]Target), proven: make(map[coterie.NodeID]bool)}
 	add := func(targets []Target) []Target {
 		valid := validTargets(targets)
 		maps.DeleteFunc(valid, func(id coterie.NodeID, _ Target) bool { return t.all[id].ID != "" })
-		maps.Copy(t.all, valid)
 		bad += len(targets) - len(valid)
-		return rank(seed, valid)
+		tier := heavyFirst(rank(seed, valid), subset)
+		for _, target := range tier {
+			t.all[target.ID] = target
+		}
+		return tier
 	}
 	t.best = add(list.Servers)
 	for _, tier := range list.Backups {
@@ -41,6 +44,36 @@ func newTiers(seed string, list ServerList) (t *tiers, bad int) {
 		t.proven[target.ID] = false
 	}
 	return t, bad
+}
+
+// heavyFirst puts a server into the subset of every client if its share exceeds one place in a subset. Otherwise the clients
+// without it would give its share to the others. The light servers in a subset stand for all light servers, so the weights
+// of the heavy servers shrink in proportion.
+func heavyFirst(ranked []Target, subset int) []Target {
+	if len(ranked) <= subset {
+		return ranked
+	}
+	var heavy, light []Target
+	place := totalWeight(ranked) / float64(subset)
+	for _, t := range ranked {
+		if t.Weight > place && len(heavy) < subset-1 {
+			heavy = append(heavy, t)
+		} else {
+			light = append(light, t)
+		}
+	}
+	covered := totalWeight(light[:subset-len(heavy)]) / totalWeight(light)
+	for i := range heavy {
+		heavy[i].Weight *= covered
+	}
+	return append(heavy, light...)
+}
+
+func totalWeight(targets []Target) (total float64) {
+	for _, t := range targets {
+		total += t.Weight
+	}
+	return total
 }
 
 // absence is a server that was in use when it vanished from the list.

@@ -225,3 +225,17 @@ func TestTimeBoundsTheDialsToDeadServers(t *testing.T) {
 		})
 	}
 }
+
+func TestAHeavyServerKeepsItsShareOfAListThatExceedsTheSubset(t *testing.T) {
+	cfg := inTurn(Options{})
+	cfg.Subset = 4
+	onFarm(t, cfg, func(t *testing.T, f *farm) {
+		const light = "defghijklmnopqrs"
+		f.start(strings.Split(light, "")...)
+		heavy := Target{Addr: "a", Weight: float64(len(light))}
+		f.publish(ServerList{Servers: append(targets(light), heavy), Left: []coterie.NodeID{"a", "b", "c"}})
+		shares := f.shares(60)
+		require.Len(t, shares, cfg.Subset)
+		require.InDelta(t, 30, shares["a"], 1)
+	})
+}
