@@ -17,6 +17,7 @@
 //
 // Config.Send must deliver at least once. A saga waits for a service that is down; [Service.Status] names the service.
 // There is no time-out: call [Service.Cancel]. Services trust each other. Records stay until [Service.Forget].
-// A step that hangs delays other sagas once by Config.Resend at each try, while fewer than 256 hang between two services.
+// The repeats of a failing or hanging step delay no new event. First tries that hang do, by Config.Resend for each page of 32.
+// Between two services at most 256 first tries and 256 repeats run at once. Further messages wait for them.
 // A step costs two messages, and a compensation three. See [MaxDataBytes] for the sizes.
 package choreo

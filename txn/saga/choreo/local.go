@@ -13,8 +13,8 @@ type local[T Tx] struct {
 	*Service[T]
 	call         context.Context
 	tx           T
-	destinations []string // have new messages
-	ended        string   // the ID of a saga that has ended
+	destinations map[string][]string // have stored messages; with the keys of the new messages
+	ended        string              // the ID of a saga that has ended
 }
 
 // update runs f in a local transaction. It wakes the goroutines even after an error, because the outcome may be unknown.
@@ -22,7 +22,7 @@ func (s *Service[T]) update(ctx context.Context, f func(*local[T]) error) error 
 	if s.ctx.Err() != nil {
 		return errClosed
 	}
-	l := &local[T]{Service: s, call: ctx}
+	l := &local[T]{Service: s, call: ctx, destinations: map[string][]string{}}
 	defer l.wake()
 	return s.cfg.Update(ctx, func(tx T) (err error) {
 		defer func() {
@@ -63,6 +63,20 @@ func (l *local[T]) list(folder, from string, limit int) (found []entry, err erro
 		}
 	}
 	return found, nil
+}
+
+// getAll returns the entries of the keys that exist.
+func (l *local[T]) getAll(keys []string) (entries []entry, _ error) {
+	for _, key := range keys {
+		value, found, err := l.get(key)
+		if err != nil {
+			return nil, err
+		}
+		if found {
+			entries = append(entries, entry{key, value})
+		}
+	}
+	return entries, nil
 }
 
 // after returns the first key above all keys of a folder.

@@ -16,8 +16,9 @@ func outboxOf(to string) string { return outbox + strconv.Quote(to) + "/" }
 // emit stores a message, which leaves after the commit.
 func (l *local[T]) emit(to string, m message) error {
 	m.from, m.to = l.cfg.Name, to
-	l.destinations = append(l.destinations, to)
-	return l.put(outboxOf(to)+m.key(strconv.Itoa(int(m.kind))), m.encode())
+	key := outboxOf(to) + m.key(strconv.Itoa(int(m.kind)))
+	l.destinations[to] = append(l.destinations[to], key)
+	return l.put(key, m.encode())
 }
 
 // findDestinations notes the destinations of the stored messages.
@@ -31,7 +32,7 @@ func (l *local[T]) findDestinations() error {
 		if _, err := fmt.Sscanf(first[0].key, outbox+"%q/", &to); err != nil {
 			return fmt.Errorf("choreo: key %q: %w", first[0].key, err)
 		}
-		l.destinations, from = append(l.destinations, to), after(outboxOf(to))
+		l.destinations[to], from = nil, after(outboxOf(to))
 	}
 }
 
@@ -48,13 +49,14 @@ func (s *Service[T]) watchOutbox() {
 func (l *local[T]) wake() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, to := range l.destinations {
-		if l.relays[to] == nil && l.ctx.Err() == nil {
-			r, news := &relay[T]{Service: l.Service, to: to}, make(chan struct{}, 1)
-			l.relays[to] = news
-			l.wg.Go(func() { r.run(news) })
+	for to, keys := range l.destinations {
+		if l.ctx.Err() != nil {
+			break
 		}
-		notify(l.relays[to])
+		if l.relays[to] == nil {
+			l.relays[to] = l.startRelay(to)
+		}
+		l.relays[to].offer(keys)
 	}
 	if l.ended == "" {
 		return

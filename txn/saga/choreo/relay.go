@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie/txn/internal/timer"
@@ -12,20 +13,63 @@ import (
 
 const (
 	pageSize  = 32           // messages that leave together
-	maxFlying = 8 * pageSize // calls of Send to one destination at a time
+	maxFlying = 8 * pageSize // calls of Send by one lane at a time
 )
 
-// relay sends the stored messages of one destination, page by page. It waits for a page at most Config.Resend. A slower message
-// stays in flight while the next pages leave, so a step that hangs stops no other saga. One goroutine owns a relay.
-type relay[T Tx] struct {
+// relay sends the stored messages of one destination, in two lanes. One lane gives each new message its first try. The other
+// lane repeats whatever stays in the outbox. So messages that keep failing or hanging delay no new message.
+type relay struct {
+	news    chan struct{} // of capacity 1: fresh has keys
+	leftOut chan struct{} // of capacity 1: a new message is left to the repeating lane
+	claimed sync.Map      // the keys that a lane is sending or removing
+
+	mu    sync.Mutex
+	fresh []string // the keys of new messages, the newest last
+}
+
+// startRelay starts the goroutines of a destination.
+func (s *Service[T]) startRelay(to string) *relay {
+	r := &relay{news: make(chan struct{}, 1), leftOut: make(chan struct{}, 1)}
+	for _, run := range []func(*lane[T]){(*lane[T]).sendFresh, (*lane[T]).repeat} {
+		l := &lane[T]{Service: s, relay: r, to: to, flying: map[string]bool{}, results: make(chan sendResult, maxFlying)}
+		s.wg.Go(func() { run(l) })
+	}
+	return r
+}
+
+// offer notes new messages. In a backlog the oldest messages are left to the repeating lane.
+func (r *relay) offer(keys []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.fresh = append(r.fresh, keys...)
+	if over := len(r.fresh) - maxFlying; over > 0 {
+		r.fresh = r.fresh[over:]
+		notify(r.leftOut)
+	}
+	notify(r.news)
+}
+
+// takeFresh removes up to a page of keys.
+func (r *relay) takeFresh() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := min(len(r.fresh), pageSize)
+	keys := r.fresh[:n:n]
+	r.fresh = r.fresh[n:]
+	return keys
+}
+
+// lane sends messages page by page. It waits for a page at most Config.Resend. A slower message stays in flight while the next
+// pages leave. One goroutine owns a lane.
+type lane[T Tx] struct {
 	*Service[T]
+	relay   *relay
 	to      string
 	flying  map[string]bool // by key
 	results chan sendResult // has room for all messages in flight
 
-	sent   []entry // delivered, and still in the outbox
-	failed int     // messages in this pass
-	last   error   // the last error in this pass
+	sent []entry // delivered, and still in the outbox
+	last error   // the last error in this pass
 }
 
 type sendResult struct {
@@ -33,107 +77,174 @@ type sendResult struct {
 	err error
 }
 
-// run sends until the service is closed. An idle relay also polls, for commits that landed after an error.
-func (r *relay[T]) run(news <-chan struct{}) {
-	r.flying, r.results = map[string]bool{}, make(chan sendResult, maxFlying)
-	for failures := 0; r.ctx.Err() == nil; {
-		r.flush()
-		pause, interrupt := timer.Backoff(r.cfg.Resend, math.MaxInt), news
-		if r.last == nil && len(r.flying) == 0 {
-			failures = 0
+// sendFresh tries each new message once, until the service is closed.
+func (l *lane[T]) sendFresh() {
+	for l.ctx.Err() == nil {
+		l.makeRoom()
+		if keys := l.relay.takeFresh(); len(keys) > 0 {
+			l.sendPage(keys)
 		} else {
-			pause, failures = timer.Backoff(r.cfg.Resend, failures), failures+1
+			l.awaitNews()
 		}
-		if r.failed >= pageSize {
-			interrupt = nil // otherwise each new message would repeat the whole backlog
+		if l.last != nil {
+			l.last = nil
+			notify(l.relay.leftOut)
 		}
-		r.rest(pause, interrupt)
+	}
+}
+
+// awaitNews waits for a new message, or for the result of a slow message.
+func (l *lane[T]) awaitNews() {
+	select {
+	case result := <-l.results:
+		l.take(result)
+		l.removeSent()
+	case <-l.relay.news:
+	case <-l.ctx.Done():
+	}
+}
+
+// repeat passes over the outbox until the service is closed. An idle lane also polls, for the messages of other processes and
+// for commits that landed after an error.
+func (l *lane[T]) repeat() {
+	for failures := 0; l.ctx.Err() == nil; {
+		l.flush()
+		if l.last != nil || len(l.flying) > 0 {
+			l.rest(timer.Backoff(l.cfg.Resend, failures), nil)
+			failures++
+			continue
+		}
+		failures = 0
+		if l.rest(timer.Backoff(l.cfg.Resend, math.MaxInt), l.relay.leftOut) {
+			l.rest(l.cfg.Resend, nil)
+			failures++
+		}
 	}
 }
 
 // flush tries each message once, so that a refused message does not block the others.
-func (r *relay[T]) flush() {
-	r.failed, r.last = 0, nil
+func (l *lane[T]) flush() {
+	l.last = nil
 	for from := ""; ; {
+		l.makeRoom()
 		var page []entry
-		err := r.update(r.ctx, func(l *local[T]) (err error) {
-			page, err = l.list(outboxOf(r.to), from, pageSize)
+		err := l.update(l.ctx, func(tx *local[T]) (err error) {
+			page, err = tx.list(outboxOf(l.to), from, pageSize)
 			return err
 		})
-		if r.fail(err); err != nil || len(page) == 0 {
+		if l.fail(err); err != nil || len(page) == 0 {
 			return
 		}
 		from = page[len(page)-1].key + " " // the next key, because keys are printable
-		r.sendPage(slices.DeleteFunc(page, func(e entry) bool { return r.flying[e.key] }))
-		r.removeSent()
+		keys := make([]string, len(page))
+		for i, e := range page {
+			keys[i] = e.key
+		}
+		l.sendPage(keys)
 	}
 }
 
-func (r *relay[T]) sendPage(page []entry) {
-	for _, e := range page {
-		if len(r.flying) == maxFlying {
-			r.take(<-r.results)
-		}
-		r.flying[e.key] = true
-		r.wg.Go(func() { r.results <- sendResult{e.key, r.send(e.value)} })
+// makeRoom waits until a whole page may leave. So a lane claims no message that it cannot send at once.
+func (l *lane[T]) makeRoom() {
+	for len(l.flying) > maxFlying-pageSize {
+		l.take(<-l.results)
+		l.removeSent()
 	}
-	patience := time.NewTimer(r.cfg.Resend)
+}
+
+// claim returns the messages that are stored and that no lane is sending. It reads them after the claim, because the other lane
+// may have delivered them meanwhile.
+func (l *lane[T]) claim(keys []string) (page []entry) {
+	keys = slices.DeleteFunc(keys, func(key string) bool {
+		_, taken := l.relay.claimed.LoadOrStore(key, nil)
+		return taken
+	})
+	if len(keys) == 0 {
+		return nil
+	}
+	err := l.update(l.ctx, func(tx *local[T]) (err error) {
+		page, err = tx.getAll(keys)
+		return err
+	})
+	if l.fail(err); err != nil {
+		page = nil
+	}
+	for _, key := range keys {
+		if !slices.ContainsFunc(page, func(e entry) bool { return e.key == key }) {
+			l.relay.claimed.Delete(key)
+		}
+	}
+	return page
+}
+
+func (l *lane[T]) sendPage(keys []string) {
+	defer l.removeSent()
+	page := l.claim(keys)
+	for _, e := range page {
+		l.flying[e.key] = true
+		l.wg.Go(func() { l.results <- sendResult{e.key, l.send(e.value)} })
+	}
+	patience := time.NewTimer(l.cfg.Resend)
 	defer patience.Stop()
-	for slices.ContainsFunc(page, func(e entry) bool { return r.flying[e.key] }) {
+	for slices.ContainsFunc(page, func(e entry) bool { return l.flying[e.key] }) {
 		select {
-		case result := <-r.results:
-			r.take(result)
+		case result := <-l.results:
+			l.take(result)
 		case <-patience.C:
 			return
 		}
 	}
 }
 
-func (r *relay[T]) send(payload []byte) error {
-	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.SendTimeout)
+func (l *lane[T]) send(payload []byte) error {
+	ctx, cancel := context.WithTimeout(l.ctx, l.cfg.SendTimeout)
 	defer cancel()
-	if r.to == r.cfg.Name {
-		return r.Handle(ctx, payload)
+	if l.to == l.cfg.Name {
+		return l.Handle(ctx, payload)
 	}
-	return r.cfg.Send(ctx, r.to, payload)
+	return l.cfg.Send(ctx, l.to, payload)
 }
 
-// rest waits for the next pass, and takes the results of slow messages meanwhile.
-func (r *relay[T]) rest(pause time.Duration, interrupt <-chan struct{}) {
-	for over := time.After(pause); ; r.removeSent() {
+// rest waits for the next pass, and takes the results of slow messages meanwhile. It reports whether it was interrupted.
+func (l *lane[T]) rest(pause time.Duration, interrupt <-chan struct{}) bool {
+	for over := time.After(pause); ; l.removeSent() {
 		select {
-		case result := <-r.results:
-			r.take(result)
+		case result := <-l.results:
+			l.take(result)
 		case <-interrupt:
-			return
+			return true
 		case <-over:
-			return
-		case <-r.ctx.Done():
-			return
+			return false
+		case <-l.ctx.Done():
+			return false
 		}
 	}
 }
 
-func (r *relay[T]) take(result sendResult) {
-	if delete(r.flying, result.key); result.err == nil {
-		r.sent = append(r.sent, entry{key: result.key})
+func (l *lane[T]) take(result sendResult) {
+	if delete(l.flying, result.key); result.err == nil {
+		l.sent = append(l.sent, entry{key: result.key})
 		return
 	}
-	r.failed++
-	r.fail(result.err)
+	l.relay.claimed.Delete(result.key)
+	l.fail(result.err)
 }
 
-func (r *relay[T]) removeSent() {
-	if len(r.sent) > 0 {
-		r.fail(r.update(r.ctx, func(l *local[T]) error { return l.remove(r.sent) }))
-		r.sent = nil
+func (l *lane[T]) removeSent() {
+	if len(l.sent) == 0 {
+		return
 	}
+	l.fail(l.update(l.ctx, func(tx *local[T]) error { return tx.remove(l.sent) }))
+	for _, e := range l.sent {
+		l.relay.claimed.Delete(e.key)
+	}
+	l.sent = nil
 }
 
 // fail notes an error, unless it is nil.
-func (r *relay[T]) fail(err error) {
-	r.last = cmp.Or(err, r.last)
-	if err != nil && r.ctx.Err() == nil && r.notices.Due(r.to) {
-		r.cfg.Log.Warn("choreo: cannot deliver, will retry", "service", r.cfg.Name, "to", r.to, "err", err)
+func (l *lane[T]) fail(err error) {
+	l.last = cmp.Or(err, l.last)
+	if err != nil && l.ctx.Err() == nil && l.notices.Due(l.to) {
+		l.cfg.Log.Warn("choreo: cannot deliver, will retry", "service", l.cfg.Name, "to", l.to, "err", err)
 	}
 }

@@ -65,9 +65,39 @@ func TestHangingMessagesDelayNoOtherSaga(t *testing.T) {
 		require.Equal(t, "id", <-sent)
 		require.Zero(t, time.Since(begun))
 		require.EqualValues(t, 2*pageSize, hanging.Load(), "a message in flight is not sent again")
-		hang("more", maxFlying)
-		require.EqualValues(t, maxFlying, hanging.Load())
+		hang("more", 3*maxFlying)
+		require.LessOrEqual(t, hanging.Load(), int64(2*maxFlying))
 	})
+}
+
+func TestRepeatsDelayNoNewMessage(t *testing.T) {
+	for _, stuck := range []string{"fail", "hang"} {
+		synctest.Test(t, func(t *testing.T) {
+			store, _ := locking.Open(locking.Config{})
+			sent := make(chan string, 1)
+			s := sender(t, store, func(ctx context.Context, m message) error {
+				switch m.name {
+				case "go":
+					sent <- m.saga
+					return nil
+				case "hang":
+					<-ctx.Done()
+				}
+				return io.EOF
+			})
+			for i := range 2 * maxFlying {
+				require.NoError(t, s.Begin(ctx, fmt.Sprint(stuck, i), Event{To: "a", Name: stuck}))
+			}
+			time.Sleep(2 * time.Minute)
+			for i := range 50 {
+				begun := time.Now()
+				require.NoError(t, s.Begin(ctx, fmt.Sprint(i), first))
+				require.Equal(t, fmt.Sprint(i), <-sent)
+				require.Zero(t, time.Since(begun), stuck)
+				time.Sleep(time.Second)
+			}
+		})
+	}
 }
 
 func TestSlowMessageIsSentUntilItArrivesOnce(t *testing.T) {

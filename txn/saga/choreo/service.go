@@ -62,7 +62,7 @@ type Config[T Tx] struct {
 	Log         *slog.Logger  // for messages that cannot be sent or are dropped; nil is silent
 }
 
-// Service is one party of sagas. It is safe for concurrent use. It has one goroutine for each destination, until Close.
+// Service is one party of sagas. It is safe for concurrent use. It has two goroutines for each destination, until Close.
 //
 // Several processes may run a service on one database. Each of them sends the stored events of all, within 16 times Config.Resend.
 type Service[T Tx] struct {
@@ -74,7 +74,7 @@ type Service[T Tx] struct {
 	notices notice.Limiter
 
 	mu      sync.Mutex               // guards the fields below
-	relays  map[string]chan struct{} // wakes the goroutine of a destination
+	relays  map[string]*relay        // by destination
 	waiters map[chan struct{}]string // the calls of Wait, with the IDs of their sagas
 }
 
@@ -91,7 +91,7 @@ func Start[T Tx](ctx context.Context, cfg Config[T]) (*Service[T], error) {
 	cfg.Resend, cfg.SendTimeout = cmp.Or(cfg.Resend, 250*time.Millisecond), cmp.Or(cfg.SendTimeout, 30*time.Second)
 	cfg.Steps, cfg.Log = maps.Clone(cfg.Steps), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &Service[T]{
-		cfg: cfg, prefix: fmt.Sprintf("choreo/%q/", cfg.Name), relays: map[string]chan struct{}{}, waiters: map[chan struct{}]string{},
+		cfg: cfg, prefix: fmt.Sprintf("choreo/%q/", cfg.Name), relays: map[string]*relay{}, waiters: map[chan struct{}]string{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	if err := s.update(ctx, (*local[T]).findDestinations); err != nil {
