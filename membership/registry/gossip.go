@@ -123,7 +123,8 @@ func (g *Gossip) countWatch(name string, change int) *Table {
 // The removal spreads by gossip, so keep this member running for some seconds. Each member that has heard of the removal
 // keeps the instance hidden, and tells the instance's member when that member returns. The Registration then ends with
 // ErrRemoved. Members remember at least 8,192 such removals, in memory. So a removal is lost only if all members that
-// have heard of it stop before the instance's member returns.
+// have heard of it stop before the instance's member returns. A member that starts meanwhile hears of the removal while
+// another member still knows the instance.
 func Remove(ctx context.Context, g *Gossip, service, id string) error {
 	return g.publish(ctx, func(m *metadata) error {
 		if !m.remove(g.claimsOf(service, id)) {

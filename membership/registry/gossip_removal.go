@@ -89,12 +89,12 @@ func (g *Gossip) repeat() error {
 	return err
 }
 
-// unpublished returns the removed registrations that a live member still claims, and for which no live member has a
-// tombstone. The caller holds mu.
+// unpublished returns the removed registrations that a known member still claims, and for which no live member has a
+// tombstone. An absent owner counts too, so that members which start before its return hear of the removal. The caller holds mu.
 func (g *Gossip) unpublished() map[uint64]bool {
 	tokens := make(map[uint64]bool)
 	for token := range g.removals.order {
-		if c := g.claims[token]; c != nil && c.owner.state <= membership.Suspect {
+		if g.claims[token] != nil {
 			tokens[token] = true
 		}
 	}

@@ -156,6 +156,29 @@ func TestARemovalOutlivesTheRemover(t *testing.T) {
 	})
 }
 
+func TestARemovalOutlivesARollingRestart(t *testing.T) {
+	inGroup(t, func(t *testing.T, a, b, c process) {
+		mine := b.register(instance("x"))
+		settle()
+		b.links((*transport.Network).Cut)
+		require.NoError(t, Remove(t.Context(), c.Gossip, "orders", "x"))
+		for _, p := range []*process{&c, &a} {
+			settle()
+			require.NoError(t, p.Close(t.Context()))
+			require.NoError(t, p.node.Update(t.Context(), nil))
+			restarted, err := New(Config{Group: p.node})
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, restarted.Close(t.Context())) })
+			p.Gossip = restarted
+		}
+		settle()
+		b.links((*transport.Network).Heal)
+		settle()
+		require.Empty(t, a.sees()+b.sees()+c.sees())
+		require.ErrorIs(t, mine.Err(), ErrRemoved)
+	})
+}
+
 func TestRemovalsAreBounded(t *testing.T) {
 	var r removals
 	for token := range uint64(3 * keptRemovals) {
