@@ -36,7 +36,7 @@ import (
 // uuidAttribute carries the UUID. Message.ID does not suit, because Watermill lets several messages share a UUID.
 const uuidAttribute = "_watermill_message_uuid"
 
-// lateLimit bounds the Publish of a message whose deadline has passed.
+// lateLimit is the least time for the Publish of a message whose context has ended.
 const lateLimit = 30 * time.Second
 
 var (
@@ -106,8 +106,9 @@ func (p *PubSub) bind(ctx context.Context) (context.Context, context.CancelFunc)
 }
 
 // Publish publishes the messages in order, and returns when they are durable. It gives up at Close, or at the deadline of the first
-// message's context. It ignores a cancellation of that context, so an acknowledged message can be published again. If the
-// deadline has passed before the call, Publish takes up to 30 s. So a message that has timed out reaches a poison topic.
+// message's context. It ignores a cancellation of that context, so an acknowledged message can be published again. If that
+// context has ended before the call, Publish waits at least 30 s for the broker. So a message reaches a poison topic if its
+// handler has used up all or nearly all of its time.
 func (p *PubSub) Publish(topic string, messages ...*message.Message) error {
 	if p.alive.Err() != nil {
 		return errClosed
@@ -129,7 +130,8 @@ func (p *PubSub) Publish(topic string, messages ...*message.Message) error {
 		}
 	}
 	if deadline, ok := messages[0].Context().Deadline(); ok {
-		if now := time.Now(); !now.Before(deadline) {
+		now := time.Now()
+		if left := deadline.Sub(now); left <= 0 || left < lateLimit && messages[0].Context().Err() != nil {
 			deadline = now.Add(lateLimit)
 		}
 		ctx, cancel := context.WithDeadline(p.alive, deadline)
@@ -158,7 +160,7 @@ func (p *PubSub) declare(ctx context.Context, topic string) error {
 		return errClosed
 	}
 	q := p.queue(topic)
-	if strings.HasSuffix(topic, ".dead") { // A dead-letter queue keeps its settings.
+	if strings.HasSuffix(topic, ".dead") || q.Name == q.DeadLetter { // A dead-letter queue keeps its settings.
 		info, err := p.cfg.Broker.Inspect(ctx, q.Name)
 		if err != nil && !errors.Is(err, mq.ErrNotFound) {
 			return err
@@ -174,7 +176,9 @@ func (p *PubSub) declare(ctx context.Context, topic string) error {
 }
 
 // Subscribe returns the messages of a topic. The channel closes when ctx ends, at Close, or after a lasting error of the broker.
-// The dead letters of a topic are in the queue of the topic TOPIC.dead. Config.Queue does not change that queue.
+//
+// The dead letters of a topic are in the queue of the topic TOPIC.dead. If Config.Queue.DeadLetter is "GROUP.NAME", they are in
+// the queue of the topic NAME. Config.Queue changes neither queue, so give no other topic a name that ends in ".dead".
 func (p *PubSub) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	ctx, cancel := p.bind(ctx)
 	err := p.declare(ctx, topic)

@@ -114,3 +114,33 @@ func TestDeadlineThatHasPassedLeavesTimeToPublish(t *testing.T) {
 		}
 	})
 }
+
+// The Timeout middleware cancels the context when the handler returns.
+func TestHandlerThatGivesUpEarlyLeavesTimeToPublish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, err := watermill.New(watermill.Config{Broker: silent{}})
+		require.NoError(t, err)
+		for left, want := range map[time.Duration]time.Duration{time.Millisecond: 30 * time.Second, time.Hour: time.Hour} {
+			ctx, cancel := context.WithTimeout(t.Context(), left)
+			cancel()
+			begun := time.Now()
+			require.ErrorIs(t, p.Publish("t", message.NewMessageWithContext(ctx, "1", nil)), context.DeadlineExceeded)
+			require.Equal(t, want, time.Since(begun))
+		}
+	})
+}
+
+func TestSubscribeToANamedDeadLetterQueue(t *testing.T) {
+	broker, stop := open()
+	defer stop()
+	p, err := watermill.New(watermill.Config{Broker: broker, Queue: mq.Queue{MaxFailures: 1, DeadLetter: "watermill.failed"}})
+	require.NoError(t, err)
+	defer p.Close()
+	dead, err := p.Subscribe(t.Context(), "failed")
+	require.NoError(t, err)
+	messages, err := p.Subscribe(t.Context(), "t")
+	require.NoError(t, err)
+	require.NoError(t, p.Publish("t", message.NewMessage("1", nil)))
+	(<-messages).Nack()
+	require.Equal(t, "1", (<-dead).UUID)
+}
