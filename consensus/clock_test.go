@@ -18,6 +18,8 @@ func TestOneClockThatIsAheadDelaysNoDeadline(t *testing.T) {
 			r := newRig(t, Config{SessionTTL: time.Minute, Clock: func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }})
 			skew.Store(int64(ahead))
 			r.mustPropose(t, 1)
+			time.Sleep(16 * time.Minute) // a large leap counts only after some time
+			r.mustPropose(t, 1)
 			skew.Store(0)
 
 			for range 10 {

@@ -36,7 +36,8 @@ type Machine struct {
 
 	protocol string // begins the errors
 	app      coterie.StateMachine
-	reads    []read // their index is not applied yet
+	reads    []read    // their index is not applied yet
+	last     time.Time // of the last entry that the application has got
 
 	sinceBytes   int64 // applied since the last snapshot
 	sinceEntries int
@@ -107,7 +108,7 @@ func (m *Machine) ApplyUnordered(unique uint64, command []byte) (result []byte) 
 }
 
 func (m *Machine) apply(e coterie.Entry) (result []byte) {
-	result = m.app.Apply(e)
+	result, m.last = m.app.Apply(e), e.Time
 	if !m.settled && m.Settle != nil && !m.Byzantine && len(e.Command) > 0 {
 		m.settled = m.Settle() == nil
 		m.unsettled = m.unsettled || !m.settled

@@ -1,6 +1,9 @@
 package replica
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Leader holds the functions by which an Applier proposes entries of its own.
 type Leader struct {
@@ -30,7 +33,7 @@ type ticker struct {
 // longestTimer is when a deadline is looked at again at the latest, because the wall clock may have jumped.
 const longestTimer = 10 * time.Second
 
-// aheadTick is the time between two ticks while the log's clock is that far ahead of the wall clock. Then only the log can tell
+// aheadTick is the longest time between two entries while the log's clock is that far ahead of the wall clock. Then only the log can tell
 // a restarted node how much time has passed.
 const aheadTick = time.Minute
 
@@ -78,7 +81,8 @@ func (a *Applier) next(clock time.Time, settles, upgrades, ticks bool) (command 
 		return nil, time.Time{}
 	}
 	at = m.TickAt(a.ticker.last)
-	if mark := a.ticker.last.Add(aheadTick); (at.IsZero() || mark.Before(at)) && clock.Sub(a.cfg.Leader.Wall()) > aheadTick {
+	mark := slices.MaxFunc([]time.Time{a.ticker.last, m.last}, time.Time.Compare).Add(aheadTick)
+	if (at.IsZero() || mark.Before(at)) && clock.Sub(a.cfg.Leader.Wall()) > aheadTick {
 		at = mark
 	}
 	return nil, at
