@@ -62,6 +62,33 @@ func sample() (s *Store, commands, answers [][]byte) {
 	return s, commands, answers
 }
 
+// secondSample continues sample under secondRules.
+func secondSample() (s *Store, commands, answers [][]byte) {
+	s, commands, answers = sample()
+	apply := func(at time.Duration, r request) {
+		commands = append(commands, r.encode())
+		answers = append(answers, s.Apply(coterie.Entry{Time: epoch.Add(at), Command: r.encode()}))
+	}
+	for _, r := range []request{
+		{verb: verbUpgrade}, {verb: verbRedrive, peek: Peek{Queue: "q"}}, {verb: verbDeleteKey, name: "l", key: "b"},
+		{verb: verbSeek, claim: Claim{Group: "g", Next: 1}}, {verb: verbPurge, name: "q.dead"},
+		{verb: verbDeclare, declaration: Log{Name: "gone", Topics: []string{"v"}}},
+		{verb: verbDeclare, declaration: Queue{Name: "brief", Topics: []string{"v"}, AckWait: 1e6, MaxTimeouts: 1, Lifetime: 2e6}},
+		{verb: verbDeclare, declaration: Queue{Name: "suspects", Topics: []string{"v"}, AckWait: 1e6, MaxTimeouts: 2}},
+		{verb: verbResults, batch: Batch{Publish: []Message{{Topic: "v"}}}},
+		{verb: verbTake, take: Take{Queue: "brief"}}, {verb: verbTake, take: Take{Queue: "suspects"}},
+	} {
+		apply(0, r)
+	}
+	apply(3*time.Millisecond, request{verb: verbDelete, name: "gone"})
+	return s, commands, answers
+}
+
+func secondQueries() [][]byte {
+	return append(sampleQueries(), (&request{verb: verbList, name: "l"}).encode(), (&request{verb: verbPeek, peek: Peek{Queue: "q"}}).encode(),
+		(&request{verb: verbSettle, limits: Config{MaxBytes: 1, MaxProducers: 1}}).encode())
+}
+
 func sampleQueries() [][]byte {
 	queries := [][]byte{(&request{verb: verbRead, read: Read{Log: "l", Partition: 1}}).encode()}
 	for _, name := range []string{"q", "q.dead", "l", "g"} {
@@ -71,8 +98,13 @@ func sampleQueries() [][]byte {
 }
 
 func TestGoldenFormats(t *testing.T) {
+	requireGolden(t, "testdata/format1.golden", sample, sampleQueries())
+	requireGolden(t, "testdata/format2.golden", secondSample, secondQueries())
+}
+
+func requireGolden(t *testing.T, file string, sample func() (*Store, [][]byte, [][]byte), queries [][]byte) {
 	s, commands, answers := sample()
-	for _, query := range sampleQueries() {
+	for _, query := range queries {
 		commands, answers = append(commands, query), append(answers, must(s.Query(query)))
 	}
 	var got []byte
@@ -81,7 +113,6 @@ func TestGoldenFormats(t *testing.T) {
 		got = fmt.Appendf(got, "request %x\nanswer %x\n", commands[i], answers[i])
 	}
 	got = fmt.Appendf(got, "filter %x\nsnapshot %x\n", must(Not(Eq("a", "b")).MarshalBinary()), snapshotOf(s))
-	const file = "testdata/format1.golden"
 	if *update {
 		require.NoError(t, os.WriteFile(file, got, 0o644))
 	}
@@ -101,9 +132,9 @@ func TestNewerFormatsAreRefused(t *testing.T) {
 }
 
 func TestStoreCanBeReplicated(t *testing.T) {
-	_, commands, _ := sample()
+	_, commands, _ := secondSample()
 	consensustest.Check(t, consensustest.Config{
-		New: func() coterie.StateMachine { return must(New(Config{})) }, Commands: commands, Queries: sampleQueries(),
+		New: func() coterie.StateMachine { return must(New(Config{})) }, Commands: commands, Queries: secondQueries(),
 	})
 }
 
@@ -117,12 +148,12 @@ func exercise(t *testing.T, s *Store, commands [][]byte) {
 }
 
 func FuzzRequest(f *testing.F) {
-	_, commands, answers := sample()
-	for _, seed := range slices.Concat(commands, answers, sampleQueries(), [][]byte{[]byte("garbage")}) {
+	_, commands, answers := secondSample()
+	for _, seed := range slices.Concat(commands, answers, secondQueries(), [][]byte{[]byte("garbage")}) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		s, _, _ := sample()
+		s, _, _ := secondSample()
 		before := snapshotOf(s)
 		s.Query(data)
 		readAnswer(data, func(c *codec) { c.info(new(Info), new(uint64)) })
@@ -138,7 +169,7 @@ func FuzzRequest(f *testing.F) {
 }
 
 func restoreAnything(t *testing.T, data []byte) {
-	s, commands, _ := sample()
+	s, commands, _ := secondSample()
 	if before := snapshotOf(s); s.Restore(bytes.NewReader(data)) != nil {
 		require.Equal(t, before, snapshotOf(s))
 	} else {
@@ -149,11 +180,13 @@ func restoreAnything(t *testing.T, data []byte) {
 func FuzzSnapshot(f *testing.F) {
 	s, _, _ := sample()
 	f.Add(snapshotOf(s))
+	s, _, _ = secondSample()
+	f.Add(snapshotOf(s))
 	f.Fuzz(restoreAnything)
 }
 
 func TestDamagedSnapshotsNeverPanic(t *testing.T) {
-	s, _, _ := sample()
+	s, _, _ := secondSample()
 	data := snapshotOf(s)
 	for i := range data {
 		require.Error(t, s.Restore(bytes.NewReader(data[:i])))

@@ -1,0 +1,216 @@
+package mq
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+func sized(topic string, bytes int) Message { return Message{Topic: topic, Body: make([]byte, bytes)} }
+
+// Each stage makes its message larger. The earlier stages always go first, so they use up every reserve that they can reach.
+func TestPipelineWorksAFullStoreOff(t *testing.T) {
+	for name, limit := range map[string]int64{"as it was": 100_000, "lowered": 10_000} {
+		d, stages := newDirect(Config{MaxBytes: 100_000}), []string{"a", "b", "c", "d"}
+		for _, stage := range stages {
+			d.declare(named(stage))
+		}
+		accepted := d.fill(func(int) Message { return sized("a", 100) })
+		d.apply((&request{verb: verbSettle, limits: Config{MaxBytes: limit, MaxProducers: 1}}).encode())
+		held := make([][]Delivery, len(stages))
+		for i := 0; i < len(stages); i++ {
+			if held[i] = append(held[i], d.takeAll(stages[i])...); len(held[i]) == 0 {
+				continue
+			}
+			b := Batch{Ack: held[i][:1]}
+			if i < len(stages)-1 {
+				b.Publish = []Message{sized(stages[i+1], 400*(i+1))}
+			}
+			if d.try(b) == nil {
+				held[i], i = held[i][1:], -1
+			}
+			require.Less(t, d.store.state.used(), int64(125_000), name)
+		}
+		require.EqualValues(t, accepted, d.info("d").Acknowledged, name)
+	}
+}
+
+func TestResultsForEmptyQueuesHaveABound(t *testing.T) {
+	d := newDirect(Config{MaxBytes: 1 << 20})
+	d.declare(named("in"))
+	d.fill(func(int) Message { return sized("in", 100) })
+	var err error
+	for i, held := 0, d.takeAll("in"); err == nil; i++ {
+		d.declare(named(fmt.Sprint("out", i)))
+		err = d.try(Batch{Ack: held[i : i+1], Publish: []Message{sized(fmt.Sprint("out", i), 500_000)}})
+	}
+	require.ErrorIs(t, err, coterie.ErrOverloaded)
+	require.InDelta(t, 8*MaxBatchBytes, d.store.state.over(0), 510_000)
+}
+
+func TestProcessOfAnAtMostOnceQueueWorksAFullStoreOff(t *testing.T) {
+	onOneNode(t, func(c *cluster) {
+		c.queue(Queue{Name: "in", AtMostOnce: true})
+		c.queue(Queue{Name: "q"})
+		for range 20 {
+			c.publish(sized("in", 100_000))
+		}
+		defer c.background(func(ctx context.Context) error {
+			return Process(ctx, c, "in", 1, func(context.Context, Delivery) ([]Message, error) { return []Message{sized("q", 400_000)}, nil })
+		})()
+		for range 20 {
+			c.ack(c.take("q"))
+		}
+	})
+}
+
+func TestCommitThatDisplacesRecordsPassesInAFullStore(t *testing.T) {
+	for _, l := range []Log{{Compact: true}, {MaxMessages: 3}, {MaxBytes: 600}, {MaxMessages: 2, Partitions: 2}} {
+		d := newDirect(Config{MaxBytes: 10_000})
+		l.Name, l.Topics = "l", []string{"l"}
+		d.declare(l, named("q"))
+		record := sized("l", 100)
+		if l.Compact {
+			record.Key = "k"
+		}
+		require.NoError(t, d.publish(record, record, record, record))
+		d.fill(func(int) Message { return Message{Topic: "q"} })
+		used := d.store.state.used()
+		require.NoError(t, d.publish(record, record), "%+v", l)
+		require.Equal(t, used, d.store.state.used())
+		record.Body = make([]byte, 1000)
+		require.ErrorIs(t, d.publish(record), coterie.ErrOverloaded)
+	}
+}
+
+func TestBatchThatNeverFitsIsTooLarge(t *testing.T) {
+	d := newDirect(Config{MaxBytes: 10_000})
+	d.declare(Queue{Name: "count", Topics: []string{"count"}, MaxMessages: 2}, Queue{Name: "bytes", Topics: []string{"bytes"}, MaxBytes: 5000})
+	d.declare(named("store"))
+	for topic, size := range map[string]int{"count": 1, "bytes": 2000, "store": 4000} {
+		m := sized(topic, size)
+		require.NoError(t, d.publish(m))
+		full, never := d.publish(m, m), d.publish(m, m, m)
+		require.ErrorIs(t, full, coterie.ErrOverloaded)
+		require.NotErrorIs(t, full, coterie.ErrTooLarge, topic)
+		require.ErrorIs(t, never, coterie.ErrOverloaded)
+		require.ErrorIs(t, never, coterie.ErrTooLarge, topic)
+		must(d.Purge(t.Context(), topic))
+	}
+}
+
+func TestRepeatedRefusalsStayOutOfTheLog(t *testing.T) {
+	d := newDirect(Config{})
+	d.declare(Queue{Name: "q", Topics: []string{"q"}, MaxMessages: 1})
+	require.NoError(t, d.publish(Message{Topic: "q"}))
+	before := d.entries
+	for range 100 {
+		require.ErrorIs(t, d.publish(Message{Topic: "q"}), coterie.ErrOverloaded)
+	}
+	require.Equal(t, before+1, d.entries)
+	require.NoError(t, d.try(Batch{Ack: d.takeAll("q")}))
+	require.NoError(t, d.publish(Message{Topic: "q"}))
+}
+
+func TestWideFanOutAllocatesOnlyIfItPasses(t *testing.T) {
+	const queues = 300
+	d := newDirect(Config{MaxBytes: 20 << 20})
+	for i := range queues {
+		d.declare(Queue{Name: fmt.Sprint("q", i), Topics: []string{"all"}})
+	}
+	batch := make([]Message, 2000)
+	for i := range batch {
+		batch[i] = Message{Topic: "all", ID: fmt.Sprint(i / 2)}
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	require.ErrorIs(t, d.publish(batch...), coterie.ErrTooLarge)
+	runtime.ReadMemStats(&after)
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(5<<20))
+	require.NoError(t, d.publish(batch[:100]...))
+	require.Equal(t, 50, d.info(fmt.Sprint("q", queues-1)).Depth, "a copy beyond those that the first plan lists")
+}
+
+func liveBytes() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.GC() // empties the pools
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+func TestMaxBytesBoundsTheHeap(t *testing.T) {
+	const limit = 4 << 20
+	keyed := func(n int) Message { return Message{Topic: "q", Key: fmt.Sprint(n), ID: fmt.Sprint(n), TTL: time.Hour} }
+	for name, message := range map[string]func(int) Message{"plain": func(int) Message { return Message{Topic: "q"} }, "keyed": keyed} {
+		empty := liveBytes()
+		d := newDirect(Config{MaxBytes: limit})
+		d.declare(Queue{Name: "q", Topics: []string{"q"}, InOrder: name == "keyed"})
+		d.fill(message)
+		for held := d.takeAll("q"); len(held) > 0; held = d.takeAll("q") {
+			for part := range slices.Chunk(held, 1000) {
+				var b Batch
+				for _, delivery := range part {
+					b.Retry = append(b.Retry, Retry{Delivery: delivery, Reason: strings.Repeat("x", 255)})
+				}
+				require.NoError(t, d.try(b))
+			}
+		}
+		require.Less(t, liveBytes()-empty, int64(2*limit), name)
+
+		d.pass(time.Minute)
+		reasons := map[string]bool{}
+		for held := d.takeAll("q"); len(held) > 0; held = d.takeAll("q") {
+			reasons[held[0].LastError], reasons[held[len(held)-1].LastError] = true, true
+			require.NoError(t, d.try(Batch{Ack: held}))
+		}
+		require.Equal(t, map[string]bool{strings.Repeat("x", 255): true, reasonDropped: true}, reasons)
+		require.Less(t, liveBytes()-empty, int64(limit/50), "the emptied queue of %s messages", name)
+		require.NoError(t, balanced(d.store))
+	}
+}
+
+func TestOneEntryEndsABoundedNumberOfDeadlines(t *testing.T) {
+	const count = 3 * MaxBatch
+	d := newDirect(Config{})
+	d.declare(named("late"), named("brief"), Log{Name: "l", Topics: []string{"late"}})
+	fill := func(m Message) {
+		for range count / MaxBatch {
+			require.NoError(t, d.publish(slices.Repeat([]Message{m}, MaxBatch)...))
+		}
+	}
+	fill(Message{Topic: "late", Delay: time.Hour})
+	require.Equal(t, 3, d.pass(time.Hour))
+	require.Equal(t, count, d.info("late").Waiting)
+
+	d.declare(Log{Name: "l", Topics: []string{"late"}, MaxMessages: 1})
+	require.Equal(t, 2, d.pass(0))
+	require.Equal(t, 1, d.info("l").Depth)
+
+	fill(Message{Topic: "brief", TTL: time.Second})
+	d.now = d.now.Add(time.Minute)
+	require.Empty(t, d.takeAll("brief"), "messages that have expired beyond the budget")
+}
+
+func TestIndexAgreesWithAMap(t *testing.T) {
+	var x index[int, int]
+	want := map[int]int{}
+	for step := range 20_000 {
+		if key := step * 7919 % 1000; step/2000%2 == 0 == (step%5 > 0) {
+			x.put(key, step)
+			want[key] = step
+		} else {
+			x.delete(key)
+			delete(want, key)
+		}
+		require.True(t, len(want) == x.len() && want[step%1000] == x.get(step%1000), step)
+	}
+}
