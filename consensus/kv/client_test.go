@@ -334,7 +334,7 @@ type failsOnce struct {
 }
 
 func (f *failsOnce) Read(ctx context.Context, b []byte) ([]byte, error) {
-	if q, err := readQuery(b); err == nil && q.kind == queryEvents && f.meanwhile != nil {
+	if q, err := readQuery(b); err == nil && q.kind == queryFollow && f.meanwhile != nil {
 		f.meanwhile()
 		f.meanwhile = nil
 		return nil, coterie.ErrNotLeader

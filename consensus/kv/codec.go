@@ -58,6 +58,7 @@ const (
 	queryPin
 	queryPage
 	queryUnpin
+	queryFollow // queryEvents with digests; releases 1 and 2 do not know it
 )
 
 // The kinds of an Op.
@@ -282,14 +283,15 @@ func readCommand(b []byte) (command, error) {
 
 // query is one of a Read. wait is how long a replica that can may wait for an answer that is worth it.
 type query struct {
-	kind  byte
-	wait  time.Duration
-	get   Get
-	span  Span // of a watch
-	from  position
-	turn  Turn
-	lease uint64
-	page  page
+	kind   byte
+	wait   time.Duration
+	get    Get
+	span   Span // of a watch
+	from   position
+	digest digest // of the span before the revision of from, as the watcher knows it
+	turn   Turn
+	lease  uint64
+	page   page
 }
 
 func (q *query) encode() []byte {
@@ -299,9 +301,12 @@ func (q *query) encode() []byte {
 		b = q.get.append(b)
 	case queryWatch:
 		b = wire.AppendUvarint(appendSpan(b, q.span), q.from.revision)
-	case queryEvents:
+	case queryEvents, queryFollow:
 		b = wire.AppendUvarint(appendSpan(b, q.span), q.from.revision)
 		b = wire.AppendUvarint(b, uint64(q.from.skip))
+		if q.kind == queryFollow {
+			b = wire.AppendUint64(b, uint64(q.digest))
+		}
 	case queryTurn:
 		b = wire.AppendString(b, q.turn.Key)
 		b = wire.AppendUvarint(b, uint64(max(q.turn.Below, 1)))
@@ -333,8 +338,11 @@ func readQuery(b []byte) (query, error) {
 		q.get = readGet(&r)
 	case queryWatch:
 		q.span, q.from.revision = readSpan(&r), r.Uvarint()
-	case queryEvents:
+	case queryEvents, queryFollow:
 		q.span, q.from = readSpan(&r), position{revision: r.Uvarint(), skip: r.Int(1 << 40)}
+		if kind == queryFollow {
+			q.digest = digest(r.Uint64())
+		}
 	case queryTurn:
 		q.turn = Turn{Key: r.key(), Below: r.Int(1 << 20), Revision: r.Uvarint()}
 		for range bounded(&r, r.Count(2)) {
@@ -357,6 +365,7 @@ func readQuery(b []byte) (query, error) {
 // An answer is: format | 0 | revision | what the kind has, or: format | number of the fault | revision | its fields.
 var faults = []error{
 	1: ErrCompacted, 2: ErrFuture, 3: ErrNoLease, 4: ErrInvalid, 5: ErrFull, faultBadCommand: ErrBadCommand, 7: backup.ErrNotEmpty,
+	8: ErrReplaced, // only in answers to queryFollow
 }
 
 const faultBadCommand = 6

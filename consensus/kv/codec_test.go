@@ -172,6 +172,7 @@ func FuzzQuery(f *testing.F) {
 	for _, q := range sampleQueries() {
 		f.Add(q)
 	}
+	f.Add((&query{kind: queryFollow, from: position{revision: 3}}).encode())
 	l := sampleStore(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		l.t = t

@@ -29,6 +29,8 @@
 //   - A watch yields every change from its revision on, in order, once, across failovers and restarts. If a change is
 //     forgotten before the watch has seen it, the watch ends with ErrCompacted. A watch whose keys do not change stays up to
 //     date beside any number of other changes, and costs them nothing.
+//   - A watch never continues in another history. If the store is replaced, the watch ends with ErrReplaced or ErrCompacted.
+//     At replicas of release 1 or 2, it notices only a restore, and a store whose revision is lower than before.
 //   - A lease ends when the log's clock has passed its TTL since the last renewal, at one place in the log. Its keys go with
 //     it, and no renewal brings it back. No other clock decides, also on an idle log.
 //   - After a restore from a backup no id of a lease is given again. This needs a cluster without members of release 1.

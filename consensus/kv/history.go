@@ -206,11 +206,11 @@ func (s *Store) dropLate() {
 }
 
 // resume returns where a watch goes on whose position is in the forgotten history: in a late revision, or in the history.
-func (s *Store) resume(span Span, at position) (late *revision, next position, err error) {
+func (s *Store) resume(span Span, at position) (late *lateRevision, next position, err error) {
 	for i := range s.late {
 		l := &s.late[i]
 		if at.revision == l.number || at.revision < l.number && at.skip == 0 && l.forgotten.unchanged(l.before, span, at.revision) {
-			return &l.revision, position{revision: l.number, skip: at.skip}, nil
+			return l, position{revision: l.number, skip: at.skip}, nil
 		}
 	}
 	if at.skip == 0 && at.revision > 0 && s.forgotten.unchanged(s.history[0].root, span, at.revision) {
@@ -239,15 +239,18 @@ func (s *Store) since(span Span, at position, whole bool) (events []Event, next 
 	size := 0
 	for at.revision <= s.revision && size < maxAnswer {
 		var r *revision
+		var late *lateRevision
 		if at.revision > s.oldest() {
 			r = &s.history[at.revision-s.oldest()]
-		} else if r, at, err = s.resume(span, at); err != nil {
+		} else if late, at, err = s.resume(span, at); err != nil {
 			if len(events) > 0 {
 				return events, at, nil // the error comes with the next answer
 			}
 			return nil, at, err
-		} else if r == nil {
+		} else if late == nil {
 			continue
+		} else {
+			r = &late.revision
 		}
 		for e := range r.all(r.number, span, at.skip) {
 			if size >= maxAnswer && !whole {

@@ -178,11 +178,11 @@ func TestWatchSeesADeletionLargerThanTheHistory(t *testing.T) {
 	require.Empty(t, l.s.late)
 }
 
-// oldStore is a store of release 1: it does not know queryEvents.
+// oldStore is a store of release 1: it does not know queryEvents and the later kinds.
 type oldStore struct{ consensus.Replica }
 
 func (o oldStore) Read(ctx context.Context, b []byte) ([]byte, error) {
-	if q, err := readQuery(b); err == nil && q.kind == queryEvents {
+	if q, err := readQuery(b); err == nil && q.kind >= queryEvents {
 		return appendFault(0, ErrBadCommand), nil
 	}
 	return o.Replica.Read(ctx, b)

@@ -19,6 +19,7 @@ type node struct {
 	bytes    int64  // as KV.size counts them
 	keyBytes int64  // of the keys alone
 	newest   uint64 // the largest Mod
+	hashes   uint64 // the sum of KV.hash; see digest
 }
 
 // priorities is one seed for the process: the shape of a tree shows nowhere.
@@ -33,17 +34,18 @@ func (n *node) len() int {
 	return int(n.size)
 }
 
-// newNode makes a tree of an item and two trees on its sides.
-func newNode(item *KV, priority uint32, left, right *node) *node {
+// newNode makes a tree of an item, its hash, and two trees on its sides.
+func newNode(item *KV, hash uint64, priority uint32, left, right *node) *node {
 	n := &node{
 		item: item, priority: priority, left: left, right: right,
-		size: 1, bytes: item.size(), keyBytes: int64(len(item.Key)), newest: item.Mod,
+		size: 1, bytes: item.size(), keyBytes: int64(len(item.Key)), newest: item.Mod, hashes: hash,
 	}
 	for _, child := range [...]*node{left, right} {
 		if child != nil {
 			n.size += child.size
 			n.bytes += child.bytes
 			n.keyBytes += child.keyBytes
+			n.hashes += child.hashes
 			n.newest = max(n.newest, child.newest)
 		}
 	}
@@ -51,7 +53,9 @@ func newNode(item *KV, priority uint32, left, right *node) *node {
 }
 
 // with is a copy of n that has other children.
-func (n *node) with(left, right *node) *node { return newNode(n.item, n.priority, left, right) }
+func (n *node) with(left, right *node) *node {
+	return newNode(n.item, n.hashes-n.left.sum()-n.right.sum(), n.priority, left, right)
+}
 
 func (n *node) get(key string) *KV {
 	for n != nil {
@@ -69,7 +73,7 @@ func (n *node) get(key string) *KV {
 
 // put returns the map with the item added. It replaces an item with the same key.
 func (n *node) put(p priorities, item *KV) *node {
-	return n.insert(newNode(item, uint32(maphash.String(p.seed, item.Key)), nil, nil))
+	return n.insert(newNode(item, item.hash(), uint32(maphash.String(p.seed, item.Key)), nil, nil))
 }
 
 func (n *node) insert(leaf *node) *node {
@@ -77,7 +81,7 @@ func (n *node) insert(leaf *node) *node {
 	case n == nil:
 		return leaf
 	case leaf.item.Key == n.item.Key:
-		return newNode(leaf.item, n.priority, n.left, n.right)
+		return newNode(leaf.item, leaf.hashes, n.priority, n.left, n.right)
 	case leaf.priority > n.priority:
 		// The key is not below: as it would have this very priority, n would have no less.
 		left, right := n.split(leaf.item.Key)
@@ -246,7 +250,7 @@ func (b *builder) add(p priorities, item *KV) bool {
 	}
 	priority := uint32(maphash.String(p.seed, item.Key))
 	left := b.closeBelow(uint64(priority))
-	b.spine = append(b.spine, node{item: item, priority: priority, left: left})
+	b.spine = append(b.spine, node{item: item, priority: priority, left: left, hashes: item.hash() + left.sum()})
 	return true
 }
 

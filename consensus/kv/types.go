@@ -196,6 +196,9 @@ var (
 	ErrNotFound = errors.New("kv: no such key")
 	// ErrCompacted is returned for a revision that is not remembered any more. A *CompactedError says which is.
 	ErrCompacted = errors.New("kv: revision is compacted")
+	// ErrReplaced ends a watch whose store has another history now: it has lost its data, or has gone back to an older copy.
+	// Read the keys again, and drop all earlier revisions. The error is also a *CompactedError, which has the same remedy.
+	ErrReplaced = errors.New("kv: the store was replaced")
 	// ErrFuture is returned for a revision that has not been yet.
 	ErrFuture = errors.New("kv: revision is in the future")
 	// ErrNoLease is returned for a lease that has ended or never was. It never comes back.
@@ -221,6 +224,19 @@ func (e *CompactedError) Error() string {
 
 // Is reports whether target is ErrCompacted.
 func (e *CompactedError) Is(target error) bool { return target == ErrCompacted }
+
+// replacedError is an ErrReplaced. It wraps a CompactedError, so that programs without a case for ErrReplaced read again.
+type replacedError struct {
+	compacted CompactedError
+	newest    uint64 // the revision of the present store
+}
+
+func (e *replacedError) Error() string {
+	return fmt.Sprintf("%v: the watch was at revision %d of another history, and this store is at revision %d; read the keys again",
+		ErrReplaced, e.compacted.Asked-1, e.newest)
+}
+
+func (e *replacedError) Unwrap() []error { return []error{ErrReplaced, &e.compacted} }
 
 // sequential is the name of a sequential key.
 func sequential(prefix string, n uint64) string {

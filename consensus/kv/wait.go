@@ -31,16 +31,8 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 		budget := maxAnswer
 		res := v.read(&q.get, &budget)
 		return appendResult(b, &res), true
-	case queryWatch, queryEvents:
-		events, next, err := s.since(q.span, q.from, q.kind == queryWatch)
-		if err != nil {
-			return appendFault(s.revision, err), true
-		}
-		b = wire.AppendUvarint(b, next.revision)
-		if q.kind == queryEvents {
-			b = wire.AppendUvarint(b, uint64(next.skip))
-		}
-		return appendEvents(b, events), len(events) > 0
+	case queryWatch, queryEvents, queryFollow:
+		return s.answerWatch(b, q)
 	case queryTurn:
 		if s.revision < q.turn.Revision { // it is there, as far as the asker knows, and not at its turn, as far as is known
 			return wire.AppendBool(wire.AppendBool(b, true), false), false
@@ -68,6 +60,30 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 	return b, true
 }
 
+// answerWatch appends: next revision | skip, but not for queryWatch | digest, only for queryFollow | events.
+func (s *Store) answerWatch(b []byte, q *query) (_ []byte, final bool) {
+	if q.kind == queryFollow {
+		own := s.digestBefore(q.span, q.from)
+		if own != 0 && q.digest != 0 && own != q.digest {
+			return appendFault(s.revision, ErrReplaced), true
+		}
+		// A watcher without a digest needs one now. A watcher that is ahead of this replica must find out why.
+		final = own != q.digest
+	}
+	events, next, err := s.since(q.span, q.from, q.kind == queryWatch)
+	if err != nil {
+		return appendFault(s.revision, err), true
+	}
+	b = wire.AppendUvarint(b, next.revision)
+	if q.kind != queryWatch {
+		b = wire.AppendUvarint(b, uint64(next.skip))
+	}
+	if q.kind == queryFollow {
+		b = wire.AppendUint64(b, uint64(s.digestBefore(q.span, next)))
+	}
+	return appendEvents(b, events), final || len(events) > 0
+}
+
 // Ask takes a query that can wait: see consensus.Waitable.
 func (s *Store) Ask(b []byte) consensus.Question {
 	q, err := readQuery(b)
@@ -75,7 +91,7 @@ func (s *Store) Ask(b []byte) consensus.Question {
 		return nil
 	}
 	switch q.kind {
-	case queryWatch, queryEvents, queryTurn:
+	case queryWatch, queryEvents, queryFollow, queryTurn:
 		return &question{s: s, query: q}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 const (
@@ -20,6 +21,9 @@ const (
 	// A replica that does not wait is asked again after such pauses.
 	firstPoll = 3 * time.Millisecond
 	maxPoll   = 150 * time.Millisecond
+
+	// upgradeEvery is how often a watch tries whether a replica of an earlier release was upgraded.
+	upgradeEvery = time.Minute
 )
 
 // Watch yields every change of the keys of a span, from a revision on. The changes come in order, each once, also when
@@ -29,8 +33,13 @@ const (
 // A watch ends with an error when ctx ends, and at an error of the replica that will not pass. As long as no leader answers
 // it goes on, or ends after ClientConfig.LeaderTimeout. A change that a replica has forgotten before the watch has seen it
 // is ErrCompacted: begin again. A watch whose keys do not change stays up to date beside any number of other changes.
+//
+// If the store is replaced, the watch ends with ErrReplaced, or with ErrCompacted after a restore from a backup. It goes on
+// only if the new store had the same keys in the span at the same revision. Watch cannot tell from which store the
+// revision from comes, but WatchAfter can.
 func (c *Client) Watch(ctx context.Context, s Span, from uint64) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
+		w := watcher{client: c, query: query{span: s, from: position{revision: from}}}
 		if from == 0 {
 			// Fixed here, for it must be the same in all tries.
 			_, newest, err := c.ask(ctx, &query{kind: queryStatus})
@@ -38,46 +47,105 @@ func (c *Client) Watch(ctx context.Context, s Span, from uint64) iter.Seq2[Event
 				yield(Event{}, err)
 				return
 			}
-			from = newest + 1
+			w.from.revision, w.reached = newest+1, newest
 		}
-		q := query{kind: queryEvents, span: s, from: position{revision: from}, wait: c.longestWait()}
-		b := c.newPacer()
-		for {
-			asked := time.Now()
-			events, next, err := c.eventsOnce(ctx, &q)
-			if err = b.pause(ctx, err, len(events) > 0 || time.Since(asked) > q.wait/2); err != nil {
-				yield(Event{}, err)
+		w.run(ctx, yield)
+	}
+}
+
+// WatchAfter is Watch for a caller that has read a span at a revision. The keys must be all keys of the span, with their
+// values, in any order. WatchAfter yields the later changes. It ends with ErrReplaced if the store had other keys at that
+// revision, or has not reached it. So it also notices a store that was replaced between the read and the watch.
+func (c *Client) WatchAfter(ctx context.Context, s Span, revision uint64, keys []KV) iter.Seq2[Event, error] {
+	var sum uint64
+	for i := range keys {
+		sum += keys[i].hash()
+	}
+	return func(yield func(Event, error) bool) {
+		w := watcher{client: c, query: query{span: s, from: position{revision: revision + 1}, digest: digestOf(sum)}, reached: revision}
+		w.run(ctx, yield)
+	}
+}
+
+// watcher is the state of one watch.
+type watcher struct {
+	client *Client
+	query
+	reached  uint64    // the store has had this revision
+	upgraded time.Time // when the newest kind of query was last tried
+}
+
+func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
+	w.wait = w.client.longestWait()
+	b := w.client.newPacer()
+	for {
+		asked, known := time.Now(), w.digest
+		events, err := w.next(ctx)
+		if err = b.pause(ctx, err, len(events) > 0 || w.digest != known || time.Since(asked) > w.wait/2); err != nil {
+			yield(Event{}, err)
+			return
+		}
+		for _, e := range events {
+			if !yield(e, nil) {
 				return
 			}
-			for _, e := range events {
-				if !yield(e, nil) {
-					return
-				}
-			}
-			q.from = next
 		}
 	}
 }
 
-// eventsOnce asks for the next events of a watch. After an error the position is the same.
-func (c *Client) eventsOnce(ctx context.Context, q *query) ([]Event, position, error) {
-	r, _, err := c.askOnce(ctx, q)
-	if errors.Is(err, ErrBadCommand) && q.kind == queryEvents && q.from.skip == 0 {
-		q.kind = queryWatch // a replica of release 1
-		r, _, err = c.askOnce(ctx, q)
+// next asks for the next events. After an error the position is the same.
+func (w *watcher) next(ctx context.Context) ([]Event, error) {
+	r, revision, err := w.ask(ctx)
+	if differs := errors.Is(err, ErrReplaced); differs || err == nil && revision < w.reached {
+		err = w.checkStore(ctx, differs)
 	}
 	if err != nil {
-		return nil, q.from, err
+		return nil, err
 	}
-	next := position{revision: r.Uvarint()}
-	if q.kind == queryEvents {
+	next, known := position{revision: r.Uvarint()}, digest(0)
+	if w.kind != queryWatch {
 		next.skip = r.Int(1 << 40)
+	}
+	if w.kind == queryFollow {
+		known = digest(r.Uint64())
 	}
 	events := readEvents(&r)
 	if err := wrong(r.Done()); err != nil {
-		return nil, q.from, err
+		return nil, err
 	}
-	return events, next, nil
+	if known != 0 || len(events) > 0 { // without events the last digest stays true
+		w.digest = known
+	}
+	w.from, w.reached = next, max(w.reached, revision)
+	return events, nil
+}
+
+// ask sends the newest kind of query that the replica knows.
+func (w *watcher) ask(ctx context.Context) (r wire.Reader, revision uint64, err error) {
+	if time.Since(w.upgraded) >= upgradeEvery {
+		w.kind, w.upgraded = queryFollow, time.Now()
+	}
+	for {
+		r, revision, err = w.client.askOnce(ctx, &w.query)
+		switch refused := errors.Is(err, ErrBadCommand); {
+		case refused && w.kind == queryFollow:
+			w.kind = queryEvents
+		case refused && w.kind == queryEvents && w.from.skip == 0:
+			w.kind = queryWatch
+		default:
+			return r, revision, err
+		}
+	}
+}
+
+// checkStore returns ErrReplaced if the digests differ, or if the store has gone back. One replica that lags proves nothing,
+// so it takes a linearizable read.
+func (w *watcher) checkStore(ctx context.Context, differs bool) error {
+	status, err := w.client.Status(ctx)
+	if err != nil || !differs && status.Revision >= w.reached {
+		return err
+	}
+	return &replacedError{CompactedError{Asked: w.from.revision, Oldest: status.Oldest}, status.Revision}
 }
 
 // longestWait is how long one query may wait at the client's replica.
@@ -91,13 +159,13 @@ func (c *Client) longestWait() time.Duration {
 // Await waits until it is the turn of a key: see Turn. It reports false if the key has gone, which is final if the key
 // is sequential. The report was true when a replica looked, and can be out of date. So the owner of a lease must also look at
 // its own clock (Lease.Err). In a long queue a change wakes only the waiters whose turn may have come. The errors are as
-// for Watch.
+// for Watch. If the store was replaced by one that has not reached Turn.Revision, the key has gone.
 func (c *Client) Await(ctx context.Context, t Turn) (there bool, err error) {
 	q := query{kind: queryTurn, turn: t, wait: c.longestWait()}
 	b := c.newPacer()
 	for {
 		asked := time.Now()
-		r, _, err := c.askOnce(ctx, &q)
+		r, revision, err := c.askOnce(ctx, &q)
 		turn := false
 		if err == nil {
 			there, turn = r.Bool(), r.Bool()
@@ -108,6 +176,11 @@ func (c *Client) Await(ctx context.Context, t Turn) (there bool, err error) {
 		case !there && t.Revision == 0 && q.wait > 0:
 			q.wait = 0 // a follower may not have the key yet: ask again, linearizably
 			continue
+		case revision < t.Revision && q.wait > 0:
+			q.wait = 0 // the replica lags, or the store was replaced
+			continue
+		case revision < t.Revision:
+			return false, nil
 		case turn || !there:
 			return there, nil
 		default:

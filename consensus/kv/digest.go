@@ -1,0 +1,74 @@
+package kv
+
+import (
+	"encoding/binary"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// A revision names a state only within one store. So a watch also carries the digest of its span, and each replica compares
+// that digest with its own. If they are equal, the later events fit the keys that the watcher has, whichever store answers.
+//
+// The digest is derived from the keys, so it needs no place in the log or in a snapshot. A stored random number would need
+// one, and it would stay the same when a cluster returns to an older copy of its folders.
+
+// digest identifies the keys of a span, with their values and revisions. 0 is unknown. All versions must compute it alike.
+type digest uint64
+
+// digestOf makes a digest of the sum of the keys' hashes.
+func digestOf(sum uint64) digest { return digest(sum | 1) }
+
+// hash covers all fields.
+func (k *KV) hash() uint64 {
+	var b [6 * 8]byte
+	for i, v := range [...]uint64{xxhash.Sum64String(k.Key), xxhash.Sum64(k.Value), k.Create, k.Mod, k.Version, k.Lease} {
+		binary.LittleEndian.PutUint64(b[8*i:], v)
+	}
+	return xxhash.Sum64(b[:])
+}
+
+// sum is the sum of the hashes of all items.
+func (n *node) sum() uint64 {
+	if n == nil {
+		return 0
+	}
+	return n.hashes
+}
+
+// sumBelow is the sum of the hashes of the items below a key.
+func (n *node) sumBelow(key string) (sum uint64) {
+	for n != nil {
+		if n.item.Key < key {
+			sum += n.hashes - n.right.sum()
+			n = n.right
+		} else {
+			n = n.left
+		}
+	}
+	return sum
+}
+
+func (n *node) digest(s Span) digest {
+	if s.To == "" {
+		return digestOf(n.sum() - n.sumBelow(s.From))
+	}
+	return digestOf(n.sumBelow(max(s.From, s.To)) - n.sumBelow(s.From))
+}
+
+// digestBefore returns the digest of a span before the revision of a position. It is unknown if this replica has not come so
+// far, or has forgotten that state.
+func (s *Store) digestBefore(span Span, at position) digest {
+	if at.revision > s.revision+1 {
+		return 0
+	}
+	if at.revision > s.oldest() {
+		return s.history[at.revision-1-s.oldest()].root.digest(span)
+	}
+	switch late, _, err := s.resume(span, at); {
+	case err != nil:
+		return 0
+	case late != nil:
+		return late.before.digest(span)
+	}
+	return s.history[0].root.digest(span)
+}
