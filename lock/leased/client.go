@@ -341,16 +341,16 @@ func (c *Client) hold(s *session, q *queue, t ticket) *lock.Lease {
 
 // release removes the key of a ticket. Of a call that fails, the rest is done later.
 func (c *Client) release(ctx context.Context, s *session, q *queue, t ticket) error {
-	span := kv.Key(t.key)
+	txn := s.deleteTxn(t.key)
 	if c.bug == bugReleaseAny {
-		span = kv.Prefix(q.put)
+		txn = kv.Txn{Then: []kv.Op{kv.Delete{Span: kv.Prefix(q.put)}}}
 	}
-	n, err := c.kv.Delete(ctx, span)
+	res, err := c.kv.Txn(ctx, txn)
 	switch {
 	case err != nil:
 		c.leave(s, t.key)
 		return err
-	case n == 0:
+	case !res.Succeeded:
 		return fmt.Errorf("%w: %s, token %d", lock.ErrLost, q.name, t.token)
 	}
 	return nil
@@ -362,7 +362,7 @@ func (c *Client) leave(s *session, key string) {
 }
 
 func (c *Client) remove(s *session, key string) {
-	if _, err := c.kv.Delete(s.alive, kv.Key(key)); err != nil && s.alive.Err() == nil {
+	if _, err := c.kv.Txn(s.alive, s.deleteTxn(key)); err != nil && s.alive.Err() == nil {
 		c.abandon(s) // a lease that is kept alive would keep the key for ever
 	}
 }

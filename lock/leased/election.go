@@ -1,6 +1,7 @@
 package leased
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -52,7 +53,8 @@ func (c *Client) electorate(name string) (*queue, error) {
 }
 
 // Observe yields the present leader of an election and each later one, until ctx ends. The last element is then the
-// error of ctx. It may skip a leader that led only for a moment. Tokens increase.
+// error of ctx. It may skip a leader that led only for a moment. Tokens increase, unless the store has lost its data:
+// Observe then continues with the leader in the new store.
 func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		q, err := c.electorate(name)
@@ -60,18 +62,17 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 			yield(Leader{}, err)
 			return
 		}
-		told := Leader{}
-		first := true
+		var told *Leader
 		for {
-			is, revision, err := c.leader(ctx, q)
-			if err == nil && (first || is.Token != told.Token) {
-				first, told = false, is
+			res, revision, err := c.kv.Range(ctx, kv.Get{Span: q.rivals, Limit: 1})
+			if is := leaderOf(res.KVs); err == nil && (told == nil || is.Token != told.Token || !bytes.Equal(is.Value, told.Value)) {
+				told = new(leaderOf(res.KVs)) // a copy, because the caller owns the other value
 				if !yield(is, nil) {
 					return
 				}
 			}
 			if err == nil {
-				err = c.changed(ctx, q, revision)
+				err = c.changed(ctx, q, revision, res.KVs)
 			}
 			if err != nil {
 				yield(Leader{}, fmt.Errorf("leased: observe %s: %w", name, err))
@@ -81,19 +82,23 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 	}
 }
 
-func (c *Client) leader(ctx context.Context, q *queue) (Leader, uint64, error) {
-	res, revision, err := c.kv.Range(ctx, kv.Get{Span: q.rivals, Limit: 1})
-	if err != nil || len(res.KVs) == 0 {
-		return Leader{}, revision, err
+// leaderOf describes the first candidate, if there is one.
+func leaderOf(first []kv.KV) Leader {
+	if len(first) == 0 {
+		return Leader{}
 	}
-	return Leader{Value: res.KVs[0].Value, Token: res.KVs[0].Create}, revision, nil
+	return Leader{Value: bytes.Clone(first[0].Value), Token: first[0].Create}
 }
 
-// changed waits for a change of the electorate after a revision.
-func (c *Client) changed(ctx context.Context, q *queue, revision uint64) error {
-	for _, err := range c.kv.Watch(ctx, q.rivals, revision+1) {
+// changed waits until the first candidate of a revision may have changed.
+func (c *Client) changed(ctx context.Context, q *queue, revision uint64, first []kv.KV) error {
+	span := q.rivals
+	if len(first) > 0 {
+		span.To = kv.Key(first[0].Key).To
+	}
+	for _, err := range c.kv.WatchAfter(ctx, span, revision, first) {
 		if errors.Is(err, kv.ErrCompacted) {
-			return nil // something has changed since
+			return nil // something has changed since, or the store was replaced
 		}
 		return err
 	}

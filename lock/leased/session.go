@@ -94,6 +94,13 @@ func (s *session) hold(cfg lock.LeaseConfig) *lock.Lease {
 	return l
 }
 
+// deleteTxn deletes a key if it belongs to the session. A store that has lost its data gives the same sequential keys
+// to other sessions.
+func (s *session) deleteTxn(key string) kv.Txn {
+	own := kv.Compare{Key: key, Field: kv.FieldLease, Is: kv.Equal, Number: s.lease.ID()}
+	return kv.Txn{If: []kv.Compare{own}, Then: []kv.Op{kv.Delete{Span: kv.Key(key)}}}
+}
+
 func (s *session) forget(l *lock.Lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -24,6 +24,7 @@ import (
 type link struct {
 	coterie.Replica
 	stalled atomic.Bool
+	writes  atomic.Pointer[services] // if set, their store gets the commands
 }
 
 func (l *link) pass(ctx context.Context) error {
@@ -36,6 +37,9 @@ func (l *link) pass(ctx context.Context) error {
 func (l *link) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	if err := l.pass(ctx); err != nil {
 		return nil, err
+	}
+	if other := l.writes.Load(); other != nil {
+		return other.replica.Propose(ctx, command)
 	}
 	return l.Replica.Propose(ctx, command)
 }
@@ -83,6 +87,27 @@ func requireHeldElsewhere(t *testing.T, c *sharded.Client, name string) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	_, err = c.TryAcquire(t.Context(), name, lock.Options{})
 	require.ErrorIs(t, err, lock.ErrBusy)
+}
+
+func TestAHolderOfALostStoreLeavesTheMarkOfAnotherHolder(t *testing.T) {
+	withServices(t, func(t *testing.T, s *services) {
+		young := startServices("east", "west")
+		t.Cleanup(young.close)
+		holdMoved := func(s *services) (*lock.Lease, *link) {
+			c, l := s.open(t)
+			lease := acquire(t, c, "x")
+			require.NoError(t, c.SetPrimaries(t.Context(), "west"))
+			synctest.Wait()
+			return lease, l
+		}
+		holdMoved(young)
+		old, l := holdMoved(s)
+		l.writes.Store(young)
+		require.NoError(t, old.Release(t.Context()))
+		synctest.Wait()
+		other, _ := young.open(t)
+		requireHeldElsewhere(t, other, "x")
+	})
 }
 
 func TestNewPrimaryWaitsForTheOldLease(t *testing.T) {

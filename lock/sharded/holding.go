@@ -155,7 +155,10 @@ func (h *holding) markMoved(v *view) {
 	v.holders.Done()
 	if err == nil {
 		<-h.over
-		_, err = store.Delete(ctx, kv.Key(result.Results[0].Key))
+		// A store that has lost its data gives the same sequential key to another Client.
+		key := result.Results[0].Key
+		own := kv.Compare{Key: key, Field: kv.FieldLease, Is: kv.Equal, Number: mark.Lease}
+		_, err = store.Txn(ctx, kv.Txn{If: []kv.Compare{own}, Then: []kv.Op{kv.Delete{Span: kv.Key(key)}}})
 	}
 	if err != nil {
 		v.end(err)
