@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"sync"
@@ -58,6 +59,7 @@ var _ registry.Registry = (*Catalog)(nil)
 // New returns a Catalog. It asks the store nothing yet. The error names every wrong field.
 func New(cfg Config) (*Catalog, error) {
 	cfg.Prefix, cfg.TTL, cfg.Clusters = cmp.Or(cfg.Prefix, "catalog/"), cmp.Or(cfg.TTL, 10*time.Second), maps.Clone(cfg.Clusters)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	registrar, err := registry.NewRegistrar(cfg.Options)
 	v := valid.New("catalog: Config.", err)
 	v.Refuse(cfg.Client == nil, "Client is required")
@@ -77,7 +79,7 @@ func New(cfg Config) (*Catalog, error) {
 // Register implements [registry.Registry]. It resolves the name once: a later alias or delegation does not move the
 // instance. It returns an error if the store does not answer a read within 5 s.
 func (c *Catalog) Register(ctx context.Context, in registry.Instance) (*registry.Registration, error) {
-	return c.registrar.Register(ctx, in, &entry{origin: c, token: rand.Uint64()})
+	return c.registrar.Register(ctx, in, &entry{catalog: c, origin: origin{token: rand.Uint64()}})
 }
 
 // Metrics returns the counters.

@@ -122,7 +122,8 @@ func TestInstancesGoWithTheirOneLeaseAndRegisterAgain(t *testing.T) {
 		require.Equal(t, "y:1 -x", next())
 		require.NoError(t, a.Close(t.Context()))
 		require.Equal(t, " -y", next())
-		require.Zero(t, status(t, s).Keys+status(t, s).Leases)
+		require.Zero(t, status(t, s).Leases)
+		require.Equal(t, 1, status(t, s).Keys, "only the identity of the store stays")
 	})
 }
 

@@ -12,6 +12,8 @@
 //   - All instances of one Catalog share one lease. They go within Config.TTL after their process has died.
 //   - After a lost lease the instances register again, for as long as the outage lasts.
 //   - A watch survives compactions without an error. It reports an outage within 10 s, and continues afterwards.
+//   - If the store is replaced by an empty one or by a backup, watches read it again and instances register again. Of two
+//     registrations of one id, the later one still wins.
 //   - A watch repeats its list every 5 s while the store answers. So the age of a list shows an outage.
 //   - Find sees the earlier writes of its own Catalog. It sees the writes of other processes as soon as a watch would.
 //   - During an outage Find returns an error. With Config.MaxStale it also returns the last known instances, and their age.
@@ -21,4 +23,9 @@
 // A name resolves through at most 8 aliases and delegations. A cluster has at most 4096 of them. Find keeps a copy of the
 // service, and watches the store until the service was unused for a minute or two. It does so for up to 1024 names, and
 // reads further names from the store each time.
+//
+// The first registration writes the key "identity" below Config.Prefix. Do not delete it. A replaced store knows only the
+// aliases, delegations and removals of its backup. The earlier registration of an id can win in two cases:
+//   - the store has gone back to a copy of its folders;
+//   - the store was restored from a backup, and the later registration began in a third store.
 package catalog

@@ -60,7 +60,7 @@ func (c *Catalog) link(ctx context.Context, kind, name, target string) error {
 			}
 		}
 		// Two changes that are each valid could form a loop together.
-		unchanged := kv.Compare{Key: guard, Field: kv.FieldMod, Is: kv.Less, Number: l.revision + 1}
+		unchanged := kv.Compare{Key: guard, Field: kv.FieldMod, Is: kv.Less, Number: l.Revision + 1}
 		result, err := c.cfg.Client.Txn(ctx, kv.Txn{If: []kv.Compare{unchanged}, Then: []kv.Op{change, kv.Put{Key: guard}}})
 		if err != nil || result.Succeeded {
 			return err
@@ -70,21 +70,18 @@ func (c *Catalog) link(ctx context.Context, kind, name, target string) error {
 
 // links has the aliases and delegations of one cluster at one revision.
 type links struct {
-	catalog  *Catalog
-	revision uint64
-	targets  map[string]string // by the key after linksKey
+	follow.Copy
+	targets map[string]string // by the key after linksKey
 }
 
-func (c *Catalog) linkSpan() kv.Span { return kv.Prefix(c.cfg.Prefix + linksKey) }
-
 func (c *Catalog) loadLinks(ctx context.Context) (links, error) {
-	span := c.linkSpan()
-	all, revision, err := follow.Load(ctx, c.cfg.Client, span)
+	span := kv.Prefix(c.cfg.Prefix + linksKey)
+	all, err := follow.Load(ctx, c.cfg.Client, span)
 	if err != nil {
 		return links{}, fmt.Errorf("catalog: %w", err)
 	}
-	l := links{c, revision, make(map[string]string)}
-	for _, stored := range all {
+	l := links{all, make(map[string]string)}
+	for _, stored := range all.Keys {
 		if stored.Key == span.From {
 			continue
 		}
@@ -140,6 +137,12 @@ func (p place) key(id string) string {
 func (p place) removedKey(id string) string {
 	return p.catalog.cfg.Prefix + removedKey + p.service + "\x00" + id
 }
+
+func (p place) originKey(id string) string {
+	return p.catalog.cfg.Prefix + originKey + p.service + "\x00" + id
+}
+
+func (p place) identityKey() string { return p.catalog.cfg.Prefix + identityKey }
 
 // resolve returns the place of a name, and the links of each cluster on the way.
 func (c *Catalog) resolve(ctx context.Context, name string) (at place, path []links, err error) {

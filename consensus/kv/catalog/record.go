@@ -14,6 +14,8 @@ const (
 
 	instancesKey = "instances/" // + service + "\x00" + id: a record
 	removedKey   = "removed/"   // + service + "\x00" + id: empty; its revision ends all earlier registrations of the id
+	originKey    = "origin/"    // + service + "\x00" + id: the origin of a registration that began in another store
+	identityKey  = "identity"   // the identity of the store
 	linksKey     = "links/"     // empty; written with each change of a link
 	aliasKey     = "alias/"     // after linksKey, + name: the target name
 	delegateKey  = "delegate/"  // after linksKey, + subtree: the name of a cluster
@@ -24,7 +26,7 @@ const (
 // record is the stored value of one registration.
 type record struct {
 	token    uint64 // random; identifies the registration
-	rank     uint64 // the revision of the registration's first write; stored as 0 by that write
+	rank     uint64 // the revision of the registration's first write; stored as 0 by that write; see also carriedRank
 	instance []byte // empty in a tombstone
 }
 
@@ -43,7 +45,7 @@ func decodeRecord(stored kv.KV) (record, error) {
 	if err := cmp.Or(err, r.Done()); err != nil {
 		return record{}, err
 	}
-	// After a store has lost its data, a rank from before must not beat the registrations that follow.
+	// After a store has gone back to an older copy, a rank from before must not beat the registrations that follow.
 	decoded.rank = min(decoded.rank, stored.Mod)
 	return decoded, nil
 }

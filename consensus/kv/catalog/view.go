@@ -21,10 +21,11 @@ const (
 
 // view is a copy of the instances of one name, which all readers of that name share.
 type view struct {
-	catalog *Catalog
-	name    string
-	table   registry.Table
-	stop    context.CancelFunc
+	catalog  *Catalog
+	name     string
+	table    registry.Table
+	stop     context.CancelFunc
+	follower follow.Follower
 
 	// Catalog.mu guards the fields below.
 	at        place // zero until the name is resolved
@@ -77,13 +78,14 @@ func (c *Catalog) acquire(q registry.Query) (*view, error) {
 		}
 		ctx, stop := context.WithCancel(c.ctx)
 		v = &view{catalog: c, name: q.Service, stop: stop, cached: len(c.views) < maxViews}
+		v.follower.Log = c.cfg.Log.With("service", v.name)
 		if v.cached {
 			c.views[v.name] = v
 			c.wg.Go(func() { v.expire(ctx) })
 		}
 		c.wg.Go(func() {
 			defer v.table.Close()
-			follow.Repeat(ctx, v.follow, v.table.Fail)
+			v.follower.Repeat(ctx, v.follow, v.table.Fail)
 		})
 	}
 	v.readers++
@@ -146,23 +148,22 @@ func (v *view) follow(ctx context.Context) error {
 		return err
 	}
 	full := registry.Update{Reset: true, Left: v.moveTo(ctx, at)}
-	span := kv.Prefix(at.key(""))
-	all, revision, err := follow.Load(ctx, at.client(), span)
+	all, err := follow.Load(ctx, at.client(), kv.Prefix(at.key("")))
 	if err != nil {
 		return fmt.Errorf("catalog: %q: %w", v.name, err)
 	}
-	for _, stored := range all {
+	for _, stored := range all.Keys {
 		full = v.add(full, at, kv.Event{KV: stored})
 	}
 	v.apply(full)
 
 	group, ctx := errgroup.WithContext(ctx)
 	for _, l := range path {
-		group.Go(func() error { return follow.Next(ctx, l.catalog.cfg.Client, l.catalog.linkSpan(), l.revision) })
+		group.Go(func() error { return l.Next(ctx) })
 	}
 	group.Go(func() error {
 		change := func(event kv.Event) { v.apply(v.add(registry.Update{}, at, event)) }
-		return follow.Changes(ctx, at.client(), span, revision, change, func() { v.apply(registry.Update{}) })
+		return v.follower.Changes(ctx, all, change, func() { v.apply(registry.Update{}) })
 	})
 	return fmt.Errorf("catalog: %q: %w", v.name, group.Wait())
 }

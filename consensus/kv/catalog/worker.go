@@ -72,12 +72,12 @@ func (w *Worker) claim(ctx context.Context) error {
 
 func (c *Catalog) freeNumbers(ctx context.Context) (free []int, err error) {
 	prefix := c.cfg.Prefix + workersKey
-	all, _, err := follow.Load(ctx, c.cfg.Client, kv.Prefix(prefix))
+	all, err := follow.Load(ctx, c.cfg.Client, kv.Prefix(prefix))
 	if err != nil {
 		return nil, fmt.Errorf("catalog: %w", err)
 	}
-	taken := make(map[string]bool, len(all))
-	for _, stored := range all {
+	taken := make(map[string]bool, len(all.Keys))
+	for _, stored := range all.Keys {
 		taken[stored.Key[len(prefix):]] = true
 	}
 	for number := range clock.MaxWorker + 1 {
@@ -148,7 +148,8 @@ func (w *Worker) Number() int { return w.number }
 //
 // The store keeps a bound above all ids of each number. So ids never repeat, even if the next holder's clock is behind.
 // That holder's ids may be 2 s ahead of the previous holder's clock. Once a second, one call of Next waits for a write of
-// the bound. During an outage that wait lasts until the lease is lost. A restore from a backup sets the bounds back.
+// the bound. During an outage that wait lasts until the lease is lost. A restore from a backup sets the bounds back,
+// and an empty store has none.
 func (w *Worker) IDs() *clock.IDs { return w.ids }
 
 // Done is closed when the lease is lost or closed.

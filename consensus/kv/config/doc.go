@@ -12,6 +12,8 @@
 //   - A reader refuses a value that it cannot decode or validate, such as a value with an unknown field. It keeps the last
 //     good value and reports the error. If it starts at such a value, it takes the newest good version of the history.
 //   - During an outage Get returns the last value. Err reports the outage within 10 s.
+//   - If the store is replaced by an empty one or by a backup, a reader takes the value of the new store, even an older
+//     version. If the new store has no value, the reader keeps its last value and Err returns ErrNoVersion.
 //
 // # Limits
 //

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -41,7 +42,7 @@ type Config[T any] struct {
 	// Codec encodes the values. The default is JSON that refuses unknown fields. With membership.JSON, older readers ignore
 	// new fields instead. A field that the stored value lacks is zero: it does not come from Default.
 	Codec membership.Codec[T]
-	Log   *slog.Logger // new versions, refused versions and outages; default silent
+	Log   *slog.Logger // new versions, refused versions, outages and a replaced store; default silent
 }
 
 // Version is one state of the value.
@@ -56,9 +57,10 @@ type Version[T any] struct {
 type Live[T any] struct {
 	value atomic.Pointer[T] // of current
 
-	cfg  Config[T]
-	stop context.CancelFunc
-	done chan struct{}
+	cfg      Config[T]
+	stop     context.CancelFunc
+	done     chan struct{}
+	follower follow.Follower
 
 	mu    sync.Mutex // guards state; after Open only the Live's goroutine writes it
 	state state[T]
@@ -66,10 +68,10 @@ type Live[T any] struct {
 
 // state is the result of the last look at the store.
 type state[T any] struct {
-	current  *Version[T] // the last good version
-	err      error
-	revision uint64        // of the last change of the key that was read; 0 during an outage
-	changed  chan struct{} // closed when there is a newer state
+	current *Version[T] // the last good version
+	err     error
+	read    kv.KV         // the last change of the key that was read; zero during an outage
+	changed chan struct{} // closed when there is a newer state
 }
 
 // Open reads the value and begins to follow it. The context bounds only this call. Open returns an error if the store does
@@ -89,7 +91,8 @@ func Open[T any](ctx context.Context, cfg Config[T]) (*Live[T], error) {
 	}
 	cfg.Prefix, cfg.Log = cmp.Or(cfg.Prefix, "config/"), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("name", cfg.Name)
 	l := &Live[T]{cfg: cfg, done: make(chan struct{}), state: state[T]{changed: make(chan struct{})}}
-	l.set(&Version[T]{Value: cfg.Default}, 0, nil)
+	l.follower.Log = cfg.Log
+	l.set(&Version[T]{Value: cfg.Default}, kv.KV{}, nil)
 	if _, err := l.load(ctx); err != nil {
 		return nil, err
 	}
@@ -99,8 +102,8 @@ func Open[T any](ctx context.Context, cfg Config[T]) (*Live[T], error) {
 	ctx, l.stop = context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
 		defer close(l.done)
-		follow.Repeat(ctx, l.follow, l.reportOutage)
-		l.set(nil, 0, errClosed)
+		l.follower.Repeat(ctx, l.follow, l.reportOutage)
+		l.set(nil, kv.KV{}, errClosed)
 	}()
 	return l, nil
 }
@@ -111,7 +114,7 @@ func (l *Live[T]) Get() *T { return l.value.Load() }
 // Current returns the last good value with its version.
 func (l *Live[T]) Current() Version[T] { return *l.snapshot().current }
 
-// Err returns why Get may be out of date: ErrInvalid, ErrNoVersion for a deleted key, an outage, or coterie.ErrClosed.
+// Err returns why Get may be out of date: ErrInvalid, ErrNoVersion for a deleted or lost key, an outage, or coterie.ErrClosed.
 func (l *Live[T]) Err() error { return l.snapshot().err }
 
 // Watch yields Current and Err, first as they are and then after changes. A slow reader skips versions. The last error is
@@ -143,11 +146,11 @@ func (l *Live[T]) snapshot() state[T] {
 }
 
 // set publishes a state. Without a good version, the last one stays.
-func (l *Live[T]) set(good *Version[T], revision uint64, err error) {
+func (l *Live[T]) set(good *Version[T], read kv.KV, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	close(l.state.changed)
-	l.state = state[T]{cmp.Or(good, l.state.current), err, revision, make(chan struct{})}
+	l.state = state[T]{cmp.Or(good, l.state.current), err, read, make(chan struct{})}
 	l.value.Store(&l.state.current.Value)
 }
 
@@ -160,54 +163,57 @@ func (l *Live[T]) fallBack(ctx context.Context) error {
 	history, err := l.History(ctx)
 	for _, v := range history {
 		if v.Err == nil {
-			l.set(&v, s.revision, s.err)
+			l.set(&v, s.read, s.err)
 			return nil
 		}
 	}
 	return cmp.Or(err, s.err)
 }
 
-func (l *Live[T]) load(ctx context.Context) (revision uint64, err error) {
-	found, revision, err := follow.Load(ctx, l.cfg.Client, kv.Key(l.currentKey()))
+func (l *Live[T]) load(ctx context.Context) (follow.Copy, error) {
+	found, err := follow.Load(ctx, l.cfg.Client, kv.Key(l.currentKey()))
 	if err != nil {
-		return 0, fmt.Errorf("config: %q: %w", l.cfg.Name, err)
+		return found, fmt.Errorf("config: %q: %w", l.cfg.Name, err)
 	}
-	switch s := l.snapshot(); {
-	case len(found) > 0 && found[0].Mod != s.revision:
-		l.apply(kv.Event{KV: found[0]})
-	case len(found) == 0 && s.current.Number > 0:
-		l.apply(kv.Event{KV: kv.KV{Mod: revision}})
-	case len(found) == 0 && s.err != nil:
-		l.set(nil, revision, nil)
+	switch s, absent := l.snapshot(), (kv.KV{Mod: found.Revision}); {
+	case len(found.Keys) > 0:
+		// A replaced store may have another value at the same revision.
+		if k := found.Keys[0]; k.Mod != s.read.Mod || k.Version != s.read.Version || !bytes.Equal(k.Value, s.read.Value) {
+			l.apply(kv.Event{KV: k})
+		}
+	case s.current.Number > 0:
+		l.apply(kv.Event{KV: absent})
+	case s.err != nil:
+		l.set(nil, absent, nil)
 	}
-	return revision, nil
+	return found, nil
 }
 
 func (l *Live[T]) follow(ctx context.Context) error {
-	revision, err := l.load(ctx)
+	found, err := l.load(ctx)
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("config: %q: %w", l.cfg.Name, follow.Changes(ctx, l.cfg.Client, kv.Key(l.currentKey()), revision, l.apply, func() {}))
+	return fmt.Errorf("config: %q: %w", l.cfg.Name, l.follower.Changes(ctx, found, l.apply, func() {}))
 }
 
 func (l *Live[T]) apply(event kv.Event) {
 	v := l.decode(event.KV.Version, event.KV.Value)
 	if event.Deleted() {
-		v.Err = fmt.Errorf("%w: the key of %q was deleted; Put expects version 0", ErrNoVersion, l.cfg.Name)
+		v.Err = fmt.Errorf("%w: the key of %q was deleted, or lost with the store; Put expects version 0", ErrNoVersion, l.cfg.Name)
 	}
 	if v.Err != nil {
 		l.cfg.Log.Warn("config: the last good value stays", "error", v.Err)
-		l.set(nil, event.Revision(), v.Err)
+		l.set(nil, event.KV, v.Err)
 		return
 	}
 	l.cfg.Log.Info("config: new value", "version", v.Number)
-	l.set(&v, event.Revision(), nil)
+	l.set(&v, event.KV, nil)
 }
 
 func (l *Live[T]) reportOutage(err error) {
 	if l.Err() == nil {
 		l.cfg.Log.Warn("config: the value may be out of date", "error", err)
 	}
-	l.set(nil, 0, err)
+	l.set(nil, kv.KV{}, err)
 }

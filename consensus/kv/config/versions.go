@@ -60,7 +60,7 @@ func (l *Live[T]) PutEncoded(ctx context.Context, encoded []byte, expected uint6
 	if err := l.decode(version, stored).Err; err != nil {
 		return 0, err
 	}
-	key, history := l.currentKey(), l.historySpan()
+	key, history, before := l.currentKey(), l.historySpan(), l.snapshot()
 	result, err := l.cfg.Client.Txn(ctx, kv.Txn{
 		If: []kv.Compare{{Key: key, Field: kv.FieldVersion, Is: kv.Equal, Number: expected}},
 		Then: []kv.Op{
@@ -75,6 +75,12 @@ func (l *Live[T]) PutEncoded(ctx context.Context, encoded []byte, expected uint6
 		return 0, fmt.Errorf("config: put %q: %w", l.cfg.Name, err)
 	}
 	if result.Succeeded {
+		if result.Revision <= before.read.Mod { // the Live still has the revisions of a lost store
+			select {
+			case <-before.changed:
+			case <-ctx.Done():
+			}
+		}
 		l.await(ctx, result.Revision)
 		return version, nil
 	}
@@ -88,7 +94,7 @@ func (l *Live[T]) PutEncoded(ctx context.Context, encoded []byte, expected uint6
 
 // await waits until the Live has read a revision, is closed, or ctx ends.
 func (l *Live[T]) await(ctx context.Context, revision uint64) {
-	for s := l.snapshot(); s.revision < revision && !errors.Is(s.err, errClosed); s = l.snapshot() {
+	for s := l.snapshot(); s.read.Mod < revision && !errors.Is(s.err, errClosed); s = l.snapshot() {
 		select {
 		case <-s.changed:
 		case <-ctx.Done():
@@ -100,12 +106,12 @@ func (l *Live[T]) await(ctx context.Context, revision uint64) {
 // History returns the kept versions, newest first. A version that this process refuses has an Err and no Value.
 func (l *Live[T]) History(ctx context.Context) ([]Version[T], error) {
 	span := l.historySpan()
-	all, _, err := follow.Load(ctx, l.cfg.Client, span)
+	all, err := follow.Load(ctx, l.cfg.Client, span)
 	if err != nil {
 		return nil, fmt.Errorf("config: history of %q: %w", l.cfg.Name, err)
 	}
 	var history []Version[T]
-	for _, stored := range slices.Backward(all) {
+	for _, stored := range slices.Backward(all.Keys) {
 		if number, err := strconv.ParseUint(stored.Key[len(span.From):], 10, 64); err != nil {
 			history = append(history, Version[T]{Err: fmt.Errorf("%w: key %q is no version", ErrInvalid, stored.Key)})
 		} else {

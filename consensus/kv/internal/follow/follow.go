@@ -1,5 +1,5 @@
-// Package follow keeps a reader up to date with a span of keys, through compactions and outages. The reader passes an
-// attempt to [Repeat]. An attempt calls [Load] and then [Changes].
+// Package follow keeps a reader up to date with a span of keys, through compactions, outages and a replaced store. The reader
+// passes an attempt to [Follower.Repeat]. An attempt calls [Load] and then [Follower.Changes].
 package follow
 
 import (
@@ -7,6 +7,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -25,14 +28,64 @@ const (
 // ErrRestart ends an attempt that must begin again, although nothing has failed.
 var ErrRestart = errors.New("follow: begin again")
 
-// Repeat runs attempts, with growing pauses, until ctx ends. It reports their errors, except ErrRestart and
+// Copy is all keys of a span at one revision.
+type Copy struct {
+	Keys     []kv.KV
+	Revision uint64
+
+	client *kv.Client
+	span   kv.Span
+}
+
+// Load reads a span.
+func Load(ctx context.Context, client *kv.Client, span kv.Span) (Copy, error) {
+	c := Copy{client: client, span: span}
+	for {
+		limited, cancel := context.WithTimeout(ctx, patience)
+		page, at, err := client.Range(limited, kv.Get{Span: span, Revision: c.Revision})
+		cancel()
+		if err != nil {
+			return Copy{}, fmt.Errorf("read the store: %w", err)
+		}
+		if c.Keys, c.Revision = append(c.Keys, page.KVs...), at; !page.More {
+			return c, nil
+		}
+		span.From = kv.Key(c.Keys[len(c.Keys)-1].Key).To
+	}
+}
+
+func (c Copy) watch(ctx context.Context) iter.Seq2[kv.Event, error] {
+	return c.client.WatchAfter(ctx, c.span, c.Revision, c.Keys)
+}
+
+// Next waits for the first change after the Copy. It returns ErrRestart, or the error of the watch.
+func (c Copy) Next(ctx context.Context) error {
+	for _, err := range c.watch(ctx) {
+		return cmp.Or(err, ErrRestart)
+	}
+	return ErrRestart
+}
+
+// Follower runs the attempts of one reader, one at a time, and logs why the reader must drop its state.
+type Follower struct {
+	Log *slog.Logger // required
+
+	client  *kv.Client    // of the last call of Changes; nil if the store's history has ended since
+	reached atomic.Uint64 // a revision that the client's store has had
+}
+
+// Repeat runs attempts, with growing pauses, until ctx ends. It reports their errors, except ErrRestart, kv.ErrReplaced and
 // kv.ErrCompacted.
-func Repeat(ctx context.Context, attempt func(context.Context) error, report func(error)) {
+func (f *Follower) Repeat(ctx context.Context, attempt func(context.Context) error, report func(error)) {
 	pauses := backoff.Policy{First: minPause, Longest: maxPause}
 	for earlier := 0; ctx.Err() == nil; earlier++ {
 		began := time.Now()
 		err := attempt(ctx)
-		restart := errors.Is(err, ErrRestart) || errors.Is(err, kv.ErrCompacted)
+		restart := errors.Is(err, ErrRestart)
+		if errors.Is(err, kv.ErrCompacted) { // kv.ErrReplaced is one too
+			f.logBreak(err)
+			f.client, restart = nil, true
+		}
 		if !restart && ctx.Err() == nil {
 			report(err)
 		}
@@ -43,64 +96,71 @@ func Repeat(ctx context.Context, attempt func(context.Context) error, report fun
 	}
 }
 
-// Load returns all keys of a span, and the revision at which it read them.
-func Load(ctx context.Context, c *kv.Client, span kv.Span) (all []kv.KV, revision uint64, err error) {
-	for {
-		limited, cancel := context.WithTimeout(ctx, patience)
-		page, at, err := c.Range(limited, kv.Get{Span: span, Revision: revision})
-		cancel()
-		if err != nil {
-			return nil, 0, fmt.Errorf("read the store: %w", err)
-		}
-		if all, revision = append(all, page.KVs...), at; !page.More {
-			return all, revision, nil
-		}
-		span.From = kv.Key(all[len(all)-1].Key).To
+func (f *Follower) logBreak(reason error) {
+	if errors.Is(reason, kv.ErrReplaced) {
+		f.Log.Warn("kv: the store was replaced; reading it again", "reason", reason)
+	} else {
+		f.Log.Info("kv: the store was restored from a backup, or has compacted unseen revisions; reading it again", "reason", reason)
 	}
 }
 
-// Changes passes each change after a revision to the function change, until there is an error. A watch alone is silent
-// during an outage, so a second goroutine asks the store at intervals. It calls confirm after each answer.
-func Changes(ctx context.Context, c *kv.Client, span kv.Span, after uint64, change func(kv.Event), confirm func()) error {
+// Changes passes each change after a Copy to the function change, until there is an error. A watch alone is silent during an
+// outage, so a second goroutine asks the store at intervals. It calls confirm after each answer.
+func (f *Follower) Changes(ctx context.Context, c Copy, change func(kv.Event), confirm func()) error {
 	group, ctx := errgroup.WithContext(ctx)
+	client, before, watch := c.client, f.reached.Swap(c.Revision), c.watch(ctx)
+	resumed := f.client == client
+	f.client = client
 	group.Go(func() error {
-		for event, err := range c.Watch(ctx, span, after+1) {
+		for event, err := range watch {
 			if err != nil {
 				return fmt.Errorf("watch the store: %w", err)
 			}
+			f.reached.Store(event.Revision())
 			change(event)
 		}
 		return ErrRestart
 	})
-	group.Go(func() error { return monitor(ctx, c, after, confirm) })
+	group.Go(func() error {
+		if resumed {
+			f.compare(ctx, before)
+		}
+		return f.monitor(ctx, confirm)
+	})
 	return group.Wait()
 }
 
-func monitor(ctx context.Context, c *kv.Client, revision uint64, confirm func()) error {
+// compare logs a break in the history since the last attempt. A store is mostly replaced during an outage, when no watch runs.
+func (f *Follower) compare(ctx context.Context, before uint64) {
+	switch status, err := f.status(ctx); {
+	case err != nil: // monitor reports an outage
+	case status.Revision < before:
+		f.logBreak(fmt.Errorf("%w: its revision went from %d to %d", kv.ErrReplaced, before, status.Revision))
+	case status.Oldest > before:
+		f.logBreak(&kv.CompactedError{Asked: before + 1, Oldest: status.Oldest})
+	}
+}
+
+func (f *Follower) monitor(ctx context.Context, confirm func()) error {
 	for {
 		select {
 		case <-time.After(patience):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		limited, cancel := context.WithTimeout(ctx, patience)
-		status, err := c.Status(limited)
-		cancel()
-		switch {
-		case err != nil:
+		status, err := f.status(ctx)
+		if err != nil {
 			return fmt.Errorf("the store does not answer: %w", err)
-		case status.Revision < revision: // it was restored from a backup
-			return ErrRestart
 		}
-		revision = status.Revision
+		if status.Revision > f.reached.Load() {
+			f.reached.Store(status.Revision)
+		}
 		confirm()
 	}
 }
 
-// Next waits for the first change of a span after a revision. It returns ErrRestart, or the error of the watch.
-func Next(ctx context.Context, c *kv.Client, span kv.Span, after uint64) error {
-	for _, err := range c.Watch(ctx, span, after+1) {
-		return cmp.Or(err, ErrRestart)
-	}
-	return ErrRestart
+func (f *Follower) status(ctx context.Context) (kv.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return f.client.Status(ctx)
 }

@@ -2,7 +2,11 @@
 package storetest
 
 import (
+	"bytes"
 	"context"
+	"log/slog"
+	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/coterie-go/coterie"
@@ -42,6 +46,42 @@ func must[T any](value T, err error) T {
 
 // Close stops the store.
 func (s *Store) Close() { _, _ = s.replica.Close(), s.link.Close() }
+
+// Backup returns a function that starts a further store with the present keys and leases. Both panic on an error.
+func (s *Store) Backup() (restore func() *Store) {
+	ctx := context.Background()
+	view := must(s.Client.Freeze(ctx))
+	defer func() { _ = view.Close() }() // it has no error
+	var saved bytes.Buffer
+	must(view.Write(ctx, 0, &saved))
+	return func() *Store {
+		const gap = 1_000_000
+		restored := Start()
+		return must(restored, restored.Client.Restore(ctx, bytes.NewReader(saved.Bytes()), gap))
+	}
+}
+
+// Log keeps the lines of a logger. The zero value is empty.
+type Log struct {
+	mu    sync.Mutex
+	lines strings.Builder
+}
+
+// Logger returns a logger that writes to the Log.
+func (l *Log) Logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+
+func (l *Log) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lines.Write(line)
+}
+
+// Count returns how often a text was logged.
+func (l *Log) Count(text string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.lines.String(), text)
+}
 
 // Connect returns a further client, and the faults of its connection.
 func (s *Store) Connect() (*kv.Client, *Faults) {
