@@ -19,7 +19,7 @@ import (
 // registrations of an id that reach the store, the last one stays, unless the store knows a later removal.
 type model struct {
 	stores    []*storetest.Store // the present store is the last
-	processes [3]process
+	processes [4]process         // the last process only reads
 	list      []*modelled
 }
 
@@ -40,11 +40,16 @@ func (m *model) active(r *modelled) bool { return r.ended == nil && !m.processes
 func (m *model) drawID(t *rapid.T) string { return rapid.SampledFrom([]string{"x", "y"}).Draw(t, "id") }
 
 func (m *model) drawProcess(t *rapid.T, cut bool) int {
-	i := rapid.IntRange(0, len(m.processes)-1).Draw(t, "process")
-	if m.processes[i].Cut.Load() != cut {
+	var fitting []int
+	for i, p := range m.processes[:len(m.processes)-1] {
+		if p.Cut.Load() == cut {
+			fitting = append(fitting, i)
+		}
+	}
+	if len(fitting) == 0 {
 		t.Skip()
 	}
-	return i
+	return rapid.SampledFrom(fitting).Draw(t, "process")
 }
 
 func (m *model) drawActive(t *rapid.T) *modelled {
@@ -88,8 +93,17 @@ func (m *model) expire(t *rapid.T) {
 	}
 }
 
-func (m *model) register(t *rapid.T) {
-	r := &modelled{process: m.drawProcess(t, false), id: m.drawID(t), addr: fmt.Sprint("host:", len(m.list)+1), weight: 1}
+func (m *model) register(t *rapid.T) { m.add(t, m.drawProcess(t, false), m.drawID(t)) }
+
+// takeOver cuts a holder off and registers its id elsewhere. Single steps would rarely meet in this order.
+func (m *model) takeOver(t *rapid.T) {
+	old, next := m.drawActive(t), m.drawProcess(t, false)
+	m.processes[old.process].Cut.Store(old.process != next)
+	m.add(t, next, old.id)
+}
+
+func (m *model) add(t *rapid.T, process int, id string) {
+	r := &modelled{process: process, id: id, addr: fmt.Sprint("host:", len(m.list)+1), weight: 1}
 	var err error
 	r.real, err = m.processes[r.process].Register(context.Background(), registry.Instance{Service: "s", ID: r.id, Addr: r.addr, Weight: 1})
 	require.NoError(t, err)
@@ -135,7 +149,7 @@ func (m *model) heal(t *rapid.T) {
 
 // replace starts a store that is empty or restored. Other writes may bring it past the revision of the old store.
 func (m *model) replace(t *rapid.T) {
-	if rapid.Bool().Draw(t, "from a backup") {
+	if rapid.IntRange(0, 3).Draw(t, "kind of store") == 3 {
 		m.stores = append(m.stores, m.store().Backup()())
 	} else {
 		m.stores = append(m.stores, storetest.Start())
@@ -143,7 +157,7 @@ func (m *model) replace(t *rapid.T) {
 			r.removed = false
 		}
 	}
-	for range rapid.SampledFrom([]int{0, 5, 40}).Draw(t, "other writes") {
+	for range rapid.SampledFrom([]int{40, 5, 0}).Draw(t, "other writes") {
 		_, err := m.store().Client.Put(context.Background(), "other", nil)
 		require.NoError(t, err)
 	}
@@ -175,9 +189,10 @@ func TestCatalogAgreesWithAListOfRegistrations(t *testing.T) {
 				m.processes[i] = process{Catalog: c, Faults: faults}
 			}
 			defer m.close()
+			m.register(t)
 			t.Repeat(map[string]func(*rapid.T){
 				"register": m.register, "update": m.update, "leave": m.leave, "remove": m.remove,
-				"cut": m.cut, "heal": m.heal, "expire": m.expire, "replace": m.replace,
+				"cut": m.cut, "heal": m.heal, "expire": m.expire, "take over": m.takeOver, "replace": m.replace,
 			})
 		})
 	})
