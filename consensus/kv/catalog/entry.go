@@ -102,7 +102,7 @@ func (e *entry) put(ctx context.Context, s store, conditions []kv.Compare, insta
 	e.lease = l
 	ops := []kv.Op{kv.Put{Key: e.key, Value: record{e.token, e.rankIn(s), instance}.encode(), Lease: l.ID()}}
 	if s.identity != e.store {
-		ops = append(ops, kv.Put{Key: e.at.originKey(e.id), Value: e.origin.encode(), Lease: l.ID()})
+		ops = append(ops, kv.Put{Key: e.at.originKey(e.id), Value: e.encode(), Lease: l.ID()})
 	}
 	e.written, err = e.at.write(ctx, conditions, ops...)
 	if err == nil && s.identity == e.store && (e.rank == 0 || e.written < e.rank) { // as in decodeRecord
@@ -136,9 +136,8 @@ func (e *entry) Wait(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(e.lease.ctx, cancel)()
-	for range e.at.client().Watch(ctx, kv.Key(e.key), e.written+1) {
-		break // the next Write finds the reason
-	}
+	first := func(kv.Event, error) bool { return false } // the next Write finds the reason
+	e.at.client().Watch(ctx, kv.Key(e.key), e.written+1)(first)
 }
 
 // Delete writes a tombstone before it deletes the key. Watches could not tell a deletion alone from the end of a lease.

@@ -70,6 +70,7 @@ type Log struct {
 // Logger returns a logger that writes to the Log.
 func (l *Log) Logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
+// Write implements io.Writer.
 func (l *Log) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
