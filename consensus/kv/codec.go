@@ -288,7 +288,7 @@ type query struct {
 	get    Get
 	span   Span // of a watch
 	from   position
-	digest digest // of the span before the revision of from, as the watcher knows it
+	digest digest // the watcher's digest of the span, before the revision of from
 	turn   Turn
 	lease  uint64
 	page   page

@@ -159,7 +159,7 @@ func (c *Client) longestWait() time.Duration {
 // Await waits until it is the turn of a key: see Turn. It reports false if the key has gone, which is final if the key
 // is sequential. The report was true when a replica looked, and can be out of date. So the owner of a lease must also look at
 // its own clock (Lease.Err). In a long queue a change wakes only the waiters whose turn may have come. The errors are as
-// for Watch. If the store was replaced by one that has not reached Turn.Revision, the key has gone.
+// for Watch. If a replaced store has not reached Turn.Revision, the key has gone.
 func (c *Client) Await(ctx context.Context, t Turn) (there bool, err error) {
 	q := query{kind: queryTurn, turn: t, wait: c.longestWait()}
 	b := c.newPacer()

@@ -27,5 +27,5 @@
 // The first registration writes the key "identity" below Config.Prefix. Do not delete it. A replaced store knows only the
 // aliases, delegations and removals of its backup. The earlier registration of an id can win in two cases:
 //   - the store has gone back to a copy of its folders;
-//   - an empty store replaced the store, the later registration began there, and then a backup of the first store was restored.
+//   - the later registration began in a second store, and then a backup of the first store was restored.
 package catalog

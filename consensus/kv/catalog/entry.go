@@ -17,14 +17,14 @@ var errConflict = errors.New("catalog: the entry has changed meanwhile")
 
 // entry is the registry.Entry of one registration.
 type entry struct {
-	catalog *Catalog // of the call of Register
+	catalog *Catalog // the Catalog whose Register was called
 	origin
 
 	at      place
 	id      string
 	key     string
 	lease   *lease   // of the last attempt to write; nil before the first
-	last    identity // of the store of the last write
+	last    identity // the store that the last Write has met
 	written uint64   // the revision of the last write
 }
 

@@ -55,7 +55,7 @@ func (p place) identify(ctx context.Context) (store, error) {
 
 // origin says where and when a registration began.
 type origin struct {
-	token uint64 // of the registration
+	token uint64 // the registration's token
 	store identity
 	rank  uint64 // the revision of the first write; 0 until that write has succeeded
 }

@@ -70,7 +70,7 @@ func (c Copy) Next(ctx context.Context) error {
 type Follower struct {
 	Log *slog.Logger // required
 
-	client  *kv.Client    // of the last call of Changes; nil if the store's history has ended since
+	client  *kv.Client    // the client of the last call of Changes; nil if the store's history has ended since
 	reached atomic.Uint64 // a revision that the client's store has had
 }
 
