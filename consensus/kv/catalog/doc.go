@@ -24,8 +24,9 @@
 // service, and watches the store until the service was unused for a minute or two. It does so for up to 1024 names, and
 // reads further names from the store each time.
 //
-// The first registration writes the key "identity" below Config.Prefix. Do not delete it. A replaced store knows only the
-// aliases, delegations and removals of its backup. The earlier registration of an id can win in two cases:
+// The first registration writes the key "identity" below Config.Prefix. Delete it only to empty the store for a restore. A
+// replaced store knows only the aliases, delegations and removals of its backup. The earlier registration of an id can win if:
+//   - its process runs release 2, or kv.Config.Validate refuses that key;
 //   - the store has gone back to a copy of its folders;
 //   - the later registration began in a second store, and then a backup of the first store was restored.
 package catalog

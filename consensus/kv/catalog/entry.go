@@ -46,7 +46,9 @@ func (e *entry) Write(ctx context.Context, in registry.Instance) (err error) {
 			return err
 		}
 	}
-	conditions = append(conditions, kv.ValueIs(e.at.identityKey(), []byte(s.identity)))
+	if s.identity != "" {
+		conditions = append(conditions, kv.ValueIs(e.at.identityKey(), []byte(s.identity)))
+	}
 	in.Service = e.at.service
 	encoded, _ := in.MarshalBinary()
 	defer e.catalog.forgetViewsOf(e.at)

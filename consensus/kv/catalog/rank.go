@@ -3,6 +3,7 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -44,6 +45,8 @@ func (p place) identify(ctx context.Context) (store, error) {
 		If: []kv.Compare{kv.Absent(key)}, Then: []kv.Op{kv.Put{Key: key, Value: []byte(made)}}, Else: []kv.Op{kv.Get{Span: kv.Key(key)}},
 	})
 	switch {
+	case errors.Is(err, kv.ErrInvalid): // the store accepts only the keys of earlier releases, and ranks count as they did there
+		return store{}, nil
 	case err != nil:
 		return store{}, fmt.Errorf("catalog: write %q: %w", key, err)
 	case result.Succeeded:

@@ -2,8 +2,10 @@ package catalog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -139,6 +141,21 @@ func TestARegistrationBeatsTheHolderAndTheRemovalInABackup(t *testing.T) {
 			require.Equal(t, "x:2", next())
 		})
 	}
+}
+
+func TestAStoreThatRefusesTheIdentityTakesRegistrations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := storetest.StartValidating(func(_, after kv.View, _ []kv.Event) error {
+			if after.Len(kv.Key("catalog/identity")) > 0 {
+				return errors.New("unknown key")
+			}
+			return nil
+		})
+		t.Cleanup(s.Close)
+		p := newProcess(t, s, nil)
+		require.NoError(t, p.register("s", "x", 1).Update(t.Context(), 2, nil))
+		require.Equal(t, "x:1", p.sees("s"))
+	})
 }
 
 func TestAWorkerEndsWithItsStore(t *testing.T) {

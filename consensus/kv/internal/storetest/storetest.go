@@ -25,8 +25,11 @@ type Store struct {
 }
 
 // Start runs a store and waits until it answers. It panics on an error.
-func Start() *Store {
-	machine := must(kv.New(kv.Config{HistorySize: 10}))
+func Start() *Store { return StartValidating(nil) }
+
+// StartValidating is Start with a kv.Config.Validate.
+func StartValidating(validate func(before, after kv.View, changes []kv.Event) error) *Store {
+	machine := must(kv.New(kv.Config{HistorySize: 10, Validate: validate}))
 	s := &Store{link: transport.NewNetwork(transport.NetworkConfig{}).Join("a")}
 	s.replica = kv.Watchable(must(raft.Start(raft.Config{
 		ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: machine, Transport: s.link,
