@@ -192,7 +192,7 @@ func TestShortLeaseHoldsOnASlowLink(t *testing.T) {
 		handle := func(ctx context.Context) error {
 			time.Sleep(8 * time.Second)
 			ended <- context.Cause(ctx)
-			return nil
+			return ctx.Err()
 		}
 		defer c.beside(func(ctx context.Context) error {
 			return Work(ctx, distant{c}, "q", 1, func(ctx context.Context, _ Delivery) error { return handle(ctx) })
