@@ -30,8 +30,9 @@ type call struct {
 	home, from member           // both sides when the attempt began
 	repeats    int
 	repeatAt   time.Time
-	lastFull   int    // repeats when the request last left in full
+	lastFull   int    // repeats when the request last left in full; 0 before that
 	probe      uint64 // the id of the probes since then, for a Set
+	queued     bool   // the Set waits in a lane
 	resends    int
 	resendAt   time.Time
 }
@@ -122,23 +123,35 @@ func (c *Core) end(call *call, value []byte, err error) {
 func (c *Core) attempt(call *call) {
 	delete(c.attempts, call.id)
 	call.id, call.began, call.to, call.repeats, call.known = c.newID(), c.now, nil, 0, nil
+	call.lastFull, call.queued = 0, false
 	if !c.isMember() || len(c.nodes) == 0 {
 		return
 	}
-	c.attempts[call.id] = call
 	if call.kind.purges() {
 		call.to = slices.Clone(c.nodes)
 	} else {
 		home := c.Home(call.key)
 		call.to, call.home, call.from = []coterie.NodeID{home}, c.members[home], c.members[c.self.id]
 	}
+	c.track(call)
+	c.transmit(call, true)
+}
+
+// renumber gives a new id to an attempt that has sent nothing.
+func (c *Core) renumber(call *call) {
+	delete(c.attempts, call.id)
+	call.id = c.newID()
+	c.track(call)
+}
+
+func (c *Core) track(call *call) {
+	c.attempts[call.id] = call
 	if call.kind.writes() {
 		if len(c.writeIDs) > 2*len(c.attempts) { // a slow write keeps the ids behind it from leaving at the front
 			c.writeIDs = slices.DeleteFunc(c.writeIDs, func(id uint64) bool { return c.attempts[id] == nil })
 		}
 		c.writeIDs = append(c.writeIDs, call.id)
 	}
-	c.transmit(call, true)
 }
 
 // transmit sends a request. Unless full is set, the request makes no large value travel: it only probes whether the value
@@ -148,23 +161,28 @@ func (c *Core) transmit(call *call, full bool) {
 	if call.status == statusWatched && call.kind.reads() && !call.scouts && c.cfg.pulse() < call.repeatAt.Sub(c.now) {
 		call.repeatAt = c.now.Add(c.cfg.pulse())
 	}
-	if call.repeats++; call.to == nil || call.known != nil {
+	if call.repeats++; call.to == nil || call.known != nil || call.queued {
+		return
+	}
+	large := len(call.value) > c.smallValue
+	if large && full {
+		c.queueSet(call)
 		return
 	}
 	if full {
 		call.lastFull = call.repeats
 	}
 	m := call.message
-	switch large := len(m.value) > c.smallValue; {
+	switch {
 	case m.kind.reads() && (!full || !call.fetches()):
 		m.floor = uint64(call.repeats)
-	case large && !full:
-		m = message{kind: kindRecall, status: statusProbe, id: call.probe, version: call.id}
 	case large:
-		delete(c.probes, call.probe)
-		call.probe = c.newID()
-		c.probes[call.probe] = call
+		m = message{kind: kindRecall, status: statusProbe, id: call.probe, version: call.id}
 	}
+	c.sendRequest(call, m)
+}
+
+func (c *Core) sendRequest(call *call, m message) {
 	if m.kind.writes() {
 		for c.attempts[c.writeIDs[0]] == nil {
 			c.writeIDs = c.writeIDs[1:]

@@ -43,6 +43,12 @@ type Core struct {
 	receivers []coterie.NodeID
 	inbox     []message
 
+	// The large values that wait for a link: lane.go.
+	lanes      map[coterie.NodeID]*lanes
+	replies    map[origin]*parcel // the replies in all lanes
+	replyBytes int64
+	maxWindow  int64 // bytes
+
 	// The node list and the term: view.go.
 	fleet, epoch    uint64
 	nodes           []coterie.NodeID
@@ -105,6 +111,7 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 	c := &Core{
 		cfg: cfg, self: process{cfg.ID, incarnation}, lastID: incarnation, smallValue: smallValueBytes,
 		frames: map[coterie.NodeID][]byte{}, relayed: map[coterie.NodeID]relayedReport{},
+		lanes: map[coterie.NodeID]*lanes{}, replies: map[origin]*parcel{}, maxWindow: windowBytes,
 		entries: map[string]*entry{}, tagged: map[string]map[string]struct{}{},
 		calls: map[uint64]*call{}, attempts: map[uint64]*call{}, probes: map[uint64]*call{},
 		reading: map[string]*reading{}, contacts: map[coterie.NodeID]contact{},
@@ -199,6 +206,7 @@ func (c *Core) Tick(now time.Time) {
 	c.expire()
 	c.directory.sweep(now, c.cfg.Lease)
 	c.dropSilentReaders()
+	c.tendLanes()
 	c.advanceAll()
 	for _, number := range slices.Sorted(maps.Keys(c.calls)) {
 		if call := c.calls[number]; call != nil {
@@ -219,7 +227,7 @@ func (c *Core) wakeBy(at time.Time) {
 // Ready returns the effects since the last Ready.
 func (c *Core) Ready() coterie.Ready {
 	c.closeFrames()
-	if len(c.calls)+len(c.lines) > 0 {
+	if len(c.calls)+len(c.lines)+len(c.replies) > 0 {
 		c.wakeBy(c.now.Add(c.cfg.pulse()))
 	}
 	if len(c.handovers) > 0 {

@@ -106,5 +106,7 @@ func (c *Core) onReleased(from process, m *message) {
 	} else if l := c.lines[m.key]; l != nil && l.recall != 0 && l.recall == m.id {
 		c.directory.drop(m.key, func(s sharer) bool { return s.process == from })
 		c.advance(l)
+	} else {
+		c.onMarkAnswered(from.id, m.id)
 	}
 }

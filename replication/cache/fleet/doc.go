@@ -56,7 +56,12 @@
 //   - The directory takes up to a quarter of MaxBytes more, or 1 MiB. While it is full, readers get no new copies.
 //   - A hit takes one lock and decodes the value. A copy renews its lease by version, without the value.
 //   - A value over 512 bytes crosses a link once for all concurrent Gets of a node, and once for a Set. It travels again
-//     only if a later, small message finds it missing.
+//     only if a later, small message finds it missing, or if a Set finds 64 MiB of requests waiting at its home.
+//   - Such values have a window of 4 MiB in flight to each peer, and of 16 MiB from all peers together. Each peer may send
+//     at least one value. A link thus carries about one window in a round trip. Values up to 32 KiB have a second window,
+//     so they pass the larger values.
+//   - Replies that wait for a window take up to MaxBytes more, or 128 MiB, and half of that for one window. Beyond that
+//     the readers ask again, and the home may load again.
 //   - Each change of the node list removes all copies, and the values whose home has changed. A node removes all its
 //     values if it has missed another node's whole stay, and that node may have written.
 //   - After a failed renewal, a home starts no load of that stale value for a pause. It doubles from 100 ms to 10 s.

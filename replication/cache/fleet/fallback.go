@@ -93,13 +93,14 @@ func (c *Core) resetContacts() {
 	clear(c.contacts)
 }
 
-// showProgress tells a watching reader that has repeated its request that this home serves, and whether it may load the key.
+// showProgress tells a watching reader that has repeated its request that this home serves, and whether it may load the key
+// or has queued the value.
 func (c *Core) showProgress(to process, m *message) {
 	if m.status != statusWatched || m.floor < 2 || !c.serving() {
 		return
 	}
 	reply := message{kind: kindReply, status: statusWatched, id: m.id}
-	if mayLoad, _ := c.rights(m.key); mayLoad && c.waiting[origin{to, m.id}] != nil {
+	if mayLoad, _ := c.rights(m.key); mayLoad && c.waiting[origin{to, m.id}] != nil || c.replies[origin{to, m.id}] != nil {
 		reply.version = 1
 	}
 	c.send(to.id, reply)

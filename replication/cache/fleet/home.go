@@ -84,6 +84,11 @@ func (c *Core) release(r *request) {
 }
 
 func (c *Core) onRead(from process, m *message) {
+	if p := c.replies[origin{from, m.id}]; p != nil {
+		p.heard = c.now
+		c.showProgress(from, m)
+		return
+	}
 	if !c.isHome(m.key) {
 		return
 	}
@@ -120,7 +125,7 @@ func (c *Core) answerRead(to process, m *message, it *item, share bool) {
 	default:
 		reply.value = it.value
 	}
-	c.send(to.id, reply)
+	c.sendReply(to, reply)
 }
 
 func (c *Core) advanceAll() {

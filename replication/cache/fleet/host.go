@@ -268,7 +268,7 @@ func (n *Node[V]) leave() {
 		r := c.report()
 		r.leaving, c.termEnd = true, time.Time{}
 		farewell = message{kind: kindReport, value: encodeReports(r)}
-		frame = farewell.append(header{c.fleet, c.epoch, c.self.incarnation}.encode())
+		frame = farewell.append(c.header().encode())
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.Lease/renewalsPerTerm)
 	defer cancel()

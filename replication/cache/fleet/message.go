@@ -53,7 +53,7 @@ const (
 const (
 	statusHold = statusMoved // of a Recall: the sender still runs a Store of the key; release 2 only removes its copy
 	// statusProbe marks a Recall without a key that asks about the Set whose id is in version. Released means "send the Set
-	// again", so the answer of release 2 is right too.
+	// again", so the answer of release 2 is right too. With the version 0 it is the mark of a lane.
 	statusProbe = statusMustStore
 	// statusWatched marks a read that asks for signs of life, and the Reply that is such a sign. Its version is 1 if the home
 	// works on the key. Release 2 sends no signs.
@@ -87,6 +87,8 @@ func (m *message) size() int {
 type header struct {
 	fleet, epoch, incarnation uint64
 }
+
+func (c *Core) header() header { return header{c.fleet, c.epoch, c.self.incarnation} }
 
 func (h header) encode() []byte {
 	return appendNumbers(append(make([]byte, 0, 192), format), h.fleet, h.epoch, h.incarnation)
@@ -157,7 +159,7 @@ func (c *Core) send(to coterie.NodeID, m message) {
 		open = false
 	}
 	if !open {
-		frame = header{c.fleet, c.epoch, c.self.incarnation}.encode()
+		frame = c.header().encode()
 	}
 	c.frames[to] = m.append(frame)
 }

@@ -91,6 +91,10 @@ func (c *Core) onWrite(from process, m *message) {
 
 // onProbe repeats the reply to a Set, or asks for the Set if this home does not know it.
 func (c *Core) onProbe(from process, m *message) {
+	if m.version == 0 { // a mark, which is no cost of a write
+		c.send(from.id, message{kind: kindReleased, id: m.id})
+		return
+	}
 	if s := c.sessions[from]; s != nil {
 		s.used = c.now
 		if reply, seen := s.replies[m.version]; seen {

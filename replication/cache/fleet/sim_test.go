@@ -26,6 +26,12 @@ func storm(t *testing.T, seed uint64, trace *sim.Trace, cfg CoreConfig, client f
 	link := sim.Link{Latency: sim.Exponential(time.Millisecond, 5*time.Millisecond), Loss: 0.03, Duplicate: 0.1, Reorder: 0.2}
 	w := newWorld(t, sim.Config{Seed: seed, Trace: trace, Link: link, MaxDrift: drift}, cfg)
 	w.watched = []string{"x", "y", "z"}
+	if seed%4 < 2 { // each value waits for the mark of the value before it
+		w.window = 1
+		for _, id := range everyone {
+			w.node(id).maxWindow = w.window
+		}
+	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	upTo := func(d time.Duration) time.Duration { return time.Duration(random.Int64N(int64(d))) }
 	anyNode := func() coterie.NodeID { return everyone[random.IntN(len(everyone))] }
@@ -64,6 +70,7 @@ func storm(t *testing.T, seed uint64, trace *sim.Trace, cfg CoreConfig, client f
 			c := w.node(id)
 			open += len(c.calls) + len(c.attempts) + len(c.probes) + len(c.reading) + len(c.lines) + len(c.waiting)
 			open += len(c.callBudget.accounts) + len(c.waitingBudget.accounts) + c.orphans + int(c.directory.bytes)
+			open += len(c.replies) + int(c.replyBytes)
 		}
 		return open == 0
 	}

@@ -30,6 +30,7 @@ type world struct {
 	database  map[string]string // a key without a row has the value "0"
 	loads     map[string]int
 	watched   []string
+	window    int64                // of the nodes that start from now on; 0 for the default
 	jobTime   func() time.Duration // before and again after the access to the database
 	renewTime func() time.Duration // before and again after the decision of the master
 }
@@ -72,6 +73,7 @@ func (w *world) add(id coterie.NodeID) {
 		core, err := NewCore(cfg)
 		require.NoError(w.t, err)
 		core.smallValue = 0 // the short values of the tests travel as large ones do
+		core.maxWindow = cmp.Or(w.window, core.maxWindow)
 		d := &driver{world: w, id: id, core: core, callers: map[uint64]func(Result){}}
 		d.renewAfter(0)
 		return core, d

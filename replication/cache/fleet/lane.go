@@ -1,0 +1,186 @@
+package fleet
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// Transports and hosts drop messages when their queues are full. So a node keeps only a window of large values in flight
+// to each peer, and the other values wait in a lane. A mark follows the values over the link, and its answer shows that
+// they have left the queues. A mark is a probe that names no Set, so every release answers it.
+//
+// To the protocol a lane is only a delay of the network. Messages without a large value use no lane.
+
+const (
+	windowBytes    = maxValueBytes // two windows and one more value fit the default queue of transport/tcp
+	fanInBytes     = 16 << 20      // the windows of all peers towards one node; two of these fit its share of a host's inbox
+	marksPerWindow = 4             // so that the link stays busy while an answer travels
+)
+
+// lanes are the ways to one peer. Values up to frameBytes have their own lane, so that they do not wait for bulk data.
+type lanes [2]lane
+
+// lane is a queue of values and its window.
+type lane struct {
+	queue           []*parcel
+	replyBytes      int64 // of the replies in queue
+	sent, confirmed int64 // bytes of values since the lane began
+	marked          int64 // sent, at the last mark
+	marks           []mark
+}
+
+// mark is an unanswered question whether the peer has got past the first bytes of a lane.
+type mark struct {
+	id      uint64
+	through int64
+}
+
+// parcel is a reply or a Set that waits in a lane. For a Set it has only the kind and the id, and the call has the rest.
+type parcel struct {
+	message
+	reader process
+	header header    // when the home made the reply
+	heard  time.Time // when the reader last repeated its request
+}
+
+func (c *Core) laneFor(to coterie.NodeID, value []byte) *lane {
+	if c.lanes[to] == nil {
+		c.lanes[to] = new(lanes)
+	}
+	if len(value) <= frameBytes {
+		return &c.lanes[to][0]
+	}
+	return &c.lanes[to][1]
+}
+
+func (c *Core) window() int64 { return min(c.maxWindow, fanInBytes/int64(max(len(c.nodes)-1, 1))) }
+
+// hasRoom reports whether a value may leave now. A value may be larger than the rest of the window.
+func (c *Core) hasRoom(l *lane) bool { return l.sent-l.confirmed < c.window() }
+
+// sendReply sends the reply to a read, or queues it. A lane may take as many bytes as all lanes leave free, so a deaf reader
+// leaves room for other readers. Beyond that the reply is dropped before it has used the link, and the reader asks again.
+func (c *Core) sendReply(to process, reply message) {
+	if len(reply.value) <= c.smallValue || to.id == c.self.id { // a host drops no message to itself
+		c.send(to.id, reply)
+		return
+	}
+	switch l := c.laneFor(to.id, reply.value); {
+	case len(l.queue) == 0 && c.hasRoom(l):
+		c.send(to.id, reply)
+		c.countSent(to.id, l, reply.value)
+	case l.replyBytes < max(c.cfg.MaxBytes, 2*maxPendingBytes)-c.replyBytes:
+		p := &parcel{message: reply, reader: to, header: c.header(), heard: c.now}
+		l.queue, c.replies[origin{to, p.id}] = append(l.queue, p), p
+		l.replyBytes += int64(p.size())
+		c.replyBytes += int64(p.size())
+	default:
+		c.metrics.Deferred++
+	}
+}
+
+func (c *Core) releaseReply(l *lane, p *parcel) {
+	delete(c.replies, origin{p.reader, p.id})
+	l.replyBytes -= int64(p.size())
+	c.replyBytes -= int64(p.size())
+}
+
+// queueSet sends a Set with a large value as soon as its lane has room.
+func (c *Core) queueSet(set *call) {
+	l := c.laneFor(set.to[0], set.value)
+	if len(l.queue) == 0 && c.hasRoom(l) {
+		c.sendSet(l, set)
+		return
+	}
+	l.queue, set.queued = append(l.queue, &parcel{message: message{kind: kindSet, id: set.id}}), true
+}
+
+func (c *Core) sendSet(l *lane, set *call) {
+	delete(c.probes, set.probe)
+	set.probe, set.queued, set.lastFull = c.newID(), false, set.repeats
+	c.probes[set.probe] = set
+	c.sendRequest(set, set.message)
+	c.countSent(set.to[0], l, set.value)
+}
+
+func (c *Core) countSent(to coterie.NodeID, l *lane, value []byte) {
+	if l.sent += int64(len(value)); l.sent-l.marked >= c.window()/marksPerWindow {
+		c.sendMark(to, l)
+	}
+}
+
+// sendMark asks about all values so far. It repeats the last mark if no value has left since then.
+func (c *Core) sendMark(to coterie.NodeID, l *lane) {
+	if l.sent > l.marked || len(l.marks) == 0 {
+		l.marks, l.marked = append(l.marks, mark{c.newID(), l.sent}), l.sent
+	}
+	c.send(to, message{kind: kindRecall, status: statusProbe, id: l.marks[len(l.marks)-1].id})
+}
+
+// onMarkAnswered opens the window of the lane that has sent the mark, if there is such a lane.
+func (c *Core) onMarkAnswered(from coterie.NodeID, id uint64) {
+	both := c.lanes[from]
+	if both == nil {
+		return
+	}
+	for i := range both {
+		l := &both[i]
+		if at := slices.IndexFunc(l.marks, func(m mark) bool { return m.id == id }); at >= 0 {
+			l.confirmed, l.marks = l.marks[at].through, l.marks[at+1:]
+			c.drain(from, l)
+		}
+	}
+}
+
+func (c *Core) drain(to coterie.NodeID, l *lane) {
+	for len(l.queue) > 0 && c.hasRoom(l) {
+		p := l.queue[0]
+		l.queue[0], l.queue = nil, l.queue[1:]
+		if p.kind == kindReply {
+			c.releaseReply(l, p)
+			if p.header != c.header() { // a lease holds only in the epoch of its grant
+				p.lease = 0
+			}
+			c.send(to, p.message)
+			c.countSent(to, l, p.value)
+		} else if set := c.attempts[p.id]; set != nil {
+			if set.lastFull == 0 { // many small writes may have passed, and the home refuses an id far behind them
+				c.renumber(set)
+			}
+			c.sendSet(l, set)
+		}
+	}
+}
+
+// tendLanes releases the parcels whose callers have left, and repeats the marks for which parcels wait.
+func (c *Core) tendLanes() {
+	for _, to := range slices.Sorted(maps.Keys(c.lanes)) {
+		both := c.lanes[to]
+		for i := range both {
+			l := &both[i]
+			c.dropAbandoned(l)
+			if len(l.queue) > 0 {
+				c.sendMark(to, l)
+			}
+		}
+		if _, listed := c.members[to]; !listed && len(both[0].queue)+len(both[1].queue) == 0 {
+			delete(c.lanes, to)
+		}
+	}
+}
+
+func (c *Core) dropAbandoned(l *lane) {
+	l.queue = slices.DeleteFunc(l.queue, func(p *parcel) bool {
+		if p.kind == kindSet {
+			return c.attempts[p.id] == nil
+		}
+		silent := c.now.Sub(p.heard) > c.cfg.patience()
+		if silent {
+			c.releaseReply(l, p)
+		}
+		return silent
+	})
+}
