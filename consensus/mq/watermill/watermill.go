@@ -14,6 +14,10 @@
 // A queue exists from the first Subscribe or SubscribeInitialize on. Before that, Publish returns mq.ErrUnrouted, unless
 // Config.AllowUnrouted is set. Topics have the form of mq, without wildcards. Metadata become attributes, and the limits of
 // [mq.Message] apply. A Publish of several messages is not atomic.
+//
+// Publish refuses metadata over those limits with coterie.ErrTooLarge. It cuts only "reason_poisoned", the error text from
+// Watermill's PoisonQueue middleware. A cut text ends with "... [cut]". If the other metadata leave no room for the
+// middleware's four entries, the message goes to the dead letters instead of the poison topic.
 package watermill
 
 import (
@@ -26,6 +30,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -35,6 +40,12 @@ import (
 
 // uuidAttribute carries the UUID. Message.ID does not suit, because Watermill lets several messages share a UUID.
 const uuidAttribute = "_watermill_message_uuid"
+
+const (
+	reasonAttribute   = "reason_poisoned" // middleware.ReasonForPoisonedKey; an import would add the dependencies of all middleware
+	cutSuffix         = "... [cut]"
+	maxAttributeBytes = 32 << 10 // the limit of mq.Message.Attributes
+)
 
 // lateLimit is the least time for the Publish of a message whose context has ended.
 const lateLimit = 30 * time.Second
@@ -124,6 +135,7 @@ func (p *PubSub) Publish(topic string, messages ...*message.Message) error {
 		attributes := map[string]string{}
 		maps.Copy(attributes, m.Metadata)
 		attributes[uuidAttribute] = m.UUID
+		cutReason(attributes)
 		converted[i] = mq.Message{Topic: topic, Attributes: attributes, Body: m.Payload, AllowUnrouted: p.cfg.AllowUnrouted}
 		if p.cfg.Key != nil {
 			converted[i].Key = p.cfg.Key(m)
@@ -139,6 +151,23 @@ func (p *PubSub) Publish(topic string, messages ...*message.Message) error {
 		return p.publish(ctx, converted)
 	}
 	return p.publish(p.alive, converted)
+}
+
+// cutReason shortens the error text of a poisoned message until the attributes fit. If that cannot help, it changes nothing.
+func cutReason(attributes map[string]string) {
+	excess := -maxAttributeBytes
+	for name, value := range attributes {
+		excess += len(name) + len(value)
+	}
+	reason := attributes[reasonAttribute]
+	end := len(reason) - excess - len(cutSuffix)
+	if excess <= 0 || end < 0 {
+		return
+	}
+	for least := max(end-utf8.UTFMax+1, 0); end > least && !utf8.RuneStart(reason[end]); {
+		end--
+	}
+	attributes[reasonAttribute] = reason[:end] + cutSuffix
 }
 
 // publish splits a batch that the broker cannot take as a whole.

@@ -3,9 +3,11 @@ package watermill_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/tests"
@@ -143,4 +145,35 @@ func TestSubscribeToANamedDeadLetterQueue(t *testing.T) {
 	require.NoError(t, p.Publish("t", message.NewMessage("1", nil)))
 	(<-messages).Nack()
 	require.Equal(t, "1", (<-dead).UUID)
+}
+
+func TestPublishCutsOnlyTheReasonOfAPoisonedMessage(t *testing.T) {
+	broker, stop := open()
+	defer stop()
+	p, err := watermill.New(watermill.Config{Broker: broker})
+	require.NoError(t, err)
+	defer p.Close()
+	poisoned, err := p.Subscribe(t.Context(), "poison")
+	require.NoError(t, err)
+	long := strings.Repeat("€", 40_000)
+	publish := func(own, reason string) error {
+		m := message.NewMessage("1", nil)
+		m.Metadata = message.Metadata{"own": own, "reason_poisoned": reason}
+		err := p.Publish("poison", m)
+		require.Equal(t, reason, m.Metadata["reason_poisoned"], "the caller's message stays as it is")
+		return err
+	}
+	for _, size := range []int{0, 1, 2, 32_000} {
+		for _, reason := range []string{"short", long} {
+			own := strings.Repeat("x", size)
+			require.NoError(t, publish(own, reason))
+			m := <-poisoned
+			m.Ack()
+			require.Equal(t, own, m.Metadata["own"])
+			start, cut := strings.CutSuffix(m.Metadata["reason_poisoned"], "... [cut]")
+			require.Equal(t, reason == long, cut)
+			require.True(t, start != "" && strings.HasPrefix(reason, start) && utf8.ValidString(start))
+		}
+	}
+	require.ErrorIs(t, publish(long, long), coterie.ErrTooLarge)
 }
