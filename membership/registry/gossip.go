@@ -43,6 +43,7 @@ type Gossip struct {
 	tombstones map[uint64]int          // by token: how many members publish it
 	own        map[uint64]*gossipEntry // by token
 	removals   removals
+	withdrawn  removals // the registrations that their owners have ended; a late tombstone for them needs no memory
 	closed     bool
 }
 
@@ -122,9 +123,13 @@ func (g *Gossip) countWatch(name string, change int) *Table {
 //
 // The removal spreads by gossip, so keep this member running for some seconds. Each member that has heard of the removal
 // keeps the instance hidden, and tells the instance's member when that member returns. The Registration then ends with
-// ErrRemoved. Members remember at least 8,192 such removals, in memory. So a removal is lost only if all members that
-// have heard of it stop before the instance's member returns. A member that starts meanwhile hears of the removal while
-// another member still knows the instance.
+// ErrRemoved. Until then a live member keeps the removal in its metadata, where members that start learn it. So the
+// removal survives rolling restarts that leave gossip some seconds between two members.
+//
+// A removal can be lost before the instance's member returns in these cases:
+//   - All members that have heard of it stop.
+//   - More than 8,192 removals wait for absent members. Each member passes on the 8,192 that it has heard of last.
+//   - No member has room. A removal takes 8 bytes of a member's 1 MiB of metadata, and instances go first.
 func Remove(ctx context.Context, g *Gossip, service, id string) error {
 	return g.publish(ctx, func(m *metadata) error {
 		if !m.remove(g.claimsOf(service, id)) {

@@ -60,6 +60,7 @@ func (g *Gossip) observe(event membership.Event[[]byte]) bool {
 		for _, c := range changed {
 			if err == nil && g.claims[c.token] == nil { // its owner has withdrawn it, so it cannot return
 				delete(g.removals.order, c.token)
+				g.withdrawn.add(c.token)
 			}
 		}
 	}
@@ -69,7 +70,7 @@ func (g *Gossip) observe(event membership.Event[[]byte]) bool {
 		}
 	}
 	g.elect(changed)
-	if len(g.removals.order) > 0 {
+	if len(g.removals.order)+len(g.tombstones) > 0 {
 		select {
 		case g.wake <- struct{}{}:
 		default:
@@ -94,7 +95,7 @@ func (g *Gossip) replace(m *member, next metadata) (changed []*claim) {
 		changed = append(changed, g.withdraw(m, token)...)
 	}
 	for _, token := range next.tombstones {
-		if g.tombstones[token]++; g.tombstones[token] == 1 {
+		if g.tombstones[token]++; g.tombstones[token] == 1 && (g.withdrawn.order[token] == 0 || g.claims[token] != nil) {
 			g.removals.add(token)
 		}
 		if c := g.claims[token]; c != nil && !c.removed {

@@ -40,7 +40,7 @@ func (g *Gossip) publish(ctx context.Context, edit func(*metadata) error) error 
 	return nil
 }
 
-// edited returns a changed copy of the metadata. It drops each tombstone whose registration is gone.
+// edited returns a changed copy of the metadata. The function edit sees only the tombstones of known registrations.
 func (g *Gossip) edited(edit func(*metadata) error) (metadata, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -49,8 +49,11 @@ func (g *Gossip) edited(edit func(*metadata) error) (metadata, error) {
 	}
 	next := metadata{slices.Clone(g.published.records), slices.Clone(g.published.tombstones)}
 	next.tombstones = slices.DeleteFunc(next.tombstones, func(token uint64) bool { return g.claims[token] == nil })
-	err := edit(&next)
-	return next, err
+	if err := edit(&next); err != nil {
+		return metadata{}, err
+	}
+	g.addRemembered(&next)
+	return next, nil
 }
 
 // remove adds tombstones for the claims that are not yet removed. It reports whether there were any.
