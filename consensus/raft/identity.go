@@ -187,7 +187,7 @@ func (c *Core) name() {
 	l := c.lead
 	if c.group() != 0 {
 		c.peers.Settle()
-		if c.cfg.rules.Due(c.peers.Peers) {
+		if c.cfg.rules.DueWithout(c.peers.Peers, c.conf.isWitness) {
 			c.out.Emit(replica.Agreed{})
 		}
 	}

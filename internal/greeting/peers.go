@@ -305,11 +305,11 @@ func (p *Peers) All(version uint64) bool {
 	return !slices.ContainsFunc(p.peers, func(q *peer) bool { return q.stale || q.said.Version < version })
 }
 
-// AllName reports whether the newest greeting of every peer has a setting.
-func (p *Peers) AllName(setting string) bool {
+// AllName reports whether the newest greeting of every peer has a setting. The function exempt may be nil.
+func (p *Peers) AllName(setting string, exempt func(coterie.NodeID) bool) bool {
 	return !slices.ContainsFunc(p.peers, func(q *peer) bool {
 		_, ok := find(q.said.Settings, setting)
-		return !ok
+		return !ok && (exempt == nil || !exempt(q.id))
 	})
 }
 

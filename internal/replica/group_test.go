@@ -249,6 +249,10 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 	switch g.protocol {
 	case "raft":
 		cfg := raft.Config{ID: id, Voters: voters, StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log}
+		if _, witness := voters["w"]; witness {
+			cfg.Witnesses = map[coterie.NodeID]string{"w": ""}
+			delete(voters, "w")
+		}
 		cfg.Driver.SnapshotBytes = int64(g.snapshotBytes)
 		return raft.Start(cfg)
 	case "paxos":

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strconv"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
@@ -34,11 +35,14 @@ func (u *Upgrade) Announce(settings ...greeting.Setting) []greeting.Setting {
 func (u *Upgrade) NewTerm() { u.renewed, u.done = false, false }
 
 // Due reports whether the leader must append the entry now. It returns true once in a term. The peers are all other members.
-func (u *Upgrade) Due(peers *greeting.Peers) bool {
+func (u *Upgrade) Due(peers *greeting.Peers) bool { return u.DueWithout(peers, nil) }
+
+// DueWithout is Due for a group in which some members apply no entries, and so need not announce the ability.
+func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) bool) bool {
 	if !u.On || u.done || !peers.All(greeting.Version) {
 		return false
 	}
-	if !peers.AllName(u.setting()) {
+	if !peers.AllName(u.setting(), exempt) {
 		u.renewed = false
 		return false
 	}

@@ -35,6 +35,17 @@ func TestRulesStartWhenAllMembersKnowThem(t *testing.T) {
 	})
 }
 
+func TestWitnessNeedsNoRules(t *testing.T) {
+	onEach(t, "raft", "abw", func(g *group) {
+		a, b := g.start("a", &tally{rules: 2}), g.start("b", &tally{rules: 2})
+		g.start("w", nil)
+		time.Sleep(10 * time.Second)
+		atA, _ := once(a.Read, "rules")
+		atB, _ := once(b.Read, "rules")
+		require.Contains(g, atA+atB, "2")
+	})
+}
+
 func once(call func(context.Context, []byte) ([]byte, error), input string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
