@@ -567,6 +567,7 @@ func TestLateLearnerAsksForTheView(t *testing.T) {
 		defer c.close()
 		_, err := c.propose("a", 7)
 		require.NoError(t, err)
+		time.Sleep(5 * time.Second) // the chain gets its identity
 		next := chain.View{Epoch: 2, Chain: view1.Chain, Learners: []coterie.NodeID{"d"}}
 		require.NoError(t, c.nodes["a"].Configure(t.Context(), next))
 		time.Sleep(time.Minute)
