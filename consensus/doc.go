@@ -85,7 +85,7 @@
 //   - A replica that finds its snapshot damaged or gone while it sends it logs that, and writes a new snapshot from its state.
 //   - A wall clock can be wrong. While a node with a clock that is ahead leads, sessions and leases end early. After the clock
 //     was corrected they end at most a fifteenth of their time and one second late. A clock that leaps ahead by more
-//     than an hour counts only after 15 minutes; see Config.Clock.
+//     than 25 hours counts only after 15 minutes; see Config.Clock.
 //
 // # State machines
 //

@@ -44,7 +44,7 @@ func decode(b []byte, what string, newest byte, read func(*codec)) error {
 	return nil
 }
 
-func number[T ~int | ~int64 | ~uint8 | ~uint32 | ~uint64](c *codec, fields ...*T) {
+func number[T ~int | ~int64 | ~uint8 | ~uint16 | ~uint32 | ~uint64](c *codec, fields ...*T) {
 	for _, field := range fields {
 		if !c.reading {
 			c.out = wire.AppendUvarint(c.out, uint64(*field))

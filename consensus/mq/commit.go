@@ -7,7 +7,11 @@ import (
 
 func (s *state) commit(r *request, c *codec) error {
 	defer s.plan.reset()
-	receipt, err := s.planBatch(r, keptCopies)
+	maxCopies := keptCopies
+	if !s.upgraded() { // A short plan may name another reason for a refusal.
+		maxCopies = math.MaxInt
+	}
+	receipt, err := s.planBatch(r, maxCopies)
 	if err == nil && s.plan.incomplete {
 		s.plan.reset()
 		receipt, err = s.planBatch(r, math.MaxInt)
@@ -34,7 +38,7 @@ func (s *state) checkTokens(b *Batch) error {
 		if err != nil {
 			return err
 		}
-		if q.tokens.get(d.Token) == 0 {
+		if q.tokens.get(rank{major: d.Token}) == 0 {
 			return fmt.Errorf("%w: delivery %d of queue %q was settled, or its AckWait has passed", ErrStale, d.Token, d.Queue)
 		}
 	}
@@ -52,7 +56,7 @@ func (s *state) checkTokens(b *Batch) error {
 // inFlight returns the message of a delivery that has passed checkTokens.
 func (s *state) inFlight(d *Delivery) (q *queue, id uint64) {
 	q = s.resources[d.Queue].(*queue)
-	return q, q.tokens.get(d.Token)
+	return q, q.tokens.get(rank{major: d.Token})
 }
 
 func (s *state) endDeliveries(b *Batch) {
@@ -77,6 +81,7 @@ func (s *state) publish(messages []Message, results []Published) {
 		switch target := planned.target.(type) {
 		case *queue:
 			target.accept(planned.content, m.Delay, m.TTL, progress{})
+			target.relieved = target.relieved || s.plan.relieves
 		case *eventLog:
 			if partition, position := target.append(m.Key, planned.content); result.Position == 0 {
 				result.Partition, result.Position = partition, position

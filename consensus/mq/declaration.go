@@ -30,8 +30,9 @@ type Queue struct {
 
 	MaxFailures int // a message is dead after so many reported failures; default 10
 	// MaxTimeouts makes a message dead after so many deliveries without an answer. Default 5. A message that kills its consumer
-	// takes the consumer's other deliveries along. So a Store hands out only one message at a time that has had half of its
-	// time-outs, rounded down. An extension lets the next one begin, unless the delivery is the last. The value 1 isolates nothing.
+	// takes the consumer's other deliveries along. So a Store hands out only a few messages at a time that have had half of their
+	// time-outs: one at first, and one more for each that is acknowledged. Before its last time-out a message has no such
+	// neighbour, and [Work] pauses its other handlers for it. The value 1 isolates nothing.
 	MaxTimeouts int
 	// DeadLetter names the queue for dead messages. It accepts them even when it is full. If it is missing, Declare creates it
 	// with both limits Unlimited. The default is Name + ".dead", or none if AtMostOnce is set or both limits are Unlimited.

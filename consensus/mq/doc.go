@@ -44,9 +44,11 @@
 // own, a delay or a TTL each add up to 100 bytes. Declarations and producers come on top of [Config].MaxBytes. Restore holds the
 // old state, the snapshot and the new state in memory. One log entry ends at most 10,000 deadlines, and further entries follow.
 //
-// A leader whose wall clock is ahead ends delays, deliveries and TTLs early. A leap of more than an hour does no harm if it is
-// corrected within 15 minutes; see consensus.Config.Clock. No Commit spans two stores. The package speaks no AMQP, MQTT or
-// Kafka protocol.
+// A leader whose wall clock is ahead ends delays, deliveries and TTLs early. A running replica ignores a large leap for 15
+// minutes; see consensus.Config.Clock. Beyond that, one leap takes at most 25 hours from a TTL, a MaxAge or a Lifetime. The store
+// cannot tell a leap from an outage, so the rest of a longer outage does not count for them either.
+//
+// No Commit spans two stores. The package speaks no AMQP, MQTT or Kafka protocol.
 //
 // # Upgrades
 //

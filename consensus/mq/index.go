@@ -1,15 +1,16 @@
 package mq
 
-// index is a map that gives its memory back, which a Go map never does. When it is half empty, its entries move to a new map, a
+// index is a map that gives its memory back, which a Go map never does. When a third is gone, its entries move to a new map, a
 // few with each change. The zero value is empty.
 type index[K comparable, V any] struct {
 	entries map[K]V
 	leaving map[K]V // the entries that have not moved yet; nil if there are none
 	peak    int     // of entries
+	rest    int     // so many entries of leaving move at once, because it takes long to find them in the large map
 }
 
 const (
-	smallIndex     = 64 // a map of so many entries is not worth a move
+	smallIndex     = 8 // a map of so many entries is not worth a move
 	movesPerChange = 8
 )
 
@@ -33,8 +34,8 @@ func (x *index[K, V]) put(key K, value V) {
 func (x *index[K, V]) delete(key K) {
 	delete(x.entries, key)
 	x.move(key)
-	if x.leaving == nil && x.peak > smallIndex && len(x.entries) < x.peak/2 {
-		x.entries, x.leaving, x.peak = nil, x.entries, 0
+	if x.leaving == nil && x.peak > smallIndex && len(x.entries) < x.peak*2/3 {
+		*x = index[K, V]{leaving: x.entries, rest: len(x.entries) / 16}
 	}
 }
 
@@ -44,9 +45,9 @@ func (x *index[K, V]) move(changed K) {
 		return
 	}
 	delete(x.leaving, changed)
-	moved := 0
+	moved, all := 0, len(x.leaving) <= x.rest
 	for key, value := range x.leaving {
-		if moved++; moved > movesPerChange {
+		if moved++; moved > movesPerChange && !all {
 			return
 		}
 		set(&x.entries, key, value)

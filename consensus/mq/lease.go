@@ -93,15 +93,16 @@ func (r *renewer) run(ctx context.Context) error {
 	defer cancel()
 	answers, lengths, due := make(chan renewal, renewalsPerLease), make(chan time.Duration, 1), time.NewTimer(0)
 	defer due.Stop()
-	var newest time.Time // when the newest confirmed renewal was sent
+	var sent, newest time.Time // when the last renewal was sent, and the newest confirmed one
 	for flying, inspecting := 0, false; ; {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-due.C:
-			if due.Reset(r.pause()); flying < renewalsPerLease {
-				flying++
-				a := renewal{sent: time.Now(), length: r.length}
+			// Renewals that fly together are spread over the lease, or their answers would leave a gap.
+			if due.Reset(r.pause()); flying == 0 || flying < renewalsPerLease && time.Since(sent) >= r.length/renewalsPerLease-r.pause()/2 {
+				flying, sent = flying+1, time.Now()
+				a := renewal{sent: sent, length: r.length}
 				running.Go(func() {
 					a.receipt, a.err = commitPersistently(ctx, r.broker, r.batch)
 					answers <- a

@@ -168,37 +168,45 @@ func TestWorkerLimitsTheTimeOfHandlersAndLogsRarely(t *testing.T) {
 	})
 }
 
-// distant is a Broker whose renewals and inspections take 600 ms.
-type distant struct{ Broker }
+// distant is a Broker whose renewals and inspections take 0.6 of a lease.
+type distant struct {
+	Broker
+	lease time.Duration
+}
 
 func (b distant) Commit(ctx context.Context, batch Batch) (Receipt, error) {
-	time.Sleep(300 * time.Millisecond)
-	defer time.Sleep(300 * time.Millisecond)
+	time.Sleep(b.lease * 3 / 10)
+	defer time.Sleep(b.lease * 3 / 10)
 	return b.Broker.Commit(ctx, batch)
 }
 
 func (b distant) Inspect(ctx context.Context, name string) (Info, error) {
-	defer time.Sleep(600 * time.Millisecond)
+	defer time.Sleep(b.lease * 6 / 10)
 	return b.Broker.Inspect(ctx, name)
 }
 
 func TestShortLeaseHoldsOnASlowLink(t *testing.T) {
+	holdsOnASlowLink(t, time.Second)
+	holdsOnASlowLink(t, 10*time.Second) // longer than three heartbeats
+}
+
+func holdsOnASlowLink(t *testing.T, lease time.Duration) {
 	onOneNode(t, func(c *cluster) {
-		c.queue(Queue{Name: "q", AckWait: time.Second})
+		c.queue(Queue{Name: "q", AckWait: lease})
 		c.NoError(c.Declare(c.ctx, Log{Name: "l", Topics: []string{"q"}}))
-		c.NoError(c.Declare(c.ctx, Group{Name: "g", Log: "l", Lease: time.Second}))
+		c.NoError(c.Declare(c.ctx, Group{Name: "g", Log: "l", Lease: lease}))
 		c.publish(Message{Topic: "q"})
 		ended := make(chan error, 99)
 		handle := func(ctx context.Context) error {
-			time.Sleep(8 * time.Second)
+			time.Sleep(8 * lease)
 			ended <- context.Cause(ctx)
 			return ctx.Err()
 		}
 		defer c.beside(func(ctx context.Context) error {
-			return Work(ctx, distant{c}, "q", 1, func(ctx context.Context, _ Delivery) error { return handle(ctx) })
+			return Work(ctx, distant{c, lease}, "q", 1, func(ctx context.Context, _ Delivery) error { return handle(ctx) })
 		})()
 		defer c.beside(func(ctx context.Context) error {
-			return Consume(ctx, distant{c}, "g", func(ctx context.Context, _ Record) error { return handle(ctx) })
+			return Consume(ctx, distant{c, lease}, "g", func(ctx context.Context, _ Record) error { return handle(ctx) })
 		})()
 		c.NoError(errors.Join(<-ended, <-ended))
 	})

@@ -14,8 +14,8 @@ type eventLog struct {
 	entity
 	Log
 	partitions []partition
-	keyless    uint64              // counts the messages without a key, which go to the partitions in turn
-	newest     index[string, rank] // the newest record of each key
+	keyless    uint64                // counts the messages without a key, which go to the partitions in turn
+	newest     index[string, uint64] // the position of the newest record of each key
 	groups     map[*group]struct{}
 	overfull   int // the partitions that are over their limits, because an entry has spent its budget
 	tombstones int
@@ -57,11 +57,19 @@ func (l *eventLog) choose(key string, keyless *uint64) int {
 	return int((*keyless - 1) % uint64(l.Partitions))
 }
 
+// newestIn returns the newest record of a key in its partition, or the zero pair.
+func (l *eventLog) newestIn(p *partition, key string) pair[content] {
+	if position := l.newest.get(key); position != 0 {
+		return p.records.next(rank{major: position})
+	}
+	return pair[content]{}
+}
+
 func (l *eventLog) append(key string, m content) (index int, position uint64) {
 	index = l.choose(key, &l.keyless)
 	p := &l.partitions[index]
-	if l.Compact && l.newest.get(key).major != 0 {
-		l.remove(p, l.newest.get(key))
+	if l.Compact && l.newest.get(key) != 0 {
+		l.remove(p, l.newestIn(p, key).rank)
 	}
 	p.last++
 	l.insert(p, rank{p.last, l.state.now}, key, m)
@@ -77,11 +85,12 @@ func (l *eventLog) insert(p *partition, at rank, key string, m content) {
 	p.bytes += m.size()
 	l.grow(m.size(), 0)
 	if key != "" {
-		l.newest.put(key, at)
+		l.newest.put(key, at.major)
 	}
 	if l.Compact && m.tombstone() {
 		p.tombstones.put(at, struct{}{})
 		l.tombstones++
+		l.grow(0, indexOverhead)
 	}
 }
 
@@ -90,12 +99,13 @@ func (l *eventLog) remove(p *partition, at rank) {
 	p.records.delete(at)
 	p.bytes -= m.size()
 	l.grow(-m.size(), 0)
-	if key, _ := m.names(); len(key) > 0 && l.newest.get(string(key)) == at {
+	if key, _ := m.names(); len(key) > 0 && l.newest.get(string(key)) == at.major {
 		l.newest.delete(string(key))
 	}
 	if l.Compact && m.tombstone() {
 		p.tombstones.delete(at)
 		l.tombstones--
+		l.grow(0, -indexOverhead)
 	}
 }
 
@@ -174,7 +184,8 @@ func (l *eventLog) expiry(p *partition) uint64 {
 	if l.MaxAge == 0 || p.records.len == 0 {
 		return 0
 	}
-	return p.records.first().minor + uint64(l.MaxAge)
+	oldest := p.records.first().minor
+	return oldest + uint64(l.MaxAge) + l.state.uncounted(oldest)
 }
 
 func (l *eventLog) deadline() (at uint64) {

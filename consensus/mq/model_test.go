@@ -21,7 +21,7 @@ type job struct {
 	until, expires               time.Time // zero is never
 	token                        uint64    // 0 unless it is in flight
 	attempts, failures, timeouts int
-	suspect                      bool
+	suspect, last                bool
 }
 
 // model has one queue with its dead letters, and one log. All take the topic "t".
@@ -37,6 +37,7 @@ type model struct {
 	records []Record
 	last    uint64 // position
 	serial  int
+	cleared int // the suspects that were acknowledged since the last time-out of a suspect
 }
 
 func (m *model) Propose(ctx context.Context, command []byte) ([]byte, error) {
@@ -63,7 +64,10 @@ func (m *model) wait(t *rapid.T) {
 	for _, j := range slices.SortedStableFunc(slices.Values(m.jobs), func(a, b *job) int { return a.until.Compare(b.until) }) {
 		if j.token != 0 && m.due(j.until) {
 			j.token, j.timeouts = 0, j.timeouts+1
-			if j.suspect = j.timeouts >= m.queue.MaxTimeouts/2; j.timeouts == m.queue.MaxTimeouts {
+			if j.suspect, j.last = j.timeouts >= m.queue.MaxTimeouts/2, j.timeouts == m.queue.MaxTimeouts-1; j.suspect {
+				m.cleared = 0
+			}
+			if j.timeouts == m.queue.MaxTimeouts {
 				m.bury(j)
 			}
 		}
@@ -117,11 +121,23 @@ func (m *model) publish(t *rapid.T) {
 
 func (m *model) take(t *rapid.T) {
 	var available []*job
+	flying := slices.DeleteFunc(slices.Clone(m.jobs), func(j *job) bool { return !j.suspect || j.token == 0 })
 	for i, j := range m.jobs {
 		behind := m.queue.InOrder && slices.ContainsFunc(m.jobs[:i], func(o *job) bool { return o.Key == j.Key })
-		isolated := j.suspect && slices.ContainsFunc(m.jobs, func(o *job) bool { return o.suspect && o.token != 0 })
-		if j.token == 0 && !j.until.After(m.now) && !behind && !isolated {
+		if j.token == 0 && !j.until.After(m.now) && !behind {
 			available = append(available, j)
+		}
+	}
+	slices.SortStableFunc(available, func(a, b *job) int { return cmp.Compare(b.Priority, a.Priority) })
+	isolated := func(j *job) bool {
+		return j.suspect && len(flying) > 0 && (j.last || flying[0].last || len(flying) > m.cleared)
+	}
+	if i := slices.IndexFunc(available, func(j *job) bool { return j.suspect }); i >= 0 && slices.ContainsFunc(available, isolated) {
+		if m.queue.InOrder && !isolated(&job{suspect: true}) {
+			t.Skip("the model does not know which suspect has its turn")
+		}
+		if isolated(available[i]) { // the first suspect holds up the others
+			available = slices.DeleteFunc(available, func(j *job) bool { return j.suspect })
 		}
 	}
 	got := must(m.Take(t.Context(), Take{Queue: "q"}))
@@ -129,7 +145,7 @@ func (m *model) take(t *rapid.T) {
 	if len(got) == 0 {
 		return
 	}
-	j := slices.MinFunc(available, func(a, b *job) int { return cmp.Compare(b.Priority, a.Priority) })
+	j := available[0]
 	if i := slices.IndexFunc(available, func(j *job) bool { return bytes.Equal(j.Body, got[0].Body) }); m.queue.InOrder && i >= 0 {
 		j = available[i] // any key may have its turn
 	}
@@ -147,11 +163,13 @@ func (m *model) settle(t *rapid.T) {
 	d := []Delivery{{Queue: "q", Token: j.token}}
 	switch rapid.IntRange(0, 3).Draw(t, "outcome") {
 	case 0:
-		b.Ack = d
+		if b.Ack = d; j.suspect {
+			m.cleared++
+		}
 		m.drop(j)
 	case 1:
 		b.Extend, j.until = d, m.now.Add(m.queue.AckWait)
-		j.suspect = j.suspect && j.timeouts == m.queue.MaxTimeouts-1
+		j.suspect = j.last
 	case 2:
 		b.Release, j.token, j.until = d, 0, m.now
 	default:

@@ -82,7 +82,7 @@ type Held struct {
 	Message
 	Place     uint64    // rises in the order in which messages entered the queue
 	Time      time.Time // when the message entered the queue
-	Attempts  int       // the deliveries so far
+	Attempts  int       // the deliveries by this queue
 	InFlight  bool
 	Until     time.Time // the end of its delivery, delay or backoff; zero if it has none
 	LastError string    // as in Delivery
@@ -155,7 +155,7 @@ func (s *state) purge(name string, c *codec) error {
 // letter that died under an earlier release moves if the topics and the filter of the queue match it.
 //
 // Each message moves in one log entry, but the call takes several entries. When the queue is full, it stops with
-// coterie.ErrOverloaded. Call it again to move the rest.
+// coterie.ErrOverloaded. Call it again to move the rest. An empty queue takes a letter of any size.
 func (c *Client) Redrive(ctx context.Context, queue string) (moved int, err error) {
 	for r := (request{verb: verbRedrive, peek: Peek{Queue: queue}}); ; {
 		var step redriven
@@ -197,7 +197,7 @@ func (s *state) redrive(p Peek, until uint64, c *codec) error {
 			break
 		}
 		if m := pair.value.content; pair.value.phase != inFlight && q.owns(pair.value) {
-			if !q.fitsMessages(amount{messages: 1}) || q.MaxBytes > 0 && q.bytes+m.size() > q.MaxBytes {
+			if !q.fitsMessages(amount{messages: 1}) || q.MaxBytes > 0 && q.items.len > 0 && q.bytes+m.size() > q.MaxBytes {
 				if r.moved == 0 {
 					return fmt.Errorf("mq: %w: queue %q is full, and dead letters are left", coterie.ErrOverloaded, q.Name)
 				}
@@ -223,18 +223,26 @@ func (q *queue) owns(letter item) bool {
 	return q.takes(&m)
 }
 
-// Seek moves the position of a group in one partition. The position 0 stands for the oldest record, and PartitionInfo.End skips
-// all records. The owner of the partition gets a new token, so it cannot undo the move, and [Consume] goes on from there.
+// Seek moves the position of a group in one partition. PartitionInfo.End skips all records. The position 0 makes the group
+// begin like a new one, at the oldest record that is left when it reads. The owner of the partition gets a new token, so it
+// cannot undo the move, and [Consume] goes on from there.
 func (c *Client) Seek(ctx context.Context, group string, partition int, next uint64) error {
 	return c.order(ctx, &request{verb: verbSeek, claim: Claim{Group: group, Partition: partition, Next: next}}, nil)
 }
 
 func (s *state) seek(to Claim) error {
 	g, err := lookup[*group](s, to.Group)
-	if err == nil {
-		_, err = s.partitionFor(Read{Log: g.Log, Partition: to.Partition, From: to.Next})
-	}
 	if err != nil {
+		return err
+	}
+	c := checker{owner: "Seek"}
+	if within(&c, "partition", to.Partition, 0, len(g.assignments)-1); c.err != nil {
+		return c.err
+	}
+	if within(&c, "next", to.Next, 0, g.log.partitions[to.Partition].last+1); c.err != nil {
+		return c.err
+	}
+	if _, err := s.partitionFor(Read{Log: g.Log, Partition: to.Partition, From: to.Next}); err != nil {
 		return err
 	}
 	g.move(to)
@@ -243,8 +251,10 @@ func (s *state) seek(to Claim) error {
 }
 
 // DeleteKey removes the record of a key from a compacted log, also if the store is full. It appends a record for which
-// [Record.Deleted] is true. That record stays for a day, and until all groups have passed it. Then the key takes no space.
-// A reader without a group that is further behind misses the deletion. DeleteKey does nothing if the log lacks the key.
+// [Record.Deleted] is true. That record stays for a day, and until all groups have passed it. Until then it counts for
+// Message.IfNewest. A reader without a group that is further behind misses the deletion.
+//
+// DeleteKey does nothing if the log lacks the key.
 func (c *Client) DeleteKey(ctx context.Context, log, key string) error {
 	return c.order(ctx, &request{verb: verbDeleteKey, name: log, key: key}, nil)
 }
@@ -260,7 +270,7 @@ func (s *state) deleteKey(name, key string) error {
 	if !l.Compact {
 		return fmt.Errorf("%w: log %q is not compacted", ErrInvalid, name)
 	}
-	if at := l.newest.get(key); at.major != 0 && !l.partitions[l.PartitionOf(key)].records.get(at).tombstone() {
+	if r := l.newestIn(&l.partitions[l.PartitionOf(key)], key); r.major != 0 && !r.value.tombstone() {
 		var c codec
 		c.content(&Message{Key: key})
 		l.append(key, bytes.Clone(c.out))

@@ -254,6 +254,7 @@ func TestWrongClockOfTheLeader(t *testing.T) {
 		c.Equal(1, c.info("l").Depth)
 
 		wrongFor(16 * time.Minute) // now the log's clock is ahead
+		c.Equal(1, c.info("l").Depth)
 		c.queue(Queue{Name: "q"})
 		c.publish(Message{Topic: "q", Delay: 10 * time.Minute})
 		for range 2 {
@@ -266,4 +267,80 @@ func TestWrongClockOfTheLeader(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		c.Equal(1, c.info("q").Waiting)
 	})
+}
+
+func TestLeapOfTheClockTakesADayFromTheMessages(t *testing.T) {
+	const day = 24 * time.Hour
+	d := newDirect(Config{})
+	d.declare(Log{Name: "l", Topics: []string{"t"}, MaxAge: 7 * day}, Queue{Name: "q", Topics: []string{"t"}, TTL: 7 * day, Lifetime: 9 * day})
+	depths := func() []int { return []int{d.info("l").Depth, d.info("q").Depth} }
+	wait := func(days int) {
+		for range days {
+			d.pass(day)
+		}
+	}
+	require.NoError(t, d.publish(Message{Topic: "t"}))
+	d.pass(30 * day)
+	require.NoError(t, d.publish(Message{Topic: "t"}))
+	d.pass(30 * day)
+	wait(4)
+	require.Equal(t, []int{2, 2}, depths())
+	wait(1)
+	require.Equal(t, []int{1, 1}, depths())
+	wait(1)
+	require.Equal(t, []int{0, 0}, depths())
+	wait(1)
+	require.Equal(t, []string{"l"}, d.names())
+}
+
+// mortal is the connection of a process. After its death no call arrives.
+type mortal struct {
+	Broker
+	dead atomic.Bool
+}
+
+func (m *mortal) Commit(ctx context.Context, b Batch) (Receipt, error) {
+	if m.dead.Load() {
+		return Receipt{}, errCrash
+	}
+	return m.Broker.Commit(ctx, b)
+}
+
+// With only two time-outs, a healthy message often has its last delivery while fresh poison is ready.
+func TestNoHealthyMessageDiesInAStreamOfPoison(t *testing.T) {
+	onOneNode(t, func(c *cluster) {
+		c.queue(Queue{Name: "q", AckWait: time.Second, MaxTimeouts: 2})
+		for i := range 100 {
+			c.publish(Message{Topic: "q", Key: fmt.Sprint(i % 10), Delay: time.Duration(i) * 50 * time.Millisecond})
+		}
+		for c.info("q").Depth > 0 {
+			process := &mortal{Broker: c.Client}
+			alive, kill := context.WithTimeout(c.ctx, time.Minute)
+			_ = Work(alive, process, "q", 8, func(_ context.Context, d Delivery) error {
+				if time.Sleep(10 * time.Millisecond); d.Key == "3" {
+					process.dead.Store(true)
+					kill()
+				}
+				time.Sleep(200 * time.Millisecond)
+				return nil
+			})
+			kill()
+		}
+		c.EqualValues(10, c.info("q").Dead)
+	})
+}
+
+func TestSuspectsOfAnOutageSoonRunTogether(t *testing.T) {
+	d := newDirect(Config{})
+	d.declare(named("q"))
+	require.NoError(t, d.publish(slices.Repeat([]Message{{Topic: "q"}}, 15)...))
+	for range 2 {
+		d.takeAll("q")
+		d.pass(time.Minute)
+	}
+	for _, want := range []int{1, 2, 4, 8} {
+		held := d.takeAll("q")
+		require.Len(t, held, want)
+		require.NoError(t, d.try(Batch{Ack: held}))
+	}
 }

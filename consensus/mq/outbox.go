@@ -41,11 +41,6 @@ func (o SQLOutbox) validate() error {
 
 // Pending returns up to 100 rows. If no row has a number, it numbers the oldest rows first.
 func (o SQLOutbox) Pending(ctx context.Context) ([]Message, error) {
-	return o.pending(ctx, func(context.Context, uint64) error { return nil })
-}
-
-// pending lets check see the counter before a row gets a number from it.
-func (o SQLOutbox) pending(ctx context.Context, check func(ctx context.Context, counter uint64) error) ([]Message, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
@@ -56,8 +51,10 @@ func (o SQLOutbox) pending(ctx context.Context, check func(ctx context.Context, 
 	if err := o.DB.QueryRowContext(ctx, "SELECT number FROM "+o.Table+"_counter").Scan(&last); err != nil {
 		return nil, fmt.Errorf("table %s_counter: %w", o.Table, err)
 	}
-	if err := check(ctx, last); err != nil {
-		return nil, err
+	if r, ok := ctx.Value(relayKey{}).(*relay); ok {
+		if err := r.checkCounter(ctx, last); err != nil {
+			return nil, err
+		}
 	}
 	ids, err := selectAll(ctx, o.DB, "SELECT id FROM "+o.Table+" WHERE number IS NULL ORDER BY id LIMIT 100",
 		func(id *int64) []any { return []any{id} })

@@ -9,9 +9,12 @@ import (
 // This file has the ways in which a delivery, a delay and a queue end.
 
 func (q *queue) acknowledge(id uint64) {
-	m, _ := q.leave(id)
+	m, p := q.leave(id)
 	q.acknowledged++
 	q.remove(id, m)
+	if q.relieved = q.relieved && q.busy(); p.suspicion != unsuspected {
+		q.cleared++
+	}
 }
 
 func (q *queue) release(id uint64) {
@@ -22,8 +25,9 @@ func (q *queue) release(id uint64) {
 func (q *queue) extend(id uint64) {
 	m, p := q.leave(id)
 	p.until = q.state.after(q.AckWait)
-	// A long job must not hold up the other suspects, unless its next time-out is final.
-	p.suspect = p.suspect && reached(p.timeouts+1, q.MaxTimeouts)
+	if p.suspicion == suspected { // A long job must not hold up the other suspects.
+		p.suspicion = unsuspected
+	}
 	q.enter(id, newItem(m, p))
 }
 
@@ -66,11 +70,13 @@ func (q *queue) expire() {
 		switch m, p := q.leave(id); {
 		case p.phase == inFlight:
 			q.timeOut(id, m, p)
-		case q.state.passed(p.expires):
+		case q.state.lapsed(&p):
 			q.expired++
 			q.remove(id, m)
-		default:
+		case q.state.passed(p.until):
 			q.offer(id, m, p)
+		default: // a gap has moved the end of its TTL
+			q.enter(id, newItem(m, p))
 		}
 	}
 	if q.state.passed(q.ends) || q.orphan && q.items.len == 0 {
@@ -82,7 +88,9 @@ func (q *queue) expire() {
 func (q *queue) timeOut(id uint64, m content, p progress) {
 	p.timeouts++
 	p.lastError = reasonTimeout
-	p.suspect = q.state.upgraded() && q.MaxTimeouts > 1 && reached(p.timeouts, q.MaxTimeouts/2)
+	if p.suspicion = q.suspicionAfter(p.timeouts); p.suspicion != unsuspected {
+		q.cleared = 0
+	}
 	if q.state.bug == bugSharedLimit {
 		p.failures++
 	}

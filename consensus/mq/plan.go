@@ -14,12 +14,14 @@ type plan struct {
 
 	total     growth // of the store, as Config.MaxBytes counts it
 	growth    map[*queue]growth
-	tight     bool  // the store would be over its limit
-	crowded   bool  // a message goes to a queue that is not empty
-	full      error // of the first queue that would be over its limits
-	acked     map[uniqueID]int
-	lastOfID  map[string]int // the last planned message with an ID, as its index + 1
-	sameID    map[int]int    // leads from such a number to that of the preceding message with the ID
+	tight     bool             // the store would be over its limit
+	crowded   bool             // a message goes to a queue whose consumers have work
+	logged    int64            // the bytes that go to logs
+	relieved  bool             // an acknowledgement is of a relieved queue
+	relieves  bool             // the batch passes by the last reserve
+	full      error            // of the first queue that would be over its limits
+	unique    map[uniqueID]int // the change of queue.unique by the acknowledgements and the listed copies
+	unlisted  map[string]int   // the first message of each ID that has a copy beyond the list, as its index + 1
 	producers map[string]producer
 
 	// Buffers.
@@ -86,7 +88,7 @@ func (s *state) planBatch(r *request, maxCopies int) (receipt Receipt, err error
 	}
 	receipt.Published = make([]Published, len(b.Publish))
 	for i := range b.Publish {
-		if err := s.planPublish(b.Publish, i, &receipt.Published[i]); err != nil {
+		if err := s.planPublish(i, &b.Publish[i], &receipt.Published[i]); err != nil {
 			return receipt, err
 		}
 	}
@@ -100,27 +102,34 @@ func (s *state) planAck(q *queue, id uint64) {
 	p, it := &s.plan, q.item(id)
 	key, name := it.content.names()
 	p.total.acked.add(1, s.charge(it.content.size(), q.indexBytes(len(key), len(name))+it.reasonBytes()))
-	if q.limited() {
+	if p.relieved = p.relieved || q.relieved; q.limited() {
 		g := p.growth[q]
 		g.acked.add(1, it.content.size())
 		set(&p.growth, q, g)
 	}
 	if len(name) > 0 {
-		set(&p.acked, uniqueID{q, string(name)}, p.acked[uniqueID{q, string(name)}]+1)
+		set(&p.unique, uniqueID{q, string(name)}, p.unique[uniqueID{q, string(name)}]-1)
 	}
 }
 
-// holds reports whether a queue would hold a message with an ID after the planned changes.
-func (p *plan) holds(q *queue, id string, messages []Message) bool {
-	if q.unique.get(id) > p.acked[uniqueID{q, id}] {
-		return true
+// repeats reports whether a queue would drop a message because of its ID. An incomplete plan may say so wrongly. It then
+// counts too few bytes, so each of its refusals is right.
+func (p *plan) repeats(q *queue, id string, index int) bool {
+	first := p.unlisted[id]
+	return q.unique.get(id)+p.unique[uniqueID{q, id}] > 0 || first > 0 && first <= index
+}
+
+// list adds a copy of a message, unless the list is full.
+func (p *plan) list(c plannedCopy, id string) {
+	p.incomplete = len(p.copies) == p.maxCopies
+	if q, ok := c.target.(*queue); ok && id != "" && !p.incomplete {
+		set(&p.unique, uniqueID{q, id}, p.unique[uniqueID{q, id}]+1)
+	} else if ok && id != "" && p.unlisted[id] == 0 {
+		set(&p.unlisted, id, c.index+1)
 	}
-	for n := p.lastOfID[id]; n > 0; n = p.sameID[n] {
-		if q.takes(&messages[n-1]) {
-			return true
-		}
+	if !p.incomplete {
+		p.copies = append(p.copies, c)
 	}
-	return false
 }
 
 // route returns the queues and logs that take a message. The result is valid until the next call.
@@ -141,8 +150,7 @@ func (s *state) route(m *Message) (targets []resource, err error) {
 	return targets, nil
 }
 
-func (s *state) planPublish(messages []Message, index int, result *Published) (err error) {
-	m := &messages[index]
+func (s *state) planPublish(index int, m *Message, result *Published) (err error) {
 	if result.Duplicate, err = s.planNumber(m); result.Duplicate || err != nil {
 		return err
 	}
@@ -164,12 +172,13 @@ func (s *state) planPublish(messages []Message, index int, result *Published) (e
 		switch q, ok := target.(*queue); {
 		case !ok:
 			p.total.published.add(1, stored.size())
-		case m.ID != "" && p.holds(q, m.ID, messages):
+			p.logged += stored.size()
+		case m.ID != "" && p.repeats(q, m.ID, index):
 			result.Duplicate = true
 			continue
 		default:
 			p.total.published.add(1, s.charge(stored.size(), q.indexBytes(len(m.Key), len(m.ID))))
-			p.crowded = p.crowded || q.items.len > 0
+			p.crowded = p.crowded || q.busy()
 			if err := s.checkQueue(q, stored); err != nil {
 				return err
 			}
@@ -177,15 +186,7 @@ func (s *state) planPublish(messages []Message, index int, result *Published) (e
 		if err := s.checkStore(); err != nil {
 			return err
 		}
-		if p.incomplete = len(p.copies) == p.maxCopies; !p.incomplete {
-			p.copies = append(p.copies, plannedCopy{index, stored, target})
-		}
-	}
-	if m.ID != "" && index < len(messages)-1 {
-		if earlier := p.lastOfID[m.ID]; earlier > 0 {
-			set(&p.sameID, index+1, earlier)
-		}
-		set(&p.lastOfID, m.ID, index+1)
+		p.list(plannedCopy{index, stored, target}, m.ID)
 	}
 	return nil
 }
@@ -213,7 +214,7 @@ func checkNewest(m *Message, targets []resource) error {
 	logs, newest := 0, uint64(0)
 	for _, target := range targets {
 		if l, ok := target.(*eventLog); ok {
-			logs, newest = logs+1, l.newest.get(m.Key).major
+			logs, newest = logs+1, l.newest.get(m.Key)
 		}
 	}
 	if logs != 1 {

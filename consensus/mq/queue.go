@@ -29,14 +29,16 @@ type progress struct {
 	failures, timeouts uint32
 	lastError          string
 
-	origin  uint32 // of a dead letter: the mark of the queue in which it died; 0 is unknown
-	phase   phase
-	suspect bool // it may kill its consumers, so it is not in flight together with another suspect
+	origin    uint32 // of a dead letter: the mark of the queue in which it died; 0 is unknown
+	gapCount  uint16 // of the store, when expires was set
+	phase     phase
+	suspicion suspicion
 }
 
 // The reasons that the store gives itself. Messages share them, so they take no space.
 const (
 	reasonTimeout = "no acknowledgement within AckWait"
+	reasonLast    = reasonTimeout + "; the next time-out is final" // only in a Delivery
 	reasonDropped = "the store was too full to keep the error"
 )
 
@@ -81,6 +83,8 @@ type queue struct {
 	ends                                  uint64 // of the Lifetime
 	accepted, acknowledged, dead, expired uint64
 	orphan                                bool // it has the dead letters of a temporary queue that has ended, and ends when it is empty
+	relieved                              bool // it has got messages from the last reserve of a full store, and its consumers have had work since
+	cleared                               int  // the suspects that were acknowledged since the last time-out of a suspect
 	backlog
 }
 
@@ -89,14 +93,15 @@ type backlog struct {
 	items sorted[item] // by id, which is a stamp
 
 	// Indexes of the items.
-	ready          sorted[struct{}]        // by priority or turn, and id; without the suspects
-	suspects       sorted[struct{}]        // as ready
-	timers         sorted[struct{}]        // by time and id
-	tokens         index[uint64, uint64]   // the id of each delivery in flight
-	keys           index[string, []uint64] // InOrder: the ids of each key, oldest first
-	unique         index[string, int]      // counts each Message.ID; only dead letters can share an ID
-	inPhase        [inFlight + 1]int
-	flyingSuspects int
+	ready    sorted[struct{}]      // by priority or turn, and id; without the suspects
+	suspects sorted[struct{}]      // as ready
+	timers   sorted[struct{}]      // by time and id
+	tokens   sorted[uint64]        // the id of each delivery in flight
+	keys     index[string, uint64] // InOrder: a number for each key
+	turns    sorted[struct{}]      // InOrder: by that number and id
+	unique   index[string, int]    // counts each Message.ID; only dead letters can share an ID
+	inPhase  [inFlight + 1]int
+	flying   [lastChance + 1]int // by suspicion
 }
 
 func declareQueue(existing resource, fresh entity, d Queue) *queue {
@@ -128,31 +133,6 @@ func (q *queue) takes(m *Message) bool {
 	return slices.ContainsFunc(q.Topics, matches) && q.Filter.Match(m.Attributes)
 }
 
-// available returns the number of messages that Take can hand out.
-func (q *queue) available() int {
-	if q.flyingSuspects > 0 {
-		return q.ready.len
-	}
-	return q.ready.len + min(q.suspects.len, 1)
-}
-
-// next returns the id of the first available message.
-func (q *queue) next() uint64 {
-	first := q.ready.first().rank
-	if suspect := q.suspects.first().rank; q.available() > q.ready.len && (q.ready.len == 0 || suspect.less(first)) {
-		return suspect.minor
-	}
-	return first.minor
-}
-
-// line returns the index in which a ready item waits.
-func (q *queue) line(it item) *sorted[struct{}] {
-	if it.suspect {
-		return &q.suspects
-	}
-	return &q.ready
-}
-
 func (q *queue) readyRank(id uint64, it item) rank {
 	if q.InOrder && q.state.bug != bugNoTurns {
 		return rank{cmp.Or(it.token, id), id}
@@ -170,10 +150,8 @@ func (q *queue) enter(id uint64, it item) {
 		q.line(it).put(q.readyRank(id, it), struct{}{})
 	}
 	if it.phase == inFlight {
-		q.tokens.put(it.token, id)
-		if it.suspect {
-			q.flyingSuspects++
-		}
+		q.tokens.put(rank{major: it.token}, id)
+		q.flying[it.suspicion]++
 	}
 	if at := it.timer(); at != 0 {
 		q.timers.put(rank{at, id}, struct{}{})
@@ -190,10 +168,8 @@ func (q *queue) leave(id uint64) (content, progress) {
 		q.line(it).delete(q.readyRank(id, it))
 	}
 	if it.phase == inFlight {
-		q.tokens.delete(it.token)
-		if it.suspect {
-			q.flyingSuspects--
-		}
+		q.tokens.delete(rank{major: it.token})
+		q.flying[it.suspicion]--
 	}
 	if at := it.timer(); at != 0 {
 		q.timers.delete(rank{at, id})
@@ -211,10 +187,24 @@ func (q *queue) register(id uint64, m content) (behind bool) {
 	if !q.InOrder {
 		return false
 	}
-	older := q.keys.get(string(key))
-	q.keys.put(string(key), append(older, id))
-	return len(older) > 0
+	number := q.keys.get(string(key))
+	if number == 0 {
+		q.keys.put(string(key), id)
+	}
+	q.turns.put(rank{cmp.Or(number, id), id}, struct{}{})
+	return number != 0
 }
+
+// oldestOf returns the id of the oldest message of a key with that number, or 0.
+func (q *queue) oldestOf(number uint64) uint64 {
+	if oldest := q.turns.next(rank{major: number}); oldest.major == number {
+		return oldest.minor
+	}
+	return 0
+}
+
+// busy reports whether the consumers of the queue have work.
+func (q *queue) busy() bool { return q.inPhase[ready]+q.inPhase[inFlight] > 0 }
 
 // accept adds a message. Only a dead letter brings a progress along.
 func (q *queue) accept(m content, delay, ttl time.Duration, p progress) {
@@ -227,7 +217,7 @@ func (q *queue) accept(m content, delay, ttl time.Duration, p progress) {
 		p.phase, p.until = delayed, q.state.after(delay)
 	}
 	if ttl = cmp.Or(ttl, q.TTL); ttl > 0 {
-		p.expires = q.state.after(delay + ttl)
+		p.expires, p.gapCount = q.state.after(delay+ttl), q.state.gapCount
 	}
 	q.enter(id, newItem(m, p))
 }
@@ -247,18 +237,12 @@ func (q *queue) remove(id uint64, m content) {
 	if !q.InOrder {
 		return
 	}
-	ids := q.keys.get(string(key))
-	i, _ := slices.BinarySearch(ids, id)
-	if ids = cut(ids, i); len(ids) == 0 {
+	number := q.keys.get(string(key))
+	q.turns.delete(rank{number, id})
+	if oldest := q.oldestOf(number); oldest == 0 {
 		q.keys.delete(string(key))
-		return
-	}
-	if n := len(ids); n&(n-1) == 0 && n <= smallIndex { // The array may be far longer by now.
-		ids = slices.Clone(ids)
-	}
-	q.keys.put(string(key), ids)
-	if q.item(ids[0]).phase == blocked {
-		q.release(ids[0])
+	} else if q.item(oldest).phase == blocked {
+		q.release(oldest)
 	}
 }
 
@@ -266,7 +250,7 @@ func (q *queue) remove(id uint64, m content) {
 func (q *queue) offer(id uint64, m content, p progress) {
 	p.phase, p.until, p.token = ready, 0, 0
 	if q.InOrder {
-		if key, _ := m.names(); q.keys.get(string(key))[0] == id {
+		if key, _ := m.names(); q.oldestOf(q.keys.get(string(key))) == id {
 			p.token = q.state.stamp()
 		} else {
 			p.phase = blocked
@@ -280,7 +264,7 @@ func (q *queue) take(limit int, c *codec) {
 	for steps := 0; limit > 0 && steps < 2*MaxBatch && q.available() > 0 && len(c.out) < MaxBodyBytes; steps++ {
 		id := q.next()
 		m, p := q.leave(id)
-		if q.state.passed(p.expires) { // beyond the budget of this entry
+		if q.state.lapsed(&p) { // beyond the budget of this entry
 			q.expired++
 			q.remove(id, m)
 			continue
@@ -292,6 +276,9 @@ func (q *queue) take(limit int, c *codec) {
 			p.token = id
 		}
 		d := Delivery{Token: p.token, Attempt: p.attempts, Time: time.Unix(0, int64(id)), LastError: p.lastError}
+		if p.suspicion == lastChance && p.lastError == reasonTimeout {
+			d.LastError = reasonLast
+		}
 		if q.AtMostOnce {
 			q.acknowledged++
 			q.remove(id, m)

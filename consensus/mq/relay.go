@@ -14,7 +14,7 @@ type Outbox interface {
 	// Pending returns the first messages that are not removed, by rising Number. It does not wait for messages. A message has
 	// the same Number and Previous in every call.
 	Pending(ctx context.Context) ([]Message, error)
-	// Remove removes the messages up to and including a number.
+	// Remove removes the messages up to and including a number, durably.
 	Remove(ctx context.Context, through uint64) error
 }
 
@@ -24,8 +24,9 @@ type Outbox interface {
 // Relay returns when ctx ends, the outbox fails, or the broker refuses a message. The refused message stays in the outbox.
 //
 // If the numbers of the outbox go back, as after a restore of its database, new messages would count as repeats. Relay then
-// returns an [*OutOfOrderError]. Let the next new message have the Previous that the error names, and start Relay again. A
-// SQLOutbox is checked before it numbers a row. Another Outbox is not noticed at a start if it has reached that number again.
+// returns an [*OutOfOrderError]. Remove the messages that are true repeats, let the next one have the Previous that the error
+// names, and start Relay again. A SQLOutbox is checked before it numbers a row. Another Outbox is not noticed at a start if it
+// has reached that number again.
 func Relay(ctx context.Context, b Broker, producer string, outbox Outbox) error {
 	if err := (Producer{Name: producer}).Validate(); err != nil {
 		return err
@@ -74,6 +75,9 @@ type relay struct {
 	removed  uint64 // the outbox has removed the messages through this number
 }
 
+// relayKey leads from the context of Pending to the relay. So a SQLOutbox can show its counter, also through a wrapper.
+type relayKey struct{}
+
 // askLast learns the last number of the producer from the refusal of a message that is out of order.
 func (r *relay) askLast(ctx context.Context) error {
 	m := Message{Topic: "_relay", AllowUnrouted: true, Producer: r.producer, Previous: math.MaxUint64 - 1, Number: math.MaxUint64}
@@ -90,14 +94,7 @@ func (r *relay) askLast(ctx context.Context) error {
 
 // pending returns the next messages of the outbox, unless its numbers have gone back.
 func (r *relay) pending(ctx context.Context) (messages []Message, err error) {
-	switch o := r.outbox.(type) {
-	case SQLOutbox:
-		messages, err = o.pending(ctx, r.checkCounter)
-	case *SQLOutbox:
-		messages, err = o.pending(ctx, r.checkCounter)
-	default:
-		messages, err = o.Pending(ctx)
-	}
+	messages, err = r.outbox.Pending(context.WithValue(ctx, relayKey{}, r))
 	// Messages that were published and not removed came from one call of Pending, so they reach the last number.
 	if n := len(messages); err == nil && n > 0 && (messages[0].Number <= r.removed || messages[n-1].Number < r.last) {
 		return nil, r.wentBack(ctx, messages[0].Number)

@@ -114,7 +114,9 @@ func (r *request) validate() error {
 	case verbPeek, verbRedrive:
 		return r.peek.validate()
 	case verbSeek:
-		return Batch{Positions: []Claim{r.claim}}.Validate()
+		c := checker{owner: "Seek"}
+		c.topic("group", r.claim.Group)
+		return c.err
 	case verbSettle:
 		return r.limits.validate()
 	case verbTake:

@@ -36,7 +36,7 @@ func (s *Store) Upgrade() []byte {
 
 func (g *globals) upgraded() bool { return g.rules >= secondRules }
 
-var errNotUpgraded = fmt.Errorf("mq: %w until all members of the group run this release at the same time", errors.ErrUnsupported)
+var errNotUpgraded = fmt.Errorf("mq: %w until all members of the group have been up at the same time, with this release", errors.ErrUnsupported)
 
 // knows returns an error for a verb that the present rules lack.
 func (s *state) knows(v verb) error {

@@ -164,6 +164,11 @@ func (g *globals) code(c *stream) {
 		number(c.codec, &g.excess)
 		position(&g.floor)
 		table(c, &g.retired, math.MaxUint64, position, g.retired.put)
+		number(c.codec, &g.gapCount)
+		list(c.codec, &g.gaps, maxGaps, func(skipped *gap) {
+			number(c.codec, &skipped.after, &skipped.length)
+			c.require(skipped.length <= g.now, "gap out of range")
+		})
 	}
 }
 
@@ -180,13 +185,16 @@ func (q *queue) code(c *stream) {
 	number(c.codec, &q.ends, &q.accepted, &q.acknowledged, &q.dead, &q.expired)
 	if c.format >= secondRules {
 		c.bool(&q.orphan)
+		c.bool(&q.relieved)
+		number(c.codec, &q.cleared)
 	}
 	table(c, &q.items, math.MaxUint64, c.item, func(at rank, it item) {
 		behind := q.register(at.major, it.content)
-		repeated := q.tokens.get(it.token) != 0
+		repeated := q.tokens.get(rank{major: it.token}) != 0
 		c.require(it.phase == delayed || behind == (it.phase == blocked), "message out of turn")
 		c.require(it.phase != inFlight || !repeated, "repeated token")
-		if c.require(it.phase <= inFlight && at.major > 0 && max(at.major, it.token) <= q.state.lastStamp, "message out of range") {
+		known := it.phase <= inFlight && it.suspicion <= lastChance
+		if c.require(known && at.major > 0 && max(at.major, it.token) <= q.state.lastStamp, "message out of range") {
 			q.enter(at.major, it)
 		}
 	})
@@ -207,7 +215,8 @@ func (c *stream) item(it *item) {
 	number(c.codec, &p.failures, &p.timeouts)
 	if c.string(&p.lastError); c.format >= secondRules {
 		number(c.codec, &p.origin)
-		c.bool(&p.suspect)
+		number(c.codec, &p.gapCount)
+		number(c.codec, &p.suspicion)
 	}
 	if !c.reading {
 		return

@@ -19,6 +19,8 @@ type pair[V any] struct {
 // chunkSize leaves space for the allocator's header in a size class of 256 pairs.
 const chunkSize = 255
 
+const fewPairs = 8
+
 type chunk[V any] struct {
 	pairs  []pair[V] // never empty
 	shared bool      // a frozen copy reads the pairs: copy them before a write
@@ -109,6 +111,9 @@ func (s *sorted[V]) delete(r rank) {
 	if c == 0 { // Most removals take the least pair.
 		pairs = cut(pairs, i)
 	} else if pairs = slices.Delete(pairs, i, i+1); len(pairs) < cap(pairs)/2 && c < len(s.chunks)-1 {
+		pairs = slices.Clone(pairs)
+	}
+	if s.len == fewPairs { // The array may be far longer by now.
 		pairs = slices.Clone(pairs)
 	}
 	switch s.chunks[c].pairs = pairs; {

@@ -105,15 +105,19 @@ func (s *state) errFull() error {
 
 // checkReserve decides on a batch for which the store seems too full. working says that the batch finishes earlier messages.
 //
-// The first stage of a pipeline can use up any reserve that all stages share. So a batch for empty queues has a reserve of its
-// own. The last stage that has messages can therefore always go on.
+// The first stage of a pipeline can use up any reserve that all stages share. So a batch for idle queues has the last reserve,
+// and the last stage that has messages can always go on. Such a batch may overshoot that reserve. The next stage must pass
+// nevertheless, and the flag relieved shows which one that is. Logs give no space back, so they get only a part of the reserve.
 func (s *state) checkReserve(messages []Message, working bool) error {
-	growth, limit := s.plan.total.net().bytes-s.displaced(messages), s.limits.MaxBytes
-	switch {
-	case growth <= 0, s.over(growth) <= 0:
-	case working && s.over(growth) <= limit/8:
-	case working && !s.plan.crowded && s.over(0) <= s.excess+max(limit/4, 8*MaxBatchBytes):
-	default:
+	p, displaced, limit := &s.plan, s.displaced(messages), s.limits.MaxBytes
+	growth, last := p.total.net().bytes-displaced, max(limit/4, 8*MaxBatchBytes)
+	if growth <= 0 || s.over(growth) <= 0 || working && s.over(growth) <= limit/8 {
+		return nil
+	}
+	if p.logged > displaced {
+		last -= last / 4
+	}
+	if p.relieves = working && !p.crowded && (p.relieved || s.over(0) <= s.excess+last); !p.relieves {
 		return s.errFull()
 	}
 	return nil
@@ -146,9 +150,9 @@ func (s *state) displaced(messages []Message) (bytes int64) {
 			continue
 		}
 		older := c.sizes[key]
-		if at := l.newest.get(key); older == 0 && at.major != 0 {
-			older = p.records.get(at).size()
-			set(&c.replaced, at, true)
+		if record := l.newestIn(p, key); older == 0 && record.major != 0 {
+			older = record.value.size()
+			set(&c.replaced, record.rank, true)
 		}
 		if set(&c.sizes, key, planned.content.size()); older > 0 {
 			c.add(-1, -older)

@@ -56,6 +56,31 @@ func TestResultsForEmptyQueuesHaveABound(t *testing.T) {
 	require.InDelta(t, 8*MaxBatchBytes, d.store.state.over(0), 510_000)
 }
 
+func TestStageBehindAnOvershootGoesOn(t *testing.T) {
+	d := newDirect(Config{MaxBytes: 16 << 20})
+	d.declare(named("in"), named("out"))
+	for i := range 30 {
+		d.declare(Queue{Name: fmt.Sprint("q", i), Topics: []string{"wide"}})
+	}
+	require.NoError(t, d.publish(Message{Topic: "out", Delay: time.Hour})) // gives its consumers no work
+	d.fill(func(int) Message { return sized("in", 1000) })
+	held := d.takeAll("in")
+	require.NoError(t, d.try(Batch{Ack: held[:1], Publish: []Message{sized("wide", 400_000)}}))
+	require.ErrorIs(t, d.try(Batch{Ack: held[1:2], Publish: []Message{sized("out", 2000)}}), coterie.ErrOverloaded)
+	require.NoError(t, d.try(Batch{Ack: d.takeAll("q0"), Publish: []Message{sized("out", 500_000)}}))
+}
+
+func TestLogLeavesAPartOfTheLastReserve(t *testing.T) {
+	d := newDirect(Config{MaxBytes: 1 << 20})
+	d.declare(named("in"), named("out"), Log{Name: "l", Topics: []string{"l"}})
+	d.fill(func(int) Message { return sized("in", 1000) })
+	held := d.takeAll("in")
+	for d.try(Batch{Ack: held[:1], Publish: []Message{sized("l", 500_000)}}) == nil {
+		held = held[1:]
+	}
+	require.NoError(t, d.try(Batch{Ack: held[:1], Publish: []Message{sized("out", 2000)}}))
+}
+
 func TestProcessOfAnAtMostOnceQueueWorksAFullStoreOff(t *testing.T) {
 	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "in", AtMostOnce: true})

@@ -42,9 +42,11 @@ type globals struct {
 	rules     byte
 
 	// The following fields are zero under firstRules.
-	excess  int64          // by so much the store was over Config.MaxBytes when it got its limits or its rules
-	retired sorted[uint64] // the last position of each deleted log, by the hash of its name
-	floor   uint64         // the highest position that retired has dropped
+	excess   int64          // by so much the store was over Config.MaxBytes when it got its limits or its rules
+	retired  sorted[uint64] // the last position of each deleted log, by the hash of its name
+	floor    uint64         // the highest position that retired has dropped
+	gaps     []gap
+	gapCount uint16 // of all gaps so far; it may wrap around
 }
 
 // resource is a queue, log or group.
@@ -106,8 +108,9 @@ const overdue = 1
 
 // advance begins an entry. Deadlines beyond its budget stay due, so the leader proposes ticks until they have ended.
 func (s *state) advance(now time.Time) {
+	before := s.now
 	s.now, s.budget = max(s.now, uint64(max(now.UnixNano(), overdue))), math.MaxInt/2
-	if s.upgraded() {
+	if s.noteGap(before); s.upgraded() {
 		s.budget = MaxBatch
 	}
 	if s.used() <= s.limits.MaxBytes {

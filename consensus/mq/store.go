@@ -16,14 +16,15 @@ import (
 // group the limits of a quorum count, once all replicas have run at the same time. Until then, and while a member runs an
 // earlier release, all nodes must have the same Config.
 type Config struct {
-	// MaxBytes bounds all messages together, which then take at most twice as much heap. Beyond the limit a publish gets
+	// MaxBytes bounds all messages together, which take at most twice their count in heap. Beyond the limit a publish gets
 	// coterie.ErrOverloaded. Keep the retention of logs below it. Default 1 GiB.
 	//
 	// A message counts once in each queue or log, as in Info.Bytes. In a queue it counts 48 more bytes, and its last error. Its
 	// ID, and its key in an InOrder queue, count a second time with 48 more bytes each.
 	//
 	// A full store can be worked off. A Commit that does not grow the store passes. A Commit with acknowledgements may exceed the
-	// limit by an eighth. If its messages go to empty queues, it may exceed the limit by a quarter, or by 8 MB if that is more.
+	// limit by an eighth. If its messages go to queues whose consumers have no work, it may begin a quarter above the limit, or 8 MB
+	// if that is more. These messages can then pass the further stages of their pipeline, one Commit for each queue at a time.
 	MaxBytes int64
 	// MaxProducers bounds the table of producers. Default 65,536. The producer that was silent for longest is dropped, and gets
 	// ErrProducerExpired. A Bloom filter remembers the dropped names, so a new name can get that error too. After a million
@@ -235,5 +236,9 @@ func (s *Store) Deadline() time.Time {
 	if s.state.alarms.len == 0 || s.state.bug == bugNoDeadline {
 		return time.Time{}
 	}
-	return time.Unix(0, int64(s.state.alarms.first().major))
+	at := s.state.alarms.first().major
+	if s.state.upgraded() {
+		at = min(at, s.state.after(idleTick))
+	}
+	return time.Unix(0, int64(at))
 }

@@ -81,6 +81,7 @@ func secondSample() (s *Store, commands, answers [][]byte) {
 		apply(0, r)
 	}
 	apply(3*time.Millisecond, request{verb: verbDelete, name: "gone"})
+	apply(2*longestGap, request{verb: verbCommit, batch: Batch{Publish: []Message{{Topic: "t.a", TTL: time.Minute}}}})
 	return s, commands, answers
 }
 
@@ -143,7 +144,7 @@ func exercise(t *testing.T, s *Store, commands [][]byte) {
 	for _, command := range commands {
 		s.Apply(coterie.Entry{Time: epoch, Command: command})
 	}
-	s.Apply(coterie.Entry{Time: epoch.Add(time.Hour)})
+	s.Apply(coterie.Entry{Time: epoch.Add(3 * longestGap)})
 	require.NoError(t, balanced(s))
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +27,7 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 //   - If handle returns an error, panics or ends its goroutine, the message comes again after the backoff, or is dead.
 //   - While handle runs, Work extends the deadline, also after a change of AckWait. So AckWait can be short, but
 //     must exceed one and a half times the duration of a Commit.
+//   - A message whose next time-out is final runs alone, so no other message kills it. That pauses Work for up to twice AckWait.
 //   - If the delivery is lost nevertheless, or no extension is confirmed in time, the context of handle ends with the cause ErrStale.
 //
 // When ctx ends, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
@@ -86,22 +88,47 @@ func (cfg Worker) Process(ctx context.Context, handle Handler) error {
 	defer w.running.Wait()
 	w.busy, w.jobs = make(chan struct{}, cfg.Workers), make(chan Delivery, min(cfg.Workers, 256))
 	defer close(w.jobs)
-	for started := 0; ctx.Err() == nil; {
+	for paused := false; ctx.Err() == nil; {
 		w.busy <- struct{}{} // waits for a free worker
 		<-w.busy
-		deliveries, err := takePersistently(ctx, cfg.Broker, cfg.Queue, min(cfg.Workers-len(w.busy), MaxBatch))
+		limit := min(cfg.Workers-len(w.busy), MaxBatch)
+		if paused {
+			limit = 1
+		}
+		deliveries, err := takePersistently(ctx, cfg.Broker, cfg.Queue, limit)
 		if err != nil {
 			fail(err)
 		}
-		for _, d := range deliveries {
-			w.busy <- struct{}{}
-			if w.jobs <- d; started < len(w.busy) {
-				started++
-				w.start(ctx)
-			}
-		}
+		paused = w.dispatch(ctx, deliveries, paused)
 	}
 	return context.Cause(ctx)
+}
+
+// dispatch starts the handlers. A delivery whose next time-out is final must not die of another message, so it runs alone. If it
+// has neighbours, dispatch gives it back, waits for them, and reports that it has paused. Each wait takes at most AckWait.
+func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused bool) (gaveBack bool) {
+	var patience time.Duration
+	if i := slices.IndexFunc(deliveries, func(d Delivery) bool { return d.LastError == reasonLast }); i >= 0 {
+		if patience, gaveBack = deliveries[i].AckWait, !paused && len(deliveries)+len(w.busy) > 1; gaveBack {
+			_ = w.commit(ctx, Batch{Release: deliveries[i : i+1]}) // the next Take reports a lasting error
+			deliveries = slices.Delete(deliveries, i, i+1)
+		}
+	}
+	for _, d := range deliveries {
+		w.busy <- struct{}{}
+		if w.jobs <- d; w.started < len(w.busy) {
+			w.started++
+			w.start(ctx)
+		}
+	}
+	if patience > 0 {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		for earlier := 0; len(w.busy) > 0 && ctx.Err() == nil; earlier++ {
+			_ = pauses().Wait(ctx, earlier) // the loop checks ctx
+		}
+	}
+	return gaveBack
 }
 
 func (cfg Worker) validate(handle Handler) error {
@@ -126,6 +153,7 @@ type worker struct {
 
 	jobs     chan Delivery
 	busy     chan struct{} // holds one value for each delivery that is not settled
+	started  int           // goroutines
 	running  sync.WaitGroup
 	warnings notice.Limiter
 }

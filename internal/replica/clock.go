@@ -40,8 +40,9 @@ const (
 	maxAhead = time.Second
 	// slower is the part of the time that the log's clock loses while it is further ahead.
 	slower = 16
-	// maxLeap is the largest leap of a wall clock that counts at once.
-	maxLeap = time.Hour
+	// maxLeap is the largest leap of a wall clock that counts at once. A wrong time zone stays below it, and so does a
+	// machine that was suspended for a night. A true leap must not wait, because it ages the entries of its probation too.
+	maxLeap = 25 * time.Hour
 	// probation is the time after which a larger leap counts.
 	probation = 15 * time.Minute
 	// inStep is for how long stamps must keep pace to be current. A replay and a catch-up are faster.

@@ -61,7 +61,7 @@ type Config struct {
 	MaxLogBytes int
 	Seed        uint64 // of the random identities that the node draws; Start draws it if it is 0
 	// Clock tells the wall time for Entry.Time, which never goes back even if the clock does. Default time.Now, and for
-	// NewCore none: Entry.Time stands still. A leap ahead of more than an hour counts after 15 minutes.
+	// NewCore none: Entry.Time stands still. A leap ahead of more than 25 hours counts after 15 minutes.
 	Clock func() time.Time
 	Log   *slog.Logger // default silent
 }

@@ -53,7 +53,7 @@ type Config struct {
 
 	Poll         time.Duration    // Start: between two looks at the Master's view; default 1 s
 	MasterWait   time.Duration    // Start: how long one call of the Master may take; default 5 s
-	Clock        func() time.Time // Start: stamps entries; a leap ahead of over an hour counts after 15 minutes; default time.Now
+	Clock        func() time.Time // Start: stamps entries; a leap ahead of over 25 h counts after 15 minutes; default time.Now
 	Log          *slog.Logger     // Start: default silent
 	CloseTimeout time.Duration    // Start: how long Close bears with one hung sync; default 10 s
 }
