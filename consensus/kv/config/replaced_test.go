@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/consensus/kv/internal/storetest"
+	"github.com/coterie-go/coterie/membership"
 )
 
 // reader is a Live whose connection can lead to another store.
@@ -121,5 +123,29 @@ func TestPutWaitsForItsValueInAStoreThatWasJustReplaced(t *testing.T) {
 		_, err := r.Put(t.Context(), limits{2, 2}, 0)
 		require.NoError(t, err)
 		require.Equal(t, limits{2, 2}, *r.Get())
+	})
+}
+
+// A Codec that decrypts often does so in place.
+func TestACodecMayOverwriteItsInput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, log := storetest.Start(), new(storetest.Log)
+		defer s.Close()
+		reversed := func(b []byte) []byte { slices.Reverse(b); return b }
+		cfg := Config[string]{Client: s.Client, Name: "secret", Log: log.Logger(), Codec: membership.Codec[string]{
+			Encode: func(value string) ([]byte, error) { return reversed([]byte(value)), nil },
+			Decode: func(b []byte) (string, error) { return string(reversed(b)), nil },
+		}}
+		writer, err := Open(t.Context(), cfg)
+		require.NoError(t, err)
+		defer writer.Close()
+		_, err = writer.Put(t.Context(), "abc", 0)
+		require.NoError(t, err)
+		reader, err := Open(t.Context(), cfg)
+		require.NoError(t, err)
+		defer reader.Close()
+		time.Sleep(time.Second)
+		require.Zero(t, log.Count("replaced"))
+		require.Equal(t, "abc", *reader.Get())
 	})
 }

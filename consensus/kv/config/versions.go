@@ -155,7 +155,7 @@ func (l *Live[T]) decode(number uint64, stored []byte) Version[T] {
 	var value T
 	at, encoded, err := splitVersion(stored)
 	if err == nil {
-		value, err = l.cfg.Codec.Decode(encoded)
+		value, err = l.cfg.Codec.Decode(bytes.Clone(encoded)) // a Codec may work in place, and the watch or the Put needs the bytes
 	}
 	if err == nil && l.cfg.Validate != nil {
 		err = l.cfg.Validate(value)
