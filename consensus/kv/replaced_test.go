@@ -163,6 +163,31 @@ func TestWatchAfterNoticesAStoreThatWasReplacedSinceTheRead(t *testing.T) {
 	})
 }
 
+func TestWatchAfterNamesIncompleteKeysAsACause(t *testing.T) {
+	withTwoStores(t, func(t *testing.T, s *twoStores) {
+		write(t, s.old, "ab", "1")
+		write(t, s.young, "ab", "2")
+		watchAfter := func(g Get) func() (string, error) {
+			read, revision, err := s.follower.Range(t.Context(), g)
+			require.NoError(t, err)
+			return collect(s.follower.WatchAfter(t.Context(), Span{}, revision, read.KVs))
+		}
+		for _, g := range []Get{{KeysOnly: true}, {Limit: 1}} {
+			_, err := watchAfter(g)()
+			require.ErrorIs(t, err, ErrReplaced)
+			require.ErrorContains(t, err, "incomplete")
+		}
+		seen := watchAfter(Get{})
+		write(t, s.old, "a", "3")
+		_, err := seen()
+		require.NoError(t, err)
+		write(t, s.young, "a", "4")
+		s.target.Store(s.young)
+		_, err = seen()
+		require.ErrorContains(t, err, "another history", "the old store has confirmed the keys")
+	})
+}
+
 func TestWatchAtAnEarlierReleaseNoticesALowerRevision(t *testing.T) {
 	for _, newest := range []int32{queryStatus, queryUnpin} {
 		withTwoStores(t, func(t *testing.T, s *twoStores) {

@@ -229,9 +229,14 @@ func (e *CompactedError) Is(target error) bool { return target == ErrCompacted }
 type replacedError struct {
 	compacted CompactedError
 	newest    uint64 // the revision of the present store
+	given     bool   // the store has refused the keys that WatchAfter was given
 }
 
 func (e *replacedError) Error() string {
+	if e.given {
+		return fmt.Sprintf("%v, or the keys for WatchAfter were incomplete: the span had other keys or values at revision %d; "+
+			"read all keys again, with their values", ErrReplaced, e.compacted.Asked-1)
+	}
 	return fmt.Sprintf("%v: the watch was at revision %d of another history, and this store is at revision %d; read the keys again",
 		ErrReplaced, e.compacted.Asked-1, e.newest)
 }

@@ -36,7 +36,8 @@ const (
 //
 // If the store is replaced, the watch ends with ErrReplaced, or with ErrCompacted after a restore from a backup. It goes on
 // only if the new store had the same keys in the span at the same revision. Watch cannot tell from which store the
-// revision from comes, but WatchAfter can.
+// revision from comes, but WatchAfter can. A replica of release 1 or 2 shows only a revision that went back. That limit
+// lasts for up to a minute after the watch has last met such a replica.
 func (c *Client) Watch(ctx context.Context, s Span, from uint64) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := watcher{client: c, query: query{span: s, from: position{revision: from}}}
@@ -56,6 +57,9 @@ func (c *Client) Watch(ctx context.Context, s Span, from uint64) iter.Seq2[Event
 // WatchAfter is Watch for a caller that has read a span at a revision. The keys must be all keys of the span, with their
 // values, in any order. WatchAfter yields the later changes. It ends with ErrReplaced if the store had other keys at that
 // revision, or has not reached it. So it also notices a store that was replaced between the read and the watch.
+//
+// Incomplete keys also give ErrReplaced, such as a Result with More, or the result of KeysOnly. To read a span of any size,
+// pass the revision of Status to All.
 func (c *Client) WatchAfter(ctx context.Context, s Span, revision uint64, keys []KV) iter.Seq2[Event, error] {
 	var sum uint64
 	for i := range keys {
@@ -63,6 +67,7 @@ func (c *Client) WatchAfter(ctx context.Context, s Span, revision uint64, keys [
 	}
 	return func(yield func(Event, error) bool) {
 		w := watcher{client: c, query: query{span: s, from: position{revision: revision + 1}, digest: digestOf(sum)}, reached: revision}
+		w.given = true
 		w.run(ctx, yield)
 	}
 }
@@ -73,6 +78,7 @@ type watcher struct {
 	query
 	reached  uint64    // the store has had this revision
 	upgraded time.Time // when the newest kind of query was last tried
+	given    bool      // the digest comes from the caller's keys, and no replica has confirmed it
 }
 
 func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
@@ -114,7 +120,7 @@ func (w *watcher) next(ctx context.Context) ([]Event, error) {
 		return nil, err
 	}
 	if known != 0 || len(events) > 0 { // without events the last digest stays true
-		w.digest = known
+		w.digest, w.given = known, false
 	}
 	w.from, w.reached = next, max(w.reached, revision)
 	return events, nil
@@ -145,7 +151,7 @@ func (w *watcher) checkStore(ctx context.Context, differs bool) error {
 	if err != nil || !differs && status.Revision >= w.reached {
 		return err
 	}
-	return &replacedError{CompactedError{Asked: w.from.revision, Oldest: status.Oldest}, status.Revision}
+	return &replacedError{CompactedError{Asked: w.from.revision, Oldest: status.Oldest}, status.Revision, differs && w.given}
 }
 
 // longestWait is how long one query may wait at the client's replica.
