@@ -14,6 +14,7 @@ import (
 const (
 	pageSize  = 32           // messages that leave together
 	maxFlying = 8 * pageSize // calls of Send by one lane at a time
+	maxOlder  = 1 << 14      // keys in relay.older
 )
 
 // relay sends the stored messages of one destination, in two lanes. One lane gives each new message its first try. The other
@@ -25,6 +26,7 @@ type relay struct {
 
 	mu    sync.Mutex
 	fresh []string // the keys of new messages, the newest last
+	older []string // the keys that newer messages have pushed out of fresh, the newest last
 }
 
 // startRelay starts the goroutines of a destination.
@@ -37,22 +39,31 @@ func (s *Service[T]) startRelay(to string) *relay {
 	return r
 }
 
-// offer notes new messages. In a backlog the oldest messages are left to the repeating lane.
+// offer notes new messages. In a backlog the newest messages go first, and both lanes send the older messages.
 func (r *relay) offer(keys []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.fresh = append(r.fresh, keys...)
 	if over := len(r.fresh) - maxFlying; over > 0 {
-		r.fresh = r.fresh[over:]
+		r.older, r.fresh = append(r.older, r.fresh[:over]...), r.fresh[over:]
+		r.older = r.older[max(0, len(r.older)-maxOlder):]
 		notify(r.leftOut)
 	}
 	notify(r.news)
 }
 
-// takeFresh removes up to a page of keys.
-func (r *relay) takeFresh() []string {
+// takeFresh removes up to a page of keys. Older messages may hang, so they leave half of the lane to the next new messages.
+func (r *relay) takeFresh(flying int) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if len(r.fresh) == 0 && flying+pageSize <= maxFlying/2 {
+		rest := max(0, len(r.older)-pageSize)
+		keys := slices.Clone(r.older[rest:])
+		if r.older = r.older[:rest]; rest == 0 {
+			r.older = nil // releases the memory of a burst
+		}
+		return keys
+	}
 	n := min(len(r.fresh), pageSize)
 	keys := r.fresh[:n:n]
 	r.fresh = r.fresh[n:]
@@ -81,7 +92,7 @@ type sendResult struct {
 func (l *lane[T]) sendFresh() {
 	for l.ctx.Err() == nil {
 		l.makeRoom()
-		if keys := l.relay.takeFresh(); len(keys) > 0 {
+		if keys := l.relay.takeFresh(len(l.flying)); len(keys) > 0 {
 			l.sendPage(keys)
 		} else {
 			l.awaitNews()

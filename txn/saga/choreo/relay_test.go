@@ -100,6 +100,31 @@ func TestRepeatsDelayNoNewMessage(t *testing.T) {
 	}
 }
 
+func TestRepeatsDelayNoBurstOfNewMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, _ := locking.Open(locking.Config{})
+		var sent atomic.Int64
+		s := sender(t, store, func(ctx context.Context, m message) error {
+			if m.name == "hang" {
+				<-ctx.Done()
+				return io.EOF
+			}
+			time.Sleep(time.Millisecond)
+			sent.Add(1)
+			return nil
+		})
+		for i := range 2 * maxFlying {
+			require.NoError(t, s.Begin(ctx, fmt.Sprint("hang", i), Event{To: "a", Name: "hang"}))
+		}
+		time.Sleep(5 * time.Minute)
+		for i := range 3 * maxFlying {
+			require.NoError(t, s.Begin(ctx, fmt.Sprint(i), first))
+		}
+		time.Sleep(100 * time.Millisecond)
+		require.EqualValues(t, 3*maxFlying, sent.Load())
+	})
+}
+
 func TestSlowMessageIsSentUntilItArrivesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, _ := locking.Open(locking.Config{})
