@@ -30,6 +30,9 @@
 // If a replica's clock runs ahead of the others by more than Config.Drift, leases end before their holders know. If it
 // runs behind, the leases of dead holders last longer.
 //
+// If the store loses data, an old holder notices that only at its next renewal, and a waiter may enter earlier. To rule out
+// two holders, keep clients away from the new store for the longest TTL. In an empty store the tokens also begin again.
+//
 // # How it works
 //
 // Each acquisition is one sequential, ephemeral key in the folder of its name. The holder is the process with no
