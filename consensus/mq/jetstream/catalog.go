@@ -1,15 +1,18 @@
 package jetstream
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
 	"github.com/coterie-go/coterie"
@@ -18,12 +21,13 @@ import (
 )
 
 const (
-	format       = '1' // the first byte of the catalog and of the header of a message
+	format       = '1' // the first byte of the catalog, of a history and of the header of most messages
 	consumerName = "queue"
 )
 
 // catalog is one version of all declarations.
 type catalog struct {
+	created  time.Time // of the stream, which an operator may delete
 	sequence uint64
 	entries  entries
 	routes   topic.Tree[int] // indexes of entries
@@ -36,6 +40,11 @@ type entry struct {
 	Log    *mq.Log   `json:",omitempty"`
 	Filter []byte
 	Ends   time.Time `json:",omitzero"`
+
+	// StreamAge is the MaxAge of a queue's stream. Release 2 writes no StreamAge, and sets MaxAge to Queue.TTL.
+	StreamAge *time.Duration `json:",omitempty"`
+	// ClientLimits says that the stream lacks the limits of the queue, so each publisher checks them.
+	ClientLimits bool `json:",omitempty"`
 
 	keyless atomic.Uint64 // counts messages without a key
 }
@@ -54,6 +63,12 @@ func (e *entry) partitions() int {
 	return 1
 }
 
+func (e *entry) streamAge() time.Duration { return *cmp.Or(e.StreamAge, &e.Queue.TTL) }
+
+func (e *entry) limited() bool {
+	return e.Queue != nil && (e.Queue.MaxMessages > 0 || e.Queue.MaxBytes > 0)
+}
+
 func (e *entry) over() bool { return !e.Ends.IsZero() && time.Now().After(e.Ends) }
 
 // entries are in the order of their first declarations.
@@ -61,6 +76,14 @@ type entries []*entry
 
 func (all entries) index(name string) int {
 	return slices.IndexFunc(all, func(e *entry) bool { return e.Name == name })
+}
+
+// put adds an entry, or replaces the entry of its name.
+func (all entries) put(e *entry) entries {
+	if i := all.index(e.Name); i >= 0 {
+		return slices.Replace(all, i, i+1, e)
+	}
+	return append(all, e)
 }
 
 func (all entries) takesDeadLetters(name string) bool {
@@ -76,12 +99,12 @@ func (b *Broker) streamName(name string, partition int) string {
 
 func digest(s string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(s))) }
 
-func checkFormat(data, what string) error {
+func checkFormat(data string, newest byte, what string) error {
 	if data == "" || data[0] < format {
 		return fmt.Errorf("jetstream: the %s was not written by this package", what)
 	}
-	if data[0] > format {
-		return &coterie.FormatError{What: "jetstream " + what, Got: data[0], Max: format}
+	if data[0] > newest {
+		return &coterie.FormatError{What: "jetstream " + what, Got: data[0], Max: newest}
 	}
 	return nil
 }
@@ -92,7 +115,7 @@ func (all entries) encode() ([]byte, error) {
 }
 
 func decodeCatalog(data []byte) (*catalog, error) {
-	if err := checkFormat(string(data), "catalog"); err != nil {
+	if err := checkFormat(string(data), format, "catalog"); err != nil {
 		return nil, err
 	}
 	c := new(catalog)
@@ -116,23 +139,54 @@ func decodeCatalog(data []byte) (*catalog, error) {
 
 // catalog returns the newest declarations.
 func (b *Broker) catalog(ctx context.Context) (*catalog, error) {
-	stream, err := b.js.Stream(ctx, b.catalogName())
+	info, err := b.streamInfo(ctx, b.catalogName())
 	if err != nil {
-		return nil, translate(err)
+		return nil, err
 	}
-	if c := b.cached.Load(); c.sequence == stream.CachedInfo().State.LastSeq {
-		return c, nil
+	old := b.cached.Load()
+	if old.sequence == info.State.LastSeq && old.created.Equal(info.Created) {
+		return old, nil
 	}
-	m, err := stream.GetLastMsgForSubject(ctx, b.catalogName())
+	if info.State.LastSeq == 0 {
+		return new(catalog), nil
+	}
+	m, err := b.lastMessage(ctx, b.catalogName(), b.catalogName())
 	if err != nil {
-		return nil, translate(err)
+		return nil, err
 	}
 	c, err := decodeCatalog(m.Data)
-	if err == nil {
-		c.sequence = m.Sequence
-		b.cached.Store(c)
+	if err != nil {
+		return nil, err
 	}
-	return c, err
+	c.created, c.sequence = info.Created, m.Sequence
+	c.keepTurns(old)
+	b.cached.Store(c)
+	return c, nil
+}
+
+// keepTurns lets the partitions of each log go on taking turns, however often the catalog changes.
+func (c *catalog) keepTurns(old *catalog) {
+	turns := map[string]uint64{}
+	for _, e := range old.entries {
+		turns[e.Name] = e.keyless.Load()
+	}
+	for _, e := range c.entries {
+		e.keyless.Store(turns[e.Name])
+	}
+}
+
+func (c *catalog) find(name string) (*entry, error) {
+	if i := c.entries.index(name); i >= 0 && !c.entries[i].over() {
+		return c.entries[i], nil
+	}
+	return nil, notDeclared(name)
+}
+
+func notDeclared(name string) error {
+	if err := topic.Check(name, false); err != nil {
+		return invalid("name %.64q %v", name, err)
+	}
+	return fmt.Errorf("%w: %q is not declared", mq.ErrNotFound, name)
 }
 
 func (b *Broker) find(ctx context.Context, name string) (*entry, error) {
@@ -140,15 +194,12 @@ func (b *Broker) find(ctx context.Context, name string) (*entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	if i := c.entries.index(name); i >= 0 && !c.entries[i].over() {
-		return c.entries[i], nil
-	}
-	return nil, fmt.Errorf("%w: %.255q is not declared", mq.ErrNotFound, name)
+	return c.find(name)
 }
 
 // update changes the catalog by compare-and-swap. It also removes the queues whose Lifetime is over.
 func (b *Broker) update(ctx context.Context, change func(entries) (entries, error)) error {
-	for {
+	for earlier := 0; ; earlier++ {
 		c, err := b.catalog(ctx)
 		if err != nil {
 			return err
@@ -157,7 +208,7 @@ func (b *Broker) update(ctx context.Context, change func(entries) (entries, erro
 		for _, e := range c.entries {
 			if !e.over() {
 				all = append(all, e)
-			} else if err := b.deleteStreams(ctx, e); err != nil {
+			} else if _, err := b.deleteStreams(ctx, e); err != nil {
 				return err
 			}
 		}
@@ -168,9 +219,16 @@ func (b *Broker) update(ctx context.Context, change func(entries) (entries, erro
 		if err != nil {
 			return err
 		}
-		_, err = b.js.Publish(ctx, b.catalogName(), data, natsjs.WithExpectLastSequence(c.sequence))
-		if err = translate(err); !errors.Is(err, mq.ErrConflict) {
+		m := &nats.Msg{Subject: b.catalogName(), Header: nats.Header{}, Data: data}
+		expectLast(m, c.sequence)
+		if _, err = b.store(ctx, m); !errors.Is(err, mq.ErrConflict) {
 			return err
 		}
+		_ = pauses().Wait(ctx, earlier) // the next request reports the end of ctx
 	}
+}
+
+// expectLast makes the server refuse the message with mq.ErrConflict, unless its stream ends at the sequence.
+func expectLast(m *nats.Msg, sequence uint64) {
+	m.Header.Set(natsjs.ExpectedLastSeqHeader, strconv.FormatUint(sequence, 10))
 }

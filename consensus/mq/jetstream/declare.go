@@ -7,64 +7,101 @@ import (
 	"slices"
 	"time"
 
-	natsjs "github.com/nats-io/nats.go/jetstream"
-
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 )
 
-// Declare creates or changes a Queue or Log. It takes several steps, so repeat it after an error of the server.
+// minAge is the shortest MaxAge of a stream.
+const minAge = 100 * time.Millisecond
+
+// Declare creates or changes a Queue or Log. It takes several steps, so repeat it after coterie.ErrUnknownOutcome.
 func (b *Broker) Declare(ctx context.Context, d mq.Declaration) error {
-	return b.update(ctx, func(all entries) (entries, error) { return b.declare(ctx, all, d) })
+	p := provisioner{Broker: b}
+	err := b.update(ctx, func(all entries) (entries, error) {
+		all, changed, err := all.declare(d)
+		if err == nil {
+			err = b.checkCatalogSize(all)
+		}
+		for i := 0; i < len(changed) && err == nil; i++ {
+			err = p.provide(ctx, changed[i], all.takesDeadLetters(changed[i].Name))
+		}
+		return all, err
+	})
+	if p.updated {
+		return halfDone("Declare has changed a stream", err)
+	}
+	return err
 }
 
-func (b *Broker) declare(ctx context.Context, all entries, d mq.Declaration) (entries, error) {
+// declare returns the entries after a declaration, and the new entries among them.
+func (all entries) declare(d mq.Declaration) (after, changed entries, err error) {
 	e, err := newEntry(d)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := errors.Join(all.checkChange(e), all.checkDeadLetter(e.Queue)); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if err := b.createStreams(ctx, e); err != nil {
-		return nil, translate(err)
+	if all = all.put(e); e.Queue == nil || e.Queue.DeadLetter == "" {
+		return all, entries{e}, nil
 	}
-	if i := all.index(e.Name); i >= 0 {
-		all[i] = e
-	} else {
-		all = append(all, e)
+	queue := mq.Queue{Name: e.Queue.DeadLetter, MaxFailures: mq.Unlimited, MaxTimeouts: mq.Unlimited}
+	if i := all.index(queue.Name); i >= 0 {
+		if !all[i].limited() || all[i].ClientLimits {
+			return all, entries{e}, nil
+		}
+		queue = *all[i].Queue // Its stream must lose its limits.
 	}
-	if q := e.Queue; q != nil && q.DeadLetter != "" && all.index(q.DeadLetter) < 0 {
-		return b.declare(ctx, all, mq.Queue{Name: q.DeadLetter, MaxFailures: mq.Unlimited, MaxTimeouts: mq.Unlimited})
+	dead, err := newEntry(queue)
+	if err != nil {
+		return nil, nil, err
 	}
-	return all, nil
+	return all.put(dead), entries{e, dead}, nil
 }
 
 func newEntry(d mq.Declaration) (e *entry, err error) {
+	var lacking error
 	switch d := d.(type) {
 	case mq.Queue:
-		if d.InOrder || d.MaxTimeouts > 0 {
-			return nil, unsupported("Queue.InOrder or Queue.MaxTimeouts")
-		}
-		if e = (&entry{Name: d.Name, Queue: new(d.WithDefaults())}); d.Lifetime > 0 {
-			e.Ends = time.Now().Add(d.Lifetime)
-		}
+		e, lacking = queueEntry(d.WithDefaults())
 	case mq.Log:
-		if d.Compact && (d.MaxAge > 0 || d.MaxMessages > 0 || d.MaxBytes > 0) {
-			return nil, unsupported("Log.Compact with retention")
-		}
-		d.Partitions = max(d.Partitions, 1)
-		e = &entry{Name: d.Name, Log: &d}
+		e, lacking = logEntry(d)
 	case mq.Group, mq.Producer:
-		return nil, unsupported(fmt.Sprintf("%T", d))
+		return nil, unsupported("%T", d)
 	default:
 		return nil, invalid("Declaration is a %T; pass a Queue or Log by value", d)
 	}
 	if err := d.Validate(); err != nil {
 		return nil, err
 	}
+	if lacking != nil {
+		return nil, lacking
+	}
 	_, filter := e.subscription()
 	e.Filter, err = filter.MarshalBinary()
 	return e, err
+}
+
+func queueEntry(q mq.Queue) (*entry, error) {
+	if usual := (mq.Queue{}).WithDefaults().MaxTimeouts; q.InOrder || q.MaxTimeouts > 0 && q.MaxTimeouts != usual {
+		return nil, unsupported("Queue.InOrder, or a Queue.MaxTimeouts other than %d or Unlimited", usual)
+	}
+	e := &entry{Name: q.Name, Queue: &q}
+	if q.Lifetime > 0 {
+		e.Ends = time.Now().Add(q.Lifetime)
+	}
+	return e, nil
+}
+
+func logEntry(l mq.Log) (*entry, error) {
+	switch {
+	case l.Compact && (l.MaxAge > 0 || l.MaxMessages > 0 || l.MaxBytes > 0):
+		return nil, unsupported("Log.Compact with retention")
+	case l.MaxAge > 0 && l.MaxAge < minAge:
+		return nil, unsupported("a Log.MaxAge below %v", minAge)
+	}
+	l.Partitions = max(l.Partitions, 1)
+	return &entry{Name: l.Name, Log: &l}, nil
 }
 
 func (all entries) checkChange(e *entry) error {
@@ -95,52 +132,46 @@ func (all entries) checkDeadLetter(q *mq.Queue) error {
 	return nil
 }
 
-func (b *Broker) createStreams(ctx context.Context, e *entry) error {
-	cfg := natsjs.StreamConfig{Description: e.Name, Replicas: b.cfg.Replicas, AllowAtomicPublish: true}
-	if q := e.Queue; q != nil {
-		cfg.Retention, cfg.Discard, cfg.AllowMsgTTL = natsjs.WorkQueuePolicy, natsjs.DiscardNew, true
-		cfg.MaxAge, cfg.MaxMsgs, cfg.MaxBytes = q.TTL, int64(q.MaxMessages), q.MaxBytes
-	} else if e.Log.Compact {
-		cfg.MaxMsgsPerSubject = 1
-	} else {
-		cfg.MaxAge, cfg.MaxMsgs, cfg.MaxBytes = e.Log.MaxAge, int64(e.Log.MaxMessages), e.Log.MaxBytes
+func (b *Broker) checkCatalogSize(all entries) error {
+	const reserve = 200 // for the header, and for the fields that the provisioner sets
+	data, err := all.encode()
+	if limit := b.js.Conn().MaxPayload(); err == nil && int64(len(data)+reserve) > limit {
+		return fmt.Errorf("jetstream: %w: the declarations would take %d bytes, and the server's max_payload is %d",
+			coterie.ErrOverloaded, len(data)+reserve, limit)
 	}
-	for i := range e.partitions() {
-		cfg.Name = b.streamName(e.Name, i)
-		cfg.Subjects = []string{cfg.Name + ".*"}
-		if _, err := b.js.CreateOrUpdateStream(ctx, cfg); err != nil {
-			return err
-		}
-	}
-	if e.Queue == nil {
-		return nil
-	}
-	_, err := b.js.CreateOrUpdateConsumer(ctx, cfg.Name, natsjs.ConsumerConfig{
-		Durable: consumerName, AckWait: e.Queue.AckWait, MaxAckPending: -1, MaxWaiting: 1 << 16,
-	})
 	return err
 }
 
-// Delete removes a queue or log with its content. It takes several steps, so repeat it after an error of the server.
+// Delete removes a queue or log with its content. It takes several steps, so repeat it after coterie.ErrUnknownOutcome.
 func (b *Broker) Delete(ctx context.Context, name string) error {
-	return b.update(ctx, func(all entries) (entries, error) {
+	begun := false
+	err := b.update(ctx, func(all entries) (entries, error) {
 		i := all.index(name)
-		if i < 0 {
-			return nil, fmt.Errorf("%w: %.255q is not declared", mq.ErrNotFound, name)
-		}
-		if all.takesDeadLetters(name) {
+		switch {
+		case i < 0 && begun: // Another Delete has finished the work.
+			return all, nil
+		case i < 0:
+			return nil, notDeclared(name)
+		case all.takesDeadLetters(name):
 			return nil, invalid("%q is the Queue.DeadLetter of another queue; delete that queue first", name)
 		}
-		err := b.deleteStreams(ctx, all[i])
+		deleted, err := b.deleteStreams(ctx, all[i])
+		begun = begun || deleted
 		return slices.Delete(all, i, i+1), err
 	})
+	if begun {
+		return halfDone("Delete has removed a stream", err)
+	}
+	return err
 }
 
-func (b *Broker) deleteStreams(ctx context.Context, e *entry) error {
+// deleteStreams reports whether it has removed a stream, also after an error.
+func (b *Broker) deleteStreams(ctx context.Context, e *entry) (deleted bool, err error) {
 	for i := range e.partitions() {
-		if err := b.js.DeleteStream(ctx, b.streamName(e.Name, i)); err != nil && !errors.Is(err, natsjs.ErrStreamNotFound) {
-			return translate(err)
+		err := b.change(ctx, func(ctx context.Context) error { return b.js.DeleteStream(ctx, b.streamName(e.Name, i)) })
+		if deleted = deleted || err == nil; ignoreMissing(err) != nil {
+			return deleted, err
 		}
 	}
-	return nil
+	return deleted, b.purgeHistories(ctx, e)
 }

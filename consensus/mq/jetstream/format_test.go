@@ -43,6 +43,6 @@ func TestMalformedAndNewerDataIsRefused(t *testing.T) {
 	}
 	_, err := decodeCatalog([]byte("2"))
 	require.ErrorAs(t, err, new(*coterie.FormatError))
-	_, err = decode(nats.Header{fieldsHeader: {"2"}}, nil)
+	_, err = decode(nats.Header{fieldsHeader: {"3"}}, nil)
 	require.ErrorAs(t, err, new(*coterie.FormatError))
 }

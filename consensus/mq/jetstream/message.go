@@ -1,19 +1,30 @@
 package jetstream
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
+	natsjs "github.com/nats-io/nats.go/jetstream"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 )
 
 const (
 	// fieldsHeader holds the format byte and the fields as a URL query. The escaping keeps text of users out of the protocol.
+	// In longFormat the header holds the length of the query, and the query precedes the body.
 	fieldsHeader    = "Coterie-Message"
+	longFormat      = '2'
+	maxQueryBytes   = 63 << 10 // the server allows 64 KiB for all headers
 	attributePrefix = "a."
+
+	// ttlHeader holds the exact TTL in nanoseconds, or 0. Release 2 does not write it.
+	ttlHeader = "Coterie-TTL"
 )
 
 func fields(d *mq.Delivery) map[string]*string {
@@ -33,30 +44,96 @@ func encode(stream, subject string, d mq.Delivery) *nats.Msg {
 	for name, value := range d.Attributes {
 		values.Set(attributePrefix+name, value)
 	}
-	header := nats.Header{fieldsHeader: {string(format) + values.Encode()}}
-	return &nats.Msg{Subject: stream + "." + digest(subject), Header: header, Data: d.Body}
+	query := values.Encode()
+	text, data := string(format)+query, d.Body
+	if len(query) > maxQueryBytes {
+		text, data = string(longFormat)+strconv.Itoa(len(query)), append([]byte(query), d.Body...)
+	}
+	return &nats.Msg{Subject: stream + "." + digest(subject), Header: nats.Header{fieldsHeader: {text}}, Data: data}
 }
 
-func decode(header nats.Header, body []byte) (d mq.Delivery, err error) {
+func decode(header nats.Header, data []byte) (d mq.Delivery, err error) {
 	text := header.Get(fieldsHeader)
-	if err := checkFormat(text, "message"); err != nil {
+	if err := checkFormat(text, longFormat, "message"); err != nil {
 		return d, err
 	}
-	values, err := url.ParseQuery(text[1:])
+	query := text[1:]
+	if text[0] == longFormat {
+		length, err := strconv.Atoi(query)
+		if err != nil || length < 0 || length > len(data) {
+			return d, fmt.Errorf("jetstream: header %s has the length %.20q, and the message has %d bytes", fieldsHeader, query, len(data))
+		}
+		query, data = string(data[:length]), data[length:]
+	}
+	values, err := url.ParseQuery(query)
 	if err != nil {
 		return d, fmt.Errorf("jetstream: header %s: %w", fieldsHeader, err)
 	}
-	d.Body = body
+	if len(data) > 0 {
+		d.Body = data
+	}
 	for name, field := range fields(&d) {
 		*field = values.Get(name)
 	}
 	for name := range values {
 		if attribute, ok := strings.CutPrefix(name, attributePrefix); ok {
-			if d.Attributes == nil {
-				d.Attributes = map[string]string{}
-			}
-			d.Attributes[attribute] = values.Get(name)
+			setAttribute(&d.Message, attribute, values.Get(name))
 		}
 	}
 	return d, nil
+}
+
+func setAttribute(m *mq.Message, name, value string) {
+	if m.Attributes == nil {
+		m.Attributes = map[string]string{}
+	}
+	m.Attributes[name] = value
+}
+
+// fetched is a message from a stream.
+type fetched struct {
+	mq.Delivery
+	position uint64
+	ttl      time.Duration // 0 is for ever
+	release2 bool          // the message has no ttlHeader
+	fault    error         // why the message cannot be decoded; the Delivery then has the subject, headers and data of NATS
+
+	reply    string    // the subject for the answer to a delivery
+	received time.Time // by the local clock
+}
+
+func newFetched(subject string, header nats.Header, data []byte, position uint64, at time.Time) fetched {
+	m := fetched{position: position, received: time.Now()}
+	if m.Delivery, m.fault = decode(header, data); m.fault != nil {
+		m.Message = mq.Message{Topic: subject, Body: data}
+		for name, values := range header {
+			setAttribute(&m.Message, name, strings.Join(values, ", "))
+		}
+	}
+	ttl, err := strconv.ParseInt(header.Get(ttlHeader), 10, 64)
+	m.Time, m.ttl, m.release2 = at, time.Duration(ttl), err != nil
+	return m
+}
+
+// newer reports whether a later version of this package has written the message.
+func (m *fetched) newer() bool {
+	_, ok := errors.AsType[*coterie.FormatError](m.fault)
+	return ok
+}
+
+// setTTL gives a message for a queue its own TTL, because the MaxAge of a stream would also remove older messages.
+// The server frees the space at a whole second. Take hands out no message after the exact time.
+func setTTL(m *nats.Msg, queue *entry, ttl time.Duration) {
+	m.Header.Set(ttlHeader, strconv.FormatInt(int64(ttl), 10))
+	if age := queue.streamAge(); age > 0 && (ttl == 0 || ttl > age) {
+		m.Header.Set(natsjs.MsgTTLHeader, "never")
+	} else {
+		expireAfter(m, ttl)
+	}
+}
+
+func expireAfter(m *nats.Msg, ttl time.Duration) {
+	if ttl > 0 {
+		m.Header.Set(natsjs.MsgTTLHeader, strconv.FormatInt(int64((ttl+time.Second-1)/time.Second), 10))
+	}
 }

@@ -1,18 +1,17 @@
 package jetstream
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 )
 
@@ -28,11 +27,11 @@ func (b *Broker) Commit(ctx context.Context, batch mq.Batch) (mq.Receipt, error)
 	case batch.Len() > 1:
 		err = unsupported("a Batch with several changes")
 	case len(batch.Ack) == 1:
-		err = b.settle(ctx, batch.Ack[0], verbAck)
+		err = b.acknowledge(ctx, batch.Ack[0])
 	case len(batch.Release) == 1:
-		err = b.settle(ctx, batch.Release[0], verbRelease)
+		err = b.release(ctx, batch.Release[0])
 	case len(batch.Extend) == 1:
-		err = b.settle(ctx, batch.Extend[0], verbExtend)
+		err = b.extend(ctx, batch.Extend[0])
 	case len(batch.Retry) == 1:
 		err = b.retry(ctx, batch.Retry[0])
 	default:
@@ -41,18 +40,14 @@ func (b *Broker) Commit(ctx context.Context, batch mq.Batch) (mq.Receipt, error)
 	return mq.Receipt{}, err
 }
 
-// outgoing is one message for one stream.
-type outgoing struct {
-	*nats.Msg
-	target    *entry
-	partition int
-	result    *mq.Published
-}
-
-func (o outgoing) storedAt(position uint64) {
-	if o.target.Log != nil && o.result.Position == 0 {
-		o.result.Partition, o.result.Position = o.partition, position
-	}
+// write holds messages that one stream stores together.
+type write struct {
+	target      *entry
+	partition   int
+	stream      string
+	messages    []*nats.Msg
+	results     []*mq.Published // one for each message
+	conditional bool            // the only message has an ID or IfNewest
 }
 
 func (b *Broker) publish(ctx context.Context, messages []mq.Message) (mq.Receipt, error) {
@@ -61,105 +56,166 @@ func (b *Broker) publish(ctx context.Context, messages []mq.Message) (mq.Receipt
 		return mq.Receipt{}, err
 	}
 	receipt := mq.Receipt{Published: make([]mq.Published, len(messages))}
-	var all []outgoing
+	var writes []*write
 	for i, m := range messages {
 		targets, err := c.route(m)
 		if err != nil {
 			return mq.Receipt{}, err
 		}
 		for _, target := range targets {
-			all = append(all, b.address(m, target, &receipt.Published[i]))
+			writes = append(writes, b.address(m, target, &receipt.Published[i]))
 		}
 	}
-	if len(messages) > 1 && len(all) > 1 {
-		return receipt, b.sendAtomically(ctx, all)
+	if len(messages) > 1 && len(writes) > 1 {
+		if err := merge(writes); err != nil {
+			return mq.Receipt{}, err
+		}
+		writes = writes[:1]
 	}
-	return receipt, b.sendEach(ctx, all)
+	err = b.writeAll(ctx, writes)
+	if errors.Is(err, mq.ErrNotFound) && len(writes) == 1 && len(messages) == 1 && messages[0].AllowUnrouted {
+		err = nil // A Delete came after the routing, as when the caller of mq.Request gives up.
+	}
+	if err != nil {
+		return mq.Receipt{}, err
+	}
+	return receipt, nil
 }
 
 func (c *catalog) route(m mq.Message) (targets entries, err error) {
-	matches := c.routes.Match(nil, m.Topic)
+	matches, logs := c.routes.Match(nil, m.Topic), 0
 	slices.Sort(matches)
 	for _, i := range slices.Compact(matches) {
 		if _, filter := c.entries[i].subscription(); filter.Match(m.Attributes) && !c.entries[i].over() {
-			targets = append(targets, c.entries[i])
+			if targets = append(targets, c.entries[i]); c.entries[i].Log != nil {
+				logs++
+			}
 		}
 	}
 	switch {
-	case m.Priority != 0 || m.Delay != 0 || m.Producer != "":
-		return nil, unsupported("Message.Priority, Message.Delay or Message.Producer")
+	case m.Priority != 0 || m.Producer != "":
+		return nil, unsupported("Message.Priority or Message.Producer")
 	case len(targets) == 0 && !m.AllowUnrouted:
 		return nil, fmt.Errorf("%w: topic %q", mq.ErrUnrouted, m.Topic)
-	case m.IfNewest != nil && (len(targets) != 1 || targets[0].Log == nil):
-		return nil, unsupported("Message.IfNewest, unless one log alone takes the message")
+	case m.IfNewest != nil && logs != 1:
+		return nil, invalid("Message.IfNewest needs one log, and %d logs take topic %q", logs, m.Topic)
+	case len(targets) > logs && (m.IfNewest != nil || m.Delay != 0):
+		return nil, unsupported("Message.IfNewest or Message.Delay, if a queue takes the message")
 	}
 	return targets, nil
 }
 
-func (b *Broker) address(m mq.Message, target *entry, result *mq.Published) outgoing {
-	o, subject, newest := outgoing{target: target, result: result}, m.Key, m.IfNewest
+func (b *Broker) address(m mq.Message, target *entry, result *mq.Published) *write {
+	w, subject, newest := &write{target: target, results: []*mq.Published{result}}, m.Key, m.IfNewest
 	switch {
 	case target.Queue != nil:
 		if subject = m.ID; m.ID != "" {
 			newest = new(uint64)
 		}
 	case m.Key != "":
-		o.partition = target.Log.PartitionOf(m.Key)
+		w.partition = target.Log.PartitionOf(m.Key)
 	default:
-		if o.partition = int(target.keyless.Add(1) % uint64(target.partitions())); target.Log.Compact {
+		if w.partition = int(target.keyless.Add(1) % uint64(target.partitions())); target.Log.Compact {
 			subject = rand.Text()
 		}
 	}
-	o.Msg = encode(b.streamName(target.Name, o.partition), subject, mq.Delivery{Message: m})
-	if newest != nil {
-		o.Header.Set(natsjs.ExpectedLastSubjSeqHeader, strconv.FormatUint(*newest, 10))
+	w.stream = b.streamName(target.Name, w.partition)
+	encoded := encode(w.stream, subject, mq.Delivery{Message: m})
+	if w.conditional = newest != nil; w.conditional {
+		encoded.Header.Set(natsjs.ExpectedLastSubjSeqHeader, strconv.FormatUint(*newest, 10))
 	}
-	if m.TTL > 0 && target.Queue != nil {
-		o.Header.Set(natsjs.MsgTTLHeader, (m.TTL + time.Second - 1).Truncate(time.Second).String())
+	if target.Queue != nil {
+		setTTL(encoded, target, cmp.Or(m.TTL, target.Queue.TTL))
 	}
-	return o
+	w.messages = []*nats.Msg{encoded}
+	return w
 }
 
-func (b *Broker) sendEach(ctx context.Context, all []outgoing) error {
-	for i, o := range all {
-		ack, err := b.js.PublishMsg(ctx, o.Msg)
-		switch err = translate(err); {
-		case err == nil:
-			o.storedAt(ack.Sequence)
-		case errors.Is(err, mq.ErrConflict) && o.target.Queue != nil:
-			o.result.Duplicate = true
-		case i > 0:
-			return fmt.Errorf("%w: the message reached %d streams, but not %q: %s",
-				coterie.ErrUnknownOutcome, i, o.target.Name, err.Error())
-		default:
+// merge makes the first write an atomic batch of all writes.
+func merge(writes []*write) error {
+	first := writes[0]
+	for i, w := range writes {
+		if i == maxAtomic || w.stream != first.stream || w.conditional {
+			return unsupported("a Batch for several streams, with ID or IfNewest, or over 1,000 messages")
+		}
+		if i > 0 {
+			first.messages, first.results = append(first.messages, w.messages...), append(first.results, w.results...)
+		}
+	}
+	first.label()
+	return nil
+}
+
+// label gives the messages the headers of a new atomic batch.
+func (w *write) label() {
+	id := rand.Text()
+	for i, m := range w.messages {
+		m.Header.Set("Nats-Batch-Id", id)
+		m.Header.Set("Nats-Batch-Sequence", strconv.Itoa(i+1))
+	}
+	w.messages[len(w.messages)-1].Header.Set("Nats-Batch-Commit", "1")
+}
+
+// writeAll first looks for each refusal that it can foresee, because it cannot take a write back.
+func (b *Broker) writeAll(ctx context.Context, writes []*write) error {
+	for i, w := range writes {
+		if err := w.checkSize(b.js.Conn().MaxPayload()); err != nil {
+			return err
+		}
+		if i > 0 && w.target.limited() {
+			if _, err := b.checkSpace(ctx, w); err != nil && !errors.Is(err, errDuplicate) {
+				return err
+			}
+		}
+	}
+	for i, w := range writes {
+		if err := b.write(ctx, w); err != nil && i > 0 {
+			return halfDone(fmt.Sprintf("the message has reached %d streams before %q", i, w.target.Name), err)
+		} else if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *Broker) sendAtomically(ctx context.Context, all []outgoing) error {
-	id, last := rand.Text(), all[len(all)-1]
-	for i, o := range all {
-		if i == maxAtomic || o.target != last.target || o.partition != last.partition ||
-			o.Header.Get(natsjs.ExpectedLastSubjSeqHeader) != "" {
-			return unsupported("a Batch for several streams, with ID or IfNewest, or over 1,000 messages")
+func (b *Broker) write(ctx context.Context, w *write) error {
+	send := b.send
+	if w.target.ClientLimits {
+		send = b.sendWithinLimits
+	}
+	last, err := send(ctx, w)
+	switch {
+	case errors.Is(err, errDuplicate), errors.Is(err, mq.ErrConflict) && w.target.Queue != nil:
+		w.results[0].Duplicate = true
+		return nil
+	case unheard(err):
+		if _, missing := b.streamInfo(ctx, w.stream); errors.Is(missing, mq.ErrNotFound) {
+			return fmt.Errorf("%w: %q has lost its stream %s; declare it again", mq.ErrNotFound, w.target.Name, w.stream)
 		}
-		o.Header.Set("Nats-Batch-Id", id)
-		o.Header.Set("Nats-Batch-Sequence", strconv.Itoa(i+1))
-	}
-	for _, o := range all[:len(all)-1] {
-		if err := b.js.Conn().PublishMsg(o.Msg); err != nil {
-			return translate(err)
+	case err == nil && w.target.Log != nil:
+		for i, result := range w.results {
+			if result.Position == 0 {
+				result.Partition, result.Position = w.partition, last-uint64(len(w.results)-1-i)
+			}
 		}
 	}
-	last.Header.Set("Nats-Batch-Commit", "1")
-	ack, err := b.js.PublishMsg(ctx, last.Msg)
-	if err != nil {
-		return translate(err)
-	}
-	for i, o := range all {
-		o.storedAt(ack.Sequence - uint64(len(all)-1-i))
-	}
-	return nil
+	return err
+}
+
+// send returns the sequence of the last message.
+func (b *Broker) send(ctx context.Context, w *write) (sequence uint64, err error) {
+	last := len(w.messages) - 1
+	err = b.change(ctx, func(ctx context.Context) (err error) {
+		if last > 0 {
+			w.label() // The server may hold a part of an earlier try.
+		}
+		for _, m := range w.messages[:last] {
+			if err := b.js.Conn().PublishMsg(m); err != nil {
+				return err
+			}
+		}
+		sequence, err = b.publishOnce(ctx, w.messages[last])
+		return err
+	})
+	return sequence, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -154,8 +155,8 @@ func producer(s *suite) {
 
 func full(s *suite) {
 	s.queue(mq.Queue{MaxMessages: 2, MaxBytes: 1000})
-	s.publish(message("", "one"))
-	s.is(mq.Publish(s.ctx, s, mq.Message{Topic: "t", Body: make([]byte, 990)}), coterie.ErrOverloaded)
+	s.publish(mq.Message{Topic: "t", Key: strings.Repeat("k", 250), Body: []byte("one")})
+	s.is(mq.Publish(s.ctx, s, mq.Message{Topic: "t", Body: make([]byte, 750)}), coterie.ErrOverloaded)
 	s.is(mq.Publish(s.ctx, s, message("", "x"), message("", "y")), coterie.ErrOverloaded)
 	s.publish(message("", "two"))
 	s.is(mq.Publish(s.ctx, s, message("", "z")), coterie.ErrOverloaded)

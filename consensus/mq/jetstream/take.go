@@ -1,0 +1,183 @@
+package jetstream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	natsjs "github.com/nats-io/nats.go/jetstream"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/mq"
+)
+
+// queue is a queue as one call sees it.
+type queue struct {
+	*entry
+	dead     *entry // nil without a dead-letter queue
+	consumer *natsjs.ConsumerInfo
+}
+
+// Take hands out messages of a queue.
+func (b *Broker) Take(ctx context.Context, t mq.Take) (deliveries []mq.Delivery, err error) {
+	if err := t.Validate(); err != nil {
+		return nil, err
+	}
+	err = poll(ctx, t.Wait, func(wait time.Duration) (bool, error) {
+		for {
+			q, err := b.openQueue(ctx, t.Queue)
+			if err != nil {
+				return false, err
+			}
+			messages, err := b.pullQueue(ctx, q, min(max(t.Max, 1), maxFetch), wait)
+			if len(messages) == 0 {
+				return false, err
+			}
+			if deliveries, err = b.admitAll(context.WithoutCancel(ctx), q, messages); len(deliveries) > 0 || err != nil {
+				return len(deliveries) > 0, err
+			}
+			wait = 0 // Ready messages may stand behind the dead and expired messages.
+		}
+	})
+	return deliveries, err
+}
+
+// findQueue returns a queue without its consumer.
+func (b *Broker) findQueue(ctx context.Context, name string) (q queue, err error) {
+	c, err := b.catalog(ctx)
+	if err != nil {
+		return q, err
+	}
+	if q.entry, err = c.find(name); err != nil {
+		return q, err
+	}
+	if q.Queue == nil {
+		return q, fmt.Errorf("%w: %q is a log", mq.ErrNotFound, name)
+	}
+	if i := c.entries.index(q.Queue.DeadLetter); i >= 0 {
+		q.dead = c.entries[i]
+	}
+	return q, nil
+}
+
+func (b *Broker) openQueue(ctx context.Context, name string) (q queue, err error) {
+	if q, err = b.findQueue(ctx, name); err == nil {
+		q.consumer, err = b.openConsumer(ctx, q.entry)
+	}
+	return q, err
+}
+
+// openConsumer describes the consumer of a queue. It creates the consumer again if an operator has deleted it.
+func (b *Broker) openConsumer(ctx context.Context, e *entry) (*natsjs.ConsumerInfo, error) {
+	info, err := b.consumerInfo(ctx, e.Name)
+	if !errors.Is(err, natsjs.ErrConsumerNotFound) {
+		return info, err
+	}
+	if err := b.purgeHistories(ctx, e); err != nil { // The new consumer counts attempts from 1.
+		return nil, err
+	}
+	err = b.query(ctx, func(ctx context.Context) error {
+		_, err := b.js.CreateConsumer(ctx, b.streamName(e.Name, 0), consumerConfig(e.Queue))
+		return err
+	})
+	if err != nil && !errors.Is(err, natsjs.ErrConsumerExists) {
+		return nil, err
+	}
+	return b.consumerInfo(ctx, e.Name)
+}
+
+func (b *Broker) consumerInfo(ctx context.Context, queue string) (info *natsjs.ConsumerInfo, err error) {
+	err = b.query(ctx, func(ctx context.Context) error {
+		consumer, err := b.js.Consumer(ctx, b.streamName(queue, 0), consumerName)
+		if err == nil {
+			info = consumer.CachedInfo()
+		}
+		return err
+	})
+	return info, err
+}
+
+// pullQueue returns the ready messages, or else waits for one message.
+func (b *Broker) pullQueue(ctx context.Context, q queue, limit int, wait time.Duration) ([]fetched, error) {
+	messages, err := b.pull(q.consumer, limit, 0)
+	if len(messages) > 0 || err != nil {
+		return messages, err
+	}
+	if wait < maxPull && replicated(q.consumer.Cluster) { // The consumer may run on a replica that lacks the newest messages.
+		info, err := b.streamInfo(ctx, q.consumer.Stream)
+		if err != nil {
+			return nil, err
+		}
+		if info.State.LastSeq > q.consumer.Delivered.Stream && info.State.Msgs > uint64(q.consumer.NumAckPending) {
+			wait = maxPull
+		}
+	}
+	if wait == 0 || ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	return b.pull(q.consumer, 1, wait)
+}
+
+// admitAll turns messages into deliveries. After an error the remaining messages return at the end of AckWait.
+//
+// A token is the consumer's count of deliveries plus its time of creation in nanoseconds. So the tokens of a new consumer are
+// higher. A message does not show which consumer of the name has sent it, so the consumer must be the same after the pull.
+func (b *Broker) admitAll(ctx context.Context, q queue, messages []fetched) (deliveries []mq.Delivery, err error) {
+	created := q.consumer.Created
+	q.consumer, err = b.consumerInfo(ctx, q.Name)
+	if errors.Is(err, mq.ErrNotFound) {
+		return nil, nil
+	}
+	for i := 0; i < len(messages) && err == nil; i++ {
+		m, admitted := &messages[i], false
+		m.Queue, m.Token = q.Name, m.Token+uint64(created.UnixNano())
+		if !q.consumer.Created.Equal(created) {
+			err = b.answer(ctx, m, verbRelease)
+		} else if admitted, err = b.admit(ctx, q, m); admitted {
+			deliveries = append(deliveries, m.Delivery)
+		}
+	}
+	return deliveries, halfDone("Take has pulled a message", err)
+}
+
+// admit reports whether the caller gets the message.
+func (b *Broker) admit(ctx context.Context, q queue, m *fetched) (bool, error) {
+	if m.fault != nil {
+		b.warn(ctx, "jetstream: a message cannot be decoded, and is set aside", q.Name, m, m.fault)
+		return false, b.setAside(ctx, q, m, history{lastError: m.fault.Error()})
+	}
+	expired := m.ttl > 0 && q.consumer.TimeStamp.Sub(m.Time) >= m.ttl
+	if expired || q.Queue.AtMostOnce {
+		// An acknowledgement would succeed for each of two deliveries, and a removal succeeds once.
+		err := b.removeMessage(ctx, q.consumer.Stream, m.position)
+		return err == nil && !expired, ignoreMissing(err)
+	}
+	h, err := b.recall(ctx, q.Queue, m)
+	if err != nil {
+		return false, err
+	}
+	if silent := m.Attempt - 1 - h.attempt; silent > 0 {
+		h.timeouts, h.lastError = h.timeouts+silent, timedOut
+		if q.dead != nil && reached(h.timeouts, q.Queue.MaxTimeouts) {
+			return false, b.setAside(ctx, q, m, h)
+		}
+	}
+	m.AckWait, m.LastError = q.consumer.Config.AckWait, h.lastError
+	return b.inFlight.add(q, m, h), nil
+}
+
+func reached(count, limit int) bool { return limit != mq.Unlimited && count >= limit }
+
+// setAside keeps a message from the caller of Take. If the message cannot become a dead letter, it stays and comes again later.
+// A message of a newer format always stays, because another process may know the format.
+func (b *Broker) setAside(ctx context.Context, q queue, m *fetched, h history) error {
+	if q.dead != nil && !m.newer() {
+		err := b.bury(ctx, q, m, h)
+		if err == nil || errors.Is(err, coterie.ErrUnknownOutcome) {
+			return err
+		}
+		b.warn(ctx, notBuried, q.Name, m, err)
+	}
+	return b.answer(ctx, m, verbRetry(max(q.Queue.BackoffAfter(m.Attempt), time.Second)))
+}
