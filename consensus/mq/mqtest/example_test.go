@@ -3,13 +3,15 @@ package mqtest_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/coterie-go/coterie/consensus/mq/mqtest"
 )
 
-// Config.Unsupported accepts these names.
+// Config.Unsupported must name each of these checks whose feature the Broker lacks.
 func ExampleChecks() {
-	for names := range slices.Chunk(mqtest.Checks(), 9) {
+	required := slices.DeleteFunc(mqtest.Checks(), func(name string) bool { return strings.Contains(name, ".") })
+	for names := range slices.Chunk(required, 9) {
 		fmt.Println(names)
 	}
 	// Output:

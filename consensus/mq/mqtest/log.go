@@ -4,19 +4,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/mq"
 )
 
-// read returns records of the log "l" in the form "1:body 2:body".
-func (s *suite) read(r mq.Read) string {
+// records returns records of the log "l".
+func (s *suite) records(r mq.Read) []mq.Record {
 	r.Log = "l"
 	records, err := s.Read(s.ctx, r)
 	s.is(err, nil)
+	return records
+}
+
+// read returns records of the log "l" in the form "1:body 2:body".
+func (s *suite) read(r mq.Read) string {
 	var parts []string
-	for _, record := range records {
+	for _, record := range s.records(r) {
 		parts = append(parts, fmt.Sprintf("%d:%s", record.Position, record.Body))
 	}
 	return strings.Join(parts, " ")
@@ -123,4 +129,49 @@ func consume(s *suite) {
 	s.drained("g")
 	stop()
 	s.Equal("abbc", string(seen))
+}
+
+// readers reads right after each Commit, so a Broker that asks a lagging replica misses a record.
+func readers(s *suite) {
+	s.log(mq.Log{})
+	for round := range 20 {
+		batch := slices.Repeat([]mq.Message{message("", fmt.Sprint(round))}, 1+round%2*19)
+		from := s.commit(mq.Batch{Publish: batch}, nil).Published[0].Position
+		for range 2 {
+			records := s.records(mq.Read{From: from})
+			s.Len(records, len(batch))
+			for i, r := range records {
+				s.Equal([]any{from + uint64(i), batch[i]}, []any{r.Position, r.Message})
+			}
+		}
+	}
+}
+
+func newestStays(s *suite) {
+	s.log(mq.Log{MaxBytes: 1000})
+	s.publish(message("", "a"))
+	want := "1:a"
+	for size := 700; size <= 1100; size += 10 {
+		body := strings.Repeat("x", size)
+		receipt, err := s.Commit(s.ctx, mq.Batch{Publish: []mq.Message{message("", body)}})
+		if s.supported(err) {
+			want = fmt.Sprintf("%d:%s", receipt.Published[0].Position, body)
+		}
+		s.True(strings.HasSuffix(s.read(mq.Read{}), want), "the newest record is missing after a body of %d bytes", size)
+	}
+}
+
+func partitionRetention(s *suite) {
+	s.log(mq.Log{Partitions: 2, MaxMessages: 1})
+	for _, body := range []string{"a", "b", "c", "d"} {
+		s.publish(message("", body))
+	}
+	s.ElementsMatch([]string{"2:c", "2:d"}, []string{s.read(mq.Read{}), s.read(mq.Read{Partition: 1})})
+	s.Equal(1, s.records(mq.Read{Partition: 1})[0].Partition)
+}
+
+func compactRetention(s *suite) {
+	s.log(mq.Log{Compact: true, MaxMessages: 2})
+	s.publish(message("x", "a"), message("y", "b"), message("z", "c"), message("z", "d"))
+	s.Equal("2:b 4:d", s.read(mq.Read{}))
 }

@@ -7,7 +7,8 @@
 //		mqtest.Run(t, mqtest.Config{New: newBroker, Unsupported: []string{"Priority"}})
 //	}
 //
-// The checks wait for deadlines of the broker. That takes about 15 s in all, and no real time with Config.Synctest.
+// The checks follow the comments of [mq.Broker], [mq.Queue], [mq.Log], [mq.Message] and [mq.Delivery]. They wait for deadlines of
+// the broker. That takes about 30 s in all, and no real time with Config.Synctest.
 package mqtest
 
 import (
@@ -15,6 +16,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -30,6 +32,7 @@ type Config struct {
 	// New returns an empty Broker for one check, and closes it by t.Cleanup. Required.
 	New func(t *testing.T) mq.Broker
 	// Unsupported names the checks whose feature the Broker lacks: see [Checks]. Each must meet errors.ErrUnsupported.
+	// A check with a dot in its name needs no entry: it is skipped when it meets that error.
 	Unsupported []string
 	// Synctest runs each check in a bubble of testing/synctest. The Broker must then use no sockets.
 	Synctest bool
@@ -41,6 +44,27 @@ var checks = map[string]func(*suite){
 	"Expiry": expiry, "Full": full, "Group": group, "IfNewest": ifNewest, "InOrder": inOrder, "LateAck": lateAck,
 	"Log": readLog, "Partitions": partitions, "Priority": priority, "Producer": producer, "Request": request,
 	"Retention": retention, "Routing": routing, "Timeouts": timeouts, "UniqueID": uniqueID, "Waiting": waiting, "Work": work,
+
+	"Broker.Cancel": cancelledCalls, "Broker.Concurrency": concurrency, "Broker.Copies": copies, "Broker.FullFanOut": fullFanOut,
+	"Broker.GroupNames": groupNames, "Broker.Names": names,
+
+	"Declare.AckWait": newAckWait, "Declare.DeadLetter": newDeadLetter, "Declare.Limits": newLimits,
+	"Declare.LogLimits": newLogLimits, "Declare.RoundTrip": roundTrip, "Declare.TTL": newTTL,
+
+	"Delete.Log": deleteLog, "Delete.Queue": deleteQueue,
+
+	"Delivery.AtMostOnce": noAnswers, "Delivery.Attempts": attempts, "Delivery.Extend": extend, "Delivery.Tokens": tokens,
+
+	"Log.CompactRetention": compactRetention, "Log.Newest": newestStays, "Log.Readers": readers, "Log.Retention": partitionRetention,
+	"Log.Settings": logSettings,
+
+	"Message.Batch": ifNewestInBatch, "Message.Delay": delayedTTL, "Message.ID": reusedID, "Message.InLog": inLog,
+	"Message.Largest": largest, "Message.Limits": messageLimits, "Message.OneLog": oneLog, "Message.Producer": numberedFields,
+	"Message.TTL": messageTTL,
+
+	"Queue.Backoff": backoff, "Queue.DeadLetter": deadLetterQueue, "Queue.Failures": failures, "Queue.FullDeadLetter": fullDeadLetter,
+	"Queue.InOrder": orderOfKeys, "Queue.Lifetime": lifetime, "Queue.Settings": queueSettings, "Queue.Space": freedSpace,
+	"Queue.Timeouts": defaultTimeouts, "Queue.Unlimited": unlimited,
 }
 
 // Checks returns the names of all checks, sorted.
@@ -52,11 +76,12 @@ func Run(t *testing.T, cfg Config) {
 	require.Subset(t, Checks(), cfg.Unsupported, "mqtest: Config.Unsupported names an unknown check")
 	for _, name := range Checks() {
 		check := func(t *testing.T) {
+			broker, listed := cfg.New(t), slices.Contains(cfg.Unsupported, name)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 			defer cancel()
-			s := &suite{Assertions: require.New(t), Broker: cfg.New(t), t: t, ctx: ctx, lacking: slices.Contains(cfg.Unsupported, name)}
+			s := &suite{Assertions: require.New(t), Broker: broker, t: t, ctx: ctx, mayLack: listed || strings.Contains(name, ".")}
 			checks[name](s)
-			s.False(s.lacking, "the check passes: remove it from Config.Unsupported")
+			s.False(listed, "the check passes: remove it from Config.Unsupported")
 		}
 		t.Run(name, func(t *testing.T) {
 			if cfg.Synctest {
@@ -69,8 +94,9 @@ func Run(t *testing.T, cfg Config) {
 }
 
 const (
-	patience = 20 * time.Second       // for an event that must come; shorter than the default AckWait
-	short    = 200 * time.Millisecond // a deadline that a check lets pass
+	patience  = 20 * time.Second       // for an event that must come; shorter than the default AckWait
+	short     = 200 * time.Millisecond // a deadline that a check lets pass
+	leisurely = 2 * time.Second        // a deadline that a check must meet with a few calls, and then lets pass
 )
 
 // suite is the context of one check.
@@ -79,16 +105,32 @@ type suite struct {
 	mq.Broker
 	t       *testing.T
 	ctx     context.Context
-	lacking bool
+	mayLack bool // errors.ErrUnsupported skips the check
 }
 
 // is requires an error, or no error if want is nil.
 func (s *suite) is(err, want error) {
 	s.t.Helper()
-	if s.lacking && errors.Is(err, errors.ErrUnsupported) {
+	if s.mayLack && errors.Is(err, errors.ErrUnsupported) {
 		s.t.Skip(err)
 	}
 	s.ErrorIs(err, want)
+}
+
+// supported requires no error or errors.ErrUnsupported. The check goes on in both cases.
+func (s *suite) supported(err error) bool {
+	s.t.Helper()
+	if !errors.Is(err, errors.ErrUnsupported) {
+		s.NoError(err)
+	}
+	return err == nil
+}
+
+// invalid requires an mq.ErrInvalid that names the field.
+func (s *suite) invalid(err error, field string) {
+	s.t.Helper()
+	s.is(err, mq.ErrInvalid)
+	s.ErrorContains(err, field)
 }
 
 func (s *suite) declare(d mq.Declaration) { s.is(s.Declare(s.ctx, d), nil) }
@@ -134,13 +176,38 @@ func (s *suite) take(queue, body string) mq.Delivery {
 	return deliveries[0]
 }
 
-func (s *suite) nothingReady() {
-	deliveries, err := s.Take(s.ctx, mq.Take{Queue: "q"})
+func (s *suite) nothingReady() { s.nothingWithin("q", 0) }
+
+func (s *suite) nothingWithin(queue string, wait time.Duration) {
+	deliveries, err := s.Take(s.ctx, mq.Take{Queue: queue, Wait: wait})
 	s.is(err, nil)
 	s.Empty(deliveries)
 }
 
 func (s *suite) ack(d mq.Delivery) { s.commit(mq.Batch{Ack: []mq.Delivery{d}}, nil) }
+
+func (s *suite) release(d mq.Delivery) { s.commit(mq.Batch{Release: []mq.Delivery{d}}, nil) }
+
+func (s *suite) retry(r mq.Retry) { s.commit(mq.Batch{Retry: []mq.Retry{r}}, nil) }
+
+// refused requires the error for each kind of answer to a delivery.
+func (s *suite) refused(d mq.Delivery, want error) {
+	one := []mq.Delivery{d}
+	for _, b := range []mq.Batch{{Extend: one}, {Release: one}, {Retry: []mq.Retry{{Delivery: d, Permanent: true}}}, {Ack: one}} {
+		s.commit(b, want)
+	}
+}
+
+// together runs the function on several goroutines, and requires that none of them fails.
+func (s *suite) together(count int, f func(i int) error) {
+	var running sync.WaitGroup
+	errs := make([]error, count)
+	for i := range count {
+		running.Go(func() { errs[i] = f(i) })
+	}
+	running.Wait()
+	s.is(errors.Join(errs...), nil)
+}
 
 func (s *suite) inspect(name string) mq.Info {
 	info, err := s.Inspect(s.ctx, name)

@@ -27,7 +27,7 @@ func acknowledge(s *suite) {
 	s.commit(mq.Batch{Extend: []mq.Delivery{d}}, nil)
 	s.ack(d)
 	s.commit(mq.Batch{Ack: []mq.Delivery{d}}, mq.ErrStale)
-	s.commit(mq.Batch{Release: []mq.Delivery{s.take("q", "two")}}, nil)
+	s.release(s.take("q", "two"))
 	s.ack(s.take("q", "two"))
 	s.drained("q")
 	s.nothingReady()
@@ -67,12 +67,12 @@ func deadLetter(s *suite) {
 	s.publish(message("", "one"))
 	begun := time.Now()
 	for range 2 {
-		s.commit(mq.Batch{Retry: []mq.Retry{{Delivery: s.take("q", "one"), Reason: "broken"}}}, nil)
+		s.retry(mq.Retry{Delivery: s.take("q", "one"), Reason: "broken"})
 	}
 	s.Greater(time.Since(begun), short/2, "no backoff")
 	s.Equal("broken", s.take("q.dead", "one").LastError)
 	s.publish(message("", "two"))
-	s.commit(mq.Batch{Retry: []mq.Retry{{Delivery: s.take("q", "two"), Permanent: true}}}, nil)
+	s.retry(mq.Retry{Delivery: s.take("q", "two"), Permanent: true})
 	s.take("q.dead", "two")
 	s.drained("q")
 }
@@ -121,7 +121,7 @@ func inOrder(s *suite) {
 	s.take("q", "b1")
 	d := s.take("q", "a2")
 	s.nothingReady()
-	s.commit(mq.Batch{Retry: []mq.Retry{{Delivery: d, After: short}}}, nil)
+	s.retry(mq.Retry{Delivery: d, After: short})
 	s.ack(s.take("q", "a2"))
 	s.take("q", "a3")
 }
