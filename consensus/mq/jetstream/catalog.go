@@ -27,7 +27,7 @@ const (
 
 // catalog is one version of all declarations.
 type catalog struct {
-	created  time.Time // of the stream, which an operator may delete
+	created  time.Time // the creation of the stream, which an operator may delete
 	sequence uint64
 	entries  entries
 	routes   topic.Tree[int] // indexes of entries
@@ -221,7 +221,7 @@ func (b *Broker) update(ctx context.Context, change func(entries) (entries, erro
 		}
 		m := &nats.Msg{Subject: b.catalogName(), Header: nats.Header{}, Data: data}
 		expectLast(m, c.sequence)
-		if _, err = b.store(ctx, m); !errors.Is(err, mq.ErrConflict) {
+		if err = b.store(ctx, m); !errors.Is(err, mq.ErrConflict) {
 			return err
 		}
 		_ = pauses().Wait(ctx, earlier) // the next request reports the end of ctx

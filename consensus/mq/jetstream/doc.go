@@ -12,7 +12,7 @@
 //     "always" to match a Store.
 //   - When an acknowledgement returns, the ID and the space of its message are free.
 //   - Declare deletes no message of a queue. A new TTL holds only for new messages, and a lower limit only refuses messages.
-//   - An answer to a delivery of a deleted queue or consumer touches no message of a new queue, and gets an error.
+//   - An answer to a delivery of a deleted queue touches no message of a new queue.
 //   - If an operator deletes the consumer of a queue, Take creates it again. Tokens go on rising, unless the server's clock is
 //     then behind the creation of the former consumer. Attempts and failures count from the start.
 //   - Each message that a queue has accepted can become a dead letter, also in a full dead-letter queue.
@@ -50,7 +50,8 @@
 //   - MaxBytes counts a message with its escaped fields and about 170 more bytes.
 //   - Inspect counts backoff and released messages as InFlight. It leaves Acknowledged, Dead and Expired at 0.
 //   - The clock of each client ends a Lifetime. The stream stays until the next Declare or Delete.
-//   - Declare and Delete take several steps. Calls for one name from several processes are safe only if they declare the same.
+//   - Declare and Delete take several steps. Concurrent calls for one name are safe only if they declare the same settings. Do
+//     not declare a queue again just when its Lifetime ends, because another Declare or Delete may be removing its stream.
 //
 // # Limits and costs
 //

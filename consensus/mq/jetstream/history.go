@@ -78,8 +78,7 @@ func (b *Broker) remember(ctx context.Context, m *fetched, h history) error {
 	h.attempt = m.Attempt
 	message := &nats.Msg{Subject: b.historySubject(m.Queue, m.position), Header: nats.Header{}, Data: h.encode()}
 	expireAfter(message, m.ttl)
-	_, err := b.store(ctx, message)
-	return err
+	return b.store(ctx, message)
 }
 
 // purgeHistories removes the histories of all messages of a queue.

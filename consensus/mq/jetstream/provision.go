@@ -122,10 +122,10 @@ func (p *provisioner) updateStream(ctx context.Context, old, cfg natsjs.StreamCo
 		return invalid("Name %q has the stream %s from a Declare of another kind; if Inspect does not know the name, delete the stream",
 			cfg.Description, cfg.Name)
 	}
-	err := p.change(ctx, func(ctx context.Context) error {
+	err := p.change(ctx, p.resending(func(ctx context.Context) error {
 		_, err := p.js.UpdateStream(ctx, cfg)
 		return err
-	})
+	}))
 	p.updated = p.updated || err == nil
 	return err
 }

@@ -23,9 +23,23 @@ func pauses() backoff.Policy {
 	return backoff.Policy{First: 2 * time.Millisecond, Longest: 250 * time.Millisecond}
 }
 
-// query sends a request that has no effect for the caller.
+// query sends a request that has no effect for the caller, and whose repeat is harmless.
 func (b *Broker) query(ctx context.Context, send func(context.Context) error) error {
-	return b.request(ctx, coterie.ErrNoQuorum, send)
+	return b.request(ctx, coterie.ErrNoQuorum, b.resending(send))
+}
+
+// resending repeats a request twice within its time limit. A cluster drops requests silently while a stream elects its leader.
+func (b *Broker) resending(send func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		for _, patience := range []time.Duration{b.cfg.Timeout / 10, b.cfg.Timeout / 4} {
+			try, cancel := context.WithTimeout(ctx, patience)
+			err := send(try)
+			if cancel(); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+				return err
+			}
+		}
+		return send(ctx)
+	}
 }
 
 // change sends a request that may take effect even if its answer is lost.
@@ -117,13 +131,12 @@ func (b *Broker) removeMessage(ctx context.Context, stream string, sequence uint
 	})
 }
 
-// store publishes one message, and returns its sequence.
-func (b *Broker) store(ctx context.Context, m *nats.Msg) (sequence uint64, err error) {
-	err = b.change(ctx, func(ctx context.Context) (err error) {
-		sequence, err = b.publishOnce(ctx, m)
+// store publishes one message.
+func (b *Broker) store(ctx context.Context, m *nats.Msg) error {
+	return b.change(ctx, func(ctx context.Context) error {
+		_, err := b.publishOnce(ctx, m)
 		return err
 	})
-	return sequence, err
 }
 
 func (b *Broker) publishOnce(ctx context.Context, m *nats.Msg) (sequence uint64, err error) {

@@ -143,7 +143,7 @@ func (b *Broker) bury(ctx context.Context, q queue, m *fetched, h history) error
 	setTTL(letter, q.dead, q.dead.Queue.TTL)
 	// The server drops a repeat that comes within two minutes.
 	letter.Header.Set(natsjs.MsgIDHeader, digest(fmt.Sprint(q.Name, " ", m.position, " ", m.Time.UnixNano())))
-	if _, err := b.store(ctx, letter); err != nil {
+	if err := b.store(ctx, letter); err != nil {
 		return err
 	}
 	return halfDone("the dead letter is stored", b.finish(ctx, q, m, h))

@@ -170,9 +170,16 @@ func (b *Broker) admit(ctx context.Context, q queue, m *fetched) (bool, error) {
 func reached(count, limit int) bool { return limit != mq.Unlimited && count >= limit }
 
 // setAside keeps a message from the caller of Take. If the message cannot become a dead letter, it stays and comes again later.
-// A message of a newer format always stays, because another process may know the format.
 func (b *Broker) setAside(ctx context.Context, q queue, m *fetched, h history) error {
-	if q.dead != nil && !m.newer() {
+	if m.newer() { // Another process may know the format, so this delivery must not count as a time-out.
+		h, err := b.recall(ctx, q.Queue, m)
+		if err == nil {
+			err = b.remember(ctx, m, h)
+		}
+		if err != nil {
+			b.warn(ctx, "jetstream: a delivery of a newer format counts as a time-out", q.Name, m, err)
+		}
+	} else if q.dead != nil {
 		err := b.bury(ctx, q, m, h)
 		if err == nil || errors.Is(err, coterie.ErrUnknownOutcome) {
 			return err
