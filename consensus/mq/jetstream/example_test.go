@@ -22,7 +22,7 @@ func check(err error) {
 }
 
 // connect starts an embedded server. A service would pass the address of its cluster to nats.Connect.
-func connect(options ...nats.Option) (js natsjs.JetStream, stop func()) {
+func connect() (js natsjs.JetStream, stop func()) {
 	dir, err := os.MkdirTemp("", "jetstream")
 	check(err)
 	s, err := server.NewServer(&server.Options{
@@ -32,7 +32,7 @@ func connect(options ...nats.Option) (js natsjs.JetStream, stop func()) {
 	if s.Start(); !s.ReadyForConnections(time.Minute) {
 		log.Fatal("the server does not start")
 	}
-	conn, err := nats.Connect(s.ClientURL(), append(options, nats.Timeout(time.Minute))...)
+	conn, err := nats.Connect(s.ClientURL(), nats.Timeout(time.Minute))
 	check(err)
 	js, err = natsjs.New(conn)
 	check(err)

@@ -1,0 +1,3 @@
+package jetstream
+
+func StreamName(b *Broker, name string) string { return b.streamName(name, 0) }

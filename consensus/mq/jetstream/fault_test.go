@@ -1,0 +1,219 @@
+package jetstream_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	natsjs "github.com/nats-io/nats.go/jetstream"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/mq/jetstream"
+)
+
+func outage(err error) bool {
+	return errors.Is(err, coterie.ErrNoQuorum) || errors.Is(err, coterie.ErrUnknownOutcome)
+}
+
+// persist repeats a call until the outage is over.
+func (r *rig) persist(call func() error) {
+	err := call()
+	for ; outage(err) && r.ctx.Err() == nil; err = call() {
+		r.t.Log(err)
+	}
+	r.NoError(err)
+}
+
+// The server falls silent at each request of each call. The deadline of the context is far away, so only Config.Timeout can end the call.
+func TestEachRequestHasATimeLimit(t *testing.T) {
+	healthy := single(t)
+	var countdown atomic.Int32
+	countdown.Store(math.MaxInt32)
+	r := healthy.through(link{sending: func(data []byte) bool {
+		return bytes.Contains(data, []byte("PUB ")) && countdown.Add(-1) <= 0
+	}}, 250*time.Millisecond)
+	var taken []mq.Delivery
+	take := func() (err error) {
+		taken, err = r.Take(r.ctx, mq.Take{Queue: "q"})
+		return err
+	}
+	for name, call := range map[string]func() error{
+		"Declare": func() error { return r.Declare(r.ctx, mq.Queue{Name: "q"}) },
+		"Delete":  func() error { return r.Delete(r.ctx, "q") },
+		"Publish": func() error { return mq.Publish(r.ctx, r, mq.Message{Topic: "t"}) },
+		"Take":    take,
+		"Retry":   func() error { return r.retry(mq.Retry{Delivery: taken[0], Permanent: true}) },
+		"Read":    func() error { _, err := r.Read(r.ctx, mq.Read{Log: "l"}); return err },
+		"Inspect": func() error { _, err := r.Inspect(r.ctx, "q"); return err },
+	} {
+		for lost := int32(1); ; lost++ {
+			healthy.queue(mq.Queue{AckWait: time.Hour})
+			healthy.log(mq.Log{MaxMessages: 1})
+			for taken = nil; len(taken) == 0; _ = take() {
+				healthy.publish("one", "two")
+			}
+			countdown.Store(lost)
+			err := call()
+			if countdown.Swap(math.MaxInt32) > 0 {
+				r.Greater(lost, int32(2), "requests of %s", name)
+				break
+			}
+			r.True(err == nil || outage(err), "request %d of %s: %v", lost, name, err)
+			r.NotErrorIs(err, context.DeadlineExceeded, "request %d of %s", lost, name)
+		}
+	}
+}
+
+func TestLostQueryIsSentAgain(t *testing.T) {
+	var armed atomic.Bool
+	r := single(t).through(link{sending: func(data []byte) bool {
+		return bytes.Contains(data, []byte("PUB ")) && armed.Swap(false)
+	}}, 0)
+	r.queue(mq.Queue{})
+	armed.Store(true)
+	r.publish("one")
+	r.False(armed.Load())
+}
+
+func TestRepeatedRetryMakesOneDeadLetter(t *testing.T) {
+	healthy := single(t)
+	var lost atomic.Bool
+	r := healthy.through(link{sending: func(data []byte) bool {
+		return bytes.Contains(data, []byte("+ACK")) && !lost.Swap(true)
+	}}, time.Second)
+	healthy.queue(mq.Queue{})
+	healthy.publish("one")
+	final := mq.Retry{Delivery: r.take("q", "one"), Permanent: true}
+	r.ErrorIs(r.retry(final), coterie.ErrUnknownOutcome)
+	r.NoError(r.retry(final))
+	r.Equal([]int{0, 1}, []int{healthy.depth("q"), healthy.depth("q.dead")})
+}
+
+func TestFullServerCanBeWorkedOff(t *testing.T) {
+	t.Parallel()
+	r := startServers(t, 1, &server.Options{JetStreamMaxStore: 1 << 20, JetStreamMaxMemory: 1 << 20}).rig(t)
+	r.ErrorIs(r.Declare(r.ctx, mq.Log{Name: "l", MaxBytes: 2 << 20}), coterie.ErrOverloaded)
+	r.queue(mq.Queue{})
+	m := mq.Message{Topic: "t", Body: make([]byte, 200<<10)}
+	var err error
+	for err == nil {
+		err = mq.Publish(r.ctx, r, m)
+	}
+	r.ErrorIs(err, coterie.ErrOverloaded)
+	for range r.depth("q") {
+		r.NoError(r.ack(r.take("q", string(m.Body))))
+	}
+	r.NoError(mq.Publish(r.ctx, r, m))
+}
+
+func TestLastingErrorsAreNoOutage(t *testing.T) {
+	r := single(t)
+	lasting := func(err, want error) {
+		r.ErrorIs(err, want)
+		r.False(outage(err), err)
+	}
+	_, err := jetstream.New(r.ctx, jetstream.Config{JetStream: r.js, Replicas: 3})
+	lasting(err, errors.ErrUnsupported)
+	lasting(r.Declare(r.ctx, mq.Log{Name: "l", MaxAge: time.Millisecond}), errors.ErrUnsupported)
+	r.queue(mq.Queue{MaxMessages: 1})
+	m := mq.Message{Topic: "t"}
+	lasting(mq.Publish(r.ctx, r, m, m), coterie.ErrTooLarge)
+	r.NoError(r.js.DeleteStream(r.ctx, r.stream("q")))
+	lasting(mq.Publish(r.ctx, r, m), mq.ErrNotFound)
+	r.queue(mq.Queue{})
+	r.publish("one")
+	r.js.Conn().Close()
+	lasting(mq.Publish(r.ctx, r, m), coterie.ErrClosed)
+}
+
+func TestDeliveryOutlastsARestart(t *testing.T) {
+	r := single(t)
+	r.queue(mq.Queue{AckWait: time.Hour})
+	r.publish("one", "two")
+	first := r.take("q", "one")
+	r.queue(mq.Queue{AckWait: 2 * time.Hour})
+	r.servers.stop(0)
+	r.servers.start(t, 0)
+	r.persist(func() error { return r.ack(first) })
+	r.Greater(r.take("q", "two").Token, first.Token)
+}
+
+func TestTokensRiseAfterTheConsumerIsDeleted(t *testing.T) {
+	t.Parallel()
+	for _, count := range []int{1, 3} {
+		r := startServers(t, count, nil).rig(t)
+		r.queue(mq.Queue{})
+		r.publish("one")
+		old := r.take("q", "one")
+		for _, declare := range []bool{false, true} {
+			r.NoError(r.js.DeleteConsumer(r.ctx, r.stream("q"), "queue"))
+			if declare {
+				r.queue(mq.Queue{})
+			}
+			d := r.with(r.cfg).take("q", "one")
+			r.Greater(d.Token, old.Token)
+			r.ErrorIs(r.ack(old), mq.ErrStale)
+			r.NoError(r.js.DeleteConsumer(r.ctx, r.stream("q"), "queue"))
+			old = r.take("q", "one")
+			r.Greater(old.Token, d.Token)
+		}
+		r.NoError(r.ack(old))
+	}
+}
+
+// Work goes on while the leader of the queue's stream is down, and that server catches up afterwards.
+func TestWorkOutlastsTheLossOfAServer(t *testing.T) {
+	t.Parallel()
+	r := startServers(t, 3, nil).rig(t)
+	r.queue(mq.Queue{AckWait: time.Second, MaxTimeouts: mq.Unlimited})
+	r.cfg.Timeout = time.Second
+	r = r.with(r.cfg)
+	info := func() (info *natsjs.StreamInfo) {
+		if stream, err := r.js.Stream(r.ctx, r.stream("q")); err == nil {
+			info = stream.CachedInfo()
+		}
+		return info
+	}
+	leader := int(info().Cluster.Leader[1] - '0')
+	handled := make(chan mq.Delivery)
+	ctx, cancel := context.WithCancel(r.ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() {
+		defer close(handled)
+		t.Log(mq.Work(ctx, r, "q", 1, func(ctx context.Context, d mq.Delivery) error {
+			select {
+			case handled <- d:
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		}))
+	})
+	var last mq.Delivery
+	for i := range 20 {
+		if i == 10 {
+			r.servers.stop(leader)
+		}
+		m := mq.Message{Topic: "t", Key: fmt.Sprint(i)}
+		r.persist(func() error { return mq.Publish(r.ctx, r, m) })
+		for last.Key != m.Key {
+			d := <-handled
+			r.Greater(d.Token, last.Token, "Work has ended, or a token has fallen")
+			last = d
+		}
+	}
+	r.servers.start(t, leader)
+	r.Eventually(func() bool {
+		i := info()
+		return i != nil && len(i.Cluster.Replicas) == 2 && i.Cluster.Replicas[0].Current && i.Cluster.Replicas[1].Current
+	}, patience, 50*time.Millisecond)
+}

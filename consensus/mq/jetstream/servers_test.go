@@ -1,0 +1,211 @@
+package jetstream_test
+
+import (
+	"context"
+	"crypto/rand"
+	"flag"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	natsjs "github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/mq/jetstream"
+	"github.com/coterie-go/coterie/internal/testport"
+)
+
+const patience = 30 * time.Second // for an event that must come
+
+// The tests mostly wait for deadlines of the servers, so more of them run at a time than the machine has cores.
+func TestMain(m *testing.M) {
+	check(flag.Set("test.parallel", "6"))
+	m.Run()
+}
+
+// servers is one NATS server or a cluster, in this process and on the loopback interface.
+type servers struct {
+	options []server.Options
+	running []*server.Server
+}
+
+func startServers(t *testing.T, count int, base *server.Options) *servers {
+	port := func(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
+	s := &servers{options: make([]server.Options, count), running: make([]*server.Server, count)}
+	var routes []string
+	for range count {
+		routes = append(routes, testport.Address(t))
+	}
+	for i := range count {
+		o := &s.options[i]
+		if base != nil {
+			*o = *base.Clone()
+		}
+		o.ServerName, o.Host, o.Port = fmt.Sprint("n", i), "127.0.0.1", port(testport.Address(t))
+		o.JetStream, o.StoreDir, o.NoSigs = true, t.TempDir(), true
+		if count > 1 {
+			o.Cluster = server.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: port(routes[i])}
+			o.Routes = server.RoutesFromStr("nats://" + strings.Join(routes, ",nats://"))
+		}
+		t.Cleanup(func() { s.stop(i) })
+		s.start(t, i)
+	}
+	require.Eventually(t, func() bool {
+		for _, running := range s.running {
+			if count == 1 || len(running.JetStreamClusterPeers()) == count { // only the leader lists them
+				return true
+			}
+		}
+		return false
+	}, patience, 20*time.Millisecond, "the cluster has no leader")
+	return s
+}
+
+func (s *servers) start(t *testing.T, i int) {
+	running, err := server.NewServer(s.options[i].Clone())
+	require.NoError(t, err)
+	s.running[i] = running
+	running.Start()
+	require.True(t, running.ReadyForConnections(patience))
+}
+
+func (s *servers) stop(i int) {
+	if s.running[i] != nil {
+		s.running[i].Shutdown()
+		s.running[i].WaitForShutdown()
+	}
+}
+
+// connect opens a connection to one of the servers.
+func (s *servers) connect(t *testing.T, options ...nats.Option) natsjs.JetStream {
+	var urls []string
+	for i := range s.options {
+		urls = append(urls, fmt.Sprint("nats://127.0.0.1:", s.options[i].Port))
+	}
+	options = append(options, nats.Timeout(patience), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))
+	conn, err := nats.Connect(strings.Join(urls, ","), options...)
+	require.NoError(t, err)
+	t.Cleanup(conn.Close)
+	js, err := natsjs.New(conn)
+	require.NoError(t, err)
+	return js
+}
+
+// rig is a Broker with a Prefix of its own, and the connection of an operator.
+type rig struct {
+	*require.Assertions
+	*jetstream.Broker
+	t       *testing.T
+	ctx     context.Context
+	servers *servers
+	cfg     jetstream.Config
+	js      natsjs.JetStream
+}
+
+func (s *servers) rig(t *testing.T) *rig {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	t.Cleanup(cancel)
+	js := s.connect(t)
+	r := rig{Assertions: require.New(t), t: t, ctx: ctx, servers: s, js: js}
+	return r.with(jetstream.Config{JetStream: js, Prefix: rand.Text(), Replicas: len(s.options)})
+}
+
+// single returns a rig on a server of its own.
+func single(t *testing.T) *rig {
+	t.Parallel()
+	return startServers(t, 1, nil).rig(t)
+}
+
+// with returns a rig with another Broker.
+func (r *rig) with(cfg jetstream.Config) *rig {
+	b, err := jetstream.New(r.ctx, cfg)
+	r.NoError(err)
+	other := *r
+	other.Broker, other.cfg = b, cfg
+	return &other
+}
+
+// through returns a rig with the same queues, whose Broker connects through the link.
+func (r *rig) through(l link, timeout time.Duration) *rig {
+	cfg := r.cfg
+	cfg.JetStream, cfg.Timeout = r.servers.connect(r.t, nats.SetCustomDialer(l)), timeout
+	return r.with(cfg)
+}
+
+// queue declares the queue "q" for the topic "t".
+func (r *rig) queue(q mq.Queue) {
+	q.Name, q.Topics = "q", []string{"t"}
+	r.NoError(r.Declare(r.ctx, q))
+}
+
+// log declares the log "l" for the topic "t".
+func (r *rig) log(l mq.Log) {
+	l.Name, l.Topics = "l", []string{"t"}
+	r.NoError(r.Declare(r.ctx, l))
+}
+
+func (r *rig) publish(bodies ...string) {
+	for _, body := range bodies {
+		r.NoError(mq.Publish(r.ctx, r, mq.Message{Topic: "t", Body: []byte(body)}))
+	}
+}
+
+func (r *rig) take(queue, body string) mq.Delivery {
+	deliveries, err := r.Take(r.ctx, mq.Take{Queue: queue, Wait: patience})
+	r.NoError(err)
+	r.Len(deliveries, 1)
+	r.Equal(body, string(deliveries[0].Body))
+	return deliveries[0]
+}
+
+func (r *rig) ack(d mq.Delivery) error {
+	_, err := r.Commit(r.ctx, mq.Batch{Ack: []mq.Delivery{d}})
+	return err
+}
+
+func (r *rig) retry(retry mq.Retry) error {
+	_, err := r.Commit(r.ctx, mq.Batch{Retry: []mq.Retry{retry}})
+	return err
+}
+
+func (r *rig) depth(name string) int {
+	info, err := r.Inspect(r.ctx, name)
+	r.NoError(err)
+	return info.Depth
+}
+
+// stream returns the stream of a queue, or of the first partition of a log.
+func (r *rig) stream(name string) string { return jetstream.StreamName(r.Broker, name) }
+
+// link is a connection with hooks. A hook may block.
+type link struct {
+	net.Conn
+	sending  func(data []byte) (lose bool)
+	received func(data []byte)
+}
+
+func (l link) Dial(network, address string) (_ net.Conn, err error) {
+	l.Conn, err = net.Dial(network, address)
+	return &l, err // the client compares connections
+}
+
+func (l link) Write(p []byte) (int, error) {
+	if l.sending != nil && l.sending(p) {
+		return len(p), nil
+	}
+	return l.Conn.Write(p)
+}
+
+func (l link) Read(p []byte) (int, error) {
+	n, err := l.Conn.Read(p)
+	if l.received != nil {
+		l.received(p[:n])
+	}
+	return n, err
+}
