@@ -34,6 +34,7 @@ func conformance(t *testing.T, count int) {
 	mqtest.Run(t, mqtest.Config{Unsupported: lacking, New: func(t *testing.T) mq.Broker {
 		t.Parallel()
 		r := s.rig(t)
+		t.Cleanup(r.deleteStreams)
 		t.Cleanup(func() {
 			_, check, _ := strings.Cut(t.Name(), "/")
 			assert.True(t, !t.Skipped() || slices.Contains(lacking, check), "the Broker has lost a feature")

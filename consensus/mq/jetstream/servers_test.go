@@ -183,6 +183,17 @@ func (r *rig) depth(name string) int {
 // stream returns the stream of a queue, or of the first partition of a log.
 func (r *rig) stream(name string) string { return jetstream.StreamName(r.Broker, name) }
 
+// deleteStreams spares a shared cluster the heartbeats of the rig's streams. A failure only costs time.
+func (r *rig) deleteStreams() {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), time.Second)
+	defer cancel()
+	for name := range r.js.StreamNames(ctx).Name() {
+		if strings.HasPrefix(name, r.cfg.Prefix) {
+			_ = r.js.DeleteStream(ctx, name)
+		}
+	}
+}
+
 // link is a connection with hooks. A hook may block.
 type link struct {
 	net.Conn

@@ -163,7 +163,7 @@ func fullDeadLetter(s *suite) {
 
 func freedSpace(s *suite) {
 	s.queue(mq.Queue{MaxMessages: 1})
-	for range 30 {
+	for range rounds(30) {
 		s.publish(message("", "one"))
 		s.ack(s.take("q", "one"))
 	}

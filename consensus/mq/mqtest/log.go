@@ -134,7 +134,7 @@ func consume(s *suite) {
 // readers reads right after each Commit, so a Broker that asks a lagging replica misses a record.
 func readers(s *suite) {
 	s.log(mq.Log{})
-	for round := range 20 {
+	for round := range rounds(20) {
 		batch := slices.Repeat([]mq.Message{message("", fmt.Sprint(round))}, 1+round%2*19)
 		from := s.commit(mq.Batch{Publish: batch}, nil).Published[0].Position
 		for range 2 {

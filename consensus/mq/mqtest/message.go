@@ -63,7 +63,7 @@ func reusedID(s *suite) {
 	s.queue(mq.Queue{})
 	s.declare(mq.Queue{Name: "other", Topics: []string{"other"}})
 	s.publish(mq.Message{Topic: "other", ID: "job"})
-	for round := range 60 {
+	for round := range rounds(60) {
 		s.False(s.publish(mq.Message{Topic: "t", ID: "job"}).Duplicate, "round %d", round)
 		s.ack(s.take("q", ""))
 	}

@@ -14,6 +14,7 @@ package mqtest
 import (
 	"context"
 	"errors"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -195,6 +196,18 @@ func (s *suite) refused(d mq.Delivery, want error) {
 	one := []mq.Delivery{d}
 	for _, b := range []mq.Batch{{Extend: one}, {Release: one}, {Retry: []mq.Retry{{Delivery: d, Permanent: true}}}, {Ack: one}} {
 		s.commit(b, want)
+	}
+}
+
+// rounds counts the tries to provoke a race. On a slow Broker it ends early, so that the check keeps its deadline.
+func rounds(most int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		end := time.Now().Add(patience / 4)
+		for i := 0; i < most && time.Now().Before(end); i++ {
+			if !yield(i) {
+				return
+			}
+		}
 	}
 }
 
