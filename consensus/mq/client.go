@@ -113,8 +113,8 @@ func (c *Client) Take(ctx context.Context, t Take) (deliveries []Delivery, err e
 	return deliveries, err
 }
 
-// Read returns records of a log. Without Wait it is linearizable. With Wait it may lack the newest records, but it skips none.
-// A reader behind retention gets a [*TruncatedError].
+// Read returns records of a log. Without Wait it is linearizable. With Wait it may lack the newest records or a recent
+// Delete, but it skips no record. A reader behind retention gets a [*TruncatedError].
 func (c *Client) Read(ctx context.Context, r Read) (records []Record, err error) {
 	if err := r.Validate(); err != nil {
 		return nil, err
