@@ -89,8 +89,8 @@
 //
 // # State machines
 //
-// A StateMachine can have the methods of Checker, Settler, SettleChecker, Setter, Kinded, Restorable and Waitable, and a
-// method Deadline. Package consensustest checks a StateMachine of your own. [Driver.CompareStates] finds a replica
+// A StateMachine can have the methods of Checker, Settler, SettleChecker, Setter, Upgrader, Kinded, Restorable and Waitable,
+// and a method Deadline. Package consensustest checks a StateMachine of your own. [Driver.CompareStates] finds a replica
 // whose state differs.
 //
 // # A loop of your own

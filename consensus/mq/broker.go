@@ -149,7 +149,7 @@ type Info struct {
 	Declaration Declaration   // with its defaults filled in
 	Depth       int           // messages held; for a group, the records that are not handled yet
 	Bytes       int64         // of the messages; a Store counts their fields and 80 more bytes for each
-	OldestAge   time.Duration // of the oldest message, by the caller's clock
+	OldestAge   time.Duration // of the oldest message, by the caller's clock, or by the broker's if that is ahead
 
 	Waiting, Delayed, InFlight            int    // messages of a queue at present; Delayed includes backoff
 	Accepted, Acknowledged, Dead, Expired uint64 // messages of a queue since its creation

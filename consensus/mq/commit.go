@@ -1,21 +1,10 @@
 package mq
 
-import (
-	"fmt"
-	"math"
-)
+import "fmt"
 
 func (s *state) commit(r *request, c *codec) error {
 	defer s.plan.reset()
-	maxCopies := keptCopies
-	if !s.upgraded() { // A short plan may name another reason for a refusal.
-		maxCopies = math.MaxInt
-	}
-	receipt, err := s.planBatch(r, maxCopies)
-	if err == nil && s.plan.incomplete {
-		s.plan.reset()
-		receipt, err = s.planBatch(r, math.MaxInt)
-	}
+	receipt, err := s.planBatch(r)
 	if err != nil {
 		return err
 	}
@@ -81,7 +70,6 @@ func (s *state) publish(messages []Message, results []Published) {
 		switch target := planned.target.(type) {
 		case *queue:
 			target.accept(planned.content, m.Delay, m.TTL, progress{})
-			target.relieved = target.relieved || s.plan.relieves
 		case *eventLog:
 			if partition, position := target.append(m.Key, planned.content); result.Position == 0 {
 				result.Partition, result.Position = partition, position

@@ -46,7 +46,7 @@
 //
 // A leader whose wall clock is ahead ends delays, deliveries and TTLs early. A running replica ignores a large leap for 15
 // minutes; see consensus.Config.Clock. Beyond that, one leap takes at most 25 hours from a TTL, a MaxAge or a Lifetime. The store
-// cannot tell a leap from an outage, so the rest of a longer outage does not count for them either.
+// cannot tell a leap from an outage, so the rest of a longer outage does not count for them either. It remembers 64 such gaps.
 //
 // No Commit spans two stores. The package speaks no AMQP, MQTT or Kafka protocol.
 //

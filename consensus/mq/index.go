@@ -1,17 +1,19 @@
 package mq
 
 // index is a map that gives its memory back, which a Go map never does. When a third is gone, its entries move to a new map, a
-// few with each change. The zero value is empty.
+// few for each change. The zero value is empty.
 type index[K comparable, V any] struct {
 	entries map[K]V
 	leaving map[K]V // the entries that have not moved yet; nil if there are none
 	peak    int     // of entries
-	rest    int     // so many entries of leaving move at once, because it takes long to find them in the large map
+	changes int     // since the move began
 }
 
 const (
-	smallIndex     = 8 // a map of so many entries is not worth a move
-	movesPerChange = 8
+	smallIndex = 8 // a map of so many entries is not worth a move
+	// Entries move in groups, because the first entry of a large map that is nearly empty takes long to find.
+	changesPerMove = 64
+	entriesPerMove = 8 * changesPerMove
 )
 
 func (x *index[K, V]) len() int { return len(x.entries) + len(x.leaving) }
@@ -35,7 +37,7 @@ func (x *index[K, V]) delete(key K) {
 	delete(x.entries, key)
 	x.move(key)
 	if x.leaving == nil && x.peak > smallIndex && len(x.entries) < x.peak*2/3 {
-		*x = index[K, V]{leaving: x.entries, rest: len(x.entries) / 16}
+		*x = index[K, V]{leaving: x.entries}
 	}
 }
 
@@ -45,9 +47,12 @@ func (x *index[K, V]) move(changed K) {
 		return
 	}
 	delete(x.leaving, changed)
-	moved, all := 0, len(x.leaving) <= x.rest
+	if x.changes++; x.changes%changesPerMove != 0 && len(x.leaving) > entriesPerMove {
+		return
+	}
+	moved := 0
 	for key, value := range x.leaving {
-		if moved++; moved > movesPerChange && !all {
+		if moved++; moved > entriesPerMove {
 			return
 		}
 		set(&x.entries, key, value)

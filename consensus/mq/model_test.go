@@ -169,7 +169,7 @@ func (m *model) settle(t *rapid.T) {
 		m.drop(j)
 	case 1:
 		b.Extend, j.until = d, m.now.Add(m.queue.AckWait)
-		j.suspect = j.last
+		j.suspect = false
 	case 2:
 		b.Release, j.token, j.until = d, 0, m.now
 	default:
@@ -178,7 +178,9 @@ func (m *model) settle(t *rapid.T) {
 			m.bury(j)
 		}
 	}
-	must(m.Commit(t.Context(), b))
+	if must(m.Commit(t.Context(), b)); j.token == 0 {
+		j.suspect = j.timeouts >= m.queue.MaxTimeouts/2
+	}
 	if must(m.Propose(t.Context(), nil)); j.token == 0 && m.due(j.expires) {
 		m.drop(j)
 	}

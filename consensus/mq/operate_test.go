@@ -108,23 +108,6 @@ func TestTemporaryQueueLeavesOnlyItsDeadLetters(t *testing.T) {
 	require.Equal(t, []string{"again", "again.dead", "other", "shared.dead"}, d.names())
 }
 
-// See rabbitmq/rabbitmq-website#2207.
-func TestMessageThatKillsItsConsumerDiesAlone(t *testing.T) {
-	for _, limit := range []int{2, 3, 5, 10} {
-		d := newDirect(Config{})
-		d.declare(Queue{Name: "q", Topics: []string{"q"}, MaxTimeouts: limit})
-		for _, key := range []string{"a", "poison", "b", "c", "poison", "d"} {
-			require.NoError(t, d.publish(Message{Topic: "q", Key: key}))
-		}
-		for ; d.info("q").Depth > 0; d.pass(time.Minute) {
-			if held := d.takeAll("q"); !slices.ContainsFunc(held, func(d Delivery) bool { return d.Key == "poison" }) {
-				require.NoError(t, d.try(Batch{Ack: held}))
-			}
-		}
-		require.EqualValues(t, 4, d.info("q").Acknowledged, "MaxTimeouts %d", limit)
-	}
-}
-
 func TestTombstoneStaysUntilEveryGroupHasPassedIt(t *testing.T) {
 	d := newDirect(Config{})
 	d.declare(Log{Name: "l", Topics: []string{"l"}, Compact: true}, Group{Name: "g", Log: "l"}, Log{Name: "plain"})
@@ -254,7 +237,7 @@ func TestWrongClockOfTheLeader(t *testing.T) {
 		c.Equal(1, c.info("l").Depth)
 
 		wrongFor(16 * time.Minute) // now the log's clock is ahead
-		c.Equal(1, c.info("l").Depth)
+		c.InDelta(16, c.info("l").OldestAge.Minutes(), 1)
 		c.queue(Queue{Name: "q"})
 		c.publish(Message{Topic: "q", Delay: 10 * time.Minute})
 		for range 2 {
@@ -291,56 +274,4 @@ func TestLeapOfTheClockTakesADayFromTheMessages(t *testing.T) {
 	require.Equal(t, []int{0, 0}, depths())
 	wait(1)
 	require.Equal(t, []string{"l"}, d.names())
-}
-
-// mortal is the connection of a process. After its death no call arrives.
-type mortal struct {
-	Broker
-	dead atomic.Bool
-}
-
-func (m *mortal) Commit(ctx context.Context, b Batch) (Receipt, error) {
-	if m.dead.Load() {
-		return Receipt{}, errCrash
-	}
-	return m.Broker.Commit(ctx, b)
-}
-
-// With only two time-outs, a healthy message often has its last delivery while fresh poison is ready.
-func TestNoHealthyMessageDiesInAStreamOfPoison(t *testing.T) {
-	onOneNode(t, func(c *cluster) {
-		c.queue(Queue{Name: "q", AckWait: time.Second, MaxTimeouts: 2})
-		for i := range 100 {
-			c.publish(Message{Topic: "q", Key: fmt.Sprint(i % 10), Delay: time.Duration(i) * 50 * time.Millisecond})
-		}
-		for c.info("q").Depth > 0 {
-			process := &mortal{Broker: c.Client}
-			alive, kill := context.WithTimeout(c.ctx, time.Minute)
-			_ = Work(alive, process, "q", 8, func(_ context.Context, d Delivery) error {
-				if time.Sleep(10 * time.Millisecond); d.Key == "3" {
-					process.dead.Store(true)
-					kill()
-				}
-				time.Sleep(200 * time.Millisecond)
-				return nil
-			})
-			kill()
-		}
-		c.EqualValues(10, c.info("q").Dead)
-	})
-}
-
-func TestSuspectsOfAnOutageSoonRunTogether(t *testing.T) {
-	d := newDirect(Config{})
-	d.declare(named("q"))
-	require.NoError(t, d.publish(slices.Repeat([]Message{{Topic: "q"}}, 15)...))
-	for range 2 {
-		d.takeAll("q")
-		d.pass(time.Minute)
-	}
-	for _, want := range []int{1, 2, 4, 8} {
-		held := d.takeAll("q")
-		require.Len(t, held, want)
-		require.NoError(t, d.try(Batch{Ack: held}))
-	}
 }

@@ -12,28 +12,27 @@ func (q *queue) acknowledge(id uint64) {
 	m, p := q.leave(id)
 	q.acknowledged++
 	q.remove(id, m)
-	if q.relieved = q.relieved && q.busy(); p.suspicion != unsuspected {
+	if p.suspicion != unsuspected {
 		q.cleared++
 	}
 }
 
 func (q *queue) release(id uint64) {
 	m, p := q.leave(id)
+	p.suspicion = q.suspicionAfter(p.timeouts)
 	q.offer(id, m, p)
 }
 
 func (q *queue) extend(id uint64) {
 	m, p := q.leave(id)
 	p.until = q.state.after(q.AckWait)
-	if p.suspicion == suspected { // A long job must not hold up the other suspects.
-		p.suspicion = unsuspected
-	}
+	p.suspicion = unsuspected // A long or hung job must not hold up the other suspects.
 	q.enter(id, newItem(m, p))
 }
 
 func (q *queue) retry(id uint64, r *Retry) {
 	m, p := q.leave(id)
-	p.failures++
+	p.failures, p.suspicion = p.failures+1, q.suspicionAfter(p.timeouts)
 	if p.lastError = r.Reason; !q.state.hasRoomFor(r.Reason) {
 		p.lastError = reasonDropped
 	}

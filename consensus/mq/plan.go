@@ -3,6 +3,7 @@ package mq
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -17,8 +18,8 @@ type plan struct {
 	tight     bool             // the store would be over its limit
 	crowded   bool             // a message goes to a queue whose consumers have work
 	logged    int64            // the bytes that go to logs
-	relieved  bool             // an acknowledgement is of a relieved queue
-	relieves  bool             // the batch passes by the last reserve
+	backlog   bool             // an acknowledgement is of a queue that holds more than one batch
+	unsure    int64            // the bytes of unlisted copies for logs that may drop as many
 	full      error            // of the first queue that would be over its limits
 	unique    map[uniqueID]int // the change of queue.unique by the acknowledgements and the listed copies
 	unlisted  map[string]int   // the first message of each ID that has a copy beyond the list, as its index + 1
@@ -76,8 +77,19 @@ func set[K comparable, V any](m *map[K]V, key K, value V) {
 	(*m)[key] = value
 }
 
-// planBatch checks a batch, and leaves its effects in the plan.
-func (s *state) planBatch(r *request, maxCopies int) (receipt Receipt, err error) {
+// planBatch checks a batch, and leaves its effects in the plan. A short plan comes first, because it refuses most wide batches
+// with little memory. Under firstRules it could name another reason for a refusal than earlier releases do.
+func (s *state) planBatch(r *request) (Receipt, error) {
+	if s.upgraded() {
+		if receipt, err := s.planUpTo(keptCopies, r); err != nil || !s.plan.incomplete {
+			return receipt, err
+		}
+		s.plan.reset()
+	}
+	return s.planUpTo(math.MaxInt, r)
+}
+
+func (s *state) planUpTo(maxCopies int, r *request) (receipt Receipt, err error) {
 	b := &r.batch
 	if err := s.checkTokens(b); err != nil {
 		return receipt, err
@@ -95,6 +107,7 @@ func (s *state) planBatch(r *request, maxCopies int) (receipt Receipt, err error
 	if s.plan.full != nil || !s.plan.tight {
 		return receipt, s.plan.full
 	}
+	s.plan.backlog = s.plan.backlog || r.verb == verbResults
 	return receipt, s.checkReserve(b.Publish, len(b.Ack) > 0 || r.verb == verbResults)
 }
 
@@ -102,7 +115,7 @@ func (s *state) planAck(q *queue, id uint64) {
 	p, it := &s.plan, q.item(id)
 	key, name := it.content.names()
 	p.total.acked.add(1, s.charge(it.content.size(), q.indexBytes(len(key), len(name))+it.reasonBytes()))
-	if p.relieved = p.relieved || q.relieved; q.limited() {
+	if p.backlog = p.backlog || q.bytes > 2*MaxBatchBytes; q.limited() {
 		g := p.growth[q]
 		g.acked.add(1, it.content.size())
 		set(&p.growth, q, g)
@@ -129,6 +142,8 @@ func (p *plan) list(c plannedCopy, id string) {
 	}
 	if !p.incomplete {
 		p.copies = append(p.copies, c)
+	} else if l, ok := c.target.(*eventLog); ok && (l.Compact || l.MaxMessages > 0 || l.MaxBytes > 0) {
+		p.unsure += c.content.size()
 	}
 }
 

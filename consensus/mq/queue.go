@@ -38,7 +38,6 @@ type progress struct {
 // The reasons that the store gives itself. Messages share them, so they take no space.
 const (
 	reasonTimeout = "no acknowledgement within AckWait"
-	reasonLast    = reasonTimeout + "; the next time-out is final" // only in a Delivery
 	reasonDropped = "the store was too full to keep the error"
 )
 
@@ -83,7 +82,6 @@ type queue struct {
 	ends                                  uint64 // of the Lifetime
 	accepted, acknowledged, dead, expired uint64
 	orphan                                bool // it has the dead letters of a temporary queue that has ended, and ends when it is empty
-	relieved                              bool // it has got messages from the last reserve of a full store, and its consumers have had work since
 	cleared                               int  // the suspects that were acknowledged since the last time-out of a suspect
 	backlog
 }
@@ -250,10 +248,10 @@ func (q *queue) remove(id uint64, m content) {
 func (q *queue) offer(id uint64, m content, p progress) {
 	p.phase, p.until, p.token = ready, 0, 0
 	if q.InOrder {
-		if key, _ := m.names(); q.oldestOf(q.keys.get(string(key))) == id {
-			p.token = q.state.stamp()
-		} else {
+		if key, _ := m.names(); q.oldestOf(q.keys.get(string(key))) != id {
 			p.phase = blocked
+		} else if p.suspicion != lastChance { // Work gives such a message back, and needs it next.
+			p.token = q.state.stamp()
 		}
 	}
 	q.enter(id, newItem(m, p))
@@ -276,8 +274,8 @@ func (q *queue) take(limit int, c *codec) {
 			p.token = id
 		}
 		d := Delivery{Token: p.token, Attempt: p.attempts, Time: time.Unix(0, int64(id)), LastError: p.lastError}
-		if p.suspicion == lastChance && p.lastError == reasonTimeout {
-			d.LastError = reasonLast
+		if p.suspicion == lastChance {
+			d.LastError += lastChanceMark
 		}
 		if q.AtMostOnce {
 			q.acknowledged++

@@ -185,7 +185,6 @@ func (q *queue) code(c *stream) {
 	number(c.codec, &q.ends, &q.accepted, &q.acknowledged, &q.dead, &q.expired)
 	if c.format >= secondRules {
 		c.bool(&q.orphan)
-		c.bool(&q.relieved)
 		number(c.codec, &q.cleared)
 	}
 	table(c, &q.items, math.MaxUint64, c.item, func(at rank, it item) {

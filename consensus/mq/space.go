@@ -106,18 +106,23 @@ func (s *state) errFull() error {
 // checkReserve decides on a batch for which the store seems too full. working says that the batch finishes earlier messages.
 //
 // The first stage of a pipeline can use up any reserve that all stages share. So a batch for idle queues has the last reserve,
-// and the last stage that has messages can always go on. Such a batch may overshoot that reserve. The next stage must pass
-// nevertheless, and the flag relieved shows which one that is. Logs give no space back, so they get only a part of the reserve.
+// and the last stage that has messages can go on. Such a batch may overshoot that reserve, so the stages behind it get more. They
+// have no backlog. Logs give no space back, so they leave a part of the reserve to other pipelines.
 func (s *state) checkReserve(messages []Message, working bool) error {
-	p, displaced, limit := &s.plan, s.displaced(messages), s.limits.MaxBytes
+	p, limit := &s.plan, s.limits.MaxBytes
+	displaced := s.displaced(messages) + p.unsure
 	growth, last := p.total.net().bytes-displaced, max(limit/4, 8*MaxBatchBytes)
-	if growth <= 0 || s.over(growth) <= 0 || working && s.over(growth) <= limit/8 {
-		return nil
-	}
 	if p.logged > displaced {
 		last -= last / 4
 	}
-	if p.relieves = working && !p.crowded && (p.relieved || s.over(0) <= s.excess+last); !p.relieves {
+	if !p.backlog {
+		last += limit / 2
+	}
+	switch {
+	case growth <= 0, s.over(growth) <= 0:
+	case working && s.over(growth) <= limit/8:
+	case working && !p.crowded && s.over(0)-s.excess <= last:
+	default:
 		return s.errFull()
 	}
 	return nil

@@ -53,7 +53,7 @@ func TestResultsForEmptyQueuesHaveABound(t *testing.T) {
 		err = d.try(Batch{Ack: held[i : i+1], Publish: []Message{sized(fmt.Sprint("out", i), 500_000)}})
 	}
 	require.ErrorIs(t, err, coterie.ErrOverloaded)
-	require.InDelta(t, 8*MaxBatchBytes, d.store.state.over(0), 510_000)
+	require.InDelta(t, 8*MaxBatchBytes+1<<19, d.store.state.over(0), 510_000)
 }
 
 func TestStageBehindAnOvershootGoesOn(t *testing.T) {
@@ -68,6 +68,30 @@ func TestStageBehindAnOvershootGoesOn(t *testing.T) {
 	require.NoError(t, d.try(Batch{Ack: held[:1], Publish: []Message{sized("wide", 400_000)}}))
 	require.ErrorIs(t, d.try(Batch{Ack: held[1:2], Publish: []Message{sized("out", 2000)}}), coterie.ErrOverloaded)
 	require.NoError(t, d.try(Batch{Ack: d.takeAll("q0"), Publish: []Message{sized("out", 500_000)}}))
+}
+
+// One message goes round two queues, and writes to a log each time.
+func TestCycleCannotGrowAFullStoreForEver(t *testing.T) {
+	const limit = 32 << 20
+	d := newDirect(Config{MaxBytes: limit})
+	d.declare(named("in"), named("0"), named("1"), Log{Name: "l", Topics: []string{"l"}})
+	require.NoError(t, d.publish(Message{Topic: "0"}))
+	d.fill(func(int) Message { return sized("in", 3000) })
+	for i := 0; d.try(Batch{Ack: d.takeAll(fmt.Sprint(i % 2)), Publish: []Message{{Topic: fmt.Sprint(1 - i%2)}, sized("l", 500_000)}}) == nil; i++ {
+		require.Less(t, d.store.state.used(), int64(limit*7/4))
+	}
+}
+
+func TestWideCommitThatDisplacesRecordsPasses(t *testing.T) {
+	d := newDirect(Config{MaxBytes: 4 << 20})
+	for _, name := range []string{"a", "b", "c"} {
+		d.declare(Log{Name: name, Topics: []string{"l"}, MaxMessages: 4000})
+	}
+	d.declare(named("q"))
+	batch := slices.Repeat([]Message{{Topic: "l"}}, 4000)
+	require.NoError(t, d.publish(batch...))
+	d.fill(func(int) Message { return sized("q", 1000) })
+	require.NoError(t, d.publish(batch...))
 }
 
 func TestLogLeavesAPartOfTheLastReserve(t *testing.T) {

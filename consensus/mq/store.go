@@ -24,7 +24,7 @@ type Config struct {
 	//
 	// A full store can be worked off. A Commit that does not grow the store passes. A Commit with acknowledgements may exceed the
 	// limit by an eighth. If its messages go to queues whose consumers have no work, it may begin a quarter above the limit, or 8 MB
-	// if that is more. These messages can then pass the further stages of their pipeline, one Commit for each queue at a time.
+	// if that is more. The later stages of a pipeline, whose queues hold under 2 MB, get another half of the limit.
 	MaxBytes int64
 	// MaxProducers bounds the table of producers. Default 65,536. The producer that was silent for longest is dropped, and gets
 	// ErrProducerExpired. A Bloom filter remembers the dropped names, so a new name can get that error too. After a million
@@ -188,7 +188,7 @@ func (s *state) query(r *request, c *codec) error {
 	case verbCommit, verbResults:
 		if s.upgraded() { // Until then the replicas of a Byzantine group would give different answers.
 			defer s.plan.reset()
-			_, err := s.planBatch(r, keptCopies)
+			_, err := s.planBatch(r)
 			return err
 		}
 	default:

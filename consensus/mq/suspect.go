@@ -12,6 +12,9 @@ const (
 	lastChance            // it is not in flight together with another suspect
 )
 
+// lastChanceMark ends the LastError of a Delivery with that suspicion. Earlier clients could read no further field.
+const lastChanceMark = "; the next time-out is final"
+
 func (q *queue) suspicionAfter(timeouts uint32) suspicion {
 	switch {
 	case !q.state.upgraded() || q.MaxTimeouts < 2 || !reached(timeouts, q.MaxTimeouts/2):

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,7 +28,8 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 //   - If handle returns an error, panics or ends its goroutine, the message comes again after the backoff, or is dead.
 //   - While handle runs, Work extends the deadline, also after a change of AckWait. So AckWait can be short, but
 //     must exceed one and a half times the duration of a Commit.
-//   - A message whose next time-out is final runs alone, so no other message kills it. That pauses Work for up to twice AckWait.
+//   - A message whose next time-out is final runs alone, so that no other message kills it. Work waits up to AckWait for the
+//     running handlers, and then up to AckWait for that message. So a longer handler still has neighbours.
 //   - If the delivery is lost nevertheless, or no extension is confirmed in time, the context of handle ends with the cause ErrStale.
 //
 // When ctx ends, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
@@ -105,14 +107,13 @@ func (cfg Worker) Process(ctx context.Context, handle Handler) error {
 }
 
 // dispatch starts the handlers. A delivery whose next time-out is final must not die of another message, so it runs alone. If it
-// has neighbours, dispatch gives it back, waits for them, and reports that it has paused. Each wait takes at most AckWait.
+// has neighbours, dispatch gives all deliveries back, waits for the running handlers, and reports that it has paused.
 func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused bool) (gaveBack bool) {
-	var patience time.Duration
-	if i := slices.IndexFunc(deliveries, func(d Delivery) bool { return d.LastError == reasonLast }); i >= 0 {
-		if patience, gaveBack = deliveries[i].AckWait, !paused && len(deliveries)+len(w.busy) > 1; gaveBack {
-			_ = w.commit(ctx, Batch{Release: deliveries[i : i+1]}) // the next Take reports a lasting error
-			deliveries = slices.Delete(deliveries, i, i+1)
-		}
+	last := slices.IndexFunc(deliveries, func(d Delivery) bool { return d.AckWait > 0 && strings.HasSuffix(d.LastError, lastChanceMark) })
+	if last >= 0 && !paused && len(deliveries)+len(w.busy) > 1 {
+		_ = w.commit(ctx, Batch{Release: deliveries}) // the next Take reports a lasting error
+		w.awaitHandlers(ctx, deliveries[last].AckWait)
+		return true
 	}
 	for _, d := range deliveries {
 		w.busy <- struct{}{}
@@ -121,14 +122,23 @@ func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused boo
 			w.start(ctx)
 		}
 	}
-	if patience > 0 {
-		ctx, cancel := context.WithTimeout(ctx, patience)
-		defer cancel()
-		for earlier := 0; len(w.busy) > 0 && ctx.Err() == nil; earlier++ {
-			_ = pauses().Wait(ctx, earlier) // the loop checks ctx
-		}
+	if last >= 0 {
+		w.awaitHandlers(ctx, deliveries[last].AckWait)
 	}
-	return gaveBack
+	return false
+}
+
+// awaitHandlers waits for the running handlers. Handlers that outlast its patience do not delay the calls that follow soon.
+func (w *worker) awaitHandlers(ctx context.Context, patience time.Duration) {
+	if time.Since(w.awaited) > patience {
+		w.slow = 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for earlier := 0; len(w.busy) > w.slow && ctx.Err() == nil; earlier++ {
+		_ = pauses().Wait(ctx, earlier) // the loop checks ctx
+	}
+	w.slow, w.awaited = len(w.busy), time.Now()
 }
 
 func (cfg Worker) validate(handle Handler) error {
@@ -154,6 +164,8 @@ type worker struct {
 	jobs     chan Delivery
 	busy     chan struct{} // holds one value for each delivery that is not settled
 	started  int           // goroutines
+	slow     int           // the handlers that were still running at the time awaited
+	awaited  time.Time
 	running  sync.WaitGroup
 	warnings notice.Limiter
 }
