@@ -33,7 +33,7 @@ type Queue struct {
 	// takes the consumer's other deliveries along. So a Store hands out only a few messages at a time that have had half of their
 	// time-outs: one at first, and one more for each that is acknowledged. Before its last time-out a message has no such
 	// neighbour, its Delivery.LastError says so, and [Work] pauses its other handlers for it. An extension lets the next such
-	// message go out. So keep AckWait above the time that a message needs to kill its consumer. The value 1 isolates nothing.
+	// message go out. The value 1 isolates nothing.
 	MaxTimeouts int
 	// DeadLetter names the queue for dead messages. It accepts them even when it is full. If it is missing, Declare creates it
 	// with both limits Unlimited. The default is Name + ".dead", or none if AtMostOnce is set or both limits are Unlimited.

@@ -1,6 +1,7 @@
 package mq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,8 +29,8 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 //   - If handle returns an error, panics or ends its goroutine, the message comes again after the backoff, or is dead.
 //   - While handle runs, Work extends the deadline, also after a change of AckWait. So AckWait can be short, but
 //     must exceed one and a half times the duration of a Commit.
-//   - A message whose next time-out is final runs alone, so that no other message kills it. Work waits up to AckWait for the
-//     running handlers, and then up to AckWait for that message. So a longer handler still has neighbours.
+//   - A message whose next time-out is final runs alone, so that no other message kills it. Work waits for the running
+//     handlers, and then for that message. Each wait ends after Worker.Timeout, or else after ten times AckWait.
 //   - If the delivery is lost nevertheless, or no extension is confirmed in time, the context of handle ends with the cause ErrStale.
 //
 // When ctx ends, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
@@ -128,8 +129,12 @@ func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused boo
 	return false
 }
 
+// longHandler is the number of AckWaits after which a handler counts as hung, unless Worker.Timeout says so.
+const longHandler = 10
+
 // awaitHandlers waits for the running handlers. Handlers that outlast its patience do not delay the calls that follow soon.
-func (w *worker) awaitHandlers(ctx context.Context, patience time.Duration) {
+func (w *worker) awaitHandlers(ctx context.Context, ackWait time.Duration) {
+	patience := cmp.Or(w.Timeout, longHandler*ackWait)
 	if time.Since(w.awaited) > patience {
 		w.slow = 0
 	}
