@@ -5,9 +5,11 @@ import (
 	"crypto/rand"
 	"flag"
 	"fmt"
+	"io"
+	mathrand "math/rand/v2"
 	"net"
-	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,7 +20,6 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/mq/jetstream"
-	"github.com/coterie-go/coterie/internal/testport"
 )
 
 const patience = 30 * time.Second // for an event that must come
@@ -29,36 +30,35 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// servers is one NATS server or a cluster, in this process and on the loopback interface.
+// servers is one NATS server or a cluster, in this process and on the loopback interface. Each start picks free ports.
 type servers struct {
 	options []server.Options
-	running []*server.Server
+	running []atomic.Pointer[server.Server] // nil while the server is down
 }
 
 func startServers(t *testing.T, count int, base *server.Options) *servers {
-	port := func(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
-	s := &servers{options: make([]server.Options, count), running: make([]*server.Server, count)}
+	s := &servers{options: make([]server.Options, count), running: make([]atomic.Pointer[server.Server], count)}
 	var routes []string
-	for range count {
-		routes = append(routes, testport.Address(t))
+	for i := range count {
+		routes = append(routes, s.relayRoutes(t, i))
 	}
 	for i := range count {
 		o := &s.options[i]
 		if base != nil {
 			*o = *base.Clone()
 		}
-		o.ServerName, o.Host, o.Port = fmt.Sprint("n", i), "127.0.0.1", port(testport.Address(t))
+		o.ServerName, o.Host, o.Port = fmt.Sprint("n", i), "127.0.0.1", server.RANDOM_PORT
 		o.JetStream, o.StoreDir, o.NoSigs = true, t.TempDir(), true
 		if count > 1 {
-			o.Cluster = server.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: port(routes[i])}
+			o.Cluster = server.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: server.RANDOM_PORT, Advertise: routes[i]}
 			o.Routes = server.RoutesFromStr("nats://" + strings.Join(routes, ",nats://"))
 		}
 		t.Cleanup(func() { s.stop(i) })
 		s.start(t, i)
 	}
 	require.Eventually(t, func() bool {
-		for _, running := range s.running {
-			if count == 1 || len(running.JetStreamClusterPeers()) == count { // only the leader lists them
+		for i := range count {
+			if count == 1 || len(s.running[i].Load().JetStreamClusterPeers()) == count { // only the leader lists them
 				return true
 			}
 		}
@@ -67,29 +67,69 @@ func startServers(t *testing.T, count int, base *server.Options) *servers {
 	return s
 }
 
+// relayRoutes returns an address for the routes to a server. The address exists before the server, and outlasts its restarts.
+func (s *servers) relayRoutes(t *testing.T, i int) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = l.Close() })
+	pipe := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from)
+		_ = to.Close()
+	}
+	go func() {
+		for in, err := l.Accept(); err == nil; in, err = l.Accept() {
+			out, err := s.dial(i, func(running *server.Server) net.Addr { return running.ClusterAddr() })
+			if err != nil {
+				_ = in.Close()
+				continue
+			}
+			go pipe(in, out)
+			go pipe(out, in)
+		}
+	}()
+	return l.Addr().String()
+}
+
+func (s *servers) dial(i int, address func(*server.Server) net.Addr) (net.Conn, error) {
+	if running := s.running[i].Load(); running != nil {
+		if a, _ := address(running).(*net.TCPAddr); a != nil {
+			return net.Dial("tcp", a.String())
+		}
+	}
+	return nil, net.ErrClosed
+}
+
+// Dial connects a client to any running server.
+func (s *servers) Dial(_, _ string) (conn net.Conn, err error) {
+	for _, i := range mathrand.Perm(len(s.running)) {
+		if conn, err = s.dial(i, (*server.Server).Addr); err == nil {
+			break
+		}
+	}
+	return conn, err
+}
+
 func (s *servers) start(t *testing.T, i int) {
 	running, err := server.NewServer(s.options[i].Clone())
 	require.NoError(t, err)
-	s.running[i] = running
 	running.Start()
-	require.True(t, running.ReadyForConnections(patience))
+	ready := running.ReadyForConnections(patience)
+	s.running[i].Store(running)
+	require.True(t, ready)
 }
 
 func (s *servers) stop(i int) {
-	if s.running[i] != nil {
-		s.running[i].Shutdown()
-		s.running[i].WaitForShutdown()
+	if running := s.running[i].Swap(nil); running != nil {
+		running.Shutdown()
+		running.WaitForShutdown()
 	}
 }
 
 // connect opens a connection to one of the servers.
-func (s *servers) connect(t *testing.T, options ...nats.Option) natsjs.JetStream {
-	var urls []string
-	for i := range s.options {
-		urls = append(urls, fmt.Sprint("nats://127.0.0.1:", s.options[i].Port))
-	}
-	options = append(options, nats.Timeout(patience), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))
-	conn, err := nats.Connect(strings.Join(urls, ","), options...)
+func (s *servers) connect(t *testing.T, l link) natsjs.JetStream {
+	l.servers = s
+	conn, err := nats.Connect(s.running[0].Load().ClientURL(),
+		nats.SetCustomDialer(l), nats.Timeout(patience), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))
 	require.NoError(t, err)
 	t.Cleanup(conn.Close)
 	js, err := natsjs.New(conn)
@@ -111,7 +151,7 @@ type rig struct {
 func (s *servers) rig(t *testing.T) *rig {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	t.Cleanup(cancel)
-	js := s.connect(t)
+	js := s.connect(t, link{})
 	r := rig{Assertions: require.New(t), t: t, ctx: ctx, servers: s, js: js}
 	return r.with(jetstream.Config{JetStream: js, Prefix: rand.Text(), Replicas: len(s.options)})
 }
@@ -134,7 +174,7 @@ func (r *rig) with(cfg jetstream.Config) *rig {
 // through returns a rig with the same queues, whose Broker connects through the link.
 func (r *rig) through(l link, timeout time.Duration) *rig {
 	cfg := r.cfg
-	cfg.JetStream, cfg.Timeout = r.servers.connect(r.t, nats.SetCustomDialer(l)), timeout
+	cfg.JetStream, cfg.Timeout = r.servers.connect(r.t, l), timeout
 	return r.with(cfg)
 }
 
@@ -197,12 +237,13 @@ func (r *rig) deleteStreams() {
 // link is a connection with hooks. A hook may block.
 type link struct {
 	net.Conn
+	servers  *servers
 	sending  func(data []byte) (lose bool)
 	received func(data []byte)
 }
 
 func (l link) Dial(network, address string) (_ net.Conn, err error) {
-	l.Conn, err = net.Dial(network, address)
+	l.Conn, err = l.servers.Dial(network, address)
 	return &l, err // the client compares connections
 }
 
