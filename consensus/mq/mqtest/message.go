@@ -50,7 +50,10 @@ func largest(s *suite) {
 		Attributes: attributes(256, 32<<10), Body: make([]byte, mq.MaxBodyBytes),
 	}
 	s.declare(mq.Queue{Name: "q", Topics: []string{topic}})
-	s.publish(m)
+	if !s.supported(mq.Publish(s.ctx, s, m)) { // Escaping can triple the attributes.
+		m.Attributes = attributes(256, 16<<10)
+		s.publish(m)
+	}
 	d := s.take("q", string(m.Body))
 	s.Equal(m, d.Message)
 	s.retry(mq.Retry{Delivery: d, Permanent: true, Reason: strings.Repeat("\x00", 2<<20)})
