@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -21,7 +20,7 @@ import (
 )
 
 const (
-	format       = '1' // the first byte of the catalog, of a history and of the header of most messages
+	format       = '1' // the first byte of the catalog, of a history and of the header of a message
 	consumerName = "queue"
 )
 
@@ -33,7 +32,7 @@ type catalog struct {
 	routes   topic.Tree[int] // indexes of entries
 }
 
-// entry is a queue or a log. Its exported fields are stored as JSON.
+// entry is a queue or a log. Its exported fields are stored as JSON. Release 2 would drop any further field from all entries.
 type entry struct {
 	Name   string
 	Queue  *mq.Queue `json:",omitempty"`
@@ -41,12 +40,8 @@ type entry struct {
 	Filter []byte
 	Ends   time.Time `json:",omitzero"`
 
-	// StreamAge is the MaxAge of a queue's stream. Release 2 writes no StreamAge, and sets MaxAge to Queue.TTL.
-	StreamAge *time.Duration `json:",omitempty"`
-	// ClientLimits says that the stream lacks the limits of the queue, so each publisher checks them.
-	ClientLimits bool `json:",omitempty"`
-
-	keyless atomic.Uint64 // counts messages without a key
+	keyless      atomic.Uint64 // counts messages without a key
+	serverLimits atomic.Bool   // a publisher has seen that the stream has the limits of the queue
 }
 
 func (e *entry) subscription() ([]string, *mq.Filter) {
@@ -62,8 +57,6 @@ func (e *entry) partitions() int {
 	}
 	return 1
 }
-
-func (e *entry) streamAge() time.Duration { return *cmp.Or(e.StreamAge, &e.Queue.TTL) }
 
 func (e *entry) limited() bool {
 	return e.Queue != nil && (e.Queue.MaxMessages > 0 || e.Queue.MaxBytes > 0)
@@ -99,12 +92,12 @@ func (b *Broker) streamName(name string, partition int) string {
 
 func digest(s string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(s))) }
 
-func checkFormat(data string, newest byte, what string) error {
+func checkFormat(data, what string) error {
 	if data == "" || data[0] < format {
 		return fmt.Errorf("jetstream: the %s was not written by this package", what)
 	}
-	if data[0] > newest {
-		return &coterie.FormatError{What: "jetstream " + what, Got: data[0], Max: newest}
+	if data[0] > format {
+		return &coterie.FormatError{What: "jetstream " + what, Got: data[0], Max: format}
 	}
 	return nil
 }
@@ -115,7 +108,7 @@ func (all entries) encode() ([]byte, error) {
 }
 
 func decodeCatalog(data []byte) (*catalog, error) {
-	if err := checkFormat(string(data), format, "catalog"); err != nil {
+	if err := checkFormat(string(data), "catalog"); err != nil {
 		return nil, err
 	}
 	c := new(catalog)

@@ -18,12 +18,13 @@ const minAge = 100 * time.Millisecond
 func (b *Broker) Declare(ctx context.Context, d mq.Declaration) error {
 	p := provisioner{Broker: b}
 	err := b.update(ctx, func(all entries) (entries, error) {
+		p.before = slices.Clone(all)
 		all, changed, err := all.declare(d)
 		if err == nil {
 			err = b.checkCatalogSize(all)
 		}
 		for i := 0; i < len(changed) && err == nil; i++ {
-			err = p.provide(ctx, changed[i], all.takesDeadLetters(changed[i].Name))
+			err = p.provide(ctx, changed[i])
 		}
 		return all, err
 	})
@@ -42,17 +43,10 @@ func (all entries) declare(d mq.Declaration) (after, changed entries, err error)
 	if err := errors.Join(all.checkChange(e), all.checkDeadLetter(e.Queue)); err != nil {
 		return nil, nil, err
 	}
-	if all = all.put(e); e.Queue == nil || e.Queue.DeadLetter == "" {
+	if all = all.put(e); e.Queue == nil || e.Queue.DeadLetter == "" || all.index(e.Queue.DeadLetter) >= 0 {
 		return all, entries{e}, nil
 	}
-	queue := mq.Queue{Name: e.Queue.DeadLetter, MaxFailures: mq.Unlimited, MaxTimeouts: mq.Unlimited}
-	if i := all.index(queue.Name); i >= 0 {
-		if !all[i].limited() || all[i].ClientLimits {
-			return all, entries{e}, nil
-		}
-		queue = *all[i].Queue // Its stream must lose its limits.
-	}
-	dead, err := newEntry(queue)
+	dead, err := newEntry(mq.Queue{Name: e.Queue.DeadLetter, MaxFailures: mq.Unlimited, MaxTimeouts: mq.Unlimited})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -133,7 +127,7 @@ func (all entries) checkDeadLetter(q *mq.Queue) error {
 }
 
 func (b *Broker) checkCatalogSize(all entries) error {
-	const reserve = 200 // for the header, and for the fields that the provisioner sets
+	const reserve = 200 // for the header
 	data, err := all.encode()
 	if limit := b.js.Conn().MaxPayload(); err == nil && int64(len(data)+reserve) > limit {
 		return fmt.Errorf("jetstream: %w: the declarations would take %d bytes, and the server's max_payload is %d",
@@ -173,5 +167,8 @@ func (b *Broker) deleteStreams(ctx context.Context, e *entry) (deleted bool, err
 			return deleted, err
 		}
 	}
-	return deleted, b.purgeHistories(ctx, e)
+	if err := b.purgeHistories(ctx, e); err != nil {
+		return deleted, err
+	}
+	return deleted, b.leaveTombstone(ctx, e)
 }

@@ -2,7 +2,9 @@
 //
 // Use it when the messages outgrow the memory of an mq.Store. Stay with the Store if you need a feature from the list below.
 // Each queue and each partition is a stream on disk. One more stream holds the declarations, and another the failures of
-// messages. The Broker routes and filters in the client, so all publishers must use this package.
+// messages and the names of deleted queues.
+//
+// The Broker routes and filters in the client, so all publishers must use this package.
 //
 // # Guarantees
 //
@@ -15,7 +17,8 @@
 //   - An answer to a delivery of a deleted queue touches no message of a new queue.
 //   - If an operator deletes the consumer of a queue, Take creates it again. Tokens go on rising, unless the server's clock is
 //     then behind the creation of the former consumer. Attempts and failures count from the start.
-//   - Each message that a queue has accepted can become a dead letter, also in a full dead-letter queue.
+//   - Tokens also go on rising if a queue is declared within 30 days of its Delete, unless it was AtMostOnce with a Lifetime.
+//   - Each message that a queue has accepted can become a dead letter, however long its error is.
 //   - Read sees every record whose Commit returned before the call.
 //   - Each request ends within Config.Timeout. An outage is coterie.ErrNoQuorum or coterie.ErrUnknownOutcome, and a full server
 //     is coterie.ErrOverloaded. So mq.Work outlasts both.
@@ -35,6 +38,8 @@
 //   - Message.Priority. Message.Delay and Message.IfNewest if a queue takes the message.
 //   - Log.Compact together with retention, and a Log.MaxAge below 100 ms.
 //   - A record over Log.MaxBytes, and a new Log.MaxBytes below the size of a partition's newest record.
+//   - A message whose fields take over 63 KiB after URL escaping. Up to 16 KiB of attributes always fit.
+//   - A dead letter for a full dead-letter queue. The message stays in its queue, and the error is also coterie.ErrOverloaded.
 //
 // # Differences from a Store
 //
@@ -46,7 +51,8 @@
 //   - A message that has reached MaxTimeouts becomes a dead letter in the next Take of its queue.
 //   - A dead letter is published and then acknowledged. If a crash between the two steps delays the message by over two minutes,
 //     the dead letter is doubled.
-//   - A TTL also removes a message in flight. An expired message keeps its ID and its space for up to a second.
+//   - A TTL also removes a message in flight. An expired message keeps its ID and its space for up to a second. If its TTL
+//     is longer than Queue.TTL, it keeps them until a Take meets it.
 //   - MaxBytes counts a message with its escaped fields and about 170 more bytes.
 //   - Inspect counts backoff and released messages as InFlight. It leaves Acknowledged, Dead and Expired at 0.
 //   - The clock of each client ends a Lifetime. The stream stays until the next Declare or Delete.
@@ -62,14 +68,24 @@
 // three on a cluster. A Take or Read returns at most 100 messages, whatever their size. It notices the end of its context within
 // half a second, and a silent server adds Config.Timeout.
 //
-// The server enforces the limits of a new queue. The publishers enforce them for a dead-letter queue, and after a Declare has
-// added or lowered a limit. Such a publish takes one more round trip, and concurrent publishers take turns.
+// The server enforces the limits of a new queue. The publishers enforce a limit that a later Declare has added or lowered. Such a
+// publish takes one more round trip, and concurrent publishers take turns. A Message.TTL over Queue.TTL also adds a round trip.
+// Each repeated delivery adds two.
 //
-// # Data of release 2
+// # Beside release 2
 //
-// The streams of release 2 work as they are. A queue that release 2 declared with a TTL keeps that TTL for its old messages. New
-// messages with a longer TTL then expire only in Take, until a Declare finds the queue empty.
+// Processes of release 2 and of this release can share a Prefix, so each process can upgrade and go back on its own. A process of
+// release 2 keeps its own behaviour. For example, its Declare applies a TTL or a lower limit to the stored messages.
+// These cases remain, because NATS would otherwise delete messages or repeat tokens:
+//   - This release adds or lowers a limit, or adds or shortens the TTL of a queue that holds messages. Release 2 publishes under
+//     the former setting, until it declares the queue itself.
+//   - This release publishes with a Message.TTL over Queue.TTL. Messages of release 2 then last as long, until release 2 declares
+//     the queue or a Declare finds it empty. Release 2 can take the message after its TTL. After a Declare of release 2, a
+//     restart of the server ends the message at Queue.TTL.
+//   - This release creates a deleted queue or consumer again. Its tokens go on rising, but release 2 counts from 1. When release 2
+//     declares the queue, both use the lower tokens. Inspect may report too high an Accepted. So prefer a new name while
+//     release 2 runs.
+//   - This release declares a log with MaxBytes. A larger record of release 2 then gets an error, and no longer empties the partition.
 //
-// Upgrade all processes of one Prefix together. Release 2 ignores the TTL of a queue that a later release has declared, and the
-// limits that publishers enforce. It also hands out lower tokens.
+// If release 2 acknowledges a message that this release has tried, the history of the message stays until its TTL or a Delete.
 package jetstream

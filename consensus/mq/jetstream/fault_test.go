@@ -146,6 +146,20 @@ func TestDeliveryOutlastsARestart(t *testing.T) {
 	r.Greater(r.take("q", "two").Token, first.Token)
 }
 
+// At a restart the server applies MaxAge also to the messages that never expire.
+func TestLongerTTLOutlastsARestart(t *testing.T) {
+	r := single(t)
+	r.queue(mq.Queue{TTL: 100 * time.Millisecond})
+	r.NoError(mq.Publish(r.ctx, r, mq.Message{Topic: "t", TTL: time.Hour, Body: []byte("long")}))
+	r.queue(mq.Queue{TTL: 100 * time.Millisecond})
+	r.publish("brief")
+	r.awaitDepth(1)
+	r.servers.stop(0)
+	r.servers.start(t, 0)
+	r.awaitDepth(1)
+	r.take("q", "long")
+}
+
 func TestTokensRiseAfterTheConsumerIsDeleted(t *testing.T) {
 	t.Parallel()
 	for _, count := range []int{1, 3} {

@@ -51,7 +51,7 @@ func (f *flights) add(q queue, m *fetched, h history) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if other := f.byPosition[sequence{p.Queue, p.position}]; other != nil {
-		if other.Token > p.Token {
+		if other.Attempt > p.Attempt && other.queue.consumer.Created.Equal(q.consumer.Created) {
 			return false
 		}
 		f.endLocked(other)

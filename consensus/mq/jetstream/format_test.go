@@ -1,11 +1,9 @@
 package jetstream
 
 import (
-	"bytes"
 	"flag"
 	"fmt"
 	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -44,21 +42,18 @@ func golden(t *testing.T, name, got string) {
 }
 
 func TestGoldenFormatsSinceRelease2(t *testing.T) {
-	e := &entry{Name: "q", Queue: &mq.Queue{}, StreamAge: new(time.Second), ClientLimits: true}
-	catalog, err := entries{e}.encode()
-	require.NoError(t, err)
-	long := mq.Message{Topic: "t", Attributes: map[string]string{"a": strings.Repeat("\x00", 22<<10)}, Body: []byte("body")}
-	m := encode("stream", "", mq.Delivery{Message: long})
-	setTTL(m, e, time.Minute)
+	b := &Broker{cfg: Config{Prefix: "mq"}}
+	m := encode("stream", "", mq.Delivery{Message: mq.Message{Topic: "t"}})
+	setTTL(m, &mq.Queue{TTL: time.Second}, time.Minute)
 	h := history{attempt: 3, failures: 2, timeouts: 1, lastError: "e"}
-	golden(t, "format2", fmt.Sprintf("%s\n%v %s\n%s %x\n", catalog, m.Header, bytes.ReplaceAll(m.Data, []byte("%00"), nil),
-		(&Broker{cfg: Config{Prefix: "mq"}}).historySubject("q", 7), h.encode()))
+	subject := b.historySubject(&fetched{Delivery: mq.Delivery{Queue: "q", Time: time.Unix(1, 0)}, position: 7})
+	golden(t, "format2", fmt.Sprintf("%v\n%s %x\n%s %v\n",
+		m.Header, subject, h.encode(), b.tombstoneSubject("q"), consumerConfig(&mq.Queue{}, true).Metadata))
 }
 
 func FuzzDecode(f *testing.F) {
 	f.Add("1topic=t&a.b=c", []byte("body"))
-	f.Add("27", []byte("topic=tbody"))
-	f.Add("2-1", history{attempt: 1, lastError: "e"}.encode())
+	f.Add("2", history{attempt: 1, lastError: "e"}.encode())
 	f.Fuzz(func(t *testing.T, header string, data []byte) {
 		if h, err := decodeHistory(data); err == nil {
 			again, err := decodeHistory(h.encode())
@@ -81,6 +76,6 @@ func TestMalformedAndNewerDataIsRefused(t *testing.T) {
 	}
 	_, err := decodeCatalog([]byte("2"))
 	require.ErrorAs(t, err, new(*coterie.FormatError))
-	_, err = decode(nats.Header{fieldsHeader: {"3"}}, nil)
+	_, err = decode(nats.Header{fieldsHeader: {"2"}}, nil)
 	require.ErrorAs(t, err, new(*coterie.FormatError))
 }

@@ -2,7 +2,6 @@ package jetstream
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/nats-io/nats.go"
@@ -13,8 +12,8 @@ import (
 
 const timedOut = "no acknowledgement within AckWait"
 
-// history says how the earlier deliveries of a message ended, because the server only counts them. Each Retry and each Release
-// stores it. So all deliveries after the stored attempt had no answer.
+// history says how the deliveries of a message ended, up to an attempt, because the server only counts them. Take stores each
+// repeated delivery as a time-out, and a Retry or Release corrects that. So the missing attempts went to release 2, or were lost.
 type history struct {
 	attempt, failures, timeouts int
 	lastError                   string
@@ -24,8 +23,9 @@ type history struct {
 
 func (b *Broker) historyName() string { return b.cfg.Prefix + "_histories" }
 
-func (b *Broker) historySubject(queue string, position any) string {
-	return fmt.Sprint(b.historyName(), ".", digest(queue), ".", position)
+// historySubject includes the time of the message, because a queue that release 2 has deleted leaves its histories behind.
+func (b *Broker) historySubject(m *fetched) string {
+	return fmt.Sprintf("%s.%s.%d-%d", b.historyName(), digest(m.Queue), m.position, m.Time.UnixNano())
 }
 
 func (h history) encode() []byte {
@@ -37,7 +37,7 @@ func (h history) encode() []byte {
 }
 
 func decodeHistory(data []byte) (history, error) {
-	if err := checkFormat(string(data), format, "history"); err != nil {
+	if err := checkFormat(string(data), "history"); err != nil {
 		return history{}, err
 	}
 	r := wire.NewReader(data[1:])
@@ -45,40 +45,51 @@ func decodeHistory(data []byte) (history, error) {
 	return h, r.Done()
 }
 
-// recall returns the history of a message up to its last stored attempt.
+// timeOut returns the history after one more delivery without an answer.
+func (h history) timeOut() history {
+	h.timeouts, h.lastError = h.timeouts+1, timedOut
+	return h
+}
+
+// recall returns the history of a message before its present delivery.
 func (b *Broker) recall(ctx context.Context, q *mq.Queue, m *fetched) (history, error) {
-	fresh := history{lastError: m.LastError}
+	h := history{lastError: m.LastError}
 	if m.Attempt == 1 {
-		return fresh, nil
+		return h, nil
 	}
-	last, err := b.lastMessage(ctx, b.historyName(), b.historySubject(q.Name, m.position))
-	if errors.Is(err, mq.ErrNotFound) && m.release2 {
-		// Release 2 stored no history. Its failures must not count as deliveries without an answer.
-		if fresh.attempt = m.Attempt - 1; q.MaxFailures != mq.Unlimited {
-			fresh.attempt = min(fresh.attempt, q.MaxFailures)
+	last, err := b.lastMessage(ctx, b.historyName(), b.historySubject(m))
+	if ignoreMissing(err) != nil {
+		return h, err
+	}
+	if err == nil {
+		if stored, err := decodeHistory(last.Data); err != nil {
+			b.warn(ctx, "jetstream: the history of a message cannot be read, so its attempts count as failures", q.Name, m, err)
+		} else if stored.attempt < m.Attempt {
+			h = stored
 		}
-		fresh.failures = fresh.attempt
-	}
-	if err != nil {
-		return fresh, ignoreMissing(err)
-	}
-	h, err := decodeHistory(last.Data)
-	if err != nil {
-		b.warn(ctx, "jetstream: the history of a message cannot be read, so its failures count as time-outs", q.Name, m, err)
-	}
-	if err != nil || h.attempt >= m.Attempt {
-		h = fresh
 	}
 	h.sequence = last.Sequence
+	if m.Attempt == 2 && h.attempt == 0 { // Take stores nothing for a first delivery.
+		return h.timeOut(), nil
+	}
+	// The missing attempts count as in release 2: as failures up to MaxFailures, and then as time-outs.
+	h.failures += m.Attempt - 1 - h.attempt
+	if excess := min(h.failures-q.MaxFailures, m.Attempt-1-h.attempt); excess > 0 && q.MaxFailures != mq.Unlimited {
+		h.failures, h.timeouts, h.lastError = h.failures-excess, h.timeouts+excess, timedOut
+	}
 	return h, nil
 }
 
-// remember stores the history of a message whose present delivery ends.
-func (b *Broker) remember(ctx context.Context, m *fetched, h history) error {
+// remember stores the history of a message up to its present delivery, and returns the sequence of the history.
+func (b *Broker) remember(ctx context.Context, m *fetched, h history) (sequence uint64, err error) {
 	h.attempt = m.Attempt
-	message := &nats.Msg{Subject: b.historySubject(m.Queue, m.position), Header: nats.Header{}, Data: h.encode()}
+	message := &nats.Msg{Subject: b.historySubject(m), Header: nats.Header{}, Data: h.encode()}
 	expireAfter(message, m.ttl)
-	return b.store(ctx, message)
+	err = b.change(ctx, func(ctx context.Context) (err error) {
+		sequence, err = b.publishOnce(ctx, message)
+		return err
+	})
+	return sequence, err
 }
 
 // purgeHistories removes the histories of all messages of a queue.
@@ -87,7 +98,7 @@ func (b *Broker) purgeHistories(ctx context.Context, e *entry) error {
 		return nil
 	}
 	return ignoreMissing(b.query(ctx, func(ctx context.Context) error {
-		_, err := b.callStream(ctx, "PURGE", b.historyName(), map[string]any{"filter": b.historySubject(e.Name, "*")})
+		_, err := b.callStream(ctx, "PURGE", b.historyName(), map[string]any{"filter": b.historyName() + "." + digest(e.Name) + ".*"})
 		return err
 	}))
 }

@@ -25,7 +25,8 @@ import (
 
 var lacking = []string{
 	"AtomicCommit", "Consume", "Delay", "Group", "InOrder", "Priority", "Producer", "Timeouts",
-	"Broker.GroupNames", "Log.CompactRetention", "Message.Batch", "Message.Delay", "Message.Producer", "Queue.InOrder",
+	"Broker.GroupNames", "Log.CompactRetention", "Message.Batch", "Message.Delay", "Message.Producer",
+	"Queue.FullDeadLetter", "Queue.InOrder",
 }
 
 func conformance(t *testing.T, count int) {
@@ -128,7 +129,7 @@ func TestHistoriesEndWithTheirMessages(t *testing.T) {
 	r.NoError(r.retry(mq.Retry{Delivery: failed()}))
 	failed()
 	r.NoError(r.Delete(r.ctx, "q"))
-	r.Zero(histories())
+	r.Equal(1, histories(), "only the tombstone stays")
 }
 
 func TestEachAcceptedMessageFitsTheDeadLetterQueue(t *testing.T) {

@@ -17,10 +17,7 @@ import (
 
 const (
 	// fieldsHeader holds the format byte and the fields as a URL query. The escaping keeps text of users out of the protocol.
-	// In longFormat the header holds the length of the query, and the query precedes the body.
 	fieldsHeader    = "Coterie-Message"
-	longFormat      = '2'
-	maxQueryBytes   = 63 << 10 // the server allows 64 KiB for all headers
 	attributePrefix = "a."
 
 	// ttlHeader holds the exact TTL in nanoseconds, or 0. Release 2 does not write it.
@@ -44,28 +41,16 @@ func encode(stream, subject string, d mq.Delivery) *nats.Msg {
 	for name, value := range d.Attributes {
 		values.Set(attributePrefix+name, value)
 	}
-	query := values.Encode()
-	text, data := string(format)+query, d.Body
-	if len(query) > maxQueryBytes {
-		text, data = string(longFormat)+strconv.Itoa(len(query)), append([]byte(query), d.Body...)
-	}
-	return &nats.Msg{Subject: stream + "." + digest(subject), Header: nats.Header{fieldsHeader: {text}}, Data: data}
+	header := nats.Header{fieldsHeader: {string(format) + values.Encode()}}
+	return &nats.Msg{Subject: stream + "." + digest(subject), Header: header, Data: d.Body}
 }
 
 func decode(header nats.Header, data []byte) (d mq.Delivery, err error) {
 	text := header.Get(fieldsHeader)
-	if err := checkFormat(text, longFormat, "message"); err != nil {
+	if err := checkFormat(text, "message"); err != nil {
 		return d, err
 	}
-	query := text[1:]
-	if text[0] == longFormat {
-		length, err := strconv.Atoi(query)
-		if err != nil || length < 0 || length > len(data) {
-			return d, fmt.Errorf("jetstream: header %s has the length %.20q, and the message has %d bytes", fieldsHeader, query, len(data))
-		}
-		query, data = string(data[:length]), data[length:]
-	}
-	values, err := url.ParseQuery(query)
+	values, err := url.ParseQuery(text[1:])
 	if err != nil {
 		return d, fmt.Errorf("jetstream: header %s: %w", fieldsHeader, err)
 	}
@@ -95,7 +80,6 @@ type fetched struct {
 	mq.Delivery
 	position uint64
 	ttl      time.Duration // 0 is for ever
-	release2 bool          // the message has no ttlHeader
 	fault    error         // why the message cannot be decoded; the Delivery then has the subject, headers and data of NATS
 
 	reply    string    // the subject for the answer to a delivery
@@ -110,8 +94,8 @@ func newFetched(subject string, header nats.Header, data []byte, position uint64
 			setAttribute(&m.Message, name, strings.Join(values, ", "))
 		}
 	}
-	ttl, err := strconv.ParseInt(header.Get(ttlHeader), 10, 64)
-	m.Time, m.ttl, m.release2 = at, time.Duration(ttl), err != nil
+	ttl, _ := strconv.ParseInt(header.Get(ttlHeader), 10, 64) // without the header only the server ends the message
+	m.Time, m.ttl = at, time.Duration(ttl)
 	return m
 }
 
@@ -121,16 +105,21 @@ func (m *fetched) newer() bool {
 	return ok
 }
 
-// setTTL gives a message for a queue its own TTL, because the MaxAge of a stream would also remove older messages.
-// The server frees the space at a whole second. Take hands out no message after the exact time.
-func setTTL(m *nats.Msg, queue *entry, ttl time.Duration) {
+// setTTL gives a message for a queue its own TTL, because the MaxAge of the stream may be longer. The server frees the space at
+// a whole second. Take hands out no message after the exact time.
+//
+// A Declare of release 2 sets MaxAge to Queue.TTL at once. The server then spares only the messages that never expire.
+func setTTL(m *nats.Msg, q *mq.Queue, ttl time.Duration) {
 	m.Header.Set(ttlHeader, strconv.FormatInt(int64(ttl), 10))
-	if age := queue.streamAge(); age > 0 && (ttl == 0 || ttl > age) {
+	if ttl == 0 || outlasts(ttl, q) {
 		m.Header.Set(natsjs.MsgTTLHeader, "never")
 	} else {
 		expireAfter(m, ttl)
 	}
 }
+
+// outlasts reports whether the TTL of a message is longer than the TTL of its queue.
+func outlasts(ttl time.Duration, q *mq.Queue) bool { return q.TTL > 0 && ttl > q.TTL }
 
 func expireAfter(m *nats.Msg, ttl time.Duration) {
 	if ttl > 0 {

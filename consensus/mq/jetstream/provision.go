@@ -14,53 +14,82 @@ import (
 // provisioner creates and changes the streams of one Declare.
 type provisioner struct {
 	*Broker
-	updated bool // a stream that existed has changed; a new stream is invisible until the catalog names it
+	before  entries // the catalog before the Declare
+	updated bool    // a stream that existed has changed; a new stream is invisible until the catalog names it
 }
 
-// provide fits the streams to an entry, and notes in the entry how they differ from it.
-func (p *provisioner) provide(ctx context.Context, e *entry, takesDeadLetters bool) error {
+// provide fits the streams to an entry.
+func (p *provisioner) provide(ctx context.Context, e *entry) error {
 	if e.Log != nil {
 		return p.provideLog(ctx, e)
 	}
-	err := p.provideStream(ctx, e, 0, func(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo) {
-		configureQueue(cfg, old, e, takesDeadLetters)
+	successor, err := p.needsSuccessor(ctx, e.Name)
+	if err != nil {
+		return err
+	}
+	err = p.provideStream(ctx, e, 0, func(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo) {
+		configureQueue(cfg, old, e.Queue, successor)
 	})
 	if err != nil {
 		return err
 	}
 	return p.query(ctx, func(ctx context.Context) error {
-		_, err := p.js.CreateOrUpdateConsumer(ctx, p.streamName(e.Name, 0), consumerConfig(e.Queue))
+		_, err := p.js.CreateOrUpdateConsumer(ctx, p.streamName(e.Name, 0), consumerConfig(e.Queue, successor))
 		return err
 	})
 }
 
-func consumerConfig(q *mq.Queue) natsjs.ConsumerConfig {
-	return natsjs.ConsumerConfig{Durable: consumerName, AckWait: q.AckWait, MaxAckPending: -1, MaxWaiting: 1 << 16}
+func consumerConfig(q *mq.Queue, successor bool) natsjs.ConsumerConfig {
+	cfg := natsjs.ConsumerConfig{Durable: consumerName, AckWait: q.AckWait, MaxAckPending: -1, MaxWaiting: 1 << 16}
+	if successor {
+		cfg.Metadata = map[string]string{successorKey: "true"}
+	}
+	return cfg
 }
 
-// configureQueue never tightens a setting of an existing stream, because the server would then delete messages.
-func configureQueue(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo, e *entry, takesDeadLetters bool) {
+// configureQueue gives the stream the TTL and the limits of the queue, because the publishers of release 2 rely on the server.
+// But it keeps a looser setting of an existing stream if the server could otherwise delete messages.
+func configureQueue(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo, q *mq.Queue, successor bool) {
 	cfg.Retention, cfg.Discard, cfg.AllowMsgTTL = natsjs.WorkQueuePolicy, natsjs.DiscardNew, true
-	// An answer to a delivery names only the stream and the sequence. So a queue must not reuse the sequences of a deleted queue.
-	cfg.FirstSeq = uint64(time.Now().UnixMicro())
-	messages, bytes, tighter := int64(e.Queue.MaxMessages), e.Queue.MaxBytes, false
-	if old != nil {
-		cfg.FirstSeq = old.Config.FirstSeq
-		tighter = tightens(old.Config.MaxMsgs, messages) || tightens(old.Config.MaxBytes, bytes)
-		if old.State.Msgs > 0 {
-			cfg.MaxAge = old.Config.MaxAge // The messages of release 2 have no TTL of their own.
+	cfg.MaxMsgs, cfg.MaxBytes = int64(q.MaxMessages), q.MaxBytes
+	if q.TTL > 0 {
+		cfg.MaxAge = max(q.TTL, minAge)
+	}
+	if old == nil {
+		if successor { // An answer to a delivery names only the stream and the sequence, so it could hit a message of the new queue.
+			cfg.FirstSeq = uint64(time.Now().UnixMicro())
 		}
+		return
 	}
-	if e.StreamAge = nil; cfg.MaxAge != e.Queue.TTL {
-		e.StreamAge = new(cfg.MaxAge)
-	}
-	if e.ClientLimits = e.limited() && (tighter || takesDeadLetters); !e.ClientLimits {
-		cfg.MaxMsgs, cfg.MaxBytes = messages, bytes
+	cfg.FirstSeq = old.Config.FirstSeq
+	// Even an empty stream may fill beyond a lower limit before the update arrives.
+	cfg.MaxMsgs, cfg.MaxBytes = looser(old.Config.MaxMsgs, cfg.MaxMsgs), looser(old.Config.MaxBytes, cfg.MaxBytes)
+	if old.State.Msgs > 0 {
+		cfg.MaxAge = looser(old.Config.MaxAge, cfg.MaxAge)
 	}
 }
 
-// tightens compares two limits. A limit below 1 is no limit.
-func tightens(old, limit int64) bool { return limit > 0 && (old <= 0 || limit < old) }
+// liftMaxAge prepares a stream for a message with a longer TTL. The server spares a message that never expires only while it
+// runs. At a restart it applies MaxAge to all messages.
+func (b *Broker) liftMaxAge(ctx context.Context, stream string, ttl time.Duration) error {
+	info, err := b.streamInfo(ctx, stream)
+	if err != nil || looser(info.Config.MaxAge, ttl) == info.Config.MaxAge {
+		return err
+	}
+	info.Config.MaxAge = ttl
+	return b.query(ctx, func(ctx context.Context) error {
+		_, err := b.js.UpdateStream(ctx, info.Config)
+		return err
+	})
+}
+
+// looser returns the limit that allows more. A limit below 1 is no limit, and becomes 0.
+func looser[T ~int64](a, b T) T {
+	if a <= 0 || b <= 0 {
+		return 0
+	}
+	return max(a, b)
+}
 
 func (p *provisioner) provideLog(ctx context.Context, e *entry) error {
 	for i := 0; i < e.partitions() && e.Log.MaxBytes > 0; i++ {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	natsjs "github.com/nats-io/nats.go/jetstream"
@@ -47,7 +48,8 @@ type write struct {
 	stream      string
 	messages    []*nats.Msg
 	results     []*mq.Published // one for each message
-	conditional bool            // the only message has an ID or IfNewest
+	longestTTL  time.Duration
+	conditional bool // the only message has an ID or IfNewest
 }
 
 func (b *Broker) publish(ctx context.Context, messages []mq.Message) (mq.Receipt, error) {
@@ -125,7 +127,8 @@ func (b *Broker) address(m mq.Message, target *entry, result *mq.Published) *wri
 		encoded.Header.Set(natsjs.ExpectedLastSubjSeqHeader, strconv.FormatUint(*newest, 10))
 	}
 	if target.Queue != nil {
-		setTTL(encoded, target, cmp.Or(m.TTL, target.Queue.TTL))
+		w.longestTTL = cmp.Or(m.TTL, target.Queue.TTL)
+		setTTL(encoded, target.Queue, w.longestTTL)
 	}
 	w.messages = []*nats.Msg{encoded}
 	return w
@@ -140,6 +143,7 @@ func merge(writes []*write) error {
 		}
 		if i > 0 {
 			first.messages, first.results = append(first.messages, w.messages...), append(first.results, w.results...)
+			first.longestTTL = max(first.longestTTL, w.longestTTL)
 		}
 	}
 	first.label()
@@ -162,6 +166,11 @@ func (b *Broker) writeAll(ctx context.Context, writes []*write) error {
 		if err := w.checkSize(b.js.Conn().MaxPayload()); err != nil {
 			return err
 		}
+		if q := w.target.Queue; q != nil && outlasts(w.longestTTL, q) {
+			if err := b.liftMaxAge(ctx, w.stream, w.longestTTL); err != nil {
+				return err
+			}
+		}
 		if i > 0 && w.target.limited() {
 			if _, err := b.checkSpace(ctx, w); err != nil && !errors.Is(err, errDuplicate) {
 				return err
@@ -180,7 +189,7 @@ func (b *Broker) writeAll(ctx context.Context, writes []*write) error {
 
 func (b *Broker) write(ctx context.Context, w *write) error {
 	send := b.send
-	if w.target.ClientLimits {
+	if w.target.limited() && !w.target.serverLimits.Load() {
 		send = b.sendWithinLimits
 	}
 	last, err := send(ctx, w)

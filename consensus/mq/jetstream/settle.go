@@ -107,7 +107,7 @@ func (b *Broker) release(ctx context.Context, d mq.Delivery) error {
 }
 
 func (b *Broker) giveBack(ctx context.Context, p *pending, h history, verb string) error {
-	if err := b.remember(ctx, &p.fetched, h); err != nil {
+	if _, err := b.remember(ctx, &p.fetched, h); err != nil {
 		return err
 	}
 	return halfDone("the attempt is counted", b.answer(ctx, &p.fetched, verb))
@@ -140,10 +140,13 @@ func shorten(reason string) string { return reason[:min(len(reason), maxReasonBy
 // bury moves a message to the dead-letter queue.
 func (b *Broker) bury(ctx context.Context, q queue, m *fetched, h history) error {
 	letter := encode(b.streamName(q.dead.Name, 0), m.ID, mq.Delivery{Message: m.Message, LastError: shorten(h.lastError)})
-	setTTL(letter, q.dead, q.dead.Queue.TTL)
+	setTTL(letter, q.dead.Queue, q.dead.Queue.TTL)
 	// The server drops a repeat that comes within two minutes.
 	letter.Header.Set(natsjs.MsgIDHeader, digest(fmt.Sprint(q.Name, " ", m.position, " ", m.Time.UnixNano())))
-	if err := b.store(ctx, letter); err != nil {
+	if err := b.store(ctx, letter); errors.Is(err, coterie.ErrOverloaded) && q.dead.limited() {
+		// Beyond the limit, the next Declare of release 2 would delete the oldest dead letters.
+		return fmt.Errorf("%w: %w", unsupported("a dead letter beyond the limits of queue %q", q.dead.Name), err)
+	} else if err != nil {
 		return err
 	}
 	return halfDone("the dead letter is stored", b.finish(ctx, q, m, h))

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
+
+	natsjs "github.com/nats-io/nats.go/jetstream"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
@@ -28,10 +31,14 @@ func (w *write) size() (bytes int64) {
 // checkSize refuses messages that their queue or log could not keep even if it were empty.
 func (w *write) checkSize(maxPayload int64) error {
 	q, l := w.target.Queue, w.target.Log
+	maxHeader := math.MaxUint16
 	if q != nil && q.DeadLetter != "" {
-		maxPayload -= deadLetterReserve
+		maxPayload, maxHeader = maxPayload-deadLetterReserve, maxHeader-deadLetterReserve
 	}
 	for _, m := range w.messages {
+		if size := m.Size() - len(m.Subject) - len(m.Data); size > maxHeader { // Release 2 could not read fields in the body.
+			return unsupported("a Message whose escaped fields take %d bytes, over the %d bytes of a header", size, maxHeader)
+		}
 		if size := int64(m.Size() - len(m.Subject)); size > maxPayload {
 			return fmt.Errorf("%w: Message is %w: it takes %d bytes, and the server's max_payload leaves %d",
 				mq.ErrInvalid, coterie.ErrTooLarge, size, maxPayload)
@@ -63,6 +70,8 @@ func (b *Broker) checkSpace(ctx context.Context, w *write) (last uint64, err err
 	if err != nil {
 		return 0, err
 	}
+	q := w.target.Queue
+	w.target.serverLimits.Store(max(info.Config.MaxMsgs, 0) == int64(q.MaxMessages) && max(info.Config.MaxBytes, 0) == q.MaxBytes)
 	if w.conditional {
 		if _, err := b.lastMessage(ctx, w.stream, w.messages[0].Subject); err == nil {
 			return 0, errDuplicate
@@ -70,19 +79,23 @@ func (b *Broker) checkSpace(ctx context.Context, w *write) (last uint64, err err
 			return 0, err
 		}
 	}
-	if q := w.target.Queue; !w.fits(info.State.Msgs, info.State.Bytes) {
+	if !w.fits(info.State.Msgs, info.State.Bytes) {
 		return 0, fmt.Errorf("jetstream: %w: queue %q is full: MaxMessages is %d, and MaxBytes is %d",
 			coterie.ErrOverloaded, q.Name, q.MaxMessages, q.MaxBytes)
 	}
 	return info.State.LastSeq, nil
 }
 
-// sendWithinLimits writes to a queue whose stream lacks the limits. The write fails if another write came after the check.
+// sendWithinLimits writes to a queue whose stream may lack the limits. The write fails if another write came after the check.
 func (b *Broker) sendWithinLimits(ctx context.Context, w *write) (uint64, error) {
 	for earlier, end := 0, time.Now().Add(b.cfg.Timeout); time.Now().Before(end); earlier++ {
 		last, err := b.checkSpace(ctx, w)
 		if err != nil {
 			return 0, err
+		}
+		if w.target.serverLimits.Load() {
+			w.messages[0].Header.Del(natsjs.ExpectedLastSeqHeader)
+			return b.send(ctx, w)
 		}
 		expectLast(w.messages[0], last)
 		if sequence, err := b.send(ctx, w); !errors.Is(err, mq.ErrConflict) {

@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +79,7 @@ func (b *Broker) openConsumer(ctx context.Context, e *entry) (*natsjs.ConsumerIn
 		return nil, err
 	}
 	err = b.query(ctx, func(ctx context.Context) error {
-		_, err := b.js.CreateConsumer(ctx, b.streamName(e.Name, 0), consumerConfig(e.Queue))
+		_, err := b.js.CreateConsumer(ctx, b.streamName(e.Name, 0), consumerConfig(e.Queue, true))
 		return err
 	})
 	if err != nil && !errors.Is(err, natsjs.ErrConsumerExists) {
@@ -121,8 +122,7 @@ func (b *Broker) pullQueue(ctx context.Context, q queue, limit int, wait time.Du
 
 // admitAll turns messages into deliveries. After an error the remaining messages return at the end of AckWait.
 //
-// A token is the consumer's count of deliveries plus its time of creation in nanoseconds. So the tokens of a new consumer are
-// higher. A message does not show which consumer of the name has sent it, so the consumer must be the same after the pull.
+// A message does not show which consumer of the name has sent it, so the consumer must be the same after the pull.
 func (b *Broker) admitAll(ctx context.Context, q queue, messages []fetched) (deliveries []mq.Delivery, err error) {
 	created := q.consumer.Created
 	q.consumer, err = b.consumerInfo(ctx, q.Name)
@@ -131,8 +131,10 @@ func (b *Broker) admitAll(ctx context.Context, q queue, messages []fetched) (del
 	}
 	for i := 0; i < len(messages) && err == nil; i++ {
 		m, admitted := &messages[i], false
-		m.Queue, m.Token = q.Name, m.Token+uint64(created.UnixNano())
-		if !q.consumer.Created.Equal(created) {
+		m.Queue, m.Token = q.Name, m.Token+tokenBase(q.consumer)
+		// If release 2 has replaced the queue, a delivery of the former queue can have the same token.
+		if !q.consumer.Created.Equal(created) || b.inFlight.find(q.Name, m.Token) != nil {
+			b.discount(ctx, q, m)
 			err = b.answer(ctx, m, verbRelease)
 		} else if admitted, err = b.admit(ctx, q, m); admitted {
 			deliveries = append(deliveries, m.Delivery)
@@ -157,11 +159,12 @@ func (b *Broker) admit(ctx context.Context, q queue, m *fetched) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if silent := m.Attempt - 1 - h.attempt; silent > 0 {
-		h.timeouts, h.lastError = h.timeouts+silent, timedOut
-		if q.dead != nil && reached(h.timeouts, q.Queue.MaxTimeouts) {
-			return false, b.setAside(ctx, q, m, h)
-		}
+	if q.dead != nil && reached(h.timeouts, q.Queue.MaxTimeouts) {
+		return false, b.setAside(ctx, q, m, h)
+	}
+	if m.Attempt > 1 {
+		sequence, _ := b.remember(ctx, m, h.timeOut()) // a full server must still hand out messages
+		h.sequence = cmp.Or(sequence, h.sequence)
 	}
 	m.AckWait, m.LastError = q.consumer.Config.AckWait, h.lastError
 	return b.inFlight.add(q, m, h), nil
@@ -169,16 +172,21 @@ func (b *Broker) admit(ctx context.Context, q queue, m *fetched) (bool, error) {
 
 func reached(count, limit int) bool { return limit != mq.Unlimited && count >= limit }
 
+// discount notes that a delivery is neither a failure nor a time-out.
+func (b *Broker) discount(ctx context.Context, q queue, m *fetched) {
+	h, err := b.recall(ctx, q.Queue, m)
+	if err == nil {
+		_, err = b.remember(ctx, m, h)
+	}
+	if err != nil {
+		b.warn(ctx, "jetstream: a delivery that reached no caller counts as a failed attempt", q.Name, m, err)
+	}
+}
+
 // setAside keeps a message from the caller of Take. If the message cannot become a dead letter, it stays and comes again later.
 func (b *Broker) setAside(ctx context.Context, q queue, m *fetched, h history) error {
-	if m.newer() { // Another process may know the format, so this delivery must not count as a time-out.
-		h, err := b.recall(ctx, q.Queue, m)
-		if err == nil {
-			err = b.remember(ctx, m, h)
-		}
-		if err != nil {
-			b.warn(ctx, "jetstream: a delivery of a newer format counts as a time-out", q.Name, m, err)
-		}
+	if m.newer() { // Another process may know the format.
+		b.discount(ctx, q, m)
 	} else if q.dead != nil {
 		err := b.bury(ctx, q, m, h)
 		if err == nil || errors.Is(err, coterie.ErrUnknownOutcome) {
