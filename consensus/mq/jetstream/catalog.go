@@ -140,8 +140,8 @@ func (b *Broker) catalog(ctx context.Context) (*catalog, error) {
 	if old.sequence == info.State.LastSeq && old.created.Equal(info.Created) {
 		return old, nil
 	}
-	if info.State.LastSeq == 0 {
-		return new(catalog), nil
+	if info.State.Msgs == 0 { // The stream is new, or an operator has purged it.
+		return &catalog{sequence: info.State.LastSeq}, nil
 	}
 	m, err := b.lastMessage(ctx, b.catalogName(), b.catalogName())
 	if err != nil {
@@ -194,6 +194,9 @@ func (b *Broker) find(ctx context.Context, name string) (*entry, error) {
 func (b *Broker) update(ctx context.Context, change func(entries) (entries, error)) error {
 	for earlier := 0; ; earlier++ {
 		c, err := b.catalog(ctx)
+		if errors.Is(err, natsjs.ErrStreamNotFound) { // An operator has deleted the stream.
+			c, err = new(catalog), b.createCatalog(ctx)
+		}
 		if err != nil {
 			return err
 		}

@@ -26,6 +26,9 @@ func (b *Broker) Declare(ctx context.Context, d mq.Declaration) error {
 		for i := 0; i < len(changed) && err == nil; i++ {
 			err = p.provide(ctx, changed[i])
 		}
+		if err == nil {
+			err = p.restoreDeadLetters(ctx, changed[0].Queue)
+		}
 		return all, err
 	})
 	if p.updated {

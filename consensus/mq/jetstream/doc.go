@@ -23,6 +23,9 @@
 //   - Each request ends within Config.Timeout. An outage is coterie.ErrNoQuorum or coterie.ErrUnknownOutcome, and a full server
 //     is coterie.ErrOverloaded. So mq.Work outlasts both.
 //
+// If an operator deletes a stream, Declare creates it again. Without the stream of declarations, declare each queue and log
+// again; their messages are still there. Do not reset a consumer, because its tokens would fall. Do not set deny_delete on a queue.
+//
 // A foreign message comes from a plain NATS client. It gets its subject as Topic, and its headers as Attributes. Read returns it
 // as a record. Take moves it to the dead-letter queue. Without a dead-letter queue it stays, and Take passes over it.
 // Take also passes over a message of a newer format. Config.Log gets a warning in each case.

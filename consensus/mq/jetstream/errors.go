@@ -145,6 +145,10 @@ func ignoreMissing(err error) error {
 	return err
 }
 
+func streamLost(name, stream string) error {
+	return fmt.Errorf("%w: %q has lost its stream %s; declare it again", mq.ErrNotFound, name, stream)
+}
+
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", mq.ErrInvalid, fmt.Sprintf(format, args...))
 }

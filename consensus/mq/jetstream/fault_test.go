@@ -108,6 +108,7 @@ func TestFullServerCanBeWorkedOff(t *testing.T) {
 		err = mq.Publish(r.ctx, r, m)
 	}
 	r.ErrorIs(err, coterie.ErrOverloaded)
+	r.NoError(r.retry(mq.Retry{Delivery: r.take("q", string(m.Body)), After: time.Millisecond}))
 	for range r.depth("q") {
 		r.NoError(r.ack(r.take("q", string(m.Body))))
 	}
@@ -132,6 +133,34 @@ func TestLastingErrorsAreNoOutage(t *testing.T) {
 	r.publish("one")
 	r.js.Conn().Close()
 	lasting(mq.Publish(r.ctx, r, m), coterie.ErrClosed)
+}
+
+func TestDeclareRestoresTheCatalog(t *testing.T) {
+	r := single(t)
+	r.queue(mq.Queue{})
+	r.publish("one", "two")
+	catalog, err := r.js.Stream(r.ctx, r.cfg.Prefix+"_declarations")
+	r.NoError(err)
+	r.NoError(catalog.Purge(r.ctx))
+	r.with(r.cfg).queue(mq.Queue{})
+	r.take("q", "one")
+	r.NoError(r.js.DeleteStream(r.ctx, r.cfg.Prefix+"_declarations"))
+	r.queue(mq.Queue{})
+	r.take("q", "two")
+}
+
+func TestRetryOutlastsDeletedStreams(t *testing.T) {
+	r := single(t)
+	r.queue(mq.Queue{Backoff: time.Millisecond})
+	r.publish("one")
+	r.NoError(r.js.DeleteStream(r.ctx, r.cfg.Prefix+"_histories"))
+	r.NoError(r.js.DeleteStream(r.ctx, r.stream("q.dead")))
+	r.NoError(r.retry(mq.Retry{Delivery: r.take("q", "one"), Permanent: true, Reason: "first"}))
+	r.queue(mq.Queue{})
+	d := r.take("q", "one")
+	r.Equal("first", d.LastError)
+	r.NoError(r.retry(mq.Retry{Delivery: d, Permanent: true}))
+	r.take("q.dead", "one")
 }
 
 func TestDeliveryOutlastsARestart(t *testing.T) {

@@ -81,15 +81,24 @@ func (b *Broker) recall(ctx context.Context, q *mq.Queue, m *fetched) (history, 
 }
 
 // remember stores the history of a message up to its present delivery, and returns the sequence of the history.
-func (b *Broker) remember(ctx context.Context, m *fetched, h history) (sequence uint64, err error) {
+func (b *Broker) remember(ctx context.Context, m *fetched, h history) (uint64, error) {
 	h.attempt = m.Attempt
 	message := &nats.Msg{Subject: b.historySubject(m), Header: nats.Header{}, Data: h.encode()}
 	expireAfter(message, m.ttl)
-	err = b.change(ctx, func(ctx context.Context) (err error) {
-		sequence, err = b.publishOnce(ctx, message)
-		return err
-	})
-	return sequence, err
+	return b.storeHistory(ctx, message)
+}
+
+// storeHistory publishes to the stream of histories. It creates the stream again if an operator has deleted it.
+func (b *Broker) storeHistory(ctx context.Context, m *nats.Msg) (uint64, error) {
+	w := &write{messages: []*nats.Msg{m}}
+	sequence, err := b.send(ctx, w)
+	if !b.lostStream(ctx, b.historyName(), err) {
+		return sequence, err
+	}
+	if err := b.createHistories(ctx); err != nil {
+		return 0, err
+	}
+	return b.send(ctx, w)
 }
 
 // purgeHistories removes the histories of all messages of a queue.

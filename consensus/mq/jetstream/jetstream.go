@@ -54,16 +54,30 @@ func New(ctx context.Context, cfg Config) (*Broker, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, max(10*time.Second, cfg.JetStream.Options().DefaultTimeout))
 	b := &Broker{cfg: cfg, js: cfg.JetStream, inFlight: newFlights()}
 	b.cached.Store(new(catalog))
-	for _, stream := range []natsjs.StreamConfig{
-		{Name: b.catalogName(), MaxMsgs: 1},
-		{Name: b.historyName(), Subjects: []string{b.historyName() + ".>"}, MaxMsgsPerSubject: 1, AllowMsgTTL: true},
-	} {
-		stream.Replicas = cfg.Replicas
-		if err := b.createStream(ctx, stream); err != nil {
-			return nil, fmt.Errorf("%w (stream %s with Config.Replicas %d)", err, stream.Name, cfg.Replicas)
-		}
+	if err := b.createCatalog(ctx); err != nil {
+		return nil, err
+	}
+	if err := b.createHistories(ctx); err != nil {
+		return nil, err
 	}
 	return b, nil
+}
+
+func (b *Broker) createCatalog(ctx context.Context) error {
+	return b.createShared(ctx, natsjs.StreamConfig{Name: b.catalogName(), MaxMsgs: 1})
+}
+
+func (b *Broker) createHistories(ctx context.Context) error {
+	name := b.historyName()
+	return b.createShared(ctx, natsjs.StreamConfig{Name: name, Subjects: []string{name + ".>"}, MaxMsgsPerSubject: 1, AllowMsgTTL: true})
+}
+
+func (b *Broker) createShared(ctx context.Context, stream natsjs.StreamConfig) error {
+	stream.Replicas = b.cfg.Replicas
+	if err := b.createStream(ctx, stream); err != nil {
+		return fmt.Errorf("%w (stream %s with Config.Replicas %d)", err, stream.Name, b.cfg.Replicas)
+	}
+	return nil
 }
 
 func (b *Broker) warn(ctx context.Context, text, queue string, m *fetched, err error) {

@@ -39,6 +39,17 @@ func (p *provisioner) provide(ctx context.Context, e *entry) error {
 	})
 }
 
+// restoreDeadLetters creates the stream of a declared dead-letter queue again, if an operator has deleted it.
+func (p *provisioner) restoreDeadLetters(ctx context.Context, q *mq.Queue) error {
+	if q == nil || p.before.index(q.DeadLetter) < 0 {
+		return nil
+	}
+	if _, err := p.streamInfo(ctx, p.streamName(q.DeadLetter, 0)); !errors.Is(err, mq.ErrNotFound) {
+		return err
+	}
+	return p.provide(ctx, p.before[p.before.index(q.DeadLetter)])
+}
+
 func consumerConfig(q *mq.Queue, successor bool) natsjs.ConsumerConfig {
 	cfg := natsjs.ConsumerConfig{Durable: consumerName, AckWait: q.AckWait, MaxAckPending: -1, MaxWaiting: 1 << 16}
 	if successor {

@@ -197,10 +197,8 @@ func (b *Broker) write(ctx context.Context, w *write) error {
 	case errors.Is(err, errDuplicate), errors.Is(err, mq.ErrConflict) && w.target.Queue != nil:
 		w.results[0].Duplicate = true
 		return nil
-	case unheard(err):
-		if _, missing := b.streamInfo(ctx, w.stream); errors.Is(missing, mq.ErrNotFound) {
-			return fmt.Errorf("%w: %q has lost its stream %s; declare it again", mq.ErrNotFound, w.target.Name, w.stream)
-		}
+	case b.lostStream(ctx, w.stream, err):
+		return streamLost(w.target.Name, w.stream)
 	case err == nil && w.target.Log != nil:
 		for i, result := range w.results {
 			if result.Position == 0 {

@@ -147,6 +147,15 @@ func (b *Broker) publishOnce(ctx context.Context, m *nats.Msg) (sequence uint64,
 	return ack.Sequence, nil
 }
 
+// lostStream reports whether a publish has failed because its stream is deleted. The error alone looks like an outage.
+func (b *Broker) lostStream(ctx context.Context, stream string, err error) bool {
+	if !unheard(err) {
+		return false
+	}
+	_, err = b.streamInfo(ctx, stream)
+	return errors.Is(err, natsjs.ErrStreamNotFound)
+}
+
 // streamInfo returns the leader's view of a stream.
 func (b *Broker) streamInfo(ctx context.Context, stream string) (info *natsjs.StreamInfo, err error) {
 	err = b.query(ctx, func(ctx context.Context) error {

@@ -107,7 +107,8 @@ func (b *Broker) release(ctx context.Context, d mq.Delivery) error {
 }
 
 func (b *Broker) giveBack(ctx context.Context, p *pending, h history, verb string) error {
-	if _, err := b.remember(ctx, &p.fetched, h); err != nil {
+	// A full server must still take messages back. The attempt then counts like an attempt of release 2.
+	if _, err := b.remember(ctx, &p.fetched, h); err != nil && !errors.Is(err, coterie.ErrOverloaded) {
 		return err
 	}
 	return halfDone("the attempt is counted", b.answer(ctx, &p.fetched, verb))
@@ -123,8 +124,8 @@ func (b *Broker) retry(ctx context.Context, r mq.Retry) error {
 		h := p.history
 		h.failures, h.lastError = h.failures+1, shorten(r.Reason)
 		if q.dead != nil && (r.Permanent || reached(h.failures, q.Queue.MaxFailures)) {
-			// Only a message of release 2 can lack the room for its error.
-			if err = b.bury(ctx, q, &p.fetched, h); !errors.Is(err, coterie.ErrTooLarge) {
+			// A message of release 2 can lack the room for its error, and an operator can delete the stream for dead letters.
+			if err = b.bury(ctx, q, &p.fetched, h); !errors.Is(err, coterie.ErrTooLarge) && !errors.Is(err, mq.ErrNotFound) {
 				return err
 			}
 			b.warn(ctx, notBuried, q.Name, &p.fetched, err)
@@ -139,14 +140,18 @@ func shorten(reason string) string { return reason[:min(len(reason), maxReasonBy
 
 // bury moves a message to the dead-letter queue.
 func (b *Broker) bury(ctx context.Context, q queue, m *fetched, h history) error {
-	letter := encode(b.streamName(q.dead.Name, 0), m.ID, mq.Delivery{Message: m.Message, LastError: shorten(h.lastError)})
+	stream := b.streamName(q.dead.Name, 0)
+	letter := encode(stream, m.ID, mq.Delivery{Message: m.Message, LastError: shorten(h.lastError)})
 	setTTL(letter, q.dead.Queue, q.dead.Queue.TTL)
 	// The server drops a repeat that comes within two minutes.
 	letter.Header.Set(natsjs.MsgIDHeader, digest(fmt.Sprint(q.Name, " ", m.position, " ", m.Time.UnixNano())))
-	if err := b.store(ctx, letter); errors.Is(err, coterie.ErrOverloaded) && q.dead.limited() {
+	switch err := b.store(ctx, letter); {
+	case errors.Is(err, coterie.ErrOverloaded) && q.dead.limited():
 		// Beyond the limit, the next Declare of release 2 would delete the oldest dead letters.
 		return fmt.Errorf("%w: %w", unsupported("a dead letter beyond the limits of queue %q", q.dead.Name), err)
-	} else if err != nil {
+	case b.lostStream(ctx, stream, err):
+		return streamLost(q.dead.Name, stream)
+	case err != nil:
 		return err
 	}
 	return halfDone("the dead letter is stored", b.finish(ctx, q, m, h))

@@ -49,5 +49,6 @@ func (b *Broker) leaveTombstone(ctx context.Context, e *entry) error {
 	}
 	m := &nats.Msg{Subject: b.tombstoneSubject(e.Name), Header: nats.Header{}, Data: []byte{format}}
 	expireAfter(m, tombstoneTTL)
-	return b.store(ctx, m)
+	_, err := b.storeHistory(ctx, m)
+	return err
 }
