@@ -197,7 +197,7 @@ func FuzzAnnouncement(f *testing.F) {
 	g.start("1", "x", 0, 1)
 	g.run(1)
 	valid := g.toFirst[1]
-	require.Equal(f, "0100"+"0000000000000002"+"0000000000000005"+"0000000100000002"+"0000000100000001"+
+	require.Equal(f, "0100"+"0000000000000002"+"0000000000000005"+"0000000100000002"+"0000000100000001"+"0000000000000000"+
 		"202d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"+"0000"+"01"+"0756657273696f6e"+"0131"+"00",
 		hex.EncodeToString(valid[:len(valid)-ed25519.SignatureSize]), "the format is fixed")
 	f.Add(valid)
