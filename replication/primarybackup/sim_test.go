@@ -100,20 +100,20 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		bugs bugs
 		seed uint64 // the search begins here, where it has succeeded before
 	}{
-		{"one backup is taken for all", Sync, bugs{sloppySync: true}, 148},
+		{"one backup is taken for all", Sync, bugs{sloppySync: true}, 203},
 		{"reads ask nobody", Sync, bugs{localRead: true}, 1},
-		{"the new view's rule alone", SemiSync, bugs{jointless: true}, 100},
-		{"beyond the window", Async, bugs{anyWindow: true}, 12},
+		{"the new view's rule alone", SemiSync, bugs{jointless: true}, 339},
+		{"beyond the window", Async, bugs{anyWindow: true}, 69},
 		{"no way back to the common point", Sync, bugs{keepSuffix: true}, 12},
 		{"an epoch that is over is obeyed", Sync, bugs{obeyOld: true}, 12},
-		{"too few seals", SemiSync, bugs{shortSeal: true}, 100},
+		{"too few seals", SemiSync, bugs{shortSeal: true}, 116},
 		{"acknowledged before it is durable", Sync, bugs{alreadyDone: true, noRecovery: true}, 180},
 	} {
 		t.Run(planted.name, func(t *testing.T) {
 			if testsize.Race() {
 				t.Skip("takes many seeds")
 			}
-			for seed := planted.seed; seed <= 400; seed++ {
+			for seed := planted.seed; seed <= planted.seed+400; seed++ {
 				w, err := run(t, seed, planted.mode, planted.bugs, nil)
 				if violation, ok := errors.AsType[*sim.ViolationError](err); ok {
 					t.Logf("seed %d: %v", seed, violation.Err)
