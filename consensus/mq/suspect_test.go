@@ -103,3 +103,32 @@ func TestLastDeliveriesPassAHungHandlerAndABacklog(t *testing.T) {
 		c.Equal(1, c.info("q").Depth)
 	})
 }
+
+func TestLastDeliveryRunsAloneAfterAHungHandlerHasEnded(t *testing.T) {
+	onOneNode(t, func(c *cluster) {
+		c.queue(Queue{Name: "q", MaxTimeouts: 2, Backoff: time.Hour})
+		c.publish(Message{Topic: "q", Key: "hung"}, Message{Topic: "q", Key: "healthy"})
+		c.Len(must(c.Take(c.ctx, Take{Queue: "q", Max: 2})), 2)
+		time.Sleep(time.Minute)
+		var running, most atomic.Int32
+		defer c.background(func(ctx context.Context) error {
+			return Worker{Broker: c, Queue: "q", Workers: 8, Timeout: 20 * time.Second}.Work(ctx, func(ctx context.Context, d Delivery) error {
+				if d.Key == "hung" {
+					<-ctx.Done()
+					time.Sleep(time.Second)
+					return ctx.Err()
+				}
+				most.Store(max(most.Load(), running.Add(1)))
+				defer running.Add(-1)
+				if d.Key == "healthy" {
+					c.publish(Message{Topic: "q", Key: "fresh"})
+				}
+				time.Sleep(5 * time.Second)
+				return nil
+			})
+		})()
+		time.Sleep(time.Minute)
+		c.EqualValues(2, c.info("q").Acknowledged)
+		c.EqualValues(1, most.Load())
+	})
+}

@@ -29,8 +29,9 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 //   - If handle returns an error, panics or ends its goroutine, the message comes again after the backoff, or is dead.
 //   - While handle runs, Work extends the deadline, also after a change of AckWait. So AckWait can be short, but
 //     must exceed one and a half times the duration of a Commit.
-//   - A message whose next time-out is final runs alone, so that no other message kills it. Work waits for the running
-//     handlers, and then for that message. Each wait ends after Worker.Timeout, or else after ten times AckWait.
+//   - A message whose next time-out is final runs alone, so that no other message kills it. Work gives it back, waits for
+//     the running handlers, and then waits for that message. So each busy process that meets the message can pause. Work does
+//     not wait for a handler that has run for Worker.Timeout, or else for ten times AckWait.
 //   - If the delivery is lost nevertheless, or no extension is confirmed in time, the context of handle ends with the cause ErrStale.
 //
 // When ctx ends, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
@@ -108,14 +109,15 @@ func (cfg Worker) Process(ctx context.Context, handle Handler) error {
 }
 
 // dispatch starts the handlers. A delivery whose next time-out is final must not die of another message, so it runs alone. If it
-// has neighbours, dispatch gives all deliveries back, waits for the running handlers, and reports that it has paused.
-func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused bool) (gaveBack bool) {
+// has neighbours, dispatch gives all deliveries back. In both cases it waits for the handlers, and reports that it has paused.
+func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused bool) bool {
 	last := slices.IndexFunc(deliveries, func(d Delivery) bool { return d.AckWait > 0 && strings.HasSuffix(d.LastError, lastChanceMark) })
 	if last >= 0 && !paused && len(deliveries)+len(w.busy) > 1 {
-		_ = w.commit(ctx, Batch{Release: deliveries}) // the next Take reports a lasting error
+		w.giveBack(ctx, deliveries)
 		w.awaitHandlers(ctx, deliveries[last].AckWait)
 		return true
 	}
+	w.starts.add(deliveries)
 	for _, d := range deliveries {
 		w.busy <- struct{}{}
 		if w.jobs <- d; w.started < len(w.busy) {
@@ -126,24 +128,60 @@ func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused boo
 	if last >= 0 {
 		w.awaitHandlers(ctx, deliveries[last].AckWait)
 	}
-	return false
+	return last >= 0
+}
+
+// giveBack ignores errors, because the next Take reports a lasting error.
+func (w *worker) giveBack(ctx context.Context, deliveries []Delivery) {
+	if err := w.commit(ctx, Batch{Release: deliveries}); errors.Is(err, errors.ErrUnsupported) {
+		for i := range deliveries {
+			_ = w.commit(ctx, Batch{Release: deliveries[i : i+1]})
+		}
+	}
 }
 
 // longHandler is the number of AckWaits after which a handler counts as hung, unless Worker.Timeout says so.
 const longHandler = 10
 
-// awaitHandlers waits for the running handlers. Handlers that outlast its patience do not delay the calls that follow soon.
+// awaitHandlers waits until each running handler has ended or counts as hung.
 func (w *worker) awaitHandlers(ctx context.Context, ackWait time.Duration) {
 	patience := cmp.Or(w.Timeout, longHandler*ackWait)
-	if time.Since(w.awaited) > patience {
-		w.slow = 0
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	for earlier := 0; len(w.busy) > w.slow && ctx.Err() == nil; earlier++ {
+	for earlier := 0; w.starts.within(patience) && ctx.Err() == nil; earlier++ {
 		_ = pauses().Wait(ctx, earlier) // the loop checks ctx
 	}
-	w.slow, w.awaited = len(w.busy), time.Now()
+}
+
+// starts holds the start of each delivery that is not settled, by its token.
+type starts struct {
+	mu sync.Mutex
+	at map[uint64]time.Time
+}
+
+func (s *starts) add(deliveries []Delivery) {
+	now := time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range deliveries {
+		set(&s.at, deliveries[i].Token, now)
+	}
+}
+
+func (s *starts) remove(token uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.at, token)
+}
+
+// within reports whether a delivery has started less than the duration ago.
+func (s *starts) within(d time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, at := range s.at {
+		if time.Since(at) < d {
+			return true
+		}
+	}
+	return false
 }
 
 func (cfg Worker) validate(handle Handler) error {
@@ -169,8 +207,7 @@ type worker struct {
 	jobs     chan Delivery
 	busy     chan struct{} // holds one value for each delivery that is not settled
 	started  int           // goroutines
-	slow     int           // the handlers that were still running at the time awaited
-	awaited  time.Time
+	starts   starts
 	running  sync.WaitGroup
 	warnings notice.Limiter
 }
@@ -205,6 +242,7 @@ func (w *worker) run(ctx context.Context, d Delivery) {
 		}
 		stop()
 		<-w.busy
+		w.starts.remove(d.Token)
 	}()
 	if ctx.Err() != nil && d.AckWait != 0 {
 		failure = ctx.Err()
