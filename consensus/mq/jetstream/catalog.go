@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -32,13 +33,16 @@ type catalog struct {
 	routes   topic.Tree[int] // indexes of entries
 }
 
-// entry is a queue or a log. Its exported fields are stored as JSON. Release 2 would drop any further field from all entries.
+// entry is a queue or a log. Its exported fields are stored as JSON. Release 2 drops the fields that it does not know from all entries.
 type entry struct {
 	Name   string
 	Queue  *mq.Queue `json:",omitempty"`
 	Log    *mq.Log   `json:",omitempty"`
 	Filter []byte
 	Ends   time.Time `json:",omitzero"`
+	// Ageless says that a message has outlasted Queue.TTL, so that the stream must have no MaxAge. If release 2 drops the field,
+	// the next such message sets it again.
+	Ageless bool `json:",omitzero"`
 
 	keyless      atomic.Uint64 // counts messages without a key
 	serverLimits atomic.Bool   // a publisher has seen that the stream has the limits of the queue
@@ -217,11 +221,19 @@ func (b *Broker) update(ctx context.Context, change func(entries) (entries, erro
 		}
 		m := &nats.Msg{Subject: b.catalogName(), Header: nats.Header{}, Data: data}
 		expectLast(m, c.sequence)
-		if err = b.store(ctx, m); !errors.Is(err, mq.ErrConflict) {
+		if err = b.store(ctx, m); errors.Is(err, coterie.ErrOverloaded) && b.hasCatalog(ctx, c.sequence, data) {
+			return nil // A consumer that declares its queue at each start must be able to empty a full server.
+		} else if !errors.Is(err, mq.ErrConflict) {
 			return err
 		}
 		_ = pauses().Wait(ctx, earlier) // the next request reports the end of ctx
 	}
+}
+
+// hasCatalog reports whether the newest catalog has this sequence and these bytes.
+func (b *Broker) hasCatalog(ctx context.Context, sequence uint64, data []byte) bool {
+	m, err := b.lastMessage(ctx, b.catalogName(), b.catalogName())
+	return err == nil && m.Sequence == sequence && bytes.Equal(m.Data, data)
 }
 
 // expectLast makes the server refuse the message with mq.ErrConflict, unless its stream ends at the sequence.

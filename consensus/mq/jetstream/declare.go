@@ -46,6 +46,9 @@ func (all entries) declare(d mq.Declaration) (after, changed entries, err error)
 	if err := errors.Join(all.checkChange(e), all.checkDeadLetter(e.Queue)); err != nil {
 		return nil, nil, err
 	}
+	if i := all.index(e.Name); i >= 0 {
+		e.Ageless = all[i].Ageless
+	}
 	if all = all.put(e); e.Queue == nil || e.Queue.DeadLetter == "" || all.index(e.Queue.DeadLetter) >= 0 {
 		return all, entries{e}, nil
 	}

@@ -24,7 +24,8 @@
 //     is coterie.ErrOverloaded. So mq.Work outlasts both.
 //
 // If an operator deletes a stream, Declare creates it again. Without the stream of declarations, declare each queue and log
-// again; their messages are still there. Do not reset a consumer, because its tokens would fall. Do not set deny_delete on a queue.
+// again; their messages are still there. A log that has lost its stream goes on at a far higher position, so its readers get
+// mq.TruncatedError. Do not reset a consumer, because its tokens would fall. Do not set deny_delete on a queue.
 //
 // A foreign message comes from a plain NATS client. It gets its subject as Topic, and its headers as Attributes. Read returns it
 // as a record. Take moves it to the dead-letter queue. Without a dead-letter queue it stays, and Take passes over it.
@@ -54,6 +55,9 @@
 //   - A message that has reached MaxTimeouts becomes a dead letter in the next Take of its queue.
 //   - A dead letter is published and then acknowledged. If a crash between the two steps delays the message by over two minutes,
 //     the dead letter is doubled.
+//   - A full server stores neither dead letters nor histories. A message that should die comes again until there is space.
+//     A Release counts as a failure, and a last delivery does not run alone.
+//   - After Delete, a log of the same name begins at position 1 again. So its readers must start from 0.
 //   - A TTL also removes a message in flight. An expired message keeps its ID and its space for up to a second. If its TTL
 //     is longer than Queue.TTL, it keeps them until a Take meets it.
 //   - MaxBytes counts a message with its escaped fields and about 170 more bytes.
@@ -72,19 +76,19 @@
 // half a second, and a silent server adds Config.Timeout.
 //
 // The server enforces the limits of a new queue. The publishers enforce a limit that a later Declare has added or lowered. Such a
-// publish takes one more round trip, and concurrent publishers take turns. A Message.TTL over Queue.TTL also adds a round trip.
-// Each repeated delivery adds two.
+// publish takes one more round trip, and concurrent publishers take turns. Each repeated delivery adds two round trips.
+// The first Message.TTL over Queue.TTL costs a Declare, and needs its permissions.
 //
 // # Beside release 2
 //
 // Processes of release 2 and of this release can share a Prefix, so each process can upgrade and go back on its own. A process of
 // release 2 keeps its own behaviour. For example, its Declare applies a TTL or a lower limit to the stored messages.
 // These cases remain, because NATS would otherwise delete messages or repeat tokens:
-//   - This release adds or lowers a limit, or adds or shortens the TTL of a queue that holds messages. Release 2 publishes under
-//     the former setting, until it declares the queue itself.
-//   - This release publishes with a Message.TTL over Queue.TTL. Messages of release 2 then last as long, until release 2 declares
-//     the queue or a Declare finds it empty. Release 2 can take the message after its TTL. After a Declare of release 2, a
-//     restart of the server ends the message at Queue.TTL.
+//   - This release adds or lowers a limit or a TTL. Release 2 publishes under the former setting, until it declares the
+//     queue itself.
+//   - This release publishes with a Message.TTL over Queue.TTL. Messages of release 2 then do not expire, until release 2
+//     declares the queue. Release 2 can take the message after its TTL. After a Declare of release 2, a restart of the
+//     server ends the message at Queue.TTL.
 //   - This release creates a deleted queue or consumer again. Its tokens go on rising, but release 2 counts from 1. When release 2
 //     declares the queue, both use the lower tokens. Inspect may report too high an Accepted. So prefer a new name while
 //     release 2 runs.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	natsjs "github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
@@ -115,6 +118,70 @@ func TestFullServerCanBeWorkedOff(t *testing.T) {
 	r.NoError(mq.Publish(r.ctx, r, m))
 }
 
+func TestMessagesThatShouldDieDoNotBlockAFullServer(t *testing.T) {
+	t.Parallel()
+	r := startServers(t, 1, &server.Options{JetStreamMaxStore: 1 << 20}).rig(t)
+	q, body := mq.Queue{MaxFailures: 1}, strings.Repeat("x", 200<<10)
+	r.queue(q)
+	for err := error(nil); err == nil; {
+		err = mq.Publish(r.ctx, r, mq.Message{Topic: "t", Body: []byte(body)})
+	}
+	r.queue(q) // as a consumer does at its start
+	count, held := r.depth("q"), []mq.Delivery{}
+	for range 10 { // beyond MaxFailures and MaxTimeouts
+		for _, d := range held {
+			r.NoError(r.retry(mq.Retry{Delivery: d, After: time.Millisecond}))
+		}
+		for held = nil; len(held) < count; {
+			held = append(held, r.take("q", body))
+		}
+	}
+	for _, d := range held[1:] {
+		r.NoError(r.ack(d))
+	}
+	r.NoError(r.retry(mq.Retry{Delivery: held[0]}))
+	r.take("q.dead", body)
+}
+
+func TestLastDeliveriesRunAlone(t *testing.T) {
+	r := single(t)
+	r.queue(mq.Queue{AckWait: 100 * time.Millisecond})
+	r.publish("job", "job", "job")
+	for range 3 * (mq.Queue{}.WithDefaults().MaxTimeouts - 1) {
+		r.take("q", "job")
+	}
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	r.queue(mq.Queue{AckWait: time.Second})
+	var running, done atomic.Int32
+	_ = mq.Work(ctx, r, "q", 8, func(context.Context, mq.Delivery) error {
+		assert.EqualValues(t, 1, running.Add(1))
+		time.Sleep(50 * time.Millisecond)
+		if running.Add(-1); done.Add(1) == 3 {
+			cancel()
+		}
+		return nil
+	})
+	r.Zero(r.depth("q") + r.depth("q.dead"))
+}
+
+func TestLostStreamIsNotSilent(t *testing.T) {
+	r := single(t)
+	r.log(mq.Log{})
+	r.publish("a", "b")
+	r.NoError(r.js.DeleteStream(r.ctx, r.stream("l")))
+	r.ErrorIs(mq.Publish(r.ctx, r, mq.Message{Topic: "t", AllowUnrouted: true}), mq.ErrNotFound)
+	r.log(mq.Log{})
+	r.log(mq.Log{MaxMessages: 10})
+	r.publish("c", "d", "e")
+	_, err := r.Read(r.ctx, mq.Read{Log: "l", From: 3})
+	var gap *mq.TruncatedError
+	r.ErrorAs(err, &gap)
+	records, err := r.Read(r.ctx, mq.Read{Log: "l", From: gap.Oldest})
+	r.NoError(err)
+	r.Len(records, 3)
+}
+
 func TestLastingErrorsAreNoOutage(t *testing.T) {
 	r := single(t)
 	lasting := func(err, want error) {
@@ -187,6 +254,23 @@ func TestLongerTTLOutlastsARestart(t *testing.T) {
 	r.servers.start(t, 0)
 	r.awaitDepth(1)
 	r.take("q", "long")
+}
+
+func TestConcurrentCallsKeepALongerTTL(t *testing.T) {
+	r := single(t)
+	for i := range 10 {
+		name := fmt.Sprint("q", i)
+		q := mq.Queue{Name: name, Topics: []string{name}, TTL: time.Second}
+		r.NoError(r.Declare(r.ctx, q))
+		var calls errgroup.Group
+		calls.Go(func() error { return mq.Publish(r.ctx, r, mq.Message{Topic: name, TTL: time.Hour}) })
+		calls.Go(func() error { return mq.Publish(r.ctx, r, mq.Message{Topic: name, TTL: 2 * time.Second}) })
+		calls.Go(func() error { return r.Declare(r.ctx, q) })
+		r.NoError(calls.Wait())
+		stream, err := r.js.Stream(r.ctx, r.stream(name))
+		r.NoError(err)
+		r.Zero(stream.CachedInfo().Config.MaxAge, "a restart of the server would apply it")
+	}
 }
 
 func TestTokensRiseAfterTheConsumerIsDeleted(t *testing.T) {

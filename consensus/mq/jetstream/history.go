@@ -10,7 +10,11 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-const timedOut = "no acknowledgement within AckWait"
+const (
+	timedOut = "no acknowledgement within AckWait"
+	// lastChanceMark ends a LastError, as in a Store. It makes mq.Work run the delivery alone.
+	lastChanceMark = "; the next time-out is final"
+)
 
 // history says how the deliveries of a message ended, up to an attempt, because the server only counts them. Take stores each
 // repeated delivery as a time-out, and a Retry or Release corrects that. So the missing attempts went to release 2, or were lost.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
@@ -28,7 +29,7 @@ func (p *provisioner) provide(ctx context.Context, e *entry) error {
 		return err
 	}
 	err = p.provideStream(ctx, e, 0, func(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo) {
-		configureQueue(cfg, old, e.Queue, successor)
+		configureQueue(cfg, old, e, successor)
 	})
 	if err != nil {
 		return err
@@ -60,10 +61,11 @@ func consumerConfig(q *mq.Queue, successor bool) natsjs.ConsumerConfig {
 
 // configureQueue gives the stream the TTL and the limits of the queue, because the publishers of release 2 rely on the server.
 // But it keeps a looser setting of an existing stream if the server could otherwise delete messages.
-func configureQueue(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo, q *mq.Queue, successor bool) {
+func configureQueue(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo, e *entry, successor bool) {
+	q := e.Queue
 	cfg.Retention, cfg.Discard, cfg.AllowMsgTTL = natsjs.WorkQueuePolicy, natsjs.DiscardNew, true
 	cfg.MaxMsgs, cfg.MaxBytes = int64(q.MaxMessages), q.MaxBytes
-	if q.TTL > 0 {
+	if q.TTL > 0 && !e.Ageless {
 		cfg.MaxAge = max(q.TTL, minAge)
 	}
 	if old == nil {
@@ -73,24 +75,24 @@ func configureQueue(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo, q *mq.Queu
 		return
 	}
 	cfg.FirstSeq = old.Config.FirstSeq
-	// Even an empty stream may fill beyond a lower limit before the update arrives.
+	// Even an empty stream may get messages before the update arrives.
 	cfg.MaxMsgs, cfg.MaxBytes = looser(old.Config.MaxMsgs, cfg.MaxMsgs), looser(old.Config.MaxBytes, cfg.MaxBytes)
-	if old.State.Msgs > 0 {
-		cfg.MaxAge = looser(old.Config.MaxAge, cfg.MaxAge)
-	}
+	cfg.MaxAge = looser(old.Config.MaxAge, cfg.MaxAge)
 }
 
-// liftMaxAge prepares a stream for a message with a longer TTL. The server spares a message that never expires only while it
+// liftMaxAge prepares a queue for a message with a longer TTL. The server spares a message that never expires only while it
 // runs. At a restart it applies MaxAge to all messages.
-func (b *Broker) liftMaxAge(ctx context.Context, stream string, ttl time.Duration) error {
-	info, err := b.streamInfo(ctx, stream)
-	if err != nil || looser(info.Config.MaxAge, ttl) == info.Config.MaxAge {
-		return err
-	}
-	info.Config.MaxAge = ttl
-	return b.query(ctx, func(ctx context.Context) error {
-		_, err := b.js.UpdateStream(ctx, info.Config)
-		return err
+//
+// An update of a stream overwrites a concurrent update. So this change goes through the catalog, which makes the loser repeat.
+func (b *Broker) liftMaxAge(ctx context.Context, queue string) error {
+	return b.update(ctx, func(all entries) (entries, error) {
+		i := all.index(queue)
+		if i < 0 || all[i].Queue == nil {
+			return nil, notDeclared(queue)
+		}
+		e := &entry{Name: queue, Queue: all[i].Queue, Filter: all[i].Filter, Ends: all[i].Ends, Ageless: true}
+		p := provisioner{Broker: b, before: slices.Clone(all)}
+		return all.put(e), p.provide(ctx, e)
 	})
 }
 
@@ -114,7 +116,13 @@ func (p *provisioner) provideLog(ctx context.Context, e *entry) error {
 		}
 	}
 	for i := range e.partitions() {
-		err := p.provideStream(ctx, e, i, func(cfg *natsjs.StreamConfig, _ *natsjs.StreamInfo) { configureLog(cfg, e.Log) })
+		err := p.provideStream(ctx, e, i, func(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo) {
+			if configureLog(cfg, e.Log); old != nil {
+				cfg.FirstSeq = old.Config.FirstSeq
+			} else if p.before.index(e.Name) >= 0 { // An operator has deleted the stream, and readers must notice the gap.
+				cfg.FirstSeq = uint64(time.Now().UnixMicro())
+			}
+		})
 		if err != nil {
 			return err
 		}

@@ -75,13 +75,22 @@ func (b *Broker) publish(ctx context.Context, messages []mq.Message) (mq.Receipt
 		writes = writes[:1]
 	}
 	err = b.writeAll(ctx, writes)
-	if errors.Is(err, mq.ErrNotFound) && len(writes) == 1 && len(messages) == 1 && messages[0].AllowUnrouted {
+	if errors.Is(err, mq.ErrNotFound) && len(writes) == 1 && len(messages) == 1 && messages[0].AllowUnrouted && b.ended(ctx, writes[0].target) {
 		err = nil // A Delete came after the routing, as when the caller of mq.Request gives up.
 	}
 	if err != nil {
 		return mq.Receipt{}, err
 	}
 	return receipt, nil
+}
+
+// ended reports whether a missing stream is no mistake of an operator. A Delete removes the stream before the declaration.
+func (b *Broker) ended(ctx context.Context, e *entry) bool {
+	if !e.Ends.IsZero() {
+		return true
+	}
+	_, err := b.find(ctx, e.Name)
+	return errors.Is(err, mq.ErrNotFound)
 }
 
 func (c *catalog) route(m mq.Message) (targets entries, err error) {
@@ -166,8 +175,8 @@ func (b *Broker) writeAll(ctx context.Context, writes []*write) error {
 		if err := w.checkSize(b.js.Conn().MaxPayload()); err != nil {
 			return err
 		}
-		if q := w.target.Queue; q != nil && outlasts(w.longestTTL, q) {
-			if err := b.liftMaxAge(ctx, w.stream, w.longestTTL); err != nil {
+		if q := w.target.Queue; q != nil && outlasts(w.longestTTL, q) && !w.target.Ageless {
+			if err := b.liftMaxAge(ctx, q.Name); err != nil {
 				return err
 			}
 		}

@@ -124,14 +124,24 @@ func (b *Broker) retry(ctx context.Context, r mq.Retry) error {
 		h := p.history
 		h.failures, h.lastError = h.failures+1, shorten(r.Reason)
 		if q.dead != nil && (r.Permanent || reached(h.failures, q.Queue.MaxFailures)) {
-			// A message of release 2 can lack the room for its error, and an operator can delete the stream for dead letters.
-			if err = b.bury(ctx, q, &p.fetched, h); !errors.Is(err, coterie.ErrTooLarge) && !errors.Is(err, mq.ErrNotFound) {
+			if err = b.bury(ctx, q, &p.fetched, h); !staysInQueue(err) {
 				return err
 			}
 			b.warn(ctx, notBuried, q.Name, &p.fetched, err)
 		}
 		return b.giveBack(ctx, p, h, verbRetry(cmp.Or(r.After, q.Queue.BackoffAfter(h.failures))))
 	})
+}
+
+// staysInQueue reports whether a Retry succeeds although its dead letter has failed. A message of release 2 can lack the room
+// for its error. An operator can delete the stream for dead letters. A full server needs the worker for other messages.
+func staysInQueue(err error) bool {
+	return errors.Is(err, coterie.ErrTooLarge) || errors.Is(err, mq.ErrNotFound) || serverFull(err)
+}
+
+// serverFull reports whether bury has failed for lack of space, and not for a limit of the dead-letter queue.
+func serverFull(err error) bool {
+	return errors.Is(err, coterie.ErrOverloaded) && !errors.Is(err, errors.ErrUnsupported)
 }
 
 const notBuried = "jetstream: a message cannot become a dead letter, and stays in its queue"

@@ -160,13 +160,20 @@ func (b *Broker) admit(ctx context.Context, q queue, m *fetched) (bool, error) {
 		return false, err
 	}
 	if q.dead != nil && reached(h.timeouts, q.Queue.MaxTimeouts) {
-		return false, b.setAside(ctx, q, m, h)
-	}
-	if m.Attempt > 1 {
-		sequence, _ := b.remember(ctx, m, h.timeOut()) // a full server must still hand out messages
-		h.sequence = cmp.Or(sequence, h.sequence)
+		err := b.bury(ctx, q, m, h)
+		if !serverFull(err) { // Otherwise only an acknowledgement can make space, so the caller gets the message.
+			return false, b.afterBurial(ctx, q, m, err)
+		}
+		b.warn(ctx, notBuried, q.Name, m, err)
 	}
 	m.AckWait, m.LastError = q.consumer.Config.AckWait, h.lastError
+	if m.Attempt > 1 {
+		sequence, err := b.remember(ctx, m, h.timeOut()) // a full server must still hand out messages
+		h.sequence = cmp.Or(sequence, h.sequence)
+		if err == nil && q.dead != nil && reached(h.timeouts+1, q.Queue.MaxTimeouts) { // On a full server a Release would count.
+			m.LastError += lastChanceMark
+		}
+	}
 	return b.inFlight.add(q, m, h), nil
 }
 
@@ -188,11 +195,20 @@ func (b *Broker) setAside(ctx context.Context, q queue, m *fetched, h history) e
 	if m.newer() { // Another process may know the format.
 		b.discount(ctx, q, m)
 	} else if q.dead != nil {
-		err := b.bury(ctx, q, m, h)
-		if err == nil || errors.Is(err, coterie.ErrUnknownOutcome) {
-			return err
-		}
-		b.warn(ctx, notBuried, q.Name, m, err)
+		return b.afterBurial(ctx, q, m, b.bury(ctx, q, m, h))
 	}
+	return b.postpone(ctx, q, m)
+}
+
+// afterBurial takes the error of bury, and postpones a message that has stayed.
+func (b *Broker) afterBurial(ctx context.Context, q queue, m *fetched, err error) error {
+	if err == nil || errors.Is(err, coterie.ErrUnknownOutcome) {
+		return err
+	}
+	b.warn(ctx, notBuried, q.Name, m, err)
+	return b.postpone(ctx, q, m)
+}
+
+func (b *Broker) postpone(ctx context.Context, q queue, m *fetched) error {
 	return b.answer(ctx, m, verbRetry(max(q.Queue.BackoffAfter(m.Attempt), time.Second)))
 }
