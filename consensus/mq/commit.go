@@ -69,6 +69,7 @@ func (s *state) publish(messages []Message, results []Published) {
 		m, result := &messages[planned.index], &results[planned.index]
 		switch target := planned.target.(type) {
 		case *queue:
+			target.stage = s.plan.stageAfter(target)
 			target.accept(planned.content, m.Delay, m.TTL, progress{})
 		case *eventLog:
 			if partition, position := target.append(m.Key, planned.content); result.Position == 0 {

@@ -16,9 +16,10 @@ type plan struct {
 	total     growth // of the store, as Config.MaxBytes counts it
 	growth    map[*queue]growth
 	tight     bool             // the store would be over its limit
-	crowded   bool             // a message goes to a queue whose consumers have work
+	crowded   bool             // a message goes to its source, or to a later stage, and the consumers there have work
 	logged    int64            // the bytes that go to logs
-	backlog   bool             // an acknowledgement is of a queue that holds more than one batch
+	source    *queue           // the latest stage among the queues of the acknowledgements
+	beyond    bool             // the store is over its limit before the batch
 	unsure    int64            // the bytes of unlisted copies for logs that may drop as many
 	full      error            // of the first queue that would be over its limits
 	unique    map[uniqueID]int // the change of queue.unique by the acknowledgements and the listed copies
@@ -94,7 +95,7 @@ func (s *state) planUpTo(maxCopies int, r *request) (receipt Receipt, err error)
 	if err := s.checkTokens(b); err != nil {
 		return receipt, err
 	}
-	s.plan.maxCopies = maxCopies
+	s.plan.maxCopies, s.plan.beyond = maxCopies, s.upgraded() && s.over(0) > 0
 	for i := 0; len(b.Publish) > 0 && i < len(b.Ack); i++ {
 		s.planAck(s.inFlight(&b.Ack[i]))
 	}
@@ -107,7 +108,6 @@ func (s *state) planUpTo(maxCopies int, r *request) (receipt Receipt, err error)
 	if s.plan.full != nil || !s.plan.tight {
 		return receipt, s.plan.full
 	}
-	s.plan.backlog = s.plan.backlog || r.verb == verbResults
 	return receipt, s.checkReserve(b.Publish, len(b.Ack) > 0 || r.verb == verbResults)
 }
 
@@ -115,7 +115,10 @@ func (s *state) planAck(q *queue, id uint64) {
 	p, it := &s.plan, q.item(id)
 	key, name := it.content.names()
 	p.total.acked.add(1, s.charge(it.content.size(), q.indexBytes(len(key), len(name))+it.reasonBytes()))
-	if p.backlog = p.backlog || q.bytes > 2*MaxBatchBytes; q.limited() {
+	if p.source == nil || q.stage > p.source.stage {
+		p.source = q
+	}
+	if q.limited() {
 		g := p.growth[q]
 		g.acked.add(1, it.content.size())
 		set(&p.growth, q, g)
@@ -193,7 +196,7 @@ func (s *state) planPublish(index int, m *Message, result *Published) (err error
 			continue
 		default:
 			p.total.published.add(1, s.charge(stored.size(), q.indexBytes(len(m.Key), len(m.ID))))
-			p.crowded = p.crowded || q.busy()
+			p.crowded = p.crowded || q.busy() && (p.source == nil || p.source == q || q.stage > p.source.stage)
 			if err := s.checkQueue(q, stored); err != nil {
 				return err
 			}

@@ -186,6 +186,8 @@ func (q *queue) code(c *stream) {
 	if c.format >= secondRules {
 		c.bool(&q.orphan)
 		number(c.codec, &q.cleared)
+		number(c.codec, &q.stage)
+		c.require(q.stage <= maxStage, "stage out of range")
 	}
 	table(c, &q.items, math.MaxUint64, c.item, func(at rank, it item) {
 		behind := q.register(at.major, it.content)

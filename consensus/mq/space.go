@@ -105,18 +105,17 @@ func (s *state) errFull() error {
 
 // checkReserve decides on a batch for which the store seems too full. working says that the batch finishes earlier messages.
 //
-// The first stage of a pipeline can use up any reserve that all stages share. So a batch for idle queues has the last reserve,
-// and the last stage that has messages can go on. Such a batch may overshoot that reserve, so the stages behind it get more. They
-// have no backlog. Logs give no space back, so they leave a part of the reserve to other pipelines.
+// The first stage of a pipeline can use up any reserve that all stages share. So only a batch for idle queues has the last
+// reserve. Its results can still pile up behind a stage that needs no space, so each stage may go further than the stage before
+// it. A busy queue that is not known as a later stage takes one batch, and so learns its stage. Logs give no space back, so they
+// leave a part of the reserve to other pipelines.
 func (s *state) checkReserve(messages []Message, working bool) error {
 	p, limit := &s.plan, s.limits.MaxBytes
 	displaced := s.displaced(messages) + p.unsure
-	growth, last := p.total.net().bytes-displaced, max(limit/4, 8*MaxBatchBytes)
+	growth, share := p.total.net().bytes-displaced, max(limit/4, 8*MaxBatchBytes)
+	last := 3*share - 2*share>>p.stage()
 	if p.logged > displaced {
-		last -= last / 4
-	}
-	if !p.backlog {
-		last += limit / 2
+		last -= share / 4
 	}
 	switch {
 	case growth <= 0, s.over(growth) <= 0:
@@ -126,6 +125,29 @@ func (s *state) checkReserve(messages []Message, working bool) error {
 		return s.errFull()
 	}
 	return nil
+}
+
+// maxStage ends the count in a cycle of queues.
+const maxStage = 32
+
+func (p *plan) stage() uint8 {
+	if p.source == nil {
+		return 0
+	}
+	return p.source.stage
+}
+
+// stageAfter returns the stage of a queue that takes a message of the batch.
+func (p *plan) stageAfter(q *queue) uint8 {
+	switch {
+	case !p.beyond && !p.tight:
+		return 0
+	case p.source == q:
+		return q.stage
+	case p.tight:
+		return max(q.stage, min(p.stage()+1, maxStage))
+	}
+	return max(q.stage, p.stage())
 }
 
 // displaced returns at least how many bytes the logs remove when they take the planned copies.

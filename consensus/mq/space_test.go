@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 func sized(topic string, bytes int) Message { return Message{Topic: topic, Body: make([]byte, bytes)} }
@@ -43,6 +45,45 @@ func TestPipelineWorksAFullStoreOff(t *testing.T) {
 	}
 }
 
+// Each stage may enlarge its message, shrink it or keep its size. Messages wait at two stages when the store becomes full.
+func TestAnyPipelineWorksAFullStoreOff(t *testing.T) {
+	testsize.Checks(t, 2, 300)
+	rapid.Check(t, func(t *rapid.T) {
+		sizes := rapid.SliceOfN(rapid.SampledFrom([]int{10_000, 200_000, 220_000, 450_000}), 3, 6).Draw(t, "sizes")
+		requireWorkedOff(t, sizes, rapid.IntRange(0, len(sizes)-1).Draw(t, "second start"))
+	})
+	requireWorkedOff(t, []int{10_000, 200_000, 200_000, 220_000}, 0)
+	requireWorkedOff(t, []int{10_000, 200_000, 200_000, 220_000, 450_000}, 3)
+}
+
+// requireWorkedOff always lets the earliest possible stage go on.
+func requireWorkedOff(t require.TestingT, sizes []int, secondStart int) {
+	d := newDirect(Config{MaxBytes: 1 << 20})
+	stage := func(i int) string { return fmt.Sprint(i) }
+	for i := range sizes {
+		d.declare(named(stage(i)))
+	}
+	require.NoError(t, d.publish(sized(stage(secondStart), 10_000)))
+	accepted := 1
+	for d.publish(sized("0", 10_000)) == nil {
+		accepted++
+	}
+	held := make([][]Delivery, len(sizes))
+	for i := 0; i < len(sizes); i++ {
+		if held[i] = append(held[i], d.takeAll(stage(i))...); len(held[i]) == 0 {
+			continue
+		}
+		b := Batch{Ack: held[i][:1]}
+		if i < len(sizes)-1 {
+			b.Publish = []Message{sized(stage(i+1), sizes[i+1])}
+		}
+		if d.try(b) == nil {
+			held[i], i = held[i][1:], -1
+		}
+	}
+	require.EqualValues(t, accepted, d.info(stage(len(sizes)-1)).Acknowledged, "sizes %v", sizes)
+}
+
 func TestResultsForEmptyQueuesHaveABound(t *testing.T) {
 	d := newDirect(Config{MaxBytes: 1 << 20})
 	d.declare(named("in"))
@@ -53,7 +94,7 @@ func TestResultsForEmptyQueuesHaveABound(t *testing.T) {
 		err = d.try(Batch{Ack: held[i : i+1], Publish: []Message{sized(fmt.Sprint("out", i), 500_000)}})
 	}
 	require.ErrorIs(t, err, coterie.ErrOverloaded)
-	require.InDelta(t, 8*MaxBatchBytes+1<<19, d.store.state.over(0), 510_000)
+	require.InDelta(t, 8*MaxBatchBytes+1<<18, d.store.state.over(0), 1<<18)
 }
 
 func TestStageBehindAnOvershootGoesOn(t *testing.T) {
