@@ -25,7 +25,8 @@
 //
 // If an operator deletes a stream, Declare creates it again. Without the stream of declarations, declare each queue and log
 // again; their messages are still there. A log that has lost its stream goes on at a far higher position, so its readers get
-// mq.TruncatedError. Do not reset a consumer, because its tokens would fall. Do not set deny_delete on a queue.
+// mq.TruncatedError, unless it is compacted. Do not reset a consumer, because its tokens would fall.
+// Do not set deny_delete on a queue.
 //
 // A foreign message comes from a plain NATS client. It gets its subject as Topic, and its headers as Attributes. Read returns it
 // as a record. Take moves it to the dead-letter queue. Without a dead-letter queue it stays, and Take passes over it.
@@ -65,6 +66,8 @@
 //   - The clock of each client ends a Lifetime. The stream stays until the next Declare or Delete.
 //   - Declare and Delete take several steps. Concurrent calls for one name are safe only if they declare the same settings. Do
 //     not declare a queue again just when its Lifetime ends, because another Declare or Delete may be removing its stream.
+//   - Repeat a Declare that was interrupted. If it has changed a queue just when the first Message.TTL over Queue.TTL came, a
+//     restart of the server would end that message at Queue.TTL. The next such message also repairs the queue.
 //
 // # Limits and costs
 //
@@ -77,7 +80,7 @@
 //
 // The server enforces the limits of a new queue. The publishers enforce a limit that a later Declare has added or lowered. Such a
 // publish takes one more round trip, and concurrent publishers take turns. Each repeated delivery adds two round trips.
-// The first Message.TTL over Queue.TTL costs a Declare, and needs its permissions.
+// A Message.TTL over Queue.TTL adds one round trip. The first such message costs a Declare, and needs its permissions.
 //
 // # Beside release 2
 //
@@ -92,6 +95,7 @@
 //   - This release creates a deleted queue or consumer again. Its tokens go on rising, but release 2 counts from 1. When release 2
 //     declares the queue, both use the lower tokens. Inspect may report too high an Accepted. So prefer a new name while
 //     release 2 runs.
+//   - Release 2 declares a log whose stream an operator has deleted. Positions then begin at 1, and readers see no gap.
 //   - This release declares a log with MaxBytes. A larger record of release 2 then gets an error, and no longer empties the partition.
 //
 // If release 2 acknowledges a message that this release has tried, the history of the message stays until its TTL or a Delete.

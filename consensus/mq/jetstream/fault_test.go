@@ -273,6 +273,27 @@ func TestConcurrentCallsKeepALongerTTL(t *testing.T) {
 	}
 }
 
+func TestLongerTTLRepairsAStreamButCreatesNone(t *testing.T) {
+	r := single(t)
+	r.queue(mq.Queue{TTL: time.Second})
+	long := mq.Message{Topic: "t", TTL: time.Hour}
+	config := func() natsjs.StreamConfig {
+		stream, err := r.js.Stream(r.ctx, r.stream("q"))
+		r.NoError(err)
+		return stream.CachedInfo().Config
+	}
+	before := config()
+	r.NoError(mq.Publish(r.ctx, r, long))
+	_, err := r.js.UpdateStream(r.ctx, before) // the last act of a concurrent Declare that crashes
+	r.NoError(err)
+	r.NoError(mq.Publish(r.ctx, r, long))
+	r.Zero(config().MaxAge)
+
+	r.queue(mq.Queue{TTL: time.Second})
+	r.NoError(r.js.DeleteStream(r.ctx, r.stream("q")))
+	r.ErrorIs(mq.Publish(r.ctx, r, long), mq.ErrNotFound)
+}
+
 func TestTokensRiseAfterTheConsumerIsDeleted(t *testing.T) {
 	t.Parallel()
 	for _, count := range []int{1, 3} {

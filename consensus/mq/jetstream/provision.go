@@ -64,7 +64,7 @@ func consumerConfig(q *mq.Queue, successor bool) natsjs.ConsumerConfig {
 func configureQueue(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo, e *entry, successor bool) {
 	q := e.Queue
 	cfg.Retention, cfg.Discard, cfg.AllowMsgTTL = natsjs.WorkQueuePolicy, natsjs.DiscardNew, true
-	cfg.MaxMsgs, cfg.MaxBytes = int64(q.MaxMessages), q.MaxBytes
+	cfg.MaxMsgs, cfg.MaxBytes, cfg.MaxAge = int64(q.MaxMessages), q.MaxBytes, 0
 	if q.TTL > 0 && !e.Ageless {
 		cfg.MaxAge = max(q.TTL, minAge)
 	}
@@ -83,18 +83,36 @@ func configureQueue(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo, e *entry, 
 // liftMaxAge prepares a queue for a message with a longer TTL. The server spares a message that never expires only while it
 // runs. At a restart it applies MaxAge to all messages.
 //
-// An update of a stream overwrites a concurrent update. So this change goes through the catalog, which makes the loser repeat.
-func (b *Broker) liftMaxAge(ctx context.Context, queue string) error {
-	return b.update(ctx, func(all entries) (entries, error) {
-		i := all.index(queue)
+// An update of a stream overwrites a concurrent update. So the change goes through the catalog, which makes the loser repeat.
+// The loser may crash instead, so each message checks the stream.
+func (b *Broker) liftMaxAge(ctx context.Context, target *entry) error {
+	if info, err := b.streamInfo(ctx, b.streamName(target.Name, 0)); err != nil || target.Ageless && info.Config.MaxAge == 0 {
+		return err
+	}
+	err := b.update(ctx, func(all entries) (entries, error) {
+		i := all.index(target.Name)
 		if i < 0 || all[i].Queue == nil {
-			return nil, notDeclared(queue)
+			return nil, notDeclared(target.Name)
 		}
-		e := &entry{Name: queue, Queue: all[i].Queue, Filter: all[i].Filter, Ends: all[i].Ends, Ageless: true}
-		p := provisioner{Broker: b, before: slices.Clone(all)}
-		return all.put(e), p.provide(ctx, e)
+		old, err := b.streamInfo(ctx, b.streamName(target.Name, 0))
+		if err != nil {
+			return nil, err
+		}
+		e := &entry{Name: target.Name, Queue: all[i].Queue, Filter: all[i].Filter, Ends: all[i].Ends, Ageless: true}
+		cfg, p := old.Config, provisioner{Broker: b}
+		configureQueue(&cfg, old, e, false)
+		if err = p.updateStream(ctx, old.Config, cfg); err == nil && !p.updated && all[i].Ageless {
+			err = errLifted
+		}
+		return all.put(e), err
 	})
+	if errors.Is(err, errLifted) {
+		return nil
+	}
+	return err
 }
+
+var errLifted = errors.New("another publisher was faster")
 
 // looser returns the limit that allows more. A limit below 1 is no limit, and becomes 0.
 func looser[T ~int64](a, b T) T {
@@ -170,12 +188,26 @@ func (p *provisioner) updateStream(ctx context.Context, old, cfg natsjs.StreamCo
 		return invalid("Name %q has the stream %s from a Declare of another kind; if Inspect does not know the name, delete the stream",
 			cfg.Description, cfg.Name)
 	}
+	if sameSettings(old, cfg) { // An update could undo a concurrent change.
+		return nil
+	}
 	err := p.change(ctx, p.resending(func(ctx context.Context) error {
 		_, err := p.js.UpdateStream(ctx, cfg)
 		return err
 	}))
 	p.updated = p.updated || err == nil
 	return err
+}
+
+// sameSettings compares the settings that this package makes. The server writes a missing limit as -1.
+func sameSettings(a, b natsjs.StreamConfig) bool {
+	settings := func(c natsjs.StreamConfig) [10]any {
+		return [...]any{
+			c.Description, max(c.Replicas, 1), c.Discard, c.AllowAtomicPublish, c.AllowMsgTTL,
+			c.MaxAge, max(c.MaxMsgs, 0), max(c.MaxBytes, 0), max(c.MaxMsgSize, 0), max(c.MaxMsgsPerSubject, 0),
+		}
+	}
+	return settings(a) == settings(b) && slices.Equal(a.Subjects, b.Subjects)
 }
 
 func (b *Broker) createStream(ctx context.Context, cfg natsjs.StreamConfig) error {

@@ -175,8 +175,8 @@ func (b *Broker) writeAll(ctx context.Context, writes []*write) error {
 		if err := w.checkSize(b.js.Conn().MaxPayload()); err != nil {
 			return err
 		}
-		if q := w.target.Queue; q != nil && outlasts(w.longestTTL, q) && !w.target.Ageless {
-			if err := b.liftMaxAge(ctx, q.Name); err != nil {
+		if q := w.target.Queue; q != nil && outlasts(w.longestTTL, q) {
+			if err := b.liftMaxAge(ctx, w.target); err != nil {
 				return err
 			}
 		}
