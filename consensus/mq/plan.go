@@ -18,7 +18,7 @@ type plan struct {
 	tight     bool             // the store would be over its limit
 	crowded   bool             // a message goes to its source, or to a later stage, and the consumers there have work
 	logged    int64            // the bytes that go to logs
-	source    *queue           // the latest stage among the queues of the acknowledgements
+	source    *queue           // the latest stage among the queues whose messages the batch finishes
 	beyond    bool             // the store is over its limit before the batch
 	unsure    int64            // the bytes of unlisted copies for logs that may drop as many
 	full      error            // of the first queue that would be over its limits
@@ -96,6 +96,9 @@ func (s *state) planUpTo(maxCopies int, r *request) (receipt Receipt, err error)
 		return receipt, err
 	}
 	s.plan.maxCopies, s.plan.beyond = maxCopies, s.upgraded() && s.over(0) > 0
+	if r.verb == verbResults {
+		s.plan.source, _ = s.resources[r.name].(*queue)
+	}
 	for i := 0; len(b.Publish) > 0 && i < len(b.Ack); i++ {
 		s.planAck(s.inFlight(&b.Ack[i]))
 	}

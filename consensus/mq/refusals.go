@@ -41,18 +41,18 @@ func lacksSpace(err error) bool {
 	return ok && refused.Is(coterie.ErrOverloaded)
 }
 
-// resultsKey marks the context of a Commit whose messages result from a delivery of an AtMostOnce queue. Such a Commit has no
-// acknowledgement to show that it works the store off.
+// resultsKey marks the context of a Commit whose messages result from a delivery of an AtMostOnce queue. Its value names that
+// queue. Such a Commit has no acknowledgement to show that it works the store off.
 type resultsKey struct{}
 
 // rehearse returns the refusal of a Commit for which the store lacks the space. It leaves all other errors to the command.
 func (c *Client) rehearse(ctx context.Context, r *request) error {
-	if ctx.Value(resultsKey{}) != nil {
+	if source, ok := ctx.Value(resultsKey{}).(string); ok {
 		if c.rules.Load() < secondRules {
 			_, _ = c.standing(ctx) // without an answer it stays a plain Commit
 		}
 		if c.rules.Load() >= secondRules {
-			r.verb = verbResults
+			r.verb, r.name = verbResults, source
 		}
 	}
 	query, err := c.prepare(ctx, r)

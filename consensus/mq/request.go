@@ -81,7 +81,10 @@ func (r *request) code(c *codec) {
 		number(c, &r.peek.After, &r.until)
 	case verbSeek:
 		c.claim(&r.claim)
-	case verbCommit, verbResults:
+	case verbCommit:
+		c.batch(&r.batch)
+	case verbResults:
+		c.string(&r.name)
 		c.batch(&r.batch)
 	case verbSettle:
 		c.config(&r.limits)

@@ -112,10 +112,9 @@ func (s *state) errFull() error {
 func (s *state) checkReserve(messages []Message, working bool) error {
 	p, limit := &s.plan, s.limits.MaxBytes
 	displaced := s.displaced(messages) + p.unsure
-	growth, share := p.total.net().bytes-displaced, max(limit/4, 8*MaxBatchBytes)
-	last := 3*share - 2*share>>p.stage()
+	growth, last := p.total.net().bytes-displaced, p.lastReserve(limit)
 	if p.logged > displaced {
-		last -= share / 4
+		last -= max(limit/16, 2*MaxBatchBytes)
 	}
 	switch {
 	case growth <= 0, s.over(growth) <= 0:
@@ -127,8 +126,23 @@ func (s *state) checkReserve(messages []Message, working bool) error {
 	return nil
 }
 
-// maxStage ends the count in a cycle of queues.
-const maxStage = 32
+const (
+	maxStage = 32 // ends the count in a cycle of queues
+	maxSteps = 8  // the stages behind the second one that get more reserve
+)
+
+// lastReserve returns how far above the limit a batch for idle queues may begin. The second stage gets much more than the first,
+// which may overshoot by a wide fan-out. A first stage with little left to do gets ahead of a pipeline that is stuck.
+func (p *plan) lastReserve(limit int64) int64 {
+	first, step := max(limit/4, 8*MaxBatchBytes), max(limit/32, 2*MaxBatchBytes)
+	switch stage := int64(p.stage()); {
+	case stage > 0:
+		return first + max(limit/2, 8*MaxBatchBytes) + min(stage-1, maxSteps)*step
+	case p.source != nil && p.source.bytes <= 2*MaxBatchBytes:
+		return first + first/4
+	}
+	return first
+}
 
 func (p *plan) stage() uint8 {
 	if p.source == nil {

@@ -94,7 +94,45 @@ func TestResultsForEmptyQueuesHaveABound(t *testing.T) {
 		err = d.try(Batch{Ack: held[i : i+1], Publish: []Message{sized(fmt.Sprint("out", i), 500_000)}})
 	}
 	require.ErrorIs(t, err, coterie.ErrOverloaded)
-	require.InDelta(t, 8*MaxBatchBytes+1<<18, d.store.state.over(0), 1<<18)
+	require.InDelta(t, 10*MaxBatchBytes+1<<18, d.store.state.over(0), 1<<18)
+}
+
+func TestSmallPipelinePassesAStuckPipeline(t *testing.T) {
+	d := newDirect(Config{MaxBytes: 4 << 20})
+	d.declare(named("a"), named("b"), named("unread"), named("small"), named("out"))
+	require.NoError(t, d.publish(Message{Topic: "small"}))
+	d.fill(func(int) Message { return sized("a", 1000) })
+	for held := d.takeAll("a"); d.try(Batch{Ack: held[:1], Publish: []Message{sized("b", 400_000)}}) == nil; held = held[1:] {
+		require.NoError(t, d.try(Batch{Ack: d.takeAll("b"), Publish: []Message{sized("unread", 390_000)}}))
+	}
+	require.NoError(t, d.try(Batch{Ack: d.takeAll("small"), Publish: []Message{sized("out", 100)}}))
+}
+
+func TestAtMostOnceQueueIsAStageToo(t *testing.T) {
+	onOneNode(t, func(c *cluster) {
+		c.queue(Queue{Name: "a"})
+		c.queue(Queue{Name: "b"})
+		c.queue(Queue{Name: "c", AtMostOnce: true})
+		c.queue(Queue{Name: "d"})
+		count := 0
+		for ; Publish(c.ctx, c, sized("a", 50_000)) == nil; count++ {
+			require.Less(t, count, 100)
+		}
+		stage := func(from, to string, size int, takes time.Duration) func() {
+			return c.background(func(ctx context.Context) error {
+				return Process(ctx, c, from, 1, func(context.Context, Delivery) ([]Message, error) {
+					time.Sleep(takes)
+					return []Message{sized(to, size)}, nil
+				})
+			})
+		}
+		defer stage("a", "b", 440_000, 10*time.Millisecond)()
+		defer stage("b", "c", 440_000, 0)()
+		defer stage("c", "d", 510_000, 2*time.Second)()
+		for range count {
+			c.ack(c.take("d"))
+		}
+	})
 }
 
 func TestStageBehindAnOvershootGoesOn(t *testing.T) {
@@ -119,7 +157,7 @@ func TestCycleCannotGrowAFullStoreForEver(t *testing.T) {
 	require.NoError(t, d.publish(Message{Topic: "0"}))
 	d.fill(func(int) Message { return sized("in", 3000) })
 	for i := 0; d.try(Batch{Ack: d.takeAll(fmt.Sprint(i % 2)), Publish: []Message{{Topic: fmt.Sprint(1 - i%2)}, sized("l", 500_000)}}) == nil; i++ {
-		require.Less(t, d.store.state.used(), int64(limit*7/4))
+		require.Less(t, d.store.state.used(), int64(limit*7/4+(2*maxSteps+1)*MaxBatchBytes))
 	}
 }
 

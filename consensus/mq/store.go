@@ -24,7 +24,7 @@ type Config struct {
 	//
 	// A full store can be worked off. A Commit that does not grow the store passes. A Commit with acknowledgements may exceed the
 	// limit by an eighth. If its messages go to queues whose consumers have no work, it may begin a quarter above the limit, or 8 MB
-	// if that is more. The second stage of a pipeline that needs space gets twice that reserve, and later stages up to three times.
+	// if that is more. Each of the next nine stages of a pipeline that need space gets more, up to the limit plus 32 MB.
 	MaxBytes int64
 	// MaxProducers bounds the table of producers. Default 65,536. The producer that was silent for longest is dropped, and gets
 	// ErrProducerExpired. A Bloom filter remembers the dropped names, so a new name can get that error too. After a million

@@ -75,7 +75,7 @@ func secondSample() (s *Store, commands, answers [][]byte) {
 		{verb: verbDeclare, declaration: Log{Name: "gone", Topics: []string{"v"}}},
 		{verb: verbDeclare, declaration: Queue{Name: "brief", Topics: []string{"v"}, AckWait: 1e6, MaxTimeouts: 1, Lifetime: 2e6}},
 		{verb: verbDeclare, declaration: Queue{Name: "suspects", Topics: []string{"v"}, AckWait: 1e6, MaxTimeouts: 2}},
-		{verb: verbResults, batch: Batch{Publish: []Message{{Topic: "v"}}}},
+		{verb: verbResults, name: "q", batch: Batch{Publish: []Message{{Topic: "v"}}}},
 		{verb: verbTake, take: Take{Queue: "brief"}}, {verb: verbTake, take: Take{Queue: "suspects"}},
 	} {
 		apply(0, r)

@@ -302,7 +302,7 @@ func (w *worker) report(d Delivery, failure error) {
 // publish publishes results that no token guards. So it tries again only if the broker has certainly refused them.
 func (w *worker) publish(results []Message) error {
 	for earlier := 0; ; earlier++ {
-		err := Publish(context.WithValue(w.cleanup, resultsKey{}, true), w.Broker, results...)
+		err := Publish(context.WithValue(w.cleanup, resultsKey{}, w.Queue), w.Broker, results...)
 		w.reportWait(err)
 		if !temporary(err) || errors.Is(err, coterie.ErrUnknownOutcome) || pauses().Wait(w.cleanup, earlier) != nil {
 			return err
