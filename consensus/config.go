@@ -39,9 +39,9 @@ type Config struct {
 	// goes back. If it is more than a second ahead of Clock, it goes on by the monotonic clock, a sixteenth slower, until
 	// Clock has caught up.
 	//
-	// If Clock leaps more than 25 hours ahead of the monotonic clock, or of the entries of a busy leader, the leap counts 15
-	// minutes after this node has noticed it. So a mistake that is corrected in time ends no deadline. A true leap then also
-	// ages the entries of those minutes. A node believes the time at which it starts.
+	// Clock may leap more than 25 hours ahead of the monotonic clock, or of the entries of a busy leader. The node then ignores
+	// the leap for 15 minutes. So a mistake that is corrected in time ends no deadline. A true leap then also ages the entries
+	// of those minutes. A node believes the time at which it starts.
 	Clock func() time.Time
 	// Check is the host's: it sees each message before the core does.
 	Check func(from coterie.NodeID, payload []byte) error

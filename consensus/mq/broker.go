@@ -60,11 +60,13 @@ type Delivery struct {
 	Queue string
 	// Token is higher than the token of every earlier delivery of the queue. To guard an effect outside of the broker, pass it
 	// to a lock.Fence. Use the message's ID as the name there, or its Key in an InOrder queue.
-	Token     uint64
-	Attempt   int           // 1 in the first delivery
-	Time      time.Time     // when the message entered the queue
-	AckWait   time.Duration // the time for the acknowledgement; 0 in an AtMostOnce queue, which accepts none
-	LastError string        // why the preceding attempt failed, or why a dead letter died
+	Token   uint64
+	Attempt int           // 1 in the first delivery
+	Time    time.Time     // when the message entered the queue
+	AckWait time.Duration // the time for the acknowledgement; 0 in an AtMostOnce queue, which accepts none
+	// LastError says why the preceding attempt failed, or why a dead letter died. Before the last time-out it ends with
+	// "; the next time-out is final". Work runs such a delivery alone.
+	LastError string
 }
 
 // Record is a message in a log.

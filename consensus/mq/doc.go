@@ -29,7 +29,7 @@
 //   - A late acknowledgement fails its whole Commit. So a handler may run twice, but its results are published once.
 //   - The repeats of a producer are dropped without a time window, also after restarts.
 //   - A dead letter moves in the log entry that ends its last attempt.
-//   - A full store can be worked off, also by a pipeline: see [Config].
+//   - A full store can be worked off, also by a pipeline, within the limits that [Config] states.
 //   - A message that kills its consumers dies alone: see Queue.MaxTimeouts.
 //   - A reader that has missed records gets a [*TruncatedError], also after its log was deleted and declared again.
 //   - Only the log's clock decides delays and deadlines. They survive restarts, and they end on an idle log too.

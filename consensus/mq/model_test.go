@@ -157,7 +157,7 @@ func (m *model) take(t *rapid.T) {
 func (m *model) settle(t *rapid.T) {
 	flying := slices.DeleteFunc(slices.Clone(m.jobs), func(j *job) bool { return j.token == 0 })
 	if len(flying) == 0 {
-		t.Skip()
+		t.Skip("no delivery is in flight, so rapid draws another action")
 	}
 	j, b := rapid.SampledFrom(flying).Draw(t, "delivery"), Batch{}
 	d := []Delivery{{Queue: "q", Token: j.token}}

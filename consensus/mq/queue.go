@@ -83,7 +83,7 @@ type queue struct {
 	accepted, acknowledged, dead, expired uint64
 	orphan                                bool // it has the dead letters of a temporary queue that has ended, and ends when it is empty
 	cleared                               int  // the suspects that were acknowledged since the last time-out of a suspect
-	// stage is 0 while the store has space. In a full store it counts the growing commits on the way to this queue.
+	// In a full store, stage counts the growing commits on the way to this queue. A message that finds space resets it.
 	stage uint8
 	backlog
 }

@@ -25,6 +25,9 @@ type Config struct {
 	// A full store can be worked off. A Commit that does not grow the store passes. A Commit with acknowledgements may exceed the
 	// limit by an eighth. If its messages go to queues whose consumers have no work, it may begin a quarter above the limit, or 8 MB
 	// if that is more. Each of the next nine stages of a pipeline that need space gets more, up to the limit plus 32 MB.
+	//
+	// The reserve can run out, and a stage then waits for real space. That happens if a stage fills a log or multiplies the
+	// messages of its own queue. It can also happen after a Commit of many megabytes, or beside a pipeline without its last consumer.
 	MaxBytes int64
 	// MaxProducers bounds the table of producers. Default 65,536. The producer that was silent for longest is dropped, and gets
 	// ErrProducerExpired. A Bloom filter remembers the dropped names, so a new name can get that error too. After a million

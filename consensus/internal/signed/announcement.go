@@ -18,7 +18,7 @@ type announcement struct {
 	to                  int
 	incarnation, serial uint64
 	challenge, echo     uint64 // the sender's challenge, and the receiver's
-	rules               uint64 // of the state machine; see consensus.Upgrader
+	rules               uint64 // the number of the state machine's rules; see consensus.Upgrader
 	limits              []byte // the digest of the command that sets them; empty if there is no such command
 	sessions            []byte // the limits of the sessions; may be empty
 	sessionsSignature   []byte // of these limits alone, for a proof; empty with them

@@ -47,7 +47,7 @@ func (m *model) drawProcess(t *rapid.T, cut bool) int {
 		}
 	}
 	if len(fitting) == 0 {
-		t.Skip()
+		t.Skip("no process fits, so rapid draws another action")
 	}
 	return rapid.SampledFrom(fitting).Draw(t, "process")
 }
@@ -55,7 +55,7 @@ func (m *model) drawProcess(t *rapid.T, cut bool) int {
 func (m *model) drawActive(t *rapid.T) *modelled {
 	active := slices.DeleteFunc(slices.Clone(m.list), func(r *modelled) bool { return !m.active(r) })
 	if len(active) == 0 {
-		t.Skip()
+		t.Skip("no registration is active, so rapid draws another action")
 	}
 	return active[rapid.IntRange(0, len(active)-1).Draw(t, "registration")]
 }
