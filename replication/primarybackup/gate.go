@@ -69,6 +69,7 @@ func (c *Core) joins(from coterie.NodeID, m *message) bool {
 	case i.gate.Disk(from) == greeting.SameDisk || slices.ContainsFunc(c.log.entries, func(e Entry) bool { return e.group() == m.group }):
 	case c.rival(greeting.ID(m.group)) != "":
 		return false
+	case m.kind == kindRefused && c.lead != nil && c.metNameless(from): // deposed before the group got its identity
 	case m.kind != kindAppend: // an outdated primary needs the answers of release 2, see abdicates
 		return i.outdated && c.ungated(from) && (m.kind == kindSealed || m.kind == kindRefused)
 	case c.ungated(from): // release 2 does not repeat its view
@@ -77,6 +78,12 @@ func (c *Core) joins(from coterie.NodeID, m *message) bool {
 	}
 	c.name(m.group)
 	return true
+}
+
+// metNameless reports whether the newest greeting of a member names no group.
+func (c *Core) metNameless(id coterie.NodeID) bool {
+	g, greeted := c.identity.gate.Find(id)
+	return greeted && g.Group == 0
 }
 
 // rival returns a member that has greeted with the identity of another group than the given one, or "".
@@ -107,6 +114,12 @@ func (c *Core) onGreeting(from coterie.NodeID, payload []byte) error {
 		r.Err = &greeting.MismatchError{
 			What: "group", Self: rival, Peer: from, Ours: g.Group.String(), Theirs: r.Greeting.Group.String(),
 			Remedy: "this node joins neither group until its addresses lead to one group only",
+		}
+	}
+	if c.lead != nil && i.folder.Group == 0 && r.Greeting.Group != 0 && r.Disk == greeting.FirstDisk && r.Err == nil {
+		r.Err = &greeting.MismatchError{
+			What: "group", Self: c.cfg.ID, Peer: from, Ours: i.folder.Group.String(), Theirs: r.Greeting.Group.String(),
+			Remedy: "if the group has replaced this primary, install its present view on this node; otherwise correct the address",
 		}
 	}
 	c.out.Emit(r)

@@ -185,6 +185,41 @@ func TestEmptyNodeFollowsOnlyTheViewOfItsMaster(t *testing.T) {
 	require.Zero(t, stray.core.log.last())
 }
 
+// The others choose a new primary, and only then give the group its identity.
+func TestPrimaryThatIsCutOffWhileTheGroupFormsLearnsOfItsEnd(t *testing.T) {
+	for rounds := range 8 {
+		b := newBench(t, trio, 0)
+		for _, id := range trio.members() {
+			b.wipe(id)
+		}
+		for range rounds {
+			b.deliver()
+		}
+		deposed := b.labs["a"]
+		delete(b.labs, "a")
+		require.NoError(t, b.labs["b"].core.Install(time0, View{Epoch: 2, Primary: "b", Backups: []coterie.NodeID{"c"}}))
+		b.beats(30)
+		require.NotZero(t, b.labs["b"].core.identity.folder.Group)
+		b.labs["a"] = deposed
+		if rounds > 0 {
+			b.beats(30)
+			require.False(t, deposed.core.Leading(), "after %d rounds", rounds)
+			continue
+		}
+		// It has never met the others, so they may be another group.
+		for _, e := range deposed.ready().Send {
+			require.NoError(t, b.labs[e.To].core.Step(time0, "a", e.Payload))
+		}
+		for _, e := range b.labs["b"].ready().Send {
+			if e.To == "a" {
+				require.NoError(t, deposed.core.Step(time0, "b", e.Payload))
+			}
+		}
+		require.Contains(t, fmt.Sprint(deposed.ready().Events), "install its present view")
+		require.Equal(t, trio, deposed.core.view)
+	}
+}
+
 // An empty node that reaches another group tells that group the view of its own master.
 func TestViewOfANodeWithoutIdentityIsNotBelieved(t *testing.T) {
 	b := newBench(t, trio, 0, "a", "b", "c")
