@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
@@ -54,6 +55,7 @@ func TestSagasOfAnyShapeAgreeWithTheModel(t *testing.T) {
 			w.deliver(func() int {
 				if cancelIn--; cancelIn == 0 {
 					_ = w.services["starter"].Cancel(ctx, "id") // the starter may have crashed
+					synctest.Wait()                             // its relay adds to the queue
 				}
 				i := random.IntN(len(w.queue))
 				if random.IntN(3) == 0 {
