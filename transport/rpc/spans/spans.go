@@ -172,8 +172,8 @@ func (r *Recorder) Spans() []Span {
 
 // Metrics counts the spans of a Recorder.
 type Metrics struct {
-	Recorded uint64
-	Evicted  uint64 // replaced by newer spans
+	Recorded uint64 `help:"Spans that were recorded."`
+	Evicted  uint64 `help:"Spans that newer spans have replaced."`
 }
 
 // Metrics returns the counters.

@@ -3,7 +3,11 @@ package spans
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
+	"unicode/utf8"
+
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // tree is a span with its descendants. Its times count from the start of the root, and are corrected for clock skew.
@@ -85,9 +89,9 @@ func (t *tree) walkBack(path []Step, depth int, from, to time.Duration) []Step {
 	return append(path, Step{Span: t.Span, Depth: depth, Self: self})
 }
 
-// Origin returns the deepest span that failed first, and false if no span of the trace failed.
-// From a failed span it descends to the child that failed first. It therefore blames neither a sibling that was cancelled later,
-// nor an error that another handler absorbed.
+// Origin returns the deepest span with the error of a trace, and false if no span of the trace failed.
+// From a failed span it descends to the child whose error that span returned, with or without wrapping. It therefore blames neither
+// a sibling that was cancelled later, nor an error that a handler absorbed. A handler that returns an error of its own is the origin.
 func Origin(all []Span, trace [16]byte) (Span, bool) {
 	for _, root := range treesOf(all, trace) {
 		if origin := root.origin(); origin != nil {
@@ -99,8 +103,8 @@ func Origin(all []Span, trace [16]byte) (Span, bool) {
 
 func (t *tree) origin() *tree {
 	if t.Failed() {
-		if i := slices.IndexFunc(t.children, (*tree).Failed); i >= 0 {
-			return t.children[i].origin()
+		if cause := t.cause(); cause != nil {
+			return cause.origin()
 		}
 		return t
 	}
@@ -111,4 +115,46 @@ func (t *tree) origin() *tree {
 		}
 	}
 	return first
+}
+
+// cause returns the child whose error the span has, or nil. Among several it takes the first child after whose end no other call
+// began, or else the last child.
+func (t *tree) cause() (cause *tree) {
+	var lastStart time.Duration
+	for _, child := range t.children {
+		lastStart = max(lastStart, child.start)
+	}
+	for _, passed := range []func(*tree) bool{t.quotes, t.endsLike} {
+		for _, child := range t.children {
+			if !child.Failed() || !passed(child) {
+				continue
+			}
+			if cause = child; child.end > lastStart || child.start == lastStart {
+				break
+			}
+		}
+		if cause != nil {
+			break
+		}
+	}
+	return cause
+}
+
+// quotes reports whether the error of the span contains the error of a child. A text that was cut may end inside that error.
+func (t *tree) quotes(child *tree) bool {
+	if strings.Contains(t.Error, child.Error) {
+		return true
+	}
+	const leastQuote = 16 // bytes; a shorter match could be chance
+	for i := 0; len(t.Error) > maxErrorBytes-utf8.UTFMax && i <= len(t.Error)-leastQuote; i++ {
+		if strings.HasPrefix(child.Error, t.Error[i:]) {
+			return true
+		}
+	}
+	return false
+}
+
+// endsLike reports whether the span has failed with a child, although their texts differ. A client words a time-out by itself.
+func (t *tree) endsLike(child *tree) bool {
+	return t.Kind == KindClient || t.Code == child.Code && t.Code != rpc.Failed
 }

@@ -3,6 +3,7 @@ package spans_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,6 +75,46 @@ func TestOriginIsTheDeepestSpanThatFailedFirst(t *testing.T) {
 		require.Equal(t, want, origin.ID[0])
 		require.Equal(t, want != 0, ok)
 	}
+}
+
+func TestOriginHasTheErrorThatTheHandlerReturned(t *testing.T) {
+	long := strings.Repeat("the disk is full; ", 20)
+	for name, x := range map[string]struct {
+		returned string
+		calls    []string // their errors, one call after the other
+		want     byte     // 1 is the handler
+	}{
+		"absorbed":         {"disk full", []string{"not found", "disk full"}, 3},
+		"wrapped":          {"get: disk full", []string{"not found", "disk full"}, 3},
+		"failed cleanup":   {"get: disk full", []string{"disk full", "closed"}, 2},
+		"similar texts":    {"user not found", []string{"not found", "user not found", ""}, 3},
+		"last try":         {"busy", []string{"busy", "busy"}, 3},
+		"its own error":    {"bad name", []string{"not found"}, 1},
+		"texts are cut":    {("get: " + long)[:256], []string{long[:256], "closed"}, 2},
+		"cut, but its own": {strings.Repeat("x", 256), []string{long[:256]}, 1},
+	} {
+		var all []spans.Span
+		for i, text := range append([]string{x.returned}, x.calls...) {
+			s := span(byte(i+1), 1, spans.KindLocal, "a", int64(i), int64(i+1))
+			if i == 0 {
+				s = span(1, 0, spans.KindLocal, "a", 0, 10)
+			}
+			if s.Error = text; text != "" {
+				s.Code = rpc.Failed
+			}
+			all = append(all, s)
+		}
+		origin, _ := spans.Origin(all, trace)
+		require.Equal(t, x.want, origin.ID[0], name)
+	}
+}
+
+func TestOriginOfATimeOutIsTheSpanThatWaited(t *testing.T) {
+	all := fanOut(1, 6, 7, 8)
+	all[0].Error, all[5].Error = "get: rpc: deadline exceeded", "rpc: deadline exceeded"
+	all[6].Error, all[7].Error = "context canceled", "context canceled"
+	origin, _ := spans.Origin(all, trace)
+	require.EqualValues(t, 8, origin.ID[0])
 }
 
 func TestDependenciesCountEachCallOnce(t *testing.T) {
