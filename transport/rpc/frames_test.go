@@ -139,7 +139,7 @@ func TestTraceparent(t *testing.T) {
 	require.Equal(t, byte(1), later.Flags)
 
 	// OpenTelemetry ignores a header of version 00 with flags that this version does not define.
-	for came, want := range map[string]string{"00": "00", "01": "01", "03": "01", "08": "00", "ff": "01"} {
+	for came, want := range map[string]string{"00": "00", "01": "01", "02": "02", "03": "03", "08": "00", "ff": "03"} {
 		trace, err := ParseTraceparent("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-" + came)
 		require.NoError(t, err)
 		require.Equal(t, "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-"+want, trace.Traceparent())
@@ -270,7 +270,7 @@ func FuzzTraceparent(f *testing.F) {
 	f.Add("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")
 	f.Fuzz(func(t *testing.T, s string) {
 		if tr, err := ParseTraceparent(s); err == nil && strings.HasPrefix(s, "00") {
-			flags := fmt.Sprintf("%02x", tr.Flags&sampled) // the others are left out
+			flags := fmt.Sprintf("%02x", tr.Flags&definedFlags) // the others are left out
 			require.Equal(t, s[:len(s)-len(flags)]+flags, tr.Traceparent())
 		}
 	})

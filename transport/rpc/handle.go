@@ -11,9 +11,10 @@ import (
 
 // Info describes the call that an Interceptor surrounds.
 type Info struct {
-	Method string
-	Peer   coterie.NodeID // at a server the caller, see Peer; at a client the server, if it is known
-	Stream bool
+	Method string         `metric:"-"`
+	Peer   coterie.NodeID `metric:"-"` // at a server the caller, see Peer; at a client the server, if it is known
+	Stream bool           `help:"It is 1 for a stream, and 0 for a unary call."`
+	Addr   string         `metric:"-"` // at a client: ClientConfig.Addr, which is empty for a client of several servers
 }
 
 // Next is the rest of a call: the inner interceptors, and the handler or the network.

@@ -27,7 +27,7 @@ func Call[Req, Resp any](ctx context.Context, c *Client, method string, req Req)
 	if len(c.cfg.Intercept) == 0 {
 		return invoke[Req, Resp](ctx, c, method, req)
 	}
-	next := intercept(c.cfg.Intercept, Info{Method: method, Peer: c.cfg.Peer}, func(ctx context.Context, v any) (any, error) {
+	next := intercept(c.cfg.Intercept, Info{Method: method, Peer: c.cfg.Peer, Addr: c.cfg.Addr}, func(ctx context.Context, v any) (any, error) {
 		req, err := as[Req](v)
 		if err != nil {
 			return nil, err
@@ -155,7 +155,7 @@ func Open[Req, Resp any](ctx context.Context, c *Client, method string) (*Stream
 		s, release, err = l.open(ctx, m, formsOf[Req, Resp](c.cfg.Codec))
 		return nil, err
 	}
-	info := Info{Method: method, Peer: c.cfg.Peer, Stream: true}
+	info := Info{Method: method, Peer: c.cfg.Peer, Stream: true, Addr: c.cfg.Addr}
 	if _, err := intercept(c.cfg.Intercept, info, open)(ctx, nil); err != nil {
 		if release != nil {
 			release()

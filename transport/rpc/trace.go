@@ -6,13 +6,13 @@ import (
 	"fmt"
 )
 
-// Trace is the position of a call in a distributed trace, as defined by W3C Trace Context (Level 1, 2021). A client's
+// Trace is the position of a call in a distributed trace, as defined by W3C Trace Context (Level 2). A client's
 // call carries the trace of its context to the handler's context. The zero value means no trace. This package makes no
 // spans. An Interceptor makes them, as in package spans, and puts the new trace into the context by WithTrace.
 type Trace struct {
 	TraceID [16]byte
 	SpanID  [8]byte // parent-id
-	Flags   byte    // 1 is sampled
+	Flags   byte    // 1 is sampled; 2 says that the trace id is random
 	State   string  // tracestate, as it came; at most 512 bytes travel
 }
 
@@ -24,13 +24,13 @@ const (
 // IsZero reports whether there is no trace.
 func (t Trace) IsZero() bool { return t.TraceID == [16]byte{} }
 
-// sampled is the one flag that version 00 defines for every reader.
-const sampled = 1
+// definedFlags are the flags sampled and random.
+const definedFlags = 1 | 2
 
-// Traceparent returns the header's value, "00-<trace id>-<parent id>-<flags>". Flags other than sampled are left out, as
-// W3C Trace Context demands of flags that it does not define (section 3.2.2.5.2). OpenTelemetry refuses a header with them.
+// Traceparent returns the header's value, "00-<trace id>-<parent id>-<flags>". Flags other than sampled and random are left
+// out, as W3C Trace Context demands of flags that it does not define. OpenTelemetry refuses a header with them.
 func (t Trace) Traceparent() string {
-	return fmt.Sprintf("00-%x-%x-%02x", t.TraceID, t.SpanID, t.Flags&sampled)
+	return fmt.Sprintf("00-%x-%x-%02x", t.TraceID, t.SpanID, t.Flags&definedFlags)
 }
 
 // ParseTraceparent reads the value of a traceparent header; State is left empty. It reads the known parts of an unknown

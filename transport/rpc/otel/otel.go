@@ -13,13 +13,20 @@
 //
 // # Limits
 //
-// Baggage does not travel. Beyond 1,000 methods, the metrics count further methods as "other".
+// Baggage does not travel. Beyond 1,000 methods, the metrics count further methods as "_OTHER".
 // The span of a client's stream ends on the goroutine that reads the connection, so use a batching span processor.
 //
 // # Names
 //
-// A span has the name of its method. The histograms rpc.client.call.duration and rpc.server.call.duration count seconds.
-// Both have the attributes rpc.system.name and rpc.method. A failed call adds error.type, the number of its rpc.Code.
+// The names follow the RPC conventions of OpenTelemetry, in the version that this module requires. A span has the name of its
+// method. The histograms rpc.client.call.duration and rpc.server.call.duration count seconds. Both have these attributes:
+//
+//	rpc.system.name              "coterie"
+//	rpc.method                   the name of the method
+//	rpc.response.status_code     the rpc.Code, such as "OK" or "DEADLINE_EXCEEDED"; the number for a code of the application
+//	error.type                   the same text, only for a failed call
+//	server.address, server.port  from rpc.ClientConfig.Addr, only at a client
+//
 // Spans also have coterie.peer.
 package otel
 
@@ -27,6 +34,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -100,25 +109,55 @@ func (i *Interceptors) Server(ctx context.Context, info rpc.Info, request any, n
 }
 
 func (i *Interceptors) start(ctx context.Context, kind trace.SpanKind, info rpc.Info) (_ context.Context, end func(error)) {
-	system, method, began := attribute.String("rpc.system.name", "coterie"), validText(info.Method), time.Now()
-	ctx, span := i.tracer.Start(withRemoteParent(ctx), method, trace.WithSpanKind(kind), trace.WithAttributes(
-		system, attribute.String("rpc.method", method), attribute.String("coterie.peer", validText(string(info.Peer)))))
+	common := append(serverAttributes(info.Addr), attribute.String("rpc.system.name", "coterie"))
+	method, began := validText(info.Method), time.Now()
+	ctx, span := i.tracer.Start(withRemoteParent(ctx), method, trace.WithSpanKind(kind), trace.WithAttributes(common...),
+		trace.WithAttributes(attribute.String("rpc.method", method), attribute.String("coterie.peer", validText(string(info.Peer)))))
 	if s := span.SpanContext(); s.IsValid() {
 		ctx = rpc.WithTrace(ctx, rpc.Trace{
 			TraceID: s.TraceID(), SpanID: s.SpanID(), Flags: byte(s.TraceFlags()), State: s.TraceState().String(),
 		})
 	}
 	return ctx, func(err error) {
-		attributes := []attribute.KeyValue{system, attribute.String("rpc.method", i.admit(method))}
+		status := statusOf(err)
+		outcome := []attribute.KeyValue{attribute.String("rpc.response.status_code", status)}
 		if err != nil {
-			failure := attribute.String("error.type", strconv.Itoa(int(cmp.Or(rpc.CodeOf(err), rpc.Failed))))
-			attributes = append(attributes, failure)
-			span.SetAttributes(failure)
+			outcome = append(outcome, attribute.String("error.type", status))
 			span.SetStatus(codes.Error, validText(err.Error()))
 		}
-		i.durations[kind].Record(ctx, time.Since(began).Seconds(), metric.WithAttributes(attributes...))
+		span.SetAttributes(outcome...)
+		all := append(slices.Concat(common, outcome), attribute.String("rpc.method", i.admit(method)))
+		i.durations[kind].Record(ctx, time.Since(began).Seconds(), metric.WithAttributes(all...))
 		span.End()
 	}
+}
+
+// serverAttributes describes an address. An address without a port, such as the path of a socket, stays whole.
+func serverAttributes(addr string) []attribute.KeyValue {
+	if addr == "" {
+		return nil
+	}
+	host, digits, _ := net.SplitHostPort(addr)
+	port, err := strconv.Atoi(digits)
+	if err != nil {
+		return []attribute.KeyValue{attribute.String("server.address", validText(addr))}
+	}
+	return []attribute.KeyValue{attribute.String("server.address", validText(host)), attribute.Int("server.port", port)}
+}
+
+var statusNames = map[rpc.Code]string{
+	rpc.Failed: "FAILED", rpc.Canceled: "CANCELED", rpc.DeadlineExceeded: "DEADLINE_EXCEEDED", rpc.UnknownMethod: "UNKNOWN_METHOD",
+	rpc.BadRequest: "BAD_REQUEST", rpc.Overloaded: "OVERLOADED", rpc.Unavailable: "UNAVAILABLE", rpc.Internal: "INTERNAL",
+	rpc.UnknownOutcome: "UNKNOWN_OUTCOME", rpc.NotLeader: "NOT_LEADER", rpc.NoQuorum: "NO_QUORUM",
+	rpc.SessionExpired: "SESSION_EXPIRED", rpc.TooLarge: "TOO_LARGE",
+}
+
+func statusOf(err error) string {
+	if err == nil {
+		return "OK"
+	}
+	code := cmp.Or(rpc.CodeOf(err), rpc.Failed)
+	return cmp.Or(statusNames[code], strconv.Itoa(int(code)))
 }
 
 // validText repairs invalid UTF-8, which Protocol Buffers cannot encode as a string.
@@ -131,8 +170,9 @@ func withRemoteParent(ctx context.Context) context.Context {
 		return ctx
 	}
 	state, _ := trace.ParseTraceState(t.State) // The trace continues without a malformed state.
+	flags := trace.TraceFlags(t.Flags) & (trace.FlagsSampled | trace.FlagsRandom)
 	return trace.ContextWithRemoteSpanContext(ctx, trace.NewSpanContext(trace.SpanContextConfig{
-		TraceID: t.TraceID, SpanID: t.SpanID, TraceFlags: trace.TraceFlags(t.Flags) & trace.FlagsSampled, TraceState: state,
+		TraceID: t.TraceID, SpanID: t.SpanID, TraceFlags: flags, TraceState: state,
 	}))
 }
 
@@ -141,7 +181,7 @@ func (i *Interceptors) admit(method string) string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if !i.methods[method] && len(i.methods) >= metrics.MaxLabelValues {
-		return "other"
+		return "_OTHER"
 	}
 	i.methods[method] = true
 	return method

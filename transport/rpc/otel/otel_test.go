@@ -3,6 +3,7 @@ package otel_test
 import (
 	"context"
 	"fmt"
+	"maps"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -26,7 +27,7 @@ func TestStreamHasOneSpanOnEachSide(t *testing.T) {
 			}
 			return nil
 		})
-		parent := rpc.Trace{TraceID: [16]byte{1}, SpanID: [8]byte{2}, Flags: 1, State: "k=v"}
+		parent := rpc.Trace{TraceID: [16]byte{1}, SpanID: [8]byte{2}, Flags: 3, State: "k=v"}
 		stream := must(rpc.Open[int, int](rpc.WithTrace(t.Context(), parent), client, "m"))
 		require.Empty(t, recorder.Ended())
 		stream.CloseSend()
@@ -41,6 +42,7 @@ func TestStreamHasOneSpanOnEachSide(t *testing.T) {
 		for _, span := range spans {
 			require.Equal(t, want, span.Status().Code)
 			require.EqualValues(t, parent.TraceID, span.SpanContext().TraceID())
+			require.EqualValues(t, parent.Flags, span.SpanContext().TraceFlags())
 			require.Equal(t, parent.State, span.SpanContext().TraceState().String())
 		}
 	}
@@ -64,5 +66,29 @@ func TestMetricsCountErrorsAndBoundTheMethods(t *testing.T) {
 		counts[method.AsString()+" "+failure.AsString()] = point.Count
 	}
 	require.Len(t, counts, 1001)
-	require.EqualValues(t, 10, counts["other 2"])
+	require.EqualValues(t, 10, counts["_OTHER CANCELED"])
+}
+
+func TestSpanOfAClientNamesTheServerAndTheStatus(t *testing.T) {
+	for _, x := range []struct {
+		addr string
+		err  error
+		want map[string]string
+	}{
+		{"[::1]:70", nil, map[string]string{"server.address": "::1", "server.port": "70", "rpc.response.status_code": "OK"}},
+		{"/run/a.sock", rpc.ErrTooLarge, map[string]string{
+			"server.address": "/run/a.sock", "rpc.response.status_code": "TOO_LARGE", "error.type": "TOO_LARGE",
+		}},
+		{"", &rpc.Error{Code: rpc.FirstAppCode}, map[string]string{"rpc.response.status_code": "64", "error.type": "64"}},
+	} {
+		recorder := tracetest.NewSpanRecorder()
+		intercept := must(otel.NewInterceptors(otel.Config{TracerProvider: trace.NewTracerProvider(trace.WithSpanProcessor(recorder))}))
+		intercept.Client(t.Context(), rpc.Info{Method: "m", Addr: x.addr}, nil, func(context.Context, any) (any, error) { return nil, x.err })
+		got := map[string]string{}
+		for _, a := range recorder.Ended()[0].Attributes() {
+			got[string(a.Key)] = fmt.Sprint(a.Value.AsInterface())
+		}
+		maps.Copy(x.want, map[string]string{"rpc.system.name": "coterie", "rpc.method": "m", "coterie.peer": ""})
+		require.Equal(t, x.want, got)
+	}
 }
