@@ -154,11 +154,11 @@ type Replica interface {
 
 // Status is a Replica's view of the cluster at one moment.
 type Status struct {
-	ID        NodeID // this node
-	Leader    NodeID // the leader, as far as this node knows; empty if unknown
-	Term      uint64 // term, ballot or view: the protocol's number of the leader
-	Committed uint64 // index of the newest entry it knows to be committed
-	Applied   uint64 // index of the newest entry its state machine has applied
+	ID        NodeID `metric:"-"` // this node
+	Leader    NodeID `metric:"-"` // the leader, as far as this node knows; empty if unknown
+	Term      uint64 `metric:"gauge" help:"The protocol's number of the leader: its term, ballot or view."`
+	Committed uint64 `metric:"gauge" help:"The index of the newest entry that this node knows to be committed."`
+	Applied   uint64 `metric:"gauge" help:"The index of the newest entry that the state machine of this node has applied."`
 }
 
 // Liveness is a failure detector's opinion of a node.

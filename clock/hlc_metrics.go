@@ -8,13 +8,13 @@ import (
 
 // HLCMetrics counts the clock skew that a hybrid clock has observed.
 type HLCMetrics struct {
-	Updates       uint64        // timestamps that Update was given
-	Rejected      uint64        // of these, refused for being over MaxOffset ahead
-	Ahead         uint64        // of these, ahead of the wall clock but accepted
-	MaxAhead      time.Duration // the furthest that any was ahead, refused ones included
-	Behind        uint64        // calls of Now that found the wall clock a millisecond or more behind
-	MaxBehind     time.Duration // the furthest that it was behind: received skew, steps back, a restart's Window
-	PersistErrors uint64        // calls of Persist that failed
+	Updates       uint64        `help:"Timestamps that were given to Update."`
+	Rejected      uint64        `help:"Timestamps that were refused because they were over MaxOffset ahead."`
+	Ahead         uint64        `help:"Timestamps that were ahead of the wall clock, but accepted."`
+	MaxAhead      time.Duration `help:"The furthest that a timestamp was ahead, refused timestamps included."`
+	Behind        uint64        `help:"Calls of Now that found the wall clock a millisecond or more behind."`
+	MaxBehind     time.Duration `help:"The furthest that the wall clock was behind, by received skew, a step back, or the Window of a restart."`
+	PersistErrors uint64        `help:"Calls of Persist that failed."`
 }
 
 // skew holds the counters of HLCMetrics. No counter is written by every Now: a shared counter costs as much as the

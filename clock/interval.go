@@ -108,8 +108,8 @@ type known struct {
 
 // IntervalMetrics counts an IntervalClock's synchronizations.
 type IntervalMetrics struct {
-	Syncs    uint64 // taken over
-	Disjoint uint64 // refused
+	Syncs    uint64 `help:"Measurements that the clock has taken over."`
+	Disjoint uint64 `help:"Measurements that were refused because they contradict the clock."`
 }
 
 // NewIntervalClock returns a clock that is not synchronized yet. Errors name the field.

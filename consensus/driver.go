@@ -36,6 +36,7 @@ type Driver[C Core] struct {
 	comparer       comparer  // the core, in a Byzantine group
 	forwardWarning sync.Once // see warnOfForward
 
+	meter   meter
 	calls   calls
 	waiters sync.Pool  // of *waiter
 	mu      sync.Mutex // guards desk and refusal
@@ -66,8 +67,9 @@ type Driver[C Core] struct {
 
 // waiter is a call that waits for an answer. Waiters are reused.
 type waiter struct {
-	answer chan Outcome // holds one, so that answering never blocks; nil if nobody waits for an entry of the driver's own
-	tick   bool         // such an entry, of which only one is proposed at a time
+	answer chan Outcome  // holds one, so that answering never blocks; nil if nobody waits for an entry of the driver's own
+	tick   bool          // such an entry, of which only one is proposed at a time
+	began  time.Duration // the time of a caller's proposal, by meter.now
 
 	inspect func(*Machine) error // of a read: runs in place of the query
 }
@@ -83,7 +85,7 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 		return nil, err
 	}
 	d := &Driver[C]{cfg: cfg, id: cfg.Transport.LocalID(), desk: newDesk[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)}
-	d.drain, d.tell = d.drainBatch, d.tellApplied
+	d.drain, d.tell, d.meter.started = d.drainBatch, d.tellApplied, time.Now()
 	d.waiters.New = func() any { return &waiter{answer: make(chan Outcome, 1)} }
 	d.status.reign, d.status.endReign = context.WithCancel(context.Background())
 	d.run = applier{applied: d.answerApplied, post: func(f func(time.Time, Core)) {
@@ -272,15 +274,20 @@ func (d *Driver[C]) propose(ctx context.Context, e *envelope) (Outcome, error) {
 		return Outcome{}, err
 	}
 	w := d.waiters.Get().(*waiter)
+	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the desk before its answer, or by forsake
+	w.began = d.meter.now()
 	id, err := d.ask(e, w)
 	if err != nil {
-		d.waiters.Put(w)
 		return Outcome{}, err
 	}
-	var o Outcome
+	o, err := d.await(ctx, id, w)
+	d.meter.end(w.began, err)
+	return o, err
+}
+
+func (d *Driver[C]) await(ctx context.Context, id uint64, w *waiter) (o Outcome, err error) {
 	if ctx.Done() == nil { // a select would cost more than all the rest of this
 		o = <-w.answer
-		d.waiters.Put(w)
 		return o, o.Err
 	}
 	select {
@@ -298,9 +305,6 @@ func (d *Driver[C]) propose(ctx context.Context, e *envelope) (Outcome, error) {
 			o = <-w.answer // it is on its way
 		}
 	}
-	// No other goroutine uses the waiter any more: it was taken from the desk before it was answered, or forsake
-	// released it.
-	d.waiters.Put(w)
 	if err == nil {
 		err = o.Err
 	}

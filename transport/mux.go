@@ -125,9 +125,9 @@ func (m *Mux) Close() error {
 
 // MuxMetrics counts the payloads that a Mux could not deliver since it was made.
 type MuxMetrics struct {
-	Malformed uint64 // payloads that do not start as a Mux's do
-	Unknown   uint64 // payloads for a channel that is not open here
-	Unhandled uint64 // payloads for a channel without a handler
+	Malformed uint64 `help:"Payloads without the header of a Mux."`
+	Unknown   uint64 `help:"Payloads for a channel that is not open here."`
+	Unhandled uint64 `help:"Payloads for a channel without a handler."`
 }
 
 // Metrics returns the counters.

@@ -110,10 +110,10 @@ func (n *Network) setCut(a, b coterie.NodeID, cut bool) {
 
 // NetworkMetrics counts the messages of a Network since it was made.
 type NetworkMetrics struct {
-	Sent      uint64 // accepted by Send
-	Delivered uint64 // handed to a handler
-	Dropped   uint64 // lost because a queue was full
-	Lost      uint64 // lost on a cut link, or to a node that has left or has no handler
+	Sent      uint64 `help:"Payloads that Send has accepted."`
+	Delivered uint64 `help:"Payloads that were handed to a handler."`
+	Dropped   uint64 `help:"Payloads that were lost because a queue was full."`
+	Lost      uint64 `help:"Payloads on a cut link, or for a node that has left or has no handler."`
 }
 
 // Metrics returns the counters. Messages in flight may not be counted yet.

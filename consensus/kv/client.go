@@ -206,9 +206,9 @@ func (c *Client) Compact(ctx context.Context, revision uint64) error {
 
 // LeaseInfo is the store's record of a lease.
 type LeaseInfo struct {
-	TTL  time.Duration
-	Left time.Duration // by the log's clock, which stands still while nothing is written
-	Keys int           // that go with it
+	TTL  time.Duration `help:"The time that each renewal gives to the lease."`
+	Left time.Duration `help:"The time until the lease ends, by the log's clock. That clock stands still while nothing is written."`
+	Keys int           `help:"Keys that end with the lease."`
 }
 
 // Lease describes a lease, or returns ErrNoLease.
@@ -223,11 +223,11 @@ func (c *Client) Lease(ctx context.Context, id uint64) (LeaseInfo, error) {
 
 // Status describes a Store.
 type Status struct {
-	Revision uint64 // the newest
-	Oldest   uint64 // that can be read
-	Keys     int
-	Bytes    int64 // as Config.MaxBytes counts them
-	Leases   int
+	Revision uint64 `help:"The newest revision."`
+	Oldest   uint64 `help:"The oldest revision that can be read."`
+	Keys     int    `help:"Keys in the newest revision."`
+	Bytes    int64  `help:"Bytes of the keys and values, as Config.MaxBytes counts them."`
+	Leases   int    `help:"Leases that have not ended."`
 }
 
 // Status describes the store.

@@ -93,6 +93,7 @@ func (l *leases) move(p priorities, m move) {
 func (s *Store) expire() {
 	for len(s.leases.heap) > 0 && !s.leases.heap[0].expires.After(s.now) {
 		s.end(s.leases.heap[0])
+		s.counters.ExpiredLeases++
 	}
 }
 

@@ -84,6 +84,7 @@ type Store struct {
 	late      []lateRevision // the oldest first
 	pins      []*pin         // the least recently used first
 	origin    uint64         // identifies the history of this replica in backups; 0 before the first
+	counters  Metrics        // only the fields that count events
 }
 
 // state is the content of a snapshot.
@@ -140,12 +141,14 @@ func (s *Store) Apply(e coterie.Entry) []byte {
 	if err := newer(e.Command); err != nil {
 		panic(err) // the other replicas execute it; a consensus.Driver stops this one
 	}
+	s.counters.Commands++
+	var b []byte
 	c, err := readCommand(e.Command)
-	if err != nil {
-		return appendFault(s.revision, err)
+	if err == nil {
+		b, err = s.execute(&e, &c)
 	}
-	b, err := s.execute(&e, &c)
 	if err != nil {
+		s.counters.Refused++
 		return appendFault(s.revision, err)
 	}
 	return b

@@ -143,6 +143,7 @@ func (s *Store) transact(t *Txn) ([]byte, error) {
 		res.Results = append(res.Results, r)
 	}
 	if c.bytes > s.bounds.maxBytes && c.bytes > s.bytes {
+		s.counters.Full++
 		return nil, fmt.Errorf("%w: %d bytes of %d", ErrFull, c.bytes, s.bounds.maxBytes)
 	}
 	if s.cfg.Validate != nil && !c.empty() {

@@ -148,21 +148,26 @@ type Read struct {
 //	Accepted = Acknowledged + Dead + Expired + Depth
 //	Depth    = Waiting + Delayed + InFlight
 type Info struct {
-	Declaration Declaration   // with its defaults filled in
-	Depth       int           // messages held; for a group, the records that are not handled yet
-	Bytes       int64         // of the messages; a Store counts their fields and 80 more bytes for each
-	OldestAge   time.Duration // of the oldest message, by the caller's clock, or by the broker's if that is ahead
+	Declaration Declaration   `metric:"-"` // with its defaults filled in
+	Depth       int           `help:"Messages that are held. A group counts the records that it has not handled yet."`
+	Bytes       int64         `help:"Bytes of the messages. A Store counts their fields, and 80 more bytes for each message."`
+	OldestAge   time.Duration `help:"Age of the oldest message, by the caller's clock, or by the broker's clock if that is ahead."`
 
-	Waiting, Delayed, InFlight            int    // messages of a queue at present; Delayed includes backoff
-	Accepted, Acknowledged, Dead, Expired uint64 // messages of a queue since its creation
+	Waiting      int    `help:"Messages of the queue that wait for a consumer."`
+	Delayed      int    `help:"Messages of the queue that wait for their time or for the end of a backoff."`
+	InFlight     int    `help:"Messages of the queue that a consumer has taken."`
+	Accepted     uint64 `help:"Messages that the queue has accepted since its creation."`
+	Acknowledged uint64 `help:"Messages of the queue that were acknowledged."`
+	Dead         uint64 `help:"Messages of the queue that were given up."`
+	Expired      uint64 `help:"Messages of the queue whose time-to-live has ended."`
 
-	Partitions []PartitionInfo // of a log or group
+	Partitions []PartitionInfo `metric:"label=partition"` // of a log or group
 }
 
 // PartitionInfo describes one partition.
 type PartitionInfo struct {
-	Oldest uint64 // the position of the oldest record; End if there is none
-	End    uint64 // the position that the next record gets
-	Owner  string // in a group: the member that has the partition
-	Next   uint64 // in a group: the committed position
+	Oldest uint64 `metric:"gauge" help:"The position of the oldest record. It equals the end if there is no record."`
+	End    uint64 `metric:"gauge" help:"The position that the next record gets."`
+	Owner  string `metric:"-"` // in a group: the member that has the partition
+	Next   uint64 `metric:"gauge" help:"The position that the group has committed."`
 }

@@ -141,12 +141,8 @@ func (c *Client) Inspect(ctx context.Context, name string) (info Info, err error
 	if err != nil || oldest == 0 {
 		return info, err
 	}
-	// The log's clock may be ahead of this clock. A message from before its leap still has a true time.
 	s, err := c.standing(ctx)
-	own, logged := time.Since(time.Unix(0, int64(oldest))), time.Duration(s.now-oldest)
-	if info.OldestAge = max(0, own, logged); own >= 0 && logged-own > longestGap {
-		info.OldestAge = own
-	}
+	info.OldestAge = age(oldest, s.now)
 	return info, err
 }
 

@@ -8,46 +8,46 @@ import (
 
 // Metrics describes the state of a node, and counts its work since it started.
 type Metrics struct {
-	Ballot         Ballot         // promised
+	Ballot         Ballot         `help:"The ballot that this node has promised."`
 	Leader         coterie.NodeID `metric:"-"` // that it knows of
-	Leads          bool
-	LastSlot       uint64   `metric:"gauge"` // of the log
-	FirstSlot      uint64   `metric:"gauge"` // of the log in memory
-	Chosen         uint64   `metric:"gauge"` // every slot through it is
-	Applied        uint64   `metric:"gauge"`
-	PendingBytes   int      // of commands that were not emitted yet
-	UnappliedBytes int      // of commands emitted, not applied
-	Members        []Member `metric:"-"`     // of the newest configuration
-	MembersFrom    uint64   `metric:"gauge"` // the slot from which they decide
-	Cluster        string   `metric:"-"`     // the cluster's identity; "none" until it has one
-	Unsure         bool     // the node only learns, because its disk may have been wiped or replaced by an older copy
-	Diverged       uint64   // calls of CompareStates at a leader whose state differed from the state of this Node
+	Leads          bool           `help:"It is 1 while this node leads."`
+	LastSlot       uint64         `metric:"gauge" help:"The last slot of the log."`
+	FirstSlot      uint64         `metric:"gauge" help:"The first slot of the log in memory."`
+	Chosen         uint64         `metric:"gauge" help:"The slot through which every slot is chosen."`
+	Applied        uint64         `metric:"gauge" help:"The last slot that the state machine has applied."`
+	PendingBytes   int            `help:"Bytes of the commands that are not committed yet."`
+	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
+	Members        []Member       `metric:"-"` // of the newest configuration
+	MembersFrom    uint64         `metric:"gauge" help:"The slot from which the newest members decide."`
+	Cluster        string         `metric:"-"` // the cluster's identity; "none" until it has one
+	Unsure         bool           `help:"It is 1 while the node only learns, because its disk may have been wiped or replaced by an older copy."`
+	Diverged       uint64         `help:"Calls of CompareStates at a leader whose state differed from the state of this node."`
 
 	Counters
 }
 
 // Counters count the work of a node since it started. They never decrease.
 type Counters struct {
-	Proposals     uint64 // commands taken by this node as leader
-	Committed     uint64 // entries emitted
-	Rejected      uint64 // proposals and reads refused
-	Reads         uint64
-	LeaseReads    uint64 // reads answered by lease
-	Polls         uint64 // questions whether the members would promise
-	Ballots       uint64 // begun
-	Elections     uint64 // ballots whose phase 1 was done
-	Resigned      uint64 // for want of a quorum
-	Ignored       uint64 // Prepares that came while a leader was alive
-	Resent        uint64 // Accepts sent again
-	Learns        uint64 // questions for chosen slots
-	Learned       uint64 // slots learned by them
-	ChunksSent    uint64 // pieces of snapshots
-	ChunkErrors   uint64
-	Installs      uint64 // snapshots received and installed
-	Compactions   uint64
-	ConfigChanges uint64
-	Foreign       uint64 // messages refused: their senders are of other clusters, or have settings that do not fit
-	DiskLosses    uint64 // times that a member knew a newer state of this node's disk
+	Proposals     uint64 `help:"Commands that this node has taken as the leader."`
+	Committed     uint64 `help:"Entries that this node has passed on as committed."`
+	Rejected      uint64 `help:"Proposals and reads that were refused."`
+	Reads         uint64 `help:"Rounds of reads that this node was asked for."`
+	LeaseReads    uint64 `help:"Rounds of reads that the lease has answered."`
+	Polls         uint64 `help:"Times that this node has asked whether the members would promise."`
+	Ballots       uint64 `help:"Ballots that this node has begun."`
+	Elections     uint64 `help:"Ballots of this node that completed phase 1."`
+	Resigned      uint64 `help:"Times that this node gave up the lead because it lacked a quorum."`
+	Ignored       uint64 `help:"Prepare messages that came while a leader was alive."`
+	Resent        uint64 `help:"Accept messages that were sent again."`
+	Learns        uint64 `help:"Requests for chosen slots."`
+	Learned       uint64 `help:"Slots that this node has learned by its requests."`
+	ChunksSent    uint64 `help:"Pieces of snapshots that were sent."`
+	ChunkErrors   uint64 `help:"Pieces of snapshots that could not be read or written."`
+	Installs      uint64 `help:"Snapshots that were received and installed."`
+	Compactions   uint64 `help:"Times that the log was compacted."`
+	ConfigChanges uint64 `help:"Changes of the members."`
+	Foreign       uint64 `help:"Messages that were refused because their senders are of another cluster, or have settings that do not fit."`
+	DiskLosses    uint64 `help:"Times that a member knew a newer state of this node's disk."`
 }
 
 // Metrics returns a copy of the node's counters.

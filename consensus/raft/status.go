@@ -4,57 +4,58 @@ import "github.com/coterie-go/coterie"
 
 // Metrics describes the state of a node, and counts its work since it started.
 type Metrics struct {
-	Role           State
-	Term           uint64         `metric:"gauge"`
+	Role           State          `help:"The role of this node: 0 is follower, 1 is pre-candidate, 2 is candidate, and 3 is leader."`
+	Term           uint64         `metric:"gauge" help:"The present term."`
 	Leader         coterie.NodeID `metric:"-"`
-	LastIndex      uint64         `metric:"gauge"` // of the log
-	FirstIndex     uint64         `metric:"gauge"` // of the log in memory
-	CommitIndex    uint64         `metric:"gauge"`
-	AppliedIndex   uint64         `metric:"gauge"`
-	PendingBytes   int            // of commands that were not emitted yet
-	UnappliedBytes int            // of commands emitted, not applied
-	DiskLost       bool           // this node began with an empty or older disk, and does not count for majorities yet
+	LastIndex      uint64         `metric:"gauge" help:"The last index of the log."`
+	FirstIndex     uint64         `metric:"gauge" help:"The first index of the log in memory."`
+	CommitIndex    uint64         `metric:"gauge" help:"The last index that is known to be committed."`
+	AppliedIndex   uint64         `metric:"gauge" help:"The last index that the state machine has applied."`
+	PendingBytes   int            `help:"Bytes of the commands that are not committed yet."`
+	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
+	DiskLost       bool           `help:"It is 1 while this node does not count for majorities, because it began with an empty or older disk."`
 	Members        Membership     `metric:"-"`
 	Peers          []PeerMetrics  `metric:"label=peer"` // of a leader; empty elsewhere
-	Diverged       uint64         // calls of CompareStates at a leader whose state differed from the state of this Node
+	Diverged       uint64         `help:"Calls of CompareStates at a leader whose state differed from the state of this node."`
 
 	Counters
 }
 
 // Counters count the work of a node since it started. They never decrease.
 type Counters struct {
-	Proposals      uint64 // appended to the log of this node as leader
-	Committed      uint64 // entries emitted
-	Rejected       uint64 // proposals and reads refused
-	Reads          uint64
-	ReadsForwarded uint64 // reads put to the leader
-	LeaseReads     uint64 // reads answered by lease
-	PreCampaigns   uint64
-	Campaigns      uint64
-	Elections      uint64 // won
-	Resigned       uint64 // for want of a quorum
-	VotesIgnored   uint64 // asked for while a leader was alive
-	Truncated      uint64 // entries replaced by another leader's
-	Refusals       uint64 // by followers whose log was another
-	SnapshotsSent  uint64 // transfers begun
-	Installs       uint64 // snapshots received and installed
-	Compactions    uint64
-	ChunkErrors    uint64
-	Transfers      uint64 // of leadership, begun
-	ConfigChanges  uint64 // appended by this node as leader
-	Promotions     uint64 // of learners, by the leader itself
-	Foreign        uint64 // messages of another cluster, refused
-	DiskLosses     uint64 // times that this node's disk was found to be an older copy
-	LostDisks      uint64 // members that came with an empty or older disk while this node led
+	Proposals      uint64 `help:"Commands that this node has appended as the leader."`
+	Committed      uint64 `help:"Entries that this node has passed on as committed."`
+	Rejected       uint64 `help:"Proposals and reads that were refused."`
+	Reads          uint64 `help:"Rounds of reads that this node was asked for."`
+	ReadsForwarded uint64 `help:"Rounds of reads that were put to the leader."`
+	LeaseReads     uint64 `help:"Rounds of reads that the lease has answered."`
+	PreCampaigns   uint64 `help:"Times that this node has asked whether it would get votes."`
+	Campaigns      uint64 `help:"Elections that this node has begun."`
+	Elections      uint64 `help:"Elections that this node has won."`
+	Resigned       uint64 `help:"Times that this node gave up the lead because it lacked a quorum."`
+	VotesIgnored   uint64 `help:"Requests for a vote that came while a leader was alive."`
+	Truncated      uint64 `help:"Entries that the entries of another leader have replaced."`
+	Refusals       uint64 `help:"Appends that a follower refused because its log differed."`
+	SnapshotsSent  uint64 `help:"Transfers of a snapshot that this node has begun."`
+	Installs       uint64 `help:"Snapshots that were received and installed."`
+	Compactions    uint64 `help:"Times that the log was compacted."`
+	ChunkErrors    uint64 `help:"Pieces of snapshots that could not be read or written."`
+	Transfers      uint64 `help:"Transfers of the leadership that this node has begun."`
+	ConfigChanges  uint64 `help:"Changes of the members that this node has appended as the leader."`
+	Promotions     uint64 `help:"Learners that this node has promoted by itself."`
+	Foreign        uint64 `help:"Messages of another cluster that were refused."`
+	DiskLosses     uint64 `help:"Times that this node's disk was found to be an older copy."`
+	LostDisks      uint64 `help:"Members that came with an empty or older disk while this node led."`
 }
 
 // PeerMetrics is a leader's knowledge of another member.
 type PeerMetrics struct {
 	ID             coterie.NodeID `metric:"key"`
 	Mode           string         `metric:"-"` // "probe", "replicate" or "snapshot"
-	Match, Next    uint64         `metric:"gauge"`
-	InflightBytes  int
-	SnapshotOffset int64 // bytes of the snapshot that have arrived
+	Match          uint64         `metric:"gauge" help:"The last index that the peer is known to have."`
+	Next           uint64         `metric:"gauge" help:"The index that the leader sends to the peer next."`
+	InflightBytes  int            `help:"Bytes that the peer has not acknowledged yet."`
+	SnapshotOffset int64          `help:"Bytes of the snapshot that have arrived at the peer."`
 }
 
 // Metrics returns a copy of the node's counters.

@@ -98,20 +98,20 @@ type Outdated struct {
 
 // Metrics counts the work of a Core since its creation, and shows the progress of the peers.
 type Metrics struct {
-	Updates     uint64 // local changes
-	DeltasSent  uint64 // deltas in messages, repeated ones included
-	DeltasTaken uint64 // deltas of others merged
-	Duplicates  uint64 // deltas that came again
-	Gaps        uint64 // messages that build on missing or collected changes
-	StatesSent  uint64 // states, or differences, to peers too far behind for deltas
-	Digests     uint64 // digests sent
-	Diffs       uint64 // received digests of nodes that lacked something
-	DiffBytes   uint64 // bytes sent to these nodes
-	Refused     uint64 // messages of evicted nodes
-	Collected   uint64 // items that causal stability made unnecessary
-	Unacked     uint64 `metric:"gauge"` // deltas that some peer has not acknowledged: 0 when all have everything of this node
-	Agreed      int    // peers whose latest digest was this node's own: all of them when the states have converged
-	Disagreeing int    // peers with other members than this node, or with an older version: nothing is collected meanwhile
+	Updates     uint64 `help:"Changes that were made at this node."`
+	DeltasSent  uint64 `help:"Deltas in sent messages, repeated deltas included."`
+	DeltasTaken uint64 `help:"Deltas of other nodes that were merged."`
+	Duplicates  uint64 `help:"Deltas that came again."`
+	Gaps        uint64 `help:"Messages that build on missing or collected changes."`
+	StatesSent  uint64 `help:"States or differences that were sent to peers too far behind for deltas."`
+	Digests     uint64 `help:"Digests that were sent."`
+	Diffs       uint64 `help:"Received digests of nodes that lacked something."`
+	DiffBytes   uint64 `help:"Bytes that were sent to nodes whose digest showed a lack."`
+	Refused     uint64 `help:"Messages of evicted nodes."`
+	Collected   uint64 `help:"Items that causal stability made unnecessary."`
+	Unacked     uint64 `metric:"gauge" help:"Deltas that some peer has not acknowledged. It is 0 when all peers have all changes of this node."`
+	Agreed      int    `help:"Peers whose latest digest equals the digest of this node. After convergence these are all peers."`
+	Disagreeing int    `help:"Peers with other members than this node, or with an older version. Nothing is collected meanwhile."`
 }
 
 // Core replicates one state. Invariant: a change is saved before it is sent to a peer.

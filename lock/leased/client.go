@@ -31,12 +31,13 @@ type Config struct {
 // Client acquires locks and leads elections for one process. It owns a goroutine for each TTL in use, and goroutines
 // that finish cancelled calls. All have ended when Close returns. Its methods are safe for concurrent use.
 type Client struct {
-	cfg  Config
-	kv   *kv.Client
-	life context.Context // ends with Close
-	end  context.CancelFunc
-	wg   sync.WaitGroup
-	bug  bug
+	cfg   Config
+	kv    *kv.Client
+	life  context.Context // ends with Close
+	end   context.CancelFunc
+	wg    sync.WaitGroup
+	bug   bug
+	meter meter
 
 	mu       sync.Mutex // guards the fields below
 	sessions map[time.Duration]*session
@@ -215,7 +216,13 @@ type ticket struct {
 }
 
 // acquire enters the queue and waits for the turn.
-func (c *Client) acquire(ctx context.Context, q *queue, value []byte) (*lock.Lease, error) {
+func (c *Client) acquire(ctx context.Context, q *queue, value []byte) (_ *lock.Lease, err error) {
+	leave := c.meter.waiting.Enter()
+	defer func() {
+		if waited := leave(); err == nil {
+			c.meter.wait.Record(waited)
+		}
+	}()
 	for {
 		s, err := c.session(ctx, q.ttl)
 		if err != nil {
@@ -300,6 +307,7 @@ func (c *Client) enter(ctx context.Context, s *session, q *queue, txn kv.Txn) (t
 	case o.err != nil:
 		return ticket{}, fmt.Errorf("leased: %w", o.err)
 	case !o.res.Succeeded && len(o.res.Results) > 0 && o.res.Results[0].Count >= q.below:
+		c.meter.busy.Add(1)
 		return ticket{}, fmt.Errorf("leased: %s: %w", q.name, lock.ErrBusy)
 	case !o.res.Succeeded:
 		return ticket{}, fmt.Errorf("leased: %s is in use with another Options.Limit", q.name)

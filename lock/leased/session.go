@@ -14,6 +14,7 @@ type session struct {
 	lease *kv.Lease
 	alive context.Context // ends with the lease, or with the Client
 	over  context.CancelFunc
+	meter *meter
 
 	mu      sync.Mutex // guards the fields below
 	expires time.Time
@@ -54,7 +55,7 @@ func (c *Client) open(ctx context.Context, ttl time.Duration, opening chan struc
 		delete(c.opening, ttl)
 		close(opening)
 	}()
-	s := &session{held: map[*lock.Lease]struct{}{}}
+	s := &session{meter: &c.meter, held: map[*lock.Lease]struct{}{}}
 	s.alive, s.over = context.WithCancel(c.life)
 	lease, err := c.kv.KeepAlive(ctx, kv.LeaseConfig{TTL: ttl, Drift: c.cfg.Drift, Renewed: s.renewed, Ended: s.ended})
 	if err != nil {
@@ -91,6 +92,7 @@ func (s *session) hold(cfg lock.LeaseConfig) *lock.Lease {
 	cfg.Expires = s.expires
 	l := lock.NewLease(cfg)
 	s.held[l] = struct{}{}
+	s.meter.acquired.Add(1)
 	return l
 }
 
@@ -120,9 +122,13 @@ func (s *session) renewed(expires time.Time) {
 }
 
 func (s *session) ended() {
+	wasAlive := s.alive.Err() == nil // otherwise Close has released the locks
 	s.over()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if wasAlive {
+		s.meter.lost.Add(uint64(len(s.held)))
+	}
 	for l := range s.held {
 		l.Lose()
 	}

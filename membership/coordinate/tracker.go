@@ -33,8 +33,8 @@ type peer struct {
 
 // Metrics counts the measurements of a Tracker.
 type Metrics struct {
-	Accepted uint64
-	Refused  uint64 // the coordinate or the round trip was out of range
+	Accepted uint64 `help:"Measurements that were used."`
+	Refused  uint64 `help:"Measurements whose coordinate or round trip was out of range."`
 }
 
 // NewTracker returns the Tracker of a node.

@@ -39,8 +39,8 @@ var (
 
 // Metrics counts the work of a registry in this process.
 type Metrics struct {
-	Registered  int    // registrations that this process keeps
-	Rewrites    uint64 // entries written again, after a loss, a change of health or a failed update
-	WriteErrors uint64 // failed writes in the background
-	Malformed   uint64 // entries of other processes that were skipped
+	Registered  int    `help:"Registrations that this process keeps."`
+	Rewrites    uint64 `help:"Entries that were written again after a loss, a change of health or a failed update."`
+	WriteErrors uint64 `help:"Writes in the background that failed."`
+	Malformed   uint64 `help:"Entries of other processes that were skipped."`
 }

@@ -46,11 +46,11 @@ type Change struct {
 
 // Metrics counts the work of a node.
 type Metrics struct {
-	Sent      uint64 // packets
-	SentBytes uint64
-	Full      uint64 // packets that could not hold all changes; if it keeps growing, raise MaxPacket or shorten Interval
-	Malformed uint64 // packets that were refused
-	Outdated  uint64 // times that a peer had a newer state of this node; if it keeps growing, two nodes have one id
+	Sent      uint64 `help:"Packets that were sent."`
+	SentBytes uint64 `help:"Bytes of the sent packets."`
+	Full      uint64 `help:"Packets that could not hold all changes. If it keeps growing, raise MaxPacket or shorten Interval."`
+	Malformed uint64 `help:"Packets that were refused."`
+	Outdated  uint64 `help:"Times that a peer had a newer state of this node. If it keeps growing, two nodes have one id."`
 }
 
 // Core is one node's part of the protocol. Its invariant: a copy at version v has every entry up to v that the owner has

@@ -474,24 +474,24 @@ func compareText(a, b string) int {
 
 // Metrics counts the work of a member, and shows its health.
 type Metrics struct {
-	Probes        uint64 // members probed
-	Failed        uint64 // probes that nobody answered in time
-	ByStream      uint64 // probes answered by the stream only: datagrams do not get through
-	Suspicions    uint64 // begun, by this member's own probes
-	Failures      uint64 // members that were declared unreachable, here or elsewhere
-	Refutations   uint64 // times that this member spoke up for itself
-	PastLives     uint64 // times that it was told of an earlier life, or of another node with its id
-	Syncs         uint64 // whole views sent
-	Sent          uint64 // packets
-	SentBytes     uint64
-	Received      uint64
-	ReceivedBytes uint64
-	Malformed     uint64 // packets that make no sense
-	Unauthentic   uint64 // packets that no key opens, or in the clear where there are keys
-	Dropped       uint64 // broadcasts not passed on, because too many were in progress
-	Ignored       uint64 // members over the limit of 131,072
-	Health        int    // local health multiplier less one, 0 (well) to 8: timeouts are longer by so many times
-	Members       int    // members alive or suspect, this one included
+	Probes        uint64 `help:"Probes that this member has begun."`
+	Failed        uint64 `help:"Probes that nobody answered in time."`
+	ByStream      uint64 `help:"Probes that only the stream answered. If it grows, datagrams do not get through."`
+	Suspicions    uint64 `help:"Suspicions that the probes of this member have begun."`
+	Failures      uint64 `help:"Members that were declared unreachable, here or elsewhere."`
+	Refutations   uint64 `help:"Times that this member has refuted a report about itself."`
+	PastLives     uint64 `help:"Times that this member was told of an earlier incarnation, or of another node with its id."`
+	Syncs         uint64 `help:"Whole views that were sent."`
+	Sent          uint64 `help:"Packets that were sent."`
+	SentBytes     uint64 `help:"Bytes of the sent packets."`
+	Received      uint64 `help:"Packets that were received."`
+	ReceivedBytes uint64 `help:"Bytes of the received packets."`
+	Malformed     uint64 `help:"Packets that could not be decoded."`
+	Unauthentic   uint64 `help:"Packets that no key opens, or that came unencrypted although there are keys."`
+	Dropped       uint64 `help:"Broadcasts that were not passed on, because too many were in progress."`
+	Ignored       uint64 `help:"Members that were ignored because they were over the limit of 131,072."`
+	Health        int    `help:"The local health multiplier less one, from 0 (well) to 8. Time-outs are longer by so many times."`
+	Members       int    `help:"Members that are alive or suspect, this member included."`
 }
 
 // Metrics returns the counters.

@@ -145,10 +145,10 @@ func (n *Node) handle(_ time.Time, event any) {
 
 // Metrics counts the operations of a node's clients.
 type Metrics struct {
-	Reads      uint64 // reads that ended
-	QuickReads uint64 // reads with one round trip
-	Writes     uint64 // writes that ended
-	Concurrent uint64 // reads that ended by ErrConcurrent
+	Reads      uint64 `help:"Reads that have ended."`
+	QuickReads uint64 `help:"Reads that took one round trip."`
+	Writes     uint64 `help:"Writes that have ended."`
+	Concurrent uint64 `help:"Reads that ended with ErrConcurrent."`
 }
 
 // Metrics returns the counters.

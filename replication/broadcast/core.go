@@ -101,18 +101,18 @@ type bugs struct {
 
 // Metrics counts what a Core has done since it was made.
 type Metrics struct {
-	Broadcasts uint64 // messages of this node
-	Delivered  uint64
-	Missed     uint64 // messages that were lost to this node
-	Resent     uint64 // messages sent again, to one node each
-	Duplicates uint64 // messages that came again
-	Refused    uint64 // messages that came and found no room; they are sent again
-	Forgotten  uint64 // messages forgotten before every node had them
-	Elections  uint64 // ballots that this node began
-	Rounds     uint64 // decided rounds that this node learned of
+	Broadcasts uint64 `help:"Messages that this node has broadcast."`
+	Delivered  uint64 `help:"Messages that were delivered at this node."`
+	Missed     uint64 `help:"Messages that were lost to this node."`
+	Resent     uint64 `help:"Messages that were sent again, to one node each."`
+	Duplicates uint64 `help:"Messages that came again."`
+	Refused    uint64 `help:"Messages that came and found no room. They are sent again."`
+	Forgotten  uint64 `help:"Messages that were dropped before every node had them."`
+	Elections  uint64 `help:"Ballots that this node has begun."`
+	Rounds     uint64 `help:"Decided rounds that this node has learned of."`
 
-	Kept      int // messages here, for this node or others
-	KeptBytes int // and what they count in MaxBytes
+	Kept      int `help:"Messages that this node keeps, for itself or for other nodes."`
+	KeptBytes int `help:"Bytes of the kept messages, as MaxBytes counts them."`
 }
 
 // NewCore makes a node without history; Replay restores the history of an earlier incarnation. The error names the

@@ -203,24 +203,24 @@ func (c *Cache[K, V]) Close() error {
 
 // Metrics counts the work of a Cache since New.
 type Metrics struct {
-	Hits         uint64        // reads that a fresh entry answered, including "not found" entries
-	StaleAnswers uint64        // reads that an expired entry answered
-	Misses       uint64        // all other reads
-	Loads        uint64        // keys whose load has ended
-	LoadErrors   uint64        // keys whose load failed; ErrNotFound is no failure
-	LoadTime     time.Duration `metric:"counter"` // sum over these keys
+	Hits         uint64        `help:"Reads that a fresh entry answered, also an entry for a missing key."`
+	StaleAnswers uint64        `help:"Reads that an expired entry answered."`
+	Misses       uint64        `help:"Reads that no entry answered."`
+	Loads        uint64        `help:"Keys whose load has ended."`
+	LoadErrors   uint64        `help:"Keys whose load failed. ErrNotFound is no failure."`
+	LoadTime     time.Duration `metric:"counter" help:"The sum of the times of all loaded keys."`
 
-	EvictedBySize       uint64 // entries that made room for others, and large loaded values that were not admitted
-	EvictedByExpiry     uint64 // entries whose time was over
-	EvictedByDelete     uint64 // entries that Delete, Invalidate or Clear removed
-	EvictedByDependency uint64 // entries that left with a tag or with another key
-	TooLarge            uint64 // values that exceeded the capacity and were not kept
+	EvictedBySize       uint64 `help:"Entries that made room for others, and large loaded values that were not admitted."`
+	EvictedByExpiry     uint64 `help:"Entries whose time was over."`
+	EvictedByDelete     uint64 `help:"Entries that Delete, Invalidate or Clear removed."`
+	EvictedByDependency uint64 `help:"Entries that left with a tag or with another key."`
+	TooLarge            uint64 `help:"Values that exceeded the capacity and were not kept."`
 
-	Entries     int           // as Len
-	Bytes       int64         // the used part of MaxBytes; 0 without MaxBytes
-	Dirty       int           // writes that the store lacks
-	OldestDirty time.Duration // age of the oldest of these writes
-	StoreErrors uint64        // failed writes to the Backing
+	Entries     int           `help:"Entries in the cache, as Len counts them."`
+	Bytes       int64         `help:"The used part of MaxBytes. It is 0 without MaxBytes."`
+	Dirty       int           `help:"Writes that the store lacks."`
+	OldestDirty time.Duration `help:"Age of the oldest write that the store lacks."`
+	StoreErrors uint64        `help:"Writes to the Backing that failed."`
 }
 
 // Metrics returns the present counters.

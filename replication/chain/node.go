@@ -366,13 +366,13 @@ func (n *Node) CompareStates(ctx context.Context) (refused error) {
 
 // Metrics counts what a Node has done since it started.
 type Metrics struct {
-	Views      uint64 // taken up
-	Installs   uint64 // snapshots restored
-	Snapshots  uint64 // written
-	CleanReads uint64 // answered at once, by this node alone
-	DirtyReads uint64 // that waited for the tail's answer, for an update to be applied, or for a lease
+	Views      uint64 `help:"Views that this node has adopted."`
+	Installs   uint64 `help:"Snapshots that were restored."`
+	Snapshots  uint64 `help:"Snapshots that were written."`
+	CleanReads uint64 `help:"Reads that this node answered at once and alone."`
+	DirtyReads uint64 `help:"Reads that waited for the tail's answer, for an update to be applied, or for a lease."`
 	Host       host.Metrics
-	Diverged   uint64 // calls of CompareStates at a head whose state differed from this node's
+	Diverged   uint64 `help:"Calls of CompareStates at a head whose state differed from the state of this node."`
 }
 
 // Metrics returns the counters.

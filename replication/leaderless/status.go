@@ -10,17 +10,18 @@ import (
 
 // Metrics counts what a node has done since it started.
 type Metrics struct {
-	Reads, Writes  uint64 // that succeeded at this coordinator
-	NoQuorum       uint64 // operations that did not
-	Repairs        uint64 // replicas that a read found behind
-	HintsKept      uint64
-	HintsDelivered uint64
-	HintsExpired   uint64 // for want of room too
-	Reaped         uint64 // deleted keys that were forgotten
-	SyncRounds     uint64 // of anti-entropy, that ended
-	SyncKeys       uint64 // that differed
-	SyncBytes      uint64 // sent for it
-	Stale          uint64 // batches of messages that were too old, or of a node's earlier start
+	Reads          uint64 `help:"Reads that succeeded at this coordinator."`
+	Writes         uint64 `help:"Writes that succeeded at this coordinator."`
+	NoQuorum       uint64 `help:"Reads and writes that found no quorum."`
+	Repairs        uint64 `help:"Replicas that a read found behind."`
+	HintsKept      uint64 `help:"Hints that were stored for other nodes."`
+	HintsDelivered uint64 `help:"Hints that have reached their nodes."`
+	HintsExpired   uint64 `help:"Hints that were dropped because of their age or for lack of room."`
+	Reaped         uint64 `help:"Tombstones that were removed."`
+	SyncRounds     uint64 `help:"Rounds of anti-entropy that have ended."`
+	SyncKeys       uint64 `help:"Keys that differed in a round of anti-entropy."`
+	SyncBytes      uint64 `help:"Bytes that were sent for anti-entropy."`
+	Stale          uint64 `help:"Batches of messages that were too old, or of an earlier incarnation of their sender."`
 }
 
 // Describe says what a payload or a record is.
@@ -49,15 +50,15 @@ func (c *Core) Metrics() Metrics { return c.metrics }
 
 // Status is the state of a node.
 type Status struct {
-	Serving    bool             // it answers reads
-	Stale      bool             // it is refused by others: Rebuild
-	Filling    bool             // it was emptied and has not everything back
-	Keys       int              // it holds, deleted ones included
-	Deleted    int              // of those
-	Hints      int              // it keeps for others
-	HintBytes  int              // they take
-	Refused    []coterie.NodeID // whom it refuses, by name
-	SyncedWith []coterie.NodeID // with whom a round of anti-entropy has ended since both have the present placement, by name
+	Serving    bool             `help:"It is 1 while the node answers reads."`
+	Stale      bool             `help:"It is 1 while other nodes refuse this node. Call Rebuild."`
+	Filling    bool             `help:"It is 1 while the node was emptied and does not have all its keys back."`
+	Keys       int              `help:"Keys that the node holds, tombstones included."`
+	Deleted    int              `help:"Tombstones that the node holds."`
+	Hints      int              `help:"Hints that the node keeps for other nodes."`
+	HintBytes  int              `help:"Bytes of the kept hints."`
+	Refused    []coterie.NodeID `metric:"-"` // whom it refuses, by name
+	SyncedWith []coterie.NodeID `metric:"-"` // with whom a round of anti-entropy has ended since both have the present placement, by name
 }
 
 // Status returns the node's state.

@@ -253,13 +253,13 @@ func (n *Node) CompareStates(ctx context.Context) (refused error) {
 
 // Metrics counts what a Node has done since it started.
 type Metrics struct {
-	Views      uint64 // taken up
-	Installs   uint64 // snapshots restored
-	Snapshots  uint64 // written
-	LagRecords int    // acknowledged writes that, as far as a primary knows, are not on every backup
-	LagBytes   int    // of their commands
+	Views      uint64 `help:"Views that this node has adopted."`
+	Installs   uint64 `help:"Snapshots that were restored."`
+	Snapshots  uint64 `help:"Snapshots that were written."`
+	LagRecords int    `help:"Acknowledged writes that are not on every backup, as far as the primary knows."`
+	LagBytes   int    `help:"Bytes of the acknowledged writes that are not on every backup."`
 	Host       host.Metrics
-	Diverged   uint64 // calls of CompareStates at a primary whose state differed from this node's
+	Diverged   uint64 `help:"Calls of CompareStates at a primary whose state differed from the state of this node."`
 }
 
 // Metrics returns the counters. If its disk blocks the node for a second, the lag is an earlier value.

@@ -3,6 +3,7 @@ package wal
 import (
 	"encoding/binary"
 	"runtime"
+	"time"
 
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -241,10 +242,11 @@ func (l *Log) syncHead() error {
 	if l.head.durable {
 		return nil
 	}
+	began := time.Now()
 	if err := l.head.f.Sync(); err != nil {
 		return err
 	}
 	l.head.durable = true
-	l.syncs.Add(1)
+	l.syncLatency.Record(time.Since(began))
 	return nil
 }

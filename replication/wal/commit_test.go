@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -64,7 +65,7 @@ func TestAppendsShareOneSync(t *testing.T) {
 			for i := range 63 {
 				appendOne(i + 1)
 			}
-			synctest.Wait()
+			time.Sleep(3 * time.Second)
 			require.Zero(t, returned.Load(), "an append returned before its sync")
 			g.leave <- fail
 			wg.Wait()
@@ -78,6 +79,7 @@ func TestAppendsShareOneSync(t *testing.T) {
 			require.Equal(t, before+2, g.syncs.Load())
 			require.Equal(t, uint64(64), l.Metrics().Records)
 			require.Equal(t, uint64(2), l.Metrics().Batches)
+			require.Equal(t, 3.0, l.Metrics().SyncLatency.SumSeconds())
 			require.NoError(t, l.Close())
 		})
 	}

@@ -6,11 +6,11 @@ import (
 	"io"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/wal/internal/vfs"
+	"github.com/coterie-go/coterie/transport/metrics"
 )
 
 // Config describes a log: its folder, its owner and its limits. Only Dir is required.
@@ -91,8 +91,8 @@ type Log struct {
 	metrics   Metrics
 	recovered Recovery
 
-	syncs atomic.Uint64
-	head  head // the leader's, or mu's while nobody is busy
+	syncLatency metrics.Histogram
+	head        head // the leader's, or mu's while nobody is busy
 }
 
 var _ coterie.Journal = (*Log)(nil)
@@ -153,15 +153,17 @@ const nearby = 4 << 10
 
 // Metrics counts the work of a log since Open, and the space that it holds.
 type Metrics struct {
-	Records  uint64 // appended
-	Bytes    uint64 // of their bodies
-	Batches  uint64 // writes; Records / Batches is how many records shared one
-	Syncs    uint64 // of segments
-	Moved    uint64 // records copied so that an old segment could go
-	Removed  uint64 // segments removed
-	Segments int    // held now
-	DiskSize int64  // bytes of those segments
-	LiveSize int64  // about how many of those bytes are of records that a stream still needs
+	Records  uint64 `help:"Records that were appended."`
+	Bytes    uint64 `help:"Bytes in the bodies of the appended records."`
+	Batches  uint64 `help:"Writes to the disk. Records that arrive together share one write."`
+	Syncs    uint64 `help:"Syncs of segments."`
+	Moved    uint64 `help:"Records that were copied, so that an old segment could go."`
+	Removed  uint64 `help:"Segments that were removed."`
+	Segments int    `help:"Segments that the log holds now."`
+	DiskSize int64  `help:"Bytes of the segments that the log holds now."`
+	LiveSize int64  `help:"An estimate of the bytes of the records that a stream still needs."`
+
+	SyncLatency *metrics.Histogram `help:"Time that the disk took for the sync of a segment."`
 }
 
 // Recovery is the result of the recovery in Open.
@@ -183,7 +185,8 @@ func (l *Log) Metrics() Metrics {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.metrics
-	m.Syncs = l.syncs.Load()
+	m.SyncLatency = l.syncLatency.Snapshot()
+	m.Syncs = m.SyncLatency.Count()
 	m.Segments = len(l.segments)
 	m.DiskSize, m.LiveSize = l.sizes()
 	return m

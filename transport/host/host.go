@@ -134,7 +134,7 @@ type Host[C coterie.Core] struct {
 
 	started time.Time    // just before the host was
 	writing atomic.Int64 // nanoseconds from started to the start of the journal's current call; 0 for none, or abandoned
-	metrics metrics
+	metrics counters
 }
 
 // Start replays the journal into the core and runs it until Close or until it fails. The core is the host's from now
@@ -446,7 +446,10 @@ func (h *Host[C]) remember(records [][]byte, keep int) (err error) {
 	h.writing.Store(int64(begun.Sub(h.started)))
 	if len(records) > 0 {
 		err = h.cfg.Journal.Append(records...)
-		h.costly = time.Since(begun) >= costly
+		took := time.Since(begun)
+		if h.costly = took >= costly; err == nil {
+			h.metrics.syncLatency.Record(took)
+		}
 	}
 	if err == nil && keep > 0 {
 		err = h.cfg.Journal.Keep(keep)

@@ -1,22 +1,30 @@
 package host
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/coterie-go/coterie/transport/metrics"
+)
 
 // Metrics counts the work of a Host since it started.
 type Metrics struct {
-	Rounds     uint64 // times the inbox was taken
-	Steps      uint64 // messages given to the core
-	Ticks      uint64
-	Syncs      uint64 // appends to the journal
-	Records    uint64 // records in them
-	Sent       uint64 // messages given to the transport
-	Unsendable uint64 // of those, refused by the transport with an error
-	Malformed  uint64 // messages the core refused with an error
-	Refused    uint64 // messages Config.Check refused
-	Dropped    uint64 // messages that found the inbox full, or their sender's share of it
+	Rounds     uint64 `help:"Times that the host took its inbox."`
+	Steps      uint64 `help:"Messages that were given to the core."`
+	Ticks      uint64 `help:"Calls of the core's Tick."`
+	Syncs      uint64 `help:"Appends to the journal."`
+	Records    uint64 `help:"Records that were appended to the journal."`
+	Sent       uint64 `help:"Messages that were given to the transport."`
+	Unsendable uint64 `help:"Messages that the transport refused with an error."`
+	Malformed  uint64 `help:"Messages that the core refused with an error."`
+	Refused    uint64 `help:"Messages that Config.Check refused."`
+	Dropped    uint64 `help:"Messages that found the inbox full, or their sender's share of the inbox."`
+
+	SyncLatency *metrics.Histogram `help:"Time that an append to the journal took, with its sync."`
 }
 
-type metrics struct {
+type counters struct {
+	syncLatency metrics.Histogram
+
 	rounds, steps, ticks, syncs, records, sent, unsendable, malformed, refused, dropped atomic.Uint64
 }
 
@@ -34,5 +42,7 @@ func (h *Host[C]) Metrics() Metrics {
 		Malformed:  m.malformed.Load(),
 		Refused:    m.refused.Load(),
 		Dropped:    m.dropped.Load(),
+
+		SyncLatency: m.syncLatency.Snapshot(),
 	}
 }

@@ -20,7 +20,10 @@
 //
 // # Limits
 //
-// A label takes [MaxLabelValues] values. Further values are summed under the value "other". Values are exported as float64.
+// A label takes [MaxLabelValues] values at a time. Further values are summed under the value "other". Such a counter or histogram
+// never goes back, and ends an hour after its last value has left. Such a NAME_up is 1 if all its sources answered.
+//
+// Values are exported as float64.
 // A scrape shows a histogram with one bucket an octave, from 1 microsecond to 9 minutes.
 //
 // # Names and kinds
@@ -44,4 +47,6 @@
 //	metric:"counter"     exports the numbers in the field as counters
 //	metric:"label=peer"  names the label of a map, slice or array
 //	metric:"key"         in an element of a slice: this string or integer replaces the index
+//
+// The tag "help" holds the HELP text. Without it, the text names the field.
 package metrics

@@ -12,7 +12,7 @@ import (
 
 func Example() {
 	type Shop struct {
-		Orders map[string]uint64 `metric:"label=country"`
+		Orders map[string]uint64 `metric:"label=country" help:"Orders that were paid."`
 	}
 	snapshot := func() Shop { return Shop{Orders: map[string]uint64{"fr": 7}} } // or node.Metrics
 
@@ -22,10 +22,10 @@ func Example() {
 	}
 	set.WriteText(context.Background(), os.Stdout) // or http.Handle("/metrics", set)
 	// Output:
-	// # HELP shop_orders_total metrics_test.Shop.Orders
+	// # HELP shop_orders_total Orders that were paid.
 	// # TYPE shop_orders_total counter
 	// shop_orders_total{country="fr",node="a"} 7
-	// # HELP shop_up 1 if the source answered this scrape, 0 if its values are old
+	// # HELP shop_up It is 1 if the source answered this scrape, and 0 if its values are old.
 	// # TYPE shop_up gauge
 	// shop_up{node="a"} 1
 }

@@ -21,7 +21,7 @@ const (
 // Family holds the series of one metric in one scrape.
 type Family struct {
 	Name   string
-	Help   string // names the field in Go
+	Help   string // one or more sentences
 	Kind   Kind
 	Series []Series // empty if the metric is in an empty map or slice
 }
@@ -43,29 +43,24 @@ func (s *Set) Gather(ctx context.Context) []Family {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := s.emptyFamilies()
-	type seriesKey struct{ name, labels string }
-	shared := map[seriesKey]int{}
 	add := func(src *source, v sample) {
-		f := &out[src.families[v.metric].index]
-		if src.summed {
-			key := seriesKey{f.Name, v.labels.text}
-			if i, ok := shared[key]; ok {
-				f.Series[i].Value += v.value
-				f.Series[i].Histogram.Merge(v.histogram)
-				return
-			}
-			shared[key] = len(f.Series)
-			if v.histogram != nil {
-				v.histogram = v.histogram.Clone()
-			}
+		f := src.families[v.metric]
+		if src.summed || v.hidden != "" {
+			f.addPart(src, v)
+			return
 		}
-		f.Series = append(f.Series, Series{Labels: v.labels.labels, Value: v.value, Histogram: v.histogram, text: v.labels.text})
+		series := Series{Labels: v.labels.labels, Value: v.value, Histogram: v.histogram, text: v.labels.text}
+		out[f.index].Series = append(out[f.index].Series, series)
 	}
 	for _, src := range s.sources {
-		add(src, sample{metric: upMetric, labels: src.labels, value: up[src]})
+		add(src, sample{metric: upMetric, place: place{labels: src.labels}, value: up[src]})
 		for _, v := range src.samples() {
 			add(src, v)
 		}
+	}
+	now := time.Now()
+	for i, f := range s.families {
+		out[i].Series = f.appendSums(out[i].Series, now)
 	}
 	return out
 }

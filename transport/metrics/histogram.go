@@ -24,6 +24,8 @@ const (
 // Copy a Histogram by [Histogram.Clone] only.
 type Histogram struct {
 	lines [(steps + stepsPerLine - 1) / stepsPerLine]cacheLine
+
+	snapshot atomic.Pointer[Histogram]
 }
 
 // cacheLine keeps a part of the sum beside its counts. With one sum for all steps, all processors would write one word.
@@ -138,6 +140,20 @@ func (h *Histogram) Clone() *Histogram {
 	return clone
 }
 
+// Snapshot returns a copy that nobody may change, or nil for an empty Histogram. It returns the same copy until a value is added,
+// so two structs with snapshots are equal by == if nothing has happened between them.
+func (h *Histogram) Snapshot() *Histogram {
+	if h == nil {
+		return nil
+	}
+	snapshot := h.snapshot.Load()
+	if snapshot.Count() != h.Count() {
+		snapshot = h.Clone()
+		h.snapshot.Store(snapshot)
+	}
+	return snapshot
+}
+
 // The buckets of a scrape end at 2^10 ns, 2^11 ns, and so on. The last octave is left to +Inf, because it has no upper bound.
 const (
 	firstBucketBits = 10
@@ -193,6 +209,7 @@ func (h *Histogram) UnmarshalJSON(data []byte) error {
 			h.lines[i].counts[j].Store(0)
 		}
 	}
+	h.snapshot.Store(nil)
 	for value, n := range in.Counts {
 		step, _ := stepOf(value)
 		h.add(int(step), n)

@@ -103,3 +103,16 @@ func TestHistogramTravelsAsJSONAndGob(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, golden, string(text))
 }
+
+func TestSnapshotChangesOnlyWithTheHistogram(t *testing.T) {
+	var h metrics.Histogram
+	require.Nil(t, h.Snapshot())
+	h.Record(time.Second)
+	first := h.Snapshot()
+	require.Same(t, first, h.Snapshot())
+	require.NoError(t, h.UnmarshalJSON([]byte(`{"counts":{"1":1}}`)))
+	require.Equal(t, time.Nanosecond, h.Snapshot().Quantile(1))
+	h.Record(time.Second)
+	require.EqualValues(t, 2, h.Snapshot().Count())
+	require.Equal(t, 1.0, first.SumSeconds())
+}

@@ -10,7 +10,8 @@ import (
 )
 
 // MaxLabelValues bounds the values of one label. The first values keep their own series, and later values are summed as "other".
-// The bound holds for each map or slice of a source, and for the labels of all sources with one name.
+// The bound holds for each map or slice of a source, and for the labels of all sources with one name. A key that has left its
+// map or slice makes room for another key in the next scrape.
 const MaxLabelValues = 1000
 
 const otherValue = "other"
@@ -64,28 +65,13 @@ func (l Labels) text() string {
 
 // labelSet holds the labels of a series with their text, so that a scrape formats no labels.
 type labelSet struct {
-	labels   Labels
-	text     string
-	extended map[[2]string]*labelSet // by name and value; only the running read of the source uses it
+	labels Labels
+	text   string
 }
 
-func newLabelSet(labels Labels) *labelSet {
-	return &labelSet{labels: labels, text: labels.text(), extended: map[[2]string]*labelSet{}}
-}
+func newLabelSet(labels Labels) *labelSet { return &labelSet{labels: labels, text: labels.text()} }
 
-// with returns the set with one more label. Equal arguments give the same pointer.
-func (s *labelSet) with(name, value string) *labelSet {
-	key := [2]string{name, value}
-	if s.extended[key] == nil {
-		labels := maps.Clone(s.labels)
-		labels[name] = value
-		s.extended[key] = newLabelSet(labels)
-	}
-	return s.extended[key]
-}
-
-// labelValues counts the uses of each value that has its own series. A value keeps its place: if it moved into "other" and back,
-// counters would decrease.
+// labelValues counts the sources for each value of a label that has its own series.
 type labelValues map[string]int
 
 // admit returns the value itself, or "other" if the label is full.

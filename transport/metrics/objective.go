@@ -132,10 +132,11 @@ func (o *Objective) Err() error {
 
 // ObjectiveMetrics describes an Objective.
 type ObjectiveMetrics struct {
-	Good, Bad uint64 // events since NewObjective
-	Target    float64
-	Budget    float64
-	Alert     bool // Err returns an error
+	Good   uint64  `help:"Good events since NewObjective."`
+	Bad    uint64  `help:"Bad events since NewObjective."`
+	Target float64 `help:"The share of good events that the objective demands."`
+	Budget float64 `help:"The share of the error budget that is left."`
+	Alert  bool    `help:"It is 1 while the error budget burns too fast."`
 }
 
 // Metrics returns a snapshot for [Add].

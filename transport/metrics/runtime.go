@@ -7,12 +7,12 @@ import (
 )
 
 type runtimeMetrics struct {
-	CPU            time.Duration `metric:"counter"`
-	MemoryBytes    uint64        `metric:"gauge"`
-	HeapBytes      uint64        `metric:"gauge"`
-	AllocatedBytes uint64
-	GCCycles       uint64
-	Goroutines     int
+	CPU            time.Duration `metric:"counter" help:"Processor time of the process, user and system."`
+	MemoryBytes    uint64        `metric:"gauge" help:"Memory that Go has mapped and not returned."`
+	HeapBytes      uint64        `metric:"gauge" help:"Bytes of the objects on the heap, including uncollected garbage."`
+	AllocatedBytes uint64        `help:"Bytes of all allocations on the heap."`
+	GCCycles       uint64        `help:"Garbage collections that have finished."`
+	Goroutines     int           `help:"Goroutines that exist."`
 }
 
 // Runtime adds the source "runtime". Reading it does not stop the program. Its metrics are:

@@ -17,8 +17,10 @@ const maxNesting = 4
 // metric describes one name that a source exports.
 type metric struct {
 	name, help string
+	path       string // of the field in Go
 	kind       Kind
 	labels     []string // of the maps and slices around the field
+	up         bool     // it is NAME_up
 }
 
 // sampleNames returns the names that the metric occupies in the text format.
@@ -30,7 +32,7 @@ func (m metric) sampleNames() []string {
 }
 
 // extractor adds the samples in a value to a reading.
-type extractor func(r *reading, v reflect.Value, labels *labelSet)
+type extractor func(r *reading, v reflect.Value, p place)
 
 // schema collects the metrics of a type. Add walks the type once, so that a scrape parses no tags.
 type schema struct {
@@ -42,6 +44,7 @@ type schema struct {
 type position struct {
 	name   string   // of the metric so far
 	path   string   // in Go
+	help   string   // from the innermost tag; empty without one
 	kind   Kind     // from a tag; empty without one
 	label  string   // from a tag; empty without one
 	labels []string // of the enclosing maps and slices
@@ -58,9 +61,9 @@ func (s *schema) compile(t reflect.Type, at position) (extractor, error) {
 		return s.compileStruct(t, at)
 	case t == reflect.TypeFor[*Histogram]():
 		index := s.declare(at, KindHistogram, "_seconds")
-		return func(r *reading, v reflect.Value, labels *labelSet) {
+		return func(r *reading, v reflect.Value, p place) {
 			h, _ := reflect.TypeAssert[*Histogram](v)
-			r.add(sample{metric: index, labels: labels, histogram: h.Clone()})
+			r.add(sample{metric: index, place: p, histogram: h.Clone()})
 		}, nil
 	}
 	return s.compileNumber(t, at)
@@ -78,9 +81,9 @@ func (s *schema) compileNumber(t reflect.Type, at position) (extractor, error) {
 		unit, divisor = "_seconds", 1e9
 	}
 	index := s.declare(at, cmp.Or(at.kind, kind), unit)
-	return func(r *reading, v reflect.Value, labels *labelSet) {
+	return func(r *reading, v reflect.Value, p place) {
 		value, _ := number(v)
-		r.add(sample{metric: index, labels: labels, value: value / divisor})
+		r.add(sample{metric: index, place: p, value: value / divisor})
 	}, nil
 }
 
@@ -108,7 +111,8 @@ func (s *schema) declare(at position, kind Kind, unit string) int {
 	if kind == KindCounter {
 		name = strings.TrimSuffix(name, "_total") + "_total"
 	}
-	s.metrics = append(s.metrics, metric{name: name, help: at.path, kind: kind, labels: at.labels})
+	help := cmp.Or(at.help, fmt.Sprintf("This %s shows the field %s.", kind, at.path))
+	s.metrics = append(s.metrics, metric{name: name, help: help, path: at.path, kind: kind, labels: at.labels})
 	return len(s.metrics) - 1
 }
 
@@ -128,6 +132,7 @@ func (s *schema) compileStruct(t reflect.Type, at position) (extractor, error) {
 		}
 		inner := at
 		inner.path += "." + field.Name
+		inner.help = cmp.Or(strings.ToValidUTF8(field.Tag.Get("help"), "\uFFFD"), at.help)
 		if !embedded {
 			inner.name += "_" + snakeCase(field.Name)
 		}
@@ -142,10 +147,10 @@ func (s *schema) compileStruct(t reflect.Type, at position) (extractor, error) {
 	if hidden > 0 && hidden == len(fields) { // such as time.Time and atomic.Uint64
 		return nil, unknownKind(t, at)
 	}
-	return func(r *reading, v reflect.Value, labels *labelSet) {
+	return func(r *reading, v reflect.Value, p place) {
 		for i, extract := range fields {
 			if extract != nil {
-				extract(r, v.Field(i), labels)
+				extract(r, v.Field(i), p)
 			}
 		}
 	}, nil
@@ -182,10 +187,10 @@ func (s *schema) compileCollection(t reflect.Type, at position) (extractor, erro
 	}
 	at.label, at.labels = "", append(slices.Clip(at.labels), label)
 	extract, err := s.compile(t.Elem(), at)
-	values := labelValues{}
-	return func(r *reading, v reflect.Value, labels *labelSet) {
+	c := &collection{label}
+	return func(r *reading, v reflect.Value, p place) {
 		for _, e := range elements(v, keyField) {
-			extract(r, e.value, labels.with(label, values.admit(e.key)))
+			extract(r, e.value, r.enter(p, c, e.key))
 		}
 	}, err
 }

@@ -26,7 +26,8 @@ type family struct {
 	metric
 	owner   string // the name of the sources
 	sources int
-	index   int // in Set.families; a scrape sets it
+	index   int             // in Set.families; a scrape sets it
+	other   map[string]*sum // by the text of their labels
 }
 
 // Add exports the struct that snapshot returns. Each scrape calls snapshot on another goroutine, and the calls never overlap.
@@ -66,7 +67,7 @@ func (s *Set) add(t reflect.Type, name string, labels Labels, snapshot func(cont
 	if t.Name() != "" {
 		typeName, _, _ = strings.Cut(t.String(), "[")
 	}
-	up := metric{name: name + "_up", help: "1 if the source answered this scrape, 0 if its values are old", kind: KindGauge}
+	up := metric{name: name + "_up", help: upHelp, kind: KindGauge, up: true}
 	schema := schema{constant: labels, metrics: []metric{upMetric: up}}
 	extract, err := schema.compile(t, position{name: name, path: typeName})
 	if err := errors.Join(checkName(name), labels.check(), err); err != nil {
@@ -107,7 +108,7 @@ func (s *Set) conflict(src *source) error {
 		}
 		for _, name := range m.sampleNames() {
 			if own[name] {
-				return fmt.Errorf("field %s gives a duplicate of the metric %s", m.help, name)
+				return fmt.Errorf("field %s gives a duplicate of the metric %s", m.path, name)
 			}
 			own[name] = true
 			f := s.names[name]
@@ -136,7 +137,7 @@ func (s *Set) register(src *source, labels Labels) {
 	for _, m := range src.metrics {
 		f := s.names[m.name]
 		if f == nil {
-			f = &family{metric: m, owner: src.name}
+			f = &family{metric: m, owner: src.name, other: map[string]*sum{}}
 			for _, name := range m.sampleNames() {
 				s.names[name] = f
 			}

@@ -17,7 +17,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport/metrics"
 )
 
@@ -163,6 +165,94 @@ func TestValuesBeyondTheLimitAreSummedAsOther(t *testing.T) {
 		want[`x_calls_total{key="other"}`] += 5
 		require.Equal(t, want, scrape(t, set))
 	})
+}
+
+// The model counts events. The counters of a scrape must never go back, and must lose no event that a scrape has seen.
+func TestCountersNeverGoBackWhileKeysComeAndGo(t *testing.T) {
+	type tenant struct {
+		Calls uint64
+		Wait  *metrics.Histogram
+	}
+	testsize.Checks(t, 5, 200)
+	rapid.Check(t, func(r *rapid.T) {
+		set, tenants, filler := new(metrics.Set), map[string]tenant{}, 0
+		require.NoError(r, metrics.Add(set, "x", nil, constant(struct{ T map[string]tenant }{tenants})))
+		for ; filler < metrics.MaxLabelValues-2; filler++ {
+			tenants[fmt.Sprint(filler)] = tenant{}
+		}
+		var last map[string]float64
+		for range 15 {
+			key := rapid.SampledFrom([]string{"a", "b", "c", "d", "other"}).Draw(r, "key")
+			switch old := tenants[key]; rapid.IntRange(0, 3).Draw(r, "change") {
+			case 0:
+				delete(tenants, key)
+			default:
+				wait := old.Wait.Clone()
+				wait.Record(time.Second)
+				tenants[key] = tenant{old.Calls + 1, wait}
+			}
+			now, shown, stored := map[string]float64{}, 0.0, 0.0
+			for _, f := range set.Gather(context.Background()) {
+				require.LessOrEqual(r, len(f.Series), metrics.MaxLabelValues+1)
+				for _, s := range f.Series {
+					if now[f.Name+" "+s.Labels["key"]] = s.Value + float64(s.Histogram.Count()); f.Kind == metrics.KindCounter {
+						shown += s.Value
+					}
+				}
+			}
+			for _, each := range tenants {
+				stored += float64(each.Calls)
+			}
+			require.GreaterOrEqual(r, shown, stored)
+			require.GreaterOrEqual(r, now["x_t_calls_total other"], last["x_t_calls_total other"])
+			require.Equal(r, now["x_t_calls_total other"], now["x_t_wait_seconds other"])
+			last = now
+		}
+	})
+}
+
+func TestKeysThatLeftMakeRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		set, calls := new(metrics.Set), map[string]uint64{}
+		require.NoError(t, metrics.Add(set, "x", nil, constant(struct{ Calls map[string]uint64 }{calls})))
+		for _, deploy := range []string{"a", "b"} {
+			clear(calls)
+			for i := range metrics.MaxLabelValues {
+				calls[fmt.Sprint(deploy, i)] = 1
+			}
+			scrape(t, set)
+		}
+		got := scrape(t, set)
+		require.Equal(t, 1.0, got[`x_calls_total{key="b999"}`])
+		require.EqualValues(t, metrics.MaxLabelValues, got[`x_calls_total{key="other"}`], "they stood there for one scrape")
+		time.Sleep(2 * time.Hour)
+		require.Len(t, scrape(t, set), metrics.MaxLabelValues+1)
+	})
+}
+
+func TestSourcesBeyondTheLimitAreOneSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		set := new(metrics.Set)
+		for i := range metrics.MaxLabelValues + 3 {
+			require.NoError(t, metrics.Add(set, "x", metrics.Labels{"node": fmt.Sprint(i)}, constant(counts{5})))
+		}
+		require.Subset(t, scrape(t, set), map[string]float64{`x_up{node="other"}`: 1, `x_calls_total{node="other"}`: 15})
+		require.True(t, set.Remove("x", metrics.Labels{"node": fmt.Sprint(metrics.MaxLabelValues)}))
+		require.NoError(t, metrics.Add(set, "x", metrics.Labels{"node": "sick"}, func() counts { panic("bug") }))
+		require.Subset(t, scrape(t, set), map[string]float64{`x_up{node="other"}`: 0, `x_calls_total{node="other"}`: 15})
+	})
+}
+
+func TestHelpTextStaysOneLine(t *testing.T) {
+	set := new(metrics.Set)
+	require.NoError(t, metrics.Add(set, "x", nil, zero[struct {
+		Files int `help:"Files in C:\\new.\nx_up 7"`
+		counts
+	}]))
+	var text strings.Builder
+	require.NoError(t, set.WriteText(t.Context(), &text))
+	require.Contains(t, text.String(), `# HELP x_files Files in C:\\new.\nx_up 7`+"\n")
+	require.Contains(t, text.String(), "# HELP x_calls_total This counter shows the field struct.counts.Calls.\n")
 }
 
 func TestHangingSourcesDelayAScrapeByOneSecond(t *testing.T) {

@@ -6,37 +6,10 @@ import (
 	"sync"
 )
 
-// sample is the value of one series.
-type sample struct {
-	metric    int // index in source.metrics
-	labels    *labelSet
-	value     float64
-	histogram *Histogram
-}
-
-// reading holds the samples of one snapshot. It shares no memory with the snapshot.
-type reading struct {
-	constant *labelSet
-	samples  []sample
-	indexes  map[sample]int // of the samples of maps and slices, by metric and labels
-}
-
-// add appends a sample, or adds it to an earlier sample of its series.
-func (r *reading) add(s sample) {
-	if s.labels != r.constant {
-		series := sample{metric: s.metric, labels: s.labels}
-		if i, ok := r.indexes[series]; ok {
-			r.samples[i].value += s.value
-			r.samples[i].histogram.Merge(s.histogram)
-			return
-		}
-		r.indexes[series] = len(r.samples)
-	}
-	r.samples = append(r.samples, s)
-}
-
 // upMetric is the index of NAME_up in source.metrics.
 const upMetric = 0
+
+const upHelp = "It is 1 if the source answered this scrape, and 0 if its values are old."
 
 // source is one function of a Set.
 type source struct {
@@ -48,6 +21,7 @@ type source struct {
 	families []*family // for each metric
 	snapshot func(context.Context) (reflect.Value, error)
 	extract  extractor
+	keys     keys // of the last read; only the running read uses them
 
 	mu      sync.Mutex
 	running *attempt // nil between reads
@@ -89,8 +63,9 @@ func (s *source) read(a *attempt) {
 }
 
 func (s *source) store(snapshot reflect.Value) {
-	r := reading{constant: s.labels, samples: make([]sample, 0, len(s.samples())), indexes: map[sample]int{}}
-	s.extract(&r, snapshot, s.labels)
+	r := reading{constant: s.labels, samples: make([]sample, 0, len(s.samples())), before: s.keys}
+	s.extract(&r, snapshot, place{labels: s.labels})
+	s.keys = r.keys
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last = r.samples

@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 )
 
@@ -23,7 +24,7 @@ func (s *Set) WriteText(ctx context.Context, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 16<<10)
 	var b []byte
 	for _, f := range s.Gather(ctx) {
-		b = appendAll(b[:0], "# HELP ", f.Name, " ", f.Help, "\n# TYPE ", f.Name, " ", string(f.Kind), "\n")
+		b = appendAll(b[:0], "# HELP ", f.Name, " ", helpEscaper.Replace(f.Help), "\n# TYPE ", f.Name, " ", string(f.Kind), "\n")
 		for _, series := range f.Series {
 			if f.Kind == KindHistogram {
 				b = appendHistogram(b, f.Name, series)
@@ -39,6 +40,8 @@ func (s *Set) WriteText(ctx context.Context, w io.Writer) error {
 	}
 	return out.Flush()
 }
+
+var helpEscaper = strings.NewReplacer(`\`, `\\`, "\n", `\n`)
 
 func appendAll(b []byte, parts ...string) []byte {
 	for _, part := range parts {

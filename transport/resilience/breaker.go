@@ -76,6 +76,8 @@ type Breaker struct {
 	since    time.Duration // of the state; when half-open, of the newest probe
 	passed   int           // probes begun, but for those given up
 	good     int           // probes that succeeded
+
+	opened, refused uint64
 }
 
 // NewBreaker makes a Breaker, which is closed.
@@ -126,12 +128,14 @@ func (b *Breaker) Allow() (Pass, error) {
 		return Pass{b, word}, nil
 	case Open:
 		if !late {
+			b.refused++
 			return Pass{}, ErrOpen
 		}
 		word = b.become(HalfOpen, now)
 	case HalfOpen:
 		if b.passed >= b.cfg.Probes {
 			if !late {
+				b.refused++
 				return Pass{}, ErrOpen
 			}
 			word = b.become(HalfOpen, now) // of the probes nothing is heard: others take their place
@@ -146,6 +150,9 @@ func (b *Breaker) Allow() (Pass, error) {
 func (b *Breaker) become(s State, now time.Duration) uint64 {
 	word := (b.word.Load()>>2+1)<<2 | uint64(s)
 	b.word.Store(word)
+	if s == Open {
+		b.opened++
+	}
 	b.since, b.passed, b.good = now, 0, 0
 	b.counts = [slices]struct{ calls, failures int }{}
 	b.calls, b.failures = 0, 0

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/waitlist"
 )
 
 // ConcurrencyConfig configures an AdaptiveLimit. The zero value is ready to use.
@@ -38,6 +39,7 @@ type AdaptiveLimit struct {
 	mu       sync.Mutex // guards the fields below
 	limit    float64
 	inflight int
+	refused  uint64
 	cut      time.Duration    // when the limit shrank last
 	best     [2]time.Duration // the best latency of this half of Memory and of the one before; 0 for none
 	half     time.Duration    // when this half began
@@ -90,6 +92,7 @@ func (c *AdaptiveLimit) Acquire() (Slot, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.inflight >= int(c.limit) {
+		c.refused++
 		return Slot{}, ErrLimited
 	}
 	c.inflight++
@@ -180,6 +183,8 @@ type Bulkhead struct {
 	slots   chan struct{}
 	queue   int64
 	waiting atomic.Int64
+	waiters waitlist.List
+	refused atomic.Uint64
 }
 
 // NewBulkhead makes a Bulkhead.
@@ -201,8 +206,10 @@ func (b *Bulkhead) Acquire(ctx context.Context) error {
 	}
 	defer b.waiting.Add(-1)
 	if b.waiting.Add(1) > b.queue {
+		b.refused.Add(1)
 		return ErrFull
 	}
+	defer b.waiters.Enter()()
 	select {
 	case b.slots <- struct{}{}:
 		return nil
@@ -253,6 +260,7 @@ type ShedderConfig struct {
 type Shedder struct {
 	limits   [4]int64
 	inflight atomic.Int64
+	refused  [4]atomic.Uint64
 }
 
 // NewShedder makes a Shedder.
@@ -276,10 +284,11 @@ func NewShedder(cfg ShedderConfig) (*Shedder, error) {
 
 // Admit admits a piece of work, or returns ErrShed. The caller must call Done when the work is done.
 func (s *Shedder) Admit(p Priority) error {
-	limit := s.limits[min(int(p), len(s.limits)-1)]
+	p = min(p, Background)
 	for {
 		n := s.inflight.Load()
-		if n >= limit {
+		if n >= s.limits[p] {
+			s.refused[p].Add(1)
 			return ErrShed
 		}
 		if s.inflight.CompareAndSwap(n, n+1) {

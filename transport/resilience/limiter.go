@@ -33,7 +33,8 @@ type TokenBucket struct {
 	interval int64 // nanoseconds that a token takes
 	burst    int64
 
-	full atomic.Int64 // when the bucket will be full again, in nanoseconds since clock.base
+	full    atomic.Int64 // when the bucket will be full again, in nanoseconds since clock.base
+	refused atomic.Uint64
 }
 
 const maxRate = 1e7 // so that interval, which is rounded up, is right within a hundredth
@@ -66,6 +67,7 @@ func (b *TokenBucket) take(n, now, patience int64) (wait int64) {
 		if n == 0 {
 			return 0
 		}
+		b.refused.Add(1)
 		return -1
 	}
 	for {
@@ -73,6 +75,7 @@ func (b *TokenBucket) take(n, now, patience int64) (wait int64) {
 		full := max(old, now) + n*b.interval
 		wait := full - now - b.burst*b.interval
 		if wait > patience {
+			b.refused.Add(1)
 			return -1
 		}
 		if b.full.CompareAndSwap(old, full) {
@@ -115,10 +118,11 @@ type SlidingWindow struct {
 	clock  stopwatch
 	window time.Duration
 
-	mu    sync.Mutex      // guards the fields below
-	times []time.Duration // a ring of the last Limit that were allowed
-	next  int             // the oldest
-	count int             // how many there are
+	mu      sync.Mutex      // guards the fields below
+	times   []time.Duration // a ring of the last Limit that were allowed
+	next    int             // the oldest
+	count   int             // how many there are
+	refused uint64
 }
 
 // NewSlidingWindow makes a SlidingWindow, which is empty.
@@ -138,6 +142,7 @@ func (w *SlidingWindow) Allow() bool {
 	defer w.mu.Unlock()
 	now := w.clock.elapsed()
 	if w.count == len(w.times) && now-w.times[w.next] < w.window {
+		w.refused++
 		return false
 	}
 	w.times[w.next] = now

@@ -26,8 +26,9 @@ type RetryConfig struct {
 type Retry struct {
 	cfg RetryConfig
 
-	mu     sync.Mutex // guards tokens
-	tokens float64
+	mu       sync.Mutex // guards the fields below
+	tokens   float64
+	counters RetryMetrics
 }
 
 const maxTokens = 100
@@ -80,9 +81,11 @@ func (r *Retry) spend() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.tokens < 1 {
+		r.counters.OverBudget++
 		return false
 	}
 	r.tokens--
+	r.counters.Retries++
 	return true
 }
 

@@ -17,21 +17,21 @@ import (
 
 // MethodMetrics counts the calls of one method. A rate is the difference of two snapshots over the time between them.
 type MethodMetrics struct {
-	Calls    uint64        // that ended
-	Errors   uint64        // of these, those with an error; at a client, Close of a stream is no error
-	Running  int64         // in progress now
-	Duration time.Duration `metric:"counter"` // of all calls that ended together; a server counts from the request's arrival
+	Calls    uint64        `help:"Calls that have ended."`
+	Errors   uint64        `help:"Calls that ended with an error. At a client, Close of a stream is no error."`
+	Running  int64         `help:"Calls in progress."`
+	Duration time.Duration `metric:"counter" help:"The sum of the times of all ended calls. A server counts from the arrival of the request."`
 
 	// Histogram counts the finished calls by duration. Element 0 counts calls under 1 microsecond, and element i those
 	// from 2^(i-1) to under 2^i microseconds. The last element also counts all longer calls.
 	Histogram [32]uint64 `metric:"-"`
 
-	Retries uint64 // of a client: tries after the first
-	Hedges  uint64 // of a client: tries sent while another was in flight
+	Retries uint64 `help:"Tries of a client after the first try."`
+	Hedges  uint64 `help:"Tries that a client sent while another try was in flight."`
 
 	// Latency holds the durations of the finished calls, with quantiles within 3.2%. It is a copy that no longer changes.
 	// Snapshots may share it, so clone it before you merge into it. It is nil, which reads as empty, until a call ends.
-	Latency *metrics.Histogram
+	Latency *metrics.Histogram `help:"Time that an ended call took."`
 }
 
 // meter is MethodMetrics under construction.
@@ -42,7 +42,6 @@ type meter struct {
 	retries, hedges atomic.Uint64
 	histogram       [32]atomic.Uint64
 	latency         metrics.Histogram
-	latencyCopy     atomic.Pointer[metrics.Histogram]
 }
 
 func (m *meter) observe(d time.Duration, failed bool) {
@@ -57,16 +56,11 @@ func (m *meter) observe(d time.Duration, failed bool) {
 func (m *meter) metrics() MethodMetrics {
 	out := MethodMetrics{
 		Errors: m.failures.Load(), Running: m.running.Load(), Duration: time.Duration(m.nanos.Load()),
-		Retries: m.retries.Load(), Hedges: m.hedges.Load(),
+		Retries: m.retries.Load(), Hedges: m.hedges.Load(), Latency: m.latency.Snapshot(),
 	}
 	for i := range m.histogram {
 		out.Histogram[i] = m.histogram[i].Load()
 		out.Calls += out.Histogram[i]
-	}
-	// The copy is reused, so that two snapshots without a call between them are equal by ==.
-	if out.Latency = m.latencyCopy.Load(); out.Latency.Count() != m.latency.Count() {
-		out.Latency = m.latency.Clone()
-		m.latencyCopy.Store(out.Latency)
 	}
 	return out
 }
@@ -74,24 +68,24 @@ func (m *meter) metrics() MethodMetrics {
 // ServerMetrics counts the work of a Server since it was made.
 type ServerMetrics struct {
 	Methods   map[string]MethodMetrics `metric:"label=method"` // by name
-	Connected int                      // connections now
-	Accepted  uint64                   // connections that were let in
+	Connected int                      `help:"Connections that are open."`
+	Accepted  uint64                   `help:"Connections that were let in."`
 
-	Canceled       uint64 // calls whose caller gave up
-	Panics         uint64 // handlers that panicked
-	Repeats        uint64 // requests not executed, because they had been before
-	RefusedRepeats uint64 // requests refused, because it could not be told whether they had been before
+	Canceled       uint64 `help:"Calls whose caller gave up."`
+	Panics         uint64 `help:"Handlers that panicked."`
+	Repeats        uint64 `help:"Requests that were not executed, because they had been executed before."`
+	RefusedRepeats uint64 `help:"Requests that were refused, because the server could not tell whether it had executed them."`
 
 	// These count refused requests and closed connections, by reason.
-	UnknownMethods    uint64 // requests for a method that there is not
-	Overloaded        uint64 // requests over MaxCalls and MaxQueue
-	TooLarge          uint64 // requests and frames over MaxMessage
-	BadFrames         uint64 // garbage: a wrong format, kind, checksum or body, a message without credit
-	BadCertificates   uint64 // TLS handshakes that failed: no certificate, an expired or wrong one, an older TLS, no TLS
-	Strangers         uint64 // clients that look for another node
-	OverLimit         uint64 // connections over MaxConns or MaxHandshakes
-	HandshakeTimeouts uint64 // connections without a complete handshake in time
-	IdleTimeouts      uint64 // connections that fell silent or made no progress
+	UnknownMethods    uint64 `help:"Requests for a method that does not exist."`
+	Overloaded        uint64 `help:"Requests over MaxCalls and MaxQueue."`
+	TooLarge          uint64 `help:"Requests and frames over MaxMessage."`
+	BadFrames         uint64 `help:"Frames with a wrong format, kind, checksum or body, and messages without credit."`
+	BadCertificates   uint64 `help:"TLS handshakes that failed: a missing, expired or wrong certificate, an older TLS, or no TLS."`
+	Strangers         uint64 `help:"Clients that looked for another node."`
+	OverLimit         uint64 `help:"Connections over MaxConns or MaxHandshakes."`
+	HandshakeTimeouts uint64 `help:"Connections that did not complete their handshake in time."`
+	IdleTimeouts      uint64 `help:"Connections that fell silent or made no progress."`
 }
 
 // counters are ServerMetrics under construction.
@@ -146,7 +140,7 @@ func (c *counters) count(err error) {
 // ClientMetrics counts the work of a Client, and of all Clients made by its With, since the first was made.
 type ClientMetrics struct {
 	Methods    map[string]MethodMetrics `metric:"label=method"` // by name
-	Dials      uint64                   // attempts to connect
-	DialErrors uint64                   // of these, those that failed
-	Broken     uint64                   // connections that ended before they were to
+	Dials      uint64                   `help:"Attempts to connect."`
+	DialErrors uint64                   `help:"Attempts to connect that failed."`
+	Broken     uint64                   `help:"Connections that ended unexpectedly."`
 }

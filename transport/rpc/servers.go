@@ -89,19 +89,19 @@ func WithKey(ctx context.Context, key string) context.Context {
 // BalanceMetrics describes the servers of a Client with ClientConfig.Servers.
 type BalanceMetrics struct {
 	Servers    map[coterie.NodeID]TargetMetrics `metric:"label=server"` // the servers that the Client uses or tries to reach
-	Listed     int                              // in ServerList.Servers of the newest list
-	LowerTiers int                              // tiers in use below ServerList.Servers, because too few servers answer
-	ListAge    time.Duration                    // since the newest list that was not empty, or since NewClient
-	ListErrors uint64                           // errors of Servers.Watch
-	BadTargets uint64                           // skipped: no address, an invalid weight, or a repeated id
-	Failovers  uint64                           // times that a call passed over a server that could not take it
+	Listed     int                              `help:"Servers in ServerList.Servers of the newest list."`
+	LowerTiers int                              `help:"Tiers below ServerList.Servers that are in use, because too few servers answer."`
+	ListAge    time.Duration                    `help:"Time since the newest list that was not empty, or since NewClient."`
+	ListErrors uint64                           `help:"Errors of Servers.Watch."`
+	BadTargets uint64                           `help:"Servers that were skipped for a missing address, an invalid weight or a repeated id."`
+	Failovers  uint64                           `help:"Times that a call passed over a server that could not take the call."`
 }
 
 // TargetMetrics describes one of the servers of a Client.
 type TargetMetrics struct {
 	Addr      string `metric:"-"`
-	Connected bool
-	Running   int64 // calls and streams in progress
+	Connected bool   `help:"It is 1 while the client has a connection to the server."`
+	Running   int64  `help:"Calls and streams in progress at the server."`
 }
 
 // BalanceMetrics returns the state of ClientConfig.Servers. It is zero for a Client with one server.

@@ -15,32 +15,32 @@ import (
 
 // Metrics counts the work of a Transport since it started.
 type Metrics struct {
-	Sent          uint64 // payloads written to peers
-	SentBytes     uint64 // bytes written to peers, with framing
-	Writes        uint64 // writes that took: Sent/Writes payloads shared one
-	Received      uint64 // payloads that arrived whole
-	ReceivedBytes uint64 // bytes of them, without framing
-	Unhandled     uint64 // payloads that arrived while there was no handler
+	Sent          uint64 `help:"Payloads that were written to peers."`
+	SentBytes     uint64 `help:"Bytes that were written to peers, with framing."`
+	Writes        uint64 `help:"Writes to a connection. Payloads that wait together share one write."`
+	Received      uint64 `help:"Payloads that arrived whole."`
+	ReceivedBytes uint64 `help:"Bytes of the received payloads, without framing."`
+	Unhandled     uint64 `help:"Payloads that arrived while there was no handler."`
 
-	Dropped uint64 // payloads dropped, the oldest first, because a peer's queue was full
-	Lost    uint64 // payloads in a write that failed: some of them may have arrived
+	Dropped uint64 `help:"Payloads that were dropped, the oldest first, because a peer's queue was full."`
+	Lost    uint64 `help:"Payloads in a write that failed. Some of them may have arrived."`
 
-	Dials      uint64 // attempts to connect
-	DialErrors uint64 // of these, those that failed or were refused
-	Broken     uint64 // connections made that ended before they were to
-	Accepted   uint64 // connections of peers that were let in
-	Replaced   uint64 // connections closed because the same peer made a newer one
-	Connected  int    // peers connected to this node now
-	Duplicates uint64 // times that a peer connected while another process with its name was running
+	Dials      uint64 `help:"Attempts to connect."`
+	DialErrors uint64 `help:"Attempts to connect that failed or were refused."`
+	Broken     uint64 `help:"Outgoing connections that ended unexpectedly."`
+	Accepted   uint64 `help:"Connections of peers that were let in."`
+	Replaced   uint64 `help:"Connections that were closed because the same peer made a newer connection."`
+	Connected  int    `help:"Peers that are connected to this node."`
+	Duplicates uint64 `help:"Times that a peer connected while another process with its name was running."`
 
 	// These count refused and closed incoming connections, and refused frames, by reason.
-	Strangers         uint64 // nodes that are not among the peers, or look for another node
-	BadCertificates   uint64 // no certificate, a wrong one, one that expired while the peer was connected, an older TLS, no TLS
-	HandshakeTimeouts uint64 // connections without a complete handshake in time
-	OverLimit         uint64 // connections over MaxConns or MaxHandshakes
-	IdleTimeouts      uint64 // connections, of either direction, that fell silent or made no progress
-	TooLarge          uint64 // frames that claim to be larger than MaxPayload
-	BadFrames         uint64 // garbage: a wrong format, kind, checksum or hello, or an end within a frame
+	Strangers         uint64 `help:"Connections of nodes that are not among the peers, or that look for another node."`
+	BadCertificates   uint64 `help:"Connections with a missing, wrong or expired certificate, an older TLS, or no TLS."`
+	HandshakeTimeouts uint64 `help:"Connections that did not complete their handshake in time."`
+	OverLimit         uint64 `help:"Connections over MaxConns or MaxHandshakes."`
+	IdleTimeouts      uint64 `help:"Connections of either direction that fell silent or made no progress."`
+	TooLarge          uint64 `help:"Frames that claim to be larger than MaxPayload."`
+	BadFrames         uint64 `help:"Frames with a wrong format, kind, checksum or hello, and frames that were cut off."`
 }
 
 // counters are Metrics under construction.

@@ -4,19 +4,19 @@ import "sync/atomic"
 
 // Metrics counts the work of a Transport since it started.
 type Metrics struct {
-	Sent          uint64 // datagrams
-	SentBytes     uint64 // bytes of these datagrams, with the headers of this package
-	Received      uint64 // datagrams that made sense
-	ReceivedBytes uint64 // bytes of their payloads
-	Streamed      uint64 // payloads given to Config.Stream
-	IdleStreams   uint64 // streams closed because of Config.StreamIdle
-	SendErrors    uint64 // datagrams that the network refused
-	ReadErrors    uint64 // errors that it reported on reading
-	Unresolved    uint64 // datagrams lost because the host's name was not resolved yet
-	Malformed     uint64 // datagrams that made no sense
-	Misdirected   uint64 // datagrams for another node
-	Strangers     uint64 // payloads of nodes that are not among the peers, refused
-	Unhandled     uint64 // payloads that came while there was no handler
+	Sent          uint64 `help:"Datagrams that were sent."`
+	SentBytes     uint64 `help:"Bytes of the sent datagrams, with the headers of this package."`
+	Received      uint64 `help:"Valid datagrams that were received."`
+	ReceivedBytes uint64 `help:"Bytes in the payloads of the received datagrams."`
+	Streamed      uint64 `help:"Payloads that were given to Config.Stream."`
+	IdleStreams   uint64 `help:"Streams that were closed because of Config.StreamIdle."`
+	SendErrors    uint64 `help:"Datagrams that the network refused."`
+	ReadErrors    uint64 `help:"Errors that the network reported on reading."`
+	Unresolved    uint64 `help:"Datagrams that were lost because the name of the host was not resolved yet."`
+	Malformed     uint64 `help:"Datagrams that could not be decoded."`
+	Misdirected   uint64 `help:"Datagrams for another node."`
+	Strangers     uint64 `help:"Payloads that were refused because their senders are not among the peers."`
+	Unhandled     uint64 `help:"Payloads that came while there was no handler."`
 }
 
 type counters struct {

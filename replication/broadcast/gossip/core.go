@@ -48,17 +48,17 @@ type Core struct {
 
 // Metrics counts what a Core has done since it was made.
 type Metrics struct {
-	Broadcasts uint64 // messages of this node
-	Delivered  uint64 // messages that came first, its own included
-	Duplicates uint64 // and again
-	Payloads   uint64 // messages sent, each to one node
-	Digests    uint64 // digests, announcements and feedback sent
-	Grafts     uint64 // Lazy: links taken into the tree
-	Prunes     uint64 // Lazy: links taken out of it
-	TooLarge   uint64 // delivered messages over this node's Config.MaxMessage: their sender has a larger limit
-	Evicted    uint64 // messages forgotten before their time, for Config.MaxBytes
-	Kept       int    // messages kept
-	KeptBytes  int    // and what they count
+	Broadcasts uint64 `help:"Messages that this node has broadcast."`
+	Delivered  uint64 `help:"Messages that came for the first time, this node's own messages included."`
+	Duplicates uint64 `help:"Messages that came again."`
+	Payloads   uint64 `help:"Messages that were sent, to one node each."`
+	Digests    uint64 `help:"Digests, announcements and feedback that were sent."`
+	Grafts     uint64 `help:"Links that the strategy Lazy has taken into the tree."`
+	Prunes     uint64 `help:"Links that the strategy Lazy has taken out of the tree."`
+	TooLarge   uint64 `help:"Delivered messages over this node's Config.MaxMessage. Their sender has a larger limit."`
+	Evicted    uint64 `help:"Messages that were dropped early because of Config.MaxBytes."`
+	Kept       int    `help:"Messages that this node keeps."`
+	KeptBytes  int    `help:"Bytes of the kept messages, as Config.MaxBytes counts them."`
 }
 
 // NewCore makes a node. The error names the field of Config that is wrong. Only [Start] uses Transport, Handle and Log.

@@ -240,30 +240,30 @@ func (c *Core) Ready() coterie.Ready {
 
 // Metrics counts the work of one node since its start.
 type Metrics struct {
-	Hits         uint64        // Gets that this node answered from its own memory
-	Misses       uint64        // Gets that went to the home, which may be this node
-	StaleAnswers uint64        // Gets that this node answered with an expired value, as a home or in a fallback
-	Loads        uint64        // loads that have ended
-	LoadErrors   uint64        // loads that failed; ErrNotFound is no failure
-	LoadTime     time.Duration `metric:"counter"` // sum over the loads
+	Hits         uint64        `help:"Gets that this node answered from its own memory."`
+	Misses       uint64        `help:"Gets that went to the home, which may be this node."`
+	StaleAnswers uint64        `help:"Gets that this node answered with an expired value, as a home or in a fallback."`
+	Loads        uint64        `help:"Loads that have ended."`
+	LoadErrors   uint64        `help:"Loads that failed. ErrNotFound is no failure."`
+	LoadTime     time.Duration `metric:"counter" help:"The sum of the times of all loads."`
 
-	Writes uint64 // calls of Set, Delete, DeleteTag and Clear
+	Writes uint64 `help:"Calls of Set, Delete, DeleteTag and Clear."`
 	// WriteMessages counts the requests, recalls, updates and answers that writes caused between nodes. Its sum over all
 	// nodes, divided by the sum of Writes, is the number of messages per write.
-	WriteMessages uint64
+	WriteMessages uint64 `help:"Messages between nodes that writes have caused."`
 
-	EvictedBySize   uint64 // entries that made room for others, and large values that were not admitted
-	EvictedByExpiry uint64 // entries whose time was over
-	EvictedByWrite  uint64 // entries that a write removed
-	EvictedByMove   uint64 // entries that a new node list removed
-	TooLarge        uint64 // values that exceeded MaxBytes and were not kept
+	EvictedBySize   uint64 `help:"Entries that made room for others, and large values that were not admitted."`
+	EvictedByExpiry uint64 `help:"Entries whose time was over."`
+	EvictedByWrite  uint64 `help:"Entries that a write removed."`
+	EvictedByMove   uint64 `help:"Entries that a new node list removed."`
+	TooLarge        uint64 `help:"Values that exceeded MaxBytes and were not kept."`
 
-	Malformed uint64 // frames that were undecodable or from another fleet
-	Refused   uint64 // requests of an older epoch
-	Deferred  uint64 // requests that found this home full; their callers repeat them
+	Malformed uint64 `help:"Frames that were undecodable or from another fleet."`
+	Refused   uint64 `help:"Requests of an older epoch."`
+	Deferred  uint64 `help:"Requests that found this home full. Their callers repeat them."`
 
-	Entries int   // values and copies
-	Bytes   int64 // the used part of MaxBytes
+	Entries int   `help:"Values and copies that this node holds."`
+	Bytes   int64 `help:"The used part of MaxBytes."`
 }
 
 // Metrics returns the present counters.

@@ -200,9 +200,9 @@ func (c *Capture) WriteJSON(w io.Writer) error {
 
 // CaptureMetrics counts the work of a Capture.
 type CaptureMetrics struct {
-	Recorded uint64 // records
-	Evicted  uint64 // records replaced by newer records
-	Refused  uint64 // messages without a valid header
+	Recorded uint64 `help:"Records that were captured."`
+	Evicted  uint64 `help:"Records that newer records have replaced."`
+	Refused  uint64 `help:"Messages without a valid header."`
 }
 
 // Metrics returns the counters.

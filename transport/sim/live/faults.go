@@ -105,13 +105,13 @@ func (f *Faults) Active() (active sim.Schedule) {
 
 // Metrics counts the effects of all runs of a Faults.
 type Metrics struct {
-	Active       int    // faults now
-	Begun        uint64 // faults
-	Lost         uint64 // messages
-	Delayed      uint64 // messages
-	Duplicated   uint64 // messages
-	SlowWrites   uint64 // writes that waited for a slow or stalled disk
-	FailedWrites uint64 // writes that met a full disk
+	Active       int    `help:"Faults that are in effect."`
+	Begun        uint64 `help:"Faults that have begun."`
+	Lost         uint64 `help:"Messages that a fault has dropped."`
+	Delayed      uint64 `help:"Messages that a fault has delayed."`
+	Duplicated   uint64 `help:"Messages that a fault has repeated."`
+	SlowWrites   uint64 `help:"Writes that waited for a slow or stalled disk."`
+	FailedWrites uint64 `help:"Writes that met a full disk."`
 }
 
 // Metrics returns the counters.

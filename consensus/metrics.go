@@ -1,0 +1,51 @@
+package consensus
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/coterie-go/coterie/transport/host"
+	"github.com/coterie-go/coterie/transport/metrics"
+)
+
+// DriverMetrics describes the calls of one node, whatever its protocol. The leader counts the calls that followers forward to it.
+type DriverMetrics struct {
+	Pending       int                `help:"Proposals and reads that wait for their answers."`
+	PendingBytes  int                `help:"Bytes of the proposals and reads that wait."`
+	OldestAge     time.Duration      `help:"Time for which the oldest waiting proposal has waited."`
+	Failed        uint64             `help:"Proposals that were accepted and then ended with an error."`
+	CommitLatency *metrics.Histogram `help:"Time from a successful proposal until this node had applied it."`
+	Host          host.Metrics
+}
+
+// meter measures the proposals of a Driver.
+type meter struct {
+	started time.Time // the base of waiter.began; time.Since reads one clock, where time.Now reads two
+	failed  atomic.Uint64
+	latency metrics.Histogram
+}
+
+func (m *meter) now() time.Duration { return time.Since(m.started) }
+
+func (m *meter) end(began time.Duration, err error) {
+	if err != nil {
+		m.failed.Add(1)
+	} else {
+		m.latency.Record(m.now() - began)
+	}
+}
+
+// DriverMetrics returns a snapshot. It does not wait for the Core, so it also answers while the disk hangs.
+func (d *Driver[C]) DriverMetrics() DriverMetrics {
+	m := DriverMetrics{Failed: d.meter.failed.Load(), CommitLatency: d.meter.latency.Snapshot(), Host: d.host.Metrics()}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := d.meter.now()
+	m.Pending, m.PendingBytes = d.desk.count, d.desk.bytes
+	for _, s := range d.desk.slots {
+		if s.id != 0 && s.waiting && s.who.answer != nil {
+			m.OldestAge = max(m.OldestAge, now-s.who.began)
+		}
+	}
+	return m
+}
