@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"reflect"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -72,6 +73,11 @@ func WriteJSON[In, Out any](w io.Writer, h History[In, Out]) error {
 }
 
 // ReadJSON reads what WriteJSON wrote. A malformed line is an ErrHistory, a newer format a *coterie.FormatError.
+//
+// Each operation needs the keys "client", "call" and "in". Further keys are ignored, unless they may be other names for missing
+// keys. So ReadJSON refuses:
+//   - an unknown key in a line that lacks "return" or "out", and is not marked "unknown";
+//   - an unknown key inside "in" or "out", if the type is of this package or if the value would be zero.
 func ReadJSON[In, Out any](r io.Reader) (History[In, Out], error) {
 	var h History[In, Out]
 	version := 0
@@ -84,22 +90,9 @@ func ReadJSON[In, Out any](r io.Reader) (History[In, Out], error) {
 		if len(line) == 0 {
 			return nil
 		}
-		var op struct {
-			jsonOperation[In, Out]
-			Client *int `json:"client"` // nil if it is missing
-		}
-		if err := json.Unmarshal(line, &op); err != nil {
+		o, err := readOperation[In, Out](line)
+		if err != nil {
 			return fmt.Errorf("%w: line %d: %w", ErrHistory, n, err)
-		}
-		if op.Client == nil {
-			return fmt.Errorf(`%w: line %d: an operation without "client": %.60s`, ErrHistory, n, line)
-		}
-		o := Operation[In, Out]{Client: *op.Client, Call: op.Call, Return: op.Return, Unknown: op.Unknown, In: op.In}
-		switch {
-		case op.Out != nil && !op.Unknown:
-			o.Out = *op.Out
-		case op.Unknown:
-			o.Return = 0
 		}
 		if version == jsonBytes {
 			o.In, o.Out = mapStrings(o.In, restoreBytes), mapStrings(o.Out, restoreBytes)
@@ -117,6 +110,74 @@ func ReadJSON[In, Out any](r io.Reader) (History[In, Out], error) {
 		return nil, err
 	}
 	return h, nil
+}
+
+func readOperation[In, Out any](line []byte) (op Operation[In, Out], err error) {
+	var raw struct {
+		Client       *int
+		Call, Return *time.Duration
+		Unknown      bool
+		In, Out      json.RawMessage
+	}
+	unknownKey, err := decodeJSON(line, &raw)
+	switch {
+	case err != nil:
+		return op, err
+	case raw.Client == nil:
+		return op, lacks("client", line, unknownKey)
+	case raw.Call == nil:
+		return op, lacks("call", line, unknownKey)
+	case raw.In == nil:
+		return op, lacks("in", line, unknownKey)
+	case unknownKey != nil && !raw.Unknown && raw.Return == nil:
+		return op, lacks("return", line, unknownKey)
+	case unknownKey != nil && !raw.Unknown && raw.Out == nil:
+		return op, lacks("out", line, unknownKey)
+	}
+	op = Operation[In, Out]{Client: *raw.Client, Call: *raw.Call, Unknown: raw.Unknown}
+	if raw.Return != nil && !raw.Unknown {
+		op.Return = *raw.Return
+	}
+	if err = readValue("in", raw.In, &op.In); err == nil && raw.Out != nil && !raw.Unknown {
+		err = readValue("out", raw.Out, &op.Out)
+	}
+	return op, err
+}
+
+func lacks(key string, line []byte, unknownKey error) error {
+	if unknownKey != nil {
+		return fmt.Errorf("an operation without %q (%w): %.60s", key, unknownKey, line)
+	}
+	return fmt.Errorf("an operation without %q: %.60s", key, line)
+}
+
+// readValue decodes an input or an output. A type of the caller may have lost a field since WriteJSON wrote the value.
+func readValue[T any](key string, text []byte, v *T) error {
+	unknownKey, err := decodeJSON(text, v)
+	if unknownKey != nil {
+		t := reflect.TypeFor[T]()
+		if t.PkgPath() == reflect.TypeFor[jsonHeader]().PkgPath() || t.Size() > 0 && reflect.ValueOf(v).Elem().IsZero() {
+			err = unknownKey
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%q: %w", key, err)
+	}
+	return nil
+}
+
+// decodeJSON is json.Unmarshal. It also reports the first key that the type lacks.
+func decodeJSON[T any](text []byte, v *T) (unknownKey, err error) {
+	strict := json.NewDecoder(bytes.NewReader(text))
+	strict.DisallowUnknownFields()
+	if unknownKey = strict.Decode(v); unknownKey == nil && strict.InputOffset() == int64(len(text)) {
+		return nil, nil
+	}
+	*v = *new(T)
+	if err := json.Unmarshal(text, v); err != nil {
+		return nil, err
+	}
+	return unknownKey, nil
 }
 
 // readHeader returns the version of the format.

@@ -1,0 +1,57 @@
+package consistency_test
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/replication/consistency"
+)
+
+func readLine[In, Out any](line string) error {
+	_, err := consistency.ReadJSON[In, Out](strings.NewReader(`{"format":"coterie history","version":1}` + "\n" + line))
+	return err
+}
+
+func TestLineWithOtherNamesForItsKeysIsRefused(t *testing.T) {
+	for line, want := range map[string]string{
+		`{"call":1,"return":2,"in":{},"out":{}}`:                             `without "client"`,
+		`{"client":0,"start":1,"end":2,"in":{},"out":{}}`:                    `without "call" (json: unknown field "start")`,
+		`{"client":0,"call":null,"in":{},"out":{}}`:                          `without "call"`,
+		`{"client":0,"call":1,"return":2,"input":{},"out":{}}`:               `without "in"`,
+		`{"client":0,"call":0,"end":2,"in":{},"out":{}}`:                     `without "return"`,
+		`{"client":0,"call":1,"return":2,"in":{},"output":{}}`:               `without "out"`,
+		`{"client":0,"call":1,"return":2,"in":{"kind":1,"val":"x"}}`:         `"in": json: unknown field "val"`,
+		`{"client":0,"call":1,"return":2,"in":{},"out":{"result":"x"}}`:      `"out": json: unknown field "result"`,
+		`{"client":0,"call":1,"return":2,"in":{}} {"client":1}`:              `after top-level value`,
+		`{"client":0,"call":1,"return":2,"in":{},"out":{},"node":"a"}`:       ``,
+		`{"client":0,"call":1,"unknown":true,"in":{},"error":"a time-out"}`:  ``,
+		`{"client":0,"call":1,"return":2,"in":{"kind":1,"value":"written"}}`: ``,
+	} {
+		err := readLine[consistency.Access[string], consistency.Answer[string]](line)
+		if want == "" {
+			require.NoError(t, err, line)
+			continue
+		}
+		require.ErrorIs(t, err, consistency.ErrHistory, line)
+		require.ErrorContains(t, err, want, line)
+	}
+}
+
+func TestTypeOfTheCallerMayLackAKey(t *testing.T) {
+	type in struct{ N int }
+	require.NoError(t, readLine[in, struct{}](`{"client":0,"call":0,"in":{"N":1,"Old":2},"out":{"Old":2}}`))
+	require.ErrorContains(t, readLine[in, struct{}](`{"client":0,"call":0,"in":{"Number":1}}`), `"Number"`)
+}
+
+// WriteJSON leaves out a return at time 0, and writes null for a nil slice.
+func TestZerosComeBack(t *testing.T) {
+	h := consistency.History[[]int, *int]{{}, {Client: 1, Unknown: true}}
+	var file bytes.Buffer
+	require.NoError(t, consistency.WriteJSON(&file, h))
+	read, err := consistency.ReadJSON[[]int, *int](&file)
+	require.NoError(t, err)
+	require.Equal(t, h, read)
+}
