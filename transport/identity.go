@@ -41,6 +41,9 @@ type Identity struct {
 
 // LoadIdentity reads an Identity from three PEM files: the node's certificate, followed by intermediates if any; its
 // private key; the authorities of its peers.
+//
+// A file may have byte-order marks, indented lines, and text between its blocks. A block that is cut or damaged is an error, and so
+// is an authority that cannot be used.
 func LoadIdentity(certFile, keyFile, rootsFile string) (*Identity, error) {
 	var blocks [3][]byte
 	for i, name := range []string{certFile, keyFile, rootsFile} {
@@ -55,13 +58,20 @@ func LoadIdentity(certFile, keyFile, rootsFile string) (*Identity, error) {
 
 // ParseIdentity is LoadIdentity for the contents of the files.
 func ParseIdentity(certPEM, keyPEM, rootsPEM []byte) (*Identity, error) {
-	cert, err := tls.X509KeyPair(certPEM, keyPEM)
+	files := [...][]byte{certPEM, keyPEM, rootsPEM}
+	for i, name := range [...]string{"certificate", "key", "roots"} {
+		var err error
+		if files[i], err = cleanPEM(files[i]); err != nil {
+			return nil, fmt.Errorf("transport: identity: the file of the %s: %w", name, err)
+		}
+	}
+	cert, err := tls.X509KeyPair(files[0], files[1])
 	if err != nil {
 		return nil, fmt.Errorf("transport: identity: %w", err)
 	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(rootsPEM) {
-		return nil, errors.New("transport: identity: no certificate among the roots")
+	roots, err := parseRoots(files[2])
+	if err != nil {
+		return nil, fmt.Errorf("transport: identity: %w", err)
 	}
 	return &Identity{Certificate: cert, Roots: roots}, nil
 }

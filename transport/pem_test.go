@@ -1,0 +1,65 @@
+package transport_test
+
+import (
+	"crypto/x509"
+	"encoding/binary"
+	"encoding/pem"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/transport"
+)
+
+// twoRoots returns the files of a node that trusts two authorities, and a pool with both.
+func twoRoots(t *testing.T) (cert, key, first, second string, both *x509.CertPool) {
+	t.Helper()
+	c, k, a, err := mustCA(t).PEM("a")
+	require.NoError(t, err)
+	_, _, b, err := mustCA(t).PEM("a")
+	require.NoError(t, err)
+	both = x509.NewCertPool()
+	require.True(t, both.AppendCertsFromPEM(a) && both.AppendCertsFromPEM(b))
+	return string(c), string(k), string(a), string(b), both
+}
+
+func TestPEMLoadsWholeAsPeopleSaveIt(t *testing.T) {
+	cert, key, first, second, both := twoRoots(t)
+	for name, save := range map[string]func(string) string{
+		"byte-order mark": func(s string) string { return "\uFEFF" + s },
+		"indented":        func(s string) string { return "roots: |\n  " + strings.ReplaceAll(s, "\n", "\n\t ") },
+		"Windows":         func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },
+		"no last break":   strings.TrimSpace,
+		"with text":       func(s string) string { return "# -----BEGIN CERTIFICATE-----\n-------\n" + s + "issuer=a\n" },
+	} {
+		i, err := transport.ParseIdentity([]byte(save(cert)), []byte(save(key)), []byte(save(first)+save(second)))
+		require.NoError(t, err, name)
+		require.True(t, both.Equal(i.Roots), name)
+	}
+	wide, err := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\uFEFF"+first+key+second)))
+	require.NoError(t, err)
+	i, err := transport.ParseIdentity([]byte(cert), []byte(key), wide)
+	require.NoError(t, err)
+	require.True(t, both.Equal(i.Roots))
+}
+
+func TestCutPEMBlockIsAnError(t *testing.T) {
+	cert, key, first, second, _ := twoRoots(t)
+	for at := len("-----B"); at < len(second)-len("-----END CERTIFICATE-----\n"); at += 7 {
+		for _, file := range []string{first + second[:at], second[:at] + "\n" + first, first + second[at:], second[at:] + first} {
+			_, err := transport.ParseIdentity([]byte(cert), []byte(key), []byte(file))
+			require.ErrorContains(t, err, "the file of the roots: PEM block", file)
+		}
+	}
+	_, err := transport.ParseIdentity([]byte(cert+second[:100]), []byte(key), []byte(first))
+	require.ErrorContains(t, err, "the file of the certificate: PEM block 2 is cut")
+	for _, unusable := range []string{
+		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("a line is missing")})),
+		strings.ReplaceAll(second, "CERTIFICATE", "TRUSTED CERTIFICATE"),
+	} {
+		_, err = transport.ParseIdentity([]byte(cert), []byte(key), []byte(first+unusable))
+		require.ErrorContains(t, err, "PEM block 2 of the roots cannot be used")
+	}
+}
