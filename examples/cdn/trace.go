@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"compress/gzip"
 	"errors"
 	"fmt"
@@ -41,7 +42,7 @@ func comparePolicies(file string) error {
 	return printTable(string(text))
 }
 
-// readTrace returns the hash of each line.
+// readTrace returns the hash of each line that is not blank.
 func readTrace(file string) (trace []uint64, err error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -54,15 +55,22 @@ func readTrace(file string) (trace []uint64, err error) {
 			return nil, err
 		}
 	}
-	lines := bufio.NewScanner(text)
-	for lines.Scan() {
+	lines, number := bufio.NewScanner(text), 1
+	for ; lines.Scan(); number++ {
+		key := bytes.TrimSpace(bytes.TrimPrefix(lines.Bytes(), []byte("\uFEFF")))
+		switch {
+		case len(key) == 0:
+			continue
+		case bytes.ContainsAny(key, "\x00\r"):
+			return nil, fmt.Errorf("line %d is not plain text; save the file as UTF-8, with one key a line", number)
+		}
 		if len(trace) == maxRequests {
 			return nil, fmt.Errorf("the file has more than %d requests", maxRequests)
 		}
-		trace = append(trace, xxhash.Sum64(lines.Bytes()))
+		trace = append(trace, xxhash.Sum64(key))
 	}
 	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("line %d: %w", len(trace)+1, err)
+		return nil, fmt.Errorf("line %d: %w", number, err)
 	}
 	if len(trace) == 0 {
 		return nil, errors.New("the file has no requests")

@@ -5,6 +5,9 @@
 //
 //	go run ./examples/judge [-bug name] [-seed 2] [-out folder]
 //	go run ./examples/judge -file history.edn -format jepsen    judges a published history instead
+//
+// With -file it exits with 0 only for a history that is linearizable, or strictly serializable. It exits with 1 for a history that is
+// violated, undecided or empty.
 package main
 
 import (
@@ -26,7 +29,7 @@ func main() {
 	var j judge
 	bug := flag.String("bug", "", "run only this store or database")
 	seed := flag.Uint64("seed", 2, "what the runs are drawn from")
-	file := flag.String("file", "", "judge this history instead")
+	file := flag.String("file", "", "judge this history instead; exit with 1 unless the strongest model holds")
 	format := flag.String("format", "json", "of the file: json (text values), jepsen, jepsen-txn, jepsen-mutex, jepsen-multi-register or porcupine")
 	flag.StringVar(&j.out, "out", filepath.Join(os.TempDir(), "coterie-judge"), "folder for the pages")
 	flag.StringVar(&j.initial, "initial", "", "first value of each register of a jepsen-multi-register file (default nil)")
@@ -34,7 +37,9 @@ func main() {
 	usage.Parse("Finds the strongest consistency model that a recorded history satisfies, and the fewest operations that violate the next stronger one.")
 	var err error
 	if *file != "" {
-		err = j.file(*file, *format)
+		if err = j.file(*file, *format); err == nil && !j.holds {
+			err = errors.New("the history is violated, undecided or empty")
+		}
 	} else {
 		err = j.runs(*bug, *seed)
 	}
@@ -51,6 +56,7 @@ type judge struct {
 	out      string        // folder for the pages
 	patience time.Duration // for one history
 	initial  string        // first value of each register of a multi-register; empty for nil
+	holds    bool          // the last history has operations, and satisfies the strongest model
 }
 
 // runs judges all stores and databases, or only the named one.
@@ -140,6 +146,7 @@ func (j *judge) multiRegister(name string, r io.Reader) error {
 	if err != nil {
 		return err
 	}
+	j.holds = len(h) > 0 && result.Verdict == consistency.Holds
 	if result.Verdict == consistency.Unknown {
 		fmt.Fprintf(&j.text, "  %d operations; undecided\n  undecided: %s\n", len(h), result.Model)
 	} else {
@@ -168,7 +175,7 @@ func (j *judge) registers(name string, h history, m model) error {
 		fmt.Fprintf(&j.text, "  not %s: %s\n%s", v.broken.Model, v.broken.Reason, indent(consistency.Lines(h, v.broken.Ops, m)))
 	}
 	shown := v.broken
-	if shown.Model == "" {
+	if j.holds = shown.Model == ""; j.holds {
 		shown = consistency.Result{Model: v.strongest, Verdict: consistency.Holds}
 	}
 	return j.page(name, consistency.Draw(h, m, shown))
@@ -189,6 +196,7 @@ func (j *judge) txns(name string, h consistency.TxnHistory) error {
 	if err != nil {
 		return err
 	}
+	j.holds = result.Verdict == consistency.Holds && result.Strongest == consistency.StrictSerializable
 	drawing := consistency.DrawTxns(h, result)
 	if result.Verdict == consistency.Unknown {
 		fmt.Fprintf(&j.text, "  %d transactions; undecided\n", len(h))

@@ -48,6 +48,7 @@ func TestStoresKeepTheirPromises(t *testing.T) {
 		j.text.Reset()
 		require.NoError(t, j.runs("serial", seed))
 		require.Contains(t, j.text.String(), "strongest: strict serializable")
+		require.True(t, j.holds)
 		j.text.Reset()
 		require.NoError(t, j.runs("no-order", seed))
 		require.Regexp(t, "strongest: (linearizable|sequential|causal)", j.text.String())
@@ -74,6 +75,7 @@ func TestPublishedHistories(t *testing.T) {
 			j.text.WriteString(err.Error())
 		}
 		require.Contains(t, j.text.String(), test.want)
+		require.Equal(t, test.format == "porcupine", j.holds, "the exit code of %s", test.file)
 	}
 }
 
@@ -83,6 +85,7 @@ func TestMultiRegisterHasAnInitialValue(t *testing.T) {
 		j := judge{out: t.TempDir(), patience: time.Minute, initial: initial}
 		require.NoError(t, j.multiRegister("zero", strings.NewReader(edn)))
 		require.Contains(t, j.text.String(), "multi-register: "+want)
+		require.Equal(t, want == "holds", j.holds)
 	}
 }
 
@@ -97,6 +100,7 @@ func TestUndecidedHistories(t *testing.T) {
 	require.Contains(t, j.text.String(), "5006 operations; undecided; at least eventual convergence\n  undecided: linearizable key-value store, sequential, causal")
 	require.Contains(t, j.text.String(), "40 transactions; undecided\n")
 	require.NotContains(t, j.text.String(), "strongest")
+	require.False(t, j.holds)
 	require.NotContains(t, j.text.String(), "not ")
 	for _, name := range []string{"registers.html", "txns.html"} {
 		page, err := os.ReadFile(filepath.Join(j.out, name))
