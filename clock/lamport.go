@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"sync/atomic"
+
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // MaxTime is the greatest value that a clock accepts from other nodes. It limits a witnessed Lamport time, an entry
@@ -52,3 +54,6 @@ func (l *Lamport) Witness(t uint64) (uint64, error) {
 		}
 	}
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (l *Lamport) UnmarshalJSON([]byte) error { return wire.RefuseJSON(l) }

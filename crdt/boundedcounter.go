@@ -206,3 +206,6 @@ func (c BoundedCounter) MarshalJSON() ([]byte, error) {
 		Rights map[coterie.NodeID]uint64 `json:"rights"`
 	}{c.Value(), rights})
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (c *BoundedCounter) UnmarshalJSON([]byte) error { return wire.RefuseJSON(c) }

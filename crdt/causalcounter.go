@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // CausalCounter is a counter that can be reset. A reset removes the increments that its replica has seen; concurrent
@@ -94,6 +95,9 @@ func (c *CausalCounter) UnmarshalBinary(b []byte) error {
 func (c CausalCounter) MarshalJSON() ([]byte, error) {
 	return strconv.AppendInt(nil, c.Value(), 10), nil
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (c *CausalCounter) UnmarshalJSON([]byte) error { return wire.RefuseJSON(c) }
 
 // addInt64 adds and stops at the ends of the range.
 func addInt64(a, b int64) int64 {

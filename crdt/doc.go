@@ -78,6 +78,10 @@
 // MarshalBinary returns an error for other elements that decoding would change. Examples are unexported fields, invalid
 // UTF-8, and fields beside an embedded time.Time. The error names the type and the field.
 //
+// MarshalJSON shows a value to people and to other programs. Only a GCounter and a PNCounter come back from their JSON. For all other
+// types UnmarshalJSON returns an error, because a replica needs more than the value. Package rpc sends a CRDT in its binary encoding,
+// but a struct as JSON. So put the result of MarshalBinary into a field of the struct.
+//
 // Replicas are trusted: a Byzantine replica can remove or forge any data. Several goroutines may read a value at once,
 // but a change excludes all other access.
 package crdt

@@ -5,6 +5,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // EWFlag is a flag that is on after a concurrent Enable and Disable (enable wins; Almeida, Shoker and Baquero, 2018,
@@ -46,6 +47,9 @@ func (f *EWFlag) UnmarshalBinary(b []byte) error { return f.s.unmarshalKind(b, k
 
 // MarshalJSON returns true or false.
 func (f EWFlag) MarshalJSON() ([]byte, error) { return strconv.AppendBool(nil, f.Enabled()), nil }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (f *EWFlag) UnmarshalJSON([]byte) error { return wire.RefuseJSON(f) }
 
 // DWFlag is a flag that is off after a concurrent Enable and Disable (disable wins). It is an RWSet with one possible
 // element.
@@ -89,3 +93,6 @@ func (f *DWFlag) UnmarshalBinary(b []byte) error { return f.s.unmarshalKind(b, k
 
 // MarshalJSON returns true or false.
 func (f DWFlag) MarshalJSON() ([]byte, error) { return strconv.AppendBool(nil, f.Enabled()), nil }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (f *DWFlag) UnmarshalJSON([]byte) error { return wire.RefuseJSON(f) }

@@ -2,10 +2,14 @@ package crdt
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"math"
 	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
@@ -220,6 +224,24 @@ func (c GCounter) MarshalJSON() ([]byte, error) {
 	return json.Marshal(maps.Collect(c.All()))
 }
 
+// UnmarshalJSON sets c from the output of MarshalJSON. After an error, and for null, c stays as it was. It refuses an id with the
+// character U+FFFD, which MarshalJSON writes for bytes that are not UTF-8.
+func (c *GCounter) UnmarshalJSON(b []byte) error {
+	var counts map[coterie.NodeID]uint64
+	if err := json.Unmarshal(b, &counts); err != nil || counts == nil {
+		return decoded(kindGCounter, err)
+	}
+	var read GCounter
+	for _, id := range slices.Sorted(maps.Keys(counts)) {
+		if strings.ContainsRune(string(id), utf8.RuneError) {
+			return decoded(kindGCounter, fmt.Errorf("JSON has changed the id %.80q; use MarshalBinary", id))
+		}
+		read.Inc(id, counts[id])
+	}
+	*c = read
+	return nil
+}
+
 // PNCounter counts up and down. It has a GCounter for each direction (Shapiro et al., 2011, Specification 7).
 //
 // The zero value is 0, ready to use. An assigned copy shares memory with the original: use Clone to copy. Several
@@ -300,4 +322,17 @@ func (c PNCounter) MarshalJSON() ([]byte, error) {
 		Up    GCounter `json:"up"`
 		Down  GCounter `json:"down"`
 	}{c.Value(), c.up, c.down})
+}
+
+// UnmarshalJSON sets c from the members "up" and "down" of the output of MarshalJSON, as [GCounter.UnmarshalJSON] does.
+func (c *PNCounter) UnmarshalJSON(b []byte) error {
+	var read *struct{ Up, Down *GCounter }
+	if err := json.Unmarshal(b, &read); err != nil || read == nil {
+		return decoded(kindPNCounter, err)
+	}
+	if read.Up == nil || read.Down == nil {
+		return decoded(kindPNCounter, errors.New(`the JSON lacks "up" or "down"`))
+	}
+	c.up, c.down = *read.Up, *read.Down
+	return nil
 }

@@ -95,6 +95,9 @@ func readSet[E comparable](r *wire.Reader) (s GSet[E]) {
 // MarshalJSON returns the elements as an array.
 func (s GSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (s *GSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
+
 // appendSorted appends the entries of a map, each with its length, in the order of their bytes.
 func appendSorted[K, V any](b []byte, all iter.Seq2[K, V], enc func([]byte, K, V) ([]byte, error)) ([]byte, error) {
 	var parts [][]byte
@@ -220,3 +223,6 @@ func (s *TwoPhaseSet[E]) UnmarshalBinary(b []byte) error {
 
 // MarshalJSON returns the elements as an array.
 func (s TwoPhaseSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (s *TwoPhaseSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }

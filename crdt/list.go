@@ -309,3 +309,6 @@ func readListNode[T any](r *wire.Reader) *listNode[T] {
 
 // MarshalJSON returns the values as an array.
 func (l List[T]) MarshalJSON() ([]byte, error) { return json.Marshal(l.Values()) }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (l *List[T]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(l) }

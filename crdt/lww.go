@@ -144,6 +144,9 @@ func (r LWWRegister[T]) MarshalJSON() ([]byte, error) {
 	return json.Marshal(r.s.value)
 }
 
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (r *LWWRegister[T]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(r) }
+
 // LWWMap is a map in which the last write or delete of each key wins. If operations on a key are concurrent, all but
 // one are lost without notice. Use ORMap if no write may be lost.
 //
@@ -339,6 +342,9 @@ func (m LWWMap[K, V]) MarshalJSON() ([]byte, error) {
 	})
 }
 
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (m *LWWMap[K, V]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(m) }
+
 // LWWSet is a set in which the last add or remove of each element wins (Shapiro et al., 2011, §3.3.3). It is an LWWMap
 // without values.
 //
@@ -401,3 +407,6 @@ func (s *LWWSet[E]) UnmarshalBinary(b []byte) error { return s.m.unmarshalKind(b
 
 // MarshalJSON returns the elements as an array.
 func (s LWWSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (s *LWWSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }

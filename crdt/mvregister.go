@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // MVRegister is a register that keeps all concurrently written values. A later write replaces the values that it has
@@ -128,3 +129,6 @@ func (s MVRegister[T]) MarshalJSON() ([]byte, error) {
 	}
 	return json.Marshal(values)
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (s *MVRegister[T]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }

@@ -267,6 +267,9 @@ func (m ORMap[K, V]) MarshalJSON() ([]byte, error) {
 	})
 }
 
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (m *ORMap[K, V]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(m) }
+
 // jsonObject returns a JSON object, sorted by keys.
 func jsonObject[K comparable](all iter.Seq2[K, any]) ([]byte, error) {
 	var parts [][]byte

@@ -5,6 +5,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // ORSet is an observed-remove set in which an add wins over a concurrent remove. A remove deletes only the adds that
@@ -175,6 +176,9 @@ func (s *ORSet[E]) unmarshalKind(b []byte, kind kind) error {
 
 // MarshalJSON returns the elements as an array, for people: it omits the data that a merge needs.
 func (s ORSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (s *ORSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
 
 func (s ORSet[E]) kernel() *kernel[member[E]] {
 	if s.s == nil {

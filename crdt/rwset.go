@@ -247,6 +247,9 @@ func (s *RWSet[E]) unmarshalKind(b []byte, kind kind) error {
 // MarshalJSON returns the elements as an array, for people: it omits the data that a merge needs.
 func (s RWSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (s *RWSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
+
 func (s RWSet[E]) kernel() *kernel[rwMember[E]] {
 	if s.s == nil {
 		return &kernel[rwMember[E]]{}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // ErrBehind is returned for a state that lacks events that another replica has already collected. The state belongs to
@@ -151,3 +152,6 @@ func common(v, o clock.Vector) (c clock.Vector) {
 	}
 	return c
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (s *Stability) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }

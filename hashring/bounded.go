@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // ErrEmpty is returned by Bounded.Acquire when there is no node.
@@ -192,3 +194,6 @@ func (b *Bounded[N]) SetWeight(node N, weight float64) error {
 	b.weight = 0
 	return b.Locator.SetWeight(node, weight)
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (b *Bounded[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(b) }

@@ -133,6 +133,9 @@ func (t *Table[N]) UnmarshalBinary(data []byte) error {
 	return t.restore(data, schemeTable, []int{t.Partitions(), t.replicas})
 }
 
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (t *Table[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(t) }
+
 // AppendBinary appends the state: the nodes with their weights and domains.
 func (r *Ring[N]) AppendBinary(b []byte) ([]byte, error) {
 	return appendState(b, schemeRing, []int{r.virtual}, r.placed.Load().members), nil
@@ -144,6 +147,9 @@ func (r *Ring[N]) UnmarshalBinary(data []byte) error {
 	return r.restore(data, schemeRing, []int{r.virtual})
 }
 
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (r *Ring[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(r) }
+
 // AppendBinary appends the state: the nodes with their weights and domains.
 func (r *Rendezvous[N]) AppendBinary(b []byte) ([]byte, error) {
 	return appendState(b, schemeRendezvous, nil, r.placed.Load().members), nil
@@ -153,6 +159,9 @@ func (r *Rendezvous[N]) AppendBinary(b []byte) ([]byte, error) {
 func (r *Rendezvous[N]) UnmarshalBinary(data []byte) error {
 	return r.restore(data, schemeRendezvous, nil)
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (r *Rendezvous[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(r) }
 
 // AppendBinary appends the state: the nodes with their weights and domains.
 func (m *Maglev[N]) AppendBinary(b []byte) ([]byte, error) {
@@ -164,6 +173,9 @@ func (m *Maglev[N]) AppendBinary(b []byte) ([]byte, error) {
 func (m *Maglev[N]) UnmarshalBinary(data []byte) error {
 	return m.restore(data, schemeMaglev, []int{int(m.prime)})
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (m *Maglev[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(m) }
 
 // AppendBinary appends the state: the nodes, in their order.
 func (j *Jump[N]) AppendBinary(b []byte) ([]byte, error) {
@@ -181,6 +193,9 @@ func (j *Jump[N]) UnmarshalBinary(data []byte) error {
 	j.members.Store(&members)
 	return nil
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (j *Jump[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(j) }
 
 // AppendBinary appends the state: the nodes in the order of their buckets, and the free buckets in the order of their
 // removal. These two determine the rest.
@@ -243,6 +258,9 @@ func (a *Anchor[N]) UnmarshalBinary(data []byte) error {
 	a.rebuild(first, removed, gone, members)
 	return nil
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (a *Anchor[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(a) }
 
 // rebuild fills all buckets and then removes the free ones in the order of their removal. An addition reuses the
 // bucket that was removed last, so the result is the same state as after the real history.

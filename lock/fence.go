@@ -337,3 +337,6 @@ func (f *Fence) replay(record []byte) error {
 	}
 	return nil
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (f *Fence) UnmarshalJSON([]byte) error { return wire.RefuseJSON(f) }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // ReadWrite is a read-write quorum system (a bicoterie). It consists of two Systems over the same nodes, and every
@@ -179,3 +180,6 @@ func shrink(s Set, holds func(Set) bool) Set {
 	}
 	return s
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (rw *ReadWrite) UnmarshalJSON([]byte) error { return wire.RefuseJSON(rw) }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Profile describes the performance of one node.
@@ -304,3 +305,6 @@ func fill(row []float64, sets []Set, node int, coefficient float64) {
 		}
 	}
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (s *Strategy) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // System defines which sets of nodes are quorums. A set that contains a quorum is a quorum. Build it from nodes by
@@ -251,3 +252,6 @@ func (s *system) hint(id coterie.NodeID) uint32 {
 
 // lowest returns the lowest node of a non-empty set.
 func lowest(s Set) int { return bits.TrailingZeros64(uint64(s)) }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (q *System) UnmarshalJSON([]byte) error { return wire.RefuseJSON(q) }

@@ -284,3 +284,6 @@ func (s *state) at(number uint64) (View, error) {
 	r := s.history[number-s.oldest()]
 	return View{r.number, r.root}, nil
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (v *View) UnmarshalJSON([]byte) error { return wire.RefuseJSON(v) }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Filter is a condition on the attributes of a message. The zero value matches every message. A comparison with a missing
@@ -135,6 +137,9 @@ func (f *Filter) UnmarshalBinary(data []byte) error {
 	*f = decoded
 	return nil
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (f *Filter) UnmarshalJSON([]byte) error { return wire.RefuseJSON(f) }
 
 func (c *codec) filter(f *Filter, depth int) {
 	number(c, &f.operator)

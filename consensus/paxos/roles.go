@@ -2,6 +2,7 @@ package paxos
 
 import (
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/quorum"
 )
 
@@ -165,3 +166,6 @@ func (l *Learner) Learn(value []byte) { l.chosen, l.value, l.ballots = true, val
 
 // Chosen returns the chosen value, if it is known.
 func (l *Learner) Chosen() (value []byte, ok bool) { return l.value, l.chosen }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (a *Acceptor) UnmarshalJSON([]byte) error { return wire.RefuseJSON(a) }

@@ -5,6 +5,8 @@
 //   - A delta has the same effect as the whole state.
 //   - Deltas that arrive late, twice, merged with others, or lost and repaired, lead to the same state.
 //   - Encodings round-trip.
+//   - A state comes back whole from encoding/json, or Marshal or Unmarshal fails. A type with unexported fields
+//     therefore needs an UnmarshalJSON, which may simply return an error.
 //   - After a merge the two sides share no memory.
 //
 // With a model, Run also compares every state with its expected value. A model is the slow and obvious definition of
@@ -21,6 +23,7 @@ package crdttest
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"reflect"
 	"testing"
@@ -111,6 +114,7 @@ func Run[T any, P State[T]](t *testing.T, s Suite[T]) {
 			r.checkLaws()
 			r.checkDelivery()
 			r.checkEncoding()
+			r.checkJSON()
 			r.checkDiff()
 		})
 	})
@@ -327,6 +331,15 @@ func (r *run[T, P]) checkEncoding() {
 	r.equal("a state and what was decoded of its encoding", a, read)
 	r.equal("merging a state and what was decoded of it", join[T, P](b, a), join[T, P](b, read))
 	r.equal("merging into a state and into what was decoded", join[T, P](a, b), join[T, P](read, b))
+}
+
+// checkJSON checks that encoding/json loses nothing without an error. The state is a field, as it is in a request.
+func (r *run[T, P]) checkJSON() {
+	sent := struct{ State T }{r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, "as JSON")]}
+	var got struct{ State T }
+	if text, err := json.Marshal(&sent); err == nil && json.Unmarshal(text, &got) == nil {
+		r.equal("a state and the state that encoding/json gave back without an error", sent.State, got.State)
+	}
 }
 
 // differ is implemented by types that can compute the difference to another state from its digest.

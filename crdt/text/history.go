@@ -5,6 +5,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // History makes edits of one replica that can be undone and redone. It never undoes the edits of other replicas.
@@ -235,3 +236,6 @@ func (t *Text) visiblePosition(c clock.Dot) (pos int, visible bool) {
 	}
 	return t.rank(at) + int(k), true
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (h *History) UnmarshalJSON([]byte) error { return wire.RefuseJSON(h) }

@@ -152,6 +152,9 @@ func (g *Graph) UnmarshalBinary(data []byte) error {
 	return nil
 }
 
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (g *Graph) UnmarshalJSON([]byte) error { return wire.RefuseJSON(g) }
+
 func (p pair) compare(q pair) int {
 	return cmp.Or(p.waiter.Compare(q.waiter), p.holder.Compare(q.holder))
 }

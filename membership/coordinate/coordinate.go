@@ -140,3 +140,6 @@ func (c *Coordinate) UnmarshalBinary(b []byte) error {
 	*c = decoded
 	return nil
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (c *Coordinate) UnmarshalJSON([]byte) error { return wire.RefuseJSON(c) }

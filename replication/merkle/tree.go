@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Config describes how a tree makes its digests. Replicas that are compared must have the same Config. The zero value
@@ -174,3 +175,6 @@ func (t *Tree) at(place uint64) []item {
 	b, _ := t.descend(place, &path)
 	return within(b.items, span{place, place + 1})
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state.
+func (t *Tree) UnmarshalJSON([]byte) error { return wire.RefuseJSON(t) }
