@@ -47,9 +47,13 @@ type Rule interface {
 type sealer interface {
 	identity() string // the settings that all nodes share
 	difficulty(parent *link) uint64
-	seal(b *Block, after time.Duration) bool // tries to complete a block, whose time must be later than after
+	// seal tries to complete a block that has the time of the clock. It gets the times of the parent and of this node's last block.
+	seal(b *Block, parent, produced time.Duration) bool
 	verify(b Block) bool
 }
+
+// tolerance returns how far the time of a block may be ahead of a node's clock.
+func (cfg *Config) tolerance() time.Duration { return cfg.Interval / 2 }
 
 // ticksPerInterval is how often a node tries to make a block.
 const ticksPerInterval = 20
@@ -127,7 +131,7 @@ func (c *Core) Tick(now time.Time) {
 		Parent: tip.hash, Height: tip.Height + 1, Time: now.Sub(c.cfg.Genesis), Difficulty: c.sealer.difficulty(tip),
 		Producer: c.cfg.ID, Transactions: c.pool.oldest(),
 	}
-	if c.sealer.seal(&b, max(tip.Time, c.produced)) {
+	if c.sealer.seal(&b, tip.Time, c.produced) {
 		c.store(tip.child(c.cfg.ID, b))
 	}
 	if !now.Before(c.syncAt) {

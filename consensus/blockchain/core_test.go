@@ -252,3 +252,26 @@ func FuzzInput(f *testing.F) {
 		}
 	})
 }
+
+func TestMinerGoesOnAfterABlockFromAFastClock(t *testing.T) {
+	c, now := must(NewCore(config(0, Work{Difficulty: 1}))), start.Add(time.Hour)
+	fast := mine(c, time.Hour+c.cfg.Interval/2)[0]
+	require.NoError(t, deliver(c, fast))
+	c.Tick(now)
+	require.Equal(t, fast.Hash(), c.Tip().Parent)
+
+	peer := must(NewCore(config(2, Work{Difficulty: 1})))
+	require.NoError(t, peer.Step(now.Add(time.Millisecond), "a", c.encode(message{blocks: []Block{fast, c.Tip()}})))
+	require.Equal(t, c.Tip(), peer.Tip())
+}
+
+func TestMinerGoesOnAfterItsOwnClockWasAhead(t *testing.T) {
+	c, now := must(NewCore(config(0, Work{Difficulty: 1}))), start.Add(time.Hour)
+	c.Tick(now.Add(30 * 24 * time.Hour))
+	c.Tick(now)
+	require.EqualValues(t, 1, c.Tip().Height, "the peers would drop each block of this branch")
+	require.NoError(t, deliver(c, mine(c, 1, 1)...))
+	c.Tick(now)
+	require.EqualValues(t, 3, c.Tip().Height)
+	require.Equal(t, time.Hour, c.Tip().Time)
+}

@@ -10,6 +10,7 @@
 //   - A node follows the valid branch with the most work, which need not be the longest branch. In a tie it stays.
 //   - Connected nodes converge on all but the newest blocks, if blocks travel much faster than they are made, and
 //     the forks fit in Config.MaxForkBytes.
+//   - A node takes a block from a clock that is up to half an Interval ahead. A miner builds on that block at once.
 //   - A block is durable before it is announced. A node signs one block for a slot, also after a restart.
 //
 // An attacker with more than half of the power can undo any block. Less than half does not make mining fair: selfish miners

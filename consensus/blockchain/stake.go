@@ -134,8 +134,8 @@ func (s *signer) ownsSlot(b Block) bool {
 
 func blockText(b Block) []byte { return []byte("coterie block 1\x00" + b.Hash().String()) }
 
-func (s *signer) seal(b *Block, after time.Duration) bool {
-	if b.Time = b.Time.Truncate(s.cfg.Interval); b.Time <= after || !s.ownsSlot(*b) {
+func (s *signer) seal(b *Block, parent, produced time.Duration) bool {
+	if b.Time = b.Time.Truncate(s.cfg.Interval); b.Time <= max(parent, produced) || !s.ownsSlot(*b) {
 		return false
 	}
 	b.Signature = ed25519.Sign(s.cfg.Key, blockText(*b))

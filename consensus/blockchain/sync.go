@@ -112,7 +112,7 @@ func (c *Core) takeBlocks(now time.Time, from coterie.NodeID, blocks []Block) er
 			fresh = append(fresh, last)
 		}
 	}
-	early := func(l *link) bool { return l.Time-c.cfg.Interval/2 > now.Sub(c.cfg.Genesis) }
+	early := func(l *link) bool { return l.Time-c.cfg.tolerance() > now.Sub(c.cfg.Genesis) }
 	wins := slices.ContainsFunc(fresh, func(l *link) bool { return l.work > c.tip().work && !early(l) })
 	for _, l := range fresh {
 		if early(l) || !wins && c.forkBytes[from]+l.size > c.cfg.MaxForkBytes {

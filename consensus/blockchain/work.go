@@ -57,11 +57,14 @@ func meets(h Hash, difficulty uint64) bool {
 	return binary.BigEndian.Uint64(h[:]) <= math.MaxUint64/difficulty
 }
 
-// seal tries the hashes of one tick.
-func (m *miner) seal(b *Block, after time.Duration) bool {
-	if b.Time <= after {
+// seal tries the hashes of one tick. The child of a block from a fast clock gets the next possible time. If the miner waited for
+// its own clock, a fast clock would earn more than its share. A parent beyond the tolerance shows that the own clock has gone
+// back. The peers would drop a child of that block, so the miner rests until their branch wins.
+func (m *miner) seal(b *Block, parent, _ time.Duration) bool {
+	if b.Time <= 0 || parent-m.cfg.tolerance() > b.Time {
 		return false
 	}
+	b.Time = max(b.Time, parent+1)
 	header := b.header()
 	m.credit += m.cfg.HashRate
 	tries := m.credit / ticksPerInterval
