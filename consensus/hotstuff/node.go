@@ -105,7 +105,7 @@ func NewVerifier(cfg Config) (*Verifier, error) { return ledger.NewVerifier(rule
 
 // Serve serves a replica to the clients of [Dial] over HTTP: POST /request and GET /status. Anyone can make a client's key, so
 // protect the handler by TLS with client certificates, or by your own authentication.
-func Serve(n *Node) http.Handler { return signed.Serve(rules.Name, n.Driver) }
+func Serve(n *Node) http.Handler { return ledger.Serve(n.Node) }
 
 // ClientConfig says where the replicas are. Addrs maps each replica to the base URL of its [Serve]. All fields are the same as in
 // [github.com/coterie-go/coterie/consensus/pbft.ClientConfig].
@@ -116,6 +116,7 @@ type ClientConfig = signed.ClientConfig
 type Client = signed.Client
 
 // Dial makes a Client. It returns when f+1 replicas have answered, or with an error when ctx ends. Close the Client.
+// The Client counts replicas, not addresses, as [github.com/coterie-go/coterie/consensus/pbft.Dial] describes.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	return signed.Dial(ctx, rules.Name, cfg)
 }

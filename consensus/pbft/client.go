@@ -13,7 +13,7 @@ import (
 // Request executes a client's signed request, as Dial's client makes it, and returns the reply. It is executed once,
 // however many replicas are asked; every copy is answered with the same reply.
 func (n *Node) Request(ctx context.Context, request []byte) ([]byte, error) {
-	return signed.Request(ctx, "pbft", n.Driver, request)
+	return signed.Request(ctx, "pbft", n.self, n.Driver, request)
 }
 
 // Serve gives a replica to the clients that Dial makes, over HTTP. Clients are known by keys that they make themselves,
@@ -23,7 +23,7 @@ func (n *Node) Request(ctx context.Context, request []byte) ([]byte, error) {
 //	POST /request  the body is a signed request, the answer the reply
 //	GET  /status   coterie.Status as JSON
 func Serve(n *Node) http.Handler {
-	return signed.Serve("pbft", n.Driver)
+	return signed.Serve("pbft", n.self, n.Driver)
 }
 
 // ClientConfig says where the replicas are. It needs Addrs, or Nodes and Ask.
@@ -54,6 +54,16 @@ type Client struct{ client *signed.Client }
 var _ coterie.Replica = (*Client)(nil)
 
 // Dial makes a Client. It returns when f+1 replicas have answered alike, or with an error when ctx ends. Close it.
+//
+// The Client counts replicas, not addresses. Each server states its ID and the size of its group.
+//   - If the list lacks replicas, f follows from the stated size. A list with at most f different replicas is an error.
+//   - Servers with the same address or the same ID count once.
+//   - Dial waits up to ClientConfig.TryTimeout for a silent server whose statement could raise f. It needs the answers of two
+//     replicas, unless the list leads to only one.
+//
+// List all replicas nevertheless, because the statements are not signed. The Client cannot see through a list with only faulty
+// replicas, or a faulty server that states two IDs at two addresses. With a short list it may take f too low if several listed
+// replicas lie. Replicas of release 1 and 2 state nothing, and count by their addresses.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	client, err := signed.Dial(ctx, "pbft", signed.ClientConfig(cfg))
 	if err != nil {

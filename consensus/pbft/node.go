@@ -18,6 +18,7 @@ import (
 // view), Done, Err and Close. Every method is safe for concurrent use.
 type Node struct {
 	*consensus.Driver[*Core]
+	self signed.Introduction
 }
 
 var _ consensus.Replica = (*Node)(nil)
@@ -56,7 +57,7 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Log.Warn("Config.Rejoin is set, so this replica does not vote until it has rejoined; a quorum of the others must run without it",
 			"node", cfg.ID)
 	}
-	return &Node{d}, nil
+	return &Node{d, signed.Introduction{ID: cfg.ID, Replicas: len(cfg.Voters)}}, nil
 }
 
 func logEvent(log *slog.Logger, id coterie.NodeID, event any) {

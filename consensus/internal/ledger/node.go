@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 type Node[C Core] struct {
 	*consensus.Driver[C]
 	protocol string
+	self     signed.Introduction
 	refused  atomic.Uint64
 }
 
@@ -41,7 +43,7 @@ func (cfg Config) NodeConfig(protocol string) consensus.NodeConfig {
 
 // Start runs a Core, whose Replica is r. The argument accept is Config.AcceptJournal.
 func Start[C Core](core C, r *Replica, runs consensus.NodeConfig, accept bool) (*Node[C], error) {
-	n, g := &Node[C]{protocol: runs.Protocol}, r.Group
+	n, g := &Node[C]{protocol: runs.Protocol, self: signed.Introduction{ID: runs.ID, Replicas: len(r.IDs)}}, r.Group
 	r.terms.Run(runs.Driver, accept, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	wall, observe := runs.Driver.Clock, runs.Driver.Event
 	if wall == nil {
@@ -97,8 +99,11 @@ func (n *Node[C]) ProposeAs(ctx context.Context, tag consensus.Tag, command []by
 
 // Request executes the signed request of a client once, and returns the reply.
 func (n *Node[C]) Request(ctx context.Context, request []byte) ([]byte, error) {
-	return signed.Request(ctx, n.protocol, n.Driver, request)
+	return signed.Request(ctx, n.protocol, n.self, n.Driver, request)
 }
+
+// Serve serves a replica to the clients of signed.Dial.
+func Serve[C Core](n *Node[C]) http.Handler { return signed.Serve(n.protocol, n.self, n.Driver) }
 
 // NewSession opens a session, which retries proposals and applies each of them once.
 func (n *Node[C]) NewSession(ctx context.Context) (*consensus.Session, error) {

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -49,8 +50,8 @@ type Client struct {
 	protocol string // begins the errors
 
 	cfg    ClientConfig
-	nodes  []coterie.NodeID // sorted
-	faulty int
+	nodes  []coterie.NodeID // the servers, sorted; one name for each address
+	roster roster           // its indexes are those of nodes
 	ask    func(ctx context.Context, to coterie.NodeID, signed []byte) ([]byte, error)
 	http   *http.Client // nil with Config.Ask
 
@@ -72,7 +73,7 @@ type identity struct {
 	last uint64 // timestamp of its last request
 }
 
-// Dial makes a Client. It returns when f+1 replicas have answered alike, or with an error when ctx ends. Close it.
+// Dial makes a Client. It returns when f is known and f+1 replicas have answered alike, or with an error when ctx ends. Close it.
 func Dial(ctx context.Context, protocol string, cfg ClientConfig) (*Client, error) {
 	c, err := newClient(protocol, cfg)
 	if err != nil {
@@ -97,7 +98,11 @@ func newClient(protocol string, cfg ClientConfig) (*Client, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	c.faulty = (len(c.nodes) - 1) / 3
+	c.roster.listed = len(c.nodes)
+	if cfg.Ask == nil {
+		c.nodes = withoutRepeatedAddrs(c.nodes, cfg.Addrs)
+	}
+	c.roster.servers = make([]server, len(c.nodes))
 	if c.cfg.TryTimeout == 0 {
 		c.cfg.TryTimeout = 2 * time.Second
 	}
@@ -112,6 +117,17 @@ func newClient(protocol string, cfg ClientConfig) (*Client, error) {
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c, nil
+}
+
+// withoutRepeatedAddrs keeps the first name of each address. A faulty server could otherwise introduce itself as two replicas.
+func withoutRepeatedAddrs(nodes []coterie.NodeID, addrs map[coterie.NodeID]string) []coterie.NodeID {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(nodes, func(id coterie.NodeID) bool {
+		addr := strings.TrimRight(addrs[id], "/")
+		repeated := seen[addr]
+		seen[addr] = true
+		return repeated
+	})
 }
 
 // Propose executes a command and returns the result that f+1 replicas agree on. It tries until ctx ends; the error then
@@ -142,13 +158,6 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// answer is one replica's.
-type answer struct {
-	from  int
-	reply []byte
-	err   error
-}
-
 func (c *Client) call(ctx context.Context, op byte, body []byte) ([]byte, error) {
 	now := uint64(max(c.cfg.Clock().UnixNano(), 1))
 	id, first, err := c.begin(now)
@@ -175,14 +184,14 @@ func (c *Client) call(ctx context.Context, op byte, body []byte) ([]byte, error)
 	default:
 		return nil, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
 	}
-	if len(said) == 0 || said[0] > 1 {
+	if len(said) == 0 || said[0] > replyError {
 		return nil, errors.New(c.protocol + ": the replicas agree on a reply that is malformed")
 	}
-	if said[0] == 1 && op == OpExecute {
+	if said[0] == replyError && op == OpExecute {
 		// The request was refused as too old or too new. The outcome of its other copies is unknown.
 		return nil, fmt.Errorf("%w: %s", coterie.ErrUnknownOutcome, said[1:])
 	}
-	if said[0] == 1 {
+	if said[0] == replyError {
 		return nil, errors.New(string(said[1:]))
 	}
 	return said[1:], nil
@@ -210,106 +219,6 @@ func (c *Client) begin(now uint64) (*identity, int, error) {
 	}
 	c.calls.Add(1)
 	return id, c.first, nil
-}
-
-// poll is one call's asking of the replicas.
-type poll struct {
-	c       *Client
-	ctx     context.Context
-	signed  []byte
-	answers chan answer
-	asked   []bool // since the last time-out
-	running int
-	said    [][]byte // by replica; nil until it has answered
-}
-
-// ask asks a replica unless it has been.
-func (p *poll) ask(i int) {
-	if p.asked[i] || p.said[i] != nil {
-		return
-	}
-	p.asked[i] = true
-	p.running++
-	go func() {
-		reply, err := p.c.ask(p.ctx, p.c.nodes[i], p.signed)
-		p.answers <- answer{i, reply, err}
-	}()
-}
-
-// take takes an answer, and reports whether f+1 replicas have given it. After a failed request another replica is
-// asked. If two answers differ, a replica is faulty, and all are asked.
-func (p *poll) take(a answer) bool {
-	p.running--
-	if a.err != nil || len(a.reply) == 0 {
-		for i := range p.asked {
-			if p.running <= p.c.faulty {
-				p.ask(i)
-			}
-		}
-		return false
-	}
-	p.said[a.from] = a.reply
-	alike, answered := 0, 0
-	for _, reply := range p.said {
-		if reply != nil {
-			answered++
-			if bytes.Equal(reply, a.reply) {
-				alike++
-			}
-		}
-	}
-	if alike < answered {
-		for i := range p.asked {
-			p.ask(i)
-		}
-	}
-	return alike > p.c.faulty
-}
-
-// agree asks f+1 replicas, then all again and again, until f+1 have answered alike (§4.1).
-func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first int) ([]byte, error) {
-	n := len(c.nodes)
-	p := &poll{c: c, ctx: ctx, signed: signed, answers: make(chan answer, n), asked: make([]bool, n), said: make([][]byte, n)}
-	defer func() { // wait for all of them
-		cancel()
-		for ; p.running > 0; p.running-- {
-			<-p.answers
-		}
-	}()
-	for k := range c.faulty + 1 {
-		p.ask((first + k) % n)
-	}
-	again := time.NewTimer(c.cfg.TryTimeout)
-	defer again.Stop()
-	failed := make([]bool, n)
-	var cause error // the last of those
-	for {
-		select {
-		case <-ctx.Done():
-			if cause != nil {
-				return nil, fmt.Errorf("%w; the last error was: %v", ctx.Err(), cause) //nolint:errorlint // it is one replica's, not this call's
-			}
-			return nil, ctx.Err()
-		case a := <-p.answers:
-			if failed[a.from] = a.err != nil; a.err != nil && ctx.Err() == nil { // it may be asked again
-				cause = a.err
-			}
-			if p.take(a) {
-				return a.reply, nil
-			}
-		case <-again.C:
-			again.Reset(c.cfg.TryTimeout)
-			c.mu.Lock()
-			c.first = (first + 1) % n // others first, the next time
-			c.mu.Unlock()
-			for i := range n {
-				if failed[i] {
-					failed[i], p.asked[i] = false, false
-				}
-				p.ask(i)
-			}
-		}
-	}
 }
 
 // post asks a replica over HTTP.

@@ -35,7 +35,7 @@ type Group struct {
 
 // NewGroup returns the group of the voters, which have passed [ValidateVoters]. The name may be empty.
 func NewGroup(protocol, name string, voters map[coterie.NodeID]string, keys map[coterie.NodeID]ed25519.PublicKey) *Group {
-	g := &Group{IDs: slices.Sorted(maps.Keys(voters)), Faulty: (len(voters) - 1) / 3}
+	g := &Group{IDs: slices.Sorted(maps.Keys(voters)), Faulty: faultyOf(len(voters))}
 	g.Quorum = (len(voters)+g.Faulty)/2 + 1
 	b := []byte("coterie " + protocol + " 1\x00")
 	for _, id := range g.IDs {

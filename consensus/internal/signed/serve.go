@@ -1,6 +1,7 @@
 package signed
 
 import (
+	"bytes"
 	"context"
 	"crypto/ed25519"
 	"encoding/json"
@@ -14,7 +15,10 @@ import (
 
 // Request executes a client's signed request, as Dial's client makes it, and returns the reply. It is executed once,
 // however many replicas are asked; every copy is answered with the same reply.
-func Request(ctx context.Context, protocol string, driver coterie.Replica, signed []byte) ([]byte, error) {
+func Request(ctx context.Context, protocol string, self Introduction, driver coterie.Replica, signed []byte) ([]byte, error) {
+	if self.ID != "" && bytes.Equal(signed, question) {
+		return self.encode(), nil
+	}
 	if len(signed) < clientHeader+ed25519.SignatureSize || signed[0] == opLocal {
 		return nil, errors.New(protocol + ": not a client's request")
 	}
@@ -30,7 +34,7 @@ func Request(ctx context.Context, protocol string, driver coterie.Replica, signe
 //
 //	POST /request  the body is a signed request, the answer the reply
 //	GET  /status   coterie.Status as JSON
-func Serve(protocol string, driver coterie.Replica) http.Handler {
+func Serve(protocol string, self Introduction, driver coterie.Replica) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /request", func(w http.ResponseWriter, r *http.Request) {
 		signed, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
@@ -38,7 +42,7 @@ func Serve(protocol string, driver coterie.Replica) http.Handler {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		reply, err := Request(r.Context(), protocol, driver, signed)
+		reply, err := Request(r.Context(), protocol, self, driver, signed)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return

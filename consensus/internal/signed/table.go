@@ -102,9 +102,9 @@ func Command(key ed25519.PrivateKey, op byte, timestamp uint64, body []byte) []b
 // error.
 func reply(result []byte, err error) []byte {
 	if err != nil {
-		return append([]byte{1}, err.Error()...)
+		return append([]byte{replyError}, err.Error()...)
 	}
-	return append([]byte{0}, result...)
+	return append([]byte{replyResult}, result...)
 }
 
 // clients is the application's state machine with the table of clients before it (§4.1: a replica remembers the last

@@ -1,0 +1,140 @@
+package signed
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// poll is one call's asking of the servers.
+type poll struct {
+	c       *Client
+	ctx     context.Context
+	signed  []byte
+	answers chan answer
+	asked   []bool // since the last time-out
+	running int
+	said    [][]byte // by server; nil until it has answered
+	best    []byte   // the reply that most replicas have given
+	votes   int      // the number of these replicas
+	late    bool     // a TryTimeout has passed
+}
+
+// answer is one server's.
+type answer struct {
+	from  int
+	reply []byte
+	err   error
+}
+
+// dials reports whether this is the call of Dial.
+func (p *poll) dials() bool { return p.signed[0] == opNothing }
+
+// ask asks a server unless it has been.
+func (p *poll) ask(i int) {
+	if p.asked[i] || p.said[i] != nil {
+		return
+	}
+	p.asked[i] = true
+	p.running++
+	go func() {
+		reply, err := p.c.request(p.ctx, i, p.signed)
+		if err != nil && p.ctx.Err() == nil {
+			p.c.roster.noteFailure(i)
+		}
+		p.answers <- answer{i, reply, err}
+	}()
+}
+
+// request gives a request to a server. The server must introduce itself first.
+func (c *Client) request(ctx context.Context, i int, signed []byte) ([]byte, error) {
+	if !c.roster.isCurrent(i) {
+		reply, err := c.ask(ctx, c.nodes[i], slices.Clone(question))
+		if err != nil {
+			return nil, err
+		}
+		in, err := readIntroduction(reply)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %s: %w", c.protocol, c.nodes[i], err)
+		}
+		c.roster.meet(i, in)
+	}
+	return c.ask(ctx, c.nodes[i], signed)
+}
+
+// take takes an answer, and asks as many more servers as f+1 equal answers need. If two answers differ, a replica is faulty,
+// and all servers are asked.
+func (p *poll) take(a answer, known census) {
+	p.running--
+	differ := false
+	if a.err == nil && len(a.reply) > 0 {
+		p.said[a.from], differ = a.reply, p.best != nil && !bytes.Equal(p.best, a.reply)
+		if votes := known.replicas(func(i int) bool { return bytes.Equal(p.said[i], a.reply) }); votes > p.votes {
+			p.best, p.votes = a.reply, votes
+		}
+	}
+	faulty := known.faulty()
+	for i := range p.asked {
+		if p.votes <= faulty && (differ || p.votes+p.running <= faulty) {
+			p.ask(i)
+		}
+	}
+}
+
+// decided reports whether f+1 replicas have answered alike. Dial also waits for the introductions that could raise f. It gives
+// up on servers that fail or are late, but never on the word of one replica.
+func (p *poll) decided(known census) bool {
+	return p.votes > known.faulty() && (!p.dials() || known.certain() || (p.late || p.running == 0) && known.confirmed())
+}
+
+// agree asks f+1 servers, then all again and again, until f+1 replicas have answered alike (§4.1). Dial asks all at once.
+func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first int) ([]byte, error) {
+	n, known := len(c.nodes), c.roster.census()
+	p := &poll{c: c, ctx: ctx, signed: signed, answers: make(chan answer, n), asked: make([]bool, n), said: make([][]byte, n)}
+	defer func() { // wait for all of them
+		cancel()
+		for ; p.running > 0; p.running-- {
+			<-p.answers
+		}
+	}()
+	for k, faulty := 0, known.faulty(); k < n && (k <= faulty || p.dials()); k++ {
+		p.ask((first + k) % n)
+	}
+	again := time.NewTimer(c.cfg.TryTimeout)
+	defer again.Stop()
+	failed := make([]bool, n)
+	var cause error // the last of those
+	for !p.decided(known) {
+		if err := known.check(); err != nil {
+			return nil, err
+		}
+		select {
+		case <-ctx.Done():
+			if cause != nil {
+				return nil, fmt.Errorf("%w; the last error was: %v", ctx.Err(), cause) //nolint:errorlint // it is one replica's, not this call's
+			}
+			return nil, ctx.Err()
+		case a := <-p.answers:
+			if failed[a.from] = a.err != nil; a.err != nil && ctx.Err() == nil { // it may be asked again
+				cause = a.err
+			}
+			known = c.roster.census()
+			p.take(a, known)
+		case <-again.C:
+			again.Reset(c.cfg.TryTimeout)
+			known, p.late = c.roster.census(), true
+			c.mu.Lock()
+			c.first = (first + 1) % n // others first, the next time
+			c.mu.Unlock()
+			for i := range n {
+				if failed[i] {
+					failed[i], p.asked[i] = false, false
+				}
+				p.ask(i)
+			}
+		}
+	}
+	return p.best, nil
+}

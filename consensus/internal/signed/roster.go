@@ -1,0 +1,145 @@
+package signed
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// Introduction is the statement of a server about itself. The zero value is no statement.
+type Introduction struct {
+	ID       coterie.NodeID
+	Replicas int // the size of the group
+}
+
+// question asks a server for its Introduction. It is a request with a false signature. So a replica of release 1 or 2 orders
+// it, changes nothing, and replies with an error.
+var question = slices.Concat(
+	[]byte{opNothing}, make([]byte, clientHeader-1), bytes.Repeat([]byte{0xff}, ed25519.SignatureSize))
+
+// The first byte of a reply.
+const (
+	replyResult byte = iota
+	replyError
+	replyIntroduction
+)
+
+func (in Introduction) encode() []byte {
+	return wire.AppendUvarint(wire.AppendString([]byte{replyIntroduction}, in.ID), uint64(in.Replicas))
+}
+
+// readIntroduction reads the reply to the question.
+func readIntroduction(reply []byte) (in Introduction, err error) {
+	r := wire.NewReader(reply)
+	switch r.Byte() {
+	case replyError:
+		return in, nil
+	case replyIntroduction:
+		in = Introduction{coterie.NodeID(r.String()), r.Int(MaxReplicas)}
+		return in, r.Done()
+	}
+	return in, errors.New("the reply is no introduction of a replica")
+}
+
+// roster holds a client's knowledge of its servers. The client's list may lack replicas, or name one replica twice, so the
+// client counts by the introductions. It is safe for concurrent use.
+type roster struct {
+	listed int // the number of names in the ClientConfig
+
+	mu      sync.Mutex
+	servers []server
+}
+
+type server struct {
+	Introduction
+	met     bool // the server has answered the question once
+	current bool // no request has failed since the last answer, so the same process still serves the address
+}
+
+func (r *roster) isCurrent(i int) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.servers[i].current
+}
+
+func (r *roster) noteFailure(i int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.servers[i].current = false
+}
+
+// meet takes an answer to the question. A replica that has gone back to an old release keeps its introduction.
+func (r *roster) meet(i int, in Introduction) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := &r.servers[i]
+	if s.met, s.current = true, true; in.ID != "" {
+		s.Introduction = in
+	}
+}
+
+// census returns a copy of the present knowledge.
+func (r *roster) census() census {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return census{r.listed, slices.Clone(r.servers)}
+}
+
+// census is the content of a roster at one moment.
+type census struct {
+	listed  int
+	servers []server
+}
+
+func faultyOf(replicas int) int { return (replicas - 1) / 3 }
+
+// size returns the size of the group, if each server that was not met states the size unmet. The list is a lower bound. A larger
+// size needs more servers than a complete list has faulty replicas, so that these replicas cannot stop the client.
+func (c census) size(unmet int) int {
+	sizes := make([]int, c.listed)
+	for i, s := range c.servers {
+		if sizes[i] = s.Replicas; !s.met {
+			sizes[i] = unmet
+		}
+	}
+	slices.Sort(sizes)
+	return max(c.listed, sizes[c.listed-1-faultyOf(c.listed)])
+}
+
+// faulty returns f.
+func (c census) faulty() int { return faultyOf(c.size(0)) }
+
+// certain reports whether no further introduction can raise f.
+func (c census) certain() bool { return faultyOf(c.size(MaxReplicas)) == c.faulty() }
+
+// confirmed reports whether a second replica has had its say, or no server is left to ask.
+func (c census) confirmed() bool {
+	return c.replicas(func(i int) bool { return c.servers[i].met }) > 1 || !slices.ContainsFunc(c.servers, func(s server) bool { return !s.met })
+}
+
+// replicas counts the different replicas among some servers. A server without an introduction counts as a replica of its own.
+func (c census) replicas(among func(server int) bool) (count int) {
+	seen := map[coterie.NodeID]bool{}
+	for i, s := range c.servers {
+		if among(i) && (s.ID == "" || !seen[s.ID]) {
+			seen[s.ID] = true
+			count++
+		}
+	}
+	return count
+}
+
+// check returns an error if the servers can never give f+1 answers of different replicas.
+func (c census) check() error {
+	if reached := c.replicas(func(int) bool { return true }); reached <= c.faulty() {
+		return fmt.Errorf("ClientConfig leads to %d of %d replicas, and a result needs %d; list each replica once",
+			reached, c.size(0), c.faulty()+1)
+	}
+	return nil
+}
