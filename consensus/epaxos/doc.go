@@ -13,6 +13,7 @@
 //   - Every replica executes a command at most once, and only after the commit is on its disk.
 //   - The cluster works while a majority is connected. If a replica fails, only commands that depend on its unfinished commands
 //     wait. The other replicas begin to finish those commands after one or two Config.Timeout.
+//   - A replica that sends but hears nobody slows the others for five time-outs at most, because it stops opening instances.
 //   - A steady stream of conflicts does not starve execution.
 //   - [Node.CompareStates] finds a replica whose state differs.
 //

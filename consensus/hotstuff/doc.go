@@ -1,7 +1,6 @@
 // Package hotstuff is for study: by chained HotStuff, 3f+1 replicas agree on one log although f of them are Byzantine.
 //
-// A replica without a link to the leader commits slowly. A service takes consensus/pbft, or consensus/raft where
-// machines only crash.
+// A service takes consensus/pbft, or consensus/raft where machines only crash.
 //
 // The protocol suits many replicas that do not trust each other. Votes go only to the leader, so the messages of a commit grow
 // linearly with the group. With few or distant replicas, consensus/pbft is better: it needs half the round trips.
@@ -18,6 +17,8 @@
 //   - A vote is durable before it leaves, so a replica never contradicts itself after a restart.
 //   - A leader stays while it commits. A leader that is silent or passes over a replica's requests is replaced.
 //   - Once messages arrive in time, commits go on within f+1 views.
+//   - A replica without a link to the leader commits within two time-outs, because its peers pass its requests on.
+//   - A replica that sends but hears nobody slows the others for five time-outs at most.
 //
 // # Lost disks
 //
@@ -31,6 +32,8 @@
 //   - A certificate is 2f+1 ed25519 signatures, not a threshold signature. So the bytes and the checks grow with n².
 //   - A change of the view takes n² small messages. An idle group sends as many, four times in a Config.Timeout.
 //   - A replica keeps at most 8 waiting requests of each peer, and 8 early proposals.
+//   - Without a link to the leader, a replica learns of commits only by asking its peers, up to four times in a time-out.
+//     It has four requests of up to Config.MaxBatchBytes in flight, so commands beyond that load wait longer.
 //   - A link should carry the longest block in a tenth of Config.Timeout. A slower link costs repeated messages and leaders.
 //   - The members never change, and each has one vote.
 //   - The state machine and the bytes of its snapshots must be deterministic. A late replica takes only a snapshot that f+1

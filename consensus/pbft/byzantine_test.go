@@ -145,9 +145,9 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		{"no timer", func() error { return swarm(bugs{noTimer: true}, map[coterie.NodeID]liar{"a": silent}, 1) }},
 		{"a new view begins empty", func() error { return swarm(bugs{newViewEmpty: true}, nil, 9) }},
 		{"help is asked of one replica only", func() error {
-			return swarm(bugs{helpFromFirst: true}, map[coterie.NodeID]liar{"a": silent}, 33)
+			return swarm(bugs{helpFromFirst: true}, map[coterie.NodeID]liar{"a": unhelpful}, 1)
 		}},
-		{"requests are executed twice", func() error { return swarm(bugs{executeTwice: true}, equivocate, 21) }},
+		{"requests are executed twice", func() error { return swarm(bugs{executeTwice: true}, map[coterie.NodeID]liar{"a": doubling}, 1) }},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			start := time.Now()

@@ -19,6 +19,9 @@
 //   - Requests are executed if messages arrive in the end within some bounded time (§4.5.2, Liveness).
 //   - A primary that is silent, orders nothing or passes over the requests of one replica is replaced. That happens
 //     after Config.ViewTimeout, which doubles until a view lasts.
+//   - A replica without a link to the primary commits within two time-outs, because its peers pass its requests on. It has two
+//     requests of up to Config.MaxBatchBytes in flight, so commands beyond that load wait longer.
+//   - A replica that sends but hears nobody slows the others for five time-outs at most.
 //
 // # Fault model
 //

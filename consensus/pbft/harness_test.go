@@ -567,8 +567,32 @@ func hurrying(_ *cluster, core *Core) coterie.Core {
 	})
 }
 
+// unhelpful votes, but brings no late replica up to date.
+func unhelpful(_ *cluster, core *Core) coterie.Core {
+	return sim.Tamper(core, core.cfg.ID, func(env coterie.Envelope) []coterie.Envelope {
+		if k := kind(env.Payload[1]); k == kindDecided || k == kindOffer {
+			return nil
+		}
+		return []coterie.Envelope{env}
+	})
+}
+
+// doubling orders each request twice.
+func doubling(_ *cluster, core *Core) coterie.Core {
+	return sim.Equivocate(core, core.cfg.ID, func(_ coterie.NodeID, payload []byte) []byte {
+		var m message
+		if m.decode(payload) != nil || m.kind != kindPrePrepare || m.vote.from != core.me {
+			return payload
+		}
+		twice := newBatch(slices.Repeat(m.batch.requests, 2))
+		m.vote.digest = twice.digest
+		return append(resign(core, m.vote), twice.raw...)
+	})
+}
+
 var behaviours = map[string]func(*cluster, *Core) coterie.Core{
 	"equivocating": equivocating, "lying": lying, "silent": silent, "replaying": replaying, "hurrying": hurrying,
+	"unhelpful": unhelpful, "doubling": doubling,
 }
 
 func seedOf(parts ...uint64) uint64 {

@@ -103,9 +103,19 @@ func (c *Core) sendOwn() {
 		}
 		c.own.sent = append(c.own.sent, o)
 		c.receive(o.request)
-		if !c.isPrimary() && c.active {
-			c.out.Send(c.group.ids[c.group.primary(c.view)], payloadOf(q.raw))
-		}
+		c.sendRequest(payloadOf(q.raw))
+	}
+}
+
+// sendRequest sends a new own request to the primary. If the link to the primary may be cut, the request goes to all replicas,
+// and they pass it on. A replica without that link may also have left the view alone.
+func (c *Core) sendRequest(payload []byte) {
+	switch primary := c.group.primary(c.view); {
+	case c.active && primary == c.me:
+	case c.active && c.now.Sub(c.peers[primary].answered) <= 2*c.cfg.StatusInterval:
+		c.out.Send(c.group.ids[primary], payload)
+	default:
+		c.broadcastOthers(payload)
 	}
 }
 

@@ -25,7 +25,7 @@ func NewCore(cfg Config) (*Core, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Replica, r.future, r.missed = base, make([][]ledger.Message, len(base.IDs)), make([]time.Time, len(base.IDs))
+	r.Replica, r.future, r.missed = base, make([][]ledger.Message, len(base.IDs)), make([]ledger.Statement, len(base.IDs))
 	return &Core{base, r}, nil
 }
 
@@ -41,7 +41,7 @@ type replica struct {
 
 	rounds []uint64           // by replica, the highest round of its votes at this height
 	future [][]ledger.Message // by signer, the messages for later rounds and heights
-	missed []time.Time        // by replica, when its proposal last failed to come
+	missed []ledger.Statement // by replica, the height and round of its missed proposal; zero once it has been seen there
 	bugs   bugs
 }
 

@@ -1,7 +1,6 @@
 // Package tendermint is for study: by Tendermint consensus, 3f+1 replicas agree on one log although f of them are Byzantine.
 //
-// A replica that sends but hears nothing slows the whole group. A service takes consensus/pbft, or consensus/raft where
-// machines only crash.
+// A service takes consensus/pbft, or consensus/raft where machines only crash.
 //
 // The protocol suits replicas that do not trust each other, if no party may control the order for long: each block has another
 // proposer. With many replicas, consensus/hotstuff sends fewer messages. The package is no blockchain framework, and does not
@@ -18,6 +17,8 @@
 //   - Proposals and reads at correct replicas are linearizable.
 //   - The lock, the valid block and the last votes are one durable record, saved before a vote leaves.
 //   - Once messages arrive in time, each height is decided. Replicas repeat their votes and pass on the proofs of their locks.
+//   - A replica without a link to one proposer commits within two time-outs.
+//   - A replica that sends but hears nobody slows the others for five time-outs at most, counted from the first command.
 //
 // # Lost disks
 //
@@ -28,8 +29,8 @@
 // # Limits and costs
 //
 //   - A block takes one and a half round trips and 2n(n-1) signed messages. Blocks do not overlap. An idle group makes none.
-//   - A silent proposer costs one Config.Timeout, and one round trip at each later turn. A Byzantine proposer can cost up to two
-//     time-outs at each turn.
+//   - A proposer that is silent or hears nobody costs one Config.Timeout, and one round trip at each later turn. A Byzantine
+//     proposer can cost up to two time-outs at each turn.
 //   - A replica keeps at most 8 waiting requests and 12 early messages of each peer.
 //   - A link should carry the longest block in a tenth of Config.Timeout. A slower link costs repeated messages and leaders.
 //   - The members never change, and each has one vote.

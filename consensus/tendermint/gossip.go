@@ -2,6 +2,7 @@ package tendermint
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/coterie-go/coterie/consensus/internal/ledger"
@@ -27,6 +28,7 @@ func (r *replica) Handle(from int, m ledger.Message) {
 	if v.Phase == 0 {
 		return
 	}
+	r.noteProgress(signer, v.Statement)
 	if v.Height == r.height {
 		r.rounds[signer] = max(r.rounds[signer], v.Round)
 	}
@@ -40,6 +42,14 @@ func (r *replica) Handle(from int, m ledger.Message) {
 		}
 	default:
 		r.count(m)
+	}
+}
+
+// noteProgress takes a height and round that a replica has reached. The next turn of that replica gets its time-out again, if the
+// replica has reached its missed turn. A mere sign of life is not enough, because a replica that hears nobody goes on sending.
+func (r *replica) noteProgress(peer int, reached ledger.Statement) {
+	if compare(reached, r.missed[peer]) >= 0 {
+		r.missed[peer] = ledger.Statement{}
 	}
 }
 
@@ -111,6 +121,7 @@ func (r *replica) message(v ledger.Vote) ledger.Message {
 
 // Repeat sends this replica's votes and valid block to a peer at the same height.
 func (r *replica) Repeat(to int, committed, _ uint64) {
+	r.noteProgress(to, ledger.Statement{Height: committed, Round: math.MaxUint64})
 	switch {
 	case committed >= r.height:
 		r.Fetch(to)

@@ -101,9 +101,9 @@ func (r *replica) castPrevote() bool {
 		}
 	case !r.active():
 		return false
-	case r.missed[proposer].After(r.Heard(proposer)): // silent since its last turn, so no wait is of use
+	case r.missed[proposer].Height > 0: // the proposer has not even reached its last turn, so no wait is of use
 	case r.expired(&r.timeoutPropose, 1):
-		r.missed[proposer] = r.Now
+		r.missed[proposer] = r.statement(0, ledger.Digest{})
 	default:
 		return false
 	}

@@ -21,7 +21,7 @@ type catchUp struct {
 }
 
 type peer struct {
-	heard    time.Time // its last message
+	heard    time.Time // its last message, or the start of this replica
 	asked    time.Time // the last Fetch from it
 	repeated time.Time // the last Repeat for it
 	helped   time.Time // the last reply with blocks
@@ -29,9 +29,6 @@ type peer struct {
 	reading  []askedChunk
 	faulty   bool // it has sent a false snapshot
 }
-
-// Heard returns the time of a replica's last message, or of this replica's start.
-func (r *Replica) Heard(from int) time.Time { return r.catchUp.peers[from].heard }
 
 // allow limits the rate of an action, whose last time is in last.
 func (r *Replica) allow(last *time.Time) bool {

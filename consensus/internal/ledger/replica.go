@@ -156,7 +156,7 @@ func (r *Replica) Step(now time.Time, from coterie.NodeID, payload []byte) error
 			r.protocol.Handle(p.sender, p.Message)
 		}
 	case kindRequest:
-		r.enqueue(p.request)
+		r.handleRequest(p.sender, p.request)
 	case kindStatus:
 		r.handleStatus(&p)
 	case kindBlocks:

@@ -108,10 +108,23 @@ func (r *Replica) submit() bool {
 	clear(o.commands[:n])
 	o.fresh, o.commands = callers{proposals: o.fresh.proposals[n:]}, o.commands[n:]
 	r.enqueue(q)
-	if _, collector := r.protocol.Position(); collector != r.Me {
+	switch _, collector := r.protocol.Position(); {
+	case collector == r.Me:
+	case collector != All && r.Now.Sub(r.catchUp.peers[collector].heard) > r.Timeout/2:
+		r.send(All, payload) // the link may be cut, and the peers pass the request on
+	default:
 		r.send(collector, payload)
 	}
 	return true
+}
+
+// handleRequest takes a request of a peer. A signer that sends its request to other replicas than the collector may lack a link
+// to the collector. So these replicas pass the request on at once.
+func (r *Replica) handleRequest(from int, q *Request) {
+	_, collector := r.protocol.Position()
+	if r.enqueue(q) && from == q.signature.From && collector != All && collector != r.Me && collector != from {
+		r.send(collector, requestPayload(q.raw))
+	}
 }
 
 func requestPayload(raw []byte) []byte { return wire.AppendBytes([]byte{format, kindRequest}, raw) }
@@ -144,16 +157,17 @@ type pool struct {
 	excuses  int        // blocks since then that had no room for next
 }
 
-func (r *Replica) enqueue(q *Request) {
+// enqueue puts a request into the pool of its signer, and reports whether the request is new there.
+func (r *Replica) enqueue(q *Request) bool {
 	p, executed := &r.pools[q.signature.From], r.state.executed[q.signature.From]
 	if q.serial.compare(executed) <= 0 {
-		return
+		return false
 	}
 	if len(p.requests) > 0 && q.serial.incarnation != p.requests[0].serial.incarnation {
 		// A request that cannot be executed displaces none. Its Byzantine signer could otherwise leave a correct leader with
 		// nothing to propose, while the other replicas wait.
 		if !q.serial.follows(executed) || p.next != nil && q.serial.compare(p.next.serial) < 0 {
-			return
+			return false
 		}
 		p.requests = nil
 	}
@@ -163,6 +177,7 @@ func (r *Replica) enqueue(q *Request) {
 		p.requests = slices.Delete(p.requests, min(len(p.requests), poolWindow), len(p.requests))
 		p.settle(executed, r.Now)
 	}
+	return !found && at < poolWindow
 }
 
 // settle drops the executed requests, and begins the wait for the next request.
@@ -205,7 +220,13 @@ func (r *Replica) relayRequests() {
 		r.enqueue(c.request)
 	}
 	for i, p := range r.pools {
-		if waited := r.Now.Sub(p.since); p.next != nil && (waited >= r.Timeout/2 || i == r.Me && waited >= r.Timeout/4) {
+		switch waited := r.Now.Sub(p.since); {
+		case p.next == nil:
+		case i == r.Me && waited >= r.Timeout/4:
+			for _, q := range p.requests { // one at a time, each would wait for its own relay
+				r.send(All, requestPayload(q.raw))
+			}
+		case waited >= r.Timeout/2:
 			r.send(All, requestPayload(p.next.raw))
 		}
 	}

@@ -1,0 +1,92 @@
+package conditions
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+)
+
+// timeout is the default time-out of the protocols in this file.
+const timeout = time.Second
+
+// Row 3 waits 15 s, and looks only at the nodes that the fault does not touch. These protocols promise more.
+func TestPartialLinks(t *testing.T) {
+	scenarios := []scenario{
+		withoutLink("cut", func(g *group, leader, n id) { g.drop(leader, n); g.drop(n, leader) }),
+		withoutLink("from the leader", func(g *group, leader, n id) { g.drop(leader, n) }),
+		withoutLink("to the leader", func(g *group, leader, n id) { g.drop(n, leader) }),
+		besideDeaf("deaf leader", 0),
+		besideDeaf("deaf follower", 1),
+	}
+	for _, a := range []*adapter{&pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &epaxosAdapter} {
+		t.Run(shortName(a.name), func(t *testing.T) {
+			t.Parallel()
+			for _, s := range scenarios {
+				t.Run(s.name, func(t *testing.T) {
+					if fault := play(t, a, s); fault != "" {
+						t.Error(fault)
+					}
+				})
+			}
+		})
+	}
+}
+
+// withoutLink demands that each write at a replica without a link to the leader takes less than two time-outs. First the
+// replica is the only writer. Then all replicas write.
+func withoutLink(name string, fault func(g *group, leader, follower id)) scenario {
+	return scenario{name, peers, func(g *group) {
+		ids := g.begin()
+		fault(g, ids[0], ids[1])
+		for _, writers := range [][]id{{ids[1]}, ids} {
+			if times := g.stream(6*timeout, writers...); slices.Max(times) >= 2*timeout {
+				fail("the slowest write at %v takes %v", writers, slices.Max(times))
+			}
+		}
+	}}
+}
+
+// besideDeaf demands that a replica that hears nobody slows the others for five time-outs at most. Its clients go on writing.
+func besideDeaf(name string, role int) scenario {
+	return scenario{name, peers, func(g *group) {
+		ids := g.begin()
+		g.deafen(ids[role])
+		defer g.busy(ids[role])()
+		sound := without(ids, ids[role])
+		limit := time.Now().Add(5 * timeout)
+		if g.stream(4*timeout, sound...); time.Now().After(limit) {
+			fail("a write still waits five time-outs after the fault")
+		}
+		if times := g.stream(4*timeout, sound...); slices.Max(times) >= timeout/10 {
+			fail("the slowest write takes %v", slices.Max(times))
+		}
+	}}
+}
+
+// stream begins about five writes in each time-out, at the nodes in turn, and returns their sorted latencies. The writes
+// use the key of busy, and no write waits for another. The pause is no divisor of the time-out, so it meets all timer phases.
+func (g *group) stream(length time.Duration, ids ...id) []time.Duration {
+	const pause = timeout * 3 / 16
+	times, errs := make([]time.Duration, length/pause), make([]error, length/pause)
+	var all sync.WaitGroup
+	for i := range times {
+		all.Go(func() {
+			began := time.Now()
+			errs[i] = g.ask(ids[i%len(ids)], func(ctx context.Context, at *node) error { return at.write(ctx, "busy", tiny) })
+			times[i] = time.Since(began)
+		})
+		time.Sleep(pause)
+	}
+	all.Wait()
+	for i, err := range errs {
+		if err != nil {
+			fail("write %d fails after %v: %v", i, times[i], err)
+		}
+	}
+	slices.Sort(times)
+	g.trial.print(fmt.Sprintf("latency: median %v, slowest %v", times[len(times)/2], times[len(times)-1]))
+	return times
+}
