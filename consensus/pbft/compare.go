@@ -13,19 +13,6 @@ type diverged struct {
 	seq     uint64
 }
 
-// forked is an event: the stable checkpoint of a sequence number differs from the checkpoint of this replica.
-type forked struct{ seq uint64 }
-
-// compareHistory takes this replica's digest at the stable checkpoint, and reports a difference once. A quorum has signed the
-// checkpoint, so f replicas cannot cause the report.
-func (c *Core) compareHistory(own digest) {
-	if !c.forked && own != c.stable.proof[0].digest {
-		c.forked = true
-		c.metrics.Diverged++
-		c.out.Emit(forked{c.stable.seq})
-	}
-}
-
 // CompareStates fills the log up to the next snapshot, at which the replicas compare their states.
 func (c *Core) CompareStates(now time.Time) {
 	c.enter(now)

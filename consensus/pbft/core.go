@@ -66,6 +66,7 @@ type Core struct {
 	terms      *signed.Terms
 	fit        snap.Fit[int]
 	rejoin     rejoining
+	witness    signed.Witness
 	forked     bool // a fork was reported
 
 	lastLeader consensus.Leader
@@ -100,6 +101,7 @@ type Metrics struct {
 	BadChunks   uint64 // snapshots given up because their content was not the attested one
 	Diverged    uint64 // snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
 	Rejoining   bool   // the replica has lost its folder, and does not vote yet
+	DoubleVotes uint64 // A replica has signed two different votes for one step so many times. The log names the replica.
 }
 
 // base is the state that stands before the log, and its snapshot.
@@ -285,6 +287,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if c.terms.Refusal() != nil && i != c.me || m.kind.binds() && !c.terms.Counts(i, payload) {
 		return nil
 	}
+	c.watchMessage(m)
 	switch m.kind {
 	case kindRequest:
 		c.handleRequest(i, m.request)

@@ -41,8 +41,15 @@
 //   - Replicas notice the lost disks of their peers.
 //   - Sessions get only limits that a quorum has had in Config.Driver.
 //
-// More than f faults can fork the history. A replica logs an error when a stable checkpoint contradicts its own history. It
-// refuses the journal of another replica or group, unless only earlier releases have written that journal.
+// A replica refuses the journal of another replica or group, unless only earlier releases have written that journal.
+//
+// # Reports of faults
+//
+// A replica reports only contradictions that signatures prove, so f faulty replicas cannot make it accuse a correct one.
+//   - Two different votes of one replica for one step cause a warning, and count in Metrics.DoubleVotes. A replica compares the
+//     newest 256 votes of each replica that it has received since its start, alone or in certificates.
+//   - More than f faults can fork the history. A certificate or a stable checkpoint that contradicts the replica's own history
+//     causes an error in the log, and counts in Metrics.Diverged.
 //
 // # Replace a lost replica
 //

@@ -16,6 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -204,6 +205,9 @@ func (c *cluster) start(id coterie.NodeID, incarnation uint64) (coterie.Core, si
 			}
 			if _, ok := event.(forked); ok && lies == nil {
 				c.broken("agreement: %s reports a fork", id)
+			}
+			if d, ok := event.(signed.DoubleVote); ok && c.o.byzantine[d.Replica] == nil {
+				c.broken("%s reports a double vote of %s", id, d.Replica)
 			}
 		},
 	}}

@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // Node is a running replica, and a coterie.Replica of its state machine. Its answers come from one replica only: the
@@ -41,9 +42,10 @@ func Start(cfg Config) (*Node, error) {
 	verifier.group.now = time.Now
 	core.terms.Run(cfg.Driver, cfg.AcceptJournal, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	runs.Driver.Check = verifier.Verify
+	var notices notice.Limiter
 	runs.Driver.Event = func(now time.Time, event any) {
 		if cfg.Log != nil {
-			logEvent(cfg.Log, cfg.ID, event)
+			logEvent(cfg.Log, &notices, cfg.ID, event)
 		}
 		if cfg.Driver.Event != nil {
 			cfg.Driver.Event(now, event)
@@ -60,12 +62,14 @@ func Start(cfg Config) (*Node, error) {
 	return &Node{d, signed.Introduction{ID: cfg.ID, Replicas: len(cfg.Voters)}}, nil
 }
 
-func logEvent(log *slog.Logger, id coterie.NodeID, event any) {
+func logEvent(log *slog.Logger, notices *notice.Limiter, id coterie.NodeID, event any) {
 	switch e := event.(type) {
 	case diverged:
 		log.Error(signed.DissentReport+" with Config.Rejoin", "node", id, "replica", e.replica, "seq", e.seq)
 	case forked:
 		log.Error(signed.ForkReport+". First check that Config.SnapshotBytes is equal on all replicas", "node", id, "seq", e.seq)
+	case signed.DoubleVote:
+		e.Log(log.With("node", id), notices)
 	case forgetful:
 		log.Warn("this replica has lost its disk or runs on an older copy, and counts as faulty; "+
 			"restart it with Config.Rejoin, unless Metrics.Rejoining shows that it rejoins by itself",

@@ -381,14 +381,19 @@ func (c *Core) handlePrepare(v *vote) {
 }
 
 func (c *Core) handleCommit(v *vote) {
-	if v.seq <= c.state.seq || v.seq > c.stable.seq+c.group.window {
+	if v.seq <= c.state.seq && c.slots[v.seq] == nil || v.seq > c.stable.seq+c.group.window {
 		return
 	}
 	s := c.slot(v.seq)
 	if old := &s.commits[v.from]; old.seq == 0 || old.view <= v.view {
 		*old = *v
 	}
-	c.progress(v.seq)
+	if s.decided != nil && s.decided[0].digest != v.digest && c.count(s.commits, v) >= c.quorum() {
+		c.reportFork(v.seq)
+	}
+	if v.seq > c.state.seq {
+		c.progress(v.seq)
+	}
 }
 
 // matching returns the votes that agree with v.

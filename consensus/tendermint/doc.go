@@ -20,6 +20,14 @@
 //   - A replica without a link to one proposer commits within two time-outs.
 //   - A replica that sends but hears nobody slows the others for five time-outs at most, counted from the first command.
 //
+// # Reports of faults
+//
+// A replica reports only contradictions that signatures prove, so f faulty replicas cannot make it accuse a correct one.
+//   - Two different votes of one replica for one step cause a warning, and count in Metrics.DoubleVotes. A replica compares the
+//     newest 256 votes of each replica that it has received since its start, alone or in certificates.
+//   - More than f faults can fork the history. A certificate that contradicts a committed block in memory causes an error in the
+//     log, and counts in Metrics.Diverged.
+//
 // # Lost disks
 //
 // Start the replica with its key, and an empty folder or an older copy. Peers that have met a later start drop its votes until

@@ -167,3 +167,27 @@ func TestLongLogIsFetchedInPiecesWithoutPauses(t *testing.T) {
 		require.EqualValues(t, 2*(round+1), late.Tip().Height)
 	}
 }
+
+func TestConflictingCertificateIsReported(t *testing.T) {
+	for name, test := range map[string]struct {
+		phase              ledger.Phase
+		round              uint64 // the first block is committed in round 1
+		forks, doubleVotes uint64
+	}{
+		"committed in the same round":   {ledger.Confirm, 1, 1, 3},
+		"committed in an earlier round": {ledger.Confirm, 0, 1, 0},
+		"prevoted in a later round":     {ledger.Prevote, 2, 1, 0},
+		"prevoted in an earlier round":  {ledger.Prevote, 0, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := ledgertest.NewBench(t, follow)
+			ours, other := b.NewBlock(1, 0, ledger.Digest{}, b.Requests("x")), b.NewBlock(1, 0, ledger.Digest{}, b.Requests("y"))
+			c := b.Certificate(ours.Statement(ledger.Confirm, 1))
+			b.Deliver(ledger.Message{Certificate: c})
+			(&follower{b.Replica}).Learn(ours, c)
+			b.Deliver(ledger.Message{Certificate: b.Certificate(other.Statement(test.phase, test.round))})
+			require.Equal(t, test.forks, b.Metrics().Diverged)
+			require.Equal(t, test.doubleVotes, b.Metrics().DoubleVotes)
+		})
+	}
+}

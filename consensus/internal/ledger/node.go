@@ -68,6 +68,8 @@ func Start[C Core](core C, r *Replica, runs consensus.NodeConfig, accept bool) (
 			logger.Error(signed.DissentReport, "replica", e.replica, "height", e.height)
 		case forked:
 			logger.Error(signed.ForkReport, "peer", g.IDs[e.peer], "height", e.height)
+		case signed.DoubleVote:
+			e.Log(logger, &notices)
 		case rejoined:
 			if notices.Due("rejoined") { // a lying peer can cause many
 				logger.Info("this replica has rejoined, and its votes count again")

@@ -71,6 +71,7 @@ type Metrics struct {
 	Refused      uint64 // messages that a Node's Verifier dropped
 	Diverged     uint64 // snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
 	Rejoining    bool   // a peer drops the votes of this replica, or says so, until its way back has ended
+	DoubleVotes  uint64 // steps for which a replica has signed two different votes
 }
 
 // Replica is a consensus.Core around a Protocol. It trusts that its messages have passed Group.Check.
@@ -89,6 +90,7 @@ type Replica struct {
 	pauses   map[longMessage]pause
 	terms    *signed.Terms
 	fit      snap.Fit[int]
+	witness  signed.Witness
 	forked   bool // a fork was reported
 	probing  bool // see probe
 
@@ -149,10 +151,11 @@ func (r *Replica) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	if r.results.bytes > maxUnapplied && p.sender != r.Me {
 		return nil // the state machine is far behind; the replica catches up later
 	}
-	r.watchFork(&p)
+	r.watchCertificates(&p)
 	switch p.kind {
 	case kindProtocol:
 		if r.terms.Counts(p.sender, payload) {
+			r.watchVote(p.Vote) // not before the gate: a replica on its way back may contradict its forgotten votes
 			r.protocol.Handle(p.sender, p.Message)
 		}
 	case kindRequest:

@@ -15,6 +15,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/ledger"
+	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -104,6 +105,9 @@ func (c *Cluster) add(p Protocol, id coterie.NodeID, cfg ledger.Config) {
 }
 
 func (c *Cluster) checkEvent(id coterie.NodeID, event any) {
+	if d, ok := event.(signed.DoubleVote); ok && slices.Contains(c.Correct, d.Replica) {
+		c.Broken("%s reports a double vote of the correct replica %s", id, d.Replica)
+	}
 	committed, ok := event.(consensus.Committed)
 	if !ok || !slices.Contains(c.Correct, id) {
 		return

@@ -73,6 +73,7 @@ func Suite(t *testing.T, p Protocol) {
 	t.Run("groups of any size commit and then rest", func(t *testing.T) { commitAndRest(t, p) })
 	t.Run("f+1 Byzantine replicas break agreement", func(t *testing.T) { tooManyTwins(t, p) })
 	t.Run("a fork after two empty disks is reported", func(t *testing.T) { forkIsReported(t, p) })
+	t.Run("the double votes of twins are reported", func(t *testing.T) { twinsAreReported(t, p) })
 	t.Run("a late replica refuses a false snapshot and fetches a true one in two round trips", func(t *testing.T) { falseSnapshot(t, p) })
 	t.Run("short pieces may come in any order", func(t *testing.T) { shortPieces(t, p) })
 	t.Run("all replicas restart from snapshots", func(t *testing.T) { restartAll(t, p) })
@@ -122,6 +123,18 @@ func forkIsReported(t *testing.T, p Protocol) {
 	require.NoError(t, c.Commit("d", 3))
 	c.Heal()
 	require.NoError(t, c.RunUntil(func() bool { return c.Replicas["a"].Metrics().Diverged > 0 }, 5*Timeout))
+}
+
+// The twins lead, and each proposes its own command to the same replicas.
+func twinsAreReported(t *testing.T, p Protocol) {
+	o := Calm(4)
+	o.Twins = 1
+	c := NewCluster(p, o)
+	c.Submit("a")
+	c.Submit(twin("a"))
+	require.NoError(t, c.RunUntil(func() bool { return c.Replicas["d"].Metrics().DoubleVotes > 0 }, 5*Timeout))
+	require.NoError(t, c.Commit("d", 3))
+	require.Zero(t, c.Replicas["d"].Metrics().Diverged, "one faulty replica is no fork")
 }
 
 func falseSnapshot(t *testing.T, p Protocol) {
