@@ -77,19 +77,7 @@ func Start(cfg Config) (*Node, error) {
 	return &Node{node}, nil
 }
 
-// Metrics counts the work of a replica since it started. Its fields are of type uint64, except the last:
-//
-//	Blocks        executed blocks
-//	Rounds        rounds that were given up
-//	Fetched       blocks that came from another replica's log
-//	Snapshots     own snapshots that replaced the log
-//	Unattested    such snapshots that too few replicas attested; check the state machine
-//	Installs      snapshots that came from another replica
-//	BadSnapshots  incoming snapshots with false content
-//	Ignored       valid votes and proposals for another height, round or branch
-//	Refused       messages that a Node dropped as malformed or falsely signed
-//	Diverged      snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
-//	Rejoining     true while a peer waits for the way back of this replica; see "Lost disks" in the package comment
+// Metrics has the counters of a replica, and the depth and the age of its queue of commands. [ledger.Metrics] describes the fields.
 type Metrics = ledger.Metrics
 
 // ErrProof is wrapped by the error of a [Verifier] for a false signature or certificate. The sender is faulty, or belongs to

@@ -191,3 +191,18 @@ func TestConflictingCertificateIsReported(t *testing.T) {
 		})
 	}
 }
+
+func TestAgeIsThatOfTheOldestCommandWithoutACommit(t *testing.T) {
+	b := ledgertest.NewBench(t, follow)
+	for id := range uint64(3) {
+		b.Propose(b.Now, id+1, ledgertest.Command("x"))
+		b.Wait(time.Second)
+	}
+	for depth := 3; depth > 0; depth-- {
+		m := b.Metrics()
+		require.Equal(t, depth, m.Depth)
+		require.Equal(t, time.Duration(depth)*time.Second, m.OldestAge)
+		commit(b, b.Gather(b.Tip().Digest)[:1])
+	}
+	require.Equal(t, ledger.Metrics{Blocks: 3}, b.Metrics())
+}

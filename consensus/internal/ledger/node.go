@@ -23,6 +23,7 @@ type Node[C Core] struct {
 	*consensus.Driver[C]
 	protocol string
 	self     signed.Introduction
+	replica  *Replica // of the Core; use it only within Do
 	refused  atomic.Uint64
 }
 
@@ -43,7 +44,7 @@ func (cfg Config) NodeConfig(protocol string) consensus.NodeConfig {
 
 // Start runs a Core, whose Replica is r. The argument accept is Config.AcceptJournal.
 func Start[C Core](core C, r *Replica, runs consensus.NodeConfig, accept bool) (*Node[C], error) {
-	n, g := &Node[C]{protocol: runs.Protocol, self: signed.Introduction{ID: runs.ID, Replicas: len(r.IDs)}}, r.Group
+	n, g := &Node[C]{replica: r, protocol: runs.Protocol, self: signed.Introduction{ID: runs.ID, Replicas: len(r.IDs)}}, r.Group
 	r.terms.Run(runs.Driver, accept, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	wall, observe := runs.Driver.Clock, runs.Driver.Event
 	if wall == nil {
@@ -117,9 +118,12 @@ func (n *Node[C]) Snapshot(context.Context) error {
 	return fmt.Errorf("%s: %w: only Config.SnapshotBytes causes snapshots", n.protocol, errors.ErrUnsupported)
 }
 
-// Metrics returns the counters. The error is ctx's or coterie.ErrClosed.
+// Metrics returns the counters and the state of the queue. The error is ctx's or coterie.ErrClosed.
 func (n *Node[C]) Metrics(ctx context.Context) (m Metrics, err error) {
-	err = n.Do(ctx, func(_ time.Time, core C) { m = core.Metrics() })
+	err = n.Do(ctx, func(now time.Time, core C) {
+		n.replica.enter(now)
+		m = core.Metrics()
+	})
 	m.Refused = n.refused.Load()
 	return m, err
 }

@@ -49,29 +49,13 @@ const All = -1
 type Core interface {
 	consensus.Core
 	coterie.Describer
-	// Metrics returns the counters.
+	// Metrics returns the counters, and the state of the queue at the time of the last call.
 	Metrics() Metrics
 	// CompareStates fills the log up to the next snapshot, at which the replicas compare their states.
 	CompareStates(now time.Time)
 	// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces for that replica
 	// are shorter from now on. It is meant for host.Config.TooLarge.
 	TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bool)
-}
-
-// Metrics counts the work of a replica since it started.
-type Metrics struct {
-	Blocks       uint64 // executed
-	Rounds       uint64 // rounds or views that were given up
-	Fetched      uint64 // blocks that came from another replica's log
-	Snapshots    uint64 // own snapshots that replaced the log
-	Unattested   uint64 // own snapshots that replaced the log without the attestations of f+1 replicas
-	Installs     uint64 // snapshots that came from another replica
-	BadSnapshots uint64 // incoming snapshots with false content
-	Ignored      uint64 // valid votes and proposals for another height, round or branch
-	Refused      uint64 // messages that a Node's Verifier dropped
-	Diverged     uint64 // snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
-	Rejoining    bool   // a peer drops the votes of this replica, or says so, until its way back has ended
-	DoubleVotes  uint64 // steps for which a replica has signed two different votes
 }
 
 // Replica is a consensus.Core around a Protocol. It trusts that its messages have passed Group.Check.
@@ -206,13 +190,6 @@ func (r *Replica) Ready() coterie.Ready {
 		r.out.Wake(r.catchUp.statusAt)
 	}
 	return r.terms.Take()
-}
-
-// Metrics returns the counters.
-func (r *Replica) Metrics() Metrics {
-	m := r.Counts
-	m.Rejoining = r.probing
-	return m
 }
 
 // Vote signs a statement.

@@ -18,7 +18,8 @@ type own struct {
 	fresh    callers  // not yet in a request
 	commands [][]byte // of fresh.proposals
 	sent     []callers
-	bytes    int // of all commands without an answer
+	bytes    int         // of all commands without an answer
+	arrivals []time.Time // of these commands, oldest first
 }
 
 // callers names the proposals and reads that wait for one request.
@@ -33,7 +34,7 @@ func (o *own) take(q *Request) callers {
 		return callers{}
 	}
 	first := o.sent[0]
-	o.sent = slices.Delete(o.sent, 0, 1)
+	o.sent, o.arrivals = slices.Delete(o.sent, 0, 1), o.arrivals[len(q.commands):]
 	for _, command := range q.commands {
 		o.bytes -= len(command)
 	}
@@ -53,13 +54,14 @@ func (r *Replica) Propose(now time.Time, id uint64, command []byte) {
 		return
 	}
 	if due := r.terms.Due(r.limits.MaxCommandBytes); due != nil {
-		o.add(0, due)
+		o.add(r.Now, 0, due)
 	}
-	o.add(id, command)
+	o.add(r.Now, id, command)
 }
 
 // add queues a command for the next request. The id is 0 if no caller waits for it.
-func (o *own) add(id uint64, command []byte) {
+func (o *own) add(now time.Time, id uint64, command []byte) {
+	o.arrivals = append(o.arrivals, now)
 	o.fresh.proposals, o.commands, o.bytes = append(o.fresh.proposals, id), append(o.commands, command), o.bytes+len(command)
 }
 
@@ -80,7 +82,7 @@ func (r *Replica) fill() {
 		if filler == nil {
 			return
 		}
-		r.own.add(0, filler)
+		r.own.add(r.Now, 0, filler)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -94,4 +95,24 @@ func (api API[N]) Test(t *testing.T) {
 	metrics, err := nodes["d"].Metrics(ctx)
 	require.NoError(t, errors.Join(err, stranger.Close()))
 	require.EqualValues(t, 1, metrics.Refused)
+
+	require.NoError(t, nodes["b"].Close())
+	queueGrows(t, nodes["d"])
+}
+
+// queueGrows takes a replica with an empty queue and without a quorum.
+func queueGrows(t *testing.T, node Node) {
+	const pause = Timeout / 7 // no Tick comes at its end
+	for i := range 7 {
+		m, err := node.Metrics(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, i, m.Depth)
+		require.Equal(t, i == 0, m.PendingBytes == 0)
+		require.Equal(t, time.Duration(i)*pause, m.OldestAge)
+
+		ctx, cancel := context.WithTimeout(t.Context(), pause)
+		_, err = node.Propose(ctx, []byte("1"))
+		cancel()
+		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+	}
 }
