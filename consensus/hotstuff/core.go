@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Core is one replica as a [consensus.Core] and a [coterie.Describer], for the simulator or a loop of your own. Its method Metrics
+// Core is one replica as a [consensus.Core] and a coterie.Describer, for the simulator or a loop of your own. Its method Metrics
 // returns [Metrics]. It trusts that its messages have passed a [Verifier]. It is not safe for concurrent use.
 type Core struct {
 	ledger.Core
@@ -19,13 +19,18 @@ type Core struct {
 
 // NewCore returns the Core of one replica. The error names the wrong fields of the Config.
 func NewCore(cfg Config) (*Core, error) {
+	core, _, err := newCore(ledger.Config(cfg))
+	return core, err
+}
+
+func newCore(cfg ledger.Config) (*Core, *ledger.Replica, error) {
 	n := len(cfg.Voters)
 	r := &replica{votes: make(ledger.Tally, n), wishes: make([]uint64, n), reports: make([]report, n)}
 	var err error
-	if r.Replica, err = ledger.NewReplica(rules, ledger.Config(cfg), r); err != nil {
-		return nil, err
+	if r.Replica, err = ledger.NewReplica(rules, cfg, r); err != nil {
+		return nil, nil, err
 	}
-	return &Core{r.Replica, r}, nil
+	return &Core{r.Replica, r}, r.Replica, nil
 }
 
 // View returns the view that the replica is in.

@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Core is one replica as a [consensus.Core] and a [coterie.Describer], for the simulator or a loop of your own. Its method Metrics
+// Core is one replica as a [consensus.Core] and a coterie.Describer, for the simulator or a loop of your own. Its method Metrics
 // returns [Metrics]. It trusts that its messages have passed a [Verifier]. It is not safe for concurrent use.
 type Core struct {
 	ledger.Core
@@ -20,13 +20,18 @@ func (c *Core) Round() (height, round uint64) { return c.replica.height, c.repli
 
 // NewCore returns the Core of one replica. The error names the wrong fields of the Config.
 func NewCore(cfg Config) (*Core, error) {
+	core, _, err := newCore(ledger.Config(cfg))
+	return core, err
+}
+
+func newCore(cfg ledger.Config) (*Core, *ledger.Replica, error) {
 	r := new(replica)
-	base, err := ledger.NewReplica(rules, ledger.Config(cfg), r)
+	base, err := ledger.NewReplica(rules, cfg, r)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	r.Replica, r.future, r.missed = base, make([][]ledger.Message, len(base.IDs)), make([]ledger.Statement, len(base.IDs))
-	return &Core{base, r}, nil
+	return &Core{base, r}, r.Replica, nil
 }
 
 // replica runs Algorithm 1 of the paper. Its invariants:

@@ -18,7 +18,8 @@ import (
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
-// Node is a running replica. Every method is safe for concurrent use.
+// Node holds the methods of hotstuff.Node and tendermint.Node. Every method is safe for concurrent use. Read costs a commit.
+// Status, Close, Done, Err and Do come from [consensus.Driver].
 type Node[C Core] struct {
 	*consensus.Driver[C]
 	protocol string
@@ -27,8 +28,8 @@ type Node[C Core] struct {
 	refused  atomic.Uint64
 }
 
-// NodeConfig returns the settings of a Node apart from its Core.
-func (cfg Config) NodeConfig(protocol string) consensus.NodeConfig {
+// nodeConfig returns the settings of a Node apart from its Core.
+func (cfg Config) nodeConfig(protocol string) consensus.NodeConfig {
 	runs := consensus.NodeConfig{
 		Protocol: protocol, ID: cfg.ID, Driver: cfg.Driver, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS,
 		Log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), MaxPayload: maxPayload + greeting.EnvelopeBytes,
@@ -42,10 +43,15 @@ func (cfg Config) NodeConfig(protocol string) consensus.NodeConfig {
 	return runs
 }
 
-// Start runs a Core, whose Replica is r. The argument accept is Config.AcceptJournal.
-func Start[C Core](core C, r *Replica, runs consensus.NodeConfig, accept bool) (*Node[C], error) {
+// Start makes a Core and runs it. The function newCore also returns the Replica of the Core.
+func Start[C Core](rules Rules, cfg Config, newCore func(Config) (C, *Replica, error)) (*Node[C], error) {
+	core, r, err := newCore(cfg)
+	runs := cfg.nodeConfig(rules.Name)
+	if err := errors.Join(err, runs.Validate()); err != nil {
+		return nil, err
+	}
 	n, g := &Node[C]{replica: r, protocol: runs.Protocol, self: signed.Introduction{ID: runs.ID, Replicas: len(r.IDs)}}, r.Group
-	r.terms.Run(runs.Driver, accept, rand.NewPCG(rand.Uint64(), rand.Uint64()))
+	r.terms.Run(runs.Driver, cfg.AcceptJournal, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	wall, observe := runs.Driver.Clock, runs.Driver.Event
 	if wall == nil {
 		wall = time.Now
@@ -82,7 +88,6 @@ func Start[C Core](core C, r *Replica, runs consensus.NodeConfig, accept bool) (
 			observe(now, event)
 		}
 	}
-	var err error
 	if n.Driver, err = consensus.StartNode(core, runs); err != nil {
 		return nil, err
 	}
