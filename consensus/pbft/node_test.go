@@ -169,6 +169,9 @@ func TestDialOverHTTP(t *testing.T) {
 	count, err := client.Read(t.Context(), []byte("count"))
 	require.NoError(t, err)
 	require.Equal(t, "1", string(count))
+
+	_, err = Dial(t.Context(), ClientConfig{Addrs: map[coterie.NodeID]string{"a": addrs["a"], "b": addrs["a"]}})
+	require.ErrorContains(t, err, "leads to 1 of 4 replicas")
 }
 
 // A replica does not help to order a request whose timestamp is years ahead, whatever the log's clock says.

@@ -89,6 +89,12 @@ func (api API[N]) Test(t *testing.T) {
 	require.NoError(t, client.Close())
 	require.Equal(t, "3", result(nodes["d"].Read(ctx, nil)))
 
+	for _, to := range []coterie.NodeID{"b", "c"} { // by Request and by Serve
+		same := func(ctx context.Context, _ coterie.NodeID, request []byte) ([]byte, error) { return ask(ctx, to, request) }
+		_, err = api.Dial(ctx, signed.ClientConfig{Nodes: []coterie.NodeID{"one", "the same"}, Ask: same})
+		require.ErrorContains(t, err, "leads to 1 of 4 replicas")
+	}
+
 	stranger := network.Join("stranger")
 	require.NoError(t, stranger.Send("d", []byte{1, 1}))
 	synctest.Wait()
