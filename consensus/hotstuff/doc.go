@@ -23,8 +23,8 @@
 // # Reports of faults
 //
 // A replica reports only contradictions that signatures prove, so f faulty replicas cannot make it accuse a correct one.
-//   - Two different votes of one replica for one step cause a warning, and count in Metrics.DoubleVotes. A replica compares the
-//     newest 256 votes of each replica that it has received since its start, alone or in certificates.
+//   - Two different votes of a peer for one step cause a warning, and count in Metrics.DoubleVotes. A replica compares the
+//     newest 256 votes of each peer that it has received since its start, alone or in certificates.
 //   - More than f faults can fork the history. A certificate that contradicts a committed block in memory causes an error in the
 //     log, and counts in Metrics.Diverged.
 //

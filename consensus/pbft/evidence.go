@@ -43,8 +43,10 @@ func (c *Core) watchMessage(m *message) {
 	}
 }
 
+// watchVote reports a double vote of a peer. After a lost disk the own votes may contradict each other, and the peers drop them.
 func (c *Core) watchVote(v *vote) {
-	if step := (signed.Step{Phase: byte(v.kind), Position: v.seq, Round: v.view}); c.witness.See(v.from, step, v.digest) {
+	step := signed.Step{Phase: byte(v.kind), Position: v.seq, Round: v.view}
+	if v.from != c.me && c.witness.See(v.from, step, v.digest) {
 		c.metrics.DoubleVotes++
 		c.out.Emit(signed.DoubleVote{Replica: c.group.ids[v.from], Step: step})
 	}

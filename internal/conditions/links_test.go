@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 // timeout is the default time-out of the protocols in this file.
@@ -14,6 +16,9 @@ const timeout = time.Second
 
 // Row 3 waits 15 s, and looks only at the nodes that the fault does not touch. These protocols promise more.
 func TestPartialLinks(t *testing.T) {
+	if testsize.Race() {
+		t.Skip("many signatures; the rows run these Nodes under the race detector")
+	}
 	scenarios := []scenario{
 		withoutLink("cut", func(g *group, leader, n id) { g.drop(leader, n); g.drop(n, leader) }),
 		withoutLink("from the leader", func(g *group, leader, n id) { g.drop(leader, n) }),

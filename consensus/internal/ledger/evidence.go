@@ -43,10 +43,11 @@ func (r *Replica) watchCertificate(peer int, c Certificate) {
 	}
 }
 
-// watchVote reports a double vote. The other phases are no promises: a correct replica may sign several NEW-VIEWs for one view.
+// watchVote reports a double vote of a peer. After a lost disk the own votes may contradict each other, and the peers drop them.
+// Only two phases are promises: a correct replica may sign several NEW-VIEWs for one view.
 func (r *Replica) watchVote(v Vote) {
 	step := signed.Step{Phase: byte(v.Phase), Position: v.Height, Round: v.Round}
-	if (v.Phase == Prevote || v.Phase == Confirm) && r.witness.See(v.Signature.From, step, v.Digest) {
+	if v.Signature.From != r.Me && (v.Phase == Prevote || v.Phase == Confirm) && r.witness.See(v.Signature.From, step, v.Digest) {
 		r.Counts.DoubleVotes++
 		r.out.Emit(signed.DoubleVote{Replica: r.IDs[v.Signature.From], Step: step})
 	}

@@ -1,0 +1,32 @@
+package conditions
+
+import (
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/coterie-go/coterie/internal/testsize"
+)
+
+// A leader that has lost its disk proposes again for a position that it has forgotten. The manual permits that start, so no
+// replica may tell the operator to stop it.
+func TestWayBackIsNoDoubleVote(t *testing.T) {
+	if testsize.Race() {
+		t.Skip("many signatures; the rows run these Nodes under the race detector")
+	}
+	for _, a := range []*adapter{&pbftAdapter, &hotstuffAdapter, &tendermintAdapter} {
+		t.Run(shortName(a.name), func(t *testing.T) {
+			t.Parallel()
+			all := diskRow.of(a)
+			lost := all[slices.IndexFunc(all, func(s scenario) bool { return s.name == "empty writer" })]
+			if fault := play(t, a, scenario{run: func(g *group) {
+				lost.run(g)
+				if g.warnings(regexp.MustCompile("two different votes")) > 0 {
+					fail("a replica reports a double vote")
+				}
+			}}); fault != "" {
+				t.Error(fault)
+			}
+		})
+	}
+}
