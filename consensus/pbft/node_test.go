@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -108,7 +109,9 @@ func TestStartNamesWhatIsWrong(t *testing.T) {
 }
 
 // A client believes what f+1 replicas say alike, whatever one of them says (§4.1).
-func TestDialBelievesNoSingleReplica(t *testing.T) {
+func TestDialBelievesNoSingleReplica(t *testing.T) { synctest.Test(t, dialBelievesNoSingleReplica) }
+
+func dialBelievesNoSingleReplica(t *testing.T) {
 	nodes, apps := startGroup(t, nil)
 	var lies atomic.Int64
 	client, err := Dial(t.Context(), ClientConfig{
