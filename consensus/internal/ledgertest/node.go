@@ -90,7 +90,9 @@ func (api API[N]) Test(t *testing.T) {
 	require.Equal(t, "3", result(nodes["d"].Read(ctx, nil)))
 
 	for _, to := range []coterie.NodeID{"b", "c"} { // by Request and by Serve
-		same := func(ctx context.Context, _ coterie.NodeID, request []byte) ([]byte, error) { return ask(ctx, to, request) }
+		same := func(ctx context.Context, _ coterie.NodeID, request []byte) ([]byte, error) {
+			return ask(ctx, to, request)
+		}
 		_, err = api.Dial(ctx, signed.ClientConfig{Nodes: []coterie.NodeID{"one", "the same"}, Ask: same})
 		require.ErrorContains(t, err, "leads to 1 of 4 replicas")
 	}
