@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Core is one replica as a [consensus.Core] and a coterie.Describer, for the simulator or a loop of your own. Its method Metrics
+// Core is one replica as a [consensus.Core] and a [coterie.Describer], for the simulator or a loop of your own. Its method Metrics
 // returns [Metrics]. It trusts that its messages have passed a [Verifier]. It is not safe for concurrent use.
 type Core struct {
 	ledger.Core

@@ -2,22 +2,62 @@ package tendermint
 
 import (
 	"context"
+	"crypto/ed25519"
+	"log/slog"
 	"net/http"
+	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/ledger"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/transport"
 )
 
 // Config configures a Node or a Core. A Core needs ID, Voters, Keys and Key. A Node also needs StateMachine and Dir.
-// [ledger.Config] describes all fields.
 //
-// Timeout is how long a replica waits for a proposal. It waits a quarter of that for the last prevotes, and half for the
-// last precommits. Each failed round adds half of these times. Default 1 s.
-type Config ledger.Config
+// Voters, Keys and Group identify the group, and never change. SnapshotBytes, MaxCommandBytes and MaxBatchBytes must be equal
+// on all replicas. The replicas compare them, and log a difference.
+type Config struct {
+	ID     coterie.NodeID                       // names this replica for ever
+	Voters map[coterie.NodeID]string            // at most 256 replicas and their addresses; a Transport needs no addresses
+	Keys   map[coterie.NodeID]ed25519.PublicKey // of all Voters
+	Key    ed25519.PrivateKey                   // of this replica; keep it secret
+	Group  string                               // names the chain; no signature counts under another name; default none
+
+	StateMachine coterie.StateMachine // the application; equal states must give snapshots of equal bytes
+	Dir          string               // the folder for the journal and the snapshots
+	TLS          *transport.Identity  // authenticates and encrypts the links; votes are signed either way
+	Listen       string               // where to accept the peers; default this replica's address in Voters
+	Transport    coterie.Transport    // instead of TCP; the Node does not close it
+	Journal      coterie.Journal      // instead of Dir; the Node does not close it
+	Snapshots    coterie.Snapshots    // instead of Dir
+	Driver       consensus.Config     // limits of sessions and waiting calls; Start sets the resources and Check
+	Log          *slog.Logger         // default silent
+
+	// Timeout is how long a replica waits for a proposal. It waits a quarter of that for the last prevotes, and half for the
+	// last precommits. Each failed round adds half of these times. Default 1 s.
+	Timeout         time.Duration
+	SnapshotBytes   int // least bytes of log between two snapshots; default 64 MiB, below 2 GiB
+	MaxCommandBytes int // a longer command is coterie.ErrTooLarge; default 1 MiB, at most 8 MiB
+	MaxBatchBytes   int // bytes of commands in a block; one command always fits; default 512 KiB, at most 8 MiB
+
+	// AcceptJournal makes the other replicas count this replica's votes at once, although they have met a later journal. Set it
+	// for one start if no quorum of other replicas can run. With more than f such or faulty replicas, the history can fork.
+	AcceptJournal bool
+}
 
 // Node is a running replica, and a [consensus.Replica] whose caller trusts this one machine. Every replica takes proposals and
-// reads. In its Status, Leader is the proposer and Term is the height. [ledger.Node] describes the methods.
+// reads. Every method is safe for concurrent use:
+//
+//	Propose(ctx, command) ([]byte, error)        replicates a command, as coterie.Replica says
+//	Read(ctx, query) ([]byte, error)             answers linearizably; it costs a commit
+//	NewSession(ctx) (*consensus.Session, error)  for retries that are applied once
+//	Request(ctx, signed) ([]byte, error)         executes the request of a Client
+//	Metrics(ctx) (Metrics, error)
+//	Status() coterie.Status                      its Leader is the proposer, its Term the height
+//
+// Close, Done, Err and Do come from [consensus.Driver]. Snapshot returns errors.ErrUnsupported.
 type Node struct{ *ledger.Node[*Core] }
 
 var _ consensus.Replica = (*Node)(nil)
@@ -31,7 +71,23 @@ func Start(cfg Config) (*Node, error) {
 	return &Node{node}, nil
 }
 
-// Metrics has the counters of a replica, and the depth and the age of its queue of commands. [ledger.Metrics] describes the fields.
+// Metrics counts the work of a replica since it started. It also describes the queue of commands:
+//
+//	Blocks        executed blocks
+//	Rounds        rounds that were given up
+//	Fetched       blocks that came from another replica's log
+//	Snapshots     own snapshots that replaced the log
+//	Unattested    such snapshots that too few replicas attested; check the state machine
+//	Installs      snapshots that came from another replica
+//	BadSnapshots  incoming snapshots with false content
+//	Ignored       valid votes and proposals for another height, round or branch
+//	Refused       messages that a Node dropped as malformed or falsely signed
+//	Diverged      snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
+//	DoubleVotes   times that a peer has signed two different votes for one step; the log names the peer
+//	Depth         commands of this replica that wait for their commit
+//	PendingBytes  bytes of these commands; the replica refuses commands beyond 64 MiB
+//	OldestAge     the time.Duration for which the oldest of these commands has waited
+//	Rejoining     true while a peer waits for the way back of this replica; see "Lost disks" in the package comment
 type Metrics = ledger.Metrics
 
 // ErrProof is wrapped by the error of a [Verifier] for a false signature or certificate. The sender is faulty, or belongs to
@@ -53,7 +109,7 @@ func Serve(n *Node) http.Handler { return ledger.Serve(n.Node) }
 // [github.com/coterie-go/coterie/consensus/pbft.ClientConfig].
 type ClientConfig = signed.ClientConfig
 
-// Client is a coterie.Replica of the whole group that trusts no single replica. It returns a result when f+1 replicas have
+// Client is a [coterie.Replica] of the whole group that trusts no single replica. It returns a result when f+1 replicas have
 // given the same result. Each call is executed once. It is safe for concurrent use.
 type Client = signed.Client
 

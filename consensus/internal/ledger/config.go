@@ -16,35 +16,27 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// Config holds the fields of hotstuff.Config and tendermint.Config.
-//
-// Voters, Keys and Group identify the group, and never change. SnapshotBytes, MaxCommandBytes and MaxBatchBytes must be equal
-// on all replicas. The replicas compare them, and log a difference.
+// Config is the Config of hotstuff and tendermint, which document the fields and convert their own type to this type.
 type Config struct {
-	ID     coterie.NodeID                       // names this replica for ever
-	Voters map[coterie.NodeID]string            // at most 256 replicas and their addresses; a Transport needs no addresses
-	Keys   map[coterie.NodeID]ed25519.PublicKey // of all Voters
-	Key    ed25519.PrivateKey                   // of this replica; keep it secret
-	Group  string                               // names the chain; no signature counts under another name; default none
+	ID     coterie.NodeID
+	Voters map[coterie.NodeID]string
+	Keys   map[coterie.NodeID]ed25519.PublicKey
+	Key    ed25519.PrivateKey
+	Group  string
 
-	StateMachine coterie.StateMachine // the application; equal states must give snapshots of equal bytes
-	Dir          string               // the folder for the journal and the snapshots
-	TLS          *transport.Identity  // authenticates and encrypts the links; votes are signed either way
-	Listen       string               // where to accept the peers; default this replica's address in Voters
-	Transport    coterie.Transport    // instead of TCP; the Node does not close it
-	Journal      coterie.Journal      // instead of Dir; the Node does not close it
-	Snapshots    coterie.Snapshots    // instead of Dir
-	Driver       consensus.Config     // limits of sessions and waiting calls; Start sets the resources and Check
-	Log          *slog.Logger         // default silent
+	StateMachine coterie.StateMachine
+	Dir          string
+	TLS          *transport.Identity
+	Listen       string
+	Transport    coterie.Transport
+	Journal      coterie.Journal
+	Snapshots    coterie.Snapshots
+	Driver       consensus.Config
+	Log          *slog.Logger
 
-	Timeout         time.Duration // see the Config of the protocol; default 1 s
-	SnapshotBytes   int           // least bytes of log between two snapshots; default 64 MiB, below 2 GiB
-	MaxCommandBytes int           // a longer command is coterie.ErrTooLarge; default 1 MiB, at most 8 MiB
-	MaxBatchBytes   int           // bytes of commands in a block; one command always fits; default 512 KiB, at most 8 MiB
-
-	// AcceptJournal makes the other replicas count this replica's votes at once, although they have met a later journal. Set it
-	// for one start if no quorum of other replicas can run. With more than f such or faulty replicas, the history can fork.
-	AcceptJournal bool
+	Timeout                                       time.Duration
+	SnapshotBytes, MaxCommandBytes, MaxBatchBytes int
+	AcceptJournal                                 bool
 }
 
 // Rules describe a protocol, apart from its state.

@@ -18,8 +18,7 @@ import (
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
-// Node holds the methods of hotstuff.Node and tendermint.Node. Every method is safe for concurrent use. Read costs a commit.
-// Status, Close, Done, Err and Do come from [consensus.Driver].
+// Node is a running replica. Every method is safe for concurrent use.
 type Node[C Core] struct {
 	*consensus.Driver[C]
 	protocol string
