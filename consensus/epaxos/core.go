@@ -107,16 +107,16 @@ type DiskLost struct {
 
 // Metrics counts the work of a replica since its start. An instance holds a batch of commands.
 type Metrics struct {
-	FastCommits  uint64 // own instances that took one round trip
-	SlowCommits  uint64 // own instances that took two
-	Recoveries   uint64 // ballots begun to finish an overdue instance
-	Noops        uint64 // instances that a recovery has cancelled; a living owner proposes their commands again
-	Executed     uint64 // commands and reads of all replicas
-	Snapshots    uint64 // taken here
-	Installs     uint64 // snapshots received
-	Instances    int    // in memory now
-	PendingBytes int    // see Config.MaxPendingBytes
-	Diverged     uint64 // calls of CompareStates at a peer whose state differed from the state of this Node
+	FastCommits  uint64 `help:"Own instances that took one round trip."`
+	SlowCommits  uint64 `help:"Own instances that took two round trips."`
+	Recoveries   uint64 `help:"Ballots that were begun to finish an overdue instance."`
+	Noops        uint64 `help:"Instances that a recovery has cancelled. A living owner proposes their commands again."`
+	Executed     uint64 `help:"Commands and reads of all replicas that this replica has executed."`
+	Snapshots    uint64 `help:"Snapshots that this replica has taken."`
+	Installs     uint64 `help:"Snapshots that this replica has received."`
+	Instances    int    `help:"Instances in memory."`
+	PendingBytes int    `help:"Bytes that count against Config.MaxPendingBytes."`
+	Diverged     uint64 `help:"Calls of CompareStates at a peer whose state differed from the state of this node."`
 }
 
 // NewCore returns the Core of one replica. The error names each wrong field.

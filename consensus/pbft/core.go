@@ -89,19 +89,19 @@ type bugs struct {
 
 // Metrics counts the work of a replica since it started.
 type Metrics struct {
-	Executed    uint64 // batches
-	Requests    uint64 // in them, without repeated ones
-	Repeated    uint64 // requests that were not executed, for they were not the next of their replica
-	ViewChanges uint64 // begun here
-	NewViews    uint64 // entered
-	Checkpoints uint64 // that became stable
-	Installs    uint64 // snapshots taken from others
-	Vouched     uint64 // snapshots of this replica that it attested
-	Caught      uint64 // batches learned from another replica's log
-	BadChunks   uint64 // snapshots given up because their content was not the attested one
-	Diverged    uint64 // snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
-	Rejoining   bool   // the replica has lost its folder, and does not vote yet
-	DoubleVotes uint64 // A replica has signed two different votes for one step so many times. The log names the replica.
+	Executed    uint64 `help:"Batches that were executed."`
+	Requests    uint64 `help:"Requests in the executed batches, without repeated requests."`
+	Repeated    uint64 `help:"Requests that were not executed, because they were not the next request of their replica."`
+	ViewChanges uint64 `help:"Changes of the view that this replica has begun."`
+	NewViews    uint64 `help:"Views that this replica has entered."`
+	Checkpoints uint64 `help:"Checkpoints that became stable."`
+	Installs    uint64 `help:"Snapshots that came from other replicas."`
+	Vouched     uint64 `help:"Own snapshots that this replica has attested."`
+	Caught      uint64 `help:"Batches that came from the log of another replica."`
+	BadChunks   uint64 `help:"Snapshots that were given up, because their content was not the attested content."`
+	Diverged    uint64 `help:"Forks, and snapshots of any replica that differ from an attested snapshot. The log names the replica."`
+	Rejoining   bool   `help:"It is 1 while the replica does not vote, because it has lost its folder."`
+	DoubleVotes uint64 `help:"Times that a peer has signed two different votes for one step. The log names the peer."`
 }
 
 // base is the state that stands before the log, and its snapshot.

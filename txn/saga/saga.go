@@ -81,16 +81,16 @@ func (s State) String() string {
 
 // Status describes one saga.
 type Status struct {
-	ID         string
-	Definition string
-	State      State
-	Begun      time.Time
-	Done       []string          // steps done, in the order of their ends
-	Undo       []string          // steps still to be undone, in the order of the definition
-	Results    map[string][]byte // of the steps done
-	Failed     string            // the step that failed, or empty: a timeout, or Cancel
-	Reason     string            // why the saga compensates
-	Trouble    string            // the newest error of a compensation that is tried again, or that made it Stuck
+	ID         string            `metric:"-"`
+	Definition string            `metric:"-"`
+	State      State             `help:"The state of the saga: 1 is running, 2 is compensating, 3 is done, 4 is compensated, and 5 is stuck."`
+	Begun      time.Time         `metric:"-"`
+	Done       []string          `metric:"-"` // steps done, in the order of their ends
+	Undo       []string          `metric:"-"` // steps still to be undone, in the order of the definition
+	Results    map[string][]byte `metric:"-"` // of the steps done
+	Failed     string            `metric:"-"` // the step that failed, or empty: a timeout, or Cancel
+	Reason     string            `metric:"-"` // why the saga compensates
+	Trouble    string            `metric:"-"` // the newest error of a compensation that is tried again, or that made it Stuck
 }
 
 // Errors of this package. They come wrapped: test with errors.Is.

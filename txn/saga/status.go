@@ -50,10 +50,10 @@ func (e *Engine) statusLocked(in *instance) Status {
 
 // Metrics counts the work of an Engine since its start.
 type Metrics struct {
-	Done        uint64 // sagas
-	Compensated uint64 // sagas
-	Retries     uint64 // calls of Do and Undo that failed and were made again
-	Syncs       uint64 // forced writes of the journal
+	Done        uint64 `help:"Sagas that ended with all steps done."`
+	Compensated uint64 `help:"Sagas that ended with all finished steps compensated."`
+	Retries     uint64 `help:"Calls of Do and Undo that failed and were made again."`
+	Syncs       uint64 `help:"Forced writes of the journal."`
 }
 
 // Metrics returns the counters.

@@ -4,22 +4,22 @@ import "time"
 
 // Metrics describes a replica of hotstuff or tendermint. The counters begin at its start.
 type Metrics struct {
-	Blocks       uint64 // The replica has executed so many blocks.
-	Rounds       uint64 // The replica has given up so many rounds or views.
-	Fetched      uint64 // So many blocks came from the log of another replica.
-	Snapshots    uint64 // So many own snapshots have replaced the log.
-	Unattested   uint64 // So many own snapshots have replaced the log although too few replicas attested them.
-	Installs     uint64 // So many snapshots came from another replica.
-	BadSnapshots uint64 // So many incoming snapshots had false content.
-	Ignored      uint64 // So many valid votes and proposals were for another height, round or branch.
-	Refused      uint64 // The Node has dropped so many messages as malformed or falsely signed.
-	Diverged     uint64 // The replica has found so many forks, and snapshots that differ from an attested snapshot.
-	Rejoining    bool   // A peer drops the votes of this replica, or says so, until its way back has ended.
-	DoubleVotes  uint64 // A replica has signed two different votes for one step so many times. The log names the replica.
+	Blocks       uint64 `help:"Blocks that were executed."`
+	Rounds       uint64 `help:"Rounds or views that were given up."`
+	Fetched      uint64 `help:"Blocks that came from the log of another replica."`
+	Snapshots    uint64 `help:"Own snapshots that have replaced the log."`
+	Unattested   uint64 `help:"Own snapshots that have replaced the log, although too few replicas attested them."`
+	Installs     uint64 `help:"Snapshots that came from another replica."`
+	BadSnapshots uint64 `help:"Incoming snapshots with false content."`
+	Ignored      uint64 `help:"Valid votes and proposals for another height, round or branch."`
+	Refused      uint64 `help:"Messages that the Node has dropped as malformed or falsely signed."`
+	Diverged     uint64 `help:"Forks, and snapshots of any replica that differ from an attested snapshot. The log names the replica."`
+	Rejoining    bool   `help:"It is 1 while a peer drops the votes of this replica, or says so, until its way back has ended."`
+	DoubleVotes  uint64 `help:"Times that a peer has signed two different votes for one step. The log names the peer."`
 
-	Depth        int           // So many commands of this replica wait for their commit.
-	PendingBytes int           // The waiting commands have so many bytes. The replica refuses commands beyond 64 MiB.
-	OldestAge    time.Duration // The oldest waiting command has waited for so long. It is 0 if no command waits.
+	Depth        int           `help:"Commands of this replica that wait for their commit."`
+	PendingBytes int           `help:"Bytes of the waiting commands. The replica refuses commands beyond 64 MiB."`
+	OldestAge    time.Duration `help:"Time for which the oldest waiting command has waited."`
 }
 
 // Metrics returns the metrics at the time of the last call.

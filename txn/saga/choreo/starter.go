@@ -141,10 +141,10 @@ func (s *Service[T]) Cancel(ctx context.Context, id string) error {
 
 // Status is the starter's view of a saga.
 type Status struct {
-	State   saga.State // Running, Compensating, Done or Compensated
-	Holders []string   // the services whose shares have not returned, as far as reports have named them; sorted
-	Failed  string     // the name of the rejected event
-	Reason  string     // why the saga compensates
+	State   saga.State `help:"The state of the saga: 1 is running, 2 is compensating, 3 is done, and 4 is compensated."`
+	Holders []string   `metric:"-"` // the services whose shares have not returned, as far as reports have named them; sorted
+	Failed  string     `metric:"-"` // the name of the rejected event
+	Reason  string     `metric:"-"` // why the saga compensates
 }
 
 // Status describes a saga that this service has begun. The error is [saga.ErrUnknown] for any other ID.
