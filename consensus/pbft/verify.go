@@ -66,7 +66,10 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	if err := cfg.validateGroup(); err != nil {
 		return nil, err
 	}
-	return &Verifier{newGroup(&cfg)}, nil
+	g := newGroup(&cfg)
+	// A VIEW-CHANGE is repeated, and has the votes of a whole window. A busy replica could not verify them as fast as they arrive.
+	g.keys.CacheVotes(int(min(g.window, 1<<16)))
+	return &Verifier{g}, nil
 }
 
 // Verify returns an error unless the message is well formed, comes from a replica of the group, and has only valid

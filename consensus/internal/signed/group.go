@@ -10,6 +10,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 
@@ -28,9 +29,10 @@ type Group struct {
 	Domain [sha256.Size]byte // precedes each signed text, so that no signature counts in another group
 	Hashed bool              // for tests of many seeds: signatures are hashes, which are quick and prove nothing
 
-	keys  []ed25519.PublicKey
-	mu    sync.Mutex
-	valid [][sha256.Size]byte // fingerprints of recent valid signatures; nil without EnableCache
+	keys    []ed25519.PublicKey
+	mu      sync.Mutex
+	valid   [][sha256.Size]byte // fingerprints of recent valid signatures; nil without a cache
+	longest int                 // the bytes of the longest text in the cache
 }
 
 // NewGroup returns the group of the voters, which have passed [ValidateVoters]. The name may be empty.
@@ -51,7 +53,15 @@ func NewGroup(protocol, name string, voters map[coterie.NodeID]string, keys map[
 
 // EnableCache makes the group remember recent signatures that it made or verified. A vote that returns in a certificate
 // then costs only a hash. Call it before any other method.
-func (g *Group) EnableCache() { g.valid = make([][sha256.Size]byte, 128*len(g.IDs)) }
+func (g *Group) EnableCache() {
+	g.valid, g.longest = make([][sha256.Size]byte, 128*len(g.IDs)), math.MaxInt
+}
+
+// CacheVotes is EnableCache for a protocol whose messages repeat so many votes of each replica. Long texts are no votes, and are
+// not worth their hashes.
+func (g *Group) CacheVotes(votes int) {
+	g.valid, g.longest = make([][sha256.Size]byte, min(8*votes*len(g.IDs), 1<<16)), 256
+}
 
 // Sign returns the signature of a text.
 func (g *Group) Sign(key ed25519.PrivateKey, text []byte) []byte {
@@ -91,7 +101,7 @@ func (g *Group) fingerprint(key, text, sig []byte) (sum [sha256.Size]byte, slot 
 }
 
 func (g *Group) remember(key, text, sig []byte) {
-	if g.valid == nil {
+	if g.valid == nil || len(text) > g.longest {
 		return
 	}
 	sum, slot := g.fingerprint(key, text, sig)
@@ -101,7 +111,7 @@ func (g *Group) remember(key, text, sig []byte) {
 }
 
 func (g *Group) remembers(key, text, sig []byte) bool {
-	if g.valid == nil {
+	if g.valid == nil || len(text) > g.longest {
 		return false
 	}
 	sum, slot := g.fingerprint(key, text, sig)

@@ -38,3 +38,27 @@ func TestCachedSignatureCountsOnlyForItsSignerTextAndGroup(t *testing.T) {
 	require.Error(t, NewGroup("q", "", voters, public).Verify(0, text, sig))
 	require.Error(t, NewGroup("p", "copy", voters, public).Verify(0, text, sig))
 }
+
+// A signature that is no longer cached costs a hundred times as much.
+func TestMostVotesOfAWindowStayCached(t *testing.T) {
+	const window = 64
+	public, private := testKeys()
+	g := NewGroup("p", "", map[coterie.NodeID]string{"a": ""}, public)
+	g.CacheVotes(window)
+	var sigs [window][]byte
+	for i := range sigs {
+		sigs[i] = g.Sign(private["a"], []byte{byte(i)})
+	}
+	cached := 0
+	for i, sig := range sigs {
+		if g.remembers(public["a"], []byte{byte(i)}, sig) {
+			cached++
+		}
+	}
+	require.Greater(t, cached, window*3/4)
+
+	long := make([]byte, 1000)
+	sig := g.Sign(private["a"], long)
+	require.NoError(t, g.Verify(0, long, sig))
+	require.False(t, g.remembers(public["a"], long, sig))
+}
