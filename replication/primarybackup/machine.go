@@ -16,7 +16,7 @@ type machine struct {
 	*replica.Machine
 	compare  func(entry []byte) (ours bool) // replica.Applier.Compare; nil without an Applier
 	term     Term                           // the term of the last applied entry
-	termEnds []logPoint                     // the last entries of earlier terms, since the last restore
+	termEnds []logPoint                     // the last entries of earlier terms, oldest first
 }
 
 // point returns the last applied entry.
@@ -40,40 +40,50 @@ func (m *machine) apply(c Committed, tell func(id uint64, o outcome)) error {
 	})
 }
 
-// A snapshot's file is: format byte | in snapshotEpochs, the epoch (8 bytes) | state of the application.
+// A snapshot's file is: format byte | from snapshotEpochs on, the epoch (8 bytes) | in snapshotTerms, the length of the
+// ends of terms (4 bytes) and these ends | state of the application.
 const (
 	snapshotFormat = 1
 	snapshotEpochs = 2
+	snapshotTerms  = 3
 )
 
-// snapshot freezes the state, and returns the function that writes it in the oldest format that can hold it.
+// snapshot freezes the state, and returns the function that writes it in the oldest format that can hold it. Until
+// epochs start, a node of release 2 may have to read the file, so the file has no ends of terms.
 func (m *machine) snapshot() (write func(io.Writer) error, err error) {
-	if m.Epoch == 0 {
+	switch {
+	case m.Epoch == 0:
 		return m.Capture([]byte{snapshotFormat})
+	case len(m.termEnds) == 0:
+		return m.Capture(wire.AppendUint64([]byte{snapshotEpochs}, m.Epoch))
 	}
-	return m.Capture(wire.AppendUint64([]byte{snapshotEpochs}, m.Epoch))
+	return m.Capture(appendTermEnds(wire.AppendUint64([]byte{snapshotTerms}, m.Epoch), m.termEnds))
 }
 
 // restore replaces the state by a snapshot through an index. The caller sets the term.
 func (m *machine) restore(index uint64, r io.Reader) error {
 	buffered := bufio.NewReaderSize(r, 64<<10)
 	var epoch [8]byte
+	var ends []logPoint
 	format, err := buffered.ReadByte()
 	if err != nil {
 		return err
 	}
 	head := wire.NewReader([]byte{format})
-	switch _, err = head.Format(snapshotEpochs, "primarybackup snapshot"); {
+	switch _, err = head.Format(snapshotTerms, "primarybackup snapshot"); {
 	case err != nil:
 	case format == 0:
 		err = fmt.Errorf("%w: format 0", ErrCorruptSnapshot)
-	case format == snapshotEpochs:
+	case format >= snapshotEpochs:
 		_, err = io.ReadFull(buffered, epoch[:])
+	}
+	if err == nil && format == snapshotTerms {
+		ends, err = readTermEnds(buffered)
 	}
 	if err != nil {
 		return err
 	}
 	header := wire.NewReader(epoch[:])
-	m.Epoch, m.termEnds = header.Uint64(), nil
+	m.Epoch, m.termEnds = header.Uint64(), ends
 	return m.Restore(index, buffered)
 }

@@ -2,6 +2,7 @@ package primarybackup
 
 import (
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/coterie-go/coterie/internal/wire"
@@ -16,7 +17,7 @@ type logPoint struct {
 
 const (
 	positionFormat = 1
-	maxTermEnds    = 1024
+	maxTermEnds    = 1 << 16
 )
 
 func (p logPoint) encode(group uint64) []byte {
@@ -43,10 +44,38 @@ func decodePoint(b []byte, group uint64) (logPoint, error) {
 
 // enter notes the term of the next entry.
 func (m *machine) enter(term Term) {
-	if term != m.term {
+	if term != m.term && m.Index > 0 {
 		m.termEnds = append(m.termEnds[max(0, len(m.termEnds)-maxTermEnds+1):], m.point())
-		m.term = term
 	}
+	m.term = term
+}
+
+func appendTermEnds(b []byte, ends []logPoint) []byte {
+	var list []byte
+	for _, end := range ends {
+		list = wire.AppendUvarint(appendTerm(list, end.term), end.index)
+	}
+	return append(wire.AppendUint32(b, uint32(len(list))), list...)
+}
+
+func readTermEnds(from io.Reader) (ends []logPoint, err error) {
+	var length [4]byte
+	if _, err := io.ReadFull(from, length[:]); err != nil {
+		return nil, err
+	}
+	r := wire.NewReader(length[:])
+	size := int64(r.Uint32())
+	list, err := io.ReadAll(io.LimitReader(from, size))
+	if err != nil {
+		return nil, err
+	}
+	for r = wire.NewReader(list); r.Len() > 0 && r.Err() == nil; {
+		ends = append(ends, logPoint{readTerm(&r), r.Uvarint()})
+	}
+	if r.Err() != nil || int64(len(list)) < size {
+		return nil, fmt.Errorf("%w: the list of terms is cut", ErrCorruptSnapshot)
+	}
+	return ends, nil
 }
 
 // includes returns nil if the applied state includes a point. Terms never fall along a log, so a point of an earlier
@@ -57,7 +86,9 @@ func (m *machine) includes(p logPoint) error {
 		return nil
 	case order >= 0:
 		return position.ErrBehind
-	case slices.ContainsFunc(m.termEnds, func(end logPoint) bool { return end.term == p.term && end.index >= p.index }):
+	}
+	i, known := slices.BinarySearchFunc(m.termEnds, p.term, func(end logPoint, t Term) int { return end.term.Compare(t) })
+	if known && m.termEnds[i].index >= p.index {
 		return nil
 	}
 	return p.lost()

@@ -13,6 +13,8 @@
 // The token goes with writes as well as reads. If a failover has lost data that the session has seen, both return
 // [ErrLost] without waiting for the end of the context. A call that fails leaves the token unchanged.
 //
+// Over primarybackup a token stays valid through restarts, snapshots, and each change of the primary that loses no write.
+//
 // # Limits
 //
 //   - A session is a sequence of calls. Two requests that start from one token are two sessions from then on.

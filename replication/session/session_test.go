@@ -56,6 +56,14 @@ func (m registers) Snapshot() (func(io.Writer) error, error) {
 	return func(w io.Writer) error { return json.NewEncoder(w).Encode(frozen) }, nil
 }
 
+func storeOf(node *primarybackup.Node) primarybackup.SessionStore {
+	return primarybackup.SessionStore{
+		Node:    node,
+		Command: func(key string, value []byte) []byte { return append([]byte(key+"="), value...) },
+		Query:   func(key string) []byte { return []byte(key) },
+	}
+}
+
 func startPrimaryBackup(t *testing.T) (network *transport.Network, stores []primarybackup.SessionStore) {
 	network, join := slowNetwork(t)
 	for _, id := range members {
@@ -65,11 +73,7 @@ func startPrimaryBackup(t *testing.T) (network *transport.Network, stores []prim
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { node.Close() })
-		stores = append(stores, primarybackup.SessionStore{
-			Node:    node,
-			Command: func(key string, value []byte) []byte { return append([]byte(key+"="), value...) },
-			Query:   func(key string) []byte { return []byte(key) },
-		})
+		stores = append(stores, storeOf(node))
 	}
 	passTime(5 * time.Second)
 	return network, stores
