@@ -14,8 +14,9 @@
 //
 // # Limits and costs
 //
-// All data is in memory. See [MaxKeyBytes] for the sizes. Each lock request is compared with all range locks, and a
-// request for a range also with all locked keys. Concurrent commits share one sync, but a hot key commits once per sync.
+// All data is in memory. See [MaxKeyBytes] for the sizes. A lock request takes time for the locks that overlap it.
+// A scan also steps over the keys in its range that its transaction has deleted.
+// Concurrent commits share one sync, but a hot key commits once per sync.
 // Commits wait during a checkpoint of the journal. An error of the journal stops the store.
 //
 // A restart loses the work of transactions that are not prepared. Join refuses to continue such work after a Close

@@ -44,7 +44,7 @@ func decodeRecord(data []byte) (*record, error) {
 	}
 	rec := &record{id: txn.ID(r.String())}
 	for range r.Count(3) {
-		rec.writes = with(rec.writes, r.String(), write{bytes.Clone(r.Bytes()), r.Bool()})
+		rec.writes = with(rec.writes, r.String(), write{value: bytes.Clone(r.Bytes()), deleted: r.Bool()})
 	}
 	for range r.Count(4) {
 		rec.locks = append(rec.locks, claim{r.String(), r.String(), r.Bool(), r.Bool()})
@@ -92,7 +92,7 @@ func (s *Store) replay() error {
 		}
 		s.journal.track(rec, len(data))
 		if len(rec.writes) == 0 {
-			s.aborted.add(rec.id)
+			s.aborted.Add(rec.id, true)
 		} else if len(rec.locks) == 0 {
 			s.data.apply(rec.writes)
 		}
@@ -199,7 +199,7 @@ func (s *Store) checkpoint() error {
 	}
 	rest := [][]byte{chunk.encode()}
 	s.mu.Lock()
-	for _, id := range s.aborted.order {
+	for _, id := range s.aborted.Save(true) {
 		rest = append(rest, (&record{id: id}).encode())
 	}
 	s.mu.Unlock()

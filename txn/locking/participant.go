@@ -12,25 +12,6 @@ import (
 
 var _ txn.Recoverer = (*Store)(nil)
 
-const maxAborted = 1 << 16
-
-// abortedSet holds the newest IDs that ended without writes. Late work under such an ID must not commit alone.
-type abortedSet struct {
-	has   map[txn.ID]bool
-	order []txn.ID
-}
-
-func (a *abortedSet) add(id txn.ID) {
-	if id == "" || a.has[id] {
-		return
-	}
-	a.has[id], a.order = true, append(a.order, id)
-	if len(a.order) > maxAborted {
-		delete(a.has, a.order[0])
-		a.order = a.order[1:]
-	}
-}
-
 // Join returns this store's part of a transaction across nodes, and begins it at the first call. The error is
 // txn.ErrUnknown if an Abort or a Close has discarded earlier work under the ID.
 //
@@ -52,7 +33,7 @@ func (s *Store) JoinAt(id txn.ID, born time.Time) (*Tx, error) {
 	}
 	tx := s.joined[id]
 	if tx == nil {
-		if s.aborted.has[id] {
+		if s.aborted.Has(id) {
 			return nil, fmt.Errorf("locking: join %q: an abort or a restart has discarded its work: %w", id, txn.ErrUnknown)
 		}
 		tx = &Tx{store: s, id: id, born: born.UnixNano()}
@@ -117,13 +98,25 @@ func (s *Store) Abort(ctx context.Context, id txn.ID) error {
 	switch tx := s.joined[id]; {
 	case s.failure != nil:
 	case tx == nil:
-		s.aborted.add(id) // the work may still be in flight
+		s.aborted.Add(id, false) // the work may still be in flight
 	case tx.prepared:
 		return s.decide(ctx, tx, nil)
 	default:
 		s.finish(tx, nil)
 	}
 	return s.failure
+}
+
+// saveDiscarded keeps the next incarnation from continuing work that is aborted or open. The caller holds mu.
+func (s *Store) saveDiscarded() {
+	for id, tx := range s.joined {
+		if !tx.prepared {
+			s.aborted.Add(id, false)
+		}
+	}
+	for _, id := range s.aborted.Save(false) {
+		s.save(new(Tx), &record{id: id})
+	}
 }
 
 // Prepared implements [txn.Recoverer].
@@ -157,7 +150,7 @@ func (s *Store) finish(tx *Tx, writes map[string]write) {
 		s.data.apply(writes)
 		s.metrics.Commits++
 	} else {
-		s.aborted.add(tx.id)
+		s.aborted.Add(tx.id, tx.decision != nil)
 	}
 	delete(s.joined, tx.id)
 	s.release(tx, ErrEnded)

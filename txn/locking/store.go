@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/recent"
 )
 
 // The limits. An operation beyond them returns coterie.ErrTooLarge and changes nothing.
@@ -51,7 +52,7 @@ type Store struct {
 	data    index
 	locks   table
 	joined  map[txn.ID]*Tx
-	aborted abortedSet
+	aborted recent.Aborted
 	newest  int64 // the birth of the newest local transaction
 	failure error
 	metrics Metrics
@@ -67,7 +68,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	cfg.CheckpointBytes = cmp.Or(cfg.CheckpointBytes, 64<<20)
 	s := &Store{
-		cfg: cfg, stopped: make(chan struct{}), joined: map[txn.ID]*Tx{}, aborted: abortedSet{has: map[txn.ID]bool{}},
+		cfg: cfg, stopped: make(chan struct{}), joined: map[txn.ID]*Tx{},
 		data: index{values: map[string][]byte{}}, locks: table{keys: map[string][]*request{}},
 	}
 	if err := s.replay(); err != nil {
@@ -144,10 +145,8 @@ func (s *Store) stop(reason error) {
 // Closing twice is harmless.
 func (s *Store) Close() error {
 	s.mu.Lock()
-	for id, tx := range s.joined {
-		if !tx.prepared && s.failure == nil {
-			s.save(tx, &record{id: id}) // the next incarnation must not continue the work
-		}
+	if s.failure == nil {
+		s.saveDiscarded()
 	}
 	s.stop(errClosed)
 	s.mu.Unlock()
@@ -169,6 +168,6 @@ func (s *Store) Metrics() Metrics {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.metrics
-	m.Keys, m.Locked = len(s.data.values), len(s.locks.keys)+len(s.locks.ranges)
+	m.Keys, m.Locked = len(s.data.values), len(s.locks.keys)+s.locks.ranged
 	return m
 }

@@ -2,6 +2,8 @@ package locking
 
 import (
 	"slices"
+
+	"github.com/coterie-go/coterie/txn/internal/sorted"
 )
 
 // claim is the subject of a lock: one key, or the keys from from and below to. An empty to is no end.
@@ -59,8 +61,8 @@ func (r *request) waitsFor(o *request) bool {
 	case r.tx.store.cfg.Policy == WoundWait:
 		return compareAge(o.tx, r.tx) < 0
 	case r.ranged || o.ranged:
-		blocks := func(own *request) bool { return own.granted && own.conflicts(o.claim) }
-		return o.arrival < r.arrival && !slices.ContainsFunc(r.tx.locks, blocks)
+		blocks := func(own *request) bool { return own.tx == r.tx && own.granted && own.conflicts(o.claim) }
+		return o.arrival < r.arrival && !r.tx.store.locks.find(o.claim, blocks)
 	case r.upgrade != o.upgrade:
 		return o.upgrade
 	}
@@ -70,22 +72,25 @@ func (r *request) waitsFor(o *request) bool {
 // table holds all requests. Store.mu guards it.
 type table struct {
 	keys     map[string][]*request
-	ranges   []*request
+	order    sorted.Keys // of keys
+	ranges   *rangeTree
+	ranged   int // the number of requests in ranges
 	arrivals uint64
 }
 
 // find calls match with the requests that overlap a claim, until match returns true. It reports whether that happened.
 func (t *table) find(c claim, match func(*request) bool) bool {
-	for _, r := range t.ranges {
-		if r.overlaps(c) && match(r) {
-			return true
-		}
+	if t.ranges.find(c, match) {
+		return true
 	}
 	if !c.ranged {
 		return slices.ContainsFunc(t.keys[c.from], match)
 	}
-	for key, queue := range t.keys {
-		if c.contains(key) && slices.ContainsFunc(queue, match) {
+	for key := range t.order.From(c.from) {
+		if !c.contains(key) {
+			break
+		}
+		if slices.ContainsFunc(t.keys[key], match) {
 			return true
 		}
 	}
@@ -123,10 +128,13 @@ func (t *table) add(tx *Tx, c claim) *request {
 	r.granted = !t.find(c, r.waitsFor)
 	tx.locks = append(tx.locks, r)
 	if c.ranged {
-		t.ranges = append(t.ranges, r)
+		t.ranges, t.ranged = t.ranges.with(r), t.ranged+1
 		return r
 	}
 	queue := t.keys[c.from]
+	if len(queue) == 0 {
+		t.order.Insert(c.from)
+	}
 	place := len(queue)
 	for tx.store.cfg.Policy == WoundWait && place > 0 && compareAge(tx, queue[place-1].tx) < 0 {
 		place-- // release then finds the blocker of each waiter near the front
@@ -138,13 +146,15 @@ func (t *table) add(tx *Tx, c claim) *request {
 // release removes all requests of a transaction, and grants the requests that waited only for them.
 func (t *table) release(tx *Tx) {
 	own := func(r *request) bool { return r.tx == tx }
-	t.ranges = slices.DeleteFunc(t.ranges, own)
 	for _, r := range tx.locks {
 		r.signal()
-		if queue := slices.DeleteFunc(t.keys[r.from], own); len(queue) > 0 {
+		if r.ranged {
+			t.ranges, t.ranged = t.ranges.without(r), t.ranged-1
+		} else if queue := slices.DeleteFunc(t.keys[r.from], own); len(queue) > 0 {
 			t.keys[r.from] = queue
 		} else {
 			delete(t.keys, r.from)
+			t.order.Remove(r.from)
 		}
 	}
 	for _, r := range tx.locks {

@@ -6,11 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
-	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/sorted"
 )
 
 // Tx is a transaction. It holds its locks until its end. One goroutine at a time may use it.
@@ -26,6 +25,7 @@ type Tx struct {
 	err      error      // why the transaction takes no more work; nil while it is open
 	locks    []*request // only the last request can be waiting
 	writes   map[string]write
+	written  *sorted.Keys // the keys of writes; nil before the first scan
 	bytes    int
 	prepared bool
 	decision *record // of a transaction whose end waits for the journal
@@ -39,6 +39,7 @@ type Tx struct {
 type write struct {
 	value   []byte
 	deleted bool
+	place   int // the number of keys that the transaction wrote before its first write of this key
 }
 
 // Err returns nil while the transaction is open, and otherwise the error that its reads and writes return.
@@ -129,13 +130,16 @@ func (tx *Tx) write(ctx context.Context, key string, w write) error {
 	old, again := tx.writes[key]
 	more := len(w.value) - len(old.value)
 	if !again {
-		more += len(key)
+		more, old.place = more+len(key), len(tx.writes)
 	}
 	if err := tx.lock(ctx, claim{from: key, exclusive: true}, more); err != nil {
 		if errors.Is(err, ErrConflict) {
 			tx.wanted = with(tx.wanted, key, write{})
 		}
 		return err
+	}
+	if w.place = old.place; tx.written != nil {
+		tx.written.Insert(key)
 	}
 	tx.writes, tx.bytes = with(tx.writes, key, w), tx.bytes+more
 	return nil
@@ -167,8 +171,10 @@ func (tx *Tx) scan(ctx context.Context, c claim) (iter.Seq2[string, []byte], err
 	if err := tx.lock(ctx, c, 0); err != nil {
 		return nil, err
 	}
-	own := slices.DeleteFunc(slices.Collect(maps.Keys(tx.writes)), func(key string) bool { return !c.contains(key) })
-	slices.Sort(own)
+	if tx.written == nil {
+		tx.written = sorted.Of(tx.writes)
+	}
+	own := len(tx.writes)
 	return func(yield func(string, []byte) bool) {
 		for rest := c; ; {
 			key, value, ok := tx.first(rest, own)
@@ -180,19 +186,20 @@ func (tx *Tx) scan(ctx context.Context, c claim) (iter.Seq2[string, []byte], err
 	}, nil
 }
 
-// first returns the first entry of a range, among the committed keys and the sorted own keys.
-func (tx *Tx) first(c claim, own []string) (string, []byte, bool) {
+// first returns the first entry of a range, among the committed keys and the first own keys that the transaction wrote.
+func (tx *Tx) first(c claim, own int) (string, []byte, bool) {
 	tx.store.mu.Lock()
 	defer tx.store.mu.Unlock()
 	for tx.err == nil {
-		key, ok := tx.store.data.seek(c.from)
-		if i, _ := slices.BinarySearch(own, c.from); i < len(own) && (!ok || own[i] < key) {
-			key, ok = own[i], true
+		key, ok := tx.store.data.keys.Seek(c.from)
+		later := false // the key is new since the call of Scan
+		if written, more := tx.written.Seek(c.from); more && (!ok || written < key) {
+			key, ok, later = written, true, tx.writes[written].place >= own
 		}
 		if !ok || !c.contains(key) {
 			break
 		}
-		if value, found := tx.lookup(key); found {
+		if value, found := tx.lookup(key); found && !later {
 			return key, value, true
 		}
 		c.from = key + "\x00"
@@ -249,5 +256,8 @@ func (tx *Tx) Retry(ctx context.Context) error {
 		tx.wanted = with(tx.wanted, key, write{})
 	}
 	tx.err, tx.writes, tx.bytes, tx.retryAfter = nil, nil, 0, nil
+	if tx.written != nil {
+		*tx.written = sorted.Keys{}
+	}
 	return nil
 }

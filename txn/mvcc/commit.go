@@ -33,13 +33,17 @@ func (s *Store) commit(ctx context.Context, tx *Tx) error {
 }
 
 // accept validates a transaction that is not prepared, and hands its writes to the journal.
-func (s *Store) accept(tx *Tx) (*logged, error) {
+func (s *Store) accept(tx *Tx) (_ *logged, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if tx.state.load() != stateOpen { // perhaps since a moment ago, by the Abort of a coordinator
 		return nil, ErrEnded
 	}
-	defer tx.drop()
+	defer func() {
+		if tx.drop(); err != nil && tx.distributed { // its Prepare votes No
+			s.aborted.Add(tx.id, false)
+		}
+	}()
 	delete(s.known, tx.id)
 	if s.failure != nil {
 		return nil, s.failure
@@ -267,8 +271,7 @@ func (s *Store) Prepare(ctx context.Context, id txn.ID) (txn.Vote, error) {
 		foot, err = s.validate(tx)
 	}
 	if err != nil {
-		delete(s.known, id)
-		tx.drop()
+		s.discard(tx)
 		s.mu.Unlock()
 		return txn.No, err
 	}
@@ -349,7 +352,7 @@ func (s *Store) Commit(ctx context.Context, id txn.ID) error {
 }
 
 // Abort ends the transaction under an ID without effect, whether or not it is prepared. For an unknown ID it returns
-// nil.
+// nil. Afterwards [Store.Join] refuses the ID.
 func (s *Store) Abort(ctx context.Context, id txn.ID) error {
 	s.mu.Lock()
 	tx := s.known[id]
@@ -358,15 +361,15 @@ func (s *Store) Abort(ctx context.Context, id txn.ID) error {
 		defer s.mu.Unlock()
 		return s.failure
 	case tx == nil:
-		delete(s.lost, id)
+		s.aborted.Add(id, false) // the work may still be in flight
 		s.mu.Unlock()
 		return nil
 	case tx.state.load() != statePrepared:
-		delete(s.known, id)
-		tx.drop()
+		s.discard(tx)
 		s.mu.Unlock()
 		return nil
 	}
+	s.aborted.Add(id, true)
 	s.release(tx)
 	if s.cfg.Journal == nil {
 		s.mu.Unlock()
@@ -375,6 +378,13 @@ func (s *Store) Abort(ctx context.Context, id txn.ID) error {
 	l := s.enqueue(encodeDecided(id, 0), 0)
 	s.mu.Unlock()
 	return l.wait(ctx)
+}
+
+// discard aborts a transaction with an ID that is not prepared. The caller holds mu.
+func (s *Store) discard(tx *Tx) {
+	s.aborted.Add(tx.id, false)
+	delete(s.known, tx.id)
+	tx.drop()
 }
 
 // release releases the keys and reads that a prepared transaction held. The caller holds mu.

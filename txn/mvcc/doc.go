@@ -31,16 +31,17 @@
 // two transactions in different orders. Readers of one store do not wait for a decision. To see each transaction wholly
 // or not at all, use [Store.ReadAt], or read all Serializable stores in one transaction of txn/twophase.
 //
-// A restart loses the work of transactions that are not prepared. Join refuses to continue such a transaction after a
-// Close of the store. After a crash the store cannot know it. Package txn/twophase compares incarnations for that
-// reason. A coordinator of your own must do the same, and abort a transaction if a store was restarted since its first
-// Join.
+// A restart loses the work of transactions that are not prepared. Join refuses to continue such work after a Close or an
+// Abort, for the newest 65,536 IDs. After a crash the store cannot know the work. Package txn/twophase compares
+// incarnations for that reason. A coordinator of your own must do the same, and abort a transaction if a store was
+// restarted since its first Join.
 //
 // # Snapshots over several stores
 //
 // Set Config.History or Config.Interval on all stores. A transaction then commits at the same time in all of them.
 // [Store.ReadAt] with one time on several stores sees each transaction wholly or not at all. It sees a transaction only
 // together with the transactions whose writes that transaction read. Both hold at either Level, and with wrong clocks.
+// The store does not validate the reads of ReadAt, so they can show the read-only anomaly at either Level.
 //
 // Config.Interval adds external consistency (Corbett et al., "Spanner", 2012). If one writing transaction was answered
 // before another began, on any nodes, the first has the lower time. This holds while every clock is within its bound.

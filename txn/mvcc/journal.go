@@ -148,9 +148,8 @@ func (s *Store) checkpoint() {
 			s.enqueue(encodePrepared(p), 0)
 		}
 	}
-	for id := range s.lost {
-		s.enqueue(encodeDecided(id, 0), 0)
-	}
+	s.saveAborted(true)
+	s.appended = -s.appended // the copies are state, and must not make the next checkpoint due
 	if s.cfg.History > 0 {
 		s.reserve(max(s.history.reserved, s.last))
 	}
@@ -351,7 +350,6 @@ func (s *Store) replayPrepared(r *wire.Reader) error {
 	if s.known[tx.id] != nil { // said again by a checkpoint
 		return nil
 	}
-	delete(s.lost, tx.id)
 	tx.ranges = merge(tx.ranges)
 	foot := &footprint{distributed: true, writes: slices.Sorted(maps.Keys(tx.writes)), ranges: tx.ranges}
 	if s.cfg.Level == Snapshot {
@@ -367,11 +365,11 @@ func (s *Store) replayDecided(r *wire.Reader) error {
 	if err := r.Done(); err != nil {
 		return err
 	}
+	if time == 0 {
+		s.aborted.Add(id, true)
+	}
 	tx := s.known[id]
-	if tx == nil { // prepared before the first record that the journal kept, or open at the Close of the store
-		if time == 0 {
-			s.lost[id] = struct{}{}
-		}
+	if tx == nil { // never prepared, or prepared before the first record that the journal kept
 		return nil
 	}
 	if time > 0 {

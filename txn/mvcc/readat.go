@@ -104,6 +104,11 @@ func (h *history) blocked(t uint64) <-chan struct{} {
 // a reader sees every transaction wholly or not at all. Take t from [Store.Now]. The Node of t is ignored. End the
 // transaction by Commit or Abort. It never conflicts, and its versions stay until its end.
 //
+// ReadAt can show the read-only anomaly, even on a Serializable store. A transaction may have read a value
+// that a commit at or below t overwrote, and commit above t itself. It then precedes that commit in every serial order,
+// but the reader sees only the commit. See Fekete, O'Neil and O'Neil, 2004.
+// [Store.View] never shows the anomaly, because the store validates the reads of a View.
+//
 // ReadAt waits for the prepared transactions that may commit at or below t. With Config.Interval it also waits until t
 // has surely passed. Without an Interval, a t too far ahead of Config.Clock gives [clock.ErrOffset].
 //

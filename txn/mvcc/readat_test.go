@@ -185,3 +185,20 @@ func TestBadTimesAreRefused(t *testing.T) {
 		require.ErrorIs(t, err, coterie.ErrClosed)
 	})
 }
+
+// The history of TestReadOnlyAnomaly, with ReadAt in the place of View. The comment of ReadAt states this result.
+func TestReadAtCanShowTheReadOnlyAnomaly(t *testing.T) {
+	s := open(t, Config{History: time.Hour})
+	put(t, s, "checking", "0", "saving", "0")
+	withdraw := s.Begin()
+	require.Equal(t, "00", get(withdraw, "checking")+get(withdraw, "saving"))
+	put(t, s, "saving", "20")
+	now, err := s.Now(ctx)
+	require.NoError(t, err)
+	report, err := s.ReadAt(ctx, now)
+	require.NoError(t, err)
+	require.Equal(t, []string{"0", "20"}, []string{get(report, "checking"), get(report, "saving")})
+	require.NoError(t, report.Commit(ctx, ""))
+	require.NoError(t, withdraw.Put("checking", []byte("-11")))
+	require.NoError(t, withdraw.Commit(ctx, ""))
+}

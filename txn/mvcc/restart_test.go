@@ -214,6 +214,5 @@ func TestRestartWithinTheWork(t *testing.T) {
 	require.Equal(t, txn.No, vote)
 	require.ErrorIs(t, err, txn.ErrUnknown)
 	require.NoError(t, s.Abort(ctx, "t"))
-	require.Empty(t, s.lost, "an abort ends the memory of it")
 	require.NoError(t, s.Commit(ctx, "prepared"))
 }

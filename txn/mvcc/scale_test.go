@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
 	"testing"
 	"time"
@@ -165,5 +166,41 @@ func TestGapsAgreeWithAList(t *testing.T) {
 		g.forget(mark, mark+1)
 		require.Zero(t, g.len())
 		require.Zero(t, g.lines[localWriter].begins.count)
+	})
+}
+
+// The loop over a scan writes and scans again. Each scan shows the state as of its begin.
+func TestNestedScansAgreeWithCopies(t *testing.T) {
+	testsize.Checks(t, 300, 10_000)
+	rapid.Check(t, func(rt *rapid.T) {
+		s := open(t, Config{})
+		put(t, s, "1", "old", "4", "old")
+		tx, model, serial := s.Begin(), map[string]string{"1": "old", "4": "old"}, 0
+		keys := rapid.Map(rapid.IntRange(0, 6), strconv.Itoa)
+		var act func(depth int)
+		act = func(depth int) {
+			key := keys.Draw(rt, "key")
+			switch serial++; rapid.IntRange(0, 2).Draw(rt, "kind") {
+			case 0:
+				model[key] = strconv.Itoa(serial)
+				require.NoError(rt, tx.Put(key, []byte(model[key])))
+			case 1:
+				delete(model, key)
+				require.NoError(rt, tx.Delete(key))
+			default:
+				want, got := maps.Clone(model), map[string]string{}
+				maps.DeleteFunc(want, func(k, _ string) bool { return k < key })
+				for k, value := range tx.Scan(key, "") {
+					if got[k] = string(value); depth > 0 {
+						act(depth - 1)
+					}
+				}
+				require.Equal(rt, want, got)
+			}
+		}
+		for range 20 {
+			act(2)
+		}
+		require.Empty(rt, tx.scans)
 	})
 }

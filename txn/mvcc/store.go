@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/recent"
 )
 
 // Errors of transactions. They come wrapped: test with errors.Is.
@@ -73,18 +74,18 @@ type Store struct {
 
 	visible atomic.Uint64 // commits up to this time are seen by those that begin now
 
-	mu       sync.Mutex          // guards the fields below, and all changes of the index
-	known    map[txn.ID]*Tx      // transactions with an ID, open and prepared
-	lost     map[txn.ID]struct{} // transactions that an earlier Close ended within their work
-	ranged   map[*Tx]struct{}    // prepared ones that looked for something in a range
-	recent   []*footprint        // of serializable transactions that wrote and committed, by commit time, while they matter
-	dropped  uint64              // the newest commit that recent has lost to its bound
-	gaps     gaps                // the readers of ranges
-	deleted  []tombstone         // in the order of their commits
-	last     uint64              // the newest commit time given out
-	failure  error               // why nothing is accepted any more
-	queue    []*logged           // records that wait for the journal
-	wake     chan struct{}       // one token: the queue is not empty, or the store closes
+	mu       sync.Mutex       // guards the fields below, and all changes of the index
+	known    map[txn.ID]*Tx   // transactions with an ID, open and prepared
+	aborted  recent.Aborted   // by an Abort, a refused Prepare or an earlier Close
+	ranged   map[*Tx]struct{} // prepared ones that looked for something in a range
+	recent   []*footprint     // of serializable transactions that wrote and committed, by commit time, while they matter
+	dropped  uint64           // the newest commit that recent has lost to its bound
+	gaps     gaps             // the readers of ranges
+	deleted  []tombstone      // in the order of their commits
+	last     uint64           // the newest commit time given out
+	failure  error            // why nothing is accepted any more
+	queue    []*logged        // records that wait for the journal
+	wake     chan struct{}    // one token: the queue is not empty, or the store closes
 	closing  bool
 	ended    chan struct{} // closed when the journal's goroutine has ended
 	appended int           // bytes of commits since the last checkpoint
@@ -131,7 +132,7 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.CheckpointBytes == 0 {
 		cfg.CheckpointBytes = 64 << 20
 	}
-	s := &Store{cfg: cfg, bounds: bounds{record: 1 << 30, few: 64, recent: 1 << 16, sparse: 16}, known: make(map[txn.ID]*Tx), lost: make(map[txn.ID]struct{}), ranged: make(map[*Tx]struct{}), wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	s := &Store{cfg: cfg, bounds: bounds{record: 1 << 30, few: 64, recent: 1 << 16, sparse: 16}, known: make(map[txn.ID]*Tx), ranged: make(map[*Tx]struct{}), wake: make(chan struct{}, 1), ended: make(chan struct{})}
 	s.index.init()
 	s.gaps.init()
 	s.active.init()
@@ -278,8 +279,9 @@ func (s *Store) Begin() *Tx {
 }
 
 // Join returns the transaction under an ID, and begins it at the first call. The transaction is the part of this store
-// in a transaction across nodes. The error is ErrPrepared once the transaction is prepared. It is txn.ErrUnknown if the
-// store was closed after an earlier Join: the first part of the work is lost, so the transaction must be aborted.
+// in a transaction across nodes. The error is ErrPrepared once the transaction is prepared. It is txn.ErrUnknown after
+// an Abort of the ID, a refused Prepare, or a Close since an earlier Join. A part of the work may then be lost, so the
+// rest must not commit. The store remembers the newest 65,536 such IDs.
 func (s *Store) Join(id txn.ID) (*Tx, error) {
 	if id == "" {
 		return nil, errors.New("mvcc: Join without an ID")
@@ -289,11 +291,11 @@ func (s *Store) Join(id txn.ID) (*Tx, error) {
 	if s.failure != nil {
 		return nil, s.failure
 	}
-	if _, lost := s.lost[id]; lost {
-		return nil, fmt.Errorf("mvcc: join %s: the store was restarted since its work began: %w", id, txn.ErrUnknown)
-	}
 	tx := s.known[id]
 	if tx == nil {
+		if s.aborted.Has(id) {
+			return nil, fmt.Errorf("mvcc: join %s: an abort or a restart has discarded its work: %w", id, txn.ErrUnknown)
+		}
 		tx = &Tx{store: s, id: id, commits: s.commits.Load()}
 		s.active.begin(tx, &s.visible)
 		s.known[id] = tx
@@ -340,6 +342,16 @@ func (s *Store) noteOpen() {
 	}
 	for id, tx := range s.known {
 		if tx.state.load() == stateOpen {
+			s.aborted.Add(id, false)
+		}
+	}
+	s.saveAborted(false)
+}
+
+// saveAborted queues a record for all aborted IDs, or for the IDs that the journal lacks. The caller holds mu.
+func (s *Store) saveAborted(all bool) {
+	for _, id := range s.aborted.Save(all) {
+		if tx := s.known[id]; tx == nil || tx.state.load() != statePrepared { // releases 1 and 2 let an aborted ID prepare again
 			s.enqueue(encodeDecided(id, 0), 0)
 		}
 	}

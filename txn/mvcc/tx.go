@@ -3,7 +3,6 @@ package mvcc
 import (
 	"context"
 	"fmt"
-	"iter"
 	"slices"
 	"sort"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/sorted"
 )
 
 // Tx is a transaction: it reads the state as of its begin, and its own writes. Its writes become visible to others all
@@ -28,10 +28,12 @@ type Tx struct {
 	proposal uint64 // of ProposeTime; guarded by Store.mu
 	stamp    uint64 // the commit time, once it is known; guarded by Store.mu
 
-	writes map[string]write
-	reads  map[*record]struct{} // found, in a Serializable store
-	ranges []span               // scanned, or looked for and not found
-	foot   *footprint           // since it was prepared
+	writes  map[string]write
+	written *sorted.Keys         // the keys of writes; nil before the first scan
+	scans   []*ownView           // of the scans in progress
+	reads   map[*record]struct{} // found, in a Serializable store
+	ranges  []span               // scanned, or looked for and not found
+	foot    *footprint           // since it was prepared
 
 	commits uint64  // of the store at the begin
 	looked  uint64  // commits up to this time were checked for writes into the ranges; 0 for none
@@ -162,74 +164,14 @@ func (tx *Tx) write(key string, w write) error {
 	if tx.writes == nil {
 		tx.writes = make(map[string]write)
 	}
+	for _, v := range tx.scans {
+		v.preserve(key)
+	}
+	if tx.written != nil {
+		tx.written.Insert(key)
+	}
 	tx.writes[key] = w
 	return nil
-}
-
-// Scan yields the keys from from up to but not including to, and their values, in order. An empty to means no end. It
-// sees the transaction's own writes as of the call. It yields nothing after the end of the transaction.
-func (tx *Tx) Scan(from, to string) iter.Seq2[string, []byte] {
-	return func(yield func(string, []byte) bool) {
-		if tx.state.load() != stateOpen || to != "" && to <= from {
-			return
-		}
-		// The loop may commit the transaction, so the range that was read is noted before each round.
-		note := tx.tracksReads()
-		n := len(tx.ranges)
-		if note {
-			tx.ranges = append(tx.ranges, span{from: from, to: from})
-		}
-		whole := tx.scan(from, to, func(key string, value []byte) bool {
-			if tx.state.load() != stateOpen {
-				return false
-			}
-			if note {
-				tx.ranges[n].to = key
-			}
-			return yield(key, value)
-		})
-		if note && whole && tx.state.load() == stateOpen {
-			tx.ranges[n].to, tx.ranges[n].open = to, to == ""
-		}
-	}
-}
-
-// scan merges the store's keys with the transaction's own. It reports whether it came to the end.
-func (tx *Tx) scan(from, to string, yield func(string, []byte) bool) (whole bool) {
-	below := func(key string) bool { return to == "" || key < to }
-	type pair struct {
-		key string
-		write
-	}
-	var own []pair // a copy: the loop over the scan may write
-	for key, w := range tx.writes {
-		if key >= from && below(key) {
-			own = append(own, pair{key, w})
-		}
-	}
-	slices.SortFunc(own, func(a, b pair) int { return strings.Compare(a.key, b.key) })
-	r := tx.store.index.seek(from)
-	for {
-		ofStore := r != nil && below(r.key)
-		switch {
-		case !ofStore && len(own) == 0:
-			return true
-		case len(own) > 0 && (!ofStore || own[0].key <= r.key):
-			w := own[0]
-			own = own[1:]
-			if ofStore && r.key == w.key {
-				r = r.next[0].Load()
-			}
-			if !w.deleted && !yield(w.key, w.value) {
-				return false
-			}
-		default:
-			if v := tx.version(r); v != nil && !yield(r.key, v.value) {
-				return false
-			}
-			r = r.next[0].Load()
-		}
-	}
 }
 
 // Prepare promises that the transaction can be committed: no other transaction can make it fail any more. If the store
