@@ -15,6 +15,23 @@
 //	mvcc         rare conflicts, long readers, snapshots of many stores  one transaction runs again
 //	locking      hot keys, work that is expensive to repeat              one transaction waits
 //
+// This table shows which anomalies of Kleppmann's Hermitage can occur. A test measures it over each interleaving of
+// two or three short transactions. A dash marks an anomaly of scans, in a store without scans.
+//
+//	store                    G0  G1a  G1b  G1c  OTV  PMP  P4  G-single  G2-item  G2
+//	mvcc Serializable        no  no   no   no   no   no   no  no        no       no
+//	mvcc Snapshot            no  no   no   no   no   no   no  no        yes      yes
+//	locking WoundWait        no  no   no   no   no   no   no  no        no       no
+//	locking WaitDie          no  no   no   no   no   no   no  no        no       no
+//	locking Detect           no  no   no   no   no   no   no  no        no       no
+//	percolator Serializable  no  no   no   no   no   -    no  no        no       -
+//	percolator Snapshot      no  no   no   no   no   -    no  no        yes      -
+//	ordering                 no  no   no   no   no   -    no  no        no       -
+//
+// G0 is a dirty write. G1a reads an aborted write, and G1b an intermediate write. In G1c two transactions read each
+// other's writes. In OTV an observed transaction vanishes. In PMP two scans of one transaction differ. P4 is a lost
+// update, G-single is read skew, G2-item is write skew, and G2 is write skew through a range.
+//
 // For study: paxoscommit (2F+1 acceptors decide if the coordinator dies), threephase (three-phase commit) and ordering
 // (timestamp ordering).
 //
