@@ -20,6 +20,7 @@ import (
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/coordinator"
 )
 
 // AbortedError is the txn.ErrAborted of Run: the transaction had no effect on any node.
@@ -55,7 +56,7 @@ type Coordinator struct {
 	calls   waiting.Calls[txn.ID, Decided]
 	epoch   uint64 // the epoch of this start
 	greeter *greeter
-	open    atomic.Int64  // calls of Run in progress
+	open    coordinator.Calls
 	low     atomic.Uint64 // no transaction of this start before it asks for votes any more
 
 	mu   sync.Mutex // guards the fields below
@@ -86,10 +87,11 @@ func (c *Coordinator) Run(ctx context.Context, participants []coterie.NodeID, wo
 func (c *Coordinator) RunTimed(
 	ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error,
 ) (clock.Timestamp, error) {
+	participants = slices.Clone(participants) // the work may change the caller's slice
 	if err := c.admit(ctx, participants); err != nil {
 		return clock.Timestamp{}, err
 	}
-	defer c.open.Add(-1)
+	defer c.open.Leave(participants)
 	var incarnations []uint64
 	if work != nil {
 		incarnations = c.greeter.ask(ctx, participants)
@@ -99,13 +101,26 @@ func (c *Coordinator) RunTimed(
 	if err != nil {
 		return clock.Timestamp{}, err
 	}
+	// No caller waits for an abort: before the decision it cannot fail, and after the decision it does nothing.
+	abort := func(reason string) {
+		_ = c.host.Post(func(now time.Time, core *Core) { _ = core.Abort(now, id, reason) })
+	}
 	if work != nil {
-		if err := c.work(ctx, id, work); err != nil {
+		if err := coordinator.Work(ctx, id, work, abort); err != nil {
 			return clock.Timestamp{}, &AbortedError{ID: id, By: c.cfg.ID, Err: err}
 		}
 	}
 	c.prepare(id, members)
-	return c.await(ctx, id, done)
+	var gaveUp error
+	d, err := coordinator.Await(ctx, c.host.Done(), done, c.cfg.PrepareTimeout, func(reason string) { gaveUp = ctx.Err(); abort(reason) })
+	switch {
+	case err != nil:
+		c.unknown.Add(1)
+		return clock.Timestamp{}, fmt.Errorf("twophase: %s: %w", id, err)
+	case !d.Committed:
+		return clock.Timestamp{}, &AbortedError{ID: id, By: d.By, Reason: d.Reason, Err: gaveUp}
+	}
+	return d.Time, nil
 }
 
 // prepare asks the members for their votes, at once: a round of the host may be a sync long. The core hears of the question
@@ -114,7 +129,7 @@ func (c *Coordinator) prepare(id txn.ID, members []member) {
 	q := newQuestion(id, position{c.epoch, c.low.Load()}, members)
 	err := c.host.Post(func(now time.Time, core *Core) { c.low.Store(core.asked(now, id, q)) })
 	if err != nil {
-		return // await sees the host's end
+		return // Await sees the host's end
 	}
 	for i := range members {
 		m := &members[i]
@@ -160,65 +175,10 @@ func (c *Coordinator) admit(ctx context.Context, participants []coterie.NodeID) 
 	if err := checkNodes(participants); err != nil {
 		return fmt.Errorf("twophase: participants: %w", err)
 	}
-	if open := c.open.Add(1); open > int64(c.cfg.MaxOpen) {
-		c.open.Add(-1)
-		return fmt.Errorf("twophase: %d transactions are open: %w", open-1, coterie.ErrOverloaded)
+	if err := c.open.Enter(participants, c.cfg.MaxOpen); err != nil {
+		return fmt.Errorf("twophase: %w", err)
 	}
 	return nil
-}
-
-// work does the user's part; the transaction is aborted if that fails.
-func (c *Coordinator) work(ctx context.Context, id txn.ID, work func(context.Context, txn.ID) error) (err error) {
-	finished := false
-	defer func() {
-		if !finished || err != nil {
-			c.abort(id, err)
-		}
-	}()
-	err = work(ctx, id)
-	if err == nil {
-		err = ctx.Err()
-	}
-	finished = true
-	return err
-}
-
-// abort is not waited for: before the decision there is nothing to go wrong, and after it nothing to abort.
-func (c *Coordinator) abort(id txn.ID, err error) {
-	reason := "the work failed"
-	if err != nil {
-		reason = err.Error()
-	}
-	_ = c.host.Post(func(now time.Time, core *Core) { _ = core.Abort(now, id, reason) })
-}
-
-// await waits for the decision. When ctx ends it asks for an abort and waits on, for at most another PrepareTimeout: the
-// answer is a batch away, unless the disk hangs.
-func (c *Coordinator) await(ctx context.Context, id txn.ID, done <-chan Decided) (clock.Timestamp, error) {
-	d, err := waiting.Await(ctx, c.host.Done(), done)
-	var failed error
-	if err != nil && ctx.Err() != nil {
-		failed = ctx.Err()
-		c.abort(id, failed)
-		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.PrepareTimeout)
-		defer cancel()
-		d, err = waiting.Await(grace, c.host.Done(), done)
-	}
-	if err == nil {
-		return d.Time, d.result(failed)
-	}
-	if errors.Is(err, coterie.ErrClosed) {
-		failed = errors.Join(failed, err)
-	}
-	c.unknown.Add(1)
-	return clock.Timestamp{}, fmt.Errorf("twophase: %s: %w", id, errors.Join(coterie.ErrUnknownOutcome, failed))
-}
-
-func (d Decided) result(ctxErr error) error {
-	if d.Committed {
-		return nil
-	}
-	return &AbortedError{ID: d.ID, By: d.By, Reason: d.Reason, Err: ctxErr}
 }
 
 // Settle waits for the transactions that this node coordinates and that were decided before the call. It returns when

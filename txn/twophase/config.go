@@ -22,7 +22,7 @@ type Config struct {
 	PrepareTimeout time.Duration // from the start of voting until the coordinator aborts; default 5 s
 	Resend         time.Duration // until the coordinator repeats an unanswered message, then twice as long, up to 16 times; default 250 ms
 	InquireAfter   time.Duration // without news until a participant asks, then twice as long, up to 16 times; default 1 s
-	MaxOpen        int           // unfinished transactions in each role; default 65,536
+	MaxOpen        int           // unfinished transactions of each participant, in each role; default 65,536
 	Log            *slog.Logger  // Start only; nil is silent
 
 	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their journals, and refuses

@@ -109,8 +109,11 @@ func (c *Core) Begin(now time.Time, members []coterie.NodeID) (txn.ID, error) {
 	if err := checkNodes(members); err != nil {
 		return "", fmt.Errorf("twophase: participants: %w", err)
 	}
-	if !c.started || len(c.coord) >= c.cfg.MaxOpen {
-		return "", fmt.Errorf("twophase: %d transactions are open: %w", len(c.coord), coterie.ErrOverloaded)
+	if !c.started {
+		return "", fmt.Errorf("twophase: the start of the node is not durable yet: %w", coterie.ErrOverloaded)
+	}
+	if err := c.load.Check(members, c.cfg.MaxOpen); err != nil {
+		return "", fmt.Errorf("twophase: %w", err)
 	}
 	return c.open(c.next, membersOf(members, nil)).id, nil
 }
@@ -124,6 +127,9 @@ func (c *Core) open(seq uint64, members []member) *coord {
 	t := &coord{id: makeID(c.cfg.ID, position{c.epoch, seq}), phase: Working, since: c.now, members: members}
 	c.next++
 	c.coord[t.id] = t
+	for _, m := range members {
+		c.load.Add(m.node)
+	}
 	return t
 }
 
@@ -302,6 +308,7 @@ func (c *Core) decideCommit(t *coord) {
 		return
 	}
 	c.save(&record{kind: recordCommit, openTxn: openTxn{t.id, yes, t.time}})
+	c.load.Remove(t.waiting(saidReadOnly)...)
 	t.members = slices.DeleteFunc(t.members, func(m member) bool { return m.said != saidYes })
 	t.phase, t.left, t.tries, t.ask = Committing, len(yes), 0, question{}
 	t.timer.Fire = func(time.Time) { c.repeat(t) }
@@ -335,6 +342,11 @@ func (c *Core) decideAbort(t *coord, by coterie.NodeID, reason string) {
 func (c *Core) dropCoord(t *coord) {
 	c.timers.Set(&t.timer, time.Time{})
 	delete(c.coord, t.id)
+	for _, m := range t.members {
+		if m.said != saidAck {
+			c.load.Remove(m.node)
+		}
+	}
 }
 
 func (c *Core) onAck(from coterie.NodeID, m *message) error {
@@ -352,6 +364,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	}
 	if mem.said == saidYes {
 		mem.said = saidAck
+		c.load.Remove(from)
 		t.left--
 	}
 	if t.left == 0 {

@@ -9,6 +9,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/coordinator"
+	"github.com/coterie-go/coterie/txn/internal/recent"
 	"github.com/coterie-go/coterie/txn/internal/timer"
 )
 
@@ -64,10 +66,11 @@ type Core struct {
 	next    uint64 // number of the next transaction
 	low     uint64 // every transaction of this epoch before it has its votes or is over
 	coord   map[txn.ID]*coord
+	load    coordinator.Load // of coord, without the members that have left or acknowledged
 	part    map[txn.ID]*part
 	lows    map[coterie.NodeID]position // newest low of each coordinator
 	left    map[coterie.NodeID]position // read-only votes on transactions before it may have been forgotten
-	recent  recent
+	recent  recent.Map[ending]
 
 	timers  timer.Heap
 	lazy    []note    // records that need no sync of their own
@@ -84,11 +87,12 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	return &Core{
-		cfg:   cfg.withDefaults(),
-		coord: map[txn.ID]*coord{},
-		part:  map[txn.ID]*part{},
-		lows:  map[coterie.NodeID]position{},
-		left:  map[coterie.NodeID]position{},
+		cfg:    cfg.withDefaults(),
+		coord:  map[txn.ID]*coord{},
+		part:   map[txn.ID]*part{},
+		lows:   map[coterie.NodeID]position{},
+		left:   map[coterie.NodeID]position{},
+		recent: recent.Map[ending]{Limit: maxRecent},
 	}, nil
 }
 
@@ -145,6 +149,7 @@ func (c *Core) begin() {
 	c.out.Send(c.cfg.ID, (&message{kind: kindStarted, epoch: c.epoch}).encode())
 	for _, id := range slices.Sorted(maps.Keys(c.coord)) {
 		t := c.coord[id]
+		c.load.Add(t.waiting(saidYes)...)
 		t.timer.Fire = func(time.Time) { c.repeat(t) }
 		c.repeat(t)
 	}
@@ -223,41 +228,20 @@ func (c *Core) Describe(payload []byte) string {
 	return fmt.Sprintf("%d bytes", len(payload))
 }
 
-// recent remembers the newest outcomes. With them the node answers other participants and recognises late messages.
-type recent struct {
-	outcome map[txn.ID]outcome
-	times   map[txn.ID]uint64 // of the commits that have a time
-	ring    []txn.ID
-	at      int
-}
-
-// add returns the outcome that it has dropped to make space, if any.
-func (r *recent) add(id txn.ID, o outcome) (forgotten txn.ID, was outcome) {
-	if r.outcome == nil {
-		r.outcome, r.times = map[txn.ID]outcome{}, map[txn.ID]uint64{}
-	}
-	if _, ok := r.outcome[id]; ok {
-		return "", pending
-	}
-	r.outcome[id] = o
-	if len(r.ring) < maxRecent {
-		r.ring = append(r.ring, id)
-		return "", pending
-	}
-	forgotten = r.ring[r.at]
-	was = r.outcome[forgotten]
-	delete(r.outcome, forgotten)
-	delete(r.times, forgotten)
-	r.ring[r.at] = id
-	r.at = (r.at + 1) % maxRecent
-	return forgotten, was
+// ending is the outcome of a finished part. With it the node answers other participants and recognises late messages.
+type ending struct {
+	outcome outcome
+	time    uint64 // of a commit
 }
 
 // remember notes an outcome, which may take the place of an old read-only vote. If the coordinator asks for that vote
 // again, the resource does not know the transaction and votes No. The coordinator ignores the No if it has the first vote.
-func (c *Core) remember(id txn.ID, o outcome) {
-	forgotten, was := c.recent.add(id, o)
-	if was != readOnly {
+func (c *Core) remember(id txn.ID, e ending) {
+	if c.recent.Has(id) {
+		return
+	}
+	forgotten, was := c.recent.Put(id, e)
+	if was.outcome != readOnly {
 		return
 	}
 	node, at, _ := parseID(forgotten)

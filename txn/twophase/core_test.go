@@ -178,6 +178,38 @@ func TestOverload(t *testing.T) {
 	require.LessOrEqual(t, len(c.Status().Taking), 4)
 }
 
+// The coordinator keeps a commit until its participant acknowledges. That must not stop the transactions of the others.
+func TestUnacknowledgedCommitsCountForTheirParticipantAlone(t *testing.T) {
+	var journal [][]byte
+	start := func() *Core {
+		c, err := NewCore(Config{ID: "c", MaxOpen: 1})
+		require.NoError(t, err)
+		for _, record := range journal {
+			require.NoError(t, c.Replay(record))
+		}
+		c.Tick(testEpoch)
+		ready := c.Ready()
+		journal = append(journal, ready.Save...)
+		require.NoError(t, c.Step(testEpoch, "c", ready.Send[0].Payload))
+		return c
+	}
+	c := start()
+	begin := func(members ...coterie.NodeID) error { _, err := c.Begin(testEpoch, members); return err }
+	require.NoError(t, begin("sick", "well", "reader"))
+	require.NoError(t, c.Prepare(testEpoch, "c/1/1"))
+	for _, n := range []coterie.NodeID{"sick", "well"} {
+		require.NoError(t, tell(c, n, message{kind: kindVote, id: "c/1/1", vote: txn.Yes}))
+	}
+	require.NoError(t, tell(c, "reader", message{kind: kindVote, id: "c/1/1", vote: txn.ReadOnly}))
+	journal = append(journal, c.Ready().Save...)
+	for range 2 {
+		require.NoError(t, tell(c, "well", message{kind: kindAck, id: "c/1/1"}))
+		require.ErrorContains(t, begin("well", "sick"), `"sick" reach Config.MaxOpen`)
+		require.NoError(t, begin("well", "reader"))
+		c = start()
+	}
+}
+
 // The journal stays as short as what is open, however many transactions pass.
 func TestCheckpointsKeepTheJournalShort(t *testing.T) {
 	w := newWorld(txn.Yes)
@@ -194,8 +226,7 @@ func TestCheckpointsKeepTheJournalShort(t *testing.T) {
 	for _, id := range w.order {
 		require.LessOrEqual(t, len(w.nodes[id].journal), checkpointAfter+maxLazy+100, id)
 	}
-	require.LessOrEqual(t, len(open.core.recent.ring), maxRecent)
-	require.Len(t, open.core.recent.outcome, len(open.core.recent.ring))
+	require.LessOrEqual(t, open.core.recent.Len(), maxRecent)
 	open.start()
 	w.advance(time.Minute)
 	require.NoError(t, w.check())

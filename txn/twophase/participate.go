@@ -51,9 +51,8 @@ func (c *Core) Enlist(now time.Time, id txn.ID) error {
 		return err
 	}
 	p := c.part[id]
-	_, over := c.recent.outcome[id]
 	switch {
-	case over || p != nil && (p.phase == Aborting || p.phase == Refused): // the resource may have been told before the work
+	case c.recent.Has(id) || p != nil && (p.phase == Aborting || p.phase == Refused): // the resource may have been told before the work
 		return fmt.Errorf("twophase: enlist %s: it is over: %w", id, txn.ErrUnknown)
 	case p != nil:
 		return nil
@@ -85,8 +84,8 @@ func (c *Core) onPrepare(from coterie.NodeID, m *message) error {
 	if c.lows[node].before(m.low) {
 		c.lows[node] = m.low
 	}
-	before, over := c.recent.outcome[m.id]
-	if before == readOnly {
+	before, over := c.recent.Get(m.id)
+	if before.outcome == readOnly {
 		c.vote(node, m.id, txn.ReadOnly, "")
 		return nil
 	}
@@ -163,7 +162,8 @@ func (c *Core) CommitTime(id txn.ID) clock.Timestamp {
 	if t := c.coord[id]; t != nil && t.phase == Committing {
 		return clock.Timestamp{Time: t.time}
 	}
-	return clock.Timestamp{Time: c.recent.times[id]}
+	e, _ := c.recent.Get(id)
+	return clock.Timestamp{Time: e.time}
 }
 
 // Voted passes on the resource's answer to PrepareAsked. The error is txn.ErrUnknown for an ID without an unanswered
@@ -191,7 +191,7 @@ func (c *Core) Voted(now time.Time, id txn.ID, v txn.Vote, reason string) error 
 		c.save(&record{kind: recordPrepared, openTxn: openTxn{id, p.members, p.time}})
 		c.timers.Set(&p.timer, now.Add(c.cfg.InquireAfter))
 	case txn.ReadOnly:
-		c.remember(id, readOnly)
+		c.remember(id, ending{outcome: readOnly})
 		c.dropPart(p)
 	default:
 		p.phase, p.reason = Aborting, reason
@@ -230,11 +230,11 @@ func (c *Core) onDecision(from coterie.NodeID, m *message) error {
 // decisionOnUnknown: a commit was done and forgotten, or it would stand in the log. An abort may concern work that the
 // node does not know.
 func (c *Core) decisionOnUnknown(from coterie.NodeID, m *message) error {
-	before, known := c.recent.outcome[m.id]
+	before, known := c.recent.Get(m.id)
 	switch {
-	case before == readOnly && m.outcome == aborted: // the vote has not arrived
-	case known && before != m.outcome:
-		return fmt.Errorf("it was %v here: %w", before, txn.ErrContradiction)
+	case before.outcome == readOnly && m.outcome == aborted: // the vote has not arrived
+	case known && before.outcome != m.outcome:
+		return fmt.Errorf("it was %v here: %w", before.outcome, txn.ErrContradiction)
 	case m.outcome == committed:
 		c.send(from, &message{kind: kindAck, id: m.id})
 	case !known && len(c.part) < 2*c.cfg.MaxOpen:
@@ -282,10 +282,7 @@ func (c *Core) Settled(now time.Time, id txn.ID) error {
 	case p != nil && p.phase == Committing:
 		// The part stays until the record is saved: a repeated decision must not be acknowledged before that.
 		p.phase = Committed
-		c.remember(id, committed)
-		if p.time != 0 {
-			c.recent.times[id] = p.time
-		}
+		c.remember(id, ending{committed, p.time})
 		c.saveLazily(recordFinished, id)
 		c.done = append(c.done, p)
 		if c.lazyBy.IsZero() {
@@ -305,7 +302,7 @@ func (c *Core) Settled(now time.Time, id txn.ID) error {
 // again and asks its coordinator. The coordinator answers "aborted" for a transaction that it does not know.
 func (c *Core) finishAborted(p *part) {
 	if p.certain {
-		c.remember(p.id, aborted)
+		c.remember(p.id, ending{outcome: aborted})
 	}
 	if p.logged {
 		c.saveLazily(recordFinished, p.id)

@@ -51,8 +51,8 @@ func (c *Core) onPeerInquiry(from coterie.NodeID, m *message) error {
 	p := c.part[m.id]
 	if p == nil {
 		// Unknown does not mean aborted: a participant drops its committed transactions.
-		if o, ok := c.recent.outcome[m.id]; ok && o != readOnly {
-			c.answer(from, m.id, o)
+		if e, ok := c.recent.Get(m.id); ok && e.outcome != readOnly {
+			c.answer(from, m.id, e.outcome)
 		}
 		return nil
 	}
