@@ -11,7 +11,8 @@
 // one side may commit while the other side aborts.
 //
 // Limits: a Core runs one transaction. A restarted node only asks for the decision. If all nodes crash before a
-// decision, they stay undecided.
+// decision, they stay undecided. If the coordinator dies before any node gets its request, the others stay [Initial].
+// They have promised nothing, so the application may discard them.
 //
 // Paper: Skeen, "Nonblocking Commit Protocols", 1981.
 package threephase

@@ -1,6 +1,7 @@
 package threephase
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -147,5 +148,29 @@ func TestGoldenFormats(t *testing.T) {
 	require.ErrorAs(t, c.Replay([]byte{format + 1}), new(*coterie.FormatError))
 	for _, bad := range [][]byte{nil, {format}, {format, 4, 0}, {format, 0, 5}, {format, 0, 0, 0}} {
 		require.ErrorIs(t, c.Step(time.Time{}, "a", bad), wire.ErrMalformed)
+	}
+}
+
+// A node that has voted waits for no dead node. A node without a request stays Initial only if all survivors do.
+func TestNoVoterWaitsForADeadNode(t *testing.T) {
+	for _, victim := range nodes {
+		for steps, more := 0, true; more; steps++ {
+			w := threePhase(t, &txntest.Points{}, "", outcomes{})
+			for range steps {
+				var err error
+				more, err = w.Step()
+				require.NoError(t, err)
+			}
+			w.Crash(victim)
+			require.NoError(t, w.Run(time.Minute))
+			var states []State
+			for _, id := range nodes {
+				if id != victim {
+					states = append(states, w.Core(id).(*Core).State())
+				}
+			}
+			require.Len(t, slices.Compact(states), 1, "%s dies after %d steps", victim, steps)
+			require.True(t, states[0] >= Committed || states[0] == Initial && victim == nodes[0], "%s dies after %d steps", victim, steps)
+		}
 	}
 }
