@@ -17,14 +17,16 @@ type instances struct {
 	id        txn.ID
 	members   []coterie.NodeID
 	acceptors []paxos.Acceptor
+	patience  time.Duration // of the coordinator; see route
 	logged    bool
+	counted   bool              // in Core.undecided
 	proposers []*paxos.Proposer // nil until this node leads a ballot
 	learner   *paxos.Learner    // nil until a phase 2b message arrives
 	retry     retry
 }
 
 func (c *Core) newInstances(m *message) *instances {
-	in := &instances{id: m.id, members: m.members, acceptors: make([]paxos.Acceptor, len(m.members))}
+	in := &instances{id: m.id, members: m.members, patience: m.route.patience, acceptors: make([]paxos.Acceptor, len(m.members))}
 	in.retry.Fire = func(time.Time) { c.phase1a(in) }
 	c.instances[m.id] = in
 	return in
@@ -41,8 +43,12 @@ func (in *instances) promised() paxos.Ballot {
 	return b
 }
 
+func (in *instances) message(k kind, b paxos.Ballot) *message {
+	return &message{kind: k, id: in.id, members: in.members, route: route{patience: in.patience}, ballot: b}
+}
+
 func (in *instances) state() *message {
-	m := &message{kind: kindPhase1b, id: in.id, members: in.members, ballot: in.promised()}
+	m := in.message(kindPhase1b, in.promised())
 	m.proposals = make([]paxos.Proposal, len(in.members))
 	for i := range in.acceptors {
 		_, m.proposals[i] = in.acceptors[i].State()
@@ -57,12 +63,11 @@ func (c *Core) stepAcceptor(from coterie.NodeID, m *message) {
 	}
 	in := c.instances[m.id]
 	if in == nil {
-		if m.kind == kindPhase1b || m.kind == kindPreempted || len(c.instances) >= c.cfg.MaxOpen {
+		if in = c.admit(m); in == nil {
 			return
 		}
-		in = c.newInstances(m)
-		c.awaitVotes(in)
 	}
+	in.patience = max(in.patience, m.route.patience) // an acceptor of release 2 does not pass it on
 	switch {
 	case m.kind == kindPreempted:
 		for _, p := range in.proposers {
@@ -79,6 +84,29 @@ func (c *Core) stepAcceptor(from coterie.NodeID, m *message) {
 		c.phase2a(in, from, m)
 	case m.kind == kindPhase2b:
 		c.learn(in, from, m)
+	}
+}
+
+// admit begins the instances of a message, or returns nil. Config.MaxOpen does not apply to the ballot of another
+// acceptor: full acceptors with different transactions would wait for each other for ever.
+func (c *Core) admit(m *message) *instances {
+	counted := m.kind == kindVote || m.kind == kindClose
+	if m.kind == kindPhase1b || m.kind == kindPreempted || counted && c.undecided.Check(m.members, c.cfg.MaxOpen) != nil {
+		return nil
+	}
+	in := c.newInstances(m)
+	if in.counted = counted; counted {
+		c.undecided.Add(in.members...)
+	}
+	c.awaitVotes(in)
+	return in
+}
+
+// rest ends the ballots of a decided transaction, and frees its place.
+func (c *Core) rest(in *instances) {
+	if c.stop(&in.retry); in.counted {
+		in.counted = false
+		c.undecided.Remove(in.members...)
 	}
 }
 
@@ -125,8 +153,11 @@ func (c *Core) answerLeader(in *instances, leader coterie.NodeID, m *message) {
 }
 
 func (c *Core) onForget(id txn.ID) {
+	if a := c.announcements[id]; a != nil {
+		c.dropAnnouncement(id, a)
+	}
 	if in := c.instances[id]; in != nil {
-		c.stop(&in.retry)
+		c.rest(in)
 		delete(c.instances, id)
 		if in.logged {
 			c.save(&message{kind: kindForget, id: id}, linger)

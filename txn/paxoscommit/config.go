@@ -31,7 +31,7 @@ type Config struct {
 	PrepareTimeout time.Duration // until a missing vote counts as "aborted"; default 5 s
 	WorkTimeout    time.Duration // from Enlist until a participant aborts work without a Prepare; default 30 s
 	Resend         time.Duration // until a message is repeated, then twice as long, up to 16 times; default 250 ms
-	MaxOpen        int           // unfinished transactions in each role; default 65,536
+	MaxOpen        int           // unfinished transactions of each participant, in each role; default 65,536
 	Log            *slog.Logger  // Start only; nil is silent
 
 	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one

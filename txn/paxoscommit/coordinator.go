@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/deadline"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/timer"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
@@ -35,7 +36,8 @@ type run struct {
 	members      []coterie.NodeID
 	incarnations []uint64 // of the members before the work; 0 if unknown
 	route        route
-	deadline     time.Time
+	deadline     time.Time // of the phase
+	abandonAt    time.Time // zero before the Prepare
 	reason       string
 	retry        retry
 }
@@ -69,18 +71,15 @@ func (c *Core) newRun(now time.Time, members []coterie.NodeID) (*run, error) {
 	if err := checkNodes("participants", members, MaxParticipants); err != nil {
 		return nil, err
 	}
-	if open := len(c.runs) + len(c.announcements); open >= c.cfg.MaxOpen {
-		return nil, overloaded(open)
+	if err := c.unfinished.Check(members, c.cfg.MaxOpen); err != nil {
+		return nil, fmt.Errorf("paxoscommit: %w", err)
 	}
+	c.unfinished.Add(members...)
 	r := &run{id: c.nextID(), seq: c.next, members: slices.Clone(members), incarnations: make([]uint64, len(members))}
 	r.retry.Fire = func(time.Time) { c.drive(r) }
 	c.runs[r.id] = r
 	c.next++
 	return r, nil
-}
-
-func overloaded(open int) error {
-	return fmt.Errorf("paxoscommit: %d open transactions reach Config.MaxOpen: %w", open, coterie.ErrOverloaded)
 }
 
 func unexpected(call string, id txn.ID) error {
@@ -106,7 +105,7 @@ func (c *Core) onIncarnation(from coterie.NodeID, m *message) {
 	}
 }
 
-// Prepare asks for the votes after the work. The event Decided follows. The error is txn.ErrUnknown.
+// Prepare asks for the votes after the work. The event Decided or Abandoned follows. The error is txn.ErrUnknown.
 func (c *Core) Prepare(now time.Time, id txn.ID) error {
 	c.advance(now)
 	r := c.runs[id]
@@ -114,9 +113,13 @@ func (c *Core) Prepare(now time.Time, id txn.ID) error {
 		return unexpected("Prepare", id)
 	}
 	r.route = c.chooseRoute()
+	r.abandonAt = now.Add(r.route.patience)
 	c.enter(r, voting)
 	return nil
 }
+
+// leastPatience is the time that a coordinator gives the acceptors for a decision, beside twice Config.PrepareTimeout.
+const leastPatience = 10 * time.Minute
 
 // chooseRoute picks the F+1 acceptors that answered most recently, so that a dead acceptor delays few transactions.
 func (c *Core) chooseRoute() route {
@@ -129,7 +132,7 @@ func (c *Core) chooseRoute() route {
 		answered[c.rank] = math.MaxUint64
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(answered[b], answered[a]) })
-	chosen := route{leader: order[0]}
+	chosen := route{leader: order[0], patience: min(leastPatience/time.Second+2*(c.cfg.PrepareTimeout/time.Second), maxPatience) * time.Second}
 	for _, i := range order[:len(order)/2+1] {
 		chosen.acceptors |= 1 << i
 	}
@@ -144,7 +147,7 @@ func (c *Core) Abort(now time.Time, id txn.ID, reason string) error {
 	if r == nil {
 		return unexpected("Abort", id)
 	}
-	c.abort(r, reason, r.phase == working)
+	c.abort(r, reason, false)
 	return nil
 }
 
@@ -160,8 +163,8 @@ func (c *Core) abort(r *run, reason string, certain bool) {
 	switch {
 	case r.phase == asking:
 		c.endRun(r, aborted)
-	case certain:
-		c.announce(r.id, r.members, aborted)
+	case certain || r.phase == working:
+		c.announce(r.id, r.members, aborted, 0)
 	case r.phase != closing:
 		c.enter(r, closing)
 	}
@@ -176,9 +179,12 @@ func (c *Core) enter(r *run, next phase) {
 func (c *Core) drive(r *run) {
 	left := r.deadline.Sub(c.now)
 	switch {
+	case r.abandoned(c.now):
+		c.endRun(r, aborted)
+		return
 	case r.phase == closing:
 		leader := c.cfg.Acceptors[(r.route.leader+r.retry.tries)%len(c.cfg.Acceptors)]
-		c.sendEarly(leader, &message{kind: kindClose, id: r.id, members: r.members})
+		c.sendEarly(leader, &message{kind: kindClose, id: r.id, members: r.members, route: r.route})
 		c.retryLater(&r.retry)
 		return
 	case left <= 0 && r.phase == asking:
@@ -204,7 +210,25 @@ func (c *Core) drive(r *run) {
 	r.retry.tries++
 }
 
+// abandoned reports whether the acceptors may have forgotten the transaction. They would then decide it a second time,
+// and could report an abort after a commit.
+func (r *run) abandoned(now time.Time) bool {
+	return !r.abandonAt.IsZero() && deadline.Passed(now, r.abandonAt)
+}
+
+// onOutcome takes the decision of the acceptors. The coordinator repeats an abort, to learn which participants do not
+// acknowledge. It then refuses their transactions at Config.MaxOpen, which also bounds the decisions at the acceptors.
+// A participant bounds its commits itself, because it keeps each until the acknowledgement.
+func (c *Core) onOutcome(r *run, outcome uint64) {
+	if outcome == aborted && !r.abandoned(c.now) {
+		c.announce(r.id, r.members, aborted, 0)
+	} else {
+		c.endRun(r, outcome)
+	}
+}
+
 func (c *Core) endRun(r *run, outcome uint64) {
+	c.unfinished.Remove(r.members...)
 	c.stop(&r.retry)
 	delete(c.runs, r.id)
 	if r.phase == asking {
@@ -216,9 +240,12 @@ func (c *Core) endRun(r *run, outcome uint64) {
 			}
 		}
 	}
-	if outcome == aborted {
+	switch {
+	case r.abandoned(c.now):
+		c.emit(Abandoned{r.id})
+	case outcome == aborted:
 		c.emit(Decided{ID: r.id, Reason: cmp.Or(r.reason, "a vote was missing after Config.PrepareTimeout")})
-	} else {
+	default:
 		c.emit(Decided{ID: r.id, Committed: true, Time: clock.Timestamp{Time: outcome - 1}})
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/coordinator"
+	"github.com/coterie-go/coterie/txn/internal/recent"
 	"github.com/coterie-go/coterie/txn/internal/timer"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
@@ -36,6 +38,9 @@ type (
 		Time      clock.Timestamp // as in SettleAsked
 		Reason    string          // of an abort
 	}
+	// Abandoned takes the place of Decided if no decision came within ten minutes plus twice Config.PrepareTimeout after
+	// the Prepare. The transaction may have committed, or may commit later.
+	Abandoned struct{ ID txn.ID }
 )
 
 // fullPayload is the size in bytes at which a payload takes no further message.
@@ -45,7 +50,8 @@ const fullPayload = 16 << 10
 //
 //   - Only a participant proposes "prepared" for its instance, after its vote is durable.
 //   - An abort without a ballot happens only if some participant surely never votes.
-//   - Acceptors forget a transaction only after its participants and its coordinator have finished it.
+//   - Acceptors forget a transaction only after its participants have finished it, and its coordinator has
+//     acknowledged or abandoned it.
 type Core struct {
 	cfg     Config
 	group   uint32 // checksum of the acceptors
@@ -63,6 +69,8 @@ type Core struct {
 	finished      finished
 	instances     map[txn.ID]*instances
 	announcements map[txn.ID]*announcement
+	unfinished    coordinator.Load // the members of runs, and the nodes that announcements wait for
+	undecided     coordinator.Load // the members of the instances that are counted
 
 	out     coterie.Outbox
 	emit    func(event any) // takes the events; no event rests on a record of its batch
@@ -99,7 +107,7 @@ func NewCore(cfg Config) (*Core, error) {
 		cfg: cfg, group: uint32(xxhash.Sum64(names)), rank: slices.Index(cfg.Acceptors, cfg.ID), quorums: quorums,
 		peers: map[coterie.NodeID]*peer{}, runs: map[txn.ID]*run{}, parts: map[txn.ID]*part{},
 		instances: map[txn.ID]*instances{}, announcements: map[txn.ID]*announcement{},
-		finished: finished{ids: map[txn.ID]bool{}, dropped: map[coterie.NodeID][2]uint64{}},
+		finished: finished{voted: recent.Map[bool]{Limit: maxFinished}, dropped: map[coterie.NodeID][2]uint64{}},
 	}
 	c.emit = c.out.Emit
 	return c, nil

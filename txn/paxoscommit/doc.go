@@ -12,6 +12,7 @@
 //   - All participants decide alike, through crashes, partitions, and lost, repeated or reordered messages.
 //   - A participant decides if it reaches F+1 acceptors. The coordinator and all other nodes may be down.
 //   - A participant that restarts after the work has begun makes the transaction abort, unless it had voted.
+//   - A dead coordinator or a dead participant stops no transaction of other nodes: Config.MaxOpen counts for each participant.
 //   - All participants that are a txn.Timestamper commit at one time.
 //
 // # Limits
@@ -20,8 +21,17 @@
 // under its old name. An acceptor that does so counts for nothing, and its Node stops with coterie.ErrLostDisk. The peers miss
 // the loss at other nodes, and a copy from an acceptor's last run. A resource must not serve txn/twophase at the same time.
 //
-// Acceptors keep a decision until its participants and its coordinator have acknowledged it. Later, an old message can
-// cause a Commit or Abort of the finished transaction. The resource must ignore that call, as txn.Participant demands.
+// A coordinator waits for a decision for ten minutes plus twice Config.PrepareTimeout, and then reports an unknown outcome.
+// The acceptors keep the decision for a silent coordinator twice as long, so clock rates must differ by less than a
+// factor of two. For a coordinator of release 2 they keep it until the acknowledgement.
+//
+// A decision stays until all participants have acknowledged it, because a silent participant may return in doubt.
+// Each start of a coordinator leaves at most Config.MaxOpen aborts for such a participant, and then refuses its transactions.
+// [Status] names the participant. If it is gone for good, start a node under its name with an empty journal and no
+// Resource. That node acknowledges the decisions. It must not be an acceptor or coordinate, and no Run may wait for its vote.
+//
+// An old message can cause a Commit or Abort of a finished transaction. The resource must ignore that call, as
+// txn.Participant demands.
 //
 // A participant may refuse a transaction if 65,536 others finished there during its work. [Node.Enlist] prevents that.
 //

@@ -13,20 +13,21 @@ import (
 // phase1a begins a ballot that proposes "aborted" wherever the choice is free.
 func (c *Core) phase1a(in *instances) {
 	if c.announcements[in.id] != nil {
+		c.rest(in)
 		return
 	}
 	for len(in.proposers) < len(in.members) {
 		in.proposers = append(in.proposers, paxos.NewProposer(c.cfg.ID, c.quorums))
 	}
-	m := message{kind: kindPhase1a, id: in.id, members: in.members}
+	m := in.message(kindPhase1a, paxos.Ballot{})
 	for _, p := range in.proposers {
 		p.After(in.promised())
 		m.ballot = p.Begin(valueOf(aborted))
 	}
-	c.answerLeader(in, c.cfg.ID, &m) // the saved promise keeps a later incarnation from using the ballot again
+	c.answerLeader(in, c.cfg.ID, m) // the saved promise keeps a later incarnation from using the ballot again
 	for _, a := range c.cfg.Acceptors {
 		if a != c.cfg.ID {
-			c.send(a, &m)
+			c.send(a, m)
 		}
 	}
 	c.wakeAfter(&in.retry, timer.Backoff(c.cfg.Resend, in.retry.tries)*time.Duration(1+c.rank))
@@ -35,7 +36,7 @@ func (c *Core) phase1a(in *instances) {
 
 // phase2a counts a promise, and proposes when a majority has promised.
 func (c *Core) phase2a(in *instances, from coterie.NodeID, promise *message) {
-	m := message{kind: kindPhase2a, id: in.id, members: in.members, ballot: promise.ballot}
+	m := in.message(kindPhase2a, promise.ballot)
 	for i, p := range in.proposers {
 		if proposal, ready := p.Promise(from, promise.ballot, promise.proposals[i]); ready {
 			m.proposals = append(m.proposals, proposal)
@@ -45,7 +46,7 @@ func (c *Core) phase2a(in *instances, from coterie.NodeID, promise *message) {
 		return
 	}
 	for _, a := range c.cfg.Acceptors {
-		c.send(a, &m)
+		c.send(a, m)
 	}
 }
 
@@ -55,8 +56,8 @@ func (c *Core) learn(in *instances, from coterie.NodeID, m *message) {
 		in.learner = paxos.NewLearner(c.quorums)
 	}
 	if in.learner.Accepted(from, paxos.Proposal{Ballot: m.ballot}) {
-		c.stop(&in.retry)
-		c.announce(in.id, in.members, outcomeOf(m.proposals))
+		c.rest(in)
+		c.announce(in.id, in.members, outcomeOf(m.proposals), in.patience)
 	}
 }
 
@@ -67,7 +68,9 @@ type announcement struct {
 	retry   retry
 }
 
-func (c *Core) announce(id txn.ID, members []coterie.NodeID, outcome uint64) {
+// announce waits for each member without a limit, because a member may return in doubt. A coordinator saves nothing and
+// may never return, so announce waits for it only twice as long as its patience. The margin covers the drift of clocks.
+func (c *Core) announce(id txn.ID, members []coterie.NodeID, outcome uint64, patience time.Duration) {
 	if r := c.runs[id]; r != nil {
 		c.endRun(r, outcome)
 	}
@@ -75,7 +78,9 @@ func (c *Core) announce(id txn.ID, members []coterie.NodeID, outcome uint64) {
 		return
 	}
 	a := &announcement{outcome: outcome, waiting: append(make([]coterie.NodeID, 0, len(members)+1), members...)}
-	if coordinator := coordinatorOf(id); coordinator != c.cfg.ID && !slices.Contains(members, coordinator) {
+	coordinator, since := coordinatorOf(id), c.now
+	outsider := coordinator != c.cfg.ID && !slices.Contains(members, coordinator)
+	if outsider {
 		a.waiting = append(a.waiting, coordinator)
 	}
 	a.retry.Fire = func(time.Time) {
@@ -83,22 +88,32 @@ func (c *Core) announce(id txn.ID, members []coterie.NodeID, outcome uint64) {
 			c.sendEarly(n, &message{kind: kindDecision, id: id, number: outcome})
 		}
 		c.retryLater(&a.retry)
+		if outsider && patience > 0 && c.now.Sub(since) > 2*patience {
+			c.onAck(coordinator, id)
+		}
 	}
 	c.announcements[id] = a
+	c.unfinished.Add(a.waiting...)
 	a.retry.Fire(c.now)
 }
 
 func (c *Core) onAck(from coterie.NodeID, id txn.ID) {
 	a := c.announcements[id]
-	if a == nil {
+	if a == nil || !slices.Contains(a.waiting, from) {
 		return
 	}
+	c.unfinished.Remove(from)
 	if a.waiting = slices.DeleteFunc(a.waiting, func(n coterie.NodeID) bool { return n == from }); len(a.waiting) > 0 {
 		return
 	}
-	c.stop(&a.retry)
-	delete(c.announcements, id)
+	c.dropAnnouncement(id, a)
 	for _, n := range c.cfg.Acceptors {
 		c.send(n, &message{kind: kindForget, id: id})
 	}
+}
+
+func (c *Core) dropAnnouncement(id txn.ID, a *announcement) {
+	c.stop(&a.retry)
+	c.unfinished.Remove(a.waiting...)
+	delete(c.announcements, id)
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/paxos"
@@ -30,10 +31,10 @@ const (
 	kindRefuse                      // to the coordinator; text; number: 1 if the participant surely never voted
 	kindDecision                    // number: an outcome
 	kindAck                         // of a decision. As a record: the participant has finished
-	kindForget                      // all nodes have acknowledged. Also a record
+	kindForget                      // no node needs the decision any more. Also a record
 	kindPreempted                   // ballot: the higher promise
 
-	// The kinds below have members.
+	// The kinds below have members, and the patience of a route.
 	kindPrepare // number: the incarnation of the work, or 0; route
 	kindVote    // phase 2a of ballot 0; number: an outcome; route. Also a record
 	kindClose   // asks an acceptor to lead a ballot
@@ -70,6 +71,23 @@ func outcomeOf(chosen []paxos.Proposal) (outcome uint64) {
 type route struct {
 	leader    int
 	acceptors uint64 // a bit for each
+	// patience is how long after its Prepare the coordinator believes a decision, in whole seconds. It is 0 for a
+	// coordinator of release 2, which waits for ever. It travels above the bits of the acceptors, where release 2 ignores it.
+	patience time.Duration
+}
+
+const (
+	patienceShift = 16
+	maxPatience   = math.MaxInt32 // seconds
+)
+
+func (r route) append(b []byte) []byte {
+	return wire.AppendUvarint(append(b, byte(r.leader)), r.acceptors|uint64(r.patience/time.Second)<<patienceShift)
+}
+
+func readRoute(r *wire.Reader, acceptors int) route {
+	leader, bits := r.Int(acceptors-1), r.Uvarint()
+	return route{leader, bits % (1 << patienceShift), time.Duration(min(bits>>patienceShift, maxPatience)) * time.Second}
 }
 
 type message struct {
@@ -97,7 +115,7 @@ func (m *message) append(b []byte) []byte {
 	if m.kind < kindPrepare {
 		return b
 	}
-	b = wire.AppendUvarint(append(b, byte(m.route.leader)), m.route.acceptors)
+	b = m.route.append(b)
 	b = wire.AppendUvarint(b, uint64(len(m.members)))
 	for _, n := range m.members {
 		b = wire.AppendString(b, n)
@@ -128,7 +146,7 @@ func (c *Core) decode(list []message, data []byte) ([]message, error) {
 			r.Fail("kind %d with the ID %.40q", m.kind, m.id)
 		}
 		if m.kind >= kindPrepare {
-			m.route = route{r.Int(len(c.cfg.Acceptors) - 1), r.Uvarint()}
+			m.route = readRoute(&r, len(c.cfg.Acceptors))
 			members = readMembers(&r, members)
 			m.members = members
 		}

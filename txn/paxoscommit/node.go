@@ -16,6 +16,7 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/coordinator"
 	"github.com/coterie-go/coterie/txn/internal/resource"
 )
 
@@ -25,7 +26,7 @@ type Node struct {
 	host     *gated.Host[*Core]
 	resource *resource.Caller
 	callers  map[txn.ID]*caller // used by the goroutine of the host alone
-	open     atomic.Int64       // calls of Run in progress
+	open     coordinator.Calls
 
 	committed, aborted, unknown atomic.Uint64
 }
@@ -33,7 +34,7 @@ type Node struct {
 // caller is one call of Run.
 type caller struct {
 	id     txn.ID   // set by the goroutine of the host, before the first event
-	events chan any // an error, or Decided after an optional Begun
+	events chan any // an error, or Decided or Abandoned after an optional Begun
 }
 
 // Start runs a node. The error names a wrong field of Config, or says why the journal cannot be used.
@@ -80,6 +81,9 @@ func (n *Node) handle(event any) {
 		n.resource.Add(call)
 	case Begun:
 		n.callers[e.ID].events <- event
+	case Abandoned:
+		n.callers[e.ID].events <- event
+		delete(n.callers, e.ID)
 	case Decided:
 		if e.Committed {
 			n.committed.Add(1)
@@ -106,7 +110,8 @@ func (n *Node) report(now time.Time, c *Core) {
 //
 // Run returns nil when the commit is chosen. The participants commit soon afterwards. Otherwise the error is
 //   - txn.ErrAborted, with the reason and the error of work or ctx: nothing happened;
-//   - coterie.ErrUnknownOutcome if the node stopped, or no decision came within Config.PrepareTimeout after ctx ended;
+//   - coterie.ErrUnknownOutcome if the node stopped, if no decision came within Config.PrepareTimeout after ctx ended,
+//     or if the transaction was [Abandoned];
 //   - another error if the transaction did not begin, such as coterie.ErrOverloaded or coterie.ErrClosed.
 func (n *Node) Run(ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error) error {
 	_, err := n.RunTimed(ctx, participants, work)
@@ -117,45 +122,44 @@ func (n *Node) Run(ctx context.Context, participants []coterie.NodeID, work func
 func (n *Node) RunTimed(
 	ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error,
 ) (none clock.Timestamp, err error) {
-	defer n.open.Add(-1)
-	if n.open.Add(1) > int64(n.cfg.MaxOpen) {
-		return none, overloaded(n.cfg.MaxOpen)
+	members := slices.Clone(participants)
+	if err := n.open.Enter(members, n.cfg.MaxOpen); err != nil {
+		return none, fmt.Errorf("paxoscommit: %w", err)
 	}
-	call, err := n.begin(ctx, slices.Clone(participants), work != nil)
+	defer n.open.Leave(members)
+	call, err := n.begin(ctx, members, work != nil)
 	if err != nil {
 		return none, err
 	}
-	var giveUp <-chan time.Time
-	for ended := ctx.Done(); ; {
-		select {
-		case event := <-call.events:
-			switch e := event.(type) {
-			case error:
-				return none, e
-			case Begun:
-				if err := n.work(ctx, call, work); err != nil {
-					return none, fmt.Errorf("paxoscommit: %s: %w: %w", e.ID, txn.ErrAborted, err)
-				}
-			case Decided:
-				if e.Committed {
-					return e.Time, nil
-				}
-				return none, errors.Join(fmt.Errorf("paxoscommit: %s: %w: %s", e.ID, txn.ErrAborted, e.Reason), ctx.Err())
-			}
-		case <-ended:
-			n.abort(call)
-			ended, giveUp = nil, time.After(n.cfg.PrepareTimeout)
-		case <-giveUp:
-			return none, n.unknownOutcome(ctx.Err())
-		case <-n.host.Done():
-			return none, n.unknownOutcome(coterie.ErrClosed)
-		}
+	abort := func(reason string) {
+		_ = n.host.Post(func(now time.Time, c *Core) { _ = c.Abort(now, call.id, reason) })
 	}
-}
-
-func (n *Node) unknownOutcome(cause error) error {
-	n.unknown.Add(1)
-	return fmt.Errorf("paxoscommit: %w: %w", coterie.ErrUnknownOutcome, cause)
+	for {
+		event, err := coordinator.Await(ctx, n.host.Done(), call.events, n.cfg.PrepareTimeout, abort)
+		switch e := event.(type) {
+		case error:
+			return none, e
+		case Begun:
+			if err = ctx.Err(); err != nil {
+				abort(err.Error())
+			} else if err = coordinator.Work(ctx, e.ID, work, abort); err == nil {
+				err = n.host.Post(func(now time.Time, c *Core) { _ = c.Prepare(now, e.ID) })
+			}
+			if err == nil {
+				continue
+			}
+			return none, fmt.Errorf("paxoscommit: %s: %w: %w", e.ID, txn.ErrAborted, err)
+		case Decided:
+			if e.Committed {
+				return e.Time, nil
+			}
+			return none, errors.Join(fmt.Errorf("paxoscommit: %s: %w: %s", e.ID, txn.ErrAborted, e.Reason), ctx.Err())
+		case Abandoned:
+			err = fmt.Errorf("%s: %w: no decision of the acceptors has arrived in time", e.ID, coterie.ErrUnknownOutcome)
+		}
+		n.unknown.Add(1)
+		return none, fmt.Errorf("paxoscommit: %w", err)
+	}
 }
 
 func (n *Node) begin(ctx context.Context, members []coterie.NodeID, hasWork bool) (*caller, error) {
@@ -174,28 +178,6 @@ func (n *Node) begin(ctx context.Context, members []coterie.NodeID, hasWork bool
 			call.id, n.callers[id] = id, call
 		}
 	})
-}
-
-// work does the work and asks for the votes.
-func (n *Node) work(ctx context.Context, call *caller, work func(context.Context, txn.ID) error) error {
-	done := false
-	defer func() {
-		if !done {
-			n.abort(call)
-		}
-	}()
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	if err := cmp.Or(work(ctx, call.id), ctx.Err()); err != nil {
-		return err
-	}
-	done = true
-	return n.host.Post(func(now time.Time, c *Core) { _ = c.Prepare(now, call.id) })
-}
-
-func (n *Node) abort(call *caller) {
-	_ = n.host.Post(func(now time.Time, c *Core) { _ = c.Abort(now, call.id, "the caller gave up") })
 }
 
 // Enlist tells the node that its resource has begun work under an ID. If no Prepare follows within Config.WorkTimeout,

@@ -81,7 +81,7 @@ func TestRun(t *testing.T) {
 		}), "restarted")
 		require.ErrorContains(t, node.Run(ctx, members, func(ctx context.Context, id txn.ID) error {
 			require.NoError(t, sites["x"].Enlist(ctx, id))
-			time.Sleep(time.Minute)
+			defer time.Sleep(time.Minute)
 			return write(ctx, id)
 		}), "already ended")
 		synctest.Wait()
@@ -98,6 +98,55 @@ func TestRun(t *testing.T) {
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		require.ErrorIs(t, node.Run(short, members, write), coterie.ErrUnknownOutcome)
+		require.ErrorIs(t, node.Run(ctx, members, write), coterie.ErrUnknownOutcome, "the coordinator's patience ends")
+	})
+}
+
+// stuck is a resource that never answers.
+type stuck struct{ txn.Participant }
+
+func (stuck) Prepare(ctx context.Context, _ txn.ID) (txn.Vote, error) {
+	<-ctx.Done()
+	return txn.No, ctx.Err()
+}
+
+func TestStuckParticipantStopsOnlyItsOwnTransactions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const maxOpen = 5
+		ctx, net := t.Context(), transport.NewNetwork(transport.NetworkConfig{})
+		start := func(id coterie.NodeID, resource txn.Participant) *Node {
+			link := net.Join(id)
+			node, err := Start(Config{
+				ID: id, Acceptors: everyNode[:1], Transport: link, Journal: new(host.MemoryJournal), Resource: resource, MaxOpen: maxOpen,
+			})
+			require.NoError(t, err)
+			t.Cleanup(func() { node.Close(); link.Close() })
+			return node
+		}
+		store, err := mvcc.Open(mvcc.Config{})
+		require.NoError(t, err)
+		acceptor, web := start("a", nil), start("web", nil)
+		start("well", store)
+		start("sick", stuck{})
+		results := make(chan error, maxOpen)
+		for range maxOpen {
+			go func() { results <- web.Run(ctx, []coterie.NodeID{"sick"}, nil) }()
+		}
+		for range 2 { // while the calls wait, and after their aborts
+			synctest.Wait()
+			require.ErrorContains(t, web.Run(ctx, []coterie.NodeID{"well", "sick"}, nil), `"sick" reach Config.MaxOpen`)
+			require.NoError(t, web.Run(ctx, []coterie.NodeID{"well"}, func(_ context.Context, id txn.ID) error {
+				_, err := store.Join(id)
+				return err
+			}))
+			time.Sleep(time.Hour)
+		}
+		for range maxOpen {
+			require.ErrorIs(t, <-results, txn.ErrAborted)
+		}
+		status, err := acceptor.Status(ctx)
+		require.NoError(t, err)
+		require.Equal(t, Status{Accepting: maxOpen, Unacknowledged: map[coterie.NodeID]int{"sick": maxOpen}}, status)
 	})
 }
 
@@ -106,7 +155,7 @@ func TestFinishedIsBoundedAndForgetsNothing(t *testing.T) {
 	for seq := range uint64(maxFinished + 10) {
 		f.add(txnid.Make("a", 1, seq), true)
 	}
-	require.Len(t, f.ids, maxFinished)
+	require.Equal(t, maxFinished, f.voted.Len())
 	require.True(t, f.mayHave("a/1/3"))
 	require.False(t, f.mayHave("a/2/3") || f.mayHave("b/1/3"))
 }
@@ -118,7 +167,7 @@ func sampleCore() *Core {
 
 func samplePayloads() (all [][]byte) {
 	for k := kindAsk; k <= kindPhase2b; k++ {
-		m := message{k, "b/1/2", 3, route{1, 3}, "why", paxos.Ballot{Round: 4, Node: "b"}, everyNode[:2], nil}
+		m := message{k, "b/1/2", 3, route{leader: 1, acceptors: 3}, "why", paxos.Ballot{Round: 4, Node: "b"}, everyNode[:2], nil}
 		if k >= kindPhase1b {
 			m.proposals = []paxos.Proposal{{Ballot: ballotZero, Value: valueOf(1)}, {}}
 		}
@@ -128,6 +177,16 @@ func samplePayloads() (all [][]byte) {
 }
 
 func TestGoldenFormats(t *testing.T) { txntest.Golden(t, "format1.hex", samplePayloads()...) }
+
+// Release 2 reads the bits of a route as one number, passes it on, and looks only at the bits of the acceptors.
+func TestPatienceTravelsAboveTheAcceptors(t *testing.T) {
+	m := message{kind: kindVote, id: "b/1/2", route: route{2, 1<<MaxAcceptors - 1, 610 * time.Second}, members: everyNode[:2]}
+	payload := m.append(sampleCore().header(0))
+	txntest.Golden(t, "patience.hex", payload)
+	list, err := sampleCore().decode(nil, payload)
+	require.NoError(t, err)
+	require.Equal(t, []message{m}, list)
+}
 
 func TestForeignDataIsRefused(t *testing.T) {
 	other, _ := NewCore(Config{ID: "a", Acceptors: everyNode[1:]})

@@ -2,12 +2,14 @@ package paxoscommit
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/recent"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
 
@@ -51,7 +53,7 @@ func (c *Core) Enlist(now time.Time, id txn.ID) error {
 	case p != nil || !ok || c.finished.mayHave(id):
 		return unexpected("work", id)
 	case len(c.parts) >= c.cfg.MaxOpen:
-		return overloaded(len(c.parts))
+		return fmt.Errorf("paxoscommit: %d open transactions reach Config.MaxOpen: %w", len(c.parts), coterie.ErrOverloaded)
 	}
 	c.wakeAfter(&c.newPart(id).retry, c.cfg.WorkTimeout)
 	return nil
@@ -61,7 +63,7 @@ func (c *Core) Enlist(now time.Time, id txn.ID) error {
 func (c *Core) Recover(now time.Time, ids []txn.ID) {
 	c.advance(now)
 	for _, id := range ids {
-		if _, _, _, ok := txnid.Parse(id); ok && c.parts[id] == nil && !c.finished.ids[id] {
+		if _, _, _, ok := txnid.Parse(id); ok && c.parts[id] == nil && !c.finished.afterVote(id) {
 			c.settle(c.newPart(id), aborted)
 		}
 	}
@@ -131,11 +133,11 @@ func (c *Core) sendVote(p *part) {
 
 func (c *Core) onDecision(from coterie.NodeID, m *message) {
 	if r := c.runs[m.id]; r != nil {
-		c.endRun(r, m.number)
+		c.onOutcome(r, m.number)
 	}
 	p := c.parts[m.id]
 	if p == nil {
-		if m.number != aborted || c.finished.ids[m.id] {
+		if m.number != aborted || c.finished.afterVote(m.id) {
 			c.send(from, &message{kind: kindAck, id: m.id})
 			return
 		}
@@ -190,27 +192,24 @@ const maxFinished = 1 << 16
 
 // finished remembers the transactions that this incarnation has ended, so that it never votes twice.
 type finished struct {
-	ids     map[txn.ID]bool // true after a vote; otherwise late work may still need an Abort
-	order   []txn.ID
-	dropped map[coterie.NodeID][2]uint64 // the greatest epoch and number that have left ids
+	voted   recent.Map[bool]             // true after a vote; otherwise late work may still need an Abort
+	dropped map[coterie.NodeID][2]uint64 // the greatest epoch and number that have left voted
 }
 
 func (f *finished) add(id txn.ID, voted bool) {
-	f.ids[id], f.order = voted, append(f.order, id)
-	if len(f.order) <= maxFinished {
-		return
-	}
-	oldest := f.order[0]
-	f.order = f.order[1:]
-	delete(f.ids, oldest)
-	if node, epoch, seq, _ := txnid.Parse(oldest); !f.mayHave(oldest) {
+	if oldest, _ := f.voted.Put(id, voted); oldest != "" && !f.mayHave(oldest) {
+		node, epoch, seq, _ := txnid.Parse(oldest)
 		f.dropped[node] = [2]uint64{epoch, seq}
 	}
+}
+
+func (f *finished) afterVote(id txn.ID) bool {
+	voted, _ := f.voted.Get(id)
+	return voted
 }
 
 func (f *finished) mayHave(id txn.ID) bool {
 	node, epoch, seq, _ := txnid.Parse(id)
 	dropped := f.dropped[node]
-	_, listed := f.ids[id]
-	return listed || slices.Compare([]uint64{epoch, seq}, dropped[:]) <= 0
+	return f.voted.Has(id) || slices.Compare([]uint64{epoch, seq}, dropped[:]) <= 0
 }

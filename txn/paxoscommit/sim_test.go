@@ -29,9 +29,17 @@ type cluster struct {
 	held               map[coterie.NodeID]map[txn.ID]phase // by the resources: working or prepared
 	outcomes           map[txn.ID]bool
 	delay              map[coterie.NodeID]time.Duration // of the resources
+	pause              time.Duration                    // of the work, and of each Commit and Abort
+	abandoned          int
 }
 
 func newCluster(t *testing.T, cfg sim.Config, n, f int) *cluster {
+	t.Helper()
+	return newBoundedCluster(t, cfg, n, f, 0)
+}
+
+// newBoundedCluster sets Config.MaxOpen, and adds nodes that only coordinate.
+func newBoundedCluster(t *testing.T, cfg sim.Config, n, f, maxOpen int, coordinators ...coterie.NodeID) *cluster {
 	t.Helper()
 	w, err := sim.New(cfg)
 	require.NoError(t, err)
@@ -42,10 +50,10 @@ func newCluster(t *testing.T, cfg sim.Config, n, f int) *cluster {
 	for i := range 2*f + 1 {
 		c.acceptors = append(c.acceptors, coterie.NodeID(fmt.Sprint("a", i)))
 	}
-	for _, id := range slices.Concat(c.members, c.acceptors) {
+	for _, id := range slices.Concat(c.members, c.acceptors, coordinators) {
 		c.held[id] = map[txn.ID]phase{}
 		require.NoError(t, w.Add(id, sim.Node{New: func(uint64) (coterie.Core, sim.App) {
-			core, err := NewCore(Config{ID: id, Acceptors: c.acceptors, PrepareTimeout: time.Second, WorkTimeout: 2 * time.Second})
+			core, err := NewCore(Config{ID: id, Acceptors: c.acceptors, PrepareTimeout: time.Second, WorkTimeout: 2 * time.Second, MaxOpen: maxOpen})
 			require.NoError(t, err)
 			maps.DeleteFunc(c.held[id], func(_ txn.ID, p phase) bool { return p == working })
 			found := slices.Sorted(maps.Keys(c.held[id]))
@@ -62,6 +70,14 @@ func (c *cluster) run(d time.Duration) { require.NoError(c.t, c.Run(d)) }
 
 func (c *cluster) do(id coterie.NodeID, f func(time.Time, *Core)) {
 	c.Do(id, func(now time.Time, core coterie.Core) { f(now, core.(*Core)) })
+}
+
+func (c *cluster) later(id coterie.NodeID, f func(time.Time, *Core)) {
+	if c.pause == 0 {
+		c.do(id, f)
+	} else {
+		c.After(c.pause, func() { c.do(id, f) })
+	}
 }
 
 func (c *cluster) begin(at coterie.NodeID) {
@@ -87,7 +103,7 @@ func (c *cluster) handle(node coterie.NodeID, event any) {
 				}
 			})
 		}
-		c.do(node, func(now time.Time, core *Core) { core.Prepare(now, e.ID) })
+		c.later(node, func(now time.Time, core *Core) { core.Prepare(now, e.ID) })
 	case PrepareAsked:
 		vote, special := c.votes[node]
 		if _, ok := held[e.ID]; ok && !special {
@@ -105,9 +121,11 @@ func (c *cluster) handle(node coterie.NodeID, event any) {
 			assert.True(c.t, !e.Commit || state == prepared && e.Time.Time == 100)
 			delete(held, e.ID)
 		}
-		c.do(node, func(now time.Time, core *Core) { core.Settled(now, e.ID) })
+		c.later(node, func(now time.Time, core *Core) { core.Settled(now, e.ID) })
 	case Decided:
 		c.agree(e.ID, e.Committed)
+	case Abandoned:
+		c.abandoned++
 	}
 }
 
@@ -189,6 +207,8 @@ func TestVoteAfterTheInstanceWasClosedAborts(t *testing.T) {
 		c.Cut(a, "p1")
 	}
 	c.begin("p0")
+	c.run(time.Second / 2)
+	c.Cut("p0", "p1") // the coordinator repeats the abort too
 	c.run(5 * time.Second)
 	require.Len(t, c.Core("p1").(*Core).Status().InDoubt, 1)
 	c.requireClean()
