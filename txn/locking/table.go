@@ -72,7 +72,7 @@ func (r *request) waitsFor(o *request) bool {
 // table holds all requests. Store.mu guards it.
 type table struct {
 	keys     map[string][]*request
-	order    sorted.Keys // of keys
+	order    sorted.Keys // the locked keys, sorted
 	ranges   *rangeTree
 	ranged   int // the number of requests in ranges
 	arrivals uint64

@@ -73,7 +73,7 @@ func (tx *Tx) scan(from, to string, yield func(string, []byte) bool) (whole bool
 // A copy of the writes would cost too much for a loop that ends early. nil shows no write.
 type ownView struct {
 	tx     *Tx
-	before map[string]*write // of the keys that were written since the begin; nil for a key that had no write
+	before map[string]*write // the earlier write of each key that the loop has written; nil for a key that had no write
 }
 
 func (tx *Tx) viewOwn() *ownView {

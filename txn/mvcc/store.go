@@ -76,7 +76,7 @@ type Store struct {
 
 	mu       sync.Mutex       // guards the fields below, and all changes of the index
 	known    map[txn.ID]*Tx   // transactions with an ID, open and prepared
-	aborted  recent.Aborted   // by an Abort, a refused Prepare or an earlier Close
+	aborted  recent.Aborted   // the IDs that an Abort, a refused Prepare or an earlier Close has ended
 	ranged   map[*Tx]struct{} // prepared ones that looked for something in a range
 	recent   []*footprint     // of serializable transactions that wrote and committed, by commit time, while they matter
 	dropped  uint64           // the newest commit that recent has lost to its bound

@@ -30,7 +30,7 @@ type Tx struct {
 
 	writes  map[string]write
 	written *sorted.Keys         // the keys of writes; nil before the first scan
-	scans   []*ownView           // of the scans in progress
+	scans   []*ownView           // the views of the scans in progress
 	reads   map[*record]struct{} // found, in a Serializable store
 	ranges  []span               // scanned, or looked for and not found
 	foot    *footprint           // since it was prepared

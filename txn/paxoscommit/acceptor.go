@@ -17,9 +17,9 @@ type instances struct {
 	id        txn.ID
 	members   []coterie.NodeID
 	acceptors []paxos.Acceptor
-	patience  time.Duration // of the coordinator; see route
+	patience  time.Duration // the patience of the coordinator; see route
 	logged    bool
-	counted   bool              // in Core.undecided
+	counted   bool              // Core.undecided counts the members
 	proposers []*paxos.Proposer // nil until this node leads a ballot
 	learner   *paxos.Learner    // nil until a phase 2b message arrives
 	retry     retry

@@ -36,7 +36,7 @@ type run struct {
 	members      []coterie.NodeID
 	incarnations []uint64 // of the members before the work; 0 if unknown
 	route        route
-	deadline     time.Time // of the phase
+	deadline     time.Time // the end of the phase
 	abandonAt    time.Time // zero before the Prepare
 	reason       string
 	retry        retry

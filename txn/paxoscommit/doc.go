@@ -23,11 +23,11 @@
 //
 // A coordinator waits for a decision for ten minutes plus twice Config.PrepareTimeout, and then reports an unknown outcome.
 // The acceptors keep the decision for a silent coordinator twice as long, so clock rates must differ by less than a
-// factor of two. For a coordinator of release 2 they keep it until the acknowledgement.
+// factor of two. If a node of release 2 has handled the transaction, they may keep the decision until the acknowledgement.
 //
 // A decision stays until all participants have acknowledged it, because a silent participant may return in doubt.
 // Each start of a coordinator leaves at most Config.MaxOpen aborts for such a participant, and then refuses its transactions.
-// [Status] names the participant. If it is gone for good, start a node under its name with an empty journal and no
+// [Status] names the silent node. If it is gone for good, start a node under its name with an empty journal and no
 // Resource. That node acknowledges the decisions. It must not be an acceptor or coordinate, and no Run may wait for its vote.
 //
 // An old message can cause a Commit or Abort of a finished transaction. The resource must ignore that call, as

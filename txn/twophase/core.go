@@ -66,7 +66,7 @@ type Core struct {
 	next    uint64 // number of the next transaction
 	low     uint64 // every transaction of this epoch before it has its votes or is over
 	coord   map[txn.ID]*coord
-	load    coordinator.Load // of coord, without the members that have left or acknowledged
+	load    coordinator.Load // the members of coord that have neither left nor acknowledged
 	part    map[txn.ID]*part
 	lows    map[coterie.NodeID]position // newest low of each coordinator
 	left    map[coterie.NodeID]position // read-only votes on transactions before it may have been forgotten
@@ -231,7 +231,7 @@ func (c *Core) Describe(payload []byte) string {
 // ending is the outcome of a finished part. With it the node answers other participants and recognises late messages.
 type ending struct {
 	outcome outcome
-	time    uint64 // of a commit
+	time    uint64 // the commit time
 }
 
 // remember notes an outcome, which may take the place of an old read-only vote. If the coordinator asks for that vote
