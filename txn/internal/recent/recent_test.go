@@ -2,6 +2,7 @@ package recent
 
 import (
 	"maps"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,4 +30,12 @@ func TestAbortedSavesEachIDOnceBetweenCheckpoints(t *testing.T) {
 	require.Equal(t, []txn.ID{"new"}, a.Save(false))
 	require.Empty(t, a.Save(false))
 	require.Equal(t, []txn.ID{"replayed", "new"}, a.Save(true))
+}
+
+func TestAbortedIsBounded(t *testing.T) {
+	var a Aborted
+	for i := range MaxAborted + 1 {
+		a.Add(txn.ID(strconv.Itoa(i)), false)
+	}
+	require.True(t, !a.Has("0") && a.Has("1"))
 }
