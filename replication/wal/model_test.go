@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie/internal/testsize"
-	"github.com/coterie-go/coterie/replication/wal/internal/vfs"
+	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
 // A log under any appends, keeps, reopenings and crashes holds what a list per stream would, from where Keep let go

@@ -8,7 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 
-	"github.com/coterie-go/coterie/replication/wal/internal/vfs"
+	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coterie-go/coterie/replication/wal/internal/vfs"
+	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
 const lockName = "LOCK"

@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/replication/wal/internal/vfs"
+	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
 // Snapshots is a folder of snapshots, each in one file. It is the coterie.Snapshots on disk. A snapshot replaces the

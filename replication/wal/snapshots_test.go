@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/replication/wal/internal/vfs"
+	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
 func writeSnapshot(s coterie.Snapshots, name, content string) error {

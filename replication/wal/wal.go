@@ -9,7 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/valid"
-	"github.com/coterie-go/coterie/replication/wal/internal/vfs"
+	"github.com/coterie-go/coterie/replication/internal/vfs"
 	"github.com/coterie-go/coterie/transport/metrics"
 )
 

@@ -15,14 +15,18 @@ func syncDir(string) error { return nil }
 // errSharingViolation is ERROR_SHARING_VIOLATION: another handle has the file open.
 const errSharingViolation = syscall.Errno(32)
 
-// lockFile opens the file so that nobody else can.
-func lockFile(name string) (io.Closer, error) {
+// LockFile is [FS.Lock]. Shared locks exclude only an exclusive lock. It opens the file so that nobody else can, or
+// only readers. A new file inherits the permissions of its folder.
+func LockFile(name string, shared bool, _ fs.FileMode) (io.Closer, error) {
+	var access, share uint32 = syscall.GENERIC_READ | syscall.GENERIC_WRITE, 0
+	if shared {
+		access, share = syscall.GENERIC_READ, syscall.FILE_SHARE_READ
+	}
 	path, err := syscall.UTF16PtrFromString(name)
 	if err != nil {
 		return nil, err
 	}
-	h, err := syscall.CreateFile(path, syscall.GENERIC_READ|syscall.GENERIC_WRITE, 0, nil,
-		syscall.OPEN_ALWAYS, syscall.FILE_ATTRIBUTE_NORMAL, 0)
+	h, err := syscall.CreateFile(path, access, share, nil, syscall.OPEN_ALWAYS, syscall.FILE_ATTRIBUTE_NORMAL, 0)
 	if err != nil {
 		if errors.Is(err, errSharingViolation) {
 			err = ErrLocked

@@ -17,7 +17,10 @@ type OS struct{}
 type osFile struct{ *os.File }
 
 // MkdirAll makes the folder, from the top down, each synced into its parent.
-func (o OS) MkdirAll(dir string) error {
+func (o OS) MkdirAll(dir string) error { return o.MkdirMode(dir, 0o755) }
+
+// MkdirMode is MkdirAll with the permissions of the last folder. A folder that exists keeps its permissions.
+func (o OS) MkdirMode(dir string, mode fs.FileMode) error {
 	info, err := os.Stat(dir)
 	if err == nil && !info.IsDir() {
 		return &fs.PathError{Op: "mkdir", Path: dir, Err: errors.New("is a file")}
@@ -31,7 +34,7 @@ func (o OS) MkdirAll(dir string) error {
 			return err
 		}
 	}
-	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(dir, mode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return o.SyncDir(parent)
@@ -85,7 +88,7 @@ func (OS) Remove(name string) error { return os.Remove(name) }
 func (OS) SyncDir(dir string) error { return syncDir(dir) }
 
 // Lock takes an exclusive lock on the file.
-func (OS) Lock(name string) (io.Closer, error) { return lockFile(name) }
+func (OS) Lock(name string) (io.Closer, error) { return LockFile(name, false, 0o644) }
 
 // Sync syncs the data, and the metadata that is needed to read it back.
 func (f osFile) Sync() error {

@@ -18,13 +18,18 @@ func syncDir(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// lockFile uses flock, which belongs to the open file: a second opener in the same process is refused too.
-func lockFile(name string) (io.Closer, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+// LockFile is [FS.Lock] with the permissions of a new file. Shared locks exclude only an exclusive lock.
+// It uses flock, which belongs to the open file: a second opener in the same process is refused too.
+func LockFile(name string, shared bool, mode fs.FileMode) (io.Closer, error) {
+	access, how := os.O_RDWR, syscall.LOCK_EX
+	if shared {
+		access, how = os.O_RDONLY, syscall.LOCK_SH
+	}
+	f, err := os.OpenFile(name, access|os.O_CREATE, mode)
 	if err != nil {
 		return nil, err
 	}
-	if err := flock(f, syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := flock(f, how|syscall.LOCK_NB); err != nil {
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			err = ErrLocked
 		}
