@@ -1,7 +1,10 @@
 package consensus
 
 import (
+	"bytes"
 	"fmt"
+	"io"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,11 +17,19 @@ func restoreCommand(offset uint64, data string) []byte {
 	return (&envelope{kind: kindRestore, body: dump.Piece{ID: 7, Offset: offset, Gap: 9, Data: []byte(data)}.Append(nil)}).append(nil)
 }
 
+func headerOf(t *testing.T, m *Machine) []byte {
+	r, size := m.header()
+	header, err := io.ReadAll(r)
+	require.NoError(t, err)
+	require.Len(t, header, size)
+	return header
+}
+
 func TestFormatsDuringARestoreArePinned(t *testing.T) {
 	m, command := NewMachine(MachineConfig{}), restoreCommand(0, "piece")
 	_, err := m.Apply(Committed{Index: 1, Entries: []Entry{{Command: command}}})
 	require.NoError(t, err)
-	goldentest.Equal(t, "restore-1.golden", fmt.Appendf(nil, "%x\n%d %x\n", command, m.format(), m.header()))
+	goldentest.Equal(t, "restore-1.golden", fmt.Appendf(nil, "%x\n%d %x\n", command, m.format(), headerOf(t, m)))
 }
 
 func TestMalformedBackupDoesNotReachTheStateMachine(t *testing.T) {
@@ -30,4 +41,25 @@ func TestMalformedBackupDoesNotReachTheStateMachine(t *testing.T) {
 
 func TestByzantineProtocolsRefuseARestore(t *testing.T) {
 	require.ErrorContains(t, CheckCommand(restoreCommand(0, "piece")), "takes no restore")
+}
+
+func TestSnapshotDuringARestoreDoesNotCopyTheUpload(t *testing.T) {
+	const pieces, size = 32, 512 << 10
+	m := NewMachine(MachineConfig{StateMachine: anything{}})
+	for i := range uint64(pieces) {
+		_, err := m.Apply(Committed{Index: i + 1, Entries: []Entry{{Command: restoreCommand(i*size, string(make([]byte, size)))}}})
+		require.NoError(t, err)
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	c, err := m.Capture()
+	require.NoError(t, err)
+	written, err := c.WriteTo(io.Discard)
+	runtime.ReadMemStats(&after)
+	require.NoError(t, err)
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(written/2))
+
+	again := NewMachine(MachineConfig{StateMachine: anything{}})
+	require.NoError(t, again.Restore(pieces, bytes.NewReader(capture(t, m))))
+	require.True(t, bytes.Equal(headerOf(t, m), headerOf(t, again)))
 }

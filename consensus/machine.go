@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -175,7 +176,18 @@ func (m *Machine) Capture() (*Capture, error) {
 }
 
 func (m *Machine) capture() (write func(io.Writer) error, err error) {
-	return m.app.Capture(wire.AppendBytes([]byte{m.format()}, m.header()))
+	header, size := m.header()
+	header = io.MultiReader(bytes.NewReader(wire.AppendUvarint([]byte{m.format()}, uint64(size))), header)
+	state, err := m.app.Capture(nil)
+	if err != nil {
+		return nil, err
+	}
+	return func(w io.Writer) error {
+		if _, err := io.Copy(w, header); err != nil {
+			return err
+		}
+		return state(w)
+	}, nil
 }
 
 // Written tells the size of a snapshot that was written.
@@ -200,23 +212,28 @@ func (m *Machine) format() byte {
 	return 1
 }
 
-func (m *Machine) header() []byte {
+// header is a reader, because an upload is too large for a copy.
+func (m *Machine) header() (header io.Reader, size int) {
 	b := wire.AppendUvarint(nil, m.app.Index)
 	b = wire.AppendUvarint(b, uint64(m.now))
 	if m.bug == bugSnapshotWithoutSessions {
-		return newSessions().append(b)
+		b = newSessions().append(b)
+		return bytes.NewReader(b), len(b)
 	}
 	b = m.sessions.append(b)
 	if m.format() >= 2 {
 		b = wire.AppendUint64(b, m.app.Epoch)
 	}
-	if m.format() >= 3 {
-		b = m.upload.Append(wire.AppendUvarint(b, m.app.Base))
+	if m.format() < 3 {
+		return bytes.NewReader(b), len(b)
 	}
+	b = wire.AppendUvarint(b, m.app.Base)
+	upload, size := m.upload.Encoding()
+	var end []byte
 	if m.format() >= 4 {
-		b = wire.AppendBool(b, true)
+		end = wire.AppendBool(nil, true)
 	}
-	return b
+	return io.MultiReader(bytes.NewReader(b), upload, bytes.NewReader(end)), len(b) + size + len(end)
 }
 
 // WriteTo writes the snapshot. It may be called once, beside the Machine's other methods.
@@ -233,22 +250,25 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	in := wire.NewReader(header)
+	in := wire.NewStream(nil, header)
 	at, now := in.Uvarint(), int64(in.Uvarint())
 	table := readSessions(&in)
 	var epoch, base uint64
 	var upload dump.Upload
-	if in.Len() > 0 {
+	if in.More() {
 		epoch = in.Uint64()
 	}
-	if in.Len() > 0 {
+	if in.More() {
 		base, upload = in.Uvarint(), dump.ReadUpload(&in)
 	}
-	table.fixed = in.Len() > 0 && in.Bool()
+	table.fixed = in.More() && in.Bool()
 	if now < 0 || at != index {
 		in.Fail("state through %d where %d was expected", at, index)
 	}
-	if err := in.Done(); err != nil {
+	if err = in.Done(); err == nil && header.N > 0 {
+		err = io.ErrUnexpectedEOF
+	}
+	if err != nil {
 		return fmt.Errorf("consensus: snapshot header: %w", err)
 	}
 	if err := m.app.Restore(index, rest); err != nil {

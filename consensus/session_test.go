@@ -270,7 +270,7 @@ func TestSessionsAgreeWithRememberingEverything(t *testing.T) {
 			},
 			"restart": func(t *rapid.T) {
 				encoded := table.append(nil)
-				r := wire.NewReader(encoded)
+				r := wire.NewStream(encoded, nil)
 				table = readSessions(&r)
 				if err := r.Done(); err != nil {
 					t.Fatal(err)

@@ -165,9 +165,9 @@ func (t *sessions) append(b []byte) []byte {
 }
 
 // readSessions decodes a table. It checks what apply and expire rely on.
-func readSessions(r *wire.Reader) *sessions {
+func readSessions(r *wire.Stream) *sessions {
 	t := newSessions()
-	t.limits = readLimits(r)
+	t.limits = readLimits(r.Ahead(maxHeader))
 	var last int64
 	for range r.Count(4) {
 		s := &session{id: r.Uvarint(), active: int64(r.Uvarint()), low: r.Uvarint()}

@@ -37,8 +37,8 @@ func folder(store coterie.Snapshots) snap.Folder {
 	return snap.Folder{Files: store, Package: "consensus", Corrupt: ErrCorruptSnapshot}
 }
 
-// readHeader takes the header off a snapshot; rest reads the application's state.
-func readHeader(r io.Reader) (header []byte, rest io.Reader, err error) {
+// readHeader finds the header of a snapshot. After the header, rest reads the application's state.
+func readHeader(r io.Reader) (header *io.LimitedReader, rest io.Reader, err error) {
 	buffered := bufio.NewReaderSize(r, 64<<10)
 	format, err := buffered.ReadByte()
 	if err != nil {
@@ -55,13 +55,5 @@ func readHeader(r io.Reader) (header []byte, rest io.Reader, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("consensus: snapshot header: %w", err)
 	}
-	// A false length takes no more memory than the input has bytes.
-	header, err = io.ReadAll(io.LimitReader(buffered, int64(min(length, math.MaxInt64))))
-	if err == nil && uint64(len(header)) < length {
-		err = io.ErrUnexpectedEOF
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("consensus: snapshot header: %w", err)
-	}
-	return header, buffered, nil
+	return &io.LimitedReader{R: buffered, N: int64(min(length, math.MaxInt64))}, buffered, nil
 }

@@ -501,17 +501,17 @@ func FuzzRestore(f *testing.F) {
 		if err != nil {
 			return
 		}
-		in := wire.NewReader(header)
+		in := wire.NewStream(nil, header)
 		index := in.Uvarint()
 		m := NewMachine(MachineConfig{StateMachine: anything{}})
 		if m.Restore(index, bytes.NewReader(b)) != nil {
 			require.Equal(t, 0, m.Sessions())
 			return
 		}
-		before := m.header()
+		before := headerOf(t, m)
 		again := NewMachine(MachineConfig{StateMachine: anything{}})
 		require.NoError(t, again.Restore(index, bytes.NewReader(capture(t, m))))
-		require.Equal(t, before, again.header())
+		require.Equal(t, before, headerOf(t, again))
 		e := envelope{kind: kindTick, stamp: 1 << 62}
 		_, _ = m.Apply(Committed{index + 1, []Entry{{Command: e.append(nil)}}})
 	})

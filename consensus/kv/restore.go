@@ -32,12 +32,33 @@ func checkEmpty(keys, leases int) error {
 
 // Restore implements [backup.Target]. The backup travels through the log, and its last command installs all keys at once.
 // Every replica must run a version with Restore. Config.Validate is not called. See [Store.Restored] for the numbers.
-// The error is ErrFull if the keys are over Config.MaxBytes. The chain may have four times that size, plus 64 MiB.
+// The error is ErrFull if the keys are over Config.MaxBytes. A backup.Set sends only the final state of a chain.
+// Any other reader may have four times that size, plus 64 MiB.
 func (c *Client) Restore(ctx context.Context, r io.Reader, gap uint64) error {
-	return dump.Send(r, rand.Uint64(), gap, func(p dump.Piece) error {
+	return dump.Send(dump.Merge(r, dumpKind, readItem), rand.Uint64(), gap, func(p dump.Piece) error {
 		_, _, err := c.do(ctx, p.Append(start(cmdRestore)))
 		return err
 	})
+}
+
+func readItem(r *wire.Reader) (key []byte, is dump.Item) {
+	numbers := 0
+	switch tag := r.Byte(); tag {
+	case tagSequence:
+		is, numbers = dump.Other, 1
+	case tagLease:
+		is, numbers = dump.Other, 2
+	case tagDeletion:
+		key, is = r.Bytes(), dump.Deletion
+	case tagKV:
+		key, _, is, numbers = r.Bytes(), r.Bytes(), dump.Value, 4
+	default:
+		r.Fail("tag %d", tag)
+	}
+	for range numbers {
+		r.Uvarint()
+	}
+	return key, is
 }
 
 // Empty reports whether the store has no key and no lease: see consensus.Restorable.

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"bufio"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"maps"
@@ -34,11 +35,15 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 		leases = wire.AppendVarint(wire.AppendUvarint(leases, id), int64(l.ttl))
 		leases = wire.AppendVarint(leases, l.expires.UnixNano())
 	}
-	frozen.leases = newLeases() // those of s go on
-	return func(w io.Writer) error { return frozen.write(w, leases) }, nil
+	var upload io.Reader
+	if !s.upload.Idle() {
+		upload, _ = s.upload.Encoding()
+	}
+	frozen.leases, frozen.upload = newLeases(), dump.Upload{} // those of s go on
+	return func(w io.Writer) error { return frozen.write(w, leases, upload) }, nil
 }
 
-func (s *state) write(w io.Writer, leases []byte) error {
+func (s *state) write(w io.Writer, leases []byte, upload io.Reader) error {
 	out := bufio.NewWriter(w)
 	var b []byte
 	flush := func() {
@@ -46,7 +51,7 @@ func (s *state) write(w io.Writer, leases []byte) error {
 		b = b[:0]
 	}
 	switch {
-	case !s.upload.Idle():
+	case upload != nil:
 		b = append(b, 3)
 	case s.settled:
 		b = append(b, 2)
@@ -71,8 +76,10 @@ func (s *state) write(w io.Writer, leases []byte) error {
 		}
 	}
 	b = append(b, leases...)
-	if !s.upload.Idle() {
-		b = wire.AppendBool(s.upload.Append(b), s.settled)
+	if upload != nil {
+		flush()
+		_, _ = io.Copy(out, upload)
+		b = wire.AppendBool(b, s.settled)
 	}
 	if s.settled {
 		b = s.bounds.append(b)
@@ -91,11 +98,7 @@ func nanos(t time.Time) int64 {
 
 // Restore replaces the state by the state in a snapshot. On an error nothing has changed.
 func (s *Store) Restore(from io.Reader) error {
-	b, err := io.ReadAll(from)
-	if err != nil {
-		return fmt.Errorf("kv: snapshot: %w", err)
-	}
-	restored, err := readState(b, s.priorities)
+	restored, err := readState(from, s.priorities)
 	if err != nil {
 		return fmt.Errorf("kv: snapshot: %w", err)
 	}
@@ -111,9 +114,14 @@ func (s *Store) Restore(from io.Reader) error {
 	return nil
 }
 
-func readState(b []byte, p priorities) (*state, error) {
-	r := wire.NewReader(b)
-	f, err := r.Format(snapshotFormat, "kv snapshot")
+// streamKV is readKV for a snapshot. It copies the value, which would pin the buffer.
+func streamKV(r *wire.Stream) KV {
+	return KV{Key: r.String(), Value: slices.Clone(r.Bytes()), Create: r.Uvarint(), Mod: r.Uvarint(), Version: r.Uvarint(), Lease: r.Uvarint()}
+}
+
+func readState(from io.Reader, p priorities) (*state, error) {
+	r := wire.NewStream(nil, from)
+	f, err := r.Ahead(1).Format(snapshotFormat, "kv snapshot")
 	if err != nil {
 		return nil, err
 	}
@@ -123,8 +131,7 @@ func readState(b []byte, p priorities) (*state, error) {
 	}
 	s.sequence, s.revision = r.Uvarint(), r.Uvarint()
 	for range r.Count(minKV) {
-		k := readKV(&r)
-		k.Value = slices.Clone(k.Value) // not to pin the whole snapshot
+		k := streamKV(&r)
 		if k.Version == 0 {
 			r.Fail("key without a version")
 		}
@@ -145,7 +152,7 @@ func readState(b []byte, p priorities) (*state, error) {
 		s.upload = dump.ReadUpload(&r)
 	}
 	if f == 2 || f == 3 && r.Bool() {
-		s.bounds, s.settled = readBounds(&r), true
+		s.bounds, s.settled = readBounds(r.Ahead(3*binary.MaxVarintLen64)), true
 	}
 	if err := r.Done(); err != nil {
 		return nil, err
@@ -165,12 +172,11 @@ func (s *state) attachKeys(p priorities) error {
 	return nil
 }
 
-func (s *state) readRevision(r *wire.Reader, p priorities) {
+func (s *state) readRevision(r *wire.Stream, p priorities) {
 	s.revision++
 	next := revision{number: s.revision}
 	for range r.Count(minKV) {
-		e := Event{KV: readKV(r)}
-		e.KV.Value = slices.Clone(e.KV.Value)
+		e := Event{KV: streamKV(r)}
 		if e.Deleted() {
 			next.deletes++
 			s.root = s.root.remove(e.KV.Key)

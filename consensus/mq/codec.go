@@ -22,16 +22,19 @@ func encoder(format byte, size int) *codec {
 type codec struct {
 	reading bool
 	format  byte
-	in      wire.Reader
+	in      wire.Stream
 	out     []byte
 	topic   string // the last decoded topic; a run of messages shares this string
 }
 
-func decoder(b []byte) *codec { return &codec{reading: true, in: wire.NewReader(b)} }
+func decoder(b []byte) *codec { return &codec{reading: true, in: wire.NewStream(b, nil)} }
 
 // decode checks the header, and then that read consumes the rest.
 func decode(b []byte, what string, newest byte, read func(*codec)) error {
-	c := decoder(b)
+	return decoder(b).decode(what, newest, read)
+}
+
+func (c *codec) decode(what string, newest byte, read func(*codec)) error {
 	if header := c.in.Fixed(1 + len(magic)); len(header) == 0 || header[0] == 0 || string(header[1:]) != magic {
 		c.in.Fail("bad header")
 	} else if c.format = header[0]; c.format > newest {
@@ -61,7 +64,7 @@ func number[T ~int | ~int64 | ~uint8 | ~uint16 | ~uint32 | ~uint64](c *codec, fi
 func list[T any](c *codec, items *[]T, limit int, each func(*T)) {
 	if !c.reading {
 		c.out = wire.AppendUvarint(c.out, uint64(len(*items)))
-	} else if n := c.in.Int(min(limit, c.in.Len())); n > 0 {
+	} else if n := c.in.Int(min(limit, c.in.Ahead(limit).Len())); n > 0 {
 		*items = slices.Grow((*items)[:0], n)[:n]
 	}
 	for i := 0; i < len(*items) && c.in.Err() == nil; i++ {

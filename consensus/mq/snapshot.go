@@ -2,10 +2,11 @@ package mq
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"math"
 	"slices"
+
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // stream is the codec of a snapshot: the header, the globals, and the resources in the order of their ids.
@@ -104,13 +105,10 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 
 // Restore replaces the state by a snapshot. After an error the state is unchanged.
 func (s *Store) Restore(r io.Reader) error {
-	data, err := io.ReadAll(r)
-	if err != nil {
-		return fmt.Errorf("mq: read snapshot: %w", err)
-	}
 	restored := newState(s.cfg, &s.news)
 	restored.bug = s.state.bug
-	if err := decode(data, "snapshot", secondRules, func(c *codec) { restored.restore(&stream{codec: c}) }); err != nil {
+	in := &codec{reading: true, in: wire.NewStream(nil, r)}
+	if err := in.decode("snapshot", secondRules, func(c *codec) { restored.restore(&stream{codec: c}) }); err != nil {
 		return err
 	}
 	s.mu.Lock()

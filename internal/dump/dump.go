@@ -31,16 +31,20 @@ type Header struct {
 	Since, Through uint64
 }
 
+func (h Header) encode() []byte {
+	b := wire.AppendUvarint(wire.AppendUvarint(wire.AppendString([]byte{format}, h.Kind), h.Since), h.Through)
+	if strings.Contains(h.Kind, tagMark) {
+		b[0] = formatTagged
+	}
+	return b
+}
+
 // frameWriter writes each non-empty Write as one frame.
 type frameWriter struct{ w io.Writer }
 
 // Write writes a whole dump, whose frames come from fill.
 func Write(w io.Writer, h Header, fill func(frames io.Writer) error) error {
-	header := wire.AppendUvarint(wire.AppendUvarint(wire.AppendString([]byte{format}, h.Kind), h.Since), h.Through)
-	if strings.Contains(h.Kind, tagMark) {
-		header[0] = formatTagged
-	}
-	if _, err := (frameWriter{w}).Write(header); err != nil {
+	if _, err := (frameWriter{w}).Write(h.encode()); err != nil {
 		return err
 	}
 	if err := fill(frameWriter{w}); err != nil {

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
+
+const pieceBytes = 512 << 10
 
 // Piece is one command of a restore through a replicated log. The last piece has no data.
 type Piece struct {
@@ -28,7 +29,7 @@ func ReadPiece(r *wire.Reader) Piece { return Piece{r.Uint64(), r.Uvarint(), r.U
 // Send proposes the content of r in pieces. It halves their size while propose returns coterie.ErrTooLarge.
 func Send(r io.Reader, id, gap uint64, propose func(Piece) error) error {
 	var buffer bytes.Buffer
-	p, size := Piece{ID: id, Gap: gap}, 512<<10
+	p, size := Piece{ID: id, Gap: gap}, pieceBytes
 	for {
 		if _, err := buffer.ReadFrom(io.LimitReader(r, int64(size-buffer.Len()))); err != nil {
 			return err
@@ -74,7 +75,7 @@ func (u *Upload) Add(p Piece, limit uint64) (whole io.Reader, err error) {
 	return whole, nil
 }
 
-// Join reads slices one after another.
+// Join reads slices one after another, and releases each slice that was read.
 func Join(pieces [][]byte) io.Reader {
 	readers := make([]io.Reader, len(pieces))
 	for i, piece := range pieces {
@@ -83,17 +84,18 @@ func Join(pieces [][]byte) io.Reader {
 	return io.MultiReader(readers...)
 }
 
-// Append appends the encoding that ReadUpload reads.
-func (u *Upload) Append(b []byte) []byte {
-	b = slices.Grow(wire.AppendUvarint(wire.AppendUint64(b, u.id), u.size), int(u.size))
-	for _, piece := range u.pieces {
-		b = append(b, piece...)
-	}
-	return b
+// Encoding returns the bytes that ReadUpload reads, and their number. It copies no piece, and releases each piece that
+// was read. Later changes of the Upload do not show.
+func (u *Upload) Encoding() (r io.Reader, size int) {
+	head := wire.AppendUvarint(wire.AppendUint64(nil, u.id), u.size)
+	return Join(append([][]byte{head}, u.pieces...)), len(head) + int(u.size)
 }
 
-// ReadUpload reads an Upload.
-func ReadUpload(r *wire.Reader) Upload {
-	id, data := r.Uint64(), r.Bytes()
-	return Upload{id, uint64(len(data)), [][]byte{data}}
+// ReadUpload reads an Upload. It keeps pieces, so that the end of the restore can release them one by one.
+func ReadUpload(r *wire.Stream) Upload {
+	u := Upload{id: r.Uint64(), size: r.Uvarint()}
+	for left := u.size; left > 0 && r.Err() == nil; left -= min(left, pieceBytes) {
+		u.pieces = append(u.pieces, r.Fixed(int(min(left, pieceBytes))))
+	}
+	return u
 }

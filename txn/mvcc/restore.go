@@ -57,7 +57,7 @@ func (s *Store) checkEmpty() error {
 // above the times of the lost store. Do not choose a gap that puts the store further ahead than the clock's MaxOffset.
 func (s *Store) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 	im := image{changes: map[string]write{}}
-	h, err := dump.Read(r, dumpKind, im.add)
+	h, err := dump.Read(dump.Merge(r, dumpKind, readItem), dumpKind, im.add)
 	floor, overflow := dump.Skip(h.Through, gap)
 	if err = cmp.Or(err, overflow, s.readInterval(ctx), ctx.Err()); err != nil {
 		return fmt.Errorf("mvcc: restore: %w", err)
@@ -74,6 +74,14 @@ func readRow(r *wire.Reader) (key []byte, w write) {
 		w.value = r.Bytes()
 	}
 	return key, w
+}
+
+func readItem(r *wire.Reader) ([]byte, dump.Item) {
+	key, w := readRow(r)
+	if w.deleted {
+		return key, dump.Deletion
+	}
+	return key, dump.Value
 }
 
 func (im *image) add(h dump.Header, r *wire.Reader) {
