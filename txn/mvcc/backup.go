@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -70,12 +71,14 @@ func (c *changeLog) add(key string, v *version) {
 	}
 }
 
-// Freeze implements [backup.Source]. With a Config.History it is FreezeAt at the present time.
+// Freeze implements [backup.Source]. It first waits for the decisions of the transactions that are prepared, because
+// their coordinators may have acknowledged them. If ctx ends before, the error names these transactions.
+// With a Config.History it then is FreezeAt at the present time.
 //
 // From its first backup on, the store remembers 8 MiB of written keys and 8 MiB of deleted keys, with 24 bytes more
 // for each. After more writes an incremental backup scans all keys. After more deletions, or a restart, it is full.
 func (s *Store) Freeze(ctx context.Context) (backup.View, error) {
-	if err := s.Err(); err != nil {
+	if err := s.awaitPrepared(ctx); err != nil {
 		return nil, err
 	}
 	if s.cfg.History == 0 {
@@ -86,6 +89,25 @@ func (s *Store) Freeze(ctx context.Context) (backup.View, error) {
 		return nil, err
 	}
 	return s.FreezeAt(ctx, now)
+}
+
+// awaitPrepared waits until the transactions that are prepared now are decided, and their writes are visible.
+func (s *Store) awaitPrepared(ctx context.Context) error {
+	s.mu.Lock()
+	prepared := slices.DeleteFunc(slices.Collect(maps.Values(s.known)), func(tx *Tx) bool { return tx.state.load() != statePrepared })
+	err := s.awaitUndecided(ctx, func() []*Tx {
+		prepared = slices.DeleteFunc(prepared, func(tx *Tx) bool { return s.known[tx.id] != tx })
+		return prepared
+	})
+	var l *logged
+	if err == nil && s.visible.Load() < s.last {
+		l = s.enqueue(nil, 0)
+	}
+	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	return l.await(ctx)
 }
 
 // FreezeAt implements [backup.TimedSource]. It waits and fails as [Store.ReadAt] does.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/txn"
 )
 
 // Errors of [Store.ReadAt]. They come wrapped: test with errors.Is.
@@ -87,17 +88,52 @@ func (h *history) wakeReaders() {
 	}
 }
 
-// blocked returns a channel to wait on if a prepared transaction may commit at or below t, and otherwise nil.
-func (h *history) blocked(t uint64) <-chan struct{} {
-	for _, earliest := range h.undecided {
+// blocking returns the prepared transactions that may commit at or below t.
+func (h *history) blocking(t uint64) (prepared []*Tx) {
+	for tx, earliest := range h.undecided {
 		if earliest <= t {
-			if h.decided == nil {
-				h.decided = make(chan struct{})
-			}
-			return h.decided
+			prepared = append(prepared, tx)
 		}
 	}
-	return nil
+	return prepared
+}
+
+// awaitUndecided waits until the function undecided returns no transaction. The caller holds mu, which is free during
+// the wait.
+func (s *Store) awaitUndecided(ctx context.Context, undecided func() []*Tx) error {
+	for left := undecided(); len(left) > 0; left = undecided() {
+		if err := errors.Join(s.failure, ctx.Err()); err != nil {
+			var ids []txn.ID
+			for _, tx := range left[:min(len(left), 8)] {
+				ids = append(ids, tx.id)
+			}
+			return fmt.Errorf("a prepared transaction is undecided: %q, of %d in all: %w", ids, len(left), err)
+		}
+		if s.history.decided == nil {
+			s.history.decided = make(chan struct{})
+		}
+		decided := s.history.decided
+		s.mu.Unlock()
+		select {
+		case <-decided:
+		case <-ctx.Done():
+		}
+		s.mu.Lock()
+	}
+	return s.failure
+}
+
+// await is wait for a reader, whose outcome is never unknown.
+func (l *logged) await(ctx context.Context) error {
+	if l == nil {
+		return nil
+	}
+	select {
+	case <-l.done:
+		return l.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // ReadAt returns a read-only transaction that sees exactly the commits at or below t. With one t over several stores,
@@ -135,15 +171,10 @@ func (s *Store) beginAt(ctx context.Context, tx *Tx) error {
 		return err
 	}
 	l, err := s.awaitDecisions(ctx, tx)
-	if l == nil {
+	if err != nil {
 		return err
 	}
-	select {
-	case <-l.done:
-		return l.err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return l.await(ctx)
 }
 
 // awaitDecisions registers a reader and waits until all versions at its time are installed. It returns the record that
@@ -156,16 +187,8 @@ func (s *Store) awaitDecisions(ctx context.Context, tx *Tx) (*logged, error) {
 	}
 	h := &s.history
 	h.readers.begin(tx, nil)
-	for decided := h.blocked(tx.snapshot); decided != nil; decided = h.blocked(tx.snapshot) {
-		s.mu.Unlock()
-		select {
-		case <-decided:
-		case <-ctx.Done():
-		}
-		s.mu.Lock()
-		if err := errors.Join(s.failure, ctx.Err()); err != nil {
-			return nil, fmt.Errorf("a prepared transaction is undecided: %w", err)
-		}
+	if err := s.awaitUndecided(ctx, func() []*Tx { return h.blocking(tx.snapshot) }); err != nil {
+		return nil, err
 	}
 	if s.visible.Load() < s.last {
 		return s.enqueue(nil, 0), nil
