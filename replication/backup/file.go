@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -46,10 +47,11 @@ const (
 )
 
 type blockWriter struct {
-	ctx  context.Context
-	file io.Writer
-	sum  *xxhash.Digest
-	size int64
+	ctx   context.Context
+	file  io.Writer
+	sum   *xxhash.Digest
+	size  int64
+	tally *tally
 }
 
 // Write writes data as one block or more.
@@ -75,16 +77,17 @@ func (w *blockWriter) block(data []byte) error {
 		return err
 	}
 	_, err := w.file.Write(data)
+	w.tally.add(len(head) + len(data))
 	return errors.Join(err, w.ctx.Err())
 }
 
-// writeFile makes a durable file. After an error the file does not exist.
-func (s *Set) writeFile(ctx context.Context, name, label string, fill func(io.Writer) error) (size int64, err error) {
+// writeFile makes a durable file. After an error it has left no file.
+func (s *Set) writeFile(ctx context.Context, name, label string, t *tally, fill func(io.Writer) error) (size int64, err error) {
 	file, err := s.files.Create(name)
 	if err != nil {
 		return 0, err
 	}
-	w := &blockWriter{ctx: ctx, file: file, sum: xxhash.New()}
+	w := &blockWriter{ctx: ctx, file: file, sum: xxhash.New(), tally: t}
 	buffer := bufio.NewWriterSize(w, blockBytes)
 	if err = w.block([]byte(label)); err == nil {
 		err = fill(buffer)
@@ -94,7 +97,7 @@ func (s *Set) writeFile(ctx context.Context, name, label string, fill func(io.Wr
 	}
 	if aborter, ok := file.(interface{ Abort() }); ok && err != nil {
 		aborter.Abort()
-	} else if err = errors.Join(err, file.Close()); err != nil {
+	} else if err = errors.Join(err, file.Close()); err != nil && !errors.Is(err, fs.ErrExist) {
 		err = errors.Join(err, s.files.Remove(name))
 	}
 	return w.size, err
@@ -105,6 +108,7 @@ type fileReader struct {
 	ctx         context.Context
 	files       coterie.Snapshots
 	name, label string
+	tally       *tally
 
 	file           io.ReadCloser
 	sum            *xxhash.Digest
@@ -166,6 +170,7 @@ func (r *fileReader) open() error {
 		return fmt.Errorf("%w: format 0", ErrCorrupt)
 	}
 	r.offset = 1
+	r.tally.add(1)
 	label, err := r.block()
 	if err == nil && string(label) != r.label {
 		r.offset, err = 1, fmt.Errorf("%w: its label is %.200q instead of %q", ErrForeign, label, r.label)
@@ -188,6 +193,7 @@ func (r *fileReader) block() ([]byte, error) {
 		return nil, fmt.Errorf("%w: wrong checksum", ErrCorrupt)
 	}
 	r.offset += blockHead + int64(size)
+	r.tally.add(blockHead + int(size))
 	return r.buffer[:size], nil
 }
 

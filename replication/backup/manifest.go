@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -33,8 +34,21 @@ type chain struct {
 // part is one file of a chain.
 type part struct {
 	id       ID
-	identity uint64 // random
+	identity uint64 // 48 random bits that name the moment of the freeze, and 16 bits for the number of the group
 	size     int64
+}
+
+const groupBits = 16
+
+func newMoment() uint64 { return rand.Uint64() << groupBits }
+
+func (c chain) last() part { return c.parts[len(c.parts)-1] }
+
+func (c chain) size() (bytes int64) {
+	for _, p := range c.parts {
+		bytes += p.size
+	}
+	return bytes
 }
 
 func (id ID) file() string               { return fmt.Sprintf("%08d.manifest", id) }

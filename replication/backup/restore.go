@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/dump"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -17,16 +18,23 @@ const DefaultGap = 1_000_000_000
 // Verify reads every file that a backup needs, and checks its label and its checksums. It returns a [*FileError]
 // for each bad group, joined.
 func (s *Set) Verify(ctx context.Context, id ID) error {
+	unlock, err := s.locks.take(ctx, reading)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	m, err := s.readManifest(ctx, id)
 	for _, group := range sortedNames(m.groups) {
-		err = errors.Join(err, s.read(ctx, m, group, discard))
+		err = errors.Join(err, s.verify(ctx, group, m.groups[group]))
 	}
 	return err
 }
 
-func discard(r io.Reader) error {
-	_, err := io.Copy(io.Discard, r)
-	return err
+func (s *Set) verify(ctx context.Context, group string, c chain) error {
+	return s.read(ctx, group, c, s.tally(group, Checking, c.size()), func(r io.Reader) error {
+		_, err := io.Copy(io.Discard, r)
+		return err
+	})
 }
 
 // Restore verifies the named groups of a backup, and restores them in the order of their names. Restore groups that
@@ -45,6 +53,11 @@ func (s *Set) RestoreWithGap(ctx context.Context, id ID, into Into, gap uint64) 
 	if err := checkGroups(into); err != nil {
 		return err
 	}
+	unlock, err := s.locks.take(ctx, reading)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	m, err := s.readManifest(ctx, id)
 	if err != nil {
 		return err
@@ -60,41 +73,43 @@ func (s *Set) RestoreWithGap(ctx context.Context, id ID, into Into, gap uint64) 
 		if _, ok := m.groups[group]; !ok {
 			return &FileError{File: id.file(), Err: fmt.Errorf("%w: it has %q, but not %q", ErrForeign, sortedNames(m.groups), group)}
 		}
-		if err := s.check(ctx, m, group, into[group]); err != nil {
+		if err := s.check(ctx, group, m.groups[group], into[group]); err != nil {
 			return err
 		}
 	}
 	for _, group := range sortedNames(into) {
-		if err := s.read(ctx, m, group, func(r io.Reader) error { return into[group].Restore(ctx, r, gap) }); err != nil {
+		c := m.groups[group]
+		restore := func(r io.Reader) error { return into[group].Restore(ctx, r, gap) }
+		if err := s.read(ctx, group, c, s.tally(group, Restoring, c.size()), restore); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Set) check(ctx context.Context, m manifest, group string, target Target) error {
+func (s *Set) check(ctx context.Context, group string, c chain, target Target) error {
 	checker, ok := target.(Checker)
-	if err := s.read(ctx, m, group, discard); err != nil || !ok {
+	if err := s.verify(ctx, group, c); err != nil || !ok {
 		return err
 	}
-	return s.read(ctx, m, group, func(r io.Reader) error {
+	return s.read(ctx, group, c, nil, func(r io.Reader) error {
 		err := checker.CheckRestore(ctx, r)
 		if errors.Is(err, wire.ErrMalformed) {
 			err = fmt.Errorf("%w: %w", ErrForeign, err)
 		} else if _, newer := errors.AsType[*coterie.FormatError](err); !newer {
 			return err
 		}
-		return &FileError{File: m.groups[group].parts[0].file(), Err: err}
+		return &FileError{File: c.parts[0].file(), Err: err}
 	})
 }
 
 // read passes the data of a group's chain to use.
-func (s *Set) read(ctx context.Context, m manifest, group string, use func(io.Reader) error) error {
+func (s *Set) read(ctx context.Context, group string, c chain, t *tally, use func(io.Reader) error) error {
 	var files []io.Reader
-	for _, p := range m.groups[group].parts {
-		file := &fileReader{ctx: ctx, files: s.files, name: p.file(), label: p.label(group)}
+	for _, p := range c.parts {
+		file := &fileReader{ctx: ctx, files: s.files, name: p.file(), label: p.label(group), tally: t}
 		defer file.close()
 		files = append(files, file)
 	}
-	return groupError(group, use(io.MultiReader(files...)))
+	return groupError(group, use(dump.NewChain(files)))
 }

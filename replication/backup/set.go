@@ -4,46 +4,40 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/replication/wal"
+	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
 // ID numbers the backups of a Set, from 1.
 type ID uint64
 
-// Set is the backups in one place. It is safe for concurrent use, and needs no Close. Calls of Take and Prune wait for
-// each other.
+// Set is the backups in one place. It is safe for concurrent use, and needs no Close. The package comment says which
+// calls wait for each other.
 type Set struct {
-	files   coterie.Snapshots
-	writing chan struct{} // holds one element during Take or Prune
+	files    coterie.Snapshots
+	locks    *locks
+	reporter *reporter // nil without WithProgress
 }
 
-// Open returns the backups in a folder of their own. It makes the folder if needed, and deletes its *.tmp files.
+// Open returns the backups in a folder of their own. It makes the folder if needed, and changes nothing in it.
+// Any number of Sets and processes may use the folder.
 func Open(dir string) (*Set, error) {
-	files, err := wal.OpenSnapshots(dir)
-	if err != nil {
+	if dir == "" {
+		return nil, errors.New("backup: the folder has no name")
+	}
+	if err := (vfs.OS{}).MkdirMode(filepath.Clean(dir), 0o700); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
-	return New(files), nil
+	return &Set{files: folder(dir), locks: newLocks(folder(dir))}, nil
 }
 
-// New returns the backups in any storage, such as an adapter for a cloud store. Do not pass the Snapshots of a node,
-// because a node deletes the files that it does not know.
-func New(files coterie.Snapshots) *Set { return &Set{files, make(chan struct{}, 1)} }
-
-func (s *Set) lock(ctx context.Context) error {
-	select {
-	case s.writing <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (s *Set) unlock() { <-s.writing }
+// New returns the backups in any storage, such as an adapter for a cloud store. Such a storage has no lock, so use one
+// Set for it at a time. Do not pass the Snapshots of a node, because a node deletes the files that it does not know.
+func New(files coterie.Snapshots) *Set { return &Set{files: files, locks: newLocks("")} }
 
 // scan returns the backups, oldest first, and the names of all data files.
 func (s *Set) scan() (ids []ID, data map[string]bool, err error) {
@@ -77,6 +71,10 @@ type Info struct {
 	Groups []string // sorted
 	Bytes  int64    // of the data files that this backup has added
 	Full   bool     // it needs no file of an earlier backup
+
+	// OneMoment says that all groups show the same moment, so that no transaction across them is cut in half. That holds
+	// for a single group, and if all sources were a [TimedSource]. Release 2 did not record it for several groups.
+	OneMoment bool
 }
 
 // Info describes a backup without reading its data. The error is a [*FileError].
@@ -86,43 +84,12 @@ func (s *Set) Info(ctx context.Context, id ID) (Info, error) {
 		return Info{}, err
 	}
 	info := Info{Taken: m.taken, Groups: sortedNames(m.groups), Full: true}
+	moments := map[uint64]bool{}
 	for _, c := range m.groups {
-		info.Bytes += c.parts[len(c.parts)-1].size
+		info.Bytes += c.last().size
 		info.Full = info.Full && len(c.parts) == 1
+		moments[c.last().identity>>groupBits] = true
 	}
+	info.OneMoment = len(moments) == 1
 	return info, nil
-}
-
-// Prune removes all but the newest keep backups, and the data files that no remaining backup needs. It removes nothing
-// unless the newest backup passes [Set.Verify]. It counts backups whatever their groups are, so give each Take all groups.
-func (s *Set) Prune(ctx context.Context, keep int) error {
-	if keep < 1 {
-		return fmt.Errorf("backup: Prune must keep at least 1 backup, not %d", keep)
-	}
-	if err := s.lock(ctx); err != nil {
-		return err
-	}
-	defer s.unlock()
-	ids, unused, err := s.scan()
-	if err != nil || len(ids) == 0 {
-		return err
-	}
-	var obsolete []string // manifests first, so that a crash leaves no backup without its data
-	for ; len(ids) > keep; ids = ids[1:] {
-		obsolete = append(obsolete, ids[0].file())
-	}
-	err = s.Verify(ctx, ids[len(ids)-1])
-	for _, id := range ids {
-		m, unreadable := s.readManifest(ctx, id)
-		err = errors.Join(err, unreadable)
-		for _, c := range m.groups {
-			for _, p := range c.parts {
-				delete(unused, p.file())
-			}
-		}
-	}
-	for obsolete = append(obsolete, sortedNames(unused)...); err == nil && len(obsolete) > 0; obsolete = obsolete[1:] {
-		err = s.files.Remove(obsolete[0])
-	}
-	return err
 }

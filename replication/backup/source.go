@@ -18,11 +18,13 @@ var (
 
 // Source is a store that can be copied while it runs.
 type Source interface {
-	// Freeze fixes the present state without copying it. The View outlives ctx.
+	// Freeze fixes the present state without copying it. The state has every write that was acknowledged before the
+	// call, so Freeze may have to wait for a decision that is on its way. The View outlives ctx.
 	Freeze(ctx context.Context) (View, error)
 }
 
 // TimedSource is a Source that takes part in transactions with other stores. Take reads all of them at one time.
+// Before it chooses that time, it calls Freeze and closes the View, so that the time is above all acknowledged commits.
 type TimedSource interface {
 	Source
 	// Now returns a time above all commits of the store so far.

@@ -5,21 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
+	"io/fs"
+	"slices"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie/clock"
 )
 
-// Take freezes all sources, writes a backup, and returns when it is durable. For each group it writes the changes since
-// the newest backup. It writes a group's whole state in these cases:
-//   - The newest backup lacks the group, lacks one of its files, or is of another store.
+// Take freezes all sources, writes a backup, and returns when it is durable. It works on all groups at the same time.
+// For each group it writes the changes since the newest backup. It writes a group's whole state in these cases:
+//   - The newest backup lacks the group, or is of another store.
+//   - A file of the group's chain is missing or damaged. Take reads the whole chain to find out.
 //   - The store no longer knows its changes.
 //   - The chain has 256 files, or its changes exceed its full backup by 1 MiB.
 //
-// Take does not read the earlier data. If [Set.Verify] finds damage, call [Set.TakeFull].
+// Take waits for the decisions of prepared transactions, as long as ctx allows. Its error then names them.
 func (s *Set) Take(ctx context.Context, sources map[string]Source) (ID, error) {
 	return s.take(ctx, sources, false)
 }
@@ -33,33 +34,24 @@ func (s *Set) take(ctx context.Context, sources map[string]Source, full bool) (I
 	if err := checkGroups(sources); err != nil {
 		return 0, err
 	}
-	if err := s.lock(ctx); err != nil {
-		return 0, err
-	}
-	defer s.unlock()
-	id, parents, err := s.next(ctx, full)
+	unlock, err := s.locks.take(ctx, writing)
 	if err != nil {
 		return 0, err
 	}
-	m, groups := manifest{time.Now(), map[string]chain{}}, sortedNames(sources)
-	views, err := freeze(ctx, groups, sources)
-	for i, view := range views {
-		if err == nil {
-			m.groups[groups[i]], err = s.extend(ctx, parents[groups[i]], id, groups[i], view)
-		}
-		if view != nil {
-			err = errors.Join(err, view.Close())
-		}
+	defer unlock()
+	id, parents, err := s.next(ctx, sources, full)
+	if err != nil {
+		return 0, err
+	}
+	m := manifest{taken: time.Now()}
+	if m.groups, err = s.writeGroups(ctx, id, sources, parents); err == nil {
+		err = s.publish(ctx, id, m)
 	}
 	if err == nil {
-		if _, err = s.writeFile(ctx, id.file(), id.file(), m.write); err == nil {
-			return id, nil
-		}
+		return id, nil
 	}
 	for _, c := range m.groups {
-		if len(c.parts) > 0 {
-			err = errors.Join(err, s.files.Remove(c.parts[len(c.parts)-1].file()))
-		}
+		err = errors.Join(err, s.files.Remove(c.last().file()))
 	}
 	return 0, err
 }
@@ -78,8 +70,8 @@ func checkGroups[Store comparable](groups map[string]Store) error {
 }
 
 // next returns the next ID, and the chains that it may continue.
-func (s *Set) next(ctx context.Context, full bool) (ID, map[string]chain, error) {
-	ids, present, err := s.scan()
+func (s *Set) next(ctx context.Context, sources map[string]Source, full bool) (ID, map[string]chain, error) {
+	ids, _, err := s.scan()
 	if err != nil || len(ids) == 0 {
 		return 1, nil, err
 	}
@@ -92,70 +84,139 @@ func (s *Set) next(ctx context.Context, full bool) (ID, map[string]chain, error)
 		return 0, nil, fmt.Errorf("%w; start a new chain by TakeFull", err)
 	}
 	for group, c := range m.groups {
-		size, complete := int64(0), true
-		for _, p := range c.parts {
-			size, complete = size+p.size, complete && present[p.file()]
-		}
-		if !complete || len(c.parts) == maxChain || size > 2*c.parts[0].size+1<<20 {
+		long := len(c.parts) == maxChain || c.size() > 2*c.parts[0].size+1<<20
+		if long || sources[group] == nil || c.through == 0 || s.verify(ctx, group, c) != nil {
 			delete(m.groups, group)
 		}
 	}
-	return newest + 1, m.groups, nil
+	return newest + 1, m.groups, ctx.Err()
 }
 
-// freeze freezes all sources at once, so that the common time does not leave one history while another store waits.
-// It also returns the open views after an error.
-func freeze(ctx context.Context, groups []string, sources map[string]Source) ([]View, error) {
-	var at clock.Timestamp
-	timed := map[string]TimedSource{}
-	for _, group := range groups {
-		if source, ok := sources[group].(TimedSource); ok {
-			now, err := source.Now(ctx)
-			if err != nil {
-				return nil, groupError(group, err)
-			}
-			timed[group], at.Time = source, max(at.Time, now.Time)
-		}
+// writeGroups writes one file for each group. No View waits for another group, because a store may drop an unused View.
+// After an error writeGroups returns the chains that have got their file.
+func (s *Set) writeGroups(ctx context.Context, id ID, sources map[string]Source, parents map[string]chain) (map[string]chain, error) {
+	groups := sortedNames(sources)
+	timed := slices.DeleteFunc(slices.Clone(groups), func(group string) bool {
+		_, ok := sources[group].(TimedSource)
+		return !ok
+	})
+	if len(timed) == 1 {
+		timed = nil
 	}
-	views := make([]View, len(groups))
-	all, ctx := errgroup.WithContext(ctx)
+	at, err := commonTime(ctx, timed, sources)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	chains, common := map[string]chain{}, newMoment()
+	return chains, eachGroup(ctx, groups, func(ctx context.Context, i int, group string) (err error) {
+		var view View
+		moment := common
+		if slices.Contains(timed, group) {
+			view, err = sources[group].(TimedSource).FreezeAt(ctx, at)
+		} else {
+			moment = newMoment()
+			view, err = sources[group].Freeze(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		c, err := s.extend(ctx, parents[group], part{id: id, identity: moment | uint64(i)}, group, view)
+		if err == nil {
+			mu.Lock()
+			chains[group] = c
+			mu.Unlock()
+		}
+		return errors.Join(err, view.Close())
+	})
+}
+
+// commonTime returns a time above all acknowledged commits of the groups. Now alone is not enough: a decision that is
+// still on its way can bring a later time, from a store that is not in the backup. Freeze waits for such decisions.
+func commonTime(ctx context.Context, groups []string, sources map[string]Source) (at clock.Timestamp, err error) {
+	times := make([]clock.Timestamp, len(groups))
+	err = eachGroup(ctx, groups, func(ctx context.Context, _ int, group string) error {
+		view, err := sources[group].Freeze(ctx)
+		if err != nil {
+			return err
+		}
+		return view.Close()
+	})
+	if err != nil {
+		return at, err
+	}
+	err = eachGroup(ctx, groups, func(ctx context.Context, i int, group string) (err error) {
+		times[i], err = sources[group].(TimedSource).Now(ctx)
+		return err
+	})
+	for _, t := range times {
+		at.Time = max(at.Time, t.Time)
+	}
+	return at, err
+}
+
+// eachGroup runs f for all groups at once, and stops the others when one fails. It joins the errors, except those that
+// the stop has caused.
+func eachGroup(ctx context.Context, groups []string, f func(ctx context.Context, i int, group string) error) error {
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	errs := make([]error, len(groups))
+	var wg sync.WaitGroup
 	for i, group := range groups {
-		all.Go(func() (err error) {
-			if source := timed[group]; source != nil && len(timed) > 1 {
-				views[i], err = source.FreezeAt(ctx, at)
-			} else {
-				views[i], err = sources[group].Freeze(ctx)
+		wg.Go(func() {
+			err := f(running, i, group)
+			if stopped := running.Err() != nil && ctx.Err() == nil; err != nil && (!stopped || !errors.Is(err, context.Canceled)) {
+				errs[i] = groupError(group, err)
+				stop()
 			}
-			return groupError(group, err)
 		})
 	}
-	return views, all.Wait()
+	wg.Wait()
+	return errors.Join(errs...)
 }
 
-// extend writes the next file of a chain, or starts a new chain.
-func (s *Set) extend(ctx context.Context, c chain, id ID, group string, view View) (_ chain, err error) {
+// extend writes p as the next file of a chain, or starts a new chain with it.
+func (s *Set) extend(ctx context.Context, c chain, p part, group string, view View) (_ chain, err error) {
 	var origin uint64
 	if v, ok := view.(interface{ Origin() uint64 }); ok {
 		origin = v.Origin()
 	}
-	if c.origin != origin || c.through == 0 {
+	if c.origin != origin {
 		c = chain{origin: origin}
 	}
-	p, since := part{id: id, identity: rand.Uint64()}, c.through
-	p.size, err = s.writeFile(ctx, p.file(), p.label(group), func(w io.Writer) (err error) {
+	since := c.through
+	p.size, err = s.writeFile(ctx, p.file(), p.label(group), s.tally(group, Writing, 0), func(w io.Writer) (err error) {
 		if c.through, err = view.Write(ctx, since, w); err == nil && c.through < since {
 			return ErrNeedFull
 		}
 		return err
 	})
-	switch {
-	case errors.Is(err, ErrNeedFull) && since > 0:
-		return s.extend(ctx, chain{}, id, group, view)
-	case err != nil:
-		return chain{}, groupError(group, err)
+	if errors.Is(err, ErrNeedFull) && since > 0 {
+		return s.extend(ctx, chain{}, p, group, view)
 	}
 	c.parts = append(c.parts, p)
-	return c, nil
+	return c, err
+}
+
+// publish writes the manifest. It first looks for the traces of a writer that the lock does not hold back: a process of
+// release 2, or a second Set on the storage of [New].
+func (s *Set) publish(ctx context.Context, id ID, m manifest) error {
+	ids, present, err := s.scan()
+	if err != nil {
+		return err
+	}
+	if slices.Contains(ids, id) {
+		return &FileError{File: id.file(), Err: fmt.Errorf("%w: another writer has made it; take the backup again", fs.ErrExist)}
+	}
+	for _, c := range m.groups {
+		for _, p := range c.parts {
+			if !present[p.file()] {
+				return &FileError{File: p.file(), Err: fmt.Errorf("%w: another writer has removed it; take the backup again", fs.ErrNotExist)}
+			}
+		}
+	}
+	_, err = s.writeFile(ctx, id.file(), id.file(), nil, m.write)
+	return err
 }
 
 func groupError(group string, err error) error {

@@ -1,0 +1,76 @@
+package backup
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/coterie-go/coterie/replication/internal/vfs"
+)
+
+const unfinishedSuffix = ".tmp"
+
+// folder is the storage of [Open]. It differs from wal.Snapshots, which belongs to one process: only the owner can read
+// its files, it never replaces a file, and reading needs no right to write.
+type folder string
+
+func (f folder) path(name string) string { return filepath.Join(string(f), name) }
+
+func (f folder) Names() ([]string, error) { return vfs.OS{}.List(string(f)) }
+
+func (f folder) Open(name string) (io.ReadCloser, error) { return os.Open(f.path(name)) }
+
+func (f folder) Remove(name string) error {
+	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return vfs.OS{}.SyncDir(string(f))
+}
+
+// removeUnfinished removes the files that a crashed Take has left. The caller has the lock for writing.
+func (f folder) removeUnfinished() error {
+	names, err := f.Names()
+	for _, name := range names {
+		if strings.HasSuffix(name, unfinishedSuffix) {
+			err = errors.Join(err, f.Remove(name))
+		}
+	}
+	return err
+}
+
+func (f folder) Create(name string) (io.WriteCloser, error) {
+	file, err := os.CreateTemp(string(f), name+".*"+unfinishedSuffix) // with the mode 0600
+	if err != nil {
+		return nil, err
+	}
+	return unfinished{file, f.path(name)}, nil
+}
+
+// unfinished is a file under a temporary name.
+type unfinished struct {
+	*os.File
+	final string
+}
+
+// Close gives the file its name. The error is fs.ErrExist if another file has that name.
+func (u unfinished) Close() error {
+	err := errors.Join(u.Sync(), u.File.Close())
+	if err == nil {
+		if err = os.Link(u.Name(), u.final); err != nil && !errors.Is(err, fs.ErrExist) {
+			err = os.Rename(u.Name(), u.final) // the file system has no hard links
+		}
+	}
+	_ = os.Remove(u.Name()) // else the next writer removes it
+	if err != nil {
+		return err
+	}
+	return vfs.OS{}.SyncDir(filepath.Dir(u.final))
+}
+
+func (u unfinished) Abort() {
+	_ = u.File.Close()
+	_ = os.Remove(u.Name())
+}
