@@ -100,13 +100,18 @@ func (d *Driver[C]) CheckRestore(ctx context.Context, r io.Reader) error {
 // Limits:
 //   - The cluster is empty if it has applied no command and loaded no snapshot, or if its [Restorable] says so.
 //   - A [Kinded] state machine refuses the backup of another kind.
-//   - Each replica holds the backup in memory, at most 64 GiB.
+//   - Each replica holds the backup in memory, at most 64 GiB. It releases the bytes as the state machine reads them.
 //   - If Restore of the state machine fails, the replicas stop, as for any bad snapshot.
 //   - Protocols that tolerate Byzantine nodes refuse a restore, because one node could replace the state.
 func (d *Driver[C]) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 	r, err := d.untag(r)
 	if err != nil {
 		return err
+	}
+	if advance := d.run.machine.app.AdvanceSnapshot; advance != nil {
+		if r, err = advanceBackup(r, gap, advance); err != nil {
+			return fmt.Errorf("consensus: restore: %w", err)
+		}
 	}
 	return dump.Send(r, rand.Uint64(), gap, func(p dump.Piece) error {
 		// Only this node judges whether the state is empty. A command after the second check ends the upload on all nodes.
@@ -116,6 +121,29 @@ func (d *Driver[C]) Restore(ctx context.Context, r io.Reader, gap uint64) error 
 			}
 		}
 		_, err := d.propose(ctx, &envelope{kind: kindRestore, body: p.Append(nil)})
+		return err
+	})
+}
+
+// advanceBackup passes the snapshot in a backup through an [Advancer].
+func advanceBackup(r io.Reader, gap uint64, advance func([]byte, uint64) ([]byte, error)) (io.Reader, error) {
+	var clock, snapshot []byte
+	h, err := dump.Read(r, dumpKind, func(_ dump.Header, frame *wire.Reader) {
+		if clock == nil {
+			clock = bytes.Clone(frame.Rest())
+		}
+		snapshot = append(snapshot, frame.Rest()...)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if snapshot, err = advance(snapshot, max(gap, 1)); err != nil {
+		return nil, err
+	}
+	advanced := new(bytes.Buffer)
+	return advanced, dump.Write(advanced, h, func(frames io.Writer) error {
+		_, _ = frames.Write(clock) // a Buffer has no errors
+		_, err := frames.Write(snapshot)
 		return err
 	})
 }

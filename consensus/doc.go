@@ -89,9 +89,9 @@
 //
 // # State machines
 //
-// A StateMachine can have the methods of Checker, Settler, SettleChecker, Setter, Upgrader, Kinded, Restorable and Waitable,
-// and a method Deadline. Package consensustest checks a StateMachine of your own. [Driver.CompareStates] finds a replica
-// whose state differs.
+// A StateMachine can have the methods of Checker, Settler, SettleChecker, Setter, Upgrader, Kinded, Restorable, Advancer and
+// Waitable, and a method Deadline. Package consensustest checks a StateMachine of your own. [Driver.CompareStates] finds a
+// replica whose state differs.
 //
 // # A loop of your own
 //

@@ -70,3 +70,10 @@ type Restorable interface {
 	// Restored follows the Restore of a backup, at a time of the log's clock. It raises each counter by gap.
 	Restored(now time.Time, gap uint64)
 }
+
+// Advancer is a small StateMachine that raises its counters in the backup itself, before [Driver.Restore] sends it.
+// Unlike a new method Restored, that changes no rule of the log. So replicas of an earlier version may take part.
+type Advancer interface {
+	// AdvanceSnapshot returns a snapshot whose counters are raised by gap. It must not use the state of the receiver.
+	AdvanceSnapshot(snapshot []byte, gap uint64) ([]byte, error)
+}

@@ -17,6 +17,8 @@ type Methods struct {
 	Restorable   Restorable
 	Kind         string // empty without the method
 
+	AdvanceSnapshot func(snapshot []byte, gap uint64) ([]byte, error)
+
 	// Byzantine says that any replica may refuse a command, because all replicas check it before they vote. It
 	// also says that the Core chooses the index of each snapshot, because other replicas must attest it.
 	Byzantine bool
@@ -28,6 +30,11 @@ type Methods struct {
 type Restorable interface {
 	Empty() bool
 	Restored(now time.Time, gap uint64)
+}
+
+// advancer is consensus.Advancer.
+type advancer interface {
+	AdvanceSnapshot(snapshot []byte, gap uint64) ([]byte, error)
 }
 
 // upgrader is consensus.Upgrader.
@@ -67,6 +74,9 @@ func Find(machine any) (m Methods) {
 	}
 	if x, ok := machine.(upgrader); ok {
 		m.Rules, m.Upgrade = x.Rules(), x.Upgrade
+	}
+	if x, ok := machine.(advancer); ok {
+		m.AdvanceSnapshot = x.AdvanceSnapshot
 	}
 	m.Restorable, _ = machine.(Restorable)
 	return m

@@ -131,6 +131,21 @@ func (s *OracleState) Snapshot() (func(io.Writer) error, error) {
 	}, nil
 }
 
+// AdvanceSnapshot skips gap ranges in a backup: see consensus.Advancer. So a restored oracle is above every time that
+// the lost oracle gave out. The default gaps of all restores may add up to 8 years; beyond that the error is
+// coterie.ErrTooLarge.
+func (*OracleState) AdvanceSnapshot(snapshot []byte, gap uint64) ([]byte, error) {
+	const maxRanges = (1<<64 - 1<<60) / rangeSize
+	bound, err := decodeBound(snapshot, nil)
+	if err != nil {
+		return nil, err
+	}
+	if left := maxRanges - min(bound/rangeSize, maxRanges); gap > left {
+		return nil, fmt.Errorf("percolator: the gap %d is %w: the oracle can skip %d; give RestoreWithGap less", gap, coterie.ErrTooLarge, left)
+	}
+	return (&OracleState{bound + gap*rangeSize}).encode(), nil
+}
+
 // MachineKind returns "percolator.OracleState": see consensus.Kinded.
 func (*OracleState) MachineKind() string { return "percolator.OracleState" }
 
