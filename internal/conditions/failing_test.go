@@ -33,6 +33,4 @@ func knownFault(pkg string, row int, scenario string) (fault, bool) {
 }
 
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
-var failing = []fault{
-	{"percolator", 1, "writes", someRuns, "All clients announce their snapshots in one key, and compete for it. A write then takes 5 to 11 s."},
-}
+var failing = []fault{}

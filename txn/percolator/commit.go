@@ -6,21 +6,24 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/txn"
 )
 
 const (
-	parallelKeys = 16 // keys that one commit changes at a time
+	parallelKeys = 16 // keys that one commit changes at a time; longer lists than MaxWrites get more in proportion
 	manyVersions = 8  // a writer of a longer row asks again which versions are needed
 )
 
 // Commit makes all writes visible at once, and ends the transaction. After [ErrUnknownOutcome] the transaction may have
 // committed. After any other error it has not; [ErrConflict] asks for another try.
 //
-// Commit removes its locks even if ctx has ended. That takes at most Config.LockTTL.
+// Commit keeps its locks as long as the store answers its calls within Config.LockTTL. It removes them even if ctx has
+// ended. That takes at most Config.LockTTL after the end of ctx.
 func (tx *Tx) Commit(ctx context.Context) error {
 	if err := tx.check(""); err != nil {
 		return err
@@ -30,38 +33,89 @@ func (tx *Tx) Commit(ctx context.Context) error {
 		return nil
 	}
 	db, keys := tx.db, slices.Sorted(maps.Keys(tx.writes))
-	d := decision{start: tx.start, lease: newLease(db.cfg.LockTTL), secondaries: keys[1:]}
+	d := decision{start: tx.start, secondaries: keys[1:]}
 	// The primary comes first. A secondary lock without a primary lock or a decision is then surely aborted.
-	err := tx.prewrite(ctx, keys[0], keys[0], d.lease)
+	err := tx.prewrite(ctx, keys[0], keys[0])
 	if errors.Is(err, ErrConflict) {
 		return err
 	}
 	if err == nil {
-		err = eachKey(d.secondaries, func(key string) error { return tx.prewrite(ctx, key, keys[0], d.lease) })
+		d.commit, err = tx.prepare(ctx, keys[0], d.secondaries)
 	}
 	if err == nil {
-		d.commit, err = db.readers.nextTime(ctx) // every reader with a later time meets the locks
-	}
-	if err == nil {
-		err = tx.validateReads(ctx)
-	}
-	if err == nil {
+		d.lease = newLease(db.cfg.LockTTL)
 		if err = db.commitPrimary(ctx, keys[0], d); errors.Is(err, ErrUnknownOutcome) {
 			return err
 		}
 	}
 	// The outcome is fixed. If the cleanup fails, the next reader of each key completes it.
-	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), db.cfg.LockTTL)
+	cleanup, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
+	limit := time.AfterFunc(db.cfg.LockTTL, cancel)
+	defer limit.Stop()
+	answered := func() {
+		if ctx.Err() == nil {
+			limit.Reset(db.cfg.LockTTL)
+		}
+	}
 	if err != nil {
-		_ = eachKey(keys, func(key string) error {
+		_ = eachKey(keys, answered, func(key string) error {
 			return db.withRow(cleanup, key, func(r *row) bool { return r.rollBack(tx.start) })
 		})
 		return notCommitted(err)
 	}
-	_ = db.commitSecondaries(cleanup, keys[0], d)
+	_ = db.commitSecondaries(cleanup, keys[0], d, answered)
 	db.commits.Add(1)
 	return nil
+}
+
+// prepare locks the secondaries, draws the commit time, and validates the reads. Meanwhile it renews the lock of the primary.
+func (tx *Tx) prepare(ctx context.Context, primary string, secondaries []string) (commit uint64, err error) {
+	answered, stop := tx.renewLock(ctx, primary)
+	defer stop()
+	if err := eachKey(secondaries, answered, func(key string) error { return tx.prewrite(ctx, key, primary) }); err != nil {
+		return 0, err
+	}
+	if commit, err = tx.db.readers.nextTime(ctx); err != nil { // every reader with a later time meets the locks
+		return 0, err
+	}
+	answered()
+	return commit, tx.validateReads(ctx, answered)
+}
+
+// renewLock renews the lease of the primary until stop; other clients judge all locks by that lease. Each renewal
+// needs a new call of answered. Otherwise a commit that hangs in one call would block its keys for ever.
+func (tx *Tx) renewLock(ctx context.Context, primary string) (answered, stop func()) {
+	ttl, progress, ended := tx.db.cfg.LockTTL, make(chan struct{}, 1), make(chan struct{})
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(ttl/4, func() { // most commits end earlier, and need no goroutine
+		defer close(ended)
+		for ctx.Err() == nil {
+			select {
+			case <-progress:
+			case <-ctx.Done():
+				return
+			}
+			_ = tx.db.withRow(ctx, primary, func(r *row) bool { // commitPrimary finds out if the lock is lost
+				if r.lock.start == tx.start {
+					r.lock.lease = newLease(ttl)
+				}
+				return r.lock.start == tx.start
+			})
+			_ = backoff.Sleep(ctx, ttl/4)
+		}
+	})
+	answered = func() {
+		select {
+		case progress <- struct{}{}:
+		default:
+		}
+	}
+	return answered, func() {
+		if cancel(); !timer.Stop() {
+			<-ended
+		}
+	}
 }
 
 // abortedError hides an unknown outcome of the store or the oracle, because the outcome of the transaction is known.
@@ -75,20 +129,28 @@ func (e abortedError) Is(target error) bool {
 	return target == txn.ErrAborted || target != ErrUnknownOutcome && errors.Is(e.cause, target)
 }
 
-func eachKey(keys []string, f func(key string) error) error {
+// eachKey calls f for several keys at a time, and answered after each success. The function answered may be nil.
+func eachKey(keys []string, answered func(), f func(key string) error) error {
+	one := func(key string) error {
+		err := f(key)
+		if err == nil && answered != nil {
+			answered()
+		}
+		return err
+	}
 	if len(keys) == 1 {
-		return f(keys[0])
+		return one(keys[0])
 	}
 	var group errgroup.Group
-	group.SetLimit(parallelKeys)
+	group.SetLimit(max(parallelKeys, len(keys)*parallelKeys/MaxWrites))
 	for _, key := range keys {
-		group.Go(func() error { return f(key) })
+		group.Go(func() error { return one(key) })
 	}
 	return group.Wait()
 }
 
 // prewrite locks one key. It also removes unneeded versions, and the decisions that crashed clients left in the row.
-func (tx *Tx) prewrite(ctx context.Context, key, primary string, until lease) error {
+func (tx *Tx) prewrite(ctx context.Context, key, primary string) error {
 	db := tx.db
 	var held lock
 	var refusal string
@@ -97,8 +159,8 @@ func (tx *Tx) prewrite(ctx context.Context, key, primary string, until lease) er
 	err := db.withRow(ctx, key, func(r *row) bool {
 		held, refusal = r.lock, ""
 		orphans = slices.DeleteFunc(slices.Clone(r.decisions), func(d decision) bool { return !d.lease.expired() })
-		r.versions = slices.DeleteFunc(r.versions, db.readers.needed.Load().excludes)
-		r.lock = lock{tx.start, primary, until, tx.writes[key]}
+		r.trim(db.readers.needed.Load())
+		r.lock = lock{tx.start, primary, newLease(db.cfg.LockTTL), tx.writes[key]}
 		crowded = len(r.versions) > 0 && len(r.versions)%manyVersions == 0
 		switch {
 		case r.writtenSince(tx.start):
@@ -115,7 +177,7 @@ func (tx *Tx) prewrite(ctx context.Context, key, primary string, until lease) er
 	}
 	// If this housekeeping fails, the next writer repeats it.
 	for _, d := range orphans {
-		_ = db.commitSecondaries(ctx, key, d)
+		_ = db.commitSecondaries(ctx, key, d, nil)
 	}
 	if crowded {
 		db.readers.refreshIfAlone(ctx)
@@ -129,19 +191,19 @@ func (tx *Tx) prewrite(ctx context.Context, key, primary string, until lease) er
 	if err := db.resolve(ctx, key, held); err != nil {
 		return err
 	}
-	return tx.prewrite(ctx, key, primary, until)
+	return tx.prewrite(ctx, key, primary)
 }
 
 // validateReads runs after the commit time is drawn. Every writer with an earlier commit time has then left a lock or
 // a version. Without either, the reads are still true at the commit time.
-func (tx *Tx) validateReads(ctx context.Context) error {
+func (tx *Tx) validateReads(ctx context.Context, answered func()) error {
 	if len(tx.reads) == 0 {
 		return nil
 	}
 	for key := range tx.writes {
 		delete(tx.reads, key)
 	}
-	return eachKey(slices.Collect(maps.Keys(tx.reads)), func(key string) error {
+	return eachKey(slices.Collect(maps.Keys(tx.reads)), answered, func(key string) error {
 		changed := false
 		err := tx.db.withRow(ctx, key, func(r *row) bool {
 			changed = r.lock.start != 0 || r.writtenSince(tx.start)
@@ -175,11 +237,11 @@ func (db *DB) commitPrimary(ctx context.Context, primary string, d decision) err
 }
 
 // commitSecondaries commits the remaining locks of a decision, and then removes the decision. Any client may repeat it.
-func (db *DB) commitSecondaries(ctx context.Context, primary string, d decision) error {
+func (db *DB) commitSecondaries(ctx context.Context, primary string, d decision, answered func()) error {
 	if len(d.secondaries) == 0 {
 		return nil
 	}
-	err := eachKey(d.secondaries, func(key string) error {
+	err := eachKey(d.secondaries, answered, func(key string) error {
 		return db.withRow(ctx, key, func(r *row) bool { return r.commit(d.start, d.commit) })
 	})
 	if err != nil {

@@ -59,7 +59,7 @@ type Config struct {
 	Oracle TimeSource // required; usually an *Oracle
 	Level  Level      // default Snapshot
 
-	LockTTL     time.Duration // how long a commit may take before other clients may roll it back; default 3 s
+	LockTTL     time.Duration // how long the locks of a silent client stay; default 3 s
 	ReaderTTL   time.Duration // how long the snapshots of a silent client stay; default 10 s, at least 1 s
 	OpenTimeout time.Duration // how long Open waits for the store and the oracle; default 10 s
 }
@@ -73,17 +73,20 @@ func (c Config) validate() error {
 	return v.Err()
 }
 
-// DB is one client of a store. It is safe for concurrent use. It owns one goroutine, which ends with Close.
+// DB is one client of a store. It is safe for concurrent use. It owns two goroutines, which end with Close.
 type DB struct {
 	cfg     Config
 	readers *readers
+	waste   waste
 	rows    sync.Pool // of *row
+	stop    context.CancelFunc
+	wg      sync.WaitGroup
 
 	commits, conflicts, resolved atomic.Uint64
 }
 
 // Open tests the store and the oracle, and returns a client. Errors: [ErrBadStore], [ErrOracleBehind],
-// *coterie.FormatError, a wrong field of Config, and the errors of the store and the oracle.
+// *coterie.FormatError, a wrong field of Config, an unfinished [DB.Restore], and the errors of the store and the oracle.
 func Open(cfg Config) (*DB, error) {
 	cfg.LockTTL = cmp.Or(cfg.LockTTL, 3*time.Second)
 	cfg.ReaderTTL = cmp.Or(cfg.ReaderTTL, 10*time.Second)
@@ -99,11 +102,25 @@ func Open(cfg Config) (*DB, error) {
 	if err := checkOracle(ctx, cfg); err != nil {
 		return nil, err
 	}
-	return &DB{cfg: cfg, readers: startReaders(cfg), rows: sync.Pool{New: func() any { return new(row) }}}, nil
+	running, stop := context.WithCancel(context.Background())
+	db := &DB{cfg: cfg, readers: newReaders(cfg), rows: sync.Pool{New: func() any { return new(row) }}, stop: stop}
+	db.wg.Go(func() { db.readers.run(running) })
+	db.wg.Go(func() { db.runSweeps(running) })
+	return db, nil
 }
 
-// Close releases the snapshots of this client. It does not close the store. Closing twice is harmless.
-func (db *DB) Close() error { return db.readers.close() }
+// Close releases the snapshots of this client, and frees its deleted values or leaves them to the other clients.
+// That takes at most Config.ReaderTTL. Close does not close the store. Closing twice is harmless.
+func (db *DB) Close() error {
+	db.readers.closed.Store(true)
+	db.stop()
+	db.wg.Wait()
+	err := db.readers.renew(context.Background())
+	if err == nil {
+		db.lastSweep()
+	}
+	return err
+}
 
 // Begin starts a transaction, which must be ended by Commit or Abort.
 func (db *DB) Begin(ctx context.Context) (*Tx, error) {
@@ -183,10 +200,12 @@ func (db *DB) withRow(ctx context.Context, key string, f func(r *row) (changed b
 		if err != nil {
 			return fmt.Errorf("percolator: read %q: %w", key, err)
 		}
-		if !f(r) {
-			return nil
+		done := !f(r)
+		if !done {
+			done, err = db.cfg.Store.Swap(ctx, stored, version, r.encode())
 		}
-		if ok, err := db.cfg.Store.Swap(ctx, stored, version, r.encode()); ok || err != nil {
+		if done || err != nil {
+			db.waste.note(key, r)
 			return err
 		}
 	}

@@ -31,3 +31,22 @@ func (s kvStore) Swap(ctx context.Context, key string, version uint64, value []b
 	})
 	return result.Succeeded, err
 }
+
+// Scan reads each page at the newest revision, because a long scan would outlast the history of one revision.
+func (s kvStore) Scan(ctx context.Context, prefix string, f func(key string, value []byte) error) error {
+	for span := kv.Prefix(s.prefix + prefix); ; {
+		page, _, err := s.client.Range(ctx, kv.Get{Span: span})
+		if err != nil {
+			return err
+		}
+		for _, found := range page.KVs {
+			if err := f(found.Key[len(s.prefix):], found.Value); err != nil {
+				return err
+			}
+			span.From = kv.Key(found.Key).To
+		}
+		if !page.More {
+			return nil
+		}
+	}
+}

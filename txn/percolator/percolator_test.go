@@ -17,6 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/txntest"
 )
@@ -86,6 +88,10 @@ func (h hooked) Swap(ctx context.Context, key string, version uint64, value []by
 	ok, _ := h.Store.Swap(ctx, key, version, value)
 	err := h.hook()
 	return ok && err == nil, err
+}
+
+func (h hooked) Scan(ctx context.Context, prefix string, f func(string, []byte) error) error {
+	return scan(ctx, h.Store, prefix, f)
 }
 
 // A commit of three keys makes seven Swaps. The fourth Swap decides.
@@ -158,12 +164,12 @@ func TestRollbackLeavesAMarkAndTouchesOnlyItsOwnLock(t *testing.T) {
 		rollBack := func(r *row) bool { return r.rollBack(late.start) }
 		require.NoError(t, db.withRow(ctx, "k", rollBack))
 		require.ErrorIs(t, late.Commit(ctx), ErrConflict)
-		require.NoError(t, next.prewrite(ctx, "k", "primary", newLease(time.Hour)))
+		require.NoError(t, next.prewrite(ctx, "k", "primary"))
 		require.NoError(t, db.withRow(ctx, "k", rollBack))
 		require.ErrorIs(t, db.commitPrimary(ctx, "k", decision{start: late.start, commit: 98}), ErrConflict)
 		require.Equal(t, next.start, w.row("k").lock.start)
 		for range 2 {
-			require.NoError(t, db.commitSecondaries(ctx, "primary", decision{start: next.start, commit: 99, secondaries: []string{"k"}}))
+			require.NoError(t, db.commitSecondaries(ctx, "primary", decision{start: next.start, commit: 99, secondaries: []string{"k"}}, nil))
 			require.Zero(t, w.row("k").lock)
 			require.Len(t, w.row("k").versions, 1)
 		}
@@ -181,7 +187,7 @@ func TestWriteSkewPassesOnlyInSnapshotMode(t *testing.T) {
 
 			first, second = w.begin(db, "on", "alice"), w.begin(db, "on", "bob")
 			w.read(second, "alice")
-			require.NoError(t, first.prewrite(ctx, "alice", "alice", newLease(time.Hour)))
+			require.NoError(t, first.prewrite(ctx, "alice", "alice"))
 			require.ErrorIs(t, second.Commit(ctx), want, "the first commit is in progress")
 		})
 	}
@@ -270,19 +276,115 @@ func (d *distant) Swap(ctx context.Context, key string, version uint64, value []
 func TestAHundredClientsKeepTheirSnapshotsCheaply(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		store := &distant{Store: w}
+		starts := make([]uint64, 100)
 		var wg sync.WaitGroup
-		for range 100 {
-			wg.Go(func() { w.begin(w.open(store, Snapshot), "") })
+		for i := range starts {
+			wg.Go(func() { starts[i] = w.begin(w.open(store, Snapshot), "").start })
 		}
 		wg.Wait()
-		time.Sleep(5 * time.Second)
+		time.Sleep(20 * time.Second)
 		store.swaps.Store(0)
 		time.Sleep(10 * time.Second)
 		t.Logf("%d Swaps in 10 s", store.swaps.Load())
 		require.Less(t, store.swaps.Load(), int64(2000))
 		g, _, err := loadRegistry(ctx, w)
 		require.NoError(t, err)
-		require.Len(t, g.clients, 100)
+		require.Subset(t, g.needed(g.newest).times, starts)
+	})
+}
+
+// Each client also rereads a key that another client overwrites.
+func TestAThousandClientsAllCommitAndKeepTheirSnapshots(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		store, writer := &distant{Store: w}, w.open(w, Snapshot)
+		var wg sync.WaitGroup
+		for i := range testsize.N(1000, 10_000) {
+			wg.Go(func() {
+				db, key := w.open(store, Snapshot), fmt.Sprint(i)
+				for round := range 5 {
+					limited, cancel := context.WithTimeout(ctx, 4*time.Second)
+					assert.NoError(t, db.Update(limited, func(tx *Tx) error {
+						before := w.read(tx, "hot")
+						time.Sleep(time.Second)
+						assert.Equal(t, before, w.read(tx, "hot"))
+						assert.Len(t, w.read(tx, key), round)
+						return tx.Put(key, make([]byte, round+1))
+					}))
+					cancel()
+					time.Sleep(rand.N(2 * time.Second))
+				}
+				assert.NoError(t, db.Close())
+			})
+		}
+		for i := range 45 {
+			require.NoError(t, w.begin(writer, fmt.Sprint(i), "hot").Commit(ctx))
+			time.Sleep(time.Second / 3)
+		}
+		wg.Wait()
+		time.Sleep(time.Minute)
+		require.NoError(t, w.begin(writer, "last", "hot").Commit(ctx))
+		require.Len(t, w.row("hot").versions, 2, "the shared entries have ended")
+	})
+}
+
+func TestLongCommitKeepsItsLocksAndRemovesThem(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		writer := w.open(hooked{w, rowPrefix, func() error { time.Sleep(100 * time.Millisecond); return nil }}, Serializable)
+		var keys []string
+		for i := range MaxWrites {
+			keys = append(keys, fmt.Sprint(i))
+		}
+		done := make(chan error)
+		go func() { done <- w.begin(writer, "v", keys...).Commit(ctx) }()
+		time.Sleep(time.Second)
+		require.Empty(t, w.read(w.begin(w.open(w, Snapshot), ""), "1"))
+		require.NoError(t, <-done)
+		for _, key := range keys {
+			require.Zero(t, w.row(key).lock)
+		}
+	})
+}
+
+func TestOldValuesGoWhenTheirReadersEnd(t *testing.T) {
+	large := strings.Repeat("v", 10_000)
+	for name, remove := range map[string]func(*Tx) error{
+		"deleted": func(tx *Tx) error { return tx.Delete("k") }, "much smaller": func(tx *Tx) error { return tx.Put("k", nil) },
+	} {
+		for _, end := range []string{"stays", "closes", "crashes"} {
+			t.Run(name+"/its writer "+end, func(t *testing.T) {
+				inWorld(t, func(t *testing.T, w *world) {
+					var crashed atomic.Bool
+					other, writer := w.open(w, Snapshot), w.open(hooked{w, "", func() error {
+						return map[bool]error{true: io.EOF}[crashed.Load()]
+					}}, Snapshot)
+					require.NoError(t, w.begin(writer, large, "k").Commit(ctx))
+					reader := w.begin(other, "")
+					require.NoError(t, writer.Update(ctx, remove))
+					if crashed.Store(end == "crashes"); end == "closes" {
+						require.NoError(t, writer.Close())
+					}
+					time.Sleep(time.Minute)
+					require.Len(t, w.row("k").versions, 2)
+					if end == "crashes" { // only a read of the key tells the others
+						require.Equal(t, large, w.read(reader, "k"))
+					}
+					reader.Abort()
+					require.NoError(t, w.begin(other, "", "other work").Commit(ctx))
+					time.Sleep(time.Minute)
+					require.Len(t, w.row("k").versions, 1)
+				})
+			})
+		}
+	}
+}
+
+func TestCloseOfTheOnlyClientFreesItsDeletedValues(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		db := w.open(w, Snapshot)
+		require.NoError(t, w.begin(db, "v", "k").Commit(ctx))
+		require.NoError(t, db.Update(ctx, func(tx *Tx) error { return tx.Delete("k") }))
+		require.NoError(t, db.Close())
+		require.Len(t, w.row("k").versions, 1)
 	})
 }
 
@@ -334,6 +436,7 @@ var sampleRow = row{
 func TestGoldenFormats(t *testing.T) {
 	clients := registry{9, []client{{1, lease{2, 3}, snapshots{8, []uint64{4}}}}}
 	txntest.Golden(t, "format1.hex", sampleRow.encode(), clients.encode(), (&OracleState{rangeSize}).encode())
+	txntest.Golden(t, "waste1.hex", appendWaste([]byte{format}, "k", version{commit: 2, until: 3}), restoreMark)
 }
 
 func FuzzStoredValues(f *testing.F) {
@@ -342,6 +445,10 @@ func FuzzStoredValues(f *testing.F) {
 		var s MemoryStore
 		s.Swap(ctx, clientsKey, 0, data)
 		loadRegistry(ctx, &s)
+		s.Swap(ctx, wasteKey, 0, data)
+		(&DB{cfg: Config{Store: &s}}).adopt(ctx)
+		frame := wire.NewReader(data)
+		readRows(&frame, 1)
 		decodeBound(data, nil)
 		var r, again row
 		if r.decode(data) == nil {

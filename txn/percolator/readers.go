@@ -9,81 +9,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 const (
 	announceEvery = 100 * time.Millisecond
 	maxAnnounced  = 256 // snapshots that a client lists one by one
+	manyClients   = 128 // a longer registry gets a shared entry
 )
-
-// snapshots is a set of times at which transactions read, now or later.
-type snapshots struct {
-	from  uint64   // every time from here on
-	times []uint64 // and these, sorted
-}
-
-// excludes reports whether none of the snapshots sees a version.
-func (s *snapshots) excludes(v version) bool {
-	i, _ := slices.BinarySearch(s.times, v.commit)
-	return v.until != 0 && v.until <= s.from && (i == len(s.times) || s.times[i] > v.until)
-}
-
-// registry is the value of clientsKey. A client enters it before the client draws a start time.
-type registry struct {
-	newest  uint64 // a recent time of the oracle
-	clients []client
-}
-
-type client struct {
-	id    uint64
-	lease lease
-	snapshots
-}
-
-func (g registry) encode() []byte {
-	b := wire.AppendUvarint(wire.AppendUvarint([]byte{format}, g.newest), uint64(len(g.clients)))
-	for _, c := range g.clients {
-		b = wire.AppendUvarint(c.lease.append(wire.AppendUint64(b, c.id)), c.from)
-		b = wire.AppendUvarint(b, uint64(len(c.times)))
-		for _, t := range c.times {
-			b = wire.AppendUvarint(b, t)
-		}
-	}
-	return b
-}
-
-func loadRegistry(ctx context.Context, s Store) (g registry, version uint64, err error) {
-	data, version, err := s.Get(ctx, clientsKey)
-	if err != nil || version == 0 {
-		return g, 0, err
-	}
-	r := wire.NewReader(data)
-	if _, err := r.Format(format, "percolator client list"); err != nil {
-		return g, 0, err
-	}
-	g.newest = r.Uvarint()
-	for range r.Count(12) {
-		c := client{r.Uint64(), readLease(&r), snapshots{from: r.Uvarint()}}
-		for range r.Count(1) {
-			c.times = append(c.times, r.Uvarint())
-		}
-		g.clients = append(g.clients, c)
-	}
-	return g, version, r.Done()
-}
-
-func checkOracle(ctx context.Context, cfg Config) error {
-	g, _, err := loadRegistry(ctx, cfg.Store)
-	if err != nil {
-		return err
-	}
-	now, err := cfg.Oracle.Next(ctx)
-	if err == nil && now <= g.newest {
-		return fmt.Errorf("%w: it is at %d, and the store at %d", ErrOracleBehind, now, g.newest)
-	}
-	return err
-}
 
 // readers announces the snapshots of one client in the registry, and learns the snapshots of all clients.
 type readers struct {
@@ -93,43 +26,40 @@ type readers struct {
 	clients atomic.Int64              // in the registry
 	turn    chan struct{}             // its one slot is held during an announcement
 	closed  atomic.Bool
-	stop    context.CancelFunc
-	wg      sync.WaitGroup
 
 	mu     sync.Mutex     // guards the fields below, and Tx.start
 	open   map[*Tx]uint64 // with a lower bound of the start time
 	newest uint64         // the greatest time that this client has seen
-	listed bool           // the registry has this client
-	used   bool           // a transaction has begun since the last tick
+	listed bool           // an entry of the registry covers this client
+	used   bool           // a transaction has begun since the last renewal
+	due    time.Time      // of the next renewal
 }
 
-func startReaders(cfg Config) *readers {
-	ctx, stop := context.WithCancel(context.Background())
-	r := &readers{cfg: cfg, id: rand.Uint64(), turn: make(chan struct{}, 1), stop: stop, open: make(map[*Tx]uint64)}
-	r.wg.Go(func() {
-		for {
-			select {
-			case <-time.After(r.pause()):
-				_ = r.renew(ctx) // the next tick tries again, or the lease ends
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
+func newReaders(cfg Config) *readers {
+	r := &readers{cfg: cfg, id: rand.Uint64() | 1, turn: make(chan struct{}, 1), open: make(map[*Tx]uint64)}
+	r.needed.Store(&snapshots{})
 	return r
 }
 
-// pause grows with the number of clients, because they all write one key.
-func (r *readers) pause() time.Duration {
-	longest := min(announceEvery*time.Duration(1+r.clients.Load()/2), r.cfg.ReaderTTL/3)
-	return longest - rand.N(longest/4)
+// run renews the announcement until ctx ends.
+func (r *readers) run(ctx context.Context) {
+	for pause := announceEvery; backoff.Sleep(ctx, pause) == nil; {
+		_ = r.renew(ctx) // the next tick tries again, or the lease ends
+		r.mu.Lock()
+		if pause = time.Until(r.due); pause <= 0 {
+			pause = announceEvery
+		}
+		r.mu.Unlock()
+	}
 }
 
-func (r *readers) close() error {
-	r.closed.Store(true)
-	r.stop()
-	r.wg.Wait()
-	return r.renew(context.Background())
+// pause grows with the number of clients and with the time of an announcement, because all clients write one key.
+func (r *readers) pause(g registry, took time.Duration) time.Duration {
+	longest := r.cfg.ReaderTTL / 3
+	if !g.shares(g.newest, 0) {
+		longest = min(longest, max(announceEvery*time.Duration(1+len(g.clients)/2), 2*took*time.Duration(len(g.clients))))
+	}
+	return longest - rand.N(longest/4)
 }
 
 // begin gives a transaction its start time, and keeps its snapshot.
@@ -209,11 +139,13 @@ func (r *readers) renew(ctx context.Context) error {
 	defer cancel()
 	return r.inTurn(ctx, func() error {
 		r.mu.Lock()
-		listed := r.listed
-		stay := listed && !r.closed.Load() && (r.used || len(r.open) > 0)
-		r.listed, r.used = stay, false
+		due := r.listed && (r.closed.Load() || !time.Now().Before(r.due))
+		if due {
+			r.listed, r.used = !r.closed.Load() && (r.used || len(r.open) > 0), false
+		}
+		stay := r.listed
 		r.mu.Unlock()
-		if !listed {
+		if !due {
 			return nil
 		}
 		return r.announce(ctx, stay)
@@ -252,39 +184,69 @@ func (r *readers) own(now uint64) snapshots {
 	return s
 }
 
-// announce replaces or removes the entry of this client. The caller has the turn.
+// announce makes the registry cover this client, or removes its entry. The caller has the turn.
 func (r *readers) announce(ctx context.Context, stay bool) error {
-	now, err := r.nextTime(ctx) // first, so that a client that is missing from the registry starts after now
+	now, err := r.nextTime(ctx)
 	if err != nil {
 		return err
 	}
 	var g registry
-	for try, swapped := 0, false; !swapped; try++ {
+	begun := time.Now()
+	for try, done := 0, false; !done; try++ {
 		var version uint64
 		if g, version, err = loadRegistry(ctx, r.cfg.Store); err != nil {
 			return err
 		}
 		g.newest = max(g.newest, now)
-		g.clients = slices.DeleteFunc(g.clients, func(c client) bool { return c.id == r.id || c.lease.expired() })
-		if stay {
-			g.clients = append(g.clients, client{r.id, newLease(r.cfg.ReaderTTL), r.own(now)})
+		busy := try > 0 && time.Since(begun) > r.cfg.ReaderTTL/20
+		if done = !r.enter(&g, stay, busy); done {
+			break
 		}
-		if swapped, err = r.cfg.Store.Swap(ctx, clientsKey, version, g.encode()); err == nil && !swapped {
+		if done, err = r.cfg.Store.Swap(ctx, clientsKey, version, g.encode()); err == nil && !done {
 			err = backOff(ctx, 2*try)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	all := &snapshots{from: now}
-	for _, c := range g.clients {
-		all.from, all.times = min(all.from, c.from), append(all.times, c.times...)
-	}
-	slices.Sort(all.times)
-	r.needed.Store(all)
+	r.needed.Store(g.needed(now))
 	r.clients.Store(int64(len(g.clients)))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.listed, r.newest = stay, max(r.newest, g.newest)
+	r.listed, r.newest, r.due = stay, max(r.newest, g.newest), time.Now().Add(r.pause(g, time.Since(begun)))
 	return nil
+}
+
+// enter updates the entry of this client, and reports whether the registry must be stored.
+//
+// A shared entry lasts 1.5 times ReaderTTL. It covers new transactions in the first quarter of a ReaderTTL, and open
+// transactions in the first half. So a transaction of up to a quarter rarely needs an entry of its own.
+func (r *readers) enter(g *registry, stay, busy bool) (changed bool) {
+	ttl, own := r.cfg.ReaderTTL, r.own(g.newest)
+	shared := g.shares(g.newest, ttl+ttl/4)
+	if stay && shared && g.shares(own.oldest(), ttl) {
+		return false
+	}
+	mine := func(c client) bool { return c.id == r.id }
+	if !stay && (shared || busy || !slices.ContainsFunc(g.clients, mine)) {
+		return false // an entry also ends by its lease
+	}
+	g.clients = slices.DeleteFunc(g.clients, func(c client) bool { return mine(c) || c.lease.expired() })
+	if stay {
+		g.clients = append(g.clients, client{r.id, newLease(ttl), own})
+	}
+	if stay && !shared && (busy || len(g.clients) > manyClients) {
+		g.clients = append(g.clients, client{sharedID, newLease(ttl + ttl/2), snapshots{from: g.newest}})
+	}
+	return true
+}
+
+// learn reads the snapshots of all clients, without an announcement.
+func (r *readers) learn(ctx context.Context) (*snapshots, error) {
+	now, err := r.nextTime(ctx)
+	if err != nil {
+		return nil, err
+	}
+	g, _, err := loadRegistry(ctx, r.cfg.Store)
+	return g.needed(now), err
 }

@@ -53,8 +53,10 @@ type lease struct{ since, length int64 }
 func newLease(length time.Duration) lease { return lease{time.Now().UnixNano(), int64(length)} }
 
 // expired also holds for a lease from the far future, so that a wrong clock blocks others for a bounded time.
-func (l lease) expired() bool {
-	return time.Since(time.Unix(0, l.since)).Abs() > time.Duration(l.length)
+func (l lease) expired() bool { return l.left() < 0 }
+
+func (l lease) left() time.Duration {
+	return time.Duration(max(l.length, 0)) - time.Since(time.Unix(0, l.since)).Abs()
 }
 
 func (l lease) append(b []byte) []byte {
@@ -123,11 +125,35 @@ func (r *row) rollBack(start uint64) bool {
 	return changed
 }
 
+// trim removes the versions that none of the snapshots sees, and reports whether the row changed.
+func (r *row) trim(needed *snapshots) bool {
+	before := len(r.versions)
+	r.versions = slices.DeleteFunc(r.versions, needed.excludes)
+	return len(r.versions) < before
+}
+
+// waste returns the largest old version, without its value, if the old versions are worth a Swap of their own. That is
+// so if the key is deleted, or if they are much larger than its value. Other rows wait for their next write.
+func (r *row) waste() (largest version, ok bool) {
+	if len(r.versions) < 2 {
+		return version{}, false
+	}
+	newest, size := r.versions[len(r.versions)-1], 0
+	for _, v := range r.versions[:len(r.versions)-1] {
+		if size += versionOverhead + len(v.value); len(v.value) >= len(largest.value) {
+			largest = v
+		}
+	}
+	return version{commit: largest.commit, until: largest.until}, newest.deleted || size > 2*len(newest.value)+1<<10
+}
+
+const versionOverhead = 24
+
 // size is at least the length of the encoding.
 func (r *row) size() int {
 	n := 64 + len(r.lock.primary) + len(r.lock.value)
 	for _, v := range r.versions {
-		n += 24 + len(v.value)
+		n += versionOverhead + len(v.value)
 	}
 	for _, d := range r.decisions {
 		n += 44

@@ -3,7 +3,11 @@ package percolator
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"sync"
 )
 
@@ -17,10 +21,76 @@ type Store interface {
 	Swap(ctx context.Context, key string, version uint64, value []byte) (bool, error)
 }
 
+// Scanner is a [Store] that can list its keys, which [DB.Freeze] and [DB.Restore] need. All stores of this package are Scanners.
+type Scanner interface {
+	// Scan calls f once for each key with the prefix, in any order and from one goroutine. It must not miss a key that
+	// existed before the call. Each value must be at least as new as the call. An error of f ends the scan and is returned.
+	Scan(ctx context.Context, prefix string, f func(key string, value []byte) error) error
+}
+
+func scan(ctx context.Context, s Store, prefix string, f func(key string, value []byte) error) error {
+	scanner, ok := s.(Scanner)
+	if !ok {
+		return fmt.Errorf("percolator: the store %T has no method Scan: %w", s, errors.ErrUnsupported)
+	}
+	return scanner.Scan(ctx, prefix, f)
+}
+
+// Shards returns a [Store] that keeps each key in the shard with the number route(key). Route must be equal for all
+// clients, and never change. Beside a few keys of this package, it gets each key of a transaction behind "row/".
+func Shards(route func(key string) int, stores ...Store) Store {
+	return &shards{route, slices.Clone(stores)}
+}
+
+type shards struct {
+	route  func(key string) int
+	stores []Store
+}
+
+func (s *shards) of(key string) (Store, error) {
+	i := s.route(key)
+	if i < 0 || i >= len(s.stores) {
+		return nil, fmt.Errorf("percolator: the route of %q is %d, and there are %d shards", key, i, len(s.stores))
+	}
+	return s.stores[i], nil
+}
+
+func (s *shards) Get(ctx context.Context, key string) ([]byte, uint64, error) {
+	shard, err := s.of(key)
+	if err != nil {
+		return nil, 0, err
+	}
+	return shard.Get(ctx, key)
+}
+
+func (s *shards) Swap(ctx context.Context, key string, version uint64, value []byte) (bool, error) {
+	shard, err := s.of(key)
+	if err != nil {
+		return false, err
+	}
+	return shard.Swap(ctx, key, version, value)
+}
+
+func (s *shards) Scan(ctx context.Context, prefix string, f func(key string, value []byte) error) error {
+	for i, shard := range s.stores {
+		err := scan(ctx, shard, prefix, func(key string, value []byte) error {
+			if s.route(key) != i { // no transaction sees this key
+				return nil
+			}
+			return f(key, value)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // The keys in the Store.
 const (
 	rowPrefix  = "row/"
 	clientsKey = "clients"
+	wasteKey   = "waste"
 	probeKey   = "probe"
 )
 
@@ -55,6 +125,22 @@ func (m *MemoryStore) Swap(ctx context.Context, key string, version uint64, valu
 	}
 	m.cells[key] = cell{value, version + 1}
 	return true, nil
+}
+
+// Scan implements [Scanner].
+func (m *MemoryStore) Scan(ctx context.Context, prefix string, f func(key string, value []byte) error) error {
+	m.mu.Lock()
+	cells := maps.Clone(m.cells)
+	m.mu.Unlock()
+	for key, c := range cells {
+		if !strings.HasPrefix(key, prefix) {
+			continue
+		}
+		if err := cmp.Or(f(key, c.value), ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
 }
 
 // selfTest checks that Swap accepts the present version and refuses old versions. Other clients may run it at once.
