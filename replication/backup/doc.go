@@ -10,20 +10,37 @@
 //	mvcc.Store                     changes           yes; it needs a Config.History
 //	kv.Client                      changes           no
 //	consensus.Driver (raft.Node)   its whole state   no
+//	percolator.DB                  its whole state   no, but it is one group with all its shards
 //
 // # Guarantees
 //
-//   - Writers go on. A backup has every write that was acknowledged before [Set.Take] began.
-//   - No backup holds half a transaction of txn/twophase over mvcc stores.
+//   - Writers go on. A backup has every write and transaction that was acknowledged before [Set.Take] began.
+//   - No backup holds half a transaction of txn/twophase over mvcc stores. [Info] says if the groups are of one moment.
 //   - A backup exists wholly or not at all, also after a crash. Deleted keys stay deleted.
 //   - A damaged, cut, missing, swapped or newer file gives a [*FileError] before any target changes.
 //   - A store that is not empty refuses a restore.
-//   - Revisions and fencing tokens continue after a gap, above the numbers that the lost store gave out.
+//   - Revisions, fencing tokens and the times of an oracle continue after a gap, above the numbers of the lost store.
+//
+// # Locks
+//
+// Any number of goroutines and processes may use the folder of [Open]. A call waits as long as its context allows.
+// The locks are the files .write.lock and .read.lock, and end with their process.
+//
+//	call               waits for
+//	Open, List, Info   nothing
+//	Take               Take and Prune
+//	Verify, Restore    a Prune that is removing files
+//	Prune              Take and Prune; before it removes files, also Verify and Restore
+//
+// A program of release 2 takes no lock. Neither does a reader that cannot open the lock file, as on a read-only disk.
 //
 // # Limits
 //
-//   - One process at a time may use a folder. Files are neither compressed nor encrypted.
-//   - A restore is atomic for each group, but not over the groups. It holds a group's backup in memory.
+//   - Files are neither compressed nor encrypted. On Unix only the owner can read new files.
+//   - A restore is atomic for each group, but not over the groups. After a failure a percolator.DB needs a new store.
+//   - A restore needs the memory of the restored store, its log in memory, and up to 64 MiB. A replica needs more while it
+//     writes a snapshot to a slow disk: at most the size of the backup.
+//   - An incremental backup writes only changes, but reads the earlier files of its chain.
 //   - A node of pbft, hotstuff or tendermint cannot restore its own backup. With these protocols, use a kv.Client.
 //   - A restored store does not know the leases granted after the backup. Let them run out before clients return.
 //   - Stores remember their changes in memory, so the first backup after a restart is full.

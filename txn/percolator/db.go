@@ -99,11 +99,12 @@ func Open(cfg Config) (*DB, error) {
 	if err := selfTest(ctx, cfg.Store); err != nil {
 		return nil, err
 	}
+	begun := time.Now()
 	if err := checkOracle(ctx, cfg); err != nil {
 		return nil, err
 	}
 	running, stop := context.WithCancel(context.Background())
-	db := &DB{cfg: cfg, readers: newReaders(cfg), rows: sync.Pool{New: func() any { return new(row) }}, stop: stop}
+	db := &DB{cfg: cfg, readers: newReaders(cfg, time.Since(begun)), rows: sync.Pool{New: func() any { return new(row) }}, stop: stop}
 	db.wg.Go(func() { db.readers.run(running) })
 	db.wg.Go(func() { db.runSweeps(running) })
 	return db, nil

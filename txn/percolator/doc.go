@@ -14,20 +14,31 @@
 //
 // Wall clocks only decide when a client counts as dead. A wrong clock causes retries, and never a wrong result.
 //
+// # Backups
+//
+// A DB is a source and a target of package replication/backup. [DB.Freeze] reads all [Shards] at one moment. Separate
+// backups of the shards can hold half a transaction. With one shard, a backup of its store and of the oracle's node works too.
+//
 // # Limits and costs
 //
-// The keys of a crashed client stay locked for Config.LockTTL. All clients must use the same oracle, and all access to
-// the keys must go through this package. See [MaxKeyBytes] for the sizes.
+// The keys of a crashed client stay locked for Config.LockTTL. A long commit renews its locks. All clients must use the
+// same oracle, and all access to the keys must go through this package. See [MaxKeyBytes] for the sizes.
 //
 // A read takes one Get. A commit of n keys takes 2n+1 Swaps, each after a Get. Serializable reads each unwritten key
 // again.
 //
-// Active clients announce their snapshots in one shared key. Together they write it about 20 times a second, but each
-// at least three times per Config.ReaderTTL. The default suits 100 clients at 5 ms per call; raise it for more clients.
-// Open one DB per process.
+// Active clients announce their snapshots in one key. If that key is busy, or a read takes over a fiftieth of
+// Config.ReaderTTL, they share announcements. Then thousands of clients can work, but old versions stay for 1.5 times
+// ReaderTTL. A client with a transaction of over a quarter of ReaderTTL still writes the key three times per ReaderTTL.
+// The default suits 100 such clients at 5 ms per call; raise it for more. Open one DB per process.
 //
-// All versions of a key share one value of the store. Each write of a key removes its unneeded versions. A deleted key
-// leaves a tombstone.
+// All versions of a key share one value of the store. Each write of a key removes its unneeded versions. A client frees
+// a deleted or much larger old value in the background, soon after its last reader has ended. Until then the client
+// keeps the key in memory. Close passes up to 480 KiB of such keys on to the other clients. After a crash, the next
+// read, write or backup of the key frees the value.
+//
+// A deleted key leaves a tombstone of about 30 bytes beside the key, for ever. It keeps a paused client from missing the
+// deletion. A backup has no tombstones.
 //
 // Paper: Peng and Dabek, "Large-scale Incremental Processing Using Distributed Transactions and Notifications", 2010.
 package percolator

@@ -26,6 +26,7 @@ type readers struct {
 	clients atomic.Int64              // in the registry
 	turn    chan struct{}             // its one slot is held during an announcement
 	closed  atomic.Bool
+	fastest time.Duration // the shortest read of the registry so far; the turn guards it
 
 	mu     sync.Mutex     // guards the fields below, and Tx.start
 	open   map[*Tx]uint64 // with a lower bound of the start time
@@ -35,8 +36,8 @@ type readers struct {
 	due    time.Time      // of the next renewal
 }
 
-func newReaders(cfg Config) *readers {
-	r := &readers{cfg: cfg, id: rand.Uint64() | 1, turn: make(chan struct{}, 1), open: make(map[*Tx]uint64)}
+func newReaders(cfg Config, roundTrip time.Duration) *readers {
+	r := &readers{cfg: cfg, fastest: roundTrip, id: rand.Uint64() | 1, turn: make(chan struct{}, 1), open: make(map[*Tx]uint64)}
 	r.needed.Store(&snapshots{})
 	return r
 }
@@ -194,11 +195,13 @@ func (r *readers) announce(ctx context.Context, stay bool) error {
 	begun := time.Now()
 	for try, done := 0, false; !done; try++ {
 		var version uint64
+		asked := time.Now()
 		if g, version, err = loadRegistry(ctx, r.cfg.Store); err != nil {
 			return err
 		}
-		g.newest = max(g.newest, now)
-		busy := try > 0 && time.Since(begun) > r.cfg.ReaderTTL/20
+		g.newest, r.fastest = max(g.newest, now), min(r.fastest, time.Since(asked))
+		// One slow call is no reason to keep more versions. A store that is always slow, or lost races, are a reason.
+		busy := r.fastest > r.cfg.ReaderTTL/50 || try > 0 && time.Since(begun) > r.cfg.ReaderTTL/20
 		if done = !r.enter(&g, stay, busy); done {
 			break
 		}
@@ -219,12 +222,15 @@ func (r *readers) announce(ctx context.Context, stay bool) error {
 
 // enter updates the entry of this client, and reports whether the registry must be stored.
 //
-// A shared entry lasts 1.5 times ReaderTTL. It covers new transactions in the first quarter of a ReaderTTL, and open
-// transactions in the first half. So a transaction of up to a quarter rarely needs an entry of its own.
+// A shared entry lasts 1.5 times ReaderTTL, and replaces an own entry while a whole ReaderTTL is left. Renewals add the
+// next shared entry earlier, after a quarter. So a transaction that is shorter than that rarely needs its own entry.
 func (r *readers) enter(g *registry, stay, busy bool) (changed bool) {
 	ttl, own := r.cfg.ReaderTTL, r.own(g.newest)
+	r.mu.Lock()
+	joining := !r.listed
+	r.mu.Unlock()
 	shared := g.shares(g.newest, ttl+ttl/4)
-	if stay && shared && g.shares(own.oldest(), ttl) {
+	if stay && (shared || joining) && g.shares(own.oldest(), ttl) {
 		return false
 	}
 	mine := func(c client) bool { return c.id == r.id }

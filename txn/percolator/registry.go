@@ -31,7 +31,7 @@ func (s *snapshots) excludes(v version) bool {
 
 // registry is the value of clientsKey. An entry covers a client before the client draws a start time.
 //
-// All clients compete for this key. If the key is so busy that an announcement is slow, the client adds a shared entry.
+// All clients compete for this key. If the key is busy or the store is slow, a client adds a shared entry.
 // That entry keeps all later snapshots until its lease ends, so that the clients need not write for short transactions.
 // For a client of release 2 it is the entry of a silent client.
 type registry struct {
