@@ -185,23 +185,28 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 	if r.Err() != nil {
 		return r.Err(), nil
 	}
+	var again io.Reader // a first pass checks the backup, so that the second can release each piece
+	if len(p.Data) == 0 {
+		again = m.upload.Content()
+	}
 	whole, err := m.upload.Add(p, maxRestoreBytes)
 	if whole == nil {
 		return err, nil
 	}
-	var frames [][]byte
 	var then, lead int64
+	first := true
 	h, err := dump.Read(whole, dumpKind, func(_ dump.Header, frame *wire.Reader) {
-		if frames == nil {
-			then, lead = frame.Varint(), frame.Varint()
+		if first {
+			then, lead, first = frame.Varint(), frame.Varint(), false
+		} else {
+			frame.Rest()
 		}
-		frames = append(frames, bytes.Clone(frame.Rest()))
 	})
 	base, overflow := dump.Skip(max(h.Through, m.app.Base), p.Gap)
 	if err = cmp.Or(err, overflow); err != nil {
 		return fmt.Errorf("consensus: restore: %w", err), nil
 	}
-	if err := m.app.Replace(dump.Join(frames)); err != nil {
+	if err := m.app.Replace(dump.Data(again)); err != nil {
 		return nil, fmt.Errorf("consensus: the state machine cannot restore the backup: %w", err)
 	}
 	m.used, m.app.Base, m.now = true, base, max(m.now, then, m.now+lead)

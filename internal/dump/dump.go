@@ -100,6 +100,37 @@ func Read(r io.Reader, kind string, f func(h Header, frame *wire.Reader)) (h Hea
 	}
 }
 
+// Data returns the bytes of the frames of a chain that Read has accepted, without the headers and the first frame.
+func Data(r io.Reader) io.Reader { return &dataReader{in: bufio.NewReader(r), skip: 2} }
+
+type dataReader struct {
+	in            *bufio.Reader
+	skip          int // frames
+	frame, unread []byte
+}
+
+func (d *dataReader) Read(p []byte) (n int, err error) {
+	for len(d.unread) == 0 {
+		if _, err := d.in.Peek(1); err != nil {
+			return 0, err
+		}
+		if d.frame, err = readFrame(d.in, d.frame[:0]); err != nil {
+			return 0, err
+		}
+		switch {
+		case d.skip > 0:
+			d.skip--
+		case len(d.frame) == 0:
+			d.skip = 1 // a header follows
+		default:
+			d.unread = d.frame
+		}
+	}
+	n = copy(p, d.unread)
+	d.unread = d.unread[n:]
+	return n, nil
+}
+
 func readHeader(in *bufio.Reader, want Header) (Header, error) {
 	frame, err := readFrame(in, nil)
 	if err != nil {

@@ -71,12 +71,15 @@ func (u *Upload) Add(p Piece, limit uint64) (whole io.Reader, err error) {
 		u.pieces = append(u.pieces, p.Data)
 		return nil, nil
 	}
-	whole, *u = Join(u.pieces), Upload{}
+	whole, *u = join(u.pieces), Upload{}
 	return whole, nil
 }
 
-// Join reads slices one after another, and releases each slice that was read.
-func Join(pieces [][]byte) io.Reader {
+// Content returns the pieces so far, like the last call of Add.
+func (u *Upload) Content() io.Reader { return join(u.pieces) }
+
+// join reads slices one after another, and releases each slice that was read.
+func join(pieces [][]byte) io.Reader {
 	readers := make([]io.Reader, len(pieces))
 	for i, piece := range pieces {
 		readers[i] = bytes.NewReader(piece)
@@ -88,7 +91,7 @@ func Join(pieces [][]byte) io.Reader {
 // was read. Later changes of the Upload do not show.
 func (u *Upload) Encoding() (r io.Reader, size int) {
 	head := wire.AppendUvarint(wire.AppendUint64(nil, u.id), u.size)
-	return Join(append([][]byte{head}, u.pieces...)), len(head) + int(u.size)
+	return join(append([][]byte{head}, u.pieces...)), len(head) + int(u.size)
 }
 
 // ReadUpload reads an Upload. It keeps pieces, so that the end of the restore can release them one by one.
