@@ -67,7 +67,7 @@ func diskMQ(t *testing.T) diskStore {
 		if first == 0 {
 			require.NoError(t, client.Declare(t.Context(), mq.Queue{Name: "q", Topics: []string{"t"}}))
 		}
-		_, err := client.Commit(t.Context(), mq.Batch{Publish: []mq.Message{mq.Message{Topic: "t", Body: make([]byte, batch*valueBytes)}}})
+		_, err := client.Commit(t.Context(), mq.Batch{Publish: []mq.Message{{Topic: "t", Body: make([]byte, batch*valueBytes)}}})
 		return err
 	}}
 }
