@@ -16,7 +16,7 @@ const (
 type Progress struct {
 	Group string
 	Stage Stage
-	Bytes int64 // of the group's files, so far in this stage
+	Bytes int64 // the bytes of the group's files that this stage has read or written
 	Total int64 // the Bytes at the end of the stage; 0 while Writing, because the size is unknown
 }
 
