@@ -2,6 +2,7 @@ package explore
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 )
@@ -20,19 +21,24 @@ func (s *space) sample(effect uint32) {
 	}
 }
 
-// audit gives the same next inputs to Cores whose states were taken for equal. A difference means that a field decides
-// something although it is ignored.
+// audit gives the same next inputs to Cores whose states were taken for equal. A difference means that something decides
+// which the search does not compare.
 func (s *space) audit() error {
 	next := map[uint32][]uint32{} // effects by the state before them
 	for i := range s.effects {
-		if e := &s.effects[i]; e.err == nil && e.after != none && e.in.crash == 0 && e.in.kind != inCrash {
+		if e := &s.effects[i]; e.err == nil && e.after != none && e.in.kind != inLoss && (e.in.kind != inPause || e.crashes != nil) {
 			next[e.before] = append(next[e.before], uint32(i))
 		}
 	}
+	choices := rand.New(rand.NewPCG(1, 1))
 	for _, merge := range s.merges {
-		after := s.effects[merge].after
-		for i := range next[after] {
-			if err := s.compare(merge, next, i); err != nil {
+		for _, first := range next[s.effects[merge].after] {
+			path := []uint32{merge, first}
+			for more := next[s.effects[first].after]; len(more) > 0 && len(path) <= auditDepth; {
+				n := more[choices.IntN(len(more))]
+				path, more = append(path, n), next[s.effects[n].after]
+			}
+			if err := s.compare(path); err != nil {
 				return err
 			}
 		}
@@ -40,30 +46,33 @@ func (s *space) audit() error {
 	return nil
 }
 
-// compare makes the Core that a merge gave up, and lets it take inputs whose effects are known. The first one is a choice
-// among several.
-func (s *space) compare(merge uint32, next map[uint32][]uint32, choice int) error {
-	from := &s.effects[merge]
-	m, err := s.remake(from.before)
+// compare makes the Core that a merge gave up, and lets it take inputs whose effects are known. The merge is first in path.
+func (s *space) compare(path []uint32) error {
+	m, err := s.remake(s.effects[path[0]].before)
 	if err != nil {
 		return err
 	}
-	if err := guard(func() error { _, err := m.feed(from.in); return err }); err != nil {
-		return err
-	}
-	at := from.after
-	for range auditDepth {
-		if len(next[at]) == 0 {
-			return nil
+	for _, n := range path {
+		e := &s.effects[n]
+		if ok, err := m.play(e.in, e.crashes); !ok || err != nil || !slices.Equal(m.sent, e.sent) || !s.is(m, e.after) {
+			return fmt.Errorf("explore: two states of %s were taken for equal, but answer differently to this input: %s; %s",
+				s.nodes[e.node], m.name(e.in), s.suspects())
 		}
-		e := &s.effects[next[at][choice]]
-		choice = 0
-		err := guard(func() error { _, err := m.feed(e.in); return err })
-		if err != nil || !slices.Equal(m.sent, e.sent) || s.digest(m, false) != s.locals[e.after].sum {
-			return fmt.Errorf("explore: Model.Ignore (%s) names a field that decides something: two states of %s that differ only in ignored fields answer differently to this input: %s",
-				strings.Join(s.ignore, ", "), s.nodes[m.node], s.name(&local{before: at, in: e.in, node: uint8(m.node)}))
-		}
-		at = e.after
 	}
 	return nil
+}
+
+// suspects names the things that can make two equal states behave differently.
+func (s *space) suspects() string {
+	var all []string
+	if len(s.ignore) > 0 {
+		all = append(all, "Model.Ignore ("+strings.Join(s.ignore, ", ")+") names a field that decides something")
+	}
+	if s.shifts {
+		all = append(all, "the model has Times, but the Core uses the absolute time")
+	}
+	if funcs := s.print.unseen(); funcs != "" {
+		all = append(all, "a func ("+funcs+") has state of its own")
+	}
+	return strings.Join(append(all, "the Core has state outside its fields"), ", or ")
 }

@@ -2,11 +2,14 @@ package explore
 
 import "slices"
 
-// Budgets are spent in one number: 8 bits each for crashes, repeats and timers.
+// Budgets are spent in one number: 8 bits each for crashes, repeats, timers and losses.
 const (
 	oneCrash  = 1
 	oneRepeat = 1 << 8
 	oneTimer  = 1 << 16
+	oneLoss   = 1 << 24
+
+	anyFault = 0xff * (oneCrash | oneRepeat | oneLoss)
 )
 
 // cell is a node with the messages that are on their way to it. A state of the run is one cell for each node.
@@ -23,6 +26,8 @@ type move struct {
 	effect  uint32 // whose messages the other nodes get
 	cost    uint32 // of the budgets
 	newView bool   // the view of the node changes
+	again   uint8  // bit 0 is set if the first message stays in flight, bit 1 if the second does
+	turns   uint8  // for the timer of a retry: how many nodes have had their turn, this node included
 }
 
 func (s *space) cell(local, inbox uint32) uint32 {
@@ -77,61 +82,76 @@ func (s *space) without(inbox uint32, messages ...uint32) uint32 {
 
 // moves lists the steps of a node, whatever they cost.
 func (s *space) moves(at uint32) []move {
-	c := s.cells[at]
-	if c.listed {
+	if c := &s.cells[at]; c.listed {
 		return c.moves
 	}
-	l := lister{space: s, from: c}
+	moves := s.list(s.cells[at], false)
+	s.cells[at].listed, s.cells[at].moves = true, moves
+	s.bytes += int64(16 * len(moves))
+	return moves
+}
+
+// list returns the steps of a node. If idle is set, it includes those that change nothing.
+func (s *space) list(c cell, idle bool) []move {
+	l := lister{space: s, from: c, idle: idle}
 	l.deliveries()
-	r := s.rests[c.local]
-	if r.calls < len(s.calls[s.locals[c.local].node]) {
-		l.add(input{kind: inCall, second: none}, c.inbox, 0)
-	}
+	r := s.locals[c.local].rest
+	l.add(plain(inCall), c.inbox, move{})
 	if r.timer && s.timers > 0 {
-		l.add(input{kind: inTimer, second: none}, c.inbox, oneTimer)
+		l.add(plain(inTimer), c.inbox, move{cost: oneTimer})
 	}
-	if len(r.pending) > 0 {
-		l.add(input{kind: inSynced, second: none}, c.inbox, 0)
+	if r.syncing {
+		l.add(plain(inSynced), c.inbox, move{})
 	}
 	if s.crashes > 0 {
-		l.crashes()
+		l.add(plain(inPause), c.inbox, move{})
 	}
-	s.cells[at].listed, s.cells[at].moves = true, slices.Clip(l.moves)
-	s.bytes += int64(16 * len(l.moves))
-	return l.moves
+	return slices.Clip(l.moves)
 }
 
 // lister collects the moves of one cell.
 type lister struct {
 	*space
 	from  cell
+	idle  bool // steps that change nothing are listed too
 	moves []move
 }
 
+// distinct returns the different messages of an inbox.
+func (s *space) distinct(inbox uint32) []uint32 {
+	return slices.Compact(slices.Clone(s.inboxes[inbox]))
+}
+
 func (l *lister) deliveries() {
-	waiting := l.inboxes[l.from.inbox]
-	late := l.timers > 0 && l.rests[l.from.local].late
-	for i, m := range waiting {
-		if i > 0 && waiting[i-1] == m {
-			continue // an equal message
+	for _, first := range l.distinct(l.from.inbox) {
+		in := input{kind: inMessage, first: first, second: none}
+		left := l.without(l.from.inbox, first)
+		l.deliver(in, left, move{})
+		if l.repeats > 0 {
+			l.deliver(in, l.from.inbox, move{cost: oneRepeat, again: 1})
 		}
-		in := input{kind: inMessage, first: m, second: none}
-		left := l.without(l.from.inbox, m)
-		l.deliver(in, left)
-		if late && l.mayBeLate(m) {
-			in.late = true
-			l.deliver(in, left)
-			in.late = false
+		if l.losses > 0 && (l.idle || !l.safetyOnly) {
+			in.kind = inLoss
+			l.add(in, left, move{cost: oneLoss})
 		}
-		if !l.pairs {
-			continue
-		}
-		others := l.inboxes[left]
-		for j, second := range others {
-			if j == 0 || others[j-1] != second {
-				in.second = second
-				l.add(in, l.without(left, second), 0)
-			}
+	}
+}
+
+// deliver adds the delivery of a message in time and late, and the batches that begin with it.
+func (l *lister) deliver(in input, left uint32, m move) {
+	l.add(in, left, m)
+	if l.timers > 0 && l.locals[l.from.local].late && l.mayBeLate(in.first) && (in.second == none || l.mayBeLate(in.second)) {
+		late := in
+		late.late = true
+		l.add(late, left, m)
+	}
+	if !l.pairs || in.second != none {
+		return
+	}
+	for _, in.second = range l.distinct(left) {
+		l.deliver(in, l.without(left, in.second), m)
+		if l.repeats > uint32(m.again) {
+			l.deliver(in, left, move{cost: m.cost + oneRepeat, again: m.again | 2})
 		}
 	}
 }
@@ -140,58 +160,32 @@ func (s *space) mayBeLate(m uint32) bool {
 	return s.late == nil || s.late(s.nodes[sender(m)], s.nodes[receiver(m)], s.blobs[content(m)])
 }
 
-// deliver adds the delivery of one message, which leaves the inbox or comes again.
-func (l *lister) deliver(in input, left uint32) {
-	l.add(in, left, 0)
-	if l.repeats > 0 {
-		l.add(in, l.from.inbox, oneRepeat)
+// add adds the effect of an input, and the crashes that interrupt it. inbox is the node's inbox after the step.
+func (l *lister) add(in input, inbox uint32, m move) {
+	whole := l.effect(l.from.local, in)
+	l.take(whole, inbox, m)
+	for _, n := range l.effects[whole].interrupted {
+		l.take(n, inbox, m)
 	}
 }
 
-// add adds the effect of an input, and the crashes within its saves.
-func (l *lister) add(in input, inbox, cost uint32) {
-	n := l.effect(l.from.local, in)
-	l.take(n, inbox, cost)
-	if l.space.crashes == 0 || l.effects[n].err != nil {
-		return
-	}
-	// A crash that keeps no record of the first save, after which nothing has left, is one before the input. A crash that
-	// keeps all records is one after the input, whose messages are lost.
-	for i, save := range l.effects[n].saves {
-		for kept := range save.records {
-			if kept > 0 || save.left {
-				in.crash, in.kept = uint8(i+1), uint8(kept)
-				l.take(l.effect(l.from.local, in), inbox, cost+oneCrash)
-			}
-		}
-	}
-}
-
-func (l *lister) take(n, inbox, cost uint32) {
+func (l *lister) take(n, inbox uint32, m move) {
 	e := &l.effects[n]
 	switch {
-	case e.err != nil:
-		l.moves = append(l.moves, move{cell: none, effect: n, cost: cost})
-	case e.after == none: // a call that is not possible yet
-	case e.after == l.from.local && len(e.sent) == 0 && (inbox == l.from.inbox || l.skipIdle):
+	case e.err == nil && e.after == none: // a call that is not possible yet
+	case e.after == l.from.local && len(e.sent) == 0 && !l.idle && (inbox == l.from.inbox || l.safetyOnly):
 		// The step changes nothing, or only uses up a message. The state that keeps the message reaches the same views.
 	default:
-		l.moves = append(l.moves, move{l.cell(e.after, inbox), n, cost, l.locals[e.after].view != l.locals[l.from.local].view})
+		l.moves = append(l.moves, l.move(n, inbox, m))
 	}
 }
 
-// crashes adds the crashes between two inputs.
-func (l *lister) crashes() {
-	r, records := l.rests[l.from.local], 0
-	for _, n := range r.pending {
-		records += n
+// move completes m by an effect and the inbox after it. The cell of a move that ends in an error is none.
+func (s *space) move(n, inbox uint32, m move) move {
+	e := &s.effects[n]
+	m.cell, m.effect, m.cost = none, n, m.cost+uint32(len(e.crashes))*oneCrash
+	if e.err == nil {
+		m.cell, m.newView = s.cell(e.after, inbox), e.before == none || s.locals[e.after].view != s.locals[e.before].view
 	}
-	for kept := range records + 1 {
-		in := input{kind: inCrash, kept: uint8(kept), second: none}
-		l.take(l.effect(l.from.local, in), l.from.inbox, oneCrash)
-		if r.older {
-			in.old = true
-			l.take(l.effect(l.from.local, in), l.from.inbox, oneCrash)
-		}
-	}
+	return m
 }

@@ -19,26 +19,43 @@
 // In one step a node takes one input: a message, its next call, its timer or a crash. It performs the effects as
 // transport/host does, and takes its messages to itself at once. The run ends when no message, call or timer is left.
 //
-//   - A message is delivered at any later moment, in any order. A lost message costs no step: it is one that is delivered
-//     after all that the run shows. Model.Repeats bounds how many messages arrive twice.
-//   - A crash falls between two inputs or within any save, of which it keeps any prefix. The node starts again at once,
-//     because a node that is down differs from a silent one in nothing. The journal returns the records that the core
-//     keeps, with or without those that its last Keep gave up.
+//   - A message is delivered at any later moment, in any order. Model.Repeats bounds how many messages arrive twice, and
+//     Model.Losses how many never arrive.
+//   - A crash falls between two inputs, or between any two effects of an input or a start. It keeps any prefix of a save,
+//     also all or none of it. It loses the input, and the messages and events that have not left.
+//   - The node starts again at once, because a node that is down acts like a silent one. Its journal returns the records
+//     that the Core keeps, and any number of the newest records that Keep has released.
 //   - Each node has its own time, which moves only when its timer fires. If Model.Timers is not 0, a message may also
 //     arrive just before the timer of its receiver is due.
 //
-// # How it works
+// # Finding a missing retry
 //
-// A Core is deterministic. So the effect of an input on a node in a given state is computed once and then looked up, and a
-// state of the run is a few numbers. No Core needs a Clone method: it is made again from its inputs.
+// Set Model.Losses to 1, and let Model.Finally demand that all work is done. A run may have used up Model.Timers before
+// the loss. So where Finally fails in such a model, the nodes take turns to fire their timers. The run is a
+// violation if no timer is set, or if Finally still fails after Model.Retries rounds.
 //
-// Two states of a node are equal if all fields that are reached from its Core are equal. Map order, spare capacity and the
-// empty coterie.Outbox do not count, a time.Time counts by its distance to the present, functions, channels and loggers
-// count as present or nil. Model.Ignore names further fields. For a sample of the states that were taken for equal, both
-// Cores get the same next inputs, and a difference is an error. So is a Core whose replay differs from its first run.
+// # What "complete" proves
 //
-// A model without Finally leaves out each delivery that changes nothing at the receiver. The message stays in flight, so
-// the same views are reached with fewer states.
+// A complete search proves the invariants for every run of the model. It takes four shortcuts:
+//
+//   - It computes the effect of an input on a node in a given state once, and then looks the effect up. So a state of the
+//     run is a few numbers. No Core needs a Clone method: it is made again from its inputs.
+//   - Without Finally, it leaves out a step if another step reaches the same states with more messages in flight.
+//   - With Model.Symmetric, it leaves out runs that differ in the names of nodes only. It then checks each visited effect
+//     and each combination of views under the other names.
+//   - It takes two states of a node for equal if 128 bits of their SHA-256 hashes are equal.
+//
+// The hash covers the node's time and journal, and all that is reached from its Core. That includes the value behind an
+// atomic.Pointer, and which pointers, slices and maps share memory. Map order, spare capacity, loggers and a sync.Pool do
+// not count. A Core is refused if it holds an unsafe.Pointer, a sync.Map or a channel with values. The error names the field.
+//
+// The proof rests on these statements of the model's author. The search tests them on a sample of states only, and returns
+// an error if it finds one false:
+//
+//   - The Core is deterministic, and has no state outside its fields.
+//   - The fields in Model.Ignore decide nothing. With Model.Times, the absolute time decides nothing.
+//   - The variables that a func has captured decide nothing of their own. The printed Result names each field that holds
+//     a func, unless Model.Ignore lists it.
 //
 // # Writing a model
 //
@@ -48,9 +65,15 @@
 //
 // # Limits
 //
-// The number of states grows exponentially with calls, faults and timers. Begin with one call for each node. A run that
-// reaches Model.MaxDepth, MaxStates or MaxBytes is incomplete, and proves nothing beyond that limit. A crash does not fall
-// within the saves of a start. Always sees the states between steps only.
+// The number of states grows exponentially with calls, faults and timers. Begin with one call for each node. A search that
+// reaches Model.MaxDepth, MaxStates or MaxBytes is incomplete, and proves nothing beyond that limit.
 //
-// The same model gives the same counts and the same shortest run on every machine.
+//   - Always sees the states between steps only.
+//   - Finally sees the runs that end. It does not find a run in which messages circle for ever. If no run ends, that is an error.
+//   - Timers fire on time. Calls and crashes take no time. A batch holds one input, or two messages.
+//   - Messages leave in the order of Ready.Send. To let a crash lose an earlier message but not a later one, set Model.Losses.
+//   - A model with Begin has no crash within the first starts.
+//
+// The same model gives the same counts and the same shortest run on every machine. The exception is a map whose keys are
+// pointers that only their places in other maps tell apart: equal states may then count as several.
 package explore

@@ -1,10 +1,9 @@
 package explore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -17,6 +16,9 @@ type Result struct {
 	Depth       int    // steps from the beginning to the last state
 	Bytes       int64  // memory in use at the end, as estimated
 	Limit       string // the limit that ended the exploration; empty if it is complete
+	// Funcs names the fields that held a func and are missing from Model.Ignore, as "Type.field, Type.field". The search
+	// cannot compare the variables that a func has captured. The result holds if these variables decide nothing of their own.
+	Funcs string
 }
 
 // endedByError is the Limit of a Result that comes with an error. Such a Result proves nothing.
@@ -25,24 +27,34 @@ const endedByError = "ended by an error"
 // Complete reports whether every run of the model was explored without an error.
 func (r Result) Complete() bool { return r.Limit == "" }
 
-// String returns "363820 states, complete", or the limit and the depth that were reached.
+// String returns "363820 states, complete", or the limit and the depth that were reached. It also names the Funcs.
 func (r Result) String() string {
-	if r.Complete() {
-		return fmt.Sprintf("%d states, complete", r.States)
+	text := fmt.Sprintf("%d states, complete", r.States)
+	if !r.Complete() {
+		text = fmt.Sprintf("%d states, incomplete: %s, at depth %d", r.States, r.Limit, r.Depth)
 	}
-	return fmt.Sprintf("%d states, incomplete: %s, at depth %d", r.States, r.Limit, r.Depth)
+	if r.Funcs != "" {
+		text += "; funcs not compared: " + r.Funcs
+	}
+	return text
 }
 
 // search explores breadth first, so that the first violation is a shortest one.
 type search struct {
 	*space
-	seen    states
-	prelude []step // what the script did
-	judged  map[state]struct{}
-	reached bool // Sometimes held
-	result  Result
-	next    []successor // of the state that is being expanded
+	seen     states
+	first    *walk           // the run to state 0: the starts and the script
+	openings []opening       // by the number of a first state
+	equals   []int           // the nodes that act in their order while they are fresh
+	judged   map[state]bool  // the combinations of views that Always has seen
+	ends     map[state]error // the answers of Finally, by combination of views
+	reached  bool            // Sometimes held
+	result   Result
+	next     []successor // of the state that is being expanded
 }
+
+// opening is the first start of each node.
+type opening [maxNodes]move
 
 // successor is a state with the step that leads to it.
 type successor struct {
@@ -59,34 +71,84 @@ func Check[V comparable](model Model[V]) (Result, error) {
 	}
 	x := newSearch(model.spec())
 	err := x.run()
+	if errors.Is(err, errAsymmetric) {
+		model.Symmetric = false
+		return Check(model)
+	}
 	if err != nil && x.result.Complete() {
 		x.result.Limit = endedByError
 	}
+	x.result.Funcs = x.print.unseen()
 	return x.result, err
 }
 
 func newSearch(s spec) *search {
-	return &search{space: newSpace(s), seen: *newStates(len(s.nodes)), judged: map[state]struct{}{}}
+	width := len(s.nodes) + 1 + b2i(s.retries > 0)
+	return &search{space: newSpace(s), seen: *newStates(width), judged: map[state]bool{}, ends: map[state]error{}}
 }
 
 func (x *search) run() error {
-	w, err := x.begin()
-	if err != nil {
+	var err error
+	if x.first, err = x.begin(x.plainOpening()); err != nil {
 		return err
 	}
-	x.prelude = w.steps
-	x.seen.add(&w.at, 0)
+	x.seen.add(&x.first.at, 0)
+	x.openings, x.equals = []opening{x.first.opening}, x.interchangeable()
+	if err := x.open(0, x.first.opening, 0); err != nil {
+		return err
+	}
 	if err := x.explore(); err != nil {
+		return err
+	}
+	complete := x.result.Complete()
+	deep := complete || x.maxDepth > 0 && x.result.Depth == x.maxDepth // all runs up to a depth were visited
+	if deep {
+		err = x.checkSymmetry()
+	}
+	if err := cmp.Or(err, x.print.refusal); err != nil {
 		return err
 	}
 	if err := x.audit(); err != nil {
 		return err
 	}
-	if x.sometimes != nil && !x.reached && (x.result.Complete() || x.result.Depth == x.maxDepth) {
+	switch names := x.print.unmet(); {
+	case deep && x.sometimes != nil && !x.reached:
 		return fmt.Errorf("explore: Model.Sometimes held in none of %d states: the model does too little", x.result.States)
-	}
-	if names := x.print.unmet(); len(names) > 0 && x.result.Complete() {
+	case complete && !x.safetyOnly && len(x.ends) == 0:
+		return fmt.Errorf("explore: Model.Finally was never asked: no run ends, for each of the %d states has a next step", x.result.States)
+	case complete && len(names) > 0:
 		return fmt.Errorf("explore: Model.Ignore or Times names fields that no Core has: %s", strings.Join(names, ", "))
+	}
+	return nil
+}
+
+// plainOpening starts each node without a crash.
+func (x *search) plainOpening() (o opening) {
+	for node := range x.nodes {
+		o[node] = x.move(x.boot(lasting{node: node, incarnation: 1}), 0, move{})
+	}
+	return o
+}
+
+// open adds the first states in which crashes interrupt the first starts of the nodes from a given one on.
+func (x *search) open(from int, o opening, spent uint32) error {
+	for node := from; node < len(x.nodes); node++ {
+		for _, n := range x.effects[o[node].effect].interrupted {
+			other := o
+			if other[node] = x.move(n, 0, move{}); !x.affords(spent, other[node].cost) {
+				continue
+			}
+			w, err := x.begin(other)
+			if err != nil {
+				return err
+			}
+			if x.seen.add(&w.at, x.seen.n) {
+				x.openings = append(x.openings, other)
+			}
+			if err := x.open(node+1, other, spent+other[node].cost); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }
@@ -103,8 +165,8 @@ func (x *search) explore() error {
 		if x.result.Limit = x.limit(); x.result.Limit != "" {
 			return nil
 		}
-		if err := x.expand(i); err != nil {
-			return err
+		if err := x.expand(i); err != nil || x.print.refusal != nil {
+			return cmp.Or(x.print.refusal, err)
 		}
 	}
 	return nil
@@ -128,7 +190,7 @@ func (x *search) expand(i int) error {
 	for node, m := range x.successors(&at) {
 		x.result.Transitions++
 		if m.cell == none {
-			return x.violation(x.path(i, &step{node: node, move: m}), x.effects[m.effect].err)
+			return x.violationAfter(i, x.effects[m.effect].err, step{node: node, move: m})
 		}
 		x.next = append(x.next, successor{x.after(&at, node, m), node, m})
 	}
@@ -138,23 +200,59 @@ func (x *search) expand(i int) error {
 		if !x.seen.add(&next.state, i) || !next.move.newView {
 			continue
 		}
-		if err := x.judge(&next.state); err != nil {
-			return x.violation(x.path(i, &step{node: next.node, move: next.move}), err)
+		if err := x.judge(x.viewsOf(&next.state)); err != nil {
+			return x.violationAfter(i, err, step{node: next.node, move: next.move})
 		}
 	}
-	if !x.skipIdle && x.ended(&at) {
-		if err := x.finally(x.views(&at)); err != nil {
-			return x.violation(x.path(i, nil), err)
-		}
+	if _, err := x.end(&at); err != nil {
+		return x.violationAfter(i, err)
 	}
 	return nil
 }
 
-// ended reports whether no message, call or timer is left. A crash or a repeated message need not happen.
-func (x *search) ended(at *state) bool {
-	for _, m := range x.successors(at) {
-		if m.cost&(0xff*oneCrash|0xff*oneRepeat) == 0 {
-			return false
+// end asks Finally if no message, call or timer is left. If Finally fails and a retry may still repair a fault, end
+// returns the steps of that retry in place of the error.
+func (x *search) end(at *state) (retry []step, err error) {
+	if x.safetyOnly || !x.quiet(at) {
+		return nil, nil
+	}
+	key := x.viewsOf(at)
+	err, asked := x.ends[key]
+	if !asked {
+		err = x.finally(key[:len(x.nodes)])
+		x.ends[key] = err
+		x.bytes += 96
+	}
+	n := len(x.nodes)
+	if err == nil || x.retries == 0 || x.losses == 0 && at[n]&(0xff*oneCrash) == 0 {
+		return nil, err
+	}
+	for skipped := range n { // the nodes take turns, so that no timer starves
+		turn := int(at[n+1]) + skipped
+		c := x.cells[at[turn%n]]
+		if !x.locals[c.local].timer {
+			continue
+		}
+		if turn/n >= int(x.retries) {
+			return nil, fmt.Errorf("%w (still after %d timers of each node, the limit Model.Retries)", err, x.retries)
+		}
+		l := lister{space: x.space, from: c, idle: true}
+		l.add(plain(inTimer), c.inbox, move{turns: uint8(skipped + 1)})
+		for _, m := range l.moves {
+			retry = append(retry, step{node: turn % n, move: m})
+		}
+		return retry, nil
+	}
+	return nil, err
+}
+
+// quiet reports whether no message, call or timer is left. A fault need not happen.
+func (x *search) quiet(at *state) bool {
+	for node := range x.nodes {
+		for _, m := range x.moves(at[node]) {
+			if m.cost&anyFault == 0 && x.affords(at[len(x.nodes)], m.cost) {
+				return false
+			}
 		}
 	}
 	return true
@@ -163,25 +261,35 @@ func (x *search) ended(at *state) bool {
 // successors yields the steps that the budgets allow.
 func (x *search) successors(at *state) func(yield func(int, move) bool) {
 	return func(yield func(int, move) bool) {
-		n, waits := len(x.nodes), false
-		for node := range n {
-			if x.symmetric && x.cells[at[node]].fresh {
+		spent, waits := at[len(x.nodes)], false
+		for node := range x.nodes {
+			if x.cells[at[node]].fresh && slices.Contains(x.equals, node) {
 				if waits {
 					continue // an equal node acts first
 				}
 				waits = true
 			}
 			for _, m := range x.moves(at[node]) {
-				if (m.cost == 0 || x.affords(at[n]+m.cost)) && !yield(node, m) {
+				if (m.cost == 0 || x.affords(spent, m.cost)) && !yield(node, m) {
 					return
 				}
+			}
+		}
+		if x.retries == 0 {
+			return
+		}
+		retry, _ := x.end(at) // the caller asks for the error itself
+		for _, s := range retry {
+			if x.affords(spent, s.cost) && !yield(s.node, s.move) {
+				return
 			}
 		}
 	}
 }
 
-func (x *search) affords(spent uint32) bool {
-	return spent&0xff <= x.crashes && spent>>8&0xff <= x.repeats && spent>>16 <= x.timers
+func (x *search) affords(spent, cost uint32) bool {
+	sum := func(one uint32) uint32 { return spent/one&0xff + cost/one&0xff }
+	return sum(oneCrash) <= x.crashes && sum(oneRepeat) <= x.repeats && sum(oneTimer) <= x.timers && sum(oneLoss) <= x.losses
 }
 
 // after returns the state that a step leads to.
@@ -192,44 +300,36 @@ func (x *search) after(at *state, node int, m move) state {
 		next[p.to] = x.arrive(next[p.to], p.inbox)
 	}
 	next[len(x.nodes)] += m.cost
+	next[len(x.nodes)+1] += uint32(m.turns)
 	return next
 }
 
-func (x *search) view(at *state, node int) uint32 { return x.locals[x.cells[at[node]].local].view }
-
-func (x *search) views(at *state) []uint32 {
-	views := make([]uint32, len(x.nodes))
-	for node := range views {
-		views[node] = x.view(at, node)
+// viewsOf returns the view of each node.
+func (x *search) viewsOf(at *state) (views state) {
+	for node := range x.nodes {
+		views[node] = x.locals[x.cells[at[node]].local].view
 	}
 	return views
 }
 
 // judge asks the invariants, once for each combination of views.
-func (x *search) judge(at *state) error {
-	var key state
-	for node := range x.nodes {
-		key[node] = x.view(at, node)
-	}
-	if _, ok := x.judged[key]; ok {
+func (x *search) judge(views state) error {
+	if x.judged[views] {
 		return nil
 	}
-	x.judged[key] = struct{}{}
+	x.judged[views] = true
 	x.bytes += 80
-	views := x.views(at)
+	list := slices.Clone(views[:len(x.nodes)])
 	if x.sometimes != nil && !x.reached {
-		x.reached = x.sometimes(views)
+		x.reached = x.sometimes(list)
 	}
-	return x.always(views)
+	return x.always(list)
 }
 
-// path returns the steps that led to a state, and one more if there is one.
-func (x *search) path(i int, last *step) []step {
+// violationAfter returns the violation of the run that leads to a state and goes on with the last steps.
+func (x *search) violationAfter(i int, reason error, last ...step) error {
 	var steps []step
-	if last != nil {
-		steps = append(steps, *last)
-	}
-	for ; i > 0; i = x.seen.parent(i) {
+	for ; x.seen.parent(i) != i; i = x.seen.parent(i) {
 		want, from := x.seen.at(i), x.seen.at(x.seen.parent(i))
 		for node, m := range x.successors(&from) {
 			if m.cell != none && x.after(&from, node, m) == want {
@@ -239,36 +339,6 @@ func (x *search) path(i int, last *step) []step {
 		}
 	}
 	slices.Reverse(steps)
-	return steps
-}
-
-// TB is the part of testing.TB that Run needs.
-type TB interface {
-	Helper()
-	Name() string
-	Fatalf(format string, args ...any)
-}
-
-// Run explores a model and fails the test on an error. It writes the diagram of a violation to a file in the folder for
-// temporary files, and names the file.
-func Run[V comparable](t TB, model Model[V]) Result {
-	t.Helper()
-	result, err := Check(model)
-	if v, ok := errors.AsType[*ViolationError](err); ok {
-		name := strings.Map(func(r rune) rune {
-			if strings.ContainsRune(`/\:*?"<>| `, r) {
-				return '-'
-			}
-			return r
-		}, t.Name())
-		file := filepath.Join(os.TempDir(), "explore-"+name+".html")
-		if failed := v.WriteDiagram(file); failed != nil {
-			file = failed.Error()
-		}
-		t.Fatalf("%v\ndiagram: %s", err, file)
-	}
-	if err != nil {
-		t.Fatalf("%v", err)
-	}
-	return result
+	w := walk{search: x, opening: x.openings[i], script: x.first.script, steps: slices.Concat(x.first.steps, steps, last)}
+	return w.violation(reason)
 }

@@ -3,11 +3,14 @@ package explore
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 	"log/slog"
+	"maps"
 	"math"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -19,27 +22,39 @@ type fingerprint struct {
 	times  map[string]bool // the same for Model.Times
 	plans  map[reflect.Type][]field
 	names  map[reflect.Type]uint64
-	seen   map[place]uint64 // pointers, for circles and shared values
-	now    time.Duration    // since epoch
-	up     time.Duration    // since the first Tick of the node's incarnation
-	buf    []byte
+	funcs  map[string]bool // the fields that held a func
+	// refusal names the first field that held something which cannot be compared.
+	refusal error
+
+	now, up   time.Duration    // since epoch, and since the first Tick of the node's incarnation
+	within    string           // the field that is being encoded, as "Type.field"
+	seen      map[place]uint64 // the numbers of places, for circles and shared values
+	places    []place          // in the order of their numbers
+	visits    int              // of places, seen or not
+	later     []laterMap       // maps whose order depends on the numbers of places
+	ambiguous bool             // the same state may have another encoding
+	buf       []byte
 }
 
 // field is one that counts.
 type field struct {
 	index int
-	time  bool // a time.Duration since the first Tick
+	name  string // "Type.field"; empty in a struct of package sync or sync/atomic, whose fields a user does not know
+	time  bool   // a time.Duration since the first Tick
 }
 
+// place is memory that a pointer, a slice or a map refers to.
 type place struct {
-	at   uintptr
-	kind reflect.Type
+	at, size uintptr
+	kind     reflect.Type
 }
 
 var (
-	timeType   = reflect.TypeFor[time.Time]()
-	outboxType = reflect.TypeFor[coterie.Outbox]() // empty after Ready; its spare slices hold the last batch
-	loggerType = reflect.TypeFor[*slog.Logger]()
+	timeType    = reflect.TypeFor[time.Time]()
+	outboxType  = reflect.TypeFor[coterie.Outbox]()
+	loggerType  = reflect.TypeFor[*slog.Logger]()
+	poolType    = reflect.TypeFor[sync.Pool]()
+	syncMapType = reflect.TypeFor[sync.Map]()
 
 	epochSeconds = reflect.ValueOf(epoch).Field(1).Int()
 )
@@ -47,7 +62,7 @@ var (
 func newFingerprint(ignore, times []string) *fingerprint {
 	f := &fingerprint{
 		ignore: map[string]bool{}, times: map[string]bool{}, plans: map[reflect.Type][]field{},
-		names: map[reflect.Type]uint64{}, seen: map[place]uint64{},
+		names: map[reflect.Type]uint64{}, seen: map[place]uint64{}, funcs: map[string]bool{},
 	}
 	for _, name := range ignore {
 		f.ignore[name] = false
@@ -71,10 +86,23 @@ func (f *fingerprint) unmet() (names []string) {
 	return names
 }
 
+// unseen lists the fields that held a func.
+func (f *fingerprint) unseen() string { return strings.Join(slices.Sorted(maps.Keys(f.funcs)), ", ") }
+
 // begin empties the buffer. Times will count by their distance to the present.
 func (f *fingerprint) begin(now, up time.Duration) {
-	f.buf, f.now, f.up = f.buf[:0], now, up
+	f.buf, f.now, f.up, f.within = f.buf[:0], now, up, "Core"
+	f.places, f.later, f.ambiguous = f.places[:0], f.later[:0], false
 	clear(f.seen)
+}
+
+// end completes the encoding and returns it.
+func (f *fingerprint) end() []byte {
+	for i := 0; i < len(f.later); i++ { // an entry may add maps
+		f.addLater(i)
+	}
+	f.addOverlaps()
+	return f.buf
 }
 
 func (f *fingerprint) number(n uint64) { f.buf = binary.AppendUvarint(f.buf, n) }
@@ -93,8 +121,13 @@ func (f *fingerprint) fields(t reflect.Type) []field {
 			continue
 		}
 		_, isTime := f.times[full]
-		if kind := t.Field(i).Type; kind != outboxType && kind != loggerType {
-			plan = append(plan, field{i, isTime && kind.Kind() == reflect.Int64})
+		counts := field{i, full, isTime && t.Field(i).Type.Kind() == reflect.Int64}
+		if t.PkgPath() == "sync" || t.PkgPath() == "sync/atomic" {
+			counts.name = ""
+		}
+		// The spare slices of an Outbox hold the batch that the host has taken, and a Pool promises to keep nothing.
+		if t.Field(i).Type != loggerType && t != poolType && (t != outboxType || t.Field(i).Name != "spare") {
+			plan = append(plan, counts)
 		}
 		if isTime {
 			f.times[full] = true
@@ -123,17 +156,7 @@ func (f *fingerprint) add(v reflect.Value) {
 	case reflect.Slice, reflect.Array:
 		f.addList(v)
 	case reflect.Struct:
-		if v.Type() == timeType {
-			f.addTime(v)
-			return
-		}
-		for _, field := range f.fields(v.Type()) {
-			if field.time {
-				f.addInstant(time.Duration(v.Field(field.index).Int()))
-				continue
-			}
-			f.add(v.Field(field.index))
-		}
+		f.addStruct(v)
 	case reflect.Map:
 		f.addMap(v)
 	case reflect.Pointer:
@@ -145,9 +168,64 @@ func (f *fingerprint) add(v reflect.Value) {
 		}
 		f.number(f.name(v.Elem().Type()))
 		f.add(v.Elem())
-	default: // functions, channels and unsafe pointers
-		f.number(uint64(b2i(v.IsNil())))
+	case reflect.Func:
+		if f.number(uint64(v.Pointer())); !v.IsNil() { // the code, without the captured variables
+			f.funcs[f.within] = true
+		}
+	case reflect.Chan:
+		f.addChannel(v)
+	default:
+		if !v.IsNil() {
+			f.refuse("an unsafe.Pointer")
+		}
 	}
+}
+
+func (f *fingerprint) refuse(what string) {
+	if f.refusal == nil {
+		f.refusal = fmt.Errorf("explore: the field %s holds %s, which cannot be compared; keep this state in plain values, "+
+			"or name the field in Model.Ignore if it decides nothing", f.within, what)
+	}
+}
+
+func (f *fingerprint) addStruct(v reflect.Value) {
+	switch t := v.Type(); {
+	case t == timeType:
+		f.addTime(v)
+	case t == syncMapType:
+		if !v.IsZero() {
+			f.refuse("a sync.Map")
+		}
+	case t.PkgPath() == "sync/atomic" && strings.HasPrefix(t.Name(), "Pointer["):
+		load, _ := reflect.PointerTo(t).MethodByName("Load")
+		f.addPointer(reflect.NewAt(load.Type.Out(0).Elem(), v.FieldByName("v").UnsafePointer()))
+	default:
+		outer := f.within
+		for _, field := range f.fields(t) {
+			if f.within = cmp.Or(field.name, outer); field.time {
+				f.addInstant(time.Duration(v.Field(field.index).Int()))
+			} else {
+				f.add(v.Field(field.index))
+			}
+		}
+		f.within = outer
+	}
+}
+
+// addChannel encodes an empty channel. Nobody can read the values of a channel without taking them out.
+func (f *fingerprint) addChannel(v reflect.Value) {
+	if !f.visit(v, 0) {
+		return
+	}
+	if v.Len() > 0 {
+		f.refuse("a channel with values")
+		return
+	}
+	// Package reflect does not receive from an unexported field, so a copy of the channel does.
+	channel := v.UnsafePointer()
+	copied := reflect.NewAt(reflect.ChanOf(reflect.BothDir, v.Type().Elem()), reflect.ValueOf(&channel).UnsafePointer())
+	closed, _ := copied.Elem().TryRecv()
+	f.number(uint64(v.Cap()<<1 | b2i(closed.IsValid())))
 }
 
 // name numbers the dynamic types of interfaces, in the order in which they are met.
@@ -162,6 +240,9 @@ func (f *fingerprint) name(t reflect.Type) uint64 {
 
 func (f *fingerprint) addList(v reflect.Value) {
 	f.number(uint64(v.Len()))
+	if v.Kind() == reflect.Slice && (v.Len() == 0 || !f.visit(v, uintptr(v.Len())*v.Type().Elem().Size())) {
+		return
+	}
 	if v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8 {
 		f.buf = append(f.buf, v.Bytes()...)
 		return
@@ -180,6 +261,9 @@ func (f *fingerprint) addTime(v reflect.Value) {
 	}
 	f.number(1)
 	f.buf = binary.AppendVarint(f.buf, (seconds-epochSeconds)*int64(time.Second)+int64(wall&(1<<30-1))-int64(f.now))
+	zone := (*time.Location)(v.Field(2).UnsafePointer()).String()
+	f.number(uint64(len(zone)))
+	f.buf = append(f.buf, zone...)
 }
 
 // ages is a distance to the present beyond which a number stands for "never" or "long ago".
@@ -193,45 +277,11 @@ func (f *fingerprint) addInstant(at time.Duration) {
 }
 
 func (f *fingerprint) addPointer(v reflect.Value) {
-	if v.IsNil() {
-		f.number(0)
-		return
-	}
-	if v.Type() == loggerType {
-		f.number(1)
-		return
-	}
-	at := place{v.Pointer(), v.Type()}
-	if n, ok := f.seen[at]; ok {
-		f.number(n)
-		return
-	}
-	f.seen[at] = uint64(len(f.seen)) + 2
-	f.number(1)
-	f.add(v.Elem())
-}
-
-// addMap writes the entries in the order of their encoded keys.
-func (f *fingerprint) addMap(v reflect.Value) {
-	f.number(uint64(v.Len()))
-	if v.Len() == 0 {
-		return
-	}
-	type entry struct {
-		key   string
-		value reflect.Value
-	}
-	entries := make([]entry, 0, v.Len())
-	begin := len(f.buf)
-	for iter := v.MapRange(); iter.Next(); {
-		f.add(iter.Key())
-		entries = append(entries, entry{string(f.buf[begin:]), iter.Value()})
-		f.buf = f.buf[:begin]
-	}
-	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.key, b.key) })
-	for _, e := range entries {
-		f.buf = append(f.buf, e.key...)
-		f.add(e.value)
+	size := v.Type().Elem().Size()
+	if v.Type() == loggerType || size == 0 { // pointers to nothing may be equal or not, as the compiler likes
+		f.number(uint64(b2i(v.IsNil())))
+	} else if f.visit(v, size) {
+		f.add(v.Elem())
 	}
 }
 

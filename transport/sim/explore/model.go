@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -14,8 +15,9 @@ const (
 	maxCalls  = 32
 	maxBudget = 255
 
-	defaultStates = 20_000_000
-	defaultBytes  = 1 << 30
+	defaultRetries = 10
+	defaultStates  = 20_000_000
+	defaultBytes   = 1 << 30
 )
 
 // Model is a small run to explore. V is what an invariant needs to know of one node.
@@ -31,8 +33,16 @@ type Model[V comparable] struct {
 	Batch    int  // 2 also gives a node two messages before one Ready
 	SlowDisk bool // nodes take inputs while their saves are in progress
 
+	// Losses is the number of messages that may be lost, so that Finally finds a missing retry. Always needs no losses,
+	// because a message may stay in flight during the whole run.
+	Losses int
+	// Retries is how often the timer of each node may fire beyond Timers, where Finally would fail; default 10.
+	// It applies to a model with Losses, and after a crash to a model with Timers.
+	Retries int
+
 	// Symmetric states that the ids of nodes decide nothing, and that all nodes have the same seed and calls. Nodes that
 	// have done nothing yet then act in the order of Nodes. It is true of Raft, and false where ids break ties.
+	// The search checks the statement. Unequal calls are an error. After any other difference it visits all orders.
 	Symmetric bool
 	// Lose, if set, names messages that never arrive: those that the model leaves out.
 	Lose func(from, to coterie.NodeID, payload []byte) bool
@@ -44,11 +54,13 @@ type Model[V comparable] struct {
 
 	// Times names fields of type time.Duration that hold a time since the first Tick of the node's incarnation, as
 	// "Type.field". They count by their distance to the present, as a time.Time does, so that later states can be equal to
-	// earlier ones. An origin of such times belongs into Ignore.
+	// earlier ones. An origin of such times belongs into Ignore. A model with Times states that its Cores decide by distances
+	// in time only. Without Times, states at different times are different.
 	Times []string
 
 	// View reduces a node to the facts that the invariants need. It is called after each Ready, with the events of this Ready.
-	// before is the node's last value. It is zero at first, and survives a crash.
+	// before is the node's last value. It is zero at first, and survives a crash. If a crash falls between the messages and
+	// events of a Ready, View gets the events that have left. View must have no side effects.
 	View      func(core coterie.Core, before V, events []any) V
 	Always    func(views []V) error // holds in every state; views are in the order of Nodes
 	Finally   func(views []V) error // holds where no message, call or timer within the budgets is left; finds deadlocks
@@ -57,6 +69,7 @@ type Model[V comparable] struct {
 	// Begin runs before the exploration. Its timers and crashes do not count.
 	Begin func(*Script)
 
+	// A limit ends the search as incomplete. Run fails the test if that limit is a default.
 	MaxDepth  int   // steps of a run; default no limit
 	MaxStates int   // default 20 million
 	MaxBytes  int64 // memory, as estimated; default 1 GiB
@@ -89,7 +102,7 @@ func (m *Model[V]) validate() error {
 	for _, b := range []struct {
 		name string
 		n    int
-	}{{"Crashes", m.Crashes}, {"Repeats", m.Repeats}, {"Timers", m.Timers}} {
+	}{{"Crashes", m.Crashes}, {"Repeats", m.Repeats}, {"Timers", m.Timers}, {"Losses", m.Losses}, {"Retries", m.Retries}} {
 		v.Refuse(b.n < 0 || b.n > maxBudget, "%s %d is not within 0 and %d", b.name, b.n, maxBudget)
 	}
 	v.Refuse(m.Batch < 0 || m.Batch > 2, "Batch %d is not within 0 and 2", m.Batch)
@@ -106,7 +119,10 @@ type spec struct {
 	calls                    [][]Call // by node
 	crashes, repeats, timers uint32
 	pairs, slow, symmetric   bool
-	skipIdle                 bool // deliveries without an effect are left out
+	losses                   uint32
+	retries                  uint32 // 0 if no timer fires beyond the budget
+	safetyOnly               bool   // the model has no Finally, so a message in flight is as good as a lost one
+	shifts                   bool   // states at different times may be equal
 	lose, late               func(from, to coterie.NodeID, payload []byte) bool
 	ignore, times            []string
 	begin                    func(*Script)
@@ -124,14 +140,12 @@ func (m *Model[V]) spec() spec {
 		nodes: slices.Clone(m.Nodes), make: m.New, calls: make([][]Call, len(m.Nodes)),
 		crashes: uint32(m.Crashes), repeats: uint32(m.Repeats), timers: uint32(m.Timers),
 		pairs: m.Batch == 2, slow: m.SlowDisk, symmetric: m.Symmetric,
-		skipIdle: m.Finally == nil, lose: m.Lose, late: m.Late, ignore: m.Ignore, times: m.Times, begin: m.Begin,
-		maxDepth: m.MaxDepth, maxStates: m.MaxStates, maxBytes: m.MaxBytes,
+		losses: uint32(m.Losses), shifts: len(m.Times) > 0,
+		safetyOnly: m.Finally == nil, lose: m.Lose, late: m.Late, ignore: m.Ignore, times: m.Times, begin: m.Begin,
+		maxDepth: m.MaxDepth, maxStates: cmp.Or(m.MaxStates, defaultStates), maxBytes: cmp.Or(m.MaxBytes, defaultBytes),
 	}
-	if s.maxStates == 0 {
-		s.maxStates = defaultStates
-	}
-	if s.maxBytes == 0 {
-		s.maxBytes = defaultBytes
+	if m.Finally != nil && (m.Losses > 0 || m.Crashes > 0 && m.Timers > 0) {
+		s.retries = uint32(cmp.Or(m.Retries, defaultRetries))
 	}
 	for _, c := range m.Calls {
 		i := slices.Index(m.Nodes, c.Node)

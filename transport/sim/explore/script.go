@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -15,37 +16,60 @@ type Script struct {
 }
 
 // begin starts all nodes and plays the script.
-func (x *search) begin() (*walk, error) {
-	w := &walk{search: x}
-	if err := w.start(func(int, *machine) {}); err != nil {
-		return nil, err
+func (x *search) begin(o opening) (*walk, error) {
+	w := &walk{search: x, opening: o}
+	for node, id := range x.nodes {
+		if o[node].cell == none {
+			return nil, w.violation(fmt.Errorf("start of %s: %w", id, x.effects[o[node].effect].err))
+		}
 	}
-	if err := x.judge(&w.at); err != nil {
-		return nil, x.violation(nil, err)
+	w.start()
+	if err := x.judge(x.viewsOf(&w.at)); err != nil {
+		return nil, w.violation(err)
 	}
-	if x.space.begin == nil {
-		return w, nil
+	if !x.scripting {
+		return w, x.print.refusal
 	}
 	s := &Script{w: w}
 	x.space.begin(s)
-	return w, s.err
+	if err := cmp.Or(x.print.refusal, s.err); err != nil {
+		return nil, err
+	}
+	return w, w.endScript()
+}
+
+// endScript numbers the state of each node again, as the exploration compares states.
+func (w *walk) endScript() error {
+	w.script, w.scripting = len(w.steps), false
+	for node := range w.nodes {
+		c := w.cells[w.at[node]]
+		m, err := w.remake(c.local)
+		if err != nil {
+			return err
+		}
+		w.incarnations[node] = m.lasting.incarnation
+		at, _ := w.settle(m, w.locals[c.local])
+		w.at[node] = w.cell(at, c.inbox)
+	}
+	w.judged = map[state]bool{w.viewsOf(&w.at): true} // the views of the script have no images under Model.Symmetric
+	return nil
 }
 
 // Timer lets the timer of a node fire.
-func (s *Script) Timer(node coterie.NodeID) { s.do("Timer", node, input{kind: inTimer, second: none}) }
+func (s *Script) Timer(node coterie.NodeID) { s.do("Timer", node, plain(inTimer)) }
 
 // Wait lets time pass at nodes until just before their timers are due.
 func (s *Script) Wait(nodes ...coterie.NodeID) {
 	for _, node := range nodes {
-		s.do("Wait", node, input{kind: inWait, second: none})
+		s.do("Wait", node, plain(inWait))
 	}
 }
 
 // Call makes the next call of a node.
-func (s *Script) Call(node coterie.NodeID) { s.do("Call", node, input{kind: inCall, second: none}) }
+func (s *Script) Call(node coterie.NodeID) { s.do("Call", node, plain(inCall)) }
 
 // Crash restarts a node.
-func (s *Script) Crash(node coterie.NodeID) { s.do("Crash", node, input{kind: inCrash, second: none}) }
+func (s *Script) Crash(node coterie.NodeID) { s.do("Crash", node, plain(inPause)) }
 
 // maxScript is how many messages one Deliver may deliver.
 const maxScript = 10_000
@@ -104,29 +128,20 @@ func (s *Script) do(name string, node coterie.NodeID, in input) {
 		return
 	}
 	c := w.cells[w.at[i]]
-	r := w.rests[c.local]
 	n := uint32(none)
-	if (in.kind != inTimer && in.kind != inWait || r.timer) && (in.kind != inCall || r.calls < len(w.calls[i])) {
+	if in.kind != inTimer && in.kind != inWait || w.locals[c.local].timer {
 		n = w.effect(c.local, in)
+	}
+	if in.kind == inPause {
+		n = w.crashed(n, []crash{{}})
 	}
 	if n == none || w.effects[n].err == nil && w.effects[n].after == none {
 		s.err = fmt.Errorf("explore: Model.Begin: %s(%q) is not possible at step %d", name, node, len(w.steps)+1)
 		return
 	}
-	st := step{node: i, move: move{cell: none, effect: n}}
-	if e := &w.effects[n]; e.err == nil {
-		st.cell = w.cell(e.after, w.without(c.inbox, in.messages()...))
-	}
-	w.take(st)
-	reason := w.effects[n].err
-	if reason == nil {
-		reason = w.judge(&w.at)
-	}
-	if reason != nil {
-		s.err = w.violation(w.steps, reason)
-		return
-	}
-	if len(w.rests[w.cells[w.at[i]].local].pending) > 0 {
-		s.do(name, node, input{kind: inSynced, second: none})
+	m := w.move(n, w.without(c.inbox, in.messages()...), move{})
+	m.cost = 0
+	if s.err = w.judgeStep(step{node: i, move: m}); s.err == nil && w.locals[w.effects[n].after].syncing {
+		s.do(name, node, plain(inSynced))
 	}
 }

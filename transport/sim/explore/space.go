@@ -7,7 +7,6 @@ import (
 	"math"
 	"reflect"
 	"slices"
-	"time"
 )
 
 // none is no message, no local state, no effect.
@@ -28,25 +27,36 @@ type digest [16]byte
 
 // local is a state that one node was in: its last input, and the state before it. So the Core can be made again.
 type local struct {
-	before      uint32 // the local state that took the input; none for a start
-	in          input
-	node        uint8
-	incarnation uint32
-	view, was   uint32 // was is the one before a start
-	now         time.Duration
-	disk        disk // of a start: what was replayed
-	fresh       bool // the node has done nothing yet
-	sum         digest
-	sent        digest // of the messages that left
+	before uint32 // the local state that took the input; none for a start
+	in     input
+	origin *lasting // of a start
+	node   uint8
+	view   uint32
+	fresh  bool // the node has done nothing yet
+	exact  bool // the state belongs to a Script, so its digest has all that the model's budgets would leave out
+	sum    digest
+	sent   digest // of the messages that left
+	rest
+}
+
+// rest decides which inputs are possible in a local state.
+type rest struct {
+	calls   bool // a call is left
+	syncing bool // a save is in progress
+	timer   bool // a timer is set
+	late    bool // the timer is due later than now
 }
 
 // effect is what an input does to a node.
 type effect struct {
-	before, after uint32 // local states; after is none for a call that is not possible yet
+	before, after uint32 // local states; before is none for a start, after is none for a call that is not possible yet
 	in            input
+	node          uint8
+	merged        bool     // another input had led to the state after it
+	crashes       []crash  // that interrupt the input, and the starts after it
 	sent          []uint32 // messages, in the order in which they left
 	parcels       []parcel // the same by receiver
-	saves         []saving
+	interrupted   []uint32 // the effects of the same input with crashes
 	err           error
 }
 
@@ -70,15 +80,18 @@ type space struct {
 	blobOf   map[string]uint32
 	locals   []local
 	localOf  map[digest]uint32
-	rests    []rest // by local state
 	effects  []effect
 	effectOf map[cause]uint32
-	inboxes  [][]uint32 // sorted lists of messages
+	boots    map[string]uint32 // the effects of starts, by the encoded lasting part
+	inboxes  [][]uint32        // sorted lists of messages
 	inboxOf  map[string]uint32
 	cells    []cell
 	cellOf   map[uint64]uint32
 	arrivals map[uint64]uint32        // the cell after an inbox was added to a cell
 	recent   [1 << recentBits]arrival // a cache of arrivals that fits into the processor's cache
+
+	scripting    bool             // Model.Begin is running
+	incarnations [maxNodes]uint32 // when the exploration began
 
 	merges []uint32 // a sample of effects that led to a known local state
 	merged int      // how many did
@@ -87,19 +100,14 @@ type space struct {
 	bytes  int64 // estimated
 }
 
-// rest is what decides which inputs are possible in a local state.
-type rest struct {
-	calls   int
-	pending []int // records of each save in progress
-	older   bool  // the disk may have more records than the Core keeps
-	late    bool  // the timer is due later than now
-	timer   bool  // one is set
-}
-
 func newSpace(s spec) *space {
 	sp := &space{
 		spec: s, print: newFingerprint(s.ignore, s.times), blobOf: map[string]uint32{}, localOf: map[digest]uint32{},
 		effectOf: map[cause]uint32{}, inboxOf: map[string]uint32{}, cellOf: map[uint64]uint32{}, arrivals: map[uint64]uint32{},
+		boots: map[string]uint32{}, scripting: s.begin != nil,
+	}
+	for node := range s.nodes {
+		sp.incarnations[node] = 1
 	}
 	sp.inbox(nil) // number 0
 	return sp
@@ -135,66 +143,52 @@ func (s *space) inbox(messages []uint32) uint32 {
 	return n
 }
 
-// launch starts a node for the first time.
-func (s *space) launch(m *machine) (uint32, error) {
-	m.in.second = none
-	if err := guard(m.start); err != nil {
-		return none, err
-	}
-	at, _ := s.settle(m, local{before: none, fresh: true})
-	return at, nil
-}
-
 // settle numbers the state that a machine has come to. from says how.
 func (s *space) settle(m *machine, from local) (at uint32, known bool) {
-	from.node, from.incarnation, from.view, from.now = uint8(m.node), m.incarnation, m.view, m.now
-	from.sum, from.sent = s.digest(m, from.fresh), s.sent(m)
+	node := m.lasting.node
+	from.node, from.view, from.exact = uint8(node), m.lasting.view, s.scripting
+	from.sum, from.sent = s.digest(m, &from), s.sent(m)
 	at, known = s.localOf[from.sum]
 	if known {
 		return at, true
 	}
+	from.rest = rest{
+		calls: m.lasting.calls < len(s.calls[node]), syncing: len(m.pending) > 0, timer: m.wake >= 0, late: m.wake > m.lasting.now+1,
+	}
 	at = uint32(len(s.locals))
 	s.locals, s.localOf[from.sum] = append(s.locals, from), at
-	r := rest{calls: m.calls, older: len(m.disk.older) > 0, late: m.wake > m.now+1, timer: m.wake >= 0}
-	for _, b := range m.pending {
-		r.pending = append(r.pending, len(b.save))
-	}
-	s.rests = append(s.rests, r)
 	s.bytes += 320
 	return at, false
 }
 
-// digest is equal for local states that have the same future.
-func (s *space) digest(m *machine, fresh bool) digest {
-	f := s.print
-	f.begin(m.now, m.now-m.born)
-	f.number(uint64(m.node))
-	f.number(uint64(m.calls))
-	f.number(uint64(m.view))
-	if s.symmetric {
-		f.number(uint64(b2i(fresh)))
+// digest is equal for local states that have the same future. It reads the flags of as.
+func (s *space) digest(m *machine, as *local) digest {
+	f, l := s.print, &m.lasting
+	f.begin(l.now, l.now-m.origin.now)
+	f.number(uint64(l.node))
+	f.number(uint64(l.calls))
+	f.number(uint64(l.view))
+	f.number(uint64(b2i(as.exact)<<1 | b2i(as.fresh && s.symmetric)))
+	f.number(uint64(l.incarnation))
+	if as.exact || !s.shifts || s.timers == 0 && s.retries == 0 {
+		f.number(uint64(l.now))
 	}
-	switch {
-	case s.timers == 0: // only a script moves time
-		f.number(uint64(m.now))
-	case m.wake < 0:
-		f.number(0)
-	default:
-		f.number(uint64(m.wake-m.now) + 1)
+	if as.exact || s.timers > 0 || s.retries > 0 {
+		f.number(uint64(max(m.wake-l.now, 0)))
 	}
-	if s.crashes > 0 {
-		f.number(uint64(m.incarnation))
-		f.numbers(m.disk.records)
-		f.numbers(m.disk.older)
+	if as.exact || s.mayCrash(l) {
+		f.numbers(l.records)
+		f.number(uint64(l.released))
 	}
+	f.number(uint64(len(m.pending)))
 	for _, b := range m.pending {
 		f.numbers(b.save)
 		f.number(uint64(b.keep))
 		f.add(reflect.ValueOf(b.send))
 		f.add(reflect.ValueOf(b.events))
 	}
-	f.add(reflect.ValueOf(m.core))
-	sum := sha256.Sum256(f.buf)
+	f.add(reflect.ValueOf(&m.core).Elem())
+	sum := sha256.Sum256(f.end())
 	return digest(sum[:16])
 }
 
@@ -224,58 +218,63 @@ func (s *space) remake(at uint32) (*machine, error) {
 	if err == nil && (s.remade < 1000 || s.remade%16 == 0) && !s.same(m, at) {
 		_, err = s.follow(path, true)
 		if err == nil {
-			err = fmt.Errorf("the core of %s is not deterministic: its replays differ from time to time", s.nodes[m.node])
+			err = fmt.Errorf("the core of %s is not deterministic: its replays differ from time to time", s.nodes[m.lasting.node])
 		}
 	}
 	return m, err
 }
 
+// machineBefore makes the machine that took the input of an effect. Before a start, that is a node with an empty disk.
+func (s *space) machineBefore(e *effect) (*machine, error) {
+	if e.before == none {
+		return &machine{space: s, lasting: lasting{node: int(e.node), incarnation: 1}}, nil
+	}
+	return s.remake(e.before)
+}
+
 func (s *space) same(m *machine, at uint32) bool {
+	return s.sent(m) == s.locals[at].sent && s.is(m, at)
+}
+
+// is reports whether a machine is in a local state. A state with several encodings is compared by its view only.
+func (s *space) is(m *machine, at uint32) bool {
 	l := &s.locals[at]
-	return s.sent(m) == l.sent && s.digest(m, l.fresh) == l.sum
+	return s.digest(m, l) == l.sum || s.print.ambiguous && m.lasting.view == l.view
 }
 
 // follow replays a path of local states, the last one first. If check is set, it compares after each input.
 func (s *space) follow(path []uint32, check bool) (*machine, error) {
-	first := &s.locals[path[len(path)-1]]
-	m := &machine{space: s, node: int(first.node), incarnation: first.incarnation, now: first.now, wake: -1, disk: first.disk}
-	m.in.second = none
-	m.calls, m.view = s.rests[path[len(path)-1]].calls, first.was
+	m := &machine{space: s, lasting: *s.locals[path[len(path)-1]].origin}
 	for _, at := range slices.Backward(path) {
-		l := &s.locals[at]
-		var err error
-		if l.before == none {
-			err = guard(m.start)
-		} else {
-			err = guard(func() error { _, err := m.feed(l.in); return err })
-		}
-		if err == nil && check && !s.same(m, at) {
-			err = fmt.Errorf("the core of %s is not deterministic: two replays differ after this input: %s", s.nodes[m.node], s.name(l))
-		}
-		if err != nil {
+		in := s.locals[at].in
+		if _, err := m.play(in, nil); err != nil {
 			return nil, err
+		}
+		if check && !s.same(m, at) {
+			return nil, fmt.Errorf("the core of %s is not deterministic: two replays differ after this input: %s", s.nodes[m.lasting.node], m.name(in))
 		}
 	}
 	return m, nil
 }
 
-// name says in words by which input a local state came about.
-func (s *space) name(l *local) string {
-	if l.before == none {
-		return "start"
-	}
-	switch l.in.kind {
+// name says in words which input the machine has just taken.
+func (m *machine) name(in input) string {
+	switch in.kind {
 	case inMessage:
-		return fmt.Sprintf("message from %s, %q", s.nodes[sender(l.in.first)], s.blobs[content(l.in.first)])
+		return fmt.Sprintf("message from %s, %q", m.nodes[sender(in.first)], m.blobs[content(in.first)])
 	case inCall:
-		return "call " + s.calls[l.node][s.rests[l.before].calls].Name
+		return "call " + m.calls[m.lasting.node][m.called].Name
 	case inTimer:
 		return "timer"
 	case inSynced:
 		return "a save is durable"
-	case inCrash, inWait:
+	case inStart:
+		return "start"
+	case inPause:
+		return "crash"
+	default:
+		return "time passes"
 	}
-	return "time passes"
 }
 
 // effect returns what an input does in a local state.
@@ -283,41 +282,59 @@ func (s *space) effect(before uint32, in input) uint32 {
 	key := cause{before, in}
 	n, ok := s.effectOf[key]
 	if !ok {
-		e := s.compute(before, in)
-		n = uint32(len(s.effects))
-		s.effects, s.effectOf[key] = append(s.effects, e), n
-		s.bytes += 200 + int64(8*len(e.sent))
+		n = s.keep(s.compute(before, in))
+		s.effectOf[key] = n
+	}
+	return n
+}
+
+// keep numbers an effect.
+func (s *space) keep(e effect) uint32 {
+	n := uint32(len(s.effects))
+	e.parcels = s.parcels(e.sent)
+	s.effects = append(s.effects, e)
+	s.bytes += 240 + int64(8*len(e.sent))
+	if e.merged && e.before != none {
+		s.sample(n)
 	}
 	return n
 }
 
 func (s *space) compute(before uint32, in input) effect {
-	e := effect{before: before, in: in, after: none}
-	m, err := s.remake(before)
-	if err != nil {
-		e.err = err
+	e := effect{before: before, in: in, node: s.locals[before].node, after: none}
+	if in.kind == inLoss {
+		e.after = before
 		return e
 	}
+	if in.kind == inCall && !s.locals[before].calls {
+		return e
+	}
+	var m *machine
+	if m, e.err = s.remake(before); e.err != nil {
+		return e
+	}
+	return s.outcome(m, before, in)
+}
+
+// outcome gives a machine an input, and returns the effect.
+func (s *space) outcome(m *machine, before uint32, in input) effect {
+	e := effect{before: before, in: in, node: uint8(m.lasting.node), after: none}
 	s.steps++
-	possible := false
-	e.err = guard(func() (err error) { possible, err = m.feed(in); return err })
-	if e.err != nil || !possible {
+	m.marking = s.mayCrash(&m.lasting)
+	var possible bool
+	if possible, e.err = m.play(in, nil); e.err != nil || !possible {
 		return e
 	}
-	after := local{before: before, in: in}
-	if m.dead {
-		e.sent = slices.Clone(m.sent)
-		after = m.restart()
-		if e.err = guard(m.start); e.err != nil {
-			return e
+	e.sent, e.after = m.sent, before
+	if in.kind != inPause {
+		from := local{before: before, in: in}
+		if before == none {
+			from.origin, from.fresh = new(m.origin), m.lasting.incarnation == 1
 		}
+		e.after, e.merged = s.settle(m, from)
 	}
-	e.sent = append(e.sent, m.sent...)
-	e.parcels = s.parcels(e.sent)
-	e.saves = slices.Clone(m.saves)
-	var known bool
-	if e.after, known = s.settle(m, after); known && after.before != none {
-		s.sample(uint32(len(s.effects)))
+	if m.marking {
+		e.interrupted = s.interrupted(&e, m.moments)
 	}
 	return e
 }

@@ -2,13 +2,13 @@ package explore
 
 import "slices"
 
-// state is a cell for each node, then the budgets that are spent.
-type state [maxNodes + 1]uint32
+// state is a cell for each node, then the budgets that are spent, then the turns for retries that have passed.
+type state [maxNodes + 2]uint32
 
 const chunkStates = 1 << 14
 
 // states is the set of all states of the run, numbered in the order in which they were found. Each has the number of the
-// state that it was found from.
+// state that it was found from. A first state has its own number there.
 type states struct {
 	width   int        // words that a state uses
 	chunks  [][]uint32 // width+1 words a state, the last is the parent
@@ -17,7 +17,7 @@ type states struct {
 	fetched uint32 // keeps the compiler from removing the loads of prefetch
 }
 
-func newStates(nodes int) *states { return &states{width: nodes + 1, table: make([]uint32, 1<<10)} }
+func newStates(width int) *states { return &states{width: width, table: make([]uint32, 1<<10)} }
 
 func (s *states) words(i int) []uint32 {
 	at := i % chunkStates * (s.width + 1)
