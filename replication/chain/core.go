@@ -124,7 +124,7 @@ type Core struct {
 	durable   uint64    // the last entry that is on this disk
 	matched   uint64    // up to here the history is known to be that of the head in term
 	vouched   []uint64  // by place: so much each predecessor has on disk, in term; of the tail
-	lives     []uint64  // by place: the newest boot in which it has confirmed entries; 0 of a chain without identity
+	lives     []uint64  // by place: the newest boot in which it has confirmed entries; 0 until a message has named one
 	contacts  []contact // by place + 1; the first one takes the facts about all other nodes
 	committed uint64
 	replayed  uint64 // the last entry that the journal had at the start; what was committed then is no newer
@@ -248,7 +248,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case kindRequest:
 		c.receiveRequest(from, &m)
 	case kindStable:
-		c.receiveStable(from, m.term, m.seq, m.boot)
+		c.receiveStable(from, m.term, m.seq, c.bootOfStable(from, &m))
 	case kindCommit:
 		c.receiveCommit(from, m.term, m.seq)
 	case kindBeat:

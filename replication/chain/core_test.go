@@ -132,6 +132,18 @@ func TestGapsAndRepeats(t *testing.T) {
 	require.Equal(t, uint64(4), c.hist.last())
 }
 
+// Beside a node of release 1 the chain has no identity, so a Stable names no boot.
+func TestCommitWaitsForNoBeatInAChainWithoutIdentity(t *testing.T) {
+	core, now := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}), term{1, 2}
+	step(t, core, testEpoch, "a", message{kind: kindUpdate, term: now, wrote: now, entries: entriesOf(2, now)})
+	step(t, core, testEpoch, "a", message{kind: kindBeat, term: now, round: 2<<32 + 1, seq: 2, stable: 1})
+	settle(t, core)
+	require.Equal(t, uint64(1), core.committed)
+	step(t, core, testEpoch, "a", message{kind: kindStable, term: now, seq: 2})
+	settle(t, core)
+	require.Equal(t, uint64(2), core.committed)
+}
+
 // The bytes that a node holds are bounded: what is beyond waits at its predecessor, or is refused by the head.
 func TestHistoryIsBounded(t *testing.T) {
 	v := View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}

@@ -229,6 +229,20 @@ func (c *Core) receiveStable(from coterie.NodeID, t term, seq, boot uint64) {
 	c.vouched[place] = max(c.vouched[place], seq)
 }
 
+// bootOfStable returns the boot in which a Stable was sent. Without the chain's identity a Stable names no boot, but beats do.
+// The Stable must still count, or each commit would wait for a beat. It counts for the first boot. Beside a node of
+// release 1 it counts for the newest boot, because such a chain does not number its disks, and so notices no lost disk.
+func (c *Core) bootOfStable(from coterie.NodeID, m *message) uint64 {
+	place := slices.Index(c.view.Chain, from)
+	switch {
+	case m.group != 0 || place < 0:
+		return m.boot
+	case c.identity.folder.Disk == 0:
+		return c.lives[place]
+	}
+	return min(c.lives[place], 1)
+}
+
 // restarted drops the confirmations of a node that may have restarted, before that node takes part again. If the restart is
 // certain, late confirmations do not count either: the gate cannot tell them if the node runs release 2.
 func (c *Core) restarted(id coterie.NodeID, certain bool) {
