@@ -1,6 +1,7 @@
 package paxos
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -10,8 +11,9 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
-// Two of three nodes propose a value each, and one node crashes. All that is ever chosen is one value.
-func TestEveryRunOfTwoProposers(t *testing.T) {
+// proposers is a model in which some of three nodes propose a value each. All that is ever chosen is one value.
+func proposers(t *testing.T, n int) explore.Model[string] {
+	t.Helper()
 	ids := []coterie.NodeID{"a", "b", "c"}
 	m := explore.Model[string]{
 		Nodes: ids,
@@ -41,13 +43,31 @@ func TestEveryRunOfTwoProposers(t *testing.T) {
 			}
 			return nil
 		},
-		Sometimes: func(chosen []string) bool { return chosen[2] == "b" },
+		MaxStates: exploretest.MaxStates(),
 	}
-	for _, id := range ids[:2] {
+	for _, id := range ids[:n] {
 		m.Calls = append(m.Calls, explore.Call{Node: id, Name: "propose", Do: func(now time.Time, core coterie.Core) bool {
 			return core.(*Synod).Propose(now, []byte(id)) == nil
 		}})
 	}
-	m.Crashes, m.MaxStates = 1, exploretest.MaxStates()
+	return m
+}
+
+func TestEveryRunOfTwoProposers(t *testing.T) {
+	m := proposers(t, 2)
+	m.Crashes, m.Sometimes = 1, func(chosen []string) bool { return chosen[2] == "b" }
+	exploretest.Pin(t, explore.Run(t, m))
+}
+
+// Two lost messages can end a ballot.
+func TestEveryRunWithLostMessagesChoosesAValue(t *testing.T) {
+	m := proposers(t, 1)
+	m.Losses, m.Ignore = 2, nil
+	m.Finally = func(chosen []string) error {
+		if chosen[0] == "" {
+			return errors.New("the proposer waits for ever")
+		}
+		return nil
+	}
 	exploretest.Pin(t, explore.Run(t, m))
 }

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -33,14 +34,22 @@ type commitment struct {
 
 // reticent is a Core that sends no greetings and no heartbeats, and has no timer while it leads. Each of them multiplies the
 // states.
-type reticent struct{ *Core }
+type reticent struct {
+	*Core
+	beats bool // after the first election, the heartbeat is the only timer
+}
 
 func (r reticent) Ready() coterie.Ready {
 	ready := r.Core.Ready()
 	r.rand.Seed(1, 1) // the exploration decides which timer fires first
 	ready.Send = slices.DeleteFunc(ready.Send, func(e coterie.Envelope) bool { return greeting.Is(e.Payload) })
 	due := min(r.electionDue, r.ask.Due)
-	if r.lead != nil {
+	switch {
+	case r.beats && r.lead != nil:
+		due = r.lead.beatDue
+	case r.beats && r.term > 0:
+		due = never
+	case r.lead != nil:
 		r.lead.beatDue, due = never, never
 	}
 	if ready.Wake = r.origin.Add(due); due == never {
@@ -104,7 +113,7 @@ func voters(planted bugs) explore.Model[seen] {
 			}
 			c.bugs = planted
 			c.legacy = true // or else the record of the identity holds the first vote too
-			return reticent{c}
+			return reticent{Core: c}
 		},
 		Symmetric: true,
 		Ignore: []string{
@@ -318,4 +327,22 @@ func TestSymmetryHidesNoViewUpToNames(t *testing.T) {
 	reduced, few := explored(true)
 	require.Equal(t, all, reduced)
 	require.Less(t, few, many/2)
+}
+
+// The model of the other tests has no heartbeats, and they are the retries of a leader.
+func TestEveryRunWithALostMessageCommitsEverywhere(t *testing.T) {
+	m := voters(bugs{})
+	m.Begin = func(s *explore.Script) { s.Timer("a"); s.Deliver() }
+	newReticent := m.New
+	m.New = func(id coterie.NodeID, incarnation uint64) coterie.Core {
+		return reticent{newReticent(id, incarnation).(reticent).Core, true}
+	}
+	m.Losses, m.Ignore, m.Times, m.MaxStates = 1, nil, nil, exploretest.MaxStates()
+	m.Finally = func(nodes []seen) error {
+		if slices.ContainsFunc(nodes, func(node seen) bool { return node.log[2].command != "a" }) {
+			return errors.New("a node waits for ever for the entry")
+		}
+		return nil
+	}
+	exploretest.Pin(t, explore.Run(t, m))
 }

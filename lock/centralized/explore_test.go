@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
@@ -71,4 +72,10 @@ func TestExplorationFindsPlantedBugs(t *testing.T) {
 		_, err := explore.Check(failover(t, planted))
 		require.ErrorContains(t, err, "two nodes hold the name", "%+v", planted)
 	}
+}
+
+func TestEveryRunWithALostMessageEnds(t *testing.T) {
+	m := peertest.WithALoss(failover(t, bugs{}), true)
+	m.MaxStates = exploretest.MaxStates()
+	exploretest.Pin(t, explore.Run(t, m))
 }

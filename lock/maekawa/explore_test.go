@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
@@ -93,4 +94,10 @@ func TestExplorationFindsPlantedBugs(t *testing.T) {
 		t.Log(name, v.Steps, result.States, v.Err)
 		require.Error(t, explore.Replay(m, v.Run))
 	}
+}
+
+func TestEveryRunWithALostMessageEnds(t *testing.T) {
+	m := peertest.WithALoss(oneEntry(bugs{}), holding)
+	m.MaxStates = exploretest.MaxStates()
+	exploretest.Pin(t, explore.Run(t, m))
 }

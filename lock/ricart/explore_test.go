@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/exploretest"
 	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
@@ -117,4 +118,10 @@ func TestEveryRunWithSlowDisksAndBatches(t *testing.T) {
 	m.SlowDisk, m.Batch, m.Crashes = true, 2, 1
 	_, err := explore.Check(m)
 	require.ErrorContains(t, err, "two nodes hold the name")
+}
+
+func TestEveryRunWithALostMessageEnds(t *testing.T) {
+	m := peertest.WithALoss(entries(1, bugs{}), true)
+	m.MaxStates = exploretest.MaxStates()
+	exploretest.Pin(t, explore.Run(t, m))
 }

@@ -7,11 +7,12 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
-// Each of three nodes enters one name once. The token never rests, so that the depth is limited.
-func TestRunsWithACrashAndARepeatedMessage(t *testing.T) {
+// oneEntry is a model in which each of three nodes enters one name once.
+func oneEntry() explore.Model[bool] {
 	ids := []coterie.NodeID{"a", "b", "c"}
 	m := explore.Model[bool]{
 		Nodes: ids,
@@ -22,7 +23,6 @@ func TestRunsWithACrashAndARepeatedMessage(t *testing.T) {
 			}
 			return c
 		},
-		Crashes: 1, Repeats: 1, MaxDepth: 12,
 		View: func(core coterie.Core, _ bool, _ []any) bool {
 			_, held := core.(*Core).Holding("x")
 			return held
@@ -47,6 +47,21 @@ func TestRunsWithACrashAndARepeatedMessage(t *testing.T) {
 			return held
 		}})
 	}
+	return m
+}
+
+// The token never rests, so that the depth is limited.
+func TestRunsWithACrashAndARepeatedMessage(t *testing.T) {
+	m := oneEntry()
+	m.Crashes, m.Repeats, m.MaxStates = 1, 1, exploretest.MaxStates()
+	m.MaxDepth = 12
+	exploretest.Pin(t, explore.Run(t, m))
+}
+
+func TestEveryRunWithALostMessageEnds(t *testing.T) {
+	two := oneEntry()
+	two.Calls = two.Calls[2:] // of b and c
+	m := peertest.WithALoss(two, true)
 	m.MaxStates = exploretest.MaxStates()
 	exploretest.Pin(t, explore.Run(t, m))
 }

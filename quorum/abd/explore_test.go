@@ -1,6 +1,7 @@
 package abd_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -105,4 +106,17 @@ func TestEveryRunOfOneWriteAndTwoReads(t *testing.T) {
 func TestExplorationFindsThatRegularReadsGoBack(t *testing.T) {
 	_, err := explore.Check(threeOperations(t, abd.Regular, readX, readX, writeX))
 	require.ErrorContains(t, err, "not linearizable")
+}
+
+// Two lost messages leave a phase without a quorum.
+func TestEveryRunWithLostMessagesEnds(t *testing.T) {
+	m := threeOperations(t, abd.Atomic, writeX, readX, readX)
+	m.Calls, m.Losses, m.Sometimes, m.MaxStates = m.Calls[:2], 2, nil, exploretest.MaxStates()
+	m.Finally = func(nodes []answers) error {
+		if nodes[0].done < 2 {
+			return errors.New("an operation waits for ever")
+		}
+		return nil
+	}
+	exploretest.Pin(t, explore.Run(t, m))
 }

@@ -13,15 +13,16 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
-// The chain a, b, c loses its head at any moment. The old and the new head propose one command each.
-// Of any two committed histories, one is a prefix of the other.
-func TestEveryRunWithAChangeOfView(t *testing.T) {
+// changeOfView is a model in which the chain a, b, c loses its head at any moment.
+// The old and the new head propose one command each. Of any two committed histories, one is a prefix of the other.
+func changeOfView(t *testing.T) explore.Model[string] {
+	t.Helper()
 	ids := []coterie.NodeID{"a", "b", "c"}
 	propose := func(now time.Time, core coterie.Core) bool {
 		core.(*Core).Propose(now, []byte(core.(*Core).cfg.ID))
 		return true
 	}
-	exploretest.Pin(t, explore.Run(t, explore.Model[string]{
+	return explore.Model[string]{
 		Nodes: ids,
 		New: func(id coterie.NodeID, _ uint64) coterie.Core {
 			c, err := NewCore(Config{ID: id, View: View{Epoch: 1, Chain: ids}, Seed: uint64(id[0])})
@@ -48,8 +49,11 @@ func TestEveryRunWithAChangeOfView(t *testing.T) {
 		View: func(_ coterie.Core, history string, events []any) string {
 			for _, event := range events {
 				if committed, ok := event.(Committed); ok {
-					for _, e := range committed.Entries {
-						history += "[" + string(e.Origin) + "]"
+					for i, e := range committed.Entries { // a restarted node reports its entries again
+						entry := fmt.Sprintf("%d[%s]", committed.First+uint64(i), e.Origin)
+						if !strings.Contains(history, entry) {
+							history += entry
+						}
 					}
 				}
 			}
@@ -65,6 +69,25 @@ func TestEveryRunWithAChangeOfView(t *testing.T) {
 			}
 			return nil
 		},
-		Sometimes: func(histories []string) bool { return strings.HasSuffix(histories[2], "[a][][b]") },
-	}))
+		Sometimes: func(histories []string) bool { return strings.HasSuffix(histories[2], "3[a]4[]5[b]") },
+	}
+}
+
+func TestEveryRunWithAChangeOfView(t *testing.T) { exploretest.Pin(t, explore.Run(t, changeOfView(t))) }
+
+// The middle node proposes a command, and no view changes.
+func TestEveryRunWithALostMessageCommits(t *testing.T) {
+	m := changeOfView(t)
+	m.Calls, m.Sometimes, m.Ignore = m.Calls[2:], nil, nil
+	m.Finally = func(histories []string) error {
+		for _, history := range histories {
+			if strings.Count(history, "[b]") != 1 {
+				return fmt.Errorf("the histories are %q", histories)
+			}
+		}
+		return nil
+	}
+	explore.Run(t, m) // without a loss no timer is needed
+	m.Losses = 1
+	exploretest.Pin(t, explore.Run(t, m))
 }

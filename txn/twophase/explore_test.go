@@ -37,7 +37,10 @@ func (n *askedNode) Ready() coterie.Ready {
 }
 
 // outcomes holds the decisions that a node has acted on, over all its incarnations.
-type outcomes struct{ commit, abort bool }
+type outcomes struct {
+	commit, abort bool
+	inDoubt       bool // false unless a test needs it
+}
 
 func noteOutcomes(_ coterie.Core, o outcomes, events []any) outcomes {
 	for _, event := range events {
@@ -53,8 +56,9 @@ func noteOutcomes(_ coterie.Core, o outcomes, events []any) outcomes {
 	return o
 }
 
-// Node c coordinates one transaction of a and b. Any node crashes once, the coordinator too, and one timer fires.
-func TestEveryRunOfTwoParticipantsWithACrash(t *testing.T) {
+// twoParticipants is a model in which node c coordinates one transaction of a and b.
+func twoParticipants(t *testing.T) explore.Model[outcomes] {
+	t.Helper()
 	m := explore.Model[outcomes]{
 		Nodes: []coterie.NodeID{"a", "b", "c"},
 		New: func(id coterie.NodeID, _ uint64) coterie.Core {
@@ -66,9 +70,10 @@ func TestEveryRunOfTwoParticipantsWithACrash(t *testing.T) {
 			id, err := core.(*askedNode).Begin(now, []coterie.NodeID{"a", "b"})
 			return err == nil && core.(*askedNode).Prepare(now, id) == nil
 		}}},
-		Crashes: 1, Timers: 1, MaxStates: exploretest.MaxStates(),
-		Late: func(_, _ coterie.NodeID, _ []byte) bool { return false }, // no answer depends on the time
-		View: noteOutcomes,
+		Ignore:    []string{"Timer.Fire"}, // it captures only the Core and the owner of the timer
+		MaxStates: exploretest.MaxStates(),
+		Late:      func(_, _ coterie.NodeID, _ []byte) bool { return false }, // no answer depends on the time
+		View:      noteOutcomes,
 		Always: func(nodes []outcomes) error {
 			if slices.ContainsFunc(nodes, func(o outcomes) bool { return o.commit }) &&
 				slices.ContainsFunc(nodes, func(o outcomes) bool { return o.abort }) {
@@ -86,6 +91,33 @@ func TestEveryRunOfTwoParticipantsWithACrash(t *testing.T) {
 			n := core.(*askedNode)
 			return n.Settled(now, n.settle) == nil
 		}})
+	}
+	return m
+}
+
+// Any node crashes once, the coordinator too, and one timer fires.
+func TestEveryRunOfTwoParticipantsWithACrash(t *testing.T) {
+	m := twoParticipants(t)
+	m.Crashes, m.Timers = 1, 1
+	exploretest.Pin(t, explore.Run(t, m))
+}
+
+// No crash and no lost message leaves a participant in doubt, and both participants hear of a commit.
+func TestEveryRunWithACrashAndALostMessageEnds(t *testing.T) {
+	m := twoParticipants(t)
+	m.Crashes, m.Losses = 1, 1
+	m.View = func(core coterie.Core, before outcomes, events []any) outcomes {
+		o := noteOutcomes(core, before, events)
+		o.inDoubt = core.(*askedNode).Status().InDoubt > 0
+		return o
+	}
+	m.Finally = func(nodes []outcomes) error {
+		for _, o := range nodes[:2] {
+			if o.inDoubt && !o.commit && !o.abort || nodes[2].commit && !o.commit {
+				return errors.New("a participant waits for ever")
+			}
+		}
+		return nil
 	}
 	exploretest.Pin(t, explore.Run(t, m))
 }

@@ -7,3 +7,5 @@ import (
 )
 
 func TestEveryRunOfEightSteps(t *testing.T) { reigntest.Explore(t, 8, newCore) }
+
+func TestEveryRunWithALostMessageElects(t *testing.T) { reigntest.ExploreLoss(t, newCore) }

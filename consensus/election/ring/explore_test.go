@@ -12,3 +12,9 @@ func TestEveryRunOfEightSteps(t *testing.T) {
 		return NewCore(Config{ID: id, Peers: peers})
 	})
 }
+
+func TestEveryRunWithALostMessageElects(t *testing.T) {
+	reigntest.ExploreLoss(t, func(id coterie.NodeID, peers []coterie.NodeID) (*Core, error) {
+		return NewCore(Config{ID: id, Peers: peers})
+	})
+}

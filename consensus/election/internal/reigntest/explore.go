@@ -24,8 +24,29 @@ type followed struct {
 // An epoch must have one leader, and the epochs of a node must not go back.
 func Explore[C Core](t *testing.T, depth int, newCore func(id coterie.NodeID, peers []coterie.NodeID) (C, error)) {
 	t.Helper()
+	m := model(t, newCore)
+	m.Crashes, m.Timers, m.MaxDepth = 1, 1, depth
+	exploretest.Pin(t, explore.Run(t, m))
+}
+
+// ExploreLoss visits the runs of three nodes with one call of Elect and one lost message. All nodes must follow one leader in the end.
+func ExploreLoss[C Core](t *testing.T, newCore func(id coterie.NodeID, peers []coterie.NodeID) (C, error)) {
+	t.Helper()
+	m := model(t, newCore)
+	m.Losses, m.Sometimes = 1, nil
+	m.Finally = func(nodes []followed) error {
+		if nodes[0].Leader == "" || nodes[0] != nodes[1] || nodes[0] != nodes[2] {
+			return fmt.Errorf("the nodes follow %v", nodes)
+		}
+		return nil
+	}
+	exploretest.Pin(t, explore.Run(t, m))
+}
+
+func model[C Core](t *testing.T, newCore func(id coterie.NodeID, peers []coterie.NodeID) (C, error)) explore.Model[followed] {
+	t.Helper()
 	ids := IDs(3)
-	exploretest.Pin(t, explore.Run(t, explore.Model[followed]{
+	return explore.Model[followed]{
 		Nodes: ids,
 		New: func(id coterie.NodeID, _ uint64) coterie.Core {
 			core, err := newCore(id, ids)
@@ -36,9 +57,9 @@ func Explore[C Core](t *testing.T, depth int, newCore func(id coterie.NodeID, pe
 			core.(C).Elect(now)
 			return true
 		}}},
-		Begin:   func(s *explore.Script) { s.Deliver() },
-		Crashes: 1, Timers: 1, MaxDepth: depth, MaxStates: exploretest.MaxStates(),
-		Ignore: []string{"Core.Sent"},
+		Begin:     func(s *explore.Script) { s.Deliver() },
+		MaxStates: exploretest.MaxStates(),
+		Ignore:    []string{"Core.Sent"},
 		View: func(_ coterie.Core, last followed, events []any) followed {
 			for _, event := range events {
 				if e, ok := event.(election.Elected); ok && e.Leader != "" {
@@ -49,7 +70,7 @@ func Explore[C Core](t *testing.T, depth int, newCore func(id coterie.NodeID, pe
 		},
 		Always:    oneLeaderOfEachEpoch,
 		Sometimes: func(nodes []followed) bool { return nodes[1].Epoch > 0 && nodes[0].Epoch > nodes[1].Epoch },
-	}))
+	}
 }
 
 func oneLeaderOfEachEpoch(nodes []followed) error {
