@@ -1,14 +1,14 @@
 package mq
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Filter is a condition on the attributes of a message. The zero value matches every message. A comparison with a missing
@@ -138,8 +138,39 @@ func (f *Filter) UnmarshalBinary(data []byte) error {
 	return nil
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
-func (f *Filter) UnmarshalJSON([]byte) error { return wire.RefuseJSON(f) }
+type filterJSON struct {
+	Binary []byte `json:"binary,omitempty"`
+}
+
+// MarshalJSON returns {} for the zero value. Any other filter is an object with the result of MarshalBinary in its member "binary".
+func (f Filter) MarshalJSON() (_ []byte, err error) {
+	var out filterJSON
+	if f.operator != opAnd || len(f.terms) > 0 {
+		if out.Binary, err = f.MarshalBinary(); err != nil {
+			return nil, err
+		}
+	}
+	return json.Marshal(out)
+}
+
+// UnmarshalJSON decodes a result of MarshalJSON. After an error, and for null, the filter is unchanged.
+func (f *Filter) UnmarshalJSON(text []byte) error {
+	var in *filterJSON
+	strict := json.NewDecoder(bytes.NewReader(text))
+	strict.DisallowUnknownFields()
+	switch err := strict.Decode(&in); {
+	case err != nil:
+		return fmt.Errorf("%w: Filter is no result of MarshalJSON: %w", ErrInvalid, err)
+	case in == nil:
+	case in.Binary == nil:
+		*f = Filter{}
+	default:
+		if err := f.UnmarshalBinary(in.Binary); err != nil {
+			return fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+	}
+	return nil
+}
 
 func (c *codec) filter(f *Filter, depth int) {
 	number(c, &f.operator)
