@@ -154,7 +154,7 @@ func lacks(key string, line []byte, unknownKey error) error {
 // readValue decodes an input or an output. A type of the caller may have lost a field since WriteJSON wrote the value.
 func readValue[T any](key string, text []byte, v *T) error {
 	unknownKey, err := decodeJSON(text, v)
-	if unknownKey != nil {
+	if unknownKey != nil && !encodesAs(v, text) {
 		t := reflect.TypeFor[T]()
 		if t.PkgPath() == reflect.TypeFor[jsonHeader]().PkgPath() || t.Size() > 0 && reflect.ValueOf(v).Elem().IsZero() {
 			err = unknownKey
@@ -164,6 +164,12 @@ func readValue[T any](key string, text []byte, v *T) error {
 		return fmt.Errorf("%q: %w", key, err)
 	}
 	return nil
+}
+
+// encodesAs reports whether the value gives the text again, so that nothing was lost. A MarshalJSON may add keys.
+func encodesAs(v any, text []byte) bool {
+	again, err := json.Marshal(v)
+	return err == nil && bytes.Equal(again, text)
 }
 
 // decodeJSON is json.Unmarshal. It also reports the first key that the type lacks.

@@ -2,6 +2,7 @@ package consistency_test
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -54,4 +55,21 @@ func TestZerosComeBack(t *testing.T) {
 	read, err := consistency.ReadJSON[[]int, *int](&file)
 	require.NoError(t, err)
 	require.Equal(t, h, read)
+}
+
+// labelled writes a key that it does not read.
+type labelled struct{ N int }
+
+func (l labelled) MarshalJSON() ([]byte, error) {
+	return fmt.Appendf(nil, `{"N":%d,"kind":"count"}`, l.N), nil
+}
+
+func TestZeroValueWithItsOwnFurtherKeyOpens(t *testing.T) {
+	written := consistency.History[labelled, labelled]{{Call: 1, Return: 2}}
+	var file bytes.Buffer
+	require.NoError(t, consistency.WriteJSON(&file, written))
+	read, err := consistency.ReadJSON[labelled, labelled](&file)
+	require.NoError(t, err)
+	require.Equal(t, written, read)
+	require.ErrorContains(t, readLine[labelled, labelled](`{"client":0,"call":1,"return":2,"in":{"count":7}}`), `"count"`)
 }
