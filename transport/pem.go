@@ -1,35 +1,28 @@
 package transport
 
 import (
-	"bytes"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
-
-	"github.com/coterie-go/coterie/internal/plaintext"
 )
 
 // Files that were joined have a mark in the middle, or no line break between two blocks.
-var pemRepairs = strings.NewReplacer("\uFEFF", "\n", "\r", "\n", "----------BEGIN ", "-----\n-----BEGIN ")
+var pemRepairs = strings.NewReplacer("\uFEFF", "\n", "\xff\xfe", "\n", "\xfe\xff", "\n", "\r", "\n", "----------BEGIN ", "-----\n-----BEGIN ")
 
 // cleanPEM returns the blocks of a file in a form that encoding/pem reads whole. That package skips, without an error, each block
 // that it cannot read.
 func cleanPEM(file []byte) (clean []byte, err error) {
-	text, err := plaintext.Decode(bytes.NewReader(file))
-	if err != nil {
-		return nil, err
-	}
-	if file, err = io.ReadAll(text); err != nil {
-		return nil, err
-	}
+	// PEM is ASCII, so UTF-16 differs only by its zero bytes. A joined file may have both encodings.
+	text := pemRepairs.Replace(strings.ReplaceAll(string(file), "\x00", ""))
 	var open []byte // the lines since the last BEGIN
 	number := 1
-	for line := range strings.Lines(pemRepairs.Replace(string(file))) {
+	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
-		begins, ends := strings.HasPrefix(line, "-----B"), strings.HasPrefix(line, "-----E")
+		begins, ends := hasMarker(line, "-----BEGIN "), hasMarker(line, "-----END ")
+		// An editor or a mail program may have changed the markers of a block.
+		ends = ends || strings.Contains(line, "END CERTIFICATE") && !strings.ContainsAny(line[:1], "#;/")
 		if begins && open != nil {
 			break
 		}
@@ -47,6 +40,11 @@ func cleanPEM(file []byte) (clean []byte, err error) {
 		return nil, fmt.Errorf("PEM block %d is cut or damaged; copy it again", number)
 	}
 	return clean, nil
+}
+
+// hasMarker reports whether a line begins with the marker, or was cut inside the marker's word.
+func hasMarker(line, marker string) bool {
+	return strings.HasPrefix(line, marker) || len(line) > len("-----") && strings.HasPrefix(marker, line)
 }
 
 // parseRoots returns the certificates among the blocks. Other blocks, such as keys, are left out.

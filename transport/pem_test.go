@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"encoding/binary"
 	"encoding/pem"
+	"strconv"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -31,6 +32,7 @@ func TestPEMLoadsWholeAsPeopleSaveIt(t *testing.T) {
 		"byte-order mark": func(s string) string { return "\uFEFF" + s },
 		"indented":        func(s string) string { return "roots: |\n  " + strings.ReplaceAll(s, "\n", "\n\t ") },
 		"Windows":         func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },
+		"with a title":    func(s string) string { return "-----Example Corp-----\n-----Backup-----\n" + s },
 		"no last break":   strings.TrimSpace,
 		"with text":       func(s string) string { return "# -----BEGIN CERTIFICATE-----\n-------\n" + s + "issuer=a\n" },
 	} {
@@ -62,4 +64,34 @@ func TestCutPEMBlockIsAnError(t *testing.T) {
 		_, err = transport.ParseIdentity([]byte(cert), []byte(key), []byte(first+unusable))
 		require.ErrorContains(t, err, "PEM block 2 of the roots cannot be used")
 	}
+}
+
+// PowerShell's >> appends UTF-16 to a file of any encoding.
+func TestPEMOfTwoEncodingsLoadsWhole(t *testing.T) {
+	cert, key, first, second, both := twoRoots(t)
+	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
+		for _, mark := range []string{"", "\uFEFF"} {
+			wide, err := binary.Append(nil, order, utf16.Encode([]rune(mark+second)))
+			require.NoError(t, err)
+			for _, file := range []string{first + string(wide), string(wide) + first} {
+				i, err := transport.ParseIdentity([]byte(cert), []byte(key), []byte(file))
+				require.NoError(t, err)
+				require.True(t, both.Equal(i.Roots))
+			}
+		}
+	}
+}
+
+func TestPEMBlockWithChangedMarkersIsAnError(t *testing.T) {
+	cert, key, first, second, _ := twoRoots(t)
+	for name, changed := range map[string]string{
+		"long dashes":    strings.ReplaceAll(second, "-----", "\u2014\u2013"),
+		"quoted mail":    "> " + strings.ReplaceAll(second, "\n", "\n> "),
+		"string of JSON": strconv.Quote(second),
+	} {
+		_, err := transport.ParseIdentity([]byte(cert), []byte(key), []byte(first+changed))
+		require.ErrorContains(t, err, "PEM block 2 is cut or damaged", name)
+	}
+	_, err := transport.ParseIdentity([]byte(cert), []byte(key), []byte(first+"# "+strings.ReplaceAll(second, "\n", "\n# ")))
+	require.NoError(t, err, "a block in a comment")
 }
