@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"os"
@@ -127,6 +128,7 @@ type failingJournal struct {
 	host.MemoryJournal
 	mu    sync.Mutex
 	fails bool
+	on    []byte // if set, only an append with these bytes fails
 }
 
 var errDisk = errors.New("input/output error")
@@ -134,7 +136,7 @@ var errDisk = errors.New("input/output error")
 func (j *failingJournal) Append(records ...[]byte) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.fails {
+	if j.fails && bytes.Contains(bytes.Join(records, nil), j.on) {
 		return errDisk
 	}
 	return j.MemoryJournal.Append(records...)
@@ -155,9 +157,9 @@ func TestSyncThatFailsStopsTheNode(t *testing.T) {
 	})
 	c.add(ctx, 1)
 	disk.mu.Lock()
-	disk.fails = true
+	disk.fails, disk.on = true, []byte("2222222") // the node also saves records of its own
 	disk.mu.Unlock()
-	_, err = n.Propose(ctx, []byte("2"))
+	_, err = n.Propose(ctx, []byte("2222222"))
 	require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 	<-n.Done()
 	require.ErrorIs(t, n.Err(), errDisk)

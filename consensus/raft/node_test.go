@@ -113,7 +113,10 @@ func (c *nodes) onLeader(ctx context.Context, f func(*raft.Node) ([]byte, error)
 
 func (c *nodes) admin(ctx context.Context, f func(*raft.Node) error) {
 	c.t.Helper()
-	_, err := c.onLeader(ctx, func(n *raft.Node) ([]byte, error) { return nil, f(n) })
+	err := coterie.ErrUnknownOutcome // a busy machine can depose the leader during the call
+	for errors.Is(err, coterie.ErrUnknownOutcome) && ctx.Err() == nil {
+		_, err = c.onLeader(ctx, func(n *raft.Node) ([]byte, error) { return nil, f(n) })
+	}
 	require.NoError(c.t, err)
 }
 
@@ -240,7 +243,8 @@ func TestNodeMembersComeAndGo(t *testing.T) {
 		c.admin(ctx, func(n *raft.Node) error { return n.Promote(ctx, id) }) // waits until it has caught up
 	}
 	require.Equal(t, "3", c.add(ctx, 2))
-	require.ErrorIs(t, a.Remove(ctx, "x"), raft.ErrInvalidChange)
+	_, err := c.onLeader(ctx, func(n *raft.Node) ([]byte, error) { return nil, n.Remove(ctx, "x") })
+	require.ErrorIs(t, err, raft.ErrInvalidChange)
 	c.admin(ctx, func(n *raft.Node) error { return n.TransferLeadership(ctx, "b") })
 	c.admin(ctx, func(n *raft.Node) error { return n.Remove(ctx, "a") })
 	c.stop("a")

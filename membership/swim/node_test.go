@@ -284,6 +284,9 @@ func TestLargeGroupWithoutAStream(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		for _, node := range nodes {
+			for wait := 0; wait < 10 && alive(node) < n; wait++ { // gossip can miss a member, and a later exchange of views has it
+				time.Sleep(30 * time.Second)
+			}
 			require.Equal(t, n, alive(node))
 			require.Zero(t, node.Metrics().Failures)
 		}

@@ -410,7 +410,8 @@ func TestSlowReaderLosesTheOldest(t *testing.T) {
 		}
 	}
 	require.Equal(t, 1+last, n+m.Dropped, "what was not dropped arrived")
-	require.Greater(t, v.Metrics().Sent, 3*v.Metrics().Writes, "messages share writes")
+	// Until the queue was full, the writer may have kept pace with single messages.
+	eventually(t, "the messages of a full queue share writes", func() bool { return v.Metrics().Sent > v.Metrics().Writes+500 })
 }
 
 // Attacks, refusals and restarts leave neither goroutines nor descriptors behind.

@@ -109,6 +109,7 @@ func TestRestartBetweenTwoPartsOfTheWork(t *testing.T) {
 			})
 		}
 		require.NoError(t, run(false))
+		require.NoError(t, c.node.Settle(t.Context())) // this resource would forget prepared work too
 		err := run(true)
 		require.ErrorIs(t, err, txn.ErrAborted)
 		require.ErrorContains(t, err, "restarted")
