@@ -74,10 +74,15 @@ func (s *shards) Swap(ctx context.Context, key string, version uint64, value []b
 func (s *shards) Scan(ctx context.Context, prefix string, f func(key string, value []byte) error) error {
 	for i, shard := range s.stores {
 		err := scan(ctx, shard, prefix, func(key string, value []byte) error {
-			if s.route(key) != i { // no transaction sees this key
-				return nil
+			if s.route(key) == i {
+				return f(key, value)
 			}
-			return f(key, value)
+			// One store may serve as two shards. Otherwise a backup would lack the key, and report success.
+			_, version, err := s.Get(ctx, key)
+			if err == nil && version == 0 {
+				err = fmt.Errorf("percolator: shard %d has %q, whose route is %d; give Shards the route and the order of the writers", i, key, s.route(key))
+			}
+			return err
 		})
 		if err != nil {
 			return err
