@@ -53,15 +53,15 @@ func parseRoots(rest []byte) (*x509.CertPool, error) {
 	for number := 1; len(rest) > 0; number++ {
 		var block *pem.Block
 		block, rest = pem.Decode(rest)
-		if !strings.HasSuffix(block.Type, "CERTIFICATE") {
+		if !strings.HasSuffix(block.Type, "CERTIFICATE") && block.Type != "PKCS7" {
 			continue
 		}
 		cert, err := x509.ParseCertificate(block.Bytes)
-		if err == nil && (block.Type != "CERTIFICATE" || len(block.Headers) > 0) {
-			err = fmt.Errorf("it is a %.40q or has headers; convert it by openssl x509", block.Type)
+		if block.Type != "CERTIFICATE" || len(block.Headers) > 0 {
+			err = fmt.Errorf("it is a %.40q or has headers; convert it to a plain CERTIFICATE", block.Type)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("PEM block %d of the roots cannot be used: %w", number, err)
+			return nil, fmt.Errorf("PEM block %d of the roots cannot be used, so remove or replace it: %w", number, err)
 		}
 		roots.AddCert(cert)
 		empty = false

@@ -60,6 +60,7 @@ func TestCutPEMBlockIsAnError(t *testing.T) {
 	for _, unusable := range []string{
 		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("a line is missing")})),
 		strings.ReplaceAll(second, "CERTIFICATE", "TRUSTED CERTIFICATE"),
+		strings.ReplaceAll(second, "CERTIFICATE", "PKCS7"),
 	} {
 		_, err = transport.ParseIdentity([]byte(cert), []byte(key), []byte(first+unusable))
 		require.ErrorContains(t, err, "PEM block 2 of the roots cannot be used")

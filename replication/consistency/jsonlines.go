@@ -127,11 +127,11 @@ func readOperation[In, Out any](line []byte) (op Operation[In, Out], err error) 
 		return op, lacks("client", line, unknownKey)
 	case raw.Call == nil:
 		return op, lacks("call", line, unknownKey)
-	case raw.In == nil:
+	case raw.In == nil || string(raw.In) == "null" && !encodesAs(new(In), raw.In):
 		return op, lacks("in", line, unknownKey)
 	case unknownKey != nil && !raw.Unknown && raw.Return == nil:
 		return op, lacks("return", line, unknownKey)
-	case unknownKey != nil && !raw.Unknown && raw.Out == nil:
+	case unknownKey != nil && !raw.Unknown && (raw.Out == nil || string(raw.Out) == "null" && !encodesAs(new(Out), raw.Out)):
 		return op, lacks("out", line, unknownKey)
 	}
 	op = Operation[In, Out]{Client: *raw.Client, Call: *raw.Call, Unknown: raw.Unknown}

@@ -22,6 +22,8 @@ func TestLineWithOtherNamesForItsKeysIsRefused(t *testing.T) {
 		`{"client":0,"start":1,"end":2,"in":{},"out":{}}`:                    `without "call" (json: unknown field "start")`,
 		`{"client":0,"call":null,"in":{},"out":{}}`:                          `without "call"`,
 		`{"client":0,"call":1,"return":2,"input":{},"out":{}}`:               `without "in"`,
+		`{"client":0,"call":1,"return":2,"in":null,"out":{}}`:                `without "in"`,
+		`{"client":0,"call":1,"return":2,"in":{},"out":null,"result":"1"}`:   `without "out"`,
 		`{"client":0,"call":0,"end":2,"in":{},"out":{}}`:                     `without "return"`,
 		`{"client":0,"call":1,"return":2,"in":{},"output":{}}`:               `without "out"`,
 		`{"client":0,"call":1,"return":2,"in":{"kind":1,"val":"x"}}`:         `"in": json: unknown field "val"`,

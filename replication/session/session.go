@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/position"
 )
 
@@ -138,3 +139,6 @@ func (s *Session) Write(ctx context.Context, key string, value []byte) error {
 	}
 	return err
 }
+
+// UnmarshalJSON returns an error, because JSON does not hold the state. Keep the [Token] of the session.
+func (s *Session) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
