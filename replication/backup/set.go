@@ -67,14 +67,14 @@ func (s *Set) List() ([]ID, error) {
 
 // Info describes a backup.
 type Info struct {
-	Taken  time.Time
-	Groups []string // sorted
-	Bytes  int64    // of the data files that this backup has added
-	Full   bool     // it needs no file of an earlier backup
+	Taken  time.Time `metric:"-"`
+	Groups []string  `metric:"-"` // sorted
+	Bytes  int64     `help:"Bytes of the data files that this backup has added."`
+	Full   bool      `help:"It is 1 if the backup needs no file of an earlier backup."`
 
 	// OneMoment says that all groups show the same moment, so that no transaction across them is cut in half. That holds
 	// for a single group, and if all sources were a [TimedSource]. Release 2 did not record it for several groups.
-	OneMoment bool
+	OneMoment bool `help:"It is 1 if all groups of the backup show the same moment."`
 }
 
 // Info describes a backup without reading its data. The error is a [*FileError].

@@ -156,11 +156,11 @@ func (s *Store) Close() error {
 
 // Metrics counts the work and the contents of a Store.
 type Metrics struct {
-	Commits   uint64 // transactions that wrote
-	Conflicts uint64 // transactions that the Policy aborted
-	Waits     uint64 // lock requests that waited
-	Keys      int
-	Locked    int // keys and ranges
+	Commits   uint64 `help:"Committed transactions that wrote."`
+	Conflicts uint64 `help:"Transactions that the Policy has aborted."`
+	Waits     uint64 `help:"Lock requests that had to wait."`
+	Keys      int    `help:"Keys in the store."`
+	Locked    int    `help:"Keys and ranges that are locked."`
 }
 
 // Metrics returns the counters.

@@ -359,13 +359,13 @@ func (s *Store) saveAborted(all bool) {
 
 // Metrics counts the work and the contents of a Store.
 type Metrics struct {
-	Commits    uint64
-	Conflicts  uint64 // transactions aborted because another was first to write a key
-	Skews      uint64 // transactions aborted because their reads would have fit no serial order
-	Keys       int    // including deleted ones that a transaction may still see
-	Active     int    // transactions in progress
-	Prepared   int
-	Remembered int // commits, and ranges read by transactions that ended, that still matter to others
+	Commits    uint64 `help:"Transactions that have committed."`
+	Conflicts  uint64 `help:"Transactions that were aborted because another transaction was first to write a key."`
+	Skews      uint64 `help:"Transactions that were aborted because their reads would have fit no serial order."`
+	Keys       int    `help:"Keys in the store, with the deleted keys that a transaction may still see."`
+	Active     int    `help:"Transactions in progress."`
+	Prepared   int    `help:"Prepared transactions that wait for their decision."`
+	Remembered int    `help:"Commits, and ranges that ended transactions have read, that still matter to other transactions."`
 }
 
 // Metrics returns the counters.

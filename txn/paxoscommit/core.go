@@ -272,12 +272,12 @@ func (c *Core) retryLater(r *retry) {
 
 // Status counts the unfinished transactions of a node, by role.
 type Status struct {
-	Coordinating int
-	Taking       int      // as a participant
-	Accepting    int      // as an acceptor
-	InDoubt      []txn.ID // the participant has voted and waits for the decision; sorted
+	Coordinating int      `help:"Unfinished transactions that this node coordinates."`
+	Taking       int      `help:"Unfinished transactions in which this node is a participant."`
+	Accepting    int      `help:"Unfinished transactions in which this node is an acceptor."`
+	InDoubt      []txn.ID `metric:"-"` // the participant has voted and waits for the decision; sorted
 	// Unacknowledged counts, for each node, the decisions that this node still repeats to it.
-	Unacknowledged map[coterie.NodeID]int
+	Unacknowledged map[coterie.NodeID]int `metric:"label=peer" help:"Decisions that this node still repeats to the peer."`
 }
 
 // Status returns the unfinished transactions.

@@ -196,11 +196,12 @@ func (n *Node) Status(ctx context.Context) (s Status, err error) {
 
 // Metrics counts the work of a Node since its start.
 type Metrics struct {
-	Committed, Aborted uint64 // transactions that this node coordinated
-	Unknown            uint64 // calls of Run that could not tell the outcome
-	Retries            uint64 // repeated calls of the resource
-	Rejected           uint64 // payloads that were malformed or came from another group
-	Syncs              uint64 // forced writes
+	Committed uint64 `help:"Transactions of this coordinator that have committed."`
+	Aborted   uint64 `help:"Transactions of this coordinator that were aborted."`
+	Unknown   uint64 `help:"Calls of Run that could not tell the outcome."`
+	Retries   uint64 `help:"Calls of the resource that were repeated."`
+	Rejected  uint64 `help:"Payloads that were malformed or came from another group."`
+	Syncs     uint64 `help:"Forced writes of the journal."`
 }
 
 // Metrics returns the counters.

@@ -175,9 +175,9 @@ func backOff(ctx context.Context, try int) error {
 
 // Metrics counts the work of a DB.
 type Metrics struct {
-	Commits   uint64 // transactions that wrote
-	Conflicts uint64 // tries of Update and View that lost
-	Resolved  uint64 // locks of other transactions that this client committed or rolled back
+	Commits   uint64 `help:"Committed transactions that wrote."`
+	Conflicts uint64 `help:"Tries of Update and View that lost a conflict."`
+	Resolved  uint64 `help:"Locks of other transactions that this client has committed or rolled back."`
 }
 
 // Metrics returns the counters.

@@ -121,13 +121,13 @@ func (n *Node) report(now time.Time, core *Core) {
 
 // Metrics counts the work of a Node since its start.
 type Metrics struct {
-	Committed uint64 // transactions of Run that committed
-	Aborted   uint64 // and that aborted
-	Unknown   uint64 // whose outcome Run could not tell
-	Prepares  uint64 // votes that the resource was asked for
-	Retries   uint64 // calls of the resource's Commit, Abort and Prepared that failed and are made again
-	Rejected  uint64 // messages that were malformed or contradicted the log
-	Syncs     uint64 // forced writes
+	Committed uint64 `help:"Transactions of Run that have committed."`
+	Aborted   uint64 `help:"Transactions of Run that were aborted."`
+	Unknown   uint64 `help:"Calls of Run that could not tell the outcome."`
+	Prepares  uint64 `help:"Votes that the resource was asked for."`
+	Retries   uint64 `help:"Calls of the resource's Commit, Abort and Prepared that failed and were repeated."`
+	Rejected  uint64 `help:"Messages that were malformed or contradicted the log."`
+	Syncs     uint64 `help:"Forced writes of the journal."`
 }
 
 // Metrics returns the counters.

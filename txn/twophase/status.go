@@ -25,11 +25,11 @@ type Open = Unfinished
 
 // Status lists the unfinished transactions of a node.
 type Status struct {
-	ID           coterie.NodeID
-	Epoch        uint64       // number of this start of the node
-	Coordinating []Unfinished // sorted by ID
-	Taking       []Unfinished // those in which the resource takes part, sorted by ID
-	InDoubt      int          // of Taking, those that voted yes and wait for the decision
+	ID           coterie.NodeID `metric:"-"`
+	Epoch        uint64         `metric:"gauge" help:"The number of this start of the node."`
+	Coordinating []Unfinished   `metric:"-"` // sorted by ID
+	Taking       []Unfinished   `metric:"-"` // those in which the resource takes part, sorted by ID
+	InDoubt      int            `help:"Transactions in which the resource has voted yes and waits for the decision."`
 }
 
 // Status returns the unfinished transactions, and the nodes that they wait for.
