@@ -107,7 +107,19 @@ func checkFormat(data, what string) error {
 }
 
 func (all entries) encode() ([]byte, error) {
-	data, err := json.Marshal(all)
+	stored := make(entries, len(all))
+	for i, e := range all {
+		// The format has the filter in entry.Filter only.
+		plain := &entry{Name: e.Name, Filter: e.Filter, Ends: e.Ends, Ageless: e.Ageless}
+		if e.Log != nil {
+			plain.Log = new(*e.Log)
+		} else {
+			plain.Queue = new(*e.Queue)
+		}
+		_, filter := plain.subscription()
+		*filter, stored[i] = mq.Filter{}, plain
+	}
+	data, err := json.Marshal(stored)
 	return append([]byte{format}, data...), err
 }
 
