@@ -3,23 +3,50 @@ package consistency
 import (
 	"bufio"
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-
-	"github.com/coterie-go/coterie/internal/plaintext"
+	"unicode/utf16"
 )
 
-// plainText returns the text of a history file as UTF-8 without a byte-order mark.
+// plainText returns the text of a history file as UTF-8 without a byte-order mark. A file is UTF-16 if its mark says so,
+// or if one of its first two bytes is 0: histories begin with ASCII.
 func plainText(r io.Reader) (io.Reader, error) {
-	text, err := plaintext.Decode(r)
-	switch {
-	case errors.Is(err, plaintext.ErrCut):
-		return nil, fmt.Errorf("%w: %w", ErrHistory, err)
-	case err != nil:
+	in := bufio.NewReader(r)
+	head, err := in.Peek(3)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("consistency: reading a history: %w", err)
 	}
-	return text, nil
+	var order binary.ByteOrder
+	switch {
+	case bytes.HasPrefix(head, []byte("\xef\xbb\xbf")):
+		_, err := in.Discard(3)
+		return in, err
+	case len(head) < 2:
+		return in, nil
+	case head[0] == 0xff && head[1] == 0xfe || head[0] != 0 && head[1] == 0:
+		order = binary.LittleEndian
+	case head[0] == 0xfe && head[1] == 0xff || head[0] == 0 && head[1] != 0:
+		order = binary.BigEndian
+	default:
+		return in, nil
+	}
+	b, err := io.ReadAll(in)
+	if err != nil {
+		return nil, fmt.Errorf("consistency: reading a history: %w", err)
+	}
+	if len(b)%2 != 0 {
+		return nil, fmt.Errorf("%w: a file in UTF-16 of %d bytes ends within a character", ErrHistory, len(b))
+	}
+	units := make([]uint16, len(b)/2)
+	for i := range units {
+		units[i] = order.Uint16(b[2*i:])
+	}
+	if units[0] == 0xfeff {
+		units = units[1:]
+	}
+	return bytes.NewReader([]byte(string(utf16.Decode(units)))), nil
 }
 
 // maxLine bounds a line of a history file, in bytes.
