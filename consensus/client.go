@@ -5,11 +5,11 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -21,7 +21,8 @@ import (
 // ClientConfig says where the replicas are.
 type ClientConfig struct {
 	// Addrs is required and gives the address of each replica: "10.0.0.1:7000" for Serve, or the base URL for Handler,
-	// "https://10.0.0.1:8080".
+	// "https://10.0.0.1:8080". If the leader is missing here, a replica behind Serve passes the writes on, which costs one more
+	// round trip.
 	Addrs map[coterie.NodeID]string
 
 	ID       coterie.NodeID      // the client's name;  required with Identity
@@ -41,13 +42,12 @@ type Client struct {
 	rpc   map[coterie.NodeID]*rpc.Client // of those whose address is no URL
 	nodes []coterie.NodeID               // sorted
 
-	opening chan struct{} // full while a session is being opened
+	once   *Proposer
+	closed atomic.Bool
 
-	mu      sync.Mutex     // guards what follows
-	target  coterie.NodeID // the leader, as far as is known
-	session *Session       // nil until one is open
-	closed  bool
-	probes  map[coterie.NodeID]*probe // one probe for each replica at which reads wait
+	mu     sync.Mutex                // guards what follows
+	target coterie.NodeID            // the leader, as far as is known
+	probes map[coterie.NodeID]*probe // one probe for each replica at which reads wait
 }
 
 // errUnreachable is a connection that was not made, or a replica that is closed: nothing was done.
@@ -65,7 +65,8 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	if cfg.TryTimeout == 0 {
 		cfg.TryTimeout = 2 * time.Second
 	}
-	c := &Client{cfg: cfg, http: cfg.HTTP, nodes: slices.Sorted(maps.Keys(cfg.Addrs)), opening: make(chan struct{}, 1)}
+	c := &Client{cfg: cfg, http: cfg.HTTP, nodes: slices.Sorted(maps.Keys(cfg.Addrs))}
+	c.once = NewProposer(c)
 	if err := c.makeRPC(); err != nil {
 		return nil, err
 	}
@@ -87,61 +88,13 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	return c, nil
 }
 
-// current returns the open session, or opens one, which all callers that come meanwhile wait for.
-func (c *Client) current(ctx context.Context) (*Session, error) {
-	if s, err := c.open(); s != nil || err != nil {
-		return s, err
-	}
-	select {
-	case c.opening <- struct{}{}:
-		defer func() { <-c.opening }()
-	case <-ctx.Done():
-		return nil, fmt.Errorf("consensus: open a session: %w", ctx.Err())
-	}
-	if s, err := c.open(); s != nil || err != nil {
-		return s, err
-	}
-	s, err := NewSession(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.session = s
-	return s, nil
-}
-
-// open returns the open session, nil if there is none.
-func (c *Client) open() (*Session, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
-		return nil, errStopped
-	}
-	return c.session, nil
-}
-
 // Propose replicates a command exactly once, whichever replica leads, see Session.Propose. If the cluster has forgotten
 // the client's session because it was idle for too long, the next one is opened.
 func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
-	for {
-		s, err := c.current(ctx)
-		if err != nil {
-			return nil, err
-		}
-		result, err := s.Propose(ctx, command)
-		if !errors.Is(err, ErrSessionExpired) {
-			return result, err
-		}
-		c.mu.Lock()
-		if c.session == s {
-			c.session = nil
-		}
-		c.mu.Unlock()
-		if errors.Is(err, coterie.ErrUnknownOutcome) {
-			return nil, err // an earlier try may have been applied: a new session would not know
-		}
+	if c.closed.Load() {
+		return nil, errStopped
 	}
+	return c.once.Propose(ctx, command)
 }
 
 // Read answers a query linearizably.
@@ -199,11 +152,8 @@ func (c *Client) EndSession(ctx context.Context, id uint64) error {
 
 // Close ends the session, as far as that takes no longer than one try, and lets the connections go.
 func (c *Client) Close() error {
-	c.mu.Lock()
-	s, closed := c.session, c.closed
-	c.closed = true
-	c.mu.Unlock()
-	if s != nil && !closed {
+	c.closed.Store(true)
+	if s := c.once.session.Swap(nil); s != nil {
 		_ = c.EndSession(context.Background(), s.id) // else it expires
 	}
 	c.disconnect()
@@ -228,6 +178,11 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 	}
 	for hop := 0; ; hop++ {
 		b, err := send(ctx, target, a)
+		if c.unlisted(err) {
+			if fb, failure := c.askForward(ctx, target, a); !errors.Is(failure, rpc.ErrUnknownMethod) { // else an earlier release
+				b, err = fb, failure
+			}
+		}
 		next := c.next(target, err)
 		if next == target {
 			return b, err
@@ -243,6 +198,21 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 		}
 		target = next
 	}
+}
+
+// unlisted reports whether an error names a leader without an address in the ClientConfig.
+func (c *Client) unlisted(err error) bool {
+	not, ok := errors.AsType[*coterie.NotLeaderError](err)
+	return ok && not.Leader != "" && c.cfg.Addrs[not.Leader] == ""
+}
+
+// askForward asks a follower to pass a write on to its leader. Only Serve offers that.
+func (c *Client) askForward(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
+	if c.rpc[node] == nil || a.verb == verbRead {
+		return nil, rpc.ErrUnknownMethod
+	}
+	a.forward = true
+	return c.ask(ctx, node, a)
 }
 
 // next returns the node to ask after this error. That is the leader if the error names it, and the next node if the
@@ -285,6 +255,7 @@ type ask struct {
 	body []byte
 
 	patience time.Duration // how long the replica can wait before it answers
+	forward  bool          // a follower may pass the request on to its leader
 	probed   bool          // the wait ends when the replica fails its probe
 }
 

@@ -22,6 +22,9 @@ var methods = [...]string{
 	verbStatus:  "consensus/status",  // answered by coterie.Status as JSON
 }
 
+// forwardSuffix ends the name of a method that a follower passes on to its leader.
+const forwardSuffix = "/forward"
+
 // codeExpired is the code of ErrSessionExpired.
 const codeExpired = rpc.FirstAppCode
 
@@ -30,8 +33,8 @@ const codeExpired = rpc.FirstAppCode
 // command, or raise rpc.ServerConfig.MaxMessage. A follower gets results up to the payload limit of its transport.
 var ErrResultTooLarge = fmt.Errorf("consensus: the command was applied, but its result is too large (%w)", coterie.ErrUnknownOutcome)
 
-// Serve gives a replica to clients that Dial makes: it registers the methods consensus/propose, read, open, end and
-// status with the server. A server serves one replica, beside methods of others. A caller may do everything that the
+// Serve gives a replica to clients that Dial makes: it registers methods whose names begin with "consensus/"
+// with the server. A server serves one replica, beside methods of others. A caller may do everything that the
 // replica can do, so give the server an Identity. Commands, queries and results may have as many bytes as
 // rpc.ServerConfig.MaxMessage allows, less a few; the default of ServerConfig.Codec must not be changed.
 //
@@ -42,6 +45,12 @@ func Serve(server *rpc.Server, replica Replica) {
 			result, err := fn(here(ctx), body)
 			return result, toRPC(err)
 		})
+		if v != verbRead && v != verbStatus {
+			rpc.Handle(server, methods[v]+forwardSuffix, func(ctx context.Context, body []byte) ([]byte, error) {
+				result, err := fn(ctx, body)
+				return result, toRPC(err)
+			})
+		}
 	}
 	handle(verbPropose, func(ctx context.Context, body []byte) ([]byte, error) {
 		tag, command, err := decodeProposal(body)
@@ -155,7 +164,11 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 		body = strconv.AppendUint(nil, a.id, 10)
 	default:
 	}
-	answer, err := rpc.Call[[]byte, []byte](ctx, remote, methods[a.verb], body)
+	method := methods[a.verb]
+	if a.forward {
+		method += forwardSuffix
+	}
+	answer, err := rpc.Call[[]byte, []byte](ctx, remote, method, body)
 	if err == nil {
 		return answer, nil
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -33,15 +32,11 @@ type ClientConfig struct {
 // Errors come from the store (ErrCompacted and so on) or from the replica. After a coterie.ErrUnknownOutcome a write
 // may have been applied, or may be applied later.
 type Client struct {
-	replica  coterie.Replica
-	sessions consensus.Replica // nil if the replica has none
-	waiter   consensus.Waiter  // nil if the replica is none
+	replica coterie.Replica
+	once    *consensus.Proposer // nil if the replica has no sessions
+	waiter  consensus.Waiter    // nil if the replica is none
 
 	leaderTimeout time.Duration
-
-	opening chan struct{} // holds one while a session is opened
-	mu      sync.Mutex    // guards what follows
-	session *consensus.Session
 }
 
 // NewClient makes a client. It asks nothing yet. The error names the field of the config.
@@ -52,15 +47,17 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	c := &Client{replica: cfg.Replica, leaderTimeout: cfg.LeaderTimeout, opening: make(chan struct{}, 1)}
-	c.sessions, _ = cfg.Replica.(consensus.Replica)
+	c := &Client{replica: cfg.Replica, leaderTimeout: cfg.LeaderTimeout}
+	if r, ok := cfg.Replica.(consensus.Replica); ok {
+		c.once = consensus.NewProposer(r)
+	}
 	c.waiter, _ = cfg.Replica.(consensus.Waiter)
 	return c, nil
 }
 
 // ExactlyOnce reports whether the client has sessions. Its writes are then applied exactly once, also if they are
 // retried.
-func (c *Client) ExactlyOnce() bool { return c.sessions != nil }
+func (c *Client) ExactlyOnce() bool { return c.once != nil }
 
 // Get returns a key, or ErrNotFound.
 func (c *Client) Get(ctx context.Context, key string) (KV, error) {
@@ -244,14 +241,10 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 
 // Close ends the client's session, as far as ctx lets it. Leases are left alone. The Client must not be used after.
 func (c *Client) Close(ctx context.Context) error {
-	c.mu.Lock()
-	s := c.session
-	c.session = nil
-	c.mu.Unlock()
-	if s == nil {
+	if c.once == nil {
 		return nil
 	}
-	return s.Close(ctx)
+	return c.once.Close(ctx)
 }
 
 // ask asks until there is an answer: a question may be repeated.
@@ -297,64 +290,13 @@ func (c *Client) do(ctx context.Context, b []byte) (r wire.Reader, revision uint
 		return r, 0, err
 	}
 	var a []byte
-	if c.sessions == nil {
+	if c.once == nil {
 		a, err = c.replica.Propose(callopt.Forward(ctx), b)
 	} else {
-		a, err = c.doOnce(ctx, b)
+		a, err = c.once.Propose(ctx, b)
 	}
 	if err != nil {
 		return r, 0, err
 	}
 	return readAnswer(a)
-}
-
-func (c *Client) doOnce(ctx context.Context, b []byte) ([]byte, error) {
-	for {
-		s, err := c.current(ctx)
-		if err != nil {
-			return nil, err
-		}
-		a, err := s.Propose(ctx, b)
-		if !errors.Is(err, consensus.ErrSessionExpired) {
-			return a, err
-		}
-		c.mu.Lock()
-		if c.session == s {
-			c.session = nil
-		}
-		c.mu.Unlock()
-		if errors.Is(err, coterie.ErrUnknownOutcome) {
-			return nil, err // an earlier try may have been applied: a new session would not know
-		}
-	}
-}
-
-// current returns the session, and opens it if there is none.
-func (c *Client) current(ctx context.Context) (*consensus.Session, error) {
-	c.mu.Lock()
-	s := c.session
-	c.mu.Unlock()
-	if s != nil {
-		return s, nil
-	}
-	select { // one caller opens, the others wait for it
-	case c.opening <- struct{}{}:
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	defer func() { <-c.opening }()
-	c.mu.Lock()
-	s = c.session
-	c.mu.Unlock()
-	if s != nil {
-		return s, nil
-	}
-	s, err := consensus.NewSession(ctx, c.sessions)
-	if err != nil {
-		return nil, err
-	}
-	c.mu.Lock()
-	c.session = s
-	c.mu.Unlock()
-	return s, nil
 }

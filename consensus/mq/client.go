@@ -26,8 +26,8 @@ type ClientConfig struct {
 // Client is the [Broker] of a [Store]. Its methods are safe for concurrent use.
 type Client struct {
 	replica coterie.Replica
-	session chan *consensus.Session // holds the session or nil; empty while a caller opens a session
-	alive   context.Context         // ends with Close
+	once    *consensus.Proposer // nil if the replica has no sessions
+	alive   context.Context     // ends with Close
 	stop    context.CancelFunc
 
 	rules    atomic.Uint32 // of the store; 0 before the first question
@@ -44,9 +44,11 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	if cfg.Replica == nil {
 		return nil, fmt.Errorf("%w: ClientConfig.Replica is required", ErrInvalid)
 	}
-	c := &Client{replica: cfg.Replica, session: make(chan *consensus.Session, 1)}
+	c := &Client{replica: cfg.Replica}
 	c.alive, c.stop = context.WithCancel(context.Background())
-	c.session <- nil
+	if r, ok := cfg.Replica.(consensus.Replica); ok {
+		c.once = consensus.NewProposer(r)
+	}
 	return c, nil
 }
 
@@ -149,18 +151,12 @@ func (c *Client) Inspect(ctx context.Context, name string) (info Info, err error
 // Close ends the waiting calls and the session, which takes at most 5 s. Later calls get coterie.ErrClosed. Closing twice is
 // harmless.
 func (c *Client) Close(ctx context.Context) error {
-	c.stop()
+	if c.stop(); c.once == nil {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
-	select {
-	case s := <-c.session:
-		if c.session <- nil; s != nil {
-			return s.Close(ctx)
-		}
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return c.once.Close(ctx)
 }
 
 // maxPatience bounds one waiting query, so that a client notices a silent replica.
@@ -243,35 +239,9 @@ func (c *Client) command(ctx context.Context, r *request, read func(*codec)) err
 	return readAnswer(result, read)
 }
 
-func (c *Client) propose(ctx context.Context, command []byte) (result []byte, err error) {
-	replica, ok := c.replica.(consensus.Replica)
-	if !ok {
+func (c *Client) propose(ctx context.Context, command []byte) ([]byte, error) {
+	if c.once == nil {
 		return c.replica.Propose(callopt.Forward(ctx), command)
 	}
-	var session *consensus.Session
-	for {
-		if session, err = c.sessionAfter(ctx, replica, session); err != nil {
-			return nil, err
-		}
-		result, err = session.Propose(ctx, command)
-		// After an unknown outcome a new session could apply the command twice.
-		if !errors.Is(err, consensus.ErrSessionExpired) || errors.Is(err, coterie.ErrUnknownOutcome) {
-			return result, err
-		}
-	}
-}
-
-// sessionAfter returns a session other than the expired session. It opens one if necessary.
-func (c *Client) sessionAfter(ctx context.Context, r consensus.Replica, expired *consensus.Session) (*consensus.Session, error) {
-	select {
-	case s := <-c.session:
-		var err error
-		if s == nil || s == expired {
-			s, err = consensus.NewSession(ctx, r)
-		}
-		c.session <- s
-		return s, err
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return c.once.Propose(ctx, command)
 }
