@@ -201,6 +201,8 @@ type settings struct {
 	SnapshotChunkBytes  int
 	demands             bool
 	driven              bool
+	join                bool
+	founders            *Membership // of Found; nil unless Join is set and Voters names this node
 
 	Trace  func(TraceEvent)
 	shared []greeting.Setting // told to the other members, and compared
@@ -215,7 +217,7 @@ func (cfg Config) settings() settings {
 		MaxInflightMessages: cfg.MaxInflightMessages, MaxPendingBytes: cfg.MaxPendingBytes, MaxUnapplied: cfg.MaxUnapplied,
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,
 		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven,
-		shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
+		join: cfg.Join, founders: cfg.founders(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
 	}
 }
 
@@ -225,6 +227,15 @@ func (cfg Config) shared() []greeting.Setting {
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
 	}
 	return append(list, replica.Shared(cfg.StateMachine)...)
+}
+
+func (cfg Config) founders() *Membership {
+	_, voter := cfg.Voters[cfg.ID]
+	if !cfg.Join || !voter {
+		return nil
+	}
+	cfg.Join = false
+	return new(cfg.bootstrap())
 }
 
 // bootstrap returns the configuration that a new cluster begins with.

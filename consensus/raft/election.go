@@ -33,6 +33,9 @@ func (c *Core) campaign() {
 		return
 	}
 	c.becomeFollower(c.term, "")
+	if !c.mayCampaign() {
+		return
+	}
 	if c.loading && c.attempts == 0 && len(c.conf.System().Nodes()) > 1 {
 		c.attempts++ // as the leader it could answer nothing yet, so the others get one time-out more
 		return

@@ -1,7 +1,9 @@
 package raft
 
 import (
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
@@ -18,8 +20,36 @@ const foundingPatience = 5
 // founder lists the existing clusters that a node with an empty log has met. A restart asks again.
 type founder struct {
 	settlers []settler
-	told     bool // ClusterExists has been emitted
+	told     bool    // ClusterExists has been emitted
+	until    instant // with Config.Join: the end of the permission that Found gave
 }
+
+// Found lets a node with Config.Join begin a cluster of Config.Voters. The node campaigns at once. The permission lasts for one
+// election time-out, so repeat the call until there is a leader. A node that has a log, or is missing from Voters, ignores it.
+//
+// Call it on one node, and only while every voter is known to have an empty log: the others vote for the founder,
+// although they have Config.Join.
+func (c *Core) Found(now time.Time) error {
+	c.enter(now)
+	defer c.checkInvariants()
+	if c.cfg.founders == nil || c.log.last() > 0 || c.group() != 0 {
+		return nil
+	}
+	if err := c.cfg.founders.sound(); err != nil {
+		return fmt.Errorf("raft: Config.Voters and Witnesses: %w", err)
+	}
+	paused := c.now >= c.founder.until
+	c.founder.until = c.now + c.cfg.ElectionTimeout
+	c.base.members = *c.cfg.founders
+	c.adoptNewest()
+	if paused && c.mayLead && c.role == Follower {
+		c.electionDue = c.now
+	}
+	return nil
+}
+
+// mayCampaign reports false for a node with Config.Join that would found a cluster without permission.
+func (c *Core) mayCampaign() bool { return !c.cfg.join || !c.founding() || c.now < c.founder.until }
 
 // settler is a node that belongs to a cluster.
 type settler struct {

@@ -168,6 +168,16 @@ func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return n.Driver.Read(ctx, query)
 }
 
+// Found lets a node with Config.Join begin a cluster. It does not wait for the election. See [Core.Found] for the conditions.
+func (n *Node) Found(ctx context.Context) error {
+	var refusal error
+	err := n.Do(ctx, func(now time.Time, core *Core) { refusal = core.Found(now) })
+	if err != nil {
+		return err
+	}
+	return refusal
+}
+
 // AddLearner adds a node that gets the log but does not count, on the leader. It must run, with Config.Join. Promote
 // it when it has caught up; or add it with AutoPromote, by Reconfigure.
 func (n *Node) AddLearner(ctx context.Context, id coterie.NodeID, address string) error {
