@@ -234,6 +234,15 @@ func (t Txn) Command() ([]byte, error) {
 	return command, nil
 }
 
+// ReadTxnResult decodes the answer of a Store to a [Txn.Command]. If the Store has refused the command, it returns that error.
+func ReadTxnResult(answer []byte) (TxnResult, error) {
+	r, revision, err := readAnswer(answer)
+	if err != nil {
+		return TxnResult{}, err
+	}
+	return readTxnResult(&r, revision)
+}
+
 func readTxn(r *reader) (t Txn) {
 	n := bounded(r, r.Count(8))
 	t.If = make([]Compare, 0, n)

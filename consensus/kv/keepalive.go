@@ -57,6 +57,13 @@ type Lease struct {
 	timer   *time.Timer // runs look when it expires
 }
 
+// LeaseKeeper is a Replica that revokes the leases of its process when it shuts down, as a node of consensus/embed does.
+type LeaseKeeper interface {
+	// KeepLease hears of each lease of [Client.KeepAlive]. The keeper calls lose before it revokes the lease. The Lease calls
+	// forget when it needs the keeper no more. An error goes to the caller of KeepAlive, and the unused lease expires.
+	KeepLease(id uint64, lose func()) (forget func(), err error)
+}
+
 // KeepAlive makes a lease and keeps it alive. Close it.
 func (c *Client) KeepAlive(ctx context.Context, cfg LeaseConfig) (*Lease, error) {
 	if err := cfg.prepare(); err != nil {
@@ -74,7 +81,15 @@ func (c *Client) KeepAlive(ctx context.Context, cfg LeaseConfig) (*Lease, error)
 	l.mu.Lock() // the timer may be quicker than its assignment
 	l.timer = time.AfterFunc(deadline.Wait(time.Now(), l.expires), l.look)
 	l.mu.Unlock()
-	go l.run(inner, sent)
+	forget := func() {}
+	if keeper, ok := c.replica.(LeaseKeeper); ok {
+		if forget, err = keeper.KeepLease(id, l.lose); err != nil {
+			l.timer.Stop()
+			cancel()
+			return nil, err
+		}
+	}
+	go l.run(inner, sent, forget)
 	return l, nil
 }
 
@@ -122,8 +137,9 @@ func (l *Lease) Close(ctx context.Context) error {
 }
 
 // run renews until the lease has ended.
-func (l *Lease) run(ctx context.Context, sent time.Time) {
+func (l *Lease) run(ctx context.Context, sent time.Time, forget func()) {
 	defer close(l.done)
+	defer forget()
 	interval := (l.cfg.TTL - l.cfg.Drift) / 3
 	timer := time.NewTimer(time.Until(sent.Add(interval)))
 	defer timer.Stop()
@@ -145,15 +161,20 @@ func (l *Lease) run(ctx context.Context, sent time.Time) {
 		case err == nil:
 			l.renewed(sent)
 		case errors.Is(err, ErrNoLease):
-			l.mu.Lock()
-			l.gone = true
-			l.mu.Unlock()
-			l.end(true)
+			l.lose()
 		default:
 			next = time.Now().Add(interval / 8)
 		}
 		timer.Reset(time.Until(next))
 	}
+}
+
+// lose ends a lease that needs no revocation.
+func (l *Lease) lose() {
+	l.mu.Lock()
+	l.gone = true
+	l.mu.Unlock()
+	l.end(true)
 }
 
 // renewed moves the end, unless it has come already. That the renewal was tried several times does no harm: the store

@@ -2,11 +2,30 @@ package mq
 
 import "fmt"
 
-func (s *state) commit(r *request, c *codec) error {
+// Command returns the batch as a command of a Store, for callers without a Client. The error is ErrInvalid.
+func (b Batch) Command() ([]byte, error) {
+	if err := b.Validate(); err != nil {
+		return nil, err
+	}
+	command := (&request{verb: verbCommit, batch: b}).encode()
+	return command, checkCommandSize(command)
+}
+
+// ReadReceipt decodes the answer of a Store to a [Batch.Command]. If the Store has refused the batch, it returns that error.
+func ReadReceipt(answer []byte) (receipt Receipt, err error) {
+	err = readAnswer(answer, func(in *codec) { in.receipt(&receipt) })
+	return receipt, err
+}
+
+func (s *state) commit(r *request, c *codec, agree func() bool) error {
 	defer s.plan.reset()
 	receipt, err := s.planBatch(r)
 	if err != nil {
 		return err
+	}
+	if agree != nil && !agree() {
+		c.receipt(new(Receipt))
+		return nil
 	}
 	b := &r.batch
 	s.endDeliveries(b)

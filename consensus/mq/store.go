@@ -68,7 +68,12 @@ func New(cfg Config) (*Store, error) {
 
 // Apply ends the deadlines that have passed, and then executes a command. A malformed or refused command changes nothing. At a
 // command of a newer version Apply panics with a *coterie.FormatError, which stops the replica before it differs from the others.
-func (s *Store) Apply(e coterie.Entry) []byte {
+func (s *Store) Apply(e coterie.Entry) []byte { return s.ApplyIf(e, nil) }
+
+// ApplyIf is Apply for a state machine that joins a [Batch.Command] with a change of its own. Once the batch is sure to pass,
+// ApplyIf calls agree, which makes that change and must not use the Store. If agree returns false, the batch is dropped, and its
+// Receipt is empty. Other commands do not call agree.
+func (s *Store) ApplyIf(e coterie.Entry, agree func() bool) []byte {
 	r := requests.Get().(*request)
 	defer r.recycle()
 	var malformed error
@@ -86,11 +91,11 @@ func (s *Store) Apply(e coterie.Entry) []byte {
 		if malformed != nil || len(e.Command) == 0 {
 			return malformed
 		}
-		return s.execute(r, c)
+		return s.execute(r, c, agree)
 	})
 }
 
-func (s *Store) execute(r *request, c *codec) error {
+func (s *Store) execute(r *request, c *codec, agree func() bool) error {
 	if err := s.state.knows(r.verb); err != nil {
 		return err
 	}
@@ -100,7 +105,7 @@ func (s *Store) execute(r *request, c *codec) error {
 	case verbDelete:
 		return s.state.delete(r.name)
 	case verbCommit, verbResults:
-		return s.state.commit(r, c)
+		return s.state.commit(r, c, agree)
 	case verbUpgrade:
 		s.state.upgrade()
 		return nil
