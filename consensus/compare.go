@@ -15,6 +15,9 @@ type Diverged struct {
 	Peer  coterie.NodeID
 }
 
+// Matched is the event for a state that equals the state of Peer.
+type Matched Diverged
+
 // comparer is the Core of a Byzantine group. It compares the digests of snapshots, because no single replica may be believed.
 type comparer interface {
 	CompareStates(now time.Time)
@@ -51,9 +54,13 @@ func skippedEnvelope(body []byte) *envelope {
 
 func (e *envelope) skipped() bool { return e.kind == kindOf && e.tag.Session == 0 }
 
-// diverged is replica.Config.Diverged.
-func (d *Driver[C]) diverged(index uint64, peer coterie.NodeID) {
+func (d *Driver[C]) diverged(index uint64, peer coterie.NodeID) { d.show(Diverged{index, peer}) }
+
+func (d *Driver[C]) matched(index uint64, peer coterie.NodeID) { d.show(Matched{index, peer}) }
+
+// show gives Config.Event an event of the applying goroutine.
+func (d *Driver[C]) show(event any) {
 	if d.cfg.Event != nil {
-		_ = d.host.Post(func(now time.Time, _ C) { d.cfg.Event(now, Diverged{index, peer}) }) // ended: nobody asks
+		_ = d.host.Post(func(now time.Time, _ C) { d.cfg.Event(now, event) }) // ended: nobody asks
 	}
 }

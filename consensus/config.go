@@ -46,7 +46,7 @@ type Config struct {
 	// Check is the host's: it sees each message before the core does.
 	Check func(from coterie.NodeID, payload []byte) error
 	// Event sees each event of the core but Committed, ReadAt, Rejected, ReadChunk and WriteChunk, on the host's
-	// goroutine: it must not block, and may not call Do or Close. It also sees Diverged.
+	// goroutine: it must not block, and may not call Do or Close. It also sees Diverged and Matched.
 	Event        func(now time.Time, event any)
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close bears with one hung sync; default 10 s

@@ -34,6 +34,8 @@ type Config struct {
 	Stopped func(cause error)
 	// Diverged says that the state at an index differs from the state of a peer. Only Compare needs it.
 	Diverged func(index uint64, peer coterie.NodeID)
+	// Matched is the same for a state that is equal. Optional.
+	Matched func(index uint64, peer coterie.NodeID)
 	// Leader proposes ticks and limits. It is nil if the protocol has no leader.
 	Leader *Leader
 

@@ -99,6 +99,9 @@ func (a *Applier) judge(c *comparison) {
 	case c.own == nil || c.theirs == nil:
 	case bytes.Equal(c.own, c.theirs):
 		a.cfg.Log.Info("the states are equal", "node", a.cfg.Node, "peer", c.peer, "index", c.index)
+		if a.cfg.Matched != nil {
+			a.cfg.Matched(c.index, c.peer)
+		}
 	default:
 		a.cfg.Log.Error("the state of this replica differs from the state of the peer; "+
 			"if the other replicas say so too, the peer is wrong; correct the build of the wrong replica, and replace its disk",
