@@ -180,6 +180,8 @@ func mayImport(p *pkg, own int, below string, floor int) bool {
 		return true
 	case strings.HasPrefix(p.path, below+"/"): // the parent
 		return true
+	case strings.HasPrefix(p.path, "consensus/embed"): // it composes its siblings
+		return slices.Contains([]string{"consensus/raft", "consensus/kv", "consensus/mq"}, below)
 	case slices.Contains(shared, below), p.isTest():
 		return floor <= own
 	}

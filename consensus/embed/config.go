@@ -1,0 +1,117 @@
+package embed
+
+import (
+	"cmp"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/transport"
+)
+
+// Config configures a Node. All nodes of a cluster can have the same Config but for the ID and the certificate. Only Dir is
+// required. [LoadConfig] reads a Config from flags, the environment and a JSON file.
+type Config struct {
+	ID  coterie.NodeID // names the node for ever; required with Peers, else default "single"
+	Dir string         // the folder of the node; it is made if it is missing
+
+	// Peers has the address of this node and of the others, each as "host:port". Names are resolved at each attempt to connect.
+	// Once there is a cluster, its log says who the members are. Default none: a single node that opens no port.
+	Peers map[coterie.NodeID]string
+	// Found permits a new cluster of the Peers. It counts only while every node in Peers answers that it is empty, so it may stay
+	// set. A node without Peers needs no permission.
+	Found bool
+	// Join lets an empty node ask a running cluster to add it, and lets a member grant that. Without TLS any process that reaches
+	// the port can then become a member. With TLS any holder of a certificate can.
+	Join bool
+	// Listen is the address of the port. The default is this node's address in Peers. If that address has a DNS name other than
+	// localhost, the default is its port on all interfaces, because the name may resolve late.
+	Listen   string
+	Listener net.Listener // is used instead of Listen; the node closes it
+
+	// TLS proves the identities of nodes and Go clients to each other. Without it all data travels unencrypted.
+	TLS *transport.Identity
+	// CertFile, KeyFile and RootsFile are PEM files from which Start loads TLS. The node reads them again every 10 s.
+	CertFile, KeyFile, RootsFile string
+
+	ElectionTimeout time.Duration // the silence after which a follower campaigns; default 1 s
+	KV              kv.Config     // the limits of the keys
+	Queues          mq.Config     // the limits of the queues
+
+	// StateMachine is a state machine of your own in the same log and backups; see [Node.StateMachine]. It may have the optional
+	// methods of package consensus, except that it needs Restorable in place of Advancer. Every node must have it before its first
+	// command: a node without it stops at that command.
+	StateMachine coterie.StateMachine
+
+	MaxWaiting int // watches and long polls over HTTP at a time; default 10,000
+	// Hosts are the names under which plain HTTP may reach the loopback, as from a proxy. Addresses and localhost always may. Other
+	// names are refused, because a web page can point its own name at the loopback.
+	Hosts []string
+
+	Log *slog.Logger // default silent
+
+	// Transport is used instead of TCP. The node then opens no port, Dial cannot reach it, and the addresses in Peers may be empty.
+	// The node does not close it.
+	Transport coterie.Transport
+	// Raft may change the limits, the Journal and the Snapshots of the Raft node before it starts.
+	Raft func(*raft.Config)
+}
+
+func (c Config) withDefaults() Config {
+	if len(c.Peers) == 0 {
+		c.ID = cmp.Or(c.ID, "single")
+		c.Peers, c.Found = map[coterie.NodeID]string{c.ID: ""}, true
+	}
+	c.Listen = cmp.Or(c.Listen, c.defaultListen())
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
+	c.MaxWaiting = cmp.Or(c.MaxWaiting, 10_000)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	return c
+}
+
+func (c Config) defaultListen() string {
+	host, port, err := net.SplitHostPort(c.Peers[c.ID])
+	if err == nil && host != "localhost" && net.ParseIP(host) == nil {
+		return ":" + port
+	}
+	return c.Peers[c.ID]
+}
+
+func (c Config) validate() error {
+	v := valid.New("embed: Config.")
+	v.Refuse(c.Dir == "" && c.Raft == nil, "Dir is required")
+	_, listed := c.Peers[c.ID]
+	v.Refuse(len(c.Peers) > 0 && !listed, "Peers does not name this node, whose ID is %q", c.ID)
+	owners := map[string]coterie.NodeID{}
+	for id, address := range c.Peers {
+		if err := checkAddress(address); err != nil && c.Transport == nil {
+			v.Fail("Peers, node %q: %w", id, err)
+		} else if other, taken := owners[address]; taken && address != "" {
+			v.Fail("Peers gives %q to both %q and %q", address, min(id, other), max(id, other))
+		}
+		owners[address] = id
+	}
+	files := c.CertFile+c.KeyFile+c.RootsFile != ""
+	v.Refuse(files && (c.CertFile == "" || c.KeyFile == "" || c.RootsFile == ""), "CertFile, KeyFile and RootsFile must be given together")
+	v.Refuse(files && c.TLS != nil, "TLS and CertFile are both given")
+	v.Refuse(c.Transport != nil && (files || c.TLS != nil || c.Listener != nil), "Transport leaves no use for TLS or a Listener")
+	v.Refuse(c.MaxWaiting < 0, "MaxWaiting %d is negative", c.MaxWaiting)
+	can := replica.Find(c.StateMachine)
+	v.Refuse(can.AdvanceSnapshot != nil && can.Restorable == nil, "StateMachine is a consensus.Advancer, and must be Restorable too")
+	return v.Err()
+}
+
+// checkAddress returns an error unless other nodes can dial the address.
+func checkAddress(address string) error {
+	host, port, err := net.SplitHostPort(address)
+	if number, _ := net.LookupPort("tcp", port); err != nil || host == "" || number == 0 || net.ParseIP(host).IsUnspecified() {
+		return &net.AddrError{Err: `want "host:port" as other nodes dial it`, Addr: address}
+	}
+	return nil
+}

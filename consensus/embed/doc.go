@@ -1,0 +1,49 @@
+// Package embed runs one node of a cluster with keys, queues and locks inside a Go program, from one Config.
+//
+// Use it for a service that would otherwise need etcd and a broker beside it. It joins consensus/raft, consensus/kv and
+// consensus/mq in one folder, one log and one port. Use these packages directly for several Raft groups, or for another protocol.
+// The command in cmd/coterie runs a node as a server of its own.
+//
+//	node, err := embed.Start(embed.Config{ID: "a", Peers: peers, Found: true, Dir: "data", TLS: identity})
+//	defer node.Shutdown(ctx)
+//	go http.ListenAndServe("127.0.0.1:8080", node.Handler())
+//
+//	// Both happen, or neither.
+//	_, err = node.Commit(ctx,
+//		kv.Txn{If: []kv.Compare{kv.Absent("order/7")}, Then: []kv.Op{kv.Put{Key: "order/7", Value: order}}},
+//		mq.Batch{Publish: []mq.Message{{Topic: "order.placed", Body: order}}})
+//
+// Every call works on every node. [Dial] gives the same calls to a process without a node, and docs/http.md describes the routes
+// for other languages. The packages on top of kv start in one line:
+//
+//	locks, err := leased.New(leased.Config{Replica: node.Replica()})
+//	live, err := config.Open(ctx, config.Config[Settings]{Client: node.KV(), Name: "settings"})
+//	services, err := catalog.New(catalog.Config{Client: node.KV()})
+//
+// # Forming a cluster
+//
+// Nodes start in any order. A node with an empty folder asks all nodes in Config.Peers, and [Node.Ready] tells the result:
+//
+//	the answers                          the node
+//	a cluster lists this node            gets the data of that cluster, as after a lost disk
+//	a cluster does not list it           asks to join if Config.Join is set; else it waits for Add
+//	a peer is silent, none has data      waits
+//	all are empty, with the same Peers   founds a cluster if Config.Found is set on one of them
+//
+// To grow, start the new nodes with the longer Peers and Join. Then restart the old nodes with the longer Peers, one by one. No
+// node leaves a cluster by itself: call [Node.Remove].
+//
+// # Guarantees
+//
+// Keys and queues have the guarantees of their packages, and the faults that the cluster survives are those of raft. Beyond them:
+//   - A Commit changes keys and queues in one entry of the log. A backup shows both at one moment.
+//   - Empty nodes found no cluster while a node in their Peers has data or is silent.
+//
+// A node knows only the nodes in its own Peers. So if all of them lose their disks, they found a new cluster. Do not leave the
+// first node of a grown cluster with Peers that name only itself.
+//
+// # Limits
+//
+// All keys and messages are in the memory of every node. One command has at most 2 MiB. Every caller of the port may read and
+// write all data, so set Config.TLS unless the network is private.
+package embed

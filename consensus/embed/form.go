@@ -1,0 +1,97 @@
+package embed
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
+)
+
+// form runs while this node has no log. It founds a cluster, or asks to join one. A node that has a log never asks again, so a
+// removed node stays removed.
+func (n *Node) form() {
+	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: n.cfg.ElectionTimeout / 2}
+	begun := time.Now()
+	for round := 0; ; round++ {
+		if m, err := n.look(n.running); m.LastIndex > 0 || errors.Is(err, coterie.ErrClosed) {
+			return
+		}
+		reason := n.tryToForm(n.survey(n.running, slices.Sorted(maps.Keys(n.cfg.Peers))))
+		n.forming.Store(&reason)
+		if pauses.Wait(n.running, round) != nil {
+			return
+		}
+		if m, _ := n.look(n.running); m.LastIndex == 0 && time.Since(begun) > 3*n.cfg.ElectionTimeout && n.notices.Due(reason.Error()) {
+			n.cfg.Log.Warn("embed: this node has no cluster yet", "node", n.cfg.ID, "reason", reason)
+		}
+	}
+}
+
+// tryToForm acts on one round of reports, and returns the reason why the node still waits.
+func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
+	ids := slices.Sorted(maps.Keys(n.cfg.Peers))
+	var silent, founders, members []coterie.NodeID
+	for _, id := range ids {
+		switch r, answered := reports[id]; {
+		case !answered:
+			silent = append(silent, id)
+		case !r.Empty && r.Problem == "":
+			members = slices.Insert(members, 0, id) // it knows the leader, so it is asked first
+		case !r.Empty:
+			members = append(members, id)
+		case r.Found:
+			founders = append(founders, id)
+		}
+	}
+	if len(members) > 0 {
+		return n.join(members[0], reports[members[0]])
+	}
+	if len(silent) > 0 {
+		return n.unanswered(silent)
+	}
+	for _, id := range ids {
+		if !slices.Equal(reports[id].Peers, ids) {
+			return fmt.Errorf("embed: node %s has the peers %v, and this node has %v; founders need the same Config.Peers", id, reports[id].Peers, ids)
+		}
+	}
+	if len(founders) == 0 {
+		return errors.New("embed: all peers are empty; set Config.Found to found a cluster, or check that their folders are mounted")
+	}
+	if founders[0] == n.cfg.ID { // several candidates would split the votes
+		if err := n.raft.Found(n.running); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("embed: node %s is founding the cluster", founders[0])
+}
+
+func (n *Node) others() []coterie.NodeID {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(n.cfg.Peers)), func(id coterie.NodeID) bool { return id == n.cfg.ID })
+}
+
+func (n *Node) unanswered(silent []coterie.NodeID) error {
+	if len(silent) == 0 {
+		return errors.New("embed: this node is starting")
+	}
+	return fmt.Errorf("embed: this node is empty, and %v have not answered; start them, or correct Config.Peers", silent)
+}
+
+// join asks a member to add this node, unless its cluster lists this node already.
+func (n *Node) join(member coterie.NodeID, r report) error {
+	if !slices.Contains(r.Members, n.cfg.ID) {
+		if !n.cfg.Join {
+			return fmt.Errorf("embed: node %s belongs to the cluster of %v; add this node there, or set Config.Join", member, r.Members)
+		}
+		ctx, cancel := context.WithTimeout(n.running, 5*n.cfg.ElectionTimeout)
+		defer cancel()
+		if _, err := ask[string](ctx, n, member, methodChange, change{opAdd, n.cfg.ID, n.peers.address}); err != nil {
+			return fmt.Errorf("embed: node %s has not added this node: %w", member, err)
+		}
+	}
+	return fmt.Errorf("embed: this node waits for the data of the cluster of node %s; that needs a leader that reaches this node", member)
+}

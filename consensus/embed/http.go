@@ -1,0 +1,213 @@
+package embed
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/replication/backup"
+)
+
+const (
+	defaultTimeout = 10 * time.Second // of a request, beside the time that it asks to wait
+	stallTimeout   = 30 * time.Second // for each read of a body, and each write of a stream
+	maxBodyBytes   = 4 << 20
+)
+
+// route is one pattern of an http.ServeMux.
+type route struct {
+	pattern string
+	params  string // the permitted query parameters beside timeout, with spaces between them
+	traits  traits
+	handle  func(c *call) (answer any, err error) // the answer is sent as JSON; it is nil if handle has answered
+}
+
+type traits uint8
+
+const (
+	once    traits = 1 << iota // it makes one command, which an Idempotency-Key deduplicates
+	waits                      // it counts for Config.MaxWaiting
+	endless                    // it has no default time-out
+)
+
+// Handler serves [Node.DataHandler] and [Node.AdminHandler] together. docs/http.md describes the routes.
+//
+// The handlers do not authenticate callers: serve them on the loopback, behind TLS with client certificates, or behind a handler
+// of your own. They refuse requests from the pages of another origin.
+func (n *Node) Handler() http.Handler {
+	return n.handler(slices.Concat(n.keyRoutes(), n.queueRoutes(), n.adminRoutes()))
+}
+
+// DataHandler serves the keys and the queues, /healthz and /readyz.
+func (n *Node) DataHandler() http.Handler {
+	return n.handler(append(n.keyRoutes(), n.queueRoutes()...))
+}
+
+// AdminHandler serves /v1/admin/, /metrics, the status page at /, /healthz and /readyz. A backup shows all data to its caller.
+func (n *Node) AdminHandler() http.Handler { return n.handler(n.adminRoutes()) }
+
+func (n *Node) handler(routes []route) http.Handler {
+	mux := http.NewServeMux()
+	for _, r := range routes {
+		mux.Handle(r.pattern, n.serve(r))
+	}
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeProbe(w, n.raft.Err()) })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { writeProbe(w, n.Ready(r.Context())) })
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		if err := n.checkOrigin(r); err != nil {
+			writeError(w, err)
+			return
+		}
+		if key, ok := strings.CutPrefix(r.URL.Path, "/v1/kv/"); ok && strings.ContainsAny(key, "/.") {
+			// The mux would redirect the key "a//b" or "a/../b" to another key.
+			r = r.Clone(r.Context())
+			r.URL.RawPath = "/v1/kv/" + strings.ReplaceAll(url.PathEscape(key), ".", "%2E")
+		}
+		mux.ServeHTTP(w, r)
+	})
+}
+
+// checkOrigin refuses the requests that a foreign web page makes a browser send.
+func (n *Node) checkOrigin(r *http.Request) error {
+	link := r.URL.Path == "/" && r.Header.Get("Sec-Fetch-Dest") == "document"
+	unsafe := http.Request{Method: http.MethodPost, Header: r.Header, Host: r.Host, URL: r.URL} // Check lets every GET pass
+	if err := new(http.CrossOriginProtection).Check(&unsafe); err != nil && !link {
+		return fmt.Errorf("%w: %w", errForbidden, err)
+	}
+	host := (&url.URL{Host: r.Host}).Hostname()
+	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	if local == nil || !local.IP.IsLoopback() || r.TLS != nil || net.ParseIP(host) != nil || host == "localhost" || slices.Contains(n.cfg.Hosts, host) {
+		return nil
+	}
+	return fmt.Errorf("%w: the name %q leads to the loopback; use the address, or add the name to Config.Hosts", errForbidden, host)
+}
+
+func (n *Node) serve(route route) http.HandlerFunc {
+	params := append(strings.Fields(route.params), "timeout")
+	return func(w http.ResponseWriter, r *http.Request) {
+		c := &call{w: w, r: r}
+		if c.query, c.err = url.ParseQuery(r.URL.RawQuery); c.err != nil {
+			c.err = fmt.Errorf("%w: %w", errBadRequest, c.err)
+		}
+		for _, name := range slices.Sorted(maps.Keys(c.query)) {
+			c.require(slices.Contains(params, name) && len(c.query[name]) == 1, "the parameter %q is unknown or repeated; this route has %v", name, params)
+		}
+		answer, err := n.run(route, c)
+		if err != nil {
+			writeError(w, err)
+		} else if answer != nil {
+			writeJSON(w, http.StatusOK, answer)
+		}
+	}
+}
+
+// run gives a call its context, and counts it.
+func (n *Node) run(route route, c *call) (answer any, err error) {
+	limit := c.duration("timeout")
+	if route.traits&endless == 0 {
+		limit = cmp.Or(limit, defaultTimeout) + c.duration("wait")
+	}
+	if c.err != nil {
+		return nil, c.err
+	}
+	if err := n.enter(); err != nil {
+		return nil, err
+	}
+	defer n.requests.Done()
+	ctx, cancel := context.WithTimeout(c.r.Context(), cmp.Or(limit, kv.MaxTTL))
+	defer cancel()
+	if route.traits&waits != 0 {
+		defer n.waiting.Add(-1)
+		if n.waiting.Add(1) > int64(n.cfg.MaxWaiting) {
+			return nil, fmt.Errorf("embed: %d requests wait, the limit of Config.MaxWaiting: %w", n.cfg.MaxWaiting, coterie.ErrOverloaded)
+		}
+		defer context.AfterFunc(n.running, cancel)()
+	}
+	if key := c.r.Header.Get("Idempotency-Key"); key != "" && route.traits&once != 0 {
+		ctx = withOnce(ctx, key)
+	}
+	c.ctx = ctx
+	if answer, err = route.handle(c); err != nil && ctx.Err() != nil {
+		if reason := n.problem(context.WithoutCancel(ctx)); reason != nil {
+			err = fmt.Errorf("%s (%w)", reason.Error(), err)
+		}
+	}
+	return answer, err
+}
+
+var (
+	errBadRequest = errors.New("embed: bad request")
+	errForbidden  = errors.New("embed: forbidden")
+)
+
+// statuses gives an error its status and its code. The first match counts.
+var statuses = []struct {
+	status int
+	code   string
+	causes []error
+}{
+	{http.StatusGatewayTimeout, "unknown_outcome", []error{coterie.ErrUnknownOutcome}},
+	{http.StatusRequestEntityTooLarge, "too_large", []error{coterie.ErrTooLarge}},
+	{http.StatusBadRequest, "bad_request", []error{errBadRequest, kv.ErrBadCommand, kv.ErrInvalid, kv.ErrFuture, mq.ErrInvalid, raft.ErrInvalidChange, backup.ErrForeign}},
+	{http.StatusForbidden, "forbidden", []error{errForbidden}},
+	{http.StatusNotFound, "not_found", []error{kv.ErrNotFound, kv.ErrNoLease, mq.ErrNotFound, mq.ErrUnrouted}},
+	{http.StatusConflict, "conflict", []error{mq.ErrStale, mq.ErrConflict, backup.ErrNotEmpty, raft.ErrBusy}},
+	{http.StatusGone, "compacted", []error{kv.ErrCompacted}},
+	{http.StatusPreconditionFailed, "condition", []error{ErrCondition}},
+	{http.StatusUnprocessableEntity, "key_reused", []error{errKeyReused}},
+	{http.StatusTooManyRequests, "overloaded", []error{coterie.ErrOverloaded, errKeysFull}},
+	{http.StatusInsufficientStorage, "full", []error{kv.ErrFull}},
+	{http.StatusInternalServerError, "diverged", []error{ErrDiverged}},
+	{http.StatusServiceUnavailable, "unavailable", []error{
+		coterie.ErrNotLeader, coterie.ErrNoQuorum, coterie.ErrClosed, errors.ErrUnsupported, raft.ErrNotCaughtUp, raft.ErrTransferFailed,
+		context.DeadlineExceeded, context.Canceled,
+	}},
+}
+
+type errorJSON struct {
+	Error string `json:"error"`
+	Code  string `json:"code"`
+}
+
+func describe(err error) (status int, _ errorJSON) {
+	for _, s := range statuses {
+		if slices.ContainsFunc(s.causes, func(cause error) bool { return errors.Is(err, cause) }) {
+			return s.status, errorJSON{err.Error(), s.code}
+		}
+	}
+	return http.StatusInternalServerError, errorJSON{err.Error(), "internal"}
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	status, body := describe(err)
+	writeJSON(w, status, body)
+}
+
+func writeJSON(w http.ResponseWriter, status int, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(v) // the caller has left
+}
+
+func writeProbe(w http.ResponseWriter, problem error) {
+	if problem != nil {
+		http.Error(w, problem.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	w.Header().Set("Content-Type", "text/plain")
+	_, _ = w.Write([]byte("ok\n"))
+}

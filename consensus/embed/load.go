@@ -1,0 +1,204 @@
+package embed
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/coterie-go/coterie"
+)
+
+// LoadConfig adds the settings of a node to flags, and parses args. A setting that args lacks comes from the environment, and
+// then from the JSON file that the setting "config" names. The flag -max-waiting is the variable COTERIE_MAX_WAITING and the key
+// "max_waiting". The same holds for the flags that the caller has added.
+//
+// Durations read "2s", and sizes "64MiB". Peers read "a=host:7000,b=host:7001", or are an object in JSON. An unknown key or
+// variable is an error that names it. The file may have a byte-order mark and trailing commas.
+func LoadConfig(flags *flag.FlagSet, args []string) (cfg Config, err error) {
+	cfg.addFlags(flags)
+	file := flags.String("config", "", "a JSON `file` with settings, such as {\"dir\": \"data\"}")
+	if err := flags.Parse(args); err != nil {
+		return cfg, err
+	}
+	if err := setMissing(flags, environment(), "the variable"); err != nil {
+		return cfg, err
+	}
+	if *file != "" {
+		content, err := os.ReadFile(*file)
+		if err == nil {
+			err = setFromJSON(flags, content)
+		}
+		if err != nil {
+			return cfg, fmt.Errorf("config file %s: %w", *file, err)
+		}
+	}
+	if cfg.Listen == "" {
+		cfg.Listen = cfg.defaultListen()
+	}
+	return cfg, nil
+}
+
+// UnmarshalJSON reads the keys of [LoadConfig]. A field whose key is missing keeps its value.
+func (c *Config) UnmarshalJSON(content []byte) error {
+	flags := flag.NewFlagSet("", flag.ContinueOnError)
+	c.addFlags(flags)
+	return setFromJSON(flags, content)
+}
+
+func (c *Config) addFlags(f *flag.FlagSet) {
+	f.StringVar((*string)(&c.ID), "id", string(c.ID), "the `name` of this node")
+	f.StringVar(&c.Dir, "dir", c.Dir, "the `folder` of this node")
+	f.Func("peers", "all `nodes`, as a=host:7000,b=host:7001; default a single node without a port", c.setPeers)
+	f.BoolVar(&c.Found, "found", c.Found, "found a cluster if all peers answer that they are empty")
+	f.BoolVar(&c.Join, "join", c.Join, "ask a running cluster to add this node, and add the nodes that ask")
+	f.StringVar(&c.Listen, "listen", c.Listen, "the `address` for peers and Go clients; default this node's address among the peers")
+	f.StringVar(&c.CertFile, "cert-file", c.CertFile, "the PEM `file` of this node's certificate")
+	f.StringVar(&c.KeyFile, "key-file", c.KeyFile, "the PEM `file` of its key")
+	f.StringVar(&c.RootsFile, "roots-file", c.RootsFile, "the PEM `file` of the authorities")
+	f.DurationVar(&c.ElectionTimeout, "election-timeout", c.ElectionTimeout, "the silence after which a follower campaigns; default 1s")
+	f.Func("kv-max-bytes", "the `size` of all keys and values; default 1GiB", sizeInto(&c.KV.MaxBytes))
+	f.IntVar(&c.KV.HistorySize, "kv-history-size", c.KV.HistorySize, "the revisions that are kept for watches; default 10000")
+	f.Func("kv-history-bytes", "the `size` of these revisions; default 64MiB", sizeInto(&c.KV.HistoryBytes))
+	f.Func("queues-max-bytes", "the `size` of all messages; default 1GiB", sizeInto(&c.Queues.MaxBytes))
+	f.IntVar(&c.MaxWaiting, "max-waiting", c.MaxWaiting, "watches and long polls over HTTP at a time; default 10000")
+	f.Func("hosts", "the `names` under which a proxy passes plain HTTP to the loopback, as a,b", func(s string) error {
+		c.Hosts = words(s)
+		return nil
+	})
+}
+
+func words(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r <= ' ' })
+}
+
+func (c *Config) setPeers(list string) error {
+	c.Peers = map[coterie.NodeID]string{}
+	for _, pair := range words(list) {
+		id, address, ok := strings.Cut(pair, "=")
+		if _, twice := c.Peers[coterie.NodeID(id)]; !ok || id == "" || twice {
+			return fmt.Errorf("%q is not name=host:port, or repeats a name", pair)
+		}
+		c.Peers[coterie.NodeID(id)] = address
+	}
+	return nil
+}
+
+var sizeUnits = map[string]int64{
+	"": 1, "B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40, "kB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12,
+}
+
+func sizeInto(size *int64) func(string) error {
+	return func(text string) error {
+		suffix := strings.TrimLeft(text, "0123456789")
+		n, err := strconv.ParseInt(strings.TrimSuffix(text, suffix), 10, 64)
+		unit := sizeUnits[strings.TrimSpace(suffix)]
+		if err != nil || unit == 0 || n > math.MaxInt64/unit {
+			return errors.New(`want a whole number with B, KiB, MiB, GiB, TiB, kB, MB, GB or TB, such as "64MiB"`)
+		}
+		*size = n * unit
+		return nil
+	}
+}
+
+// otherVariables matches the variables of the command's clients, of this library's tests, and those that Kubernetes adds for a
+// service whose name begins with coterie.
+var otherVariables = regexp.MustCompile(`^COTERIE_(URL|SOAK|(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_.+)?))$`)
+
+func environment() map[string]string {
+	values := map[string]string{}
+	for _, pair := range os.Environ() {
+		if name, value, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "COTERIE_") && value != "" && !otherVariables.MatchString(name) {
+			values[name] = strings.TrimSpace(value) // a file of variables may have Windows line ends
+		}
+	}
+	return values
+}
+
+// setMissing sets the flags that have no value yet.
+func setMissing(flags *flag.FlagSet, values map[string]string, source string) (err error) {
+	given := map[string]bool{}
+	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		name := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(key, "COTERIE_")), "_", "-")
+		if f := flags.Lookup(name); f == nil {
+			var known []string
+			flags.VisitAll(func(f *flag.Flag) { known = append(known, strings.ReplaceAll(f.Name, "-", "_")) })
+			err = errors.Join(err, fmt.Errorf("embed: %s %q is unknown; the settings are %s", source, key, strings.Join(known, ", ")))
+		} else if !given[name] {
+			if fault := flags.Set(name, values[key]); fault != nil {
+				_, usage := flag.UnquoteUsage(f)
+				err = errors.Join(err, fmt.Errorf("embed: %s %q cannot be %q: %w (it is %s)", source, key, values[key], fault, usage))
+			}
+		}
+	}
+	return err
+}
+
+// stringOrComma matches a JSON string, or a comma before a closing bracket.
+var stringOrComma = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|,\s*[}\]]`)
+
+func setFromJSON(flags *flag.FlagSet, content []byte) error {
+	content = stringOrComma.ReplaceAllFunc(bytes.TrimPrefix(content, []byte("\ufeff")), func(b []byte) []byte {
+		return bytes.TrimPrefix(b, []byte(","))
+	})
+	if err := json.Unmarshal(content, new(map[string]any)); err != nil {
+		line := 1
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			line += bytes.Count(content[:syntax.Offset], []byte("\n"))
+		}
+		return fmt.Errorf("embed: line %d: %w; want one JSON object in UTF-8, without comments", line, err)
+	}
+	values := map[string]string{}
+	for _, m := range membersOf(content) {
+		if _, twice := values[m.key]; twice {
+			return fmt.Errorf("embed: the key %q stands twice", m.key)
+		}
+		if string(m.value) != "null" {
+			values[m.key] = flagText(m.value)
+		}
+	}
+	return setMissing(flags, values, "the key")
+}
+
+type jsonMember struct {
+	key   string
+	value json.RawMessage
+}
+
+// membersOf returns the members of a valid object in their order. A map would hide a repeated key.
+func membersOf(object []byte) (members []jsonMember) {
+	in := json.NewDecoder(bytes.NewReader(object))
+	for _, _ = in.Token(); in.More(); {
+		key, _ := in.Token()
+		m := jsonMember{key: fmt.Sprint(key)}
+		_ = in.Decode(&m.value)
+		members = append(members, m)
+	}
+	return members
+}
+
+// flagText writes a valid JSON value as the value of a flag.
+func flagText(value json.RawMessage) (text string) {
+	var list []string
+	switch {
+	case json.Unmarshal(value, &text) == nil:
+		return text
+	case json.Unmarshal(value, &list) == nil:
+	case value[0] == '{':
+		for _, m := range membersOf(value) {
+			list = append(list, m.key+"="+flagText(m.value))
+		}
+	default:
+		return string(value)
+	}
+	return strings.Join(list, ",")
+}

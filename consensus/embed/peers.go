@@ -1,0 +1,172 @@
+package embed
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/rpc"
+)
+
+// Nodes call these methods of each other, on channelPeers. Requests and answers are JSON, so a later version can add fields.
+const (
+	methodReport = "report" // question, answered by a report
+	methodChange = "change" // question with a change
+)
+
+// question is the request of a node to another node.
+type question struct {
+	Address string // of the caller, for the answer to a node that is no member
+	Change  change
+}
+
+// report is the state of a node.
+type report struct {
+	Empty      bool             // the node has no log
+	Found      bool             // Config.Found
+	Peers      []coterie.NodeID // of the Config, sorted
+	Members    []coterie.NodeID // of the cluster
+	Applied    uint64
+	Problem    string // why the node cannot serve
+	Comparison comparison
+}
+
+// peers carries the calls between nodes.
+type peers struct {
+	server   *rpc.Server
+	endpoint *rpc.Endpoint
+	book     transport.PeerLocator // nil if the transport has no addresses
+	address  string                // of this node
+
+	mu        sync.Mutex
+	strangers map[coterie.NodeID]time.Time // nodes whose address comes from a question, and the time of their last question
+}
+
+// The address of a stranger stays for strangerTime after its last question.
+const (
+	strangerTime = time.Minute
+	maxStrangers = 64
+)
+
+func (n *Node) servePeers() *peers {
+	channel := n.mux.Channel(channelPeers)
+	p := &peers{book: transport.Locator(channel), address: n.cfg.Peers[n.cfg.ID], strangers: map[coterie.NodeID]time.Time{}}
+	p.server, _ = rpc.NewServer(rpc.ServerConfig{ID: n.cfg.ID, MaxMessage: 1 << 20, MaxCalls: 64}) // the config is valid
+	rpc.Handle(p.server, methodReport, func(ctx context.Context, q question) (report, error) {
+		r, err := n.report(ctx)
+		if from := rpc.Peer(ctx); !slices.Contains(r.Members, from) && !slices.Contains(r.Peers, from) {
+			p.meet(from, q.Address)
+		}
+		return r, err
+	})
+	rpc.Handle(p.server, methodChange, func(ctx context.Context, q question) (string, error) {
+		p.meet(rpc.Peer(ctx), q.Address) // the change may remove the caller
+		return "", encodeError(n.changeFor(ctx, rpc.Peer(ctx), q.Change))
+	})
+	p.endpoint = rpc.NewEndpoint(channel, p.server)
+	return p
+}
+
+func (n *Node) report(ctx context.Context) (report, error) {
+	m, err := n.look(ctx)
+	r := report{
+		Empty: m.LastIndex == 0, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)), Applied: n.raft.Status().Applied,
+	}
+	for _, member := range m.Members.Members {
+		r.Members = append(r.Members, member.ID)
+	}
+	if problem := n.problem(ctx); problem != nil {
+		r.Problem = problem.Error()
+	}
+	if c := n.compared.Load(); c != nil {
+		r.Comparison = *c
+	}
+	return r, err
+}
+
+func (p *peers) meet(id coterie.NodeID, address string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, known := p.strangers[id]; p.book != nil && checkAddress(address) == nil && (known || len(p.strangers) < maxStrangers) {
+		p.strangers[id] = time.Now()
+		_ = p.book.LocatePeer(id, []string{address}, false) // the transport is closed
+	}
+}
+
+func (p *peers) forgetStrangers() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, last := range p.strangers {
+		if time.Since(last) > strangerTime {
+			delete(p.strangers, id)
+			_ = p.book.LocatePeer(id, nil, false)
+		}
+	}
+}
+
+func (p *peers) Close() error { return errors.Join(p.endpoint.Close(), p.server.Close()) }
+
+func ask[Answer any](ctx context.Context, n *Node, to coterie.NodeID, method string, c change) (answer Answer, err error) {
+	semantics := rpc.AtLeastOnce
+	if method == methodChange {
+		semantics = rpc.AtMostOnce
+	}
+	client, err := rpc.NewClient(rpc.ClientConfig{Endpoint: n.peers.endpoint, ID: n.cfg.ID, Peer: to, Options: rpc.Options{Semantics: semantics}})
+	if err != nil {
+		return answer, err
+	}
+	defer func() { _ = client.Close() }()
+	answer, err = rpc.Call[question, Answer](ctx, client, method, question{n.peers.address, c})
+	return answer, decodeError(err)
+}
+
+// survey asks nodes for their reports, this node too. A node that does not answer within two election time-outs is missing from
+// the result.
+func (n *Node) survey(ctx context.Context, ids []coterie.NodeID) map[coterie.NodeID]report {
+	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.ElectionTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	reports := map[coterie.NodeID]report{}
+	for _, id := range ids {
+		all.Go(func() {
+			var r report
+			var err error
+			if id == n.cfg.ID {
+				r, err = n.report(ctx)
+			} else {
+				r, err = ask[report](ctx, n, id, methodReport, change{})
+			}
+			if mu.Lock(); err == nil {
+				reports[id] = r
+			}
+			mu.Unlock()
+		})
+	}
+	all.Wait()
+	return reports
+}
+
+// travelling are the errors that get a code by their index. New errors go to the end.
+var travelling = []error{raft.ErrInvalidChange, raft.ErrBusy, raft.ErrNotCaughtUp, raft.ErrTransferFailed}
+
+func encodeError(err error) error {
+	if i := slices.IndexFunc(travelling, func(known error) bool { return errors.Is(err, known) }); i >= 0 {
+		return &rpc.Error{Code: rpc.FirstAppCode + rpc.Code(i), Message: err.Error()}
+	}
+	return err
+}
+
+func decodeError(err error) error {
+	if i := int(rpc.CodeOf(err)) - int(rpc.FirstAppCode); i >= 0 && i < len(travelling) {
+		return fmt.Errorf("%w%.0w", err, travelling[i]) // the text has the cause already
+	}
+	return err
+}

@@ -1,0 +1,46 @@
+package embed
+
+import (
+	"context"
+	"time"
+
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/raft"
+)
+
+// router is the replica of the whole machine. It lets each waiting query wait at the store of its part.
+type router struct {
+	*raft.Node
+	waiters [kindCustom + 1]consensus.Waiter
+}
+
+func newRouter(node *raft.Node, m *machine) *router {
+	r := &router{Node: node}
+	for kind, p := range m.parts {
+		if store, ok := p.StateMachine.(consensus.Waitable); ok {
+			r.waiters[kind] = consensus.Watchable(queries{node, byte(kind)}, store)
+		}
+	}
+	return r
+}
+
+func (r *router) Read(ctx context.Context, query []byte) ([]byte, error) {
+	if len(query) > 0 && query[0] <= kindCustom && r.waiters[query[0]] != nil {
+		return r.waiters[query[0]].Read(ctx, query[1:])
+	}
+	return r.Node.Read(ctx, query)
+}
+
+func (r *router) Wait(ctx context.Context, query []byte, _ time.Duration) ([]byte, error) {
+	return r.Read(ctx, query)
+}
+
+// queries sends the queries of one part to the node. It embeds the node, so that consensus.Watchable sees changes of the leader.
+type queries struct {
+	*raft.Node
+	kind byte
+}
+
+func (q queries) Read(ctx context.Context, query []byte) ([]byte, error) {
+	return q.Node.Read(ctx, append(append(make([]byte, 0, 1+len(query)), q.kind), query...))
+}

@@ -1,0 +1,151 @@
+package embed
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// A snapshot is: format | whether Config.StateMachine follows | the onceTable | keys | queues | Config.StateMachine.
+// Each of the last four is a section. A section is a row of chunks, each after its length of 4 bytes. An empty chunk ends it.
+const (
+	snapshotFormat = 1
+	chunkBytes     = 64 << 10
+)
+
+// Snapshot freezes all parts at one entry.
+func (m *machine) Snapshot() (func(io.Writer) error, error) {
+	header := wire.AppendBool([]byte{snapshotFormat}, m.used)
+	sections := []func(io.Writer) error{m.once.snapshot()}
+	for _, p := range m.active() {
+		write, err := p.Snapshot()
+		if err != nil {
+			return nil, err
+		}
+		sections = append(sections, write)
+	}
+	return func(w io.Writer) error {
+		out := &sectionWriter{w: w, chunk: make([]byte, 4, 4+chunkBytes)}
+		_, out.err = w.Write(header)
+		for _, write := range sections {
+			if err := write(out); err != nil {
+				return err
+			}
+			if len(out.chunk) > 4 {
+				out.flush()
+			}
+			out.flush()
+		}
+		return out.err
+	}, nil
+}
+
+// Restore replaces the state of all parts.
+func (m *machine) Restore(from io.Reader) error {
+	in := bufio.NewReader(from)
+	header := make([]byte, 2)
+	_, err := io.ReadFull(in, header)
+	r := wire.NewReader(header)
+	_, format := r.Format(snapshotFormat, "embed snapshot")
+	used := r.Bool()
+	if err = cmp.Or(err, format, r.Done()); err != nil {
+		return fmt.Errorf("embed: snapshot: %w", err)
+	}
+	if used && m.parts[kindCustom].StateMachine == nil {
+		return errors.New("embed: the data has the state of a Config.StateMachine, and this node has none; run the program that has it")
+	}
+	m.used = used
+	sections := []func(io.Reader) error{m.once.restore}
+	for _, p := range m.active() {
+		sections = append(sections, p.Restore)
+	}
+	for _, restore := range sections {
+		section := &sectionReader{r: in}
+		if err := restore(section); err != nil {
+			return err
+		}
+		if _, err := io.Copy(io.Discard, section); err != nil { // a state machine need not read to the end
+			return fmt.Errorf("embed: snapshot: %w", err)
+		}
+	}
+	return nil
+}
+
+// sectionWriter cuts chunks of one size, so that equal states give equal bytes, however the parts write them.
+type sectionWriter struct {
+	w     io.Writer
+	chunk []byte // begins with space for the length
+	err   error
+}
+
+func (s *sectionWriter) Write(b []byte) (int, error) {
+	for rest := b; len(rest) > 0 && s.err == nil; {
+		n := min(len(rest), cap(s.chunk)-len(s.chunk))
+		if s.chunk, rest = append(s.chunk, rest[:n]...), rest[n:]; len(s.chunk) == cap(s.chunk) {
+			s.flush()
+		}
+	}
+	return len(b), s.err
+}
+
+func (s *sectionWriter) flush() {
+	if binary.BigEndian.PutUint32(s.chunk, uint32(len(s.chunk)-4)); s.err == nil {
+		_, s.err = s.w.Write(s.chunk)
+	}
+	s.chunk = s.chunk[:4]
+}
+
+type sectionReader struct {
+	r     io.Reader
+	left  uint32 // bytes of the chunk
+	ended bool
+}
+
+func (s *sectionReader) Read(b []byte) (n int, err error) {
+	if s.left == 0 && !s.ended {
+		err = binary.Read(s.r, binary.BigEndian, &s.left)
+		s.ended = err == nil && s.left == 0
+	}
+	if s.ended {
+		return 0, io.EOF
+	}
+	if err == nil {
+		n, err = s.r.Read(b[:min(uint64(len(b)), uint64(s.left))])
+		s.left -= uint32(n)
+	}
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
+func (t *onceTable) snapshot() func(io.Writer) error {
+	records := t.records
+	return func(w io.Writer) (err error) {
+		var b []byte
+		for _, r := range records {
+			b = wire.AppendVarint(wire.AppendUint64(append(b[:0], r.key[:]...), r.command), r.at)
+			if _, err = w.Write(wire.AppendBytes(b, r.answer)); err != nil {
+				break
+			}
+		}
+		return err
+	}
+}
+
+func (t *onceTable) restore(from io.Reader) error {
+	*t = onceTable{}
+	in := wire.NewStream(nil, from)
+	for in.More() && in.Err() == nil {
+		r := new(onceRecord)
+		copy(r.key[:], in.Fixed(len(r.key)))
+		r.command, r.at, r.answer = in.Uint64(), in.Varint(), []byte(in.String())
+		t.add(r)
+	}
+	return in.Done()
+}
