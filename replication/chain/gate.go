@@ -36,6 +36,9 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 	if m.group == 0 {
 		g, greeted := i.gate.Find(from)
 		if i.folder.Group != 0 && (!greeted || g.Group != 0) { // else it is about to learn the identity
+			if m.term.epoch < c.view.Epoch {
+				c.tellOutsider(from) // it may have been cut off before it learned the identity
+			}
 			return false
 		}
 		if !greeted && c.view.Has(from) && i.mute[from].IsZero() {
@@ -88,11 +91,16 @@ func (c *Core) receiveGreeting(now time.Time, from coterie.NodeID, payload []byt
 	if r.Learned {
 		c.restarted(from, len(before.Incarnations) > 0 && slices.Contains(r.Greeting.Incarnations[1:], before.Incarnations[0]))
 	}
-	if !c.view.Has(from) && c.view.Epoch > 0 && i.checked {
-		c.out.Send(from, c.encode(&message{kind: kindView, view: c.view})) // it was left out, and may not know
-	}
+	c.tellOutsider(from)
 	c.heed(r)
 	return nil
+}
+
+// tellOutsider sends the view to a node that the view lacks. That node may not know that it was left out.
+func (c *Core) tellOutsider(id coterie.NodeID) {
+	if !c.view.Has(id) && c.view.Epoch > 0 && c.identity.checked {
+		c.out.Send(id, c.encode(&message{kind: kindView, view: c.view}))
+	}
 }
 
 // heed takes a peer's verdict on this node's folder. A node that took part without a witness still yields to a late one. The

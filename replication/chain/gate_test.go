@@ -170,6 +170,9 @@ func TestReplacedDiskCountsForANodeThatWasAway(t *testing.T) {
 		}
 		w.Crash("b")
 		w.Restart("b")
+		if released { // without a proof, a node that starts would yield to the outdated verdict of c
+			require.NoError(t, w.Run(time.Second))
+		}
 		w.Restart("c")
 		require.NoError(t, w.Run(2*time.Second))
 		w.commit("c", "fed by b")
@@ -263,4 +266,29 @@ func TestSettledIsAnnouncedAfterARestart(t *testing.T) {
 	w.Restart("a")
 	require.NoError(t, w.Run(time.Second))
 	require.EqualValues(t, 1, w.apps["a"].settled)
+}
+
+// The cut comes after each step of the start in turn. In some runs the node has entries by then, but not the identity of the chain.
+func TestNodeThatIsCutOffWhileTheChainFormsLearnsOfItsEnd(t *testing.T) {
+	for id, rest := range map[coterie.NodeID]string{"a": "bc", "b": "ac", "c": "ab"} {
+		for steps, named := 0, false; !named; steps++ {
+			w := newSimWorld(t, sim.Config{Seed: 1}, 3, 0)
+			w.manual = true
+			for range steps {
+				_, err := w.Step()
+				require.NoError(t, err)
+			}
+			w.core(id).identity.guided, named = false, w.core(id).identity.folder.Group != 0
+			v := viewOf(2, rest, "")
+			w.Partition([]coterie.NodeID{id}, v.Chain)
+			w.enter(v, v.Head())
+			w.commit(v.Head(), "without it")
+			w.Heal()
+			require.NoError(t, w.RunUntil(func() bool { return w.core(id).view.Equal(v) }, 5*time.Second), "%s after %d steps", id, steps)
+
+			w.enter(viewOf(3, rest, string(id)), v.Head(), id)
+			w.commit(id, "back")
+			require.Equal(t, w.core(v.Head()).identity.folder.Group, w.core(id).identity.folder.Group)
+		}
+	}
 }
