@@ -17,7 +17,8 @@
 //   - Proposals and reads at correct replicas are linearizable.
 //   - The lock, the valid block and the last votes are one durable record, saved before a vote leaves.
 //   - Once messages arrive in time, each height is decided. Replicas repeat their votes and pass on the proofs of their locks.
-//   - A replica without a link to one proposer commits within two time-outs.
+//   - A replica without a link to one proposer commits within two time-outs. It fetches the blocks of that proposer from
+//     a peer, so the other replicas do not wait for it.
 //   - A replica that sends but hears nobody slows the others for five time-outs at most, counted from the first command.
 //
 // # Reports of faults

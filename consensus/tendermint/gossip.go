@@ -75,6 +75,16 @@ func (r *replica) count(m ledger.Message) {
 	}
 	if first := &votes[m.Vote.Signature.From]; first.Phase == 0 {
 		*first = m.Vote
+		r.fetchMissed(m.Vote)
+	}
+}
+
+// fetchMissed asks for a block that f+1 replicas have precommitted, if its proposal has not come. That happens once in a round.
+// Without a link to the proposer this replica would fall behind, and the whole group would wait at its next turn.
+func (r *replica) fetchMissed(v ledger.Vote) {
+	missed := v.Phase == ledger.Confirm && v.Digest != ledger.Digest{} && r.Block(v.Digest) == nil
+	if missed && r.precommits.Count(v.Statement) == r.Faulty+1 {
+		r.FetchNow(v.Signature.From)
 	}
 }
 

@@ -23,6 +23,8 @@ func TestPartialLinks(t *testing.T) {
 		withoutLink("cut", func(g *group, leader, n id) { g.drop(leader, n); g.drop(n, leader) }),
 		withoutLink("from the leader", func(g *group, leader, n id) { g.drop(leader, n) }),
 		withoutLink("to the leader", func(g *group, leader, n id) { g.drop(n, leader) }),
+		besideCut("beside a cut link", 1),
+		besideCut("beside another cut link", 2),
 		besideDeaf("deaf leader", 0),
 		besideDeaf("deaf follower", 1),
 	}
@@ -49,6 +51,24 @@ func withoutLink(name string, fault func(g *group, leader, follower id)) scenari
 		for _, writers := range [][]id{{ids[1]}, ids} {
 			if times := g.stream(6*timeout, writers...); slices.Max(times) >= 2*timeout {
 				fail("the slowest write at %v takes %v", writers, slices.Max(times))
+			}
+		}
+	}}
+}
+
+// besideCut demands that a cut link of the leader does not slow a third replica. Each write begins when the previous write ends,
+// so the ends of the link get no pause in which to catch up.
+func besideCut(name string, role int) scenario {
+	return scenario{name, peers, func(g *group) {
+		ids := g.begin()
+		g.drop(ids[0], ids[role])
+		g.drop(ids[role], ids[0])
+		time.Sleep(5 * timeout)
+		writer := without(ids, ids[0], ids[role])[0]
+		for i := range 3 * len(ids) {
+			began := time.Now()
+			if err := g.put(writer, "key", tiny); err != nil || time.Since(began) >= timeout/10 {
+				fail("write %d takes %v, with the error %v", i, time.Since(began), err)
 			}
 		}
 	}}

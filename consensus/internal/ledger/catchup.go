@@ -70,7 +70,14 @@ func (r *Replica) reportStatus() {
 
 // Fetch asks a replica for its certified blocks, unless that replica was asked a moment ago.
 func (r *Replica) Fetch(from int) {
-	if from != r.Me && r.allow(&r.catchUp.peers[from].asked) {
+	if r.allow(&r.catchUp.peers[from].asked) {
+		r.FetchNow(from)
+	}
+}
+
+// FetchNow is Fetch without a limit on the rate. The caller must bound its calls.
+func (r *Replica) FetchNow(from int) {
+	if from != r.Me {
 		r.sendStatus(from, r.tip.Height+1)
 	}
 }
