@@ -2,6 +2,8 @@ package spans
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -92,6 +94,10 @@ func (t *tree) walkBack(path []Step, depth int, from, to time.Duration) []Step {
 // Origin returns the deepest span with the error of a trace, and false if no span of the trace failed.
 // From a failed span it descends to the child whose error that span returned, with or without wrapping. It therefore blames neither
 // a sibling that was cancelled later, nor an error that a handler absorbed. A handler that returns an error of its own is the origin.
+// If the root has succeeded, Origin follows the failure below it that ended first.
+//
+// Origin compares the codes and the first 256 bytes of the errors. So it can mistake an absorbed error for a later error with the
+// same text, or for a later time-out.
 func Origin(all []Span, trace [16]byte) (Span, bool) {
 	for _, root := range treesOf(all, trace) {
 		if origin := root.origin(); origin != nil {
@@ -118,26 +124,73 @@ func (t *tree) origin() *tree {
 }
 
 // cause returns the child whose error the span has, or nil. Among several it takes the first child after whose end no other call
-// began, or else the last child.
+// began, or else the last child. Among time-outs it takes the last child, because the span has waited for that child.
 func (t *tree) cause() (cause *tree) {
 	var lastStart time.Duration
 	for _, child := range t.children {
 		lastStart = max(lastStart, child.start)
 	}
-	for _, passed := range []func(*tree) bool{t.quotes, t.endsLike} {
-		for _, child := range t.children {
-			if !child.Failed() || !passed(child) {
-				continue
-			}
-			if cause = child; child.end > lastStart || child.start == lastStart {
-				break
-			}
-		}
-		if cause != nil {
-			break
+	final := func(child *tree) bool { return child.end > lastStart || child.start == lastStart }
+	failed := t.failedChildren()
+	suspects := t.quoted(failed)
+	if len(suspects) == 0 {
+		// The texts may differ. A client words a time-out by itself, and a handler may reword the error of its last call.
+		suspects = slices.DeleteFunc(failed, func(child *tree) bool {
+			reworded := t.Code == child.Code && t.Code != rpc.Failed && final(child)
+			return t.Kind != KindClient && !t.interruptedLike(child) && !reworded
+		})
+	}
+	for _, child := range suspects {
+		if cause == nil || !final(cause) || cause.interruptedLike(child) {
+			cause = child
 		}
 	}
 	return cause
+}
+
+// failedChildren leaves out the calls that began with an ended context, such as a rollback after a time-out. Such a call fails at
+// once: in under a hundredth of the time of the call that has met the end of the context.
+func (t *tree) failedChildren() (failed []*tree) {
+	for _, child := range t.children {
+		if n := len(failed); n > 0 && failed[n-1].interruptedLike(child) && child.Duration < failed[n-1].Duration/100 {
+			continue
+		}
+		if child.Failed() {
+			failed = append(failed, child)
+		}
+	}
+	return failed
+}
+
+// interruptedLike reports whether both spans have timed out, or both were cancelled.
+func (t *tree) interruptedLike(other *tree) bool {
+	return t.interruption() != nil && errors.Is(t.interruption(), other.interruption())
+}
+
+// interruption returns the error of the context that has ended the span, or nil. A call in flight names it only in its text.
+func (t *tree) interruption() error {
+	names := func(err error) bool { return t.Code == rpc.UnknownOutcome && strings.Contains(t.Error, err.Error()) }
+	switch {
+	case t.Code == rpc.DeadlineExceeded || names(context.DeadlineExceeded):
+		return context.DeadlineExceeded
+	case t.Code == rpc.Canceled || names(context.Canceled):
+		return context.Canceled
+	}
+	return nil
+}
+
+// quoted returns the children whose errors the span quotes. An error that is only a part of the longest of them does not count.
+func (t *tree) quoted(children []*tree) (quoted []*tree) {
+	longest := ""
+	for _, child := range children {
+		if !t.quotes(child) {
+			continue
+		}
+		if quoted = append(quoted, child); len(child.Error) > len(longest) {
+			longest = child.Error
+		}
+	}
+	return slices.DeleteFunc(quoted, func(child *tree) bool { return child.Error != longest && strings.Contains(longest, child.Error) })
 }
 
 // quotes reports whether the error of the span contains the error of a child. A text that was cut may end inside that error.
@@ -152,9 +205,4 @@ func (t *tree) quotes(child *tree) bool {
 		}
 	}
 	return false
-}
-
-// endsLike reports whether the span has failed with a child, although their texts differ. A client words a time-out by itself.
-func (t *tree) endsLike(child *tree) bool {
-	return t.Kind == KindClient || t.Code == child.Code && t.Code != rpc.Failed
 }

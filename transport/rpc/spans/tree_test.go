@@ -88,6 +88,7 @@ func TestOriginHasTheErrorThatTheHandlerReturned(t *testing.T) {
 		"wrapped":          {"get: disk full", []string{"not found", "disk full"}, 3},
 		"failed cleanup":   {"get: disk full", []string{"disk full", "closed"}, 2},
 		"similar texts":    {"user not found", []string{"not found", "user not found", ""}, 3},
+		"similar cleanup":  {"file is closed", []string{"file is closed", "closed"}, 2},
 		"last try":         {"busy", []string{"busy", "busy"}, 3},
 		"its own error":    {"bad name", []string{"not found"}, 1},
 		"texts are cut":    {("get: " + long)[:256], []string{long[:256], "closed"}, 2},
@@ -115,6 +116,50 @@ func TestOriginOfATimeOutIsTheSpanThatWaited(t *testing.T) {
 	all[6].Error, all[7].Error = "context canceled", "context canceled"
 	origin, _ := spans.Origin(all, trace)
 	require.EqualValues(t, 8, origin.ID[0])
+}
+
+func TestOriginAmongErrorsOfOneCode(t *testing.T) {
+	const late = "context deadline exceeded"
+	type call struct {
+		from, to int64
+		err      string
+	}
+	for name, x := range map[string]struct {
+		code  rpc.Code
+		calls []call // the first call is the handler
+		want  byte
+	}{
+		"rollback after the deadline": {rpc.DeadlineExceeded, []call{{0, 9, late}, {0, 8, late}, {8, 8, late}}, 2},
+		"optional call beside it":     {rpc.DeadlineExceeded, []call{{0, 9, late}, {0, 1, late}, {0, 9, late}}, 3},
+		"an absorbed longer time-out": {rpc.DeadlineExceeded, []call{{0, 9, late}, {0, 7, late}, {7, 8, late}}, 3},
+		"reworded time-out":           {rpc.DeadlineExceeded, []call{{0, 9, "too slow"}, {0, 8, late}, {8, 9, ""}}, 2},
+		"reworded last call":          {rpc.FirstAppCode, []call{{0, 9, "no user"}, {0, 1, ""}, {1, 2, "no row"}}, 3},
+		"absorbed, then its own":      {rpc.FirstAppCode, []call{{0, 9, "no user"}, {0, 1, "not cached"}, {1, 2, ""}}, 1},
+	} {
+		var all []spans.Span
+		for i, c := range x.calls {
+			s := span(byte(i+1), byte(min(i, 1)), spans.KindLocal, "a", c.from, c.to)
+			if s.Error = c.err; c.err != "" {
+				s.Code = x.code
+			}
+			all = append(all, s)
+		}
+		origin, _ := spans.Origin(all, trace)
+		require.Equal(t, x.want, origin.ID[0], name)
+	}
+}
+
+// The code of a call in flight is UnknownOutcome, and the error of the caller's context has another code.
+func TestOriginOfAnEndedContextIsTheCallInFlight(t *testing.T) {
+	for code, text := range map[rpc.Code]string{rpc.DeadlineExceeded: "context deadline exceeded", rpc.Canceled: "context canceled"} {
+		all := []spans.Span{
+			span(1, 0, spans.KindLocal, "a", 0, 9), span(2, 1, spans.KindClient, "a", 0, 9), span(3, 1, spans.KindClient, "a", 9, 9),
+		}
+		all[0].Code, all[1].Code, all[2].Code = code, rpc.UnknownOutcome, code
+		all[0].Error, all[1].Error, all[2].Error = text, "rpc: call m: "+text+" (coterie: outcome unknown)", text
+		origin, _ := spans.Origin(all, trace)
+		require.EqualValues(t, 2, origin.ID[0], text)
+	}
 }
 
 func TestDependenciesCountEachCallOnce(t *testing.T) {
