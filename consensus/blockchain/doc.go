@@ -20,6 +20,9 @@
 //
 //   - Transactions are opaque bytes. There is no currency, so the application must judge conflicts and repetitions.
 //   - Peers and stakes are fixed. The order of the producers by stake is public, so an attacker can silence the next producer.
+//   - A block from a clock that is over half an Interval ahead counts only later. When that clock is corrected, its miner
+//     rests until a branch of the other miners wins. If all miners were ahead, the chain rests until the time of its tip.
+//     A producer by stake always rests until the time of its last block, because it must not sign a slot twice.
 //   - Signed blocks cost nothing to make. Stolen old keys can rewrite a chain by stake.
 //   - All blocks stay in memory and in the journal. Each peer may add Config.MaxForkBytes of losing blocks, and 1 MiB of
 //     waiting transactions. Waiting transactions are not durable.
