@@ -125,8 +125,7 @@ func (f *fingerprint) fields(t reflect.Type) []field {
 		if t.PkgPath() == "sync" || t.PkgPath() == "sync/atomic" {
 			counts.name = ""
 		}
-		// The spare slices of an Outbox hold the batch that the host has taken, and a Pool promises to keep nothing.
-		if t.Field(i).Type != loggerType && t != poolType && (t != outboxType || t.Field(i).Name != "spare") {
+		if t.Field(i).Type != loggerType && t != poolType { // a Pool promises to keep nothing
 			plan = append(plan, counts)
 		}
 		if isTime {
@@ -192,6 +191,8 @@ func (f *fingerprint) addStruct(v reflect.Value) {
 	switch t := v.Type(); {
 	case t == timeType:
 		f.addTime(v)
+	case t == outboxType:
+		f.addOutbox(v)
 	case t == syncMapType:
 		if !v.IsZero() {
 			f.refuse("a sync.Map")
@@ -209,6 +210,16 @@ func (f *fingerprint) addStruct(v reflect.Value) {
 			}
 		}
 		f.within = outer
+	}
+}
+
+// addOutbox encodes the open batch of an Outbox. The host has taken the spare batch, and an empty slice acts like nil.
+func (f *fingerprint) addOutbox(v reflect.Value) {
+	for _, part := range v.FieldByName("batch").Fields() {
+		empty := part.Kind() == reflect.Slice && part.Len() == 0
+		if f.number(uint64(b2i(empty))); !empty {
+			f.add(part)
+		}
 	}
 }
 
@@ -240,7 +251,11 @@ func (f *fingerprint) name(t reflect.Type) uint64 {
 
 func (f *fingerprint) addList(v reflect.Value) {
 	f.number(uint64(v.Len()))
-	if v.Kind() == reflect.Slice && (v.Len() == 0 || !f.visit(v, uintptr(v.Len())*v.Type().Elem().Size())) {
+	if v.Kind() == reflect.Slice && v.Len() == 0 {
+		f.number(uint64(b2i(v.IsNil()))) // nil often stands for "no value"
+		return
+	}
+	if v.Kind() == reflect.Slice && !f.visit(v, uintptr(v.Len())*v.Type().Elem().Size()) {
 		return
 	}
 	if v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8 {

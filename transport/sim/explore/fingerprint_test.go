@@ -73,6 +73,8 @@ func TestStatesThatDifferAreToldApart(t *testing.T) {
 			}
 			return (<-chan struct{})(c)
 		},
+		"nil slice":    func(i int) any { return [][]byte{nil, {}}[i] },
+		"dynamic type": func(i int) any { return []any{int32(1), int64(1)}[i] },
 		"inner Outbox": func(i int) any { out := new(coterie.Outbox); out.Emit(i); return out },
 		"time zone":    func(i int) any { return newYear.In(time.FixedZone(strings.Repeat("z", i), i*3600)) },
 		"func":         func(i int) any { return []func(string) string{strings.ToLower, strings.ToUpper}[i] },
@@ -104,6 +106,14 @@ func TestEqualStatesAreMerged(t *testing.T) {
 			m, list := map[int]any{}, []any{nil}
 			m[0], list[0] = m, list
 			return []any{m, list}
+		},
+		"used Outbox": func(i int) any {
+			out := new(coterie.Outbox)
+			for range 2 * i {
+				out.Emit(i)
+				out.Take()
+			}
+			return out
 		},
 		"sync.Pool": func(i int) any { p := new(sync.Pool); p.Put(&i); return p },
 	} {
