@@ -13,6 +13,13 @@ const (
 	auditDepth = 6
 )
 
+// How many effects are computed again in all, and how often one effect at most. A loop over a map of two entries takes
+// its rarer order once in eight times.
+const (
+	maxRepeats       = 256
+	repeatsPerEffect = 64
+)
+
 // sample remembers some of the effects that led to a known local state: the first ones, then ever fewer.
 func (s *space) sample(effect uint32) {
 	s.merged++
@@ -30,6 +37,9 @@ func (s *space) audit() error {
 			next[e.before] = append(next[e.before], uint32(i))
 		}
 	}
+	if err := s.repeatLast(next); err != nil {
+		return err
+	}
 	choices := rand.New(rand.NewPCG(1, 1))
 	for _, merge := range s.merges {
 		for _, first := range next[s.effects[merge].after] {
@@ -41,6 +51,33 @@ func (s *space) audit() error {
 			if err := s.compare(path); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+// repeatLast computes a sample of the effects again after which a node has taken no input. The search has repeated the
+// other effects, whenever it made a Core for a later input.
+func (s *space) repeatLast(next map[uint32][]uint32) error {
+	var last []uint32
+	goesOn := func(n uint32) bool { return s.effects[n].crashes == nil }
+	for before := range uint32(len(s.locals)) {
+		for _, n := range next[before] {
+			if goesOn(n) && !slices.ContainsFunc(next[s.effects[n].after], goesOn) {
+				last = append(last, n)
+			}
+		}
+	}
+	repeats := min(maxRepeats, repeatsPerEffect*len(last))
+	for i := range repeats {
+		e := &s.effects[last[i*len(last)/repeats]]
+		m, err := s.remake(e.before)
+		if err != nil {
+			return err
+		}
+		if ok, err := m.play(e.in, nil); !ok || err != nil || !s.is(m, e.after) ||
+			!slices.Equal(slices.Sorted(slices.Values(m.sent)), slices.Sorted(slices.Values(e.sent))) {
+			return m.notDeterministic(e.in)
 		}
 	}
 	return nil

@@ -76,6 +76,7 @@ const maxScript = 10_000
 
 // Deliver delivers messages, the oldest first, until none is left between the given nodes. No node means all.
 func (s *Script) Deliver(nodes ...coterie.NodeID) {
+	s.check("Deliver", nodes...)
 	if len(nodes) == 0 {
 		nodes = s.w.nodes
 	}
@@ -98,6 +99,7 @@ func (s *Script) Deliver(nodes ...coterie.NodeID) {
 
 // Pass delivers the messages that are now in flight from one node to another, the oldest first. The answers stay in flight.
 func (s *Script) Pass(from, to coterie.NodeID) {
+	s.check("Pass", from, to)
 	for _, l := range slices.Clone(s.w.letters) {
 		if s.w.nodes[sender(l.message)] == from && s.w.nodes[receiver(l.message)] == to {
 			s.do("Pass", to, input{kind: inMessage, first: l.message, second: none})
@@ -107,26 +109,32 @@ func (s *Script) Pass(from, to coterie.NodeID) {
 
 // Lose loses all messages in flight to the given nodes. No node means all.
 func (s *Script) Lose(nodes ...coterie.NodeID) {
+	s.check("Lose", nodes...)
 	mask := uint8(0)
 	for i, id := range s.w.nodes {
 		if len(nodes) == 0 || slices.Contains(nodes, id) {
 			mask |= 1 << i
 		}
 	}
-	if s.err == nil && mask != 0 {
+	if s.err == nil {
 		s.w.take(step{lose: mask})
 	}
 }
 
+// check ends the script if a step names a node that the model lacks.
+func (s *Script) check(name string, nodes ...coterie.NodeID) {
+	for _, node := range nodes {
+		if s.err == nil && !slices.Contains(s.w.nodes, node) {
+			s.err = fmt.Errorf("explore: Model.Begin: %s(%q): no such node", name, node)
+		}
+	}
+}
+
 func (s *Script) do(name string, node coterie.NodeID, in input) {
-	if s.err != nil {
+	if s.check(name, node); s.err != nil {
 		return
 	}
 	w, i := s.w, slices.Index(s.w.nodes, node)
-	if i < 0 {
-		s.err = fmt.Errorf("explore: Model.Begin: %s(%q): no such node", name, node)
-		return
-	}
 	c := w.cells[w.at[i]]
 	n := uint32(none)
 	if in.kind != inTimer && in.kind != inWait || w.locals[c.local].timer {

@@ -251,10 +251,14 @@ func (s *space) follow(path []uint32, check bool) (*machine, error) {
 			return nil, err
 		}
 		if check && !s.same(m, at) {
-			return nil, fmt.Errorf("the core of %s is not deterministic: two replays differ after this input: %s", s.nodes[m.lasting.node], m.name(in))
+			return nil, m.notDeterministic(in)
 		}
 	}
 	return m, nil
+}
+
+func (m *machine) notDeterministic(in input) error {
+	return fmt.Errorf("the core of %s is not deterministic: two replays differ after this input: %s", m.nodes[m.lasting.node], m.name(in))
 }
 
 // name says in words which input the machine has just taken.
