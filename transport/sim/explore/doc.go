@@ -46,13 +46,14 @@
 //   - It takes two states of a node for equal if 128 bits of their SHA-256 hashes are equal.
 //
 // The hash covers the node's time and journal, and all that is reached from its Core. That includes the value behind an
-// atomic.Pointer, and which pointers, slices and maps share memory. Map order, spare capacity, loggers and a sync.Pool do
-// not count. A Core is refused if it holds an unsafe.Pointer, a sync.Map or a channel with values. The error names the field.
+// atomic.Pointer, whether a slice is nil, and which pointers, slices and maps share memory. Map order, spare capacity,
+// loggers and a sync.Pool do not count. A Core is refused if it holds an unsafe.Pointer, a sync.Map or a channel with
+// values. The error names the field.
 //
 // The proof rests on these statements of the model's author. The search tests them on a sample of states only, and returns
 // an error if it finds one false:
 //
-//   - The Core is deterministic, and has no state outside its fields.
+//   - The Core is deterministic, and has no state outside its fields. The order of a loop over a map decides nothing.
 //   - The fields in Model.Ignore decide nothing. With Model.Times, the absolute time decides nothing.
 //   - The variables that a func has captured decide nothing of their own. The printed Result names each field that holds
 //     a func, unless Model.Ignore lists it.
@@ -69,10 +70,13 @@
 // reaches Model.MaxDepth, MaxStates or MaxBytes is incomplete, and proves nothing beyond that limit.
 //
 //   - Always sees the states between steps only.
-//   - Finally sees the runs that end. It does not find a run in which messages circle for ever. If no run ends, that is an error.
+//   - Finally sees the runs that end. If no run ends, that is an error. So is a state from which no run without faults ends
+//     or satisfies Finally. A circle of messages that a run can leave is no error.
 //   - Timers fire on time. Calls and crashes take no time. A batch holds one input, or two messages.
 //   - Messages leave in the order of Ready.Send. To let a crash lose an earlier message but not a later one, set Model.Losses.
 //   - A model with Begin has no crash within the first starts.
+//   - A message to a node that is missing from Model.Nodes is lost.
+//   - The search copies payloads and records. It does not find a Core that overwrites them after their Ready.
 //
 // The same model gives the same counts and the same shortest run on every machine. The exception is a map whose keys are
 // pointers that only their places in other maps tell apart: equal states may then count as several.

@@ -118,6 +118,8 @@ func (x *search) run() error {
 		return fmt.Errorf("explore: Model.Finally was never asked: no run ends, for each of the %d states has a next step", x.result.States)
 	case complete && len(names) > 0:
 		return fmt.Errorf("explore: Model.Ignore or Times names fields that no Core has: %s", strings.Join(names, ", "))
+	case complete && !x.safetyOnly:
+		return x.checkCircles()
 	}
 	return nil
 }

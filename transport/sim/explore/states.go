@@ -54,15 +54,23 @@ func (s *states) prefetch(next []successor) {
 	}
 }
 
-// add reports whether a state is new.
-func (s *states) add(st *state, parent int) bool {
+// find returns the number of a state. For a new state it returns -1, with a free place and the tag for that place.
+func (s *states) find(st *state) (number int, place uint64, tag uint32) {
 	words := st[:s.width]
 	mask := uint64(len(s.table) - 1)
-	i, tag := slot(words, mask)
-	for ; s.table[i] != 0; i = (i + 1) & mask {
-		if n := s.table[i] ^ tag; uint64(n) <= mask && slices.Equal(s.words(int(n) - 1)[:s.width], words) {
-			return false
+	for place, tag = slot(words, mask); s.table[place] != 0; place = (place + 1) & mask {
+		if n := s.table[place] ^ tag; uint64(n) <= mask && slices.Equal(s.words(int(n) - 1)[:s.width], words) {
+			return int(n) - 1, place, tag
 		}
+	}
+	return -1, place, tag
+}
+
+// add reports whether a state is new.
+func (s *states) add(st *state, parent int) bool {
+	known, i, tag := s.find(st)
+	if known >= 0 {
+		return false
 	}
 	if s.n%chunkStates == 0 {
 		s.chunks = append(s.chunks, make([]uint32, chunkStates*(s.width+1)))
@@ -70,7 +78,7 @@ func (s *states) add(st *state, parent int) bool {
 	s.n++
 	s.table[i] = tag | uint32(s.n)
 	to := s.words(s.n - 1)
-	copy(to, words)
+	copy(to, st[:s.width])
 	to[s.width] = uint32(parent)
 	if s.n > len(s.table)/4*3 {
 		s.grow()
