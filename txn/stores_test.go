@@ -24,6 +24,7 @@ import (
 type transaction struct {
 	get    func(key string) ([]byte, error) // of a key that exists
 	put    func(key string, value []byte) error
+	delete func(key string) error                                   // nil if the store has no scans
 	scan   func(from, to string) (iter.Seq2[string, []byte], error) // nil if the store has no scans
 	commit func() error
 	abort  func()
@@ -33,6 +34,7 @@ func ofMVCC(ctx context.Context, tx *mvcc.Tx) transaction {
 	return transaction{
 		get:    func(key string) ([]byte, error) { value, _ := tx.Get(key); return value, nil },
 		put:    tx.Put,
+		delete: tx.Delete,
 		scan:   func(from, to string) (iter.Seq2[string, []byte], error) { return tx.Scan(from, to), nil },
 		commit: func() error { return tx.Commit(ctx, "") },
 		abort:  func() { tx.Abort(ctx, "") },
@@ -43,6 +45,7 @@ func ofLocking(ctx context.Context, tx *locking.Tx) transaction {
 	return transaction{
 		get:    func(key string) ([]byte, error) { value, _, err := tx.Get(ctx, key); return value, err },
 		put:    func(key string, value []byte) error { return tx.Put(ctx, key, value) },
+		delete: func(key string) error { return tx.Delete(ctx, key) },
 		scan:   func(from, to string) (iter.Seq2[string, []byte], error) { return tx.Scan(ctx, from, to) },
 		commit: func() error { return tx.Commit(ctx) },
 		abort:  tx.Abort,
@@ -232,5 +235,33 @@ func TestScanSkipsTheKeysThatItsLoopAdds(t *testing.T) {
 			}
 			require.Equal(t, want, seen)
 		}
+	})
+}
+
+// Each step of a scan over a long key allocates, so the allocations count the steps.
+func TestScanSkipsTheJobsThatItsTransactionHasTaken(t *testing.T) {
+	eachParticipant(t, func(t *testing.T, open func() participant) {
+		const jobs = 500
+		p, job := open(), func(i int) string { return fmt.Sprintf("%040d", i) }
+		tx := p.begin()
+		for i := range jobs {
+			require.NoError(t, tx.put(job(2*i), nil))
+		}
+		require.NoError(t, tx.commit())
+		tx = p.begin()
+		defer tx.abort()
+		take := func() (taken string) {
+			entries, err := tx.scan("", "")
+			require.NoError(t, err)
+			for taken = range entries {
+				break
+			}
+			require.NoError(t, tx.delete(taken))
+			return taken
+		}
+		require.Less(t, testing.AllocsPerRun(jobs-2, func() { take() }), 50.0)
+
+		require.NoError(t, errors.Join(tx.put(job(6), nil), tx.put(job(7), nil)))
+		require.Equal(t, []string{job(6), job(7), job(2*jobs - 2)}, []string{take(), take(), take()})
 	})
 }

@@ -15,7 +15,8 @@
 // # Limits and costs
 //
 // All data is in memory. See [MaxKeyBytes] for the sizes. A lock request takes time for the locks that overlap it.
-// A scan also steps over the keys in its range that its transaction has deleted.
+// Ranges that its transaction holds do not count at either side of the request. A scan also steps over the keys that
+// its transaction has deleted, but skips a run of them that an earlier scan has passed.
 // Concurrent commits share one sync, but a hot key commits once per sync.
 // Commits wait during a checkpoint of the journal. An error of the journal stops the store.
 //

@@ -295,3 +295,23 @@ func TestRangeTreeStaysShallow(t *testing.T) {
 	tx.Abort()
 	require.Nil(t, s.locks.ranges)
 }
+
+// A request takes time for the locks that overlap it.
+func TestGrowingScanLocksOnlyItsNewKeys(t *testing.T) {
+	tx := open(t, Config{}).Begin()
+	defer tx.Abort()
+	for _, r := range [][2]string{{"k", "m"}, {"k", "p"}, {"l", "n"}, {"n", ""}, {"c", ""}, {"", "z"}, {"", ""}} {
+		_, err := tx.Scan(ctx, r[0], r[1])
+		require.NoError(t, err)
+	}
+	_, err := tx.ScanForUpdate(ctx, "d", "q")
+	require.NoError(t, err)
+	var held []claim
+	for _, r := range tx.locks {
+		held = append(held, r.claim)
+	}
+	require.Equal(t, []claim{
+		{"k", "m", true, false}, {"m", "p", true, false}, {"p", "", true, false}, {"c", "k", true, false}, {"", "c", true, false},
+		{"d", "q", true, true},
+	}, held)
+}

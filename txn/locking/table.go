@@ -1,7 +1,9 @@
 package locking
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/coterie-go/coterie/txn/internal/sorted"
 )
@@ -19,6 +21,12 @@ func (c claim) contains(key string) bool {
 	}
 	return c.from <= key && (c.to == "" || key < c.to)
 }
+
+// noEnd is above all keys.
+var noEnd = strings.Repeat("\xff", MaxKeyBytes+1)
+
+// end returns the end of a range in a form that can be compared with keys.
+func (c claim) end() string { return cmp.Or(c.to, noEnd) }
 
 func (c claim) overlaps(o claim) bool  { return c.contains(o.from) || o.contains(c.from) }
 func (c claim) conflicts(o claim) bool { return (c.exclusive || o.exclusive) && c.overlaps(o) }

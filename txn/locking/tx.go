@@ -22,14 +22,16 @@ type Tx struct {
 	born     int64
 	readOnly bool
 
-	err      error      // why the transaction takes no more work; nil while it is open
-	locks    []*request // only the last request can be waiting
-	writes   map[string]write
-	written  *sorted.Keys // the keys of writes; nil before the first scan
-	bytes    int
-	prepared bool
-	decision *record // of a transaction whose end waits for the journal
-	saving   *batch  // holds its newest record
+	err               error      // why the transaction takes no more work; nil while it is open
+	locks             []*request // only the last request can be waiting
+	writes            map[string]write
+	written           *sorted.Keys  // the keys of writes; nil before the first scan
+	emptied           sorted.Ranges // the transaction sees no key here; scans note these ranges at its own deletions
+	shared, exclusive sorted.Ranges // the ranges that it has locked at least in this mode
+	bytes             int
+	prepared          bool
+	decision          *record // of a transaction whose end waits for the journal
+	saving            *batch  // holds its newest record
 
 	wanted     map[string]write // the keys that earlier tries wrote, or tried to write
 	released   chan struct{}    // closed when the locks go; nil unless another transaction waits for that
@@ -62,7 +64,9 @@ func (tx *Tx) lock(ctx context.Context, c claim, more int) error {
 		return fmt.Errorf("locking: key of %d bytes is %w: the limit is %d", longest, coterie.ErrTooLarge, MaxKeyBytes)
 	case tx.bytes+cost+more > MaxTxBytes:
 		return fmt.Errorf("locking: transaction of %d bytes is %w: the limit is %d", tx.bytes+cost+more, coterie.ErrTooLarge, MaxTxBytes)
-	case !c.contains(c.from): // an empty range
+	}
+	c, needed := tx.unlocked(c)
+	if !needed {
 		return nil
 	}
 	r := s.locks.add(tx, c)
@@ -80,7 +84,29 @@ func (tx *Tx) lock(ctx context.Context, c claim, more int) error {
 			s.release(tx, fmt.Errorf("locking: wait for %q: %w: %w", c.from, txn.ErrAborted, err))
 		}
 	}
+	if c.ranged && tx.err == nil {
+		if tx.shared.Add(c.from, c.end()); c.exclusive {
+			tx.exclusive.Add(c.from, c.end())
+		}
+	}
 	return tx.err
+}
+
+// unlocked cuts the ranges that the transaction holds from both sides of a claim, and reports whether a key is left.
+// Otherwise each request for a growing range would visit all earlier locks and writes of the transaction.
+func (tx *Tx) unlocked(c claim) (claim, bool) {
+	if !c.ranged {
+		return c, true
+	}
+	held := &tx.shared
+	if c.exclusive {
+		held = &tx.exclusive
+	}
+	from, to := held.Trim(c.from, c.end())
+	if c.from = from; to != noEnd {
+		c.to = to
+	}
+	return c, from < to
 }
 
 // Get takes a shared lock on a key, and returns its value and whether there is one. If an earlier try of the
@@ -141,6 +167,9 @@ func (tx *Tx) write(ctx context.Context, key string, w write) error {
 	if w.place = old.place; tx.written != nil {
 		tx.written.Insert(key)
 	}
+	if !w.deleted {
+		tx.emptied.Remove(key)
+	}
 	tx.writes, tx.bytes = with(tx.writes, key, w), tx.bytes+more
 	return nil
 }
@@ -199,10 +228,14 @@ func (tx *Tx) first(c claim, own int) (string, []byte, bool) {
 		if !ok || !c.contains(key) {
 			break
 		}
-		if value, found := tx.lookup(key); found && !later {
+		switch value, found := tx.lookup(key); {
+		case !found:
+			c.from = tx.emptied.Add(c.from, key+"\x00")
+		case later:
+			c.from = key + "\x00"
+		default:
 			return key, value, true
 		}
-		c.from = key + "\x00"
 	}
 	return "", nil, false
 }
@@ -256,6 +289,7 @@ func (tx *Tx) Retry(ctx context.Context) error {
 		tx.wanted = with(tx.wanted, key, write{})
 	}
 	tx.err, tx.writes, tx.bytes, tx.retryAfter = nil, nil, 0, nil
+	tx.emptied, tx.shared, tx.exclusive = sorted.Ranges{}, sorted.Ranges{}, sorted.Ranges{}
 	if tx.written != nil {
 		*tx.written = sorted.Keys{}
 	}

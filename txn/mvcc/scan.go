@@ -10,7 +10,8 @@ import (
 // Scan yields the keys from from up to but not including to, and their values, in order. An empty to means no end. It
 // sees the transaction's own writes as of the call. It yields nothing after the end of the transaction.
 //
-// A scan takes time for the keys that it yields, and for the deleted keys between them.
+// A scan takes time for the keys that it yields, and for the deleted keys between them. It skips a run of the
+// transaction's own deletions that an earlier scan has passed.
 func (tx *Tx) Scan(from, to string) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		if tx.state.load() != stateOpen || to != "" && to <= from {
@@ -47,11 +48,19 @@ func (tx *Tx) scan(from, to string, yield func(string, []byte) bool) (whole bool
 	below := func(key string) bool { return to == "" || key < to }
 	r := tx.store.index.seek(from)
 	key, w, ok := own.seek(from)
+	var last *record // yielded last, of the keys of the store
 	for {
 		ofStore, ofOwn := r != nil && below(r.key), ok && below(key)
 		switch {
 		case !ofStore && !ofOwn:
 			return true
+		case ofOwn && (!ofStore || key <= r.key) && w.deleted && own.before == nil: // the view has the present writes
+			if last != nil {
+				from = max(from, last.key+"\x00")
+			}
+			from = tx.emptied.Add(from, key+"\x00")
+			r = tx.store.index.seek(from)
+			key, w, ok = own.seek(from)
 		case ofOwn && (!ofStore || key <= r.key):
 			if ofStore && r.key == key {
 				r = r.next[0].Load()
@@ -59,10 +68,13 @@ func (tx *Tx) scan(from, to string, yield func(string, []byte) bool) (whole bool
 			if !w.deleted && !yield(key, w.value) {
 				return false
 			}
-			key, w, ok = own.seek(key + "\x00")
+			from = key + "\x00"
+			key, w, ok = own.seek(from)
 		default:
-			if v := tx.version(r); v != nil && !yield(r.key, v.value) {
-				return false
+			if v := tx.version(r); v != nil {
+				if last = r; !yield(r.key, v.value) {
+					return false
+				}
 			}
 			r = r.next[0].Load()
 		}

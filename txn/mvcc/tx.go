@@ -30,6 +30,7 @@ type Tx struct {
 
 	writes  map[string]write
 	written *sorted.Keys         // the keys of writes; nil before the first scan
+	emptied sorted.Ranges        // the transaction sees no key here; scans note these ranges at its own deletions
 	scans   []*ownView           // the views of the scans in progress
 	reads   map[*record]struct{} // found, in a Serializable store
 	ranges  []span               // scanned, or looked for and not found
@@ -169,6 +170,9 @@ func (tx *Tx) write(key string, w write) error {
 	}
 	if tx.written != nil {
 		tx.written.Insert(key)
+	}
+	if !w.deleted {
+		tx.emptied.Remove(key)
 	}
 	tx.writes[key] = w
 	return nil
