@@ -42,6 +42,16 @@ type run struct {
 	retry        retry
 }
 
+// silent returns the members that have not named their incarnations.
+func (r *run) silent() (nodes []coterie.NodeID) {
+	for i, n := range r.members {
+		if r.incarnations[i] == 0 {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
 // Begin starts a transaction. The event Begun follows when all participants have named their incarnations. If some
 // participant is silent for Config.PrepareTimeout, Decided follows instead. Errors: a wrong list, coterie.ErrOverloaded.
 func (c *Core) Begin(now time.Time, participants []coterie.NodeID) (txn.ID, error) {
@@ -162,7 +172,9 @@ func (c *Core) abort(r *run, reason string, certain bool) {
 	r.reason = cmp.Or(r.reason, reason)
 	switch {
 	case r.phase == asking:
-		c.endRun(r, aborted)
+		// No member has work. The abort only counts against the silent members, until they answer. Otherwise the runs of
+		// a dead member would take the places of its partners again and again.
+		c.announce(r.id, r.silent(), aborted, 0)
 	case certain || r.phase == working:
 		c.announce(r.id, r.members, aborted, 0)
 	case r.phase != closing:
@@ -188,7 +200,7 @@ func (c *Core) drive(r *run) {
 		c.retryLater(&r.retry)
 		return
 	case left <= 0 && r.phase == asking:
-		c.abort(r, fmt.Sprintf("%s did not answer within %v", r.members[slices.Index(r.incarnations, 0)], c.cfg.PrepareTimeout), true)
+		c.abort(r, fmt.Sprintf("%s did not answer within %v", r.silent()[0], c.cfg.PrepareTimeout), true)
 		return
 	case left <= 0:
 		c.abort(r, "", false)

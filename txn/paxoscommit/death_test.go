@@ -141,6 +141,25 @@ func TestNoStateWaitsForADeadNodeUnderLoad(t *testing.T) {
 	})
 }
 
+// The participant dies while no transaction is open, and its clients go on at a steady rate. They wait or give up.
+func TestDeadParticipantLeavesThePlacesOfItsPartners(t *testing.T) {
+	for _, patience := range []time.Duration{time.Minute, 500 * time.Millisecond} {
+		c := newBoundedCluster(t, sim.Config{Seed: 1}, 2, 1, 4, "web")
+		c.World.Crash("p1")
+		for range 50 {
+			c.do("web", func(now time.Time, core *Core) {
+				id, _ := core.Begin(now, []coterie.NodeID{"p0", "p1"})
+				c.After(patience, func() { c.do("web", func(now time.Time, core *Core) { core.Abort(now, id, "") }) })
+			})
+			c.run(70 * time.Millisecond)
+		}
+		require.NoError(t, c.core("web").unfinished.Check([]coterie.NodeID{"p0"}, 1))
+		require.Equal(t, map[coterie.NodeID]int{"p1": 4}, c.core("web").Status().Unacknowledged)
+		c.requireClean()
+		require.NoError(t, c.core("web").unfinished.Check(c.members, 1))
+	}
+}
+
 // The acceptors forget the commit, and would answer the late Close with an abort.
 func TestCoordinatorThatReturnsLateReportsNoAbort(t *testing.T) {
 	for name, away := range map[string]func(*cluster){
