@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -21,9 +22,9 @@ var ErrCondition = errors.New("embed: a condition of the transaction does not ho
 
 // stores has the calls that a Node and a Client share.
 type stores struct {
-	keys                    *kv.Client
-	queues                  *mq.Client
-	replica, custom, commit *view
+	keys                          *kv.Client
+	queues                        *mq.Client
+	replica, jobs, custom, commit *view
 }
 
 func newStores(whole consensus.Waiter, keeper *keeper) stores {
@@ -32,9 +33,9 @@ func newStores(whole consensus.Waiter, keeper *keeper) stores {
 		v.once = consensus.NewProposer(v)
 		return v
 	}
-	s := stores{replica: of(kindKeys), custom: of(kindCustom), commit: of(kindCommit)}
+	s := stores{replica: of(kindKeys), jobs: of(kindQueues), custom: of(kindCustom), commit: of(kindCommit)}
 	s.keys, _ = kv.NewClient(kv.ClientConfig{Replica: s.replica}) // these fail only without a Replica
-	s.queues, _ = mq.NewClient(mq.ClientConfig{Replica: of(kindQueues)})
+	s.queues, _ = mq.NewClient(mq.ClientConfig{Replica: s.jobs})
 	return s
 }
 
@@ -93,7 +94,8 @@ func (s *stores) endSessions(ctx context.Context) {
 	for _, v := range []*view{s.replica, s.custom, s.commit} {
 		_ = v.once.Close(ctx)
 	}
-	within(ctx, func() { _ = s.queues.Close(ctx) }) // it outlasts its context, but not the replica
+	s.jobs.closing.Store(&ctx) // mq.Client.Close would outlast ctx
+	_ = s.queues.Close(ctx)
 }
 
 // view is the replica of one kind of command. It puts the kind before each command and query.
@@ -102,6 +104,8 @@ type view struct {
 	kind   byte
 	once   *consensus.Proposer
 	keeper *keeper // nil in a Client
+
+	closing atomic.Pointer[context.Context] // once it is set, the end of a session is one try within this context
 }
 
 func (v *view) wrap(b []byte) []byte { return append(append(make([]byte, 0, 1+len(b)), v.kind), b...) }
@@ -134,6 +138,14 @@ func (v *view) Wait(ctx context.Context, query []byte, patience time.Duration) (
 		ctx = callopt.Probe(ctx, v.wrap(probe))
 	}
 	return v.Waiter.Wait(ctx, v.wrap(query), patience)
+}
+
+func (v *view) EndSession(ctx context.Context, id uint64) error {
+	if last := v.closing.Load(); last != nil {
+		_ = v.Waiter.EndSession(*last, id) // a session that stays open expires
+		return nil
+	}
+	return v.Waiter.EndSession(ctx, id)
 }
 
 func (*view) Close() error { return nil }

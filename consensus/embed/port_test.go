@@ -1,0 +1,86 @@
+package embed
+
+import (
+	"context"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/lock/leased"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/rpc"
+)
+
+func listen(t *testing.T) net.Listener {
+	return must(new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0"))
+}
+
+func TestPeersAndClientsShareOnePort(t *testing.T) {
+	ca := must(transport.NewThrowawayCA())
+	listeners, peers, nodes := map[id]net.Listener{}, map[id]string{}, map[id]*Node{}
+	for _, name := range names("abc") {
+		listeners[name] = listen(t)
+		peers[name] = listeners[name].Addr().String()
+	}
+	for name, known := range map[id]string{"a": "ab", "b": "ab", "c": "bc"} { // c joins by the follower, and nobody lists it
+		cfg := Config{ID: name, Dir: t.TempDir(), Peers: map[id]string{}, Found: true, Join: true, Listener: listeners[name], TLS: must(ca.Identity(name))}
+		for _, peer := range names(known) {
+			cfg.Peers[peer] = peers[peer]
+		}
+		nodes[name] = must(Start(cfg))
+		defer func() { require.NoError(t, nodes[name].Shutdown(t.Context())) }()
+		rpc.Handle(nodes[name].Server(), "who", func(ctx context.Context, _ string) (id, error) { return rpc.Peer(ctx), nil })
+	}
+	require.NoError(t, nodes["c"].Queues().Declare(soon(t), orders))
+
+	identity := must(ca.Identity("client"))
+	client := must(Dial(soon(t), ClientConfig{Peers: map[id]string{"c": peers["c"]}, ID: "client", TLS: identity})) // the list lacks the leader
+	defer client.Close()
+	taken := make(chan []mq.Delivery, 1)
+	go func() {
+		deliveries, _ := client.Queues().Take(soon(t), mq.Take{Queue: "orders", Wait: time.Minute})
+		taken <- deliveries
+	}()
+	place(t, &client.stores, "7")
+	must(client.Commit(soon(t), kv.Txn{Then: []kv.Op{kv.Delete{Span: kv.Key("7")}}}, mq.Batch{Ack: <-taken}))
+	requireOrders(t, &nodes["a"].stores, 0)
+	locks := must(leased.New(leased.Config{Replica: client.Replica()}))
+	require.NoError(t, locks.Do(soon(t), "report", func(context.Context, uint64) error { return nil }))
+	require.NoError(t, locks.Close())
+
+	own := must(rpc.NewClient(rpc.ClientConfig{Addr: peers["b"], ID: "client", Peer: "b", Identity: identity}))
+	defer own.Close()
+	require.EqualValues(t, "client", must(rpc.Call[string, id](soon(t), own, "who", "")))
+	plain := must(rpc.NewClient(rpc.ClientConfig{Addr: peers["b"]}))
+	defer plain.Close()
+	_, err := rpc.Call[string, id](soon(t), plain, "who", "")
+	require.ErrorContains(t, err, "TLS")
+}
+
+func TestSilentConnectionsDoNotBlockThePort(t *testing.T) {
+	p := newPort(listen(t))
+	var silent []net.Conn
+	for range maxSilent {
+		silent = append(silent, must(new(net.Dialer).DialContext(t.Context(), "tcp", p.listener.Addr().String())))
+	}
+	peer := must(dialPeer(t.Context(), p.listener.Addr().String()))
+	defer peer.Close()
+	require.NoError(t, must(p.peers.Accept()).Close())
+	require.NoError(t, p.Close())
+	for _, conn := range silent {
+		_, err := conn.Read(make([]byte, 1))
+		require.ErrorIs(t, err, io.EOF)
+		require.NoError(t, conn.Close())
+	}
+}
+
+func TestNameThatMayResolveLateIsNotBound(t *testing.T) {
+	for address, want := range map[string]string{"a.example:7000": ":7000", "localhost:7000": "localhost:7000", "[::1]:7000": "[::1]:7000"} {
+		require.Equal(t, want, Config{ID: "a", Peers: map[id]string{"a": address}}.withDefaults().Listen)
+	}
+}
