@@ -40,7 +40,8 @@
 //
 // The program examples/consensus measures epaxos and all protocols with a log on the same networks.
 //
-// Two state machines are ready to use: package kv is a key-value store, and package mq is a message queue.
+// Two state machines are ready to use: package kv is a key-value store, and package mq is a message queue. Package embed runs
+// both on one Raft node, from one Config.
 //
 // # Who may propose
 //

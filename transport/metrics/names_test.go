@@ -19,6 +19,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/epaxos"
 	"github.com/coterie-go/coterie/consensus/hotstuff"
 	"github.com/coterie-go/coterie/consensus/kv"
@@ -124,6 +125,7 @@ func addLibrary(t *testing.T) *library {
 		add[kv.Metrics](l, "kv"),
 		add[kv.Status](l, "kv_status"),
 		add[kv.LeaseInfo](l, "kv_lease"),
+		add[embed.Metrics](l, "embed"),
 		add[mq.Metrics](l, "mq"),
 		add[mq.Info](l, "mq_info"),
 		add[mq.PartitionInfo](l, "mq_partition"),
