@@ -108,7 +108,8 @@ func TestOnlyTheOwnerReadsTheFilesAndAReadOnlyCopyRestores(t *testing.T) {
 	require.Empty(t, must(set.List()))
 	require.Empty(t, filesIn(dir))
 	id := must(set.Take(ctx, empty))
-	require.Len(t, filesIn(dir), 3)
+	require.Len(t, filesIn(dir), 4)
+	require.FileExists(t, filepath.Join(dir, ".read.lock"), "a full disk may refuse it later (restic/restic#1153)")
 	for _, name := range append(filesIn(dir), dir) {
 		mode := must(os.Stat(name)).Mode()
 		require.Zero(t, mode&0o077, name)

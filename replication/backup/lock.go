@@ -65,6 +65,10 @@ func (l *locks) take(ctx context.Context, a access) (unlock func(), err error) {
 		l.local[a.file].Release(weight)
 	}
 	if err == nil && a == writing && l.dir != "" {
+		// A full disk may refuse even an empty file, so this file must exist before Prune needs it to make room.
+		if other, err := vfs.LockFile(l.dir.path(readLock), true, 0o600); err == nil {
+			_ = other.Close()
+		}
 		err = l.dir.removeUnfinished()
 	}
 	if err != nil {
@@ -78,8 +82,8 @@ func (l *locks) take(ctx context.Context, a access) (unlock func(), err error) {
 func (l *locks) lockFile(ctx context.Context, a access) (io.Closer, error) {
 	for try := 0; l.dir != ""; try++ {
 		file, err := vfs.LockFile(l.dir.path(a.file), a.shared, 0o600)
-		if a.shared && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS)) {
-			break // a read-only copy must stay restorable; a file that vanishes gives an error
+		if a.shared && unwritable(err) {
+			break // a copy on a read-only or full disk must stay restorable; a file that vanishes gives an error
 		}
 		if !errors.Is(err, vfs.ErrLocked) {
 			return file, err
@@ -89,4 +93,8 @@ func (l *locks) lockFile(ctx context.Context, a access) (io.Closer, error) {
 		}
 	}
 	return nil, nil
+}
+
+func unwritable(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
