@@ -6,12 +6,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
 
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
-const unfinishedSuffix = ".tmp"
+// unfinishedName matches the temporary files of Create and of release 2, but no file of another program.
+var unfinishedName = regexp.MustCompile(`^\d+(\.manifest|-[0-9a-f]+\.data)\.\d+\.tmp$`)
 
 // folder is the storage of [Open]. It differs from wal.Snapshots, which belongs to one process: only the owner can read
 // its files, it never replaces a file, and reading needs no right to write.
@@ -34,7 +35,7 @@ func (f folder) Remove(name string) error {
 func (f folder) removeUnfinished() error {
 	names, err := f.Names()
 	for _, name := range names {
-		if strings.HasSuffix(name, unfinishedSuffix) {
+		if unfinishedName.MatchString(name) {
 			err = errors.Join(err, f.Remove(name))
 		}
 	}
@@ -42,7 +43,7 @@ func (f folder) removeUnfinished() error {
 }
 
 func (f folder) Create(name string) (io.WriteCloser, error) {
-	file, err := os.CreateTemp(string(f), name+".*"+unfinishedSuffix) // with the mode 0600
+	file, err := os.CreateTemp(string(f), name+".*.tmp") // with the mode 0600
 	if err != nil {
 		return nil, err
 	}

@@ -99,6 +99,17 @@ func TestLockHoldsAcrossProcessesAndDiesWithItsProcess(t *testing.T) {
 	require.Empty(t, must(filepath.Glob(filepath.Join(dir, "*.tmp"))))
 }
 
+func TestTakeRemovesNoFileOfAnotherProgram(t *testing.T) {
+	dir := t.TempDir()
+	foreign, unfinished := filepath.Join(dir, "dump.sql.tmp"), filepath.Join(dir, "00000001.manifest.2.tmp")
+	for _, name := range []string{foreign, unfinished} {
+		require.NoError(t, os.WriteFile(name, nil, 0o600))
+	}
+	must(must(backup.Open(dir)).Take(t.Context(), empty))
+	require.FileExists(t, foreign)
+	require.NoFileExists(t, unfinished)
+}
+
 func TestOnlyTheOwnerReadsTheFilesAndAReadOnlyCopyRestores(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("files inherit the permissions of their folder")
