@@ -22,8 +22,8 @@ const (
 // Commit makes all writes visible at once, and ends the transaction. After [ErrUnknownOutcome] the transaction may have
 // committed. After any other error it has not; [ErrConflict] asks for another try.
 //
-// Commit keeps its locks as long as the store answers its calls within Config.LockTTL. It removes them even if ctx has
-// ended. That takes at most Config.LockTTL after the end of ctx.
+// Commit keeps its locks as long as the store answers its calls within a tenth of Config.LockTTL. It removes them
+// even if ctx has ended. That takes at most Config.LockTTL after the end of ctx.
 func (tx *Tx) Commit(ctx context.Context) error {
 	if err := tx.check(""); err != nil {
 		return err

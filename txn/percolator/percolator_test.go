@@ -327,6 +327,28 @@ func TestAThousandClientsAllCommitAndKeepTheirSnapshots(t *testing.T) {
 	})
 }
 
+// The near client writes the registry more than once between the Get and the Swap of the far client.
+func TestFarClientKeepsItsSnapshotBesideANearClient(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		near, far := w.open(w, Snapshot), w.open(hooked{w, "", func() error { time.Sleep(150 * time.Millisecond); return nil }}, Snapshot)
+		require.NoError(t, w.begin(near, "v", "k").Commit(ctx))
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			for range 1500 {
+				assert.NoError(t, near.Update(ctx, func(tx *Tx) error { return tx.Put("k", []byte("v")) }))
+				time.Sleep(40 * time.Millisecond)
+			}
+		})
+		limited, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		tx, err := far.Begin(limited)
+		require.NoError(t, err)
+		wg.Wait()
+		require.Equal(t, "v", w.read(tx, "k"))
+	})
+}
+
 func TestLongCommitKeepsItsLocksAndRemovesThem(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		writer := w.open(hooked{w, rowPrefix, func() error { time.Sleep(100 * time.Millisecond); return nil }}, Serializable)
@@ -437,6 +459,7 @@ func TestGoldenFormats(t *testing.T) {
 	clients := registry{9, []client{{1, lease{2, 3}, snapshots{8, []uint64{4}}}}}
 	txntest.Golden(t, "format1.hex", sampleRow.encode(), clients.encode(), (&OracleState{rangeSize}).encode())
 	txntest.Golden(t, "waste1.hex", appendWaste([]byte{format}, "k", version{commit: 2, until: 3}), restoreMark)
+	txntest.Golden(t, "crowded1.hex", encodeRequest(lease{2, 3}))
 }
 
 func FuzzStoredValues(f *testing.F) {
@@ -445,6 +468,8 @@ func FuzzStoredValues(f *testing.F) {
 		var s MemoryStore
 		s.Swap(ctx, clientsKey, 0, data)
 		loadRegistry(ctx, &s)
+		s.Swap(ctx, crowdedKey, 0, data)
+		loadRequest(ctx, &s)
 		s.Swap(ctx, wasteKey, 0, data)
 		(&DB{cfg: Config{Store: &s}}).adopt(ctx)
 		frame := wire.NewReader(data)

@@ -27,6 +27,7 @@ type readers struct {
 	turn    chan struct{}             // its one slot is held during an announcement
 	closed  atomic.Bool
 	fastest time.Duration // the shortest read of the registry so far; the turn guards it
+	looked  time.Time     // the last read of crowdedKey; the turn guards it
 
 	mu     sync.Mutex     // guards the fields below, and Tx.start
 	open   map[*Tx]uint64 // with a lower bound of the start time
@@ -192,6 +193,7 @@ func (r *readers) announce(ctx context.Context, stay bool) error {
 		return err
 	}
 	var g registry
+	requested := stay && r.sharingRequested(ctx)
 	begun := time.Now()
 	for try, done := 0, false; !done; try++ {
 		var version uint64
@@ -202,10 +204,13 @@ func (r *readers) announce(ctx context.Context, stay bool) error {
 		g.newest, r.fastest = max(g.newest, now), min(r.fastest, time.Since(asked))
 		// One slow call is no reason to keep more versions. A store that is always slow, or lost races, are a reason.
 		busy := r.fastest > r.cfg.ReaderTTL/50 || try > 0 && time.Since(begun) > r.cfg.ReaderTTL/20
-		if done = !r.enter(&g, stay, busy); done {
+		if done = !r.enter(&g, stay, busy || requested); done {
 			break
 		}
 		if done, err = r.cfg.Store.Swap(ctx, clientsKey, version, g.encode()); err == nil && !done {
+			if busy {
+				r.requestSharing(ctx)
+			}
 			err = backOff(ctx, 2*try)
 		}
 		if err != nil {
@@ -218,6 +223,24 @@ func (r *readers) announce(ctx context.Context, stay bool) error {
 	defer r.mu.Unlock()
 	r.listed, r.newest, r.due = stay, max(r.newest, g.newest), time.Now().Add(r.pause(g, time.Since(begun)))
 	return nil
+}
+
+// requestSharing asks the other clients to add a shared entry, and so to write the registry rarely. Otherwise a client
+// far from the store loses every race against a near client. After an error the next lost race repeats the request.
+func (r *readers) requestSharing(ctx context.Context) {
+	if request, version, err := loadRequest(ctx, r.cfg.Store); err == nil && request.left() < r.cfg.ReaderTTL/3 {
+		_, _ = r.cfg.Store.Swap(ctx, crowdedKey, version, encodeRequest(newLease(r.cfg.ReaderTTL/2)))
+	}
+}
+
+// sharingRequested looks for a request at most ten times per ReaderTTL. The caller has the turn.
+func (r *readers) sharingRequested(ctx context.Context) bool {
+	if time.Since(r.looked) < r.cfg.ReaderTTL/10 {
+		return false
+	}
+	r.looked = time.Now()
+	request, _, err := loadRequest(ctx, r.cfg.Store)
+	return err == nil && !request.expired()
 }
 
 // enter updates the entry of this client, and reports whether the registry must be stored.

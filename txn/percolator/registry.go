@@ -102,6 +102,22 @@ func loadRegistry(ctx context.Context, s Store) (g registry, version uint64, err
 	return g, version, r.Done()
 }
 
+// The value of crowdedKey is the format byte, and the period in which a client asks for a shared entry.
+func encodeRequest(request lease) []byte { return request.append([]byte{format}) }
+
+func loadRequest(ctx context.Context, s Store) (request lease, version uint64, err error) {
+	data, version, err := s.Get(ctx, crowdedKey)
+	if err != nil || version == 0 {
+		return request, 0, err
+	}
+	r := wire.NewReader(data)
+	if _, err := r.Format(format, "percolator request"); err != nil {
+		return request, 0, err
+	}
+	request = readLease(&r)
+	return request, version, r.Done()
+}
+
 func checkOracle(ctx context.Context, cfg Config) error {
 	g, _, err := loadRegistry(ctx, cfg.Store)
 	if err != nil {

@@ -95,6 +95,7 @@ func (s *shards) Scan(ctx context.Context, prefix string, f func(key string, val
 const (
 	rowPrefix  = "row/"
 	clientsKey = "clients"
+	crowdedKey = "crowded"
 	wasteKey   = "waste"
 	probeKey   = "probe"
 )
