@@ -50,9 +50,13 @@ func (f frozen) Write(ctx context.Context, _ uint64, w io.Writer) (through uint6
 	return 0, dump.Write(w, dump.Header{Kind: dumpKind}, func(frames io.Writer) error {
 		var frame []byte
 		var r row
+		var newest uint64 // of all commits
 		err := scan(ctx, f.tx.db.cfg.Store, rowPrefix, func(stored string, data []byte) error {
 			key := strings.TrimPrefix(stored, rowPrefix)
 			value, err := f.value(ctx, key, &r, data)
+			if n := len(r.versions); n > 0 {
+				newest = max(newest, r.versions[n-1].commit)
+			}
 			if errors.Is(err, ErrNotFound) {
 				return nil
 			} else if err != nil {
@@ -64,9 +68,14 @@ func (f frozen) Write(ctx context.Context, _ uint64, w io.Writer) (through uint6
 			}
 			return err
 		})
-		if err == nil {
-			_, err = frames.Write(frame)
+		if err != nil {
+			return err
 		}
+		// A reset oracle can pass the check of Open, because the registry lags. The snapshot then hides the last commits.
+		if err := checkAbove(ctx, f.tx.db.cfg.Oracle, newest); err != nil {
+			return err
+		}
+		_, err = frames.Write(frame)
 		return err
 	})
 }

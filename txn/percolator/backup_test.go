@@ -124,6 +124,18 @@ func TestBackupNamesAnUndecidedTransaction(t *testing.T) {
 	})
 }
 
+func TestBackupRefusesAnOracleThatHidesCommits(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		db := w.open(&w.MemoryStore, Snapshot)
+		tx := w.begin(db, "v", "k")
+		w.last.Store(1000)
+		require.NoError(t, tx.Commit(ctx))
+		w.last.Store(100) // above the time in the registry
+		_, err := must(w.open(&w.MemoryStore, Snapshot).Freeze(ctx)).Write(ctx, 0, io.Discard)
+		require.ErrorIs(t, err, ErrOracleBehind)
+	})
+}
+
 func TestRestoredOracleGivesNoTimeTwice(t *testing.T) {
 	inWorld(t, func(t *testing.T, _ *world) {
 		set, node := backup.New(new(host.MemorySnapshots)), alone(t, new(OracleState))

@@ -123,9 +123,14 @@ func checkOracle(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	now, err := cfg.Oracle.Next(ctx)
-	if err == nil && now <= g.newest {
-		return fmt.Errorf("%w: it is at %d, and the store at %d", ErrOracleBehind, now, g.newest)
+	return checkAbove(ctx, cfg.Oracle, g.newest)
+}
+
+// checkAbove refuses an oracle that has not passed a time in the store.
+func checkAbove(ctx context.Context, oracle TimeSource, stored uint64) error {
+	now, err := oracle.Next(ctx)
+	if err == nil && now <= stored {
+		return fmt.Errorf("%w: it is at %d, and the store at %d", ErrOracleBehind, now, stored)
 	}
 	return err
 }
