@@ -38,8 +38,8 @@
 //
 //   - Files are neither compressed nor encrypted. On Unix only the owner can read new files.
 //   - A restore is atomic for each group, but not over the groups. After a failure a percolator.DB needs a new store.
-//   - A restore needs the memory of the restored store, its log in memory, and about 64 MiB. A replica needs more while it
-//     writes a snapshot to a slow disk: at most the size of the backup.
+//   - A restore needs the memory of the restored store, its log in memory, and at most 64 MiB. A replica needs more while
+//     it writes a snapshot to a slow disk: at most the size of the backup. These bounds count the live heap, not the garbage.
 //   - An incremental backup writes only changes, but reads the earlier files of its chain.
 //   - A node of pbft, hotstuff or tendermint cannot restore its own backup. With these protocols, use a kv.Client.
 //   - A restored store does not know the leases granted after the backup. Let them run out before clients return.

@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"runtime/metrics"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -85,15 +88,17 @@ func diskMVCC(t *testing.T) diskStore {
 	}}
 }
 
-// liveHeap collects the garbage. The result includes the allocations during that collection.
+// liveHeap collects the garbage. The result includes the garbage that arises during that collection, which grows with
+// the heap; GODEBUG=gcstoptheworld=1 prevents that. Go may also report more live bytes than all objects have, so
+// the smaller number counts.
 func liveHeap() int64 {
 	runtime.GC()
-	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(sample)
-	return int64(sample[0].Value.Uint64())
+	return int64(min(sample[0].Value.Uint64(), sample[1].Value.Uint64()))
 }
 
-// peakHeap runs one collection after another beside f.
+// peakHeap runs one collection after another beside f. The pause lets f work if collections stop the world.
 func peakHeap(f func()) (peak int64) {
 	done := make(chan struct{})
 	go func() { defer close(done); f() }()
@@ -101,7 +106,7 @@ func peakHeap(f func()) (peak int64) {
 		select {
 		case <-done:
 			return max(peak, liveHeap())
-		default:
+		case <-time.After(5 * time.Millisecond):
 			peak = max(peak, liveHeap())
 		}
 	}
@@ -124,6 +129,9 @@ func TestRestoreTakesLittleMoreMemoryThanTheStore(t *testing.T) {
 		{"mq node", diskMQ, 1, 64 * mib},
 	}
 	sizes := []int{20, 200}
+	if strings.Contains(os.Getenv("GODEBUG"), "gcstoptheworld=1") {
+		sizes = append(sizes, 600)
+	}
 	if !testsize.Soak() {
 		cases, sizes = cases[:1], sizes[:1]
 	}
