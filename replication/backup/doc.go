@@ -20,6 +20,7 @@
 //   - A damaged, cut, missing, swapped or newer file gives a [*FileError] before any target changes.
 //   - A store that is not empty refuses a restore.
 //   - Revisions, fencing tokens and the times of an oracle continue after a gap, above the numbers of the lost store.
+//     [Set.Restore] names the case that needs a gap of your own.
 //
 // # Locks
 //

@@ -43,6 +43,9 @@ func (s *Set) verify(ctx context.Context, group string, c chain) error {
 // The gap is [DefaultGap], plus one for each microsecond since the backup. It covers a store that gives out a million
 // numbers a second, and earlier restores of the same backup. Restore refuses a backup that is over a minute ahead of
 // this machine's clock, because its age is then unknown.
+//
+// The gap does not cover an earlier restore of an older backup, whose gap was larger. In that case call
+// [Set.RestoreWithGap], and count the microseconds since the older backup.
 func (s *Set) Restore(ctx context.Context, id ID, into Into) error {
 	return s.RestoreWithGap(ctx, id, into, 0)
 }

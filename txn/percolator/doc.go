@@ -42,5 +42,8 @@
 // A deleted key leaves a tombstone of about 30 bytes beside the key, for ever. It keeps a paused client from missing the
 // deletion. A backup has no tombstones.
 //
+// A Delete needs room for its lock, and Begin for its announcement. So a store that is full to its last bytes can refuse
+// both. Raise its limit then, such as kv.Config.MaxBytes.
+//
 // Paper: Peng and Dabek, "Large-scale Incremental Processing Using Distributed Transactions and Notifications", 2010.
 package percolator
