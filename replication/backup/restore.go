@@ -40,12 +40,12 @@ func (s *Set) verify(ctx context.Context, group string, c chain) error {
 // Restore verifies the named groups of a backup, and restores them in the order of their names. Restore groups that
 // share transactions from the same backup. If a target fails, the earlier groups stay restored: call Restore for the rest.
 //
-// The gap is [DefaultGap], plus one for each microsecond since the backup. It covers a store that gives out a million
-// numbers a second, and earlier restores of the same backup. Restore refuses a backup that is over a minute ahead of
-// this machine's clock, because its age is then unknown.
+// The gap is [DefaultGap], plus one for each microsecond since the oldest backup of these groups in the set. It covers
+// a store that gives out a million numbers a second, and an earlier restore of any of these backups. Restore refuses a
+// backup that is over a minute ahead of this machine's clock, because its age is then unknown.
 //
-// The gap does not cover an earlier restore of an older backup, whose gap was larger. In that case call
-// [Set.RestoreWithGap], and count the microseconds since the older backup.
+// The gap does not cover an earlier restore of a backup that has been pruned, unless this backup was made after that
+// restore. In that case call [Set.RestoreWithGap], and count the microseconds since the pruned backup.
 func (s *Set) Restore(ctx context.Context, id ID, into Into) error {
 	return s.RestoreWithGap(ctx, id, into, 0)
 }
@@ -70,7 +70,11 @@ func (s *Set) RestoreWithGap(ctx context.Context, id ID, into Into, gap uint64) 
 		if age < -time.Minute {
 			return fmt.Errorf("backup: this clock is %v behind backup %d; set the clock, or give RestoreWithGap a gap", -age, id)
 		}
-		gap = DefaultGap + uint64(max(0, age.Microseconds()))
+		oldest, err := s.oldestAge(ctx, into)
+		if err != nil {
+			return err
+		}
+		gap = DefaultGap + uint64(max(0, age, oldest).Microseconds())
 	}
 	for _, group := range sortedNames(into) {
 		if _, ok := m.groups[group]; !ok {
@@ -88,6 +92,23 @@ func (s *Set) RestoreWithGap(ctx context.Context, id ID, into Into, gap uint64) 
 		}
 	}
 	return nil
+}
+
+// oldestAge returns the age of the first backup that has one of the groups. A restore of that backup had the largest gap.
+func (s *Set) oldestAge(ctx context.Context, groups Into) (time.Duration, error) {
+	ids, err := s.List()
+	for _, id := range ids {
+		m, err := s.readManifest(ctx, id)
+		if err != nil {
+			continue // damage to another backup must not stop this restore
+		}
+		for group := range groups {
+			if _, has := m.groups[group]; has {
+				return time.Since(m.taken), nil
+			}
+		}
+	}
+	return 0, err
 }
 
 func (s *Set) check(ctx context.Context, group string, c chain, target Target) error {

@@ -223,3 +223,28 @@ func FuzzFile(f *testing.F) {
 		}
 	})
 }
+
+// gapTarget notes the gap of a restore.
+type gapTarget struct{ gap uint64 }
+
+func (g *gapTarget) Restore(_ context.Context, _ io.Reader, gap uint64) error {
+	g.gap = gap
+	return nil
+}
+
+func TestNewerBackupContinuesAboveTheRestoreOfAnOlderBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		set := backup.New(new(host.MemorySnapshots))
+		take := func(group string) backup.ID {
+			defer time.Sleep(24 * time.Hour)
+			return must(set.Take(t.Context(), map[string]backup.Source{group: newMVCC()}))
+		}
+		_, older, newer := take("other"), take("a"), take("a")
+		var first, second gapTarget
+		require.NoError(t, set.Restore(t.Context(), older, backup.Into{"a": &first}))
+		time.Sleep(time.Second)
+		require.NoError(t, set.Restore(t.Context(), newer, backup.Into{"a": &second}))
+		require.EqualValues(t, backup.DefaultGap+(48*time.Hour).Microseconds(), first.gap)
+		require.Equal(t, first.gap+1_000_000, second.gap)
+	})
+}
