@@ -17,7 +17,7 @@ import (
 
 // Config configures a Node. All nodes of a cluster can have the same Config but for the ID and the certificate. Only Dir is
 // required. [LoadConfig] reads a Config from flags, the environment and a JSON file.
-type Config struct {
+type Config struct { //nolint:recvcheck // only the loaders change it
 	ID  coterie.NodeID // names the node for ever; required with Peers, else default "single"
 	Dir string         // the folder of the node; it is made if it is missing
 

@@ -31,7 +31,7 @@
 //	all are empty, with the same Peers   founds a cluster if Config.Found is set on one of them
 //
 // To grow, start the new nodes with the longer Peers and Join. Then restart the old nodes with the longer Peers, one by one. No
-// node leaves a cluster by itself: call [Node.Remove].
+// node leaves a cluster by itself: call [Node.Remove]. A removed node asks to join again only if it starts with an empty folder.
 //
 // # Guarantees
 //
@@ -39,8 +39,9 @@
 //   - A Commit changes keys and queues in one entry of the log. A backup shows both at one moment.
 //   - Empty nodes found no cluster while a node in their Peers has data or is silent.
 //
-// A node knows only the nodes in its own Peers. So if all of them lose their disks, they found a new cluster. Do not leave the
-// first node of a grown cluster with Peers that name only itself.
+// A node asks only the nodes in its own Peers. So if all of them lose their disks, they found a new cluster. An empty node with a
+// port whose Peers name only itself first listens for a leader, for a second and one election time-out. That fails while the other
+// members are down, so complete the Peers after the cluster has grown.
 //
 // # Limits
 //

@@ -17,6 +17,10 @@ import (
 func (n *Node) form() {
 	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: n.cfg.ElectionTimeout / 2}
 	begun := time.Now()
+	if len(n.cfg.Peers) == 1 && !n.alone() {
+		// The cluster may have grown since this Config was written. Its leader needs up to a second to connect.
+		_ = backoff.Sleep(n.running, time.Second+n.cfg.ElectionTimeout)
+	}
 	for round := 0; ; round++ {
 		if m, err := n.look(n.running); m.LastIndex > 0 || errors.Is(err, coterie.ErrClosed) {
 			return
@@ -83,7 +87,7 @@ func (n *Node) unanswered(silent []coterie.NodeID) error {
 
 // join asks a member to add this node, unless its cluster lists this node already.
 func (n *Node) join(member coterie.NodeID, r report) error {
-	if !slices.Contains(r.Members, n.cfg.ID) {
+	if member != n.cfg.ID && !slices.Contains(r.Members, n.cfg.ID) {
 		if !n.cfg.Join {
 			return fmt.Errorf("embed: node %s belongs to the cluster of %v; add this node there, or set Config.Join", member, r.Members)
 		}

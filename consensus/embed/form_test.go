@@ -83,6 +83,14 @@ func TestGrowsFromOneToThreeToFive(t *testing.T) {
 	})
 }
 
+func TestWipedFirstNodeWithItsFirstPeersFindsItsCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("a", "a").ready("a").start("bc", "abc").ready("abc")
+		c.wipe("a")
+		c.start("a", "a").ready("abc")
+	})
+}
+
 func TestNewNodesWaitWhileTheOldNodeIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("a", "a").ready("a")

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"slices"
 	"strconv"
@@ -47,7 +46,7 @@ type direct struct {
 
 func newDirect(custom coterie.StateMachine) (*direct, stores) {
 	d := &direct{machine: must(newMachine(Config{StateMachine: custom})), now: time.Unix(1_800_000_000, 0)}
-	d.machine.Rules()
+	d.Rules()
 	d.apply(d.Settle())
 	d.apply(d.Upgrade())
 	return d, newStores(d, nil)
@@ -124,7 +123,7 @@ func TestCommitChangesBothStoresOrNone(t *testing.T) {
 			"restore": func(t *rapid.T) {
 				saved := snapshotOf(d.machine)
 				d.machine = must(newMachine(Config{}))
-				require.NoError(t, d.machine.Restore(bytes.NewReader(saved)))
+				require.NoError(t, d.Restore(bytes.NewReader(saved)))
 				require.Equal(t, saved, snapshotOf(d.machine))
 			},
 			"": func(t *rapid.T) {
@@ -173,10 +172,10 @@ func TestIdempotencyKeysAreBounded(t *testing.T) {
 }
 
 // everyKind returns a machine whose log has each kind of command.
-func everyKind(t testing.TB) *direct {
-	ctx := t.Context()
+func everyKind(tb testing.TB) *direct {
+	ctx := tb.Context()
 	d, s := newDirect(new(counter))
-	require.NoError(t, s.Queues().Declare(ctx, orders))
+	require.NoError(tb, s.Queues().Declare(ctx, orders))
 	must(s.KV().Grant(ctx, time.Minute))
 	txn, batch := order("7")
 	must(s.Commit(withOnce(ctx, "key"), txn, batch))
@@ -206,7 +205,7 @@ func TestStoredFormats(t *testing.T) {
 	goldentest.Equal(t, "snapshot-1.golden", snapshotOf(replayed.machine))
 
 	restored, s := newDirect(new(counter))
-	require.NoError(t, restored.machine.Restore(bytes.NewReader(goldentest.Read(t, "snapshot-1.golden", nil))))
+	require.NoError(t, restored.Restore(bytes.NewReader(goldentest.Read(t, "snapshot-1.golden", nil))))
 	txn, batch := order("7")
 	require.True(t, must(s.Commit(withOnce(t.Context(), "key"), txn, batch)).Succeeded)
 	require.Equal(t, 1, must(s.Queues().Inspect(t.Context(), "orders")).Depth)
@@ -242,7 +241,7 @@ func TestUnknownCommandStopsTheMachine(t *testing.T) {
 	m := must(newMachine(Config{}))
 	for _, command := range [][]byte{{kindCustom}, {kindCustom + 1}, {kindEach, 1, kindCustom}} {
 		require.ErrorAs(t, m.CheckCommand(command), new(*coterie.FormatError))
-		require.Panics(t, func() { m.Apply(coterie.Entry{Command: command}) }, fmt.Sprint(command))
+		require.Panics(t, func() { m.Apply(coterie.Entry{Command: command}) })
 	}
 }
 

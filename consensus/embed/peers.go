@@ -29,7 +29,7 @@ type question struct {
 
 // report is the state of a node.
 type report struct {
-	Empty      bool             // the node has no log
+	Empty      bool             // the node has no log, and no leader has found it
 	Found      bool             // Config.Found
 	Peers      []coterie.NodeID // of the Config, sorted
 	Members    []coterie.NodeID // of the cluster
@@ -77,7 +77,8 @@ func (n *Node) servePeers() *peers {
 func (n *Node) report(ctx context.Context) (report, error) {
 	m, err := n.look(ctx)
 	r := report{
-		Empty: m.LastIndex == 0, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)), Applied: n.raft.Status().Applied,
+		Empty: m.LastIndex == 0 && m.Leader == "" && !m.DiskLost, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)),
+		Applied: n.raft.Status().Applied,
 	}
 	for _, member := range m.Members.Members {
 		r.Members = append(r.Members, member.ID)
