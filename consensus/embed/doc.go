@@ -35,7 +35,7 @@
 //
 // # Guarantees
 //
-// Keys and queues have the guarantees of their packages, and the faults that the cluster survives are those of raft. Beyond them:
+// Keys and queues have the guarantees of their packages, and the cluster survives the same faults as raft. Beyond them:
 //   - A Commit changes keys and queues in one entry of the log. A backup shows both at one moment.
 //   - Empty nodes found no cluster while a node in their Peers has data or is silent.
 //

@@ -16,7 +16,7 @@ import (
 const (
 	onceLongest  = 24 * time.Hour  // an answer is dropped after this time
 	onceShortest = 5 * time.Minute // an answer stays for this time, even if the table is full
-	onceBytes    = 64 << 20        // of the table
+	onceBytes    = 64 << 20        // the size of the table
 	onceOverhead = 128             // bytes that an answer counts beside its length
 )
 

@@ -23,7 +23,7 @@ const (
 
 // question is the request of a node to another node.
 type question struct {
-	Address string // of the caller, for the answer to a node that is no member
+	Address string // the address of the caller, for the answer to a node that is no member
 	Change  change
 }
 
@@ -31,8 +31,8 @@ type question struct {
 type report struct {
 	Empty      bool             // the node has no log, and no leader has found it
 	Found      bool             // Config.Found
-	Peers      []coterie.NodeID // of the Config, sorted
-	Members    []coterie.NodeID // of the cluster
+	Peers      []coterie.NodeID // the names in Config.Peers, sorted
+	Members    []coterie.NodeID // the members of its cluster
 	Applied    uint64
 	Problem    string // why the node cannot serve
 	Comparison comparison
@@ -43,7 +43,7 @@ type peers struct {
 	server   *rpc.Server
 	endpoint *rpc.Endpoint
 	book     transport.PeerLocator // nil if the transport has no addresses
-	address  string                // of this node
+	address  string                // the address of this node
 
 	mu        sync.Mutex
 	strangers map[coterie.NodeID]time.Time // nodes whose address comes from a question, and the time of their last question
