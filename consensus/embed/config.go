@@ -37,7 +37,7 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 
 	// TLS proves the identities of nodes and Go clients to each other. Without it all data travels unencrypted.
 	TLS *transport.Identity
-	// CertFile, KeyFile and RootsFile are PEM files from which Start loads TLS. The node reads them again every 10 s.
+	// CertFile, KeyFile and RootsFile are PEM files from which Start loads TLS. The node reads them again every ten election time-outs.
 	CertFile, KeyFile, RootsFile string
 
 	ElectionTimeout time.Duration // the silence after which a follower campaigns; default 1 s

@@ -188,15 +188,13 @@ type closer func()
 
 func (f closer) Close() error { f(); return nil }
 
-// maintainEvery is the period of maintain.
-const maintainEvery = 10 * time.Second
-
 // maintain renews the certificate, and gives the log the address of a node that began without a port.
 func (n *Node) maintain() {
-	for cfg := &n.cfg; backoff.Sleep(n.running, maintainEvery) == nil; {
+	cfg, period := &n.cfg, 10*n.cfg.ElectionTimeout
+	for backoff.Sleep(n.running, period) == nil {
 		n.peers.forgetStrangers()
 		if me, ok := n.raft.Metrics().Members.Find(cfg.ID); ok && me.Address == "" && cfg.Peers[cfg.ID] != "" {
-			ctx, cancel := context.WithTimeout(n.running, maintainEvery)
+			ctx, cancel := context.WithTimeout(n.running, period)
 			_ = n.Move(ctx, cfg.ID, cfg.Peers[cfg.ID]) // the next round tries again
 			cancel()
 		}
