@@ -79,7 +79,7 @@ func (c *client) open(method, path string, query url.Values, body func() io.Read
 				return nil, err
 			}
 		} else if method != http.MethodGet && !unsent(failure) {
-			return nil, exitError{exitUnknown, fmt.Errorf("%w; the change may have happened, so read the state before you repeat it", failure)}
+			return nil, fault{failure.Error(), "unknown_outcome"}.err()
 		} else {
 			err = errors.Join(err, fmt.Errorf("%w; check that the node runs, and -url and the certificates", failure))
 		}
@@ -115,7 +115,7 @@ func (f fault) err() error {
 	case "not_found":
 		return exitError{exitMissing, errors.New(f.Error)}
 	case "unknown_outcome":
-		return exitError{exitUnknown, errors.New(f.Error + "; check coterie status, and read the state before you repeat the change")}
+		return exitError{exitUnknown, errors.New(f.Error + "; the change may have happened, so check coterie status and read the state before you repeat it")}
 	case "unavailable":
 		return errors.New(f.Error + "; nothing was changed; check coterie status")
 	}
@@ -132,7 +132,10 @@ func (c *client) fetch(method, path string, query url.Values, body []byte) ([]by
 		return nil, err
 	}
 	defer answer.Close()
-	return io.ReadAll(answer)
+	if body, err = io.ReadAll(answer); err != nil && method != http.MethodGet {
+		err = fault{err.Error(), "unknown_outcome"}.err()
+	}
+	return body, err
 }
 
 // read makes a GET, and decodes its answer.

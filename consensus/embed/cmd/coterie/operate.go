@@ -93,7 +93,7 @@ func (c *client) showBackup(set *backup.Set, id backup.ID) error {
 }
 
 func takeBackup(r *run) error {
-	keep := r.flags.Int("keep", 0, "afterwards delete all but so many backups; default keep all")
+	keep := r.flags.Uint("keep", 0, "afterwards delete all but so many backups; default keep all")
 	c, err := r.connect()
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func takeBackup(r *run) error {
 		err = set.Verify(c.ctx, id)
 	}
 	if err == nil && *keep != 0 {
-		err = set.Prune(c.ctx, *keep)
+		err = set.Prune(c.ctx, int(*keep))
 	}
 	if done(); err != nil {
 		return err

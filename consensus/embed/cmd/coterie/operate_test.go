@@ -1,0 +1,106 @@
+package main
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func TestBackupAndRestore(t *testing.T) {
+	source, target, dir := single(t, "-dev"), single(t, "-dev"), filepath.Join(t.TempDir(), "backups")
+	target.call("restore", dir).fails(t, exitFailed, "name a folder of coterie backup")
+	assert.NoDirExists(t, dir)
+	source.call("backup", dir, "-keep", "-1").fails(t, exitUsage, "-keep")
+	for i, value := range []string{"1", "2", "3"} {
+		source.call("put", "k", value).ok(t)
+		r := source.call("backup", dir, "-keep", "2", "-json")
+		assert.Equal(t, i+1, decode[struct{ ID int }](t, r.ok(t)).ID)
+		assert.Empty(t, r.log, "progress is for a terminal")
+	}
+	target.call("restore", dir, "-id", "1").fails(t, exitFailed, "has the backups [2 3]")
+	target.call("restore", dir, "-id", "2").ok(t)
+	assert.Equal(t, "2", target.call("get", "k").ok(t))
+	target.call("restore", dir).fails(t, exitFailed, "not empty")
+	assert.Equal(t, "2", target.call("get", "k").ok(t))
+
+	target = single(t, "-dir", t.TempDir())
+	call("", "restore", dir, "-url", freeAddress(t)+","+target.http).ok(t)
+	assert.Equal(t, "3", target.call("get", "k").ok(t))
+}
+
+func TestAPartOfABackupIsNoBackup(t *testing.T) {
+	n, dir := single(t, "-dev"), t.TempDir()
+	n.call("put", "k", "v").ok(t)
+	response, err := http.Get("http://" + n.http + "/v1/admin/backup")
+	require.NoError(t, err)
+	defer response.Body.Close()
+	whole, err := io.ReadAll(response.Body)
+	require.NoError(t, err)
+	for _, answer := range [][]byte{nil, []byte("<html>"), whole[:len(whole)/2], whole[:len(whole)-1]} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(answer) }))
+		call("", "backup", dir, "-url", server.URL).fails(t, exitFailed, "no whole backup")
+		server.Close()
+	}
+	n.call("restore", dir).fails(t, exitFailed, "has the backups []")
+}
+
+func TestRecoverFromALostMajority(t *testing.T) {
+	t.Parallel()
+	nodes := newNodes(t, "abcd", quick...)
+	a, b := nodes[0], nodes[1]
+	startAll(nodes)
+	_, former := settled(t, nodes...)
+	a.retry("put", "k", "v")
+	a.retry("get", "k") // a has the write
+	a.call("recover", "a", "b").fails(t, exitUsage, "-unsafe")
+	a.call("recover", "-unsafe", "b").fails(t, exitUsage, "leads to the node a")
+	call("", "recover", "-unsafe", "a", "b", "-url", urls(a, b)).fails(t, exitUsage, "one of the named nodes")
+
+	nodes[2].wipe()
+	nodes[3].wipe()
+	at := a
+	await(t, func() (bool, any) {
+		r := at.call("recover", "-unsafe", "a", "b")
+		if strings.Contains(r.log, "recover on b") {
+			at = b
+		}
+		return r.code == 0, r
+	})
+	nodes[2].start(nodes)
+	_, cluster := settled(t, nodes[:3]...)
+	assert.NotEqual(t, former, cluster)
+	assert.Equal(t, "v", nodes[2].retry("get", "k"))
+}
+
+func TestRecoverFromACopiedFolder(t *testing.T) {
+	t.Parallel()
+	nodes, copied := newNodes(t, "abc", quick...), t.TempDir()
+	a := nodes[0]
+	startAll(nodes)
+	_, former := settled(t, nodes...)
+	a.retry("put", "k", "before the copy")
+	a.retry("get", "k") // a has the write
+	a.stop()
+	require.NoError(t, os.CopyFS(copied, os.DirFS(a.dir)))
+	nodes[1].retry("put", "k", "after the copy")
+	for _, n := range nodes {
+		n.wipe()
+	}
+
+	a.dir = copied
+	a.start(nodes)
+	a.says("no leader is known")
+	a.retry("recover", "-unsafe", "a")
+	nodes[1].start(nodes)
+	nodes[2].start(nodes)
+	_, cluster := settled(t, nodes...)
+	assert.NotEqual(t, former, cluster)
+	assert.Equal(t, "before the copy", nodes[2].retry("get", "k"))
+}
