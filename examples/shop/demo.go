@@ -32,7 +32,7 @@ func demonstrate(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	dir := must(os.MkdirTemp("", "shop"))
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	backups := must(backup.Open(filepath.Join(dir, "backups")))
 	shops := openShops(ctx, dir, backups)
 	fmt.Printf("three shops take %d orders; each order is sent twice\n", orders)
@@ -89,7 +89,7 @@ func order(ctx context.Context, url string, id int) bool {
 	if err != nil {
 		return false
 	}
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	return response.StatusCode == http.StatusOK || response.StatusCode == http.StatusConflict
 }
 

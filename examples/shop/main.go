@@ -62,7 +62,7 @@ func serve(ctx context.Context, node *embed.Node, listener net.Listener, backups
 	go func() { <-node.Done(); stop() }()
 
 	go repeat(ctx, 0, func() error {
-		err := node.Queues().Declare(ctx, mq.Queue{Name: "shipping", Topics: []string{"order.placed"}})
+		err := node.Queues().Declare(ctx, mq.Queue{Name: "shipping", Topics: []string{"order.placed"}, AckWait: 3 * time.Second})
 		for jobs := []mq.Delivery(nil); err == nil; {
 			if jobs, err = node.Queues().Take(ctx, mq.Take{Queue: "shipping", Wait: time.Minute}); len(jobs) > 0 {
 				// The result and the acknowledgement are one entry too, so no order is shipped twice.
@@ -73,7 +73,7 @@ func serve(ctx context.Context, node *embed.Node, listener net.Listener, backups
 	})
 
 	locks := must(leased.New(leased.Config{Replica: node.Replica()}))
-	defer locks.Close() // Shutdown has revoked its lease by then
+	defer func() { _ = locks.Close() }() // Shutdown has revoked its lease by then
 	go repeat(ctx, 0, func() error {
 		return locks.Lead(ctx, "backups", nil, func(ctx context.Context, _ uint64) error {
 			repeat(ctx, every, func() error {
