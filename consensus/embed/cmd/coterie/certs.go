@@ -58,7 +58,7 @@ func certs(r *run) error {
 			}
 		}
 		if err = issue(filepath.Join(*dir, name), template, authority); err == nil {
-			fmt.Fprintf(r.out, "%s: -cert-file %[2]s.pem -key-file %[2]s-key.pem -roots-file %s\n", name, filepath.Join(*dir, name), filepath.Join(*dir, "roots.pem"))
+			_, _ = fmt.Fprintf(r.out, "%s: -cert-file %[2]s.pem -key-file %[2]s-key.pem -roots-file %s\n", name, filepath.Join(*dir, name), filepath.Join(*dir, "roots.pem"))
 		}
 	}
 	return err
@@ -110,7 +110,7 @@ func issue(base string, template *x509.Certificate, authority *tls.Certificate) 
 
 // writePEM writes a whole file or none, because a running node may read it. With os.Link it replaces no file.
 func writePEM(name, kind string, der []byte, publish func(from, to string) error) error {
-	defer os.Remove(name + ".new")
+	defer func() { _ = os.Remove(name + ".new") }()
 	if err := os.WriteFile(name+".new", pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
 		return err
 	}

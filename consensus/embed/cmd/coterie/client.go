@@ -98,7 +98,7 @@ func unsent(err error) bool {
 type fault struct{ Error, Code string }
 
 func refusal(response *http.Response) error {
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	text, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10))
 	var f fault
 	if json.Unmarshal(text, &f) != nil || f.Error == "" {
@@ -106,8 +106,16 @@ func refusal(response *http.Response) error {
 		if response.StatusCode >= http.StatusInternalServerError && response.StatusCode != http.StatusServiceUnavailable {
 			f.Code = "unknown_outcome" // a proxy has lost the answer
 		}
+	} else if f.Code == "conflict" {
+		f.Error += afterConflict[response.Request.URL.Path]
 	}
 	return f.err()
+}
+
+// afterConflict has the next step for the routes whose error names none.
+var afterConflict = map[string]string{
+	"/v1/admin/restore": "; restore into a new cluster with empty folders",
+	"/v1/admin/recover": "; check by coterie status whether the majority is really lost",
 }
 
 func (f fault) err() error {
@@ -131,7 +139,7 @@ func (c *client) fetch(method, path string, query url.Values, body []byte) ([]by
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Close()
+	defer func() { _ = answer.Close() }()
 	if body, err = io.ReadAll(answer); err != nil && method != http.MethodGet {
 		err = fault{err.Error(), "unknown_outcome"}.err()
 	}

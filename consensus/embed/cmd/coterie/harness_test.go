@@ -134,7 +134,7 @@ type node struct {
 // newNodes makes a node for each letter, and starts none.
 func newNodes(t *testing.T, letters string, flags ...string) (nodes []*node) {
 	t.Helper()
-	for _, id := range strings.Split(letters, "") {
+	for id := range strings.SplitSeq(letters, "") {
 		n := &node{t: t, id: id, dir: filepath.Join(t.TempDir(), id), peer: freeAddress(t), http: freeAddress(t), flags: slices.Clip(flags)}
 		t.Cleanup(func() {
 			n.kill()

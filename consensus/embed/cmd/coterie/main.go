@@ -41,7 +41,7 @@ func commands() []command {
 		{"put", "KEY VALUE", "write a value; - reads it from the standard input", plain("PUT /v1/kv/{} {}", "lease")},
 		{"del", "KEY", "delete a key, or with -prefix all keys that begin so", del},
 		{"watch", "KEY", "print each change of a key, or with -prefix of all keys that begin so", watch},
-		{"queue list", "", "show all queues", listQueues},
+		{"queue list", "", "show all queues with their settings, and the logs and groups", plain("GET /v1/queues")},
 		{"queue declare", "NAME SETTINGS", `make or change a queue, as in '{"topics": ["order.*"]}'`, plain("PUT /v1/queues/{} {}")},
 		{"queue info", "NAME", "show the counters and settings of a queue", plain("GET /v1/queues/{}")},
 		{"queue publish", "TOPIC BODY", "publish a message; - reads the standard input", plain("POST /v1/topics/{} {}", "key", "id", "delay")},
@@ -101,7 +101,7 @@ func execute(r *run) (code int) {
 	r.flags.SetOutput(io.Discard)
 	err := r.do(r)
 	if errors.Is(err, flag.ErrHelp) {
-		fmt.Fprintf(r.out, "coterie %s [flags] %s\n\n%s\n\n", r.name, r.args, r.help)
+		_, _ = fmt.Fprintf(r.out, "coterie %s [flags] %s\n\n%s\n\n", r.name, r.args, r.help)
 		r.flags.SetOutput(r.out)
 		r.flags.PrintDefaults()
 		return 0
@@ -109,7 +109,7 @@ func execute(r *run) (code int) {
 	if err == nil {
 		return 0
 	}
-	fmt.Fprintf(r.log, "coterie %s: %s\n", r.name, asFlags.Replace(err.Error()))
+	_, _ = fmt.Fprintf(r.log, "coterie %s: %s\n", r.name, asFlags.Replace(err.Error()))
 	if exit, ok := errors.AsType[exitError](err); ok {
 		return exit.code
 	}
@@ -120,12 +120,12 @@ func (r *run) overview() (code int) {
 	out := r.out
 	if len(r.words) != 1 || !slices.Contains([]string{"help", "-h", "-help", "--help"}, r.words[0]) {
 		out, code = r.log, exitUsage
-		fmt.Fprintf(out, "coterie: %q is no command.\n\n", strings.Join(r.words[:min(len(r.words), 2)], " "))
+		_, _ = fmt.Fprintf(out, "coterie: %q is no command.\n\n", strings.Join(r.words[:min(len(r.words), 2)], " "))
 	}
 	for _, c := range commands() {
-		fmt.Fprintf(out, "  %-28s %s\n", c.name+" "+c.args, c.help)
+		_, _ = fmt.Fprintf(out, "  %-28s %s\n", c.name+" "+c.args, c.help)
 	}
-	fmt.Fprint(out, "\nEach command explains its flags with -h. The flags follow the command.\n"+
+	_, _ = fmt.Fprint(out, "\nEach command explains its flags with -h. The flags follow the command.\n"+
 		"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 no such key or queue, 4 it is unknown whether the change happened.\n")
 	return code
 }

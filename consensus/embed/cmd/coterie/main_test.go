@@ -69,7 +69,7 @@ func TestQueues(t *testing.T) {
 	n.call("queue", "publish", "mail.out", "x").fails(t, exitMissing, "mail.out")
 	n.call("queue", "declare", "mail", `{"topic": "x"}`).fails(t, exitFailed, `"topic"`)
 	assert.Equal(t, "done\n", n.call("queue", "declare", "mail", `{"topics": ["mail.*"], "max_failures": 1}`).ok(t))
-	assert.Regexp(t, `(?m)^mail +mail\.\*$`, n.call("queue", "list").ok(t))
+	assert.Contains(t, n.call("queue", "list").ok(t), "  name: mail\n  topics:\n  - mail.*\n")
 	assert.Len(t, decode[struct{ Queues []any }](t, n.call("queue", "list", "-json").ok(t)).Queues, 2, "with the dead letters")
 	for _, body := range []string{"one", "two", "two", "three"} {
 		n.call("queue", "publish", "mail.out", body, "-id", body).ok(t)

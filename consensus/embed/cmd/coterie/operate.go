@@ -35,7 +35,7 @@ func (r remote) Write(_ context.Context, _ uint64, w io.Writer) (through uint64,
 	if err != nil {
 		return 0, err
 	}
-	defer stream.Close()
+	defer func() { _ = stream.Close() }()
 	// Another service, or a proxy that cuts the answer, must not pass for a backup.
 	_, plain, err := dump.Untag(io.TeeReader(stream, w))
 	if err == nil {
@@ -75,12 +75,12 @@ func (c *client) openSet() (set *backup.Set, done func(), err error) {
 	return set.WithProgress(func(p backup.Progress) {
 		if time.Since(shown) > 100*time.Millisecond {
 			shown = time.Now()
-			fmt.Fprintf(c.log, "\r\x1b[K%s: %.1f MiB", p.Stage, float64(p.Bytes)/(1<<20))
+			_, _ = fmt.Fprintf(c.log, "\r\x1b[K%s: %.1f MiB", p.Stage, float64(p.Bytes)/(1<<20))
 			if p.Total > 0 {
-				fmt.Fprintf(c.log, " (%d%%)", 100*p.Bytes/p.Total)
+				_, _ = fmt.Fprintf(c.log, " (%d%%)", 100*p.Bytes/p.Total)
 			}
 		}
-	}), func() { fmt.Fprint(c.log, "\r\x1b[K") }, nil
+	}), func() { _, _ = fmt.Fprint(c.log, "\r\x1b[K") }, nil
 }
 
 func (c *client) showBackup(set *backup.Set, id backup.ID) error {

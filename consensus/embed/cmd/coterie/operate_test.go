@@ -27,12 +27,21 @@ func TestBackupAndRestore(t *testing.T) {
 	target.call("restore", dir, "-id", "1").fails(t, exitFailed, "has the backups [2 3]")
 	target.call("restore", dir, "-id", "2").ok(t)
 	assert.Equal(t, "2", target.call("get", "k").ok(t))
-	target.call("restore", dir).fails(t, exitFailed, "not empty")
+	target.call("restore", dir).fails(t, exitFailed, "not empty; restore into a new cluster")
 	assert.Equal(t, "2", target.call("get", "k").ok(t))
 
 	target = single(t, "-dir", t.TempDir())
 	call("", "restore", dir, "-url", freeAddress(t)+","+target.http).ok(t)
 	assert.Equal(t, "3", target.call("get", "k").ok(t))
+}
+
+func TestRecoverLeavesASoundClusterAlone(t *testing.T) {
+	nodes := newNodes(t, "ab", "-found", "-election-timeout", "30s")
+	startAll(nodes)
+	leader, former := settled(t, nodes...)
+	leader.call("recover", "-unsafe", leader.id).fails(t, exitFailed, "whether the majority is really lost")
+	_, cluster := settled(t, nodes...)
+	assert.Equal(t, former, cluster)
 }
 
 func TestAPartOfABackupIsNoBackup(t *testing.T) {

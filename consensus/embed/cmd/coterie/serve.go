@@ -51,7 +51,7 @@ func serve(r *run) error {
 	if err != nil {
 		return fmt.Errorf("%w; choose another address by -http", err)
 	}
-	defer listener.Close()
+	defer func() { _ = listener.Close() }()
 	node, err := embed.Start(cfg)
 	if err != nil {
 		return err

@@ -84,44 +84,19 @@ func status(r *run) error {
 	if c.json {
 		_, err = c.out.Write(raw)
 	} else {
-		fmt.Fprintln(out, "MEMBER\tADDRESS\tROLE\tAPPLIED\tLAG\tSTATE")
+		_, _ = fmt.Fprintln(out, "MEMBER\tADDRESS\tROLE\tAPPLIED\tLAG\tSTATE")
 		for _, m := range o.Members {
-			fmt.Fprintf(out, "%s\t%s\t%s\t%d\t%d\t%s\n", safe(m.ID), safe(cmp.Or(m.Address, "-")), m.Role, m.Applied, m.Lag, safe(cmp.Or(m.Problem, "ready")))
+			_, _ = fmt.Fprintf(out, "%s\t%s\t%s\t%d\t%d\t%s\n", safe(m.ID), safe(cmp.Or(m.Address, "-")), m.Role, m.Applied, m.Lag, safe(cmp.Or(m.Problem, "ready")))
 		}
 	}
 	if !c.json && c.name == "status" {
-		fmt.Fprintf(out, "\ncluster\t%s, term %d, as %s sees it\n", cmp.Or(o.Cluster, "none"), o.Term, safe(o.ID))
-		fmt.Fprintf(out, "keys\t%v; %d keys at revision %d\nqueues\t%v; %d queues\n", o.KV, o.Keys, o.Revision, o.Queues, len(o.Depths))
+		_, _ = fmt.Fprintf(out, "\ncluster\t%s, term %d, as %s sees it\n", cmp.Or(o.Cluster, "none"), o.Term, safe(o.ID))
+		_, _ = fmt.Fprintf(out, "keys\t%v; %d keys at revision %d\nqueues\t%v; %d queues\n", o.KV, o.Keys, o.Revision, o.Queues, len(o.Depths))
 	}
 	if o.Problem != "" {
 		err = errors.New(o.Problem)
 	}
 	return errors.Join(out.Flush(), err)
-}
-
-func listQueues(r *run) error {
-	c, err := r.connect()
-	if err != nil {
-		return err
-	}
-	var list struct {
-		Queues []struct {
-			Name   string
-			Topics []string
-		}
-	}
-	raw, err := c.read("/v1/queues", url.Values{}, &list)
-	if err != nil {
-		return err
-	}
-	if c.json {
-		return c.show(raw)
-	}
-	out := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
-	for _, q := range list.Queues {
-		fmt.Fprintf(out, "%s\t%s\n", safe(q.Name), safe(strings.Join(q.Topics, " ")))
-	}
-	return out.Flush()
 }
 
 // selectKeys connects, and returns the query for the argument: one key, or a prefix.
@@ -186,13 +161,13 @@ func get(r *run) error {
 			var p pair
 			switch _ = json.Unmarshal(raw, &p); {
 			case c.json:
-				fmt.Fprintf(out, "%s\n", raw)
+				_, _ = fmt.Fprintf(out, "%s\n", raw)
 			case query.Has("prefix"):
-				fmt.Fprintf(out, "%s\t%s\n", safe(p.Key), safe(p.Value))
+				_, _ = fmt.Fprintf(out, "%s\t%s\n", safe(p.Key), safe(p.Value))
 			case terminal(c.out):
-				fmt.Fprintln(out, safe(p.Value))
+				_, _ = fmt.Fprintln(out, safe(p.Value))
 			default:
-				fmt.Fprint(out, p.Value)
+				_, _ = fmt.Fprint(out, p.Value)
 			}
 		}
 		if page.Next == "" {
