@@ -17,6 +17,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/mq"
 )
 
 // call is one request over HTTP. Its readers keep their first fault in err: read all arguments, and then check err once.
@@ -82,38 +83,69 @@ func (c *call) body() []byte {
 	return body
 }
 
-// escapes matches each escape of JSON. Its group is half of a surrogate pair, which the decoder would replace silently.
-var escapes = regexp.MustCompile(`\\(?i:ud[89ab]..\\ud[c-f]..|(ud[89a-f]..)|.)`)
-
 // decode reads the body as one JSON value, whatever the Content-Type. An empty body leaves v as it is.
 func (c *call) decode(v any) {
-	body := bytes.TrimSpace(bytes.TrimPrefix(c.body(), []byte("\ufeff")))
-	valid := utf8.Valid(body)
-	for _, escape := range escapes.FindAllSubmatch(body, -1) {
-		valid = valid && escape[1] == nil
-	}
-	c.require(valid, `the body is no valid UTF-8; write other bytes as {"base64": "..."}`)
-	if len(body) > 0 {
-		err := decodeStrictly(body, v)
-		c.require(err == nil, "the body: %v", err)
+	if body := bytes.TrimSpace(bytes.TrimPrefix(c.body(), []byte("\ufeff"))); len(body) > 0 && c.err == nil {
+		if err := decodeStrictly(body, v); err != nil {
+			c.err = fmt.Errorf("%w: the body: %w", errBadRequest, err)
+		}
 	}
 }
 
-func decodeStrictly(b []byte, v any) error {
-	in := json.NewDecoder(bytes.NewReader(b))
-	in.DisallowUnknownFields()
-	err := in.Decode(v)
-	if err == nil && in.InputOffset() < int64(len(b)) {
-		return errors.New("more follows the JSON value")
+// wholeEscapes matches each escape of JSON but half of a surrogate pair.
+var wholeEscapes = regexp.MustCompile(`\\(?i:ud[89ab]..\\ud[c-f]..|ud[0-7]|u[^d]|[^u])`)
+
+// decodeStrictly refuses the input that json.Unmarshal would drop or replace silently.
+func decodeStrictly(text []byte, v any) error {
+	if !json.Valid(text) {
+		return json.Unmarshal(text, v) // for its error
 	}
+	if !utf8.Valid(text) || bytes.ContainsRune(wholeEscapes.ReplaceAll(text, nil), '\\') {
+		return errors.New("a string is no valid UTF-8")
+	}
+	if err := checkNested(json.NewDecoder(bytes.NewReader(text))); err != nil {
+		return err
+	}
+	in := json.NewDecoder(bytes.NewReader(text))
+	in.DisallowUnknownFields()
+	in.UseNumber()
+	return in.Decode(v)
+}
+
+// checkNested reads one valid value. It refuses a repeated key, and a long list: each "{}," would take a hundred times its size.
+func checkNested(in *json.Decoder) error {
+	open, err := in.Token()
+	if _, nested := open.(json.Delim); !nested {
+		return err
+	}
+	keys := map[json.Token]bool{}
+	for n := 0; in.More() && err == nil; n++ {
+		if n == mq.MaxBatch {
+			return fmt.Errorf("a list is %w: the limit is %d entries", coterie.ErrTooLarge, n)
+		}
+		if open == json.Delim('{') {
+			key, _ := in.Token()
+			if keys[key] {
+				return fmt.Errorf("the key %.40q stands twice", key)
+			}
+			keys[key] = true
+		}
+		err = checkNested(in)
+	}
+	_, _ = in.Token()
 	return err
 }
 
-// Write sends a piece of a stream at once. It fails if the caller has not read for stallTimeout.
+// limitWrite gives the caller stallTimeout to read the next bytes of the answer.
+func (c *call) limitWrite() {
+	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(stallTimeout))
+}
+
+// Write sends a piece of a stream at once.
 func (c *call) Write(b []byte) (int, error) {
 	control := http.NewResponseController(c.w)
-	_ = control.SetWriteDeadline(time.Now().Add(stallTimeout))
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
+	c.limitWrite()
+	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // in HTTP/2 it would end a quiet stream
 	n, err := c.w.Write(b)
 	if err == nil {
 		err = control.Flush()

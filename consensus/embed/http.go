@@ -39,7 +39,8 @@ type traits uint8
 
 const (
 	once    traits = 1 << iota // it makes one command, which an Idempotency-Key deduplicates
-	waits                      // it counts for Config.MaxWaiting
+	waits                      // it counts for Config.MaxWaiting, as a request with the parameter wait does
+	guarded                    // it obeys If-Match and If-None-Match
 	endless                    // it has no default time-out
 )
 
@@ -64,7 +65,14 @@ func (n *Node) handler(routes []route) http.Handler {
 	for _, r := range routes {
 		mux.Handle(r.pattern, n.serve(r))
 	}
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeProbe(w, n.raft.Err()) })
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
+		select {
+		case <-n.Done():
+			writeProbe(w, cmp.Or(n.raft.Err(), errStopping))
+		default:
+			writeProbe(w, nil)
+		}
+	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { writeProbe(w, n.Ready(r.Context())) })
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -90,7 +98,8 @@ func (n *Node) checkOrigin(r *http.Request) error {
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if local == nil || !local.IP.IsLoopback() || r.TLS != nil || net.ParseIP(host) != nil || host == "localhost" || slices.Contains(n.cfg.Hosts, host) {
+	is := func(name string) bool { return strings.EqualFold(name, host) }
+	if local == nil || !local.IP.IsLoopback() || r.TLS != nil || net.ParseIP(host) != nil || is("") || is("localhost") || slices.ContainsFunc(n.cfg.Hosts, is) {
 		return nil
 	}
 	return fmt.Errorf("%w: the name %q leads to the loopback; use the address, or add the name to Config.Hosts", errForbidden, host)
@@ -106,8 +115,10 @@ func (n *Node) serve(route route) http.HandlerFunc {
 		for _, name := range slices.Sorted(maps.Keys(c.query)) {
 			c.require(slices.Contains(params, name) && len(c.query[name]) == 1, "the parameter %q is unknown or repeated; this route has %v", name, params)
 		}
+		c.require(route.traits&guarded != 0 || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Header["If-Match"] == nil && r.Header["If-None-Match"] == nil,
+			"only the write of one key obeys If-Match and If-None-Match; use /v1/txn")
 		answer, err := n.run(route, c)
-		if err != nil {
+		if c.limitWrite(); err != nil {
 			writeError(w, err)
 		} else if answer != nil {
 			writeJSON(w, http.StatusOK, answer)
@@ -117,9 +128,9 @@ func (n *Node) serve(route route) http.HandlerFunc {
 
 // run gives a call its context, and counts it.
 func (n *Node) run(route route, c *call) (answer any, err error) {
-	limit := c.duration("timeout")
+	limit, wait := c.duration("timeout"), c.duration("wait")
 	if route.traits&endless == 0 {
-		limit = cmp.Or(limit, defaultTimeout) + c.duration("wait")
+		limit = cmp.Or(limit, defaultTimeout) + wait
 	}
 	if c.err != nil {
 		return nil, c.err
@@ -130,7 +141,7 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 	defer n.requests.Done()
 	ctx, cancel := context.WithTimeout(c.r.Context(), cmp.Or(limit, kv.MaxTTL))
 	defer cancel()
-	if route.traits&waits != 0 {
+	if route.traits&waits != 0 || wait > 0 {
 		defer n.waiting.Add(-1)
 		if n.waiting.Add(1) > int64(n.cfg.MaxWaiting) {
 			return nil, fmt.Errorf("embed: %d requests wait, the limit of Config.MaxWaiting: %w", n.cfg.MaxWaiting, coterie.ErrOverloaded)

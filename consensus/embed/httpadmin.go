@@ -4,19 +4,21 @@ import (
 	"cmp"
 	"context"
 	_ "embed" // for the page
+	"errors"
 	"fmt"
 	"html/template"
 	"net/http"
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 func (n *Node) adminRoutes() []route {
 	id := func(c *call) coterie.NodeID { return coterie.NodeID(c.r.PathValue("id")) }
 	return []route{
 		{"GET /{$}", "", 0, n.page},
-		{"GET /metrics", "", 0, func(c *call) (any, error) { n.metrics.ServeHTTP(c.w, c.r); return nil, nil }},
+		{"GET /metrics", "", 0, func(c *call) (any, error) { c.limitWrite(); n.metrics.ServeHTTP(c.w, c.r); return nil, nil }},
 		{"GET /v1/admin/status", "", 0, func(c *call) (any, error) { return n.Overview(c.ctx), nil }},
 		{"GET /v1/admin/members", "", 0, func(c *call) (any, error) { return object{"members": n.Overview(c.ctx).Members}, nil }},
 		{"PUT /v1/admin/members/{id}", "address", 0, func(c *call) (any, error) { return object{}, n.Add(c.ctx, id(c), c.query.Get("address")) }},
@@ -39,7 +41,10 @@ func (n *Node) adminRoutes() []route {
 				if err := n.Ready(c.ctx); err != nil {
 					return fmt.Errorf("%w: %w", coterie.ErrNoQuorum, err)
 				}
-				return n.Restore(c.ctx, c, gap)
+				err := n.Restore(c.ctx, c, gap)
+				_, newer := errors.AsType[*coterie.FormatError](err)
+				c.require(!newer && !errors.Is(err, wire.ErrMalformed), "%v", err)
+				return cmp.Or(c.err, err)
 			})
 		}},
 	}
@@ -62,11 +67,16 @@ func (n *Node) backUp(c *call) (any, error) {
 //go:embed page.html
 var pageText string
 
-var pageTemplate = sync.OnceValue(func() *template.Template { return template.Must(template.New("").Parse(pageText)) })
+var pageTemplate = sync.OnceValue(func() *template.Template {
+	share := func(f Fill) float64 { return float64(f.Bytes) / float64(f.MaxBytes) }
+	return template.Must(template.New("").Funcs(template.FuncMap{"share": share}).Parse(pageText))
+})
 
 func (n *Node) page(c *call) (any, error) {
 	c.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	c.w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'")
-	_ = pageTemplate().Execute(c.w, n.Overview(c.ctx)) // the caller has left
+	overview := n.Overview(c.ctx)
+	c.limitWrite()
+	_ = pageTemplate().Execute(c.w, overview) // the caller has left
 	return nil, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"strconv"
 	"strings"
 
@@ -15,8 +16,8 @@ import (
 func (n *Node) keyRoutes() []route {
 	return []route{
 		{"GET /v1/kv/{key...}", "revision", 0, n.getKey},
-		{"PUT /v1/kv/{key...}", "lease", once, n.putKey},
-		{"DELETE /v1/kv/{key...}", "", once, n.deleteKey},
+		{"PUT /v1/kv/{key...}", "lease", once | guarded, n.putKey},
+		{"DELETE /v1/kv/{key...}", "", once | guarded, n.deleteKey},
 		{"GET /v1/kv", "key prefix from to revision limit keys_only", 0, n.getRange},
 		{"DELETE /v1/kv", "prefix from to all", once, n.deleteRange},
 		{"POST /v1/txn", "", once, n.transact},
@@ -122,6 +123,7 @@ func (n *Node) getKey(c *call) (any, error) {
 	}
 	c.w.Header().Set("Content-Type", "application/octet-stream")
 	c.w.Header().Set("ETag", `"`+strconv.FormatUint(res.KVs[0].Mod, 10)+`"`)
+	c.limitWrite()
 	_, _ = c.w.Write(res.KVs[0].Value) // the caller has left
 	return nil, nil
 }
@@ -129,13 +131,13 @@ func (n *Node) getKey(c *call) (any, error) {
 // writeKey does one operation under the conditions of the headers.
 func (n *Node) writeKey(c *call, key string, op kv.Op) (Result, error) {
 	txn := kv.Txn{Then: []kv.Op{op}}
-	if tag := c.r.Header.Get("If-None-Match"); tag != "" {
+	if tag := c.r.Header.Get("If-None-Match"); c.r.Header["If-None-Match"] != nil {
 		c.require(tag == "*", "If-None-Match is %q; only * is supported", tag)
 		txn.If = append(txn.If, kv.Absent(key))
 	}
 	if tag := c.r.Header.Get("If-Match"); tag == "*" {
 		txn.If = append(txn.If, kv.Present(key))
-	} else if tag != "" {
+	} else if c.r.Header["If-Match"] != nil {
 		txn.If = append(txn.If, kv.Unchanged(key, c.parseNumber("If-Match", strings.Trim(tag, `"`), 64)))
 	}
 	return n.commitFor(c, txn, mq.Batch{})
@@ -273,6 +275,7 @@ func (n *Node) transact(c *call) (any, error) {
 func (n *Node) watch(c *call) (any, error) {
 	first, second, _ := strings.Cut(cmp.Or(c.query.Get("revision"), "0"), ".")
 	span, from, skip := c.spanOfQuery(), c.parseNumber("revision", first, 64), c.parseNumber("revision", cmp.Or(second, "0"), 64)
+	c.require(from > 0 || skip == 0, "revision 0 stands for the next change, and has no events to skip")
 	if c.err != nil {
 		return nil, c.err
 	}
@@ -288,6 +291,9 @@ func (n *Node) watch(c *call) (any, error) {
 		return nil, fmt.Errorf("%w: asked for %d, the newest is %d; read the keys again", kv.ErrFuture, from, store.Revision)
 	}
 	c.w.Header().Set("Content-Type", "application/x-ndjson")
+	if c.r.Method == http.MethodHead {
+		return nil, nil
+	}
 	out := json.NewEncoder(c)
 	_ = out.Encode(object{"type": "begin", "resume": fmt.Sprintf("%d.%d", from, skip)}) // a caller that has left ends c.ctx
 	at, seen := from, uint64(0)

@@ -18,7 +18,7 @@ func (n *Node) queueRoutes() []route {
 		{"GET /v1/queues/{name}", "", 0, n.inspect},
 		{"DELETE /v1/queues/{name}", "", once, func(c *call) (any, error) { return object{}, n.queues.Delete(c.ctx, name(c)) }},
 		{"POST /v1/topics/{topic}", "key id delay ttl priority", once, n.publish},
-		{"POST /v1/queues/{name}/take", "max wait", waits, n.take},
+		{"POST /v1/queues/{name}/take", "max wait", 0, n.take},
 		{"POST /v1/queues/{name}/{verb}/{token}", "after reason permanent", once, n.settle},
 		{"GET /v1/queues/{name}/messages", "after max", 0, n.peek},
 		{"POST /v1/queues/{name}/purge", "", once, func(c *call) (any, error) {

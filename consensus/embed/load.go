@@ -111,36 +111,63 @@ func sizeInto(size *int64) func(string) error {
 
 // otherVariables matches the variables of the command's clients, of this library's tests, and those that Kubernetes adds for a
 // service whose name begins with coterie.
-var otherVariables = regexp.MustCompile(`^COTERIE_(URL|SOAK|(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_.+)?))$`)
+var otherVariables = regexp.MustCompile(`^COTERIE_(URL|SOAK|SEED|(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_.+)?))$`)
 
-func environment() map[string]string {
-	values := map[string]string{}
-	for _, pair := range os.Environ() {
-		if name, value, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "COTERIE_") && value != "" && !otherVariables.MatchString(name) {
-			values[name] = strings.TrimSpace(value) // a file of variables may have Windows line ends
+func environment() map[string]any {
+	values := map[string]any{}
+	for _, pair := range os.Environ() { // a file of variables may have Windows line ends
+		if name, value, _ := strings.Cut(strings.TrimSpace(pair), "="); strings.HasPrefix(name, "COTERIE_") && value != "" {
+			values[name] = strings.TrimSpace(value)
 		}
 	}
 	return values
 }
 
 // setMissing sets the flags that have no value yet.
-func setMissing(flags *flag.FlagSet, values map[string]string, source string) (err error) {
-	given := map[string]bool{}
+func setMissing(flags *flag.FlagSet, values map[string]any, source string) (err error) {
+	given, seen := map[string]bool{}, map[string]bool{}
 	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		name := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(key, "COTERIE_")), "_", "-")
-		if f := flags.Lookup(name); f == nil {
+		switch f := flags.Lookup(name); {
+		case f == nil && !otherVariables.MatchString(key):
 			var known []string
 			flags.VisitAll(func(f *flag.Flag) { known = append(known, strings.ReplaceAll(f.Name, "-", "_")) })
 			err = errors.Join(err, fmt.Errorf("embed: %s %q is unknown; the settings are %s", source, key, strings.Join(known, ", ")))
-		} else if !given[name] {
-			if fault := flags.Set(name, values[key]); fault != nil {
+		case seen[name]:
+			err = errors.Join(err, fmt.Errorf("embed: %s %q stands twice", source, key))
+		case f != nil && !given[name] && values[key] != nil:
+			if fault := setFlag(flags, f, values[key]); fault != nil {
 				_, usage := flag.UnquoteUsage(f)
-				err = errors.Join(err, fmt.Errorf("embed: %s %q cannot be %q: %w (it is %s)", source, key, values[key], fault, usage))
+				err = errors.Join(err, fmt.Errorf("embed: %s %q cannot be %q: %w (it is %s)", source, key, fmt.Sprint(values[key]), fault, usage))
 			}
 		}
+		seen[name] = true
 	}
 	return err
+}
+
+// setFlag gives a flag a value of JSON. A list becomes "a,b", and an object "a=1,b=2".
+func setFlag(flags *flag.FlagSet, f *flag.Flag, value any) error {
+	var list []string
+	_, single := f.Value.(flag.Getter) // as are all types of package flag but Func
+	switch value := value.(type) {
+	case []any:
+		list = convert(value, func(v any) string { return fmt.Sprint(v) })
+	case map[string]any:
+		for _, key := range slices.Sorted(maps.Keys(value)) {
+			list = append(list, fmt.Sprint(key, "=", value[key]))
+		}
+	default:
+		if single && strings.ContainsAny(fmt.Sprint(value), "\b\f\n\r\t") { // as in "C:\temp"
+			return errors.New(`it has a control character; write a backslash as \\ in JSON`)
+		}
+		return flags.Set(f.Name, fmt.Sprint(value))
+	}
+	if single {
+		return errors.New("want a single value")
+	}
+	return flags.Set(f.Name, strings.Join(list, ","))
 }
 
 // stringOrComma matches a JSON string, or a comma before a closing bracket.
@@ -150,55 +177,12 @@ func setFromJSON(flags *flag.FlagSet, content []byte) error {
 	content = stringOrComma.ReplaceAllFunc(bytes.TrimPrefix(content, []byte("\ufeff")), func(b []byte) []byte {
 		return bytes.TrimPrefix(b, []byte(","))
 	})
-	if err := json.Unmarshal(content, new(map[string]any)); err != nil {
-		line := 1
+	var values map[string]any
+	if err := decodeStrictly(content, &values); err != nil {
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			line += bytes.Count(content[:syntax.Offset], []byte("\n"))
+			err = fmt.Errorf("line %d: %w", 1+bytes.Count(content[:syntax.Offset], []byte("\n")), err)
 		}
-		return fmt.Errorf("embed: line %d: %w; want one JSON object in UTF-8, without comments", line, err)
-	}
-	values := map[string]string{}
-	for _, m := range membersOf(content) {
-		if _, twice := values[m.key]; twice {
-			return fmt.Errorf("embed: the key %q stands twice", m.key)
-		}
-		if string(m.value) != "null" {
-			values[m.key] = flagText(m.value)
-		}
+		return fmt.Errorf("embed: %w; want one JSON object in UTF-8, without comments", err)
 	}
 	return setMissing(flags, values, "the key")
-}
-
-type jsonMember struct {
-	key   string
-	value json.RawMessage
-}
-
-// membersOf returns the members of a valid object in their order. A map would hide a repeated key.
-func membersOf(object []byte) (members []jsonMember) {
-	in := json.NewDecoder(bytes.NewReader(object))
-	for _, _ = in.Token(); in.More(); {
-		key, _ := in.Token()
-		m := jsonMember{key: fmt.Sprint(key)}
-		_ = in.Decode(&m.value)
-		members = append(members, m)
-	}
-	return members
-}
-
-// flagText writes a valid JSON value as the value of a flag.
-func flagText(value json.RawMessage) (text string) {
-	var list []string
-	switch {
-	case json.Unmarshal(value, &text) == nil:
-		return text
-	case json.Unmarshal(value, &list) == nil:
-	case value[0] == '{':
-		for _, m := range membersOf(value) {
-			list = append(list, m.key+"="+flagText(m.value))
-		}
-	default:
-		return string(value)
-	}
-	return strings.Join(list, ",")
 }
