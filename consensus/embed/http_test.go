@@ -3,6 +3,7 @@ package embed
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -27,7 +28,7 @@ func allRoutes(n *Node) []route {
 
 func TestHTTPEveryRouteWorksOnAFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t).start("abc", "abc").ready("abc")
+		c := siteCluster(t).start("abc", "abc").ready("abc")
 		leader, follower := c.leader()
 		var used sync.Map
 		mux, handler := http.NewServeMux(), follower.Handler()
@@ -66,7 +67,7 @@ func TestHTTPEveryRouteWorksOnAFollower(t *testing.T) {
 			assert.True(t, ok, "the test does not use %s", r.pattern)
 		}
 
-		_, empty := newCluster(t).start("abc", "abc").ready("abc").leader()
+		_, empty := siteCluster(t).start("abc", "abc").ready("abc").leader()
 		s = newSite(t, empty.Handler())
 		s.fails(400, "POST /v1/admin/restore", saved)
 		for _, damaged := range []string{"", "no backup", saved[:len(saved)/2], saved[:len(saved)-1]} {
@@ -110,6 +111,9 @@ func useQueueRoutes(t *testing.T, s *site, node *Node) {
 	s.fails(404, "POST /v1/topics/jobs", "x")
 	s.fails(404, "POST /v1/queues/jobs/take", "")
 	s.ok("PUT /v1/queues/jobs", `{"ack_wait":"5s"}`)
+	listed := parsed[struct{ Queues []json.RawMessage }](s.ok("GET /v1/queues", "")).Queues
+	s.ok("PUT /v1/queues/jobs", string(listed[0]))
+	assert.Contains(t, s.ok("GET /v1/queues/jobs", ""), `"settings":{"name":"jobs","topics":["jobs"],"ack_wait":"5s"`)
 	s.gives(`{"duplicate":false}`, "POST /v1/topics/jobs?id=1&key=k&priority=3", "one")
 	s.gives(`{"duplicate":true}`, "POST /v1/topics/jobs?id=1", "one")
 	first := s.token("jobs")
@@ -150,13 +154,13 @@ func useQueueRoutes(t *testing.T, s *site, node *Node) {
 
 func TestHTTPWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t).start("abc", "abc").ready("abc")
+		c := siteCluster(t).start("abc", "abc").ready("abc")
 		leader, _ := c.leader()
 		s := newSite(t, leader.Handler())
 		s.ok("PUT /v1/kv/before", "")
 		others := slices.DeleteFunc(names("abc"), func(name id) bool { return name == leader.cfg.ID })
 		c.stop(others...)
-		add := s.later("PUT /v1/admin/members/d?address=d:1&timeout=3s", "")
+		add := s.later("PUT /v1/admin/members/d?address=d:1&timeout=3s")
 		assert.Contains(t, s.fails(504, "PUT /v1/kv/unknown?timeout=3s", "", "Idempotency-Key", "1"), "no leader")
 		(<-add).fault(t, 504)
 		for _, request := range []string{
@@ -195,11 +199,11 @@ func TestHTTPWithFullStores(t *testing.T) {
 		s.ok("DELETE /v1/kv/a", "")
 		s.ok("PUT /v1/kv/b", large, "Idempotency-Key", "1")
 
+		s.fails(413, "POST /v1/topics/q", large+large)
 		s.ok("POST /v1/topics/q", large)
 		s.fails(429, "POST /v1/topics/q", large, "Idempotency-Key", "2")
 		s.fails(429, "POST /v1/txn", `{"then":[{"put":{"key":"c"}}],"publish":[{"topic":"q","body":"`+large+`"}]}`)
 		s.fails(404, "GET /v1/kv/c", "")
-		s.fails(413, "POST /v1/topics/q", large+large)
 		s.ok("POST /v1/queues/q/ack/"+s.token("q"), "")
 		s.ok("POST /v1/topics/q", large, "Idempotency-Key", "2")
 		assert.Equal(t, 1, s.depth("q"))
@@ -208,16 +212,16 @@ func TestHTTPWithFullStores(t *testing.T) {
 
 func TestHTTPDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t).start("abc", "abc").ready("abc")
+		c := siteCluster(t).start("abc", "abc").ready("abc")
 		leader, _ := c.leader()
 		s := newSite(t, leader.Handler())
 		s.ok("PUT /v1/queues/q", "")
 		s.ok("PUT /v1/kv/before", "")
-		changes, poll := s.watch(""), s.later("POST /v1/queues/q/take?wait=1h", "")
+		changes, poll := s.watch(""), s.later("POST /v1/queues/q/take?wait=1h")
 		s.raw("GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		synctest.Wait()
 		c.stop(slices.DeleteFunc(names("abc"), func(name id) bool { return name == leader.cfg.ID })...)
-		write := s.later("PUT /v1/kv/unknown", "")
+		write := s.later("PUT /v1/kv/unknown")
 		synctest.Wait()
 
 		begun, stopped := time.Now(), make(chan error)
@@ -237,7 +241,7 @@ func TestHTTPDuringShutdown(t *testing.T) {
 
 func TestHTTPIdempotencyKeyOutlastsLeadersAndRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t).start("abc", "abc").ready("abc")
+		c := siteCluster(t).start("abc", "abc").ready("abc")
 		leader, follower := c.leader()
 		s := newSite(t, follower.Handler())
 		var writes [][3]string // the request, its body and its answer
@@ -356,6 +360,9 @@ func TestHTTPLimitsOfBodies(t *testing.T) {
 		s.fails(413, "PUT /v1/kv/a", strings.Repeat("v", 2<<20))
 		s.fails(413, "POST /v1/topics/q", strings.Repeat("v", 512<<10+1))
 		assert.Contains(t, s.fails(413, "POST /v1/txn", `{"publish":[`+strings.Repeat("{},", 10_000)+"{}]}"), "list")
+		gets := `{"then":[` + strings.Repeat(`{"get":{"key":"a"}},`, 127) + `{"get":{"key":"a"}}]`
+		s.ok("POST /v1/txn", gets+"}")
+		assert.Contains(t, s.fails(400, "POST /v1/txn", gets+`,"else":[{"get":{"key":"a"}}]}`), "129 gets")
 		w := httptest.NewRecorder()
 		node.Handler().ServeHTTP(w, httptest.NewRequest("PUT", "/v1/kv/a", strings.NewReader(strings.Repeat("v", 4<<20+1))))
 		assert.Equal(t, 413, w.Code)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -262,6 +263,8 @@ func (n *Node) transact(c *call) (any, error) {
 	var j txnJSON
 	c.decode(&j)
 	c.require(len(j.If)+len(j.Then)+len(j.Else)+len(j.Publish)+len(j.Ack) > 0, "the transaction is empty")
+	gets := slices.DeleteFunc(slices.Concat(j.Then, j.Else), func(op opJSON) bool { return op.Get == nil })
+	c.require(len(gets) <= maxGets, "the transaction has %d gets, and the limit is %d; read a range", len(gets), maxGets)
 	res, err := n.commitFor(c, kv.Txn{If: c.compares(j.If), Then: convert(j.Then, c.op), Else: convert(j.Else, c.op)}, mq.Batch{
 		Publish: convert(j.Publish, messageJSON.message),
 		Ack:     convert(j.Ack, func(t tokenJSON) mq.Delivery { return mq.Delivery{Queue: t.Queue, Token: t.Token} }),

@@ -3,6 +3,7 @@ package embed
 import (
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http/httptest"
 	"net/url"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/testsize"
 )
@@ -123,7 +125,7 @@ func TestHTTPPagesShowOneRevision(t *testing.T) {
 
 func TestHTTPWatchResumesAfterEachLineOnAnyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, follower := newCluster(t).start("abc", "abc").ready("abc").leader()
+		leader, follower := siteCluster(t).start("abc", "abc").ready("abc").leader()
 		s, other := newSite(t, leader.Handler()), newSite(t, follower.Handler())
 		changes := s.watch("prefix=w/&timeout=1s")
 		s.ok("PUT /v1/kv/outside", "")
@@ -171,7 +173,7 @@ func TestHTTPMaxWaitingLeavesRoomForWork(t *testing.T) {
 		s.ok("HEAD /v1/watch", "")
 		synctest.Wait()
 		require.Zero(t, node.Metrics().Waiting)
-		changes, poll := s.watch(""), s.later("POST /v1/queues/q/take?wait=1m", "")
+		changes, poll := s.watch(""), s.later("POST /v1/queues/q/take?wait=1m")
 		synctest.Wait()
 		assert.Contains(t, s.fails(429, "GET /v1/watch", ""), "MaxWaiting")
 		s.fails(429, "POST /v1/queues/q/take?wait=1s", "")
@@ -202,23 +204,32 @@ func TestHTTPLongPollWhoseCallerLeavesTakesNothing(t *testing.T) {
 	})
 }
 
+// lateLink delays each message by 30 ms.
+type lateLink struct{ coterie.Transport }
+
+func (l lateLink) Send(to id, payload []byte) error {
+	time.AfterFunc(30*time.Millisecond, func() { l.Transport.Send(to, payload) })
+	return nil
+}
+
 func TestHTTPTakeReleasesTheMessagesOfACallerThatHasLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t).start("ab", "ab").ready("ab")
-		leader, _ := c.leader()
+		c := siteCluster(t)
+		c.change = func(cfg *Config) { cfg.Transport = lateLink{cfg.Transport} }
+		leader, _ := c.start("ab", "ab").ready("ab").leader()
 		s := newSite(t, leader.Handler())
 		s.ok("PUT /v1/queues/q", `{"ack_wait":"1h"}`)
-		s.ok("POST /v1/topics/q?delay=100ms", "job")
-		conn := s.raw("POST /v1/queues/q/take?wait=1h HTTP/1.1\r\nHost: localhost\r\n\r\n")
-		synctest.Wait()
+		s.ok("POST /v1/topics/q", "job")
 		before := leader.raft.Metrics().LastIndex
-		c.network.Cut("a", "b")
-		time.Sleep(200 * time.Millisecond)
-		require.Greater(t, leader.raft.Metrics().LastIndex, before, "the take is in the log")
+		conn := s.raw("POST /v1/queues/q/take HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		eventually(t, func() error {
+			if leader.raft.Metrics().LastIndex == before {
+				return errors.New("the take is not in the log")
+			}
+			return nil
+		})
 		conn.Close()
-		synctest.Wait()
-		c.network.Heal("a", "b")
-		assert.Equal(t, "job", parsed[shownMessages](s.ok("POST /v1/queues/q/take?wait=1m", "")).Messages[0].Message["body"])
+		assert.Len(t, parsed[shownMessages](s.ok("POST /v1/queues/q/take?wait=1m", "")).Messages, 1)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -36,11 +37,23 @@ func newSite(t *testing.T, handler http.Handler) *site {
 	return s
 }
 
+// siteCluster lets the bubble outlast its nodes: without a quorum, the session of the queues closes up to 5 s after Shutdown.
+func siteCluster(t *testing.T) *cluster {
+	t.Cleanup(func() { time.Sleep(5 * time.Second) })
+	return newCluster(t)
+}
+
 // singleSite serves a cluster of one node. The function change may be nil.
 func singleSite(t *testing.T, change func(*Config)) (*site, *Node) {
-	c := newCluster(t)
+	c := siteCluster(t)
 	c.change = change
 	node := c.start("a", "a").ready("a").nodes["a"]
+	eventually(t, func() error {
+		if node.machine.queues.Upgrade() != nil {
+			return errors.New("the queues follow their first rules")
+		}
+		return nil
+	})
 	return newSite(t, node.Handler()), node
 }
 
@@ -129,9 +142,9 @@ func (p page) fault(t *testing.T, status int) string {
 }
 
 // later makes a request in the background.
-func (s *site) later(request, body string) <-chan page {
+func (s *site) later(request string) <-chan page {
 	done := make(chan page, 1)
-	go func() { done <- s.do(request, body) }()
+	go func() { done <- s.do(request, "") }()
 	return done
 }
 
