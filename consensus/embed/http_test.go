@@ -28,7 +28,7 @@ func allRoutes(n *Node) []route {
 
 func TestHTTPEveryRouteWorksOnAFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := siteCluster(t).start("abc", "abc").ready("abc")
+		c := newCluster(t).start("abc", "abc").ready("abc")
 		leader, follower := c.leader()
 		var used sync.Map
 		mux, handler := http.NewServeMux(), follower.Handler()
@@ -67,7 +67,7 @@ func TestHTTPEveryRouteWorksOnAFollower(t *testing.T) {
 			assert.True(t, ok, "the test does not use %s", r.pattern)
 		}
 
-		_, empty := siteCluster(t).start("abc", "abc").ready("abc").leader()
+		_, empty := newCluster(t).start("abc", "abc").ready("abc").leader()
 		s = newSite(t, empty.Handler())
 		s.fails(400, "POST /v1/admin/restore", saved)
 		for _, damaged := range []string{"", "no backup", saved[:len(saved)/2], saved[:len(saved)-1]} {
@@ -154,7 +154,7 @@ func useQueueRoutes(t *testing.T, s *site, node *Node) {
 
 func TestHTTPWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := siteCluster(t).start("abc", "abc").ready("abc")
+		c := newCluster(t).start("abc", "abc").ready("abc")
 		leader, _ := c.leader()
 		s := newSite(t, leader.Handler())
 		s.ok("PUT /v1/kv/before", "")
@@ -212,7 +212,7 @@ func TestHTTPWithFullStores(t *testing.T) {
 
 func TestHTTPDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := siteCluster(t).start("abc", "abc").ready("abc")
+		c := newCluster(t).start("abc", "abc").ready("abc")
 		leader, _ := c.leader()
 		s := newSite(t, leader.Handler())
 		s.ok("PUT /v1/queues/q", "")
@@ -241,7 +241,7 @@ func TestHTTPDuringShutdown(t *testing.T) {
 
 func TestHTTPIdempotencyKeyOutlastsLeadersAndRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := siteCluster(t).start("abc", "abc").ready("abc")
+		c := newCluster(t).start("abc", "abc").ready("abc")
 		leader, follower := c.leader()
 		s := newSite(t, follower.Handler())
 		var writes [][3]string // the request, its body and its answer

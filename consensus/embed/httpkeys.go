@@ -300,7 +300,9 @@ func (n *Node) watch(c *call) (any, error) {
 	out := json.NewEncoder(c)
 	_ = out.Encode(object{"type": "begin", "resume": fmt.Sprintf("%d.%d", from, skip)}) // a caller that has left ends c.ctx
 	at, seen := from, uint64(0)
-	for e, err := range n.keys.Watch(c.ctx, span, from) {
+	// On a node without a leader the watch ends, so that the caller goes to another node.
+	keys, _ := kv.NewClient(kv.ClientConfig{Replica: n.replica, LeaderTimeout: 5 * n.cfg.ElectionTimeout}) // the config is valid
+	for e, err := range keys.Watch(c.ctx, span, from) {
 		if err != nil {
 			_, fault := describe(cmp.Or(n.stopping(), err))
 			_ = out.Encode(object{"type": "error", "error": fault.Error, "code": fault.Code})

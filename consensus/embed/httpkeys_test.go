@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -125,7 +126,7 @@ func TestHTTPPagesShowOneRevision(t *testing.T) {
 
 func TestHTTPWatchResumesAfterEachLineOnAnyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader, follower := siteCluster(t).start("abc", "abc").ready("abc").leader()
+		leader, follower := newCluster(t).start("abc", "abc").ready("abc").leader()
 		s, other := newSite(t, leader.Handler()), newSite(t, follower.Handler())
 		changes := s.watch("prefix=w/&timeout=1s")
 		s.ok("PUT /v1/kv/outside", "")
@@ -142,6 +143,23 @@ func TestHTTPWatchResumesAfterEachLineOnAnyNode(t *testing.T) {
 			assert.Equal(t, lines[i:], resumed.rest(), position)
 			position = line.Resume
 		}
+	})
+}
+
+func TestHTTPWatchOutlastsAnElectionButNotItsCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("abc", "abc").ready("abc")
+		leader, follower := c.leader()
+		s := newSite(t, follower.Handler())
+		changes := s.watch("")
+		c.stop(leader.cfg.ID)
+		time.Sleep(time.Minute)
+		s.ok("PUT /v1/kv/a", "")
+		assert.Equal(t, "1.1", changes.next().Resume)
+		c.stop(slices.DeleteFunc(follower.others(), func(name id) bool { return name == leader.cfg.ID })...)
+		cut := time.Now()
+		assert.Equal(t, []watchLine{{Type: "error", Code: "unavailable"}}, changes.rest())
+		assert.Less(t, time.Since(cut), 12*time.Second)
 	})
 }
 
@@ -214,7 +232,7 @@ func (l lateLink) Send(to id, payload []byte) error {
 
 func TestHTTPTakeReleasesTheMessagesOfACallerThatHasLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := siteCluster(t)
+		c := newCluster(t)
 		c.change = func(cfg *Config) { cfg.Transport = lateLink{cfg.Transport} }
 		leader, _ := c.start("ab", "ab").ready("ab").leader()
 		s := newSite(t, leader.Handler())

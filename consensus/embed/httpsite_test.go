@@ -37,15 +37,9 @@ func newSite(t *testing.T, handler http.Handler) *site {
 	return s
 }
 
-// siteCluster lets the bubble outlast its nodes: without a quorum, the session of the queues closes up to 5 s after Shutdown.
-func siteCluster(t *testing.T) *cluster {
-	t.Cleanup(func() { time.Sleep(5 * time.Second) })
-	return newCluster(t)
-}
-
 // singleSite serves a cluster of one node. The function change may be nil.
 func singleSite(t *testing.T, change func(*Config)) (*site, *Node) {
-	c := siteCluster(t)
+	c := newCluster(t)
 	c.change = change
 	node := c.start("a", "a").ready("a").nodes["a"]
 	eventually(t, func() error {

@@ -50,7 +50,7 @@ type onceTable struct {
 	bytes   int
 }
 
-// apply returns the stored answer of a key, or runs the command. A refusal has changed nothing, so it is not stored.
+// apply returns the stored answer of a key, or runs the command. If run reports a refusal, nothing is stored.
 func (t *onceTable) apply(key onceKey, command []byte, now time.Time, run func() (answer []byte, refused bool)) []byte {
 	for len(t.records) > 0 {
 		oldest := t.records[0]
