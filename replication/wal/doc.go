@@ -1,7 +1,7 @@
 // Package wal is a write-ahead log on disk for the state that a node must remember across a crash.
 //
 // [Log] is a coterie.Journal in a folder of segment files. Its streams let many journals share one file and one sync.
-// [Snapshots] is a folder for state that is too big for a journal.
+// [Snapshots] is a folder for state that is too big for a journal. [Inspect] reads a stopped log and changes nothing.
 //
 // Use it for protocols that run on transport/host or consensus, with one Log for each process and one stream for each
 // protocol. Use it by itself wherever an append must be durable on return. Do not use it as a database. Records are

@@ -7,7 +7,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// ErrLocked is returned by Open when the log is open already, in another process or in this one. Close it there first.
+// ErrLocked is returned by Open and Inspect when the log is open already, in another process or in this one. Close it there first.
 var ErrLocked = errors.New("wal: the log is open elsewhere")
 
 // ErrPoisoned is returned by every Append and Keep after a failed write or sync, because the content of the disk is

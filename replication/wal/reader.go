@@ -145,26 +145,29 @@ func readFull(f vfs.File, b []byte, off int64) error {
 	return err
 }
 
-// remains looks through the rest of a segment: clean tells that it is all zeros, and mark where the first sound mark
-// stands, 0 for none. A mark says that all before it was durable when it was written.
-func remains(f vfs.File, salt uint64, from, end int64) (clean bool, mark int64, err error) {
+// remains looks through the rest of a segment. Only zeros follow the offset written. The first sound mark stands at the
+// offset mark, 0 for none. A mark says that all before it was durable when it was written.
+func remains(f vfs.File, salt uint64, from, end int64) (written, mark int64, err error) {
 	needle := binary.LittleEndian.AppendUint64(nil, salt)
 	size := min(windowSize, end-from)
 	buf, zeros := make([]byte, size), make([]byte, size)
-	clean = true
+	written = from
 	for from < end {
 		b := buf[:min(int64(len(buf)), end-from)]
 		if err := readFull(f, b, from); err != nil {
-			return false, 0, err
+			return 0, 0, err
 		}
-		clean = clean && bytes.Equal(b, zeros[:len(b)])
+		clean := bytes.Equal(b, zeros[:len(b)])
+		if !clean {
+			written = from + int64(len(bytes.TrimRight(b, "\x00")))
+		}
 		for i := 0; !clean; {
 			k := bytes.Index(b[i:], needle)
 			if k < 0 {
 				break
 			}
 			if i += k; i >= headSize && isMark(b[i-headSize:], salt, from+int64(i-headSize)) {
-				return false, from + int64(i-headSize), nil
+				return written, from + int64(i-headSize), nil
 			}
 			i++
 		}
@@ -173,5 +176,5 @@ func remains(f vfs.File, salt uint64, from, end int64) (clean bool, mark int64, 
 		}
 		from += int64(len(b) - markSize + 1) // a mark may lie across two windows
 	}
-	return clean, 0, nil
+	return written, 0, nil
 }

@@ -49,11 +49,14 @@ func Open(cfg Config) (*Log, error) {
 
 // recover reads the folder and makes the head ready. Nobody else knows the log yet, so no lock is needed.
 func (l *Log) recover() error {
-	segments, err := l.listSegments()
+	if err := l.sweep(); err != nil {
+		return fmt.Errorf("wal: %w", err)
+	}
+	end, err := l.scan()
 	if err != nil {
 		return err
 	}
-	if len(segments) == 0 {
+	if len(l.segments) == 0 {
 		h, err := l.newHead(header{number: 1, size: min(firstSegmentSize, l.cfg.SegmentSize)})
 		if err != nil {
 			return fmt.Errorf("wal: %w", err)
@@ -61,15 +64,10 @@ func (l *Log) recover() error {
 		l.install(h)
 		return nil
 	}
-	for i, seg := range segments[:len(segments)-1] {
-		if err := l.scanFull(seg, segments[i+1]); err != nil {
-			return err
-		}
+	l.recovered.Segments = len(l.segments)
+	if err := l.mend(end); err != nil {
+		return fmt.Errorf("wal: %w", err)
 	}
-	if err := l.scanHead(segments[len(segments)-1]); err != nil {
-		return err
-	}
-	l.recovered.Segments = len(segments)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.streams {
@@ -79,7 +77,44 @@ func (l *Log) recover() error {
 	return l.removeUnneeded()
 }
 
-// listSegments sweeps leftovers away, reads all headers and checks that they belong together.
+// sweep removes unfinished segments.
+func (l *Log) sweep() error {
+	names, err := l.fs.List(l.cfg.Dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if _, ok := segmentNumber(strings.TrimSuffix(name, tmpSufx)); ok && strings.HasSuffix(name, tmpSufx) {
+			if err := l.fs.Remove(filepath.Join(l.cfg.Dir, name)); err != nil {
+				return err
+			}
+		}
+	}
+	// The names seen may be in memory only, if the process before died between a rename and its sync.
+	return l.fs.SyncDir(l.cfg.Dir)
+}
+
+// ending describes the end of the last segment.
+type ending struct {
+	settled int64 // offset of the last batch
+	torn    int64 // bytes from the end of the records to the last byte that is not zero
+}
+
+// scan reads and checks all segments, and writes nothing. After an error the streams have the records before the fault.
+func (l *Log) scan() (ending, error) {
+	segments, err := l.listSegments()
+	if err != nil || len(segments) == 0 {
+		return ending{}, err
+	}
+	for i, seg := range segments[:len(segments)-1] {
+		if err := l.scanFull(seg, segments[i+1]); err != nil {
+			return ending{}, err
+		}
+	}
+	return l.scanHead(segments[len(segments)-1])
+}
+
+// listSegments reads all headers and checks that they belong together.
 func (l *Log) listSegments() ([]*segment, error) {
 	names, err := l.fs.List(l.cfg.Dir)
 	if err != nil {
@@ -90,15 +125,6 @@ func (l *Log) listSegments() ([]*segment, error) {
 		if number, ok := segmentNumber(name); ok {
 			numbers = append(numbers, number)
 		}
-		if _, ok := segmentNumber(strings.TrimSuffix(name, tmpSufx)); ok && strings.HasSuffix(name, tmpSufx) {
-			if err := l.fs.Remove(filepath.Join(l.cfg.Dir, name)); err != nil {
-				return nil, fmt.Errorf("wal: %w", err)
-			}
-		}
-	}
-	// The names seen may be in memory only, if the process before died between a rename and its sync.
-	if err := l.fs.SyncDir(l.cfg.Dir); err != nil {
-		return nil, fmt.Errorf("wal: %w", err)
 	}
 	slices.Sort(numbers)
 	segments := make([]*segment, len(numbers))
@@ -137,6 +163,9 @@ func (l *Log) readHeader(number uint64) (*segment, error) {
 	if h.number != number {
 		return nil, &CorruptionError{Segment: path, Reason: fmt.Sprintf("the header is of segment %d", h.number)}
 	}
+	if l.anyOwner {
+		l.cfg.Owner, l.anyOwner = h.owner, false
+	}
 	if h.owner != l.cfg.Owner {
 		return nil, &OwnerError{Dir: l.cfg.Dir, Owner: h.owner, Want: l.cfg.Owner}
 	}
@@ -160,51 +189,52 @@ func (l *Log) scanFull(seg, next *segment) error {
 }
 
 // scanHead reads the last segment and makes it the head. Its records end at zeros, or where the last batch was torn.
-func (l *Log) scanHead(seg *segment) error {
+func (l *Log) scanHead(seg *segment) (ending, error) {
 	f, err := l.fs.Open(seg.path)
 	if err != nil {
-		return fmt.Errorf("wal: %w", err)
+		return ending{}, fmt.Errorf("wal: %w", err)
 	}
 	l.head.f = f
 	size, err := f.Size()
 	if err != nil {
-		return fmt.Errorf("wal: %w", err)
+		return ending{}, fmt.Errorf("wal: %w", err)
 	}
-	if size < seg.size {
-		return &CorruptionError{seg.path, size, fmt.Sprintf("the file was cut: it had %d bytes before it was used", seg.size)}
-	}
-	s := scanner{log: l, seg: seg, r: newReader(f, seg.salt, seg.size, false)}
-	var bad *recordError
-	if err := s.run(); err != nil && (!errors.As(err, &bad) || s.meaning) {
-		return corrupt(seg.path, err)
-	}
+	s := scanner{log: l, seg: seg, r: newReader(f, seg.salt, min(size, seg.size), false)}
+	err = s.run()
 	seg.end = s.r.off
-	clean, mark, err := remains(f, seg.salt, seg.end, seg.size)
+	if size < seg.size {
+		return ending{}, &CorruptionError{seg.path, size, fmt.Sprintf("the file was cut: it had %d bytes before it was used", seg.size)}
+	}
+	var bad *recordError
+	if err != nil && (!errors.As(err, &bad) || s.meaning) {
+		return ending{}, corrupt(seg.path, err)
+	}
+	written, mark, err := remains(f, seg.salt, seg.end, seg.size)
 	if err != nil {
-		return corrupt(seg.path, err)
+		return ending{}, corrupt(seg.path, err)
 	}
 	if mark > 0 {
 		reason := "zeros"
 		if bad != nil {
 			reason = bad.reason
 		}
-		return &CorruptionError{seg.path, seg.end, fmt.Sprintf("%s, but it was durable before the mark at %d was written", reason, mark)}
-	}
-	if err := settle(f, s.settled, seg.end); err != nil {
-		return fmt.Errorf("wal: %w", err)
+		return ending{}, &CorruptionError{seg.path, seg.end, fmt.Sprintf("%s, but it was durable before the mark at %d was written", reason, mark)}
 	}
 	l.segments = append(l.segments, seg)
 	l.head = head{seg: seg, f: f, off: seg.end, chain: s.r.chain, durable: true, marked: s.marked}
-	if clean {
-		return nil
+	return ending{settled: s.settled, torn: written - seg.end}, nil
+}
+
+// mend makes the records of the head durable, and cuts a torn tail.
+func (l *Log) mend(end ending) error {
+	seg := l.head.seg
+	if err := settle(l.head.f, end.settled, seg.end); err != nil || end.torn == 0 {
+		return err
 	}
 	l.recovered.Torn = &TornTail{Segment: seg.path, Offset: seg.end}
 	l.cfg.Logger.Warn("wal: cut a torn tail", "segment", seg.path, "offset", seg.end)
 	// The bytes behind the end stay there, unread forever: the next segment says where this one ends.
-	if err := l.roll(0); err != nil {
-		return fmt.Errorf("wal: %w", err)
-	}
-	return nil
+	return l.roll(0)
 }
 
 // settle makes the last batch durable by writing it again. The batch may be in the system's cache only. After a failed

@@ -74,6 +74,8 @@ type Log struct {
 	lock io.Closer
 	root *Stream
 
+	anyOwner bool // the first header that is read sets cfg.Owner
+
 	mu        sync.Mutex   // guards all below
 	idle      sync.Cond    // hears of the end of busy, removing and reading
 	turn      [2]sync.Cond // waiting for a batch, by its number's parity: a batch wakes its own appenders only
