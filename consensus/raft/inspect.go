@@ -1,0 +1,143 @@
+package raft
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/snap"
+	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/wal"
+)
+
+// Inspection describes the folder of a stopped node. If the log is damaged, it describes the records before the damage.
+type Inspection struct {
+	ID            coterie.NodeID // the owner of the log
+	Members       Membership     // the newest configuration in the log, committed or not; release 1 stored no Identity
+	Term          uint64         // the newest term that the node has seen
+	LastIndex     uint64         // the index of the last entry, committed or not
+	LastTerm      uint64         // the term of the last entry
+	SnapshotIndex uint64         // the last index that the snapshot covers; 0 without a snapshot
+	DiskLost      bool           // the node began with an empty or older disk, and has not caught up
+	TornBytes     int64          // an unfinished write at the end of the log; a start cuts it, so it is no damage
+	Damage        []string       // the reasons why Start refuses the folder, each with its file; empty for a sound folder
+}
+
+// Inspect reads the Config.Dir of a stopped node. It creates and changes no file, so the folder may be read-only. A node cannot
+// start on the folder during the call.
+//
+// It reads the whole journal into memory, as Start does, and compares the snapshot with its size and checksum in constant memory.
+// It runs no state machine. Damage is no error. These are the errors:
+//   - fs.ErrNotExist: the folder is missing, or is no folder of a Raft node.
+//   - [wal.ErrLocked]: a node runs on the folder.
+//   - *coterie.FormatError: a newer version has written the folder.
+//   - fs.ErrPermission: the process may not read a file.
+func Inspect(dir string) (Inspection, error) {
+	logDir, snapshotDir := filepath.Join(dir, "log"), filepath.Join(dir, "snapshots")
+	files := wal.InspectSnapshots(snapshotDir)
+	c, _ := NewCore(Config{ID: "unknown", Join: true, Seed: 1}) // the config is valid
+	var in Inspection
+	log, logErr := wal.Inspect(logDir)
+	if logErr == nil {
+		defer func() { _ = log.Close() }() // read only: nothing is lost
+		in.ID, in.TornBytes, c.cfg.ID = log.Owner, log.TornBytes, log.Owner
+		logErr = c.replayStopped(log, logDir)
+	} else if !errors.Is(logErr, fs.ErrNotExist) {
+		return in, logErr
+	}
+	in.Members, in.Term, in.LastIndex, in.LastTerm = c.conf.clone(), c.term, c.log.last(), c.log.lastTerm()
+	in.SnapshotIndex, in.DiskLost = c.base.index, c.folder.lost != 0
+
+	names, listErr := files.Names()
+	if errors.Is(listErr, fs.ErrNotExist) {
+		listErr = nil // Start makes the folder
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == settingsFile || strings.HasPrefix(name, kindPrefix) })
+	if c.saves == 0 && len(names) > 0 && (log == nil || logErr == nil) {
+		logErr = fmt.Errorf("%s: %w, but there are snapshots: %q", logDir, consensus.ErrLogMissing, names)
+	} else if log == nil || errors.Is(logErr, errNoRaft) {
+		return Inspection{}, fmt.Errorf("raft: %s is no folder of a Raft node; give the Config.Dir of the node: %w", dir, logErr)
+	}
+	snapshotErr := checkSnapshot(files, snapshotDir, c.base)
+	if logErr != nil && errors.Is(snapshotErr, fs.ErrNotExist) {
+		snapshotErr = nil // a record behind the damage may have replaced the snapshot
+	}
+	for _, err := range []error{logErr, listErr, snapshotErr, checkSettings(files, snapshotDir)} {
+		if _, newer := errors.AsType[*coterie.FormatError](err); newer || errors.Is(err, fs.ErrPermission) {
+			return Inspection{}, err
+		} else if err != nil {
+			in.Damage = append(in.Damage, err.Error())
+		}
+	}
+	return in, nil
+}
+
+// The runtime of a replica keeps these files beside the snapshots.
+const settingsFile, kindPrefix = "settings", "kind-"
+
+var errNoRaft = fmt.Errorf("its log is of another protocol%.0w", fs.ErrNotExist)
+
+// replayStopped replays and boots the Core. It turns a panic into an error, as the host of a Node does.
+func (c *Core) replayStopped(log *wal.Inspection, dir string) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%s: %v", dir, p)
+		}
+	}()
+	err = log.Replay(func(record []byte) error {
+		err := c.Replay(record)
+		if _, newer := errors.AsType[*coterie.FormatError](err); err != nil && !newer && c.saves == 0 {
+			return errNoRaft
+		} else if err != nil {
+			return fmt.Errorf("%s: %w", dir, err)
+		}
+		return nil
+	})
+	if err == nil && c.saves > 0 {
+		c.boot(time.Time{})
+	}
+	return err
+}
+
+// checkSnapshot compares the snapshot with its record. Of the content it judges only the format byte.
+func checkSnapshot(files *wal.Snapshots, dir string, b base) error {
+	if b.snapshot.Name == "" {
+		return nil
+	}
+	folder := snap.Folder{Files: files, Package: dir, Corrupt: fmt.Errorf("%s: corrupt snapshot", dir)}
+	return folder.Load(snap.File(b.snapshot), func(r io.Reader) error {
+		err := consensus.NewMachine(consensus.MachineConfig{StateMachine: nothing{}}).Restore(b.index, io.LimitReader(r, 1))
+		if _, newer := errors.AsType[*coterie.FormatError](err); newer {
+			return err
+		}
+		return nil
+	})
+}
+
+// checkSettings decodes the stored settings of the state machine, if there are any.
+func checkSettings(files *wal.Snapshots, dir string) error {
+	file, err := files.Open(settingsFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }() // read only: nothing is lost
+	content, readErr := io.ReadAll(file)
+	r := wire.NewReader(content)
+	_, err = r.Format(1, "settings")
+	replica.ReadSettings(&r)
+	if err = cmp.Or(readErr, err, r.Done()); err != nil {
+		return fmt.Errorf("%s: %w", filepath.Join(dir, settingsFile), err)
+	}
+	return nil
+}
