@@ -25,7 +25,8 @@ type founder struct {
 }
 
 // Found lets a node with Config.Join begin a cluster of Config.Voters. The node campaigns at once. The permission lasts for one
-// election time-out, so repeat the call until there is a leader. A node that has a log, or is missing from Voters, ignores it.
+// election time-out, or until a restart, so repeat the call until there is a leader. A campaign that began in time may still win.
+// A node that has a log, or is missing from Voters, ignores the call.
 //
 // Call it on one node, and only while every voter is known to have an empty log: the others vote for the founder,
 // although they have Config.Join.
@@ -50,6 +51,13 @@ func (c *Core) Found(now time.Time) error {
 
 // mayCampaign reports false for a node with Config.Join that would found a cluster without permission.
 func (c *Core) mayCampaign() bool { return !c.cfg.join || !c.founding() || c.now < c.founder.until }
+
+// syncsFirst reports whether the next entries for a peer must wait for this leader's sync: they begin a cluster that Found has
+// permitted. Otherwise a crash could leave the first entry only on a node that has not voted. That node cannot campaign, and its
+// entry forbids another call of Found.
+func (c *Core) syncsFirst(p *peer) bool {
+	return p.next == 1 && c.cfg.founders != nil && c.group() == 0
+}
 
 // settler is a node that belongs to a cluster.
 type settler struct {

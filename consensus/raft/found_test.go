@@ -1,11 +1,19 @@
 package raft
 
 import (
+	"errors"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/sim"
+	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
 // TestWipedMajorityFoundsNoSecondCluster: b and c lose their disks. They wait for the cluster of a, also while a is silent, until a
@@ -57,4 +65,179 @@ func TestSilentVoterDelaysNoFounder(t *testing.T) {
 	g.cut["a"] = true
 	g.advance(2 * testTimeout)
 	require.NotEmpty(t, g.nodes["b"].leader)
+}
+
+func joining(cfg *Config) { cfg.Join = true }
+
+func (m *member) found() {
+	require.NoError(m.g.t, m.Found(m.g.now))
+	m.ready()
+}
+
+// requireNoCluster lets much time pass, and demands that no node has an entry.
+func (g *group) requireNoCluster() {
+	g.t.Helper()
+	g.advance(30 * testTimeout)
+	for id, m := range g.nodes {
+		require.Zero(g.t, m.log.last(), id)
+		require.Empty(g.t, m.leader, id)
+	}
+}
+
+func TestJoiningNodesWaitForFound(t *testing.T) {
+	for _, size := range []int{1, 2, 3, 5} {
+		g := newGroup(t, size, joining)
+		g.requireNoCluster()
+		a := g.nodes["a"]
+		a.found()
+		g.advance(testTimeout / 10)
+		require.Equal(t, Leader, a.role, "it campaigns at once")
+		g.commit("x")
+		g.advance(testTimeout)
+		for id, m := range g.nodes {
+			require.Equal(t, []string{"x"}, m.applied, id)
+			require.Equal(t, a.group(), m.group(), id)
+			require.Equal(t, g.ids, m.conf.Voters(), id)
+			require.Zero(t, m.metrics.DiskLosses+m.metrics.LostDisks, id)
+		}
+	}
+}
+
+func TestPermissionToFoundLapses(t *testing.T) {
+	for name, end := range map[string]func(g *group){
+		"time":    func(g *group) { g.advance(testTimeout) },
+		"restart": func(g *group) { g.nodes["a"].crash() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newGroup(t, 3, joining)
+			g.cut["a"] = true
+			g.nodes["a"].found()
+			g.advance(testTimeout / 10)
+			end(g)
+			g.cut["a"] = false
+			g.requireNoCluster()
+			g.nodes["a"].found()
+			g.commit("x")
+		})
+	}
+}
+
+// The founder crashes before the sync of its first entry, and reaches only b. Node b has not voted, so it could not campaign with
+// that entry. The entry would also forbid another call of Found.
+func TestFounderLosesItsFirstEntry(t *testing.T) {
+	g := newGroup(t, 3, joining)
+	a, b := g.nodes["a"], g.nodes["b"]
+	g.lose = func(m mail) bool {
+		a.hung = a.hung || m.kind() == kindVoteReply && !m.decode().pre && m.from == "c"
+		return m.to == "b" && m.kind() == kindVote || m.to == "c" && m.kind() == kindAppend
+	}
+	a.found()
+	g.advance(testTimeout / 10)
+	require.Equal(t, Leader, a.role)
+	a.crash()
+	g.lose = nil
+	require.Zero(t, a.log.last())
+	require.Zero(t, b.log.last())
+	g.advance(testTimeout)
+	a.found()
+	g.commit("x")
+}
+
+func TestFoundIsIgnored(t *testing.T) {
+	t.Run("by a node with a log", func(t *testing.T) {
+		g := newGroup(t, 3, joining)
+		g.nodes["a"].found()
+		g.commit("x")
+		b := g.nodes["b"]
+		b.cfg.Voters = map[coterie.NodeID]string{"b": ""}
+		b.crash()
+		before, records := b.Metrics(), len(b.journal)
+		b.found()
+		b.Tick(g.now)
+		require.Equal(t, before, b.Metrics())
+		require.Len(t, b.journal, records)
+	})
+	t.Run("by a node that is no voter", func(t *testing.T) {
+		g := newGroup(t, 3, func(cfg *Config) { cfg.Join, cfg.Voters = true, map[coterie.NodeID]string{"b": "", "c": ""} })
+		g.nodes["a"].found()
+		g.requireNoCluster()
+	})
+}
+
+// A caller may hold outdated answers. The wiped majority still founds no second cluster beside a voter that has data.
+func TestFoundYieldsToAnExistingCluster(t *testing.T) {
+	g := newGroup(t, 3, joining)
+	a, b, c := g.nodes["a"], g.nodes["b"], g.nodes["c"]
+	a.found()
+	g.commit("x")
+	b.wipe()
+	c.wipe()
+	for _, m := range []*member{a, b, c} {
+		m.crash()
+	}
+	for range 30 {
+		g.advance(testTimeout / 2)
+		b.found()
+	}
+	require.Zero(t, b.metrics.Campaigns)
+}
+
+// TestSwarmOfFounders begins with empty nodes that have Join. One node repeats Found while all nodes are empty, as a program does.
+// Messages are lost, and nodes restart. The invariants of figure 3 hold throughout, and all nodes end as voters of one cluster.
+func TestSwarmOfFounders(t *testing.T) {
+	simtest.Seeds(t, testsize.N(100, 10_000), func(t *testing.T, seed uint64) {
+		o := drawOptions(seed, 1+int(seed%5))
+		o.join, o.witness, o.changes, o.NoFaults, o.Length = true, false, false, true, time.Second
+		o.Link = &sim.Link{Loss: 0.3 * float64(seed%7) / 6, Duplicate: 0.1, Reorder: 0.2}
+		s := newSimCluster(o)
+		founder := s.AnyID()
+		var repeat func()
+		repeat = func() {
+			if !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.log.last() > 0 }) {
+				s.nodes[founder].do(func(now time.Time, c *Core) { require.NoError(t, c.Found(now)) })
+			}
+			s.After(swarmTimeout/2, repeat)
+		}
+		s.After(0, repeat)
+		for range s.Rand.IntN(8) { // the founding takes a few milliseconds
+			at, down := time.Duration(s.Rand.ExpFloat64()*float64(10*time.Millisecond)), time.Duration(s.Rand.Int64N(int64(swarmTimeout)))
+			s.After(at, func() { s.CrashFor(s.AnyID(), down) })
+		}
+		whole := func() bool {
+			return s.formed() && !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.group() == 0 || !n.core.mayLead })
+		}
+		if err := s.RunUntil(whole, 200*swarmTimeout); err != nil {
+			t.Fatal(err, s.describe())
+		}
+		for _, n := range s.order {
+			require.Equal(t, s.order[0].core.group(), n.core.group())
+			require.Equal(t, s.IDs, n.core.conf.Voters())
+		}
+		require.NoError(t, s.simulate())
+	})
+}
+
+func TestNodeFounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := transport.NewNetwork(transport.NetworkConfig{})
+		voters := map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
+		nodes := map[coterie.NodeID]*Node{}
+		for id := range voters {
+			link := network.Join(id)
+			n, err := Start(Config{ID: id, Voters: voters, Join: true, Dir: t.TempDir(), Transport: link, StateMachine: nothing{}})
+			require.NoError(t, err)
+			defer func() { require.NoError(t, errors.Join(n.Close(), link.Close())) }()
+			nodes[id] = n
+		}
+		time.Sleep(time.Minute)
+		for _, n := range nodes {
+			require.Zero(t, n.Metrics().Term)
+		}
+		require.NoError(t, nodes["b"].Found(t.Context()))
+		time.Sleep(time.Second)
+		_, err := nodes["b"].Propose(t.Context(), []byte("x"))
+		require.NoError(t, err)
+		require.NoError(t, nodes["c"].Close())
+		require.ErrorIs(t, nodes["c"].Found(t.Context()), coterie.ErrClosed)
+	})
 }

@@ -123,7 +123,11 @@ func (c *Core) feed(p *peer) {
 		// A witness must know that it is one when it gets entries without data: entries before its membership keep theirs.
 		b := c.encodeAppend(p.next-1, p.witness && p.next > p.since)
 		c.traceAppend(b.payload, p.id)
-		c.out.SendEarly(p.id, b.payload)
+		if c.syncsFirst(p) {
+			c.out.Send(p.id, b.payload)
+		} else {
+			c.out.SendEarly(p.id, b.payload)
+		}
 		p.told, p.committed = true, min(c.committed, b.last)
 		if p.mode == probing {
 			p.asked = true

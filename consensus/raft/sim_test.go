@@ -56,6 +56,7 @@ type simOptions struct {
 	bugs    bugs
 	config  func(*Config)
 	witness bool
+	join    bool              // all nodes have Config.Join, so the cluster begins by Found
 	changes bool              // members change
 	unlike  bool              // one node has another setting of LeaseReads
 	script  func(*simCluster) // more that goes wrong
@@ -105,7 +106,7 @@ func newSimCluster(o simOptions) *simCluster {
 	}
 	s.inv.init(s)
 	for _, id := range s.IDs {
-		s.add(id, false)
+		s.add(id, o.join)
 	}
 	s.Invariant("figure 3", func(*sim.World) error { return s.inv.check() })
 	return s
