@@ -1,21 +1,18 @@
 package raft
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
-	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/wal"
 )
 
@@ -61,7 +58,7 @@ func Inspect(dir string) (Inspection, error) {
 	if errors.Is(listErr, fs.ErrNotExist) {
 		listErr = nil // Start makes the folder
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return name == settingsFile || strings.HasPrefix(name, kindPrefix) })
+	names = slices.DeleteFunc(names, replica.IsLabel)
 	if c.saves == 0 && len(names) > 0 && (log == nil || logErr == nil) {
 		logErr = fmt.Errorf("%s: %w, but there are snapshots: %q", logDir, consensus.ErrLogMissing, names)
 	} else if log == nil || errors.Is(logErr, errNoRaft) {
@@ -80,9 +77,6 @@ func Inspect(dir string) (Inspection, error) {
 	}
 	return in, nil
 }
-
-// The runtime of a replica keeps these files beside the snapshots.
-const settingsFile, kindPrefix = "settings", "kind-"
 
 var errNoRaft = fmt.Errorf("its log is of another protocol%.0w", fs.ErrNotExist)
 
@@ -125,19 +119,8 @@ func checkSnapshot(files *wal.Snapshots, dir string, b base) error {
 
 // checkSettings decodes the stored settings of the state machine, if there are any.
 func checkSettings(files *wal.Snapshots, dir string) error {
-	file, err := files.Open(settingsFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	defer func() { _ = file.Close() }() // read only: nothing is lost
-	content, readErr := io.ReadAll(file)
-	r := wire.NewReader(content)
-	_, err = r.Format(1, "settings")
-	replica.ReadSettings(&r)
-	if err = cmp.Or(readErr, err, r.Done()); err != nil {
-		return fmt.Errorf("%s: %w", filepath.Join(dir, settingsFile), err)
+	if _, err := replica.LoadSettings(files); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s: the file of the settings: %w", dir, err)
 	}
 	return nil
 }

@@ -47,6 +47,9 @@ type label struct {
 	content []byte
 }
 
+// IsLabel reports whether a file beside the snapshots is a label.
+func IsLabel(name string) bool { return name == settingsFile || strings.HasPrefix(name, kindPrefix) }
+
 // storeLabels stores the missing labels once the state machine has accepted data of the folder. Before that the journal may
 // be empty, and an earlier release would refuse the files beside it.
 func (a *Applier) storeLabels() {

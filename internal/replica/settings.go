@@ -100,7 +100,7 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 	}
 	own, stored := Settings(a.cfg.Machine.Settings()), Settings{}
 	if len(others) < len(names) {
-		if stored, err = a.loadSettings(); err != nil {
+		if stored, err = LoadSettings(a.cfg.Folder.Files); err != nil {
 			return nil, fmt.Errorf("%s: stored settings: %w; if the file %q in the folder of the snapshots is damaged, remove it, "+
 				"and start with the former settings", a.cfg.Folder.Package, err, settingsFile)
 		}
@@ -116,8 +116,9 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 	return others, nil
 }
 
-func (a *Applier) loadSettings() (Settings, error) {
-	file, err := a.cfg.Folder.Files.Open(settingsFile)
+// LoadSettings reads the stored settings. Without them the error is fs.ErrNotExist.
+func LoadSettings(files coterie.Snapshots) (Settings, error) {
+	file, err := files.Open(settingsFile)
 	if err != nil {
 		return nil, err
 	}
