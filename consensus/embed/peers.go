@@ -29,7 +29,7 @@ type question struct {
 
 // report is the state of a node.
 type report struct {
-	Empty      bool             // the node has no log, and no leader has found it
+	Empty      bool             // the node has no log
 	Found      bool             // Config.Found
 	Peers      []coterie.NodeID // the names in Config.Peers, sorted
 	Members    []coterie.NodeID // the members of its cluster
@@ -76,8 +76,10 @@ func (n *Node) servePeers() *peers {
 
 func (n *Node) report(ctx context.Context) (report, error) {
 	m, err := n.look(ctx)
+	// A lone peer can ask nobody, so it believes any leader. Among several peers that leader could be a founder that has crashed.
+	found := len(n.cfg.Peers) == 1 && (m.Leader != "" || m.DiskLost)
 	r := report{
-		Empty: m.LastIndex == 0 && m.Leader == "" && !m.DiskLost, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)),
+		Empty: m.LastIndex == 0 && !found, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)),
 		Applied: n.raft.Status().Applied,
 	}
 	for _, member := range m.Members.Members {

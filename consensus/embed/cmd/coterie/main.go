@@ -30,6 +30,7 @@ func commands() []command {
 	return []command{
 		{"serve", "", "run a node; -dev runs one in memory", serve},
 		{"certs", "NAME[=HOST,...]...", "make an authority, and certificates for nodes and clients", certs},
+		{"inspect", "DIR", "read the folder of a stopped node, and change nothing", inspect},
 		{"status", "", "show the members, the leader and the stores", status},
 		{"member list", "", "show the members", status},
 		{"member add", "ID ADDRESS", "add a node; it votes once it has caught up", plain("PUT /v1/admin/members/{}?address={}")},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -112,4 +113,23 @@ func TestRecoverFromACopiedFolder(t *testing.T) {
 	_, cluster := settled(t, nodes...)
 	assert.NotEqual(t, former, cluster)
 	assert.Equal(t, "before the copy", nodes[2].retry("get", "k"))
+}
+
+func TestInspect(t *testing.T) {
+	dir := t.TempDir()
+	call("", "inspect", dir).fails(t, exitFailed, "name the -dir of a stopped node")
+	n := single(t, "-dir", dir)
+	n.call("put", "k", "the value").ok(t)
+	_, cluster := settled(t, &node{t: t, id: "single", http: n.http})
+	call("", "inspect", dir).fails(t, exitFailed, "open elsewhere")
+	n.stop()
+	assert.Regexp(t, `(?s)^cluster: `+cluster+`\ndamage:\ndisk_lost: false\nid: single\nlast_index: \d+\nlast_term: 1\n.*role: voter`, call("", "inspect", dir).ok(t))
+
+	segments, _ := filepath.Glob(filepath.Join(dir, "log", "*.wal"))
+	content, err := os.ReadFile(segments[0])
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(segments[0], bytes.Replace(content, []byte("the value"), []byte("the VALUE"), 1), 0o600))
+	r := call("", "inspect", "-json", dir)
+	r.fails(t, exitFailed, "the folder is damaged")
+	assert.Contains(t, decode[struct{ Damage []string }](t, r.out).Damage[0], segments[0])
 }
