@@ -100,10 +100,10 @@ func decodeStrictly(text []byte, v any) error {
 	if !json.Valid(text) {
 		return json.Unmarshal(text, v) // for its error
 	}
-	if !utf8.Valid(text) || bytes.ContainsRune(wholeEscapes.ReplaceAll(text, nil), '\\') {
+	if !utf8.Valid(text) || bytes.Contains(text, []byte(`\u`)) && bytes.ContainsRune(wholeEscapes.ReplaceAll(text, nil), '\\') {
 		return errors.New("a string is no valid UTF-8")
 	}
-	if err := checkNested(json.NewDecoder(bytes.NewReader(text))); err != nil {
+	if _, err := checkNested(text); err != nil {
 		return err
 	}
 	in := json.NewDecoder(bytes.NewReader(text))
@@ -112,28 +112,50 @@ func decodeStrictly(text []byte, v any) error {
 	return in.Decode(v)
 }
 
-// checkNested reads one valid value. It refuses a repeated key, and a long list: each "{}," would take a hundred times its size.
-func checkNested(in *json.Decoder) error {
-	open, err := in.Token()
-	if _, nested := open.(json.Delim); !nested {
-		return err
-	}
-	keys := map[json.Token]bool{}
-	for n := 0; in.More() && err == nil; n++ {
-		if n == mq.MaxBatch {
-			return fmt.Errorf("a list is %w: the limit is %d entries", coterie.ErrTooLarge, n)
+// checkNested reads valid JSON up to the bracket that closes the present level. It refuses a repeated key, and a long list: each
+// "{}," would take a hundred times its size. The tokens of a json.Decoder would cost more than all the rest of a request's JSON.
+func checkNested(text []byte) (rest []byte, err error) {
+	keys, entries := map[string]bool{}, 1
+	var last []byte // the newest string, with its quotes
+	for len(text) > 0 && err == nil {
+		first, end := text[0], 1
+		if first == '"' {
+			for ; text[end] != '"'; end++ {
+				if text[end] == '\\' {
+					end++
+				}
+			}
+			end++
+			last = text[:end]
 		}
-		if open == json.Delim('{') {
-			key, _ := in.Token()
+		switch text = text[end:]; first {
+		case '{', '[':
+			text, err = checkNested(text)
+		case '}', ']':
+			return text, nil
+		case ',':
+			if entries++; entries > mq.MaxBatch {
+				err = fmt.Errorf("a list is %w: the limit is %d entries", coterie.ErrTooLarge, mq.MaxBatch)
+			}
+		case ':':
+			key := unquote(last)
 			if keys[key] {
-				return fmt.Errorf("the key %.40q stands twice", key)
+				err = fmt.Errorf("the key %.40q stands twice", key)
 			}
 			keys[key] = true
 		}
-		err = checkNested(in)
 	}
-	_, _ = in.Token()
-	return err
+	return text, err
+}
+
+// unquote returns the content of a valid JSON string.
+func unquote(quoted []byte) string {
+	if !bytes.ContainsRune(quoted, '\\') {
+		return string(quoted[1 : len(quoted)-1])
+	}
+	var text string
+	_ = json.Unmarshal(quoted, &text)
+	return text
 }
 
 // limitWrite gives the caller stallTimeout to read the next bytes of the answer.
@@ -168,10 +190,11 @@ func (b blob) MarshalJSON() ([]byte, error) {
 }
 
 func (b *blob) UnmarshalJSON(data []byte) error {
-	var coded base64JSON
-	if json.Unmarshal(data, (*string)(b)) == nil {
+	if data[0] == '"' {
+		*b = blob(unquote(data))
 		return nil
 	}
+	var coded base64JSON
 	if decodeStrictly(data, &coded) != nil || coded.Base64 == nil {
 		return fmt.Errorf(`%.40s is neither a string nor {"base64": "..."}`, data)
 	}

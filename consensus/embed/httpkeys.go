@@ -187,10 +187,10 @@ func (n *Node) getRange(c *call) (any, error) {
 }
 
 func toResult(r kv.Result) object {
-	answer := object{"count": r.Count, "kvs": convert(r.KVs, toKV)}
 	if r.Key != "" {
-		answer = object{"key": blob(r.Key)}
+		return object{"key": blob(r.Key)}
 	}
+	answer := object{"count": r.Count, "kvs": convert(r.KVs, toKV)}
 	if r.More {
 		answer["next"] = blob(kv.Key(r.KVs[len(r.KVs)-1].Key).To)
 	}
@@ -269,9 +269,12 @@ func (n *Node) transact(c *call) (any, error) {
 		Publish: convert(j.Publish, messageJSON.message),
 		Ack:     convert(j.Ack, func(t tokenJSON) mq.Delivery { return mq.Delivery{Queue: t.Queue, Token: t.Token} }),
 	})
-	return object{
-		"succeeded": res.Succeeded, "revision": res.Revision, "results": convert(res.Results, toResult), "published": convert(res.Published, toPublished),
-	}, err
+	return struct {
+		Published []object `json:"published"`
+		Results   []object `json:"results"`
+		Revision  uint64   `json:"revision"`
+		Succeeded bool     `json:"succeeded"`
+	}{convert(res.Published, toPublished), convert(res.Results, toResult), res.Revision, res.Succeeded}, err
 }
 
 // watch streams one line of JSON for each event. The position "7.2" stands after the first two events of revision 7.
