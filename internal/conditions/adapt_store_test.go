@@ -34,7 +34,9 @@ func (s store) Apply(e coterie.Entry) []byte {
 	return s.Store.Apply(e)
 }
 
-func newStore(p *process) store {
+func newStore(p *process) store { return store{must(kv.New(storeConfig(p))), p.group.trial} }
+
+func storeConfig(p *process) kv.Config {
 	cfg := kv.Config{MaxBytes: pick[int64](p.setting == "MaxBytes", smallStore), HistoryBytes: pick[int64](p.small, smallLog)}
 	if p.setting == "ValidateVersion" {
 		cfg.ValidateVersion = 2
@@ -43,7 +45,7 @@ func newStore(p *process) store {
 			return pick(large, errors.New("the other setting forbids large values"))
 		}
 	}
-	return store{must(kv.New(cfg)), p.group.trial}
+	return cfg
 }
 
 // must is for calls that fail only by a mistake of an adapter.
@@ -102,10 +104,16 @@ func (s store) orOther(p *process) coterie.StateMachine {
 }
 
 func (s store) node(r replica, c *kv.Client) *node {
+	n := keysNode(r, c)
+	n.api, n.close, n.err = r, r.Close, r.Err
+	n.leader = func() id { return r.Status().Leader }
+	n.holds = func(key string) bool { _, ok := s.View().Get(key); return ok }
+	return n
+}
+
+// keysNode has the calls of a node that need only a client.
+func keysNode(r coterie.Replica, c *kv.Client) *node {
 	return &node{
-		api: r, close: r.Close, err: r.Err,
-		leader:  func() id { return r.Status().Leader },
-		holds:   func(key string) bool { _, ok := s.View().Get(key); return ok },
 		write:   func(ctx context.Context, key string, value []byte) error { return second(c.Put(ctx, key, value)) },
 		remove:  func(ctx context.Context, key string) error { return second(c.Delete(ctx, kv.Key(key))) },
 		propose: func(ctx context.Context, command []byte) error { return second(r.Propose(ctx, command)) },

@@ -80,6 +80,7 @@ The tests of ` + "`internal/conditions`" + ` run whole Nodes through the conditi
 A group has three nodes, or four if it is Byzantine. Some scenarios use five or seven. ` + "`mvcc`, `locking`, `saga`, `cache` and the `Fence` of `lock`" + ` have one. Disks and links are simulated in memory.
 
 - The replicas run a ` + "`kv.Store`. `kv`, `mq` and `leased`" + ` run on Raft.
+- ` + "All nodes of `embed` have `Found` and `Join`. A write is one `Commit` of a key and a message." + `
 - ` + "`chain` and `primarybackup` have a master that never fails, and `heartbeat` as their detector. `primarybackup` runs in the mode `Sync`." + `
 - With a lock or an election, a write uses a fenced resource. With a commit protocol it is a transaction of the connected nodes.
 - ` + "`twophase` has `Config.Peers`, and `heartbeat`, `broadcast/gossip`, `dgc` and `rpc` have a `Group`." + `
