@@ -173,6 +173,7 @@ func TestIdempotencyKeysAreBounded(t *testing.T) {
 
 // everyKind returns a machine whose log has each kind of command.
 func everyKind(tb testing.TB) *direct {
+	tb.Helper()
 	ctx := tb.Context()
 	d, s := newDirect(new(counter))
 	require.NoError(tb, s.Queues().Declare(ctx, orders))
