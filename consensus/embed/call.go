@@ -83,7 +83,7 @@ func (c *call) body() []byte {
 	return body
 }
 
-// decode reads the body as one JSON value, whatever the Content-Type. An empty body leaves v as it is.
+// decode reads the body as one JSON value, and ignores the Content-Type. An empty body leaves v as it is.
 func (c *call) decode(v any) {
 	if body := bytes.TrimSpace(bytes.TrimPrefix(c.body(), []byte("\ufeff"))); len(body) > 0 && c.err == nil {
 		if err := decodeStrictly(body, v); err != nil {

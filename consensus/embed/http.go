@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	defaultTimeout = 10 * time.Second // of a request, beside the time that it asks to wait
+	defaultTimeout = 10 * time.Second // the time for a request, beside the time that it asks to wait
 	stallTimeout   = 30 * time.Second // for each read of a body, and each write of a stream
 	maxBodyBytes   = 4 << 20
-	maxGets        = 128 // of a transaction; each get returns at least one value, whatever its size
+	maxGets        = 128 // the gets of one transaction; each get returns at least one value, of any size
 )
 
 // route is one pattern of an http.ServeMux.

@@ -202,7 +202,7 @@ type settings struct {
 	demands             bool
 	driven              bool
 	join                bool
-	founders            *Membership // of Found; nil unless Join is set and Voters names this node
+	founders            *Membership // the members that Found begins with; nil unless Join is set and Voters names this node
 
 	Trace  func(TraceEvent)
 	shared []greeting.Setting // told to the other members, and compared
