@@ -87,9 +87,24 @@ func (n *node) insert(leaf *node) *node {
 		left, right := n.split(leaf.item.Key)
 		return leaf.with(left, right)
 	case leaf.item.Key < n.item.Key:
-		return n.with(n.left.insert(leaf), n.right)
+		left := n.left.insert(leaf)
+		return n.grown(left, n.right, n.left, left)
 	}
-	return n.with(n.left, n.right.insert(leaf))
+	right := n.right.insert(leaf)
+	return n.grown(n.left, right, n.right, right)
+}
+
+// grown is with for an insertion that has made the child next of the child old. It reads neither the item nor the other child,
+// because they are seldom in the processor's cache.
+func (n *node) grown(left, right, old, next *node) *node {
+	if old == nil || next.newest < old.newest {
+		return n.with(left, right)
+	}
+	return &node{
+		item: n.item, priority: n.priority, left: left, right: right, newest: max(n.newest, next.newest),
+		size: n.size - old.size + next.size, bytes: n.bytes - old.bytes + next.bytes,
+		keyBytes: n.keyBytes - old.keyBytes + next.keyBytes, hashes: n.hashes - old.hashes + next.hashes,
+	}
 }
 
 // split divides the map into what is below the key and the rest.
