@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -138,7 +139,7 @@ func checkNested(text []byte) (rest []byte, err error) {
 				err = fmt.Errorf("a list is %w: the limit is %d entries", coterie.ErrTooLarge, mq.MaxBatch)
 			}
 		case ':':
-			key := unquote(last)
+			key := strings.ToLower(strings.ToUpper(unquote(last))) // encoding/json ignores the case, also beyond ASCII
 			if keys[key] {
 				err = fmt.Errorf("the key %.40q stands twice", key)
 			}

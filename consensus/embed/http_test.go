@@ -334,6 +334,7 @@ func TestHTTPRefusesBadRequestsAndChangesNothing(t *testing.T) {
 			`{"then":[{"put":{"key":"a\ud800"}}]}`:              "UTF-8",
 			"{\"then\":[{\"put\":{\"key\":\"a\xff\"}}]}":        "UTF-8",
 			`{"then":[{"put":{"key":"b","key":"a"}}]}`:          "twice",
+			`{"then":[{"put":{"key":"b","Key":"a"}}]}`:          "twice",
 			`{"if":[{"key":"a"}],` + put + `}`:                  "condition",
 			`{"if":[{"key":"a","mod":9}],"if":[],` + put + `}`:  "twice",
 			`{"publish":[{"topic":"q","delay":5}],` + put + `}`: "delay",
