@@ -58,6 +58,7 @@
 //     the dead letter is doubled.
 //   - A full server stores neither dead letters nor histories. A message that should die comes again until there is space.
 //     A Release counts as a failure, and a last delivery does not run alone.
+//   - For a moment after Delete, a cluster can accept another Broker's answer to a delivery of the deleted queue.
 //   - After Delete, a log of the same name begins at position 1 again. So its readers must start from 0.
 //   - A TTL also removes a message in flight. An expired message keeps its ID and its space for up to a second. If its TTL
 //     is longer than Queue.TTL, it keeps them until a Take meets it.

@@ -95,6 +95,17 @@ func (f *flights) end(p *pending) {
 	f.endLocked(p)
 }
 
+// endAll ends the deliveries of a queue.
+func (f *flights) endAll(queue string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, p := range f.byToken {
+		if p.Queue == queue {
+			f.endLocked(p)
+		}
+	}
+}
+
 func (f *flights) endLocked(p *pending) {
 	if f.byToken[sequence{p.Queue, p.Token}] == p {
 		p.timer.Stop()

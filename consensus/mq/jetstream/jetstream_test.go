@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -99,6 +100,20 @@ func TestDelayedAcknowledgementSparesANewQueue(t *testing.T) {
 	<-result
 	r.Equal(1, r.depth("q"))
 	r.NoError(r.ack(d))
+}
+
+// On a cluster, the server of the consumer may hear of a Delete after it has returned. Here that server is never asked.
+func TestDeleteEndsTheDeliveriesOfItsBroker(t *testing.T) {
+	var deleted atomic.Bool
+	r := single(t).through(link{sending: func(data []byte) bool {
+		return deleted.Load() && bytes.Contains(data, []byte("CONSUMER.INFO"))
+	}}, 0)
+	r.queue(mq.Queue{})
+	r.publish("one")
+	d := r.take("q", "one")
+	r.NoError(r.Delete(r.ctx, "q"))
+	deleted.Store(true)
+	r.ErrorIs(r.ack(d), mq.ErrNotFound)
 }
 
 func TestShorterAckWaitEndsADeliveryForItsHolderToo(t *testing.T) {
