@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -67,6 +68,26 @@ func (d *Driver[C]) reign() (coterie.NodeID, context.Context) {
 	d.status.Lock()
 	defer d.status.Unlock()
 	return d.status.leader, d.status.reign
+}
+
+// WaitLeader returns the leader as soon as this node knows one. A new cluster has none until its first election, so Propose
+// fails before. Another node may lead by the next call; a [Session] follows such changes. The error is that of ctx, or
+// coterie.ErrClosed.
+func (d *Driver[C]) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
+	for {
+		leader, reign := d.reign()
+		if reign.Err() == nil && leader != "" {
+			return leader, nil
+		}
+		select {
+		case <-reign.Done():
+			if _, next := d.reign(); next == reign { // the driver stops
+				return "", coterie.ErrClosed
+			}
+		case <-ctx.Done():
+			return "", fmt.Errorf("consensus: no leader is known; check that a majority of the members runs: %w", ctx.Err())
+		}
+	}
 }
 
 // withoutLeader is how long a query waits while no leader is known.

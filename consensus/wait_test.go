@@ -94,3 +94,28 @@ func TestReadsWaitForNews(t *testing.T) {
 		assert.Nil(t, g.news.root, "nobody is left registered")
 	})
 }
+
+func TestWaitLeaderEndsWithAnElectionItsContextOrTheDriver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newUpgradedRig(t, new(gauge))
+		learn := func(l Leader) {
+			r.mustDo(t, func(s *solo) { s.Emit(l) })
+		}
+		learn(Leader{Term: 2})
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := r.WaitLeader(ctx)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+
+		time.AfterFunc(time.Second, func() { learn(Leader{Term: 3}) })
+		time.AfterFunc(time.Minute, func() { learn(Leader{ID: "b", Term: 4}) })
+		leader, err := r.WaitLeader(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, "b", leader)
+
+		require.NoError(t, r.Close())
+		_, err = r.WaitLeader(t.Context())
+		require.ErrorIs(t, err, coterie.ErrClosed)
+	})
+}
