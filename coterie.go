@@ -122,6 +122,9 @@ type Entry struct {
 // StateMachine is the application that a Replica keeps equal on every node. One goroutine calls all its methods. Only
 // the write function that Snapshot returned may run beside Apply. It works on the view that Snapshot froze.
 //
+// A machine must be empty when its node starts, because the node restores its newest snapshot and applies the later
+// entries again. A machine that keeps its state on a disk of its own would get these entries twice.
+//
 // A StateMachine may also have the method Deadline() time.Time, so that leases expire on an idle log. When the log's
 // clock reaches the deadline, the leader proposes an empty entry. The zero time means no deadline.
 type StateMachine interface {
@@ -208,6 +211,8 @@ var (
 	// text states the size and the limit. Split the value, or raise the limit. Each package's own ErrTooLarge wraps
 	// this one.
 	ErrTooLarge = errors.New("too large")
+	// ErrNotFound is returned when a key or a name does not exist. Each package's own ErrNotFound wraps this one.
+	ErrNotFound = errors.New("not found")
 	// ErrNoQuorum is returned when too few nodes answered.
 	ErrNoQuorum = errors.New("coterie: no quorum")
 	// ErrLostDisk is the reason why a node stops if a peer has met it with a later journal, and its protocol has no way
@@ -223,9 +228,9 @@ type NotLeaderError struct {
 // Error names the leader if it is known.
 func (e *NotLeaderError) Error() string {
 	if e.Leader == "" {
-		return ErrNotLeader.Error() + ": no leader known"
+		return ErrNotLeader.Error() + ": no leader is known"
 	}
-	return fmt.Sprintf("%v: %s is", ErrNotLeader, e.Leader)
+	return fmt.Sprintf("%v: the leader is %s", ErrNotLeader, e.Leader)
 }
 
 // Is reports whether target is ErrNotLeader.

@@ -89,11 +89,11 @@ func TestOutboxAllocatesNothingWhenSteady(t *testing.T) {
 func TestErrors(t *testing.T) {
 	err := fmt.Errorf("propose: %w", &coterie.NotLeaderError{Leader: "b"})
 	require.ErrorIs(t, err, coterie.ErrNotLeader)
-	require.ErrorContains(t, err, "b is")
+	require.ErrorContains(t, err, "the leader is b")
 	var n *coterie.NotLeaderError
 	require.True(t, errors.As(err, &n))
 	require.Equal(t, coterie.NodeID("b"), n.Leader)
-	require.ErrorContains(t, &coterie.NotLeaderError{}, "no leader known")
+	require.ErrorContains(t, &coterie.NotLeaderError{}, "no leader is known")
 	require.NotErrorIs(t, err, coterie.ErrClosed)
 	require.EqualError(t, &coterie.FormatError{What: "wal segment", Got: 3, Max: 2},
 		"coterie: wal segment has format 3; this version reads up to 2")

@@ -25,8 +25,8 @@ type ClientConfig struct {
 	// round trip.
 	Addrs map[coterie.NodeID]string
 
-	ID       coterie.NodeID      // the client's name;  required with Identity
-	Identity *transport.Identity // mutual TLS 1.3, if Serve has an Identity; the replicas have the names in Addrs
+	ID       coterie.NodeID      // the client's name; required with Identity
+	Identity *transport.Identity // mutual TLS 1.3, if the servers have TLS; the replicas have the names in Addrs
 
 	TLS  *tls.Config  // for https; default the system's roots and no client certificate
 	HTTP *http.Client // replaces the client that is otherwise made from TLS

@@ -54,7 +54,7 @@
 //
 // A process without a node proposes by a Client, to servers beside the nodes:
 //
-//	server, err := rpc.NewServer(rpc.ServerConfig{ID: "a", Identity: identity}) // beside each node
+//	server, err := rpc.NewServer(rpc.ServerConfig{ID: "a", TLS: identity}) // beside each node
 //	consensus.Serve(server, node)
 //	go server.Serve(listener)
 //

@@ -111,7 +111,7 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	d.Log = cmp.Or(d.Log, cfg.Log)
 	if d.Journal == nil {
-		log, err := wal.Open(wal.Config{Dir: filepath.Join(cfg.Dir, "log"), Owner: cfg.ID, Logger: cfg.Log})
+		log, err := wal.Open(wal.Config{Dir: filepath.Join(cfg.Dir, "log"), Owner: cfg.ID, Log: cfg.Log})
 		if err != nil {
 			return d, own, err
 		}
@@ -140,7 +140,7 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		places = newAddresses(peers)
 		places.greets = cfg.Greets
 		t, err := tcp.Start(tcp.Config{
-			ID: cfg.ID, Listen: cfg.listen(), Peers: peers, Identity: cfg.TLS, AcceptUnknown: cfg.AcceptUnknown, Logger: cfg.Log,
+			ID: cfg.ID, Listen: cfg.listen(), Peers: peers, TLS: cfg.TLS, AcceptUnknown: cfg.AcceptUnknown, Log: cfg.Log,
 			MaxPayload: cfg.MaxPayload, QueueBytes: max(16<<20, 2*cfg.MaxPayload), Dial: places.dial,
 		})
 		if err != nil {

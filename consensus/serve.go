@@ -136,10 +136,10 @@ func (c *Client) makeRPC() error {
 			continue
 		}
 		cfg := rpc.ClientConfig{
-			Addr: addr, ID: c.cfg.ID, Identity: c.cfg.Identity, MaxMessage: maxRequest, DialTimeout: c.cfg.TryTimeout,
+			Addr: addr, ID: c.cfg.ID, TLS: c.cfg.Identity, MaxMessage: maxRequest, DialTimeout: c.cfg.TryTimeout,
 			MaxCalls: maxCalls,
 		}
-		if cfg.Identity != nil {
+		if cfg.TLS != nil {
 			cfg.Peer = id
 		}
 		client, err := rpc.NewClient(cfg)

@@ -153,7 +153,7 @@ func TestDialOverMutualTLS(t *testing.T) {
 		return i
 	}
 	r := newRig(t, Config{})
-	addr, _ := serveRPC(t, r, rpc.ServerConfig{ID: "a", Identity: identity("a")}, nil)
+	addr, _ := serveRPC(t, r, rpc.ServerConfig{ID: "a", TLS: identity("a")}, nil)
 	addrs := map[coterie.NodeID]string{"a": addr}
 	c := mustDial(t, ClientConfig{Addrs: addrs, ID: "client", Identity: identity("client")})
 	result, err := c.Propose(t.Context(), []byte("3"))

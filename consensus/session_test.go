@@ -302,7 +302,7 @@ func TestSessionSaysWhoLeads(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10050*time.Millisecond)
 		defer cancel()
 		_, err := NewSession(ctx, r)
-		require.EqualError(t, err, "consensus: open a session: coterie: not the leader: b is: context deadline exceeded")
+		require.EqualError(t, err, "consensus: open a session: coterie: not the leader: the leader is b: context deadline exceeded")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
 }

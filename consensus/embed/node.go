@@ -96,7 +96,7 @@ func (n *Node) open() (err error) {
 	}
 	rc := n.raftConfig()
 	n.server, err = rpc.NewServer(rpc.ServerConfig{
-		ID: cfg.ID, Identity: cfg.TLS, Logger: cfg.Log, MaxMessage: 2 * max(rc.MaxCommandBytes, maxCommandBytes),
+		ID: cfg.ID, TLS: cfg.TLS, Log: cfg.Log, MaxMessage: 2 * max(rc.MaxCommandBytes, maxCommandBytes),
 	})
 	if err != nil {
 		return err
@@ -173,7 +173,7 @@ func (n *Node) openNetwork(longest int) (p *port, err error) {
 	n.own = []io.Closer{p}
 	payload := max(8<<20, 2*longest+1<<20)
 	link, err := tcp.Start(tcp.Config{
-		ID: cfg.ID, Listener: p.peers, Dial: dialPeer, Identity: cfg.TLS, AcceptUnknown: true, Logger: cfg.Log,
+		ID: cfg.ID, Listener: p.peers, Dial: dialPeer, TLS: cfg.TLS, AcceptUnknown: true, Log: cfg.Log,
 		MaxPayload: payload, QueueBytes: 2 * payload,
 	})
 	if err != nil {

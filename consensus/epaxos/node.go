@@ -100,7 +100,7 @@ func (n *Node) start(core *Core) error {
 func (n *Node) openDisk() (err error) {
 	cfg := &n.cfg
 	if cfg.Journal == nil {
-		if cfg.Journal, err = wal.Open(wal.Config{Dir: filepath.Join(cfg.Dir, "log"), Owner: cfg.ID, Logger: cfg.Log}); err != nil {
+		if cfg.Journal, err = wal.Open(wal.Config{Dir: filepath.Join(cfg.Dir, "log"), Owner: cfg.ID, Log: cfg.Log}); err != nil {
 			return err
 		}
 		n.opened = append(n.opened, cfg.Journal)
@@ -122,7 +122,7 @@ func (n *Node) openNetwork() (err error) {
 		others := maps.Clone(cfg.Peers)
 		delete(others, cfg.ID)
 		cfg.Transport, err = tcp.Start(tcp.Config{
-			ID: cfg.ID, Listen: cfg.Listen, Peers: others, Identity: cfg.TLS, Logger: cfg.Log,
+			ID: cfg.ID, Listen: cfg.Listen, Peers: others, TLS: cfg.TLS, Log: cfg.Log,
 			MaxPayload: 2 * maxFlightBytes, QueueBytes: 4 * maxFetchBytes,
 		})
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/coterie-go/coterie"
 )
 
 // KV is a key with its value and its history in brief. The Value must not be changed.
@@ -193,7 +195,7 @@ const maxAnswer = 1 << 20
 // Errors of the store. They come wrapped: test with errors.Is.
 var (
 	// ErrNotFound is returned by Client.Get for a key that is not there.
-	ErrNotFound = errors.New("kv: no such key")
+	ErrNotFound = fmt.Errorf("kv: no such key%.0w", coterie.ErrNotFound)
 	// ErrCompacted is returned for a revision that is not remembered any more. A *CompactedError says which is.
 	ErrCompacted = errors.New("kv: revision is compacted")
 	// ErrReplaced ends a watch whose store has another history now: it has lost its data, or has gone back to an older copy.

@@ -15,7 +15,7 @@ var (
 	// ErrInvalid is returned for bad input, and its text names the field. Input over a size limit is coterie.ErrTooLarge too.
 	ErrInvalid = errors.New("mq: invalid input")
 	// ErrNotFound is returned when a queue, log or group does not exist. Declare it first.
-	ErrNotFound = errors.New("mq: not found")
+	ErrNotFound = fmt.Errorf("mq: %w", coterie.ErrNotFound)
 	// ErrUnrouted is returned when no queue or log takes a message. Declare one, or set Message.AllowUnrouted.
 	ErrUnrouted = errors.New("mq: no queue or log takes the message")
 	// ErrStale is returned for a delivery that has ended, and for the claim of a former owner. Drop the work, because it belongs

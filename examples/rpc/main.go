@@ -194,11 +194,11 @@ func measured(ctx context.Context) error {
 		name           string
 		server, client *transport.Identity
 	}{{"plain", nil, nil}, {"mutual TLS", server, customer}} {
-		b, err := openBank(rpc.ServerConfig{ID: "bank", Identity: c.server})
+		b, err := openBank(rpc.ServerConfig{ID: "bank", TLS: c.server})
 		if err != nil {
 			return err
 		}
-		client, err := rpc.NewClient(rpc.ClientConfig{Addr: b.addr, ID: "customer", Peer: "bank", Identity: c.client})
+		client, err := rpc.NewClient(rpc.ClientConfig{Addr: b.addr, ID: "customer", Peer: "bank", TLS: c.client})
 		if err != nil {
 			return err
 		}

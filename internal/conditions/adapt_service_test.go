@@ -111,7 +111,7 @@ var rpcAdapter = adapter{
 	name: "transport/rpc", has: peers | journal | kinds | values | waits, settings: []string{"MaxSessions"},
 	start: either(func(p *process) (*node, error) {
 		s, err := rpc.NewServer(rpc.ServerConfig{
-			ID: p.id, Group: p.group.name, Journal: p.disk, Logger: p.log,
+			ID: p.id, Group: p.group.name, Journal: p.disk, Log: p.log,
 			MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: pick(p.small, smallLog),
 		})
 		if err != nil {
@@ -127,7 +127,7 @@ var rpcAdapter = adapter{
 		clients := map[id]*rpc.Client{}
 		for _, peer := range without(p.peers, p.id) {
 			clients[peer] = must(rpc.NewClient(rpc.ClientConfig{
-				Endpoint: endpoint, ID: p.id, Peer: peer, Options: rpc.Options{Semantics: rpc.AtMostOnce}, Logger: p.log,
+				Endpoint: endpoint, ID: p.id, Peer: peer, Options: rpc.Options{Semantics: rpc.AtMostOnce}, Log: p.log,
 			}))
 		}
 		client := func() *rpc.Client {

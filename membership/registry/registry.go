@@ -3,7 +3,10 @@ package registry
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
+
+	"github.com/coterie-go/coterie"
 )
 
 // Registry knows the instances of services. Its methods are safe for concurrent use. Callers must not change the
@@ -32,7 +35,7 @@ var (
 	// ErrInvalid is returned for a name, an instance or a query that breaks a rule. The text names the rule.
 	ErrInvalid = errors.New("registry: invalid")
 	// ErrNotFound is returned by Remove for an instance that is not registered.
-	ErrNotFound = errors.New("registry: no such instance")
+	ErrNotFound = fmt.Errorf("registry: no such instance%.0w", coterie.ErrNotFound)
 	// ErrRemoved ends a Registration that an operator removed or a newer registration replaced. Call Register to return.
 	ErrRemoved = errors.New("registry: instance was removed or replaced")
 )

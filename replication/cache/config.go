@@ -3,7 +3,7 @@ package cache
 import (
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -13,7 +13,7 @@ import (
 )
 
 // ErrNotFound is returned by Get for a key without a value. A load returns it to say that the key does not exist.
-var ErrNotFound = errors.New("cache: not found")
+var ErrNotFound = fmt.Errorf("cache: %w", coterie.ErrNotFound)
 
 // Local holds the values of a Cache in place of the built-in table, and evicts them by its own rules. It must be safe for
 // concurrent use. A Get after a Set returns the new value or none. Only the Cache may write to it.

@@ -82,7 +82,7 @@ func Example() {
 	// one. <nil>
 	// <nil>
 	// one.two. <nil>
-	// coterie: not the leader: b is
+	// coterie: not the leader: the leader is b
 }
 
 // Views is the state machine of a master: here of one node, usually of three or five.

@@ -94,7 +94,7 @@ func (l *Log) accountMove(b *batch, m *move) {
 	s.low = max(s.low, low)
 	s.release()
 	l.metrics.Moved += count
-	l.cfg.Logger.Info("wal: moved a quiet stream", "stream", s.name, "records", count)
+	l.cfg.Log.Info("wal: moved a quiet stream", "stream", s.name, "records", count)
 }
 
 // quiet picks the streams to move, mu held. It picks streams that need the oldest segment, as many as may be moved at a

@@ -232,7 +232,7 @@ func (l *Log) mend(end ending) error {
 		return err
 	}
 	l.recovered.Torn = &TornTail{Segment: seg.path, Offset: seg.end}
-	l.cfg.Logger.Warn("wal: cut a torn tail", "segment", seg.path, "offset", seg.end)
+	l.cfg.Log.Warn("wal: cut a torn tail", "segment", seg.path, "offset", seg.end)
 	// The bytes behind the end stay there, unread forever: the next segment says where this one ends.
 	return l.roll(0)
 }

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -27,7 +28,12 @@ type Config struct {
 	// records after Keep has dropped the old ones in favor of them. Use NoSync only for data that can be made again.
 	NoSync bool
 
-	// Logger receives messages about a torn tail that was cut at Open and about streams that were moved; nil is silent.
+	// Log receives messages about a torn tail that was cut at Open and about streams that were moved; nil is silent.
+	Log *slog.Logger
+
+	// Logger is the former name of Log.
+	//
+	// Deprecated: use Log.
 	Logger *slog.Logger
 
 	fs vfs.FS // nil is the operating system's
@@ -43,9 +49,7 @@ func (c Config) withDefaults() Config {
 	if c.SegmentSize == 0 {
 		c.SegmentSize = defaultSegmentSize
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
 	if c.fs == nil {
 		c.fs = vfs.OS{}
 	}
@@ -54,6 +58,7 @@ func (c Config) withDefaults() Config {
 
 func (c Config) validate() error {
 	v := valid.New("wal: Config.")
+	valid.Renamed(v, "Log", c.Log, "Logger", c.Logger)
 	v.Refuse(c.Dir == "", "Dir is empty")
 	v.Refuse(len(c.Owner) > maxOwner, "Owner has %d bytes; at most %d", len(c.Owner), maxOwner)
 	v.Refuse(c.SegmentSize != 0 && c.SegmentSize < minSegmentSize, "SegmentSize is %d; at least %d", c.SegmentSize, minSegmentSize)

@@ -147,7 +147,7 @@ func (s *Server) invoke(c *call, buf []byte) (payload []byte, failure *Error) {
 		if r := recover(); r != nil {
 			s.counters.panics.Add(1)
 			if s.notices.Due("panic " + c.method.name) {
-				s.cfg.Logger.Error("rpc: handler panicked", "method", c.method.name, "panic", r, "stack", string(debug.Stack()))
+				s.cfg.Log.Error("rpc: handler panicked", "method", c.method.name, "panic", r, "stack", string(debug.Stack()))
 			}
 			payload, failure = nil, &Error{Code: Internal, Message: fmt.Sprintf("rpc: method %s panicked", c.method.name)}
 		}

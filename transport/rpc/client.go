@@ -80,7 +80,7 @@ type ClientConfig struct {
 	Addr string // "host:port", instead of Dial
 
 	// Servers makes a Client that spreads its calls over many servers; see [Servers]. MaxCalls and QueueBytes then hold
-	// for each server. With Identity, a server must prove the name Peer or, if Peer is empty, its Target.ID.
+	// for each server. With TLS, a server must prove the name Peer or, if Peer is empty, its Target.ID.
 	Servers Servers
 	// Balance picks one of Servers for each call. It must be empty and belong to this Client alone. The default is
 	// balance.PowerOfTwo with a Decay of 200 ms. Servers report no load, so balance.ReportedLoad counts calls in flight.
@@ -98,9 +98,9 @@ type ClientConfig struct {
 	// Endpoint makes the calls travel over a coterie.Transport, to Peer. Unary calls only.
 	Endpoint *Endpoint
 
-	ID       coterie.NodeID      // this node, as Peer returns it in a handler; required with Identity
-	Peer     coterie.NodeID      // the server; required with Identity and with Endpoint
-	Identity *transport.Identity // makes connections of mutual TLS 1.3
+	ID   coterie.NodeID      // this node, as Peer returns it in a handler; required with TLS
+	Peer coterie.NodeID      // the server; required with TLS and with Endpoint
+	TLS  *transport.Identity // makes connections of mutual TLS 1.3
 
 	Options                 // of calls, but for those of With
 	Codec     Codec         // default Auto
@@ -120,7 +120,16 @@ type ClientConfig struct {
 	DialTimeout time.Duration // for Dial, TLS and hello together; default 5 s
 	IdleTimeout time.Duration // silence, or no progress, after which a connection is taken for dead; default 15 s
 
-	Logger *slog.Logger // a server lost, found again or out of reach, a certificate that ends; default silent
+	Log *slog.Logger // a server lost, found again or out of reach, a certificate that ends; default silent
+
+	// Logger is the former name of Log.
+	//
+	// Deprecated: use Log.
+	Logger *slog.Logger
+	// Identity is the former name of TLS.
+	//
+	// Deprecated: use TLS.
+	Identity *transport.Identity
 }
 
 func (c ClientConfig) withDefaults() ClientConfig {
@@ -145,9 +154,8 @@ func (c ClientConfig) withDefaults() ClientConfig {
 	c.RetryRate = cmp.Or(c.RetryRate, 10)
 	c.DialTimeout = cmp.Or(c.DialTimeout, 5*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, defaultIdle)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
+	c.TLS = cmp.Or(c.TLS, c.Identity)
 	c.Options = c.Options.withDefaults(c.Endpoint != nil)
 	return c
 }
@@ -193,10 +201,12 @@ func (c ClientConfig) validate() error {
 	case c.Servers == nil && c.Balance != nil:
 		v.Fail("Balance needs Servers")
 	}
-	v.Refuse(c.Peer == "" && c.Servers == nil && (c.Identity != nil || c.Endpoint != nil), "Peer is required with Identity or Endpoint")
-	if c.Identity != nil {
-		if err := errors.Join(c.Identity.Check(c.ID), c.Identity.CheckUsage(x509.ExtKeyUsageClientAuth)); err != nil {
-			v.Fail("Identity: %w", err)
+	v.Refuse(c.Peer == "" && c.Servers == nil && (c.TLS != nil || c.Endpoint != nil), "Peer is required with TLS or Endpoint")
+	valid.Renamed(v, "Log", c.Log, "Logger", c.Logger)
+	name := valid.Renamed(v, "TLS", c.TLS, "Identity", c.Identity)
+	if c.TLS != nil {
+		if err := errors.Join(c.TLS.Check(c.ID), c.TLS.CheckUsage(x509.ExtKeyUsageClientAuth)); err != nil {
+			v.Fail("%s: %w", name, err)
 		}
 	}
 	v.Require(c.RetryRatio >= 0 && c.RetryRate >= 0, "RetryRatio and RetryRate must not be negative")

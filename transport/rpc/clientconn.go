@@ -249,7 +249,7 @@ func (c *clientConn) end(reason error) {
 	if !errors.Is(reason, coterie.ErrClosed) && !errors.Is(reason, errAway) {
 		c.link.core.broken.Add(1)
 		cfg := &c.link.core.cfg
-		cfg.Logger.Info("rpc: server lost", "node", cfg.ID, "peer", cfg.Peer, "address", c.raw.RemoteAddr(), "error", reason)
+		cfg.Log.Info("rpc: server lost", "node", cfg.ID, "peer", cfg.Peer, "address", c.raw.RemoteAddr(), "error", reason)
 	}
 	err := fmt.Errorf("rpc: %w: %w (%w)", errBroken, coterie.ErrUnknownOutcome, reason)
 	for _, w := range calls {
@@ -269,7 +269,7 @@ const maxUnused = 80
 // outdated reports whether the connection is to be closed now. It takes no more calls when the client's certificate was
 // renewed, or when large messages have long not needed it.
 func (c *clientConn) outdated() bool {
-	id := c.link.core.cfg.Identity
+	id := c.link.core.cfg.TLS
 	renewed := id != nil && !id.Expires().Equal(c.shown)
 	spare := c.lane == &c.link.large && c.link.small.live.Load() != nil
 	c.mu.Lock()

@@ -29,8 +29,8 @@ type callContext struct {
 // peerKey is the context key that Peer uses.
 type peerKey struct{}
 
-// Peer returns the id of the node that called a handler, given the handler's context. With an Identity the server has
-// verified the id by the caller's certificate. Without an Identity the id is the caller's unverified claim. It is empty
+// Peer returns the id of the node that called a handler, given the handler's context. With TLS the server has
+// verified the id by the caller's certificate. Without TLS the id is the caller's unverified claim. It is empty
 // if the caller sent no id or the context is not from a handler.
 func Peer(ctx context.Context) coterie.NodeID {
 	id, _ := ctx.Value(peerKey{}).(coterie.NodeID)

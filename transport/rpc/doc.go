@@ -27,7 +27,7 @@
 //
 // Fault model: connections break, hang and are cut at any byte. Over an Endpoint messages are lost, repeated, delayed
 // and reordered. Servers crash and lose all data that their journal has not made durable. The bytes of a peer are not
-// trusted: they are checked and bounded, and a connection with invalid bytes is counted and closed. With an Identity
+// trusted: they are checked and bounded, and a connection with invalid bytes is counted and closed. With TLS
 // (mutual TLS 1.3) only nodes with a valid certificate may call. Without one, everybody who reaches the port may.
 //
 // Limits: a server bounds the running and the waiting calls, and refuses further calls at once with ErrOverloaded.

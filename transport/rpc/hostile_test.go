@@ -150,11 +150,11 @@ func TestCertificatesAreChecked(t *testing.T) {
 	trusted := mustIdentity(t, ca, "server")
 	trusted.Roots = trusted.Roots.Clone()
 	trusted.Roots.AddCert(old.Certificate.Leaf) // so that only its age is wrong
-	s := newTestServer(t, ServerConfig{ID: "server", Identity: trusted})
+	s := newTestServer(t, ServerConfig{ID: "server", TLS: trusted})
 	Handle(s, "peer", func(ctx context.Context, _ int) (string, error) { return string(Peer(ctx)), nil })
 	addr := mustListen(t, s)
 	call := func(id, peer coterie.NodeID, identity *transport.Identity) (string, error) {
-		c := newTestClient(t, ClientConfig{Addr: addr, ID: id, Peer: peer, Identity: identity})
+		c := newTestClient(t, ClientConfig{Addr: addr, ID: id, Peer: peer, TLS: identity})
 		return Call[int, string](t.Context(), c, "peer", 0)
 	}
 	who, err := call("client", "server", mustIdentity(t, ca, "client"))
@@ -202,9 +202,9 @@ func TestCertificatesAreChecked(t *testing.T) {
 	require.ErrorContains(t, err, "not the node looked for")
 	eventually(t, "the refusal is counted", func() bool { return plain.Metrics().Strangers == 1 })
 
-	_, err = NewServer(ServerConfig{ID: "other", Identity: good})
+	_, err = NewServer(ServerConfig{ID: "other", TLS: good})
 	require.ErrorIs(t, err, transport.ErrIdentity)
-	_, err = NewClient(ClientConfig{Addr: addr, ID: "other", Peer: "server", Identity: good})
+	_, err = NewClient(ClientConfig{Addr: addr, ID: "other", Peer: "server", TLS: good})
 	require.ErrorIs(t, err, transport.ErrIdentity)
 }
 

@@ -48,14 +48,14 @@ func TestRenewalDisturbsNoCall(t *testing.T) {
 		time.Sleep(time.Until(server.Expires()) - time.Hour)
 		var log lines
 		w := newWires()
-		s, err := NewServer(ServerConfig{ID: "server", Identity: server, Logger: log.logger()})
+		s, err := NewServer(ServerConfig{ID: "server", TLS: server, Log: log.logger()})
 		require.NoError(t, err)
 		Handle(s, "wait", func(_ context.Context, d time.Duration) (int, error) {
 			time.Sleep(d)
 			return 1, nil
 		})
 		serveOn(s, w)
-		c, err := NewClient(ClientConfig{ID: "client", Peer: "server", Identity: client, Dial: w.Dial, Logger: log.logger()})
+		c, err := NewClient(ClientConfig{ID: "client", Peer: "server", TLS: client, Dial: w.Dial, Log: log.logger()})
 		require.NoError(t, err)
 		call := func(d time.Duration) error {
 			_, err := Call[time.Duration, int](t.Context(), c, "wait", d)
@@ -89,11 +89,11 @@ func TestExpiredClientIsDisconnected(t *testing.T) {
 		client := mustIdentity(t, ca, "client")
 		time.Sleep(time.Until(client.Expires()) - time.Minute)
 		w := newWires()
-		s, err := NewServer(ServerConfig{ID: "server", Identity: mustIdentity(t, ca, "server")})
+		s, err := NewServer(ServerConfig{ID: "server", TLS: mustIdentity(t, ca, "server")})
 		require.NoError(t, err)
 		Handle(s, "echo", echo)
 		serveOn(s, w)
-		c, err := NewClient(ClientConfig{ID: "client", Peer: "server", Identity: client, Dial: w.Dial})
+		c, err := NewClient(ClientConfig{ID: "client", Peer: "server", TLS: client, Dial: w.Dial})
 		require.NoError(t, err)
 		_, err = Call[[]byte, []byte](t.Context(), c, "echo", nil)
 		require.NoError(t, err)
@@ -110,7 +110,7 @@ func TestExpiredClientIsDisconnected(t *testing.T) {
 // The error of a call names the mistake when only one side uses TLS, or when the port is that of another service.
 func TestMistakesAreNamed(t *testing.T) {
 	ca := mustCA(t)
-	plain, secure := newTestServer(t, ServerConfig{}), newTestServer(t, ServerConfig{ID: "s", Identity: mustIdentity(t, ca, "s")})
+	plain, secure := newTestServer(t, ServerConfig{}), newTestServer(t, ServerConfig{ID: "s", TLS: mustIdentity(t, ca, "s")})
 	other, err := tcp.Start(tcp.Config{ID: "s", Listen: "127.0.0.1:0"})
 	require.NoError(t, err)
 	defer other.Close()
@@ -140,7 +140,7 @@ func TestMistakesAreNamed(t *testing.T) {
 	} {
 		cfg := ClientConfig{ID: "c", Peer: "s", Addr: c.addr}
 		if c.secure {
-			cfg.Identity = mustIdentity(t, ca, "c")
+			cfg.TLS = mustIdentity(t, ca, "c")
 		}
 		_, err := Call[[]byte, []byte](t.Context(), newTestClient(t, cfg), "echo", nil)
 		require.ErrorIs(t, err, ErrUnreachable)
@@ -149,7 +149,7 @@ func TestMistakesAreNamed(t *testing.T) {
 
 	var log lines
 	node, err := tcp.Start(tcp.Config{
-		ID: "n", Listen: "127.0.0.1:0", Peers: map[coterie.NodeID]string{"s": mustListen(t, plain)}, Logger: log.logger(),
+		ID: "n", Listen: "127.0.0.1:0", Peers: map[coterie.NodeID]string{"s": mustListen(t, plain)}, Log: log.logger(),
 	})
 	require.NoError(t, err)
 	defer node.Close()

@@ -184,8 +184,8 @@ func (l *connLink) dial(on *lane, d *dialing) {
 
 func (l *connLink) connect(ctx context.Context, on *lane) (*clientConn, *frame.Reader, error) {
 	cfg := &l.core.cfg
-	if cfg.Identity != nil {
-		if err := cfg.Identity.Check(cfg.ID); err != nil {
+	if cfg.TLS != nil {
+		if err := cfg.TLS.Check(cfg.ID); err != nil {
 			return nil, nil, err // more exact than the server's error for an expired certificate
 		}
 	}
@@ -195,9 +195,9 @@ func (l *connLink) connect(ctx context.Context, on *lane) (*clientConn, *frame.R
 	}
 	c := &clientConn{link: l, lane: on, raw: raw, conn: raw, calls: make(map[uint64]*waiter), done: make(chan struct{})}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	if cfg.Identity != nil {
-		c.shown = cfg.Identity.Expires()
-		secure := tls.Client(raw, cfg.Identity.ClientTLS(cfg.Peer))
+	if cfg.TLS != nil {
+		c.shown = cfg.TLS.Expires()
+		secure := tls.Client(raw, cfg.TLS.ClientTLS(cfg.Peer))
 		if err = secure.HandshakeContext(ctx); err == nil {
 			c.ends = secure.ConnectionState().PeerCertificates[0].NotAfter
 		}

@@ -15,10 +15,10 @@ func (l *connLink) logConnected(address net.Addr) {
 	if l.lost.Swap(nil) != nil {
 		what = "rpc: server found again"
 	}
-	cfg.Logger.Info(what, "node", cfg.ID, "peer", cfg.Peer, "address", address)
-	if cfg.Identity != nil {
+	cfg.Log.Info(what, "node", cfg.ID, "peer", cfg.Peer, "address", address)
+	if cfg.TLS != nil {
 		l.watch.Do(func() {
-			l.wg.Go(func() { notice.Certificate(l.core.ctx, cfg.Logger, string(cfg.ID), cfg.Identity.Expires) })
+			l.wg.Go(func() { notice.Certificate(l.core.ctx, cfg.Log, string(cfg.ID), cfg.TLS.Expires) })
 		})
 	}
 }
@@ -33,7 +33,7 @@ func (l *connLink) logFailure(err error) {
 		return // connected again, or closed
 	}
 	if (diagnose.Certain(err) || time.Since(*since) >= cfg.DialTimeout) && l.notice.Due("reach") {
-		cfg.Logger.Warn("rpc: server cannot be reached", "node", cfg.ID, "peer", cfg.Peer, "address", cfg.Addr,
+		cfg.Log.Warn("rpc: server cannot be reached", "node", cfg.ID, "peer", cfg.Peer, "address", cfg.Addr,
 			"since", *since, "error", err)
 	}
 }

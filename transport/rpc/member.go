@@ -45,7 +45,7 @@ const (
 func newMember(p *pool, t Target) *member {
 	cfg := p.core.cfg
 	cfg.Addr = t.Addr
-	if cfg.Identity != nil {
+	if cfg.TLS != nil {
 		cfg.Peer = cmp.Or(cfg.Peer, t.ID)
 	}
 	m := &member{pool: p, id: t.ID, wake: make(chan struct{}, 1), redial: make(chan struct{}, 1)}

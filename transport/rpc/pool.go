@@ -91,14 +91,14 @@ func (p *pool) takeError(err error) {
 		p.listErrors++
 	})
 	if p.notice.Due("list") {
-		p.core.cfg.Logger.Warn("rpc: no list of servers; the known servers stay in use", "node", p.core.cfg.ID, "error", err)
+		p.core.cfg.Log.Warn("rpc: no list of servers; the known servers stay in use", "node", p.core.cfg.ID, "error", err)
 	}
 }
 
 func (p *pool) takeList(list ServerList) {
 	next, bad := newTiers(p.seed, p.core.cfg.Subset, list)
 	if bad > 0 && p.notice.Due("target") {
-		p.core.cfg.Logger.Warn("rpc: servers skipped: no address, an invalid weight or a repeated id", "node", p.core.cfg.ID, "count", bad)
+		p.core.cfg.Log.Warn("rpc: servers skipped: no address, an invalid weight or a repeated id", "node", p.core.cfg.ID, "count", bad)
 	}
 	p.update(func() {
 		members := maps.Clone(*p.members.Load())
@@ -129,7 +129,7 @@ func (p *pool) update(change func()) {
 	p.changed = make(chan struct{})
 	p.mu.Unlock()
 	if lowerTiers > before && p.notice.Due("tier") {
-		p.core.cfg.Logger.Warn("rpc: too few servers answer; backups, missing or unhealthy servers get calls", "node", p.core.cfg.ID)
+		p.core.cfg.Log.Warn("rpc: too few servers answer; backups, missing or unhealthy servers get calls", "node", p.core.cfg.ID)
 	}
 }
 

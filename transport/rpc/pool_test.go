@@ -381,12 +381,12 @@ func TestASubsetHasEachFailureDomainInProportion(t *testing.T) {
 
 func TestEachServerProvesItsTargetID(t *testing.T) {
 	ca := mustCA(t)
-	s := newTestServer(t, ServerConfig{ID: "a", Identity: mustIdentity(t, ca, "a")})
+	s := newTestServer(t, ServerConfig{ID: "a", TLS: mustIdentity(t, ca, "a")})
 	Handle(s, "echo", echo)
 	addr := mustListen(t, s)
 	for id, want := range map[coterie.NodeID]error{"a": nil, "b": ErrUnreachable} {
 		c := newTestClient(t, ClientConfig{
-			ID: "client", Identity: mustIdentity(t, ca, "client"), Servers: ServerList{Servers: []Target{{ID: id, Addr: addr}}},
+			ID: "client", TLS: mustIdentity(t, ca, "client"), Servers: ServerList{Servers: []Target{{ID: id, Addr: addr}}},
 		})
 		_, err := Call[[]byte, []byte](t.Context(), c, "echo", nil)
 		require.ErrorIs(t, err, want)

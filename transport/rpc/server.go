@@ -24,16 +24,16 @@ import (
 
 // ServerConfig configures a Server. The zero value is ready to use.
 type ServerConfig struct {
-	ID coterie.NodeID // this node; required with Identity, and a client that looks for another is turned away
+	ID coterie.NodeID // this node; required with TLS, and a client that looks for another is turned away
 
 	// Group names the group of this server. The Server then refuses a Journal of another Group or ID, and its Endpoint refuses the
 	// Endpoints of another Group. An Endpoint without a name mixes with all. Releases 1 and 2 read neither the messages nor the
-	// Journal of a server with a name: upgrade all nodes first. Connections do not carry the name; they have Identity.
+	// Journal of a server with a name: upgrade all nodes first. Connections do not carry the name; they have TLS.
 	Group string
 
-	// Identity requires mutual TLS 1.3 on every connection, so that [Peer] returns a verified id. Without it all data
+	// TLS requires mutual TLS 1.3 on every connection, so that [Peer] returns a verified id. Without it all data
 	// travels unencrypted and a caller's id is not verified.
-	Identity *transport.Identity
+	TLS *transport.Identity
 
 	Codec      Codec         // of all methods; default Auto
 	Intercept  []Interceptor // around every handler, the first outermost
@@ -54,7 +54,16 @@ type ServerConfig struct {
 	MaxSessions     int // clients whose calls are remembered, the longest unused is forgotten; default 4096
 	MaxSessionBytes int // of calls and answers remembered, likewise; default 64 MiB
 
-	Logger *slog.Logger // connections turned away or cut off, handlers that panic, a certificate that ends; default silent
+	Log *slog.Logger // connections turned away or cut off, handlers that panic, a certificate that ends; default silent
+
+	// Logger is the former name of Log.
+	//
+	// Deprecated: use Log.
+	Logger *slog.Logger
+	// Identity is the former name of TLS.
+	//
+	// Deprecated: use TLS.
+	Identity *transport.Identity
 }
 
 func (c ServerConfig) withDefaults() ServerConfig {
@@ -72,17 +81,18 @@ func (c ServerConfig) withDefaults() ServerConfig {
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, defaultIdle)
 	c.MaxSessions = cmp.Or(c.MaxSessions, 4096)
 	c.MaxSessionBytes = cmp.Or(c.MaxSessionBytes, 64<<20)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
+	c.TLS = cmp.Or(c.TLS, c.Identity)
 	return c
 }
 
 func (c ServerConfig) validate() error {
 	v := valid.New("rpc: ServerConfig.")
-	if c.Identity != nil {
-		if err := errors.Join(c.Identity.Check(c.ID), c.Identity.CheckUsage(x509.ExtKeyUsageServerAuth)); err != nil {
-			v.Fail("Identity: %w", err)
+	valid.Renamed(v, "Log", c.Log, "Logger", c.Logger)
+	name := valid.Renamed(v, "TLS", c.TLS, "Identity", c.Identity)
+	if c.TLS != nil {
+		if err := errors.Join(c.TLS.Check(c.ID), c.TLS.CheckUsage(x509.ExtKeyUsageServerAuth)); err != nil {
+			v.Fail("%s: %w", name, err)
 		}
 	}
 	v.Add(positive("ServerConfig", []limit{
@@ -228,12 +238,12 @@ func (s *Server) Serve(l net.Listener) error {
 		s.ticking = true
 		s.wg.Add(1)
 		go s.tick()
-		if id := s.cfg.Identity; id != nil {
-			s.wg.Go(func() { notice.Certificate(s.ctx, s.cfg.Logger, string(s.cfg.ID), id.Expires) })
+		if id := s.cfg.TLS; id != nil {
+			s.wg.Go(func() { notice.Certificate(s.ctx, s.cfg.Log, string(s.cfg.ID), id.Expires) })
 		}
 	}
 	s.mu.Unlock()
-	s.cfg.Logger.Info("rpc: serving", "node", s.cfg.ID, "address", l.Addr(), "tls", s.cfg.Identity != nil)
+	s.cfg.Log.Info("rpc: serving", "node", s.cfg.ID, "address", l.Addr(), "tls", s.cfg.TLS != nil)
 	defer s.wg.Done()
 	defer func() {
 		s.mu.Lock()
@@ -262,7 +272,7 @@ func (s *Server) Serve(l net.Listener) error {
 		pause := pauses.Pause(failures)
 		failures++
 		if s.notices.Due("accept") {
-			s.cfg.Logger.Warn("rpc: accept", "error", err, "retry", pause)
+			s.cfg.Log.Warn("rpc: accept", "error", err, "retry", pause)
 		}
 		_ = backoff.Sleep(s.ctx, pause) // the next Accept fails after Close
 	}
@@ -281,8 +291,8 @@ func (s *Server) tick() {
 			return
 		}
 		var expires time.Time
-		if s.cfg.Identity != nil {
-			expires = s.cfg.Identity.Expires()
+		if s.cfg.TLS != nil {
+			expires = s.cfg.TLS.Expires()
 		}
 		s.mu.Lock()
 		for c := range s.conns {

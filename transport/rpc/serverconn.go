@@ -72,7 +72,7 @@ func (s *Server) admit(raw net.Conn) {
 	if full && !over {
 		s.counters.overLimit.Add(1)
 		if s.notices.Due("full") {
-			s.cfg.Logger.Warn("rpc: connection refused; raise ServerConfig.MaxConns or MaxHandshakes", "node", s.cfg.ID,
+			s.cfg.Log.Warn("rpc: connection refused; raise ServerConfig.MaxConns or MaxHandshakes", "node", s.cfg.ID,
 				"address", raw.RemoteAddr(), "MaxConns", s.cfg.MaxConns, "MaxHandshakes", s.cfg.MaxHandshakes)
 		}
 	}
@@ -111,7 +111,7 @@ func (c *serverConn) serve() {
 	if !errors.Is(err, io.EOF) && !errors.Is(err, coterie.ErrClosed) && !errors.Is(err, net.ErrClosed) && s.notices.Due(host+" "+string(c.from)) {
 		level = slog.LevelWarn
 	}
-	s.cfg.Logger.Log(s.ctx, level, "rpc: connection ended", "peer", c.from, "address", c.raw.RemoteAddr(), "error", err)
+	s.cfg.Log.Log(s.ctx, level, "rpc: connection ended", "peer", c.from, "address", c.raw.RemoteAddr(), "error", err)
 	c.end(fmt.Errorf("rpc: connection ended: %w", err))
 	s.mu.Lock()
 	delete(s.conns, c)
@@ -143,9 +143,9 @@ func (c *serverConn) end(err error) {
 func (c *serverConn) greet() (*frame.Reader, error) {
 	cfg := &c.server.cfg
 	c.conn = c.raw
-	if cfg.Identity != nil {
-		shown := cfg.Identity.Expires()
-		secure := tls.Server(c.raw, cfg.Identity.ServerTLS())
+	if cfg.TLS != nil {
+		shown := cfg.TLS.Expires()
+		secure := tls.Server(c.raw, cfg.TLS.ServerTLS())
 		if err := secure.HandshakeContext(c.server.ctx); err != nil {
 			return nil, fmt.Errorf("%w: %w", errTLS, c.explain(err))
 		}

@@ -92,7 +92,7 @@ func (p *pool) checkMembers() (changed bool) {
 	p.mu.Unlock()
 	for _, m := range fallen {
 		if m.link.notice.Due("answer") {
-			p.core.cfg.Logger.Warn("rpc: server is connected and does not answer",
+			p.core.cfg.Log.Warn("rpc: server is connected and does not answer",
 				"node", p.core.cfg.ID, "peer", m.id, "address", m.core.cfg.Addr)
 		}
 	}

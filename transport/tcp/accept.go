@@ -66,7 +66,7 @@ func (t *Transport) accept() {
 			pause := pauses.Pause(failures)
 			failures++
 			if t.notices.Due("accept") {
-				t.cfg.Logger.Warn("tcp: accept", "node", t.cfg.ID, "error", err, "retry", pause)
+				t.cfg.Log.Warn("tcp: accept", "node", t.cfg.ID, "error", err, "retry", pause)
 			}
 			if backoff.Sleep(t.ctx, pause) != nil {
 				return
@@ -143,7 +143,7 @@ func (t *Transport) log(what string, in *inbound, err error) {
 			level = slog.LevelWarn
 		}
 	}
-	t.cfg.Logger.Log(t.ctx, level, what, "node", t.cfg.ID, "peer", in.from, "address", in.raw.RemoteAddr(), "error", err)
+	t.cfg.Log.Log(t.ctx, level, what, "node", t.cfg.ID, "peer", in.from, "address", in.raw.RemoteAddr(), "error", err)
 }
 
 // greet reads the id of the node that connects, and registers the connection if it is permitted. before is the
@@ -152,8 +152,8 @@ func (t *Transport) greet(in *inbound) (before *inbound, err error) {
 	defer t.greeted(in)
 	_ = in.raw.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
 	in.conn = in.raw
-	if t.cfg.Identity != nil {
-		secure := tls.Server(in.raw, t.cfg.Identity.ServerTLS())
+	if t.cfg.TLS != nil {
+		secure := tls.Server(in.raw, t.cfg.TLS.ServerTLS())
 		if err := secure.HandshakeContext(t.ctx); err != nil {
 			return nil, fmt.Errorf("%w: %w", errTLS, in.explain(err))
 		}

@@ -22,11 +22,11 @@ type Config struct {
 	Listen string                    // address to accept peers at, "host:port"; required, but with Listener; port 0 picks one
 	Peers  map[coterie.NodeID]string // the other nodes' addresses, "host:port"; SetPeer changes them
 
-	// Identity proves the id of each node by mutual TLS 1.3. Without it payloads travel unencrypted and a node's id is
+	// TLS proves the id of each node by mutual TLS 1.3. Without it payloads travel unencrypted and a node's id is
 	// not verified: use that only on a private network.
-	Identity *transport.Identity
+	TLS *transport.Identity
 
-	// AcceptUnknown accepts connections from nodes that are not among the peers. If there is an Identity, their
+	// AcceptUnknown accepts connections from nodes that are not among the peers. With TLS, their
 	// certificate must still name them. By default they are refused.
 	AcceptUnknown bool
 
@@ -42,7 +42,16 @@ type Config struct {
 
 	Listener net.Listener                                                // accepts peers instead of Listen; Close closes it
 	Dial     func(ctx context.Context, address string) (net.Conn, error) // default a net.Dialer over tcp
-	Logger   *slog.Logger                                                // peers found, lost and refused; default silent
+	Log      *slog.Logger                                                // peers found, lost and refused; default silent
+
+	// Logger is the former name of Log.
+	//
+	// Deprecated: use Log.
+	Logger *slog.Logger
+	// Identity is the former name of TLS.
+	//
+	// Deprecated: use TLS.
+	Identity *transport.Identity
 }
 
 // withDefaults replaces zero fields with their defaults.
@@ -61,9 +70,8 @@ func (c Config) withDefaults() Config {
 			return d.DialContext(ctx, "tcp", address)
 		}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
+	c.TLS = cmp.Or(c.TLS, c.Identity)
 	return c
 }
 
@@ -82,9 +90,11 @@ func (c Config) validate() error {
 			v.Fail("Peers: %w", err)
 		}
 	}
-	if c.Identity != nil {
-		err := errors.Join(c.Identity.Check(c.ID), c.Identity.CheckUsage(x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth))
-		v.Refuse(err != nil, "Identity: %w", err)
+	valid.Renamed(v, "Log", c.Log, "Logger", c.Logger)
+	name := valid.Renamed(v, "TLS", c.TLS, "Identity", c.Identity)
+	if c.TLS != nil {
+		err := errors.Join(c.TLS.Check(c.ID), c.TLS.CheckUsage(x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth))
+		v.Refuse(err != nil, "%s: %w", name, err)
 	}
 	v.Refuse(c.MaxPayload < 0 || c.MaxPayload > frame.MaxLength, "MaxPayload is %d, not 1 to %d", c.MaxPayload, frame.MaxLength)
 	v.Refuse(c.QueueBytes < c.MaxPayload+frame.HeaderSize,

@@ -10,9 +10,9 @@
 //
 // Otherwise messages from one node to another arrive once and in order. Protocols should rely on neither.
 //
-// Fault model: with a Config.Identity a node accepts only peers that prove their id, and sends only to the intended
+// Fault model: with Config.TLS a node accepts only peers that prove their id, and sends only to the intended
 // node. An attacker on the network can then delay messages and cut connections, but cannot read, alter, repeat or forge
-// messages. Without an Identity the checksums protect against accidents only.
+// messages. Without TLS the checksums protect against accidents only.
 //
 // Limits: MaxPayload bounds frames, MaxConns and MaxHandshakes bound connections, and HandshakeTimeout and IdleTimeout
 // bound time. A peer has one connection to a node, the newest. Refused connections and frames are counted ([Metrics])

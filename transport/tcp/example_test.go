@@ -20,7 +20,7 @@ func Example() {
 		if err != nil {
 			panic(err)
 		}
-		node, err := tcp.Start(tcp.Config{ID: id, Listen: "127.0.0.1:0", Identity: identity})
+		node, err := tcp.Start(tcp.Config{ID: id, Listen: "127.0.0.1:0", TLS: identity})
 		if err != nil {
 			panic(err)
 		}

@@ -77,7 +77,7 @@ func newVictim(t *testing.T, cfg Config) victim {
 func (v *victim) befriend(t *testing.T, identity *transport.Identity) {
 	t.Helper()
 	v.friend = mustStart(t, Config{
-		ID: "friend", Peers: map[coterie.NodeID]string{"victim": v.Addr().String()}, Identity: identity,
+		ID: "friend", Peers: map[coterie.NodeID]string{"victim": v.Addr().String()}, TLS: identity,
 	})
 	v.undisturbed(t)
 }
@@ -154,10 +154,10 @@ func TestPeerThatLooksForAnotherNodeIsRefused(t *testing.T) {
 
 func TestAcceptUnknown(t *testing.T) {
 	ca := mustCA(t)
-	v := newVictim(t, Config{AcceptUnknown: true, Identity: mustIdentity(t, ca, "victim")})
+	v := newVictim(t, Config{AcceptUnknown: true, TLS: mustIdentity(t, ca, "victim")})
 	v.befriend(t, mustIdentity(t, ca, "friend"))
 	newcomer := mustStart(t, Config{
-		ID: "newcomer", Peers: map[coterie.NodeID]string{"victim": v.Addr().String()}, Identity: mustIdentity(t, ca, "newcomer"),
+		ID: "newcomer", Peers: map[coterie.NodeID]string{"victim": v.Addr().String()}, TLS: mustIdentity(t, ca, "newcomer"),
 	})
 	require.NoError(t, newcomer.Send("victim", []byte("hello")))
 	require.Equal(t, "newcomer:hello", <-v.got)
@@ -165,7 +165,7 @@ func TestAcceptUnknown(t *testing.T) {
 
 func TestWrongCertificateIsRefused(t *testing.T) {
 	ca, other := mustCA(t), mustCA(t)
-	v := newVictim(t, Config{Identity: mustIdentity(t, ca, "victim")})
+	v := newVictim(t, Config{TLS: mustIdentity(t, ca, "victim")})
 	v.befriend(t, mustIdentity(t, ca, "friend"))
 	trusting := func(i *transport.Identity) *tls.Config {
 		c := i.ClientTLS("victim")
@@ -204,7 +204,7 @@ func TestWrongCertificateIsRefused(t *testing.T) {
 // than the answer can be.
 func TestLongRefusalIsUnderstood(t *testing.T) {
 	ca := mustCA(t)
-	v := newVictim(t, Config{Identity: mustIdentity(t, ca, "victim")})
+	v := newVictim(t, Config{TLS: mustIdentity(t, ca, "victim")})
 	conn := tls.Client(v.attack(t), mustIdentity(t, ca, "enemy").ClientTLS("victim"))
 	answer := enter(t, conn, coterie.NodeID(strings.Repeat("\x01", maxID)), "victim")
 	require.Contains(t, answer.refusal, transport.ErrIdentity.Error())
@@ -213,12 +213,12 @@ func TestLongRefusalIsUnderstood(t *testing.T) {
 // A node that dials must not talk to who answers at the address, but to the node it means.
 func TestImpostorAtThePeersAddress(t *testing.T) {
 	ca := mustCA(t)
-	impostor := mustStart(t, Config{ID: "b", Identity: mustIdentity(t, mustCA(t), "b"), Peers: map[coterie.NodeID]string{"a": nobody}})
-	wrong := mustStart(t, Config{ID: "c", Identity: mustIdentity(t, ca, "c"), Peers: map[coterie.NodeID]string{"a": nobody}})
+	impostor := mustStart(t, Config{ID: "b", TLS: mustIdentity(t, mustCA(t), "b"), Peers: map[coterie.NodeID]string{"a": nobody}})
+	wrong := mustStart(t, Config{ID: "c", TLS: mustIdentity(t, ca, "c"), Peers: map[coterie.NodeID]string{"a": nobody}})
 	for _, at := range []*Transport{impostor, wrong} {
 		at.Receive(func(coterie.NodeID, []byte) { t.Error("the secret got out") })
 		a := mustStart(t, Config{
-			ID: "a", Identity: mustIdentity(t, ca, "a"), Peers: map[coterie.NodeID]string{"b": at.Addr().String()},
+			ID: "a", TLS: mustIdentity(t, ca, "a"), Peers: map[coterie.NodeID]string{"b": at.Addr().String()},
 		})
 		require.NoError(t, a.Send("b", []byte("secret")))
 		eventually(t, "the certificate is refused", func() bool { return a.Metrics().DialErrors >= 2 })
@@ -247,7 +247,7 @@ func TestFrameOf4GiBIsRefused(t *testing.T) {
 // A payload over the receiver's limit is dropped alone, and the sender learns the limit for the next one.
 func TestPayloadOverTheReceiversLimit(t *testing.T) {
 	var log journal
-	v := newVictim(t, Config{MaxPayload: 1000, Logger: log.logger()})
+	v := newVictim(t, Config{MaxPayload: 1000, Log: log.logger()})
 	v.befriend(t, nil)
 	eventually(t, "the friend learns the limit", func() bool { return (*v.friend.peers.Load())["victim"].most.Load() == 1000 })
 	require.ErrorIs(t, v.friend.Send("victim", make([]byte, 1001)), transport.ErrTooLarge)

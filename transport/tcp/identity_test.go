@@ -30,9 +30,9 @@ func TestExpiredPeerIsDisconnected(t *testing.T) {
 		ca := mustCA(t)
 		old, other := mustIdentity(t, ca, "a"), mustIdentity(t, ca, "b")
 		time.Sleep(lifetime - time.Hour)
-		a := p.start(t, Config{ID: "a", Peers: peers("b"), Identity: old, Logger: log.logger()})
+		a := p.start(t, Config{ID: "a", Peers: peers("b"), TLS: old, Log: log.logger()})
 		defer a.Close()
-		b := p.start(t, Config{ID: "b", Peers: peers("a"), Identity: other})
+		b := p.start(t, Config{ID: "b", Peers: peers("a"), TLS: other})
 		defer b.Close()
 		var got atomic.Int64
 		b.Receive(func(coterie.NodeID, []byte) { got.Add(1) })
@@ -63,8 +63,8 @@ func TestExpiredCertificateIsRefusedAtTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		identity := mustIdentity(t, mustCA(t), "a")
 		time.Sleep(lifetime + 1)
-		_, err := Start(Config{ID: "a", Listener: new(pipes).listen("a:1"), Identity: identity})
-		require.ErrorContains(t, err, "Config.Identity: transport: Identity.Certificate expired at 2000-03-31T00:00:00Z")
+		_, err := Start(Config{ID: "a", Listener: new(pipes).listen("a:1"), TLS: identity})
+		require.ErrorContains(t, err, "Config.TLS: transport: Identity.Certificate expired at 2000-03-31T00:00:00Z")
 	})
 }
 
@@ -95,7 +95,7 @@ func TestRenewCertificates(t *testing.T) {
 	got := make(chan string, 1000)
 	for _, id := range ids {
 		identities[id] = issue(ca, id, rootOf(ca))
-		nodes[id] = mustStart(t, Config{ID: id, AcceptUnknown: true, Identity: identities[id]})
+		nodes[id] = mustStart(t, Config{ID: id, AcceptUnknown: true, TLS: identities[id]})
 		nodes[id].Receive(func(from coterie.NodeID, p []byte) { got <- string(from) + string(p) })
 	}
 	talk := func(step string) {
@@ -173,7 +173,7 @@ func TestMistakesAreNamed(t *testing.T) {
 			address := ""
 			if c.there != nil || c.what == "no TLS there" {
 				var atB journal
-				b := mustStart(t, Config{ID: "b", AcceptUnknown: true, Identity: c.there, Logger: atB.logger()})
+				b := mustStart(t, Config{ID: "b", AcceptUnknown: true, TLS: c.there, Log: atB.logger()})
 				address = b.Addr().String()
 				defer eventually(t, "the log of the listener names the mistake too", func() bool {
 					return strings.Contains(atB.String(), "set an Identity on both sides or on neither")
@@ -182,7 +182,7 @@ func TestMistakesAreNamed(t *testing.T) {
 				address = answering(t, c.answer)
 			}
 			a := mustStart(t, Config{
-				ID: "a", Peers: map[coterie.NodeID]string{"b": address}, Identity: c.here, Logger: log.logger(), MaxBackoff: 50 * time.Millisecond,
+				ID: "a", Peers: map[coterie.NodeID]string{"b": address}, TLS: c.here, Log: log.logger(), MaxBackoff: 50 * time.Millisecond,
 			})
 			require.NoError(t, a.Send("b", nil))
 			eventually(t, "the log names the mistake", func() bool { return strings.Contains(log.String(), c.want) })
@@ -231,12 +231,12 @@ func TestCallerAtThePortOfATransport(t *testing.T) {
 // A peer that has as many connections as it takes says so, and Send returns the reason until there is room.
 func TestSendTellsThatThePeerIsFull(t *testing.T) {
 	var log, atPeer journal
-	v := mustStart(t, Config{ID: "victim", AcceptUnknown: true, MaxConns: 1, Logger: atPeer.logger()})
+	v := mustStart(t, Config{ID: "victim", AcceptUnknown: true, MaxConns: 1, Log: atPeer.logger()})
 	at := map[coterie.NodeID]string{"victim": v.Addr().String()}
 	first := mustStart(t, Config{ID: "first", Peers: at})
 	require.NoError(t, first.Send("victim", nil))
 	eventually(t, "the first is in", func() bool { return v.Metrics().Connected == 1 })
-	second := mustStart(t, Config{ID: "second", Peers: at, Logger: log.logger()})
+	second := mustStart(t, Config{ID: "second", Peers: at, Log: log.logger()})
 	var err error
 	eventually(t, "Send returns an error", func() bool {
 		err = second.Send("victim", nil)

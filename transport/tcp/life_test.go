@@ -301,7 +301,7 @@ func TestAcceptErrorsArePatientlyRetried(t *testing.T) {
 		var log bytes.Buffer
 		l := p.listen("b:1")
 		l.fail.Store(5)
-		b := p.start(t, Config{ID: "b", Listener: l, Peers: peers("a"), Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		b := p.start(t, Config{ID: "b", Listener: l, Peers: peers("a"), Log: slog.New(slog.NewTextHandler(&log, nil))})
 		a := p.start(t, Config{ID: "a", Peers: peers("b")})
 		defer a.Close()
 		require.NoError(t, a.Send("b", nil))
@@ -392,7 +392,7 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 		"Listen: ":            {ID: "a", Listen: "256.0.0.1:0"},
 		"Peers: address of b": {ID: "a", Listen: "127.0.0.1:0", Peers: map[coterie.NodeID]string{"b": "x"}},
 		"Peers: empty":        {ID: "a", Listen: "127.0.0.1:0", Peers: map[coterie.NodeID]string{"": "b:1"}},
-		"Identity: ":          {ID: "a", Listen: "127.0.0.1:0", Identity: mustIdentity(t, ca, "b")},
+		"TLS: ":               {ID: "a", Listen: "127.0.0.1:0", TLS: mustIdentity(t, ca, "b")},
 		"MaxPayload":          {ID: "a", Listen: "127.0.0.1:0", MaxPayload: 1 << 28, QueueBytes: 1 << 30},
 		"QueueBytes":          {ID: "a", Listen: "127.0.0.1:0", MaxPayload: 1000, QueueBytes: 1000},
 		"MaxConns":            {ID: "a", Listen: "127.0.0.1:0", MaxConns: -1},

@@ -201,7 +201,7 @@ func (p *peer) connectAndWrite(ctx context.Context, address string) (connected b
 	if ctx.Err() == nil {
 		t.counters.broken.Add(1)
 		t.counters.countStream(err)
-		t.cfg.Logger.Info("tcp: peer lost", "node", t.cfg.ID, "peer", p.id, "address", address, "error", err)
+		t.cfg.Log.Info("tcp: peer lost", "node", t.cfg.ID, "peer", p.id, "address", address, "error", err)
 	}
 	return true, err
 }
@@ -212,7 +212,7 @@ func (p *peer) logConnected(address string) {
 		what = "tcp: peer found again"
 	}
 	p.lost = time.Time{}
-	p.t.cfg.Logger.Info(what, "node", p.t.cfg.ID, "peer", p.id, "address", address)
+	p.t.cfg.Log.Info(what, "node", p.t.cfg.ID, "peer", p.id, "address", address)
 }
 
 // logFailure warns, rarely, of a peer that refuses this node or is no node. It warns of a peer that cannot be reached after
@@ -226,7 +226,7 @@ func (p *peer) logFailure(address string, err error) {
 	if lasts && p.t.notices.Due("reach "+string(p.id)) {
 		level = slog.LevelWarn
 	}
-	p.t.cfg.Logger.Log(p.t.ctx, level, "tcp: peer cannot be reached", "node", p.t.cfg.ID, "peer", p.id, "address", address,
+	p.t.cfg.Log.Log(p.t.ctx, level, "tcp: peer cannot be reached", "node", p.t.cfg.ID, "peer", p.id, "address", address,
 		"since", p.lost, "error", err)
 }
 
@@ -244,8 +244,8 @@ func (p *peer) connect(ctx context.Context, address string) (*outbound, error) {
 	cfg := &p.t.cfg
 	ctx, cancel := context.WithTimeout(ctx, cfg.HandshakeTimeout)
 	defer cancel()
-	if cfg.Identity != nil {
-		if err := cfg.Identity.Check(cfg.ID); err != nil {
+	if cfg.TLS != nil {
+		if err := cfg.TLS.Check(cfg.ID); err != nil {
 			return nil, err // more exact than the peer's error for an expired certificate
 		}
 	}
@@ -255,7 +255,7 @@ func (p *peer) connect(ctx context.Context, address string) (*outbound, error) {
 	}
 	out := &outbound{raw: raw, conn: raw}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	if cfg.Identity != nil {
+	if cfg.TLS != nil {
 		secure := tls.Client(raw, p.clientTLS())
 		if err = secure.HandshakeContext(ctx); err == nil {
 			out.ends = secure.ConnectionState().PeerCertificates[0].NotAfter
@@ -279,7 +279,7 @@ func (p *peer) connect(ctx context.Context, address string) (*outbound, error) {
 }
 
 func (p *peer) clientTLS() *tls.Config {
-	c := p.t.cfg.Identity.ClientTLS(p.id)
+	c := p.t.cfg.TLS.ClientTLS(p.id)
 	c.DynamicRecordSizingDisabled = true // for throughput; a batch is written at once
 	return c
 }

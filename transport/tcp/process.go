@@ -68,7 +68,7 @@ func (t *Transport) answer(in *inbound, process uint64) pong {
 		in.raw.RemoteAddr(), in.rival)
 	t.counters.duplicates.Add(1)
 	if t.notices.Due("duplicate " + string(in.from)) {
-		t.cfg.Logger.Warn("tcp: two processes have one name", "node", t.cfg.ID, "peer", in.from, "error", err)
+		t.cfg.Log.Warn("tcp: two processes have one name", "node", t.cfg.ID, "peer", in.from, "error", err)
 	}
 	t.watch.Deliver(in.from, transport.PeerDuplicated)
 	answer.complaint = err.Error()
@@ -80,7 +80,7 @@ func (t *Transport) answer(in *inbound, process uint64) pong {
 func (p *peer) heedComplaint(complaint string) {
 	t := p.t
 	if t.notices.Due("complaint " + string(p.id)) {
-		t.cfg.Logger.Warn("tcp: another process has the name of this node", "node", t.cfg.ID, "peer", p.id,
+		t.cfg.Log.Warn("tcp: another process has the name of this node", "node", t.cfg.ID, "peer", p.id,
 			"error", fmt.Errorf("the peer says: %.1000q", complaint))
 	}
 	t.watch.Deliver(t.cfg.ID, transport.PeerDuplicated)

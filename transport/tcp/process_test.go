@@ -64,13 +64,13 @@ func TestTwoProcessesWithOneName(t *testing.T) {
 		var p pipes
 		var atB, at1, at2 journal
 		var seenByB, seenBy1 events
-		b := p.start(t, Config{ID: "b", Peers: peers("a"), Logger: atB.logger()})
+		b := p.start(t, Config{ID: "b", Peers: peers("a"), Log: atB.logger()})
 		defer b.Close()
 		require.True(t, b.WatchPeers(seenByB.add))
-		first := p.start(t, Config{ID: "a", Peers: peers("b"), Logger: at1.logger()})
+		first := p.start(t, Config{ID: "a", Peers: peers("b"), Log: at1.logger()})
 		defer first.Close()
 		require.True(t, first.WatchPeers(seenBy1.add))
-		second := p.start(t, Config{ID: "a", Peers: peers("b"), Logger: at2.logger(), Listener: p.listen("elsewhere:1")})
+		second := p.start(t, Config{ID: "a", Peers: peers("b"), Log: at2.logger(), Listener: p.listen("elsewhere:1")})
 		defer second.Close()
 		for range 60 {
 			require.NoError(t, first.Send("b", []byte("1")))

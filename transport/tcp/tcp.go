@@ -74,10 +74,10 @@ func Start(cfg Config) (*Transport, error) {
 	t.peers.Store(&peers)
 	t.wg.Add(1)
 	go t.accept()
-	if cfg.Identity != nil {
-		t.wg.Go(func() { notice.Certificate(t.ctx, cfg.Logger, string(cfg.ID), cfg.Identity.Expires) })
+	if cfg.TLS != nil {
+		t.wg.Go(func() { notice.Certificate(t.ctx, cfg.Log, string(cfg.ID), cfg.TLS.Expires) })
 	}
-	cfg.Logger.Info("tcp: listening", "node", cfg.ID, "address", listener.Addr(), "tls", cfg.Identity != nil)
+	cfg.Log.Info("tcp: listening", "node", cfg.ID, "address", listener.Addr(), "tls", cfg.TLS != nil)
 	return t, nil
 }
 

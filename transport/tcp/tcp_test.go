@@ -21,7 +21,7 @@ func conformance(secure bool) func(t *testing.T, ids ...coterie.NodeID) *transpo
 		start := func(id coterie.NodeID) *tcp.Transport {
 			cfg := tcp.Config{ID: id, Listen: "127.0.0.1:0", Peers: maps.Clone(addresses), MaxPayload: limit, QueueBytes: 4 << 20}
 			if secure {
-				cfg.Identity, err = ca.Identity(id)
+				cfg.TLS, err = ca.Identity(id)
 				require.NoError(t, err)
 			}
 			node, err := tcp.Start(cfg)

@@ -90,7 +90,7 @@ func Start(cfg Config) (*Transport, error) {
 	}
 	t.wg.Add(1)
 	go t.read()
-	cfg.Logger.Info("udp: listening", "node", cfg.ID, "address", conn.LocalAddr())
+	cfg.Log.Info("udp: listening", "node", cfg.ID, "address", conn.LocalAddr())
 	return t, nil
 }
 
@@ -198,7 +198,7 @@ func (t *Transport) Send(to coterie.NodeID, payload []byte) error {
 // warn logs that a peer cannot be sent to, rarely.
 func (t *Transport) warn(what string, peer coterie.NodeID, address any, err error) {
 	if t.ctx.Err() == nil && t.notices.Due(what+string(peer)) {
-		t.cfg.Logger.Warn(what, "node", t.cfg.ID, "peer", peer, "address", address, "error", err)
+		t.cfg.Log.Warn(what, "node", t.cfg.ID, "peer", peer, "address", address, "error", err)
 	}
 }
 
@@ -397,7 +397,7 @@ func (t *Transport) take(datagram []byte) {
 	from, to, payload, err := readDatagram(datagram)
 	if err != nil {
 		t.counters.malformed.Add(1)
-		t.cfg.Logger.Debug("udp: datagram", "node", t.cfg.ID, "error", err)
+		t.cfg.Log.Debug("udp: datagram", "node", t.cfg.ID, "error", err)
 		return
 	}
 	if to != nil && string(to) != string(t.cfg.ID) {

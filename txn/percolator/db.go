@@ -30,7 +30,7 @@ var (
 	// ErrUnknownOutcome is coterie.ErrUnknownOutcome. The transaction may have committed: read the keys to find out.
 	ErrUnknownOutcome = coterie.ErrUnknownOutcome
 	// ErrNotFound is returned by Get for a key that the snapshot does not have.
-	ErrNotFound = errors.New("percolator: no such key")
+	ErrNotFound = fmt.Errorf("percolator: no such key%.0w", coterie.ErrNotFound)
 	// ErrEnded is returned for the use of a transaction after Commit or Abort.
 	ErrEnded = errors.New("percolator: transaction has ended")
 	// ErrReadOnly is returned by Put and Delete in a View.

@@ -39,7 +39,12 @@ type CaptureConfig struct {
 	// Describer names the sent messages in the diagram. Many goroutines call it at once. By default no content is recorded.
 	Describer coterie.Describer
 	Limit     int          // newest records kept, each of about 100 bytes with a vector and a text; default 50,000
-	Logger    *slog.Logger // warns of refused messages; default silent
+	Log       *slog.Logger // warns of refused messages; default silent
+
+	// Logger is the former name of Log.
+	//
+	// Deprecated: use Log.
+	Logger *slog.Logger
 }
 
 // Capture is a coterie.Transport that records its messages with vector timestamps, for [Merge].
@@ -72,11 +77,12 @@ func NewCapture(below coterie.Transport, cfg CaptureConfig) (*Capture, error) {
 	cfg.Nodes = distinct(cfg.Nodes)
 	self := slices.Index(cfg.Nodes, below.LocalID())
 	v.Refuse(self < 0 || len(cfg.Nodes) > maxNodes, "Nodes must list %q, and at most %d nodes", below.LocalID(), maxNodes)
+	valid.Renamed(v, "Log", cfg.Log, "Logger", cfg.Logger)
 	v.Refuse(cfg.Limit < 0, "Limit is %d; it must not be negative", cfg.Limit)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	cfg.Limit, cfg.Logger = cmp.Or(cfg.Limit, defaultLimit), cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Limit, cfg.Log = cmp.Or(cfg.Limit, defaultLimit), cmp.Or(cfg.Log, cfg.Logger, slog.New(slog.DiscardHandler))
 	var ids []byte
 	for _, id := range cfg.Nodes {
 		ids = wire.AppendString(ids, id)
@@ -120,7 +126,7 @@ func (c *Capture) Receive(handle func(from coterie.NodeID, payload []byte)) {
 			c.stamp(r)
 			handle(from, payload)
 		} else if n := c.refused.Add(1); c.notices.Due(fmt.Sprintf("%s %T", from, err)) { // by peer and kind of fault
-			c.cfg.Logger.Warn("live: message refused", "node", c.LocalID(), "peer", from, "refused", n, "error", err)
+			c.cfg.Log.Warn("live: message refused", "node", c.LocalID(), "peer", from, "refused", n, "error", err)
 		}
 	})
 }

@@ -147,7 +147,7 @@ func receiveRaw(t *testing.T, log io.Writer, messages ...[]byte) (b *live.Captur
 	network := transport.NewNetwork(transport.NetworkConfig{Direct: true})
 	a := network.Join("a")
 	defer a.Close()
-	b, err := live.NewCapture(network.Join("b"), live.CaptureConfig{Nodes: ids("ab"), Logger: slog.New(slog.NewTextHandler(log, nil))})
+	b, err := live.NewCapture(network.Join("b"), live.CaptureConfig{Nodes: ids("ab"), Log: slog.New(slog.NewTextHandler(log, nil))})
 	require.NoError(t, err)
 	defer b.Close()
 	b.Receive(func(_ coterie.NodeID, payload []byte) { payloads = append(payloads, string(payload)) })
