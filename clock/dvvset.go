@@ -268,6 +268,9 @@ type dvvJSON[T any] struct {
 	Values []T    `json:"values"`
 }
 
+// String returns the values and the context, as in "[x y] at {a:3 b:1}".
+func (s DVVSet[T]) String() string { return fmt.Sprint(s.Values(), " at ", s.Context()) }
+
 // MarshalJSON returns an object of replicas, {"a":{"writes":3,"values":["x"]}}.
 func (s DVVSet[T]) MarshalJSON() ([]byte, error) {
 	m := make(map[coterie.NodeID]dvvJSON[T], len(s.entries))

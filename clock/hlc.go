@@ -197,6 +197,9 @@ func (h *HLC) Update(remote Timestamp) (Timestamp, error) {
 // Last returns the newest issued timestamp and does not create one. For a new clock it returns the starting value.
 func (h *HLC) Last() Timestamp { return Timestamp{h.last.Load(), h.cfg.Node} }
 
+// String returns the text of Last.
+func (h *HLC) String() string { return h.Last().String() }
+
 // Ahead returns how far the clock is ahead of the wall clock, or 0 if it is not ahead.
 func (h *HLC) Ahead() time.Duration {
 	last, wall := h.last.Load(), h.wall()

@@ -143,6 +143,15 @@ func (h *WideHLC) Update(remote WideTimestamp) (WideTimestamp, error) {
 	return ts, nil
 }
 
+// String returns the text of the newest issued timestamp, and does not create one.
+func (h *WideHLC) String() string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	last := h.last
+	last.Node = h.cfg.Node
+	return last.String()
+}
+
 // Err returns the error of the newest call of Persist, nil if it succeeded.
 func (h *WideHLC) Err() error {
 	h.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strconv"
 	"sync/atomic"
 
 	"github.com/coterie-go/coterie/internal/wire"
@@ -33,6 +34,9 @@ type Lamport struct {
 
 // Now returns the time of the newest event, or 0 if there was none.
 func (l *Lamport) Now() uint64 { return l.time.Load() }
+
+// String returns the number that Now returns.
+func (l *Lamport) String() string { return strconv.FormatUint(l.Now(), 10) }
 
 // Tick counts one event and returns its time.
 func (l *Lamport) Tick() uint64 { return l.time.Add(1) }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -34,6 +35,9 @@ const (
 	Network                  // the fewest messages
 	Latency                  // the soonest quorum
 )
+
+// String returns a name such as "load".
+func (o Objective) String() string { return enum.Name(o, "load", "network", "latency") }
 
 // Model describes a workload, the nodes that serve it, and the objective. The zero Model is a workload of writes
 // only, on nodes that serve one request per second without delay, optimized for load.

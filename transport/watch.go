@@ -1,6 +1,9 @@
 package transport
 
-import "github.com/coterie-go/coterie"
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/enum"
+)
 
 // PeerEvent is news of a transport about a peer, apart from the peer's payloads.
 type PeerEvent uint8
@@ -14,6 +17,9 @@ const (
 	// process uses its name.
 	PeerDuplicated PeerEvent = 2
 )
+
+// String returns a name such as "closed".
+func (p PeerEvent) String() string { return enum.Name(p, "", "closed", "duplicated") }
 
 // PeerWatcher is an optional interface of a transport. Package tcp implements it, and so does a channel of a Mux.
 type PeerWatcher interface {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/enum"
 )
 
 // KV is a key with its value and its history in brief. The Value must not be changed.
@@ -107,6 +108,11 @@ const (
 	FieldCount                    // how many keys are in the Span
 )
 
+// String returns a name such as "create".
+func (f Field) String() string {
+	return enum.Name(f, "", "create", "mod", "version", "lease", "value", "count")
+}
+
 // Relation is how a Compare looks at it.
 type Relation uint8
 
@@ -117,6 +123,9 @@ const (
 	Less
 	Greater
 )
+
+// String returns a name such as "equal".
+func (r Relation) String() string { return enum.Name(r, "", "equal", "not equal", "less", "greater") }
 
 // Compare is a condition of a Txn: that a field stands in a relation to Number, or to Bytes if it is FieldValue.
 type Compare struct {

@@ -18,8 +18,8 @@ type Setting struct {
 	Limit uint64 // the least of all nodes' limits counts
 }
 
-// Equal returns a setting that must be the same on all nodes. Values are compared as fmt.Sprint writes them. For a long
-// list pass a checksum.
+// Equal returns a setting that must be the same on all nodes. Values are compared as fmt.Sprint writes them. So a new
+// String method of their type changes the greeting: pass the number then. For a long list pass a checksum.
 func Equal(name string, value any) Setting { return Setting{Name: name, Value: fmt.Sprint(value)} }
 
 // Checksum is Equal for a list of names, which may be too long for a greeting.

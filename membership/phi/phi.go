@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 )
@@ -27,6 +28,9 @@ const (
 	Normal      Model = iota // Hayashibara's: for heartbeats at a steady beat
 	Exponential              // Cassandra's: heavier tail, for heartbeats that come by gossip; deviation is not looked at
 )
+
+// String returns a name such as "normal".
+func (m Model) String() string { return enum.Name(m, "normal", "exponential") }
 
 // Config configures an Accrual. The defaults are from Pekko's PhiAccrualFailureDetector.
 type Config struct {

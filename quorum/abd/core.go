@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/quorum"
@@ -23,6 +24,9 @@ const (
 	Regular             // the last value written before the read, or one being written
 	Safe                // any value or none; but the last value if nothing is being written
 )
+
+// String returns a name such as "atomic".
+func (f Form) String() string { return enum.Name(f, "atomic", "regular", "safe") }
 
 // Config describes one node. Every node has the same System, Form and Faulty, or the nodes refuse each other. System must
 // not change at a restart.

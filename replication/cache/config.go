@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -50,6 +51,9 @@ const (
 	Behind                   // write to the cache, and later to the store, in batches
 	Around                   // write to the store, and remove the key from the cache
 )
+
+// String returns a name such as "aside".
+func (w WriteMode) String() string { return enum.Name(w, "aside", "through", "behind", "around") }
 
 // Options are the settings of one entry. The zero value takes the expiry from the Config.
 type Options[K comparable] struct {

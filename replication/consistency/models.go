@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/coterie-go/coterie/internal/enum"
 )
 
 // AccessKind is the kind of an [Access].
@@ -204,6 +206,9 @@ const (
 	CounterAdd                       // adds; the answer is ignored
 	CounterAddGet                    // adds, and answers the count after it
 )
+
+// String returns a name such as "read".
+func (c CounterKind) String() string { return enum.Name(c, "read", "add", "add and get") }
 
 // CounterIn is a client's request to a counter.
 type CounterIn struct {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
+
+	"github.com/coterie-go/coterie/internal/enum"
 )
 
 // SetKind is the kind of a [SetIn].
@@ -17,6 +19,9 @@ const (
 	SetRemove                  // answers whether it was in before
 	SetElements                // answers all elements
 )
+
+// String returns a name such as "contains".
+func (s SetKind) String() string { return enum.Name(s, "contains", "add", "remove", "elements") }
 
 // SetIn is a client's request to a set.
 type SetIn[E cmp.Ordered] struct {
@@ -145,6 +150,9 @@ const (
 	MutexRelease                  // gives back the lock held with Token; answers OK if it was still held
 	MutexFence                    // shows Token to a resource; answers OK if it was let in
 )
+
+// String returns a name such as "acquire".
+func (m MutexKind) String() string { return enum.Name(m, "acquire", "release", "fence") }
 
 // MutexIn is a client's request to a lock, or to a resource that the lock guards.
 type MutexIn struct {

@@ -1,5 +1,9 @@
 package dgc
 
+import (
+	"github.com/coterie-go/coterie/internal/enum"
+)
+
 // Method is a way to count references. Neither method tells the owner of a copy, so no decrement can overtake an increment.
 type Method uint8
 
@@ -8,6 +12,9 @@ const (
 	Weighted     Method = iota // a copy takes half of the weight of its original
 	Generational               // a copy belongs to the next generation, and its original counts it
 )
+
+// String returns a name such as "weighted".
+func (m Method) String() string { return enum.Name(m, "weighted", "generational") }
 
 // fullWeight is the weight of a new reference, and of each grant.
 const fullWeight = 1 << 24

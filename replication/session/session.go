@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/position"
@@ -47,6 +49,17 @@ const (
 
 	All = ReadYourWrites | MonotonicReads | MonotonicWrites | WritesFollowReads
 )
+
+// String lists the guarantees, as in "read your writes+monotonic reads". It is "none" for 0.
+func (g Guarantee) String() string {
+	var names []string
+	for bit := range 8 {
+		if one := g & (1 << bit); one != 0 {
+			names = append(names, enum.Name(one, "", "read your writes", "monotonic reads", "", "monotonic writes", "", "", "", "writes follow reads"))
+		}
+	}
+	return cmp.Or(strings.Join(names, "+"), "none")
+}
 
 // Config describes the store and the guarantees of sessions.
 type Config struct {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/enum"
 )
 
 // Code says how a call ended, over the wire. Codes from FirstAppCode on are the application's own.
@@ -31,6 +32,12 @@ const (
 
 	FirstAppCode Code = 64
 )
+
+// String returns a name such as "deadline exceeded".
+func (c Code) String() string {
+	return enum.Name(c, "ok", "failed", "canceled", "deadline exceeded", "unknown method", "bad request", "overloaded",
+		"unavailable", "internal", "unknown outcome", "not leader", "no quorum", "session expired", "too large")
+}
 
 // Errors of this package. They come wrapped: test with errors.Is.
 var (

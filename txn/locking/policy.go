@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/lock/deadlock"
 )
 
@@ -23,6 +24,9 @@ const (
 	// transactions, but it does not see a cycle through several stores. Only the end of a context breaks such a cycle.
 	Detect
 )
+
+// String returns a name such as "wound-wait".
+func (p Policy) String() string { return enum.Name(p, "wound-wait", "wait-die", "detect") }
 
 // compareAge orders transactions, the oldest first.
 func compareAge(a, b *Tx) int { return cmp.Or(cmp.Compare(a.born, b.born), cmp.Compare(a.id, b.id)) }

@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/recent"
@@ -46,6 +47,9 @@ const (
 	// two that write one key the first to commit wins. It allows write skew.
 	Snapshot
 )
+
+// String returns a name such as "serializable".
+func (l Level) String() string { return enum.Name(l, "serializable", "snapshot") }
 
 // Config configures a Store. The zero value is a serializable store in memory.
 type Config struct {

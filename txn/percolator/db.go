@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -52,6 +53,9 @@ const (
 	// Serializable also checks at the commit time that the keys read are unchanged. All writers must use this level.
 	Serializable
 )
+
+// String returns a name such as "snapshot".
+func (l Level) String() string { return enum.Name(l, "snapshot", "serializable") }
 
 // Config configures a [DB].
 type Config struct {

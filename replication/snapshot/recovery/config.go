@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/internal/link"
 )
@@ -23,6 +24,11 @@ const (
 	Induced                   // each node starts rounds; a message of a newer round forces a checkpoint
 	Independent               // each node takes checkpoints by itself
 )
+
+// String returns a name such as "pessimistic".
+func (m Method) String() string {
+	return enum.Name(m, "pessimistic", "sender-based", "causal", "optimistic", "coordinated", "induced", "independent")
+}
 
 func (m Method) logs() bool   { return m <= Optimistic }
 func (m Method) copies() bool { return m == SenderBased || m == Causal }
