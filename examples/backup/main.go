@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,13 +14,15 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/replication/backup"
 )
 
+const about = "Backs up three shards under transfers, loses all nodes and disks, and restores them. Exits 1 if the sums differ."
+
 func main() {
-	usage.Parse("Backs up three shards under transfers, loses all nodes and disks, and restores them. Exits 1 if the sums differ.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	dir, err := os.MkdirTemp("", "coterie-backup")
 	if err == nil {
 		err = errors.Join(run(dir), os.RemoveAll(dir))

@@ -7,13 +7,15 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"time"
-
-	"github.com/coterie-go/coterie/examples/internal/usage"
 )
+
+const about = "Moves money between three branches by seven kinds of transactions, while branches or coordinators crash. " +
+	"Exits 1 if money appears or is lost."
 
 const (
 	accounts = 20  // at each branch
@@ -33,8 +35,8 @@ type tally struct {
 }
 
 func main() {
-	usage.Parse("Moves money between three branches by seven kinds of transactions, while branches or coordinators crash. " +
-		"Exits 1 if money appears or is lost.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "bank:", err)
 		os.Exit(1)

@@ -22,13 +22,15 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/replication/consistency"
 )
 
+const about = "Cuts three nodes into two sides and shows which side each of five kinds of replication still serves, and which consistency is left."
+
 func main() {
 	serve := flag.Bool("serve", false, "go on until interrupted")
-	usage.Parse("Cuts three nodes into two sides and shows which side each of five kinds of replication still serves, and which consistency is left.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	for {

@@ -7,6 +7,7 @@ package main
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -14,8 +15,9 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/crdt"
-	"github.com/coterie-go/coterie/examples/internal/usage"
 )
+
+const about = "Sells from three data centres while one of them is cut off. Exits 1 if the copies differ at the end, or if stock is oversold."
 
 const (
 	stock     = 100
@@ -50,7 +52,8 @@ type pending struct {
 }
 
 func main() {
-	usage.Parse("Sells from three data centres while one of them is cut off. Exits 1 if the copies differ at the end, or if stock is oversold.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "cart:", err)
 		os.Exit(1)

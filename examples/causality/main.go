@@ -19,15 +19,17 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/transport/sim"
 )
+
+const about = "Compares wall clocks, Lamport clocks, vector clocks and hybrid clocks on one simulated run, and draws the run."
 
 func main() {
 	seed := flag.Uint64("seed", 1, "what the run is drawn from; not 0")
 	out := flag.String("out", filepath.Join(os.TempDir(), "coterie-causality"), "folder for the diagrams")
 	server := flag.String("ntp", "", "host:port of an NTP server to ask instead")
-	usage.Parse("Compares wall clocks, Lamport clocks, vector clocks and hybrid clocks on one simulated run, and draws the run.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	var text strings.Builder
 	var err error
 	if *server != "" {

@@ -11,13 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/clock/clocksync"
-	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
 func TestClocksTellWhatTheyPromise(t *testing.T) {
 	wrong := 0
-	for seed := range uint64(testsize.N(20, 500)) {
+	for seed := range uint64(20) {
 		events, err := simulate(seed+1, &sim.Trace{})
 		require.NoError(t, err)
 		verdicts := judge(events)

@@ -1,13 +1,14 @@
 package main
 
 import (
+	"encoding/binary"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // event is an event at a node, stamped by every kind of clock.
@@ -123,23 +124,27 @@ func (*node) Describe(payload []byte) string {
 	return fmt.Sprintf("%v lamport=%d %v", e.id, e.scalar.Time, e.vector)
 }
 
+// stamps is the fixed part of a message. The name of the sender and its vector follow.
+type stamps struct {
+	Seq, Scalar, Hybrid uint64
+	NameLength          uint8
+}
+
 func encode(e event) []byte {
-	b := wire.AppendString(nil, e.id.Node)
-	for _, v := range []uint64{e.id.Seq, e.scalar.Time, e.hybrid.Time} {
-		b = wire.AppendUvarint(b, v)
-	}
-	b, _ = e.vector.AppendBinary(b)
+	b, _ := binary.Append(nil, binary.BigEndian, stamps{e.id.Seq, e.scalar.Time, e.hybrid.Time, uint8(len(e.id.Node))})
+	b, _ = e.vector.AppendBinary(append(b, e.id.Node...))
 	return b
 }
 
 func decode(payload []byte) (e event, err error) {
-	r := wire.NewReader(payload)
-	e.id = clock.Dot{Node: coterie.NodeID(r.String()), Seq: r.Uvarint()}
-	e.scalar = clock.Timestamp{Time: r.Uvarint(), Node: e.id.Node}
-	e.hybrid = clock.Timestamp{Time: r.Uvarint(), Node: e.id.Node}
-	vector := r.Rest()
-	if err := r.Done(); err != nil {
-		return event{}, err
+	var s stamps
+	n, err := binary.Decode(payload, binary.BigEndian, &s)
+	end := n + int(s.NameLength)
+	if err != nil || end > len(payload) {
+		return e, io.ErrUnexpectedEOF
 	}
-	return e, e.vector.UnmarshalBinary(vector)
+	e.id = clock.Dot{Node: coterie.NodeID(payload[n:end]), Seq: s.Seq}
+	e.scalar = clock.Timestamp{Time: s.Scalar, Node: e.id.Node}
+	e.hybrid = clock.Timestamp{Time: s.Hybrid, Node: e.id.Node}
+	return e, e.vector.UnmarshalBinary(payload[end:])
 }

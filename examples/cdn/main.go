@@ -12,16 +12,18 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/replication/cache/fleet"
 )
+
+const about = `One origin and five edges serve pages with a Zipf distribution, all in this process.
+A page changes again and again, an edge is killed, and a sixth edge joins.
+The program exits 1 if an edge serves a page that is too old, or if a page is loaded twice at once.`
 
 func main() {
 	push := flag.Bool("push", false, "fill the edges ahead of the readers")
 	trace := flag.String("trace", "", "print the hit ratio of each policy by size for this `FILE`: one key a line, plain or .gz")
-	usage.Parse(`One origin and five edges serve pages with a Zipf distribution, all in this process.
-A page changes again and again, an edge is killed, and a sixth edge joins.
-The program exits 1 if an edge serves a page that is too old, or if a page is loaded twice at once.`)
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	var err error
 	if *trace != "" {
 		err = comparePolicies(*trace)

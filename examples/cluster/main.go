@@ -18,14 +18,15 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
-
-	"github.com/coterie-go/coterie/examples/internal/usage"
 )
+
+const about = "Shows eight members that are killed, paused, cut off and healed, and how long the others take to notice."
 
 func main() {
 	serve := flag.Bool("serve", false, "serve a web page, until interrupted")
 	listen := flag.String("listen", "127.0.0.1:8080", "where to serve it")
-	usage.Parse("Shows eight members that are killed, paused, cut off and healed, and how long the others take to notice.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var err error

@@ -16,14 +16,15 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/coterie-go/coterie/examples/internal/usage"
 )
+
+const about = "Lets two clients and a robot edit one text, one of them offline for a while. With -serve, open the printed page in two browser windows."
 
 func main() {
 	serve := flag.Bool("serve", false, "stay up for browsers")
 	addr := flag.String("addr", "127.0.0.1:0", "where to listen")
-	usage.Parse("Lets two clients and a robot edit one text, one of them offline for a while. With -serve, open the printed page in two browser windows.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	if err := run(ctx, *addr, *serve); err != nil {

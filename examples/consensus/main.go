@@ -23,9 +23,9 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-
-	"github.com/coterie-go/coterie/examples/internal/usage"
 )
+
+const about = "Runs eight consensus protocols on the same simulated networks and prints the cost of each."
 
 func main() {
 	o := options{sizes: []int{3, 5, 7}}
@@ -34,7 +34,8 @@ func main() {
 	flag.StringVar(&o.only, "protocol", "", "only this protocol; blockchain prints forks, reorganizations and double spends instead")
 	flag.StringVar(&o.trace, "trace", "", "write a diagram of one commit and one change of leader of -protocol to this file")
 	flag.DurationVar(&o.real, "real", 150*time.Millisecond, "how long to run real replicas for commits per second; 0 leaves it out")
-	usage.Parse("Runs eight consensus protocols on the same simulated networks and prints the cost of each.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	if err := run(os.Stdout, o); err != nil {
 		fmt.Fprintln(os.Stderr, "consensus:", err)
 		os.Exit(1)

@@ -14,9 +14,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/membership/registry"
 )
+
+const about = `Runs three servers of the service "orders", two clients, and a registry on three nodes.
+It scales to five servers, kills one, restarts all in turn, stops the registry for 5 s, and changes a setting.
+It exits 1 if a call that may be repeated failed, or if an order ran twice.`
 
 // backend is the system behind the registry: a replicated store, or gossip.
 type backend interface {
@@ -39,9 +42,8 @@ const firstPrice, newPrice = 10, 12
 func main() {
 	gossip := flag.Bool("gossip", false, "use swim and scuttlebutt instead of a replicated store")
 	serve := flag.Bool("serve", false, "keep running after the script, until an interrupt")
-	usage.Parse(`Runs three servers of the service "orders", two clients, and a registry on three nodes.
-It scales to five servers, kills one, restarts all in turn, stops the registry for 5 s, and changes a setting.
-It exits 1 if a call that may be repeated failed, or if an order ran twice.`)
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	if err := run(*gossip, *serve); err != nil {
 		fmt.Fprintln(os.Stderr, "discovery:", err)
 		os.Exit(1)

@@ -16,7 +16,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv/catalog"
 	"github.com/coterie-go/coterie/consensus/kv/config"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/examples/trial"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -52,7 +52,7 @@ func (s settings) validate() error {
 func openStore(ctx context.Context) (_ backend, err error) {
 	s := &store{addrs: map[coterie.NodeID]string{}}
 	for _, id := range registryNodes {
-		if s.addrs[id], err = testport.Find(); err != nil {
+		if s.addrs[id], err = trial.FreeAddress(); err != nil {
 			return nil, err
 		}
 	}

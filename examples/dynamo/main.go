@@ -10,6 +10,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -20,15 +21,17 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/hashring"
 	"github.com/coterie-go/coterie/replication/leaderless"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
+const about = "Keeps shopping carts on five nodes without a leader, through a partition, a dead node and an emptied node. Exits 1 if an add is lost."
+
 func main() {
-	usage.Parse("Keeps shopping carts on five nodes without a leader, through a partition, a dead node and an emptied node. Exits 1 if an add is lost.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, 25*time.Second)

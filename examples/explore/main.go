@@ -13,9 +13,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
+
+const about = "Explores every run of a lock by majority vote, finds its bug, and shows that the repaired lock is right."
 
 // What the exploration finds, on every machine.
 const (
@@ -25,7 +26,8 @@ const (
 
 func main() {
 	file := flag.String("diagram", filepath.Join(os.TempDir(), "explore.html"), "where to write the diagram")
-	usage.Parse("Explores every run of a lock by majority vote, finds its bug, and shows that the repaired lock is right.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	if err := run(*file); err != nil {
 		fmt.Fprintln(os.Stderr, "explore:", err)
 		os.Exit(1)

@@ -21,9 +21,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/replication/consistency"
 )
+
+const about = "Finds the strongest consistency model that a recorded history satisfies, and the fewest operations that violate the next stronger one."
 
 func main() {
 	var j judge
@@ -34,7 +35,8 @@ func main() {
 	flag.StringVar(&j.out, "out", filepath.Join(os.TempDir(), "coterie-judge"), "folder for the pages")
 	flag.StringVar(&j.initial, "initial", "", "first value of each register of a jepsen-multi-register file (default nil)")
 	flag.DurationVar(&j.patience, "patience", 20*time.Second, "how long to search in one history")
-	usage.Parse("Finds the strongest consistency model that a recorded history satisfies, and the fewest operations that violate the next stronger one.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	var err error
 	if *file != "" {
 		if err = j.file(*file, *format); err == nil && !j.holds {

@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/examples/trial"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -33,7 +33,7 @@ func startCluster(dir string) (*cluster, error) {
 	c := &cluster{}
 	voters := map[coterie.NodeID]string{}
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
-		if voters[id], err = testport.Find(); err != nil {
+		if voters[id], err = trial.FreeAddress(); err != nil {
 			return nil, err
 		}
 	}

@@ -19,9 +19,9 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
-
-	"github.com/coterie-go/coterie/examples/internal/usage"
 )
+
+const about = "Stops a worker for longer than its lease and shows how a fence refuses its late write."
 
 const (
 	workers = 5
@@ -35,7 +35,8 @@ func main() {
 	flag.StringVar(&w.id, "worker", "", "be the worker of this name; the arguments are the replicas, name=host:port")
 	flag.StringVar(&w.resource, "resource", "", "URL of the counter")
 	flag.BoolVar(&w.victim, "victim", false, "say when it is a good time to be stopped")
-	usage.Parse("Stops a worker for longer than its lease and shows how a fence refuses its late write.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	w.increments = *increments
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

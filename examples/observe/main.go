@@ -15,12 +15,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/transport/load"
 	"github.com/coterie-go/coterie/transport/metrics"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/live"
 )
+
+const about = `Three Raft nodes over TCP take 500 writes/s, with a partition and a slow disk.
+A second run cuts off a majority, and the error budget must stop that run.
+The program exits with 1 if an acknowledged write is lost or a fault is left.`
 
 var (
 	duration = flag.Duration("duration", 10*time.Second, "length of the first run, from 1s to 30s")
@@ -37,9 +40,8 @@ const (
 )
 
 func main() {
-	usage.Parse(`Three Raft nodes over TCP take 500 writes/s, with a partition and a slow disk.
-A second run cuts off a majority, and the error budget must stop that run.
-The program exits with 1 if an acknowledged write is lost or a fault is left.`)
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "observe:", err)
 		os.Exit(1)

@@ -19,16 +19,18 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/quorum/abd"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
+const about = "Chooses a quorum system for six unequal nodes, and runs registers on it while a node is killed."
+
 func main() {
 	serve := flag.Bool("serve", false, "go on until interrupted")
-	usage.Parse("Chooses a quorum system for six unequal nodes, and runs registers on it while a node is killed.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	if err := run(ctx, printer{os.Stdout}, *serve); err != nil {

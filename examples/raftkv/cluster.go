@@ -12,7 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/examples/trial"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -164,7 +164,7 @@ func (c *cluster) stop() error {
 func freeAddrs(n int) (addrs []string, err error) {
 	addrs = make([]string, n)
 	for i := range addrs {
-		if addrs[i], err = testport.Find(); err != nil {
+		if addrs[i], err = trial.FreeAddress(); err != nil {
 			return nil, err
 		}
 	}

@@ -20,9 +20,9 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
-
-	"github.com/coterie-go/coterie/examples/internal/usage"
 )
+
+const about = "Runs a replicated key-value store of three processes, kills its leader twice under load, and checks every replica. Exits 1 if a write is lost or doubled."
 
 func main() {
 	serve := flag.Bool("serve", false, "keep the cluster up for curl")
@@ -35,7 +35,8 @@ func main() {
 	flag.StringVar(&r.dir, "dir", "", "the replica's folder, with its cert.pem, key.pem and roots.pem")
 	flag.StringVar(&r.http, "http", "", "where the replica serves clients, host:port")
 	flag.StringVar(&r.listen, "listen", "", "where the replica meets the others, host:port, if the arguments do not say it")
-	usage.Parse("Runs a replicated key-value store of three processes, kills its leader twice under load, and checks every replica. Exits 1 if a write is lost or doubled.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

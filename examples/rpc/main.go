@@ -9,6 +9,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -20,13 +21,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
+const about = "Cuts connections during payments and counts which payments were made once, twice or not at all, for each semantics of a call."
+
 func main() {
-	usage.Parse("Cuts connections during payments and counts which payments were made once, twice or not at all, for each semantics of a call.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	if err := errors.Join(killed(ctx), measured(ctx)); err != nil {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/examples/trial"
 )
 
 // cluster starts and kills the child processes.
@@ -87,7 +87,7 @@ func (c *cluster) startBrokers(ctx context.Context) (err error) {
 	}
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
 		for _, addresses := range []map[coterie.NodeID]string{c.Peers, c.Clients} {
-			if addresses[id], err = testport.Find(); err != nil {
+			if addresses[id], err = trial.FreeAddress(); err != nil {
 				return err
 			}
 		}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/mq"
-	"github.com/coterie-go/coterie/examples/internal/usage"
 )
 
 const about = `Scheduler runs 10,000 tasks on three broker processes and four worker processes. Some tasks are due later, some
@@ -22,7 +21,8 @@ func main() {
 	role := flag.String("role", "", "for child processes: worker, stalling-worker, or the name of a broker")
 	layout := flag.String("layout", "", "for child processes: the folder and the addresses, as JSON")
 	serve := flag.Bool("serve", false, "keep the brokers and workers running after the check, until Ctrl-C")
-	usage.Parse(about)
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	var err error
 	if *role == "" {
 		err = run(*serve)

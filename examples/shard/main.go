@@ -3,6 +3,7 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"strings"
@@ -11,9 +12,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/hashring"
 )
+
+const about = "Grows a sharded store from three nodes to five while clients read and write. Exits 1 if a request fails."
 
 const (
 	keys    = 60_000
@@ -127,7 +129,8 @@ func (s *store) chart(title string) {
 }
 
 func main() {
-	usage.Parse("Grows a sharded store from three nodes to five while clients read and write. Exits 1 if a request fails.")
+	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	flag.Parse()
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "shard:", err)
 		os.Exit(1)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log"
 	"net"
@@ -113,4 +114,10 @@ func check(ctx context.Context, name string, node *embed.Node) {
 	if placed != orders || jobs != orders || shipped != orders {
 		log.Fatalf("want %d of each", orders)
 	}
+}
+
+// explain answers -h.
+func explain() {
+	fmt.Fprintln(os.Stderr, "Runs three shops, stops one, restores a backup, and checks that each order has exactly one job.")
+	flag.PrintDefaults()
 }

@@ -24,13 +24,12 @@ import (
 	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
-	"github.com/coterie-go/coterie/examples/internal/usage"
 	"github.com/coterie-go/coterie/lock/leased"
 	"github.com/coterie-go/coterie/replication/backup"
 )
 
 func main() {
-	usage.Describe("Runs three shops, stops one, restores a backup, and checks that each order has exactly one job.")
+	flag.Usage = explain
 	serving, address := flag.Bool("serve", false, "run one shop until a signal"), flag.String("http", "127.0.0.1:8080", "its `address`")
 	backups := flag.String("backups", "backups", "the `folder` of its hourly backups")
 	cfg := must(embed.LoadConfig(flag.CommandLine, os.Args[1:]))
