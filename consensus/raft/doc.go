@@ -53,33 +53,17 @@
 // A cluster of release 1 gets an identity when all its members run a newer version. Until then nodes write only what
 // release 1 reads, so that each of them can go back.
 //
-// # Features, and the test that holds each
+// # Features
 //
-//	identities                         TestClustersDoNotMix, TestOldClusterGetsAnIdentityWhenAllKnowIt
-//	lost disks                         TestWritesSurviveAWipedDisk, TestOlderCopyIsRecognised
-//	pre-vote and check-quorum          TestRejoiningNodeDoesNotDisturb, TestLeaderWithoutQuorumResigns
-//	leadership transfer                TestTransferMovesLeadership
-//	fit successors and voters          TestLoadingNodeDoesNotLead, TestLearnerIsPromotedWhenItHasApplied
-//	learners, promotion                TestLearnerIsPromotedWhenCaughtUp
-//	changes that prove themselves      TestNewVoterMustAnswer, TestChangeNeedsAMajorityThatAnswers
-//	witnesses                          TestWitnessVotesWithoutData, TestWitnessDiskCountsForNothingOnAVoter
-//	joint consensus, single steps      TestJointChangeNeedsBothMajorities, TestSingleStepChange
-//	ReadIndex, lease and follower reads TestReadWaitsForItsRound, TestLeaseEndsInTime, TestFollowerReads
-//	batches, pipelining, flow control  TestReplicationStaysWithinLimits
-//	early appends                      TestPaper53LeaderCountsItselfWhenDurable
-//	snapshots in chunks, with resume   TestSnapshotResumesAfterLoss, TestSnapshotAgainstLogSuffix
-//	compaction with a trailing tail    TestCompactionKeepsATail
-//	quiet groups                       TestQuietGroupSleepsAndWakes
-//	limits, ErrOverloaded              TestLimitsRefuseInTime
-//	priority                           TestPriorityDecidesWhoLeads
-//	a leader whose disk hangs          TestLeaderWithHungDiskLosesItsPlace
-//	recovery without a majority        TestUnsafeRecoverWithoutMajority, TestRecoveredClusterHasANewIdentity
-//	growth, changed addresses          TestNodeMembersComeAndGo, TestNodeWithAnOldConfigFile
-//	trace of every event               TestTraceTellsEveryEvent
-//	exactly-once sessions              TestNodeSessionAppliesOnce
+//   - Elections: pre-vote, check-quorum, priorities and a transfer of the leadership. A leader whose disk hangs loses its place.
+//   - Members: learners, witnesses, joint consensus and single steps. A change needs a majority of the new voters that answers.
+//   - Reads: by ReadIndex or by a lease, also on followers.
+//   - Replication: batches, pipelining and flow control. Snapshots travel in chunks, and resume after a loss.
+//   - Many groups in one process: a quiet group sleeps.
+//   - Clients: sessions that apply each command exactly once.
 //
-// TestSwarm checks the invariants of the paper's figure 3 after every event of thousands of simulated runs. It also bounds the
-// time to the next commit after a lasting fault, on slow links and disks.
+// A simulation checks the invariants of the paper's figure 3 after every event of thousands of runs. It also bounds the time to
+// the next commit after a lasting fault, on slow links and disks.
 //
 // # Memory
 //
