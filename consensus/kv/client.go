@@ -138,6 +138,7 @@ func (c *Client) Rollback(ctx context.Context, s Span, revision uint64) (changed
 
 // Txn does a transaction. Each Get in it returns at least one key, so many Gets of large values can make a result that
 // is too large for the connection. The transaction is then done, and the error is [consensus.ErrResultTooLarge].
+// Every replica builds that result in memory, unless it sets a limit by [Store.ApplyWithin], as package embed does.
 func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
 	command, err := t.Command()
 	if err != nil {

@@ -374,8 +374,11 @@ func readQuery(b []byte) (query, error) {
 // An answer is: format | 0 | revision | what the kind has, or: format | number of the fault | revision | its fields.
 var faults = []error{
 	1: ErrCompacted, 2: ErrFuture, 3: ErrNoLease, 4: ErrInvalid, 5: ErrFull, faultBadCommand: ErrBadCommand, 7: backup.ErrNotEmpty,
-	8: ErrReplaced, // only in answers to queryFollow
+	8: ErrReplaced,    // only in answers to queryFollow
+	9: errLargeResult, // only in answers of Store.ApplyWithin
 }
+
+var errLargeResult = fmt.Errorf("kv: the result of the transaction is %w", coterie.ErrTooLarge)
 
 const faultBadCommand = 6
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"math"
 	"strconv"
 	"sync"
 	"time"
@@ -127,7 +128,12 @@ func (s *state) oldest() uint64 { return s.history[0].number }
 // Apply executes a command. A command that is refused or malformed changes nothing, and the result has the reason. At a
 // command of a newer version Apply panics with a *coterie.FormatError, which stops the replica before it differs from the
 // others.
-func (s *Store) Apply(e coterie.Entry) []byte {
+func (s *Store) Apply(e coterie.Entry) []byte { return s.ApplyWithin(e, math.MaxInt64) }
+
+// ApplyWithin is Apply for a state machine that wraps the Store. It refuses a Txn with coterie.ErrTooLarge if the keys and values
+// in its result have more than maxResultBytes, counted as by Config.MaxBytes. The limit is a rule of Apply: it must be the
+// same on all replicas, from the first entry of the log on.
+func (s *Store) ApplyWithin(e coterie.Entry, maxResultBytes int64) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.now = e.Time
@@ -145,7 +151,7 @@ func (s *Store) Apply(e coterie.Entry) []byte {
 	var b []byte
 	c, err := readCommand(e.Command)
 	if err == nil {
-		b, err = s.execute(&e, &c)
+		b, err = s.execute(&e, &c, maxResultBytes)
 	}
 	if err != nil {
 		s.counters.Refused++
@@ -191,10 +197,10 @@ func (s *Store) Settings() map[string]string {
 	return map[string]string{"kv.Config.ValidateVersion": strconv.Itoa(s.cfg.ValidateVersion)}
 }
 
-func (s *Store) execute(e *coterie.Entry, c *command) ([]byte, error) {
+func (s *Store) execute(e *coterie.Entry, c *command, maxResultBytes int64) ([]byte, error) {
 	switch c.kind {
 	case cmdTxn:
-		return s.transact(&c.txn)
+		return s.transact(&c.txn, maxResultBytes)
 	case cmdGrant:
 		id := s.leases.grant(cmp.Or(e.Unique, e.Index), c.ttl, s.now)
 		return wire.AppendUvarint(answer(s.revision), id), nil

@@ -196,6 +196,21 @@ func TestRefusedTxnChangesNothing(t *testing.T) {
 	l.do(Delete{Span: Prefix("v/")}) // two at once
 }
 
+func TestOnlyApplyWithinBoundsTheResult(t *testing.T) {
+	l := newLog(t, Config{})
+	l.put("a", "value")
+	command := Txn{Then: []Op{Put{Key: "b"}, Get{Span: Key("a")}, Get{Span: Key("a")}}}.encode()
+	const size = 1 + 2*(1+5+64)
+	_, err := ReadTxnResult(l.s.ApplyWithin(coterie.Entry{Command: command}, size-1))
+	require.ErrorIs(t, err, coterie.ErrTooLarge)
+	require.Equal(t, map[string]string{"a": "value"}, l.contents())
+	_, err = ReadTxnResult(l.s.ApplyWithin(coterie.Entry{Command: command}, size))
+	require.NoError(t, err)
+
+	l.put("a", string(make([]byte, maxAnswer)))
+	require.Len(t, l.do(slices.Repeat([]Op{Get{Span: Key("a")}}, 5)...)[4].KVs, 1, "the logs of earlier releases have such transactions")
+}
+
 func TestFullStoreLetsGo(t *testing.T) {
 	l := newLog(t, Config{MaxBytes: 200})
 	l.put("a", string(make([]byte, 100)))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -121,7 +122,7 @@ func (c *change) deleteKeys(keys *node) {
 }
 
 // transact executes a Txn.
-func (s *Store) transact(t *Txn) ([]byte, error) {
+func (s *Store) transact(t *Txn, maxResultBytes int64) ([]byte, error) {
 	c := s.begin()
 	res := TxnResult{Succeeded: true, Results: make([]Result, 0, 4)} // so few stay on the stack
 	for i := range t.If {
@@ -134,13 +135,16 @@ func (s *Store) transact(t *Txn) ([]byte, error) {
 	if !res.Succeeded {
 		acts = t.Else
 	}
-	budget := maxAnswer
+	budget, size := maxAnswer, int64(0)
 	for _, a := range acts {
 		r, err := c.act(a, &budget)
 		if err != nil {
 			return nil, err
 		}
-		res.Results = append(res.Results, r)
+		res.Results, size = append(res.Results, r), size+r.size()
+	}
+	if size > maxResultBytes { // so far the result shares the values of the store
+		return nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d; read fewer keys in one transaction", errLargeResult, size, maxResultBytes)
 	}
 	if c.bytes > s.bounds.maxBytes && c.bytes > s.bytes {
 		s.counters.Full++
@@ -152,7 +156,7 @@ func (s *Store) transact(t *Txn) ([]byte, error) {
 		}
 	}
 	c.commit()
-	return appendTxnResult(answer(s.revision), &res), nil
+	return appendTxnResult(slices.Grow(answer(s.revision), int(min(size, math.MaxInt32))), &res), nil
 }
 
 // act does one Op; budget is how many bytes of KVs the answer may still have.

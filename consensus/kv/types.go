@@ -95,6 +95,15 @@ type Result struct {
 	More  bool // there are more KVs than the Limit, or than fit into an answer
 }
 
+// size is how many bytes a Result counts in the limit of Store.ApplyWithin.
+func (r *Result) size() int64 {
+	n := int64(len(r.Key))
+	for i := range r.KVs {
+		n += r.KVs[i].size()
+	}
+	return n
+}
+
 // Field is the property of a key that a Compare looks at.
 type Field uint8
 
