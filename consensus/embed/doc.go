@@ -45,6 +45,7 @@
 //
 // # Limits
 //
-// All keys and messages are in the memory of every node. One command has at most 2 MiB. Every caller of the port may read and
-// write all data, so set Config.TLS unless the network is private.
+// All keys and messages are in the memory of every node. One command has at most 2 MiB. A transaction whose result would have over
+// 3 MiB is refused with coterie.ErrTooLarge. Every caller of the port may read and write all data, so set Config.TLS unless the
+// network is private.
 package embed

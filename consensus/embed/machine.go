@@ -24,6 +24,10 @@ const (
 	kindCustom                 // a command or query of Config.StateMachine
 )
 
+// maxResultBytes bounds the result of a transaction, so that it fits a connection and leaves room in the table of sessions. It is
+// a rule of Apply. Another value needs another kind of command.
+const maxResultBytes = 3 << 20
+
 // machine is the state machine of a node: keys, queues, and perhaps the state machine of the user.
 type machine struct {
 	keys   *kv.Store
@@ -149,7 +153,9 @@ func (m *machine) execute(e coterie.Entry, command []byte) (answer []byte, refus
 		return m.once.apply(onceKey(first), rest, e.Time, func() ([]byte, bool) { return m.execute(e, rest) }), false
 	}
 	m.used = m.used || kind == kindCustom
-	e.Command = rest
+	if e.Command = rest; kind == kindKeys {
+		return m.keys.ApplyWithin(e, maxResultBytes), false
+	}
 	return m.parts[kind].Apply(e), false
 }
 
@@ -161,7 +167,7 @@ func (m *machine) commit(e coterie.Entry, txn, batch []byte) (answer []byte, ref
 		e := e
 		e.Command = txn
 		before := m.keys.View().Revision()
-		outcome = m.keys.Apply(e)
+		outcome = m.keys.ApplyWithin(e, maxResultBytes)
 		result, err := kv.ReadTxnResult(outcome)
 		refused = err != nil || !result.Succeeded && result.Revision == before
 		return err == nil && result.Succeeded
