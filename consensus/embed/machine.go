@@ -48,6 +48,7 @@ func newMachine(cfg Config) (*machine, error) {
 	if err := errors.Join(err, err2); err != nil {
 		return nil, err
 	}
+	queues.SkipFirstRules() // no version of this package has only these rules, and the switch would wait for all members
 	m := &machine{keys: keys, queues: queues}
 	for kind, sm := range map[byte]coterie.StateMachine{kindKeys: keys, kindQueues: queues, kindCustom: cfg.StateMachine} {
 		m.parts[kind] = part{sm, replica.Find(sm)}

@@ -46,9 +46,7 @@ type direct struct {
 
 func newDirect(custom coterie.StateMachine) (*direct, stores) {
 	d := &direct{machine: must(newMachine(Config{StateMachine: custom})), now: time.Unix(1_800_000_000, 0)}
-	d.Rules()
 	d.apply(d.Settle())
-	d.apply(d.Upgrade())
 	return d, newStores(d, nil)
 }
 

@@ -4,11 +4,13 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/mq"
 )
 
 // As in etcd-io/etcd#12342, a small request must not take the memory of every node.
@@ -30,4 +32,18 @@ func TestResultOfATransactionIsBounded(t *testing.T) {
 	txn.Then = txn.Then[:4]
 	require.Len(t, must(s.Commit(withOnce(ctx, "key"), txn, batch)).Results[3].KVs, 1)
 	require.Equal(t, 1, must(s.Queues().Inspect(ctx, "orders")).Depth)
+}
+
+// A change of rules needs all members. The third founder stops before the cluster has a leader.
+func TestQueuesHaveTheirRulesFromTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("ab", "abc")
+		require.NoError(t, c.nodes["a"].raft.Found(soon(t)))
+		a := c.ready("abc").nodes["a"]
+		require.NoError(t, a.Queues().Declare(soon(t), mq.Queue{Name: "small", Topics: orders.Topics, MaxBytes: 1000}))
+		_, err := a.Queues().Commit(soon(t), mq.Batch{Publish: []mq.Message{{Topic: "order.placed", Body: make([]byte, 2000)}}})
+		require.ErrorIs(t, err, coterie.ErrTooLarge)
+		_, err = a.Queues().List(soon(t))
+		require.NoError(t, err)
+	})
 }

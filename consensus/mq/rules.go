@@ -34,6 +34,15 @@ func (s *Store) Upgrade() []byte {
 	return (&request{verb: verbUpgrade}).encode()
 }
 
+// SkipFirstRules makes a new Store begin with the rules that follow releases 1 and 2. It is for a state machine that wraps the
+// Store, and whose logs have never had the first rules. Every replica must call it before its first entry, at each start. The
+// rules of later releases still come through the log.
+func (s *Store) SkipFirstRules() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state.rules = secondRules
+}
+
 func (g *globals) upgraded() bool { return g.rules >= secondRules }
 
 var errNotUpgraded = fmt.Errorf("mq: %w until all members of the group have been up at the same time, with this release", errors.ErrUnsupported)
