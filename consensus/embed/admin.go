@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/dump"
 	"github.com/coterie-go/coterie/replication/backup"
 )
 
@@ -209,11 +210,16 @@ func (n *Node) CheckRestore(ctx context.Context, r io.Reader) error {
 	if err := n.takeOver(ctx); err != nil {
 		return err
 	}
-	return n.raft.CheckRestore(ctx, r)
+	var head bytes.Buffer
+	err := n.raft.CheckRestore(ctx, io.TeeReader(r, &head))
+	if err == nil { // in the log, a wrong header would stop every member
+		_, err = n.machine.readHeader(dump.Data(io.MultiReader(&head, r)))
+	}
+	return err
 }
 
 // Restore implements [backup.Target]. The cluster must have no key, lease or queue. This node becomes the leader first, so it must
-// be a voter. See [consensus.Driver.Restore] for the limits.
+// be a voter. See [consensus.Driver.Restore] for the limits, and the package comment for a program that writes at its start.
 func (n *Node) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 	var head bytes.Buffer
 	if err := n.CheckRestore(ctx, io.TeeReader(r, &head)); err != nil {

@@ -45,8 +45,8 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	Queues          mq.Config     // the limits of the queues
 
 	// StateMachine is a state machine of your own in the same log and backups; see [Node.StateMachine]. It may have the optional
-	// methods of package consensus, except that it needs Restorable in place of Advancer. Every node must have it before its first
-	// command: a node without it stops at that command.
+	// methods of package consensus, but an Advancer, Settler or Upgrader must be Restorable too. Every node must have it before
+	// its first command: a node without it stops at that command.
 	StateMachine coterie.StateMachine
 
 	MaxWaiting int // watches and long polls over HTTP at a time; default 10,000
@@ -103,7 +103,8 @@ func (c Config) validate() error {
 	v.Refuse(c.Transport != nil && (files || c.TLS != nil || c.Listener != nil), "Transport leaves no use for TLS or a Listener")
 	v.Refuse(c.MaxWaiting < 0, "MaxWaiting %d is negative", c.MaxWaiting)
 	can := replica.Find(c.StateMachine)
-	v.Refuse(can.AdvanceSnapshot != nil && can.Restorable == nil, "StateMachine is a consensus.Advancer, and must be Restorable too")
+	v.Refuse((can.AdvanceSnapshot != nil || can.Settle != nil || can.Upgrade != nil) && can.Restorable == nil,
+		"StateMachine is a consensus.Advancer, Settler or Upgrader, and must be Restorable too, so that its backups can be restored")
 	return v.Err()
 }
 

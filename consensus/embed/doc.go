@@ -33,6 +33,15 @@
 // To grow, start the new nodes with the longer Peers and Join. Then restart the old nodes with the longer Peers, one by one. No
 // node leaves a cluster by itself: call [Node.Remove]. A removed node asks to join again only if it starts with an empty folder.
 //
+// # Restore
+//
+// A restore needs an empty cluster, but most programs write at their start. So restore into one folder before the program runs:
+//  1. Stop all old nodes, and give each node an empty folder.
+//  2. Start one node with only its ID, Dir, limits and StateMachine. It opens no port. Restore into it, and call Shutdown. The
+//     example of [Node.Restore] shows that.
+//  3. Start the program on all nodes as usual, with Join. The empty nodes wait for the restored node, and get its data. Without
+//     Join, add them by [Node.Add]. Until they are voters, new writes have only one copy.
+//
 // # Guarantees
 //
 // Keys and queues have the guarantees of their packages, and the cluster survives the same faults as raft. Beyond them:

@@ -2,6 +2,7 @@ package embed_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/replication/backup"
+	"github.com/coterie-go/coterie/replication/cache/fleet"
 )
 
 func Example() {
@@ -35,6 +38,39 @@ func Example() {
 	// <nil>
 	// embed: a condition of the transaction does not hold
 	// 1 job <nil>
+}
+
+// A program runs this instead of its service, on one node. That node has no Peers here, so nothing else can write to it.
+func ExampleNode_Restore() {
+	dir, _ := os.MkdirTemp("", "embed")
+	defer os.RemoveAll(dir)
+	ctx := context.Background()
+	backups, id := yesterdaysBackup(ctx, dir)
+	node, err := embed.Start(embed.Config{ID: "a", Dir: dir + "/a", StateMachine: new(fleet.Master)})
+	if err != nil {
+		log.Panic(err)
+	}
+	defer node.Shutdown(ctx)
+	fmt.Println(backups.Restore(ctx, id, backup.Into{"shop": node}))
+	order, err := node.KV().Get(ctx, "order/7")
+	fmt.Println(string(order.Value), err)
+	// Output:
+	// <nil>
+	// tea <nil>
+}
+
+func yesterdaysBackup(ctx context.Context, dir string) (*backup.Set, backup.ID) {
+	backups, err := backup.Open(dir + "/backups")
+	node, err2 := embed.Start(embed.Config{Dir: dir + "/lost", StateMachine: new(fleet.Master)})
+	if err := errors.Join(err, err2); err != nil {
+		log.Panic(err)
+	}
+	_, err = node.KV().Put(ctx, "order/7", []byte("tea"))
+	id, err2 := backups.Take(ctx, map[string]backup.Source{"shop": node})
+	if err := errors.Join(err, err2, node.Shutdown(ctx)); err != nil {
+		log.Panic(err)
+	}
+	return backups, id
 }
 
 // BenchmarkCommit writes a key and a message on one node with a disk, from 64 callers for each processor.

@@ -9,6 +9,7 @@ import (
 	"io"
 
 	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/backup"
 )
 
 // A snapshot is: format | whether Config.StateMachine follows | the onceTable | keys | queues | Config.StateMachine.
@@ -45,24 +46,33 @@ func (m *machine) Snapshot() (func(io.Writer) error, error) {
 	}, nil
 }
 
-// Restore replaces the state of all parts.
-func (m *machine) Restore(from io.Reader) error {
-	in := bufio.NewReader(from)
+// readHeader reports whether a snapshot has Config.StateMachine. It refuses a snapshot that this machine cannot take. Any goroutine
+// may call it.
+func (m *machine) readHeader(from io.Reader) (used bool, err error) {
 	header := make([]byte, 2)
-	_, err := io.ReadFull(in, header)
+	_, err = io.ReadFull(from, header)
 	r := wire.NewReader(header)
 	_, format := r.Format(snapshotFormat, "embed snapshot")
-	used := r.Bool()
+	used = r.Bool()
 	if err = cmp.Or(err, format, r.Done()); err != nil {
-		return fmt.Errorf("embed: snapshot: %w", err)
+		return false, fmt.Errorf("embed: snapshot: %w", err)
 	}
 	if used && m.parts[kindCustom].StateMachine == nil {
-		return errors.New("embed: the data has the state of a Config.StateMachine, and this node has none; run the program that has it")
+		err = fmt.Errorf("embed: the data %w: it needs a Config.StateMachine, and this node has none; run the program that has it", backup.ErrForeign)
 	}
-	m.used = used
-	sections := []func(io.Reader) error{m.once.restore}
-	for _, p := range m.active() {
-		sections = append(sections, p.Restore)
+	return used, err
+}
+
+// Restore replaces the state of all parts. A backup without Config.StateMachine leaves that part as it is.
+func (m *machine) Restore(from io.Reader) error {
+	in := bufio.NewReader(from)
+	used, err := m.readHeader(in)
+	if err != nil {
+		return err
+	}
+	sections := []func(io.Reader) error{m.once.restore, m.keys.Restore, m.queues.Restore}
+	if used {
+		m.used, sections = true, append(sections, m.parts[kindCustom].Restore)
 	}
 	for _, restore := range sections {
 		section := &sectionReader{r: in}
