@@ -63,6 +63,9 @@ type Result struct {
 //
 // If a condition does not hold, the batch is dropped, and the error is ErrCondition. A transaction with Else runs these
 // operations instead, and has no error then: look at Result.Succeeded.
+//
+// The batch is checked first, so a full queue or a stale delivery is the error even if a condition does not hold. A message
+// that the queues drop as a duplicate does not stop the transaction: use a condition to make a Commit safe to repeat.
 func (s *stores) Commit(ctx context.Context, txn kv.Txn, batch mq.Batch) (res Result, err error) {
 	first, err := txn.Command()
 	var second []byte
