@@ -163,7 +163,7 @@ func (v *view) KeepLease(id uint64, lose func()) (forget func(), err error) {
 
 // ClientConfig says where the nodes are.
 type ClientConfig struct {
-	Peers map[coterie.NodeID]string // required; some or all entries of Config.Peers
+	Peers map[coterie.NodeID]string // required; entries of Config.Peers; the Client asks only these nodes, so list all
 	ID    coterie.NodeID            // the name in the client's certificate; required with TLS
 	TLS   *transport.Identity       // required if the nodes have one
 }
