@@ -253,6 +253,9 @@ func (c *Core) onVote(from coterie.NodeID, m *message) error {
 	if err := c.checkMine(node, at); err != nil {
 		return err
 	}
+	if c.voted != nil {
+		c.voted(from)
+	}
 	t := c.coord[m.id]
 	if t == nil {
 		if m.vote == txn.Yes { // presumed abort: an unknown transaction was either aborted, or committed and finished

@@ -59,6 +59,7 @@ type Core struct {
 	out coterie.Outbox
 	// early takes PrepareAsked before the batch is saved, because the question rests on no record. nil lets the event wait.
 	early func(event any)
+	voted func(from coterie.NodeID) // sees each vote, also a late vote; may be nil
 	now   time.Time
 
 	epoch   uint64 // number of this start; the checkpoint that holds it begins the start's records

@@ -42,6 +42,19 @@
 // forces nothing either. An abort forces nothing at the coordinator. Transactions that run at the same time share
 // forced writes.
 //
+// # A silent participant
+//
+// A call of Run takes one of the Config.MaxOpen places of each of its participants. A participant is silent when it has
+// left a question for its incarnation or its vote unanswered for Config.PrepareTimeout. Until it answers, Run gives it
+// a sixteenth of its places, at least one, and returns coterie.ErrOverloaded beyond them.
+// So its partners keep the rest. The limits:
+//
+//   - The earlier calls keep their places until they end: for about one more PrepareTimeout, plus the time of their work.
+//   - Each coordinator counts alone, and for each silent participant. Sixteen such shares can fill a common partner.
+//   - A coordinator forgets the silence after twice PrepareTimeout in which no call with the participant begins or ends.
+//   - Run cannot see which participant delays the work. Give the work a deadline.
+//   - [Core.Begin] has only the limit MaxOpen.
+//
 // # Fault model
 //
 // Nodes crash at any moment and return with their journal. Messages are lost, repeated, delayed and reordered. Byzantine

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -36,13 +37,14 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	greeter := newGreeter(core.cfg)
-	n := &Node{Coordinator: &Coordinator{cfg: core.cfg, greeter: greeter}}
+	n := &Node{Coordinator: &Coordinator{cfg: core.cfg, greeter: greeter, open: greeter.open}}
 	n.resource = resource.New(resource.Config{
 		Protocol: "twophase", Node: cfg.ID, Resource: cfg.Resource, Log: cfg.Log,
 		Notify: func() { _ = n.host.Post(n.report) },
 	})
 	ready := make(chan struct{}) // closed when n.host is set: events come before Start returns
 	core.early = func(event any) { n.handle(core, event, ready) }
+	core.voted = func(from coterie.NodeID) { n.open.heard(true, from) }
 	n.host, err = gated.Start(core, host.Config{
 		Transport: greeter, Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) { n.handle(core, event, ready) },

@@ -24,11 +24,15 @@ type slowJournal struct {
 	host.MemoryJournal
 	syncs atomic.Int64
 	fail  atomic.Bool
+	stall atomic.Bool
 }
 
 func (j *slowJournal) Append(records ...[]byte) error {
 	j.syncs.Add(1)
 	time.Sleep(time.Millisecond)
+	for j.stall.Load() {
+		time.Sleep(100 * time.Millisecond)
+	}
 	if j.fail.Load() {
 		return errors.New("disk gone")
 	}
@@ -45,6 +49,7 @@ type cluster struct {
 	journals map[coterie.NodeID]*slowJournal
 	banks    map[coterie.NodeID]*bank
 	resource func(coterie.NodeID, *bank) txn.Participant // nil is the bank itself
+	maxOpen  int
 }
 
 func newCluster(t *testing.T, n int, resource func(coterie.NodeID, *bank) txn.Participant) *cluster {
@@ -71,7 +76,9 @@ func (c *cluster) start(id coterie.NodeID) {
 	if c.resource != nil {
 		r = c.resource(id, c.banks[id])
 	}
-	n, err := twophase.Start(twophase.Config{ID: id, Peers: twophase.NewPeers(c.ids...), Transport: c.ports[id], Journal: c.journals[id], Resource: r})
+	n, err := twophase.Start(twophase.Config{
+		ID: id, Peers: twophase.NewPeers(c.ids...), Transport: c.ports[id], Journal: c.journals[id], Resource: r, MaxOpen: c.maxOpen,
+	})
 	require.NoError(c.t, err)
 	c.nodes[id] = n
 }
