@@ -57,6 +57,7 @@ func (s *Set) obsolete(ctx context.Context, keep int, old func(taken time.Time) 
 		return nil, err
 	}
 	seen := map[string]bool{}
+	var oldest ID // of the backups that remain
 	for i, id := range slices.Backward(ids) {
 		needed := i >= len(ids)-keep
 		m, err := s.readManifest(ctx, id)
@@ -77,6 +78,7 @@ func (s *Set) obsolete(ctx context.Context, keep int, old func(taken time.Time) 
 			names = append(names, id.file())
 			continue
 		}
+		oldest = id
 		for _, c := range m.groups {
 			for _, p := range c.parts {
 				delete(unused, p.file())
@@ -84,5 +86,11 @@ func (s *Set) obsolete(ctx context.Context, keep int, old func(taken time.Time) 
 		}
 	}
 	slices.Reverse(names)
-	return append(names, sortedNames(unused)...), nil
+	notes, err := s.notes()
+	for _, n := range notes {
+		if n.newest < oldest {
+			names = append(names, n.file())
+		}
+	}
+	return append(names, sortedNames(unused)...), err
 }

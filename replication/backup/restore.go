@@ -40,12 +40,13 @@ func (s *Set) verify(ctx context.Context, group string, c chain) error {
 // Restore verifies the named groups of a backup, and restores them in the order of their names. Restore groups that
 // share transactions from the same backup. If a target fails, the earlier groups stay restored: call Restore for the rest.
 //
-// The gap is [DefaultGap], plus one for each microsecond since the oldest backup of these groups in the set. It covers
-// a store that gives out a million numbers a second, and an earlier restore of any of these backups. Restore refuses a
-// backup that is over a minute ahead of this machine's clock, because its age is then unknown.
+// The gap is [DefaultGap], plus one for each microsecond since the backup. It covers a store that gives out a million
+// numbers a second, and an earlier restore of this backup. Restore refuses a backup that is over a minute ahead of this
+// machine's clock, because its age is then unknown.
 //
-// The gap does not cover an earlier restore of a backup that has been pruned, unless this backup was made after that
-// restore. In that case call [Set.RestoreWithGap], and count the microseconds since the pruned backup.
+// If the set has newer backups, Restore leaves an empty file *.restored. The gaps of those backups then count from the
+// older backup too. A read-only or full disk gets no such file, and [Set.RestoreWithGap] leaves none. After such a
+// restore, give a newer backup a gap of your own: count the microseconds since the older backup.
 func (s *Set) Restore(ctx context.Context, id ID, into Into) error {
 	return s.RestoreWithGap(ctx, id, into, 0)
 }
@@ -65,16 +66,12 @@ func (s *Set) RestoreWithGap(ctx context.Context, id ID, into Into, gap uint64) 
 	if err != nil {
 		return err
 	}
+	var since time.Time
 	if gap == 0 {
-		age := time.Since(m.taken)
-		if age < -time.Minute {
-			return fmt.Errorf("backup: this clock is %v behind backup %d; set the clock, or give RestoreWithGap a gap", -age, id)
-		}
-		oldest, err := s.oldestAge(ctx, into)
-		if err != nil {
+		if since, err = s.gapStart(id, m.taken); err != nil {
 			return err
 		}
-		gap = DefaultGap + uint64(max(0, age, oldest).Microseconds())
+		gap = DefaultGap + uint64(max(0, time.Since(since).Microseconds()))
 	}
 	for _, group := range sortedNames(into) {
 		if _, ok := m.groups[group]; !ok {
@@ -84,6 +81,9 @@ func (s *Set) RestoreWithGap(ctx context.Context, id ID, into Into, gap uint64) 
 			return err
 		}
 	}
+	if !since.IsZero() {
+		s.leaveNote(id, since)
+	}
 	for _, group := range sortedNames(into) {
 		c := m.groups[group]
 		restore := func(r io.Reader) error { return into[group].Restore(ctx, r, gap) }
@@ -92,23 +92,6 @@ func (s *Set) RestoreWithGap(ctx context.Context, id ID, into Into, gap uint64) 
 		}
 	}
 	return nil
-}
-
-// oldestAge returns the age of the first backup that has one of the groups. A restore of that backup had the largest gap.
-func (s *Set) oldestAge(ctx context.Context, groups Into) (time.Duration, error) {
-	ids, err := s.List()
-	for _, id := range ids {
-		m, err := s.readManifest(ctx, id)
-		if err != nil {
-			continue // damage to another backup must not stop this restore
-		}
-		for group := range groups {
-			if _, has := m.groups[group]; has {
-				return time.Since(m.taken), nil
-			}
-		}
-	}
-	return 0, err
 }
 
 func (s *Set) check(ctx context.Context, group string, c chain, target Target) error {

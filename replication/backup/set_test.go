@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -247,4 +248,32 @@ func TestNewerBackupContinuesAboveTheRestoreOfAnOlderBackup(t *testing.T) {
 		require.EqualValues(t, backup.DefaultGap+(48*time.Hour).Microseconds(), first.gap)
 		require.Equal(t, first.gap+1_000_000, second.gap)
 	})
+}
+
+func TestSecondRestoreContinuesAboveTheFirstAfterAPrune(t *testing.T) {
+	for _, first := range []backup.ID{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, dir := t.Context(), t.TempDir()
+			set := must(backup.Open(dir))
+			take := func() {
+				must(set.Take(ctx, map[string]backup.Source{"a": newMVCC()}))
+				time.Sleep(24 * time.Hour)
+			}
+			take()
+			take()
+			var before, after gapTarget
+			require.NoError(t, set.Restore(ctx, first, backup.Into{"a": &before}))
+			require.NoError(t, set.Prune(ctx, 1))
+			time.Sleep(time.Second)
+			require.NoError(t, must(backup.Open(dir)).Restore(ctx, 2, backup.Into{"a": &after}))
+			require.Equal(t, before.gap+1_000_000, after.gap)
+
+			take()
+			require.NoError(t, set.Restore(ctx, 3, backup.Into{"a": &after}))
+			require.EqualValues(t, backup.DefaultGap+(24*time.Hour).Microseconds(), after.gap, "this backup has the earlier gap")
+			take()
+			require.NoError(t, set.Prune(ctx, 1))
+			require.Empty(t, must(filepath.Glob(filepath.Join(dir, "*.restored"))))
+		})
+	}
 }
