@@ -8,10 +8,15 @@ import (
 
 // checkCircles returns an error for a state from which messages circle for ever, while Finally fails. The search has not
 // asked Finally there, because no run ends. That is no ViolationError: a timer beyond the budget might end the circle.
+// It adds the views that excuse a circle to x.ends.
 func (x *search) checkCircles() error {
 	fails := func(at *state) error {
 		views := x.viewsOf(at)
-		return x.finally(views[:len(x.nodes)])
+		err := x.finally(views[:len(x.nodes)])
+		if err == nil {
+			x.ends[views] = nil
+		}
+		return err
 	}
 	good := make([]bool, x.seen.n)
 	x.markReaching(good, x.quiet)

@@ -47,3 +47,24 @@ func TestTokenMayCircleWhenTheWorkIsDone(t *testing.T) {
 	m.Finally = func(views []string) error { return nobodyShows("")(views[:1]) }
 	require.True(t, explore.Run(t, m).Complete())
 }
+
+// The token of a lone caller circles. Symmetric leaves out the run in which b is that caller.
+func TestSymmetricHidesNoCircle(t *testing.T) {
+	m := reactors(func(r *reactor, _ time.Time, input string) {
+		switch {
+		case input == "call" && r.shown == "":
+			r.shown = "leader"
+			r.tell("follow")
+		case input == "follow" && r.shown == "":
+			r.shown = "follower"
+			r.tell("token")
+		case input == "token":
+			r.tell("token")
+		}
+	}, "a", "b")
+	m.Finally = func(views []string) error { return nobodyShows("follower")(views[:1]) }
+	for _, m.Symmetric = range []bool{false, true} {
+		_, err := explore.Check(m)
+		require.ErrorContains(t, err, "messages circle for ever", "Symmetric: %v", m.Symmetric)
+	}
+}

@@ -119,7 +119,11 @@ func (x *search) run() error {
 	case complete && len(names) > 0:
 		return fmt.Errorf("explore: Model.Ignore or Times names fields that no Core has: %s", strings.Join(names, ", "))
 	case complete && !x.safetyOnly:
-		return x.checkCircles()
+		ends := len(x.ends)
+		if err := x.checkCircles(); err != nil || len(x.ends) == ends {
+			return err
+		}
+		return x.checkSymmetry() // Finally must accept the new views under other names too
 	}
 	return nil
 }
