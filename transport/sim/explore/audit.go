@@ -1,7 +1,9 @@
 package explore
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -37,7 +39,7 @@ func (s *space) audit() error {
 			next[e.before] = append(next[e.before], uint32(i))
 		}
 	}
-	if err := s.repeatLast(next); err != nil {
+	if err := s.repeatUnchecked(next); err != nil {
 		return err
 	}
 	choices := rand.New(rand.NewPCG(1, 1))
@@ -56,23 +58,34 @@ func (s *space) audit() error {
 	return nil
 }
 
-// repeatLast computes a sample of the effects again after which a node has taken no input. The search has repeated the
-// other effects, whenever it made a Core for a later input.
-func (s *space) repeatLast(next map[uint32][]uint32) error {
-	var last []uint32
+// repeatUnchecked repeats the effects that the search has not replayed when it made a Core for a later input. After such
+// an effect the node has taken no input, or was in a known state.
+func (s *space) repeatUnchecked(next map[uint32][]uint32) error {
+	var last, merged []uint32
 	goesOn := func(n uint32) bool { return s.effects[n].crashes == nil }
-	for before := range uint32(len(s.locals)) {
+	for _, before := range slices.Sorted(maps.Keys(next)) {
 		for _, n := range next[before] {
-			if goesOn(n) && !slices.ContainsFunc(next[s.effects[n].after], goesOn) {
+			switch e := &s.effects[n]; {
+			case !goesOn(n) || before == none && e.merged: // the disk of a merged start is unknown
+			case !slices.ContainsFunc(next[e.after], goesOn):
 				last = append(last, n)
+			case e.merged:
+				merged = append(merged, n)
 			}
 		}
 	}
-	repeats := min(maxRepeats, repeatsPerEffect*len(last))
+	return cmp.Or(s.repeat(last, maxRepeats), s.repeat(merged, repeatsPerEffect))
+}
+
+// repeat computes a sample of effects again.
+func (s *space) repeat(effects []uint32, limit int) (err error) {
+	repeats := min(limit, repeatsPerEffect*len(effects))
 	for i := range repeats {
-		e := &s.effects[last[i*len(last)/repeats]]
-		m, err := s.remake(e.before)
-		if err != nil {
+		e := &s.effects[effects[i*len(effects)/repeats]]
+		var m *machine
+		if e.before == none {
+			m = &machine{space: s, lasting: *s.locals[e.after].origin}
+		} else if m, err = s.remake(e.before); err != nil {
 			return err
 		}
 		if ok, err := m.play(e.in, nil); !ok || err != nil || !s.is(m, e.after) ||

@@ -155,3 +155,19 @@ func TestNodeThatAnswersWithoutAChangeHasActed(t *testing.T) {
 	m.Symmetric, m.Calls = true, []explore.Call{{Node: "a", Do: func(time.Time, coterie.Core) bool { return false }}}
 	violated(t, m)
 }
+
+// No later input replays a step that leads to a known state, or the start of a node that gets no input.
+func TestAnswerOrStartThatIsNotDeterministicIsReported(t *testing.T) {
+	for _, random := range []string{"ask", "start"} {
+		steps := 0
+		_, err := explore.Check(reactors(func(r *reactor, _ time.Time, input string) {
+			if input == "call" && random == "ask" {
+				r.tell("ask")
+			} else if input == random && r.id == "b" {
+				steps++
+				r.tell(fmt.Sprint(steps%8 == 0))
+			}
+		}, "a"))
+		require.ErrorContains(t, err, "the core of b is not deterministic", random)
+	}
+}
