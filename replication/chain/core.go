@@ -293,7 +293,7 @@ func (c *Core) Tick(now time.Time) {
 	}
 	if !now.Before(c.beatAt) {
 		c.beatAt = now.Add(c.cfg.Heartbeat)
-		if c.identity.outdated {
+		if i := &c.identity; i.outdated || i.unknown && !i.checked {
 			c.beats() // to hear of the view that leaves it out
 		}
 		if !c.identity.checked {

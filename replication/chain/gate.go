@@ -107,7 +107,9 @@ func (c *Core) tellOutsider(id coterie.NodeID) {
 // verdict of a node outside the view may be about an earlier incarnation, so it does not stop a view that has settled.
 func (c *Core) heed(r greeting.Report) {
 	switch i := &c.identity; {
-	case r.Ours == greeting.UnknownDisk || i.outdated || i.outside:
+	case i.outdated || i.outside:
+	case r.Ours == greeting.UnknownDisk:
+		i.unknown = i.unknown || r.Answers && !i.checked
 	case !r.Ours.Lost():
 		i.fits[r.Peer] = true
 	case !i.checked, !i.confirmed && r.Greeting.Gated() && (c.view.Has(r.Peer) || !c.settled):
@@ -149,6 +151,7 @@ func (c *Core) released(id coterie.NodeID) bool {
 
 func (c *Core) takePart() {
 	i := &c.identity
+	i.unknown = false
 	i.checked, i.confirmed = true, c.learner || len(c.view.Chain) > 1
 	if c.learner {
 		i.gate.Prove(c.view.Epoch)

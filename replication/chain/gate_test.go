@@ -292,3 +292,25 @@ func TestNodeThatIsCutOffWhileTheChainFormsLearnsOfItsEnd(t *testing.T) {
 		}
 	}
 }
+
+// In one run, node b ends its greetings without the verdicts that it needs, so no further greeting brings it the view.
+func TestNodeThatTakesNoPartYetAsksForTheView(t *testing.T) {
+	for steps, checked := 0, false; !checked; steps++ {
+		w := newSimWorld(t, sim.Config{Seed: 1}, 3, 0)
+		w.manual = true
+		for range steps {
+			_, err := w.Step()
+			require.NoError(t, err)
+		}
+		w.core("b").identity.guided, checked = false, w.core("b").identity.checked
+		w.Partition([]coterie.NodeID{"b"}, []coterie.NodeID{"a", "c"})
+		v := viewOf(3, "a", "")
+		for _, next := range []View{viewOf(2, "ac", ""), v} {
+			w.enter(next, "a")
+			w.commit("a", fmt.Sprint("in view ", next.Epoch))
+		}
+		require.NoError(t, w.Run(5*time.Second))
+		w.Heal()
+		require.NoError(t, w.RunUntil(func() bool { return w.core("b").view.Equal(v) }, 20*time.Second), "after %d steps", steps)
+	}
+}

@@ -35,6 +35,7 @@ type identity struct {
 	checked   bool                         // the others have nothing against this node's folder: it takes part
 	confirmed bool                         // the node was not alone in the chain when it was checked
 	outdated  bool                         // the others know a newer state of this node's folder
+	unknown   bool                         // a peer has answered without a verdict, so it may have left this node out
 	fits      map[coterie.NodeID]bool      // nodes that have compared this folder and found no loss
 	mute      map[coterie.NodeID]time.Time // since when a node speaks that has not greeted
 	proofs    bool                         // all nodes of a view in which this node has worked have a gate, so they prove new disks
