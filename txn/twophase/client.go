@@ -56,7 +56,7 @@ type Coordinator struct {
 	calls   waiting.Calls[txn.ID, Decided]
 	epoch   uint64 // the epoch of this start
 	greeter *greeter
-	open    *admission
+	open    *coordinator.Admission
 	low     atomic.Uint64 // no transaction of this start before it asks for votes any more
 
 	mu   sync.Mutex // guards the fields below
@@ -91,7 +91,7 @@ func (c *Coordinator) RunTimed(
 	if err := c.admit(ctx, participants); err != nil {
 		return clock.Timestamp{}, err
 	}
-	defer c.open.leave(participants)
+	defer c.open.Leave(participants)
 	var incarnations []uint64
 	if work != nil {
 		incarnations = c.greeter.ask(ctx, participants)
@@ -110,7 +110,7 @@ func (c *Coordinator) RunTimed(
 			return clock.Timestamp{}, &AbortedError{ID: id, By: c.cfg.ID, Err: err}
 		}
 	}
-	c.open.await(true, participants...)
+	c.open.Await(true, participants...)
 	c.prepare(id, members)
 	var gaveUp error
 	d, err := coordinator.Await(ctx, c.host.Done(), done, c.cfg.PrepareTimeout, func(reason string) { gaveUp = ctx.Err(); abort(reason) })
@@ -176,7 +176,7 @@ func (c *Coordinator) admit(ctx context.Context, participants []coterie.NodeID) 
 	if err := checkNodes(participants); err != nil {
 		return fmt.Errorf("twophase: participants: %w", err)
 	}
-	if err := c.open.enter(participants); err != nil {
+	if err := c.open.Enter(participants); err != nil {
 		return fmt.Errorf("twophase: %w", err)
 	}
 	return nil
@@ -230,7 +230,7 @@ type greeter struct {
 	own      atomic.Uint64 // this node's incarnation; 0 until its journal has it
 	resend   time.Duration // until a question is repeated
 	patience time.Duration // until the work begins without an answer
-	open     *admission
+	open     *coordinator.Admission
 
 	mu    sync.Mutex // guards the fields below
 	peers map[coterie.NodeID]*peer
@@ -250,7 +250,7 @@ type peer struct {
 func newGreeter(cfg Config) *greeter {
 	return &greeter{
 		Transport: cfg.Transport, resend: max(cfg.Resend/4, time.Millisecond), patience: max(cfg.Resend, cfg.PrepareTimeout/10),
-		open:  &admission{limit: cfg.MaxOpen, timeout: cfg.PrepareTimeout, waits: map[coterie.NodeID]wait{}},
+		open:  coordinator.NewAdmission(cfg.MaxOpen, cfg.PrepareTimeout),
 		peers: map[coterie.NodeID]*peer{}, gated: map[coterie.NodeID]bool{},
 	}
 }
@@ -354,7 +354,7 @@ func (g *greeter) answered(from coterie.NodeID, number, incarnation uint64) {
 		return
 	}
 	p.answered, p.incarnation = number, incarnation
-	g.open.heard(false, from)
+	g.open.Heard(false, from)
 	if p.news != nil {
 		close(p.news)
 		p.news = nil
@@ -389,7 +389,7 @@ func (g *greeter) ask(ctx context.Context, participants []coterie.NodeID) []uint
 		}
 		wants[i] = p.asked + 1 // an answer that is on its way may be older than a restart
 		p.wanted = wants[i]
-		g.open.await(false, n)
+		g.open.Await(false, n)
 		idle := p.asked == p.answered
 		if idle {
 			p.asked++

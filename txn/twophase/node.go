@@ -44,7 +44,7 @@ func Start(cfg Config) (*Node, error) {
 	})
 	ready := make(chan struct{}) // closed when n.host is set: events come before Start returns
 	core.early = func(event any) { n.handle(core, event, ready) }
-	core.voted = func(from coterie.NodeID) { n.open.heard(true, from) }
+	core.voted = func(from coterie.NodeID) { n.open.Heard(true, from) }
 	n.host, err = gated.Start(core, host.Config{
 		Transport: greeter, Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) { n.handle(core, event, ready) },

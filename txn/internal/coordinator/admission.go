@@ -1,4 +1,4 @@
-package twophase
+package coordinator
 
 import (
 	"fmt"
@@ -6,21 +6,25 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/txn/internal/coordinator"
 )
 
 // silentShare divides Config.MaxOpen for a silent participant. The rest of the places stays free at its partners.
 const silentShare = 16
 
-// admission bounds the calls of Run. A call takes a place of each of its participants. So the calls that wait for one
+// Admission bounds the calls of Run. A call takes a place of each of its participants. So the calls that wait for one
 // silent participant would take all places of its partners, if they had the same limit. It is safe for concurrent use.
-type admission struct {
+type Admission struct {
 	limit   int           // Config.MaxOpen
 	timeout time.Duration // Config.PrepareTimeout
 
 	mu    sync.Mutex // guards the fields below
-	open  coordinator.Load
+	open  Load
 	waits map[coterie.NodeID]wait // of the participants that have not answered
+}
+
+// NewAdmission takes Config.MaxOpen and Config.PrepareTimeout.
+func NewAdmission(limit int, timeout time.Duration) *Admission {
+	return &Admission{limit: limit, timeout: timeout, waits: map[coterie.NodeID]wait{}}
 }
 
 // wait is the time for which a participant has not answered.
@@ -30,8 +34,8 @@ type wait struct {
 	vote   bool      // a vote is missing; a node can name its incarnation while its resource hangs
 }
 
-// enter counts a call, or returns coterie.ErrOverloaded.
-func (a *admission) enter(participants []coterie.NodeID) error {
+// Enter counts a call, or returns coterie.ErrOverloaded.
+func (a *Admission) Enter(participants []coterie.NodeID) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var silent []coterie.NodeID
@@ -57,15 +61,15 @@ func (a *admission) enter(participants []coterie.NodeID) error {
 	return err
 }
 
-// leave ends a call that has entered.
-func (a *admission) leave(participants []coterie.NodeID) {
+// Leave ends a call that has entered.
+func (a *Admission) Leave(participants []coterie.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.open.Remove(participants...)
 	a.need(participants)
 }
 
-func (a *admission) need(participants []coterie.NodeID) {
+func (a *Admission) need(participants []coterie.NodeID) {
 	for _, n := range participants {
 		if w, ok := a.waits[n]; ok {
 			w.needed = time.Now()
@@ -74,8 +78,8 @@ func (a *admission) need(participants []coterie.NodeID) {
 	}
 }
 
-// await notes that the participants must name their incarnations, or vote.
-func (a *admission) await(vote bool, participants ...coterie.NodeID) {
+// Await notes that the participants must name their incarnations, or vote.
+func (a *Admission) Await(vote bool, participants ...coterie.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, n := range participants {
@@ -89,8 +93,8 @@ func (a *admission) await(vote bool, participants ...coterie.NodeID) {
 	}
 }
 
-// heard notes that a participant has named its incarnation, or has voted.
-func (a *admission) heard(vote bool, n coterie.NodeID) {
+// Heard notes that a participant has named its incarnation, or has voted.
+func (a *Admission) Heard(vote bool, n coterie.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if vote || !a.waits[n].vote {
