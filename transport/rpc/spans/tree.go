@@ -152,7 +152,8 @@ func (t *tree) cause() (cause *tree) {
 // once: in under a hundredth of the time of the call that has met the end of the context.
 func (t *tree) failedChildren() (failed []*tree) {
 	for _, child := range t.children {
-		if n := len(failed); n > 0 && failed[n-1].interruptedLike(child) && child.Duration < failed[n-1].Duration/100 {
+		if n := len(failed); n > 0 && failed[n-1].interruptedLike(child) && child.Duration < failed[n-1].Duration/100 &&
+			!t.prefers(child, failed[n-1]) {
 			continue
 		}
 		if child.Failed() {
@@ -160,6 +161,11 @@ func (t *tree) failedChildren() (failed []*tree) {
 		}
 	}
 	return failed
+}
+
+// prefers reports whether the span quotes only the first of two interrupted children. The bare error of a context proves nothing.
+func (t *tree) prefers(child, other *tree) bool {
+	return child.Error != child.interruption().Error() && t.quotes(child) && !t.quotes(other)
 }
 
 // interruptedLike reports whether both spans have timed out, or both were cancelled.
