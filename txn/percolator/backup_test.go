@@ -154,14 +154,16 @@ func TestRestoredOracleGivesNoTimeTwice(t *testing.T) {
 	})
 }
 
-func TestScanRefusesShardsInAnotherOrder(t *testing.T) {
+func TestScanRefusesAnotherRoute(t *testing.T) {
 	a, b := new(MemoryStore), new(MemoryStore)
 	route := func(string) int { return 0 }
 	_, err := Shards(route, a, b).Swap(t.Context(), "k", 0, []byte("v"))
 	require.NoError(t, err)
 	keys := 0
 	count := func(string, []byte) error { keys++; return nil }
-	require.ErrorContains(t, Shards(route, b, a).(Scanner).Scan(t.Context(), "", count), `shard 1 has "k", whose route is 0`)
+	require.ErrorContains(t, Shards(func(string) int { return 1 }, a, b).(Scanner).Scan(t.Context(), "", count), `shard 0 has "k", whose route is 1`)
+	a = new(MemoryStore)
+	must(a.Swap(t.Context(), "k", 0, []byte("v")))
 	require.NoError(t, Shards(route, a, a).(Scanner).Scan(t.Context(), "", count))
 	require.Equal(t, 1, keys)
 }

@@ -40,6 +40,8 @@ var (
 	ErrBadStore = errors.New("percolator: Store.Swap does not compare versions")
 	// ErrOracleBehind is returned when the oracle has lost its state. Use the oracle with which the store was written.
 	ErrOracleBehind = errors.New("percolator: the oracle is behind times that were already used")
+	// ErrShards is returned if the stores differ from the list of the first use of [Shards]. Give Shards that list.
+	ErrShards = errors.New("percolator: the stores are not the shards of the database")
 
 	errClosed = fmt.Errorf("percolator: %w", coterie.ErrClosed)
 )
@@ -89,7 +91,7 @@ type DB struct {
 	commits, conflicts, resolved atomic.Uint64
 }
 
-// Open tests the store and the oracle, and returns a client. Errors: [ErrBadStore], [ErrOracleBehind],
+// Open tests the store and the oracle, and returns a client. Errors: [ErrBadStore], [ErrOracleBehind], [ErrShards],
 // *coterie.FormatError, a wrong field of Config, an unfinished [DB.Restore], and the errors of the store and the oracle.
 func Open(cfg Config) (*DB, error) {
 	cfg.LockTTL = cmp.Or(cfg.LockTTL, 3*time.Second)
@@ -101,6 +103,9 @@ func Open(cfg Config) (*DB, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), cfg.OpenTimeout)
 	defer cancel()
 	if err := selfTest(ctx, cfg.Store); err != nil {
+		return nil, err
+	}
+	if err := checkWhole(ctx, cfg.Store); err != nil {
 		return nil, err
 	}
 	begun := time.Now()

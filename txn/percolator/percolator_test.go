@@ -460,6 +460,7 @@ func TestGoldenFormats(t *testing.T) {
 	txntest.Golden(t, "format1.hex", sampleRow.encode(), clients.encode(), (&OracleState{rangeSize}).encode())
 	txntest.Golden(t, "waste1.hex", appendWaste([]byte{format}, "k", version{commit: 2, until: 3}), restoreMark)
 	txntest.Golden(t, "crowded1.hex", encodeRequest(lease{2, 3}))
+	txntest.Golden(t, "label1.hex", label{2, []uint64{1, 2}}.encode())
 }
 
 func FuzzStoredValues(f *testing.F) {
@@ -470,6 +471,8 @@ func FuzzStoredValues(f *testing.F) {
 		loadRegistry(ctx, &s)
 		s.Swap(ctx, crowdedKey, 0, data)
 		loadRequest(ctx, &s)
+		s.Swap(ctx, labelKey, 0, data)
+		checkWhole(ctx, &s)
 		s.Swap(ctx, wasteKey, 0, data)
 		(&DB{cfg: Config{Store: &s}}).adopt(ctx)
 		frame := wire.NewReader(data)

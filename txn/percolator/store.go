@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 )
@@ -22,6 +21,7 @@ type Store interface {
 }
 
 // Scanner is a [Store] that can list its keys, which [DB.Freeze] and [DB.Restore] need. All stores of this package are Scanners.
+// A backup has only the keys that Scan lists. So join several stores by [Shards], which notices a missing store.
 type Scanner interface {
 	// Scan calls f once for each key with the prefix, in any order and from one goroutine. It must not miss a key that
 	// existed before the call. Each value must be at least as new as the call. An error of f ends the scan and is returned.
@@ -36,67 +36,13 @@ func scan(ctx context.Context, s Store, prefix string, f func(key string, value 
 	return scanner.Scan(ctx, prefix, f)
 }
 
-// Shards returns a [Store] that keeps each key in the shard with the number route(key). Route must be equal for all
-// clients, and never change. Beside a few keys of this package, it gets each key of a transaction behind "row/".
-func Shards(route func(key string) int, stores ...Store) Store {
-	return &shards{route, slices.Clone(stores)}
-}
-
-type shards struct {
-	route  func(key string) int
-	stores []Store
-}
-
-func (s *shards) of(key string) (Store, error) {
-	i := s.route(key)
-	if i < 0 || i >= len(s.stores) {
-		return nil, fmt.Errorf("percolator: the route of %q is %d, and there are %d shards", key, i, len(s.stores))
-	}
-	return s.stores[i], nil
-}
-
-func (s *shards) Get(ctx context.Context, key string) ([]byte, uint64, error) {
-	shard, err := s.of(key)
-	if err != nil {
-		return nil, 0, err
-	}
-	return shard.Get(ctx, key)
-}
-
-func (s *shards) Swap(ctx context.Context, key string, version uint64, value []byte) (bool, error) {
-	shard, err := s.of(key)
-	if err != nil {
-		return false, err
-	}
-	return shard.Swap(ctx, key, version, value)
-}
-
-func (s *shards) Scan(ctx context.Context, prefix string, f func(key string, value []byte) error) error {
-	for i, shard := range s.stores {
-		err := scan(ctx, shard, prefix, func(key string, value []byte) error {
-			if s.route(key) == i {
-				return f(key, value)
-			}
-			// One store may serve as two shards. Otherwise a backup would lack the key, and report success.
-			_, version, err := s.Get(ctx, key)
-			if err == nil && version == 0 {
-				err = fmt.Errorf("percolator: shard %d has %q, whose route is %d; give Shards the route and the order of the writers", i, key, s.route(key))
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // The keys in the Store.
 const (
 	rowPrefix  = "row/"
 	clientsKey = "clients"
 	crowdedKey = "crowded"
 	wasteKey   = "waste"
+	labelKey   = "shards"
 	probeKey   = "probe"
 )
 
