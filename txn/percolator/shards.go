@@ -1,11 +1,13 @@
 package percolator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/coterie-go/coterie/internal/wire"
@@ -112,26 +114,32 @@ func (s *shards) check(ctx context.Context, i int) error {
 // writeLabels gives each store an identity, and then the list of all identities. It returns the label of one shard.
 // Clients may run it at once, and finish the work of a crashed client.
 func (s *shards) writeLabels(ctx context.Context, shard int) (label, error) {
-	labels, list := make([]label, len(s.stores)), make([]uint64, len(s.stores))
-	for i, store := range s.stores {
-		l, err := fillLabel(ctx, store, nil)
-		if err != nil {
-			return l, err
-		}
-		labels[i], list[i] = l, l.id
+	labels, err := s.fillLabels(ctx, nil)
+	if err != nil {
+		return label{}, err
+	}
+	var list []uint64
+	for _, l := range labels {
+		list = append(list, l.id)
 	}
 	for i, l := range labels {
 		if l.list != nil && !slices.Equal(l.list, list) {
 			return l, fmt.Errorf("%w: shard %d is missing from the %d shards that shard %d names; it may be empty", ErrShards, shard, len(l.list), i)
 		}
 	}
+	labels, err = s.fillLabels(ctx, list)
+	return labels[shard], err
+}
+
+// fillLabels works on all stores at once, so that the first Open ends within Config.OpenTimeout.
+func (s *shards) fillLabels(ctx context.Context, list []uint64) ([]label, error) {
+	labels, errs := make([]label, len(s.stores)), make([]error, len(s.stores))
+	var wg sync.WaitGroup
 	for i, store := range s.stores {
-		var err error
-		if labels[i], err = fillLabel(ctx, store, list); err != nil {
-			return label{}, err
-		}
+		wg.Go(func() { labels[i], errs[i] = fillLabel(ctx, store, list) })
 	}
-	return labels[shard], nil
+	wg.Wait()
+	return labels, cmp.Or(errs...)
 }
 
 // label is the value of labelKey in a shard. Each field is written once.

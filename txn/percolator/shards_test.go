@@ -6,7 +6,9 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -66,13 +68,13 @@ func TestBackupRefusesAnotherListOfShards(t *testing.T) {
 // failing is a store whose calls fail when the calls that are left have run out.
 type failing struct {
 	*MemoryStore
-	left *int
+	left *atomic.Int64
 }
 
 var errDown = errors.New("down")
 
 func (f failing) Get(ctx context.Context, key string) ([]byte, uint64, error) {
-	if *f.left--; *f.left < 0 {
+	if f.left.Add(-1) < 0 {
 		return nil, 0, errDown
 	}
 	return f.MemoryStore.Get(ctx, key)
@@ -80,9 +82,10 @@ func (f failing) Get(ctx context.Context, key string) ([]byte, uint64, error) {
 
 func TestFirstUseOfShardsSurvivesCrashesAndRaces(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		for calls := range 8 {
-			a, b, c, left := new(MemoryStore), new(MemoryStore), new(MemoryStore), calls
-			_, _, _ = byTenant(failing{a, &left}, failing{b, &left}, failing{c, &left}).Get(ctx, probeKey)
+		for calls := range int64(8) {
+			a, b, c, left := new(MemoryStore), new(MemoryStore), new(MemoryStore), new(atomic.Int64)
+			left.Store(calls)
+			_, _, _ = byTenant(failing{a, left}, failing{b, left}, failing{c, left}).Get(ctx, probeKey)
 			var wg sync.WaitGroup
 			for range 4 {
 				wg.Go(func() { assert.NoError(t, w.backUp(byTenant(a, b, c))) })
@@ -90,7 +93,7 @@ func TestFirstUseOfShardsSurvivesCrashesAndRaces(t *testing.T) {
 			wg.Wait()
 			require.ErrorIs(t, w.backUp(byTenant(a, b)), ErrShards)
 
-			db := w.open(byTenant(a, b, failing{c, new(int)}), Snapshot)
+			db := w.open(byTenant(a, b, failing{c, new(atomic.Int64)}), Snapshot)
 			require.NoError(t, w.begin(db, "v", "0", "1").Commit(ctx), "a later use needs only its own shards")
 		}
 	})
@@ -105,5 +108,15 @@ func TestShardsCanNestAndShareAStore(t *testing.T) {
 		only := new(MemoryStore)
 		require.NoError(t, w.backUp(byTenant(only, only)))
 		require.NoError(t, w.backUp(only))
+	})
+}
+
+func TestFirstOpenOfManyFarShards(t *testing.T) {
+	inWorld(t, func(_ *testing.T, w *world) {
+		var stores []Store
+		for range 50 {
+			stores = append(stores, hooked{new(MemoryStore), "", func() error { time.Sleep(150 * time.Millisecond); return nil }})
+		}
+		w.open(byLastByte(stores...), Snapshot)
 	})
 }
