@@ -98,14 +98,18 @@ func (w *Window) Arrived(now time.Duration, offset int64) (progress bool) {
 	case offset > w.size:
 		return false // nonsense
 	case offset <= w.arrived && w.silent:
+		lost := offset < w.arrived
 		w.arrived, w.silent = offset, false
-		w.back(1)
-		w.setWait()
+		w.back(1) // the long wait stays until a round trip is measured, because the path may have become slower
+		if lost {
+			w.repeats, w.round = offset, offset
+		}
 		return false
 	case offset < w.arrived:
 		return false // late
 	case offset == w.arrived:
-		if len(w.flights) > 0 && offset >= w.repeats {
+		// Up to repeats the report may answer a piece that came twice. To send again would cause the next such report.
+		if len(w.flights) > 0 && (offset > w.repeats || w.repeats == 0) {
 			w.back(max(w.limit/2, 1))
 		}
 		return false
@@ -133,16 +137,9 @@ func (w *Window) measure(trip time.Duration) {
 		w.trip += (trip - w.trip) / 8
 		w.shortest = max(min(w.shortest, trip), 1)
 	}
-	w.setWait()
+	w.wait = min(max(2*w.trip+4*w.jitter, minWait), w.longest)
 	w.slow = trip > max(2*w.shortest, harmless)
 	w.steady = w.steady || trip > max(5*w.shortest/4, harmless)
-}
-
-// setWait sets the longest silence from the measured round trips.
-func (w *Window) setWait() {
-	if w.shortest > 0 {
-		w.wait = min(max(2*w.trip+4*w.jitter, minWait), w.longest)
-	}
 }
 
 // pace changes the limit once per round trip.
@@ -152,6 +149,8 @@ func (w *Window) pace() {
 	}
 	w.round = w.next
 	switch {
+	case w.slow && w.limit == 1: // one piece makes no queue, so the path itself is slower now, as by a node that waits for its disk
+		w.shortest, w.limit = w.trip, 2
 	case w.slow:
 		w.limit = max(w.limit*3/4, 1)
 	case w.steady:
@@ -164,7 +163,7 @@ func (w *Window) pace() {
 
 // back goes back to the first missing piece, so that all missing pieces are sent again.
 func (w *Window) back(limit int) {
-	w.repeats, w.round = w.next, w.next
+	w.repeats, w.round = max(w.repeats, w.next), w.next
 	w.next, w.flights, w.limit, w.steady = w.arrived, w.flights[:0], limit, true
 }
 

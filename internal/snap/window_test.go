@@ -190,6 +190,16 @@ func TestWindowFillsTheLink(t *testing.T) {
 	}
 }
 
+// A path gets slower without a queue when a node begins to wait for its disk between messages.
+func TestWindowFillsAPathThatHasBecomeSlower(t *testing.T) {
+	const size, piece, latency = 32 << 20, 64 << 10, 25 * time.Millisecond
+	w := newWorld(t, size, piece, link{latency: 100 * time.Microsecond, bandwidth: 100 << 20}, true, 1)
+	w.after(5*time.Millisecond, func() { w.there.latency, w.back.latency = latency, latency })
+	oneByOne := size / piece * 2 * latency
+	require.Less(t, w.run(time.Hour), oneByOne/8)
+	require.Less(t, w.there.queue, 4*latency)
+}
+
 // TestWindowSendsAgain: whatever is lost, repeated or overtaken, the snapshot arrives whole.
 func TestWindowSendsAgain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
