@@ -61,7 +61,11 @@ func (n *Node) servePeers() *peers {
 	p.server, _ = rpc.NewServer(rpc.ServerConfig{ID: n.cfg.ID, MaxMessage: 1 << 20, MaxCalls: 64}) // the config is valid
 	rpc.Handle(p.server, methodReport, func(ctx context.Context, q question) (report, error) {
 		r, err := n.report(ctx)
-		if from := rpc.Peer(ctx); !slices.Contains(r.Members, from) && !slices.Contains(r.Peers, from) {
+		known := r.Members // Raft withdraws the address of a removed node, also if Config.Peers has it
+		if r.Empty {
+			known = r.Peers
+		}
+		if from := rpc.Peer(ctx); !slices.Contains(known, from) {
 			p.meet(from, q.Address)
 		}
 		return r, err

@@ -84,3 +84,19 @@ func TestNameThatMayResolveLateIsNotBound(t *testing.T) {
 		require.Equal(t, want, Config{ID: "a", Peers: map[id]string{"a": address}}.withDefaults().Listen)
 	}
 }
+
+// The members still have the removed node in their Peers, but their Raft nodes have withdrawn its address.
+func TestRemovedPeerJoinsAgainWithAnEmptyFolder(t *testing.T) {
+	first, second, third := listen(t), listen(t), listen(t)
+	start := func(name id, own, ofB net.Listener) *Node {
+		peers := map[id]string{"a": first.Addr().String(), "b": ofB.Addr().String()}
+		node := must(Start(Config{ID: name, Dir: t.TempDir(), Peers: peers, Found: true, Join: true, Listener: own}))
+		t.Cleanup(func() { require.NoError(t, node.Shutdown(t.Context())) })
+		return node
+	}
+	a, b := start("a", first, second), start("b", second, second)
+	require.NoError(t, a.Queues().Declare(soon(t), orders))
+	eventually(t, func() error { return a.Remove(soon(t), "b") })
+	require.NoError(t, b.Shutdown(t.Context()))
+	requireOrders(t, &start("b", third, third).stores, 0)
+}
