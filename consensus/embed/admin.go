@@ -2,6 +2,7 @@ package embed
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,8 +68,8 @@ func (n *Node) atLeader(ctx context.Context, c change) error {
 		var err error
 		if leader := n.raft.Status().Leader; leader == "" || leader == n.cfg.ID {
 			err = n.lead(ctx, c)
-		} else {
-			_, err = ask[string](ctx, n, leader, methodChange, c)
+		} else if _, err = n.keys.Status(ctx); err == nil { // the read outlasts a dead leader; the change would wait for it
+			_, err = ask[string](ctx, n, cmp.Or(n.raft.Status().Leader, leader), methodChange, c)
 		}
 		again := errors.Is(err, coterie.ErrNotLeader) || errors.Is(err, raft.ErrBusy)
 		if !again || errors.Is(err, coterie.ErrUnknownOutcome) || pauses.Wait(ctx, try) != nil {

@@ -143,3 +143,12 @@ func TestRemovedNodeStaysRemoved(t *testing.T) {
 		require.Len(t, leader.Overview(t.Context()).Members, 2)
 	})
 }
+
+func TestChangeOutlastsASilentLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("abc", "abc").ready("abc")
+		leader, follower := c.leader()
+		c.links[leader.cfg.ID].Receive(func(id, []byte) {})
+		require.NoError(t, follower.Remove(soon(t), leader.cfg.ID))
+	})
+}
