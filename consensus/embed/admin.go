@@ -177,7 +177,7 @@ func (n *Node) Compare(ctx context.Context) error {
 		reports := n.survey(ctx, own.Members)
 		for _, id := range own.Members {
 			switch r, answered := reports[id]; {
-			case !answered:
+			case !answered || r.foreign(own.Cluster):
 				silent = append(silent, id)
 			case r.Comparison.Index <= before:
 				late = append(late, id)

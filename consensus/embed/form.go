@@ -45,6 +45,9 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 		case !answered:
 			silent = append(silent, id)
 		case !r.Empty && r.Problem == "":
+			if len(members) > 0 && reports[members[0]].Problem == "" && r.foreign(reports[members[0]].Cluster) {
+				return fmt.Errorf("embed: nodes %s and %s serve two clusters; stop the wrong one, or correct Config.Peers", members[0], id)
+			}
 			members = slices.Insert(members, 0, id) // it knows the leader, so it is asked first
 		case !r.Empty:
 			members = append(members, id)

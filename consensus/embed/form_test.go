@@ -152,3 +152,15 @@ func TestChangeOutlastsASilentLeader(t *testing.T) {
 		require.NoError(t, follower.Remove(soon(t), leader.cfg.ID))
 	})
 }
+
+func TestMemberOfAnotherClusterIsNotReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("c", "c").ready("c").start("ab", "abc").ready("abc")
+		c.stop("a", "b")
+		c.wipe("c")
+		c.start("c", "c").ready("c").start("ab", "abc") // the limit in the package comment
+		eventually(t, func() error { return c.nodes["a"].Ready(t.Context()) })
+		require.Contains(t, c.nodes["a"].Overview(t.Context()).Members[2].Problem, "another cluster")
+		c.start("d", "acd").waitsFor("d", "two clusters")
+	})
+}

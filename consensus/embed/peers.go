@@ -32,11 +32,15 @@ type report struct {
 	Empty      bool             // the node has no log
 	Found      bool             // Config.Found
 	Peers      []coterie.NodeID // the names in Config.Peers, sorted
+	Cluster    uint64           // the identity of its cluster; 0 if it knows none
 	Members    []coterie.NodeID // the members of its cluster
 	Applied    uint64
 	Problem    string // why the node cannot serve
 	Comparison comparison
 }
+
+// foreign reports whether the node belongs to another cluster than the given one.
+func (r report) foreign(cluster uint64) bool { return r.Cluster != 0 && cluster != 0 && r.Cluster != cluster }
 
 // peers carries the calls between nodes.
 type peers struct {
@@ -84,7 +88,7 @@ func (n *Node) report(ctx context.Context) (report, error) {
 	found := len(n.cfg.Peers) == 1 && (m.Leader != "" || m.DiskLost)
 	r := report{
 		Empty: m.LastIndex == 0 && !found, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)),
-		Applied: n.raft.Status().Applied,
+		Cluster: m.Members.Identity, Applied: n.raft.Status().Applied,
 	}
 	for _, member := range m.Members.Members {
 		r.Members = append(r.Members, member.ID)

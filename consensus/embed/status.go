@@ -65,8 +65,11 @@ func (n *Node) Overview(ctx context.Context) Overview {
 		ids = append(ids, member.ID)
 	}
 	reports, most := n.survey(ctx, ids), uint64(0)
-	for _, r := range reports {
-		most = max(most, r.Applied)
+	for id, r := range reports {
+		if r.foreign(m.Members.Identity) {
+			reports[id] = report{Problem: fmt.Sprintf("belongs to another cluster, %016x; empty the folders of the wrong cluster", r.Cluster)}
+		}
+		most = max(most, reports[id].Applied)
 	}
 	for _, member := range m.Members.Members {
 		entry := Member{ID: member.ID, Address: cmp.Or(member.Address, n.cfg.Peers[member.ID]), Role: member.Role.String(), Problem: "no answer"}
