@@ -85,7 +85,8 @@ func (n *Node) unanswered(silent []coterie.NodeID) error {
 	if len(silent) == 0 {
 		return errors.New("embed: this node is starting")
 	}
-	return fmt.Errorf("embed: this node is empty, and %v have not answered; start them, or correct Config.Peers", silent)
+	return fmt.Errorf("embed: this node is empty, and %v have not answered; start them; if they run, check the certificates and "+
+		"Config.Peers on both sides, or move this member to its new address", silent)
 }
 
 // join asks a member to add this node, unless its cluster lists this node already.
@@ -100,5 +101,6 @@ func (n *Node) join(member coterie.NodeID, r report) error {
 			return fmt.Errorf("embed: node %s has not added this node: %w", member, err)
 		}
 	}
-	return fmt.Errorf("embed: this node waits for the data of the cluster of node %s; that needs a leader that reaches this node", member)
+	return fmt.Errorf("embed: this node waits for the data of the cluster of node %s; that needs a leader that reaches this node; "+
+		"if most members have lost their data, recover the cluster on a node that has data", member)
 }

@@ -164,3 +164,12 @@ func TestMemberOfAnotherClusterIsNotReady(t *testing.T) {
 		c.start("d", "acd").waitsFor("d", "two clusters")
 	})
 }
+
+func TestWipedMajorityNamesTheRecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("abc", "abc").ready("abc")
+		c.wipe("a", "b")
+		c.start("ab", "abc").waitsFor("a", "recover")
+		require.ErrorContains(t, c.nodes["c"].Ready(t.Context()), "recover")
+	})
+}

@@ -272,7 +272,8 @@ func (n *Node) problem(ctx context.Context) error {
 	case !member && !m.Members.Joint():
 		return fmt.Errorf("embed: this node is no member of the cluster of %v; add it again, or stop it", m.Members)
 	case m.Leader == "":
-		return fmt.Errorf("embed: no leader is known; check that a majority of %v runs, and that this node is still a member", m.Members)
+		return fmt.Errorf("embed: no leader is known; check that a majority of %v runs with its data, and that this node is still a member; "+
+			"recover only if that majority is lost for good", m.Members)
 	}
 	return nil
 }
