@@ -88,6 +88,7 @@ func (c Config) validate() error {
 	v.Refuse(c.Dir == "" && c.Raft == nil, "Dir is required")
 	_, listed := c.Peers[c.ID]
 	v.Refuse(len(c.Peers) > 0 && !listed, "Peers does not name this node, whose ID is %q", c.ID)
+	v.Refuse(len(c.Peers) == 0 && c.Join, "Join needs Config.Peers; without them each node would be a cluster of its own")
 	owners := map[string]coterie.NodeID{}
 	for id, address := range c.Peers {
 		if err := checkAddress(address); err != nil && c.Transport == nil {

@@ -29,6 +29,7 @@ func TestConfigIsChecked(t *testing.T) {
 		`node "b": address b: want`:    {ID: "a", Dir: "d", Peers: two("a:1", "b")},
 		"address 0.0.0.0:1: want":      {ID: "a", Dir: "d", Peers: two("0.0.0.0:1", "b:1")},
 		`gives "a:1" to both`:          {ID: "a", Dir: "d", Peers: two("a:1", "a:1")},
+		"Join needs Config.Peers":      {ID: "a", Dir: "d", Found: true, Join: true},
 		"must be given together":       {Dir: "d", CertFile: "a.pem"},
 		"kv: Config.MaxBytes -1":       {Dir: "d", KV: kv.Config{MaxBytes: -1}},
 		"ElectionTimeout 2ns is below": {Dir: "d", ElectionTimeout: 2},
