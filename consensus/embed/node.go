@@ -19,6 +19,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/metrics"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -107,7 +108,7 @@ func (n *Node) open() (err error) {
 		n.raft, err = raft.Start(rc)
 	}
 	if err != nil {
-		return errors.Join(err, n.server.Close())
+		return errors.Join(advise(err), n.server.Close())
 	}
 	n.own = append(n.own, n.server, n.raft.Driver) // Shutdown has handed over the leadership before
 	if members := n.raft.Metrics().Members; len(members.Members) > 1 && n.alone() {
@@ -125,6 +126,20 @@ func (n *Node) open() (err error) {
 		metrics.Add(&n.metrics, "kv", nil, n.machine.keys.Metrics), metrics.Add(&n.metrics, "mq", nil, n.machine.queues.Metrics),
 		metrics.Add(&n.metrics, "rpc", nil, n.server.Metrics), metrics.Add(&n.metrics, "mux", nil, n.mux.Metrics),
 		metrics.Add(&n.metrics, "embed", nil, n.Metrics), metrics.Runtime(&n.metrics))
+}
+
+// advise adds the next step to an error about the folder.
+func advise(err error) error {
+	_, corrupt := errors.AsType[*wal.CorruptionError](err)
+	switch owner, foreign := errors.AsType[*wal.OwnerError](err); {
+	case foreign:
+		return fmt.Errorf("%w; give this node its own Config.Dir, or keep %q as its Config.ID", err, owner.Owner)
+	case errors.Is(err, wal.ErrLocked):
+		return fmt.Errorf("%w; stop the other process, or give this node its own Config.Dir", err)
+	case corrupt, errors.Is(err, consensus.ErrCorruptSnapshot):
+		return fmt.Errorf("%w; move the folder away if a majority of the nodes is sound, and else recover or restore a backup", err)
+	}
+	return err
 }
 
 // raftConfig always sets Join, so that the Raft node founds no cluster before form permits it.

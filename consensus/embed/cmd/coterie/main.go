@@ -161,7 +161,7 @@ func (r *run) usage(err error) error {
 
 // asFlags names the fields of embed.Config in a text as the flags that set them.
 var asFlags = strings.NewReplacer(
-	"Config.Dir", "-dir", "Config.Peers", "-peers", "Config.Found", "-found", "Config.Join", "-join", "Config.Listen", "-listen",
+	"Config.ID", "-id", "Config.Dir", "-dir", "Config.Peers", "-peers", "Config.Found", "-found", "Config.Join", "-join", "Config.Listen", "-listen",
 	"Config.Hosts", "-hosts", "Config.MaxWaiting", "-max-waiting", "Config.ElectionTimeout", "-election-timeout",
 	"Config.CertFile, KeyFile and RootsFile", "-cert-file, -key-file and -roots-file",
 )
