@@ -85,8 +85,8 @@ func (n *Node) unanswered(silent []coterie.NodeID) error {
 	if len(silent) == 0 {
 		return errors.New("embed: this node is starting")
 	}
-	return fmt.Errorf("embed: this node is empty, and %v have not answered; start them; if they run, check the certificates and "+
-		"Config.Peers on both sides, or move this member to its new address", silent)
+	return fmt.Errorf("embed: this node is empty, and %v have not answered; start them, or correct Config.Peers or the certificates on "+
+		"either side; a member with a new address needs a move", silent)
 }
 
 // join asks a member to add this node, unless its cluster lists this node already.

@@ -40,7 +40,9 @@ type report struct {
 }
 
 // foreign reports whether the node belongs to another cluster than the given one.
-func (r report) foreign(cluster uint64) bool { return r.Cluster != 0 && cluster != 0 && r.Cluster != cluster }
+func (r report) foreign(cluster uint64) bool {
+	return r.Cluster != 0 && cluster != 0 && r.Cluster != cluster
+}
 
 // peers carries the calls between nodes.
 type peers struct {
