@@ -49,8 +49,8 @@
 //   - Empty nodes found no cluster while a node in their Peers has data or is silent.
 //
 // A node asks only the nodes in its own Peers. So if all of them lose their disks, they found a new cluster. An empty node with a
-// port whose Peers name only itself first listens for a leader, for a second and one election time-out. That fails while the other
-// members are down, so complete the Peers after the cluster has grown.
+// port whose Peers name only itself first listens for other members, for a second and two election time-outs. That fails while all
+// other members are down or cut off, so complete the Peers after the cluster has grown.
 //
 // # Limits
 //

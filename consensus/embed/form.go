@@ -18,8 +18,8 @@ func (n *Node) form() {
 	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: n.cfg.ElectionTimeout / 2}
 	begun := time.Now()
 	if len(n.cfg.Peers) == 1 && !n.alone() {
-		// The cluster may have grown since this Config was written. Its leader needs up to a second to connect.
-		_ = backoff.Sleep(n.running, time.Second+n.cfg.ElectionTimeout)
+		// The cluster may have grown since this Config was written. A member campaigns within two time-outs, and connects in a second.
+		_ = backoff.Sleep(n.running, time.Second+2*n.cfg.ElectionTimeout)
 	}
 	for round := 0; ; round++ {
 		if m, err := n.look(n.running); m.LastIndex > 0 || errors.Is(err, coterie.ErrClosed) {
@@ -71,7 +71,7 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 	}
 	if founders[0] == n.cfg.ID { // several candidates would split the votes
 		if err := n.raft.Found(n.running); err != nil {
-			return err
+			return fmt.Errorf("embed: %w; name all members in Config.Peers, or stop the nodes of a former cluster", err)
 		}
 	}
 	return fmt.Errorf("embed: node %s is founding the cluster", founders[0])

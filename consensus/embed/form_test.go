@@ -91,6 +91,17 @@ func TestWipedFirstNodeWithItsFirstPeersFindsItsCluster(t *testing.T) {
 	})
 }
 
+// The cluster has no leader without the wiped node, whose Peers do not name the running member (rancher/k3k#836).
+func TestWipedFirstNodeFoundsNothingBesideOneMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("a", "a").ready("a").start("bc", "abc").ready("abc")
+		c.stop("b")
+		c.wipe("a")
+		c.start("a", "a").waitsFor("a", "node c has a cluster")
+		c.start("b", "abc").ready("abc")
+	})
+}
+
 func TestNewNodesWaitWhileTheOldNodeIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("a", "a").ready("a")

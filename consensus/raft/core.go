@@ -238,6 +238,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if err := m.decode(payload); err != nil {
 		return err
 	}
+	if c.log.last() == 0 {
+		c.hearStranger(now, from, m)
+	}
 	if m.kind != kindAppend && (c.recovery != nil || c.founding()) {
 		c.overhear(now, from, m)
 	}

@@ -20,6 +20,7 @@ const foundingPatience = 5
 // founder lists the existing clusters that a node with an empty log has met. A restart asks again.
 type founder struct {
 	settlers []settler
+	stranger settler // the latest node outside Config.Voters that has called this node for its cluster
 	told     bool    // ClusterExists has been emitted
 	until    instant // with Config.Join: the end of the permission that Found gave
 }
@@ -29,7 +30,8 @@ type founder struct {
 // A node that has a log, or is missing from Voters, ignores the call.
 //
 // Call it on one node, and only while every voter is known to have an empty log: the others vote for the founder,
-// although they have Config.Join.
+// although they have Config.Join. The call fails for five election time-outs after a leader or candidate outside Voters has called
+// this node for its cluster, because that cluster may have grown from this node.
 func (c *Core) Found(now time.Time) error {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -38,6 +40,9 @@ func (c *Core) Found(now time.Time) error {
 	}
 	if err := c.cfg.founders.sound(); err != nil {
 		return fmt.Errorf("raft: Config.Voters and Witnesses: %w", err)
+	}
+	if s := c.founder.stranger; c.now < s.until {
+		return fmt.Errorf("raft: node %s has a cluster that lists this node, so this node founds none", s.id)
 	}
 	paused := c.now >= c.founder.until
 	c.founder.until = c.now + c.cfg.ElectionTimeout
@@ -88,6 +93,14 @@ func (c *Core) hearSettler(from coterie.NodeID, m *message) {
 		c.noteSettler(settler{from, m.group, never})
 	case m.kind == kindVoteReply && m.refused && (m.group != 0 || !m.modern && !c.legacy): // or it has data of release 1
 		c.noteSettler(settler{from, m.group, c.now + foundingPatience*c.cfg.ElectionTimeout})
+	}
+}
+
+// hearStranger notes a cluster that Config.Voters does not lead to, so that the caller of Found cannot have asked it.
+func (c *Core) hearStranger(now time.Time, from coterie.NodeID, m *message) {
+	if c.cfg.founders != nil && m.group != 0 && m.kind.leads() && !c.cfg.founders.has(from) {
+		c.enter(now)
+		c.founder.stranger = settler{from, m.group, c.now + foundingPatience*c.cfg.ElectionTimeout}
 	}
 }
 

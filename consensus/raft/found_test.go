@@ -182,6 +182,24 @@ func TestFoundYieldsToAnExistingCluster(t *testing.T) {
 	require.Zero(t, b.metrics.Campaigns)
 }
 
+// The cluster has grown since the Voters of the wiped node were written.
+func TestFoundYieldsToACandidateOutsideVoters(t *testing.T) {
+	g := newGroup(t, 3, joining)
+	a := g.nodes["a"]
+	a.found()
+	g.commit("x")
+	g.advance(testTimeout)
+	g.cut["b"] = true
+	a.cfg.Voters = map[coterie.NodeID]string{"a": ""}
+	a.wipe()
+	a.crash()
+	g.advance(30 * testTimeout)
+	require.ErrorContains(t, a.Found(g.now), "node c has a cluster")
+	g.cut["c"] = true
+	g.advance(foundingPatience * testTimeout)
+	require.NoError(t, a.Found(g.now))
+}
+
 // TestSwarmOfFounders begins with empty nodes that have Join. One node repeats Found while all nodes are empty, as a program does.
 // Messages are lost, and nodes restart. The invariants of figure 3 hold throughout, and all nodes end as voters of one cluster.
 func TestSwarmOfFounders(t *testing.T) {
