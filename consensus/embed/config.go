@@ -2,8 +2,12 @@ package embed
 
 import (
 	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -38,6 +42,7 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	// TLS proves the identities of nodes and Go clients to each other. Without it all data travels unencrypted.
 	TLS *transport.Identity
 	// CertFile, KeyFile and RootsFile are PEM files from which Start loads TLS. The node reads them again every ten election time-outs.
+	// RootsFile must have the authority of the node's own certificate too.
 	CertFile, KeyFile, RootsFile string
 
 	ElectionTimeout time.Duration // the silence after which a follower campaigns; default 1 s
@@ -107,6 +112,23 @@ func (c Config) validate() error {
 	v.Refuse((can.AdvanceSnapshot != nil || can.Settle != nil || can.Upgrade != nil) && can.Restorable == nil,
 		"StateMachine is a consensus.Advancer, Settler or Upgrader, and must be Restorable too, so that its backups can be restored")
 	return v.Err()
+}
+
+// loadIdentity reads the files, and judges the certificate as a peer with the same authorities does. Otherwise a wrong renewal
+// would show only at the next connection.
+func (c Config) loadIdentity() (*transport.Identity, error) {
+	identity, err := transport.LoadIdentity(c.CertFile, c.KeyFile, c.RootsFile)
+	if err != nil {
+		return nil, fmt.Errorf("%w; check Config.CertFile, KeyFile and RootsFile", err)
+	}
+	chain, err := x509.ParseCertificates(slices.Concat(identity.Certificate.Certificate...))
+	if err == nil {
+		err = identity.ClientTLS(c.ID).VerifyConnection(tls.ConnectionState{PeerCertificates: chain})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("embed: %s: %w; give node %s a valid certificate of an authority in %s", c.CertFile, err, c.ID, c.RootsFile)
+	}
+	return identity, nil
 }
 
 // checkAddress returns an error unless other nodes can dial the address.

@@ -87,7 +87,7 @@ func Start(cfg Config) (*Node, error) {
 func (n *Node) open() (err error) {
 	cfg := &n.cfg
 	if cfg.CertFile != "" {
-		cfg.TLS, err = transport.LoadIdentity(cfg.CertFile, cfg.KeyFile, cfg.RootsFile)
+		cfg.TLS, err = cfg.loadIdentity()
 	}
 	if err == nil {
 		n.machine, err = newMachine(*cfg)
@@ -216,7 +216,7 @@ func (n *Node) maintain() {
 		if cfg.CertFile == "" {
 			continue
 		}
-		newer, err := transport.LoadIdentity(cfg.CertFile, cfg.KeyFile, cfg.RootsFile)
+		newer, err := cfg.loadIdentity()
 		if err == nil {
 			err = cfg.TLS.Renew(newer)
 		}

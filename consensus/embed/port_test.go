@@ -2,11 +2,15 @@ package embed
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/consensus/kv"
@@ -99,4 +103,26 @@ func TestRemovedPeerJoinsAgainWithAnEmptyFolder(t *testing.T) {
 	eventually(t, func() error { return a.Remove(soon(t), "b") })
 	require.NoError(t, b.Shutdown(t.Context()))
 	requireOrders(t, &start("b", third, third).stores, 0)
+}
+
+func TestCertificateOfAnotherAuthorityIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		cfg := Config{ID: "a", Dir: t.TempDir(), CertFile: dir + "/cert", KeyFile: dir + "/key", RootsFile: dir + "/roots"}
+		issue := func() (roots []byte) {
+			cert, key, roots, err := must(transport.NewThrowawayCA()).PEM("a")
+			require.NoError(t, errors.Join(err, os.WriteFile(cfg.CertFile, cert, 0o600), os.WriteFile(cfg.KeyFile, key, 0o600)))
+			return roots
+		}
+		require.NoError(t, os.WriteFile(cfg.RootsFile, issue(), 0o600))
+		n := must(Start(cfg))
+		former := n.TLS().Expires()
+		time.Sleep(time.Second)
+		issue()
+		time.Sleep(time.Minute)
+		assert.Equal(t, former, n.TLS().Expires())
+		require.NoError(t, n.Shutdown(t.Context()))
+		_, err := Start(cfg)
+		require.ErrorContains(t, err, "unknown authority")
+	})
 }
