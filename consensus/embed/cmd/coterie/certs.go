@@ -21,28 +21,31 @@ import (
 	"time"
 )
 
-// certName is safe as the name of a file and in a URI.
-var certName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+// certWord matches NAME[=HOST,...]. The name is safe for a file and in a URI.
+var certWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}(=[][\w.:*,-]*)?$`)
 
 func certs(r *run) error {
 	dir := r.flags.String("dir", "certs", "the `folder` of the files; its authority is used again")
 	days := r.flags.Int("days", 365, "how long a certificate is good")
-	renew := r.flags.Bool("renew", false, "replace existing certificates, and keep their keys; name the hosts again")
+	renew := r.flags.Bool("renew", false, "replace existing certificates, and keep their keys; they keep their hosts unless you name hosts")
 	if err := r.parse(); err != nil {
 		return err
 	}
 	for _, word := range r.words {
 		name, _, _ := strings.Cut(word, "=")
-		if !certName.MatchString(name) || name == "roots" || strings.HasSuffix(name, "-key") || *days < 1 || *days > 3650 {
-			return r.usage(fmt.Errorf("%q for %d days: want letters, digits and .-_, but not roots or NAME-key, for 1 to 3650 days", name, *days))
+		if !certWord.MatchString(word) || name == "roots" || strings.HasSuffix(name, "-key") || *days < 1 || *days > 3650 {
+			return r.usage(fmt.Errorf("%q for %d days: want letters, digits and .-_, but not roots or NAME-key, for 1 to 3650 days; "+
+				"a space goes between two nodes", word, *days))
 		}
 		if _, err := os.Stat(filepath.Join(*dir, name+".pem")); err == nil && !*renew {
 			return fmt.Errorf("%s has a certificate of %s already; replace it by -renew", *dir, name)
+		} else if err != nil && *renew { // a wrong folder must not get a new authority
+			return fmt.Errorf("%w; give the folder of the certificate by -dir, or leave out -renew", err)
 		}
 	}
 	authority, err := loadAuthority(*dir)
 	for i := 0; i < len(r.words) && err == nil; i++ {
-		name, hosts, _ := strings.Cut(r.words[i], "=")
+		name, hosts, named := strings.Cut(r.words[i], "=")
 		template := &x509.Certificate{
 			Subject: pkix.Name{CommonName: name}, URIs: []*url.URL{{Scheme: "coterie", Opaque: name}}, NotAfter: time.Now().AddDate(0, 0, *days),
 			KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
@@ -57,8 +60,12 @@ func certs(r *run) error {
 				template.DNSNames = append(template.DNSNames, host)
 			}
 		}
-		if err = issue(filepath.Join(*dir, name), template, authority); err == nil {
-			_, _ = fmt.Fprintf(r.out, "%s: -cert-file %[2]s.pem -key-file %[2]s-key.pem -roots-file %s\n", name, filepath.Join(*dir, name), filepath.Join(*dir, "roots.pem"))
+		base := filepath.Join(*dir, name)
+		if former, err := tls.LoadX509KeyPair(base+".pem", base+"-key.pem"); err == nil && !named {
+			template.IPAddresses, template.DNSNames = former.Leaf.IPAddresses, former.Leaf.DNSNames
+		}
+		if err = issue(base, template, authority); err == nil {
+			_, _ = fmt.Fprintf(r.out, "%s: -cert-file %[2]s.pem -key-file %[2]s-key.pem -roots-file %s\n", name, base, filepath.Join(*dir, "roots.pem"))
 		}
 	}
 	return err

@@ -74,9 +74,16 @@ func TestCertsReplacesNoFileByAccident(t *testing.T) {
 	dir := t.TempDir()
 	assert.Equal(t, "a: "+strings.Join(certFlags(dir, "a"), " ")+"\n", call("", "certs", "-dir", dir, "a").ok(t))
 	call("", "certs", "-dir", dir, "b", "a").fails(t, exitFailed, "-renew")
-	for _, name := range []string{"roots", "a-key", "../a", "=host"} {
+	for _, name := range []string{"roots", "a-key", "../a", "=host", "a=one,b=two"} {
 		call("", "certs", "-dir", dir, "-renew", name).fails(t, exitUsage, "want letters")
 	}
+	call("", "certs", "-dir", t.TempDir(), "-renew", "a").fails(t, exitFailed, "leave out -renew")
+	call("", "certs", "-dir", dir, "-renew", "a=a.example,[::2]:7000").ok(t)
+	call("", "certs", "-dir", dir, "-renew", "a").ok(t)
+	renewed, err := tls.LoadX509KeyPair(filepath.Join(dir, "a.pem"), filepath.Join(dir, "a-key.pem"))
+	require.NoError(t, err)
+	assert.NoError(t, renewed.Leaf.VerifyHostname("a.example"))
+	assert.NoError(t, renewed.Leaf.VerifyHostname("::2"))
 	require.NoError(t, os.Remove(filepath.Join(dir, "roots-key.pem")))
 	call("", "certs", "-dir", dir, "b").fails(t, exitFailed, "the folder that has roots-key.pem")
 	assert.NoFileExists(t, filepath.Join(dir, "b.pem"))
