@@ -136,8 +136,8 @@ func advise(err error) error {
 		return fmt.Errorf("%w; give this node its own Config.Dir, or keep %q as its Config.ID", err, owner.Owner)
 	case errors.Is(err, wal.ErrLocked):
 		return fmt.Errorf("%w; stop the other process, or give this node its own Config.Dir", err)
-	case corrupt, errors.Is(err, consensus.ErrCorruptSnapshot):
-		return fmt.Errorf("%w; move the folder away if a majority of the nodes is sound, and else recover or restore a backup", err)
+	case corrupt, errors.Is(err, consensus.ErrCorruptSnapshot), errors.Is(err, consensus.ErrLogMissing):
+		return fmt.Errorf("%w; check the disk and its mount; move the folder away if most nodes are sound, and else recover or restore", err)
 	}
 	return err
 }
