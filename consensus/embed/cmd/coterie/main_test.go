@@ -190,6 +190,26 @@ func TestWatchGoesOnAtAnotherNode(t *testing.T) {
 	}
 }
 
+func TestWatchLeavesAFrozenNode(t *testing.T) {
+	t.Parallel()
+	streaming := func(line string) string {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/v1/watch" {
+				fmt.Fprintf(w, line, r.FormValue("revision"))
+				w.(http.Flusher).Flush()
+			}
+			<-r.Context().Done()
+		}))
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	frozen, next := streaming(`{"type": "begin", "resume": "7.%s"}`), streaming(`{"type": "put", "resume": "after %s"}`)
+	var out, log output
+	end := background(&out, &log, "watch", "k", "-timeout", "100ms", "-url", frozen+","+next)
+	await(t, func() (bool, any) { return strings.Contains(out.String(), "after 7.0"), &log })
+	assert.Zero(t, end(os.Interrupt), &log)
+}
+
 func TestWatchPrintsItsPosition(t *testing.T) {
 	n := single(t, "-dev")
 	n.call("put", "k", "x").ok(t)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -190,7 +191,11 @@ func watch(r *run) error {
 		query.Set("revision", *revision)
 		stream, err := c.open(http.MethodGet, "/v1/watch", query, func() io.Reader { return nil })
 		if err == nil {
-			err, heard = errors.Join(c.follow(stream, revision), stream.Close()), time.Now()
+			ctx, cancel := context.WithCancel(c.ctx)
+			go c.guard(ctx, c.urls[0], stream)
+			err, heard = c.follow(stream, revision), time.Now()
+			cancel()
+			c.urls = append(c.urls[1:], c.urls[0])
 		} else if time.Since(heard) < c.timeout {
 			continue
 		}
@@ -199,6 +204,20 @@ func watch(r *run) error {
 		}
 	}
 	return nil
+}
+
+// guard closes a stream when ctx ends, or when its node stops answering. The stream of a frozen node looks like a quiet key.
+func (c *client) guard(ctx context.Context, node string, stream io.Closer) {
+	defer func() { _ = stream.Close() }()
+	for period := max(c.timeout, 100*time.Millisecond); backoff.Sleep(ctx, period) == nil; {
+		probe, cancel := context.WithTimeout(ctx, period)
+		request, _ := http.NewRequestWithContext(probe, http.MethodHead, node+"/healthz", nil) // the stream has this URL
+		response, err := c.http.Do(request)
+		if cancel(); err != nil {
+			return
+		}
+		_ = response.Body.Close()
+	}
 }
 
 // follow prints the events of one stream. It returns nil if another stream can go on.
