@@ -101,6 +101,7 @@ func (n *Node) join(member coterie.NodeID, r report) error {
 			return fmt.Errorf("embed: node %s has not added this node: %w", member, err)
 		}
 	}
-	return fmt.Errorf("embed: this node waits for the data of the cluster of node %s; that needs a leader that reaches this node; "+
-		"if most members have lost their data, recover the cluster on a node that has data", member)
+	return fmt.Errorf("embed: this node waits for the data of the cluster of node %s; %s", member, needsLeader)
 }
+
+const needsLeader = "that needs a leader that reaches this node; if most members have lost their data, recover on a node that has data"

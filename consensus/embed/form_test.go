@@ -180,7 +180,10 @@ func TestWipedMajorityNamesTheRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		c.wipe("a", "b")
-		c.start("ab", "abc").waitsFor("a", "recover")
-		require.ErrorContains(t, c.nodes["c"].Ready(t.Context()), "recover")
+		c.start("ab", "abc")
+		time.Sleep(10 * time.Second)
+		for _, node := range c.nodes { // c may have sent its log before it lost the leadership
+			require.ErrorContains(t, node.Ready(t.Context()), "recover")
+		}
 	})
 }

@@ -283,7 +283,7 @@ func (n *Node) problem(ctx context.Context) error {
 	case m.LastIndex == 0:
 		return *n.forming.Load()
 	case m.DiskLost:
-		return errors.New("embed: this node began with an empty or older disk, and is catching up")
+		return errors.New("embed: this node began with an empty or older disk, and is catching up; " + needsLeader)
 	case !member && !m.Members.Joint():
 		return fmt.Errorf("embed: this node is no member of the cluster of %v; add it again, or stop it", m.Members)
 	case m.Leader == "":
