@@ -104,4 +104,7 @@ func (n *Node) join(member coterie.NodeID, r report) error {
 	return fmt.Errorf("embed: this node waits for the data of the cluster of node %s; %s", member, needsLeader)
 }
 
-const needsLeader = "that needs a leader that reaches this node; if most members have lost their data, recover on a node that has data"
+const (
+	recovery    = "if most members have lost their data, recover on a node that has data, and then empty the other folders"
+	needsLeader = "that needs a leader that reaches this node; " + recovery
+)

@@ -179,11 +179,12 @@ func TestMemberOfAnotherClusterIsNotReady(t *testing.T) {
 func TestWipedMajorityNamesTheRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
+		require.NoError(t, c.nodes["c"].takeOver(soon(t)))
 		c.wipe("a", "b")
 		c.start("ab", "abc")
 		time.Sleep(10 * time.Second)
-		for _, node := range c.nodes { // c may have sent its log before it lost the leadership
-			require.ErrorContains(t, node.Ready(t.Context()), "recover")
+		for _, node := range c.nodes { // c still leads
+			require.Contains(t, node.Overview(t.Context()).Problem, "recover")
 		}
 	})
 }

@@ -266,7 +266,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 	_, err := n.keys.Status(ctx)
 	if err != nil {
-		err = cmp.Or(n.problem(context.WithoutCancel(ctx)), fmt.Errorf("embed: a read failed; check the other members: %w", err))
+		err = cmp.Or(n.problem(context.WithoutCancel(ctx)), fmt.Errorf("embed: a read failed: %w; check the other members; %s", err, recovery))
 	}
 	return err
 }

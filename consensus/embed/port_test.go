@@ -94,7 +94,7 @@ func TestRemovedPeerJoinsAgainWithAnEmptyFolder(t *testing.T) {
 	first, second, third := listen(t), listen(t), listen(t)
 	start := func(name id, own, ofB net.Listener) *Node {
 		peers := map[id]string{"a": first.Addr().String(), "b": ofB.Addr().String()}
-		node := must(Start(Config{ID: name, Dir: t.TempDir(), Peers: peers, Found: true, Join: true, Listener: own}))
+		node := must(Start(Config{ID: name, Dir: t.TempDir(), Peers: peers, Found: true, Join: true, Listener: own, ElectionTimeout: 200 * time.Millisecond}))
 		t.Cleanup(func() { require.NoError(t, node.Shutdown(t.Context())) })
 		return node
 	}

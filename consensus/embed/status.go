@@ -44,7 +44,8 @@ func (f Fill) String() string {
 	return fmt.Sprintf("%.1f of %.1f MiB (%.0f%%)", float64(f.Bytes)/(1<<20), float64(f.MaxBytes)/(1<<20), 100*float64(f.Bytes)/float64(f.MaxBytes))
 }
 
-// Overview asks all members for their state. It needs no leader, and waits two election time-outs for a silent member.
+// Overview asks all members for their state. It needs no leader, and waits two election time-outs for a silent member,
+// after those of [Node.Ready].
 func (n *Node) Overview(ctx context.Context) Overview {
 	m, keys, queues := n.raft.Metrics(), n.machine.keys.Metrics(), n.machine.queues.Metrics()
 	o := Overview{
@@ -54,7 +55,7 @@ func (n *Node) Overview(ctx context.Context) Overview {
 	if m.Members.Identity != 0 {
 		o.Cluster = fmt.Sprintf("%016x", m.Members.Identity)
 	}
-	if err := n.problem(ctx); err != nil {
+	if err := n.Ready(ctx); err != nil { // a leader stays if its followers answer with lost disks, but it cannot serve
 		o.Problem = err.Error()
 	}
 	for name, info := range queues.Queues {
