@@ -91,10 +91,11 @@ func TestNameThatMayResolveLateIsNotBound(t *testing.T) {
 
 // The members still have the removed node in their Peers, but their Raft nodes have withdrawn its address.
 func TestRemovedPeerJoinsAgainWithAnEmptyFolder(t *testing.T) {
+	t.Parallel()
 	first, second, third := listen(t), listen(t), listen(t)
 	start := func(name id, own, ofB net.Listener) *Node {
 		peers := map[id]string{"a": first.Addr().String(), "b": ofB.Addr().String()}
-		node := must(Start(Config{ID: name, Dir: t.TempDir(), Peers: peers, Found: true, Join: true, Listener: own, ElectionTimeout: 200 * time.Millisecond}))
+		node := must(Start(Config{ID: name, Dir: t.TempDir(), Peers: peers, Found: true, Join: true, Listener: own}))
 		t.Cleanup(func() { require.NoError(t, node.Shutdown(t.Context())) })
 		return node
 	}
