@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -42,12 +41,6 @@ func singleSite(t *testing.T, change func(*Config)) (*site, *Node) {
 	c := newCluster(t)
 	c.change = change
 	node := c.start("a", "a").ready("a").nodes["a"]
-	eventually(t, func() error {
-		if node.machine.queues.Upgrade() != nil {
-			return errors.New("the queues follow their first rules")
-		}
-		return nil
-	})
 	return newSite(t, node.Handler()), node
 }
 

@@ -10,6 +10,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
+	"runtime"
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/embed"
@@ -56,7 +58,17 @@ func serve(r *run) error {
 	if err != nil {
 		return err
 	}
+	defer runtime.KeepAlive(heapFloor())
 	return serveNode(r.ctx, node, listener, cfg.Log)
+}
+
+// heapFloor returns memory that the garbage collector counts as live. With little data the collector would otherwise run many
+// times a second. The memory is never touched, but a busy node keeps up to the same amount of garbage more.
+func heapFloor() []byte {
+	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" { // the operator decides
+		return nil
+	}
+	return make([]byte, 64<<20)
 }
 
 func serveNode(ctx context.Context, node *embed.Node, listener net.Listener, log *slog.Logger) (err error) {

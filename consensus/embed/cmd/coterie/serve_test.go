@@ -204,3 +204,11 @@ func TestTheLastNodeStopsWithinTwoSeconds(t *testing.T) {
 		waiting.Wait()
 	})
 }
+
+func TestHeapFloorYieldsToTheOperator(t *testing.T) {
+	t.Setenv("GOGC", "")
+	t.Setenv("GOMEMLIMIT", "100MiB")
+	assert.Zero(t, len(heapFloor()))
+	t.Setenv("GOMEMLIMIT", "")
+	assert.NotZero(t, len(heapFloor()))
+}
