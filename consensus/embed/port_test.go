@@ -57,7 +57,7 @@ func TestPeersAndClientsShareOnePort(t *testing.T) {
 	require.NoError(t, locks.Do(soon(t), "report", func(context.Context, uint64) error { return nil }))
 	require.NoError(t, locks.Close())
 
-	own := must(rpc.NewClient(rpc.ClientConfig{Addr: peers["b"], ID: "client", Peer: "b", Identity: identity}))
+	own := must(rpc.NewClient(rpc.ClientConfig{Addr: peers["b"], ID: "client", Peer: "b", TLS: identity}))
 	defer own.Close()
 	require.EqualValues(t, "client", must(rpc.Call[string, id](soon(t), own, "who", "")))
 	plain := must(rpc.NewClient(rpc.ClientConfig{Addr: peers["b"]}))
