@@ -247,6 +247,14 @@ func (o *op) trimmed(upto uint32) op {
 	return c
 }
 
+// parentOf returns the parent of an insertion. The beginning of the text belongs to no replica, also not to one with an empty id.
+func (t *Text) parentOf(o *op) charID {
+	if o.parentSeq == 0 {
+		return charID{}
+	}
+	return charID{t.known(o.parentID), o.parentSeq}
+}
+
 // checkParent returns an error if the parent is not a character. The parent must be among the known operations.
 func (t *Text) checkParent(o *op) error {
 	if o.parentSeq == 0 {
@@ -255,7 +263,7 @@ func (t *Text) checkParent(o *op) error {
 		}
 		return nil
 	}
-	if at, _ := t.lookup(charID{t.known(o.parentID), o.parentSeq}); at == 0 {
+	if at, _ := t.lookup(t.parentOf(o)); at == 0 {
 		if t.frontier.Get(o.parentID) >= uint64(o.parentSeq) {
 			return fmt.Errorf("%w: parent %s:%d of %s:%d", ErrBehind, o.parentID, o.parentSeq, o.id, o.seq)
 		}
@@ -266,7 +274,7 @@ func (t *Text) checkParent(o *op) error {
 
 // integrate adds the characters of an insertion whose parent is there.
 func (t *Text) integrate(h uint32, o *op) {
-	parent := charID{t.known(o.parentID), o.parentSeq}
+	parent := t.parentOf(o)
 	p, k := t.lookup(parent)
 	x := p
 	if b := &t.blocks[p]; !o.left && o.gen == 0 && b.replica == h && k+1 == b.n && b.seq+b.n == o.seq && b.right == 0 &&

@@ -530,3 +530,15 @@ func TestUndoOfALongGroup(t *testing.T) {
 	require.Equal(t, typed, x.String())
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(4*n*5000), "bytes allocated")
 }
+
+func TestReplicaWithAnEmptyIDIsNotTheBeginningOfTheText(t *testing.T) {
+	var nameless, named, late Text
+	one, two := insert(t, &nameless, "", 0, "one"), insert(t, &named, "b", 0, "two")
+	require.NoError(t, nameless.Merge(two))
+	require.NoError(t, named.Merge(one))
+	require.NoError(t, late.Merge(whole(t, &named)))
+	for _, x := range []*Text{&nameless, &named, &late} {
+		require.NoError(t, x.check())
+		require.Equal(t, "onetwo", x.String())
+	}
+}

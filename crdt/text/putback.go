@@ -147,7 +147,7 @@ func (t *Text) putBack(runs []op) {
 	previous := make(map[uint32]uint32) // by handle: the block that was added last
 	for i := range runs {
 		o, h := &runs[i], t.known(runs[i].id)
-		b := t.tombstone(h, o, charID{t.known(o.parentID), o.parentSeq})
+		b := t.tombstone(h, o, t.parentOf(o))
 		b.fate = final
 		added[i] = t.allocBlock(b)
 		t.enlist(added[i], previous[h])
