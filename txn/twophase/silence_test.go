@@ -125,7 +125,7 @@ func TestCancelledCallMakesNoParticipantSilent(t *testing.T) {
 		require.ErrorIs(t, c.nodes["a"].Run(short, []coterie.NodeID{"a", "c"}, noWork), txn.ErrAborted)
 		time.Sleep(time.Second)
 		close(open)
-		time.Sleep(time.Minute)
+		time.Sleep(6 * time.Second) // over PrepareTimeout
 		c.burst("c")
 	})
 }

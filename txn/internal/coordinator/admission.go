@@ -67,6 +67,12 @@ func (a *Admission) Leave(participants []coterie.NodeID) {
 	defer a.mu.Unlock()
 	a.open.Remove(participants...)
 	a.need(participants)
+	for _, n := range participants {
+		// After an early abort no vote is due. So a wait that has ended in time with the last call proves nothing.
+		if w := a.waits[n]; w.vote && time.Since(w.since) < a.timeout && a.open.Check([]coterie.NodeID{n}, 1) == nil {
+			delete(a.waits, n)
+		}
+	}
 }
 
 func (a *Admission) need(participants []coterie.NodeID) {
