@@ -47,6 +47,9 @@ func (s *Set) verify(ctx context.Context, group string, c chain) error {
 // If the set has newer backups, Restore leaves an empty file *.restored. The gaps of those backups then count from the
 // older backup too. A read-only or full disk gets no such file, and [Set.RestoreWithGap] leaves none. After such a
 // restore, give a newer backup a gap of your own: count the microseconds since the older backup.
+//
+// Two more cases need a gap of your own. The former store has taken this backup after another store was restored: count
+// from the backup of that restore. Or the lost store has had several restores since this backup: exceed the sum of their gaps.
 func (s *Set) Restore(ctx context.Context, id ID, into Into) error {
 	return s.RestoreWithGap(ctx, id, into, 0)
 }
