@@ -50,7 +50,7 @@
 //
 // A node asks only the nodes in its own Peers. So if all of them lose their disks, they found a new cluster. An empty node with a
 // port whose Peers name only itself first listens for other members, for a second and two election time-outs. That fails while all
-// other members are down or cut off, so complete the Peers after the cluster has grown.
+// other members are down or cut off, and after the node was removed. So complete the Peers after the cluster has grown.
 //
 // # Limits
 //

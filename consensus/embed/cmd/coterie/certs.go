@@ -39,8 +39,11 @@ func certs(r *run) error {
 		}
 		if _, err := os.Stat(filepath.Join(*dir, name+".pem")); err == nil && !*renew {
 			return fmt.Errorf("%s has a certificate of %s already; replace it by -renew", *dir, name)
-		} else if err != nil && *renew { // a wrong folder must not get a new authority
-			return fmt.Errorf("%w; give the folder of the certificate by -dir, or leave out -renew", err)
+		}
+		for _, file := range []string{name + ".pem", name + "-key.pem", "roots.pem"} {
+			if _, err := os.Stat(filepath.Join(*dir, file)); err != nil && *renew { // a wrong folder must not get a new authority
+				return fmt.Errorf("%w; give the folder of the certificate by -dir, or leave out -renew", err)
+			}
 		}
 	}
 	authority, err := loadAuthority(*dir)

@@ -77,7 +77,11 @@ func TestCertsReplacesNoFileByAccident(t *testing.T) {
 	for _, name := range []string{"roots", "a-key", "../a", "=host", "a=one,b=two"} {
 		call("", "certs", "-dir", dir, "-renew", name).fails(t, exitUsage, "want letters")
 	}
-	call("", "certs", "-dir", t.TempDir(), "-renew", "a").fails(t, exitFailed, "leave out -renew")
+	partial := t.TempDir()
+	for _, file := range []string{"a.pem", "a-key.pem", "roots.pem"} {
+		call("", "certs", "-dir", partial, "-renew", "a").fails(t, exitFailed, file+": ")
+		require.NoError(t, os.WriteFile(filepath.Join(partial, file), nil, 0o600))
+	}
 	call("", "certs", "-dir", dir, "-renew", "a=a.example,[::2]:7000").ok(t)
 	call("", "certs", "-dir", dir, "-renew", "a").ok(t)
 	renewed, err := tls.LoadX509KeyPair(filepath.Join(dir, "a.pem"), filepath.Join(dir, "a-key.pem"))
