@@ -44,8 +44,8 @@ func (f Fill) String() string {
 	return fmt.Sprintf("%.1f of %.1f MiB (%.0f%%)", float64(f.Bytes)/(1<<20), float64(f.MaxBytes)/(1<<20), 100*float64(f.Bytes)/float64(f.MaxBytes))
 }
 
-// Overview asks all members for their state. It needs no leader, and waits two election time-outs for a silent member,
-// after those of [Node.Ready].
+// Overview asks all members for their state. It needs no leader. It first calls [Node.Ready], and then waits up to two
+// election time-outs for a silent member.
 func (n *Node) Overview(ctx context.Context) Overview {
 	m, keys, queues := n.raft.Metrics(), n.machine.keys.Metrics(), n.machine.queues.Metrics()
 	o := Overview{
