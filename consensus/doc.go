@@ -1,7 +1,8 @@
 // Package consensus has the contract of consensus protocols, and the driver that makes a coterie.Replica of any of them.
 //
-// Use the Node of a protocol, such as [raft.Start], to replicate a coterie.StateMachine. Use this package directly for a
-// protocol of your own: write a Core, and StartNode opens a disk and a network for it. For many small writes without order
+// Use the Node of a protocol, such as [github.com/coterie-go/coterie/consensus/raft.Start], to replicate a
+// [coterie.StateMachine]. Use this package directly for a
+// protocol of your own: write a [Core], and [StartNode] opens a disk and a network for it. For many small writes without order
 // among them, or for more data than one disk holds, other packages of this library are better.
 //
 // # Which one?

@@ -3,6 +3,7 @@ package paxos_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"time"
 
@@ -11,6 +12,17 @@ import (
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport/sim"
 )
+
+// register is the replicated state: the last command. A machine must be empty when its node starts.
+type register struct{ value []byte }
+
+func (r *register) Apply(e coterie.Entry) []byte       { r.value = e.Command; return r.value }
+func (r *register) Query([]byte) ([]byte, error)       { return r.value, nil }
+func (r *register) Restore(from io.Reader) (err error) { r.value, err = io.ReadAll(from); return err }
+func (r *register) Snapshot() (func(io.Writer) error, error) {
+	value := r.value // the function below runs beside Apply
+	return func(w io.Writer) error { _, err := w.Write(value); return err }, nil
+}
 
 // A cluster of one node. For three, each gets the addresses of all in Voters, a Dir and a TLS identity of its own.
 func ExampleStart() {
@@ -21,7 +33,7 @@ func ExampleStart() {
 	}
 	defer os.RemoveAll(dir)
 	node, err := paxos.Start(paxos.Config{
-		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: &counter{},
+		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register),
 	})
 	if err != nil {
 		fmt.Println(err)
@@ -37,8 +49,8 @@ func ExampleStart() {
 	}
 	result, err := session.Propose(ctx, []byte("42"))
 	fmt.Println(string(result), err)
-	sum, err := node.Read(ctx, nil)
-	fmt.Println(string(sum), err)
+	value, err := node.Read(ctx, nil)
+	fmt.Println(string(value), err)
 	// Output:
 	// 42 <nil>
 	// 42 <nil>

@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"time"
 
@@ -10,6 +11,17 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 )
+
+// register is the replicated state: the last command. A machine must be empty when its node starts.
+type register struct{ value []byte }
+
+func (r *register) Apply(e coterie.Entry) []byte       { r.value = e.Command; return r.value }
+func (r *register) Query([]byte) ([]byte, error)       { return r.value, nil }
+func (r *register) Restore(from io.Reader) (err error) { r.value, err = io.ReadAll(from); return err }
+func (r *register) Snapshot() (func(io.Writer) error, error) {
+	value := r.value // the function below runs beside Apply
+	return func(w io.Writer) error { _, err := w.Write(value); return err }, nil
+}
 
 // A cluster of one node. For three, each gets the addresses of all in Voters, a Dir and a TLS identity of its own.
 func ExampleStart() {
@@ -23,7 +35,7 @@ func ExampleStart() {
 		ID:           "a",
 		Voters:       map[coterie.NodeID]string{"a": "127.0.0.1:0"},
 		Dir:          dir,
-		StateMachine: &counter{},
+		StateMachine: new(register),
 	})
 	if err != nil {
 		fmt.Println(err)
@@ -39,15 +51,15 @@ func ExampleStart() {
 	}
 	result, err := session.Propose(ctx, []byte("42"))
 	fmt.Println(string(result), err)
-	sum, err := node.Read(ctx, nil)
-	fmt.Println(string(sum), err)
+	value, err := node.Read(ctx, nil)
+	fmt.Println(string(value), err)
 	// Output:
 	// 42 <nil>
 	// 42 <nil>
 }
 
-// A Core does no I/O: whoever brings a loop of his own makes records durable, carries messages and says what time it
-// is. Here a node alone elects itself and commits.
+// A Core does no I/O. A loop of your own makes records durable, carries messages and gives the time.
+// Here a single node elects itself and commits.
 func ExampleCore() {
 	core, err := raft.NewCore(raft.Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, Seed: 1})
 	if err != nil {

@@ -3,13 +3,26 @@ package chain_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
+
+// register is the replicated state: the last command. A machine must be empty when its node starts.
+type register struct{ value []byte }
+
+func (r *register) Apply(e coterie.Entry) []byte       { r.value = e.Command; return r.value }
+func (r *register) Query([]byte) ([]byte, error)       { return r.value, nil }
+func (r *register) Restore(from io.Reader) (err error) { r.value, err = io.ReadAll(from); return err }
+func (r *register) Snapshot() (func(io.Writer) error, error) {
+	value := r.value // the function below runs beside Apply
+	return func(w io.Writer) error { _, err := w.Write(value); return err }, nil
+}
 
 func Example() {
 	network := transport.NewNetwork(transport.NetworkConfig{})
@@ -19,7 +32,7 @@ func Example() {
 	nodes := map[coterie.NodeID]*chain.Node{}
 	for _, id := range view.Chain {
 		n, err := chain.Start(chain.Config{
-			ID: id, View: view, StateMachine: &counter{}, Transport: network.Join(id),
+			ID: id, View: view, StateMachine: new(register), Transport: network.Join(id),
 			Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
 		})
 		if err != nil {
@@ -29,30 +42,44 @@ func Example() {
 		defer n.Close()
 		nodes[id] = n
 	}
-	result, err := nodes["middle"].Propose(ctx, []byte("12345"))
-	fmt.Println(sum(result), err)
+	result, err := nodes["middle"].Propose(ctx, []byte("tea"))
+	fmt.Println(string(result), err)
 	for _, id := range view.Chain {
 		result, err := nodes[id].Read(ctx, nil)
-		fmt.Println(id, sum(result), err)
+		fmt.Println(id, string(result), err)
 	}
 	// Output:
-	// 5 <nil>
-	// head 5 <nil>
-	// middle 5 <nil>
-	// tail 5 <nil>
+	// tea <nil>
+	// head tea <nil>
+	// middle tea <nil>
+	// tail tea <nil>
 }
 
-// A Master decides who is in the chain. Here it is asked directly; a cluster has a Replica keep it, which survives.
+// A Master decides which nodes are in the chain. It runs on a Replica, here a Raft group of one node in memory.
 func ExampleMaster() {
 	master, err := chain.NewMaster("a", "b", "c")
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	r := &alone{machine: master}
-	d, err := chain.Remove(context.Background(), r, "a")
+	group, err := raft.Start(raft.Config{
+		ID: "m", Voters: map[coterie.NodeID]string{"m": ""}, StateMachine: master,
+		Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("m"),
+		Journal:   new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
+	})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer group.Close()
+	ctx := context.Background()
+	if _, err := group.WaitLeader(ctx); err != nil {
+		fmt.Println(err)
+		return
+	}
+	d, err := chain.Remove(ctx, group, "a")
 	fmt.Println(d.View, err)
-	_, err = chain.Remove(context.Background(), r, "z")
+	_, err = chain.Remove(ctx, group, "z")
 	fmt.Println(err)
 	// Output:
 	// 2:[b c] <nil>

@@ -12,19 +12,6 @@ import (
 	"github.com/coterie-go/coterie/replication/consistency"
 )
 
-// Transaction 3 overwrites both keys, so the order of the earlier writes does not show.
-func ExampleViewSerializable() {
-	write := func(txn int, key string) consistency.ScheduleStep {
-		return consistency.ScheduleStep{Txn: txn, Key: key, Write: true}
-	}
-	s := consistency.Schedule{write(1, "x"), write(2, "x"), write(2, "y"), write(1, "y"), write(3, "x"), write(3, "y")}
-	fmt.Println(consistency.ConflictSerializable(s).Reason)
-	fmt.Println(consistency.ViewSerializable(context.Background(), s).Order)
-	// Output:
-	// the conflicts of the transactions [1 2] form a cycle
-	// [1 2 3]
-}
-
 func keepsConflicts(s consistency.Schedule, order []int) bool {
 	for i, b := range s {
 		for _, a := range s[:i] {

@@ -7,45 +7,71 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"strings"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/mvcc"
 	"github.com/coterie-go/coterie/txn/twophase"
 )
 
-// A transfer between the banks of two nodes happens at both or at none. In production the transport is one of
-// package tcp and the journal a stream of a wal.Log.
+// An order is written to the stores of two nodes, or to neither. In production the transport is from package tcp, and the
+// journal is a stream of a wal.Log.
 func Example() {
-	ctx := context.Background()
+	ctx, shards := context.Background(), []coterie.NodeID{"orders", "stock"}
 	net := transport.NewNetwork(transport.NetworkConfig{})
-	banks := map[coterie.NodeID]*bank{"paris": newBank(map[string]int{"ada": 50}), "rome": newBank(map[string]int{"bob": 0})}
-	nodes := map[coterie.NodeID]*twophase.Node{}
-	for id, b := range banks {
+	stores, nodes := map[coterie.NodeID]*mvcc.Store{}, map[coterie.NodeID]*twophase.Node{}
+	for _, id := range shards {
+		store, err := mvcc.Open(mvcc.Config{}) // or a txn.Participant of your own
+		if err != nil {
+			log.Panic(err)
+		}
+		defer store.Close()
 		node, err := twophase.Start(twophase.Config{
-			ID: id, Peers: twophase.NewPeers("paris", "rome"), Transport: net.Join(id), Journal: &host.MemoryJournal{}, Resource: b,
+			ID: id, Peers: twophase.NewPeers(shards...), Transport: net.Join(id), Journal: &host.MemoryJournal{}, Resource: store,
 		})
 		if err != nil {
-			fmt.Println(err)
-			return
+			log.Panic(err)
 		}
 		defer node.Close()
-		nodes[id] = node
+		stores[id], nodes[id] = store, node
 	}
-	for _, amount := range []int{30, 40} {
-		err := nodes["paris"].Run(ctx, []coterie.NodeID{"paris", "rome"}, func(_ context.Context, id txn.ID) error {
-			return errors.Join(banks["paris"].Add(id, "ada", -amount), banks["rome"].Add(id, "bob", amount))
+	for _, item := range []string{"lamp", "piano"} {
+		err := nodes["orders"].Run(ctx, shards, func(_ context.Context, id txn.ID) error {
+			for _, shard := range shards {
+				tx, err := stores[shard].Join(id)
+				if err != nil {
+					return err
+				}
+				if shard == "stock" && item == "piano" {
+					return errors.New("sold out") // this also undoes the write to the first store
+				}
+				if err := tx.Put("last order", []byte(item)); err != nil {
+					return err
+				}
+			}
+			return nil
 		})
-		fmt.Println(errors.Is(err, txn.ErrAborted), err)
-		_ = nodes["paris"].Settle(ctx)
+		fmt.Println(item, err, nodes["orders"].Settle(ctx)) // Settle waits until all stores know the decision
 	}
-	fmt.Println(banks["paris"].total(), banks["rome"].total())
+	for _, shard := range shards {
+		err := stores[shard].View(ctx, func(tx *mvcc.Tx) error {
+			item, _ := tx.Get("last order")
+			fmt.Printf("%s: %s\n", shard, item)
+			return nil
+		})
+		if err != nil {
+			log.Panic(err)
+		}
+	}
 	// Output:
-	// false <nil>
-	// true twophase: paris/1/2 aborted by paris: bank: "ada" would be overdrawn
-	// 20 30
+	// lamp <nil> <nil>
+	// piano twophase: orders/1/2 aborted by orders: sold out <nil>
+	// orders: lamp
+	// stock: lamp
 }
 
 // Database adapts a database that has PREPARE TRANSACTION, such as PostgreSQL, to a txn.Participant. Work is done in

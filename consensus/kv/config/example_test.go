@@ -3,24 +3,41 @@ package config_test
 import (
 	"context"
 	"fmt"
+	"log"
+	"os"
 
+	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/kv/config"
-	"github.com/coterie-go/coterie/consensus/kv/internal/storetest"
 )
 
 func Example() {
-	ctx, store := context.Background(), storetest.Start() // your program has a kv.Client of its cluster; see package kv
-	defer store.Close()
+	dir, err := os.MkdirTemp("", "config")
+	if err != nil {
+		log.Panic(err)
+	}
+	defer os.RemoveAll(dir)
+	ctx := context.Background()
+	node, err := embed.Start(embed.Config{Dir: dir}) // any kv.Client will do
+	if err != nil {
+		log.Panic(err)
+	}
+	defer node.Shutdown(ctx)
+
 	type Limits struct{ MaxItems int }
-	limits, _ := config.Open(ctx, config.Config[Limits]{Client: store.Client, Name: "shop/limits", Default: Limits{10}})
+	limits, err := config.Open(ctx, config.Config[Limits]{Client: node.KV(), Name: "shop/limits", Default: Limits{10}})
+	if err != nil {
+		log.Panic(err)
+	}
 	defer limits.Close()
 
-	first, _ := limits.Put(ctx, Limits{20}, limits.Current().Number)
-	second, _ := limits.Put(ctx, Limits{5000}, first)
-	fmt.Println(limits.Get().MaxItems)
-	_, _ = limits.Rollback(ctx, first, second)
-	fmt.Println(limits.Get().MaxItems)
+	first, err := limits.Put(ctx, Limits{20}, limits.Current().Number)
+	fmt.Println(limits.Get().MaxItems, err)
+	second, err := limits.Put(ctx, Limits{5000}, first)
+	fmt.Println(limits.Get().MaxItems, err)
+	_, err = limits.Rollback(ctx, first, second)
+	fmt.Println(limits.Get().MaxItems, err)
 	// Output:
-	// 5000
-	// 20
+	// 20 <nil>
+	// 5000 <nil>
+	// 20 <nil>
 }
