@@ -19,6 +19,8 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	"github.com/coterie-go/coterie/examples/trial"
 )
 
 const about = "Stops a worker for longer than its lease and shows how a fence refuses its late write."
@@ -78,7 +80,7 @@ func demonstrate(ctx context.Context, increments int, fenced bool) (err error) {
 	got, refused := r.result()
 	expected := workers * increments
 	fmt.Printf("expected %d, got %d, stale writes refused %d\n", expected, got, refused)
-	if fenced && (got != expected || refused == 0 && canStop) {
+	if fenced && (got != expected || refused == 0 && trial.CanFreeze()) {
 		return errors.New("the fence did not do its work")
 	}
 	return nil

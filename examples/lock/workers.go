@@ -1,43 +1,42 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/coterie-go/coterie/examples/trial"
 )
 
 // runWorkers starts this program once for each worker and waits for them. The first worker begins alone. It is
 // stopped when it reports that it holds the lock. Then the others begin. The first worker continues when one of
 // them has written.
 func runWorkers(ctx context.Context, c *cluster, r *resource, increments int) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
 	g, ctx := errgroup.WithContext(ctx)
 	stopped := make(chan struct{})
-	if !canStop {
+	if !trial.CanFreeze() {
 		close(stopped)
 	}
 	for i := range workers {
 		args := []string{"-worker", fmt.Sprint("worker ", i+1), "-resource", r.url, "-increments", fmt.Sprint(increments)}
-		victim := i == 0 && canStop
+		victim := i == 0 && trial.CanFreeze()
 		if victim {
 			args = append(args, "-victim")
 		}
-		cmd := exec.CommandContext(ctx, self, append(args, c.addrs...)...)
-		cmd.Stderr = os.Stderr
+		args = append(args, c.addrs...)
 		g.Go(func() error {
 			if victim {
-				return runVictim(ctx, cmd, r, stopped)
+				return runVictim(ctx, args, r, stopped)
 			}
 			select {
 			case <-stopped:
-				return cmd.Run()
+				p, err := trial.Start(ctx, os.Stderr, func(string) {}, args...)
+				if err != nil {
+					return err
+				}
+				return p.Wait()
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -47,20 +46,22 @@ func runWorkers(ctx context.Context, c *cluster, r *resource, increments int) er
 }
 
 // runVictim runs a worker that prints its token when it can be stopped in the middle of an increment.
-func runVictim(ctx context.Context, cmd *exec.Cmd, r *resource, stopped chan<- struct{}) error {
-	out, err := cmd.StdoutPipe()
+func runVictim(ctx context.Context, args []string, r *resource, stopped chan<- struct{}) error {
+	ready := make(chan uint64, 1)
+	p, err := trial.Start(ctx, os.Stderr, func(line string) {
+		var token uint64
+		if _, err := fmt.Sscanf(line, "ready %d", &token); err == nil {
+			ready <- token
+		}
+	}, args...)
 	if err != nil {
 		return err
 	}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		var token uint64
-		if _, err := fmt.Sscanf(lines.Text(), "ready %d", &token); err != nil {
-			continue
-		}
-		if err := stopProcess(cmd.Process); err != nil {
+	defer p.Kill()
+	select {
+	case <-p.Done:
+	case token := <-ready:
+		if err := p.Freeze(); err != nil {
 			return err
 		}
 		r.say("worker 1, token %d: STOPPED while it holds the lock, leased for %v", token, ttl)
@@ -69,9 +70,9 @@ func runVictim(ctx context.Context, cmd *exec.Cmd, r *resource, stopped chan<- s
 			return err
 		}
 		r.say("worker 1 goes on where it was")
-		if err := continueProcess(cmd.Process); err != nil {
+		if err := p.Thaw(); err != nil {
 			return err
 		}
 	}
-	return cmd.Wait()
+	return p.Wait()
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -23,21 +21,16 @@ type cluster struct {
 	members []string                             // id=host:port, for the replicas
 	urls    map[coterie.NodeID]string            // for clients
 	clients map[coterie.NodeID]*consensus.Client // of one replica each
-	running map[coterie.NodeID]*process
+	running map[coterie.NodeID]*trial.Process
 	ca      *transport.ThrowawayCA
 	listen  map[coterie.NodeID]string // of those that joined later or have moved
-}
-
-type process struct {
-	*exec.Cmd
-	stdin io.Closer
 }
 
 // startCluster creates folders and certificates and starts this program three more times.
 func startCluster(ctx context.Context, dir string) (*cluster, error) {
 	c := &cluster{
 		dir: dir, ids: []coterie.NodeID{"a", "b", "c"}, urls: map[coterie.NodeID]string{},
-		clients: map[coterie.NodeID]*consensus.Client{}, running: map[coterie.NodeID]*process{},
+		clients: map[coterie.NodeID]*consensus.Client{}, running: map[coterie.NodeID]*trial.Process{},
 		listen: map[coterie.NodeID]string{},
 	}
 	var err error
@@ -104,36 +97,23 @@ func (c *cluster) create(ctx context.Context, id coterie.NodeID) error {
 func (c *cluster) folder(id coterie.NodeID) string { return filepath.Join(c.dir, string(id)) }
 
 func (c *cluster) start(id coterie.NodeID) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
 	args := []string{"-id", string(id), "-dir", c.folder(id), "-http", c.urls[id][len("http://"):], "-listen", c.listen[id]}
 	args = append(args, c.members...)
-	p := &process{Cmd: exec.Command(self, args...)}
 	log, err := os.OpenFile(filepath.Join(c.folder(id), "stderr.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	p.Stderr = log
-	if p.stdin, err = p.StdinPipe(); err != nil {
-		return errors.Join(err, log.Close())
+	p, err := trial.Start(context.Background(), log, func(string) {}, args...)
+	if err == nil {
+		c.running[id] = p
 	}
-	if err := errors.Join(p.Start(), log.Close()); err != nil { // the child has the file for its own
-		return err
-	}
-	c.running[id] = p
-	return nil
+	return errors.Join(err, log.Close()) // the child has the file for its own
 }
 
 // kill ends a process as a power cut would: by SIGKILL, without a flush.
-func (c *cluster) kill(id coterie.NodeID) error {
-	if err := c.running[id].Process.Kill(); err != nil {
-		return err
-	}
-	_ = c.running[id].Wait() // "signal: killed"
+func (c *cluster) kill(id coterie.NodeID) {
+	c.running[id].Kill()
 	delete(c.running, id)
-	return nil
 }
 
 // leader asks each replica until one knows the leader.
@@ -156,7 +136,8 @@ func (c *cluster) leader(ctx context.Context) (coterie.NodeID, error) {
 func (c *cluster) stop() error {
 	var errs []error
 	for _, p := range c.running {
-		errs = append(errs, p.stdin.Close(), p.Wait())
+		_ = p.Input.Close() // fails only if the process has ended
+		errs = append(errs, p.Wait())
 	}
 	return errors.Join(errs...)
 }

@@ -172,9 +172,7 @@ func (l *load) killLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := l.kill(id); err != nil {
-		return err
-	}
+	l.kill(id)
 	l.mu.Lock()
 	l.killed = time.Now()
 	l.mu.Unlock()
@@ -277,7 +275,7 @@ The cluster stays up until you press Ctrl-C. Try:
 	kill -9 %[3]d  # the leader
 
 Logs and data are in %[4]s.
-`, c.urls[leader], c.urls[follower], c.running[leader].Process.Pid, c.dir)
+`, c.urls[leader], c.urls[follower], c.running[leader].Pid, c.dir)
 	<-ctx.Done()
 	return nil
 }

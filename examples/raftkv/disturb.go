@@ -94,9 +94,7 @@ func (l *load) growAndShrink(ctx context.Context) error {
 		return err
 	}
 	for _, id := range leave {
-		if err := l.kill(id); err != nil {
-			return err
-		}
+		l.kill(id)
 		l.ids = slices.DeleteFunc(l.ids, func(other coterie.NodeID) bool { return other == id })
 	}
 	if err := sleep(ctx, settle); err != nil {
@@ -173,9 +171,7 @@ func (l *load) harass(ctx context.Context) error {
 }
 
 func (l *load) killAndRestart(ctx context.Context, id coterie.NodeID) error {
-	if err := l.kill(id); err != nil {
-		return err
-	}
+	l.kill(id)
 	if err := sleep(ctx, time.Duration(rand.IntN(1500))*time.Millisecond); err != nil {
 		return err
 	}
@@ -183,11 +179,11 @@ func (l *load) killAndRestart(ctx context.Context, id coterie.NodeID) error {
 }
 
 func (l *load) pauseAndResume(ctx context.Context, id coterie.NodeID) error {
-	p := l.running[id].Process
-	if err := pause(p); err != nil {
+	p := l.running[id]
+	if err := p.Freeze(); err != nil {
 		return err
 	}
-	return errors.Join(sleep(ctx, time.Duration(rand.IntN(2500))*time.Millisecond), resume(p))
+	return errors.Join(sleep(ctx, time.Duration(rand.IntN(2500))*time.Millisecond), p.Thaw())
 }
 
 // depose transfers the leadership, if there is a leader that can do so.
@@ -204,9 +200,7 @@ func (l *load) depose(ctx context.Context, _ coterie.NodeID) error {
 
 // wipe gives a replica an empty disk, as if the old one had died.
 func (l *load) wipe(_ context.Context, id coterie.NodeID) error {
-	if err := l.kill(id); err != nil {
-		return err
-	}
+	l.kill(id)
 	for _, data := range []string{"log", "snapshots"} {
 		if err := os.RemoveAll(filepath.Join(l.folder(id), data)); err != nil {
 			return err
@@ -222,9 +216,7 @@ func (l *load) move(ctx context.Context, id coterie.NodeID) error {
 	if err != nil {
 		return err
 	}
-	if err := l.kill(id); err != nil {
-		return err
-	}
+	l.kill(id)
 	l.listen[id] = addrs[0]
 	if err := l.start(id); err != nil {
 		return err

@@ -1,14 +1,11 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -25,47 +22,32 @@ type cluster struct {
 }
 
 type child struct {
-	cmd         *exec.Cmd
-	input       io.Writer
-	ready, gone chan struct{}
+	*trial.Process
+	ready chan struct{}
 }
 
 // start starts a child. If the name is in use, it kills that child first.
 func (c *cluster) start(name, role string) error {
 	c.kill(name)
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
 	encoded, _ := json.Marshal(c.layout) // strings always encode
-	cmd := exec.Command(self, "-role", role, "-layout", string(encoded))
-	cmd.Stderr = os.Stderr
-	input, inputErr := cmd.StdinPipe()
-	output, outputErr := cmd.StdoutPipe()
-	if err := errors.Join(inputErr, outputErr, cmd.Start()); err != nil {
-		return err
-	}
-	started := &child{cmd, input, make(chan struct{}), make(chan struct{})}
-	c.children[name] = started
-	go func() {
-		defer close(started.gone)
-		for lines := bufio.NewScanner(output); lines.Scan(); {
-			switch lines.Text() {
-			case lineReady:
-				close(started.ready)
-			case lineRefused:
-				c.refused.Add(1)
-			}
+	ready := make(chan struct{})
+	p, err := trial.Start(context.Background(), os.Stderr, func(line string) {
+		switch line {
+		case lineReady:
+			close(ready)
+		case lineRefused:
+			c.refused.Add(1)
 		}
-		_ = cmd.Wait() // a child prints its own errors
-	}()
-	return nil
+	}, "-role", role, "-layout", string(encoded))
+	if err == nil {
+		c.children[name] = &child{p, ready}
+	}
+	return err
 }
 
 func (c *cluster) kill(name string) {
 	if victim := c.children[name]; victim != nil {
-		_ = victim.cmd.Process.Kill() // fails only if the child has ended
-		<-victim.gone
+		victim.Kill()
 	}
 }
 
@@ -73,7 +55,7 @@ func (c *cluster) await(ctx context.Context, name string) error {
 	select {
 	case <-c.children[name].ready:
 		return nil
-	case <-c.children[name].gone:
+	case <-c.children[name].Done:
 		return fmt.Errorf("process %s has ended", name)
 	case <-ctx.Done():
 		return fmt.Errorf("process %s is not ready: %w", name, ctx.Err())
@@ -112,8 +94,10 @@ func (c *cluster) startWorkers(ctx context.Context) error {
 	if err := c.await(ctx, stalling); err != nil {
 		return err
 	}
-	return errors.Join(freeze(c.children[stalling].cmd.Process, true),
-		c.start("1", roleWorker), c.start("2", roleWorker), c.start("3", roleWorker))
+	if trial.CanFreeze() {
+		fmt.Println("a worker is stopped just before its acknowledgements")
+	}
+	return errors.Join(c.children[stalling].Freeze(), c.start("1", roleWorker), c.start("2", roleWorker), c.start("3", roleWorker))
 }
 
 const lastFault = 5 // the second in which the leader is killed for the last time
@@ -125,8 +109,11 @@ func (c *cluster) disturb(ctx context.Context, second int, replica coterie.Repli
 	}
 	switch second {
 	case 2:
-		_, err := fmt.Fprintln(c.children[stalling].input)
-		return errors.Join(err, freeze(c.children[stalling].cmd.Process, false))
+		_, err := fmt.Fprintln(c.children[stalling].Input)
+		if trial.CanFreeze() {
+			fmt.Println("the stopped worker continues, past its deadline")
+		}
+		return errors.Join(err, c.children[stalling].Thaw())
 	case 3, lastFault:
 		for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 			if leader := string(replica.Status().Leader); leader != "" {

@@ -3,20 +3,26 @@ package tidy
 import (
 	"go/ast"
 	"go/types"
+	"maps"
 	"strings"
 	"testing"
 )
 
 func TestExamplesCanBeCopied(t *testing.T) {
 	for _, p := range load(t) {
-		if !strings.HasPrefix(p.path, "examples/") || p.name != "main" {
+		if !strings.HasPrefix(p.path, "examples/") {
 			continue
 		}
-		p.imports(func(file, imported string) {
+		whole := pkg{files: maps.Clone(p.tests)}
+		maps.Copy(whole.files, p.files)
+		whole.imports(func(file, imported string) {
 			if strings.Contains(imported, "/internal/") {
 				t.Errorf("%s/%s imports %s, which a copy in another module cannot import", p.path, file, imported)
 			}
 		})
+		if p.name != "main" {
+			continue
+		}
 		main := p.files["main.go"]
 		if strings.HasPrefix(p.path, "examples/start/") {
 			if lines := p.fset.File(main.Pos()).LineCount(); len(p.files) > 1 || lines > 80 {
