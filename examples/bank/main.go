@@ -7,11 +7,20 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
-	"time"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/replication/wal"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/txn/mvcc"
+	"github.com/coterie-go/coterie/txn/twophase"
 )
 
 const about = "Moves money between three branches by seven kinds of transactions, while branches or coordinators crash. " +
@@ -25,15 +34,6 @@ const (
 	crashes  = 4
 )
 
-// tally counts the results of the transfers of one variant.
-type tally struct {
-	committed, aborted, unsure int // unsure: the client was not told, because of a crash
-	inDoubt                    int // transactions that will never be decided
-	before, after              int // the sum of all accounts
-	crashes                    int
-	longest                    time.Duration // wait of one transfer
-}
-
 func main() {
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()
@@ -43,37 +43,94 @@ func main() {
 	}
 }
 
-func run() error {
-	dir, err := os.MkdirTemp("", "bank")
-	if err != nil {
+var errDown = errors.New("branch is down")
+
+// branch is one node of the bank. It has a log on disk; one stream of the log holds its store, and another its
+// part in transactions across branches.
+type branch struct {
+	id      coterie.NodeID
+	dir     string
+	network *transport.Network // nil for a branch that is alone
+
+	mu    sync.RWMutex // held for reading while the fields below are used
+	power *atomic.Bool // false after a crash: nothing is written any more
+	log   *wal.Log
+	store *mvcc.Store
+	wire  coterie.Transport
+	node  *twophase.Node
+}
+
+func newBranch(id coterie.NodeID, dir string, network *transport.Network) (*branch, error) {
+	b := &branch{id: id, dir: filepath.Join(dir, string(id)), network: network}
+	return b, b.start()
+}
+
+// start restores the state from the disk. The caller holds mu, or no other goroutine has the branch yet.
+func (b *branch) start() (err error) {
+	b.power = new(atomic.Bool)
+	b.power.Store(true)
+	if b.log, err = wal.Open(wal.Config{Dir: b.dir, Owner: b.id}); err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	fmt.Printf("%-18s%10s%10s%10s%10s%10s%12s%12s%14s\n",
-		"", "committed", "aborted", "unsure", "in doubt", "crashes", "sum before", "sum after", "longest wait")
-	for _, v := range []struct {
-		name string
-		run  func(ctx context.Context, dir string) (tally, error)
-	}{
-		{"two-phase commit", runTwoPhase},
-		{"one store", runOneStore},
-		{"sagas", runSagas},
-		{"percolator", runPercolator},
-		{"paxoscommit", runPaxosCommit},
-		{"locking", runLocking},
-		{"choreo", runChoreo},
-	} {
-		ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
-		t, err := v.run(ctx, filepath.Join(dir, v.name))
-		cancel()
-		if err != nil {
-			return fmt.Errorf("%s: %w", v.name, err)
-		}
-		fmt.Printf("%-18s%10d%10d%10d%10d%10d%12d%12d%14v\n",
-			v.name, t.committed, t.aborted, t.unsure, t.inDoubt, t.crashes, t.before, t.after, t.longest.Round(100*time.Microsecond))
-		if t.before != t.after || t.inDoubt > 0 {
-			return fmt.Errorf("%s: sum %d before, %d after, %d in doubt", v.name, t.before, t.after, t.inDoubt)
-		}
+	if b.store, err = mvcc.Open(mvcc.Config{Journal: journal{b.log.Stream("store"), b.power}}); err != nil {
+		return err
 	}
-	return nil
+	if b.network == nil {
+		return nil
+	}
+	b.wire = b.network.Join(b.id)
+	b.node, err = twophase.Start(twophase.Config{
+		ID: b.id, Peers: twophase.NewPeers(cities...), Transport: b.wire, Journal: journal{b.log.Stream("twophase"), b.power}, Resource: b.store,
+	})
+	return err
+}
+
+// stop closes everything. Ignore its error for a branch without power.
+func (b *branch) stop() error {
+	var err error
+	if b.node != nil {
+		err = errors.Join(b.node.Close(), b.wire.Close())
+	}
+	return errors.Join(err, b.store.Close(), b.log.Close())
+}
+
+func account(i int) string { return fmt.Sprintf("account/%03d", i) }
+
+func (b *branch) open(ctx context.Context) error {
+	return b.store.Update(ctx, func(tx *mvcc.Tx) error {
+		for i := range accounts {
+			if err := tx.Put(account(i), []byte(strconv.Itoa(opening))); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// add changes a balance, which must not become negative.
+func add(tx *mvcc.Tx, name string, amount int) error {
+	value, _ := tx.Get(name)
+	value, err := changed(value, amount)
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return tx.Put(name, value)
+}
+
+var errOverdrawn = errors.New("would be overdrawn")
+
+// sum returns the total of the accounts at one moment.
+func (b *branch) sum(ctx context.Context) (total int, err error) {
+	err = b.store.View(ctx, func(tx *mvcc.Tx) error {
+		total = 0
+		for name, value := range tx.Scan("account/", "account0") {
+			balance, err := strconv.Atoi(string(value))
+			if err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+			total += balance
+		}
+		return nil
+	})
+	return total, err
 }

@@ -3,16 +3,19 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"strings"
-	"text/tabwriter"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/replication/cache/fleet"
+	"github.com/coterie-go/coterie/transport"
 )
 
 const about = `One origin and five edges serve pages with a Zipf distribution, all in this process.
@@ -36,39 +39,88 @@ func main() {
 	}
 }
 
-func compareCoherence(push bool) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 28*time.Second)
-	defer cancel()
-	fmt.Printf("%d pages, %v for a request to the origin, a lease of %v, a TTL of %v for timed\n", pages, originDelay, lease, ttl)
-	fmt.Print("Each fleet serves with five edges, then with one edge killed, then with a sixth edge.\n\n")
-	group, ctx := errgroup.WithContext(ctx)
-	direct := &site{}
-	group.Go(func() error { return direct.browse(ctx, direct.origin.fetch) })
-	var cdns []*cdn
-	for _, coherence := range []fleet.Coherence{fleet.Invalidate, fleet.Update, fleet.Timed} {
-		c := newCDN(coherence, push)
-		cdns = append(cdns, c)
-		group.Go(func() error {
-			if err := c.run(ctx); err != nil {
-				return fmt.Errorf("%v: %w", coherence, err)
-			}
-			return nil
-		})
-	}
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	rows := []string{"cache\trequests\tat the origin\thit ratio\tp50\tp99\tmessages per change", "none\t" + direct.summary() + "\t-"}
-	for _, c := range cdns {
-		rows = append(rows, fmt.Sprintf("%v\t%s\t%.1f", c.coherence, c.site.summary(), c.messagesPerChange()))
-	}
-	return printTable(strings.Join(rows, "\n") + "\n\nNo edge served a page that was too old, and no page was loaded twice at once.")
+const (
+	lease = time.Second
+	ttl   = time.Second
+)
+
+// edge is one cache node, with the two connections that a kill cuts.
+type edge struct {
+	*fleet.Node[page]
+	link   coterie.Transport
+	master masterLink
 }
 
-func printTable(text string) error {
-	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	if _, err := fmt.Fprintln(table, text); err != nil {
-		return err
+// cdn is one fleet in front of one site.
+type cdn struct {
+	coherence fleet.Coherence
+	push      bool
+	site      *site
+	network   *transport.Network
+	edges     map[coterie.NodeID]*edge
+	live      atomic.Pointer[[]coterie.NodeID] // stands for a failure detector, which Timed needs
+}
+
+func newCDN(coherence fleet.Coherence, push bool) *cdn {
+	c := &cdn{
+		coherence: coherence, push: push, site: &site{},
+		network: transport.NewNetwork(transport.NetworkConfig{}), edges: map[coterie.NodeID]*edge{},
 	}
-	return table.Flush()
+	if coherence == fleet.Timed {
+		c.site.grace = ttl
+	}
+	return c
+}
+
+// deploy starts the listed edges, and kills the others.
+func (c *cdn) deploy(master coterie.Replica, ids []coterie.NodeID) (err error) {
+	c.live.Store(&ids)
+	for _, id := range ids {
+		if c.edges[id] != nil {
+			continue
+		}
+		e := &edge{link: c.network.Join(id), master: masterLink{Replica: master}}
+		cfg := fleet.Config[page]{Transport: e.link, Coherence: c.coherence, MaxBytes: 1 << 20, Lease: lease, Load: c.site.origin.fetch}
+		if c.coherence == fleet.Timed {
+			cfg.TTL, cfg.Nodes = ttl, func() []coterie.NodeID { return *c.live.Load() }
+		} else {
+			cfg.Master = &e.master
+		}
+		if e.Node, err = fleet.Start(cfg); err != nil {
+			return err
+		}
+		c.edges[id] = e
+	}
+	for id, e := range c.edges {
+		if !slices.Contains(ids, id) {
+			err = errors.Join(err, e.kill())
+		}
+	}
+	return err
+}
+
+// prepare fills the edges for -push. Under Timed it first waits for equal node lists, because two lists can name two homes
+// for a page. The other fleets get their readers while the list is still changing.
+func (c *cdn) prepare(ctx context.Context, ids []coterie.NodeID) error {
+	for _, id := range ids {
+		for c.coherence == fleet.Timed && !slices.Equal(c.edges[id].View().Nodes, ids) {
+			if err := ctx.Err(); err != nil {
+				return fmt.Errorf("%s has an old node list: %w", id, err)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	if !c.push {
+		return nil
+	}
+	before := c.site.origin.requests.Load()
+	var group errgroup.Group
+	for _, id := range ids {
+		for number := range pages {
+			group.Go(func() error { return c.edges[id].Prefetch(ctx, pathOf(number)) })
+		}
+	}
+	err := group.Wait()
+	c.site.pushed += c.site.origin.requests.Load() - before
+	return err
 }

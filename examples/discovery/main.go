@@ -2,19 +2,18 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
+	"net"
 	"os"
-	"os/signal"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie/membership/registry"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 const about = `Runs three servers of the service "orders", two clients, and a registry on three nodes.
@@ -50,102 +49,97 @@ func main() {
 	}
 }
 
-func run(gossip, serve bool) error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	limited, cancel := context.WithTimeout(ctx, 28*time.Second)
-	defer cancel()
-	open := openStore
-	if gossip {
-		open = openGossip
+// shop has the running servers of the service.
+type shop struct {
+	backend backend
+	servers map[string]*server
+	tally   *tally
+}
+
+type server struct {
+	*process
+	rpc          *rpc.Server
+	registration *registry.Registration
+	called       atomic.Bool
+}
+
+type answer struct {
+	Server string
+	Price  int
+}
+
+// serve starts one server on a new port, and registers it.
+func (s *shop) serve(ctx context.Context, name string) (err error) {
+	srv := new(server)
+	if srv.rpc, err = rpc.NewServer(rpc.ServerConfig{}); err != nil {
+		return err
 	}
-	b, err := open(limited)
+	if srv.process, err = s.backend.join(ctx, name); err != nil {
+		return err
+	}
+	s.servers[name] = srv
+	quote := func() answer {
+		srv.called.Store(true)
+		time.Sleep(10 * time.Millisecond) // the work, so that a crash meets calls in progress
+		return answer{name, srv.price()}
+	}
+	rpc.Handle(srv.rpc, "quote", func(context.Context, string) (answer, error) { return quote(), nil })
+	rpc.Handle(srv.rpc, "place", func(_ context.Context, order string) (answer, error) {
+		s.tally.ran(order)
+		return quote(), nil
+	})
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
-	defer b.close()
-	s := &shop{backend: b, servers: map[string]*server{}, tally: newTally()}
-	defer func() {
-		for name := range s.servers {
-			s.kill(name)
-		}
-	}()
-
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for pause(ctx, time.Second) {
-			fmt.Println(s.tally.line())
-		}
-	})
-	results := make(chan error, 2)
-	for _, name := range []string{"client-1", "client-2"} {
-		wg.Go(func() { results <- runClient(ctx, b, name, s.tally) })
-	}
-	if err = s.play(limited); err == nil && serve {
-		<-ctx.Done()
-	}
-	stop()
-	wg.Wait()
-	if err = errors.Join(err, <-results, <-results, s.tally.verdict()); err == nil {
-		fmt.Println("No call that may be repeated failed, and no order ran twice.")
-	}
+	go func() { _ = srv.rpc.Serve(listener) }()
+	srv.registration, err = srv.registry.Register(ctx, registry.Instance{Service: "orders", ID: name, Addr: listener.Addr().String()})
 	return err
 }
 
-// play runs the script.
-func (s *shop) play(ctx context.Context) error {
-	for _, step := range []struct {
-		title string
-		do    func() error
-	}{
-		{"start three servers", func() error { return s.launch(ctx, "a", "b", "c") }},
-		{"scale to five servers", func() error { return s.launch(ctx, "d", "e") }},
-		{"kill b", func() error { s.kill("b"); return nil }},
-		{"restart all servers in turn", func() error { return s.restartAll(ctx) }},
-		{"stop the registry for 5 s", func() error {
-			s.backend.stop()
-			pause(ctx, 5*time.Second)
-			fmt.Println("-- start the registry again")
-			return s.backend.start()
-		}},
-		{"change the price", func() error {
-			if err := s.backend.setPrice(ctx, newPrice); err != nil {
-				return err
+// shutDown stops a server as a deploy does: first the goodbye, then the calls in progress.
+func (s *shop) shutDown(ctx context.Context, name string) error {
+	defer s.kill(name)
+	return errors.Join(s.servers[name].registration.Close(ctx), s.servers[name].rpc.Shutdown(ctx))
+}
+
+// runClient calls the service until ctx ends. A quote may be repeated. An order must not run twice.
+func runClient(ctx context.Context, b backend, name string, t *tally) error {
+	p, err := b.join(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer p.exit()
+	quotes, err := rpc.NewClient(rpc.ClientConfig{
+		Servers: registry.Servers(p.registry, registry.Query{Service: "orders"}),
+		Options: rpc.Options{Semantics: rpc.AtLeastOnce},
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = quotes.Close() }()
+	orders, err := quotes.With(rpc.Options{Semantics: rpc.AtMostOnce})
+	if err != nil {
+		return err
+	}
+	var count atomic.Int64
+	call := func(client *rpc.Client, method string) {
+		limited, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		a, err := rpc.Call[string, answer](limited, client, method, fmt.Sprint(name, "/", count.Add(1)))
+		if ctx.Err() == nil {
+			t.record(a, err, client == quotes)
+		}
+	}
+	var wg sync.WaitGroup
+	for range 8 {
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				call(quotes, "quote")
+				call(orders, "place")
 			}
-			return await(ctx, func() bool { return s.tally.quoted(newPrice) == len(s.servers) })
-		}},
-	} {
-		fmt.Println("--", step.title)
-		if err := step.do(); err != nil || !pause(ctx, time.Second) {
-			return fmt.Errorf("%s: %w", step.title, cmp.Or(err, ctx.Err()))
-		}
+		})
 	}
-	return nil
-}
-
-func (s *shop) restartAll(ctx context.Context) error {
-	for _, name := range slices.Sorted(maps.Keys(s.servers)) {
-		if err := errors.Join(s.shutDown(ctx, name), s.launch(ctx, name)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// pause returns false if ctx ends before the duration.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
-func await(ctx context.Context, condition func() bool) error {
-	for !condition() {
-		if !pause(ctx, 10*time.Millisecond) {
-			return ctx.Err()
-		}
-	}
+	wg.Wait()
 	return nil
 }

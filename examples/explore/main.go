@@ -3,7 +3,7 @@
 //
 //	go run ./examples/explore
 //
-// Copy lock.go for how a model is written.
+// Copy main.go for how a model is written.
 package main
 
 import (
@@ -12,17 +12,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
 const about = "Explores every run of a lock by majority vote, finds its bug, and shows that the repaired lock is right."
-
-// What the exploration finds, on every machine.
-const (
-	shortest = 12   // steps to two holders
-	states   = 3588 // of the repaired lock
-)
 
 func main() {
 	file := flag.String("diagram", filepath.Join(os.TempDir(), "explore.html"), "where to write the diagram")
@@ -34,25 +30,90 @@ func main() {
 	}
 }
 
-func run(file string) error {
-	found, err := explore.Check(model(false))
-	var v *explore.ViolationError
-	if !errors.As(err, &v) {
-		return fmt.Errorf("the bug was not found: %v, %w", found, err)
-	}
-	fmt.Printf("%v after %d steps, found among %d states:\n%s", v.Err, v.Steps, found.States, v.Text)
-	if err := v.WriteDiagram(file); err != nil {
-		return err
-	}
-	fmt.Println("diagram:", file)
+var nodes = []coterie.NodeID{"a", "b", "c"}
 
-	result, err := explore.Check(model(true))
-	if err != nil {
-		return err
+// voter is a node of a lock by majority vote: a node that has two of the three votes holds the lock. A vote is given back
+// when its holder leaves.
+type voter struct {
+	coterie.Outbox
+	id       coterie.NodeID
+	repaired bool
+
+	vote  coterie.NodeID // who has this node's vote
+	votes int            // for this node
+}
+
+func (v *voter) Replay([]byte) error  { return nil }
+func (v *voter) Tick(time.Time)       {}
+func (v *voter) Ready() coterie.Ready { return v.Take() }
+func (v *voter) holds() bool          { return v.votes >= 2 }
+
+func (v *voter) tell(word string) {
+	for _, id := range nodes {
+		if id != v.id {
+			v.Send(id, []byte(word))
+		}
 	}
-	fmt.Println("the repaired lock:", result)
-	if v.Steps != shortest || !result.Complete() || result.States != states {
-		return fmt.Errorf("%d steps and %d states, expected %d and %d", v.Steps, result.States, shortest, states)
+}
+
+// Step takes a message of another node.
+func (v *voter) Step(_ time.Time, from coterie.NodeID, payload []byte) error {
+	switch string(payload) {
+	case "ask":
+		if v.vote == "" {
+			v.vote = from
+			v.Send(from, []byte("vote"))
+		}
+	case "vote":
+		if v.votes > 0 {
+			v.votes++
+		}
+	case "left":
+		// The bug: the vote may belong to another node than the one that left.
+		if !v.repaired || v.vote == from {
+			v.vote = ""
+		}
+	default:
+		return errors.New("unknown message")
 	}
 	return nil
+}
+
+func enter(_ time.Time, core coterie.Core) bool {
+	v := core.(*voter)
+	if v.vote != "" {
+		return false
+	}
+	v.vote, v.votes = v.id, 1
+	v.tell("ask")
+	return true
+}
+
+func leave(_ time.Time, core coterie.Core) bool {
+	v := core.(*voter)
+	if !v.holds() {
+		return false
+	}
+	v.vote, v.votes = "", 0
+	v.tell("left")
+	return true
+}
+
+// model lets each node enter and leave once.
+func model(repaired bool) explore.Model[bool] {
+	m := explore.Model[bool]{
+		Nodes: nodes,
+		New:   func(id coterie.NodeID, _ uint64) coterie.Core { return &voter{id: id, repaired: repaired} },
+		View:  func(core coterie.Core, _ bool, _ []any) bool { return core.(*voter).holds() },
+		Always: func(holds []bool) error {
+			if holds[0] && holds[1] || holds[0] && holds[2] || holds[1] && holds[2] {
+				return errors.New("two nodes hold the lock")
+			}
+			return nil
+		},
+	}
+	for _, id := range nodes {
+		m.Calls = append(m.Calls, explore.Call{Node: id, Name: "enter", Do: enter}, explore.Call{Node: id, Name: "leave", Do: leave})
+	}
+	return m
 }

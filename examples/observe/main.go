@@ -6,19 +6,24 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
 	"os/signal"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/transport/load"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport/metrics"
-	"github.com/coterie-go/coterie/transport/sim"
+	"github.com/coterie-go/coterie/transport/rpc"
+	"github.com/coterie-go/coterie/transport/rpc/spans"
 	"github.com/coterie-go/coterie/transport/sim/live"
+	"github.com/coterie-go/coterie/transport/tcp"
 )
 
 const about = `Three Raft nodes over TCP take 500 writes/s, with a partition and a slow disk.
@@ -31,12 +36,6 @@ var (
 	serve    = flag.Bool("serve", false, "keep the cluster and its metrics running until an interrupt")
 	listen   = flag.String("listen", "127.0.0.1:0", "address of /metrics")
 	diagram  = flag.String("diagram", "", "file for the diagram; default a new temporary file")
-)
-
-// The objective: 95% of the writes succeed within 300 ms.
-const (
-	target      = 0.95
-	goodLatency = 300 * time.Millisecond
 )
 
 func main() {
@@ -79,91 +78,151 @@ func run() error {
 	return nil
 }
 
-func (c *cluster) breakMinority(ctx context.Context) error {
-	length := *duration
-	if *short {
-		length = 4 * time.Second
-	}
-	leader := c.leader()
-	follower := (leader + 1) % len(ids)
-	fmt.Printf("\nRun 1: the leader %s is cut off, and later %s has a slow disk.\n", ids[leader], ids[follower])
-	slow := &sim.Disk{Sync: sim.Fixed(30 * time.Millisecond)}
-	report, err := c.experiment(ctx, "minority", length, sim.Schedule{
-		{At: length * 4 / 10, Duration: length / 4, Kind: sim.FaultPartition, Nodes: []coterie.NodeID{ids[leader]}},
-		{At: length * 7 / 10, Duration: length / 4, Kind: sim.FaultDisk, Nodes: []coterie.NodeID{ids[follower]}, Disk: slow},
-	})
-	if errors.Is(err, live.ErrUnhealthy) {
-		fmt.Println("The error budget stopped this run early, after a long election or on a busy machine:", err)
-	} else if err != nil {
-		return err
-	}
-	c.printSlowestCall()
-	return c.writeDiagram(report)
+var ids = []coterie.NodeID{"a", "b", "c"}
+
+// kept is the number of spans, and of messages, that a node keeps. It suffices for the first run.
+const kept = 100_000
+
+type node struct {
+	id       coterie.NodeID
+	tcp      *tcp.Transport
+	raft     *raft.Node
+	capture  *live.Capture
+	recorder *spans.Recorder
 }
 
-func (c *cluster) breakMajority(ctx context.Context) error {
-	const length = 20 * time.Second
-	fmt.Printf("\nRun 2: b and c are each cut off for %v, unless the error budget stops the run.\n", length)
-	_, err := c.experiment(ctx, "majority", length, sim.Schedule{
-		{Duration: length, Kind: sim.FaultPartition, Nodes: []coterie.NodeID{"b"}},
-		{Duration: length, Kind: sim.FaultPartition, Nodes: []coterie.NodeID{"c"}},
-	})
-	if !errors.Is(err, live.ErrUnhealthy) {
-		return errors.Join(errors.New("the error budget did not stop the run"), err)
-	}
-	fmt.Println("stopped:", err)
-	return nil
+type cluster struct {
+	nodes     []*node
+	client    client
+	set       metrics.Set
+	faults    *live.Faults
+	objective atomic.Pointer[metrics.Objective] // of the present run
+	dir       string
+	closers   []io.Closer
 }
 
-// experiment plays a schedule under load, with a fresh error budget.
-func (c *cluster) experiment(ctx context.Context, name string, length time.Duration, schedule sim.Schedule) (live.Report, error) {
-	var report live.Report
-	objective, err := metrics.NewObjective(target, time.Hour)
-	if err != nil {
-		return report, err
-	}
-	if err := metrics.Add(&c.set, "objective", metrics.Labels{"run": name}, objective.Metrics); err != nil {
-		return report, err
-	}
-	c.objective.Store(objective)
-
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() (err error) {
-		report, err = c.faults.Run(ctx, schedule)
+func (c *cluster) start(ctx context.Context) (err error) {
+	if c.dir, err = os.MkdirTemp("", "observe"); err != nil {
 		return err
-	})
-	group.Go(func() error {
-		cfg := load.Config{Rate: 500, Duration: length, Timeout: time.Second, Progress: c.newTable(objective)}
-		_, err := load.Run(ctx, cfg, func(ctx context.Context) error {
-			start := time.Now()
-			err := c.client.write(ctx)
-			objective.Record(err == nil && time.Since(start) <= goodLatency)
+	}
+	// The default of MaxDown, a minority, would refuse the second run.
+	healthy := func() error { return c.objective.Load().Err() }
+	if c.faults, err = live.NewFaults(live.Config{Seed: 1, Nodes: ids, Targets: ids, MaxDown: 2, Healthy: healthy}); err != nil {
+		return err
+	}
+	if c.client.recorder, err = spans.NewRecorder(spans.Config{Node: "client", Capacity: kept}); err != nil {
+		return err
+	}
+	voters := map[coterie.NodeID]string{}
+	for _, id := range ids {
+		n := &node{id: id}
+		if n.tcp, err = tcp.Start(tcp.Config{ID: id, Listen: "127.0.0.1:0"}); err != nil {
 			return err
-		})
-		return err
-	})
-	err = group.Wait()
-	return report, err
-}
-
-// verify reads on every node. A node that is still cut off cannot answer.
-func (c *cluster) verify(ctx context.Context) error {
-	if left := c.faults.Active(); len(left) > 0 {
-		return fmt.Errorf("faults are left: %v", left)
+		}
+		c.nodes, c.closers, voters[id] = append(c.nodes, n), append(c.closers, n.tcp), n.tcp.Addr().String()
 	}
 	for _, n := range c.nodes {
-		var missing []byte
-		err := retry(ctx, func(ctx context.Context) (err error) {
-			missing, err = n.raft.Read(ctx, c.client.acknowledged)
+		if err := c.startRaft(n, voters); err != nil {
 			return err
-		})
-		if err != nil {
-			return fmt.Errorf("node %s does not answer after the healing: %w", n.id, err)
 		}
-		if len(missing) > 0 {
-			return fmt.Errorf("node %s has lost %d acknowledged writes", n.id, len(missing)/keySize)
+		if err := c.startService(n); err != nil {
+			return err
 		}
 	}
-	fmt.Printf("\nAll %d acknowledged writes are on every node, and no fault is left.\n", len(c.client.acknowledged)/keySize)
+	return errors.Join(metrics.Runtime(&c.set), metrics.Add(&c.set, "faults", nil, c.faults.Metrics), retry(ctx, c.ready))
+}
+
+func (c *cluster) startRaft(n *node, voters map[coterie.NodeID]string) error {
+	for id, address := range voters {
+		if id == n.id {
+			continue
+		}
+		if err := n.tcp.SetPeer(id, address); err != nil {
+			return err
+		}
+	}
+	journal, err := wal.Open(wal.Config{Dir: filepath.Join(c.dir, string(n.id)+"-log")})
+	if err != nil {
+		return err
+	}
+	c.closers = append(c.closers, journal)
+	snapshots, err := wal.OpenSnapshots(filepath.Join(c.dir, string(n.id)+"-snapshots"))
+	if err != nil {
+		return err
+	}
+	n.capture, err = live.NewCapture(c.faults.Transport(n.tcp), live.CaptureConfig{Nodes: ids, Describer: new(raft.Core), Limit: kept})
+	if err != nil {
+		return err
+	}
+	n.raft, err = raft.Start(raft.Config{
+		ID: n.id, Voters: voters, StateMachine: keySet{}, ElectionTimeout: 300 * time.Millisecond,
+		Transport: n.capture, Journal: c.faults.Journal(journal), Snapshots: c.faults.Snapshots(snapshots),
+	})
+	if err != nil {
+		return err
+	}
+	c.closers = append(c.closers, n.capture, n.raft)
+	labels := metrics.Labels{"node": string(n.id)}
+	return errors.Join(
+		metrics.Add(&c.set, "raft", labels, n.raft.Metrics),
+		metrics.Add(&c.set, "tcp", labels, n.tcp.Metrics),
+		metrics.Add(&c.set, "wal", labels, journal.Metrics))
+}
+
+// startService starts the node's server, and connects the client to it.
+func (c *cluster) startService(n *node) (err error) {
+	if n.recorder, err = spans.NewRecorder(spans.Config{Node: n.id, Capacity: kept}); err != nil {
+		return err
+	}
+	server, err := rpc.NewServer(rpc.ServerConfig{Intercept: []rpc.Interceptor{n.recorder.Server}})
+	if err != nil {
+		return err
+	}
+	c.closers = append(c.closers, server)
+	rpc.Handle(server, "propose", n.raft.Propose)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	go func() { _ = server.Serve(listener) }()
+	client, err := rpc.NewClient(rpc.ClientConfig{Addr: listener.Addr().String(), Intercept: []rpc.Interceptor{c.client.recorder.Client}})
+	if err != nil {
+		return err
+	}
+	c.closers, c.client.servers = append(c.closers, client), append(c.client.servers, client)
+	return errors.Join(
+		metrics.Add(&c.set, "rpc_server", metrics.Labels{"node": string(n.id)}, server.Metrics),
+		metrics.Add(&c.set, "rpc_client", metrics.Labels{"peer": string(n.id)}, client.Metrics))
+}
+
+// ready returns nil when every node counts as a voter.
+func (c *cluster) ready(context.Context) error {
+	for _, n := range c.nodes {
+		if m := n.raft.Metrics(); m.CommitIndex == 0 || m.DiskLost {
+			return fmt.Errorf("node %s has not caught up", n.id)
+		}
+	}
 	return nil
+}
+
+// leader returns the index of the leader, or 0 during an election.
+func (c *cluster) leader() int { return max(slices.Index(ids, c.nodes[0].raft.Status().Leader), 0) }
+
+func (c *cluster) close() {
+	for _, closer := range slices.Backward(c.closers) {
+		_ = closer.Close()
+	}
+	_ = os.RemoveAll(c.dir)
+}
+
+// retry calls try until it succeeds, for at most 20 s.
+func retry(ctx context.Context, try func(context.Context) error) error {
+	for start := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+		tryCtx, cancel := context.WithTimeout(ctx, time.Second)
+		err := try(tryCtx)
+		cancel()
+		if err == nil || ctx.Err() != nil || time.Since(start) > 20*time.Second {
+			return err
+		}
+	}
 }

@@ -8,18 +8,30 @@
 //	go run ./examples/raftkv -soak 60s        load it so long; kill, pause, depose, wipe and move replicas at random
 //	go run ./examples/raftkv -trace out.html  such a run on the simulator, as a space-time diagram
 //
-// Copy replica.go to begin your own service. It has everything that a replicated application needs, and kv.New creates
+// Copy main.go to begin your own service. It has everything that a replicated application needs, and kv.New creates
 // the application. For a client that writes exactly once, see load.write. The file keys.go is for curl, and the other
 // files are the demonstration.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
 	"os"
 	"os/signal"
+	"path/filepath"
+	"strings"
 	"syscall"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/transport"
 )
 
 const about = "Runs a replicated key-value store of three processes, kills its leader twice under load, and checks every replica. Exits 1 if a write is lost or doubled."
@@ -53,4 +65,78 @@ func main() {
 		fmt.Fprintln(os.Stderr, "raftkv:", err)
 		os.Exit(1)
 	}
+}
+
+// replica is one replica process.
+type replica struct {
+	id, dir, http string
+	listen        string // if it is not the address in the arguments
+}
+
+// run serves until an interrupt or until standard input ends. The standard input of a child process
+// ends when its parent is gone.
+func (r *replica) run(ctx context.Context, members []string) error {
+	voters := map[coterie.NodeID]string{}
+	for _, m := range members {
+		id, addr, _ := strings.Cut(m, "=")
+		voters[coterie.NodeID(id)] = addr
+	}
+	in := func(name string) string { return filepath.Join(r.dir, name) }
+	identity, err := transport.LoadIdentity(in("cert.pem"), in("key.pem"), in("roots.pem"))
+	if err != nil {
+		return err
+	}
+	store, err := kv.New(kv.Config{}) // or a coterie.StateMachine of your own
+	if err != nil {
+		return err
+	}
+	_, founder := voters[coterie.NodeID(r.id)]
+	node, err := raft.Start(raft.Config{
+		ID: coterie.NodeID(r.id), Voters: voters, Join: !founder, Listen: r.listen, Dir: r.dir, TLS: identity, StateMachine: store,
+		Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+	})
+	if err != nil {
+		return err
+	}
+	handler, err := handle(node, store)
+	if err != nil {
+		return errors.Join(err, node.Close())
+	}
+	server := http.Server{Addr: r.http, Handler: handler}
+	go func() {
+		select {
+		case <-node.Done():
+		case <-ctx.Done():
+		case <-ended(os.Stdin):
+		}
+		_ = server.Shutdown(context.Background())
+	}()
+	if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
+		return errors.Join(err, node.Close())
+	}
+	return node.Close()
+}
+
+// handle returns the HTTP endpoints of a replica: for programs, for curl and for operators.
+func handle(node *raft.Node, store *kv.Store) (http.Handler, error) {
+	curl, err := keys(node)
+	if err != nil {
+		return nil, err
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/", consensus.Handler(kv.Watchable(node, store)))
+	mux.Handle("/kv/", curl)
+	admin(mux, node)
+	return mux, nil
+}
+
+func ended(r io.Reader) <-chan struct{} {
+	end := make(chan struct{})
+	go func() {
+		defer close(end)
+		if _, err := io.Copy(io.Discard, r); err != nil {
+			fmt.Fprintln(os.Stderr, "raftkv:", err)
+		}
+	}()
+	return end
 }

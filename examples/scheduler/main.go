@@ -2,15 +2,24 @@
 package main
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
+	"net"
 	"os"
-	"os/signal"
+	"path/filepath"
+	"slices"
+	"sync"
 	"time"
 
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 const about = `Scheduler runs 10,000 tasks on three broker processes and four worker processes. Some tasks are due later, some
@@ -35,40 +44,147 @@ func main() {
 	}
 }
 
-func run(serve bool) (err error) {
-	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	ctx, cancel := context.WithTimeout(interrupted, 55*time.Second) // a run takes about 10 s on an idle machine
-	defer cancel()
-	c := new(cluster)
-	defer func() { err = errors.Join(err, c.stop()) }()
-	if err := c.startBrokers(ctx); err != nil {
-		return err
-	}
-	replica, broker, err := c.dial(ctx)
+const (
+	taskCount = 10_000
+	taskQueue = "tasks"
+	resultLog = "results"
+)
+
+// job is one run of a task.
+type job struct {
+	Task, Run int
+	Attempts  int // in a result: the deliveries that the run took
+}
+
+func (j job) fails() bool   { return j.Task%400 == 1 }
+func (j job) repeats() bool { return j.Task%50 == 2 && j.Run < 2 }
+
+func (j job) message(topic string, delay time.Duration) mq.Message {
+	body, _ := json.Marshal(j) // integers always encode
+	return mq.Message{Topic: topic, Body: body, Delay: delay}
+}
+
+func schedule(ctx context.Context, broker mq.Broker) error {
+	err := errors.Join(
+		broker.Declare(ctx, mq.Log{Name: resultLog, Topics: []string{"task.done"}}),
+		broker.Declare(ctx, mq.Queue{
+			Name: taskQueue, Topics: []string{"task.due"}, AckWait: time.Second, Backoff: 100 * time.Millisecond,
+			MaxFailures: 3, MaxTimeouts: mq.Unlimited, // a killed worker is not the fault of its task
+		}),
+	)
 	if err != nil {
 		return err
 	}
-	if err := schedule(ctx, broker); err != nil {
-		return err
-	}
-	if err := c.startWorkers(ctx); err != nil {
-		return err
-	}
-	for second, info := 1, (mq.Info{}); second <= lastFault || info.Depth > 0; second++ {
-		time.Sleep(time.Second)
-		if info, err = broker.Inspect(ctx, taskQueue); err != nil {
-			return err
+	messages := make([]mq.Message, taskCount)
+	for task := range messages {
+		var delay time.Duration
+		if task%5 == 0 {
+			delay = time.Duration(task) * 7 * time.Second / taskCount
 		}
-		fmt.Printf("%5d waiting, %4d delayed, %3d in flight; a worker is killed\n", info.Waiting, info.Delayed, info.InFlight)
-		if err := c.disturb(ctx, second, replica); err != nil {
+		messages[task] = job{Task: task}.message("task.due", delay)
+	}
+	for batch := range slices.Chunk(messages, 1000) {
+		if err := mq.Publish(ctx, broker, batch...); err != nil {
 			return err
 		}
 	}
-	if err := audit(ctx, broker, c.refused.Load()); err != nil || !serve {
-		return err
-	}
-	fmt.Println("serving consensus.Dial at", c.Clients)
-	<-interrupted.Done()
 	return nil
+}
+
+// perform is the handler of the workers. One Commit holds the acknowledgement, the result and the next run.
+func perform(_ context.Context, d mq.Delivery) ([]mq.Message, error) {
+	var j job
+	if err := json.Unmarshal(d.Body, &j); err != nil {
+		return nil, fmt.Errorf("%w: %w", mq.ErrPermanent, err)
+	}
+	time.Sleep(100 * time.Millisecond) // the work
+	if j.fails() {
+		return nil, errors.New("this task always fails")
+	}
+	j.Attempts = d.Attempt
+	results := []mq.Message{j.message("task.done", 0)}
+	if j.repeats() {
+		results = append(results, job{Task: j.Task, Run: j.Run + 1}.message("task.due", 200*time.Millisecond))
+	}
+	return results, nil
+}
+
+// The roles of workers, and the lines that a child prints for its parent.
+const (
+	roleWorker   = "worker"
+	roleStalling = "stalling-worker"
+	lineReady    = "ready"
+	lineRefused  = "refused"
+)
+
+// layout says where the brokers are. All addresses are on the loopback interface; a real cluster also needs TLS.
+type layout struct {
+	Dir            string
+	Peers, Clients map[coterie.NodeID]string
+}
+
+func (l layout) dial(ctx context.Context) (coterie.Replica, mq.Broker, error) {
+	replica, err := consensus.Dial(ctx, consensus.ClientConfig{Addrs: l.Clients})
+	if err != nil {
+		return nil, nil, err
+	}
+	broker, err := mq.NewClient(mq.ClientConfig{Replica: replica})
+	return replica, broker, err
+}
+
+func runChild(role, encoded string) error {
+	var l layout
+	if err := json.Unmarshal([]byte(encoded), &l); err != nil {
+		return fmt.Errorf("-layout: %w", err)
+	}
+	resumed := make(chan struct{})
+	go func() {
+		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+			resumed <- struct{}{}
+		}
+		os.Exit(0) // the parent has gone
+	}()
+	if role != roleWorker && role != roleStalling {
+		return runBroker(coterie.NodeID(role), l)
+	}
+	ctx := context.Background()
+	_, broker, err := l.dial(ctx)
+	if err != nil {
+		return err
+	}
+	stall := sync.OnceFunc(func() {
+		if role == roleStalling {
+			fmt.Println(lineReady)
+			<-resumed
+		}
+	})
+	return mq.Process(ctx, observed{broker, stall}, taskQueue, 64, perform)
+}
+
+func runBroker(id coterie.NodeID, l layout) error {
+	store, err := mq.New(mq.Config{})
+	if err != nil {
+		return err
+	}
+	node, err := raft.Start(raft.Config{ID: id, Voters: l.Peers, Dir: filepath.Join(l.Dir, string(id)), StateMachine: store})
+	if err != nil {
+		return err
+	}
+	server, err := rpc.NewServer(rpc.ServerConfig{ID: id})
+	if err != nil {
+		return err
+	}
+	consensus.Serve(server, mq.Watchable(node, store))
+	listener, err := net.Listen("tcp", l.Clients[id])
+	if err != nil {
+		return err
+	}
+	go func() {
+		// A new node votes only after it has caught up. Until then the parent must kill no other node.
+		for m := node.Metrics(); m.CommitIndex == 0 || m.DiskLost; m = node.Metrics() {
+			time.Sleep(10 * time.Millisecond)
+		}
+		fmt.Println(lineReady)
+	}()
+	return server.Serve(listener)
 }

@@ -5,11 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/coterie-go/coterie/membership"
 )
+
+// isTerminal reports whether a file is a terminal on which a table can be redrawn in place.
+func isTerminal(f *os.File) bool {
+	info, err := f.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0 && os.Getenv("TERM") != "dumb"
+}
 
 // story is the demonstration: its steps, and the time until each member has noticed each step.
 type story struct {

@@ -6,13 +6,128 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/examples/trial"
 )
+
+func run(serve bool) (err error) {
+	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	ctx, cancel := context.WithTimeout(interrupted, 55*time.Second) // a run takes about 10 s on an idle machine
+	defer cancel()
+	c := new(cluster)
+	defer func() { err = errors.Join(err, c.stop()) }()
+	if err := c.startBrokers(ctx); err != nil {
+		return err
+	}
+	replica, broker, err := c.dial(ctx)
+	if err != nil {
+		return err
+	}
+	if err := schedule(ctx, broker); err != nil {
+		return err
+	}
+	if err := c.startWorkers(ctx); err != nil {
+		return err
+	}
+	for second, info := 1, (mq.Info{}); second <= lastFault || info.Depth > 0; second++ {
+		time.Sleep(time.Second)
+		if info, err = broker.Inspect(ctx, taskQueue); err != nil {
+			return err
+		}
+		fmt.Printf("%5d waiting, %4d delayed, %3d in flight; a worker is killed\n", info.Waiting, info.Delayed, info.InFlight)
+		if err := c.disturb(ctx, second, replica); err != nil {
+			return err
+		}
+	}
+	if err := audit(ctx, broker, c.refused.Load()); err != nil || !serve {
+		return err
+	}
+	fmt.Println("serving consensus.Dial at", c.Clients)
+	<-interrupted.Done()
+	return nil
+}
+
+// outcomes returns the results and the dead letters.
+func outcomes(ctx context.Context, broker mq.Broker) (all []mq.Message, err error) {
+	for more := true; more; {
+		records, err := broker.Read(ctx, mq.Read{Log: resultLog, From: uint64(len(all)) + 1})
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range records {
+			all = append(all, r.Message)
+		}
+		more = len(records) > 0
+	}
+	dead, err := broker.Take(ctx, mq.Take{Queue: taskQueue + ".dead", Max: mq.MaxBatch})
+	for _, d := range dead {
+		all = append(all, d.Message)
+	}
+	return all, err
+}
+
+// audit requires one outcome for each run: a dead letter if the task fails, and a result otherwise.
+func audit(ctx context.Context, broker mq.Broker, refused int64) error {
+	messages, err := outcomes(ctx, broker)
+	if err != nil {
+		return err
+	}
+	var runs, deliveries, dead, lost, twice int
+	count := map[job]int{}
+	for _, m := range messages {
+		var j job
+		if err := json.Unmarshal(m.Body, &j); err != nil {
+			return err
+		}
+		isDead := m.Topic == "task.due"
+		if deliveries += j.Attempts; isDead {
+			dead++
+		}
+		if isDead == j.fails() {
+			count[job{Task: j.Task, Run: j.Run}]++
+		}
+	}
+	for task := range taskCount {
+		for j, more := (job{Task: task}), true; more; j.Run++ {
+			runs++
+			lost += max(1-count[j], 0)
+			twice += max(count[j]-1, 0)
+			more = j.repeats()
+		}
+	}
+	fmt.Printf("tasks %d, runs %d, deliveries of successful runs %d, refused late acknowledgements %d, dead letters %d\n",
+		taskCount, runs, deliveries, refused, dead)
+	fmt.Printf("lost %d, done twice %d\n", lost, twice)
+	if lost+twice > 0 {
+		return errors.New("the queue has broken its guarantee")
+	}
+	return nil
+}
+
+// observed lets the parent stop a worker just before an acknowledgement, and reports each refused acknowledgement.
+type observed struct {
+	mq.Broker
+	beforeAck func()
+}
+
+// Commit passes the batch on to the broker.
+func (o observed) Commit(ctx context.Context, b mq.Batch) (mq.Receipt, error) {
+	if len(b.Ack) > 0 {
+		o.beforeAck()
+	}
+	receipt, err := o.Broker.Commit(ctx, b)
+	if len(b.Ack) > 0 && errors.Is(err, mq.ErrStale) {
+		fmt.Println(lineRefused)
+	}
+	return receipt, err
+}
 
 // cluster starts and kills the child processes.
 type cluster struct {

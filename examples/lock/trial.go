@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
@@ -9,6 +10,35 @@ import (
 
 	"github.com/coterie-go/coterie/examples/trial"
 )
+
+// demonstrate runs the replicas, the counter and the workers, and compares the count with the expected one.
+func demonstrate(ctx context.Context, increments int, fenced bool) (err error) {
+	dir, err := os.MkdirTemp("", "lock-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	c, err := startCluster(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.stop()) }()
+	r, err := openResource(dir, fenced)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.close()) }()
+	if err := runWorkers(ctx, c, r, increments); err != nil {
+		return err
+	}
+	got, refused := r.result()
+	expected := workers * increments
+	fmt.Printf("expected %d, got %d, stale writes refused %d\n", expected, got, refused)
+	if fenced && (got != expected || refused == 0 && trial.CanFreeze()) {
+		return errors.New("the fence did not do its work")
+	}
+	return nil
+}
 
 // runWorkers starts this program once for each worker and waits for them. The first worker begins alone. It is
 // stopped when it reports that it holds the lock. Then the others begin. The first worker continues when one of

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// tally counts the results of the transfers of one variant.
+type tally struct {
+	committed, aborted, unsure int // unsure: the client was not told, because of a crash
+	inDoubt                    int // transactions that will never be decided
+	before, after              int // the sum of all accounts
+	crashes                    int
+	longest                    time.Duration // wait of one transfer
+}
+
+func run() error {
+	dir, err := os.MkdirTemp("", "bank")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	fmt.Printf("%-18s%10s%10s%10s%10s%10s%12s%12s%14s\n",
+		"", "committed", "aborted", "unsure", "in doubt", "crashes", "sum before", "sum after", "longest wait")
+	for _, v := range []struct {
+		name string
+		run  func(ctx context.Context, dir string) (tally, error)
+	}{
+		{"two-phase commit", runTwoPhase},
+		{"one store", runOneStore},
+		{"sagas", runSagas},
+		{"percolator", runPercolator},
+		{"paxoscommit", runPaxosCommit},
+		{"locking", runLocking},
+		{"choreo", runChoreo},
+	} {
+		ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
+		t, err := v.run(ctx, filepath.Join(dir, v.name))
+		cancel()
+		if err != nil {
+			return fmt.Errorf("%s: %w", v.name, err)
+		}
+		fmt.Printf("%-18s%10d%10d%10d%10d%10d%12d%12d%14v\n",
+			v.name, t.committed, t.aborted, t.unsure, t.inDoubt, t.crashes, t.before, t.after, t.longest.Round(100*time.Microsecond))
+		if t.before != t.after || t.inDoubt > 0 {
+			return fmt.Errorf("%s: sum %d before, %d after, %d in doubt", v.name, t.before, t.after, t.inDoubt)
+		}
+	}
+	return nil
+}
+
+// journal is a stream of the log that stops when the branch crashes.
+type journal struct {
+	coterie.Journal
+	power *atomic.Bool
+}
+
+func (j journal) Append(records ...[]byte) error {
+	if !j.power.Load() {
+		return errDown
+	}
+	err := j.Journal.Append(records...)
+	if !j.power.Load() {
+		return errDown // written, but the caller gets no answer
+	}
+	return err
+}
+
+// crash cuts the power at an arbitrary moment and restarts the branch.
+func (b *branch) crash() error {
+	b.power.Store(false)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	_ = b.stop()
+	return b.start()
+}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport/load"
+	"github.com/coterie-go/coterie/transport/metrics"
+	"github.com/coterie-go/coterie/transport/sim"
+	"github.com/coterie-go/coterie/transport/sim/live"
+)
+
+// The objective: 95% of the writes succeed within 300 ms.
+const (
+	target      = 0.95
+	goodLatency = 300 * time.Millisecond
+)
+
+func (c *cluster) breakMinority(ctx context.Context) error {
+	length := *duration
+	if *short {
+		length = 4 * time.Second
+	}
+	leader := c.leader()
+	follower := (leader + 1) % len(ids)
+	fmt.Printf("\nRun 1: the leader %s is cut off, and later %s has a slow disk.\n", ids[leader], ids[follower])
+	slow := &sim.Disk{Sync: sim.Fixed(30 * time.Millisecond)}
+	report, err := c.experiment(ctx, "minority", length, sim.Schedule{
+		{At: length * 4 / 10, Duration: length / 4, Kind: sim.FaultPartition, Nodes: []coterie.NodeID{ids[leader]}},
+		{At: length * 7 / 10, Duration: length / 4, Kind: sim.FaultDisk, Nodes: []coterie.NodeID{ids[follower]}, Disk: slow},
+	})
+	if errors.Is(err, live.ErrUnhealthy) {
+		fmt.Println("The error budget stopped this run early, after a long election or on a busy machine:", err)
+	} else if err != nil {
+		return err
+	}
+	c.printSlowestCall()
+	return c.writeDiagram(report)
+}
+
+func (c *cluster) breakMajority(ctx context.Context) error {
+	const length = 20 * time.Second
+	fmt.Printf("\nRun 2: b and c are each cut off for %v, unless the error budget stops the run.\n", length)
+	_, err := c.experiment(ctx, "majority", length, sim.Schedule{
+		{Duration: length, Kind: sim.FaultPartition, Nodes: []coterie.NodeID{"b"}},
+		{Duration: length, Kind: sim.FaultPartition, Nodes: []coterie.NodeID{"c"}},
+	})
+	if !errors.Is(err, live.ErrUnhealthy) {
+		return errors.Join(errors.New("the error budget did not stop the run"), err)
+	}
+	fmt.Println("stopped:", err)
+	return nil
+}
+
+// experiment plays a schedule under load, with a fresh error budget.
+func (c *cluster) experiment(ctx context.Context, name string, length time.Duration, schedule sim.Schedule) (live.Report, error) {
+	var report live.Report
+	objective, err := metrics.NewObjective(target, time.Hour)
+	if err != nil {
+		return report, err
+	}
+	if err := metrics.Add(&c.set, "objective", metrics.Labels{"run": name}, objective.Metrics); err != nil {
+		return report, err
+	}
+	c.objective.Store(objective)
+
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() (err error) {
+		report, err = c.faults.Run(ctx, schedule)
+		return err
+	})
+	group.Go(func() error {
+		cfg := load.Config{Rate: 500, Duration: length, Timeout: time.Second, Progress: c.newTable(objective)}
+		_, err := load.Run(ctx, cfg, func(ctx context.Context) error {
+			start := time.Now()
+			err := c.client.write(ctx)
+			objective.Record(err == nil && time.Since(start) <= goodLatency)
+			return err
+		})
+		return err
+	})
+	err = group.Wait()
+	return report, err
+}
+
+// verify reads on every node. A node that is still cut off cannot answer.
+func (c *cluster) verify(ctx context.Context) error {
+	if left := c.faults.Active(); len(left) > 0 {
+		return fmt.Errorf("faults are left: %v", left)
+	}
+	for _, n := range c.nodes {
+		var missing []byte
+		err := retry(ctx, func(ctx context.Context) (err error) {
+			missing, err = n.raft.Read(ctx, c.client.acknowledged)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("node %s does not answer after the healing: %w", n.id, err)
+		}
+		if len(missing) > 0 {
+			return fmt.Errorf("node %s has lost %d acknowledged writes", n.id, len(missing)/keySize)
+		}
+	}
+	fmt.Printf("\nAll %d acknowledged writes are on every node, and no fault is left.\n", len(c.client.acknowledged)/keySize)
+	return nil
+}

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport/rpc"
+)
+
+const payments = 300 // at each of the two servers
+
+// fragile is a connection that is killed after some writes: before the request has left, or when its answer arrives. In
+// the second case the server has made the payment, but the client does not learn of it.
+type fragile struct {
+	net.Conn
+	left   int  // writes
+	answer bool // kill the answer, not the request
+	killed atomic.Bool
+}
+
+var errKilled = errors.New("killed")
+
+func (f *fragile) Write(b []byte) (int, error) {
+	if f.left--; f.left > 0 {
+		return f.Conn.Write(b)
+	}
+	f.killed.Store(true)
+	if f.answer {
+		return f.Conn.Write(b)
+	}
+	_ = f.Close()
+	return 0, errKilled
+}
+
+func (f *fragile) Read(b []byte) (int, error) {
+	n, err := f.Conn.Read(b)
+	if f.killed.Load() {
+		_ = f.Close()
+		return 0, errKilled
+	}
+	return n, err
+}
+
+// result counts the outcomes under one semantics.
+type result struct{ answered, unknown, refused, none, once, more int }
+
+func killed(ctx context.Context) error {
+	fmt.Printf("%d payments at each of two servers, whose connections are killed every few calls:\n\n", payments)
+	fmt.Printf("%-15s %9s %8s %9s | %8s %6s %6s\n", "semantics", "answered", "unknown", "not done", "not made", "once", "twice+")
+	for _, semantics := range []rpc.Semantics{rpc.Maybe, rpc.AtLeastOnce, rpc.AtMostOnce} {
+		var sum result
+		for range 2 {
+			if err := pay(ctx, semantics, &sum); err != nil {
+				return err
+			}
+		}
+		fmt.Printf("%-15v %9d %8d %9d | %8d %6d %6d\n", semantics, sum.answered, sum.unknown, sum.refused, sum.none, sum.once, sum.more)
+		if semantics != rpc.AtLeastOnce && sum.more > 0 {
+			return fmt.Errorf("%v: %d payments were made twice", semantics, sum.more)
+		}
+		if semantics == rpc.AtLeastOnce && sum.none > 0 {
+			return fmt.Errorf("%v: %d payments were not made", semantics, sum.none)
+		}
+		if semantics == rpc.AtMostOnce && sum.once != 2*payments {
+			return fmt.Errorf("%v: %d payments were made once", semantics, sum.once)
+		}
+	}
+	return nil
+}
+
+// pay makes all payments at a new server.
+func pay(ctx context.Context, semantics rpc.Semantics, sum *result) error {
+	b, err := openBank(rpc.ServerConfig{})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = b.server.Close() }()
+	dials := 0
+	client, err := rpc.NewClient(rpc.ClientConfig{
+		Options: rpc.Options{Semantics: semantics},
+		Dial: func(context.Context) (net.Conn, error) {
+			raw, err := net.Dial("tcp", b.addr)
+			dials++
+			return &fragile{Conn: raw, left: 4 + dials%5, answer: dials%2 == 0}, err
+		},
+		RetryRate: 1000, // half of the calls fail at first: retries need more than the usual budget
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = client.Close() }()
+	answers := make([]error, payments)
+	for i := range payments {
+		_, answers[i] = rpc.Call[int, string](ctx, client, "pay", i)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, err := range answers {
+		switch {
+		case err == nil:
+			sum.answered++
+		case errors.Is(err, coterie.ErrUnknownOutcome):
+			sum.unknown++
+		default:
+			sum.refused++
+		}
+		switch b.made[i] {
+		case 0:
+			sum.none++
+		case 1:
+			sum.once++
+		default:
+			sum.more++
+		}
+	}
+	return nil
+}
