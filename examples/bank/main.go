@@ -19,6 +19,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/txn/locking"
 	"github.com/coterie-go/coterie/txn/mvcc"
 	"github.com/coterie-go/coterie/txn/twophase"
 )
@@ -133,4 +134,26 @@ func (b *branch) sum(ctx context.Context) (total int, err error) {
 		return nil
 	})
 	return total, err
+}
+
+var cities = []coterie.NodeID{"lima", "oslo", "pune"}
+
+// addLocked is add for a store with locks.
+func addLocked(ctx context.Context, tx *locking.Tx, name string, amount int) error {
+	value, _, err := tx.GetForUpdate(ctx, name)
+	if err == nil {
+		value, err = changed(value, amount)
+	}
+	if err != nil {
+		return err
+	}
+	return tx.Put(ctx, name, value)
+}
+
+func readLocked(ctx context.Context, store *locking.Store, name string) (value []byte, err error) {
+	err = store.View(ctx, func(tx *locking.Tx) (err error) {
+		value, _, err = tx.Get(ctx, name)
+		return err
+	})
+	return value, err
 }

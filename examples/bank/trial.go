@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -79,4 +80,45 @@ func (b *branch) crash() error {
 	defer b.mu.Unlock()
 	_ = b.stop()
 	return b.start()
+}
+
+// patience is how long the others wait for a dead coordinator.
+const patience = 500 * time.Millisecond
+
+// outage is the death of one coordinator in the middle of a transfer. The coordinator never returns.
+type outage struct{ dead atomic.Bool }
+
+// coordinator returns the coordinator of a transfer. One client uses the doomed coordinator until its death.
+func (o *outage) coordinator(n int) string {
+	if n >= each/6 && n < each && !o.dead.Load() {
+		return "doomed"
+	}
+	return "healthy"
+}
+
+// run makes the transfers, and then sums the accounts. The function read returns an account once it is settled.
+func (o *outage) run(ctx context.Context, try attempt, read func(branch int, name string) ([]byte, error)) (t tally, err error) {
+	if err := load(ctx, len(cities), &t, try); err != nil {
+		return t, err
+	}
+	if o.dead.Load() {
+		t.crashes++
+	}
+	for i := range len(cities) * accounts {
+		value, err := read(i/accounts, account(i%accounts))
+		balance, malformed := balanceOf(value)
+		if err = errors.Join(err, malformed); err != nil {
+			return t, err
+		}
+		t.before, t.after = t.before+opening, t.after+balance
+	}
+	return t, nil
+}
+
+// poll waits for a condition that has no event.
+func poll(ctx context.Context, holds func() bool) error {
+	for !holds() && ctx.Err() == nil {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return ctx.Err()
 }

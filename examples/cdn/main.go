@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -124,3 +125,10 @@ func (c *cdn) prepare(ctx context.Context, ids []coterie.NodeID) error {
 	c.site.pushed += c.site.origin.requests.Load() - before
 	return err
 }
+
+type page struct {
+	Path    string
+	Version int
+}
+
+func pathOf(number int) string { return "/" + strconv.Itoa(number) }

@@ -193,3 +193,10 @@ func (j *judge) page(name string, d consistency.Drawing) (err error) {
 	fmt.Fprintf(&j.text, "  picture: %s\n\n", path)
 	return d.WriteHTML(f)
 }
+
+type (
+	access  = consistency.Access[string]
+	answer  = consistency.Answer[string]
+	history = consistency.History[access, answer]
+	model   = consistency.Model[string, access, answer]
+)

@@ -21,9 +21,12 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/leased"
 )
@@ -137,4 +140,14 @@ func (w *worker) write(token uint64, value int) error {
 		return lock.ErrStale
 	}
 	return fmt.Errorf("write: %s", resp.Status)
+}
+
+// dial connects to the replicas from another process.
+func dial(ctx context.Context, replicas []string) (coterie.Replica, error) {
+	addrs := map[coterie.NodeID]string{}
+	for _, r := range replicas {
+		id, addr, _ := strings.Cut(r, "=")
+		addrs[coterie.NodeID(id)] = addr
+	}
+	return consensus.Dial(ctx, consensus.ClientConfig{Addrs: addrs})
 }

@@ -124,9 +124,7 @@ func (c *cluster) leader(ctx context.Context) (coterie.NodeID, error) {
 				return id, nil
 			}
 		}
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
+		if sleep(ctx, 20*time.Millisecond) != nil {
 			return "", fmt.Errorf("no leader: %w", ctx.Err())
 		}
 	}

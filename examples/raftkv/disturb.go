@@ -118,9 +118,7 @@ func (l *load) reconfigure(ctx context.Context, change raft.Change, reached func
 		}
 		// If the change is already in progress, another request changes nothing or is refused.
 		last = l.ask(ctx, leader, "POST", "/members", change, nil)
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
+		if sleep(ctx, 20*time.Millisecond) != nil {
 			return errors.Join(ctx.Err(), last)
 		}
 	}
