@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/epaxos"
 	"github.com/coterie-go/coterie/consensus/vsr"
 	"github.com/coterie-go/coterie/consensus/zab"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -37,7 +38,7 @@ func consensusOfCores(
 			return replicas, err
 		}
 		driver, err := consensus.Start(core, consensus.Config{
-			StateMachine: raftNothing{}, Transport: network.Join(id), Journal: &host.MemoryJournal{}, Snapshots: &raftFiles{},
+			StateMachine: workload.Nothing{}, Transport: network.Join(id), Journal: &host.MemoryJournal{}, Snapshots: &raftFiles{},
 		})
 		if err != nil {
 			return replicas, err
@@ -48,7 +49,7 @@ func consensusOfCores(
 }
 
 // epaxosKeys is a state machine without state. Equal commands conflict.
-type epaxosKeys struct{ raftNothing }
+type epaxosKeys struct{ workload.Nothing }
 
 func (*epaxosKeys) Apply([]byte) []byte        { return nil }
 func (*epaxosKeys) Conflicts(a, b []byte) bool { return bytes.Equal(a, b) }
@@ -63,7 +64,7 @@ func BenchmarkEPaxos(b *testing.B) {
 func epaxosMeasure(b *testing.B, proposingReplicas, conflictPercent uint64) {
 	b.Helper()
 	ctx, network := context.Background(), transport.NewNetwork(transport.NetworkConfig{Direct: true})
-	peers := consensusVoters([]coterie.NodeID{"a", "b", "c"})
+	peers := workload.Voters([]coterie.NodeID{"a", "b", "c"})
 	var nodes []*epaxos.Node
 	for id := range peers {
 		node, err := epaxos.Start(epaxos.Config{

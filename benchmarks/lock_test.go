@@ -20,7 +20,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/lock"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/lock/leased"
 )
 
@@ -99,13 +99,7 @@ func lockCoterie(b *testing.B, callers int) (calls []func() error) {
 	took := time.Since(begin)
 	b.Cleanup(func() { b.ReportMetric(puts/took.Seconds(), "commits/s") })
 	for range callers {
-		calls = append(calls, func() error {
-			l, err := client.Acquire(ctx, "name", lock.Options{})
-			if err != nil {
-				return err
-			}
-			return l.Release(ctx)
-		})
+		calls = append(calls, func() error { return workload.Lock(ctx, client) })
 	}
 	return calls
 }

@@ -10,18 +10,9 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/txn/mvcc"
 )
-
-const mvccCallers = 16
-
-// mvccKey is one of a caller's own keys, or one of those that all share.
-func mvccKey(disjoint bool, caller, i int) string {
-	if disjoint {
-		return fmt.Sprintf("key-%02d-%03d", caller, i%500)
-	}
-	return fmt.Sprintf("key-%03d", i%500)
-}
 
 // mvccRun spreads b.N operations over the callers.
 func mvccRun(b *testing.B, f func(caller, i int) error) {
@@ -30,7 +21,7 @@ func mvccRun(b *testing.B, f func(caller, i int) error) {
 	b.ResetTimer()
 	var next atomic.Int64
 	var wg sync.WaitGroup
-	for c := range mvccCallers {
+	for c := range workload.StoreCallers {
 		wg.Go(func() {
 			for {
 				i := int(next.Add(1))
@@ -56,11 +47,11 @@ func BenchmarkMVCC(b *testing.B) {
 	for _, keys := range []string{"disjoint", "same"} {
 		disjoint := keys == "disjoint"
 		b.Run(fmt.Sprintf("op=txn/keys=%s/impl=coterie", keys), func(b *testing.B) {
-			s := mvccStore(b, disjoint)
+			s := workload.MVCC(b, disjoint)
 			mvccRun(b, func(c, i int) error {
 				return s.Update(ctx, func(tx *mvcc.Tx) error {
 					for j := range 2 {
-						key := mvccKey(disjoint, c, 7*i+j)
+						key := workload.StoreKey(disjoint, c, 7*i+j)
 						tx.Get(key)
 						if err := tx.Put(key, value); err != nil {
 							return err
@@ -76,7 +67,7 @@ func BenchmarkMVCC(b *testing.B) {
 				for {
 					err := db.Update(func(tx *badger.Txn) error {
 						for j := range 2 {
-							key := []byte(mvccKey(disjoint, c, 7*i+j))
+							key := []byte(workload.StoreKey(disjoint, c, 7*i+j))
 							if _, err := tx.Get(key); err != nil {
 								return err
 							}
@@ -92,9 +83,9 @@ func BenchmarkMVCC(b *testing.B) {
 				}
 			})
 		})
-		all := mvccAll(disjoint)
+		all := workload.StoreKeys(disjoint)
 		b.Run(fmt.Sprintf("op=read/keys=%s/impl=coterie", keys), func(b *testing.B) {
-			s := mvccStore(b, disjoint)
+			s := workload.MVCC(b, disjoint)
 			mvccRun(b, func(_, i int) error {
 				if _, ok := s.Get(all[i%len(all)]); !ok {
 					return errors.New("not found")
@@ -126,40 +117,6 @@ func BenchmarkMVCC(b *testing.B) {
 	}
 }
 
-func mvccAll(disjoint bool) (keys []string) {
-	callers := 1
-	if disjoint {
-		callers = mvccCallers
-	}
-	for c := range callers {
-		for i := range 500 {
-			keys = append(keys, mvccKey(disjoint, c, i))
-		}
-	}
-	return keys
-}
-
-func mvccStore(b *testing.B, disjoint bool) *mvcc.Store {
-	b.Helper()
-	s, err := mvcc.Open(mvcc.Config{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = s.Close() })
-	err = s.Update(context.Background(), func(tx *mvcc.Tx) error {
-		for _, key := range mvccAll(disjoint) {
-			if err := tx.Put(key, make([]byte, 16)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		b.Fatal(err)
-	}
-	return s
-}
-
 func mvccBadger(b *testing.B, disjoint bool) *badger.DB {
 	b.Helper()
 	db, err := badger.Open(badger.DefaultOptions("").WithInMemory(true).WithLogger(nil))
@@ -168,7 +125,7 @@ func mvccBadger(b *testing.B, disjoint bool) *badger.DB {
 	}
 	b.Cleanup(func() { _ = db.Close() })
 	batch := db.NewWriteBatch()
-	for _, key := range mvccAll(disjoint) {
+	for _, key := range workload.StoreKeys(disjoint) {
 		if err := batch.Set([]byte(key), make([]byte, 16)); err != nil {
 			b.Fatal(err)
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -134,16 +134,6 @@ func raftCPU() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// raftNothing is a state machine that does nothing.
-type raftNothing struct{}
-
-func (raftNothing) Apply(coterie.Entry) []byte   { return nil }
-func (raftNothing) Query([]byte) ([]byte, error) { return nil, nil }
-func (raftNothing) Snapshot() (func(io.Writer) error, error) {
-	return func(io.Writer) error { return nil }, nil
-}
-func (raftNothing) Restore(io.Reader) error { return nil }
-
 type raftFiles = host.MemorySnapshots
 
 func raftCoterieMemory(b *testing.B) raftCluster { return raftCoterie(b, "", nil).raftCluster }
@@ -166,7 +156,7 @@ func raftCoterie(b *testing.B, dir string, change func(*raft.Config)) *raftNodes
 	r := &raftNodes{}
 	var logs []*wal.Log
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
-		cfg := raft.Config{ID: id, Voters: voters, StateMachine: raftNothing{}, Transport: network.Join(id), Snapshots: &raftFiles{}}
+		cfg := raft.Config{ID: id, Voters: voters, StateMachine: workload.Nothing{}, Transport: network.Join(id), Snapshots: &raftFiles{}}
 		if dir == "" {
 			cfg.Journal = &host.MemoryJournal{}
 		} else {

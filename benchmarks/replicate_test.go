@@ -3,11 +3,8 @@ package benchmarks
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,29 +13,20 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/replication/wal"
-	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/internal/workload"
 )
-
-// replicateGroup is three nodes in one process that keep copies of one set of keys, each with a journal that syncs its
-// disk. Clients are numbered from 0; which node serves which client is the group's own affair.
-type replicateGroup struct {
-	write func(client int, key, value []byte) error // returns when the write is acknowledged
-	read  func(client int, key []byte) error        // sees every write acknowledged before; nil in a mode that only writes
-	close func()
-}
 
 // replicateModes are the ways to keep copies. One operation in so many is a write, the others read. A mode without a
 // start is measured on raft alone.
 var replicateModes = []struct {
 	name   string
 	writes int
-	start  func(b *testing.B, dir string) replicateGroup
+	start  func(b *testing.B, dir string) workload.Group
 }{
-	{"sync", 1, replicateSync},
-	{"chain", 1, replicateChain},
-	{"craq", 20, replicateChain},
-	{"leaderless", 1, replicateLeaderless},
+	{"sync", 1, workload.PrimaryBackup},
+	{"chain", 1, workload.Chain},
+	{"craq", 20, workload.Chain},
+	{"leaderless", 1, workload.Leaderless},
 }
 
 const (
@@ -56,7 +44,7 @@ func BenchmarkReplicate(b *testing.B) {
 	for _, mode := range replicateModes {
 		for _, impl := range []struct {
 			name  string
-			start func(b *testing.B, dir string) replicateGroup
+			start func(b *testing.B, dir string) workload.Group
 		}{{"coterie", mode.start}, {"raft", replicateRaft}} {
 			if impl.start == nil {
 				continue
@@ -66,7 +54,7 @@ func BenchmarkReplicate(b *testing.B) {
 					b.Skip("takes longer than 2 s")
 				}
 				g := impl.start(b, b.TempDir())
-				defer g.close()
+				defer g.Close()
 				replicateLoop(b, g, mode.writes)
 			})
 		}
@@ -74,10 +62,10 @@ func BenchmarkReplicate(b *testing.B) {
 }
 
 // replicateLoop has each client do one operation after the other, b.N in all.
-func replicateLoop(b *testing.B, g replicateGroup, writes int) {
+func replicateLoop(b *testing.B, g workload.Group, writes int) {
 	value := bytes.Repeat([]byte("x"), 16)
 	for i := range replicateKeys / 8 { // until everything is warm
-		if err := g.write(i%replicateClients, replicateKey(uint64(i)), value); err != nil {
+		if err := g.Write(i%replicateClients, workload.GroupKey(uint64(i)), value); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -92,14 +80,14 @@ func replicateLoop(b *testing.B, g replicateGroup, writes int) {
 			mine := make([]time.Duration, 0, b.N/replicateClients+16)
 			defer func() { samples[client] = mine }()
 			for i := next.Add(1); i <= int64(b.N); i = next.Add(1) {
-				key := replicateKey(uint64(i) * 0x9e3779b97f4a7c15 >> 54) // the upper bits are spread evenly
+				key := workload.GroupKey(uint64(i) * 0x9e3779b97f4a7c15 >> 54) // the upper bits are spread evenly
 				begin := time.Now()
 				reads := writes > 1 && i%int64(writes) != 0
 				var err error
 				if reads {
-					err = g.read(client, key)
+					err = g.Read(client, key)
 				} else {
-					err = g.write(client, key, value)
+					err = g.Write(client, key, value)
 				}
 				if err != nil {
 					b.Error(err)
@@ -122,79 +110,15 @@ func replicateLoop(b *testing.B, g replicateGroup, writes int) {
 	}
 }
 
-func replicateKey(i uint64) []byte {
-	return binary.BigEndian.AppendUint64(make([]byte, 0, 8), i)
-}
-
-// replicateIDs are the nodes of a group, as the first parts of their journals' paths too.
-var replicateIDs = []coterie.NodeID{"a", "b", "c"}
-
-// replicateNetwork joins the nodes of a group: the same for every mode and impl.
-func replicateNetwork() *transport.Network {
-	return transport.NewNetwork(transport.NetworkConfig{Direct: true})
-}
-
-// replicateJournal opens a node's journal, which syncs: the same for every mode and impl. It is closed at the end of
-// the benchmark, after the group.
-func replicateJournal(b *testing.B, dir string, id coterie.NodeID) *wal.Log {
-	b.Helper()
-	log, err := wal.Open(wal.Config{Dir: filepath.Join(dir, string(id)), Owner: id})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = log.Close() })
-	return log
-}
-
-// replicateMap is a state machine of keys of 8 bytes: a command is a key and its value, a query is a key.
-type replicateMap map[[8]byte][]byte
-
-func (m replicateMap) Apply(e coterie.Entry) []byte {
-	m[[8]byte(e.Command)] = e.Command[8:]
-	return nil
-}
-
-func (m replicateMap) Query(query []byte) ([]byte, error) { return m[[8]byte(query)], nil }
-
-func (m replicateMap) Snapshot() (func(io.Writer) error, error) {
-	var frozen []byte
-	for k, v := range m {
-		frozen = append(append(frozen, k[:]...), v[:16]...)
-	}
-	return func(w io.Writer) error {
-		_, err := w.Write(frozen)
-		return err
-	}, nil
-}
-
-func (m replicateMap) Restore(r io.Reader) error {
-	clear(m)
-	for {
-		var b [24]byte
-		if _, err := io.ReadFull(r, b[:]); err != nil {
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
-			return err
-		}
-		m[[8]byte(b[:8])] = bytes.Clone(b[8:])
-	}
-}
-
-// replicateCommand is the command that sets a key.
-func replicateCommand(key, value []byte) []byte {
-	return append(append(make([]byte, 0, len(key)+len(value)), key...), value...)
-}
-
 // replicateRaft writes and reads at the leader, which serves a linearizable read by one round of heartbeats.
-func replicateRaft(b *testing.B, dir string) replicateGroup {
+func replicateRaft(b *testing.B, dir string) workload.Group {
 	b.Helper()
-	network := replicateNetwork()
+	network := workload.GroupNetwork()
 	r := &raftNodes{}
-	for _, id := range replicateIDs {
+	for _, id := range workload.GroupIDs {
 		n, err := raft.Start(raft.Config{
-			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: replicateMap{},
-			Transport: network.Join(id), Journal: replicateJournal(b, dir, id), Snapshots: &raftFiles{},
+			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: workload.GroupMap{},
+			Transport: network.Join(id), Journal: workload.GroupJournal(b, dir, id), Snapshots: &raftFiles{},
 		})
 		if err != nil {
 			b.Fatal(err)
@@ -212,20 +136,20 @@ func replicateRaft(b *testing.B, dir string) replicateGroup {
 			r.leader.Store(r.find())
 		}
 	}
-	return replicateGroup{
-		write: func(_ int, key, value []byte) error {
+	return workload.Group{
+		Write: func(_ int, key, value []byte) error {
 			return atLeader(func(n *raft.Node) error {
-				_, err := n.Propose(ctx, replicateCommand(key, value))
+				_, err := n.Propose(ctx, workload.GroupCommand(key, value))
 				return err
 			})
 		},
-		read: func(_ int, key []byte) error {
+		Read: func(_ int, key []byte) error {
 			return atLeader(func(n *raft.Node) error {
 				_, err := n.Read(ctx, key)
 				return err
 			})
 		},
-		close: func() {
+		Close: func() {
 			for _, n := range r.nodes {
 				if err := n.Close(); err != nil {
 					b.Error(err)

@@ -9,48 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/txn/locking"
 	"github.com/coterie-go/coterie/txn/mvcc"
 )
-
-// txnReadWrite is a transaction that reads each key, does some work, and writes the key.
-type txnReadWrite func(work func(), keys ...string) error
-
-func txnOnMVCC(b *testing.B) txnReadWrite {
-	s, value := mvccStore(b, true), make([]byte, 16)
-	return func(work func(), keys ...string) error {
-		return s.Update(context.Background(), func(tx *mvcc.Tx) (err error) {
-			for _, key := range keys {
-				tx.Get(key)
-				work()
-				err = errors.Join(err, tx.Put(key, value))
-			}
-			return err
-		})
-	}
-}
-
-func txnOnLocking(policy locking.Policy) func(*testing.B) txnReadWrite {
-	return func(b *testing.B) txnReadWrite {
-		ctx, value := context.Background(), make([]byte, 16)
-		s, err := locking.Open(locking.Config{Policy: policy})
-		if err != nil {
-			b.Fatal(err)
-		}
-		return func(work func(), keys ...string) error {
-			return s.Update(ctx, func(tx *locking.Tx) (err error) {
-				for _, key := range keys {
-					if _, _, err := tx.GetForUpdate(ctx, key); err != nil {
-						return err
-					}
-					work()
-					err = errors.Join(err, tx.Put(ctx, key, value))
-				}
-				return err
-			})
-		}
-	}
-}
 
 // BenchmarkLocking runs 16 callers in memory. With keys=disjoint a transaction has two reads and two writes. With
 // keys=hot all callers change one key, and compute for 100 us between the read and the write. The computation runs in
@@ -58,11 +20,13 @@ func txnOnLocking(policy locking.Policy) func(*testing.B) txnReadWrite {
 func BenchmarkLocking(b *testing.B) {
 	for _, impl := range []struct {
 		name string
-		open func(*testing.B) txnReadWrite
-	}{{"coterie", txnOnLocking(locking.WoundWait)}, {"coterie-detect", txnOnLocking(locking.Detect)}, {"mvcc", txnOnMVCC}} {
+		open func(*testing.B) workload.ReadWrite
+	}{{"coterie", workload.OnLocking(locking.WoundWait)}, {"coterie-detect", workload.OnLocking(locking.Detect)}, {"mvcc", workload.OnMVCC}} {
 		b.Run("keys=disjoint/impl="+impl.name, func(b *testing.B) {
 			update := impl.open(b)
-			mvccRun(b, func(c, i int) error { return update(func() {}, mvccKey(true, c, 7*i), mvccKey(true, c, 7*i+1)) })
+			mvccRun(b, func(c, i int) error {
+				return update(func() {}, workload.StoreKey(true, c, 7*i), workload.StoreKey(true, c, 7*i+1))
+			})
 		})
 		for _, pieces := range []int{1, 10} {
 			b.Run(fmt.Sprintf("keys=hot/pieces=%d/impl=%s", pieces, impl.name), func(b *testing.B) {
@@ -88,7 +52,7 @@ func txnCompute(pieces int) {
 
 // BenchmarkReadAt reads keys in one read-only transaction, with nothing prepared. The rows impl=view use Store.View.
 func BenchmarkReadAt(b *testing.B) {
-	ctx, keys := context.Background(), mvccAll(false)
+	ctx, keys := context.Background(), workload.StoreKeys(false)
 	s, err := mvcc.Open(mvcc.Config{History: time.Minute, Level: mvcc.Snapshot})
 	if err != nil {
 		b.Fatal(err)

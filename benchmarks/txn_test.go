@@ -16,129 +16,15 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/replication/wal"
-	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/paxoscommit"
 	"github.com/coterie-go/coterie/txn/saga"
-	"github.com/coterie-go/coterie/txn/twophase"
 )
 
-// txnParticipants is how many nodes take part in each transaction.
-const txnParticipants = 4
-
-// txnCell is a resource in memory: each transaction reads and writes one counter of its client's.
-type txnCell struct {
-	mu      sync.Mutex
-	values  map[int]uint64
-	pending map[txn.ID]int
-	redo    coterie.Journal // if not nil, Prepare notes its writes there
-}
-
-func (c *txnCell) Add(id txn.ID, key int) {
-	c.mu.Lock()
-	c.pending[id] = key
-	c.mu.Unlock()
-}
-
-func (c *txnCell) Prepare(_ context.Context, id txn.ID) (txn.Vote, error) {
-	c.mu.Lock()
-	key, ok := c.pending[id]
-	value := c.values[key] + 1
-	c.mu.Unlock()
-	if !ok {
-		return txn.No, txn.ErrUnknown
-	}
-	if c.redo != nil {
-		record := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(id), uint64(key)), value)
-		if err := c.redo.Append(record); err != nil {
-			return txn.No, err
-		}
-	}
-	return txn.Yes, nil
-}
-
-func (c *txnCell) Commit(_ context.Context, id txn.ID) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if key, ok := c.pending[id]; ok {
-		c.values[key]++
-		delete(c.pending, id)
-	}
-	return nil
-}
-
-func (c *txnCell) Abort(_ context.Context, id txn.ID) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.pending, id)
-	return nil
-}
-
-// txnOpenLog opens a log of its own for a node.
-func txnOpenLog(b *testing.B, dir string) *wal.Log {
-	b.Helper()
-	log, err := wal.Open(wal.Config{Dir: dir})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = log.Close() })
-	return log
-}
-
-// txnNode is a node of either commit protocol.
-type txnNode interface {
-	Run(ctx context.Context, participants []coterie.NodeID, work func(context.Context, txn.ID) error) error
-	Close() error
-}
-
-type txnProtocol func(coterie.Transport, coterie.Journal, txn.Participant) (txnNode, error)
-
-func txnTwoPhase(t coterie.Transport, j coterie.Journal, r txn.Participant) (txnNode, error) {
-	return twophase.Start(twophase.Config{ID: t.LocalID(), Transport: t, Journal: j, Resource: r})
-}
-
-func txnPaxos(t coterie.Transport, j coterie.Journal, r txn.Participant) (txnNode, error) {
+func txnPaxos(t coterie.Transport, j coterie.Journal, r txn.Participant) (workload.CommitNode, error) {
 	acceptors := []coterie.NodeID{"c", "p0", "p1"}
 	return paxoscommit.Start(paxoscommit.Config{ID: t.LocalID(), Acceptors: acceptors, Transport: t, Journal: j, Resource: r})
-}
-
-// txnCoterie is a coordinator and four participants, each with a log of its own. With redo the resources note their writes
-// in a stream of their node's log before they vote; else they are in memory, and what is durable is votes and decisions.
-func txnCoterie(start txnProtocol, redo bool) func(b *testing.B) func(client int) error {
-	return func(b *testing.B) func(client int) error {
-		net := transport.NewNetwork(transport.NetworkConfig{Direct: true})
-		dir := b.TempDir()
-		var members []coterie.NodeID
-		var cells []*txnCell
-		for i := range txnParticipants {
-			id := coterie.NodeID("p" + strconv.Itoa(i))
-			log := txnOpenLog(b, filepath.Join(dir, string(id)))
-			cell := &txnCell{values: map[int]uint64{}, pending: map[txn.ID]int{}}
-			if redo {
-				cell.redo = log.Stream("redo")
-			}
-			n, err := start(net.Join(id), log.Stream("votes"), cell)
-			if err != nil {
-				b.Fatal(err)
-			}
-			b.Cleanup(func() { _ = n.Close() })
-			members, cells = append(members, id), append(cells, cell)
-		}
-		c, err := start(net.Join("c"), txnOpenLog(b, filepath.Join(dir, "c")), nil)
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { _ = c.Close() })
-		return func(client int) error {
-			return c.Run(context.Background(), members, func(_ context.Context, id txn.ID) error {
-				for _, cell := range cells {
-					cell.Add(id, client)
-				}
-				return nil
-			})
-		}
-	}
 }
 
 // txnDisk writes records of 64 bytes into a file whose blocks are there, and syncs once for all that wait.
@@ -194,16 +80,16 @@ func txnNewDisk(b *testing.B, name string) *txnDisk {
 // syncs and answers, then a sync at the coordinator. Nothing is checked, nothing can be recovered.
 func txnFloor(b *testing.B) func(client int) error {
 	dir := b.TempDir()
-	disks := make([]*txnDisk, txnParticipants+1)
+	disks := make([]*txnDisk, workload.Participants+1)
 	for i := range disks {
 		disks[i] = txnNewDisk(b, filepath.Join(dir, strconv.Itoa(i)))
 	}
 	return func(int) error {
-		votes := make(chan error, txnParticipants)
+		votes := make(chan error, workload.Participants)
 		for _, d := range disks[1:] {
 			d.requests <- votes
 		}
-		for range txnParticipants {
+		for range workload.Participants {
 			if err := <-votes; err != nil {
 				return err
 			}
@@ -279,8 +165,8 @@ func BenchmarkTwoPhase(b *testing.B) {
 		name  string
 		start func(b *testing.B) func(client int) error
 	}{
-		{"coterie", txnCoterie(txnTwoPhase, false)}, {"coterie-redo", txnCoterie(txnTwoPhase, true)},
-		{"paxoscommit", txnCoterie(txnPaxos, false)}, {"floor", txnFloor}, {"badger", txnBadger},
+		{"coterie", workload.Commits(workload.TwoPhase, false)}, {"coterie-redo", workload.Commits(workload.TwoPhase, true)},
+		{"paxoscommit", workload.Commits(txnPaxos, false)}, {"floor", txnFloor}, {"badger", txnBadger},
 	}
 	for _, clients := range []int{1, 16, 512} {
 		for _, impl := range impls {
@@ -296,17 +182,10 @@ func BenchmarkTwoPhase(b *testing.B) {
 // saga, shared by the sagas that run at the same time.
 func BenchmarkSaga(b *testing.B) {
 	const steps = 4
-	definition := saga.Definition{Name: "bench"}
-	for i := range steps {
-		definition.Steps = append(definition.Steps, saga.Step{
-			Name: strconv.Itoa(i),
-			Do:   func(context.Context, saga.Call) ([]byte, error) { return nil, nil },
-			Undo: func(context.Context, saga.Call) error { return nil },
-		})
-	}
+	definition := workload.Saga(steps)
 	for _, clients := range []int{1, 16, 512} {
 		b.Run(fmt.Sprintf("clients=%d/impl=coterie", clients), func(b *testing.B) {
-			e, err := saga.Start(saga.Config{Journal: txnOpenLog(b, b.TempDir()), Definitions: []saga.Definition{definition}})
+			e, err := saga.Start(saga.Config{Journal: workload.TxnLog(b, b.TempDir()), Definitions: []saga.Definition{definition}})
 			if err != nil {
 				b.Fatal(err)
 			}

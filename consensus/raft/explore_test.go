@@ -180,6 +180,9 @@ func TestEveryRunOfAnElectionAndAProposalWithACrash(t *testing.T) {
 
 // The model reads unexported fields, so this row cannot stand in the module benchmarks.
 func BenchmarkExplore(b *testing.B) {
+	if !testsize.Soak() {
+		b.Skip("set COTERIE_SOAK=1 to explore")
+	}
 	m := twoElections()
 	if !testing.Short() {
 		m.Crashes = 1

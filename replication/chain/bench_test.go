@@ -1,0 +1,12 @@
+package chain_test
+
+import (
+	"testing"
+
+	"github.com/coterie-go/coterie/internal/workload"
+)
+
+// One operation is a write or a read of 16 bytes on three nodes that sync their disks.
+func BenchmarkGroup(b *testing.B) {
+	workload.Chain(b, b.TempDir()).Measure(b)
+}

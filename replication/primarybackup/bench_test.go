@@ -1,0 +1,12 @@
+package primarybackup_test
+
+import (
+	"testing"
+
+	"github.com/coterie-go/coterie/internal/workload"
+)
+
+// One operation is a write or a read of 16 bytes on three nodes that sync their disks.
+func BenchmarkGroup(b *testing.B) {
+	workload.PrimaryBackup(b, b.TempDir()).Measure(b)
+}
