@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/dgraph-io/badger/v4"
@@ -17,25 +16,7 @@ import (
 // mvccRun spreads b.N operations over the callers.
 func mvccRun(b *testing.B, f func(caller, i int) error) {
 	b.Helper()
-	b.ReportAllocs()
-	b.ResetTimer()
-	var next atomic.Int64
-	var wg sync.WaitGroup
-	for c := range workload.StoreCallers {
-		wg.Go(func() {
-			for {
-				i := int(next.Add(1))
-				if i > b.N {
-					return
-				}
-				if err := f(c, i); err != nil {
-					b.Error(err)
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
+	workload.Run(b, workload.StoreCallers, f)
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "txns/s")
 }
 

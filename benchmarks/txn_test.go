@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -126,34 +124,16 @@ func txnBadger(b *testing.B) func(client int) error {
 // txnRun makes b.N calls from so many clients, and reports how many a second and how long the median took.
 func txnRun(b *testing.B, clients int, unit string, each int, call func(client, n int) error) {
 	b.Helper()
-	var next atomic.Int64
 	took := make([][]time.Duration, clients)
-	var wg sync.WaitGroup
-	b.ReportAllocs()
-	b.ResetTimer()
-	begun := time.Now()
-	for client := range clients {
-		wg.Go(func() {
-			for {
-				n := int(next.Add(1))
-				if n > b.N {
-					return
-				}
-				at := time.Now()
-				if err := call(client, n); err != nil {
-					b.Error(err)
-					return
-				}
-				took[client] = append(took[client], time.Since(at))
-			}
-		})
-	}
-	wg.Wait()
-	elapsed := time.Since(begun)
-	b.StopTimer()
+	workload.Run(b, clients, func(client, n int) error {
+		at := time.Now()
+		err := call(client, n)
+		took[client] = append(took[client], time.Since(at))
+		return err
+	})
 	all := slices.Concat(took...)
 	slices.Sort(all)
-	b.ReportMetric(float64(b.N*each)/elapsed.Seconds(), unit)
+	b.ReportMetric(float64(b.N*each)/b.Elapsed().Seconds(), unit)
 	b.ReportMetric(float64(all[len(all)/2].Nanoseconds())/1e3, "p50-us")
 }
 
