@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -469,6 +470,10 @@ func (discard) Close() error                    { return nil }
 type nothing struct{ coterie.StateMachine }
 
 func (nothing) Apply(coterie.Entry) []byte { return nil }
+
+func (nothing) Snapshot() (func(io.Writer) error, error) {
+	return func(io.Writer) error { return nil }, nil
+}
 
 // A lease must hold when a read is asked, not when the host last read its clock: the process may have been paused
 // between the two, for longer than the lease.
