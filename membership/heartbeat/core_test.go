@@ -25,14 +25,14 @@ func ids(n int) (all []coterie.NodeID) {
 	return all
 }
 
-func newWorld(t *testing.T, n int, ring bool, cfg sim.Config) *sim.World {
-	t.Helper()
+func newWorld(tb testing.TB, n int, ring bool, cfg sim.Config) *sim.World {
+	tb.Helper()
 	w, err := sim.New(cfg)
-	require.NoError(t, err)
+	require.NoError(tb, err)
 	for i, id := range ids(n) {
-		require.NoError(t, w.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
+		require.NoError(tb, w.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
 			core, err := NewCore(Config{ID: id, Members: ids(n), Ring: ring, Seed: cfg.Seed*1e6 + uint64(i)*1000 + incarnation})
-			require.NoError(t, err)
+			require.NoError(tb, err)
 			return core, nil
 		}}))
 	}
