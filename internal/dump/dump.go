@@ -70,6 +70,18 @@ func Check(r io.Reader, kind string) error {
 	return err
 }
 
+// Through returns the Through in the header of r. It returns 0 if r is not a dump.
+func Through(r io.Reader) (uint64, error) {
+	begin, err := io.ReadAll(io.LimitReader(r, FrameBytes))
+	frames := wire.NewReader(begin)
+	header := wire.NewReader(frames.Bytes())
+	version, _, since, through := header.Byte(), header.Bytes(), header.Uvarint(), header.Uvarint()
+	if dump := header.Done() == nil && since == 0 && (version == format || version == formatTagged); !dump {
+		through = 0
+	}
+	return through, err
+}
+
 // Read passes each frame of a chain to f, which must copy the bytes that it keeps. It also passes the empty frame that ends each dump.
 // The function f reads the whole frame, and refuses it by Fail. Read returns the last header.
 func Read(r io.Reader, kind string, f func(h Header, frame *wire.Reader)) (h Header, err error) {

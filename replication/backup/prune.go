@@ -57,7 +57,6 @@ func (s *Set) obsolete(ctx context.Context, keep int, old func(taken time.Time) 
 		return nil, err
 	}
 	seen := map[string]bool{}
-	var oldest ID // of the backups that remain
 	for i, id := range slices.Backward(ids) {
 		needed := i >= len(ids)-keep
 		m, err := s.readManifest(ctx, id)
@@ -78,7 +77,6 @@ func (s *Set) obsolete(ctx context.Context, keep int, old func(taken time.Time) 
 			names = append(names, id.file())
 			continue
 		}
-		oldest = id
 		for _, c := range m.groups {
 			for _, p := range c.parts {
 				delete(unused, p.file())
@@ -86,11 +84,5 @@ func (s *Set) obsolete(ctx context.Context, keep int, old func(taken time.Time) 
 		}
 	}
 	slices.Reverse(names)
-	notes, err := s.notes()
-	for _, n := range notes {
-		if n.newest < oldest {
-			names = append(names, n.file())
-		}
-	}
-	return append(names, sortedNames(unused)...), err
+	return append(names, sortedNames(unused)...), nil
 }

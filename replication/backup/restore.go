@@ -40,16 +40,13 @@ func (s *Set) verify(ctx context.Context, group string, c chain) error {
 // Restore verifies the named groups of a backup, and restores them in the order of their names. Restore groups that
 // share transactions from the same backup. If a target fails, the earlier groups stay restored: call Restore for the rest.
 //
-// The gap is [DefaultGap], plus one for each microsecond since the backup. It covers a store that gives out a million
-// numbers a second, and an earlier restore of this backup. Restore refuses a backup that is over a minute ahead of this
-// machine's clock, because its age is then unknown.
+// The gap is at least [DefaultGap], plus one for each microsecond since the backup. It covers a store that gives out a
+// million numbers a second. Restore refuses a backup that is over a minute ahead of this machine's clock, because its
+// age is then unknown.
 //
-// If the set has newer backups, Restore leaves an empty file *.restored. The gaps of those backups then count from the
-// older backup too. A read-only or full disk gets no such file, and [Set.RestoreWithGap] leaves none. After such a
-// restore, give a newer backup a gap of your own: count the microseconds since the older backup.
-//
-// Two more cases need a gap of your own. The former store has taken this backup after another store was restored: count
-// from the backup of that restore. Or the lost store has had several restores since this backup: exceed the sum of their gaps.
+// The gap also covers the stores of earlier restores from this set, whichever backups they took. For that the set keeps
+// one empty file *.restored for each group. A read-only or full disk gets no such file, and a copy of the set lacks the
+// later ones. After a restore from there, give [Set.RestoreWithGap] a gap that exceeds the lost store's numbers.
 func (s *Set) Restore(ctx context.Context, id ID, into Into) error {
 	return s.RestoreWithGap(ctx, id, into, 0)
 }
@@ -69,12 +66,8 @@ func (s *Set) RestoreWithGap(ctx context.Context, id ID, into Into, gap uint64) 
 	if err != nil {
 		return err
 	}
-	var since time.Time
-	if gap == 0 {
-		if since, err = s.gapStart(id, m.taken); err != nil {
-			return err
-		}
-		gap = DefaultGap + uint64(max(0, time.Since(since).Microseconds()))
+	if ahead := time.Until(m.taken); gap == 0 && ahead > time.Minute {
+		return fmt.Errorf("backup: this clock is %v behind backup %d; set the clock, or give RestoreWithGap a gap", ahead, id)
 	}
 	for _, group := range sortedNames(into) {
 		if _, ok := m.groups[group]; !ok {
@@ -84,17 +77,33 @@ func (s *Set) RestoreWithGap(ctx context.Context, id ID, into Into, gap uint64) 
 			return err
 		}
 	}
-	if !since.IsZero() {
-		s.leaveNote(id, since)
-	}
 	for _, group := range sortedNames(into) {
-		c := m.groups[group]
-		restore := func(r io.Reader) error { return into[group].Restore(ctx, r, gap) }
-		if err := s.read(ctx, group, c, s.tally(group, Restoring, c.size()), restore); err != nil {
+		if err := s.restore(ctx, m, group, into[group], gap); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// restore leaves its note first, because a target that fails or crashes may have taken the backup.
+func (s *Set) restore(ctx context.Context, m manifest, group string, target Target, gap uint64) error {
+	p, err := s.plan(ctx, m, group, target, gap)
+	if err != nil {
+		return err
+	}
+	noted := p.highest && s.leaveNote(p.note)
+	c := m.groups[group]
+	err = s.read(ctx, group, c, s.tally(group, Restoring, c.size()), func(r io.Reader) error { return target.Restore(ctx, r, p.gap) })
+	// A note that cannot be removed only makes later gaps larger.
+	switch {
+	case noted && err == nil:
+		for _, n := range p.replaces {
+			_ = s.files.Remove(n.file())
+		}
+	case noted && (errors.Is(err, ErrNotEmpty) || errors.Is(err, coterie.ErrTooLarge)):
+		_ = s.files.Remove(p.file())
+	}
+	return err
 }
 
 func (s *Set) check(ctx context.Context, group string, c chain, target Target) error {

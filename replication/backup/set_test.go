@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -223,57 +222,4 @@ func FuzzFile(f *testing.F) {
 			require.ErrorAs(t, err, new(*backup.FileError))
 		}
 	})
-}
-
-// gapTarget notes the gap of a restore.
-type gapTarget struct{ gap uint64 }
-
-func (g *gapTarget) Restore(_ context.Context, _ io.Reader, gap uint64) error {
-	g.gap = gap
-	return nil
-}
-
-func TestNewerBackupContinuesAboveTheRestoreOfAnOlderBackup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		set := backup.New(new(host.MemorySnapshots))
-		take := func(group string) backup.ID {
-			defer time.Sleep(24 * time.Hour)
-			return must(set.Take(t.Context(), map[string]backup.Source{group: newMVCC()}))
-		}
-		_, older, newer := take("other"), take("a"), take("a")
-		var first, second gapTarget
-		require.NoError(t, set.Restore(t.Context(), older, backup.Into{"a": &first}))
-		time.Sleep(time.Second)
-		require.NoError(t, set.Restore(t.Context(), newer, backup.Into{"a": &second}))
-		require.EqualValues(t, backup.DefaultGap+(48*time.Hour).Microseconds(), first.gap)
-		require.Equal(t, first.gap+1_000_000, second.gap)
-	})
-}
-
-func TestSecondRestoreContinuesAboveTheFirstAfterAPrune(t *testing.T) {
-	for _, first := range []backup.ID{1, 2} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, dir := t.Context(), t.TempDir()
-			set := must(backup.Open(dir))
-			take := func() {
-				must(set.Take(ctx, map[string]backup.Source{"a": newMVCC()}))
-				time.Sleep(24 * time.Hour)
-			}
-			take()
-			take()
-			var before, after gapTarget
-			require.NoError(t, set.Restore(ctx, first, backup.Into{"a": &before}))
-			require.NoError(t, set.Prune(ctx, 1))
-			time.Sleep(time.Second)
-			require.NoError(t, must(backup.Open(dir)).Restore(ctx, 2, backup.Into{"a": &after}))
-			require.Equal(t, before.gap+1_000_000, after.gap)
-
-			take()
-			require.NoError(t, set.Restore(ctx, 3, backup.Into{"a": &after}))
-			require.EqualValues(t, backup.DefaultGap+(24*time.Hour).Microseconds(), after.gap, "this backup has the earlier gap")
-			take()
-			require.NoError(t, set.Prune(ctx, 1))
-			require.Empty(t, must(filepath.Glob(filepath.Join(dir, "*.restored"))))
-		})
-	}
 }

@@ -49,7 +49,8 @@ type View interface {
 // Target is an empty store that takes a backup.
 type Target interface {
 	// Restore reads the output of one full Write, followed by the output of each later Write. The store's numbers
-	// continue at least gap above the numbers of the backup.
+	// continue at least gap above the numbers of the backup. The through of the store's later Views must be one of these
+	// numbers: it tells a Set which earlier gaps a backup contains.
 	Restore(ctx context.Context, r io.Reader, gap uint64) error
 }
 
