@@ -114,8 +114,14 @@ func (c *Core) converse(from coterie.NodeID, m *message) {
 // followIdentity takes the identity of the leader, once the leader has committed its newest configuration. The log alone does
 // not tell the identity: a snapshot or an old entry can name the cluster from before a recovery. A node that had data before
 // it met this leader waits until its log has the identity too.
+//
+// An empty node takes the identity only with its first entries, or with its snapshot. Until then the messages may be late
+// ones from before a recovery, which a transport has kept for a lost node of the same name.
 func (c *Core) followIdentity(m *message) {
-	if c.group() == 0 && m.group != 0 && m.commit >= m.epoch && (c.folder.lost != 0 || c.conf.Identity == m.group) {
+	if c.group() != 0 || m.group == 0 || m.commit < m.epoch || c.folder.lost == 0 && c.conf.Identity != m.group {
+		return
+	}
+	if c.offered = m.group; c.log.last() > 0 {
 		c.takeIdentity(m.group)
 	}
 }

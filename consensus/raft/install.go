@@ -24,6 +24,7 @@ type receiving struct {
 	base  base
 	pause instant // after an error nothing is written until then
 	epoch uint64
+	group uint64 // of the sender
 }
 
 // startFor returns the index after which a peer can get the log as entries.
@@ -232,7 +233,7 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 		return // only a witness can do without the data
 	}
 	r := &c.recv
-	r.from, r.epoch = from, m.epoch
+	r.from, r.epoch, r.group = from, m.epoch, m.group
 	if r.base.index != m.index || r.base.term != m.at || r.base.snapshot.Checksum != m.snap.Checksum ||
 		r.base.snapshot.Size != m.snap.Size {
 		if r.Writing() {
@@ -319,6 +320,9 @@ func (c *Core) install() {
 	c.recv = receiving{}
 	if c.wants(r.base.index) {
 		c.replaceLog(r.base)
+		if c.group() == 0 && r.group != 0 && r.group == c.offered {
+			c.takeIdentity(r.group)
+		}
 	} else {
 		c.retire(r.base.snapshot.Name)
 	}

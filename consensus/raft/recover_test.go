@@ -484,3 +484,43 @@ func TestForgottenFolderNeverAnswers(t *testing.T) {
 		require.Empty(t, find[consensus.ReadAt](b))
 	}
 }
+
+// TestLateMessagesOfTheFormerClusterBindNoEmptyNode: a transport may keep messages for a node that is down.
+func TestLateMessagesOfTheFormerClusterBindNoEmptyNode(t *testing.T) {
+	for _, snapshot := range []bool{false, true} {
+		g := newGroup(t, 3, nil)
+		a, c := g.elect("a"), g.nodes["c"]
+		g.commit("x")
+		a.peers.Renew()
+		a.ready()
+		queued := slices.DeleteFunc(slices.Clone(g.hello), func(m mail) bool { return m.to != "c" })
+		g.lose = func(m mail) bool {
+			if m.to == "c" && m.from != "c" {
+				queued = append(queued, m)
+			}
+			return m.to == "c" || m.from == "c"
+		}
+		g.commit("y")
+		if snapshot {
+			a.snapshot()
+		}
+		g.commit("z")
+		g.cut["b"], g.lose, g.cut["c"] = true, nil, true
+		g.advance(3 * testTimeout)
+		require.NoError(t, a.recover(1, "a"))
+
+		c.wipe()
+		c.cfg.Join = true
+		c.crash()
+		for _, m := range queued {
+			require.NoError(t, c.Step(g.now, m.from, m.payload))
+			c.ready()
+		}
+		g.cut["c"] = false
+		a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "c"}}})
+		require.NoError(t, a.await(2))
+		g.advance(testTimeout)
+		require.Equal(t, a.group(), c.group())
+		require.Equal(t, []string{"x", "y", "z"}, c.applied)
+	}
+}

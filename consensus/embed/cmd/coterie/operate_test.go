@@ -83,10 +83,6 @@ func TestRecoverFromALostMajority(t *testing.T) {
 		}
 		return r.code == 0, r
 	})
-	for _, n := range nodes[:2] { // step 4 of the manual
-		n.stop()
-		n.start(nodes)
-	}
 	nodes[2].start(nodes)
 	_, cluster := settled(t, nodes[:3]...)
 	assert.NotEqual(t, former, cluster)
