@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"runtime"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -316,33 +314,6 @@ func TestCallAgreesWithItsSystem(t *testing.T) {
 			rt.Fatalf("answered %v, %d under way", answered, c.under.Load())
 		}
 	})
-}
-
-func ExampleCall() {
-	versions := map[coterie.NodeID]int{"a": 3, "b": 4, "c": 4}
-	get := func(_ context.Context, id coterie.NodeID) (int, error) { return versions[id], nil }
-
-	nodes := quorum.Majority("a", "b", "c")
-	newest, err := quorum.Newest(quorum.Call(context.Background(), nodes, nil, get), cmp.Compare)
-	fmt.Println(newest, err)
-
-	down := func(context.Context, coterie.NodeID) (int, error) { return 0, errors.New("connection refused") }
-	_, err = quorum.Call(context.Background(), nodes, []coterie.NodeID{"a", "b"}, down).Wait()
-	fmt.Println(errors.Is(err, coterie.ErrNoQuorum))
-	// Output:
-	// 4 <nil>
-	// true
-}
-
-func ExampleResponses_All() {
-	square := func(_ context.Context, id coterie.NodeID) (int, error) { return len(id) * len(id), nil }
-	var got []string
-	for id, res := range quorum.Call(context.Background(), quorum.Threshold(2, "ab", "abc"), nil, square).All() {
-		got = append(got, fmt.Sprint(id, " ", res.Value))
-	}
-	slices.Sort(got) // they come in any order
-	fmt.Println(got)
-	// Output: [ab 4 abc 9]
 }
 
 // The old name means the same type.

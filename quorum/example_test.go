@@ -1,8 +1,11 @@
 package quorum_test
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -68,4 +71,97 @@ func ExampleSearch() {
 	}
 	fmt.Println(found.System.Read(), found.Report.Latency)
 	// Output: a | b | c | d 1s
+}
+
+func ExampleCall() {
+	versions := map[coterie.NodeID]int{"a": 3, "b": 4, "c": 4}
+	get := func(_ context.Context, id coterie.NodeID) (int, error) { return versions[id], nil }
+
+	nodes := quorum.Majority("a", "b", "c")
+	newest, err := quorum.Newest(quorum.Call(context.Background(), nodes, nil, get), cmp.Compare)
+	fmt.Println(newest, err)
+
+	down := func(context.Context, coterie.NodeID) (int, error) { return 0, errors.New("connection refused") }
+	_, err = quorum.Call(context.Background(), nodes, []coterie.NodeID{"a", "b"}, down).Wait()
+	fmt.Println(errors.Is(err, coterie.ErrNoQuorum))
+	// Output:
+	// 4 <nil>
+	// true
+}
+
+func ExampleResponses_All() {
+	square := func(_ context.Context, id coterie.NodeID) (int, error) { return len(id) * len(id), nil }
+	var got []string
+	for id, res := range quorum.Call(context.Background(), quorum.Threshold(2, "ab", "abc"), nil, square).All() {
+		got = append(got, fmt.Sprint(id, " ", res.Value))
+	}
+	slices.Sort(got) // they come in any order
+	fmt.Println(got)
+	// Output: [ab 4 abc 9]
+}
+
+func ExampleParse() {
+	q, err := quorum.Parse("2 of (a, b, c) & d")
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(q, q.IsQuorum(q.Set("a", "c", "d")))
+	// Output: d & 2 of (a, b, c) true
+}
+
+func ExampleReadWrite_Analyse() {
+	grid, err := quorum.Grid([]coterie.NodeID{"a", "b", "c"}, []coterie.NodeID{"d", "e", "f"})
+	if err != nil {
+		panic(err)
+	}
+	best, report, err := grid.Analyse(quorum.Model{ReadFraction: 0.25})
+	if err != nil {
+		panic(err)
+	}
+	for _, c := range best.Reads() {
+		fmt.Printf("read %v: %.2f\n", grid.IDs(c.Set), c.Probability)
+	}
+	fmt.Printf("load %.3f, capacity %.3f, %.2f nodes a request\n", report.Load, report.Capacity, report.Network)
+	// Output:
+	// read [a b c]: 0.50
+	// read [d e f]: 0.50
+	// load 0.375, capacity 2.667, 2.25 nodes a request
+}
+
+func ExampleGrid() {
+	grid, err := quorum.Grid([]coterie.NodeID{"a", "b", "c"}, []coterie.NodeID{"d", "e", "f"})
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(grid)
+	fmt.Println(grid.IsRead(grid.Set("a", "b", "c")), grid.IsWrite(grid.Set("a", "b")))
+	fmt.Println("resilience", grid.Read().Resilience(), grid.Write().Resilience())
+	// Output:
+	// reads (a & b & c) | (d & e & f), writes (a | b | c) & (d | e | f)
+	// true false
+	// resilience 1 2
+}
+
+func ExampleNRW() {
+	_, err := quorum.NRW([]coterie.NodeID{"a", "b", "c"}, 1, 2)
+	fmt.Println(err)
+	// Output: quorum: read quorum {a} and write quorum {b c} have no node in common
+}
+
+func ExampleTally() {
+	tally := quorum.NewTally(quorum.Majority("a", "b", "c"), 7)
+	fmt.Println(tally.Add("a", true))
+	fmt.Println(tally.Add("a", true)) // a repetition
+	fmt.Println(tally.Add("c", true))
+	// Output:
+	// pending
+	// pending
+	// won
+}
+
+func ExampleSystem_Committed() {
+	voters := quorum.Majority("a", "b", "c")
+	acked := map[coterie.NodeID]uint64{"a": 7, "b": 5, "c": 4}
+	fmt.Println(voters.Committed(func(id coterie.NodeID) uint64 { return acked[id] }))
+	// Output: 5
 }

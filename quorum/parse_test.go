@@ -1,7 +1,6 @@
 package quorum_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -98,13 +97,4 @@ func FuzzParse(f *testing.F) {
 		require.NoError(t, err, "%q", q.String())
 		require.Equal(t, q.String(), again.String())
 	})
-}
-
-func ExampleParse() {
-	q, err := quorum.Parse("2 of (a, b, c) & d")
-	if err != nil {
-		panic(err)
-	}
-	fmt.Println(q, q.IsQuorum(q.Set("a", "c", "d")))
-	// Output: d & 2 of (a, b, c) true
 }

@@ -2,7 +2,6 @@ package quorum_test
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"testing"
@@ -483,25 +482,6 @@ func TestBadModelsGiveErrors(t *testing.T) {
 		_, err := quorum.Search(context.Background(), cfg)
 		require.Error(t, err)
 	}
-}
-
-func ExampleReadWrite_Analyse() {
-	grid, err := quorum.Grid([]coterie.NodeID{"a", "b", "c"}, []coterie.NodeID{"d", "e", "f"})
-	if err != nil {
-		panic(err)
-	}
-	best, report, err := grid.Analyse(quorum.Model{ReadFraction: 0.25})
-	if err != nil {
-		panic(err)
-	}
-	for _, c := range best.Reads() {
-		fmt.Printf("read %v: %.2f\n", grid.IDs(c.Set), c.Probability)
-	}
-	fmt.Printf("load %.3f, capacity %.3f, %.2f nodes a request\n", report.Load, report.Capacity, report.Network)
-	// Output:
-	// read [a b c]: 0.50
-	// read [d e f]: 0.50
-	// load 0.375, capacity 2.667, 2.25 nodes a request
 }
 
 // The table of the package comment.

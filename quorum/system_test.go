@@ -2,7 +2,6 @@ package quorum_test
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"testing"
@@ -301,24 +300,4 @@ func TestBadArgumentsGiveErrors(t *testing.T) {
 	_, err = quorum.Grid([]coterie.NodeID{"a"}, []coterie.NodeID{"a"})
 	require.ErrorContains(t, err, `"a" twice`)
 	require.True(t, errors.Is(quorum.And(quorum.System{}).Err(), quorum.System{}.Err()))
-}
-
-func ExampleGrid() {
-	grid, err := quorum.Grid([]coterie.NodeID{"a", "b", "c"}, []coterie.NodeID{"d", "e", "f"})
-	if err != nil {
-		panic(err)
-	}
-	fmt.Println(grid)
-	fmt.Println(grid.IsRead(grid.Set("a", "b", "c")), grid.IsWrite(grid.Set("a", "b")))
-	fmt.Println("resilience", grid.Read().Resilience(), grid.Write().Resilience())
-	// Output:
-	// reads (a & b & c) | (d & e & f), writes (a | b | c) & (d | e | f)
-	// true false
-	// resilience 1 2
-}
-
-func ExampleNRW() {
-	_, err := quorum.NRW([]coterie.NodeID{"a", "b", "c"}, 1, 2)
-	fmt.Println(err)
-	// Output: quorum: read quorum {a} and write quorum {b c} have no node in common
 }

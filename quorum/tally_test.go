@@ -173,24 +173,6 @@ func TestVotesDoNotAllocate(t *testing.T) {
 	}))
 }
 
-func ExampleTally() {
-	tally := quorum.NewTally(quorum.Majority("a", "b", "c"), 7)
-	fmt.Println(tally.Add("a", true))
-	fmt.Println(tally.Add("a", true)) // a repetition
-	fmt.Println(tally.Add("c", true))
-	// Output:
-	// pending
-	// pending
-	// won
-}
-
-func ExampleSystem_Committed() {
-	voters := quorum.Majority("a", "b", "c")
-	acked := map[coterie.NodeID]uint64{"a": 7, "b": 5, "c": 4}
-	fmt.Println(voters.Committed(func(id coterie.NodeID) uint64 { return acked[id] }))
-	// Output: 5
-}
-
 // Nodes are found by their whole names, whatever these have in common.
 func TestNodesAreFoundByName(t *testing.T) {
 	testsize.Checks(t, 300, 20000)
