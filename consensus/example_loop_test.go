@@ -2,6 +2,7 @@ package consensus_test
 
 import (
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -18,7 +19,7 @@ type peer struct {
 	files   *consensus.SnapshotFiles
 	wake    time.Time
 
-	state journalOfBytes
+	state []byte // the state machine: the bytes of all commands
 	index uint64 // of the last entry in state
 }
 
@@ -64,7 +65,7 @@ func (p *peer) handle(now time.Time, event any) error {
 		for i, entry := range e.Entries {
 			p.index = e.Index + uint64(i)
 			if !entry.Internal {
-				p.state.Apply(coterie.Entry{Index: p.index, Command: entry.Command})
+				p.state = append(p.state, entry.Command...)
 			}
 		}
 		p.core.Applied(now, p.index)
@@ -72,7 +73,7 @@ func (p *peer) handle(now time.Time, event any) error {
 	case consensus.Installed:
 		p.index = e.Index
 		fmt.Printf("%s: restored from a snapshot\n", p.id)
-		return p.files.Load(e, p.state.Restore)
+		return p.files.Load(e, func(r io.Reader) (err error) { p.state, err = io.ReadAll(r); return err })
 	}
 	answer, err := p.files.Handle(event) // chunks of snapshots
 	if answer != nil {
@@ -86,11 +87,7 @@ func (p *peer) snapshot(now time.Time) error {
 	if p.index%10 != 0 {
 		return nil
 	}
-	write, err := p.state.Snapshot()
-	if err != nil {
-		return err
-	}
-	snapshot, err := p.files.Save(p.index, write)
+	snapshot, err := p.files.Save(p.index, func(w io.Writer) error { _, err := w.Write(p.state); return err })
 	if err == nil {
 		p.core.Compact(now, p.index, snapshot)
 	}
@@ -136,7 +133,7 @@ func Example_loop() {
 			}
 		}
 	}
-	fmt.Println(string(peers["a"].state.all) == string(peers["c"].state.all), len(peers["c"].state.all) > 20)
+	fmt.Println(string(peers["a"].state) == string(peers["c"].state), len(peers["c"].state) > 20)
 	// Output:
 	// c: restored from a snapshot
 	// true true

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -14,6 +16,23 @@ import (
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport/tcp"
 )
+
+// register is a state machine that keeps the last command.
+type register struct{ value []byte }
+
+func (r *register) Apply(e coterie.Entry) []byte { r.value = slices.Clone(e.Command); return nil }
+
+func (r *register) Query([]byte) ([]byte, error) { return r.value, nil }
+
+func (r *register) Snapshot() (func(io.Writer) error, error) {
+	frozen := r.value
+	return func(w io.Writer) error { _, err := w.Write(frozen); return err }, nil
+}
+
+func (r *register) Restore(from io.Reader) (err error) {
+	r.value, err = io.ReadAll(from)
+	return err
+}
 
 // start opens the network and the disk of one node, and runs it on them. The node closes neither: that is for stop.
 func start(id coterie.NodeID, dir string, l net.Listener, peers map[coterie.NodeID]string) (*chain.Node, func() error, error) {
@@ -30,7 +49,7 @@ func start(id coterie.NodeID, dir string, l net.Listener, peers map[coterie.Node
 		return nil, nil, errors.Join(err, network.Close(), log.Close())
 	}
 	node, err := chain.Start(chain.Config{
-		ID: id, View: chain.View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}, StateMachine: new(text),
+		ID: id, View: chain.View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}, StateMachine: new(register),
 		Transport: network, Journal: log, Snapshots: snapshots,
 	})
 	if err != nil {

@@ -1,11 +1,13 @@
 package tidy
 
 import (
+	"errors"
 	"go/ast"
 	"go/doc"
 	"go/doc/comment"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -122,17 +124,46 @@ func TestOverviewsNameOnlyExportedIdentifiers(t *testing.T) {
 	}
 }
 
+// namesOnly imports the name of a package alone. Its error makes go/types accept every use of that package.
+type namesOnly struct{}
+
+func (namesOnly) Import(path string) (*types.Package, error) {
+	return types.NewPackage(path, filepath.Base(strings.TrimSuffix(path, "/v2"))), errors.ErrUnsupported
+}
+
+// undeclared returns the names that a program uses and does not declare. If a file has only one Example, go/doc takes the whole
+// file as the program and does not check its names.
+func undeclared(fset *token.FileSet, program *ast.File) (names []string) {
+	config := types.Config{Importer: namesOnly{}, Error: func(err error) {
+		if _, name, ok := strings.Cut(err.Error(), "undefined: "); ok {
+			names = append(names, name)
+		}
+	}}
+	if _, err := config.Check("main", fset, []*ast.File{program}, nil); err == nil {
+		return nil
+	}
+	return names
+}
+
 // pkg.go.dev shows an Example as a whole program if it stands in a package x_test and uses only declarations of its own file.
 func TestGodocExamplesCanBeCopied(t *testing.T) {
 	for _, p := range load(t) {
 		if strings.Contains("/"+p.path, "/internal/") {
 			continue
 		}
-		for base, f := range p.tests {
+		for base := range p.tests {
+			fset := token.NewFileSet()
+			f, err := parser.ParseFile(fset, filepath.Join("..", "..", p.path, base), nil, parser.ParseComments)
+			if err != nil {
+				t.Fatal(err)
+			}
 			for _, e := range doc.Examples(f) {
 				if e.Play == nil {
 					t.Errorf("%s/%s: Example%s is no whole program; use only declarations of this file", p.path, base, e.Name)
 					continue
+				}
+				for _, name := range undeclared(fset, e.Play) {
+					t.Errorf("%s/%s: Example%s uses %s of another file, which a copy lacks", p.path, base, e.Name, name)
 				}
 				for n := range ast.Preorder(e.Play) {
 					if spec, ok := n.(*ast.ImportSpec); ok && strings.Contains(spec.Path.Value, "/internal/") {
