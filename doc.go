@@ -1,18 +1,27 @@
-// Package coterie defines the interfaces that the library's packages share.
-//   - Core is a protocol.
-//   - Transport, Journal and Snapshots run a protocol.
-//   - StateMachine is an application on a replicated log, and Replica is one node of it.
+// Package coterie defines the interfaces that connect this library's distributed-systems primitives.
 //
-// A coterie is a set of quorums that pairwise intersect (Garcia-Molina and Barbara, 1985). This library holds the
-// primitives of distributed systems in small packages that compose through these few interfaces. Start with the package
-// you need. Read this package to write a protocol of your own, or to see how the others fit together.
+// Most programs begin in another package:
+//   - For keys, queues and locks on a cluster, call [github.com/coterie-go/coterie/consensus/embed.Start].
+//   - To replicate a [StateMachine] of your own, call [github.com/coterie-go/coterie/consensus/raft.Start].
+//   - For data that merges without coordination, use [github.com/coterie-go/coterie/crdt].
+//   - To learn which nodes are alive, use [github.com/coterie-go/coterie/membership].
+//
+// The folder examples/start has a short program to copy for each common need. The section Layers below lists the other
+// packages.
+//
+// Read this package to write a protocol of your own, or to see how the others fit together:
+//   - [Core] is a protocol. Begin with its example.
+//   - [Transport], [Journal] and [Snapshots] run a protocol.
+//   - [StateMachine] is an application on a replicated log, and [Replica] is one node of it.
+//
+// A coterie is a set of quorums that pairwise intersect (Garcia-Molina and Barbara, 1985).
 //
 // # One idea
 //
-// A protocol between peers is a Core: a deterministic, single-threaded state machine that does no I/O, starts no
-// goroutine and reads no clock. Two environments run the same Core, unchanged. Package transport/host runs it on real
-// networks and disks. Package transport/sim runs a whole cluster in virtual time, where one seed determines every
-// fault.
+// A protocol between peers is a [Core]: a deterministic, single-threaded state machine that does no I/O, starts no goroutine
+// and reads no clock. Two environments run the same Core, unchanged. Package [github.com/coterie-go/coterie/transport/host]
+// runs it on real networks and disks. Package [github.com/coterie-go/coterie/transport/sim] runs a whole cluster in virtual
+// time, where one seed determines every fault.
 //
 //	application
 //	    |  typed calls (Propose, Acquire, Join ...)
@@ -41,8 +50,7 @@
 //	6  txn            transactions across nodes
 //	5  lock           mutual exclusion, leases and fencing
 //	4  consensus      one log on many nodes, the driver that makes a Replica of it, a store and queues
-//	3  replication    logs on disk, copies, caches, backups, history checkers; membership: which nodes are alive;
-//	                  the internal runtime that applies the entries of every replicated log
+//	3  replication    logs on disk, copies, caches, backups, history checkers; membership: which nodes are alive
 //	2  transport      networks, the host, the simulator; crdt: types that merge
 //	1  clock, hashring, quorum: values and functions
 //	0  this package

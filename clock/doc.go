@@ -1,7 +1,26 @@
-// Package clock orders events of a distributed system. It has logical, hybrid and interval clocks, and the sets of
-// events built on them.
+// Package clock orders the events of a distributed system by logical, hybrid and interval clocks.
+//
+// Use it where the wall clocks of several machines cannot tell which event came first. The zero value of a [Vector] is ready
+// to use:
+//
+//	var alice, bob clock.Vector
+//	alice.Tick("alice")
+//	bob.Tick("bob")
+//	fmt.Println(bob.Compare(alice)) // concurrent
+//	bob.Merge(alice)                // bob receives a message with alice's vector,
+//	bob.Tick("bob")                 // and counts the receipt
+//	fmt.Println(alice.Compare(bob)) // before
 //
 // # Which clock?
+//
+//   - To number the events of a log, take [Lamport].
+//   - To find conflicting writes, take [Vector] or, per key, [DVVSet].
+//   - To record exactly which events are known, take [DotSet].
+//   - To give last-writer-wins data or snapshots a readable time, take an [HLC] from [NewHLC].
+//   - To order transactions across nodes by real time, take [IntervalClock.CommitWait]. Package
+//     [github.com/coterie-go/coterie/clock/clocksync] estimates the clock offsets that an [IntervalClock] needs.
+//
+// The clocks differ in size and in the questions that they answer:
 //
 //	type           size             tells                           cannot tell                  source
 //	Lamport        8 B              an order that never puts a      that two events are          Lamport 1978
@@ -18,18 +37,14 @@
 //	                                nodes that never exchanged      error, without waiting       (Spanner, section 3)
 //	                                a message
 //
-// To number events of a log, take Lamport. To find conflicting writes, take Vector or, per key, DVVSet. To give
-// last-writer-wins data or snapshots a readable time, take HLC. To order transactions across nodes by real time, take
-// an IntervalClock and CommitWait. Package clocksync estimates the clock offsets that an IntervalClock needs.
-//
 // [IDs] makes unique ids of 64 bits that sort by time, from an HLC and a worker number. Ids of 128 bits need no worker
-// number: use github.com/google/uuid for them.
+// number: use [github.com/google/uuid] for them.
 //
 // # The textbook steps
 //
 // Count a local event or a send with Tick, and send the result with the message. A receipt merges the received time and
-// counts as an event itself. Witness of a Lamport clock and Update of an HLC do both. For a Vector, call Merge, then
-// Tick. Without a tick at the receipt, a following send would have the same vector as the receipt.
+// counts as an event itself. [Lamport.Witness] and [HLC.Update] do both. For a Vector, call [Vector.Merge], then
+// [Vector.Tick]. Without a tick at the receipt, a following send would have the same vector as the receipt.
 //
 // # Guarantees
 //

@@ -1,19 +1,23 @@
 // Package crdt has counters, sets, flags, registers, maps and lists that many replicas can change at once, without
-// coordination. Replicas that have received each other's changes are equal. Package text is the type for collaborative
-// editing.
+// coordination.
 //
-// Every type is state-based with deltas (Almeida, Shoker and Baquero, "Delta State Replicated Data Types", 2018). A
-// mutator changes the replica's state and returns a delta, which is a small state of the same type. Merge takes states
-// and deltas. Merge is idempotent, commutative and associative: deltas may arrive late, twice, in any order or merged
-// into groups. Any later state replaces a lost delta. A typical use is:
+// Use a CRDT if replicas must accept writes during a partition. Replicas that have received each other's changes are equal.
+// Use [github.com/coterie-go/coterie/consensus] if conflicting operations must be refused, as for unique names, exact
+// balances or locks. [BoundedCounter] is the exception, because it splits a limit among replicas beforehand.
 //
-//	delta := set.Add("a", "x") // at replica a
-//	... send delta ...
-//	set.Merge(delta)           // at every other replica
+// The zero value of an [ORSet] is an empty set:
 //
-// Use a CRDT if replicas must accept writes during a partition. Use consensus if conflicting operations must be
-// refused, as for unique names, exact balances or locks. BoundedCounter is the exception, because it splits a limit
-// among replicas beforehand.
+//	var a, b crdt.ORSet[string]
+//	delta := a.Add("a", "milk") // at the replica with the id "a"
+//	b.Merge(delta)              // at every other replica
+//
+// Package [github.com/coterie-go/coterie/crdt/gossip] sends the deltas for you. Package
+// [github.com/coterie-go/coterie/crdt/text] has the type for collaborative editing.
+//
+// Every type is state-based with deltas (Almeida, Shoker and Baquero, "Delta State Replicated Data Types", 2018). A mutator
+// changes the replica's state and returns a delta, which is a small state of the same type. Merge takes states and deltas.
+// Merge is idempotent, commutative and associative: deltas may arrive late, twice, in any order or merged into groups. Any
+// later state replaces a lost delta.
 //
 // # Which type?
 //
@@ -49,7 +53,7 @@
 //
 // # Causal stability
 //
-// Some types keep data to handle concurrent events that may still arrive: a removed element of an RWSet, a deleted
+// Some types keep data to handle concurrent events that may still arrive: a removed element of an [RWSet], a deleted
 // character of a text. One rule decides when a replica may drop such data:
 //
 //	An event e is stable at replica r if every replica has e, and r has all that any replica did before it had e.
@@ -62,7 +66,7 @@
 // concurrent to e. An event stays stable when r merges more, and it is stable at each replica that merges the whole
 // state of r.
 //
-// Stability computes the stable events, which are called the frontier. Pass it to the Stable method of a value.
+// [Stability] computes the stable events, which are called the frontier. Pass it to the Stable method of a value.
 //
 // # Guarantees
 //
@@ -70,17 +74,18 @@
 // sides share no memory, except memory inside the elements. A decoder returns an error for malformed bytes and then
 // changes nothing.
 //
-// Strings and []byte are encoded as their bytes, and integers as varints. Types with a BinaryAppender or
-// BinaryMarshaler use that, and all others are encoded as JSON. Decoding must give back an equal element. For this
-// reason each time.Time is stored in UTC, without its monotonic reading. A time behind a pointer, slice or map is
-// memory of the caller: it keeps its offset, and other replicas get the same instant.
+// Strings and []byte are encoded as their bytes, and integers as varints. Types with a BinaryAppender or BinaryMarshaler use
+// that, and all others are encoded as JSON. Decoding must give back an equal element. For this reason each [time.Time] is
+// stored in UTC, without its monotonic reading. A time behind a pointer, slice or map is memory of the caller: it keeps its
+// offset, and other replicas get the same instant.
 //
 // MarshalBinary returns an error for other elements that decoding would change. Examples are unexported fields, invalid
 // UTF-8, and fields beside an embedded time.Time. The error names the type and the field.
 //
-// MarshalJSON shows a value to people and to other programs. Only a GCounter and a PNCounter come back from their JSON. For all other
-// types UnmarshalJSON returns an error, because a replica needs more than the value. Package rpc sends a CRDT in its binary encoding,
-// but a struct as JSON. So put the result of MarshalBinary into a field of the struct.
+// MarshalJSON shows a value to people and to other programs. Only a [GCounter] and a [PNCounter] come back from their JSON.
+// For all other types UnmarshalJSON returns an error, because a replica needs more than the value. Package
+// [github.com/coterie-go/coterie/transport/rpc] sends a CRDT in its binary encoding, but a struct as JSON. So put the result
+// of MarshalBinary into a field of the struct.
 //
 // Replicas are trusted: a Byzantine replica can remove or forge any data. Several goroutines may read a value at once,
 // but a change excludes all other access.

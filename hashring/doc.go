@@ -5,10 +5,18 @@
 //   - The placement depends on something other than a hash, such as locality or free space.
 //   - There are few keys, and a consensus group can keep a directory of them.
 //
-// New returns a Table, the right scheme for most uses. All schemes implement [Locator]:
+// [New] returns a [Table], the right scheme for most uses:
+//
+//	table, err := hashring.New(hashring.Config[string]{}, "paris", "lima", "tokyo")
+//	owner := table.Locate("user:1001")      // tokyo
+//	copies := table.LocateN("user:1001", 2) // tokyo and paris
+//
+// # Which scheme?
+//
+// All schemes implement [Locator]:
 //
 //	scheme      lookup, 100 nodes   memory a node    peak to mean of 100   moves beside the node's own   depends on  paper
-//	Table       1.1x hash%N         9-12 B/partition  1.06                  none                          the set     Thaler and Ravishankar 1998
+//	Table       1.1x hash%N         9-12 B/partition 1.06                  none                          the set     Thaler and Ravishankar 1998
 //	Ring        4x                  2.4 kB           1.20 (V=256)          none                          the set     Karger et al. 1997
 //	Rendezvous  11x, O(N)           100 B            1.03                  none                          the set     Thaler and Ravishankar 1998
 //	Maglev      1.05x               4 B/entry        1.03                  about 1% of keys              the set     Eisenbud et al. 2016
@@ -17,19 +25,19 @@
 //
 // (Measured on 2 cores, Go 1.26, 21-byte keys, one million of them; 1.03 is the noise of a million keys.)
 //
-//   - Table is the default. It needs one load for a lookup, and has weights and replicas that take over when the owner
-//     leaves. Its partitions have numbers, so a store can hand them over one by one. A change takes a tenth of a
-//     second, and less with fewer Config.Partitions.
-//   - Ring is for quick changes, or for thousands of nodes of widely different weight; raise Config.VirtualNodes for
+//   - [Table] is the default. It needs one load for a lookup, and has weights and replicas that take over when the owner
+//     leaves. Its partitions have numbers, so a store can hand them over one by one. A change takes a tenth of a second, and
+//     less with fewer [Config].Partitions.
+//   - [Ring] is for quick changes, or for thousands of nodes of widely different weight; raise [Config].VirtualNodes for
 //     balance.
-//   - Rendezvous is for a few nodes, or when memory is scarce.
-//   - Maglev is for the most even shares, if a few other keys may move too.
-//   - Anchor is for equal nodes that change often, if all processes see the changes in one order.
-//   - Jump is for numbered shards, if shards are only added, or removed from the end.
+//   - [Rendezvous] is for a few nodes, or when memory is scarce.
+//   - [Maglev] is for the most even shares, if a few other keys may move too.
+//   - [Anchor] is for equal nodes that change often, if all processes see the changes in one order.
+//   - [Jump] is for numbered shards, if shards are only added, or removed from the end.
 //
-// Bounded adds a limit on each node's load to any scheme. Diff lists the keys that move between two placements. The
-// encoded state of a scheme begins with a format byte. Processes can exchange it, so that schemes that depend on
-// history agree.
+// [Bounded] adds a limit on each node's load to any scheme. [Diff] lists the keys that move between two placements. The
+// encoded state of a scheme begins with a format byte. Processes can exchange it, so that schemes that depend on history
+// agree.
 //
 // Keys are hashed with 64-bit xxHash, which has no secret key. So an attacker who can choose keys can choose many keys
 // of one node. The placement of a node depends only on the hash of its name.

@@ -4,8 +4,17 @@
 // Use it where only one process at a time may do some work outside of a process. Where a stale write would do harm,
 // guard the written data by a Fence too: no lock service can do that alone.
 //
-// Often no lock is needed. If all the state fits into a replicated state machine, let the machine decide (consensus/kv
-// has compare-and-act transactions). If copies may diverge for a while, see crdt. Within one process use a sync.Mutex.
+// Begin with [github.com/coterie-go/coterie/lock/leased.New], which keeps locks in a replicated store. [Do] runs a function
+// under a lock of any Locker:
+//
+//	locks, err := leased.New(leased.Config{Replica: node.Replica()}) // node is an embed.Node
+//	err = lock.Do(ctx, locks, "report", lock.Options{}, func(ctx context.Context, token uint64) error {
+//		return write(ctx, token) // ctx ends when the lease may be lost
+//	})
+//
+// Often no lock is needed. If all the state fits into a replicated state machine, let the machine decide
+// ([github.com/coterie-go/coterie/consensus/kv] has compare-and-act transactions). If copies may diverge for a while, see
+// [github.com/coterie-go/coterie/crdt]. Within one process use a [sync.Mutex].
 //
 // # Which one
 //
@@ -21,13 +30,15 @@
 //	lock/tokenring    0, 1 or 2 to 2(n-1)   up to n-1  a lost token and dead members, by regeneration
 //	lock/suzuki       0 or n                1          a lost token and crashed nodes, by regeneration by a majority
 //
-// Take lock/leased unless there is a reason not to. Only lock/leased continues after a crash and still keeps holders
-// apart, as long as clocks do. The other packages need no replicated log. Their comments say exactly which faults block
-// them, and when two nodes may hold a name at once.
+// Take [github.com/coterie-go/coterie/lock/leased] unless there is a reason not to. Only lock/leased continues after a crash
+// and still keeps holders apart, as long as clocks do. The other packages need no replicated log. Their comments say exactly
+// which faults block them, and when two nodes may hold a name at once.
 //
 // # Locks for study
 //
-// The packages ricart, maekawa, tokenring and suzuki are for study, because of these limits:
+// The packages [github.com/coterie-go/coterie/lock/ricart], [github.com/coterie-go/coterie/lock/maekawa],
+// [github.com/coterie-go/coterie/lock/tokenring] and [github.com/coterie-go/coterie/lock/suzuki] are for study, because of
+// these limits:
 //
 //   - A node that can send but not receive can block the lock for the other nodes too.
 //   - A node that is down blocks ricart for all nodes, and maekawa for the nodes whose quorum contains it.
@@ -39,9 +50,9 @@
 //
 // # What a lease promises
 //
-// The service gives a name to one holder at a time, by the service's clock. The holder measures the lease by its own
-// clocks. It treats the lease as lost (Lost) earlier than the service does, and needs no message for that. This is safe
-// as long as clocks run at about the same speed. Each Locker has a parameter for the permitted difference.
+// The service gives a name to one holder at a time, by the service's clock. The holder measures the lease by its own clocks.
+// It treats the lease as lost ([Lease.Lost]) earlier than the service does, and needs no message for that. This is safe as
+// long as clocks run at about the same speed. Each Locker has a parameter for the permitted difference.
 //
 // A lease does not protect against these faults:
 //

@@ -1,21 +1,25 @@
 // Package quorum defines which sets of nodes may decide, counts their votes, computes the cost of a quorum system, and
 // asks a quorum of nodes.
 //
-// Use it whenever a protocol waits for some of its nodes. It is not consensus: a quorum of answers is not yet
-// agreement. For agreement use consensus/raft or another consensus package.
+// Use it whenever a protocol waits for some of its nodes. It is not consensus: a quorum of answers is not yet agreement. For
+// agreement use [github.com/coterie-go/coterie/consensus/raft] or another consensus package.
 //
-//	maj := quorum.Majority("a", "b", "c")                              // any two of three
-//	joint := quorum.And(maj, quorum.Majority("c", "d", "e"))           // two of each: Raft's joint consensus
-//	zones := quorum.Choose(2, quorum.Majority("a", "b", "c"), d, e)    // nodes and systems nest
-//	rw, err := quorum.FromReads(quorum.Or(quorum.And(a, b), quorum.And(c, d))) // with the best writes for these reads
-//	rw, err = quorum.NRW([]coterie.NodeID{"a", "b", "c"}, 1, 2)        // refused: reads {a} and writes {b c} do not meet
+// Begin with [Majority]. Systems nest, and reads may have other quorums than writes:
 //
-// Parse reads such an expression from text: "2 of (a, b, c) & d".
+//	maj := quorum.Majority("a", "b", "c")                    // any two of three
+//	fmt.Println(maj.IsQuorum(maj.Set("a", "c")))             // true
+//	joint := quorum.And(maj, quorum.Majority("c", "d", "e")) // two of each: Raft's joint consensus
+//	zones := quorum.Choose(2, maj, quorum.Node("d"), quorum.Node("e"))
+//	rw, err := quorum.FromReads(zones)                          // with the best writes for these reads
+//	rw, err = quorum.NRW([]coterie.NodeID{"a", "b", "c"}, 1, 2) // refused: reads {a} and writes {b c} do not meet
 //
-// [Tally] counts the votes of one ballot by node. [System.Committed] is Raft's commit rule. [Call] asks nodes
-// concurrently until a quorum has answered, over any RPC or function. [Newest], [MajorityValue] and [ReadRepair]
-// combine the answers into one. [ReadWrite.Analyse] and [Search] find the best system for a workload on given nodes.
-// Package quorum/abd has registers that work over any of these systems. Package quorum/plan computes availability and capacity.
+// [Parse] reads a system from text: "2 of (a, b, c) & d".
+//
+// [Tally] counts the votes of one ballot by node. [System.Committed] is Raft's commit rule. [Call] asks nodes concurrently
+// until a quorum has answered, over any RPC or function. [Newest], [MajorityValue] and [ReadRepair] combine the answers into
+// one. [ReadWrite.Analyse] and [Search] find the best system for a workload on given nodes. Package
+// [github.com/coterie-go/coterie/quorum/abd] has registers that work over any of these systems. Package
+// [github.com/coterie-go/coterie/quorum/plan] computes availability and capacity.
 //
 // # Systems
 //
@@ -36,14 +40,14 @@
 //	masking                Masking (f = 2)                  7        0.778          2
 //
 // The grid has less load than a majority and needs fewer messages, but its resilience is lower. For unequal nodes, use
-// Search.
+// [Search].
 //
 // # Guarantees
 //
-// Every read quorum of a ReadWrite intersects every write quorum. The constructor returns an error if it cannot prove
-// this. Sets, systems and strategies never change and are safe for concurrent use. A System built from invalid
-// arguments has no quorum, and Err returns the reason. A Tally counts each node once, even if messages are repeated. It
-// reports the outcome as early as possible.
+// Every read quorum of a [ReadWrite] intersects every write quorum. The constructor returns an error if it cannot prove this.
+// Sets, systems and strategies never change and are safe for concurrent use. A [System] built from invalid arguments has no
+// quorum, and [System.Err] returns the reason. A Tally counts each node once, even if messages are repeated. It reports the
+// outcome as early as possible.
 //
 // Papers:
 //   - Garcia-Molina and Barbara 1985 (coteries)

@@ -1,17 +1,18 @@
-// Package replication compares the packages that keep copies of data, and helps to choose one. It has no code of its
-// own.
+// Package replication helps to choose among the packages that keep copies of data. It has no code of its own.
 //
-// # Which one?
-//
-// Take consensus/raft by default, and another package for these reasons:
-//
-//   - Take chain for many strong reads.
-//   - Take primarybackup to survive k losses with k+1 copies, or for data that may lose its newest writes.
-//   - Take leaderless where each side of a network partition must accept writes, and values merge.
-//   - Take quorum/abd for single registers without a leader.
-//   - Take crdt for values that merge by themselves, without a store.
+// Use these packages where data must survive the loss of a machine. Begin with
+// [github.com/coterie-go/coterie/consensus/raft.Start], unless one of these reasons holds:
+//   - For many strong reads, call [github.com/coterie-go/coterie/replication/chain.Start].
+//   - To survive k losses with k+1 copies, or for data that may lose its newest writes, call
+//     [github.com/coterie-go/coterie/replication/primarybackup.Start].
+//   - If each side of a network partition must accept writes, and values merge, call
+//     [github.com/coterie-go/coterie/replication/leaderless.Start].
+//   - For single registers without a leader, use [github.com/coterie-go/coterie/quorum/abd].
+//   - For values that merge by themselves, without a store, use [github.com/coterie-go/coterie/crdt].
 //
 // Both chain and primarybackup need a master. It can be a small Raft group that serves many of them.
+//
+// # Comparison
 //
 // The table is about n copies. An acknowledged write is a write whose call returned nil.
 //
@@ -34,14 +35,15 @@
 //
 // # Transport and journal
 //
-// All but raft run over a coterie.Transport and a coterie.Journal that you open, and close after the node. In a test
-// these are a transport.Network and a host.MemoryJournal. For machines see the example OnDisk, which uses transport/tcp
-// and wal.
+// All but raft run over a [github.com/coterie-go/coterie.Transport] and a [github.com/coterie-go/coterie.Journal] that you
+// open, and close after the node. In a test these are a [github.com/coterie-go/coterie/transport.Network] and a
+// [github.com/coterie-go/coterie/transport/host.MemoryJournal]. For machines see the example OnDisk, which uses
+// [github.com/coterie-go/coterie/transport/tcp] and [github.com/coterie-go/coterie/replication/wal].
 //
 // # Other packages
 //
-// Package cache keeps copies of a store's values in one process. Package cache/fleet keeps such copies coherent across
-// processes.
+// Package [github.com/coterie-go/coterie/replication/cache] keeps copies of a store's values in one process. Package
+// [github.com/coterie-go/coterie/replication/cache/fleet] keeps such copies coherent across processes.
 //
 //	question                                                     package
 //	How do I send to all nodes of a group, in an order?          broadcast

@@ -1,9 +1,16 @@
 // Package transport carries payloads between nodes: an in-memory [Network], a [Mux] that shares one transport among
 // many protocols, and the [Identity] by which nodes know each other over TLS.
 //
-// Use a [Network] for nodes of one process: tests, examples, and services that keep several replicas in one binary. It
-// loses nothing on purpose and does not copy payloads. It therefore shows neither the effect of a lossy link on a
-// protocol nor the cost of encoding. For every other purpose choose a child package:
+// Use a [Network] for nodes of one process: tests, examples, and services that keep several replicas in one binary. It loses
+// nothing on purpose and does not copy payloads. It therefore shows neither the effect of a lossy link on a protocol nor the
+// cost of encoding.
+//
+//	network := transport.NewNetwork(transport.NetworkConfig{})
+//	alice, bob := network.Join("alice"), network.Join("bob") // each is a coterie.Transport
+//	bob.Receive(func(from coterie.NodeID, payload []byte) { fmt.Printf("%s says %s\n", from, payload) })
+//	err := alice.Send("bob", []byte("hello"))
+//
+// Between machines, begin with [github.com/coterie-go/coterie/transport/tcp.Start]. The child packages are:
 //
 //	package       purpose                                   choose it for
 //	tcp           Transport over TCP, with or without TLS   replication and messages of any size between known peers
@@ -18,6 +25,6 @@
 //	resilience    limiters, breakers, retries, shedding     calls to other services and the entrance of a server
 //	transporttest tests of the coterie.Transport contract   a Transport of your own
 //
-// Guarantees: a transport is a coterie.Transport, which is best effort. It may lose, delay, repeat and reorder
-// payloads, and it never blocks a sender.
+// Guarantees: a transport is a [coterie.Transport], which is best effort. It may lose, delay, repeat and reorder payloads,
+// and it never blocks a sender.
 package transport

@@ -1,6 +1,18 @@
 // Package txn defines the types that the transaction packages share: the [ID] of a transaction, the [Vote] of a
 // participant, and [Participant], a resource that takes part in a transaction across nodes.
 //
+// Use its child packages where several changes must all happen, or none:
+//   - To commit on several nodes, call [github.com/coterie-go/coterie/txn/twophase.Start] on each node, then Run on one of
+//     them.
+//   - For long work whose steps can be compensated, use [github.com/coterie-go/coterie/txn/saga].
+//   - For transactions within one node, call [github.com/coterie-go/coterie/txn/mvcc.Open].
+//
+// If all the data fits into one replicated store, a [github.com/coterie-go/coterie/consensus/kv.Txn] is simpler.
+//
+// Package txn itself only defines values. They may be copied and used from any goroutine.
+//
+// # Which one?
+//
 // For transactions across nodes:
 //
 //	package      use it for                                 others see      if the coordinator dies
@@ -14,6 +26,8 @@
 //	package      use it for                                              on a conflict
 //	mvcc         rare conflicts, long readers, snapshots of many stores  one transaction runs again
 //	locking      hot keys, work that is expensive to repeat              one transaction waits
+//
+// # Isolation
 //
 // This table shows which anomalies of Kleppmann's Hermitage can occur. A test measures it over each interleaving of
 // two or three short transactions. A dash marks an anomaly of scans, in a store without scans.
@@ -32,8 +46,9 @@
 // other's writes. In OTV an observed transaction vanishes. In PMP two scans of one transaction differ. P4 is a lost
 // update, G-single is read skew, G2-item is write skew, and G2 is write skew through a range.
 //
-// For study: paxoscommit (2F+1 acceptors decide if the coordinator dies), threephase (three-phase commit) and ordering
-// (timestamp ordering).
+// # Packages for study
 //
-// The package itself only defines values. They may be copied and used from any goroutine.
+//   - In [github.com/coterie-go/coterie/txn/paxoscommit], 2F+1 acceptors decide if the coordinator dies.
+//   - [github.com/coterie-go/coterie/txn/threephase] is three-phase commit.
+//   - [github.com/coterie-go/coterie/txn/ordering] is timestamp ordering.
 package txn

@@ -1,8 +1,10 @@
 // Package embed runs one node of a cluster with keys, queues and locks inside a Go program, from one Config.
 //
-// Use it for a service that would otherwise need etcd and a broker beside it. It joins consensus/raft, consensus/kv and
-// consensus/mq in one folder, one log and one port. Use these packages directly for several Raft groups, or for another protocol.
-// The command in cmd/coterie runs a node as a server of its own.
+// Use it for a service that would otherwise need etcd and a broker beside it. It joins [raft], [kv] and [mq] in one folder,
+// one log and one port. Use these packages directly for several Raft groups, or for another protocol. The command
+// [github.com/coterie-go/coterie/consensus/embed/cmd/coterie] runs a node as a server of its own.
+//
+// [Start] runs the node. A single node needs only [Config].Dir. A node of a cluster also names its peers:
 //
 //	node, err := embed.Start(embed.Config{ID: "a", Peers: peers, Found: true, Dir: "data", TLS: identity})
 //	defer node.Shutdown(ctx)
@@ -22,7 +24,7 @@
 //
 // # Forming a cluster
 //
-// Nodes start in any order. A node with an empty folder asks all nodes in Config.Peers, and [Node.Ready] tells the result:
+// Nodes start in any order. A node with an empty folder asks all nodes in [Config].Peers, and [Node.Ready] tells the result:
 //
 //	the answers                          the node
 //	a cluster lists this node            gets the data of that cluster, as after a lost disk
@@ -54,7 +56,7 @@
 //
 // # Limits
 //
-// All keys and messages are in the memory of every node. One command has at most 2 MiB. A transaction whose result would have over
-// 3 MiB is refused with coterie.ErrTooLarge. Every caller of the port may read and write all data, so set Config.TLS unless the
-// network is private.
+// All keys and messages are in the memory of every node. One command has at most 2 MiB. A transaction whose result would have
+// over 3 MiB is refused with [coterie.ErrTooLarge]. Every caller of the port may read and write all data, so set [Config].TLS
+// unless the network is private.
 package embed

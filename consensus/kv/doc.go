@@ -1,43 +1,51 @@
-// Package kv is a replicated key-value store for coordination: revisions, watches, leases, compare-and-act transactions
-// and ephemeral and sequential keys, as a state machine for any coterie.Replica, with a typed client.
+// Package kv is a replicated key-value store for coordination, with revisions, watches, leases and compare-and-act
+// transactions.
 //
-// Use it for data on which processes must agree: configuration, registries of services, locks (lock/leased is built on it),
-// elections, small metadata. All keys are in the memory of every replica, and every write goes through its log. So data of
-// many gigabytes, or writes that need no order among them, belong elsewhere. The store has about the subset of etcd and
-// ZooKeeper that their recipes use.
+// Use it for data on which processes must agree: configuration, registries of services, locks, elections, small metadata. All
+// keys are in the memory of every replica, and every write goes through its log. So data of many gigabytes, or writes that
+// need no order among them, belong elsewhere.
 //
-// Give a Store to each replica, and serve the replica; a Client works over what Dial makes of them all, in any process:
+// The shortest way to a running store is [github.com/coterie-go/coterie/consensus/embed.Start]. To build the node yourself,
+// give a [Store] to each replica, and use it through a [Client]:
 //
 //	store, err := kv.New(kv.Config{})
-//	node, err := raft.Start(raft.Config{..., StateMachine: store})
-//	consensus.Serve(server, kv.Watchable(node, store)) // an rpc.Server; see package consensus
+//	node, err := raft.Start(raft.Config{ID: "a", Voters: voters, Dir: dir, StateMachine: store})
+//	client, err := kv.NewClient(kv.ClientConfig{Replica: kv.Watchable(node, store)})
+//	revision, err := client.Put(ctx, "greeting", []byte("hello"))
+//
+// A Store is a state machine for any [coterie.Replica]. With [Watchable], the client needs no connection and hears of changes
+// at once. A process without a node reaches the replicas by [consensus.Serve] and [consensus.Dial]:
+//
+//	consensus.Serve(server, kv.Watchable(node, store)) // beside each node; server is an rpc.Server
 //
 //	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{Addrs: addrs})
-//	client, err := kv.NewClient(kv.ClientConfig{Replica: cluster})
+//	remote, err := kv.NewClient(kv.ClientConfig{Replica: cluster})
 //
-// A process that has a node needs no connection more: kv.Watchable(node, store) is a Replica too, and hears of changes at once.
+// The store has about the subset of etcd and ZooKeeper that their recipes use, including ephemeral and sequential keys.
+// Package [github.com/coterie-go/coterie/lock/leased] is built on it.
 //
-// Every change makes a revision, a number that grows by one. A Txn changes any number of keys at one revision, under
-// conditions. The newest revisions are remembered, within bounds: keys can be read as they were, a span can be rolled
-// back, and a watch can begin in the past.
+// Every change makes a revision, a number that grows by one. A [Txn] changes any number of keys at one revision, under
+// conditions. The newest revisions are remembered, within bounds: keys can be read as they were, a span can be rolled back,
+// and a watch can begin in the past.
 //
 // # Guarantees, beside the guarantees of the Replica
 //
-//   - Transactions are serializable in the order of their revisions, and linearizable, as reads are. Config.Validate
-//     sees each and may refuse it.
-//   - A Client on a consensus.Replica writes exactly once, however its tries fare.
+//   - Transactions are serializable in the order of their revisions, and linearizable, as reads are. [Config].Validate sees
+//     each and may refuse it.
+//   - A Client on a [consensus.Replica] writes exactly once, however its tries fare.
 //   - A watch yields every change from its revision on, in order, once, across failovers and restarts. If a change is
-//     forgotten before the watch has seen it, the watch ends with ErrCompacted. A watch whose keys do not change stays up to
-//     date beside any number of other changes, and costs them nothing.
-//   - A watch never continues in another history. If the store is replaced, the watch ends with ErrReplaced or ErrCompacted.
-//     At replicas of release 1 or 2, it notices only a restore, and a store whose revision is lower than before.
+//     forgotten before the watch has seen it, the watch ends with [ErrCompacted]. A watch whose keys do not change stays up
+//     to date beside any number of other changes, and costs them nothing.
+//   - A watch never continues in another history. If the store is replaced, the watch ends with [ErrReplaced] or
+//     ErrCompacted. At replicas of release 1 or 2, it notices only a restore, and a store whose revision is lower than
+//     before.
 //   - A lease ends when the log's clock has passed its TTL since the last renewal, at one place in the log. Its keys go with
 //     it, and no renewal brings it back. No other clock decides, also on an idle log.
 //   - After a restore from a backup no id of a lease is given again. This needs a cluster without members of release 1.
 //   - A command that is malformed, over a bound or refused changes nothing.
 //
-// The owner of a lease cannot see the log's clock. It counts by its own clocks, and gives up early (Lease). That is safe while
-// clocks keep within LeaseConfig.Drift.
+// The owner of a lease cannot see the log's clock. It counts by its own clocks, and gives up early ([Lease]). That is safe
+// while clocks keep within [LeaseConfig].Drift.
 //
 // # Costs
 //
@@ -45,12 +53,12 @@
 // with one prefix are gone in less than 50 ms. The same holds for the end of a lease with a million keys, if no other keys
 // are between them. These commands take time for each key that they touch:
 //   - a Rollback that writes keys again;
-//   - a deletion in a store with Config.Validate;
+//   - a deletion in a store with [Config].Validate;
 //   - the end of a lease whose keys alternate with others, and the end of many leases at one time.
 //
 // # Backups
 //
-// A Client is a source and a target of package replication/backup: see [Client.Freeze] and [Client.Restore].
+// A Client is a source and a target of package [backup]: see [Client.Freeze] and [Client.Restore].
 //
 // # Faults
 //

@@ -1,9 +1,12 @@
 // Package mq has durable queues, topics and logs that run inside a Go service, on one node or on a cluster.
 //
-// Use it for a job queue or an event log without a separate broker. All messages are in the memory of every replica, and every
-// change passes one log. Above about 2 GiB or ten million stored messages, NATS JetStream or Kafka is the better choice. The
-// module consensus/mq/jetstream keeps the [Broker] interface for that move. For messages that need no durability, use
-// replication/broadcast/gossip.
+// Use it for a job queue or an event log without a separate broker. All messages are in the memory of every replica, and
+// every change passes one log. Above about 2 GiB or ten million stored messages, NATS JetStream or Kafka is the better
+// choice. The module [github.com/coterie-go/coterie/consensus/mq/jetstream] keeps the [Broker] interface for that move. For
+// messages that need no durability, use [github.com/coterie-go/coterie/replication/broadcast/gossip].
+//
+// [New] makes the store of one replica, and [NewClient] uses it. [github.com/coterie-go/coterie/consensus/embed.Start] does
+// both for you.
 //
 //	store, err := mq.New(mq.Config{})
 //	node, err := raft.Start(raft.Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, Dir: dir, StateMachine: store})
@@ -14,9 +17,9 @@
 //		return send(ctx, d.Body) // nil acknowledges; an error tries again later
 //	})
 //
-// A message goes to every [Queue] and [Log] whose topics and [Filter] match. [Work], [Process] and [Worker] consume a queue, and
-// [Consume] reads a log in a [Group]. [Request] waits for an answer. [Relay] publishes the rows of a SQL outbox. Other processes
-// reach the store by consensus.Serve and consensus.Dial, as in examples/scheduler.
+// A message goes to every [Queue] and [Log] whose topics and [Filter] match. [Work], [Process] and [Worker] consume a queue,
+// and [Consume] reads a log in a [Group]. [Request] waits for an answer. [Relay] publishes the rows of a SQL outbox. Other
+// processes reach the store by [consensus.Serve] and [consensus.Dial], as in examples/scheduler.
 //
 // Operators have [Client.List], [Client.Peek], [Client.Purge], [Client.Redrive], [Client.Seek] and [Client.DeleteKey]. The
 // procedures for a full store and for dead letters are in docs/operations.md.
@@ -30,7 +33,7 @@
 //   - The repeats of a producer are dropped without a time window, also after restarts.
 //   - A dead letter moves in the log entry that ends its last attempt.
 //   - A full store can be worked off, also by a pipeline, within the limits that [Config] states.
-//   - A message that kills its consumers dies alone: see Queue.MaxTimeouts.
+//   - A message that kills its consumers dies alone: see [Queue].MaxTimeouts.
 //   - A reader that has missed records gets a [*TruncatedError], also after its log was deleted and declared again.
 //   - Only the log's clock decides delays and deadlines. They survive restarts, and they end on an idle log too.
 //   - In an InOrder queue a failing message delays only its own key, and keys take turns.
@@ -45,27 +48,30 @@
 // old state, the snapshot and the new state in memory. One log entry ends at most 10,000 deadlines, and further entries follow.
 //
 // A leader whose wall clock is ahead ends delays, deliveries and TTLs early. A running replica ignores a large leap for 15
-// minutes; see consensus.Config.Clock. Beyond that, one leap takes at most 25 hours from a TTL, a MaxAge or a Lifetime. The store
-// cannot tell a leap from an outage, so the rest of a longer outage does not count for them either. It remembers 64 such gaps.
+// minutes; see [consensus.Config].Clock. Beyond that, one leap takes at most 25 hours from a TTL, a MaxAge or a Lifetime. The
+// store cannot tell a leap from an outage, so the rest of a longer outage does not count for them either. It remembers 64
+// such gaps.
 //
 // No Commit spans two stores. The package speaks no AMQP, MQTT or Kafka protocol.
 //
 // # Upgrades
 //
 // A store keeps the rules of earlier releases until all members run this release. Until then the calls for operators return
-// errors.ErrUnsupported, and CHANGELOG.md lists the rules that wait. The replicas of this library make the switch by themselves.
-// On a replica of your own, or behind a wrapper that hides [Store.Rules], propose the command of [Store.Upgrade] when all nodes
-// are upgraded. There a client switches a store that was never used, so all of its nodes must run this release.
+// [errors.ErrUnsupported], and CHANGELOG.md lists the rules that wait. The replicas of this library make the switch by
+// themselves. On a replica of your own, or behind a wrapper that hides [Store.Rules], propose the command of [Store.Upgrade]
+// when all nodes are upgraded. There a client switches a store that was never used, so all of its nodes must run this
+// release.
 //
 // # From one node to three
 //
 // If the first node has no address in Voters, restart it with one. Start two raft nodes with Join and empty stores. Then call
-// AddLearner on the first node, and Promote when a learner has caught up.
+// [github.com/coterie-go/coterie/consensus/raft.Node.AddLearner] on the first node, and Promote when a learner has caught up.
 // The messages move in a snapshot while the queues stay in use.
 //
 // # Backups
 //
-// Package replication/backup saves a raft node with its store. Restore the backup into a new cluster before the first Declare.
-// Messages that were acknowledged after the backup come again. A producer that has published since then gets an
-// [*OutOfOrderError]. New records get positions after a gap, so a reader that was ahead of the backup misses none of them.
+// Package [github.com/coterie-go/coterie/replication/backup] saves a raft node with its store. Restore the backup into a new
+// cluster before the first Declare. Messages that were acknowledged after the backup come again. A producer that has
+// published since then gets an [*OutOfOrderError]. New records get positions after a gap, so a reader that was ahead of the
+// backup misses none of them.
 package mq

@@ -1,45 +1,59 @@
-// Package paxos is Paxos: single-decree, with its three roles apart, and Multi-Paxos, a replicated log behind
-// coterie.Replica.
+// Package paxos has Multi-Paxos, a replicated log behind [coterie.Replica], and single-decree Paxos, which chooses one value.
 //
-// Use [Node] where the quorums are not majorities: Config.Quorums takes any quorum.ReadWrite, which elects by its reads and
-// replicates to its writes. A small phase 2 quorum makes commits cheap, and requires a large phase 1 quorum for elections.
-// Otherwise use package raft, which has more features (learners, witnesses, transfer of leadership). Byzantine nodes need
-// package pbft.
+// Use the log where quorums are not majorities. Otherwise use [github.com/coterie-go/coterie/consensus/raft], which has more
+// features (learners, witnesses, transfer of leadership). Byzantine nodes need
+// [github.com/coterie-go/coterie/consensus/pbft].
+//
+// [Start] runs a [Node] on disk and TCP. Every node of a new cluster gets the same Voters and Quorums, and an ID and a folder
+// of its own:
+//
+//	node, err := paxos.Start(paxos.Config{
+//		ID: "a", Voters: voters, Dir: "/var/lib/app", StateMachine: app, // voters maps five ids to addresses
+//		Quorums: func(members []coterie.NodeID) (quorum.ReadWrite, error) {
+//			return quorum.FlexiblePaxos(2, members...) // two nodes commit, four elect
+//		},
+//	})
+//	session, err := node.NewSession(ctx)
+//	result, err := session.Propose(ctx, command)
+//
+// [Config].Quorums may return any [quorum.ReadWrite]; the default is majorities. Its reads elect (phase 1), and its writes
+// replicate (phase 2). A small phase 2 quorum makes commits cheap, and requires a large phase 1 quorum for elections.
 //
 // [Synod] chooses one value, once. Its roles [Proposer], [Acceptor] and [Learner] are plain values, for a protocol of your
 // own.
 //
 // [FastSynod] is Fast Paxos, for study: one round trip for any proposer, unless proposals collide.
 //
-// [Core] and Node are Multi-Paxos: one instance of Paxos for each slot of a log, and one phase 1 for all of them.
+// [Core] and [Node] are Multi-Paxos: one instance of Paxos for each slot of a log, and one phase 1 for all of them.
 //
 // # Guarantees
 //
-// A chosen value is a proposed value, and it stays chosen. Every node applies the chosen values in the order of the
-// slots. Lost messages, pauses, crashes and wrong clocks do not change that. Reads are linearizable. With
-// Config.LeaseReads they are linearizable only while no clock gains or loses more than Config.ClockDrift. The cluster
-// makes progress while a node can talk to a phase 1 and a phase 2 quorum in less than Config.ElectionTimeout.
+// A chosen value is a proposed value, and it stays chosen. Every node applies the chosen values in the order of the slots.
+// Lost messages, pauses, crashes and wrong clocks do not change that. Reads are linearizable. With [Config].LeaseReads they
+// are linearizable only while no clock gains or loses more than [Config].ClockDrift. The cluster makes progress while a node
+// can talk to a phase 1 and a phase 2 quorum in less than [Config].ElectionTimeout.
 //
 // # What differs from raft
 //
 //   - Slots are accepted and chosen in any order, so that a lost message delays no later vote.
 //   - A new leader proposes again the values that a phase 1 quorum has accepted. Gaps get no-ops.
 //   - A node that lacks chosen values asks any other node for them.
-//   - A new configuration is a value of the log. It comes into force Config.Alpha slots later, in one step from any members to
-//     any other members.
+//   - A new configuration is a value of the log. It comes into force [Config].Alpha slots later, in one step from any members
+//     to any other members.
 //
 // # Fault model
 //
-// Nodes crash and come back with the records that their Journal made durable. Links lose, repeat, delay and reorder
+// Nodes crash and come back with the records that their [coterie.Journal] made durable. Links lose, repeat, delay and reorder
 // messages. Clocks drift. No node is Byzantine.
 //
 // A cluster has an identity, which its first leader draws. A node refuses other clusters if it knows this identity, or if it is a
 // first voter that has met the other first voters. An empty node that has met none of them follows any cluster that lists its
 // name. So check the addresses before the first start.
 //
-// A member that comes back with an empty disk, or with an older copy of its disk, is recognised by the members that met it before.
-// It only learns, as if it were down, until Reconfigure has removed it and added it again. An older copy is not recognised while
-// all members that met a later start of the node are down. A copy that was made during the node's last run is never recognised.
+// A member that comes back with an empty disk, or with an older copy of its disk, is recognised by the members that met it
+// before. It only learns, as if it were down, until [Node.Reconfigure] has removed it and added it again. An older copy is
+// not recognised while all members that met a later start of the node are down. A copy that was made during the node's last
+// run is never recognised.
 //
 // A new cluster begins when all first voters have greeted each other. If some of them are absent, the others wait for 60 election
 // timeouts. An empty first voter takes the log of an existing cluster only if that cluster lists it, or is about to add it.

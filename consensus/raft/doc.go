@@ -2,8 +2,9 @@
 // production cluster needs around it.
 //
 // Use it where every copy must be the same and none may be lost: configuration, metadata, queues, locks, whole databases.
-// [Start] runs a node on disk and TCP. Many groups in one process share a transport (transport.Mux) and a log (the streams
-// of wal.Log). Use package crdt where a minority must go on writing, and consensus/pbft where nodes may be Byzantine.
+// [Start] runs a node on disk and TCP. Many groups in one process share a transport ([transport.Mux]) and a log (the streams
+// of [wal.Log]). Use package [github.com/coterie-go/coterie/crdt] where a minority must go on writing, and
+// [github.com/coterie-go/coterie/consensus/pbft] where nodes may be Byzantine.
 //
 // Every node of a new cluster is started with the same Voters, and with an ID and a folder of its own:
 //
@@ -13,20 +14,20 @@
 //		Dir:    "/var/lib/app", StateMachine: app,
 //	})
 //
-// Every node answers reads. By a Session (NewSession) every node also takes proposals. Package consensus shows how processes
-// without a node take part.
+// Every node answers reads. By a [consensus.Session] from [consensus.Driver.NewSession], every node also takes proposals.
+// Package [consensus] shows how processes without a node take part.
 //
 // # Guarantees
 //
-// A committed entry is safe while a majority of the voters keep their disks. All state machines apply the same entries in
-// the same order. Lost messages, pauses, crashes and wrong clocks do not change that. Reads are linearizable. With
-// Config.LeaseReads they are linearizable only while no clock gains or loses more than Config.ClockDrift. There is progress
-// while a majority of the voters can talk to each other in less than Config.ElectionTimeout.
+// A committed entry is safe while a majority of the voters keep their disks. All state machines apply the same entries in the
+// same order. Lost messages, pauses, crashes and wrong clocks do not change that. Reads are linearizable. With
+// [Config].LeaseReads they are linearizable only while no clock gains or loses more than [Config].ClockDrift. There is
+// progress while a majority of the voters can talk to each other in less than [Config].ElectionTimeout.
 //
 // # Fault model
 //
-// Nodes crash, and come back with the records that their Journal made durable. Links lose, repeat, delay and reorder
-// messages. Clocks drift. No node is Byzantine.
+// Nodes crash, and come back with the records that their [coterie.Journal] made durable. Links lose, repeat, delay and
+// reorder messages. Clocks drift. No node is Byzantine.
 //
 // A disk may be wiped, or replaced by an older copy of its folder. The node then returns under its name, but it does not vote,
 // and its copies do not count for commits. The leader sends it the log. The node counts again when it has every entry that it
@@ -42,16 +43,14 @@
 //
 // A cluster has a random identity, which every message and every folder names. A node refuses another cluster and logs both
 // identities, for example when an address is wrong. These ways lead to one cluster:
-//   - To grow, start the new node with Config.Join and an empty folder, then call AddLearner and Promote. Another list of
-//     Voters on a node that has data changes nothing; on nodes without data it can begin a second cluster.
-//   - After the loss of a majority, UnsafeRecover makes a new cluster of the voters that it names.
+//   - To grow, start the new node with [Config].Join and an empty folder, then call [Node.AddLearner] and [Node.Promote].
+//     Another list of Voters on a node that has data changes nothing; on nodes without data it can begin a second cluster.
+//   - After the loss of a majority, [Node.UnsafeRecover] makes a new cluster of the voters that it names.
 //
-// A node with an empty folder asks the other Config.Voters before it founds a cluster. If one of them has a cluster that lists the
-// node, the node waits for the data of that cluster. If that cluster does not list the node, the node waits while that voter
-// answers, and at most ten election time-outs longer. A silent voter delays nothing: a majority of empty Voters founds a cluster.
-//
-// A cluster of release 1 gets an identity when all its members run a newer version. Until then nodes write only what
-// release 1 reads, so that each of them can go back.
+// A node with an empty folder asks the other [Config].Voters before it founds a cluster. If one of them has a cluster that
+// lists the node, the node waits for the data of that cluster. If that cluster does not list the node, the node waits while
+// that voter answers, and at most ten election time-outs longer. A silent voter delays nothing: a majority of empty Voters
+// founds a cluster.
 //
 // # Features
 //
@@ -79,6 +78,11 @@
 //	messages to send               tcp.Config.QueueBytes              16 MiB, twice for each peer
 //
 // With three nodes the sum is at most 464 MiB, beside the state machine.
+//
+// # Upgrades
+//
+// A cluster of release 1 gets an identity when all its members run a newer version. Until then nodes write only what
+// release 1 reads, so that each of them can go back.
 //
 // # Papers
 //

@@ -9,6 +9,7 @@ import (
 	"go/token"
 	"go/types"
 	"maps"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -80,6 +81,13 @@ func prose(blocks []comment.Block) (texts []comment.Text) {
 	return texts
 }
 
+// isModule reports whether an import path names a module of this repository. Function pages leaves out the nested modules.
+func isModule(path string) bool {
+	dir, own := strings.CutPrefix(path, module)
+	_, err := os.Stat(filepath.Join("..", "..", dir, "go.mod"))
+	return own && err == nil
+}
+
 // A link to a package that the files do not import needs the whole import path.
 func TestDocLinksResolve(t *testing.T) {
 	bracketed := regexp.MustCompile(`(?:^|[^\w\]])(\[\*?(?:[\w./-]+\.)?[A-Z]\w+\]|\[[a-z][\w./-]+\])`)
@@ -93,6 +101,9 @@ func TestDocLinksResolve(t *testing.T) {
 						t.Errorf("%s: %s does not become a link", path, m[1])
 					}
 				case *comment.DocLink:
+					if part.Name == "" && isModule(part.ImportPath) {
+						continue
+					}
 					target, ok := all[part.ImportPath]
 					own := strings.HasPrefix(part.ImportPath, module) || !strings.Contains(part.ImportPath, ".") && all[module+"/"+part.ImportPath].pkg != nil
 					if own && (!ok || part.Name != "" && !target.doc.Parser().LookupSym(part.Recv, part.Name)) {
