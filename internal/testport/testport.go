@@ -1,8 +1,7 @@
-// Package testport finds addresses for servers that a test or an example starts, stops and starts again.
+// Package testport finds addresses for servers that a test starts, stops and starts again.
 package testport
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -17,19 +16,10 @@ type TB interface {
 
 var given sync.Map // ports
 
-// Address returns the result of [Find], or fails the test.
+// Address returns a loopback address on which no server listens, or fails the test. Its port is below the ports of
+// outgoing connections (32768 on Linux). Otherwise a connection could take the port while the server is stopped.
 func Address(t TB) string {
 	t.Helper()
-	address, err := Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return address
-}
-
-// Find returns a loopback address on which no server listens. Its port is below the ports of outgoing connections
-// (32768 on Linux). Otherwise a connection could take the port while the server is stopped.
-func Find() (string, error) {
 	for range 1000 {
 		port := 10_000 + rand.IntN(22_000)
 		if _, taken := given.LoadOrStore(port, true); taken {
@@ -38,8 +28,9 @@ func Find() (string, error) {
 		address := fmt.Sprintf("127.0.0.1:%d", port)
 		if l, err := net.Listen("tcp", address); err == nil {
 			_ = l.Close()
-			return address, nil
+			return address
 		}
 	}
-	return "", errors.New("testport: no port is free")
+	t.Fatal("testport: no port is free")
+	return ""
 }

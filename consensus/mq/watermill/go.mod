@@ -6,7 +6,7 @@ replace github.com/coterie-go/coterie => ../../..
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1
-	github.com/coterie-go/coterie v0.0.0-00010101000000-000000000000
+	github.com/coterie-go/coterie v0.0.0-20261227073054-225056dcb039
 	github.com/stretchr/testify v1.12.1
 )
 
