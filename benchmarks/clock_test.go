@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/gob"
 	"fmt"
-	"math/rand/v2"
+	"maps"
 	"sync"
 	"testing"
 	"time"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/workload"
 )
 
 // BenchmarkLamport is one clock shared by all procs (-cpu 1,2). A witnessed time is one ahead of the clock's own, so
@@ -29,40 +30,27 @@ func BenchmarkLamport(b *testing.B) {
 		{"op=witness/impl=coterie", func() { _, _ = ours.Witness(ours.Now() + 1) }},
 		{"op=witness/impl=serf", func() { theirs.Witness(theirs.Time() + 1) }},
 	} {
-		b.Run(row.name, func(b *testing.B) { clockParallel(b, row.op) })
+		b.Run(row.name, func(b *testing.B) { workload.Parallel(b, row.op) })
 	}
 }
 
 // BenchmarkHLCNow is one clock shared by all procs. The mutex form has the shape of CockroachDB's util/hlc: wall time
 // and counter in a struct behind a lock. time.Now is the floor: any clock must read it.
 func BenchmarkHLCNow(b *testing.B) {
-	ours, err := clock.NewHLC(clock.HLCConfig{Node: "a"})
-	if err != nil {
-		b.Fatal(err)
-	}
 	mutex := &clockMutexHLC{now: func() int64 { return time.Now().UnixNano() }}
-	b.Run("impl=coterie", func(b *testing.B) { clockParallel(b, func() { ours.Now() }) })
-	b.Run("impl=mutex", func(b *testing.B) { clockParallel(b, func() { mutex.Now() }) })
-	b.Run("impl=timenow", func(b *testing.B) { clockParallel(b, func() { clockSink(time.Now()) }) })
+	b.Run("impl=coterie", workload.HLCNow)
+	b.Run("impl=mutex", func(b *testing.B) { workload.Parallel(b, func() { mutex.Now() }) })
+	b.Run("impl=timenow", func(b *testing.B) { workload.Parallel(b, func() { clockSink(time.Now()) }) })
 }
 
 // BenchmarkVectorCompare compares vectors of the same ids that differ at the end, so that nobody can stop early.
 func BenchmarkVectorCompare(b *testing.B) {
 	for _, n := range []int{16, 1024} {
-		base, ids := clockCounts(n)
-		later := clockCopy(base)
-		later[ids[n-1]]++
-		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) {
-			x, y := clock.VectorOf(base), clock.VectorOf(later)
-			for b.Loop() {
-				if x.Compare(y) != clock.Before {
-					b.Fatal("wrong")
-				}
-			}
-		})
+		base, later := workload.OrderedVectors(n)
+		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) { workload.CompareVectors(b, n) })
 		b.Run(fmt.Sprintf("n=%d/impl=map", n), func(b *testing.B) {
 			for b.Loop() {
-				if base.compare(later) != clock.Before {
+				if clockMap(base).compare(later) != clock.Before {
 					b.Fatal("wrong")
 				}
 			}
@@ -74,34 +62,11 @@ func BenchmarkVectorCompare(b *testing.B) {
 // each form goes back to its ids in the way that is cheapest for it: a copy for the slice, deletes for the map.
 func BenchmarkVectorMerge(b *testing.B) {
 	for _, n := range []int{16, 1024} {
-		base, ids := clockCounts(n)
-		other, union := clockCopy(base), clockCopy(base)
-		for i, id := range ids {
-			other[id] += uint64(i % 2)
-			union[id] += uint64((i + 1) % 2)
-		}
-		var extra []coterie.NodeID
-		for i := range n / 8 {
-			id := ids[8*i] + "x" // spread over the order of ids
-			extra = append(extra, id)
-			union[id] = 1
-		}
-		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) {
-			b.ReportAllocs()
-			start, same, more := clock.VectorOf(base), clock.VectorOf(other), clock.VectorOf(union)
-			v := start.Clone()
-			for i := 0; b.Loop(); i++ {
-				if i%8 < 7 {
-					v.Merge(same)
-					continue
-				}
-				v.Merge(more)
-				v.CopyFrom(start)
-			}
-		})
+		base, other, union, extra := workload.ConcurrentVectors(n)
+		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) { workload.MergeVectors(b, n) })
 		b.Run(fmt.Sprintf("n=%d/impl=map", n), func(b *testing.B) {
 			b.ReportAllocs()
-			v := clockCopy(base)
+			v := clockMap(maps.Clone(base))
 			for i := 0; b.Loop(); i++ {
 				if i%8 < 7 {
 					v.merge(other)
@@ -120,7 +85,8 @@ func BenchmarkVectorMerge(b *testing.B) {
 // keep an encoder, which writes gob's type description, and coterie's node ids, once.
 func BenchmarkVectorEncode(b *testing.B) {
 	for _, n := range []int{16, 1024} {
-		counts, _ := clockCounts(n)
+		drawn, _ := workload.VectorCounts(n)
+		counts := clockMap(drawn) // gob writes the name of the type
 		v := clock.VectorOf(counts)
 		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) {
 			b.ReportAllocs()
@@ -164,16 +130,6 @@ func BenchmarkVectorEncode(b *testing.B) {
 			b.ReportMetric(float64(buf.Len()), "wire-B")
 		})
 	}
-}
-
-// clockParallel runs op on all procs.
-func clockParallel(b *testing.B, op func()) {
-	b.ReportAllocs()
-	b.RunParallel(func(pb *testing.PB) {
-		for pb.Next() {
-			op()
-		}
-	})
 }
 
 //go:noinline
@@ -247,23 +203,4 @@ func (c clockMap) merge(o clockMap) {
 			c[id] = o[id]
 		}
 	}
-}
-
-// clockCounts draws a vector of n nodes.
-func clockCounts(n int) (clockMap, []coterie.NodeID) {
-	draw := rand.New(rand.NewPCG(1, uint64(n)))
-	counts, ids := clockMap{}, make([]coterie.NodeID, n)
-	for i := range ids {
-		ids[i] = coterie.NodeID(fmt.Sprintf("node-%04d", i))
-		counts[ids[i]] = 1 + draw.Uint64N(1_000_000)
-	}
-	return counts, ids
-}
-
-func clockCopy(c clockMap) clockMap {
-	n := clockMap{}
-	for id, count := range c {
-		n[id] = count
-	}
-	return n
 }

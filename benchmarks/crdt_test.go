@@ -4,7 +4,6 @@ import (
 	"compress/gzip"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,21 +15,12 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/text"
+	"github.com/coterie-go/coterie/internal/workload"
 )
-
-// crdtEdit is [position, characters deleted, text inserted].
-type crdtEdit struct {
-	pos, del int
-	ins      string
-}
-
-func (e *crdtEdit) UnmarshalJSON(b []byte) error {
-	return json.Unmarshal(b, &[]any{&e.pos, &e.del, &e.ins})
-}
 
 // crdtTrace returns the edits of the automerge-paper trace and the text that they end in. Without the trace, from the
 // folder of COTERIE_TRACES or beside the repository, it makes up as many edits of the same kinds.
-func crdtTrace(b *testing.B) (edits []crdtEdit, end string) {
+func crdtTrace(b *testing.B) (edits []workload.Edit, end string) {
 	b.Helper()
 	dir := os.Getenv("COTERIE_TRACES")
 	if dir == "" {
@@ -39,7 +29,7 @@ func crdtTrace(b *testing.B) (edits []crdtEdit, end string) {
 	f, err := os.Open(filepath.Join(dir, "automerge-paper.json.gz"))
 	if err != nil {
 		fmt.Printf("no editing trace (%v): using a generated one\n", err)
-		return crdtGenerated()
+		return workload.Typing(b, 259_778)
 	}
 	defer f.Close()
 	z, err := gzip.NewReader(f)
@@ -49,7 +39,7 @@ func crdtTrace(b *testing.B) (edits []crdtEdit, end string) {
 	var trace struct {
 		EndContent string `json:"endContent"`
 		Txns       []struct {
-			Patches []crdtEdit `json:"patches"`
+			Patches []workload.Edit `json:"patches"`
 		} `json:"txns"`
 	}
 	if err := json.NewDecoder(z).Decode(&trace); err != nil {
@@ -59,40 +49,6 @@ func crdtTrace(b *testing.B) (edits []crdtEdit, end string) {
 		edits = append(edits, txn.Patches...)
 	}
 	return edits, trace.EndContent
-}
-
-func crdtGenerated() (edits []crdtEdit, end string) {
-	rng := rand.New(rand.NewPCG(1, 2))
-	cursor := 0
-	var doc text.Text
-	for range 259_778 {
-		if rng.IntN(40) == 0 || cursor > doc.Len() {
-			cursor = rng.IntN(doc.Len() + 1)
-		}
-		e := crdtEdit{pos: cursor, ins: string(rune('a' + rng.IntN(26)))}
-		if cursor > 0 && rng.IntN(10) < 3 {
-			e = crdtEdit{pos: cursor - 1, del: 1}
-		}
-		crdtApply(&doc, e)
-		cursor = e.pos + len(e.ins)
-		edits = append(edits, e)
-	}
-	return edits, doc.String()
-}
-
-var crdtDelta text.Delta // keeps the compiler honest
-
-func crdtApply(doc *text.Text, e crdtEdit) {
-	var err error
-	if e.del > 0 {
-		crdtDelta, err = doc.Delete("a", e.pos, e.del)
-	}
-	if e.ins != "" && err == nil {
-		crdtDelta, err = doc.Insert("a", e.pos, e.ins)
-	}
-	if err != nil {
-		panic(err)
-	}
 }
 
 // crdtHeap returns the bytes of heap in use.
@@ -110,21 +66,9 @@ func crdtHeap() uint64 {
 func BenchmarkTextReplay(b *testing.B) {
 	edits, end := crdtTrace(b)
 	b.Run("trace=automerge-paper/impl=coterie", func(b *testing.B) {
-		b.ReportAllocs()
-		var doc *text.Text
 		before := crdtHeap()
-		for b.Loop() {
-			doc = &text.Text{}
-			for _, e := range edits {
-				crdtApply(doc, e)
-			}
-		}
-		if doc.String() != end {
-			b.Fatal("another text")
-		}
-		ns := float64(b.Elapsed().Nanoseconds()) / float64(b.N*len(edits))
+		doc := workload.ReplayEdits(b, edits, end)
 		used := float64(crdtHeap() - before)
-		b.ReportMetric(ns, "ns/edit")
 		b.ReportMetric(used/float64(doc.Len()), "heap-B/char")
 		runtime.KeepAlive(doc)
 	})
@@ -133,15 +77,15 @@ func BenchmarkTextReplay(b *testing.B) {
 		for b.Loop() {
 			doc = doc[:0]
 			for _, e := range edits {
-				tail := doc[e.pos+e.del:]
-				ins := []rune(e.ins)
-				n := e.pos + len(ins) + len(tail)
+				tail := doc[e.Pos+e.Del:]
+				ins := []rune(e.Ins)
+				n := e.Pos + len(ins) + len(tail)
 				for cap(doc) < n {
 					doc = append(doc[:cap(doc)], 0)
 				}
 				doc = doc[:n]
-				copy(doc[e.pos+len(ins):], tail)
-				copy(doc[e.pos:], ins)
+				copy(doc[e.Pos+len(ins):], tail)
+				copy(doc[e.Pos:], ins)
 			}
 		}
 		if string(doc) != end {
@@ -153,14 +97,14 @@ func BenchmarkTextReplay(b *testing.B) {
 }
 
 // crdtYjs runs the trace once through yjs in node.
-func crdtYjs(b *testing.B, edits []crdtEdit) {
+func crdtYjs(b *testing.B, edits []workload.Edit) {
 	dir := os.Getenv("COTERIE_YJS")
 	if dir == "" {
 		b.Skip("COTERIE_YJS names no folder with yjs")
 	}
 	rows := make([][3]any, len(edits))
 	for i, e := range edits {
-		rows[i] = [3]any{e.pos, e.del, e.ins}
+		rows[i] = [3]any{e.Pos, e.Del, e.Ins}
 	}
 	in, err := json.Marshal(rows)
 	if err != nil {
@@ -193,28 +137,7 @@ console.log(Number(start) / edits.length, Y.encodeStateAsUpdateV2(doc).length);`
 // BenchmarkTextRemote applies the deltas of the same history at another replica.
 func BenchmarkTextRemote(b *testing.B) {
 	edits, end := crdtTrace(b)
-	var doc text.Text
-	var deltas []text.Delta
-	for _, e := range edits {
-		crdtApply(&doc, e)
-		deltas = append(deltas, crdtDelta)
-	}
-	b.Run("trace=automerge-paper/impl=coterie", func(b *testing.B) {
-		b.ReportAllocs()
-		var remote *text.Text
-		for b.Loop() {
-			remote = &text.Text{}
-			for i := range deltas {
-				if err := remote.Merge(deltas[i]); err != nil {
-					b.Fatal(err)
-				}
-			}
-		}
-		if remote.String() != end {
-			b.Fatal("another text")
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(deltas)), "ns/edit")
-	})
+	b.Run("trace=automerge-paper/impl=coterie", func(b *testing.B) { workload.MergeEdits(b, edits, end) })
 }
 
 // BenchmarkTextEncode encodes and decodes the whole text with all that merges need.
@@ -222,7 +145,8 @@ func BenchmarkTextEncode(b *testing.B) {
 	edits, end := crdtTrace(b)
 	var doc text.Text
 	for _, e := range edits {
-		crdtApply(&doc, e)
+		_, err := e.Apply(&doc)
+		workload.Check(b, err)
 	}
 	b.Run("trace=automerge-paper/op=encode/impl=coterie", func(b *testing.B) {
 		var wire []byte
@@ -261,33 +185,13 @@ func (c crdtMapCounter) merge(o crdtMapCounter) {
 	}
 }
 
-func crdtReplicas(n int) []coterie.NodeID {
-	ids := make([]coterie.NodeID, n)
-	for i := range ids {
-		ids[i] = coterie.NodeID(fmt.Sprintf("replica-%02d", i))
-	}
-	return ids
-}
-
-var (
-	crdtCounter crdt.GCounter
-	crdtMap     crdtMapCounter
-)
+var crdtMap crdtMapCounter
 
 // BenchmarkGCounterInc counts at one of a counter's replicas and takes the delta.
 func BenchmarkGCounterInc(b *testing.B) {
 	for _, n := range []int{1, 16} {
-		ids := crdtReplicas(n)
-		b.Run(fmt.Sprintf("replicas=%d/impl=coterie", n), func(b *testing.B) {
-			b.ReportAllocs()
-			var c crdt.GCounter
-			for _, id := range ids {
-				c.Inc(id, 1)
-			}
-			for b.Loop() {
-				crdtCounter = c.Inc(ids[n/2], 1)
-			}
-		})
+		ids := workload.CRDTReplicas(n)
+		b.Run(fmt.Sprintf("replicas=%d/impl=coterie", n), func(b *testing.B) { workload.IncCounter(b, n) })
 		b.Run(fmt.Sprintf("replicas=%d/impl=map", n), func(b *testing.B) {
 			b.ReportAllocs()
 			c := crdtMapCounter{}
@@ -303,7 +207,7 @@ func BenchmarkGCounterInc(b *testing.B) {
 
 // BenchmarkGCounterMerge merges the states of two counters of 16 replicas.
 func BenchmarkGCounterMerge(b *testing.B) {
-	ids := crdtReplicas(16)
+	ids := workload.CRDTReplicas(16)
 	b.Run("replicas=16/impl=coterie", func(b *testing.B) {
 		b.ReportAllocs()
 		var x, y crdt.GCounter
@@ -398,36 +302,14 @@ func (s *crdtMapSet) merge(o *crdtMapSet) {
 	}
 }
 
-func crdtKeys(n int) []string {
-	keys := make([]string, n)
-	for i := range keys {
-		keys[i] = fmt.Sprintf("key:%012d", i)
-	}
-	return keys
-}
-
 const crdtElems = 100_000
 
-var (
-	crdtSet    crdt.ORSet[string]
-	crdtSetMap *crdtMapSet
-)
+var crdtSetMap *crdtMapSet
 
 // BenchmarkORSetAdd adds fresh keys of 16 bytes to a set, which begins anew at 100,000, and takes the deltas.
 func BenchmarkORSetAdd(b *testing.B) {
-	keys := crdtKeys(crdtElems)
-	b.Run("key=16/impl=coterie", func(b *testing.B) {
-		b.ReportAllocs()
-		var s crdt.ORSet[string]
-		i := 0
-		for b.Loop() {
-			if i == len(keys) {
-				s, i = crdt.ORSet[string]{}, 0
-			}
-			crdtSet = s.Add("a", keys[i])
-			i++
-		}
-	})
+	keys := workload.SetKeys(crdtElems)
+	b.Run("key=16/impl=coterie", func(b *testing.B) { workload.AddToSet(b, keys) })
 	b.Run("key=16/impl=map", func(b *testing.B) {
 		b.ReportAllocs()
 		s := newCRDTMapSet()
@@ -444,7 +326,7 @@ func BenchmarkORSetAdd(b *testing.B) {
 
 // BenchmarkORSetMergeDelta merges deltas of one element each, an add or a remove, into a set of 100,000.
 func BenchmarkORSetMergeDelta(b *testing.B) {
-	keys := crdtKeys(crdtElems)
+	keys := workload.SetKeys(crdtElems)
 	b.Run("n=100000/impl=coterie", func(b *testing.B) {
 		b.ReportAllocs()
 		var s, o crdt.ORSet[string]
@@ -483,24 +365,13 @@ func BenchmarkORSetMergeDelta(b *testing.B) {
 
 // BenchmarkORSetMergeFull merges the full state of an equal set of 100,000 elements.
 func BenchmarkORSetMergeFull(b *testing.B) {
-	keys := crdtKeys(crdtElems)
-	b.Run("n=100000/impl=coterie", func(b *testing.B) {
-		b.ReportAllocs()
-		var s, o crdt.ORSet[string]
-		for i, k := range keys {
-			s.Add(crdtReplicas(3)[i%3], k)
-		}
-		o.Merge(s)
-		for b.Loop() {
-			s.Merge(o)
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*crdtElems), "ns/elem")
-	})
+	keys := workload.SetKeys(crdtElems)
+	b.Run("n=100000/impl=coterie", func(b *testing.B) { workload.MergeSets(b, keys) })
 	b.Run("n=100000/impl=map", func(b *testing.B) {
 		b.ReportAllocs()
 		s, o := newCRDTMapSet(), newCRDTMapSet()
 		for i, k := range keys {
-			s.add(crdtReplicas(3)[i%3], k)
+			s.add(workload.CRDTReplicas(3)[i%3], k)
 		}
 		o.merge(s)
 		for b.Loop() {
@@ -516,7 +387,7 @@ func BenchmarkORSetEncode(b *testing.B) {
 	b.Run("n=100000/impl=coterie", func(b *testing.B) {
 		before := crdtHeap()
 		var s crdt.ORSet[string]
-		for _, k := range crdtKeys(crdtElems) {
+		for _, k := range workload.SetKeys(crdtElems) {
 			s.Add("a", k)
 		}
 		heap := float64(crdtHeap() - before)
@@ -532,7 +403,7 @@ func BenchmarkORSetEncode(b *testing.B) {
 	b.Run("n=100000/impl=map", func(b *testing.B) {
 		before := crdtHeap()
 		s := newCRDTMapSet()
-		for _, k := range crdtKeys(crdtElems) {
+		for _, k := range workload.SetKeys(crdtElems) {
 			s.add("a", k)
 		}
 		heap := float64(crdtHeap() - before)
