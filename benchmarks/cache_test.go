@@ -11,12 +11,9 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/Yiling-J/theine-go"
 	"github.com/dgraph-io/ristretto/v2"
@@ -24,6 +21,7 @@ import (
 	"github.com/maypok86/otter/v2"
 
 	"github.com/coterie-go/coterie/hashring"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/replication/cache"
 )
 
@@ -89,18 +87,6 @@ func cacheMillion() int {
 	return 1_000_000
 }
 
-// cacheZipf draws requests. After each 100,000 of them it adds cold keys that occur only once.
-func cacheZipf(requests, keys, cold int) (trace []string) {
-	zipf := rand.NewZipf(rand.New(rand.NewPCG(1, 2)), 1.01, 1, uint64(keys-1))
-	for i := 1; i <= requests; i++ {
-		trace = append(trace, "key-"+strconv.FormatUint(zipf.Uint64(), 10))
-		for j := 0; i%100_000 == 0 && j < cold; j++ {
-			trace = append(trace, "cold-"+strconv.Itoa(len(trace)))
-		}
-	}
-	return trace
-}
-
 func cacheDiskTrace(b *testing.B) []string {
 	b.Helper()
 	f, err := os.Open(filepath.Join(cmp.Or(os.Getenv("COTERIE_CACHE_TRACE"), "../../shared/cache-trace"), "cloudPhysicsIO.txt.gz"))
@@ -131,9 +117,9 @@ func cacheWorkload(b *testing.B, name string, size int) []string {
 	random, hot := rand.New(rand.NewPCG(1, 2)), size*9/10
 	switch name {
 	case "zipf":
-		return cacheZipf(cacheMillion(), 1_000_000, 0)
+		return workload.Zipf(cacheMillion(), 1_000_000, 0)
 	case "zipf-scans":
-		return cacheZipf(cacheMillion(), 1_000_000, 30_000)
+		return workload.Zipf(cacheMillion(), 1_000_000, 30_000)
 	case "moving-fast": // the hot keys fit, and all of them change after 11 requests for each
 		return cacheTrace(func(i int) int { return i/(10*size)*size + random.IntN(hot) })
 	case "moving-slow":
@@ -187,36 +173,10 @@ func BenchmarkCacheHitRatio(b *testing.B) {
 // BenchmarkCacheGet measures hits. One operation is a Get on each of two goroutines. The metric p10-ns is the 10th
 // percentile of batches of 1,000.
 func BenchmarkCacheGet(b *testing.B) {
-	const keys, requests, batch = 10_000, 1 << 16, 1000
-	trace := cacheZipf(requests, keys, 0)
 	for _, impl := range []string{"coterie", "coterie-on-otter", "otter", "ristretto", "theine"} {
 		b.Run("goroutines=2/impl="+impl, func(b *testing.B) {
-			c := cacheOpen(b, impl, keys)
-			for i := range keys {
-				c.set("key-"+strconv.Itoa(i), "value")
-			}
-			batches := b.N/batch + 1
-			times := make([]time.Duration, 2*batches)
-			b.ReportAllocs()
-			b.ResetTimer()
-			var readers sync.WaitGroup
-			for reader := range 2 {
-				readers.Go(func() {
-					for i := reader * batches; i < (reader+1)*batches; i++ {
-						began := time.Now()
-						for j := range batch {
-							if _, ok := c.get(trace[(i*batch+j)%requests]); !ok {
-								b.Error("a key is missing")
-								return
-							}
-						}
-						times[i] = time.Since(began)
-					}
-				})
-			}
-			readers.Wait()
-			slices.Sort(times)
-			b.ReportMetric(float64(times[len(times)/10])/batch, "p10-ns")
+			c := cacheOpen(b, impl, workload.CacheKeys)
+			workload.CacheHits(b, c.get, c.set)
 		})
 	}
 }

@@ -3,13 +3,11 @@ package benchmarks
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"runtime/metrics"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -17,113 +15,33 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/replication/consistency"
 )
 
 type (
-	consistencyAccess  = consistency.Access[string]
-	consistencyAnswer  = consistency.Answer[string]
-	consistencyHistory = consistency.History[consistencyAccess, consistencyAnswer]
+	consistencyAccess = consistency.Access[string]
+	consistencyAnswer = consistency.Answer[string]
 )
 
-// consistencyWorkload is how clients behave that are always busy on a store that is linearizable.
-type consistencyWorkload struct {
-	name          string
-	clients, keys int
-	kinds         []consistency.AccessKind // drawn at random
-	values        int                      // how many values are written, 0 for unique ones
-	ops           []int
-	model         func() consistency.Model[string, consistencyAccess, consistencyAnswer]
-}
-
-var consistencyWorkloads = []consistencyWorkload{
-	{
-		name: "register", clients: 10, keys: 1, kinds: []consistency.AccessKind{consistency.Read, consistency.Write},
-		ops: []int{1000, 10_000, 1_000_000},
-		model: func() consistency.Model[string, consistencyAccess, consistencyAnswer] {
-			return consistency.Register("")
-		},
-	},
-	{
-		name: "register50", clients: 50, keys: 1, kinds: []consistency.AccessKind{consistency.Read, consistency.Write},
-		ops: []int{1000},
-		model: func() consistency.Model[string, consistencyAccess, consistencyAnswer] {
-			return consistency.Register("")
-		},
-	},
-	{
-		name: "kv", clients: 10, keys: 10, ops: []int{10_000},
-		kinds: []consistency.AccessKind{consistency.Read, consistency.Write, consistency.Append},
-		model: consistency.KV,
-	},
-	{
-		name: "cas", clients: 10, keys: 10, values: 5, ops: []int{10_000},
-		kinds: []consistency.AccessKind{consistency.Read, consistency.Write, consistency.CompareAndSet},
-		model: func() consistency.Model[string, consistencyAccess, consistencyAnswer] {
+var consistencyRows = []struct {
+	name    string
+	clients workload.Clients
+	ops     []int
+}{
+	{"register", workload.RegisterClients(10), []int{1000, 10_000, 1_000_000}},
+	{"register50", workload.RegisterClients(50), []int{1000}},
+	{"kv", workload.Clients{
+		Count: 10, Keys: 10, Model: consistency.KV,
+		Kinds: []consistency.AccessKind{consistency.Read, consistency.Write, consistency.Append},
+	}, []int{10_000}},
+	{"cas", workload.Clients{
+		Count: 10, Keys: 10, Values: 5,
+		Kinds: []consistency.AccessKind{consistency.Read, consistency.Write, consistency.CompareAndSet},
+		Model: func() consistency.Model[string, consistencyAccess, consistencyAnswer] {
 			return consistency.CASRegister("")
 		},
-	},
-}
-
-// consistencyRecord draws a history: each client's operation takes effect at a random moment between its call and
-// its return, and the next follows at once.
-func consistencyRecord(w consistencyWorkload, ops int) consistencyHistory {
-	rng := rand.New(rand.NewPCG(1, 2))
-	type client struct {
-		op      int
-		applied bool
-	}
-	h := make(consistencyHistory, 0, ops)
-	clients := make([]client, w.clients)
-	for i := range clients {
-		clients[i].op = -1
-	}
-	store := map[string]string{}
-	value := 0
-	for now, done := time.Duration(0), 0; done < ops; now++ {
-		n := rng.IntN(w.clients)
-		c := &clients[n]
-		switch {
-		case c.op < 0 && len(h) < ops:
-			in := consistencyAccess{Kind: w.kinds[rng.IntN(len(w.kinds))], Key: fmt.Sprint(rng.IntN(w.keys))}
-			value++
-			next := value
-			if w.values > 0 {
-				next = 1 + rng.IntN(w.values)
-				in.Old = fmt.Sprint(1 + rng.IntN(w.values))
-			}
-			if in.Kind != consistency.Read {
-				in.Value = fmt.Sprint(next, ".")
-			}
-			if in.Kind == consistency.CompareAndSet {
-				in.Old += "."
-			} else {
-				in.Old = ""
-			}
-			*c = client{op: len(h)}
-			h = append(h, consistency.Operation[consistencyAccess, consistencyAnswer]{Client: n, In: in, Call: now})
-		case c.op < 0:
-		case !c.applied:
-			c.applied = true
-			switch op := &h[c.op]; op.In.Kind {
-			case consistency.Read:
-				op.Out.Value = store[op.In.Key]
-			case consistency.Write:
-				store[op.In.Key] = op.In.Value
-			case consistency.Append:
-				store[op.In.Key] += op.In.Value
-			case consistency.CompareAndSet:
-				if op.Out.OK = store[op.In.Key] == op.In.Old; op.Out.OK {
-					store[op.In.Key] = op.In.Value
-				}
-			}
-		default:
-			h[c.op].Return = now
-			c.op = -1
-			done++
-		}
-	}
-	return h
+	}, []int{10_000}},
 }
 
 // consistencyPorcupine is the same models for porcupine.
@@ -211,18 +129,13 @@ func consistencyLoop(b *testing.B, check func()) {
 
 // BenchmarkLinearizable judges histories of clients that are always busy.
 func BenchmarkLinearizable(b *testing.B) {
-	for _, w := range consistencyWorkloads {
+	for _, w := range consistencyRows {
 		for _, ops := range w.ops {
-			h := consistencyRecord(w, ops)
+			h := w.clients.Record(ops)
 			path := fmt.Sprintf("history=%s/ops=%d/impl=", w.name, ops)
 			b.Run(path+"coterie", func(b *testing.B) {
 				b.ReportAllocs()
-				consistencyLoop(b, func() {
-					r, err := consistency.Linearizable(context.Background(), h, w.model())
-					if err != nil || r.Verdict != consistency.Holds {
-						b.Fatal(r, err)
-					}
-				})
+				consistencyLoop(b, func() { w.clients.Judge(b, h) })
 			})
 			b.Run(path+"porcupine", func(b *testing.B) {
 				long := w.name == "register50" || w.name == "register" && ops > 1000
@@ -275,50 +188,6 @@ func TestPorcupineHistoriesOfFiftyClients(t *testing.T) {
 	}
 }
 
-// consistencyTxns draws list-append transactions of 20 clients on a serializable store: one to four operations each
-// on ten keys, a key giving way to a new one after 32 appends.
-func consistencyTxns(n int) consistency.TxnHistory {
-	rng := rand.New(rand.NewPCG(3, 4))
-	type list struct {
-		name   string
-		values []int64
-	}
-	lists := make([]list, 10)
-	next := 0
-	renew := func(i int) {
-		lists[i] = list{name: fmt.Sprint(next)}
-		next++
-	}
-	for i := range lists {
-		renew(i)
-	}
-	value := int64(0)
-	h := make(consistency.TxnHistory, n)
-	for t := range h {
-		ops := make([]consistency.TxnOp, 1+rng.IntN(4))
-		for j := range ops {
-			i := rng.IntN(len(lists))
-			l := &lists[i]
-			if rng.IntN(2) == 0 {
-				ops[j] = consistency.TxnOp{Key: l.name, List: slices.Clip(l.values)}
-				continue
-			}
-			value++
-			l.values = append(l.values, value)
-			ops[j] = consistency.TxnOp{Kind: consistency.Append, Key: l.name, Value: value}
-			if len(l.values) == 32 {
-				renew(i)
-			}
-		}
-		at := time.Duration(t)
-		h[t] = consistency.Operation[[]consistency.TxnOp, consistency.TxnOut]{
-			Client: t % 20, In: ops, Out: consistency.TxnOut{Ops: ops},
-			Call: 10*at - time.Duration(rng.IntN(90)), Return: 10*at + time.Duration(rng.IntN(90)),
-		}
-	}
-	return h
-}
-
 // BenchmarkSerializable judges list-append transactions: all levels up to strict serializability.
 func BenchmarkSerializable(b *testing.B) {
 	for _, n := range []int{10_000, 100_000, 1_000_000} {
@@ -326,14 +195,9 @@ func BenchmarkSerializable(b *testing.B) {
 			if testing.Short() && n == 1_000_000 {
 				b.Skip("over 2 s")
 			}
-			h := consistencyTxns(n)
+			h := workload.ListAppends(n)
 			b.ReportAllocs()
-			consistencyLoop(b, func() {
-				r, err := consistency.ListAppend(context.Background(), h)
-				if err != nil || r.Verdict != consistency.Holds {
-					b.Fatal(r, err)
-				}
-			})
+			consistencyLoop(b, func() { workload.JudgeListAppends(b, h) })
 		})
 	}
 }

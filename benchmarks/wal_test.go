@@ -4,20 +4,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 	raftwal "github.com/hashicorp/raft-wal"
 	tidwall "github.com/tidwall/wal"
 
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/replication/wal"
 )
-
-const walRecordSize = 64
 
 // walPeer is one log under measurement; append is safe for concurrent use.
 type walPeer struct {
@@ -27,11 +23,7 @@ type walPeer struct {
 
 func walCoterie(noSync bool) walPeer {
 	return walPeer{"coterie", func(b *testing.B, dir string) func([]byte) error {
-		l, err := wal.Open(wal.Config{Dir: dir, Owner: "bench", NoSync: noSync})
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { _ = l.Close() })
+		l := workload.WAL(b, dir, noSync)
 		return func(record []byte) error { return l.Append(record) }
 	}}
 }
@@ -112,38 +104,13 @@ var walLoop = walPeer{"loop", func(b *testing.B, dir string) func([]byte) error 
 	}
 }}
 
-// walRun makes b.N appends from so many goroutines.
-func walRun(b *testing.B, appenders int, appendOne func(int, []byte) error) {
-	b.Helper()
-	var left atomic.Int64
-	left.Store(int64(b.N))
-	var wg sync.WaitGroup
-	b.ReportAllocs()
-	b.ResetTimer()
-	begun := time.Now()
-	for i := range appenders {
-		wg.Go(func() {
-			record := []byte(strings.Repeat(string(rune('a'+i%26)), walRecordSize))
-			for left.Add(-1) >= 0 {
-				if err := appendOne(i, record); err != nil {
-					b.Error(err)
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
-	b.ReportMetric(float64(b.N)/time.Since(begun).Seconds(), "records/s")
-	b.StopTimer()
-}
-
 // BenchmarkWALAppendSync appends records of 64 bytes, each durable when its append returns.
 func BenchmarkWALAppendSync(b *testing.B) {
 	for _, appenders := range []int{1, 64} {
 		for _, peer := range []walPeer{walCoterie(false), walTidwall(false), walRaftWAL, walLoop} {
 			b.Run(fmt.Sprintf("appenders=%d/impl=%s", appenders, peer.name), func(b *testing.B) {
 				appendOne := peer.open(b, b.TempDir())
-				walRun(b, appenders, func(_ int, record []byte) error { return appendOne(record) })
+				workload.AppendRecords(b, appenders, func(_ int, record []byte) error { return appendOne(record) })
 			})
 		}
 	}
@@ -154,7 +121,7 @@ func BenchmarkWALAppendNoSync(b *testing.B) {
 	for _, peer := range []walPeer{walCoterie(true), walTidwall(true)} {
 		b.Run("impl="+peer.name, func(b *testing.B) {
 			appendOne := peer.open(b, b.TempDir())
-			walRun(b, 1, func(_ int, record []byte) error { return appendOne(record) })
+			workload.AppendRecords(b, 1, func(_ int, record []byte) error { return appendOne(record) })
 		})
 	}
 }
@@ -164,41 +131,8 @@ const walFill = 500_000
 
 // BenchmarkWALReplay opens a log and reads all of it; MB/s counts the records' own bytes.
 func BenchmarkWALReplay(b *testing.B) {
-	report := func(b *testing.B, records int) {
-		b.Helper()
-		b.ReportMetric(float64(records)*walRecordSize/1e6/b.Elapsed().Seconds(), "MB/s")
-	}
-	batch := make([][]byte, 1000)
-	for i := range batch {
-		batch[i] = []byte(strings.Repeat("r", walRecordSize))
-	}
-	b.Run("impl=coterie", func(b *testing.B) {
-		cfg := wal.Config{Dir: b.TempDir(), Owner: "bench", NoSync: true}
-		l, err := wal.Open(cfg)
-		for i := 0; i < walFill && err == nil; i += len(batch) {
-			err = l.Append(batch...)
-		}
-		if err == nil {
-			err = l.Close()
-		}
-		records := 0
-		b.ReportAllocs()
-		b.ResetTimer()
-		for i := 0; i < b.N && err == nil; i++ {
-			if l, err = wal.Open(cfg); err != nil {
-				break
-			}
-			err = l.Replay(func([]byte) error {
-				records++
-				return nil
-			})
-			_ = l.Close()
-		}
-		if err != nil || records != b.N*walFill {
-			b.Fatal(records, err)
-		}
-		report(b, records)
-	})
+	batch := workload.RecordBatch()
+	b.Run("impl=coterie", func(b *testing.B) { workload.ReplayWAL(b, walFill) })
 	b.Run("impl=tidwall", func(b *testing.B) {
 		dir, opts := b.TempDir(), &tidwall.Options{NoSync: true, NoCopy: true}
 		l, err := tidwall.Open(dir, opts)
@@ -228,7 +162,7 @@ func BenchmarkWALReplay(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		report(b, b.N*walFill)
+		workload.ReportRecords(b, b.N*walFill)
 	})
 	b.Run("impl=raft-wal", func(b *testing.B) {
 		if testing.Short() {
@@ -257,7 +191,7 @@ func BenchmarkWALReplay(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		report(b, b.N*fill)
+		workload.ReportRecords(b, b.N*fill)
 	})
 }
 
@@ -275,14 +209,10 @@ func BenchmarkWALStreams(b *testing.B) {
 				b.Fatal(err)
 			}
 		}
-		walRun(b, journals, func(i int, record []byte) error { return js[i].Append(record) })
+		workload.AppendRecords(b, journals, func(i int, record []byte) error { return js[i].Append(record) })
 	}
 	b.Run("layout=streams/impl=coterie", func(b *testing.B) {
-		l, err := wal.Open(wal.Config{Dir: b.TempDir(), Owner: "bench"})
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { _ = l.Close() })
+		l := workload.WAL(b, b.TempDir(), false)
 		run(b, func(i int) (journal, error) { return l.Stream(fmt.Sprint("group-", i)), nil })
 	})
 	b.Run("layout=files/impl=coterie", func(b *testing.B) {
