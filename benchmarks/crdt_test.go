@@ -324,7 +324,7 @@ func BenchmarkORSetAdd(b *testing.B) {
 	})
 }
 
-// BenchmarkORSetMergeDelta merges deltas of one element each, an add or a remove, into a set of 100,000.
+// BenchmarkORSetMergeDelta adds an element at one replica, and merges the delta into a set of 100,000.
 func BenchmarkORSetMergeDelta(b *testing.B) {
 	keys := workload.SetKeys(crdtElems)
 	b.Run("n=100000/impl=coterie", func(b *testing.B) {
@@ -333,20 +333,10 @@ func BenchmarkORSetMergeDelta(b *testing.B) {
 		for _, k := range keys {
 			s.Merge(o.Add("a", k))
 		}
-		var deltas []crdt.ORSet[string]
-		for i := range 1 << 16 {
-			if k := keys[(i/2)*7919%len(keys)]; i%2 == 0 {
-				deltas = append(deltas, o.Remove(k))
-			} else {
-				deltas = append(deltas, o.Add("a", k))
-			}
+		for i := 0; b.Loop(); i++ {
+			s.Merge(o.Add("b", keys[i%len(keys)]))
 		}
-		i := 0
-		for b.Loop() {
-			s.Merge(deltas[i%len(deltas)])
-			i++
-		}
-		if i >= len(deltas) && s.Len() != len(keys) {
+		if s.Len() != len(keys) {
 			b.Fatal("elements were lost")
 		}
 	})
