@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/coterie-go/coterie/hashring/balance"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -19,7 +20,7 @@ const balancedCallers = 64
 // balancedImpls start three servers on the loopback, and return a call over all of them and a function that kills one.
 var balancedImpls = []struct {
 	name string
-	open func(*testing.B, rpc.Options) (call rpcCall, kill func())
+	open func(*testing.B, rpc.Options) (call workload.EchoCall, kill func())
 }{{"coterie", balancedCoterie}, {"by-hand", balancedByHand}, {"grpc", balancedGRPC}}
 
 // BenchmarkBalancedEcho echoes 64 bytes over three servers. The row by-hand is a balancer and three rpc.Clients.
@@ -27,7 +28,7 @@ func BenchmarkBalancedEcho(b *testing.B) {
 	for _, impl := range balancedImpls {
 		b.Run("servers=3/callers=64/impl="+impl.name, func(b *testing.B) {
 			call, _ := impl.open(b, rpc.Options{})
-			rpcEcho(b, rpcSame(balancedCallers, call), make([]byte, 64))
+			workload.Echo(b, rpcSame(balancedCallers, call), make([]byte, 64))
 		})
 	}
 }
@@ -44,7 +45,7 @@ func BenchmarkBalancedKill(b *testing.B) {
 			for b.Loop() {
 				call, kill := impl.open(b, rpc.Options{Semantics: rpc.AtLeastOnce})
 				var begun atomic.Int64
-				rpcRun(b, b.Context(), rpcSame(balancedCallers, func(ctx context.Context, p []byte) (int, error) {
+				workload.EchoN(b.Context(), b, rpcSame(balancedCallers, func(ctx context.Context, p []byte) (int, error) {
 					if begun.Add(1) == 2500 {
 						kill()
 					}
@@ -64,7 +65,7 @@ func balancedServers(b *testing.B) (list rpc.ServerList, kill func()) {
 		server, err := rpc.NewServer(rpc.ServerConfig{})
 		discoveryCheck(b, err)
 		rpc.Handle(server, "echo", func(_ context.Context, p []byte) ([]byte, error) { return p, nil })
-		listener := rpcListen(b)
+		listener := workload.Listen(b)
 		go server.Serve(listener)
 		list.Servers, kill = append(list.Servers, rpc.Target{Addr: listener.Addr().String()}), func() { server.Close() }
 		b.Cleanup(kill)
@@ -79,7 +80,7 @@ func balancedClient(b *testing.B, cfg rpc.ClientConfig) *rpc.Client {
 	return client
 }
 
-func balancedCoterie(b *testing.B, o rpc.Options) (rpcCall, func()) {
+func balancedCoterie(b *testing.B, o rpc.Options) (workload.EchoCall, func()) {
 	list, kill := balancedServers(b)
 	client := balancedClient(b, rpc.ClientConfig{Servers: list, Options: o})
 	return func(ctx context.Context, p []byte) (int, error) {
@@ -88,7 +89,7 @@ func balancedCoterie(b *testing.B, o rpc.Options) (rpcCall, func()) {
 	}, kill
 }
 
-func balancedByHand(b *testing.B, o rpc.Options) (rpcCall, func()) {
+func balancedByHand(b *testing.B, o rpc.Options) (workload.EchoCall, func()) {
 	list, kill := balancedServers(b)
 	balancer, err := balance.NewPowerOfTwo(balance.Config[*rpc.Client]{})
 	discoveryCheck(b, err)
@@ -106,14 +107,14 @@ func balancedByHand(b *testing.B, o rpc.Options) (rpcCall, func()) {
 	}, kill
 }
 
-func balancedGRPC(b *testing.B, _ rpc.Options) (call rpcCall, kill func()) {
+func balancedGRPC(b *testing.B, _ rpc.Options) (call workload.EchoCall, kill func()) {
 	echo := func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		p := new([]byte)
 		return p, decode(p)
 	}
 	var state resolver.State
 	for range 3 {
-		server, listener := grpc.NewServer(grpc.ForceServerCodecV2(rpcRawCodec{})), rpcListen(b)
+		server, listener := grpc.NewServer(grpc.ForceServerCodecV2(rpcRawCodec{})), workload.Listen(b)
 		server.RegisterService(&grpc.ServiceDesc{ServiceName: "Echo", Methods: []grpc.MethodDesc{{MethodName: "Echo", Handler: echo}}}, nil)
 		go server.Serve(listener)
 		state.Addresses, kill = append(state.Addresses, resolver.Address{Addr: listener.Addr().String()}), server.Stop

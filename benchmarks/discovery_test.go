@@ -20,6 +20,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv/catalog"
 	"github.com/coterie-go/coterie/consensus/kv/config"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/membership/registry"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -55,7 +56,7 @@ func discoveryStore(b *testing.B, nodes int, disk bool) *kv.Client {
 		discoveryCheck(b, err)
 		b.Cleanup(func() { _, _, _ = server.Close(), node.Close(), cfg.Transport.Close() })
 		consensus.Serve(server, kv.Watchable(node, store))
-		listener := rpcListen(b)
+		listener := workload.Listen(b)
 		go server.Serve(listener)
 		addrs[id] = listener.Addr().String()
 	}
@@ -154,21 +155,7 @@ func discoveryEtcd(b *testing.B) discoveryRegister {
 
 // BenchmarkDiscoveryFind finds 10 of 1,000 instances by two attributes with ten values each.
 func BenchmarkDiscoveryFind(b *testing.B) {
-	all := make([]registry.Instance, 1000)
-	for i := range all {
-		all[i] = registry.Instance{Service: "orders", Addr: fmt.Sprint("a.test:", i+1), Attributes: map[string]string{
-			"zone": fmt.Sprint("zone-", i%10), "tier": fmt.Sprint("tier-", i/10%10),
-		}}
-	}
-	measure := func(b *testing.B, find func() []registry.Instance) {
-		find()
-		b.ReportAllocs()
-		for b.Loop() {
-			if n := len(find()); n != 10 {
-				b.Fatalf("found %d instances", n)
-			}
-		}
-	}
+	all := workload.Instances(1000)
 	b.Run("instances=1000/impl=coterie", func(b *testing.B) {
 		ctx, client := b.Context(), discoveryStore(b, 1, false)
 		writer, reader := discoveryCatalog(b, client), discoveryCatalog(b, client)
@@ -176,20 +163,16 @@ func BenchmarkDiscoveryFind(b *testing.B) {
 			_, err := writer.Register(ctx, in)
 			discoveryCheck(b, err)
 		}
-		q := registry.Query{Service: "orders", Where: []registry.Condition{registry.Equal("zone", "zone-3"), registry.Equal("tier", "tier-7")}}
-		measure(b, func() []registry.Instance {
-			found, _ := reader.Find(ctx, q)
-			return found
-		})
+		workload.Find(b, len(all), reader.Find)
 	})
 	b.Run("instances=1000/impl=scan", func(b *testing.B) {
-		measure(b, func() (found []registry.Instance) {
+		workload.Find(b, len(all), func(context.Context, registry.Query) (found []registry.Instance, _ error) {
 			for i := range all {
 				if in := &all[i]; in.Attributes["zone"] == "zone-3" && in.Attributes["tier"] == "tier-7" {
 					found = append(found, *in)
 				}
 			}
-			return found
+			return found, nil
 		})
 	})
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/membership/phi"
 	"github.com/coterie-go/coterie/membership/swim"
-	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/tcp"
 	"github.com/coterie-go/coterie/transport/udp"
 )
@@ -366,23 +366,6 @@ func BenchmarkSwimSim(b *testing.B) {
 		if testing.Short() {
 			b.Skip("takes seconds")
 		}
-		world, err := sim.New(sim.Config{Seed: 1})
-		membershipMust(b, err)
-		for i := range n {
-			id := coterie.NodeID(fmt.Sprintf("node-%03d", i))
-			membershipMust(b, world.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
-				core, err := swim.NewCore(swim.Config{ID: id, Seed: uint64(i+1)<<20 + incarnation, Seeds: []coterie.NodeID{"node-000"}})
-				membershipMust(b, err)
-				return core, nil
-			}}))
-		}
-		membershipMust(b, world.RunUntil(func() bool {
-			return world.Core("node-999").(*swim.Core).Metrics().Members == n
-		}, time.Minute))
-		membershipMust(b, world.Run(30*time.Second))
-		for b.Loop() {
-			membershipMust(b, world.Run(time.Second))
-		}
-		b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "sim-s/s")
+		workload.SwimSim(b, n)
 	})
 }

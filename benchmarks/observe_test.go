@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,23 +20,11 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	oteltrace "go.opentelemetry.io/otel/trace"
 
-	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/transport/load"
 	"github.com/coterie-go/coterie/transport/metrics"
 	"github.com/coterie-go/coterie/transport/rpc"
-	"github.com/coterie-go/coterie/transport/rpc/spans"
-	"github.com/coterie-go/coterie/transport/sim/live"
-	"github.com/coterie-go/coterie/transport/tcp"
 )
-
-// observeLatencies returns exponential durations with a mean of 1 ms.
-func observeLatencies() *[4096]time.Duration {
-	values, random := new([4096]time.Duration), rand.New(rand.NewPCG(1, 2))
-	for i := range values {
-		values[i] = time.Duration(random.ExpFloat64() * 1e6)
-	}
-	return values
-}
 
 // observeClassic returns a histogram of Prometheus with the buckets that a Set exports.
 func observeClassic(name string) prometheus.Histogram {
@@ -56,7 +42,7 @@ func observeRow(b *testing.B, name string, op func()) {
 }
 
 func BenchmarkObserveRecord(b *testing.B) {
-	values, classic, vm := observeLatencies(), observeClassic("x"), new(victoria.Histogram)
+	classic, vm := observeClassic("x"), new(victoria.Histogram)
 	native := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "x", NativeHistogramBucketFactor: 1.05})
 	otel, err := sdkmetric.NewMeterProvider(sdkmetric.WithReader(sdkmetric.NewManualReader())).Meter("x").Float64Histogram("x")
 	require.NoError(b, err)
@@ -70,50 +56,31 @@ func BenchmarkObserveRecord(b *testing.B) {
 		{"otel", func(d time.Duration) { otel.Record(context.Background(), d.Seconds()) }},
 		{"victoriametrics", func(d time.Duration) { vm.Update(d.Seconds()) }},
 	} {
-		b.Run("cores=1/impl="+impl.name, func(b *testing.B) {
-			b.ReportAllocs()
-			for i := range b.N {
-				impl.record(values[i%len(values)])
-			}
-		})
-		b.Run("cores=all/impl="+impl.name, func(b *testing.B) {
-			b.RunParallel(func(pb *testing.PB) {
-				for i := rand.IntN(len(values)); pb.Next(); i++ {
-					impl.record(values[i%len(values)])
-				}
-			})
-		})
+		b.Run("cores=1/impl="+impl.name, func(b *testing.B) { workload.Record(b, impl.record) })
+		b.Run("cores=all/impl="+impl.name, func(b *testing.B) { workload.RecordParallel(b, impl.record) })
 	}
 }
 
 // BenchmarkObserveScrape writes 1,000 counters and 20 histograms as text.
 func BenchmarkObserveScrape(b *testing.B) {
-	type ten struct{ A, B, C, D, E, F, G, H, I, J uint64 }
-	type snapshot struct {
-		A, B, C, D, E ten
-		Latency       *metrics.Histogram
-	}
-	const n = 123456
-	set, registry, vm, t := new(metrics.Set), prometheus.NewRegistry(), victoria.NewSet(), ten{n, n, n, n, n, n, n, n, n, n}
+	registry, vm := prometheus.NewRegistry(), victoria.NewSet()
 	for source := range 20 {
 		name := fmt.Sprint("source", source)
-		ours, classic, vmHistogram := new(metrics.Histogram), observeClassic(name), vm.NewHistogram(name)
-		for _, d := range observeLatencies() {
-			ours.Record(d)
+		classic, vmHistogram := observeClassic(name), vm.NewHistogram(name)
+		for _, d := range workload.Latencies() {
 			classic.Observe(d.Seconds())
 			vmHistogram.Update(d.Seconds())
 		}
-		require.NoError(b, metrics.Add(set, name, nil, func() snapshot { return snapshot{t, t, t, t, t, ours} }))
 		registry.MustRegister(classic)
 		for i := range 50 {
 			name := fmt.Sprintf("%s_%d_total", name, i)
 			counter := prometheus.NewCounter(prometheus.CounterOpts{Name: name})
-			counter.Add(n)
+			counter.Add(workload.CounterValue)
 			registry.MustRegister(counter)
-			vm.NewCounter(name).Add(n)
+			vm.NewCounter(name).Add(workload.CounterValue)
 		}
 	}
-	observeRow(b, "impl=coterie", func() { set.WriteText(context.Background(), io.Discard) })
+	b.Run("impl=coterie", func(b *testing.B) { workload.Scrape(b, 20) })
 	observeRow(b, "impl=victoriametrics", func() { vm.WritePrometheus(io.Discard) })
 	observeRow(b, "impl=prometheus", func() {
 		families, _ := registry.Gather()
@@ -164,14 +131,12 @@ func BenchmarkObserveSpan(b *testing.B) {
 	next := func(context.Context, any) (any, error) { return nil, nil }
 	info := rpc.Info{Method: "get", Peer: "b"}
 	for _, share := range []float64{1, -1} {
-		recorder, err := spans.NewRecorder(spans.Config{Node: "a", Sample: share})
-		require.NoError(b, err)
 		provider := sdktrace.NewTracerProvider(
 			sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(share))), sdktrace.WithBatcher(tracetest.NewNoopExporter()))
 		tracer := provider.Tracer("x")
-		rows := func(ours, theirs context.Context, position string) {
+		rows := func(theirs context.Context, position string) {
 			name := fmt.Sprintf("sampled=%v/span=%s/impl=", share > 0, position)
-			observeRow(b, name+"coterie", func() { recorder.Client(ours, info, nil, next) })
+			b.Run(name+"coterie", func(b *testing.B) { workload.Span(b, share, position == "child") })
 			observeRow(b, name+"otel", func() {
 				ctx, span := tracer.Start(theirs, info.Method,
 					oteltrace.WithSpanKind(oteltrace.SpanKindClient), oteltrace.WithAttributes(attribute.String("peer", string(info.Peer))))
@@ -179,56 +144,27 @@ func BenchmarkObserveSpan(b *testing.B) {
 				span.End()
 			})
 		}
-		rows(context.Background(), context.Background(), "first")
+		rows(context.Background(), "first")
 		theirs, parent := tracer.Start(context.Background(), "parent")
-		recorder.Do(context.Background(), "parent", func(ours context.Context) error { rows(ours, theirs, "child"); return nil })
+		rows(theirs, "child")
 		parent.End()
 		require.NoError(b, provider.Shutdown(context.Background()))
 	}
 }
 
-// observeBurst connects two nodes over TCP. The result sends a burst of 128-byte messages and waits for their arrival.
-func observeBurst(b *testing.B, messages int64, wrap func(coterie.Transport) coterie.Transport) func() {
-	receiver, err := tcp.Start(tcp.Config{ID: "b", Listen: "127.0.0.1:0", AcceptUnknown: true})
-	require.NoError(b, err)
-	sender, err := tcp.Start(tcp.Config{ID: "a", Listen: "127.0.0.1:0", Peers: map[coterie.NodeID]string{"b": receiver.Addr().String()}})
-	require.NoError(b, err)
-	from, to := wrap(sender), wrap(receiver)
-	b.Cleanup(func() { from.Close(); to.Close() })
-	var received atomic.Int64
-	arrived, payload := make(chan struct{}, 1), make([]byte, 128)
-	to.Receive(func(coterie.NodeID, []byte) {
-		if received.Add(1)%messages == 0 {
-			arrived <- struct{}{}
-		}
-	})
-	return func() {
-		for range messages {
-			from.Send("b", payload)
-		}
-		<-arrived
-	}
-}
-
 // BenchmarkObserveLive compares TCP with and without idle wrappers, for bursts of 1,000 messages.
 func BenchmarkObserveLive(b *testing.B) {
-	nodes := []coterie.NodeID{"a", "b"}
-	faults, err := live.NewFaults(live.Config{Nodes: nodes, Targets: nodes})
-	require.NoError(b, err)
-	wrapped := observeBurst(b, 1000, faults.Transport)
-	bare := observeBurst(b, 1000, func(t coterie.Transport) coterie.Transport { return t })
-	wrapped()
-	bare()
-	observeRow(b, "impl=coterie", wrapped)
-	observeRow(b, "impl=bare-tcp", bare)
+	wrapped, bare := workload.Burst(b, true), workload.Burst(b, false)
+	b.Run("impl=coterie", func(b *testing.B) { workload.Repeat(b, wrapped) })
+	b.Run("impl=bare-tcp", func(b *testing.B) { workload.Repeat(b, bare) })
 	// The difference is below the noise between two rows. Alternating bursts meet the same noise.
 	b.Run("impl=alternating", func(b *testing.B) {
 		var ratios []float64
 		for b.Loop() {
 			start := time.Now()
-			bare()
+			workload.Check(b, bare())
 			middle := time.Now()
-			wrapped()
+			workload.Check(b, wrapped())
 			ratios = append(ratios, float64(middle.Sub(start))/float64(time.Since(middle)))
 		}
 		slices.Sort(ratios)

@@ -2,7 +2,6 @@ package benchmarks
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -11,40 +10,9 @@ import (
 	"go.etcd.io/raft/v3/quorum"
 
 	"github.com/coterie-go/coterie"
-	coteriequorum "github.com/coterie-go/coterie/quorum"
-	"github.com/coterie-go/coterie/quorum/abd"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/transport/host"
-	"github.com/coterie-go/coterie/transport/tcp"
 )
-
-func quorumIDs(n int) []coterie.NodeID {
-	ids := make([]coterie.NodeID, n)
-	for i := range ids {
-		ids[i] = coterie.NodeID(fmt.Sprintf("node-%d", i))
-	}
-	return ids
-}
-
-func quorumSystem(b *testing.B, kind string, ids []coterie.NodeID) coteriequorum.System {
-	b.Helper()
-	switch kind {
-	case "grid":
-		columns := map[int]int{3: 2, 5: 3, 11: 4}[len(ids)]
-		grid, err := coteriequorum.Grid(slices.Collect(slices.Chunk(ids, columns))...)
-		if err != nil {
-			b.Fatal(err)
-		}
-		return grid.Write()
-	case "weighted":
-		weights, total := map[coterie.NodeID]int{}, 0
-		for i, id := range ids {
-			weights[id] = 1 + i%3
-			total += weights[id]
-		}
-		return coteriequorum.Weighted(weights, total/2+1)
-	}
-	return coteriequorum.Majority(ids...)
-}
 
 // BenchmarkTally is one vote of which every node has answered. coterie counts the answers one by one from the first, and
 // knows the outcome after each; etcd evaluates a map of all answers, filled beforehand, once.
@@ -52,20 +20,7 @@ func BenchmarkTally(b *testing.B) {
 	for _, kind := range []string{"majority", "grid", "weighted"} {
 		for _, n := range []int{3, 5, 11} {
 			b.Run(fmt.Sprintf("system=%s/n=%d/impl=coterie", kind, n), func(b *testing.B) {
-				ids := quorumIDs(n)
-				tally := coteriequorum.NewTally(quorumSystem(b, kind, ids), 0)
-				ballot := uint64(0)
-				b.ReportAllocs()
-				for b.Loop() {
-					ballot++
-					tally.Reset(ballot)
-					for _, id := range ids {
-						tally.Add(id, true)
-					}
-					if tally.Outcome() != coteriequorum.Won {
-						b.Fatal(tally.Outcome())
-					}
-				}
+				workload.Tally(b, kind, n)
 			})
 			if kind != "majority" {
 				continue
@@ -89,29 +44,9 @@ func BenchmarkTally(b *testing.B) {
 // BenchmarkCall asks 5 nodes of this process and waits for the first 3. goroutines is what one writes by hand: a
 // goroutine for each node, a channel, a context canceled at the third answer, and a wait for the rest.
 func BenchmarkCall(b *testing.B) {
-	ids := quorumIDs(5)
-	maj := coteriequorum.Majority(ids...)
-	values := map[coterie.NodeID]int{}
-	for i, id := range ids {
-		values[id] = i
-	}
-	get := func(_ context.Context, id coterie.NodeID) (int, error) { return values[id], nil }
-	b.Run("impl=coterie", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			answers := 0
-			r := coteriequorum.Call(context.Background(), maj, nil, get)
-			for _, res := range r.All() {
-				if res.Err == nil {
-					answers++
-				}
-			}
-			if r.Err() != nil || answers != 3 {
-				b.Fatal(r.Err(), answers)
-			}
-		}
-	})
+	b.Run("impl=coterie", func(b *testing.B) { workload.QuorumCall(b, 5) })
 	b.Run("impl=goroutines", func(b *testing.B) {
+		ids, get := workload.QuorumNodes(5)
 		b.ReportAllocs()
 		for b.Loop() {
 			if answers := quorumByHand(ids, get); answers != 3 {
@@ -171,41 +106,11 @@ func (e *quorumEcho) Step(_ time.Time, from coterie.NodeID, payload []byte) erro
 func (e *quorumEcho) Tick(time.Time)       {}
 func (e *quorumEcho) Ready() coterie.Ready { return e.Take() }
 
-// quorumLinks connects nodes by TCP over loopback.
-func quorumLinks(b *testing.B, ids []coterie.NodeID) map[coterie.NodeID]*tcp.Transport {
-	b.Helper()
-	links := map[coterie.NodeID]*tcp.Transport{}
-	for _, id := range ids {
-		peers := map[coterie.NodeID]string{}
-		for _, peer := range ids {
-			if peer != id {
-				peers[peer] = "127.0.0.1:1" // SetPeer tells the address when it is known
-			}
-		}
-		link, err := tcp.Start(tcp.Config{ID: id, Listen: "127.0.0.1:0", Peers: peers})
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { _ = link.Close() })
-		links[id] = link
-	}
-	for _, id := range ids {
-		for _, peer := range ids {
-			if peer != id {
-				if err := links[id].SetPeer(peer, links[peer].Addr().String()); err != nil {
-					b.Fatal(err)
-				}
-			}
-		}
-	}
-	return links
-}
-
 // quorumRoundTrip returns the median time of a message to another host and back, over TCP loopback.
 func quorumRoundTrip(b *testing.B) time.Duration {
 	b.Helper()
 	ids := []coterie.NodeID{"ping", "pong"}
-	links := quorumLinks(b, ids)
+	links := workload.Loopback(b, ids...)
 	back := make(chan struct{}, 1)
 	var ping *host.Host[*quorumEcho]
 	for _, id := range ids {
@@ -252,37 +157,7 @@ func BenchmarkABD(b *testing.B) {
 	for _, op := range []string{"read", "write"} {
 		b.Run(fmt.Sprintf("op=%s/impl=coterie", op), func(b *testing.B) {
 			rtt := quorumRoundTrip(b)
-			ids := quorumIDs(3)
-			links := quorumLinks(b, ids)
-			system, err := coteriequorum.Symmetric(coteriequorum.Majority(ids...))
-			if err != nil {
-				b.Fatal(err)
-			}
-			const hedge = 20 * time.Millisecond
-			nodes := make([]*abd.Node, len(ids))
-			for i, id := range ids {
-				nodes[i], err = abd.Start(abd.Config{ID: id, System: system, Transport: links[id], Journal: new(host.MemoryJournal), Hedge: hedge})
-				if err != nil {
-					b.Fatal(err)
-				}
-				defer nodes[i].Close()
-			}
-			ctx, value := context.Background(), make([]byte, 100)
-			do := func() error { return nodes[0].Write(ctx, "register", value) }
-			for range 1000 { // connect and warm up; a read then finds the value at rest
-				if err := do(); err != nil {
-					b.Fatal(err)
-				}
-			}
-			if op == "read" {
-				do = func() error {
-					got, err := nodes[0].Read(ctx, "register")
-					if err == nil && len(got) != len(value) {
-						err = errors.New("another value")
-					}
-					return err
-				}
-			}
+			do := workload.ABD(b, op)
 			times := make([]time.Duration, 0, 1<<16)
 			b.ReportAllocs()
 			for b.Loop() {

@@ -11,7 +11,6 @@ import (
 	netrpc "net/rpc"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,17 +23,14 @@ import (
 	"storj.io/drpc/drpcconn"
 	"storj.io/drpc/drpcserver"
 
-	"github.com/coterie-go/coterie/transport/rpc"
+	"github.com/coterie-go/coterie/internal/workload"
 )
-
-// rpcCall makes one call and returns the size of the answer.
-type rpcCall func(ctx context.Context, payload []byte) (int, error)
 
 // rpcImpl starts a server on the loopback and returns the calls of so many callers, by one connection if the peer can
 // have several calls under way on one.
 type rpcImpl struct {
 	name string
-	open func(b *testing.B, callers int) []rpcCall
+	open func(b *testing.B, callers int) []workload.EchoCall
 }
 
 // BenchmarkEcho makes calls whose answer is their request, both ends in this process, over the loopback. Every caller
@@ -43,7 +39,7 @@ type rpcImpl struct {
 // goroutines for handlers: frames of a number and a payload, and a server that answers in the loop that reads.
 func BenchmarkEcho(b *testing.B) {
 	impls := []rpcImpl{
-		{"coterie", rpcCoterie},
+		{"coterie", workload.RPC},
 		{"netrpc", rpcNetRPC},
 		{"grpc-unary", rpcGRPCUnary},
 		{"grpc-stream", rpcGRPCStream},
@@ -55,85 +51,15 @@ func BenchmarkEcho(b *testing.B) {
 		for _, callers := range []int{1, 64, 512} {
 			for _, impl := range impls {
 				b.Run(fmt.Sprintf("size=%d/callers=%d/impl=%s", size, callers, impl.name), func(b *testing.B) {
-					rpcEcho(b, impl.open(b, callers), make([]byte, size))
+					workload.Echo(b, impl.open(b, callers), make([]byte, size))
 				})
 			}
 		}
 	}
 }
 
-// rpcEcho has the callers share b.N calls.
-func rpcEcho(b *testing.B, calls []rpcCall, payload []byte) {
-	ctx, cancel := context.WithTimeout(b.Context(), 10*time.Minute)
-	defer cancel()
-	for range 20 { // connect and warm up
-		rpcRun(b, ctx, calls, payload, int64(len(calls)), nil)
-	}
-	samples := make([][]time.Duration, len(calls))
-	b.ReportAllocs()
-	b.ResetTimer()
-	rpcRun(b, ctx, calls, payload, int64(b.N), samples)
-	b.StopTimer()
-	all := slices.Concat(samples...)
-	slices.Sort(all)
-	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "calls/s")
-	if len(all) > 0 {
-		b.ReportMetric(float64(all[len(all)/2].Nanoseconds())/1e3, "p50-us")
-	}
-}
-
-func rpcRun(b *testing.B, ctx context.Context, calls []rpcCall, payload []byte, n int64, samples [][]time.Duration) {
-	var left atomic.Int64
-	left.Store(n)
-	var wg sync.WaitGroup
-	for i, call := range calls {
-		wg.Go(func() {
-			for k := 0; left.Add(-1) >= 0; k++ {
-				begin := time.Now()
-				got, err := call(ctx, payload)
-				if err != nil || got != len(payload) {
-					b.Errorf("answer of %d bytes, %v", got, err)
-					return
-				}
-				if samples != nil && k%4 == 0 {
-					samples[i] = append(samples[i], time.Since(begin))
-				}
-			}
-		})
-	}
-	wg.Wait()
-}
-
-func rpcListen(b *testing.B) net.Listener {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = l.Close() })
-	return l
-}
-
-func rpcSame(callers int, call rpcCall) []rpcCall {
-	return slices.Repeat([]rpcCall{call}, callers)
-}
-
-func rpcCoterie(b *testing.B, callers int) []rpcCall {
-	s, err := rpc.NewServer(rpc.ServerConfig{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	rpc.Handle(s, "echo", func(_ context.Context, req []byte) ([]byte, error) { return req, nil })
-	l := rpcListen(b)
-	go func() { _ = s.Serve(l) }()
-	c, err := rpc.NewClient(rpc.ClientConfig{Addr: l.Addr().String()})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _, _ = c.Close(), s.Close() })
-	return rpcSame(callers, func(ctx context.Context, p []byte) (int, error) {
-		got, err := rpc.Call[[]byte, []byte](ctx, c, "echo", p)
-		return len(got), err
-	})
+func rpcSame(callers int, call workload.EchoCall) []workload.EchoCall {
+	return slices.Repeat([]workload.EchoCall{call}, callers)
 }
 
 // RPCEcho is the service of net/rpc, which wants an exported type.
@@ -145,12 +71,12 @@ func (RPCEcho) Echo(req []byte, resp *[]byte) error {
 	return nil
 }
 
-func rpcNetRPC(b *testing.B, callers int) []rpcCall {
+func rpcNetRPC(b *testing.B, callers int) []workload.EchoCall {
 	s := netrpc.NewServer()
 	if err := s.Register(RPCEcho{}); err != nil {
 		b.Fatal(err)
 	}
-	l := rpcListen(b)
+	l := workload.Listen(b)
 	go func() { // as Accept does, which logs that the listener is closed
 		for {
 			conn, err := l.Accept()
@@ -212,7 +138,7 @@ func rpcGRPC(b *testing.B) *grpc.ClientConn {
 			}
 		}}},
 	}, struct{}{})
-	l := rpcListen(b)
+	l := workload.Listen(b)
 	go func() { _ = s.Serve(l) }()
 	c, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rpcRawCodec{})))
@@ -226,7 +152,7 @@ func rpcGRPC(b *testing.B) *grpc.ClientConn {
 	return c
 }
 
-func rpcGRPCUnary(b *testing.B, callers int) []rpcCall {
+func rpcGRPCUnary(b *testing.B, callers int) []workload.EchoCall {
 	c := rpcGRPC(b)
 	return rpcSame(callers, func(ctx context.Context, p []byte) (int, error) {
 		var resp []byte
@@ -235,11 +161,11 @@ func rpcGRPCUnary(b *testing.B, callers int) []rpcCall {
 	})
 }
 
-func rpcGRPCStream(b *testing.B, callers int) []rpcCall {
+func rpcGRPCStream(b *testing.B, callers int) []workload.EchoCall {
 	c := rpcGRPC(b)
 	ctx, cancel := context.WithTimeout(b.Context(), 10*time.Minute)
 	b.Cleanup(cancel)
-	var calls []rpcCall
+	var calls []workload.EchoCall
 	for range callers {
 		stream, err := c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/Echo/Stream")
 		if err != nil {
@@ -257,7 +183,7 @@ func rpcGRPCStream(b *testing.B, callers int) []rpcCall {
 	return calls
 }
 
-func rpcNATS(b *testing.B, callers int) []rpcCall {
+func rpcNATS(b *testing.B, callers int) []workload.EchoCall {
 	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, NoLog: true, NoSigs: true})
 	if err != nil {
 		b.Fatal(err)
@@ -311,8 +237,8 @@ func (rpcDRPCEcho) HandleRPC(stream drpc.Stream, _ string) error {
 }
 
 // rpcDRPC gives each caller a connection, for a connection of drpc has one call at a time.
-func rpcDRPC(b *testing.B, callers int) []rpcCall {
-	l := rpcListen(b)
+func rpcDRPC(b *testing.B, callers int) []workload.EchoCall {
+	l := workload.Listen(b)
 	ctx, cancel := context.WithCancel(b.Context())
 	done := make(chan error, 1)
 	go func() { done <- drpcserver.New(rpcDRPCEcho{}).Serve(ctx, l) }()
@@ -320,7 +246,7 @@ func rpcDRPC(b *testing.B, callers int) []rpcCall {
 		cancel()
 		<-done
 	})
-	var calls []rpcCall
+	var calls []workload.EchoCall
 	for range callers {
 		raw, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
@@ -348,8 +274,8 @@ type rpcBare struct {
 	pending map[uint64]chan int
 }
 
-func rpcMux(b *testing.B, callers int) []rpcCall {
-	l := rpcListen(b)
+func rpcMux(b *testing.B, callers int) []workload.EchoCall {
+	l := workload.Listen(b)
 	done := make(chan error, 3)
 	go func() { done <- rpcMuxServe(l) }()
 	conn, err := net.Dial("tcp", l.Addr().String())
@@ -366,7 +292,7 @@ func rpcMux(b *testing.B, callers int) []rpcCall {
 			<-done
 		}
 	})
-	var calls []rpcCall
+	var calls []workload.EchoCall
 	for range callers {
 		answer := make(chan int, 1)
 		calls = append(calls, func(ctx context.Context, p []byte) (int, error) {

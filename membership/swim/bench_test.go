@@ -1,22 +1,15 @@
 package swim_test
 
 import (
+	"fmt"
 	"testing"
-	"time"
 
-	"github.com/coterie-go/coterie/transport/sim"
-	"github.com/stretchr/testify/require"
+	"github.com/coterie-go/coterie/internal/workload"
 )
 
-// BenchmarkSim runs a thousand members; the package benchmarks has it too, beside others.
+// One operation is one simulated second of a whole group whose members have joined.
 func BenchmarkSim(b *testing.B) {
-	t := &testing.T{}
-	c := newCluster(t, 1000, sim.Config{Seed: 1}, nil)
-	b.Log("join", c.until("join", time.Minute, func() bool { return c.core(c.ids[0]).Metrics().Members == 1000 }))
-	b.ResetTimer()
-	for b.Loop() {
-		require.NoError(b, c.w.Run(time.Second))
+	for _, nodes := range []int{10, 100} {
+		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) { workload.SwimSim(b, nodes) })
 	}
-	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "sim-s/s")
-	b.Log(c.agree(), c.w.Stats())
 }

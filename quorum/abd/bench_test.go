@@ -1,0 +1,14 @@
+package abd_test
+
+import (
+	"testing"
+
+	"github.com/coterie-go/coterie/internal/workload"
+)
+
+// One operation reads or writes 100 bytes at three nodes, over TCP on the loopback and with journals in memory.
+func BenchmarkRegister(b *testing.B) {
+	for _, op := range []string{"read", "write"} {
+		b.Run("op="+op, func(b *testing.B) { workload.Repeat(b, workload.ABD(b, op)) })
+	}
+}
