@@ -92,7 +92,6 @@ type Core struct {
 	parting    *parting        // nil unless UnsafeRecover has made a new cluster since this node started
 
 	peers      *greeting.Gate // the members' greetings, and the verdicts on their messages
-	offered    uint64         // the committed identity of the last leader that addressed this node while it was empty
 	suitor     coterie.NodeID // the last leader or candidate of a cluster that addressed this node while it had no identity
 	expelled   bool           // a leader has said that this node is no member
 	legacy     bool           // an empty log, and a leader without formatModern

@@ -104,6 +104,9 @@ func (c *Core) invited(m *message) bool {
 // converse notes the leader or candidate of a node without an identity. A node with an empty log uses the format of that node.
 func (c *Core) converse(from coterie.NodeID, m *message) {
 	if c.group() == 0 && m.group != 0 && m.kind.leads() {
+		if c.suitor != "" && c.suitor != from {
+			c.epoch = 0 // the leader of another cluster may have the same term
+		}
 		c.suitor = from
 	}
 	if c.log.last() == 0 && c.conf.Identity == 0 && from != c.cfg.ID && m.kind.leads() {
@@ -114,15 +117,18 @@ func (c *Core) converse(from coterie.NodeID, m *message) {
 // followIdentity takes the identity of the leader, once the leader has committed its newest configuration. The log alone does
 // not tell the identity: a snapshot or an old entry can name the cluster from before a recovery. A node that had data before
 // it met this leader waits until its log has the identity too.
-//
-// An empty node takes the identity only with its first entries, or with its snapshot. Until then the messages may be late
-// ones from before a recovery, which a transport has kept for a lost node of the same name.
 func (c *Core) followIdentity(m *message) {
-	if c.group() != 0 || m.group == 0 || m.commit < m.epoch || c.folder.lost == 0 && c.conf.Identity != m.group {
-		return
-	}
-	if c.offered = m.group; c.log.last() > 0 {
+	if c.group() == 0 && m.group != 0 && m.commit >= m.epoch && (c.folder.lost != 0 || c.conf.Identity == m.group) {
 		c.takeIdentity(m.group)
+	}
+	c.followData(m.group)
+}
+
+// followData takes the identity of the leader as soon as a new node has committed data that name it. Waiting for the newest
+// configuration would let another cluster that lists this node continue these data.
+func (c *Core) followData(group uint64) {
+	if c.group() == 0 && group != 0 && c.folder.lost != 0 && c.committed > 0 && c.membersAt(c.committed).Identity == group {
+		c.takeIdentity(group)
 	}
 }
 
@@ -166,6 +172,11 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	r, err := c.peers.Step(from, payload, c.committed, &c.out)
 	if err != nil || r.Peer == "" {
 		return err
+	}
+	if r.Renamed && c.log.last() == 0 && c.folder.lost != 0 {
+		// This node has its identity from late messages, which a transport kept from before a recovery. It has no data to mix.
+		c.takeIdentity(uint64(r.Greeting.Group))
+		return nil
 	}
 	if c.founding() {
 		c.greetSettler(from, r.Greeting.Group)

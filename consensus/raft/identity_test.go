@@ -267,3 +267,24 @@ func TestLeaseLastsForTheLeastTimeout(t *testing.T) {
 	a.enter(g.now)
 	require.False(t, a.protectsLeader())
 }
+
+// TestNewNodeTakesTheIdentityWithItsFirstData: otherwise another cluster that lists the node could continue these data.
+func TestNewNodeTakesTheIdentityWithItsFirstData(t *testing.T) {
+	for _, snapshot := range []bool{false, true} {
+		g := newGroup(t, 3, func(c *Config) { c.TrailingEntries = -1 })
+		a, c := g.elect("a"), g.nodes["c"]
+		g.commit("x")
+		if snapshot {
+			a.snapshot()
+		}
+		c.wipe()
+		c.cfg.Join, g.cut["b"] = true, true
+		c.crash()
+		a.Reconfigure(g.now, 1, Change{Set: []Member{{ID: "d", Role: Learner}}})
+		g.lose = func(m mail) bool { return m.to == "c" && c.committed > 0 }
+		g.advance(testTimeout / 2)
+		require.Less(t, a.committed, a.conf.index, "the newest configuration is not committed")
+		require.Equal(t, []string{"x"}, c.applied)
+		require.Equal(t, a.group(), c.group())
+	}
+}

@@ -320,9 +320,7 @@ func (c *Core) install() {
 	c.recv = receiving{}
 	if c.wants(r.base.index) {
 		c.replaceLog(r.base)
-		if c.group() == 0 && r.group != 0 && r.group == c.offered {
-			c.takeIdentity(r.group)
-		}
+		c.followData(r.group)
 	} else {
 		c.retire(r.base.snapshot.Name)
 	}

@@ -122,6 +122,11 @@ func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *c
 		known = q.known
 	}
 	r, err := g.Peers.Step(from, payload, out)
+	if p := g.pass(from); p != nil && r.Foreign {
+		was, is := &p.said, &r.Greeting
+		later := is.Starts > was.Starts || is.incarnation() == was.incarnation() && is.serial > was.serial
+		r.Renamed = later && was.Disk == is.Disk && was.Group == g.self.Group
+	}
 	if r.Peer == "" || r.Foreign {
 		return r, err
 	}

@@ -123,6 +123,7 @@ type Report struct {
 	Disk       Disk  // the peer's folder, compared with the known one
 	Ours       Disk  // this node's folder, as the peer judges it
 	Answers    bool  // it answers this node's newest greeting
+	Renamed    bool  // it is Foreign now, and was of this group before, on the same disk; only a Gate says so
 	Stranger   bool  // see the type StrangerError; only a Gate says so
 	// Learned is true if Greeting.Folder becomes the known folder of the peer. A protocol that recognises its peers
 	// after a restart saves the folder, and passes it to Recall during the replay.
