@@ -1,14 +1,16 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"math"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/dump"
 )
 
@@ -36,6 +38,12 @@ func (n note) file() string {
 // start returns the position at which the restored store began.
 func (n note) start() uint64 { return n.position + n.gap }
 
+// fits reports whether a store accepts the gap.
+func (n note) fits() bool {
+	_, err := dump.Skip(n.position, n.gap)
+	return err == nil
+}
+
 func between(from, to int64) uint64 { return uint64(max(0, to-from)) }
 
 // gapAbove returns the gap that lifts the backup of n above the store of an earlier restore.
@@ -62,26 +70,26 @@ type plan struct {
 func (s *Set) plan(ctx context.Context, m manifest, group string, target Target, gap uint64) (p plan, err error) {
 	p.note = note{group: xxhash.Sum64String(group), taken: m.taken.UnixMicro(), restored: time.Now().UnixMicro()}
 	p.root, p.gap = p.taken, DefaultGap+between(p.taken, p.restored)
+	if p.position, err = s.position(ctx, group, m.groups[group]); err != nil {
+		return p, err
+	}
 	// The clock keeps a timed store above all others. A greater gap would only put the store ahead of its clock.
-	if _, timed := target.(TimedSource); !timed {
-		if p.position, err = s.position(ctx, group, m.groups[group]); err != nil {
-			return p, err
-		}
+	// A wrapper can hide the methods, but not that the position is a time.
+	_, timed := target.(TimedSource)
+	if timed = timed || time.Unix(0, int64(p.position)).Sub(m.taken).Abs() < 24*time.Hour; !timed {
 		if p.replaces, err = s.notes(p.group); err != nil {
 			return p, err
 		}
-		p.highest = gap <= math.MaxInt64 // no store accepts more
 	}
 	for _, n := range p.replaces {
 		p.root = min(p.root, n.root)
-		p.gap = max(p.gap, p.gapAbove(n))
+		if p.gap = max(p.gap, p.gapAbove(n)); gap == 0 && (!n.fits() || !p.fits()) {
+			return p, &FileError{File: n.file(), Err: fmt.Errorf("a gap above this earlier restore is %w; remove the file if no store "+
+				"of a restore is in use", coterie.ErrTooLarge)}
+		}
 	}
-	if gap > 0 {
-		p.gap = gap
-	}
-	for _, n := range p.replaces {
-		p.highest = p.highest && p.start() > n.start()
-	}
+	p.gap = cmp.Or(gap, p.gap)
+	p.highest = !timed && p.fits() && !slices.ContainsFunc(p.replaces, func(n note) bool { return n.start() >= p.start() })
 	return p, nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/replication/backup"
 )
@@ -101,6 +102,9 @@ func TestOwnGapsCountUnlessTheTargetRefusesThem(t *testing.T) {
 	require.NoError(t, f.RestoreWithGap(t.Context(), id, backup.Into{"a": second}, 7))
 	require.EqualValues(t, 8, second.position)
 	require.ErrorIs(t, f.RestoreWithGap(t.Context(), id, backup.Into{"a": second}, 1<<61), coterie.ErrTooLarge)
+	client, _ := newKV(kv.Config{})
+	keys := must(f.Take(t.Context(), sources{"a": client}))
+	require.Error(t, f.RestoreWithGap(t.Context(), keys, backup.Into{"a": client}, 1<<63-1))
 	require.NoError(t, f.Restore(t.Context(), id, backup.Into{"a": second}))
 	require.Greater(t, second.position, first.position)
 	require.Less(t, second.position, 2*first.position)
@@ -131,5 +135,15 @@ func TestRevisionsRiseThroughAnySequenceOfRestores(t *testing.T) {
 func TestRestoresDoNotPutATimedStoreFurtherAhead(t *testing.T) {
 	f, _, _ := twoBackups(t)
 	f.restored(t, 2, "a")
+	require.NoError(t, f.Restore(t.Context(), 2, backup.Into{"a": struct{ backup.Target }{newMVCC()}}))
 	require.Empty(t, f.notes())
+}
+
+func TestNoteThatLeavesNoRoomIsNamed(t *testing.T) {
+	f := newFolder()
+	id := must(f.Take(t.Context(), sources{"a": &counters{1, 1}}))
+	require.NoError(t, f.RestoreWithGap(t.Context(), id, backup.Into{"a": new(counters)}, 7))
+	edited := strings.Replace(f.notes()[0], "-7-", "-9000000000000000000-", 1)
+	f.put(edited, nil)
+	require.ErrorContains(t, f.Restore(t.Context(), id, backup.Into{"a": new(counters)}), edited)
 }

@@ -94,14 +94,13 @@ func (s *Set) restore(ctx context.Context, m manifest, group string, target Targ
 	noted := p.highest && s.leaveNote(p.note)
 	c := m.groups[group]
 	err = s.read(ctx, group, c, s.tally(group, Restoring, c.size()), func(r io.Reader) error { return target.Restore(ctx, r, p.gap) })
-	// A note that cannot be removed only makes later gaps larger.
-	switch {
-	case noted && err == nil:
-		for _, n := range p.replaces {
-			_ = s.files.Remove(n.file())
+	if noted {
+		if errors.Is(err, ErrNotEmpty) || errors.Is(err, coterie.ErrTooLarge) { // the target has refused
+			p.replaces = []note{p.note}
 		}
-	case noted && (errors.Is(err, ErrNotEmpty) || errors.Is(err, coterie.ErrTooLarge)):
-		_ = s.files.Remove(p.file())
+		for _, n := range p.replaces {
+			_ = s.files.Remove(n.file()) // a note that stays only makes later gaps larger
+		}
 	}
 	return err
 }

@@ -147,7 +147,7 @@ func TestRestoredOracleGivesNoTimeTwice(t *testing.T) {
 				last = must(NewOracle(node).Next(ctx))
 			}
 			node = alone(t, new(OracleState))
-			require.ErrorIs(t, set.RestoreWithGap(ctx, id, backup.Into{"times": node}, 1<<48), coterie.ErrTooLarge)
+			require.ErrorIs(t, set.RestoreWithGap(ctx, id, backup.Into{"times": node}, 1<<52), coterie.ErrTooLarge)
 			require.NoError(t, set.Restore(ctx, id, backup.Into{"times": node}))
 			require.Greater(t, must(NewOracle(node).Next(ctx)), last)
 		}

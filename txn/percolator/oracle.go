@@ -131,19 +131,20 @@ func (s *OracleState) Snapshot() (func(io.Writer) error, error) {
 	}, nil
 }
 
-// AdvanceSnapshot skips gap ranges in a backup: see consensus.Advancer. So a restored oracle is above every time that
-// the lost oracle gave out. The default gaps of all restores may add up to 8 years; beyond that the error is
-// coterie.ErrTooLarge.
+// AdvanceSnapshot skips 4,096 times for each number of the gap: see consensus.Advancer. The default gap of a backup thus
+// covers 62,500 reservations a second, so a restored oracle is above every time that the lost oracle gave out. The
+// default gaps of all restores may add up to 130 years; beyond that the error is coterie.ErrTooLarge.
 func (*OracleState) AdvanceSnapshot(snapshot []byte, gap uint64) ([]byte, error) {
-	const maxRanges = (1<<64 - 1<<60) / rangeSize
+	const step = rangeSize / 16
+	const maxSteps = (1<<64 - 1<<60) / step
 	bound, err := decodeBound(snapshot, nil)
 	if err != nil {
 		return nil, err
 	}
-	if left := maxRanges - min(bound/rangeSize, maxRanges); gap > left {
+	if left := maxSteps - min(bound/step, maxSteps); gap > left {
 		return nil, fmt.Errorf("percolator: the gap %d is %w: the oracle can skip %d; give RestoreWithGap less", gap, coterie.ErrTooLarge, left)
 	}
-	return (&OracleState{bound + gap*rangeSize}).encode(), nil
+	return (&OracleState{bound + gap*step}).encode(), nil
 }
 
 // MachineKind returns "percolator.OracleState": see consensus.Kinded.

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -107,10 +108,15 @@ func refusal(response *http.Response) error {
 			f.Code = "unknown_outcome" // a proxy has lost the answer
 		}
 	} else if f.Code == "conflict" {
-		f.Error += afterConflict[response.Request.URL.Path]
+		return conflictError{errors.New(f.Error + afterConflict[response.Request.URL.Path])}
 	}
 	return f.err()
 }
+
+// conflictError is a refusal that has changed nothing. It tells a backup.Set that no restore has happened.
+type conflictError struct{ error }
+
+func (conflictError) Is(target error) bool { return target == backup.ErrNotEmpty }
 
 // afterConflict has the next step for the routes whose error names none.
 var afterConflict = map[string]string{
