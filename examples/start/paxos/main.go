@@ -8,6 +8,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/paxos"
@@ -32,12 +33,15 @@ func (c *counter) Snapshot() (func(io.Writer) error, error) {
 }
 
 func run(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // without a leader, calls wait until ctx ends
+	defer cancel()
 	dir, err := os.MkdirTemp("", "paxos")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 
+	// Start all voters: a new cluster waits 60 election time-outs for a missing voter.
 	// On three machines, give each voter its address, and set TLS instead of Transport.
 	voters := map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
 	network := transport.NewNetwork(transport.NetworkConfig{})

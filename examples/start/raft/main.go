@@ -8,6 +8,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
@@ -32,6 +33,8 @@ func (c *counter) Snapshot() (func(io.Writer) error, error) {
 }
 
 func run(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // without a leader, calls wait until ctx ends
+	defer cancel()
 	dir, err := os.MkdirTemp("", "raft")
 	if err != nil {
 		return err
