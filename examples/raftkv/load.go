@@ -32,7 +32,7 @@ func identifiers(limit int) ([]pair, error) {
 			return err
 		case d.Name() == "internal" || d.Name() == "vendor" || d.Name() == "testdata" || d.Name() == "cmd":
 			return filepath.SkipDir
-		case len(found) < 4*limit: // enough to choose from
+		case len(found)/4 < limit: // enough to choose from
 			return addPackage(found, src, path)
 		}
 		return filepath.SkipAll

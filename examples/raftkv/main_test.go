@@ -41,6 +41,11 @@ func TestNothingIsLostInASoak(t *testing.T) {
 	require.NoError(t, demonstrate(t.Context(), plan{keys: 200, soak: 3 * time.Second}))
 }
 
+func TestImpossibleFlagsAreRefused(t *testing.T) {
+	require.ErrorContains(t, demonstrate(t.Context(), plan{keys: 0}), "-keys is 0")
+	require.ErrorContains(t, demonstrate(t.Context(), plan{keys: 1, soak: -time.Hour}), "-soak is -1h")
+}
+
 func TestSimulationWritesItsDiagram(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "out.html")
 	require.NoError(t, simulate(file))

@@ -33,6 +33,9 @@ type plan struct {
 // demonstrate loads a cluster and meanwhile kills its leaders, or disturbs it otherwise as the plan says. Then it
 // checks the remaining data.
 func demonstrate(ctx context.Context, todo plan) (err error) {
+	if todo.keys < 1 || todo.soak < 0 {
+		return fmt.Errorf("-keys is %d and -soak is %v; -keys must be at least 1, and -soak must not be negative", todo.keys, todo.soak)
+	}
 	pairs, err := identifiers(todo.keys)
 	if err != nil {
 		return err
@@ -233,6 +236,9 @@ func (l *load) progress(start time.Time, finished <-chan struct{}) {
 func (l *load) report(lost, duplicated int) {
 	slices.Sort(l.latencies)
 	at := func(percent int) time.Duration {
+		if len(l.latencies) == 0 { // a soak can end before its first write
+			return 0
+		}
 		return l.latencies[(len(l.latencies)-1)*percent/100].Round(10 * time.Microsecond)
 	}
 	var without time.Duration
