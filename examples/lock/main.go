@@ -44,10 +44,13 @@ func main() {
 	var w worker
 	flag.StringVar(&w.id, "worker", "", "be the worker of this name; the arguments are the replicas, name=host:port")
 	flag.StringVar(&w.resource, "resource", "", "URL of the counter")
-	flag.BoolVar(&w.victim, "victim", false, "say when it is a good time to be stopped")
+	victim := flag.Bool("victim", false, "say when it is a good time to be stopped")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()
 	w.increments = *increments
+	if *victim {
+		w.beforeWrite = inviteStop(min(2, *increments))
+	}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -67,10 +70,10 @@ func main() {
 
 // worker is one worker process.
 type worker struct {
-	id         string
-	resource   string
-	increments int
-	victim     bool
+	id          string
+	resource    string
+	increments  int
+	beforeWrite func(token uint64) // optional; the trial stops the process in it
 }
 
 // run increments the counter the given number of times.
@@ -84,7 +87,7 @@ func (w *worker) run(ctx context.Context, replicas []string) error {
 		return err
 	}
 	for done := 0; done < w.increments; {
-		err := locks.Do(ctx, "counter", func(_ context.Context, token uint64) error { return w.increment(token, done) })
+		err := locks.Do(ctx, "counter", func(_ context.Context, token uint64) error { return w.increment(token) })
 		switch {
 		case err == nil:
 			done++
@@ -101,7 +104,7 @@ func (w *worker) run(ctx context.Context, replicas []string) error {
 
 // increment reads the counter and writes the next number. The token makes this safe, even if the process is stopped
 // in between.
-func (w *worker) increment(token uint64, done int) error {
+func (w *worker) increment(token uint64) error {
 	resp, err := http.Get(w.resource + "/counter")
 	if err != nil {
 		return err
@@ -114,10 +117,8 @@ func (w *worker) increment(token uint64, done int) error {
 	if err != nil {
 		return err
 	}
-	if w.victim && done == 1 {
-		w.victim = false
-		fmt.Println("ready", token)
-		time.Sleep(200 * time.Millisecond) // so that it is stopped here
+	if w.beforeWrite != nil {
+		w.beforeWrite(token)
 	}
 	return w.write(token, value+1)
 }

@@ -18,5 +18,11 @@ func TestMain(m *testing.M) {
 }
 
 func TestStaleWriteIsRefused(t *testing.T) {
-	require.NoError(t, demonstrate(t.Context(), 3, true))
+	for _, increments := range []int{1, 3} {
+		require.NoError(t, demonstrate(t.Context(), increments, true))
+	}
+}
+
+func TestNoIncrementsIsAnError(t *testing.T) {
+	require.ErrorContains(t, demonstrate(t.Context(), 0, true), "-increments is 0")
 }

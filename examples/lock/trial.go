@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -21,6 +22,9 @@ import (
 
 // demonstrate runs the replicas, the counter and the workers, and compares the count with the expected one.
 func demonstrate(ctx context.Context, increments int, fenced bool) (err error) {
+	if increments < 1 {
+		return fmt.Errorf("-increments is %d; it must be at least 1", increments)
+	}
 	dir, err := os.MkdirTemp("", "lock-")
 	if err != nil {
 		return err
@@ -36,7 +40,9 @@ func demonstrate(ctx context.Context, increments int, fenced bool) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	if err := runWorkers(ctx, c, r, increments); err != nil {
+	if err := runWorkers(ctx, c, r, increments); errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return fmt.Errorf("the workers have not finished in time; choose fewer -increments than %d", increments)
+	} else if err != nil {
 		return err
 	}
 	got, refused := r.result()
@@ -81,6 +87,16 @@ func runWorkers(ctx context.Context, c *cluster, r *resource, increments int) er
 		})
 	}
 	return g.Wait()
+}
+
+// inviteStop returns the hook of the victim. Before write number n, it asks the parent to stop this process.
+func inviteStop(n int) func(token uint64) {
+	return func(token uint64) {
+		if n--; n == 0 {
+			fmt.Println("ready", token)
+			time.Sleep(200 * time.Millisecond) // so that it is stopped here
+		}
+	}
 }
 
 // runVictim runs a worker that prints its token when it can be stopped in the middle of an increment.
