@@ -20,7 +20,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
@@ -44,7 +43,12 @@ func main() {
 	}
 }
 
-func backUp(ctx context.Context, set *backup.Set, sources map[string]backup.Source) (backup.ID, error) {
+// backUp saves all shards and the tokens at one moment, while transfers go on.
+func (b *bank) backUp(ctx context.Context, set *backup.Set) (backup.ID, error) {
+	sources := map[string]backup.Source{"tokens": b.tokens}
+	for name, store := range b.stores {
+		sources[string(name)] = store
+	}
 	start := time.Now()
 	id, err := set.Take(ctx, sources)
 	if err != nil {
@@ -62,35 +66,13 @@ func backUp(ctx context.Context, set *backup.Set, sources map[string]backup.Sour
 	return id, set.Verify(ctx, id)
 }
 
-func restore(ctx context.Context, set *backup.Set, id backup.ID, b *bank, before audit) error {
+// restore fills an empty bank from a backup.
+func (b *bank) restore(ctx context.Context, set *backup.Set, id backup.ID) error {
 	into := backup.Into{"tokens": b.tokens}
 	for name, store := range b.stores {
 		into[string(name)] = store
 	}
-	if err := errors.Join(set.Restore(ctx, id, into), b.transfer(ctx)); err != nil {
-		return err
-	}
-	after, err := b.audit(ctx)
-	if err != nil {
-		return err
-	}
-	fence, err := lock.NewFence(lock.FenceConfig{})
-	if err != nil {
-		return err
-	}
-	if err := fence.Check("report", after.token); err != nil {
-		return err
-	}
-	refusal := fence.Check("report", before.token)
-	if refusal == nil {
-		return fmt.Errorf("token %d from before the loss still works", before.token)
-	}
-	fmt.Printf("restored backup %d\na token from before the loss is refused: %v\n", id, refusal)
-	fmt.Printf("sum before %d, sum after %d\n", before.sum, after.sum)
-	if before.sum != after.sum {
-		return errors.New("the sums differ")
-	}
-	return nil
+	return set.Restore(ctx, id, into)
 }
 
 const accounts = 10_000 // on each shard
@@ -105,20 +87,24 @@ type bank struct {
 	opened      []io.Closer
 }
 
-// withBank starts empty nodes and runs f. It then stops the nodes and deletes their disks.
-func withBank(dir string, f func(*bank) error) error {
+// openBank starts all nodes, with their disks in dir.
+func openBank(dir string) (*bank, error) {
 	b, network := &bank{stores: map[coterie.NodeID]*mvcc.Store{}}, transport.NewNetwork(transport.NetworkConfig{})
 	err := b.startTokens(filepath.Join(dir, "tokens"))
 	for _, id := range shards {
 		err = errors.Join(err, b.startShard(filepath.Join(dir, string(id)), network.Join(id)))
 	}
-	if err == nil {
-		err = f(b)
+	if err != nil {
+		return nil, errors.Join(err, b.close())
 	}
+	return b, nil
+}
+
+func (b *bank) close() (err error) {
 	for _, c := range slices.Backward(b.opened) {
 		err = errors.Join(err, c.Close())
 	}
-	return errors.Join(err, os.RemoveAll(dir))
+	return err
 }
 
 func (b *bank) startTokens(dir string) error {

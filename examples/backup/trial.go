@@ -5,12 +5,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/replication/backup"
 )
 
@@ -37,24 +39,56 @@ func run(dir string) error {
 		return err
 	}
 	fmt.Println("all nodes and disks are lost")
-	return withBank(filepath.Join(dir, "new"), func(b *bank) error { return restore(ctx, set, id, b, before) })
+	return withBank(filepath.Join(dir, "new"), func(b *bank) error { return restoreAndCheck(ctx, set, id, b, before) })
+}
+
+// withBank starts empty nodes and runs f. It then stops the nodes and deletes their disks.
+func withBank(dir string, f func(*bank) error) error {
+	b, err := openBank(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(b), b.close(), os.RemoveAll(dir))
 }
 
 func backUpUnderLoad(ctx context.Context, set *backup.Set, b *bank) (id backup.ID, err error) {
-	sources := map[string]backup.Source{"tokens": b.tokens}
-	for name, store := range b.stores {
-		sources[string(name)] = store
-	}
 	for round := 0; round < 4 && err == nil; round++ {
 		var running errgroup.Group
 		for i := 0; i < 40 && err == nil; i++ {
 			if err = b.transfer(ctx); i == 20 {
-				running.Go(func() (err error) { id, err = backUp(ctx, set, sources); return err })
+				running.Go(func() (err error) { id, err = b.backUp(ctx, set); return err })
 			}
 		}
 		err = errors.Join(err, running.Wait())
 	}
 	return id, err
+}
+
+func restoreAndCheck(ctx context.Context, set *backup.Set, id backup.ID, b *bank, before audit) error {
+	if err := errors.Join(b.restore(ctx, set, id), b.transfer(ctx)); err != nil {
+		return err
+	}
+	after, err := b.audit(ctx)
+	if err != nil {
+		return err
+	}
+	fence, err := lock.NewFence(lock.FenceConfig{})
+	if err != nil {
+		return err
+	}
+	if err := fence.Check("report", after.token); err != nil {
+		return err
+	}
+	refusal := fence.Check("report", before.token)
+	if refusal == nil {
+		return fmt.Errorf("token %d from before the loss still works", before.token)
+	}
+	fmt.Printf("restored backup %d\na token from before the loss is refused: %v\n", id, refusal)
+	fmt.Printf("sum before %d, sum after %d\n", before.sum, after.sum)
+	if before.sum != after.sum {
+		return errors.New("the sums differ")
+	}
+	return nil
 }
 
 // audit is the sum of all accounts, with the fencing token of its auditor.

@@ -30,9 +30,6 @@ const about = "Moves money between three branches by seven kinds of transactions
 const (
 	accounts = 20  // at each branch
 	opening  = 100 // in each account
-	clients  = 6
-	each     = 60 // transfers of each client
-	crashes  = 4
 )
 
 func main() {

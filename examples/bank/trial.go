@@ -12,6 +12,12 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
+const (
+	clients = 6
+	each    = 60 // transfers of each client
+	crashes = 4
+)
+
 // tally counts the results of the transfers of one variant.
 type tally struct {
 	committed, aborted, unsure int // unsure: the client was not told, because of a crash

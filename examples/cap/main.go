@@ -7,7 +7,9 @@
 // choice without a cut: latency or consistency (Abadi, "Consistency Tradeoffs in Modern Distributed Database System
 // Design", 2012).
 //
-// It ends by itself, with status 1 if a result is not as expected. With -serve it runs until interrupted.
+// The file systems.go starts and calls each kind of replication. Copy the kind that you need.
+//
+// The program ends by itself, with status 1 if a result is not as expected. With -serve it runs until interrupted.
 package main
 
 import (
@@ -95,13 +97,5 @@ func run(ctx context.Context, out printer) error {
 		return err
 	}
 	show(out, reports)
-	for _, r := range reports {
-		switch {
-		case r.choice == "PC/EC" && r.verdicts[0] != consistency.Holds:
-			errs = append(errs, fmt.Errorf("%s: %s", r.name, r.why))
-		case r.choice != "PA/EL" && r.lost > 0:
-			errs = append(errs, fmt.Errorf("%s lost %d acknowledged writes", r.name, r.lost))
-		}
-	}
-	return errors.Join(errs...)
+	return check(reports)
 }

@@ -139,6 +139,20 @@ func (p *player) note(client int, in access, value string, ok bool) {
 	}
 }
 
+// check returns an error if a system has broken the promise of its choice.
+func check(reports []report) error {
+	var errs []error
+	for _, r := range reports {
+		switch {
+		case r.choice == "PC/EC" && r.verdicts[0] != consistency.Holds:
+			errs = append(errs, fmt.Errorf("%s: %s", r.name, r.why))
+		case r.choice != "PA/EL" && r.lost > 0:
+			errs = append(errs, fmt.Errorf("%s lost %d acknowledged writes", r.name, r.lost))
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // judge runs the consistency checkers on the history.
 func (r *report) judge(ctx context.Context) error {
 	model := consistency.Register("")

@@ -16,18 +16,12 @@ import (
 
 const about = "Sells from three data centres while one of them is cut off. Exits 1 if the copies differ at the end, or if stock is oversold."
 
-const (
-	stock     = 100
-	customers = 400
-)
-
-// shop is one data centre.
+// shop is one data centre. Each change returns a delta, which the caller sends to the other shops.
 type shop struct {
 	id    coterie.NodeID
 	carts crdt.ORMap[string, crdt.ORSet[string]]
 	stock crdt.BoundedCounter
 	sold  int
-	inbox []delta // deltas of others that have arrived, in whatever order
 }
 
 type delta struct {
@@ -44,7 +38,46 @@ func main() {
 	}
 }
 
-// update changes a customer's cart.
-func (s *shop) update(customer string, f func(*crdt.ORSet[string]) crdt.ORSet[string]) delta {
-	return delta{carts: s.carts.Update(customer, f)}
+// restock adds n items, and gives each of the other shops the rights to an equal share.
+func (s *shop) restock(n uint64, others ...coterie.NodeID) (delta, error) {
+	d := delta{stock: s.stock.Inc(s.id, n)}
+	for _, to := range others {
+		share, err := s.stock.Transfer(s.id, to, n/uint64(len(others)+1))
+		if err != nil {
+			return d, err
+		}
+		d.stock.Merge(share)
+	}
+	return d, nil
+}
+
+// sell takes one item from the stock and puts it into the cart. It asks no other shop.
+// If this shop has no rights left, the error is crdt.ErrRights: let another shop lend some.
+func (s *shop) sell(customer, item string) (delta, error) {
+	sale, err := s.stock.Dec(s.id, 1)
+	if err != nil {
+		return delta{}, err
+	}
+	s.sold++
+	return delta{carts: s.add(customer, item).carts, stock: sale}, nil
+}
+
+// lend gives half of this shop's rights to another shop.
+func (s *shop) lend(to coterie.NodeID) (delta, error) {
+	share, err := s.stock.Transfer(s.id, to, (s.stock.Rights(s.id)+1)/2)
+	return delta{stock: share}, err
+}
+
+func (s *shop) add(customer, item string) delta {
+	return delta{carts: s.carts.Update(customer, func(c *crdt.ORSet[string]) crdt.ORSet[string] { return c.Add(s.id, item) })}
+}
+
+func (s *shop) remove(customer, item string) delta {
+	return delta{carts: s.carts.Update(customer, func(c *crdt.ORSet[string]) crdt.ORSet[string] { return c.Remove(item) })}
+}
+
+// merge applies the delta of another shop. Deltas may arrive in any order, and more than once.
+func (s *shop) merge(d delta) {
+	s.carts.Merge(d.carts)
+	s.stock.Merge(d.stock)
 }

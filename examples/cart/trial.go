@@ -7,13 +7,18 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/crdt"
+)
+
+const (
+	stock     = 100
+	customers = 400
 )
 
 // world is the three shops and the network between them.
 type world struct {
 	shops []*shop
-	lost  []pending // deltas that a cut link holds back
+	inbox map[*shop][]delta // deltas that have arrived
+	lost  []pending         // deltas that a cut link holds back
 	cut   coterie.NodeID
 	rng   *rand.Rand
 }
@@ -24,14 +29,18 @@ type pending struct {
 }
 
 func run() error {
-	w := &world{rng: rand.New(rand.NewPCG(1, 2))}
+	w := &world{inbox: map[*shop][]delta{}, rng: rand.New(rand.NewPCG(1, 2))}
 	for _, id := range []coterie.NodeID{"ams", "nyc", "sin"} {
 		w.shops = append(w.shops, &shop{id: id})
 	}
 	ams, nyc, sin := w.shops[0], w.shops[1], w.shops[2]
-	if err := w.deliver(ams, stock); err != nil {
+	d, err := ams.restock(stock, nyc.id, sin.id)
+	if err != nil {
 		return err
 	}
+	d.carts = ams.add("eve", "ticket").carts
+	w.send(ams, d)
+	w.sync()
 	fmt.Printf("%d tickets: rights ams %d, nyc %d, sin %d\n", ams.stock.Value(), ams.stock.Rights("ams"),
 		nyc.stock.Rights("nyc"), sin.stock.Rights("sin"))
 
@@ -40,8 +49,8 @@ func run() error {
 	fmt.Printf("%d sold so far; now sin is cut off\n", w.sold())
 	w.cut = "sin"
 	// During the partition, a customer removes a ticket from the cart in one place and adds it in another.
-	w.send(ams, ams.update("eve", func(c *crdt.ORSet[string]) crdt.ORSet[string] { return c.Remove("ticket") }))
-	w.send(sin, sin.update("eve", func(c *crdt.ORSet[string]) crdt.ORSet[string] { return c.Add(sin.id, "ticket") }))
+	w.send(ams, ams.remove("eve", "ticket"))
+	w.send(sin, sin.add("eve", "ticket"))
 	w.sell(customers)
 	w.sync()
 	fmt.Printf("cut off: ams sees %d left, sin %d; its own rights are %d\n", ams.stock.Value(), sin.stock.Value(),
@@ -52,39 +61,16 @@ func run() error {
 	return w.check()
 }
 
-// deliver adds new stock at one shop, which transfers a share of the rights to the others.
-func (w *world) deliver(at *shop, n uint64) error {
-	d := delta{stock: at.stock.Inc(at.id, n)}
-	for _, s := range w.shops {
-		if s == at {
-			continue
-		}
-		share, err := at.stock.Transfer(at.id, s.id, n/uint64(len(w.shops)))
-		if err != nil {
-			return err
-		}
-		d.stock.Merge(share)
-	}
-	d.carts.Merge(at.update("eve", func(c *crdt.ORSet[string]) crdt.ORSet[string] { return c.Add(at.id, "ticket") }).carts)
-	w.send(at, d)
-	w.sync()
-	return nil
-}
-
 // sell lets customers buy at shops drawn at random.
 func (w *world) sell(n int) {
 	for i := range n {
 		s := w.shops[w.rng.IntN(len(w.shops))]
-		sale, err := s.stock.Dec(s.id, 1)
-		if errors.Is(err, crdt.ErrRights) {
+		d, err := s.sell(fmt.Sprintf("customer %d", i), "ticket")
+		if err != nil {
 			// Ask a reachable shop for some of its rights. The customer tries again later.
 			w.borrow(s)
 			continue
 		}
-		s.sold++
-		customer := fmt.Sprintf("customer %d", i)
-		d := s.update(customer, func(c *crdt.ORSet[string]) crdt.ORSet[string] { return c.Add(s.id, "ticket") })
-		d.stock = sale
 		w.send(s, d)
 		if w.rng.IntN(3) == 0 {
 			w.sync()
@@ -97,8 +83,8 @@ func (w *world) borrow(s *shop) {
 		if from == s || from.id == w.cut || s.id == w.cut {
 			continue
 		}
-		if d, err := from.stock.Transfer(from.id, s.id, (from.stock.Rights(from.id)+1)/2); err == nil {
-			w.send(from, delta{stock: d})
+		if d, err := from.lend(s.id); err == nil {
+			w.send(from, d)
 		}
 	}
 	w.sync()
@@ -114,7 +100,7 @@ func (w *world) send(from *shop, d delta) {
 			if from.id == w.cut || s.id == w.cut {
 				w.lost = append(w.lost, pending{s, d})
 			} else {
-				s.inbox = append(s.inbox, d)
+				w.inbox[s] = append(w.inbox[s], d)
 			}
 		}
 	}
@@ -124,18 +110,18 @@ func (w *world) send(from *shop, d delta) {
 func (w *world) sync() {
 	if w.cut == "" {
 		for _, p := range w.lost {
-			p.to.inbox = append(p.to.inbox, p.d)
+			w.inbox[p.to] = append(w.inbox[p.to], p.d)
 		}
 		w.lost = nil
 	}
 	for _, s := range w.shops {
-		w.rng.Shuffle(len(s.inbox), func(i, j int) { s.inbox[i], s.inbox[j] = s.inbox[j], s.inbox[i] })
-		for _, d := range s.inbox {
-			s.carts.Merge(d.carts)
-			s.stock.Merge(d.stock)
+		inbox := w.inbox[s]
+		w.rng.Shuffle(len(inbox), func(i, j int) { inbox[i], inbox[j] = inbox[j], inbox[i] })
+		for _, d := range inbox {
+			s.merge(d)
 		}
-		s.inbox = nil
 	}
+	clear(w.inbox)
 }
 
 func (w *world) sold() (n int) {

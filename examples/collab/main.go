@@ -2,6 +2,8 @@
 // which can go offline and come back, and shows the cursors of the others. Without flags, two clients and the robot
 // edit over HTTP for some seconds, one of them offline for a while. The program exits with status 1 if their texts
 // differ at the end. With -serve it runs until interrupted: open the printed page in two windows.
+//
+// The server is this file, hub.go with the replicas, and http.go with the routes. The robot and the clients are in trial.go.
 package main
 
 import (

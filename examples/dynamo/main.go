@@ -80,24 +80,6 @@ func (c *cluster) stop(id coterie.NodeID) error {
 	return err
 }
 
-// event counts the events of the nodes.
-func (c *cluster) event(event any) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch e := event.(type) {
-	case leaderless.HintDelivered:
-		c.delivered++
-	case leaderless.HintExpired:
-		c.expired++
-	case leaderless.Synced:
-		if e.Keys == 0 {
-			c.idle = e.Bytes
-		}
-	case leaderless.Rebuilt:
-		c.refilled = true
-	}
-}
-
 // union merges the siblings of a cart: the result has every item of any sibling.
 func union(siblings [][]byte) []byte {
 	var items []string

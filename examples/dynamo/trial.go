@@ -241,3 +241,21 @@ func (c *cluster) table(ctx context.Context, out printer) error {
 	}
 	return nil
 }
+
+// event counts the events of the nodes.
+func (c *cluster) event(event any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch e := event.(type) {
+	case leaderless.HintDelivered:
+		c.delivered++
+	case leaderless.HintExpired:
+		c.expired++
+	case leaderless.Synced:
+		if e.Keys == 0 {
+			c.idle = e.Bytes
+		}
+	case leaderless.Rebuilt:
+		c.refilled = true
+	}
+}

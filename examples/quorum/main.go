@@ -16,6 +16,9 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/quorum"
+	"github.com/coterie-go/coterie/quorum/abd"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/host"
 )
 
 const about = "Chooses a quorum system for six unequal nodes, and runs registers on it while a node is killed."
@@ -55,6 +58,20 @@ func run(ctx context.Context, out printer, serve bool) error {
 		return err
 	}
 	return registers(ctx, out, best.System, serve)
+}
+
+// startRegisters starts a node of atomic registers for each node of the system. The caller closes the nodes, also after an error.
+func startRegisters(system quorum.ReadWrite) (map[coterie.NodeID]*abd.Node, error) {
+	network := transport.NewNetwork(transport.NetworkConfig{})
+	running := map[coterie.NodeID]*abd.Node{}
+	for _, id := range system.Nodes() {
+		node, err := abd.Start(abd.Config{ID: id, System: system, Transport: network.Join(id), Journal: new(host.MemoryJournal)})
+		if err != nil {
+			return running, err
+		}
+		running[id] = node
+	}
+	return running, nil
 }
 
 // choose compares some systems and searches for the best system that survives any single failure.

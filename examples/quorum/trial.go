@@ -9,29 +9,21 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/quorum/abd"
-	"github.com/coterie-go/coterie/transport"
-	"github.com/coterie-go/coterie/transport/host"
 )
 
 // registers runs a register on the system and kills a node in the middle. A reader and a writer check that no read
 // returns an older value than an earlier read.
 func registers(ctx context.Context, out printer, system quorum.ReadWrite, serve bool) error {
-	network := transport.NewNetwork(transport.NetworkConfig{})
-	running := map[coterie.NodeID]*abd.Node{}
+	running, err := startRegisters(system)
 	defer func() {
 		for _, node := range running {
 			_ = node.Close() // an error has been seen by the clients before
 		}
 	}()
-	for _, id := range system.Nodes() {
-		node, err := abd.Start(abd.Config{ID: id, System: system, Transport: network.Join(id), Journal: new(host.MemoryJournal)})
-		if err != nil {
-			return err
-		}
-		running[id] = node
+	if err != nil {
+		return err
 	}
 	ids := system.Nodes()
 	victim, client := ids[0], ids[len(ids)-1]

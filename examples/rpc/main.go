@@ -13,13 +13,9 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -57,7 +53,6 @@ func openBank(cfg rpc.ServerConfig) (*bank, error) {
 		b.made[payment]++
 		return fmt.Sprintf("paid %d", payment), nil
 	})
-	rpc.Handle(b.server, "echo", func(_ context.Context, p []byte) ([]byte, error) { return p, nil })
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
@@ -67,69 +62,20 @@ func openBank(cfg rpc.ServerConfig) (*bank, error) {
 	return b, nil
 }
 
-// measured measures plain connections and mutual TLS.
-func measured(ctx context.Context) error {
-	ca, err := transport.NewThrowawayCA()
-	if err != nil {
-		return err
-	}
-	server, err := ca.Identity("bank")
-	if err != nil {
-		return err
-	}
-	customer, err := ca.Identity("customer")
-	if err != nil {
-		return err
-	}
-	fmt.Printf("\necho of 64 bytes:\n\n%-12s %14s %20s\n", "connection", "1 caller, p50", "64 callers, calls/s")
-	for _, c := range []struct {
-		name           string
-		server, client *transport.Identity
-	}{{"plain", nil, nil}, {"mutual TLS", server, customer}} {
-		b, err := openBank(rpc.ServerConfig{ID: "bank", TLS: c.server})
-		if err != nil {
-			return err
-		}
-		client, err := rpc.NewClient(rpc.ClientConfig{Addr: b.addr, ID: "customer", Peer: "bank", TLS: c.client})
-		if err != nil {
-			return err
-		}
-		alone, _, err1 := load(ctx, client, 1)
-		_, together, err2 := load(ctx, client, 64)
-		if err := errors.Join(err1, err2, client.Close(), b.server.Close()); err != nil {
-			return err
-		}
-		fmt.Printf("%-12s %14v %20.0f\n", c.name, alone.Round(100*time.Nanosecond), together)
-	}
-	return nil
+// customer is the client of one bank.
+type customer struct{ *rpc.Client }
+
+// newCustomer connects by dial. With rpc.AtMostOnce, a payment is repeated after a lost connection and still made only once.
+func newCustomer(semantics rpc.Semantics, dial func(context.Context) (net.Conn, error)) (customer, error) {
+	client, err := rpc.NewClient(rpc.ClientConfig{
+		Options: rpc.Options{Semantics: semantics}, Dial: dial,
+		RetryRate: 1000, // for the trial, in which half of the calls fail at first; a service keeps the default
+	})
+	return customer{client}, err
 }
 
-// load calls for a second from the given number of goroutines. It returns the median latency and the calls per second.
-func load(ctx context.Context, client *rpc.Client, callers int) (p50 time.Duration, rate float64, err error) {
-	payload := make([]byte, 64)
-	if _, err := rpc.Call[[]byte, []byte](ctx, client, "echo", payload); err != nil { // connects
-		return 0, 0, err
-	}
-	took := make([][]time.Duration, callers)
-	g, ctx := errgroup.WithContext(ctx)
-	begin := time.Now()
-	for i := range callers {
-		g.Go(func() error {
-			for start := time.Now(); start.Sub(begin) < time.Second; {
-				if _, err := rpc.Call[[]byte, []byte](ctx, client, "echo", payload); err != nil {
-					return err
-				}
-				now := time.Now()
-				took[i] = append(took[i], now.Sub(start))
-				start = now
-			}
-			return nil
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return 0, 0, err
-	}
-	all := slices.Concat(took...)
-	slices.Sort(all)
-	return all[len(all)/2], float64(len(all)) / time.Since(begin).Seconds(), nil
+// pay makes one payment. After an error that wraps coterie.ErrUnknownOutcome, the bank may have made it.
+func (c customer) pay(ctx context.Context, payment int) error {
+	_, err := rpc.Call[int, string](ctx, c.Client, "pay", payment)
+	return err
 }

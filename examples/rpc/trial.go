@@ -54,7 +54,7 @@ func killed(ctx context.Context) error {
 	for _, semantics := range []rpc.Semantics{rpc.Maybe, rpc.AtLeastOnce, rpc.AtMostOnce} {
 		var sum result
 		for range 2 {
-			if err := pay(ctx, semantics, &sum); err != nil {
+			if err := payAll(ctx, semantics, &sum); err != nil {
 				return err
 			}
 		}
@@ -72,22 +72,18 @@ func killed(ctx context.Context) error {
 	return nil
 }
 
-// pay makes all payments at a new server.
-func pay(ctx context.Context, semantics rpc.Semantics, sum *result) error {
+// payAll makes all payments at a new server.
+func payAll(ctx context.Context, semantics rpc.Semantics, sum *result) error {
 	b, err := openBank(rpc.ServerConfig{})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = b.server.Close() }()
 	dials := 0
-	client, err := rpc.NewClient(rpc.ClientConfig{
-		Options: rpc.Options{Semantics: semantics},
-		Dial: func(context.Context) (net.Conn, error) {
-			raw, err := net.Dial("tcp", b.addr)
-			dials++
-			return &fragile{Conn: raw, left: 4 + dials%5, answer: dials%2 == 0}, err
-		},
-		RetryRate: 1000, // half of the calls fail at first: retries need more than the usual budget
+	client, err := newCustomer(semantics, func(context.Context) (net.Conn, error) {
+		raw, err := net.Dial("tcp", b.addr)
+		dials++
+		return &fragile{Conn: raw, left: 4 + dials%5, answer: dials%2 == 0}, err
 	})
 	if err != nil {
 		return err
@@ -95,7 +91,7 @@ func pay(ctx context.Context, semantics rpc.Semantics, sum *result) error {
 	defer func() { _ = client.Close() }()
 	answers := make([]error, payments)
 	for i := range payments {
-		_, answers[i] = rpc.Call[int, string](ctx, client, "pay", i)
+		answers[i] = client.pay(ctx, i)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

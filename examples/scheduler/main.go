@@ -2,7 +2,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -109,14 +107,6 @@ func perform(_ context.Context, d mq.Delivery) ([]mq.Message, error) {
 	return results, nil
 }
 
-// The roles of workers, and the lines that a child prints for its parent.
-const (
-	roleWorker   = "worker"
-	roleStalling = "stalling-worker"
-	lineReady    = "ready"
-	lineRefused  = "refused"
-)
-
 // layout says where the brokers are. All addresses are on the loopback interface; a real cluster also needs TLS.
 type layout struct {
 	Dir            string
@@ -132,36 +122,13 @@ func (l layout) dial(ctx context.Context) (coterie.Replica, mq.Broker, error) {
 	return replica, broker, err
 }
 
-func runChild(role, encoded string) error {
-	var l layout
-	if err := json.Unmarshal([]byte(encoded), &l); err != nil {
-		return fmt.Errorf("-layout: %w", err)
-	}
-	resumed := make(chan struct{})
-	go func() {
-		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-			resumed <- struct{}{}
-		}
-		os.Exit(0) // the parent has gone
-	}()
-	if role != roleWorker && role != roleStalling {
-		return runBroker(coterie.NodeID(role), l)
-	}
-	ctx := context.Background()
-	_, broker, err := l.dial(ctx)
-	if err != nil {
-		return err
-	}
-	stall := sync.OnceFunc(func() {
-		if role == roleStalling {
-			fmt.Println(lineReady)
-			<-resumed
-		}
-	})
-	return mq.Process(ctx, observed{broker, stall}, taskQueue, 64, perform)
+// runWorker performs up to 64 tasks at once, until ctx ends.
+func runWorker(ctx context.Context, broker mq.Broker) error {
+	return mq.Process(ctx, broker, taskQueue, 64, perform)
 }
 
-func runBroker(id coterie.NodeID, l layout) error {
+// runBroker serves one replica of the queue. It calls started in a new goroutine when it listens.
+func runBroker(id coterie.NodeID, l layout, started func(*raft.Node)) error {
 	store, err := mq.New(mq.Config{})
 	if err != nil {
 		return err
@@ -179,12 +146,6 @@ func runBroker(id coterie.NodeID, l layout) error {
 	if err != nil {
 		return err
 	}
-	go func() {
-		// A new node votes only after it has caught up. Until then the parent must kill no other node.
-		for m := node.Metrics(); m.CommitIndex == 0 || m.DiskLost; m = node.Metrics() {
-			time.Sleep(10 * time.Millisecond)
-		}
-		fmt.Println(lineReady)
-	}()
+	go started(node)
 	return server.Serve(listener)
 }

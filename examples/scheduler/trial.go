@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,11 +9,13 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/examples/trial"
 )
 
@@ -109,6 +112,52 @@ func audit(ctx context.Context, broker mq.Broker, refused int64) error {
 		return errors.New("the queue has broken its guarantee")
 	}
 	return nil
+}
+
+// The roles of workers, and the lines that a child prints for its parent.
+const (
+	roleWorker   = "worker"
+	roleStalling = "stalling-worker"
+	lineReady    = "ready"
+	lineRefused  = "refused"
+)
+
+// runChild runs a broker or a worker under the control of the parent process.
+func runChild(role, encoded string) error {
+	var l layout
+	if err := json.Unmarshal([]byte(encoded), &l); err != nil {
+		return fmt.Errorf("-layout: %w", err)
+	}
+	resumed := make(chan struct{})
+	go func() {
+		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+			resumed <- struct{}{}
+		}
+		os.Exit(0) // the parent has gone
+	}()
+	if role != roleWorker && role != roleStalling {
+		return runBroker(coterie.NodeID(role), l, reportReady)
+	}
+	ctx := context.Background()
+	_, broker, err := l.dial(ctx)
+	if err != nil {
+		return err
+	}
+	stall := sync.OnceFunc(func() {
+		if role == roleStalling {
+			fmt.Println(lineReady)
+			<-resumed
+		}
+	})
+	return runWorker(ctx, observed{broker, stall})
+}
+
+// reportReady waits until a new node has caught up, because it votes only then. Until then the parent must kill no other node.
+func reportReady(node *raft.Node) {
+	for m := node.Metrics(); m.CommitIndex == 0 || m.DiskLost; m = node.Metrics() {
+		time.Sleep(10 * time.Millisecond)
+	}
+	fmt.Println(lineReady)
 }
 
 // observed lets the parent stop a worker just before an acknowledgement, and reports each refused acknowledgement.
