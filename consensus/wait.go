@@ -85,7 +85,7 @@ func (d *Driver[C]) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 				return "", coterie.ErrClosed
 			}
 		case <-ctx.Done():
-			return "", fmt.Errorf("consensus: no leader is known; check that a majority of the members runs: %w", ctx.Err())
+			return "", fmt.Errorf("consensus: no leader is known; check that a majority of the members runs, or all of a new cluster: %w", ctx.Err())
 		}
 	}
 }

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 
 	"github.com/coterie-go/coterie"
@@ -44,6 +45,7 @@ func IncCounter(b *testing.B, replicas int) {
 	for b.Loop() {
 		counterDelta = c.Inc(ids[replicas/2], 1)
 	}
+	runtime.KeepAlive(counterDelta)
 }
 
 // AddToSet adds one key after the other to a set, and takes the deltas. After the last key it starts with an empty set.
@@ -57,6 +59,7 @@ func AddToSet(b *testing.B, keys []string) {
 		}
 		setDelta = s.Add("a", keys[i])
 	}
+	runtime.KeepAlive(setDelta)
 }
 
 // MergeSets merges the full state of an equal set, to which three replicas have added the keys.

@@ -32,9 +32,9 @@ func Run(b *testing.B, callers int, call func(caller, n int) error) {
 }
 
 // Check ends the benchmark if err is not nil.
-func Check(b *testing.B, err error) {
+func Check(b *testing.B, err error) { //nolint:thelper // Helper takes a lock, so a measured loop must not pay for it
 	if err != nil {
-		b.Helper() // Helper takes a lock, so a measured loop must not pay for it
+		b.Helper()
 		b.Fatal(err)
 	}
 }

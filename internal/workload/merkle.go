@@ -73,7 +73,7 @@ func Reconcile(b *testing.B, keys []string, versions [][]byte, d int) {
 			Check(b, err)
 			_, err = exchange.Receive(reply)
 			Check(b, err)
-			for range exchange.Differences() { //nolint:revive // the iteration is part of the measured work
+			for range exchange.Differences() { // the iteration is part of the measured work
 			}
 		}
 		stats = exchange.Stats()

@@ -100,6 +100,7 @@ func TwoPhase(t coterie.Transport, j coterie.Journal, r txn.Participant) (Commit
 // in a stream of their node's log before they vote; else they are in memory, and what is durable is votes and decisions.
 func Commits(start CommitProtocol, redo bool) func(b *testing.B) func(client int) error {
 	return func(b *testing.B) func(client int) error {
+		b.Helper()
 		net := transport.NewNetwork(transport.NetworkConfig{Direct: true})
 		dir := b.TempDir()
 		var members []coterie.NodeID
@@ -139,6 +140,7 @@ type ReadWrite func(work func(), keys ...string) error
 
 // OnMVCC runs the transaction on txn/mvcc.
 func OnMVCC(b *testing.B) ReadWrite {
+	b.Helper()
 	s, value := MVCC(b, true), make([]byte, 16)
 	return func(work func(), keys ...string) error {
 		return s.Update(context.Background(), func(tx *mvcc.Tx) (err error) {

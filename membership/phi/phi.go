@@ -149,7 +149,7 @@ func (a *Accrual) deviation() float64 {
 	return max(math.Sqrt(a.window.variance()), float64(a.cfg.MinStdDev), 1)
 }
 
-// Deadline is the time at which the peer will be suspected if it stays silent.
+// Deadline is the time at which the peer will be suspected if it stays silent. It is zero before the first heartbeat.
 func (a *Accrual) Deadline() time.Time {
 	if !a.begun {
 		return time.Time{}

@@ -113,7 +113,7 @@ func TestOwnGapsCountUnlessTheTargetRefusesThem(t *testing.T) {
 func TestRevisionsRiseThroughAnySequenceOfRestores(t *testing.T) {
 	byClientAndByDriver(t, func(t *testing.T, way func(*cluster) sourceAndTarget) {
 		f, c := newFolder(), startKV(t, "a")
-		revision := func() uint64 { return uint64(must(c.client(t).Put(t.Context(), "k", nil))) }
+		revision := func() uint64 { return must(c.client(t).Put(t.Context(), "k", nil)) }
 		former, last := c, revision()
 		restore := func(id backup.ID) {
 			c = startKV(t, "a")
