@@ -124,10 +124,10 @@ func (c *Core) followIdentity(m *message) {
 	c.followData(m.group)
 }
 
-// followData takes the identity of the leader as soon as a new node has committed data that name it. Waiting for the newest
-// configuration would let another cluster that lists this node continue these data.
+// followData takes the identity of the leader as soon as a new node has committed data with an identity, which may be
+// from before a recovery. Waiting for the newest configuration would let another cluster that lists this node continue these data.
 func (c *Core) followData(group uint64) {
-	if c.group() == 0 && group != 0 && c.folder.lost != 0 && c.committed > 0 && c.membersAt(c.committed).Identity == group {
+	if c.group() == 0 && group != 0 && c.folder.lost != 0 && c.committed > 0 && c.membersAt(c.committed).Identity != 0 {
 		c.takeIdentity(group)
 	}
 }

@@ -85,6 +85,10 @@ func TestRecoveredClusterGrows(t *testing.T) {
 		b.cfg.Join, g.cut["b"] = true, false
 		b.crash()
 		a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "b"}}})
+		g.lose = func(mail) bool {
+			require.True(t, b.committed == 0 || b.group() == a.group(), "another cluster could continue these data")
+			return false
+		}
 		require.NoError(t, a.await(2))
 		require.Equal(t, a.group(), b.group())
 		require.Equal(t, []string{"x", "y"}, b.applied)
