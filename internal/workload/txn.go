@@ -157,6 +157,7 @@ func OnMVCC(b *testing.B) ReadWrite {
 // OnLocking runs the transaction on txn/locking.
 func OnLocking(policy locking.Policy) func(*testing.B) ReadWrite {
 	return func(b *testing.B) ReadWrite {
+		b.Helper()
 		ctx, value := context.Background(), make([]byte, 16)
 		s, err := locking.Open(locking.Config{Policy: policy})
 		if err != nil {
