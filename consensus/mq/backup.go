@@ -15,12 +15,20 @@ func (s *Store) Empty() bool {
 	return len(s.state.resources)+s.state.producers.len == 0
 }
 
-// Restored ends the restore of a backup: see [consensus.Restorable]. Tokens and the positions of new records continue after the
-// gap. Delays, deliveries and leases keep their deadlines.
+// Restored ends the restore of a backup: see [consensus.Restorable]. The positions of new records continue after the gap.
+// A log that the backup lacks begins at 1 when it is declared again, so reset the positions that its readers keep.
+// Delays, deliveries and leases keep their deadlines.
+//
+// Tokens follow the clock in nanoseconds, and skip at most a second of the gap. After a backup of release 2 they skip all of it.
 func (s *Store) Restored(now time.Time, gap uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state.lastStamp = skip(s.state.lastStamp, gap)
+	stampGap := gap
+	if s.state.upgraded() {
+		// Stamps ahead of the clock would falsify ages, and a later restore of an older backup would fall below them.
+		stampGap = min(gap, uint64(time.Second))
+	}
+	s.state.lastStamp = skip(s.state.lastStamp, stampGap)
 	retired := s.state.retired.freeze()
 	for p := range retired.from(rank{}) {
 		s.state.retired.put(p.rank, skip(p.value, gap))

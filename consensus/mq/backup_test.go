@@ -43,6 +43,20 @@ func TestRestoredBackupReusesNoTokenAndNoPosition(t *testing.T) {
 	})
 }
 
+func TestRestoreKeepsTokensAtTheClock(t *testing.T) {
+	onOneNode(t, func(lost *cluster) {
+		lost.queue(Queue{Name: "q"})
+		var saved bytes.Buffer
+		must(must(lost.node.Freeze(lost.ctx)).Write(lost.ctx, 0, &saved))
+
+		c := newCluster(lost.t, 0, "a")
+		c.NoError(c.try(Batch{}))
+		c.NoError(c.node.Restore(c.ctx, &saved, uint64(time.Hour)))
+		c.publish(Message{Topic: "q"})
+		c.WithinDuration(time.Now(), time.Unix(0, int64(c.take("q").Token)), 2*time.Second)
+	})
+}
+
 func TestHugeGapLeavesAReadableSnapshot(t *testing.T) {
 	s, _, _ := sample()
 	s.Restored(epoch, math.MaxUint64)
