@@ -11,10 +11,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
-	"sync"
-	"sync/atomic"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/replication/wal"
@@ -41,8 +38,6 @@ func main() {
 	}
 }
 
-var errDown = errors.New("branch is down")
-
 // branch is one node of the bank. It has a log on disk; one stream of the log holds its store, and another its
 // part in transactions across branches.
 type branch struct {
@@ -50,27 +45,18 @@ type branch struct {
 	dir     string
 	network *transport.Network // nil for a branch that is alone
 
-	mu    sync.RWMutex // held for reading while the fields below are used
-	power *atomic.Bool // false after a crash: nothing is written any more
 	log   *wal.Log
 	store *mvcc.Store
 	wire  coterie.Transport
 	node  *twophase.Node
 }
 
-func newBranch(id coterie.NodeID, dir string, network *transport.Network) (*branch, error) {
-	b := &branch{id: id, dir: filepath.Join(dir, string(id)), network: network}
-	return b, b.start()
-}
-
-// start restores the state from the disk. The caller holds mu, or no other goroutine has the branch yet.
-func (b *branch) start() (err error) {
-	b.power = new(atomic.Bool)
-	b.power.Store(true)
+// start restores the state from the disk. Each stream of the log passes through wrap.
+func (b *branch) start(wrap func(coterie.Journal) coterie.Journal) (err error) {
 	if b.log, err = wal.Open(wal.Config{Dir: b.dir, Owner: b.id}); err != nil {
 		return err
 	}
-	if b.store, err = mvcc.Open(mvcc.Config{Journal: journal{b.log.Stream("store"), b.power}}); err != nil {
+	if b.store, err = mvcc.Open(mvcc.Config{Journal: wrap(b.log.Stream("store"))}); err != nil {
 		return err
 	}
 	if b.network == nil {
@@ -78,12 +64,11 @@ func (b *branch) start() (err error) {
 	}
 	b.wire = b.network.Join(b.id)
 	b.node, err = twophase.Start(twophase.Config{
-		ID: b.id, Peers: twophase.NewPeers(cities...), Transport: b.wire, Journal: journal{b.log.Stream("twophase"), b.power}, Resource: b.store,
+		ID: b.id, Peers: twophase.NewPeers(cities...), Transport: b.wire, Journal: wrap(b.log.Stream("twophase")), Resource: b.store,
 	})
 	return err
 }
 
-// stop closes everything. Ignore its error for a branch without power.
 func (b *branch) stop() error {
 	var err error
 	if b.node != nil {

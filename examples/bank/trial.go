@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport"
 )
 
 const (
@@ -62,6 +64,27 @@ func run() error {
 	return nil
 }
 
+var errDown = errors.New("branch is down")
+
+// crashable is a branch with a power switch.
+type crashable struct {
+	branch
+	mu    sync.RWMutex // held for reading while the branch is used
+	power *atomic.Bool // false after a crash: nothing is written any more
+}
+
+func newCrashable(id coterie.NodeID, dir string, network *transport.Network) (*crashable, error) {
+	b := &crashable{branch: branch{id: id, dir: filepath.Join(dir, string(id)), network: network}}
+	return b, b.powerOn()
+}
+
+// powerOn starts the branch. The caller holds mu, or no other goroutine has the branch yet.
+func (b *crashable) powerOn() error {
+	b.power = new(atomic.Bool)
+	b.power.Store(true)
+	return b.start(func(j coterie.Journal) coterie.Journal { return journal{j, b.power} })
+}
+
 // journal is a stream of the log that stops when the branch crashes.
 type journal struct {
 	coterie.Journal
@@ -80,12 +103,12 @@ func (j journal) Append(records ...[]byte) error {
 }
 
 // crash cuts the power at an arbitrary moment and restarts the branch.
-func (b *branch) crash() error {
+func (b *crashable) crash() error {
 	b.power.Store(false)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	_ = b.stop()
-	return b.start()
+	_ = b.stop() // may fail without power
+	return b.powerOn()
 }
 
 // patience is how long the others wait for a dead coordinator.

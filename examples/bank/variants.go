@@ -19,7 +19,7 @@ import (
 )
 
 // drive lets clients make transfers while branches crash, and counts the results.
-func drive(ctx context.Context, branches []*branch, t *tally, try attempt) error {
+func drive(ctx context.Context, branches []*crashable, t *tally, try attempt) error {
 	for _, b := range branches {
 		if err := b.open(ctx); err != nil {
 			return err
@@ -49,7 +49,7 @@ func drive(ctx context.Context, branches []*branch, t *tally, try attempt) error
 }
 
 // finish sums the accounts and closes the branches.
-func finish(ctx context.Context, branches []*branch, t *tally) error {
+func finish(ctx context.Context, branches []*crashable, t *tally) error {
 	var failed error
 	for _, b := range branches {
 		ids, err := b.store.Prepared(ctx)
@@ -64,9 +64,9 @@ func finish(ctx context.Context, branches []*branch, t *tally) error {
 // runTwoPhase moves money between branches: both branches commit, or neither.
 func runTwoPhase(ctx context.Context, dir string) (t tally, err error) {
 	network := transport.NewNetwork(transport.NetworkConfig{})
-	var branches []*branch
+	var branches []*crashable
 	for _, id := range cities {
-		b, err := newBranch(id, dir, network)
+		b, err := newCrashable(id, dir, network)
 		if err != nil {
 			return t, err
 		}
@@ -111,7 +111,7 @@ func runTwoPhase(ctx context.Context, dir string) (t tally, err error) {
 }
 
 // work does one branch's part of a transaction.
-func (b *branch) work(id txn.ID, name string, amount int) error {
+func (b *crashable) work(id txn.ID, name string, amount int) error {
 	if !b.mu.TryRLock() {
 		return errDown
 	}
@@ -129,11 +129,11 @@ func work(s *mvcc.Store, id txn.ID, name string, amount int) error {
 
 // runOneStore moves money within one branch by its store's own transactions.
 func runOneStore(ctx context.Context, dir string) (t tally, err error) {
-	b, err := newBranch("alone", dir, nil)
+	b, err := newCrashable("alone", dir, nil)
 	if err != nil {
 		return t, err
 	}
-	branches := []*branch{b}
+	branches := []*crashable{b}
 	err = drive(ctx, branches, &t, func(ctx context.Context, _ int, tr transfer) error {
 		b.mu.RLock()
 		defer b.mu.RUnlock()
@@ -161,9 +161,9 @@ func (o once) Insert(_ context.Context, key string) (bool, error) {
 // runSagas moves money in two steps, each of which commits at once. If the credit fails, the debit is compensated.
 // Every third account to credit is closed, so that some credits fail.
 func runSagas(ctx context.Context, dir string) (t tally, err error) {
-	var branches []*branch
+	var branches []*crashable
 	for _, id := range []coterie.NodeID{"lima", "oslo"} {
-		b, err := newBranch(id, dir, nil)
+		b, err := newCrashable(id, dir, nil)
 		if err != nil {
 			return t, err
 		}
@@ -192,7 +192,7 @@ func runSagas(ctx context.Context, dir string) (t tally, err error) {
 var errClosedAccount = errors.New("account is closed")
 
 // transferSaga is the saga of a transfer: debit, then credit.
-func transferSaga(branches []*branch) saga.Definition {
+func transferSaga(branches []*crashable) saga.Definition {
 	// at changes a balance at a branch. Retries of the same call change it only once.
 	at := func(ctx context.Context, call saga.Call, which, acc, amount int) error {
 		b := branches[which]

@@ -3,7 +3,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -45,11 +44,10 @@ const (
 	ttl   = time.Second
 )
 
-// edge is one cache node, with the two connections that a kill cuts.
+// edge is one cache node with its connection to the other edges.
 type edge struct {
 	*fleet.Node[page]
-	link   coterie.Transport
-	master masterLink
+	link coterie.Transport
 }
 
 // cdn is one fleet in front of one site.
@@ -73,31 +71,26 @@ func newCDN(coherence fleet.Coherence, push bool) *cdn {
 	return c
 }
 
-// deploy starts the listed edges, and kills the others.
-func (c *cdn) deploy(master coterie.Replica, ids []coterie.NodeID) (err error) {
+// deploy starts the listed edges that are new. The function dial connects an edge to the master.
+func (c *cdn) deploy(ids []coterie.NodeID, dial func(coterie.NodeID) coterie.Replica) (err error) {
 	c.live.Store(&ids)
 	for _, id := range ids {
 		if c.edges[id] != nil {
 			continue
 		}
-		e := &edge{link: c.network.Join(id), master: masterLink{Replica: master}}
+		e := &edge{link: c.network.Join(id)}
 		cfg := fleet.Config[page]{Transport: e.link, Coherence: c.coherence, MaxBytes: 1 << 20, Lease: lease, Load: c.site.origin.fetch}
 		if c.coherence == fleet.Timed {
 			cfg.TTL, cfg.Nodes = ttl, func() []coterie.NodeID { return *c.live.Load() }
 		} else {
-			cfg.Master = &e.master
+			cfg.Master = dial(id)
 		}
 		if e.Node, err = fleet.Start(cfg); err != nil {
 			return err
 		}
 		c.edges[id] = e
 	}
-	for id, e := range c.edges {
-		if !slices.Contains(ids, id) {
-			err = errors.Join(err, e.kill())
-		}
-	}
-	return err
+	return nil
 }
 
 // prepare fills the edges for -push. Under Timed it first waits for equal node lists, because two lists can name two homes

@@ -71,10 +71,18 @@ func (m *masterLink) Propose(ctx context.Context, command []byte) ([]byte, error
 	return m.Replica.Propose(ctx, command)
 }
 
-// kill stops an edge without a word to the others.
-func (e *edge) kill() error {
-	e.master.cut.Store(true)
-	return errors.Join(e.link.Close(), e.Close())
+// killOthers stops each edge that is not listed, without a word to the master or the other edges.
+func (c *cdn) killOthers(ids []coterie.NodeID, links map[coterie.NodeID]*masterLink) (err error) {
+	for id, e := range c.edges {
+		if slices.Contains(ids, id) {
+			continue
+		}
+		if link := links[id]; link != nil { // Timed has no master
+			link.cut.Store(true)
+		}
+		err = errors.Join(err, e.link.Close(), e.Close())
+	}
+	return err
 }
 
 func (c *cdn) run(ctx context.Context) (err error) {
@@ -85,13 +93,18 @@ func (c *cdn) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.deploy(master, nil), master.Close()) }()
+	links := map[coterie.NodeID]*masterLink{}
+	dial := func(id coterie.NodeID) coterie.Replica {
+		links[id] = &masterLink{Replica: master}
+		return links[id]
+	}
+	defer func() { err = errors.Join(err, c.killOthers(nil, links), master.Close()) }()
 	for _, ids := range [][]coterie.NodeID{
 		{"e1", "e2", "e3", "e4", "e5"},
 		{"e1", "e2", "e4", "e5"},
 		{"e1", "e2", "e4", "e5", "e6"},
 	} {
-		if err := c.deploy(master, ids); err != nil {
+		if err := errors.Join(c.deploy(ids, dial), c.killOthers(ids, links)); err != nil {
 			return err
 		}
 		if err := c.prepare(ctx, ids); err != nil {

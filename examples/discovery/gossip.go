@@ -30,7 +30,7 @@ type member struct {
 	closers
 }
 
-func openGossip(context.Context) (backend, error) {
+func openGossip(context.Context) (stoppable, error) {
 	g := &gossip{members: transport.NewNetwork(transport.NetworkConfig{}), settings: transport.NewNetwork(transport.NetworkConfig{})}
 	for i, id := range registryNodes {
 		seed, err := g.startMember(id, registryNodes[:i])

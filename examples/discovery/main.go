@@ -24,8 +24,6 @@ It exits 1 if a call that may be repeated failed, or if an order ran twice.`
 type backend interface {
 	join(ctx context.Context, name string) (*process, error)
 	setPrice(ctx context.Context, price int) error
-	stop()
-	start() error
 	close()
 }
 
@@ -36,7 +34,7 @@ type process struct {
 	exit     func()     // disconnects without a goodbye
 }
 
-const firstPrice, newPrice = 10, 12
+const firstPrice = 10
 
 func main() {
 	gossip := flag.Bool("gossip", false, "use swim and scuttlebutt instead of a replicated store")
@@ -53,7 +51,7 @@ func main() {
 type shop struct {
 	backend backend
 	servers map[string]*server
-	tally   *tally
+	place   func(order string) // carries out an order
 }
 
 type server struct {
@@ -85,7 +83,7 @@ func (s *shop) serve(ctx context.Context, name string) (err error) {
 	}
 	rpc.Handle(srv.rpc, "quote", func(context.Context, string) (answer, error) { return quote(), nil })
 	rpc.Handle(srv.rpc, "place", func(_ context.Context, order string) (answer, error) {
-		s.tally.ran(order)
+		s.place(order)
 		return quote(), nil
 	})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -99,12 +97,20 @@ func (s *shop) serve(ctx context.Context, name string) (err error) {
 
 // shutDown stops a server as a deploy does: first the goodbye, then the calls in progress.
 func (s *shop) shutDown(ctx context.Context, name string) error {
-	defer s.kill(name)
+	defer s.remove(name)
 	return errors.Join(s.servers[name].registration.Close(ctx), s.servers[name].rpc.Shutdown(ctx))
 }
 
-// runClient calls the service until ctx ends. A quote may be repeated. An order must not run twice.
-func runClient(ctx context.Context, b backend, name string, t *tally) error {
+// remove closes a server at once.
+func (s *shop) remove(name string) {
+	_ = s.servers[name].rpc.Close()
+	s.servers[name].exit()
+	delete(s.servers, name)
+}
+
+// runClient calls the service until ctx ends, and passes each outcome to record. A quote may be repeated.
+// An order must not run twice.
+func runClient(ctx context.Context, b backend, name string, record func(a answer, err error, repeatable bool)) error {
 	p, err := b.join(ctx, name)
 	if err != nil {
 		return err
@@ -128,7 +134,7 @@ func runClient(ctx context.Context, b backend, name string, t *tally) error {
 		defer cancel()
 		a, err := rpc.Call[string, answer](limited, client, method, fmt.Sprint(name, "/", count.Add(1)))
 		if ctx.Err() == nil {
-			t.record(a, err, client == quotes)
+			record(a, err, client == quotes)
 		}
 	}
 	var wg sync.WaitGroup

@@ -49,7 +49,7 @@ func (s settings) validate() error {
 	return nil
 }
 
-func openStore(ctx context.Context) (_ backend, err error) {
+func openStore(ctx context.Context) (_ stoppable, err error) {
 	s := &store{addrs: map[coterie.NodeID]string{}}
 	for _, id := range registryNodes {
 		if s.addrs[id], err = trial.FreeAddress(); err != nil {

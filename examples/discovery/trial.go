@@ -16,6 +16,15 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
+const newPrice = 12
+
+// stoppable is a backend that can have an outage.
+type stoppable interface {
+	backend
+	stop()
+	start() error
+}
+
 func run(gossip, serve bool) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -30,55 +39,56 @@ func run(gossip, serve bool) error {
 		return err
 	}
 	defer b.close()
-	s := &shop{backend: b, servers: map[string]*server{}, tally: newTally()}
+	t := newTally()
+	s := &shop{backend: b, servers: map[string]*server{}, place: t.ran}
 	defer func() {
 		for name := range s.servers {
-			s.kill(name)
+			s.remove(name)
 		}
 	}()
 
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for pause(ctx, time.Second) {
-			fmt.Println(s.tally.line())
+			fmt.Println(t.line())
 		}
 	})
 	results := make(chan error, 2)
 	for _, name := range []string{"client-1", "client-2"} {
-		wg.Go(func() { results <- runClient(ctx, b, name, s.tally) })
+		wg.Go(func() { results <- runClient(ctx, b, name, t.record) })
 	}
-	if err = s.play(limited); err == nil && serve {
+	if err = s.play(limited, b, t); err == nil && serve {
 		<-ctx.Done()
 	}
 	stop()
 	wg.Wait()
-	if err = errors.Join(err, <-results, <-results, s.tally.verdict()); err == nil {
+	if err = errors.Join(err, <-results, <-results, t.verdict()); err == nil {
 		fmt.Println("No call that may be repeated failed, and no order ran twice.")
 	}
 	return err
 }
 
 // play runs the script.
-func (s *shop) play(ctx context.Context) error {
+func (s *shop) play(ctx context.Context, b stoppable, t *tally) error {
 	for _, step := range []struct {
 		title string
 		do    func() error
 	}{
 		{"start three servers", func() error { return s.launch(ctx, "a", "b", "c") }},
 		{"scale to five servers", func() error { return s.launch(ctx, "d", "e") }},
-		{"kill b", func() error { s.kill("b"); return nil }},
+		{"kill b", func() error { s.remove("b"); return nil }},
 		{"restart all servers in turn", func() error { return s.restartAll(ctx) }},
 		{"stop the registry for 5 s", func() error {
-			s.backend.stop()
+			b.stop()
 			pause(ctx, 5*time.Second)
 			fmt.Println("-- start the registry again")
-			return s.backend.start()
+			return b.start()
 		}},
 		{"change the price", func() error {
-			if err := s.backend.setPrice(ctx, newPrice); err != nil {
+			if err := b.setPrice(ctx, newPrice); err != nil {
 				return err
 			}
-			return await(ctx, func() bool { return s.tally.quoted(newPrice) == len(s.servers) })
+			return await(ctx, func() bool { return t.quoted(newPrice) == len(s.servers) })
 		}},
 	} {
 		fmt.Println("--", step.title)
@@ -127,12 +137,6 @@ func (s *shop) launch(ctx context.Context, names ...string) error {
 		}
 	}
 	return nil
-}
-
-func (s *shop) kill(name string) {
-	_ = s.servers[name].rpc.Close()
-	s.servers[name].exit()
-	delete(s.servers, name)
 }
 
 // rememberedOrders bounds the memory of a run with -serve.

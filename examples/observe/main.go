@@ -10,10 +10,8 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -47,37 +45,6 @@ func main() {
 	}
 }
 
-func run() error {
-	if *duration < time.Second || *duration > 30*time.Second { // A longer run would evict its first spans and messages.
-		return fmt.Errorf("-duration is %v; it must be from 1s to 30s", *duration)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	c := new(cluster)
-	defer c.close()
-	if err := c.start(ctx); err != nil {
-		return err
-	}
-	listener, err := net.Listen("tcp", *listen)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = listener.Close() }()
-	http.Handle("/metrics", &c.set)
-	go func() { _ = http.Serve(listener, nil) }()
-	fmt.Printf("metrics: http://%s/metrics\n", listener.Addr())
-
-	for _, step := range []func(context.Context) error{c.breakMinority, c.breakMajority, c.verify} {
-		if err := step(ctx); err != nil {
-			return err
-		}
-	}
-	if *serve {
-		<-ctx.Done()
-	}
-	return nil
-}
-
 var ids = []coterie.NodeID{"a", "b", "c"}
 
 // kept is the number of spans, and of messages, that a node keeps. It suffices for the first run.
@@ -92,22 +59,22 @@ type node struct {
 }
 
 type cluster struct {
-	nodes     []*node
-	client    client
-	set       metrics.Set
-	faults    *live.Faults
-	objective atomic.Pointer[metrics.Objective] // of the present run
-	dir       string
-	closers   []io.Closer
+	nodes   []*node
+	client  client
+	set     metrics.Set
+	dir     string
+	closers []io.Closer
 }
 
-func (c *cluster) start(ctx context.Context) (err error) {
+// wrapper stands between a node and its network and disk.
+type wrapper interface {
+	Transport(coterie.Transport) coterie.Transport
+	Journal(coterie.Journal) coterie.Journal
+	Snapshots(coterie.Snapshots) coterie.Snapshots
+}
+
+func (c *cluster) start(ctx context.Context, wrap wrapper) (err error) {
 	if c.dir, err = os.MkdirTemp("", "observe"); err != nil {
-		return err
-	}
-	// The default of MaxDown, a minority, would refuse the second run.
-	healthy := func() error { return c.objective.Load().Err() }
-	if c.faults, err = live.NewFaults(live.Config{Seed: 1, Nodes: ids, Targets: ids, MaxDown: 2, Healthy: healthy}); err != nil {
 		return err
 	}
 	if c.client.recorder, err = spans.NewRecorder(spans.Config{Node: "client", Capacity: kept}); err != nil {
@@ -122,17 +89,17 @@ func (c *cluster) start(ctx context.Context) (err error) {
 		c.nodes, c.closers, voters[id] = append(c.nodes, n), append(c.closers, n.tcp), n.tcp.Addr().String()
 	}
 	for _, n := range c.nodes {
-		if err := c.startRaft(n, voters); err != nil {
+		if err := c.startRaft(n, voters, wrap); err != nil {
 			return err
 		}
 		if err := c.startService(n); err != nil {
 			return err
 		}
 	}
-	return errors.Join(metrics.Runtime(&c.set), metrics.Add(&c.set, "faults", nil, c.faults.Metrics), retry(ctx, c.ready))
+	return errors.Join(metrics.Runtime(&c.set), retry(ctx, c.ready))
 }
 
-func (c *cluster) startRaft(n *node, voters map[coterie.NodeID]string) error {
+func (c *cluster) startRaft(n *node, voters map[coterie.NodeID]string, wrap wrapper) error {
 	for id, address := range voters {
 		if id == n.id {
 			continue
@@ -150,13 +117,13 @@ func (c *cluster) startRaft(n *node, voters map[coterie.NodeID]string) error {
 	if err != nil {
 		return err
 	}
-	n.capture, err = live.NewCapture(c.faults.Transport(n.tcp), live.CaptureConfig{Nodes: ids, Describer: new(raft.Core), Limit: kept})
+	n.capture, err = live.NewCapture(wrap.Transport(n.tcp), live.CaptureConfig{Nodes: ids, Describer: new(raft.Core), Limit: kept})
 	if err != nil {
 		return err
 	}
 	n.raft, err = raft.Start(raft.Config{
 		ID: n.id, Voters: voters, StateMachine: keySet{}, ElectionTimeout: 300 * time.Millisecond,
-		Transport: n.capture, Journal: c.faults.Journal(journal), Snapshots: c.faults.Snapshots(snapshots),
+		Transport: n.capture, Journal: wrap.Journal(journal), Snapshots: wrap.Snapshots(snapshots),
 	})
 	if err != nil {
 		return err
@@ -193,6 +160,18 @@ func (c *cluster) startService(n *node) (err error) {
 	return errors.Join(
 		metrics.Add(&c.set, "rpc_server", metrics.Labels{"node": string(n.id)}, server.Metrics),
 		metrics.Add(&c.set, "rpc_client", metrics.Labels{"peer": string(n.id)}, client.Metrics))
+}
+
+func (c *cluster) serveMetrics(address string) error {
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return err
+	}
+	c.closers = append(c.closers, listener)
+	http.Handle("/metrics", &c.set)
+	go func() { _ = http.Serve(listener, nil) }()
+	fmt.Printf("metrics: http://%s/metrics\n", listener.Addr())
+	return nil
 }
 
 // ready returns nil when every node counts as a voter.

@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -27,7 +29,44 @@ const (
 	goodLatency = 300 * time.Millisecond
 )
 
-func (c *cluster) breakMinority(ctx context.Context) error {
+// trial is a cluster under faults.
+type trial struct {
+	cluster
+	faults    *live.Faults
+	objective atomic.Pointer[metrics.Objective] // of the present run
+}
+
+func run() (err error) {
+	if *duration < time.Second || *duration > 30*time.Second { // A longer run would evict its first spans and messages.
+		return fmt.Errorf("-duration is %v; it must be from 1s to 30s", *duration)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	c := new(trial)
+	// The default of MaxDown, a minority, would refuse the second run.
+	healthy := func() error { return c.objective.Load().Err() }
+	if c.faults, err = live.NewFaults(live.Config{Seed: 1, Nodes: ids, Targets: ids, MaxDown: 2, Healthy: healthy}); err != nil {
+		return err
+	}
+	defer c.close()
+	if err := errors.Join(c.start(ctx, c.faults), metrics.Add(&c.set, "faults", nil, c.faults.Metrics)); err != nil {
+		return err
+	}
+	if err := c.serveMetrics(*listen); err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{c.breakMinority, c.breakMajority, c.verify} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	if *serve {
+		<-ctx.Done()
+	}
+	return nil
+}
+
+func (c *trial) breakMinority(ctx context.Context) error {
 	length := *duration
 	if *short {
 		length = 4 * time.Second
@@ -49,7 +88,7 @@ func (c *cluster) breakMinority(ctx context.Context) error {
 	return c.writeDiagram(report)
 }
 
-func (c *cluster) breakMajority(ctx context.Context) error {
+func (c *trial) breakMajority(ctx context.Context) error {
 	const length = 20 * time.Second
 	fmt.Printf("\nRun 2: b and c are each cut off for %v, unless the error budget stops the run.\n", length)
 	_, err := c.experiment(ctx, "majority", length, sim.Schedule{
@@ -64,7 +103,7 @@ func (c *cluster) breakMajority(ctx context.Context) error {
 }
 
 // experiment plays a schedule under load, with a fresh error budget.
-func (c *cluster) experiment(ctx context.Context, name string, length time.Duration, schedule sim.Schedule) (live.Report, error) {
+func (c *trial) experiment(ctx context.Context, name string, length time.Duration, schedule sim.Schedule) (live.Report, error) {
 	var report live.Report
 	objective, err := metrics.NewObjective(target, time.Hour)
 	if err != nil {
@@ -95,7 +134,7 @@ func (c *cluster) experiment(ctx context.Context, name string, length time.Durat
 }
 
 // verify reads on every node. A node that is still cut off cannot answer.
-func (c *cluster) verify(ctx context.Context) error {
+func (c *trial) verify(ctx context.Context) error {
 	if left := c.faults.Active(); len(left) > 0 {
 		return fmt.Errorf("faults are left: %v", left)
 	}
@@ -119,7 +158,7 @@ func (c *cluster) verify(ctx context.Context) error {
 func round(d time.Duration) time.Duration { return d.Round(10 * time.Microsecond) }
 
 // newTable prints the head of a table, and returns the function that prints a row.
-func (c *cluster) newTable(objective *metrics.Objective) func(load.Report) {
+func (c *trial) newTable(objective *metrics.Objective) func(load.Report) {
 	fmt.Println("second  writes/s  errors       p50       p99  budget  fault")
 	var elapsed time.Duration
 	return func(r load.Report) {
@@ -133,7 +172,7 @@ func (c *cluster) newTable(objective *metrics.Objective) func(load.Report) {
 	}
 }
 
-func (c *cluster) printSlowestCall() {
+func (c *trial) printSlowestCall() {
 	all := c.client.recorder.Spans()
 	if len(all) == 0 {
 		return
@@ -149,7 +188,7 @@ func (c *cluster) printSlowestCall() {
 	}
 }
 
-func (c *cluster) writeDiagram(report live.Report) error {
+func (c *trial) writeDiagram(report live.Report) error {
 	c.nodes[0].capture.AddFaults(report)
 	var records bytes.Buffer
 	for _, n := range c.nodes {
