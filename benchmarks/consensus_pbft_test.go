@@ -3,12 +3,12 @@ package benchmarks
 import (
 	"github.com/coterie-go/coterie/consensus/hotstuff"
 	"github.com/coterie-go/coterie/consensus/tendermint"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 )
 
 // consensusByzantine are the protocols that tolerate Byzantine replicas.
 var consensusByzantine = []consensusProtocol{
-	{"pbft", workload.Signed(workload.PBFT), 4},
-	{"hotstuff", workload.Signed(hotstuff.Start), 4},
-	{"tendermint", workload.Signed(func(c hotstuff.Config) (*tendermint.Node, error) { return tendermint.Start(tendermint.Config(c)) }), 4},
+	{"pbft", stores.Signed(stores.PBFT), 4},
+	{"hotstuff", stores.Signed(hotstuff.Start), 4},
+	{"tendermint", stores.Signed(func(c hotstuff.Config) (*tendermint.Node, error) { return tendermint.Start(tendermint.Config(c)) }), 4},
 }

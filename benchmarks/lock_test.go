@@ -20,7 +20,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 	"github.com/coterie-go/coterie/lock/leased"
 )
 
@@ -64,17 +64,17 @@ func BenchmarkLock(b *testing.B) {
 }
 
 func lockCoterie(b *testing.B, callers int) (calls []func() error) {
-	stores := map[coterie.NodeID]*kv.Store{}
+	machines := map[coterie.NodeID]*kv.Store{}
 	cluster := raftCoterie(b, b.TempDir(), func(c *raft.Config) {
 		store, err := kv.New(kv.Config{})
 		if err != nil {
 			b.Fatal(err)
 		}
-		stores[c.ID], c.StateMachine = store, store
+		machines[c.ID], c.StateMachine = store, store
 	})
 	b.Cleanup(cluster.close)
 	leader := cluster.find()
-	replica := kv.Watchable(leader, stores[leader.Status().ID])
+	replica := kv.Watchable(leader, machines[leader.Status().ID])
 	ctx := context.Background()
 	client, err := leased.New(leased.Config{Replica: replica})
 	if err != nil {
@@ -99,7 +99,7 @@ func lockCoterie(b *testing.B, callers int) (calls []func() error) {
 	took := time.Since(begin)
 	b.Cleanup(func() { b.ReportMetric(puts/took.Seconds(), "commits/s") })
 	for range callers {
-		calls = append(calls, func() error { return workload.Lock(ctx, client) })
+		calls = append(calls, func() error { return stores.Lock(ctx, client) })
 	}
 	return calls
 }

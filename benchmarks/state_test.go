@@ -6,6 +6,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
 	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 	"github.com/coterie-go/coterie/replication/leaderless"
 	"github.com/coterie-go/coterie/replication/session"
 	"github.com/coterie-go/coterie/transport"
@@ -31,7 +32,7 @@ func BenchmarkSnapshotWrap(b *testing.B) {
 func BenchmarkSessionRead(b *testing.B) {
 	ctx := b.Context()
 	rows := func(name string, store session.Store, alone func() error) {
-		for i, read := range []func() error{workload.SessionReader(b, store, backupValue()), alone} {
+		for i, read := range []func() error{stores.SessionReader(b, store, backupValue()), alone} {
 			b.Run("store="+name+"/impl="+[]string{"coterie", "store-alone"}[i], func(b *testing.B) {
 				for b.Loop() {
 					if err := read(); err != nil {
@@ -41,7 +42,7 @@ func BenchmarkSessionRead(b *testing.B) {
 			})
 		}
 	}
-	store := workload.SessionPrimary(b)
+	store := stores.SessionPrimary(b)
 	rows("primarybackup", store, func() error { _, _, err := store.Node.ReadLocal(ctx, []byte("key")); return err })
 
 	network := transport.NewNetwork(transport.NetworkConfig{})

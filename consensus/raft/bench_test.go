@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 )
 
 // One operation is the commit of 16 bytes by 3 replicas in memory.
 func BenchmarkCommit(b *testing.B) {
-	propose := workload.Proposer(b, 3, workload.Raft)
+	propose := stores.Proposer(b, 3, stores.Raft)
 	for _, proposers := range []int{1, 64} {
 		b.Run(fmt.Sprint("proposers=", proposers), func(b *testing.B) {
 			workload.Run(b, proposers, func(int, int) error { return propose() })

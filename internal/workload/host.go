@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -58,4 +59,12 @@ func HostStep(b *testing.B, messages int) {
 	<-done
 	b.StopTimer()
 	b.ReportMetric(float64(2*steps)/b.Elapsed().Seconds(), "steps/s")
+}
+
+// GroupIDs are the nodes of a group, as the first parts of their journals' paths too.
+var GroupIDs = []coterie.NodeID{"a", "b", "c"}
+
+// GroupNetwork joins the nodes of a group: the same for every mode and impl.
+func GroupNetwork() *transport.Network {
+	return transport.NewNetwork(transport.NetworkConfig{Direct: true})
 }

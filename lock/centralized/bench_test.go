@@ -5,6 +5,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/election/bully"
 	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 	"github.com/coterie-go/coterie/lock/centralized"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -28,9 +29,9 @@ func BenchmarkAcquire(b *testing.B) {
 		nodes = append(nodes, node)
 	}
 	locks := nodes[0]
-	workload.Check(b, workload.Lock(b.Context(), locks)) // waits for the election
+	workload.Check(b, stores.Lock(b.Context(), locks)) // waits for the election
 	b.ReportAllocs()
 	for b.Loop() {
-		workload.Check(b, workload.Lock(b.Context(), locks))
+		workload.Check(b, stores.Lock(b.Context(), locks))
 	}
 }

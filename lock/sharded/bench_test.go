@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 	"github.com/coterie-go/coterie/lock/sharded"
 )
 
@@ -16,6 +17,6 @@ func BenchmarkAcquire(b *testing.B) {
 	workload.Cleanup(b, locks.Close)
 	b.ReportAllocs()
 	for b.Loop() {
-		workload.Check(b, workload.Lock(b.Context(), locks))
+		workload.Check(b, stores.Lock(b.Context(), locks))
 	}
 }

@@ -5,21 +5,22 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 	"github.com/coterie-go/coterie/replication/cache"
 )
 
 // One operation is a hit on each of two goroutines.
 func BenchmarkGetIfPresent(b *testing.B) {
-	c, err := cache.New(cache.Config[string, string]{MaxEntries: workload.CacheKeys})
+	c, err := cache.New(cache.Config[string, string]{MaxEntries: stores.CacheKeys})
 	workload.Check(b, err)
 	workload.Cleanup(b, c.Close)
-	workload.CacheHits(b, c.GetIfPresent, func(key, value string) { workload.Check(b, c.Set(b.Context(), key, value)) })
+	stores.CacheHits(b, c.GetIfPresent, func(key, value string) { workload.Check(b, c.Set(b.Context(), key, value)) })
 }
 
 // One operation is a Get of a new key, which calls Load and evicts an entry once the cache is full.
 func BenchmarkGetMiss(b *testing.B) {
 	c, err := cache.New(cache.Config[int, int]{
-		MaxEntries: workload.CacheKeys, Load: func(_ context.Context, key int) (int, error) { return key, nil },
+		MaxEntries: stores.CacheKeys, Load: func(_ context.Context, key int) (int, error) { return key, nil },
 	})
 	workload.Check(b, err)
 	workload.Cleanup(b, c.Close)

@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 )
 
 // One operation is a read at a primary that has the session's last write.
 func BenchmarkRead(b *testing.B) {
-	read := workload.SessionReader(b, workload.SessionPrimary(b), []byte("value"))
+	read := stores.SessionReader(b, stores.SessionPrimary(b), []byte("value"))
 	b.ReportAllocs()
 	for b.Loop() {
 		workload.Check(b, read())

@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 	"github.com/coterie-go/coterie/txn/locking"
 )
 
 // One operation is a transaction in memory that reads and writes two keys, without conflicts.
 func BenchmarkUpdate(b *testing.B) {
-	update := workload.OnLocking(locking.WoundWait)(b)
-	workload.Run(b, workload.StoreCallers, func(caller, n int) error {
-		return update(func() {}, workload.StoreKey(true, caller, 7*n), workload.StoreKey(true, caller, 7*n+1))
+	update := stores.OnLocking(locking.WoundWait)(b)
+	workload.Run(b, stores.StoreCallers, func(caller, n int) error {
+		return update(func() {}, stores.StoreKey(true, caller, 7*n), stores.StoreKey(true, caller, 7*n+1))
 	})
 }

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/workload/stores"
 )
 
 // One operation is a transaction over four participants that sync their disks.
 func BenchmarkCommit(b *testing.B) {
 	for _, clients := range []int{1, 16} {
 		b.Run(fmt.Sprint("clients=", clients), func(b *testing.B) {
-			commit := workload.Commits(workload.TwoPhase, false)(b)
+			commit := stores.Commits(stores.TwoPhase, false)(b)
 			workload.Run(b, clients, func(client, _ int) error { return commit(client) })
 		})
 	}

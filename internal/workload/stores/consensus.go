@@ -1,4 +1,4 @@
-package workload
+package stores
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/pbft"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -133,14 +134,14 @@ func Proposer(b *testing.B, nodes int, start func(*transport.Network, []coterie.
 	for i := range nodes {
 		ids = append(ids, coterie.NodeID(rune('a'+i)))
 	}
-	replicas, err := start(GroupNetwork(), ids)
+	replicas, err := start(workload.GroupNetwork(), ids)
 	for _, r := range replicas {
-		Cleanup(b, r.Close)
+		workload.Cleanup(b, r.Close)
 	}
-	Check(b, err)
+	workload.Check(b, err)
 	propose, command := Leader(replicas), bytes.Repeat([]byte("x"), 16)
 	for range 64 {
-		Check(b, propose(command))
+		workload.Check(b, propose(command))
 	}
 	return func() error { return propose(command) }
 }
@@ -157,12 +158,12 @@ func PBFT(c hotstuff.Config) (*pbft.Node, error) {
 func Solo(b *testing.B, machine coterie.StateMachine) *raft.Node {
 	b.Helper()
 	node, err := raft.Start(raft.Config{
-		ID: "a", Voters: Voters(GroupIDs[:1]), StateMachine: machine, Journal: &host.MemoryJournal{}, Snapshots: &host.MemorySnapshots{},
+		ID: "a", Voters: Voters(workload.GroupIDs[:1]), StateMachine: machine, Journal: &host.MemoryJournal{}, Snapshots: &host.MemorySnapshots{},
 	})
-	Check(b, err)
-	Cleanup(b, node.Close)
+	workload.Check(b, err)
+	workload.Cleanup(b, node.Close)
 	_, err = node.WaitLeader(b.Context())
-	Check(b, err)
+	workload.Check(b, err)
 	return node
 }
 
@@ -170,10 +171,10 @@ func Solo(b *testing.B, machine coterie.StateMachine) *raft.Node {
 func KV(b *testing.B) (*kv.Client, consensus.Replica) {
 	b.Helper()
 	store, err := kv.New(kv.Config{})
-	Check(b, err)
+	workload.Check(b, err)
 	replica := kv.Watchable(Solo(b, store), store)
 	client, err := kv.NewClient(kv.ClientConfig{Replica: replica})
-	Check(b, err)
-	Cleanup(b, func() error { return client.Close(context.Background()) })
+	workload.Check(b, err)
+	workload.Cleanup(b, func() error { return client.Close(context.Background()) })
 	return client, replica
 }

@@ -1,9 +1,10 @@
-package workload
+package stores
 
 import (
 	"testing"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/replication/primarybackup"
 	"github.com/coterie-go/coterie/replication/session"
 	"github.com/coterie-go/coterie/transport"
@@ -23,13 +24,13 @@ func (r *register) Query([]byte) ([]byte, error) { return r.value, nil }
 func SessionPrimary(b *testing.B) primarybackup.SessionStore {
 	b.Helper()
 	link := transport.NewNetwork(transport.NetworkConfig{}).Join("p")
-	Cleanup(b, link.Close)
+	workload.Cleanup(b, link.Close)
 	node, err := primarybackup.Start(primarybackup.Config{
 		ID: "p", Initial: primarybackup.View{Primary: "p", MinBackups: -1}, StateMachine: new(register),
 		Transport: link, Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
 	})
-	Check(b, err)
-	Cleanup(b, node.Close)
+	workload.Check(b, err)
+	workload.Cleanup(b, node.Close)
 	return primarybackup.SessionStore{
 		Node: node, Command: func(_ string, value []byte) []byte { return value }, Query: func(key string) []byte { return []byte(key) },
 	}
@@ -40,8 +41,8 @@ func SessionReader(b *testing.B, store session.Store, value []byte) func() error
 	b.Helper()
 	ctx := b.Context()
 	s, err := session.Open(session.Config{Store: store}, nil)
-	Check(b, err)
-	Check(b, s.Write(ctx, "key", value))
+	workload.Check(b, err)
+	workload.Check(b, s.Write(ctx, "key", value))
 	return func() error {
 		_, err := s.Read(ctx, "key")
 		return err

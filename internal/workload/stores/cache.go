@@ -1,4 +1,4 @@
-package workload
+package stores
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/replication/cache/fleet"
 	"github.com/coterie-go/coterie/transport/tcp"
 )
@@ -107,18 +108,18 @@ func Fleet(b *testing.B) (atReader, atHome func(key int) (string, error)) {
 	var err error
 	for i, id := range []coterie.NodeID{"reader", "home"} {
 		links[i], err = tcp.Start(tcp.Config{ID: id, Listen: "127.0.0.1:0", AcceptUnknown: true})
-		Check(b, err)
-		Cleanup(b, links[i].Close)
+		workload.Check(b, err)
+		workload.Cleanup(b, links[i].Close)
 	}
 	var nodes [2]*fleet.Node[string]
 	for i, link := range links {
-		Check(b, link.SetPeer(links[1-i].LocalID(), links[1-i].Addr().String()))
+		workload.Check(b, link.SetPeer(links[1-i].LocalID(), links[1-i].Addr().String()))
 		nodes[i], err = fleet.Start(fleet.Config[string]{
 			Master: master, Transport: link, MaxBytes: 1 << 20, HotAfter: -1,
 			Load: func(context.Context, string) (string, error) { return FleetValue, nil },
 		})
-		Check(b, err)
-		Cleanup(b, nodes[i].Close)
+		workload.Check(b, err)
+		workload.Cleanup(b, nodes[i].Close)
 	}
 	var keys []string
 	for i, began := 0, time.Now(); len(keys) < FleetKeys; i++ {

@@ -1,4 +1,4 @@
-package workload
+package stores
 
 import (
 	"bytes"
@@ -11,11 +11,11 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
+	"github.com/coterie-go/coterie/internal/workload"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/replication/leaderless"
 	"github.com/coterie-go/coterie/replication/primarybackup"
 	"github.com/coterie-go/coterie/replication/wal"
-	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -30,14 +30,6 @@ type Group struct {
 // GroupKey returns a key of 8 bytes.
 func GroupKey(i uint64) []byte {
 	return binary.BigEndian.AppendUint64(make([]byte, 0, 8), i)
-}
-
-// GroupIDs are the nodes of a group, as the first parts of their journals' paths too.
-var GroupIDs = []coterie.NodeID{"a", "b", "c"}
-
-// GroupNetwork joins the nodes of a group: the same for every mode and impl.
-func GroupNetwork() *transport.Network {
-	return transport.NewNetwork(transport.NetworkConfig{Direct: true})
 }
 
 // GroupJournal opens a node's journal, which syncs: the same for every mode and impl. It is closed at the end of
@@ -100,10 +92,10 @@ func GroupCommand(key, value []byte) []byte {
 // acknowledged, where that of raft is on two.
 func PrimaryBackup(b *testing.B, dir string) Group {
 	b.Helper()
-	network := GroupNetwork()
+	network := workload.GroupNetwork()
 	view := primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b", "c"}}
 	var nodes []*primarybackup.Node
-	for _, id := range GroupIDs {
+	for _, id := range workload.GroupIDs {
 		n, err := primarybackup.Start(primarybackup.Config{
 			ID: id, Initial: view, StateMachine: GroupMap{}, Transport: network.Join(id), Journal: GroupJournal(b, dir, id),
 			Snapshots: &host.MemorySnapshots{},
@@ -136,11 +128,11 @@ func PrimaryBackup(b *testing.B, dir string) Group {
 // Chain writes at the head, as raft does at its leader, and reads at whichever node a client is bound to.
 func Chain(b *testing.B, dir string) Group {
 	b.Helper()
-	network := GroupNetwork()
-	view := chain.View{Epoch: 1, Chain: GroupIDs}
+	network := workload.GroupNetwork()
+	view := chain.View{Epoch: 1, Chain: workload.GroupIDs}
 	key := func(commandOrQuery []byte) []byte { return commandOrQuery[:8] }
 	var nodes []*chain.Node
-	for _, id := range GroupIDs {
+	for _, id := range workload.GroupIDs {
 		n, err := chain.Start(chain.Config{
 			ID: id, View: view, StateMachine: GroupMap{}, Transport: network.Join(id), Journal: GroupJournal(b, dir, id),
 			Snapshots: &host.MemorySnapshots{}, CommandKey: key, QueryKey: key,
@@ -174,7 +166,7 @@ func Chain(b *testing.B, dir string) Group {
 // replace, and siblings are merged to the greater value.
 func Leaderless(b *testing.B, dir string) Group {
 	b.Helper()
-	network := GroupNetwork()
+	network := workload.GroupNetwork()
 	greater := func(_ string, x, y []byte) []byte {
 		if bytes.Compare(x, y) > 0 {
 			return x
@@ -182,8 +174,8 @@ func Leaderless(b *testing.B, dir string) Group {
 		return y
 	}
 	var nodes []*leaderless.Node
-	for _, id := range GroupIDs {
-		ring, err := hashring.New(hashring.Config[coterie.NodeID]{Partitions: 1024}, GroupIDs...)
+	for _, id := range workload.GroupIDs {
+		ring, err := hashring.New(hashring.Config[coterie.NodeID]{Partitions: 1024}, workload.GroupIDs...)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -221,10 +213,10 @@ func (g Group) Measure(b *testing.B) {
 	value := make([]byte, 16)
 	write := func(client, n int) error { return g.Write(client, GroupKey(uint64(n%128)), value) }
 	for n := range 128 {
-		Check(b, write(n, n))
+		workload.Check(b, write(n, n))
 	}
-	b.Run("op=write", func(b *testing.B) { Run(b, 64, write) })
+	b.Run("op=write", func(b *testing.B) { workload.Run(b, 64, write) })
 	b.Run("op=read", func(b *testing.B) {
-		Run(b, 64, func(client, n int) error { return g.Read(client, GroupKey(uint64(n%128))) })
+		workload.Run(b, 64, func(client, n int) error { return g.Read(client, GroupKey(uint64(n%128))) })
 	})
 }
