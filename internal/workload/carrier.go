@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -31,9 +30,7 @@ func NewCarrier[C coterie.Core](
 ) *Carrier[C] {
 	b.Helper()
 	c := &Carrier[C]{Now: time.Unix(0, 0), Handle: func(any) {}, index: map[coterie.NodeID]int{}, inboxes: make([][]carried, nodes)}
-	for i := range nodes {
-		c.ids = append(c.ids, coterie.NodeID(fmt.Sprintf("node-%d", i)))
-	}
+	c.ids = nodeIDs(nodes)
 	for i, id := range c.ids {
 		core, err := newCore(id, c.ids, uint64(i)+1)
 		Check(b, err)

@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-func quorumIDs(n int) []coterie.NodeID {
+func nodeIDs(n int) []coterie.NodeID {
 	ids := make([]coterie.NodeID, n)
 	for i := range ids {
 		ids[i] = coterie.NodeID(fmt.Sprintf("node-%d", i))
@@ -44,7 +44,7 @@ func quorumSystem(b *testing.B, kind string, ids []coterie.NodeID) quorum.System
 // Tally measures a vote in which every node says yes. The kind is "majority", "weighted" or "grid". A grid has 3, 5 or 11 nodes.
 func Tally(b *testing.B, kind string, nodes int) {
 	b.Helper()
-	ids := quorumIDs(nodes)
+	ids := nodeIDs(nodes)
 	tally := quorum.NewTally(quorumSystem(b, kind, ids), 0)
 	ballot := uint64(0)
 	b.ReportAllocs()
@@ -62,7 +62,7 @@ func Tally(b *testing.B, kind string, nodes int) {
 
 // QuorumNodes returns the ids of nodes, and a function that returns the answer of a node at once.
 func QuorumNodes(nodes int) ([]coterie.NodeID, func(context.Context, coterie.NodeID) (int, error)) {
-	ids, values := quorumIDs(nodes), map[coterie.NodeID]int{}
+	ids, values := nodeIDs(nodes), map[coterie.NodeID]int{}
 	for i, id := range ids {
 		values[id] = i
 	}
@@ -93,7 +93,7 @@ func QuorumCall(b *testing.B, nodes int) {
 // The op is "read" or "write".
 func ABD(b *testing.B, op string) func() error {
 	b.Helper()
-	ids := quorumIDs(3)
+	ids := nodeIDs(3)
 	links := Loopback(b, ids...)
 	system, err := quorum.Symmetric(quorum.Majority(ids...))
 	Check(b, err)

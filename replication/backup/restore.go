@@ -47,6 +47,7 @@ func (s *Set) verify(ctx context.Context, group string, c chain) error {
 // The gap also covers the stores of earlier restores from this set, whichever backups they took. For that the set keeps
 // one empty file *.restored for each group. A read-only or full disk gets no such file, and a copy of the set lacks the
 // later ones. After a restore from there, give [Set.RestoreWithGap] a gap that exceeds the lost store's numbers.
+// Do the same if two stores of one group have worked side by side, and the former one gave out over 500 million numbers.
 func (s *Set) Restore(ctx context.Context, id ID, into Into) error {
 	return s.RestoreWithGap(ctx, id, into, 0)
 }
