@@ -16,10 +16,12 @@ func TestOneClockThatIsAheadDelaysNoDeadline(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var skew atomic.Int64
 			r := newRig(t, Config{SessionTTL: time.Minute, Clock: func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }})
+			synctest.Wait() // the node believes the time that it reads first
 			skew.Store(int64(ahead))
 			r.mustPropose(t, 1)
 			time.Sleep(16 * time.Minute) // a large leap counts only after some time
 			r.mustPropose(t, 1)
+			synctest.Wait()
 			skew.Store(0)
 
 			for range 10 {
