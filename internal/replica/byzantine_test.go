@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -197,14 +198,13 @@ func TestReadsAloneDoNotFillTheJournal(t *testing.T) {
 	onEach(t, byzantine, "abcd", func(g *group) {
 		g.snapshotBytes = 2000
 		g.meet()
-		a, size := g.members["a"], 0
-		for range 60 {
+		a, sizes := g.members["a"], make([]int, 60)
+		for i := range sizes {
 			g.read(a)
 			synctest.Wait()
+			require.NoError(g, a.journal.Replay(func(record []byte) error { sizes[i] += len(record); return nil }))
 		}
-		g.crash("a")
-		require.NoError(g, a.journal.Replay(func(record []byte) error { size += len(record); return nil }))
-		require.Less(g, size, 30_000)
+		require.Less(g, slices.Min(sizes[40:]), 20_000, "the size swings between two snapshots: %v", sizes)
 	})
 }
 
