@@ -123,7 +123,8 @@ type Entry struct {
 // the write function that Snapshot returned may run beside Apply. It works on the view that Snapshot froze.
 //
 // A machine must be empty when its node starts, because the node restores its newest snapshot and applies the later
-// entries again. A machine that keeps its state on a disk of its own would get these entries twice.
+// entries again. A machine that keeps its state on a disk of its own needs the methods of
+// [github.com/coterie-go/coterie/consensus.Durable]. Without them it would get these entries twice.
 //
 // A StateMachine may also have the method Deadline() time.Time, so that leases expire on an idle log. When the log's
 // clock reaches the deadline, the leader proposes an empty entry. The zero time means no deadline.

@@ -24,6 +24,7 @@ func (a *applier) init(cfg Config, run replica.Config) (err error) {
 	})
 	run.Machine, run.Folder, run.LogMissing, run.Log = a.machine.app, folder(cfg.Snapshots), ErrLogMissing, cfg.Log
 	run.Event, run.Capture, run.Restore, run.Compact = a.perform, a.machine.capture, a.machine.Restore, a.compact
+	run.Header = a.machine.framedHeader
 	a.Applier, err = replica.New(run)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -28,6 +29,7 @@ const maxRestoreBytes = 64 << 30
 // Sessions and members are not a part of the backup.
 func (d *Driver[C]) Freeze(ctx context.Context) (backup.View, error) {
 	f, wall := &frozen{kind: dump.Tag(dumpKind, d.run.machine.app.Kind)}, replica.StampOf(d.cfg.Clock())
+	var left atomic.Bool // by the caller or by the applying goroutine; after an error the later one releases the state
 	err := d.inspect(ctx, func(m *Machine) (err error) {
 		f.index = m.app.Base + m.app.Index
 		d.mu.Lock()
@@ -35,9 +37,15 @@ func (d *Driver[C]) Freeze(ctx context.Context) (backup.View, error) {
 		d.mu.Unlock()
 		f.clock = wire.AppendVarint(wire.AppendVarint(nil, now), now-wall)
 		f.write, err = m.app.Freeze()
+		if f.release = m.app.Releaser(); left.Swap(true) {
+			f.release()
+		}
 		return err
 	})
 	if err != nil {
+		if left.Swap(true) {
+			f.release()
+		}
 		return nil, err
 	}
 	return f, nil
@@ -51,10 +59,11 @@ func (d *Driver[C]) inspect(ctx context.Context, f func(*Machine) error) error {
 
 // frozen is the backup.View of a Driver.
 type frozen struct {
-	kind  string
-	index uint64
-	clock []byte
-	write func(io.Writer) error
+	kind    string
+	index   uint64
+	clock   []byte
+	write   func(io.Writer) error
+	release func()
 }
 
 func (f *frozen) Write(ctx context.Context, _ uint64, w io.Writer) (through uint64, err error) {
@@ -73,6 +82,7 @@ func (f *frozen) Write(ctx context.Context, _ uint64, w io.Writer) (through uint
 
 func (f *frozen) Close() error {
 	f.write = nil
+	f.release()
 	return nil
 }
 
@@ -173,7 +183,11 @@ func (m *Machine) checkEmpty() error {
 
 // noteCommand follows each command of the application.
 func (m *Machine) noteCommand() {
-	if m.used = true; !m.upload.Idle() && m.checkEmpty() != nil {
+	if m.used = true; m.upload.Idle() {
+		return
+	}
+	inUse := m.app.Recall(0, func() []byte { return wire.AppendBool(nil, m.checkEmpty() != nil) })
+	if bytes.Equal(inUse, wire.AppendBool(nil, true)) {
 		m.upload = dump.Upload{}
 	}
 }
@@ -206,10 +220,13 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 	if err = cmp.Or(err, overflow); err != nil {
 		return fmt.Errorf("consensus: restore: %w", err), nil
 	}
+	m.used, m.app.Base, m.now = true, base, max(m.now, then, m.now+lead)
+	if m.app.Skips() {
+		return nil, nil
+	}
 	if err := m.app.Replace(dump.Data(again)); err != nil {
 		return nil, fmt.Errorf("consensus: the state machine cannot restore the backup: %w", err)
 	}
-	m.used, m.app.Base, m.now = true, base, max(m.now, then, m.now+lead)
 	if r := m.app.Restorable; r != nil {
 		r.Restored(m.Now(), max(p.Gap, 1))
 	}

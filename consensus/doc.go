@@ -103,6 +103,8 @@
 // [Advancer] and [Waitable], and a method Deadline. Package [github.com/coterie-go/coterie/consensus/consensustest] checks a
 // StateMachine of your own. [Driver.CompareStates] finds a replica whose state differs.
 //
+// A state that outgrows memory lives in a database on each node; see [Batcher] and [Durable].
+//
 // # A loop of your own
 //
 // The driver makes its decisions in pure code. [Driver] runs that code on goroutines, and [Inline] runs it within the calls

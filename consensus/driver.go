@@ -376,7 +376,7 @@ func (d *Driver[C]) Do(ctx context.Context, f func(now time.Time, core C)) error
 
 // Snapshot writes a snapshot of all that has been applied and gives it to the core, which may then compact its log. The
 // driver also does so by itself, at the intervals in Config. Snapshot does not wait for the pause after a failed snapshot.
-// The error is ErrOverloaded while another snapshot is being written.
+// The error is ErrOverloaded while another snapshot is being written. A [Durable] state machine is synced, and not copied.
 func (d *Driver[C]) Snapshot(ctx context.Context) error { return d.run.Snapshot(ctx) }
 
 // Status returns this node's present view of the cluster.

@@ -42,7 +42,7 @@ const (
 // Machine is the state machine that is replicated: the application's with the table of sessions and the log's clock
 // around it. It is deterministic: no goroutine, clock or lock. The driver and the simulator run the same one.
 //
-// A Machine is not safe for concurrent use.
+// A Machine is not safe for concurrent use. It runs a [Durable] state machine only within a Driver or an Inline.
 type Machine struct {
 	app      *replica.Machine // its Epoch comes from the newest kindEpoch; its Base is 0 unless a backup was restored
 	bug      bug
@@ -176,8 +176,7 @@ func (m *Machine) Capture() (*Capture, error) {
 }
 
 func (m *Machine) capture() (write func(io.Writer) error, err error) {
-	header, size := m.header()
-	header = io.MultiReader(bytes.NewReader(wire.AppendUvarint([]byte{m.format()}, uint64(size))), header)
+	header := m.framedHeader()
 	state, err := m.app.Capture(nil)
 	if err != nil {
 		return nil, err
@@ -210,6 +209,12 @@ func (m *Machine) format() byte {
 		return 2
 	}
 	return 1
+}
+
+// framedHeader returns all that precedes the state of the application.
+func (m *Machine) framedHeader() io.Reader {
+	header, size := m.header()
+	return io.MultiReader(bytes.NewReader(wire.AppendUvarint([]byte{m.format()}, uint64(size))), header)
 }
 
 // header is a reader, because an upload is too large for a copy.

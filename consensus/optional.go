@@ -77,3 +77,53 @@ type Advancer interface {
 	// AdvanceSnapshot returns a snapshot whose counters are raised by gap. It must not use the state of the receiver.
 	AdvanceSnapshot(snapshot []byte, gap uint64) ([]byte, error)
 }
+
+// Batcher is a StateMachine that writes several entries at once, or that can fail. Packages raft and paxos run it. The
+// other protocols refuse it with [errors.ErrUnsupported].
+//
+// Apply collects the changes of a batch. Apply and the methods of [Restorable] must see the earlier changes in that batch. If Apply
+// fails, for example on a disk, it keeps the error for EndBatch. Replicas cut the log into different batches, so no result may
+// depend on the batches.
+type Batcher interface {
+	// EndBatch ends the batch, which has the entries through an index and may be empty. Until it returns nil, no proposer gets a
+	// result, and Query, Snapshot and Restore are not called. A call also follows each Restore.
+	//
+	// An error stops this replica, and [Driver.Err] returns it. The others go on. So a bad command is a result of Apply, and no error.
+	//
+	// The index counts as in coterie.Status, and never goes back. The receipt is nil unless the machine is [Durable].
+	EndBatch(index uint64, receipt []byte) error
+}
+
+// Durable is a Batcher that keeps its state in a database of its own, so that the state can be larger than memory. The
+// program examples/pebblekv has one, and package consensustest checks one.
+//
+// EndBatch must store the receipt under the key index, in one atomic write with the changes of the batch. It replaces a receipt
+// with the same index, and it need not sync. A crash may take back the newest batches, each of them whole. A receipt
+// holds the index and the results of its batch, in about 10 bytes for each entry besides the result.
+//
+// The node then does the rest:
+//   - At a start it skips Restore, and all entries through the last receipt. A [Session] still gets its stored results.
+//   - It compacts its log only after SyncBatches, at the intervals in [Config].
+//   - It calls Snapshot only for a peer that lacks the log, for a backup, and for [Driver.CompareStates]. It always calls the
+//     function that Snapshot returns, perhaps with a writer that fails. So that function can release the frozen view.
+//   - It repeats a Restore that a crash has interrupted, before it asks for anything but Receipts, EndBatch and SyncBatches.
+//     So Restore need not be atomic. It must delete any state that is there, and must leave the receipts alone.
+//   - It refuses the database of another node, and a database that is older than its compacted log. Keep the database and
+//     the folder of the node together, and replace both or none.
+//
+// A snapshot holds no receipts. Therefore nodes with and without a database can form one cluster, if their snapshots have one format.
+// A node can start with an empty database on the folder of a machine in memory. For the way back, wipe the node.
+//
+// Limits:
+//   - A snapshot for a peer is a file on both nodes, so each disk needs room for a second copy of the state. The file is
+//     removed when the log has gone on, and on the sender not before 30 s. Until then a start reads the file once.
+//   - The leader keeps the log behind that snapshot in memory. With Raft, the writes during a transfer must fit its MaxLogBytes.
+//   - [Driver.Restore] holds the backup in memory.
+type Durable interface {
+	Batcher
+	// Receipts returns the stored receipts, in the order of their indexes. The node calls it once, at its start.
+	Receipts() ([][]byte, error)
+	// SyncBatches makes all ended batches and the last Restore durable, and deletes the receipts with an index below release. It
+	// may run beside all other methods, and beside itself. An error stops the replica.
+	SyncBatches(release uint64) error
+}

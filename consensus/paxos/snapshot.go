@@ -8,6 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
@@ -70,7 +71,9 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	former := slices.IndexFunc(c.served, func(s serving) bool { return s.base.snapshot.Name == p.File.Name })
 	switch {
 	case err != nil || len(data) == 0: // damaged or gone: the other node asks again, and gets the newest snapshot
-		c.metrics.ChunkErrors++
+		if !replica.IsStub(p.File.Name) {
+			c.metrics.ChunkErrors++
+		}
 		c.base.damaged = c.base.damaged || current // the driver writes a replacement
 		if former >= 0 {
 			c.served = slices.Delete(c.served, former, former+1)

@@ -109,6 +109,9 @@ func checkSnapshot(files *wal.Snapshots, dir string, b base) error {
 	}
 	folder := snap.Folder{Files: files, Package: dir, Corrupt: fmt.Errorf("%s: corrupt snapshot", dir)}
 	return folder.Load(snap.File(b.snapshot), func(r io.Reader) error {
+		if replica.IsStub(b.snapshot.Name) {
+			return nil
+		}
 		err := consensus.NewMachine(consensus.MachineConfig{StateMachine: nothing{}}).Restore(b.index, io.LimitReader(r, 1))
 		if _, newer := errors.AsType[*coterie.FormatError](err); newer {
 			return err

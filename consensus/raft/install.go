@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
@@ -59,10 +60,15 @@ func (c *Core) beginTransfer(p *peer) {
 		c.demandSnapshot()
 		return
 	}
+	// To read a stub makes the application write its whole state. An absent peer is not worth that.
+	if !replica.IsStub(b.snapshot.Name) {
+		c.metrics.SnapshotsSent++
+	} else if c.now-p.heard > 2*c.cfg.ElectionTimeout {
+		return
+	}
 	p.mode, p.asked, p.behind = installing, false, true
 	p.forgetInflight()
 	p.transfer = &transfer{base: b}
-	c.metrics.SnapshotsSent++
 	c.pushSnapshot(p)
 	if b.snapshot.Size == 0 {
 		c.sendChunk(p, 0, nil)
@@ -106,7 +112,9 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	case p == nil || p.transfer == nil: // the transfer is over
 	case err != nil || len(data) == 0:
 		// The file is gone or broken. The next heartbeat probes the peer again, and then it gets the newest snapshot.
-		c.metrics.ChunkErrors++
+		if !replica.IsStub(piece.File.Name) {
+			c.metrics.ChunkErrors++
+		}
 		if piece.File.Name == c.base.snapshot.Name {
 			c.cut.damaged = true
 			c.demandSnapshot()

@@ -41,6 +41,9 @@ type Config struct {
 
 	// Capture calls Machine.Capture with the protocol's header.
 	Capture func() (write func(io.Writer) error, err error)
+	// Header returns that header alone. It is nil if the protocol takes no consensus.Batcher. Else the protocol must pass on
+	// no result before Machine.Advance has succeeded, and must never take back an applied entry.
+	Header func() io.Reader
 	// Restore reads that header, and calls Machine.Restore.
 	Restore func(index uint64, r io.Reader) error
 	// Compact gives the Core a durable snapshot, and calls done in the Core's step. If it is nil, the protocol takes all
@@ -82,7 +85,7 @@ type Applier struct {
 }
 
 // New returns an Applier that has performed no event. It refuses the folder of a state machine of another kind,
-// or with other settings.
+// with other settings, or with another database.
 func New(cfg Config) (*Applier, error) {
 	names, err := cfg.Folder.Files.Names() // before a peer can send a snapshot
 	if err != nil {
@@ -92,7 +95,10 @@ func New(cfg Config) (*Applier, error) {
 	if names, err = a.readKind(names); err != nil {
 		return nil, err
 	}
-	if a.orphans, err = a.readSettings(names); err != nil {
+	if names, err = a.readSettings(names); err != nil {
+		return nil, err
+	}
+	if a.orphans, err = a.readDatabase(names); err != nil {
 		return nil, err
 	}
 	if cfg.Simulator != nil {
@@ -101,7 +107,9 @@ func New(cfg Config) (*Applier, error) {
 		a.threads = newThreads()
 		a.runner = a.threads
 	}
-	a.keeper = keeper{after: a.After, remove: a.remove, emptyLog: cfg.SnapshotsEmptyLog, attested: cfg.Machine.Byzantine}
+	a.keeper = keeper{
+		after: a.After, remove: a.remove, emptyLog: cfg.SnapshotsEmptyLog, attested: cfg.Machine.Byzantine, stubs: cfg.Machine.Durable != nil,
+	}
 	return a, nil
 }
 
@@ -111,6 +119,9 @@ func (a *Applier) Put(event any) { a.runner.put(event) }
 
 // After calls f later on the applying goroutine, unless the replica stops before. Any goroutine may call After.
 func (a *Applier) After(d time.Duration, f func()) { a.runner.after(d, func() { a.Put(f) }) }
+
+// failure is an event that stops the replica.
+type failure struct{ err error }
 
 func (a *Applier) handle(event any) (err error) {
 	switch e := event.(type) {
@@ -122,6 +133,8 @@ func (a *Applier) handle(event any) (err error) {
 		a.ticker.agreed = &e
 	case Warning:
 		a.warn(e)
+	case failure:
+		err = e.err
 	default:
 		err = a.cfg.Event(event)
 	}

@@ -5,6 +5,9 @@
 // proposes the ticks and the limits of the application. The same Applier runs on goroutines and in the simulator. It
 // refuses the folder of a state machine of another kind or with other [Settings]. A leader stamps entries by a [Clock].
 //
+// An application with a database of its own stores a receipt with each batch of entries. After a restart the Machine skips
+// the entries that have a receipt, and the Applier gives the Core stubs in the place of snapshots.
+//
 // A protocol keeps the parts that differ: its entries, its sessions, the header of its snapshots, and its waiting calls.
 // It passes them in a [Config], and starts a Node in these steps:
 //

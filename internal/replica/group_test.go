@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -145,9 +146,13 @@ type member struct {
 type countedFiles struct {
 	host.MemorySnapshots
 	created atomic.Int64
+	full    atomic.Bool
 }
 
 func (f *countedFiles) Create(name string) (io.WriteCloser, error) {
+	if f.full.Load() {
+		return nil, syscall.ENOSPC
+	}
 	f.created.Add(1)
 	return f.MemorySnapshots.Create(name)
 }
@@ -175,6 +180,7 @@ type group struct {
 	protocol      string
 	founders      []coterie.NodeID
 	snapshotBytes int
+	tail          int              // TrailingEntries of raft and paxos
 	clock         func() time.Time // of chain and primarybackup
 	network       *transport.Network
 	members       map[coterie.NodeID]*member
@@ -253,12 +259,12 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 			cfg.Witnesses = map[coterie.NodeID]string{"w": ""}
 			delete(voters, "w")
 		}
-		cfg.Driver.SnapshotBytes = int64(g.snapshotBytes)
+		cfg.Driver.SnapshotBytes, cfg.TrailingEntries = int64(g.snapshotBytes), g.tail
 		return raft.Start(cfg)
 	case "paxos":
 		return paxos.Start(paxos.Config{
 			ID: id, Voters: voters, StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
-			Driver: consensus.Config{SnapshotBytes: int64(g.snapshotBytes)},
+			Driver: consensus.Config{SnapshotBytes: int64(g.snapshotBytes)}, TrailingEntries: g.tail,
 		})
 	case "chain":
 		return chain.Start(chain.Config{

@@ -43,7 +43,7 @@ func (t *threads) files(f func())                  { t.pieces.Put(f) }
 // Host replays the journal into a Core, and starts its host. It refuses an empty journal beside snapshots: a node that
 // started on it would vote again, and remove the snapshots.
 func Host[C coterie.Core](a *Applier, core C, cfg host.Config) (*host.Host[C], error) {
-	cfg.Journal = wholeJournal{cfg.Journal, a.orphans, a.cfg.LogMissing}
+	cfg.Journal = wholeJournal{cfg.Journal, a.orphans, !a.cfg.Machine.current(), a.cfg.LogMissing}
 	h, err := host.Start(core, cfg)
 	if err != nil {
 		return nil, err
@@ -57,6 +57,7 @@ func Host[C coterie.Core](a *Applier, core C, cfg host.Config) (*host.Host[C], e
 type wholeJournal struct {
 	coterie.Journal
 	snapshots []string
+	applied   bool // a durable state machine has entries
 	missing   error
 }
 
@@ -66,8 +67,12 @@ func (j wholeJournal) Replay(f func(record []byte) error) error {
 		records++
 		return f(record)
 	})
-	if err == nil && records == 0 && len(j.snapshots) > 0 {
+	switch {
+	case err != nil || records > 0:
+	case len(j.snapshots) > 0:
 		return fmt.Errorf("%w: the journal is empty, but there are snapshots: %q", j.missing, j.snapshots)
+	case j.applied:
+		return fmt.Errorf("%w: the journal is empty, but the state machine has applied entries; %s", j.missing, mismatchRemedy)
 	}
 	return err
 }

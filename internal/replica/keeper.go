@@ -12,6 +12,7 @@ type keeper struct {
 	remove   func(name string)
 	emptyLog bool // the state before the first entry needs a file too
 	attested bool // only the core replaces a damaged file; another snapshot could make the replica miss the core's request
+	stubs    bool // the application is durable, so a snapshot is a stub unless a peer needs the state
 
 	files   []keptFile // the files that the core has got and that still exist, oldest first
 	serial  uint64     // the serial number in the last name
@@ -19,6 +20,11 @@ type keeper struct {
 	owed    bool       // the core has asked for a snapshot, or the last one failed
 	retry   pause      // after a failure
 	repair  pause      // after a replacement of a damaged file: the core may refuse it, or the disk may damage it too
+
+	// These fields count only with stubs.
+	needed   bool   // a peer needs the state
+	offered  pause  // after a whole snapshot for a peer: a stub would replace it before the transfer has begun
+	released uint64 // the journal names a snapshot at this index or later
 }
 
 type keptFile struct {
@@ -74,7 +80,11 @@ func (k *keeper) demand() { k.owed = k.owed || !k.writing }
 // A snapshot that the user has asked for waits for no pause.
 func (k *keeper) begins(index uint64, due, asked bool) bool {
 	newest := k.newest()
-	due = due || asked || k.owed
+	due = due || k.owed
+	if k.stubs { // a stub soon replaces a whole snapshot, which is large and delays a start
+		due = !k.offered.running && (due || len(k.files) > 0 && !IsStub(newest.name) && index > newest.index)
+	}
+	due = due || asked
 	if k.writing || !due && !newest.missed {
 		return false
 	}
@@ -98,11 +108,17 @@ func (k *keeper) begins(index uint64, due, asked bool) bool {
 	return true
 }
 
+// writesStub reports whether the snapshot that begins is a stub. After a failure it is one if the log has grown: a whole
+// snapshot that does not fit the disk must not keep the log from being compacted.
+func (k *keeper) writesStub(grown bool) bool {
+	return k.stubs && (!k.needed || grown && k.retry.length > 0)
+}
+
 // written takes the result of saving a snapshot, and reports whether the core must get it.
 func (k *keeper) written(name string, index uint64, err error) (compact bool) {
 	k.writing = false
 	if err != nil {
-		k.owed = true
+		k.owed, k.needed = true, false // a peer that still waits asks again
 		k.pause(&k.retry)
 		return false
 	}
@@ -110,6 +126,10 @@ func (k *keeper) written(name string, index uint64, err error) (compact bool) {
 	if k.covers(index) { // a newer snapshot was installed meanwhile
 		k.remove(name)
 		return false
+	}
+	if k.needed && !IsStub(name) {
+		k.needed, k.offered.length = false, longestSnapshotPause
+		k.pause(&k.offered)
 	}
 	k.add(name, index)
 	return true
@@ -125,6 +145,7 @@ func (k *keeper) installed(name string, index uint64) {
 	k.files = slices.DeleteFunc(k.files, func(f keptFile) bool { return f.name == name })
 	k.removeSpared(len(k.files))
 	k.files = append(k.files, keptFile{name: name, index: index, named: true})
+	k.needed, k.released = false, index
 }
 
 // supersede removes a file, unless the journal may have no other snapshot to name. Such a file is spared until a later
@@ -138,9 +159,11 @@ func (k *keeper) supersede(name string) {
 	case last && (i == 0 || k.files[i].named):
 		k.files[i].spared = true
 	default:
+		index := k.files[i].index
 		k.remove(name)
 		k.files = slices.Delete(k.files, i, i+1)
 		if !last {
+			k.released = max(k.released, index)
 			k.removeSpared(i)
 		}
 	}
@@ -163,6 +186,7 @@ func (k *keeper) unreadable(name string) (news bool) {
 		return false // it was superseded
 	}
 	f := &k.files[i]
-	news, f.damaged, f.missed = !f.damaged, true, !k.attested
+	news, f.damaged, f.missed = !f.damaged && !IsStub(name), true, !k.attested
+	k.needed = k.stubs && (k.needed || i == len(k.files)-1)
 	return news
 }

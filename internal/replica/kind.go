@@ -41,27 +41,33 @@ func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 	return snapshots, nil
 }
 
-// label is a small file beside the snapshots that describes the state machine: its kind, or its settings.
+// label is a small file beside the snapshots that describes the state machine: its kind, its settings, or its database.
 type label struct {
 	name    string
 	content []byte
 }
 
 // IsLabel reports whether a file beside the snapshots is a label.
-func IsLabel(name string) bool { return name == settingsFile || strings.HasPrefix(name, kindPrefix) }
+func IsLabel(name string) bool {
+	return name == settingsFile || strings.HasPrefix(name, kindPrefix) || strings.HasPrefix(name, databasePrefix)
+}
 
 // storeLabels stores the missing labels once the state machine has accepted data of the folder. Before that the journal may
 // be empty, and an earlier release would refuse the files beside it.
 func (a *Applier) storeLabels() {
 	for _, l := range a.labels {
-		_, err := a.cfg.Folder.Save(l.name, func(w io.Writer) error {
-			_, err := w.Write(l.content)
-			return err
-		}, nil)
-		if err != nil {
+		if err := a.storeLabel(l); err != nil {
 			a.cfg.Log.Warn("a file that describes the state machine is not stored until the next start; check the disk",
 				"node", a.cfg.Node, "err", err)
 		}
 	}
 	a.labels = nil
+}
+
+func (a *Applier) storeLabel(l label) error {
+	_, err := a.cfg.Folder.Save(l.name, func(w io.Writer) error {
+		_, err := w.Write(l.content)
+		return err
+	}, nil)
+	return err
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -43,6 +44,7 @@ type Machine struct {
 	sinceEntries int
 	size         int64 // of the last snapshot
 	checkpoints  checkpoints
+	batches      batches
 
 	// Commands before the entry with the limits were decided by this node's configuration, which may differ in a replay. So
 	// a snapshot follows that entry.
@@ -60,11 +62,14 @@ func NewMachine(protocol string, app coterie.StateMachine, spacing Spacing) *Mac
 // Advance passes n committed entries, from the index first on. The function step decodes entry i, calls Apply unless
 // the entry is internal or a duplicate, and returns its size in bytes.
 //
-// An error is final: the log has a gap, step has failed, or the command has a newer format. An application reports a
-// newer format by a panic with a *coterie.FormatError. Index then names the entry before.
+// An error is final: the log has a gap, step or the batch has failed, or the command has a newer format. An application
+// reports a newer format by a panic with a *coterie.FormatError. Index then names the entry before.
 func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err error)) (err error) {
 	if n > 0 && first != m.Index+1 {
 		return fmt.Errorf("%s: entry %d committed after %d", m.protocol, first, m.Index)
+	}
+	if m.Durable != nil && m.batches.database == 0 {
+		return fmt.Errorf("%s: a durable state machine needs a Driver or an Inline: %w", m.protocol, errors.ErrUnsupported)
 	}
 	defer func() {
 		if r := recover(); r != nil {
@@ -80,12 +85,15 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 		if err != nil {
 			return err
 		}
+		if m.batches.failure != nil {
+			return m.batches.failure
+		}
 		m.Index++
 		m.sinceEntries++
 		m.sinceBytes += int64(size)
 		m.checkpoints.bytes += int64(size)
 	}
-	return nil
+	return m.endBatch()
 }
 
 // Entry returns the entry at which Advance stands. The stamp is the log's clock in Unix nanoseconds.
@@ -108,8 +116,12 @@ func (m *Machine) ApplyUnordered(unique uint64, command []byte) (result []byte) 
 }
 
 func (m *Machine) apply(e coterie.Entry) (result []byte) {
-	result, m.last = m.app.Apply(e), e.Time
-	if !m.settled && m.Settle != nil && !m.Byzantine && len(e.Command) > 0 {
+	if m.last = e.Time; m.Durable != nil {
+		result = m.applyDurably(e)
+	} else {
+		result = m.app.Apply(e)
+	}
+	if !m.settled && m.Settle != nil && !m.Byzantine && len(e.Command) > 0 && m.current() {
 		m.settled = m.Settle() == nil
 		m.unsettled = m.unsettled || !m.settled
 	}
@@ -159,7 +171,19 @@ func (m *Machine) SnapshotDue() bool {
 }
 
 // Freeze freezes the state of the application, and returns the function that writes it.
-func (m *Machine) Freeze() (write func(io.Writer) error, err error) { return m.app.Snapshot() }
+func (m *Machine) Freeze() (write func(io.Writer) error, err error) {
+	if err := m.endBatch(); err != nil {
+		return nil, err
+	}
+	if !m.current() {
+		return nil, fmt.Errorf("%w: the node replays its log", coterie.ErrOverloaded)
+	}
+	if write, err = m.app.Snapshot(); err == nil && m.Durable != nil {
+		write = once(write)
+		m.batches.frozen = write
+	}
+	return write, err
+}
 
 // Capture is Freeze for a snapshot of the log. The function writes the protocol's header first.
 func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error) {
@@ -167,8 +191,7 @@ func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error
 	if err != nil {
 		return nil, fmt.Errorf("%s: snapshot of the state machine at %d: %w", m.protocol, m.Index, err)
 	}
-	m.sinceBytes, m.sinceEntries, m.checkpoints.skipped = 0, 0, 0
-	m.unsettled = m.unsettled && !m.settled
+	m.captured()
 	return func(w io.Writer) error {
 		if _, err := w.Write(header); err != nil {
 			return err
@@ -177,18 +200,28 @@ func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error
 	}, nil
 }
 
+// captured begins the count for the next snapshot.
+func (m *Machine) captured() {
+	m.sinceBytes, m.sinceEntries, m.checkpoints.skipped = 0, 0, 0
+	m.unsettled = m.unsettled && !m.settled
+}
+
 // Written notes the size of the newest snapshot.
 func (m *Machine) Written(size int64) { m.size = size }
 
-// Replace replaces the state of the application, and keeps the position. After an error the Machine must not be used.
-func (m *Machine) Replace(r io.Reader) error { return m.app.Restore(r) }
+// Replace replaces the state of the application at the entry at which Advance stands. Do not call it for an entry that is
+// skipped. After an error the Machine must not be used.
+func (m *Machine) Replace(r io.Reader) error { return m.replace(m.Index+1, r) }
 
-// Restore is Replace for a snapshot of the log through an index. The reader stands behind the protocol's header.
+// Restore is Replace for a snapshot of the log through an index. The reader stands behind the protocol's header. A durable
+// application keeps its state if that state is as new as the snapshot.
 func (m *Machine) Restore(index uint64, r io.Reader) error {
-	if err := m.Replace(r); err != nil {
-		return fmt.Errorf("%s: state machine restored at %d: %w", m.protocol, index, err)
+	if !m.holds(index) {
+		if err := m.replace(index, r); err != nil {
+			return fmt.Errorf("%s: state machine restored at %d: %w", m.protocol, index, err)
+		}
 	}
 	m.Index, m.sinceBytes, m.sinceEntries, m.checkpoints = index, 0, 0, checkpoints{last: index}
-	m.settled, m.unsettled = m.Settle != nil && m.Settle() == nil, false
-	return nil
+	m.settled, m.unsettled = m.Settle != nil && m.current() && m.Settle() == nil, false
+	return m.endBatch()
 }

@@ -16,6 +16,8 @@ type Methods struct {
 	Rules        int // 0 without Upgrade
 	Restorable   Restorable
 	Kind         string // empty without the method
+	EndBatch     func(index uint64, receipt []byte) error
+	Durable      Durable
 
 	AdvanceSnapshot func(snapshot []byte, gap uint64) ([]byte, error)
 
@@ -30,6 +32,18 @@ type Methods struct {
 type Restorable interface {
 	Empty() bool
 	Restored(now time.Time, gap uint64)
+}
+
+// batcher is consensus.Batcher.
+type batcher interface {
+	EndBatch(index uint64, receipt []byte) error
+}
+
+// Durable is consensus.Durable.
+type Durable interface {
+	batcher
+	Receipts() ([][]byte, error)
+	SyncBatches(release uint64) error
 }
 
 // advancer is consensus.Advancer.
@@ -78,6 +92,10 @@ func Find(machine any) (m Methods) {
 	if x, ok := machine.(advancer); ok {
 		m.AdvanceSnapshot = x.AdvanceSnapshot
 	}
+	if x, ok := machine.(batcher); ok {
+		m.EndBatch = x.EndBatch
+	}
+	m.Durable, _ = machine.(Durable)
 	m.Restorable, _ = machine.(Restorable)
 	return m
 }

@@ -34,12 +34,27 @@ func (a *Applier) Expect(file snap.File) { a.runner.files(func() { a.clerk.Expec
 func (a *Applier) Install(index uint64, file snap.File) error {
 	a.lock()
 	defer a.unlock()
-	if err := a.cfg.Folder.Load(file, func(r io.Reader) error { return a.cfg.Restore(index, r) }); err != nil {
+	err := a.cfg.Folder.Load(file, func(r io.Reader) error {
+		if IsStub(file.Name) {
+			if err := a.openStub(index, r); err != nil {
+				return err
+			}
+		}
+		return a.cfg.Restore(index, r)
+	})
+	if err != nil {
 		return err
 	}
-	a.cfg.Machine.Written(file.Size)
+	a.spaceBy(file)
 	a.keeper.installed(file.Name, index)
 	return nil
+}
+
+// spaceBy lets the log grow to the size of a snapshot before the next one, unless the next one is a stub and this one is not.
+func (a *Applier) spaceBy(file snap.File) {
+	if a.keeper.stubs == IsStub(file.Name) {
+		a.cfg.Machine.Written(file.Size)
+	}
 }
 
 // Supersede removes a snapshot that no record names any more, or gives up its transfer. It must come through Put, so that
@@ -58,7 +73,10 @@ func (a *Applier) remove(name string) {
 // ReadPiece, and another one calls answer.
 func (a *Applier) ReadPiece(name string, offset int64, limit int, answer func(data []byte, err error)) {
 	a.runner.files(func() {
-		data, err := a.clerk.Read(name, offset, limit)
+		data, err := []byte(nil), errStub
+		if !IsStub(name) {
+			data, err = a.clerk.Read(name, offset, limit)
+		}
 		answer(data, err)
 		if err == nil {
 			return
@@ -107,8 +125,10 @@ func (a *Applier) Snapshot(ctx context.Context) error {
 // capture starts a snapshot if one is due, or if the user waits on done.
 func (a *Applier) capture(done chan<- error) {
 	m, k, asked := a.cfg.Machine, &a.keeper, done != nil
-	if a.cfg.Compact == nil || !k.begins(m.Index, !a.Hold && m.SnapshotDue(), asked) {
+	if a.cfg.Compact == nil || !m.current() || !k.begins(m.Index, !a.Hold && m.SnapshotDue(), asked) {
 		switch {
+		case asked && !m.current():
+			done <- fmt.Errorf("%w: the node replays its log", coterie.ErrOverloaded)
 		case asked && k.writing:
 			done <- fmt.Errorf("%w: a snapshot is being written", coterie.ErrOverloaded)
 		case asked:
@@ -117,7 +137,7 @@ func (a *Applier) capture(done chan<- error) {
 		return
 	}
 	index := m.Index
-	a.save(func(file snap.File, err error) {
+	a.save(k.writesStub(m.SnapshotDue()), func(file snap.File, err error) {
 		answer := func() {
 			if asked {
 				done <- err
@@ -127,7 +147,7 @@ func (a *Applier) capture(done chan<- error) {
 			answer()
 			return
 		}
-		m.Written(file.Size)
+		a.spaceBy(file)
 		a.Expect(file)
 		a.cfg.Compact(index, file, answer)
 	})
@@ -137,7 +157,7 @@ func (a *Applier) capture(done chan<- error) {
 // snapshots itself, and needs an answer to each request.
 func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
 	index := a.cfg.Machine.Index
-	a.save(func(file snap.File, err error) {
+	a.save(false, func(file snap.File, err error) {
 		if err == nil {
 			a.keeper.add(file.Name, index)
 			a.Expect(file)
@@ -147,32 +167,37 @@ func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
 }
 
 // save freezes the state and writes it in the background. The applying goroutine calls then.
-func (a *Applier) save(then func(file snap.File, err error)) {
+func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 	finish := func(file snap.File, err error) {
 		if err != nil && !a.stopping.Load() {
 			a.cfg.Log.Error("no snapshot", "node", a.cfg.Node, "err", err)
 		}
 		then(file, err)
 	}
+	capture, prefix := a.cfg.Capture, ""
+	if stub {
+		capture, prefix = a.captureStub, stubPrefix
+	}
 	a.lock()
-	write, err := a.cfg.Capture()
+	write, err := capture()
 	a.unlock()
 	if err != nil {
 		finish(snap.File{}, err)
 		return
 	}
-	name := a.newName()
+	name, release := a.newName(prefix), a.cfg.Machine.Releaser()
 	a.runner.background(func() {
 		file, err := a.cfg.Folder.Save(name, write, a.stopping.Load)
+		release()
 		a.Put(func() { finish(file, err) })
 	})
 }
 
 // newName returns a name that no kept snapshot has, even if an earlier incarnation had the same Config.Incarnation.
-func (a *Applier) newName() string {
+func (a *Applier) newName(prefix string) string {
 	for {
 		a.keeper.serial++
-		if name := SnapshotName(a.cfg.Node, a.cfg.Machine.Index, a.cfg.Incarnation, a.keeper.serial); a.keeper.find(name) < 0 {
+		if name := prefix + SnapshotName(a.cfg.Node, a.cfg.Machine.Index, a.cfg.Incarnation, a.keeper.serial); a.keeper.find(name) < 0 {
 			return name
 		}
 	}

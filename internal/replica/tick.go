@@ -43,7 +43,7 @@ func (a *Applier) Answered() { a.Put(func() { a.ticker.pending = false }) }
 // tick proposes the limits or the rules of the application, or a tick, if this node may and one is due. Else it sets a timer.
 func (a *Applier) tick() {
 	t := &a.ticker
-	if !a.cfg.Machine.Proposes() || a.cfg.Leader == nil {
+	if !a.cfg.Machine.Proposes() || a.cfg.Leader == nil || !a.cfg.Machine.current() {
 		return // before the clocks are read: this runs for every batch
 	}
 	clock, leads, upgraded := a.cfg.Leader.State()

@@ -1,0 +1,96 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// A durable state machine is ahead of the protocol after a restart. The protocol rebuilds its own state, such as its
+// sessions, from the log. For that it needs the answers that the machine gave, and the machine cannot give them again. So
+// the machine stores them with each batch, in a receipt:
+//
+//	format byte | id of the database (8 bytes) | index | restoring (bool) | answers
+//
+// Each answer is: index of its entry | checksum of the question (4 bytes) | result.
+const receiptFormat = 1
+
+// receipt is the record of one batch.
+type receipt struct {
+	database  uint64
+	index     uint64 // of the last entry of the batch
+	restoring bool   // the state is being replaced by the state at the index, and is unusable until the next receipt
+	answers   []byte
+}
+
+func (r receipt) encode() []byte {
+	b := append(make([]byte, 0, 20+len(r.answers)), receiptFormat)
+	b = wire.AppendUvarint(wire.AppendUint64(b, r.database), r.index)
+	return append(wire.AppendBool(b, r.restoring), r.answers...)
+}
+
+func decodeReceipt(b []byte) (receipt, error) {
+	in := wire.NewReader(b)
+	_, newer := in.Format(receiptFormat, "receipt")
+	r := receipt{database: in.Uint64(), index: in.Uvarint(), restoring: in.Bool(), answers: in.Rest()}
+	if r.index == 0 {
+		in.Fail("index 0")
+	}
+	answers := wire.NewReader(r.answers)
+	for answers.Len() > 0 {
+		if a := readAnswer(&answers); a.index > r.index {
+			answers.Fail("answer for entry %d in the batch through %d", a.index, r.index)
+		}
+	}
+	return r, cmp.Or(newer, in.Done(), answers.Done())
+}
+
+// answer is a result that the state machine gave at an entry.
+type answer struct {
+	index    uint64
+	question uint32
+	result   []byte
+}
+
+func (a answer) append(b []byte) []byte {
+	return wire.AppendBytes(wire.AppendUint32(wire.AppendUvarint(b, a.index), a.question), a.result)
+}
+
+func readAnswer(r *wire.Reader) answer { return answer{r.Uvarint(), r.Uint32(), r.Bytes()} }
+
+// answers are the answers in the stored receipts, oldest first. Each element holds the rest of one receipt.
+type answers [][]byte
+
+// next removes and returns the oldest answer for an entry from the index on. Its index is 0 if there is none.
+func (list *answers) next(from uint64) answer {
+	for len(*list) > 0 {
+		r := wire.NewReader((*list)[0])
+		for r.Len() > 0 {
+			if a := readAnswer(&r); a.index >= from {
+				(*list)[0] = r.Rest()
+				return a
+			}
+		}
+		*list = (*list)[1:]
+	}
+	return answer{}
+}
+
+// readReceipts returns the newest receipt, and the answers of all receipts.
+func readReceipts(stored [][]byte) (newest receipt, all answers, err error) {
+	for i, b := range stored {
+		r, err := decodeReceipt(b)
+		switch {
+		case err != nil:
+			return r, nil, fmt.Errorf("receipt %d of %d: %w", i+1, len(stored), err)
+		case r.index <= newest.index:
+			return r, nil, fmt.Errorf("the receipt with index %d follows index %d; Receipts must sort them by index", r.index, newest.index)
+		case i > 0 && r.database != newest.database:
+			return r, nil, errors.New("the receipts are from two nodes")
+		}
+		newest, all = r, append(all, r.answers)
+	}
+	return newest, all, nil
+}
