@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 )
 
 // TB is the part of *testing.T and of *rapid.T that Check uses.
@@ -33,6 +34,10 @@ type Config struct {
 	New      func() coterie.StateMachine // makes an empty one; required
 	Commands [][]byte                    // for Apply, in this order; required
 	Queries  [][]byte                    // with answers that tell states apart; without them only results are compared
+
+	// Crash stops a [consensus.Durable] as a power failure would, and opens a new state machine on its disk. It is required for
+	// such a machine. Let it discard the writes that were not synced, or else Check cannot notice a missing sync.
+	Crash func(coterie.StateMachine) coterie.StateMachine
 }
 
 // start is the time of the first entry. Each command comes a second later.
@@ -46,6 +51,9 @@ var start = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 //   - The memory of a command does not change. A StateMachine may keep that memory.
 //   - The memory of a result does not change after Apply has returned it, because a session keeps the result.
 //   - If there is a method Deadline, an empty entry at that time moves the deadline on, or ends it.
+//   - The results of a [consensus.Batcher] do not depend on the length of the batches.
+//   - After a crash at any call, a [consensus.Durable] has the state at its last receipt, and all receipts that it must keep.
+//   - A consensus.Durable can repeat a Restore that a crash has interrupted. Restore leaves its receipts alone.
 //
 // The time grows with the square of the number of commands.
 func Check(t TB, cfg Config) {
@@ -54,10 +62,23 @@ func Check(t TB, cfg Config) {
 		t.Fatalf("consensustest: Config.New and Config.Commands are required")
 	}
 	c := &check{t: t, cfg: cfg}
-	c.record()
+	first := cfg.New()
+	_, c.batches = first.(consensus.Batcher)
+	_, onDisk := first.(durable)
+	if onDisk != (cfg.Crash != nil) {
+		t.Fatalf("consensustest: set Config.Crash if, and only if, the state machine has all methods of consensus.Durable")
+	}
+	c.record(first)
 	c.memory()
 	c.compare("another replica", cfg.New(), 0)
 	c.restore()
+	if c.batches {
+		c.longBatch()
+	}
+	if onDisk {
+		c.crashes()
+		c.interruptedRestores()
+	}
 	c.memory()
 }
 
@@ -65,6 +86,7 @@ func Check(t TB, cfg Config) {
 type check struct {
 	t        TB
 	cfg      Config
+	batches  bool // the state machine is a consensus.Batcher
 	entries  []coterie.Entry
 	commands [][]byte // copies
 	results  [][]byte // as they were returned
@@ -78,9 +100,8 @@ type answer struct {
 }
 
 // record applies the commands to the first replica, and the ticks that a leader would propose.
-func (c *check) record() {
+func (c *check) record(m coterie.StateMachine) {
 	c.t.Helper()
-	m := c.cfg.New()
 	deadline, _ := m.(interface{ Deadline() time.Time })
 	for i, command := range c.cfg.Commands {
 		now := start.Add(time.Duration(i) * time.Second)
@@ -105,6 +126,7 @@ func (c *check) record() {
 }
 
 func (c *check) apply(m coterie.StateMachine, at time.Time, command []byte) {
+	c.t.Helper()
 	index := uint64(len(c.entries)) + 1
 	e := coterie.Entry{Index: index, Time: at, Command: command, Unique: 1<<40 + index}
 	c.entries = append(c.entries, e)
@@ -112,6 +134,7 @@ func (c *check) apply(m coterie.StateMachine, at time.Time, command []byte) {
 	result := m.Apply(e)
 	c.results = append(c.results, result)
 	c.copies = append(c.copies, bytes.Clone(result))
+	c.endBatch(m, index)
 }
 
 func (c *check) ask(m coterie.StateMachine) []answer {
@@ -125,14 +148,21 @@ func (c *check) ask(m coterie.StateMachine) []answer {
 	return answers
 }
 
+// expect applies entry i, and compares its result.
+func (c *check) expect(who string, m coterie.StateMachine, i int) {
+	c.t.Helper()
+	if result := m.Apply(c.entries[i]); !bytes.Equal(result, c.copies[i]) {
+		c.t.Fatalf("consensustest: %s returns %q for entry %d, command %q; the first replica returned %q",
+			who, result, i+1, c.commands[i], c.copies[i])
+	}
+}
+
 // compare applies the entries after the first ones, and compares results and answers.
 func (c *check) compare(who string, m coterie.StateMachine, after int) {
 	c.t.Helper()
 	for i := after; i < len(c.entries); i++ {
-		if result := m.Apply(c.entries[i]); !bytes.Equal(result, c.copies[i]) {
-			c.t.Fatalf("consensustest: %s returns %q for entry %d, command %q; the first replica returned %q",
-				who, result, i+1, c.commands[i], c.copies[i])
-		}
+		c.expect(who, m, i)
+		c.endBatch(m, c.entries[i].Index)
 	}
 	for i, got := range c.ask(m) {
 		if want := c.answers[i]; !bytes.Equal(got.result, want.result) || got.fault != want.fault {
@@ -153,17 +183,25 @@ func (c *check) restore() {
 		}
 		if i < len(c.entries) {
 			source.Apply(c.entries[i])
+			c.endBatch(source, c.entries[i].Index)
 		}
 		var snapshot bytes.Buffer
 		if err := write(&snapshot); err != nil {
 			c.t.Fatalf("consensustest: the snapshot after entry %d cannot be written: %v", i, err)
 		}
-		target := c.cfg.New()
-		for _, e := range c.entries[:min(len(c.entries), 3)] { // a state that the snapshot must replace
+		target, before := c.cfg.New(), min(len(c.entries), 3)
+		if c.batches { // their indexes never go back
+			before = i / 2
+		}
+		for _, e := range c.entries[:before] { // a state that the snapshot must replace
 			target.Apply(e)
+			c.endBatch(target, e.Index)
 		}
 		if err := target.Restore(io.MultiReader(&snapshot)); err != nil { // a Reader and nothing more
 			c.t.Fatalf("consensustest: Restore of the snapshot after entry %d: %v", i, err)
+		}
+		if i > 0 {
+			c.endBatch(target, uint64(i))
 		}
 		c.compare(fmt.Sprintf("a replica that was restored from the snapshot after entry %d", i), target, i)
 	}

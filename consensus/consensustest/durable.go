@@ -1,0 +1,152 @@
+package consensustest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"testing/iotest"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+)
+
+// durable is a state machine with a disk of its own.
+type durable interface {
+	coterie.StateMachine
+	consensus.Durable
+}
+
+// receiptOf stands for the receipt of a batch.
+func receiptOf(index uint64) []byte { return fmt.Appendf(nil, "\x00\xffreceipt %d", index) }
+
+// endBatch ends a batch at an index, if the state machine has batches.
+func (c *check) endBatch(m coterie.StateMachine, index uint64) {
+	c.t.Helper()
+	if b, ok := m.(consensus.Batcher); ok {
+		c.must(b.EndBatch(index, receiptOf(index)), "EndBatch at entry %d", index)
+	}
+}
+
+func (c *check) must(err error, format string, args ...any) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatalf("consensustest: %s: %v", fmt.Sprintf(format, args...), err)
+	}
+}
+
+// longBatch applies all entries in one batch.
+func (c *check) longBatch() {
+	c.t.Helper()
+	const who = "a replica that gets all entries in one batch"
+	m := c.cfg.New()
+	for i := range c.entries {
+		c.expect(who, m, i)
+	}
+	c.endBatch(m, uint64(len(c.entries)))
+	c.compare(who, m, len(c.entries))
+}
+
+// history is the calls that a durable state machine has got.
+type history struct {
+	durable
+	applied  int      // entries
+	ended    []uint64 // the indexes of the batches
+	synced   uint64   // the index of the last batch before a sync
+	released uint64
+}
+
+// step makes the next call, and returns its name, or "" after the last one. A batch has two entries, and a sync follows each second batch.
+func (c *check) step(h *history) (name string) {
+	c.t.Helper()
+	at := uint64(h.applied)
+	switch open := at > 0 && !slices.Contains(h.ended, at); {
+	case open && (at%2 == 0 || h.applied == len(c.entries)):
+		c.endBatch(h.durable, at)
+		h.ended = append(h.ended, at)
+		return fmt.Sprintf("EndBatch at entry %d", at)
+	case !open && at%4 == 0 && h.synced < at:
+		c.must(h.SyncBatches(h.synced), "SyncBatches after entry %d", at)
+		h.released, h.synced = h.synced, at
+		return fmt.Sprintf("SyncBatches after entry %d", at)
+	case h.applied < len(c.entries):
+		c.expect("a replica with batches of two entries", h.durable, h.applied)
+		h.applied++
+		return fmt.Sprintf("Apply of entry %d", h.applied)
+	}
+	return ""
+}
+
+// crashes crashes a replica after each call in turn. The replica must go on from its last receipt.
+func (c *check) crashes() {
+	c.t.Helper()
+	for steps := 1; ; steps++ {
+		h, last := &history{durable: c.cfg.New().(durable)}, ""
+		for range steps {
+			if last = c.step(h); last == "" {
+				return
+			}
+		}
+		who := "a replica that crashed after " + last
+		h.durable = c.cfg.Crash(h.durable).(durable)
+		c.compare(who, h.durable, int(c.receipts(who, h)))
+	}
+}
+
+// receipts checks the stored receipts, and returns the index of the last one.
+func (c *check) receipts(who string, h *history) (newest uint64) {
+	c.t.Helper()
+	got, err := h.Receipts()
+	c.must(err, "Receipts of %s", who)
+	var want [][]byte
+	for _, index := range h.ended {
+		if index >= h.released && (index <= h.synced || len(want) < len(got)) {
+			want, newest = append(want, receiptOf(index)), index
+		}
+	}
+	if !slices.EqualFunc(got, want, bytes.Equal) {
+		c.t.Fatalf("consensustest: %s has the receipts %q; it needs %q: each synced one from index %d on, by index, and no older one",
+			who, got, want, h.released)
+	}
+	return newest
+}
+
+var errCrash = errors.New("consensustest: the node crashes")
+
+// interruptedRestores crashes a replica in a Restore, and after one. The replica has half of the entries, and the snapshot has all.
+func (c *check) interruptedRestores() {
+	c.t.Helper()
+	source, index := c.cfg.New(), uint64(len(c.entries))
+	c.compare("another replica", source, 0)
+	var snapshot bytes.Buffer
+	write, err := source.Snapshot()
+	c.must(err, "Snapshot")
+	c.must(write(&snapshot), "the function of Snapshot")
+	for quarter := range 5 {
+		h := &history{durable: c.cfg.New().(durable)}
+		for i := range len(c.entries) / 2 {
+			c.expect("another replica", h.durable, i)
+			c.endBatch(h.durable, c.entries[i].Index)
+			h.ended = append(h.ended, c.entries[i].Index)
+		}
+		h.ended, h.synced = append(h.ended, index), index
+		c.must(h.EndBatch(index, []byte("replaced later")), "EndBatch without entries")
+		c.must(h.SyncBatches(0), "SyncBatches")
+		part := bytes.NewReader(snapshot.Bytes()[:snapshot.Len()*quarter/4])
+		if err := h.Restore(io.MultiReader(part, iotest.ErrReader(errCrash))); err == nil && part.Size() < int64(snapshot.Len()) {
+			c.t.Fatalf("consensustest: Restore hides the error of its reader, after %d of %d bytes", part.Size(), snapshot.Len())
+		}
+		who := fmt.Sprintf("a replica that repeated a Restore after a crash at byte %d of %d", part.Size(), snapshot.Len())
+		h.durable = c.cfg.Crash(h.durable).(durable)
+		c.must(h.Restore(io.MultiReader(bytes.NewReader(snapshot.Bytes()))), "Restore of %s", who)
+		c.must(h.SyncBatches(0), "SyncBatches")
+		h.durable = c.cfg.Crash(h.durable).(durable)
+		if got, err := h.Receipts(); err != nil || len(got) != len(h.ended) {
+			c.t.Fatalf("consensustest: %s has %d of its %d receipts, error %v; Restore must not touch them", who, len(got), len(h.ended), err)
+		}
+		c.endBatch(h.durable, index)
+		c.receipts(who, h)
+		c.compare(who, h.durable, len(c.entries))
+	}
+}
