@@ -116,7 +116,7 @@ type Batcher interface {
 //
 // Limits:
 //   - A snapshot for a peer is a file on both nodes, so each disk needs room for a second copy of the state. The file is
-//     removed when the log has gone on, and on the sender not before 30 s. Until then a start reads the file once.
+//     removed when the log has gone on, and on the sender not before 30 s.
 //   - The leader keeps the log behind that snapshot in memory. With Raft, the writes during a transfer must fit its MaxLogBytes.
 //   - [Driver.Restore] holds the backup in memory.
 type Durable interface {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -14,9 +15,15 @@ import (
 
 // This file holds the methods of an Applier for an application that is consensus.Durable.
 //
-// The Core of such an application gets a stub in the place of a snapshot: format byte | the protocol's header. The state
-// itself stays in the database of the application. The Core takes the stub for a snapshot, and compacts its log. When it
-// reads the stub for a peer it gets an error, as for a damaged file. The Applier then writes a whole snapshot.
+// The Core of such an application gets a stub in the place of a snapshot:
+//
+//	format byte | the protocol's header | xxhash64 of both
+//
+// The state itself stays in the database of the application. The Core takes the stub for a snapshot, and compacts its log. When
+// it reads the stub for a peer it gets an error, as for a damaged file. The Applier then writes a whole snapshot.
+//
+// Beside each whole snapshot stands a stub that the Core does not know. Without it, a start would have to read the whole
+// snapshot, only to trust its header.
 const (
 	stubPrefix = "stub-"
 	stubFormat = 0x80 // above the format of each snapshot, so that an earlier release refuses a stub
@@ -75,13 +82,48 @@ func (a *Applier) captureStub() (write func(io.Writer) error, _ error) {
 			a.Put(failure{err})
 			return err
 		}
-		_, err := io.Copy(w, io.MultiReader(bytes.NewReader([]byte{stubFormat}), header))
+		sum := xxhash.New()
+		if _, err := io.Copy(io.MultiWriter(w, sum), io.MultiReader(bytes.NewReader([]byte{stubFormat}), header)); err != nil {
+			return err
+		}
+		_, err := w.Write(sum.Sum(nil))
 		return err
 	}, nil
 }
 
-// openStub checks that the application has the state that a stub lacks, and reads up to the protocol's header.
-func (a *Applier) openStub(index uint64, r io.Reader) error {
+// captureCompanion returns the function that saves the stub beside a whole snapshot of the present state.
+func (a *Applier) captureCompanion(whole string) (save func()) {
+	if !a.keeper.stubs || IsStub(whole) {
+		return func() {}
+	}
+	write, _ := a.captureStub() // never fails
+	return func() {
+		if _, err := a.cfg.Folder.Save(stubPrefix+whole, write, a.stopping.Load); err != nil && !a.stopping.Load() {
+			a.cfg.Log.Warn("a start may have to read a whole snapshot; check the disk", "node", a.cfg.Node, "err", err)
+		}
+	}
+}
+
+// companion returns the content of the stub beside a whole snapshot. It returns nil if the application needs the whole
+// snapshot, or if the stub is missing or damaged.
+func (a *Applier) companion(index uint64, whole string) []byte {
+	if !a.cfg.Machine.holds(index) || IsStub(whole) {
+		return nil
+	}
+	file, err := a.cfg.Folder.Files.Open(stubPrefix + whole)
+	if err != nil {
+		return nil
+	}
+	stub, err := io.ReadAll(file)
+	_ = file.Close() // read only: nothing is lost
+	if n := len(stub) - 8; err != nil || n < 0 || xxhash.Sum64(stub[:n]) != binary.BigEndian.Uint64(stub[n:]) {
+		return nil
+	}
+	return stub
+}
+
+// restoreStub restores the protocol's header, if the application has the state that the stub lacks.
+func (a *Applier) restoreStub(index uint64, r io.Reader) error {
 	if m := a.cfg.Machine; !m.holds(index) {
 		return fmt.Errorf("the state machine has applied the log through %d, but the log was compacted through %d; %s",
 			m.batches.ended, index, mismatchRemedy)
@@ -91,6 +133,8 @@ func (a *Applier) openStub(index uint64, r io.Reader) error {
 		return err
 	}
 	in := wire.NewReader(format[:])
-	_, err := in.Format(stubFormat, "stub of a snapshot")
-	return err
+	if _, err := in.Format(stubFormat, "stub of a snapshot"); err != nil {
+		return err
+	}
+	return a.cfg.Restore(index, r)
 }

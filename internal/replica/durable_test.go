@@ -246,9 +246,44 @@ func TestWholeSnapshotIsWrittenOnlyForAPeerThatAnswers(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		for id, m := range g.members {
 			require.Empty(g, g.wholeSnapshots(m), id)
+			require.Len(g, g.names(m), 2, id)
 			require.NotContains(g, m.log.String(), "level=ERROR")
 		}
 	})
+}
+
+func TestStartReadsAWholeSnapshotOnlyWithoutASoundStub(t *testing.T) {
+	onEach(t, withDatabases, "abc", func(g *group) {
+		counters, leader, late := g.trio()
+		g.crash(late)
+		g.count(leader, "w", 20)
+		counters[late] = afterCrash(counters[late], 0)
+		g.requireCount(g.start(late, counters[late]), "w", "20")
+		for _, id := range g.founders {
+			g.crash(id)
+		}
+		checked := 0
+		for id, m := range g.members {
+			for _, whole := range g.wholeSnapshots(m) {
+				checked++
+				g.spoil(m, whole)
+				g.start(id, afterCrash(counters[id], 0))
+				g.crash(id)
+				g.spoil(m, "stub-"+whole)
+				require.ErrorIs(g, g.tryStart(id, afterCrash(counters[id], 0)), consensus.ErrCorruptSnapshot)
+			}
+		}
+		require.Positive(g, checked)
+	})
+}
+
+// spoil replaces the content of a file beside the snapshots.
+func (g *group) spoil(m *member, name string) {
+	g.Helper()
+	w, err := m.files.Create(name)
+	require.NoError(g, err)
+	_, err = io.WriteString(w, "\x80 is not the content")
+	require.NoError(g, errors.Join(err, w.Close()))
 }
 
 func TestCrashAtEachStepOfAnInstallIsSurvived(t *testing.T) {

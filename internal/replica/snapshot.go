@@ -1,9 +1,11 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -21,7 +23,7 @@ func SnapshotName(node coterie.NodeID, index, incarnation, serial uint64) string
 // RemoveOrphans removes the snapshots that were there at the start, except the snapshot that the journal names. Later
 // calls do nothing.
 func (a *Applier) RemoveOrphans(named string) error {
-	names := a.orphans
+	names := slices.DeleteFunc(a.orphans, func(name string) bool { return name == stubPrefix+named })
 	a.orphans = nil
 	return a.cfg.Folder.RemoveOrphans(names, named)
 }
@@ -34,19 +36,25 @@ func (a *Applier) Expect(file snap.File) { a.runner.files(func() { a.clerk.Expec
 func (a *Applier) Install(index uint64, file snap.File) error {
 	a.lock()
 	defer a.unlock()
-	err := a.cfg.Folder.Load(file, func(r io.Reader) error {
-		if IsStub(file.Name) {
-			if err := a.openStub(index, r); err != nil {
-				return err
-			}
-		}
-		return a.cfg.Restore(index, r)
-	})
-	if err != nil {
+	if err := a.load(index, file); err != nil {
 		return err
 	}
 	a.spaceBy(file)
 	a.keeper.installed(file.Name, index)
+	return nil
+}
+
+func (a *Applier) load(index uint64, file snap.File) error {
+	if IsStub(file.Name) {
+		return a.cfg.Folder.Load(file, func(r io.Reader) error { return a.restoreStub(index, r) })
+	}
+	if stub := a.companion(index, file.Name); stub != nil {
+		return a.restoreStub(index, bytes.NewReader(stub))
+	}
+	if err := a.cfg.Folder.Load(file, func(r io.Reader) error { return a.cfg.Restore(index, r) }); err != nil {
+		return err
+	}
+	a.captureCompanion(file.Name)()
 	return nil
 }
 
@@ -62,6 +70,9 @@ func (a *Applier) spaceBy(file snap.File) {
 func (a *Applier) Supersede(name string) { a.keeper.supersede(name) }
 
 func (a *Applier) remove(name string) {
+	if a.keeper.stubs && !IsStub(name) {
+		a.remove(stubPrefix + name)
+	}
 	a.runner.files(func() {
 		if err := a.clerk.Discard(name); err != nil && a.warnings.Due("remove") {
 			a.cfg.Log.Warn("superseded snapshot stays", "node", a.cfg.Node, "err", err)
@@ -186,9 +197,12 @@ func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 		return
 	}
 	name, release := a.newName(prefix), a.cfg.Machine.Releaser()
+	saveCompanion := a.captureCompanion(name)
 	a.runner.background(func() {
 		file, err := a.cfg.Folder.Save(name, write, a.stopping.Load)
-		release()
+		if release(); err == nil {
+			saveCompanion()
+		}
 		a.Put(func() { finish(file, err) })
 	})
 }
