@@ -21,6 +21,8 @@ type ClientConfig struct {
 	//
 	// If it is a consensus.Replica, the client opens a session. Each write is then applied exactly once, and is retried
 	// until ctx ends. Otherwise an attempt is one Propose, and its errors are the errors of coterie.Replica.
+	//
+	// A Replica that is a [Backend] needs no Store.
 	Replica coterie.Replica
 	// LeaderTimeout is how long a read, a Watch and an Await try on while no leader answers. Then they return the reason,
 	// coterie.ErrNotLeader for one. Default: until ctx ends; the error then has both.
@@ -35,6 +37,7 @@ type Client struct {
 	replica coterie.Replica
 	once    *consensus.Proposer // nil if the replica has no sessions
 	waiter  consensus.Waiter    // nil if the replica is none
+	backend Backend             // nil if the replica is none
 
 	leaderTimeout time.Duration
 }
@@ -48,6 +51,10 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{replica: cfg.Replica, leaderTimeout: cfg.LeaderTimeout}
+	if c.backend, _ = cfg.Replica.(Backend); c.backend != nil {
+		c.replica = translator{cfg.Replica, c.backend}
+		return c, nil
+	}
 	if r, ok := cfg.Replica.(consensus.Replica); ok {
 		c.once = consensus.NewProposer(r)
 	}
@@ -228,11 +235,14 @@ type Status struct {
 	Leases   int    `help:"Leases that have not ended."`
 }
 
-// Status describes the store.
+// Status describes the store. A [Backend] tells only its revisions: Keys, Bytes and Leases are then -1.
 func (c *Client) Status(ctx context.Context) (Status, error) {
 	r, revision, err := c.ask(ctx, &query{kind: queryStatus})
 	if err != nil {
 		return Status{}, err
+	}
+	if c.backend != nil {
+		return Status{Revision: revision, Oldest: r.Uvarint(), Keys: -1, Bytes: -1, Leases: -1}, nil
 	}
 	s := Status{
 		Revision: revision, Oldest: r.Uvarint(), Keys: r.Int(1 << 40), Bytes: int64(r.Int(1 << 60)), Leases: r.Int(1 << 40),
