@@ -16,6 +16,9 @@ import (
 
 // CheckRestore implements [backup.Checker].
 func (c *Client) CheckRestore(ctx context.Context, r io.Reader) error {
+	if c.backend != nil {
+		return errNoBackup
+	}
 	if err := dump.Check(r, dumpKind); err != nil {
 		return err
 	}

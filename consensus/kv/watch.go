@@ -82,6 +82,10 @@ type watcher struct {
 }
 
 func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
+	if w.client.backend != nil {
+		(&backendWatch{client: w.client, span: w.span, from: w.from.revision, want: w.digest, given: w.given}).run(ctx, yield)
+		return
+	}
 	w.wait = w.client.longestWait()
 	b := w.client.newPacer()
 	for {
@@ -167,6 +171,9 @@ func (c *Client) longestWait() time.Duration {
 // its own clock (Lease.Err). In a long queue a change wakes only the waiters whose turn may have come. The errors are as
 // for Watch. If a replaced store has not reached Turn.Revision, the key has gone.
 func (c *Client) Await(ctx context.Context, t Turn) (there bool, err error) {
+	if c.backend != nil {
+		return c.awaitBackend(ctx, t)
+	}
 	q := query{kind: queryTurn, turn: t, wait: c.longestWait()}
 	b := c.newPacer()
 	for {
