@@ -1,0 +1,252 @@
+package kvtest
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/host"
+)
+
+// defect breaks a store. Each field may be nil.
+type defect struct {
+	config  func(*kv.Config)
+	apply   func(*kv.Store, coterie.Entry) []byte
+	replica func(coterie.Replica) coterie.Replica
+}
+
+type machine struct {
+	*kv.Store
+	apply func(*kv.Store, coterie.Entry) []byte
+}
+
+func (m machine) Apply(e coterie.Entry) []byte { return m.apply(m.Store, e) }
+
+// cluster starts three replicas, and returns a follower and the leader.
+func (d defect) cluster(t *testing.T, cfg kv.Config) (follower, leader consensus.Replica, stop func()) {
+	t.Helper()
+	if d.config != nil {
+		d.config(&cfg)
+	}
+	network, voters := transport.NewNetwork(transport.NetworkConfig{}), map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
+	nodes := map[coterie.NodeID]consensus.Replica{}
+	for id := range voters {
+		store, err := kv.New(cfg)
+		require.NoError(t, err)
+		var m coterie.StateMachine = store
+		if d.apply != nil {
+			m = machine{store, d.apply}
+		}
+		link := network.Join(id)
+		mux := transport.NewMux(link)
+		node, err := raft.Start(raft.Config{
+			ID: id, Voters: voters, StateMachine: m, Transport: mux.Channel(0), Driver: consensus.Config{Forward: mux.Channel(1)},
+			Journal: &host.MemoryJournal{}, Snapshots: &host.MemorySnapshots{}, ElectionTimeout: time.Second,
+		})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, errors.Join(node.Close(), link.Close())) })
+		nodes[id] = kv.Watchable(node, store)
+	}
+	stop = func() {
+		for _, node := range nodes {
+			require.NoError(t, node.Close())
+		}
+	}
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		for id, node := range nodes {
+			if leader := node.Status().Leader; leader != "" && leader != id {
+				return node, nodes[leader], stop
+			}
+		}
+	}
+}
+
+// switchable is a replica without sessions whose store can be replaced.
+type switchable struct {
+	coterie.Replica
+	target atomic.Pointer[consensus.Replica]
+}
+
+func (s *switchable) Propose(ctx context.Context, b []byte) ([]byte, error) {
+	return (*s.target.Load()).Propose(ctx, b)
+}
+
+func (s *switchable) Read(ctx context.Context, b []byte) ([]byte, error) {
+	return (*s.target.Load()).Read(ctx, b)
+}
+
+// withoutSessions is a Config.New.
+func (d defect) withoutSessions(t *testing.T, cfg kv.Config) (Store, error) {
+	t.Helper()
+	follower, leader, stop := d.cluster(t, cfg)
+	route := &switchable{Replica: follower}
+	route.target.Store(&follower)
+	var replica coterie.Replica = route
+	if d.replica != nil {
+		replica = d.replica(route)
+	}
+	client, err := kv.NewClient(kv.ClientConfig{Replica: replica})
+	return Store{Client: client, StopLeader: func() { require.NoError(t, leader.Close()) }, Replace: func() {
+		stop()
+		next, _, _ := d.cluster(t, cfg)
+		route.target.Store(&next)
+	}}, err
+}
+
+func TestStoreWithSessions(t *testing.T) {
+	Run(t, Config{Synctest: true, New: func(t *testing.T, cfg kv.Config) (Store, error) {
+		follower, leader, _ := defect{}.cluster(t, cfg)
+		client, err := kv.NewClient(kv.ClientConfig{Replica: follower})
+		return Store{Client: client, StopLeader: func() { require.NoError(t, leader.Close()) }}, err
+	}})
+}
+
+func TestStoreWithoutSessions(t *testing.T) {
+	Run(t, Config{Synctest: true, New: defect{}.withoutSessions, Unsupported: []string{"ExactlyOnce"}})
+}
+
+// verdict keeps the first failure of a check.
+type verdict struct{ failure string }
+
+func (v *verdict) Errorf(format string, args ...any) { v.failure = fmt.Sprintf(format, args...) }
+func (v *verdict) FailNow()                          { runtime.Goexit() }
+
+// failure runs one check, and returns the text of its failure.
+func failure(t *testing.T, cfg Config, name string) string {
+	t.Helper()
+	var v verdict
+	synctest.Test(t, func(t *testing.T) {
+		var running sync.WaitGroup
+		running.Go(func() { run(t, &v, cfg, name) })
+		running.Wait()
+	})
+	return v.failure
+}
+
+// tampered passes each query or command, and the function that answers it, to a hook.
+type tampered struct {
+	coterie.Replica
+	read, propose hook
+}
+
+type hook func(b []byte, send func([]byte) ([]byte, error)) ([]byte, error)
+
+func (r tampered) Read(ctx context.Context, b []byte) ([]byte, error) {
+	return r.read(b, func(b []byte) ([]byte, error) { return r.Replica.Read(ctx, b) })
+}
+
+func (r tampered) Propose(ctx context.Context, b []byte) ([]byte, error) {
+	return r.propose(b, func(b []byte) ([]byte, error) { return r.Replica.Propose(ctx, b) })
+}
+
+func tamper(read, propose hook) defect {
+	return defect{replica: func(r coterie.Replica) coterie.Replica { return tampered{r, read, propose} }}
+}
+
+func pass(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) { return send(b) }
+
+// These bytes follow the format byte of a command or a query.
+const (
+	kindGrant  = 2
+	kindRenew  = 3
+	kindGet    = 1
+	kindFollow = 10
+)
+
+// answers gives each request of a kind the same answer, without the store.
+func answers(kind byte, answer []byte, err error) hook {
+	return func(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
+		if b[1] == kind {
+			return answer, err
+		}
+		return send(b)
+	}
+}
+
+// cached answers each query of a kind as it has answered the first query with the same key.
+func cached(kind byte, key func(query []byte) string) hook {
+	var given sync.Map
+	return func(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
+		a, err := send(b)
+		if err != nil || b[1] != kind {
+			return a, err
+		}
+		first, _ := given.LoadOrStore(key(b), a)
+		return first.([]byte), nil
+	}
+}
+
+func TestChecksNoticeABrokenStore(t *testing.T) {
+	twice := defect{apply: func(s *kv.Store, e coterie.Entry) []byte {
+		s.Apply(e)
+		return s.Apply(e)
+	}}
+	halfDone := defect{apply: func(s *kv.Store, e coterie.Entry) []byte {
+		a := s.Apply(e)
+		if _, err := kv.ReadTxnResult(a); errors.Is(err, kv.ErrNoLease) {
+			e.Command, _ = kv.Txn{Then: []kv.Op{put("b", "2")}}.Command() // an act before the refused act
+			s.Apply(e)
+		}
+		return a
+	}}
+	sameIDs := defect{apply: func(s *kv.Store, e coterie.Entry) []byte {
+		e.Unique = 1
+		return s.Apply(e)
+	}}
+	stale := tamper(cached(kindGet, func(query []byte) string { return string(query) }), pass)
+	repeats := func() defect { return tamper(cached(kindFollow, func([]byte) string { return "" }), pass) }
+	noDigests := tamper(answers(kindFollow, nil, kv.ErrBadCommand), pass) // the client falls back to the query of release 2
+	noRenewals := tamper(pass, answers(kindRenew, []byte{1, 0, 0}, nil))
+	granting := func(ttl time.Duration) defect {
+		return tamper(pass, func(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
+			if b[1] == kindGrant {
+				b = binary.AppendVarint([]byte{b[0], kindGrant}, int64(ttl))
+			}
+			return send(b)
+		})
+	}
+	for _, c := range []struct {
+		check, failure string
+		defect
+	}{
+		{"Serializable", "Not equal", twice},
+		{"Linearizable", "a read has found revision", stale},
+		{"Validate", "refused by validation", defect{config: func(cfg *kv.Config) { cfg.Validate = nil }}},
+		{"Full", "store is full", defect{config: func(cfg *kv.Config) { cfg.MaxBytes = 0 }}},
+		{"Refused", "has changed the store", halfDone},
+		{"AtMostOnce", "the acknowledged write", twice},
+		{"Watch", "Not equal", repeats()},
+		{"WatchFailover", "Not equal", repeats()},
+		{"WatchAfter", "the store was replaced", noDigests},
+		{"WatchReplaced", "the store was replaced", noDigests},
+		{"LeaseExpiry", "ended early", granting(ttl / 2)},
+		{"LeaseExpiry", "deadline exceeded", granting(time.Hour)},
+		{"LeaseRenewal", "ended early", noRenewals},
+		{"LeaseFailover", "deadline exceeded", granting(time.Hour)},
+		{"Restore", "should not contain", sameIDs},
+	} {
+		t.Run(c.check, func(t *testing.T) {
+			require.Contains(t, failure(t, Config{New: c.withoutSessions}, c.check), c.failure)
+		})
+	}
+}
+
+func TestUnsupportedMustBeTrue(t *testing.T) {
+	cfg := Config{New: defect{}.withoutSessions, Unsupported: []string{"Rollback"}}
+	require.Contains(t, failure(t, cfg, "Rollback"), "remove it from Config.Unsupported")
+	require.Contains(t, failure(t, cfg, "ExactlyOnce"), "unsupported operation")
+}
