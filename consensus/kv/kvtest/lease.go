@@ -8,8 +8,10 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 )
 
-// ttl is the TTL of a lease whose end a check waits for.
-const ttl = 2 * time.Second
+const (
+	ttl  = 2 * time.Second // of a lease whose end a check waits for
+	long = 24 * time.Hour  // of any other lease; if the stores share a cluster, its end would take a revision in a later check
+)
 
 func (s *suite) grant(ttl time.Duration) (id uint64) {
 	id, err := s.Grant(s.ctx, ttl)
@@ -62,13 +64,13 @@ func leaseRenewal(s *suite) {
 }
 
 func leaseRevoke(s *suite) {
-	id, _, _ := s.ephemeral(time.Hour)
+	id, _, _ := s.ephemeral(long)
 	s.do(kv.Put{Key: "c", Lease: id})
 	detached := s.put("c", "stays")
 	info, err := s.Lease(s.ctx, id)
 	s.is(err, nil)
-	s.Equal([]any{time.Hour, 2}, []any{info.TTL, info.Keys})
-	s.InDelta(time.Hour-patience, info.Left, float64(patience))
+	s.Equal([]any{long, 2}, []any{info.TTL, info.Keys})
+	s.InDelta(long-patience, info.Left, float64(patience))
 	s.is(s.Revoke(s.ctx, id), nil)
 	s.ends(id, time.Time{}, s.follow(s.Watch(s.ctx, kv.Span{}, detached+1)))
 	s.holds("c=stays")
@@ -77,18 +79,18 @@ func leaseRevoke(s *suite) {
 // leaseFailover checks that a new leader keeps a long lease, and ends a short one.
 func leaseFailover(s *suite) {
 	s.needs(s.store.StopLeader, "StopLeader")
-	long := s.grant(time.Hour)
-	s.do(kv.Put{Key: "c", Lease: long})
+	kept := s.grant(long)
+	s.do(kv.Put{Key: "c", Lease: kept})
 	id, end, events := s.ephemeral(ttl)
 	s.store.StopLeader()
-	s.is(s.Renew(s.ctx, long), nil)
+	s.is(s.Renew(s.ctx, kept), nil)
 	s.ends(id, end, events)
 	s.holds("c=")
 }
 
 // restore checks that a restored store has the keys and the leases, and gives no id again.
 func restore(s *suite) {
-	kept := s.grant(time.Hour)
+	kept := s.grant(long)
 	s.do(kv.Put{Key: "a", Value: []byte("1"), Lease: kept})
 	view, err := s.Freeze(s.ctx)
 	s.is(err, nil)
@@ -98,13 +100,13 @@ func restore(s *suite) {
 	const grants = 20
 	given := []uint64{kept}
 	for range grants {
-		given = append(given, s.grant(time.Hour))
+		given = append(given, s.grant(long))
 	}
 	s.open(kv.Config{})
 	s.is(s.Restore(s.ctx, &saved, 1_000_000), nil)
 	s.holds("a=1")
 	s.is(s.Renew(s.ctx, kept), nil)
 	for range 2 * grants {
-		s.NotContains(given, s.grant(time.Hour))
+		s.NotContains(given, s.grant(long))
 	}
 }

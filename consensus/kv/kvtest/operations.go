@@ -35,7 +35,7 @@ func transaction(s *suite) {
 
 // compare checks each field in each relation.
 func compare(s *suite) {
-	lease := s.grant(patience)
+	lease := s.grant(long)
 	created := s.put("a", "")
 	s.do(kv.Put{Key: "a", Value: []byte("m"), Lease: lease}, put("b", ""), put("c", ""))
 	// order is the sign of the key's field minus the operand.
@@ -68,7 +68,7 @@ func compare(s *suite) {
 
 // readRange checks the fields of a Get, and the keys at both ends.
 func readRange(s *suite) {
-	lease := s.grant(patience)
+	lease := s.grant(long)
 	s.do(put("", "0"), kv.Put{Key: "a", Value: []byte("1"), Lease: lease}, put("a\x00", "2"), put("b", "3"), put("\xff\xff", "4"))
 	s.holds("=0", "a=1", "a\x00=2", "b=3", "\xff\xff=4")
 	for _, c := range []struct {
