@@ -24,7 +24,7 @@ type batches struct {
 	claim     func() error          // precedes the first receipt; may be nil
 	restoring bool                  // a Restore at ended+1 has begun, and has not ended
 	stored    answers               // for the entries that are skipped
-	answers   []byte                // of the batch in progress
+	answers   []byte                // the answers in the batch in progress
 	frozen    func(io.Writer) error // the result of the last Freeze, until Releaser
 }
 
@@ -155,7 +155,7 @@ func (m *Machine) replace(index uint64, r io.Reader) error {
 }
 
 // Releaser returns the function that ends the use of the last Freeze. Any goroutine may call that function. A database keeps
-// a frozen state until it is written. So if no write has begun, the function begins one that fails.
+// a frozen state until it is written. So if no write has begun, the function begins a write that fails.
 func (m *Machine) Releaser() (release func()) {
 	write := m.batches.frozen
 	m.batches.frozen = nil

@@ -20,7 +20,7 @@ const receiptFormat = 1
 // receipt is the record of one batch.
 type receipt struct {
 	database  uint64
-	index     uint64 // of the last entry of the batch
+	index     uint64 // the batch ends with this entry
 	restoring bool   // the state is being replaced by the state at the index, and is unusable until the next receipt
 	answers   []byte
 }
