@@ -22,6 +22,7 @@ type Transfer struct {
 	Current    consensus.Snapshot // this node's snapshot; without a name if it has none
 	PieceBytes int                // tests make it smaller
 	Served     Instant            // when a member last asked for a piece
+	Unreadable bool               // a piece of Current could not be read, so a replacement is due
 
 	roster   *Roster
 	timeout  time.Duration
@@ -50,7 +51,7 @@ func NewTransfer(roster *Roster, timeout time.Duration) *Transfer {
 // Replace makes a snapshot the current one. Save its record in the same batch.
 func (t *Transfer) Replace(file consensus.Snapshot) {
 	old := t.Current
-	t.Current = file
+	t.Current, t.Unreadable = file, false
 	t.Discard(old)
 }
 
@@ -104,7 +105,11 @@ func (t *Transfer) Step(now Instant, from int, payload []byte) error {
 
 // ChunkRead sends the piece that was read. The receiver has chosen its length, so it may take several messages.
 func (t *Transfer) ChunkRead(id uint64, data []byte, err error) {
-	if p, ok := t.sender.Done(id); ok && err == nil {
+	switch p, ok := t.sender.Done(id); {
+	case !ok:
+	case err != nil:
+		t.Unreadable = t.Unreadable || p.File.Name == t.Current.Name
+	default:
 		for offset, short := range t.sender.Split(p.To, p.Offset, data) {
 			t.roster.Send(slices.Index(t.roster.IDs, p.To), wire.AppendBytes(pieceHeader(kindPiece, p.File.Checksum, offset), short))
 		}

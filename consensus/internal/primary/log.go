@@ -137,11 +137,15 @@ func (r *Replica) saveCheckpoint() {
 func (r *Replica) Compact(now time.Time, index uint64, file consensus.Snapshot) {
 	r.advance(now)
 	// A member that is downloading the current snapshot also needs the log after it.
-	if index <= r.log.base || index > r.emitted || r.now-r.Transfer.Served < r.heartbeat() {
+	needless := index == r.log.base || r.now-r.Transfer.Served < r.heartbeat()
+	switch {
+	case index < r.log.base || index > r.emitted || needless && !r.Transfer.Unreadable:
 		r.Transfer.Discard(file)
-		return
+	case index == r.log.base:
+		r.adoptSnapshot(index, r.log.baseView, file)
+	default:
+		r.adoptSnapshot(index, r.log.at(index).Term, file)
 	}
-	r.adoptSnapshot(index, r.log.at(index).Term, file)
 }
 
 func (r *Replica) adoptSnapshot(index, view uint64, file consensus.Snapshot) {
