@@ -36,7 +36,8 @@ type Config struct {
 	Queries  [][]byte                    // with answers that tell states apart; without them only results are compared
 
 	// Crash stops a [consensus.Durable] as a power failure would, and opens a new state machine on its disk. It is required for
-	// such a machine. Let it discard the writes that were not synced, or else Check cannot notice a missing sync.
+	// such a machine. Run Check once with a Crash that discards all writes without a sync: that shows a missing sync. Run it
+	// again with a Crash that discards only the last such write: that shows a batch that is not atomic.
 	Crash func(coterie.StateMachine) coterie.StateMachine
 }
 
@@ -55,7 +56,7 @@ var start = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 //   - After a crash at any call, a [consensus.Durable] has the state at its last receipt, and all receipts that it must keep.
 //   - A consensus.Durable can repeat a Restore that a crash has interrupted. Restore leaves its receipts alone.
 //
-// The time grows with the square of the number of commands.
+// Give a durable machine at least 12 commands. The time grows with the square of the number of commands.
 func Check(t TB, cfg Config) {
 	t.Helper()
 	if cfg.New == nil || len(cfg.Commands) == 0 {
@@ -67,6 +68,9 @@ func Check(t TB, cfg Config) {
 	_, onDisk := first.(durable)
 	if onDisk != (cfg.Crash != nil) {
 		t.Fatalf("consensustest: set Config.Crash if, and only if, the state machine has all methods of consensus.Durable")
+	}
+	if onDisk {
+		c.base = 250 // so that the order of the receipts takes a second byte
 	}
 	c.record(first)
 	c.memory()
@@ -86,7 +90,8 @@ func Check(t TB, cfg Config) {
 type check struct {
 	t        TB
 	cfg      Config
-	batches  bool // the state machine is a consensus.Batcher
+	batches  bool   // the state machine is a consensus.Batcher
+	base     uint64 // the index before the first entry
 	entries  []coterie.Entry
 	commands [][]byte // copies
 	results  [][]byte // as they were returned
@@ -127,7 +132,7 @@ func (c *check) record(m coterie.StateMachine) {
 
 func (c *check) apply(m coterie.StateMachine, at time.Time, command []byte) {
 	c.t.Helper()
-	index := uint64(len(c.entries)) + 1
+	index := c.base + uint64(len(c.entries)) + 1
 	e := coterie.Entry{Index: index, Time: at, Command: command, Unique: 1<<40 + index}
 	c.entries = append(c.entries, e)
 	c.commands = append(c.commands, bytes.Clone(command))
@@ -201,7 +206,7 @@ func (c *check) restore() {
 			c.t.Fatalf("consensustest: Restore of the snapshot after entry %d: %v", i, err)
 		}
 		if i > 0 {
-			c.endBatch(target, uint64(i))
+			c.endBatch(target, c.base+uint64(i))
 		}
 		c.compare(fmt.Sprintf("a replica that was restored from the snapshot after entry %d", i), target, i)
 	}

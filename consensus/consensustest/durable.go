@@ -25,7 +25,11 @@ func receiptOf(index uint64) []byte { return fmt.Appendf(nil, "\x00\xffreceipt %
 func (c *check) endBatch(m coterie.StateMachine, index uint64) {
 	c.t.Helper()
 	if b, ok := m.(consensus.Batcher); ok {
-		c.must(b.EndBatch(index, receiptOf(index)), "EndBatch at entry %d", index)
+		var receipt []byte
+		if _, onDisk := m.(durable); onDisk {
+			receipt = receiptOf(index)
+		}
+		c.must(b.EndBatch(index, receipt), "EndBatch with index %d", index)
 	}
 }
 
@@ -44,32 +48,34 @@ func (c *check) longBatch() {
 	for i := range c.entries {
 		c.expect(who, m, i)
 	}
-	c.endBatch(m, uint64(len(c.entries)))
+	c.endBatch(m, c.base+uint64(len(c.entries)))
 	c.compare(who, m, len(c.entries))
 }
 
 // history is the calls that a durable state machine has got.
 type history struct {
 	durable
-	applied  int      // entries
-	ended    []uint64 // the indexes of the batches
-	synced   uint64   // the index of the last batch before a sync
-	released uint64
+	applied  int       // entries
+	ended    []uint64  // the indexes of the batches
+	synced   uint64    // the index of the last batch before the last sync
+	syncedAt int       // the entries that were applied at the last sync
+	released [2]uint64 // the arguments of the last two syncs; the deletions of the last sync need not be durable
 }
 
-// step makes the next call, and returns its name, or "" after the last one. A batch has two entries, and a sync follows each second batch.
+// step makes the next call, and returns its name, or "" after the last one. A batch has two entries. A sync follows each
+// third entry, so every other sync comes within a batch.
 func (c *check) step(h *history) (name string) {
 	c.t.Helper()
-	at := uint64(h.applied)
-	switch open := at > 0 && !slices.Contains(h.ended, at); {
-	case open && (at%2 == 0 || h.applied == len(c.entries)):
-		c.endBatch(h.durable, at)
-		h.ended = append(h.ended, at)
-		return fmt.Sprintf("EndBatch at entry %d", at)
-	case !open && at%4 == 0 && h.synced < at:
-		c.must(h.SyncBatches(h.synced), "SyncBatches after entry %d", at)
-		h.released, h.synced = h.synced, at
-		return fmt.Sprintf("SyncBatches after entry %d", at)
+	index := c.base + uint64(h.applied)
+	switch {
+	case h.applied > 0 && !slices.Contains(h.ended, index) && (h.applied%2 == 0 || h.applied == len(c.entries)):
+		c.endBatch(h.durable, index)
+		h.ended = append(h.ended, index)
+		return fmt.Sprintf("EndBatch at entry %d", h.applied)
+	case h.applied%3 == 0 && h.syncedAt < h.applied:
+		c.must(h.SyncBatches(h.synced), "SyncBatches after entry %d", h.applied)
+		h.released, h.synced, h.syncedAt = [2]uint64{h.released[1], h.synced}, slices.Max(h.ended), h.applied
+		return fmt.Sprintf("SyncBatches after entry %d", h.applied)
 	case h.applied < len(c.entries):
 		c.expect("a replica with batches of two entries", h.durable, h.applied)
 		h.applied++
@@ -90,39 +96,50 @@ func (c *check) crashes() {
 		}
 		who := "a replica that crashed after " + last
 		h.durable = c.cfg.Crash(h.durable).(durable)
-		c.compare(who, h.durable, int(c.receipts(who, h)))
+		c.compare(who, h.durable, c.receipts(who, h))
 	}
 }
 
-// receipts checks the stored receipts, and returns the index of the last one.
-func (c *check) receipts(who string, h *history) (newest uint64) {
+// receipts checks the stored receipts, and returns the number of entries that they cover.
+func (c *check) receipts(who string, h *history) (entries int) {
 	c.t.Helper()
 	got, err := h.Receipts()
 	c.must(err, "Receipts of %s", who)
 	var want [][]byte
 	for _, index := range h.ended {
-		if index >= h.released && (index <= h.synced || len(want) < len(got)) {
-			want, newest = append(want, receiptOf(index)), index
+		receipt := receiptOf(index)
+		there := slices.ContainsFunc(got, func(b []byte) bool { return bytes.Equal(b, receipt) })
+		if index >= h.released[1] && (index <= h.synced || len(want) < len(got)) || index >= h.released[0] && index < h.released[1] && there {
+			want, entries = append(want, receipt), int(index-c.base)
 		}
 	}
 	if !slices.EqualFunc(got, want, bytes.Equal) {
 		c.t.Fatalf("consensustest: %s has the receipts %q; it needs %q: each synced one from index %d on, by index, and no older one",
-			who, got, want, h.released)
+			who, got, want, h.released[1])
 	}
-	return newest
+	return entries
 }
 
 var errCrash = errors.New("consensustest: the node crashes")
 
+type brokenWriter struct{}
+
+func (brokenWriter) Write([]byte) (int, error) { return 0, errCrash }
+
 // interruptedRestores crashes a replica in a Restore, and after one. The replica has half of the entries, and the snapshot has all.
 func (c *check) interruptedRestores() {
 	c.t.Helper()
-	source, index := c.cfg.New(), uint64(len(c.entries))
+	source, index := c.cfg.New(), c.base+uint64(len(c.entries))
 	c.compare("another replica", source, 0)
 	var snapshot bytes.Buffer
 	write, err := source.Snapshot()
 	c.must(err, "Snapshot")
 	c.must(write(&snapshot), "the function of Snapshot")
+	write, err = source.Snapshot()
+	c.must(err, "Snapshot")
+	if write(brokenWriter{}) == nil && snapshot.Len() > 0 {
+		c.t.Fatalf("consensustest: the function of Snapshot hides the error of its writer")
+	}
 	for quarter := range 5 {
 		h := &history{durable: c.cfg.New().(durable)}
 		for i := range len(c.entries) / 2 {

@@ -2,8 +2,12 @@ package consensustest
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
 	"io"
+	"maps"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -34,15 +38,32 @@ func (f faulty) EndBatch(index uint64, receipt []byte) error {
 	if f.bug == "keeps the first receipt" && len(f.Batch) == 0 && bytes.HasPrefix(receipt, receiptOf(index)) {
 		return nil
 	}
+	if f.bug == "two writes" && len(f.Batch) > 0 {
+		_ = f.Disk.Write(f.Batch)
+		f.Batch = nil
+	}
 	return f.Counter.EndBatch(index, receipt)
 }
 
 func (f faulty) Receipts() ([][]byte, error) {
 	receipts, err := f.Counter.Receipts()
 	if f.bug == "wrong order" {
-		slices.Reverse(receipts)
+		slices.SortFunc(receipts, func(a, b []byte) int { return cmp.Compare(lowByte(a), lowByte(b)) })
 	}
 	return receipts, err
+}
+
+func lowByte(receipt []byte) byte {
+	index, _ := strconv.Atoi(string(bytes.Fields(receipt)[1]))
+	return byte(index)
+}
+
+func (f faulty) Snapshot() (func(io.Writer) error, error) {
+	write, err := f.Counter.Snapshot()
+	if f.bug == "hides the writer's error" {
+		return func(w io.Writer) error { _ = write(w); return nil }, nil
+	}
+	return write, err
 }
 
 func (f faulty) SyncBatches(release uint64) error {
@@ -53,6 +74,10 @@ func (f faulty) SyncBatches(release uint64) error {
 		release = 0
 	case "releases too much":
 		release++
+	case "syncs the open batch":
+		_ = f.Disk.Write(maps.Clone(f.Batch))
+	case "right: deletes after the sync":
+		return errors.Join(f.Disk.Write(nil), f.Disk.Write(f.Released(release)))
 	}
 	return f.Counter.SyncBatches(release)
 }
@@ -74,7 +99,7 @@ func (f faulty) Restore(r io.Reader) error {
 }
 
 func TestCheckFindsEachMistakeOfADurableMachine(t *testing.T) {
-	commands := bytes.Fields([]byte("a a gone b a b -gone c a a b"))
+	commands := bytes.Fields([]byte("a a gone b a b -gone c a a b c"))
 	for _, c := range []struct {
 		bug  string
 		keep int // writes without a sync that survive a crash
@@ -86,7 +111,11 @@ func TestCheckFindsEachMistakeOfADurableMachine(t *testing.T) {
 		{"wrong order", 0, "by index"},
 		{"no sync", 0, "crashed after SyncBatches"},
 		{"releases nothing", 0, "no older one"},
-		{"releases too much", 0, "from index 4 on"},
+		{"releases too much", 0, "each synced one"},
+		{"right: deletes after the sync", 0, ""},
+		{"two writes", 1, "crashed after EndBatch"},
+		{"syncs the open batch", 0, "crashed after SyncBatches after entry 3"},
+		{"hides the writer's error", 0, "error of its writer"},
 		{"deletes the receipts", 0, "must not touch"},
 		{"keeps the first receipt", 0, "replaced later"},
 		{"hides an error", 0, "hides the error"},

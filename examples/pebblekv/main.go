@@ -79,7 +79,7 @@ func serve(ctx context.Context, id coterie.NodeID, dir, listen string, addresses
 	go report(ctx, node)
 	select {
 	case <-ctx.Done():
-	case <-node.Done(): // Close returns the cause, such as a full disk
+	case <-node.Done(): // Close returns the cause; Pebble itself ends the process if it cannot write
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestStoreSurvivesACrashAtEachStep(t *testing.T) {
-	for _, survives := range []int{0, 100} { // percent of the data without a sync
+	for _, survives := range []int{0, 50, 100} { // percent of the data without a sync
 		disks := map[coterie.StateMachine]*vfs.MemFS{}
 		open := func(disk *vfs.MemFS) coterie.StateMachine {
 			s, err := openStore("", &pebble.Options{FS: disk, Logger: quiet{pebble.DefaultLogger}})
@@ -28,7 +28,7 @@ func TestStoreSurvivesACrashAtEachStep(t *testing.T) {
 			Crash: func(m coterie.StateMachine) coterie.StateMachine {
 				return open(disks[m].CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: survives, RNG: rand.New(rand.NewPCG(1, 2))}))
 			},
-			Commands: bytes.Fields([]byte("a=1 b=2 a=3 nonsense =4 c= d=5=6 a=7 b=8 e=9")),
+			Commands: bytes.Fields([]byte("a=1 b=2 a=3 nonsense =4 c= d=5=6 a=7 b=8 e=9 a=10 c=11")),
 			Queries:  append(bytes.Fields([]byte("a b c d e missing")), nil),
 		})
 	}

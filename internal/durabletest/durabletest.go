@@ -138,13 +138,18 @@ func (c *Counter) Receipts() (receipts [][]byte, err error) {
 
 // SyncBatches implements consensus.Durable.
 func (c *Counter) SyncBatches(release uint64) error {
+	return errors.Join(c.Disk.Write(c.Released(release)), c.Disk.Write(nil))
+}
+
+// Released returns the changes that delete the receipts below an index.
+func (c *Counter) Released(below uint64) map[string]string {
 	old := map[string]string{}
 	for key := range c.Disk.Read(ReceiptPrefix) {
-		if key < receiptKey(release) {
+		if key < receiptKey(below) {
 			old[key] = ""
 		}
 	}
-	return errors.Join(c.Disk.Write(old), c.Disk.Write(nil))
+	return old
 }
 
 // Query implements coterie.StateMachine.
