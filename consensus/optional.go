@@ -78,12 +78,12 @@ type Advancer interface {
 	AdvanceSnapshot(snapshot []byte, gap uint64) ([]byte, error)
 }
 
-// Batcher is a StateMachine that writes several entries at once, or that can fail. Packages raft and paxos run it. The
-// other protocols refuse it with [errors.ErrUnsupported].
+// Batcher is a StateMachine that writes several entries at once, or that can fail. A Driver and an Inline run it, as in
+// packages raft and paxos. The Byzantine protocols, epaxos and the packages below replication refuse it with [errors.ErrUnsupported].
 //
-// Apply collects the changes of a batch. Apply and the methods of [Restorable] must see the earlier changes in that batch. If Apply
-// fails, for example on a disk, it keeps the error for EndBatch. Replicas cut the log into different batches, so no result may
-// depend on the batches.
+// Apply collects the changes of a batch. Apply, Settle and the methods of [Restorable] must see the earlier changes in that batch.
+// If Apply fails, for example on a disk, it keeps the error for EndBatch. Replicas cut the log into different batches,
+// so no result may depend on the batches.
 type Batcher interface {
 	// EndBatch ends the batch, which has the entries through an index and may be empty. Until it returns nil, no proposer gets a
 	// result, and Query, Snapshot and Restore are not called. A call also follows each Restore.
@@ -115,9 +115,10 @@ type Batcher interface {
 // A node can start with an empty database on the folder of a machine in memory. For the way back, wipe the node.
 //
 // Limits:
-//   - A snapshot for a peer is a file on both nodes, so each disk needs room for a second copy of the state. The file is
-//     removed when the log has gone on, and on the sender not before 30 s.
-//   - The leader keeps the log behind that snapshot in memory. With Raft, the writes during a transfer must fit its MaxLogBytes.
+//   - A snapshot for a peer is a file on both nodes. So each disk needs room for a copy of the state, and for one more if two
+//     peers need snapshots at different times. The file is removed when the log has gone on, and on the sender 30 to 60 s after the transfer.
+//   - The sender keeps the log behind that snapshot in memory. The peer catches up only if the writes meanwhile fit four
+//     times [Config].SnapshotBytes, and with Raft twice its MaxLogBytes. Count the time to write, send and restore the snapshot.
 //   - [Driver.Restore] holds the backup in memory.
 type Durable interface {
 	Batcher

@@ -60,15 +60,12 @@ func (c *Core) beginTransfer(p *peer) {
 		c.demandSnapshot()
 		return
 	}
-	// To read a stub makes the application write its whole state. An absent peer is not worth that.
-	if !replica.IsStub(b.snapshot.Name) {
-		c.metrics.SnapshotsSent++
-	} else if c.now-p.heard > 2*c.cfg.ElectionTimeout {
-		return
-	}
 	p.mode, p.asked, p.behind = installing, false, true
 	p.forgetInflight()
 	p.transfer = &transfer{base: b}
+	if !replica.IsStub(b.snapshot.Name) {
+		c.metrics.SnapshotsSent++
+	}
 	c.pushSnapshot(p)
 	if b.snapshot.Size == 0 {
 		c.sendChunk(p, 0, nil)
@@ -93,8 +90,12 @@ func (c *Core) welcome(p *peer) {
 	c.pushSnapshot(p)
 }
 
-// readChunks asks for the pieces that may be sent now.
+// readChunks asks for the pieces that may be sent now. To read a stub makes the application write its whole state, and an
+// absent peer is not worth that.
 func (c *Core) readChunks(p *peer) {
+	if replica.IsStub(p.transfer.base.snapshot.Name) && c.now-p.heard > 2*c.cfg.ElectionTimeout {
+		return
+	}
 	for _, piece := range c.sender.Next(c.now, &p.transfer.Push) {
 		c.out.Emit(consensus.ReadChunk{ID: piece.ID, Name: piece.File.Name, Offset: piece.Offset, Limit: piece.Length})
 	}
@@ -162,13 +163,14 @@ func (c *Core) tickTransfers() {
 
 // renew is called at every heartbeat to a peer that needs a snapshot. If the peer has not begun, and has been silent, it
 // gets a newer snapshot if there is one. A snapshot without data has no pieces that could be missing: it is repeated.
+// A stub is announced in the same way, because a former witness answers no heartbeat.
 func (c *Core) renew(p *peer) {
 	t := p.transfer
 	switch {
 	case t == nil || c.now-max(t.sentAt, t.Heard()) < c.cfg.ElectionTimeout/2:
 	case t.Offset() == 0 && t.base.index < c.base.index:
 		c.endSending(p, p.match+1)
-	case t.base.snapshot.Size == 0:
+	case t.base.snapshot.Size == 0 || replica.IsStub(t.base.snapshot.Name):
 		c.sendChunk(p, 0, nil)
 	}
 }

@@ -71,10 +71,10 @@ func (m *Machine) Recall(question uint64, ask func() []byte) []byte {
 	if !m.Skips() {
 		a.result = ask()
 		b.answers = a.append(b.answers)
-	} else if stored := b.stored.next(a.index); stored.index == a.index && stored.question == a.question {
+	} else if stored, found := b.stored.take(a.index); found && stored.question == a.question {
 		a.result = bytes.Clone(stored.result) // a session may keep it for long
 	} else {
-		m.fail(fmt.Errorf("it has applied the log through %d, but has no receipt for this entry; %s", b.ended, mismatchRemedy))
+		m.mismatch()
 	}
 	m.sinceBytes += int64(len(a.result)) // so that the receipts have a bound
 	return a.result
@@ -82,6 +82,20 @@ func (m *Machine) Recall(question uint64, ask func() []byte) []byte {
 
 func (m *Machine) applyDurably(e coterie.Entry) []byte {
 	return m.Recall(xxhash.Sum64(e.Command)^uint64(e.Time.UnixNano()), func() []byte { return m.app.Apply(e) })
+}
+
+// endEntry follows each entry. An error is final.
+func (m *Machine) endEntry() error {
+	if m.Skips() {
+		if _, unused := m.batches.stored.take(m.Index + 1); unused {
+			m.mismatch()
+		}
+	}
+	return m.batches.failure
+}
+
+func (m *Machine) mismatch() {
+	m.fail(fmt.Errorf("it has applied a log through %d, but its receipts do not match this entry; %s", m.batches.ended, mismatchRemedy))
 }
 
 // fail keeps the first error of the application.

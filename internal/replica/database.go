@@ -28,6 +28,9 @@ const (
 	stubPrefix = "stub-"
 	stubFormat = 0x80 // above the format of each snapshot, so that an earlier release refuses a stub
 
+	// transferSpacings is how many times Spacing.Bytes the log may grow behind a whole snapshot that travels.
+	transferSpacings = 4
+
 	// A label with this prefix names the id in the receipts of the application.
 	databasePrefix = "database-"
 )
@@ -41,7 +44,7 @@ func IsStub(name string) bool { return strings.HasPrefix(name, stubPrefix) }
 func (a *Applier) readDatabase(names []string) (others []string, err error) {
 	m, pkg := a.cfg.Machine, a.cfg.Folder.Package
 	if m.EndBatch != nil && (a.cfg.Header == nil || m.Byzantine) {
-		return nil, fmt.Errorf("%s: a state machine with the method EndBatch needs package raft or paxos: %w", pkg, errors.ErrUnsupported)
+		return nil, fmt.Errorf("%s: a state machine with the method EndBatch needs a protocol with one log and crash faults, such as raft: %w", pkg, errors.ErrUnsupported)
 	}
 	var named uint64
 	others = slices.DeleteFunc(slices.Clone(names), func(name string) bool {

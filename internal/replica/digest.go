@@ -65,7 +65,9 @@ func (a *Applier) beginDigest(index uint64) {
 	c := &comparison{index: index, tell: a.onDigest, done: make(chan struct{})}
 	a.comparison, a.onDigest = c, nil
 	write, err := a.cfg.Machine.Freeze()
+	release := a.cfg.Machine.Releaser()
 	a.runner.background(func() {
+		defer release()
 		sum := sha256.New()
 		if err == nil {
 			err = write(writerFunc(func(p []byte) (int, error) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/durabletest"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testsize"
@@ -412,6 +413,18 @@ func TestDatabaseAndFolderBelongTogether(t *testing.T) {
 
 // An older copy of the folder makes a single node write another log than the database has applied.
 func TestDatabaseOfAnotherHistoryStopsTheReplica(t *testing.T) {
+	testAnotherHistory(t, func(g *group, a *member) error {
+		_, err := a.Propose(g.Context(), []byte("new"))
+		return err
+	})
+	testAnotherHistory(t, func(g *group, a *member) error { // an entry that the state machine does not see
+		_, err := a.driven().OpenSession(g.Context())
+		return err
+	})
+}
+
+func testAnotherHistory(t *testing.T, next func(g *group, a *member) error) {
+	t.Helper()
 	onEach(t, withDatabases, "a", func(g *group) {
 		c := newCounter()
 		a := g.start("a", c)
@@ -425,8 +438,10 @@ func TestDatabaseOfAnotherHistoryStopsTheReplica(t *testing.T) {
 
 		a.journal = older
 		g.start("a", afterCrash(c, allWrites))
-		_, err := patiently(a.Propose, "new")
-		require.ErrorContains(g, err, "has no receipt for this entry")
+		time.Sleep(5 * time.Second)
+		_, err := a.Read(g.Context(), []byte("w"))
+		require.ErrorContains(g, err, "belong together")
+		require.ErrorContains(g, errors.Join(next(g, a), next(g, a)), "do not match this entry")
 	})
 }
 
@@ -515,6 +530,42 @@ func TestEachViewOfADurableMachineIsReleased(t *testing.T) {
 		}
 		require.Positive(g, snapshots)
 		require.Equal(g, snapshots, writes)
+	})
+}
+
+func TestComparisonOfDurableMachinesOverlapsWithStubs(t *testing.T) {
+	onEach(t, "raft", "a", func(g *group) {
+		g.snapshotBytes = 1
+		a := g.start("a", newCounter())
+		g.count(a, "w", 1)
+		for range 20 {
+			require.NoError(g, a.node.(*raft.Node).CompareStates(g.Context()))
+		}
+	})
+}
+
+// A former witness answers no heartbeat, so it looks absent.
+func TestFormerWitnessGetsAWholeSnapshot(t *testing.T) {
+	onEach(t, "raft", "abw", func(g *group) {
+		g.snapshotBytes, g.tail = 1000, -1
+		g.start("a", newCounter())
+		g.start("b", newCounter())
+		w := g.start("w", nil)
+		time.Sleep(10 * time.Second)
+		id, err := w.driven().WaitLeader(g.Context())
+		require.NoError(g, err)
+		leader := g.members[id]
+		g.count(leader, "w", 10)
+		require.NoError(g, leader.node.(*raft.Node).Remove(g.Context(), "w"))
+		g.crash("w")
+		g.start("w", newCounter())
+		require.NoError(g, leader.node.(*raft.Node).AddLearner(g.Context(), "w", ""))
+		time.Sleep(5 * time.Second)
+		for range 30 {
+			g.count(leader, "w", 1)
+			time.Sleep(2 * time.Second)
+		}
+		g.requireCount(w, "w", "40")
 	})
 }
 

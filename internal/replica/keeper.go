@@ -23,7 +23,8 @@ type keeper struct {
 
 	// These fields count only with stubs.
 	needed   bool   // a peer needs the state
-	offered  pause  // after a whole snapshot for a peer: a stub would replace it before the transfer has begun
+	offer    *offer // nil unless a whole snapshot waits for a peer, or travels
+	shrink   pause  // after a stub that only replaces a whole snapshot: the core may refuse it
 	released uint64 // the journal names a snapshot at this index or later
 }
 
@@ -34,6 +35,40 @@ type keptFile struct {
 	spared  bool // the core has superseded it, but no other snapshot had taken its place
 	damaged bool
 	missed  bool // the core has failed to read it since the last capture
+}
+
+// offer is the time in which no stub replaces a whole snapshot for a peer. The core would drop the snapshot before the transfer
+// has begun, or would drop the log behind it. The offer ends when no piece was read for longestSnapshotPause.
+type offer struct {
+	begun  bool // a piece was read
+	lately bool // a piece was read since the last timer
+}
+
+func (k *keeper) extend(o *offer) {
+	k.offer, o.lately = o, false
+	k.after(longestSnapshotPause, func() {
+		if k.offer == o {
+			if k.offer = nil; o.lately {
+				k.extend(o)
+			}
+		}
+	})
+}
+
+// pieceRead notes that a piece of a whole snapshot was read.
+func (k *keeper) pieceRead() {
+	if k.offer != nil {
+		*k.offer = offer{begun: true, lately: true}
+	}
+}
+
+// overdue notes that the log has grown too long to wait for the end of a transfer. It reports whether that has ended an offer.
+func (k *keeper) overdue() bool {
+	if k.offer == nil || !k.offer.begun {
+		return false
+	}
+	k.offer = nil
+	return true
 }
 
 // pause is a wait that doubles each time.
@@ -80,11 +115,7 @@ func (k *keeper) demand() { k.owed = k.owed || !k.writing }
 // A snapshot that the user has asked for waits for no pause.
 func (k *keeper) begins(index uint64, due, asked bool) bool {
 	newest := k.newest()
-	due = due || k.owed
-	if k.stubs { // a stub soon replaces a whole snapshot, which is large and delays a start
-		due = !k.offered.running && (due || len(k.files) > 0 && !IsStub(newest.name) && index > newest.index)
-	}
-	due = due || asked
+	due = asked || (due || k.owed || k.shrinks(index)) && k.offer == nil
 	if k.writing || !due && !newest.missed {
 		return false
 	}
@@ -108,6 +139,17 @@ func (k *keeper) begins(index uint64, due, asked bool) bool {
 	return true
 }
 
+// shrinks reports whether a stub should replace a whole snapshot now, to free the disk.
+func (k *keeper) shrinks(index uint64) bool {
+	newest := k.newest()
+	if !k.stubs || len(k.files) == 0 || IsStub(newest.name) || index <= newest.index || k.writing || k.offer != nil || k.shrink.running {
+		return false
+	}
+	k.shrink.length = 0
+	k.pause(&k.shrink)
+	return true
+}
+
 // writesStub reports whether the snapshot that begins is a stub. After a failure it is one if the log has grown: a whole
 // snapshot that does not fit the disk must not keep the log from being compacted.
 func (k *keeper) writesStub(grown bool) bool {
@@ -128,8 +170,8 @@ func (k *keeper) written(name string, index uint64, err error) (compact bool) {
 		return false
 	}
 	if k.needed && !IsStub(name) {
-		k.needed, k.offered.length = false, longestSnapshotPause
-		k.pause(&k.offered)
+		k.needed = false
+		k.extend(new(offer))
 	}
 	k.add(name, index)
 	return true
@@ -145,7 +187,7 @@ func (k *keeper) installed(name string, index uint64) {
 	k.files = slices.DeleteFunc(k.files, func(f keptFile) bool { return f.name == name })
 	k.removeSpared(len(k.files))
 	k.files = append(k.files, keptFile{name: name, index: index, named: true})
-	k.needed, k.released = false, index
+	k.needed, k.offer, k.released = false, nil, index
 }
 
 // supersede removes a file, unless the journal may have no other snapshot to name. Such a file is spared until a later

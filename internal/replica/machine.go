@@ -85,8 +85,8 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 		if err != nil {
 			return err
 		}
-		if m.batches.failure != nil {
-			return m.batches.failure
+		if err := m.endEntry(); err != nil {
+			return err
 		}
 		m.Index++
 		m.sinceEntries++
@@ -129,7 +129,12 @@ func (m *Machine) apply(e coterie.Entry) (result []byte) {
 }
 
 // Query asks the application.
-func (m *Machine) Query(query []byte) ([]byte, error) { return m.app.Query(query) }
+func (m *Machine) Query(query []byte) ([]byte, error) {
+	if !m.current() { // a read waits for all committed entries, so the log lacks some that the application has
+		return nil, fmt.Errorf("%s: the state machine is at entry %d, and the log at %d; %s", m.protocol, m.batches.ended, m.Index, mismatchRemedy)
+	}
+	return m.app.Query(query)
+}
 
 // Await notes a read that needs the state at an index.
 func (m *Machine) Await(id, index uint64) { m.reads = append(m.reads, read{id, index}) }

@@ -63,19 +63,20 @@ func readAnswer(r *wire.Reader) answer { return answer{r.Uvarint(), r.Uint32(), 
 // answers are the answers in the stored receipts, oldest first. Each element holds the rest of one receipt.
 type answers [][]byte
 
-// next removes and returns the oldest answer for an entry from the index on. Its index is 0 if there is none.
-func (list *answers) next(from uint64) answer {
-	for len(*list) > 0 {
-		r := wire.NewReader((*list)[0])
-		for r.Len() > 0 {
-			if a := readAnswer(&r); a.index >= from {
-				(*list)[0] = r.Rest()
-				return a
+// take removes and returns the next answer for the entry with an index, if there is one. It drops the answers for earlier entries.
+func (list *answers) take(index uint64) (answer, bool) {
+	for ; len(*list) > 0; *list = (*list)[1:] {
+		for r := wire.NewReader((*list)[0]); r.Len() > 0; {
+			a := readAnswer(&r)
+			if a.index > index {
+				return answer{}, false
+			}
+			if (*list)[0] = (*list)[0][len((*list)[0])-r.Len():]; a.index == index {
+				return a, true
 			}
 		}
-		*list = (*list)[1:]
 	}
-	return answer{}
+	return answer{}, false
 }
 
 // readReceipts returns the newest receipt, and the answers of all receipts.

@@ -44,8 +44,9 @@ func FuzzReceipt(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for a := stored.next(1); a.index != 0; a = stored.next(1) {
-			require.LessOrEqual(t, a.index, newest.index)
+		for found := true; found; {
+			_, found = stored.take(newest.index)
 		}
+		require.Empty(t, stored)
 	})
 }

@@ -90,6 +90,9 @@ func (a *Applier) ReadPiece(name string, offset int64, limit int, answer func(da
 		}
 		answer(data, err)
 		if err == nil {
+			if a.keeper.stubs { // it never changes
+				a.Put(a.keeper.pieceRead)
+			}
 			return
 		}
 		a.Put(func() { // after the answer: the Core accepts the replacement because of the error
@@ -136,6 +139,10 @@ func (a *Applier) Snapshot(ctx context.Context) error {
 // capture starts a snapshot if one is due, or if the user waits on done.
 func (a *Applier) capture(done chan<- error) {
 	m, k, asked := a.cfg.Machine, &a.keeper, done != nil
+	if m.Spacing.Bytes > 0 && m.sinceBytes/transferSpacings > m.Spacing.Bytes && k.overdue() {
+		a.cfg.Log.Warn("the log outgrows the transfer of a snapshot; if this repeats, write less, or raise SnapshotBytes and MaxLogBytes",
+			"node", a.cfg.Node)
+	}
 	if a.cfg.Compact == nil || !m.current() || !k.begins(m.Index, !a.Hold && m.SnapshotDue(), asked) {
 		switch {
 		case asked && !m.current():
@@ -188,6 +195,8 @@ func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 	capture, prefix := a.cfg.Capture, ""
 	if stub {
 		capture, prefix = a.captureStub, stubPrefix
+	} else if a.keeper.stubs {
+		a.cfg.Log.Info("a peer needs a whole snapshot", "node", a.cfg.Node, "index", a.cfg.Machine.Index)
 	}
 	a.lock()
 	write, err := capture()

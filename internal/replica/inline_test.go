@@ -1,0 +1,48 @@
+package replica_test
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/vsr"
+	"github.com/coterie-go/coterie/internal/durabletest"
+	"github.com/coterie-go/coterie/transport/sim"
+)
+
+// The cluster is idle when the late replica returns, so the whole snapshot has the index of the stub that it replaces.
+func TestDurableMachineCatchesUpInASimulation(t *testing.T) {
+	const commands = 20
+	ids, counters := []coterie.NodeID{"a", "b", "c"}, map[coterie.NodeID]*durabletest.Counter{}
+	w, err := sim.New(sim.Config{Seed: 1})
+	require.NoError(t, err)
+	for _, id := range ids {
+		counters[id] = newCounter()
+		w.Add(id, sim.Node{New: func(uint64) (coterie.Core, sim.App) {
+			core, err := vsr.NewCore(vsr.Config{ID: id, Members: ids, Seed: w.Rand().Uint64() | 1})
+			require.NoError(t, err)
+			counters[id] = afterCrash(counters[id], 0)
+			return core, consensus.NewInline(consensus.InlineConfig{
+				ID: id, World: w, Config: consensus.Config{StateMachine: counters[id], Clock: w.Clock(id).Now, SnapshotEntries: 1},
+			})
+		}})
+	}
+	require.NoError(t, w.Run(10*time.Second))
+	w.Crash("c")
+	require.NoError(t, w.Run(10*time.Second))
+	leader := w.App(w.App("a").(*consensus.Inline).Status().Leader).(*consensus.Inline)
+	for range commands {
+		leader.Propose(consensus.Tag{}, []byte("w"), func(o consensus.Outcome) { require.NoError(t, o.Err) })
+		require.NoError(t, w.Run(time.Second))
+	}
+	w.Restart("c")
+	require.NoError(t, w.Run(time.Minute))
+	count, err := counters["c"].Query([]byte("w"))
+	require.NoError(t, err)
+	require.Equal(t, strconv.Itoa(commands), string(count))
+	require.EqualValues(t, 1, counters["c"].Restores.Load())
+}

@@ -1,0 +1,60 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// offering returns a keeper that has written a whole snapshot for a peer, and the function that fires its timers.
+func offering(t *testing.T) (k *keeper, wait func()) {
+	t.Helper()
+	var timers []func()
+	k = &keeper{stubs: true, remove: func(string) {}, after: func(_ time.Duration, f func()) { timers = append(timers, f) }}
+	k.installed(stubPrefix+"1", 1)
+	require.False(t, k.unreadable(stubPrefix+"1"), "a stub is no damage")
+	require.True(t, k.begins(1, false, false))
+	require.False(t, k.writesStub(true))
+	require.True(t, k.written("whole", 1, nil))
+	return k, func() {
+		due := timers
+		timers = nil
+		for _, f := range due {
+			f()
+		}
+	}
+}
+
+func TestNoStubReplacesASnapshotThatTravels(t *testing.T) {
+	k, wait := offering(t)
+	for range 5 {
+		k.demand()
+		require.False(t, k.begins(2, true, false))
+		k.pieceRead()
+		wait()
+	}
+	wait()
+	require.True(t, k.begins(2, false, false))
+	require.True(t, k.writesStub(false))
+}
+
+func TestLongLogEndsTheWaitOnceTheTransferHasBegun(t *testing.T) {
+	k, _ := offering(t)
+	require.False(t, k.overdue())
+	require.False(t, k.begins(2, true, false))
+	k.pieceRead()
+	require.True(t, k.overdue())
+	require.True(t, k.begins(2, true, false))
+}
+
+func TestRefusedStubIsRepeatedOnlyAfterAPause(t *testing.T) {
+	k, wait := offering(t)
+	wait()
+	require.True(t, k.begins(2, false, false))
+	require.True(t, k.written(stubPrefix+"2", 2, nil))
+	k.supersede(stubPrefix + "2")
+	require.False(t, k.begins(2, false, false))
+	wait()
+	require.True(t, k.begins(2, false, false))
+}
