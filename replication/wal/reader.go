@@ -95,6 +95,25 @@ func (r *reader) next() (record, error) {
 	return rec, nil
 }
 
+// more takes the data records of a stream that follow directly, and returns them with their heads. It stops before any
+// other record, before a damaged record and at the end of the chunk, and leaves these cases to next.
+func (r *reader) more(stream uint32) (run []byte, count uint64) {
+	le := binary.LittleEndian
+	run = r.chunk[r.off-r.at:]
+	rest, chain := run, r.chain
+	for len(rest) >= headSize && le.Uint32(rest[8:]) == kindData|stream<<8 {
+		size, crc := headSize+int64(le.Uint32(rest[4:])), le.Uint32(rest)
+		if size > int64(len(rest)) || crc32.Update(chain, castagnoli, rest[4:size]) != crc {
+			break
+		}
+		rest, chain = rest[size:], crc
+		count++
+	}
+	run = run[:len(run)-len(rest)]
+	r.off, r.chain = r.off+int64(len(run)), chain
+	return run, count
+}
+
 // tail judges the last few bytes of a segment, too few for a record.
 func (r *reader) tail() (record, error) {
 	rest, err := r.need(int(r.end - r.off))

@@ -308,9 +308,10 @@ func (s *scanner) take(rec record) error {
 	at, end := place{st.next, rec.offset, rec.chain, rec.stream}, rec.offset+size
 	switch rec.kind {
 	case kindData:
-		s.log.recovered.Records++
-		st.wrote(s.seg, at, st.next, size, end)
-		st.next++
+		run, more := s.r.more(rec.stream)
+		s.log.recovered.Records += 1 + more
+		st.wrote(s.seg, at, st.next+more, size+int64(len(run)), s.r.off)
+		st.next += 1 + more
 	case kindKeep:
 		low, err := decodeKeep(rec.body)
 		if err != nil || low > st.next {

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -116,7 +117,26 @@ func (p *replayer) segment(r *reader, part part) error {
 		if err := p.take(rec); err != nil {
 			return err
 		}
+		if rec.kind == kindData && rec.stream == p.id && p.data == p.next {
+			if err := p.giveMore(r, part.last); err != nil {
+				return err
+			}
+		}
 	}
+	return nil
+}
+
+// giveMore hands f the stream's records that directly follow the record that f had last, up to a sequence number.
+func (p *replayer) giveMore(r *reader, last uint64) error {
+	run, _ := r.more(p.id)
+	for ; len(run) > 0 && p.next <= last; p.next++ {
+		size := headSize + int(binary.LittleEndian.Uint32(run[4:]))
+		if err := p.f(run[headSize:size:size]); err != nil {
+			return err
+		}
+		run = run[size:]
+	}
+	p.read, p.data = p.next, p.next
 	return nil
 }
 
