@@ -80,6 +80,7 @@ func (l *Log) commit(number uint64) error {
 			return l.err
 		}
 		if l.busy {
+			l.alone = 0
 			l.turn[number&1].Wait()
 			continue
 		}
@@ -88,10 +89,15 @@ func (l *Log) commit(number uint64) error {
 	return nil
 }
 
+// yieldEvery is the number of batches after which a lone appender looks for others again. A yield wakes a thread, which
+// costs several percent of a fast sync.
+const yieldEvery = 16
+
 // lead writes the pending batch, mu held on call and return.
 func (l *Log) lead() {
 	l.busy = true
-	if !l.cfg.NoSync {
+	l.alone++
+	if !l.cfg.NoSync && l.alone%yieldEvery == 1 {
 		// Goroutines that are ready to run share this sync. While the sync blocks a thread, the runtime may leave its
 		// processor idle for a while, and the next batch would be as small.
 		l.mu.Unlock()
@@ -181,7 +187,25 @@ func (l *Log) write(b *batch) error {
 	if l.cfg.NoSync {
 		return nil
 	}
+	if err := l.head.zeroAhead(len(b.out)); err != nil {
+		return err
+	}
 	return l.syncHead()
+}
+
+// zeros is a piece of a segment without records. It never changes.
+var zeros [64 << 10]byte
+
+// zeroAhead writes zeros over the zeros behind a small batch. The first write to a reserved block changes the file's
+// metadata, which the sync must write too. This way one sync pays for the blocks of many batches. A large batch shares
+// that cost among its own blocks, and would only be written twice.
+func (h *head) zeroAhead(batchBytes int) error {
+	if h.off <= h.zeroed || batchBytes > len(zeros)/4 {
+		return nil
+	}
+	h.zeroed = min(h.off+int64(len(zeros)), h.seg.size)
+	_, err := h.f.WriteAt(zeros[:h.zeroed-h.off], h.off)
+	return err
 }
 
 // put writes a batch into the head. It starts with a mark if all before it is durable.

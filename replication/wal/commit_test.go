@@ -3,7 +3,9 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -222,4 +224,54 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 		require.Zero(t, testing.AllocsPerRun(200, func() { _ = s.Append(record) }))
 		require.NoError(t, l.Close())
 	}
+}
+
+// Small batches find their blocks written before. Large batches, and a log without syncs, write each byte once.
+func TestZerosAreWrittenAheadOfSmallBatches(t *testing.T) {
+	for _, c := range []struct {
+		recordBytes int
+		noSync      bool
+		pieces      int
+	}{{1000, false, 4}, {1000, true, 0}, {20_000, false, 0}} {
+		mem := vfs.NewMem()
+		cfg := Config{Dir: "d", NoSync: c.noSync, fs: mem}
+		l := mustOpen(t, cfg)
+		pieces := 0
+		mem.Hook = func(op vfs.Op) *vfs.Fault {
+			pieces += btoi(op.Kind == "write" && op.Size == len(zeros))
+			return nil
+		}
+		want := slices.Repeat([]string{strings.Repeat("x", c.recordBytes)}, 200_000/c.recordBytes)
+		for _, record := range want {
+			require.NoError(t, l.Append([]byte(record)))
+		}
+		require.Equal(t, c.pieces, pieces, "%+v", c)
+		require.NoError(t, l.Close())
+		l = mustOpen(t, cfg)
+		require.Equal(t, want, replay(t, l))
+		require.NoError(t, l.Close())
+	}
+}
+
+// On one processor, with a sync that never blocks, only the leader's yield lets other appenders join a batch.
+func TestAppendersShareSyncsAfterALoneAppender(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	l := mustOpen(t, Config{Dir: "d", fs: vfs.NewMem()})
+	const lone, appenders, each = yieldEvery + 2, 32, 8
+	for range lone {
+		require.NoError(t, l.Append(nil))
+	}
+	var wg sync.WaitGroup
+	errs := make([]error, appenders)
+	for i := range appenders {
+		wg.Go(func() {
+			for range each {
+				errs[i] = errors.Join(errs[i], l.Append(nil))
+			}
+		})
+	}
+	wg.Wait()
+	require.NoError(t, errors.Join(errs...))
+	require.Less(t, l.Metrics().Batches-lone, uint64(appenders*each/2))
+	require.NoError(t, l.Close())
 }

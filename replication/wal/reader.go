@@ -168,8 +168,7 @@ func readFull(f vfs.File, b []byte, off int64) error {
 // offset mark, 0 for none. A mark says that all before it was durable when it was written.
 func remains(f vfs.File, salt uint64, from, end int64) (written, mark int64, err error) {
 	needle := binary.LittleEndian.AppendUint64(nil, salt)
-	size := min(windowSize, end-from)
-	buf, zeros := make([]byte, size), make([]byte, size)
+	buf := make([]byte, min(int64(len(zeros)), end-from))
 	written = from
 	for from < end {
 		b := buf[:min(int64(len(buf)), end-from)]

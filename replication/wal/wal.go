@@ -87,6 +87,7 @@ type Log struct {
 	err       error        // what poisoned the log
 	closed    bool
 	busy      bool   // a leader writes
+	alone     uint64 // batches begun since an append last waited for a leader
 	reading   int    // Replays in progress: no segment may go
 	removing  bool   // a goroutine removes segments
 	pending   *batch // gathers what comes while the leader writes
@@ -117,6 +118,7 @@ type head struct {
 	seg     *segment
 	f       vfs.File
 	off     int64  // next byte to write
+	zeroed  int64  // zeroAhead has written up to this offset
 	chain   uint32 // crc of the last record
 	durable bool   // all before off is synced
 	marked  bool   // the last record is a mark

@@ -201,3 +201,48 @@ func TestLargeRecordIsLetGo(t *testing.T) {
 	require.Less(t, after.HeapAlloc, before.HeapAlloc+4<<20)
 	require.NoError(t, l.Close())
 }
+
+// One append makes a run of records that is longer than a chunk. Replay starts, stops and finds damage inside the run.
+func TestRunOfRecords(t *testing.T) {
+	const count, recordBytes = 6000, 50
+	mem := vfs.NewMem()
+	cfg := Config{Dir: "d", fs: mem}
+	l := mustOpen(t, cfg)
+	var records [][]byte
+	var want []string
+	for i := range count {
+		want = append(want, fmt.Sprintf("%0*d", recordBytes, i))
+		records = append(records, []byte(want[i]))
+	}
+	require.NoError(t, l.Append(records...))
+	end := l.head.off
+	require.NoError(t, l.Close())
+	l = mustOpen(t, cfg)
+	require.Equal(t, uint64(count), l.Recovery().Records)
+	require.Equal(t, int64(count*(headSize+recordBytes)), l.Metrics().LiveSize)
+	require.Equal(t, want, replay(t, l))
+	require.NoError(t, l.Keep(count-100))
+	require.Equal(t, want[100:], replay(t, l))
+
+	given := 0
+	require.Equal(t, io.ErrShortWrite, l.Replay(func([]byte) error {
+		if given++; given == 500 {
+			return io.ErrShortWrite
+		}
+		return nil
+	}))
+	require.Equal(t, 500, given)
+
+	const behind = 1000 // the damaged record and the records behind it
+	damaged := end - behind*(headSize+recordBytes)
+	mem.Edit(l.segments[0].path, func(b []byte) []byte { b[damaged+headSize] ^= 1; return b })
+	given = 0
+	var bad *CorruptionError
+	require.ErrorAs(t, l.Replay(func([]byte) error { given++; return nil }), &bad)
+	require.Equal(t, damaged, bad.Offset)
+	require.Equal(t, count-100-behind, given)
+	require.NoError(t, l.Close())
+	_, err := Open(cfg)
+	require.ErrorAs(t, err, &bad)
+	require.Equal(t, damaged, bad.Offset)
+}
