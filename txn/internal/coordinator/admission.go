@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -17,69 +18,87 @@ type Admission struct {
 	limit   int           // Config.MaxOpen
 	timeout time.Duration // Config.PrepareTimeout
 
-	mu    sync.Mutex // guards the fields below
-	open  Load
-	waits map[coterie.NodeID]wait // of the participants that have not answered
+	mu    sync.Mutex                      // guards the fields below
+	nodes map[coterie.NodeID]*participant // the participants with a call or a missing answer
 }
 
 // NewAdmission takes Config.MaxOpen and Config.PrepareTimeout.
 func NewAdmission(limit int, timeout time.Duration) *Admission {
-	return &Admission{limit: limit, timeout: timeout, waits: map[coterie.NodeID]wait{}}
+	return &Admission{limit: limit, timeout: timeout, nodes: map[coterie.NodeID]*participant{}}
 }
 
-// wait is the time for which a participant has not answered.
-type wait struct {
-	since  time.Time
+// participant is the use that the calls make of one node.
+type participant struct {
+	calls  int
+	since  time.Time // the begin of the wait for its answer; zero if it has answered
 	needed time.Time // the last begin or end of a call with the participant
 	vote   bool      // a vote is missing; a node can name its incarnation while its resource hangs
 }
 
+// node returns the entry of a participant, and makes it if necessary.
+func (a *Admission) node(n coterie.NodeID) *participant {
+	p := a.nodes[n]
+	if p == nil {
+		p = new(participant)
+		a.nodes[n] = p
+	}
+	return p
+}
+
+// endWait ends the wait for a participant's answer.
+func (a *Admission) endWait(n coterie.NodeID, p *participant) {
+	p.since, p.vote = time.Time{}, false
+	if p.calls == 0 {
+		delete(a.nodes, n)
+	}
+}
+
 // Enter counts a call, or returns coterie.ErrOverloaded.
 func (a *Admission) Enter(participants []coterie.NodeID) error {
+	now := time.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var silent []coterie.NodeID
+	var silent, full error
+	share := max(1, a.limit/silentShare)
 	for _, n := range participants {
-		if w, ok := a.waits[n]; ok && time.Since(w.needed) > 2*a.timeout {
-			delete(a.waits, n) // an aborted transaction needs no vote, so a pause proves nothing
-		} else if ok && time.Since(w.since) >= a.timeout {
-			silent = append(silent, n)
+		p := a.nodes[n]
+		if p == nil {
+			continue
+		}
+		switch {
+		case p.since.IsZero():
+		case now.Sub(p.needed) > 2*a.timeout:
+			a.endWait(n, p) // an aborted transaction needs no vote, so a pause proves nothing
+		case silent == nil && p.calls >= share && now.Sub(p.since) >= a.timeout:
+			silent = fmt.Errorf("participant %q has not answered for %v, so its limit is %d instead of Config.MaxOpen: %w",
+				n, now.Sub(p.since).Round(time.Millisecond), share, coterie.ErrOverloaded)
+		}
+		p.needed = now
+		if full == nil && p.calls >= a.limit {
+			full = overloaded(n, p.calls)
 		}
 	}
-	a.need(participants)
-	limit := max(1, a.limit/silentShare)
-	for _, n := range silent {
-		if a.open.Check([]coterie.NodeID{n}, limit) != nil {
-			return fmt.Errorf("participant %q has not answered for %v, so its limit is %d instead of Config.MaxOpen: %w",
-				n, time.Since(a.waits[n].since).Round(time.Millisecond), limit, coterie.ErrOverloaded)
-		}
+	if err := cmp.Or(silent, full); err != nil {
+		return err
 	}
-	err := a.open.Check(participants, a.limit)
-	if err == nil {
-		a.open.Add(participants...)
+	for _, n := range participants {
+		a.node(n).calls++
 	}
-	return err
+	return nil
 }
 
 // Leave ends a call that has entered.
 func (a *Admission) Leave(participants []coterie.NodeID) {
+	now := time.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.open.Remove(participants...)
-	a.need(participants)
 	for _, n := range participants {
+		p := a.nodes[n]
+		p.calls--
+		p.needed = now
 		// After an early abort no vote is due. So a wait that has ended in time with the last call proves nothing.
-		if w := a.waits[n]; w.vote && time.Since(w.since) < a.timeout && a.open.Check([]coterie.NodeID{n}, 1) == nil {
-			delete(a.waits, n)
-		}
-	}
-}
-
-func (a *Admission) need(participants []coterie.NodeID) {
-	for _, n := range participants {
-		if w, ok := a.waits[n]; ok {
-			w.needed = time.Now()
-			a.waits[n] = w
+		if p.calls == 0 && (p.since.IsZero() || p.vote && now.Sub(p.since) < a.timeout) {
+			a.endWait(n, p)
 		}
 	}
 }
@@ -89,13 +108,12 @@ func (a *Admission) Await(vote bool, participants ...coterie.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, n := range participants {
-		w, ok := a.waits[n]
-		if !ok {
-			now := time.Now()
-			w = wait{since: now, needed: now}
+		p := a.node(n)
+		if p.since.IsZero() {
+			p.since = time.Now()
+			p.needed = p.since
 		}
-		w.vote = w.vote || vote
-		a.waits[n] = w
+		p.vote = p.vote || vote
 	}
 }
 
@@ -103,7 +121,7 @@ func (a *Admission) Await(vote bool, participants ...coterie.NodeID) {
 func (a *Admission) Heard(vote bool, n coterie.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if vote || !a.waits[n].vote {
-		delete(a.waits, n)
+	if p := a.nodes[n]; p != nil && (vote || !p.vote) {
+		a.endWait(n, p)
 	}
 }

@@ -17,10 +17,14 @@ type Load struct {
 func (l *Load) Check(participants []coterie.NodeID, limit int) error {
 	for _, n := range participants {
 		if l.open[n] >= limit {
-			return fmt.Errorf("%d open transactions of participant %q reach Config.MaxOpen: %w", l.open[n], n, coterie.ErrOverloaded)
+			return overloaded(n, l.open[n])
 		}
 	}
 	return nil
+}
+
+func overloaded(n coterie.NodeID, open int) error {
+	return fmt.Errorf("%d open transactions of participant %q reach Config.MaxOpen: %w", open, n, coterie.ErrOverloaded)
 }
 
 // Add counts one transaction for each participant.
