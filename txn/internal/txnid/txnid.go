@@ -3,7 +3,6 @@ package txnid
 
 import (
 	"strconv"
-	"strings"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/txn"
@@ -18,20 +17,26 @@ func Make(node coterie.NodeID, epoch, seq uint64) txn.ID {
 
 // Parse returns the arguments of Make. It reports false for an ID that Make cannot return.
 func Parse(id txn.ID) (node coterie.NodeID, epoch, seq uint64, ok bool) {
-	s := string(id)
-	j := strings.LastIndexByte(s, '/')
-	i := strings.LastIndexByte(s[:max(j, 0)], '/')
-	if i < 1 {
+	rest, seq, ok := cutNumber(string(id))
+	if ok {
+		rest, epoch, ok = cutNumber(rest)
+	}
+	if !ok || rest == "" {
 		return "", 0, 0, false
 	}
-	if epoch, ok = number(s[i+1 : j]); ok {
-		seq, ok = number(s[j+1:])
-	}
-	return coterie.NodeID(s[:i]), epoch, seq, ok
+	return coterie.NodeID(rest), epoch, seq, true
 }
 
-// number refuses leading zeros, so that an ID has one spelling.
-func number(s string) (uint64, bool) {
-	n, err := strconv.ParseUint(s, 10, 64)
-	return n, err == nil && (s[0] != '0' || len(s) == 1)
+// cutNumber cuts a slash and a number from the end of s. It refuses leading zeros, so that an ID has one spelling.
+func cutNumber(s string) (rest string, n uint64, ok bool) {
+	const largest = "18446744073709551615"
+	i := len(s) - 1
+	for unit := uint64(1); i >= 0 && s[i]-'0' <= 9; i, unit = i-1, 10*unit {
+		n += unit * uint64(s[i]-'0')
+	}
+	digits := s[i+1:]
+	if i < 0 || s[i] != '/' || digits == "" || digits[0] == '0' && len(digits) > 1 {
+		return "", 0, false
+	}
+	return s[:i], n, len(digits) < len(largest) || len(digits) == len(largest) && digits <= largest
 }
