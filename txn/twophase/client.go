@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync"
@@ -59,8 +60,9 @@ type Coordinator struct {
 	open    *coordinator.Admission
 	low     atomic.Uint64 // no transaction of this start before it asks for votes any more
 
-	mu   sync.Mutex // guards the fields below
-	next uint64     // number of the next transaction
+	mu      sync.Mutex // guards the fields below
+	next    uint64     // number of the next transaction
+	ballots []ballot   // the call that added the first one sends them all
 
 	committed, aborted, unknown atomic.Uint64
 }
@@ -92,11 +94,11 @@ func (c *Coordinator) RunTimed(
 		return clock.Timestamp{}, err
 	}
 	defer c.open.Leave(participants)
-	var incarnations []uint64
+	members := membersOf(participants)
+	crowded := c.calls.Len() > 0
 	if work != nil {
-		incarnations = c.greeter.ask(ctx, participants)
+		c.greeter.ask(ctx, members, crowded)
 	}
-	members := membersOf(participants, incarnations)
 	id, done, err := c.begin(slices.Clone(members))
 	if err != nil {
 		return clock.Timestamp{}, err
@@ -111,7 +113,7 @@ func (c *Coordinator) RunTimed(
 		}
 	}
 	c.open.Await(true, participants...)
-	c.prepare(id, members)
+	c.prepare(id, members, crowded)
 	var gaveUp error
 	d, err := coordinator.Await(ctx, c.host.Done(), done, c.cfg.PrepareTimeout, func(reason string) { gaveUp = ctx.Err(); abort(reason) })
 	switch {
@@ -124,20 +126,55 @@ func (c *Coordinator) RunTimed(
 	return d.Time, nil
 }
 
-// prepare asks the members for their votes, at once: a round of the host may be a sync long. The core hears of the question
-// before any answer comes.
-func (c *Coordinator) prepare(id txn.ID, members []member) {
-	q := newQuestion(id, position{c.epoch, c.low.Load()}, members)
-	err := c.host.Post(func(now time.Time, core *Core) { c.low.Store(core.asked(now, id, q)) })
+// ballot is a transaction whose members must be asked for their votes.
+type ballot struct {
+	id      txn.ID
+	members []member
+	ask     question
+}
+
+// prepare asks the members for their votes, and not through the host: its round may be a sync long. If other calls are in
+// progress, prepare first yields, and then asks for all calls that came meanwhile. A participant then takes these
+// questions in one round, with one sync.
+func (c *Coordinator) prepare(id txn.ID, members []member, crowded bool) {
+	b := ballot{id, members, newQuestion(id, position{c.epoch, c.low.Load()}, members)}
+	c.mu.Lock()
+	c.ballots = append(c.ballots, b)
+	if len(c.ballots) > 1 {
+		c.mu.Unlock()
+		return
+	}
+	if crowded {
+		c.mu.Unlock()
+		runtime.Gosched()
+		c.mu.Lock()
+	}
+	ballots := c.ballots
+	c.ballots = nil
+	c.mu.Unlock()
+	// The core hears of the questions before any answer comes.
+	err := c.host.Post(func(now time.Time, core *Core) {
+		for _, b := range ballots {
+			core.asked(now, b.id, b.ask)
+		}
+		c.low.Store(core.oldest())
+	})
 	if err != nil {
 		return // Await sees the host's end
 	}
-	for i := range members {
-		m := &members[i]
+	for _, b := range ballots {
+		c.send(&b)
+	}
+}
+
+// send gives a question to the members on other nodes.
+func (c *Coordinator) send(b *ballot) {
+	for i := range b.members {
+		m := &b.members[i]
 		if m.node == c.cfg.ID {
 			continue
 		}
-		payload := q.to(m)
+		payload := b.ask.to(m)
 		if slices.Contains(c.cfg.Peers.list(), m.node) || c.greeter.hasGate(m.node) {
 			payload = c.host.Wrap(payload)
 		}
@@ -188,9 +225,9 @@ func (c *Coordinator) admit(ctx context.Context, participants []coterie.NodeID) 
 func (c *Coordinator) Settle(ctx context.Context) error {
 	var open []txn.ID
 	err := c.host.Do(ctx, func(_ time.Time, core *Core) {
-		for id, t := range core.coord {
+		for t := range core.coord.Values() {
 			if t.phase == Committing {
-				open = append(open, id)
+				open = append(open, t.id)
 			}
 		}
 	})
@@ -201,7 +238,7 @@ func (c *Coordinator) Settle(ctx context.Context) error {
 		err = c.host.Do(ctx, func(_ time.Time, core *Core) {
 			left := open[:0]
 			for _, id := range open {
-				if core.coord[id] != nil {
+				if core.coord.Get(id) != nil {
 					left = append(left, id)
 				}
 			}
@@ -374,62 +411,69 @@ func (g *greeter) question(to coterie.NodeID, number uint64) {
 	_ = g.Send(to, about(kindInquire, to, number, 0))
 }
 
-// ask returns the present incarnation of each participant. For a participant that does not answer in time it is the last known one.
-func (g *greeter) ask(ctx context.Context, participants []coterie.NodeID) []uint64 {
-	wants := make([]uint64, len(participants))
-	for i, n := range participants {
-		if n == g.LocalID() {
-			continue
+// ask sets the work of each member to its present incarnation. For a member that does not answer in time it is the last
+// known one. If other calls are in progress, ask yields before it sends, so that calls that are ready to run share the
+// questions.
+func (g *greeter) ask(ctx context.Context, members []member, crowded bool) {
+	// Until the answers are there, member.work is the number of the question that the member must answer.
+	self := g.LocalID()
+	g.mu.Lock()
+	for i := range members {
+		if m := &members[i]; m.node != self {
+			m.work = g.want(m.node)
 		}
-		g.mu.Lock()
-		p := g.peers[n]
-		if p == nil {
-			p = &peer{incarnation: unknownIncarnation}
-			g.peers[n] = p
-		}
-		wants[i] = p.asked + 1 // an answer that is on its way may be older than a restart
-		p.wanted = wants[i]
-		g.open.Await(false, n)
-		idle := p.asked == p.answered
-		if idle {
-			p.asked++
-		}
+	}
+	if crowded {
 		g.mu.Unlock()
-		if idle {
-			g.question(n, wants[i])
+		runtime.Gosched()
+		g.mu.Lock()
+	}
+	defer g.mu.Unlock()
+	for _, m := range members {
+		if p := g.peers[m.node]; m.node != self && p.asked == p.answered && p.asked < m.work {
+			p.asked++
+			g.mu.Unlock()
+			g.question(m.node, m.work)
+			g.mu.Lock()
 		}
 	}
-	incarnations := make([]uint64, len(participants))
 	end := time.Now().Add(g.patience)
-	for i, n := range participants {
-		if n == g.LocalID() {
-			incarnations[i] = g.own.Load()
-			continue
+	for i := range members {
+		if m := &members[i]; m.node == self {
+			m.work = g.own.Load()
+		} else {
+			m.work = g.await(ctx, m.node, m.work, end)
 		}
-		incarnations[i] = g.await(ctx, n, wants[i], end)
 	}
-	return incarnations
 }
 
-// await waits for the answer to a question, and repeats the one in flight.
+// want returns the number of the next question to a node, and notes that a caller waits for it. An answer that is on
+// its way does not count, because it may be older than a restart. The caller holds mu.
+func (g *greeter) want(n coterie.NodeID) uint64 {
+	p := g.peers[n]
+	if p == nil {
+		p = &peer{incarnation: unknownIncarnation}
+		g.peers[n] = p
+	}
+	p.wanted = p.asked + 1
+	g.open.Await(false, n)
+	return p.wanted
+}
+
+// await waits for the answer to a question, and repeats the one in flight. The caller holds mu, which await releases
+// while it waits.
 func (g *greeter) await(ctx context.Context, n coterie.NodeID, number uint64, end time.Time) uint64 {
-	for {
-		g.mu.Lock()
-		p := g.peers[n]
-		incarnation, asked := p.incarnation, p.asked
-		if p.answered >= number {
-			g.mu.Unlock()
-			return incarnation
+	p := g.peers[n]
+	for p.answered < number {
+		left := time.Until(end)
+		if left <= 0 || ctx.Err() != nil {
+			break
 		}
 		if p.news == nil {
 			p.news = make(chan struct{})
 		}
-		news := p.news
+		news, asked := p.news, p.asked
 		g.mu.Unlock()
-		left := time.Until(end)
-		if left <= 0 || ctx.Err() != nil {
-			return incarnation
-		}
 		timer := time.NewTimer(min(left, g.resend))
 		select {
 		case <-news:
@@ -438,5 +482,7 @@ func (g *greeter) await(ctx context.Context, n coterie.NodeID, number uint64, en
 			g.question(n, asked)
 		}
 		timer.Stop()
+		g.mu.Lock()
 	}
+	return p.incarnation
 }

@@ -51,14 +51,11 @@ type member struct {
 	work uint64 // its incarnation when the work began; noIncarnation if that does not matter
 }
 
-// membersOf are nodes that have said nothing. Their work is done in their incarnations; nil if that does not matter.
-func membersOf(nodes []coterie.NodeID, incarnations []uint64) []member {
+// membersOf are nodes that have said nothing.
+func membersOf(nodes []coterie.NodeID) []member {
 	members := make([]member, len(nodes))
 	for i, n := range nodes {
 		members[i].node = n
-		if incarnations != nil {
-			members[i].work = incarnations[i]
-		}
 	}
 	return members
 }
@@ -115,7 +112,7 @@ func (c *Core) Begin(now time.Time, members []coterie.NodeID) (txn.ID, error) {
 	if err := c.load.Check(members, c.cfg.MaxOpen); err != nil {
 		return "", fmt.Errorf("twophase: %w", err)
 	}
-	return c.open(c.next, membersOf(members, nil)).id, nil
+	return c.open(c.next, membersOf(members)).id, nil
 }
 
 // open begins the transaction with a number, which must be the next number. The coordinator tells participants that all
@@ -126,7 +123,7 @@ func (c *Core) open(seq uint64, members []member) *coord {
 	}
 	t := &coord{id: makeID(c.cfg.ID, position{c.epoch, seq}), phase: Working, since: c.now, members: members}
 	c.next++
-	c.coord[t.id] = t
+	c.coord.Put(t.id, t)
 	for _, m := range members {
 		c.load.Add(m.node)
 	}
@@ -137,7 +134,7 @@ func (c *Core) open(seq uint64, members []member) *coord {
 // error is txn.ErrUnknown.
 func (c *Core) Prepare(now time.Time, id txn.ID) error {
 	c.now = now
-	t := c.coord[id]
+	t := c.coord.Get(id)
 	if t == nil {
 		return fmt.Errorf("twophase: prepare %s: %w", id, txn.ErrUnknown)
 	}
@@ -183,16 +180,14 @@ func (q *question) to(m *member) []byte {
 	return q.plain
 }
 
-// asked is Prepare for a caller that has sent the question to the other nodes itself. It returns the oldest transaction that
-// may still ask for votes.
-func (c *Core) asked(now time.Time, id txn.ID, q question) (low uint64) {
+// asked is Prepare for a caller that has sent the question to the other nodes itself.
+func (c *Core) asked(now time.Time, id txn.ID, q question) {
 	c.now = now
-	if t := c.coord[id]; t != nil && t.phase == Working {
+	if t := c.coord.Get(id); t != nil && t.phase == Working {
 		t.ask = q
 		c.awaitVotes(t)
 		c.sendPrepare(t, true)
 	}
-	return c.oldest()
 }
 
 // awaitVotes begins to wait for the votes on a question.
@@ -204,7 +199,7 @@ func (c *Core) awaitVotes(t *coord) {
 // oldest is the first transaction of this epoch that may still ask for votes.
 func (c *Core) oldest() uint64 {
 	for ; c.low < c.next; c.low++ {
-		if t := c.coord[makeID(c.cfg.ID, position{c.epoch, c.low})]; t != nil && t.phase <= Voting {
+		if t := c.coord.Get(makeID(c.cfg.ID, position{c.epoch, c.low})); t != nil && t.phase <= Voting {
 			break
 		}
 	}
@@ -240,7 +235,7 @@ func (c *Core) remind(t *coord) {
 // transaction.
 func (c *Core) Abort(now time.Time, id txn.ID, reason string) error {
 	c.now = now
-	t := c.coord[id]
+	t := c.coord.Get(id)
 	if t == nil || t.phase == Committing {
 		return fmt.Errorf("twophase: abort %s: %w", id, txn.ErrUnknown)
 	}
@@ -256,7 +251,7 @@ func (c *Core) onVote(from coterie.NodeID, m *message) error {
 	if c.voted != nil {
 		c.voted(from)
 	}
-	t := c.coord[m.id]
+	t := c.coord.Get(m.id)
 	if t == nil {
 		if m.vote == txn.Yes { // presumed abort: an unknown transaction was either aborted, or committed and finished
 			c.out.SendEarly(from, (&message{kind: kindAnswer, id: m.id, outcome: aborted}).encode())
@@ -344,7 +339,7 @@ func (c *Core) decideAbort(t *coord, by coterie.NodeID, reason string) {
 
 func (c *Core) dropCoord(t *coord) {
 	c.timers.Set(&t.timer, time.Time{})
-	delete(c.coord, t.id)
+	c.coord.Delete(t.id)
 	for _, m := range t.members {
 		if m.said != saidAck {
 			c.load.Remove(m.node)
@@ -357,7 +352,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	if err := c.checkMine(node, at); err != nil {
 		return err
 	}
-	t := c.coord[m.id]
+	t := c.coord.Get(m.id)
 	if t == nil {
 		return nil
 	}

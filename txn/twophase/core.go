@@ -1,8 +1,8 @@
 package twophase
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -10,8 +10,8 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/coordinator"
-	"github.com/coterie-go/coterie/txn/internal/recent"
 	"github.com/coterie-go/coterie/txn/internal/timer"
+	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
 
 // linger is how long a participant's note of a commit, and so its acknowledgement, waits for a forced write to ride on.
@@ -58,7 +58,7 @@ type Core struct {
 	cfg Config
 	out coterie.Outbox
 	// early takes PrepareAsked before the batch is saved, because the question rests on no record. nil lets the event wait.
-	early func(event any)
+	early func(id txn.ID)
 	voted func(from coterie.NodeID) // sees each vote, also a late vote; may be nil
 	now   time.Time
 
@@ -66,12 +66,16 @@ type Core struct {
 	started bool   // that checkpoint is durable
 	next    uint64 // number of the next transaction
 	low     uint64 // every transaction of this epoch before it has its votes or is over
-	coord   map[txn.ID]*coord
+	coord   txnid.Map[*coord]
 	load    coordinator.Load // the members of coord that have neither left nor acknowledged
-	part    map[txn.ID]*part
+	part    txnid.Map[*part]
 	lows    map[coterie.NodeID]position // newest low of each coordinator
 	left    map[coterie.NodeID]position // read-only votes on transactions before it may have been forgotten
-	recent  recent.Map[ending]
+	recent  txnid.Map[ending]           // of the newest finished parts
+	ended   []txn.ID                    // the IDs in recent, as a ring
+	eldest  int                         // the place of the oldest ID in ended
+
+	members []coterie.NodeID // of the last Prepare; parts with the same members share the list
 
 	timers  timer.Heap
 	lazy    []note    // records that need no sync of their own
@@ -87,21 +91,15 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	return &Core{
-		cfg:    cfg.withDefaults(),
-		coord:  map[txn.ID]*coord{},
-		part:   map[txn.ID]*part{},
-		lows:   map[coterie.NodeID]position{},
-		left:   map[coterie.NodeID]position{},
-		recent: recent.Map[ending]{Limit: maxRecent},
-	}, nil
+	return &Core{cfg: cfg.withDefaults(), lows: map[coterie.NodeID]position{}, left: map[coterie.NodeID]position{}}, nil
 }
 
 // Step takes one message. It returns an error and changes nothing if the message is malformed, its sender has no part
 // in the transaction, or it contradicts the log (txn.ErrContradiction).
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
-	m, err := decodeMessage(payload)
+	var m message
+	err := m.decode(payload, c.members)
 	if err != nil {
 		return fmt.Errorf("twophase: message from %s: %w", from, err)
 	}
@@ -148,27 +146,33 @@ func (c *Core) begin() {
 	c.out.Keep(1)
 	c.records = 0
 	c.out.Send(c.cfg.ID, (&message{kind: kindStarted, epoch: c.epoch}).encode())
-	for _, id := range slices.Sorted(maps.Keys(c.coord)) {
-		t := c.coord[id]
+	for _, t := range c.sortedCoords() {
 		c.load.Add(t.waiting(saidYes)...)
 		t.timer.Fire = func(time.Time) { c.repeat(t) }
 		c.repeat(t)
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.part)) {
-		p := c.part[id]
+	for _, p := range c.sortedParts() {
 		p.timer.Fire = func(time.Time) { c.inquire(p) }
 		if p.phase == Refused {
-			c.out.Emit(AbortAsked{id}) // it may not have been done
+			c.out.Emit(AbortAsked{p.id}) // it may not have been done
 		}
 		c.inquire(p)
 	}
+}
+
+func (c *Core) sortedCoords() []*coord {
+	return slices.SortedFunc(c.coord.Values(), func(a, b *coord) int { return cmp.Compare(a.id, b.id) })
+}
+
+func (c *Core) sortedParts() []*part {
+	return slices.SortedFunc(c.part.Values(), func(a, b *part) int { return cmp.Compare(a.id, b.id) })
 }
 
 // Ready ends a batch. Records that need no sync of their own are written together with records that do, or when their
 // time has come.
 func (c *Core) Ready() coterie.Ready {
 	due := !c.lazyBy.IsZero() && !c.now.Before(c.lazyBy)
-	full := c.records > checkpointAfter+4*(len(c.coord)+len(c.part))
+	full := c.records > checkpointAfter+4*(c.coord.Len()+c.part.Len())
 	if c.forced || due || full || len(c.lazy) > maxLazy {
 		c.flush()
 	}
@@ -235,14 +239,23 @@ type ending struct {
 	time    uint64 // the commit time
 }
 
+// known reports whether the ending is one that the node remembers. The zero value is none.
+func (e ending) known() bool { return e.outcome != pending }
+
 // remember notes an outcome, which may take the place of an old read-only vote. If the coordinator asks for that vote
 // again, the resource does not know the transaction and votes No. The coordinator ignores the No if it has the first vote.
 func (c *Core) remember(id txn.ID, e ending) {
-	if c.recent.Has(id) {
+	if c.recent.Get(id).known() {
 		return
 	}
-	forgotten, was := c.recent.Put(id, e)
-	if was.outcome != readOnly {
+	c.recent.Put(id, e)
+	if len(c.ended) < maxRecent {
+		c.ended = append(c.ended, id)
+		return
+	}
+	forgotten := c.ended[c.eldest]
+	c.ended[c.eldest], c.eldest = id, (c.eldest+1)%maxRecent
+	if c.recent.Delete(forgotten).outcome != readOnly {
 		return
 	}
 	node, at, _ := parseID(forgotten)

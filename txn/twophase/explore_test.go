@@ -70,7 +70,8 @@ func twoParticipants(t *testing.T) explore.Model[outcomes] {
 			id, err := core.(*askedNode).Begin(now, []coterie.NodeID{"a", "b"})
 			return err == nil && core.(*askedNode).Prepare(now, id) == nil
 		}}},
-		Ignore:    []string{"Timer.Fire"}, // it captures only the Core and the owner of the timer
+		// Fire captures only the Core and the owner of the timer. The list of members only saves an allocation.
+		Ignore:    []string{"Timer.Fire", "Core.members"},
 		MaxStates: exploretest.MaxStates(),
 		Late:      func(_, _ coterie.NodeID, _ []byte) bool { return false }, // no answer depends on the time
 		View:      noteOutcomes,

@@ -123,21 +123,29 @@ func (m *message) encode() []byte {
 }
 
 func decodeMessage(payload []byte) (m message, err error) {
+	err = m.decode(payload, nil)
+	return m, err
+}
+
+// decode fills an empty message. If it names the likely members, it shares that list instead of making another.
+func (m *message) decode(payload []byte, likely []coterie.NodeID) error {
 	r := wire.NewReader(payload)
 	timed, err := readFormat(&r, "twophase message")
 	if err != nil {
-		return m, err
+		return err
 	}
 	m.kind = kind(r.Byte())
 	if m.kind == kindStarted {
 		m.epoch = r.Uvarint()
-		return m, r.Done()
+		return r.Done()
 	}
 	m.id, m.node, m.at = readOwnedID(&r)
 	switch m.kind {
 	case kindPrepare, kindPrepareIn:
 		m.low = position{epoch: r.Uvarint(), seq: r.Uvarint()}
-		m.members = readNodes(&r)
+		if m.members = likely; !skipNodes(&r, likely) {
+			m.members = readNodes(&r)
+		}
 		if r.Err() == nil && len(m.members) == 0 {
 			r.Fail("no members")
 		}
@@ -169,7 +177,7 @@ func decodeMessage(payload []byte) (m message, err error) {
 	if timed {
 		m.time = r.Uvarint()
 	}
-	return m, r.Done()
+	return r.Done()
 }
 
 // String returns the text for diagrams.
@@ -214,6 +222,19 @@ func readNodes(r *wire.Reader) []coterie.NodeID {
 		return nil
 	}
 	return nodes
+}
+
+// skipNodes takes a list of names only if it equals the given list.
+func skipNodes(r *wire.Reader, nodes []coterie.NodeID) bool {
+	ahead := *r
+	same := ahead.Count(2) == len(nodes)
+	for _, n := range nodes {
+		same = same && string(ahead.Bytes()) == string(n)
+	}
+	if same {
+		*r = ahead
+	}
+	return same
 }
 
 func checkNodes(nodes []coterie.NodeID) error {

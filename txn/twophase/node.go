@@ -43,7 +43,7 @@ func Start(cfg Config) (*Node, error) {
 		Notify: func() { _ = n.host.Post(n.report) },
 	})
 	ready := make(chan struct{}) // closed when n.host is set: events come before Start returns
-	core.early = func(event any) { n.handle(core, event, ready) }
+	core.early = func(id txn.ID) { n.handle(core, PrepareAsked{id}, ready) }
 	core.voted = func(from coterie.NodeID) { n.open.Heard(true, from) }
 	n.host, err = gated.Start(core, host.Config{
 		Transport: greeter, Journal: cfg.Journal, Log: cfg.Log,
@@ -111,7 +111,7 @@ func (n *Node) handle(core *Core, event any, ready <-chan struct{}) {
 func (n *Node) report(now time.Time, core *Core) {
 	for _, call := range n.resource.Results() {
 		switch {
-		case call.Vote == txn.Yes:
+		case call.Vote == txn.Yes && !call.Time.IsZero():
 			_ = core.VotedAt(now, call.ID, call.Time)
 		case call.Method == resource.Prepare:
 			_ = core.Voted(now, call.ID, call.Vote, call.Reason)

@@ -32,13 +32,13 @@ func (c *Core) newPart(id txn.ID, phase Phase) *part {
 	node, _, _ := parseID(id)
 	p := &part{id: id, coordinator: node, phase: phase, since: c.now}
 	p.timer.Fire = func(time.Time) { c.inquire(p) }
-	c.part[id] = p
+	c.part.Put(id, p)
 	return p
 }
 
 func (c *Core) dropPart(p *part) {
 	c.timers.Set(&p.timer, time.Time{})
-	delete(c.part, p.id)
+	c.part.Delete(p.id)
 }
 
 // Enlist tells the node that its resource has begun work under an ID. Without Enlist, the node first learns of a
@@ -50,14 +50,14 @@ func (c *Core) Enlist(now time.Time, id txn.ID) error {
 	if _, _, err := parseID(id); err != nil {
 		return err
 	}
-	p := c.part[id]
+	p := c.part.Get(id)
 	switch {
-	case c.recent.Has(id) || p != nil && (p.phase == Aborting || p.phase == Refused): // the resource may have been told before the work
+	case c.recent.Get(id).known() || p != nil && (p.phase == Aborting || p.phase == Refused): // the resource may have been told before the work
 		return fmt.Errorf("twophase: enlist %s: it is over: %w", id, txn.ErrUnknown)
 	case p != nil:
 		return nil
-	case len(c.part) >= c.cfg.MaxOpen:
-		return fmt.Errorf("twophase: %d transactions are open: %w", len(c.part), coterie.ErrOverloaded)
+	case c.part.Len() >= c.cfg.MaxOpen:
+		return fmt.Errorf("twophase: %d transactions are open: %w", c.part.Len(), coterie.ErrOverloaded)
 	}
 	p = c.newPart(id, Working)
 	c.timers.Set(&p.timer, now.Add(c.cfg.InquireAfter))
@@ -69,7 +69,7 @@ func (c *Core) Enlist(now time.Time, id txn.ID) error {
 func (c *Core) Recover(now time.Time, prepared []txn.ID) {
 	c.now = now
 	for _, id := range prepared {
-		if _, _, err := parseID(id); err == nil && c.part[id] == nil {
+		if _, _, err := parseID(id); err == nil && c.part.Get(id) == nil {
 			c.newPart(id, Aborting)
 			c.out.Emit(AbortAsked{id})
 		}
@@ -81,21 +81,23 @@ func (c *Core) onPrepare(from coterie.NodeID, m *message) error {
 	if from != node {
 		return fmt.Errorf("%s coordinates it", node)
 	}
-	if c.lows[node].before(m.low) {
-		c.lows[node] = m.low
+	low := c.lows[node]
+	if low.before(m.low) {
+		c.lows[node], low = m.low, m.low
 	}
-	before, over := c.recent.Get(m.id)
+	c.members = m.members
+	before := c.recent.Get(m.id)
 	if before.outcome == readOnly {
 		c.vote(node, m.id, txn.ReadOnly, "")
 		return nil
 	}
-	if over || at.before(c.lows[node]) {
+	if before.known() || at.before(low) {
 		return nil // so late that its coordinator does not wait for an answer
 	}
-	p := c.part[m.id]
+	p := c.part.Get(m.id)
 	switch {
-	case p == nil && len(c.part) >= 2*c.cfg.MaxOpen: // no room even for a refusal
-	case p == nil && len(c.part) >= c.cfg.MaxOpen:
+	case p == nil && c.part.Len() >= 2*c.cfg.MaxOpen: // no room even for a refusal
+	case p == nil && c.part.Len() >= c.cfg.MaxOpen:
 		c.refuseWork(c.newPart(m.id, Working), fmt.Sprintf("%d transactions are open", c.cfg.MaxOpen))
 	case (p == nil || p.phase == Working) && !c.worked(m):
 		if p == nil {
@@ -109,7 +111,7 @@ func (c *Core) onPrepare(from coterie.NodeID, m *message) error {
 		p.phase, p.members, p.tries = Voting, m.members, 0
 		c.timers.Set(&p.timer, time.Time{}) // until the resource has answered there is nothing to ask for
 		if c.early != nil {
-			c.early(PrepareAsked{m.id})
+			c.early(m.id)
 		} else {
 			c.out.Emit(PrepareAsked{m.id})
 		}
@@ -140,14 +142,14 @@ func (c *Core) refuseWork(p *part, reason string) {
 func (c *Core) vote(to coterie.NodeID, id txn.ID, v txn.Vote, reason string) {
 	m := message{kind: kindVote, id: id, vote: v, reason: reason[:min(len(reason), maxReason)]}
 	if v == txn.Yes {
-		m.time = c.part[id].time
+		m.time = c.part.Get(id).time
 	}
 	c.send(to, &m)
 }
 
 // VotedAt is [Core.Voted] with the vote Yes and the time that a [txn.Timestamper] proposed.
 func (c *Core) VotedAt(now time.Time, id txn.ID, proposed clock.Timestamp) error {
-	if p := c.part[id]; p != nil && p.phase == Voting {
+	if p := c.part.Get(id); p != nil && p.phase == Voting {
 		p.time = proposed.Time
 	}
 	return c.Voted(now, id, txn.Yes, "")
@@ -156,21 +158,20 @@ func (c *Core) VotedAt(now time.Time, id txn.ID, proposed clock.Timestamp) error
 // CommitTime returns the commit time of a transaction, for the answer to [CommitAsked]. The time is zero if no
 // participant proposed a time, or if this node knows of no such commit.
 func (c *Core) CommitTime(id txn.ID) clock.Timestamp {
-	if p := c.part[id]; p != nil && (p.phase == Committing || p.phase == Committed) {
+	if p := c.part.Get(id); p != nil && (p.phase == Committing || p.phase == Committed) {
 		return clock.Timestamp{Time: p.time}
 	}
-	if t := c.coord[id]; t != nil && t.phase == Committing {
+	if t := c.coord.Get(id); t != nil && t.phase == Committing {
 		return clock.Timestamp{Time: t.time}
 	}
-	e, _ := c.recent.Get(id)
-	return clock.Timestamp{Time: e.time}
+	return clock.Timestamp{Time: c.recent.Get(id).time}
 }
 
 // Voted passes on the resource's answer to PrepareAsked. The error is txn.ErrUnknown for an ID without an unanswered
 // PrepareAsked.
 func (c *Core) Voted(now time.Time, id txn.ID, v txn.Vote, reason string) error {
 	c.now = now
-	p := c.part[id]
+	p := c.part.Get(id)
 	if p == nil || p.phase != Voting && (p.phase != Refused || !p.doomed) {
 		return fmt.Errorf("twophase: a vote on %s that was not asked for: %w", id, txn.ErrUnknown)
 	}
@@ -206,7 +207,7 @@ func (c *Core) onDecision(from coterie.NodeID, m *message) error {
 	if from != node {
 		return fmt.Errorf("%s coordinates it", node)
 	}
-	p := c.part[m.id]
+	p := c.part.Get(m.id)
 	if p == nil {
 		return c.decisionOnUnknown(from, m)
 	}
@@ -230,14 +231,14 @@ func (c *Core) onDecision(from coterie.NodeID, m *message) error {
 // decisionOnUnknown: a commit was done and forgotten, or it would stand in the log. An abort may concern work that the
 // node does not know.
 func (c *Core) decisionOnUnknown(from coterie.NodeID, m *message) error {
-	before, known := c.recent.Get(m.id)
+	before := c.recent.Get(m.id)
 	switch {
 	case before.outcome == readOnly && m.outcome == aborted: // the vote has not arrived
-	case known && before.outcome != m.outcome:
+	case before.known() && before.outcome != m.outcome:
 		return fmt.Errorf("it was %v here: %w", before.outcome, txn.ErrContradiction)
 	case m.outcome == committed:
 		c.send(from, &message{kind: kindAck, id: m.id})
-	case !known && len(c.part) < 2*c.cfg.MaxOpen:
+	case !before.known() && c.part.Len() < 2*c.cfg.MaxOpen:
 		c.newPart(m.id, Aborting).certain = true
 		c.out.Emit(AbortAsked{m.id})
 	}
@@ -277,7 +278,7 @@ func (c *Core) abortPart(p *part) {
 // ID without such a request.
 func (c *Core) Settled(now time.Time, id txn.ID) error {
 	c.now = now
-	p := c.part[id]
+	p := c.part.Get(id)
 	switch {
 	case p != nil && p.phase == Committing:
 		// The part stays until the record is saved: a repeated decision must not be acknowledged before that.

@@ -9,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
 
 // recordKind is the kind of a record of the journal.
@@ -151,13 +152,13 @@ func (c *Core) Replay(p []byte) error {
 	case recordCommit:
 		c.restoreCommitted(rec.openTxn)
 	case recordEnd:
-		delete(c.coord, rec.id)
+		c.coord.Delete(rec.id)
 	case recordPrepared:
-		c.part[rec.id] = &part{id: rec.id, coordinator: node, members: rec.members, time: rec.time, phase: Prepared, logged: true}
+		c.part.Put(rec.id, &part{id: rec.id, coordinator: node, members: rec.members, time: rec.time, phase: Prepared, logged: true})
 	case recordRefused:
-		c.part[rec.id] = &part{id: rec.id, coordinator: node, phase: Refused, logged: true}
+		c.part.Put(rec.id, &part{id: rec.id, coordinator: node, phase: Refused, logged: true})
 	case recordFinished:
-		delete(c.part, rec.id)
+		c.part.Delete(rec.id)
 	default: // a checkpoint is replayed above
 	}
 	c.records++
@@ -172,18 +173,17 @@ func (c *Core) replayCheckpoint(rec *record) error {
 		return fmt.Errorf("twophase: the journal counts its starts down, from %d to %d", c.epoch, rec.epoch)
 	}
 	c.epoch, c.records = rec.epoch, 0
-	clear(c.coord)
-	clear(c.part)
+	c.coord, c.part = txnid.Map[*coord]{}, txnid.Map[*part]{}
 	for _, o := range rec.committed {
 		c.restoreCommitted(o)
 	}
 	for _, o := range rec.prepared {
 		node, _, _ := parseID(o.id)
-		c.part[o.id] = &part{id: o.id, coordinator: node, members: o.members, time: o.time, phase: Prepared, logged: true}
+		c.part.Put(o.id, &part{id: o.id, coordinator: node, members: o.members, time: o.time, phase: Prepared, logged: true})
 	}
 	for _, id := range rec.refused {
 		node, _, _ := parseID(id)
-		c.part[id] = &part{id: id, coordinator: node, phase: Refused, logged: true}
+		c.part.Put(id, &part{id: id, coordinator: node, phase: Refused, logged: true})
 	}
 	return nil
 }
@@ -193,18 +193,18 @@ func (c *Core) restoreCommitted(o openTxn) {
 	for _, n := range o.members {
 		t.members = append(t.members, member{node: n, said: saidYes})
 	}
-	c.coord[o.id] = t
+	c.coord.Put(o.id, t)
 }
 
 // checkpoint returns the record that stands for everything that is open.
 func (c *Core) checkpoint() *record {
 	rec := &record{kind: recordCheckpoint, node: c.cfg.ID, epoch: c.epoch}
-	for _, t := range c.coord {
+	for t := range c.coord.Values() {
 		if t.phase == Committing {
 			rec.committed = append(rec.committed, openTxn{t.id, t.waiting(saidYes), t.time})
 		}
 	}
-	for _, p := range c.part {
+	for p := range c.part.Values() {
 		if !p.logged {
 			continue
 		}

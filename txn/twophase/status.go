@@ -1,8 +1,6 @@
 package twophase
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -35,9 +33,8 @@ type Status struct {
 // Status returns the unfinished transactions, and the nodes that they wait for.
 func (c *Core) Status() Status {
 	s := Status{ID: c.cfg.ID, Epoch: c.epoch}
-	for _, id := range slices.Sorted(maps.Keys(c.coord)) {
-		t := c.coord[id]
-		open := Unfinished{ID: id, Coordinator: c.cfg.ID, Phase: t.phase, Since: t.since}
+	for _, t := range c.sortedCoords() {
+		open := Unfinished{ID: t.id, Coordinator: c.cfg.ID, Phase: t.phase, Since: t.since}
 		switch t.phase {
 		case Voting:
 			open.Waiting = t.waiting(saidNothing)
@@ -47,9 +44,8 @@ func (c *Core) Status() Status {
 		}
 		s.Coordinating = append(s.Coordinating, open)
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.part)) {
-		p := c.part[id]
-		s.Taking = append(s.Taking, Unfinished{ID: id, Coordinator: p.coordinator, Phase: p.phase, Since: p.since})
+	for _, p := range c.sortedParts() {
+		s.Taking = append(s.Taking, Unfinished{ID: p.id, Coordinator: p.coordinator, Phase: p.phase, Since: p.since})
 		if p.phase == Prepared {
 			s.InDoubt++
 		}

@@ -33,7 +33,7 @@ func (c *Core) onInquire(from coterie.NodeID, m *message) error {
 	if err := c.checkMine(node, at); err != nil {
 		return err
 	}
-	t, o := c.coord[m.id], aborted // presumed
+	t, o := c.coord.Get(m.id), aborted // presumed
 	switch {
 	case t == nil:
 	case t.phase == Committing:
@@ -48,10 +48,10 @@ func (c *Core) onInquire(from coterie.NodeID, m *message) error {
 // onPeerInquiry answers another participant, but only with a certain outcome. A part that has not voted can make the
 // abort certain by a promise never to vote yes. The promise must be durable before another part aborts because of it.
 func (c *Core) onPeerInquiry(from coterie.NodeID, m *message) error {
-	p := c.part[m.id]
+	p := c.part.Get(m.id)
 	if p == nil {
 		// Unknown does not mean aborted: a participant drops its committed transactions.
-		if e, ok := c.recent.Get(m.id); ok && e.outcome != readOnly {
+		if e := c.recent.Get(m.id); e.known() && e.outcome != readOnly {
 			c.answer(from, m.id, e.outcome)
 		}
 		return nil
@@ -106,7 +106,7 @@ func (c *Core) answer(to coterie.NodeID, id txn.ID, o outcome) {
 
 // onAnswer takes the answer to an inquiry. It may be out of date, and then concerns a part that is no longer in doubt.
 func (c *Core) onAnswer(from coterie.NodeID, m *message) error {
-	p := c.part[m.id]
+	p := c.part.Get(m.id)
 	if p == nil {
 		return nil
 	}
