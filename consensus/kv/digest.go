@@ -27,32 +27,38 @@ func (k *KV) hash() uint64 {
 	return xxhash.Sum64(b[:])
 }
 
-// sum is the sum of the hashes of all items.
-func (n *node) sum() uint64 {
-	if n == nil {
-		return 0
-	}
-	return n.hashes
-}
-
 // sumBelow is the sum of the hashes of the items below a key.
 func (n *node) sumBelow(key string) (sum uint64) {
-	for n != nil {
-		if n.item.Key < key {
-			sum += n.hashes - n.right.sum()
-			n = n.right
-		} else {
-			n = n.left
+	for {
+		i, _ := n.below(key)
+		if n.leaf() {
+			for _, it := range n.items[:i] {
+				sum += it.hash
+			}
 		}
+		if i == 0 || n.leaf() {
+			return sum
+		}
+		for _, child := range n.children[:i-1] {
+			sum += child.hashes
+		}
+		n = n.children[i-1]
 	}
-	return sum
 }
 
-func (n *node) digest(s Span) digest {
-	if s.To == "" {
-		return digestOf(n.sum() - n.sumBelow(s.From))
+// sum is the sum of the hashes of the items of a span.
+func (n *node) sum(s Span) uint64 {
+	switch n = n.narrow(s); {
+	case n == nil:
+		return 0
+	case s.To == "":
+		return n.hashes - n.sumBelow(s.From)
 	}
-	return digestOf(n.sumBelow(max(s.From, s.To)) - n.sumBelow(s.From))
+	return n.sumBelow(max(s.From, s.To)) - n.sumBelow(s.From)
+}
+
+func (p *past) digest(s Span) digest {
+	return digestOf(total(p, s, (*node).sum, func(it *item) uint64 { return it.hash }))
 }
 
 // digestBefore returns the digest of a span before the revision of a position. It is unknown if this replica has not come so
@@ -61,14 +67,17 @@ func (s *Store) digestBefore(span Span, at position) digest {
 	if at.revision > s.revision+1 {
 		return 0
 	}
-	if at.revision > s.oldest() {
-		return s.history[at.revision-1-s.oldest()].root.digest(span)
+	if at.revision <= s.oldest() {
+		late, next, err := s.resume(span, at)
+		switch {
+		case err != nil:
+			return 0
+		case late != nil:
+			return late.before.digest(span)
+		}
+		at = next
 	}
-	switch late, _, err := s.resume(span, at); {
-	case err != nil:
-		return 0
-	case late != nil:
-		return late.before.digest(span)
-	}
-	return s.history[0].root.digest(span)
+	p := s.past(at.revision - 1)
+	p.focus(span)
+	return p.digest(span)
 }

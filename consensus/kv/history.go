@@ -1,27 +1,60 @@
 package kv
 
 import (
+	"cmp"
 	"iter"
-	"time"
+	"slices"
 
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// revision is one state of the past, with the changes that led to it.
-type revision struct {
-	number uint64
-	root   *node
-	changes
-	bytes int64
+// history has the revisions that can be read and watched.
+type history struct {
+	oldest    uint64     // the oldest revision that can be read; its events are forgotten
+	revisions []revision // the later revisions, up to the newest
+	bytes     int64      // of revisions
+	segments  []segment  // consecutive; the revisions before the first segment have lost their index
+	indexed   uint64     // the next segment begins after this revision
+	unindexed int        // the weight of the revisions after indexed
 }
 
-// changes are the events of a revision, in order. The oldest revision has none. Many keys that were deleted at once are kept
-// as one tree, and their events are made when they are read.
-type changes struct {
-	events  []Event
-	deletes int // how many of events are deletions
-	gone    []gone
+func newHistory(oldest uint64) history { return history{oldest: oldest, indexed: oldest} }
+
+// of returns a revision after the oldest.
+func (h *history) of(number uint64) *revision { return &h.revisions[number-h.oldest-1] }
+
+func (h *history) add(r revision) {
+	h.revisions = append(h.revisions, r)
+	h.bytes += r.bytes
+	h.unindexed += r.weight()
 }
+
+// dropBefore makes a revision the oldest. It clears the dropped elements, which would keep their items alive.
+func (h *history) dropBefore(first uint64) {
+	dropped := h.revisions[:first-h.oldest]
+	for i := range dropped {
+		h.bytes -= dropped[i].bytes
+		if h.oldest+uint64(i) >= h.indexed {
+			h.unindexed -= dropped[i].weight()
+		}
+	}
+	clear(dropped)
+	h.oldest, h.revisions, h.indexed = first, h.revisions[len(dropped):], max(h.indexed, first)
+	for len(h.segments) > 0 && h.segments[0].after < first {
+		h.segments[0], h.segments = segment{}, h.segments[1:]
+	}
+}
+
+// revision has the events that led to a state, in order. Many keys that were deleted at once are kept as one tree, and their
+// events are made when they are read. The struct is small, because Config.HistoryBytes may count only 64 bytes for it.
+type revision struct {
+	events []event
+	bulk   *[]gone // nil in most revisions
+	bytes  int64   // of all events, as Config.HistoryBytes counts them
+}
+
+// event is the change of one key. A new key has no removed item, and a deletion has no added item.
+type event struct{ added, removed *item }
 
 // gone are keys that were deleted at once, after so many of the events.
 type gone struct {
@@ -29,45 +62,87 @@ type gone struct {
 	keys  *node
 }
 
-func (c *changes) empty() bool { return len(c.events) == 0 && len(c.gone) == 0 }
+func (e event) key() string { return cmp.Or(e.added, e.removed).key() }
 
-func (c *changes) len() int {
-	n := len(c.events)
-	for _, g := range c.gone {
+// public returns the Event at a revision.
+func (e event) public(number uint64) Event {
+	if e.added == nil {
+		return Event{KV: KV{Key: e.removed.key(), Mod: number}}
+	}
+	return Event{KV: e.added.kv()}
+}
+
+func (r *revision) record(e event) {
+	r.events = append(r.events, e)
+	if e.added != nil {
+		r.bytes += e.added.size()
+	} else {
+		r.bytes += int64(e.removed.keyBytes) + keyOverhead
+	}
+}
+
+func (r *revision) recordGone(keys *node) {
+	r.bulk = new(append(r.gone(), gone{len(r.events), keys}))
+	r.bytes += goneBytes(keys)
+}
+
+// goneBytes is how many bytes the deletion of keys counts in Config.HistoryBytes.
+func goneBytes(keys *node) int64 { return keys.keyBytes + int64(keys.len())*keyOverhead }
+
+// clipped returns the finished revision, without much spare capacity.
+func (r *revision) clipped() revision {
+	c := *r
+	if spare := cap(c.events) - len(c.events); spare > len(c.events)/8 {
+		c.events = slices.Clone(c.events)
+	}
+	return c
+}
+
+func (r *revision) gone() []gone {
+	if r.bulk == nil {
+		return nil
+	}
+	return *r.bulk
+}
+
+func (r *revision) empty() bool { return len(r.events) == 0 && r.bulk == nil }
+
+func (r *revision) len() int {
+	n := len(r.events)
+	for _, g := range r.gone() {
 		n += g.keys.len()
 	}
 	return n
 }
 
-// size returns the bytes of the events, as Config.HistoryBytes counts them.
-func (c *changes) size() (bytes int64) {
-	for i := range c.events {
-		bytes += c.events[i].KV.size()
+// deletes is how many of the single events are deletions.
+func (r *revision) deletes() (n int) {
+	for _, e := range r.events {
+		if e.added == nil {
+			n++
+		}
 	}
-	for _, g := range c.gone {
-		bytes += g.keys.keyBytes + int64(g.keys.len())*(&KV{}).size()
-	}
-	return bytes
+	return n
 }
 
 // all yields the events of a span, without the first ones, which are skipped. number is the revision.
-func (c *changes) all(number uint64, s Span, skip int) iter.Seq[Event] {
+func (r *revision) all(number uint64, s Span, skip int) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
 		next := 0
 		single := func(end int) bool {
 			for ; next < end; next++ {
-				if !s.Contains(c.events[next].KV.Key) {
+				if !s.Contains(r.events[next].key()) {
 					continue
 				}
 				if skip > 0 {
 					skip--
-				} else if !yield(c.events[next]) {
+				} else if !yield(r.events[next].public(number)) {
 					return false
 				}
 			}
 			return true
 		}
-		for _, g := range c.gone {
+		for _, g := range r.gone() {
 			if !single(g.after) {
 				return
 			}
@@ -76,147 +151,64 @@ func (c *changes) all(number uint64, s Span, skip int) iter.Seq[Event] {
 				skip -= n
 				continue
 			}
-			rest := Span{From: g.keys.nth(g.keys.rank(s.From) + skip), To: s.To}
+			rest := Span{From: g.keys.nth(g.keys.rank(s.From) + skip).key(), To: s.To}
 			skip = 0
-			for k := range g.keys.all(rest, false) {
-				if !yield(Event{KV: KV{Key: k.Key, Mod: number}}) {
+			for it := range g.keys.all(rest, false) {
+				if !yield(event{removed: it}.public(number)) {
 					return
 				}
 			}
 		}
-		single(len(c.events))
+		single(len(r.events))
 	}
 }
 
 // list is all events of a revision.
-func (c *changes) list(number uint64) []Event {
-	if len(c.gone) == 0 {
-		return c.events
-	}
-	events := make([]Event, 0, c.len())
-	for e := range c.all(number, Span{}, 0) {
-		events = append(events, e)
-	}
-	return events
+func (r *revision) list(number uint64) []Event {
+	return slices.AppendSeq(make([]Event, 0, r.len()), r.all(number, Span{}, 0))
 }
 
-// trim forgets the oldest revisions beyond the bounds.
+// trim forgets the oldest revisions beyond the bounds, and indexes the others.
 func (s *Store) trim() {
-	first := s.oldest()
-	past := s.past
-	for i := 1; s.revision-first > uint64(s.bounds.historySize) || past > s.bounds.historyBytes && first < s.revision; i++ {
+	first, bytes := s.oldest(), s.history.bytes
+	for s.revision-first > uint64(s.bounds.historySize) || bytes > s.bounds.historyBytes && first < s.revision {
 		first++
-		past -= s.history[i].bytes
+		bytes -= s.history.of(first).bytes
 	}
 	if first > s.oldest() {
 		s.compact(first)
 	}
+	s.history.index(s.segment)
 }
 
 // compact forgets all revisions before one, which is in the history.
 func (s *Store) compact(first uint64) {
-	gone := int(first - s.oldest())
-	deletes := 0
-	for i := range gone {
-		deletes += s.history[i+1].deletes
+	dropped := s.history.revisions[:first-s.oldest()]
+	deletes, bulks := 0, 0
+	for i := range dropped {
+		deletes += dropped[i].deletes()
+		if dropped[i].bulk != nil {
+			bulks++
+		}
 	}
 	lost := deletes > maxAtOnce
 	if lost {
 		s.forgotten = forgotten{floor: first}
 	}
-	for i := range gone {
-		s.past -= s.history[i].bytes
-		if r := &s.history[i+1]; len(r.gone) > 0 {
-			s.late = append(s.late, lateRevision{*r, s.history[i].root, s.forgotten, s.now})
-			s.late = s.late[max(0, len(s.late)-maxLate):]
+	for i := range dropped {
+		r, number := &dropped[i], s.oldest()+uint64(i)+1
+		if r.bulk != nil {
+			if bulks--; bulks < maxLate {
+				s.keepLate(number)
+			}
 		}
-		if !lost && s.forgotten.add(s.priorities, &s.history[i+1]) {
+		s.chargeLate(r)
+		if !lost && s.forgotten.add(s.newEdition(), number, r, s.bounds.historyBytes) {
 			s.news.AllChanged() // who waits looks now, as long as it can tell that nothing has changed
 		}
-		s.history[i] = revision{} // append copies what is left sooner or later, but till then nothing may be pinned
 	}
-	s.history = s.history[gone:]
-	oldest := &s.history[0]
-	s.past -= oldest.bytes
-	oldest.changes, oldest.bytes = changes{}, 0
-}
-
-// forgotten knows the keys that were deleted at revisions whose events are forgotten. With it a replica can tell that the
-// keys of a watch have not changed since, so that a quiet watch goes on beside a busy store. It is not part of the
-// replicated state: a replica that lacks it answers ErrCompacted.
-type forgotten struct {
-	young, old *node  // by key; Mod is the revision of the deletion
-	floor      uint64 // what was deleted up to this revision is not known any more
-}
-
-const (
-	maxForgotten = 1 << 16 // keys in each of the two trees
-	maxAtOnce    = 1 << 15 // deletions that one command may add, about 30 ms of work; with more all are lost
-)
-
-// add notes what a revision has deleted. It reports whether the floor has moved.
-func (f *forgotten) add(p priorities, r *revision) bool {
-	if len(r.gone) > 0 {
-		*f = forgotten{floor: r.number}
-		return true
-	}
-	if r.deletes == 0 {
-		return false
-	}
-	for i := range r.events {
-		if e := &r.events[i]; e.Deleted() {
-			f.young = f.young.put(p, &KV{Key: e.KV.Key, Mod: r.number})
-		}
-	}
-	if f.young.len() < maxForgotten {
-		return false
-	}
-	if f.old != nil {
-		f.floor = f.old.newest
-	}
-	f.young, f.old = nil, f.young
-	return true
-}
-
-// unchanged reports whether no key of the span has changed from a revision on. root is the newest state whose events f has.
-func (f *forgotten) unchanged(root *node, span Span, from uint64) bool {
-	return from > f.floor && !root.changedSince(span, from) && !f.young.changedSince(span, from) && !f.old.changedSince(span, from)
-}
-
-// lateRevision is a compacted revision that deleted very many keys. Such a revision can be over Config.HistoryBytes by
-// itself, and is then compacted before a watch has seen it. Each replica keeps it for a while, beside the replicated state.
-type lateRevision struct {
-	revision
-	before    *node     // the state before it
-	forgotten forgotten // what was known before it
-	at        time.Time // of the log's clock
-}
-
-const (
-	maxLate = 4
-	lateFor = time.Minute
-)
-
-// dropLate lets the late revisions go whose time is over.
-func (s *Store) dropLate() {
-	for len(s.late) > 0 && s.now.Sub(s.late[0].at) > lateFor {
-		s.late[0] = lateRevision{}
-		s.late = s.late[1:]
-	}
-}
-
-// resume returns where a watch goes on whose position is in the forgotten history: in a late revision, or in the history.
-func (s *Store) resume(span Span, at position) (late *lateRevision, next position, err error) {
-	for i := range s.late {
-		l := &s.late[i]
-		if at.revision == l.number || at.revision < l.number && at.skip == 0 && l.forgotten.unchanged(l.before, span, at.revision) {
-			return l, position{revision: l.number, skip: at.skip}, nil
-		}
-	}
-	if at.skip == 0 && at.revision > 0 && s.forgotten.unchanged(s.history[0].root, span, at.revision) {
-		return nil, position{revision: s.oldest() + 1}, nil
-	}
-	return nil, at, &CompactedError{Asked: at.revision, Oldest: s.oldest()}
+	s.history.dropBefore(first)
+	s.dropLate()
 }
 
 // position is where a watch goes on: after so many events of the span at a revision.
@@ -241,7 +233,7 @@ func (s *Store) since(span Span, at position, whole bool) (events []Event, next 
 		var r *revision
 		var late *lateRevision
 		if at.revision > s.oldest() {
-			r = &s.history[at.revision-s.oldest()]
+			r = s.history.of(at.revision)
 		} else if late, at, err = s.resume(span, at); err != nil {
 			if len(events) > 0 {
 				return events, at, nil // the error comes with the next answer
@@ -252,7 +244,7 @@ func (s *Store) since(span Span, at position, whole bool) (events []Event, next 
 		} else {
 			r = &late.revision
 		}
-		for e := range r.all(r.number, span, at.skip) {
+		for e := range r.all(at.revision, span, at.skip) {
 			if size >= maxAnswer && !whole {
 				return events, at, nil
 			}

@@ -33,8 +33,8 @@ func TestBulkDeletionIsLikeDeletionOneByOne(t *testing.T) {
 			bulk.now = one.now
 			b := bulk.s.Apply(coterie.Entry{Index: one.index, Time: one.now, Command: command})
 			require.Equal(t, a, b)
-			require.Equal(t, one.s.bytes, bulk.s.bytes)
-			require.Equal(t, one.s.past, bulk.s.past)
+			require.Equal(t, one.s.root.size(), bulk.s.root.size())
+			require.Equal(t, one.s.history.bytes, bulk.s.history.bytes)
 			for id, x := range one.s.leases.byID {
 				y := bulk.s.leases.byID[id]
 				require.Equal(t, slices.Collect(keysOf(x.keys)), slices.Collect(keysOf(y.keys)), "lease %d", id)
@@ -49,7 +49,7 @@ func TestBulkDeletionIsLikeDeletionOneByOne(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, all, got)
 		for r := from; r <= bulk.s.revision; r++ {
-			change := &bulk.s.history[r-bulk.s.oldest()]
+			change := bulk.s.history.of(r)
 			whole := slices.Collect(change.all(r, span, 0))
 			for skip := range len(whole) + 1 {
 				require.True(t, reflect.DeepEqual(append([]Event{}, whole[skip:]...), append([]Event{}, slices.Collect(change.all(r, span, skip))...)), "without the first %d", skip)
@@ -61,7 +61,7 @@ func TestBulkDeletionIsLikeDeletionOneByOne(t *testing.T) {
 func keysOf(n *node) func(func(string) bool) {
 	return func(yield func(string) bool) {
 		for k := range n.all(Span{}, false) {
-			if !yield(fmt.Sprintf("%+v", *k)) {
+			if !yield(fmt.Sprintf("%+v", k.kv())) {
 				return
 			}
 		}
@@ -94,9 +94,9 @@ func TestDeletionOfManyKeysIsQuick(t *testing.T) {
 			require.Less(t, time.Since(begin), 50*time.Millisecond, what)
 		}
 		require.Equal(t, 2, l.s.View().Len(Span{}))
-		last := &l.s.history[len(l.s.history)-1]
+		last := l.s.history.of(l.s.revision)
 		require.Empty(t, last.events, what)
-		require.Len(t, last.gone, 1, what)
+		require.Len(t, last.gone(), 1, what)
 		require.Equal(t, n, last.len())
 	}
 	l.fill(n, 0)

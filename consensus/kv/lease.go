@@ -61,15 +61,24 @@ func (l *leases) next() time.Time {
 	return l.heap[0].expires
 }
 
-// move is a change of the keys of leases: one key is written or removed, or all of a span are removed.
+// move is a change of the keys of leases: one event, or the removal of all keys of a span.
 type move struct {
-	key  string
-	from uint64 // the lease that it had; 0 is none
-	item *KV    // what was written; nil if it was removed
-	gone *Span  // instead of key
+	event
+	gone *Span // instead of the event
 }
 
-func (l *leases) move(p priorities, m move) {
+// leaseOf returns the lease of an item. It returns nil if the item is nil or has no lease.
+func (l *leases) leaseOf(it *item) *lease {
+	if it == nil {
+		return nil
+	}
+	if id := it.kv().Lease; id != 0 {
+		return l.byID[id]
+	}
+	return nil
+}
+
+func (l *leases) move(e edition, m move) {
 	if m.gone != nil {
 		for _, x := range l.byID {
 			if x.keys.count(*m.gone) > 0 {
@@ -78,14 +87,12 @@ func (l *leases) move(p priorities, m move) {
 		}
 		return
 	}
-	if x := l.byID[m.from]; x != nil && (m.item == nil || m.item.Lease != m.from) {
-		x.keys = x.keys.remove(m.key)
+	from, to := l.leaseOf(m.removed), l.leaseOf(m.added)
+	if from != nil && from != to {
+		from.keys = e.remove(from.keys, m.removed)
 	}
-	if m.item == nil {
-		return
-	}
-	if x := l.byID[m.item.Lease]; x != nil {
-		x.keys = x.keys.put(p, m.item)
+	if to != nil {
+		to.keys, _ = e.put(to.keys, m.added)
 	}
 }
 
@@ -108,7 +115,7 @@ func (s *Store) revoke(id uint64) bool {
 
 func (s *Store) end(x *lease) {
 	c := s.begin()
-	c.deleteKeys(x.keys)
+	c.deleteKeys(x.keys, 0, x.keys.len())
 	c.moves = nil // they are all of this lease, which goes
 	c.commit()
 	s.leases.remove(x)

@@ -18,8 +18,8 @@ func (s *Store) Metrics() Metrics {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.counters
-	m.Status = Status{Revision: s.revision, Oldest: s.oldest(), Keys: s.root.len(), Bytes: s.bytes, Leases: len(s.leases.byID)}
-	m.MaxBytes, m.HistoryBytes = s.bounds.maxBytes, s.past
+	m.Status = Status{Revision: s.revision, Oldest: s.oldest(), Keys: s.root.len(), Bytes: s.root.size(), Leases: len(s.leases.byID)}
+	m.MaxBytes, m.HistoryBytes = s.bounds.maxBytes, s.history.bytes
 	m.Fill = float64(m.Bytes) / float64(m.MaxBytes)
 	return m
 }

@@ -24,7 +24,12 @@ type pin struct {
 	used                 time.Time // of the log's clock
 	leases               []pinnedLease
 	forgotten            forgotten
-	deleting             []revision // the revisions of the history that have deleted keys, without their roots
+	deleting             []pinnedRevision // the revisions of the history that have deleted keys
+}
+
+type pinnedRevision struct {
+	revision
+	number uint64
 }
 
 type pinnedLease struct {
@@ -78,9 +83,9 @@ func (s *Store) newPin(id uint64) *pin {
 	for _, l := range s.leases.heap {
 		p.leases = append(p.leases, pinnedLease{l.id, l.ttl})
 	}
-	for i := range s.history {
-		if r := &s.history[i]; r.deletes > 0 || len(r.gone) > 0 {
-			p.deleting = append(p.deleting, revision{number: r.number, changes: r.changes})
+	for i, r := range s.history.revisions {
+		if r.bulk != nil || r.deletes() > 0 {
+			p.deleting = append(p.deleting, pinnedRevision{r, s.oldest() + uint64(i) + 1})
 		}
 	}
 	return p
@@ -136,7 +141,7 @@ func (w *pageWriter) fill(p *pin, last int) bool {
 	return r.number <= w.since || w.deletions(r)
 }
 
-func (w *pageWriter) deletions(r *revision) bool {
+func (w *pageWriter) deletions(r *pinnedRevision) bool {
 	for e := range r.all(r.number, Span{}, w.skip) {
 		if e.Deleted() && !w.item(&e.KV) {
 			return false
@@ -146,15 +151,12 @@ func (w *pageWriter) deletions(r *revision) bool {
 	return true
 }
 
-// tree writes the items after the revision since, and skips each subtree without such an item.
+// tree writes the items after the revision since.
 func (w *pageWriter) tree(n *node) bool {
-	if n == nil || n.newest <= w.since {
-		return true
-	}
-	if n.item.Key >= w.key && (!w.tree(n.left) || n.item.Mod > w.since && !w.item(n.item)) {
-		return false
-	}
-	return w.tree(n.right)
+	return n.walk(scan{Span: Span{From: w.key}, after: w.since, through: math.MaxUint64}, func(it *item) bool {
+		k := it.kv()
+		return w.item(&k)
+	})
 }
 
 func (w *pageWriter) item(k *KV) bool {

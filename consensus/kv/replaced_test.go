@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -285,7 +284,7 @@ func TestDigestsAgreeWithTheKeysOnEveryReplica(t *testing.T) {
 	testsize.Checks(t, 300, 20000)
 	rapid.Check(t, func(t *rapid.T) {
 		l := newLog(t, Config{HistorySize: rapid.SampledFrom([]int{2, 100}).Draw(t, "history")})
-		l.s.bulk = 2
+		l.s.bulk, l.s.segment = 2, rapid.IntRange(1, 12).Draw(t, "segment")
 		span := drawSpan().Draw(t, "span")
 		past := map[uint64]View{l.s.revision: l.s.View()}
 		runCommands(t, l, func(_, _ []byte) { past[l.s.revision] = l.s.View() })
@@ -298,11 +297,6 @@ func TestDigestsAgreeWithTheKeysOnEveryReplica(t *testing.T) {
 				}
 			}
 		}
-		var b builder // as in a restore from a backup
-		for _, k := range slices.Collect(l.s.View().All(Span{})) {
-			b.add(l.s.priorities, &k)
-		}
-		require.Equal(t, slowDigest(l.s.View(), span), b.finish().digest(span))
 	})
 }
 

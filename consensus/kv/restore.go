@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -82,7 +81,7 @@ func (s *Store) Restored(now time.Time, gap uint64) {
 
 func (s *Store) skip(gap uint64) {
 	s.revision, s.sequence = s.revision+gap, s.sequence+gap
-	s.history, s.past = []revision{{number: s.revision, root: s.root}}, 0
+	s.history = newHistory(s.revision)
 	s.forgotten, s.late, s.origin = forgotten{floor: s.revision}, nil, 0
 	for id := range s.leases.byID {
 		s.leases.renew(id, s.now)
@@ -98,17 +97,17 @@ func (s *Store) applyPiece(p dump.Piece) error {
 	if whole == nil {
 		return err
 	}
-	l := loader{priorities: s.priorities, state: emptyState(), nextLeases: newLeases()}
+	l := loader{state: emptyState(), nextLeases: newLeases()}
 	h, err := dump.Read(whole, dumpKind, l.add)
 	revision, sequence := max(s.revision, h.Through), max(s.sequence, l.sequence)
 	_, overflow := dump.Skip(max(revision, sequence), p.Gap)
-	if err = cmp.Or(err, overflow, l.attachKeys(s.priorities)); err != nil {
+	if err = cmp.Or(err, overflow, l.attachKeys()); err != nil {
 		return fmt.Errorf("kv: restore: %w", err)
 	}
-	if l.bytes > s.bounds.maxBytes {
-		return fmt.Errorf("%w: the backup has %d bytes, and Config.MaxBytes is %d", ErrFull, l.bytes, s.bounds.maxBytes)
+	if l.root.size() > s.bounds.maxBytes {
+		return fmt.Errorf("%w: the backup has %d bytes, and Config.MaxBytes is %d", ErrFull, l.root.size(), s.bounds.maxBytes)
 	}
-	s.root, s.bytes, s.leases, s.revision, s.sequence = l.root, l.bytes, l.leases, revision, sequence
+	s.root, s.leases, s.revision, s.sequence = l.root, l.leases, revision, sequence
 	s.skip(max(p.Gap, 1))
 	return nil
 }
@@ -116,15 +115,14 @@ func (s *Store) applyPiece(p dump.Piece) error {
 // loader builds the state of a chain of backups.
 type loader struct {
 	state
-	priorities priorities
-	sorted     builder // the keys of the full backup
+	sorted     []*item // the keys of the full backup
 	nextLeases leases
 }
 
 func (l *loader) add(h dump.Header, r *wire.Reader) {
 	if r.Len() == 0 {
 		if l.leases, l.nextLeases = l.nextLeases, newLeases(); h.Since == 0 {
-			l.root = l.sorted.finish()
+			l.root, l.sorted = build(l.sorted), nil
 		}
 	}
 	for r.Len() > 0 {
@@ -138,7 +136,9 @@ func (l *loader) add(h dump.Header, r *wire.Reader) {
 			}
 			l.nextLeases.add(x)
 		case tagDeletion:
-			l.root = l.root.remove(r.String())
+			if it := l.root.get(r.String()); it != nil {
+				l.root = loading.remove(l.root, it)
+			}
 		case tagKV:
 			l.addKey(h, r)
 		default:
@@ -148,13 +148,14 @@ func (l *loader) add(h dump.Header, r *wire.Reader) {
 }
 
 func (l *loader) addKey(h dump.Header, r *wire.Reader) {
-	k := readKV(r)
-	switch k.Value = bytes.Clone(k.Value); {
+	switch k := readKV(r); {
 	case k.Version == 0 || k.Mod <= h.Since || k.Mod > h.Through:
 		r.Fail("key %.40q has version %d at revision %d", k.Key, k.Version, k.Mod)
 	case h.Since > 0:
-		l.root = l.root.put(l.priorities, &k)
-	case !l.sorted.add(l.priorities, &k):
+		l.root, _ = loading.put(l.root, newItem(&k))
+	case !follows(l.sorted, k.Key):
 		r.Fail("key %.40q is out of order", k.Key)
+	default:
+		l.sorted = append(l.sorted, newItem(&k))
 	}
 }

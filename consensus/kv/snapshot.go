@@ -24,9 +24,9 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	frozen := s.state
-	frozen.history = slices.Clone(s.history)
+	frozen.history.revisions, frozen.history.segments = slices.Clone(s.history.revisions), slices.Clone(s.history.segments)
 	if s.bug == bugForgetfulSnapshot {
-		frozen.sequence, frozen.history = 0, []revision{{root: s.root}}
+		frozen.sequence, frozen.history = 0, newHistory(s.revision)
 	}
 	var leases []byte
 	leases = wire.AppendUvarint(leases, uint64(len(s.leases.byID)))
@@ -60,17 +60,18 @@ func (s *state) write(w io.Writer, leases []byte, upload io.Reader) error {
 	}
 	b = wire.AppendVarint(b, nanos(s.now))
 	b = wire.AppendUvarint(b, s.sequence)
-	oldest := s.history[0]
+	oldest := s.past(s.oldest())
 	b = wire.AppendUvarint(b, oldest.number)
-	b = wire.AppendUvarint(b, uint64(oldest.root.len()))
-	for k := range oldest.root.all(Span{}, false) {
-		b = appendKV(b, k)
+	b = wire.AppendUvarint(b, uint64(oldest.count(Span{})))
+	for it := range oldest.all(Span{}, false) {
+		k := it.kv()
+		b = appendKV(b, &k)
 		flush()
 	}
-	b = wire.AppendUvarint(b, uint64(len(s.history)-1))
-	for _, r := range s.history[1:] {
+	b = wire.AppendUvarint(b, uint64(len(s.history.revisions)))
+	for i, r := range s.history.revisions {
 		b = wire.AppendUvarint(b, uint64(r.len()))
-		for e := range r.all(r.number, Span{}, 0) {
+		for e := range r.all(oldest.number+uint64(i)+1, Span{}, 0) {
 			b = appendKV(b, &e.KV)
 			flush()
 		}
@@ -98,10 +99,11 @@ func nanos(t time.Time) int64 {
 
 // Restore replaces the state by the state in a snapshot. On an error nothing has changed.
 func (s *Store) Restore(from io.Reader) error {
-	restored, err := readState(from, s.priorities)
+	restored, err := readState(from)
 	if err != nil {
 		return fmt.Errorf("kv: snapshot: %w", err)
 	}
+	restored.history.index(s.segment) // before the lock, which readers wait for
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state = *restored
@@ -114,12 +116,16 @@ func (s *Store) Restore(from io.Reader) error {
 	return nil
 }
 
-// streamKV is readKV for a snapshot. It copies the value, which would pin the buffer.
+// streamKV is readKV for a snapshot.
 func streamKV(r *wire.Stream) KV {
-	return KV{Key: r.String(), Value: slices.Clone(r.Bytes()), Create: r.Uvarint(), Mod: r.Uvarint(), Version: r.Uvarint(), Lease: r.Uvarint()}
+	k := KV{Key: r.String(), Value: r.Bytes(), Create: r.Uvarint(), Mod: r.Uvarint(), Version: r.Uvarint(), Lease: r.Uvarint()}
+	if !k.fitsItem() {
+		r.Fail("key of %d bytes with a value of %d bytes", len(k.Key), len(k.Value))
+	}
+	return k
 }
 
-func readState(from io.Reader, p priorities) (*state, error) {
+func readState(from io.Reader) (*state, error) {
 	r := wire.NewStream(nil, from)
 	f, err := r.Ahead(1).Format(snapshotFormat, "kv snapshot")
 	if err != nil {
@@ -130,16 +136,9 @@ func readState(from io.Reader, p priorities) (*state, error) {
 		s.now = time.Unix(0, n)
 	}
 	s.sequence, s.revision = r.Uvarint(), r.Uvarint()
-	for range r.Count(minKV) {
-		k := streamKV(&r)
-		if k.Version == 0 {
-			r.Fail("key without a version")
-		}
-		s.root = s.root.put(p, &k)
-	}
-	s.history = []revision{{number: s.revision, root: s.root}}
+	s.root, s.history = readKeys(&r, s.revision), newHistory(s.revision)
 	for range r.Count(1) {
-		s.readRevision(&r, p)
+		s.readRevision(&r)
 	}
 	for range r.Count(3) {
 		l := lease{id: r.Uvarint(), ttl: time.Duration(r.Varint()), expires: time.Unix(0, r.Varint())}
@@ -157,36 +156,72 @@ func readState(from io.Reader, p priorities) (*state, error) {
 	if err := r.Done(); err != nil {
 		return nil, err
 	}
-	return &s, s.attachKeys(p)
+	return &s, s.attachKeys()
 }
 
-// attachKeys counts the bytes of the keys, and gives each lease its keys.
-func (s *state) attachKeys(p priorities) error {
-	for k := range s.root.all(Span{}, false) {
-		s.bytes += k.size()
-		if k.Lease != 0 && !s.leases.has(k.Lease) {
-			return fmt.Errorf("%w: key %q has lease %d, which is not there", wire.ErrMalformed, k.Key, k.Lease)
+// readKeys reads the keys of the oldest revision.
+func readKeys(r *wire.Stream, revision uint64) *node {
+	n := r.Count(minKV)
+	sorted := make([]*item, 0, n)
+	for range n {
+		switch k := streamKV(r); {
+		case r.Err() != nil:
+			return nil
+		case k.Version == 0 || k.Mod == 0 || k.Mod > revision:
+			r.Fail("key %.40q has version %d at revision %d", k.Key, k.Version, k.Mod)
+		case !follows(sorted, k.Key):
+			r.Fail("key %.40q is out of order", k.Key)
+		default:
+			sorted = append(sorted, newItem(&k))
 		}
-		s.leases.move(p, move{key: k.Key, item: k})
+	}
+	return build(sorted)
+}
+
+// follows reports whether a key is above all keys of a sorted list.
+func follows(sorted []*item, key string) bool {
+	return len(sorted) == 0 || sorted[len(sorted)-1].key() < key
+}
+
+// attachKeys gives each lease its keys.
+func (s *state) attachKeys() error {
+	for it := range s.root.all(Span{}, false) {
+		switch k := it.kv(); {
+		case k.Lease == 0:
+		case !s.leases.has(k.Lease):
+			return fmt.Errorf("%w: key %q has lease %d, which is not there", wire.ErrMalformed, k.Key, k.Lease)
+		default:
+			s.leases.move(loading, move{event: event{added: it}})
+		}
 	}
 	return nil
 }
 
-func (s *state) readRevision(r *wire.Stream, p priorities) {
-	s.revision++
-	next := revision{number: s.revision}
-	for range r.Count(minKV) {
-		e := Event{KV: streamKV(r)}
-		if e.Deleted() {
-			next.deletes++
-			s.root = s.root.remove(e.KV.Key)
-		} else {
-			s.root = s.root.put(p, &e.KV)
-		}
-		next.events = append(next.events, e)
-		next.bytes += e.KV.size()
+func (s *state) readRevision(r *wire.Stream) {
+	if s.revision++; s.revision == 0 {
+		r.Fail("revision over 64 bits")
 	}
-	next.root = s.root
-	s.history = append(s.history, next)
-	s.past += next.bytes
+	n := r.Count(minKV)
+	next := revision{events: make([]event, 0, n)}
+	for range n {
+		var e event
+		switch k := streamKV(r); {
+		case r.Err() != nil:
+			return
+		case k.Mod != s.revision:
+			r.Fail("revision %d has an event of revision %d", s.revision, k.Mod)
+			return
+		case k.Version > 0:
+			e.added = newItem(&k)
+			s.root, e.removed = loading.put(s.root, e.added)
+		default:
+			if e.removed = s.root.get(k.Key); e.removed == nil {
+				r.Fail("revision %d deletes key %.40q, which is not there", s.revision, k.Key)
+				return
+			}
+			s.root = loading.remove(s.root, e.removed)
+		}
+		next.record(e)
+	}
+	s.history.add(next)
 }

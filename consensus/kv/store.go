@@ -72,10 +72,10 @@ func (c Config) withDefaults() Config {
 // Store is the state machine: give it to a replica, raft.Start for one, and use it through a Client. It may be read
 // and watched beside that on its own node, by any goroutine: see View and Watchable.
 type Store struct {
-	cfg        Config
-	priorities priorities
-	bulk       int // bulkKeys, but for tests
-	bug        bug
+	cfg     Config
+	bulk    int // bulkKeys, but for tests
+	segment int // segmentWeight, but for tests
+	bug     bug
 
 	news consensus.News
 
@@ -85,6 +85,7 @@ type Store struct {
 	late      []lateRevision // the oldest first
 	pins      []*pin         // the least recently used first
 	origin    uint64         // identifies the history of this replica in backups; 0 before the first
+	editions  edition        // the newest edition
 	counters  Metrics        // only the fields that count events
 }
 
@@ -93,10 +94,8 @@ type state struct {
 	now      time.Time // the log's clock
 	root     *node     // the newest revision
 	revision uint64
-	sequence uint64     // of the newest sequential key
-	bytes    int64      // of root
-	history  []revision // those that can be read, one by one, the newest last: the present one
-	past     int64      // bytes of the events in history
+	sequence uint64 // of the newest sequential key
+	history  history
 	leases   leases
 	bounds   bounds      // those of this replica's Config until the log has some
 	settled  bool        // the log has some
@@ -112,18 +111,18 @@ func New(cfg Config) (*Store, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg.withDefaults(), priorities: newPriorities(), bulk: bulkKeys}
+	s := &Store{cfg: cfg.withDefaults(), bulk: bulkKeys, segment: segmentWeight}
 	s.state = emptyState()
 	s.bounds = s.cfg.bounds()
 	return s, nil
 }
 
 func emptyState() state {
-	return state{history: []revision{{}}, leases: newLeases()}
+	return state{leases: newLeases()}
 }
 
 // oldest is the oldest revision that can be read.
-func (s *state) oldest() uint64 { return s.history[0].number }
+func (s *state) oldest() uint64 { return s.history.oldest }
 
 // Apply executes a command. A command that is refused or malformed changes nothing, and the result has the reason. At a
 // command of a newer version Apply panics with a *coterie.FormatError, which stops the replica before it differs from the
@@ -260,8 +259,8 @@ func (v View) Len(s Span) int { return v.root.count(s) }
 
 // Get returns the KV of a key.
 func (v View) Get(key string) (KV, bool) {
-	if k := v.root.get(key); k != nil {
-		return *k, true
+	if it := v.root.get(key); it != nil {
+		return it.kv(), true
 	}
 	return KV{}, false
 }
@@ -269,8 +268,8 @@ func (v View) Get(key string) (KV, bool) {
 // All yields the keys of a span in their order.
 func (v View) All(s Span) iter.Seq[KV] {
 	return func(yield func(KV) bool) {
-		for k := range v.root.all(s, false) {
-			if !yield(*k) {
+		for it := range v.root.all(s, false) {
+			if !yield(it.kv()) {
 				return
 			}
 		}
@@ -278,17 +277,16 @@ func (v View) All(s Span) iter.Seq[KV] {
 }
 
 // at is the state at a revision, 0 for the newest.
-func (s *state) at(number uint64) (View, error) {
+func (s *state) at(number uint64) (past, error) {
 	switch {
 	case number == 0:
-		return s.view(), nil
+		number = s.revision
 	case number > s.revision:
-		return View{}, fmt.Errorf("%w: asked for %d, the newest is %d", ErrFuture, number, s.revision)
+		return past{}, fmt.Errorf("%w: asked for %d, the newest is %d", ErrFuture, number, s.revision)
 	case number < s.oldest():
-		return View{}, &CompactedError{Asked: number, Oldest: s.oldest()}
+		return past{}, &CompactedError{Asked: number, Oldest: s.oldest()}
 	}
-	r := s.history[number-s.oldest()]
-	return View{r.number, r.root}, nil
+	return s.past(number), nil
 }
 
 // UnmarshalJSON returns an error, because JSON does not hold the whole state.

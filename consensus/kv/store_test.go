@@ -219,7 +219,7 @@ func TestFullStoreLetsGo(t *testing.T) {
 	l.s.cfg.MaxBytes = 10 // as after a restart with another Config
 	l.put("a", "less")
 	l.do(Delete{Span: Key("a")})
-	require.Zero(t, l.s.bytes)
+	require.Zero(t, l.s.root.size())
 }
 
 func TestSequentialKeysSortByOrderOfCreation(t *testing.T) {
@@ -285,7 +285,7 @@ func TestCompaction(t *testing.T) {
 		l.put("k", string(make([]byte, 235)))
 	}
 	require.EqualValues(t, 10-3, l.s.oldest())
-	require.EqualValues(t, 900, l.s.past)
+	require.EqualValues(t, 900, l.s.history.bytes)
 }
 
 func TestRollback(t *testing.T) {
@@ -362,8 +362,8 @@ func TestSnapshotHoldsEverything(t *testing.T) {
 		require.NoError(t, other.s.Restore(bytes.NewReader(l.snapshot())))
 		other.index, other.now = l.index, l.now
 		require.Equal(t, l.snapshot(), other.snapshot())
-		require.Equal(t, l.s.bytes, other.s.bytes)
-		require.Equal(t, l.s.past, other.s.past)
+		require.Equal(t, l.s.root.size(), other.s.root.size())
+		require.Equal(t, l.s.history.bytes, other.s.history.bytes)
 		require.True(t, l.s.Deadline().Equal(other.s.Deadline()))
 		// They go on alike.
 		for _, step := range rapid.SliceOfN(drawCommand(), 1, 10).Draw(t, "more") {
@@ -479,6 +479,7 @@ func TestStoreAgreesWithModel(t *testing.T) {
 	testsize.Checks(t, 500, 20000)
 	rapid.Check(t, func(t *rapid.T) {
 		l := newLog(t, Config{})
+		l.s.bulk, l.s.segment = rapid.IntRange(1, 5).Draw(t, "bulk"), rapid.IntRange(1, 12).Draw(t, "segment")
 		m := newModel()
 		runCommands(t, l, func(command, a []byte) {
 			want := m.apply(l.index, l.now, command)
@@ -493,9 +494,9 @@ func TestStoreAgreesWithModel(t *testing.T) {
 			require.Equal(t, m.revision(), revision)
 			require.Equal(t, m.oldest, l.s.oldest())
 			for r := max(l.s.oldest(), 1); r <= l.s.revision; r++ { // 0 means the newest
-				v, err := l.s.at(r)
+				p, err := l.s.at(r)
 				require.NoError(t, err)
-				require.Equal(t, m.past[r], maps.Collect(byKey(v)), "revision %d", r)
+				require.Equal(t, m.past[r], maps.Collect(byKey(&p)), "revision %d", r)
 			}
 			require.Equal(t, m.deadline(), l.s.Deadline())
 		})
@@ -519,12 +520,10 @@ func TestStoreAgreesWithModel(t *testing.T) {
 	})
 }
 
-func byKey(v View) func(func(string, string) bool) {
+func byKey(p *past) func(func(string, string) bool) {
 	return func(yield func(string, string) bool) {
-		for k := range v.All(Prefix("")) {
-			if len(k.Value) == 0 {
-				k.Value = nil
-			}
+		for it := range p.all(Span{}, false) {
+			k := it.kv()
 			if !yield(k.Key, fmt.Sprintf("%+v", k)) {
 				return
 			}

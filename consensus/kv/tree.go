@@ -1,214 +1,167 @@
 package kv
 
 import (
-	"hash/maphash"
 	"iter"
+	"math"
+	"slices"
 )
 
-// node is the root of an ordered map that is never changed: put and remove return another one, which shares all but the
-// path to the key. So the state at every revision is a pointer, and freezing it is free. It is a treap (Seidel and
-// Aragon, "Randomized search trees", 1996): ordered by key, and a heap by priorities that are hashes of the keys. Nil
-// is the empty map.
+// node is the root of a B+-tree of items, ordered by key. Nil is the empty tree. Trees share nodes, and only the edition
+// that made a node changes it. So a finished tree never changes, and freezing it is free.
+//
+// All leaves have the same depth. A node has minWidth to maxWidth items or children. A root may have fewer, down to one item
+// or two children. The trees of a segment can have a key several times; they are only read.
 type node struct {
-	item        *KV // never changed
-	left, right *node
-	priority    uint32
-
-	// Of the whole tree.
-	size     uint32 // keys
-	bytes    int64  // as KV.size counts them
-	keyBytes int64  // of the keys alone
-	newest   uint64 // the largest Mod
-	hashes   uint64 // the sum of KV.hash; see digest
+	first    *item // the item with the least key in the tree
+	summary        // of the whole tree
+	items    []*item
+	children []*node // nil in a leaf
+	edition  edition
 }
 
-// priorities is one seed for the process: the shape of a tree shows nowhere.
-type priorities struct{ seed maphash.Seed }
+const (
+	maxWidth = 32
+	minWidth = 12 // less than half, so that a removal does not undo a split
+)
 
-func newPriorities() priorities { return priorities{maphash.MakeSeed()} }
+// summary describes a set of items.
+type summary struct {
+	keys           int
+	hashes         uint64 // the sum of KV.hash; see digest
+	oldest, newest uint64 // the least and the largest Mod
+	bytes          int64  // as KV.size counts them
+	keyBytes       int64  // of the keys alone
+}
+
+func (it *item) summary() summary {
+	return summary{keys: 1, hashes: it.hash, oldest: it.mod, newest: it.mod, bytes: it.size(), keyBytes: int64(it.keyBytes)}
+}
+
+func (s *summary) add(o summary) {
+	s.keys += o.keys
+	s.hashes += o.hashes
+	s.bytes += o.bytes
+	s.keyBytes += o.keyBytes
+	s.oldest, s.newest = min(s.oldest, o.oldest), max(s.newest, o.newest)
+}
+
+// summarize computes first and summary from the items or children. There must be some.
+func (n *node) summarize() *node {
+	s := summary{oldest: math.MaxUint64}
+	for _, it := range n.items {
+		s.add(it.summary())
+	}
+	for _, child := range n.children {
+		s.add(child.summary)
+	}
+	n.summary, n.first = s, n.firstOf(0)
+	return n
+}
+
+func (n *node) leaf() bool { return n.children == nil }
+
+func (n *node) width() int { return len(n.items) + len(n.children) }
+
+// firstOf returns an item of a leaf, or the first item of a child.
+func (n *node) firstOf(i int) *item {
+	if n.leaf() {
+		return n.items[i]
+	}
+	return n.children[i].first
+}
 
 func (n *node) len() int {
 	if n == nil {
 		return 0
 	}
-	return int(n.size)
+	return n.keys
 }
 
-// newNode makes a tree of an item, its hash, and two trees on its sides.
-func newNode(item *KV, hash uint64, priority uint32, left, right *node) *node {
-	n := &node{
-		item: item, priority: priority, left: left, right: right,
-		size: 1, bytes: item.size(), keyBytes: int64(len(item.Key)), newest: item.Mod, hashes: hash,
+// size is how many bytes the tree counts in the limits.
+func (n *node) size() int64 {
+	if n == nil {
+		return 0
 	}
-	for _, child := range [...]*node{left, right} {
-		if child != nil {
-			n.size += child.size
-			n.bytes += child.bytes
-			n.keyBytes += child.keyBytes
-			n.hashes += child.hashes
-			n.newest = max(n.newest, child.newest)
+	return n.bytes
+}
+
+// below returns how many items or children begin below a key, and whether the next one begins with the key.
+func (n *node) below(key string) (i int, found bool) {
+	for end := n.width(); i < end; {
+		if middle := int(uint(i+end) / 2); n.firstOf(middle).key() < key {
+			i = middle + 1
+		} else {
+			end = middle
 		}
 	}
-	return n
+	return i, i < n.width() && n.firstOf(i).key() == key
 }
 
-// with is a copy of n that has other children.
-func (n *node) with(left, right *node) *node {
-	return newNode(n.item, n.hashes-n.left.sum()-n.right.sum(), n.priority, left, right)
-}
-
-func (n *node) get(key string) *KV {
+// get returns nil if the key is not there.
+func (n *node) get(key string) *item {
 	for n != nil {
-		switch {
-		case key < n.item.Key:
-			n = n.left
-		case key > n.item.Key:
-			n = n.right
-		default:
-			return n.item
+		i, found := n.below(key)
+		if found {
+			return n.firstOf(i)
 		}
+		if i == 0 || n.leaf() {
+			break
+		}
+		n = n.children[i-1]
 	}
 	return nil
-}
-
-// put returns the map with the item added. It replaces an item with the same key.
-func (n *node) put(p priorities, item *KV) *node {
-	return n.insert(newNode(item, item.hash(), uint32(maphash.String(p.seed, item.Key)), nil, nil))
-}
-
-func (n *node) insert(leaf *node) *node {
-	switch {
-	case n == nil:
-		return leaf
-	case leaf.item.Key == n.item.Key:
-		return newNode(leaf.item, leaf.hashes, n.priority, n.left, n.right)
-	case leaf.priority > n.priority:
-		// The key is not below: as it would have this very priority, n would have no less.
-		left, right := n.split(leaf.item.Key)
-		return leaf.with(left, right)
-	case leaf.item.Key < n.item.Key:
-		left := n.left.insert(leaf)
-		return n.grown(left, n.right, n.left, left)
-	}
-	right := n.right.insert(leaf)
-	return n.grown(n.left, right, n.right, right)
-}
-
-// grown is with for an insertion that has made the child next of the child old. It reads neither the item nor the other child,
-// because they are seldom in the processor's cache.
-func (n *node) grown(left, right, old, next *node) *node {
-	if old == nil || next.newest < old.newest {
-		return n.with(left, right)
-	}
-	return &node{
-		item: n.item, priority: n.priority, left: left, right: right, newest: max(n.newest, next.newest),
-		size: n.size - old.size + next.size, bytes: n.bytes - old.bytes + next.bytes,
-		keyBytes: n.keyBytes - old.keyBytes + next.keyBytes, hashes: n.hashes - old.hashes + next.hashes,
-	}
-}
-
-// split divides the map into what is below the key and the rest.
-func (n *node) split(key string) (below, above *node) {
-	if n == nil {
-		return nil, nil
-	}
-	if n.item.Key < key {
-		below, above = n.right.split(key)
-		return n.with(n.left, below), above
-	}
-	below, above = n.left.split(key)
-	return below, n.with(above, n.right)
-}
-
-// cut divides the map into the keys outside of a span and those in it.
-func (n *node) cut(s Span) (rest, inside *node) {
-	below, inside := n.split(s.From)
-	var above *node
-	if s.To != "" {
-		inside, above = inside.split(s.To)
-	}
-	return join(below, above), inside
-}
-
-// bounds is the least span of all keys; there must be some.
-func (n *node) bounds() Span {
-	first, last := n, n
-	for first.left != nil {
-		first = first.left
-	}
-	for last.right != nil {
-		last = last.right
-	}
-	return Span{From: first.item.Key, To: last.item.Key + "\x00"}
-}
-
-// nth returns the key that has so many before it; there must be one.
-func (n *node) nth(before int) string {
-	for {
-		switch left := n.left.len(); {
-		case before < left:
-			n = n.left
-		case before == left:
-			return n.item.Key
-		default:
-			before -= left + 1
-			n = n.right
-		}
-	}
-}
-
-// changedSince reports whether a key of the span was written at a revision or later.
-func (n *node) changedSince(s Span, revision uint64) bool {
-	if n == nil || n.newest < revision {
-		return false
-	}
-	key := n.item.Key
-	return s.Contains(key) && n.item.Mod >= revision ||
-		key > s.From && n.left.changedSince(s, revision) ||
-		(s.To == "" || key < s.To) && n.right.changedSince(s, revision)
-}
-
-// remove returns the map without a key.
-func (n *node) remove(key string) *node {
-	switch {
-	case n == nil:
-		return nil
-	case key < n.item.Key:
-		return n.with(n.left.remove(key), n.right)
-	case key > n.item.Key:
-		return n.with(n.left, n.right.remove(key))
-	}
-	return join(n.left, n.right)
-}
-
-// join is the map of both; every key of a is below every key of b.
-func join(a, b *node) *node {
-	switch {
-	case a == nil:
-		return b
-	case b == nil:
-		return a
-	case a.priority > b.priority:
-		return a.with(a.left, join(a.right, b))
-	}
-	return b.with(join(a, b.left), b.right)
 }
 
 // rank is how many keys are below the key.
 func (n *node) rank(key string) (rank int) {
 	for n != nil {
-		if n.item.Key < key {
-			rank += n.left.len() + 1
-			n = n.right
-		} else {
-			n = n.left
+		i, _ := n.below(key)
+		if i == 0 || n.leaf() {
+			return rank + i
 		}
+		for _, child := range n.children[:i-1] {
+			rank += child.keys
+		}
+		n = n.children[i-1]
 	}
-	return rank
+	return 0
+}
+
+// narrow returns the lowest node that has all items of a span, or nil if it has seen that there are none.
+func (n *node) narrow(s Span) *node {
+	for n != nil {
+		from, to := n.within(s)
+		if from >= to {
+			return nil
+		}
+		if n.leaf() || to-from > 1 {
+			break
+		}
+		n = n.children[from]
+	}
+	return n
+}
+
+// within returns the range of the items in a span, or of the children that can have such items.
+func (n *node) within(s Span) (from, to int) {
+	from, _ = n.below(s.From)
+	switch {
+	case s.To == "":
+		to = n.width()
+	case from == n.width() || n.firstOf(from).key() >= s.To: // most spans are short
+		to = from
+	default:
+		to, _ = n.below(s.To)
+	}
+	if !n.leaf() {
+		from = max(from-1, 0)
+	}
+	return from, to
 }
 
 // count is how many keys are in the span.
 func (n *node) count(s Span) int {
+	n = n.narrow(s)
 	end := n.len()
 	if s.To != "" {
 		end = n.rank(s.To)
@@ -216,65 +169,104 @@ func (n *node) count(s Span) int {
 	return max(0, end-n.rank(s.From))
 }
 
+// nth returns the item that has so many before it; there must be one.
+func (n *node) nth(before int) *item {
+	for !n.leaf() {
+		i := 0
+		for ; before >= n.children[i].keys; i++ {
+			before -= n.children[i].keys
+		}
+		n = n.children[i]
+	}
+	return n.items[before]
+}
+
+// scan selects the items of a span that were written after one revision and up to another.
+type scan struct {
+	Span
+	after, through uint64
+	descending     bool
+}
+
+func scanOf(s Span, descending bool) scan {
+	return scan{Span: s, through: math.MaxUint64, descending: descending}
+}
+
 // all yields the items of the span by ascending key, or descending.
-func (n *node) all(s Span, descending bool) iter.Seq[*KV] {
-	return func(yield func(*KV) bool) {
-		if descending {
-			n.descend(s, yield)
-		} else {
-			n.ascend(s, yield)
+func (n *node) all(s Span, descending bool) iter.Seq[*item] {
+	return func(yield func(*item) bool) { n.walk(scanOf(s, descending), yield) }
+}
+
+// walk yields the items of a scan, and reports whether yield has accepted all. It skips each subtree whose items are all too
+// old or all too new.
+func (n *node) walk(s scan, yield func(*item) bool) bool {
+	if n == nil || n.newest <= s.after || n.oldest > s.through {
+		return true
+	}
+	from, to := n.within(s.Span)
+	for step := range to - from {
+		i := from + step
+		if s.descending {
+			i = to - 1 - step
+		}
+		if !n.leaf() {
+			if !n.children[i].walk(s, yield) {
+				return false
+			}
+		} else if it := n.items[i]; it.mod > s.after && it.mod <= s.through && !yield(it) {
+			return false
+		}
+	}
+	return true
+}
+
+// any reports whether the scan has an item.
+func (n *node) any(s scan) bool { return !n.walk(s, func(*item) bool { return false }) }
+
+// build makes a tree of sorted items in linear time.
+func build(sorted []*item) *node {
+	var level []*node
+	for part := range evenParts(sorted) {
+		level = append(level, newLeaf(part))
+	}
+	for len(level) > 1 {
+		var above []*node
+		for part := range evenParts(level) {
+			above = append(above, newParent(part))
+		}
+		level = above
+	}
+	return newParent(level)
+}
+
+// evenParts divides a list into the fewest parts that fit into a node.
+func evenParts[T any](list []T) iter.Seq[[]T] {
+	return func(yield func([]T) bool) {
+		for parts := (len(list) + maxWidth - 1) / maxWidth; parts > 0; parts-- {
+			n := len(list) / parts
+			if !yield(list[:n]) {
+				return
+			}
+			list = list[n:]
 		}
 	}
 }
 
-func (n *node) ascend(s Span, yield func(*KV) bool) bool {
-	if n == nil {
-		return true
+// newLeaf returns the tree of some items. It copies the list, because a part of a list would keep the other items alive.
+func newLeaf(items []*item) *node {
+	if len(items) == 0 {
+		return nil
 	}
-	if n.item.Key >= s.From && !n.left.ascend(s, yield) {
-		return false
-	}
-	if s.Contains(n.item.Key) && !yield(n.item) {
-		return false
-	}
-	return s.To != "" && n.item.Key >= s.To || n.right.ascend(s, yield)
+	return (&node{items: slices.Clone(items)}).summarize()
 }
 
-func (n *node) descend(s Span, yield func(*KV) bool) bool {
-	if n == nil {
-		return true
+// newParent returns the tree of some trees of one height.
+func newParent(children []*node) *node {
+	switch len(children) {
+	case 0:
+		return nil
+	case 1:
+		return children[0]
 	}
-	if (s.To == "" || n.item.Key < s.To) && !n.right.descend(s, yield) {
-		return false
-	}
-	if s.Contains(n.item.Key) && !yield(n.item) {
-		return false
-	}
-	return n.item.Key < s.From || n.left.descend(s, yield)
+	return (&node{children: slices.Clone(children)}).summarize()
 }
-
-// builder makes a tree of ascending keys in linear time. The zero value is empty.
-type builder struct {
-	spine []node // the path to the last key; its nodes lack their right subtree
-}
-
-// add returns false unless the key is above all earlier keys.
-func (b *builder) add(p priorities, item *KV) bool {
-	if n := len(b.spine); n > 0 && item.Key <= b.spine[n-1].item.Key {
-		return false
-	}
-	priority := uint32(maphash.String(p.seed, item.Key))
-	left := b.closeBelow(uint64(priority))
-	b.spine = append(b.spine, node{item: item, priority: priority, left: left, hashes: item.hash() + left.sum()})
-	return true
-}
-
-// closeBelow removes the nodes below a priority from the spine, and returns their tree.
-func (b *builder) closeBelow(priority uint64) (tree *node) {
-	for n := len(b.spine) - 1; n >= 0 && uint64(b.spine[n].priority) < priority; n-- {
-		tree, b.spine = b.spine[n].with(b.spine[n].left, tree), b.spine[:n]
-	}
-	return tree
-}
-
-func (b *builder) finish() *node { return b.closeBelow(1 << 32) }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/coterie-go/coterie/internal/dump"
 )
@@ -16,14 +15,14 @@ type change struct {
 	s        *Store
 	number   uint64 // of the revision
 	root     *node
-	bytes    int64
+	edition  edition
 	sequence uint64
-	changes
+	revision
 	moves []move
 }
 
 func (s *Store) begin() *change {
-	return &change{s: s, number: s.revision + 1, root: s.root, bytes: s.bytes, sequence: s.sequence}
+	return &change{s: s, number: s.revision + 1, root: s.root, edition: s.newEdition(), sequence: s.sequence}
 }
 
 // commit makes the change the newest revision, if it changed anything.
@@ -32,49 +31,44 @@ func (c *change) commit() {
 	if c.empty() {
 		return
 	}
-	s.root, s.bytes, s.sequence, s.revision = c.root, c.bytes, c.sequence, c.number
+	s.root, s.sequence, s.revision = c.root, c.sequence, c.number
 	s.upload = dump.Upload{} // a write ends a restore
-	r := revision{number: c.number, root: c.root, changes: c.changes}
-	r.bytes = r.size()
-	s.history = append(s.history, r)
-	s.past += r.bytes
+	s.history.add(c.clipped())
 	for _, m := range c.moves {
-		s.leases.move(s.priorities, m)
+		s.leases.move(c.edition, m)
 	}
 	s.trim()
-	if len(c.gone) > 0 {
+	if c.bulk != nil {
 		s.news.AllChanged()
 		return
 	}
-	for i := range c.events {
-		s.news.Changed(c.events[i].KV.Key)
+	for _, e := range c.events {
+		s.news.Changed(e.key())
+	}
+}
+
+// note records an event, also for the leases.
+func (c *change) note(e event) {
+	c.record(e)
+	if c.s.leases.leaseOf(e.added) != nil || c.s.leases.leaseOf(e.removed) != nil {
+		c.moves = append(c.moves, move{event: e})
 	}
 }
 
 func (c *change) put(key string, value []byte, lease uint64) {
-	k := &KV{Key: key, Value: bytes.Clone(value), Create: c.number, Mod: c.number, Version: 1, Lease: lease}
-	var from uint64
-	if old := c.root.get(key); old != nil {
+	k := KV{Key: key, Value: value, Create: c.number, Mod: c.number, Version: 1, Lease: lease}
+	if it := c.root.get(key); it != nil {
+		old := it.kv()
 		k.Create, k.Version = old.Create, old.Version+1
-		from = old.Lease
-		c.bytes -= old.size()
 	}
-	c.bytes += k.size()
-	c.root = c.root.put(c.s.priorities, k)
-	c.events = append(c.events, Event{KV: *k})
-	if from != 0 || lease != 0 {
-		c.moves = append(c.moves, move{key: key, from: from, item: k})
-	}
+	e := event{added: newItem(&k)}
+	c.root, e.removed = c.edition.put(c.root, e.added)
+	c.note(e)
 }
 
-func (c *change) delete(k *KV) {
-	c.root = c.root.remove(k.Key)
-	c.bytes -= k.size()
-	c.events = append(c.events, Event{KV: KV{Key: k.Key, Mod: c.number}})
-	c.deletes++
-	if k.Lease != 0 {
-		c.moves = append(c.moves, move{key: k.Key, from: k.Lease})
-	}
+func (c *change) delete(it *item) {
+	c.root = c.edition.remove(c.root, it)
+	c.note(event{removed: it})
 }
 
 // bulkKeys is from how many keys on they are deleted as one tree: the time does not grow with their number then.
@@ -84,41 +78,41 @@ const bulkKeys = 256
 func (c *change) deleteSpan(s Span) int {
 	n := c.root.count(s)
 	if n < c.s.bulk {
-		for k := range c.root.all(s, false) { // of the tree as it is now, which stays
-			c.delete(k)
+		for _, it := range slices.AppendSeq(make([]*item, 0, n), c.root.all(s, false)) {
+			c.delete(it)
 		}
 		return n
 	}
 	rest, inside := c.root.cut(s)
 	c.root = rest
-	c.bytes -= inside.bytes
-	c.gone = append(c.gone, gone{len(c.events), inside})
+	c.recordGone(inside)
 	if n > len(c.s.leases.byID) {
-		c.moves = append(c.moves, move{gone: &s})
+		c.moves = append(c.moves, move{gone: new(s)})
 		return n
 	}
-	for k := range inside.all(Span{}, false) {
-		if k.Lease != 0 {
-			c.moves = append(c.moves, move{key: k.Key, from: k.Lease})
+	for it := range inside.all(Span{}, false) {
+		if c.s.leases.leaseOf(it) != nil {
+			c.moves = append(c.moves, move{event: event{removed: it}})
 		}
 	}
 	return n
 }
 
-// deleteKeys removes keys that are there. Those that have no other keys between them go together.
-func (c *change) deleteKeys(keys *node) {
-	if keys == nil {
+// deleteKeys removes the keys of a lease, from one rank up to another. Those that have no other keys between them go together.
+func (c *change) deleteKeys(keys *node, from, to int) {
+	if to-from < c.s.bulk {
+		for i := from; i < to; i++ {
+			c.delete(keys.nth(i))
+		}
 		return
 	}
-	if keys.len() >= c.s.bulk {
-		if s := keys.bounds(); c.root.count(s) == keys.len() {
-			c.deleteSpan(s)
-			return
-		}
+	if s := (Span{From: keys.nth(from).key(), To: keys.nth(to-1).key() + "\x00"}); c.root.count(s) == to-from {
+		c.deleteSpan(s)
+		return
 	}
-	c.deleteKeys(keys.left)
-	c.delete(keys.item)
-	c.deleteKeys(keys.right)
+	middle := (from + to) / 2
+	c.deleteKeys(keys, from, middle)
+	c.deleteKeys(keys, middle, to)
 }
 
 // transact executes a Txn.
@@ -146,9 +140,9 @@ func (s *Store) transact(t *Txn, maxResultBytes int64) ([]byte, error) {
 	if size > maxResultBytes { // so far the result shares the values of the store
 		return nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d; read fewer keys in one transaction", errLargeResult, size, maxResultBytes)
 	}
-	if c.bytes > s.bounds.maxBytes && c.bytes > s.bytes {
+	if after := c.root.size(); after > s.bounds.maxBytes && after > s.root.size() {
 		s.counters.Full++
-		return nil, fmt.Errorf("%w: %d bytes of %d", ErrFull, c.bytes, s.bounds.maxBytes)
+		return nil, fmt.Errorf("%w: %d bytes of %d", ErrFull, after, s.bounds.maxBytes)
 	}
 	if s.cfg.Validate != nil && !c.empty() {
 		if err := s.cfg.Validate(s.view(), View{c.number, c.root}, c.list(c.number)); err != nil {
@@ -166,47 +160,47 @@ func (c *change) act(o Op, budget *int) (res Result, err error) {
 		if o.Lease != 0 && !c.s.leases.has(o.Lease) {
 			return res, fmt.Errorf("%w: %d", ErrNoLease, o.Lease)
 		}
-		if o.Sequential {
+		if res.Key = o.Key; o.Sequential {
 			c.sequence++
 			res.Key = sequential(o.Key, c.sequence)
-		} else {
-			res.Key = strings.Clone(o.Key) // it is kept, and is part of the command
 		}
 		c.put(res.Key, o.Value, o.Lease)
 	case Delete:
 		res.Count = c.deleteSpan(o.Span)
 	case Get:
-		v := View{c.number, c.root}
+		p := past{number: c.number, root: c.root}
 		if o.Revision != 0 {
-			if v, err = c.s.at(o.Revision); err != nil {
+			if p, err = c.s.at(o.Revision); err != nil {
 				return res, err
 			}
 		}
-		res = v.read(&o, budget)
+		res = p.read(&o, budget)
 	case Rollback:
-		v, err := c.s.at(o.Revision)
+		p, err := c.s.at(o.Revision)
 		if err != nil {
 			return res, err
 		}
-		res.Count = c.rollback(o.Span, v.root)
+		p.focus(o.Span)
+		res.Count = c.rollback(o.Span, slices.Collect(p.all(o.Span, false)))
 	}
 	return res, nil
 }
 
-// rollback makes the keys of a span what they were.
-func (c *change) rollback(s Span, was *node) (changed int) {
-	if was.count(s) == 0 {
+// rollback makes the keys of a span what they were. was is sorted.
+func (c *change) rollback(s Span, was []*item) (changed int) {
+	if len(was) == 0 {
 		return c.deleteSpan(s)
 	}
-	for k := range c.root.all(s, false) {
-		if was.get(k.Key) == nil {
-			c.delete(k)
+	c.edition = c.s.newEdition() // the loop reads the tree as it is now
+	for it := range c.root.all(s, false) {
+		if _, found := slices.BinarySearchFunc(was, it, byKeys); !found {
+			c.delete(it)
 			changed++
 		}
 	}
-	for k := range was.all(s, false) {
-		is := c.root.get(k.Key)
-		if is != nil && bytes.Equal(is.Value, k.Value) && is.Lease == k.Lease {
+	for _, it := range was {
+		k, is := it.kv(), c.root.get(it.key())
+		if is != nil && bytes.Equal(is.kv().Value, k.Value) && is.kv().Lease == k.Lease {
 			continue
 		}
 		switch {
@@ -223,13 +217,14 @@ func (c *change) rollback(s Span, was *node) (changed int) {
 }
 
 // read answers a Get from a state.
-func (v View) read(g *Get, budget *int) (res Result) {
-	res.Count = v.root.count(g.Span)
+func (p *past) read(g *Get, budget *int) (res Result) {
+	p.focus(g.Span)
+	res.Count = p.count(g.Span)
 	if g.CountOnly {
 		return res
 	}
-	for k := range v.root.all(g.Span, g.Descending) {
-		kv := *k
+	for it := range p.all(g.Span, g.Descending) {
+		kv := it.kv()
 		if g.KeysOnly {
 			kv.Value = nil
 		}
@@ -249,7 +244,7 @@ func (c *Compare) holds(root *node) bool {
 	var k KV
 	if c.Field != FieldCount {
 		if found := root.get(c.Key); found != nil {
-			k = *found
+			k = found.kv()
 		}
 	}
 	var order int
@@ -307,11 +302,11 @@ func (s *state) ahead(t *Turn) (there bool, blockers []string) {
 	}
 	// As long as any Below of those ahead are there, it is not its turn. The last ones are shared with the fewest.
 	for _, span := range slices.Backward(t.Spans) {
-		for k := range s.root.all(span, true) {
+		for it := range s.root.all(span, true) {
 			if len(blockers) == below {
 				return true, blockers
 			}
-			blockers = append(blockers, k.Key)
+			blockers = append(blockers, it.key())
 		}
 	}
 	return true, blockers

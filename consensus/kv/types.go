@@ -10,7 +10,8 @@ import (
 	"github.com/coterie-go/coterie/internal/enum"
 )
 
-// KV is a key with its value and its history in brief. The Value must not be changed.
+// KV is a key with its value and its history in brief. The Value must not be changed. In a KV from a [View] or for
+// [Config].Validate, the Key keeps the memory of the Value alive.
 type KV struct {
 	Key     string
 	Value   []byte
@@ -20,8 +21,11 @@ type KV struct {
 	Lease   uint64 // it goes with this lease; 0 is none
 }
 
+// keyOverhead is how many bytes a key counts in the limits, beside its name and its value.
+const keyOverhead = 64
+
 // size is how many bytes a key counts in the limits.
-func (k *KV) size() int64 { return int64(len(k.Key)+len(k.Value)) + 64 }
+func (k *KV) size() int64 { return int64(len(k.Key)+len(k.Value)) + keyOverhead }
 
 // Span is the keys from From on and below To; an empty To is no end.
 type Span struct {

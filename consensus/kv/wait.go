@@ -24,12 +24,12 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 	b = answer(s.revision)
 	switch q.kind {
 	case queryGet:
-		v, err := s.at(q.get.Revision)
+		p, err := s.at(q.get.Revision)
 		if err != nil {
 			return appendFault(s.revision, err), true
 		}
 		budget := maxAnswer
-		res := v.read(&q.get, &budget)
+		res := p.read(&q.get, &budget)
 		return appendResult(b, &res), true
 	case queryWatch, queryEvents, queryFollow:
 		return s.answerWatch(b, q)
@@ -54,7 +54,7 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 		return s.answerBackup(b, q), true
 	case queryStatus:
 		b = wire.AppendUvarint(b, s.oldest())
-		b = wire.AppendUvarint(wire.AppendUvarint(b, uint64(s.root.len())), uint64(s.bytes))
+		b = wire.AppendUvarint(wire.AppendUvarint(b, uint64(s.root.len())), uint64(s.root.size()))
 		return wire.AppendUvarint(b, uint64(len(s.leases.byID))), true
 	}
 	return b, true
