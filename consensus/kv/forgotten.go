@@ -24,11 +24,11 @@ const (
 // add notes the deletions of a revision. It reports whether the floor has moved. The keys of a tree may take a quarter of
 // historyBytes.
 func (f *forgotten) add(e edition, number uint64, r *revision, historyBytes int64) (moved bool) {
-	if r.bulk != nil {
+	if r.gone() != nil {
 		*f = forgotten{floor: number}
 		return true
 	}
-	for _, event := range r.events {
+	for _, event := range r.events() {
 		if event.added != nil {
 			continue
 		}
@@ -83,7 +83,7 @@ func (s *Store) keepLate(number uint64) {
 
 // chargeLate counts a compacted revision, because the late revisions can keep its items alive.
 func (s *Store) chargeLate(r *revision) {
-	bytes := r.bytes
+	bytes := r.size()
 	for _, g := range r.gone() {
 		bytes -= goneBytes(g.keys)
 	}

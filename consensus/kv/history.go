@@ -24,8 +24,11 @@ func newHistory(oldest uint64) history { return history{oldest: oldest, indexed:
 func (h *history) of(number uint64) *revision { return &h.revisions[number-h.oldest-1] }
 
 func (h *history) add(r revision) {
+	if c := r.many; c != nil && cap(c.events)-len(c.events) > len(c.events)/8 {
+		c.events = slices.Clone(c.events) // without the spare capacity
+	}
 	h.revisions = append(h.revisions, r)
-	h.bytes += r.bytes
+	h.bytes += r.size()
 	h.unindexed += r.weight()
 }
 
@@ -33,7 +36,7 @@ func (h *history) add(r revision) {
 func (h *history) dropBefore(first uint64) {
 	dropped := h.revisions[:first-h.oldest]
 	for i := range dropped {
-		h.bytes -= dropped[i].bytes
+		h.bytes -= dropped[i].size()
 		if h.oldest+uint64(i) >= h.indexed {
 			h.unindexed -= dropped[i].weight()
 		}
@@ -48,9 +51,15 @@ func (h *history) dropBefore(first uint64) {
 // revision has the events that led to a state, in order. Many keys that were deleted at once are kept as one tree, and their
 // events are made when they are read. The struct is small, because Config.HistoryBytes may count only 64 bytes for it.
 type revision struct {
+	only [1]event // the event of a revision with one event
+	many *changes // the events of any other revision
+}
+
+// changes are the events of a revision.
+type changes struct {
 	events []event
-	bulk   *[]gone // nil in most revisions
-	bytes  int64   // of all events, as Config.HistoryBytes counts them
+	gone   *[]gone // nil in most revisions
+	bytes  int64   // as Config.HistoryBytes counts them
 }
 
 // event is the change of one key. A new key has no removed item, and a deletion has no added item.
@@ -72,43 +81,72 @@ func (e event) public(number uint64) Event {
 	return Event{KV: e.added.kv()}
 }
 
-func (r *revision) record(e event) {
-	r.events = append(r.events, e)
-	if e.added != nil {
-		r.bytes += e.added.size()
-	} else {
-		r.bytes += int64(e.removed.keyBytes) + keyOverhead
+// size is how many bytes the event counts in Config.HistoryBytes.
+func (e event) size() int64 {
+	if e.added == nil {
+		return int64(e.removed.keyBytes) + keyOverhead
 	}
-}
-
-func (r *revision) recordGone(keys *node) {
-	r.bulk = new(append(r.gone(), gone{len(r.events), keys}))
-	r.bytes += goneBytes(keys)
+	return e.added.size()
 }
 
 // goneBytes is how many bytes the deletion of keys counts in Config.HistoryBytes.
 func goneBytes(keys *node) int64 { return keys.keyBytes + int64(keys.len())*keyOverhead }
 
-// clipped returns the finished revision, without much spare capacity.
-func (r *revision) clipped() revision {
-	c := *r
-	if spare := cap(c.events) - len(c.events); spare > len(c.events)/8 {
-		c.events = slices.Clone(c.events)
+func (r *revision) record(e event) {
+	if r.empty() {
+		r.only[0] = e
+		return
 	}
-	return c
+	c := r.widen()
+	c.events, c.bytes = append(c.events, e), c.bytes+e.size()
+}
+
+func (r *revision) recordGone(keys *node) {
+	c := r.widen()
+	c.gone, c.bytes = new(append(r.gone(), gone{len(c.events), keys})), c.bytes+goneBytes(keys)
+}
+
+// widen makes room for more than one event.
+func (r *revision) widen() *changes {
+	if r.many == nil {
+		*r = revision{many: &changes{events: slices.Clone(r.events()), bytes: r.size()}}
+	}
+	return r.many
+}
+
+func (r *revision) empty() bool { return *r == revision{} }
+
+// events are the single events.
+func (r *revision) events() []event {
+	switch {
+	case r.many != nil:
+		return r.many.events
+	case r.empty():
+		return nil
+	}
+	return r.only[:]
 }
 
 func (r *revision) gone() []gone {
-	if r.bulk == nil {
+	if r.many == nil || r.many.gone == nil {
 		return nil
 	}
-	return *r.bulk
+	return *r.many.gone
 }
 
-func (r *revision) empty() bool { return len(r.events) == 0 && r.bulk == nil }
+// size is how many bytes the events count in Config.HistoryBytes.
+func (r *revision) size() int64 {
+	switch {
+	case r.many != nil:
+		return r.many.bytes
+	case r.empty():
+		return 0
+	}
+	return r.only[0].size()
+}
 
 func (r *revision) len() int {
-	n := len(r.events)
+	n := len(r.events())
 	for _, g := range r.gone() {
 		n += g.keys.len()
 	}
@@ -117,7 +155,7 @@ func (r *revision) len() int {
 
 // deletes is how many of the single events are deletions.
 func (r *revision) deletes() (n int) {
-	for _, e := range r.events {
+	for _, e := range r.events() {
 		if e.added == nil {
 			n++
 		}
@@ -128,15 +166,15 @@ func (r *revision) deletes() (n int) {
 // all yields the events of a span, without the first ones, which are skipped. number is the revision.
 func (r *revision) all(number uint64, s Span, skip int) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
-		next := 0
+		events, next := r.events(), 0
 		single := func(end int) bool {
 			for ; next < end; next++ {
-				if !s.Contains(r.events[next].key()) {
+				if !s.Contains(events[next].key()) {
 					continue
 				}
 				if skip > 0 {
 					skip--
-				} else if !yield(r.events[next].public(number)) {
+				} else if !yield(events[next].public(number)) {
 					return false
 				}
 			}
@@ -159,7 +197,7 @@ func (r *revision) all(number uint64, s Span, skip int) iter.Seq[Event] {
 				}
 			}
 		}
-		single(len(r.events))
+		single(len(events))
 	}
 }
 
@@ -173,7 +211,7 @@ func (s *Store) trim() {
 	first, bytes := s.oldest(), s.history.bytes
 	for s.revision-first > uint64(s.bounds.historySize) || bytes > s.bounds.historyBytes && first < s.revision {
 		first++
-		bytes -= s.history.of(first).bytes
+		bytes -= s.history.of(first).size()
 	}
 	if first > s.oldest() {
 		s.compact(first)
@@ -187,7 +225,7 @@ func (s *Store) compact(first uint64) {
 	deletes, bulks := 0, 0
 	for i := range dropped {
 		deletes += dropped[i].deletes()
-		if dropped[i].bulk != nil {
+		if dropped[i].gone() != nil {
 			bulks++
 		}
 	}
@@ -197,7 +235,7 @@ func (s *Store) compact(first uint64) {
 	}
 	for i := range dropped {
 		r, number := &dropped[i], s.oldest()+uint64(i)+1
-		if r.bulk != nil {
+		if r.gone() != nil {
 			if bulks--; bulks < maxLate {
 				s.keepLate(number)
 			}

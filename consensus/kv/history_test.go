@@ -95,7 +95,7 @@ func TestDeletionOfManyKeysIsQuick(t *testing.T) {
 		}
 		require.Equal(t, 2, l.s.View().Len(Span{}))
 		last := l.s.history.of(l.s.revision)
-		require.Empty(t, last.events, what)
+		require.Empty(t, last.events(), what)
 		require.Len(t, last.gone(), 1, what)
 		require.Equal(t, n, last.len())
 	}

@@ -24,10 +24,10 @@ type segment struct {
 
 // segmentWeight is the weight of the revisions that make a segment. A read pays for each segment, and for each event outside of the
 // segments. The two costs are about equal when a history of the default size is full of small keys.
-const segmentWeight = 2048
+const segmentWeight = 8192
 
 // weight is the work of a scan of the revision.
-func (r *revision) weight() int { return 1 + len(r.events) }
+func (r *revision) weight() int { return 1 + len(r.events()) }
 
 // index makes segments of the newest revisions, as far as they suffice. A heavy revision is a segment by itself, so that no
 // read scans it.
@@ -47,7 +47,7 @@ func newSegment(after uint64, revisions []revision, weight int) segment {
 	s := segment{after: after}
 	added, removed := make([]*item, 0, weight), make([]*item, 0, weight)
 	for i := range revisions {
-		for _, e := range revisions[i].events {
+		for _, e := range revisions[i].events() {
 			if e.added != nil {
 				added = append(added, e.added)
 			}
@@ -114,7 +114,7 @@ func (p *past) undo(s Span, tree func(n *node, added bool), single func(it *item
 			for _, g := range revisions[i].gone() {
 				tree(g.keys, false)
 			}
-			for _, e := range revisions[i].events {
+			for _, e := range revisions[i].events() {
 				if !s.Contains(e.key()) {
 					continue
 				}

@@ -84,7 +84,7 @@ func (s *Store) newPin(id uint64) *pin {
 		p.leases = append(p.leases, pinnedLease{l.id, l.ttl})
 	}
 	for i, r := range s.history.revisions {
-		if r.bulk != nil || r.deletes() > 0 {
+		if r.gone() != nil || r.deletes() > 0 {
 			p.deleting = append(p.deleting, pinnedRevision{r, s.oldest() + uint64(i) + 1})
 		}
 	}

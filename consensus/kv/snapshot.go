@@ -201,9 +201,8 @@ func (s *state) readRevision(r *wire.Stream) {
 	if s.revision++; s.revision == 0 {
 		r.Fail("revision over 64 bits")
 	}
-	n := r.Count(minKV)
-	next := revision{events: make([]event, 0, n)}
-	for range n {
+	var next revision
+	for range r.Count(minKV) {
 		var e event
 		switch k := streamKV(r); {
 		case r.Err() != nil:

@@ -33,16 +33,16 @@ func (c *change) commit() {
 	}
 	s.root, s.sequence, s.revision = c.root, c.sequence, c.number
 	s.upload = dump.Upload{} // a write ends a restore
-	s.history.add(c.clipped())
+	s.history.add(c.revision)
 	for _, m := range c.moves {
 		s.leases.move(c.edition, m)
 	}
 	s.trim()
-	if c.bulk != nil {
+	if c.gone() != nil {
 		s.news.AllChanged()
 		return
 	}
-	for _, e := range c.events {
+	for _, e := range c.events() {
 		s.news.Changed(e.key())
 	}
 }
@@ -219,9 +219,8 @@ func (c *change) rollback(s Span, was []*item) (changed int) {
 // read answers a Get from a state.
 func (p *past) read(g *Get, budget *int) (res Result) {
 	p.focus(g.Span)
-	res.Count = p.count(g.Span)
 	if g.CountOnly {
-		return res
+		return Result{Count: p.count(g.Span)}
 	}
 	for it := range p.all(g.Span, g.Descending) {
 		kv := it.kv()
@@ -235,6 +234,9 @@ func (p *past) read(g *Get, budget *int) (res Result) {
 			break
 		}
 		res.KVs = append(res.KVs, kv)
+	}
+	if res.Count = len(res.KVs); res.More {
+		res.Count = p.count(g.Span)
 	}
 	return res
 }
