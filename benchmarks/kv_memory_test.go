@@ -80,6 +80,7 @@ func memoryRun(b *testing.B, impl, after string) {
 	b.ReportMetric(n.rssMiB(b), "loaded-rss-MiB")
 	if after == "snapshot" {
 		backupCheck(b, n.snapshot())
+		backupCheck(b, n.put(0, 1)) // it syncs the record that names the snapshot
 	} else {
 		var puts errgroup.Group
 		puts.SetLimit(64)

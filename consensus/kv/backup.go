@@ -28,7 +28,8 @@ const (
 //
 // A replica keeps 8 views, each for 10 minutes after its last use. If the client moves to another replica, Write fails
 // and the next backup is full. A backup is also full if the replica has forgotten a deletion. Beyond its history,
-// a replica remembers about 65,000 deleted keys, but no deletion of 256 keys or more at once.
+// a replica remembers about 65,000 deleted keys, but no deletion of 256 keys or more at once. It remembers fewer keys if
+// their names exceed both a quarter of Config.HistoryBytes and 2 MiB.
 func (c *Client) Freeze(ctx context.Context) (backup.View, error) {
 	f := &frozen{client: c, pin: rand.Uint64() | 1}
 	r, _, err := c.ask(ctx, &query{kind: queryPin, page: page{pin: f.pin}})

@@ -56,6 +56,21 @@
 //   - a deletion in a store with [Config].Validate;
 //   - the end of a lease whose keys alternate with others, and the end of many leases at one time.
 //
+// A read or a Rollback at an old revision also pays for the changes since that revision, and writes wait for it. With a full
+// history of the default size, one key takes up to 0.2 ms, and a count or a short page about 1 ms. With 10,000 single writes
+// they take a tenth of that. The time grows with [Config].HistoryBytes, so read old revisions in large pages.
+//
+// # Memory
+//
+// A key takes about 50 bytes of heap beside its name and value, and 30 bytes more while its change is in the history. The live
+// heap stays within twice the sum of [Config].MaxBytes and [Config].HistoryBytes, plus 16 MiB. It is usually close to that sum
+// when both limits are reached. An overwritten or deleted value is released when its change leaves the history.
+// These are outside of the limits:
+//   - leases, about 250 bytes each;
+//   - the old values that a [View], a snapshot in progress or a backup keeps alive;
+//   - the log of the Replica;
+//   - garbage, which doubles the heap with the default GOGC.
+//
 // # Backups
 //
 // A Client is a source and a target of package [backup]: see [Client.Freeze] and [Client.Restore].

@@ -23,7 +23,8 @@ type segment struct {
 }
 
 // segmentWeight is the weight of the revisions that make a segment. A read pays for each segment, and for each event outside of the
-// segments. The two costs are about equal when a history of the default size is full of small keys.
+// segments. The two costs are about equal when a history of the default size is full of small keys. To sort a segment takes
+// about as long as the largest Txn.
 const segmentWeight = 8192
 
 // weight is the work of a scan of the revision.

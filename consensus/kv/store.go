@@ -20,10 +20,12 @@ import (
 // them, restart one replica after the other with the new Config. In a Byzantine group the bounds of a quorum count, once
 // all replicas have run at the same time. Until then, and while a member runs an earlier release, every replica must have
 // the same Config.
+//
+// The live heap of a Store is at most about twice the sum of MaxBytes and HistoryBytes: see Memory in the package comment.
 type Config struct {
 	MaxBytes     int64 // of keys and values, 64 bytes more for each key; default 1 GiB; beyond it a write is ErrFull
 	HistorySize  int   // revisions that can be read and watched from beside the newest; default 10,000
-	HistoryBytes int64 // of the keys and values they wrote; default 64 MiB; the oldest go first
+	HistoryBytes int64 // of the keys and values they wrote, 64 bytes more for each change; default 64 MiB; the oldest go first
 
 	// Validate may refuse a Txn. It gets the state before and after, and the changes. Its error goes to the client as
 	// ErrInvalid, with its text. It must be deterministic, change nothing, and not use the Store. It is not called for

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
@@ -389,6 +390,49 @@ func TestRestoreRefusesWhatIsNoSnapshot(t *testing.T) {
 	newer := (*coterie.FormatError)(nil)
 	require.ErrorAs(t, l.s.Restore(bytes.NewReader([]byte{snapshotFormat + 1})), &newer)
 	require.Equal(t, good, l.snapshot(), "an error changes nothing")
+}
+
+// Reads of old revisions rely on the order of the keys, and on the revisions in them.
+func TestRestoreRefusesAnImpossibleHistory(t *testing.T) {
+	snapshot := func(keys []KV, events ...KV) []byte {
+		b := appendKVs([]byte{1, 0, 0, 5}, keys) // the oldest revision is 5
+		return append(appendKVs(append(b, 1), events), 0)
+	}
+	a, b := KV{Key: "a", Mod: 5, Version: 1}, KV{Key: "b", Mod: 1, Version: 1}
+	l := newLog(t, Config{})
+	require.NoError(t, l.s.Restore(bytes.NewReader(snapshot([]KV{a, b}, KV{Key: "a", Mod: 6}))))
+	for text, input := range map[string][]byte{
+		`"a" is out of order`:         snapshot([]KV{b, a}),
+		`"b" is out of order`:         snapshot([]KV{b, b}),
+		"has version 1 at revision 6": snapshot([]KV{{Mod: 6, Version: 1}}),
+		"an event of revision 5":      snapshot(nil, a),
+		"which is not there":          snapshot([]KV{b}, KV{Key: "a", Mod: 6}),
+	} {
+		require.ErrorContains(t, l.s.Restore(bytes.NewReader(input)), text)
+	}
+}
+
+// The race detector sees it if Apply changes a node or a list that was frozen.
+func TestFrozenStatesStayWhileApplyGoesOn(t *testing.T) {
+	l := newLog(t, Config{HistorySize: 8})
+	l.s.segment, l.s.bulk = 100, 20
+	var readers errgroup.Group
+	for i := range 30 {
+		l.fill(50+10*i, 0)
+		l.do(Delete{Span: Prefix(fmt.Sprintf("many/%06d", i))}, Delete{Span: Span{"many/0000020", "many/0000050"}})
+		view, want := l.s.View(), l.snapshot()
+		sum := slowDigest(view, Span{})
+		write, err := l.s.Snapshot()
+		require.NoError(t, err)
+		readers.Go(func() error {
+			var got bytes.Buffer
+			if err := write(&got); err != nil || !bytes.Equal(want, got.Bytes()) || slowDigest(view, Span{}) != sum {
+				return errors.Join(err, fmt.Errorf("revision %d has changed", view.Revision()))
+			}
+			return nil
+		})
+	}
+	require.NoError(t, readers.Wait())
 }
 
 // step is one command and the time that passes before it.
