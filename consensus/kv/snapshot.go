@@ -26,7 +26,7 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 	frozen := s.state
 	frozen.history.revisions, frozen.history.segments = slices.Clone(s.history.revisions), slices.Clone(s.history.segments)
 	if s.bug == bugForgetfulSnapshot {
-		frozen.sequence, frozen.history = 0, newHistory(s.revision)
+		frozen.sequence, frozen.root, frozen.history = 0, nil, newHistory(0)
 	}
 	var leases []byte
 	leases = wire.AppendUvarint(leases, uint64(len(s.leases.byID)))
