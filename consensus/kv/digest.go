@@ -58,7 +58,9 @@ func (n *node) sum(s Span) uint64 {
 }
 
 func (p *past) digest(s Span) digest {
-	return digestOf(total(p, s, (*node).sum, func(it *item) uint64 { return it.hash }))
+	focused := *p
+	focused.focus(s)
+	return digestOf(total(&focused, s, (*node).sum, func(it *item) uint64 { return it.hash }))
 }
 
 // digestBefore returns the digest of a span before the revision of a position. It is unknown if this replica has not come so
@@ -78,6 +80,5 @@ func (s *Store) digestBefore(span Span, at position) digest {
 		at = next
 	}
 	p := s.past(at.revision - 1)
-	p.focus(span)
 	return p.digest(span)
 }

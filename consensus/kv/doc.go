@@ -56,9 +56,9 @@
 //   - a deletion in a store with [Config].Validate;
 //   - the end of a lease whose keys alternate with others, and the end of many leases at one time.
 //
-// A read or a Rollback at an old revision also pays for the changes since that revision, and writes wait for it. With a full
-// history of the default size, one key takes up to 0.2 ms, and a count or a short page about 1 ms. With 10,000 single writes
-// they take a tenth of that. The time grows with [Config].HistoryBytes, so read old revisions in large pages.
+// A read or a Rollback at an old revision also pays for the later changes, if they have touched its span. Writes wait for it.
+// With 64 MiB of small changes in the history, one key takes about 0.3 ms, and a count or a short page up to 2 ms. With 10,000
+// changes they take a tenth of that. The time grows with [Config].HistoryBytes, so read old revisions in large pages.
 //
 // # Memory
 //

@@ -14,6 +14,7 @@ type history struct {
 	revisions []revision // the later revisions, up to the newest
 	bytes     int64      // of revisions
 	segments  []segment  // consecutive; the revisions before the first segment have lost their index
+	deleted   uint64     // the newest revision that has deleted a key
 	indexed   uint64     // the next segment begins after this revision
 	unindexed int        // the weight of the revisions after indexed
 }
@@ -28,6 +29,9 @@ func (h *history) add(r revision) {
 		c.events = slices.Clone(c.events) // without the spare capacity
 	}
 	h.revisions = append(h.revisions, r)
+	if r.gone() != nil || r.deletes() > 0 {
+		h.deleted = h.oldest + uint64(len(h.revisions))
+	}
 	h.bytes += r.size()
 	h.unindexed += r.weight()
 }
@@ -266,11 +270,14 @@ func (p position) after(revision uint64) position {
 // since returns the events of a span from a position on, about maxAnswer bytes of them, and the next position. An answer to
 // a client of release 1 has whole revisions only.
 func (s *Store) since(span Span, at position, whole bool) (events []Event, next position, err error) {
-	size := 0
+	size, touched := 0, false
 	for at.revision <= s.revision && size < maxAnswer {
 		var r *revision
 		var late *lateRevision
 		if at.revision > s.oldest() {
+			if touched = touched || new(s.past(at.revision-1)).touched(span); !touched {
+				return events, at.after(s.revision), nil // a quiet watch need not read the events
+			}
 			r = s.history.of(at.revision)
 		} else if late, at, err = s.resume(span, at); err != nil {
 			if len(events) > 0 {

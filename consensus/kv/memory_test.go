@@ -83,7 +83,7 @@ var shapes = map[string]shape{
 func TestMaxBytesBoundsTheHeap(t *testing.T) {
 	for name, s := range shapes {
 		t.Run(name, func(t *testing.T) {
-			limit := int64(testsize.N(2<<20, 64<<20))
+			limit := int64(testsize.N(1<<20, 64<<20))
 			w := newWriter(t, s, Config{MaxBytes: limit, HistoryBytes: 1})
 			n := w.keysIn(limit)
 			w.each(n, w.put)
@@ -102,7 +102,7 @@ func TestMaxBytesBoundsTheHeap(t *testing.T) {
 func TestHistoryBytesBoundsTheHeap(t *testing.T) {
 	for name, s := range shapes {
 		t.Run(name, func(t *testing.T) {
-			limit := int64(testsize.N(2<<20, 64<<20))
+			limit := int64(testsize.N(1<<20, 64<<20))
 			w := newWriter(t, s, Config{HistoryBytes: limit, HistorySize: 1 << 30})
 			for range 8 {
 				w.each(w.keysIn(limit)/3, func(i int) Op { return w.put(i % 2) })
@@ -116,13 +116,13 @@ func TestHistoryBytesBoundsTheHeap(t *testing.T) {
 
 // The history counts no deleted value, and a replica remembers deletions beyond its history.
 func TestLimitsBoundTheHeapAfterDeletions(t *testing.T) {
-	const limit = 8 << 20
+	const limit = 6 << 20
 	for name, s := range map[string]shape{"long keys": shapes["long keys"], "large values": {keyBytes: 3, valueBytes: 16 << 10, batch: 5}} {
 		for _, atOnce := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, at once %v", name, atOnce), func(t *testing.T) {
 				w := newWriter(t, s, Config{MaxBytes: limit, HistoryBytes: limit})
 				n := w.keysIn(limit)
-				for round := range 5 {
+				for round := range 6 {
 					w.each(n, func(i int) Op { return w.put(round*n + i) })
 					if atOnce {
 						w.each(1, func(int) Op { return Delete{} })

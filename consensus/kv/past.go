@@ -3,6 +3,7 @@ package kv
 import (
 	"container/heap"
 	"iter"
+	"math"
 	"slices"
 	"sort"
 )
@@ -71,6 +72,7 @@ func newSegment(after uint64, revisions []revision, weight int) segment {
 type past struct {
 	number   uint64 // of the revision
 	root     *node
+	deleted  uint64 // no revision after this one has deleted a key
 	segments []segment
 	loose    [2][]revision // the revisions before the segments, and the revisions after them
 }
@@ -78,7 +80,7 @@ type past struct {
 // past returns the state at a revision from the oldest to the newest.
 func (s *state) past(number uint64) past {
 	h := &s.history
-	p := past{number: number, root: s.root}
+	p := past{number: number, root: s.root, deleted: h.deleted}
 	p.segments = h.segments[sort.Search(len(h.segments), func(i int) bool { return h.segments[i].after >= number }):]
 	p.loose[0] = h.revisions[number-h.oldest:]
 	if len(p.segments) > 0 {
@@ -89,17 +91,43 @@ func (s *state) past(number uint64) past {
 
 // frozen returns a copy that stays valid, and is safe for concurrent use.
 func (p *past) frozen() past {
-	return past{p.number, p.root, slices.Clone(p.segments), [2][]revision{slices.Clone(p.loose[0]), slices.Clone(p.loose[1])}}
+	return past{p.number, p.root, p.deleted, slices.Clone(p.segments), [2][]revision{slices.Clone(p.loose[0]), slices.Clone(p.loose[1])}}
 }
 
-// focus drops the changes if the span is one key that they have not touched. Then p is valid for that span only.
+// current reports whether there is nothing to undo.
+func (p *past) current() bool { return len(p.segments)+len(p.loose[0]) == 0 }
+
+// focus drops the changes if they have not touched a span. Then p is valid for that span only.
 func (p *past) focus(s Span) {
-	if len(p.segments)+len(p.loose[0]) == 0 || len(s.To) != len(s.From)+1 || s.To[len(s.From)] != 0 || s.To[:len(s.From)] != s.From {
-		return
-	}
-	if it := p.root.get(s.From); it != nil && it.mod <= p.number {
+	if !p.current() && !p.touched(s) {
 		*p = past{number: p.number, root: p.root}
 	}
+}
+
+// touched reports whether a later revision has an event in the span. It is much quicker than undo, because the tree shows
+// each write whose key was not deleted since.
+func (p *past) touched(s Span) bool {
+	if p.root.any(scan{Span: s, after: p.number, through: math.MaxUint64}) {
+		return true
+	}
+	if p.deleted <= p.number || s == Key(s.From) && len(s.From) < MaxKeyBytes && p.root.get(s.From) != nil {
+		return false
+	}
+	inSpan := func(n *node) bool { return n.any(scanOf(s, false)) }
+	for i := range p.segments {
+		if slices.ContainsFunc(p.segments[i].removed, inSpan) {
+			return true
+		}
+	}
+	for _, revisions := range p.loose {
+		for i := range revisions {
+			if slices.ContainsFunc(revisions[i].gone(), func(g gone) bool { return inSpan(g.keys) }) ||
+				slices.ContainsFunc(revisions[i].events(), func(e event) bool { return e.added == nil && s.Contains(e.key()) }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // undo passes on the trees and the single items that the later revisions have added or removed. The items are in the span.
@@ -154,7 +182,9 @@ func (p *past) size() int64 {
 
 // changedSince reports whether a key of the span was written at a revision or later. The revision must not be 0.
 func (p *past) changedSince(s Span, revision uint64) bool {
-	return !p.walk(scan{Span: s, after: revision - 1}, func(*item) bool { return false })
+	focused := *p
+	focused.focus(s)
+	return !focused.walk(scan{Span: s, after: revision - 1}, func(*item) bool { return false })
 }
 
 // all yields the items of the span by ascending key, or descending.
@@ -165,7 +195,7 @@ func (p *past) all(s Span, descending bool) iter.Seq[*item] {
 // walk is node.walk. It sets the newest revision of the scan.
 func (p *past) walk(s scan, yield func(*item) bool) bool {
 	s.through = p.number
-	if len(p.segments)+len(p.loose[0]) == 0 {
+	if p.current() {
 		return p.root.walk(s, yield)
 	}
 	m := &merger{scan: s}

@@ -191,7 +191,12 @@ func TestPastAgreesWithTheViewsOfItsTime(t *testing.T) {
 				require.NoError(t, l.s.Restore(bytes.NewReader(l.snapshot())))
 			}
 			number := rapid.Uint64Range(l.s.oldest(), l.s.revision).Draw(t, "revision")
-			requirePast(t, l.s.past(number), views[number], drawNumberedSpan(t, keys))
+			p, span, touched := l.s.past(number), drawNumberedSpan(t, keys), false
+			for later := number + 1; later <= l.s.revision; later++ {
+				touched = touched || len(slices.Collect(l.s.history.of(later).all(later, span, 0))) > 0
+			}
+			require.Equal(t, touched, p.touched(span))
+			requirePast(t, p, views[number], span)
 		}
 		for _, late := range l.s.late {
 			requirePast(t, late.before, views[late.number-1], drawNumberedSpan(t, keys))
