@@ -77,6 +77,7 @@ const (
 
 // keepLate adds a revision of the history to the late revisions.
 func (s *Store) keepLate(number uint64) {
+	s.freeze()
 	before := s.past(number - 1)
 	s.late = append(s.late, lateRevision{*s.history.of(number), number, before.frozen(), s.forgotten, s.now, before.size()})
 }

@@ -89,7 +89,7 @@ func (s *state) past(number uint64) past {
 	return p
 }
 
-// frozen returns a copy that stays valid, and is safe for concurrent use.
+// frozen returns a copy that stays valid. The tree must be finished: see state.freeze.
 func (p *past) frozen() past {
 	return past{p.number, p.root, p.deleted, slices.Clone(p.segments), [2][]revision{slices.Clone(p.loose[0]), slices.Clone(p.loose[1])}}
 }

@@ -23,6 +23,7 @@ const snapshotFormat = 3
 func (s *Store) Snapshot() (func(io.Writer) error, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.freeze()
 	frozen := s.state
 	frozen.history.revisions, frozen.history.segments = slices.Clone(s.history.revisions), slices.Clone(s.history.segments)
 	if s.bug == bugForgetfulSnapshot {

@@ -95,6 +95,7 @@ type Store struct {
 type state struct {
 	now      time.Time // the log's clock
 	root     *node     // the newest revision
+	open     edition   // may change root in place; 0 after root was handed out
 	revision uint64
 	sequence uint64 // of the newest sequential key
 	history  history
@@ -251,7 +252,13 @@ func (s *Store) View() View {
 	return s.view()
 }
 
-func (s *state) view() View { return View{s.revision, s.root} }
+func (s *state) view() View {
+	s.freeze()
+	return View{s.revision, s.root}
+}
+
+// freeze finishes the newest tree, so that it can be kept beyond the next command.
+func (s *state) freeze() { s.open = 0 }
 
 // Revision is the revision it is of, from 1; 0 is the empty state at the beginning.
 func (v View) Revision() uint64 { return v.revision }

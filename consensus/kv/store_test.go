@@ -420,19 +420,52 @@ func TestFrozenStatesStayWhileApplyGoesOn(t *testing.T) {
 	for i := range 30 {
 		l.fill(50+10*i, 0)
 		l.do(Delete{Span: Prefix(fmt.Sprintf("many/%06d", i))}, Delete{Span: Span{"many/0000020", "many/0000050"}})
-		view, want := l.s.View(), l.snapshot()
+		l.fill(10, 0)
+		view := l.s.View()
 		sum := slowDigest(view, Span{})
+		l.fill(10, 0)
 		write, err := l.s.Snapshot()
 		require.NoError(t, err)
+		var want bytes.Buffer
+		require.NoError(t, write(&want))
+		l.fill(10, 0)
 		readers.Go(func() error {
 			var got bytes.Buffer
-			if err := write(&got); err != nil || !bytes.Equal(want, got.Bytes()) || slowDigest(view, Span{}) != sum {
+			if err := write(&got); err != nil || !bytes.Equal(want.Bytes(), got.Bytes()) || slowDigest(view, Span{}) != sum {
 				return errors.Join(err, fmt.Errorf("revision %d has changed", view.Revision()))
 			}
 			return nil
 		})
 	}
 	require.NoError(t, readers.Wait())
+}
+
+// Puts change the tree in place, unless they can be refused.
+func TestRefusedPutsLeaveTheTree(t *testing.T) {
+	l := newLog(t, Config{MaxBytes: 1000})
+	for _, last := range []Put{{Key: "b", Lease: 99}, {Key: "b", Value: make([]byte, 900)}, {Key: "longer than the result may be"}} {
+		l.put("a", "1")
+		l.put("a", "2")
+		command := Txn{Then: []Op{Put{Key: "a"}, last}}.encode()
+		limit := int64(10_000)
+		if last.Key != "b" {
+			limit = 10
+		}
+		_, err := ReadTxnResult(l.s.ApplyWithin(coterie.Entry{Command: command}, limit))
+		require.Error(t, err)
+		require.Equal(t, map[string]string{"a": "2"}, l.contents())
+	}
+}
+
+func TestLateRevisionKeepsItsState(t *testing.T) {
+	l := newLog(t, Config{HistorySize: 3})
+	l.fill(bulkKeys, 0)
+	want := l.s.View().root.sum(Span{})
+	l.do(Delete{})
+	for range 10 {
+		l.put("a", "")
+	}
+	require.Equal(t, digestOf(want), l.s.late[0].before.digest(Span{}))
 }
 
 // step is one command and the time that passes before it.

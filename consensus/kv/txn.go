@@ -129,6 +129,10 @@ func (s *Store) transact(t *Txn, maxResultBytes int64) ([]byte, error) {
 	if !res.Succeeded {
 		acts = t.Else
 	}
+	if s.certain(acts, maxResultBytes) { // then nothing needs the tree as it was, and its nodes need no copies
+		s.open = cmp.Or(s.open, c.edition)
+		c.edition = s.open
+	}
 	budget, size := maxAnswer, int64(0)
 	for _, a := range acts {
 		r, err := c.act(a, &budget)
@@ -151,6 +155,19 @@ func (s *Store) transact(t *Txn, maxResultBytes int64) ([]byte, error) {
 	}
 	c.commit()
 	return appendTxnResult(slices.Grow(answer(s.revision), int(min(size, math.MaxInt32))), &res), nil
+}
+
+// certain reports whether the acts are only Puts, and nothing can refuse them.
+func (s *Store) certain(acts []Op, maxResultBytes int64) bool {
+	var bytes int64
+	for _, a := range acts {
+		p, ok := a.(Put)
+		if !ok || p.Lease != 0 && !s.leases.has(p.Lease) {
+			return false
+		}
+		bytes += int64(len(p.Key)+len(p.Value)) + sequentialDigits + keyOverhead
+	}
+	return s.cfg.Validate == nil && bytes <= maxResultBytes && bytes <= s.bounds.maxBytes-s.root.size()
 }
 
 // act does one Op; budget is how many bytes of KVs the answer may still have.

@@ -267,11 +267,13 @@ func (e *replacedError) Error() string {
 
 func (e *replacedError) Unwrap() []error { return []error{ErrReplaced, &e.compacted} }
 
+const sequentialDigits = 16
+
 // sequential is the name of a sequential key.
 func sequential(prefix string, n uint64) string {
 	const digits = "0123456789abcdef"
 	var b strings.Builder
-	b.Grow(len(prefix) + 16)
+	b.Grow(len(prefix) + sequentialDigits)
 	b.WriteString(prefix)
 	for shift := 60; shift >= 0; shift -= 4 {
 		b.WriteByte(digits[n>>shift&15])
