@@ -133,8 +133,8 @@ func (c *Client) awaitBackend(ctx context.Context, t Turn) (there bool, err erro
 // block the fewest other waiters.
 func (c *Client) blockers(ctx context.Context, t Turn, revision uint64) (keys []string, _ error) {
 	below := max(t.Below, 1)
-	for i := len(t.Spans) - 1; i >= 0; i-- {
-		for s, more := t.Spans[i], true; more; {
+	for _, s := range slices.Backward(t.Spans) {
+		for more := true; more; {
 			res, _, err := c.Range(ctx, Get{Span: s, Revision: revision, Limit: below - len(keys), KeysOnly: true, Descending: true})
 			if err != nil {
 				return nil, err
