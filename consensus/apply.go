@@ -66,6 +66,7 @@ func (a *applier) perform(event any) error {
 			return err
 		}
 		a.applied(nil)
+		a.resume()
 	case SnapshotDue:
 		if a.machine.app.Checkpoint() {
 			a.Demand()
@@ -74,6 +75,17 @@ func (a *applier) perform(event any) error {
 		a.Supersede(e.Name)
 	}
 	return nil
+}
+
+// resume tells the core of the entries that a durable state machine has beyond the snapshot.
+func (a *applier) resume() {
+	if index := a.machine.app.Reached(); index > a.machine.Index() {
+		a.post(func(now time.Time, core Core) {
+			if r, ok := core.(Resumer); ok {
+				r.Resume(now, index)
+			}
+		})
+	}
 }
 
 func (a *applier) compact(index uint64, file snap.File, done func()) {

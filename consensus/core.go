@@ -58,6 +58,15 @@ type Core interface {
 	ChunkWritten(now time.Time, id uint64, err error)
 }
 
+// Resumer is a Core that can be told of committed entries. It matters for a [Durable] state machine, which is ahead of the Core
+// after a restart. Until the Core has emitted those entries again, the node can write no snapshot. So a majority stands still
+// if its other member needs that snapshot before it can confirm the entries. A Core that needs no such confirmation, as in
+// package paxos, can do without the method.
+type Resumer interface {
+	// Resume says that an earlier incarnation has emitted the entries through index. If the log ends before index, Resume does nothing.
+	Resume(now time.Time, index uint64)
+}
+
 // Snapshot names a snapshot of the state machine in the node's coterie.Snapshots.
 type Snapshot struct {
 	Name     string // the file's name, which this node never uses twice; equal content may have another name on another node

@@ -117,6 +117,7 @@ type Batcher interface {
 // Limits:
 //   - A snapshot for a peer is a file on both nodes. So each disk needs room for a copy of the state, and for one more if two
 //     peers need snapshots at different times. The file is removed when the log has gone on, and on the sender 30 to 60 s after the transfer.
+//     Raft keeps it for a peer that has stopped in the middle, until that peer returns or is removed.
 //   - The sender keeps the log behind that snapshot in memory. The peer catches up only if the writes meanwhile fit four
 //     times [Config].SnapshotBytes, and with Raft twice its MaxLogBytes. Count the time to write, send and restore the snapshot.
 //   - [Driver.Restore] holds the backup in memory.

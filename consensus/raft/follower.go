@@ -2,6 +2,7 @@ package raft
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/coterie-go/coterie"
 )
@@ -113,6 +114,15 @@ func (c *Core) take(m *message, fresh uint64, payload []byte) {
 		}
 	}
 	c.save(payload, c.log.last())
+}
+
+// Resume implements [consensus.Resumer].
+func (c *Core) Resume(now time.Time, index uint64) {
+	c.enter(now)
+	defer c.checkInvariants()
+	if index <= c.log.last() {
+		c.commitTo(index)
+	}
 }
 
 // commitTo learns that the log is decided through an index that it holds.

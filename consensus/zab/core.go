@@ -57,3 +57,6 @@ func NewCore(cfg Config) (core *Core, err error) {
 	}
 	return &Core{d.node, d.node}, nil
 }
+
+// Resume implements [consensus.Resumer].
+func (c *Core) Resume(now time.Time, index uint64) { c.Core.(consensus.Resumer).Resume(now, index) }

@@ -55,6 +55,14 @@ func (m *Machine) Resume(database uint64) (found uint64, err error) {
 // Skips reports whether the application has applied the next entry already, before a restart.
 func (m *Machine) Skips() bool { return m.Index < m.batches.ended }
 
+// Reached returns the last entry that a durable application has begun to apply, also before a restart.
+func (m *Machine) Reached() uint64 {
+	if m.batches.restoring {
+		return m.batches.ended + 1
+	}
+	return m.batches.ended
+}
+
 // current reports whether the state of the application is the state at Index.
 func (m *Machine) current() bool { return !m.Skips() && !m.batches.restoring }
 

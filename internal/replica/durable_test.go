@@ -253,6 +253,25 @@ func TestWholeSnapshotIsWrittenOnlyForAPeerThatAnswers(t *testing.T) {
 	})
 }
 
+// The restarted node is ahead of its stub, and only the late node can confirm the entries between them.
+func TestRestartedNodeAndLateNodeAreAMajority(t *testing.T) {
+	onEach(t, withDatabases, "abc", func(g *group) {
+		counters, leader, late := g.trio()
+		g.crash(late)
+		g.count(leader, "w", 20)
+		time.Sleep(5 * time.Second)
+		require.NoError(g, leader.driven().Snapshot(g.Context()))
+		g.count(leader, "w", 1)
+		id := leader.driven().Status().ID
+		g.crash(g.founders[(slices.Index(g.founders, late)+1)%3])
+		g.crash(id)
+		g.start(id, afterCrash(counters[id], allWrites))
+		g.start(late, afterCrash(counters[late], allWrites))
+		time.Sleep(time.Minute)
+		g.requireCount(g.members[late], "w", "21")
+	})
+}
+
 func TestStartReadsAWholeSnapshotOnlyWithoutASoundStub(t *testing.T) {
 	onEach(t, withDatabases, "abc", func(g *group) {
 		counters, leader, late := g.trio()

@@ -15,8 +15,20 @@ import (
 )
 
 // The cluster is idle when the late replica returns, so the whole snapshot has the index of the stub that it replaces.
-func TestDurableMachineCatchesUpInASimulation(t *testing.T) {
-	const commands = 20
+func TestDurableMachineCatchesUpInASimulation(t *testing.T) { catchUp(t, 1, func(*sim.World) {}) }
+
+func TestRestartedReplicaAndLateReplicaAreAMajorityInASimulation(t *testing.T) {
+	catchUp(t, 7, func(w *sim.World) {
+		w.Crash("a")
+		w.Crash("b")
+		w.Restart("a")
+	})
+}
+
+// catchUp lets replica c miss all commands, calls a function, and restarts c.
+func catchUp(t *testing.T, snapshotEntries int, before func(*sim.World)) {
+	t.Helper()
+	const commands = 24
 	ids, counters := []coterie.NodeID{"a", "b", "c"}, map[coterie.NodeID]*durabletest.Counter{}
 	w, err := sim.New(sim.Config{Seed: 1})
 	require.NoError(t, err)
@@ -25,9 +37,9 @@ func TestDurableMachineCatchesUpInASimulation(t *testing.T) {
 		w.Add(id, sim.Node{New: func(uint64) (coterie.Core, sim.App) {
 			core, err := vsr.NewCore(vsr.Config{ID: id, Members: ids, Seed: w.Rand().Uint64() | 1})
 			require.NoError(t, err)
-			counters[id] = afterCrash(counters[id], 0)
+			counters[id] = afterCrash(counters[id], allWrites)
 			return core, consensus.NewInline(consensus.InlineConfig{
-				ID: id, World: w, Config: consensus.Config{StateMachine: counters[id], Clock: w.Clock(id).Now, SnapshotEntries: 1},
+				ID: id, World: w, Config: consensus.Config{StateMachine: counters[id], Clock: w.Clock(id).Now, SnapshotEntries: snapshotEntries},
 			})
 		}})
 	}
@@ -39,6 +51,7 @@ func TestDurableMachineCatchesUpInASimulation(t *testing.T) {
 		leader.Propose(consensus.Tag{}, []byte("w"), func(o consensus.Outcome) { require.NoError(t, o.Err) })
 		require.NoError(t, w.Run(time.Second))
 	}
+	before(w)
 	w.Restart("c")
 	require.NoError(t, w.Run(time.Minute))
 	count, err := counters["c"].Query([]byte("w"))

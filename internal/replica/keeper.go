@@ -38,10 +38,10 @@ type keptFile struct {
 }
 
 // offer is the time in which no stub replaces a whole snapshot for a peer. The core would drop the snapshot before the transfer
-// has begun, or would drop the log behind it. The offer ends when no piece was read for longestSnapshotPause.
+// has begun, or would drop the log behind it. The offer ends when no new piece was read for longestSnapshotPause.
 type offer struct {
-	begun  bool // a piece was read
-	lately bool // a piece was read since the last timer
+	read   int64 // the end of the furthest piece that was read; a repeated piece is no progress
+	lately bool  // read has grown since the last timer
 }
 
 func (k *keeper) extend(o *offer) {
@@ -55,16 +55,16 @@ func (k *keeper) extend(o *offer) {
 	})
 }
 
-// pieceRead notes that a piece of a whole snapshot was read.
-func (k *keeper) pieceRead() {
-	if k.offer != nil {
-		*k.offer = offer{begun: true, lately: true}
+// pieceRead notes that a whole snapshot was read up to an offset.
+func (k *keeper) pieceRead(end int64) {
+	if k.offer != nil && end > k.offer.read {
+		*k.offer = offer{read: end, lately: true}
 	}
 }
 
 // overdue notes that the log has grown too long to wait for the end of a transfer. It reports whether that has ended an offer.
 func (k *keeper) overdue() bool {
-	if k.offer == nil || !k.offer.begun {
+	if k.offer == nil || k.offer.read == 0 {
 		return false
 	}
 	k.offer = nil

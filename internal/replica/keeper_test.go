@@ -28,12 +28,13 @@ func offering(t *testing.T) (k *keeper, wait func()) {
 
 func TestNoStubReplacesASnapshotThatTravels(t *testing.T) {
 	k, wait := offering(t)
-	for range 5 {
+	for piece := range int64(5) {
 		k.demand()
 		require.False(t, k.begins(2, true, false))
-		k.pieceRead()
+		k.pieceRead(piece + 1)
 		wait()
 	}
+	k.pieceRead(5) // the peer is stuck
 	wait()
 	require.True(t, k.begins(2, false, false))
 	require.True(t, k.writesStub(false))
@@ -43,7 +44,7 @@ func TestLongLogEndsTheWaitOnceTheTransferHasBegun(t *testing.T) {
 	k, _ := offering(t)
 	require.False(t, k.overdue())
 	require.False(t, k.begins(2, true, false))
-	k.pieceRead()
+	k.pieceRead(1)
 	require.True(t, k.overdue())
 	require.True(t, k.begins(2, true, false))
 }

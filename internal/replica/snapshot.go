@@ -91,7 +91,7 @@ func (a *Applier) ReadPiece(name string, offset int64, limit int, answer func(da
 		answer(data, err)
 		if err == nil {
 			if a.keeper.stubs { // it never changes
-				a.Put(a.keeper.pieceRead)
+				a.Put(func() { a.keeper.pieceRead(offset + int64(len(data))) })
 			}
 			return
 		}

@@ -82,6 +82,16 @@ func (c *logCopy) holdBack(m *Message, payload []byte) {
 	c.earlyBytes += len(payload) + entryOverhead
 }
 
+// Resume implements [consensus.Resumer].
+func (r *Replica) Resume(now time.Time, index uint64) {
+	if r.advance(now); index > r.log.last() {
+		return
+	}
+	if r.commit = max(r.commit, index); r.copy != nil {
+		r.copy.matched = max(r.copy.matched, r.commit)
+	}
+}
+
 func (r *Replica) learnCommit(commit uint64) { r.commit = max(r.commit, min(commit, r.copy.matched)) }
 
 // continueCopy keeps this order: the view's first log is saved, then the view, and then the acknowledgement leaves.
