@@ -3,7 +3,7 @@
 //
 // Use it for data on which processes must agree: configuration, registries of services, locks, elections, small metadata. All
 // keys are in the memory of every replica, and every write goes through its log. So data of many gigabytes, or writes that
-// need no order among them, belong elsewhere.
+// need no order among them, belong elsewhere. A [Client] also works on an etcd cluster: see [Backend].
 //
 // The shortest way to a running store is [github.com/coterie-go/coterie/consensus/embed.Start]. To build the node yourself,
 // give a [Store] to each replica, and use it through a [Client]:
@@ -58,14 +58,18 @@
 //
 // A read or a Rollback at an old revision also pays for the later changes, if they have touched its span. Writes wait for it.
 // With 64 MiB of small changes in the history, one key takes about 0.3 ms, and a count or a short page up to 2 ms. With 10,000
-// changes they take a tenth of that. The time grows with [Config].HistoryBytes, so read old revisions in large pages.
+// changes they take a tenth of that. The time grows with [Config].HistoryBytes, and each act of a Txn pays it. So read old revisions
+// in large pages.
 //
 // # Memory
 //
-// A key takes about 50 bytes of heap beside its name and value, and 30 bytes more while its change is in the history. The live
-// heap stays within twice the sum of [Config].MaxBytes and [Config].HistoryBytes, plus 16 MiB. It is usually close to that sum
+// A key takes about 50 bytes of heap beside its name and value, and 30 more each for a lease and for a change in the history. The
+// live heap stays within twice the sum of [Config].MaxBytes and [Config].HistoryBytes, plus 16 MiB. It is usually close to that sum
 // when both limits are reached. An overwritten or deleted value is released when its change leaves the history.
 // These are outside of the limits:
+//   - keys that were deleted 256 or more at once, about MaxBytes at most: slow watches get them until the first write a minute later;
+//   - the names of the keys whose deletions the last two large compactions have dropped;
+//   - the backup of a restore in progress;
 //   - leases, about 250 bytes each;
 //   - the old values that a [View], a snapshot in progress or a backup keeps alive;
 //   - the log of the Replica;

@@ -21,36 +21,31 @@ const (
 	leastSpare = 2 << 20
 )
 
-// add notes the deletions of a revision. It reports whether the floor has moved. The keys of a tree may take a quarter of
-// historyBytes.
-func (f *forgotten) add(e edition, number uint64, r *revision, historyBytes int64) (moved bool) {
+// add notes the deletions of a revision. It reports whether the floor has moved.
+func (f *forgotten) add(e edition, number uint64, r *revision) (moved bool) {
 	if r.gone() != nil {
 		*f = forgotten{floor: number}
 		return true
 	}
 	for _, event := range r.events() {
-		if event.added != nil {
-			continue
-		}
-		f.young, _ = e.put(f.young, newItem(&KV{Key: event.key(), Mod: number}))
-		if f.young.keyBytes > max(historyBytes/4, leastSpare) {
-			f.age()
-			moved = true
+		if event.added == nil {
+			f.young, _ = e.put(f.young, newItem(&KV{Key: event.key(), Mod: number}))
 		}
 	}
-	if f.young.len() >= maxForgotten {
-		f.age()
-		moved = true
-	}
-	return moved
+	return false
 }
 
-// age drops the old tree, and begins a new young tree.
-func (f *forgotten) age() {
+// age drops the old tree if the young tree is full, and reports whether it has. The keys of a tree may take a quarter of
+// historyBytes. Call it once for a compaction: a second call could pass a revision that no waiting watch has seen yet.
+func (f *forgotten) age(historyBytes int64) (moved bool) {
+	if f.young == nil || f.young.len() < maxForgotten && f.young.keyBytes <= max(historyBytes/4, leastSpare) {
+		return false
+	}
 	if f.old != nil {
 		f.floor = f.old.newest
 	}
 	f.young, f.old = nil, f.young
+	return true
 }
 
 // unchanged reports whether no key of the span has changed from a revision on. p is the newest state whose events f has.
@@ -67,7 +62,8 @@ type lateRevision struct {
 	before    past      // the state before it
 	forgotten forgotten // what was known before it
 	at        time.Time // of the log's clock
-	held      int64     // the bytes of before, and of the single events that were compacted since
+	newest    uint64    // the revision of the store at that time; before has no later item
+	held      int64     // the bytes of the items in before, and in the oldest state of the history
 }
 
 const (
@@ -79,17 +75,21 @@ const (
 func (s *Store) keepLate(number uint64) {
 	s.freeze()
 	before := s.past(number - 1)
-	s.late = append(s.late, lateRevision{*s.history.of(number), number, before.frozen(), s.forgotten, s.now, before.size()})
+	s.late = append(s.late, lateRevision{*s.history.of(number), number, before.frozen(), s.forgotten, s.now, s.revision, before.size()})
 }
 
 // chargeLate counts a compacted revision, because the late revisions can keep its items alive.
 func (s *Store) chargeLate(r *revision) {
-	bytes := r.size()
-	for _, g := range r.gone() {
-		bytes -= goneBytes(g.keys)
-	}
 	for i := range s.late {
-		s.late[i].held += bytes
+		l := &s.late[i]
+		for _, e := range r.events() {
+			if e.added != nil {
+				l.held += e.added.size()
+			}
+			if e.removed != nil && e.removed.mod > l.newest {
+				l.held -= e.removed.size()
+			}
+		}
 	}
 }
 

@@ -233,7 +233,7 @@ func (s *Store) compact(first uint64) {
 			bulks++
 		}
 	}
-	lost := deletes > maxAtOnce
+	lost, moved := deletes > maxAtOnce, false
 	if lost {
 		s.forgotten = forgotten{floor: first}
 	}
@@ -245,9 +245,10 @@ func (s *Store) compact(first uint64) {
 			}
 		}
 		s.chargeLate(r)
-		if !lost && s.forgotten.add(s.newEdition(), number, r, s.bounds.historyBytes) {
-			s.news.AllChanged() // who waits looks now, as long as it can tell that nothing has changed
-		}
+		moved = !lost && s.forgotten.add(s.newEdition(), number, r) || moved
+	}
+	if s.forgotten.age(s.bounds.historyBytes) || moved {
+		s.news.AllChanged() // each waiting watch looks now, as long as it can tell that nothing has changed
 	}
 	s.history.dropBefore(first)
 	s.dropLate()

@@ -161,3 +161,25 @@ func TestRestoreAllocatesTwiceForEachKey(t *testing.T) {
 	allocations := testing.AllocsPerRun(1, func() { require.NoError(t, l.s.Restore(bytes.NewReader(snapshot))) })
 	require.Less(t, allocations/keys, 3.0)
 }
+
+func TestQuietWatchOutlastsOneCompactionOfManyLongKeys(t *testing.T) {
+	w := newWriter(t, shapes["long keys"], Config{})
+	n := 3 * w.keysIn(leastSpare)
+	w.each(n, w.put)
+	from := w.s.revision + 1
+	w.each(n, func(i int) Op { return Delete{Span: Key(w.key(i))} })
+	w.s.bounds.historyBytes = 1
+	w.do(Put{Key: "other"})
+	_, _, err := w.watch(Key("quiet"), from)
+	require.NoError(t, err)
+}
+
+func TestOverwritesOfLaterKeysDoNotEndALateRevision(t *testing.T) {
+	l := newLog(t, Config{MaxBytes: 1 << 20, HistoryBytes: 1})
+	l.fill(bulkKeys, 0)
+	l.do(Delete{})
+	for range 100 {
+		l.do(Put{Key: "other", Value: make([]byte, 100<<10)})
+	}
+	require.Len(t, l.s.late, 1)
+}

@@ -20,7 +20,7 @@ import (
 type segment struct {
 	after   uint64 // its revisions follow this revision
 	added   *node
-	removed []*node // one tree of the single events, and the trees of keys that were deleted at once
+	removed []*node // the trees of large deletions, and one tree of all other removed items
 }
 
 // segmentWeight is the weight of the revisions that make a segment. A read pays for each segment, and for each event outside of the
@@ -28,8 +28,8 @@ type segment struct {
 // about as long as the largest Txn.
 const segmentWeight = 8192
 
-// weight is the work of a scan of the revision.
-func (r *revision) weight() int { return 1 + len(r.events()) }
+// weight is the work of sorting the revision into a segment.
+func (r *revision) weight() int { return 1 + r.len() }
 
 // index makes segments of the newest revisions, as far as they suffice. A heavy revision is a segment by itself, so that no
 // read scans it.
@@ -40,14 +40,15 @@ func (h *history) index(limit int) {
 		for ; weight < limit && rest[n].weight() < limit; n++ {
 			weight += rest[n].weight()
 		}
-		h.segments = append(h.segments, newSegment(h.indexed, rest[:n], weight))
+		h.segments = append(h.segments, newSegment(h.indexed, rest[:n], limit))
 		h.indexed, h.unindexed = h.indexed+uint64(n), h.unindexed-weight
 	}
 }
 
-func newSegment(after uint64, revisions []revision, weight int) segment {
+// newSegment keeps the tree of a deletion only if it has at least limit keys, because a read pays for each tree.
+func newSegment(after uint64, revisions []revision, limit int) segment {
 	s := segment{after: after}
-	added, removed := make([]*item, 0, weight), make([]*item, 0, weight)
+	added, removed := make([]*item, 0, limit), make([]*item, 0, limit)
 	for i := range revisions {
 		for _, e := range revisions[i].events() {
 			if e.added != nil {
@@ -58,7 +59,11 @@ func newSegment(after uint64, revisions []revision, weight int) segment {
 			}
 		}
 		for _, g := range revisions[i].gone() {
-			s.removed = append(s.removed, g.keys)
+			if g.keys.len() < limit {
+				removed = slices.AppendSeq(removed, g.keys.all(Span{}, false))
+			} else {
+				s.removed = append(s.removed, g.keys)
+			}
 		}
 	}
 	slices.SortFunc(added, byKeys)

@@ -241,3 +241,15 @@ func TestReadOfThePastScansFewEvents(t *testing.T) {
 		require.Less(t, trees, 4*events/l.s.segment)
 	}
 }
+
+func TestReadOfThePastSearchesFewTreesOfDeletions(t *testing.T) {
+	l := newLog(t, Config{})
+	l.s.segment, l.s.bulk = 400, 4
+	for range 200 {
+		l.fill(4, 0)
+		l.do(Delete{})
+	}
+	p, trees := l.s.past(0), 0
+	p.undo(Span{}, func(*node, bool) { trees++ }, func(*item, bool) {})
+	require.Less(t, trees, 60)
+}
