@@ -101,7 +101,8 @@ func (t translator) Read(ctx context.Context, b []byte) ([]byte, error) {
 	return nil, errNoBackup
 }
 
-// withRevisions turns an ErrCompacted into a *CompactedError for the oldest Get of the acts.
+// withRevisions turns an ErrCompacted into a *CompactedError for the oldest Get of the acts. A failed transaction does not tell
+// which branch it chose.
 func (t translator) withRevisions(ctx context.Context, err error, acts ...[]Op) error {
 	if !errors.Is(err, ErrCompacted) {
 		return err

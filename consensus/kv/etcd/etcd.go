@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/coterie-go/coterie"
@@ -25,12 +27,15 @@ import (
 // Config says where the cluster is.
 type Config struct {
 	// Client is required, and is not closed by the Replica. The Replica uses its connection, and so passes by a wrapper
-	// such as clientv3/namespace.
+	// such as clientv3/namespace. Set its DialKeepAliveTime and DialKeepAliveTimeout, as the Example does. Otherwise a server
+	// that has lost power keeps its share of the requests for many minutes, and each of them times out.
 	Client *clientv3.Client
 	// Prefix begins all keys in etcd; default "coterie/". The key k is stored as Prefix+"keys/"+k. The key Prefix+"sequence"
-	// orders the sequential keys, and must not be deleted. No Prefix may begin with another one.
-	Prefix  string
-	Timeout time.Duration // of one request; default 5 s
+	// orders the sequential keys. No Prefix may begin with another one.
+	Prefix string
+	// Timeout limits one write; default 5 s. A read or a renewal gets half of it, and is then tried again. With 10 s or more,
+	// kv/catalog and kv/config give up a read before its second try.
+	Timeout time.Duration
 }
 
 // Replica stands for an etcd cluster. Give it to kv.NewClient or leased.New, which call its methods. It is safe for concurrent
@@ -44,7 +49,8 @@ type Replica struct {
 	life        context.Context // ends with Close, and with the Client
 	end         context.CancelFunc
 
-	sequence chan int64    // the last known revision of the sequence key; empty while a sequential Put is in flight
+	sequence chan uint64   // the last digits that this Replica has written; empty while a sequential Put is in flight
+	logins   chan struct{} // full while a watch logs in; nil if the Client has no password
 	oldest   atomic.Uint64 // the last known oldest revision
 
 	conflicts, unknown atomic.Uint64
@@ -56,16 +62,20 @@ var _ kv.Backend = (*Replica)(nil)
 func New(cfg Config) (*Replica, error) {
 	v := valid.New("etcd: Config.")
 	v.Refuse(cfg.Client == nil, "Client is required")
+	v.Refuse(cfg.Client != nil && cfg.Client.ActiveConnection() == nil, "Client has no gRPC connection; make it by clientv3.New")
 	v.Refuse(cfg.Timeout < 0, "Timeout %v is negative", cfg.Timeout)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	cfg.Prefix, cfg.Timeout = cmp.Or(cfg.Prefix, "coterie/"), cmp.Or(cfg.Timeout, 5*time.Second)
-	r := &Replica{cfg: cfg, keys: cfg.Prefix + "keys/", sequenceKey: []byte(cfg.Prefix + "sequence"), sequence: make(chan int64, 1)}
+	r := &Replica{cfg: cfg, keys: cfg.Prefix + "keys/", sequenceKey: []byte(cfg.Prefix + "sequence"), sequence: make(chan uint64, 1)}
 	// These stubs lack the retries of clientv3, which would hide a missing leader until the time-out, or revoke a lease twice.
 	r.kv, r.leases = pb.NewKVClient(cfg.Client.ActiveConnection()), pb.NewLeaseClient(cfg.Client.ActiveConnection())
 	r.life, r.end = context.WithCancel(cfg.Client.Ctx())
 	r.sequence <- 0
+	if cfg.Client.Username != "" {
+		r.logins = make(chan struct{}, 1)
+	}
 	return r, nil
 }
 
@@ -127,9 +137,21 @@ func call[Request, Response any](
 	}
 	bound, unbind := r.bind(ctx)
 	defer unbind()
-	bound, cancel := context.WithTimeout(bound, r.cfg.Timeout)
+	limit := r.cfg.Timeout
+	if e == repeatable { // a silent server must leave time for a try at another server
+		limit /= 2
+	}
+	bound, cancel := context.WithTimeout(bound, limit)
 	defer cancel()
-	if response, err = send(bound, request, grpc.WaitForReady(true), anySize); err != nil {
+	// gRPC names the server if any try has got a stream, and no later try clears the name. The name is also absent if an
+	// interceptor has dropped the options, but then the call does not report its end.
+	var server peer.Peer
+	var ended atomic.Bool
+	response, err = send(bound, request, grpc.WaitForReady(true), anySize, grpc.Peer(&server), grpc.OnFinish(func(error) { ended.Store(true) }))
+	if err != nil {
+		if ended.Load() && server.Addr == nil { // the request was never sent
+			e = repeatable
+		}
 		err = r.translate(ctx, e, err)
 	}
 	return response, err
@@ -147,6 +169,14 @@ var refusals = map[error]error{
 	rpctypes.ErrDuplicateKey:    errors.ErrUnsupported,
 }
 
+// staleTokens are the errors that a new login cures. A server can refuse even a new token, if another server has just issued it.
+var staleTokens = []error{rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision, rpctypes.ErrGRPCUserEmpty}
+
+// stale reports whether the text of an error, or the reason for the end of a watch, asks for a login that the Client can make.
+func (r *Replica) stale(text string) bool {
+	return r.logins != nil && slices.ContainsFunc(staleTokens, func(e error) bool { return strings.HasSuffix(text, rpctypes.ErrorDesc(e)) })
+}
+
 // translate gives an error of etcd or gRPC its meaning. A write has an unknown outcome unless the error proves the opposite.
 func (r *Replica) translate(ctx context.Context, e effect, err error) error {
 	code, meaning := status.Code(err), error(nil)
@@ -155,6 +185,8 @@ func (r *Replica) translate(ctx context.Context, e effect, err error) error {
 	}
 	switch {
 	case meaning != nil:
+	case r.stale(err.Error()):
+		meaning = coterie.ErrNoQuorum
 	case code == codes.ResourceExhausted && strings.Contains(err.Error(), "received message larger"):
 		meaning = coterie.ErrTooLarge // the server's gRPC has refused the request
 	case code == codes.InvalidArgument, code == codes.PermissionDenied, code == codes.Unauthenticated, code == codes.Unimplemented:
@@ -191,11 +223,17 @@ func (r *Replica) Grant(ctx context.Context, ttl time.Duration) (id uint64, err 
 
 // Renew implements [kv.Backend].
 func (r *Replica) Renew(ctx context.Context, id uint64) error {
-	renew := func(ctx context.Context, id clientv3.LeaseID, _ ...grpc.CallOption) (*clientv3.LeaseKeepAliveResponse, error) {
-		// With the default TTL, a silent server must leave time for a try at another server.
-		ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout/2)
-		defer cancel()
-		return r.cfg.Client.KeepAliveOnce(ctx, id)
+	renew := func(ctx context.Context, id clientv3.LeaseID, options ...grpc.CallOption) (renewed bool, _ error) {
+		// clientv3 logs in for each stream, but not for a unary call. A server answers both alike; a proxy may need the stream.
+		if r.logins != nil {
+			request, response := &pb.LeaseKeepAliveRequest{ID: int64(id)}, &pb.LeaseKeepAliveResponse{}
+			err := r.cfg.Client.ActiveConnection().Invoke(ctx, pb.Lease_LeaseKeepAlive_FullMethodName, request, response, options...)
+			if err == nil && response.TTL > 0 {
+				return true, nil
+			}
+		}
+		_, err := r.cfg.Client.KeepAliveOnce(ctx, id)
+		return err == nil, err
 	}
 	_, err := call(ctx, r, repeatable, renew, clientv3.LeaseID(id))
 	return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,7 +17,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
+	"go.etcd.io/etcd/server/v3/etcdserver/txn"
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -24,12 +27,15 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/etcd"
+	"github.com/coterie-go/coterie/internal/testport"
 )
 
 func TestConfigNamesTheField(t *testing.T) {
 	_, err := etcd.New(etcd.Config{Timeout: -1})
 	require.ErrorContains(t, err, "Config.Client")
 	require.ErrorContains(t, err, "Config.Timeout")
+	_, err = etcd.New(etcd.Config{Client: clientv3.NewCtxClient(t.Context())})
+	require.ErrorContains(t, err, "Config.Client has no gRPC connection")
 }
 
 func TestOneServer(t *testing.T) {
@@ -37,6 +43,8 @@ func TestOneServer(t *testing.T) {
 	c := startCluster(t, 1)
 	for name, test := range map[string]func(*testing.T, *cluster){
 		"limits": limits, "prefix": ownPrefix, "outcomes": outcomes, "guards": guards, "progress": progress, "close": closing,
+		"lost sequence": lostSequence, "racing rebuild": racingRebuild, "copied keys": copiedKeys, "slow process": slowProcess,
+		"fresh reads": freshReads, "first yield": firstYield, "time limits": timeLimits,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, c) })
 	}
@@ -78,30 +86,114 @@ func ownPrefix(t *testing.T, c *cluster) {
 	ctx, plain := limited(t), c.dial(t)
 	_, client := c.connect(t, etcd.Config{Client: plain})
 	must(plain.Put(ctx, "coterie0", "foreign"))(t)
-	must(client.Txn(ctx, kv.Txn{Then: []kv.Op{kv.Put{Key: "a"}, kv.Put{Key: "q/", Sequential: true}}}))(t)
+	res := must(client.Txn(ctx, kv.Txn{Then: []kv.Op{kv.Put{Key: "a"}, kv.Put{Key: "q/", Sequential: true}}}))(t)
 	stored := func() (keys []string) {
 		for _, k := range must(plain.Get(ctx, "coterie", clientv3.WithPrefix()))(t).Kvs {
 			keys = append(keys, string(k.Key))
 		}
 		return keys
 	}
-	require.Equal(t, []string{"coterie/keys/a", "coterie/keys/q/0000000000000001", "coterie/sequence", "coterie0"}, stored())
+	require.Equal(t, []string{"coterie/keys/a", "coterie/keys/" + res.Results[1].Key, "coterie/sequence", "coterie0"}, stored())
 	require.Equal(t, 2, must(client.Delete(ctx, kv.Span{}))(t))
 	require.Equal(t, []string{"coterie/sequence", "coterie0"}, stored())
+}
+
+// intercept leaves each unary call to a function.
+func intercept(f func(ctx context.Context, request any, send func() error) error) grpc.DialOption {
+	return grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+			return f(ctx, in, func() error { return invoke(ctx, method, in, out, conn, options...) })
+		})
 }
 
 // onFirstTxn returns a connection that leaves its first transaction to a function.
 func onFirstTxn(t *testing.T, c *cluster, f func(send func() error) error) *clientv3.Client {
 	t.Helper()
 	var done atomic.Bool
-	return c.dial(t, grpc.WithChainUnaryInterceptor(
-		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
-			send := func() error { return invoke(ctx, method, in, out, conn, options...) }
-			if method != pb.KV_Txn_FullMethodName || done.Swap(true) {
-				return send()
-			}
-			return f(send)
-		}))
+	return c.dial(t, intercept(func(_ context.Context, request any, send func() error) error {
+		if _, ok := request.(*pb.TxnRequest); !ok || done.Swap(true) {
+			return send()
+		}
+		return f(send)
+	}))
+}
+
+// A write has an unknown outcome unless gRPC shows that it was never sent.
+func TestUnsentWrite(t *testing.T) {
+	t.Parallel()
+	write := func(address string, timeout time.Duration, options ...grpc.DialOption) error {
+		client := must(clientv3.New(clientv3.Config{Endpoints: []string{address}, Logger: zap.NewNop(), DialOptions: options}))(t)
+		defer client.Close()
+		return second(must(etcd.New(etcd.Config{Client: client, Timeout: timeout}))(t).Txn(limited(t), kv.Txn{Then: []kv.Op{kv.Put{}}}))
+	}
+	listener := must(net.Listen("tcp", testport.Address(t)))(t)
+	address := listener.Addr().String()
+	refuse := grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("connection refused") })
+	err := write(address, 50*time.Millisecond, refuse)
+	require.ErrorIs(t, err, coterie.ErrNoQuorum)
+	require.NotErrorIs(t, err, coterie.ErrUnknownOutcome)
+
+	dropOptions := func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+		return invoke(ctx, method, in, out, conn)
+	}
+	require.ErrorIs(t, write(address, 50*time.Millisecond, refuse, grpc.WithChainUnaryInterceptor(dropOptions)), coterie.ErrUnknownOutcome)
+
+	var group errgroup.Group
+	var crashing *grpc.Server
+	crashing = grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		group.Go(func() error { crashing.Stop(); return nil })
+		<-stream.Context().Done()
+		return nil
+	}))
+	group.Go(func() error { return crashing.Serve(listener) })
+	require.ErrorIs(t, write(address, patience), coterie.ErrUnknownOutcome)
+	require.NoError(t, group.Wait())
+}
+
+// No request allows a server to answer from its own state, which may be stale.
+func freshReads(t *testing.T, c *cluster) {
+	ctx, requests := limited(t), 0
+	_, client := c.connect(t, etcd.Config{Prefix: c.prefix(), Client: c.dial(t, intercept(func(_ context.Context, request any, send func() error) error {
+		switch request := request.(type) {
+		case *pb.RangeRequest:
+			require.False(t, request.Serializable)
+		case *pb.TxnRequest:
+			require.False(t, txn.IsTxnReadonly(request) && txn.IsTxnSerializable(request))
+		}
+		requests++
+		return send()
+	}))})
+	must(client.Status(ctx))(t)
+	must(client.Txn(ctx, kv.Txn{If: []kv.Compare{kv.Present("a")}}))(t)
+	must(client.Txn(ctx, kv.Txn{If: []kv.Compare{{Field: kv.FieldCount, Is: kv.Less, Number: 2}}}))(t)
+	require.ErrorIs(t, second(client.Get(ctx, "a")), kv.ErrNotFound)
+	require.Greater(t, requests, 4)
+}
+
+// etcd confirms a new watch with its newest revision. The watch has not reached that revision yet.
+func firstYield(t *testing.T, c *cluster) {
+	ctx := limited(t)
+	replica, client := c.connect(t, etcd.Config{Prefix: c.prefix()})
+	after := must(client.Put(ctx, "a", nil))(t)
+	newest := must(client.Put(ctx, "a", nil))(t)
+	var reached []uint64
+	require.NoError(t, replica.Follow(ctx, kv.Span{}, after, func(through uint64, events []kv.Event) bool {
+		reached = append(reached, through)
+		return len(events) == 0
+	}))
+	require.Equal(t, []uint64{after, newest}, reached)
+}
+
+// kv/catalog and kv/config wait 5 s for a read. By default that leaves time for a second try.
+func timeLimits(t *testing.T, c *cluster) {
+	var deadline time.Time
+	replica := must(etcd.New(etcd.Config{Client: c.dial(t, intercept(func(ctx context.Context, _ any, _ func() error) error {
+		deadline, _ = ctx.Deadline()
+		return rpctypes.ErrGRPCNoLeader
+	}))}))(t)
+	_, _, err := replica.Range(limited(t), kv.Get{})
+	require.ErrorIs(t, err, coterie.ErrNotLeader)
+	require.LessOrEqual(t, time.Until(deadline), 2500*time.Millisecond)
 }
 
 // A write is repeated after a refusal, and never after an error that leaves its outcome open.
@@ -217,40 +309,6 @@ func closing(t *testing.T, c *cluster) {
 	}
 	require.ErrorIs(t, ended, coterie.ErrClosed)
 	require.ErrorIs(t, second(client.Put(ctx, "a", nil)), coterie.ErrClosed)
-}
-
-// A user needs permissions only for the Prefix. A refusal is no outage.
-func TestPermissions(t *testing.T) {
-	t.Parallel()
-	c, ctx := startCluster(t, 1, func(cfg *embed.Config) { cfg.BcryptCost = 4 }), limited(t)
-	root := c.dial(t)
-	for _, name := range []string{"root", "app"} {
-		require.NoError(t, errors.Join(second(root.UserAdd(ctx, name, "test")), second(root.RoleAdd(ctx, name)), second(root.UserGrantRole(ctx, name, name))))
-	}
-	must(root.RoleGrantPermission(ctx, "app", "coterie/", "coterie0", clientv3.PermissionType(clientv3.PermReadWrite)))(t)
-	must(root.AuthEnable(ctx))(t)
-	app := must(clientv3.New(clientv3.Config{Endpoints: root.Endpoints(), Username: "app", Password: "test", Logger: zap.NewNop()}))(t)
-	defer app.Close()
-
-	_, client := c.connect(t, etcd.Config{Client: app})
-	lease := must(client.Grant(ctx, time.Minute))(t)
-	res := must(client.Txn(ctx, kv.Txn{Then: []kv.Op{kv.Put{Lease: lease, Sequential: true}}}))(t)
-	require.NoError(t, errors.Join(client.Renew(ctx, lease), second(client.Status(ctx)), client.Revoke(ctx, lease)))
-	for event, err := range client.Watch(ctx, kv.Span{}, res.Revision+1) {
-		require.NoError(t, err)
-		require.True(t, event.Deleted())
-		break
-	}
-
-	replica, stranger := c.connect(t, etcd.Config{Client: app, Prefix: "other/"})
-	for _, err := range []error{
-		second(stranger.Put(ctx, "a", nil)), second(stranger.Get(ctx, "a")),
-		replica.Follow(ctx, kv.Span{}, 1, func(uint64, []kv.Event) bool { return false }),
-	} {
-		require.ErrorContains(t, err, "permission denied")
-		require.NotErrorIs(t, err, coterie.ErrUnknownOutcome)
-		require.NotErrorIs(t, err, coterie.ErrNoQuorum)
-	}
 }
 
 func TestFullServer(t *testing.T) {

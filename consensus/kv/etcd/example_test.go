@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -14,7 +15,9 @@ import (
 func Example() {
 	address, stop := startEtcd() // stands for your cluster
 	defer stop()
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{address}})
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{address}, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 2 * time.Second,
+	})
 	if err != nil {
 		log.Panic(err)
 	}
@@ -33,6 +36,6 @@ func Example() {
 		return nil
 	}))
 	// Output:
-	// token 2
+	// token 4
 	// <nil>
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -19,7 +20,7 @@ import (
 // Some parts of a transaction rest on an earlier read: the digits of sequential keys, and the conditions that etcd lacks. Guards
 // confirm these reads. They are the conditions of an outer transaction, which does nothing if one of them fails.
 func (r *Replica) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
-	var sequence int64
+	var sequence uint64
 	sequential := slices.ContainsFunc(slices.Concat(t.Then, t.Else), isSequential)
 	if sequential { // two such transactions of one process would only conflict
 		select {
@@ -29,13 +30,13 @@ func (r *Replica) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 			return kv.TxnResult{}, ctx.Err()
 		}
 	}
-	for ; ; r.conflicts.Add(1) {
-		request, guards, err := r.txnRequest(ctx, t, sequence)
+	for began, last := time.Now(), sequence; ; r.conflicts.Add(1) {
+		request, guards, err := r.txnRequest(ctx, t, last)
 		if err != nil {
 			return kv.TxnResult{}, err
 		}
 		if sequential {
-			guards = append(guards, compare(r.sequenceKey, nil, kv.FieldMod, kv.Equal, sequence))
+			guards = append(guards, r.sequenceGuards(last)...)
 		}
 		sent := r.guarded(request, guards)
 		response, err := call(ctx, r, writes, r.kv.Txn, sent)
@@ -43,19 +44,25 @@ func (r *Replica) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
 			return kv.TxnResult{}, err
 		}
 		revision := response.Header.Revision
-		if sent != request {
-			outer := response.Responses[0]
-			if response = outer.GetResponseTxn(); response == nil { // a guard has failed
-				sequence = append(outer.GetResponseRange().Kvs, nil)[0].GetModRevision()
-				continue
+		if sent != request && !response.Succeeded { // a guard has failed
+			if sequential {
+				stored, err := r.sequenceOf(ctx, response.Responses[0].GetResponseRange())
+				if err != nil {
+					return kv.TxnResult{}, err
+				}
+				last = stored + uint64(time.Since(began)/leadUnit)
 			}
+			continue
+		}
+		if sent != request {
+			response = response.Responses[0].GetResponseTxn()
 		}
 		done, acts := t.Else, request.Failure
 		if response.Succeeded {
 			done, acts = t.Then, request.Success
 		}
 		if len(acts) > len(done) {
-			sequence = revision
+			sequence = last + uint64(len(done))
 		}
 		return kv.TxnResult{Revision: uint64(revision), Succeeded: response.Succeeded, Results: r.results(done, acts, response)}, nil
 	}
@@ -76,16 +83,16 @@ func (r *Replica) guarded(request *pb.TxnRequest, guards []*pb.Compare) *pb.TxnR
 	return &pb.TxnRequest{
 		Compare: guards,
 		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: request}}},
-		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: r.sequenceKey}}}},
+		Failure: []*pb.RequestOp{r.getSequence()},
 	}
 }
 
-func (r *Replica) txnRequest(ctx context.Context, t kv.Txn, sequence int64) (request *pb.TxnRequest, guards []*pb.Compare, err error) {
+func (r *Replica) txnRequest(ctx context.Context, t kv.Txn, last uint64) (request *pb.TxnRequest, guards []*pb.Compare, err error) {
 	request = &pb.TxnRequest{}
-	if request.Success, err = r.acts(t.Then, sequence); err != nil {
+	if request.Success, err = r.acts(t.Then, last); err != nil {
 		return nil, nil, err
 	}
-	if request.Failure, err = r.acts(t.Else, sequence); err != nil {
+	if request.Failure, err = r.acts(t.Else, last); err != nil {
 		return nil, nil, err
 	}
 	for _, c := range t.If {
@@ -104,16 +111,16 @@ func (r *Replica) txnRequest(ctx context.Context, t kv.Txn, sequence int64) (req
 	return request, guards, nil
 }
 
-// acts translates one branch. The digits of a sequential key come from the revision of the last sequential write. So a branch
-// with such a key ends with a write of the sequence key.
-func (r *Replica) acts(ops []kv.Op, sequence int64) (acts []*pb.RequestOp, _ error) {
+// acts translates one branch. Its sequential keys get the digits after last. A branch with such a key ends with a write of the
+// sequence key.
+func (r *Replica) acts(ops []kv.Op, last uint64) (acts []*pb.RequestOp, _ error) {
 	for i, op := range ops {
 		var act pb.RequestOp
 		switch op := op.(type) {
 		case kv.Put:
 			key := []byte(r.keys + op.Key)
 			if op.Sequential {
-				key = fmt.Appendf(key, "%013x%03x", sequence, i) // three digits suffice for kv.MaxOps
+				key = append(key, digits(last+1+uint64(i))...)
 			}
 			act.Request = &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: op.Value, Lease: int64(op.Lease)}}
 		case kv.Delete:
@@ -127,7 +134,10 @@ func (r *Replica) acts(ops []kv.Op, sequence int64) (acts []*pb.RequestOp, _ err
 		acts = append(acts, &act)
 	}
 	if slices.ContainsFunc(ops, isSequential) {
-		acts = append(acts, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: r.sequenceKey}}})
+		if last += uint64(len(ops)); last > maxSequence {
+			return nil, fmt.Errorf("etcd: the key %q has no digits left; use another Config.Prefix: %w", r.sequenceKey, kv.ErrFull)
+		}
+		acts = append(acts, r.putSequence(digits(last)))
 	}
 	return acts, nil
 }
@@ -167,6 +177,10 @@ func compare(key, end []byte, field kv.Field, is kv.Relation, n int64) *pb.Compa
 	return c
 }
 
+func compareValue(key []byte, is kv.Relation, value []byte) *pb.Compare {
+	return &pb.Compare{Key: key, Result: relations[is], Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: value}}
+}
+
 // native returns etcd's form of a condition, or nil if it has none.
 func (r *Replica) native(c kv.Compare) *pb.Compare {
 	key := []byte(r.keys + c.Key)
@@ -177,7 +191,7 @@ func (r *Replica) native(c kv.Compare) *pb.Compare {
 	case c.Field == kv.FieldCount, c.Field == kv.FieldValue && c.Is == kv.NotEqual: // in etcd no comparison holds for an absent value
 		return nil
 	case c.Field == kv.FieldValue:
-		return &pb.Compare{Key: key, Result: relations[c.Is], Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: c.Bytes}}
+		return compareValue(key, c.Is, c.Bytes)
 	case c.Is == kv.Equal, c.Is == kv.NotEqual: // the id of a lease may have all 64 bits
 		return compare(key, nil, c.Field, c.Is, int64(c.Number))
 	}

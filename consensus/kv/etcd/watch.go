@@ -21,7 +21,7 @@ func (r *Replica) Follow(ctx context.Context, s kv.Span, after uint64, yield fun
 	defer receiver.Wait()
 	bound, cancel := r.bind(ctx)
 	defer cancel()
-	stream, err := pb.NewWatchClient(r.cfg.Client.ActiveConnection()).Watch(bound, anySize)
+	stream, err := r.open(bound, cancel)
 	if err != nil {
 		return r.translate(ctx, repeatable, err)
 	}
@@ -37,6 +37,8 @@ func (r *Replica) Follow(ctx context.Context, s kv.Span, after uint64, yield fun
 			return err
 		case response.CompactRevision != 0:
 			return &kv.CompactedError{Asked: uint64(w.at) + 1, Oldest: uint64(response.CompactRevision)}
+		case response.Canceled && r.stale(response.CancelReason):
+			return r.translate(ctx, repeatable, errors.New(response.CancelReason))
 		case response.Canceled:
 			return fmt.Errorf("etcd: the server has refused or ended the watch: %s", response.CancelReason)
 		case len(response.Events) == 0 && !response.Created: // any other header may be ahead of the events
@@ -50,6 +52,27 @@ func (r *Replica) Follow(ctx context.Context, s kv.Span, after uint64, yield fun
 			return nil
 		}
 	}
+}
+
+// open opens a stream, or cancels its context after the Timeout. With a password, clientv3 first logs in. The watches take turns
+// at that, because many logins at once would occupy the servers until all of them time out.
+func (r *Replica) open(ctx context.Context, cancel context.CancelFunc) (pb.Watch_WatchClient, error) {
+	if r.logins != nil {
+		select {
+		case r.logins <- struct{}{}:
+			defer func() { <-r.logins }()
+		case <-time.After(r.cfg.Timeout):
+			return nil, errors.New("the watch has waited too long for the logins of other watches")
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	limit := time.AfterFunc(r.cfg.Timeout, cancel)
+	stream, err := pb.NewWatchClient(r.cfg.Client.ActiveConnection()).Watch(ctx, anySize)
+	if !limit.Stop() {
+		return nil, errors.New("no server has accepted the watch in time")
+	}
+	return stream, err
 }
 
 // watch is one stream with one watcher.
