@@ -53,7 +53,7 @@
 //
 // All sequential keys below one Prefix share one order. A process repeats its request if another process has taken larger digits
 // meanwhile. The oldest request soon wins, so a slow process does not starve. A lock takes about one repetition among 4 processes that
-// lock without a pause, and 6 among 40. Give unrelated locks a Prefix each. A new watch or waiter can take 100 ms longer in a busy
+// lock without a pause, and 7 among 40. Give unrelated locks a Prefix each. A new watch or waiter can take 100 ms longer in a busy
 // cluster, because etcd serves watches of earlier revisions at that interval.
 //
 // etcd can compare neither a count nor the value of an absent key. Such a Txn reads the keys first, and repeats if they have
