@@ -6,7 +6,7 @@ replace github.com/coterie-go/coterie => ../..
 
 require (
 	github.com/cockroachdb/pebble/v2 v2.1.7
-	github.com/coterie-go/coterie v0.0.0-20261227073054-225056dcb039
+	github.com/coterie-go/coterie v0.0.0-20261227122428-32f340eb3eff
 	github.com/stretchr/testify v1.12.1
 	golang.org/x/sync v0.24.0
 )
