@@ -14,10 +14,10 @@ type backendWatch struct {
 	span   Span
 	from   uint64            // earlier events are not yielded
 	at     uint64            // the revision that the watch has reached
-	want   digest            // of the span at that revision; 0 if unknown
+	want   digest            // the digest of the span at that revision; 0 if unknown
 	given  bool              // want comes from the caller's keys, and no read has confirmed it
-	hashes map[string]uint64 // of the keys in the span
-	sum    uint64            // of hashes
+	hashes map[string]uint64 // the hash of each key in the span
+	sum    uint64            // the sum of hashes
 }
 
 // run is watcher.run for a Backend.
