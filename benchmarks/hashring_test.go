@@ -80,6 +80,12 @@ func ringScheme(b *testing.B, scheme string, nodes []string) hashring.Locator[st
 
 var ringSchemes = []string{"default", "ring", "rendezvous", "maglev", "jump", "anchor"}
 
+var ringSizes = []int{100, 1000, 10_000}
+
+// ringPeersBuild reports whether stathat and buraksezer run with so many nodes. They sort all points for each node that
+// they add, so a ring of 10,000 nodes takes them minutes.
+func ringPeersBuild(nodes int) bool { return nodes <= 100 || nodes <= 1000 && !testing.Short() }
+
 // ringBench runs locate over the keys.
 func ringBench(b *testing.B, name string, keys []string, locate func(key string) string) {
 	b.Run(name, func(b *testing.B) {
@@ -93,11 +99,10 @@ func ringBench(b *testing.B, name string, keys []string, locate func(key string)
 }
 
 // BenchmarkLocate looks up string keys; impl=mod is the hash and a remainder, which is what placement costs at least.
-// impl=buraksezer is v0.10.0 with 20 points a node and 10 partitions a node; stathat v1.0.0 has 20 points a node. Both
-// build slowly: their 10,000 nodes are left out under -short.
+// impl=buraksezer is v0.10.0 with 20 points a node and 10 partitions a node; stathat v1.0.0 has 20 points a node.
 func BenchmarkLocate(b *testing.B) {
 	keys := ringKeys()
-	for _, n := range []int{100, 10_000} {
+	for _, n := range ringSizes {
 		nodes := ringNodes(n)
 		for _, scheme := range ringSchemes {
 			l := ringScheme(b, scheme, nodes)
@@ -111,7 +116,7 @@ func BenchmarkLocate(b *testing.B) {
 		})
 		r := rendezvous.New(nodes, xxhash.Sum64String)
 		ringBench(b, fmt.Sprintf("scheme=rendezvous/nodes=%d/impl=rendezvous", n), keys, r.Lookup)
-		if n > 1000 && testing.Short() {
+		if !ringPeersBuild(n) {
 			continue
 		}
 		s := stathat.New()
@@ -129,7 +134,7 @@ func BenchmarkLocate(b *testing.B) {
 
 // BenchmarkUpdate removes and adds one node; ns/op is for one of the two.
 func BenchmarkUpdate(b *testing.B) {
-	for _, n := range []int{100, 10_000} {
+	for _, n := range ringSizes {
 		nodes := ringNodes(n)
 		for _, scheme := range ringSchemes {
 			b.Run(fmt.Sprintf("scheme=%s/nodes=%d/impl=coterie", scheme, n), func(b *testing.B) {
@@ -146,7 +151,7 @@ func BenchmarkUpdate(b *testing.B) {
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2, "ns/update")
 			})
 		}
-		if n > 1000 && testing.Short() {
+		if !ringPeersBuild(n) {
 			continue
 		}
 		b.Run(fmt.Sprintf("scheme=ring/nodes=%d/impl=buraksezer", n), func(b *testing.B) {
@@ -162,7 +167,7 @@ func BenchmarkUpdate(b *testing.B) {
 
 // BenchmarkBuild makes a placement of many nodes at once.
 func BenchmarkBuild(b *testing.B) {
-	for _, n := range []int{100, 10_000} {
+	for _, n := range ringSizes {
 		nodes := ringNodes(n)
 		for _, scheme := range ringSchemes {
 			b.Run(fmt.Sprintf("scheme=%s/nodes=%d/impl=coterie", scheme, n), func(b *testing.B) {
@@ -171,7 +176,7 @@ func BenchmarkBuild(b *testing.B) {
 				}
 			})
 		}
-		if n > 1000 && testing.Short() {
+		if !ringPeersBuild(n) {
 			continue
 		}
 		b.Run(fmt.Sprintf("scheme=ring/nodes=%d/impl=stathat", n), func(b *testing.B) {
