@@ -80,6 +80,7 @@ func TestTryAcquireIsBusyOnlyForAHeldName(t *testing.T) {
 				for i, holder := range nodes { // the first call also waits for the first epoch
 					lease, err := holder.TryAcquire(t.Context(), "x", lock.Options{})
 					require.NoError(t, err)
+					time.Sleep(time.Second) // the syncs of the start end: each would delay a message by its whole time
 					begun := time.Now()
 					_, err = nodes[(i+1)%3].TryAcquire(t.Context(), "x", lock.Options{})
 					require.ErrorIs(t, err, lock.ErrBusy)
