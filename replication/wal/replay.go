@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -130,11 +129,11 @@ func (p *replayer) segment(r *reader, part part) error {
 func (p *replayer) giveMore(r *reader, last uint64) error {
 	run, _ := r.more(p.id)
 	for ; len(run) > 0 && p.next <= last; p.next++ {
-		size := headSize + int(binary.LittleEndian.Uint32(run[4:]))
-		if err := p.f(run[headSize:size:size]); err != nil {
+		body, rest := run.cut()
+		if err := p.f(body); err != nil {
 			return err
 		}
-		run = run[size:]
+		run = rest
 	}
 	p.read, p.data = p.next, p.next
 	return nil

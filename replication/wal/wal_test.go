@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -245,4 +246,33 @@ func TestRunOfRecords(t *testing.T) {
 	_, err := Open(cfg)
 	require.ErrorAs(t, err, &bad)
 	require.Equal(t, damaged, bad.Offset)
+}
+
+// One checksum covers a whole run. It must notice each bit, also in the crc fields, and the error must name the record.
+func TestReplayFindsEachFlippedBitInARun(t *testing.T) {
+	mem := vfs.NewMem()
+	l := mustOpen(t, Config{Dir: "d", fs: mem, SegmentSize: minSegmentSize})
+	want := []string{"first", "", "\x00\x00\x00\x00", "fourth", "last"}
+	var records [][]byte
+	for _, record := range want {
+		records = append(records, []byte(record))
+	}
+	require.NoError(t, l.Append(records...))
+	end := l.head.off
+	for i, record := range slices.Backward(want) {
+		start := end - int64(headSize+len(record))
+		for bit := 8 * start; bit < 8*end; bit++ {
+			flip := func(b []byte) []byte { b[bit/8] ^= 1 << (bit % 8); return b }
+			mem.Edit(l.segments[0].path, flip)
+			given := []string{}
+			var bad *CorruptionError
+			require.ErrorAs(t, l.Replay(func(r []byte) error { given = append(given, string(r)); return nil }), &bad)
+			require.Equal(t, start, bad.Offset)
+			require.Equal(t, want[:i], given)
+			mem.Edit(l.segments[0].path, flip)
+		}
+		end = start
+	}
+	require.Equal(t, want, replay(t, l))
+	require.NoError(t, l.Close())
 }
