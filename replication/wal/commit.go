@@ -24,12 +24,15 @@ type batch struct {
 type touch struct {
 	s     *stream
 	first uint64 // sequence number of its first record in the batch
-	low   uint64 // when it was gathered
+	low   uint64 // the stream's low when the batch was gathered
 	count uint64
 	bytes int64
 	keep  bool // the disk does not know low yet
 
-	before, from, to int // where, in the batch's buf, the record before its first one begins, that one, and its last one ends
+	// Offsets in the batch's buf.
+	before int // the start of the record that precedes the stream's first record
+	from   int // the start of its first record
+	to     int // the end of its last record
 }
 
 // maxSpareBuffer is the largest buffer that is kept for the next batch.
@@ -172,7 +175,7 @@ func (l *Log) write(b *batch) error {
 			return err
 		}
 		if rolled {
-			continue // what was moved took the room
+			continue // the moved records took the room
 		}
 		if err := l.moveQuiet(); err != nil {
 			return err
@@ -232,8 +235,8 @@ func (l *Log) put(b *batch) error {
 	return nil
 }
 
-// notes returns the records that must stand before a batch's own records: the names of streams new to the segment, and
-// the Keep calls that the disk does not have yet.
+// notes returns the records that must stand before a batch's own records. They name the streams that are new to the
+// segment, and hold the Keep calls that the disk does not have yet.
 func (l *Log) notes(b *batch) []byte {
 	var notes []byte
 	for i := range b.touched {

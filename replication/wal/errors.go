@@ -32,8 +32,8 @@ func (e *OwnerError) Error() string {
 // others. Restore the folder from a copy, or remove the node and add a new one.
 type CorruptionError struct {
 	Segment string // path of the file
-	Offset  int64  // of the first byte that is not understood; all before it is sound
-	Reason  string // what is wrong there
+	Offset  int64  // the first byte that is not understood; all bytes before it are sound
+	Reason  string // the kind of damage
 }
 
 // Error names the file and the place.

@@ -33,7 +33,7 @@ const (
 	maxName     = 255
 	maxRecord   = 1 << 30
 	maxStreams  = 1 << 24
-	maxSequence = 1 << 62 // of sequence numbers, so that they never wrap
+	maxSequence = 1 << 62 // the largest sequence number, so that none wraps
 	segmentSufx = ".wal"
 	tmpSufx     = ".tmp"
 )
@@ -52,8 +52,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // header is the start of a segment.
 type header struct {
-	number   uint64 // of the segment, counting up
-	size     int64  // of the file, bytes
+	number   uint64 // the segments of a log count up by one
+	size     int64  // the length of the file in bytes
 	salt     uint64 // drawn for this segment
 	prevEnd  int64  // where the segment before ends: it was durable up to there before this one was made; 0 for none
 	prevSalt uint64

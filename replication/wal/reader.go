@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	chunkSize  = 64 << 10  // of Replay at most: a record that is kept holds its chunk
-	firstChunk = 512       // of Replay, at each place where it begins; each after it is twice as long
-	windowSize = 256 << 10 // of the scan at Open, one buffer used again
+	chunkSize  = 64 << 10  // the largest read of Replay; a record that the caller keeps holds its chunk
+	firstChunk = 512       // the first read of Replay at each place; each further read is twice as long
+	windowSize = 256 << 10 // the one buffer through which Open scans a segment
 )
 
 // record is one record as read.
@@ -39,10 +39,10 @@ type reader struct {
 	f     vfs.File
 	salt  uint64
 	fresh bool   // bodies may be kept: no chunk is filled twice
-	chunk []byte // of the file, from offset at
+	chunk []byte // the bytes of the file from the offset at
 	at    int64
-	size  int   // of the newest chunk, if fresh
-	off   int64 // of the next record
+	size  int   // the length of the newest chunk, if fresh
+	off   int64 // the offset of the next record
 	end   int64 // where records must end
 	chain uint32
 

@@ -206,7 +206,7 @@ func (l *Log) scanHead(seg *segment) (ending, error) {
 		return ending{}, &CorruptionError{seg.path, size, fmt.Sprintf("the file was cut: it had %d bytes before it was used", seg.size)}
 	}
 	var bad *recordError
-	if err != nil && (!errors.As(err, &bad) || s.meaning) {
+	if err != nil && (!errors.As(err, &bad) || s.invalid) {
 		return ending{}, corrupt(seg.path, err)
 	}
 	written, mark, err := remains(f, seg.salt, seg.end, seg.size)
@@ -260,16 +260,16 @@ type scanner struct {
 	seg     *segment
 	r       *reader
 	byID    map[uint32]*scanned
-	settled int64 // all before was durable when the process before wrote its last batch
+	settled int64 // the offset of the last mark; all records before it were durable
 	marked  bool  // the last record is a mark
-	meaning bool  // the record is sound, but what it says cannot be
+	invalid bool  // the last record has a good checksum, but contradicts the earlier records
 }
 
 // scanned is the meaning of a stream number in a segment.
 type scanned struct {
 	s    *stream
 	move moving // copies still to come, and the first of all
-	at   place  // of the move
+	at   place  // the place of the move record
 	left uint64
 	size int64
 }
@@ -290,7 +290,7 @@ func (s *scanner) run() error {
 			continue
 		}
 		if err := s.take(rec); err != nil {
-			s.meaning = true
+			s.invalid = true
 			return &recordError{rec.offset, err.Error()}
 		}
 	}

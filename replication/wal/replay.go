@@ -64,7 +64,7 @@ type replayer struct {
 	read uint64 // sequence number after the record read last
 	id   uint32 // the stream's number at this place of the segment; 0 is none
 	data uint64 // sequence number of the next data record
-	copy uint64 // of the next copy
+	copy uint64 // sequence number of the next copy
 }
 
 func (p *replayer) run(l *Log, parts []part) error {

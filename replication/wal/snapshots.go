@@ -178,9 +178,9 @@ type snapshotWriter struct {
 	f         vfs.File
 	buf       *bufio.Writer
 	path, tmp string
-	err       error // of the first Write that failed
+	err       error // the first error of Write
 	done      bool
-	result    error // of Close
+	result    error // the result of the first Close
 }
 
 var errAborted = errors.New("wal: the snapshot was given up")

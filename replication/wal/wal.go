@@ -84,7 +84,7 @@ type Log struct {
 	mu        sync.Mutex   // guards all below
 	idle      sync.Cond    // hears of the end of busy, removing and reading
 	turn      [2]sync.Cond // waiting for a batch, by its number's parity: a batch wakes its own appenders only
-	err       error        // what poisoned the log
+	err       error        // the failure that poisoned the log
 	closed    bool
 	busy      bool   // a leader writes
 	alone     uint64 // batches begun since an append last waited for a leader
@@ -100,7 +100,7 @@ type Log struct {
 	recovered Recovery
 
 	syncLatency metrics.Histogram
-	head        head // the leader's, or mu's while nobody is busy
+	head        head // the leader owns it; mu guards it while there is no leader
 }
 
 var _ coterie.Journal = (*Log)(nil)
@@ -129,11 +129,11 @@ type stream struct {
 	id       uint32
 	name     string
 	next     uint64 // sequence number of the next record to come, from 1
-	low      uint64 // oldest one that Keep has not dropped
+	low      uint64 // sequence number of the oldest record that Keep has not dropped
 	savedLow uint64 // low as the log on disk tells it
 	named    uint64 // number of the newest segment that has its name in it by this process
-	batch    uint64 // number of the batch that touches it, the place in there is touch
-	touch    int
+	batch    uint64 // number of the newest batch that has records of the stream
+	touch    int    // the index of its touch in that batch
 	spans    []span // where its records stand, oldest first
 }
 
@@ -145,7 +145,7 @@ type span struct {
 	bytes int64
 
 	places []place // where to begin to read, oldest first
-	end    int64   // of the newest record in it, an offset
+	end    int64   // the offset behind the stream's newest record in the segment
 }
 
 // place is the position in a segment where a run of a stream's records begins. Replay can begin there rather than at
@@ -178,7 +178,7 @@ type Metrics struct {
 // Recovery is the result of the recovery in Open.
 type Recovery struct {
 	Segments int
-	Records  uint64    // of all streams, also those that Keep had dropped but whose segment was still there
+	Records  uint64    // the records of all streams, also dropped records whose segment was still there
 	Torn     *TornTail // nil if the log ended cleanly
 }
 

@@ -29,7 +29,7 @@ type AbortedError struct {
 	ID     txn.ID
 	By     coterie.NodeID // the node that refused or did not answer; the coordinator itself if the work failed or ctx ended
 	Reason string         // the reason given by that node
-	Err    error          // of the work or of ctx; nil if a participant refused
+	Err    error          // the error of the work or of ctx; nil if a participant refused
 }
 
 // Error names the transaction, the node and the reason.
@@ -256,8 +256,8 @@ func (c *Coordinator) Settle(ctx context.Context) error {
 // incarnations answers "aborted" to it, and thereby shows that it has none.
 
 const (
-	noIncarnation      = 0              // of a node that does not know incarnations
-	unknownIncarnation = math.MaxUint64 // of a node that did not answer in time
+	noIncarnation      = 0              // the node does not know incarnations
+	unknownIncarnation = math.MaxUint64 // the node did not answer in time
 )
 
 // greeter is the transport of a node. It answers questions for the incarnation, and takes the answers, separately from

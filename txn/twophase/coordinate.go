@@ -358,7 +358,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	}
 	mem := t.member(from)
 	if mem == nil || t.phase != Committing || mem.said != saidYes && mem.said != saidAck {
-		return fmt.Errorf("an acknowledgement of what was not decided: %w", txn.ErrContradiction)
+		return fmt.Errorf("an acknowledgement without a decision: %w", txn.ErrContradiction)
 	}
 	if mem.said == saidYes {
 		mem.said = saidAck

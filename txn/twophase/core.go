@@ -71,11 +71,11 @@ type Core struct {
 	part    txnid.Map[*part]
 	lows    map[coterie.NodeID]position // newest low of each coordinator
 	left    map[coterie.NodeID]position // read-only votes on transactions before it may have been forgotten
-	recent  txnid.Map[ending]           // of the newest finished parts
+	recent  txnid.Map[ending]           // the outcomes of the newest finished parts
 	ended   []txn.ID                    // the IDs in recent, as a ring
 	eldest  int                         // the place of the oldest ID in ended
 
-	members []coterie.NodeID // of the last Prepare; parts with the same members share the list
+	members []coterie.NodeID // the members of the last Prepare; parts with the same members share the list
 
 	timers  timer.Heap
 	lazy    []note    // records that need no sync of their own
@@ -239,7 +239,7 @@ type ending struct {
 	time    uint64 // the commit time
 }
 
-// known reports whether the ending is one that the node remembers. The zero value is none.
+// known reports whether the node remembers the ending. It is false for the zero value.
 func (e ending) known() bool { return e.outcome != pending }
 
 // remember notes an outcome, which may take the place of an old read-only vote. If the coordinator asks for that vote

@@ -47,7 +47,7 @@
 // A call of Run takes one of the Config.MaxOpen places of each of its participants. A participant is silent when it has
 // left a question for its incarnation or its vote unanswered for Config.PrepareTimeout. Until it answers, Run gives it
 // a sixteenth of its places, at least one, and returns coterie.ErrOverloaded beyond them.
-// So its partners keep the rest. The limits:
+// The other places of its partners thus stay free. The limits:
 //
 //   - The earlier calls keep their places until they end: for about one more PrepareTimeout, plus the time of their work.
 //   - Each coordinator counts alone, and for each silent participant. Sixteen such shares can fill a common partner.

@@ -39,7 +39,7 @@ const (
 	kindVote                        // and back
 	kindDecision                    // coordinator to participants, of its own accord
 	kindAck                         // participant: its commit is durable
-	kindInquire                     // of a participant without news: to the coordinator or, by the peer flag, to a participant
+	kindInquire                     // a participant without news asks the coordinator or, with the peer flag, a participant
 	kindAnswer                      // to an inquiry, or to a vote that came too late; perhaps out of date
 	kindPrepareIn                   // a Prepare with the incarnations in which the work was done; only to nodes that know them
 	kindIncarnation                 // answer to a question for the incarnation
@@ -81,8 +81,8 @@ type message struct {
 	peer    bool             // Inquire
 	time    uint64           // Vote: the proposed time; Decision, Answer: the commit time; 0 for none
 
-	node coterie.NodeID // of a message that was decoded: the coordinator of the transaction ...
-	at   position       // ... and the place of the transaction in its order
+	node coterie.NodeID // decode sets it to the coordinator of the transaction
+	at   position       // decode sets it to the place of the transaction in that coordinator's order
 }
 
 func (m *message) encode() []byte {
