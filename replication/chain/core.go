@@ -162,20 +162,7 @@ type Core struct {
 	torn     bool         // the journal replayed so far begins in the middle: entries are missing
 	spoken   Serving      // the last one emitted
 
-	out  coterie.Outbox
-	bugs bugs
-}
-
-// bugs are mistakes that tests plant, to see that they are found.
-type bugs struct {
-	noHold      bool // a new view does not wait for the leases of those it leaves out
-	noLease     bool // reads are answered without one
-	earlyStable bool // entries are confirmed that are not on disk
-	anyPrefix   bool // an update is taken behind whatever stands there
-	noVouching  bool // the tail commits what it has
-	hasty       bool // a restarted tail takes its snapshot for all that it had committed
-	sameBoot    bool // a restarted head goes on in its old term
-	noRecovery  bool // a head takes its own history for the longest
+	out coterie.Outbox
 }
 
 // never is a time after all others.
@@ -318,9 +305,7 @@ func (c *Core) begin() {
 	if c.torn {
 		panic("chain: the journal lacks entries behind its snapshot")
 	}
-	if !c.bugs.sameBoot || c.boot == 0 {
-		c.boot++
-	}
+	c.boot++
 	c.durable, c.replayed = c.hist.last(), c.hist.last()
 	c.requests.renumber(c.view.Epoch)
 	for _, id := range c.view.Chain {

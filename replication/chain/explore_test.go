@@ -13,13 +13,21 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
+// withoutReads is a Core for a model without reads. Its new views need not wait for the leases of the nodes that they leave out.
+type withoutReads struct{ *Core }
+
+func (c withoutReads) Ready() coterie.Ready {
+	c.lease.hold = time.Time{}
+	return c.Core.Ready()
+}
+
 // changeOfView is a model in which the chain a, b, c loses its head at any moment.
 // The old and the new head propose one command each. Of any two committed histories, one is a prefix of the other.
 func changeOfView(t *testing.T) explore.Model[string] {
 	t.Helper()
 	ids := []coterie.NodeID{"a", "b", "c"}
 	propose := func(now time.Time, core coterie.Core) bool {
-		core.(*Core).Propose(now, []byte(core.(*Core).cfg.ID))
+		core.(withoutReads).Propose(now, []byte(core.(withoutReads).cfg.ID))
 		return true
 	}
 	return explore.Model[string]{
@@ -27,8 +35,7 @@ func changeOfView(t *testing.T) explore.Model[string] {
 		New: func(id coterie.NodeID, _ uint64) coterie.Core {
 			c, err := NewCore(Config{ID: id, View: View{Epoch: 1, Chain: ids}, Seed: uint64(id[0])})
 			require.NoError(t, err)
-			c.bugs.noHold = true // the model has no reads, so the new view need not wait for the lease of a
-			return c
+			return withoutReads{c}
 		},
 		Begin: func(s *explore.Script) {
 			for _, id := range ids { // the first beats give the chain its identity
@@ -40,7 +47,7 @@ func changeOfView(t *testing.T) explore.Model[string] {
 		Calls: []explore.Call{
 			{Node: "a", Name: "propose", Do: propose},
 			{Node: "b", Name: "remove a", Do: func(now time.Time, core coterie.Core) bool {
-				return core.(*Core).Configure(now, View{Epoch: 2, Chain: ids[1:]}) == nil
+				return core.(withoutReads).Configure(now, View{Epoch: 2, Chain: ids[1:]}) == nil
 			}},
 			{Node: "b", Name: "propose", Do: propose},
 		},

@@ -82,17 +82,11 @@ func TestSurvivesItsOperators(t *testing.T) {
 	}
 }
 
-// TestPlantedRecoveryBugIsFound: the swarm finds a head that trusts its disk.
-func TestPlantedRecoveryBugIsFound(t *testing.T) {
-	for seed := uint64(23); seed <= 300; seed++ { // the search begins where it has succeeded before
-		w, other := operated(t, seed)
-		w.planted.noRecovery = true
-		if err := runOperated(seed, w, other); err != nil && !errors.Is(err, sim.ErrLimit) {
-			t.Logf("seed %d: %.200v", seed, err)
-			return
-		}
-	}
-	t.Error("not found")
+// In this run a head returns with an older disk, and must recover entries from its successor.
+func TestHeadDoesNotTrustItsDisk(t *testing.T) {
+	const seed = 23
+	w, other := operated(t, seed)
+	require.NoError(t, runOperated(seed, w, other))
 }
 
 // TestWipedAndOlderDisksDoNotCount: whichever node of a chain returns with less than it had, nothing that was acknowledged

@@ -100,7 +100,7 @@ func (l *lease) until(c *Core) time.Time {
 
 // mayServe reports whether the node may answer reads now.
 func (c *Core) mayServe() bool {
-	return c.place >= 0 && c.settled && (c.bugs.noLease || c.lease.until(c).After(c.now))
+	return c.place >= 0 && c.settled && c.lease.until(c).After(c.now)
 }
 
 // tellServing reports to the application how long it may answer reads of clean objects by itself.
@@ -112,9 +112,6 @@ func (c *Core) tellServing() {
 	var s Serving
 	if c.place >= 0 && c.settled {
 		s.Until = c.lease.until(c)
-		if c.bugs.noLease {
-			s.Until = c.now.Add(time.Hour)
-		}
 	}
 	if !s.Until.Equal(c.spoken.Until) {
 		c.spoken = s

@@ -22,7 +22,7 @@ type recovery struct {
 // recovered reports whether the head may begin its term, and asks its successor if it may not yet.
 func (c *Core) recovered() bool {
 	r := &c.recovery
-	if !r.done && (len(c.view.Chain) == 1 || c.identity.folder.Disk == 0 || c.released(c.view.Chain[1]) || c.bugs.noRecovery) {
+	if !r.done && (len(c.view.Chain) == 1 || c.identity.folder.Disk == 0 || c.released(c.view.Chain[1])) {
 		r.done = true // nobody to ask, or perhaps a node of release 1, which has no answer
 	}
 	if !r.done && r.asked.IsZero() {

@@ -2,7 +2,6 @@ package chain
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -94,35 +93,10 @@ func TestLinearizableUnderFaults(t *testing.T) {
 	t.Log("reads, local, writes, unknown, views, installed, truncated, crashes", all)
 }
 
-// What the simulation is for: it finds these mistakes. Others have tests of their own.
-func TestPlantedBugsAreFound(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("a search on one goroutine, which the race detector makes long")
-	}
-	for _, c := range []struct {
-		name  string
-		plant func(*simWorld)
-		seed  uint64 // the search begins here, where it has succeeded before
-	}{
-		{"early stable", func(w *simWorld) { w.planted.earlyStable = true }, 1},
-		{"any prefix", func(w *simWorld) { w.planted.anyPrefix, w.planted.noRecovery = true, true }, 36},
-		{"no vouching", func(w *simWorld) { w.planted.noVouching = true }, 1},
-		{"same boot", func(w *simWorld) { w.planted.sameBoot, w.planted.noRecovery = true, true }, 1},
-		{"hasty", func(w *simWorld) { w.planted.hasty = true }, 45},
-		{"no dedup", func(w *simWorld) { w.noDedup = true }, 1},
-		{"dirty is read", func(w *simWorld) { w.local = true }, 1},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			for seed := c.seed; seed <= 300; seed++ {
-				w := faulty(t, seed, nil)
-				c.plant(w)
-				if err := w.run(seed); err != nil && !errors.Is(err, sim.ErrLimit) {
-					t.Logf("seed %d: %.200v", seed, err)
-					return
-				}
-			}
-			t.Error("not found")
-		})
+// Each of these runs meets a rare case, in which a bug of testdata/planted breaks a promise.
+func TestLinearizableInRareCases(t *testing.T) {
+	for _, seed := range []uint64{1, 3, 45, 78} {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { require.NoError(t, faulty(t, seed, nil).run(seed)) })
 	}
 }
 
@@ -227,16 +201,6 @@ func TestNodeLeftOutNeverReadsWhatIsOld(t *testing.T) {
 		require.NoError(t, w.Run(time.Second))
 		require.Equal(t, uint64(2), w.core(node).view.Epoch) // it was told
 		require.Negative(t, w.core(node).place)
-	}
-	for name, planted := range map[string]bugs{"no hold": {noHold: true}, "no lease": {noLease: true}} {
-		w := newSimWorld(t, sim.Config{Seed: 1}, 3, 0)
-		w.manual, w.planted = true, planted
-		for _, id := range w.ids {
-			w.core(id).bugs = planted
-		}
-		require.NoError(t, w.Run(300*time.Millisecond))
-		w.abandoned("c", "a", "b")
-		require.ErrorContains(t, w.judge(), "not linearizable", name)
 	}
 }
 

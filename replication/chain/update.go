@@ -133,7 +133,7 @@ func (c *Core) propagate(from coterie.NodeID, m *message, payload []byte) error 
 	prev := m.seq
 	if prev < c.hist.base {
 		entries, prev = entries[c.hist.base-prev:], c.hist.base
-	} else if t, ok := c.hist.termAt(prev); !ok || t != m.at && !c.bugs.anyPrefix {
+	} else if t, ok := c.hist.termAt(prev); !ok || t != m.at {
 		if ok || !c.gap.hold(c.now, m, payload) {
 			c.beat(from, true)
 		}
@@ -207,11 +207,8 @@ func (c *Core) truncate(seq uint64) {
 
 // stable is the last entry that this node confirms: it is on disk, and belongs to the history of this term.
 func (c *Core) stable() uint64 {
-	switch {
-	case c.savedEpoch != c.view.Epoch || c.term.boot == 0 || c.lease.hold.After(c.now) && !c.bugs.noHold:
+	if c.savedEpoch != c.view.Epoch || c.term.boot == 0 || c.lease.hold.After(c.now) {
 		return 0
-	case c.bugs.earlyStable:
-		return c.matched
 	}
 	return min(c.matched, c.durable)
 }
@@ -258,9 +255,7 @@ func (c *Core) restarted(id coterie.NodeID, certain bool) {
 func (c *Core) everywhere() uint64 {
 	s := c.stable()
 	for _, v := range c.vouched[:c.place] {
-		if !c.bugs.noVouching {
-			s = min(s, v)
-		}
+		s = min(s, v)
 	}
 	return s
 }
@@ -328,7 +323,7 @@ func (c *Core) settle() {
 		return
 	}
 	c.announce() // a replay can settle the view before a record is known to be durable
-	if !c.settled && (c.committed >= max(c.replayed, c.told) && (c.told > 0 || c.isHead()) || c.bugs.hasty) {
+	if !c.settled && c.committed >= max(c.replayed, c.told) && (c.told > 0 || c.isHead()) {
 		t, _ := c.hist.termAt(c.committed)
 		c.settled = t.epoch == c.view.Epoch
 		c.lease.changed = c.lease.changed || c.settled

@@ -62,9 +62,6 @@ type simWorld struct {
 	cluster string // begins the names of its nodes in the World, for a second chain in it
 	t       testing.TB
 	ids     []coterie.NodeID
-	planted bugs
-	noDedup bool // planted in the machine
-	local   bool // planted in the application: dirty objects are read here too
 	master  *Master
 	cut     map[coterie.NodeID]bool // off the master
 	manual  bool                    // nobody asks the master
@@ -134,7 +131,6 @@ func addSimWorld(tb testing.TB, world *sim.World, cluster string, chain, spare i
 			c.StateMachine, c.Snapshots, c.CommandKey, c.QueryKey, c.Join = simMachine{a.state, a}, w.Snapshots(w.place(id)), keyOf, keyOf, true
 			core, err := NewCore(c)
 			require.NoError(tb, err)
-			core.bugs = w.planted
 			a.Node, err = newNode(core, &replica.Simulator{
 				After: a.after, Fail: func(err error) { w.fail("%s: %w", id, err) }, WriteTime: 2 * time.Millisecond, PieceTime: time.Millisecond,
 			})
@@ -240,9 +236,6 @@ func (a *simApp) committed(e Committed) {
 	core := w.core(a.id)
 	if core.isTail() {
 		w.replied(a.id, core, e.First+uint64(len(e.Entries))-1)
-	}
-	if w.noDedup {
-		a.machine.sessions = map[coterie.NodeID]*session{}
 	}
 }
 
@@ -372,9 +365,6 @@ func (a *simApp) operate(c *simCall, in access) {
 		c.call = &call{done: func(got answer) { a.answer(c, read, got) }}
 		if read {
 			result, err, ok := a.readHere(func() time.Time { return now }, key, key)
-			if a.w.local && now.Before(a.serving) {
-				result, ok = []byte(a.state[c.key]), true
-			}
 			if c.call.query = key; ok {
 				a.w.stats.local++
 				c.call.reply(answer{result, err})
