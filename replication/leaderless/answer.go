@@ -42,7 +42,7 @@ func (c *Core) onAnswer(p *peer, m *message) {
 // answered counts a node's answer once.
 func (c *Core) answered(o *op, p *peer, place int, m *message) {
 	switch {
-	case m.kind == msgNack && !c.bugs.countNacks:
+	case m.kind == msgNack:
 		o.full = o.full || m.reason == nackSiblings
 		if i := slices.IndexFunc(o.standIn, func(s standIn) bool { return s.peer == p }); i >= 0 {
 			o.standIn[i].refused = true
@@ -229,9 +229,6 @@ func (c *Core) addStandIns(o *op) {
 
 // repair updates the replicas that answered a read and were behind (§5, read repair).
 func (c *Core) repair(o *op) {
-	if c.bugs.noRepair {
-		return
-	}
 	merged := o.merged()
 	var from []origin
 	for i := range o.replies {

@@ -8,10 +8,6 @@ import (
 
 // send puts a message into the batch for a node. Early is for messages that do not depend on this node's disk.
 func (c *Core) send(p *peer, m *message, early bool) {
-	if c.bugs.countEarly && p.id == c.cfg.ID && !m.kind.isRequest() {
-		c.onAnswer(p, m)
-		return
-	}
 	if !p.queued {
 		p.queued = true
 		c.lines = append(c.lines, p)

@@ -115,22 +115,6 @@ type Core struct {
 	name       []byte
 	parts      few
 	metrics    Metrics
-	bugs       bugs
-}
-
-// bugs are mistakes that tests plant, to see that they are found.
-type bugs struct {
-	reapEarly   bool // a tombstone is dropped after Grace, even if a replica lacks the deletion
-	noOrigin    bool // data is taken from refused nodes, if another brings it
-	dropHanded  bool // what was handed over is let go of although it has changed since
-	forgetDebts bool // hints are not durable
-	countNacks  bool // a replica that refused counts as one that did
-	oldCount    bool // a restarted node continues the count of its journal
-	oldEpoch    bool // a key held again goes on counting in the same epoch
-	noRepair    bool // reads and anti-entropy change nothing
-	mintAgain   bool // a restarted replica gives a write a second version
-	anyAge      bool // messages of earlier starts are taken
-	countEarly  bool // a node's own copy counts before it is on disk
 }
 
 // maxAnswers is about how many bytes a batch may have of answers to one peer: a request is short, and an answer may be long.

@@ -175,7 +175,7 @@ func (c *Core) pushed(o *op, m *message) {
 	p := o.peer
 	if m != nil && m.kind == msgStored {
 		// By the peer's placement this node may be a replica of keys that it is none of by its own.
-		if it := c.items[o.key]; !c.bugs.noRepair && (it != nil || c.owns(o.key)) {
+		if it := c.items[o.key]; it != nil || c.owns(o.key) {
 			c.merge(o.key, it, m.set, 0, nil)
 		}
 	} else {

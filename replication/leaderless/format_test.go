@@ -183,7 +183,13 @@ func FuzzBatch(f *testing.F) {
 		now := time.Unix(2000, 0)
 		c.Tick(now)
 		c.Ready()
-		c.bugs.anyAge = true // all that a peer may say, and at once
+		if h, list, err := decodeBatch(payload, limits{c.cfg.MaxKey, c.cfg.MaxValue, nil}, nil); err == nil {
+			h.echoStart, h.echoClock = c.meta.start, 0 // the node ignores the messages of a batch that is not fresh
+			payload = appendHeader(nil, &h)
+			for i := range list {
+				payload = appendMessage(payload, &list[i])
+			}
+		}
 		if c.Step(now, "b", payload) != nil {
 			require.Empty(t, c.items)
 		}

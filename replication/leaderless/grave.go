@@ -55,9 +55,6 @@ func (c *Core) reap() {
 
 // known reports whether every other replica of a deleted key has the deletion or is refused.
 func (c *Core) known(it *item) bool {
-	if c.bugs.reapEarly {
-		return true
-	}
 	all := true
 	var away []*peer
 	for _, p := range c.spot(it.key).peers {

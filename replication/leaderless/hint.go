@@ -99,9 +99,7 @@ func (c *Core) oweAnyway(key string, target coterie.NodeID) {
 	}
 	d := c.debt(target, key)
 	d.born = c.local()
-	if !c.bugs.forgetDebts {
-		c.save(&d.link)
-	}
+	c.save(&d.link)
 	c.metrics.HintsKept++
 	if o := c.debts[target]; o.at == 0 {
 		o.at = c.local() + c.cfg.HintAfter
@@ -226,7 +224,7 @@ func (c *Core) handed(o *op, m *message) {
 		}
 		return
 	}
-	if it := c.items[d.key]; it != nil && it.changes != o.changes && !c.bugs.dropHanded {
+	if it := c.items[d.key]; it != nil && it.changes != o.changes {
 		c.ask(o)
 		return
 	}

@@ -99,7 +99,7 @@ func TestAnswersToOneBatchAreBounded(t *testing.T) {
 
 // With Sloppy any W nodes that are up do, also if those that would stand in first are down too.
 func TestSloppyQuorumOfAnyNodes(t *testing.T) {
-	w := quiet(t, 8, bugs{}, func(c *Config) { c.Sloppy, c.Timeout = true, 5*time.Second })
+	w := quiet(t, 8, func(c *Config) { c.Sloppy, c.Timeout = true, 5*time.Second })
 	key := "k"
 	var order []coterie.NodeID
 	for id := range w.core("a").read.Order(hashring.Hash(key)) {

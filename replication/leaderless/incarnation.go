@@ -47,14 +47,14 @@ func (c *Core) ended() (list []origin) {
 // refuses reports whether data from the store of a node, in one of its incarnations, must not enter this node's store.
 func (c *Core) refuses(o origin) bool {
 	p := c.peers[o.node]
-	return p != nil && o.node != c.cfg.ID && !c.bugs.noOrigin && (o.incarnation < p.incarnation || p.refused && o.incarnation == p.incarnation)
+	return p != nil && o.node != c.cfg.ID && (o.incarnation < p.incarnation || p.refused && o.incarnation == p.incarnation)
 }
 
 func (c *Core) refusesAny(list []origin) bool { return slices.ContainsFunc(list, c.refuses) }
 
 // heard records a peer's clock. It returns false if the batch is from an earlier start or incarnation of the peer.
 func (c *Core) heard(p *peer, h *header) bool {
-	if (h.start < p.start || h.incarnation < p.incarnation) && !c.bugs.anyAge {
+	if h.start < p.start || h.incarnation < p.incarnation {
 		return false
 	}
 	if p.id == c.cfg.ID {
@@ -88,7 +88,7 @@ func (c *Core) heard(p *peer, h *header) bool {
 // fresh reports whether the sender had heard of this start of this node a short while before it sent the batch. An
 // older batch may have keys that were deleted since, and whose tombstones are gone.
 func (c *Core) fresh(p *peer, h *header) bool {
-	if p.id == c.cfg.ID || c.bugs.anyAge {
+	if p.id == c.cfg.ID {
 		return true
 	}
 	if h.echoStart != c.meta.start || h.echoClock > c.reading() {
@@ -110,9 +110,6 @@ func (c *Core) newEpoch() {
 // heard of the new start, they take no messages from before it. If a round of anti-entropy has ended with each since
 // then, no such version is left. But nodes that were replicas by an earlier placement may still know one.
 func (c *Core) caughtUp(it *item) bool {
-	if c.bugs.oldCount {
-		return true
-	}
 	s := c.spot(it.key)
 	return it.actor > c.meta.ringEpoch && s.self >= 0 && !slices.ContainsFunc(s.peers, func(p *peer) bool {
 		return p.id != c.cfg.ID && p.synced == 0

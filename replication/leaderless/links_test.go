@@ -13,7 +13,7 @@ import (
 
 // A node that sends and cannot receive is heard of all the time, but must not be asked for the version of a write.
 func TestDeafReplicaFailsNoWrite(t *testing.T) {
-	w := quiet(t, 5, bugs{}, func(*Config) {})
+	w := quiet(t, 5, func(*Config) {})
 	for _, id := range w.all[1:] {
 		w.Cut(id, "a")
 	}
@@ -28,7 +28,7 @@ func TestDeafReplicaFailsNoWrite(t *testing.T) {
 
 // A replica counts as reachable also if its answers take longer than HintAfter.
 func TestWritesSucceedOnSlowLinks(t *testing.T) {
-	w := quiet(t, 5, bugs{}, func(c *Config) { c.Timeout = 5 * time.Second })
+	w := quiet(t, 5, func(c *Config) { c.Timeout = 5 * time.Second })
 	require.NoError(t, w.SetLinks(sim.Link{Latency: sim.Fixed(2 * testConfig().HintAfter)}))
 	for i := range 20 {
 		w.must(coterie.NodeID("e"), fmt.Sprint("key", i), "v", Got{})

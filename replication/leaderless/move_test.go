@@ -90,7 +90,7 @@ func TestRingChangesUnderFaults(t *testing.T) {
 	moves := 0
 	simtest.Seeds(t, testsize.N(15, 5000), func(t *testing.T, seed uint64) {
 		t.Helper()
-		c, err := run(t, seed, bugs{}, nil, func(cfg *Config) {
+		c, err := run(t, seed, nil, func(cfg *Config) {
 			cfg.W = 1 + int(seed%3)
 			cfg.R = 4 - cfg.W
 			cfg.Ring = ring(t, "a", "b", "c")
@@ -114,7 +114,7 @@ func TestRingChangesUnderFaults(t *testing.T) {
 // A copy that was left a hint for a replica goes to those that the next ring names, when that one is none of them: it was
 // kept for the one alone, which refused it, until it expired.
 func TestHintsFollowTheRing(t *testing.T) {
-	w := quiet(t, 4, bugs{}, func(c *Config) { c.Sloppy, c.N, c.SyncEvery = true, 1, time.Hour })
+	w := quiet(t, 4, func(c *Config) { c.Sloppy, c.N, c.SyncEvery = true, 1, time.Hour })
 	key := w.keyOf("a", "b")
 	w.Crash("a")
 	require.NoError(t, w.Run(time.Second))
@@ -171,7 +171,7 @@ func TestRefusedHintsHoldUpNoOthers(t *testing.T) {
 // A node that crashed while it saved a write, and while the ring changed, does not count on from what it has once it is
 // started again: one that was a replica before may know the write, and hand it over later.
 func TestEventsThatAnEarlierReplicaKnowsAreNotUsedAgain(t *testing.T) {
-	w := quiet(t, 4, bugs{}, func(c *Config) { c.N, c.R, c.W, c.SyncEvery = 2, 2, 1, 200*time.Millisecond })
+	w := quiet(t, 4, func(c *Config) { c.N, c.R, c.W, c.SyncEvery = 2, 2, 1, 200*time.Millisecond })
 	key := w.keyOf("a", "b")
 	w.must("a", key, "first", Got{})
 	w.settle()
@@ -204,7 +204,7 @@ func TestEventsThatAnEarlierReplicaKnowsAreNotUsedAgain(t *testing.T) {
 // anti-entropy may pass before the write arrives anywhere. So it must not be acknowledged.
 func TestWriteThatOutlastsAChangeIsNotAcknowledged(t *testing.T) {
 	first, second, third := ring(t, "a", "b", "e"), ring(t, "a", "b", "c"), ring(t, "b", "c", "d")
-	w := quiet(t, 5, bugs{}, func(c *Config) { c.Ring, c.R, c.W = first, 1, 3 })
+	w := quiet(t, 5, func(c *Config) { c.Ring, c.R, c.W = first, 1, 3 })
 	give := func(p Placement) {
 		for _, id := range w.all {
 			w.placed[id] = p

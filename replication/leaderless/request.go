@@ -159,7 +159,7 @@ func (c *Core) askMint(o *op) {
 		}
 		o.start, o.incarnation = o.minter.start, o.minter.incarnation
 	}
-	if (o.start != o.minter.start || o.incarnation != o.minter.incarnation) && !c.bugs.mintAgain { // it does not remember whether it did
+	if o.start != o.minter.start || o.incarnation != o.minter.incarnation { // it does not remember whether it did
 		c.fail(o)
 		return
 	}

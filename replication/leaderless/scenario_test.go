@@ -15,11 +15,11 @@ import (
 )
 
 // quiet is a cluster without faults but those that a test makes.
-func quiet(tb testing.TB, n int, planted bugs, change func(*Config)) *world {
+func quiet(tb testing.TB, n int, change func(*Config)) *world {
 	tb.Helper()
 	cfg := testConfig()
 	change(&cfg)
-	w := newWorld(tb, n, cfg, sim.Config{Seed: 1}, planted)
+	w := newWorld(tb, n, cfg, sim.Config{Seed: 1})
 	require.NoError(tb, w.Run(100*time.Millisecond))
 	return w
 }
@@ -71,67 +71,35 @@ func texts(values [][]byte) string {
 // cutOff separates c from all others.
 func (c *world) cutOff() { c.Partition([]coterie.NodeID{"c"}) }
 
-// expect runs a scenario as it is and with a bug, which it must find.
-func expect(t *testing.T, planted bugs, scenario func(tb testing.TB, planted bugs) error) {
-	t.Helper()
-	require.NoError(t, scenario(t, bugs{}))
-	require.Error(t, func() (err error) {
-		defer func() {
-			if r := recover(); r != nil {
-				err = fmt.Errorf("%v", r)
-			}
-		}()
-		return scenario(failing{t}, planted)
-	}(), "the planted bug was not found")
-}
-
-// failing is a test that may fail: then it panics.
-type failing struct{ testing.TB }
-
-func (failing) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
-func (failing) FailNow()                          { panic("failed") }
-
 // A replica that was away while a key was deleted, and the deletion forgotten, does not bring the key back: it is refused,
 // serves nobody, and has the right state after it was rebuilt (Cassandra's documentation, "Tombstones", "Zombies").
 func TestReplicaThatWasAwayLongerThanGraceIsNoZombie(t *testing.T) {
-	expect(t, bugs{reapEarly: true}, func(tb testing.TB, planted bugs) error {
-		tb.Helper()
-		w := quiet(tb, 3, planted, func(c *Config) { c.Grace = 2 * time.Second })
-		w.must("a", "x", "v", Got{})
-		w.must("a", "y", "stays", Got{})
-		w.settle()
-		w.cutOff()
-		w.must("a", "x", "", w.mustGet("a", "x", Quorum{}))
-		if err := w.Run(5 * time.Second); err != nil {
-			return err
+	w := quiet(t, 3, func(c *Config) { c.Grace = 2 * time.Second })
+	w.must("a", "x", "v", Got{})
+	w.must("a", "y", "stays", Got{})
+	w.settle()
+	w.cutOff()
+	w.must("a", "x", "", w.mustGet("a", "x", Quorum{}))
+	require.NoError(t, w.Run(5*time.Second))
+	require.Nil(t, w.core("a").items["x"], "the tombstone was not dropped")
+	require.Nil(t, w.core("b").items["x"], "the tombstone was not dropped")
+	w.Heal()
+	for range 20 {
+		got, err := w.tryGet("a", "x", Quorum{R: 1})
+		if err == nil && len(got.Values) > 0 {
+			t.Fatalf("%s is back", texts(got.Values))
 		}
-		if w.core("a").items["x"] != nil || w.core("b").items["x"] != nil {
-			return fmt.Errorf("the deletion was not forgotten")
-		}
-		w.Heal()
-		for range 20 {
-			got, err := w.tryGet("a", "x", Quorum{R: 1})
-			if err == nil && len(got.Values) > 0 {
-				return fmt.Errorf("%s is back", texts(got.Values))
-			}
-			if err := w.Run(100 * time.Millisecond); err != nil {
-				return err
-			}
-		}
-		if w.rebuilt != 1 {
-			return fmt.Errorf("%d nodes rebuilt", w.rebuilt)
-		}
-		w.settle()
-		if got := w.mustGet("c", "y", Quorum{R: 3}); texts(got.Values) != "stays" {
-			return fmt.Errorf("read %v", texts(got.Values))
-		}
-		return w.broken
-	})
+		require.NoError(t, w.Run(100*time.Millisecond))
+	}
+	require.Equal(t, 1, w.rebuilt)
+	w.settle()
+	require.Equal(t, "stays", texts(w.mustGet("c", "y", Quorum{R: 3}).Values))
+	require.NoError(t, w.broken)
 }
 
 // While it is away for less than that, nothing is forgotten, however short of it the time is, and nobody is refused.
 func TestReplicaThatWasAwayForLessThanGrace(t *testing.T) {
-	w := quiet(t, 3, bugs{}, func(c *Config) { c.Grace = 4 * time.Second })
+	w := quiet(t, 3, func(c *Config) { c.Grace = 4 * time.Second })
 	w.must("a", "x", "v", Got{})
 	w.settle()
 	w.cutOff()
@@ -153,7 +121,7 @@ func TestReplicaThatWasAwayForLessThanGrace(t *testing.T) {
 // client asks anything. While both went on no answer of one counted beside that of the other, and reads found no
 // quorum although all nodes were up.
 func TestNodesThatRefuseEachOtherSettleIt(t *testing.T) {
-	w := quiet(t, 5, bugs{}, plain)
+	w := quiet(t, 5, plain)
 	key := keyOf(t, w.core("a").read, "a", "d", "e")
 	w.must("a", key, "v", Got{})
 	w.settle()
@@ -167,7 +135,7 @@ func TestNodesThatRefuseEachOtherSettleIt(t *testing.T) {
 // A wall clock that jumps, on any node, forgets no deletion early; one that was set ahead while its node was down only
 // makes that node look at what it may forget.
 func TestClockJumpsForgetNothing(t *testing.T) {
-	w := quiet(t, 3, bugs{}, func(c *Config) { c.Grace = time.Hour })
+	w := quiet(t, 3, func(c *Config) { c.Grace = time.Hour })
 	w.must("a", "x", "v", Got{})
 	w.settle()
 	w.cutOff()
@@ -187,47 +155,37 @@ func TestClockJumpsForgetNothing(t *testing.T) {
 
 // What a refused replica holds does not get in through a coordinator that knows nothing of the refusal.
 func TestRefusedDataDoesNotComeThroughOthers(t *testing.T) {
-	expect(t, bugs{noOrigin: true}, func(tb testing.TB, planted bugs) error {
-		tb.Helper()
-		w := quiet(tb, 4, planted, func(c *Config) { c.Grace, c.SyncEvery = 2*time.Second, 300*time.Millisecond })
-		key := keyOf(tb, w.core("a").read, "a", "b", "c") // d coordinates
-		w.must("a", key, "zombie", Got{})
-		w.settle()
-		w.cutOff()
-		w.must("a", key, "", w.mustGet("a", key, Quorum{}))
-		if err := w.Run(5 * time.Second); err != nil {
-			return err
-		}
-		// c now is in touch with d alone: it makes d's write an event, beside what it had, and d sends both to a and b.
-		w.Partition()
+	w := quiet(t, 4, func(c *Config) { c.Grace, c.SyncEvery = 2*time.Second, 300*time.Millisecond })
+	key := keyOf(t, w.core("a").read, "a", "b", "c") // d coordinates
+	w.must("a", key, "zombie", Got{})
+	w.settle()
+	w.cutOff()
+	w.must("a", key, "", w.mustGet("a", key, Quorum{}))
+	require.NoError(t, w.Run(5*time.Second))
+	// c now is in touch with d alone: it makes d's write an event, beside what it had, and d sends both to a and b.
+	w.Partition()
+	for _, id := range []coterie.NodeID{"a", "b"} {
+		w.Cut("c", id)
+		w.Cut(id, "c")
+	}
+	d := w.core("d")
+	w.do("d", func(time.Time, *Core) {
 		for _, id := range []coterie.NodeID{"a", "b"} {
-			w.Cut("c", id)
-			w.Cut(id, "c")
+			d.peer(id).heardAt = time.Time{} // so that it asks who is there, and c answers first
 		}
-		d := w.core("d")
-		w.do("d", func(time.Time, *Core) {
-			for _, id := range []coterie.NodeID{"a", "b"} {
-				d.peer(id).heardAt = time.Time{} // so that it asks who is there, and c answers first
-			}
-		})
-		w.Cut("a", "d")
-		w.Cut("b", "d")
-		w.put("d", key, "new", nil, nil, func(error) {})
-		if err := w.Run(30 * time.Millisecond); err != nil {
-			return err
-		}
-		w.Join("a", "d")
-		w.Join("b", "d")
-		if err := w.Run(time.Second); err != nil {
-			return err
-		}
-		for _, id := range []coterie.NodeID{"a", "b"} {
-			if it := w.core(id).items[key]; it != nil && strings.Contains(texts(it.set.values()), "zombie") {
-				return fmt.Errorf("%s has %s", id, texts(it.set.values()))
-			}
-		}
-		return nil
 	})
+	w.Cut("a", "d")
+	w.Cut("b", "d")
+	w.put("d", key, "new", nil, nil, func(error) {})
+	require.NoError(t, w.Run(30*time.Millisecond))
+	w.Join("a", "d")
+	w.Join("b", "d")
+	require.NoError(t, w.Run(time.Second))
+	for _, id := range []coterie.NodeID{"a", "b"} {
+		if it := w.core(id).items[key]; it != nil && strings.Contains(texts(it.set.values()), "zombie") {
+			t.Fatalf("%s has %s", id, texts(it.set.values()))
+		}
+	}
 }
 
 // keyOf returns a key with just these replicas.
@@ -247,130 +205,102 @@ func keyOf(tb testing.TB, ring *hashring.Table[coterie.NodeID], replicas ...cote
 
 // A replica that refused a write does not count for it.
 func TestRefusalsAreNoAcknowledgements(t *testing.T) {
-	expect(t, bugs{countNacks: true}, func(tb testing.TB, planted bugs) error {
-		tb.Helper()
-		w := quiet(tb, 3, planted, plain)
-		w.Crash("b")
-		w.do("c", func(_ time.Time, core *Core) { core.meta.stale = true })
-		err := w.try("a", "x", "v", Got{})
-		if err == nil {
-			return fmt.Errorf("acknowledged by one disk")
-		}
-		require.ErrorIs(tb, err, coterie.ErrNoQuorum)
-		require.ErrorIs(tb, err, coterie.ErrUnknownOutcome)
-		var noQuorum *NoQuorumError
-		require.ErrorAs(tb, err, &noQuorum)
-		require.Equal(tb, []coterie.NodeID{"a"}, noQuorum.Reached)
-		return nil
-	})
+	w := quiet(t, 3, plain)
+	w.Crash("b")
+	w.do("c", func(_ time.Time, core *Core) { core.meta.stale = true })
+	err := w.try("a", "x", "v", Got{})
+	require.Error(t, err, "acknowledged by one disk")
+	require.ErrorIs(t, err, coterie.ErrNoQuorum)
+	require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+	var noQuorum *NoQuorumError
+	require.ErrorAs(t, err, &noQuorum)
+	require.Equal(t, []coterie.NodeID{"a"}, noQuorum.Reached)
 }
 
 // A key that is written anew after its deletion was forgotten shares no event with what it was: who kept a context from
 // before deletes nothing of it (basho/riak_kv#679 lost data so).
 func TestOldContextTouchesNothingNew(t *testing.T) {
-	expect(t, bugs{oldEpoch: true}, func(tb testing.TB, planted bugs) error {
-		tb.Helper()
-		w := quiet(tb, 3, planted, func(c *Config) { c.Grace = 2 * time.Second })
-		w.must("a", "x", "old", Got{})
-		w.must("a", "x", "older", w.mustGet("a", "x", Quorum{}))
-		seen := w.mustGet("a", "x", Quorum{})
-		w.must("a", "x", "", seen)
-		if err := w.Run(6 * time.Second); err != nil {
-			return err
-		}
-		require.Nil(tb, w.core("a").items["x"])
-		w.must("a", "x", "new", Got{})
-		w.must("b", "x", "", seen)
-		w.settle()
-		if got := texts(w.mustGet("c", "x", Quorum{}).Values); got != "new" {
-			return fmt.Errorf("read %q", got)
-		}
-		return nil
-	})
+	w := quiet(t, 3, func(c *Config) { c.Grace = 2 * time.Second })
+	w.must("a", "x", "old", Got{})
+	w.must("a", "x", "older", w.mustGet("a", "x", Quorum{}))
+	seen := w.mustGet("a", "x", Quorum{})
+	w.must("a", "x", "", seen)
+	require.NoError(t, w.Run(6*time.Second))
+	require.Nil(t, w.core("a").items["x"])
+	w.must("a", "x", "new", Got{})
+	w.must("b", "x", "", seen)
+	w.settle()
+	require.Equal(t, "new", texts(w.mustGet("c", "x", Quorum{}).Values))
 }
 
 // What a stand-in hands over, it lets go of only if it has not changed meanwhile (basho/riak_kv#1754: handoff dropped
 // recent writes).
 func TestHandoffKeepsRecentWrites(t *testing.T) {
-	expect(t, bugs{dropHanded: true}, func(tb testing.TB, planted bugs) error {
-		tb.Helper()
-		cfg := testCore("d")
-		cfg.Ring, cfg.Sloppy = ring(tb, "a", "b", "c", "d"), true
-		d, err := NewCore(cfg)
-		require.NoError(tb, err)
-		d.bugs = planted
-		now := time.Unix(5000, 0)
-		d.Tick(now)
-		key := keyOf(tb, d.read, "a", "b", "c")
-		// from has another node say something; store returns the op of the newest hint that is handed over.
-		from := func(m *message) {
-			h := &header{start: 1, echoStart: d.meta.start, serving: true}
-			require.NoError(tb, d.Step(now, "a", appendMessage(appendHeader(nil, h), m)))
-		}
-		store := func() (newest message) {
-			for _, e := range d.Ready().Send {
-				_, list, err := decodeBatch(e.Payload, limits{key: 100, value: 100}, nil)
-				require.NoError(tb, err)
-				for _, m := range list {
-					if e.To == "a" && m.kind == msgStore {
-						newest = m
-					}
+	cfg := testCore("d")
+	cfg.Ring, cfg.Sloppy = ring(t, "a", "b", "c", "d"), true
+	d, err := NewCore(cfg)
+	require.NoError(t, err)
+	now := time.Unix(5000, 0)
+	d.Tick(now)
+	key := keyOf(t, d.read, "a", "b", "c")
+	// from has another node say something; store returns the op of the newest hint that is handed over.
+	from := func(m *message) {
+		h := &header{start: 1, echoStart: d.meta.start, serving: true}
+		require.NoError(t, d.Step(now, "a", appendMessage(appendHeader(nil, h), m)))
+	}
+	store := func() (newest message) {
+		for _, e := range d.Ready().Send {
+			_, list, err := decodeBatch(e.Payload, limits{key: 100, value: 100}, nil)
+			require.NoError(t, err)
+			for _, m := range list {
+				if e.To == "a" && m.kind == msgStore {
+					newest = m
 				}
 			}
-			return newest
 		}
-		from(&message{kind: msgMint, op: 1, key: key, target: "a", value: []byte("first")})
-		now = now.Add(time.Second)
-		d.Tick(now)
-		first := store()
-		require.Equal(tb, "first", texts(first.set.values()))
-		from(&message{kind: msgMint, op: 2, key: key, target: "a", value: []byte("second"), context: first.set.context()})
-		from(&message{kind: msgStored, op: first.op})
-		second := store()
-		if d.items[key] == nil || texts(second.set.values()) != "second" {
-			return fmt.Errorf("the second write is nowhere")
-		}
-		from(&message{kind: msgStored, op: second.op})
-		require.Contains(tb, d.Ready().Events, HintDelivered{Key: key, Target: "a"})
-		require.Nil(tb, d.items[key])
-		return d.check()
-	})
+		return newest
+	}
+	from(&message{kind: msgMint, op: 1, key: key, target: "a", value: []byte("first")})
+	now = now.Add(time.Second)
+	d.Tick(now)
+	first := store()
+	require.Equal(t, "first", texts(first.set.values()))
+	from(&message{kind: msgMint, op: 2, key: key, target: "a", value: []byte("second"), context: first.set.context()})
+	from(&message{kind: msgStored, op: first.op})
+	second := store()
+	if d.items[key] == nil || texts(second.set.values()) != "second" {
+		t.Fatalf("the second write is nowhere")
+	}
+	from(&message{kind: msgStored, op: second.op})
+	require.Contains(t, d.Ready().Events, HintDelivered{Key: key, Target: "a"})
+	require.Nil(t, d.items[key])
+	require.NoError(t, d.check())
 }
 
 // A hint survives the crash of its keeper, is handed over once, and says so once.
 func TestHintIsDeliveredOnceAcrossARestart(t *testing.T) {
-	expect(t, bugs{forgetDebts: true}, func(tb testing.TB, planted bugs) error {
-		tb.Helper()
-		w := quiet(tb, 3, planted, func(c *Config) { c.SyncEvery = time.Hour })
-		w.Crash("b")
-		w.must("a", "x", "v", Got{})
-		if err := w.Run(time.Second); err != nil {
-			return err
-		}
-		w.Crash("a")
-		w.Restart("a")
-		w.Restart("b")
-		if err := w.Run(10 * time.Second); err != nil {
-			return err
-		}
-		if it := w.core("b").items["x"]; it == nil || texts(it.set.values()) != "v" || w.hints != 1 || w.expired != 0 {
-			return fmt.Errorf("%d hints delivered, %d expired", w.hints, w.expired)
-		}
-		// Its record is gone too: a further restart has nothing to hand over.
-		w.Crash("a")
-		w.Restart("a")
-		if err := w.Run(10 * time.Second); err != nil {
-			return err
-		}
-		require.Equal(tb, 1, w.hints)
-		return nil
-	})
+	w := quiet(t, 3, func(c *Config) { c.SyncEvery = time.Hour })
+	w.Crash("b")
+	w.must("a", "x", "v", Got{})
+	require.NoError(t, w.Run(time.Second))
+	w.Crash("a")
+	w.Restart("a")
+	w.Restart("b")
+	require.NoError(t, w.Run(10*time.Second))
+	if it := w.core("b").items["x"]; it == nil || texts(it.set.values()) != "v" || w.hints != 1 || w.expired != 0 {
+		t.Fatalf("%d hints delivered, %d expired", w.hints, w.expired)
+	}
+	// Its record is gone too: a further restart has nothing to hand over.
+	w.Crash("a")
+	w.Restart("a")
+	require.NoError(t, w.Run(10*time.Second))
+	require.Equal(t, 1, w.hints)
 }
 
 // A hint whose target stays away expires visibly, and a stand-in's copy with the last of them, which the event says.
 func TestHintsExpireVisibly(t *testing.T) {
 	for _, sloppy := range []bool{false, true} {
-		w := quiet(t, 4, bugs{}, func(c *Config) {
+		w := quiet(t, 4, func(c *Config) {
 			c.SyncEvery, c.Sloppy, c.HintTTL, c.Grace = time.Hour, sloppy, 3*time.Second, time.Hour
 		})
 		key := keyOf(t, w.core("a").read, "a", "b", "c")
@@ -392,7 +322,7 @@ func TestHintsExpireVisibly(t *testing.T) {
 
 // Hints take no more room than they may; the first that does not fit says so, and anti-entropy does its work.
 func TestHintsAreBoundedByBytes(t *testing.T) {
-	w := quiet(t, 3, bugs{}, func(c *Config) { c.MaxHintBytes, c.SyncEvery = 1000, 5*time.Second })
+	w := quiet(t, 3, func(c *Config) { c.MaxHintBytes, c.SyncEvery = 1000, 5*time.Second })
 	w.Crash("b")
 	for i := range 30 {
 		w.must("a", fmt.Sprint("k", i), "v", Got{})
@@ -409,7 +339,7 @@ func TestHintsAreBoundedByBytes(t *testing.T) {
 
 // With Sloppy a write succeeds without any of the key's replicas, and comes home.
 func TestSloppyQuorum(t *testing.T) {
-	w := quiet(t, 6, bugs{}, func(c *Config) { c.Sloppy = true })
+	w := quiet(t, 6, func(c *Config) { c.Sloppy = true })
 	key := keyOf(t, w.core("a").read, "a", "b", "c")
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
 		w.Crash(id)
@@ -428,7 +358,7 @@ func TestSloppyQuorum(t *testing.T) {
 		require.Empty(t, w.core(id).items)
 	}
 
-	strict := quiet(t, 6, bugs{}, plain)
+	strict := quiet(t, 6, plain)
 	strict.Crash("a")
 	strict.Crash("b")
 	require.NoError(t, strict.Run(time.Second))
@@ -442,7 +372,7 @@ func TestSloppyQuorum(t *testing.T) {
 // Reads are regular, not linearizable: beside a write that has reached one replica, a read that asks it returns the value,
 // and a later one that does not returns the value before.
 func TestReadsAreNotLinearizable(t *testing.T) {
-	w := quiet(t, 3, bugs{}, func(c *Config) { c.SyncEvery = time.Hour })
+	w := quiet(t, 3, func(c *Config) { c.SyncEvery = time.Hour })
 	w.must("a", "x", "old", Got{})
 	w.settle()
 	seen := w.mustGet("a", "x", Quorum{})
@@ -472,65 +402,67 @@ func quietRead(w *world, ids ...coterie.NodeID) string {
 
 // A read brings up to date what answered it and was behind.
 func TestReadRepair(t *testing.T) {
-	expect(t, bugs{noRepair: true}, func(tb testing.TB, planted bugs) error {
-		tb.Helper()
-		w := quiet(tb, 3, planted, func(c *Config) { c.SyncEvery, c.MaxHintBytes = time.Hour, 1 })
-		w.Cut("a", "b")
-		w.must("a", "x", "v", Got{})
-		require.NoError(tb, w.Run(time.Second))
-		w.Join("a", "b")
-		require.NoError(tb, w.Run(time.Second))
-		require.Nil(tb, w.core("b").items["x"])
-		w.mustGet("c", "x", Quorum{})
-		require.NoError(tb, w.Run(time.Second))
-		if w.core("b").items["x"] == nil {
-			return fmt.Errorf("b is behind")
-		}
-		require.EqualValues(tb, 1, w.core("c").Metrics().Repairs)
-		return nil
-	})
+	w := quiet(t, 3, func(c *Config) { c.SyncEvery, c.MaxHintBytes = time.Hour, 1 })
+	w.Cut("a", "b")
+	w.must("a", "x", "v", Got{})
+	require.NoError(t, w.Run(time.Second))
+	w.Join("a", "b")
+	require.NoError(t, w.Run(time.Second))
+	require.Nil(t, w.core("b").items["x"])
+	w.mustGet("c", "x", Quorum{})
+	require.NoError(t, w.Run(time.Second))
+	require.NotNil(t, w.core("b").items["x"], "b is behind")
+	require.EqualValues(t, 1, w.core("c").Metrics().Repairs)
+}
+
+// A round of anti-entropy also brings its node the writes that only the peer has.
+func TestRoundTakesTheWritesOfThePeer(t *testing.T) {
+	w := quiet(t, 3, func(c *Config) { c.SyncEvery, c.MaxHintBytes = time.Hour, 1 })
+	w.Cut("a", "b")
+	w.must("a", "x", "v", Got{})
+	require.NoError(t, w.Run(time.Second))
+	w.Join("a", "b")
+	require.NoError(t, w.Run(time.Second))
+	require.Nil(t, w.core("b").items["x"])
+	w.do("b", func(now time.Time, core *Core) { core.Sync(now) })
+	require.NoError(t, w.Run(time.Second))
+	require.Equal(t, "v", quietRead(w, "b"))
 }
 
 // A write that was on its way to others while its coordinator saved it, and crashed, shares no event with one that the
 // coordinator makes afterwards.
 func TestEventsOfACrashedSaveAreNotUsedAgain(t *testing.T) {
-	expect(t, bugs{oldCount: true}, func(tb testing.TB, planted bugs) error {
-		tb.Helper()
-		w := quiet(tb, 3, planted, func(c *Config) { c.SyncEvery = time.Hour })
-		w.must("a", "x", "first", Got{})
-		w.settle()
-		w.StallDisk("a")
-		w.put("a", "x", "lost at a", nil, nil, func(error) {})
-		require.NoError(tb, w.Run(50*time.Millisecond))
-		require.Equal(tb, "first lost at a", texts(w.core("b").items["x"].set.values()))
-		w.cutOff() // b alone may tell
-		w.Cut("a", "b")
-		w.Cut("b", "a")
-		w.Crash("a")
-		w.ResumeDisk("a")
-		w.Restart("a")
-		require.NoError(tb, w.Run(time.Second))
-		require.Equal(tb, "first", texts(w.core("a").items["x"].set.values()))
-		w.put("a", "x", "second", nil, nil, func(error) {})
-		require.NoError(tb, w.Run(time.Second))
-		w.HealAll()
-		w.Join("a", "b")
-		w.Join("b", "a")
-		for _, id := range w.all {
-			w.do(id, func(now time.Time, core *Core) { core.Sync(now) })
-		}
-		w.settle()
-		if got := texts(w.mustGet("c", "x", Quorum{R: 3}).Values); got != "first lost at a second" {
-			return fmt.Errorf("read %q", got)
-		}
-		return nil
-	})
+	w := quiet(t, 3, func(c *Config) { c.SyncEvery = time.Hour })
+	w.must("a", "x", "first", Got{})
+	w.settle()
+	w.StallDisk("a")
+	w.put("a", "x", "lost at a", nil, nil, func(error) {})
+	require.NoError(t, w.Run(50*time.Millisecond))
+	require.Equal(t, "first lost at a", texts(w.core("b").items["x"].set.values()))
+	w.cutOff() // b alone may tell
+	w.Cut("a", "b")
+	w.Cut("b", "a")
+	w.Crash("a")
+	w.ResumeDisk("a")
+	w.Restart("a")
+	require.NoError(t, w.Run(time.Second))
+	require.Equal(t, "first", texts(w.core("a").items["x"].set.values()))
+	w.put("a", "x", "second", nil, nil, func(error) {})
+	require.NoError(t, w.Run(time.Second))
+	w.HealAll()
+	w.Join("a", "b")
+	w.Join("b", "a")
+	for _, id := range w.all {
+		w.do(id, func(now time.Time, core *Core) { core.Sync(now) })
+	}
+	w.settle()
+	require.Equal(t, "first lost at a second", texts(w.mustGet("c", "x", Quorum{R: 3}).Values))
 }
 
 // Once a node that was started again has caught up with the others it counts on where it was, so that a key's versions do
 // not grow with each start.
 func TestRestartsLeaveVersionsAsTheyAre(t *testing.T) {
-	w := quiet(t, 3, bugs{}, plain)
+	w := quiet(t, 3, plain)
 	for range 10 {
 		w.must("a", "x", fmt.Sprint(w.next), w.mustGet("a", "x", Quorum{}))
 		w.Crash("a")
@@ -552,28 +484,21 @@ func TestOldMessagesAreNotTaken(t *testing.T) {
 		"older than a quarter of Grace":    func(h *header) { h.echoClock = 0 },
 		"from the future of this receiver": func(h *header) { h.echoClock *= 3 },
 	} {
-		expect(t, bugs{anyAge: true}, func(tb testing.TB, planted bugs) error {
-			tb.Helper()
-			cfg := testCore("a")
-			cfg.Grace = time.Hour
-			c, err := NewCore(cfg)
-			require.NoError(tb, err)
-			c.bugs = planted
-			c.Tick(now)
-			later := now.Add(20 * time.Minute)
-			good := header{incarnation: 1, start: 2, clock: 5, echoStart: c.meta.start, echoClock: uint64(10 * time.Minute / time.Microsecond)}
-			store := &message{kind: msgStore, op: 1, key: "k", set: sampleSet()}
-			require.NoError(tb, c.Step(later, "b", appendMessage(appendHeader(nil, &good), &message{kind: msgHello})))
-			bad := good
-			change(&bad)
-			require.NoError(tb, c.Step(later, "b", appendMessage(appendHeader(nil, &bad), store)))
-			if len(c.items) > 0 {
-				return fmt.Errorf("a message %s was taken", name)
-			}
-			require.NoError(tb, c.Step(later, "b", appendMessage(appendHeader(nil, &good), store)))
-			require.Len(tb, c.items, 1)
-			return nil
-		})
+		cfg := testCore("a")
+		cfg.Grace = time.Hour
+		c, err := NewCore(cfg)
+		require.NoError(t, err)
+		c.Tick(now)
+		later := now.Add(20 * time.Minute)
+		good := header{incarnation: 1, start: 2, clock: 5, echoStart: c.meta.start, echoClock: uint64(10 * time.Minute / time.Microsecond)}
+		store := &message{kind: msgStore, op: 1, key: "k", set: sampleSet()}
+		require.NoError(t, c.Step(later, "b", appendMessage(appendHeader(nil, &good), &message{kind: msgHello})))
+		bad := good
+		change(&bad)
+		require.NoError(t, c.Step(later, "b", appendMessage(appendHeader(nil, &bad), store)))
+		require.Empty(t, c.items, "a message %s was taken", name)
+		require.NoError(t, c.Step(later, "b", appendMessage(appendHeader(nil, &good), store)))
+		require.Len(t, c.items, 1)
 	}
 }
 

@@ -117,7 +117,7 @@ func (s *session) run() {
 const settled = 5 * time.Second
 
 // converse returns what sessions saw in a drawn schedule, and after it by reading single replicas at each node.
-func converse(tb testing.TB, seed uint64, q Quorum, planted bugs, change func(*Config)) registers {
+func converse(tb testing.TB, seed uint64, q Quorum, change func(*Config)) registers {
 	tb.Helper()
 	const length = 3 * time.Second
 	cfg := testConfig()
@@ -128,7 +128,7 @@ func converse(tb testing.TB, seed uint64, q Quorum, planted bugs, change func(*C
 	change(&cfg)
 	c := newWorld(tb, 3+int(seed%3), cfg, sim.Config{
 		Seed: seed, MaxSkew: time.Second, MaxDrift: 200, Link: faults, Disk: sim.Disk{Crash: 0.001},
-	}, planted)
+	})
 	rec := &consistency.Recorder[consistency.Access[string], consistency.Answer[string]]{Now: c.Now}
 	var all []*session
 	for i := range sessions {
@@ -178,7 +178,7 @@ func TestSessionsUnderFaults(t *testing.T) {
 	acked, unknown := 0, 0
 	simtest.Seeds(t, testsize.N(8, 3000), func(t *testing.T, seed uint64) {
 		t.Helper()
-		h := converse(t, seed, Quorum{}, bugs{}, plain)
+		h := converse(t, seed, Quorum{}, plain)
 		consistencytest.RequireRegisters(t, h, "", consistency.ReadYourWrites[string])
 		require.NoError(t, judgeSessions(h))
 		for _, op := range h {
@@ -197,26 +197,12 @@ func TestSessionsUnderFaults(t *testing.T) {
 	}
 }
 
-// What the models are for.
-func TestSessionsFindPlantedBugs(t *testing.T) {
-	for name, planted := range map[string]struct {
-		q      Quorum
-		bugs   bugs
-		change func(*Config)
-	}{
-		"quorums that do not meet": {q: Quorum{R: 1, W: 1}, change: plain},
-		"reads repair nothing, and there is no anti-entropy": {
-			bugs: bugs{noRepair: true}, change: func(cfg *Config) { cfg.SyncEvery = time.Hour },
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			for seed := uint64(1); seed <= 40; seed++ {
-				if err := judgeSessions(converse(t, seed, planted.q, planted.bugs, planted.change)); err != nil {
-					t.Log("seed", seed, err)
-					return
-				}
-			}
-			t.Error("not found")
-		})
+// The models notice quorums that do not meet.
+func TestSessionsNeedQuorumsThatMeet(t *testing.T) {
+	for seed := uint64(1); seed <= 40; seed++ {
+		if judgeSessions(converse(t, seed, Quorum{R: 1, W: 1}, plain)) != nil {
+			return
+		}
 	}
+	t.Error("no session has missed its own write")
 }

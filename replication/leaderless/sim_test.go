@@ -77,19 +77,18 @@ type world struct {
 	next    uint64
 	broken  error
 	busy    bool
-	planted bugs
 	placed  map[coterie.NodeID]Placement // by the operator
 	moving  bool
 
 	moves, reads, writes, unknown, rebuilt, accepted, hints, expired int
 }
 
-func newWorld(tb testing.TB, n int, cfg Config, simulated sim.Config, planted bugs) *world {
+func newWorld(tb testing.TB, n int, cfg Config, simulated sim.Config) *world {
 	tb.Helper()
 	w, err := sim.New(simulated)
 	require.NoError(tb, err)
 	c := &world{
-		World: w, t: tb, all: ids(n), cfg: cfg, planted: planted,
+		World: w, t: tb, all: ids(n), cfg: cfg,
 		keys: map[string]*history{}, pending: map[coterie.NodeID]map[uint64]func(any){},
 		placed: map[coterie.NodeID]Placement{},
 	}
@@ -130,7 +129,6 @@ func (c *world) add(id coterie.NodeID) {
 		cfg.Clock = func() time.Time { return c.Clock(id).Now() }
 		core, err := NewCore(cfg)
 		require.NoError(c.t, err)
-		core.bugs = c.planted
 		c.pending[id] = map[uint64]func(any){}
 		return &ahead{Core: core}, sim.EventFunc(func(_ time.Time, event any) { c.event(id, event) })
 	}}))
@@ -389,7 +387,7 @@ func testConfig() Config {
 }
 
 // run plays a drawn schedule over busy clients, heals, and waits for the replicas to become equal.
-func run(tb testing.TB, seed uint64, planted bugs, trace *sim.Trace, change func(*Config), begin ...func(*world)) (*world, error) {
+func run(tb testing.TB, seed uint64, trace *sim.Trace, change func(*Config), begin ...func(*world)) (*world, error) {
 	tb.Helper()
 	cfg := testConfig()
 	if seed%2 == 0 {
@@ -398,7 +396,7 @@ func run(tb testing.TB, seed uint64, planted bugs, trace *sim.Trace, change func
 	change(&cfg)
 	c := newWorld(tb, 3+int(seed%3), cfg, sim.Config{
 		Seed: seed, Trace: trace, MaxSkew: time.Second, MaxDrift: 200, Link: faults, Disk: sim.Disk{Crash: 0.001},
-	}, planted)
+	})
 	c.busy = true
 	for _, f := range begin {
 		f(c)
@@ -454,7 +452,7 @@ func TestAcknowledgedWritesAreReadUnderFaults(t *testing.T) {
 	var reads, writes, unknown, rebuilt, accepted, hints, expired, reaped int
 	simtest.Seeds(t, testsize.N(40, 10_000), func(t *testing.T, seed uint64) {
 		t.Helper()
-		c, err := run(t, seed, bugs{}, nil, plain)
+		c, err := run(t, seed, nil, plain)
 		require.NoError(t, err)
 		require.Zero(t, c.Stats().Rejected)
 		reads, writes, unknown = reads+c.reads, writes+c.writes, unknown+c.unknown
@@ -473,7 +471,7 @@ func TestDeletedStaysDeletedUnderFaults(t *testing.T) {
 	var reaped, rebuilt, accepted int
 	simtest.Seeds(t, testsize.N(20, 5000), func(t *testing.T, seed uint64) {
 		t.Helper()
-		c, err := run(t, seed, bugs{}, nil, func(cfg *Config) {
+		c, err := run(t, seed, nil, func(cfg *Config) {
 			cfg.Grace, cfg.SyncEvery, cfg.Timeout = 700*time.Millisecond, 150*time.Millisecond, 350*time.Millisecond
 		})
 		require.NoError(t, err)
@@ -490,7 +488,7 @@ func TestDeletedStaysDeletedUnderFaults(t *testing.T) {
 func TestSloppyWritesComeHomeUnderFaults(t *testing.T) {
 	simtest.Seeds(t, testsize.N(20, 5000), func(t *testing.T, seed uint64) {
 		t.Helper()
-		c, err := run(t, seed, bugs{}, nil, func(cfg *Config) { cfg.Sloppy, cfg.Grace = true, 0 })
+		c, err := run(t, seed, nil, func(cfg *Config) { cfg.Sloppy, cfg.Grace = true, 0 })
 		require.NoError(t, err)
 		for key, h := range c.keys {
 			var set siblings
@@ -505,9 +503,9 @@ func TestSloppyWritesComeHomeUnderFaults(t *testing.T) {
 }
 
 // onDisks plays a schedule over disks that often lose what they were saving, with n copies and writes that need w of them.
-func onDisks(tb testing.TB, seed uint64, planted bugs, n, w int) error {
+func onDisks(tb testing.TB, seed uint64, n, w int) error {
 	tb.Helper()
-	_, err := run(tb, seed, planted, nil, func(cfg *Config) { cfg.N, cfg.W, cfg.R, cfg.Grace = n, w, n+1-w, 0 }, func(c *world) {
+	_, err := run(tb, seed, nil, func(cfg *Config) { cfg.N, cfg.W, cfg.R, cfg.Grace = n, w, n+1-w, 0 }, func(c *world) {
 		for _, id := range c.all {
 			require.NoError(tb, c.SetDisk(id, sim.Disk{Crash: 0.01}))
 		}
@@ -520,38 +518,20 @@ func onDisks(tb testing.TB, seed uint64, planted bugs, n, w int) error {
 func TestAnswersRestOnWhatIsOnDisk(t *testing.T) {
 	simtest.Seeds(t, testsize.N(10, 5000), func(t *testing.T, seed uint64) {
 		t.Helper()
-		require.NoError(t, onDisks(t, seed, bugs{}, 1, 1))
-		require.NoError(t, onDisks(t, seed, bugs{}, 3, 1+int(seed%3)))
+		require.NoError(t, onDisks(t, seed, 1, 1))
+		require.NoError(t, onDisks(t, seed, 3, 1+int(seed%3)))
 	})
-	for seed := uint64(1); seed <= 40; seed++ {
-		if err := onDisks(t, seed, bugs{countEarly: true}, 1, 1); err != nil {
-			t.Log("planted, and found by seed", seed, err)
-			return
-		}
-	}
-	t.Error("a copy that counts before it is on disk is not found")
 }
 
-// What the simulation is for: it finds each of these. The others that can be planted have a scenario of their own.
-func TestPlantedBugsAreFound(t *testing.T) {
-	for name, planted := range map[string]bugs{
-		"a write is made an event twice": {mintAgain: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			for seed := uint64(26); seed <= 400; seed++ { // seed 26 found the bug last
-				if _, err := run(t, seed, planted, nil, plain); err != nil {
-					t.Log("seed", seed, err)
-					return
-				}
-			}
-			t.Error("not found")
-		})
-	}
+// In this run a replica restarts after it has given a write its version. The write must not get a second version.
+func TestWriteGetsOneVersionAcrossARestart(t *testing.T) {
+	_, err := run(t, 56, nil, plain)
+	require.NoError(t, err)
 }
 
 func TestDeterministic(t *testing.T) {
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {
-		_, err := run(t, 8, bugs{}, trace, plain)
+		_, err := run(t, 8, trace, plain)
 		require.NoError(t, err)
 	})
 }

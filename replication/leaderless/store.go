@@ -108,7 +108,7 @@ func (c *Core) forgetItem(it *item) {
 func (c *Core) drop(it *item) {
 	c.forgetItem(it)
 	c.note(encodeDrop(it.key))
-	if it.actor == c.meta.epoch+1 && !c.bugs.oldEpoch {
+	if it.actor == c.meta.epoch+1 {
 		c.newEpoch()
 	}
 }

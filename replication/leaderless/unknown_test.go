@@ -31,7 +31,7 @@ func (c *world) keyOf(order ...coterie.NodeID) string {
 // A write that a stand-in took, whose answer was lost, is not told to have failed for certain, though each replica
 // has refused it.
 func TestOutcomeOfAWriteAtAStandInIsUnknown(t *testing.T) {
-	w := quiet(t, 3, bugs{}, func(c *Config) { c.N, c.R, c.W, c.Sloppy = 1, 1, 1, true })
+	w := quiet(t, 3, func(c *Config) { c.N, c.R, c.W, c.Sloppy = 1, 1, 1, true })
 	key := w.keyOf("a", "b", "c")
 	w.core("a").meta.stale = true
 	w.Cut("b", "c")
@@ -46,7 +46,7 @@ func TestOutcomeOfAWriteAtAStandInIsUnknown(t *testing.T) {
 func TestOutcomeOfAWriteAtAReplicaThatIsNoneAnyMore(t *testing.T) {
 	for _, n := range []int{1, 2} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			w := quiet(t, 4, bugs{}, func(c *Config) { c.N, c.R, c.W = n, 1, 1 })
+			w := quiet(t, 4, func(c *Config) { c.N, c.R, c.W = n, 1, 1 })
 			key := w.keyOf("a", "b", "c")
 			w.Cut("a", "d")
 			w.do("d", func(now time.Time, core *Core) { core.peer("a").heardAt = now.Add(time.Second) })
