@@ -63,7 +63,6 @@ func (c *Core) beginAgree() {
 		a.leading = true
 		c.save(c.encodeBallot(kindPrepare, 0)) // so that the next incarnation knows that it is not the first
 	} else if c.owner(a.promised) == c.self {
-		a.leading = c.bugs.keepBallot
 		a.suspectAt, a.askAt = c.now, c.now
 	}
 }
@@ -173,7 +172,7 @@ func (c *Core) propose() {
 	}
 	var best accepted
 	for _, r := range a.reports {
-		if r.cut != nil && r.round == a.decided+1 && (best.cut == nil || r.ballot > best.ballot) && !c.bugs.freeChoice {
+		if r.cut != nil && r.round == a.decided+1 && (best.cut == nil || r.ballot > best.ballot) {
 			best = r
 		}
 	}
@@ -367,7 +366,7 @@ func (c *Core) replayAgree(m *message) {
 
 func (c *Core) replayAccepted(a accepted) {
 	old := c.agree.accepted
-	if a.cut != nil && (old.cut == nil || a.round > old.round || a.round == old.round && a.ballot > old.ballot) && !c.bugs.forgetRound {
+	if a.cut != nil && (old.cut == nil || a.round > old.round || a.round == old.round && a.ballot > old.ballot) {
 		c.agree.accepted = a
 	}
 }

@@ -15,7 +15,7 @@ import (
 // A leader that learns how another one has decided the round that it proposed itself proposes nothing more under its
 // ballot: who accepted its proposal would take the next one for the news that it was decided.
 func TestLeaderThatWasOverruledProposesNoMore(t *testing.T) {
-	c := newWorld(t, 5, calm, Config{Order: Total}, bugs{})
+	c := newWorld(t, 5, calm, Config{Order: Total})
 	old, follower, next := c.ids[0], c.ids[1], c.ids[2]
 	for _, id := range c.ids {
 		if id != next {
@@ -60,7 +60,7 @@ func TestLeaderThatWasOverruledProposesNoMore(t *testing.T) {
 
 // Rounds that are forgotten before a node knows them are told of as its messages are: it will miss what they decided.
 func TestForgottenRoundsAreToldOf(t *testing.T) {
-	c := newWorld(t, 3, calm, Config{Order: Total, MaxMessage: 64, MaxBytes: 27_000}, bugs{})
+	c := newWorld(t, 3, calm, Config{Order: Total, MaxMessage: 64, MaxBytes: 27_000})
 	require.NoError(t, c.Run(time.Second))
 	c.Partition(c.ids[2:], c.ids[:2])
 	for i := range 300 {
@@ -85,7 +85,7 @@ func TestForgottenRoundsAreToldOf(t *testing.T) {
 
 // A node that takes its messages is not told of as behind, be they ever so many.
 func TestNobodyIsBehindWhoTakesAll(t *testing.T) {
-	c := newWorld(t, 3, sim.Config{Seed: 1}, Config{Order: Total, MaxMessage: 64, MaxBytes: 27_000}, bugs{})
+	c := newWorld(t, 3, sim.Config{Seed: 1}, Config{Order: Total, MaxMessage: 64, MaxBytes: 27_000})
 	require.NoError(t, c.Run(time.Second)) // the gates drop some messages while the nodes meet
 	c.busy = true
 	for _, id := range c.ids {
@@ -200,6 +200,7 @@ func TestBallotIsNotUsedTwice(t *testing.T) {
 		require.NoError(t, again.Replay(record))
 	}
 	again.Tick(start)
+	require.False(t, again.agree.leading, "it leads under its old ballot")
 	again.elect()
 	require.Greater(t, again.agree.promised, c.agree.promised)
 }

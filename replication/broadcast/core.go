@@ -76,7 +76,6 @@ type Core struct {
 	in    message // scratch of decode
 	width int     // of the vectors that decode is reading
 	out   coterie.Outbox
-	bugs  bugs
 }
 
 // peer is the state of another node, except for the messages that it has.
@@ -84,19 +83,6 @@ type peer struct {
 	at      time.Time // when to send again what it lacks; zero if it lacks nothing
 	wait    time.Duration
 	decided uint64 // Total: how many rounds it knows
-}
-
-// bugs are mistakes that tests plant, to see that they are found.
-type bugs struct {
-	eager       bool // deliver when a message comes, and not when a majority has it
-	anyOrder    bool // FIFO, Causal: deliver what is here
-	noDeps      bool // Causal: after is ignored
-	freeChoice  bool // Total: what promises report as accepted is ignored
-	forgetRound bool // Total: what is accepted is not remembered in a restart
-	keepBallot  bool // Total: a restarted node goes on under its old ballot
-	noRelay     bool // only the sender sends again
-	forget      bool // numbers begin again after a restart
-	twice       bool // what was delivered is not remembered in a restart
 }
 
 // Metrics counts what a Core has done since it was made.

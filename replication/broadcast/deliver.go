@@ -50,7 +50,7 @@ func (c *Core) deliverNext(origin int) bool {
 // 2).
 func (c *Core) follows(origin int, e *entry) bool {
 	for i, n := range e.after {
-		if i != origin && c.ledgers[i].delivered < n && !c.bugs.noDeps {
+		if i != origin && c.ledgers[i].delivered < n {
 			return false
 		}
 	}
@@ -66,7 +66,7 @@ func (c *Core) handOver(origin int, number uint64, e *entry, position uint64) {
 	switch {
 	case c.cfg.Order == BestEffort:
 		l.mark(number)
-	case c.cfg.Order == Reliable || c.bugs.anyOrder:
+	case c.cfg.Order == Reliable:
 		if !c.cfg.Confirm {
 			c.note(origin, number, number)
 			l.mark(number)

@@ -59,7 +59,6 @@ func (c *Core) insert(origin int, it item, from int) bool {
 		c.acquire(origin, it.number, origin) // it was saved before it was sent
 		c.acquire(origin, it.number, from)
 	}
-	e.sure = e.sure || c.bugs.eager
 	if c.cfg.Order == BestEffort {
 		c.handOver(origin, it.number, e, 0)
 		if !own { // what is kept is that it was delivered
@@ -75,7 +74,7 @@ func (c *Core) insert(origin int, it item, from int) bool {
 
 // urge delivers a message at once where the order requires only that a majority has it.
 func (c *Core) urge(origin int, number uint64, e *entry) {
-	if (c.cfg.Order == Reliable || c.bugs.anyOrder) && !e.told && e.strong(c.majority) {
+	if c.cfg.Order == Reliable && !e.told && e.strong(c.majority) {
 		c.handOver(origin, number, e, 0)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 // A journal belongs to one node. Another node that is given it says so, and does not start.
 func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
-	c := newWorld(t, 3, calm, Config{Order: Total}, bugs{})
+	c := newWorld(t, 3, calm, Config{Order: Total})
 	require.NoError(t, c.Run(time.Second))
 	b, err := NewCore(Config{ID: c.ids[1], Peers: c.ids, Order: Total, Seed: 9})
 	require.NoError(t, err)
@@ -36,7 +36,7 @@ func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
 func TestNodeThatHasForgottenIsNotHeard(t *testing.T) {
 	for _, wiped := range []bool{true, false} {
 		for _, order := range orders[1:] {
-			c := newWorld(t, 3, calm, Config{Order: order}, bugs{})
+			c := newWorld(t, 3, calm, Config{Order: order})
 			require.NoError(t, c.Run(time.Second))
 			older := c.CopyDisk(c.ids[2])
 			c.Crash(c.ids[2]) // a start later the copy is an older one
@@ -195,7 +195,7 @@ func TestNodesOfEarlierReleasesTakePart(t *testing.T) {
 
 // The node with the empty disk hears a peer that does not hear it. The peer's acknowledgement is for number 1 of the lost disk.
 func TestAcknowledgementsCountOnlyAfterTheVerdict(t *testing.T) {
-	c := newWorld(t, 3, calm, Config{Order: FIFO}, bugs{})
+	c := newWorld(t, 3, calm, Config{Order: FIFO})
 	require.NoError(t, c.Run(time.Second))
 	require.True(t, c.broadcast("n02"))
 	require.NoError(t, c.Run(time.Second))

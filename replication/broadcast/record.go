@@ -42,7 +42,7 @@ func (c *Core) replayData(m *message) {
 			l.lost = max(l.lost, b.low-1)
 		}
 		for _, it := range b.items {
-			if b.origin == c.self && !c.bugs.forget {
+			if b.origin == c.self {
 				c.number = max(c.number, it.number)
 			}
 			if it.number > l.last()+c.window() {
@@ -63,8 +63,7 @@ func (c *Core) replayDone(spans []span) {
 	for _, s := range spans {
 		l := &c.ledgers[s.origin]
 		switch {
-		case c.bugs.twice:
-		case c.cfg.Order > Reliable && !c.bugs.anyOrder:
+		case c.cfg.Order > Reliable:
 			l.markUpTo(s.last)
 		case s.last > l.last()+c.window(): // as above
 		default:

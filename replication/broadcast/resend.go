@@ -19,7 +19,7 @@ func (c *Core) lacks(node int) bool {
 
 // sends reports whether this node sends messages of an origin again.
 func (c *Core) sends(origin int) bool {
-	return origin == c.self || c.cfg.Order != BestEffort && !c.bugs.noRelay
+	return origin == c.self || c.cfg.Order != BestEffort
 }
 
 // rank is how many nodes stand before this one in sending again what another node began: 0 for its own.

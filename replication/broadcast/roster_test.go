@@ -30,7 +30,7 @@ func TestPromisesHoldWhileNodesAreReplaced(t *testing.T) {
 		t.Run(order.String(), func(t *testing.T) {
 			simtest.Seeds(t, testsize.N(3, 300), func(t *testing.T, seed uint64) {
 				simcfg := sim.Config{Seed: seed, Link: harsh.Link}
-				c := newWorld(t, 3+int(seed%3), simcfg, Config{Order: order, ElectionTimeout: 60 * time.Millisecond}, bugs{})
+				c := newWorld(t, 3+int(seed%3), simcfg, Config{Order: order, ElectionTimeout: 60 * time.Millisecond})
 				c.busy = true
 				for _, id := range c.ids {
 					c.client(id, 200*time.Millisecond)
@@ -62,7 +62,7 @@ func TestPromisesHoldWhileNodesAreReplaced(t *testing.T) {
 
 // The new majority of n01 and z does not meet the old majority of n00 and n02, which has ordered a message.
 func TestNewMajorityWaitsForTheRoundsOfTheOld(t *testing.T) {
-	c := newWorld(t, 3, calm, Config{Order: Total}, bugs{})
+	c := newWorld(t, 3, calm, Config{Order: Total})
 	require.NoError(t, c.Run(time.Second))
 	c.Crash("n01")
 	require.True(t, c.broadcast("n02"))
@@ -83,7 +83,7 @@ func TestNewMajorityWaitsForTheRoundsOfTheOld(t *testing.T) {
 
 // The first round of a generation needs no message. Afterwards the new node counts as each other node does.
 func TestNewNodeCountsInAnIdleGroup(t *testing.T) {
-	c := newWorld(t, 3, calm, Config{Order: Total}, bugs{})
+	c := newWorld(t, 3, calm, Config{Order: Total})
 	require.NoError(t, c.Run(time.Second))
 	c.replace("n02", "z")
 	for _, id := range ids(2) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -38,24 +37,23 @@ type name struct {
 // world is a cluster in the simulator, judged by what its applications were told.
 type world struct {
 	*sim.World
-	t       *testing.T
-	cfg     Config // of the next starts
-	seed    uint64
-	planted bugs
-	ids     []coterie.NodeID
-	cores   map[coterie.NodeID]*Core // of the present incarnations
-	sent    map[name]uint64          // what each message was, by its serial
-	before  map[name][]name          // Causal: the newest of each origin that its sender had been told of
-	serial  uint64
-	logs    map[coterie.NodeID]*log
-	order   []name // Total: who stands at which position
-	times   map[name]clock.Vector
-	trace   []consistency.Delivery  // for the judge of histories
-	dead    map[coterie.NodeID]bool // for good
-	missed  int
-	behind  map[coterie.NodeID]int
-	broken  error
-	busy    bool
+	t      *testing.T
+	cfg    Config // of the next starts
+	seed   uint64
+	ids    []coterie.NodeID
+	cores  map[coterie.NodeID]*Core // of the present incarnations
+	sent   map[name]uint64          // what each message was, by its serial
+	before map[name][]name          // Causal: the newest of each origin that its sender had been told of
+	serial uint64
+	logs   map[coterie.NodeID]*log
+	order  []name // Total: who stands at which position
+	times  map[name]clock.Vector
+	trace  []consistency.Delivery  // for the judge of histories
+	dead   map[coterie.NodeID]bool // for good
+	missed int
+	behind map[coterie.NodeID]int
+	broken error
+	busy   bool
 }
 
 // log is what one node was told, in all its incarnations.
@@ -70,7 +68,7 @@ type log struct {
 	known     clock.Vector // what the next message comes after
 }
 
-func newWorld(t *testing.T, n int, simcfg sim.Config, cfg Config, planted bugs) *world {
+func newWorld(t *testing.T, n int, simcfg sim.Config, cfg Config) *world {
 	t.Helper()
 	w, err := sim.New(simcfg)
 	require.NoError(t, err)
@@ -79,7 +77,7 @@ func newWorld(t *testing.T, n int, simcfg sim.Config, cfg Config, planted bugs) 
 		before: map[name][]name{}, logs: map[coterie.NodeID]*log{}, dead: map[coterie.NodeID]bool{},
 		behind: map[coterie.NodeID]int{}, times: map[name]clock.Vector{},
 	}
-	c.cfg.Peers, c.seed, c.planted = c.ids, simcfg.Seed, planted
+	c.cfg.Peers, c.seed = c.ids, simcfg.Seed
 	for _, id := range c.ids {
 		c.add(id)
 	}
@@ -108,7 +106,6 @@ func (c *world) add(id coterie.NodeID) {
 		cfg.ID, cfg.Seed = id, c.seed*1000+uint64(slices.Index(c.ids, id))*100+incarnation
 		core, err := NewCore(cfg)
 		require.NoError(c.t, err)
-		core.bugs = c.planted
 		c.cores[id] = core
 		c.restarted(id, cfg)
 		return core, sim.EventFunc(func(_ time.Time, event any) { c.event(id, event) })
@@ -315,13 +312,13 @@ var harsh = sim.Config{
 
 // run plays a drawn schedule over busy clients, and then one more message of each node. In every other run a minority of
 // the nodes is gone for good by then.
-func run(t *testing.T, seed uint64, cfg Config, planted bugs, trace *sim.Trace) (*world, error) {
+func run(t *testing.T, seed uint64, cfg Config, trace *sim.Trace) (*world, error) {
 	t.Helper()
 	simcfg := harsh
 	simcfg.Seed, simcfg.Trace = seed, trace
 	n := 1 + int(seed%5)
 	cfg.ElectionTimeout = 60 * time.Millisecond // so that many elections meet
-	c := newWorld(t, n, simcfg, cfg, planted)
+	c := newWorld(t, n, simcfg, cfg)
 	c.busy = true
 	for _, id := range c.ids {
 		c.client(id, 100*time.Millisecond)
@@ -398,7 +395,7 @@ func TestPromisesUnderFaults(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/confirm=%v", order, confirm), func(t *testing.T) {
 				ran, told, crashes, resent, elections := 0, 0, uint64(0), uint64(0), uint64(0)
 				simtest.Seeds(t, testsize.N(10, 2000), func(t *testing.T, seed uint64) {
-					c, err := run(t, seed, Config{Order: order, Confirm: confirm}, bugs{}, nil)
+					c, err := run(t, seed, Config{Order: order, Confirm: confirm}, nil)
 					require.NoError(t, err)
 					require.Zero(t, c.Stats().Rejected)
 					require.Zero(t, c.missed)
@@ -425,49 +422,17 @@ func TestPromisesUnderFaults(t *testing.T) {
 	}
 }
 
-// What the simulation is for: it finds each of these mistakes, by the promise that it breaks.
-func TestPlantedBugsAreFound(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("many seeds of one goroutine")
-	}
-	for i, test := range []struct {
-		planted bugs
-		order   Order
-		confirm bool
-		promise string
-		seed    uint64 // the search begins here, where it has succeeded before
+// Each of these runs meets a rare case, in which a bug of testdata/planted breaks a promise.
+func TestPromisesInRareCases(t *testing.T) {
+	for _, test := range []struct {
+		order Order
+		seed  uint64
 	}{
-		{bugs{eager: true}, Reliable, false, "uniform agreement", 99},
-		{bugs{eager: true}, Total, false, "uniform agreement", 467},
-		{bugs{noRelay: true}, Reliable, false, "uniform agreement", 7},
-		{bugs{anyOrder: true}, FIFO, false, "FIFO", 1},
-		{bugs{noDeps: true}, Causal, false, "causal order", 1},
-		{bugs{forget: true}, Reliable, false, "no ", 1},
-		{bugs{twice: true}, Reliable, false, "no duplication", 1},
-		{bugs{twice: true}, Total, false, "no duplication", 2},
-		{bugs{freeChoice: true}, Total, false, "total order", 7},
-		{bugs{forgetRound: true}, Total, false, "total order", 72},
-		{bugs{keepBallot: true, forgetRound: true}, Total, false, "total order", 72},
+		{Reliable, 1}, {Reliable, 7}, {Reliable, 99}, {FIFO, 1}, {Causal, 1}, {Total, 2}, {Total, 7}, {Total, 72}, {Total, 467},
 	} {
-		t.Run(fmt.Sprintf("%s/%d", test.order, i), func(t *testing.T) {
-			for seed := test.seed; seed <= 1000; seed++ {
-				c, err := run(t, seed, Config{Order: test.order, Confirm: test.confirm}, test.planted, nil)
-				if err != nil && strings.Contains(err.Error(), test.promise) {
-					if test.planted.noDeps { // the judge of histories sees it when what was overtaken comes
-						for m, at := range c.times {
-							for _, id := range c.ids {
-								if !c.logs[id].told[m] {
-									c.trace = append(c.trace, consistency.Delivery{At: id, From: m.from, Time: at})
-								}
-							}
-						}
-						require.NotEmpty(t, consistency.CausalDelivery(c.trace))
-					}
-					t.Log("found by seed", seed)
-					return
-				}
-			}
-			t.Fatal("not found")
+		t.Run(fmt.Sprintf("%s-%d", test.order, test.seed), func(t *testing.T) {
+			_, err := run(t, test.seed, Config{Order: test.order}, nil)
+			require.NoError(t, err)
 		})
 	}
 }
@@ -475,7 +440,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 func TestDeterministic(t *testing.T) {
 	for _, order := range orders {
 		simtest.RequireDeterministic(t, func(trace *sim.Trace) {
-			_, err := run(t, 7, Config{Order: order}, bugs{}, trace)
+			_, err := run(t, 7, Config{Order: order}, trace)
 			require.NoError(t, err)
 		})
 	}

@@ -32,7 +32,7 @@ func TestMessagesAndDelays(t *testing.T) {
 	for _, order := range orders {
 		for _, n := range []int{1, 2, 3, 5, 9} {
 			t.Run(fmt.Sprintf("%s/n=%d", order, n), func(t *testing.T) {
-				c := newWorld(t, n, calm, Config{Order: order}, bugs{})
+				c := newWorld(t, n, calm, Config{Order: order})
 				require.NoError(t, c.Run(time.Second)) // the first words
 				per, delays := n*(n-1), 2
 				switch order {
@@ -58,7 +58,7 @@ func TestMessagesAndDelays(t *testing.T) {
 
 // What a batch sends travels as one message.
 func TestBatchIsOneMessage(t *testing.T) {
-	c := newWorld(t, 3, calm, Config{Order: Causal}, bugs{})
+	c := newWorld(t, 3, calm, Config{Order: Causal})
 	require.NoError(t, c.Run(time.Second))
 	before := c.Stats()
 	require.NoError(t, c.Do(c.ids[0], func(now time.Time, core coterie.Core) {
@@ -77,7 +77,7 @@ func TestBatchIsOneMessage(t *testing.T) {
 // An idle group is silent.
 func TestIdleIsSilent(t *testing.T) {
 	for _, order := range orders {
-		c := newWorld(t, 5, sim.Config{Seed: 1}, Config{Order: order}, bugs{})
+		c := newWorld(t, 5, sim.Config{Seed: 1}, Config{Order: order})
 		for _, id := range c.ids {
 			c.broadcast(id)
 		}
@@ -95,7 +95,7 @@ func TestIdleIsSilent(t *testing.T) {
 func TestMinorityWaits(t *testing.T) {
 	for _, order := range orders {
 		t.Run(order.String(), func(t *testing.T) {
-			c := newWorld(t, 5, sim.Config{Seed: 3}, Config{Order: order, MaxMessage: 64, MaxBytes: 40 << 10}, bugs{})
+			c := newWorld(t, 5, sim.Config{Seed: 3}, Config{Order: order, MaxMessage: 64, MaxBytes: 40 << 10})
 			require.NoError(t, c.Run(time.Second))
 			c.Partition(c.ids[:2], c.ids[2:])
 			sent := 0
@@ -143,7 +143,7 @@ func TestBehindAndMissed(t *testing.T) {
 func testBehind(t *testing.T, seed uint64, order Order, confirm bool) {
 	simcfg := harsh
 	simcfg.Seed, simcfg.Disk, simcfg.Link.Loss = seed, sim.Disk{}, 0
-	c := newWorld(t, 3, simcfg, Config{Order: order, Confirm: confirm, MaxMessage: 64, MaxBytes: 27_000}, bugs{})
+	c := newWorld(t, 3, simcfg, Config{Order: order, Confirm: confirm, MaxMessage: 64, MaxBytes: 27_000})
 	if confirm {
 		c.After(time.Second, c.confirmAll)
 	}
@@ -187,7 +187,7 @@ func testBehind(t *testing.T, seed uint64, order Order, confirm bool) {
 func TestAbsentNodeMissesNothingWithinMaxBytes(t *testing.T) {
 	for _, order := range orders[1:] {
 		t.Run(order.String(), func(t *testing.T) {
-			c := newWorld(t, 3, calm, Config{Order: order, MaxMessage: 64, MaxBytes: 1_200_000}, bugs{})
+			c := newWorld(t, 3, calm, Config{Order: order, MaxMessage: 64, MaxBytes: 1_200_000})
 			require.NoError(t, c.Run(time.Second))
 			c.Crash(c.ids[2])
 			const n = 3600 // of up to 200 bytes with their overhead, and with Total each in a round of its own
@@ -203,7 +203,7 @@ func TestAbsentNodeMissesNothingWithinMaxBytes(t *testing.T) {
 			require.Empty(t, c.behind)
 		})
 	}
-	c := newWorld(t, 3, calm, Config{Order: FIFO}, bugs{})
+	c := newWorld(t, 3, calm, Config{Order: FIFO})
 	require.NoError(t, c.Run(time.Second))
 	c.Crash(c.ids[2])
 	for range 80 {
@@ -231,7 +231,7 @@ func TestPromisesWithoutRoom(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/confirm=%v", order, confirm), func(t *testing.T) {
 				simtest.Seeds(t, testsize.N(8, 1000), func(t *testing.T, seed uint64) {
 					n := 1 + int(seed%5)
-					c, err := run(t, seed, Config{Order: order, Confirm: confirm, MaxMessage: 64, MaxBytes: n * 5000}, bugs{}, nil)
+					c, err := run(t, seed, Config{Order: order, Confirm: confirm, MaxMessage: 64, MaxBytes: n * 5000}, nil)
 					require.NoError(t, err)
 					ran++
 					missed += c.missed
@@ -246,7 +246,7 @@ func TestPromisesWithoutRoom(t *testing.T) {
 
 // When the node that orders dies, another does within some time-outs, and each takes its turn.
 func TestFailover(t *testing.T) {
-	c := newWorld(t, 5, sim.Config{Seed: 1}, Config{Order: Total}, bugs{})
+	c := newWorld(t, 5, sim.Config{Seed: 1}, Config{Order: Total})
 	require.NoError(t, c.Run(time.Second))
 	for round := range 10 {
 		leader := coterie.NodeID("")
@@ -275,7 +275,7 @@ func TestJournalIsBegunAnew(t *testing.T) {
 		t.Skip("many messages of one goroutine")
 	}
 	for _, order := range []Order{BestEffort, Reliable, Total} {
-		c := newWorld(t, 3, sim.Config{Seed: 1}, Config{Order: order}, bugs{})
+		c := newWorld(t, 3, sim.Config{Seed: 1}, Config{Order: order})
 		c.busy = true
 		for _, id := range c.ids {
 			c.client(id, time.Millisecond)
