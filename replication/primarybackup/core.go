@@ -61,7 +61,6 @@ type Core struct {
 	deadAt   time.Time // since when the primary is taken for dead, if it is
 	heard    time.Time // of the primary, last
 	askDue   time.Time // when the master is asked again, by a primary that may not lead
-	bugs     bugs
 }
 
 // maxScratch bounds the slice that is kept for the next message.
@@ -72,19 +71,6 @@ type verified struct {
 	primary coterie.NodeID
 	start   uint64
 	index   uint64
-}
-
-// bugs are mistakes that tests plant, to see that they are found.
-type bugs struct {
-	sloppySync  bool // Sync takes one backup for all
-	localRead   bool // reads ask nobody
-	jointless   bool // a change counts by the new view's rule alone before the master has decided
-	anyWindow   bool // Async acknowledges beyond its window
-	keepSuffix  bool // a node follows without going back to the common point
-	obeyOld     bool // a backup takes appends of an epoch that is over
-	shortSeal   bool // SemiSync promotes the node that answers first
-	alreadyDone bool // a primary counts what it has not made durable
-	noRecovery  bool // a restarted primary trusts its disk, and so do its backups
 }
 
 // NewCore makes a node without history; Replay restores the history of an earlier incarnation. The error names the
@@ -264,9 +250,6 @@ func (c *Core) merge(after uint64, entries []Entry) (fresh bool) {
 		}
 		if t, ok := c.log.term(index); ok {
 			if t == entries[i].Term {
-				continue
-			}
-			if c.bugs.keepSuffix {
 				continue
 			}
 			c.log.truncate(index - 1)

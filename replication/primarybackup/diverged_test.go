@@ -38,7 +38,7 @@ func TestDivergedBackupKeepsTheWindow(t *testing.T) {
 		{name: "the successor has restarted, and knows of no commit", beyond: true, restarted: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := newWorld(t, 2, sim.Config{Seed: 1}, modeConfig(Async, 2), bugs{})
+			w := newWorld(t, 2, sim.Config{Seed: 1}, modeConfig(Async, 2))
 			require.NoError(t, w.RunUntil(w.named, 5*time.Second))
 			a, b := w.apps["a"], w.apps["b"]
 			w.commit("a", 50)

@@ -16,12 +16,12 @@ import (
 
 // A node that announces no epochs stands for a node of release 2.
 func TestEpochsStartWhenAllMembersKnowThem(t *testing.T) {
-	w := newWorld(t, 3, sim.Config{Seed: 1}, modeConfig(Sync, 3), bugs{})
+	w := newWorld(t, 3, sim.Config{Seed: 1}, modeConfig(Sync, 3))
 	require.NoError(t, w.RunUntil(w.named, 5*time.Second))
 	require.NoError(t, w.Run(time.Second))
 	require.NotZero(t, w.apps["a"].node.machine.Epoch)
 
-	w = newWorld(t, 3, sim.Config{Seed: 1}, modeConfig(Sync, 3), bugs{})
+	w = newWorld(t, 3, sim.Config{Seed: 1}, modeConfig(Sync, 3))
 	w.apps["c"].do(func(_ time.Time, c *Core) { c.identity.upgrade.On = false; c.say() })
 	require.NoError(t, w.RunUntil(w.named, 5*time.Second))
 	require.NoError(t, w.Run(time.Second))

@@ -324,9 +324,6 @@ func (c *Core) onSealed(from coterie.NodeID, m *message) {
 func (c *Core) decide() bool {
 	d := c.cand
 	need := c.view.seals()
-	if c.bugs.shortSeal {
-		need = 1
-	}
 	if len(d.sealed) < need {
 		return false
 	}
@@ -345,7 +342,7 @@ func (c *Core) decide() bool {
 	if len(seals) < need {
 		return false
 	}
-	d.change = Change{Prev: c.view.Epoch, View: c.viewOf(best.Node, d.epoch), Seals: seals, Force: c.bugs.shortSeal}
+	d.change = Change{Prev: c.view.Epoch, View: c.viewOf(best.Node, d.epoch), Seals: seals}
 	d.due = c.now.Add(4 * c.cfg.FailoverWait)
 	c.out.Emit(Wanted{d.change})
 	return true

@@ -47,16 +47,13 @@ func (c *Core) onAppend(from coterie.NodeID, m *message, payload []byte) error {
 // to an earlier moment. Nodes of release 1 are not told, for they would not understand.
 func (c *Core) forgotten(m *message) bool {
 	t, _ := c.log.term(c.committed)
-	return m.group != 0 && t.Epoch == m.term.Epoch && !c.bugs.noRecovery
+	return m.group != 0 && t.Epoch == m.term.Epoch
 }
 
 // obeys reports whether a message of a primary's term counts, and takes up the term if it is new. A node that speaks
 // for an epoch that is over gets a refusal, which fences it.
 func (c *Core) obeys(from coterie.NodeID, t Term, v *View) (bool, error) {
 	if t.Epoch < c.sealed || t.Epoch < c.view.Epoch {
-		if c.bugs.obeyOld && t.Epoch >= c.term.Epoch {
-			return true, nil
-		}
 		c.refuse(from)
 		return false, nil
 	}
@@ -100,13 +97,13 @@ func (c *Core) refuse(to coterie.NodeID) {
 func (c *Core) compare(m *message) (status, uint64) {
 	t, ok := c.log.term(m.index)
 	switch {
-	case m.index < c.log.start && m.at.Compare(c.log.startTerm) > 0 && !c.bugs.keepSuffix:
+	case m.index < c.log.start && m.at.Compare(c.log.startTerm) > 0:
 		return diverged, c.log.start // terms do not fall along a log: the primary's has something else at start
 	case m.index < c.log.start:
 		return compacted, c.log.start
 	case !ok:
 		return gapped, c.log.last()
-	case t != m.at && !c.bugs.keepSuffix:
+	case t != m.at:
 		if m.index <= c.committed {
 			return diverged, c.log.start
 		}
@@ -117,7 +114,7 @@ func (c *Core) compare(m *message) (status, uint64) {
 		if index > c.committed {
 			break
 		}
-		if t, _ := c.log.term(index); t != m.entries[i].Term && !c.bugs.keepSuffix {
+		if t, _ := c.log.term(index); t != m.entries[i].Term {
 			return diverged, c.log.start
 		}
 	}

@@ -22,7 +22,7 @@ func operated(t *testing.T, seed uint64) (w, other *world) {
 	require.NoError(t, err)
 	cfg := modeConfig(Sync, 3)
 	cfg.Initial.MinBackups = 1
-	w, other = addWorld(t, sw, "", 3, cfg, bugs{}), addWorld(t, sw, "x/", 2, modeConfig(Sync, 2), bugs{})
+	w, other = addWorld(t, sw, "", 3, cfg), addWorld(t, sw, "x/", 2, modeConfig(Sync, 2))
 	w.lossy, other.lossy = true, true
 	return w, other
 }

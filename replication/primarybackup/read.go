@@ -18,15 +18,12 @@ type pendingRead struct {
 func (c *Core) Read(now time.Time, id uint64) {
 	c.now = now
 	l := c.lead
-	switch {
-	case l == nil:
+	if l == nil {
 		c.out.Emit(Rejected{id, c.notLeader()})
-	case c.bugs.localRead:
-		c.out.Emit(ReadAt{id, c.committed})
-	default:
-		l.asking = true // the round that Ready begins
-		l.reads = append(l.reads, pendingRead{id: id, round: l.round + 1, index: max(c.committed, l.floor)})
+		return
 	}
+	l.asking = true // the round that Ready begins
+	l.reads = append(l.reads, pendingRead{id: id, round: l.round + 1, index: max(c.committed, l.floor)})
 }
 
 // forgetRead gives up a read that nobody waits for.

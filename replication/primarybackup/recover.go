@@ -31,7 +31,7 @@ const recoveryPatience = 8
 func (c *Core) recovers() bool {
 	r := &c.recovery
 	need := len(c.view.Backups) + 1 - c.view.acks()
-	if !r.restarted || c.identity.folder.Group == 0 || c.view.Mode == Async || len(r.answered) >= need || c.bugs.noRecovery {
+	if !r.restarted || c.identity.folder.Group == 0 || c.view.Mode == Async || len(r.answered) >= need {
 		r.restarted = false
 		return false
 	}

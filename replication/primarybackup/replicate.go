@@ -225,10 +225,6 @@ func (c *Core) saveNew() {
 		l.saved = b.last
 	}
 	l.pace.Appended(c.now, l.saved)
-	if c.bugs.alreadyDone {
-		l.durable = l.saved
-		l.open = true
-	}
 	c.send(c.cfg.ID, &message{kind: kindSaved, term: c.term, index: l.saved})
 }
 
@@ -454,17 +450,10 @@ func (c *Core) advance() {
 	l := c.lead
 	target := c.view.held(l.durable, l.counted)
 	if l.pending.Epoch > 0 {
-		if pending := l.pending.held(l.durable, l.counted); c.bugs.jointless {
-			target = pending
-		} else {
-			target = min(target, pending)
-		}
-	}
-	if c.bugs.sloppySync && c.view.Mode == Sync && len(c.view.Backups) > 1 {
-		target = (&View{Backups: c.view.Backups, Mode: SemiSync, Acks: 1}).held(l.durable, l.counted)
+		target = min(target, l.pending.held(l.durable, l.counted))
 	}
 	async := c.view.Mode == Async || l.pending.Epoch > 0 && l.pending.Mode == Async
-	if async && !c.bugs.anyWindow {
+	if async {
 		target = c.windowed(target)
 	}
 	if target <= c.committed || target < l.floor {

@@ -1,8 +1,6 @@
 package primarybackup
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -34,7 +32,7 @@ func modeConfig(mode Mode, n int) Config {
 }
 
 // run plays a drawn schedule over busy clients, heals everything and requires progress.
-func run(t *testing.T, seed uint64, mode Mode, planted bugs, trace *sim.Trace) (*world, error) {
+func run(t *testing.T, seed uint64, mode Mode, trace *sim.Trace) (*world, error) {
 	t.Helper()
 	n := 2 + int(seed%3)
 	if mode == SemiSync {
@@ -43,7 +41,7 @@ func run(t *testing.T, seed uint64, mode Mode, planted bugs, trace *sim.Trace) (
 	w := newWorld(t, n, sim.Config{
 		Seed: seed, Trace: trace, MaxSkew: time.Second, MaxDrift: 200,
 		Link: sim.Link{Loss: 0.02, Duplicate: 0.03, Reorder: 0.1}, Disk: sim.Disk{Crash: 0.002, Slow: 0.1},
-	}, modeConfig(mode, n), planted)
+	}, modeConfig(mode, n))
 	w.wrong = 0.002
 	w.busy = true
 	for i := range 4 {
@@ -69,7 +67,7 @@ func TestSurvivesFaults(t *testing.T) {
 				seeds = testsize.N(40, 800)
 			}
 			simtest.Seeds(t, seeds, func(t *testing.T, seed uint64) {
-				w, err := run(t, seed, mode, bugs{}, nil)
+				w, err := run(t, seed, mode, nil)
 				require.NoError(t, err)
 				if mode != Async {
 					judge(t, w)
@@ -92,44 +90,20 @@ func TestSurvivesFaults(t *testing.T) {
 	}
 }
 
-// What the simulation is for: each of these mistakes is found.
-func TestPlantedBugsAreFound(t *testing.T) {
-	for _, planted := range []struct {
-		name string
+// Each of these runs meets a rare case, in which a bug of testdata/planted breaks a promise.
+func TestSurvivesRareCases(t *testing.T) {
+	for _, test := range []struct {
 		mode Mode
-		bugs bugs
-		seed uint64 // the search begins here, where it has succeeded before
+		seed uint64
 	}{
-		{"one backup is taken for all", Sync, bugs{sloppySync: true}, 203},
-		{"reads ask nobody", Sync, bugs{localRead: true}, 1},
-		{"the new view's rule alone", SemiSync, bugs{jointless: true}, 339},
-		{"beyond the window", Async, bugs{anyWindow: true}, 69},
-		{"no way back to the common point", Sync, bugs{keepSuffix: true}, 12},
-		{"an epoch that is over is obeyed", Sync, bugs{obeyOld: true}, 12},
-		{"too few seals", SemiSync, bugs{shortSeal: true}, 116},
-		{"acknowledged before it is durable", Sync, bugs{alreadyDone: true, noRecovery: true}, 180},
+		{Sync, 1}, {Sync, 12}, {Sync, 13}, {Sync, 180}, {Sync, 203}, {SemiSync, 116}, {SemiSync, 339}, {Async, 69},
 	} {
-		t.Run(planted.name, func(t *testing.T) {
-			if testsize.Race() {
-				t.Skip("takes many seeds")
+		t.Run(fmt.Sprintf("%s-%d", test.mode, test.seed), func(t *testing.T) {
+			w, err := run(t, test.seed, test.mode, nil)
+			require.NoError(t, err)
+			if test.mode != Async {
+				judge(t, w)
 			}
-			for seed := planted.seed; seed <= planted.seed+400; seed++ {
-				w, err := run(t, seed, planted.mode, planted.bugs, nil)
-				if violation, ok := errors.AsType[*sim.ViolationError](err); ok {
-					t.Logf("seed %d: %v", seed, violation.Err)
-					return
-				}
-				if err != nil || planted.mode == Async {
-					continue
-				}
-				r, err := consistency.Linearizable(context.Background(), w.history.History(), consistency.Register(""))
-				require.NoError(t, err)
-				if r.Verdict == consistency.Violated {
-					t.Logf("seed %d: %v", seed, r)
-					return
-				}
-			}
-			t.Fatal("not found")
 		})
 	}
 }
@@ -140,7 +114,7 @@ func TestSurvivesShrinkableSchedules(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		mode := Mode(rapid.IntRange(0, 2).Draw(rt, "mode"))
 		seed := rapid.Uint64Range(1, 1<<20).Draw(rt, "seed")
-		w := newWorld(t, 3, sim.Config{Seed: seed, Link: sim.Link{Loss: 0.01}}, modeConfig(mode, 3), bugs{})
+		w := newWorld(t, 3, sim.Config{Seed: seed, Link: sim.Link{Loss: 0.01}}, modeConfig(mode, 3))
 		w.busy = true
 		for i := range 3 {
 			w.client(i)
@@ -158,7 +132,7 @@ func TestDeterministic(t *testing.T) {
 	for _, mode := range []Mode{Sync, SemiSync, Async} {
 		t.Run(fmt.Sprint(mode), func(t *testing.T) {
 			simtest.RequireDeterministic(t, func(trace *sim.Trace) {
-				_, err := run(t, 7, mode, bugs{}, trace)
+				_, err := run(t, 7, mode, trace)
 				require.NoError(t, err)
 			})
 		})

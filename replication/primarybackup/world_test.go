@@ -126,18 +126,18 @@ func (c *watched) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	return c.Core.Step(now, from, payload)
 }
 
-func newWorld(t *testing.T, n int, cfg sim.Config, core Config, planted bugs) *world {
+func newWorld(t *testing.T, n int, cfg sim.Config, core Config) *world {
 	t.Helper()
 	sw, err := sim.New(cfg)
 	require.NoError(t, err)
-	return addWorld(t, sw, "", n, core, planted)
+	return addWorld(t, sw, "", n, core)
 }
 
 // place is the name of a node in the World.
 func (w *world) place(id coterie.NodeID) coterie.NodeID { return coterie.NodeID(w.group) + id }
 
 // addWorld adds a group to a World.
-func addWorld(t *testing.T, sw *sim.World, group string, n int, core Config, planted bugs) *world {
+func addWorld(t *testing.T, sw *sim.World, group string, n int, core Config) *world {
 	t.Helper()
 	w := &world{
 		World: sw, group: group, t: t, cfg: core, apps: map[coterie.NodeID]*app{}, views: &Views{}, places: map[uint64]Term{},
@@ -155,7 +155,6 @@ func addWorld(t *testing.T, sw *sim.World, group string, n int, core Config, pla
 			c.StateMachine, c.Snapshots, c.Clock = state, w.Snapshots(w.place(id)), w.Clock(w.place(id)).Now
 			inner, err := NewCore(c)
 			require.NoError(t, err)
-			inner.bugs = planted
 			a := &app{w: w, id: id, core: inner, state: state, heard: map[coterie.NodeID]time.Time{}}
 			a.node, err = newNode(inner, &replica.Simulator{
 				After: a.after, Fail: func(err error) { w.fail("%s: %v", id, err) }, WriteTime: 5 * time.Millisecond, PieceTime: time.Millisecond,
