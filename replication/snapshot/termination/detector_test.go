@@ -85,7 +85,7 @@ func TestHuangAsksForMoreWhenTheShareRunsOut(t *testing.T) {
 	require.NoError(t, runJob(t, NewHuang, 1, 1200, 1, 1))
 }
 
-// halves is Huang's algorithm with the planted bug: its weights are floating-point numbers.
+// halves is a broken copy of Huang's algorithm: its weights are floating-point numbers.
 type halves struct {
 	*Node
 	weight float64
