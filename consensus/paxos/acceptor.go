@@ -14,7 +14,7 @@ type ack struct {
 
 // handleAccept is phase 2b: the acceptor accepts unless it has promised a higher ballot.
 func (c *Core) handleAccept(from coterie.NodeID, m *message, payload []byte) {
-	if m.ballot.Less(c.promised) && !c.bugs.acceptLower {
+	if m.ballot.Less(c.promised) {
 		c.refuse(from)
 		return
 	}
@@ -128,7 +128,7 @@ func (c *Core) flushAck() {
 		return
 	}
 	c.ack.due = false
-	if c.ack.ballot == c.promised || c.bugs.acceptLower {
+	if c.ack.ballot == c.promised {
 		c.send(c.ack.ballot.Node, &message{kind: kindAccepted, ballot: c.ack.ballot, round: c.ack.round, chosen: c.chosen, spans: c.ack.spans})
 	}
 }

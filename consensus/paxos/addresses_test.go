@@ -15,7 +15,7 @@ import (
 // addressed returns the leader a of the members a, b and c. The log has their addresses, and the Config has none.
 func addressed(t *testing.T) (*lone, Ballot) {
 	t.Helper()
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.journal[0] = encoded(message{kind: kindBase, confs: []savedConf{{0, []Member{{"a", "a:1"}, {"b", "b:1"}, {"c", "c:1"}}}}})
 	n.crash()
 	return n, n.leads("b")

@@ -36,7 +36,7 @@ func TestDistantNodeCatchesUpUnderLoad(t *testing.T) {
 // The pieces of a snapshot travel together, so that a long round trip does not count for each.
 func TestPiecesOfASnapshotTravelTogether(t *testing.T) {
 	const size = 200
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.receive("b", message{kind: kindAccept, ballot: Ballot{3, "b"}, first: 101, chosen: 100})
 	trips := 0
 	var asked []message
@@ -66,7 +66,7 @@ func TestPiecesOfASnapshotTravelTogether(t *testing.T) {
 
 // A long promise comes in parts, each a round trip. Neither side gives the ballot up while it makes progress.
 func TestLongPromiseIsWaitedFor(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	b := n.candidate("b")
 	part := func(slot, next uint64) message {
 		l := slotLog{start: slot - 1}
@@ -82,7 +82,7 @@ func TestLongPromiseIsWaitedFor(t *testing.T) {
 	n.receive("b", part(12, 0))
 	require.NotNil(t, n.lead)
 
-	acceptor := newLone(t, bugs{}, "b", "a", "c")
+	acceptor := newLone(t, "b", "a", "c")
 	for first := uint64(1); first < 12; first++ {
 		acceptor.after(600 * time.Millisecond)
 		require.Len(t, acceptor.receive("a", message{kind: kindPrepare, ballot: b, first: first}), 1, "part %d", first)
@@ -92,9 +92,9 @@ func TestLongPromiseIsWaitedFor(t *testing.T) {
 
 // What is kept before a snapshot is bounded in bytes too.
 func TestTrailingBytesAreBounded(t *testing.T) {
-	n := newLone(t, bugs{}, "a")
+	n := newLone(t, "a")
 	n.cfg.TrailingBytes = 100
-	n.boot(bugs{})
+	n.boot()
 	n.after(0)
 	for id := range uint64(50) {
 		n.Propose(n.now, id+1, make([]byte, 30))
@@ -108,7 +108,7 @@ func TestTrailingBytesAreBounded(t *testing.T) {
 
 // A wrong name in Reconfigure must not end the cluster: nobody could take the change back.
 func TestReconfigureNeedsNodesThatAnswer(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	b := n.leads("b")
 	n.Reconfigure(n.now, 5, []Member{{ID: "a"}, {ID: "x", Address: "x:1"}, {ID: "y"}})
 	n.ready()

@@ -38,7 +38,6 @@ type Core struct {
 	cfg  Config
 	rand rand.PCG
 	out  coterie.Outbox
-	bugs bugs // planted by tests
 
 	// The acceptor, in records.
 	promised Ballot
@@ -151,7 +150,7 @@ func (c *Core) boot(now time.Time) {
 		c.base.known = true
 		c.saveBase()
 	}
-	if !c.promised.IsZero() && !c.bugs.forgetPromise {
+	if !c.promised.IsZero() {
 		// After a restart the node has forgotten whether it had just heard from a leader. It therefore keeps the
 		// longest promise that it may have made: to take part in no other node's ballot.
 		c.heard = 0
@@ -183,7 +182,7 @@ func (c *Core) enter(now time.Time) {
 	if at := now.Sub(c.origin); at > c.now {
 		c.now = at
 	}
-	if c.lead != nil && c.now >= c.lead.contact.Until && !c.bugs.leaseForever {
+	if c.lead != nil && c.now >= c.lead.contact.Until {
 		c.metrics.Resigned++
 		c.becomeFollower("")
 	}
@@ -340,7 +339,7 @@ func (c *Core) Ready() coterie.Ready {
 		}
 		c.flushAck()
 		c.flushAsked()
-		if c.dirty && !c.bugs.forgetPromise {
+		if c.dirty {
 			c.saveState()
 		}
 		c.emitChosen()

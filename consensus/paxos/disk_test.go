@@ -110,10 +110,10 @@ func TestNewClusterBeginsWithoutAnAbsentNode(t *testing.T) {
 
 // A node that waits says for which others.
 func TestUnsureNodeTellsForWhomItWaits(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.journal, n.group, n.silent = nil, 0, "c"
 	n.friends = map[coterie.NodeID]*greeting.Peers{}
-	n.boot(bugs{})
+	n.boot()
 	require.True(t, n.folder.unsure)
 	n.after(3 * time.Second)
 	require.Contains(t, n.events, Unsure{Members: []coterie.NodeID{"b", "c"}})

@@ -46,9 +46,9 @@ func (n *lone) reconfigure(id uint64, members ...coterie.NodeID) {
 // Howard, Malkhi and Spiegelman 2016, §1: "it is only necessary for leader election quorums and replication quorums to
 // intersect": with replication to any two of five, one other vote is enough, and election takes four.
 func TestPaperFlexibleQuorums(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c", "d", "e")
+	n := newLone(t, "a", "b", "c", "d", "e")
 	n.cfg.Quorums = func(members []coterie.NodeID) (quorum.ReadWrite, error) { return quorum.FlexiblePaxos(2, members...) }
-	n.boot(bugs{})
+	n.boot()
 	b := n.candidate("b", "c", "d")
 	n.receive("b", promiseOf(b, 1, Ballot{}, ""))
 	n.receive("c", promiseOf(b, 1, Ballot{}, ""))
@@ -64,9 +64,9 @@ func TestPaperFlexibleQuorums(t *testing.T) {
 
 // Any system will do: a grid of two rows elects by a row and replicates to one node of each.
 func TestQuorumsOfAGrid(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c", "d", "e", "f")
+	n := newLone(t, "a", "b", "c", "d", "e", "f")
 	n.cfg.Quorums = func(m []coterie.NodeID) (quorum.ReadWrite, error) { return quorum.Grid(m[:3], m[3:]) }
-	n.boot(bugs{})
+	n.boot()
 	b := n.leads("b", "c")
 	n.Propose(n.now, 1, []byte("x"))
 	n.ready()
@@ -81,9 +81,9 @@ func TestQuorumsOfAGrid(t *testing.T) {
 // §3: "The set of servers executing instance i + alpha of the consensus algorithm is specified by the state after
 // execution of the i-th state machine command".
 func TestPaper3MembersChangeAlphaLater(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.cfg.Alpha = 8
-	n.boot(bugs{})
+	n.boot()
 	b := n.leads("b")
 	vote := func(from coterie.NodeID, first, last, knows uint64) {
 		n.receive(from, message{kind: kindAccepted, ballot: b, chosen: knows, spans: []span{{first, last}}})
@@ -113,10 +113,10 @@ func TestPaper3MembersChangeAlphaLater(t *testing.T) {
 // A lease ends one election timeout after the round that confirmed it began, less what clocks may be wrong by; then
 // reads ask again.
 func TestLeaseEndsInTime(t *testing.T) {
-	reads := func(b bugs, after time.Duration) bool {
-		n := newLone(t, b, "a", "b", "c")
+	reads := func(after time.Duration) bool {
+		n := newLone(t, "a", "b", "c")
 		n.cfg.LeaseReads = true
-		n.boot(b)
+		n.boot()
 		ballot := n.leads("b")
 		n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.lead.round})
 		n.now = n.now.Add(after)
@@ -129,28 +129,40 @@ func TestLeaseEndsInTime(t *testing.T) {
 		}
 		return false
 	}
-	require.True(t, reads(bugs{}, 800*time.Millisecond))
-	require.False(t, reads(bugs{}, 950*time.Millisecond), "1 s is 0.9 s on a fast clock")
-	require.True(t, reads(bugs{leaseForever: true}, 2*time.Second), "the mutant is found")
+	require.True(t, reads(800*time.Millisecond))
+	require.False(t, reads(950*time.Millisecond), "1 s is 0.9 s on a fast clock")
+	require.False(t, reads(2*time.Second))
+}
+
+// A round that began before a read proves nothing about it: another node may have been elected in between.
+func TestReadWaitsForARoundThatBeginsAfterIt(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	ballot := n.leads("b")
+	n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.lead.round})
+	n.Read(n.now, 3)
+	n.ready()
+	answer := consensus.ReadAt{ID: 3, Index: n.chosen}
+	require.NotContains(t, n.events, answer)
+	n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.lead.round})
+	require.Contains(t, n.events, answer)
 }
 
 // An acceptor that has heard from its leader takes part in nobody else's ballot for an election timeout: leases rest on
 // it, and a node that comes back deposes nobody.
 func TestAcceptorKeepsTheLease(t *testing.T) {
-	answers := func(b bugs, after time.Duration) int {
-		n := newLone(t, b, "a", "b", "c")
+	answers := func(after time.Duration) int {
+		n := newLone(t, "a", "b", "c")
 		n.receive("b", message{kind: kindAccept, ballot: Ballot{3, "b"}, first: 1})
 		n.now = n.now.Add(after)
 		return len(n.receive("c", message{kind: kindPrepare, ballot: Ballot{9, "c"}, first: 1}))
 	}
-	require.Zero(t, answers(bugs{}, 900*time.Millisecond))
-	require.Equal(t, 1, answers(bugs{}, 1100*time.Millisecond))
-	require.Equal(t, 1, answers(bugs{noLease: true}, 900*time.Millisecond), "the mutant is found")
+	require.Zero(t, answers(900*time.Millisecond))
+	require.Equal(t, 1, answers(1100*time.Millisecond))
 }
 
 // A node that lacks what is chosen asks for it, and takes it in as many pieces as it comes.
 func TestLaggardLearns(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	b := Ballot{3, "b"}
 	n.receive("b", message{kind: kindAccept, ballot: b, first: 11, chosen: 10})
 	require.Zero(t, n.chosen)
@@ -175,9 +187,9 @@ func TestLaggardLearns(t *testing.T) {
 
 // Limits are kept before anything is done.
 func TestLimitsRefuseInTime(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.cfg.MaxCommandBytes, n.cfg.MaxPendingBytes = 10, 25
-	n.boot(bugs{})
+	n.boot()
 	n.Propose(n.now, 1, []byte("x"))
 	n.ready()
 	require.Contains(t, n.events, consensus.Rejected{ID: 1, Err: &coterie.NotLeaderError{}})
@@ -205,7 +217,7 @@ func TestLimitsRefuseInTime(t *testing.T) {
 
 // A leader that no quorum answers any more leads no longer, and says so of what it never sent.
 func TestLeaderWithoutQuorumResigns(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.leads("b")
 	n.after(1100 * time.Millisecond)
 	require.Nil(t, n.lead)

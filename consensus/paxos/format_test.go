@@ -223,7 +223,7 @@ func TestSteadyLeaderAllocatesLittle(t *testing.T) {
 	if testsize.Race() {
 		t.Skip("the race detector allocates")
 	}
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	b := n.candidate("b")
 	n.receive("b", promiseOf(b, 1, Ballot{}, ""))
 	command := []byte("sixteen bytes ok")

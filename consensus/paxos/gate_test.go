@@ -14,7 +14,7 @@ import (
 
 // TestOlderCopyCountsAtNoPeerThatKnowsBetter: the copy has not heard the verdict, and promises.
 func TestOlderCopyCountsAtNoPeerThatKnowsBetter(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	copied := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
 	copied.Say(greeting.Folder{Group: cluster, Disk: 2, Starts: 1, Incarnations: []greeting.ID{9}})
 	n.friends["b"] = copied
@@ -28,10 +28,10 @@ func TestOlderCopyCountsAtNoPeerThatKnowsBetter(t *testing.T) {
 
 // TestFounderFollowsNoForeignLeader: a has met the other first voters. Then an address of another cluster leads to it.
 func TestFounderFollowsNoForeignLeader(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.journal, n.group, n.friends = nil, 0, map[coterie.NodeID]*greeting.Peers{}
 	n.settings = []greeting.Setting{greeting.Equal(voters, "a b c")}
-	n.boot(bugs{})
+	n.boot()
 	require.False(t, n.folder.unsure)
 	foreign := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
 	foreign.Say(greeting.Folder{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
@@ -112,10 +112,10 @@ func TestOtherQuorumsAreRefused(t *testing.T) {
 
 // TestOtherAlphaIsRefusedBeforeTheIdentity: Alpha says from which slot on a chosen configuration decides.
 func TestOtherAlphaIsRefusedBeforeTheIdentity(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.group, n.silent, n.friends = 0, "b", map[coterie.NodeID]*greeting.Peers{}
 	n.journal = [][]byte{(&message{kind: kindBase, ballot: Ballot{1, "b"}, confs: []savedConf{{0, n.cfg.members()}}}).encode(nil)}
-	n.boot(bugs{})
+	n.boot()
 	change := message{kind: kindAccept, ballot: Ballot{1, "b"}, first: 1, chosen: 1, count: 1}
 	change.body = appendOwn(nil, &consensus.Entry{Internal: true, Command: appendMembers(nil, []Member{{ID: "a"}, {ID: "b"}})})
 	require.NoError(t, n.Step(n.now, "b", change.encode(nil)))
@@ -152,7 +152,7 @@ func TestRestartsDoNotEndALoss(t *testing.T) {
 
 // TestReconfigureWaitsForTheGreetingOfANewMember: only the greeting says whether the node's disk needs a proof.
 func TestReconfigureWaitsForTheGreetingOfANewMember(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.leads("b")
 	conf := n.confs[len(n.confs)-1]
 	p := &probe{conf: conf, nominees: []nominee{{id: "a", ready: true}, {id: "b", ready: true}, {id: "c", ready: true, added: true}}}

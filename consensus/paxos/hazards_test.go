@@ -31,7 +31,7 @@ type lone struct {
 // cluster is the identity of the cluster of a lone core.
 const cluster greeting.ID = 7
 
-func newLone(t *testing.T, b bugs, ids ...coterie.NodeID) *lone {
+func newLone(t *testing.T, ids ...coterie.NodeID) *lone {
 	t.Helper()
 	n := &lone{
 		t: t, now: time.Unix(0, 0), cfg: Config{ID: ids[0], Voters: map[coterie.NodeID]string{}, Seed: 1},
@@ -44,16 +44,15 @@ func newLone(t *testing.T, b bugs, ids ...coterie.NodeID) *lone {
 	n.journal = [][]byte{
 		encoded(message{kind: kindBase, confs: []savedConf{{0, n.cfg.members()}}}), encoded(message{kind: kindFolder, folder: &known}),
 	}
-	n.boot(b)
+	n.boot()
 	return n
 }
 
-func (n *lone) boot(b bugs) {
+func (n *lone) boot() {
 	n.t.Helper()
 	n.cfg.Seed++ // another one for each incarnation
 	core, err := NewCore(n.cfg)
 	require.NoError(n.t, err)
-	core.bugs = b
 	n.Core = core
 	for _, r := range n.journal {
 		require.NoError(n.t, core.Replay(r))
@@ -63,7 +62,7 @@ func (n *lone) boot(b bugs) {
 	n.ready()
 }
 
-func (n *lone) crash() { n.boot(n.bugs) }
+func (n *lone) crash() { n.boot() }
 
 // ready performs the effects; mail to itself comes back at once.
 func (n *lone) ready() {
@@ -183,32 +182,23 @@ func slot1(l *slotLog, b Ballot) slot {
 // Promises are counted by node and ballot: a network that repeats and delays every answer makes no quorum
 // (xnnyygn/xraft#27; luohaha/MyPaxos#18, where a late answer to an older Prepare decided two values).
 func TestPromisesAreCountedByNodeAndBallot(t *testing.T) {
-	leads := func(b bugs) bool {
-		n := newLone(t, b, "a", "b", "c", "d", "e")
-		first := n.candidate("b", "c")
-		second := n.candidate("b", "c")
-		require.True(t, first.Less(second))
-		for range 5 {
-			n.receive("b", promiseOf(second, 1, Ballot{}, ""))
-			n.receive("c", promiseOf(first, 1, Ballot{}, ""))
-			n.receive("d", promiseOf(first, 1, Ballot{}, ""))
-		}
-		return n.lead != nil
+	n := newLone(t, "a", "b", "c", "d", "e")
+	first := n.candidate("b", "c")
+	second := n.candidate("b", "c")
+	require.True(t, first.Less(second))
+	for range 5 {
+		n.receive("b", promiseOf(second, 1, Ballot{}, ""))
+		n.receive("c", promiseOf(first, 1, Ballot{}, ""))
+		n.receive("d", promiseOf(first, 1, Ballot{}, ""))
 	}
-	require.False(t, leads(bugs{}))
-	require.True(t, leads(bugs{countAnyPromise: true}), "the mutant is found")
-
-	n := newLone(t, bugs{}, "a", "b", "c", "d", "e")
-	b := n.candidate("b", "c")
-	n.receive("b", promiseOf(b, 1, Ballot{}, ""))
 	require.Nil(t, n.lead)
-	n.receive("d", promiseOf(b, 1, Ballot{}, ""))
+	n.receive("d", promiseOf(second, 1, Ballot{}, ""))
 	require.NotNil(t, n.lead, "three of five")
 }
 
 // Votes too: repeated by one acceptor, or of another ballot, they choose nothing.
 func TestVotesAreCountedByNodeAndBallot(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c", "d", "e")
+	n := newLone(t, "a", "b", "c", "d", "e")
 	b := n.candidate("b", "c")
 	n.receive("b", promiseOf(b, 1, Ballot{}, ""))
 	n.receive("c", promiseOf(b, 1, Ballot{}, ""))
@@ -228,8 +218,8 @@ func TestVotesAreCountedByNodeAndBallot(t *testing.T) {
 // P1a: "An acceptor can accept a proposal numbered n iff it has not responded to a prepare request having a number
 // greater than n" (Lamport 2001, §2.2), also across a crash.
 func TestPaper22PromiseSurvivesCrash(t *testing.T) {
-	refused := func(b bugs, m message) bool {
-		n := newLone(t, b, "a", "b", "c")
+	refused := func(m message) bool {
+		n := newLone(t, "a", "b", "c")
 		answers := n.receive("b", message{kind: kindPrepare, ballot: Ballot{5, "b"}, first: 1})
 		require.Equal(t, kindPromise, answers[0].kind)
 		n.crash()
@@ -239,35 +229,28 @@ func TestPaper22PromiseSurvivesCrash(t *testing.T) {
 	}
 	prepare := message{kind: kindPrepare, ballot: Ballot{4, "c"}, first: 1}
 	accept := acceptOf(Ballot{4, "c"}, 1, "x")
-	require.True(t, refused(bugs{}, prepare))
-	require.True(t, refused(bugs{}, accept))
-	require.False(t, refused(bugs{forgetPromise: true}, prepare), "the mutant is found")
-	require.False(t, refused(bugs{forgetPromise: true}, accept), "the mutant is found")
-	require.False(t, refused(bugs{acceptLower: true}, accept), "the mutant is found")
+	require.True(t, refused(prepare))
+	require.True(t, refused(accept))
 }
 
 // P2c: the proposal has "the value of the highest-numbered proposal among all proposals numbered less than n accepted by
 // the acceptors in S" (Lamport 2001, §2.2).
 func TestPaper22HighestReportIsProposed(t *testing.T) {
-	proposed := func(b bugs) string {
-		n := newLone(t, b, "a", "b", "c", "d", "e")
-		ballot := n.candidate("b", "c")
-		n.receive("b", promiseOf(ballot, 1, Ballot{1, "d"}, "old"))
-		for _, m := range n.receive("c", promiseOf(ballot, 1, Ballot{1, "e"}, "new")) {
-			if m.kind == kindAccept && m.count > 0 {
-				return string(m.entries[0].Command)
-			}
+	n := newLone(t, "a", "b", "c", "d", "e")
+	ballot := n.candidate("b", "c")
+	n.receive("b", promiseOf(ballot, 1, Ballot{1, "d"}, "old"))
+	for _, m := range n.receive("c", promiseOf(ballot, 1, Ballot{1, "e"}, "new")) {
+		if m.kind == kindAccept && m.count > 0 {
+			require.Equal(t, "new", string(m.entries[0].Command))
+			return
 		}
-		return ""
 	}
-	require.Equal(t, "new", proposed(bugs{}))
-	require.Equal(t, "old", proposed(bugs{lowestReport: true}), "the mutant is found")
-	require.Empty(t, proposed(bugs{ignoreReports: true}), "the mutant is found")
+	t.Fatal("the leader proposed nothing")
 }
 
 // §3: "the leader … fills the gap by proposing, as commands 136 and 137, a special no-op command".
 func TestPaper3GapsGetNoOps(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	b := n.candidate("b")
 	answers := n.receive("b", promiseOf(b, 4, Ballot{1, "c"}, "x"))
 	var accepts []message
@@ -290,9 +273,9 @@ func TestPaper3GapsGetNoOps(t *testing.T) {
 // §3: "a leader can get ahead by alpha commands: it can propose commands i+1 through i+alpha after commands 1 through i
 // are chosen".
 func TestPaper3LeaderStaysWithinAlpha(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.cfg.Alpha = 10
-	n.boot(bugs{})
+	n.boot()
 	b := n.candidate("b")
 	n.receive("b", promiseOf(b, 1, Ballot{}, ""))
 	for id := range uint64(25) {
@@ -311,7 +294,7 @@ func TestPaper3LeaderStaysWithinAlpha(t *testing.T) {
 
 // An acceptor hears of slots in any order, and votes for each; what comes twice is not saved twice.
 func TestSlotsAreAcceptedInAnyOrder(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	b := Ballot{3, "b"}
 	answers := n.receive("b", acceptOf(b, 3, "z"))
 	require.Equal(t, []span{{3, 3}}, answers[0].spans)
@@ -342,7 +325,7 @@ func TestSlotsAreAcceptedInAnyOrder(t *testing.T) {
 
 // A malformed or impossible message is an error and changes nothing.
 func TestBadMessagesChangeNothing(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.receive("b", acceptOf(Ballot{3, "b"}, 1, "x"))
 	bad := map[string][]byte{
 		"empty":               nil,

@@ -13,7 +13,7 @@ import (
 
 // A node of another cluster counts for nothing, whatever its ballot is, and the refusal names both clusters.
 func TestForeignLeaderIsRefused(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	accept := acceptOf(Ballot{9, "b"}, 1, "x")
 	accept.group = cluster + 1
 	require.NoError(t, n.Step(n.now, "b", accept.encode(nil)))
@@ -26,7 +26,7 @@ func TestForeignLeaderIsRefused(t *testing.T) {
 	require.Zero(t, n.log.last())
 
 	n.group, n.friends = cluster+1, map[coterie.NodeID]*greeting.Peers{}
-	n.boot(bugs{})
+	n.boot()
 	var mismatch *greeting.MismatchError
 	for _, e := range n.events {
 		if r, ok := e.(greeting.Report); ok {
@@ -45,13 +45,13 @@ func (n *lone) legacy() {
 	run := message{kind: kindChosen, ballot: old.ballot, first: 1, chosen: 1, count: 1, body: old.body}
 	n.journal = [][]byte{base.encode(nil), run.encode(nil)}
 	n.group, n.friends = 0, map[coterie.NodeID]*greeting.Peers{}
-	n.boot(bugs{})
+	n.boot()
 }
 
 // A cluster of release 1 gets its identity when all members have greeted. Until then nothing is saved or sent that the old
 // version does not read, and after that everything names the cluster.
 func TestOldClusterGetsAnIdentity(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.silent = "c" // it runs release 1
 	n.legacy()
 	b := n.candidate("b")
@@ -93,7 +93,7 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 
 // Alpha decides when a change of members comes into force, so that it must be the same on every node, and for ever.
 func TestAlphaIsOfTheCluster(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.folder.alpha = uint64(n.Core.cfg.Alpha)
 	n.saveFolder()
 	n.ready()
@@ -115,10 +115,10 @@ func TestAlphaIsOfTheCluster(t *testing.T) {
 
 // Each member promises to elect no other leader for an election timeout of its own.
 func TestLeaseIsAsShortAsTheShortestTimeout(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.cfg.LeaseReads = true
 	n.settings, n.friends = []greeting.Setting{greeting.Least("ElectionTimeout", 300*time.Millisecond)}, map[coterie.NodeID]*greeting.Peers{}
-	n.boot(bugs{})
+	n.boot()
 	b := n.leads("b")
 	n.receive("b", message{kind: kindAccepted, ballot: b, round: n.lead.round})
 	n.Read(n.now, 3)
@@ -132,12 +132,12 @@ func TestLeaseIsAsShortAsTheShortestTimeout(t *testing.T) {
 
 // A node that restarts with a shorter timeout keeps the longer promise that it has made.
 func TestLongerPromiseSurvivesRestart(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.cfg.ElectionTimeout = 10 * time.Second
-	n.boot(bugs{})
+	n.boot()
 	n.receive("b", acceptOf(Ballot{3, "b"}, 1, "x"))
 	n.cfg.ElectionTimeout = time.Second
-	n.boot(bugs{})
+	n.boot()
 	n.now = n.now.Add(8 * time.Second)
 	require.Empty(t, n.receive("c", message{kind: kindPrepare, ballot: Ballot{9, "c"}, first: 1}))
 	n.now = n.now.Add(3 * time.Second)

@@ -2,27 +2,10 @@ package paxos
 
 import "fmt"
 
-// bugs are planted by tests, to show that they would be found. The zero value is the correct protocol.
-type bugs struct {
-	forgetPromise   bool // the promise is told, not saved
-	acceptLower     bool // proposals of lower ballots than the promised one are accepted
-	ignoreReports   bool // the leader proposes its own whatever phase 1 reported
-	lowestReport    bool // the value of the lowest ballot reported is taken
-	countAnyPromise bool // promises of other ballots count
-	countUnsaved    bool // the leader counts its own vote before it is durable
-	learnReports    bool // what phase 1 reported is taken for chosen
-	hearAny         bool // what was accepted in another ballot than the leader's is taken for chosen
-	readEarly       bool // reads are answered before what phase 1 found is chosen
-	oldRound        bool // a read is confirmed by a round that began before it
-	leaseForever    bool // the lease does not end
-	noLease         bool // acceptors take part in another's ballot during the lease
-	configAtOnce    bool // a configuration is in force from the next slot on
-}
-
 // checkInvariants panics if what Core's comment promises does not hold. It runs at the end of every input in tests and
 // under the race detector.
 func (c *Core) checkInvariants() {
-	if !checked || c.bugs != (bugs{}) {
+	if !checked {
 		return
 	}
 	if c.applied > c.emitted || c.emitted > c.chosen || c.chosen > max(c.log.last(), c.base.slot) || c.base.slot > c.chosen ||

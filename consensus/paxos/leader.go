@@ -79,14 +79,6 @@ func (c *Core) becomeLeader() {
 	c.recv = receiving{}
 	c.metrics.Elections++
 	c.rebuildPeers()
-	if c.bugs.learnReports {
-		for i := range c.bid.values {
-			v := c.bid.values[i]
-			v.state = chosen
-			c.put(i, &v)
-		}
-		c.advance()
-	}
 	c.name()
 }
 

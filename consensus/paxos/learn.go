@@ -35,7 +35,7 @@ func (c *Core) hear(from coterie.NodeID, ballot Ballot, through uint64) {
 		c.toldBallot, c.told = ballot, 0
 	}
 	for i := max(c.told, c.chosen) + 1; i <= min(through, c.log.last()); i++ {
-		if s, _ := c.log.at(i); s.state == accepted && (c.log.ballot(s.ballot) == ballot || c.bugs.hearAny) {
+		if s, _ := c.log.at(i); s.state == accepted && c.log.ballot(s.ballot) == ballot {
 			s.state = chosen
 		}
 	}

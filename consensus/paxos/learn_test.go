@@ -22,7 +22,7 @@ func TestSnapshotGoesOnFromAnotherNode(t *testing.T) {
 			snap: consensus.Snapshot{Name: "s", Size: size, Checksum: sum}, offset: offset, body: []byte(data),
 		}
 	}
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.receive("b", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
 	written := func() (at int64) {
 		t.Helper()
@@ -65,7 +65,7 @@ func TestSnapshotGoesOnFromAnotherNode(t *testing.T) {
 // A snapshot that finds no room is not fetched without end at the network's speed.
 func TestFullDiskIsTriedInTime(t *testing.T) {
 	ballot := Ballot{3, "b"}
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.receive("b", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
 	for range 3 {
 		n.receive("b", message{
@@ -92,7 +92,7 @@ func TestFullDiskIsTriedInTime(t *testing.T) {
 
 // A shorter snapshot than the one asked for has no rest: the answer is its beginning.
 func TestSnapshotShorterThanAskedFor(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	b := n.leads("b")
 	n.Propose(n.now, 1, []byte("x"))
 	n.ready()
@@ -111,7 +111,7 @@ func TestSnapshotShorterThanAskedFor(t *testing.T) {
 // may hold a value chosen in the place of one that this leader has proposed. It must not go on to say that the slot is
 // chosen: who accepted its own proposal there would take that for the chosen value.
 func TestDeposedLeaderDoesNotVouchForItsProposal(t *testing.T) {
-	leader := newLone(t, bugs{}, "a", "b", "c", "d", "e")
+	leader := newLone(t, "a", "b", "c", "d", "e")
 	ballot := leader.candidate("c", "d")
 	first := Ballot{1, "e"}
 	known := promiseOf(ballot, 1, first, "w")
@@ -120,7 +120,7 @@ func TestDeposedLeaderDoesNotVouchForItsProposal(t *testing.T) {
 	leader.receive("d", promiseOf(ballot, 1, Ballot{}, ""))
 	require.NotNil(t, leader.lead)
 
-	acceptor := newLone(t, bugs{}, "b", "a", "c", "d", "e")
+	acceptor := newLone(t, "b", "a", "c", "d", "e")
 	deliver := func() {
 		for _, e := range leader.sent {
 			if e.To == "b" {
@@ -158,9 +158,9 @@ func TestDeposedLeaderDoesNotVouchForItsProposal(t *testing.T) {
 // take its place.
 func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	join := func() *lone {
-		n := newLone(t, bugs{}, "z", "b", "c")
+		n := newLone(t, "z", "b", "c")
 		n.cfg.Join, n.journal = true, nil
-		n.boot(bugs{})
+		n.boot()
 		return n
 	}
 	// tick lets a heartbeat's time pass and answers what the node asks: b has a snapshot of slot 100, c one of slot 90.

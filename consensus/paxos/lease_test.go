@@ -13,9 +13,9 @@ import (
 // A lease that former members have granted says nothing of who leads the new ones: these have promised the leader a
 // ballot, but no silence, and may elect another at once.
 func TestLeaseIsNotInherited(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.cfg.Alpha, n.cfg.LeaseReads = 8, true
-	n.boot(bugs{})
+	n.boot()
 	b := n.leads("b")
 	answered := func(id uint64) bool {
 		n.Read(n.now, id)
@@ -42,7 +42,7 @@ func TestLeaseIsNotInherited(t *testing.T) {
 	require.True(t, n.current(), "the leader knows all there is")
 
 	// What d has promised does not keep it from electing another.
-	d := newLone(t, bugs{}, "d", "a", "e")
+	d := newLone(t, "d", "a", "e")
 	d.receive("a", message{kind: kindPrepare, ballot: b, first: 1})
 	other := d.receive("e", message{kind: kindPrepare, ballot: Ballot{b.Round + 1, "e"}, first: 1})
 	require.Equal(t, kindPromise, other[0].kind)

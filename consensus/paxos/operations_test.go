@@ -65,7 +65,7 @@ func TestMembersChangeOnSlowLinksAndDisks(t *testing.T) {
 
 // x answers once and dies, while y takes long to catch up.
 func TestSilentNomineeDoesNotCount(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	b := n.leads("b")
 	n.Propose(n.now, 1, []byte("x"))
 	n.ready()
@@ -100,7 +100,7 @@ func (n *lone) install(members ...Member) string {
 }
 
 func TestLoadingNomineeDoesNotCount(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.install(Member{ID: "b"}, Member{ID: "c"})
 	probe := message{kind: kindPrepare, poll: true, ballot: Ballot{3, "b"}, first: 101, chosen: 100}
 	require.Zero(t, n.receive("b", probe)[0].chosen)
@@ -112,7 +112,7 @@ func TestLoadingNomineeDoesNotCount(t *testing.T) {
 
 // The first copy is dropped, and its removal must not hit the second copy.
 func TestReceivedSnapshotsHaveNewNames(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	first := n.install(Member{ID: ""})
 	require.Contains(t, n.events, consensus.Superseded{Name: first})
 	require.NotEqual(t, first, n.install(Member{ID: "a"}, Member{ID: "b"}))
@@ -157,7 +157,7 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 
 // A former snapshot stays while a node asks for it, but not if it cannot be read.
 func TestDamagedFormerSnapshotIsNotServed(t *testing.T) {
-	n := newLone(t, bugs{}, "a")
+	n := newLone(t, "a")
 	n.Core.cfg.TrailingEntries = -1
 	n.after(0)
 	compact := func(slot uint64, name string) {
@@ -196,10 +196,10 @@ func TestEmptyNodesFoundNoSecondCluster(t *testing.T) {
 
 // The address of b first leads to a node of another cluster. That leaves no trace in the founder a.
 func TestFounderTakesNothingFromAForeignCluster(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.journal, n.group, n.silent = nil, cluster+1, "c"
 	n.friends = map[coterie.NodeID]*greeting.Peers{}
-	n.boot(bugs{})
+	n.boot()
 	n.after(2 * foundingPatience * time.Second)
 	n.after(3 * time.Second)
 	offer := message{
@@ -233,7 +233,7 @@ func TestLateFounderRemembersTheDisks(t *testing.T) {
 
 // The log has old addresses of the leader b. They must not cut a node off from b while it catches up.
 func TestOldAddressWaitsUntilTheNodeHasCaughtUp(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	book := map[coterie.NodeID]string{}
 	for slot := uint64(1); slot <= 3; slot++ {
 		l := slotLog{start: slot - 1}

@@ -106,7 +106,7 @@ func (c *Core) sticky(from coterie.NodeID) bool {
 	if c.now < 2*c.vow {
 		timeout = max(timeout, c.vow) // the leader may not know yet that the timeout is shorter now
 	}
-	return from != c.leader && (c.lead != nil || c.now < c.heard+timeout) && !c.bugs.noLease
+	return from != c.leader && (c.lead != nil || c.now < c.heard+timeout)
 }
 
 // campaign begins a ballot by asking who would promise: no ballot is spent, and no leader disturbed, by a node that
@@ -282,7 +282,7 @@ func (c *Core) handlePromise(from coterie.NodeID, m *message) {
 		c.handleNominee(from, m)
 		return
 	}
-	if b == nil || b.ballot != m.ballot && (!c.bugs.countAnyPromise || m.poll) || b.poll != m.poll {
+	if b == nil || b.ballot != m.ballot || b.poll != m.poll {
 		return // an answer to a ballot that is over
 	}
 	if m.poll {
@@ -292,7 +292,7 @@ func (c *Core) handlePromise(from coterie.NodeID, m *message) {
 		return
 	}
 	p := b.promiseOf(from)
-	if p.done || m.first != p.next && !c.bugs.countAnyPromise {
+	if p.done || m.first != p.next {
 		return
 	}
 	if m.start >= m.first {
@@ -342,11 +342,7 @@ func (c *Core) heedReport(i uint64, v *value) {
 	}
 	b.last = max(b.last, i)
 	old, ok := b.values[i]
-	better := !ok || old.state != chosen && (v.state == chosen || old.ballot.Less(v.ballot))
-	if c.bugs.lowestReport {
-		better = !ok || old.state != chosen && (v.state == chosen || v.ballot.Less(old.ballot))
-	}
-	if better {
+	if !ok || old.state != chosen && (v.state == chosen || old.ballot.Less(v.ballot)) {
 		b.values[i] = *v
 	}
 }
@@ -376,7 +372,7 @@ func (c *Core) recover(i uint64) value {
 	if r, ok := c.bid.values[i]; ok && v.state != chosen && (r.state == chosen || v.state == empty || v.ballot.Less(r.ballot)) {
 		v = r
 	}
-	if v.state == empty || c.bugs.ignoreReports && v.state != chosen {
+	if v.state == empty {
 		v = c.noop()
 	}
 	return v

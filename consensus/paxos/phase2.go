@@ -254,16 +254,13 @@ func (c *Core) handleAccepted(from coterie.NodeID, m *message) {
 
 func (c *Core) vote(from coterie.NodeID, first, last uint64) {
 	var conf *configuration
-	var bit, own quorum.Set
+	var bit quorum.Set
 	for i := first; i <= last; i++ {
 		if of := c.configAt(i); of != conf {
 			conf, bit = of, of.accepts.Set(from)
-			if c.bugs.countUnsaved {
-				own = of.accepts.Set(c.cfg.ID)
-			}
 		}
 		s, _ := c.log.at(i)
-		s.votes |= bit | own
+		s.votes |= bit
 		if s.state != chosen && conf.chooses(s.votes) {
 			s.state = chosen
 		}

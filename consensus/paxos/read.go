@@ -29,21 +29,18 @@ func (c *Core) Read(now time.Time, id uint64) {
 // configurations in force, is chosen now.
 func (c *Core) current() bool {
 	l := c.lead
-	return c.chosen >= max(l.inherited, c.bid.last) && c.phase1DoneAll() || c.bugs.readEarly
+	return c.chosen >= max(l.inherited, c.bid.last) && c.phase1DoneAll()
 }
 
 func (c *Core) leadRead(r part.Read) {
 	l := c.lead
-	if c.cfg.LeaseReads && len(l.reads) == 0 && c.current() && (c.leased() || c.bugs.leaseForever) {
+	if c.cfg.LeaseReads && len(l.reads) == 0 && c.current() && c.leased() {
 		c.metrics.LeaseReads++
 		c.serveRead(r)
 		return
 	}
 	// The round must begin after the question.
 	r.Round = l.round + 1
-	if c.bugs.oldRound {
-		r.Round = l.contact.Confirmed
-	}
 	l.reads = append(l.reads, r)
 	l.beat = true
 }

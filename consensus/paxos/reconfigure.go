@@ -163,11 +163,7 @@ func (c *Core) adoptChosen(slot uint64, e *consensus.Entry) {
 		return
 	}
 	c.greetMembers() // those of the former configurations: a node that was removed is forgotten before it comes back
-	from := slot + uint64(c.cfg.Alpha)
-	if c.bugs.configAtOnce {
-		from = slot + 1
-	}
-	conf, err := newConfiguration(from, members, c.cfg.Quorums)
+	conf, err := newConfiguration(slot+uint64(c.cfg.Alpha), members, c.cfg.Quorums)
 	if err != nil {
 		return
 	}

@@ -13,7 +13,7 @@ import (
 
 // The next leader may never use the slot. If it does, the proposal gets no second answer.
 func TestDeposedLeaderAnswersItsProposals(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	b := n.leads("b")
 	for id := range uint64(3) {
 		n.Propose(n.now, id+1, []byte("x"))
@@ -37,7 +37,7 @@ func TestDeposedLeaderAnswersItsProposals(t *testing.T) {
 
 // Only a heartbeat says that the last slot of a ballot is chosen. That slot must not hide the later slots.
 func TestRestartKeepsTheSlotsOfFormerBallots(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	first, second := Ballot{1, "b"}, Ballot{2, "b"}
 	n.receive("b", acceptOf(first, 1, "x"))
 	n.receive("b", acceptOf(first, 2, "never chosen"))
@@ -49,9 +49,9 @@ func TestRestartKeepsTheSlotsOfFormerBallots(t *testing.T) {
 
 // The former members may be gone once the change is done, so the new members must not need them after a restart.
 func TestRestartKeepsAChangeInForce(t *testing.T) {
-	n := newLone(t, bugs{}, "a", "b", "c")
+	n := newLone(t, "a", "b", "c")
 	n.cfg.Alpha = 8
-	n.boot(bugs{})
+	n.boot()
 	b := n.leads("b")
 	n.reconfigure(5, "a")
 	for range 2 { // the change, and the no-ops behind it
@@ -64,12 +64,12 @@ func TestRestartKeepsAChangeInForce(t *testing.T) {
 
 // a was down while d was added, and hears from d before it has an address of d.
 func TestLeaderTellsASilentMemberItsAddress(t *testing.T) {
-	d := newLone(t, bugs{}, "d", "a", "b")
+	d := newLone(t, "d", "a", "b")
 	d.install(Member{"a", "a:1"}, Member{"b", "b:1"}, Member{"d", "d:1"})
 	d.confs[0].from = 50
 	b := d.candidate("b")
 	d.receive("b", message{kind: kindPromise, willing: true, ballot: b, first: 101, chosen: 100})
-	a := newLone(t, bugs{}, "a", "b", "c")
+	a := newLone(t, "a", "b", "c")
 	told := map[coterie.NodeID]int{}
 	for range 25 {
 		d.receive("b", message{kind: kindAccepted, ballot: b, round: d.lead.round})
@@ -94,7 +94,7 @@ func TestLeaderTellsASilentMemberItsAddress(t *testing.T) {
 // b is empty like a, and the address of c leads to a node of an existing cluster.
 func TestFounderWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
 	for _, listed := range []bool{false, true} {
-		n := newLone(t, bugs{}, "a", "b", "c")
+		n := newLone(t, "a", "b", "c")
 		b, c := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), greeting.New(greeting.Config{ID: "c"})
 		b.Say(greeting.Folder{Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}}, greeting.Equal(voters, "a b c"))
 		c.Say(greeting.Folder{Group: cluster, Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
@@ -108,7 +108,7 @@ func TestFounderWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
 			c.Greet("a")
 			n.silent = "b" // a's folder gets no identity, so that c cannot judge it
 		}
-		n.boot(bugs{})
+		n.boot()
 		pass(20)
 		require.True(t, n.folder.unsure)
 		n.silent = "c"

@@ -60,13 +60,6 @@ type Proposer struct {
 	promises quorum.Tally
 	highest  Proposal // of those that promises told
 	proposal Proposal // of phase 2; its ballot is zero in phase 1
-	bug      roleBug
-}
-
-// roleBug is planted by tests.
-type roleBug struct {
-	countMessages bool // whatever promise comes counts, of whatever ballot
-	ownValue      bool // what was accepted before is not heeded
 }
 
 // NewProposer returns a Proposer of that name.
@@ -96,7 +89,7 @@ func (p *Proposer) Ballot() Ballot { return Ballot{p.round, p.id} }
 // none. The Value is nil if both are missing: then nothing has been chosen, nor can be in a lower ballot. Promises are
 // counted by acceptor and ballot, however often and late they come.
 func (p *Proposer) Promise(from coterie.NodeID, b Ballot, accepted Proposal) (proposal Proposal, ready bool) {
-	if b != p.Ballot() && !p.bug.countMessages || p.promises.Outcome() != quorum.Pending {
+	if b != p.Ballot() || p.promises.Outcome() != quorum.Pending {
 		return Proposal{}, false
 	}
 	if p.highest.Ballot.Less(accepted.Ballot) {
@@ -106,7 +99,7 @@ func (p *Proposer) Promise(from coterie.NodeID, b Ballot, accepted Proposal) (pr
 		return Proposal{}, false
 	}
 	p.proposal = Proposal{p.Ballot(), p.own}
-	if !p.highest.Ballot.IsZero() && !p.bug.ownValue {
+	if !p.highest.Ballot.IsZero() {
 		p.proposal.Value = p.highest.Value
 	}
 	return p.proposal, true

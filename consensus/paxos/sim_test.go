@@ -21,7 +21,6 @@ import (
 // simOptions are one run's.
 type simOptions struct {
 	swarmtest.Options
-	bugs    bugs
 	config  func(*Config)
 	changes bool // members change
 	each    func(coterie.NodeID, *Config)
@@ -151,7 +150,6 @@ func (s *simCluster) start(id coterie.NodeID, incarnation uint64) (coterie.Core,
 	if err != nil {
 		panic(err)
 	}
-	core.bugs = s.o.bugs
 	n := &simNode{s: s, id: id, core: core, machine: &tables{s: s, Regs: map[string]string{}}}
 	n.Inline = consensus.NewInline(consensus.InlineConfig{
 		ID: id, World: s.World, WriteTime: 2 * time.Millisecond,

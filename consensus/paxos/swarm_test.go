@@ -3,6 +3,7 @@ package paxos
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -65,35 +66,33 @@ func TestSwarmIsDeterministic(t *testing.T) {
 	})
 }
 
-// TestSimFindsPlantedBugs shows that the invariants have teeth: each bug is found within a thousand seeds, in a climate
-// that lets it show, and in that climate the real Core has none.
-func TestSimFindsPlantedBugs(t *testing.T) {
-	for _, p := range []struct {
+// TestHardWeathers runs the weathers that aim at single rules. Each seed exposes a bug of testdata/planted. The long form runs
+// a thousand seeds of each weather.
+func TestHardWeathers(t *testing.T) {
+	for _, w := range []struct {
 		name    string
-		bugs    bugs
-		climate func(*simOptions)
-		near    uint64 // the short form begins here, a little before the seed that found it last
+		weather func(*simOptions)
+		seeds   []uint64
 	}{
-		{"reports of phase 1 ignored", bugs{ignoreReports: true}, anyWeather, 1},
-		{"own vote counted before it is durable", bugs{countUnsaved: true}, slowDisks, 20},
-		{"reported values taken for chosen", bugs{learnReports: true}, duels, 1},
-		{"values of other ballots taken for chosen", bugs{hearAny: true}, duels, 1},
-		{"reads before what was found is chosen", bugs{readEarly: true}, duels, 4},
-		{"read confirmed by a round that began earlier", bugs{oldRound: true, noLease: true}, asking, 512},
-		{"lease that does not end", bugs{leaseForever: true}, leases, 1},
-		{"lease that acceptors do not keep", bugs{noLease: true}, leases, 362},
-		{"members changed at once", bugs{configAtOnce: true}, changing, 8},
+		{"any", anyWeather, []uint64{3}},
+		{"slowDisks", slowDisks, []uint64{33}},
+		{"duels", duels, []uint64{1, 2, 6}},
+		{"asking", asking, []uint64{516}},
+		{"leases", leases, []uint64{4, 364}},
+		{"changing", changing, []uint64{11}},
 	} {
-		t.Run(p.name, func(t *testing.T) {
-			swarmtest.RequireFound(t, p.near, func(seed uint64, planted bool) error {
+		t.Run(w.name, func(t *testing.T) {
+			for seed := uint64(1); seed <= 1000; seed++ {
+				if !testsize.Soak() && !slices.Contains(w.seeds, seed) {
+					continue
+				}
 				o := drawOptions(seed, 3+2*int(seed%2))
 				o.Length = 6 * time.Second
-				p.climate(&o)
-				if planted {
-					o.bugs = p.bugs
+				w.weather(&o)
+				if err := newSimCluster(o).run(); err != nil {
+					t.Fatalf("seed %d: %v", seed, err)
 				}
-				return newSimCluster(o).run()
-			})
+			}
 		})
 	}
 }

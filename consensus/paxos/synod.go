@@ -47,7 +47,6 @@ type Synod struct {
 	reads bool // a Read waits
 	late  bool // one of them began after the present ballot, which may know too little for it
 	saves int
-	bug   bool // planted by tests: a read tells what it saw without bringing it to a quorum
 }
 
 // Chosen is an event of a Synod: this value is chosen.
@@ -320,11 +319,6 @@ func (s *Synod) phase2(now time.Time, p Proposal) {
 			s.reads = false
 			s.out.Emit(Unchosen{})
 		}
-		return
-	}
-	if s.bug && s.want == nil {
-		s.out.Emit(Chosen{p.Value})
-		s.busy, s.wants, s.reads = false, false, false
 		return
 	}
 	s.sendAcceptors(synodMessage{kind: synodAccept, ballot: p.Ballot, value: p.Value})

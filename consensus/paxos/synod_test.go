@@ -34,30 +34,24 @@ func majority(t interface {
 func TestRolesAgree(t *testing.T) {
 	testsize.Checks(t, 300, 20000)
 	rapid.Check(t, func(t *rapid.T) {
-		if err := rolesDisagree(t, roleBug{}); err != nil {
+		if err := rolesDisagree(t); err != nil {
 			t.Fatal(err)
 		}
 	})
 }
 
-// TestRolesFindPlantedBugs shows that TestRolesAgree has teeth.
-func TestRolesFindPlantedBugs(t *testing.T) {
-	for name, bug := range map[string]roleBug{
-		"promises of other ballots counted": {countMessages: true},
-		"accepted values not heeded":        {ownValue: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			for seed := range 20000 {
-				found := false
-				g := rapid.Custom(func(t *rapid.T) bool { return rolesDisagree(t, bug) != nil })
-				found = g.Example(seed)
-				if found {
-					return
-				}
-			}
-			t.Fatal("not found")
-		})
-	}
+// P2c: a proposer needs promises of its present ballot from a quorum, and proposes the highest value that they report.
+func TestProposerHeedsThePromisesOfItsBallot(t *testing.T) {
+	p := NewProposer("p", majority(t, "a", "b", "c"))
+	old := p.Begin([]byte("own"))
+	ballot := p.Begin([]byte("own"))
+	_, ready := p.Promise("a", ballot, Proposal{Ballot{1, "q"}, []byte("accepted")})
+	require.False(t, ready)
+	_, ready = p.Promise("b", old, Proposal{})
+	require.False(t, ready, "the promise is for an older ballot")
+	proposal, ready := p.Promise("b", ballot, Proposal{})
+	require.True(t, ready)
+	require.Equal(t, Proposal{ballot, []byte("accepted")}, proposal)
 }
 
 type roleMail struct {
@@ -69,7 +63,7 @@ type roleMail struct {
 	proposal Proposal
 }
 
-func rolesDisagree(t *rapid.T, bug roleBug) error {
+func rolesDisagree(t *rapid.T) error {
 	ids := []coterie.NodeID{"a", "b", "c"}
 	rw, err := quorum.Symmetric(quorum.Majority(ids...))
 	if err != nil {
@@ -78,9 +72,6 @@ func rolesDisagree(t *rapid.T, bug roleBug) error {
 	acceptors := make([]Acceptor, 3)
 	proposers := []*Proposer{NewProposer("p", rw), NewProposer("q", rw)}
 	learners := []*Learner{NewLearner(rw), NewLearner(rw)}
-	for _, p := range proposers {
-		p.bug = bug
-	}
 	var mail []roleMail
 	for range rapid.IntRange(20, 80).Draw(t, "steps") {
 		if len(mail) == 0 || rapid.IntRange(0, 9).Draw(t, "begin") == 0 {
@@ -136,12 +127,11 @@ type synods struct {
 	now   time.Time
 }
 
-func newSynods(t *testing.T, bug bool, ids ...coterie.NodeID) *synods {
+func newSynods(t *testing.T, ids ...coterie.NodeID) *synods {
 	s := &synods{t: t, nodes: map[coterie.NodeID]*Synod{}, up: map[coterie.NodeID]bool{}, said: map[coterie.NodeID][]any{}, now: time.Unix(0, 0)}
 	for _, id := range ids {
 		n, err := NewSynod(SynodConfig{ID: id, Quorums: majority(t, ids...), Seed: 1})
 		require.NoError(t, err)
-		n.bug = bug
 		s.nodes[id], s.up[id] = n, true
 		n.Tick(s.now)
 	}
@@ -183,46 +173,39 @@ func (s *synods) settle() {
 // A value that one acceptor of three has accepted may be seen by a read of one pair and not by one of another: a read
 // brings it to a quorum before it tells of it (CASSANDRA-12126, scylladb/scylladb#6299).
 func TestReadRepairsBeforeItTells(t *testing.T) {
-	reads := func(bug bool) (first, second any) {
-		s := newSynods(t, bug, "a", "b", "c")
-		// c proposes; of phase 2 only a hears.
-		require.NoError(t, s.nodes["c"].Propose(s.now, []byte("v")))
-		s.lose = func(_, to coterie.NodeID, m synodMessage) bool {
-			return m.kind == synodAccept && to != "a" || m.kind == synodAccepted
-		}
-		s.settle()
-		_, accepted := s.nodes["a"].acceptor.State()
-		require.Equal(t, "v", string(accepted.Value))
-		s.lose = nil
-		s.nodes["c"].want, s.nodes["c"].wants, s.nodes["c"].busy = nil, false, false
-		// b reads with a, while c is cut off; then c with b, while a is.
-		s.up["c"] = false
-		// Its first ballot may be too low, and is told so.
-		for range 3 {
-			s.nodes["b"].Read(s.now)
-			s.settle()
-			s.now = s.now.Add(time.Second)
-			s.nodes["b"].Tick(s.now)
-			s.now = s.now.Add(time.Second)
-		}
-		s.up["a"], s.up["c"] = false, true
-		for range 3 {
-			s.nodes["c"].Read(s.now)
-			s.settle()
-			s.now = s.now.Add(time.Second)
-			s.nodes["c"].Tick(s.now)
-			s.now = s.now.Add(time.Second)
-		}
-		require.NotEmpty(t, s.said["b"])
-		require.NotEmpty(t, s.said["c"])
-		return s.said["b"][0], s.said["c"][0]
+	s := newSynods(t, "a", "b", "c")
+	// c proposes; of phase 2 only a hears.
+	require.NoError(t, s.nodes["c"].Propose(s.now, []byte("v")))
+	s.lose = func(_, to coterie.NodeID, m synodMessage) bool {
+		return m.kind == synodAccept && to != "a" || m.kind == synodAccepted
 	}
-	first, second := reads(false)
-	require.Equal(t, Chosen{[]byte("v")}, first)
-	require.Equal(t, Chosen{[]byte("v")}, second)
-	first, second = reads(true)
-	require.Equal(t, Chosen{[]byte("v")}, first)
-	require.Equal(t, Unchosen{}, second, "the mutant shows the value, then none")
+	s.settle()
+	_, accepted := s.nodes["a"].acceptor.State()
+	require.Equal(t, "v", string(accepted.Value))
+	s.lose = nil
+	s.nodes["c"].want, s.nodes["c"].wants, s.nodes["c"].busy = nil, false, false
+	// b reads with a, while c is cut off; then c with b, while a is.
+	s.up["c"] = false
+	// Its first ballot may be too low, and is told so.
+	for range 3 {
+		s.nodes["b"].Read(s.now)
+		s.settle()
+		s.now = s.now.Add(time.Second)
+		s.nodes["b"].Tick(s.now)
+		s.now = s.now.Add(time.Second)
+	}
+	s.up["a"], s.up["c"] = false, true
+	for range 3 {
+		s.nodes["c"].Read(s.now)
+		s.settle()
+		s.now = s.now.Add(time.Second)
+		s.nodes["c"].Tick(s.now)
+		s.now = s.now.Add(time.Second)
+	}
+	require.NotEmpty(t, s.said["b"])
+	require.NotEmpty(t, s.said["c"])
+	require.Equal(t, Chosen{[]byte("v")}, s.said["b"][0])
+	require.Equal(t, Chosen{[]byte("v")}, s.said["c"][0])
 }
 
 // TestSynodChoosesOne: nodes that all propose, crash and lose messages choose one of the proposed values, and once the
