@@ -47,7 +47,7 @@ func (r *replica) update(c ledger.Certificate) {
 	if b := r.Block(c.Digest); b != nil {
 		r.Certify(b, c)
 		if branch := r.Branch(b.Digest); len(branch) >= 3 {
-			if first := branch[len(branch)-3]; first.Round == b.Round || r.bugs.commitAcrossViews {
+			if first := branch[len(branch)-3]; first.Round == b.Round {
 				r.Commit(first)
 			}
 		}
@@ -92,7 +92,7 @@ func (r *replica) retryEarly() {
 
 // safeNode reports whether a child of a certified block may get a vote. The parent must be the locked block, or rank higher.
 func (r *replica) safeNode(parent ledger.Certificate) bool {
-	return compare(parent.Statement, r.locked) >= 0 || r.bugs.ignoreLock
+	return compare(parent.Statement, r.locked) >= 0
 }
 
 // vote locks the block's grandparent, saves the vote, and sends it to the leader.
@@ -108,9 +108,6 @@ func (r *replica) vote(b *ledger.Block) ledger.Vote {
 	r.save()
 	v := r.Vote(r.voted)
 	r.Send(r.leader(), ledger.Message{Vote: v})
-	if r.bugs.rotate {
-		r.wishFor(r.view + 1)
-	}
 	return v
 }
 

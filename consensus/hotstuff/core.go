@@ -55,15 +55,6 @@ type replica struct {
 	votes     ledger.Tally     // for a leader's last proposal
 	announced ledger.Digest    // the last block whose certificate this leader has sent alone
 	early     []ledger.Message // proposals that came before their parents
-	bugs      bugs
-}
-
-// bugs are planted by tests.
-type bugs struct {
-	rotate            bool // each block ends its view
-	forgetVote        bool // the last vote is not restored
-	ignoreLock        bool
-	commitAcrossViews bool
 }
 
 // compare orders blocks by their rank: first by view, then by height. The rank takes the place of the paper's height, which
@@ -133,9 +124,6 @@ func (r *replica) save() {
 func (r *replica) Restore(in *wire.Reader) {
 	r.view, r.wish = ledger.ReadNumber(in), ledger.ReadNumber(in)
 	r.voted, r.locked = ledger.ReadStatement(in), ledger.ReadStatement(in)
-	if r.bugs.forgetVote {
-		r.voted = ledger.Statement{}
-	}
 }
 
 // Resume continues after a restart or a snapshot.

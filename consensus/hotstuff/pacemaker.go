@@ -19,7 +19,7 @@ type report struct {
 
 // onBeat proposes the next block, on a leader. Empty blocks follow a request until it is committed.
 func (r *replica) onBeat() {
-	if r.leader() != r.Me || r.collecting() || r.bugs.rotate && r.wish > r.view {
+	if r.leader() != r.Me || r.collecting() {
 		return
 	}
 	high := r.highest()

@@ -37,12 +37,11 @@ func extend(b *ledgertest.Bench, view uint64, parent *ledger.Block, command stri
 func TestCommitsGoOnWithinFPlusOneViewsWhicheverReplicaIsSilent(t *testing.T) {
 	for i := range 4 {
 		o, client := ledgertest.Calm(4).With(ledgertest.ID(i), ledgertest.Silent), ledgertest.ID((i+2)%4)
-		c := ledgertest.NewCluster(correct, o)
+		c := ledgertest.NewCluster(protocol, o)
 		require.NoError(t, c.Commit(client, 10))
 		require.LessOrEqual(t, c.Replicas[client].Tip().Round, uint64(1))
-		require.ErrorIs(t, ledgertest.NewCluster(with(bugs{rotate: true}), o).Commit(client, 1), sim.ErrLimit)
 	}
-	c := ledgertest.NewCluster(correct, ledgertest.Calm(7))
+	c := ledgertest.NewCluster(protocol, ledgertest.Calm(7))
 	c.Crash("a")
 	c.Crash("b")
 	require.NoError(t, c.Commit("g", 3))
@@ -50,7 +49,7 @@ func TestCommitsGoOnWithinFPlusOneViewsWhicheverReplicaIsSilent(t *testing.T) {
 }
 
 func TestCertificateOfAnAbandonedBlockIsNoFork(t *testing.T) {
-	b := ledgertest.NewBench(t, correct)
+	b := ledgertest.NewBench(t, protocol)
 	abandoned := extend(b, 0, nil, "x")
 	var last *ledger.Block
 	for range 4 {
@@ -64,47 +63,42 @@ func TestCertificateOfAnAbandonedBlockIsNoFork(t *testing.T) {
 }
 
 func TestVoteIsDurableBeforeItLeaves(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		b := ledgertest.NewBench(t, with(bugs{forgetVote: planted}))
-		require.True(t, b.Voted(confirm(extend(b, 0, nil, "x"))))
-		b.Restart()
-		require.Equal(t, planted, b.Voted(confirm(extend(b, 0, nil, "y"))))
-	}
+	b := ledgertest.NewBench(t, protocol)
+	require.True(t, b.Voted(confirm(extend(b, 0, nil, "x"))))
+	b.Restart()
+	require.False(t, b.Voted(confirm(extend(b, 0, nil, "y"))))
 }
 
 func TestLockSurvivesRestartAndYieldsOnlyToHigherCertificate(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		b := ledgertest.NewBench(t, with(bugs{ignoreLock: planted}))
-		extend(b, 0, extend(b, 0, extend(b, 0, nil, "locked"), ""), "")
-		b.Restart()
-		rival := extend(b, 1, nil, "rival")
-		require.Equal(t, planted, b.Voted(confirm(rival)))
-		b.Hold(rival)
-		require.True(t, b.Voted(confirm(extend(b, 1, rival, ""))))
-	}
+	b := ledgertest.NewBench(t, protocol)
+	extend(b, 0, extend(b, 0, extend(b, 0, nil, "locked"), ""), "")
+	b.Restart()
+	rival := extend(b, 1, nil, "rival")
+	require.False(t, b.Voted(confirm(rival)))
+	b.Hold(rival)
+	require.True(t, b.Voted(confirm(extend(b, 1, rival, ""))))
 }
 
 func TestOnlyThreeCertifiedBlocksOfOneViewCommit(t *testing.T) {
-	committed := func(p ledgertest.Protocol, views ...uint64) uint64 {
-		b := ledgertest.NewBench(t, p)
+	committed := func(views ...uint64) uint64 {
+		b := ledgertest.NewBench(t, protocol)
 		var last *ledger.Block
 		for _, view := range views {
 			last = extend(b, view, last, "x")
 		}
 		return b.Tip().Height
 	}
-	require.Zero(t, committed(correct, 0, 0, 0), "the last block has no certificate")
-	require.EqualValues(t, 1, committed(correct, 0, 0, 0, 0))
-	require.Zero(t, committed(correct, 0, 1, 1, 1))
-	require.EqualValues(t, 2, committed(correct, 0, 1, 1, 1, 1))
-	require.Positive(t, committed(with(bugs{commitAcrossViews: true}), 0, 1, 1, 1))
+	require.Zero(t, committed(0, 0, 0), "the last block has no certificate")
+	require.EqualValues(t, 1, committed(0, 0, 0, 0))
+	require.Zero(t, committed(0, 1, 1, 1))
+	require.EqualValues(t, 2, committed(0, 1, 1, 1, 1))
 }
 
 func TestMessagesOfACommitGrowLinearly(t *testing.T) {
 	for _, n := range []int{4, 7, 16} {
 		o := ledgertest.Calm(n)
 		o.SnapshotBytes = 1 << 20
-		c := ledgertest.NewCluster(correct, o)
+		c := ledgertest.NewCluster(protocol, o)
 		require.NoError(t, c.Commit("a", 5))
 		before := c.Stats().Sent
 		require.NoError(t, c.Commit("a", 10))
@@ -115,7 +109,7 @@ func TestMessagesOfACommitGrowLinearly(t *testing.T) {
 }
 
 func TestReplicaThatWasCutOffKeepsLeaderAndVotesAgain(t *testing.T) {
-	c := ledgertest.NewCluster(correct, ledgertest.Calm(4))
+	c := ledgertest.NewCluster(protocol, ledgertest.Calm(4))
 	c.Partition([]coterie.NodeID{"d"})
 	require.ErrorIs(t, c.Commit("d", 1), sim.ErrLimit)
 	c.Heal()
@@ -125,7 +119,7 @@ func TestReplicaThatWasCutOffKeepsLeaderAndVotesAgain(t *testing.T) {
 }
 
 func TestVerifierRefusesProposalWithWrongLeaderOrParent(t *testing.T) {
-	b := ledgertest.NewBench(t, correct)
+	b := ledgertest.NewBench(t, protocol)
 	verifier, err := NewVerifier(Config(ledgertest.Configs(4)[0]))
 	require.NoError(t, err)
 	good := proposal(b, 0, proposal(b, 0, nil, "x").Block, "y")
@@ -140,7 +134,7 @@ func TestVerifierRefusesProposalWithWrongLeaderOrParent(t *testing.T) {
 }
 
 func TestEarlyProposalsAreBounded(t *testing.T) {
-	b := ledgertest.NewBench(t, correct)
+	b := ledgertest.NewBench(t, protocol)
 	core, err := NewCore(Config(ledgertest.Configs(4)[3]))
 	require.NoError(t, err)
 	for i := range 2 * maxEarly {

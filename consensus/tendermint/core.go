@@ -47,7 +47,6 @@ type replica struct {
 	rounds []uint64           // by replica, the highest round of its votes at this height
 	future [][]ledger.Message // by signer, the messages for later rounds and heights
 	missed []ledger.Statement // by replica, the height and round of its missed proposal; zero once it has been seen there
-	bugs   bugs
 }
 
 // record is the durable state. It is saved as a whole, because a vote that outlives its lock forks the chain.
@@ -66,14 +65,6 @@ type roundState struct {
 	shared               bool // the polka of this round was sent to all
 
 	timeoutPropose, timeoutPrevote, timeoutPrecommit time.Time // zero until they are scheduled
-}
-
-// bugs are planted by tests.
-type bugs struct {
-	forgetLock     bool // the lock is not restored
-	dropEarlyVotes bool // votes count only after their block
-	noRepeat       bool // votes are sent once
-	hideValid      bool // a polka is not passed on
 }
 
 func proposerOf(height, round uint64, replicas int) int {
@@ -116,9 +107,6 @@ func (r *replica) Restore(in *wire.Reader) {
 		height: ledger.ReadNumber(in), round: ledger.ReadNumber(in),
 		prevote: ledger.ReadStatement(in), precommit: ledger.ReadStatement(in),
 		locked: ledger.ReadStatement(in), valid: r.ReadCertificate(in),
-	}
-	if r.bugs.forgetLock {
-		r.locked = ledger.Statement{}
 	}
 }
 

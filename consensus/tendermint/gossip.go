@@ -66,9 +66,6 @@ func (r *replica) count(m ledger.Message) {
 	if b := m.Block; b != nil && r.proposal == nil && b.Parent == r.Tip().Digest && (m.Certificate.Phase != 0 || r.Acceptable(b)) {
 		r.proposal, r.justified = r.Hold(b), m.Certificate.Statement
 	}
-	if r.bugs.dropEarlyVotes && r.proposal == nil {
-		return
-	}
 	votes := r.prevotes
 	if m.Vote.Phase == ledger.Confirm {
 		votes = r.precommits
@@ -135,7 +132,7 @@ func (r *replica) Repeat(to int, committed, _ uint64) {
 	switch {
 	case committed >= r.height:
 		r.Fetch(to)
-	case committed+1 == r.height && !r.bugs.noRepeat:
+	case committed+1 == r.height:
 		r.repeatVotes(to)
 		r.shareValid(to)
 	}
@@ -150,7 +147,7 @@ func (r *replica) repeatVotes(to int) {
 }
 
 func (r *replica) shareValid(to int) {
-	if b := r.Block(r.valid.Digest); b != nil && !r.bugs.hideValid {
+	if b := r.Block(r.valid.Digest); b != nil {
 		r.Send(to, ledger.Message{Certificate: r.valid, Block: b})
 	}
 }

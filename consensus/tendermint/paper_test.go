@@ -9,7 +9,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/ledger"
 	"github.com/coterie-go/coterie/consensus/internal/ledgertest"
-	"github.com/coterie-go/coterie/transport/sim"
 )
 
 func nilVote(phase ledger.Phase, round uint64) ledger.Statement {
@@ -36,21 +35,19 @@ func lock(t *testing.T, b *ledgertest.Bench, round uint64) *ledger.Block {
 
 // See amygdala-labs/horcrux#308.
 func TestLockAndValidBlockSurviveRestart(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		b := ledgertest.NewBench(t, with(bugs{forgetLock: planted}))
-		locked := lock(t, b, 0)
-		b.Restart()
-		enter(b, 1)
-		rival := proposal(b, 1)
-		b.Deliver(rival)
-		require.Equal(t, planted, b.Voted(rival.Vote.Statement))
-		enter(b, 3)
-		require.True(t, b.Voted(locked.Statement(ledger.Prevote, 3)), "in its own turn the replica proposes the valid block")
-	}
+	b := ledgertest.NewBench(t, protocol)
+	locked := lock(t, b, 0)
+	b.Restart()
+	enter(b, 1)
+	rival := proposal(b, 1)
+	b.Deliver(rival)
+	require.False(t, b.Voted(rival.Vote.Statement))
+	enter(b, 3)
+	require.True(t, b.Voted(locked.Statement(ledger.Prevote, 3)), "in its own turn the replica proposes the valid block")
 }
 
 func TestLastVoteSurvivesRestart(t *testing.T) {
-	b := ledgertest.NewBench(t, correct)
+	b := ledgertest.NewBench(t, protocol)
 	b.Propose(b.Now, 1, ledgertest.Command("x"))
 	b.Settle()
 	b.Wait(ledgertest.Timeout)
@@ -63,7 +60,7 @@ func TestLastVoteSurvivesRestart(t *testing.T) {
 
 func TestOnlyNewerPolkaOverridesLock(t *testing.T) {
 	for polkaRound, overrides := range map[uint64]bool{0: false, 2: true} {
-		b := ledgertest.NewBench(t, correct)
+		b := ledgertest.NewBench(t, protocol)
 		lock(t, b, 1)
 		enter(b, 4)
 		m := proposal(b, polkaRound)
@@ -75,40 +72,30 @@ func TestOnlyNewerPolkaOverridesLock(t *testing.T) {
 
 // See tendermint/tendermint#1475.
 func TestVotesBeforeTheirBlockCount(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		b := ledgertest.NewBench(t, with(bugs{dropEarlyVotes: planted}))
-		m := proposal(b, 0)
-		b.Votes(m.Block.Statement(ledger.Confirm, 0), 1, 2)
-		b.Votes(m.Vote.Statement, 1, 2)
-		b.Deliver(m)
-		require.Equal(t, !planted, b.Tip().Digest == m.Block.Digest)
-	}
+	b := ledgertest.NewBench(t, protocol)
+	m := proposal(b, 0)
+	b.Votes(m.Block.Statement(ledger.Confirm, 0), 1, 2)
+	b.Votes(m.Vote.Statement, 1, 2)
+	b.Deliver(m)
+	require.Equal(t, m.Block.Digest, b.Tip().Digest)
 }
 
 func TestVotesAreRepeatedUntilHeightIsDecided(t *testing.T) {
-	run := func(p ledgertest.Protocol) error {
-		lossy, o := true, ledgertest.Calm(4)
-		o.Drop = func(_, _ coterie.NodeID, m ledger.Message) bool { return lossy && m.Vote.Phase == ledger.Confirm }
-		c := ledgertest.NewCluster(p, o)
-		c.After(5*ledgertest.Timeout, func() { lossy = false })
-		return c.Commit("b", 1)
-	}
-	require.NoError(t, run(correct))
-	require.ErrorIs(t, run(with(bugs{noRepeat: true})), sim.ErrLimit)
+	lossy, o := true, ledgertest.Calm(4)
+	o.Drop = func(_, _ coterie.NodeID, m ledger.Message) bool { return lossy && m.Vote.Phase == ledger.Confirm }
+	c := ledgertest.NewCluster(protocol, o)
+	c.After(5*ledgertest.Timeout, func() { lossy = false })
+	require.NoError(t, c.Commit("b", 1))
 }
 
 // See circlefin/malachite#956. Replica a never precommits. In each round it completes a polka only for the correct replica whose
 // turn is furthest away. That replica then refuses the next proposal, unless the next proposer has learned of the polka.
 func TestHiddenLockDoesNotStopOthers(t *testing.T) {
-	run := func(p ledgertest.Protocol) error {
-		o := ledgertest.Calm(4).With("a", func(r *ledger.Replica) coterie.Core { return &lockHider{Replica: r} })
-		o.Drop = func(_, to coterie.NodeID, m ledger.Message) bool {
-			return to == "d" && m.Block != nil && m.Vote.Round == 1
-		}
-		return ledgertest.NewCluster(p, o).Commit("b", 1)
+	o := ledgertest.Calm(4).With("a", func(r *ledger.Replica) coterie.Core { return &lockHider{Replica: r} })
+	o.Drop = func(_, to coterie.NodeID, m ledger.Message) bool {
+		return to == "d" && m.Block != nil && m.Vote.Round == 1
 	}
-	require.NoError(t, run(correct))
-	require.ErrorIs(t, run(with(bugs{hideValid: true})), sim.ErrLimit)
+	require.NoError(t, ledgertest.NewCluster(protocol, o).Commit("b", 1))
 }
 
 // lockHider sends nothing but a prevote for each proposal, and that only to the proposer.
@@ -128,14 +115,14 @@ func (h *lockHider) Ready() coterie.Ready { return h.out.Take() }
 
 func TestSilentProposerCostsOneTimeout(t *testing.T) {
 	for i := range 4 {
-		c := ledgertest.NewCluster(correct, ledgertest.Calm(4).With(ledgertest.ID(i), ledgertest.Silent))
+		c := ledgertest.NewCluster(protocol, ledgertest.Calm(4).With(ledgertest.ID(i), ledgertest.Silent))
 		require.NoError(t, c.Commit(c.Correct[0], 12))
 		require.Less(t, c.Elapsed(), 2*ledgertest.Timeout)
 	}
 }
 
 func TestRepeatedVotesAndVotesForAnotherHeightChangeNothing(t *testing.T) {
-	b := ledgertest.NewBench(t, correct)
+	b := ledgertest.NewBench(t, protocol)
 	precommit := lock(t, b, 0).Statement(ledger.Confirm, 0)
 	records := len(b.Records)
 	b.Votes(precommit, 0, 0, 0)
@@ -148,7 +135,7 @@ func TestRepeatedVotesAndVotesForAnotherHeightChangeNothing(t *testing.T) {
 }
 
 func TestOneSignerNeitherFillsMemoryNorMovesRound(t *testing.T) {
-	b := ledgertest.NewBench(t, correct)
+	b := ledgertest.NewBench(t, protocol)
 	core, err := NewCore(Config(ledgertest.Configs(4)[3]))
 	require.NoError(t, err)
 	for turn := range uint64(3 * maxFuture) {
@@ -161,7 +148,7 @@ func TestOneSignerNeitherFillsMemoryNorMovesRound(t *testing.T) {
 }
 
 func TestVerifierRefusesWrongProposerAndFalsePolka(t *testing.T) {
-	b := ledgertest.NewBench(t, correct)
+	b := ledgertest.NewBench(t, protocol)
 	verifier, err := NewVerifier(Config(ledgertest.Configs(4)[0]))
 	require.NoError(t, err)
 	verify := func(m ledger.Message) error { return verifier.Verify("a", m.Encode()) }

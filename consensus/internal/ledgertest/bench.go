@@ -18,7 +18,7 @@ import (
 // Timeout is the Config.Timeout of all tests.
 const Timeout = 200 * time.Millisecond
 
-// Protocol makes a replica of the tested protocol, perhaps with a planted bug.
+// Protocol makes a replica of the tested protocol.
 type Protocol func(ledger.Config) *ledger.Replica
 
 // ID returns the name of the replica with an index: a, b, c and so on.
