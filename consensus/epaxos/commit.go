@@ -104,9 +104,7 @@ func (c *Core) decide(in *instance, deps vector) {
 // commit saves the decision. An owner that forgot a fast commit would make a recovery choose a no-op.
 func (c *Core) commit(in *instance, deps vector) {
 	in.phase, in.deps, in.attempt = committed, deps, nil
-	if !c.bugs.unsavedCommit {
-		c.save(in)
-	}
+	c.save(in)
 }
 
 // commitOf returns the Commit for a replica that may know nothing of the instance.

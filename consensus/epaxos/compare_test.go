@@ -66,7 +66,7 @@ func TestReplicaThatDiffersSaysSo(t *testing.T) {
 // Each replica executes its own commands one message earlier than the others do, so the orders always differ.
 func TestReplicasAreEqualAtAComparisonAmongCommandsThatCommute(t *testing.T) {
 	var log bytes.Buffer
-	w := newWAN(t, 3, Config{Log: slog.New(slog.NewTextHandler(&log, nil))}, bugs{})
+	w := newWAN(t, 3, Config{Log: slog.New(slog.NewTextHandler(&log, nil))})
 	for i, id := range w.IDs {
 		n := w.nodes[id]
 		propose := func(entry []byte) {
@@ -82,7 +82,7 @@ func TestReplicasAreEqualAtAComparisonAmongCommandsThatCommute(t *testing.T) {
 }
 
 func TestQueryThatLooksLikeAComparisonIsAnswered(t *testing.T) {
-	w := newWAN(t, 3, Config{}, bugs{})
+	w := newWAN(t, 3, Config{})
 	a := w.nodes["a"]
 	a.machine.Values[replica.DigestRequest[0]] = "value"
 	var got []byte

@@ -34,7 +34,6 @@ type Core struct {
 	self       int
 	fastQuorum int // n-e in the paper; the other quorums are majorities, n-f
 	metrics    Metrics
-	bugs       bugs
 
 	incarnation uint64 // 0 before the first Tick
 	origin      time.Time
@@ -71,16 +70,6 @@ type Core struct {
 	uniques    replica.Upgrade
 	nextUnique uint64 // the Unique of the next own command; 0 before the first
 	numbered   bool   // all members are known to have a UniqueApplier
-}
-
-// bugs are planted by tests.
-type bugs struct {
-	oneBallot      bool // a promise overwrites the ballot of the vote
-	oneSavedBallot bool // a restart does so
-	ownDeps        bool // a recovery proposes the dependencies that its coordinator knows
-	unsavedCommit  bool
-	noRecovery     bool
-	noPause        bool // new instances open while a cycle grows
 }
 
 // Executed is an event: apply the commands in order, answer the reads among them if Own is set, then call [Core.Applied].
@@ -174,9 +163,6 @@ func (c *Core) Replay(record []byte) error {
 		in := c.findOrAdd(m.id)
 		if m.batch == nil {
 			m.batch = in.batch
-		}
-		if c.bugs.oneSavedBallot {
-			m.voted = m.promised
 		}
 		// A replay can begin after the record with the batch. A later snapshot then covers the instance, or saves it again.
 		if m.batch != nil || m.deps == nil {

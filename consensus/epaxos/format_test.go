@@ -3,7 +3,6 @@ package epaxos
 import (
 	"bytes"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -35,8 +34,9 @@ func uniqueSample() []byte {
 }
 
 func TestFormatsAreGolden(t *testing.T) {
-	s := newScript(t, 3, bugs{})
-	swarmtest.RequireGolden(t, "messages.golden", s.cores[p1], append(samples(), s.journals[p1]...))
+	s := newScript(t, 3)
+	first := s.journals[p1][0] // the roster before any greeting
+	swarmtest.RequireGolden(t, "messages.golden", s.cores[p1], append(samples(), first))
 	swarmtest.RequireGolden(t, "unique.golden", s.cores[p1], [][]byte{uniqueSample()})
 	sessions := []results{{}, {incarnation: 2, kept: []keptResult{{7, []byte("ok")}}}}
 	swarmtest.RequireGolden(t, "sessions.golden", nil, [][]byte{encodeSessions(sessions)})
@@ -46,14 +46,15 @@ func TestFormatsAreGolden(t *testing.T) {
 }
 
 func TestMalformedInputChangesNothing(t *testing.T) {
-	c := newScript(t, 3, bugs{}).cores[p1]
+	s := newScript(t, 3)
+	c := s.cores[p1]
 	var newer *coterie.FormatError
 	for _, payload := range append(samples(), uniqueSample()) {
 		for length := range payload {
-			require.Error(t, c.Step(time.Time{}, "b", payload[:length]))
+			require.Error(t, s.forge(payload[:length]))
 		}
 		payload[0] = formatUnique + 1
-		require.ErrorAs(t, c.Step(time.Time{}, "b", payload), &newer)
+		require.ErrorAs(t, s.forge(payload), &newer)
 		require.ErrorAs(t, c.Replay(payload), &newer)
 	}
 	_, err := readSessions(bytes.NewReader(bytes.Repeat([]byte{2}, 9)), 3)
@@ -74,10 +75,10 @@ func FuzzDecoders(f *testing.F) {
 			require.NoError(t, again.decode(m.encode(), 3))
 			require.Equal(t, m, again)
 		}
-		s := newScript(t, 3, bugs{})
+		s := newScript(t, 3)
 		s.cores[p3].Replay(payload)
 		s.propose(p1, "x")
-		s.cores[p1].Step(time.Time{}, "b", payload)
+		s.forge(payload)
 		s.flush(p1)
 	})
 }

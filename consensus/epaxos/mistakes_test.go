@@ -15,7 +15,7 @@ import (
 // The backup is from the newest incarnation, so greetings do not reveal it. The node would use an instance twice.
 func TestNodeFromABackupStops(t *testing.T) {
 	for _, proposes := range []bool{false, true} {
-		w := newWAN(t, 3, Config{}, bugs{})
+		w := newWAN(t, 3, Config{})
 		require.NoError(t, w.Apply(sim.Schedule{
 			{Kind: sim.FaultRewind, Nodes: []coterie.NodeID{"a"}, At: 2 * time.Second, Duration: time.Second, Age: time.Minute},
 		}))
@@ -30,7 +30,7 @@ func TestNodeFromABackupStops(t *testing.T) {
 }
 
 func TestSecondBatchOfAnInstanceGetsNoVote(t *testing.T) {
-	s := newScript(t, 3, bugs{})
+	s := newScript(t, 3)
 	backup := len(s.journals[p1])
 	s.propose(p1, "x")
 	s.deliver(p1, kindPreAccept, p2)
@@ -46,7 +46,7 @@ func TestSecondBatchOfAnInstanceGetsNoVote(t *testing.T) {
 
 func TestRepeatsDoNotFillASlowLink(t *testing.T) {
 	link := sim.FarLink()
-	w := newWorld(swarmtest.Options{Nodes: 3, Seed: 1, Link: &link}, Config{}, bugs{})
+	w := newWorld(swarmtest.Options{Nodes: 3, Seed: 1, Link: &link}, Config{})
 	require.NoError(t, w.World.Run(time.Second))
 	for range 3 {
 		require.Less(t, w.stream(t, 1, map[coterie.NodeID]string{"a": strings.Repeat("x", 1e6)}), 1500*time.Millisecond)
@@ -56,7 +56,7 @@ func TestRepeatsDoNotFillASlowLink(t *testing.T) {
 // Two clusters use the same names. For a while, a of one cluster and b of the other reach each other.
 func TestClustersDoNotMix(t *testing.T) {
 	for _, restart := range []bool{false, true} {
-		w := newWAN(t, 2, Config{}, bugs{})
+		w := newWAN(t, 2, Config{})
 		for _, name := range w.IDs {
 			require.NoError(t, w.Add("other/"+name, sim.Node{Name: name, New: func(uint64) (coterie.Core, sim.App) {
 				core, _ := NewCore(Config{ID: name, Peers: peersOf(2), StateMachine: newRegisters(), Seed: 99})

@@ -46,7 +46,7 @@ func (c *Core) mayOpen() bool {
 	next := c.executed[c.self] + 1
 	// If the next own instance depends on a later one, both are in a cycle. Each new instance could join the cycle and delay
 	// it again, for ever (efficient/epaxos#14). New commands therefore wait until the cycle has executed.
-	inCycle := c.closures[c.self].needed[c.self] > next && !c.bugs.noPause
+	inCycle := c.closures[c.self].needed[c.self] > next
 	// A replica that hears no majority cannot commit. Its instances would delay the commands of the others until their recovery.
 	heard := c.countAlive() >= c.roster.Majority()
 	return !inCycle && heard && c.rows[c.self].top()+1 < next+maxFlights && c.flightBytes < maxFlightBytes &&

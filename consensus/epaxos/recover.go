@@ -54,7 +54,7 @@ func (c *Core) watch(in *instance) {
 	a := in.attempt
 	mayBeStuck := a == nil || a.step == kindValidate || a.step == kindWaiting
 	switch {
-	case mayBeStuck && c.now >= in.recoverAt && !c.bugs.noRecovery:
+	case mayBeStuck && c.now >= in.recoverAt:
 		c.startRecovery(in)
 	case a != nil:
 		c.repeat(in)
@@ -74,9 +74,6 @@ func (c *Core) promise(in *instance, ballot uint64) {
 		return
 	}
 	in.promised, in.attempt, in.recoverAt = ballot, nil, 0
-	if c.bugs.oneBallot {
-		in.voted = ballot
-	}
 	c.save(in)
 }
 
@@ -101,8 +98,6 @@ func (c *Core) handleRecoverOK(from int, in *instance, m *message) {
 	case r.quorum.Len() < c.roster.Majority():
 	case r.newest.phase == accepted:
 		c.accept(in, r.newest.deps)
-	case c.bugs.ownDeps && in.phase == preAccepted:
-		c.accept(in, in.deps)
 	case r.quorum.With(from).Has(in.id.owner), r.agreed < c.overlap():
 		c.accept(in, nil)
 	case a.step == kindRecover:

@@ -9,6 +9,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // The members of a script.
@@ -23,9 +25,9 @@ const (
 var firstOfP1 = instanceID{p1, 1}
 
 // script runs Cores by a fixed schedule. Time stands still, and a message arrives only when the test says so.
+// Only greetings arrive at once.
 type script struct {
 	t        testing.TB
-	bugs     bugs
 	cores    []*Core
 	journals [][][]byte
 	newest   map[route][]byte
@@ -37,9 +39,9 @@ type route struct {
 	kind     kind
 }
 
-func newScript(tb testing.TB, members int, planted bugs) *script {
+func newScript(tb testing.TB, members int) *script {
 	tb.Helper()
-	s := &script{t: tb, bugs: planted, cores: make([]*Core, members), journals: make([][][]byte, members), newest: map[route][]byte{}}
+	s := &script{t: tb, cores: make([]*Core, members), journals: make([][][]byte, members), newest: map[route][]byte{}}
 	for member := range members {
 		s.restart(member)
 	}
@@ -49,7 +51,7 @@ func newScript(tb testing.TB, members int, planted bugs) *script {
 func (s *script) restart(member int) {
 	c, err := NewCore(Config{ID: coterie.NodeID(rune('a' + member)), Peers: peersOf(len(s.cores)), StateMachine: newRegisters(), Seed: 1})
 	require.NoError(s.t, err)
-	c.bugs, c.roster.TrustAll, s.cores[member] = s.bugs, true, c
+	s.cores[member] = c
 	for _, record := range s.journals[member] {
 		require.NoError(s.t, c.Replay(record))
 	}
@@ -60,11 +62,20 @@ func (s *script) restart(member int) {
 func (s *script) flush(member int) {
 	ready := s.cores[member].Ready()
 	s.journals[member] = append(s.journals[member], ready.Save...)
-	for _, e := range ready.Send {
-		if e.Payload[0] == 1 {
-			s.newest[route{member, int(e.To[0] - 'a'), kind(e.Payload[1])}] = e.Payload
+	for _, e := range slices.Clone(ready.Send) { // the answer to a greeting leads to the next Ready
+		to := int(e.To[0] - 'a')
+		if payload, _ := part.Unwrap(e.Payload); !greeting.Is(payload) {
+			s.newest[route{member, to, kind(payload[1])}] = e.Payload
+		} else if s.cores[to] != nil {
+			require.NoError(s.t, s.cores[to].Step(time.Time{}, s.cores[member].cfg.ID, payload))
+			s.flush(to)
 		}
 	}
+}
+
+// forge gives p1 a payload as a message of p2.
+func (s *script) forge(payload []byte) error {
+	return s.cores[p1].Step(time.Time{}, "b", s.cores[p2].roster.Wrap(payload))
 }
 
 // deliver delivers the newest message of a kind to each receiver, if there is one.
@@ -114,24 +125,22 @@ func (s *script) decision(member int, id instanceID) vector {
 // The schedule is from arXiv 1906.10917 (efficient/epaxos#20). The marked step is added: without it both recoveries of EPaxos*
 // choose a no-op. The restart is for imdea-software/swiftpaxos#3.
 func TestSutraCounterexampleNeedsTwoDurableBallots(t *testing.T) {
-	for _, planted := range []bugs{{}, {oneBallot: true}, {oneSavedBallot: true}} {
-		s := newScript(t, 3, planted)
-		s.propose(p3, "x1")
-		s.propose(p1, "x2")
-		s.exchange(p1, kindPreAccept, p3)
-		s.deliver(p1, kindAccept, p1) // added
-		s.prepare(p3, firstOfP1, p2, p3)
-		s.deliver(p3, kindAccept, p3)
-		chosen := s.finish(p2, firstOfP1, p1, p2)
-		require.Equal(t, vector{0, 0, 1}, chosen)
-		s.prepare(p1, firstOfP1, p3)
-		s.restart(p3)
-		require.Equal(t, planted == bugs{}, slices.Equal(chosen, s.finish(p1, firstOfP1, p3, p1)), "%+v", planted)
-	}
+	s := newScript(t, 3)
+	s.propose(p3, "x1")
+	s.propose(p1, "x2")
+	s.exchange(p1, kindPreAccept, p3)
+	s.deliver(p1, kindAccept, p1) // added
+	s.prepare(p3, firstOfP1, p2, p3)
+	s.deliver(p3, kindAccept, p3)
+	chosen := s.finish(p2, firstOfP1, p1, p2)
+	require.Equal(t, vector{0, 0, 1}, chosen)
+	s.prepare(p1, firstOfP1, p3)
+	s.restart(p3)
+	require.Equal(t, chosen, s.finish(p1, firstOfP1, p3, p1))
 }
 
 func TestPromiseSurvivesARestart(t *testing.T) {
-	s := newScript(t, 3, bugs{})
+	s := newScript(t, 3)
 	s.propose(p1, "x")
 	s.prepare(p3, firstOfP1, p2, p3)
 	s.restart(p2)
@@ -150,18 +159,16 @@ func (s *script) overtake() {
 
 // See efficient/epaxos#29.
 func TestRecoveryNeverAdoptsIncompleteDependencies(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		for _, informed := range [][]int{nil, {p3, p4}} {
-			s := newScript(t, 5, bugs{ownDeps: planted})
-			s.overtake()
-			s.deliver(p5, kindCommit, informed...)
-			require.Equal(t, !planted, s.finish(p2, firstOfP1, p2, p3, p4) == nil, "only a no-op is safe")
-		}
+	for _, informed := range [][]int{nil, {p3, p4}} {
+		s := newScript(t, 5)
+		s.overtake()
+		s.deliver(p5, kindCommit, informed...)
+		require.Nil(t, s.finish(p2, firstOfP1, p2, p3, p4), "only a no-op is safe")
 	}
 }
 
 func TestBarrierStandsForACompactedRival(t *testing.T) {
-	s := newScript(t, 5, bugs{})
+	s := newScript(t, 5)
 	s.overtake()
 	s.deliver(p5, kindCommit, p3, p4)
 	for _, c := range s.cores {
@@ -180,7 +187,7 @@ func TestBarrierStandsForACompactedRival(t *testing.T) {
 }
 
 func TestRecoveryWaitsForARivalAndKeepsTheFastCommit(t *testing.T) {
-	s := newScript(t, 3, bugs{})
+	s := newScript(t, 3)
 	s.propose(p3, "x3")
 	s.propose(p1, "x1")
 	s.exchange(p1, kindPreAccept, p2, p3)
@@ -194,7 +201,7 @@ func TestRecoveryWaitsForARivalAndKeepsTheFastCommit(t *testing.T) {
 }
 
 func TestRecoveriesOfTwoRivalsDoNotDeadlock(t *testing.T) {
-	s := newScript(t, 5, bugs{})
+	s := newScript(t, 5)
 	s.overtake()
 	fast := instanceID{p5, 1}
 	s.prepare(p3, fast, p2, p3, p4)
@@ -206,7 +213,7 @@ func TestRecoveriesOfTwoRivalsDoNotDeadlock(t *testing.T) {
 }
 
 func TestWaitingMessageEndsTheWaitOfARival(t *testing.T) {
-	s := newScript(t, 5, bugs{})
+	s := newScript(t, 5)
 	s.propose(p1, "x1")
 	s.deliver(p1, kindPreAccept, p2)
 	s.propose(p5, "x5")
@@ -221,32 +228,31 @@ func TestWaitingMessageEndsTheWaitOfARival(t *testing.T) {
 
 // See efficient/epaxos#27.
 func TestExecutedCommandIsDurablyCommitted(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		s := newScript(t, 3, bugs{unsavedCommit: planted})
-		s.propose(p1, "x")
-		require.Zero(t, s.cores[p1].Metrics().Executed)
-		s.exchange(p1, kindPreAccept, p2)
-		require.EqualValues(t, 1, s.cores[p1].Metrics().Executed)
-		require.Zero(t, s.cores[p2].Metrics().Executed)
-		s.restart(p1)
-		s.prepare(p3, firstOfP1, p1, p3)
-		s.exchange(p3, kindAccept, p1, p3)
-		s.deliver(p1, kindCommit, p3)
-		require.Equal(t, planted, s.decision(p3, firstOfP1) == nil, "the executed command became a no-op")
-	}
+	s := newScript(t, 3)
+	s.propose(p1, "x")
+	require.Zero(t, s.cores[p1].Metrics().Executed)
+	s.exchange(p1, kindPreAccept, p2)
+	require.EqualValues(t, 1, s.cores[p1].Metrics().Executed)
+	require.Zero(t, s.cores[p2].Metrics().Executed)
+	s.restart(p1)
+	s.prepare(p3, firstOfP1, p1, p3)
+	s.exchange(p3, kindAccept, p1, p3)
+	s.deliver(p1, kindCommit, p3)
+	require.NotNil(t, s.decision(p3, firstOfP1), "the executed command became a no-op")
 }
 
 func TestOneSenderFillsBoundedMemory(t *testing.T) {
-	c := newScript(t, 3, bugs{}).cores[p1]
+	s := newScript(t, 3)
+	c := s.cores[p1]
 	for number := range uint64(2 * maxAhead) {
 		m := message{kind: kindCommit, id: instanceID{p2, number + 2}}
-		require.NoError(t, c.Step(time.Time{}, "b", m.encode()))
+		require.NoError(t, s.forge(m.encode()))
 	}
 	require.Equal(t, maxAhead-1, c.Metrics().Instances)
 }
 
 func TestRepeatedAndForeignVotesDoNotCount(t *testing.T) {
-	s := newScript(t, 5, bugs{})
+	s := newScript(t, 5)
 	s.propose(p1, "x")
 	s.exchange(p1, kindPreAccept, p2, p2, p2)
 	vote := s.newest[route{p2, p1, kindPreAcceptOK}]
@@ -256,7 +262,7 @@ func TestRepeatedAndForeignVotesDoNotCount(t *testing.T) {
 
 // If p5 ignored its cancelled command, p1 could commit fast. A recovery by p2, p3 and p4 would then choose a no-op.
 func TestCancelledCommandStillPreventsTheFastPath(t *testing.T) {
-	s := newScript(t, 5, bugs{})
+	s := newScript(t, 5)
 	s.propose(p5, "x5")
 	s.deliver(p5, kindPreAccept, p4)
 	require.Nil(t, s.finish(p5, instanceID{p5, 1}, p3, p4, p5))

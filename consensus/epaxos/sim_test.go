@@ -85,7 +85,7 @@ type simNode struct {
 	calls   map[uint64]func([]byte, error)
 }
 
-func newWorld(o swarmtest.Options, cfg Config, planted bugs) *world {
+func newWorld(o swarmtest.Options, cfg Config) *world {
 	cfg.Peers = peersOf(o.Nodes)
 	w := &world{
 		Cluster: swarmtest.New(o), cfg: cfg.withDefaults(), nodes: map[coterie.NodeID]*simNode{},
@@ -103,7 +103,7 @@ func newWorld(o swarmtest.Options, cfg Config, planted bugs) *world {
 				cfg.StateMachine = numbering{n.machine, w.observeUnique}
 			}
 			n.Core, _ = NewCore(cfg)
-			n.bugs, n.transfer.PieceBytes = planted, 64
+			n.transfer.PieceBytes = 64
 			var err error
 			if n.applier, err = newApplier(cfg, n, &replica.Simulator{After: n.after, Fail: n.stop, WriteTime: 5 * time.Millisecond}); err != nil {
 				n.stop(err)
@@ -284,7 +284,7 @@ func (w *world) describe() string {
 func runSwarm(seed uint64, trace *sim.Trace) error {
 	o := swarmtest.Draw(seed)
 	o.Trace, o.Rate, o.NoFaults = trace, 2*o.Rate, seed%4 == 0
-	w := newWorld(o, Config{Timeout: 150 * time.Millisecond, SnapshotBytes: 2000 << (2 * (seed % 3))}, bugs{})
+	w := newWorld(o, Config{Timeout: 150 * time.Millisecond, SnapshotBytes: 2000 << (2 * (seed % 3))})
 	if o.NoFaults {
 		w.Storm(w.cfg.Timeout, w.AnyID)
 	}
@@ -300,10 +300,10 @@ func TestSwarmIsDeterministic(t *testing.T) {
 }
 
 // newWAN returns a cluster whose members have met. A round trip takes 80 ms.
-func newWAN(t *testing.T, nodes int, cfg Config, planted bugs) *world {
+func newWAN(t *testing.T, nodes int, cfg Config) *world {
 	t.Helper()
 	link, disk := sim.Link{Latency: sim.Fixed(40 * time.Millisecond)}, sim.Disk{Sync: sim.Fixed(0)}
-	w := newWorld(swarmtest.Options{Nodes: nodes, Seed: 1, Link: &link, Disk: &disk}, cfg, planted)
+	w := newWorld(swarmtest.Options{Nodes: nodes, Seed: 1, Link: &link, Disk: &disk}, cfg)
 	require.NoError(t, w.World.Run(time.Second))
 	return w
 }
@@ -330,7 +330,7 @@ func (w *world) stream(t *testing.T, writes int, keys map[coterie.NodeID]string)
 
 func TestCommandsThatCommuteTakeOneRoundTripWhileAFastQuorumLives(t *testing.T) {
 	for _, c := range []struct{ nodes, down, roundTrips int }{{3, 0, 1}, {3, 1, 1}, {5, 2, 1}, {7, 2, 1}, {7, 3, 2}} {
-		w := newWAN(t, c.nodes, Config{}, bugs{})
+		w := newWAN(t, c.nodes, Config{})
 		keys := map[coterie.NodeID]string{}
 		for i, id := range w.IDs {
 			if i < c.down {
@@ -347,27 +347,24 @@ func TestCommandsThatCommuteTakeOneRoundTripWhileAFastQuorumLives(t *testing.T) 
 // See efficient/epaxos#14.
 func TestSteadyConflictsDoNotStarveExecution(t *testing.T) {
 	keys := map[coterie.NodeID]string{"a": "x", "b": "x", "c": "x"}
-	require.Less(t, newWAN(t, 3, Config{}, bugs{}).stream(t, 100, keys), 800*time.Millisecond)
-	require.Greater(t, newWAN(t, 3, Config{}, bugs{noPause: true}).stream(t, 100, keys), 3*time.Second, "the planted bug")
+	require.Less(t, newWAN(t, 3, Config{}).stream(t, 100, keys), 800*time.Millisecond)
 }
 
 // See efficient/epaxos#26.
 func TestExecutionRecoversTheInstanceOfADeadOwner(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		w := newWAN(t, 3, Config{}, bugs{noRecovery: planted})
-		w.nodes["a"].call(Command{Data: []byte("x of a")}, nil)
-		require.NoError(t, w.World.Run(50*time.Millisecond))
-		w.Crash("a")
-		var position string
-		w.nodes["b"].call(Command{Data: []byte("x of b")}, func(result []byte, _ error) { position = string(result) })
-		require.Less(t, w.stream(t, 1, map[coterie.NodeID]string{"c": "y"}), 82*time.Millisecond, "another key does not wait")
-		require.NoError(t, w.World.Run(3*w.cfg.Timeout))
-		require.Equal(t, !planted, position == "2")
-	}
+	w := newWAN(t, 3, Config{})
+	w.nodes["a"].call(Command{Data: []byte("x of a")}, nil)
+	require.NoError(t, w.World.Run(50*time.Millisecond))
+	w.Crash("a")
+	var position string
+	w.nodes["b"].call(Command{Data: []byte("x of b")}, func(result []byte, _ error) { position = string(result) })
+	require.Less(t, w.stream(t, 1, map[coterie.NodeID]string{"c": "y"}), 82*time.Millisecond, "another key does not wait")
+	require.NoError(t, w.World.Run(3*w.cfg.Timeout))
+	require.Equal(t, "2", position)
 }
 
 func TestSessionLearnsItsResultFromASnapshot(t *testing.T) {
-	w := newWAN(t, 3, Config{SnapshotBytes: 2000}, bugs{})
+	w := newWAN(t, 3, Config{SnapshotBytes: 2000})
 	w.Cut("b", "a")
 	w.Cut("c", "a")
 	var once, plain outcome

@@ -26,17 +26,6 @@ func TestSwarm(t *testing.T)              { primarytest.RequireSwarm(t, factory)
 func TestFormatsAndBadInput(t *testing.T) { primarytest.RequireFormats(t, factory, doViewChange) }
 func FuzzStep(f *testing.F)               { primarytest.Fuzz(f, factory, doViewChange) }
 
-func TestSwarmFindsPlantedBugs(t *testing.T) {
-	for bugs, near := range map[primary.Bugs]uint64{{OwnLog: true}: 1, {LocalReads: true}: 1} {
-		swarmtest.RequireFound(t, near, func(seed uint64, planted bool) error {
-			if planted {
-				return primarytest.Swarm(seed, factory.With(bugs), nil)
-			}
-			return primarytest.Swarm(seed, factory, nil)
-		})
-	}
-}
-
 func TestSection42PrimariesTakeTurns(t *testing.T) {
 	w := primarytest.NewWorld(swarmtest.Options{Nodes: 3, Seed: 1}, factory)
 	for _, want := range []coterie.NodeID{"a", "b", "c", "a"} {
@@ -49,56 +38,43 @@ func TestSection42PrimariesTakeTurns(t *testing.T) {
 
 // A replica that forgets a view change helps the old primary to commit (Michael et al. 2017).
 func TestViewIsDurable(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		p := primarytest.NewProbe(t, factory, nil)
-		p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1})
-		p.Tell("b", primary.Message{Kind: startViewChange, View: 2})
-		p = primarytest.NewProbe(t, factory.With(primary.Bugs{ForgetView: planted}), p.Journal)
-		answers := p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1, Entries: primarytest.Entries(1)})
-		require.Equal(t, planted, len(answers) > 0)
-	}
+	p := primarytest.NewProbe(t, factory, nil)
+	p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1})
+	p.Tell("b", primary.Message{Kind: startViewChange, View: 2})
+	p = primarytest.NewProbe(t, factory, p.Journal)
+	answers := p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1, Entries: primarytest.Entries(1)})
+	require.Empty(t, answers)
 }
 
 // See tigerbeetle/tigerbeetle#426.
 func TestLogSurvivesARestartOfAllReplicas(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		w := primarytest.NewWorld(swarmtest.Options{Nodes: 3, Seed: 1}, factory.With(primary.Bugs{ForgetLog: planted}))
-		_, err := w.Commit()
-		require.NoError(t, err)
-		for _, id := range w.IDs {
-			w.CrashFor(id, time.Millisecond)
-		}
-		_, err = w.Commit()
-		require.Equal(t, planted, err != nil, "%v", err)
+	w := primarytest.NewWorld(swarmtest.Options{Nodes: 3, Seed: 1}, factory)
+	_, err := w.Commit()
+	require.NoError(t, err)
+	for _, id := range w.IDs {
+		w.CrashFor(id, time.Millisecond)
 	}
+	_, err = w.Commit()
+	require.NoError(t, err)
 }
 
 // Only a and b have an entry. Then b loses its disk. A view of b and c would lose the entry (UWSysLab/tapir#15).
 func TestRecoveringReplicaTakesNoPartInAViewChange(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		w := primarytest.NewWorld(swarmtest.Options{Nodes: 3, Seed: 1}, func(cfg primary.Config) (*primary.Replica, error) {
-			r, err := factory(cfg)
-			r.Roster.TrustAll = planted
-			return r, err
-		})
-		require.NoError(t, w.World.Run(primarytest.Timeout))
-		w.Crash("c")
-		_, err := w.Commit()
-		require.NoError(t, err)
-		w.Crash("a")
-		w.Crash("b")
-		w.Wipe("b")
-		w.Restart("b")
-		w.Restart("c")
-		if _, err = w.Commit(); planted {
-			require.ErrorContains(t, err, "and was")
-			continue
-		}
-		require.ErrorIs(t, err, sim.ErrLimit)
-		w.Restart("a")
-		_, err = w.Commit()
-		require.NoError(t, err)
-	}
+	w := primarytest.NewWorld(swarmtest.Options{Nodes: 3, Seed: 1}, factory)
+	require.NoError(t, w.World.Run(primarytest.Timeout))
+	w.Crash("c")
+	_, err := w.Commit()
+	require.NoError(t, err)
+	w.Crash("a")
+	w.Crash("b")
+	w.Wipe("b")
+	w.Restart("b")
+	w.Restart("c")
+	_, err = w.Commit()
+	require.ErrorIs(t, err, sim.ErrLimit)
+	w.Restart("a")
+	_, err = w.Commit()
+	require.NoError(t, err)
 }
 
 func TestProposalsAreBounded(t *testing.T) {

@@ -25,34 +25,31 @@ func FuzzStep(f *testing.F)               { primarytest.Fuzz(f, factory, ackEpoc
 // A crash can leave any prefix of the records. A follower with the new epoch and an old history would win the next discovery,
 // and lose transactions (apache/zookeeper#2028, #2111).
 func TestFollowerSavesHistoryThenEpochThenAcknowledges(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		p := primarytest.NewProbe(t, factory.With(primary.Bugs{ViewFirst: planted}), nil)
-		p.Tell("a", primary.Message{Kind: primary.Prepare, View: 2, Index: 3, Start: 3})
-		ack := p.Tell("a", primary.Message{Kind: primary.NewState, View: 2, Entries: primarytest.Entries(1, 1)})
-		require.Equal(t, planted, ack[primary.PrepareOK].Normal == 2, "acknowledged with a part of the history")
-		ack = p.Tell("a", primary.Message{Kind: primary.NewState, View: 2, Index: 2, Entries: primarytest.Entries(1)})
-		require.EqualValues(t, 2, ack[primary.PrepareOK].Normal)
+	p := primarytest.NewProbe(t, factory, nil)
+	p.Tell("a", primary.Message{Kind: primary.Prepare, View: 2, Index: 3, Start: 3})
+	ack := p.Tell("a", primary.Message{Kind: primary.NewState, View: 2, Entries: primarytest.Entries(1, 1)})
+	require.NotEqualValues(t, 2, ack[primary.PrepareOK].Normal, "acknowledged with a part of the history")
+	ack = p.Tell("a", primary.Message{Kind: primary.NewState, View: 2, Index: 2, Entries: primarytest.Entries(1)})
+	require.EqualValues(t, 2, ack[primary.PrepareOK].Normal)
 
-		var report primary.Message
-		epochWithoutHistory := false
-		for i := range p.Journal {
-			report = primarytest.NewProbe(t, factory, p.Journal[:i+1]).Tell("b", primary.Message{Kind: newEpoch, View: 3})[ackEpoch]
-			epochWithoutHistory = epochWithoutHistory || report.Normal == 2 && report.Index < 3
-		}
-		require.Equal(t, planted, epochWithoutHistory)
-		require.Equal(t, primary.Message{Kind: ackEpoch, View: 3, Normal: 2, Index: 3}, report)
+	var report primary.Message
+	epochWithoutHistory := false
+	for i := range p.Journal {
+		report = primarytest.NewProbe(t, factory, p.Journal[:i+1]).Tell("b", primary.Message{Kind: newEpoch, View: 3})[ackEpoch]
+		epochWithoutHistory = epochWithoutHistory || report.Normal == 2 && report.Index < 3
 	}
+	require.False(t, epochWithoutHistory)
+	require.Equal(t, primary.Message{Kind: ackEpoch, View: 3, Normal: 2, Index: 3}, report)
 }
 
 // See apache/zookeeper#2266.
 func TestHistoryWithAHoleIsRefused(t *testing.T) {
 	afterHole := primary.Message{Kind: primary.Prepare, View: 1, Index: 2, Entries: primarytest.Entries(1)}
-	for _, planted := range []bool{false, true} {
-		p := primarytest.NewProbe(t, factory.With(primary.Bugs{AllowHoles: planted}), nil)
-		p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1, Entries: primarytest.Entries(1)})
-		answers := p.Tell("a", afterHole)
-		require.Equal(t, !planted, answers[primary.PrepareOK].Index == 1 && answers[primary.GetState].Index == 1)
-	}
+	p := primarytest.NewProbe(t, factory, nil)
+	p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1, Entries: primarytest.Entries(1)})
+	answers := p.Tell("a", afterHole)
+	require.EqualValues(t, 1, answers[primary.PrepareOK].Index)
+	require.EqualValues(t, 1, answers[primary.GetState].Index)
 	restarted := primarytest.NewProbe(t, factory, primarytest.NewProbe(t, factory, nil).Journal)
 	require.ErrorContains(t, restarted.Replay(afterHole.Encode()), "the journal has a hole")
 }

@@ -51,8 +51,6 @@ type Roster struct {
 	Self int              // the position of this node
 	Rand *rand.Rand       // drawn from the seed
 	Lost bool             // a member knew a newer state of this node's disk, so this node talks to no member
-	// TrustAll is a bug that tests plant: disks are not compared.
-	TrustAll bool
 
 	out      *coterie.Outbox
 	settings []greeting.Setting
@@ -179,7 +177,7 @@ func (r *Roster) Admit(from coterie.NodeID, payload []byte) (member int, ok bool
 func (r *Roster) checkSender(member int, payload []byte) error {
 	_, disk := Unwrap(payload)
 	known := r.known(member).Disk
-	if disk == known || r.TrustAll {
+	if disk == known {
 		return nil
 	}
 	if _, err := Open("message", payload); err != nil {
@@ -212,10 +210,7 @@ func (r *Roster) judge(member int, report greeting.Report) {
 
 // Trusted returns the members that this node talks to, including itself.
 func (r *Roster) Trusted() Set {
-	switch {
-	case r.TrustAll:
-		return 1<<len(r.IDs) - 1
-	case r.Lost:
+	if r.Lost {
 		return 0
 	}
 	return r.approved &^ r.refused
@@ -226,9 +221,6 @@ func (r *Roster) Greetings() *greeting.Peers { return r.gate.Peers }
 
 // Wrap returns a copy of a message that names this node's disk. Send and Broadcast call it.
 func (r *Roster) Wrap(message []byte) []byte {
-	if r.TrustAll {
-		return message
-	}
 	b := append(make([]byte, 0, envelopeBytes+len(message)), Format, kindEnvelope)
 	return append(wire.AppendUint64(b, uint64(r.folder.Disk)), message...)
 }

@@ -36,9 +36,6 @@ func (r *Replica) handlePrepare(from int, m *Message, payload []byte) {
 		r.Enter(m.View)
 		r.primary = from
 		r.copyFrom(from, m.Start)
-		if r.Bugs.ViewFirst {
-			r.saveNormal()
-		}
 	}
 	if c := r.copy; c != nil && from == c.source {
 		r.extend()
@@ -51,7 +48,7 @@ func (r *Replica) handlePrepare(from int, m *Message, payload []byte) {
 func (r *Replica) receive(m *Message, payload []byte) {
 	c := r.copy
 	c.known = max(c.known, m.last())
-	if m.Index > c.matched && !r.Bugs.AllowHoles {
+	if m.Index > c.matched {
 		c.holdBack(m, payload)
 		return
 	}

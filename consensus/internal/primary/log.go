@@ -89,7 +89,6 @@ func (r *Replica) Replay(record []byte) error {
 	switch m.Kind {
 	case Prepare, NewState:
 		switch {
-		case r.Bugs.ForgetLog:
 		case m.Index <= r.log.last():
 			r.log.merge(m.Index, m.Entries)
 		case r.replay.whole:
@@ -99,9 +98,7 @@ func (r *Replica) Replay(record []byte) error {
 		r.log.rebase(m.Index, m.Normal)
 		r.Transfer.Current, r.replay.sawSnapshot = m.file, true
 	case views, checkpoint:
-		if r.view, r.normal = m.View, m.Normal; r.Bugs.ForgetView {
-			r.view = m.Normal
-		}
+		r.view, r.normal = m.View, m.Normal
 		r.log.truncate(m.Index)
 		r.replay.whole = r.replay.whole || m.Kind == checkpoint && r.replay.sawSnapshot
 	default:

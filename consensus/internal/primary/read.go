@@ -30,9 +30,7 @@ func (r *Replica) askForReads() {
 func (r *Replica) handleRead(from int, m *Message) {
 	l := r.lead
 	waiting := part.Read{Round: l.round + 1, From: r.Roster.IDs[from], Epoch: m.Start, Question: m.Round}
-	if r.Bugs.LocalReads {
-		r.answerRead(waiting)
-	} else if len(l.reads) < maxReads {
+	if len(l.reads) < maxReads {
 		l.reads, l.roundDue = append(l.reads, waiting), true
 	}
 }

@@ -44,16 +44,6 @@ type Protocol interface {
 	KindName(Kind) string
 }
 
-// Bugs are planted by tests.
-type Bugs struct {
-	ForgetView bool // a restart forgets the promised view
-	ForgetLog  bool // a restart forgets the entries
-	ViewFirst  bool // a backup saves the view before the primary's log
-	AllowHoles bool
-	OwnLog     bool // a new primary keeps its own log
-	LocalReads bool // a primary answers reads without a majority
-}
-
 // Replica is a consensus.Core. Its invariants are:
 //   - Entries with the same index and view are equal, and so are all entries before them.
 //   - A replica whose normal view is v holds every entry that was committed before v.
@@ -61,7 +51,6 @@ type Replica struct {
 	Roster    *part.Roster
 	Transfer  *part.Transfer
 	PageBytes int // of the entries in one message
-	Bugs      Bugs
 
 	protocol Protocol
 	timeout  time.Duration
@@ -150,7 +139,7 @@ func (r *Replica) Collect(from int, report Message) {
 	}
 	switch r.collected = r.collected.With(from); {
 	case r.collected.Len() < r.Roster.Majority():
-	case r.newest.Newer(Message{Normal: r.normal, Index: r.log.last()}) && !r.Bugs.OwnLog:
+	case r.newest.Newer(Message{Normal: r.normal, Index: r.log.last()}):
 		r.copyFrom(r.newestAt, r.newest.Index)
 	default:
 		r.becomePrimary()

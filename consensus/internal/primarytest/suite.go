@@ -9,8 +9,10 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/consensus/internal/primary"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/simtest"
@@ -29,37 +31,71 @@ type Probe struct {
 	Journal [][]byte
 	Events  []any
 	t       *testing.T
+	others  map[coterie.NodeID]*primary.Replica // they only greet, and put the messages of the test into envelopes
 }
 
 // NewProbe starts the replica from a journal.
 func NewProbe(t *testing.T, factory Factory, journal [][]byte) *Probe {
 	t.Helper()
-	r, err := factory(primary.Config{ID: "c", Members: []coterie.NodeID{"a", "b", "c"}, Seed: 1})
-	require.NoError(t, err)
-	r.Roster.TrustAll = true
-	for _, record := range journal {
-		require.NoError(t, r.Replay(record))
+	start := func(id coterie.NodeID, journal [][]byte) *primary.Replica {
+		r, err := factory(primary.Config{ID: id, Members: []coterie.NodeID{"a", "b", "c"}, Seed: 1})
+		require.NoError(t, err)
+		for _, record := range journal {
+			require.NoError(t, r.Replay(record))
+		}
+		r.Tick(time.Time{})
+		return r
 	}
-	p := &Probe{Replica: r, Journal: slices.Clone(journal), t: t}
-	r.Tick(time.Time{})
-	p.Flush("")
+	p := &Probe{Replica: start("c", journal), Journal: slices.Clone(journal), t: t}
+	p.others = map[coterie.NodeID]*primary.Replica{"a": start("a", nil), "b": start("b", nil)}
+	p.greet("a", "b")
 	return p
+}
+
+// greet exchanges greetings until the replica has recognised the others, and they have recognised it.
+func (p *Probe) greet(ids ...coterie.NodeID) {
+	pass := func(from, to coterie.NodeID, receiver *primary.Replica, sent []coterie.Envelope) {
+		for _, e := range sent {
+			if e.To == to && greeting.Is(e.Payload) {
+				require.NoError(p.t, receiver.Step(time.Time{}, from, e.Payload))
+			}
+		}
+	}
+	for range 4 {
+		sent := p.take()
+		for _, id := range ids {
+			pass("c", id, p.others[id], sent)
+			pass(id, "c", p.Replica, p.others[id].Ready().Send)
+		}
+	}
+	p.take()
+	require.Equal(p.t, 1+len(ids), p.Roster.Trusted().Len())
+}
+
+// take ends a batch, keeps its records and events, and returns its messages.
+func (p *Probe) take() []coterie.Envelope {
+	ready := p.Ready()
+	p.Journal, p.Events = append(p.Journal, ready.Save...), append(p.Events, ready.Events...)
+	return ready.Send
+}
+
+// receive delivers a payload in the envelope of another replica.
+func (p *Probe) receive(from coterie.NodeID, payload []byte) error {
+	return p.Step(time.Time{}, from, p.others[from].Roster.Wrap(payload))
 }
 
 // Tell delivers a message, and returns the answers by their kinds.
 func (p *Probe) Tell(from coterie.NodeID, m primary.Message) map[primary.Kind]primary.Message {
-	require.NoError(p.t, p.Step(time.Time{}, from, m.Encode()))
+	require.NoError(p.t, p.receive(from, m.Encode()))
 	return p.Flush(from)
 }
 
 // Flush ends a batch, and returns the messages to one node that wait for the sync.
 func (p *Probe) Flush(to coterie.NodeID) map[primary.Kind]primary.Message {
-	ready := p.Ready()
-	p.Journal, p.Events = append(p.Journal, ready.Save...), append(p.Events, ready.Events...)
 	sent := map[primary.Kind]primary.Message{}
-	for _, e := range ready.Send {
+	for _, e := range p.take() {
 		var m primary.Message
-		if e.To == to && !e.Early && m.Decode(e.Payload) == nil {
+		if payload, _ := part.Unwrap(e.Payload); e.To == to && !e.Early && m.Decode(payload) == nil {
 			sent[m.Kind] = m
 		}
 	}
@@ -88,13 +124,13 @@ func RequireFormats(t *testing.T, factory Factory, last primary.Kind) {
 	p := NewProbe(t, factory, nil)
 	swarmtest.RequireGolden(t, "messages.golden", p, samples(last))
 	records := len(p.Journal)
-	require.ErrorContains(t, p.Step(time.Time{}, "a", samples(last + 1)[last+1]), "no message")
+	require.ErrorContains(t, p.receive("a", samples(last + 1)[last+1]), "no message")
 	for _, payload := range samples(last) {
-		require.Error(t, p.Step(time.Time{}, "a", payload[:len(payload)-1]))
+		require.Error(t, p.receive("a", payload[:len(payload)-1]))
 		require.Error(t, p.Step(time.Time{}, "stranger", payload))
 		payload[0]++
 		var newer *coterie.FormatError
-		require.ErrorAs(t, p.Step(time.Time{}, "a", payload), &newer)
+		require.ErrorAs(t, p.receive("a", payload), &newer)
 	}
 	require.Empty(t, p.Flush("a"))
 	require.Len(t, p.Journal, records)
@@ -114,7 +150,7 @@ func Fuzz(f *testing.F, factory Factory, last primary.Kind) {
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		p := NewProbe(t, factory, nil)
 		p.Tell("a", primary.Message{Kind: primary.Prepare, View: 3, Commit: 1, Entries: Entries(1, 3)})
-		_ = p.Step(time.Time{}, "a", payload)
+		_ = p.receive("a", payload)
 		p.Flush("a")
 		require.NotEmpty(t, p.Describe(payload))
 		_ = p.Replay(payload)

@@ -23,17 +23,6 @@ const Timeout = 150 * time.Millisecond
 // Factory returns a replica of the tested protocol.
 type Factory func(primary.Config) (*primary.Replica, error)
 
-// With returns a Factory that plants bugs.
-func (f Factory) With(bugs primary.Bugs) Factory {
-	return func(cfg primary.Config) (*primary.Replica, error) {
-		r, err := f(cfg)
-		if err == nil {
-			r.Bugs = bugs
-		}
-		return r, err
-	}
-}
-
 // World is a simulated cluster. At each event it checks agreement, and that each view has one leader.
 type World struct {
 	*swarmtest.Cluster

@@ -1,6 +1,6 @@
 // Package swarmtest holds the parts that the simulations of consensus protocols share. These are a world drawn from a
-// seed, clients with recorded histories, faults for a while and progress afterwards, and the search for planted bugs.
-// The tests of a protocol supply its nodes, its invariants and its bugs.
+// seed, clients with recorded histories, and faults for a while with progress afterwards.
+// The tests of a protocol supply its nodes and its invariants.
 package swarmtest
 
 import (
