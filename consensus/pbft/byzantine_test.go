@@ -85,14 +85,9 @@ func TestSilenceOfEachReplicaInTurn(t *testing.T) {
 // Jepsen, Tendermint 0.10.2: a replica that restarts must not sign two things for one view and number, nor forget what
 // it has helped to commit. Honest replicas crash mid-view, losing what was not durable, beside a liar.
 func TestRestartMidViewSignsNothingTwice(t *testing.T) {
-	require.NoError(t, restarts(t, bugs{}, testsize.N(12, 300)))
-}
-
-func restarts(t *testing.T, b bugs, seeds int) error {
-	t.Helper()
-	for seed := range seeds {
+	for seed := range testsize.N(12, 300) {
 		c := newCluster(options{
-			nodes: 4, seed: uint64(seed + 1), bugs: b, length: 4 * time.Second, think: 5 * time.Millisecond,
+			nodes: 4, seed: uint64(seed + 1), length: 4 * time.Second, think: 5 * time.Millisecond,
 			byzantine: map[coterie.NodeID]liar{"b": equivocating},
 			link:      sim.Link{Loss: 0.05, Reorder: 0.2},
 			script: func(c *cluster) {
@@ -112,48 +107,26 @@ func restarts(t *testing.T, b bugs, seeds int) error {
 				c.w.After(100*time.Millisecond, again)
 			},
 		})
-		if err := c.run(); err != nil {
-			return fmt.Errorf("seed %d: %w", seed+1, err)
-		}
+		require.NoError(t, c.run(), "seed %d", seed+1)
 	}
-	return nil
 }
 
-// The tests above must be able to fail: each planted bug is found by them.
-func TestPlantedBugsAreFound(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("the same as without the race detector")
-	}
-	// swarm tries the seeds 1 to 40. It begins with the seed that found the bug last.
-	swarm := func(b bugs, liars map[coterie.NodeID]liar, first uint64) error {
-		for i := range uint64(40) {
-			o := options{nodes: 4, seed: (first-1+i)%40 + 1, bugs: b, faults: true, byzantine: liars, link: sim.Link{Loss: 0.02, Reorder: 0.1}}
-			if err := newCluster(o).run(); err != nil {
-				return fmt.Errorf("seed %d: %w", o.seed, err)
-			}
-		}
-		return nil
-	}
-	equivocate := map[coterie.NodeID]liar{"a": equivocating}
-	for _, bug := range []struct {
-		name string
-		run  func() error
+// Each of these runs exposes a bug of testdata/planted.
+func TestHardRuns(t *testing.T) {
+	for _, run := range []struct {
+		name      string
+		byzantine map[coterie.NodeID]liar
+		seed      uint64
 	}{
-		{"prepares without a record", func() error { return restarts(t, bugs{noSaveAccepted: true}, 40) }},
-		{"a quorum of f+1", func() error { return swarm(bugs{smallQuorum: true}, equivocate, 1) }},
-		{"votes are counted whatever they are on", func() error { return swarm(bugs{countAny: true}, equivocate, 1) }},
-		{"no timer", func() error { return swarm(bugs{noTimer: true}, map[coterie.NodeID]liar{"a": silent}, 1) }},
-		{"a new view begins empty", func() error { return swarm(bugs{newViewEmpty: true}, nil, 9) }},
-		{"help is asked of one replica only", func() error {
-			return swarm(bugs{helpFromFirst: true}, map[coterie.NodeID]liar{"a": unhelpful}, 1)
-		}},
-		{"requests are executed twice", func() error { return swarm(bugs{executeTwice: true}, map[coterie.NodeID]liar{"a": doubling}, 1) }},
+		{"equivocating", map[coterie.NodeID]liar{"a": equivocating}, 1},
+		{"silent", map[coterie.NodeID]liar{"a": silent}, 1},
+		{"unhelpful", map[coterie.NodeID]liar{"a": unhelpful}, 1},
+		{"doubling", map[coterie.NodeID]liar{"a": doubling}, 1},
+		{"benign", nil, 9},
 	} {
-		t.Run(bug.name, func(t *testing.T) {
-			start := time.Now()
-			err := bug.run()
-			require.Error(t, err)
-			t.Log(time.Since(start), err)
+		t.Run(run.name, func(t *testing.T) {
+			o := options{nodes: 4, seed: run.seed, faults: true, byzantine: run.byzantine, link: sim.Link{Loss: 0.02, Reorder: 0.1}}
+			require.NoError(t, newCluster(o).run())
 		})
 	}
 }

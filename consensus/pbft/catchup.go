@@ -17,9 +17,6 @@ func (c *Core) rotateHelper() {
 	if c.asked == c.me {
 		c.asked = (c.asked + 1) % n
 	}
-	if c.bugs.helpFromFirst {
-		c.asked = 0
-	}
 }
 
 func (c *Core) sendStatus() {

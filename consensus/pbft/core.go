@@ -30,7 +30,6 @@ type Core struct {
 	me    int
 	rand  rand.PCG
 	out   coterie.Outbox
-	bugs  bugs // planted by tests
 
 	// Persistent state, in records.
 	view   uint64
@@ -72,19 +71,6 @@ type Core struct {
 	lastLeader consensus.Leader
 	in         message
 	metrics    Metrics
-}
-
-// bugs are planted by tests to see that they are found.
-type bugs struct {
-	noSaveAccepted bool // prepares without a record of it
-	noSavePrepared bool // commits without a record of what prepared
-	smallQuorum    bool // a quorum is f+1
-	noTimer        bool // the primary is never suspected
-	newViewEmpty   bool // a new view begins without what prepared before
-	helpFromFirst  bool // the same replica is always asked for help
-	executeTwice   bool // requests are not numbered
-	trustSnapshots bool // a snapshot's content is not compared with the attested digest
-	countAny       bool // votes count whatever they are on
 }
 
 // Metrics counts the work of a replica since it started.
@@ -379,7 +365,7 @@ func (c *Core) sound(m *message) error {
 // Tick lets time pass.
 func (c *Core) Tick(now time.Time) {
 	c.enter(now)
-	if at := c.deadline(); !at.IsZero() && !c.now.Before(at) && !c.bugs.noTimer {
+	if at := c.deadline(); !at.IsZero() && !c.now.Before(at) {
 		c.startViewChange(c.view + 1)
 	}
 	if !c.now.Before(c.statusAt) {
@@ -407,9 +393,7 @@ func (c *Core) Ready() coterie.Ready {
 		}
 		c.terms.Ready(c.now)
 		c.out.Wake(c.statusAt)
-		if !c.bugs.noTimer {
-			c.out.Wake(c.deadline())
-		}
+		c.out.Wake(c.deadline())
 	}
 	return c.terms.Take()
 }
@@ -449,13 +433,6 @@ func (c *Core) signVote(k kind, view, seq uint64, d digest) vote {
 }
 
 func (c *Core) isPrimary() bool { return c.group.primary(c.view) == c.me }
-
-func (c *Core) quorum() int {
-	if c.bugs.smallQuorum {
-		return c.group.faulty + 1
-	}
-	return c.group.quorum
-}
 
 // tellLeader tells the driver who leads.
 func (c *Core) tellLeader() {

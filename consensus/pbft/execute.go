@@ -38,7 +38,7 @@ func (c *Core) run(s *slot, b *batch) {
 	var entries []consensus.Entry
 	var reads []consensus.ReadAt
 	for _, q := range b.requests {
-		if !admit(c.state.origins, q) && !c.bugs.executeTwice {
+		if !admit(c.state.origins, q) {
 			c.metrics.Repeated++
 			continue
 		}
@@ -198,8 +198,8 @@ func (c *Core) handleCheckpoint(v *vote) {
 		c.votes[v.seq] = votes
 	}
 	votes[v.from] = *v
-	if proof := c.matching(votes, v); len(proof) >= c.quorum() {
-		c.becomeStable(proof[:c.quorum()])
+	if proof := c.matching(votes, v); len(proof) >= c.group.quorum {
+		c.becomeStable(proof[:c.group.quorum])
 	}
 }
 

@@ -91,7 +91,6 @@ func (l *ledger) Restore(r io.Reader) error {
 type options struct {
 	nodes     int
 	seed      uint64
-	bugs      bugs
 	length    time.Duration // of the phase with faults
 	think     time.Duration // mean time between the operations of a client
 	link      sim.Link
@@ -215,7 +214,6 @@ func (c *cluster) start(id coterie.NodeID, incarnation uint64) (coterie.Core, si
 	if lies != nil {
 		return lies(c, core), c.runs[id]
 	}
-	core.bugs = c.o.bugs
 	return core, c.runs[id]
 }
 

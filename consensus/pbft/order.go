@@ -348,9 +348,6 @@ func (c *Core) accept(s *slot, v vote, b *batch) {
 }
 
 func (c *Core) saveAccepted(s *slot, b *batch) {
-	if c.bugs.noSaveAccepted {
-		return
-	}
 	c.saveRecord(appendAccepted(make([]byte, 0, len(b.raw)+minVote+32), &s.pre, b))
 }
 
@@ -388,7 +385,7 @@ func (c *Core) handleCommit(v *vote) {
 	if old := &s.commits[v.from]; old.seq == 0 || old.view <= v.view {
 		*old = *v
 	}
-	if s.decided != nil && s.decided[0].digest != v.digest && c.count(s.commits, v) >= c.quorum() {
+	if s.decided != nil && s.decided[0].digest != v.digest && c.count(s.commits, v) >= c.group.quorum {
 		c.reportFork(v.seq)
 	}
 	if v.seq > c.state.seq {
@@ -400,7 +397,7 @@ func (c *Core) handleCommit(v *vote) {
 func (c *Core) matching(votes []vote, v *vote) certificate {
 	var found certificate
 	for i := range votes {
-		if votes[i].seq != 0 && (votes[i].agrees(v) || c.bugs.countAny) {
+		if votes[i].seq != 0 && votes[i].agrees(v) {
 			found = append(found, votes[i])
 		}
 	}
@@ -410,7 +407,7 @@ func (c *Core) matching(votes []vote, v *vote) certificate {
 func (c *Core) count(votes []vote, v *vote) int {
 	n := 0
 	for i := range votes {
-		if votes[i].seq != 0 && (votes[i].agrees(v) || c.bugs.countAny) {
+		if votes[i].seq != 0 && votes[i].agrees(v) {
 			n++
 		}
 	}
@@ -424,7 +421,7 @@ func (c *Core) progress(seq uint64) {
 		return
 	}
 	if s.pre.seq != 0 && s.pre.view == c.view && c.active && !s.committed && !c.abstains() && c.find(s.pre.digest) != nil &&
-		s.prepares[c.group.primary(c.view)].agrees(&s.pre) && c.count(s.prepares, &s.pre) >= c.quorum() {
+		s.prepares[c.group.primary(c.view)].agrees(&s.pre) && c.count(s.prepares, &s.pre) >= c.group.quorum {
 		c.prepared(s)
 	}
 	if s.decided != nil {
@@ -432,7 +429,7 @@ func (c *Core) progress(seq uint64) {
 	}
 	// A quorum of commits is proof alone: f+1 of those who sent them have seen it prepared.
 	for i := range s.commits {
-		if v := &s.commits[i]; v.seq != 0 && c.count(s.commits, v) >= c.quorum() {
+		if v := &s.commits[i]; v.seq != 0 && c.count(s.commits, v) >= c.group.quorum {
 			s.decided = c.matching(s.commits, v)
 			return
 		}
@@ -443,10 +440,8 @@ func (c *Core) progress(seq uint64) {
 func (c *Core) prepared(s *slot) {
 	votes := slices.DeleteFunc(c.matching(s.prepares, &s.pre), func(v vote) bool { return v.kind == kindPrePrepare })
 	cert := append(certificate{s.prepares[c.group.primary(c.view)]}, votes...)
-	s.prepared, s.committed = cert[:min(len(cert), c.quorum())], true
-	if !c.bugs.noSavePrepared {
-		c.saveRecord(s.prepared.append([]byte{format, byte(kindPrepared)}))
-	}
+	s.prepared, s.committed = cert[:min(len(cert), c.group.quorum)], true
+	c.saveRecord(s.prepared.append([]byte{format, byte(kindPrepared)}))
 	v := c.signVote(kindCommit, s.pre.view, s.pre.seq, s.pre.digest)
 	c.broadcast(payloadOf(v.append(nil)))
 }

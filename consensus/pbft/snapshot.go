@@ -193,7 +193,7 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 // countIdle notes a batch without commands, such as a batch of reads. Only commands bring the next snapshot nearer, so the replica
 // fills the log when such batches have grown too large.
 func (c *Core) countIdle(b *batch) {
-	c.snap.idle += int64(len(b.raw) + 2*c.quorum()*minVote)
+	c.snap.idle += int64(len(b.raw) + 2*c.group.quorum*minVote)
 	if c.cfg.node && c.snap.idle >= max(int64(c.cfg.SnapshotBytes), c.base.snapshot.Size) {
 		c.snap.idle = 0
 		c.snap.filling.Begin()
@@ -318,7 +318,7 @@ func (c *Core) handleChunk(from int, seq uint64, offset int64, data []byte) {
 		return
 	}
 	_, _ = r.sum.Write(data) // never fails
-	if end == r.snapshot.Size && digest(r.sum.Sum(nil)) != r.vouch.content && !c.bugs.trustSnapshots {
+	if end == r.snapshot.Size && digest(r.sum.Sum(nil)) != r.vouch.content {
 		c.giveUpSnapshot()
 		return
 	}

@@ -133,13 +133,13 @@ func (c *Core) considerNewView() {
 			changes = append(changes, vc)
 		}
 	}
-	if left >= c.quorum() && c.change.deadline.IsZero() {
+	if left >= c.group.quorum && c.change.deadline.IsZero() {
 		c.change.deadline = c.now.Add(c.timeout())
 	}
-	if len(changes) < c.quorum() || !c.isPrimary() {
+	if len(changes) < c.group.quorum || !c.isPrimary() {
 		return
 	}
-	nv := &newView{view: c.view, from: c.me, changes: changes[:c.quorum()]}
+	nv := &newView{view: c.view, from: c.me, changes: changes[:c.group.quorum]}
 	for _, v := range prePreparesOf(nv.changes, c.view) {
 		nv.prePrepares = append(nv.prePrepares, c.signVote(kindPrePrepare, v.view, v.seq, v.digest))
 	}
@@ -183,7 +183,7 @@ func (c *Core) enterView(nv *newView, payload []byte) {
 	c.saveRecord(payload)
 	c.next = max(c.stable.seq, c.state.seq) + 1
 	for _, v := range nv.prePrepares {
-		if !c.inWindow(v.seq) || c.bugs.newViewEmpty {
+		if !c.inWindow(v.seq) {
 			continue
 		}
 		c.next = max(c.next, v.seq+1)
