@@ -92,8 +92,8 @@ type Config struct {
 	// SnapshotChunkBytes is the size of the pieces a snapshot travels in. Default 256 KiB.
 	SnapshotChunkBytes int
 
-	node   bool // the Core runs in a Node, so its times come from the wall clock
-	hashed bool // tests of many seeds: signatures are hashes, which anybody could make, but are quick
+	node   bool          // the Core runs in a Node, so its times come from the wall clock
+	signer signed.Signer // nil for Ed25519; tests of many seeds supply a quicker one
 }
 
 // ErrTooLarge is the cause of a Rejected, and returned by Propose, for a command over Config.MaxCommandBytes.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -21,7 +22,7 @@ var update = flag.Bool("update", false, "write the golden files anew")
 func samples(tb testing.TB) (names []string, payloads [][]byte) {
 	tb.Helper()
 	cfg, keys := testConfig(4)
-	cfg.hashed = true
+	cfg.signer = swarmtest.HashSigner{}
 	cfg.ID, cfg.Key = "a", keys["a"]
 	core, err := NewCore(cfg)
 	require.NoError(tb, err)
@@ -112,7 +113,7 @@ func FuzzVerify(f *testing.F) {
 		f.Add(p)
 	}
 	cfg, keys := testConfig(4)
-	cfg.ID, cfg.Key, cfg.hashed = "b", keys["b"], true
+	cfg.ID, cfg.Key, cfg.signer = "b", keys["b"], swarmtest.HashSigner{}
 	verifier, err := NewVerifier(cfg)
 	require.NoError(f, err)
 	f.Fuzz(func(t *testing.T, payload []byte) {

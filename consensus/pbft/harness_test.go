@@ -143,7 +143,7 @@ func newCluster(o options) *cluster {
 	}
 	c.cfg, c.keys = testConfig(o.nodes)
 	c.cfg.ViewTimeout, c.cfg.CheckpointInterval, c.cfg.SnapshotBytes = 200*time.Millisecond, 8, 2000
-	c.cfg.SnapshotChunkBytes, c.cfg.hashed = 300, true
+	c.cfg.SnapshotChunkBytes, c.cfg.signer = 300, swarmtest.HashSigner{}
 	if o.config != nil {
 		o.config(&c.cfg)
 	}

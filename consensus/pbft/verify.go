@@ -35,7 +35,7 @@ type group struct {
 
 func newGroup(cfg *Config) *group {
 	keys := signed.NewGroup("pbft", cfg.Group, cfg.Voters, cfg.Keys)
-	keys.Hashed = cfg.hashed
+	keys.Signer = cfg.signer
 	return &group{
 		keys: keys, ids: keys.IDs, faulty: keys.Faulty, quorum: keys.Quorum,
 		interval: uint64(cfg.CheckpointInterval), window: 2 * uint64(cfg.CheckpointInterval),

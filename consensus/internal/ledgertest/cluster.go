@@ -86,7 +86,7 @@ func NewCluster(p Protocol, o Options) *Cluster {
 func (c *Cluster) add(p Protocol, id coterie.NodeID, cfg ledger.Config) {
 	start := func(uint64) (coterie.Core, sim.App) {
 		r, machine := p(cfg), &registers{Values: map[string]string{}}
-		r.Hashed, c.Replicas[id] = true, r
+		r.Signer, c.Replicas[id] = swarmtest.HashSigner{}, r
 		if c.options.Padding != nil {
 			machine.Padding = c.options.Padding(id)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/ledger"
+	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 )
 
 // Samples returns the messages and records of testdata/formats.golden. Each line is "message" or "record", hex, and a description.
@@ -31,7 +32,7 @@ func Samples(tb testing.TB) (lines [][]string) {
 func sampleReader(p Protocol, cfg ledger.Config) *ledger.Replica {
 	cfg.SnapshotBytes = 6000
 	r := p(cfg)
-	r.Hashed = true
+	r.Signer = swarmtest.HashSigner{}
 	return r
 }
 

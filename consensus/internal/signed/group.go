@@ -5,7 +5,6 @@
 package signed
 
 import (
-	"bytes"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"fmt"
@@ -21,13 +20,20 @@ import (
 // MaxReplicas is the size of the largest group.
 const MaxReplicas = 256
 
+// Signer makes and checks signatures in the place of Ed25519. Only tests supply one, because Ed25519 is too slow for many seeds.
+// Its methods must be safe for concurrent use.
+type Signer interface {
+	Sign(key ed25519.PrivateKey, domain, text []byte) []byte
+	Verify(key ed25519.PublicKey, domain, text, sig []byte) bool
+}
+
 // Group holds the names and public keys of the replicas. Its methods are safe for concurrent use.
 type Group struct {
 	IDs    []coterie.NodeID  // sorted; messages name a replica by its index
 	Faulty int               // f, the number of replicas that may be Byzantine
 	Quorum int               // any two quorums share a correct replica: 2f+1 of 3f+1
 	Domain [sha256.Size]byte // precedes each signed text, so that no signature counts in another group
-	Hashed bool              // for tests of many seeds: signatures are hashes, which are quick and prove nothing
+	Signer Signer            // nil for Ed25519
 
 	keys    []ed25519.PublicKey
 	mu      sync.Mutex
@@ -65,12 +71,11 @@ func (g *Group) CacheVotes(votes int) {
 
 // Sign returns the signature of a text.
 func (g *Group) Sign(key ed25519.PrivateKey, text []byte) []byte {
-	public := ed25519.PublicKey(key[ed25519.SeedSize:])
-	if g.Hashed {
-		return g.hash(public, text)
+	if g.Signer != nil {
+		return g.Signer.Sign(key, g.Domain[:], text)
 	}
 	sig := ed25519.Sign(key, slices.Concat(g.Domain[:], text))
-	g.remember(public, text, sig)
+	g.remember(key[ed25519.SeedSize:], text, sig)
 	return sig
 }
 
@@ -79,20 +84,23 @@ func (g *Group) Verify(from int, text, sig []byte) error {
 	if from >= len(g.IDs) {
 		return fmt.Errorf("replica %d of %d", from, len(g.IDs))
 	}
-	key := g.keys[from]
-	if g.Hashed && bytes.Equal(sig, g.hash(key, text)) || g.remembers(key, text, sig) {
-		return nil
-	}
-	if !ed25519.Verify(key, append(append(make([]byte, 0, 512), g.Domain[:]...), text...), sig) {
+	if !g.verify(g.keys[from], text, sig) {
 		return fmt.Errorf("not the signature of %s", g.IDs[from])
 	}
-	g.remember(key, text, sig)
 	return nil
 }
 
-func (g *Group) hash(key ed25519.PublicKey, text []byte) []byte {
-	sum := sha256.Sum256(slices.Concat(g.Domain[:], []byte(key), text))
-	return append(sum[:], sum[:]...)
+func (g *Group) verify(key ed25519.PublicKey, text, sig []byte) bool {
+	switch {
+	case g.Signer != nil:
+		return g.Signer.Verify(key, g.Domain[:], text, sig)
+	case g.remembers(key, text, sig):
+		return true
+	case !ed25519.Verify(key, append(append(make([]byte, 0, 512), g.Domain[:]...), text...), sig):
+		return false
+	}
+	g.remember(key, text, sig)
+	return true
 }
 
 func (g *Group) fingerprint(key, text, sig []byte) (sum [sha256.Size]byte, slot int) {

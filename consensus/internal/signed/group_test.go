@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 )
 
 func testKeys() (map[coterie.NodeID]ed25519.PublicKey, map[coterie.NodeID]ed25519.PrivateKey) {
@@ -32,7 +33,7 @@ func TestCachedSignatureCountsOnlyForItsSignerTextAndGroup(t *testing.T) {
 		require.Error(t, g.Verify(1, text, sig))
 		require.Error(t, g.Verify(2, text, sig))
 		require.Error(t, g.Verify(0, text[1:], append(sig[:64:64], text[0])))
-		require.Error(t, g.Verify(0, text, g.hash(public["a"], text)))
+		require.Error(t, g.Verify(0, text, swarmtest.HashSigner{}.Sign(private["a"], g.Domain[:], text)))
 	}
 	require.NoError(t, NewGroup("p", "", voters, public).Verify(0, text, sig))
 	require.Error(t, NewGroup("q", "", voters, public).Verify(0, text, sig))
