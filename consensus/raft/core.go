@@ -56,7 +56,6 @@ type Core struct {
 	cfg  settings
 	rand rand.PCG
 	out  coterie.Outbox
-	bugs bugs // planted by tests
 
 	// Persistent state (figure 2), in records.
 	term   uint64
@@ -183,7 +182,7 @@ func (c *Core) boot(now time.Time) {
 	if c.log.start > c.base.index {
 		panic("raft: the journal lacks the entries between the snapshot and the log")
 	}
-	if c.term > 0 && !c.bugs.forgetVote {
+	if c.term > 0 {
 		// After a restart the node has forgotten its promises. It therefore keeps the longest promise that it can have
 		// made: to elect no other node within an election time-out after a message of the leader. The time-out may have
 		// been longer then.
@@ -222,7 +221,7 @@ func (c *Core) enter(now time.Time) {
 	if at := now.Sub(c.origin); at > c.now {
 		c.now = at
 	}
-	if c.lead != nil && c.now >= c.lead.contact.Until && !c.bugs.leaseForever && !c.answered() {
+	if c.lead != nil && c.now >= c.lead.contact.Until && !c.answered() {
 		c.metrics.Resigned++
 		c.becomeFollower(c.term, "")
 	}
@@ -452,7 +451,7 @@ func (c *Core) Ready() coterie.Ready {
 		}
 		c.flushReply()
 		c.flushAsked()
-		if c.dirty && !c.bugs.forgetVote {
+		if c.dirty {
 			c.saveState()
 		}
 		c.emitCommitted()

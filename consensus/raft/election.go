@@ -141,7 +141,7 @@ func (c *Core) handleVote(from coterie.NodeID, m *message) {
 
 // upToDate reports whether the log of a candidate is at least as up to date as this log (§5.4.1).
 func (c *Core) upToDate(m *message) bool {
-	return m.at > c.log.lastTerm() || m.at == c.log.lastTerm() && m.index >= c.log.last() || c.bugs.anyCandidate
+	return m.at > c.log.lastTerm() || m.at == c.log.lastTerm() && m.index >= c.log.last()
 }
 
 // showLeader answers a node that asks for votes because a leader, if there is one, does not reach it. The leader sends

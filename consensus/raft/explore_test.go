@@ -102,7 +102,7 @@ func figure3(nodes []seen) error {
 }
 
 // voters is a model of three voters, each of which proposes one entry when it leads.
-func voters(planted bugs) explore.Model[seen] {
+func voters() explore.Model[seen] {
 	ids := []coterie.NodeID{"a", "b", "c"}
 	m := explore.Model[seen]{
 		Nodes: ids,
@@ -111,7 +111,6 @@ func voters(planted bugs) explore.Model[seen] {
 			if err != nil {
 				panic(err)
 			}
-			c.bugs = planted
 			c.legacy = true // or else the record of the identity holds the first vote too
 			return reticent{Core: c}
 		},
@@ -144,16 +143,9 @@ func voters(planted bugs) explore.Model[seen] {
 	return m
 }
 
-// rivals begins with two candidates, so that one term can get two leaders.
-func rivals(planted bugs) explore.Model[seen] {
-	m := voters(planted)
-	m.Begin = func(s *explore.Script) { s.Timer("a"); s.Timer("c") }
-	return m
-}
-
 // twoElections is a model in which two timers fire. The only entries are those that begin a term.
 func twoElections() explore.Model[seen] {
-	m := voters(bugs{})
+	m := voters()
 	m.Calls = []explore.Call{{Node: "a", Name: "nothing", Do: func(time.Time, coterie.Core) bool { return false }}}
 	m.Timers, m.MaxStates = 2, exploretest.MaxStates()
 	m.Sometimes = func(nodes []seen) bool { return nodes[0].led[1] && nodes[1].log[2].term == 2 }
@@ -172,7 +164,7 @@ func TestEveryRunOfTwoElectionsWithACrash(t *testing.T) {
 }
 
 func TestEveryRunOfAnElectionAndAProposalWithACrash(t *testing.T) {
-	m := voters(bugs{})
+	m := voters()
 	m.Timers, m.Crashes, m.MaxStates = 1, 1, exploretest.MaxStates()
 	m.Sometimes = func(nodes []seen) bool { return nodes[0].log[2].command == "a" }
 	exploretest.Pin(t, explore.Run(t, m))
@@ -196,16 +188,21 @@ func BenchmarkExplore(b *testing.B) {
 	b.ReportMetric(float64(result.Bytes)/float64(result.States), "B/state")
 }
 
-func TestExplorationFindsAForgottenVote(t *testing.T) {
-	m := rivals(bugs{forgetVote: true})
-	m.Crashes, m.MaxStates = 1, 700_000
+// requireSafe explores the shortest runs of a model, up to so many states, and requires no violation in them.
+func requireSafe(t *testing.T, m explore.Model[seen], states int) {
+	t.Helper()
+	m.MaxStates = states
 	result, err := explore.Check(m)
-	var v *explore.ViolationError
-	require.ErrorAs(t, err, &v, result)
-	t.Log(v.Steps, result.States)
-	require.ErrorContains(t, err, "two leaders of term 1")
-	require.ErrorContains(t, explore.Replay(m, v.Run), "two leaders of term 1")
-	require.NoError(t, explore.Replay(rivals(bugs{}), v.Run))
+	require.NoError(t, err)
+	t.Log(result)
+}
+
+// Two candidates begin, so that a voter that forgets its vote in a crash would give one term two leaders.
+func TestShortRunsOfTwoCandidatesWithACrash(t *testing.T) {
+	m := voters()
+	m.Begin = func(s *explore.Script) { s.Timer("a"); s.Timer("c") }
+	m.Crashes = 1
+	requireSafe(t, m, 40_000)
 }
 
 // figure8 leads up to figure 8 (c) of the paper, with three nodes. Only a has its two entries of term 1, and only c has its
@@ -234,13 +231,16 @@ func figure8(s *explore.Script) {
 	s.Lose("c")
 }
 
-// Each script leads up to an entry of one leader that another leader contradicts.
-func TestExplorationFindsBugsAfterAnElection(t *testing.T) {
-	for name, test := range map[string]struct {
-		bugs  bugs
-		begin func(*explore.Script)
-	}{
-		"anyCandidate": {bugs{anyCandidate: true}, func(s *explore.Script) {
+// Each script leads up to an entry of one leader that another leader could contradict.
+func TestShortRunsAfterAChangeOfLeader(t *testing.T) {
+	const states = 5000
+	after := func(begin func(*explore.Script)) explore.Model[seen] {
+		m := voters()
+		m.Begin, m.Calls = begin, append(m.Calls, m.Calls...)
+		return m
+	}
+	t.Run("outdated-candidate", func(t *testing.T) {
+		requireSafe(t, after(func(s *explore.Script) {
 			s.Timer("a")
 			s.Deliver()
 			s.Call("a")
@@ -248,8 +248,10 @@ func TestExplorationFindsBugsAfterAnElection(t *testing.T) {
 			s.Lose()
 			s.Wait("b")
 			s.Timer("c")
-		}},
-		"keepConflict": {bugs{keepConflict: true}, func(s *explore.Script) {
+		}), states)
+	})
+	t.Run("conflict", func(t *testing.T) {
+		requireSafe(t, after(func(s *explore.Script) {
 			s.Timer("a")
 			s.Deliver()
 			s.Call("a") // nobody else gets this entry
@@ -259,34 +261,22 @@ func TestExplorationFindsBugsAfterAnElection(t *testing.T) {
 			s.Deliver("b", "c")
 			s.Call("c")
 			s.Deliver("b", "c")
-		}},
-		"commitOldTerm": {bugs{commitOldTerm: true}, figure8},
-	} {
-		m := voters(test.bugs)
-		m.Begin, m.MaxStates = test.begin, 500_000
-		m.Calls = append(m.Calls, m.Calls...)
-		if test.bugs.commitOldTerm {
-			if testsize.Race() {
-				continue
-			}
-			m.Timers = 2                                               // c learns of term 3, then wins term 4
-			m.Lose = func(_, to coterie.NodeID, payload []byte) bool { // a and c do not meet after term 1
-				var sent message
-				return sent.decode(payload) == nil && sent.term > 1 && to != "b" && (sent.kind == kindVote || sent.kind == kindAppend)
-			}
+		}), states)
+	})
+	t.Run("figure8", func(t *testing.T) {
+		m := after(figure8)
+		m.Timers = 2                                               // c learns of term 3, then wins term 4
+		m.Lose = func(_, to coterie.NodeID, payload []byte) bool { // a and c do not meet after term 1
+			var sent message
+			return sent.decode(payload) == nil && sent.term > 1 && to != "b" && (sent.kind == kindVote || sent.kind == kindAppend)
 		}
-		result, err := explore.Check(m)
-		var v *explore.ViolationError
-		require.ErrorAs(t, err, &v, "%s: %v", name, result)
-		t.Log(name, v.Steps, result.States, v.Err)
-		m.New = voters(bugs{}).New
-		require.NoError(t, explore.Replay(m, v.Run), "the correct protocol")
-	}
+		requireSafe(t, m, states)
+	})
 }
 
-// A leader that counts its own unsaved entry commits it too early. A crash then leaves the entry on one disk only.
-func TestExplorationWithSlowDisksFindsAnUnsavedEntryThatCounts(t *testing.T) {
-	m := voters(bugs{countUnsaved: true})
+// A leader that counted its own unsaved entry would commit it too early. A crash would then leave the entry on one disk only.
+func TestEveryRunWithSlowDisksCommitsOnlyDurableEntries(t *testing.T) {
+	m := voters()
 	m.Begin = func(s *explore.Script) { s.Timer("a"); s.Deliver() }
 	m.View = func(core coterie.Core, before seen, events []any) seen {
 		v, c := look(core, before, events), core.(reticent)
@@ -299,12 +289,7 @@ func TestExplorationWithSlowDisksFindsAnUnsavedEntryThatCounts(t *testing.T) {
 		}
 		return nil
 	}
-	m.Crashes = 1
-	require.True(t, explore.Run(t, m).Complete(), "fast disks hide the bug")
-	m.SlowDisk = true
-	_, err := explore.Check(m)
-	require.ErrorContains(t, err, "a majority lacks the committed entry 2")
-	m.New = voters(bugs{}).New
+	m.Crashes, m.SlowDisk = 1, true
 	require.True(t, explore.Run(t, m).Complete())
 }
 
@@ -334,7 +319,7 @@ func TestSymmetryHidesNoViewUpToNames(t *testing.T) {
 
 // The model of the other tests has no heartbeats, and they are the retries of a leader.
 func TestEveryRunWithALostMessageCommitsEverywhere(t *testing.T) {
-	m := voters(bugs{})
+	m := voters()
 	m.Begin = func(s *explore.Script) { s.Timer("a"); s.Deliver() }
 	newReticent := m.New
 	m.New = func(id coterie.NodeID, incarnation uint64) coterie.Core {

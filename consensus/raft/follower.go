@@ -94,11 +94,6 @@ func (c *Core) firstNew(m *message) uint64 {
 
 // take makes the message's entries from an index on the end of the log. Its bytes are the record.
 func (c *Core) take(m *message, fresh uint64, payload []byte) {
-	if fresh <= c.log.last() && c.bugs.keepConflict {
-		if fresh = c.log.last() + 1; fresh > m.index+uint64(m.count) {
-			return
-		}
-	}
 	if fresh <= c.log.last() {
 		c.metrics.Truncated += c.log.last() - fresh + 1
 		c.cutTail(fresh-1, coterie.ErrUnknownOutcome)

@@ -40,8 +40,7 @@ func (c *Core) Reconfigure(now time.Time, id uint64, change Change) {
 // busy reports whether a change of members must wait.
 func (c *Core) busy() bool {
 	l := c.lead
-	return l.transfer.pending() || c.conf.Joint() || c.conf.index > c.committed || l.change.id != 0 ||
-		c.committed < l.begin && !c.bugs.changeEarly
+	return l.transfer.pending() || c.conf.Joint() || c.conf.index > c.committed || l.change.id != 0 || c.committed < l.begin
 }
 
 func (c *Core) reconfigure(id uint64, change Change, until instant) {

@@ -16,38 +16,33 @@ import (
 // TestVoteIsDurableBeforeItIsTold loses the disk's unsynced bytes between a vote and another candidate of the same term
 // (tikv/tikv#8381): whatever was told is still true.
 func TestVoteIsDurableBeforeItIsTold(t *testing.T) {
-	votes := func(b bugs) (granted int) {
-		g := newGroup(t, 3, nil)
-		a := g.nodes["a"]
-		a.bugs = b
-		ask := message{kind: kindVote, term: 5, forced: true}
-		require.NoError(t, a.Step(g.now, "b", ask.encode(nil)))
-		a.ready()
-		for _, m := range g.mail {
-			if m.to == "b" && !m.decode().refused {
-				granted++
-			}
-		}
-		g.mail = nil
-		a.crash()
-		require.NoError(t, a.Step(g.now, "c", ask.encode(nil)))
-		a.ready()
-		for _, m := range g.mail {
-			if m.to == "c" && !m.decode().refused {
-				granted++
-			}
-		}
-		return granted
-	}
-	require.Equal(t, 1, votes(bugs{}))
-	require.Equal(t, 2, votes(bugs{forgetVote: true}))
-
-	// Nor is it forgotten if the term was durable already.
 	g := newGroup(t, 3, nil)
 	a := g.nodes["a"]
+	granted := 0
+	ask := message{kind: kindVote, term: 5, forced: true}
+	require.NoError(t, a.Step(g.now, "b", ask.encode(nil)))
+	a.ready()
+	for _, m := range g.mail {
+		if m.to == "b" && !m.decode().refused {
+			granted++
+		}
+	}
+	g.mail = nil
+	a.crash()
+	require.NoError(t, a.Step(g.now, "c", ask.encode(nil)))
+	a.ready()
+	for _, m := range g.mail {
+		if m.to == "c" && !m.decode().refused {
+			granted++
+		}
+	}
+	require.Equal(t, 1, granted)
+
+	// Nor is it forgotten if the term was durable already.
+	g = newGroup(t, 3, nil)
+	a = g.nodes["a"]
 	a.becomeFollower(5, "")
 	a.ready()
-	ask := message{kind: kindVote, term: 5, forced: true}
 	require.NoError(t, a.Step(g.now, "b", ask.encode(nil)))
 	a.ready()
 	g.mail = nil

@@ -26,7 +26,7 @@ func (e *HistoryError) Error() string {
 // upper bound: the term of the snapshot. That is enough to notice a recovery, which skips many terms.
 func (c *Core) requireSame(index, term uint64) {
 	ours, known := c.log.term(max(index, c.log.start))
-	if known && (ours < term || ours > term && index >= c.log.start) && c.bugs == (bugs{}) {
+	if known && (ours < term || ours > term && index >= c.log.start) {
 		panic(&HistoryError{Node: c.cfg.ID, Leader: c.leader, Index: index, Ours: ours, Theirs: term})
 	}
 }

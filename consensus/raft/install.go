@@ -181,7 +181,7 @@ func (c *Core) handleSnapshotReply(from coterie.NodeID, m *message) {
 		return
 	}
 	p := c.lead.find(from)
-	if p == nil || p.mode != installing || m.epoch < p.since && !c.bugs.oldMembership || m.index != p.transfer.base.index {
+	if p == nil || p.mode != installing || m.epoch < p.since || m.index != p.transfer.base.index {
 		return
 	}
 	p.heard = c.now
@@ -311,7 +311,7 @@ func (c *Core) wants(index uint64) bool {
 	if c.withholdsAcks() {
 		return index >= c.log.last()
 	}
-	return index > c.committed || c.bugs.installOld
+	return index > c.committed
 }
 
 func (c *Core) sendProgress() {
@@ -343,7 +343,7 @@ func (c *Core) install() {
 // replaceLog makes a received snapshot the base.
 func (c *Core) replaceLog(b base) {
 	old := c.base.snapshot.Name
-	agrees := c.log.matches(b.index, b.term) && !c.bugs.installOld
+	agrees := c.log.matches(b.index, b.term)
 	for i := c.emitted; i < c.log.last(); i++ {
 		// The snapshot hides the outcome of this proposal.
 		if e := c.log.at(i + 1); e.ID != 0 && (i < b.index || !agrees) {

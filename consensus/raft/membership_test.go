@@ -173,6 +173,7 @@ func TestSingleStepChange(t *testing.T) {
 // leaders whose changes, made before either has committed in its term, have majorities that do not meet.
 func TestChangeWaitsForEntryOfOwnTerm(t *testing.T) {
 	g := newGroup(t, 4, nil)
+	g.elect("b") // commits the first configuration, which would delay a change too
 	a := g.nodes["a"]
 	g.lose = func(m mail) bool { return m.kind() == kindAppend }
 	g.now = g.now.Add(2 * testTimeout)
@@ -180,6 +181,7 @@ func TestChangeWaitsForEntryOfOwnTerm(t *testing.T) {
 	a.ready()
 	g.deliver()
 	require.Equal(t, Leader, a.role)
+	require.LessOrEqual(t, a.conf.index, a.committed)
 	a.Reconfigure(g.now, 1, Change{Set: []Member{{ID: "e"}}})
 	a.ready()
 	require.Equal(t, []Done{{ID: 1, Err: ErrBusy}}, find[Done](a))
@@ -224,43 +226,36 @@ func TestLeaderDiesAfterChangeOnlyItKnows(t *testing.T) {
 // TestReaddedMemberStartsAnew delays an answer across remove, wipe and re-add of a member within one term: it must not
 // count, for it was true of another disk (drmingdrmer/raft-rejoin-bug, etcd-io/raft#349).
 func TestReaddedMemberStartsAnew(t *testing.T) {
-	run := func(b bugs) (match uint64) {
-		g := newGroup(t, 3, nil)
-		a := g.elect("a")
-		for _, id := range g.ids {
-			g.nodes[id].bugs = b
+	g := newGroup(t, 3, nil)
+	a := g.elect("a")
+	var late []mail
+	g.lose = func(m mail) bool {
+		if m.from == "c" && m.kind() == kindAppendReply {
+			late = append(late, m)
+			return true
 		}
-		var late []mail
-		g.lose = func(m mail) bool {
-			if m.from == "c" && m.kind() == kindAppendReply {
-				late = append(late, m)
-				return true
-			}
-			return false
-		}
-		a.propose(1, "x")
-		g.deliver()
-		require.NotEmpty(t, late)
-		a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"c"}})
-		a.ready()
-		g.deliver()
-		g.cut["c"] = true
-		g.nodes["c"].wipe()
-		a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "c"}}})
-		a.ready()
-		g.deliver()
-		g.lose = nil
-		g.mail = append(g.mail, late[len(late)-1])
-		g.cut["c"] = false
-		for _, m := range g.mail {
-			if m.to == "a" {
-				require.NoError(t, a.Step(g.now, m.from, m.payload))
-			}
-		}
-		return a.lead.find("c").match
+		return false
 	}
-	require.Zero(t, run(bugs{}))
-	require.NotZero(t, run(bugs{oldMembership: true}))
+	a.propose(1, "x")
+	g.deliver()
+	require.NotEmpty(t, late)
+	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"c"}})
+	a.ready()
+	g.deliver()
+	g.cut["c"] = true
+	g.nodes["c"].wipe()
+	a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "c"}}})
+	a.ready()
+	g.deliver()
+	g.lose = nil
+	g.mail = append(g.mail, late[len(late)-1])
+	g.cut["c"] = false
+	for _, m := range g.mail {
+		if m.to == "a" {
+			require.NoError(t, a.Step(g.now, m.from, m.payload))
+		}
+	}
+	require.Zero(t, a.lead.find("c").match)
 }
 
 // TestLeaderThatIsRemovedHandsOver: it goes on until the configuration without it is committed, then the next leader is

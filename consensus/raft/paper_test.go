@@ -246,36 +246,31 @@ func TestPaper541VoterDeniesOutdatedCandidate(t *testing.T) {
 // §5.4.2: "Raft never commits log entries from previous terms by counting replicas. Only log entries from the leader's
 // current term are committed by counting replicas." The scene is figure 8.
 func TestPaper542OldTermsAreNotCommittedByCounting(t *testing.T) {
-	run := func(b bugs) (committed uint64) {
-		g := newGroup(t, 5, func(c *Config) { c.MaxMessageBytes = 1 })
-		for _, id := range g.ids {
-			g.nodes[id].bugs = b
-			g.nodes[id].fill([]uint64{1})
-		}
-		// (a), (b): a led term 2 and replicated its entry to b only; e led term 3 and kept its entry to itself.
-		g.nodes["a"].fill([]uint64{2})
-		g.nodes["b"].fill([]uint64{2})
-		g.nodes["e"].fill([]uint64{3})
-		for _, id := range g.ids {
-			g.nodes[id].term = 3
-		}
-		// (c): a leads term 4 and replicates the entry of term 2 to c, but nothing of term 4.
-		g.cut["e"] = true
-		g.lose = func(m mail) bool {
-			if m.kind() != kindAppend || m.to == "a" {
-				return false
-			}
-			d := m.decode()
-			return d.index+uint64(d.count) > 2 || m.to == "d"
-		}
-		a := g.elect("a")
-		g.heartbeat("a")
-		g.heartbeat("a")
-		require.EqualValues(t, 2, a.lead.find("c").match)
-		return a.committed
+	g := newGroup(t, 5, func(c *Config) { c.MaxMessageBytes = 1 })
+	for _, id := range g.ids {
+		g.nodes[id].fill([]uint64{1})
 	}
-	require.EqualValues(t, 0, run(bugs{}))
-	require.EqualValues(t, 2, run(bugs{commitOldTerm: true}), "without the rule it would be")
+	// (a), (b): a led term 2 and replicated its entry to b only; e led term 3 and kept its entry to itself.
+	g.nodes["a"].fill([]uint64{2})
+	g.nodes["b"].fill([]uint64{2})
+	g.nodes["e"].fill([]uint64{3})
+	for _, id := range g.ids {
+		g.nodes[id].term = 3
+	}
+	// (c): a leads term 4 and replicates the entry of term 2 to c, but nothing of term 4.
+	g.cut["e"] = true
+	g.lose = func(m mail) bool {
+		if m.kind() != kindAppend || m.to == "a" {
+			return false
+		}
+		d := m.decode()
+		return d.index+uint64(d.count) > 2 || m.to == "d"
+	}
+	a := g.elect("a")
+	g.heartbeat("a")
+	g.heartbeat("a")
+	require.EqualValues(t, 2, a.lead.find("c").match)
+	require.Zero(t, a.committed)
 }
 
 // §6: "the cluster first switches to a transitional configuration we call joint consensus; ... Agreement (for elections

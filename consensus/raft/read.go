@@ -35,16 +35,13 @@ func (c *Core) Read(now time.Time, id uint64) {
 func (c *Core) leadRead(r part.Read) {
 	l := c.lead
 	c.rouse()
-	if c.cfg.LeaseReads && c.committed >= l.begin && (c.leased() || c.bugs.leaseForever) && len(l.reads) == 0 {
+	if c.cfg.LeaseReads && c.committed >= l.begin && c.leased() && len(l.reads) == 0 {
 		c.metrics.LeaseReads++
 		c.serveRead(r)
 		return
 	}
 	// The round must begin after the question. Answers to it that follow with others still in flight are later ones.
 	r.Round = l.round + 1
-	if c.bugs.oldRound {
-		r.Round = l.round
-	}
 	l.reads = append(l.reads, r)
 	l.beat = true
 }
@@ -53,7 +50,7 @@ func (c *Core) leadRead(r part.Read) {
 // has committed the first entry of its term (§8).
 func (c *Core) answerReads() {
 	l := c.lead
-	if len(l.reads) == 0 || c.committed < l.begin && !c.bugs.readEarly {
+	if len(l.reads) == 0 || c.committed < l.begin {
 		return
 	}
 	l.reads.Confirmed(l.contact.Confirmed, c.serveRead)

@@ -167,7 +167,7 @@ func (c *Core) rebuildPeers() {
 	add := func(m Member, outgoing bool) {
 		p := l.find(m.ID)
 		if p == nil {
-			i := slices.IndexFunc(old, func(p *peer) bool { return p.id == m.ID && (!p.leaving || c.bugs.oldMembership) })
+			i := slices.IndexFunc(old, func(p *peer) bool { return p.id == m.ID && !p.leaving })
 			if i >= 0 {
 				p = old[i]
 				p.voter, p.outgoing, p.witness, p.leaving = false, false, false, false

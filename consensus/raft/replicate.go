@@ -250,7 +250,7 @@ func (c *Core) handleAppendReply(from coterie.NodeID, m *message) {
 		return
 	}
 	p := l.find(from)
-	if p == nil || m.epoch < p.since && !c.bugs.oldMembership {
+	if p == nil || m.epoch < p.since {
 		return // of a former membership: what it says was true of another disk
 	}
 	if m.lost|p.lost != 0 && !c.checkDisk(p, m) {
@@ -364,11 +364,8 @@ func (c *Core) advance(p *peer) {
 		return
 	}
 	l := c.lead
-	if c.bugs.countUnsaved && l.self != nil {
-		l.self.match = l.saved
-	}
 	index := l.quorumOf(matchOf, c.conf.Joint())
-	if index <= c.committed || index < l.begin && !c.bugs.commitOldTerm {
+	if index <= c.committed || index < l.begin {
 		return
 	}
 	c.committed = index

@@ -53,7 +53,6 @@ type simRead struct {
 // simOptions are one run's.
 type simOptions struct {
 	swarmtest.Options
-	bugs    bugs
 	config  func(*Config)
 	witness bool
 	join    bool              // all nodes have Config.Join, so the cluster begins by Found
@@ -125,7 +124,7 @@ func (s *simCluster) add(id coterie.NodeID, join bool) {
 		if err != nil {
 			panic(err)
 		}
-		core.bugs, core.legacy = s.o.bugs, s.o.old
+		core.legacy = s.o.old
 		n := &simNode{s: s, id: id, core: core, regs: map[string]string{}, reads: map[uint64]simRead{}}
 		n.seen = seenLog{terms: []uint64{0}, hashes: []uint64{0}}
 		s.nodes[id] = n

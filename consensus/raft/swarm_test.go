@@ -112,35 +112,49 @@ func TestSwarmIsDeterministic(t *testing.T) {
 	})
 }
 
-// TestSimFindsPlantedBugs shows that the invariants have teeth: each bug that real implementations had is found within
-// a thousand seeds, in a climate that lets it show, and in that climate the real Core has none.
-func TestSimFindsPlantedBugs(t *testing.T) {
-	for _, p := range []struct {
+// TestSwarmAtCriticalSeeds repeats runs in which safety depends on one rule. Each run fails with the bug of its name in
+// testdata/planted. A change of the protocol's timing can make a seed harmless: then search for another seed.
+func TestSwarmAtCriticalSeeds(t *testing.T) {
+	for _, test := range []struct {
 		name    string
-		bugs    bugs
 		climate func(*simOptions)
-		near    uint64 // the short form begins here, at the seed that found it last
+		seed    uint64
 	}{
-		{"vote not saved before the reply", bugs{forgetVote: true}, splitVotes, 76},
-		{"commit by counting replicas of an old term", bugs{commitOldTerm: true}, churn, 252},
-		{"own copy counted before it is durable", bugs{countUnsaved: true}, slowDisks, 43},
-		{"election restriction dropped", bugs{anyCandidate: true}, anyWeather, 14},
-		{"log not truncated on conflict", bugs{keepConflict: true}, anyWeather, 32},
-		{"snapshot installed over newer entries", bugs{installOld: true}, anyWeather, 449},
-		{"lease that does not end", bugs{leaseForever: true}, handovers, 1},
-		{"lease that outlives a transfer", bugs{keepLease: true}, handovers, 4},
-		{"read confirmed by a round that began earlier", bugs{oldRound: true}, handovers, 179},
-		{"read before a commit in the leader's term", bugs{readEarly: true}, anyWeather, 244},
+		{"vote-not-saved", splitVotes, 76},
+		{"commit-old-term", churn, 252},
+		{"count-unsaved", slowDisks, 44},
+		{"no-election-restriction", anyWeather, 14},
+		{"keep-conflict", anyWeather, 32},
+		{"install-old-snapshot", anyWeather, 449},
+		{"endless-lease", leasedHandovers, 1},
+		{"lease-outlives-transfer", leasedHandovers, 4},
+		{"read-by-old-round", handovers, 179},
+		{"read-before-commit", anyWeather, 244},
 	} {
-		t.Run(p.name, func(t *testing.T) {
-			swarmtest.RequireFound(t, p.near, func(seed uint64, planted bool) error {
+		t.Run(test.name, func(t *testing.T) {
+			o := drawOptions(test.seed, 3+2*int(test.seed%2))
+			o.Length = 8 * time.Second
+			test.climate(&o)
+			if err := newSimCluster(o).run(); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+}
+
+// TestSwarmInHarshClimates runs the climates that aim at single rules, over many seeds in the long form.
+func TestSwarmInHarshClimates(t *testing.T) {
+	for name, climate := range map[string]func(*simOptions){
+		"split-votes": splitVotes, "churn": churn, "slow-disks": slowDisks, "handovers": handovers, "leases": leasedHandovers,
+	} {
+		t.Run(name, func(t *testing.T) {
+			simtest.Seeds(t, testsize.N(2, 1000), func(t *testing.T, seed uint64) {
 				o := drawOptions(seed, 3+2*int(seed%2))
 				o.Length = 8 * time.Second
-				p.climate(&o)
-				if planted {
-					o.bugs = p.bugs
+				climate(&o)
+				if err := newSimCluster(o).run(); err != nil {
+					t.Fatal(err)
 				}
-				return newSimCluster(o).run()
 			})
 		})
 	}
@@ -276,7 +290,7 @@ func handovers(o *simOptions) {
 	config := o.config
 	o.config = func(c *Config) {
 		config(c)
-		c.LeaseReads = o.bugs.leaseForever || o.bugs.keepLease
+		c.LeaseReads = false
 		c.QuiesceAfter = 0
 	}
 	o.script = func(s *simCluster) {
@@ -286,5 +300,15 @@ func handovers(o *simOptions) {
 			s.After(time.Duration(s.Rand.IntN(4000))*time.Microsecond, func() { s.Partition([]coterie.NodeID{n.id}) })
 			s.After(time.Duration(s.Rand.IntN(400))*time.Millisecond, s.Heal)
 		})
+	}
+}
+
+// leasedHandovers is the climate of handovers, with reads by lease.
+func leasedHandovers(o *simOptions) {
+	handovers(o)
+	config := o.config
+	o.config = func(c *Config) {
+		config(c)
+		c.LeaseReads = true
 	}
 }

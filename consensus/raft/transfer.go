@@ -108,7 +108,7 @@ func (c *Core) tryTransfer() {
 		return
 	}
 	l.transfer.sent, l.transfer.deadline = true, c.now+c.cfg.ElectionTimeout // on a slow link each step takes long
-	l.voidLease = !c.bugs.keepLease
+	l.voidLease = true
 	c.send(p.id, &message{kind: kindTimeoutNow, term: c.term})
 }
 
