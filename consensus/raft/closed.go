@@ -19,7 +19,7 @@ func (c *Core) Disconnected(now time.Time, id coterie.NodeID) {
 	defer c.checkInvariants()
 	if c.lead != nil {
 		if p := c.lead.find(id); p != nil {
-			p.gone = true
+			p.presence.closed = true
 		}
 		return
 	}

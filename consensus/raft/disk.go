@@ -94,29 +94,40 @@ func (c *Core) askUnsure() {
 	}
 }
 
+// peerDisk is a leader's knowledge of the disk of a peer. A number that the peer has drawn names each loss.
+type peerDisk struct {
+	lost          uint64 // the present loss; 0 while the disk counts
+	proof         uint64 // the index of the entry E for the present loss
+	released      bool   // the leader has told the peer that its disk counts again
+	recoveredLoss uint64 // the last loss from which the peer has recovered
+}
+
+func (d *peerDisk) beginLoss(loss, proof uint64) { d.lost, d.proof, d.released = loss, proof, false }
+
+func (d *peerDisk) endLoss() { d.lost, d.recoveredLoss, d.released = 0, d.lost, false }
+
 // checkDisk looks at the answer of a peer whose disk is lost, or was. It reports whether the answer counts for anything.
 func (c *Core) checkDisk(p *peer, m *message) bool {
 	switch m.lost {
-	case p.lost:
+	case p.disk.lost:
 	case 0: // it is whole again, or this is late, and from before the loss
-		if !p.whole {
+		if !p.disk.released {
 			return false
 		}
-		p.lost, p.cured, p.whole = 0, p.lost, false
+		p.disk.endLoss()
 		p.match = 0 // what it has counts from this answer on
 		c.out.Emit(DiskRestored{ID: p.id})
-	case p.cured:
+	case p.disk.recoveredLoss:
 		return false // late
 	default:
-		p.lost, p.whole = m.lost, false
 		p.match, p.round = 0, 0
 		if p.mode == replicating {
 			p.mode = probing
 		}
-		p.forgetInflight()
+		p.inflight.clear()
 		c.metrics.LostDisks++
 		c.log.append(consensus.Entry{Term: c.term, Internal: true})
-		p.proof = c.log.last()
+		p.disk.beginLoss(m.lost, c.log.last())
 		c.out.Emit(DiskLost{ID: p.id})
 	}
 	return true
@@ -124,9 +135,9 @@ func (c *Core) checkDisk(p *peer, m *message) bool {
 
 // restoreDisk tells a peer that its disk counts again, once that is proven.
 func (c *Core) restoreDisk(p *peer) {
-	if p.match >= p.proof && (p.whole || c.proven(p)) {
-		p.whole = true
-		c.send(p.id, &message{kind: kindWhole, term: c.term, lost: p.lost, index: p.proof})
+	if p.match >= p.disk.proof && (p.disk.released || c.proven(p)) {
+		p.disk.released = true
+		c.send(p.id, &message{kind: kindWhole, term: c.term, lost: p.disk.lost, index: p.disk.proof})
 	}
 }
 
@@ -134,9 +145,9 @@ func (c *Core) restoreDisk(p *peer) {
 func (c *Core) proven(p *peer) bool {
 	has := func(id coterie.NodeID) bool {
 		q := c.lead.find(id)
-		return q != nil && q.lost == 0 && q.match >= p.proof
+		return q != nil && q.disk.lost == 0 && q.match >= p.disk.proof
 	}
-	return c.committed >= p.proof || c.across(has)
+	return c.committed >= p.disk.proof || c.across(has)
 }
 
 // across reports whether every majority, of the newest and of the committed configuration, that has a lost node has also
@@ -187,7 +198,7 @@ func (c *Core) claim(p *peer) {
 	}
 	// A node of release 1 cannot be asked. It gets the log again from where it is.
 	p.match, p.mode = 0, probing
-	p.forgetInflight()
+	p.inflight.clear()
 }
 
 // handleClaim compares the leader's memory with the log, which never shrinks within a term.

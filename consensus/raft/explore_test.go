@@ -117,8 +117,8 @@ func voters() explore.Model[seen] {
 		Symmetric: true,
 		Ignore: []string{
 			"Core.peers", "Core.metrics", "Core.in", "Core.arena", "Core.kept", "Core.attempts", "Core.saves", "Core.marks",
-			"Core.cfg", "Core.origin", "Core.folder", "leadership.batches", "Core.cut", "Core.backers", "peer.heard", "leadership.workAt",
-			"peer.pace",
+			"Core.cfg", "Core.origin", "Core.folder", "leadership.batches", "Core.cut", "Core.backers", "presence.heard", "leadership.workAt",
+			"peer.applyPace",
 		},
 		Times: []string{
 			"Core.now", "electionTimer.heard", "electionTimer.electionDue", "stamp.at", "leadership.beatDue",

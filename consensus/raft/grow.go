@@ -112,7 +112,7 @@ func (c *Core) proceed() {
 		case c.fit(p):
 		case l.change.until != 0 && c.now >= l.change.until:
 			err = ErrNotCaughtUp
-		case c.now >= max(p.heard, l.change.since)+4*c.cfg.ElectionTimeout:
+		case c.now >= max(p.presence.heard, l.change.since)+4*c.cfg.ElectionTimeout:
 			err = fmt.Errorf("%w: %s does not answer at %q", ErrNotCaughtUp, m.ID, m.Address)
 		default:
 			return
@@ -157,7 +157,8 @@ func (c *Core) feasible(next Membership, except ...coterie.NodeID) error {
 	up, voters := 0, next.Voters()
 	var down []coterie.NodeID
 	for _, id := range voters {
-		if p := c.lead.find(id); id == c.cfg.ID || p != nil && !p.leaving && c.fit(p) && p.heard >= p.countsFrom && !slices.Contains(except, id) {
+		p := c.lead.find(id)
+		if id == c.cfg.ID || p != nil && !p.seat.leaving && c.fit(p) && p.presence.atNewAddress() && !slices.Contains(except, id) {
 			up++
 			continue
 		}

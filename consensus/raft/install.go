@@ -50,7 +50,7 @@ func (c *Core) witnessedUntil(id coterie.NodeID) (index uint64) {
 // beginTransfer sends a peer the snapshot, because entries that it needs are gone (§7).
 func (c *Core) beginTransfer(p *peer) {
 	b := c.base
-	if p.witness {
+	if p.seat.witness {
 		var ok bool
 		if b, ok = c.witnessBase(p.id); !ok {
 			return // it would not know itself; the next heartbeat tries again
@@ -60,8 +60,8 @@ func (c *Core) beginTransfer(p *peer) {
 		c.demandSnapshot()
 		return
 	}
-	p.mode, p.asked, p.behind = installing, false, true
-	p.forgetInflight()
+	p.mode, p.probeSent, p.behind = installing, false, true
+	p.inflight.clear()
 	p.transfer = &transfer{base: b}
 	if !replica.IsStub(b.snapshot.Name) {
 		c.metrics.SnapshotsSent++
@@ -93,7 +93,7 @@ func (c *Core) welcome(p *peer) {
 // readChunks asks for the pieces that may be sent now. To read a stub makes the application write its whole state, and an
 // absent peer is not worth that.
 func (c *Core) readChunks(p *peer) {
-	if replica.IsStub(p.transfer.base.snapshot.Name) && c.now-p.heard > 2*c.cfg.ElectionTimeout {
+	if replica.IsStub(p.transfer.base.snapshot.Name) && p.presence.silence(c.now) > 2*c.cfg.ElectionTimeout {
 		return
 	}
 	for _, piece := range c.sender.Next(c.now, &p.transfer.Push) {
@@ -121,7 +121,7 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 			c.demandSnapshot()
 		}
 		c.endSending(p, p.match+1)
-		p.asked = true
+		p.probeSent = true
 	case p.transfer.Sent(c.now, piece.Offset):
 		c.sendChunk(p, piece.Offset, data)
 	}
@@ -181,10 +181,10 @@ func (c *Core) handleSnapshotReply(from coterie.NodeID, m *message) {
 		return
 	}
 	p := c.lead.find(from)
-	if p == nil || p.mode != installing || m.epoch < p.since || m.index != p.transfer.base.index {
+	if p == nil || p.mode != installing || m.epoch < p.seat.since || m.index != p.transfer.base.index {
 		return
 	}
-	p.heard = c.now
+	p.presence.heard = c.now
 	t := p.transfer
 	if m.hint > uint64(t.base.snapshot.Size) {
 		return
@@ -197,7 +197,7 @@ func (c *Core) handleSnapshotReply(from coterie.NodeID, m *message) {
 func (c *Core) endSending(p *peer, next uint64) {
 	name := p.transfer.base.snapshot.Name
 	p.transfer = nil
-	p.mode, p.asked, p.next = probing, false, next
+	p.mode, p.probeSent, p.next = probing, false, next
 	c.release(name)
 }
 

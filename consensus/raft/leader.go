@@ -7,57 +7,6 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
-// mode is how a leader sends to a peer.
-type mode uint8
-
-const (
-	probing     mode = iota // it is not known where the logs part: one message, then its answer
-	replicating             // entries are sent ahead of answers, within the limits
-	installing              // entries that it needs are gone: a snapshot travels
-)
-
-func (m mode) String() string {
-	return [...]string{"probe", "replicate", "snapshot"}[m]
-}
-
-// peer is a leader's state for one member, itself included.
-type peer struct {
-	id                       coterie.NodeID
-	voter, outgoing          bool // counts among the members, among the outgoing
-	witness, leaving         bool
-	mode                     mode
-	asked                    bool      // probing: a message is on its way
-	told                     bool      // a message went out in this batch
-	match, next              uint64    // the log of the peer agrees through match; next to send
-	committed                uint64    // the newest commit index sent
-	round                    uint64    // newest of the leader's rounds that the peer has answered
-	since                    uint64    // its answers to older configurations are of a former membership
-	matchedIn                uint64    // the round of the answer that match is from
-	lost, proof              uint64    // its disk counts for nothing until it has the entry proof, see disk.go
-	cured                    uint64    // what lost was before
-	whole                    bool      // it may count again, and has been told
-	goal, goalIn             uint64    // what was committed when that round was the next, see measure
-	current                  bool      // it had what was committed one round trip before its last answer
-	pace                     pace      // how far its state machine is behind
-	heard                    instant   // its last answer
-	countsFrom               instant   // it has moved, and an earlier answer may have come over its former address
-	gone                     bool      // its connection has closed since
-	silent                   bool      // it has not answered for long, and that was reported
-	until                    instant   // leaving: when to give up
-	inflight                 []span    // messages without an answer
-	inflightBytes, inflight0 int       // bytes in flight; first of inflight in use
-	window                   int       // bytes that may be in flight: few after a refusal, twice as many after each progress
-	transfer                 *transfer // while installing
-	behind                   bool      // since a snapshot was sent to it, the peer has not caught up
-	floor                    uint64    // it must get the entries through this index by a snapshot, see witnessedUntil
-}
-
-// span is a message in flight: the entries through last.
-type span struct {
-	last  uint64
-	bytes int
-}
-
 // leadership is the volatile state of a leader (figure 2).
 type leadership struct {
 	peers []*peer // sorted by id
@@ -114,8 +63,7 @@ func (l *leadership) find(id coterie.NodeID) *peer {
 
 // watch reports a member that does not answer any more, once.
 func (c *Core) watch(p *peer) {
-	if !p.silent && p != c.lead.self && !p.leaving && c.now-p.heard > c.patience(2*c.cfg.ElectionTimeout) {
-		p.silent = true
+	if p != c.lead.self && !p.seat.leaving && p.presence.lapse(c.now, c.patience(2*c.cfg.ElectionTimeout)) {
 		c.out.Emit(MemberLost{ID: p.id})
 	}
 }
@@ -141,11 +89,11 @@ type levels func(*peer) uint64
 
 func matchOf(p *peer) uint64 { return p.counts(p.match) }
 func roundOf(p *peer) uint64 { return p.counts(p.round) }
-func heardOf(p *peer) uint64 { return uint64(max(p.heard, 0)) }
+func heardOf(p *peer) uint64 { return uint64(max(p.presence.heard, 0)) }
 
 // counts returns what the peer adds to a quorum: nothing, if it may have lost its disk.
 func (p *peer) counts(value uint64) uint64 {
-	if p.lost != 0 {
+	if p.disk.lost != 0 {
 		return 0
 	}
 	return value
@@ -166,7 +114,7 @@ func majorityOf(peers []*peer, value levels, outgoing bool) uint64 {
 	var few [9]uint64
 	sorted := few[:0]
 	for _, p := range peers {
-		if outgoing && !p.outgoing || !outgoing && !p.voter {
+		if outgoing && !p.seat.outgoing || !outgoing && !p.seat.voter {
 			continue
 		}
 		v := value(p)
@@ -218,7 +166,7 @@ func (c *Core) extend() {
 func (c *Core) answered() bool {
 	l := c.lead
 	if l.self != nil {
-		l.self.heard = c.now
+		l.self.presence.heard = c.now
 	}
 	heard := instant(l.quorumOf(heardOf, c.conf.Joint()))
 	l.contact.Until = max(l.contact.Until, heard+c.patience(c.cfg.ElectionTimeout))
@@ -253,7 +201,7 @@ func (c *Core) tickLeader() {
 	}
 	for _, p := range slices.Clone(l.peers) {
 		c.watch(p)
-		if p.leaving && c.now >= p.until && c.conf.index <= c.committed {
+		if p.seat.leaving && c.now >= p.seat.leaveBy && c.conf.index <= c.committed {
 			c.dropPeer(p)
 		}
 	}

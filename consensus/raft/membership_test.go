@@ -25,14 +25,14 @@ func TestQuorumAgreesWithSystem(t *testing.T) {
 		value := map[coterie.NodeID]uint64{}
 		for i := range n {
 			p := &peer{id: coterie.NodeID(fmt.Sprintf("n%02d", i)), match: rapid.Uint64Range(0, 5).Draw(t, "match")}
-			p.voter = i == 0 || rapid.Bool().Draw(t, "voter")
-			p.outgoing = joint && (i == 0 || rapid.Bool().Draw(t, "outgoing"))
+			p.seat.voter = i == 0 || rapid.Bool().Draw(t, "voter")
+			p.seat.outgoing = joint && (i == 0 || rapid.Bool().Draw(t, "outgoing"))
 			role := Learner
-			if p.voter {
+			if p.seat.voter {
 				role = Voter
 			}
 			m.Members = append(m.Members, Member{ID: p.id, Role: role})
-			if p.outgoing {
+			if p.seat.outgoing {
 				m.Outgoing = append(m.Outgoing, Member{ID: p.id})
 			}
 			value[p.id] = p.match

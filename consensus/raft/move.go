@@ -50,7 +50,7 @@ func (c *Core) tryAddresses(next Membership) (pending bool, err error) {
 	switch {
 	case l.change.trialEnd == 0 && (len(moved) == 0 || !leaderMoves && c.feasible(next, moved...) == nil):
 		for _, id := range moved {
-			l.find(id).countsFrom = c.now + c.cfg.ElectionTimeout
+			l.find(id).presence.countsFrom = c.now + c.cfg.ElectionTimeout
 		}
 		return false, nil
 	case l.change.trialEnd == 0:

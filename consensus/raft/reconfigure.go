@@ -167,18 +167,16 @@ func (c *Core) rebuildPeers() {
 	add := func(m Member, outgoing bool) {
 		p := l.find(m.ID)
 		if p == nil {
-			i := slices.IndexFunc(old, func(p *peer) bool { return p.id == m.ID && !p.leaving })
+			i := slices.IndexFunc(old, func(p *peer) bool { return p.id == m.ID && !p.seat.leaving })
 			if i >= 0 {
 				p = old[i]
-				p.voter, p.outgoing, p.witness, p.leaving = false, false, false, false
+				p.seat.vacate()
 			} else {
 				p = c.newPeer(m.ID)
 			}
 			l.peers = append(l.peers, p)
 		}
-		p.voter = p.voter || !outgoing && m.votes()
-		p.outgoing = p.outgoing || outgoing && m.votes()
-		p.witness = p.witness || m.Role == Witness
+		p.seat.add(m, outgoing)
 		if m.ID == c.cfg.ID {
 			l.self = p
 			p.round = l.round
@@ -199,10 +197,7 @@ func (c *Core) rebuildPeers() {
 	}
 	for _, p := range old {
 		if l.find(p.id) == nil && p.id != c.cfg.ID {
-			if !p.leaving {
-				p.leaving, p.until = true, c.now+4*c.cfg.ElectionTimeout
-				p.voter, p.outgoing = false, false
-			}
+			p.seat.leave(c.now + 4*c.cfg.ElectionTimeout)
 			l.peers = append(l.peers, p)
 		}
 	}
@@ -219,8 +214,11 @@ func (c *Core) rebuildPeers() {
 // newPeer begins a membership.
 func (c *Core) newPeer(id coterie.NodeID) *peer {
 	return &peer{
-		id: id, next: c.log.last() + 1, since: c.conf.index, heard: c.now, goal: c.committed, goalIn: c.lead.round + 1,
-		window: c.cfg.MaxInflightBytes, pace: pace{goal: c.applied, goalAt: c.now, metAt: long},
+		id: id, seat: seat{since: c.conf.index}, next: c.log.last() + 1,
+		inflight:  window{limit: c.cfg.MaxInflightBytes},
+		presence:  presence{heard: c.now},
+		logPace:   logPace{goal: c.committed, goalRound: c.lead.round + 1},
+		applyPace: applyPace{goal: c.applied, goalAt: c.now, metAt: long},
 	}
 }
 

@@ -3,7 +3,6 @@ package raft
 import (
 	"math/bits"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
@@ -22,14 +21,14 @@ func (c *Core) replicate() {
 	}
 	c.saveNew()
 	for _, p := range l.peers {
-		p.told = false
+		p.sentNow = false
 		if p != l.self {
 			c.feed(p)
 		}
 	}
 	if l.beat {
 		for _, p := range l.peers {
-			if p != l.self && !p.told {
+			if p != l.self && !p.sentNow {
 				c.heartbeat(p)
 			}
 		}
@@ -99,10 +98,9 @@ func (c *Core) saveNew() {
 func (c *Core) maySend(p *peer) bool {
 	switch p.mode {
 	case probing:
-		return !p.asked
+		return !p.probeSent
 	case replicating:
-		n := len(p.inflight) - p.inflight0
-		return n == 0 || n < c.cfg.MaxInflightMessages && p.inflightBytes < min(p.window, c.cfg.MaxInflightBytes)
+		return p.inflight.open(c.cfg.MaxInflightMessages, c.cfg.MaxInflightBytes)
 	case installing:
 	}
 	return false
@@ -112,7 +110,7 @@ func (c *Core) maySend(p *peer) bool {
 // so that they leave before they are durable here (thesis §10.2.1).
 func (c *Core) feed(p *peer) {
 	l := c.lead
-	if p.next < c.conf.index && p.next <= l.saved && len(p.inflight) == p.inflight0 && c.maySend(p) {
+	if p.next < c.conf.index && p.next <= l.saved && p.inflight.empty() && c.maySend(p) {
 		c.introduce(p) // the entries that come now may hold addresses that the members have left
 	}
 	for p.next <= l.saved && c.maySend(p) {
@@ -121,21 +119,20 @@ func (c *Core) feed(p *peer) {
 			return
 		}
 		// A witness must know that it is one when it gets entries without data: entries before its membership keep theirs.
-		b := c.encodeAppend(p.next-1, p.witness && p.next > p.since)
+		b := c.encodeAppend(p.next-1, p.seat.witness && p.next > p.seat.since)
 		c.traceAppend(b.payload, p.id)
 		if c.syncsFirst(p) {
 			c.out.Send(p.id, b.payload)
 		} else {
 			c.out.SendEarly(p.id, b.payload)
 		}
-		p.told, p.committed = true, min(c.committed, b.last)
+		p.sentNow, p.committed = true, min(c.committed, b.last)
 		if p.mode == probing {
-			p.asked = true
+			p.probeSent = true
 			return
 		}
 		p.next = b.last + 1
-		p.inflight = append(p.inflight, span{b.last, b.bytes})
-		p.inflightBytes += b.bytes
+		p.inflight.add(b.last, b.bytes)
 	}
 }
 
@@ -150,11 +147,11 @@ func (c *Core) heartbeat(p *peer) {
 		c.renew(p)
 		prev = 0
 	}
-	if p.match == 0 || p.silent { // its disk can have been wiped since it answered, and its config file can be old
+	if p.match == 0 || p.presence.silent { // its disk can have been wiped since it answered, and its config file can be old
 		c.introduce(p)
 	}
 	l := c.lead
-	p.told, p.asked = true, true
+	p.sentNow, p.probeSent = true, true
 	p.committed = min(c.committed, prev)
 	for i := range l.batches {
 		if b := &l.batches[i]; b.prev == prev && b.last == prev {
@@ -241,137 +238,4 @@ func (m *message) headerLen() int {
 		n += uvarintLen(v)
 	}
 	return n
-}
-
-// handleAppendReply is a peer's answer, or the leader's own from its disk.
-func (c *Core) handleAppendReply(from coterie.NodeID, m *message) {
-	l := c.lead
-	if l == nil {
-		return
-	}
-	p := l.find(from)
-	if p == nil || m.epoch < p.since {
-		return // of a former membership: what it says was true of another disk
-	}
-	if m.lost|p.lost != 0 && !c.checkDisk(p, m) {
-		return
-	}
-	if p.transfer != nil && c.now-p.heard > 2*c.cfg.ElectionTimeout {
-		c.welcome(p)
-	}
-	p.heard, p.gone = c.now, false
-	if p.silent {
-		p.silent = false
-		c.out.Emit(MemberFound{ID: p.id})
-	}
-	if m.round > p.round && m.round <= l.round {
-		p.round = m.round
-		c.confirm()
-	}
-	if m.refused {
-		c.handleRefusal(p, m)
-		return
-	}
-	if m.index > c.log.last() {
-		return // cannot be: its term is this leader's, whose log only grows
-	}
-	p.asked = false
-	if m.index > p.match {
-		p.match, p.matchedIn = m.index, m.round
-		p.window = min(2*p.window, c.cfg.MaxInflightBytes)
-		if c.advance(p); c.lead == nil {
-			return // the entry that was committed is the configuration without this node
-		}
-	}
-	if p.next <= p.match {
-		p.next = p.match + 1
-	}
-	if p.mode == installing && (p.match >= p.transfer.base.index || p.match >= c.startFor(p)) {
-		c.endSending(p, p.match+1)
-	}
-	if p.mode == probing && p.match+1 >= p.next {
-		p.mode = replicating
-	}
-	p.acknowledge()
-	c.measure(p, m)
-	p.behind = p.behind && (p.mode != replicating || !p.current)
-	if p.lost != 0 {
-		c.restoreDisk(p)
-	}
-	if l.change.wish != nil {
-		c.proceed()
-	}
-	if l.transfer.pending() {
-		c.tryTransfer()
-	}
-	if p.leaving && p.match >= c.conf.index && c.committed >= c.conf.index && p.committed >= c.conf.index {
-		c.dropPeer(p)
-	}
-}
-
-// acknowledge takes the messages that have been answered out of flight.
-func (p *peer) acknowledge() {
-	for p.inflight0 < len(p.inflight) && p.inflight[p.inflight0].last <= p.match {
-		p.inflightBytes -= p.inflight[p.inflight0].bytes
-		p.inflight0++
-	}
-	if p.inflight0 == len(p.inflight) {
-		p.inflight, p.inflight0 = p.inflight[:0], 0
-	} else if p.inflight0 >= 64 && p.inflight0 >= len(p.inflight)/2 {
-		p.inflight = append(p.inflight[:0], p.inflight[p.inflight0:]...)
-		p.inflight0 = 0
-	}
-}
-
-// forgetInflight takes everything out of flight: it was lost, or will be sent again.
-func (p *peer) forgetInflight() {
-	p.inflight, p.inflight0, p.inflightBytes = p.inflight[:0], 0, 0
-}
-
-// handleRefusal finds where the logs part (§5.3): the follower names the last place where they can agree.
-func (c *Core) handleRefusal(p *peer, m *message) {
-	if m.index <= p.match && m.round > p.matchedIn {
-		c.claim(p)
-	}
-	if m.index <= p.match || m.index >= p.next || p.mode == installing {
-		return // late: answered since, or never asked
-	}
-	if p.mode == probing && m.index != p.next-1 {
-		return
-	}
-	c.metrics.Refusals++
-	if m.hint == 0 && p.match == 0 && !p.witness {
-		p.floor = c.witnessedUntil(p.id)
-	}
-	// Of the leader's entries, none of a later term than the follower's at the hint can agree with it.
-	agree := min(m.hint, m.index-1)
-	for agree > p.match && agree > c.log.start {
-		if term, ok := c.log.term(agree); ok && term <= m.at {
-			break
-		}
-		agree--
-	}
-	p.next = max(agree, p.match) + 1
-	p.mode, p.asked = probing, false
-	// A follower whose state machine is slow refuses again and again.
-	p.window = c.cfg.MaxMessageBytes
-	p.forgetInflight()
-}
-
-// advance commits what a quorum holds, if that includes an entry of this term (§5.4.2).
-func (c *Core) advance(p *peer) {
-	if !p.voter && !p.outgoing {
-		return
-	}
-	l := c.lead
-	index := l.quorumOf(matchOf, c.conf.Joint())
-	if index <= c.committed || index < l.begin {
-		return
-	}
-	c.committed = index
-	c.trace(TraceCommit, nil, "")
-	c.afterCommit()
-	if c.lead != nil {
-		c.answerReads()
-	}
 }

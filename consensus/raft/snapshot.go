@@ -76,7 +76,7 @@ func (c *Core) wantedAfter(index uint64) uint64 {
 		return index
 	}
 	for _, p := range c.lead.peers {
-		if !p.behind || c.now-p.heard > 2*c.cfg.ElectionTimeout {
+		if !p.behind || p.presence.silence(c.now) > 2*c.cfg.ElectionTimeout {
 			continue
 		}
 		has := p.match

@@ -69,7 +69,7 @@ func (c *Core) Metrics() Metrics {
 	if c.lead != nil {
 		for _, p := range c.lead.peers {
 			if p != c.lead.self {
-				pm := PeerMetrics{ID: p.id, Mode: p.mode.String(), Match: p.match, Next: p.next, InflightBytes: p.inflightBytes}
+				pm := PeerMetrics{ID: p.id, Mode: p.mode.String(), Match: p.match, Next: p.next, InflightBytes: p.inflight.bytes}
 				if p.transfer != nil {
 					pm.SnapshotOffset = p.transfer.Offset()
 				}

@@ -54,7 +54,9 @@ func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()
 	l := c.lead
-	possible := func(p *peer) bool { return p.eligible() && (p.id == target || target == "" && p != l.self && !p.gone) }
+	possible := func(p *peer) bool {
+		return p.eligible() && (p.id == target || target == "" && p != l.self && !p.presence.closed)
+	}
 	switch {
 	case l == nil:
 		c.finish(id, c.notLeader())
