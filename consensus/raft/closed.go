@@ -23,16 +23,8 @@ func (c *Core) Disconnected(now time.Time, id coterie.NodeID) {
 		}
 		return
 	}
-	if id != c.leader || id == "" {
-		return
-	}
-	c.orphaned = true
-	c.leaveQuiet()
-	if c.leaderFree {
-		c.heard = long
-	}
-	if c.electionDue != never {
-		c.electionDue = max(c.now, c.heard+c.cfg.ElectionTimeout) + c.timeout/orphanFactor
+	if id == c.leader && id != "" {
+		c.timer.lostLeader(c.now, c.cfg.ElectionTimeout)
 	}
 }
 
@@ -42,9 +34,9 @@ func (c *Core) Disconnected(now time.Time, id coterie.NodeID) {
 func (c *Core) meetRival(from coterie.NodeID, m *message, granted bool) {
 	equal := m.index == c.log.last() && m.at == c.log.lastTerm()
 	switch {
-	case !c.orphaned:
+	case !c.timer.orphaned:
 	case granted && (c.role == Follower || !equal || from < c.cfg.ID):
-		c.orphaned = false
+		c.timer.orphaned = false
 		c.becomeFollower(c.term, "")
 	case !granted && c.role == PreCandidate && !c.upToDate(m):
 		// The rival may have refused this node's request, because it had not seen the connection close yet.

@@ -20,7 +20,7 @@ func TestClosedConnectionStartsAnElection(t *testing.T) {
 			for range seed {
 				g.heartbeat("a")
 			}
-			heard := g.nodes["b"].heard
+			heard := g.nodes["b"].timer.heard
 			g.cut["a"] = true
 			for _, id := range []coterie.NodeID{"b", "c"} {
 				g.nodes[id].Disconnected(g.now, "a")
@@ -54,7 +54,7 @@ func TestFalseAlarmChangesNothing(t *testing.T) {
 	require.NotZero(t, b.metrics.PreCampaigns)
 	g.lose = nil
 	g.heartbeat("a")
-	require.GreaterOrEqual(t, b.timeout, testTimeout)
+	require.GreaterOrEqual(t, b.timer.timeout, testTimeout)
 	g.advance(10 * testTimeout)
 	require.Equal(t, Leader, a.role)
 	require.Equal(t, term, a.term)

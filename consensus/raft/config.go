@@ -204,6 +204,8 @@ type settings struct {
 	join                bool
 	founders            *Membership // the members that Found begins with; nil unless Join is set and Voters names this node
 
+	listed map[coterie.NodeID]string // the addresses in the Config
+
 	Trace  func(TraceEvent)
 	shared []greeting.Setting // told to the other members, and compared
 	rules  replica.Upgrade    // of the state machine
@@ -218,6 +220,7 @@ func (cfg Config) settings() settings {
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,
 		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven,
 		join: cfg.Join, founders: cfg.founders(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
+		listed: cfg.addresses(),
 	}
 }
 

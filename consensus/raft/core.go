@@ -10,7 +10,6 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/snap"
-	"github.com/coterie-go/coterie/quorum"
 )
 
 // State is the state of a node in its term: follower, candidate or leader (§5.1).
@@ -57,77 +56,45 @@ type Core struct {
 	rand rand.PCG
 	out  coterie.Outbox
 
-	// Persistent state (figure 2), in records.
-	term   uint64
-	vote   coterie.NodeID
-	log    entryLog
-	base   base
-	dirty  bool   // term or vote are not in a record yet
-	folder folder // identity of the cluster and of this disk
-	saves  uint64 // records so far, replayed or saved
-	marks  []mark // the records that hold entries, oldest first
+	// Persistent state (figure 2).
+	term    uint64
+	vote    coterie.NodeID
+	log     entryLog
+	base    base
+	ident   identity
+	journal journal
 
 	// Volatile state (figure 2).
 	role      State
-	leader    coterie.NodeID // "" if none is known
+	leader    coterie.NodeID // "" if no leader is known
 	committed uint64
-	emitted   uint64 // the entries through it went out as Committed or in an Installed
-	applied   uint64
-	loading   bool         // the state machine has not restored the snapshot of the last Installed yet
-	unapplied part.Backlog // what was emitted beyond applied
-	pending   int          // bytes in the log beyond emitted
-
-	conf       configuration
-	confs      []configuration // those after the base's, oldest first; the last is conf
-	mayLead    bool            // this node is a voter of conf, on either side
-	witness    bool            // this node holds no data
-	announced  Membership      // what the last ConfigChanged said
-	introduced Membership      // from the leader; empty once this log has the leader's configuration
-	agreed     Membership      // the configuration that was committed last
-	settled    uint64          // index of the configuration that was last announced as committed
-	arrivals   arrivals        // how the learners came to their addresses
-	founder    founder         // while the log is empty
-	recovery   *recovery       // nil unless UnsafeRecover is in progress
-	parting    *parting        // nil unless UnsafeRecover has made a new cluster since this node started
-
-	peers      *greeting.Gate // the members' greetings, and the verdicts on their messages
-	suitor     coterie.NodeID // the last leader or candidate of a cluster that addressed this node while it had no identity
-	expelled   bool           // a leader has said that this node is no member
-	legacy     bool           // an empty log, and a leader without formatModern
-	maxCommand int            // bytes, the least of all members'
-
-	listed map[coterie.NodeID]string // the addresses in the Config
-
-	leastTimeout time.Duration // of elections, of all members: a lease rests on what each of them promises
+	apply     applyQueue
+	election  election
+	follow    followership
+	lead      *leadership    // nil unless this node leads
+	ask       part.Questions // the reads that were forwarded to the leader (§8)
 
 	// Time.
-	booted bool
-	origin time.Time
-	now    instant
-	electionTimer
-	quietMode
+	clock nodeClock
+	now   instant
+	timer electionTimer
 
-	ballots quorum.Tally
-	backers []coterie.NodeID // who has voted for this node in the election in progress
-	unsure  []coterie.NodeID // who would, but for a lost disk
+	// Members (§6).
+	conf     configLog
+	mayLead  bool // this node is a voter of conf, on either side
+	witness  bool // this node holds no data
+	peers    gate
+	recovery *recovery // nil unless UnsafeRecover is in progress
 
-	attempts uint64         // campaigns since there was a leader
-	lead     *leadership    // nil unless leader
-	ask      part.Questions // reads forwarded to the leader
-	recv     receiving      // the snapshot that is coming in
-	ack      reply          // to the leader, one a batch
-	epoch    uint64         // the newest configuration that the leader of this term has sent anything under
-	retired  []string       // snapshots that no record names, but that still travel
+	// Snapshots (§7).
+	cut    cutLog
+	sender snap.Sender
+	recv   receiving
 
-	lastLeader consensus.Leader // what the last Leader event said
-	in         message          // under Step
-	arena      arena            // where small messages are encoded
-	kept       arena            // where small entries are kept
-	cut        cutLog
-	received   uint64      // snapshots that began to come in
-	sender     snap.Sender // of snapshots
-	metrics    Counters
-	told       told // by Config.Trace
+	buffers buffers
+	news    announcer
+	metrics Counters
+	traced  traced
 }
 
 // base is the state before the log: the snapshot, its last entry and the configuration at that entry.
@@ -138,45 +105,30 @@ type base struct {
 	known       bool               // a record says so
 }
 
-// configuration is a Membership and the index of the entry that made it so.
-type configuration struct {
-	index uint64
-	Membership
-}
-
 // NewCore returns the Core of one node, to be given its records by Replay and then its first Tick.
 func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Core{cfg: cfg.settings(), listed: cfg.addresses(), electionTimer: electionTimer{electionDue: never, heard: long}}
+	c := &Core{cfg: cfg.settings(), timer: electionTimer{due: never, heard: long}}
 	c.base.members = cfg.bootstrap() // unless a record says otherwise
-	c.maxCommand, c.leastTimeout = cfg.MaxCommandBytes, cfg.ElectionTimeout
+	c.peers.maxCommand, c.peers.leastTimeout = cfg.MaxCommandBytes, cfg.ElectionTimeout
 	c.rand.Seed(cfg.Seed, 0x72616674)
 	return c, nil
 }
 
 // boot is the first Tick: the log is whole now.
 func (c *Core) boot(now time.Time) {
-	c.booted, c.origin = true, now
+	c.clock = nodeClock{started: true, origin: now}
 	fresh := !c.base.known
 	if fresh {
 		c.base.known = true
-		c.conf = configuration{Membership: c.base.members}
+		c.conf.configuration = configuration{Membership: c.base.members}
 	}
 	c.dropHollowTail()
-	promised := c.folder.timeout
-	c.folder.timeout = c.cfg.ElectionTimeout
-	if c.folder.Starts > 0 {
-		c.folder.Start(&c.rand)
-	} else {
-		c.folder.Folder = greeting.Passing(&c.rand)
-	}
-	if c.folder.lost != 0 { // this may be a copy from during a loss that has ended, which the leader would take for late answers
-		c.folder.lost = uint64(greeting.Draw(&c.rand))
-	}
-	if fresh || c.folder.Starts > 0 {
+	promised := c.ident.restart(&c.rand, c.cfg.ElectionTimeout)
+	if fresh || c.ident.folder.Starts > 0 {
 		c.saveBase()
 	}
 	if c.log.start > c.base.index {
@@ -186,41 +138,37 @@ func (c *Core) boot(now time.Time) {
 		// After a restart the node has forgotten its promises. It therefore keeps the longest promise that it can have
 		// made: to elect no other node within an election time-out after a message of the leader. The time-out may have
 		// been longer then.
-		c.heard = max(0, promised-c.cfg.ElectionTimeout)
+		c.timer.heard = max(0, promised-c.cfg.ElectionTimeout)
 	}
-	c.committed, c.emitted, c.applied = c.base.index, c.base.index, c.base.index
+	c.committed = c.base.index
+	c.apply.restart(&c.log, c.base.index)
 	c.rebased()
-	for i := c.committed; i < c.log.last(); i++ {
-		c.pending += len(c.log.at(i + 1).Command)
-	}
 	c.ask = part.NewQuestions(c.rand.Uint64())
 	c.trace(TraceInit, nil, "")
-	c.peers = greeting.NewGate(greeting.Config{ID: c.cfg.ID, Retry: c.cfg.ElectionTimeout, Remedy: joinRemedy})
+	c.peers.Gate = greeting.NewGate(greeting.Config{ID: c.cfg.ID, Retry: c.cfg.ElectionTimeout, Remedy: joinRemedy})
 	c.introduceSelf()
 	if c.group() != 0 {
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 	if c.base.snapshot.Name != "" {
-		c.loading = true
+		c.apply.loading = true
 		c.out.Emit(consensus.Installed{Index: c.base.index, Snapshot: c.base.snapshot})
 	}
 	c.adoptNewest()
-	c.peers.Restore(c.folder.memory)
+	c.peers.Restore(c.ident.folder.memory)
 	c.becomeFollower(c.term, "")
 	if c.mayLead && len(c.conf.System().Nodes()) == 1 {
-		c.electionDue = c.now // there is nobody to wait for
+		c.timer.due = c.now // there is nobody to wait for
 	}
 }
 
 // enter begins every input. It advances the time. A leader that a quorum may have left then steps down before it does
 // anything else. A process that was paused, or whose disk hung, therefore does not act on outdated knowledge.
 func (c *Core) enter(now time.Time) {
-	if !c.booted {
+	if !c.clock.started {
 		c.boot(now)
 	}
-	if at := now.Sub(c.origin); at > c.now {
-		c.now = at
-	}
+	c.now = max(c.now, c.clock.instant(now))
 	if c.lead != nil && c.now >= c.lead.contact.Until && !c.answered() {
 		c.metrics.Resigned++
 		c.becomeFollower(c.term, "")
@@ -233,7 +181,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return c.handleGreeting(now, from, payload)
 	}
 	payload, tag := greeting.Unwrap(payload)
-	m := &c.in
+	m := &c.buffers.in
 	if err := m.decode(payload); err != nil {
 		return err
 	}
@@ -344,7 +292,7 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 				return err
 			}
 		}
-		m.body = c.kept.own(c.now, m.body)
+		m.body = c.buffers.kept.own(c.now, m.body)
 		m.entries = c.log.room(m.count)
 		return m.readEntries(m.entries)
 	}
@@ -397,7 +345,7 @@ func (c *Core) Tick(now time.Time) {
 	switch {
 	case c.lead != nil:
 		c.tickLeader()
-	case c.now >= c.electionDue:
+	case c.now >= c.timer.due:
 		c.campaign()
 	}
 	c.tickReads()
@@ -407,8 +355,9 @@ func (c *Core) Tick(now time.Time) {
 func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.enter(now)
 	switch {
-	case len(command) > c.maxCommand && consensus.CommandBytes(command) > c.maxCommand:
-		c.reject(id, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, consensus.CommandBytes(command), c.maxCommand))
+	case len(command) > c.peers.maxCommand && consensus.CommandBytes(command) > c.peers.maxCommand:
+		size := consensus.CommandBytes(command)
+		c.reject(id, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, size, c.peers.maxCommand))
 	case c.outside():
 		c.reject(id, ErrRemoved)
 	case c.lead == nil:
@@ -416,33 +365,21 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 		c.reject(id, c.notLeader())
 	case c.lead.transfer.target != "":
 		c.reject(id, &coterie.NotLeaderError{Leader: c.lead.transfer.target})
-	case c.pending > 0 && c.pending+len(command) > c.cfg.MaxPendingBytes:
+	case c.apply.full(len(command), c.cfg.MaxPendingBytes):
 		c.reject(id, coterie.ErrOverloaded)
 	default:
 		c.metrics.Proposals++
 		c.log.append(consensus.Entry{ID: id, Term: c.term, Command: command})
-		c.pending += len(command)
+		c.apply.pending += len(command)
 		if !c.cfg.driven {
 			c.out.Emit(consensus.Appended{ID: id, Index: c.log.last(), Term: c.term})
 		}
 	}
 }
 
-// Applied says how far the state machine is.
-func (c *Core) Applied(now time.Time, index uint64) {
-	c.enter(now)
-	c.loading = c.loading && index < c.applied
-	if index <= c.applied || index > c.emitted {
-		return
-	}
-	c.applied = index
-	c.unapplied.Applied(index)
-	c.trim()
-}
-
 // Ready ends a batch. It encodes the messages of the batch once for all peers.
 func (c *Core) Ready() coterie.Ready {
-	if c.booted {
+	if c.clock.started {
 		if c.recovery != nil {
 			c.proceedRecovery()
 		}
@@ -451,22 +388,16 @@ func (c *Core) Ready() coterie.Ready {
 		}
 		c.flushReply()
 		c.flushAsked()
-		if c.dirty {
+		if c.journal.dirty {
 			c.saveState()
 		}
 		c.emitCommitted()
 		c.flushGate()
-		if now := (consensus.Leader{ID: c.leader, Term: c.term}); now != c.lastLeader {
-			c.lastLeader = now
-			if now.ID != "" {
-				c.attempts = 0
-			}
-			c.out.Emit(now)
-		}
+		c.announceLeader()
 		c.wake()
 	}
 	ready := c.out.Take()
-	if c.booted {
+	if c.clock.started {
 		c.peers.Seal(ready.Send)
 	}
 	c.traceReady(ready)
@@ -475,7 +406,7 @@ func (c *Core) Ready() coterie.Ready {
 
 // wake asks for the next Tick.
 func (c *Core) wake() {
-	at := c.electionDue
+	at := c.timer.due
 	if c.lead != nil {
 		at = c.lead.due()
 	}
@@ -484,39 +415,7 @@ func (c *Core) wake() {
 		at = min(at, r.askAt, r.deadline)
 	}
 	if at != never {
-		c.out.Wake(c.origin.Add(at))
-	}
-}
-
-// emitCommitted gives out what is committed, as far as the application keeps up.
-func (c *Core) emitCommitted() {
-	if c.emitted == c.committed || c.witness && c.conf.index > c.committed {
-		return // what makes a node a witness may yet be taken back
-	}
-	through, bytes := c.emitted, 0
-	for through < c.committed {
-		n := len(c.log.at(through + 1).Command)
-		if c.unapplied.Full(bytes, n, c.cfg.MaxUnapplied) {
-			break
-		}
-		through++
-		bytes += n
-	}
-	if through == c.emitted {
-		return
-	}
-	c.pending -= bytes
-	if c.witness {
-		c.emitted, c.applied = through, through
-		c.unapplied.Clear()
-		c.compactWitness()
-		return
-	}
-	c.unapplied.Add(through, bytes)
-	c.metrics.Committed += through - c.emitted
-	for run := range c.log.runs(c.emitted, through) {
-		c.out.Emit(consensus.Committed{Index: c.emitted + 1, Entries: run})
-		c.emitted += uint64(len(run))
+		c.out.Wake(c.clock.time(at))
 	}
 }
 
@@ -536,8 +435,9 @@ func (c *Core) send(to coterie.NodeID, m *message) {
 
 // encode puts a small message, in its envelope, into memory that it shares with others, never used twice.
 func (c *Core) encode(m *message) []byte {
-	c.arena.reserve(c.now, 64)
-	begin := len(c.arena.piece)
-	c.arena.piece = m.encode(c.peers.Envelope(c.arena.piece))
-	return c.arena.piece[begin:len(c.arena.piece):len(c.arena.piece)]
+	a := &c.buffers.sent
+	a.reserve(c.now, 64)
+	begin := len(a.piece)
+	a.piece = m.encode(c.peers.Envelope(a.piece))
+	return a.from(begin)
 }

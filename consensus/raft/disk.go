@@ -5,7 +5,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // A voter whose disk was wiped, or replaced by an older copy, has forgotten votes and entries. If it counted, two leaders
@@ -25,14 +24,13 @@ import (
 // together skip it: an empty node votes for a candidate whose log is empty.
 
 // empty reports whether nothing has ever been on this disk, as far as this node can tell.
-func (c *Core) empty() bool { return c.folder.Starts == 0 && c.log.last() == 0 && !c.legacy }
+func (c *Core) empty() bool {
+	return c.ident.folder.Starts == 0 && c.log.last() == 0 && !c.ident.legacy
+}
 
 // enroll gives an empty disk its identity. The copies on the disk of a founder of the cluster count at once.
 func (c *Core) enroll(founder bool) {
-	c.folder.Start(&c.rand)
-	if !founder {
-		c.folder.lost = uint64(greeting.Draw(&c.rand))
-	}
+	c.ident.enroll(&c.rand, founder)
 	c.saveBase()
 	c.findSelf()
 	c.introduceSelf()
@@ -40,21 +38,21 @@ func (c *Core) enroll(founder bool) {
 
 // forgot marks this node's disk as lost, because a peer knows of a newer state of the disk.
 func (c *Core) forgot() {
-	if c.folder.lost != 0 || c.empty() {
+	if c.ident.folder.lost != 0 || c.empty() {
 		return
 	}
 	if c.lead != nil {
 		c.becomeFollower(c.term, "")
 	}
 	c.metrics.DiskLosses++
-	c.folder.Disk = 0
+	c.ident.folder.Disk = 0
 	c.enroll(false)
 	c.resetTimeout()
 }
 
 // abstains reports whether this node must not vote for the sender of a request, because its disk may have been wiped.
 func (c *Core) abstains(m *message) bool {
-	return !m.backed && (c.folder.lost != 0 || m.modern && c.empty() && (m.index > 0 || m.group != 0))
+	return !m.backed && (c.ident.folder.lost != 0 || m.modern && c.empty() && (m.index > 0 || m.group != 0))
 }
 
 // pollFormer asks for the votes of the nodes that count only in the committed configuration. These votes elect no node,
@@ -78,20 +76,18 @@ func (c *Core) former() Membership {
 
 // askUnsure asks those again who abstained because of their disks, once enough others have voted for this node.
 func (c *Core) askUnsure() {
-	if len(c.unsure) == 0 || !c.across(func(id coterie.NodeID) bool { return slices.Contains(c.backers, id) }) {
+	if len(c.election.unsure) == 0 || !c.across(c.election.backedBy) {
 		return
 	}
 	m := message{kind: kindVote, term: c.term, index: c.log.last(), at: c.log.lastTerm(), backed: true}
 	if c.role == PreCandidate {
 		m.term, m.pre = c.term+1, true
 	}
-	for _, id := range c.unsure {
+	for _, id := range c.election.unsure {
 		c.send(id, &m)
 	}
-	c.unsure = c.unsure[:0]
-	if c.electionDue != never {
-		c.electionDue = c.now + c.timeout // this is one more round trip
-	}
+	c.election.unsure = c.election.unsure[:0]
+	c.timer.postpone(c.now + c.timer.timeout) // The new question takes one more round trip.
 }
 
 // peerDisk is a leader's knowledge of the disk of a peer. A number that the peer has drawn names each loss.
@@ -172,10 +168,10 @@ func (c *Core) across(has func(coterie.NodeID) bool) bool {
 
 // handleWhole ends the loss. The node has a leader in this term, so it must not vote in it any more.
 func (c *Core) handleWhole(from coterie.NodeID, m *message) {
-	if from != c.leader || c.folder.lost == 0 || m.lost != c.folder.lost || c.log.last() < m.index {
+	if from != c.leader || c.ident.folder.lost == 0 || m.lost != c.ident.folder.lost || c.log.last() < m.index {
 		return
 	}
-	c.folder.lost = 0
+	c.ident.folder.lost = 0
 	if c.vote == "" {
 		c.vote = from
 	}

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"math/bits"
+	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
@@ -9,18 +10,41 @@ import (
 	"github.com/coterie-go/coterie/quorum"
 )
 
+// election counts the answers to this node's present campaign. Each pre-vote and each vote begins with an empty count.
+type election struct {
+	ballots  quorum.Tally
+	backers  []coterie.NodeID // the nodes that have voted for this node
+	unsure   []coterie.NodeID // the nodes that have abstained because of a lost disk, see askUnsure
+	attempts uint64           // the campaigns since this node last knew a leader
+}
+
+func (e *election) begin(voters quorum.System, term uint64) {
+	e.ballots = quorum.NewTally(voters, term)
+	e.backers, e.unsure = e.backers[:0], e.unsure[:0]
+}
+
+func (e *election) back(id coterie.NodeID) { e.backers = append(e.backers, id) }
+
+func (e *election) backedBy(id coterie.NodeID) bool { return slices.Contains(e.backers, id) }
+
+// attempt counts a campaign, and reports whether it is the 5th in a row, the 10th, the 20th and so on.
+func (e *election) attempt() (report bool) {
+	e.attempts++
+	return e.attempts%5 == 0 && bits.OnesCount64(e.attempts/5) == 1
+}
+
 // becomeFollower enters a term, or stays in it, without leading. A new term forgets the vote.
 func (c *Core) becomeFollower(term uint64, leader coterie.NodeID) {
 	if term > c.term {
-		c.term, c.vote, c.dirty, c.epoch = term, "", true, 0
-		c.leaderFree = false
+		c.term, c.vote, c.journal.dirty, c.follow.epoch = term, "", true, 0
+		c.timer.leaderFree = false
 	}
 	wasLeading := c.lead != nil
 	c.role, c.leader = Follower, leader
 	if wasLeading {
 		c.stepDown()
 	}
-	c.leaveQuiet()
+	c.timer.leaveQuiet()
 	c.resetTimeout()
 	c.trace(TraceBecome, nil, leader)
 }
@@ -29,15 +53,15 @@ func (c *Core) becomeFollower(term uint64, leader coterie.NodeID) {
 // won.
 func (c *Core) campaign() {
 	if !c.mayLead {
-		c.electionDue = never
+		c.timer.due = never
 		return
 	}
 	c.becomeFollower(c.term, "")
 	if !c.mayCampaign() {
 		return
 	}
-	if c.loading && c.attempts == 0 && len(c.conf.System().Nodes()) > 1 {
-		c.attempts++ // as the leader it could answer nothing yet, so the others get one time-out more
+	if c.apply.loading && c.election.attempts == 0 && len(c.conf.System().Nodes()) > 1 {
+		c.election.attempts++ // as the leader it could answer nothing yet, so the others get one time-out more
 		return
 	}
 	c.role = PreCandidate
@@ -46,18 +70,17 @@ func (c *Core) campaign() {
 	c.reportSettler()
 	c.trace(TraceBecome, nil, "")
 	c.poll(&message{kind: kindVote, term: c.term + 1, pre: true})
-	c.backers = append(c.backers, c.cfg.ID)
+	c.election.back(c.cfg.ID)
 	// A pre-vote promises nothing, so that the node may count its own without a save.
-	c.count(c.ballots.Add(c.cfg.ID, true))
+	c.count(c.election.ballots.Add(c.cfg.ID, true))
 }
 
-// complain reports that there is no leader: at the 5th attempt in a row, the 10th, the 20th and so on.
+// complain counts a campaign, and tells the application at growing intervals that there is no leader.
 func (c *Core) complain() {
-	c.attempts++
-	if c.attempts%5 != 0 || bits.OnesCount64(c.attempts/5) != 1 {
+	if !c.election.attempt() {
 		return
 	}
-	e := Leaderless{Attempts: c.attempts}
+	e := Leaderless{Attempts: c.election.attempts}
 	for _, id := range c.conf.System().Nodes() {
 		if _, heard := c.peers.Find(id); !heard && id != c.cfg.ID {
 			e.Unheard = append(e.Unheard, id)
@@ -72,7 +95,7 @@ func (c *Core) elect(forced bool) {
 		c.enroll(true)
 	}
 	c.becomeFollower(c.term+1, "")
-	c.role, c.vote, c.dirty = Candidate, c.cfg.ID, true
+	c.role, c.vote, c.journal.dirty = Candidate, c.cfg.ID, true
 	c.metrics.Campaigns++
 	c.trace(TraceBecome, nil, "")
 	c.poll(&message{kind: kindVote, term: c.term, forced: forced})
@@ -83,8 +106,7 @@ func (c *Core) elect(forced bool) {
 // poll puts the question to every voter of both configurations.
 func (c *Core) poll(m *message) {
 	m.index, m.at = c.log.last(), c.log.lastTerm()
-	c.ballots = quorum.NewTally(c.conf.System(), m.term)
-	c.backers, c.unsure = c.backers[:0], c.unsure[:0]
+	c.election.begin(c.conf.System(), m.term)
 	for _, id := range c.conf.System().Nodes() {
 		if id != c.cfg.ID {
 			c.send(id, m)
@@ -106,7 +128,7 @@ func (c *Core) handleVote(from coterie.NodeID, m *message) {
 	case !c.upToDate(m), m.index == 0 && c.heldBack() != "":
 		reply.refused = true
 	case c.abstains(m):
-		reply.refused, reply.lost = true, max(c.folder.lost, 1)
+		reply.refused, reply.lost = true, max(c.ident.folder.lost, 1)
 		if m.pre && m.term > c.term {
 			reply.term = m.term - 1 // the candidate's own, or it would take the answer for a late one
 		}
@@ -120,7 +142,7 @@ func (c *Core) handleVote(from coterie.NodeID, m *message) {
 		// has heard from is protected all the same.
 		reply.refused = c.vote != from && (c.vote != "" || c.protectsLeader() && !m.forced)
 		if !reply.refused {
-			c.dirty = c.dirty || c.vote == ""
+			c.journal.dirty = c.journal.dirty || c.vote == ""
 			c.vote = from
 			if m.modern && c.empty() {
 				c.enroll(m.index == 0)
@@ -168,13 +190,13 @@ func (c *Core) handleVoteReply(from coterie.NodeID, m *message) {
 		return // an answer to an election that is over
 	}
 	if m.lost != 0 {
-		c.unsure = append(c.unsure, from)
+		c.election.unsure = append(c.election.unsure, from)
 		c.askUnsure()
 		return
 	}
-	c.count(c.ballots.Add(from, !m.refused))
+	c.count(c.election.ballots.Add(from, !m.refused))
 	if !m.refused && c.role != Follower && c.role != Leader {
-		c.backers = append(c.backers, from)
+		c.election.back(from)
 		c.askUnsure()
 	}
 }
@@ -195,8 +217,8 @@ func (c *Core) count(outcome quorum.Outcome) {
 // becomeLeader begins to lead (§5.2, §8): an entry of its own term tells the leader what is committed.
 func (c *Core) becomeLeader() {
 	c.role, c.leader = Leader, c.cfg.ID
-	c.electionDue, c.orphaned, c.expelled = never, false, false
-	c.recv = receiving{} // a leader has every committed entry already (§5.4.1)
+	c.timer.due, c.timer.orphaned, c.follow.expelled = never, false, false
+	c.recv.clear() // a leader has every committed entry already (§5.4.1)
 	c.metrics.Elections++
 	c.lead = newLeadership(c)
 	c.trace(TraceBecome, nil, c.cfg.ID)
@@ -227,22 +249,22 @@ func (c *Core) stepDown() {
 		// its leadership.
 		c.finish(l.transfer.id, nil)
 	}
-	c.dropTransfers()
+	for _, name := range l.retired {
+		c.retire(name)
+	}
 }
 
 // cutTail removes the entries after an index from the log, and rejects their proposals with err.
 func (c *Core) cutTail(last uint64, err error) {
 	for i := last; i < c.log.last(); i++ {
 		e := c.log.at(i + 1)
-		c.pending -= len(e.Command)
+		c.apply.pending -= len(e.Command)
 		if e.ID != 0 {
 			c.reject(e.ID, err)
 		}
 	}
 	c.log.truncate(last)
-	for len(c.confs) > 0 && c.confs[len(c.confs)-1].index > last {
-		c.confs = c.confs[:len(c.confs)-1]
-	}
+	c.conf.truncate(last)
 	c.adoptNewest()
 }
 

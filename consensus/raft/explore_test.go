@@ -43,7 +43,7 @@ func (r reticent) Ready() coterie.Ready {
 	ready := r.Core.Ready()
 	r.rand.Seed(1, 1) // the exploration decides which timer fires first
 	ready.Send = slices.DeleteFunc(ready.Send, func(e coterie.Envelope) bool { return greeting.Is(e.Payload) })
-	due := min(r.electionDue, r.ask.Due)
+	due := min(r.timer.due, r.ask.Due)
 	switch {
 	case r.beats && r.lead != nil:
 		due = r.lead.beatDue
@@ -52,7 +52,7 @@ func (r reticent) Ready() coterie.Ready {
 	case r.lead != nil:
 		r.lead.beatDue, due = never, never
 	}
-	if ready.Wake = r.origin.Add(due); due == never {
+	if ready.Wake = r.clock.time(due); due == never {
 		ready.Wake = time.Time{}
 	}
 	return ready
@@ -111,17 +111,17 @@ func voters() explore.Model[seen] {
 			if err != nil {
 				panic(err)
 			}
-			c.legacy = true // or else the record of the identity holds the first vote too
+			c.ident.legacy = true // or else the record of the identity holds the first vote too
 			return reticent{Core: c}
 		},
 		Symmetric: true,
 		Ignore: []string{
-			"Core.peers", "Core.metrics", "Core.in", "Core.arena", "Core.kept", "Core.attempts", "Core.saves", "Core.marks",
-			"Core.cfg", "Core.origin", "Core.folder", "leadership.batches", "Core.cut", "Core.backers", "presence.heard", "leadership.workAt",
+			"gate.Gate", "Core.metrics", "Core.buffers", "election.attempts", "election.backers", "journal.records", "journal.marks",
+			"Core.cfg", "nodeClock.origin", "identity.folder", "leadership.batches", "Core.cut", "presence.heard", "leadership.workAt",
 			"peer.applyPace",
 		},
 		Times: []string{
-			"Core.now", "electionTimer.heard", "electionTimer.electionDue", "stamp.at", "leadership.beatDue",
+			"Core.now", "electionTimer.heard", "electionTimer.due", "stamp.at", "leadership.beatDue",
 			"Contact.At", "Contact.Until",
 		},
 		Late: func(_, _ coterie.NodeID, payload []byte) bool {

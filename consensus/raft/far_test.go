@@ -30,7 +30,7 @@ func TestFarFollowerCatchesUpUnderLoad(t *testing.T) {
 	w.far(id, sim.Link{Latency: sim.Fixed(50 * time.Millisecond), Bandwidth: 20_000_000})
 	w.Restart(id)
 	w.run(4 * time.Second)
-	lag := leader.committed - w.core(id).applied
+	lag := leader.committed - w.core(id).apply.applied
 	t.Logf("%d of %d entries behind, after %d snapshots and %d compactions", lag, leader.committed, w.core(id).metrics.Installs, leader.metrics.Compactions)
 	require.Less(t, lag, uint64(150))
 	require.EqualValues(t, 1, w.core(id).metrics.Installs)
@@ -76,7 +76,7 @@ func TestLearnerThatFallsBehindIsNotPromoted(t *testing.T) {
 	w.run(10 * time.Second)
 	d, _ := leader.conf.Find("d")
 	require.Equal(t, Learner, d.Role)
-	require.NotZero(t, w.core("d").applied, "it gets something")
+	require.NotZero(t, w.core("d").apply.applied, "it gets something")
 }
 
 // TestLeaderKeepsItsPlaceOverSlowLinks: the log in flight takes longer than an election timeout, so that each answer is to an

@@ -342,13 +342,13 @@ func TestQuietGroupSleepsAndWakes(t *testing.T) {
 	g.heartbeat("a")
 	require.Equal(t, []string{"x", "y"}, b.applied)
 	g.advance(5 * testTimeout)
-	require.True(t, b.quiet)
+	require.True(t, b.timer.quiet)
 	b.Read(g.now, 3)
 	b.ready()
 	g.deliver()
 	require.Len(t, find[consensus.ReadAt](b), 1)
 	g.advance(5 * testTimeout)
-	require.True(t, b.quiet)
+	require.True(t, b.timer.quiet)
 	g.cut["a"] = true
 	b.Liveness(g.now, "a", coterie.Dead)
 	b.ready()
@@ -364,7 +364,7 @@ func TestPriorityDecidesWhoLeads(t *testing.T) {
 	a.ready()
 	g.advance(2 * testTimeout)
 	require.Equal(t, Leader, g.nodes["c"].role)
-	require.GreaterOrEqual(t, g.nodes["a"].timeout, testTimeout*3/2)
+	require.GreaterOrEqual(t, g.nodes["a"].timer.timeout, testTimeout*3/2)
 }
 
 // TestUnsafeRecoverWithoutMajority: two of three are gone for good; the third goes on alone, and the ones that come

@@ -22,7 +22,7 @@ func (c *Core) measure(p *peer, m *message) {
 	if m.hint > 0 {
 		applied = m.hint - 1
 	}
-	p.applyPace.note(c.now, applied, c.applied)
+	p.applyPace.note(c.now, applied, c.apply.applied)
 }
 
 // reportApplied returns the hint of an answer that accepts an append: one more than the index that the state machine has
@@ -31,10 +31,10 @@ func (c *Core) reportApplied() uint64 {
 	switch {
 	case c.witness:
 		return 0
-	case c.loading:
+	case c.apply.loading:
 		return 1
 	}
-	return c.applied + 1
+	return c.apply.applied + 1
 }
 
 // logPace compares the log of a peer with the leader's commit index of one round trip before.

@@ -7,6 +7,23 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
+// followership is a node's volatile state towards its leader. Within a term epoch only grows, unless the cluster changes.
+type followership struct {
+	epoch    uint64 // the index of the newest configuration that the leader of this term has named in a message
+	expelled bool   // a leader has said that this node is no member, and no append has come since
+	ack      reply
+}
+
+// late notes the epoch of an append, and reports whether this node has heard of a newer one. The append counts as lost then:
+// this node may have been a witness, which gets entries without their commands, and hold data now.
+func (f *followership) late(epoch uint64) bool {
+	if epoch < f.epoch {
+		return true
+	}
+	f.epoch = epoch
+	return false
+}
+
 // reply is the answer to the leader that a batch of appends comes to: one message, however many there were.
 type reply struct {
 	due     bool
@@ -20,28 +37,44 @@ type reply struct {
 	epoch   uint64
 }
 
+// begin makes an answer to a message due, and notes the round and the epoch to echo. A reply is about one term and leader.
+func (r *reply) begin(to coterie.NodeID, term uint64, m *message) {
+	if !r.due || r.term != term {
+		*r = reply{due: true, to: to, term: term}
+	}
+	r.round, r.epoch = max(r.round, m.round), max(r.epoch, m.epoch)
+}
+
+// accept notes that the log agrees with the leader's log through an index.
+func (r *reply) accept(match uint64) { r.match = max(r.match, match) }
+
+// refuse notes an entry of the leader that the log lacks or contradicts. The reply names the earliest such entry.
+func (r *reply) refuse(index, term uint64) {
+	if !r.refused || index < r.index {
+		r.refused, r.index, r.at = true, index, term
+	}
+}
+
 // handleAppend is the receiver's side of AppendEntries (figure 2). The term is this node's; the message has been
 // decoded, its entries behind the end of the log.
 func (c *Core) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 	if c.role != Follower || c.leader != from {
 		c.becomeFollower(c.term, from)
 	}
-	c.heardLeader(m.quiet)
-	c.leaderFree = m.free
+	c.timer.heardLeader(c.now, m.quiet)
+	c.timer.leaderFree = m.free
 	c.resumeIntake()
-	c.expelled = false
+	c.follow.expelled = false
 	if m.count == 0 {
 		c.rest()
 	}
-	if c.late(m) {
+	if c.follow.late(m.epoch) {
 		return
 	}
-	c.note(from, m)
+	c.follow.ack.begin(from, c.term, m)
 	defer c.followIdentity(m)
 	if m.index > c.log.last() || !c.precedes(m) {
-		if !c.ack.refused || m.index < c.ack.index {
-			c.ack.refused, c.ack.index, c.ack.at = true, m.index, m.at
-		}
+		c.follow.ack.refuse(m.index, m.at)
 		return
 	}
 	last := m.index + uint64(m.count)
@@ -53,17 +86,7 @@ func (c *Core) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 		c.take(m, fresh, payload)
 	}
 	c.commitTo(min(m.commit, last))
-	c.ack.match = max(c.ack.match, last, c.committed)
-}
-
-// late reports whether the leader has changed its configuration since it sent the append, and this node has heard of that.
-// It counts as lost then: this node may have been a witness, which gets entries without their commands, and hold data now.
-func (c *Core) late(m *message) bool {
-	if m.epoch < c.epoch {
-		return true
-	}
-	c.epoch = m.epoch
-	return false
+	c.follow.ack.accept(max(last, c.committed))
 }
 
 // precedes reports whether the log agrees with the entry before the message's. Committed entries agree with every
@@ -103,7 +126,7 @@ func (c *Core) take(m *message, fresh uint64, payload []byte) {
 	c.log.extend(len(entries))
 	for i := range entries {
 		e := c.log.at(fresh + uint64(i))
-		c.pending += len(e.Command)
+		c.apply.pending += len(e.Command)
 		if e.Internal && len(e.Command) > 0 {
 			c.adopt(fresh + uint64(i))
 		}
@@ -133,18 +156,9 @@ func (c *Core) commitTo(index uint64) {
 	c.afterCommit()
 }
 
-// note takes up what the reply echoes. A reply is about one term and leader.
-func (c *Core) note(from coterie.NodeID, m *message) {
-	if !c.ack.due || c.ack.term != c.term {
-		c.ack = reply{due: true, to: from, term: c.term}
-	}
-	c.ack.round = max(c.ack.round, m.round)
-	c.ack.epoch = max(c.ack.epoch, m.epoch)
-}
-
 // flushReply answers the leader at the end of a batch, when all that was taken is being saved.
 func (c *Core) flushReply() {
-	a := &c.ack
+	a := &c.follow.ack
 	if !a.due {
 		return
 	}
@@ -153,7 +167,7 @@ func (c *Core) flushReply() {
 	if a.term != c.term || c.withholdsAcks() && !refused {
 		return
 	}
-	m := message{kind: kindAppendReply, term: a.term, index: a.match, round: a.round, epoch: a.epoch, lost: c.folder.lost}
+	m := message{kind: kindAppendReply, term: a.term, index: a.match, round: a.round, epoch: a.epoch, lost: c.ident.folder.lost}
 	m.hint = c.reportApplied()
 	if refused {
 		m.refused, m.index = true, a.index

@@ -122,11 +122,11 @@ func TestSwarmOfOldCopies(t *testing.T) {
 			behind := func(n *simNode) bool { return n.index <= since }
 			s.Every(300*time.Millisecond, func() {
 				id := s.AnyID()
-				copies[id], starts[id] = s.CopyDisk(id), s.nodes[id].core.folder.Starts
+				copies[id], starts[id] = s.CopyDisk(id), s.nodes[id].core.ident.folder.Starts
 			})
 			s.Every(2*time.Second, func() {
 				id := s.AnyID()
-				if c := s.nodes[id].core; c.lead != nil && c.folder.Starts == starts[id] {
+				if c := s.nodes[id].core; c.lead != nil && c.ident.folder.Starts == starts[id] {
 					return // only a leader recognises a copy from the node's last start
 				}
 				if _, ok := copies[id]; !ok || !s.formed() || slices.ContainsFunc(s.order, behind) {
@@ -192,10 +192,10 @@ func TestSwarmOfStaleFolders(t *testing.T) {
 
 // remembers reports whether the journals of all other nodes name the present incarnation of a node.
 func (s *simCluster) remembers(id coterie.NodeID) bool {
-	starts := s.nodes[id].core.folder.Incarnations
+	starts := s.nodes[id].core.ident.folder.Incarnations
 	names := func(record []byte) bool {
 		return record[0] == formatGated && bytes.Contains(record, wire.AppendUint64(nil, uint64(starts[0])))
 	}
-	return s.nodes[id].core.booted &&
+	return s.nodes[id].core.clock.started &&
 		!slices.ContainsFunc(s.IDs, func(peer coterie.NodeID) bool { return peer != id && !slices.ContainsFunc(s.Records(peer), names) })
 }

@@ -41,21 +41,23 @@ func (c *Core) Found(now time.Time) error {
 	if err := c.cfg.founders.sound(); err != nil {
 		return fmt.Errorf("raft: Config.Voters and Witnesses: %w", err)
 	}
-	if s := c.founder.stranger; c.now < s.until {
+	if s := c.ident.founder.stranger; c.now < s.until {
 		return fmt.Errorf("raft: node %s has a cluster that lists this node, so this node founds none", s.id)
 	}
-	paused := c.now >= c.founder.until
-	c.founder.until = c.now + c.cfg.ElectionTimeout
+	paused := c.now >= c.ident.founder.until
+	c.ident.founder.until = c.now + c.cfg.ElectionTimeout
 	c.base.members = *c.cfg.founders
 	c.adoptNewest()
 	if paused && c.mayLead && c.role == Follower {
-		c.electionDue = c.now
+		c.timer.due = c.now
 	}
 	return nil
 }
 
 // mayCampaign reports false for a node with Config.Join that would found a cluster without permission.
-func (c *Core) mayCampaign() bool { return !c.cfg.join || !c.founding() || c.now < c.founder.until }
+func (c *Core) mayCampaign() bool {
+	return !c.cfg.join || !c.founding() || c.now < c.ident.founder.until
+}
 
 // syncsFirst reports whether the next entries for a peer must wait for this leader's sync: they begin a cluster that Found has
 // permitted. Otherwise a crash could leave the first entry only on a node that has not voted. That node cannot campaign, and its
@@ -78,7 +80,7 @@ func (c *Core) founding() bool {
 
 // heldBack returns a node whose cluster keeps this node from founding one, "" if there is none.
 func (c *Core) heldBack() coterie.NodeID {
-	for _, s := range c.founder.settlers {
+	for _, s := range c.ident.founder.settlers {
 		if c.now < s.until && c.founding() {
 			return s.id
 		}
@@ -91,7 +93,7 @@ func (c *Core) hearSettler(from coterie.NodeID, m *message) {
 	switch {
 	case m.kind == kindIntroduce && m.term == 0 && m.members.has(c.cfg.ID):
 		c.noteSettler(settler{from, m.group, never})
-	case m.kind == kindVoteReply && m.refused && (m.group != 0 || !m.modern && !c.legacy): // or it has data of release 1
+	case m.kind == kindVoteReply && m.refused && (m.group != 0 || !m.modern && !c.ident.legacy): // or it has data of release 1
 		c.noteSettler(settler{from, m.group, c.now + foundingPatience*c.cfg.ElectionTimeout})
 	}
 }
@@ -100,13 +102,13 @@ func (c *Core) hearSettler(from coterie.NodeID, m *message) {
 func (c *Core) hearStranger(now time.Time, from coterie.NodeID, m *message) {
 	if c.cfg.founders != nil && m.group != 0 && m.kind.leads() && !c.cfg.founders.has(from) {
 		c.enter(now)
-		c.founder.stranger = settler{from, m.group, c.now + foundingPatience*c.cfg.ElectionTimeout}
+		c.ident.founder.stranger = settler{from, m.group, c.now + foundingPatience*c.cfg.ElectionTimeout}
 	}
 }
 
 // greetSettler looks for an existing cluster in a greeting. The voter may also have lost its cluster.
 func (c *Core) greetSettler(from coterie.NodeID, group greeting.ID) {
-	c.founder.settlers = slices.DeleteFunc(c.founder.settlers, func(s settler) bool { return s.id == from && s.group != uint64(group) })
+	c.ident.founder.settlers = slices.DeleteFunc(c.ident.founder.settlers, func(s settler) bool { return s.id == from && s.group != uint64(group) })
 	if group != 0 {
 		c.noteSettler(settler{from, uint64(group), c.now + foundingPatience*c.cfg.ElectionTimeout})
 	}
@@ -116,7 +118,7 @@ func (c *Core) noteSettler(s settler) {
 	if !c.conf.has(s.id) {
 		return
 	}
-	f := &c.founder
+	f := &c.ident.founder
 	i := slices.IndexFunc(f.settlers, func(known settler) bool { return known.id == s.id })
 	if i < 0 {
 		f.settlers = append(f.settlers, s)
@@ -137,8 +139,8 @@ func (c *Core) warnFounder(to coterie.NodeID, m *message) {
 
 // reportSettler tells the application once why this node founds no cluster.
 func (c *Core) reportSettler() {
-	if id := c.heldBack(); id != "" && !c.founder.told {
-		c.founder.told = true
+	if id := c.heldBack(); id != "" && !c.ident.founder.told {
+		c.ident.founder.told = true
 		c.out.Emit(ClusterExists{ID: id})
 	}
 }

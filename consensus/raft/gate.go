@@ -1,9 +1,25 @@
 package raft
 
 import (
+	"time"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
+
+// gate judges the messages of the members by their greetings, and keeps the limits that all members share. No limit exceeds this
+// node's own.
+type gate struct {
+	*greeting.Gate
+	maxCommand   int           // the smallest Config.MaxCommandBytes of all members
+	leastTimeout time.Duration // the shortest election time-out of all members; a lease rests on the promise of each member
+}
+
+// updateLimits computes the limits again after a new greeting.
+func (g *gate) updateLimits() {
+	g.maxCommand = int(g.Least("MaxCommandBytes"))
+	g.leastTimeout = time.Duration(g.Least("ElectionTimeout"))
+}
 
 // passes reports whether the gate lets a message in. A few messages count in no quorum, and are needed before the sender is Open.
 func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
@@ -24,13 +40,13 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 
 // heed acts on the verdicts of a greeting: this node's on the peer's disk, and the peer's on this node's disk.
 func (c *Core) heed(r greeting.Report) {
-	if r.Disk.Lost() && (c.group() == 0 || !r.Greeting.Gated() && !c.folder.memory.Settled) {
+	if r.Disk.Lost() && (c.group() == 0 || !r.Greeting.Gated() && !c.ident.folder.memory.Settled) {
 		c.peers.Adopt(r.Peer) // the leader sees to it that the disk does not count
 	}
 	switch {
-	case r.Ours == greeting.OlderDisk && c.folder.Starts > 0:
+	case r.Ours == greeting.OlderDisk && c.ident.folder.Starts > 0:
 		c.forgot()
-	case r.Ours == greeting.OtherDisk && r.Greeting.Gated() && r.Greeting.Group != 0 && (c.group() != 0 || r.Peer == c.suitor):
+	case r.Ours == greeting.OtherDisk && r.Greeting.Gated() && r.Greeting.Group != 0 && (c.group() != 0 || r.Peer == c.ident.caller):
 		// Another cluster has a node of this name too, so a node without an identity believes only the cluster that addresses it.
 		// A node of release 2 gives this verdict also on a disk that has been proven.
 		c.forgot()
@@ -39,9 +55,9 @@ func (c *Core) heed(r greeting.Report) {
 
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (c *Core) flushGate() {
-	c.peers.Ready(c.origin.Add(c.now), &c.out)
+	c.peers.Ready(c.clock.time(c.now), &c.out)
 	if m, ok := c.peers.Changed(); ok && m.Settled {
-		c.folder.memory = m
+		c.ident.folder.memory = m
 		c.saveBase()
 	}
 }

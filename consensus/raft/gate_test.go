@@ -89,7 +89,7 @@ func TestProvenDiskVotesForAMemberThatWasAway(t *testing.T) {
 	b.wipe()
 	b.crash()
 	g.advance(5 * testTimeout)
-	require.Zero(t, b.folder.lost)
+	require.Zero(t, b.ident.folder.lost)
 	b.crash()
 	g.nodes["e"].crash()
 	g.cut = map[coterie.NodeID]bool{"a": true, "c": true}
@@ -122,7 +122,7 @@ func TestCopyFromDuringALossCatchesUp(t *testing.T) {
 	b.wipe()
 	b.crash()
 	g.advance(testTimeout / 2)
-	require.NotZero(t, b.folder.lost)
+	require.NotZero(t, b.ident.folder.lost)
 	copied := slices.Clone(b.journal)
 	g.cut["c"] = false
 	requireRecovered(t, g)

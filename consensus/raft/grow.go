@@ -59,7 +59,7 @@ func (c *Core) reconfigure(id uint64, change Change, until instant) {
 		return
 	}
 	var next Membership
-	change, err := c.arrivals.resolve(change, c.conf.Membership)
+	change, err := c.conf.arrivals.resolve(change, c.conf.Membership)
 	if err == nil {
 		next, err = change.apply(c.conf.Membership)
 	}

@@ -251,7 +251,7 @@ func (m *member) snapshot() {
 func (g *group) released() {
 	g.deaf = true
 	for _, id := range g.ids {
-		g.nodes[id].legacy = true
+		g.nodes[id].ident.legacy = true
 	}
 }
 
@@ -327,7 +327,7 @@ func (g *group) elect(id coterie.NodeID) *member {
 	g.greet()
 	g.now = g.now.Add(2 * testTimeout) // nobody is protected any more
 	n := g.nodes[id]
-	n.electionDue = n.elapsed()
+	n.timer.due = n.elapsed()
 	n.Tick(g.now)
 	n.ready()
 	g.deliver()

@@ -294,8 +294,8 @@ func TestReplayOfAnyLaterStartEndsTheSame(t *testing.T) {
 			case 0:
 				term++
 			case 1:
-				if core.applied > core.base.index {
-					index := rapid.Uint64Range(core.base.index+1, core.applied).Draw(t, "compact")
+				if core.apply.applied > core.base.index {
+					index := rapid.Uint64Range(core.base.index+1, core.apply.applied).Draw(t, "compact")
 					core.Compact(now, index, consensus.Snapshot{Name: fmt.Sprint(index), Size: 1})
 				}
 			default:

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"math"
+	"math/rand/v2"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -20,6 +21,48 @@ import (
 // joinRemedy is for those who have written more Voters into their config files to make a cluster grow.
 const joinRemedy = "make the one cluster grow by a node of the other: start that node with Config.Join and an empty folder, then call " +
 	"AddLearner and Promote"
+
+// identity says which cluster and which disk a node has. Only folder is stored. Once the folder names a cluster, founder is empty.
+type identity struct {
+	folder  folder
+	legacy  bool           // the log is empty, and the leader does not know formatModern
+	caller  coterie.NodeID // the last leader or candidate of a cluster that addressed this node while it had no identity
+	founder founder
+	parting *parting // nil unless UnsafeRecover has made a new cluster since this node started
+}
+
+// restart begins an incarnation with an election time-out, and returns the time-out of the previous incarnation.
+func (id *identity) restart(r *rand.PCG, timeout time.Duration) (previous time.Duration) {
+	f := &id.folder
+	previous, f.timeout = f.timeout, timeout
+	if f.Starts > 0 {
+		f.Start(r)
+	} else {
+		f.Folder = greeting.Passing(r)
+	}
+	if f.lost != 0 { // The folder may be a copy from during a loss that has ended. The leader would ignore that loss as late.
+		f.lost = uint64(greeting.Draw(r))
+	}
+	return previous
+}
+
+// enroll gives the disk its identity. Unless the node founds the cluster, the disk begins as lost.
+func (id *identity) enroll(r *rand.PCG, founder bool) {
+	id.folder.Start(r)
+	if !founder {
+		id.folder.lost = uint64(greeting.Draw(r))
+	}
+}
+
+// join makes the node a part of a cluster, and remembers the former cluster.
+func (id *identity) join(r *rand.PCG, group uint64) {
+	f := &id.folder
+	f.former, f.Group = uint64(f.Group), greeting.ID(group)
+	id.founder = founder{}
+	if f.Starts == 0 { // The disk is of release 1, and its data count.
+		f.Start(r)
+	}
+}
 
 // folder holds the facts about a node's disk and cluster that the log does not have. It stands in the base record.
 type folder struct {
@@ -45,11 +88,11 @@ func readFolder(r *wire.Reader) *folder {
 }
 
 // group is the committed identity of this node's cluster, 0 if it has none.
-func (c *Core) group() uint64 { return uint64(c.folder.Group) }
+func (c *Core) group() uint64 { return uint64(c.ident.folder.Group) }
 
 // modern reports whether this node writes and sends formatModern: its cluster has an identity, or is about to begin.
 func (c *Core) modern() bool {
-	return c.conf.Identity != 0 || c.group() != 0 || c.folder.lost != 0 || c.log.last() == 0 && !c.legacy
+	return c.conf.Identity != 0 || c.group() != 0 || c.ident.folder.lost != 0 || c.log.last() == 0 && !c.ident.legacy
 }
 
 // stamp gives a message or record the format and identity that this node uses now. A leader or candidate names the identity in
@@ -104,13 +147,13 @@ func (c *Core) invited(m *message) bool {
 // converse notes the leader or candidate of a node without an identity. A node with an empty log uses the format of that node.
 func (c *Core) converse(from coterie.NodeID, m *message) {
 	if c.group() == 0 && m.group != 0 && m.kind.leads() {
-		if c.suitor != "" && c.suitor != from {
-			c.epoch = 0 // the leader of another cluster may have the same term
+		if c.ident.caller != "" && c.ident.caller != from {
+			c.follow.epoch = 0 // the leader of another cluster may have the same term
 		}
-		c.suitor = from
+		c.ident.caller = from
 	}
 	if c.log.last() == 0 && c.conf.Identity == 0 && from != c.cfg.ID && m.kind.leads() {
-		c.legacy = !m.modern
+		c.ident.legacy = !m.modern
 	}
 }
 
@@ -118,7 +161,7 @@ func (c *Core) converse(from coterie.NodeID, m *message) {
 // not tell the identity: a snapshot or an old entry can name the cluster from before a recovery. A node that had data before
 // it met this leader waits until its log has the identity too.
 func (c *Core) followIdentity(m *message) {
-	if c.group() == 0 && m.group != 0 && m.commit >= m.epoch && (c.folder.lost != 0 || c.conf.Identity == m.group) {
+	if c.group() == 0 && m.group != 0 && m.commit >= m.epoch && (c.ident.folder.lost != 0 || c.conf.Identity == m.group) {
 		c.takeIdentity(m.group)
 	}
 	c.followData(m.group)
@@ -127,7 +170,7 @@ func (c *Core) followIdentity(m *message) {
 // followData takes the identity of the leader as soon as a new node has committed data with an identity, which may be
 // from before a recovery. Waiting for the newest configuration would let another cluster that lists this node continue these data.
 func (c *Core) followData(group uint64) {
-	if c.group() == 0 && group != 0 && c.folder.lost != 0 && c.committed > 0 && c.membersAt(c.committed).Identity != 0 {
+	if c.group() == 0 && group != 0 && c.ident.folder.lost != 0 && c.committed > 0 && c.membersAt(c.committed).Identity != 0 {
 		c.takeIdentity(group)
 	}
 }
@@ -137,11 +180,7 @@ func (c *Core) takeIdentity(id uint64) {
 	if c.group() == 0 {
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
-	c.folder.former, c.folder.Group = c.group(), greeting.ID(id)
-	c.founder = founder{}
-	if c.folder.Starts == 0 { // a disk of release 1: its data count
-		c.folder.Start(&c.rand)
-	}
+	c.ident.join(&c.rand, id)
 	c.saveBase()
 	c.findSelf()
 	c.introduceSelf()
@@ -149,7 +188,7 @@ func (c *Core) takeIdentity(id uint64) {
 
 // introduceSelf tells the members who this node is.
 func (c *Core) introduceSelf() {
-	c.peers.Say(c.folder.Folder, c.folder.lost != 0, c.cfg.shared...)
+	c.peers.Say(c.ident.folder.Folder, c.ident.folder.lost != 0, c.cfg.shared...)
 }
 
 // greetMembers greets the members of the newest configuration.
@@ -173,7 +212,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	if err != nil || r.Peer == "" {
 		return err
 	}
-	if r.Renamed && c.log.last() == 0 && c.folder.lost != 0 {
+	if r.Renamed && c.log.last() == 0 && c.ident.folder.lost != 0 {
 		// This node has its identity from late messages, which a transport kept from before a recovery. It has no data to mix.
 		c.takeIdentity(uint64(r.Greeting.Group))
 		return nil
@@ -182,8 +221,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 		c.greetSettler(from, r.Greeting.Group)
 	}
 	if r.News {
-		c.maxCommand = int(c.peers.Least("MaxCommandBytes"))
-		c.leastTimeout = time.Duration(c.peers.Least("ElectionTimeout"))
+		c.peers.updateLimits()
 	}
 	if r.News || r.Foreign {
 		c.out.Emit(r)

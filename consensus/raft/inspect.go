@@ -52,14 +52,14 @@ func Inspect(dir string) (Inspection, error) {
 		return in, logErr
 	}
 	in.Members, in.Term, in.LastIndex, in.LastTerm = c.conf.clone(), c.term, c.log.last(), c.log.lastTerm()
-	in.SnapshotIndex, in.DiskLost = c.base.index, c.folder.lost != 0
+	in.SnapshotIndex, in.DiskLost = c.base.index, c.ident.folder.lost != 0
 
 	names, listErr := files.Names()
 	if errors.Is(listErr, fs.ErrNotExist) {
 		listErr = nil // Start makes the folder
 	}
 	names = slices.DeleteFunc(names, replica.IsLabel)
-	if c.saves == 0 && len(names) > 0 && (log == nil || logErr == nil) {
+	if c.journal.records == 0 && len(names) > 0 && (log == nil || logErr == nil) {
 		logErr = fmt.Errorf("%s: %w, but there are snapshots: %q", logDir, consensus.ErrLogMissing, names)
 	} else if log == nil || errors.Is(logErr, errNoRaft) {
 		return Inspection{}, fmt.Errorf("raft: %s is no folder of a Raft node; give the Config.Dir of the node: %w", dir, logErr)
@@ -89,14 +89,14 @@ func (c *Core) replayStopped(log *wal.Inspection, dir string) (err error) {
 	}()
 	err = log.Replay(func(record []byte) error {
 		err := c.Replay(record)
-		if _, newer := errors.AsType[*coterie.FormatError](err); err != nil && !newer && c.saves == 0 {
+		if _, newer := errors.AsType[*coterie.FormatError](err); err != nil && !newer && c.journal.records == 0 {
 			return errNoRaft
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", dir, err)
 		}
 		return nil
 	})
-	if err == nil && c.saves > 0 {
+	if err == nil && c.journal.records > 0 {
 		c.boot(time.Time{})
 	}
 	return err

@@ -25,7 +25,28 @@ type receiving struct {
 	base  base
 	pause instant // after an error nothing is written until then
 	epoch uint64
-	group uint64 // of the sender
+	group uint64 // the cluster of the sender
+	count uint64 // the snapshots that have begun to come in; it makes the names of their files unique
+}
+
+// clear drops the snapshot.
+func (r *receiving) clear() { *r = receiving{count: r.count} }
+
+// continues reports whether a chunk belongs to the snapshot that is coming in.
+func (r *receiving) continues(m *message) bool {
+	return r.base.index == m.index && r.base.term == m.at && r.base.snapshot.Checksum == m.snap.Checksum &&
+		r.base.snapshot.Size == m.snap.Size
+}
+
+// begin starts to receive the snapshot of a chunk. It buffers at most maxBytes.
+func (r *receiving) begin(m *message, incarnation uint64, maxBytes int) {
+	r.count++
+	file := consensus.Snapshot{Size: m.snap.Size, Checksum: m.snap.Checksum}
+	if file.Size != 0 {
+		file.Name = fmt.Sprintf("received-%016x-%016x-%x", m.index, incarnation, r.count)
+	}
+	r.base = base{m.index, m.at, m.members, file, true}
+	r.Receiver = snap.Receiver{ID: r.count, Size: file.Size, Most: maxBytes}
 }
 
 // startFor returns the index after which a peer can get the log as entries.
@@ -208,17 +229,8 @@ func (p *peer) sends(name string) bool {
 
 // release retires a snapshot for good if it was kept only for a transfer that is over.
 func (c *Core) release(name string) {
-	if i := slices.Index(c.retired, name); i >= 0 {
-		c.retired = slices.Delete(c.retired, i, i+1)
-		c.retire(name)
-	}
-}
-
-// dropTransfers releases the snapshots that were kept for transfers, when the leadership ends.
-func (c *Core) dropTransfers() {
-	retired := c.retired
-	c.retired = nil
-	for _, name := range retired {
+	if i := slices.Index(c.lead.retired, name); i >= 0 {
+		c.lead.retired = slices.Delete(c.lead.retired, i, i+1)
 		c.retire(name)
 	}
 }
@@ -228,15 +240,15 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 	if c.role != Follower || c.leader != from {
 		c.becomeFollower(c.term, from)
 	}
-	c.heardLeader(false)
-	c.epoch = max(c.epoch, m.epoch)
+	c.timer.heardLeader(c.now, false)
+	c.follow.epoch = max(c.follow.epoch, m.epoch)
 	if m.index <= c.committed {
 		c.requireSame(m.index, m.at)
 	}
 	if !c.wants(m.index) {
 		// This node has all of it already.
-		c.note(from, m)
-		c.ack.match = max(c.ack.match, c.committed)
+		c.follow.ack.begin(from, c.term, m)
+		c.follow.ack.accept(c.committed)
 		return
 	}
 	if m.snap.Size == 0 && !m.members.isWitness(c.cfg.ID) {
@@ -244,18 +256,11 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 	}
 	r := &c.recv
 	r.from, r.epoch, r.group = from, m.epoch, m.group
-	if r.base.index != m.index || r.base.term != m.at || r.base.snapshot.Checksum != m.snap.Checksum ||
-		r.base.snapshot.Size != m.snap.Size {
+	if !r.continues(m) {
 		if r.Writing() {
 			return // the chunk of another snapshot is being written; this one will be sent again
 		}
-		c.received++
-		name := fmt.Sprintf("received-%016x-%016x-%x", m.index, c.ask.Epoch, c.received) // the epoch names this incarnation
-		if m.snap.Size == 0 {
-			name = ""
-		}
-		r.base = base{m.index, m.at, m.members, consensus.Snapshot{Name: name, Size: m.snap.Size, Checksum: m.snap.Checksum}, true}
-		r.Receiver = snap.Receiver{ID: c.received, Size: m.snap.Size, Most: c.cfg.MaxInflightBytes}
+		r.begin(m, c.ask.Epoch, c.cfg.MaxInflightBytes)
 	}
 	switch {
 	case m.snap.Size == 0:
@@ -327,7 +332,7 @@ func (c *Core) sendProgress() {
 // agrees with the snapshot there. A snapshot that is not newer than the commit index is removed.
 func (c *Core) install() {
 	r := c.recv
-	c.recv = receiving{}
+	c.recv.clear()
 	if c.wants(r.base.index) {
 		c.replaceLog(r.base)
 		c.followData(r.group)
@@ -335,8 +340,8 @@ func (c *Core) install() {
 		c.retire(r.base.snapshot.Name)
 	}
 	if r.from == c.leader {
-		c.note(r.from, &message{epoch: r.epoch})
-		c.ack.match = max(c.ack.match, c.committed)
+		c.follow.ack.begin(r.from, c.term, &message{epoch: r.epoch})
+		c.follow.ack.accept(c.committed)
 	}
 }
 
@@ -344,7 +349,7 @@ func (c *Core) install() {
 func (c *Core) replaceLog(b base) {
 	old := c.base.snapshot.Name
 	agrees := c.log.matches(b.index, b.term)
-	for i := c.emitted; i < c.log.last(); i++ {
+	for i := c.apply.emitted; i < c.log.last(); i++ {
 		// The snapshot hides the outcome of this proposal.
 		if e := c.log.at(i + 1); e.ID != 0 && (i < b.index || !agrees) {
 			c.reject(e.ID, coterie.ErrUnknownOutcome)
@@ -354,24 +359,18 @@ func (c *Core) replaceLog(b base) {
 		c.log.compact(b.index)
 	} else {
 		c.log.reset(b.index, b.term)
-		c.confs = nil
+		c.conf.logged = nil
 	}
-	c.base, c.arrivals = b, nil
+	c.base, c.conf.arrivals = b, nil
 	c.rebased()
-	for len(c.confs) > 0 && c.confs[0].index <= b.index {
-		c.confs = c.confs[1:]
-	}
-	c.pending = 0
-	for i := c.log.start; i < c.log.last(); i++ {
-		c.pending += len(c.log.at(i + 1).Command)
-	}
-	c.committed, c.emitted, c.applied = b.index, b.index, b.index
-	c.unapplied.Clear()
+	c.conf.compact(b.index)
+	c.committed = b.index
+	c.apply.restart(&c.log, b.index)
 	c.adoptNewest()
 	c.saveBase()
 	c.metrics.Installs++
 	if !c.witness {
-		c.loading = true
+		c.apply.loading = true
 		c.out.Emit(consensus.Installed{Index: b.index, Snapshot: b.snapshot})
 	}
 	c.trace(TraceSnapshot, nil, "")

@@ -8,10 +8,10 @@ func (c *Core) checkInvariants() {
 	if !checked {
 		return
 	}
-	if c.applied > c.emitted || c.emitted > c.committed || c.committed > c.log.last() || c.base.index > c.committed ||
-		c.log.start > max(c.base.index, c.applied) {
+	if c.apply.applied > c.apply.emitted || c.apply.emitted > c.committed || c.committed > c.log.last() || c.base.index > c.committed ||
+		c.log.start > max(c.base.index, c.apply.applied) {
 		panic(fmt.Sprintf("raft: start %d, base %d, applied %d, emitted %d, committed %d, last %d out of order",
-			c.log.start, c.base.index, c.applied, c.emitted, c.committed, c.log.last()))
+			c.log.start, c.base.index, c.apply.applied, c.apply.emitted, c.committed, c.log.last()))
 	}
 	if c.log.lastTerm() > c.term {
 		panic(fmt.Sprintf("raft: log ends in term %d, the node is in %d", c.log.lastTerm(), c.term))

@@ -30,7 +30,8 @@ type leadership struct {
 	transfer  handover
 	stayUntil instant // after a transfer that failed no voter is preferred until then
 	change    pendingChange
-	batches   []batch // what was encoded in this Ready
+	retired   []string // the snapshots that no record names, but that are still being sent
+	batches   []batch  // what was encoded in this Ready
 }
 
 // batch is an encoded append.
@@ -63,7 +64,7 @@ func (l *leadership) find(id coterie.NodeID) *peer {
 
 // watch reports a member that does not answer any more, once.
 func (c *Core) watch(p *peer) {
-	if p != c.lead.self && !p.seat.leaving && p.presence.lapse(c.now, c.patience(2*c.cfg.ElectionTimeout)) {
+	if p != c.lead.self && !p.seat.leaving && p.presence.lapse(c.now, c.timer.patience(2*c.cfg.ElectionTimeout)) {
 		c.out.Emit(MemberLost{ID: p.id})
 	}
 }
@@ -154,8 +155,8 @@ func (c *Core) extend() {
 	switch {
 	case l.alone:
 		l.contact.Until = never
-	case c.quiet:
-		l.contact.Until = l.contact.At + c.patience(c.cfg.ElectionTimeout)
+	case c.timer.quiet:
+		l.contact.Until = l.contact.At + c.timer.patience(c.cfg.ElectionTimeout)
 	default:
 		l.contact.Extend(c.now, c.cfg.ElectionTimeout)
 	}
@@ -169,14 +170,14 @@ func (c *Core) answered() bool {
 		l.self.presence.heard = c.now
 	}
 	heard := instant(l.quorumOf(heardOf, c.conf.Joint()))
-	l.contact.Until = max(l.contact.Until, heard+c.patience(c.cfg.ElectionTimeout))
+	l.contact.Until = max(l.contact.Until, heard+c.timer.patience(c.cfg.ElectionTimeout))
 	return c.now < l.contact.Until
 }
 
 // leased reports whether the lease holds: no other node can have been elected yet.
 func (c *Core) leased() bool {
 	l := c.lead
-	return l.alone || !l.voidLease && l.contact.Leased(c.now, c.leastTimeout, c.cfg.ClockDrift)
+	return l.alone || !l.voidLease && l.contact.Leased(c.now, c.peers.leastTimeout, c.cfg.ClockDrift)
 }
 
 // tickLeader does what has become due.
@@ -193,7 +194,7 @@ func (c *Core) tickLeader() {
 	c.rest()
 	if c.idle() {
 		if c.cfg.QuiesceAfter > 0 && c.now-l.workAt >= c.cfg.QuiesceAfter {
-			c.enterQuiet()
+			c.timer.enterQuiet()
 			c.extend()
 		}
 	} else {

@@ -296,5 +296,5 @@ func TestNodeRemovedWhileAway(t *testing.T) {
 	g.advance(10 * testTimeout)
 	require.Equal(t, []consensus.Rejected{{ID: 7, Err: coterie.ErrUnknownOutcome}}, find[consensus.Rejected](a))
 	require.Equal(t, Leader, b.role)
-	require.True(t, b.quiet)
+	require.True(t, b.timer.quiet)
 }

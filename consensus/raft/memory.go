@@ -39,13 +39,39 @@ type cutLog struct {
 // termRun is a run of entries of one term, up to last.
 type termRun struct{ last, term uint64 }
 
+// add notes the term of the next entry that is cut off.
+func (l *cutLog) add(index, term uint64) {
+	if n := len(l.runs); n > 0 && l.runs[n-1].term == term {
+		l.runs[n-1].last = index
+	} else {
+		l.runs = append(l.runs, termRun{index, term})
+	}
+}
+
+// term returns the term of an entry that was cut off since the newest snapshot.
+func (l *cutLog) term(index uint64) uint64 {
+	i := 0
+	for l.runs[i].last < index {
+		i++
+	}
+	return l.runs[i].term
+}
+
+// rebase notes a new snapshot through an index.
+func (l *cutLog) rebase(now instant, index uint64) {
+	l.rebased, l.damaged = now, false
+	for len(l.runs) > 0 && l.runs[0].last <= index {
+		l.runs = l.runs[1:]
+	}
+}
+
 // trim cuts off applied entries when the log in memory is too long. Peers that are catching up can make it twice as long.
 func (c *Core) trim() {
 	l := &c.log
 	if !c.cfg.demands || l.size <= c.cfg.MaxLogBytes || c.witness {
 		return
 	}
-	through := c.applied
+	through := c.apply.applied
 	if l.size <= 2*c.cfg.MaxLogBytes {
 		through = c.wantedAfter(through)
 		if c.cut.wanted > c.base.index {
@@ -57,11 +83,7 @@ func (c *Core) trim() {
 		start++
 		e := l.at(start)
 		size -= costOf(e)
-		if n := len(c.cut.runs); n > 0 && c.cut.runs[n-1].term == e.Term {
-			c.cut.runs[n-1].last = start
-		} else {
-			c.cut.runs = append(c.cut.runs, termRun{start, e.Term})
-		}
+		c.cut.add(start, e.Term)
 	}
 	if start > l.start {
 		l.compact(start)
@@ -76,19 +98,15 @@ func (c *Core) termAt(index uint64) uint64 {
 	if index == c.base.index {
 		return c.base.term
 	}
-	term, ok := c.log.term(index)
-	for i := 0; !ok; i++ {
-		term, ok = c.cut.runs[i].term, index <= c.cut.runs[i].last
+	if term, ok := c.log.term(index); ok {
+		return term
 	}
-	return term
+	return c.cut.term(index)
 }
 
 // rebased forgets what a new snapshot makes superfluous.
 func (c *Core) rebased() {
-	c.cut.rebased, c.cut.damaged = c.now, false
-	for len(c.cut.runs) > 0 && c.cut.runs[0].last <= c.base.index {
-		c.cut.runs = c.cut.runs[1:]
-	}
+	c.cut.rebase(c.now, c.base.index)
 	c.log.grown = 0
 	for i := max(c.base.index, c.log.start); i < c.log.last(); i++ {
 		c.log.grown += costOf(c.log.at(i + 1))
@@ -98,7 +116,7 @@ func (c *Core) rebased() {
 // demandSnapshot asks the application for a snapshot, and again after a while: it may be writing another one.
 func (c *Core) demandSnapshot() {
 	if c.cut.wanted <= c.base.index {
-		c.cut.wanted = c.emitted
+		c.cut.wanted = c.apply.emitted
 	}
 	if c.now >= c.cut.askAt {
 		c.cut.askAt = c.now + c.cfg.ElectionTimeout
@@ -112,7 +130,7 @@ func (c *Core) rest() {
 	if last := c.log.last(); c.cut.last != last {
 		c.cut.last, c.cut.since = last, c.now
 	}
-	if !c.cfg.demands || c.witness || c.applied <= c.base.index || c.log.grown <= c.cfg.MaxLogBytes/slowFraction {
+	if !c.cfg.demands || c.witness || c.apply.applied <= c.base.index || c.log.grown <= c.cfg.MaxLogBytes/slowFraction {
 		return
 	}
 	writing := time.Duration(c.base.snapshot.Size/slowRate) * time.Second
@@ -124,13 +142,20 @@ func (c *Core) rest() {
 
 // sluggish reports whether nothing has been written for a while, or no snapshot has been due for long.
 func (c *Core) sluggish(extra time.Duration) bool {
-	return c.applied == c.log.last() && c.now-c.cut.since >= idleAfter+extra || c.now-c.cut.rebased >= slowAfter+extra
+	return c.apply.applied == c.log.last() && c.now-c.cut.since >= idleAfter+extra || c.now-c.cut.rebased >= slowAfter+extra
 }
 
 // swamped reports whether the state machine is so far behind that a follower takes no more entries. Those that are not
 // committed do not count alone: a new leader may need more of them to commit anything.
 func (c *Core) swamped(bytes int) bool {
-	return c.emitted < c.committed && c.pending+bytes > c.cfg.MaxPendingBytes
+	return c.apply.emitted < c.committed && c.apply.pending+bytes > c.cfg.MaxPendingBytes
+}
+
+// buffers is the memory that lets a Core handle small messages without an allocation for each.
+type buffers struct {
+	in   message // the message that Step is handling; the next Step overwrites it
+	sent arena   // small encoded messages
+	kept arena   // small entries of the log; a separate arena, so that they keep no sent message alive
 }
 
 // arena is memory that small byte slices share, never used twice. Its pieces grow with the traffic, and shrink with it: a
@@ -168,8 +193,11 @@ func (a *arena) own(now instant, b []byte) []byte {
 	a.reserve(now, len(b))
 	begin := len(a.piece)
 	a.piece = append(a.piece, b...)
-	return a.piece[begin:len(a.piece):len(a.piece)]
+	return a.from(begin)
 }
+
+// from returns the bytes that were appended to the piece from an offset on, without spare capacity.
+func (a *arena) from(begin int) []byte { return a.piece[begin:len(a.piece):len(a.piece)] }
 
 // manyEntries is a number of entries that is checked before it gets memory: each takes 24 times the least that it can have
 // in a message.

@@ -64,8 +64,8 @@ func TestFollowerWithASlowStateMachineTakesNoMore(t *testing.T) {
 	}
 	g.advance(5 * testTimeout)
 	require.Len(t, a.applied, 100)
-	require.LessOrEqual(t, c.pending, 10_000)
-	require.Greater(t, c.pending, 7000)
+	require.LessOrEqual(t, c.apply.pending, 10_000)
+	require.Greater(t, c.apply.pending, 7000)
 	sent := g.sent
 	g.advance(testTimeout)
 	require.Less(t, g.sent-sent, 150, "a follower that takes nothing is not sent everything again and again")
@@ -115,8 +115,8 @@ func TestSmallEntryDoesNotKeepItsBuffer(t *testing.T) {
 func (w *town) keptBytes(id coterie.NodeID) (bytes int) {
 	c, records := w.core(id), w.Records(id)
 	kept := 1
-	if len(c.marks) > 0 {
-		kept += int(c.saves - c.marks[0].number)
+	if len(c.journal.marks) > 0 {
+		kept += int(c.journal.records - c.journal.marks[0].number)
 	}
 	for _, r := range records[max(0, len(records)-kept):] {
 		bytes += len(r)
@@ -167,7 +167,7 @@ func TestMarksAreBounded(t *testing.T) {
 		a.propose(uint64(i+1), "x")
 		g.deliver()
 	}
-	require.LessOrEqual(t, len(a.marks), maxMarks)
+	require.LessOrEqual(t, len(a.Core.journal.marks), maxMarks)
 	a.Core.cfg.TrailingEntries = 100
 	a.snapshot()
 	require.Greater(t, len(a.journal), 100)

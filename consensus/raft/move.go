@@ -36,7 +36,7 @@ func (c *Core) tryAddresses(next Membership) (pending bool, err error) {
 	var leaderMoves bool
 	for i, old := range trial.Members {
 		switch m, ok := next.Find(old.ID); {
-		case !ok || !part.Untried(old.Address, m.Address, c.listed[m.ID]):
+		case !ok || !part.Untried(old.Address, m.Address, c.cfg.listed[m.ID]):
 		case m.ID == c.cfg.ID:
 			leaderMoves = true
 		default:

@@ -152,9 +152,9 @@ func TestPaper52TimeoutsAreRandom(t *testing.T) {
 	seen := map[time.Duration]bool{}
 	for range 100 {
 		a.resetTimeout()
-		require.GreaterOrEqual(t, a.timeout, testTimeout)
-		require.Less(t, a.timeout, 2*testTimeout)
-		seen[a.timeout] = true
+		require.GreaterOrEqual(t, a.timer.timeout, testTimeout)
+		require.Less(t, a.timer.timeout, 2*testTimeout)
+		seen[a.timer.timeout] = true
 	}
 	require.Greater(t, len(seen), 90)
 }
@@ -214,7 +214,7 @@ func (m *member) fill(terms []uint64) {
 		rec := message{kind: kindAppend, term: term, index: m.log.last(), at: m.log.lastTerm(), count: 1}
 		rec.body = appendEntry(nil, &e, term)
 		m.log.append(e)
-		m.pending += len(e.Command)
+		m.apply.pending += len(e.Command)
 		m.save(rec.encode(nil), m.log.last())
 	}
 	m.ready()

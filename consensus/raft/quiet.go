@@ -33,17 +33,17 @@ func (c *Core) rouse() {
 	if l != nil {
 		l.workAt = c.now
 	}
-	if !c.quiet {
+	if !c.timer.quiet {
 		return
 	}
-	c.leaveQuiet()
+	c.timer.leaveQuiet()
 	if l != nil {
 		l.beat, l.beatDue = true, c.now
 		l.contact.Until = c.now + c.cfg.ElectionTimeout
 		c.extend()
 		return
 	}
-	c.heard = c.now
+	c.timer.heard = c.now
 	c.resetTimeout()
 	if c.leader != "" {
 		c.send(c.leader, &message{kind: kindRead, term: c.term, epoch: c.ask.Epoch})

@@ -129,7 +129,7 @@ func TestReadBeforeOwnTermCommits(t *testing.T) {
 		return false
 	}
 	g.now = g.now.Add(3 * testTimeout)
-	b.electionDue = b.elapsed()
+	b.timer.due = b.elapsed()
 	b.Tick(g.now)
 	b.ready()
 	g.deliver()

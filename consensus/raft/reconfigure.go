@@ -45,12 +45,11 @@ func (c *Core) handleIntroduce(from coterie.NodeID, m *message) {
 		return
 	}
 	c.adoptIdentity(m)
-	if !c.introduced.Equal(m.members) {
-		c.introduced = m.members
+	if c.news.newIntroduction(m.members) {
 		c.locate(m.members)
 	}
 	if _, member := m.members.Find(c.cfg.ID); !member && !m.members.Joint() {
-		c.expelled = true
+		c.follow.expelled = true
 		c.forsakeProposals()
 	}
 }
@@ -59,7 +58,7 @@ func (c *Core) handleIntroduce(from coterie.NodeID, m *message) {
 func (c *Core) appendMembers(m Membership) {
 	e := consensus.Entry{Term: c.term, Internal: true, Command: encodeMembership(m)}
 	c.log.append(e)
-	c.pending += len(e.Command)
+	c.apply.pending += len(e.Command)
 	c.metrics.ConfigChanges++
 	c.adopt(c.log.last())
 	if !m.Joint() && c.lead.change.wish == nil {
@@ -73,25 +72,19 @@ func (c *Core) adopt(index uint64) {
 	if err != nil {
 		panic(fmt.Sprintf("raft: configuration entry %d in the log: %v", index, err))
 	}
-	c.push(configuration{index, members})
+	c.conf.push(&c.base, configuration{index, members})
 	c.adoptNewest()
-}
-
-// push notes the configuration of the log's newest such entry.
-func (c *Core) push(conf configuration) {
-	c.arrivals.note(c.membersAt(conf.index), conf.Membership)
-	c.confs = append(c.confs, conf)
 }
 
 // adoptNewest uses the newest configuration in the log.
 func (c *Core) adoptNewest() {
-	c.replayConf()
+	c.conf.useNewest(&c.base)
 	c.findSelf()
 	c.greetMembers()
-	c.announce()
+	c.announceMembers()
 	if c.lead != nil {
 		c.rebuildPeers()
-	} else if c.booted && (c.electionDue == never) == c.mayLead {
+	} else if c.clock.started && (c.timer.due == never) == c.mayLead {
 		c.resetTimeout()
 	}
 }
@@ -103,14 +96,10 @@ func (c *Core) findSelf() {
 	c.witness = c.conf.isWitness(c.cfg.ID) || c.lacksCommands()
 	c.mayLead = c.conf.elects(c.cfg.ID)
 	if c.conf.index > c.committed && !c.mayLead {
-		before := c.base.members
-		if n := len(c.confs); n > 1 {
-			before = c.confs[n-2].Membership
-		}
-		c.mayLead = before.elects(c.cfg.ID)
+		c.mayLead = c.conf.previous(&c.base).elects(c.cfg.ID)
 	}
 	// A voter of a recovery takes the new identity before it gets the new configuration.
-	c.mayLead = c.mayLead && !c.witness && c.folder.lost == 0 && (c.group() == 0 || c.group() == c.conf.Identity)
+	c.mayLead = c.mayLead && !c.witness && c.ident.folder.lost == 0 && (c.group() == 0 || c.group() == c.conf.Identity)
 }
 
 // lacksCommands reports whether this disk may hold entries without their commands, because the node received them as a
@@ -123,7 +112,7 @@ func (c *Core) findSelf() {
 func (c *Core) lacksCommands() bool {
 	return c.base.index > 0 && c.base.snapshot.Name == "" ||
 		c.log.last() > c.base.index && c.base.members.isWitness(c.cfg.ID) ||
-		slices.ContainsFunc(c.confs, func(conf configuration) bool { return conf.isWitness(c.cfg.ID) })
+		c.conf.hadWitness(c.cfg.ID)
 }
 
 // withholdsAcks reports whether this node is no witness any more, but still has the disk of one. It votes and sends
@@ -136,27 +125,6 @@ func (c *Core) withholdsAcks() bool {
 	_, member := c.conf.Find(c.cfg.ID)
 	return member || !c.membersAt(c.committed).isWitness(c.cfg.ID)
 }
-
-// announce tells the application of a configuration that it has not heard of.
-func (c *Core) announce() {
-	if c.booted && !c.announced.Equal(c.conf.Membership) {
-		c.announced = c.conf.Membership
-		c.trace(TraceConfig, nil, "")
-		c.out.Emit(ConfigChanged{Index: c.conf.index, Members: c.conf.clone(), Committed: c.conf.index <= c.committed})
-		if !c.outdated() {
-			c.introduced = Membership{}
-		}
-		if len(c.introduced.Members) > 0 {
-			// This log is catching up. Its configuration may have addresses that the members have left.
-			c.locate(c.introduced)
-		} else {
-			c.locate(c.conf.Membership)
-		}
-	}
-}
-
-// locate tells the application the addresses of the members.
-func (c *Core) locate(m Membership) { c.out.Emit(Introduced{Members: m.clone()}) }
 
 // rebuildPeers makes the leader's peers the members of the configuration. A new or returned member begins a new
 // membership: answers from a former membership do not count. A removed member gets the log until it knows of its removal.
@@ -218,7 +186,7 @@ func (c *Core) newPeer(id coterie.NodeID) *peer {
 		inflight:  window{limit: c.cfg.MaxInflightBytes},
 		presence:  presence{heard: c.now},
 		logPace:   logPace{goal: c.committed, goalRound: c.lead.round + 1},
-		applyPace: applyPace{goal: c.applied, goalAt: c.now, metAt: long},
+		applyPace: applyPace{goal: c.apply.applied, goalAt: c.now, metAt: long},
 	}
 }
 
@@ -244,16 +212,16 @@ func (c *Core) departFormer() {
 	if c.outdated() {
 		return
 	}
-	for i := range c.agreed.Members {
-		if id := c.agreed.Members[i].ID; c.lead == nil && len(c.conf.Members) > 0 {
+	for i := range c.news.agreed.Members {
+		if id := c.news.agreed.Members[i].ID; c.lead == nil && len(c.conf.Members) > 0 {
 			c.depart(id)
 		}
 	}
-	c.agreed = c.conf.Membership
+	c.news.agreed = c.conf.Membership
 }
 
 // outdated reports whether the leader has a newer configuration than this log.
-func (c *Core) outdated() bool { return c.conf.index < c.epoch }
+func (c *Core) outdated() bool { return c.conf.index < c.follow.epoch }
 
 // afterCommit runs the steps that wait for a configuration to be committed. The present leader follows a joint
 // configuration with the new configuration alone (§6). A leader that is no voter any more steps down.
@@ -261,8 +229,7 @@ func (c *Core) afterCommit() {
 	if c.conf.index > c.committed {
 		return
 	}
-	if c.settled < c.conf.index {
-		c.settled = c.conf.index
+	if c.news.newCommit(c.conf.index) {
 		c.departFormer()
 		if c.lead != nil && c.group() == 0 && c.conf.Identity != 0 {
 			c.takeIdentity(c.conf.Identity)
@@ -296,7 +263,7 @@ func (c *Core) afterCommit() {
 
 // outside reports whether this node knows that it was removed.
 func (c *Core) outside() bool {
-	if c.expelled {
+	if c.follow.expelled {
 		return true
 	}
 	_, member := c.conf.Find(c.cfg.ID)

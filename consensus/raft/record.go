@@ -6,37 +6,65 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// mark says which record, by number, was the first of those that took the log to last.
-type mark struct {
-	number, last uint64
+// journal numbers the records of a node, and knows which records hold which entries. From that it tells how many records a
+// restart needs. The marks ascend by number.
+type journal struct {
+	records uint64 // the number of records so far, replayed or saved
+	marks   []mark // the records that hold entries, oldest first
+	dirty   bool   // the term or the vote is in no record yet
 }
 
-// save appends a record that takes the log to last.
-func (c *Core) save(record []byte, last uint64) {
-	c.out.Save(record)
-	c.saves++
-	c.addMark(last)
+// mark stands for consecutive records with entries: number is the first record, and last is the end of the log after them.
+type mark struct {
+	number, last uint64
 }
 
 // maxMarks bounds the marks. Half as many say nearly as well which records can go.
 const maxMarks = 4096
 
-func (c *Core) addMark(last uint64) {
-	if len(c.marks) == maxMarks {
+// addEntries counts a record after which the log ends at last.
+func (j *journal) addEntries(last uint64) {
+	j.records++
+	if len(j.marks) == maxMarks {
 		for i := range maxMarks / 2 {
-			c.marks[i] = mark{c.marks[2*i].number, c.marks[2*i+1].last}
+			j.marks[i] = mark{j.marks[2*i].number, j.marks[2*i+1].last}
 		}
-		c.marks = c.marks[:maxMarks/2]
+		j.marks = j.marks[:maxMarks/2]
 	}
-	c.marks = append(c.marks, mark{c.saves, last})
+	j.marks = append(j.marks, mark{j.records, last})
+}
+
+// addState counts a record that holds the term and the vote.
+func (j *journal) addState() {
+	j.records++
+	j.dirty = false
+}
+
+// release gives up the records of the entries through needless, in a log that ends at last. It returns how many of the newest
+// records must stay, at least one.
+func (j *journal) release(needless, last uint64) (keep int) {
+	n := 0
+	for n < len(j.marks) && (j.marks[n].last <= needless || needless == last) {
+		n++
+	}
+	j.marks = append([]mark(nil), j.marks[n:]...)
+	if len(j.marks) == 0 {
+		return 1
+	}
+	return int(j.records - j.marks[0].number + 1)
+}
+
+// save appends a record after which the log ends at last.
+func (c *Core) save(record []byte, last uint64) {
+	c.out.Save(record)
+	c.journal.addEntries(last)
 }
 
 // saveState makes term and vote durable, both or neither.
 func (c *Core) saveState() {
 	m := message{kind: kindState, term: c.term, vote: c.vote}
 	c.out.Save(m.encode(nil))
-	c.saves++
-	c.dirty = false
+	c.journal.addState()
 }
 
 // saveBase makes the base of the log durable and releases the records that are not needed any more. These are the
@@ -47,25 +75,12 @@ func (c *Core) saveBase() {
 		kind: kindBase, term: c.term, vote: c.vote, index: c.base.index, at: c.base.term,
 		members: c.base.members, snap: c.base.snapshot,
 	}
-	if c.folder.Starts > 0 {
-		m.modern, m.group, m.folder = true, c.group(), &c.folder
+	if c.ident.folder.Starts > 0 {
+		m.modern, m.group, m.folder = true, c.group(), &c.ident.folder
 	}
 	c.out.Save(m.encode(nil))
-	c.saves++
-	c.dirty = false
-	n, needless := 0, min(c.log.start, c.base.index)
-	for n < len(c.marks) && c.marks[n].last <= needless {
-		n++
-	}
-	if needless == c.log.last() {
-		n = len(c.marks)
-	}
-	c.marks = append([]mark(nil), c.marks[n:]...)
-	oldest := c.saves
-	if len(c.marks) > 0 {
-		oldest = c.marks[0].number
-	}
-	c.out.Keep(int(c.saves - oldest + 1))
+	c.journal.addState()
+	c.out.Keep(c.journal.release(min(c.log.start, c.base.index), c.log.last()))
 }
 
 // Replay takes back one record. The first record may come from the middle of a history: its entries then begin a new
@@ -73,7 +88,7 @@ func (c *Core) saveBase() {
 func (c *Core) Replay(record []byte) error {
 	var m message
 	if err := m.decode(record); err != nil {
-		return fmt.Errorf("record %d: %w", c.saves+1, err)
+		return fmt.Errorf("record %d: %w", c.journal.records+1, err)
 	}
 	var err error
 	switch m.kind {
@@ -87,11 +102,12 @@ func (c *Core) Replay(record []byte) error {
 		err = m.wrong("is no record")
 	}
 	if err != nil {
-		return fmt.Errorf("record %d: %w", c.saves+1, err)
+		return fmt.Errorf("record %d: %w", c.journal.records+1, err)
 	}
-	c.saves++
 	if m.kind == kindAppend {
-		c.addMark(c.log.last())
+		c.journal.addEntries(c.log.last())
+	} else {
+		c.journal.addState()
 	}
 	return nil
 }
@@ -107,14 +123,15 @@ func (c *Core) replayAppend(m *message) error {
 		// is none, boot finds that out.
 		c.log.reset(m.index, m.at)
 	}
-	c.replayCut(m.index)
+	c.log.truncate(m.index)
+	c.conf.truncate(m.index)
 	for i := range entries {
 		if e := &entries[i]; e.Internal && len(e.Command) > 0 {
 			members, err := decodeMembership(e.Command)
 			if err != nil {
 				return err
 			}
-			c.push(configuration{m.index + 1 + uint64(i), members})
+			c.conf.push(&c.base, configuration{m.index + 1 + uint64(i), members})
 		}
 	}
 	copy(c.log.room(len(entries)), entries)
@@ -122,7 +139,7 @@ func (c *Core) replayAppend(m *message) error {
 	if m.term > c.term {
 		c.term, c.vote = m.term, ""
 	}
-	c.replayConf()
+	c.conf.useNewest(&c.base)
 	return nil
 }
 
@@ -137,16 +154,14 @@ func (c *Core) replayBase(m *message) error {
 		if err := m.folder.memory.Check(c.cfg.ID); err != nil {
 			return err
 		}
-		c.folder = *m.folder
+		c.ident.folder = *m.folder
 	}
 	if m.index >= c.log.start && !c.log.matches(m.index, m.at) {
 		c.log.reset(m.index, m.at)
-		c.confs = nil
+		c.conf.logged = nil
 	}
-	for len(c.confs) > 0 && c.confs[0].index <= m.index {
-		c.confs = c.confs[1:]
-	}
-	c.replayConf()
+	c.conf.compact(m.index)
+	c.conf.useNewest(&c.base)
 	return nil
 }
 
@@ -158,19 +173,5 @@ func (c *Core) dropHollowTail() {
 			c.log.compact(c.base.index)
 			return
 		}
-	}
-}
-
-func (c *Core) replayCut(last uint64) {
-	c.log.truncate(last)
-	for len(c.confs) > 0 && c.confs[len(c.confs)-1].index > last {
-		c.confs = c.confs[:len(c.confs)-1]
-	}
-}
-
-func (c *Core) replayConf() {
-	c.conf = configuration{c.base.index, c.base.members}
-	if n := len(c.confs); n > 0 {
-		c.conf = c.confs[n-1]
 	}
 }

@@ -89,7 +89,7 @@ func (c *Core) knownMembers() []Member {
 
 // lastRole returns this node as its newest configuration had it. Even a removed node can have the newest log that remains.
 func (c *Core) lastRole() (self Member, ok bool) {
-	for _, conf := range slices.Backward(c.confs) {
+	for _, conf := range slices.Backward(c.conf.logged) {
 		if self, ok = conf.Find(c.cfg.ID); ok {
 			return self, true
 		}
@@ -135,7 +135,7 @@ func errWitness(id coterie.NodeID) error {
 
 // recovered reports whether an earlier call has made these voters a cluster, and the cluster has a leader.
 func (c *Core) recovered(next Membership) bool {
-	return c.led() && !c.doubtsMajority() && (c.parting != nil || c.folder.former != 0 && len(next.Members) > 1) &&
+	return c.led() && !c.doubtsMajority() && (c.ident.parting != nil || c.ident.folder.former != 0 && len(next.Members) > 1) &&
 		slices.Equal(c.conf.Voters(), next.Voters())
 }
 
@@ -211,7 +211,7 @@ func (c *Core) obstacle() error {
 // namesMajority reports whether the named voters with sound disks are a majority. The other members can then have neither a leader
 // nor a committed entry that the survey of the named voters would miss.
 func (c *Core) namesMajority() bool {
-	self := survivor{id: c.cfg.ID, heard: c.now, lost: c.folder.lost != 0 || c.empty()}
+	self := survivor{id: c.cfg.ID, heard: c.now, lost: c.ident.folder.lost != 0 || c.empty()}
 	return c.isMajority(append(slices.Clone(c.recovery.others), self))
 }
 
@@ -232,12 +232,12 @@ func (c *Core) decide() error {
 		if id := c.heldBack(); id != "" {
 			return fmt.Errorf("%w: %s has an empty folder, but %s belongs to a cluster; recover on %[3]s", ErrInvalidChange, c.cfg.ID, id)
 		}
-		c.parting = &parting{c.group(), c.log.last(), c.log.lastTerm()}
+		c.ident.parting = &parting{c.group(), c.log.last(), c.log.lastTerm()}
 		c.renameCluster(&r.next)
 		// A term that no lost node has reached, so that none of its entries is taken for one of this.
 		c.becomeFollower(c.term+recoveryTerms, "")
 		c.appendLoose(consensus.Entry{Term: c.term, Internal: true, Command: encodeMembership(r.next)})
-		c.heard = long
+		c.timer.heard = long
 		for _, s := range r.others {
 			c.reclaim(s)
 		}
@@ -254,7 +254,7 @@ func (c *Core) appendLoose(e consensus.Entry) {
 	c.stamp(&m)
 	m.body = appendEntry(nil, &e, c.term)
 	c.log.append(e)
-	c.pending += len(e.Command)
+	c.apply.pending += len(e.Command)
 	c.adopt(c.log.last())
 	c.save(m.encode(nil), c.log.last())
 }
@@ -267,7 +267,7 @@ func (c *Core) renameCluster(next *Membership) {
 		}
 	}
 	next.Identity = uint64(greeting.Draw(&c.rand))
-	c.folder.lost = 0 // there is no better copy any more
+	c.ident.folder.lost = 0 // there is no better copy any more
 	c.takeIdentity(next.Identity)
 }
 

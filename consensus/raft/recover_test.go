@@ -232,7 +232,7 @@ func TestRecoveryRefusesAHealthyCluster(t *testing.T) {
 	a, b := g.elect("a"), g.nodes["b"]
 	former := a.group()
 	g.advance(10 * testTimeout)
-	require.True(t, a.quiet)
+	require.True(t, a.timer.quiet)
 	require.ErrorIs(t, a.recover(1, "a"), ErrBusy, "the leader of a quiet group")
 	b.crash()
 	require.ErrorIs(t, b.recover(2, "b"), ErrBusy, "a follower that has just started")

@@ -35,7 +35,7 @@ func (c *Core) replicate() {
 		l.beat = false
 		l.beatDue = c.nextBeat()
 	}
-	if !c.quiet {
+	if !c.timer.quiet {
 		c.hurryCommit()
 	}
 	clear(l.batches)
@@ -45,9 +45,9 @@ func (c *Core) replicate() {
 // nextBeat returns the time of the next heartbeat. It is a multiple of the interval, the same for all groups of a
 // process, so that their heartbeats to one peer go out together.
 func (c *Core) nextBeat() instant {
-	interval := c.patience(c.cfg.HeartbeatInterval)
+	interval := c.timer.patience(c.cfg.HeartbeatInterval)
 	at := c.now + interval
-	return at - instant(c.origin.Add(at).UnixNano()%int64(interval))
+	return at - instant(c.clock.time(at).UnixNano()%int64(interval))
 }
 
 // confirmAlone lets a leader that is a quorum by itself answer its reads: no other node would confirm its round.
@@ -171,7 +171,7 @@ func (c *Core) heartbeat(p *peer) {
 func (c *Core) appendMessage(prev uint64) message {
 	m := message{
 		kind: kindAppend, term: c.term, index: prev, commit: c.committed, round: c.lead.round, epoch: c.conf.index,
-		quiet: c.quiet, free: !c.cfg.LeaseReads,
+		quiet: c.timer.quiet, free: !c.cfg.LeaseReads,
 	}
 	if prev > 0 {
 		m.at, _ = c.log.term(prev)

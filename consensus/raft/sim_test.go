@@ -124,7 +124,7 @@ func (s *simCluster) add(id coterie.NodeID, join bool) {
 		if err != nil {
 			panic(err)
 		}
-		core.legacy = s.o.old
+		core.ident.legacy = s.o.old
 		n := &simNode{s: s, id: id, core: core, regs: map[string]string{}, reads: map[uint64]simRead{}}
 		n.seen = seenLog{terms: []uint64{0}, hashes: []uint64{0}}
 		s.nodes[id] = n
@@ -448,7 +448,7 @@ func (s *simCluster) disturb() {
 // formed reports whether the disk of every first member counts. Until then the cluster bears no fault: a new disk cannot be
 // told from a wiped one.
 func (s *simCluster) formed() bool {
-	return !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.folder.Starts == 0 || n.core.folder.lost != 0 })
+	return !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.ident.folder.Starts == 0 || n.core.ident.folder.lost != 0 })
 }
 
 // caughtUp reports whether every member has all that is decided.
@@ -467,7 +467,7 @@ func (s *simCluster) describe() string {
 	for _, n := range s.order {
 		c := n.core
 		text += fmt.Sprintf("\n%s: %v lost %x term %d leader %q vote %q log %d..%d committed %d applied %d base %d members %v @%d",
-			n.id, c.role, c.folder.lost, c.term, c.leader, c.vote, c.log.start, c.log.last(), c.committed, n.index, c.base.index, c.conf.Membership, c.conf.index)
+			n.id, c.role, c.ident.folder.lost, c.term, c.leader, c.vote, c.log.start, c.log.last(), c.committed, n.index, c.base.index, c.conf.Membership, c.conf.index)
 		for _, p := range c.Metrics().Peers {
 			text += fmt.Sprintf("\n   %+v", p)
 		}

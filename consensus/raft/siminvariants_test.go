@@ -71,7 +71,7 @@ func (v *invariants) check() error {
 		return err
 	}
 	for _, n := range v.s.order {
-		if !n.core.booted || n.seen.current(n.core) || !v.s.Up(n.id) {
+		if !n.core.clock.started || n.seen.current(n.core) || !v.s.Up(n.id) {
 			continue
 		}
 		if err := v.node(n); err != nil {

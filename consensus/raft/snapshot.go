@@ -19,7 +19,7 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 	defer c.checkInvariants()
 	needless := index < c.base.index || index == c.base.index && !c.cut.damaged
 	// A node that joins gets the log from its beginning, without the first configuration. A snapshot must name its members.
-	if needless || index > c.applied || len(c.membersAt(index).Members) == 0 {
+	if needless || index > c.apply.applied || len(c.membersAt(index).Members) == 0 {
 		c.retire(snapshot.Name)
 		return
 	}
@@ -30,9 +30,7 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 func (c *Core) compact(index uint64, snapshot consensus.Snapshot) {
 	old := c.base.snapshot.Name
 	c.base = base{index, c.termAt(index), c.membersAt(index), snapshot, true}
-	for len(c.confs) > 0 && c.confs[0].index <= index {
-		c.confs = c.confs[1:]
-	}
+	c.conf.compact(index)
 	if start := c.trail(index); start > c.log.start {
 		c.log.compact(start)
 	}
@@ -91,15 +89,7 @@ func (c *Core) wantedAfter(index uint64) uint64 {
 }
 
 // membersAt returns the configuration at an index between the base and the commit index.
-func (c *Core) membersAt(index uint64) Membership {
-	members := c.base.members
-	for _, conf := range c.confs {
-		if conf.index <= index {
-			members = conf.Membership
-		}
-	}
-	return members
-}
+func (c *Core) membersAt(index uint64) Membership { return c.conf.at(&c.base, index) }
 
 // witnessLog is how many entries a witness keeps: they have no commands, nor a snapshot to put in their place.
 const witnessLog = 1024
@@ -117,7 +107,7 @@ func (c *Core) retire(name string) {
 		return
 	}
 	if c.lead != nil && slices.ContainsFunc(c.lead.peers, func(p *peer) bool { return p.sends(name) }) {
-		c.retired = append(c.retired, name)
+		c.lead.retired = append(c.lead.retired, name)
 		return
 	}
 	c.out.Emit(consensus.Superseded{Name: name})

@@ -62,9 +62,9 @@ type PeerMetrics struct {
 func (c *Core) Metrics() Metrics {
 	m := Metrics{Counters: c.metrics}
 	m.Role, m.Term, m.Leader = c.role, c.term, c.leader
-	m.LastIndex, m.FirstIndex, m.CommitIndex, m.AppliedIndex = c.log.last(), c.log.start+1, c.committed, c.applied
-	m.PendingBytes, m.UnappliedBytes = c.pending, c.unapplied.Bytes
-	m.DiskLost = c.folder.lost != 0
+	m.LastIndex, m.FirstIndex, m.CommitIndex, m.AppliedIndex = c.log.last(), c.log.start+1, c.committed, c.apply.applied
+	m.PendingBytes, m.UnappliedBytes = c.apply.pending, c.apply.unapplied.Bytes
+	m.DiskLost = c.ident.folder.lost != 0
 	m.Members = c.conf.clone()
 	if c.lead != nil {
 		for _, p := range c.lead.peers {

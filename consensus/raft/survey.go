@@ -58,8 +58,8 @@ func (c *Core) survey(s survivor) {
 		// The member may have missed the addition of this node, and needs an address to answer.
 		c.send(s.id, &message{kind: kindIntroduce, members: c.conf.Membership})
 	}
-	groups := []uint64{c.group(), c.folder.former, s.group, c.base.members.Identity}
-	for _, conf := range c.confs {
+	groups := []uint64{c.group(), c.ident.folder.former, s.group, c.base.members.Identity}
+	for _, conf := range c.conf.logged {
 		groups = append(groups, conf.Identity)
 	}
 	for i, group := range groups {
@@ -76,12 +76,8 @@ func (c *Core) survey(s survivor) {
 // meetStranger takes the address of a member that is missing from this log. The sender is no leader, so its other addresses may
 // be old. A node with an empty log takes nothing, because the sender may belong to another cluster.
 func (c *Core) meetStranger(from coterie.NodeID, m *message) {
-	if stranger, ok := m.members.Find(from); ok && c.log.last() > 0 && !c.conf.has(from) && !c.introduced.has(from) {
-		known := c.conf.Members
-		if len(c.introduced.Members) > 0 {
-			known = c.introduced.Members
-		}
-		members := append(slices.Clone(known), stranger)
+	if stranger, ok := m.members.Find(from); ok && c.log.last() > 0 && !c.conf.has(from) && !c.news.introduced.has(from) {
+		members := append(slices.Clone(c.news.addresses(c.conf.Membership).Members), stranger)
 		sortMembers(members)
 		c.locate(Membership{Members: members, Identity: c.conf.Identity})
 	}
@@ -91,7 +87,7 @@ func (c *Core) meetStranger(from coterie.NodeID, m *message) {
 // the recovery; ok is false if this node no longer knows that entry.
 func (c *Core) lastOf(group uint64) (last parting, ok bool) {
 	before := c.base.members.Identity
-	for _, conf := range c.confs {
+	for _, conf := range c.conf.logged {
 		if before == group && conf.Identity != group && group != 0 {
 			return parting{group, conf.index - 1, c.termAt(conf.index - 1)}, true
 		}
@@ -100,8 +96,8 @@ func (c *Core) lastOf(group uint64) (last parting, ok bool) {
 	if group == 0 || group == c.group() || group == c.conf.Identity {
 		return parting{group, c.log.last(), c.log.lastTerm()}, true
 	}
-	if c.parting != nil && c.parting.group == group {
-		return *c.parting, true
+	if c.ident.parting != nil && c.ident.parting.group == group {
+		return *c.ident.parting, true
 	}
 	return parting{}, false
 }
@@ -118,7 +114,7 @@ func (c *Core) answerSurvey(to coterie.NodeID) {
 	c.rouse() // a quiet group must find out whether it has a leader
 	m := message{
 		kind: kindStanding, term: c.term, index: c.log.last(), at: c.log.lastTerm(), commit: c.committed, hint: c.termAt(c.committed),
-		refused: c.led() || c.recovery != nil && !c.recovery.decided, lost: c.folder.lost, witness: c.witness, modern: true,
+		refused: c.led() || c.recovery != nil && !c.recovery.decided, lost: c.ident.folder.lost, witness: c.witness, modern: true,
 	}
 	if c.empty() {
 		m.lost = 1

@@ -64,8 +64,8 @@ type TraceMessage struct {
 // kindGreeting stands for a greeting in traces. No message has this kind.
 const kindGreeting kind = 0
 
-// told is the state that the observer has seen, so that no change goes unreported.
-type told struct {
+// traced is the state that the observer has seen, so that no change goes unreported.
+type traced struct {
 	role    State
 	term    uint64
 	message *message // has been received, and is reported once its term has been adopted
@@ -78,7 +78,7 @@ func (c *Core) trace(kind TraceKind, m *message, peer coterie.NodeID) {
 		return
 	}
 	if kind == TraceInit {
-		c.told = told{role: c.role, term: c.term}
+		c.traced = traced{role: c.role, term: c.term}
 	}
 	c.traceNews()
 	if kind != TraceBecome {
@@ -89,7 +89,7 @@ func (c *Core) trace(kind TraceKind, m *message, peer coterie.NodeID) {
 // traceReceive notes a message that is being received.
 func (c *Core) traceReceive(m *message, from coterie.NodeID) {
 	if c.cfg.Trace != nil {
-		c.told.message, c.told.from = m, from
+		c.traced.message, c.traced.from = m, from
 	}
 }
 
@@ -100,17 +100,17 @@ func (c *Core) traceNews() {
 		return
 	}
 	become := func() {
-		c.told.role, c.told.term = c.role, c.term
+		c.traced.role, c.traced.term = c.role, c.term
 		c.tell(TraceBecome, nil, c.leader)
 	}
-	if c.role != c.told.role {
+	if c.role != c.traced.role {
 		become()
 	}
-	if m := c.told.message; m != nil {
-		c.told.message = nil
-		c.tell(TraceReceive, m, c.told.from)
+	if m := c.traced.message; m != nil {
+		c.traced.message = nil
+		c.tell(TraceReceive, m, c.traced.from)
 	}
-	if c.term != c.told.term {
+	if c.term != c.traced.term {
 		become()
 	}
 }
@@ -134,7 +134,7 @@ func (c *Core) tell(kind TraceKind, m *message, peer coterie.NodeID) {
 
 // traceReady ends a batch. The greetings in it were made by another package.
 func (c *Core) traceReady(ready coterie.Ready) {
-	if c.cfg.Trace == nil || !c.booted {
+	if c.cfg.Trace == nil || !c.clock.started {
 		return
 	}
 	for _, e := range ready.Send {

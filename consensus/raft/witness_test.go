@@ -127,14 +127,14 @@ func TestSnapshotOfAnEarlierSessionIsReleased(t *testing.T) {
 	g.heartbeat("a")
 	a.snapshot() // the one under way is kept for d alone now
 	g.deliver()
-	require.NotEmpty(t, a.retired)
+	require.NotEmpty(t, a.lead.retired)
 	a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "d"}}})
 	a.ready()
 	g.deliver()
 	g.lose = nil
 	g.advance(10 * testTimeout)
 	require.Equal(t, a.applied, g.nodes["d"].applied)
-	require.Empty(t, a.retired)
+	require.Empty(t, a.lead.retired)
 	require.Len(t, a.files, 1)
 }
 

@@ -1,0 +1,95 @@
+package raft
+
+import (
+	"time"
+
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
+)
+
+// applyQueue follows the entries on their way from the log to the state machine, and counts their bytes for the limits of the
+// Config. applied is at most emitted, and emitted is at most the commit index.
+type applyQueue struct {
+	emitted   uint64       // the last entry that the application has got, by Committed or Installed
+	applied   uint64       // lastApplied of figure 2
+	loading   bool         // the state machine has not restored the snapshot of the last Installed yet
+	pending   int          // the bytes of the commands after emitted
+	unapplied part.Backlog // the bytes of the commands after applied, through emitted
+}
+
+// restart begins after the snapshot that ends at index.
+func (q *applyQueue) restart(log *entryLog, index uint64) {
+	q.emitted, q.applied, q.pending = index, index, 0
+	q.unapplied.Clear()
+	for i := index; i < log.last(); i++ {
+		q.pending += len(log.at(i + 1).Command)
+	}
+}
+
+// full reports whether a command would exceed the limit of the pending bytes. An empty queue takes any command.
+func (q *applyQueue) full(bytes, limit int) bool { return q.pending > 0 && q.pending+bytes > limit }
+
+// next returns the last committed entry that may be emitted within the limit of the unapplied bytes, and the bytes up to it.
+func (q *applyQueue) next(log *entryLog, committed uint64, limit int) (through uint64, bytes int) {
+	for through = q.emitted; through < committed; through++ {
+		n := len(log.at(through + 1).Command)
+		if q.unapplied.Full(bytes, n, limit) {
+			break
+		}
+		bytes += n
+	}
+	return through, bytes
+}
+
+// emit notes that the application gets the entries that next has returned.
+func (q *applyQueue) emit(through uint64, bytes int) {
+	q.emitted, q.pending = through, q.pending-bytes
+	q.unapplied.Add(through, bytes)
+}
+
+// skip counts the entries that next has returned as applied. A witness has no state machine.
+func (q *applyQueue) skip(through uint64, bytes int) {
+	q.emitted, q.applied, q.pending = through, through, q.pending-bytes
+	q.unapplied.Clear()
+}
+
+// advance takes the index of the state machine, and reports whether applied has grown.
+func (q *applyQueue) advance(index uint64) bool {
+	q.loading = q.loading && index < q.applied
+	if index <= q.applied || index > q.emitted {
+		return false
+	}
+	q.applied = index
+	q.unapplied.Applied(index)
+	return true
+}
+
+// Applied says how far the state machine is.
+func (c *Core) Applied(now time.Time, index uint64) {
+	c.enter(now)
+	if c.apply.advance(index) {
+		c.trim()
+	}
+}
+
+// emitCommitted passes committed entries to the application, as far as the application keeps up.
+func (c *Core) emitCommitted() {
+	after := c.apply.emitted
+	if after == c.committed || c.witness && c.conf.index > c.committed {
+		return // The configuration that makes this node a witness may yet be taken back.
+	}
+	switch through, bytes := c.apply.next(&c.log, c.committed, c.cfg.MaxUnapplied); {
+	case through == after:
+	case c.witness:
+		c.apply.skip(through, bytes)
+		c.compactWitness()
+	default:
+		c.apply.emit(through, bytes)
+		c.metrics.Committed += through - after
+		index := after + 1
+		for run := range c.log.runs(after, through) {
+			c.out.Emit(consensus.Committed{Index: index, Entries: run})
+			index += uint64(len(run))
+		}
+	}
+}
