@@ -94,7 +94,7 @@ func (s *simCluster) strike() (struck bool, err error) {
 			// One election without a split vote: the news of the crash, two rounds of votes, the first entry and the write. Under
 			// load each sync may wait for another.
 			limit = swarmTimeout/2 + 9*b.delay + 9*b.sync
-			if !s.nodes[voters[0]].core.leaderFree {
+			if !s.nodes[voters[0]].core.timer.leaderFree {
 				limit += swarmTimeout // the lease must end first
 			}
 		}
@@ -135,7 +135,7 @@ func TestKilledLeaderIsReplacedInTime(t *testing.T) {
 }
 
 func TestElectionsLastLongEnoughForSlowLinks(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range uint64(20) {
 		o := drawOptions(seed+1, 3)
 		o.drawSlow()
 		o.Length = time.Second
