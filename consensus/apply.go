@@ -20,7 +20,7 @@ type applier struct {
 // init makes the Machine and the runtime. It completes run, which holds the parts that differ between the two.
 func (a *applier) init(cfg Config, run replica.Config) (err error) {
 	a.machine = NewMachine(MachineConfig{
-		StateMachine: cfg.StateMachine, SnapshotBytes: cfg.SnapshotBytes, SnapshotEntries: cfg.SnapshotEntries, bug: cfg.bug,
+		StateMachine: cfg.StateMachine, SnapshotBytes: cfg.SnapshotBytes, SnapshotEntries: cfg.SnapshotEntries,
 	})
 	run.Machine, run.Folder, run.LogMissing, run.Log = a.machine.app, folder(cfg.Snapshots), ErrLogMissing, cfg.Log
 	run.Event, run.Capture, run.Restore, run.Compact = a.perform, a.machine.capture, a.machine.Restore, a.compact

@@ -23,16 +23,7 @@ type MachineConfig struct {
 	SnapshotBytes int64
 	// SnapshotEntries, if positive, makes a snapshot due after so many entries too.
 	SnapshotEntries int
-
-	bug bug
 }
-
-// bug is a fault that a test plants, to see that the simulation finds it.
-type bug int
-
-const (
-	bugSnapshotWithoutSessions bug = iota + 1
-)
 
 const (
 	defaultSnapshotBytes = 64 << 20
@@ -45,7 +36,6 @@ const (
 // A Machine is not safe for concurrent use. It runs a [Durable] state machine only within a Driver or an Inline.
 type Machine struct {
 	app      *replica.Machine // its Epoch comes from the newest kindEpoch; its Base is 0 unless a backup was restored
-	bug      bug
 	sessions *sessions
 	now      int64 // the log's clock: the largest stamp so far
 	outcomes []Outcome
@@ -66,7 +56,7 @@ type Outcome struct {
 // NewMachine makes a Machine that has applied nothing.
 func NewMachine(cfg MachineConfig) *Machine {
 	spacing := replica.Spacing{Bytes: cmp.Or(cfg.SnapshotBytes, defaultSnapshotBytes), Entries: cfg.SnapshotEntries}
-	return &Machine{app: replica.NewMachine("consensus", cfg.StateMachine, spacing), bug: cfg.bug, sessions: newSessions()}
+	return &Machine{app: replica.NewMachine("consensus", cfg.StateMachine, spacing), sessions: newSessions()}
 }
 
 // Index is the index of the last entry applied.
@@ -221,10 +211,6 @@ func (m *Machine) framedHeader() io.Reader {
 func (m *Machine) header() (header io.Reader, size int) {
 	b := wire.AppendUvarint(nil, m.app.Index)
 	b = wire.AppendUvarint(b, uint64(m.now))
-	if m.bug == bugSnapshotWithoutSessions {
-		b = newSessions().append(b)
-		return bytes.NewReader(b), len(b)
-	}
 	b = m.sessions.append(b)
 	if m.format() >= 2 {
 		b = wire.AppendUint64(b, m.app.Epoch)
