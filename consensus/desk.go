@@ -168,9 +168,9 @@ func (d *desk[W]) answered(id uint64) (who W, ok bool) {
 	return who, ok
 }
 
-// forsake notes that no call waits for the proposal any more. waited is false if it has been answered. A proposal that
+// abandon notes that no call waits for the proposal any more. waited is false if it has been answered. A proposal that
 // was not handed to the core yet never will be.
-func (d *desk[W]) forsake(id uint64) (waited, handed bool) {
+func (d *desk[W]) abandon(id uint64) (waited, handed bool) {
 	s := d.slot(id)
 	if s.id != id || !s.waiting {
 		return false, true

@@ -274,7 +274,7 @@ func (d *Driver[C]) propose(ctx context.Context, e *envelope) (Outcome, error) {
 		return Outcome{}, err
 	}
 	w := d.waiters.Get().(*waiter)
-	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the desk before its answer, or by forsake
+	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the desk before its answer, or by abandon
 	w.began = d.meter.now()
 	id, err := d.ask(e, w)
 	if err != nil {
@@ -294,7 +294,7 @@ func (d *Driver[C]) await(ctx context.Context, id uint64, w *waiter) (o Outcome,
 	case o = <-w.answer:
 	case <-ctx.Done():
 		d.mu.Lock()
-		waited, handed := d.desk.forsake(id)
+		waited, handed := d.desk.abandon(id)
 		d.mu.Unlock()
 		switch {
 		case waited && handed:

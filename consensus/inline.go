@@ -34,14 +34,14 @@ type InlineConfig struct {
 // the application of a node of transport/sim (a sim.App, with a new one for each incarnation). A fault that stops a
 // Driver makes an Inline panic. It is not safe for concurrent use.
 type Inline struct {
-	cfg     InlineConfig
-	life    uint64 // the incarnation
-	run     applier
-	desk    *desk[func(Outcome)]
-	done    batch[func(Outcome)]
-	status  coterie.Status
-	now     time.Time // of the newest event or call
-	telling bool      // a call that tells the core of the applied index is in progress
+	cfg         InlineConfig
+	incarnation uint64
+	run         applier
+	desk        *desk[func(Outcome)]
+	done        batch[func(Outcome)]
+	status      coterie.Status
+	now         time.Time // of the newest event or call
+	telling     bool      // a call that tells the core of the applied index is in progress
 }
 
 // NewInline makes the application of the node's present incarnation: call it in sim.Node's New. It panics if a required
@@ -55,12 +55,12 @@ func NewInline(cfg InlineConfig) *Inline {
 		cfg.Snapshots = cfg.World.Snapshots(cfg.ID)
 	}
 	n := &Inline{
-		cfg: cfg, life: cfg.World.Incarnation(cfg.ID), status: coterie.Status{ID: cfg.ID},
+		cfg: cfg, incarnation: cfg.World.Incarnation(cfg.ID), status: coterie.Status{ID: cfg.ID},
 		desk: newDesk[func(Outcome)](cfg.MaxPending, cfg.MaxPendingBytes),
 	}
 	n.run = applier{post: n.do, applied: n.answerApplied}
 	n.must(n.run.init(cfg.Config, replica.Config{
-		Node: cfg.ID, Incarnation: n.life, Read: n.answerRead,
+		Node: cfg.ID, Incarnation: n.incarnation, Read: n.answerRead,
 		Leader:    &replica.Leader{State: n.leaderState, Wall: cfg.Clock, Propose: n.proposeOwn},
 		Simulator: &replica.Simulator{After: n.after, Fail: n.must, WriteTime: cfg.WriteTime},
 	}))
@@ -76,7 +76,7 @@ func (n *Inline) do(f func(now time.Time, core Core)) {
 func (n *Inline) after(d time.Duration, f func()) {
 	n.cfg.World.After(d, func() {
 		switch {
-		case !n.cfg.World.Up(n.cfg.ID) || n.cfg.World.Incarnation(n.cfg.ID) != n.life:
+		case !n.cfg.World.Up(n.cfg.ID) || n.cfg.World.Incarnation(n.cfg.ID) != n.incarnation:
 		case n.run.machine.app.Proposes(): // that needs the node's time, which only its core is told
 			n.do(func(now time.Time, _ Core) {
 				n.now = now
@@ -144,7 +144,7 @@ func (n *Inline) drain(now time.Time, core Core) {
 	wall := replica.StampOf(n.cfg.Clock())
 	if n.desk.needsEpoch() {
 		// As random as this incarnation: a simulation with the same seed repeats it.
-		n.desk.beginEpoch(xxhash.Sum64String(fmt.Sprint(n.cfg.ID, n.life, wall)), func(Outcome) {})
+		n.desk.beginEpoch(xxhash.Sum64String(fmt.Sprint(n.cfg.ID, n.incarnation, wall)), func(Outcome) {})
 	}
 	b := n.desk.take(now, wall, n.done)
 	for _, p := range b.proposals {

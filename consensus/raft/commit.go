@@ -90,7 +90,7 @@ func (c *Core) acceptReply(from coterie.NodeID, m *message) *peer {
 		return nil
 	}
 	if p.transfer != nil && p.presence.silence(c.now) > 2*c.cfg.ElectionTimeout {
-		c.welcome(p)
+		c.resumeSending(p)
 	}
 	if p.presence.answer(c.now) {
 		c.out.Emit(MemberFound{ID: p.id})
@@ -123,7 +123,7 @@ func (c *Core) resumeWaiting(p *peer) {
 		c.restoreDisk(p)
 	}
 	if l.change.wish != nil {
-		c.proceed()
+		c.proceedChange()
 	}
 	if l.transfer.pending() {
 		c.tryTransfer()

@@ -126,7 +126,7 @@ func (c *Core) boot(now time.Time) {
 		c.base.known = true
 		c.conf.configuration = configuration{Membership: c.base.members}
 	}
-	c.dropHollowTail()
+	c.dropStrippedTail()
 	promised := c.ident.restart(&c.rand, c.cfg.ElectionTimeout)
 	if fresh || c.ident.folder.Starts > 0 {
 		c.saveBase()
@@ -189,7 +189,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.hearStranger(now, from, m)
 	}
 	if m.kind != kindAppend && (c.recovery != nil || c.founding()) {
-		c.overhear(now, from, m)
+		c.hearAnyCluster(now, from, m)
 	}
 	if m.kind == kindStanding || !c.belongs(from, m) {
 		return nil
@@ -202,7 +202,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !c.passes(from, tag, m) {
 		return nil
 	}
-	c.converse(from, m)
+	c.noteCaller(from, m)
 	c.traceReceive(m, from)
 	admitted := c.admit(from, m)
 	c.traceNews()
@@ -251,8 +251,8 @@ func (c *Core) dispatch(from coterie.NodeID, m *message, payload []byte) {
 	}
 }
 
-// overhear shows a message to the two steps that learn from other clusters too.
-func (c *Core) overhear(now time.Time, from coterie.NodeID, m *message) {
+// hearAnyCluster shows a message to the two steps that learn from other clusters too.
+func (c *Core) hearAnyCluster(now time.Time, from coterie.NodeID, m *message) {
 	c.enter(now)
 	if c.founding() {
 		c.hearSettler(from, m)
@@ -361,7 +361,7 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	case c.outside():
 		c.reject(id, ErrRemoved)
 	case c.lead == nil:
-		c.rouse()
+		c.noteWork()
 		c.reject(id, c.notLeader())
 	case c.lead.transfer.target != "":
 		c.reject(id, &coterie.NotLeaderError{Leader: c.lead.transfer.target})
@@ -394,7 +394,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.emitCommitted()
 		c.flushGate()
 		c.announceLeader()
-		c.wake()
+		c.scheduleTick()
 	}
 	ready := c.out.Take()
 	if c.clock.started {
@@ -404,8 +404,8 @@ func (c *Core) Ready() coterie.Ready {
 	return ready
 }
 
-// wake asks for the next Tick.
-func (c *Core) wake() {
+// scheduleTick asks for the next Tick.
+func (c *Core) scheduleTick() {
 	at := c.timer.due
 	if c.lead != nil {
 		at = c.lead.due()

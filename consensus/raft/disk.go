@@ -36,8 +36,8 @@ func (c *Core) enroll(founder bool) {
 	c.introduceSelf()
 }
 
-// forgot marks this node's disk as lost, because a peer knows of a newer state of the disk.
-func (c *Core) forgot() {
+// markDiskLost marks this node's disk as lost, because a peer knows of a newer state of the disk.
+func (c *Core) markDiskLost() {
 	if c.ident.folder.lost != 0 || c.empty() {
 		return
 	}
@@ -76,7 +76,7 @@ func (c *Core) former() Membership {
 
 // askUnsure asks those again who abstained because of their disks, once enough others have voted for this node.
 func (c *Core) askUnsure() {
-	if len(c.election.unsure) == 0 || !c.across(c.election.backedBy) {
+	if len(c.election.unsure) == 0 || !c.meetsEveryMajority(c.election.backedBy) {
 		return
 	}
 	m := message{kind: kindVote, term: c.term, index: c.log.last(), at: c.log.lastTerm(), backed: true}
@@ -143,12 +143,12 @@ func (c *Core) proven(p *peer) bool {
 		q := c.lead.find(id)
 		return q != nil && q.disk.lost == 0 && q.match >= p.disk.proof
 	}
-	return c.committed >= p.disk.proof || c.across(has)
+	return c.committed >= p.disk.proof || c.meetsEveryMajority(has)
 }
 
-// across reports whether every majority, of the newest and of the committed configuration, that has a lost node has also
+// meetsEveryMajority reports whether every majority, of the newest and of the committed configuration, that has a lost node has also
 // one of the nodes for which has reports true. None of these is lost.
-func (c *Core) across(has func(coterie.NodeID) bool) bool {
+func (c *Core) meetsEveryMajority(has func(coterie.NodeID) bool) bool {
 	for _, members := range [][]Member{c.conf.Members, c.conf.Outgoing, c.former().Members} {
 		voters, have := 0, 0
 		for i := range members {
@@ -200,6 +200,6 @@ func (c *Core) claim(p *peer) {
 // handleClaim compares the leader's memory with the log, which never shrinks within a term.
 func (c *Core) handleClaim(from coterie.NodeID, m *message) {
 	if from == c.leader && m.index > c.log.start && !c.log.matches(m.index, m.at) {
-		c.forgot()
+		c.markDiskLost()
 	}
 }

@@ -66,17 +66,17 @@ func (c *Core) campaign() {
 	}
 	c.role = PreCandidate
 	c.metrics.PreCampaigns++
-	c.complain()
+	c.reportLeaderless()
 	c.reportSettler()
 	c.trace(TraceBecome, nil, "")
 	c.poll(&message{kind: kindVote, term: c.term + 1, pre: true})
 	c.election.back(c.cfg.ID)
 	// A pre-vote promises nothing, so that the node may count its own without a save.
-	c.count(c.election.ballots.Add(c.cfg.ID, true))
+	c.actOnOutcome(c.election.ballots.Add(c.cfg.ID, true))
 }
 
-// complain counts a campaign, and tells the application at growing intervals that there is no leader.
-func (c *Core) complain() {
+// reportLeaderless counts a campaign, and tells the application at growing intervals that there is no leader.
+func (c *Core) reportLeaderless() {
 	if !c.election.attempt() {
 		return
 	}
@@ -172,7 +172,7 @@ func (c *Core) upToDate(m *message) bool {
 func (c *Core) showLeader(to coterie.NodeID) {
 	switch {
 	case c.conf.elects(to):
-		c.rouse()
+		c.noteWork()
 	case c.lead != nil:
 		c.send(to, &message{kind: kindIntroduce, term: c.term, members: c.conf.Membership})
 	}
@@ -194,15 +194,15 @@ func (c *Core) handleVoteReply(from coterie.NodeID, m *message) {
 		c.askUnsure()
 		return
 	}
-	c.count(c.election.ballots.Add(from, !m.refused))
+	c.actOnOutcome(c.election.ballots.Add(from, !m.refused))
 	if !m.refused && c.role != Follower && c.role != Leader {
 		c.election.back(from)
 		c.askUnsure()
 	}
 }
 
-// count acts on the outcome of an election. A lost election is tried again after the time-out.
-func (c *Core) count(outcome quorum.Outcome) {
+// actOnOutcome acts on the outcome of an election. A lost election is tried again after the time-out.
+func (c *Core) actOnOutcome(outcome quorum.Outcome) {
 	switch {
 	case outcome == quorum.Lost:
 		c.role = Follower

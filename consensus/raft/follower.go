@@ -66,7 +66,7 @@ func (c *Core) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 	c.resumeIntake()
 	c.follow.expelled = false
 	if m.count == 0 {
-		c.rest()
+		c.snapshotIfIdle()
 	}
 	if c.follow.late(m.epoch) {
 		return
@@ -80,10 +80,10 @@ func (c *Core) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 	last := m.index + uint64(m.count)
 	switch fresh := c.firstNew(m); {
 	case fresh > last:
-	case fresh > c.log.last() && c.swamped(len(m.body)):
+	case fresh > c.log.last() && c.applyLags(len(m.body)):
 		last = fresh - 1 // the leader sends the rest again
 	default:
-		c.take(m, fresh, payload)
+		c.storeEntries(m, fresh, payload)
 	}
 	c.commitTo(min(m.commit, last))
 	c.follow.ack.accept(max(last, c.committed))
@@ -115,8 +115,8 @@ func (c *Core) firstNew(m *message) uint64 {
 	return m.index + uint64(m.count) + 1
 }
 
-// take makes the message's entries from an index on the end of the log. Its bytes are the record.
-func (c *Core) take(m *message, fresh uint64, payload []byte) {
+// storeEntries makes the message's entries from an index on the end of the log. Its bytes are the record.
+func (c *Core) storeEntries(m *message, fresh uint64, payload []byte) {
 	if fresh <= c.log.last() {
 		c.metrics.Truncated += c.log.last() - fresh + 1
 		c.cutTail(fresh-1, coterie.ErrUnknownOutcome)

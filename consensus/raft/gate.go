@@ -38,18 +38,18 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 	return false
 }
 
-// heed acts on the verdicts of a greeting: this node's on the peer's disk, and the peer's on this node's disk.
-func (c *Core) heed(r greeting.Report) {
+// applyVerdicts acts on the verdicts of a greeting: this node's on the peer's disk, and the peer's on this node's disk.
+func (c *Core) applyVerdicts(r greeting.Report) {
 	if r.Disk.Lost() && (c.group() == 0 || !r.Greeting.Gated() && !c.ident.folder.memory.Settled) {
 		c.peers.Adopt(r.Peer) // the leader sees to it that the disk does not count
 	}
 	switch {
 	case r.Ours == greeting.OlderDisk && c.ident.folder.Starts > 0:
-		c.forgot()
+		c.markDiskLost()
 	case r.Ours == greeting.OtherDisk && r.Greeting.Gated() && r.Greeting.Group != 0 && (c.group() != 0 || r.Peer == c.ident.caller):
 		// Another cluster has a node of this name too, so a node without an identity believes only the cluster that addresses it.
 		// A node of release 2 gives this verdict also on a disk that has been proven.
-		c.forgot()
+		c.markDiskLost()
 	}
 }
 

@@ -67,14 +67,14 @@ func (c *Core) reconfigure(id uint64, change Change, until instant) {
 		c.finish(id, err)
 		return
 	}
-	c.rouse()
+	c.noteWork()
 	l.change = pendingChange{id: id, wish: &change, since: c.now, until: until}
 	if entry, added := c.withNewcomers(next); len(added) > 0 {
 		l.change.added = added
 		c.appendMembers(entry)
 		return
 	}
-	c.proceed()
+	c.proceedChange()
 }
 
 func within(some, all []coterie.NodeID) bool {
@@ -95,8 +95,8 @@ func (c *Core) withNewcomers(next Membership) (m Membership, added []coterie.Nod
 	return m, added
 }
 
-// proceed appends the configuration that was wished for, once its new voters are fit.
-func (c *Core) proceed() {
+// proceedChange appends the configuration that was wished for, once its new voters are fit.
+func (c *Core) proceedChange() {
 	l := c.lead
 	if l.change.wish == nil || c.conf.index > c.committed {
 		return

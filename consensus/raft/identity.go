@@ -144,8 +144,8 @@ func (c *Core) invited(m *message) bool {
 	return m.group == 0 || m.group == c.conf.Identity
 }
 
-// converse notes the leader or candidate of a node without an identity. A node with an empty log uses the format of that node.
-func (c *Core) converse(from coterie.NodeID, m *message) {
+// noteCaller notes the leader or candidate of a node without an identity. A node with an empty log uses the format of that node.
+func (c *Core) noteCaller(from coterie.NodeID, m *message) {
 	if c.group() == 0 && m.group != 0 && m.kind.leads() {
 		if c.ident.caller != "" && c.ident.caller != from {
 			c.follow.epoch = 0 // the leader of another cluster may have the same term
@@ -226,7 +226,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	if r.News || r.Foreign {
 		c.out.Emit(r)
 	}
-	c.heed(r)
+	c.applyVerdicts(r)
 	return nil
 }
 
@@ -236,9 +236,9 @@ func (c *Core) knows(id coterie.NodeID) bool {
 	return g.Version > 0
 }
 
-// name gives a cluster of release 1 its identity when every member has announced that it knows identities. It asks all of them
+// assignIdentity gives a cluster of release 1 its identity when every member has announced that it knows identities. It asks all of them
 // twice, for one of them may have gone back to the old version.
-func (c *Core) name() {
+func (c *Core) assignIdentity() {
 	l := c.lead
 	if c.group() != 0 {
 		c.peers.Settle()

@@ -248,7 +248,7 @@ func TestInspectRefusesOtherFolders(t *testing.T) {
 func TestInspectReportsALostDisk(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.commit("x")
-	g.nodes["a"].forgot()
+	g.nodes["a"].markDiskLost()
 	g.nodes["a"].ready()
 	in, err := Inspect(copyOf(t, t.TempDir(), appended(g.nodes["a"].journal...)))
 	require.NoError(t, err)

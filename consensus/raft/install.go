@@ -100,9 +100,9 @@ func (c *Core) pushSnapshot(p *peer) {
 	c.readChunks(p)
 }
 
-// welcome goes on at once with a snapshot for a peer that answers after a long silence. The log behind the snapshot may be
+// resumeSending goes on at once with a snapshot for a peer that answers after a long silence. The log behind the snapshot may be
 // gone by then: a peer that has nothing of the snapshot gets the newest one instead.
-func (c *Core) welcome(p *peer) {
+func (c *Core) resumeSending(p *peer) {
 	t := p.transfer
 	if t.base.index < c.log.start && t.Offset() == 0 {
 		c.endSending(p, p.match+1)
@@ -182,10 +182,10 @@ func (c *Core) tickTransfers() {
 	}
 }
 
-// renew is called at every heartbeat to a peer that needs a snapshot. If the peer has not begun, and has been silent, it
+// refreshSnapshot is called at every heartbeat to a peer that needs a snapshot. If the peer has not begun, and has been silent, it
 // gets a newer snapshot if there is one. A snapshot without data has no pieces that could be missing: it is repeated.
 // A stub is announced in the same way, because a former witness answers no heartbeat.
-func (c *Core) renew(p *peer) {
+func (c *Core) refreshSnapshot(p *peer) {
 	t := p.transfer
 	switch {
 	case t == nil || c.now-max(t.sentAt, t.Heard()) < c.cfg.ElectionTimeout/2:

@@ -62,8 +62,8 @@ func (l *leadership) find(id coterie.NodeID) *peer {
 	return nil
 }
 
-// watch reports a member that does not answer any more, once.
-func (c *Core) watch(p *peer) {
+// reportSilence reports a member that does not answer any more, once.
+func (c *Core) reportSilence(p *peer) {
 	if p != c.lead.self && !p.seat.leaving && p.presence.lapse(c.now, c.timer.patience(2*c.cfg.ElectionTimeout)) {
 		c.out.Emit(MemberLost{ID: p.id})
 	}
@@ -144,13 +144,13 @@ func (c *Core) newRound() {
 // confirm takes notice of the newest round that a quorum has answered.
 func (c *Core) confirm() {
 	if l := c.lead; l.contact.Confirm(l.quorumOf(roundOf, c.conf.Joint())) {
-		c.extend()
+		c.extendContact()
 		c.answerReads()
 	}
 }
 
-// extend sets when the leader must resign, from its last contact with a quorum.
-func (c *Core) extend() {
+// extendContact sets when the leader must resign, from its last contact with a quorum.
+func (c *Core) extendContact() {
 	l := c.lead
 	switch {
 	case l.alone:
@@ -191,25 +191,25 @@ func (c *Core) tickLeader() {
 		return
 	}
 	l.beat = true
-	c.rest()
+	c.snapshotIfIdle()
 	if c.idle() {
 		if c.cfg.QuiesceAfter > 0 && c.now-l.workAt >= c.cfg.QuiesceAfter {
 			c.timer.enterQuiet()
-			c.extend()
+			c.extendContact()
 		}
 	} else {
-		c.rouse()
+		c.noteWork()
 	}
 	for _, p := range slices.Clone(l.peers) {
-		c.watch(p)
+		c.reportSilence(p)
 		if p.seat.leaving && c.now >= p.seat.leaveBy && c.conf.index <= c.committed {
 			c.dropPeer(p)
 		}
 	}
 	c.preferOther()
-	c.proceed()
+	c.proceedChange()
 	c.promote()
-	c.name()
+	c.assignIdentity()
 }
 
 // idle reports whether the group has no pending work.

@@ -31,7 +31,7 @@ type cutLog struct {
 
 	damaged bool // the newest snapshot could not be read, so that another one of its index may replace it
 
-	last    uint64  // of the log, when rest was last called
+	last    uint64  // of the log, when snapshotIfIdle was last called
 	since   instant // that the log has ended there
 	rebased instant // when the newest snapshot was taken
 }
@@ -124,9 +124,9 @@ func (c *Core) demandSnapshot() {
 	}
 }
 
-// rest is called at every heartbeat. On a node that is idle or slow it has a snapshot take the place of the log. A busy node
+// snapshotIfIdle is called at every heartbeat. On a node that is idle or slow it has a snapshot take the place of the log. A busy node
 // soon takes one because of its size.
-func (c *Core) rest() {
+func (c *Core) snapshotIfIdle() {
 	if last := c.log.last(); c.cut.last != last {
 		c.cut.last, c.cut.since = last, c.now
 	}
@@ -134,20 +134,20 @@ func (c *Core) rest() {
 		return
 	}
 	writing := time.Duration(c.base.snapshot.Size/slowRate) * time.Second
-	if c.sluggish(writing) {
+	if c.idleOrSlow(writing) {
 		c.demandSnapshot()
 		c.cut.askAt = c.now + idleAfter + writing
 	}
 }
 
-// sluggish reports whether nothing has been written for a while, or no snapshot has been due for long.
-func (c *Core) sluggish(extra time.Duration) bool {
+// idleOrSlow reports whether nothing has been written for a while, or no snapshot has been due for long.
+func (c *Core) idleOrSlow(extra time.Duration) bool {
 	return c.apply.applied == c.log.last() && c.now-c.cut.since >= idleAfter+extra || c.now-c.cut.rebased >= slowAfter+extra
 }
 
-// swamped reports whether the state machine is so far behind that a follower takes no more entries. Those that are not
+// applyLags reports whether the state machine is so far behind that a follower takes no more entries. Those that are not
 // committed do not count alone: a new leader may need more of them to commit anything.
-func (c *Core) swamped(bytes int) bool {
+func (c *Core) applyLags(bytes int) bool {
 	return c.apply.emitted < c.committed && c.apply.pending+bytes > c.cfg.MaxPendingBytes
 }
 

@@ -9,8 +9,8 @@ import (
 // quietMode stretches all time-outs of an idle group by quietFactor.
 //
 //	          enters                                   leaves
-//	leader    after Config.QuiesceAfter without work   when there is work (rouse), or when it steps down
-//	follower  by a heartbeat that says so              by another append, by work (rouse), or when it loses its leader
+//	leader    after Config.QuiesceAfter without work   when there is work (noteWork), or when it steps down
+//	follower  by a heartbeat that says so              by another append, by work (noteWork), or when it loses its leader
 type quietMode struct{ quiet bool }
 
 const quietFactor = 32
@@ -26,9 +26,9 @@ func (q *quietMode) patience(d time.Duration) time.Duration {
 	return d
 }
 
-// rouse notes that there is something to do in the group. If it was quiet, a leader speaks up at once, and must hear
+// noteWork notes that there is something to do in the group. If it was quiet, a leader speaks up at once, and must hear
 // from a quorum in time again. A follower asks its leader for a heartbeat, and campaigns if none comes in time.
-func (c *Core) rouse() {
+func (c *Core) noteWork() {
 	l := c.lead
 	if l != nil {
 		l.workAt = c.now
@@ -40,7 +40,7 @@ func (c *Core) rouse() {
 	if l != nil {
 		l.beat, l.beatDue = true, c.now
 		l.contact.Until = c.now + c.cfg.ElectionTimeout
-		c.extend()
+		c.extendContact()
 		return
 	}
 	c.timer.heard = c.now
@@ -55,6 +55,6 @@ func (c *Core) rouse() {
 func (c *Core) Liveness(now time.Time, id coterie.NodeID, l coterie.Liveness) {
 	c.enter(now)
 	if c.lead != nil || id == c.leader && l != coterie.Alive {
-		c.rouse()
+		c.noteWork()
 	}
 }

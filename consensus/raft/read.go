@@ -22,7 +22,7 @@ func (c *Core) Read(now time.Time, id uint64) {
 		c.metrics.Reads++
 		c.leadRead(part.Read{ID: id})
 	case c.leader == "":
-		c.rouse()
+		c.noteWork()
 		c.reject(id, c.notLeader())
 	default:
 		c.metrics.Reads++
@@ -34,7 +34,7 @@ func (c *Core) Read(now time.Time, id uint64) {
 // leadRead serves a read as the leader.
 func (c *Core) leadRead(r part.Read) {
 	l := c.lead
-	c.rouse()
+	c.noteWork()
 	if c.cfg.LeaseReads && c.committed >= l.begin && c.leased() && len(l.reads) == 0 {
 		c.metrics.LeaseReads++
 		c.serveRead(r)
@@ -79,7 +79,7 @@ func (c *Core) handleRead(from coterie.NodeID, m *message) {
 	case c.lead == nil:
 		c.send(from, &message{kind: kindReadReply, term: c.term, epoch: m.epoch, round: m.round, refused: true})
 	case m.round == 0:
-		c.rouse()
+		c.noteWork()
 	default:
 		c.leadRead(part.Read{From: from, Epoch: m.epoch, Question: m.round})
 	}
@@ -110,7 +110,7 @@ func (c *Core) flushAsked() {
 func (c *Core) askLeader() {
 	question, ok := c.ask.Ask(c.now + c.cfg.HeartbeatInterval)
 	if ok && c.leader != "" && c.lead == nil {
-		c.rouse()
+		c.noteWork()
 		c.send(c.leader, &message{kind: kindRead, term: c.term, epoch: c.ask.Epoch, round: question})
 	}
 }

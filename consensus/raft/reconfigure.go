@@ -50,7 +50,7 @@ func (c *Core) handleIntroduce(from coterie.NodeID, m *message) {
 	}
 	if _, member := m.members.Find(c.cfg.ID); !member && !m.members.Joint() {
 		c.follow.expelled = true
-		c.forsakeProposals()
+		c.abandonProposals()
 	}
 }
 
@@ -176,7 +176,7 @@ func (c *Core) rebuildPeers() {
 	}
 	voters := c.conf.System().Nodes()
 	l.alone = len(voters) == 1 && voters[0] == c.cfg.ID
-	c.extend()
+	c.extendContact()
 }
 
 // newPeer begins a membership.
@@ -257,7 +257,7 @@ func (c *Core) afterCommit() {
 			c.send(next, &message{kind: kindTimeoutNow, term: c.term})
 		}
 		c.becomeFollower(c.term, "")
-		c.forsakeProposals()
+		c.abandonProposals()
 	}
 }
 
@@ -271,9 +271,9 @@ func (c *Core) outside() bool {
 		c.lead == nil && !c.outdated()
 }
 
-// forsakeProposals rejects the uncommitted proposals of a node that is no member any more, because it will not learn
+// abandonProposals rejects the uncommitted proposals of a node that is no member any more, because it will not learn
 // their outcome.
-func (c *Core) forsakeProposals() {
+func (c *Core) abandonProposals() {
 	for i := c.committed; i < c.log.last(); i++ {
 		if e := c.log.at(i + 1); e.ID != 0 {
 			c.reject(e.ID, coterie.ErrUnknownOutcome)

@@ -112,7 +112,7 @@ func (c *Core) Replay(record []byte) error {
 	return nil
 }
 
-// replayAppend repeats what take did: the log of that time ended with the record's entries.
+// replayAppend repeats what storeEntries did: the log of that time ended with the record's entries.
 func (c *Core) replayAppend(m *message) error {
 	entries := make([]consensus.Entry, m.count)
 	if err := m.readEntries(entries); err != nil {
@@ -165,9 +165,9 @@ func (c *Core) replayBase(m *message) error {
 	return nil
 }
 
-// dropHollowTail cuts the replayed log before the base if it has entries without commands, so that no follower gets them. The
+// dropStrippedTail cuts the replayed log before the base if it has entries without commands, so that no follower gets them. The
 // node may have received them as a witness. The configuration that says so can be in a record that the journal has already released.
-func (c *Core) dropHollowTail() {
+func (c *Core) dropStrippedTail() {
 	for i := c.base.index; i > c.log.start; i-- {
 		if e := c.log.at(i); !e.Internal && len(e.Command) == 0 {
 			c.log.compact(c.base.index)

@@ -78,7 +78,7 @@ func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) 
 		}
 	}
 	c.recovery = r
-	c.rouse()
+	c.noteWork()
 	c.proceedRecovery()
 }
 
@@ -181,8 +181,8 @@ func (c *Core) endRecovery(err error) {
 // obstacle returns why the present step of a recovery cannot end yet.
 func (c *Core) obstacle() error {
 	r := c.recovery
-	silent, busy := c.sortOut(r.others)
-	absent, busyToo := c.sortOut(r.bystanders)
+	silent, busy := c.silentAndBusy(r.others)
+	absent, busyToo := c.silentAndBusy(r.bystanders)
 	switch busy = append(busy, busyToo...); {
 	case r.decided && len(silent) > 0:
 		return fmt.Errorf("raft: recovery: %v do not answer any more; repeat the call: %w", silent, coterie.ErrUnknownOutcome)
@@ -236,10 +236,10 @@ func (c *Core) decide() error {
 		c.renameCluster(&r.next)
 		// A term that no lost node has reached, so that none of its entries is taken for one of this.
 		c.becomeFollower(c.term+recoveryTerms, "")
-		c.appendLoose(consensus.Entry{Term: c.term, Internal: true, Command: encodeMembership(r.next)})
+		c.appendAsFollower(consensus.Entry{Term: c.term, Internal: true, Command: encodeMembership(r.next)})
 		c.timer.heard = long
 		for _, s := range r.others {
-			c.reclaim(s)
+			c.sendIdentity(s)
 		}
 		c.elect(true)
 	}
@@ -248,8 +248,8 @@ func (c *Core) decide() error {
 	return nil
 }
 
-// appendLoose appends a configuration to the log of a node that does not lead.
-func (c *Core) appendLoose(e consensus.Entry) {
+// appendAsFollower appends a configuration to the log of a node that does not lead.
+func (c *Core) appendAsFollower(e consensus.Entry) {
 	m := message{kind: kindAppend, term: c.term, index: c.log.last(), at: c.log.lastTerm(), count: 1}
 	c.stamp(&m)
 	m.body = appendEntry(nil, &e, c.term)
@@ -271,8 +271,8 @@ func (c *Core) renameCluster(next *Membership) {
 	c.takeIdentity(next.Identity)
 }
 
-// reclaim gives the new identity to a voter of the former cluster.
-func (c *Core) reclaim(s survivor) {
+// sendIdentity gives the new identity to a voter of the former cluster.
+func (c *Core) sendIdentity(s survivor) {
 	if s.group != 0 && s.group != c.group() && c.conf.Identity == c.group() {
 		c.sendAs(s.group, s.id, &message{kind: kindIntroduce, term: c.term, members: c.conf.Membership})
 	}

@@ -14,7 +14,7 @@ func (c *Core) replicate() {
 	l.batches = l.batches[:0]
 	c.answerReads()
 	if l.saved < c.log.last() {
-		c.rouse()
+		c.noteWork()
 	}
 	if l.beat || l.saved < c.log.last() || c.someLag() {
 		c.newRound()
@@ -144,7 +144,7 @@ func (c *Core) heartbeat(p *peer) {
 		if p.mode != installing {
 			c.beginTransfer(p)
 		}
-		c.renew(p)
+		c.refreshSnapshot(p)
 		prev = 0
 	}
 	if p.match == 0 || p.presence.silent { // its disk can have been wiped since it answered, and its config file can be old

@@ -31,7 +31,7 @@ func (c *Core) compact(index uint64, snapshot consensus.Snapshot) {
 	old := c.base.snapshot.Name
 	c.base = base{index, c.termAt(index), c.membersAt(index), snapshot, true}
 	c.conf.compact(index)
-	if start := c.trail(index); start > c.log.start {
+	if start := c.tailStart(index); start > c.log.start {
 		c.log.compact(start)
 	}
 	c.rebased()
@@ -47,12 +47,12 @@ func (c *Core) compact(index uint64, snapshot consensus.Snapshot) {
 	c.trace(TraceSnapshot, nil, "")
 }
 
-// trail returns the index after which the log is kept when a snapshot takes the place of the entries up to another index. It
+// tailStart returns the index after which the log is kept when a snapshot takes the place of the entries up to another index. It
 // keeps a tail for followers that are a little late. It also keeps the entries behind an older snapshot that is on its way to a
 // peer, until that peer has caught up. Without them the peer would need one snapshot after the other while the cluster writes.
-func (c *Core) trail(index uint64) uint64 {
+func (c *Core) tailStart(index uint64) uint64 {
 	wanted, tailBytes := c.wantedAfter(index), c.cfg.TrailingBytes
-	if c.cfg.demands && c.sluggish(0) {
+	if c.cfg.demands && c.idleOrSlow(0) {
 		tailBytes = min(tailBytes, c.cfg.MaxLogBytes/slowFraction)
 	}
 	start, bytes := index, 0

@@ -29,8 +29,8 @@ func findSurvivor(all []survivor, id coterie.NodeID) *survivor {
 	return nil
 }
 
-// sortOut returns the members that have not answered lately, and the members that are busy.
-func (c *Core) sortOut(all []survivor) (silent, busy []coterie.NodeID) {
+// silentAndBusy returns the members that have not answered lately, and the members that are busy.
+func (c *Core) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID) {
 	for _, s := range all {
 		switch {
 		case c.now-s.heard > c.cfg.ElectionTimeout, c.recovery.decided && s.group != 0 && s.group != c.group():
@@ -111,7 +111,7 @@ func (c *Core) sendAs(group uint64, to coterie.NodeID, m *message) {
 
 // answerSurvey tells a recovering node how far this log is.
 func (c *Core) answerSurvey(to coterie.NodeID) {
-	c.rouse() // a quiet group must find out whether it has a leader
+	c.noteWork() // a quiet group must find out whether it has a leader
 	m := message{
 		kind: kindStanding, term: c.term, index: c.log.last(), at: c.log.lastTerm(), commit: c.committed, hint: c.termAt(c.committed),
 		refused: c.led() || c.recovery != nil && !c.recovery.decided, lost: c.ident.folder.lost, witness: c.witness, modern: true,
@@ -151,7 +151,7 @@ func (c *Core) hearSurvivor(from coterie.NodeID, m *message) {
 		return
 	}
 	if r.decided && (s.exact || !s.busy) {
-		c.reclaim(*s)
+		c.sendIdentity(*s)
 	}
 }
 

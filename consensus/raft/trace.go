@@ -82,7 +82,7 @@ func (c *Core) trace(kind TraceKind, m *message, peer coterie.NodeID) {
 	}
 	c.traceNews()
 	if kind != TraceBecome {
-		c.tell(kind, m, peer)
+		c.callTrace(kind, m, peer)
 	}
 }
 
@@ -101,21 +101,21 @@ func (c *Core) traceNews() {
 	}
 	become := func() {
 		c.traced.role, c.traced.term = c.role, c.term
-		c.tell(TraceBecome, nil, c.leader)
+		c.callTrace(TraceBecome, nil, c.leader)
 	}
 	if c.role != c.traced.role {
 		become()
 	}
 	if m := c.traced.message; m != nil {
 		c.traced.message = nil
-		c.tell(TraceReceive, m, c.traced.from)
+		c.callTrace(TraceReceive, m, c.traced.from)
 	}
 	if c.term != c.traced.term {
 		become()
 	}
 }
 
-func (c *Core) tell(kind TraceKind, m *message, peer coterie.NodeID) {
+func (c *Core) callTrace(kind TraceKind, m *message, peer coterie.NodeID) {
 	e := TraceEvent{
 		Kind: kind, Node: c.cfg.ID, Term: c.term, Vote: c.vote, Role: c.role, Leader: c.leader,
 		LastIndex: c.log.last(), LastTerm: c.log.lastTerm(), CommitIndex: c.committed, Members: c.conf.Membership,

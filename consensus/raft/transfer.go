@@ -72,7 +72,7 @@ func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 }
 
 func (c *Core) beginHandover(id uint64, wanted coterie.NodeID) {
-	c.rouse()
+	c.noteWork()
 	c.lead.transfer = handover{id: id, wanted: wanted, deadline: c.now + c.cfg.ElectionTimeout}
 	c.metrics.Transfers++
 	c.tryTransfer()
