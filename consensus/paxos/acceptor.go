@@ -12,6 +12,12 @@ type ack struct {
 	spans  []span
 }
 
+// promise raises the promised ballot. The batch saves the promise before any answer leaves.
+func (c *Core) promise(ballot Ballot) {
+	c.promised, c.records.promiseUnsaved = ballot, true
+	c.timer.reported = 0
+}
+
 // handleAccept is phase 2b: the acceptor accepts unless it has promised a higher ballot.
 func (c *Core) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 	if m.ballot.Less(c.promised) {
@@ -19,7 +25,7 @@ func (c *Core) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 		return
 	}
 	if c.promised.Less(m.ballot) {
-		c.promised, c.dirty, c.reported = m.ballot, true, 0
+		c.promise(m.ballot)
 		c.becomeFollower(from)
 	}
 	c.heardLeader(from)
@@ -49,9 +55,9 @@ func (c *Core) acceptRun(m *message, payload []byte) {
 	if news {
 		c.log.extend(m.entries, c.log.era(m.ballot))
 		for i := range m.entries {
-			c.pending += len(m.entries[i].Command)
+			c.delivery.pending += len(m.entries[i].Command)
 		}
-		for i := m.first; i <= min(last, c.told) && c.toldBallot == m.ballot; i++ {
+		for i := m.first; i <= last && c.told.covers(i, m.ballot); i++ {
 			s, _ := c.log.at(i)
 			s.state = chosen
 		}
@@ -64,7 +70,7 @@ func (c *Core) acceptRun(m *message, payload []byte) {
 	if news {
 		c.save(payload, last)
 		if m.ballot == c.promised {
-			c.dirty = false // the record is one of the promise too
+			c.records.promiseUnsaved = false // the record is one of the promise too
 		}
 	}
 	if n := len(c.ack.spans); n > 0 && c.ack.spans[n-1].last+1 == m.first {
@@ -112,12 +118,12 @@ func (c *Core) put(i uint64, v *value) {
 			// Another value was proposed in its place. A later ballot may still come back to it.
 			c.reject(e.ID, coterie.ErrUnknownOutcome)
 		}
-		c.pending += len(v.entry.Command) - len(e.Command)
+		c.delivery.pending += len(v.entry.Command) - len(e.Command)
 		*e = v.entry
 		s.origin = origin
 	}
 	s.state, s.ballot = v.state, c.log.era(v.ballot)
-	if i <= c.told && v.ballot == c.toldBallot {
+	if c.told.covers(i, v.ballot) {
 		s.state = chosen
 	}
 }

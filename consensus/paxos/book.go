@@ -3,6 +3,7 @@ package paxos
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 )
@@ -15,6 +16,12 @@ type departed coterie.NodeID
 type book struct {
 	listings map[coterie.NodeID]*listing
 	due      instant // when to look for departures
+
+	configured map[coterie.NodeID]string // Config.Voters
+	contacts   []coterie.NodeID          // the keys of configured, sorted
+
+	source   coterie.NodeID // the node that sent the last chosen values, until this node has caught up
+	withheld bool           // locate has withheld the address of a source
 }
 
 type listing struct {
@@ -23,45 +30,80 @@ type listing struct {
 	gone    bool    // the node has departed
 }
 
-// enterInBook notes the members that an event gives to the transport.
-func (c *Core) enterInBook(members []Member) {
+// located is an event: the transport is to use these addresses.
+type located []Member
+
+func newBook(voters map[coterie.NodeID]string) book {
+	return book{listings: map[coterie.NodeID]*listing{}, configured: maps.Clone(voters), contacts: slices.Sorted(maps.Keys(voters))}
+}
+
+// enter notes the members that an event gives to the transport.
+func (b *book) enter(now instant, out *coterie.Outbox, members []Member) {
 	for _, m := range members {
-		if old := c.book.listings[m.ID]; old != nil && m.Address == "" {
-			c.keepInBook(m.ID) // the event does not bring back the address of a node that has departed
+		if old := b.listings[m.ID]; old != nil && m.Address == "" {
+			b.keep(now, out, m.ID) // the event does not bring back the address of a node that has departed
 			m.Address = old.address
 		}
-		c.book.listings[m.ID] = &listing{address: m.Address, needed: c.now}
+		b.listings[m.ID] = &listing{address: m.Address, needed: now}
 	}
 }
 
-// keepInBook notes a message of a node.
-func (c *Core) keepInBook(id coterie.NodeID) {
-	l := c.book.listings[id]
+// keep notes a message of a node.
+func (b *book) keep(now instant, out *coterie.Outbox, id coterie.NodeID) {
+	l := b.listings[id]
 	if l == nil {
 		return
 	}
 	if l.gone {
-		c.out.Emit(located{{id, l.address}})
+		out.Emit(located{{id, l.address}})
 	}
-	l.needed, l.gone = c.now, false
+	l.needed, l.gone = now, false
 }
 
-// departFormer tells the transport of the removed and the refused nodes that have fallen silent.
-func (c *Core) departFormer() {
-	if c.now < c.book.due || c.lead != nil && c.lead.change != nil {
-		return
-	}
-	c.book.due = c.now + c.cfg.ElectionTimeout
-	members := c.memberIDs()
-	for _, id := range slices.Sorted(maps.Keys(c.book.listings)) {
-		switch l := c.book.listings[id]; {
-		case slices.Contains(members, id):
-			l.needed = c.now
-		case !l.gone && c.now >= l.needed+patience*c.cfg.ElectionTimeout:
-			l.gone = true
-			c.out.Emit(departed(id))
-		case l.gone && len(c.book.listings) > maxMet:
-			delete(c.book.listings, id)
+// locate gives the transport the addresses of the members, but not the address of the source. That address may be older than
+// the address at which the source has just answered, and the node would never get the rest of the log.
+func (b *book) locate(now instant, out *coterie.Outbox, members []Member) {
+	members = slices.Clone(members)
+	for i := range members {
+		if members[i].ID == b.source {
+			members[i].Address, b.withheld = "", true
 		}
+	}
+	b.enter(now, out, members)
+	out.Emit(located(members))
+}
+
+// caughtUp gives the transport the address that locate has withheld.
+func (b *book) caughtUp(now instant, out *coterie.Outbox, members []Member) {
+	b.source = ""
+	if b.withheld {
+		b.withheld = false
+		b.locate(now, out, members)
+	}
+}
+
+// depart tells the transport of the removed and the refused nodes that have fallen silent.
+func (b *book) depart(now instant, out *coterie.Outbox, members []coterie.NodeID, electionTimeout time.Duration) {
+	b.due = now + electionTimeout
+	for _, id := range slices.Sorted(maps.Keys(b.listings)) {
+		switch l := b.listings[id]; {
+		case slices.Contains(members, id):
+			l.needed = now
+		case !l.gone && now >= l.needed+patience*electionTimeout:
+			l.gone = true
+			out.Emit(departed(id))
+		case l.gone && len(b.listings) > maxMet:
+			delete(b.listings, id)
+		}
+	}
+}
+
+// flushBook updates the transport's addresses at the end of a batch. No node departs during a change of the members.
+func (c *Core) flushBook() {
+	if c.book.source != "" && !c.learning() {
+		c.book.caughtUp(c.now, &c.out, c.confs.newest().members)
+	}
+	if c.now >= c.book.due && (c.lead == nil || c.lead.change == nil) {
+		c.book.depart(c.now, &c.out, c.memberIDs(), c.cfg.ElectionTimeout)
 	}
 }

@@ -1,18 +1,13 @@
 package paxos
 
 import (
-	"fmt"
-	"maps"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/replica"
-	"github.com/coterie-go/coterie/internal/snap"
 )
 
 // instant is a point of the node's monotonic clock, counted from its first Tick.
@@ -39,72 +34,44 @@ type Core struct {
 	rand rand.PCG
 	out  coterie.Outbox
 
-	// The acceptor, in records.
+	// The acceptor. Its state is durable.
 	promised Ballot
-	reported uint64 // the last slot from which on this node has answered phase 1 of that ballot
 	log      slotLog
 	base     base
-	dirty    bool   // the promise is not in a record yet
-	saves    uint64 // records so far, replayed or saved
-	marks    []mark // the records that hold slots or a base, oldest first
+	records  records
 
 	// The learner.
-	chosen     uint64 // every slot through it is chosen
-	told       uint64 // the leader of toldBallot said that all slots through it are
-	toldBallot Ballot
-	emitted    uint64 // the entries through it went out as Committed or in an Installed
-	applied    uint64
-	loaded     uint64       // as Applied last said: less than applied while the state machine loads a snapshot
-	unapplied  part.Backlog // what was emitted beyond applied
-	pending    int          // bytes queued, or in the log beyond emitted
-	behind     pull
-	recv       receiving   // the snapshot that is coming in
-	served     []serving   // former snapshots that still travel
-	sender     snap.Sender // of snapshots
-	baseUntil  instant     // another node is fetching the base's snapshot, until then
-	confs      []*configuration
-	teacher    coterie.NodeID   // sent the last chosen values, while this node is behind
-	withheld   bool             // an address of a teacher, see locate
-	contacts   []coterie.NodeID // nodes named in the Config, sorted
-
-	listed map[coterie.NodeID]string // the addresses in the Config
-	book   book
+	chosen   uint64 // every slot through this slot is chosen
+	told     notice
+	delivery delivery
+	behind   pull
+	recv     receiving
+	server   snapshotServer
 
 	// The proposer.
-	round       uint64 // the highest heard of
-	bid         *bid   // the present ballot; nil unless candidate or leader
-	lead        *leadership
-	leader      coterie.NodeID // "" if none is known
-	heard       instant        // from the leader; soon after it no other node gets a promise
-	timeout     instant
-	electionDue instant
+	round  uint64         // the highest round that this node has seen
+	bid    *bid           // this node's present ballot; nil unless the node is a candidate or the leader
+	lead   *leadership    // nil unless the node is the leader
+	leader coterie.NodeID // "" if no leader is known
+	timer  electionTimer
 
-	// The cluster, see identity.go and disk.go.
-	folder     folder
-	shared     []greeting.Setting // that the members compare
-	peers      *greeting.Gate
-	rules      replica.Upgrade // of the state machine
-	met        map[coterie.NodeID]acquaintance
-	invited    greeting.ID   // the cluster that has last asked this node to take part in a ballot
-	nominated  nomination    // by a leader, while this node is no member
-	founding   instant       // when to begin a cluster without the first voters that are absent; 0 from then on
-	askedAgain bool          // the absent ones
-	waits      uint64        // election timeouts in which the node was unsure
-	maxCommand int           // the least Config.MaxCommandBytes of the members
-	leaseTime  time.Duration // the least Config.ElectionTimeout of the members; 0 while one of them has not told it
-	vow        time.Duration // Config.ElectionTimeout of the former incarnation
+	// The cluster, see reconfigure.go, identity.go and disk.go.
+	confs    configurations
+	book     book
+	folder   folder
+	peers    *greeting.Gate // nil before boot
+	settings memberSettings
+	disk     diskCheck
+	founding founding
 
-	booted bool
-	origin time.Time
+	origin time.Time // the time of the first Tick
 	now    instant
 
-	ask        part.Questions // reads put to the leader
-	ack        ack            // to the leader, one a batch
-	lastLeader consensus.Leader
-	in         message // under Step
-	arena      []byte  // where small messages are encoded
-	received   uint64  // snapshots that began to come in
-	metrics    Counters
+	ask     part.Questions // the reads that wait for the leader's answer
+	ack     ack
+	in      message // the message that Step handles
+	arena   []byte  // the memory in which small messages are encoded
+	metrics Counters
 }
 
 // base is the state before the log: a snapshot and its last slot.
@@ -125,27 +92,29 @@ func NewCore(cfg Config) (*Core, error) {
 	if err != nil {
 		return nil, err
 	}
-	contacts, listed, shared := slices.Sorted(maps.Keys(cfg.Voters)), maps.Clone(cfg.Voters), cfg.settings()
-	rules := replica.RulesOf(cfg.StateMachine)
+	c := &Core{
+		confs: configurations{conf}, timer: newElectionTimer(cfg.ElectionTimeout), book: newBook(cfg.Voters),
+		server: snapshotServer{linger: 2 * cfg.ElectionTimeout}, settings: newMemberSettings(&cfg),
+		disk: diskCheck{met: map[coterie.NodeID]acquaintance{}}, founding: founding{due: never},
+	}
 	cfg.StateMachine, cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.Voters = nil, nil, nil, nil, nil
 	cfg.TLS, cfg.Log, cfg.Driver = nil, nil, consensus.Config{}
-	c := &Core{
-		cfg: cfg, electionDue: never, heard: long, confs: []*configuration{conf}, contacts: contacts, shared: shared, rules: rules,
-		met: map[coterie.NodeID]acquaintance{}, maxCommand: cfg.MaxCommandBytes,
-		listed: listed, book: book{listings: map[coterie.NodeID]*listing{}},
-	}
+	c.cfg = cfg
 	c.rand.Seed(cfg.Seed, 0x7061786f73)
 	return c, nil
 }
 
+func (c *Core) booted() bool { return c.peers != nil }
+
 // boot is the first Tick: the journal has been read.
 func (c *Core) boot(now time.Time) {
-	c.booted, c.origin = true, now
-	c.chosen, c.emitted, c.applied = c.base.slot, c.base.slot, c.base.slot
+	c.origin = now
+	c.chosen = c.base.slot
 	c.trimReplayed()
 	if c.log.start > c.base.slot {
 		panic("paxos: the journal lacks the slots between the snapshot and the log")
 	}
+	c.delivery.skipTo(c.base.slot, &c.log)
 	if !c.base.known {
 		c.base.known = true
 		c.saveBase()
@@ -153,7 +122,7 @@ func (c *Core) boot(now time.Time) {
 	if !c.promised.IsZero() {
 		// After a restart the node has forgotten whether it had just heard from a leader. It therefore keeps the
 		// longest promise that it may have made: to take part in no other node's ballot.
-		c.heard = 0
+		c.timer.heard = 0
 	}
 	if c.base.snapshot.Name != "" {
 		c.out.Emit(consensus.Installed{Index: c.base.slot, Snapshot: c.base.snapshot})
@@ -162,21 +131,17 @@ func (c *Core) boot(now time.Time) {
 	c.ask = part.NewQuestions(c.rand.Uint64())
 	c.configured()
 	c.advance()
-	for i := c.emitted; i < c.log.last(); i++ {
-		_, e := c.log.at(i + 1)
-		c.pending += len(e.Command)
-	}
 	c.identify()
 	c.becomeFollower("")
 	if ids := c.memberIDs(); len(ids) == 1 && ids[0] == c.cfg.ID {
-		c.electionDue = c.now // no other node can lead
+		c.timer.due = c.now // no other node can lead
 	}
 }
 
 // enter begins every input: time goes on, and a leader that a quorum may have left is none any more, before it does
 // anything else.
 func (c *Core) enter(now time.Time) {
-	if !c.booted {
+	if !c.booted() {
 		c.boot(now)
 	}
 	if at := now.Sub(c.origin); at > c.now {
@@ -206,10 +171,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	c.enter(now)
 	defer c.checkInvariants()
-	c.keepInBook(from)
-	if m.invites() && m.group != 0 {
-		c.invited = m.group
-	}
+	c.book.keep(c.now, &c.out, from)
+	c.founding.noteInvitation(m)
 	if !c.passes(from, tag, m) {
 		return nil
 	}
@@ -291,14 +254,14 @@ func (c *Core) Tick(now time.Time) {
 	switch {
 	case c.lead != nil:
 		c.tickLeader()
-	case c.now >= c.electionDue:
+	case c.now >= c.timer.due:
 		c.campaign()
 	case c.bid != nil && c.now >= c.bid.retry:
 		c.repeatPrepare()
 	}
 	c.tickLearner()
 	c.tickReads()
-	if c.founding > 0 && c.now >= c.founding {
+	if c.now >= c.founding.due {
 		c.tickFounding()
 	}
 }
@@ -307,53 +270,44 @@ func (c *Core) Tick(now time.Time) {
 func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.enter(now)
 	switch {
-	case len(command) > c.maxCommand && consensus.CommandBytes(command) > c.maxCommand:
-		c.reject(id, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, consensus.CommandBytes(command), c.maxCommand))
+	case c.settings.tooLarge(command):
+		c.reject(id, c.settings.errTooLarge(command))
 	case c.lead == nil:
 		c.reject(id, c.notLeader())
-	case c.pending > 0 && c.pending+len(command) > c.cfg.MaxPendingBytes:
+	case c.delivery.overloaded(len(command), c.cfg.MaxPendingBytes):
 		c.reject(id, coterie.ErrOverloaded)
 	default:
 		c.metrics.Proposals++
 		c.lead.queue = append(c.lead.queue, consensus.Entry{ID: id, Term: c.bid.ballot.Round, Command: command})
-		c.pending += len(command)
+		c.delivery.pending += len(command)
 	}
 }
 
 // Applied says how far the state machine is.
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
-	c.loaded = max(c.loaded, min(index, c.emitted))
-	if index <= c.applied || index > c.emitted {
-		return
-	}
-	c.applied = index
-	c.unapplied.Applied(index)
+	c.delivery.apply(index)
 }
 
 // Ready ends a batch. It encodes the messages of the batch once for all acceptors.
 func (c *Core) Ready() coterie.Ready {
-	if c.booted {
+	if c.booted() {
 		if c.lead != nil {
 			c.propose()
 		}
 		c.flushAck()
 		c.flushAsked()
-		if c.dirty {
+		if c.records.promiseUnsaved {
 			c.saveState()
 		}
-		c.emitChosen()
-		c.releaseAddress()
-		c.departFormer()
-		if now := (consensus.Leader{ID: c.leader, Term: c.promised.Round}); now != c.lastLeader {
-			c.lastLeader = now
-			c.out.Emit(now)
-		}
+		c.metrics.Committed += c.delivery.emit(&c.out, &c.log, c.chosen, c.cfg.MaxUnapplied)
+		c.flushBook()
+		c.delivery.emitLeader(&c.out, consensus.Leader{ID: c.leader, Term: c.promised.Round})
 		c.flushGate()
 		c.wake()
 	}
 	ready := c.out.Take()
-	if c.booted {
+	if c.booted() {
 		c.peers.Seal(ready.Send)
 	}
 	return ready
@@ -361,45 +315,17 @@ func (c *Core) Ready() coterie.Ready {
 
 // wake asks for the next Tick.
 func (c *Core) wake() {
-	at := c.electionDue
+	at := c.timer.due
 	switch {
 	case c.lead != nil:
 		at = min(c.lead.beatDue, c.lead.contact.Until)
 	case c.bid != nil:
 		at = min(at, c.bid.retry)
 	}
-	at = min(at, c.ask.Due, c.behind.due)
-	if c.founding > 0 {
-		at = min(at, c.founding)
-	}
-	if len(c.served) > 0 {
-		at = min(at, c.served[0].until)
-	}
+	at = min(at, c.ask.Due, c.behind.due, c.founding.due, c.server.due())
 	if at != never {
 		c.out.Wake(c.origin.Add(at))
 	}
-}
-
-// emitChosen gives out what is chosen, as far as the application keeps up.
-func (c *Core) emitChosen() {
-	through, bytes := c.emitted, 0
-	for through < c.chosen {
-		_, e := c.log.at(through + 1)
-		n := len(e.Command)
-		if c.unapplied.Full(bytes, n, c.cfg.MaxUnapplied) {
-			break
-		}
-		through++
-		bytes += n
-	}
-	if through == c.emitted {
-		return
-	}
-	c.out.Emit(consensus.Committed{Index: c.emitted + 1, Entries: c.log.slice(c.emitted, through)})
-	c.pending -= bytes
-	c.unapplied.Add(through, bytes)
-	c.metrics.Committed += through - c.emitted
-	c.emitted = through
 }
 
 func (c *Core) reject(id uint64, err error) {

@@ -33,20 +33,115 @@ type Unsure struct {
 	Members []coterie.NodeID // they have not confirmed that the disk is the right one
 }
 
+// diskCheck collects the other nodes' verdicts on this node's disk. It remembers at most maxMet nodes.
+type diskCheck struct {
+	met       map[coterie.NodeID]acquaintance
+	nominated nomination
+	waits     uint64 // the election time-outs in which this node was unsure
+}
+
+// acquaintance is this node's knowledge of a node that has greeted it.
+type acquaintance struct {
+	fits    bool          // its settings fit
+	verdict greeting.Disk // its verdict on this node's disk; UnknownDisk if it has given none
+	lists   bool          // it has greeted this new node of its own accord, as it greets the members of its cluster
+	asked   int           // the greetings of askOutsiders since its last greeting
+}
+
+// confirms reports whether the node has never met another disk under this node's name.
+func (a acquaintance) confirms() bool {
+	return a.verdict == greeting.FirstDisk || a.verdict == greeting.SameDisk
+}
+
+// nomination is a poll that a node has received while it may be no member.
+type nomination struct {
+	ballot Ballot
+	chosen uint64 // the sender's last chosen slot when it first asked
+}
+
+// maxMet bounds how many nodes are remembered. Nodes that were reached by a wrong address are among them.
+const maxMet = 1024
+
+// note takes the report of a greeting. The argument isNew is the result of Core.isNew.
+func (d *diskCheck) note(r greeting.Report, isNew bool) {
+	if len(d.met) >= maxMet {
+		clear(d.met)
+	}
+	old := d.met[r.Peer]
+	met := acquaintance{fits: r.Err == nil || r.Foreign, verdict: old.verdict} // a foreign node's messages name its cluster
+	met.lists = old.lists || isNew && r.Asks
+	if r.Ours != greeting.UnknownDisk {
+		met.verdict = r.Ours
+	}
+	d.met[r.Peer] = met
+}
+
+// askAgain counts one more greeting to an outsider. It reports false when the outsider has been silent for too long.
+func (d *diskCheck) askAgain(id coterie.NodeID) bool {
+	met := d.met[id]
+	if met.asked >= outsiderPatience {
+		return false
+	}
+	met.asked++
+	d.met[id] = met
+	return true
+}
+
+// forgetVerdicts lets the members judge the disk again.
+func (d *diskCheck) forgetVerdicts() {
+	for id, met := range d.met {
+		met.verdict = greeting.UnknownDisk
+		d.met[id] = met
+	}
+}
+
+// nominate notes a poll, and returns the sender's last chosen slot at its first poll since the newest configuration.
+func (d *diskCheck) nominate(poll *message, newest *configuration) uint64 {
+	if n := d.nominated; n.ballot != poll.ballot || n.chosen+1 < newest.from {
+		d.nominated = nomination{poll.ballot, poll.first - 1}
+	}
+	return d.nominated.chosen
+}
+
+// wait counts an election time-out, and reports whether its number is a power of two.
+func (d *diskCheck) wait() bool {
+	d.waits++
+	return d.waits&(d.waits-1) == 0
+}
+
+// founding is a new node's wait for the other first voters. The node asks the absent voters once more before it gives up.
+type founding struct {
+	due        instant     // when to take the next step; never if the node does not wait
+	askedAgain bool        // the absent voters have got their last greeting
+	gaveUp     bool        // the cluster begins without the absent voters
+	invited    greeting.ID // the last cluster that has asked this node to take part in a ballot
+}
+
+func (f *founding) askAgain(until instant) { f.askedAgain, f.due = true, until }
+
+func (f *founding) giveUp() { f.gaveUp, f.due = true, never }
+
+func (f *founding) noteInvitation(m *message) {
+	if m.invites() && m.group != 0 {
+		f.invited = m.group
+	}
+}
+
+// uninvited reports whether a message comes from a cluster that has not invited this node.
+func (f *founding) uninvited(m *message) bool {
+	return m.group != 0 && m.group != f.invited && !m.invites()
+}
+
 // tellUnsure emits Unsure at each election timeout whose number is a power of two.
 func (c *Core) tellUnsure() {
-	if !c.folder.unsure {
-		return
-	}
-	c.waits++
-	if c.waits&(c.waits-1) != 0 {
+	if !c.folder.unsure || !c.disk.wait() {
 		return
 	}
 	e := Unsure{Lost: c.metrics.DiskLosses > 0}
-	for _, m := range c.confs[len(c.confs)-1].members {
-		verdict := c.met[m.ID].verdict
-		e.Lost = e.Lost || verdict.Lost()
-		if m.ID != c.cfg.ID && verdict != greeting.FirstDisk && verdict != greeting.SameDisk {
+	for _, m := range c.confs.newest().members {
+		met := c.disk.met[m.ID]
+		e.Lost = e.Lost || met.verdict.Lost()
+		if m.ID != c.cfg.ID && !met.confirms() {
 			e.Members = append(e.Members, m.ID)
 		}
 	}
@@ -57,18 +152,18 @@ func (c *Core) tellUnsure() {
 func (c *Core) judgeDisk() {
 	lost := false
 	sure := c.folder.Starts > 0
-	for _, m := range c.confs[len(c.confs)-1].members {
+	for _, m := range c.confs.newest().members {
 		if m.ID == c.cfg.ID {
 			continue
 		}
-		met, ok := c.met[m.ID]
+		met, ok := c.disk.met[m.ID]
 		lost = lost || met.verdict.Lost()
 		switch {
-		case !ok && c.founding == 0:
+		case !ok && c.founding.gaveUp:
 			// It has not answered for long.
 		case met.asked >= outsiderPatience && c.outsider(m.ID):
 			// It has fallen silent, and knew nothing of this node.
-		case !met.fits, met.verdict != greeting.FirstDisk && met.verdict != greeting.SameDisk:
+		case !met.fits, !met.confirms():
 			sure = false
 		case c.folder.Group == 0:
 			sure = sure && c.says(m.ID, voters)
@@ -93,16 +188,14 @@ func (c *Core) judgeDisk() {
 
 // outsider reports whether a first voter of this new node has answered from a cluster that does not list this node.
 func (c *Core) outsider(id coterie.NodeID) bool {
-	met, ok := c.met[id]
+	met, ok := c.disk.met[id]
 	return ok && c.isNew() && !met.lists && met.verdict == greeting.UnknownDisk && !c.says(id, voters)
 }
 
 // askOutsiders greets again while an outsider holds this node back, because an outsider speaks only when it is asked.
 func (c *Core) askOutsiders() {
-	for _, id := range c.contacts {
-		if met := c.met[id]; c.folder.unsure && met.asked < outsiderPatience && c.outsider(id) {
-			met.asked++
-			c.met[id] = met
+	for _, id := range c.book.contacts {
+		if c.folder.unsure && c.outsider(id) && c.disk.askAgain(id) {
 			c.peers.Renew()
 			c.judgeDisk()
 		}
@@ -113,13 +206,12 @@ func (c *Core) askOutsiders() {
 func (c *Core) tickFounding() {
 	switch {
 	case !c.folder.unsure || !c.isNew():
-		c.founding = never
-	case !c.askedAgain:
-		c.askedAgain = true
+		c.founding.due = never
+	case !c.founding.askedAgain:
 		c.peers.Renew()
-		c.founding = c.now + 2*c.cfg.ElectionTimeout
+		c.founding.askAgain(c.now + 2*c.cfg.ElectionTimeout)
 	default:
-		c.founding = 0
+		c.founding.giveUp()
 		if c.folder.Starts == 0 {
 			c.enroll()
 		}
@@ -127,32 +219,20 @@ func (c *Core) tickFounding() {
 	}
 }
 
-// nomination is a poll that a node has received while it may be no member.
-type nomination struct {
-	ballot Ballot
-	chosen uint64 // by the sender, when it first asked
-}
-
 // hearNomination proves this node's disk if a poll comes from Reconfigure. Only that call polls a node which is no member after the
 // sender's last chosen slot. All slots on which a former disk can have voted are chosen then, and this node has learned them.
 func (c *Core) hearNomination(from coterie.NodeID, m *message) {
-	conf := c.confs[len(c.confs)-1]
-	if n := c.nominated; n.ballot != m.ballot || n.chosen+1 < conf.from {
-		c.nominated = nomination{m.ballot, m.first - 1}
-	}
-	slot := c.nominated.chosen
+	conf := c.confs.newest()
+	slot := c.disk.nominate(m, conf)
 	if len(conf.members) == 0 || c.member() || c.chosen < slot || conf.from > slot+1 || c.folder.Group == 0 {
 		return
 	}
 	// A leader that has counted a former disk of this node knows that disk. The poll is then older than the loss.
-	if verdict := c.met[from].verdict; c.folder.unsure && verdict != greeting.FirstDisk && verdict != greeting.SameDisk {
+	if c.folder.unsure && !c.disk.met[from].confirms() {
 		return
 	}
 	c.peers.Prove(slot)
-	for id, met := range c.met {
-		met.verdict = greeting.UnknownDisk // the members judge again
-		c.met[id] = met
-	}
+	c.disk.forgetVerdicts()
 	if c.folder.unsure {
 		c.folder.unsure = false
 		c.enroll()

@@ -60,30 +60,9 @@ func readFolder(r *wire.Reader, settled bool) *folder {
 	return f
 }
 
-// acquaintance is this node's knowledge of a node that has greeted it.
-type acquaintance struct {
-	fits    bool          // its settings fit
-	verdict greeting.Disk // what it thinks of this node's disk; UnknownDisk if it has not said
-	lists   bool          // it has greeted this new node of its own accord, as it greets the members of its cluster
-	asked   int           // greetings of askOutsiders since its last greeting
-}
-
-// maxMet bounds how many nodes are remembered. Nodes that were reached by a wrong address are among them.
-const maxMet = 1024
-
-// settings returns what the members compare: fields that must be equal, limits of which the least counts, and the settings of
-// the state machine.
-func (cfg Config) settings() []greeting.Setting {
-	list := []greeting.Setting{
-		greeting.Equal("Alpha", cfg.Alpha), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
-		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes),
-	}
-	return append(list, replica.Shared(cfg.StateMachine)...)
-}
-
 // identify begins an incarnation, and greets the members.
 func (c *Core) identify() {
-	c.vow = c.folder.timeout
+	c.timer.former = c.folder.timeout
 	c.peers = greeting.NewGate(greeting.Config{ID: c.cfg.ID, Retry: c.cfg.ElectionTimeout, Remedy: growRemedy})
 	c.greetMembers()
 	if c.folder.Group != 0 || c.folder.Starts > 0 {
@@ -93,13 +72,12 @@ func (c *Core) identify() {
 		c.folder.Folder = greeting.Passing(&c.rand)
 		c.folder.unsure = c.isNew() && c.promised.IsZero() && c.log.last() == 0 && len(c.memberIDs()) > 1
 	}
-	c.founding = never
 	if c.folder.unsure && c.isNew() {
-		c.founding = foundingPatience * c.cfg.ElectionTimeout
+		c.founding.due = foundingPatience * c.cfg.ElectionTimeout
 	}
 	c.introduce()
 	c.peers.Restore(c.folder.memory)
-	c.measure()
+	c.settings.measure(c.peers, c.memberIDs())
 	if c.folder.Group != 0 {
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
@@ -112,7 +90,7 @@ func (c *Core) isNew() bool {
 
 // introduce tells the members who this node is.
 func (c *Core) introduce() {
-	settings := slices.Clone(c.shared)
+	settings := slices.Clone(c.settings.own)
 	if c.isNew() {
 		var names []string
 		for _, m := range c.confs[0].members {
@@ -145,27 +123,11 @@ func (c *Core) greetMembers() {
 		}
 	}
 	if len(ids) == 0 {
-		ids = c.contacts
+		ids = c.book.contacts
 	}
-	if c.peers != nil { // else boot does it
+	if c.booted() { // else boot does it
 		c.peers.Greet(ids...)
-		c.measure()
-	}
-}
-
-// measure finds the least limits of all members.
-func (c *Core) measure() {
-	c.maxCommand, c.leaseTime = c.cfg.MaxCommandBytes, 0
-	if least := c.peers.Least("MaxCommandBytes"); least > 0 {
-		c.maxCommand = int(least)
-	}
-	for _, id := range c.memberIDs() {
-		if c.peers.Refusal(id) != nil {
-			return // another node has answered under its name
-		}
-	}
-	if c.peers.All(greeting.Version) {
-		c.leaseTime = time.Duration(c.peers.Least("ElectionTimeout"))
+		c.settings.measure(c.peers, c.memberIDs())
 	}
 }
 
@@ -177,19 +139,11 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	if err != nil || r.Peer == "" {
 		return err
 	}
-	if len(c.met) >= maxMet {
-		clear(c.met)
-	}
-	met := acquaintance{fits: r.Err == nil || r.Foreign, verdict: c.met[from].verdict} // a foreign node's messages name its cluster
-	met.lists = c.met[from].lists || c.isNew() && r.Asks
-	if r.Ours != greeting.UnknownDisk {
-		met.verdict = r.Ours
-	}
-	c.met[from] = met
+	c.disk.note(r, c.isNew())
 	if r.News || r.Foreign {
 		c.out.Emit(r)
 	}
-	c.measure()
+	c.settings.measure(c.peers, c.memberIDs())
 	if c.folder.Starts == 0 && c.isNew() && c.peers.All(greeting.Version) {
 		c.enroll()
 	}
@@ -208,7 +162,7 @@ func (c *Core) belongs(from coterie.NodeID, m *message) bool {
 		return true
 	}
 	own := c.folder.Group
-	stranger := c.isNew() && m.group != 0 && m.group != c.invited && !m.invites()
+	stranger := c.isNew() && c.founding.uninvited(m)
 	if !stranger && (own == m.group || own == 0 || m.group == 0 && !m.leads()) {
 		return true
 	}
@@ -222,7 +176,7 @@ func (c *Core) name() {
 	switch {
 	case c.folder.Group != 0:
 		c.peers.Settle()
-		if c.rules.Due(c.peers.Peers) {
+		if c.settings.rules.Due(c.peers.Peers) {
 			c.out.Emit(replica.Agreed{})
 		}
 	case l.named || l.change != nil || len(c.active()) > 1 || !c.current():
@@ -249,12 +203,12 @@ func (c *Core) adoptIdentity(r *wire.Reader) {
 		return
 	}
 	same := func(a, b Member) bool { return a.ID == b.ID }
-	if !slices.EqualFunc(c.confs[len(c.confs)-1].members, members, same) {
+	if !slices.EqualFunc(c.confs.newest().members, members, same) {
 		conf, err := newConfiguration(from, members, c.cfg.Quorums)
 		if err != nil {
 			return
 		}
-		c.confs = []*configuration{conf}
+		c.confs = configurations{conf}
 		c.configured()
 	}
 	c.setIdentity(id, alpha)
@@ -266,7 +220,7 @@ func (c *Core) setIdentity(id greeting.ID, alpha uint64) {
 		return
 	}
 	c.folder.Group, c.folder.alpha = id, alpha
-	if c.peers != nil { // else boot does the rest
+	if c.booted() { // else boot does the rest
 		c.enroll()
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
@@ -279,7 +233,7 @@ func (c *Core) enroll() {
 	}
 	c.saveFolder()
 	c.introduce()
-	c.measure()
+	c.settings.measure(c.peers, c.memberIDs())
 }
 
 // saveFolder makes the folder's identity durable. Nodes of release 1 cannot read this record.
@@ -287,10 +241,9 @@ func (c *Core) saveFolder() {
 	if c.folder.Disk == 0 {
 		return
 	}
-	c.folder.timeout, c.folder.quorums = c.cfg.ElectionTimeout, c.confs[len(c.confs)-1].print()
+	c.folder.timeout, c.folder.quorums = c.cfg.ElectionTimeout, c.confs.newest().print()
 	m := message{kind: kindFolder, folder: &c.folder}
-	c.out.Save(m.encode(nil))
-	c.saves++
+	c.records.save(&c.out, m.encode(nil))
 }
 
 // replayFolder takes back what saveFolder saved.

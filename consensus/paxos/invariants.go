@@ -8,10 +8,11 @@ func (c *Core) checkInvariants() {
 	if !checked {
 		return
 	}
-	if c.applied > c.emitted || c.emitted > c.chosen || c.chosen > max(c.log.last(), c.base.slot) || c.base.slot > c.chosen ||
+	d := &c.delivery
+	if d.applied > d.emitted || d.emitted > c.chosen || c.chosen > max(c.log.last(), c.base.slot) || c.base.slot > c.chosen ||
 		c.log.start > c.base.slot {
 		panic(fmt.Sprintf("paxos: start %d, base %d, applied %d, emitted %d, chosen %d, last %d out of order",
-			c.log.start, c.base.slot, c.applied, c.emitted, c.chosen, c.log.last()))
+			c.log.start, c.base.slot, d.applied, d.emitted, c.chosen, c.log.last()))
 	}
 	if l := c.lead; l != nil {
 		if c.bid == nil || c.bid.ballot != c.promised {
@@ -26,7 +27,7 @@ func (c *Core) checkInvariants() {
 			panic(fmt.Sprintf("paxos: slot %d accepted in %v, promised %v", n, c.log.ballot(s.ballot), c.promised))
 		}
 	}
-	if c.pending < 0 || c.unapplied.Bytes < 0 {
-		panic(fmt.Sprintf("paxos: %d bytes pending, %d unapplied", c.pending, c.unapplied.Bytes))
+	if d.pending < 0 || d.unapplied.Bytes < 0 {
+		panic(fmt.Sprintf("paxos: %d bytes pending, %d unapplied", d.pending, d.unapplied.Bytes))
 	}
 }

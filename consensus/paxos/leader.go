@@ -75,8 +75,8 @@ func (c *Core) becomeLeader() {
 	}
 	l.unsettled = true // its predecessor may have begun a change
 	c.lead, c.leader = l, c.cfg.ID
-	c.electionDue = never
-	c.recv = receiving{}
+	c.timer.stop()
+	c.recv.end()
 	c.metrics.Elections++
 	c.rebuildPeers()
 	c.name()
@@ -143,7 +143,7 @@ func (c *Core) tellAddress() {
 	if c.now < l.addressDue {
 		return
 	}
-	conf := c.confs[len(c.confs)-1]
+	conf := c.confs.newest()
 	i := slices.IndexFunc(conf.members, func(m Member) bool { return m.ID == c.cfg.ID && m.Address != "" })
 	if i >= 0 && conf.from > 0 { // each node has the first addresses from its own Config
 		m := message{kind: kindSnapshot, ballot: c.bid.ballot, chosen: c.chosen, confs: []savedConf{{conf.from, conf.members[i : i+1]}}}
@@ -159,7 +159,7 @@ func (c *Core) tellAddress() {
 // handleAddress takes the address of the leader, unless this node's log is as new as the leader's log.
 func (c *Core) handleAddress(from coterie.NodeID, m *message) {
 	if from == m.ballot.Node && !m.ballot.Less(c.promised) && m.chosen > c.chosen {
-		c.enterInBook(m.confs[0].members)
+		c.book.enter(c.now, &c.out, m.confs[0].members)
 		c.out.Emit(located(m.confs[0].members))
 	}
 }
@@ -209,5 +209,6 @@ func (c *Core) extend() {
 // leased reports whether no other node can lead yet: a phase 2 quorum has promised so, each for its own election timeout.
 func (c *Core) leased() bool {
 	l := c.lead
-	return l.alone || c.leaseTime > 0 && l.contact.Leased(c.now, c.leaseTime, c.cfg.ClockDrift)
+	lease := c.settings.leaseTime
+	return l.alone || lease > 0 && l.contact.Leased(c.now, lease, c.cfg.ClockDrift)
 }

@@ -1,11 +1,9 @@
 package paxos
 
 import (
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
 )
 
 // A node that lacks chosen values asks another node for them. If that node has compacted its log, it answers with the snapshot in
@@ -28,18 +26,39 @@ type pull struct {
 // maxBurst is how many answers a question may ask for. Each has Config.MaxMessageBytes.
 const maxBurst = 16
 
-// hear notes that all slots through the given one are chosen, according to the leader of a ballot. The leader has
-// proposed one value for each slot in its ballot. A node that accepted this value therefore holds the chosen value.
-func (c *Core) hear(from coterie.NodeID, ballot Ballot, through uint64) {
-	if ballot != c.toldBallot {
-		c.toldBallot, c.told = ballot, 0
+// notice is a leader's statement that all slots through a slot are chosen. The leader has proposed one value for each slot
+// in its ballot. A node that has accepted a value in that ballot therefore holds the chosen value.
+type notice struct {
+	ballot  Ballot
+	through uint64
+}
+
+// covers reports whether a value that is accepted in the slot and the ballot is chosen.
+func (n *notice) covers(slot uint64, ballot Ballot) bool {
+	return slot <= n.through && ballot == n.ballot
+}
+
+// follow forgets the notice of another ballot.
+func (n *notice) follow(ballot Ballot) {
+	if ballot != n.ballot {
+		*n = notice{ballot: ballot}
 	}
-	for i := max(c.told, c.chosen) + 1; i <= min(through, c.log.last()); i++ {
-		if s, _ := c.log.at(i); s.state == accepted && c.log.ballot(s.ballot) == ballot {
+}
+
+// extend raises the notice, and marks the newly covered slots of the log as chosen. It skips the slots through after.
+func (n *notice) extend(log *slotLog, after, through uint64) {
+	for i := max(n.through, after) + 1; i <= min(through, log.last()); i++ {
+		if s, _ := log.at(i); s.state == accepted && log.ballot(s.ballot) == n.ballot {
 			s.state = chosen
 		}
 	}
-	c.told = max(c.told, through)
+	n.through = max(n.through, through)
+}
+
+// hear notes that all slots through the given slot are chosen, according to the leader of a ballot.
+func (c *Core) hear(from coterie.NodeID, ballot Ballot, through uint64) {
+	c.told.follow(ballot)
+	c.told.extend(&c.log, c.chosen, through)
 	c.advance()
 	if through > c.chosen {
 		c.lag(from, through)
@@ -69,10 +88,7 @@ func (c *Core) tickLearner() {
 		}
 		c.learn()
 	}
-	for len(c.served) > 0 && c.now >= c.served[0].until {
-		c.out.Emit(consensus.Superseded{Name: c.served[0].base.snapshot.Name})
-		c.served = slices.Delete(c.served, 0, 1)
-	}
+	c.server.expire(c.now, &c.out)
 }
 
 // learn asks for the first slots that are missing, or for the rest of a snapshot.
@@ -137,7 +153,7 @@ func (c *Core) handleChosen(from coterie.NodeID, m *message, payload []byte) {
 	}
 	c.save(payload, last)
 	c.metrics.Learned += last - c.chosen
-	c.teacher = from
+	c.book.source = from
 	c.advance()
 	if m.chosen > c.chosen {
 		c.lag(from, m.chosen)
@@ -153,7 +169,7 @@ func (c *Core) handleChosen(from coterie.NodeID, m *message, payload []byte) {
 func (c *Core) taught(from coterie.NodeID, through uint64) {
 	b := &c.behind
 	if from == b.from && !c.recv.Writing() {
-		c.recv = receiving{} // the other node has the values: no snapshot is needed
+		c.recv.end() // the other node has the values: no snapshot is needed
 	}
 	took := c.now - b.asked
 	b.from, b.heard = from, c.now

@@ -50,7 +50,7 @@ func (c *Core) becomeFollower(leader coterie.NodeID) {
 	if l != nil {
 		c.stepDown(l)
 	}
-	c.resetTimeout()
+	c.timer.draw(c.now, &c.rand)
 }
 
 func (c *Core) stepDown(l *leadership) {
@@ -62,7 +62,7 @@ func (c *Core) stepDown(l *leadership) {
 		}
 	}
 	for i := range l.queue {
-		c.pending -= len(l.queue[i].Command)
+		c.delivery.pending -= len(l.queue[i].Command)
 		if l.queue[i].ID != 0 {
 			c.reject(l.queue[i].ID, c.notLeader())
 		}
@@ -83,30 +83,19 @@ func (c *Core) stepDown(l *leadership) {
 	}
 }
 
-// resetTimeout draws the silence after which this node begins a ballot.
-func (c *Core) resetTimeout() {
-	c.timeout = c.cfg.ElectionTimeout + time.Duration(c.rand.Uint64()%uint64(c.cfg.ElectionTimeout))
-	c.electionDue = c.now + c.timeout
-}
-
 // heardLeader notes a message of the leader.
 func (c *Core) heardLeader(from coterie.NodeID) {
 	if c.leader != from || c.bid != nil {
 		c.becomeFollower(from)
 	}
-	c.heard = c.now
-	c.electionDue = c.now + c.timeout
+	c.timer.hearLeader(c.now)
 }
 
 // sticky reports whether the node has promised to take part in no other node's ballot now. That holds if it leads, or
 // has heard from its leader within the least election timeout. Leases rest on this promise (Chandra, Griesemer and
 // Redstone, Paxos Made Live, 2007, §5.2). It also keeps returning nodes from doing harm.
 func (c *Core) sticky(from coterie.NodeID) bool {
-	timeout := c.cfg.ElectionTimeout
-	if c.now < 2*c.vow {
-		timeout = max(timeout, c.vow) // the leader may not know yet that the timeout is shorter now
-	}
-	return from != c.leader && (c.lead != nil || c.now < c.heard+timeout)
+	return from != c.leader && (c.lead != nil || c.timer.leaderIsRecent(c.now))
 }
 
 // campaign begins a ballot by asking who would promise: no ballot is spent, and no leader disturbed, by a node that
@@ -136,7 +125,7 @@ func (c *Core) campaign() {
 // inquire asks all nodes that this node knows of for chosen slots. A node that joins thus catches up before it is
 // added. A new member also learns of its membership if the nodes that decided on it are gone by now.
 func (c *Core) inquire() {
-	ids := slices.Clone(c.contacts)
+	ids := slices.Clone(c.book.contacts)
 	for _, conf := range c.confs {
 		for _, m := range conf.members {
 			ids = append(ids, m.ID)
@@ -180,7 +169,7 @@ func (c *Core) memberIDs() []coterie.NodeID {
 func (c *Core) prepare() {
 	c.becomeFollower("")
 	c.round++
-	c.promised, c.dirty, c.reported = Ballot{c.round, c.cfg.ID}, true, 0
+	c.promise(Ballot{c.round, c.cfg.ID})
 	pause := c.cfg.HeartbeatInterval
 	c.bid = &bid{ballot: c.promised, from: c.chosen + 1, values: map[uint64]value{}, retry: c.now + pause, pause: pause, asked: c.now}
 	c.metrics.Ballots++
@@ -225,7 +214,7 @@ func (c *Core) handlePrepare(from coterie.NodeID, m *message) {
 		c.hearNomination(from, m)
 		through := c.chosen
 		if m.ballot == c.promised || !c.member() {
-			through = c.loaded // a leader probes this node, which is of no use until it has applied the log
+			through = c.delivery.loaded // a leader probes this node, which is of no use until it has applied the log
 		}
 		c.send(from, &message{kind: kindPromise, poll: true, willing: willing, ballot: m.ballot, first: m.first, chosen: through})
 		return
@@ -241,13 +230,10 @@ func (c *Core) handlePrepare(from coterie.NodeID, m *message) {
 			c.metrics.Ignored++
 			return
 		}
-		c.promised, c.dirty, c.reported = m.ballot, true, 0
+		c.promise(m.ballot)
 		c.becomeFollower("")
 	}
-	if m.first > c.reported {
-		c.reported = m.first
-		c.electionDue = c.now + c.timeout // phase 1 makes progress: no other ballot must end it
-	}
+	c.timer.hearPrepare(c.now, m.first)
 	c.report(from, m.first)
 }
 
@@ -321,7 +307,7 @@ func (c *Core) progressed() {
 	b.pause = max(c.cfg.HeartbeatInterval, 2*(c.now-b.asked))
 	b.retry, b.asked = c.now+b.pause, c.now
 	if c.lead == nil {
-		c.electionDue = c.now + c.timeout
+		c.timer.restart(c.now)
 	}
 }
 

@@ -45,7 +45,7 @@ const patience = 4
 func (c *Core) newProbe(conf *configuration) *probe {
 	p := &probe{conf: conf, until: c.now + patience*c.cfg.ElectionTimeout}
 	now := c.active()[0]
-	moves := func(m Member) bool { return part.Untried(now.address(m.ID), m.Address, c.listed[m.ID]) }
+	moves := func(m Member) bool { return part.Untried(now.address(m.ID), m.Address, c.book.configured[m.ID]) }
 	// The leader cannot try its own address. If the leader moves, every member that moves with it must therefore answer.
 	leaderMoves := conf.has(c.cfg.ID) && moves(Member{c.cfg.ID, conf.address(c.cfg.ID)})
 	for _, m := range conf.members {
@@ -110,7 +110,7 @@ func (c *Core) probeMembers() {
 
 // withdraw tells that the members stay as they were.
 func (c *Core) withdraw() {
-	c.out.Emit(Nominated{Members: slices.Clone(c.confs[len(c.confs)-1].members)})
+	c.out.Emit(Nominated{Members: slices.Clone(c.confs.newest().members)})
 	c.greetMembers()
 }
 

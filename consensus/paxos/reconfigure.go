@@ -123,24 +123,25 @@ func readMembers(r *wire.Reader) []Member {
 	return members
 }
 
-// configAt returns the configuration that decides on a slot. Slots before the base are not asked for.
-func (c *Core) configAt(slot uint64) *configuration {
-	for i := len(c.confs) - 1; i > 0; i-- {
-		if c.confs[i].from <= slot {
-			return c.confs[i]
-		}
-	}
-	return c.confs[0]
-}
+// configurations lists the configurations since the base, oldest first. The list is never empty.
+type configurations []*configuration
 
-// active returns the configurations that decide on slots which are not chosen yet.
-func (c *Core) active() []*configuration {
-	i := len(c.confs) - 1
-	for i > 0 && c.confs[i].from > c.chosen+1 {
+func (cs configurations) newest() *configuration { return cs[len(cs)-1] }
+
+// since returns the configurations that decide on a slot and on all later slots. The slot must be after the base.
+func (cs configurations) since(slot uint64) configurations {
+	i := len(cs) - 1
+	for i > 0 && cs[i].from > slot {
 		i--
 	}
-	return c.confs[i:]
+	return cs[i:]
 }
+
+// configAt returns the configuration that decides on a slot.
+func (c *Core) configAt(slot uint64) *configuration { return c.confs.since(slot)[0] }
+
+// active returns the configurations that decide on slots which are not chosen yet.
+func (c *Core) active() configurations { return c.confs.since(c.chosen + 1) }
 
 // member reports whether this node is in an active configuration.
 func (c *Core) member() bool {
@@ -175,47 +176,19 @@ func (c *Core) adoptChosen(slot uint64, e *consensus.Entry) {
 
 // configured tells of the newest configuration.
 func (c *Core) configured() {
-	conf := c.confs[len(c.confs)-1]
+	conf := c.confs.newest()
 	c.out.Emit(ConfigChanged{From: conf.from, Members: slices.Clone(conf.members)})
-	c.locate()
+	c.book.locate(c.now, &c.out, conf.members)
 	if c.lead != nil {
 		c.lead.unsettled = true
 		c.lead.contact.At = long // the lease is of the former members, who do not keep the new ones from electing
 	}
 	c.rebuildPeers()
 	c.greetMembers()
-	if c.peers != nil {
+	if c.booted() {
 		c.saveFolder()
 		c.introduce()
 		c.judgeDisk()
-	}
-}
-
-// located is an event: the transport is to use these addresses.
-type located []Member
-
-// locate tells the addresses of the newest configuration, but not the address of the teacher. That address may be older than
-// the address at which the teacher has just answered, and the node would never get the rest of the log.
-func (c *Core) locate() {
-	members := slices.Clone(c.confs[len(c.confs)-1].members)
-	for i := range members {
-		if members[i].ID == c.teacher {
-			members[i].Address, c.withheld = "", true
-		}
-	}
-	c.enterInBook(members)
-	c.out.Emit(located(members))
-}
-
-// releaseAddress tells the address that locate has withheld, once the node has caught up.
-func (c *Core) releaseAddress() {
-	if c.teacher == "" || c.learning() {
-		return
-	}
-	c.teacher = ""
-	if c.withheld {
-		c.withheld = false
-		c.locate()
 	}
 }
 
@@ -229,7 +202,7 @@ func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 	members = slices.Clone(members)
 	slices.SortFunc(members, compareMembers)
 	for i, m := range members {
-		members[i].Address = cmp.Or(m.Address, c.confs[len(c.confs)-1].address(m.ID))
+		members[i].Address = cmp.Or(m.Address, c.confs.newest().address(m.ID))
 	}
 	conf, err := newConfiguration(0, members, c.cfg.Quorums)
 	switch {
@@ -243,7 +216,7 @@ func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 		c.out.Emit(Done{ID: id, Err: ErrBusy})
 	default:
 		c.lead.change = &change{id: id, value: appendMembers(nil, members), probe: c.newProbe(conf)}
-		c.enterInBook(members)
+		c.book.enter(c.now, &c.out, members)
 		c.out.Emit(Nominated{Members: members})
 		c.greetMembers()
 		c.probeMembers()
@@ -258,7 +231,7 @@ func (c *Core) queueChange() {
 // enqueue proposes a value of the protocol's own.
 func (c *Core) enqueue(value []byte) {
 	c.lead.queue = append(c.lead.queue, consensus.Entry{Term: c.bid.ballot.Round, Internal: true, Command: value})
-	c.pending += len(value)
+	c.delivery.pending += len(value)
 }
 
 // change is a reconfiguration that a call waits for.
@@ -271,7 +244,7 @@ type change struct {
 
 // fillTo returns the last slot that must be decided for a chosen configuration to come into force.
 func (c *Core) fillTo() uint64 {
-	if last := c.confs[len(c.confs)-1].from; last > c.chosen+1 {
+	if last := c.confs.newest().from; last > c.chosen+1 {
 		return last - 1
 	}
 	return 0

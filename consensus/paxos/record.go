@@ -2,56 +2,83 @@ package paxos
 
 import (
 	"fmt"
+
+	"github.com/coterie-go/coterie"
 )
 
-// mark says which record, by number, holds slots, the last of them being last, or is a base.
+// records numbers the records of the journal, and knows which of them are still needed.
+// The marks are sorted by number, and the first mark is a base.
+type records struct {
+	count          uint64 // the records so far, replayed or saved
+	marks          []mark
+	promiseUnsaved bool // no record holds Core.promised yet
+}
+
+// mark describes a record that holds slots or a base.
 type mark struct {
-	number, last uint64
-	base         bool
+	number uint64
+	last   uint64 // the last slot in the record
+	base   bool
+}
+
+// save adds a record to the journal.
+func (r *records) save(out *coterie.Outbox, record []byte) {
+	out.Save(record)
+	r.count++
+}
+
+// markSlots notes that the newest record holds slots through last.
+func (r *records) markSlots(last uint64) {
+	r.marks = append(r.marks, mark{number: r.count, last: last})
+}
+
+// markBase notes that the newest record is a base.
+func (r *records) markBase() { r.marks = append(r.marks, mark{number: r.count, base: true}) }
+
+// release truncates the journal, and keeps the records with slots after start. The oldest kept record is a base, which needs
+// no record before it. Slots come in any order, so only a base says where the log starts.
+func (r *records) release(out *coterie.Outbox, start uint64) {
+	oldest := len(r.marks) - 1
+	for i, k := range r.marks {
+		if !k.base && k.last > start {
+			oldest = i
+			break
+		}
+	}
+	for !r.marks[oldest].base {
+		if oldest == 0 {
+			return // unreachable: the first mark is a base
+		}
+		oldest--
+	}
+	r.marks = append([]mark(nil), r.marks[oldest:]...)
+	out.Keep(int(r.count - r.marks[0].number + 1))
 }
 
 // save makes a record of a message that holds slots.
 func (c *Core) save(record []byte, last uint64) {
-	c.out.Save(record)
-	c.saves++
-	c.marks = append(c.marks, mark{number: c.saves, last: last})
+	c.records.save(&c.out, record)
+	c.records.markSlots(last)
 }
 
 // saveState makes the promise durable, and the slot through which all slots are chosen.
 func (c *Core) saveState() {
 	m := message{kind: kindState, group: c.folder.Group, ballot: c.promised, chosen: c.chosen}
-	c.out.Save(m.encode(nil))
-	c.saves++
-	c.dirty = false
+	c.records.save(&c.out, m.encode(nil))
+	c.records.promiseUnsaved = false
 }
 
-// saveBase makes the base of the log durable, and releases the records that are not needed any more. The oldest kept
-// record is a base, which needs no record before it. Slots come in any order, so only a base says where the log starts.
+// saveBase makes the base of the log durable, and releases the records that are not needed any more.
 func (c *Core) saveBase() {
 	m := message{
 		kind: kindBase, group: c.folder.Group, ballot: c.promised, start: c.log.start, chosen: c.base.slot, confs: c.savedConfs(c.base.slot),
 		snap: c.base.snapshot,
 	}
-	c.out.Save(m.encode(nil))
-	c.saves++
-	c.dirty = false
-	c.marks = append(c.marks, mark{number: c.saves, base: true})
+	c.records.save(&c.out, m.encode(nil))
+	c.records.promiseUnsaved = false
+	c.records.markBase()
 	c.saveFolder() // the former one stood before the base
-	oldest := len(c.marks) - 1
-	for i, k := range c.marks {
-		if !k.base && k.last > c.log.start {
-			oldest = i
-			break
-		}
-	}
-	for !c.marks[oldest].base {
-		if oldest == 0 {
-			return // of records from before any base, which cannot be
-		}
-		oldest--
-	}
-	c.marks = append([]mark(nil), c.marks[oldest:]...)
-	c.out.Keep(int(c.saves - c.marks[0].number + 1))
+	c.records.release(&c.out, c.log.start)
 }
 
 // savedConfs returns the configurations that the slots through the given one contain, beginning with the configuration
@@ -96,7 +123,7 @@ func (c *Core) Replay(record []byte) error {
 		err = c.replay(&m)
 	}
 	if err != nil {
-		return fmt.Errorf("record %d: %w", c.saves+1, err)
+		return fmt.Errorf("record %d: %w", c.records.count+1, err)
 	}
 	return nil
 }
@@ -136,11 +163,11 @@ func (c *Core) replay(m *message) error {
 	default:
 		return m.wrong("is no record")
 	}
-	c.saves++
+	c.records.count++
 	switch {
 	case !c.base.known:
 	case m.kind == kindBase:
-		c.marks = append(c.marks, mark{number: c.saves, base: true})
+		c.records.markBase()
 	case m.kind == kindAccept, m.kind == kindChosen:
 		c.replayRun(m)
 	}
@@ -151,14 +178,12 @@ func (c *Core) replay(m *message) error {
 // chosen.
 func (c *Core) replayRun(m *message) {
 	last := m.first + uint64(m.count) - 1
-	c.marks = append(c.marks, mark{number: c.saves, last: last})
+	c.records.markSlots(last)
 	if m.kind == kindAccept {
 		if c.promised.Less(m.ballot) {
 			c.promised = m.ballot
 		}
-		if c.toldBallot != m.ballot {
-			c.toldBallot, c.told = m.ballot, 0
-		}
+		c.told.follow(m.ballot)
 	}
 	if far := 2 * uint64(c.cfg.Alpha); m.first > c.log.last()+1+far {
 		// A node holds no slot so far beyond what it knows to be chosen: the records of those between are gone because
@@ -178,12 +203,7 @@ func (c *Core) replayRun(m *message) {
 		}
 	}
 	if m.kind == kindAccept {
-		for i := max(c.told, c.log.start) + 1; i <= min(m.chosen, c.log.last()); i++ {
-			if s, _ := c.log.at(i); s.state == accepted && c.log.ballot(s.ballot) == m.ballot {
-				s.state = chosen
-			}
-		}
-		c.told = max(c.told, m.chosen)
+		c.told.extend(&c.log, c.log.start, m.chosen)
 	}
 }
 
@@ -201,7 +221,6 @@ func (c *Core) replayChosen(through uint64) {
 // trimReplayed cuts from the head of the log what the records that are left do not hold wholly, of the slots before the
 // base, which are all chosen.
 func (c *Core) trimReplayed() {
-	c.pending = 0
 	start := c.log.start
 	for i := start + 1; i <= min(c.base.slot, c.log.last()); i++ {
 		if s, _ := c.log.at(i); s.state != chosen {

@@ -2,14 +2,63 @@ package paxos
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/quorumsum"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
+
+// memberSettings holds the settings that the members compare in their greetings, and the limits that follow from them.
+// No limit is larger than this node's own setting.
+type memberSettings struct {
+	own           []greeting.Setting // fields that must be equal, limits of which the least counts, and the state machine's settings
+	rules         replica.Upgrade    // the versions of the state machine's rules
+	ownMaxCommand int                // this node's Config.MaxCommandBytes
+	maxCommand    int                // the least Config.MaxCommandBytes of the members
+	leaseTime     time.Duration      // the least Config.ElectionTimeout of the members; 0 until each member has reported it
+}
+
+func newMemberSettings(cfg *Config) memberSettings {
+	own := []greeting.Setting{
+		greeting.Equal("Alpha", cfg.Alpha), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
+		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes),
+	}
+	return memberSettings{
+		own: append(own, replica.Shared(cfg.StateMachine)...), rules: replica.RulesOf(cfg.StateMachine),
+		ownMaxCommand: cfg.MaxCommandBytes, maxCommand: cfg.MaxCommandBytes,
+	}
+}
+
+// measure finds the least limits of all members.
+func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID) {
+	s.maxCommand, s.leaseTime = s.ownMaxCommand, 0
+	if least := peers.Least("MaxCommandBytes"); least > 0 {
+		s.maxCommand = int(least)
+	}
+	for _, id := range members {
+		if peers.Refusal(id) != nil {
+			return // another node has answered under its name
+		}
+	}
+	if peers.All(greeting.Version) {
+		s.leaseTime = time.Duration(peers.Least("ElectionTimeout"))
+	}
+}
+
+// tooLarge reports whether some member would refuse the command.
+func (s *memberSettings) tooLarge(command []byte) bool {
+	return len(command) > s.maxCommand && consensus.CommandBytes(command) > s.maxCommand
+}
+
+func (s *memberSettings) errTooLarge(command []byte) error {
+	return fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, consensus.CommandBytes(command), s.maxCommand)
+}
 
 // Config.Alpha and Config.Quorums say who decides on a slot. So they must be equal on all nodes, and must not change at a restart.
 

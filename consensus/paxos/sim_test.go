@@ -356,7 +356,7 @@ func (s *simCluster) describe() string {
 	for _, id := range s.IDs {
 		c := s.nodes[id].core
 		text += fmt.Sprintf("\n%s: promised %v leader %q log %d..%d base %d chosen %d emitted %d behind %+v", id, c.promised, c.leader,
-			c.log.start, c.log.last(), c.base.slot, c.chosen, c.emitted, c.behind)
+			c.log.start, c.log.last(), c.base.slot, c.chosen, c.delivery.emitted, c.behind)
 		if c.bid != nil {
 			text += fmt.Sprintf("\n   bid %v poll %t last %d promises %v", c.bid.ballot, c.bid.poll, c.bid.last, c.bid.promises)
 		}

@@ -52,10 +52,10 @@ type Counters struct {
 
 // Metrics returns a copy of the node's counters.
 func (c *Core) Metrics() Metrics {
-	conf := c.confs[len(c.confs)-1]
+	conf := c.confs.newest()
 	return Metrics{
 		Ballot: c.promised, Leader: c.leader, Leads: c.lead != nil, LastSlot: c.log.last(), FirstSlot: c.log.start + 1,
-		Chosen: c.chosen, Applied: c.applied, PendingBytes: c.pending, UnappliedBytes: c.unapplied.Bytes,
+		Chosen: c.chosen, Applied: c.delivery.applied, PendingBytes: c.delivery.pending, UnappliedBytes: c.delivery.unapplied.Bytes,
 		Members: slices.Clone(conf.members), MembersFrom: conf.from, Counters: c.metrics,
 		Cluster: c.folder.Group.String(), Unsure: c.folder.unsure,
 	}

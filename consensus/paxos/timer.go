@@ -1,0 +1,55 @@
+package paxos
+
+import (
+	"math/rand/v2"
+	"time"
+)
+
+// electionTimer says when this node begins a ballot, and for how long it owes its leader to take part in no other ballot.
+// After a message of the leader, the timer fires no sooner than Config.ElectionTimeout.
+type electionTimer struct {
+	least    time.Duration // Config.ElectionTimeout
+	former   time.Duration // Config.ElectionTimeout of the former incarnation
+	timeout  time.Duration // drawn between least and twice as much
+	due      instant       // when to begin a ballot; never while this node leads
+	heard    instant       // when the last message of the leader came
+	reported uint64        // the highest first slot of a Prepare of the promised ballot
+}
+
+func newElectionTimer(least time.Duration) electionTimer {
+	return electionTimer{least: least, due: never, heard: long}
+}
+
+// draw draws a new time-out, and restarts the timer.
+func (t *electionTimer) draw(now instant, source *rand.PCG) {
+	t.timeout = t.least + time.Duration(source.Uint64()%uint64(t.least))
+	t.restart(now)
+}
+
+func (t *electionTimer) restart(now instant) { t.due = now + t.timeout }
+
+func (t *electionTimer) stop() { t.due = never }
+
+// hearLeader notes a message of the leader.
+func (t *electionTimer) hearLeader(now instant) {
+	t.heard = now
+	t.restart(now)
+}
+
+// hearPrepare restarts the timer if a candidate asks for a later part of the promise. No other ballot must end a phase 1
+// that makes progress.
+func (t *electionTimer) hearPrepare(now instant, first uint64) {
+	if first > t.reported {
+		t.reported = first
+		t.restart(now)
+	}
+}
+
+// leaderIsRecent reports whether the leader's lease may still rest on this node.
+func (t *electionTimer) leaderIsRecent(now instant) bool {
+	timeout := t.least
+	if now < 2*t.former {
+		timeout = max(timeout, t.former) // the leader may not know yet that the time-out is shorter now
+	}
+	return now < t.heard+timeout
+}
