@@ -170,8 +170,8 @@ func (c *Core) belongs(from coterie.NodeID, m *message) bool {
 	return false
 }
 
-// name proposes an identity for a cluster that has none.
-func (c *Core) name() {
+// proposeIdentity proposes an identity for a cluster that has none.
+func (c *Core) proposeIdentity() {
 	l := c.lead
 	switch {
 	case c.folder.Group != 0:

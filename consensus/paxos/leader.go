@@ -79,7 +79,7 @@ func (c *Core) becomeLeader() {
 	c.recv.end()
 	c.metrics.Elections++
 	c.rebuildPeers()
-	c.name()
+	c.proposeIdentity()
 }
 
 func (l *leadership) find(id coterie.NodeID) *peer {
@@ -130,7 +130,7 @@ func (c *Core) tickLeader() {
 		c.repeatPrepare()
 	}
 	c.probeMembers()
-	c.name()
+	c.proposeIdentity()
 	c.resend()
 	c.tellAddress()
 }

@@ -159,14 +159,14 @@ func (c *Core) handleChosen(from coterie.NodeID, m *message, payload []byte) {
 		c.lag(from, m.chosen)
 	}
 	if c.behind.through > c.chosen {
-		c.taught(from, m.chosen)
+		c.paceQuestions(from, m.chosen)
 	}
 }
 
-// taught asks the next question when all answers to the last one have come, which end with the slot that the other node knows
+// paceQuestions asks the next question when all answers to the last one have come, which end with the slot that the other node knows
 // through. A question asks for so many answers that they come within a small part of an election timeout: more would
 // delay the leader's heartbeats.
-func (c *Core) taught(from coterie.NodeID, through uint64) {
+func (c *Core) paceQuestions(from coterie.NodeID, through uint64) {
 	b := &c.behind
 	if from == b.from && !c.recv.Writing() {
 		c.recv.end() // the other node has the values: no snapshot is needed

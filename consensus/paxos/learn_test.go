@@ -110,7 +110,7 @@ func TestSnapshotShorterThanAskedFor(t *testing.T) {
 // 2001, §2.2). A leader that lacks a slot asks another node for it. If a higher ballot has been won meanwhile, the answer
 // may hold a value chosen in the place of one that this leader has proposed. It must not go on to say that the slot is
 // chosen: who accepted its own proposal there would take that for the chosen value.
-func TestDeposedLeaderDoesNotVouchForItsProposal(t *testing.T) {
+func TestDeposedLeaderDoesNotConfirmItsProposal(t *testing.T) {
 	leader := newLone(t, "a", "b", "c", "d", "e")
 	ballot := leader.candidate("c", "d")
 	first := Ballot{1, "e"}

@@ -282,12 +282,12 @@ func (c *Core) handlePromise(from coterie.NodeID, m *message) {
 		return
 	}
 	if m.start >= m.first {
-		c.gone(m.start)
+		c.handleCompacted(m.start)
 		return
 	}
 	for i := range m.entries {
 		v := m.value(i)
-		c.heedReport(m.first+uint64(i), &v)
+		c.keepReport(m.first+uint64(i), &v)
 	}
 	c.progressed()
 	if m.round != 0 {
@@ -311,17 +311,17 @@ func (c *Core) progressed() {
 	}
 }
 
-// gone handles the answer of an acceptor that has released slots which phase 1 asked for. If they are not proposed yet,
+// handleCompacted handles the answer of an acceptor that has released slots which phase 1 asked for. If they are not proposed yet,
 // this node must catch up before it can lead: others have chosen them, under a configuration that this node did not
 // know.
-func (c *Core) gone(through uint64) {
+func (c *Core) handleCompacted(through uint64) {
 	if c.lead == nil || through >= c.lead.next {
 		c.becomeFollower("")
 	} // else the acceptor is asked again, for the slots that are left
 }
 
-// heedReport keeps the value of the highest ballot that is reported of a slot (P2c).
-func (c *Core) heedReport(i uint64, v *value) {
+// keepReport keeps the value of the highest ballot that is reported of a slot (P2c).
+func (c *Core) keepReport(i uint64, v *value) {
 	b := c.bid
 	if v.state == empty || i <= c.chosen || c.lead != nil && i < c.lead.next {
 		return

@@ -44,7 +44,7 @@ func TestByzantine(t *testing.T) {
 }
 
 // With one liar more than f, two honest replicas are told different things by a quorum each: the checker must see it.
-func TestMoreLiarsThanFAreFound(t *testing.T) {
+func TestMoreThanFByzantineReplicasAreFound(t *testing.T) {
 	found := 0
 	runs := max(10, testsize.N(10, 100)) // one alone may find nothing
 	for seed := range runs {

@@ -21,7 +21,7 @@ func (c *Core) rotateHelper() {
 
 func (c *Core) sendStatus() {
 	s := status{
-		view: c.view, active: c.active, executed: c.state.seq, stable: c.stable.seq, vouched: c.snap.offered, helper: c.asked,
+		view: c.view, active: c.active, executed: c.state.seq, stable: c.stable.seq, attested: c.snap.offered, helper: c.asked,
 	}
 	for _, n := range c.sortedSlots() {
 		if n <= c.state.seq || len(s.missing) == maxMissing {
@@ -60,7 +60,7 @@ func (c *Core) handleStatus(from int, s *status) {
 			c.out.Send(to, payloadOf(c.checks[i].append(nil)))
 		}
 	}
-	if c.snap.mine != nil && c.snap.mine.seq > s.vouched {
+	if c.snap.mine != nil && c.snap.mine.seq > s.attested {
 		c.out.Send(to, payloadOf(c.snap.mine.append(nil)))
 	}
 	if helper {

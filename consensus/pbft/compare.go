@@ -22,7 +22,7 @@ func (c *Core) CompareStates(now time.Time) {
 // compareDigests reports each replica whose attestation differs from an attested snapshot, once for a sequence number.
 func (c *Core) compareDigests(seq uint64) {
 	digests := make([][sha256.Size]byte, len(c.group.ids))
-	for i, v := range c.snap.vouches {
+	for i, v := range c.snap.attestations {
 		if v.seq == seq {
 			digests[i] = v.content
 		}

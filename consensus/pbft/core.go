@@ -32,13 +32,13 @@ type Core struct {
 	out   coterie.Outbox
 
 	// Persistent state, in records.
-	view   uint64
-	active bool // in view: not waiting for its NEW-VIEW
-	life   uint64
-	base   base
-	slots  map[uint64]*slot
-	stable checkpoint
-	lazy   [][]byte // records that nothing rests on; they go with the next that must be saved
+	view        uint64
+	active      bool // in view: not waiting for its NEW-VIEW
+	incarnation uint64
+	base        base
+	slots       map[uint64]*slot
+	stable      checkpoint
+	lazy        [][]byte // records that nothing rests on; they go with the next that must be saved
 
 	// The result of the execution.
 	state   state
@@ -156,12 +156,12 @@ type peer struct {
 
 // pool holds the requests of one replica that are not executed.
 type pool struct {
-	life     uint64
-	requests map[uint64]*request
-	num      uint64    // of the one that is next
-	since    time.Time // when the wait for it began; zero if it has not come
-	came     time.Time // when it came, or the view began
-	passed   int       // batches executed since then
+	incarnation uint64
+	requests    map[uint64]*request
+	num         uint64    // of the one that is next
+	since       time.Time // when the wait for it began; zero if it has not come
+	came        time.Time // when it came, or the view began
+	passed      int       // batches executed since then
 }
 
 const (
@@ -198,18 +198,18 @@ func (s *state) clone() state {
 // boot is the first Tick.
 func (c *Core) boot() {
 	c.booted = true
-	c.own.journaled = c.life
-	c.life++
+	c.own.journaled = c.incarnation
+	c.incarnation++
 	if c.cfg.Rejoin || c.cfg.node {
 		// The clock keeps the incarnation new. Otherwise an old request in the log could answer a new read.
-		c.life = max(c.life, uint64(max(c.now.UnixMilli(), 0)))
+		c.incarnation = max(c.incarnation, uint64(max(c.now.UnixMilli(), 0)))
 	}
 	if c.cfg.Rejoin {
 		c.beginRejoin()
 	}
 	c.saveRecord(c.ownerRecord())
-	c.save(kindLife, c.life)
-	c.terms.Start(c.cfg.Seed + c.life)
+	c.save(kindIncarnation, c.incarnation)
+	c.terms.Start(c.cfg.Seed + c.incarnation)
 	c.state = c.base.state.clone()
 	c.applied = c.state.index
 	c.dropSettled() // of what came before the base
@@ -221,7 +221,7 @@ func (c *Core) boot() {
 	}
 	c.next = max(c.next, c.stable.seq+1)
 	c.statusAt = c.now.Add(time.Duration(c.rand.Uint64() % uint64(c.cfg.StatusInterval)))
-	c.statusWant = c.life > 1
+	c.statusWant = c.incarnation > 1
 	if c.base.snapshot.Name != "" {
 		c.out.Emit(consensus.Installed{Index: c.state.index, Snapshot: c.base.snapshot})
 		c.beginHashing()
@@ -295,8 +295,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.handleDecided(m.decided)
 	case kindStable:
 		c.becomeStable(m.proof)
-	case kindVouch:
-		c.handleVouch(m.vouches[0])
+	case kindAttestation:
+		c.handleAttestation(m.attestations[0])
 	case kindOffer:
 		c.handleOffer(i, m)
 	case kindAskChunk:
@@ -352,10 +352,10 @@ func (c *Core) sound(m *message) error {
 		requests(m.decided[i].batch)
 		inside(m.decided[i].proof)
 	}
-	for i := range m.vouches {
-		ok = ok && m.vouches[i].from < n
+	for i := range m.attestations {
+		ok = ok && m.attestations[i].from < n
 	}
-	ok = ok && m.status.helper < n && (m.kind != kindOffer || len(m.state.origins) == n && len(m.vouches) > 0)
+	ok = ok && m.status.helper < n && (m.kind != kindOffer || len(m.state.origins) == n && len(m.attestations) > 0)
 	if !ok {
 		return fmt.Errorf("pbft: %v of a group of another size", m.kind)
 	}

@@ -9,22 +9,22 @@ import (
 
 // message is a decoded payload, or a record. Only the fields of its kind are set.
 type message struct {
-	kind    kind
-	vote    vote
-	batch   *batch // behind a pre-prepare, in a record of one
-	request *request
-	change  *viewChange
-	newView *newView
-	status  status
-	decided []decided
-	proof   certificate
-	vouches []vouch
-	state   state
-	snap    consensus.Snapshot // of a base
-	seq     uint64             // of chunks, and the view or incarnation of a record
-	offset  int64
-	active  bool
-	data    []byte
+	kind         kind
+	vote         vote
+	batch        *batch // behind a pre-prepare, in a record of one
+	request      *request
+	change       *viewChange
+	newView      *newView
+	status       status
+	decided      []decided
+	proof        certificate
+	attestations []attestation
+	state        state
+	snap         consensus.Snapshot // of a base
+	seq          uint64             // of chunks, and the view or incarnation of a record
+	offset       int64
+	active       bool
+	data         []byte
 }
 
 // decode takes a payload or record apart, or returns an error.
@@ -59,9 +59,9 @@ func (m *message) decode(payload []byte) error {
 		if m.kind == kindPrePrepare {
 			err = m.readBatch(&r, r.Rest())
 		}
-	case kindVouch:
+	case kindAttestation:
 		r = wire.NewReader(body)
-		m.vouches = []vouch{readVouch(&r)}
+		m.attestations = []attestation{readAttestation(&r)}
 	default:
 		err = m.decodeUnsigned(&r)
 	}
@@ -84,7 +84,7 @@ func (m *message) readBatch(r *wire.Reader, raw []byte) error {
 		return err
 	}
 	if b.digest != m.vote.digest {
-		return fmt.Errorf("pbft: the batch of %d is not the one that is signed: %w", m.vote.seq, wire.ErrMalformed)
+		return fmt.Errorf("pbft: the batch of %d differs from the signed batch: %w", m.vote.seq, wire.ErrMalformed)
 	}
 	m.batch = b
 	return nil
@@ -115,8 +115,8 @@ func (m *message) decodeUnsigned(r *wire.Reader) error {
 		}
 	case kindOffer:
 		m.state = readState(r)
-		for range r.Count(minVouch) {
-			m.vouches = append(m.vouches, readVouch(r))
+		for range r.Count(minAttestation) {
+			m.attestations = append(m.attestations, readAttestation(r))
 		}
 	case kindAskChunk:
 		m.seq, m.offset = r.Uvarint(), int64(r.Int(1<<50))
@@ -127,7 +127,7 @@ func (m *message) decodeUnsigned(r *wire.Reader) error {
 		m.snap = consensus.Snapshot{Name: r.String(), Size: int64(r.Int(1 << 50)), Checksum: r.Uint64()}
 	case kindView:
 		m.seq, m.active = r.Uvarint(), r.Bool()
-	case kindLife:
+	case kindIncarnation:
 		m.seq = r.Uvarint()
 	case kindAccepted:
 		m.vote = readVote(r)

@@ -70,7 +70,7 @@ func (c *Core) run(s *slot, b *batch) {
 	for _, r := range reads {
 		c.out.Emit(r)
 	}
-	c.relive()
+	c.renewIncarnation()
 	for from := range c.pools {
 		c.settlePool(from)
 	}
@@ -116,22 +116,23 @@ func (c *Core) takeOwn(q *request) *outgoing {
 	return &o
 }
 
-// relive begins another incarnation if requests of this incarnation were executed that this process did not make. Then
+// renewIncarnation begins another incarnation if requests of this incarnation were executed that this process did not make. Then
 // the disk was wiped, or replaced by an older copy, and the other replicas take the requests in flight for repeated
 // ones. None of these was or will be executed, so they are sent again.
-func (c *Core) relive() {
+func (c *Core) renewIncarnation() {
 	o := c.state.origins[c.me]
 	passed := len(c.own.sent) > 0 && c.own.sent[0].request.num < o.next
-	current := o.life < c.life || o.life == c.life && o.next <= c.own.num+1 && !passed
-	if forgotten := !current || o.life > c.own.journaled && o.life < c.life; forgotten && !c.cfg.Rejoin && !c.abstains() {
+	current := o.incarnation < c.incarnation || o.incarnation == c.incarnation && o.next <= c.own.num+1 && !passed
+	forgotten := !current || o.incarnation > c.own.journaled && o.incarnation < c.incarnation
+	if forgotten && !c.cfg.Rejoin && !c.abstains() {
 		c.out.Emit(forgetful{})
-		c.own.journaled = max(o.life, c.life)
+		c.own.journaled = max(o.incarnation, c.incarnation)
 	}
 	if current {
 		return
 	}
-	c.life = o.life + 1
-	c.save(kindLife, c.life)
+	c.incarnation = o.incarnation + 1
+	c.save(kindIncarnation, c.incarnation)
 	var again proposal
 	for _, s := range append(c.own.sent, outgoing{proposal: c.own.fresh}) {
 		if s.request != nil {
@@ -245,7 +246,7 @@ func (c *Core) dropSettled() {
 // loseOwn answers the proposals whose outcome is hidden in a snapshot.
 func (c *Core) loseOwn() {
 	o := c.state.origins[c.me]
-	for len(c.own.sent) > 0 && o.life >= c.life && (o.life > c.life || c.own.sent[0].request.num < o.next) {
+	for len(c.own.sent) > 0 && o.incarnation >= c.incarnation && (o.incarnation > c.incarnation || c.own.sent[0].request.num < o.next) {
 		lost := c.own.sent[0]
 		c.own.sent = append(c.own.sent[:0], c.own.sent[1:]...)
 		c.own.pending -= lost.bytes

@@ -12,10 +12,10 @@ import (
 )
 
 // request is one of replica 2, signed by it.
-func (b *bench) request(life, num uint64, text string) *request {
+func (b *bench) request(incarnation, num uint64, text string) *request {
 	const from = 2
 	b.t.Helper()
-	q := &request{from: from, life: life, num: num, commands: [][]byte{command(text)}}
+	q := &request{from: from, incarnation: incarnation, num: num, commands: [][]byte{command(text)}}
 	q.raw = q.appendUnsigned(nil)
 	q.raw = append(q.raw, b.core.group.sign(b.signers[from].cfg.Key, q.raw)...)
 	parsed, err := readRequest(q.raw)
@@ -61,13 +61,13 @@ func TestSlowBatchesDeposeNobody(t *testing.T) {
 
 // A replica that lies shows the primary a life of which it keeps the first request to itself, and the others one that
 // they can wait for. The primary orders what is shown to it whole.
-func TestALifeBeginsWithItsFirstRequest(t *testing.T) {
+func TestAnIncarnationBeginsWithItsFirstRequest(t *testing.T) {
 	b := newBench(t, "a")
 	b.step(2, payloadOf(b.request(9, 2, "never").raw))
 	first := b.request(1, 1, "first")
 	b.step(3, payloadOf(first.raw)) // passed on by one that waits for it
 	ordered := b.count(kindPrePrepare, func(m *message) bool {
-		return slices.ContainsFunc(m.batch.requests, func(q *request) bool { return q.from == 2 && q.life == 1 })
+		return slices.ContainsFunc(m.batch.requests, func(q *request) bool { return q.from == 2 && q.incarnation == 1 })
 	})
 	require.Equal(t, 3, ordered)
 }
@@ -82,7 +82,7 @@ func TestWhoLiesOfASnapshotIsNotAskedAgain(t *testing.T) {
 	offer := st.append([]byte{format, byte(kindOffer)})
 	offer = append(offer, 2)
 	for _, from := range []int{2, 3} {
-		v := vouch{seq: 4, state: st.digest(), size: int64(len(content)), checksum: 7, content: sha256.Sum256(content), from: from}
+		v := attestation{seq: 4, state: st.digest(), size: int64(len(content)), checksum: 7, content: sha256.Sum256(content), from: from}
 		v.sig = b.core.group.sign(b.signers[from].cfg.Key, v.appendUnsigned(nil))
 		offer = v.append(offer)
 	}

@@ -29,7 +29,7 @@ func samples(tb testing.TB) (names []string, payloads [][]byte) {
 	add := func(name string, payload []byte) {
 		names, payloads = append(names, name), append(payloads, payload)
 	}
-	q := &request{from: 0, life: 2, num: 3, commands: [][]byte{command("x"), command("yy")}}
+	q := &request{from: 0, incarnation: 2, num: 3, commands: [][]byte{command("x"), command("yy")}}
 	q.raw = q.appendUnsigned(nil)
 	q.raw = append(q.raw, core.group.sign(cfg.Key, q.raw)...)
 	add("request", payloadOf(q.raw))
@@ -49,20 +49,20 @@ func samples(tb testing.TB) (names []string, payloads [][]byte) {
 	nv := &newView{view: 6, from: 0, changes: []*viewChange{vc}, prePrepares: cert[:1]}
 	raw = nv.appendUnsigned(nil)
 	add("new view", payloadOf(append(raw, core.group.sign(cfg.Key, raw)...)))
-	s := status{view: 1, active: true, executed: 2, stable: 3, vouched: 4, helper: 1, missing: []digest{b.digest}}
+	s := status{view: 1, active: true, executed: 2, stable: 3, attested: 4, helper: 1, missing: []digest{b.digest}}
 	add("status", payloadOf(s.encode()))
 	add("decided", appendDecided([]byte{format, byte(kindDecided)}, []decided{{b, cert[2:3]}}))
 	add("stable", cert[3:].append([]byte{format, byte(kindStable)}))
 	st := newState(4)
 	st.seq, st.index, st.since = 7, 8, 9
-	w := vouch{seq: 7, state: st.digest(), size: 10, checksum: 11, content: sha256.Sum256([]byte("content"))}
+	w := attestation{seq: 7, state: st.digest(), size: 10, checksum: 11, content: sha256.Sum256([]byte("content"))}
 	w.sig = core.group.sign(cfg.Key, w.appendUnsigned(nil))
 	add("vouch", payloadOf(w.append(nil)))
 	add("offer", w.append(append(st.append([]byte{format, byte(kindOffer)}), 1)))
 	add("ask chunk", []byte{format, byte(kindAskChunk), 7, 100})
 	add("chunk", appendChunk(7, 100, []byte("data")))
 	core.base = base{st, consensus.Snapshot{Name: "n", Size: 10, Checksum: 11}}
-	core.view, core.life = 6, 2
+	core.view, core.incarnation = 6, 2
 	core.stable = checkpoint{5, cert[3:]}
 	core.rewrite()
 	records := core.out.Take().Save // TestJournalNamesItsOwner pins the second

@@ -393,7 +393,7 @@ func (c *cluster) recovers() error {
 		c.nextOp++
 		name := fmt.Sprint("last", c.nextOp)
 		c.issued[name] = true
-		life := c.w.Incarnation(id)
+		incarnation := c.w.Incarnation(id)
 		c.runs[id].Propose(consensus.Tag{}, []byte(name+" noop"), func(o consensus.Outcome) {
 			if o.Err == nil {
 				done[id] = true
@@ -404,7 +404,7 @@ func (c *cluster) recovers() error {
 		var again func()
 		again = func() {
 			switch {
-			case c.w.Incarnation(id) != life && c.w.Up(id) && !done[id]:
+			case c.w.Incarnation(id) != incarnation && c.w.Up(id) && !done[id]:
 				ask(id) // a crash that was under way has swallowed it
 			case !done[id]:
 				c.w.After(c.cfg.ViewTimeout/2, again)
@@ -446,7 +446,8 @@ func (c *cluster) describe() string {
 		for i := range k.pools {
 			text += fmt.Sprintf(" %d", len(k.pools[i].requests))
 		}
-		text += fmt.Sprintf(" origins %v life %d own %d offered %d recv %v %+v", k.state.origins, k.life, len(k.own.sent), k.snap.offered, k.snap.recv != nil, k.metrics)
+		text += fmt.Sprintf(" origins %v incarnation %d own %d offered %d recv %v %+v",
+			k.state.origins, k.incarnation, len(k.own.sent), k.snap.offered, k.snap.recv != nil, k.metrics)
 	}
 	return text
 }
@@ -525,8 +526,8 @@ func lying(c *cluster, core *Core) coterie.Core {
 			v := m.vote
 			v.digest[0]++
 			env.Payload = resign(core, v)
-		case kindVouch:
-			v := m.vouches[0]
+		case kindAttestation:
+			v := m.attestations[0]
 			v.content[0]++
 			v.sig = core.group.sign(core.cfg.Key, v.appendUnsigned(nil))
 			env.Payload = payloadOf(v.append(nil))

@@ -15,25 +15,25 @@ const format = 1
 type kind byte
 
 const (
-	kindRequest    kind = iota + 1 // commands that a replica wants executed
-	kindPrePrepare                 // §4.2, with the batch behind it
-	kindPrepare                    // §4.2
-	kindCommit                     // §4.2
-	kindCheckpoint                 // §4.3
-	kindViewChange                 // §4.4
-	kindNewView                    // §4.4
-	kindStatus                     // how far a replica is
-	kindDecided                    // batches with proof that they are committed
-	kindStable                     // proof of a stable checkpoint
-	kindVouch                      // a replica's word for a snapshot
-	kindOffer                      // a snapshot that f+1 replicas attest
+	kindRequest     kind = iota + 1 // commands that a replica wants executed
+	kindPrePrepare                  // §4.2, with the batch behind it
+	kindPrepare                     // §4.2
+	kindCommit                      // §4.2
+	kindCheckpoint                  // §4.3
+	kindViewChange                  // §4.4
+	kindNewView                     // §4.4
+	kindStatus                      // how far a replica is
+	kindDecided                     // batches with proof that they are committed
+	kindStable                      // proof of a stable checkpoint
+	kindAttestation                 // a replica's word for a snapshot
+	kindOffer                       // a snapshot that f+1 replicas attest
 	kindAskChunk
 	kindChunk
 
 	// Records only.
 	kindBase
 	kindView
-	kindLife
+	kindIncarnation
 	kindAccepted
 	kindPrepared
 	kindCommitted
@@ -127,18 +127,18 @@ func readCertificate(r *wire.Reader) certificate {
 // numbers its requests within its incarnation, which changes with each restart. They are executed in that order, each
 // once. One without commands marks a point in the log, for reads.
 type request struct {
-	from      int
-	life, num uint64
-	commands  [][]byte
-	bytes     int    // of commands
-	signed    int    // length of raw without the signature
-	raw       []byte // from the kind byte to the signature
+	from             int
+	incarnation, num uint64
+	commands         [][]byte
+	bytes            int    // of commands
+	signed           int    // length of raw without the signature
+	raw              []byte // from the kind byte to the signature
 }
 
 func (q *request) appendUnsigned(b []byte) []byte {
 	b = append(b, byte(kindRequest))
 	b = wire.AppendUvarint(b, uint64(q.from))
-	b = wire.AppendUvarint(b, q.life)
+	b = wire.AppendUvarint(b, q.incarnation)
 	b = wire.AppendUvarint(b, q.num)
 	b = wire.AppendUvarint(b, uint64(len(q.commands)))
 	for _, c := range q.commands {
@@ -153,9 +153,9 @@ func readRequest(raw []byte) (*request, error) {
 	if k := kind(r.Byte()); k != kindRequest {
 		r.Fail("%v where a request was expected", k)
 	}
-	q := &request{from: r.Int(maxReplicas - 1), life: r.Uvarint(), num: r.Uvarint(), raw: raw}
-	if q.life == 0 || q.life > maxSeq || q.num == 0 || q.num > maxSeq {
-		r.Fail("request %d of life %d", q.num, q.life)
+	q := &request{from: r.Int(maxReplicas - 1), incarnation: r.Uvarint(), num: r.Uvarint(), raw: raw}
+	if q.incarnation == 0 || q.incarnation > maxSeq || q.num == 0 || q.num > maxSeq {
+		r.Fail("request %d of incarnation %d", q.num, q.incarnation)
 	}
 	n := r.Count(1)
 	q.commands = make([][]byte, 0, n)
@@ -320,8 +320,8 @@ func readNewView(raw []byte) (*newView, error) {
 	return nv, nil
 }
 
-// vouch is a replica's signed statement that a snapshot with this content holds the state with this digest.
-type vouch struct {
+// attestation is a replica's signed statement that a snapshot with this content holds the state with this digest.
+type attestation struct {
 	seq      uint64
 	state    digest
 	size     int64
@@ -331,8 +331,8 @@ type vouch struct {
 	sig      []byte
 }
 
-func (v *vouch) appendUnsigned(b []byte) []byte {
-	b = append(b, byte(kindVouch))
+func (v *attestation) appendUnsigned(b []byte) []byte {
+	b = append(b, byte(kindAttestation))
 	b = wire.AppendUvarint(b, v.seq)
 	b = append(b, v.state[:]...)
 	b = wire.AppendUvarint(b, uint64(v.size))
@@ -341,19 +341,19 @@ func (v *vouch) appendUnsigned(b []byte) []byte {
 	return wire.AppendUvarint(b, uint64(v.from))
 }
 
-func (v *vouch) append(b []byte) []byte { return append(v.appendUnsigned(b), v.sig...) }
+func (v *attestation) append(b []byte) []byte { return append(v.appendUnsigned(b), v.sig...) }
 
-func (v *vouch) agrees(w *vouch) bool {
+func (v *attestation) agrees(w *attestation) bool {
 	return v.seq == w.seq && v.state == w.state && v.size == w.size && v.checksum == w.checksum && v.content == w.content
 }
 
-const minVouch = 1 + 1 + 32 + 1 + 8 + 32 + 1 + signatureSize
+const minAttestation = 1 + 1 + 32 + 1 + 8 + 32 + 1 + signatureSize
 
-func readVouch(r *wire.Reader) vouch {
-	if k := kind(r.Byte()); k != kindVouch {
-		r.Fail("%v where a vouch was expected", k)
+func readAttestation(r *wire.Reader) attestation {
+	if k := kind(r.Byte()); k != kindAttestation {
+		r.Fail("%v where an attestation was expected", k)
 	}
-	v := vouch{seq: r.Uvarint()}
+	v := attestation{seq: r.Uvarint()}
 	copy(v.state[:], r.Fixed(sha256.Size))
 	v.size = int64(r.Int(1 << 50))
 	v.checksum = r.Uint64()
@@ -372,7 +372,7 @@ type status struct {
 	active   bool
 	executed uint64
 	stable   uint64
-	vouched  uint64   // the newest snapshot it could give to others
+	attested uint64   // the newest snapshot it could give to others
 	helper   int      // who should send what is long
 	missing  []digest // batches that it must have and has not
 }
@@ -383,7 +383,7 @@ func (s *status) encode() []byte {
 	b = wire.AppendBool(b, s.active)
 	b = wire.AppendUvarint(b, s.executed)
 	b = wire.AppendUvarint(b, s.stable)
-	b = wire.AppendUvarint(b, s.vouched)
+	b = wire.AppendUvarint(b, s.attested)
 	b = wire.AppendUvarint(b, uint64(s.helper))
 	b = wire.AppendUvarint(b, uint64(len(s.missing)))
 	for i := range s.missing {
@@ -394,10 +394,10 @@ func (s *status) encode() []byte {
 
 func readStatus(r *wire.Reader) status {
 	s := status{
-		view: r.Uvarint(), active: r.Bool(), executed: r.Uvarint(), stable: r.Uvarint(), vouched: r.Uvarint(),
+		view: r.Uvarint(), active: r.Bool(), executed: r.Uvarint(), stable: r.Uvarint(), attested: r.Uvarint(),
 		helper: r.Int(maxReplicas - 1),
 	}
-	if max(s.view, s.executed, s.stable, s.vouched) > maxSeq {
+	if max(s.view, s.executed, s.stable, s.attested) > maxSeq {
 		r.Fail("a status out of range")
 	}
 	n := r.Count(sha256.Size)

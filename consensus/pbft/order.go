@@ -88,7 +88,7 @@ func (c *Core) sendOwn() {
 			f.ids, f.commands, f.bytes = f.ids[n:], f.commands[n:], f.bytes-size
 		}
 		c.own.num++
-		q := &request{from: c.me, life: c.life, num: c.own.num, commands: o.commands, bytes: size}
+		q := &request{from: c.me, incarnation: c.incarnation, num: c.own.num, commands: o.commands, bytes: size}
 		q.raw = q.appendUnsigned(make([]byte, 0, size+5*n+128))
 		q.signed = len(q.raw)
 		q.raw = append(q.raw, c.group.sign(c.cfg.Key, q.raw)...)
@@ -144,21 +144,21 @@ func (c *Core) handleRequest(from int, q *request) {
 // receive puts a request into its replica's pool, and reports whether it is new there.
 func (c *Core) receive(q *request) bool {
 	p, o := &c.pools[q.from], c.state.origins[q.from]
-	if q.life < o.life || q.life < p.life {
+	if q.incarnation < o.incarnation || q.incarnation < p.incarnation {
 		return false
 	}
 	next := uint64(1)
-	if q.life == o.life {
+	if q.incarnation == o.incarnation {
 		next = o.next
 	}
 	if q.num < next || q.num >= next+poolWindow {
 		return false
 	}
-	if q.life > p.life || p.requests == nil {
-		if q.life > o.life && q.num != 1 {
+	if q.incarnation > p.incarnation || p.requests == nil {
+		if q.incarnation > o.incarnation && q.num != 1 {
 			return false // a Byzantine replica may hide the beginning of this incarnation, and show others another one
 		}
-		*p = pool{life: q.life, requests: map[uint64]*request{}}
+		*p = pool{incarnation: q.incarnation, requests: map[uint64]*request{}}
 	}
 	if p.requests[q.num] != nil {
 		return false
@@ -196,12 +196,12 @@ func (c *Core) settlePool(from int) {
 	if p.requests == nil {
 		return
 	}
-	if p.life < o.life {
+	if p.incarnation < o.incarnation {
 		*p = pool{}
 		return
 	}
 	next := uint64(1)
-	if p.life == o.life {
+	if p.incarnation == o.incarnation {
 		next = o.next
 		for num := range p.requests {
 			if num < next {
@@ -272,7 +272,7 @@ func (c *Core) gather() (requests []*request, ok bool) {
 			}
 			from := (k + int(c.next)) % len(c.pools)
 			next := uint64(1)
-			if p.life == origins[from].life {
+			if p.incarnation == origins[from].incarnation {
 				next = origins[from].next
 			}
 			q := p.requests[next]

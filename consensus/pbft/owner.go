@@ -29,14 +29,14 @@ func (c *Core) owner() uint64 {
 
 // ownerRecord must be followed by the record of the incarnation.
 func (c *Core) ownerRecord() []byte {
-	return wire.AppendUvarint([]byte{format, byte(kindLife)}, c.owner())
+	return wire.AppendUvarint([]byte{format, byte(kindIncarnation)}, c.owner())
 }
 
-// replayLife takes the number of an incarnation or of an owner. It refuses another owner.
-func (c *Core) replayLife(n uint64) error {
+// replayIncarnation takes the number of an incarnation or of an owner. It refuses another owner.
+func (c *Core) replayIncarnation(n uint64) error {
 	switch differs := (n ^ c.owner()) >> ownerZeroBits; {
 	case n&ownerFlag == 0 || n%(1<<ownerZeroBits) != 0:
-		c.life = n
+		c.incarnation = n
 	case differs>>8 != 0:
 		return errOtherGroup
 	case differs != 0:

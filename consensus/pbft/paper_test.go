@@ -116,7 +116,7 @@ func command(text string) []byte {
 
 // batchOf is a batch of one request of the primary.
 func (b *bench) batchOf(num uint64, texts ...string) *batch {
-	q := &request{life: 1, num: num}
+	q := &request{incarnation: 1, num: num}
 	for _, text := range texts {
 		q.commands = append(q.commands, command(text))
 	}
@@ -423,7 +423,7 @@ func TestPaperVerifyRefusesWhatIsNotSigned(t *testing.T) {
 func TestCommandsThatStopReplicasAreRefused(t *testing.T) {
 	b := newBench(t, "b")
 	v := &Verifier{b.core.group}
-	q := &request{from: 0, life: 1, num: 1, commands: [][]byte{{77, 0, 0, 0, 0, 0, 0, 0, 0}}}
+	q := &request{from: 0, incarnation: 1, num: 1, commands: [][]byte{{77, 0, 0, 0, 0, 0, 0, 0, 0}}}
 	q.raw = q.appendUnsigned(nil)
 	q.raw = append(q.raw, b.core.group.sign(b.signers[0].cfg.Key, q.raw)...)
 	err := v.Verify("a", payloadOf(q.raw))
@@ -443,7 +443,7 @@ func TestCommandsThatStopReplicasAreRefused(t *testing.T) {
 }
 
 // A snapshot is made durable only if its content is what f+1 replicas vouch for, though its checksum fits.
-func TestSnapshotThatIsNotVouchedForIsGivenUp(t *testing.T) {
+func TestSnapshotThatIsNotAttestedIsGivenUp(t *testing.T) {
 	for _, lie := range []bool{false, true} {
 		b := newBench(t, "b")
 		st := newState(4)
@@ -452,7 +452,7 @@ func TestSnapshotThatIsNotVouchedForIsGivenUp(t *testing.T) {
 		offer := st.append([]byte{format, byte(kindOffer)})
 		offer = append(offer, 2)
 		for _, from := range []int{2, 3} {
-			v := vouch{seq: 4, state: st.digest(), size: int64(len(content)), checksum: 7, content: sha256.Sum256(content), from: from}
+			v := attestation{seq: 4, state: st.digest(), size: int64(len(content)), checksum: 7, content: sha256.Sum256(content), from: from}
 			v.sig = b.core.group.sign(b.signers[from].cfg.Key, v.appendUnsigned(nil))
 			offer = v.append(offer)
 		}

@@ -40,7 +40,7 @@ func (c *Core) rewrite() {
 	b = wire.AppendUvarint(b, uint64(c.base.snapshot.Size))
 	save(wire.AppendUint64(b, c.base.snapshot.Checksum))
 	save(c.ownerRecord())
-	save(wire.AppendUvarint([]byte{format, byte(kindLife)}, c.life))
+	save(wire.AppendUvarint([]byte{format, byte(kindIncarnation)}, c.incarnation))
 	if c.active && c.change.newView != nil {
 		save(c.change.newView)
 	} else {
@@ -101,8 +101,8 @@ func (c *Core) Replay(record []byte) error {
 			s := c.slot(v.seq)
 			s.pre, s.committed = v, false
 		}
-	case kindLife:
-		return c.replayLife(m.seq)
+	case kindIncarnation:
+		return c.replayIncarnation(m.seq)
 	case kindStable:
 		if m.proof[0].seq > c.stable.seq {
 			c.stable = checkpoint{m.proof[0].seq, m.proof}

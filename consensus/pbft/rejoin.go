@@ -75,7 +75,7 @@ func (c *Core) advanceRejoin() {
 	default:
 		next := r.view + 1
 		*r = rejoining{}
-		c.save(kindLife, c.life) // and with it the stable checkpoint
+		c.save(kindIncarnation, c.incarnation) // and with it the stable checkpoint
 		if c.view < next {
 			c.startViewChange(next)
 		} else if !c.active {

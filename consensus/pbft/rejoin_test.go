@@ -102,8 +102,8 @@ func TestJournalNamesItsOwner(t *testing.T) {
 	require.ErrorIs(t, b.signers[0].Replay(b.records[0]), errOtherReplica)
 
 	// An earlier release has started on a journal that ended with the owner.
-	b.records = slices.Replace(b.records, 1, 2, wire.AppendUvarint([]byte{format, byte(kindLife)}, b.core.owner()+1))
+	b.records = slices.Replace(b.records, 1, 2, wire.AppendUvarint([]byte{format, byte(kindIncarnation)}, b.core.owner()+1))
 	b.start()
-	require.Equal(t, b.core.owner()+2, b.core.life)
-	require.Less(t, b.core.life, uint64(maxSeq))
+	require.Equal(t, b.core.owner()+2, b.core.incarnation)
+	require.Less(t, b.core.incarnation, uint64(maxSeq))
 }

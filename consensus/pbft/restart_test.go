@@ -149,7 +149,7 @@ func TestPaper44ARestartedPrimaryLeavesNoGap(t *testing.T) {
 	require.Equal(t, 3, b.count(kindNewView, nil))
 	b.start()
 	b.sent = nil
-	q := &request{from: 2, life: 1, num: 1, commands: [][]byte{command("z")}}
+	q := &request{from: 2, incarnation: 1, num: 1, commands: [][]byte{command("z")}}
 	q.raw = q.appendUnsigned(nil)
 	b.step(2, payloadOf(append(q.raw, b.core.group.sign(b.signers[2].cfg.Key, q.raw)...)))
 	require.Equal(t, 3, b.count(kindPrePrepare, func(m *message) bool { return m.vote.view == 1 && m.vote.seq == 1 }))
@@ -163,7 +163,7 @@ func TestReplicaWithoutItsDiskIsHeardAgain(t *testing.T) {
 		b.core.Propose(b.now, 7, command("new"))
 		b.take()
 		for num := range uint64(former) {
-			q := &request{from: 2, life: 1, num: num + 1, commands: [][]byte{command("old")}}
+			q := &request{from: 2, incarnation: 1, num: num + 1, commands: [][]byte{command("old")}}
 			q.raw = q.appendUnsigned(nil)
 			parsed, err := readRequest(append(q.raw, b.core.group.sign(b.cfg.Key, q.raw)...))
 			require.NoError(t, err)
@@ -177,7 +177,7 @@ func TestReplicaWithoutItsDiskIsHeardAgain(t *testing.T) {
 		var again *request
 		b.count(kindRequest, func(m *message) bool { again = m.request; return true })
 		require.Contains(t, b.events, forgetful{})
-		require.EqualValues(t, 2, again.life)
+		require.EqualValues(t, 2, again.incarnation)
 		require.EqualValues(t, 1, again.num)
 		require.Equal(t, [][]byte{command("new")}, again.commands)
 		b.events = nil

@@ -18,20 +18,20 @@ import (
 
 // snapshots holds a replica's own snapshot, the others' statements about their snapshots, and the incoming snapshot.
 type snapshots struct {
-	due     state // at the last SnapshotDue
-	hashing *hashing
-	mine    *vouch
-	vouches []vouch // the newest of each replica
-	offer   []byte  // proof of this replica's snapshot; nil until f+1 replicas attest it
-	offered uint64  // its number
-	nextID  uint64
-	reading map[uint64]chunkAsked // chunks being read for others
-	recv    *receiving
-	fetched time.Time // when another replica last asked for a piece of the present snapshot
-	skipped int       // snapshots that were given up for it
-	idle    int64     // the bytes of batches without commands since the present snapshot
-	filling signed.Filling
-	dissent signed.Dissent
+	due          state // at the last SnapshotDue
+	hashing      *hashing
+	mine         *attestation
+	attestations []attestation // the newest of each replica
+	offer        []byte        // proof of this replica's snapshot; nil until f+1 replicas attest it
+	offered      uint64        // its number
+	nextID       uint64
+	reading      map[uint64]chunkAsked // chunks being read for others
+	recv         *receiving
+	fetched      time.Time // when another replica last asked for a piece of the present snapshot
+	skipped      int       // snapshots that were given up for it
+	idle         int64     // the bytes of batches without commands since the present snapshot
+	filling      signed.Filling
+	dissent      signed.Dissent
 }
 
 // maxSkipped is how many new snapshots may be dropped in favour of a snapshot that another replica is fetching. Each
@@ -53,15 +53,15 @@ type chunkAsked struct {
 
 // receiving is a snapshot that is coming in.
 type receiving struct {
-	state    state
-	vouch    vouch
-	from     int
-	snapshot consensus.Snapshot
-	offset   int64
-	sum      hash.Hash
-	writing  uint64 // id of the WriteChunk in progress, else 0
-	size     int    // of that chunk
-	moved    time.Time
+	state       state
+	attestation attestation
+	from        int
+	snapshot    consensus.Snapshot
+	offset      int64
+	sum         hash.Hash
+	writing     uint64 // id of the WriteChunk in progress, else 0
+	size        int    // of that chunk
+	moved       time.Time
 }
 
 // Compact does log compaction: it puts a snapshot in the place of the log through index. The batches since the previous
@@ -179,7 +179,7 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 		return
 	}
 	c.snap.hashing = nil
-	v := vouch{
+	v := attestation{
 		seq: c.base.state.seq, state: c.base.state.digest(), size: c.base.snapshot.Size, checksum: c.base.snapshot.Checksum,
 		content: digest(h.sum.Sum(nil)), from: c.me,
 	}
@@ -206,13 +206,13 @@ func (c *Core) baseUnreadable() {
 	c.snap.filling.Repair(c.now, c.cfg.ViewTimeout)
 }
 
-func (c *Core) handleVouch(v vouch) {
-	if c.snap.vouches == nil {
-		c.snap.vouches = make([]vouch, len(c.group.ids))
+func (c *Core) handleAttestation(v attestation) {
+	if c.snap.attestations == nil {
+		c.snap.attestations = make([]attestation, len(c.group.ids))
 	}
-	if c.snap.vouches[v.from].seq <= v.seq {
+	if c.snap.attestations[v.from].seq <= v.seq {
 		v.sig = append([]byte(nil), v.sig...)
-		c.snap.vouches[v.from] = v
+		c.snap.attestations[v.from] = v
 		c.compareDigests(v.seq)
 	}
 	c.makeOffer()
@@ -223,9 +223,9 @@ func (c *Core) makeOffer() {
 	if c.snap.mine == nil || c.snap.offer != nil {
 		return
 	}
-	var found []vouch
-	for i := range c.snap.vouches {
-		if v := &c.snap.vouches[i]; v.seq != 0 && v.agrees(c.snap.mine) && len(found) <= c.group.faulty {
+	var found []attestation
+	for i := range c.snap.attestations {
+		if v := &c.snap.attestations[i]; v.seq != 0 && v.agrees(c.snap.mine) && len(found) <= c.group.faulty {
 			found = append(found, *v)
 		}
 	}
@@ -250,12 +250,12 @@ func (c *Core) handleOffer(from int, m *message) {
 	if r != nil && (r.writing != 0 || c.now.Sub(r.moved) < 2*c.cfg.StatusInterval) {
 		return
 	}
-	v := m.vouches[0]
-	if r == nil || r.from != from || !r.vouch.agrees(&v) {
+	v := m.attestations[0]
+	if r == nil || r.from != from || !r.attestation.agrees(&v) {
 		c.snap.recv = &receiving{
-			state: m.state.clone(), vouch: v, from: from, sum: sha256.New(),
+			state: m.state.clone(), attestation: v, from: from, sum: sha256.New(),
 			snapshot: consensus.Snapshot{
-				Name: fmt.Sprintf("received-%016x-%08x", v.seq, c.life), Size: v.size, Checksum: v.checksum,
+				Name: fmt.Sprintf("received-%016x-%08x", v.seq, c.incarnation), Size: v.size, Checksum: v.checksum,
 			},
 		}
 	}
@@ -318,7 +318,7 @@ func (c *Core) handleChunk(from int, seq uint64, offset int64, data []byte) {
 		return
 	}
 	_, _ = r.sum.Write(data) // never fails
-	if end == r.snapshot.Size && digest(r.sum.Sum(nil)) != r.vouch.content {
+	if end == r.snapshot.Size && digest(r.sum.Sum(nil)) != r.attestation.content {
 		c.giveUpSnapshot()
 		return
 	}
@@ -374,7 +374,7 @@ func (c *Core) install(r *receiving) {
 	c.snap.filling.End(c.now)
 	c.out.Emit(consensus.Installed{Index: c.state.index, Snapshot: r.snapshot})
 	c.loseOwn()
-	c.relive()
+	c.renewIncarnation()
 	for from := range c.pools {
 		c.settlePool(from)
 	}

@@ -19,7 +19,7 @@ type state struct {
 
 // origin says how far one replica's requests have been executed.
 type origin struct {
-	life, next uint64 // the request that comes next
+	incarnation, next uint64 // the request that comes next
 }
 
 func newState(replicas int) state {
@@ -37,7 +37,7 @@ func (s *state) append(b []byte) []byte {
 	b = wire.AppendUvarint(b, s.since)
 	b = wire.AppendUvarint(b, uint64(len(s.origins)))
 	for _, o := range s.origins {
-		b = wire.AppendUvarint(b, o.life)
+		b = wire.AppendUvarint(b, o.incarnation)
 		b = wire.AppendUvarint(b, o.next)
 	}
 	return b
@@ -63,8 +63,8 @@ func readState(r *wire.Reader) state {
 // admit reports whether a request is the next one of its replica, and then takes it.
 func admit(origins []origin, q *request) bool {
 	o := &origins[q.from]
-	if q.life == o.life && q.num == o.next || q.life > o.life && q.num == 1 {
-		o.life, o.next = q.life, q.num+1
+	if q.incarnation == o.incarnation && q.num == o.next || q.incarnation > o.incarnation && q.num == 1 {
+		o.incarnation, o.next = q.incarnation, q.num+1
 		return true
 	}
 	return false

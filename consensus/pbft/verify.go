@@ -143,8 +143,8 @@ func (g *group) check(m *message) error {
 		return nil
 	case kindStable:
 		return g.checkVotes(m.proof, kindCheckpoint)
-	case kindVouch:
-		return g.checkVouch(&m.vouches[0])
+	case kindAttestation:
+		return g.checkAttestation(&m.attestations[0])
 	case kindOffer:
 		return g.checkOffer(m)
 	case kindStatus, kindAskChunk, kindChunk:
@@ -322,28 +322,28 @@ func prePreparesOf(changes []*viewChange, view uint64) []vote {
 // nullDigest is the digest of the empty batch.
 var nullDigest = digest(sha256.Sum256(nil))
 
-func (g *group) checkVouch(v *vouch) error {
-	return g.verify(v.from, v.appendUnsigned(make([]byte, 0, minVouch+32)), v.sig)
+func (g *group) checkAttestation(v *attestation) error {
+	return g.verify(v.from, v.appendUnsigned(make([]byte, 0, minAttestation+32)), v.sig)
 }
 
 // checkOffer checks that f+1 replicas attest the state and the content, so that at least one of them is correct.
 func (g *group) checkOffer(m *message) error {
-	if len(m.vouches) < g.faulty+1 || len(m.state.origins) != len(g.ids) {
-		return fmt.Errorf("%w: %d vouch for a snapshot", ErrProof, len(m.vouches))
+	if len(m.attestations) < g.faulty+1 || len(m.state.origins) != len(g.ids) {
+		return fmt.Errorf("%w: %d replicas attest the snapshot", ErrProof, len(m.attestations))
 	}
 	var seen [maxReplicas]bool
-	for i := range m.vouches {
-		v := &m.vouches[i]
-		if !v.agrees(&m.vouches[0]) || seen[v.from] {
-			return fmt.Errorf("%w: vouches that do not agree", ErrProof)
+	for i := range m.attestations {
+		v := &m.attestations[i]
+		if !v.agrees(&m.attestations[0]) || seen[v.from] {
+			return fmt.Errorf("%w: the attestations do not agree", ErrProof)
 		}
 		seen[v.from] = true
-		if err := g.checkVouch(v); err != nil {
+		if err := g.checkAttestation(v); err != nil {
 			return err
 		}
 	}
-	if m.vouches[0].state != m.state.digest() || m.vouches[0].seq != m.state.seq {
-		return fmt.Errorf("%w: another state is vouched for", ErrProof)
+	if m.attestations[0].state != m.state.digest() || m.attestations[0].seq != m.state.seq {
+		return fmt.Errorf("%w: the attestations name another state", ErrProof)
 	}
 	return nil
 }

@@ -119,7 +119,7 @@ func (t *Terms) postLetters(r coterie.Ready) {
 	for _, e := range r.Send {
 		for i, id := range t.group.IDs {
 			if p := &t.peers[i]; id == e.To {
-				p.letter, p.payload, p.owed = e.Payload, nil, true
+				p.letter, p.payload, p.due = e.Payload, nil, true
 			}
 		}
 	}

@@ -68,7 +68,7 @@ type termsPeer struct {
 	echo    uint64 // the peer's challenge
 	letter  []byte // for the peer
 	payload []byte // for the peer; nil if it must be signed again
-	owed    bool   // the payload leaves in this batch
+	due     bool   // the payload leaves in this batch
 
 	said     announcement // the newest fresh one
 	unread   bool         // the gate has not got its letter
@@ -79,7 +79,7 @@ type termsPeer struct {
 
 const (
 	termsInterval = time.Second       // between two announcements
-	termsLife     = 3 * termsInterval // then the peer may have gone back to an earlier release
+	termsLifetime = 3 * termsInterval // then the peer may have gone back to an earlier release
 	maxLetters    = 16                // the letters of one peer in an interval, because a letter can cost a record
 )
 
@@ -129,7 +129,7 @@ func (t *Terms) Ready(now time.Time) {
 		if repeat {
 			p.letters = 0
 		}
-		if i != t.me && (repeat || p.owed) {
+		if i != t.me && (repeat || p.due) {
 			t.send(i)
 		}
 	}
@@ -144,7 +144,7 @@ func (t *Terms) send(to int) {
 	if p.payload == nil {
 		p.payload = t.announce(to, p.echo)
 	}
-	p.owed = false
+	p.due = false
 	t.out.Send(t.group.IDs[to], p.payload)
 }
 
@@ -200,7 +200,7 @@ func (t *Terms) fresh(from int, a *announcement) bool {
 		return false
 	}
 	if a.challenge != p.echo {
-		p.echo, p.payload, p.owed = a.challenge, nil, true
+		p.echo, p.payload, p.due = a.challenge, nil, true
 	}
 	return true
 }
@@ -243,7 +243,7 @@ func (t *Terms) judge(now time.Time) {
 		}
 		sameRules = sameRules && p.said.rules == t.own.rules
 	}
-	all := now.Sub(oldest) < termsLife
+	all := now.Sub(oldest) < termsLifetime
 	if !t.unanimous && t.complete.confirmed(all, now, oldest) {
 		t.unanimous = true
 		t.out.Emit(replica.Unanimous{})

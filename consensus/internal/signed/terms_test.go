@@ -102,7 +102,7 @@ func TestConsentNeedsAllReplicasAtOnceAndAnEqualQuorum(t *testing.T) {
 	expect(2, false, "two replicas have the limit")
 }
 
-// At each moment one replica runs an earlier release, although each replica is heard within termsLife.
+// At each moment one replica runs an earlier release, although each replica is heard within termsLifetime.
 func TestQuickRestartsEndNoUpgrade(t *testing.T) {
 	g := newAnnouncers(t)
 	g.start("1", "x", 0, 1, 2)
