@@ -29,7 +29,7 @@ type Block struct {
 	Producer     coterie.NodeID
 	Nonce        uint64
 	Transactions [][]byte
-	Signature    []byte // of the Hash, by the Producer; empty with proof of work
+	Signature    []byte // the Producer's signature of the Hash; empty with proof of work
 }
 
 // Hash identifies the block. It covers all fields but the Signature, and the transactions by their [MerkleRoot].

@@ -20,7 +20,7 @@ type link struct {
 	Block
 	hash   Hash
 	parent *link
-	work   uint64         // of the block and its ancestors
+	work   uint64         // the total work of the block and its ancestors
 	from   coterie.NodeID // the node that brought it
 	size   int
 }

@@ -27,10 +27,10 @@ type Config struct {
 	Rule     Rule          // required
 
 	HashRate int    // with Work, the hashes that this node tries in an Interval; at most 2^20; 0 only follows
-	Seed     uint64 // with Work, of the nonces
+	Seed     uint64 // with Work, the seed of the nonces
 
-	Keys map[coterie.NodeID]ed25519.PublicKey // with Stake and Delegated, of all producers
-	Key  ed25519.PrivateKey                   // of this node, if it is a producer
+	Keys map[coterie.NodeID]ed25519.PublicKey // with Stake and Delegated, the public keys of all producers
+	Key  ed25519.PrivateKey                   // this node's private key, if it is a producer
 
 	// MaxForkBytes bounds the blocks outside the best branch that a peer may add, each counted 256 bytes longer. Beyond it the
 	// node takes from that peer only a branch that wins within one message of 8 blocks. A deeper fork may then never heal.

@@ -73,7 +73,7 @@ func (e Evidence) Verify(chain string, keys map[coterie.NodeID]ed25519.PublicKey
 // SlasherConfig configures a [Slasher].
 type SlasherConfig struct {
 	Chain    string
-	Keys     map[coterie.NodeID]ed25519.PublicKey // of the validators; required
+	Keys     map[coterie.NodeID]ed25519.PublicKey // the public keys of the validators; required
 	Journal  coterie.Journal                      // keeps the votes across restarts; the Slasher does not close it; default none
 	MaxVotes int                                  // kept for each validator; default 4096
 }

@@ -13,7 +13,7 @@ import (
 
 // Work is the [Rule] of proof of work. Any node may make a block whose hash is below 2^256 divided by the difficulty.
 type Work struct {
-	Difficulty uint64 // of the first blocks; 1 to 2^32; best the sum of all Config.HashRate
+	Difficulty uint64 // the difficulty of the first blocks; 1 to 2^32; ideally the sum of all Config.HashRate
 	Window     int    // blocks between two adjustments of the difficulty; default 2016
 }
 

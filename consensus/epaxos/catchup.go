@@ -11,7 +11,7 @@ import (
 type peer struct {
 	executed vector
 	heard    part.Instant
-	silent   bool // as last reported
+	silent   bool // the member was silent at the last report
 }
 
 // peerChanged is an event for the log of a Node.

@@ -10,7 +10,7 @@ import (
 
 // attempt is the state of a ballot's coordinator. A restart ends it, and the ballot is never used again.
 type attempt struct {
-	step     kind   // of the request
+	step     kind   // the kind of the request
 	request  []byte // repeated to the members that have not answered
 	sent     part.Instant
 	repeats  int

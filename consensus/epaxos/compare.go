@@ -8,7 +8,8 @@ import (
 )
 
 // The two entries of Node.CompareStates travel as reads in barriers.
-//   - A barrier is ordered with every batch. So all replicas have executed the same commands before it, as at an index of a log.
+//   - A barrier is ordered with every batch. All replicas have therefore executed the same commands before it, as at an
+//     index of a log.
 //   - Only its proposer performs a read. So a replica of release 2 skips both entries, and they need no new format.
 //
 // A query of the application that equals such an entry can cause a needless digest, but no read changes the state.

@@ -54,9 +54,9 @@ type Config struct {
 	Peers        map[coterie.NodeID]string // required; all members, including this node, with their addresses
 	StateMachine StateMachine              // required; a Core only asks it for conflicts
 
-	Timeout         time.Duration // until others finish the commands of a silent replica; five round trips or more; default 1 s
-	MaxCommandBytes int           // of a command or a query; default 1 MiB, at most 4 MiB; beyond it coterie.ErrTooLarge
-	MaxPendingBytes int           // of calls that wait, each with 128 bytes more; default 64 MiB; beyond it coterie.ErrOverloaded
+	Timeout         time.Duration // the wait until others finish a silent replica's commands; five round trips or more; default 1 s
+	MaxCommandBytes int           // the longest command or query; default 1 MiB, at most 4 MiB; beyond it coterie.ErrTooLarge
+	MaxPendingBytes int           // the bytes of waiting calls, plus 128 a call; default 64 MiB; beyond it coterie.ErrOverloaded
 	SnapshotBytes   int64         // memory of the commands that are executed between two snapshots; default 16 MiB
 	Seed            uint64        // NewCore requires another one for each incarnation; Start draws one by default
 
@@ -79,7 +79,7 @@ const (
 	maxAhead         = 2048 // instances of one member beyond the executed ones
 	maxCompared      = 2048 // commands of one member that a new batch is compared with
 	maxUnapplied     = 16 << 20
-	maxFetchBytes    = 8 << 20 // of the answer to one Fetch
+	maxFetchBytes    = 8 << 20 // the size of the answer to one Fetch
 
 	// These estimates of memory are added to the bytes of the commands.
 	callOverhead     = 128

@@ -46,7 +46,7 @@ type Core struct {
 	queue        []Command   // not in an instance yet, sorted by id
 	flights      []*instance // opened by this incarnation and not executed yet, oldest first
 	flightBytes  int
-	pendingBytes int // of queue and flights
+	pendingBytes int // the bytes in queue and flights
 
 	executed vector
 	closures []closure // by owner
@@ -54,10 +54,10 @@ type Core struct {
 	backlog  part.Backlog
 
 	peers     []peer
-	fetchAt   part.Instant // no Fetch leaves before
-	fetchedTo vector       // of the newest Fetch
+	fetchAt   part.Instant // the earliest time of the next Fetch
+	fetchedTo vector       // the committed prefix that the newest Fetch named
 
-	base          base   // of the current snapshot
+	base          base   // the base of the current snapshot
 	fence         vector // the floor that the executed barriers permit
 	sinceSnapshot int64
 	capturing     *base

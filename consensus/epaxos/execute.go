@@ -6,8 +6,8 @@ import (
 )
 
 // The replicas execute the strongly connected components of the dependency graph, dependencies first. Each instance depends
-// on its owner's previous instance. So a component that may execute contains the next instance of some owner, and is equal to
-// the transitive closure of that instance. The smallest closure that is wholly committed is such a component.
+// on its owner's previous instance. A component that may execute therefore contains the next instance of some owner, and
+// is equal to the transitive closure of that instance. The smallest closure that is wholly committed is such a component.
 
 // closure is the transitive closure of an owner's next instance, as far as it is known. It only grows, so it reads each
 // instance once.

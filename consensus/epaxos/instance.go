@@ -42,7 +42,7 @@ type Command struct {
 	ID   uint64 // as given to Propose or Read, on the proposer's node
 	Data []byte // the command or the query; it must not be changed
 	Read bool
-	once bool // of a session: it may be proposed again, and the replicas deduplicate it
+	once bool // the command belongs to a session: it may be proposed again, and the replicas deduplicate it
 	// barrier marks a command of the library, on the proposer's node. Its batch is a barrier, so Conflicts and Affects never see it.
 	barrier bool
 }
@@ -51,7 +51,7 @@ type Command struct {
 type batch struct {
 	initial     vector // the dependencies that the owner proposed
 	barrier     bool   // the batch conflicts with every batch; see snapshot.go
-	incarnation uint64 // of the owner
+	incarnation uint64 // the owner's incarnation
 	oldest      uint64 // the owner never proposes a command with a lower id again
 	unique      uint64 // the Unique of the first command, or 0; see upgrade.go
 	commands    []Command

@@ -29,9 +29,9 @@ type Node struct {
 	cfg     Config
 	host    *host.Host[*Core]
 	applier *applier
-	opened  []io.Closer // by Start
-	replies sync.Pool   // of chan outcome
-	spare   []Command   // the previous queue; of the host's goroutine
+	opened  []io.Closer // the resources that Start has opened
+	replies sync.Pool   // holds values of type chan outcome
+	spare   []Command   // the previous queue; only the host's goroutine uses it
 
 	mu           sync.Mutex // guards the fields below
 	lastID       uint64
@@ -44,7 +44,7 @@ type Node struct {
 }
 
 type call struct {
-	reply chan outcome // holds one, so that an answer never blocks
+	reply chan outcome // has room for one outcome, so that an answer never blocks
 	size  int
 	read  bool
 }
@@ -244,8 +244,9 @@ func (n *Node) drain(now time.Time, core *Core) {
 
 // CompareStates makes all replicas compare a digest of their state with the digest of this replica, after the same set of
 // commands. It finds a state machine that is not deterministic, a replica with another build, and a conflict that
-// StateMachine.Conflicts misses. Equal states must give snapshots of equal bytes, whatever the order of commands that commute.
-// Each replica pays for one Snapshot of the state machine, whose write function may run beside the function of another snapshot.
+// StateMachine.Conflicts misses. Equal states must give snapshots of equal bytes, regardless of the order of commands that
+// commute. Each replica pays for one Snapshot of the state machine, whose write function may run beside the function of
+// another snapshot.
 //
 // Call it on any one replica: a later comparison ends an earlier one. A nil error only says that the comparison has begun. The
 // result comes later, in each replica's log and in Metrics.Diverged. A replica logs nothing if it runs release 2, or if a

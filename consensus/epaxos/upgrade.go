@@ -5,9 +5,9 @@ import (
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
-// The owner of a batch chooses the Unique of its commands, and the batch carries it. So Agreement makes it equal on all replicas,
-// and a batch without it replays as before. The name of the instance would not do: a cluster that is restored from copies of its
-// folders uses the same instances again.
+// The owner of a batch chooses the Unique of its commands, and the batch carries it. By the invariant Agreement it is
+// equal on all replicas, and a batch without it replays as before. The name of the instance would not do: a cluster that
+// is restored from copies of its folders uses the same instances again.
 //
 // Release 2 cannot read such a batch. So an owner waits until all members have announced a UniqueApplier, or until it sees such a
 // batch of another owner. A restart does not undo that: if the floor holds such a batch, the owner of the barrier had seen one, so

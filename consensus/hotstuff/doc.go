@@ -37,7 +37,7 @@
 // # Limits and costs
 //
 //   - A commit takes three round trips and 7(n-1) messages. Under load the blocks overlap, and each takes 2(n-1) messages.
-//   - A certificate is 2f+1 ed25519 signatures, not a threshold signature. So the bytes and the checks grow with n².
+//   - A certificate is 2f+1 ed25519 signatures, not a threshold signature. The bytes and the checks therefore grow with n².
 //   - A change of the view takes n² small messages. An idle group sends as many, four times in a Config.Timeout.
 //   - A replica keeps at most 8 waiting requests of each peer, and 8 early proposals.
 //   - Without a link to the leader, a replica learns of commits only by asking its peers, up to four times in a time-out.

@@ -21,8 +21,8 @@ import (
 type Config struct {
 	ID     coterie.NodeID                       // names this replica for ever
 	Voters map[coterie.NodeID]string            // at most 256 replicas and their addresses; a Transport needs no addresses
-	Keys   map[coterie.NodeID]ed25519.PublicKey // of all Voters
-	Key    ed25519.PrivateKey                   // of this replica; keep it secret
+	Keys   map[coterie.NodeID]ed25519.PublicKey // the public keys of all Voters
+	Key    ed25519.PrivateKey                   // this replica's private key; keep it secret
 	Group  string                               // names the chain; no signature counts under another name; default none
 
 	StateMachine coterie.StateMachine // the application; equal states must give snapshots of equal bytes

@@ -4,7 +4,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// ack is the answer to the leader that a batch of Accepts comes to.
+// ack is the one answer to the leader for all Accepts of a batch.
 type ack struct {
 	due    bool
 	ballot Ballot
@@ -30,7 +30,7 @@ func (c *Core) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 	}
 	c.heardLeader(from)
 	if c.folder.unsure {
-		c.hear(from, m.ballot, m.chosen) // it only learns
+		c.hear(from, m.ballot, m.chosen) // an unsure node only learns
 		return
 	}
 	if !c.ack.due || c.ack.ballot != m.ballot {
@@ -70,7 +70,7 @@ func (c *Core) acceptRun(m *message, payload []byte) {
 	if news {
 		c.save(payload, last)
 		if m.ballot == c.promised {
-			c.records.promiseUnsaved = false // the record is one of the promise too
+			c.records.promiseUnsaved = false // this record holds the promise too
 		}
 	}
 	if n := len(c.ack.spans); n > 0 && c.ack.spans[n-1].last+1 == m.first {
@@ -80,7 +80,7 @@ func (c *Core) acceptRun(m *message, payload []byte) {
 	c.ack.spans = append(c.ack.spans, span{m.first, last})
 }
 
-// acceptOver accepts a run of slots of which something may be known.
+// acceptOver accepts a run of slots that may already hold values.
 func (c *Core) acceptOver(m *message) (news, ok bool) {
 	of := c.log.era(m.ballot)
 	for i := range m.entries {

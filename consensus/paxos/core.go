@@ -20,7 +20,7 @@ const (
 
 // Core is one node of Multi-Paxos, proposer, acceptor and learner in one: a consensus.Core. Its invariants, held
 // between calls:
-//   - applied <= emitted <= chosen, and every slot through chosen is (Lamport 2001, §3)
+//   - applied <= emitted <= chosen, and every slot through Core.chosen has a chosen value (Lamport 2001, §3)
 //   - the ballot promised never goes back, and no slot was accepted in a higher one (P1a)
 //   - the value of a chosen slot never changes (P2)
 //   - a leader leads the ballot that it has promised
@@ -78,8 +78,8 @@ type Core struct {
 type base struct {
 	slot     uint64
 	snapshot consensus.Snapshot // Name is empty if there is none
-	known    bool               // a record says so
-	damaged  bool               // its file could not be read
+	known    bool               // a record holds this base
+	damaged  bool               // the snapshot's file could not be read
 }
 
 // NewCore returns the Core of one node, to be given its records by Replay and then its first Tick.
@@ -138,8 +138,7 @@ func (c *Core) boot(now time.Time) {
 	}
 }
 
-// enter begins every input: time goes on, and a leader that a quorum may have left is none any more, before it does
-// anything else.
+// enter begins every input. It advances the clock. A leader that may have lost its quorum resigns before it does anything else.
 func (c *Core) enter(now time.Time) {
 	if !c.booted() {
 		c.boot(now)
@@ -153,7 +152,7 @@ func (c *Core) enter(now time.Time) {
 	}
 }
 
-// Step takes one message from another node, or from itself: answers of its own are how it counts itself.
+// Step takes one message from another node, or from itself. A node counts its own votes by messages to itself.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
 		return c.handleGreeting(now, from, payload)
@@ -203,7 +202,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-// check refuses what no correct node sends, before anything has changed.
+// check refuses a message that no correct node sends, before anything has changed.
 func (c *Core) check(from coterie.NodeID, m *message) error {
 	switch m.kind {
 	case kindState, kindBase, kindFolder:
@@ -341,7 +340,7 @@ func (c *Core) send(to coterie.NodeID, m *message) { c.out.Send(to, c.encode(m))
 // arenaSize is the piece of memory that small messages share.
 const arenaSize = 4096
 
-// encode puts a small message, in its envelope, into memory that it shares with others, never used twice.
+// encode puts a small message, in its envelope, into the arena. Messages share the arena, but no byte of it is used twice.
 func (c *Core) encode(m *message) []byte {
 	m.group = c.folder.Group
 	if cap(c.arena)-len(c.arena) < 128 {
@@ -351,6 +350,6 @@ func (c *Core) encode(m *message) []byte {
 	b := m.encode(c.peers.Envelope(c.arena))
 	if cap(b) == cap(c.arena) {
 		c.arena = b
-	} // else it was too long for it, and has memory of its own
+	} // else the message was too long for the arena, and has memory of its own
 	return b[begin:len(b):len(b)]
 }

@@ -30,7 +30,7 @@ const outsiderPatience = 4
 // more and more rarely.
 type Unsure struct {
 	Lost    bool             // a member knew a newer state of the disk
-	Members []coterie.NodeID // they have not confirmed that the disk is the right one
+	Members []coterie.NodeID // the members that have not confirmed this node's disk
 }
 
 // diskCheck collects the other nodes' verdicts on this node's disk. It remembers at most maxMet nodes.

@@ -48,7 +48,7 @@
 //
 // A cluster has an identity, which its first leader draws. A node refuses other clusters if it knows this identity, or if it is a
 // first voter that has met the other first voters. An empty node that has met none of them follows any cluster that lists its
-// name. So check the addresses before the first start.
+// name. Therefore check the addresses before the first start.
 //
 // A member that comes back with an empty disk, or with an older copy of its disk, is recognised by the members that met it
 // before. It only learns, as if it were down, until [Node.Reconfigure] has removed it and added it again. An older copy is

@@ -16,7 +16,7 @@ type FastSynodConfig struct {
 	ID        coterie.NodeID   // required; a node that only proposes need not be an acceptor
 	Acceptors []coterie.NodeID // required; quorum.FastPaxos gives their quorums
 	Seed      uint64           // required, another one for each incarnation
-	Timeout   time.Duration    // of the fast round, and of the first classic round; default 100 ms
+	Timeout   time.Duration    // the time-out of the fast round and of the first classic round; default 100 ms
 }
 
 // FastSynod is for study: it is Fast Paxos (Lamport 2006). Use [Synod] to choose one value. Package epaxos, also for study,
@@ -34,7 +34,7 @@ type FastSynod struct {
 
 	want  []byte    // not nil while this node waits for the fast round
 	due   time.Time // the end of that wait
-	votes votes     // of the fast round
+	votes votes     // the votes of the fast round
 
 	ballot   Ballot // the classic round that this node coordinates
 	promises votes

@@ -19,7 +19,7 @@ import (
 // greeted with a version that knows identities. Until then nodes write only records that release 1 reads. Nodes of release 1 pass
 // the value over, because it begins like a configuration without members.
 
-// growRemedy is for those who have written more Voters into their config files to make a cluster grow.
+// growRemedy is for operators who have written more Voters into their config files to make a cluster grow.
 const growRemedy = "make the one cluster grow by a node of the other: start that node with Config.Join and an empty folder, then call " +
 	"Reconfigure"
 
@@ -37,7 +37,7 @@ type folder struct {
 	unsure          bool          // the disk may have been wiped or replaced, see disk.go
 
 	memory  greeting.Memory // the folders of the other members
-	quorums quorumPrint     // of the newest members; stored only once memory is settled
+	quorums quorumPrint     // the quorums of the newest members; stored only once memory is settled
 }
 
 func (f *folder) append(b []byte) []byte {
@@ -88,7 +88,7 @@ func (c *Core) isNew() bool {
 	return c.folder.Group == 0 && c.chosen == 0 && !c.cfg.Join && len(c.confs[0].members) > 0
 }
 
-// introduce tells the members who this node is.
+// introduce sends this node's identity and settings to the members.
 func (c *Core) introduce() {
 	settings := slices.Clone(c.settings.own)
 	if c.isNew() {
@@ -131,7 +131,7 @@ func (c *Core) greetMembers() {
 	}
 }
 
-// handleGreeting takes what another node says of itself.
+// handleGreeting takes the greeting of another node.
 func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -246,7 +246,7 @@ func (c *Core) saveFolder() {
 	c.records.save(&c.out, m.encode(nil))
 }
 
-// replayFolder takes back what saveFolder saved.
+// replayFolder restores a record of saveFolder.
 func (c *Core) replayFolder(f *folder) error {
 	if err := errors.Join(f.memory.Check(c.cfg.ID), c.checkAlpha(f.alpha), c.checkQuorums(f.quorums)); err != nil {
 		return err

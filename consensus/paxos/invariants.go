@@ -2,7 +2,7 @@ package paxos
 
 import "fmt"
 
-// checkInvariants panics if what Core's comment promises does not hold. It runs at the end of every input in tests and
+// checkInvariants panics if an invariant in Core's comment does not hold. It runs at the end of every input in tests and
 // under the race detector.
 func (c *Core) checkInvariants() {
 	if !checked {

@@ -11,11 +11,11 @@ import (
 // peer is a leader's state for one member, itself included.
 type peer struct {
 	id    coterie.NodeID
-	round uint64 // the newest of the leader's rounds that it has answered
-	knows uint64 // the slot through which it knows all to be chosen
+	round uint64 // the newest of the leader's rounds that the member has answered
+	knows uint64 // the member knows that all slots through this slot are chosen
 }
 
-// sent is when the slots through one went out.
+// sent records when the slots through last went out.
 type sent struct {
 	last uint64
 	at   instant
@@ -24,21 +24,21 @@ type sent struct {
 // leadership is the state of a leader beside its ballot.
 type leadership struct {
 	peers     []*peer
-	self      *peer             // nil if it is no member
+	self      *peer             // nil if the leader is no member
 	next      uint64            // the first slot that is not proposed yet in this ballot
-	free      *configuration    // the last one for which phase 1 was found to be done
+	free      *configuration    // the last configuration for which phase 1 was found to be done
 	inherited uint64            // the last slot of which anything was known when the leadership began
 	queue     []consensus.Entry // commands without a slot
 	change    *change
 	unsettled bool   // a configuration is new, and its members may not know so
-	sent      []sent // what may have to be sent again, oldest first
-	told      uint64 // the slot that all acceptors were last told to be chosen
-	named     bool   // it has proposed an identity for the cluster
+	sent      []sent // the runs of slots that may have to be sent again, oldest first
+	told      uint64 // the last chosen slot that all acceptors were told of
+	named     bool   // the leader has proposed an identity for the cluster
 
 	// A round is a number that every Accept carries and every answer echoes. An answer of a phase 2 quorum to a round
 	// proves that no phase 1 quorum had promised a higher ballot when the round began.
 	round   uint64
-	contact part.Contact // with a phase 2 quorum
+	contact part.Contact // the leader's contact with a phase 2 quorum
 	alone   bool         // the leader is a quorum
 	rounds  func(coterie.NodeID) uint64
 	knows   func(coterie.NodeID) uint64
@@ -118,7 +118,7 @@ func (c *Core) rebuildPeers() {
 	c.extend()
 }
 
-// tickLeader does what has become due.
+// tickLeader does the leader's periodic work, once in a heartbeat interval.
 func (c *Core) tickLeader() {
 	l := c.lead
 	if c.now < l.beatDue {

@@ -18,7 +18,7 @@ type pull struct {
 	heard   instant // when from was chosen to be asked, or last sent something that was missing
 
 	asked instant       // when the newest question left
-	wait  time.Duration // for an answer, until the question is repeated
+	wait  time.Duration // the wait for an answer, until the question is repeated
 	burst int           // answers that a question asks for
 	left  int           // answers to the newest question that have not come
 }
@@ -83,7 +83,7 @@ func (c *Core) learning() bool { return c.behind.due != never && c.behind.throug
 // tickLearner asks for missing slots, and releases the snapshots that no node asks for any more.
 func (c *Core) tickLearner() {
 	if b := &c.behind; c.now >= b.due {
-		if b.left > 0 { // lost, or the link is slower than it seemed
+		if b.left > 0 { // the answers are lost, or the link is slower than it seemed
 			b.burst, b.wait = b.burst/2, min(2*b.wait, 2*c.cfg.ElectionTimeout)
 		}
 		c.learn()
@@ -134,7 +134,7 @@ func (c *Core) handleLearn(from coterie.NodeID, m *message) {
 func (c *Core) handleChosen(from coterie.NodeID, m *message, payload []byte) {
 	last := m.first + uint64(m.count) - 1
 	if last <= c.chosen || m.count == 0 {
-		return // it was not asked for, or has been answered
+		return // the run brings nothing new
 	}
 	if m.first > c.chosen+1 {
 		if from == c.behind.from { // the answer before it is late or lost

@@ -9,9 +9,9 @@ import (
 
 // slot is the node's state of one instance of Paxos. The value itself is in entries.
 type slot struct {
-	votes  quorum.Set // as leader: who has accepted it in the ballot that is led
-	ballot era        // in which this node accepted the value
-	origin era        // in which the value was first proposed; with the slot's number it names the value
+	votes  quorum.Set // on the leader: the acceptors that have accepted the value in its ballot
+	ballot era        // the ballot in which this node accepted the value
+	origin era        // the ballot in which the value was first proposed; with the slot's number it names the value
 	state  slotState
 }
 
@@ -49,7 +49,7 @@ func (l *slotLog) era(b Ballot) era {
 
 func (l *slotLog) ballot(e era) Ballot { return l.ballots[e] }
 
-// maxBallotList is how many ballots are listed until those that no slot is of are sought out.
+// maxBallotList is the length of the list of ballots at which trimBallots removes the unused ballots.
 const maxBallotList = 256
 
 func (l *slotLog) trimBallots() {

@@ -22,18 +22,18 @@ const (
 type kind byte
 
 const (
-	kindPrepare   kind = iota + 1 // phase 1a, for all slots from one on; also the question whether it would be answered
-	kindPromise                   // phase 1b: what was accepted in those slots
-	kindAccept                    // phase 2a, for a run of slots; without any it is a heartbeat. Also the record
+	kindPrepare   kind = iota + 1 // phase 1a, for all slots from first on; also the poll that precedes it
+	kindPromise                   // phase 1b: the values that were accepted in those slots
+	kindAccept                    // phase 2a, for a run of slots; without slots it is a heartbeat. Also the record
 	kindAccepted                  // phase 2b, for all slots accepted in a batch
 	kindRefused                   // a higher ballot was promised
-	kindLearn                     // asks for what is chosen from a slot on
+	kindLearn                     // asks for the chosen values from a slot on
 	kindChosen                    // chosen values, for a run of slots. Also the record
 	kindSnapshot                  // a piece of a snapshot, for slots whose values are gone; without bytes it has the leader's address
-	kindRead                      // asks the leader for a slot fit for a read
+	kindRead                      // asks the leader for the slot of a linearizable read
 	kindReadReply                 //
 	kindState                     // record: the ballot promised, and the last chosen slot
-	kindBase                      // record: what stands before the log, and stands alone
+	kindBase                      // record: the state before the log; it needs no earlier record
 	kindFolder                    // record: the identity of the folder and of the cluster
 )
 
@@ -54,18 +54,18 @@ func (k kind) String() string {
 type message struct {
 	kind   kind
 	group  greeting.ID // the identity of the cluster; 0 while the sender does not know it
-	ballot Ballot      // the sender's, or the one answered; of refused and state the one promised
+	ballot Ballot      // the sender's ballot, or the answered ballot; refused, state: the promised ballot
 	first  uint64      // the first slot that the message is about
-	chosen uint64      // the sender knows all slots through it to be chosen; of base and snapshot: the slot it ends with
-	round  uint64      // the leader's round, echoed by answers; of a read the number of the question; of promise where to go on
-	epoch  uint64      // of a read the asking incarnation
-	start  uint64      // promise: slots through it are chosen and gone; base: the log's start; learn: the incoming snapshot
-	offset uint64      // learn, snapshot: where in the snapshot
+	chosen uint64      // the sender's last chosen slot; base, snapshot: the last slot in the snapshot
+	round  uint64      // the leader's round, echoed by answers; read: the question's number; promise: the next part's slot
+	epoch  uint64      // read: the incarnation that asks
+	start  uint64      // promise: the last compacted slot; base: the log's start; learn: the incoming snapshot's slot
+	offset uint64      // learn, snapshot: the position in the snapshot
 
 	poll    bool // prepare, promise: no promise is asked for or made
-	willing bool // promise: of a poll, it would be made; of a read: answered
+	willing bool // promise: the acceptor promises, or would promise after a poll; read reply: the sender leads
 
-	count int    // of the entries in body
+	count int    // the number of entries in body
 	body  []byte // entries; the piece of a snapshot
 	spans []span // accepted: slots
 	confs []savedConf
@@ -74,7 +74,7 @@ type message struct {
 	folder *folder
 
 	entries []consensus.Entry // the values, decoded
-	metas   []meta            // what is to say of each; none if all were first proposed in this ballot
+	metas   []meta            // the state and ballots of each value; empty if all were first proposed in this ballot
 }
 
 // span is a run of slots.
@@ -95,7 +95,7 @@ type value struct {
 	entry consensus.Entry
 }
 
-// value returns what the message says of one of its slots.
+// value returns the value in one of the message's slots.
 func (m *message) value(i int) value {
 	if len(m.metas) > 0 {
 		return value{m.metas[i], m.entries[i]}
@@ -195,7 +195,7 @@ func (m *message) encode(b []byte) []byte {
 	return b
 }
 
-// appendRunHeader appends what stands before the values of a run of slots.
+// appendRunHeader appends the fields that precede the values of a run of slots.
 func (m *message) appendRunHeader(b []byte) []byte {
 	for _, v := range [...]uint64{m.first, m.chosen, m.round, uint64(m.count)} {
 		b = wire.AppendUvarint(b, v)
@@ -208,9 +208,9 @@ func (m *message) appendRunHeader(b []byte) []byte {
 const (
 	headInternal = 1 << iota
 	headOrigin
-	headBallot // of promises: the ballot it was accepted in follows
-	headChosen // of promises: it is chosen
-	headEmpty  // of promises: nothing is known of this slot
+	headBallot // in a promise: the ballot in which the value was accepted follows
+	headChosen // in a promise: the value is chosen
+	headEmpty  // in a promise: the slot is empty
 	headEnd
 )
 

@@ -24,7 +24,7 @@ import (
 type Node struct {
 	*consensus.Driver[*Core]
 
-	ownsNetwork bool          // Start has opened it
+	ownsNetwork bool          // Start has opened the transport
 	diverged    atomic.Uint64 // for Metrics
 }
 

@@ -14,18 +14,18 @@ import (
 type bid struct {
 	ballot   Ballot
 	poll     bool
-	tally    quorum.Tally // of the poll
+	tally    quorum.Tally // the answers to the poll
 	from     uint64
 	promises []promise
-	values   map[uint64]value // the highest ones reported, by slot
+	values   map[uint64]value // by slot, the reported value with the highest ballot
 	last     uint64           // the last slot of which anything was reported
 
-	retry instant       // when to ask again those who have not answered
-	pause time.Duration // until then, from the last question on: at least two round trips once one is measured
+	retry instant       // when to ask the silent acceptors again
+	pause time.Duration // the time from asked to retry; at least two round trips once a round trip is measured
 	asked instant       // when the last question left
 }
 
-// promise is how far an acceptor's answer to phase 1 has come in; a long one comes in parts.
+// promise is the progress of an acceptor's answer to phase 1. A long answer comes in parts.
 type promise struct {
 	id   coterie.NodeID
 	next uint64 // the slot with which the next part begins
@@ -98,8 +98,8 @@ func (c *Core) sticky(from coterie.NodeID) bool {
 	return from != c.leader && (c.lead != nil || c.timer.leaderIsRecent(c.now))
 }
 
-// campaign begins a ballot by asking who would promise: no ballot is spent, and no leader disturbed, by a node that
-// could not win.
+// campaign begins a ballot by a poll whether the members would promise. A node that could not win thus spends no ballot,
+// and disturbs no leader.
 func (c *Core) campaign() {
 	c.becomeFollower("")
 	if !c.member() || c.folder.unsure {
@@ -178,7 +178,7 @@ func (c *Core) prepare() {
 	c.send(c.cfg.ID, &message{kind: kindPromise, ballot: c.promised, willing: true, first: c.bid.from})
 }
 
-// repeatPrepare asks those again who have not answered.
+// repeatPrepare repeats Prepare to the acceptors that have not answered.
 func (c *Core) repeatPrepare() {
 	b := c.bid
 	if c.now < b.retry {
@@ -198,15 +198,15 @@ func (c *Core) repeatPrepare() {
 	}
 }
 
-// handlePrepare is phase 1b: the acceptor promises unless it has promised a higher ballot, and reports what it has
-// accepted from the slot on.
+// handlePrepare is phase 1b: the acceptor promises unless it has promised a higher ballot, and reports the values that it
+// has accepted from the slot on.
 func (c *Core) handlePrepare(from coterie.NodeID, m *message) {
 	if m.poll {
 		// A node should catch up first if it lacks many slots, or slots that are gone from this log.
 		willing := c.promised.Less(m.ballot) && !c.sticky(from) && c.log.start <= m.chosen &&
 			c.chosen <= m.chosen+uint64(c.cfg.Alpha) && !c.folder.unsure
 		if !willing && c.lead != nil {
-			c.lead.beat = true // the leader shows itself to one that it does not seem to reach
+			c.lead.beat = true // the leader's heartbeats do not seem to reach the sender
 		}
 		if c.lead == nil && m.chosen > c.chosen {
 			c.lag(from, m.chosen)
@@ -221,7 +221,7 @@ func (c *Core) handlePrepare(from coterie.NodeID, m *message) {
 	}
 	switch {
 	case c.folder.unsure:
-		return // it may have promised a higher ballot
+		return // this node may have promised a higher ballot, and forgotten it
 	case m.ballot.Less(c.promised):
 		c.refuse(from)
 		return

@@ -34,11 +34,11 @@ func (c *Core) propose() {
 		c.beat()
 	}
 	if l.told < c.chosen {
-		// The next proposals would tell the others what is chosen; if there are none, a heartbeat tells them soon.
+		// The next proposals would tell the others of the chosen slots; if there are none, a heartbeat tells them soon.
 		l.beatDue = min(l.beatDue, c.now+c.cfg.HeartbeatInterval/8)
 	}
 	if l.alone && l.contact.Confirmed < l.round {
-		c.confirm() // nobody else would
+		c.confirm() // no answer of a peer will confirm the round
 	}
 }
 
@@ -72,7 +72,7 @@ func (c *Core) fill() {
 	}
 }
 
-// proposable returns the last slot that may be proposed now, of those with the configuration of the next one.
+// proposable returns the last slot that may be proposed now under the configuration of the next slot.
 func (c *Core) proposable() uint64 {
 	l := c.lead
 	limit := c.chosen + uint64(c.cfg.Alpha)
@@ -212,7 +212,7 @@ func (c *Core) resend() {
 	}
 }
 
-// runOf returns the last slot of the run that begins with one and is alike: not chosen, voted for by the same.
+// runOf returns the last slot of the run from first on whose slots have the same state and the same votes.
 func (c *Core) runOf(first, limit uint64) uint64 {
 	s, _ := c.log.at(first)
 	last := first
@@ -284,7 +284,7 @@ func (c *Core) advance() {
 	for _, conf := range c.confs {
 		if conf.from > before+1 && conf.from <= c.chosen+1 {
 			c.saveState()    // the former members may be gone after a restart
-			c.rebuildPeers() // an older one decides no more
+			c.rebuildPeers() // an older configuration has ended
 			c.greetMembers()
 			break
 		}

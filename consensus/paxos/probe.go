@@ -28,14 +28,14 @@ type probe struct {
 // answers that and says how far it is. A nominee is ready while it has caught up and has answered lately.
 type nominee struct {
 	id     coterie.NodeID
-	added  bool // it is no member yet
+	added  bool // the nominee is no member yet
 	needed bool // a quorum of the other nominees is not enough
 	ready  bool
 	open   bool    // a question is not answered yet
 	at     instant // when it was asked; before the first question, the earliest time for it
 	heard  instant // when it last answered
-	asked  uint64  // what was chosen then
-	before uint64  // what was chosen at the question before: who knows that has caught up
+	asked  uint64  // the leader's last chosen slot at the newest question
+	before uint64  // the same at the previous question; a nominee that knows this slot has caught up
 	knows  uint64
 }
 
@@ -108,7 +108,7 @@ func (c *Core) probeMembers() {
 	}
 }
 
-// withdraw tells that the members stay as they were.
+// withdraw tells the transport that the members stay as they were.
 func (c *Core) withdraw() {
 	c.out.Emit(Nominated{Members: slices.Clone(c.confs.newest().members)})
 	c.greetMembers()
@@ -126,7 +126,7 @@ func (c *Core) handleNominee(from coterie.NodeID, m *message) {
 	}
 	n := &ch.probe.nominees[i]
 	if !n.open || m.first != n.asked+1 {
-		return // late
+		return // the answer is late
 	}
 	n.open, n.heard = false, c.now
 	if m.chosen > n.knows && !n.ready {
@@ -140,8 +140,8 @@ func (c *Core) handleNominee(from coterie.NodeID, m *message) {
 	}
 }
 
-// ready reports whether all needed nominees are, and so many of all that they can elect and replicate. A member that is unsure of
-// its disk can do neither.
+// ready reports whether all needed nominees are ready, and the ready nominees can elect and replicate. A member that is
+// unsure of its disk can do neither.
 func (c *Core) ready(p *probe) bool {
 	read, write := p.conf.quorums.Read(), p.conf.quorums.Write()
 	var elects, accepts quorum.Set

@@ -73,7 +73,7 @@ func (c *Core) handleRead(from coterie.NodeID, m *message) {
 // handleReadReply answers every read that was asked for by this question or an earlier one.
 func (c *Core) handleReadReply(m *message) {
 	if !m.willing || !c.ask.Known(m.epoch, m.round) {
-		return // of one that leads no more; it is asked again, or its successor
+		return // the answer is outdated, or its sender does not lead; tickReads asks again
 	}
 	if c.lead == nil && m.ballot == c.promised {
 		c.hear(m.ballot.Node, m.ballot, m.chosen)

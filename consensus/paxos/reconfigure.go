@@ -17,7 +17,7 @@ import (
 // Member is a node of a configuration.
 type Member struct {
 	ID      coterie.NodeID
-	Address string // where it is reached; empty if the transport knows
+	Address string // the node's address; empty if the transport knows it
 }
 
 func compareMembers(a, b Member) int { return strings.Compare(string(a.ID), string(b.ID)) }
@@ -43,15 +43,15 @@ type configuration struct {
 	from    uint64
 	members []Member // sorted
 	quorums quorum.ReadWrite
-	accepts quorum.System // phase 2
-	wins    quorum.Set    // the last set that was found to be a phase 2 quorum, for most votes are alike
+	accepts quorum.System // the quorums of phase 2
+	wins    quorum.Set    // the last set that was found to be a phase 2 quorum; most votes are alike
 	sum     uint64        // see print; 0 until it is needed
 }
 
 func newConfiguration(from uint64, members []Member, quorums func([]coterie.NodeID) (quorum.ReadWrite, error)) (*configuration, error) {
 	c := &configuration{from: from, members: members}
 	if len(members) == 0 {
-		return c, nil // of a node that joins: it takes no part yet
+		return c, nil // a node that joins has no members yet
 	}
 	ids := make([]coterie.NodeID, len(members))
 	for i, m := range members {
@@ -163,7 +163,7 @@ func (c *Core) adoptChosen(slot uint64, e *consensus.Entry) {
 	if r.Done() != nil || len(members) == 0 {
 		return
 	}
-	c.greetMembers() // those of the former configurations: a node that was removed is forgotten before it comes back
+	c.greetMembers() // this forgets a removed node, before the new configuration can add it again
 	conf, err := newConfiguration(slot+uint64(c.cfg.Alpha), members, c.cfg.Quorums)
 	if err != nil {
 		return
@@ -181,7 +181,7 @@ func (c *Core) configured() {
 	c.book.locate(c.now, &c.out, conf.members)
 	if c.lead != nil {
 		c.lead.unsettled = true
-		c.lead.contact.At = long // the lease is of the former members, who do not keep the new ones from electing
+		c.lead.contact.At = long // the former members granted the lease, and the new members may elect at once
 	}
 	c.rebuildPeers()
 	c.greetMembers()
@@ -239,7 +239,7 @@ type change struct {
 	id    uint64
 	value []byte
 	probe *probe // nil once the members are ready
-	slot  uint64 // it was proposed in; 0 until then
+	slot  uint64 // the slot of the proposal; 0 until it is proposed
 }
 
 // fillTo returns the last slot that must be decided for a chosen configuration to come into force.
@@ -265,7 +265,7 @@ func (c *Core) settle() {
 	}
 	l.unsettled = l.change != nil
 	if !c.member() {
-		c.beat() // what is chosen the others must hear before it goes
+		c.beat() // the others must hear of the chosen slots before the leader leaves
 		c.becomeFollower("")
 	}
 }

@@ -77,7 +77,7 @@ func (c *Core) saveBase() {
 	c.records.save(&c.out, m.encode(nil))
 	c.records.promiseUnsaved = false
 	c.records.markBase()
-	c.saveFolder() // the former one stood before the base
+	c.saveFolder() // the former record of the folder precedes the base, and may be released
 	c.records.release(&c.out, c.log.start)
 }
 
@@ -115,7 +115,7 @@ func (c *Core) restoreConfs(saved []savedConf) ([]*configuration, error) {
 	return confs, nil
 }
 
-// Replay takes back one record. Those before the first base are of a history that it replaces.
+// Replay restores one record. The first base replaces the history of the records before it.
 func (c *Core) Replay(record []byte) error {
 	var m message
 	err := m.decode(record, c.promised)
@@ -218,8 +218,8 @@ func (c *Core) replayChosen(through uint64) {
 	c.chosen = through // the next record continues here; boot counts again
 }
 
-// trimReplayed cuts from the head of the log what the records that are left do not hold wholly, of the slots before the
-// base, which are all chosen.
+// trimReplayed cuts the head of the log through the last slot before the base that is not marked as chosen. All these
+// slots are chosen, but the remaining records may lack their values.
 func (c *Core) trimReplayed() {
 	start := c.log.start
 	for i := start + 1; i <= min(c.base.slot, c.log.last()); i++ {

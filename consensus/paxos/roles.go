@@ -55,11 +55,11 @@ func (a *Acceptor) Accept(p Proposal) bool {
 type Proposer struct {
 	id       coterie.NodeID
 	quorums  quorum.ReadWrite
-	round    uint64 // the highest heard of
-	own      []byte // to be proposed if the choice is free
+	round    uint64 // the highest round that the proposer has seen
+	own      []byte // the value to propose if no promise reports a value
 	promises quorum.Tally
-	highest  Proposal // of those that promises told
-	proposal Proposal // of phase 2; its ballot is zero in phase 1
+	highest  Proposal // the highest proposal that a promise has reported
+	proposal Proposal // the proposal of phase 2; its ballot is zero in phase 1
 }
 
 // NewProposer returns a Proposer of that name.
@@ -112,7 +112,7 @@ func (p *Proposer) Proposal() Proposal { return p.proposal }
 // ballot. It is not safe for concurrent use.
 type Learner struct {
 	quorums quorum.ReadWrite
-	ballots map[Ballot]*quorum.Tally // those being counted, at most maxBallots
+	ballots map[Ballot]*quorum.Tally // the ballots that are being counted, at most maxBallots
 	newest  Ballot
 	value   []byte
 	chosen  bool

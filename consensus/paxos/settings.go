@@ -60,7 +60,8 @@ func (s *memberSettings) errTooLarge(command []byte) error {
 	return fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, consensus.CommandBytes(command), s.maxCommand)
 }
 
-// Config.Alpha and Config.Quorums say who decides on a slot. So they must be equal on all nodes, and must not change at a restart.
+// Config.Alpha and Config.Quorums determine the nodes that decide on a slot. They must therefore be equal on all nodes,
+// and must not change at a restart.
 
 // checkAlpha compares a stored Alpha with the Config. 0 is none.
 func (c *Core) checkAlpha(stored uint64) error {
@@ -70,8 +71,9 @@ func (c *Core) checkAlpha(stored uint64) error {
 	return nil
 }
 
-// noteAlpha stores Alpha beside a chosen configuration, while the folder has no record for it. The record must be one that release 1
-// reads, so it repeats the chosen slot, with Alpha in the field of the round. Only this record names no last chosen slot.
+// noteAlpha stores Alpha beside a chosen configuration, while the folder has no record for it. Release 1 must be able to
+// read the record, so it repeats the chosen slot, with Alpha in the field of the round. Only this record names no last
+// chosen slot.
 func (c *Core) noteAlpha(slot uint64) {
 	if c.folder.alpha != 0 {
 		return

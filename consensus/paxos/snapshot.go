@@ -49,16 +49,16 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 		return
 	}
 	if m.chosen <= c.chosen || c.lead != nil {
-		return // it is not newer than what this node has; a leader that lacks something first ceases to lead
+		return // the snapshot brings nothing new; a leader that lacks slots must step down first
 	}
 	c.lag(from, m.chosen)
 	if from != c.behind.from {
-		return // another node's snapshot would only replace the one that is coming in
+		return // another node's snapshot would only replace the incoming snapshot
 	}
 	r := &c.recv
 	if !r.wants(m) {
 		if r.Writing() {
-			return // a piece of another one is being written
+			return // a piece of another snapshot is being written
 		}
 		if m.offset != 0 {
 			// It is the middle of a snapshot that was given up. Or the node that is asked now wrote the same state in other
@@ -115,12 +115,12 @@ func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 	if r.ID != id || !r.Writing() {
 		return
 	}
-	c.behind.heard = c.now // the time that writing took was not from's
+	c.behind.heard = c.now // the sender is not to blame for the time that the write took
 	switch whole := r.Wrote(c.now, err); {
 	case err != nil:
 		c.metrics.ChunkErrors++
 		r.end()
-		c.behind.due = c.now + c.cfg.ElectionTimeout // a disk that is full is not filled without end at the network's speed
+		c.behind.due = c.now + c.cfg.ElectionTimeout // without a pause, a full disk would be refilled at the network's speed
 	case whole:
 		c.install()
 	default:

@@ -9,7 +9,7 @@ import (
 // Metrics describes the state of a node, and counts its work since it started.
 type Metrics struct {
 	Ballot         Ballot         `help:"The ballot that this node has promised."`
-	Leader         coterie.NodeID `metric:"-"` // that it knows of
+	Leader         coterie.NodeID `metric:"-"` // the leader that this node knows of
 	Leads          bool           `help:"It is 1 while this node leads."`
 	LastSlot       uint64         `metric:"gauge" help:"The last slot of the log."`
 	FirstSlot      uint64         `metric:"gauge" help:"The first slot of the log in memory."`
@@ -17,7 +17,7 @@ type Metrics struct {
 	Applied        uint64         `metric:"gauge" help:"The last slot that the state machine has applied."`
 	PendingBytes   int            `help:"Bytes of the commands that are not committed yet."`
 	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
-	Members        []Member       `metric:"-"` // of the newest configuration
+	Members        []Member       `metric:"-"` // the members of the newest configuration
 	MembersFrom    uint64         `metric:"gauge" help:"The slot from which the newest members decide."`
 	Cluster        string         `metric:"-"` // the cluster's identity; "none" until it has one
 	Unsure         bool           `help:"It is 1 while the node only learns, because its disk may have been wiped or replaced by an older copy."`

@@ -38,14 +38,14 @@ type Synod struct {
 	learner  *Learner
 	nodes    []coterie.NodeID // acceptors and learners
 
-	want  []byte // what this node proposes
+	want  []byte // the value that this node proposes
 	wants bool   // a ballot is wanted, for want or for a read
 	busy  bool   // a ballot is in progress
 	due   time.Time
-	tries int  // ballots that came to nothing, one after the other
+	tries int  // the ballots that have failed in a row
 	told  bool // Chosen was emitted
 	reads bool // a Read waits
-	late  bool // one of them began after the present ballot, which may know too little for it
+	late  bool // a Read began after the present ballot, so the ballot's result may be stale for it
 	saves int
 }
 
@@ -199,8 +199,8 @@ func (s *Synod) begin(now time.Time) {
 	s.sendAcceptors(synodMessage{kind: synodPrepare, ballot: b})
 }
 
-// timeout is how long a ballot may take now. It grows until a ballot has the time that it takes, however slow the links
-// are, and until one of many proposers is alone.
+// timeout is how long a ballot may take now. It doubles with each failed ballot, so that slow links and competing
+// proposers leave a ballot enough time.
 func (s *Synod) timeout() time.Duration { return s.cfg.Timeout << min(s.tries, 10) }
 
 func (s *Synod) save(m synodMessage) {
@@ -324,7 +324,7 @@ func (s *Synod) phase2(now time.Time, p Proposal) {
 	s.sendAcceptors(synodMessage{kind: synodAccept, ballot: p.Ballot, value: p.Value})
 }
 
-// chosen tells the application, once and whenever it asks, and the other nodes.
+// chosen saves the value and sends it to the other nodes, once. It emits Chosen the first time, and whenever a call waits.
 func (s *Synod) chosen(value []byte) {
 	if !s.told {
 		m := synodMessage{kind: synodChosen, value: value}
@@ -342,7 +342,7 @@ func (s *Synod) chosen(value []byte) {
 	s.told, s.reads, s.wants, s.busy = true, false, false, false
 }
 
-// Tick begins the next ballot if the last one came to nothing.
+// Tick begins the next ballot if the last ballot has failed.
 func (s *Synod) Tick(now time.Time) {
 	if value, ok := s.learner.Chosen(); ok && !s.told {
 		s.told = true

@@ -37,7 +37,7 @@ func (c *Core) sendStatus() {
 	c.broadcastOthers(payloadOf(s.encode()))
 }
 
-// handleStatus repeats to a replica what it lacks. A replica that asks too often and has come no further is not heard.
+// handleStatus repeats the messages that a replica lacks. It ignores a replica that asks too often without progress.
 func (c *Core) handleStatus(from int, s *status) {
 	p := &c.peers[from]
 	stuck := s.executed <= p.executed
@@ -75,13 +75,13 @@ func (c *Core) handleStatus(from int, s *status) {
 	}
 }
 
-// How much one status is answered with.
+// These limits bound the answer to one status.
 const (
 	helpBatches = 64
 	helpBytes   = 512 << 10
 )
 
-// help sends what is long: batches with proof that they are committed, or a snapshot if they are not there any more.
+// help sends the long messages: batches with proof that they are committed, or a snapshot if the batches are compacted.
 func (c *Core) help(from int, s *status) {
 	to := c.group.ids[from]
 	if s.stable < c.stable.seq {
@@ -92,7 +92,7 @@ func (c *Core) help(from int, s *status) {
 			c.out.Send(to, c.prePrepare(h.pre, h.batch))
 		}
 	}
-	start := c.state.seq - uint64(len(c.log)) // the log holds what comes after
+	start := c.state.seq - uint64(len(c.log)) // the log holds the batches after start
 	if s.executed < start {
 		if c.snap.offered > s.executed {
 			c.out.Send(to, c.snap.offer)
@@ -130,7 +130,7 @@ func (c *Core) handleDecided(batches []decided) {
 		if s.decided == nil {
 			s.decided = d.proof
 			c.metrics.Caught++
-			c.statusWant = true // and go on from there
+			c.statusWant = true // the next status asks for the following batches
 		}
 		if s.decided[0].digest == d.batch.digest {
 			c.hold(d.batch, seq)

@@ -33,12 +33,12 @@ type Core struct {
 
 	// Persistent state, in records.
 	view        uint64
-	active      bool // in view: not waiting for its NEW-VIEW
+	active      bool // the replica has entered the view, and does not wait for its NEW-VIEW
 	incarnation uint64
 	base        base
 	slots       map[uint64]*slot
 	stable      checkpoint
-	lazy        [][]byte // records that nothing rests on; they go with the next that must be saved
+	lazy        [][]byte // records on which no message rests; they are saved with the next urgent record
 
 	// The result of the execution.
 	state   state
@@ -49,18 +49,18 @@ type Core struct {
 	booted    bool
 	now       time.Time
 	applied   uint64
-	unapplied part.Backlog // what was emitted beyond applied
+	unapplied part.Backlog // the batches that were emitted after applied
 
 	own    ownRequests
 	pools  []pool
 	change changing
 	peers  []peer
 
-	votes      map[uint64]certificate // checkpoint votes above the stable one
+	votes      map[uint64]certificate // the checkpoint votes above the stable checkpoint
 	checks     []vote                 // this replica's own checkpoints, to be repeated
 	statusAt   time.Time
-	statusWant bool // say at once how far this is
-	asked      int  // who is to help next
+	statusWant bool // a status is due at once
+	asked      int  // the replica that is asked for help next
 	snap       snapshots
 	terms      *signed.Terms
 	fit        snap.Fit[int]
@@ -96,15 +96,15 @@ type base struct {
 	snapshot consensus.Snapshot // Name is empty if there is none yet
 }
 
-// slot is one sequence number above what is both stable and executed.
+// slot is the state of one sequence number that is not yet both stable and executed.
 type slot struct {
-	pre       vote // accepted, in the view it names; seq is 0 if none is
+	pre       vote // the accepted pre-prepare; seq is 0 if there is none
 	since     time.Time
 	prepares  []vote      // by replica, the pre-prepare at the primary's place
 	commits   []vote      // by replica
-	prepared  certificate // of the highest view in which it prepared here
+	prepared  certificate // the certificate of the highest view in which the slot prepared here
 	decided   certificate
-	durable   bool // a record says what is decided
+	durable   bool // a record holds the decision
 	committed bool // this replica has sent its commit in the view of pre
 }
 
@@ -112,20 +112,20 @@ type slot struct {
 type held struct {
 	*batch
 	seq uint64
-	pre vote // with which it came; seq is 0 if it came otherwise
+	pre vote // the pre-prepare that brought the batch; seq is 0 if it came otherwise
 }
 
 // logged is an executed batch with the proof that it was committed.
 type logged struct {
 	decided
-	index uint64 // the log's last entry after it
+	index uint64 // the log's last entry after this batch
 }
 
 // ownRequests holds the requests that this replica wants executed.
 type ownRequests struct {
-	fresh    proposal // not yet numbered
+	fresh    proposal // the commands and reads that are in no request yet
 	sent     []outgoing
-	num      uint64 // of the last request
+	num      uint64 // the number of the last request
 	pending  int    // bytes of commands without an answer
 	resendAt time.Time
 
@@ -148,25 +148,25 @@ type outgoing struct {
 
 // peer is this replica's knowledge of another replica.
 type peer struct {
-	executed uint64 // in its last status
+	executed uint64 // the last executed batch, according to the peer's last status
 	answered time.Time
-	change   *viewChange // the newest
-	lied     bool        // it sent a snapshot whose content was not the attested one
+	change   *viewChange // the peer's newest VIEW-CHANGE
+	lied     bool        // the peer sent a snapshot whose content differs from the attested content
 }
 
 // pool holds the requests of one replica that are not executed.
 type pool struct {
 	incarnation uint64
 	requests    map[uint64]*request
-	num         uint64    // of the one that is next
-	since       time.Time // when the wait for it began; zero if it has not come
-	came        time.Time // when it came, or the view began
+	num         uint64    // the number of the next request to execute
+	since       time.Time // when the wait for that request began; zero if it has not come
+	came        time.Time // when that request came, or the view began
 	passed      int       // batches executed since then
 }
 
 const (
 	poolWindow  = 32 // how many requests of one replica may wait
-	ownInflight = 2  // how many of its own a replica sends at a time: fewer carry more, and each costs a signature
+	ownInflight = 2  // the most own requests in flight; fewer requests carry more commands, and each costs a signature
 )
 
 // NewCore returns the Core of one replica, to be given its records by Replay and then its first Tick.
@@ -212,7 +212,7 @@ func (c *Core) boot() {
 	c.terms.Start(c.cfg.Seed + c.incarnation)
 	c.state = c.base.state.clone()
 	c.applied = c.state.index
-	c.dropSettled() // of what came before the base
+	c.dropSettled() // the snapshot may cover replayed slots
 	c.next = c.state.seq + 1
 	for n, s := range c.slots {
 		if s.decided != nil || s.pre.seq != 0 && s.pre.view == c.view { // else it is free in this view
@@ -309,8 +309,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-// sound refuses what names replicas that there are not, so that a Core that is fed unchecked bytes does not fall over
-// them.
+// sound refuses a message that names an unknown replica, so that unchecked bytes cannot make a Core panic.
 func (c *Core) sound(m *message) error {
 	n := len(c.group.ids)
 	ok := m.vote.from < n
@@ -434,7 +433,7 @@ func (c *Core) signVote(k kind, view, seq uint64, d digest) vote {
 
 func (c *Core) isPrimary() bool { return c.group.primary(c.view) == c.me }
 
-// tellLeader tells the driver who leads.
+// tellLeader emits the primary to the driver.
 func (c *Core) tellLeader() {
 	l := consensus.Leader{Term: c.view}
 	if c.active {

@@ -11,7 +11,7 @@ import (
 type message struct {
 	kind         kind
 	vote         vote
-	batch        *batch // behind a pre-prepare, in a record of one
+	batch        *batch // the batch that follows a pre-prepare, in a message or a record
 	request      *request
 	change       *viewChange
 	newView      *newView
@@ -20,8 +20,8 @@ type message struct {
 	proof        certificate
 	attestations []attestation
 	state        state
-	snap         consensus.Snapshot // of a base
-	seq          uint64             // of chunks, and the view or incarnation of a record
+	snap         consensus.Snapshot // the snapshot of a base
+	seq          uint64             // the sequence number of a chunk's snapshot, or the view or incarnation in a record
 	offset       int64
 	active       bool
 	data         []byte
@@ -74,10 +74,10 @@ func (m *message) decode(payload []byte) error {
 	return nil
 }
 
-// readBatch takes the batch behind a pre-prepare, which must be the one it names.
+// readBatch takes the batch behind a pre-prepare, which must name that batch.
 func (m *message) readBatch(r *wire.Reader, raw []byte) error {
 	if r.Err() != nil {
-		return nil // Done tells
+		return nil // Reader.Done reports the error
 	}
 	b, err := readBatch(raw)
 	if err != nil {

@@ -15,7 +15,7 @@ type checkpoint struct {
 	proof certificate
 }
 
-// execute executes what is committed, in order, as far as the state machine keeps up.
+// execute executes the committed batches, in order, as far as the state machine keeps up.
 func (c *Core) execute() {
 	for {
 		s := c.slots[c.state.seq+1]
@@ -107,7 +107,7 @@ func appendDecided(b []byte, batches []decided) []byte {
 // takeOwn takes out a request of this replica's that is executed now.
 func (c *Core) takeOwn(q *request) *outgoing {
 	if q.from != c.me || len(c.own.sent) == 0 || !bytes.Equal(c.own.sent[0].request.raw, q.raw) {
-		return nil // perhaps of the time before this replica lost its disk, with the same numbers
+		return nil // the request may be from before this replica lost its disk, with the same numbers
 	}
 	o := c.own.sent[0]
 	c.own.sent = append(c.own.sent[:0], c.own.sent[1:]...)
@@ -204,7 +204,7 @@ func (c *Core) handleCheckpoint(v *vote) {
 	}
 }
 
-// becomeStable moves the watermarks, and forgets what is below (§4.3).
+// becomeStable moves the watermarks, and discards the state below them (§4.3).
 func (c *Core) becomeStable(proof certificate) {
 	seq := proof[0].seq
 	if seq <= c.stable.seq {

@@ -59,7 +59,7 @@ func TestSlowBatchesDeposeNobody(t *testing.T) {
 	require.Zero(t, b.core.view)
 }
 
-// A replica that lies shows the primary a life of which it keeps the first request to itself, and the others one that
+// A Byzantine replica shows the primary an incarnation of which it keeps the first request to itself, and the others one that
 // they can wait for. The primary orders what is shown to it whole.
 func TestAnIncarnationBeginsWithItsFirstRequest(t *testing.T) {
 	b := newBench(t, "a")

@@ -11,7 +11,7 @@ import (
 // and over the group. It thus proves itself wherever it is repeated.
 const format = 1
 
-// kind says what a message or a record is.
+// kind is the type of a message or a record.
 type kind byte
 
 const (
@@ -22,10 +22,10 @@ const (
 	kindCheckpoint                  // §4.3
 	kindViewChange                  // §4.4
 	kindNewView                     // §4.4
-	kindStatus                      // how far a replica is
+	kindStatus                      // the progress of a replica
 	kindDecided                     // batches with proof that they are committed
 	kindStable                      // proof of a stable checkpoint
-	kindAttestation                 // a replica's word for a snapshot
+	kindAttestation                 // a replica's signed statement about its snapshot
 	kindOffer                       // a snapshot that f+1 replicas attest
 	kindAskChunk
 	kindChunk
@@ -59,9 +59,9 @@ const signatureSize = 64
 type vote struct {
 	kind      kind
 	view, seq uint64
-	digest    digest // of the batch; of a checkpoint, of the state
+	digest    digest // the digest of the batch; in a checkpoint, the digest of the state
 	from      int
-	sig       []byte // part of what it was read from
+	sig       []byte // shares memory with the decoded payload
 }
 
 // minVote is the least bytes of a vote.
@@ -125,12 +125,12 @@ func readCertificate(r *wire.Reader) certificate {
 
 // request is commands of one replica, for its own clients, that are executed together: the paper's REQUEST. A replica
 // numbers its requests within its incarnation, which changes with each restart. They are executed in that order, each
-// once. One without commands marks a point in the log, for reads.
+// once. A request without commands marks a point in the log, for reads.
 type request struct {
 	from             int
 	incarnation, num uint64
 	commands         [][]byte
-	bytes            int    // of commands
+	bytes            int    // the total size of the commands
 	signed           int    // length of raw without the signature
 	raw              []byte // from the kind byte to the signature
 }
@@ -176,7 +176,7 @@ func readRequest(raw []byte) (*request, error) {
 type batch struct {
 	digest   digest
 	requests []*request
-	bytes    int // of commands
+	bytes    int // the total size of the commands
 	raw      []byte
 }
 
@@ -222,7 +222,7 @@ type viewChange struct {
 	view     uint64
 	from     int
 	stable   uint64        // sequence number of its last stable checkpoint
-	proof    certificate   // of that checkpoint; empty if it is 0
+	proof    certificate   // the proof of that checkpoint; empty if stable is 0
 	prepared []certificate // one for each number above stable that has prepared here, in order
 	signed   int
 	raw      []byte // from the kind byte to the signature
@@ -372,9 +372,9 @@ type status struct {
 	active   bool
 	executed uint64
 	stable   uint64
-	attested uint64   // the newest snapshot it could give to others
-	helper   int      // who should send what is long
-	missing  []digest // batches that it must have and has not
+	attested uint64   // the newest snapshot that the sender can give to others
+	helper   int      // the replica that is to send batches and snapshots
+	missing  []digest // the batches that the sender needs and lacks
 }
 
 func (s *status) encode() []byte {

@@ -86,7 +86,7 @@ func (cfg Config) nodeConfig() consensus.NodeConfig {
 	if cfg.StateMachine != nil {
 		d.StateMachine = signed.NewTable("pbft", cfg.StateMachine, cfg.withDefaults().SnapshotBytes)
 	}
-	d.SnapshotBytes, d.SnapshotEntries = -1, 0 // the core says when
+	d.SnapshotBytes, d.SnapshotEntries = -1, 0 // the Core decides when to take a snapshot
 	return consensus.NodeConfig{
 		Protocol: "pbft", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
 		MaxPayload: maxPayload(cfg),

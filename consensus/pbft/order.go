@@ -69,7 +69,7 @@ func (c *Core) Read(now time.Time, id uint64) {
 func (c *Core) sendOwn() {
 	for len(c.own.sent) < ownInflight {
 		if c.active && c.isPrimary() && len(c.own.sent) > 0 && c.next > c.state.seq+uint64(c.cfg.MaxInflight) {
-			return // what comes until it can be ordered goes with it
+			return // the primary cannot order a request now, so more commands can join it
 		}
 		f := &c.own.fresh
 		if len(f.commands) == 0 && len(f.reads) == 0 {
@@ -130,8 +130,8 @@ func (c *Core) resendOwn() {
 	}
 }
 
-// handleRequest takes a request. A backup that gets one from its own replica passes it on: a replica that tells only
-// backups would make them suspect a primary that knows of nothing (§4.4).
+// handleRequest takes a request. A backup forwards a request that comes directly from its signer. Otherwise a replica that
+// tells only backups could make them suspect a correct primary (§4.4).
 func (c *Core) handleRequest(from int, q *request) {
 	if q.from == c.me || !c.receive(q) {
 		return
@@ -156,7 +156,7 @@ func (c *Core) receive(q *request) bool {
 	}
 	if q.incarnation > p.incarnation || p.requests == nil {
 		if q.incarnation > o.incarnation && q.num != 1 {
-			return false // a Byzantine replica may hide the beginning of this incarnation, and show others another one
+			return false // a Byzantine replica may hide the beginning of this incarnation, and show another incarnation to others
 		}
 		*p = pool{incarnation: q.incarnation, requests: map[uint64]*request{}}
 	}
@@ -241,8 +241,8 @@ func (c *Core) order() {
 	}
 }
 
-// gather returns the requests of the next batch, in turn one of each replica; false if it is not known what was
-// assigned before.
+// gather returns the requests of the next batch, taking from each replica in turn. It returns false if an earlier assigned
+// batch is unknown.
 func (c *Core) gather() (requests []*request, ok bool) {
 	origins := append([]origin(nil), c.state.origins...)
 	for n := c.state.seq + 1; n < c.next; n++ {
@@ -287,15 +287,15 @@ func (c *Core) gather() (requests []*request, ok bool) {
 	return requests, true
 }
 
-// prePrepare is the message: the batch stands behind what is signed.
+// prePrepare encodes the message. The batch follows the signed vote.
 func (c *Core) prePrepare(v vote, b *batch) []byte {
 	payload := make([]byte, 0, len(b.raw)+minVote+32)
 	payload = v.append(append(payload, format))
 	return append(payload, b.raw...)
 }
 
-// handlePrePrepare accepts a batch for a number unless another was accepted for it in this view (§4.2). One of another
-// view may bring a batch that is missed.
+// handlePrePrepare accepts a batch for a number unless another was accepted for it in this view (§4.2). A pre-prepare of
+// another view may still bring a missing batch.
 func (c *Core) handlePrePrepare(v *vote, b *batch) {
 	c.found(b)
 	if v.view == c.view && c.active && c.inWindow(v.seq) {
@@ -427,7 +427,7 @@ func (c *Core) progress(seq uint64) {
 	if s.decided != nil {
 		return
 	}
-	// A quorum of commits is proof alone: f+1 of those who sent them have seen it prepared.
+	// A quorum of commits is proof alone: f+1 of the senders have seen the batch prepared.
 	for i := range s.commits {
 		if v := &s.commits[i]; v.seq != 0 && c.count(s.commits, v) >= c.group.quorum {
 			s.decided = c.matching(s.commits, v)

@@ -442,7 +442,7 @@ func TestCommandsThatStopReplicasAreRefused(t *testing.T) {
 	require.EqualValues(t, 5, rejected.ID)
 }
 
-// A snapshot is made durable only if its content is what f+1 replicas vouch for, though its checksum fits.
+// A snapshot is made durable only if its content is the content that f+1 replicas attest, even if its checksum fits.
 func TestSnapshotThatIsNotAttestedIsGivenUp(t *testing.T) {
 	for _, lie := range []bool{false, true} {
 		b := newBench(t, "b")

@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// saveRecord makes a record durable before anything that this batch sends leaves. The lazy ones go with it.
+// saveRecord makes a record durable before anything that this batch sends leaves. It saves the lazy records too.
 func (c *Core) saveRecord(record []byte) {
 	for _, r := range c.lazy {
 		c.out.Save(r)
@@ -27,7 +27,7 @@ func (c *Core) save(k kind, n uint64) {
 	c.saveRecord(b)
 }
 
-// rewrite saves all that is still needed, and lets what stands before it in the journal go: after a new base.
+// rewrite follows a new base. It saves all state that is still needed, and releases the earlier records.
 func (c *Core) rewrite() {
 	c.lazy = nil
 	n := 0
@@ -55,8 +55,8 @@ func (c *Core) rewrite() {
 			save(appendDecided([]byte{format, byte(kindDecided)}, []decided{c.log[i].decided}))
 		}
 	}
-	// The batches first, each with the pre-prepare it came with; then what was accepted last for each number, of which
-	// the batch is among them.
+	// The batches come first, each with the pre-prepare that brought it. The last accepted pre-prepare of each number
+	// follows, and refers to one of these batches.
 	for _, d := range c.sortedBatches() {
 		if h := c.batches[d]; h.pre.seq != 0 {
 			save(appendAccepted(nil, &h.pre, h.batch))
@@ -75,7 +75,7 @@ func (c *Core) rewrite() {
 	c.terms.Save()
 }
 
-// Replay takes back one record. The first may be of the middle of a history: each says all that it is about.
+// Replay restores one record. The first record may be from the middle of a history, because each record is complete in itself.
 func (c *Core) Replay(record []byte) error {
 	if greeting.IsRecord(record) {
 		return c.terms.Restore(record)

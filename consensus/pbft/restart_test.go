@@ -99,7 +99,7 @@ func TestPaper43ACheckpointIsToldOfAfterRestart(t *testing.T) {
 	require.Equal(t, 1, told(), "after a restart")
 }
 
-// All replicas vouch for the state at the same number, so that their words agree: that at which the snapshot was due, also
+// All replicas attest the state at the same number, so that their words agree: that at which the snapshot was due, also
 // if its last batches brought no entry, and if the next one was due before it was written.
 func TestSnapshotIsOfTheCheckpointItWasDueAt(t *testing.T) {
 	b := newBench(t, "b")

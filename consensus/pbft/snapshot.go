@@ -18,17 +18,17 @@ import (
 
 // snapshots holds a replica's own snapshot, the others' statements about their snapshots, and the incoming snapshot.
 type snapshots struct {
-	due          state // at the last SnapshotDue
+	due          state // the state at the last SnapshotDue
 	hashing      *hashing
 	mine         *attestation
 	attestations []attestation // the newest of each replica
 	offer        []byte        // proof of this replica's snapshot; nil until f+1 replicas attest it
-	offered      uint64        // its number
+	offered      uint64        // the sequence number of the offered snapshot
 	nextID       uint64
 	reading      map[uint64]chunkAsked // chunks being read for others
 	recv         *receiving
 	fetched      time.Time // when another replica last asked for a piece of the present snapshot
-	skipped      int       // snapshots that were given up for it
+	skipped      int       // the new snapshots that were dropped because of that transfer
 	idle         int64     // the bytes of batches without commands since the present snapshot
 	filling      signed.Filling
 	dissent      signed.Dissent
@@ -38,7 +38,7 @@ type snapshots struct {
 // dropped snapshot makes the log longer, and the other replica may be Byzantine.
 const maxSkipped = 4
 
-// hashing is the digest of the present snapshot, made chunk by chunk.
+// hashing is the digest of the present snapshot, computed chunk by chunk.
 type hashing struct {
 	id     uint64
 	offset int64
@@ -60,7 +60,7 @@ type receiving struct {
 	offset      int64
 	sum         hash.Hash
 	writing     uint64 // id of the WriteChunk in progress, else 0
-	size        int    // of that chunk
+	size        int    // the bytes of that chunk
 	moved       time.Time
 }
 

@@ -12,7 +12,7 @@ import (
 type state struct {
 	seq     uint64 // the last batch executed
 	index   uint64 // the last entry of the log
-	chain   digest // of all batches
+	chain   digest // a hash chain over all executed batches
 	since   uint64 // bytes of log since the last snapshot was due
 	origins []origin
 }

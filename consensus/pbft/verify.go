@@ -20,17 +20,17 @@ var ErrProof = errors.New("pbft: proof does not hold")
 
 // group is the knowledge that all replicas share about each other.
 type group struct {
-	ids      []coterie.NodeID // sorted: the primary of view v is that of index v mod n (§4)
-	faulty   int              // f, how many replicas may lie
-	quorum   int              // any two quorums share a replica that does not lie
-	interval uint64           // K
-	window   uint64           // L
+	ids      []coterie.NodeID // sorted; the primary of view v has the index v mod n (§4)
+	faulty   int              // f, the number of replicas that may be Byzantine
+	quorum   int              // any two quorums share a correct replica
+	interval uint64           // K, the distance between two checkpoints
+	window   uint64           // L, the distance between the watermarks
 	command  int              // most bytes of a command
 	commands int              // most bytes of commands in a batch
 	keys     *signed.Group
 	app      signed.Checker
 
-	now func() time.Time // by which the Verifier judges the timestamps of clients; nil if it does not
+	now func() time.Time // the clock by which the Verifier judges the timestamps of clients; nil if it does not
 }
 
 func newGroup(cfg *Config) *group {

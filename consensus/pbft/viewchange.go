@@ -7,7 +7,7 @@ import (
 
 // changing is the progress of a replica towards the next view (§4.4).
 type changing struct {
-	deadline time.Time // when the view that is waited for is given up; zero until a quorum wants it
+	deadline time.Time // when to give up the awaited view; zero until a quorum wants that view
 	attempts int       // view changes since something was executed
 	mine     []byte    // this replica's VIEW-CHANGE
 	newView  []byte    // the NEW-VIEW of the present view, to be repeated; it is also the record of having entered it
@@ -191,7 +191,7 @@ func (c *Core) enterView(nv *newView, payload []byte) {
 		s.pre, s.committed, s.since = v, false, c.now
 		b := c.find(v.digest)
 		if b == nil {
-			continue // it is asked for
+			continue // the next status asks for the batch
 		}
 		c.hold(b, v.seq)
 		if h := c.batches[v.digest]; h.pre.seq == 0 { // else the batch is in an earlier record

@@ -52,7 +52,7 @@ type replica struct {
 // record is the durable state. It is saved as a whole, because a vote that outlives its lock forks the chain.
 type record struct {
 	height, round      uint64
-	prevote, precommit ledger.Statement   // of this round; they stand for the paper's step
+	prevote, precommit ledger.Statement   // the votes of this round; they stand for the paper's step
 	locked             ledger.Statement   // lockedValue and lockedRound
 	valid              ledger.Certificate // validValue and validRound, as their polka
 }

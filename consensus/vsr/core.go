@@ -40,7 +40,7 @@ type Config struct {
 	ID      coterie.NodeID   // required
 	Members []coterie.NodeID // required; all replicas, which are primary in the order of their names
 	Seed    uint64           // required; another one for each incarnation
-	Timeout time.Duration    // of silence, until a backup begins a view change; default 1 s
+	Timeout time.Duration    // the silence after which a backup begins a view change; default 1 s
 }
 
 // Core is one replica. The Term of its events is the view. It is not safe for concurrent use.

@@ -13,7 +13,7 @@ const (
 // viewChange is §4.2 of the paper. Normal operation (§4.1) and state transfer (§5.2) are in package internal/primary.
 type viewChange struct {
 	replica *primary.Replica
-	view    uint64   // that this incarnation is changing to; so a restarted primary never leads its old view
+	view    uint64   // the view that this incarnation is changing to; a restarted primary thus never leads its old view
 	started part.Set // these replicas have sent StartViewChange or DoViewChange
 }
 

@@ -40,7 +40,7 @@ type Config struct {
 	ID      coterie.NodeID   // required
 	Members []coterie.NodeID // required; the whole ensemble, including this node
 	Seed    uint64           // required; another one for each incarnation
-	Timeout time.Duration    // of silence, until a follower looks for a new leader; default 1 s
+	Timeout time.Duration    // the silence after which a follower looks for a new leader; default 1 s
 }
 
 // Core is one node. The Term of its events is the epoch. It is not safe for concurrent use.

@@ -20,7 +20,7 @@ const (
 type discovery struct {
 	node     *primary.Replica
 	ticks    int
-	timeouts int              // since the last promise
+	timeouts int              // the time-outs since the last promise
 	looking  map[int]sighting // by member
 	favoured bool             // the oracle chose this node at the last tick; a better node has one more tick to appear
 	promised uint64           // the epoch whose discovery is in progress, or 0

@@ -67,7 +67,7 @@ type Block struct {
 	Requests      []*Request
 	// Checkpoint asks all replicas for a snapshot after this block. Execution thus depends on the chain alone, not on settings.
 	Checkpoint bool
-	Digest     Digest // of the fields above
+	Digest     Digest // the digest of the fields above
 	// Certificate is a quorum's Confirm of this block, once Replica.Certify has set it. It is no part of the encoding.
 	Certificate Certificate
 
@@ -122,8 +122,8 @@ func (g *Group) readBlock(outer *wire.Reader) *Block {
 // state is the result of executing the chain, apart from the state machine. All correct replicas reach the same states.
 type state struct {
 	height   uint64
-	digest   Digest   // of the block at that height
-	index    uint64   // of the last entry
+	digest   Digest   // the digest of the block at that height
+	index    uint64   // the index of the last entry
 	executed []serial // the last request of each replica
 }
 

@@ -21,7 +21,7 @@ type catchUp struct {
 }
 
 type peer struct {
-	heard    time.Time // its last message, or the start of this replica
+	heard    time.Time // when the peer's last message came, or this replica started
 	asked    time.Time // the last Fetch from it
 	repeated time.Time // the last Repeat for it
 	helped   time.Time // the last reply with blocks

@@ -43,7 +43,7 @@ type Config struct {
 type Rules struct {
 	Name        string
 	Inflight    int        // requests of one replica that may wait for their commit; at most poolWindow/2
-	LeaderLevel slog.Level // at which a Node logs a new leader
+	LeaderLevel slog.Level // the level at which a Node logs a new leader
 	// Shape reports whether the parts of a message belong together, in a group of so many replicas.
 	Shape func(m *Message, replicas int) bool
 }
@@ -51,10 +51,10 @@ type Rules struct {
 const defaultSnapshotBytes = 64 << 20
 
 const (
-	maxLimit     = 8 << 20   // of MaxCommandBytes and MaxBatchBytes
+	maxLimit     = 8 << 20   // the largest MaxCommandBytes and MaxBatchBytes
 	maxPending   = 64 << 20  // bytes of a replica's own commands that may wait
 	maxUnapplied = 16 << 20  // bytes of blocks that may be emitted beyond Applied
-	chunkBytes   = 256 << 10 // of a piece of a snapshot, and about of a reply with blocks
+	chunkBytes   = 256 << 10 // the size of a piece of a snapshot, and roughly of a reply with blocks
 	// A command's length, the driver's envelope and a client's signature are together shorter than commandOverhead.
 	commandOverhead = 192
 	// The headers and the signature of a request are together shorter than requestOverhead.

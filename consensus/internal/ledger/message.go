@@ -55,8 +55,8 @@ type packet struct {
 	kind          byte
 	sender        int
 	request       *Request
-	height, round uint64 // of a status; a chunk names its checkpoint by height
-	position      uint64 // of the next wanted block, or the offset of a chunk
+	height, round uint64 // the sender's position in a status; a chunk names its checkpoint by height
+	position      uint64 // the position of the next wanted block, or the offset of a chunk
 	limits        limits
 	blocks        []Message
 	checkpoint    checkpoint

@@ -23,7 +23,7 @@ type Node[C Core] struct {
 	*consensus.Driver[C]
 	protocol string
 	self     signed.Introduction
-	replica  *Replica // of the Core; use it only within Do
+	replica  *Replica // the Core's replica; use it only within Do
 	refused  atomic.Uint64
 }
 

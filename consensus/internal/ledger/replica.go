@@ -79,7 +79,7 @@ type Replica struct {
 	probing  bool // see probe
 
 	state   state
-	tip     Certificate // of the last committed block
+	tip     Certificate // the certificate of the last committed block
 	log     []*Block    // the newest committed blocks
 	held    []*Block    // uncommitted descendants of the tip, parents first
 	results results

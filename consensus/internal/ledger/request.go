@@ -14,12 +14,12 @@ import (
 
 // own holds the proposals and reads of this replica's callers until they are executed.
 type own struct {
-	last     serial   // of the newest request
-	fresh    callers  // not yet in a request
-	commands [][]byte // of fresh.proposals
+	last     serial   // the serial of the newest request
+	fresh    callers  // the callers that are in no request yet
+	commands [][]byte // the commands of fresh.proposals
 	sent     []callers
-	bytes    int         // of all commands without an answer
-	arrivals []time.Time // of these commands, oldest first
+	bytes    int         // the size of all commands without an answer
+	arrivals []time.Time // when these commands arrived, oldest first
 }
 
 // callers names the proposals and reads that wait for one request.
@@ -121,7 +121,7 @@ func (r *Replica) submit() bool {
 }
 
 // handleRequest takes a request of a peer. A signer that sends its request to other replicas than the collector may lack a link
-// to the collector. So these replicas pass the request on at once.
+// to the collector. These replicas therefore pass the request on at once.
 func (r *Replica) handleRequest(from int, q *Request) {
 	_, collector := r.protocol.Position()
 	if r.enqueue(q) && from == q.signature.From && collector != All && collector != r.Me && collector != from {

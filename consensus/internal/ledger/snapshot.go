@@ -20,8 +20,8 @@ type checkpoint struct {
 	state   state
 	file    consensus.Snapshot // the name is local, and is not encoded
 	content Digest
-	tip     Certificate // of the last block in the snapshot
-	proof   Certificate // of statement, by f+1 replicas; may be absent
+	tip     Certificate // the certificate of the last block in the snapshot
+	proof   Certificate // the signatures of statement by f+1 replicas; may be absent
 }
 
 func (c *checkpoint) appendAttested(b []byte) []byte {
@@ -50,7 +50,7 @@ func (g *Group) readCheckpoint(r *wire.Reader) checkpoint {
 
 type snapshots struct {
 	base      checkpoint   // stands before the journal's blocks
-	logBytes  int64        // since the last checkpoint block
+	logBytes  int64        // the bytes of log since the last checkpoint block
 	due       []checkpoint // the newest states for which the driver was asked
 	candidate *scan        // the newest own snapshot, until it becomes the base
 	skipped   int          // candidates that were replaced since the base
@@ -59,7 +59,7 @@ type snapshots struct {
 	served    time.Time // when a peer last asked for a piece of the base
 	download  *download
 	filling   signed.Filling
-	lastID    uint64 // of ReadChunk and WriteChunk
+	lastID    uint64 // the id of the newest ReadChunk or WriteChunk
 }
 
 // scan hashes a snapshot piece by piece.

@@ -9,7 +9,7 @@ import "time"
 type Contact struct {
 	Confirmed uint64  // the newest round that a quorum has answered
 	At        Instant // the beginning of the newest such round whose beginning is known
-	Until     Instant // check-quorum: it leads no longer if no quorum has answered by then
+	Until     Instant // check-quorum: the leader resigns if no quorum has answered by then
 
 	stamps []stamp // when rounds began, oldest first
 }

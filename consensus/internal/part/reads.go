@@ -5,7 +5,7 @@ import "github.com/coterie-go/coterie"
 // Questions sends the reads of a node that does not lead to the leader. All reads of a batch are one question. It is
 // asked again until it is answered, because messages are lost and leaders change.
 type Questions struct {
-	Epoch uint64  // names the incarnation: an answer to a former one is none
+	Epoch uint64  // names the incarnation; an answer to a former incarnation does not count
 	Due   Instant // when to ask again
 
 	last  uint64 // number of the newest question
@@ -83,10 +83,10 @@ func (q *Questions) drop(n int) {
 // Read is a read that a leader answers once a quorum has answered the round.
 type Read struct {
 	Round    uint64
-	ID       uint64         // of this node's application, or
-	From     coterie.NodeID // the node that asked,
-	Epoch    uint64         // its incarnation
-	Question uint64         // and the number of its question
+	ID       uint64         // the read's id, if this node's application has asked
+	From     coterie.NodeID // the other node that has asked, or ""
+	Epoch    uint64         // the incarnation of From
+	Question uint64         // the number of From's question
 }
 
 // Reads wait at a leader, in the order of their rounds.

@@ -55,7 +55,7 @@ type Roster struct {
 	out      *coterie.Outbox
 	settings []greeting.Setting
 	gate     *greeting.Gate
-	folder   greeting.Folder // of this node
+	folder   greeting.Folder // this node's folder
 	replayed greeting.Memory
 	approved Set // these members have recognised this node's disk
 	refused  Set

@@ -20,7 +20,7 @@ type leadership struct {
 	established  bool     // they are a majority, so that log is committed
 	sent         uint64
 	saved        byMember // the length of each log
-	pendingBytes int      // of the entries that are not emitted
+	pendingBytes int      // the size of the entries that are not emitted
 
 	round     uint64 // numbers the heartbeats, and the Prepares that follow a read
 	roundDue  bool

@@ -13,7 +13,7 @@ import (
 // entryLog holds the entries after the snapshot. Events share its committed entries, which never change.
 type entryLog struct {
 	base     uint64 // the index of the snapshot
-	baseView uint64 // of the entry at base
+	baseView uint64 // the view of the entry at base
 	entries  []consensus.Entry
 }
 

@@ -19,7 +19,7 @@ import (
 
 const (
 	maxCommandBytes = 1 << 20
-	maxPendingBytes = 16 << 20 // of proposals that are not emitted, and of entries that are not applied
+	maxPendingBytes = 16 << 20 // bounds the proposals that are not emitted, and the entries that are not applied
 	maxReads        = 1 << 16
 	entryOverhead   = 48
 	nobody          = -1
@@ -50,7 +50,7 @@ type Protocol interface {
 type Replica struct {
 	Roster    *part.Roster
 	Transfer  *part.Transfer
-	PageBytes int // of the entries in one message
+	PageBytes int // the most bytes of entries in one message
 
 	protocol Protocol
 	timeout  time.Duration
@@ -83,7 +83,7 @@ type role struct {
 	lead      *leadership // not nil on the primary
 	copy      *logCopy    // not nil on a backup, and on a future primary that fetches the newest log
 	collected part.Set
-	newest    Message // of the collected logs
+	newest    Message // the newest of the collected reports
 	newestAt  int
 }
 

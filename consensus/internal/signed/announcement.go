@@ -21,7 +21,7 @@ type announcement struct {
 	rules               uint64 // the number of the state machine's rules; see consensus.Upgrader
 	limits              []byte // the digest of the command that sets them; empty if there is no such command
 	sessions            []byte // the limits of the sessions; may be empty
-	sessionsSignature   []byte // of these limits alone, for a proof; empty with them
+	sessionsSignature   []byte // signs these limits alone, for a proof; empty if they are empty
 	settings            replica.Settings
 	letter              []byte // the newest letter of the sender's gate; may be empty
 }

@@ -51,11 +51,11 @@ type Client struct {
 
 	cfg    ClientConfig
 	nodes  []coterie.NodeID // the servers, sorted; one name for each address
-	roster roster           // its indexes are those of nodes
+	roster roster           // has the same indexes as nodes
 	ask    func(ctx context.Context, to coterie.NodeID, signed []byte) ([]byte, error)
 	http   *http.Client // nil with Config.Ask
 
-	mu     sync.Mutex  // guards what follows
+	mu     sync.Mutex  // guards the fields below
 	idle   []*identity // not used by a call now
 	first  int         // which replica is asked first
 	closed bool

@@ -7,8 +7,8 @@ import (
 )
 
 // Filling makes a group take its next snapshot soon. A replica cannot replace a damaged snapshot alone, because a snapshot
-// needs attestations, and the other replicas take one only at a checkpoint. So the replica fills the log with commands that do
-// nothing. The first checkpoint after such a command is a snapshot, whatever the size of the state.
+// needs attestations, and the other replicas take one only at a checkpoint. The replica therefore fills the log with
+// commands that do nothing. The first checkpoint after such a command is a snapshot, regardless of the size of the state.
 //
 // A message that asks for an early snapshot would be cheaper. But replicas of earlier releases would not follow it, and a
 // Byzantine replica could cause a snapshot with each message. The zero value is idle.

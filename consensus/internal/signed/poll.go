@@ -14,7 +14,7 @@ type poll struct {
 	ctx     context.Context
 	signed  []byte
 	answers chan answer
-	asked   []bool // since the last time-out
+	asked   []bool // by server, whether it was asked since the last time-out
 	running int
 	said    [][]byte // by server; nil until it has answered
 	best    []byte   // the reply that most replicas have given
@@ -93,7 +93,7 @@ func (p *poll) decided(known census) bool {
 func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first int) ([]byte, error) {
 	n, known := len(c.nodes), c.roster.census()
 	p := &poll{c: c, ctx: ctx, signed: signed, answers: make(chan answer, n), asked: make([]bool, n), said: make([][]byte, n)}
-	defer func() { // wait for all of them
+	defer func() { // wait for all requests in flight
 		cancel()
 		for ; p.running > 0; p.running-- {
 			<-p.answers
@@ -105,7 +105,7 @@ func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first 
 	again := time.NewTimer(c.cfg.TryTimeout)
 	defer again.Stop()
 	failed := make([]bool, n)
-	var cause error // the last of those
+	var cause error // the last error of a server
 	for !p.decided(known) {
 		if err := known.check(); err != nil {
 			return nil, err

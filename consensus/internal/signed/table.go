@@ -32,7 +32,7 @@ const (
 const (
 	clientHeader = 1 + ed25519.PublicKeySize + 8
 	maxReplies   = 64 << 20 // bytes of kept replies
-	maxKnown     = 1 << 18  // clients whose last timestamps are kept; the one idle for longest is forgotten first
+	maxKnown     = 1 << 18  // clients whose last timestamps are kept; the longest idle client is forgotten first
 )
 
 // MaxClients is the number of clients whose last replies are kept. The oldest replies go first.
@@ -114,18 +114,18 @@ type clients struct {
 	checkpointBytes int
 
 	app   coterie.StateMachine
-	byKey map[[ed25519.PublicKeySize]byte]*list.Element // of *client
+	byKey map[[ed25519.PublicKeySize]byte]*list.Element // the elements hold a *client
 	order list.List                                     // by the last use, oldest first
-	said  *list.Element                                 // in order, the first whose reply is kept; those after it are too
-	bytes int                                           // of these replies
-	kept  int                                           // how many of them there are
-	floor uint64                                        // the newest timestamp of those forgotten
+	said  *list.Element                                 // in order, the replies are kept from this client on
+	bytes int                                           // the size of the kept replies
+	kept  int                                           // the number of kept replies
+	floor uint64                                        // the newest timestamp of the forgotten clients
 }
 
 type client struct {
 	key  [ed25519.PublicKeySize]byte
 	last uint64 // timestamp of the last request executed
-	said []byte // and its reply; empty if it is not kept
+	said []byte // the reply to that request; empty if it is not kept
 }
 
 // NewTable puts the table of clients before an application. The name of the protocol begins the errors. The Core asks for a

@@ -41,7 +41,7 @@ type Terms struct {
 
 	sessions    streak // as fitting, for the limits of the sessions
 	sessionsFit bool   // that streak is confirmed
-	sessionsDue bool   // and the replica has not proposed its limits since
+	sessionsDue bool   // the replica has not proposed its limits since that confirmation
 
 	jury   *greeting.Jury // nil without Run
 	accept bool
@@ -70,7 +70,7 @@ type termsPeer struct {
 	payload []byte // for the peer; nil if it must be signed again
 	due     bool   // the payload leaves in this batch
 
-	said     announcement // the newest fresh one
+	said     announcement // the peer's newest fresh announcement
 	unread   bool         // the gate has not got its letter
 	heard    time.Time
 	mismatch error // the difference in the settings
@@ -79,7 +79,7 @@ type termsPeer struct {
 
 const (
 	termsInterval = time.Second       // between two announcements
-	termsLifetime = 3 * termsInterval // then the peer may have gone back to an earlier release
+	termsLifetime = 3 * termsInterval // after this time the peer may have gone back to an earlier release
 	maxLetters    = 16                // the letters of one peer in an interval, because a letter can cost a record
 )
 

@@ -20,13 +20,13 @@ import (
 type Options struct {
 	Nodes    int
 	Seed     uint64
-	Length   time.Duration // of the phase with faults
-	Rate     float64       // of Protocol.Write, a second
-	ReadRate float64       // of Protocol.Read
-	Link     *sim.Link     // nil is one without faults
-	Disk     *sim.Disk     // nil is a sound one
-	Drift    float64       // of clocks, in parts per million
-	NoFaults bool          // but those that the test makes itself
+	Length   time.Duration // the length of the phase with faults
+	Rate     float64       // calls of Protocol.Write in a second
+	ReadRate float64       // calls of Protocol.Read in a second
+	Link     *sim.Link     // nil is a link without faults
+	Disk     *sim.Disk     // nil is a disk without faults
+	Drift    float64       // the drift of clocks, in parts per million
+	NoFaults bool          // only the test itself causes faults
 	Trace    *sim.Trace
 }
 
@@ -44,8 +44,8 @@ func (o *Options) DrawWeather(r *rand.Rand) {
 type Cluster struct {
 	*sim.World
 	IDs       []coterie.NodeID // a, b, c ...
-	Rand      *rand.Rand       // of the clients
-	Registers Registers        // that clients write and read
+	Rand      *rand.Rand       // the clients' source of randomness
+	Registers Registers        // the registers that clients write and read
 	Acked     int              // writes that clients know to be done
 
 	o    Options
@@ -120,10 +120,10 @@ func (c *Cluster) CrashFor(id coterie.NodeID, d time.Duration) {
 // Protocol holds the parts of Run that depend on the protocol.
 type Protocol struct {
 	Write, Read func() // begin an operation of a client
-	Disturb     func() // arranges what else goes on; nil is nothing
+	Disturb     func() // arranges further disturbances; may be nil
 	Limits      func(*sim.Limits)
-	Timeout     time.Duration // of an election
-	CaughtUp    func() bool   // every member has all that is decided
+	Timeout     time.Duration // the election time-out
+	CaughtUp    func() bool   // reports whether every member has all decided entries
 	Describe    func() string // the nodes, for an error
 }
 
