@@ -8,9 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/replication/internal/pace"
 )
 
 // Events of a Core, beside Rejected.
@@ -107,60 +105,37 @@ type Core struct {
 	cfg   Config
 	now   time.Time
 	begun bool
+	boot  uint64 // counts the starts of this node
 
-	boot       uint64 // counts the starts of this node
-	savedBoot  bool   // it is durable
 	view       View
-	savedEpoch uint64 // of the newest view that is durable
-	joined     uint64 // epoch since which the node is in the chain; 0 from the beginning, never outside
-	place      int    // in view.Chain; -1 outside
-	learner    bool
-	settled    bool // something of this epoch is committed
-	announced  bool // Settled was emitted for this epoch
-	waits      bool // a restart must wait for leases: the newest state record was saved while this node did
+	place      int                       // the node's index in view.Chain; -1 outside
+	joined     uint64                    // the epoch since which the node is in the chain; 0 for a founder; never outside
+	known      map[string]coterie.NodeID // the nodes of the view, so that decoding need not allocate their names
+	contacts   []contact                 // by place + 1; the first one takes the facts about all other nodes
+	down       []*follower               // the successor; at the tail, the learners
+	settlement settlement
 
-	term      term      // of the head, as far as known; boot 0 if it was not heard of in this epoch
-	hist      history   // all entries, also those that are still being written to disk
-	durable   uint64    // the last entry that is on this disk
-	matched   uint64    // up to here the history is known to be that of the head in term
-	vouched   []uint64  // by place: so much each predecessor has on disk, in term; of the tail
-	lives     []uint64  // by place: the newest boot in which it has confirmed entries; 0 until a message has named one
-	contacts  []contact // by place + 1; the first one takes the facts about all other nodes
+	term      term    // the head's term, as far as known; its boot is 0 until the head is heard in this epoch
+	hist      history // all entries, also those that are still being written to disk
+	durable   uint64  // the last entry that is on this disk
+	matched   uint64  // up to this entry, the history is known to equal the head's history in term
 	committed uint64
-	replayed  uint64 // the last entry that the journal had at the start; what was committed then is no newer
-	told      uint64 // the last entry of the head when it first spoke in this view; 0 before
-	emitted   uint64 // the last entry that the application was told of by Committed
+	emitted   uint64 // the last entry that a Committed has reported to the application
 	sent      int    // bytes of entries that are not committed: the paper's Sent list
-	toldTail  uint64 // the newest that the tail was told to be stable here
-	toldAll   uint64 // of the tail: the newest that it told all others to be committed
-	time      int64  // of the newest entry
+	time      int64  // the Time of the newest entry
 
-	snapshot Snapshot
-	damaged  bool // a chunk of the snapshot could not be read
-	spacing  replica.Spacing
-	down     []*follower // the successor; of the tail, the learners
-	known    map[string]coterie.NodeID
-
-	staged      []Entry // to be appended at Ready
-	stagedBytes int
-	pace        pace.Pace
-	identity    identity
-	requests    requests
-	reads       reads
-	lease       lease
-	recovery    recovery
-	gap         gap
-	fetch       fetch
-	fetches     int // so many were begun in this life
-
-	beatAt   time.Time    // the next beat
-	askedAt  time.Time    // when a newer view was last asked for
-	servedAt time.Time    // when a chunk was last asked for
-	saved    bool         // something was saved in this batch
-	saves    uint64       // records in the journal, counted from where it began
-	marks    []recordMark // where those stand that have the entries behind the snapshot
-	torn     bool         // the journal replayed so far begins in the middle: entries are missing
-	spoken   Serving      // the last one emitted
+	batch     batch
+	acks      acks
+	journal   journal
+	snapshots snapshots
+	identity  identity
+	requests  requests
+	reads     reads
+	lease     lease
+	recovery  recovery
+	gap       gap
+	fetch     fetch
+	heartbeat heartbeat
 
 	out coterie.Outbox
 }
@@ -176,7 +151,8 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Core{cfg: cfg, place: -1, joined: never, known: map[string]coterie.NodeID{}, identity: newIdentity(cfg), spacing: cfg.spacing(limited)}
+	c := &Core{cfg: cfg, place: -1, joined: never, known: map[string]coterie.NodeID{}, identity: newIdentity(cfg)}
+	c.snapshots.spacing = cfg.spacing(limited)
 	c.requests.first, c.requests.unsent = 1, 1
 	c.lease.given = map[coterie.NodeID]time.Time{}
 	c.enter(cfg.View.clone())
@@ -263,8 +239,7 @@ func (c *Core) current(from coterie.NodeID, epoch uint64) bool {
 		c.out.SendEarly(from, c.encode(&message{kind: kindView, view: c.view}))
 		return false
 	case epoch > c.view.Epoch:
-		if c.now.Sub(c.askedAt) > c.cfg.Heartbeat/4 {
-			c.askedAt = c.now
+		if c.heartbeat.mayAsk(c.now, c.cfg.Heartbeat) {
 			c.beat(from, false)
 		}
 		return false
@@ -278,8 +253,7 @@ func (c *Core) Tick(now time.Time) {
 	if !c.begun {
 		c.begin()
 	}
-	if !now.Before(c.beatAt) {
-		c.beatAt = now.Add(c.cfg.Heartbeat)
+	if c.heartbeat.due(now, c.cfg.Heartbeat) {
 		if i := &c.identity; i.outdated || i.unknown && !i.checked {
 			c.beats() // to hear of the view that leaves it out
 		}
@@ -295,40 +269,40 @@ func (c *Core) Tick(now time.Time) {
 	for _, f := range c.down {
 		c.feed(f)
 	}
-	c.complain()
+	c.reportGap()
 }
 
 // begin is the first Tick. It counts the start, and assumes that every lease that this node may have granted before
 // still has its full time.
 func (c *Core) begin() {
 	c.begun = true
-	if c.torn {
+	if c.journal.torn {
 		panic("chain: the journal lacks entries behind its snapshot")
 	}
 	c.boot++
-	c.durable, c.replayed = c.hist.last(), c.hist.last()
+	c.durable, c.settlement.replayed = c.hist.last(), c.hist.last()
 	c.requests.renumber(c.view.Epoch)
 	for _, id := range c.view.Chain {
 		c.lease.given[id] = c.now
 	}
-	if c.waits {
+	if c.lease.savedHold {
 		c.lease.hold = c.now.Add(c.cfg.promise())
 	}
 	c.reads.round, c.reads.known = c.boot<<32, c.boot<<32
 	c.save(c.encode(c.state()))
 	c.introduce()
-	c.out.Emit(Began{c.boot, c.snapshot})
+	c.out.Emit(Began{c.boot, c.snapshots.current})
 	if c.view.Epoch > 0 {
 		c.out.Emit(ViewChanged{c.view.clone()})
 	}
-	if c.snapshot.Name != "" {
-		c.out.Emit(Installed{Seq: c.hist.base, Snapshot: c.snapshot})
+	if c.snapshots.current.Name != "" {
+		c.out.Emit(Installed{Seq: c.hist.base, Snapshot: c.snapshots.current})
 	}
 	c.emitted, c.committed = c.hist.base, max(c.committed, c.hist.base)
 	if c.hist.count > 0 {
 		c.out.Emit(Appended{First: c.hist.base + 1, Entries: c.hist.between(c.hist.base, c.hist.last())})
 	}
-	c.beatAt = c.now
+	c.heartbeat.next = c.now
 }
 
 // Ready ends a batch: it reports the entries that have become stable and committed, then appends the batch's commands
@@ -341,17 +315,17 @@ func (c *Core) Ready() coterie.Ready {
 	told := c.tell()
 	c.requests.flush(c)
 	if told {
-		c.pace.Committed(c.now, c.committed)
+		c.batch.pace.Committed(c.now, c.committed)
 	}
 	again := false
-	if len(c.staged) > 0 {
+	if len(c.batch.entries) > 0 {
 		switch {
-		case !c.pace.Gathers(c.now, told, c.stagedBytes):
-			c.appendStaged()
+		case !c.batch.pace.Gathers(c.now, told, c.batch.bytes):
+			c.appendBatch()
 		case told:
 			again = true
 		default:
-			c.out.Wake(c.pace.Deadline())
+			c.out.Wake(c.batch.pace.Deadline())
 		}
 	}
 	c.tellServing()
@@ -359,13 +333,13 @@ func (c *Core) Ready() coterie.Ready {
 	if c.begun {
 		c.flushGate()
 	}
-	if c.saved || again {
-		m := message{kind: kindSaved, boot: c.boot, term: term{epoch: c.savedEpoch}, seq: c.durable}
-		if c.saved {
+	if c.journal.dirty || again {
+		m := message{kind: kindSaved, boot: c.boot, term: term{epoch: c.journal.durableEpoch}, seq: c.durable}
+		if c.journal.dirty {
 			m.term.epoch, m.seq = c.view.Epoch, c.hist.last()
 		}
 		m.at, _ = c.hist.termAt(m.seq)
-		c.saved = false
+		c.journal.dirty = false
 		c.out.Send(c.cfg.ID, c.encode(&m))
 	}
 	for _, f := range c.down {
@@ -376,7 +350,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.out.Wake(c.gap.since.Add(c.gapPatience()))
 	}
 	if c.begun {
-		c.out.Wake(c.beatAt)
+		c.out.Wake(c.heartbeat.next)
 		if c.lease.hold.After(c.now) {
 			c.out.Wake(c.lease.hold)
 		}
@@ -391,11 +365,10 @@ func (c *Core) receiveSaved(m *message) {
 	if m.boot != c.boot {
 		return // it cannot be
 	}
-	c.savedBoot = true
-	c.savedEpoch = max(c.savedEpoch, m.term.epoch)
+	c.journal.synced(m.term.epoch)
 	if t, ok := c.hist.termAt(m.seq); ok && t == m.at {
 		c.durable = max(c.durable, m.seq)
-		c.pace.Saved(c.now, c.durable)
+		c.batch.pace.Saved(c.now, c.durable)
 	}
 	c.lead()
 }
@@ -404,8 +377,7 @@ func (c *Core) receiveSaved(m *message) {
 func (c *Core) save(record []byte) {
 	record, _ = greeting.Unwrap(record)
 	c.out.Save(record)
-	c.saved = true
-	c.saves++
+	c.journal.add()
 }
 
 // Status returns the node's state. Term is the epoch of the view. Applied equals Committed, because only the

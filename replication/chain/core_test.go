@@ -299,7 +299,7 @@ func TestRestartAfterTwoCheckpointsInARow(t *testing.T) {
 		for _, record := range journal[first:] {
 			require.NoError(t, restarted.Replay(record))
 		}
-		require.False(t, restarted.torn, "from record %d", first)
+		require.False(t, restarted.journal.torn, "from record %d", first)
 		require.Equal(t, []uint64{last - 1, last}, []uint64{restarted.hist.base, restarted.hist.last()})
 	}
 }

@@ -76,7 +76,7 @@ func (c *Core) heard(f *follower, m *message) {
 		}
 	}
 	c.feed(f)
-	if c.isTail() && c.settled && m.stable >= round.committed {
+	if c.isTail() && c.settlement.done && m.stable >= round.committed {
 		c.out.Emit(CaughtUp{Epoch: c.view.Epoch, ID: f.id})
 	}
 }

@@ -205,8 +205,8 @@ func settle(tb testing.TB, core *Core) (sent []coterie.Envelope) {
 
 // changeable is all of a core that a message may change.
 func changeable(c *Core) string {
-	return fmt.Sprint(c.view, c.term, c.hist.base, c.hist.last(), c.durable, c.matched, c.committed, c.vouched, c.lease.heardOf,
-		c.lease.held, c.reads.known, c.fetch, len(c.staged), c.joined, c.snapshot)
+	return fmt.Sprint(c.view, c.term, c.hist.base, c.hist.last(), c.durable, c.matched, c.committed, c.acks.confirmed, c.lease.heardOf,
+		c.lease.held, c.reads.known, c.fetch, len(c.batch.entries), c.joined, c.snapshots.current)
 }
 
 func FuzzMessage(f *testing.F) {
@@ -261,7 +261,7 @@ func FuzzRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, p, q []byte) {
 		core, err := NewCore(Config{ID: "a"})
 		require.NoError(t, err)
-		if core.Replay(p) != nil || core.Replay(q) != nil || core.torn {
+		if core.Replay(p) != nil || core.Replay(q) != nil || core.journal.torn {
 			return
 		}
 		core.Tick(testEpoch)

@@ -91,7 +91,7 @@ func FuzzJournal(f *testing.F) {
 				return
 			}
 		}
-		if core.torn {
+		if core.journal.torn {
 			return
 		}
 		core.Tick(testEpoch)

@@ -60,8 +60,8 @@ func (g *gap) next(now time.Time, seq uint64) (heldUpdate, bool) {
 	return h, ok
 }
 
-// complain reports a lasting gap to the predecessor.
-func (c *Core) complain() {
+// reportGap reports a lasting gap to the predecessor.
+func (c *Core) reportGap() {
 	g := &c.gap
 	if g.since.IsZero() || c.now.Sub(g.since) < c.gapPatience() {
 		return

@@ -89,7 +89,8 @@ func (c *Core) receiveGreeting(now time.Time, from coterie.NodeID, payload []byt
 	delete(i.mute, from)
 	c.listen(from, !r.Asks || r.Ours != greeting.UnknownDisk)
 	if r.Learned {
-		c.restarted(from, len(before.Incarnations) > 0 && slices.Contains(r.Greeting.Incarnations[1:], before.Incarnations[0]))
+		certain := len(before.Incarnations) > 0 && slices.Contains(r.Greeting.Incarnations[1:], before.Incarnations[0])
+		c.acks.restarted(slices.Index(c.view.Chain, from), certain)
 	}
 	c.tellOutsider(from)
 	c.heed(r)
@@ -112,7 +113,7 @@ func (c *Core) heed(r greeting.Report) {
 		i.unknown = i.unknown || r.Answers && !i.checked
 	case !r.Ours.Lost():
 		i.fits[r.Peer] = true
-	case !i.checked, !i.confirmed && r.Greeting.Gated() && (c.view.Has(r.Peer) || !c.settled):
+	case !i.checked, !i.confirmed && r.Greeting.Gated() && (c.view.Has(r.Peer) || !c.settlement.done):
 		c.outdate()
 	}
 }
@@ -152,11 +153,11 @@ func (c *Core) released(id coterie.NodeID) bool {
 func (c *Core) takePart() {
 	i := &c.identity
 	i.unknown = false
-	i.checked, i.confirmed = true, c.learner || len(c.view.Chain) > 1
-	if c.learner {
+	i.checked, i.confirmed = true, c.isLearner() || len(c.view.Chain) > 1
+	if c.isLearner() {
 		i.gate.Prove(c.view.Epoch)
 	}
-	c.beatAt = c.now
+	c.heartbeat.next = c.now
 	c.lead()
 }
 

@@ -107,8 +107,8 @@ func TestUpdateIsNotCopied(t *testing.T) {
 	w := quiet(t, 3)
 	require.NoError(t, w.Run(time.Second))
 	a, b, c := w.core("a"), w.core("b"), w.core("c")
-	a.stage(Entry{Origin: "a", Boot: 1, ID: 1, Command: []byte("x=1")})
-	a.appendStaged()
+	a.batch.add(Entry{Origin: "a", Boot: 1, ID: 1, Command: []byte("x=1")})
+	a.appendBatch()
 	ready := a.Ready()
 	sent := ready.Send[0].Payload
 	require.Same(t, &sent[greeting.EnvelopeBytes], &ready.Save[0][0])

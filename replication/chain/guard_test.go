@@ -20,7 +20,7 @@ func kindsOf(all []message) (kinds []kind) {
 // grant lets a core hold a lease from all others of its view.
 func grant(t *testing.T, c *Core, now time.Time) {
 	t.Helper()
-	c.beatAt = now
+	c.heartbeat.next = now
 	c.Tick(now)
 	for _, id := range c.others() {
 		step(t, c, now, id, message{kind: kindBeat, term: c.term, echo: c.lease.round, seq: c.hist.last()})
@@ -29,7 +29,7 @@ func grant(t *testing.T, c *Core, now time.Time) {
 }
 
 // What a tail of an earlier view said does not answer a read in a later one: this node may have been left out between.
-func TestReadAsksAnewInANewView(t *testing.T) {
+func TestReadAsksAgainInANewView(t *testing.T) {
 	one := term{1, 1}
 	c := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b", "c"}})
 	step(t, c, testEpoch, "a", message{kind: kindUpdate, term: one, wrote: one, entries: entriesOf(2, one)})
@@ -50,6 +50,19 @@ func TestReadAsksAnewInANewView(t *testing.T) {
 	require.Len(t, c.reads.waiting, 1)
 	step(t, c, c.now, "d", message{kind: kindVersion, term: two, round: c.reads.round, seq: 3})
 	require.Contains(t, c.Ready().Events, any(ReadAt{7, 3}))
+}
+
+// An Update fits only behind an entry of the term that it names. Behind another entry it would join two histories.
+func TestUpdateBehindAnEntryOfAnotherTermIsRefused(t *testing.T) {
+	one, two := term{1, 1}, term{1, 2}
+	c := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b", "c"}})
+	step(t, c, testEpoch, "a", message{kind: kindUpdate, term: one, wrote: one, entries: entriesOf(2, one)})
+	settle(t, c)
+	step(t, c, testEpoch, "a", message{kind: kindUpdate, term: two, seq: 2, at: two, wrote: two, entries: entriesOf(1, two)})
+	require.EqualValues(t, 2, c.hist.last())
+	require.Zero(t, c.matched)
+	asksForRepair := func(m message) bool { return m.kind == kindBeat && m.want }
+	require.True(t, slices.ContainsFunc(decodeAll(t, settle(t, c)), asksForRepair))
 }
 
 // A restarted tail has forgotten what it committed: it says nothing of it until it knows again.
@@ -298,7 +311,7 @@ func TestSuccessorThatLacksTooMuchIsSentASnapshot(t *testing.T) {
 func TestLeaseRunsFromTheRoundThatIsAnswered(t *testing.T) {
 	c := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}})
 	ask := func(at time.Time) uint64 {
-		c.beatAt = at
+		c.heartbeat.next = at
 		c.Tick(at)
 		settle(t, c)
 		return c.lease.round

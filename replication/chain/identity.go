@@ -95,9 +95,9 @@ func (c *Core) identify() {
 	if !i.checked && !i.outdated && c.fits() {
 		c.takePart()
 	}
-	if i.folder.Disk != 0 && i.folder.Group == 0 && !i.named && c.isHead() && c.settled && c.term.boot > 0 && i.gate.All(greeting.Version) {
+	if i.folder.Disk != 0 && i.folder.Group == 0 && !i.named && c.isHead() && c.settlement.done && c.term.boot > 0 && i.gate.All(greeting.Version) {
 		i.named = true
-		c.stage(Entry{Command: wire.AppendUint64(c.members(), uint64(greeting.Draw(&i.source)))})
+		c.batch.add(Entry{Command: wire.AppendUint64(c.members(), uint64(greeting.Draw(&i.source)))})
 	}
 }
 
@@ -109,7 +109,7 @@ func (c *Core) leaveReleases() {
 		return
 	}
 	if i.upgrade.Due(i.gate.Peers) {
-		c.stage(Entry{Command: wire.AppendBool(wire.AppendUint64(c.members(), uint64(i.folder.Group)), true)})
+		c.batch.add(Entry{Command: wire.AppendBool(wire.AppendUint64(c.members(), uint64(i.folder.Group)), true)})
 	}
 	if i.rules.Due(i.gate.Peers) {
 		c.out.Emit(replica.Agreed{})
@@ -127,7 +127,7 @@ func (c *Core) note(entry []byte) error {
 	if !c.isHead() || !c.identity.checked || c.term.boot != c.boot {
 		return &coterie.NotLeaderError{Leader: c.view.Head()}
 	}
-	c.stage(Entry{Command: entry})
+	c.batch.add(Entry{Command: entry})
 	return nil
 }
 

@@ -249,7 +249,7 @@ func (w *simWorld) String() string {
 	for _, id := range w.ids {
 		if c := w.core(id); c != nil {
 			b += fmt.Sprintf("%s in %v term %v: checked %v outdated %v settled %v, committed %d matched %d durable %d base %d last %d applied %d, %+v\n",
-				id, c.view, c.term, c.identity.checked, c.identity.outdated, c.settled, c.committed, c.matched, c.durable, c.hist.base,
+				id, c.view, c.term, c.identity.checked, c.identity.outdated, c.settlement.done, c.committed, c.matched, c.durable, c.hist.base,
 				c.hist.last(), w.apps[id].machine.Index, c.identity.folder)
 			for _, f := range c.down {
 				b += fmt.Sprintf("  feeds %+v, repair %+v\n", *f, f.repair)
@@ -270,10 +270,10 @@ func TestCheckpointDoesNotRepeatTheLog(t *testing.T) {
 		require.NoError(t, w.RunUntil(w.done(c), time.Second))
 	}
 	c := w.core("a")
-	seq, before := c.committed-100, c.saves
+	seq, before := c.committed-100, c.journal.records
 	require.True(t, c.Compact(w.Now(), seq, Snapshot{Name: "s", Size: 1}))
 	ready := c.Ready()
 	require.Len(t, ready.Save, 2)
-	require.EqualValues(t, before+2, c.saves)
+	require.EqualValues(t, before+2, c.journal.records)
 	require.InDelta(t, 100, ready.Keep, markEvery+10)
 }

@@ -129,7 +129,7 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 	cfg := core.cfg
 	core.identity.upgrade.On, core.identity.guided = true, cfg.Master != nil
 	n = &Node{
-		cfg: cfg, machine: newMachine(cfg.StateMachine, core.spacing), dirty: newDirty(cfg.CommandKey), view: core.view,
+		cfg: cfg, machine: newMachine(cfg.StateMachine, core.snapshots.spacing), dirty: newDirty(cfg.CommandKey), view: core.view,
 		calls: map[uint64]*call{}, lastRead: firstRead, attendant: newAttendant(cfg.ID, cfg.Join), kick: make(chan struct{}, 1),
 	}
 	core.identity.settings = append(core.identity.settings, replica.Shared(cfg.StateMachine)...)

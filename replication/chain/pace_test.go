@@ -128,9 +128,9 @@ func TestWhatIsGatheredIsBounded(t *testing.T) {
 			kind: kindRequest, term: term{epoch: 1}, boot: 1, floor: 1, entries: []Entry{{ID: i + 1, Command: make([]byte, 100)}},
 		})
 		require.Zero(t, p.turn())
-		require.LessOrEqual(t, p.sent+p.stagedBytes, 4096)
+		require.LessOrEqual(t, p.sent+p.batch.bytes, 4096)
 	}
-	require.Len(t, p.staged, (4096-entryOverhead-3)/(100+entryOverhead))
+	require.Len(t, p.batch.entries, (4096-entryOverhead-3)/(100+entryOverhead))
 
 	p = newPaced(t, Config{})
 	p.propose()

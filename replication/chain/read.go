@@ -13,13 +13,15 @@ import (
 // A later view has at least one node of this view's chain. Nothing is thus committed in it before this node's lease has
 // ended, unless this node is in that view too.
 type lease struct {
-	round   uint64                       // of this node's beats: its boot, then a count, so that no life repeats one
-	sent    [leaseRounds]sentAt          // when they left
-	held    map[coterie.NodeID]time.Time // when this node had asked for what was given, of this view
-	given   map[coterie.NodeID]time.Time // when others were last given theirs, in this view
-	heardOf map[coterie.NodeID]uint64    // the newest round of others, of this view
-	hold    time.Time                    // when those end that nodes were given that are not in this view
-	changed bool                         // since it was last told to the application
+	round     uint64                       // of this node's beats: its boot, then a count, so that no life repeats one
+	sent      [leaseRounds]sentAt          // when they left
+	held      map[coterie.NodeID]time.Time // when this node had asked for what was given, of this view
+	given     map[coterie.NodeID]time.Time // when others were last given theirs, in this view
+	heardOf   map[coterie.NodeID]uint64    // the newest round of others, of this view
+	hold      time.Time                    // when those end that nodes were given that are not in this view
+	reported  time.Time                    // Until of the last Serving
+	savedHold bool                         // the newest State record was saved before hold, so a restart must wait too
+	changed   bool                         // since it was last told to the application
 }
 
 const leaseRounds = 64
@@ -48,7 +50,7 @@ func (l *lease) enter(c *Core) {
 
 // ask begins a round. The first waits until the count of this start is durable.
 func (l *lease) ask(c *Core) {
-	if !c.savedBoot {
+	if !c.journal.bootDurable {
 		return
 	}
 	l.round = max(l.round, c.boot<<32) + 1
@@ -100,7 +102,7 @@ func (l *lease) until(c *Core) time.Time {
 
 // mayServe reports whether the node may answer reads now.
 func (c *Core) mayServe() bool {
-	return c.place >= 0 && c.settled && c.lease.until(c).After(c.now)
+	return c.place >= 0 && c.settlement.done && c.lease.until(c).After(c.now)
 }
 
 // tellServing reports to the application how long it may answer reads of clean objects by itself.
@@ -110,11 +112,11 @@ func (c *Core) tellServing() {
 	}
 	c.lease.changed = false
 	var s Serving
-	if c.place >= 0 && c.settled {
+	if c.place >= 0 && c.settlement.done {
 		s.Until = c.lease.until(c)
 	}
-	if !s.Until.Equal(c.spoken.Until) {
-		c.spoken = s
+	if !s.Until.Equal(c.lease.reported) {
+		c.lease.reported = s.Until
 		c.out.Emit(s)
 	}
 }
@@ -165,7 +167,7 @@ func (c *Core) ForgetRead(id uint64) {
 func (c *Core) query() {
 	n := len(c.reads.waiting)
 	switch {
-	case n == 0 || !c.reads.asked.IsZero() || c.isTail() || c.place < 0 || !c.savedBoot || !c.identity.checked:
+	case n == 0 || !c.reads.asked.IsZero() || c.isTail() || c.place < 0 || !c.journal.bootDurable || !c.identity.checked:
 		return
 	case c.reads.waiting[n-1].round <= c.reads.round: // an answer that serves it has come, and awaits a lease
 		return
@@ -197,7 +199,7 @@ func (r *reads) enter() {
 // receiveQuery answers, at the tail, with the last committed entry. The tail needs no lease for this, because the
 // asking node has one when it answers its read.
 func (c *Core) receiveQuery(from coterie.NodeID, m *message) {
-	if c.isTail() && c.settled {
+	if c.isTail() && c.settlement.done {
 		c.out.SendEarly(from, c.encode(&message{kind: kindVersion, term: c.term, round: m.round, seq: c.committed}))
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/replication/internal/pace"
 )
 
 // Configure puts the node into a view, by decision of the master or of an operator. It is enough to configure one node
@@ -72,21 +71,20 @@ func (c *Core) change(v View) {
 	if c.place < 0 {
 		c.requests.renumber(v.Epoch)
 	}
-	c.beatAt = c.now
+	c.heartbeat.next = c.now
 }
 
 // enter takes the place that a view has for this node.
 func (c *Core) enter(v View) {
 	c.view = v
 	c.place = slices.Index(v.Chain, c.cfg.ID)
-	c.learner = slices.Contains(v.Learners, c.cfg.ID)
 	c.term, c.matched = term{epoch: v.Epoch}, c.committed
-	c.settled, c.announced, c.told, c.recovery = false, false, 0, recovery{}
-	c.gap = gap{}
-	c.vouched, c.lives = make([]uint64, len(v.Chain)), make([]uint64, len(v.Chain))
+	c.settlement.enter()
+	c.recovery, c.gap = recovery{}, gap{}
+	c.acks.enter(len(v.Chain))
 	c.contacts = make([]contact, len(v.Chain)+1)
 	c.lease.enter(c)
-	c.staged, c.stagedBytes, c.pace = nil, 0, pace.Pace{} // of an older term; what this node proposed is sent again
+	c.batch = batch{} // the commands are of an older term; this node sends its own again
 	if c.fetch.from != c.predecessor() {
 		c.giveUp()
 	}
@@ -123,7 +121,7 @@ func (c *Core) whole(v View) bool {
 // lead begins a term at the head, once it may: the view and the count of this start are durable. The first entry of a
 // term is the chain's own; with it, all before it is committed.
 func (c *Core) lead() {
-	if !c.isHead() || !c.identity.checked || !c.savedBoot || c.savedEpoch != c.view.Epoch || c.term.boot == c.boot {
+	if !c.isHead() || !c.identity.checked || !c.journal.bootDurable || c.journal.durableEpoch != c.view.Epoch || c.term.boot == c.boot {
 		return
 	}
 	if c.joined != 0 && c.hist.lastTerm().epoch < c.joined {
@@ -135,11 +133,34 @@ func (c *Core) lead() {
 	c.term = term{epoch: c.view.Epoch, boot: c.boot}
 	c.matched = c.hist.last()
 	c.rewind()
-	// The staged commands come behind it.
-	first := Entry{Command: c.members()}
-	c.staged, c.stagedBytes = slices.Insert(c.staged, 0, first), c.stagedBytes+first.size()
+	c.batch.prepend(Entry{Command: c.members()})
 	c.requests.restart()
 	c.requests.flush(c)
+}
+
+// heartbeat limits the rate of a node's beats. A round of beats is due once per period. An extra beat, which asks for a newer
+// view, leaves at most four times per period.
+type heartbeat struct {
+	next    time.Time // when the next round is due
+	askedAt time.Time // when the node last asked for a newer view
+}
+
+// due reports whether a round is due. If so, it schedules the next round.
+func (h *heartbeat) due(now time.Time, period time.Duration) bool {
+	if now.Before(h.next) {
+		return false
+	}
+	h.next = now.Add(period)
+	return true
+}
+
+// mayAsk reports whether the node may ask for a newer view. If so, it counts the question.
+func (h *heartbeat) mayAsk(now time.Time, period time.Duration) bool {
+	if now.Sub(h.askedAt) <= period/4 {
+		return false
+	}
+	h.askedAt = now
+	return true
 }
 
 // beats sends every other node of the view the news that it may have missed, and asks it to extend the lease.
@@ -170,8 +191,8 @@ func (c *Core) receiveBeat(from coterie.NodeID, m *message) {
 		return
 	}
 	c.lease.heard(from, m)
-	if from == c.view.Head() && m.term.boot > 0 && c.told == 0 {
-		c.told = m.seq // this node may lack what it has had, and what was committed with it: see recovery
+	if from == c.view.Head() && m.term.boot > 0 {
+		c.settlement.heardHead(m.seq)
 	}
 	if m.term.boot > 0 && from == c.predecessor() {
 		c.adopt(m.term)

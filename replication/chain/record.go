@@ -9,10 +9,10 @@ import (
 
 // state is the record that replaces all earlier ones: the state of the node, and the beginning of its history.
 func (c *Core) state() *message {
-	c.waits = c.lease.hold.After(c.now)
+	c.lease.savedHold = c.lease.hold.After(c.now)
 	return &message{
-		kind: kindState, node: c.cfg.ID, boot: c.boot, view: c.view, joined: c.joined, waits: c.waits,
-		seq: c.hist.base, at: c.hist.baseTerm, time: c.time, snapshot: c.snapshot, committed: c.hist.last(),
+		kind: kindState, node: c.cfg.ID, boot: c.boot, view: c.view, joined: c.joined, waits: c.lease.savedHold,
+		seq: c.hist.base, at: c.hist.baseTerm, time: c.time, snapshot: c.snapshots.current, committed: c.hist.last(),
 	}
 }
 
@@ -20,7 +20,7 @@ func (c *Core) state() *message {
 // history. A journal may begin before the records that it was asked to keep. Then entries are missing until a State
 // comes that begins behind them. Any other record that cannot follow the one before is an error.
 func (c *Core) Replay(record []byte) error {
-	c.saves++
+	c.journal.records++
 	if isFolder(record) {
 		return c.replayFolder(record)
 	}
@@ -33,10 +33,10 @@ func (c *Core) Replay(record []byte) error {
 		if c.replayState(&m); c.identity.replayed != nil {
 			c.identity.replayed(c.view.clone())
 		}
-	case m.kind == kindUpdate && (c.boot == 0 || c.torn || m.seq > c.hist.last()):
-		if t, ok := c.hist.termAt(m.seq); !ok || t != m.at || !c.torn {
-			c.hist, c.torn = history{base: m.seq, baseTerm: m.at}, true
-			c.marks, c.committed = nil, m.seq
+	case m.kind == kindUpdate && (c.boot == 0 || c.journal.torn || m.seq > c.hist.last()):
+		if t, ok := c.hist.termAt(m.seq); !ok || t != m.at || !c.journal.torn {
+			c.hist, c.journal.torn = history{base: m.seq, baseTerm: m.at}, true
+			c.journal.marks, c.committed = nil, m.seq
 		}
 		c.replayUpdate(&m)
 	case m.kind == kindUpdate && c.continues(&m):
@@ -55,7 +55,8 @@ func (c *Core) follows(m *message) bool {
 	if m.boot == 0 || newestTerm(m.view, m.node, m.boot).before(m.at) {
 		return false
 	}
-	return c.boot == 0 || m.boot >= c.boot && (m.seq >= c.hist.base || c.torn) && (m.view.Epoch > c.view.Epoch || m.view.Equal(c.view))
+	return c.boot == 0 || m.boot >= c.boot && (m.seq >= c.hist.base || c.journal.torn) &&
+		(m.view.Epoch > c.view.Epoch || m.view.Equal(c.view))
 }
 
 // continues reports whether an Update stands behind an entry of this history, in a term that can be there.
@@ -73,10 +74,10 @@ func newestTerm(v View, id coterie.NodeID, boot uint64) term {
 }
 
 func (c *Core) replayState(m *message) {
-	c.boot, c.waits, c.snapshot, c.time = m.boot, m.waits, m.snapshot, max(c.time, m.time)
+	c.boot, c.lease.savedHold, c.snapshots.current, c.time = m.boot, m.waits, m.snapshot, max(c.time, m.time)
 	// A State that a later checkpoint has replaced can stand among the kept records, while its first entries are gone. The later
 	// State needs the replayed entries, so they stay.
-	replaced := c.torn && m.group != 0 && m.seq < c.hist.base && m.committed == c.hist.last()
+	replaced := c.journal.torn && m.group != 0 && m.seq < c.hist.base && m.committed == c.hist.last()
 	if !replaced {
 		c.replayBase(m)
 	}
@@ -93,10 +94,10 @@ func (c *Core) replayBase(m *message) {
 	} else {
 		c.hist = history{base: m.seq, baseTerm: m.at}
 	}
-	if c.torn {
+	if c.journal.torn {
 		c.committed = 0 // it was of entries whose beginning was missing
 	}
-	c.torn = m.group != 0 && c.hist.last() != m.committed // else a checkpoint of release 1 repeats what is missing
+	c.journal.torn = m.group != 0 && c.hist.last() != m.committed // else a checkpoint of release 1 repeats what is missing
 	c.committed = max(c.committed, m.seq)
 }
 
@@ -108,7 +109,7 @@ func (c *Core) replayUpdate(m *message) {
 		if t, ok := c.hist.termAt(seq + 1); !ok || t != m.wrote {
 			c.hist.truncate(seq)
 			c.hist.append(m.entries[i:]...)
-			c.mark(m.seq)
+			c.journal.mark(m.seq)
 			break
 		}
 	}
@@ -121,46 +122,23 @@ func (c *Core) count() {
 	c.sent = c.hist.size(c.committed, c.hist.last())
 }
 
-// recordMark is a record, by its number, of the entries behind one.
-type recordMark struct{ record, prev uint64 }
-
-// markEvery is how many records stand between two marks: so many more than necessary are kept.
-const markEvery = 64
-
-// mark remembers where the newest record stands, which has the entries behind prev.
-func (c *Core) mark(prev uint64) {
-	if n := len(c.marks); n == 0 || c.saves >= c.marks[n-1].record+markEvery || prev < c.marks[n-1].prev {
-		c.marks = append(c.marks, recordMark{c.saves, prev})
-	}
-}
-
 // checkpoint saves where the history begins, and releases the records that have no entries behind that.
 func (c *Core) checkpoint() {
-	if c.identity.folder.Group == 0 || c.hist.count > 0 && len(c.marks) == 0 {
+	if c.identity.folder.Group == 0 || c.hist.count > 0 && len(c.journal.marks) == 0 {
 		c.repeatAll()
 		return
 	}
 	c.save(c.encode(c.state()))
-	oldest := c.saves
+	state := c.journal.records
 	c.saveFolder()
-	if c.hist.count > 0 {
-		n := len(c.marks) - 1
-		for n > 0 && c.marks[n].prev > c.hist.base {
-			n--
-		}
-		c.marks = append([]recordMark(nil), c.marks[n:]...)
-		oldest = min(oldest, c.marks[0].record)
-	} else {
-		c.marks = nil
-	}
-	c.out.Keep(int(c.saves - oldest + 1))
+	c.out.Keep(c.journal.release(&c.hist, state))
 }
 
 // repeatAll saves the state and repeats all entries behind it, as release 1 must find them.
 func (c *Core) repeatAll() {
 	c.save(c.encode(c.state()))
 	records := 1
-	c.marks = nil
+	c.journal.marks = nil
 	if c.identity.folder.Disk != 0 {
 		c.saveFolder()
 		records++
@@ -173,7 +151,7 @@ func (c *Core) repeatAll() {
 			m.term = m.wrote
 		}
 		c.save(c.encode(&m))
-		c.mark(prev)
+		c.journal.mark(prev)
 		records++
 		prev += uint64(len(m.entries))
 	}

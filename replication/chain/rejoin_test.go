@@ -29,7 +29,7 @@ func TestProposalOfBeforeANodeWasLeftOutIsNotAppliedAgain(t *testing.T) {
 		w.apps[a].do(func(now time.Time, core *Core) { require.NoError(t, core.Configure(now, v)) })
 	}
 	configure(View{Epoch: 2, Chain: []coterie.NodeID{a, b}})
-	require.NoError(t, w.RunUntil(func() bool { return w.core(a).settled && w.core(b).settled }, 10*time.Second))
+	require.NoError(t, w.RunUntil(func() bool { return w.core(a).settlement.done && w.core(b).settlement.done }, 10*time.Second))
 	require.Equal(t, 1, w.apps[a].times["x=1"])
 	configure(View{Epoch: 3, Chain: []coterie.NodeID{a, b}, Learners: []coterie.NodeID{c}})
 	require.NoError(t, w.Run(time.Second))

@@ -47,7 +47,7 @@ func (c *Core) Propose(now time.Time, command []byte) (id uint64) {
 	r := &c.requests
 	size := len(command) + entryOverhead
 	switch {
-	case c.place < 0 && !c.learner:
+	case c.place < 0 && !c.isLearner():
 		return c.refuse(ErrNotMember)
 	case c.identity.outdated:
 		return c.refuse(errOutdated)
@@ -111,7 +111,7 @@ func cut[T any](s []T, n int) []T {
 
 // full reports whether the head must not take so much more.
 func (c *Core) full(size int) bool {
-	size += c.stagedBytes
+	size += c.batch.bytes
 	return c.sent+size > c.cfg.MaxPendingBytes || c.hist.bytes+size > c.maxLogBytes()
 }
 
@@ -119,7 +119,7 @@ func (c *Core) full(size int) bool {
 // a request waits: the head could not take it.
 func (r *requests) flush(c *Core) {
 	next := r.first + uint64(len(r.list))
-	if r.unsent >= next || !c.savedBoot || !c.identity.checked || c.view.Epoch == 0 || c.isHead() && c.term.boot == 0 {
+	if r.unsent >= next || !c.journal.bootDurable || !c.identity.checked || c.view.Epoch == 0 || c.isHead() && c.term.boot == 0 {
 		return
 	}
 	m := message{kind: kindRequest, term: term{epoch: c.view.Epoch}, boot: c.boot, floor: r.first}
@@ -136,7 +136,7 @@ func (r *requests) flush(c *Core) {
 			continue
 		}
 		if c.isHead() {
-			c.stage(Entry{Origin: c.cfg.ID, Boot: c.boot, ID: r.unsent, Floor: r.first, Command: p.command})
+			c.batch.add(Entry{Origin: c.cfg.ID, Boot: c.boot, ID: r.unsent, Floor: r.first, Command: p.command})
 			continue
 		}
 		m.entries = append(m.entries, Entry{ID: r.unsent, Command: p.command})
@@ -245,7 +245,7 @@ func (c *Core) receiveRequest(from coterie.NodeID, m *message) {
 		if len(e.Command) > c.cfg.MaxCommandBytes {
 			continue // the sender runs release 1 and does not know this limit; the other requests go on
 		}
-		c.stage(Entry{Origin: c.intern(from), Boot: m.boot, ID: e.ID, Floor: m.floor, Command: e.Command})
+		c.batch.add(Entry{Origin: c.intern(from), Boot: m.boot, ID: e.ID, Floor: m.floor, Command: e.Command})
 	}
 }
 

@@ -72,11 +72,11 @@ func TestTailSettlesAfterASnapshotReplacedItsHistory(t *testing.T) {
 	now := time.Unix(1, 0)
 	c.Tick(now)
 	c.hist.append(make([]Entry, 90)...)
-	c.replayed, c.sent = 90, c.hist.bytes
+	c.settlement.replayed, c.sent = 90, c.hist.bytes
 	c.fetch = fetch{from: "a", name: "x", snapshot: Snapshot{Name: "y", Size: 1}, seq: 50, at: term{1, 1}}
 	c.install()
 	require.NoError(t, c.check())
-	require.EqualValues(t, 50, c.replayed)
+	require.EqualValues(t, 50, c.settlement.replayed)
 }
 
 // TestOnlySnapshotsOfBeforeTheStartAreOrphans: a snapshot that comes while the node still looks for orphans is none.

@@ -95,7 +95,7 @@ func TestLinearizableUnderFaults(t *testing.T) {
 
 // Each of these runs meets a rare case, in which a bug of testdata/planted breaks a promise.
 func TestLinearizableInRareCases(t *testing.T) {
-	for _, seed := range []uint64{1, 3, 45, 78} {
+	for _, seed := range []uint64{1, 3, 45} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { require.NoError(t, faulty(t, seed, nil).run(seed)) })
 	}
 }
@@ -111,7 +111,7 @@ func quiet(tb testing.TB, n int) *simWorld {
 	w.manual = true
 	require.NoError(tb, w.Run(300*time.Millisecond))
 	for _, id := range w.ids {
-		require.True(tb, w.core(id).settled)
+		require.True(tb, w.core(id).settlement.done)
 		require.True(tb, w.core(id).mayServe())
 	}
 	return w

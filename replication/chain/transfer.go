@@ -6,8 +6,41 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 )
+
+// snapshots is the state of a node's own snapshot. current holds all entries up to the base of the history.
+type snapshots struct {
+	current  Snapshot  // its Name is empty if there is none
+	damaged  bool      // a chunk of current could not be read
+	servedAt time.Time // when another node last asked for a chunk
+	fetches  int       // how many fetches this incarnation has begun
+	spacing  replica.Spacing
+}
+
+// replace makes a snapshot the current one, and returns the snapshot before it.
+func (s *snapshots) replace(next Snapshot) (old Snapshot) {
+	old, s.current, s.damaged = s.current, next, false
+	return old
+}
+
+// readFailed notes that a chunk of the named snapshot could not be read.
+func (s *snapshots) readFailed(name string) { s.damaged = s.damaged || name == s.current.Name }
+
+// servedWithin reports whether another node has asked for a chunk within the last d.
+func (s *snapshots) servedWithin(now time.Time, d time.Duration) bool {
+	return !s.servedAt.IsZero() && now.Sub(s.servedAt) < d
+}
+
+// dueAfter returns the bytes of entries after which the next snapshot is due.
+func (s *snapshots) dueAfter() int64 { return s.spacing.After(s.current.Size) }
+
+// fetchName returns a new name for a fetched snapshot, so that no two fetches write one file.
+func (s *snapshots) fetchName(seq, boot uint64) string {
+	s.fetches++
+	return fmt.Sprintf("%020d-fetched-%d-%d", seq, boot, s.fetches)
+}
 
 // fetch is a snapshot on its way to this node, which asks for several chunks at a time.
 type fetch struct {
@@ -30,18 +63,17 @@ const fetchBytes = 16 << 20
 // that could not be read is replaced at once, also by a snapshot of the same seq.
 func (c *Core) Compact(now time.Time, seq uint64, s Snapshot) (done bool) {
 	c.now = now
-	if _, ok := c.hist.termAt(seq); !ok || seq == c.hist.base && !c.damaged || seq > c.emitted {
-		if s != c.snapshot {
+	if _, ok := c.hist.termAt(seq); !ok || seq == c.hist.base && !c.snapshots.damaged || seq > c.emitted {
+		if s != c.snapshots.current {
 			c.out.Emit(Superseded{s.Name})
 		}
 		return true
 	}
-	if !c.damaged && (c.serving(0) || c.repairs()) && c.hist.bytes < c.maxLogBytes()/2 {
+	if !c.snapshots.damaged && (c.serving(0) || c.repairs()) && c.hist.bytes < c.maxLogBytes()/2 {
 		return false
 	}
-	old := c.snapshot
 	c.hist.trim(seq)
-	c.snapshot, c.damaged = s, false
+	old := c.snapshots.replace(s)
 	c.checkpoint()
 	c.supersede(old)
 	return true
@@ -49,25 +81,26 @@ func (c *Core) Compact(now time.Time, seq uint64, s Snapshot) (done bool) {
 
 // maxLogBytes bounds the entries behind the snapshot. The default grows with the state.
 func (c *Core) maxLogBytes() int {
-	if c.spacing.Most > 0 {
+	if c.snapshots.spacing.Most > 0 {
 		return c.cfg.MaxLogBytes
 	}
-	return int(min(4*c.spacing.After(c.snapshot.Size), math.MaxInt))
+	return int(min(4*c.snapshots.dueAfter(), math.MaxInt))
 }
 
 func (c *Core) supersede(old Snapshot) {
-	if old.Name != "" && old.Name != c.snapshot.Name {
+	if old.Name != "" && old.Name != c.snapshots.current.Name {
 		c.out.Emit(Superseded{old.Name})
 	}
 }
 
 // offer tells a follower of the snapshot that it needs.
 func (c *Core) offer(f *follower) {
-	if c.snapshot.Name == "" {
+	if c.snapshots.current.Name == "" {
 		return
 	}
 	c.out.SendEarly(f.id, c.encode(&message{
-		kind: kindOffer, term: term{epoch: c.view.Epoch}, seq: c.hist.base, at: c.hist.baseTerm, time: c.time, snapshot: c.snapshot,
+		kind: kindOffer, term: term{epoch: c.view.Epoch}, seq: c.hist.base, at: c.hist.baseTerm, time: c.time,
+		snapshot: c.snapshots.current,
 	}))
 }
 
@@ -81,7 +114,6 @@ func (c *Core) receiveOffer(from coterie.NodeID, m *message) {
 	if m.snapshot.Name == "" || m.snapshot.Size <= 0 {
 		return
 	}
-	c.fetches++
 	piece := chunkBytes
 	if c.identity.folder.Group == 0 {
 		piece = releasedChunkBytes
@@ -91,7 +123,7 @@ func (c *Core) receiveOffer(from coterie.NodeID, m *message) {
 		Receiver: snap.Receiver{Size: m.snapshot.Size, Most: fetchBytes, Reorder: true},
 	}
 	f.Pull(0, piece, 4*c.cfg.Heartbeat)
-	f.snapshot.Name = fmt.Sprintf("%020d-fetched-%d-%d", m.seq, c.boot, c.fetches)
+	f.snapshot.Name = c.snapshots.fetchName(m.seq, c.boot)
 	c.sendFetches()
 }
 
@@ -119,7 +151,7 @@ func (f *fetch) due() time.Time {
 
 // serving reports whether a node, whose messages take so long there and back, is fetching the snapshot.
 func (c *Core) serving(trip time.Duration) bool {
-	return !c.servedAt.IsZero() && c.now.Sub(c.servedAt) < 4*c.cfg.Heartbeat+trip
+	return c.snapshots.servedWithin(c.now, 4*c.cfg.Heartbeat+trip)
 }
 
 // giveUp ends a fetch. The application removes what there is of it.
@@ -132,11 +164,11 @@ func (c *Core) giveUp() {
 
 // receiveFetch has the application read a chunk. It keeps no snap.Sender, because an application need not answer a failed read.
 func (c *Core) receiveFetch(from coterie.NodeID, m *message) {
-	if !c.view.Has(from) || m.snapshot.Name != c.snapshot.Name || m.offset >= c.snapshot.Size {
+	if !c.view.Has(from) || m.snapshot.Name != c.snapshots.current.Name || m.offset >= c.snapshots.current.Size {
 		return
 	}
-	c.servedAt = c.now
-	limit := int(min(releasedChunkBytes, c.snapshot.Size-m.offset))
+	c.snapshots.servedAt = c.now
+	limit := int(min(releasedChunkBytes, c.snapshots.current.Size-m.offset))
 	if m.group != 0 {
 		limit = int(min(int64(limit), m.snapshot.Size))
 	}
@@ -148,7 +180,7 @@ func (c *Core) receiveFetch(from coterie.NodeID, m *message) {
 func (c *Core) ChunkRead(now time.Time, e ReadChunk, data []byte) {
 	c.now = now
 	if len(data) == 0 {
-		c.damaged = c.damaged || e.Name == c.snapshot.Name
+		c.snapshots.readFailed(e.Name)
 		return
 	}
 	c.out.SendEarly(e.To, c.encode(&message{kind: kindChunk, snapshot: Snapshot{Name: e.Name}, offset: e.Offset, data: data}))
@@ -195,16 +227,17 @@ func (c *Core) ChunkWritten(now time.Time, e WriteChunk, err error) {
 
 // install restarts the history behind the fetched snapshot, which is durable.
 func (c *Core) install() {
-	f, old := c.fetch, c.snapshot
+	f := c.fetch
 	c.fetch = fetch{}
 	if c.holds(f.seq, f.at) { // late Updates were faster, and this node may have confirmed entries behind the snapshot
 		c.out.Emit(Superseded{f.snapshot.Name})
 		return
 	}
 	c.hist, c.gap = history{base: f.seq, baseTerm: f.at}, gap{}
-	c.snapshot, c.damaged, c.time, c.sent = f.snapshot, false, max(c.time, f.time), 0
+	old := c.snapshots.replace(f.snapshot)
+	c.time, c.sent = max(c.time, f.time), 0
 	c.committed, c.matched, c.emitted = f.seq, f.seq, f.seq
-	c.replayed = min(c.replayed, f.seq)             // the head's history has nothing of this node's beyond it
+	c.settlement.truncated(f.seq)
 	c.durable = 0                                   // until the record of it is
 	c.requests.reject(c, coterie.ErrUnknownOutcome) // what was committed in between is not told
 	c.checkpoint()

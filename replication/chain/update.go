@@ -3,10 +3,12 @@ package chain
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/internal/pace"
 )
 
 // predecessor is the node that feeds this one; empty if none does.
@@ -14,7 +16,7 @@ func (c *Core) predecessor() coterie.NodeID {
 	switch {
 	case c.place > 0:
 		return c.view.Chain[c.place-1]
-	case c.learner:
+	case c.isLearner():
 		return c.view.Tail()
 	}
 	return ""
@@ -23,16 +25,36 @@ func (c *Core) predecessor() coterie.NodeID {
 func (c *Core) isHead() bool { return c.place == 0 }
 func (c *Core) isTail() bool { return c.place >= 0 && c.place == len(c.view.Chain)-1 }
 
-// stage has a command appended at Ready.
-func (c *Core) stage(e Entry) {
-	c.staged = append(c.staged, e)
-	c.stagedBytes += e.size()
+func (c *Core) isLearner() bool { return slices.Contains(c.view.Learners, c.cfg.ID) }
+
+// batch holds the commands that the head appends at Ready. bytes is the total size of entries.
+type batch struct {
+	entries []Entry
+	bytes   int
+	pace    pace.Pace
 }
 
-// appendStaged gives the batch's commands their places in the history: the head's "process update".
-func (c *Core) appendStaged() {
+func (b *batch) add(e Entry) {
+	b.entries = append(b.entries, e)
+	b.bytes += e.size()
+}
+
+func (b *batch) prepend(e Entry) {
+	b.entries = slices.Insert(b.entries, 0, e)
+	b.bytes += e.size()
+}
+
+// appended empties the batch, whose entries now end the history at last.
+func (b *batch) appended(now time.Time, last uint64) {
+	clear(b.entries)
+	b.entries, b.bytes = b.entries[:0], 0
+	b.pace.Appended(now, last)
+}
+
+// appendBatch gives the batch's commands their places in the history: the head's "process update".
+func (c *Core) appendBatch() {
 	c.time = max(c.time, c.wallTime())
-	for rest := c.staged; len(rest) > 0; {
+	for rest := c.batch.entries; len(rest) > 0; {
 		n, size := 0, 0
 		for n < len(rest) && (n == 0 || size+rest[n].size() <= maxMessageBytes) {
 			size += rest[n].size()
@@ -47,9 +69,7 @@ func (c *Core) appendStaged() {
 		c.extended(prev, c.encode(&m))
 		rest = rest[n:]
 	}
-	clear(c.staged)
-	c.staged, c.stagedBytes = c.staged[:0], 0
-	c.pace.Appended(c.now, c.hist.last())
+	c.batch.appended(c.now, c.hist.last())
 }
 
 func (c *Core) wallTime() int64 {
@@ -82,7 +102,7 @@ func (c *Core) extended(prev uint64, payload []byte) {
 // appended saves and reports the entries that were appended behind prev.
 func (c *Core) appended(prev uint64, record []byte) {
 	c.save(record)
-	c.mark(prev)
+	c.journal.mark(prev)
 	last := c.hist.last()
 	entries := c.hist.between(prev, last)
 	c.sent += c.hist.size(prev, last)
@@ -98,7 +118,7 @@ func (c *Core) adopt(t term) bool {
 		return false
 	case c.term.before(t):
 		c.term, c.matched = t, c.committed
-		clear(c.vouched)
+		c.acks.newTerm()
 		if c.hist.lastTerm() == t { // this node has been in it before
 			c.matched = c.hist.last()
 		}
@@ -112,7 +132,7 @@ func (c *Core) rewind() {
 	for _, f := range c.down {
 		*f = follower{id: f.id, next: c.hist.last() + 1, moved: c.now, trip: f.trip}
 	}
-	c.toldTail = 0
+	c.acks.sentStable = 0
 }
 
 // propagate appends one Update.
@@ -151,7 +171,7 @@ func (c *Core) propagate(from coterie.NodeID, m *message, payload []byte) error 
 		}
 	}
 	room := c.maxLogBytes() - c.hist.bytes
-	if fresh < len(entries) && len(payload) > room && int64(c.hist.bytes) >= c.spacing.After(c.snapshot.Size) {
+	if fresh < len(entries) && len(payload) > room && int64(c.hist.bytes) >= c.snapshots.dueAfter() {
 		return nil // until the snapshot that is due makes room; it will be sent again
 	}
 	c.take(m, entries[fresh:], prev+uint64(fresh), fresh == 0 && prev == m.seq, payload)
@@ -200,30 +220,26 @@ func (c *Core) confirm(from coterie.NodeID, m *message) {
 func (c *Core) truncate(seq uint64) {
 	c.sent -= c.hist.size(seq, c.hist.last())
 	c.hist.truncate(seq)
-	c.durable, c.matched, c.replayed = min(c.durable, seq), min(c.matched, seq), min(c.replayed, seq)
+	c.durable, c.matched = min(c.durable, seq), min(c.matched, seq)
+	c.settlement.truncated(seq)
 	c.requests.truncated(c)
 	c.rewind()
 }
 
 // stable is the last entry that this node confirms: it is on disk, and belongs to the history of this term.
 func (c *Core) stable() uint64 {
-	if c.savedEpoch != c.view.Epoch || c.term.boot == 0 || c.lease.hold.After(c.now) {
+	if c.journal.durableEpoch != c.view.Epoch || c.term.boot == 0 || c.lease.hold.After(c.now) {
 		return 0
 	}
 	return min(c.matched, c.durable)
 }
 
-// receiveStable records, at the tail, the last entry that a predecessor confirms. A node that has restarted confirms
-// its entries again, because its disk may have returned to an earlier moment.
+// receiveStable records, at the tail, the last entry that a predecessor confirms.
 func (c *Core) receiveStable(from coterie.NodeID, t term, seq, boot uint64) {
 	place := slices.Index(c.view.Chain, from)
-	if !c.isTail() || place < 0 || boot < c.lives[place] || !c.adopt(t) {
-		return
+	if c.isTail() && place >= 0 && !c.acks.late(place, boot) && c.adopt(t) {
+		c.acks.confirm(place, boot, seq)
 	}
-	if boot > c.lives[place] {
-		c.lives[place], c.vouched[place] = boot, 0
-	}
-	c.vouched[place] = max(c.vouched[place], seq)
 }
 
 // bootOfStable returns the boot in which a Stable was sent. Without the chain's identity a Stable names no boot, but beats do.
@@ -235,29 +251,9 @@ func (c *Core) bootOfStable(from coterie.NodeID, m *message) uint64 {
 	case m.group != 0 || place < 0:
 		return m.boot
 	case c.identity.folder.Disk == 0:
-		return c.lives[place]
+		return c.acks.boots[place]
 	}
-	return min(c.lives[place], 1)
-}
-
-// restarted drops the confirmations of a node that may have restarted, before that node takes part again. If the restart is
-// certain, late confirmations do not count either: the gate cannot tell them if the node runs release 2.
-func (c *Core) restarted(id coterie.NodeID, certain bool) {
-	if place := slices.Index(c.view.Chain, id); place >= 0 && c.lives[place] > 0 {
-		c.vouched[place] = 0
-		if certain {
-			c.lives[place]++ // its boots count up
-		}
-	}
-}
-
-// everywhere is the last entry that is on every disk of the chain, as the tail knows.
-func (c *Core) everywhere() uint64 {
-	s := c.stable()
-	for _, v := range c.vouched[:c.place] {
-		s = min(s, v)
-	}
-	return s
+	return min(c.acks.boots[place], 1)
 }
 
 // tell reports the stable entries to the tail. The tail commits the entries that are on every disk, and reports this to
@@ -266,13 +262,13 @@ func (c *Core) everywhere() uint64 {
 func (c *Core) tell() bool {
 	switch stable := c.stable(); {
 	case c.isTail():
-		c.commit(c.everywhere())
-		if c.committed > c.toldAll {
-			c.toldAll = c.committed
+		c.commit(c.acks.everywhere(stable))
+		if c.committed > c.acks.sentCommit {
+			c.acks.sentCommit = c.committed
 			c.tellCommitted()
 		}
-	case stable > c.toldTail && c.place >= 0:
-		c.toldTail = stable
+	case stable > c.acks.sentStable && c.place >= 0:
+		c.acks.sentStable = stable
 		c.out.SendEarly(c.view.Tail(), c.encode(&message{kind: kindStable, term: c.term, seq: stable, boot: c.boot}))
 	}
 	c.settle()
@@ -313,36 +309,4 @@ func (c *Core) commit(seq uint64) {
 	}
 	c.sent -= c.hist.size(c.committed, seq)
 	c.committed = seq
-}
-
-// settle notes that an entry of this view is committed, so that every node of the chain works in the view. This node
-// must also know again of all entries that it knew to be committed before its restart. These may be all entries on its
-// disk.
-func (c *Core) settle() {
-	if c.place < 0 {
-		return
-	}
-	c.announce() // a replay can settle the view before a record is known to be durable
-	if !c.settled && c.committed >= max(c.replayed, c.told) && (c.told > 0 || c.isHead()) {
-		t, _ := c.hist.termAt(c.committed)
-		c.settled = t.epoch == c.view.Epoch
-		c.lease.changed = c.lease.changed || c.settled
-	}
-}
-
-// announce emits Settled once for each view. The tail does so as soon as an entry of the view is on its disk. Then the
-// head works in the view, and the tail has all that was committed before, even if other nodes fail. A tail that
-// restarts without them can still say so.
-func (c *Core) announce() {
-	if c.announced || c.savedEpoch != c.view.Epoch {
-		return
-	}
-	seq := c.committed
-	if c.isTail() {
-		seq = c.durable
-	}
-	if t, ok := c.hist.termAt(seq); ok && t.epoch == c.view.Epoch {
-		c.announced = true
-		c.out.Emit(Settled{Epoch: c.view.Epoch})
-	}
 }
