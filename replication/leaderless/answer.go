@@ -11,7 +11,7 @@ import (
 
 // onAnswer takes the answer to a request.
 func (c *Core) onAnswer(p *peer, m *message) {
-	o := c.ops[m.op]
+	o := c.ops.byNumber[m.op]
 	if o == nil {
 		return
 	}
@@ -87,7 +87,7 @@ func (c *Core) progress(o *op) {
 	case o.over:
 	case o.full && !o.minted:
 		c.tell(o, fmt.Errorf("leaderless: %q: %w", o.key, ErrSiblings))
-		c.close(o)
+		c.ops.close(o)
 	case open != 0:
 	case o.told:
 		c.passOver(o)
@@ -141,8 +141,7 @@ func (c *Core) tell(o *op, err error) {
 	if o.told {
 		return
 	}
-	o.told = true
-	delete(c.byID, o.id)
+	c.ops.stopWaiting(o)
 	switch {
 	case o.traced && err == nil:
 		c.out.Emit(c.trace(o))
@@ -169,7 +168,7 @@ func (c *Core) fail(o *op) {
 		e.Unknown = o.kind != opGet && (o.asked&^o.nacked != 0 || o.again)
 		c.tell(o, e)
 	}
-	c.close(o)
+	c.ops.close(o)
 }
 
 // passOver deals with the replicas that have not answered:
@@ -190,19 +189,19 @@ func (c *Core) passOver(o *op) {
 			c.hint(o, o.spot.nodes[place])
 		}
 	}
-	c.close(o)
+	c.ops.close(o)
 }
 
 // hint makes a replica that has the key bring it to a replica that was not reached. It chooses this node if this node
 // has the key.
 func (c *Core) hint(o *op, target coterie.NodeID) {
 	if it := c.items[o.key]; it != nil && it.owned && !c.meta.stale {
-		c.owe(o.key, target)
+		c.storeHint(o.key, target)
 		return
 	}
 	for place := range o.acked.All() {
 		if id := o.spot.nodes[place]; id != target && id != c.cfg.ID {
-			c.send(c.peer(id), &message{kind: msgOwe, key: o.key, target: target}, true)
+			c.send(c.peer(id), &message{kind: msgHint, key: o.key, target: target}, true)
 			return
 		}
 	}

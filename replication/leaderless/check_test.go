@@ -21,9 +21,9 @@ func (c *Core) check() error {
 			errs = append(errs, fmt.Errorf("leaderless: item %q is empty", key))
 		}
 	}
-	c.plantAll()
+	c.updateTrees()
 	owed := map[string]int{}
-	for _, o := range c.debts {
+	for _, o := range c.hints.queues {
 		sending := 0
 		for key, d := range o.keys {
 			bytes += d.size()
@@ -36,21 +36,21 @@ func (c *Core) check() error {
 			errs = append(errs, fmt.Errorf("leaderless: %d hints to %s under way, counted %d", sending, o.target, o.sending))
 		}
 	}
-	if bytes != c.hintBytes {
-		errs = append(errs, fmt.Errorf("leaderless: hints take %d bytes, counted %d", bytes, c.hintBytes))
+	if bytes != c.hints.bytes {
+		errs = append(errs, fmt.Errorf("leaderless: hints take %d bytes, counted %d", bytes, c.hints.bytes))
 	}
 	if !c.began.IsZero() {
 		for key, it := range c.items {
-			if it.debts != owed[key] {
-				errs = append(errs, fmt.Errorf("leaderless: %q is owed %d times, counted %d", key, owed[key], it.debts))
+			if it.hints != owed[key] {
+				errs = append(errs, fmt.Errorf("leaderless: %q is owed %d times, counted %d", key, owed[key], it.hints))
 			}
-			if !it.owned && it.debts == 0 {
+			if !it.owned && it.hints == 0 {
 				errs = append(errs, fmt.Errorf("leaderless: %q is held for nobody", key))
 			}
 			for _, p := range c.members {
-				_, planted := p.sync.tree.Get(key)
-				if shared := it.owned && contains(c.spot(key), p); shared != planted {
-					errs = append(errs, fmt.Errorf("leaderless: %q is shared with %s: %v, in its tree: %v", key, p.id, shared, planted))
+				_, indexed := p.sync.tree.Get(key)
+				if shared := it.owned && contains(c.spot(key), p); shared != indexed {
+					errs = append(errs, fmt.Errorf("leaderless: %q is shared with %s: %v, in its tree: %v", key, p.id, shared, indexed))
 				}
 			}
 		}

@@ -75,46 +75,36 @@ type Core struct {
 	out coterie.Outbox
 	rng *rand.Rand
 
-	meta      meta
-	metaLink  link
-	ledger    ledger
-	trimmable int // records saved in this batch
+	meta       meta
+	metaLink   link
+	epochSaved bool // the present epoch is on disk, so its versions may be sent while they are being saved
+	ledger     ledger
 
 	now    time.Time
-	began  time.Time     // when this start was; zero before
-	base   time.Duration // local time then
+	began  time.Time     // the time of this start; zero before
+	base   time.Duration // the local time of this start
 	latest time.Duration // the latest local time in the journal
 
-	epochSaved bool // what is under the present epoch may be told before it is on disk
-	read, also *hashring.Table[coterie.NodeID]
-	spots      map[[2]int]*spot // by partition of both
+	read, also *hashring.Table[coterie.NodeID] // Placement.Ring and Placement.Also
+	spots      map[[2]int]*spot                // by the partitions in both tables
 
-	items     map[string]*item
-	unplanted []*item // that the trees have not got as they are
-	graves    graves
-	reaped    map[uint64]bool // deletions that were forgotten a short while ago
-	reapedLog []reaped
-	debts     map[coterie.NodeID]*debtor
-	hintBytes int
+	items      map[string]*item
+	unindexed  []*item // items whose latest change is missing from the Merkle trees
+	tombstones tombstones
+	hints      hints
+	refillFrom time.Duration // the local time of the wipe or the start; only later rounds refill the node
 
 	peers   map[coterie.NodeID]*peer // all nodes that were heard of, and this one
-	members []*peer                  // of the placement, but for itself, by id
-	lines   []*peer                  // to whom this batch has something to say, in order
+	members []*peer                  // the other nodes of the placement, by id
+	lines   []*peer                  // the peers for which this batch has messages, in order
 
-	ops     map[uint64]*op // by number
-	byID    map[uint64]*op // those whose caller waits
-	number  uint64
-	due     []due // in order of time
-	minting []*op // writes that another node is to make events, in order of their numbers
-	idle    []*op // that are over, for their memory
+	ops operations
 
-	reapNext   time.Duration // local time before which deletions that wait are not looked at
-	refillFrom time.Duration // local time of the wipe or the start, while it is filled again
-	decoded    []message     // memory, as scratch is
-	scratch    []byte
-	name       []byte
-	parts      few
-	metrics    Metrics
+	decoded []message // reused by Step
+	scratch []byte    // reused by mint, like name and parts
+	name    []byte
+	parts   few
+	metrics Metrics
 }
 
 // maxAnswers is about how many bytes a batch may have of answers to one peer: a request is short, and an answer may be long.
@@ -157,17 +147,16 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	c := &Core{
-		cfg:    cfg,
-		rng:    rand.New(rand.NewPCG(cfg.Seed, 0x6c65616465726c)),
-		meta:   meta{node: cfg.ID},
-		read:   cfg.Ring,
-		spots:  map[[2]int]*spot{},
-		items:  map[string]*item{},
-		reaped: map[uint64]bool{},
-		debts:  map[coterie.NodeID]*debtor{},
-		peers:  map[coterie.NodeID]*peer{},
-		ops:    map[uint64]*op{},
-		byID:   map[uint64]*op{},
+		cfg:        cfg,
+		rng:        rand.New(rand.NewPCG(cfg.Seed, 0x6c65616465726c)),
+		meta:       meta{node: cfg.ID},
+		read:       cfg.Ring,
+		spots:      map[[2]int]*spot{},
+		items:      map[string]*item{},
+		tombstones: tombstones{reaped: map[uint64]bool{}},
+		hints:      hints{queues: map[coterie.NodeID]*hintQueue{}},
+		peers:      map[coterie.NodeID]*peer{},
+		ops:        operations{byNumber: map[uint64]*op{}, byID: map[uint64]*op{}},
 	}
 	c.ledger.init()
 	c.metaLink.of = c
@@ -222,7 +211,7 @@ func (c *Core) begin(now time.Time) {
 	if c.meta.stale {
 		c.out.Emit(Refused{})
 	}
-	c.startDebts()
+	c.startHints()
 	c.place()
 }
 
@@ -309,8 +298,8 @@ func (c *Core) receive(p *peer, m *message) {
 		c.onMint(p, m)
 	case msgStore:
 		c.onStore(p, m)
-	case msgOwe:
-		c.onOwe(m)
+	case msgHint:
+		c.onHint(m)
 	case msgSync:
 		c.onSync(p, m)
 	case msgGot, msgMinted, msgStored, msgNack:
@@ -333,7 +322,7 @@ func (c *Core) enter(now time.Time) {
 func (c *Core) Tick(now time.Time) {
 	c.enter(now)
 	c.runDue()
-	c.runDebts()
+	c.runHints()
 	c.reap()
 	c.runSync()
 }
@@ -341,9 +330,9 @@ func (c *Core) Tick(now time.Time) {
 // Ready ends a batch.
 func (c *Core) Ready() coterie.Ready {
 	c.trim()
-	c.retireDone()
-	if len(c.unplanted) > manyUnplanted {
-		c.plantAll()
+	c.ops.retireDone()
+	if len(c.unindexed) > maxUnindexed {
+		c.updateTrees()
 	}
 	for _, p := range c.lines {
 		if len(p.early) > 0 {
@@ -362,14 +351,14 @@ func (c *Core) Ready() coterie.Ready {
 }
 
 func (c *Core) wake() {
-	if len(c.due) > 0 {
-		c.out.Wake(c.due[0].at)
+	if len(c.ops.due) > 0 {
+		c.out.Wake(c.ops.due[0].at)
 	}
 	wakeLocal := func(at time.Duration) { c.out.Wake(c.began.Add(at - c.base)) }
-	if at, ok := c.nextDebt(); ok {
+	if at, ok := c.hints.next(c.cfg.HintTTL); ok {
 		wakeLocal(at)
 	}
-	if at, ok := c.nextReap(); ok {
+	if at, ok := c.tombstones.next(c.cfg.Grace); ok && c.serving() {
 		wakeLocal(at)
 	}
 	for _, p := range c.members {

@@ -43,24 +43,24 @@ func (c *Core) clearTrees() {
 	}
 }
 
-// plant notes a key for the trees of the peers that hold it too. The trees are updated before they are used: a key that
+// queueForTrees notes a key for the trees of the peers that hold it too. The trees are updated before they are used: a key that
 // is written again and again goes in once.
-func (c *Core) plant(it *item) {
-	if it.owned && !it.unplanted {
-		it.unplanted = true
-		c.unplanted = append(c.unplanted, it)
+func (c *Core) queueForTrees(it *item) {
+	if it.owned && !it.unindexed {
+		it.unindexed = true
+		c.unindexed = append(c.unindexed, it)
 	}
 }
 
-// manyUnplanted is how many keys may wait for the trees, so that the update does not take long when it is due.
-const manyUnplanted = 1024
+// maxUnindexed is how many keys may wait for the trees, so that the update does not take long when it is due.
+const maxUnindexed = 1024
 
-// plantAll brings the trees up to date.
-func (c *Core) plantAll() {
-	for i, it := range c.unplanted {
-		c.unplanted[i] = nil
-		planted := !it.unplanted // or let go of
-		if it.unplanted = false; planted || !it.owned {
+// updateTrees brings the trees up to date.
+func (c *Core) updateTrees() {
+	for i, it := range c.unindexed {
+		c.unindexed[i] = nil
+		indexed := !it.unindexed // or let go of
+		if it.unindexed = false; indexed || !it.owned {
 			continue
 		}
 		var version [8]byte
@@ -71,11 +71,11 @@ func (c *Core) plantAll() {
 			}
 		}
 	}
-	c.unplanted = c.unplanted[:0]
+	c.unindexed = c.unindexed[:0]
 }
 
-func (c *Core) uproot(it *item) {
-	it.unplanted = false
+func (c *Core) removeFromTrees(it *item) {
+	it.unindexed = false
 	for _, p := range c.spot(it.key).peers {
 		if p.sync.tree != nil {
 			p.sync.tree.Delete(it.key)
@@ -99,7 +99,7 @@ func (c *Core) runSync() {
 		if c.now.Before(s.at) {
 			continue
 		}
-		c.plantAll()
+		c.updateTrees()
 		s.at = c.now.Add(c.cfg.SyncEvery)
 		if p.refused && !c.meta.stale {
 			c.tellRefused(p) // it may refuse this node too: then nothing else is said between the two
@@ -109,7 +109,7 @@ func (c *Core) runSync() {
 		}
 		*s = syncState{
 			tree: s.tree, at: s.at, begun: c.local(),
-			exchange: merkle.NewExchange(s.tree, c.meta.start<<32|c.number),
+			exchange: merkle.NewExchange(s.tree, c.meta.start<<32|c.ops.last),
 		}
 		c.step(p)
 	}
@@ -143,7 +143,7 @@ func (c *Core) step(p *peer) {
 
 // onSync answers a step of a peer's round, or takes the answer to one of this node's.
 func (c *Core) onSync(p *peer, m *message) {
-	c.plantAll()
+	c.updateTrees()
 	if merkle.IsRequest(m.value) {
 		if c.meta.stale || p.sync.tree == nil {
 			c.send(p, &message{kind: msgNack, op: m.op, reason: nackNotServing}, false)
@@ -155,7 +155,7 @@ func (c *Core) onSync(p *peer, m *message) {
 		}
 		return
 	}
-	o := c.ops[m.op]
+	o := c.ops.byNumber[m.op]
 	if o == nil || o.kind != opSync || o.peer != p {
 		return
 	}
@@ -164,7 +164,7 @@ func (c *Core) onSync(p *peer, m *message) {
 	case err != nil:
 		c.endSync(p)
 	case taken:
-		c.close(o)
+		c.ops.close(o)
 		p.sync.op = nil
 		c.step(p)
 	}
@@ -181,7 +181,7 @@ func (c *Core) pushed(o *op, m *message) {
 	} else {
 		p.sync.failed = true
 	}
-	c.close(o)
+	c.ops.close(o)
 	p.sync.pushing--
 	c.step(p)
 }
@@ -207,8 +207,8 @@ func (c *Core) finishSync(p *peer) {
 	}
 }
 
-// syncAnew drops the rounds with a peer, because by a new placement the two nodes hold other keys in common.
-func (c *Core) syncAnew(p *peer) {
+// restartSync drops the rounds with a peer, because by a new placement the two nodes hold other keys in common.
+func (c *Core) restartSync(p *peer) {
 	c.endSync(p)
 	p.synced = 0
 	p.sync.at = c.now.Add(c.soon())
@@ -220,13 +220,13 @@ func (c *Core) endSync(p *peer) {
 	if s.exchange == nil {
 		return
 	}
-	for _, d := range c.due {
+	for _, d := range c.ops.due {
 		if o := d.op; !o.over && o.peer == p && (o.kind == opSync || o.kind == opPush) {
-			c.close(o)
+			c.ops.close(o)
 		}
 	}
 	if s.op != nil { // perhaps not in due just now
-		c.close(s.op)
+		c.ops.close(s.op)
 	}
 	s.exchange, s.op, s.pushing = nil, nil, 0
 	if soon := c.now.Add(c.cfg.Timeout); soon.Before(s.at) {

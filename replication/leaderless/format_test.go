@@ -39,7 +39,7 @@ func sampleMessages() []message {
 		{kind: msgStore, op: 9, key: "k", target: "d", more: true, age: time.Second, set: set, origins: from},
 		{kind: msgStored, op: 9},
 		{kind: msgNack, op: 9, reason: nackOrigin},
-		{kind: msgOwe, key: "k", target: "d"},
+		{kind: msgHint, key: "k", target: "d"},
 		{kind: msgSync, op: 10, value: []byte("step")},
 	}
 }
@@ -58,8 +58,8 @@ func sampleRecords() [][]byte {
 		encodeMeta(recordMeta, m), encodeMeta(recordWipe, m),
 		encodeItem(&item{key: "k", set: sampleSet(), actor: 4, deletedAt: 5, origins: []origin{{"c", 2}}}),
 		encodeDrop("k"),
-		encodeDebt(recordDebt, &debt{key: "k", target: "d", born: time.Second}),
-		encodeDebt(recordPaid, &debt{key: "k", target: "d"}),
+		encodeHint(recordHint, &hint{key: "k", target: "d", born: time.Second}),
+		encodeHint(recordHintEnded, &hint{key: "k", target: "d"}),
 	}
 }
 

@@ -71,7 +71,7 @@ func TestAnswersToOneBatchAreBounded(t *testing.T) {
 	for i := range 5000 {
 		c.merge(fmt.Sprint(i), nil, sampleSet(), 0, nil)
 	}
-	c.plantAll()
+	c.updateTrees()
 	theirs, err := merkle.New(merkle.Config{})
 	require.NoError(t, err)
 	x := merkle.NewExchange(theirs, 1)

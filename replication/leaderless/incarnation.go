@@ -76,7 +76,7 @@ func (c *Core) heard(p *peer, h *header) bool {
 	}
 	if h.ring != p.ring && h.clock >= p.clock {
 		if p.ring != 0 {
-			c.syncAnew(p)
+			c.restartSync(p)
 		}
 		p.ring = h.ring
 	}

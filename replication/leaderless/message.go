@@ -31,7 +31,7 @@ const (
 	msgStore                   // merge this
 	msgStored                  // it is on disk
 	msgNack                    // it was not done
-	msgOwe                     // coordinator to a replica: hand the key to one that was not reached
+	msgHint                    // coordinator to a replica: hand the key to one that was not reached
 	msgSync                    // anti-entropy: a step of the exchange
 	msgSaved                   // a node to itself: its epoch is on disk
 	kindEnd
@@ -106,7 +106,7 @@ func appendMessage(b []byte, m *message) []byte {
 		return wire.AppendBool(wire.AppendUvarint(b, m.epoch), m.ask)
 	case msgRefused:
 		return wire.AppendBool(wire.AppendUvarint(b, m.incarnation), m.ask)
-	case msgOwe:
+	case msgHint:
 		return wire.AppendString(wire.AppendString(b, m.key), m.target)
 	default:
 		return m.appendOp(wire.AppendUvarint(b, m.op))
@@ -220,7 +220,7 @@ func (l limits) readMessage(r *wire.Reader, m *message) {
 		m.epoch, m.ask = r.Uvarint(), r.Bool()
 	case msgRefused:
 		m.incarnation, m.ask = r.Uvarint(), r.Bool()
-	case msgOwe:
+	case msgHint:
 		m.key, m.target = l.readKey(r), readNode(r)
 	default:
 		m.op = r.Uvarint()
@@ -270,7 +270,7 @@ func (m *message) String() string {
 	switch m.kind {
 	case msgHello, msgRefused, msgSync, msgSaved:
 		return m.kind.String()
-	case msgOwe:
+	case msgHint:
 		return fmt.Sprintf("Owe %q to %s", m.key, m.target)
 	case msgGet, msgMint:
 		return fmt.Sprintf("%v %q op=%d", m.kind, m.key, m.op)

@@ -139,7 +139,7 @@ func TestRefusedHintsHoldUpNoOthers(t *testing.T) {
 	for i := range refused + taken {
 		key := fmt.Sprintf("%05d", i)
 		c.merge(key, nil, sampleSet(), 0, nil)
-		c.owe(key, "b")
+		c.storeHint(key, "b")
 	}
 	for range 10 {
 		now = now.Add(time.Second)

@@ -229,7 +229,7 @@ func (n *Node) drain(now time.Time, core *ahead) {
 		if err := batch[i].begin(now, core.Core); err != nil {
 			n.calls.Answer(batch[i].id, answer{err: err})
 		} else if batch[i].traced {
-			core.byID[batch[i].id].traced = true // it is still open: even the reply of this node is a message
+			core.ops.byID[batch[i].id].traced = true // it is still open: even the reply of this node is a message
 		}
 	}
 	clear(batch)

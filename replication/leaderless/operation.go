@@ -26,7 +26,7 @@ type op struct {
 	started time.Time
 	over    bool
 	again   bool // it was asked for more than once
-	minting bool // it is in Core.minting
+	minting bool // it is in operations.minting
 
 	// Of a client's operation.
 	id          uint64
@@ -52,7 +52,7 @@ type op struct {
 
 	// Of the others.
 	peer    *peer
-	debt    *debt
+	hint    *hint
 	changes uint64 // Hint: of the key when it was sent
 }
 
@@ -72,85 +72,30 @@ type reply struct {
 	ended       []origin // of other nodes, whose answers do not count beside it
 }
 
-// due is when an operation is looked at again.
-type due struct {
-	at time.Time
-	op *op
-}
-
-// newOp returns a client's operation, in the memory of a finished operation.
-func (c *Core) newOp(kind opKind, id uint64, key string, q Quorum) *op {
-	var o *op
-	if last := len(c.idle) - 1; last >= 0 {
-		o, c.idle[last], c.idle = c.idle[last], nil, c.idle[:last]
-	} else {
-		o = &op{}
-	}
-	o.kind, o.id, o.key, o.q = kind, id, key, q
-	return o
-}
-
-// maxIdle bounds the operations that are kept for their memory.
-const maxIdle = 1024
-
-// retire takes back a finished operation once it has left due. Only minting may still refer to a client's operation
-// then.
-func (c *Core) retire(o *op) {
-	if o.kind > opDelete || o.minting || len(c.idle) == maxIdle {
-		return
-	}
-	clear(o.replies)
-	*o = op{replies: o.replies[:0]}
-	c.idle = append(c.idle, o)
-}
-
 // startOp begins to ask.
 func (c *Core) startOp(o *op) {
-	c.number++
-	o.number, o.started = c.number, c.now
-	c.ops[o.number] = o
+	c.ops.start(c.now, o)
 	c.ask(o)
-	c.due = append(c.due, due{c.now.Add(c.cfg.Resend), o})
-}
-
-// close forgets an operation.
-func (c *Core) close(o *op) {
-	o.over = true
-	delete(c.ops, o.number)
-	if !o.told && o.kind <= opDelete {
-		delete(c.byID, o.id)
-	}
+	c.ops.schedule(c.now.Add(c.cfg.Resend), o)
 }
 
 // runDue repeats the requests that were not answered, and gives up the operations that have waited too long.
 func (c *Core) runDue() {
-	for len(c.due) > 0 && !c.due[0].at.After(c.now) {
-		o := c.due[0].op
-		c.due[0] = due{}
-		c.due = c.due[1:]
+	for o := c.ops.popDue(c.now); o != nil; o = c.ops.popDue(c.now) {
 		if !o.over {
 			c.overdue(o)
 		}
 		if o.over {
-			c.retire(o)
+			c.ops.retire(o)
 		} else {
-			c.due = append(c.due, due{c.now.Add(c.cfg.Resend), o})
+			c.ops.schedule(c.now.Add(c.cfg.Resend), o)
 		}
-	}
-}
-
-// retireDone takes back the operations that are over, up to the first that is not.
-func (c *Core) retireDone() {
-	for len(c.due) > 0 && c.due[0].op.over {
-		c.retire(c.due[0].op)
-		c.due[0] = due{}
-		c.due = c.due[1:]
 	}
 }
 
 // nudge repeats at once the requests that a node has not answered. It is for a node that was not heard of for a while.
 func (c *Core) nudge(p *peer) {
-	for _, d := range c.due {
+	for _, d := range c.ops.due {
 		o := d.op
 		if o.over {
 			continue
@@ -193,7 +138,7 @@ func (c *Core) overdue(o *op) {
 func (c *Core) giveUp(o *op) {
 	switch o.kind {
 	case opHint:
-		c.debts[o.debt.target].open = false
+		c.hints.queues[o.hint.target].open = false
 		c.dropHandOver(o)
 	case opPush:
 		c.pushed(o, nil)
@@ -218,7 +163,7 @@ func (c *Core) ask(o *op) {
 	case opHint:
 		it := c.items[o.key]
 		if it == nil {
-			c.settle(o.debt)
+			c.settle(o.hint)
 			return
 		}
 		o.changes = it.changes

@@ -50,7 +50,7 @@ func (c *Core) SetPlacement(now time.Time, p Placement) error {
 	}
 	c.enter(now)
 	for _, p := range c.members { // also those that are members no more
-		c.syncAnew(p)
+		c.restartSync(p)
 	}
 	c.read, c.also = p.Ring, p.Also
 	c.meta.ring, c.meta.ringEpoch = c.ringSum(), c.meta.epoch
@@ -71,7 +71,7 @@ func (c *Core) SetPlacement(now time.Time, p Placement) error {
 // passed before such a write reached the others. The places of the nodes that were asked stay valid, because the nodes
 // of Ring come first. A write whose places would not stay valid fails, unless it already needs the quorums of both rings.
 func (c *Core) widen() {
-	for _, d := range c.due {
+	for _, d := range c.ops.due {
 		o := d.op
 		if o.over || o.kind != opPut && o.kind != opDelete {
 			continue
@@ -182,20 +182,16 @@ func (c *Core) place() {
 	for _, key := range slices.Sorted(maps.Keys(c.items)) {
 		it := c.items[key]
 		owned := c.owns(key)
-		if owned != it.owned {
-			if it.owned = owned; owned {
-				c.hintBytes -= it.size()
-			} else {
-				c.hintBytes += it.size()
-			}
-		}
-		c.plant(it)
+		c.hints.refund(it)
+		it.owned = owned
+		c.hints.charge(it)
+		c.queueForTrees(it)
 		if it.deletedAt > 0 {
-			c.bury(it)
+			c.tombstones.add(it)
 		}
 		if !owned {
 			for _, id := range c.spot(key).nodes {
-				c.oweAnyway(key, id)
+				c.forceHint(key, id)
 			}
 		}
 	}

@@ -13,12 +13,12 @@ import (
 type recordKind byte
 
 const (
-	recordMeta recordKind = iota + 1 // what the node is
-	recordItem                       // a key
-	recordDrop                       // a key is not held any more
-	recordDebt                       // a hint: a key is stored for a node
-	recordPaid                       // and not any more
-	recordWipe                       // the node was emptied
+	recordMeta      recordKind = iota + 1 // what the node is
+	recordItem                            // a key
+	recordDrop                            // a key is not held any more
+	recordHint                            // a hint: a key is stored for a node
+	recordHintEnded                       // and not any more
+	recordWipe                            // the node was emptied
 )
 
 // meta is the state that a node keeps about itself. incarnation.go draws its counters.
@@ -39,7 +39,7 @@ type meta struct {
 type link struct {
 	prev, next *link
 	at         uint64 // number of its newest record; 0 if it has none
-	of         any    // *item, *debt or *Core, for meta
+	of         any    // *item, *hint or *Core, for meta
 }
 
 // ledger knows the position of each thing's newest record in the journal. With it the journal is compacted a little at
@@ -49,6 +49,7 @@ type ledger struct {
 	root  link // of the ring of links, oldest first
 	last  uint64
 	links int
+	fresh int // records saved in this batch
 }
 
 func (l *ledger) init() { l.root.prev, l.root.next = &l.root, &l.root }
@@ -102,23 +103,23 @@ func (l *ledger) span() uint64 {
 func (c *Core) save(k *link) {
 	c.out.Save(c.encodeLink(k))
 	c.ledger.saved(k)
-	c.trimmable++
+	c.ledger.fresh++
 }
 
 // note writes a record about something that is gone. The record stays as long as the records before it.
 func (c *Core) note(record []byte) {
 	c.out.Save(record)
 	c.ledger.last++
-	c.trimmable++
+	c.ledger.fresh++
 }
 
 // trim saves the oldest things again, two for each record of this batch, and truncates the journal up to there.
 func (c *Core) trim() {
-	if c.trimmable == 0 {
+	if c.ledger.fresh == 0 {
 		return
 	}
 	moved := false
-	for ; c.trimmable > 0; c.trimmable-- {
+	for ; c.ledger.fresh > 0; c.ledger.fresh-- {
 		for range 2 {
 			if k := c.ledger.oldest(); k != nil {
 				c.out.Save(c.encodeLink(k))
@@ -136,8 +137,8 @@ func (c *Core) encodeLink(k *link) []byte {
 	switch of := k.of.(type) {
 	case *item:
 		return encodeItem(of)
-	case *debt:
-		return encodeDebt(recordDebt, of)
+	case *hint:
+		return encodeHint(recordHint, of)
 	}
 	return encodeMeta(recordMeta, &c.meta)
 }
@@ -164,9 +165,9 @@ func encodeItem(it *item) []byte {
 
 func encodeDrop(key string) []byte { return wire.AppendString([]byte{format, byte(recordDrop)}, key) }
 
-func encodeDebt(k recordKind, d *debt) []byte {
+func encodeHint(k recordKind, d *hint) []byte {
 	b := wire.AppendString(wire.AppendString([]byte{format, byte(k)}, d.key), d.target)
-	if k == recordDebt {
+	if k == recordHint {
 		b = wire.AppendUvarint(b, uint64(d.born))
 	}
 	return b
@@ -177,7 +178,7 @@ type record struct {
 	kind recordKind
 	meta meta
 	item item
-	debt debt
+	hint hint
 	key  string // Drop
 }
 
@@ -206,10 +207,10 @@ func decodeRecord(p []byte) (rec record, err error) {
 		rec.item.set = readSet(&r)
 	case recordDrop:
 		rec.key = r.String()
-	case recordDebt:
-		rec.debt = debt{key: r.String(), target: readNode(&r), born: span()}
-	case recordPaid:
-		rec.debt = debt{key: r.String(), target: readNode(&r)}
+	case recordHint:
+		rec.hint = hint{key: r.String(), target: readNode(&r), born: span()}
+	case recordHintEnded:
+		rec.hint = hint{key: r.String(), target: readNode(&r)}
 	default:
 		r.Fail("record kind %d", byte(rec.kind))
 	}
@@ -245,18 +246,18 @@ func (c *Core) Replay(p []byte) error {
 	case recordItem:
 		c.replayItem(&rec.item)
 		return nil
-	case recordDebt:
-		d := c.debt(rec.debt.target, rec.debt.key)
-		d.born = rec.debt.born
+	case recordHint:
+		d := c.hints.add(rec.hint.target, rec.hint.key, c.items[rec.hint.key])
+		d.born = rec.hint.born
 		c.ledger.saved(&d.link)
 		return nil
 	case recordDrop:
 		if it := c.items[rec.key]; it != nil {
 			c.forgetItem(it)
 		}
-	case recordPaid:
-		if d := c.owed(rec.debt.target, rec.debt.key); d != nil {
-			c.forgetDebt(d)
+	case recordHintEnded:
+		if d := c.hints.find(rec.hint.target, rec.hint.key); d != nil {
+			c.forgetHint(d)
 		}
 	}
 	c.ledger.last++

@@ -21,9 +21,9 @@ func (c *Core) state() string {
 		it := c.items[key]
 		s += fmt.Sprintf("%s %x %d %v\n", key, it.set, it.actor, it.deletedAt)
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.debts)) {
-		for _, key := range slices.Sorted(maps.Keys(c.debts[id].keys)) {
-			s += fmt.Sprintf("%s is owed %s since %v\n", id, key, c.debts[id].keys[key].born)
+	for _, id := range c.hints.targets() {
+		for _, key := range slices.Sorted(maps.Keys(c.hints.queues[id].keys)) {
+			s += fmt.Sprintf("%s is owed %s since %v\n", id, key, c.hints.queues[id].keys[key].born)
 		}
 	}
 	return s
@@ -69,7 +69,7 @@ func TestReplayEndsInTheSameState(t *testing.T) {
 				}
 			case choice < 90:
 				if it := c.items[key]; it != nil {
-					c.owe(key, coterie.NodeID([]string{"b", "c"}[choice%2]))
+					c.storeHint(key, coterie.NodeID([]string{"b", "c"}[choice%2]))
 				}
 			case choice < 92 && rng[(i+1)%50] == 0:
 				_ = c.Rebuild(now)
@@ -104,7 +104,7 @@ func TestReplayFromEveryRecordAfterTwoTruncations(t *testing.T) {
 		"rebuilds": func(c *Core) { require.NoError(t, c.Rebuild(now)) },
 		"rewrites": func(c *Core) { // of the oldest records, which come due when the journal is long enough
 			c.ledger.last += 2 * slack
-			c.trimmable += c.ledger.links
+			c.ledger.fresh += c.ledger.links
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -115,9 +115,9 @@ func TestReplayFromEveryRecordAfterTwoTruncations(t *testing.T) {
 			for i := range uint64(30) {
 				key := fmt.Sprint(i % 7)
 				require.NoError(t, c.Put(now, i, key, []byte{byte(i)}, nil, Quorum{}))
-				c.owe(key, "b")
+				c.storeHint(key, "b")
 				if i%5 == 4 {
-					c.settle(c.owed("b", key))
+					c.settle(c.hints.find("b", key))
 				}
 				if i == 20 || i == 21 {
 					truncate(c)

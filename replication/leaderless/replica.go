@@ -62,7 +62,7 @@ func (c *Core) onMint(p *peer, m *message) {
 	}
 	p.minted[m.op] = e
 	if m.target != "" {
-		c.owe(m.key, m.target)
+		c.storeHint(m.key, m.target)
 	}
 	c.send(p, &message{kind: msgMinted, op: m.op, set: it.set, origins: c.ended()}, false)
 }
@@ -104,7 +104,7 @@ func (c *Core) onStore(p *peer, m *message) {
 	}
 	it = c.merge(m.key, it, m.set, m.age, origins)
 	if m.target != "" && it != nil {
-		c.owe(m.key, m.target)
+		c.storeHint(m.key, m.target)
 	}
 	if m.op == 0 {
 		return
@@ -121,5 +121,5 @@ func (c *Core) onStore(p *peer, m *message) {
 // room reports whether a stand-in's copy and its hint may be taken in.
 func (c *Core) room(m *message) bool {
 	size := len(m.set) + len(m.value) + 2*(overhead+len(m.key)) + len(m.target)
-	return c.hintBytes+size <= c.cfg.MaxHintBytes
+	return c.hints.bytes+size <= c.cfg.MaxHintBytes
 }

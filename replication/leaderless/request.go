@@ -20,9 +20,9 @@ func (c *Core) admit(now time.Time, o *op) error {
 		return fmt.Errorf("leaderless: key of %d bytes, limit %d: %w", len(o.key), c.cfg.MaxKey, ErrTooLarge)
 	case len(o.value) > c.cfg.MaxValue:
 		return fmt.Errorf("leaderless: value of %d bytes, limit %d: %w", len(o.value), c.cfg.MaxValue, ErrTooLarge)
-	case len(c.byID) >= c.cfg.MaxPending:
-		return fmt.Errorf("leaderless: %d operations under way: %w", len(c.byID), coterie.ErrOverloaded)
-	case c.byID[o.id] != nil:
+	case len(c.ops.byID) >= c.cfg.MaxPending:
+		return fmt.Errorf("leaderless: %d operations under way: %w", len(c.ops.byID), coterie.ErrOverloaded)
+	case c.ops.byID[o.id] != nil:
 		return fmt.Errorf("leaderless: id %d is in use", o.id)
 	}
 	o.q = q
@@ -82,11 +82,11 @@ func (o *op) enough(set quorum.Set) bool {
 // started, it returns coterie.ErrOverloaded, [ErrTooLarge] or [ErrQuorum], or a [*NoQuorumError] if there are too few
 // nodes.
 func (c *Core) Get(now time.Time, id uint64, key string, q Quorum) error {
-	o := c.newOp(opGet, id, key, q)
+	o := c.ops.alloc(opGet, id, key, q)
 	if err := c.admit(now, o); err != nil {
 		return err
 	}
-	c.byID[id] = o
+	c.ops.byID[id] = o
 	c.startOp(o)
 	return nil
 }
@@ -99,7 +99,7 @@ func (c *Core) Put(now time.Time, id uint64, key string, value, context []byte, 
 	if err != nil {
 		return fmt.Errorf("leaderless: context: %w", err)
 	}
-	o := c.newOp(opPut, id, key, q)
+	o := c.ops.alloc(opPut, id, key, q)
 	o.seen, o.value = seen, value
 	if err := c.admit(now, o); err != nil {
 		return err
@@ -111,10 +111,9 @@ func (c *Core) Put(now time.Time, id uint64, key string, value, context []byte, 
 		}
 		o.minted, o.set = true, it.set
 	} else {
-		o.minting = true
-		c.minting = append(c.minting, o)
+		c.ops.awaitMint(o)
 	}
-	c.byID[id] = o
+	c.ops.byID[id] = o
 	c.startOp(o)
 	return nil
 }
@@ -126,25 +125,24 @@ func (c *Core) Delete(now time.Time, id uint64, key string, context []byte, q Qu
 	if err != nil {
 		return fmt.Errorf("leaderless: context: %w", err)
 	}
-	o := c.newOp(opDelete, id, key, q)
+	o := c.ops.alloc(opDelete, id, key, q)
 	if err := c.admit(now, o); err != nil {
 		return err
 	}
 	if list, _ := parseParts(nil, seen, true); len(list) > 0 { // decodeContext has checked it
 		o.set = list.appendTo(nil)
 	}
-	c.byID[id] = o
+	c.ops.byID[id] = o
 	c.startOp(o)
 	return nil
 }
 
 // Cancel gives up waiting for an operation: no event comes of it. A write may have happened, or may happen yet.
 func (c *Core) Cancel(id uint64) {
-	if o := c.byID[id]; o != nil {
-		delete(c.byID, id)
-		o.told = true // others are still brought up to date
+	if o := c.ops.byID[id]; o != nil {
+		c.ops.stopWaiting(o) // a write still brings the replicas up to date
 		if o.kind == opGet {
-			c.close(o)
+			c.ops.close(o)
 		}
 	}
 }
@@ -163,7 +161,7 @@ func (c *Core) askMint(o *op) {
 		c.fail(o)
 		return
 	}
-	m := message{kind: msgMint, op: o.number, low: c.lowestMint(), key: o.key, context: o.seen, value: o.value}
+	m := message{kind: msgMint, op: o.number, low: c.ops.lowestMint(), key: o.key, context: o.seen, value: o.value}
 	if i := slices.IndexFunc(o.standIn, func(s standIn) bool { return s.peer == o.minter }); i >= 0 {
 		m.target = o.spot.nodes[o.standIn[i].place]
 	}
@@ -192,23 +190,10 @@ func (c *Core) findMinter(o *op) *peer {
 	return nil
 }
 
-// lowestMint is the first write that still needs a version.
-func (c *Core) lowestMint() uint64 {
-	for len(c.minting) > 0 && (c.minting[0].minted || c.minting[0].over) {
-		c.minting[0].minting = false
-		c.minting[0] = nil
-		c.minting = c.minting[1:]
-	}
-	if len(c.minting) == 0 {
-		return c.number
-	}
-	return c.minting[0].number
-}
-
 // retryMints goes on with the writes that wait for a reachable replica.
 func (c *Core) retryMints() {
-	c.lowestMint()
-	for _, o := range c.minting {
+	c.ops.lowestMint()
+	for _, o := range c.ops.minting {
 		if o.minter == nil && !o.minted && !o.over && o.number > 0 {
 			c.askMint(o)
 		}

@@ -511,7 +511,7 @@ func TestAnswersOfEndedLivesDoNotCount(t *testing.T) {
 		require.NoError(t, err)
 		c.Tick(now)
 		answer := func(from coterie.NodeID, incarnation uint64, ended ...origin) (events []any) {
-			m := &message{kind: msgGot, op: c.number, origins: ended}
+			m := &message{kind: msgGot, op: c.ops.last, origins: ended}
 			if write {
 				m.kind = msgStored
 			} else if len(ended) == 0 {
@@ -532,7 +532,7 @@ func TestAnswersOfEndedLivesDoNotCount(t *testing.T) {
 		} else {
 			require.NoError(t, c.Get(now, 1, "k", Quorum{}))
 		}
-		require.Equal(t, c.number, c.byID[1].number)
+		require.Equal(t, c.ops.last, c.ops.byID[1].number)
 		require.Empty(t, answer("b", 0))
 		require.Empty(t, answer("a", 0, origin{"b", 0}))
 		events := answer("c", 0, origin{"b", 0})

@@ -116,8 +116,8 @@ func (s *session) run() {
 // settled is how long after the last write all replicas are equal.
 const settled = 5 * time.Second
 
-// converse returns what sessions saw in a drawn schedule, and after it by reading single replicas at each node.
-func converse(tb testing.TB, seed uint64, q Quorum, change func(*Config)) registers {
+// runSessions returns what sessions saw in a drawn schedule, and after it by reading single replicas at each node.
+func runSessions(tb testing.TB, seed uint64, q Quorum, change func(*Config)) registers {
 	tb.Helper()
 	const length = 3 * time.Second
 	cfg := testConfig()
@@ -178,7 +178,7 @@ func TestSessionsUnderFaults(t *testing.T) {
 	acked, unknown := 0, 0
 	simtest.Seeds(t, testsize.N(8, 3000), func(t *testing.T, seed uint64) {
 		t.Helper()
-		h := converse(t, seed, Quorum{}, plain)
+		h := runSessions(t, seed, Quorum{}, plain)
 		consistencytest.RequireRegisters(t, h, "", consistency.ReadYourWrites[string])
 		require.NoError(t, judgeSessions(h))
 		for _, op := range h {
@@ -200,7 +200,7 @@ func TestSessionsUnderFaults(t *testing.T) {
 // The models notice quorums that do not meet.
 func TestSessionsNeedQuorumsThatMeet(t *testing.T) {
 	for seed := uint64(1); seed <= 40; seed++ {
-		if judgeSessions(converse(t, seed, Quorum{R: 1, W: 1}, plain)) != nil {
+		if judgeSessions(runSessions(t, seed, Quorum{R: 1, W: 1}, plain)) != nil {
 			return
 		}
 	}

@@ -42,7 +42,7 @@ func (c *Core) Describe(payload []byte) string {
 	case rec.kind == recordMeta:
 		return fmt.Sprintf("meta start=%d life=%d epoch=%d", rec.meta.start, rec.meta.incarnation, rec.meta.epoch)
 	}
-	return fmt.Sprintf("record of kind %d, %q%q", rec.kind, rec.key, rec.debt.key)
+	return fmt.Sprintf("record of kind %d, %q%q", rec.kind, rec.key, rec.hint.key)
 }
 
 // Metrics returns the counters.
@@ -64,14 +64,14 @@ type Status struct {
 // Status returns the node's state.
 func (c *Core) Status() Status {
 	s := Status{
-		Serving: c.serving(), Stale: c.meta.stale, Filling: c.meta.refill, Keys: len(c.items), HintBytes: c.hintBytes,
+		Serving: c.serving(), Stale: c.meta.stale, Filling: c.meta.refill, Keys: len(c.items), HintBytes: c.hints.bytes,
 	}
 	for _, it := range c.items {
 		if it.deletedAt > 0 {
 			s.Deleted++
 		}
 	}
-	for _, d := range c.debts {
+	for _, d := range c.hints.queues {
 		s.Hints += len(d.keys)
 	}
 	for id, p := range c.peers {

@@ -2,7 +2,6 @@ package leaderless
 
 import (
 	"bytes"
-	"container/heap"
 	"slices"
 	"strconv"
 	"time"
@@ -21,9 +20,9 @@ type item struct {
 	heldSince time.Duration // local time since when this node has it as it is
 	origins   []origin      // of a copy in place of others: out of whose store it comes
 	owned     bool          // this node is its replica
-	debts     int           // hints of it
+	hints     int           // hints of it
 	changes   uint64        // counts up when the set changes
-	unplanted bool          // the trees have not got it as it is
+	unindexed bool          // the trees have not got it as it is
 }
 
 // maxSiblingBytes bounds the siblings that a write may leave. A key then fits into one message of any transport, even
@@ -39,7 +38,7 @@ func (it *item) size() int { return overhead + len(it.key) + len(it.set) }
 // time since the deletion, if the key was deleted.
 func (c *Core) merge(key string, it *item, set siblings, age time.Duration, origins []origin) *item {
 	if it == nil {
-		if set == nil || len(c.reaped) > 0 && set.len() == 0 && c.reaped[reapedSum(key, set)] {
+		if set == nil || c.tombstones.wasReaped(key, set) {
 			return nil
 		}
 		it = &item{key: key}
@@ -74,8 +73,8 @@ func (c *Core) put(it *item, set siblings, deletedAt time.Duration) {
 		it.of = it
 		it.owned = c.owns(it.key)
 		c.items[it.key] = it
-	} else if !it.owned {
-		c.hintBytes -= it.size()
+	} else {
+		c.hints.refund(it)
 	}
 	if it.owned {
 		it.origins = nil
@@ -84,22 +83,18 @@ func (c *Core) put(it *item, set siblings, deletedAt time.Duration) {
 	it.changes++
 	it.heldSince = c.local()
 	if it.deletedAt = deletedAt; deletedAt > 0 {
-		c.bury(it)
+		c.tombstones.add(it)
 	}
-	if !it.owned {
-		c.hintBytes += it.size()
-	}
-	c.plant(it)
+	c.hints.charge(it)
+	c.queueForTrees(it)
 	c.save(&it.link)
 }
 
 // forgetItem drops a key, without a record.
 func (c *Core) forgetItem(it *item) {
-	if !it.owned {
-		c.hintBytes -= it.size()
-	}
+	c.hints.refund(it)
 	c.ledger.forget(&it.link)
-	c.uproot(it)
+	c.removeFromTrees(it)
 	delete(c.items, it.key)
 }
 
@@ -119,13 +114,11 @@ func (c *Core) replayItem(from *item) {
 		it = &item{key: from.key, owned: c.owns(from.key)}
 		it.of = it
 		c.items[it.key] = it
-	} else if !it.owned {
-		c.hintBytes -= it.size()
+	} else {
+		c.hints.refund(it)
 	}
 	it.set, it.actor, it.deletedAt, it.origins = from.set, from.actor, from.deletedAt, from.origins
-	if !it.owned {
-		c.hintBytes += it.size()
-	}
+	c.hints.charge(it)
 	c.latest = max(c.latest, it.deletedAt)
 	c.ledger.saved(&it.link)
 }
@@ -135,15 +128,15 @@ func (c *Core) forgetAll() {
 	for _, it := range c.items {
 		c.ledger.forget(&it.link)
 	}
-	for _, d := range c.debts {
-		for _, owed := range d.keys {
-			c.ledger.forget(&owed.link)
+	for _, d := range c.hints.queues {
+		for _, h := range d.keys {
+			c.ledger.forget(&h.link)
 		}
 	}
 	clear(c.items)
-	clear(c.debts)
-	clear(c.reaped)
-	c.graves, c.reapedLog, c.unplanted, c.hintBytes = nil, nil, nil, 0
+	c.hints.clear()
+	c.tombstones.clear()
+	c.unindexed = nil
 }
 
 // actor appends the name under which this node writes the versions of an epoch. A zero byte is in no node's name.
@@ -232,35 +225,3 @@ func (c *Core) values(key string, set siblings) (list [][]byte) {
 	}
 	return list
 }
-
-// graves are the tombstones: keys without values, the earliest deletion first. An entry that is out of date is skipped.
-type graves []grave
-
-type grave struct {
-	at  time.Duration
-	key string
-}
-
-// Len is for package heap.
-func (g *graves) Len() int { return len(*g) }
-
-// Less is for package heap.
-func (g *graves) Less(i, j int) bool {
-	a, b := (*g)[i], (*g)[j]
-	return a.at < b.at || a.at == b.at && a.key < b.key
-}
-
-// Swap is for package heap.
-func (g *graves) Swap(i, j int) { (*g)[i], (*g)[j] = (*g)[j], (*g)[i] }
-
-// Push is for package heap.
-func (g *graves) Push(x any) { *g = append(*g, x.(grave)) }
-
-// Pop is for package heap.
-func (g *graves) Pop() any {
-	last := (*g)[len(*g)-1]
-	*g = (*g)[:len(*g)-1]
-	return last
-}
-
-func (c *Core) bury(it *item) { heap.Push(&c.graves, grave{it.deletedAt, it.key}) }

@@ -1,101 +1,12 @@
 package leaderless
 
 import (
-	"container/heap"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/coterie-go/coterie"
 )
-
-// reaped is a deletion whose tombstone this node has dropped.
-type reaped struct {
-	at  time.Duration
-	sum uint64
-}
-
-// reapedSum names one deletion of one key. A peer that still has the tombstone may send it again.
-func reapedSum(key string, set siblings) uint64 { return xxhash.Sum64String(key) ^ versionOf(set) }
-
-// reap drops the tombstones whose grace is over. Each other replica must have the deletion. A replica surely has it
-// after a round of anti-entropy that began when this node had it. If no round could be ended for the whole grace, the
-// replica may still have the value, and is refused from now on. Only a node that is in touch with most others refuses a
-// replica.
-func (c *Core) reap() {
-	for len(c.reapedLog) > 0 && c.reapedLog[0].at+c.cfg.Grace <= c.local() {
-		delete(c.reaped, c.reapedLog[0].sum)
-		c.reapedLog = c.reapedLog[1:]
-	}
-	if !c.serving() || c.local() < c.reapNext {
-		return
-	}
-	var waiting []grave
-	for len(c.graves) > 0 && c.graves[0].at+c.cfg.Grace <= c.local() {
-		g := heap.Pop(&c.graves).(grave)
-		it := c.items[g.key]
-		switch {
-		case it == nil || it.deletedAt != g.at || !it.owned:
-		case c.known(it):
-			c.forgetDeletion(it)
-		default:
-			waiting = append(waiting, g)
-		}
-	}
-	for _, g := range waiting {
-		heap.Push(&c.graves, g)
-	}
-	if len(waiting) > 0 {
-		c.reapNext = c.local() + c.cfg.SyncEvery/4
-	}
-}
-
-// known reports whether every other replica of a deleted key has the deletion or is refused.
-func (c *Core) known(it *item) bool {
-	all := true
-	var away []*peer
-	for _, p := range c.spot(it.key).peers {
-		switch {
-		case p.id == c.cfg.ID || p.refused || p.synced > it.heldSince:
-		case c.local()-max(p.synced, p.memberSince, c.base) >= c.cfg.Grace:
-			away = append(away, p)
-		default:
-			all = false
-		}
-	}
-	if len(away) > 0 && !c.amongMost() {
-		return false // rather is this node away
-	}
-	if all {
-		for _, p := range away {
-			c.refuse(p)
-		}
-	}
-	return all
-}
-
-func (c *Core) forgetDeletion(it *item) {
-	sum := reapedSum(it.key, it.set)
-	c.reaped[sum] = true
-	c.reapedLog = append(c.reapedLog, reaped{c.local(), sum})
-	for _, id := range c.spot(it.key).nodes {
-		if d := c.owed(id, it.key); d != nil {
-			c.expire(d)
-		}
-	}
-	c.drop(it)
-	c.metrics.Reaped++
-}
-
-func (c *Core) nextReap() (at time.Duration, ok bool) {
-	if len(c.graves) == 0 || !c.serving() {
-		return 0, false
-	}
-	return max(c.graves[0].at+c.cfg.Grace, c.reapNext), true
-}
 
 // refuse stops taking data from a peer's present incarnation.
 func (c *Core) refuse(p *peer) {
@@ -178,20 +89,20 @@ func (c *Core) Rebuild(now time.Time) error {
 	if len(c.members) == 0 {
 		return errors.New("leaderless: no other node to rebuild from")
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.debts)) {
-		for _, d := range c.debts[id].queue {
-			if d.paid {
+	for _, id := range c.hints.targets() {
+		for _, d := range c.hints.queues[id].queue {
+			if d.ended {
 				continue
 			}
 			it := c.items[d.key]
 			c.metrics.HintsExpired++
 			c.out.Emit(HintExpired{Key: d.key, Target: id, Lost: it != nil && !it.owned})
 			if d.op != nil {
-				c.close(d.op)
+				c.ops.close(d.op)
 			}
 		}
 	}
-	for _, d := range c.due { // that this node counted itself for
+	for _, d := range c.ops.due { // that this node counted itself for
 		if o := d.op; !o.over && o.kind != opGet && o.kind <= opDelete {
 			c.fail(o)
 		}

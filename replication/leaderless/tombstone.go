@@ -1,0 +1,168 @@
+package leaderless
+
+import (
+	"container/heap"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// tombstones lists the deleted keys of a node, and remembers for one more grace the deletions whose tombstones it has dropped.
+//   - After the start, each owned item without values has an entry in queue. An entry that is out of date is skipped.
+//   - reaped has only deletions that are in reapedLog.
+type tombstones struct {
+	queue     tombstoneHeap
+	retryAt   time.Duration   // the local time before which the tombstones that wait for a replica are not looked at
+	reaped    map[uint64]bool // by reapedSum
+	reapedLog []reaped        // the oldest first
+}
+
+func (t *tombstones) add(it *item) { heap.Push(&t.queue, tombstone{it.deletedAt, it.key}) }
+
+// popUpTo takes out the earliest tombstone, if its deletion was no later than the given local time.
+func (t *tombstones) popUpTo(at time.Duration) (tombstone, bool) {
+	if len(t.queue) == 0 || t.queue[0].at > at {
+		return tombstone{}, false
+	}
+	return heap.Pop(&t.queue).(tombstone), true
+}
+
+// postpone puts back the tombstones that wait for a replica.
+func (t *tombstones) postpone(waiting []tombstone, until time.Duration) {
+	for _, w := range waiting {
+		heap.Push(&t.queue, w)
+		t.retryAt = until
+	}
+}
+
+// next returns the local time at which a tombstone may be dropped next.
+func (t *tombstones) next(grace time.Duration) (at time.Duration, ok bool) {
+	if len(t.queue) == 0 {
+		return 0, false
+	}
+	return max(t.queue[0].at+grace, t.retryAt), true
+}
+
+// noteReaped remembers a deletion whose tombstone is dropped.
+func (t *tombstones) noteReaped(now time.Duration, it *item) {
+	sum := reapedSum(it.key, it.set)
+	t.reaped[sum] = true
+	t.reapedLog = append(t.reapedLog, reaped{now, sum})
+}
+
+// wasReaped reports whether a set is a deletion whose tombstone was dropped a short while ago.
+func (t *tombstones) wasReaped(key string, set siblings) bool {
+	return len(t.reaped) > 0 && set.len() == 0 && t.reaped[reapedSum(key, set)]
+}
+
+// forgetReaped forgets the deletions whose tombstones were dropped up to the given local time.
+func (t *tombstones) forgetReaped(upTo time.Duration) {
+	for len(t.reapedLog) > 0 && t.reapedLog[0].at <= upTo {
+		delete(t.reaped, t.reapedLog[0].sum)
+		t.reapedLog = t.reapedLog[1:]
+	}
+}
+
+func (t *tombstones) clear() {
+	clear(t.reaped)
+	t.queue, t.reapedLog = nil, nil
+}
+
+// tombstoneHeap holds tombstones, the earliest deletion first.
+type tombstoneHeap []tombstone
+
+// tombstone is a key without values, and the local time of its deletion.
+type tombstone struct {
+	at  time.Duration
+	key string
+}
+
+// Len is for package heap.
+func (h *tombstoneHeap) Len() int { return len(*h) }
+
+// Less is for package heap.
+func (h *tombstoneHeap) Less(i, j int) bool {
+	a, b := (*h)[i], (*h)[j]
+	return a.at < b.at || a.at == b.at && a.key < b.key
+}
+
+// Swap is for package heap.
+func (h *tombstoneHeap) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+
+// Push is for package heap.
+func (h *tombstoneHeap) Push(x any) { *h = append(*h, x.(tombstone)) }
+
+// Pop is for package heap.
+func (h *tombstoneHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}
+
+// reaped is a deletion whose tombstone this node has dropped.
+type reaped struct {
+	at  time.Duration
+	sum uint64
+}
+
+// reapedSum names one deletion of one key. A peer that still has the tombstone may send it again.
+func reapedSum(key string, set siblings) uint64 { return xxhash.Sum64String(key) ^ versionOf(set) }
+
+// reap drops the tombstones whose grace is over. Each other replica must have the deletion. A replica surely has it
+// after a round of anti-entropy that began when this node had it. If no round could be ended for the whole grace, the
+// replica may still have the value, and is refused from now on. Only a node that is in touch with most others refuses a
+// replica.
+func (c *Core) reap() {
+	t, graceAgo := &c.tombstones, c.local()-c.cfg.Grace
+	t.forgetReaped(graceAgo)
+	if !c.serving() || c.local() < t.retryAt {
+		return
+	}
+	var waiting []tombstone
+	for old, ok := t.popUpTo(graceAgo); ok; old, ok = t.popUpTo(graceAgo) {
+		it := c.items[old.key]
+		switch {
+		case it == nil || it.deletedAt != old.at || !it.owned:
+		case c.known(it):
+			c.forgetDeletion(it)
+		default:
+			waiting = append(waiting, old)
+		}
+	}
+	t.postpone(waiting, c.local()+c.cfg.SyncEvery/4)
+}
+
+// known reports whether every other replica of a deleted key has the deletion or is refused.
+func (c *Core) known(it *item) bool {
+	all := true
+	var away []*peer
+	for _, p := range c.spot(it.key).peers {
+		switch {
+		case p.id == c.cfg.ID || p.refused || p.synced > it.heldSince:
+		case c.local()-max(p.synced, p.memberSince, c.base) >= c.cfg.Grace:
+			away = append(away, p)
+		default:
+			all = false
+		}
+	}
+	if len(away) > 0 && !c.amongMost() {
+		return false // rather is this node away
+	}
+	if all {
+		for _, p := range away {
+			c.refuse(p)
+		}
+	}
+	return all
+}
+
+func (c *Core) forgetDeletion(it *item) {
+	c.tombstones.noteReaped(c.local(), it)
+	for _, id := range c.spot(it.key).nodes {
+		if d := c.hints.find(id, it.key); d != nil {
+			c.expire(d)
+		}
+	}
+	c.drop(it)
+	c.metrics.Reaped++
+}
