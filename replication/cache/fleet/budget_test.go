@@ -58,7 +58,7 @@ func TestASlowWriteStopsNoOtherWritesAndKeepsFewReplies(t *testing.T) {
 	}
 	w.write("b", kindSet, other, "2")
 	require.LessOrEqual(t, len(a.sessions[b.self].replies), maxPending+1)
-	require.Less(t, len(b.writeIDs), 10)
+	require.Less(t, len(b.calls.writeIDs), 10)
 	w.Do("a", func(now time.Time, c coterie.Core) {
 		require.NoError(t, c.Step(now, "b", repeated.append(header{b.fleet, b.epoch, b.self.incarnation}.encode())))
 	})

@@ -39,6 +39,66 @@ type call struct {
 
 func (c *call) fetches() bool { return c.reading != nil && c.reading.fetcher == c }
 
+// calls is the table of a node's open calls. The other maps hold only calls that are in open, and budget counts exactly those.
+type calls struct {
+	open     map[uint64]*call // by the number that the driver knows
+	attempts map[uint64]*call // by the id in messages
+	probes   map[uint64]*call // the Sets with large values, by the id of their probes
+	writeIDs []uint64         // the attempts of writes, ascending; some may have ended
+	budget   budget
+}
+
+func (t *calls) add(call *call) {
+	t.open[call.number] = call
+	t.budget.add(&call.message, 1)
+}
+
+// remove reports whether the call was open.
+func (t *calls) remove(call *call) bool {
+	if t.open[call.number] == nil {
+		return false
+	}
+	delete(t.open, call.number)
+	delete(t.attempts, call.id)
+	delete(t.probes, call.probe)
+	t.budget.add(&call.message, -1)
+	return true
+}
+
+// numbers returns the numbers of the open calls, the oldest first.
+func (t *calls) numbers() []uint64 { return slices.Sorted(maps.Keys(t.open)) }
+
+// renumber gives a call a new id. Replies to the old id no longer count, and replies to the new id count after track.
+func (t *calls) renumber(call *call, id uint64) {
+	delete(t.attempts, call.id)
+	call.id = id
+}
+
+// track makes a call's attempt known by its id.
+func (t *calls) track(call *call) {
+	t.attempts[call.id] = call
+	if call.kind.writes() {
+		if len(t.writeIDs) > 2*len(t.attempts) { // a slow write keeps the ids behind it from leaving at the front
+			t.writeIDs = slices.DeleteFunc(t.writeIDs, func(id uint64) bool { return t.attempts[id] == nil })
+		}
+		t.writeIDs = append(t.writeIDs, call.id)
+	}
+}
+
+// setProbe gives a Set a new id for its probes.
+func (t *calls) setProbe(set *call, id uint64) {
+	delete(t.probes, set.probe)
+	set.probe, t.probes[id] = id, set
+}
+
+// writeFloor returns the lowest id of a write in progress. There must be such a write.
+func (t *calls) writeFloor() uint64 {
+	for t.attempts[t.writeIDs[0]] == nil {
+		t.writeIDs = t.writeIDs[1:]
+	}
+	return t.writeIDs[0]
+}
+
 // RemoteError is the failure of Config.Load or Config.Store at the home of a key. Only the text of an error travels.
 type RemoteError struct {
 	Home coterie.NodeID
@@ -69,7 +129,7 @@ func (c *Core) Delete(now time.Time, key string) uint64 {
 
 // Cancel ends a call without a Result. A write may still take effect.
 func (c *Core) Cancel(number uint64) {
-	switch call := c.calls[number]; {
+	switch call := c.calls.open[number]; {
 	case call == nil:
 	case call.fetches() && call.reading.calls > 1:
 		call.detached = true
@@ -79,14 +139,7 @@ func (c *Core) Cancel(number uint64) {
 }
 
 func (c *Core) forget(call *call) {
-	if c.calls[call.number] == nil {
-		return
-	}
-	delete(c.calls, call.number)
-	delete(c.attempts, call.id)
-	delete(c.probes, call.probe)
-	c.callBudget.add(&call.message, -1)
-	if call.reading != nil {
+	if c.calls.remove(call) && call.reading != nil {
 		c.leaveReading(call)
 	}
 }
@@ -94,15 +147,15 @@ func (c *Core) forget(call *call) {
 func (c *Core) begin(now time.Time, call *call) uint64 {
 	c.now, call.number = now, c.newID()
 	err := checkSizes(call.key, call.value, call.tags)
-	if err == nil && !c.callBudget.admits(&call.message) {
-		err = fmt.Errorf("%w: %d calls with %d bytes are in progress", coterie.ErrOverloaded, len(c.calls), c.callBudget.total.bytes)
+	if err == nil && !c.calls.budget.admits(&call.message) {
+		err = fmt.Errorf("%w: %d calls with %d bytes are in progress",
+			coterie.ErrOverloaded, len(c.calls.open), c.calls.budget.total.bytes)
 	}
 	if err != nil {
 		c.end(call, nil, fmt.Errorf("fleet: %w", err))
 		return call.number
 	}
-	c.calls[call.number] = call
-	c.callBudget.add(&call.message, 1)
+	c.calls.add(call)
 	if call.kind.reads() {
 		c.joinReading(call)
 	} else {
@@ -121,37 +174,20 @@ func (c *Core) end(call *call, value []byte, err error) {
 
 // attempt addresses a call by the present node list. A node outside the list waits until it has joined.
 func (c *Core) attempt(call *call) {
-	delete(c.attempts, call.id)
-	call.id, call.began, call.to, call.repeats, call.known = c.newID(), c.now, nil, 0, nil
+	c.calls.renumber(call, c.newID())
+	call.began, call.to, call.repeats, call.known = c.now, nil, 0, nil
 	call.lastFull, call.queued = 0, false
-	if !c.isMember() || len(c.nodes) == 0 {
+	if !c.isMember() || len(c.list.nodes) == 0 {
 		return
 	}
 	if call.kind.purges() {
-		call.to = slices.Clone(c.nodes)
+		call.to = slices.Clone(c.list.nodes)
 	} else {
 		home := c.Home(call.key)
-		call.to, call.home, call.from = []coterie.NodeID{home}, c.members[home], c.members[c.self.id]
+		call.to, call.home, call.from = []coterie.NodeID{home}, c.list.members[home], c.list.members[c.self.id]
 	}
-	c.track(call)
+	c.calls.track(call)
 	c.transmit(call, true)
-}
-
-// renumber gives a new id to an attempt that has sent nothing.
-func (c *Core) renumber(call *call) {
-	delete(c.attempts, call.id)
-	call.id = c.newID()
-	c.track(call)
-}
-
-func (c *Core) track(call *call) {
-	c.attempts[call.id] = call
-	if call.kind.writes() {
-		if len(c.writeIDs) > 2*len(c.attempts) { // a slow write keeps the ids behind it from leaving at the front
-			c.writeIDs = slices.DeleteFunc(c.writeIDs, func(id uint64) bool { return c.attempts[id] == nil })
-		}
-		c.writeIDs = append(c.writeIDs, call.id)
-	}
 }
 
 // transmit sends a request. Unless full is set, the request makes no large value travel: it only probes whether the value
@@ -184,10 +220,7 @@ func (c *Core) transmit(call *call, full bool) {
 
 func (c *Core) sendRequest(call *call, m message) {
 	if m.kind.writes() {
-		for c.attempts[c.writeIDs[0]] == nil {
-			c.writeIDs = c.writeIDs[1:]
-		}
-		m.floor = c.writeIDs[0]
+		m.floor = c.calls.writeFloor()
 	}
 	for _, to := range call.to {
 		if call.kind.reads() && call.unread == 0 {
@@ -213,11 +246,11 @@ func (c *Core) resend(call *call) {
 // knows whether the Set has happened.
 func (c *Core) reroute() {
 	c.resetContacts()
-	for _, number := range slices.Sorted(maps.Keys(c.calls)) {
-		switch call := c.calls[number]; {
+	for _, number := range c.calls.numbers() {
+		switch call := c.calls.open[number]; {
 		case call.to == nil || call.kind.purges():
 			c.attempt(call)
-		case call.home == c.members[call.to[0]] && call.from == c.members[c.self.id] &&
+		case call.home == c.list.members[call.to[0]] && call.from == c.list.members[c.self.id] &&
 			(call.kind == kindSet || call.to[0] == c.Home(call.key)):
 			c.transmit(call, true)
 		case call.kind != kindSet:
@@ -230,22 +263,18 @@ func (c *Core) reroute() {
 
 // onEpoch repeats the requests that a peer has ignored while it was behind.
 func (c *Core) onEpoch(from coterie.NodeID, epoch uint64) {
-	if epoch != c.epoch || c.caughtUp[from] {
+	if epoch != c.epoch || !c.list.catchUp(from) {
 		return
 	}
-	if _, known := c.members[from]; !known {
-		return
-	}
-	c.caughtUp[from] = true
-	for _, number := range slices.Sorted(maps.Keys(c.calls)) {
-		if call := c.calls[number]; slices.Contains(call.to, from) {
+	for _, number := range c.calls.numbers() {
+		if call := c.calls.open[number]; slices.Contains(call.to, from) {
 			c.transmit(call, true)
 		}
 	}
 }
 
 func (c *Core) onReply(from coterie.NodeID, epoch uint64, m *message) {
-	call := c.attempts[m.id]
+	call := c.calls.attempts[m.id]
 	if call == nil || !slices.Contains(call.to, from) {
 		return
 	}
@@ -272,7 +301,8 @@ func (c *Core) onReply(from coterie.NodeID, epoch uint64, m *message) {
 		}
 	case call.kind.writes():
 		// A writer expects to read its own write. No recall comes under Timed, nor for an expired copy that a fallback serves.
-		if e := c.entries[call.key]; from != c.self.id && (c.timed() || c.cfg.FallbackAfter > 0 && e != nil && c.valid(call.key) == nil) {
+		e := c.store.entries[call.key]
+		if from != c.self.id && (c.timed() || c.cfg.FallbackAfter > 0 && e != nil && c.valid(call.key) == nil) {
 			c.dropCopy(call.key)
 		}
 		c.end(call, nil, nil)

@@ -3,14 +3,11 @@ package fleet
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
-	"github.com/coterie-go/coterie/replication/cache/internal/changes"
 	"github.com/coterie-go/coterie/replication/cache/internal/evict"
 )
 
@@ -38,58 +35,35 @@ type Core struct {
 	metrics    Metrics
 	smallValue int // bytes of a value that travels with every request and reply
 
-	out       coterie.Outbox
-	frames    map[coterie.NodeID][]byte
-	receivers []coterie.NodeID
-	inbox     []message
+	out    coterie.Outbox
+	frames frames
+	inbox  []message
+	links  links
 
-	// The large values that wait for a link: lane.go.
-	lanes      map[coterie.NodeID]*lanes
-	replies    map[origin]*parcel // the replies in all lanes
-	replyBytes int64
-	maxWindow  int64 // bytes
+	// The node list and the term: view.go and rights.go.
+	fleet, epoch uint64
+	list         nodeList
+	termEnd      time.Time
+	rights       rights
+	heard        uint64 // the newest epoch of any peer
+	renewalPause time.Duration
+	relayed      map[coterie.NodeID]relayedReport
 
-	// The node list and the term: view.go.
-	fleet, epoch    uint64
-	nodes           []coterie.NodeID
-	members         map[coterie.NodeID]member
-	ring            *hashring.Ring[coterie.NodeID]
-	termEnd         time.Time
-	handovers       []handover
-	adopted, waited uint64
-	heard           uint64                  // the newest epoch of any peer
-	caughtUp        map[coterie.NodeID]bool // members that have announced this epoch
-	renewalPause    time.Duration
-	relayed         map[coterie.NodeID]relayedReport
-
-	// The values: store.go.
-	entries map[string]*entry
-	policy  *evict.Policy[item]
-	expiry  evict.Expiry[item]
-	start   time.Time // of the times in expiry
-	tagged  map[string]map[string]struct{}
+	store store
 
 	// This node as a caller: call.go, read.go, fallback.go and purge.go.
-	calls      map[uint64]*call // by the number that the driver knows
-	attempts   map[uint64]*call // by the id in messages
-	callBudget budget
-	writeIDs   []uint64
-	probes     map[uint64]*call // the Sets with large values, by the id of their probes
+	calls      calls
 	reading    map[string]*reading
 	contacts   map[coterie.NodeID]contact
 	popularity evict.Sketch
 	quarantine quarantine
 
 	// This node as a home: home.go, job.go, directory.go and session.go.
-	lines         map[string]*line
-	waiting       map[origin]*request
-	waitingBudget budget
-	orphans       int                  // running jobs for keys that have moved away
-	held          map[string]time.Time // keys whose former home still runs a Store, and the end of each hold
-	purges        uint64               // the number of purges so far
-	purgedTags    changes.Log
-	directory     directory
-	sessions      map[process]*session
+	lines     map[string]*line
+	waiting   waiting
+	purges    purgeLog
+	directory directory
+	sessions  map[process]*session
 }
 
 // Result is the event that ends a call.
@@ -110,17 +84,23 @@ func NewCore(cfg CoreConfig) (*Core, error) {
 	incarnation := rand.NewPCG(cfg.Seed, hashring.Hash(string(cfg.ID))).Uint64()>>2 + 1
 	c := &Core{
 		cfg: cfg, self: process{cfg.ID, incarnation}, lastID: incarnation, smallValue: smallValueBytes,
-		frames: map[coterie.NodeID][]byte{}, relayed: map[coterie.NodeID]relayedReport{},
-		lanes: map[coterie.NodeID]*lanes{}, replies: map[origin]*parcel{}, maxWindow: windowBytes,
-		entries: map[string]*entry{}, tagged: map[string]map[string]struct{}{},
-		calls: map[uint64]*call{}, attempts: map[uint64]*call{}, probes: map[uint64]*call{},
-		reading: map[string]*reading{}, contacts: map[coterie.NodeID]contact{},
-		lines: map[string]*line{}, waiting: map[origin]*request{}, sessions: map[process]*session{},
-		held:       map[string]time.Time{},
+		frames:     frames{open: map[coterie.NodeID][]byte{}},
+		links:      links{lanes: map[coterie.NodeID]*lanes{}, replies: map[origin]*parcel{}, maxWindow: windowBytes},
+		rights:     rights{held: map[string]time.Time{}},
+		relayed:    map[coterie.NodeID]relayedReport{},
+		store:      store{entries: map[string]*entry{}, tagged: map[string]map[string]struct{}{}},
+		calls:      calls{open: map[uint64]*call{}, attempts: map[uint64]*call{}, probes: map[uint64]*call{}},
+		reading:    map[string]*reading{},
+		contacts:   map[coterie.NodeID]contact{},
+		lines:      map[string]*line{},
+		waiting:    waiting{requests: map[origin]*request{}},
+		sessions:   map[process]*session{},
 		quarantine: quarantine{tags: map[string]time.Time{}},
 		directory:  directory{sharers: map[string][]sharer{}, limit: max(cfg.MaxBytes/4, 1<<20)},
 	}
-	c.policy = evict.New(string(cfg.Policy), cfg.MaxBytes, func(e *entry) { c.remove(e.Item.key, &c.metrics.EvictedBySize) })
+	c.store.policy = evict.New(string(cfg.Policy), cfg.MaxBytes, func(e *entry) {
+		c.store.remove(e.Item.key, &c.metrics.EvictedBySize)
+	})
 	c.popularity.Grow(popularKeys)
 	return c, nil
 }
@@ -161,7 +141,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		case kindRecall:
 			switch m.status {
 			case statusHold:
-				c.onHold(m.key)
+				c.rights.hold(m.key, now.Add(c.cfg.Lease))
 			case statusProbe:
 				c.onProbe(sender, m)
 			default:
@@ -188,7 +168,7 @@ func (c *Core) onRequest(from process, epoch uint64, m *message) {
 	case epoch < c.epoch:
 		c.metrics.Refused++
 		c.send(from.id, message{kind: kindEpoch})
-	case epoch > c.epoch, !c.timed() && c.members[from.id].process != from: // the caller repeats its request
+	case epoch > c.epoch, !c.timed() && !c.list.has(from): // the caller repeats its request
 	case m.kind.purges():
 		c.onPurge(from.id, m)
 	case m.kind.writes():
@@ -201,18 +181,17 @@ func (c *Core) onRequest(from process, epoch uint64, m *message) {
 // Tick repeats unanswered messages, continues the requests that wait for a time, and frees expired entries.
 func (c *Core) Tick(now time.Time) {
 	c.now, c.wake = now, time.Time{}
-	c.endHandovers()
-	c.endHolds()
-	c.expire()
+	c.rights.expire(now)
+	c.store.expire(now, &c.metrics.EvictedByExpiry)
 	c.directory.sweep(now, c.cfg.Lease)
 	c.dropSilentReaders()
 	c.tendLanes()
 	c.advanceAll()
-	for _, number := range slices.Sorted(maps.Keys(c.calls)) {
-		if call := c.calls[number]; call != nil {
+	for _, number := range c.calls.numbers() {
+		if call := c.calls.open[number]; call != nil {
 			c.giveUpIfStalled(call)
 		}
-		if call := c.calls[number]; call != nil && !now.Before(call.repeatAt) {
+		if call := c.calls.open[number]; call != nil && !now.Before(call.repeatAt) {
 			c.transmit(call, false)
 		}
 	}
@@ -226,12 +205,12 @@ func (c *Core) wakeBy(at time.Time) {
 
 // Ready returns the effects since the last Ready.
 func (c *Core) Ready() coterie.Ready {
-	c.closeFrames()
-	if len(c.calls)+len(c.lines)+len(c.replies) > 0 {
+	c.frames.flush(&c.out)
+	if len(c.calls.open)+len(c.lines)+len(c.links.replies) > 0 {
 		c.wakeBy(c.now.Add(c.cfg.pulse()))
 	}
-	if len(c.handovers) > 0 {
-		c.wakeBy(c.handovers[0].until)
+	if len(c.rights.handovers) > 0 {
+		c.wakeBy(c.rights.handovers[0].until)
 	}
 	c.wakeBy(c.now.Add(time.Second))
 	c.out.Wake(c.wake)
@@ -269,6 +248,6 @@ type Metrics struct {
 // Metrics returns the present counters.
 func (c *Core) Metrics() Metrics {
 	m := c.metrics
-	m.Entries, m.Bytes = len(c.entries), c.policy.Weight()
+	m.Entries, m.Bytes = len(c.store.entries), c.store.policy.Weight()
 	return m
 }

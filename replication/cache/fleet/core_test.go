@@ -59,7 +59,7 @@ func TestAnExpelledHomeKeepsItsTerm(t *testing.T) {
 		w.cutOff["a"] = true
 		w.run(lease / 100)
 		w.master.state.seats[0].silence = 2 * lease
-		require.NoError(t, w.RunUntil(func() bool { return len(w.node("b").nodes) == 3 }, lease))
+		require.NoError(t, w.RunUntil(func() bool { return len(w.node("b").list.nodes) == 3 }, lease))
 		require.Equal(t, Shared, w.state("a", key))
 		w.write("b", op, key, "")
 		require.Equal(t, Invalid, w.state("a", key))
@@ -191,7 +191,7 @@ func TestTheKeysOfADeadHomeAreLoadedOnce(t *testing.T) {
 	keys, stayed := []string{w.keyAt("a"), w.keyAt("a"), w.keyAt("a")}, w.keyAt("b")
 	w.expect(stayed, "0", "c")
 	w.Crash("a")
-	before, answers := w.node("b").ring, 0
+	before, answers := w.node("b").list.ring, 0
 	for _, key := range keys {
 		for _, id := range everyone[1:] {
 			w.start(id, kindGet, key, "", func(Result) { answers++ })

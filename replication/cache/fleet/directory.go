@@ -101,7 +101,7 @@ func (c *Core) recall(l *line) bool {
 }
 
 func (c *Core) onReleased(from process, m *message) {
-	if set := c.probes[m.id]; set != nil {
+	if set := c.calls.probes[m.id]; set != nil {
 		c.resend(set)
 	} else if l := c.lines[m.key]; l != nil && l.recall != 0 && l.recall == m.id {
 		c.directory.drop(m.key, func(s sharer) bool { return s.process == from })

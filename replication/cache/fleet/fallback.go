@@ -46,10 +46,10 @@ func (c *Core) get(now time.Time, read *call) uint64 {
 // fallBack answers a Get from memory. The value was the newest one at most Stale ago.
 func (c *Core) fallBack(read *call) {
 	r := Result{Call: read.number, Err: ErrUnreachable}
-	e, stale := c.entries[read.key], c.cfg.atMost(c.cfg.Stale)
+	e, stale := c.store.entries[read.key], c.cfg.atMost(c.cfg.Stale)
 	if e != nil && !e.Absent && !deadline.Passed(c.now, c.validUntil(&e.Item).Add(stale)) {
 		c.metrics.StaleAnswers++
-		c.policy.Touch(e)
+		c.store.policy.Touch(e)
 		r.Value, r.Err = e.Item.value, nil
 	}
 	c.out.Emit(r)
@@ -66,8 +66,8 @@ func (c *Core) giveUpIfStalled(read *call) {
 	home := c.destination(read.key)
 	if known := c.contacts[home]; known.scout == nil && !known.replied.After(since) {
 		scout := &call{message: message{kind: kindGet, status: statusWatched, key: read.key}, number: c.newID(), scouts: true}
-		c.contacts[home], c.calls[scout.number] = contact{scout: scout}, scout
-		c.callBudget.add(&scout.message, 1)
+		c.contacts[home] = contact{scout: scout}
+		c.calls.add(scout)
 		c.attempt(scout)
 	}
 }
@@ -100,7 +100,8 @@ func (c *Core) showProgress(to process, m *message) {
 		return
 	}
 	reply := message{kind: kindReply, status: statusWatched, id: m.id}
-	if mayLoad, _ := c.rights(m.key); mayLoad && c.waiting[origin{to, m.id}] != nil || c.replies[origin{to, m.id}] != nil {
+	mayLoad, _ := c.rights.of(m.key, c.self.id)
+	if mayLoad && c.waiting.requests[origin{to, m.id}] != nil || c.links.replies[origin{to, m.id}] != nil {
 		reply.version = 1
 	}
 	c.send(to.id, reply)

@@ -40,12 +40,37 @@ type origin struct {
 	id   uint64
 }
 
+// waiting holds the requests that wait at a home. budget counts exactly these requests.
+type waiting struct {
+	requests map[origin]*request
+	budget   budget
+}
+
+// repeated reports whether a request waits already. If so, it notes that the caller has repeated the request.
+func (w *waiting) repeated(now time.Time, r *request) bool {
+	first := w.requests[origin{r.from, r.id}]
+	if first != nil {
+		first.heard, first.floor = now, min(first.floor, r.floor)
+	}
+	return first != nil
+}
+
+func (w *waiting) add(now time.Time, r *request) {
+	r.heard, w.requests[origin{r.from, r.id}] = now, r
+	w.budget.add(&r.message, 1)
+}
+
+func (w *waiting) release(r *request) {
+	delete(w.requests, origin{r.from, r.id})
+	w.budget.add(&r.message, -1)
+}
+
 // job is a load or a write to the store. Each key has at most one.
 type job struct {
 	write     *request // nil for a load
 	began     time.Time
 	outdated  bool   // the result must not enter the cache
-	purges    uint64 // Core.purges when the job began
+	purges    uint64 // purgeLog.count when the job began
 	orphan    bool   // the key has moved away
 	stores    bool   // the job is a Store, even if it is an orphan and has no write
 	renewal   bool   // the job renews a stale value, so it needs no readers
@@ -65,26 +90,19 @@ func (c *Core) line(key string) *line {
 
 // admit reserves room for a request. It returns false if the request waits already, or if the home is full.
 func (c *Core) admit(r *request) bool {
-	if first := c.waiting[origin{r.from, r.id}]; first != nil {
-		first.heard, first.floor = c.now, min(first.floor, r.floor)
+	if c.waiting.repeated(c.now, r) {
 		return false
 	}
-	if !c.waitingBudget.admits(&r.message) || len(c.lines) >= maxPending && c.lines[r.key] == nil {
+	if !c.waiting.budget.admits(&r.message) || len(c.lines) >= maxPending && c.lines[r.key] == nil {
 		c.metrics.Deferred++
 		return false
 	}
-	r.heard, c.waiting[origin{r.from, r.id}] = c.now, r
-	c.waitingBudget.add(&r.message, 1)
+	c.waiting.add(c.now, r)
 	return true
 }
 
-func (c *Core) release(r *request) {
-	delete(c.waiting, origin{r.from, r.id})
-	c.waitingBudget.add(&r.message, -1)
-}
-
 func (c *Core) onRead(from process, m *message) {
-	if p := c.replies[origin{from, m.id}]; p != nil {
+	if p := c.links.replies[origin{from, m.id}]; p != nil {
 		p.heard = c.now
 		c.showProgress(from, m)
 		return
@@ -93,7 +111,7 @@ func (c *Core) onRead(from process, m *message) {
 		return
 	}
 	if e := c.valid(m.key); e != nil && c.lines[m.key] == nil {
-		c.policy.Touch(e)
+		c.store.policy.Touch(e)
 		c.answerRead(from, m, &e.Item, true)
 		return
 	}
@@ -103,7 +121,7 @@ func (c *Core) onRead(from process, m *message) {
 		return
 	}
 	l := c.line(m.key)
-	if l.job != nil && (l.job.outdated || c.purges > l.job.purges) {
+	if l.job != nil && (l.job.outdated || c.purges.count > l.job.purges) {
 		r.after = l.job
 	}
 	l.readers = append(l.readers, r)
@@ -141,11 +159,11 @@ func (c *Core) advance(l *line) {
 			c.conclude(l)
 		}
 		c.answerReaders(l)
-		switch mayLoad, mayWrite := c.rights(l.key); {
+		switch mayLoad, mayWrite := c.rights.of(l.key, c.self.id); {
 		case mayWrite && len(l.writes) > 0 && (!l.readersTurn || len(l.readers) == 0):
 			more = c.write(l)
 		case mayLoad && l.job == nil && (l.renew || len(l.readers) > 0) && c.recall(l):
-			l.job, l.renew, l.readersTurn = &job{began: c.now, purges: c.purges, renewal: l.renew}, false, false
+			l.job, l.renew, l.readersTurn = &job{began: c.now, purges: c.purges.count, renewal: l.renew}, false, false
 			c.out.Emit(Job{Key: l.key})
 		default:
 			more = false
@@ -159,7 +177,7 @@ func (c *Core) advance(l *line) {
 
 // answerReaders serves a fresh or stale value, if the home has one. It grants no lease during a recall.
 func (c *Core) answerReaders(l *line) {
-	e := c.entries[l.key]
+	e := c.store.entries[l.key]
 	if e == nil || len(l.readers) == 0 {
 		return
 	}
@@ -171,7 +189,7 @@ func (c *Core) answerReaders(l *line) {
 		c.metrics.StaleAnswers += uint64(len(l.readers))
 	}
 	for _, r := range l.readers {
-		c.release(r)
+		c.waiting.release(r)
 		c.answerRead(r.from, &r.message, &e.Item, l.recall == 0 && (l.job == nil || l.job.outdated))
 	}
 	l.readers = nil
@@ -184,14 +202,14 @@ func (c *Core) write(l *line) bool {
 	if l.job != nil && (stores || l.job.write != nil) {
 		return false
 	}
-	c.remove(l.key, &c.metrics.EvictedByWrite)
+	c.store.remove(l.key, &c.metrics.EvictedByWrite)
 	if !c.recall(l) {
 		return false
 	}
 	l.writes[0], l.writes, l.renew = nil, l.writes[1:], false
 	it := item{key: l.key, value: w.value, tags: w.tags}
 	if stores {
-		l.job = &job{write: w, stores: true, began: c.now, purges: c.purges, item: it}
+		l.job = &job{write: w, stores: true, began: c.now, purges: c.purges.count, item: it}
 		c.out.Emit(Job{Key: l.key, Store: true, Value: w.value})
 		return true
 	}
@@ -209,7 +227,7 @@ func (c *Core) write(l *line) bool {
 // stamp gives an item its version and its expiry. An unchanged value keeps its version, so it need not travel again.
 func (c *Core) stamp(it *item, began time.Time) {
 	it.version = c.newID()
-	if old := c.entries[it.key]; old != nil && old.Absent == it.absent &&
+	if old := c.store.entries[it.key]; old != nil && old.Absent == it.absent &&
 		bytes.Equal(old.Item.value, it.value) && slices.Equal(old.Item.tags, it.tags) {
 		it.version = old.Item.version
 	}
@@ -234,7 +252,7 @@ func (c *Core) Finish(now time.Time, key string, value []byte, tags []string, er
 	switch {
 	case j.orphan:
 		l.job = nil
-		c.orphans--
+		c.rights.orphans--
 	case j.write == nil:
 		if errors.Is(err, cache.ErrNotFound) {
 			j.item, j.err = item{key: key, absent: true}, nil
@@ -255,16 +273,16 @@ func (c *Core) Finish(now time.Time, key string, value []byte, tags []string, er
 func (c *Core) conclude(l *line) {
 	j := l.job
 	l.job = nil
-	outdated := j.outdated || c.purgedDuring(j)
+	outdated := j.outdated || c.purges.during(j)
 	switch {
 	case j.err != nil:
-		if e := c.entries[l.key]; e != nil { // or the readers of a stale value would pass all their traffic to the database
+		if e := c.store.entries[l.key]; e != nil { // or the readers of a stale value would pass all their traffic to the database
 			e.Item.renewAt = c.now.Add(backoff.Policy{First: firstRetry, Longest: longestRetry}.Exact(e.Item.failures))
 			e.Item.failures++
 		}
 	case outdated:
 	case j.item.absent && c.cfg.NotFoundTTL == 0:
-		c.remove(l.key, &c.metrics.EvictedByExpiry)
+		c.store.remove(l.key, &c.metrics.EvictedByExpiry)
 	case j.write == nil:
 		c.offer(j.item)
 		c.answerReaders(l)
@@ -290,7 +308,7 @@ func (c *Core) conclude(l *line) {
 		default:
 			c.answerRead(r.from, &r.message, &j.item, false)
 		}
-		c.release(r)
+		c.waiting.release(r)
 		return true
 	})
 }

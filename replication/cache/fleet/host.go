@@ -108,7 +108,7 @@ func (n *Node[V]) call(ctx context.Context, begin func(time.Time, *Core) uint64)
 		s.with(func(c *Core) {
 			if r.Err = ctx.Err(); s.trouble != nil {
 				r.Err = fmt.Errorf("fleet: %w; the last renewal failed: %s", r.Err, s.trouble.Error())
-			} else if open := c.calls[r.Call]; open != nil && len(open.to) > 0 {
+			} else if open := c.calls.open[r.Call]; open != nil && len(open.to) > 0 {
 				r.Err = fmt.Errorf("fleet: %w; no answer from %q", r.Err, open.to)
 			}
 			c.Cancel(r.Call)
@@ -239,7 +239,7 @@ func (n *Node[V]) renew() (pause time.Duration, err error) {
 	}
 	n.change(func(now time.Time, c *Core) {
 		pause, err = c.Renewed(now, asked, answer)
-		if _, listed := c.members[c.self.id]; err == nil && listed && !c.isMember() {
+		if _, listed := c.list.members[c.self.id]; err == nil && listed && !c.isMember() {
 			err = errNameTaken
 		}
 		if follower {

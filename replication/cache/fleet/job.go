@@ -4,7 +4,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/coterie-go/coterie/internal/deadline"
 )
@@ -45,7 +44,7 @@ func (c *Core) dropSilentReaders() {
 		l.readers = slices.DeleteFunc(l.readers, func(r *request) bool {
 			silent := c.now.Sub(r.heard) > c.cfg.patience()
 			if silent {
-				c.release(r)
+				c.waiting.release(r)
 			}
 			return silent
 		})
@@ -71,21 +70,10 @@ func (c *Core) guardStore(l *line) {
 	}
 }
 
-// onHold keeps this node from loading and writing a key for one lease.
-func (c *Core) onHold(key string) {
-	if _, held := c.held[key]; held || len(c.held) < maxPending {
-		c.held[key] = c.now.Add(c.cfg.Lease)
-	}
-}
-
-func (c *Core) endHolds() {
-	maps.DeleteFunc(c.held, func(_ string, until time.Time) bool { return !c.now.Before(until) })
-}
-
 // abandon ends the work on a key that has moved. The readers find the new home by themselves.
 func (c *Core) abandon(l *line) {
 	for _, r := range l.readers {
-		c.release(r)
+		c.waiting.release(r)
 	}
 	for _, w := range l.writes {
 		c.answerWrite(w, message{status: statusMoved})
@@ -99,7 +87,7 @@ func (c *Core) abandon(l *line) {
 		return
 	}
 	if !j.orphan {
-		c.orphans++
+		c.rights.orphans++
 	}
 	l.job = &job{orphan: true, stores: j.stores, cancelled: j.cancelled, holdAt: c.now.Add(c.cfg.retry())}
 	c.cancel(l)

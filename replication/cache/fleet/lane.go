@@ -46,51 +46,70 @@ type parcel struct {
 	heard  time.Time // when the reader last repeated its request
 }
 
-func (c *Core) laneFor(to coterie.NodeID, value []byte) *lane {
-	if c.lanes[to] == nil {
-		c.lanes[to] = new(lanes)
-	}
-	if len(value) <= frameBytes {
-		return &c.lanes[to][0]
-	}
-	return &c.lanes[to][1]
+// links holds the lanes to all peers. replies and replyBytes cover exactly the replies that wait in these lanes.
+type links struct {
+	lanes      map[coterie.NodeID]*lanes
+	replies    map[origin]*parcel
+	replyBytes int64
+	maxWindow  int64 // bytes
 }
 
-func (c *Core) window() int64 { return min(c.maxWindow, fanInBytes/int64(max(len(c.nodes)-1, 1))) }
+func (k *links) laneFor(to coterie.NodeID, value []byte) *lane {
+	if k.lanes[to] == nil {
+		k.lanes[to] = new(lanes)
+	}
+	if len(value) <= frameBytes {
+		return &k.lanes[to][0]
+	}
+	return &k.lanes[to][1]
+}
+
+// window returns the bytes that a lane may have in flight, in a fleet of so many nodes.
+func (k *links) window(nodes int) int64 { return min(k.maxWindow, fanInBytes/int64(max(nodes-1, 1))) }
+
+// admitsReply reports whether a lane may queue another reply. A lane may take as many bytes as all lanes leave free of the
+// limit, so a deaf reader leaves room for other readers.
+func (k *links) admitsReply(l *lane, limit int64) bool { return l.replyBytes < limit-k.replyBytes }
+
+func (k *links) queueReply(l *lane, p *parcel) {
+	l.queue, k.replies[origin{p.reader, p.id}] = append(l.queue, p), p
+	l.replyBytes += int64(p.size())
+	k.replyBytes += int64(p.size())
+}
+
+// releaseReply stops counting a reply that leaves its lane.
+func (k *links) releaseReply(l *lane, p *parcel) {
+	delete(k.replies, origin{p.reader, p.id})
+	l.replyBytes -= int64(p.size())
+	k.replyBytes -= int64(p.size())
+}
+
+func (c *Core) window() int64 { return c.links.window(len(c.list.nodes)) }
 
 // hasRoom reports whether a value may leave now. A value may be larger than the rest of the window.
 func (c *Core) hasRoom(l *lane) bool { return l.sent-l.confirmed < c.window() }
 
-// sendReply sends the reply to a read, or queues it. A lane may take as many bytes as all lanes leave free, so a deaf reader
-// leaves room for other readers. Beyond that the reply is dropped before it has used the link, and the reader asks again.
+// sendReply sends the reply to a read, or queues it. If the lanes are full, the reply is dropped before it has used the link,
+// and the reader asks again.
 func (c *Core) sendReply(to process, reply message) {
 	if len(reply.value) <= c.smallValue || to.id == c.self.id { // a host drops no message to itself
 		c.send(to.id, reply)
 		return
 	}
-	switch l := c.laneFor(to.id, reply.value); {
+	switch l := c.links.laneFor(to.id, reply.value); {
 	case len(l.queue) == 0 && c.hasRoom(l):
 		c.send(to.id, reply)
 		c.countSent(to.id, l, reply.value)
-	case l.replyBytes < max(c.cfg.MaxBytes, 2*maxPendingBytes)-c.replyBytes:
-		p := &parcel{message: reply, reader: to, header: c.header(), heard: c.now}
-		l.queue, c.replies[origin{to, p.id}] = append(l.queue, p), p
-		l.replyBytes += int64(p.size())
-		c.replyBytes += int64(p.size())
+	case c.links.admitsReply(l, max(c.cfg.MaxBytes, 2*maxPendingBytes)):
+		c.links.queueReply(l, &parcel{message: reply, reader: to, header: c.header(), heard: c.now})
 	default:
 		c.metrics.Deferred++
 	}
 }
 
-func (c *Core) releaseReply(l *lane, p *parcel) {
-	delete(c.replies, origin{p.reader, p.id})
-	l.replyBytes -= int64(p.size())
-	c.replyBytes -= int64(p.size())
-}
-
 // queueSet sends a Set with a large value as soon as its lane has room.
 func (c *Core) queueSet(set *call) {
-	l := c.laneFor(set.to[0], set.value)
+	l := c.links.laneFor(set.to[0], set.value)
 	if len(l.queue) == 0 && c.hasRoom(l) {
 		c.sendSet(l, set)
 		return
@@ -99,9 +118,8 @@ func (c *Core) queueSet(set *call) {
 }
 
 func (c *Core) sendSet(l *lane, set *call) {
-	delete(c.probes, set.probe)
-	set.probe, set.queued, set.lastFull = c.newID(), false, set.repeats
-	c.probes[set.probe] = set
+	c.calls.setProbe(set, c.newID())
+	set.queued, set.lastFull = false, set.repeats
 	c.sendRequest(set, set.message)
 	c.countSent(set.to[0], l, set.value)
 }
@@ -122,7 +140,7 @@ func (c *Core) sendMark(to coterie.NodeID, l *lane) {
 
 // onMarkAnswered opens the window of the lane that has sent the mark, if there is such a lane.
 func (c *Core) onMarkAnswered(from coterie.NodeID, id uint64) {
-	both := c.lanes[from]
+	both := c.links.lanes[from]
 	if both == nil {
 		return
 	}
@@ -140,15 +158,16 @@ func (c *Core) drain(to coterie.NodeID, l *lane) {
 		p := l.queue[0]
 		l.queue[0], l.queue = nil, l.queue[1:]
 		if p.kind == kindReply {
-			c.releaseReply(l, p)
+			c.links.releaseReply(l, p)
 			if p.header != c.header() { // a lease holds only in the epoch of its grant
 				p.lease = 0
 			}
 			c.send(to, p.message)
 			c.countSent(to, l, p.value)
-		} else if set := c.attempts[p.id]; set != nil {
+		} else if set := c.calls.attempts[p.id]; set != nil {
 			if set.lastFull == 0 { // many small writes may have passed, and the home refuses an id far behind them
-				c.renumber(set)
+				c.calls.renumber(set, c.newID())
+				c.calls.track(set)
 			}
 			c.sendSet(l, set)
 		}
@@ -157,8 +176,8 @@ func (c *Core) drain(to coterie.NodeID, l *lane) {
 
 // tendLanes releases the parcels whose callers have left, and repeats the marks for which parcels wait.
 func (c *Core) tendLanes() {
-	for _, to := range slices.Sorted(maps.Keys(c.lanes)) {
-		both := c.lanes[to]
+	for _, to := range slices.Sorted(maps.Keys(c.links.lanes)) {
+		both := c.links.lanes[to]
 		for i := range both {
 			l := &both[i]
 			c.dropAbandoned(l)
@@ -166,8 +185,8 @@ func (c *Core) tendLanes() {
 				c.sendMark(to, l)
 			}
 		}
-		if _, listed := c.members[to]; !listed && len(both[0].queue)+len(both[1].queue) == 0 {
-			delete(c.lanes, to)
+		if _, listed := c.list.members[to]; !listed && len(both[0].queue)+len(both[1].queue) == 0 {
+			delete(c.links.lanes, to)
 		}
 	}
 }
@@ -175,11 +194,11 @@ func (c *Core) tendLanes() {
 func (c *Core) dropAbandoned(l *lane) {
 	l.queue = slices.DeleteFunc(l.queue, func(p *parcel) bool {
 		if p.kind == kindSet {
-			return c.attempts[p.id] == nil
+			return c.calls.attempts[p.id] == nil
 		}
 		silent := c.now.Sub(p.heard) > c.cfg.patience()
 		if silent {
-			c.releaseReply(l, p)
+			c.links.releaseReply(l, p)
 		}
 		return silent
 	})

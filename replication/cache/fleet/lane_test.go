@@ -22,7 +22,7 @@ const (
 func startBulk(t *testing.T, op kind, cfg CoreConfig) (w *world, open *int) {
 	t.Helper()
 	w, open = newWorld(t, sim.Config{Link: sim.Link{Latency: sim.Fixed(oneWay)}}, cfg), new(bulkCount)
-	w.node("a").maxWindow, w.node("b").maxWindow = 4*bulkBytes, 4*bulkBytes
+	w.node("a").links.maxWindow, w.node("b").links.maxWindow = 4*bulkBytes, 4*bulkBytes
 	w.watched = nil
 	value := strings.Repeat("x", bulkBytes)
 	for _, key := range keysAt("a", bulkCount+1, everyone...)[1:] {
@@ -72,8 +72,8 @@ func TestQueuedRepliesAreBoundedAndEndWithTheirReader(t *testing.T) {
 			}
 		}
 	})
-	require.EqualValues(t, maxPendingBytes*3/2, a.replyBytes, "half of the limit, and half of the rest")
+	require.EqualValues(t, maxPendingBytes*3/2, a.links.replyBytes, "half of the limit, and half of the rest")
 	w.run(2 * a.cfg.patience())
-	require.Empty(t, a.replies)
-	require.Zero(t, a.replyBytes)
+	require.Empty(t, a.links.replies)
+	require.Zero(t, a.links.replyBytes)
 }

@@ -149,20 +149,38 @@ func decodeFrame(payload []byte, messages []message) (header, []message, error) 
 	return h, messages, nil
 }
 
-// send adds a message to the open frame for a node.
-func (c *Core) send(to coterie.NodeID, m message) {
-	frame, open := c.frames[to]
+// frames collects the messages of a batch in one open frame for each node. receivers lists the keys of open in the order of
+// their first messages, so that the output does not depend on the order of a map.
+type frames struct {
+	open      map[coterie.NodeID][]byte
+	receivers []coterie.NodeID
+}
+
+// add appends a message to the frame for a node. If that frame is full, add sends it and begins another.
+func (f *frames) add(out *coterie.Outbox, to coterie.NodeID, h header, m *message) {
+	frame, open := f.open[to]
 	if !open {
-		c.receivers = append(c.receivers, to)
+		f.receivers = append(f.receivers, to)
 	} else if len(frame) >= frameBytes {
-		c.out.Send(to, frame)
+		out.Send(to, frame)
 		open = false
 	}
 	if !open {
-		frame = c.header().encode()
+		frame = h.encode()
 	}
-	c.frames[to] = m.append(frame)
+	f.open[to] = m.append(frame)
 }
+
+// flush sends all open frames.
+func (f *frames) flush(out *coterie.Outbox) {
+	for _, to := range f.receivers {
+		out.Send(to, f.open[to])
+	}
+	clear(f.open)
+	f.receivers = f.receivers[:0]
+}
+
+func (c *Core) send(to coterie.NodeID, m message) { c.frames.add(&c.out, to, c.header(), &m) }
 
 // sendForWrite sends a message and counts it as a cost of writes.
 func (c *Core) sendForWrite(to coterie.NodeID, m message) {
@@ -170,14 +188,6 @@ func (c *Core) sendForWrite(to coterie.NodeID, m message) {
 		c.metrics.WriteMessages++
 	}
 	c.send(to, m)
-}
-
-func (c *Core) closeFrames() {
-	for _, to := range c.receivers {
-		c.out.Send(to, c.frames[to])
-	}
-	clear(c.frames)
-	c.receivers = c.receivers[:0]
 }
 
 // Describe lists the messages of a payload, for traces.

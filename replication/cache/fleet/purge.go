@@ -8,6 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
 	"github.com/coterie-go/coterie/internal/deadline"
+	"github.com/coterie-go/coterie/replication/cache/internal/changes"
 )
 
 // A purge (DeleteTag or Clear) is one message to each node, and the nodes get it at different times. A purged node could
@@ -41,6 +42,29 @@ func (q *quarantine) covers(began time.Time, tags []string) bool {
 	return began.Before(q.all) || slices.ContainsFunc(tags, func(tag string) bool { return began.Before(q.tags[tag]) })
 }
 
+// purgeLog numbers the purges at a home. It tells a job that has ended whether a tag of its value was purged meanwhile.
+type purgeLog struct {
+	count uint64 // the number of purges so far
+	tags  changes.Log
+}
+
+// addTag notes the purge of one tag. oldestJob returns the count at which the oldest running job began.
+func (p *purgeLog) addTag(tag string, oldestJob func() uint64) {
+	p.count++
+	p.tags.Add(hashring.Hash(tag), p.count, oldestJob)
+}
+
+// addAll notes a purge that counts for all tags.
+func (p *purgeLog) addAll() {
+	p.count++
+	p.tags.AddAll(p.count)
+}
+
+// during reports whether a tag of a job's value was purged since the job began.
+func (p *purgeLog) during(j *job) bool {
+	return slices.ContainsFunc(j.item.tags, func(tag string) bool { return p.tags.Since(j.purges, hashring.Hash(tag)) })
+}
+
 // DeleteTag removes the entries with a tag from all nodes.
 func (c *Core) DeleteTag(now time.Time, tag string) uint64 {
 	return c.begin(now, &call{message: message{kind: kindDeleteTag, key: tag}})
@@ -53,16 +77,16 @@ func (c *Core) Clear(now time.Time) uint64 {
 
 // onPurge stays silent while a node outside the list may still serve.
 func (c *Core) onPurge(from coterie.NodeID, m *message) {
-	if !c.serving() || slices.ContainsFunc(c.handovers, func(h handover) bool { return !h.settled }) {
+	if !c.serving() || !c.rights.settled() {
 		return
 	}
 	c.quarantine.add(m, c.now, c.now.Add(c.cfg.atLeast(c.cfg.Lease/2)))
-	keys := maps.Keys(c.entries)
+	keys := maps.Keys(c.store.entries)
 	if m.kind == kindDeleteTag {
-		keys = maps.Keys(c.tagged[m.key])
+		keys = maps.Keys(c.store.tagged[m.key])
 	}
 	for key := range keys {
-		c.remove(key, &c.metrics.EvictedByWrite)
+		c.store.remove(key, &c.metrics.EvictedByWrite)
 	}
 	c.notePurge(m)
 	c.sendForWrite(from, message{kind: kindReply, id: m.id})
@@ -70,12 +94,11 @@ func (c *Core) onPurge(from coterie.NodeID, m *message) {
 
 // notePurge keeps the running jobs from storing purged values.
 func (c *Core) notePurge(m *message) {
-	c.purges++
 	if m.kind == kindDeleteTag && len(c.lines) > 0 {
-		c.purgedTags.Add(hashring.Hash(m.key), c.purges, c.oldestJob)
+		c.purges.addTag(m.key, c.oldestJob)
 		return
 	}
-	c.purgedTags.AddAll(c.purges)
+	c.purges.addAll()
 	for _, l := range c.lines {
 		if l.job != nil {
 			l.job.outdated = true
@@ -85,17 +108,13 @@ func (c *Core) notePurge(m *message) {
 
 // oldestJob returns the number of purges before the oldest job began.
 func (c *Core) oldestJob() uint64 {
-	oldest := c.purges
+	oldest := c.purges.count
 	for _, l := range c.lines {
 		if l.job != nil && !l.job.orphan {
 			oldest = min(oldest, l.job.purges)
 		}
 	}
 	return oldest
-}
-
-func (c *Core) purgedDuring(j *job) bool {
-	return slices.ContainsFunc(j.item.tags, func(tag string) bool { return c.purgedTags.Since(j.purges, hashring.Hash(tag)) })
 }
 
 func (c *Core) onPurged(call *call, from coterie.NodeID) {

@@ -39,7 +39,7 @@ func (c *Core) Get(now time.Time, key string) uint64 {
 	c.metrics.Misses++
 	hash := uint32(hashring.Hash(key))
 	c.popularity.Add(hash, popularKeys/16) // fast ageing keeps cold keys from filling the counters
-	if c.entries[key] != nil || c.cfg.HotAfter > 0 && c.popularity.Count(hash) >= c.cfg.HotAfter {
+	if c.store.entries[key] != nil || c.cfg.HotAfter > 0 && c.popularity.Count(hash) >= c.cfg.HotAfter {
 		return c.get(now, c.newRead(kindShare, key))
 	}
 	return c.get(now, c.newRead(kindGet, key))
@@ -54,7 +54,7 @@ func (c *Core) Prefetch(now time.Time, key string) uint64 {
 
 func (c *Core) newRead(k kind, key string) *call {
 	read := &call{message: message{kind: k, key: key}}
-	if e := c.entries[key]; e != nil {
+	if e := c.store.entries[key]; e != nil {
 		read.cached, read.version = e.Item, e.Item.version
 	}
 	return read
@@ -80,7 +80,7 @@ func (c *Core) joinReading(read *call) {
 }
 
 func (c *Core) pruneFollowers(r *reading) {
-	r.followers = slices.DeleteFunc(r.followers, func(f *call) bool { return c.calls[f.number] == nil })
+	r.followers = slices.DeleteFunc(r.followers, func(f *call) bool { return c.calls.open[f.number] == nil })
 }
 
 func (c *Core) leaveReading(read *call) {
@@ -143,7 +143,7 @@ func (c *Core) deliver(read *call, epoch uint64, m *message, it item) {
 	}
 	for _, f := range r.followers {
 		switch {
-		case c.calls[f.number] == nil:
+		case c.calls.open[f.number] == nil:
 		case f.known != nil && f.known.version == it.version:
 			c.finishRead(f, f.known.epoch, &f.known.message, it)
 		case f.number < read.id && !f.insists: // the home answered during this call; a Prefetch needs its own lease
@@ -186,7 +186,7 @@ func (c *Core) dropCopy(key string) {
 	if r := c.reading[key]; r != nil {
 		r.spoiledThrough = c.lastID
 	}
-	if e := c.entries[key]; e != nil && (e.Item.leased || c.timed()) {
-		c.remove(key, &c.metrics.EvictedByWrite)
+	if e := c.store.entries[key]; e != nil && (e.Item.leased || c.timed()) {
+		c.store.remove(key, &c.metrics.EvictedByWrite)
 	}
 }

@@ -64,9 +64,9 @@ func TestAFetchOutlivesItsCallerOnlyForItsFollowers(t *testing.T) {
 	w.Do("b", func(now time.Time, _ coterie.Core) {
 		fetcher, follower := b.Get(now, key), b.Get(now, key)
 		b.Cancel(fetcher)
-		require.Len(t, b.calls, 2)
+		require.Len(t, b.calls.open, 2)
 		b.Cancel(follower)
-		require.Empty(t, b.calls)
+		require.Empty(t, b.calls.open)
 		fetcher = b.Get(now, key)
 		w.After(lease/1000, func() { b.Cancel(fetcher) })
 	})

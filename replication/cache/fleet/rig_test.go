@@ -71,7 +71,7 @@ func keysAt(home coterie.NodeID, count int, nodes ...coterie.NodeID) (keys []str
 	for _, id := range nodes {
 		members[id] = member{}
 	}
-	c.setMembers(members)
+	c.list.set(members)
 	for i := 0; len(keys) < count; i++ {
 		if key := strconv.Itoa(i); c.Home(key) == home {
 			keys = append(keys, key)

@@ -108,7 +108,7 @@ func (c *Core) onProbe(from process, m *message) {
 }
 
 func (c *Core) answerWrite(w *request, reply message) {
-	c.release(w)
+	c.waiting.release(w)
 	reply.kind, reply.id = kindReply, w.id
 	if s := c.sessions[w.from]; s != nil {
 		if earlier, known := s.replies[w.id]; known && earlier == nil {
@@ -124,6 +124,6 @@ func (c *Core) dropSessions() {
 		if c.timed() {
 			return c.now.Sub(s.used) > sessionIdle
 		}
-		return c.members[caller.id].process != caller
+		return !c.list.has(caller)
 	})
 }

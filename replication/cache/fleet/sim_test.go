@@ -29,7 +29,7 @@ func storm(t *testing.T, seed uint64, trace *sim.Trace, cfg CoreConfig, client f
 	if seed%4 < 2 { // each value waits for the mark of the value before it
 		w.window = 1
 		for _, id := range everyone {
-			w.node(id).maxWindow = w.window
+			w.node(id).links.maxWindow = w.window
 		}
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -68,9 +68,9 @@ func storm(t *testing.T, seed uint64, trace *sim.Trace, cfg CoreConfig, client f
 		open := 0
 		for _, id := range everyone {
 			c := w.node(id)
-			open += len(c.calls) + len(c.attempts) + len(c.probes) + len(c.reading) + len(c.lines) + len(c.waiting)
-			open += len(c.callBudget.accounts) + len(c.waitingBudget.accounts) + c.orphans + int(c.directory.bytes)
-			open += len(c.replies) + int(c.replyBytes)
+			open += len(c.calls.open) + len(c.calls.attempts) + len(c.calls.probes) + len(c.reading) + len(c.lines) + len(c.waiting.requests)
+			open += len(c.calls.budget.accounts) + len(c.waiting.budget.accounts) + c.rights.orphans + int(c.directory.bytes)
+			open += len(c.links.replies) + int(c.links.replyBytes)
 		}
 		return open == 0
 	}

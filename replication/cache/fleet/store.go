@@ -49,10 +49,67 @@ func (i *item) weight() int64 {
 	return weight
 }
 
+// store holds a node's values and copies. Each entry is in policy, in expiry, and in tagged under each of its tags.
+type store struct {
+	entries map[string]*entry
+	policy  *evict.Policy[item]
+	expiry  evict.Expiry[item]
+	start   time.Time                      // the origin of the times in expiry
+	tagged  map[string]map[string]struct{} // the keys of each tag
+}
+
+// put replaces the entry of a key by an item that fits the policy. The entry stays for retention after the item has expired.
+func (s *store) put(now time.Time, it item, weight int64, retention time.Duration) {
+	e := &entry{Item: it, Hash: uint32(hashring.Hash(it.key)), Weight: uint32(weight), Absent: it.absent}
+	if old := s.entries[it.key]; old != nil {
+		s.unindex(old)
+		s.policy.Replace(old, e)
+	} else {
+		s.policy.Add(e)
+	}
+	s.entries[it.key] = e
+	for _, tag := range it.tags {
+		if s.tagged[tag] == nil {
+			s.tagged[tag] = map[string]struct{}{}
+		}
+		s.tagged[tag][it.key] = struct{}{}
+	}
+	if s.start.IsZero() {
+		s.start = now
+	}
+	s.expiry.Set(e, it.expires.Sub(s.start)+retention)
+}
+
+// remove removes the entry of a key, if there is one, and counts it in cause.
+func (s *store) remove(key string, cause *uint64) {
+	if e := s.entries[key]; e != nil {
+		*cause++
+		s.policy.Remove(e)
+		s.unindex(e)
+	}
+}
+
+func (s *store) unindex(e *entry) {
+	delete(s.entries, e.Item.key)
+	s.expiry.Remove(e)
+	for _, tag := range e.Item.tags {
+		if delete(s.tagged[tag], e.Item.key); len(s.tagged[tag]) == 0 {
+			delete(s.tagged, tag)
+		}
+	}
+}
+
+// expire removes the entries whose retention is over, and counts them in cause.
+func (s *store) expire(now time.Time, cause *uint64) {
+	for e, at := s.expiry.First(); e != nil && at <= now.Sub(s.start); e, at = s.expiry.First() {
+		s.remove(e.Item.key, cause)
+	}
+}
+
 // offer is put for a loaded value or a copy, which the policy may refuse if it is large and cold.
 func (c *Core) offer(it item) {
-	if weight := it.weight(); it.absent || c.entries[it.key] != nil || !c.policy.Fits(weight, false) ||
-		c.policy.Admits(uint32(hashring.Hash(it.key)), weight) {
+	if weight := it.weight(); it.absent || c.store.entries[it.key] != nil || !c.store.policy.Fits(weight, false) ||
+		c.store.policy.Admits(uint32(hashring.Hash(it.key)), weight) {
 		c.put(it)
 	} else {
 		c.metrics.EvictedBySize++
@@ -62,29 +119,12 @@ func (c *Core) offer(it item) {
 // put replaces the entry of a key. If the item is too large, the key has no entry afterwards.
 func (c *Core) put(it item) {
 	weight := it.weight()
-	if !c.policy.Fits(weight, it.absent) {
+	if !c.store.policy.Fits(weight, it.absent) {
 		c.metrics.TooLarge++
-		c.remove(it.key, &c.metrics.EvictedBySize)
+		c.store.remove(it.key, &c.metrics.EvictedBySize)
 		return
 	}
-	e := &entry{Item: it, Hash: uint32(hashring.Hash(it.key)), Weight: uint32(weight), Absent: it.absent}
-	if old := c.entries[it.key]; old != nil {
-		c.unindex(old)
-		c.policy.Replace(old, e)
-	} else {
-		c.policy.Add(e)
-	}
-	c.entries[it.key] = e
-	for _, tag := range it.tags {
-		if c.tagged[tag] == nil {
-			c.tagged[tag] = map[string]struct{}{}
-		}
-		c.tagged[tag][it.key] = struct{}{}
-	}
-	if c.start.IsZero() {
-		c.start = c.now
-	}
-	c.expiry.Set(e, it.expires.Sub(c.start)+c.retention(&it))
+	c.store.put(c.now, it, weight, c.retention(&it))
 }
 
 // retention returns how long an expired item stays, as a stale value or for its version.
@@ -100,33 +140,9 @@ func (c *Core) retention(it *item) time.Duration {
 	return c.cfg.Stale
 }
 
-func (c *Core) remove(key string, cause *uint64) {
-	if e := c.entries[key]; e != nil {
-		*cause++
-		c.policy.Remove(e)
-		c.unindex(e)
-	}
-}
-
-func (c *Core) unindex(e *entry) {
-	delete(c.entries, e.Item.key)
-	c.expiry.Remove(e)
-	for _, tag := range e.Item.tags {
-		if delete(c.tagged[tag], e.Item.key); len(c.tagged[tag]) == 0 {
-			delete(c.tagged, tag)
-		}
-	}
-}
-
-func (c *Core) expire() {
-	for e, at := c.expiry.First(); e != nil && at <= c.now.Sub(c.start); e, at = c.expiry.First() {
-		c.remove(e.Item.key, &c.metrics.EvictedByExpiry)
-	}
-}
-
 // valid returns the entry of a key if this node may serve it, or nil.
 func (c *Core) valid(key string) *entry {
-	e := c.entries[key]
+	e := c.store.entries[key]
 	if e == nil || deadline.Passed(c.now, e.Item.expires) || !e.Item.leased && !c.serving() {
 		return nil
 	}
@@ -150,7 +166,7 @@ func (c *Core) Lookup(now time.Time, key string) (r Result, ok bool) {
 		return r, false
 	}
 	c.metrics.Hits++
-	c.policy.Touch(e)
+	c.store.policy.Touch(e)
 	e.Item.unread = 0
 	r.Value, r.Err = e.Item.result()
 	return r, true

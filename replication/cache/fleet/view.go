@@ -19,62 +19,67 @@ type View struct {
 	Serving bool             // this node is in the list, and its term runs
 }
 
+// nodeList is the list of one epoch. nodes, members and ring name the same nodes. The zero value is empty.
+type nodeList struct {
+	nodes    []coterie.NodeID // sorted
+	members  map[coterie.NodeID]member
+	ring     *hashring.Ring[coterie.NodeID]
+	caughtUp map[coterie.NodeID]bool // members that have announced this epoch
+}
+
+// set replaces the list. After an error the old list stays.
+func (l *nodeList) set(members map[coterie.NodeID]member) error {
+	nodes := slices.Sorted(maps.Keys(members))
+	if err := views.CheckNodes(nodes, maxNodes); err != nil {
+		return fmt.Errorf("fleet: node list: %w", err)
+	}
+	ring, err := hashring.NewRing(hashring.Config[coterie.NodeID]{}, nodes...)
+	if err != nil {
+		return fmt.Errorf("fleet: node list: %w", err)
+	}
+	*l = nodeList{nodes: nodes, members: members, ring: ring, caughtUp: map[coterie.NodeID]bool{}}
+	return nil
+}
+
+// has reports whether this very process is a member, and not another start of its node.
+func (l *nodeList) has(p process) bool { return l.members[p.id].process == p }
+
+func (l *nodeList) home(key string) coterie.NodeID {
+	if len(l.nodes) == 0 {
+		return ""
+	}
+	return l.ring.Locate(key)
+}
+
+// catchUp notes that a node has announced this epoch. It reports whether the node is a member that had not done so yet.
+func (l *nodeList) catchUp(id coterie.NodeID) bool {
+	if _, known := l.members[id]; !known || l.caughtUp[id] {
+		return false
+	}
+	l.caughtUp[id] = true
+	return true
+}
+
 // View returns the present node list.
 func (c *Core) View(now time.Time) View {
 	c.now = now
-	return View{Epoch: c.epoch, Nodes: slices.Clone(c.nodes), Serving: c.serving()}
+	return View{Epoch: c.epoch, Nodes: slices.Clone(c.list.nodes), Serving: c.serving()}
 }
 
 // Home returns the node that loads and writes a key. It is empty without a node list.
-func (c *Core) Home(key string) coterie.NodeID {
-	if len(c.nodes) == 0 {
-		return ""
-	}
-	return c.ring.Locate(key)
-}
+func (c *Core) Home(key string) coterie.NodeID { return c.list.home(key) }
 
 // isHome reports whether this node answers for a key. Under Timed every node that is asked does so.
 func (c *Core) isHome(key string) bool { return c.timed() || c.isMember() && c.Home(key) == c.self.id }
 
-func (c *Core) isMember() bool { return c.timed() || c.members[c.self.id].process == c.self }
+func (c *Core) isMember() bool { return c.timed() || c.list.has(c.self) }
 
 func (c *Core) serving() bool { return c.timed() || !deadline.Passed(c.now, c.termEnd) }
 
-// handover is the first lease of an epoch. Until its end, an earlier home of a key may have a term, and unknown sharers.
-type handover struct {
-	epoch   uint64
-	until   time.Time
-	before  *hashring.Ring[coterie.NodeID] // nil if every key is new to this node
-	settled bool                           // the earlier homes and their sharers have stopped, so loads may begin
-}
-
-// rights reports whether the handovers and holds let this home load and write a key.
-func (c *Core) rights(key string) (load, write bool) {
-	if _, held := c.held[key]; held {
-		return false, false
-	}
-	load, write = true, true
-	for _, h := range c.handovers {
-		if h.before == nil || h.before.Locate(key) != c.self.id {
-			load, write = load && h.settled, false
-		}
-	}
-	return load, write
-}
-
-func (c *Core) endHandovers() {
-	for len(c.handovers) > 0 && !c.now.Before(c.handovers[0].until) {
-		c.waited = c.handovers[0].epoch
-		c.handovers = slices.Delete(c.handovers, 0, 1)
-	}
-}
-
 func (c *Core) report() report {
-	if c.orphans == 0 {
-		c.adopted = c.epoch
-	}
 	return report{
-		process: c.self, fleet: c.fleet, adopted: c.adopted, waited: c.waited, lease: c.cfg.Lease, coherence: c.cfg.Coherence,
+		process: c.self, fleet: c.fleet, adopted: c.rights.adopt(c.epoch), waited: c.rights.waited,
+		lease: c.cfg.Lease, coherence: c.cfg.Coherence,
 	}
 }
 
@@ -99,7 +104,7 @@ func (c *Core) Renewal(now time.Time) []byte {
 func (c *Core) Relay() { c.announce(message{kind: kindReport, value: encodeReports(c.report())}) }
 
 func (c *Core) announce(m message) {
-	for _, id := range c.nodes {
+	for _, id := range c.list.nodes {
 		if id != c.self.id {
 			c.send(id, m)
 		}
@@ -140,9 +145,7 @@ func (c *Core) Renewed(now, asked time.Time, answer []byte) (pause time.Duration
 	c.renewalPause = min(max(2*c.renewalPause, longest/64), longest)
 	if c.isMember() && s.settled() {
 		c.renewalPause = longest
-		for i := range c.handovers {
-			c.handovers[i].settled = true
-		}
+		c.rights.settle()
 	}
 	c.dropSessions()
 	c.advanceAll()
@@ -153,31 +156,31 @@ func (c *Core) Renewed(now, asked time.Time, answer []byte) (pause time.Duration
 func (c *Core) adopt(s *state) error {
 	members, stayed := map[coterie.NodeID]member{}, 0
 	for _, seat := range s.seats {
-		if members[seat.id] = seat.member; c.members[seat.id] == seat.member {
+		if members[seat.id] = seat.member; c.list.members[seat.id] == seat.member {
 			stayed++
 		}
 	}
 	// Each epoch is one arrival or departure. If the two lists do not show all of them, a node has come and gone unseen.
 	// That visitor cannot have written while this node's term runs, because it waits one lease first. It can write later
 	// only if the master has expelled it. In all other cases, any key may have had another home.
-	sawAll := uint64(len(members)+len(c.members)-2*stayed) == s.epoch-c.epoch
+	sawAll := uint64(len(members)+len(c.list.members)-2*stayed) == s.epoch-c.epoch
 	harmless := c.serving() && s.doubt <= c.epoch
 	h := handover{epoch: s.epoch, until: c.now.Add(c.cfg.atLeast(s.lease))}
-	if s.fleet == c.fleet && c.isMember() && members[c.self.id] == c.members[c.self.id] && (sawAll || harmless) {
-		h.before = c.ring
+	if s.fleet == c.fleet && c.isMember() && members[c.self.id] == c.list.members[c.self.id] && (sawAll || harmless) {
+		h.before = c.list.ring
 	}
-	if err := c.setMembers(members); err != nil {
+	if err := c.list.set(members); err != nil {
 		return err
 	}
-	c.closeFrames()
+	c.frames.flush(&c.out)
+	c.rights.begin(h, s.fleet != c.fleet)
 	if s.fleet != c.fleet {
-		c.handovers, c.adopted, c.waited, c.heard = nil, 0, 0, 0
+		c.heard = 0
 	}
 	c.fleet, c.epoch, c.termEnd, c.renewalPause = s.fleet, s.epoch, time.Time{}, 0
-	c.handovers = append(c.handovers, h)
-	for key, e := range c.entries {
+	for key, e := range c.store.entries {
 		if e.Item.leased || h.before == nil || !c.isHome(key) {
-			c.remove(key, &c.metrics.EvictedByMove)
+			c.store.remove(key, &c.metrics.EvictedByMove)
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(c.lines)) {
@@ -201,25 +204,12 @@ func (c *Core) SetNodes(now time.Time, nodes []coterie.NodeID) error {
 	for _, id := range nodes {
 		members[id] = member{since: 1}
 	}
-	if maps.Equal(members, c.members) {
+	if maps.Equal(members, c.list.members) {
 		return nil
 	}
-	if err := c.setMembers(members); err != nil {
+	if err := c.list.set(members); err != nil {
 		return err
 	}
 	c.reroute()
-	return nil
-}
-
-func (c *Core) setMembers(members map[coterie.NodeID]member) error {
-	nodes := slices.Sorted(maps.Keys(members))
-	if err := views.CheckNodes(nodes, maxNodes); err != nil {
-		return fmt.Errorf("fleet: node list: %w", err)
-	}
-	ring, err := hashring.NewRing(hashring.Config[coterie.NodeID]{}, nodes...)
-	if err != nil {
-		return fmt.Errorf("fleet: node list: %w", err)
-	}
-	c.nodes, c.members, c.ring, c.caughtUp = nodes, members, ring, map[coterie.NodeID]bool{}
 	return nil
 }

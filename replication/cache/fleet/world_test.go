@@ -73,7 +73,7 @@ func (w *world) add(id coterie.NodeID) {
 		core, err := NewCore(cfg)
 		require.NoError(w.t, err)
 		core.smallValue = 0 // the short values of the tests travel as large ones do
-		core.maxWindow = cmp.Or(w.window, core.maxWindow)
+		core.links.maxWindow = cmp.Or(w.window, core.links.maxWindow)
 		d := &driver{world: w, id: id, core: core, callers: map[uint64]func(Result){}}
 		d.renewAfter(0)
 		return core, d
@@ -103,7 +103,7 @@ func (w *world) coherent(*sim.World) error {
 				first = id
 			case s != Shared || w.state(first, key) != Shared:
 				return fmt.Errorf("%q is %v at %s and %v at %s", key, s, id, w.state(first, key), first)
-			case !bytes.Equal(w.node(id).entries[key].Item.value, w.node(first).entries[key].Item.value):
+			case !bytes.Equal(w.node(id).store.entries[key].Item.value, w.node(first).store.entries[key].Item.value):
 				return fmt.Errorf("%q differs at %s and %s", key, id, first)
 			}
 		}
