@@ -133,7 +133,7 @@ func (c *Core) release(name string, number uint64) {
 // onGrant enters the name if its request waits for this grant. A repeated grant of a name that the node already holds
 // asks whether it still does.
 func (c *Core) onGrant(_ time.Time, from int, m message) {
-	if m.epoch < c.promised && !c.bugs.obey {
+	if m.epoch < c.promised {
 		c.refuse(from)
 		return
 	}
@@ -141,7 +141,7 @@ func (c *Core) onGrant(_ time.Time, from int, m message) {
 		return
 	}
 	r := c.names[m.name]
-	mine := r != nil && (r.number == m.number || c.bugs.anyGrant)
+	mine := r != nil && r.number == m.number
 	switch {
 	case mine && !r.held() && (m.token>>entryBits == m.epoch):
 		r.token = m.token

@@ -57,15 +57,6 @@ type Core struct {
 	out   peer.Outbox
 	wake  time.Time
 	stats Stats
-	bugs  bugs
-}
-
-// bugs are mistakes that tests plant, to see that they are found.
-type bugs struct {
-	forget   bool // a promise does not outlive a restart
-	obey     bool // a grant of an epoch that is over is taken
-	anyGrant bool // a grant counts for any waiting request
-	hasty    bool // an epoch opens without the reports of others
 }
 
 // Stats counts the messages that a Core sent to other nodes, and its claims, since it was made. Without faults, an
@@ -107,9 +98,7 @@ func (c *Core) Replay(b []byte) error {
 		return err
 	}
 	c.incarnation = max(c.incarnation, s.incarnation)
-	if !c.bugs.forget {
-		c.promised = max(c.promised, s.promised)
-	}
+	c.promised = max(c.promised, s.promised)
 	c.see(s.promised)
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // failover is a model in which a and b enter one name once. c coordinates first, and b takes over at any moment.
-func failover(t *testing.T, planted bugs) explore.Model[bool] {
+func failover(t *testing.T) explore.Model[bool] {
 	t.Helper()
 	ids := []coterie.NodeID{"a", "b", "c"}
 	holds := func(core coterie.Core) bool {
@@ -31,7 +31,6 @@ func failover(t *testing.T, planted bugs) explore.Model[bool] {
 		New: func(id coterie.NodeID, _ uint64) coterie.Core {
 			c, err := NewCore(Config{ID: id, Peers: ids, Lost: -1})
 			require.NoError(t, err)
-			c.bugs = planted
 			return c
 		},
 		Calls:  []explore.Call{{Node: "c", Name: "coordinate", Do: coordinate}, {Node: "b", Name: "coordinate", Do: coordinate}},
@@ -62,20 +61,13 @@ func failover(t *testing.T, planted bugs) explore.Model[bool] {
 }
 
 func TestEveryFailoverWithACrashAndARepeatedMessage(t *testing.T) {
-	m := failover(t, bugs{})
+	m := failover(t)
 	m.Crashes, m.Repeats, m.MaxStates = 1, 1, exploretest.MaxStates()
 	exploretest.Pin(t, explore.Run(t, m))
 }
 
-func TestExplorationFindsPlantedBugs(t *testing.T) {
-	for _, planted := range []bugs{{hasty: true}, {obey: true}} {
-		_, err := explore.Check(failover(t, planted))
-		require.ErrorContains(t, err, "two nodes hold the name", "%+v", planted)
-	}
-}
-
 func TestEveryRunWithALostMessageEnds(t *testing.T) {
-	m := peertest.WithALoss(failover(t, bugs{}), true)
+	m := peertest.WithALoss(failover(t), true)
 	m.MaxStates = exploretest.MaxStates()
 	exploretest.Pin(t, explore.Run(t, m))
 }

@@ -128,7 +128,6 @@ func (c *Core) tryOpen(now time.Time) {
 		switch {
 		case p.answered:
 			answered++
-		case c.bugs.hasty:
 		case c.cfg.Lost < 0 || p.asked.IsZero():
 			return
 		default:
@@ -139,7 +138,7 @@ func (c *Core) tryOpen(now time.Time) {
 			}
 		}
 	}
-	if 2*answered <= len(d.followers) && !c.bugs.hasty {
+	if 2*answered <= len(d.followers) {
 		return
 	}
 	for i, p := range d.followers {

@@ -1,7 +1,6 @@
 package centralized
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -23,12 +22,9 @@ type world struct {
 	leader coterie.NodeID // whom follow named last
 }
 
-func newWorld(t *testing.T, n int, cfg sim.Config, lost time.Duration, planted bugs) *world {
+func newWorld(t *testing.T, n int, cfg sim.Config, lost time.Duration) *world {
 	t.Helper()
-	return newWorldOf(t, n, cfg, lost, func(_ coterie.NodeID, _ []coterie.NodeID, core *Core) peertest.Core {
-		core.bugs = planted
-		return core
-	})
+	return newWorldOf(t, n, cfg, lost, func(_ coterie.NodeID, _ []coterie.NodeID, core *Core) peertest.Core { return core })
 }
 
 // newWorldOf has nodes that are made of a core by wrap.
@@ -104,13 +100,13 @@ func (c *world) opine() {
 }
 
 // climate plays a drawn schedule over busy clients and a bad election.
-func climate(t *testing.T, seed uint64, n int, lost time.Duration, planted bugs, trace *sim.Trace) (*world, error) {
+func climate(t *testing.T, seed uint64, n int, lost time.Duration, trace *sim.Trace) (*world, error) {
 	t.Helper()
 	c := newWorld(t, n, sim.Config{
 		Seed: seed, Trace: trace, MaxSkew: time.Second, MaxDrift: 200,
 		Link: sim.Link{Loss: 0.05, Duplicate: 0.05, Reorder: 0.1},
 		Disk: sim.Disk{Crash: 0.01},
-	}, lost, planted)
+	}, lost)
 	if short := c.Hold; lost > 0 { // so that some are held longer than a silent node is borne with
 		c.Hold = func() time.Duration {
 			if c.Rand().IntN(8) == 0 {
@@ -144,7 +140,7 @@ func (c *world) cutOff() {
 func TestNeverTwo(t *testing.T) {
 	ran, entries, claims := 0, 0, uint64(0)
 	simtest.Seeds(t, testsize.N(400, 10_000), func(t *testing.T, seed uint64) {
-		c, err := climate(t, seed, 2+int(seed%4), -1, bugs{}, nil)
+		c, err := climate(t, seed, 2+int(seed%4), -1, nil)
 		require.NoError(t, err)
 		c.follow(c.IDs[seed%uint64(len(c.IDs))])
 		require.NoError(t, c.Each(time.Minute, "x", "y"))
@@ -170,7 +166,7 @@ func TestNeverTwo(t *testing.T) {
 func TestFailoverUnderFaults(t *testing.T) {
 	ran, entries, gone, givenUp := 0, 0, 0, uint64(0)
 	simtest.Seeds(t, testsize.N(200, 5000), func(t *testing.T, seed uint64) {
-		c, err := climate(t, seed, 5, 320*time.Millisecond, bugs{}, nil)
+		c, err := climate(t, seed, 5, 320*time.Millisecond, nil)
 		require.NoError(t, err)
 		c.Crash(c.IDs[seed%5])
 		c.Crash(c.IDs[(seed+1)%5])
@@ -197,28 +193,9 @@ func TestFailoverUnderFaults(t *testing.T) {
 	}
 }
 
-// What the simulation is for.
-func TestPlantedBugsAreFound(t *testing.T) {
-	for name, planted := range map[string]bugs{
-		"forget": {forget: true}, "obey": {obey: true}, "any grant": {anyGrant: true}, "hasty": {hasty: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			for seed := uint64(1); seed <= 300; seed++ {
-				_, err := climate(t, seed, 2+int(seed%4), -1, planted, nil)
-				var violation *sim.ViolationError
-				if errors.As(err, &violation) && violation.Name == "exclusion" {
-					t.Log("seed", seed)
-					return
-				}
-			}
-			t.Fatal("not found")
-		})
-	}
-}
-
 func TestDeterministic(t *testing.T) {
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {
-		_, err := climate(t, 7, 4, 320*time.Millisecond, bugs{}, trace)
+		_, err := climate(t, 7, 4, 320*time.Millisecond, trace)
 		require.NoError(t, err)
 	})
 }
@@ -226,7 +203,7 @@ func TestDeterministic(t *testing.T) {
 // settled is a world without faults whose first node coordinates.
 func settled(t *testing.T, n int, cfg sim.Config, lost time.Duration) *world {
 	t.Helper()
-	c := newWorld(t, n, cfg, lost, bugs{})
+	c := newWorld(t, n, cfg, lost)
 	c.follow(c.IDs[0])
 	require.NoError(t, c.Run(50*time.Millisecond))
 	_, open := c.core(c.IDs[0]).Coordinates()

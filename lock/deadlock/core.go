@@ -87,8 +87,6 @@ type Config struct {
 	MaxWaits  int              // waits of processes of this node at one time; Block refuses more; default 65,536
 	MaxGrants int              // newest grants of this node that are remembered; default 65,536
 	MaxCycle  int              // edges a probe travels at most: a deadlock of more processes may stay unfound; default 256
-
-	unconfirmed bool // plants a bug: reports cycles after one round
 }
 
 // maxBackoff is how many times Resend a process waits at most before it asks again.

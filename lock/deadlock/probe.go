@@ -55,10 +55,6 @@ func (c *Core) probe(m message) (next []message) {
 		return nil
 	}
 	if k == i {
-		if c.cfg.unconfirmed {
-			c.declare(c.waits[k], m.path)
-			return nil
-		}
 		return []message{{kind: kindConfirm, number: m.number, path: m.path}}
 	}
 	w := c.waits[k]

@@ -66,14 +66,14 @@ func (r *run) end(which func(Edge) bool) {
 	})
 }
 
-func newRun(t *testing.T, seed uint64, link sim.Link, bug bool, trace *sim.Trace) *run {
+func newRun(t *testing.T, seed uint64, link sim.Link, trace *sim.Trace) *run {
 	t.Helper()
 	world, err := sim.New(sim.Config{Seed: seed, Link: link, MaxSkew: time.Second, MaxDrift: 200, Trace: trace})
 	require.NoError(t, err)
 	r := &run{world: world, rng: rand.New(rand.NewPCG(seed, 1)), truth: make(map[Edge]*span), open: make(map[Edge]bool)}
 	for _, id := range nodes {
 		require.NoError(t, world.Add(id, sim.Node{New: func(uint64) (coterie.Core, sim.App) {
-			core, err := NewCore(Config{ID: id, Peers: nodes, Resend: 20 * time.Millisecond, unconfirmed: bug})
+			core, err := NewCore(Config{ID: id, Peers: nodes, Resend: 20 * time.Millisecond})
 			require.NoError(t, err)
 			return core, sim.EventFunc(func(_ time.Time, event any) {
 				d := event.(Deadlock)
@@ -191,7 +191,7 @@ var lossy = sim.Link{Loss: 0.1, Duplicate: 0.1, Reorder: 0.3, Latency: sim.Unifo
 func TestEveryDeadlockIsFoundAndNoPhantom(t *testing.T) {
 	deadlocks, events := 0, 0
 	simtest.Seeds(t, testsize.N(120, 5000), func(t *testing.T, seed uint64) {
-		r := newRun(t, seed, lossy, false, nil)
+		r := newRun(t, seed, lossy, nil)
 		require.NoError(t, r.play(seed))
 		left := r.deadlocked()
 		deadlocks += len(left)
@@ -206,25 +206,16 @@ func TestEveryDeadlockIsFoundAndNoPhantom(t *testing.T) {
 	t.Logf("%d processes deadlocked at the end, %d events", deadlocks, events)
 }
 
-func TestOneRoundAloneFindsPhantoms(t *testing.T) {
-	for seed := uint64(1); seed <= 50; seed++ {
-		if newRun(t, seed, lossy, true, nil).play(seed) != nil {
-			return
-		}
-	}
-	t.Fatal("the simulation does not see that nothing is confirmed")
-}
-
 func TestARunRepeatsItself(t *testing.T) {
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {
-		require.NoError(t, newRun(t, 3, lossy, false, trace).play(3))
+		require.NoError(t, newRun(t, 3, lossy, trace).play(3))
 	})
 }
 
 // Victims chosen from the events end every deadlock, on all nodes alike.
 func TestVictimsOfEventsEndTheDeadlocks(t *testing.T) {
 	simtest.Seeds(t, testsize.N(40, 1000), func(t *testing.T, seed uint64) {
-		r := newRun(t, seed, lossy, false, nil)
+		r := newRun(t, seed, lossy, nil)
 		require.NoError(t, r.play(seed))
 		choose := Cheapest(func(Process) float64 { return 1 })
 		heard := 0

@@ -36,7 +36,6 @@ type Client struct {
 	life  context.Context // ends with Close
 	end   context.CancelFunc
 	wg    sync.WaitGroup
-	bug   bug
 	meter meter
 
 	mu       sync.Mutex // guards the fields below
@@ -246,7 +245,7 @@ func (c *Client) acquire(ctx context.Context, q *queue, value []byte) (_ *lock.L
 		}
 		// The replica's answer may be out of date: the lease may have ended while this process waited, or was paused.
 		// The client's own clock decides.
-		if !there && c.bug != bugGrantDead {
+		if !there {
 			continue
 		}
 		if lease := c.hold(s, q, t); lease != nil {
@@ -349,11 +348,7 @@ func (c *Client) hold(s *session, q *queue, t ticket) *lock.Lease {
 
 // release removes the key of a ticket. Of a call that fails, the rest is done later.
 func (c *Client) release(ctx context.Context, s *session, q *queue, t ticket) error {
-	txn := s.deleteTxn(t.key)
-	if c.bug == bugReleaseAny {
-		txn = kv.Txn{Then: []kv.Op{kv.Delete{Span: kv.Prefix(q.put)}}}
-	}
-	res, err := c.kv.Txn(ctx, txn)
+	res, err := c.kv.Txn(ctx, s.deleteTxn(t.key))
 	switch {
 	case err != nil:
 		c.leave(s, t.key)

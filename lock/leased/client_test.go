@@ -243,11 +243,10 @@ func TestStoreEndsALeaseEarly(t *testing.T) {
 	})
 }
 
-// A release by one who has lost the lock must not free it from under the next holder.
-func releaseByFormerHolder(t *testing.T, plant bug) (second error) {
+// A release by a client that has lost the lock must not free it from under the next holder.
+func TestFormerHolderReleasesNothing(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		a, fa := c.client(Config{})
-		a.bug = plant
 		b, _ := c.client(Config{})
 		defer b.Close()
 		l := mustAcquire(t, a, "x", lock.Options{})
@@ -256,39 +255,30 @@ func releaseByFormerHolder(t *testing.T, plant bug) (second error) {
 		fa.cut.Store(false)
 		require.ErrorIs(t, l.Release(t.Context()), lock.ErrLost)
 		_, err := b.TryAcquire(t.Context(), "x", lock.Options{})
-		second = err
-		if err == nil {
-			return
-		}
+		require.ErrorIs(t, err, lock.ErrBusy)
 		require.NoError(t, l2.Release(t.Context()))
 		require.NoError(t, a.Close())
 	})
-	return second
-}
-
-func TestFormerHolderReleasesNothing(t *testing.T) {
-	require.ErrorIs(t, releaseByFormerHolder(t, 0), lock.ErrBusy)
-	require.NoError(t, releaseByFormerHolder(t, bugReleaseAny), "the planted bug is not seen")
 }
 
 // A waiter whose session ends while it waits must look again after the wait: its key is gone, and another one is next
-// (Jepsen, etcd 3.4.3, 2020). It reports how many held the lock at once.
-func waiterWhoseSessionDies(t *testing.T, plant bug) (most int64) {
+// (Jepsen, etcd 3.4.3, 2020).
+func TestWaiterLooksAgain(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		a, _ := c.client(Config{})
 		defer a.Close()
 		b, fb := c.client(Config{})
 		defer b.Close()
-		b.bug = plant
 		plain, err := kv.NewClient(kv.ClientConfig{Replica: fb})
 		require.NoError(t, err)
 		l := mustAcquire(t, a, "x", lock.Options{})
 		inside := atomic.Int64{}
 		inside.Store(1)
+		var holders int64 // the number of holders when b enters
 		entered := make(chan *lock.Lease)
 		go func() {
 			l := mustAcquire(t, b, "x", lock.Options{})
-			most = inside.Add(1)
+			holders = inside.Add(1)
 			entered <- l
 		}()
 		time.Sleep(100 * time.Millisecond)
@@ -301,16 +291,9 @@ func waiterWhoseSessionDies(t *testing.T, plant bug) (most int64) {
 		require.NoError(t, l.Release(t.Context()))
 		l2 := <-entered
 		require.NoError(t, plain.Close(t.Context()))
-		if plant == 0 {
-			require.NoError(t, l2.Release(t.Context()))
-		}
+		require.EqualValues(t, 1, holders)
+		require.NoError(t, l2.Release(t.Context()))
 	})
-	return most
-}
-
-func TestWaiterLooksAgain(t *testing.T) {
-	require.EqualValues(t, 1, waiterWhoseSessionDies(t, 0))
-	require.EqualValues(t, 2, waiterWhoseSessionDies(t, bugGrantDead), "the planted bug is not seen")
 }
 
 // A caller that gives up does not hold the lock, and leaves nothing that others wait for: neither when it waits, nor

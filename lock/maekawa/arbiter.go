@@ -158,7 +158,7 @@ func (c *Core) settle(name string, a *arbiter) {
 		a.holder, a.grant = a.queue[0], c.advance()
 		a.queue = slices.Delete(a.queue, 0, 1)
 		c.dirty = append(c.dirty, name)
-		c.unsaved = !c.cfg.bugs.forgetGrants || c.unsaved
+		c.unsaved = true
 		c.send(a.holder.node, message{kind: kindGrant, name: name, id: a.holder.id, number: a.grant})
 	}
 	for i := range a.queue {
@@ -170,7 +170,7 @@ func (c *Core) settle(name string, a *arbiter) {
 			}
 			continue
 		}
-		if !e.failed && !c.cfg.bugs.noFailed {
+		if !e.failed {
 			e.failed = true
 			c.send(e.node, message{kind: kindFailed, name: name, id: e.id})
 		}

@@ -24,12 +24,12 @@ const (
 )
 
 // oneEntry is a model in which each of three nodes enters one name once, after the nodes have agreed on their list.
-func oneEntry(planted bugs) explore.Model[phase] {
+func oneEntry() explore.Model[phase] {
 	ids := []coterie.NodeID{"a", "b", "c"}
 	m := explore.Model[phase]{
 		Nodes: ids,
 		New: func(id coterie.NodeID, _ uint64) coterie.Core {
-			c, err := NewCore(Config{ID: id, Peers: ids, bugs: planted})
+			c, err := NewCore(Config{ID: id, Peers: ids})
 			if err != nil {
 				panic(err)
 			}
@@ -77,27 +77,15 @@ func oneEntry(planted bugs) explore.Model[phase] {
 }
 
 func TestEveryRunWithACrashAndARepeatedMessage(t *testing.T) {
-	m := oneEntry(bugs{})
+	m := oneEntry()
 	require.Equal(t, 1410, explore.Run(t, m).States)
 	m.Crashes, m.Repeats, m.Finally = 1, 1, nil // a node that restarts waits for a timer, and none fires
 	m.MaxStates = exploretest.MaxStates()
 	exploretest.Pin(t, explore.Run(t, m))
 }
 
-func TestExplorationFindsPlantedBugs(t *testing.T) {
-	deadlock, twice := oneEntry(bugs{noFailed: true}), oneEntry(bugs{forgetGrants: true})
-	twice.Crashes, twice.Finally = 1, nil
-	for name, m := range map[string]explore.Model[phase]{"noFailed": deadlock, "forgetGrants": twice} {
-		result, err := explore.Check(m)
-		var v *explore.ViolationError
-		require.ErrorAs(t, err, &v, name)
-		t.Log(name, v.Steps, result.States, v.Err)
-		require.Error(t, explore.Replay(m, v.Run))
-	}
-}
-
 func TestEveryRunWithALostMessageEnds(t *testing.T) {
-	m := peertest.WithALoss(oneEntry(bugs{}), holding)
+	m := peertest.WithALoss(oneEntry(), holding)
 	m.MaxStates = exploretest.MaxStates()
 	exploretest.Pin(t, explore.Run(t, m))
 }

@@ -25,15 +25,6 @@ type Config struct {
 	// MaxNames is the number of names that this node may hold or ask for at once; default 4096. A request for one more
 	// waits until this node has left another.
 	MaxNames int
-
-	bugs bugs
-}
-
-// bugs are planted by tests, to see that the simulation finds them.
-type bugs struct {
-	forgetGrants bool // an arbiter does not save its grants
-	countYielded bool // a grant that was relinquished counts when it arrives again
-	noFailed     bool // FAILED is never sent: this causes the deadlock that the message prevents
 }
 
 // common are the fields that all locks among peers have.

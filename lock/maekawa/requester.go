@@ -101,7 +101,7 @@ func (c *Core) onGrant(from coterie.NodeID, m message) {
 		return
 	}
 	v := &r.votes[c.arbiterIndex(from)]
-	if m.number <= v.yielded && !c.cfg.bugs.countYielded {
+	if m.number <= v.yielded {
 		if m.again { // the relinquishment was lost; without again this is a grant that its inquiry has overtaken
 			c.send(from, message{kind: kindRelinquish, name: m.name, id: m.id, number: m.number, again: true})
 		}

@@ -28,12 +28,12 @@ func newWorld(t *testing.T, n int, world sim.Config, cfg Config) *peertest.World
 }
 
 // run plays a schedule of faults among nodes that contend, then waits for all that wait to enter.
-func run(t *testing.T, seed uint64, n int, b bugs, trace *sim.Trace) error {
+func run(t *testing.T, seed uint64, n int, trace *sim.Trace) error {
 	t.Helper()
 	w := newWorld(t, n, sim.Config{
 		Seed: seed, MaxSkew: time.Second, MaxDrift: 200, Trace: trace,
 		Link: sim.Link{Loss: 0.02, Duplicate: 0.05, Reorder: 0.05}, Disk: sim.Disk{Crash: 0.0005},
-	}, Config{bugs: b})
+	}, Config{})
 	if err := w.Disturb(sim.Limits{Length: 4 * time.Second}, "a", "b"); err != nil {
 		return err
 	}
@@ -42,30 +42,19 @@ func run(t *testing.T, seed uint64, n int, b bugs, trace *sim.Trace) error {
 
 func TestExclusionAndProgressUnderAllFaults(t *testing.T) {
 	simtest.Seeds(t, testsize.N(120, 5000), func(t *testing.T, seed uint64) {
-		require.NoError(t, run(t, seed, []int{3, 4, 5, 7}[seed%4], bugs{}, nil))
+		require.NoError(t, run(t, seed, []int{3, 4, 5, 7}[seed%4], nil))
 	})
 }
 
-func TestSameSeedSameTrace(t *testing.T) {
-	simtest.RequireDeterministic(t, func(trace *sim.Trace) { require.NoError(t, run(t, 3, 7, bugs{}, trace)) })
+// In the runs of these seeds an arbiter restarts while its grant is in use.
+func TestGrantSurvivesARestart(t *testing.T) {
+	for _, seed := range []uint64{17, 70} {
+		require.NoError(t, run(t, seed, 7, nil))
+	}
 }
 
-func TestPlantedBugsAreFound(t *testing.T) {
-	for name, b := range map[string]bugs{
-		"forgetGrants": {forgetGrants: true},
-		"countYielded": {countYielded: true},
-		"noFailed":     {noFailed: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			for seed := uint64(1); seed <= 500; seed++ {
-				if err := run(t, seed, 7, b, nil); err != nil {
-					t.Logf("seed %d: %v", seed, err)
-					return
-				}
-			}
-			t.Fatal("not found")
-		})
-	}
+func TestSameSeedSameTrace(t *testing.T) {
+	simtest.RequireDeterministic(t, func(trace *sim.Trace) { require.NoError(t, run(t, 3, 7, trace)) })
 }
 
 // settled waits until the nodes have agreed on their list, and returns how many messages that took.

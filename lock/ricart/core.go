@@ -115,15 +115,6 @@ type Core struct {
 
 	out   peer.Outbox
 	spare uint64 // spareTimes; tests have less
-	bugs  bugs
-}
-
-// bugs are mistakes that tests plant, to see that they are found.
-type bugs struct {
-	forget    bool // the times seen are forgotten in a restart
-	anyTime   bool // a reply counts for any present request
-	oldToken  bool // with Keep, the token is the time of the request
-	keepGiven bool // with Keep, a waiting node still counts a permission that it has given away
 }
 
 // request is one name that this node holds or asks for.
@@ -164,10 +155,8 @@ func (c *Core) Replay(record []byte) error {
 	if m.keep && !c.keep {
 		return errors.New("ricart: the journal was written with Config.Keep; set Keep again, or tokens could go back")
 	}
-	if !c.bugs.forget {
-		c.bound = max(c.bound, m.time)
-		c.clock = c.bound
-	}
+	c.bound = max(c.bound, m.time)
+	c.clock = c.bound
 	return nil
 }
 

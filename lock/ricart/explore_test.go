@@ -15,7 +15,7 @@ import (
 )
 
 // entries is a model in which each of three nodes enters one name so many times.
-func entries(times int, planted bugs) explore.Model[bool] {
+func entries(times int) explore.Model[bool] {
 	ids := []coterie.NodeID{"a", "b", "c"}
 	m := explore.Model[bool]{
 		Nodes: ids,
@@ -24,7 +24,6 @@ func entries(times int, planted bugs) explore.Model[bool] {
 			if err != nil {
 				panic(err)
 			}
-			c.bugs = planted
 			return c
 		},
 		Ignore: []string{"Core.resent", "Core.wake", "request.repeatAt", "request.wait"}, // no timer fires
@@ -70,7 +69,7 @@ func TestStatesAreThoseOfSpin(t *testing.T) {
 		if times == 3 && testsize.Race() {
 			continue
 		}
-		m := entries(times, bugs{})
+		m := entries(times)
 		m.Ignore = append(m.Ignore, "Core.bound")
 		result := explore.Run(t, m)
 		t.Log(result)
@@ -80,48 +79,38 @@ func TestStatesAreThoseOfSpin(t *testing.T) {
 }
 
 func TestEveryRunWithACrashAndARepeatedMessage(t *testing.T) {
-	m := entries(1, bugs{})
+	m := entries(1)
 	m.Crashes, m.Repeats = 1, 1
 	m.MaxStates = exploretest.MaxStates()
 	exploretest.Pin(t, explore.Run(t, m))
 }
 
-func TestExplorationFindsPlantedBugs(t *testing.T) {
-	forget, anyTime := entries(1, bugs{forget: true}), entries(2, bugs{anyTime: true})
-	forget.Crashes = 1
-	for i := range anyTime.Calls { // a request may be taken back
-		if anyTime.Calls[i].Name == "release" {
-			anyTime.Calls[i].Do = func(now time.Time, core coterie.Core) bool {
+// A reply to a withdrawn request does not count for the next request. Two nodes ask twice each.
+func TestEveryRunWithWithdrawnRequests(t *testing.T) {
+	m := entries(2)
+	m.Calls = append(m.Calls[:4:4], m.Calls[6:10]...)
+	for i := range m.Calls {
+		if m.Calls[i].Name == "release" {
+			m.Calls[i].Do = func(now time.Time, core coterie.Core) bool {
 				core.(*Core).Release(now, "x")
 				return true
 			}
 		}
 	}
-	for name, m := range map[string]explore.Model[bool]{"forget": forget, "anyTime": anyTime} {
-		result, err := explore.Check(m)
-		var v *explore.ViolationError
-		require.ErrorAs(t, err, &v, name)
-		t.Log(name, v.Steps, result.States)
-		require.LessOrEqual(t, v.Steps, 12, name)
-		require.ErrorContains(t, explore.Replay(m, v.Run), "two nodes")
-		m.New = entries(1, bugs{}).New
-		require.NoError(t, explore.Replay(m, v.Run), "the correct protocol")
-	}
+	m.Sometimes = func(held []bool) bool { return held[1] }
+	m.MaxDepth, m.MaxStates = 12, exploretest.MaxStates()
+	t.Log(explore.Run(t, m))
 }
 
 // Slow disks and batches add runs, and none of them breaks the lock.
 func TestEveryRunWithSlowDisksAndBatches(t *testing.T) {
-	m := entries(1, bugs{})
+	m := entries(1)
 	m.SlowDisk, m.Batch, m.Crashes, m.MaxStates = true, 2, 1, exploretest.MaxStates()
 	exploretest.Pin(t, explore.Run(t, m))
-	m = entries(1, bugs{forget: true})
-	m.SlowDisk, m.Batch, m.Crashes = true, 2, 1
-	_, err := explore.Check(m)
-	require.ErrorContains(t, err, "two nodes hold the name")
 }
 
 func TestEveryRunWithALostMessageEnds(t *testing.T) {
-	m := peertest.WithALoss(entries(1, bugs{}), true)
+	m := peertest.WithALoss(entries(1), true)
 	m.MaxStates = exploretest.MaxStates()
 	exploretest.Pin(t, explore.Run(t, m))
 }

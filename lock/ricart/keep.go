@@ -43,7 +43,7 @@ func (c *Core) give(place int, name string, request uint64) {
 	if kept := c.kept[name]; kept != nil {
 		kept[place] = false
 	}
-	if r := c.names[name]; r != nil && r.answered[place] && !c.bugs.keepGiven {
+	if r := c.names[name]; r != nil && r.answered[place] {
 		r.answered[place] = false
 		r.missing++
 	}

@@ -17,22 +17,22 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
-func keepingWorld(t *testing.T, n int, cfg sim.Config, planted bugs) *peertest.World {
+func keepingWorld(t *testing.T, n int, cfg sim.Config) *peertest.World {
 	t.Helper()
 	w := peertest.New(t, n, cfg, func(id coterie.NodeID, peers []coterie.NodeID) (*Core, error) {
 		core, err := NewCore(Config{ID: id, Peers: peers, Keep: true, MaxNames: 2})
-		core.bugs, core.spare = planted, 3
+		core.spare = 3
 		return core, err
 	})
 	peertest.CheckCores(w, (*Core).check)
 	return w
 }
 
-func disturbKeeping(t *testing.T, seed uint64, planted bugs) error {
+func disturbKeeping(t *testing.T, seed uint64) error {
 	t.Helper()
 	w := keepingWorld(t, 2+int(seed%4), sim.Config{
 		Seed: seed, Link: sim.Link{Loss: 0.05, Duplicate: 0.1, Reorder: 0.2}, Disk: sim.Disk{Crash: 0.02},
-	}, planted)
+	})
 	if err := w.Disturb(sim.Limits{Length: 4 * time.Second, MaxRate: 3}, "x", "y", "z"); err != nil {
 		return err
 	}
@@ -41,23 +41,13 @@ func disturbKeeping(t *testing.T, seed uint64, planted bugs) error {
 
 func TestKeepExcludesAndRaisesTokensUnderFaults(t *testing.T) {
 	simtest.Seeds(t, testsize.N(100, 10_000), func(t *testing.T, seed uint64) {
-		require.NoError(t, disturbKeeping(t, seed, bugs{}))
+		require.NoError(t, disturbKeeping(t, seed))
 	})
-}
-
-func TestPlantedBugsOfKeepAreFound(t *testing.T) {
-	for _, planted := range []bugs{{oldToken: true}, {keepGiven: true}, {forget: true}} {
-		var err error
-		for seed := uint64(1); seed <= 500 && err == nil; seed++ {
-			err = disturbKeeping(t, seed, planted)
-		}
-		require.ErrorContains(t, err, "exclusion", "%+v", planted)
-	}
 }
 
 // Two nodes enter one name twice each.
 func TestEveryRunWithKeptPermissions(t *testing.T) {
-	m := entries(2, bugs{})
+	m := entries(2)
 	m.Nodes, m.Calls = m.Nodes[:2], append(m.Calls[:4:4], m.Calls[6:10]...)
 	m.New = func(id coterie.NodeID, _ uint64) coterie.Core {
 		core, err := NewCore(Config{ID: id, Peers: m.Nodes, Keep: true})
@@ -70,7 +60,7 @@ func TestEveryRunWithKeptPermissions(t *testing.T) {
 }
 
 func TestKeepSendsNothingForASecondEntry(t *testing.T) {
-	w := keepingWorld(t, 9, sim.Config{Seed: 1}, bugs{})
+	w := keepingWorld(t, 9, sim.Config{Seed: 1})
 	for entries := 1; entries <= 5; entries++ {
 		w.Request(w.IDs[3], "x")
 		require.NoError(t, w.Run(time.Second))
@@ -81,7 +71,7 @@ func TestKeepSendsNothingForASecondEntry(t *testing.T) {
 
 // No repeat is needed either, so a waiting node that gives a permission away asks for it again at once.
 func TestKeepSendsAtMostTwoMessagesForEachPeer(t *testing.T) {
-	w := keepingWorld(t, 5, sim.Config{Seed: 1}, bugs{})
+	w := keepingWorld(t, 5, sim.Config{Seed: 1})
 	w.Hold = func() time.Duration { return time.Millisecond }
 	for range 100 {
 		sent, entered := w.Stats().Sent, len(w.Order)

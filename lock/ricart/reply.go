@@ -30,7 +30,7 @@ func (c *Core) reply(place int, name string, time uint64) {
 // a crash, has another time.
 func (c *Core) receiveReply(place int, m message) {
 	r := c.names[m.name]
-	if r == nil || r.held || r.answered[place] || r.time != m.time && !c.bugs.anyTime {
+	if r == nil || r.held || r.answered[place] || r.time != m.time {
 		return
 	}
 	r.answered[place] = true

@@ -68,7 +68,7 @@ func (c *Core) repeat(now time.Time, r *request) {
 }
 
 func (c *Core) enter(r *request) {
-	if c.keep && !c.bugs.oldToken {
+	if c.keep {
 		c.advance(c.clock + 1)
 		r.time = c.clock
 	}

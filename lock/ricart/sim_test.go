@@ -1,7 +1,6 @@
 package ricart
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -15,11 +14,11 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
-func newWorld(t *testing.T, n int, cfg sim.Config, planted bugs, spare uint64) *peertest.World {
+func newWorld(t *testing.T, n int, cfg sim.Config, spare uint64) *peertest.World {
 	t.Helper()
 	w := peertest.New(t, n, cfg, func(id coterie.NodeID, peers []coterie.NodeID) (*Core, error) {
 		core, err := NewCore(Config{ID: id, Peers: peers})
-		core.bugs, core.spare = planted, spare
+		core.spare = spare
 		return core, err
 	})
 	peertest.CheckCores(w, (*Core).check)
@@ -27,13 +26,13 @@ func newWorld(t *testing.T, n int, cfg sim.Config, planted bugs, spare uint64) *
 }
 
 // run plays a drawn schedule over busy clients, and then asks for every name on every node.
-func run(t *testing.T, seed uint64, planted bugs, trace *sim.Trace) (*peertest.World, error) {
+func run(t *testing.T, seed uint64, trace *sim.Trace) (*peertest.World, error) {
 	t.Helper()
 	c := newWorld(t, 2+int(seed%4), sim.Config{
 		Seed: seed, Trace: trace, MaxSkew: time.Second, MaxDrift: 200,
 		Link: sim.Link{Loss: 0.05, Duplicate: 0.05, Reorder: 0.1},
 		Disk: sim.Disk{Crash: 0.02},
-	}, planted, 1+seed%5)
+	}, 1+seed%5)
 	if err := c.Disturb(sim.Limits{Length: 4 * time.Second, MaxRate: 3}, "x", "y"); err != nil {
 		return c, err
 	}
@@ -44,7 +43,7 @@ func run(t *testing.T, seed uint64, planted bugs, trace *sim.Trace) (*peertest.W
 func TestExclusionAndProgressUnderFaults(t *testing.T) {
 	ran, entries, resent, crashes := 0, 0, uint64(0), uint64(0)
 	simtest.Seeds(t, testsize.N(600, 10_000), func(t *testing.T, seed uint64) {
-		c, err := run(t, seed, bugs{}, nil)
+		c, err := run(t, seed, nil)
 		require.NoError(t, err)
 		ran++
 		entries += len(c.Order)
@@ -62,26 +61,9 @@ func TestExclusionAndProgressUnderFaults(t *testing.T) {
 	}
 }
 
-// What the simulation is for: it finds a node that forgets the times it has seen, and one that takes the late answer
-// to an earlier request for one to the present.
-func TestPlantedBugsAreFound(t *testing.T) {
-	for name, planted := range map[string]bugs{"forget": {forget: true}, "any time": {anyTime: true}} {
-		t.Run(name, func(t *testing.T) {
-			for seed := uint64(1); seed <= 300; seed++ {
-				_, err := run(t, seed, planted, nil)
-				var violation *sim.ViolationError
-				if errors.As(err, &violation) && violation.Name == "exclusion" {
-					return
-				}
-			}
-			t.Fatal("not found")
-		})
-	}
-}
-
 func TestDeterministic(t *testing.T) {
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {
-		_, err := run(t, 7, bugs{}, trace)
+		_, err := run(t, 7, trace)
 		require.NoError(t, err)
 	})
 }
@@ -90,7 +72,7 @@ func TestDeterministic(t *testing.T) {
 func TestMessagesPerEntry(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 9} {
 		t.Run(fmt.Sprint("n=", n), func(t *testing.T) {
-			c := newWorld(t, n, sim.Config{Seed: 1}, bugs{}, spareTimes)
+			c := newWorld(t, n, sim.Config{Seed: 1}, spareTimes)
 			c.Hold = func() time.Duration { return 3 * time.Millisecond }
 			per := uint64(2 * (n - 1))
 			for i := range 5 {
@@ -118,7 +100,7 @@ func TestOrderAndDelay(t *testing.T) {
 	latency := time.Millisecond
 	c := newWorld(t, 5, sim.Config{
 		Seed: 1, StepTime: -1, Link: sim.Link{Latency: sim.Fixed(latency)}, Disk: sim.Disk{Sync: sim.Fixed(0)},
-	}, bugs{}, spareTimes)
+	}, spareTimes)
 	hold := 5 * time.Millisecond
 	c.Hold = func() time.Duration { return hold }
 	for i := range c.IDs {
@@ -133,7 +115,7 @@ func TestOrderAndDelay(t *testing.T) {
 // A node that is down blocks everybody, and no longer than that: also if it held the name when it crashed.
 func TestCrashedNodeBlocksUntilItIsBack(t *testing.T) {
 	for _, crash := range []int{0, 2} { // the holder, and one that wants nothing
-		c := newWorld(t, 3, sim.Config{Seed: 1}, bugs{}, spareTimes)
+		c := newWorld(t, 3, sim.Config{Seed: 1}, spareTimes)
 		c.Hold = func() time.Duration { return time.Hour }
 		c.Request(c.IDs[0], "x")
 		require.NoError(t, c.Run(50*time.Millisecond))

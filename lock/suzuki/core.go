@@ -90,15 +90,6 @@ type Stats struct {
 	NoRoom        uint64 // requests and messages of names beyond MaxNames
 }
 
-// bug is a fault that a test plants to see that it is found.
-type bug byte
-
-const (
-	_              bug = iota
-	bugTakeOld         // a token that is not newer than one had before is taken
-	bugForgetToken     // the passage of a token is not saved
-)
-
 // Core is one node's part of the algorithm, for all names. It implements lock.PeerCore and coterie.Describer.
 type Core struct {
 	cfg   Config
@@ -115,7 +106,6 @@ type Core struct {
 	wakeAt      time.Time
 	records     int // since the last summary
 	stats       Stats
-	bug         bug
 }
 
 var (
@@ -212,9 +202,6 @@ func (c *Core) start() {
 func (c *Core) Ready() coterie.Ready {
 	for _, n := range c.dirty {
 		n.dirty, n.saved = false, true
-		if c.bug == bugForgetToken && n.place == sent {
-			continue
-		}
 		c.save(appendName(head(recordName), n))
 	}
 	c.dirty = c.dirty[:0]

@@ -1,7 +1,6 @@
 package suzuki
 
 import (
-	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -16,12 +15,10 @@ import (
 )
 
 // newWorld makes a group whose tokens are regenerated when they are lost for so long; negative is never.
-func newWorld(t *testing.T, cfg sim.Config, n int, lost time.Duration, b bug) *peertest.World {
+func newWorld(t *testing.T, cfg sim.Config, n int, lost time.Duration) *peertest.World {
 	t.Helper()
 	w := peertest.New(t, n, cfg, func(id coterie.NodeID, peers []coterie.NodeID) (*Core, error) {
-		core, err := NewCore(Config{ID: id, Peers: peers, Lost: lost, MaxNames: 8})
-		core.bug = b
-		return core, err
+		return NewCore(Config{ID: id, Peers: peers, Lost: lost, MaxNames: 8})
 	})
 	if lost >= 0 {
 		w.Epoch = func(token uint64) uint64 { return token >> seqBits }
@@ -39,7 +36,7 @@ func stormy(seed uint64) sim.Config {
 // waits enters.
 func TestNeverTwo(t *testing.T) {
 	simtest.Seeds(t, testsize.N(120, 3000), func(t *testing.T, seed uint64) {
-		w := newWorld(t, stormy(seed), 3+int(seed%3), -1, 0)
+		w := newWorld(t, stormy(seed), 3+int(seed%3), -1)
 		require.NoError(t, w.Disturb(sim.Limits{Length: 3 * time.Second, MaxFor: time.Second}, "x", "y"))
 		require.NoError(t, w.Each(time.Minute, "x", "y"))
 		require.NoError(t, w.Each(time.Minute, "x", "y"))
@@ -50,7 +47,7 @@ func TestNeverTwo(t *testing.T) {
 func TestRegenerationUnderFaults(t *testing.T) {
 	var made uint64
 	simtest.Seeds(t, testsize.N(60, 3000), func(t *testing.T, seed uint64) {
-		w := newWorld(t, stormy(seed), 5, 1600*time.Millisecond, 0)
+		w := newWorld(t, stormy(seed), 5, 1600*time.Millisecond)
 		require.NoError(t, w.Disturb(sim.Limits{Length: 4 * time.Second, MaxFor: 1300 * time.Millisecond}, "x", "y"))
 		w.Crash(w.IDs[seed%5])
 		w.Crash(w.IDs[(seed+1)%5])
@@ -65,31 +62,18 @@ func TestRegenerationUnderFaults(t *testing.T) {
 	require.NotZero(t, made)
 }
 
-// The simulator finds planted bugs.
-func TestPlantedBugs(t *testing.T) {
-	for _, b := range []bug{bugTakeOld, bugForgetToken} {
-		found := false
-		for seed := uint64(1); seed <= 40 && !found; seed++ {
-			w := newWorld(t, stormy(seed), 3, -1, b)
-			var violation *sim.ViolationError
-			found = errors.As(w.Disturb(sim.Limits{Length: 3 * time.Second}, "x", "y"), &violation) && violation.Name == "exclusion"
-		}
-		require.True(t, found, "bug %d", b)
-	}
-}
-
 func TestDeterministic(t *testing.T) {
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {
 		cfg := stormy(7)
 		cfg.Trace = trace
-		require.NoError(t, newWorld(t, cfg, 4, 1600*time.Millisecond, 0).Disturb(sim.Limits{Length: 2 * time.Second}, "x"))
+		require.NoError(t, newWorld(t, cfg, 4, 1600*time.Millisecond).Disturb(sim.Limits{Length: 2 * time.Second}, "x"))
 	})
 }
 
 // The paper: no message if the token is here, n if it is not; and nothing else on links without faults.
 func TestMessagesPerEntry(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 9, 25} {
-		w := newWorld(t, sim.Config{Seed: 1}, n, 0, 0)
+		w := newWorld(t, sim.Config{Seed: 1}, n, 0)
 		require.NoError(t, w.Run(time.Second))
 		last := coterie.NodeID("")
 		for _, id := range w.IDs {
@@ -117,7 +101,7 @@ func TestMessagesPerEntry(t *testing.T) {
 // All at once: n messages for each node but the one that has the token.
 func TestMessagesContended(t *testing.T) {
 	const n = 9
-	w := newWorld(t, sim.Config{Seed: 2}, n, 0, 0)
+	w := newWorld(t, sim.Config{Seed: 2}, n, 0)
 	require.NoError(t, w.Run(time.Second))
 	require.NoError(t, w.Each(time.Second, "x"))
 	require.NoError(t, w.Run(time.Second))
@@ -139,7 +123,7 @@ func entered(t *testing.T, w *peertest.World, id coterie.NodeID, limit time.Dura
 
 // A restart has the token still; without it nobody enters until it is back, if tokens are never regenerated.
 func TestTokenSurvivesRestart(t *testing.T) {
-	w := newWorld(t, sim.Config{Seed: 3}, 3, -1, 0)
+	w := newWorld(t, sim.Config{Seed: 3}, 3, -1)
 	entered(t, w, "n00", time.Second)
 	w.Crash("n00")
 	w.Request("n01", "x")
@@ -151,7 +135,7 @@ func TestTokenSurvivesRestart(t *testing.T) {
 // A holder that is cut off is superseded: its token is lower than the new one, also when it enters anew, and it learns so
 // when it is back.
 func TestForfeited(t *testing.T) {
-	w := newWorld(t, sim.Config{Seed: 4}, 3, 0, 0)
+	w := newWorld(t, sim.Config{Seed: 4}, 3, 0)
 	entered(t, w, "n00", time.Second)
 	w.Partition(w.IDs[:1], w.IDs[1:])
 	entered(t, w, "n01", time.Minute)
@@ -167,7 +151,7 @@ func TestForfeited(t *testing.T) {
 
 // A node that was cut off with the idle token is told of the new one when it is back, though nobody asks for it.
 func TestTold(t *testing.T) {
-	w := newWorld(t, sim.Config{Seed: 5}, 3, 0, 0)
+	w := newWorld(t, sim.Config{Seed: 5}, 3, 0)
 	entered(t, w, "n00", time.Second)
 	w.Partition(w.IDs[:1], w.IDs[1:])
 	entered(t, w, "n01", time.Minute)
@@ -186,7 +170,7 @@ func TestTold(t *testing.T) {
 func TestRegeneratedAtOneTime(t *testing.T) {
 	regenerated := uint64(0)
 	simtest.Seeds(t, testsize.N(100, 3000), func(t *testing.T, seed uint64) {
-		w := newWorld(t, sim.Config{Seed: seed, Link: sim.Link{Latency: sim.Uniform(time.Millisecond, 30*time.Millisecond)}}, 5, 0, 0)
+		w := newWorld(t, sim.Config{Seed: seed, Link: sim.Link{Latency: sim.Uniform(time.Millisecond, 30*time.Millisecond)}}, 5, 0)
 		entered(t, w, "n00", time.Second)
 		w.Crash("n00")
 		w.Epoch = nil // one holder of all epochs

@@ -142,7 +142,7 @@ func (c *Core) resend(n *name) {
 // received takes the token, if it is newer than all that were seen. The first token of an epoch may arrive while this
 // node still holds an older one, which is then invalid.
 func (c *Core) received(n *name, from int, t token) {
-	if t.epoch < n.promised || !n.seen.less(t.stamp) && c.bug != bugTakeOld {
+	if t.epoch < n.promised || !n.seen.less(t.stamp) {
 		c.notice(n, from, false)
 		return
 	}

@@ -48,13 +48,6 @@ type Core struct {
 	touched     []*ring          // in this batch
 	probes      uint64           // made so far
 	records     int              // in the journal since its last summary
-
-	bugs bugs
-}
-
-// bugs are planted by tests.
-type bugs struct {
-	acceptStale bool // takes a token of an epoch that is over
 }
 
 // ring is a peer's state for one name.

@@ -76,7 +76,7 @@ func (c *Core) onToken(sender int, r *ring, m message) {
 	case m.to != c.incarnation:
 		c.send(sender, r, r.status(0)) // so that the next one is for this incarnation
 		return
-	case m.token.epoch < r.promised && !c.bugs.acceptStale, !r.token.less(m.token):
+	case m.token.epoch < r.promised, !r.token.less(m.token):
 		return
 	}
 	c.overtaken(r, m.token.epoch)
