@@ -97,16 +97,12 @@ func TestBenOrAgreesUnderEveryFault(t *testing.T) {
 }
 
 func TestBenOrHelpsOneMoreRoundAfterDecision(t *testing.T) {
-	swarmtest.RequireFound(t, 1, func(seed uint64, planted bool) error {
+	simtest.Seeds(t, testsize.N(6, 1000), func(t *testing.T, seed uint64) {
 		g := newGroup(swarmtest.Options{Nodes: 3, Seed: seed})
 		for i := range g.IDs {
-			g.add(i, func() coterie.Core {
-				c := g.benOr(i, BenOrConfig{Faulty: 1, Input: i == 0})
-				c.leaveEarly = planted
-				return c
-			}, nil)
+			g.add(i, func() coterie.Core { return g.benOr(i, BenOrConfig{Faulty: 1, Input: i == 0}) }, nil)
 		}
-		return g.finish()
+		require.NoError(t, g.finish())
 	})
 }
 
@@ -187,14 +183,10 @@ func (g *group) chain(value string, path ...byte) []byte {
 
 // The traitors, with the sender among them, show one correct node some values in one round.
 func TestDolevStrongNeedsRSignaturesInRoundR(t *testing.T) {
-	run := func(traitors []byte, round time.Duration, planted bool, values ...string) (string, error) {
+	run := func(traitors []byte, round time.Duration, values ...string) (string, error) {
 		g := newGroup(swarmtest.Options{Nodes: 5, Seed: 1})
 		for i := len(traitors); i < 5; i++ {
-			g.add(i, func() coterie.Core {
-				c := must(NewDolevStrong(g.config(i, 2)))
-				c.takeLate = planted
-				return c
-			}, nil)
+			g.add(i, func() coterie.Core { return must(NewDolevStrong(g.config(i, 2))) }, nil)
 		}
 		require.NoError(t, g.World.Run(round*time.Second-time.Millisecond))
 		for _, value := range values {
@@ -206,13 +198,11 @@ func TestDolevStrongNeedsRSignaturesInRoundR(t *testing.T) {
 		return g.value, err
 	}
 	two := []byte{0, 1}
-	require.Equal(t, "x", must(run(two, 1, false, "x")))
-	require.Equal(t, "x", must(run(two, 2, false, "x")))
-	require.Equal(t, "retreat", must(run(two, 3, false, "x")))
-	require.Equal(t, "retreat", must(run(two, 2, false, "x", "y", "z")))
-	_, err := run(two, 3, true, "x")
-	require.ErrorContains(t, err, "decides", "the planted bug")
-	_, err = run([]byte{0, 1, 2}, 3, false, "x")
+	require.Equal(t, "x", must(run(two, 1, "x")))
+	require.Equal(t, "x", must(run(two, 2, "x")))
+	require.Equal(t, "retreat", must(run(two, 3, "x")))
+	require.Equal(t, "retreat", must(run(two, 2, "x", "y", "z")))
+	_, err := run([]byte{0, 1, 2}, 3, "x")
 	require.ErrorContains(t, err, "decides", "f+1 traitors")
 }
 

@@ -40,8 +40,6 @@ type BenOr struct {
 	decision *Decided             // durable
 	votes    map[int]map[int]byte // by step and node
 	retryAt  time.Time            // zero before the first Tick
-
-	leaveEarly bool // a planted bug: no help after the decision
 }
 
 const (
@@ -112,9 +110,7 @@ func (c *BenOr) apply(b ballot) {
 		return
 	}
 	c.decision = &Decided{Value: []byte{b.vote}, Round: b.step / 2}
-	if !c.leaveEarly {
-		c.cast = append(c.cast, b.vote, b.vote)
-	}
+	c.cast = append(c.cast, b.vote, b.vote)
 }
 
 // advance saves the next vote or the decision, and tells all nodes.

@@ -57,8 +57,6 @@ type rounds struct {
 	repeatAt time.Time
 	ended    bool // durable
 	decided  bool // in this incarnation
-
-	takeLate bool // a planted bug: a short path counts in any round
 }
 
 // synchronous holds the steps in which OM and DolevStrong differ.
@@ -137,7 +135,7 @@ func (c *rounds) Step(now time.Time, from coterie.NodeID, payload []byte) error 
 	if len(m.path) == 0 || c.nodes[m.path[len(m.path)-1]] != from || slices.Contains(m.path, c.me) {
 		return fmt.Errorf("agreement: the path %v does not lead from %q to this node", m.path, from)
 	}
-	if !c.ended && (now.Before(c.endOf(len(m.path))) || c.takeLate) && c.accept(m) {
+	if !c.ended && now.Before(c.endOf(len(m.path))) && c.accept(m) {
 		c.out.Save(payload)
 	}
 	return nil

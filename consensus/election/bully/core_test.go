@@ -38,9 +38,8 @@ func TestOneLeaderWithinTwoRounds(t *testing.T) {
 	})
 }
 
-// A node that does not save its epoch takes office by the same one again.
-func TestPlantedForgottenEpoch(t *testing.T) {
-	reigntest.RequireForgottenEpochIsFound(t, newCore)
+func TestEpochsSurviveCrashes(t *testing.T) {
+	reigntest.RequireEpochsSurviveCrashes(t, newCore)
 }
 
 func TestBrokenLinksLeaveOneLeader(t *testing.T) {

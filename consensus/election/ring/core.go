@@ -81,7 +81,6 @@ type ring struct {
 	hops        []hop     // in flight
 	number      uint64    // of the last hop in this incarnation; an Ack of an earlier one may end a hop, then the deadline helps
 	skip        map[int]time.Time
-	stubborn    bool // planted bug: who was skipped once always is
 }
 
 // hop is a message that was not acknowledged yet.

@@ -23,14 +23,10 @@ var (
 	ids   = reigntest.IDs
 )
 
-// newCore returns what makes the cores of a cluster.
-func newCore(collect bool, plant func(*Core)) func(coterie.NodeID, []coterie.NodeID) (*Core, error) {
+// newCore returns the constructor for the cores of a cluster.
+func newCore(collect bool) func(coterie.NodeID, []coterie.NodeID) (*Core, error) {
 	return func(id coterie.NodeID, peers []coterie.NodeID) (*Core, error) {
-		core, err := NewCore(Config{ID: id, Peers: peers, Collect: collect})
-		if plant != nil {
-			plant(core)
-		}
-		return core, err
+		return NewCore(Config{ID: id, Peers: peers, Collect: collect})
 	}
 }
 
@@ -42,35 +38,30 @@ func TestGreatestLiveIDWins(t *testing.T) {
 	for _, collect := range []bool{false, true} {
 		t.Run(fmt.Sprintf("collect=%v", collect), func(t *testing.T) {
 			simtest.Seeds(t, testsize.N(80, 3000), func(t *testing.T, seed uint64) {
-				c := reigntest.New(t, 2+int(seed%7), sim.Config{Seed: seed, Link: sim.Link{Duplicate: 0.1, Reorder: 0.1}}, newCore(collect, nil))
+				c := reigntest.New(t, 2+int(seed%7), sim.Config{Seed: seed, Link: sim.Link{Duplicate: 0.1, Reorder: 0.1}}, newCore(collect))
 				c.Disturb(bound, 2*bound)
 			})
 		})
 	}
 }
 
-// A node that skips for ever who was silent once never lets it win again.
-func TestPlantedStubbornNeighbour(t *testing.T) {
-	back := func(plant func(*Core)) error {
-		c := reigntest.New(t, 4, sim.Config{Seed: 1}, newCore(false, plant))
-		c.Settle("begin", bound)
-		c.Crash(c.IDs[3])
-		c.Settle("after a crash", bound)
-		c.Restart(c.IDs[3])
-		return c.RunUntil(func() bool { return c.Agreed() }, 5*bound)
-	}
-	require.NoError(t, back(nil))
-	require.ErrorIs(t, back(func(core *Core) { core.alg.stubborn = true }), sim.ErrLimit)
+// A neighbour skips a silent node only for a while, so the node wins again after its restart.
+func TestSkippedNodeWinsAgain(t *testing.T) {
+	c := reigntest.New(t, 4, sim.Config{Seed: 1}, newCore(false))
+	c.Settle("begin", bound)
+	c.Crash(c.IDs[3])
+	c.Settle("after a crash", bound)
+	c.Restart(c.IDs[3])
+	require.NoError(t, c.RunUntil(func() bool { return c.Agreed() }, 5*bound))
 }
 
-// A node that does not save its epoch takes office by the same one again.
-func TestPlantedForgottenEpoch(t *testing.T) {
-	reigntest.RequireForgottenEpochIsFound(t, newCore(false, nil))
+func TestEpochsSurviveCrashes(t *testing.T) {
+	reigntest.RequireEpochsSurviveCrashes(t, newCore(false))
 }
 
 func TestBrokenLinksLeaveOneLeader(t *testing.T) {
-	reigntest.RequireBrokenLinksLeaveOneLeader(t, newCore(false, nil))
-	reigntest.RequireBrokenLinksLeaveOneLeader(t, newCore(true, nil))
+	reigntest.RequireBrokenLinksLeaveOneLeader(t, newCore(false))
+	reigntest.RequireBrokenLinksLeaveOneLeader(t, newCore(true))
 }
 
 // elect ticks the starters, delivers every message in order, and returns what was sent; the greatest id then leads.
@@ -137,7 +128,7 @@ func TestMessageCounts(t *testing.T) {
 
 func TestTheSameSeedIsTheSameRun(t *testing.T) {
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {
-		c := reigntest.New(t, 4, sim.Config{Seed: 3, Trace: trace, Link: sim.Link{Loss: 0.2}}, newCore(true, nil))
+		c := reigntest.New(t, 4, sim.Config{Seed: 3, Trace: trace, Link: sim.Link{Loss: 0.2}}, newCore(true))
 		require.NoError(t, c.Run(10*time.Second))
 	})
 }

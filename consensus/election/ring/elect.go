@@ -162,7 +162,7 @@ func (r *ring) next(now time.Time, place int) int {
 	for range order {
 		at = (at + 1) % len(order)
 		until, down := r.skip[order[at]]
-		if order[at] == r.core.Me || !down || !now.Before(until) && !r.stubborn {
+		if order[at] == r.core.Me || !down || !now.Before(until) {
 			return order[at]
 		}
 	}

@@ -70,7 +70,6 @@ type Core struct {
 	unheard uint64    // beats since the latest message of a peer, at most deaf
 	witness int       // the place of the node that attests the leader; none if this node hears the leader itself
 	started bool
-	forget  bool // planted bug: epochs are not saved
 }
 
 const none = -1
@@ -252,7 +251,7 @@ func (c *Core) Claimed(now time.Time, place int, epoch uint64) {
 }
 
 func (c *Core) follow(now time.Time, place int, epoch uint64) {
-	if epoch > c.epoch && !c.forget {
+	if epoch > c.epoch {
 		c.Out.Save(encodeRecord(epoch))
 		c.Out.Keep(1)
 	}
@@ -292,9 +291,6 @@ func (c *Core) guard(settings []greeting.Setting) greeting.GuardConfig {
 		Patience: c.timeout / 2, Hold: true, Mender: mender{c},
 	}
 }
-
-// Forget plants a bug: epochs are not saved.
-func (c *Core) Forget() { c.forget = true }
 
 func (c *Core) check() {
 	if c.leader != none && (c.epochOf(c.epoch) != c.leader || c.leader < c.Me) || c.seen < c.epoch {

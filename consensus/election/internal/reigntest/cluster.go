@@ -16,10 +16,7 @@ import (
 )
 
 // Core is a Core of an election, whose type embeds reign.Core.
-type Core interface {
-	reign.Elector
-	Forget()
-}
+type Core = reign.Elector
 
 // IDs returns n00, n01 and so on.
 func IDs(n int) (all []coterie.NodeID) {
@@ -138,19 +135,12 @@ func (c *Cluster) Disturb(bound, split time.Duration) {
 	require.True(t, c.Agreed(), "it stays so")
 }
 
-// RequireForgottenEpochIsFound runs groups whose nodes do not save their epochs: one of them takes office by the same
-// one again.
-func RequireForgottenEpochIsFound[C Core](t *testing.T, newCore func(id coterie.NodeID, peers []coterie.NodeID) (C, error)) {
+// RequireEpochsSurviveCrashes crashes and restarts nodes. No node may take office twice with the same epoch.
+func RequireEpochsSurviveCrashes[C Core](t *testing.T, newCore func(id coterie.NodeID, peers []coterie.NodeID) (C, error)) {
 	t.Helper()
-	for seed := uint64(1); seed <= 50; seed++ {
-		c := New(t, 3, sim.Config{Seed: seed}, func(id coterie.NodeID, peers []coterie.NodeID) (C, error) {
-			core, err := newCore(id, peers)
-			core.Forget()
-			return core, err
-		})
-		if c.Play(sim.DrawSchedule(seed, sim.Limits{Nodes: c.IDs, Kinds: []sim.FaultKind{sim.FaultCrash}, Length: 20 * time.Second})) != nil {
-			return
-		}
+	for seed := uint64(1); seed <= 10; seed++ {
+		c := New(t, 3, sim.Config{Seed: seed}, newCore)
+		crashes := sim.Limits{Nodes: c.IDs, Kinds: []sim.FaultKind{sim.FaultCrash}, Length: 20 * time.Second}
+		require.NoError(t, c.Play(sim.DrawSchedule(seed, crashes)))
 	}
-	t.Error("no seed finds it")
 }
