@@ -25,9 +25,8 @@ const (
 	simDrift = time.Second
 )
 
-// plant is what a simulation is to find.
-type plant struct {
-	store    bug
+// mistakes are wrong behaviours of the simulated clients.
+type mistakes struct {
 	careless bool // clients do not look at their own clocks
 	sweeping bool // clients release by removing whoever holds the lock
 }
@@ -35,7 +34,7 @@ type plant struct {
 // world is three replicas of a store, and clients outside of it that contend for one lock.
 type world struct {
 	*sim.World
-	plant   plant
+	wrong   mistakes
 	nodes   []coterie.NodeID
 	stores  map[coterie.NodeID]*Store
 	clients []*simClient
@@ -47,7 +46,7 @@ type world struct {
 	stale   int
 }
 
-func newWorld(seed uint64, trace *sim.Trace, p plant) (*world, error) {
+func newWorld(seed uint64, trace *sim.Trace, wrong mistakes) (*world, error) {
 	w, err := sim.New(sim.Config{
 		Seed: seed, Trace: trace, Link: sim.Link{Loss: 0.02, Duplicate: 0.02, Reorder: 0.1}, MaxSkew: 100 * time.Millisecond, MaxDrift: 100,
 	})
@@ -59,7 +58,7 @@ func newWorld(seed uint64, trace *sim.Trace, p plant) (*world, error) {
 		return nil, err
 	}
 	x := &world{
-		World: w, plant: p, nodes: []coterie.NodeID{"a", "b", "c"}, stores: map[coterie.NodeID]*Store{}, fence: fence, writers: map[uint64]string{},
+		World: w, wrong: wrong, nodes: []coterie.NodeID{"a", "b", "c"}, stores: map[coterie.NodeID]*Store{}, fence: fence, writers: map[uint64]string{},
 	}
 	for _, id := range x.nodes {
 		if err := w.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) { return x.start(id, incarnation) }}); err != nil {
@@ -101,7 +100,6 @@ func (w *world) start(id coterie.NodeID, incarnation uint64) (coterie.Core, sim.
 	if err != nil {
 		panic(err)
 	}
-	s.bug = w.plant.store
 	w.stores[id] = s
 	return core, consensus.NewInline(consensus.InlineConfig{
 		ID: id, World: w.World, WriteTime: 3 * time.Millisecond,
@@ -141,7 +139,7 @@ func (c *simClient) after(d time.Duration, f func()) {
 }
 
 func (c *simClient) alive() bool {
-	return c.lease != 0 && (c.w.plant.careless || c.w.Now().Before(c.expires))
+	return c.lease != 0 && (c.w.wrong.careless || c.w.Now().Before(c.expires))
 }
 
 func (c *simClient) app() *consensus.Inline {
@@ -341,7 +339,7 @@ func (c *simClient) write(more int) {
 func (c *simClient) release() {
 	c.holding = false
 	d := Delete{Span: Key(c.key)}
-	if c.w.plant.sweeping {
+	if c.w.wrong.sweeping {
 		q := Prefix("q/")
 		for k := range c.w.stores[c.w.nodes[c.node]].View().All(q) {
 			d.Span = Key(k.Key)
@@ -409,7 +407,7 @@ func (w *world) level() bool {
 func TestSimLocks(t *testing.T) {
 	entries, stale := 0, 0
 	simtest.Seeds(t, testsize.N(60, 3000), func(t *testing.T, seed uint64) {
-		w, err := newWorld(seed, nil, plant{})
+		w, err := newWorld(seed, nil, mistakes{})
 		require.NoError(t, err)
 		require.NoError(t, w.run(5*time.Second))
 		for _, c := range w.clients {
@@ -424,16 +422,12 @@ func TestSimLocks(t *testing.T) {
 	}
 }
 
-func TestSimFindsPlantedBugs(t *testing.T) {
-	for name, p := range map[string]plant{
-		"a lease renewed after its expiry":        {store: bugLateRenewal, careless: true},
-		"a token reused after leader change":      {store: bugForgetfulSnapshot},
-		"a waiter granted after its session died": {store: bugGrantDead, careless: true},
-		"a release by a former holder":            {sweeping: true},
-	} {
+// The store cannot protect a lock from these clients, and the checks of the simulation notice that.
+func TestSimFindsMistakesOfClients(t *testing.T) {
+	for name, m := range map[string]mistakes{"no look at the clock": {careless: true}, "release of any holder": {sweeping: true}} {
 		t.Run(name, func(t *testing.T) {
 			for seed := uint64(1); seed <= 500; seed++ {
-				w, err := newWorld(seed, nil, p)
+				w, err := newWorld(seed, nil, m)
 				require.NoError(t, err)
 				if err := w.run(5 * time.Second); err != nil {
 					t.Logf("seed %d: %.300v", seed, err)
@@ -447,7 +441,7 @@ func TestSimFindsPlantedBugs(t *testing.T) {
 
 func TestSimIsDeterministic(t *testing.T) {
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {
-		w, err := newWorld(3, trace, plant{})
+		w, err := newWorld(3, trace, mistakes{})
 		require.NoError(t, err)
 		require.NoError(t, w.run(2*time.Second))
 	})

@@ -26,9 +26,6 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 	s.freeze()
 	frozen := s.state
 	frozen.history.revisions, frozen.history.segments = slices.Clone(s.history.revisions), slices.Clone(s.history.segments)
-	if s.bug == bugForgetfulSnapshot {
-		frozen.sequence, frozen.root, frozen.history = 0, nil, newHistory(0)
-	}
 	var leases []byte
 	leases = wire.AppendUvarint(leases, uint64(len(s.leases.byID)))
 	for _, id := range slices.Sorted(maps.Keys(s.leases.byID)) {

@@ -77,7 +77,6 @@ type Store struct {
 	cfg     Config
 	bulk    int // bulkKeys, but for tests
 	segment int // segmentWeight, but for tests
-	bug     bug
 
 	news consensus.News
 
@@ -207,7 +206,7 @@ func (s *Store) execute(e *coterie.Entry, c *command, maxResultBytes int64) ([]b
 		id := s.leases.grant(cmp.Or(e.Unique, e.Index), c.ttl, s.now)
 		return wire.AppendUvarint(answer(s.revision), id), nil
 	case cmdKeepAlive:
-		if !s.leases.renew(c.lease, s.now) && s.bug != bugLateRenewal {
+		if !s.leases.renew(c.lease, s.now) {
 			return nil, fmt.Errorf("%w: %d", ErrNoLease, c.lease)
 		}
 	case cmdRevoke:

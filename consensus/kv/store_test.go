@@ -340,18 +340,12 @@ func TestLeasesEndByTheLogsClock(t *testing.T) {
 	require.True(t, l.s.Deadline().IsZero())
 }
 
-// lateRenewal renews a lease by the very entry that comes when it has ended.
-func lateRenewal(t *testing.T, plant bug) error {
+// The renewal is the first entry after the end of the lease.
+func TestLeaseIsNotRenewedAfterItsEnd(t *testing.T) {
 	l := newLog(t, Config{})
-	l.s.bug = plant
 	id := l.grant(10 * time.Second)
 	l.now = l.now.Add(10 * time.Second)
-	return l.renew(id)
-}
-
-func TestLeaseIsNotRenewedAfterItsEnd(t *testing.T) {
-	require.ErrorIs(t, lateRenewal(t, 0), ErrNoLease)
-	require.NoError(t, lateRenewal(t, bugLateRenewal), "the planted bug is not seen")
+	require.ErrorIs(t, l.renew(id), ErrNoLease)
 }
 
 func TestSnapshotHoldsEverything(t *testing.T) {

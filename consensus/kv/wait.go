@@ -38,9 +38,6 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 			return wire.AppendBool(wire.AppendBool(b, true), false), false
 		}
 		there, blockers := s.ahead(&q.turn)
-		if s.bug == bugGrantDead {
-			there = true
-		}
 		turn := len(blockers) == 0
 		return wire.AppendBool(wire.AppendBool(b, there), there && turn), turn
 	case queryLease:
