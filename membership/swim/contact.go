@@ -2,6 +2,7 @@ package swim
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -14,6 +15,41 @@ type contact struct {
 	seed   coterie.NodeID // as transport.At made it
 	number uint64         // of the last ping to it
 	id     string         // of the member that answered; empty until one has
+}
+
+// contacts maps the seeds that are known by their addresses to members. It has each seed at most once.
+type contacts []contact
+
+// pinged records the number of the last ping to a seed.
+func (cs *contacts) pinged(seed coterie.NodeID, number uint64) {
+	if i := cs.index(seed); i >= 0 {
+		(*cs)[i].number = number
+		return
+	}
+	*cs = append(*cs, contact{seed: seed, number: number})
+}
+
+// identify takes an ack. If the ack answers the last ping to a seed, it records the sender and returns that seed.
+func (cs *contacts) identify(from coterie.NodeID, number uint64) (seed coterie.NodeID, ok bool) {
+	for i := range *cs {
+		if k := &(*cs)[i]; k.number == number {
+			k.id = string(from)
+			return k.seed, true
+		}
+	}
+	return "", false
+}
+
+// memberID returns the id of the member behind a seed. It is empty for a contact that has not answered.
+func (cs *contacts) memberID(seed coterie.NodeID) string {
+	if i := cs.index(seed); i >= 0 {
+		return (*cs)[i].id
+	}
+	return string(seed)
+}
+
+func (cs *contacts) index(seed coterie.NodeID) int {
+	return slices.IndexFunc(*cs, func(k contact) bool { return k.seed == seed })
 }
 
 // Events for the Node, which knows the transport.
@@ -43,7 +79,7 @@ func (c *Core) reborn(m *member, address string) {
 	case address == "" || address == m.address():
 		// The answers to its own messages tell it.
 	case m.state == membership.Alive:
-		c.seek(m)
+		c.order.prioritize(m)
 	default:
 		c.out.Emit(moved{id: m.nodeID(), address: address})
 		c.accuse(m)
@@ -52,37 +88,14 @@ func (c *Core) reborn(m *member, address string) {
 
 // appendCall appends a ping, whose answer shows which member is at the address of a seed.
 func (c *Core) appendCall(seed coterie.NodeID) {
-	i := slices.IndexFunc(c.contacts, func(k contact) bool { return k.seed == seed })
-	if i < 0 {
-		i = len(c.contacts)
-		c.contacts = append(c.contacts, contact{seed: seed})
-	}
 	c.lastProbe++
-	c.contacts[i].number = c.lastProbe
+	c.contacts.pinged(seed, c.lastProbe)
 	c.packet = appendProbe(c.packet, kindPing, c.lastProbe)
-}
-
-// identify takes the answer of a contact, and returns false if it is not one.
-func (c *Core) identify(from coterie.NodeID, number uint64) bool {
-	for i := range c.contacts {
-		if k := &c.contacts[i]; k.number == number {
-			k.id = string(from)
-			c.out.Emit(identified{seed: k.seed, id: from})
-			return true
-		}
-	}
-	return false
 }
 
 // seedMember returns the member that belongs to a seed, nil if it is unknown.
 func (c *Core) seedMember(seed coterie.NodeID) *member {
-	id := string(seed)
-	for i := range c.contacts {
-		if c.contacts[i].seed == seed {
-			id = c.contacts[i].id
-		}
-	}
-	return c.table.get(id)
+	return c.table.get(c.contacts.memberID(seed))
 }
 
 // speaksForSeeds reports whether a member's answer ends a Join that names no seeds. The member must be a seed, unless
@@ -124,7 +137,7 @@ func (c *Core) sendView(to coterie.NodeID, reply bool) {
 	for m := range c.table.all {
 		all = append(all, m)
 	}
-	slices.SortFunc(all, func(a, b *member) int { return compareText(a.id(), b.id()) })
+	slices.SortFunc(all, func(a, b *member) int { return strings.Compare(a.id(), b.id()) })
 	most, parts := viewPart, len(all)
 	if c.datagrams {
 		most, parts = c.room(), partsAlone
@@ -161,7 +174,7 @@ func (c *Core) sendView(to coterie.NodeID, reply bool) {
 }
 
 func (c *Core) appendSync(b []byte, reply bool) []byte {
-	return wire.AppendUint64(wire.AppendBool(append(b, kindSync), reply), c.hash)
+	return wire.AppendUint64(wire.AppendBool(append(b, kindSync), reply), c.up.hash)
 }
 
 // boundTo is the receiver that a sealed packet names: none if only its address is known.

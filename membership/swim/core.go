@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -23,52 +24,39 @@ import (
 type Core struct {
 	cfg     Config
 	rand    *rand.Rand
-	keys    keyring
-	nonces  nonces
-	epoch   time.Time // of the first Tick or Step: times are counted from it
-	now     int64     // nanoseconds since epoch
+	epoch   time.Time // the time of the first Tick or Step; all other times are nanoseconds since then
+	now     int64
 	started bool
 
 	table index
 	self  *member
-	order []*member // others in the order in which they are probed; those no longer up leave when it is shuffled
-	next  int       // index in order of the next one
-	ups   int       // members that are up, this one included
-	hash  uint64    // sum of their hashes
+	up    upSet
 
-	health     int // local health multiplier less one, 0 is healthy (Lifeguard, section IV-A)
-	lastProbe  uint64
+	// Failure detection (SWIM, section 3.1).
+	health     int    // the local health multiplier less one, 0 is healthy (Lifeguard, section IV-A)
+	lastProbe  uint64 // the number of the last ping, whatever its purpose
 	probe      probe
-	urgent     []*member // to be probed before order ...
-	urgentTurn bool      // ... the next time
-	relays     []relay   // pings that this member sends for others
+	order      probeOrder
+	relays     relays
+	suspicions suspicions
 
-	suspects []*member // those with a suspicion
+	// Dissemination (SWIM, section 3.2).
+	news    news
+	fetches fetches
 
-	changes queue // news of members, to piggyback
-	users   queue // broadcasts of applications
-	userNum uint64
-	accused []*member // told to speak up for themselves
+	// Joining, and healing after a partition.
+	join        joining
+	contacts    contacts
+	unreachable unreachable
 
-	fetching []*member // whose metadata is being fetched, oldest first
+	probeAt, gossipAt, syncAt, retryAt, forgetAt, leaveAt int64
 
-	contacts  []contact // seeds that are known by their addresses
-	datagrams bool      // the transport carries nothing larger than MaxPacket
-
-	joining bool             // no answer has listed this member yet
-	joins   int              // rounds of asking them
-	host    coterie.NodeID   // whose view this member is taking over
-	gone    []*member        // unreachable ones, and some that are no longer
-	targets []coterie.NodeID // scratch of retry
-
-	probeAt, gossipAt, syncAt, retryAt, suspectAt, relayAt, fetchAt, forgetAt, leaveAt int64
-
-	out     coterie.Outbox
-	msgs    []message // decoded, of the packet at hand
-	packet  []byte    // under construction
-	bound   []byte
-	picked  []*member
-	metrics Metrics
+	sealer    sealer
+	datagrams bool // the transport carries nothing larger than MaxPacket
+	out       coterie.Outbox
+	msgs      []message // the decoded messages of the received packet
+	packet    []byte    // the packet under construction
+	metrics   Metrics
 }
 
 const never = math.MaxInt64
@@ -81,9 +69,10 @@ func NewCore(cfg Config) (*Core, error) {
 	}
 	keys, _ := newKeyring(cfg.Keys)
 	c := &Core{
-		cfg: cfg, keys: keys, nonces: nonces{seed: cfg.Seed},
-		rand:    rand.New(rand.NewPCG(cfg.Seed, 0x5157494d)),
-		joining: len(cfg.Seeds) > 0,
+		cfg:    cfg,
+		rand:   rand.New(rand.NewPCG(cfg.Seed, 0x5157494d)),
+		join:   joining{active: len(cfg.Seeds) > 0},
+		sealer: sealer{self: cfg.ID, keys: keys, nonces: nonces{seed: cfg.Seed}},
 	}
 	for _, at := range c.timers() {
 		*at = never
@@ -94,14 +83,15 @@ func NewCore(cfg Config) (*Core, error) {
 		metaSize: uint32(len(cfg.Meta)), meta: cfg.Meta, inline: true,
 	}
 	c.self = c.insert(&r)
-	c.count(c.self)
+	c.up.add(c.self)
 	c.lastProbe = c.rand.Uint64() >> 40
 	return c, nil
 }
 
 func (c *Core) timers() [9]*int64 {
 	return [...]*int64{
-		&c.probeAt, &c.gossipAt, &c.syncAt, &c.retryAt, &c.suspectAt, &c.relayAt, &c.fetchAt, &c.forgetAt, &c.leaveAt,
+		&c.probeAt, &c.gossipAt, &c.syncAt, &c.retryAt, &c.forgetAt, &c.leaveAt,
+		&c.suspicions.dueAt, &c.relays.dueAt, &c.fetches.dueAt,
 	}
 }
 
@@ -121,7 +111,7 @@ func (c *Core) advance(now time.Time) {
 		c.syncAt = c.now + c.within(c.cfg.SyncInterval)
 		c.retryAt = c.now + c.within(c.cfg.RetryInterval)
 		c.forgetAt = c.now + int64(c.cfg.ForgetAfter/8)
-		if c.joining {
+		if c.join.active {
 			c.joinSeeds()
 		}
 		return
@@ -135,8 +125,8 @@ func (c *Core) within(d time.Duration) int64 { return c.rand.Int64N(int64(d)) + 
 // Tick does the work that is due.
 func (c *Core) Tick(now time.Time) {
 	c.advance(now)
-	if c.now >= c.relayAt {
-		c.nackRelays()
+	if c.now >= c.relays.dueAt {
+		c.relays.expire(c.now, c.nack)
 	}
 	if c.now >= c.probe.timeoutAt && c.probe.target != nil && !c.probe.indirect {
 		c.probeIndirectly()
@@ -144,18 +134,18 @@ func (c *Core) Tick(now time.Time) {
 	if c.now >= c.probeAt {
 		c.probeNext()
 	}
-	if c.now >= c.suspectAt {
-		c.expireSuspicions()
+	if c.now >= c.suspicions.dueAt {
+		c.suspicions.expire(c.now, c.fail)
 	}
 	if c.now >= c.gossipAt {
 		c.gossip()
 	}
-	if c.now >= c.fetchAt {
+	if c.now >= c.fetches.dueAt {
 		c.refetch()
 	}
 	if c.now >= c.syncAt {
 		c.syncAt = c.now + int64(c.cfg.SyncInterval)
-		if m := c.pick(nil); m != nil {
+		if m := c.order.pick(c.rand, nil); m != nil {
 			c.sendDigest(m.nodeID())
 		}
 	}
@@ -179,7 +169,8 @@ func (c *Core) Ready() coterie.Ready {
 			at = never
 		}
 		for _, t := range [...]int64{
-			c.probeAt, c.gossipAt, c.syncAt, c.retryAt, c.suspectAt, c.relayAt, c.fetchAt, c.forgetAt, c.leaveAt,
+			c.probeAt, c.gossipAt, c.syncAt, c.retryAt, c.forgetAt, c.leaveAt,
+			c.suspicions.dueAt, c.relays.dueAt, c.fetches.dueAt,
 		} {
 			at = min(at, t)
 		}
@@ -195,7 +186,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if from == "" || len(from) > maxID {
 		return fmt.Errorf("swim: packet of a node with an id of %d bytes", len(from))
 	}
-	body, err := c.open(from, payload)
+	body, err := c.sealer.open(from, payload)
 	if err != nil {
 		if errors.Is(err, errNoKey) || errors.Is(err, errUnsealed) {
 			c.metrics.Unauthentic++
@@ -232,7 +223,9 @@ func (c *Core) stepOne(from coterie.NodeID, m *message) {
 	case kindPingReq:
 		c.relay(from, m)
 	case kindAck:
-		if !c.identify(from, m.number) {
+		if seed, ok := c.contacts.identify(from, m.number); ok {
+			c.out.Emit(identified{seed: seed, id: from})
+		} else {
 			c.acked(from, m)
 		}
 	case kindNack:
@@ -272,7 +265,7 @@ func (c *Core) learn(r *record, from coterie.NodeID, how source) {
 		// accused member knows best. So it is asked, and probed in case it does not answer.
 		if how != byGossip && r.state == membership.Unreachable && m.up() {
 			c.accuse(m)
-			c.seek(m)
+			c.order.prioritize(m)
 			return
 		}
 		c.replace(m, r, from)
@@ -306,12 +299,12 @@ func (c *Core) hearOfSelf(r *record) {
 // speakUp raises the incarnation above a known one, and spreads the new record.
 func (c *Core) speakUp(above uint32) {
 	m := c.self
-	c.uncount(m)
+	c.up.remove(m)
 	m.inc = min(above, maxIncarnation-1) + 1
-	c.count(m)
+	c.up.add(m)
 	c.spread(m, nil)
-	if c.joining {
-		c.retryAt, c.joins = c.now, 0 // the seeds have not believed what it said before
+	if c.join.active {
+		c.retryAt, c.join.rounds = c.now, 0 // the seeds have not believed what it said before
 	}
 }
 
@@ -330,12 +323,12 @@ func (c *Core) meet(r *record, from coterie.NodeID, how source) {
 	m := c.insert(r)
 	m.state, m.since = r.state, c.now
 	if !m.up() {
-		c.remember(m)
+		c.unreachable.track(m)
 		m.tidy()
 		return // kept, so that a late Alive of it is known to be late
 	}
-	c.count(m)
-	c.list(m)
+	c.up.add(m)
+	c.order.add(c.rand, m)
 	c.emit(membership.EventJoin, m)
 	if m.state == membership.Suspect {
 		c.beginSuspicion(m, r.by)
@@ -351,18 +344,16 @@ func (c *Core) replace(m *member, r *record, from coterie.NodeID) {
 	was, life, inc := m.state, m.life, m.inc
 	said := m.text
 	if m.up() {
-		c.uncount(m)
+		c.up.remove(m)
 	}
-	c.endSuspicion(m)
-	c.fill(m, r)
+	c.suspicions.end(m)
+	m.fill(r)
 	if m.state != r.state {
 		m.state, m.since = r.state, c.now
 	}
 	if m.up() {
-		c.count(m)
-		if m.flags&inOrder == 0 {
-			c.list(m)
-		}
+		c.up.add(m)
+		c.order.add(c.rand, m)
 	}
 	if m.state == membership.Suspect {
 		c.beginSuspicion(m, r.by)
@@ -370,7 +361,7 @@ func (c *Core) replace(m *member, r *record, from coterie.NodeID) {
 	if life != m.life && m.ext != nil {
 		m.ext.seen = nil // a new life counts its broadcasts from the beginning
 	}
-	c.remember(m)
+	c.unreachable.track(m)
 	c.report(m, was, life != m.life || said != m.text && inc != m.inc)
 	c.spread(m, r.by) // first, for a request for metadata carries news: none of what m no longer is
 	c.wantMeta(m, from)
@@ -408,32 +399,20 @@ func (c *Core) report(m *member, was membership.State, otherwise bool) {
 func (c *Core) declare(m *member, s membership.State, by string) {
 	was := m.state
 	if m.up() {
-		c.uncount(m)
+		c.up.remove(m)
 	}
-	c.endSuspicion(m)
+	c.suspicions.end(m)
 	m.state, m.since = s, c.now
 	if m.up() {
-		c.count(m)
+		c.up.add(m)
 	}
 	if s == membership.Suspect {
 		c.beginSuspicion(m, []byte(by))
 	}
-	c.remember(m)
+	c.unreachable.track(m)
 	c.report(m, was, false)
 	c.spread(m, []byte(by))
 }
-
-// remember ensures that an unreachable member will be tried again.
-func (c *Core) remember(m *member) {
-	if m.state == membership.Unreachable && m.flags&inGone == 0 {
-		m.flags |= inGone
-		c.gone = append(c.gone, m)
-	}
-}
-
-// count and uncount keep the number of members that are up and the hash of the view.
-func (c *Core) count(m *member)   { c.ups++; c.hash += m.hash() }
-func (c *Core) uncount(m *member) { c.ups--; c.hash -= m.hash() }
 
 // forget gives up members that nobody has heard of for long, and drops members that it gave up long ago.
 func (c *Core) forget() {
@@ -445,7 +424,7 @@ func (c *Core) forget() {
 			old = append(old, m)
 		}
 	}
-	slices.SortFunc(old, func(a, b *member) int { return compareText(a.text, b.text) })
+	slices.SortFunc(old, func(a, b *member) int { return strings.Compare(a.text, b.text) })
 	for _, m := range old {
 		if m.state == membership.Unreachable {
 			m.state, m.since = membership.Dead, c.now
@@ -457,19 +436,9 @@ func (c *Core) forget() {
 			c.table.remove(m)
 		}
 	}
-	if len(c.order) > 2*c.ups {
-		c.relist()
+	if len(c.order.members) > 2*c.up.count {
+		c.order.shuffle(c.rand)
 	}
-}
-
-func compareText(a, b string) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
 }
 
 // Metrics counts the work of a member, and shows its health.
@@ -497,6 +466,6 @@ type Metrics struct {
 // Metrics returns the counters.
 func (c *Core) Metrics() Metrics {
 	m := c.metrics
-	m.Health, m.Members = c.health, c.ups
+	m.Health, m.Members = c.health, c.up.count
 	return m
 }

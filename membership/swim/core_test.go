@@ -186,13 +186,13 @@ func requireInvariants(t require.TestingT, c *Core) {
 		require.Equal(t, m.state == membership.Suspect, suspected, "%s is %v", id, m.state)
 		if suspected {
 			suspects++
-			require.LessOrEqual(t, c.suspectAt, m.ext.suspicion.deadline)
+			require.LessOrEqual(t, c.suspicions.dueAt, m.ext.suspicion.deadline)
 		}
 		if m.state == membership.Unreachable {
-			require.NotZero(t, m.flags&inGone, "%s will not be tried again", id)
+			require.NotZero(t, m.flags&inUnreachable, "%s will not be tried again", id)
 		}
 	}
-	require.Equal(t, []any{ups, hash, suspects}, []any{c.ups, c.hash, len(c.suspects)})
+	require.Equal(t, []any{ups, hash, suspects}, []any{c.up.count, c.up.hash, len(c.suspicions.suspects)})
 	require.Equal(t, c.self, c.table.get(string(c.cfg.ID)))
 	require.True(t, c.self.state == membership.Alive || c.self.state == membership.Left)
 	require.True(t, c.health >= 0 && c.health <= maxHealth)
@@ -300,10 +300,10 @@ func TestConfigNamesTheField(t *testing.T) {
 // By default a packet is filled to 1100 bytes, which transport/udp sends as one datagram. A broadcast may be as large as ever.
 func TestPacketsFitADatagram(t *testing.T) {
 	c := newTestCore(t, Config{})
-	require.Equal(t, 1100, c.room()+c.overhead())
-	require.Greater(t, c.room(), c.cfg.MaxPacket*3/4-c.overhead(), "the largest broadcast")
+	require.Equal(t, 1100, c.room()+c.sealer.overhead())
+	require.Greater(t, c.room(), c.cfg.MaxPacket*3/4-c.sealer.overhead(), "the largest broadcast")
 	c = newTestCore(t, Config{MaxPacket: 1400})
-	require.Equal(t, 1400, c.room()+c.overhead())
+	require.Equal(t, 1400, c.room()+c.sealer.overhead())
 }
 
 // Over datagrams a large view is cut short. The receiver's own record is always in it, because Join waits for it.
@@ -327,10 +327,10 @@ func TestCoreAsksUntilItIsListed(t *testing.T) {
 	c := newTestCore(t, Config{Seeds: []coterie.NodeID{"peer"}})
 	peer := says{id: "peer", life: 1}
 	mustStep(t, c, view(peer, says{id: "self", state: membership.Left, inc: 1, life: c.self.life + 1}))
-	require.True(t, c.joining)
-	require.Zero(t, c.joins, "the pauses are short again for the new incarnation")
+	require.True(t, c.join.active)
+	require.Zero(t, c.join.rounds, "the pauses are short again for the new incarnation")
 	mustStep(t, c, view(peer, says{id: "self", inc: 2, life: c.self.life}))
-	require.False(t, c.joining)
+	require.False(t, c.join.active)
 }
 
 // The host may handle an admission after a later call of Join has raised the incarnation.
@@ -355,7 +355,7 @@ func TestGoldenPacket(t *testing.T) {
 	b = appendMetaPart(appendMetaGet(b, "node-c", 0xfeed, 512), "node-c", 0xfeed, 512, "part")
 	b = append(b, kindDigest, 1, 2, 3, 4, 5, 6, 7, 8)
 	b = appendPadded(b, kindAck, 77, 3)
-	sealed := newTestCore(t, Config{Keys: [][]byte{make([]byte, 16)}}).seal("peer", []byte("messages"))
+	sealed := newTestCore(t, Config{Keys: [][]byte{make([]byte, 16)}}).sealer.seal("peer", []byte("messages"))
 	golden(t, "packet.hex", b)
 	golden(t, "sealed.hex", sealed)
 	_, err := decode(nil, b[1:])
@@ -423,7 +423,7 @@ func TestSealing(t *testing.T) {
 	ping := func(from, to *Core) error {
 		from.begin()
 		from.packet = appendProbe(from.packet, kindPing, 1)
-		return to.Step(start, from.cfg.ID, from.seal(to.cfg.ID, from.packet))
+		return to.Step(start, from.cfg.ID, from.sealer.seal(to.cfg.ID, from.packet))
 	}
 	require.NoError(t, ping(a, b))
 	// Rotation: new keys are known before they are used, old ones as long as they are.
@@ -439,7 +439,7 @@ func TestSealing(t *testing.T) {
 	require.ErrorIs(t, ping(a, b), errNoKey, "keys that are none replace none")
 
 	require.NoError(t, b.SetKeys(key("new")))
-	sealed := a.seal("b", appendProbe(nil, kindPing, 1))
+	sealed := a.sealer.seal("b", appendProbe(nil, kindPing, 1))
 	require.NoError(t, b.Step(start, "a", sealed))
 	require.ErrorIs(t, b.Step(start, "c", sealed), errNoKey, "another sender")
 	other := newTestCore(t, Config{ID: "other", Seed: 3, Keys: [][]byte{key("new")}})
@@ -497,7 +497,7 @@ func TestQueueIsFair(t *testing.T) {
 			q.push(all[i])
 		}
 		limit := rapid.IntRange(1, 8).Draw(t, "limit")
-		for done := 0; done < len(all); {
+		for q.count > 0 {
 			room := rapid.IntRange(1, 20).Draw(t, "room")
 			var sent []*change
 			q.take(limit, func(ch *change) bool {
@@ -507,7 +507,7 @@ func TestQueueIsFair(t *testing.T) {
 				require.False(t, slices.Contains(sent, ch))
 				sent = append(sent, ch)
 				return true
-			}, func(*change) { done++ })
+			})
 			least, most := limit, 0
 			for _, ch := range all {
 				least, most = min(least, ch.sent), max(most, ch.sent)
@@ -519,6 +519,9 @@ func TestQueueIsFair(t *testing.T) {
 		}
 		require.Zero(t, q.count)
 		require.Zero(t, q.bytes)
+		for _, ch := range all {
+			require.Equal(t, limit, ch.sent)
+		}
 	})
 }
 

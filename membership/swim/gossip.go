@@ -10,113 +10,17 @@ import (
 	"github.com/coterie-go/coterie/membership"
 )
 
-// change is one piece of news that is being disseminated: about a member, or a broadcast of an application.
-type change struct {
-	m    *member // nil for a broadcast
-	by   string  // the member that suspects m
-	body []byte  // of a broadcast, encoded
-	sent int     // in how many packets
-	off  bool    // overtaken by a later one
-}
-
-// queue orders news by how often it was sent: the least sent goes first (SWIM, section 4.1).
-type queue struct {
-	levels []level
-	count  int // that are not off
-	bytes  int // of bodies
-}
-
-type level struct {
-	items []*change
-	head  int
-}
-
-func (l *level) len() int { return len(l.items) - l.head }
-
-func (l *level) pop() *change {
-	ch := l.items[l.head]
-	l.items[l.head] = nil
-	if l.head++; l.head == len(l.items) {
-		l.items, l.head = l.items[:0], 0
-		if cap(l.items) > 64 { // the flood is over
-			l.items = nil
-		}
-	}
-	return ch
-}
-
-func (q *queue) push(ch *change) {
-	q.count++
-	q.bytes += len(ch.body)
-	q.put(ch)
-}
-
-func (q *queue) put(ch *change) {
-	for len(q.levels) <= ch.sent {
-		q.levels = append(q.levels, level{})
-	}
-	l := &q.levels[ch.sent]
-	l.items = append(l.items, ch)
-}
-
-func (q *queue) drop(ch *change) {
-	if !ch.off {
-		ch.off = true
-		q.count--
-		q.bytes -= len(ch.body)
-	}
-}
-
-// maxTransmits is more than retransmitMult * ceil(log10(maxMembers+1)).
-const maxTransmits = 64
-
-// take calls add with one piece of news after the other, while add finds space. The least sent news comes first, and
-// each piece at most once. News that was sent limit times is done.
-func (q *queue) take(limit int, add func(*change) bool, done func(*change)) {
-	var waiting [maxTransmits]int
-	for i := range q.levels {
-		waiting[i] = q.levels[i].len()
-	}
-	for i := range q.levels {
-		for range waiting[i] {
-			l := &q.levels[i]
-			if l.items[l.head].off {
-				l.pop()
-				continue
-			}
-			if !add(l.items[l.head]) {
-				return
-			}
-			ch := l.pop()
-			if ch.sent++; ch.sent >= limit {
-				q.drop(ch)
-				done(ch)
-				continue
-			}
-			q.put(ch)
-		}
-	}
-}
-
 // gossipInterval is the time between rounds of gossip while there is news.
 func (c *Core) gossipInterval() time.Duration { return c.cfg.ProbeInterval / 5 }
 
 // transmits is how often each piece of news is sent: lambda * ceil(log10(n+1)).
 func (c *Core) transmits() int {
-	return min(retransmitMult*int(math.Ceil(math.Log10(float64(c.ups+1)))), maxTransmits-1)
+	return min(retransmitMult*int(math.Ceil(math.Log10(float64(c.up.count+1)))), maxTransmits-1)
 }
 
 // spread makes the present state of a member news, in place of older news about it.
 func (c *Core) spread(m *member, by []byte) {
-	e := m.more()
-	if e.change != nil {
-		c.changes.drop(e.change)
-	}
-	e.change = &change{m: m}
-	if m.state == membership.Suspect {
-		e.change.by = string(by)
-	}
-	c.changes.push(e.change)
+	c.news.addChange(m, by)
 	c.gossipSoon()
 }
 
@@ -129,27 +33,22 @@ func (c *Core) gossipSoon() {
 // gossip sends news to a few other members, and goes on while there is any.
 func (c *Core) gossip() {
 	c.gossipAt = never
-	if c.pick(nil) == nil { // the next known member gets the whole view
+	if c.order.pick(c.rand, nil) == nil { // the next known member gets the whole view
 		c.sendAccusations()
-		for _, l := range c.changes.levels {
-			for _, ch := range l.items[l.head:] {
-				c.told(ch)
-			}
-		}
-		c.changes, c.users = queue{}, queue{}
-		if len(c.accused) > 0 {
+		c.news.discard()
+		if len(c.news.accused) > 0 {
 			c.gossipSoon()
 		}
 		return
 	}
-	if c.changes.count+c.users.count > 0 {
-		for _, m := range c.picks(fanout, nil) {
+	if c.news.queued() {
+		for _, m := range c.order.picks(c.rand, fanout, nil) {
 			c.begin()
 			c.send(m.nodeID())
 		}
 	}
 	c.sendAccusations()
-	if c.changes.count+c.users.count+len(c.accused) > 0 {
+	if c.news.queued() || len(c.news.accused) > 0 {
 		c.gossipAt = c.now + int64(c.gossipInterval())
 		return
 	}
@@ -158,25 +57,24 @@ func (c *Core) gossip() {
 
 // accuse soon informs a member that others consider it unreachable.
 func (c *Core) accuse(m *member) {
-	if e := m.more(); !e.accused {
-		e.accused = true
-		c.accused = append(c.accused, m)
+	if c.news.accuse(m) {
 		c.gossipSoon()
 	}
 }
 
-// sendAccusations sends a few at a time, for after a partition there is one forevery member of the other side.
+// sendAccusations sends a few accusations at a time, because after a partition there is one for every member of the other side.
 func (c *Core) sendAccusations() {
 	const each = 8
-	n := min(each, len(c.accused))
-	for _, m := range c.accused[:n] {
-		m.ext.accused = false
+	for range each {
+		m := c.news.nextAccused()
+		if m == nil {
+			return
+		}
 		c.begin()
 		c.packet = appendMember(c.packet, m, membership.Unreachable, "")
 		c.send(m.nodeID())
 		m.tidy()
 	}
-	c.accused = c.accused[n:]
 }
 
 // begin starts a packet; the messages that it is for are appended to c.packet.
@@ -196,15 +94,15 @@ func (c *Core) addMember(m *member) {
 func (c *Core) send(to coterie.NodeID) {
 	room := c.room()
 	free := room - len(c.packet)
-	if free > 0 && c.changes.count > 0 {
+	if free > 0 && c.news.changes.count > 0 {
 		most := room
-		if c.users.count > 0 {
-			most -= min(free/2, c.users.bytes)
+		if c.news.broadcasts.count > 0 {
+			most -= min(free/2, c.news.broadcasts.bytes)
 		}
-		c.piggyback(&c.changes, most)
+		c.piggyback(&c.news.changes, most)
 	}
-	if c.users.count > 0 {
-		c.piggyback(&c.users, room)
+	if c.news.broadcasts.count > 0 {
+		c.piggyback(&c.news.broadcasts, room)
 	}
 	if len(c.packet) > 0 {
 		c.sendWhole(to)
@@ -212,7 +110,7 @@ func (c *Core) send(to coterie.NodeID) {
 }
 
 // room returns how many bytes of messages a packet is filled with.
-func (c *Core) room() int { return min(c.cfg.MaxPacket, c.cfg.fill) - c.overhead() }
+func (c *Core) room() int { return min(c.cfg.MaxPacket, c.cfg.fill) - c.sealer.overhead() }
 
 // piggyback appends news until the packet has most bytes.
 func (c *Core) piggyback(q *queue, most int) {
@@ -228,20 +126,12 @@ func (c *Core) piggyback(q *queue, most int) {
 			return false
 		}
 		return true
-	}, c.told)
-}
-
-// told drops news that is no longer being disseminated.
-func (c *Core) told(ch *change) {
-	if ch.m != nil && ch.m.ext != nil && ch.m.ext.change == ch {
-		ch.m.ext.change = nil
-		ch.m.tidy()
-	}
+	})
 }
 
 // sendWhole sends the packet as it is.
 func (c *Core) sendWhole(to coterie.NodeID) {
-	packet := c.seal(to, c.packet)
+	packet := c.sealer.seal(to, c.packet)
 	c.metrics.Sent++
 	c.metrics.SentBytes += uint64(len(packet))
 	c.out.Send(to, packet)
@@ -264,16 +154,16 @@ var ErrTooLarge = fmt.Errorf("swim: broadcast %w", coterie.ErrTooLarge)
 // are [ErrTooLarge], and coterie.ErrOverloaded while too many bytes are being disseminated.
 func (c *Core) Broadcast(now time.Time, payload []byte) error {
 	c.advance(now)
-	body := appendUser(nil, string(c.cfg.ID), c.self.life, c.userNum+1, payload)
-	if most := c.cfg.MaxPacket*3/4 - c.overhead(); len(body) > most {
+	body := appendUser(nil, string(c.cfg.ID), c.self.life, c.news.lastBroadcast+1, payload)
+	if most := c.cfg.MaxPacket*3/4 - c.sealer.overhead(); len(body) > most {
 		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(payload), most-(len(body)-len(payload)))
 	}
-	if c.users.bytes+len(body) > maxUserBytes {
+	if !c.news.fits(body) {
 		return fmt.Errorf("swim: broadcast: %w", coterie.ErrOverloaded)
 	}
-	c.userNum++
-	if c.ups > 1 {
-		c.users.push(&change{body: body})
+	c.news.lastBroadcast++
+	if c.up.count > 1 {
+		c.news.broadcasts.push(&change{body: body})
 		c.gossipSoon()
 	}
 	return nil
@@ -294,11 +184,11 @@ func (c *Core) receive(m *message) {
 	}
 	c.out.Emit(Message{From: origin.nodeID(), Payload: append([]byte(nil), m.payload...)})
 	body := appendUser(nil, origin.id(), origin.life, m.number, m.payload)
-	if c.users.bytes+len(body) > maxUserBytes || len(body) > c.cfg.MaxPacket*3/4 {
+	if !c.news.fits(body) || len(body) > c.cfg.MaxPacket*3/4 {
 		c.metrics.Dropped++
 		return
 	}
-	c.users.push(&change{body: body})
+	c.news.broadcasts.push(&change{body: body})
 	c.gossipSoon()
 }
 

@@ -21,6 +21,35 @@ const (
 	partsAtOnce   = 8 // parts that a request is answered by
 )
 
+// fetches is the queue of the members whose metadata is being fetched, oldest first. Only the first fetchesAtOnce have
+// requests in flight, and none of these requests times out before dueAt.
+type fetches struct {
+	members []*member // each at most once; a finished or cancelled fetch stays until prune
+	dueAt   int64
+}
+
+// add queues a fetch of the metadata of m, which first asks the member from.
+func (fs *fetches) add(m *member, from coterie.NodeID) {
+	m.ext.fetch = &fetch{from: from, at: never}
+	if !slices.Contains(fs.members, m) { // m is there if its earlier metadata was being fetched
+		fs.members = append(fs.members, m)
+	}
+}
+
+// prune drops the fetches that have ended, and cancels the fetches for members that are down.
+func (fs *fetches) prune() {
+	fs.members = slices.DeleteFunc(fs.members, func(m *member) bool {
+		if m.ext != nil && !m.up() {
+			m.ext.fetch = nil
+		}
+		m.tidy()
+		return m.ext == nil || m.ext.fetch == nil
+	})
+}
+
+// active returns the members whose turn it is. Call prune first.
+func (fs *fetches) active() []*member { return fs.members[:min(len(fs.members), fetchesAtOnce)] }
+
 // wantMeta begins to fetch metadata that did not fit its record.
 func (c *Core) wantMeta(m *member, from coterie.NodeID) {
 	if m.complete() {
@@ -32,27 +61,14 @@ func (c *Core) wantMeta(m *member, from coterie.NodeID) {
 	if m.ext.fetch != nil {
 		return // for fill takes one away whose sum is another
 	}
-	m.ext.fetch = &fetch{from: from, at: never}
-	if !slices.Contains(c.fetching, m) { // it is there if other metadata of it was being fetched
-		c.fetching = append(c.fetching, m)
-	}
+	c.fetches.add(m, from)
 	c.startFetches()
 }
 
 // startFetches keeps a few fetches in progress.
 func (c *Core) startFetches() {
-	kept := c.fetching[:0]
-	for _, m := range c.fetching {
-		if m.ext != nil && m.ext.fetch != nil && m.up() {
-			kept = append(kept, m)
-		} else if m.ext != nil {
-			m.ext.fetch = nil
-			m.tidy()
-		}
-	}
-	clear(c.fetching[len(kept):])
-	c.fetching = kept
-	for _, m := range kept[:min(len(kept), fetchesAtOnce)] {
+	c.fetches.prune()
+	for _, m := range c.fetches.active() {
 		if m.ext.fetch.at == never {
 			c.request(m)
 		}
@@ -64,7 +80,7 @@ func (c *Core) request(m *member) {
 	f := m.ext.fetch
 	f.parts = 0
 	f.at = c.now + 2*int64(c.cfg.ProbeTimeout)
-	c.fetchAt = min(c.fetchAt, f.at)
+	c.fetches.dueAt = min(c.fetches.dueAt, f.at)
 	c.begin()
 	c.packet = appendMetaGet(c.packet, m.id(), m.ext.metaSum, uint32(len(f.data)))
 	c.send(f.from)
@@ -73,22 +89,22 @@ func (c *Core) request(m *member) {
 // refetch repeats the requests without an answer. It asks the owner of the metadata and a random member in turn: another
 // member may lack the metadata, and the link to the owner may be cut.
 func (c *Core) refetch() {
-	c.fetchAt = never
+	c.fetches.dueAt = never
 	c.startFetches()
-	for _, m := range c.fetching[:min(len(c.fetching), fetchesAtOnce)] {
+	for _, m := range c.fetches.active() {
 		f := m.ext.fetch
 		if f.at <= c.now {
 			f.from = c.nextSource(m)
 			c.request(m)
 		}
-		c.fetchAt = min(c.fetchAt, f.at)
+		c.fetches.dueAt = min(c.fetches.dueAt, f.at)
 	}
 }
 
 // nextSource returns the member to ask for the metadata of m, after the previous source has not answered.
 func (c *Core) nextSource(m *member) coterie.NodeID {
 	if m.ext.fetch.from == m.nodeID() {
-		if other := c.pick(m); other != nil {
+		if other := c.order.pick(c.rand, m); other != nil {
 			return other.nodeID()
 		}
 	}

@@ -68,28 +68,37 @@ func mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
+// sealer frames packets, and encrypts them if it has keys. With keys it opens no packet in the clear. It uses no nonce
+// twice, also after a change of the keys.
+type sealer struct {
+	self   coterie.NodeID
+	keys   keyring
+	nonces nonces
+	bound  []byte // scratch space for appendBound
+}
+
 // overhead is how many bytes a packet has beside its messages.
-func (c *Core) overhead() int {
-	if len(c.keys) > 0 {
-		return 1 + nonceSize + c.keys[0].Overhead()
+func (s *sealer) overhead() int {
+	if len(s.keys) > 0 {
+		return 1 + nonceSize + s.keys[0].Overhead()
 	}
 	return 1
 }
 
 // seal makes a packet of messages.
-func (c *Core) seal(to coterie.NodeID, messages []byte) []byte {
-	packet := make([]byte, 0, c.overhead()+len(messages))
-	if len(c.keys) == 0 {
+func (s *sealer) seal(to coterie.NodeID, messages []byte) []byte {
+	packet := make([]byte, 0, s.overhead()+len(messages))
+	if len(s.keys) == 0 {
 		return append(append(packet, formatPlain), messages...)
 	}
-	nonce := c.nonces.next()
+	nonce := s.nonces.next()
 	packet = append(append(packet, formatSealed), nonce[:]...)
-	c.bound = appendBound(c.bound[:0], c.cfg.ID, boundTo(to))
-	return c.keys[0].Seal(packet, nonce[:], messages, c.bound)
+	s.bound = appendBound(s.bound[:0], s.self, boundTo(to))
+	return s.keys[0].Seal(packet, nonce[:], messages, s.bound)
 }
 
 // open returns the messages of a packet.
-func (c *Core) open(from coterie.NodeID, packet []byte) ([]byte, error) {
+func (s *sealer) open(from coterie.NodeID, packet []byte) ([]byte, error) {
 	if len(packet) == 0 {
 		return nil, errors.New("swim: empty packet")
 	}
@@ -97,17 +106,17 @@ func (c *Core) open(from coterie.NodeID, packet []byte) ([]byte, error) {
 	switch {
 	case format == 0 || format > formatMax:
 		return nil, &coterie.FormatError{What: "swim packet", Got: format, Max: formatMax}
-	case format == formatPlain && len(c.keys) > 0:
+	case format == formatPlain && len(s.keys) > 0:
 		return nil, errUnsealed
 	case format == formatPlain:
 		return body, nil
 	case len(body) < nonceSize:
 		return nil, errors.New("swim: sealed packet ends early")
 	}
-	for _, to := range [...]coterie.NodeID{c.cfg.ID, ""} { // the sender may know this member by its address only
-		c.bound = appendBound(c.bound[:0], from, to)
-		for _, key := range c.keys {
-			if messages, err := key.Open(nil, body[:nonceSize], body[nonceSize:], c.bound); err == nil {
+	for _, to := range [...]coterie.NodeID{s.self, ""} { // the sender may know this member by its address only
+		s.bound = appendBound(s.bound[:0], from, to)
+		for _, key := range s.keys {
+			if messages, err := key.Open(nil, body[:nonceSize], body[nonceSize:], s.bound); err == nil {
 				return messages, nil
 			}
 		}

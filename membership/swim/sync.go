@@ -22,6 +22,62 @@ type Goodbye struct{}
 // ErrUnknownMember is returned for an id that this member has never heard of, or has forgotten.
 var ErrUnknownMember = errors.New("swim: unknown member")
 
+// joining is the progress of this member's entry into the group. While it is active, Core.retryAt is the time of the next
+// round of asking the seeds.
+type joining struct {
+	active bool           // no answer has listed this member yet
+	rounds int            // the rounds of asking the seeds so far; the pauses grow with it
+	host   coterie.NodeID // the member whose view this member is taking over; empty if none
+}
+
+// nextPause counts a round, and returns the pause after it.
+func (j *joining) nextPause(cfg *Config) time.Duration {
+	j.rounds++
+	return cfg.joinPause(j.rounds - 1)
+}
+
+// sourceOf classifies a part of a view. If this member is alone, the records are new to it and to nobody else. The same
+// holds for the following parts from that sender.
+func (j *joining) sourceOf(from coterie.NodeID, alone bool) source {
+	if alone {
+		j.host = from
+	}
+	if j.host == from {
+		return byJoin
+	}
+	return bySync
+}
+
+// unreachable holds the members that retry may call. It has each unreachable member once. A member whose state has changed
+// since stays until the next call of ids.
+type unreachable struct {
+	members []*member // exactly the members with the flag inUnreachable
+}
+
+// track adds a member if it is unreachable.
+func (u *unreachable) track(m *member) {
+	if m.state == membership.Unreachable && m.flags&inUnreachable == 0 {
+		m.flags |= inUnreachable
+		u.members = append(u.members, m)
+	}
+}
+
+// ids drops the members that are no longer unreachable, and returns the ids of the rest.
+func (u *unreachable) ids() []coterie.NodeID {
+	u.members = slices.DeleteFunc(u.members, func(m *member) bool {
+		if m.state == membership.Unreachable {
+			return false
+		}
+		m.flags &^= inUnreachable
+		return true
+	})
+	var ids []coterie.NodeID
+	for _, m := range u.members {
+		ids = append(ids, m.nodeID())
+	}
+	return ids
+}
+
 // Join asks more seeds, and asks again now and then until an answer lists this member as alive. A [Synced] event
 // reports each answer. A member that has left comes back.
 func (c *Core) Join(now time.Time, seeds ...coterie.NodeID) error {
@@ -39,13 +95,13 @@ func (c *Core) Join(now time.Time, seeds ...coterie.NodeID) error {
 	if c.self.state == membership.Left {
 		c.self.state, c.self.since = membership.Alive, c.now
 		c.self.inc = min(c.self.inc+1, maxIncarnation)
-		c.count(c.self)
+		c.up.add(c.self)
 		c.leaveAt = never
 		c.spread(c.self, nil)
-	} else if c.ups > 1 {
+	} else if c.up.count > 1 {
 		c.speakUp(c.self.inc) // a seed may suspect this member, and the hash of a view does not show suspicions
 	}
-	c.joining, c.joins = true, 0
+	c.join.active, c.join.rounds = true, 0
 	c.joinSeeds()
 	return nil
 }
@@ -59,9 +115,8 @@ func (c *Core) joinSeeds() {
 			asked = true
 		}
 	}
-	c.joining = asked
-	pause := c.cfg.joinPause(c.joins)
-	c.joins++
+	c.join.active = asked
+	pause := c.join.nextPause(&c.cfg)
 	c.retryAt = c.now + int64(pause)/2 + c.within(pause)/2
 }
 
@@ -73,7 +128,7 @@ func (c Config) joinPause(round int) time.Duration {
 // askAgain repeats the question to the seeds of a Join, or to all seeds if the Join names none. The Core stops asking
 // at the first admission by any member, but a Join waits for its own seeds.
 func (c *Core) askAgain(seeds []coterie.NodeID) {
-	if c.joining || c.self.state == membership.Left {
+	if c.join.active || c.self.state == membership.Left {
 		return
 	}
 	for _, id := range c.cfg.Seeds {
@@ -85,7 +140,7 @@ func (c *Core) askAgain(seeds []coterie.NodeID) {
 
 // retry tries one unreachable member, or a seed, at a low rate. After a partition this brings the halves together.
 func (c *Core) retry() {
-	if c.joining {
+	if c.join.active {
 		c.joinSeeds()
 		return
 	}
@@ -93,24 +148,14 @@ func (c *Core) retry() {
 	if c.self.state == membership.Left {
 		return
 	}
-	c.gone = slices.DeleteFunc(c.gone, func(m *member) bool {
-		if m.state == membership.Unreachable {
-			return false
-		}
-		m.flags &^= inGone
-		return true
-	})
-	c.targets = c.targets[:0]
-	for _, m := range c.gone {
-		c.targets = append(c.targets, m.nodeID())
-	}
+	targets := c.unreachable.ids()
 	for _, id := range c.cfg.Seeds {
-		if m := c.seedMember(id); id != c.cfg.ID && m != c.self && (m == nil || !m.up()) && !slices.Contains(c.targets, id) {
-			c.targets = append(c.targets, id)
+		if m := c.seedMember(id); id != c.cfg.ID && m != c.self && (m == nil || !m.up()) && !slices.Contains(targets, id) {
+			targets = append(targets, id)
 		}
 	}
-	if len(c.targets) > 0 {
-		id := c.targets[c.rand.IntN(len(c.targets))]
+	if len(targets) > 0 {
+		id := targets[c.rand.IntN(len(targets))]
 		c.sendDigest(id)
 		c.out.Emit(tried{id})
 	}
@@ -126,20 +171,20 @@ func (c *Core) sendDigest(to coterie.NodeID) {
 	if boundTo(to) == "" {
 		c.appendCall(to)
 	}
-	c.packet = wire.AppendUint64(append(c.packet, kindDigest), c.hash)
+	c.packet = wire.AppendUint64(append(c.packet, kindDigest), c.up.hash)
 	c.send(to)
 }
 
 // syncSoon compares views with another member before it is time. It does so later in a larger group, where a view costs
 // more and news takes longer.
 func (c *Core) syncSoon(pause time.Duration) {
-	pause = min(c.cfg.SyncInterval, pause*time.Duration(1+c.ups/64))
+	pause = min(c.cfg.SyncInterval, pause*time.Duration(1+c.up.count/64))
 	c.syncAt = min(c.syncAt, c.now+c.within(pause))
 }
 
 // compare answers a digest: with the whole view if the hashes differ.
 func (c *Core) compare(from coterie.NodeID, hash uint64) {
-	if hash != c.hash {
+	if hash != c.up.hash {
 		c.sendView(from, true)
 		return
 	}
@@ -154,14 +199,7 @@ func (c *Core) stepSync(from coterie.NodeID, msgs []message) bool {
 		return false
 	}
 	head := &msgs[0]
-	how := bySync
-	switch {
-	case c.ups == 1:
-		// Everything is new to this member and to nobody else. The parts that follow are alike.
-		how, c.host = byJoin, from
-	case c.host == from:
-		how = byJoin
-	}
+	how := c.join.sourceOf(from, c.up.count == 1)
 	if how == byJoin { // members that joined at the same time were not in it
 		c.syncSoon(c.gossipInterval())
 	}
@@ -172,14 +210,14 @@ func (c *Core) stepSync(from coterie.NodeID, msgs []message) bool {
 			c.stepOne(from, m)
 		}
 	}
-	if c.hash == head.number || head.reply {
-		c.host = ""
+	if c.up.hash == head.number || head.reply {
+		c.join.host = ""
 	}
-	if head.reply && c.hash != head.number {
+	if head.reply && c.up.hash != head.number {
 		c.sendView(from, false)
 	}
 	if from != c.cfg.ID && c.listedIn(msgs) {
-		c.joining = c.joining && c.ups == 1
+		c.join.active = c.join.active && c.up.count == 1
 		c.out.Emit(admitted{by: from, inc: c.self.inc, forSeeds: c.speaksForSeeds(from)})
 	}
 	c.out.Emit(Synced{With: from})
@@ -192,7 +230,7 @@ func (c *Core) listedIn(part []message) bool {
 	isSelf := func(m message) bool {
 		return m.kind == kindRecord && string(m.rec.id) == c.self.id() && same(&m.rec, c.self)
 	}
-	return c.self.up() && (part[0].number == c.hash || slices.ContainsFunc(part, isSelf))
+	return c.self.up() && (part[0].number == c.up.hash || slices.ContainsFunc(part, isSelf))
 }
 
 // Leave announces that this member leaves on purpose. A [Goodbye] event reports that enough other members have heard
@@ -202,15 +240,15 @@ func (c *Core) Leave(now time.Time) {
 	if c.self.state == membership.Left {
 		return
 	}
-	c.uncount(c.self)
+	c.up.remove(c.self)
 	c.self.inc = min(c.self.inc+1, maxIncarnation)
 	c.self.state, c.self.since = membership.Left, c.now
-	c.joining = false
+	c.join.active = false
 	c.spread(c.self, nil)
 	c.gossipAt = c.now
 	rounds := (c.transmits()+fanout-1)/fanout + 1
 	c.leaveAt = c.now + int64(rounds)*int64(c.gossipInterval())
-	if c.pick(nil) == nil {
+	if c.order.pick(c.rand, nil) == nil {
 		c.leaveAt = c.now
 	}
 }
@@ -228,12 +266,12 @@ func (c *Core) Update(now time.Time, meta []byte) error {
 	}
 	counted := m.up()
 	if counted {
-		c.uncount(m)
+		c.up.remove(m)
 	}
 	r.inc = min(r.inc+1, maxIncarnation)
-	c.fill(m, &r)
+	m.fill(&r)
 	if counted {
-		c.count(m)
+		c.up.add(m)
 	}
 	c.emit(membership.EventUpdate, m)
 	c.spread(m, nil)
@@ -264,6 +302,6 @@ func (c *Core) SetKeys(keys ...[]byte) error {
 	if err != nil {
 		return fmt.Errorf("swim: SetKeys: %w", err)
 	}
-	c.keys = ring
+	c.sealer.keys = ring
 	return nil
 }

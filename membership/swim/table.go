@@ -27,8 +27,8 @@ type member struct {
 
 // Flags of a member.
 const (
-	inOrder = 1 << iota // in Core.order
-	inGone              // in Core.gone
+	inOrder       = 1 << iota // in probeOrder.members
+	inUnreachable             // in unreachable.members
 )
 
 // ext is the extra state of a member while work for it is in progress.
@@ -38,8 +38,8 @@ type ext struct {
 	fetch     *fetch
 	seen      *window // of its broadcasts
 	metaSum   uint64  // of metadata that is too large for a record
-	accused   bool    // in Core.accused
-	urgent    bool    // in Core.urgent
+	accused   bool    // in news.accused
+	urgent    bool    // in probeOrder.urgent
 }
 
 func (m *member) id() string             { return m.text[:m.idLen] }
@@ -74,6 +74,16 @@ func (m *member) hash() uint64 {
 	return mix(xxhash.Sum64String(m.id()) + uint64(m.inc)<<32 + uint64(m.life))
 }
 
+// upSet sums up the members that are alive or suspect, this member included. Two views with equal hashes agree on these
+// members and their incarnations. Remove a member before its record changes, and add it again afterwards.
+type upSet struct {
+	count int
+	hash  uint64 // the sum of the members' hashes
+}
+
+func (s *upSet) add(m *member)    { s.count++; s.hash += m.hash() }
+func (s *upSet) remove(m *member) { s.count--; s.hash -= m.hash() }
+
 // newer reports whether a record replaces the known record of a member. The order is total: incarnation before life
 // before state. So a view is a join of all records heard, in any order. Within one life and incarnation nothing leads
 // back to alive.
@@ -92,13 +102,13 @@ func (c *Core) lookup(id []byte) *member {
 // insert adds a member in no particular state.
 func (c *Core) insert(r *record) *member {
 	m := &member{}
-	c.fill(m, r)
+	m.fill(r)
 	c.table.add(m)
 	return m
 }
 
 // fill takes over a record's content, all but its state. Metadata that is not in the record but is known stays.
-func (c *Core) fill(m *member, r *record) {
+func (m *member) fill(r *record) {
 	meta := string(r.meta)
 	if !r.inline {
 		meta = ""
@@ -121,62 +131,6 @@ func (c *Core) fill(m *member, r *record) {
 
 func (m *member) setText(id, address, meta string) {
 	m.text, m.idLen, m.addrLen = id+address+meta, uint8(len(id)), uint8(len(address))
-}
-
-// list puts a member at a random place of the probe order (SWIM, section 4.3).
-func (c *Core) list(m *member) {
-	m.flags |= inOrder
-	c.order = append(c.order, m)
-	last := len(c.order) - 1
-	i := c.rand.IntN(last + 1)
-	c.order[i], c.order[last] = c.order[last], c.order[i]
-}
-
-// relist drops the members that are no longer up from the probe order, and shuffles it.
-func (c *Core) relist() {
-	c.order = slices.DeleteFunc(c.order, func(m *member) bool {
-		if m.up() {
-			return false
-		}
-		m.flags &^= inOrder
-		return true
-	})
-	c.rand.Shuffle(len(c.order), func(i, j int) { c.order[i], c.order[j] = c.order[j], c.order[i] })
-}
-
-// pick returns a random member that is up and not the one excepted, nil if none was found in a few draws.
-func (c *Core) pick(except *member) *member {
-	if len(c.order) == 0 {
-		return nil
-	}
-	for range 4 {
-		if m := c.order[c.rand.IntN(len(c.order))]; m.up() && m != except {
-			return m
-		}
-	}
-	// Many are down, or there are but two: look from a random place on.
-	start := c.rand.IntN(len(c.order))
-	for i := range c.order {
-		if m := c.order[(start+i)%len(c.order)]; m.up() && m != except {
-			return m
-		}
-	}
-	return nil
-}
-
-// picks returns up to k different members; the slice is the core's again at the next call.
-func (c *Core) picks(k int, except *member) []*member {
-	c.picked = c.picked[:0]
-	for range 2 * k {
-		m := c.pick(except)
-		if m == nil || len(c.picked) == k {
-			break
-		}
-		if !slices.Contains(c.picked, m) {
-			c.picked = append(c.picked, m)
-		}
-	}
-	return c.picked
 }
 
 // value makes the Member that the application sees.

@@ -19,10 +19,10 @@ func TestNewsIsToldAfterATimeAlone(t *testing.T) {
 	mustStep(t, c, packet(says{id: "x", life: 1}))
 	mustStep(t, c, packet(says{id: "x", state: membership.Left, inc: 1, life: 1}))
 	c.Tick(start.Add(2 * time.Second))
-	require.Zero(t, c.changes.count)
+	require.Zero(t, c.news.changes.count)
 	require.NoError(t, c.Update(start.Add(3*time.Second), []byte("2")))
 	mustStep(t, c, packet(says{id: "x", inc: 2, life: 1}))
-	require.Equal(t, 2, c.changes.count)
+	require.Equal(t, 2, c.news.changes.count)
 	c.Ready()
 	c.Tick(start.Add(4 * time.Second))
 	told := 0
@@ -97,7 +97,7 @@ func TestOneFetchForEachMember(t *testing.T) {
 		mustStep(t, c, packet(says{id: "busy", inc: inc, life: 1, meta: fmt.Sprintf("%300d", inc)}))
 	}
 	mustStep(t, c, packet(says{id: "other", life: 1, meta: fmt.Sprintf("%300d", 1)}))
-	require.Len(t, c.fetching, 2)
+	require.Len(t, c.fetches.members, 2)
 	require.NotEqual(t, int64(never), c.table.get("other").ext.fetch.at, "it waits for busy")
 }
 
