@@ -23,7 +23,7 @@ func TestRestoredBackupReusesNoTokenAndNoPosition(t *testing.T) {
 		earlier := lost.take("q")
 
 		const gap = 1000
-		c := newCluster(lost.t, 0, "a")
+		c := newCluster(lost.t, "a")
 		c.NoError(c.try(Batch{}))
 		restore := func() error { return c.node.Restore(c.ctx, bytes.NewReader(saved.Bytes()), gap) }
 		c.NoError(restore())
@@ -49,7 +49,7 @@ func TestRestoreKeepsTokensAtTheClock(t *testing.T) {
 		var saved bytes.Buffer
 		must(must(lost.node.Freeze(lost.ctx)).Write(lost.ctx, 0, &saved))
 
-		c := newCluster(lost.t, 0, "a")
+		c := newCluster(lost.t, "a")
 		c.NoError(c.try(Batch{}))
 		c.NoError(c.node.Restore(c.ctx, &saved, uint64(time.Hour)))
 		c.publish(Message{Topic: "q"})

@@ -21,7 +21,6 @@ type cluster struct {
 	*Client
 	t       *testing.T
 	ctx     context.Context
-	bug     bug
 	network *transport.Network
 	voters  map[coterie.NodeID]string
 	config  raft.Config
@@ -29,11 +28,11 @@ type cluster struct {
 	store   *Store
 }
 
-func newCluster(t *testing.T, planted bug, voters ...coterie.NodeID) *cluster {
+func newCluster(t *testing.T, voters ...coterie.NodeID) *cluster {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 	t.Cleanup(cancel)
 	c := &cluster{
-		Assertions: require.New(t), t: t, ctx: ctx, bug: planted,
+		Assertions: require.New(t), t: t, ctx: ctx,
 		network: transport.NewNetwork(transport.NetworkConfig{}), voters: map[coterie.NodeID]string{},
 	}
 	for _, id := range voters {
@@ -48,14 +47,14 @@ func newCluster(t *testing.T, planted bug, voters ...coterie.NodeID) *cluster {
 
 // RaftBroker serves the tests in package mq_test.
 func RaftBroker(t *testing.T, voters ...coterie.NodeID) Broker {
-	return newCluster(t, 0, voters...).Client
+	return newCluster(t, voters...).Client
 }
 
 // FollowerBroker is a client on a node that never leads.
 func FollowerBroker(t *testing.T) Broker { return newFollower(t).Client }
 
 func newFollower(t *testing.T) *cluster {
-	c := newCluster(t, 0, "a")
+	c := newCluster(t, "a")
 	leader := c.node
 	c.NoError(c.try(Batch{}))
 	c.add("b")
@@ -65,7 +64,7 @@ func newFollower(t *testing.T) *cluster {
 }
 
 func onOneNode(t *testing.T, test func(*cluster)) {
-	synctest.Test(t, func(t *testing.T) { test(newCluster(t, 0, "a")) })
+	synctest.Test(t, func(t *testing.T) { test(newCluster(t, "a")) })
 }
 
 func (c *cluster) add(id coterie.NodeID) {
@@ -86,7 +85,6 @@ func (c *cluster) add(id coterie.NodeID) {
 
 func (c *cluster) start() {
 	c.store = must(New(Config{MaxProducers: 2, MaxBytes: 2 << 20}))
-	c.store.state.bug = c.bug
 	c.config.StateMachine = c.store
 	node := must(raft.Start(c.config))
 	c.t.Cleanup(func() { node.Close() })

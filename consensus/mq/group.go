@@ -92,7 +92,7 @@ func (s *state) checkClaim(claim Claim) error {
 	if within(&c, "Partition", claim.Partition, 0, len(g.assignments)-1); c.err != nil {
 		return c.err
 	}
-	if a := g.assignments[claim.Partition]; (a.owner == "" || a.token != claim.Token) && s.bug != bugUnfencedPosition {
+	if a := g.assignments[claim.Partition]; a.owner == "" || a.token != claim.Token {
 		return fmt.Errorf("%w: partition %d of group %q has changed its owner", ErrStale, claim.Partition, g.Name)
 	}
 	within(&c, "Next", claim.Next, 0, g.log.partitions[claim.Partition].last+1)

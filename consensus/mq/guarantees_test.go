@@ -10,32 +10,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/lock"
 )
 
-// failed turns a failed assertion into a panic.
-type failed struct{}
-
-func (failed) Errorf(string, ...any) {}
-func (failed) FailNow()              { panic(failed{}) }
-
-// guarantee runs a test twice. It must pass on the real store, and fail with the planted bug.
-func guarantee(t *testing.T, planted bug, test func(*cluster)) {
-	onOneNode(t, test)
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, planted, "a")
-		c.Assertions = require.New(failed{})
-		require.PanicsWithValue(t, failed{}, func() { test(c) }, "the test does not find the planted bug")
-	})
-}
-
 func TestLateAcknowledgementChangesNothing(t *testing.T) {
-	guarantee(t, bugReusedToken, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q", AckWait: time.Second})
 		c.queue(Queue{Name: "out"})
 		c.publish(Message{Topic: "q", ID: "job"})
@@ -54,7 +36,7 @@ func TestLateAcknowledgementChangesNothing(t *testing.T) {
 
 // See nats-io/nats-server#7302.
 func TestRepeatsOfAProducerAreNeverPublished(t *testing.T) {
-	guarantee(t, bugForgottenProducer, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q"})
 		first := func(name string) Message { return Message{Topic: "q", Producer: name, Number: 3} }
 		c.publish(first("a"))
@@ -74,7 +56,7 @@ func TestRepeatsOfAProducerAreNeverPublished(t *testing.T) {
 
 // See nats-io/nats-server#2921.
 func TestIDIsUniqueUntilTheAcknowledgement(t *testing.T) {
-	guarantee(t, bugStickyID, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q"})
 		m := Message{Topic: "q", ID: "job"}
 		c.publish(m, m)
@@ -89,7 +71,7 @@ func TestIDIsUniqueUntilTheAcknowledgement(t *testing.T) {
 
 // See nats-io/nats-server#7817 and nats-io/nats-server#3361.
 func TestDeadLetterMovesInOneEntryAndStaysDead(t *testing.T) {
-	guarantee(t, bugLostDeadLetter, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q.dead", MaxMessages: 1})
 		c.queue(Queue{Name: "q", MaxFailures: 1})
 		for i := range 2 { // Neither the limit nor the repeated ID may cost the second dead letter.
@@ -111,7 +93,7 @@ func (c *cluster) entries() uint64 {
 
 // See nsqio/nsq#1107.
 func TestDelayAndBackoffSurviveARestartAndEndOnAnIdleLog(t *testing.T) {
-	guarantee(t, bugNoDeadline, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q", Backoff: 20 * time.Second})
 		begun := time.Now()
 		c.publish(Message{Topic: "q"}, Message{Topic: "q", Delay: 30 * time.Second})
@@ -127,7 +109,7 @@ func TestDelayAndBackoffSurviveARestartAndEndOnAnIdleLog(t *testing.T) {
 
 // See riverqueue/river#773 and hibiken/asynq#1015.
 func TestDeathsShutdownsAndFailuresCountSeparately(t *testing.T) {
-	guarantee(t, bugSharedLimit, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q", AckWait: 3 * time.Second, MaxFailures: 2, MaxTimeouts: 2})
 		c.publish(Message{Topic: "q"})
 		begun := time.Now()
@@ -148,7 +130,7 @@ func TestDeathsShutdownsAndFailuresCountSeparately(t *testing.T) {
 
 // See ThreeDotsLabs/watermill#224, apache/pulsar#8115 and riverqueue/river#1060.
 func TestKeysDoNotDelayEachOther(t *testing.T) {
-	guarantee(t, bugNoTurns, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q", InOrder: true, Backoff: time.Hour})
 		c.publish(slices.Repeat([]Message{{Topic: "q", Key: "large"}}, 10_000)...)
 		c.publish(slices.Repeat([]Message{{Topic: "q", Key: "small"}}, 3)...)
@@ -166,7 +148,7 @@ func TestKeysDoNotDelayEachOther(t *testing.T) {
 }
 
 func TestPartitionHasOneOwnerAndMovesOnlyForBalance(t *testing.T) {
-	guarantee(t, bugUnfencedPosition, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		const partitions = 11
 		c.NoError(c.Declare(c.ctx, Log{Name: "l", Partitions: partitions}))
 		c.NoError(c.Declare(c.ctx, Group{Name: "g", Log: "l", Lease: time.Hour}))
@@ -191,7 +173,7 @@ func TestPartitionHasOneOwnerAndMovesOnlyForBalance(t *testing.T) {
 }
 
 func TestCompactionKeepsPositionsAndRetentionIsReported(t *testing.T) {
-	guarantee(t, bugSilentTruncation, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.NoError(c.Declare(c.ctx, Log{Name: "l", Topics: []string{"l"}, Compact: true, MaxMessages: 2}))
 		for _, key := range "abbcc" {
 			c.publish(Message{Topic: "l", Key: string(key)})
@@ -219,7 +201,7 @@ func (r *countedReads) Read(ctx context.Context, query []byte) ([]byte, error) {
 }
 
 func TestWaitingConsumersWriteNothingAndOneMessageWakesOne(t *testing.T) {
-	guarantee(t, bugWakeAll, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q"})
 		replica, before := &countedReads{Replica: Watchable(c.node, c.store)}, c.entries()
 		for range 1000 {
@@ -237,7 +219,7 @@ func TestWaitingConsumersWriteNothingAndOneMessageWakesOne(t *testing.T) {
 }
 
 func TestQueueGrowsFromOneNodeToThreeUnderLoad(t *testing.T) {
-	guarantee(t, bugEmptySnapshot, func(c *cluster) {
+	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q", InOrder: true})
 		c.publish(slices.Repeat([]Message{{Topic: "q"}}, 100)...)
 		c.NoError(c.node.Snapshot(c.ctx))

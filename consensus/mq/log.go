@@ -234,7 +234,7 @@ func (s *state) partitionFor(r Read) (*partition, error) {
 	if r.From > p.last+1 {
 		return nil, fmt.Errorf("%w: Read.From is %d, and the partition ends at %d", ErrInvalid, r.From, p.last+1)
 	}
-	if r.From != 0 && r.From <= p.truncated && s.bug != bugSilentTruncation {
+	if r.From != 0 && r.From <= p.truncated {
 		return nil, &TruncatedError{Log: r.Log, Partition: r.Partition, Oldest: p.oldest()}
 	}
 	return p, nil

@@ -57,9 +57,7 @@ func (q *queue) bury(id uint64, m content, p progress) bool {
 	if q.state.upgraded() {
 		letter.origin = q.mark()
 	}
-	if q.state.bug != bugLostDeadLetter {
-		target.accept(m, 0, 0, letter)
-	}
+	target.accept(m, 0, 0, letter)
 	return true
 }
 
@@ -89,9 +87,6 @@ func (q *queue) timeOut(id uint64, m content, p progress) {
 	p.lastError = reasonTimeout
 	if p.suspicion = q.suspicionAfter(p.timeouts); p.suspicion != unsuspected {
 		q.cleared = 0
-	}
-	if q.state.bug == bugSharedLimit {
-		p.failures++
 	}
 	if !reached(p.timeouts, q.MaxTimeouts) || !q.bury(id, m, p) {
 		q.offer(id, m, p)

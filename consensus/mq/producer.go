@@ -24,7 +24,7 @@ func (s *state) findProducer(name string) (producer, error) {
 	if at, ok := s.lastUse[name]; ok {
 		return s.producers.get(rank{major: at}), nil
 	}
-	if word, bits := bloomBits(name); s.dropped.get(word)&bits == bits && s.bug != bugForgottenProducer {
+	if word, bits := bloomBits(name); s.dropped.get(word)&bits == bits {
 		return producer{}, fmt.Errorf("%w: %q; Config.MaxProducers is %d; declare an mq.Producer to go on",
 			ErrProducerExpired, name, s.limits.MaxProducers)
 	}

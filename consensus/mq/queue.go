@@ -134,7 +134,7 @@ func (q *queue) takes(m *Message) bool {
 }
 
 func (q *queue) readyRank(id uint64, it item) rank {
-	if q.InOrder && q.state.bug != bugNoTurns {
+	if q.InOrder {
 		return rank{cmp.Or(it.token, id), id}
 	}
 	return rank{math.MaxUint8 - it.content.priority(), id}
@@ -227,7 +227,7 @@ func (q *queue) remove(id uint64, m content) {
 	q.items.delete(rank{major: id})
 	key, name := m.names()
 	q.grow(-m.size(), -q.indexBytes(len(key), len(name)))
-	if len(name) > 0 && q.state.bug != bugStickyID {
+	if len(name) > 0 {
 		if n := q.unique.get(string(name)); n > 1 {
 			q.unique.put(string(name), n-1)
 		} else {
@@ -272,9 +272,6 @@ func (q *queue) take(limit int, c *codec) {
 		limit--
 		p.attempts++
 		p.phase, p.until, p.token = inFlight, q.state.after(q.AckWait), q.state.stamp()
-		if q.state.bug == bugReusedToken {
-			p.token = id
-		}
 		d := Delivery{Token: p.token, Attempt: p.attempts, Time: time.Unix(0, int64(id)), LastError: p.lastError}
 		if p.suspicion == lastChance {
 			d.LastError += lastChanceMark

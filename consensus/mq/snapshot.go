@@ -106,7 +106,6 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 // Restore replaces the state by a snapshot. After an error the state is unchanged.
 func (s *Store) Restore(r io.Reader) error {
 	restored := newState(s.cfg, &s.news)
-	restored.bug = s.state.bug
 	in := &codec{reading: true, in: wire.NewStream(nil, r)}
 	if err := in.decode("snapshot", secondRules, func(c *codec) { restored.restore(&stream{codec: c}) }); err != nil {
 		return err
@@ -173,9 +172,6 @@ func (g *globals) code(c *stream) {
 func (q *queue) freeze() resource {
 	frozen := *q
 	frozen.items = q.items.freeze()
-	if q.state.bug == bugEmptySnapshot {
-		frozen.items = sorted[item]{}
-	}
 	return &frozen
 }
 

@@ -28,7 +28,6 @@ type state struct {
 	budget  int        // the deadlines that the present entry may still end
 	plan    plan
 	news    *consensus.News
-	bug     bug
 }
 
 // globals is the part of a snapshot that belongs to no resource.

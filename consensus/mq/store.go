@@ -241,7 +241,7 @@ func (s *Store) Settle() []byte {
 func (s *Store) Deadline() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state.alarms.len == 0 || s.state.bug == bugNoDeadline {
+	if s.state.alarms.len == 0 {
 		return time.Time{}
 	}
 	at := s.state.alarms.first().major

@@ -113,7 +113,7 @@ func (s *Store) wake(name string) {
 		return
 	}
 	q, exists := s.state.resources[name].(*queue)
-	for l.waiting.len > 0 && (!exists || l.expected < q.available() || s.state.bug == bugWakeAll && q.available() > 0) {
+	for l.waiting.len > 0 && (!exists || l.expected < q.available()) {
 		next := l.waiting.first()
 		l.waiting.delete(next.rank)
 		next.value.woken = true
