@@ -22,9 +22,9 @@ type ThrowawayCA struct {
 	key  ed25519.PrivateKey
 }
 
-// throwawayLife is how long the certificates of a ThrowawayCA are good, from an hour ago, because clocks differ. It is
+// throwawayValidity is how long the certificates of a ThrowawayCA are good, from an hour ago, because clocks differ. It is
 // longer than the time before the end in which nodes warn.
-const throwawayLife = 90 * 24 * time.Hour
+const throwawayValidity = 90 * 24 * time.Hour
 
 // NewThrowawayCA makes an authority with a new key.
 func NewThrowawayCA() (*ThrowawayCA, error) {
@@ -89,7 +89,7 @@ func (ca *ThrowawayCA) sign(template *x509.Certificate, public any) ([]byte, err
 	}
 	now := time.Now()
 	template.SerialNumber = serial
-	template.NotBefore, template.NotAfter = now.Add(-time.Hour), now.Add(throwawayLife)
+	template.NotBefore, template.NotAfter = now.Add(-time.Hour), now.Add(throwawayValidity)
 	der, err := x509.CreateCertificate(rand.Reader, template, ca.cert, public, ca.key)
 	if err != nil {
 		return nil, fmt.Errorf("transport: throwaway certificate: %w", err)

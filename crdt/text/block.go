@@ -116,7 +116,7 @@ func (t *Text) splitAt(at, k uint32) uint32 {
 	}
 	t.enter(added, c.seq, c.seq+c.n-1)
 	if c.dead && t.collects {
-		t.graves = append(t.graves, c.first())
+		t.tombstones = append(t.tombstones, c.first())
 	}
 	leaf := &t.tree.nodes[b.leaf]
 	slot := leaf.slotOf(at)

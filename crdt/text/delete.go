@@ -126,7 +126,7 @@ func (t *Text) bury(at uint32, by death) {
 	b.dead, b.gen = true, by.gen
 	b.setDeletion(by.replica, by.seq)
 	if t.collects {
-		t.graves = append(t.graves, b.first())
+		t.tombstones = append(t.tombstones, b.first())
 	}
 	if t.hint.block == at {
 		t.hint.block = 0

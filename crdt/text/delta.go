@@ -285,7 +285,7 @@ func (t *Text) integrate(h uint32, o *op) {
 		if o.dead {
 			x = t.appendBlock(t.tombstone(h, o, parent))
 			if t.collects {
-				t.graves = append(t.graves, charID{h, o.seq})
+				t.tombstones = append(t.tombstones, charID{h, o.seq})
 			}
 		} else {
 			x = t.newBlock(h, o.seq, o.n, o.text, parent, o.left)
@@ -347,7 +347,7 @@ func (t *Text) killSpan(s span, by death, byID coterie.NodeID) {
 			b.gen, b.fate = by.gen, revocable
 			b.setDeletion(by.replica, by.seq)
 			if t.collects {
-				t.graves = append(t.graves, b.first())
+				t.tombstones = append(t.tombstones, b.first())
 			}
 		default:
 			pos := 0

@@ -152,7 +152,7 @@ func (t *Text) putBack(runs []op) {
 		added[i] = t.allocBlock(b)
 		t.enlist(added[i], previous[h])
 		previous[h] = added[i]
-		t.graves = append(t.graves, b.first())
+		t.tombstones = append(t.tombstones, b.first())
 	}
 	for _, at := range added {
 		b := t.blocks[at]

@@ -37,11 +37,11 @@ func (t *Text) finish(frontier clock.Vector) {
 		t.collects = true
 		for at := root + 1; at < len(t.blocks); at++ {
 			if b := &t.blocks[at]; b.dead {
-				t.graves = append(t.graves, b.first())
+				t.tombstones = append(t.tombstones, b.first())
 			}
 		}
 	}
-	for _, c := range t.graves {
+	for _, c := range t.tombstones {
 		if at, _ := t.lookup(c); at != 0 && t.blocks[at].dead && t.blocks[at].fate == revocable {
 			t.blocks[at].fate = final
 		}
@@ -58,8 +58,8 @@ func (t *Text) collect(frontier clock.Vector) (n int) {
 		upto[t.known(id)] = uint32(k)
 	}
 	var childless []uint32
-	kept := t.graves[:0]
-	for _, c := range t.graves {
+	kept := t.tombstones[:0]
+	for _, c := range t.tombstones {
 		at, _ := t.lookup(c)
 		b := &t.blocks[at]
 		switch {
@@ -71,7 +71,7 @@ func (t *Text) collect(frontier clock.Vector) (n int) {
 			kept = append(kept, c)
 		}
 	}
-	t.graves = kept
+	t.tombstones = kept
 	var gone []uint32
 	for len(childless) > 0 {
 		at := childless[len(childless)-1]

@@ -64,14 +64,14 @@ type Text struct {
 	version clock.Vector // but for replica ahead
 	ahead   uint32       // the replica of the latest change
 
-	frontier clock.Vector // the frontier passed to Stable, here or at a replica whose state was merged
-	collects bool         // Stable was called
-	graves   []charID     // then: a character of each deleted block that is not settled
-	restored []restored
-	copies   []copied // sorted by from
-	copied   uint32   // entries that were ever added to copies
-	again    bool     // a deleted character was brought back
-	plain    bool     // see Plain
+	frontier   clock.Vector // the frontier passed to Stable, here or at a replica whose state was merged
+	collects   bool         // Stable was called
+	tombstones []charID     // then: a character of each deleted block that is not settled
+	restored   []restored
+	copies     []copied // sorted by from
+	copied     uint32   // entries that were ever added to copies
+	again      bool     // a deleted character was brought back
+	plain      bool     // see Plain
 }
 
 // replica is the state of one author.
@@ -367,7 +367,7 @@ func (t *Text) Clone() *Text {
 	c := &Text{
 		replicas: slices.Clone(t.replicas), handles: maps.Clone(t.handles), blocks: slices.Clone(t.blocks), freeBlocks: slices.Clone(t.freeBlocks),
 		bytes: slices.Clone(t.bytes), live: t.live, length: t.length,
-		version: t.version.Clone(), ahead: t.ahead, frontier: t.frontier.Clone(), collects: t.collects, graves: slices.Clone(t.graves),
+		version: t.version.Clone(), ahead: t.ahead, frontier: t.frontier.Clone(), collects: t.collects, tombstones: slices.Clone(t.tombstones),
 		restored: slices.Clone(t.restored), copies: slices.Clone(t.copies), copied: t.copied, again: t.again, plain: t.plain,
 		tree: tree{nodes: slices.Clone(t.tree.nodes), root: t.tree.root, free: slices.Clone(t.tree.free)},
 	}

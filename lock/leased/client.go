@@ -33,7 +33,7 @@ type Config struct {
 type Client struct {
 	cfg   Config
 	kv    *kv.Client
-	life  context.Context // ends with Close
+	ctx   context.Context // ends with Close
 	end   context.CancelFunc
 	wg    sync.WaitGroup
 	meter meter
@@ -72,7 +72,7 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{
 		cfg: cfg, kv: store, sessions: map[time.Duration]*session{}, opening: map[time.Duration]chan struct{}{},
 	}
-	c.life, c.end = context.WithCancel(context.Background())
+	c.ctx, c.end = context.WithCancel(context.Background())
 	return c, nil
 }
 
@@ -281,7 +281,7 @@ func (c *Client) enter(ctx context.Context, s *session, q *queue, txn kv.Txn) (t
 	// The command is tried until its outcome is known, even if the caller has given up. Only then the client knows
 	// which key to remove.
 	if !c.start(func() {
-		res, err := c.kv.Txn(c.life, txn)
+		res, err := c.kv.Txn(c.ctx, txn)
 		if err != nil && errors.Is(err, coterie.ErrUnknownOutcome) {
 			c.abandon(s) // it may yet be applied: not for a lease that has ended
 		}
@@ -301,7 +301,7 @@ func (c *Client) enter(ctx context.Context, s *session, q *queue, txn kv.Txn) (t
 		return ticket{}, fmt.Errorf("leased: %w", ctx.Err())
 	}
 	switch {
-	case o.err != nil && c.life.Err() != nil:
+	case o.err != nil && c.ctx.Err() != nil:
 		return ticket{}, errClosed
 	case o.err != nil:
 		return ticket{}, fmt.Errorf("leased: %w", o.err)

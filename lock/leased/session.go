@@ -56,7 +56,7 @@ func (c *Client) open(ctx context.Context, ttl time.Duration, opening chan struc
 		close(opening)
 	}()
 	s := &session{meter: &c.meter, held: map[*lock.Lease]struct{}{}}
-	s.alive, s.over = context.WithCancel(c.life)
+	s.alive, s.over = context.WithCancel(c.ctx)
 	lease, err := c.kv.KeepAlive(ctx, kv.LeaseConfig{TTL: ttl, Drift: c.cfg.Drift, Renewed: s.renewed, Ended: s.ended})
 	if err != nil {
 		return nil, err
@@ -136,4 +136,4 @@ func (s *session) ended() {
 }
 
 // abandon ends a session and all that is held by it. If the store cannot be informed, the lease ends by itself.
-func (c *Client) abandon(s *session) { _ = s.lease.Close(c.life) }
+func (c *Client) abandon(s *session) { _ = s.lease.Close(c.ctx) }

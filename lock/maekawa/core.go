@@ -83,7 +83,7 @@ type Core struct {
 	untold   []coterie.NodeID // peers that have not told that theirs is the same; while there are any, no name is asked for
 	askLists time.Time        // when to ask them again
 	listWait time.Duration
-	owed     []coterie.NodeID // peers that have asked for the list, and are told when this node holds nothing
+	deferred []coterie.NodeID // peers that have asked for the list, and are told when this node holds nothing
 
 	incarnation uint64 // counts restarts, and names the list; saved at the first call
 	clock       uint64 // Lamport time, carried by every message
@@ -210,7 +210,7 @@ func (c *Core) expects(from coterie.NodeID, m message) error {
 		return fmt.Errorf("maekawa: %v of %s, in whose quorum this node is not", m.kind, from)
 	}
 	if list := listOf(m.id.incarnation); m.kind == kindRequest && list != 0 && list != c.list() {
-		return fmt.Errorf("maekawa: request of %s, whose Config.Peers or Config.Quorums are others than those of this node", from)
+		return fmt.Errorf("maekawa: request of %s, whose Config.Peers or Config.Quorums differ from this node's", from)
 	}
 	if !toArbiter && c.arbiterIndex(from) < 0 {
 		return fmt.Errorf("maekawa: %v of %s, which is not in the quorum", m.kind, from)

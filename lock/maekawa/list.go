@@ -120,7 +120,7 @@ func (c *Core) onList(now time.Time, from coterie.NodeID, m message) error {
 
 // takeBack stops to count the grants of an arbiter that may have forgotten them. It is answered once no name is held by one.
 func (c *Core) takeBack(from coterie.NodeID) {
-	c.owed = slices.DeleteFunc(c.owed, func(id coterie.NodeID) bool { return id == from })
+	c.deferred = slices.DeleteFunc(c.deferred, func(id coterie.NodeID) bool { return id == from })
 	if i := c.arbiterIndex(from); i >= 0 {
 		for _, r := range c.requests {
 			if v := &r.votes[i]; r.token == 0 && v.grant != 0 {
@@ -128,7 +128,7 @@ func (c *Core) takeBack(from coterie.NodeID) {
 			}
 		}
 		if c.holdsAny() {
-			c.owed = append(c.owed, from)
+			c.deferred = append(c.deferred, from)
 			return
 		}
 	}
@@ -137,13 +137,13 @@ func (c *Core) takeBack(from coterie.NodeID) {
 
 func (c *Core) holdsAny() bool { return len(c.requests) > c.waiting }
 
-// tellOwed answers those that had to wait until this node held nothing.
-func (c *Core) tellOwed() {
-	if len(c.owed) > 0 && !c.holdsAny() {
-		for _, to := range c.owed {
+// answerDeferred answers those that had to wait until this node held nothing.
+func (c *Core) answerDeferred() {
+	if len(c.deferred) > 0 && !c.holdsAny() {
+		for _, to := range c.deferred {
 			c.tellList(to, false)
 		}
-		c.owed = nil
+		c.deferred = nil
 	}
 }
 

@@ -81,7 +81,7 @@ func (c *Core) Release(now time.Time, name string) {
 	for _, to := range c.quorum {
 		c.send(to, message{kind: kindRelease, name: name, id: r.id})
 	}
-	c.tellOwed()
+	c.answerDeferred()
 	if len(c.later) > 0 {
 		c.askNext(now)
 	}

@@ -56,7 +56,7 @@ func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
 	v := valid.New("heartbeat: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
-		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, cfg.Transport.LocalID())
 	}
 	if err := v.Err(); err != nil {
 		return nil, err

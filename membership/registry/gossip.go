@@ -82,7 +82,7 @@ func newGossip(group membership.Group, registrar *Registrar) *Gossip {
 // Register implements [Registry]. When it returns, this member lists the instance. The other members follow by gossip.
 func (g *Gossip) Register(ctx context.Context, in Instance) (*Registration, error) {
 	e := &gossipEntry{gossip: g, token: rand.Uint64()}
-	e.life, e.end = context.WithCancelCause(context.Background())
+	e.ctx, e.end = context.WithCancelCause(context.Background())
 	return g.registrar.Register(ctx, in, e)
 }
 

@@ -70,7 +70,7 @@ func (m *metadata) remove(claims []*claim) (found bool) {
 type gossipEntry struct {
 	gossip      *Gossip
 	token, rank uint64
-	life        context.Context // ends with ErrRemoved or errClosed
+	ctx         context.Context // ends with ErrRemoved or errClosed
 	end         context.CancelCauseFunc
 }
 
@@ -82,7 +82,7 @@ func (e *gossipEntry) Write(ctx context.Context, in Instance) error {
 			m.remove(e.gossip.claimsOf(in.Service, in.ID))
 		}
 		m.records = append(slices.DeleteFunc(m.records, e.owns), record{e.token, e.rank, string(encoded)})
-		return context.Cause(e.life)
+		return context.Cause(e.ctx)
 	})
 }
 
@@ -90,7 +90,7 @@ func (e *gossipEntry) owns(r record) bool { return r.token == e.token }
 
 func (e *gossipEntry) Wait(ctx context.Context) {
 	select {
-	case <-e.life.Done():
+	case <-e.ctx.Done():
 	case <-ctx.Done():
 	}
 }

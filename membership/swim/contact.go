@@ -71,10 +71,10 @@ type (
 	}
 )
 
-// reborn acts on a member that was started again at another address. The member does not know yet that others remember
+// restarted acts on a member that was started again at another address. The member does not know yet that others remember
 // its earlier life, and must outdo their records of that life. This member therefore sends the record to the new address.
 // While the old address still answers, the new address may be out of date, so the old address is probed first.
-func (c *Core) reborn(m *member, address string) {
+func (c *Core) restarted(m *member, address string) {
 	switch {
 	case address == "" || address == m.address():
 		// The answers to its own messages tell it.

@@ -270,7 +270,7 @@ func (c *Core) learn(r *record, from coterie.NodeID, how source) {
 		}
 		c.replace(m, r, from)
 	case r.life != m.life && string(from) == m.id():
-		c.reborn(m, string(r.addr))
+		c.restarted(m, string(r.addr))
 	case same(r, m) && r.state == membership.Suspect && m.state == membership.Suspect:
 		c.confirm(m, r.by)
 	case how != byGossip && same(r, m) && r.state == membership.Alive && m.state == membership.Unreachable:
@@ -286,18 +286,18 @@ func (c *Core) hearOfSelf(r *record) {
 	}
 	if r.life == m.life {
 		c.metrics.Refutations++
-		c.ail(1)
+		c.adjustHealth(1)
 	} else {
 		c.metrics.PastLives++
 	}
 	if m.state == membership.Left {
 		return // it has said all it has to say
 	}
-	c.speakUp(max(m.inc, r.inc))
+	c.raiseIncarnation(max(m.inc, r.inc))
 }
 
-// speakUp raises the incarnation above a known one, and spreads the new record.
-func (c *Core) speakUp(above uint32) {
+// raiseIncarnation raises the incarnation above a known one, and spreads the new record.
+func (c *Core) raiseIncarnation(above uint32) {
 	m := c.self
 	c.up.remove(m)
 	m.inc = min(above, maxIncarnation-1) + 1
@@ -342,7 +342,7 @@ func (c *Core) meet(r *record, from coterie.NodeID, how source) {
 // replace puts a newer record in place of the known one.
 func (c *Core) replace(m *member, r *record, from coterie.NodeID) {
 	was, life, inc := m.state, m.life, m.inc
-	said := m.text
+	text := m.text
 	if m.up() {
 		c.up.remove(m)
 	}
@@ -362,25 +362,25 @@ func (c *Core) replace(m *member, r *record, from coterie.NodeID) {
 		m.ext.seen = nil // a new life counts its broadcasts from the beginning
 	}
 	c.unreachable.track(m)
-	c.report(m, was, life != m.life || said != m.text && inc != m.inc)
+	c.report(m, was, life != m.life || text != m.text && inc != m.inc)
 	c.spread(m, r.by) // first, for a request for metadata carries news: none of what m no longer is
 	c.wantMeta(m, from)
 	m.tidy()
 }
 
 // report reports a member's change to the application.
-func (c *Core) report(m *member, was membership.State, otherwise bool) {
+func (c *Core) report(m *member, was membership.State, updated bool) {
 	gone := was > membership.Suspect
 	switch {
 	case m.state == was:
-		if otherwise && m.up() {
+		if updated && m.up() {
 			c.emit(membership.EventUpdate, m)
 		}
 	case m.up() && gone:
 		c.emit(membership.EventJoin, m)
 	case m.state == membership.Alive:
 		c.emit(membership.EventTrust, m)
-		if otherwise {
+		if updated {
 			c.emit(membership.EventUpdate, m)
 		}
 	case m.state == membership.Suspect:

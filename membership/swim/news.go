@@ -4,11 +4,11 @@ import "github.com/coterie-go/coterie/membership"
 
 // change is one piece of news that is being disseminated: about a member, or a broadcast of an application.
 type change struct {
-	m    *member // nil for a broadcast
-	by   string  // the member that suspects m
-	body []byte  // of a broadcast, encoded
-	sent int     // in how many packets
-	off  bool    // overtaken by a later one
+	m       *member // nil for a broadcast
+	by      string  // the member that suspects m
+	body    []byte  // of a broadcast, encoded
+	sent    int     // in how many packets
+	dropped bool    // overtaken by a later one
 }
 
 // release detaches a change from its member when its dissemination has ended.
@@ -60,8 +60,8 @@ func (q *queue) put(ch *change) {
 }
 
 func (q *queue) drop(ch *change) {
-	if !ch.off {
-		ch.off = true
+	if !ch.dropped {
+		ch.dropped = true
 		q.count--
 		q.bytes -= len(ch.body)
 	}
@@ -80,7 +80,7 @@ func (q *queue) take(limit int, add func(*change) bool) {
 	for i := range q.levels {
 		for range waiting[i] {
 			l := &q.levels[i]
-			if l.items[l.head].off {
+			if l.items[l.head].dropped {
 				l.pop()
 				continue
 			}

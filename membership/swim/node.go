@@ -132,7 +132,7 @@ func Start(cfg Config) (*Node, error) {
 	v := valid.New("swim: Config.")
 	if v.Require(cfg.Transport != nil, "Transport is required") {
 		id := cfg.Transport.LocalID()
-		v.Require(id == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, id)
+		v.Require(id == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, id)
 	}
 	if cfg.Seed == 0 {
 		cfg.Seed = drawSeed()

@@ -22,8 +22,8 @@ type probe struct {
 // scaled is a duration that grows while this member is not well (Lifeguard, LHA-Probe).
 func (c *Core) scaled(d time.Duration) int64 { return int64(d) * int64(1+c.health) }
 
-// ail changes the local health.
-func (c *Core) ail(by int) {
+// adjustHealth changes the local health.
+func (c *Core) adjustHealth(by int) {
 	if !c.cfg.plain {
 		c.health = min(max(c.health+by, 0), maxHealth)
 	}
@@ -75,9 +75,9 @@ func (c *Core) endProbe() {
 	c.metrics.Failed++
 	switch {
 	case p.asked == 0:
-		c.ail(1)
+		c.adjustHealth(1)
 	case p.nacks < p.asked: // helpers have not even confirmed that they tried: this member may be the slow one
-		c.ail(p.asked - p.nacks)
+		c.adjustHealth(p.asked - p.nacks)
 	}
 	m := p.target
 	switch m.state {
@@ -100,7 +100,7 @@ func (c *Core) acked(from coterie.NodeID, m *message) {
 			c.cfg.RoundTrips.Observe(from, time.Duration(c.now-p.sentAt), m.payload)
 		}
 		c.probe = probe{}
-		c.ail(-1)
+		c.adjustHealth(-1)
 		return
 	}
 	if r, ok := c.relays.take(number); ok {

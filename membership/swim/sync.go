@@ -99,7 +99,7 @@ func (c *Core) Join(now time.Time, seeds ...coterie.NodeID) error {
 		c.leaveAt = never
 		c.spread(c.self, nil)
 	} else if c.up.count > 1 {
-		c.speakUp(c.self.inc) // a seed may suspect this member, and the hash of a view does not show suspicions
+		c.raiseIncarnation(c.self.inc) // a seed may suspect this member, and the hash of a view does not show suspicions
 	}
 	c.join.active, c.join.rounds = true, 0
 	c.joinSeeds()

@@ -151,13 +151,13 @@ func (c *Core) chooseTimestamp(op *operation) {
 // this second round, a read can return a value that only a minority holds. The next read can then return the previous
 // value (CASSANDRA-12126).
 func (c *Core) chooseValue(now time.Time, op *operation) {
-	found, vouched := register{}, false
+	found, attested := register{}, false
 	for _, r := range op.reports {
-		if alike(op.reports, r.register) > c.cfg.Faulty && (!vouched || r.at.after(found.at)) {
-			found, vouched = r.register, true
+		if alike(op.reports, r.register) > c.cfg.Faulty && (!attested || r.at.after(found.at)) {
+			found, attested = r.register, true
 		}
 	}
-	if !vouched {
+	if !attested {
 		c.end(op)
 		c.out.Emit(ReadDone{ID: op.id, Rounds: 1, Err: ErrConcurrent})
 		return

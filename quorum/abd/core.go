@@ -83,7 +83,7 @@ func (c Config) validate() error {
 	if c.Faulty > 0 && broken == nil {
 		v.Refuse(c.Form != Safe, "Form must be Safe if servers may lie (Faulty is %d)", c.Faulty)
 		shared, resilience := c.System.Overlap(), c.System.Resilience()
-		v.Refuse(shared < 2*c.Faulty+1, "System: some read and write quorum share %d nodes only; to mask %d liars it takes %d",
+		v.Refuse(shared < 2*c.Faulty+1, "System: some read and write quorum share %d nodes only; to mask %d Byzantine servers it takes %d",
 			shared, c.Faulty, 2*c.Faulty+1)
 		v.Refuse(resilience < c.Faulty, "System has no quorum left when %d nodes are silent", c.Faulty)
 	}
@@ -99,7 +99,7 @@ var (
 	// ErrConcurrent is the result of a read of a Safe register if too few servers confirm the same value. A write was
 	// in progress, or a writer stopped in the middle of a write. Read again. The read succeeds after the next complete
 	// write.
-	ErrConcurrent = errors.New("abd: read while a write is under way")
+	ErrConcurrent = errors.New("abd: read while a write is in progress")
 	// ErrTooLarge is returned for a key or a value over its limit. The operation was not started.
 	ErrTooLarge = fmt.Errorf("abd: key or value %w", coterie.ErrTooLarge)
 )
@@ -230,7 +230,7 @@ func (c *Core) start(now time.Time, op *operation) error {
 	case len(op.chosen.value) > c.cfg.MaxValue:
 		return fmt.Errorf("%w: value of %d bytes, limit %d", ErrTooLarge, len(op.chosen.value), c.cfg.MaxValue)
 	case len(c.pending) >= c.cfg.MaxPending:
-		return fmt.Errorf("abd: %d operations under way: %w", len(c.pending), coterie.ErrOverloaded)
+		return fmt.Errorf("abd: %d operations in progress: %w", len(c.pending), coterie.ErrOverloaded)
 	case c.pending[op.id] != nil:
 		return fmt.Errorf("abd: id %d is in use", op.id)
 	}

@@ -207,7 +207,7 @@ func TestStartChecksItsConfig(t *testing.T) {
 		"ID is required":        {System: system, Transport: a, Journal: new(host.MemoryJournal)},
 		"Transport is required": {ID: "a", System: system, Journal: new(host.MemoryJournal)},
 		"Journal is required":   {ID: "a", System: system, Transport: a},
-		`Transport is that of`:  {ID: "b", System: system, Transport: a, Journal: new(host.MemoryJournal)},
+		`Transport belongs to`:  {ID: "b", System: system, Transport: a, Journal: new(host.MemoryJournal)},
 	} {
 		_, err := abd.Start(cfg)
 		require.ErrorContains(t, err, want)

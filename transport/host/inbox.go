@@ -79,12 +79,12 @@ func (in *inbox[C]) put(it item[C]) bool {
 		return false
 	}
 	in.items = append(in.items, it)
-	in.rouse()
+	in.wakeUp()
 	return true
 }
 
-// rouse wakes the goroutine if it sleeps. The caller holds mu.
-func (in *inbox[C]) rouse() {
+// wakeUp wakes the goroutine if it sleeps. The caller holds mu.
+func (in *inbox[C]) wakeUp() {
 	if in.sleeping {
 		in.sleeping = false
 		select {
@@ -105,7 +105,7 @@ func (in *inbox[C]) receive(from coterie.NodeID, payload []byte) {
 	if in.senders == nil {
 		in.waiting.add(payload)
 		in.items = append(in.items, item[C]{from: from, payload: payload})
-		in.rouse()
+		in.wakeUp()
 		in.mu.Unlock()
 		return
 	}
@@ -203,7 +203,7 @@ func (in *inbox[C]) check(from coterie.NodeID, s *sender) {
 			if err == nil && !in.ended {
 				in.waiting.add(payload)
 				in.items = append(in.items, item[C]{from: from, payload: payload})
-				in.rouse()
+				in.wakeUp()
 			}
 			in.mu.Unlock()
 			if err != nil {

@@ -28,14 +28,14 @@ type clientConn struct {
 	sent  atomic.Int64  // bytes of requests that the server may not have read yet
 	done  chan struct{} // closed when it has ended, and nothing more is written
 
-	mu    sync.Mutex // guards the fields below
-	calls map[uint64]*waiter
-	next  uint64
-	owed  int64  // of sent, that of calls given up
-	until uint64 // the newest of these: the server has read them when it answers it, or a later one
-	away  bool   // takes no more calls
-	beats int    // since there was a call
-	err   error  // why it ended
+	mu        sync.Mutex // guards the fields below
+	calls     map[uint64]*waiter
+	next      uint64
+	abandoned int64  // of sent, that of calls given up
+	until     uint64 // the newest of these: the server has read them when it answers it, or a later one
+	away      bool   // takes no more calls
+	beats     int    // since there was a call
+	err       error  // why it ended
 }
 
 func (c *clientConn) greet(reader *frame.Reader) error {
@@ -72,7 +72,7 @@ func (c *clientConn) register(w *waiter) (id uint64, n int, err error) {
 	case c.err != nil || c.away:
 		return 0, 0, errAway
 	case len(c.calls) >= c.link.core.cfg.MaxCalls:
-		return 0, 0, fmt.Errorf("rpc: %d calls under way: %w", len(c.calls), coterie.ErrOverloaded)
+		return 0, 0, fmt.Errorf("rpc: %d calls in progress: %w", len(c.calls), coterie.ErrOverloaded)
 	}
 	c.next++
 	c.calls[c.next] = w
@@ -101,12 +101,12 @@ func (c *clientConn) take(id uint64, why taking) *waiter {
 	switch {
 	case w == nil:
 	case why == givenUp:
-		c.owed, c.until = c.owed+w.size, max(c.until, id)
+		c.abandoned, c.until = c.abandoned+w.size, max(c.until, id)
 	default:
 		read = w.size
 	}
 	if why == answered && id >= c.until {
-		read, c.owed, c.until = read+c.owed, 0, 0
+		read, c.abandoned, c.until = read+c.abandoned, 0, 0
 	}
 	last := c.away && len(c.calls) == 0
 	c.mu.Unlock()

@@ -233,7 +233,7 @@ func (l *endpointLink) call(tryCtx, callCtx context.Context, q *request) ([]byte
 	e := l.on
 	defer l.under.Add(-1)
 	if n := l.under.Add(1); n > int64(l.core.cfg.MaxCalls) {
-		return nil, fmt.Errorf("rpc: %d calls under way: %w", n-1, coterie.ErrOverloaded)
+		return nil, fmt.Errorf("rpc: %d calls in progress: %w", n-1, coterie.ErrOverloaded)
 	}
 	w := &waiter{done: make(chan struct{}, 1)}
 	e.mu.Lock()

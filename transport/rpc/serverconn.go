@@ -225,13 +225,13 @@ func (c *serverConn) Read(b []byte) (int, error) {
 	}
 	c.pulse.hear()
 	if c.inside && c.sign > 0 {
-		c.signLife(time.Now())
+		c.sendKeepAlive(time.Now())
 	}
 	c.inside = true
 	return n, err
 }
 
-func (c *serverConn) signLife(now time.Time) {
+func (c *serverConn) sendKeepAlive(now time.Time) {
 	if now.Sub(c.signed) >= c.sign {
 		c.signed = now
 		c.out.pushNote(kindPong, note{})
@@ -256,7 +256,7 @@ func (c *serverConn) read(reader *frame.Reader) error {
 		}
 		if fresh {
 			now = time.Now() // once for all that one read brings
-			c.signLife(now)
+			c.sendKeepAlive(now)
 		}
 		switch k {
 		case kindRequest:

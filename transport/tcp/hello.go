@@ -60,14 +60,14 @@ func decodeWelcome(payload []byte) (welcome, error) {
 // that is not empty. An unasked sign of life is empty too.
 type pong struct {
 	maxPayload uint64 // Config.MaxPayload of the node that answers; 0 if it is not known
-	complaint  string // why the other process should not have the name that it has, or empty
+	conflict   string // why the other process should not have the name that it has, or empty
 }
 
 func (p pong) frame() []byte {
 	if p == (pong{}) {
 		return frame.New(kindPong, nil)
 	}
-	return frame.New(kindPong, wire.AppendString(wire.AppendUvarint(nil, p.maxPayload), p.complaint))
+	return frame.New(kindPong, wire.AppendString(wire.AppendUvarint(nil, p.maxPayload), p.conflict))
 }
 
 func decodePong(payload []byte) (p pong, err error) {
@@ -75,7 +75,7 @@ func decodePong(payload []byte) (p pong, err error) {
 		return pong{}, nil
 	}
 	r := wire.NewReader(payload)
-	p = pong{maxPayload: r.Uvarint(), complaint: r.String()}
+	p = pong{maxPayload: r.Uvarint(), conflict: r.String()}
 	if err := r.Err(); err != nil { // a later version may add to it
 		return pong{}, fmt.Errorf("pong: %w", err)
 	}

@@ -197,7 +197,7 @@ func (p *peer) connectAndWrite(ctx context.Context, address string) (connected b
 		return false, err
 	}
 	p.logConnected(address)
-	err = p.converse(ctx, out)
+	err = p.exchange(ctx, out)
 	if ctx.Err() == nil {
 		t.counters.broken.Add(1)
 		t.counters.countStream(err)
@@ -307,8 +307,8 @@ func (p *peer) greet(out *outbound) error {
 	return err
 }
 
-// converse writes the queue, and pings, while another goroutine reads the answers to these, until either fails.
-func (p *peer) converse(ctx context.Context, out *outbound) error {
+// exchange writes the queue, and pings, while another goroutine reads the answers to these, until either fails.
+func (p *peer) exchange(ctx context.Context, out *outbound) error {
 	stop := context.AfterFunc(ctx, func() { _ = out.raw.Close() })
 	defer stop()
 	var listenErr error
@@ -425,8 +425,8 @@ func (p *peer) listen(out *outbound) error {
 		if answer.maxPayload > 0 {
 			p.most.Store(answer.maxPayload)
 		}
-		if answer.complaint != "" {
-			p.heedComplaint(answer.complaint)
+		if answer.conflict != "" {
+			p.reportConflict(answer.conflict)
 		}
 	}
 }

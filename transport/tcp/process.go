@@ -51,7 +51,7 @@ func (l *lineage) add(process uint64) (duplicate bool) {
 }
 
 // answer returns the answer to a ping with the number of the process at the other end, 0 for none. If another running
-// process has the same name, the answer has a complaint.
+// process has the same name, the answer reports the conflict.
 func (t *Transport) answer(in *inbound, process uint64) pong {
 	if process == 0 {
 		return pong{}
@@ -71,17 +71,17 @@ func (t *Transport) answer(in *inbound, process uint64) pong {
 		t.cfg.Log.Warn("tcp: two processes have one name", "node", t.cfg.ID, "peer", in.from, "error", err)
 	}
 	t.watch.Deliver(in.from, transport.PeerDuplicated)
-	answer.complaint = err.Error()
-	answer.complaint = answer.complaint[:min(len(answer.complaint), maxHello/2)]
+	answer.conflict = err.Error()
+	answer.conflict = answer.conflict[:min(len(answer.conflict), maxHello/2)]
 	return answer
 }
 
-// heedComplaint logs that a peer has found another process with this node's name.
-func (p *peer) heedComplaint(complaint string) {
+// reportConflict logs that a peer has found another process with this node's name.
+func (p *peer) reportConflict(conflict string) {
 	t := p.t
-	if t.notices.Due("complaint " + string(p.id)) {
+	if t.notices.Due("conflict " + string(p.id)) {
 		t.cfg.Log.Warn("tcp: another process has the name of this node", "node", t.cfg.ID, "peer", p.id,
-			"error", fmt.Errorf("the peer says: %.1000q", complaint))
+			"error", fmt.Errorf("the peer says: %.1000q", conflict))
 	}
 	t.watch.Deliver(t.cfg.ID, transport.PeerDuplicated)
 }

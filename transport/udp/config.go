@@ -74,7 +74,7 @@ func (c Config) validate() error {
 		}
 	}
 	if c.Stream != nil {
-		v.Require(c.Stream.LocalID() == c.ID, "Stream is that of %q, not of %q", c.Stream.LocalID(), c.ID)
+		v.Require(c.Stream.LocalID() == c.ID, "Stream belongs to %q, not to %q", c.Stream.LocalID(), c.ID)
 		_, book := c.Stream.(addressBook)
 		v.Require(book || c.StreamIdle == 0, "StreamIdle needs a Stream that has SetPeer")
 	}

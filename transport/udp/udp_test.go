@@ -103,7 +103,7 @@ func TestConfigNamesTheField(t *testing.T) {
 		"StreamIdle is":   func(c *udp.Config) { c.StreamIdle = -1 },
 		"Peers":           func(c *udp.Config) { c.Peers = map[coterie.NodeID]string{"b": "no port"} },
 		"empty node id":   func(c *udp.Config) { c.Peers = map[coterie.NodeID]string{"": "host:1"} },
-		"Stream is that":  func(c *udp.Config) { c.Stream = other },
+		"Stream belongs":  func(c *udp.Config) { c.Stream = other },
 		"Conn":            func(c *udp.Config) { c.Conn = struct{ net.PacketConn }{} },
 	} {
 		cfg := good

@@ -249,7 +249,7 @@ func (b *book) apply(rec *record) error {
 
 func (b *book) replace(rec *record) error {
 	if rec.owner != b.owner {
-		return fmt.Errorf("saga: the journal is that of %q, not of %q", rec.owner, b.owner)
+		return fmt.Errorf("saga: the journal belongs to %q, not to %q", rec.owner, b.owner)
 	}
 	b.read, b.sagas, b.over = true, make(map[string]*instance, len(rec.sagas)), nil
 	b.openBytes, b.overBytes = 0, 0

@@ -494,9 +494,9 @@ func TestCloseAndResume(t *testing.T) {
 		require.NoError(t, e.Close())
 
 		for what, spoil := range map[string]func(*saga.Config){
-			`that of "me"`: func(c *saga.Config) { c.Owner = "you" },
-			`lacks its`:    func(c *saga.Config) { c.Definitions = []saga.Definition{{Name: "x", Steps: d.Steps}} },
-			`lacks step`:   func(c *saga.Config) { c.Definitions = []saga.Definition{{Name: "trip", Steps: d.Steps[:1]}} },
+			`belongs to "me"`: func(c *saga.Config) { c.Owner = "you" },
+			`lacks its`:       func(c *saga.Config) { c.Definitions = []saga.Definition{{Name: "x", Steps: d.Steps}} },
+			`lacks step`:      func(c *saga.Config) { c.Definitions = []saga.Definition{{Name: "trip", Steps: d.Steps[:1]}} },
 		} {
 			wrong := cfg
 			spoil(&wrong)

@@ -115,12 +115,12 @@ func (c *Catalog) newLease(ctx context.Context) (*lease, error) {
 	if c.ctx.Err() != nil {
 		return nil, errClosed
 	}
-	life, end := context.WithCancel(context.Background())
+	leaseCtx, end := context.WithCancel(context.Background())
 	l, err := c.cfg.Client.KeepAlive(ctx, kv.LeaseConfig{TTL: c.cfg.TTL, Ended: end})
 	if err != nil {
 		return nil, fmt.Errorf("catalog: get a lease: %w", err)
 	}
-	return &lease{l, life}, nil
+	return &lease{l, leaseCtx}, nil
 }
 
 func (l *lease) close(ctx context.Context) error {

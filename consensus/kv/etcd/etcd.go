@@ -46,7 +46,7 @@ type Replica struct {
 	sequenceKey []byte
 	kv          pb.KVClient
 	leases      pb.LeaseClient
-	life        context.Context // ends with Close, and with the Client
+	ctx         context.Context // ends with Close, and with the Client
 	end         context.CancelFunc
 
 	sequence chan uint64   // the last digits that this Replica has written; empty while a sequential Put is in flight
@@ -71,7 +71,7 @@ func New(cfg Config) (*Replica, error) {
 	r := &Replica{cfg: cfg, keys: cfg.Prefix + "keys/", sequenceKey: []byte(cfg.Prefix + "sequence"), sequence: make(chan uint64, 1)}
 	// These stubs lack the retries of clientv3, which would hide a missing leader until the time-out, or revoke a lease twice.
 	r.kv, r.leases = pb.NewKVClient(cfg.Client.ActiveConnection()), pb.NewLeaseClient(cfg.Client.ActiveConnection())
-	r.life, r.end = context.WithCancel(cfg.Client.Ctx())
+	r.ctx, r.end = context.WithCancel(cfg.Client.Ctx())
 	r.sequence <- 0
 	if cfg.Client.Username != "" {
 		r.logins = make(chan struct{}, 1)
@@ -113,7 +113,7 @@ var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 // bind returns a context that ends with the Replica. With it, a server without a leader refuses a request at once.
 func (r *Replica) bind(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-	stop := context.AfterFunc(r.life, cancel)
+	stop := context.AfterFunc(r.ctx, cancel)
 	return ctx, func() {
 		stop()
 		cancel()
@@ -132,7 +132,7 @@ const (
 func call[Request, Response any](
 	ctx context.Context, r *Replica, e effect, send func(context.Context, Request, ...grpc.CallOption) (Response, error), request Request,
 ) (response Response, err error) {
-	if r.life.Err() != nil {
+	if r.ctx.Err() != nil {
 		return response, fmt.Errorf("etcd: %w", coterie.ErrClosed)
 	}
 	bound, unbind := r.bind(ctx)
@@ -199,7 +199,7 @@ func (r *Replica) translate(ctx context.Context, e effect, err error) error {
 	default:
 		meaning = coterie.ErrNoQuorum
 	}
-	if r.life.Err() != nil {
+	if r.ctx.Err() != nil {
 		meaning = errors.Join(meaning, coterie.ErrClosed)
 	}
 	return errors.Join(fmt.Errorf("etcd: %w: %w", meaning, err), ctx.Err())

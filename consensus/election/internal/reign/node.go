@@ -50,7 +50,7 @@ type Node[C Elector] struct {
 func Start[C Elector](pkg string, core C, cfg Config, earlier ...error) (*Node[C], error) {
 	v := valid.New(pkg+": Config.", earlier...)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
-		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, cfg.Transport.LocalID())
 	}
 	v.Require(cfg.Journal != nil, "Journal is required")
 	if err := v.Err(); err != nil {

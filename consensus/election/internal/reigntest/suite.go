@@ -141,7 +141,7 @@ func RequireStartNamesTheField[N Node](t *testing.T, start func(NodeConfig) (N, 
 	require.ErrorContains(t, err, "Transport is required")
 	cfg.Transport = network.Join("n01")
 	_, err = start(cfg)
-	require.ErrorContains(t, err, "that of")
+	require.ErrorContains(t, err, "belongs to")
 	cfg.Transport = network.Join("n00")
 	_, err = start(cfg)
 	require.ErrorContains(t, err, "Journal")
