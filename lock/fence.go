@@ -75,8 +75,8 @@ type flight struct {
 // StaleError is an ErrStale with the tokens.
 type StaleError struct {
 	Name  string
-	Token uint64 // that was refused
-	Seen  uint64 // the larger one that was used before
+	Token uint64 // the refused token
+	Seen  uint64 // the larger token that was used before
 }
 
 // Error names the tokens.

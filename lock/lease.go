@@ -38,7 +38,7 @@ const (
 // LeaseConfig is for authors of Lockers: it describes a new Lease.
 type LeaseConfig struct {
 	Name  string
-	Token uint64 // larger than that of every earlier holder of the name
+	Token uint64 // larger than the token of every earlier holder of the name
 	// Expires is the time at which the holder must treat the lock as lost, by its own clocks. The lease ends when the
 	// monotonic or the wall clock reaches it, because the monotonic clock stands still while a machine is suspended.
 	// Compute it from the moment at which the successful request (to acquire or to renew) was sent: add the TTL and

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	entryBits  = 32 // of a token: which entry of its epoch
+	entryBits  = 32 // the low bits of a token, which count the entries of its epoch
 	maxEntries = 1<<entryBits - 1
 	maxEpoch   = 1<<(64-entryBits) - 1
 
-	requestBits = 40 // of the number of a request: which of its incarnation
+	requestBits = 40 // the low bits of a request's number, which count the requests of its incarnation
 
 	backoff = 16 // a pause between repeats grows up to so many times Config.Resend
 	nobody  = -1
@@ -36,23 +36,23 @@ const (
 type Core struct {
 	cfg   Config
 	peers []coterie.NodeID // sorted
-	self  int              // place in peers
+	self  int              // this node's index in peers
 
-	incarnation uint64 // of this start, from 1; 0 before the first call; saved
+	incarnation uint64 // the number of this start, from 1; 0 before the first call; saved
 	promised    uint64 // the epoch whose coordinator this node obeys; saved
 	seen        uint64 // the highest epoch heard of
 
 	// Of the client.
-	requests   uint64 // numbered in this incarnation
+	requests   uint64 // the requests of this incarnation so far
 	names      map[string]*request
 	promisedAt time.Time // when this incarnation made its latest promise
-	queued     []string  // beyond MaxNames, first come first served
+	queued     []string  // the names beyond MaxNames, first come first served
 
-	// Of the coordinator.
+	// The following fields serve the role of coordinator.
 	elected int       // the peer that the election names
 	desk    *desk     // nil if this node does not coordinate
-	claimAt time.Time // when to claim again; zero is not at all
-	claims  uint      // that were overtaken, since one was not
+	claimAt time.Time // when to claim again; zero means never
+	claims  uint      // this node's claims in a row that were overtaken
 
 	out   peer.Outbox
 	wake  time.Time
@@ -68,7 +68,7 @@ type Stats struct {
 	Releases uint64
 	Repeats  uint64 // requests and grants sent again
 	Others   uint64 // all other messages
-	Claims   uint64 // of an epoch, by this node
+	Claims   uint64 // epochs that this node has claimed
 	GivenUp  uint64 // peers that were silent when an epoch of this node opened
 }
 

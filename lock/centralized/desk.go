@@ -37,14 +37,14 @@ type follower struct {
 // entry is a name with a holder or a waiter.
 type entry struct {
 	name   string
-	holder int    // place, or nobody
-	number uint64 // of the holder's request
+	holder int    // the holder's index in peers, or nobody
+	number uint64 // the number of the holder's request
 	token  uint64
 	queue  []waiter // first come, first served
 
 	// While others wait:
-	resend           // of the grant
-	asked  time.Time // since when the holder is asked whether it is there; it may have been heard since; zero if it is not
+	resend           // the schedule for repeating the grant
+	asked  time.Time // when the coordinator began to ask whether the holder is up, which may have answered since; else zero
 }
 
 type waiter struct {

@@ -68,8 +68,8 @@ func (c *Core) claimFrom(now time.Time, i int) {
 	c.send(i, message{kind: kindClaim, epoch: c.desk.epoch, name: p.from, over: p.void}, &c.stats.Others)
 }
 
-// remind asks those again that have not answered: at a constant interval while the others wait for the answers, and
-// more and more rarely once the silent nodes are given up. These may still believe that they hold names.
+// remind repeats the claim to the nodes that have not answered. The interval is constant while others wait for the answers.
+// It grows once the silent nodes are given up. Those nodes may still believe that they hold names.
 func (c *Core) remind(now time.Time) {
 	d := c.desk
 	if !slices.ContainsFunc(d.followers, func(p follower) bool { return !p.answered }) {

@@ -13,8 +13,8 @@ const (
 	kindRequest byte = iota // with the epoch that the sender has promised, as all messages to a coordinator
 	kindGrant
 	kindRelease // this request and all before it of the sender, for this name, are over
-	kindHolding // the answer to a grant of a name that is already held; of a coordinator: the answer to a question
-	kindClaim   // of a coordinator: promise, and report the names from this one on
+	kindHolding // a node answers the grant of a name that it holds already; a coordinator answers a question
+	kindClaim   // a coordinator asks for a promise, and for a report of the held names from this name on
 	kindPromise // the answer: the held names
 	kindRefusal // to a coordinator whose epoch is over
 	kindState   // the record
@@ -27,11 +27,11 @@ const pageBytes = 16 << 10
 type message struct {
 	kind   byte
 	epoch  uint64
-	name   string    // of the lock; Claim, Promise: where the report begins
-	number uint64    // of the request; Promise: of the sender's last one
+	name   string    // the lock's name; in a Claim or Promise, the name at which the report begins
+	number uint64    // the request's number; in a Promise, the number of the sender's last request
 	token  uint64    // Grant
 	over   bool      // Claim: give up the holdings of earlier epochs. Promise: they are given up
-	more   bool      // Promise: held is not all
+	more   bool      // Promise: the report goes on after held
 	held   []holding // Promise, in the order of names
 }
 

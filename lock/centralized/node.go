@@ -24,8 +24,8 @@ var _ lock.Locker = (*Node)(nil)
 type Config struct {
 	ID        coterie.NodeID    // this node
 	Peers     []coterie.NodeID  // all nodes, this one among them; at most 1024
-	Transport coterie.Transport // of this node, not shared with the Election but by a transport.Mux; not closed by the Node
-	Journal   coterie.Journal   // of this node, not shared with the Election but by streams of a wal.Log; not closed by the Node
+	Transport coterie.Transport // this node's transport; share it with the Election only by a transport.Mux; not closed by the Node
+	Journal   coterie.Journal   // this node's journal; share it with the Election only by streams of a wal.Log; not closed by the Node
 	Election  Election          // names the coordinator; not closed by the Node
 
 	Resend   time.Duration // silence before a message is repeated; default 100 ms

@@ -136,7 +136,7 @@ func (cfg Config) validate() error {
 // it, so several events, on several nodes, may report one cycle. The nodes choose the same victim if the choice depends
 // on the cycle alone. One process does not report the same cycle twice in a row.
 type Deadlock struct {
-	Initiator Process // of this node; it is on the cycle
+	Initiator Process // the process of this node that found the cycle; it is on the cycle
 	Cycle     Cycle   // begins with Initiator
 }
 
@@ -152,10 +152,10 @@ type Core struct {
 	cfg     Config
 	peers   map[coterie.NodeID]bool
 	waits   map[Process]*wait
-	edges   int             // of all waits
+	edges   int             // the number of edges in all waits
 	granted map[pair]uint64 // newest version that a holder of this node granted
 	grants  []Edge          // the entries of granted, oldest first
-	next    uint64          // the next number: of versions and computations
+	next    uint64          // the next number for a version or a computation
 	limit   uint64          // numbers below it are reserved
 	wake    time.Time       // not after the due of any wait; zero if there is none
 	out     coterie.Outbox
@@ -166,8 +166,8 @@ type wait struct {
 	edges    []Edge             // by holder
 	seen     map[Process]uint64 // the paper's dependent: by initiator, its newest computation that came here
 	due      time.Time          // when to begin the next computation
-	pause    time.Duration      // from that one to the one after
-	declared Cycle              // the last one
+	pause    time.Duration      // the time between the next computation and the following computation
+	declared Cycle              // the last cycle that this process has reported
 }
 
 // pair is an edge without its version.

@@ -28,7 +28,7 @@ func (p Process) Compare(q Process) int {
 // Edge is one wait: the waiter continues only when the holder has released.
 type Edge struct {
 	Waiter, Holder Process
-	Version        uint64 // of this wait: larger than that of any earlier wait of the two, and never 0
+	Version        uint64 // identifies this wait; never 0, and larger than in any earlier wait between the two processes
 }
 
 // String is like "name@node -> name@node #version".

@@ -19,9 +19,9 @@ const (
 // message is a probe or a confirmation. The waiter of each edge of its path is the holder of the one before.
 type message struct {
 	kind   byte
-	number uint64 // of the initiator's computation
-	at     int    // of a confirmation: the edge whose waiter gets it; that of the first again at the end
-	path   []Edge // from the initiator; of a confirmation back to it
+	number uint64 // the number of the initiator's computation
+	at     int    // in a confirmation, the edge whose waiter gets the message; at the end, the first edge again
+	path   []Edge // the edges from the initiator on; in a confirmation they lead back to the initiator
 }
 
 // to is the process that gets the message.

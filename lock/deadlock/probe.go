@@ -93,7 +93,7 @@ func (c *Core) confirm(m message) (next []message) {
 	return []message{m}
 }
 
-// declare reports a cycle to the application, unless it was the last one that this process reported.
+// declare reports a cycle to the application, unless this process has reported the same cycle last time.
 func (c *Core) declare(w *wait, cycle Cycle) {
 	if w == nil || slices.Equal(w.declared, cycle) {
 		return

@@ -21,11 +21,11 @@ type Config struct {
 	// kv.Watchable, so that waiters are notified at once. It is required. The Client does not close it. A Replica that
 	// is not a consensus.Replica has no sessions. Then an unknown outcome costs the Client all locks with the same TTL.
 	Replica coterie.Replica
-	TTL     time.Duration // of leases whose Options have none; default 10 s
+	TTL     time.Duration // the TTL of a lease whose Options name none; default 10 s
 	// Drift is a bound on the difference of clocks, see kv.LeaseConfig. Holders give up their locks this long before
 	// their TTL is over. Default a fifth of each TTL.
 	Drift  time.Duration
-	Prefix string // of the keys in the store; default "lock/"
+	Prefix string // the prefix of the keys in the store; default "lock/"
 }
 
 // Client acquires locks and leads elections for one process. It owns a goroutine for each TTL in use, and goroutines

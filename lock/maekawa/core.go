@@ -19,10 +19,12 @@
 // first time, or with a change. It enters no name before all have answered that theirs are the same. Nodes of version
 // release 1 cannot answer: upgrade all nodes before a change, and keep their journals.
 //
-// A request is blocked while one of these nodes is down, cut off or paused: an arbiter of its quorum, the holder of the
-// name, or a requester with a grant. A node that never returns blocks for ever the names that it held or had grants
-// for, and all nodes whose quorum contains it. It may return with an empty journal, and takes part again when each peer
-// has left the names it held. It must not return with an older copy of its journal.
+// A request is blocked while a node that it needs is down, cut off or paused. It needs the arbiters of its quorum, the
+// holder of the name, and each requester with a grant.
+//
+// A node that never returns blocks for ever the names that it held or had grants for, and all nodes whose quorum contains
+// it. It may return with an empty journal, and takes part again when each peer has left the names it held. It must not
+// return with an older copy of its journal.
 //
 // # Messages
 //
@@ -69,36 +71,36 @@ import (
 //
 //   - a request has entered only if it has the grant of each node of its quorum
 //   - if a request counts a grant, its arbiter has given that grant and gives no other meanwhile
-//   - every waiting request was told FAILED, except the oldest if it is older than the request with the grant; for this
-//     one the arbiter has sent INQUIRE
+//   - every waiting request was told FAILED, except the oldest if it is older than the request with the grant;
+//     for that oldest request the arbiter has sent INQUIRE
 //   - the Lamport time in a sent grant or token is at most the saved time
 //
 // A Core is not safe for concurrent use.
 type Core struct {
 	cfg    Config
-	quorum []coterie.NodeID        // its arbiters
-	askers map[coterie.NodeID]bool // whose arbiter it is; false for peers whose it is not
+	quorum []coterie.NodeID        // this node's arbiters
+	askers map[coterie.NodeID]bool // true for the peers whose quorum contains this node, false for the other peers
 
-	checksum uint64           // of Config.Peers and Config.Quorums
-	untold   []coterie.NodeID // peers that have not told that theirs is the same; while there are any, no name is asked for
+	checksum uint64           // the checksum of Config.Peers and Config.Quorums
+	untold   []coterie.NodeID // peers that have not confirmed the checksum; while there are any, this node requests no name
 	askLists time.Time        // when to ask them again
 	listWait time.Duration
-	deferred []coterie.NodeID // peers that have asked for the list, and are told when this node holds nothing
+	deferred []coterie.NodeID // peers that have asked for the list, and get it when this node holds nothing
 
 	incarnation uint64 // counts restarts, and names the list; saved at the first call
 	clock       uint64 // Lamport time, carried by every message
 	started     bool
 
-	requests map[string]*request // of this node
-	waiting  int                 // of them have not entered
+	requests map[string]*request // this node's requests, by name
+	waiting  int                 // the number of requests that have not entered
 	later    []string            // names to request when there is room
-	sweep    time.Time           // when to look for those to ask again; zero if none waits
+	sweep    time.Time           // when to look for requests that must be repeated; zero if no request waits
 	arbiters map[string]*arbiter // names that a node has or wants
 	cursor   string              // the name last asked about because there were many
 
 	dirty   []string // names whose grant differs from the saved one
 	unsaved bool     // something must be saved before this batch leaves
-	records int      // in the journal since its last summary
+	records int      // the records in the journal since its last summary
 	out     peer.Outbox
 }
 

@@ -118,7 +118,8 @@ func (c *Core) onList(now time.Time, from coterie.NodeID, m message) error {
 	return nil
 }
 
-// takeBack stops to count the grants of an arbiter that may have forgotten them. It is answered once no name is held by one.
+// takeBack stops counting the grants of an arbiter that may have forgotten them. The arbiter gets its answer when this
+// node holds no name by such a grant.
 func (c *Core) takeBack(from coterie.NodeID) {
 	c.deferred = slices.DeleteFunc(c.deferred, func(id coterie.NodeID) bool { return id == from })
 	if i := c.arbiterIndex(from); i >= 0 {
@@ -137,7 +138,7 @@ func (c *Core) takeBack(from coterie.NodeID) {
 
 func (c *Core) holdsAny() bool { return len(c.requests) > c.waiting }
 
-// answerDeferred answers those that had to wait until this node held nothing.
+// answerDeferred answers the peers that had to wait until this node held nothing.
 func (c *Core) answerDeferred() {
 	if len(c.deferred) > 0 && !c.holdsAny() {
 		for _, to := range c.deferred {

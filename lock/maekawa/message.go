@@ -46,10 +46,10 @@ const (
 // message is: format | kind | again | name | incarnation | time | number | clock.
 type message struct {
 	kind   kind
-	again  bool // caused by one that was sent again
+	again  bool // a repeated message has caused this message
 	name   string
-	id     requestID // of the requester
-	number uint64    // of the grant: Grant, Inquire, Relinquish; else 0
+	id     requestID // the request that the message is about
+	number uint64    // the grant's number in a Grant, Inquire or Relinquish; else 0
 	clock  uint64    // Lamport time of the sender
 }
 
@@ -138,7 +138,7 @@ func decodeMessage(b []byte) (message, error) {
 // record is: format | kindRecord | summary | incarnation | clock | count | count times name, number and, unless that is
 // 0, incarnation, time and node.
 type record struct {
-	summary     bool // of all grants: replaces the earlier records
+	summary     bool // the record lists all grants, and replaces the earlier records
 	incarnation uint64
 	clock       uint64
 	grants      []savedGrant

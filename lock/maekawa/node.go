@@ -12,8 +12,8 @@ import (
 type Config struct {
 	ID        coterie.NodeID    // this node
 	Peers     []coterie.NodeID  // all nodes, this one among them; at most 1024; the same everywhere
-	Transport coterie.Transport // of Start; not closed by the Node
-	Journal   coterie.Journal   // of Start; not closed by the Node; its records must outlive the process
+	Transport coterie.Transport // used by Start only; not closed by the Node
+	Journal   coterie.Journal   // used by Start only; not closed by the Node; its records must outlive the process
 
 	// Quorums are the arbiters of each peer. Any two quorums must share a node, and all nodes need the same Quorums. A
 	// peer need not be in its own quorum. Default: Quorums(Peers).

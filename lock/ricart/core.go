@@ -81,9 +81,9 @@ import (
 var _ lock.PeerCore = (*Core)(nil)
 
 const (
-	placeBits = 10      // of a token, which node it is: there are at most peer.MaxPeers
-	maxTime   = 1 << 53 // of a Lamport time: a token fits into 64 bits, with one to spare
-	maxWait   = 16      // times Resend, between repeats of a request
+	placeBits = 10      // the low bits of a token, which name the node: there are at most peer.MaxPeers
+	maxTime   = 1 << 53 // the largest Lamport time: a token fits into 64 bits, with one bit to spare
+	maxWait   = 16      // the longest pause between repeats of a request, in multiples of Resend
 
 	// spareTimes is by how much the durable bound is ahead of the times: one record serves so many.
 	spareTimes = 1024

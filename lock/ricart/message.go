@@ -9,8 +9,8 @@ const (
 	formatKeep = 2 // with Config.Keep: the kinds kindBound and kindPermission
 
 	kindRequest    = 1
-	kindReply      = 2 // its time is that of the request
-	kindBound      = 3 // the record: no time over this one was seen or used
+	kindReply      = 2 // carries the time of the request that it answers
+	kindBound      = 3 // the record: no later time was seen or used
 	kindPermission = 4 // an answer, a request, or both; its time is the clock of the sender
 )
 
@@ -19,7 +19,7 @@ type message struct {
 	kind byte
 	time uint64 // 1 to maxTime
 	name string // empty in a bound
-	keep bool   // of formatKeep
+	keep bool   // the message has formatKeep
 
 	answer  uint64 // the time of the receiver's request that this permission answers; 0 if none
 	request uint64 // the time of the sender's request; 0 if none

@@ -15,7 +15,7 @@ var _ lock.Locker = (*Node)(nil)
 type Config struct {
 	ID        coterie.NodeID    // this node
 	Peers     []coterie.NodeID  // all nodes, this one among them; the same on each; at most 1024
-	Transport coterie.Transport // of this node; not closed by the Node
+	Transport coterie.Transport // this node's transport; not closed by the Node
 	Journal   coterie.Journal   // a node that forgets its answers breaks the exclusion; not closed by the Node
 
 	Resend   time.Duration // silence before a request is repeated; default 100 ms

@@ -51,8 +51,8 @@ type Config struct {
 	// Locator places the names on a list of primaries. Default [hashring.NewRendezvous]. The list holds a sample of the
 	// placement, and a Client whose Locator disagrees refuses to lock.
 	Locator func(primaries []string) (hashring.Locator[string], error)
-	TTL     time.Duration // of the Client's lease of the store; default 10 s
-	Prefix  string        // of the keys in the store; default "sharded/"
+	TTL     time.Duration // the TTL of the Client's lease in the store; default 10 s
+	Prefix  string        // the prefix of the keys in the store; default "sharded/"
 }
 
 // Client is a [lock.Locker] over several primaries. Its methods are safe for concurrent use.

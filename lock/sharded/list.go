@@ -30,7 +30,7 @@ type list struct {
 	sample    uint64 // a hash of the primaries of some fixed names
 	primaries []string
 
-	revision uint64 // of the key; not encoded
+	revision uint64 // the revision of the list's key; not encoded
 }
 
 func (l list) encode() []byte {

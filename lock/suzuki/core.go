@@ -85,7 +85,7 @@ type Stats struct {
 	Requests      uint64 // messages: requests, sent for the first time
 	Tokens        uint64 // messages: the token, sent for the first time
 	Repeats       uint64 // messages: requests and tokens sent again
-	Others        uint64 // messages: notices, and those of regeneration
+	Others        uint64 // messages: notices, and the messages of a regeneration
 	Regenerations uint64 // tokens made in place of lost ones
 	NoRoom        uint64 // requests and messages of names beyond MaxNames
 }

@@ -17,8 +17,8 @@
 //
 // With Config.Lost negative, tokens are never regenerated. Then two nodes never hold a name at once, and each entry's
 // token is larger than all before it, with any behaviour of links and clocks and with any crashes. A name is blocked
-// while one of these nodes is down or cut off from the waiting node: the node that has its token, the next node in its
-// queue, or the node to which it was sent.
+// while one of three nodes is down or cut off from the waiting node. These are the node that has its token, the next node
+// in its queue, and the node to which the token was sent.
 //
 // Otherwise, by default, a lost token is regenerated. A name is then blocked for a little more than Lost for each
 // crashed node to which the token is sent. It is blocked for ever only without a majority.

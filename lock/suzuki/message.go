@@ -23,8 +23,8 @@ const (
 type message struct {
 	kind     kind
 	name     string
-	number   uint64 // of the sender's last request: Request, Promise
-	promised uint64 // epoch: all but Token
+	number   uint64 // Request, Promise: the number of the sender's last request
+	promised uint64 // all kinds but Token: the epoch that the sender has promised
 	seen     stamp  // Request, Notice
 	flag     bool   // Request: it is repeated. Promise: the sender waits. Notice: the sender has the token
 	token    token  // Token

@@ -15,8 +15,8 @@ import (
 type Config struct {
 	ID        coterie.NodeID    // this node
 	Peers     []coterie.NodeID  // all nodes, this one among them; at most 1024
-	Transport coterie.Transport // of Start alone; not closed by the Node
-	Journal   coterie.Journal   // of Start alone; not closed by the Node
+	Transport coterie.Transport // used by Start only; not closed by the Node
+	Journal   coterie.Journal   // used by Start only; not closed by the Node
 	Resend    time.Duration     // a request that waits so long is repeated; default 100 ms
 	Lost      time.Duration     // a token without a sign of life for this time is regenerated; at least 16 Resend; default 10 s or 20 Resend, if more; negative is never
 	MaxNames  int               // names that a node remembers, for ever; requests beyond are never granted; default 4096

@@ -5,7 +5,7 @@ import "time"
 // attempt is the regeneration of a token that this node has begun.
 type attempt struct {
 	epoch   uint64
-	ln      map[int]uint64    // of the nodes that promised: the number of their request that is satisfied
+	ln      map[int]uint64    // for each node that has promised, the number of its last satisfied request
 	blocked map[int]time.Time // nodes that are, or may be, in the critical section, and until when to wait for them
 }
 

@@ -36,18 +36,18 @@ const maxBackoff = 16 // times Resend
 type Core struct {
 	cfg   Config
 	peers []coterie.NodeID // sorted
-	rank  int              // of this node in peers
+	rank  int              // this node's index in peers
 	out   coterie.Outbox
 
-	incarnation uint64   // of this start, from 1; 0 before the first Tick; saved
+	incarnation uint64   // the number of this start, from 1; 0 before the first Tick; saved
 	last        uint64   // the incarnation before
 	known       []uint64 // incarnations of the peers, as far as heard
 	dead        []bool
 	names       map[string]*ring
-	waiting     map[string]*ring // those that are wanted here and not held
-	touched     []*ring          // in this batch
-	probes      uint64           // made so far
-	records     int              // in the journal since its last summary
+	waiting     map[string]*ring // the names that this node wants and does not hold
+	touched     []*ring          // the names that this batch has touched
+	probes      uint64           // the probes that this node has begun so far
+	records     int              // the records in the journal since its last summary
 }
 
 // ring is a peer's state for one name.
@@ -116,7 +116,7 @@ func (c *Core) Request(now time.Time, name string) {
 	c.waiting[name] = r
 	r.search = search{at: now.Add(c.cfg.Resend), wait: c.cfg.Resend}
 	c.touch(r)
-	if !r.here && r.promised == 0 { // a new name, or one that this node has forgotten
+	if !r.here && r.promised == 0 { // the name is new, or this node has forgotten it
 		c.probe(now, r)
 	}
 }
@@ -195,7 +195,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return err
 	}
 	if m.incarnation < c.known[sender] {
-		return nil // of an earlier incarnation
+		return nil // the message comes from an earlier incarnation
 	}
 	c.known[sender] = m.incarnation
 	r := c.ring(m.name)

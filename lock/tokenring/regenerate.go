@@ -5,13 +5,13 @@ import "time"
 // search is the state of a node that waits for a token. The node waits, asks all peers for the token, waits again and
 // asks again. If the token has not moved, the node claims a new epoch.
 type search struct {
-	at     time.Time     // when to go on
-	wait   time.Duration // before the next time; grows
-	number uint64        // of the probe in progress; 0 is none
+	at     time.Time     // when the next step is due
+	wait   time.Duration // the pause before the next step; it grows
+	number uint64        // the number of the probe in progress; 0 is none
 	answer []bool        // which peers have answered the probe, or promised
-	found  bool          // one of them has it
-	seen   position      // the newest that they have seen
-	top    uint64        // the highest epoch that they have promised
+	found  bool          // one of those peers has the token
+	seen   position      // the newest position of the token that those peers have seen
+	top    uint64        // the highest epoch that those peers have promised
 	before *position     // the result of the probe before
 	claim  uint64        // the epoch claimed; 0 is none
 }

@@ -41,8 +41,8 @@ type runner[C any] interface {
 // wants or holds the name.
 type queue struct {
 	waiters []*waiter
-	lease   *lock.Lease // of the holder; nil while the core has not entered
-	token   uint64      // of an entry without a waiting caller, until it is withdrawn or a caller waits; else 0
+	lease   *lock.Lease // the holder's lease; nil while the core has not entered
+	token   uint64      // the token of an entry that no caller waits for, until it is withdrawn or a caller waits; else 0
 }
 
 type waiter struct {

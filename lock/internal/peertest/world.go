@@ -38,9 +38,9 @@ type World struct {
 	// epoch.
 	Epoch func(token uint64) uint64
 
-	apps   map[coterie.NodeID]*app // of the present incarnations
+	apps   map[coterie.NodeID]*app // the application of each node's present incarnation
 	last   map[string]uint64       // the largest token of each name
-	newest map[place]uint64        // and of each epoch
+	newest map[place]uint64        // the largest token of each name and epoch
 	broken error
 }
 
