@@ -44,7 +44,7 @@ import (
 // Decided is an event: the node has decided. It comes once in an incarnation.
 type Decided struct {
 	Value []byte // in BenOr one byte, 0 or 1; nobody may change it
-	Round int    // of the decision, from 1
+	Round int    // the round of the decision, from 1
 }
 
 // format begins each message and record.

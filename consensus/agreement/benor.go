@@ -20,8 +20,8 @@ type BenOrConfig struct {
 	Faulty    int              // f; below half of the nodes, or below a fifth if Byzantine
 	Byzantine bool             // selects the paper's protocol for Byzantine nodes
 	Input     bool
-	Seed      uint64        // of the coin; progress needs an adversary that does not know it
-	Retry     time.Duration // after which a node asks for missing votes; default 100 ms
+	Seed      uint64        // seeds the coin; progress needs an adversary that does not know the seed
+	Retry     time.Duration // the time after which a node asks for missing votes; default 100 ms
 }
 
 // BenOr is one node of Ben-Or's randomized agreement on a bit. A round has two steps, and each waits for n-f votes:

@@ -24,7 +24,7 @@ type Config struct {
 	Sender  coterie.NodeID   // the commanding general
 	Value   []byte           // the sender's value; the other nodes ignore it
 	Default []byte           // takes the place of a missing or ambiguous value; default empty
-	Start   time.Time        // of round 1; required
+	Start   time.Time        // the start of round 1; required
 	Round   time.Duration    // the length of a round, 1 ms to 1 h; default 1 s
 
 	// DolevStrong alone needs keys. Signatures cover Start, so two runs with the same keys must have different starts.

@@ -43,5 +43,5 @@ import "github.com/coterie-go/coterie"
 // a time.
 type Elected struct {
 	Leader coterie.NodeID // empty: the leader is silent, and an election begins
-	Epoch  uint64         // of the former leader, if Leader is empty
+	Epoch  uint64         // if Leader is empty, the epoch of the former leader
 }

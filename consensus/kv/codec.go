@@ -295,7 +295,7 @@ type query struct {
 	kind   byte
 	wait   time.Duration
 	get    Get
-	span   Span // of a watch
+	span   Span // the keys of a watch
 	from   position
 	digest digest // the watcher's digest of the span, before the revision of from
 	turn   Turn
@@ -388,7 +388,7 @@ func answer(revision uint64) []byte {
 }
 
 func appendFault(revision uint64, err error) []byte {
-	number := faultBadCommand // what is not known more exactly is a bad command
+	number := faultBadCommand // an error without a number of its own counts as a bad command
 	for i := 1; i < len(faults); i++ {
 		if errors.Is(err, faults[i]) {
 			number = i

@@ -10,12 +10,12 @@ import (
 // replicated state: a replica that lacks it answers ErrCompacted.
 type forgotten struct {
 	young, old *node  // by key; Mod is the revision of the deletion
-	floor      uint64 // what was deleted up to this revision is not known any more
+	floor      uint64 // the deletions up to this revision are no longer known
 }
 
 const (
 	maxForgotten = 1 << 16 // keys in each of the two trees
-	maxAtOnce    = 1 << 15 // deletions that one command may add, about 30 ms of work; with more all are lost
+	maxAtOnce    = 1 << 15 // the most deletions that a command may add, about 30 ms of work; with more, all are lost
 
 	// leastSpare is the memory that each tree, and the late revisions, may take however small the limits are.
 	leastSpare = 2 << 20
@@ -60,8 +60,8 @@ type lateRevision struct {
 	revision
 	number    uint64
 	before    past      // the state before it
-	forgotten forgotten // what was known before it
-	at        time.Time // of the log's clock
+	forgotten forgotten // the deletions that were known before this revision
+	at        time.Time // the time of the compaction, by the log's clock
 	newest    uint64    // the revision of the store at that time; before has no later item
 	held      int64     // the bytes of the items in before, and in the oldest state of the history
 }

@@ -12,7 +12,7 @@ import (
 type history struct {
 	oldest    uint64     // the oldest revision that can be read; its events are forgotten
 	revisions []revision // the later revisions, up to the newest
-	bytes     int64      // of revisions
+	bytes     int64      // the size of revisions
 	segments  []segment  // consecutive; the revisions before the first segment have lost their index
 	deleted   uint64     // the newest revision that has deleted a key
 	indexed   uint64     // the next segment begins after this revision

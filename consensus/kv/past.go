@@ -75,7 +75,7 @@ func newSegment(after uint64, revisions []revision, limit int) segment {
 // past is the state at a revision: a later state, and the changes that led to it. It shares lists with the history, so it
 // is valid until the next change of the store. See frozen.
 type past struct {
-	number   uint64 // of the revision
+	number   uint64 // the revision of this state
 	root     *node
 	deleted  uint64 // no revision after this one has deleted a key
 	segments []segment

@@ -21,7 +21,7 @@ const (
 type pin struct {
 	View
 	id, origin, sequence uint64
-	used                 time.Time // of the log's clock
+	used                 time.Time // the time of the last use, by the log's clock
 	leases               []pinnedLease
 	forgotten            forgotten
 	deleting             []pinnedRevision // the revisions of the history that have deleted keys

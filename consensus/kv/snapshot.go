@@ -37,7 +37,7 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 	if !s.upload.Idle() {
 		upload, _ = s.upload.Encoding()
 	}
-	frozen.leases, frozen.upload = newLeases(), dump.Upload{} // those of s go on
+	frozen.leases, frozen.upload = newLeases(), dump.Upload{} // s goes on changing its leases and its upload
 	return func(w io.Writer) error { return frozen.write(w, leases, upload) }, nil
 }
 

@@ -23,9 +23,9 @@ import (
 //
 // The live heap of a Store is at most about twice the sum of MaxBytes and HistoryBytes: see Memory in the package comment.
 type Config struct {
-	MaxBytes     int64 // of keys and values, 64 bytes more for each key; default 1 GiB; beyond it a write is ErrFull
+	MaxBytes     int64 // limits keys and values, plus 64 bytes for each key; default 1 GiB; beyond it a write is ErrFull
 	HistorySize  int   // revisions that can be read and watched from beside the newest; default 10,000
-	HistoryBytes int64 // of the keys and values they wrote, 64 bytes more for each change; default 64 MiB; the oldest go first
+	HistoryBytes int64 // limits their written keys and values, plus 64 bytes for each change; default 64 MiB; the oldest go first
 
 	// Validate may refuse a Txn. It gets the state before and after, and the changes. Its error goes to the client as
 	// ErrInvalid, with its text. It must be deterministic, change nothing, and not use the Store. It is not called for
@@ -75,12 +75,12 @@ func (c Config) withDefaults() Config {
 // and watched beside that on its own node, by any goroutine: see View and Watchable.
 type Store struct {
 	cfg     Config
-	bulk    int // bulkKeys, but for tests
-	segment int // segmentWeight, but for tests
+	bulk    int // bulkKeys, unless a test sets another value
+	segment int // segmentWeight, unless a test sets another value
 
 	news consensus.News
 
-	mu sync.Mutex // guards what follows
+	mu sync.Mutex // guards the fields below
 	state
 	forgotten forgotten
 	late      []lateRevision // the oldest first
@@ -96,12 +96,12 @@ type state struct {
 	root     *node     // the newest revision
 	open     edition   // may change root in place; 0 after root was handed out
 	revision uint64
-	sequence uint64 // of the newest sequential key
+	sequence uint64 // the number of the newest sequential key
 	history  history
 	leases   leases
-	bounds   bounds      // those of this replica's Config until the log has some
-	settled  bool        // the log has some
-	upload   dump.Upload // of a restore in progress
+	bounds   bounds      // the limits from the log, or from this replica's Config until the log has limits
+	settled  bool        // the log has set the limits
+	upload   dump.Upload // the received part of a restore in progress
 }
 
 // New makes an empty Store. The error names the field of the Config.

@@ -13,7 +13,7 @@ import (
 // or two children. The trees of a segment can have a key several times; they are only read.
 type node struct {
 	first    *item // the item with the least key in the tree
-	summary        // of the whole tree
+	summary        // sums up the whole tree
 	items    []*item
 	children []*node // nil in a leaf
 	edition  edition
@@ -30,7 +30,7 @@ type summary struct {
 	hashes         uint64 // the sum of KV.hash; see digest
 	oldest, newest uint64 // the least and the largest Mod
 	bytes          int64  // as KV.size counts them
-	keyBytes       int64  // of the keys alone
+	keyBytes       int64  // the bytes of the keys alone
 }
 
 func (it *item) summary() summary {

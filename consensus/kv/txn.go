@@ -13,7 +13,7 @@ import (
 // change is a revision in the making. It is thrown away if anything in it is refused.
 type change struct {
 	s        *Store
-	number   uint64 // of the revision
+	number   uint64 // the number of the new revision
 	root     *node
 	edition  edition
 	sequence uint64

@@ -143,7 +143,7 @@ func (r Relation) String() string { return enum.Name(r, "", "equal", "not equal"
 // Compare is a condition of a Txn: that a field stands in a relation to Number, or to Bytes if it is FieldValue.
 type Compare struct {
 	Key    string
-	Span   Span // of FieldCount, instead of Key
+	Span   Span // FieldCount takes it instead of Key
 	Field  Field
 	Is     Relation
 	Number uint64
@@ -176,7 +176,7 @@ type Txn struct {
 
 // TxnResult is the outcome of a Txn.
 type TxnResult struct {
-	Revision  uint64 // of the store after it; the one it made if it changed anything
+	Revision  uint64 // the store's revision after the transaction; a new revision if it changed anything
 	Succeeded bool   // the conditions held
 	Results   []Result
 }

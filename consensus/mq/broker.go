@@ -161,7 +161,7 @@ type Info struct {
 	Dead         uint64 `help:"Messages of the queue that were given up."`
 	Expired      uint64 `help:"Messages of the queue whose time-to-live has ended."`
 
-	Partitions []PartitionInfo `metric:"label=partition"` // of a log or group
+	Partitions []PartitionInfo `metric:"label=partition"` // set for a log or a group
 }
 
 // PartitionInfo describes one partition.

@@ -30,7 +30,7 @@ type Client struct {
 	alive   context.Context     // ends with Close
 	stop    context.CancelFunc
 
-	rules    atomic.Uint32 // of the store; 0 before the first question
+	rules    atomic.Uint32 // the store's rules; 0 until the Client has asked for them
 	refusals refusals
 }
 

@@ -103,8 +103,8 @@ type Log struct {
 
 	Partitions  int           // default 1, at most 1,024; cannot change
 	MaxAge      time.Duration // default for ever
-	MaxMessages int           // of each partition; default no limit
-	MaxBytes    int64         // of each partition, but the newest record stays; default no limit
+	MaxMessages int           // the limit of each partition; default no limit
+	MaxBytes    int64         // the limit of each partition, but the newest record stays; default no limit
 	// Compact removes a record when a newer record has the same key. Records without a key stay. Retention still applies. This
 	// setting cannot change.
 	Compact bool

@@ -5,8 +5,8 @@ package mq
 type index[K comparable, V any] struct {
 	entries map[K]V
 	leaving map[K]V // the entries that have not moved yet; nil if there are none
-	peak    int     // of entries
-	changes int     // since the move began
+	peak    int     // the largest size of entries
+	changes int     // the changes since the move began
 }
 
 const (

@@ -151,7 +151,7 @@ func (s *state) purge(name string, c *codec) error {
 // Redrive moves the dead letters of a queue back into it, and returns their number. They begin again with no attempts, behind
 // the waiting messages. No other queue or log gets a copy, and no message is dropped because of its ID.
 //
-// These messages stay in the dead-letter queue: those of other queues, those in flight, and those that die during the call. A
+// Messages stay in the dead-letter queue if they come from another queue, are in flight, or die during the call. A
 // letter that died under an earlier release moves if the topics and the filter of the queue match it.
 //
 // Each message moves in one log entry, but the call takes several entries. When the queue is full, it stops with

@@ -11,9 +11,9 @@ import (
 type plan struct {
 	copies     []plannedCopy
 	maxCopies  int
-	incomplete bool // copies lacks some
+	incomplete bool // some copies are missing from copies
 
-	total     growth // of the store, as Config.MaxBytes counts it
+	total     growth // the growth of the store, as Config.MaxBytes counts it
 	growth    map[*queue]growth
 	tight     bool             // the store would be over its limit
 	crowded   bool             // a message goes to its source, or to a later stage, and the consumers there have work
@@ -21,7 +21,7 @@ type plan struct {
 	source    *queue           // the latest stage among the queues whose messages the batch finishes
 	beyond    bool             // the store is over its limit before the batch
 	unsure    int64            // the bytes of unlisted copies for logs that may drop as many
-	full      error            // of the first queue that would be over its limits
+	full      error            // the error of the first queue that would be over its limits
 	unique    map[uniqueID]int // the change of queue.unique by the acknowledgements and the listed copies
 	unlisted  map[string]int   // the first message of each ID that has a copy beyond the list, as its index + 1
 	producers map[string]producer

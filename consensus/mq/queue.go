@@ -23,14 +23,14 @@ const (
 type progress struct {
 	until   uint64
 	expires uint64
-	token   uint64 // in flight: of the delivery; ready in an InOrder queue: the turn of the key
+	token   uint64 // in flight: the delivery's token; ready in an InOrder queue: the turn of the key
 
 	attempts           int
 	failures, timeouts uint32
 	lastError          string
 
-	origin    uint32 // of a dead letter: the mark of the queue in which it died; 0 is unknown
-	gapCount  uint16 // of the store, when expires was set
+	origin    uint32 // in a dead letter, the mark of the queue in which it died; 0 is unknown
+	gapCount  uint16 // the store's gapCount when expires was set
 	phase     phase
 	suspicion suspicion
 }
@@ -79,7 +79,7 @@ func (p *progress) timer() uint64 {
 type queue struct {
 	entity
 	Queue
-	ends                                  uint64 // of the Lifetime
+	ends                                  uint64 // the end of the Lifetime; 0 without a Lifetime
 	accepted, acknowledged, dead, expired uint64
 	orphan                                bool // it has the dead letters of a temporary queue that has ended, and ends when it is empty
 	cleared                               int  // the suspects that were acknowledged since the last time-out of a suspect

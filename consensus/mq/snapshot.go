@@ -13,7 +13,7 @@ import (
 type stream struct {
 	*codec
 	w   io.Writer
-	err error // of w
+	err error // the error of w
 }
 
 const flushBytes = 64 << 10

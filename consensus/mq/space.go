@@ -128,7 +128,7 @@ func (s *state) checkReserve(messages []Message, working bool) error {
 
 const (
 	maxStage = 32 // ends the count in a cycle of queues
-	maxSteps = 8  // the stages behind the second one that get more reserve
+	maxSteps = 8  // how many stages behind the second stage get more reserve
 )
 
 // lastReserve returns how far above the limit a batch for idle queues may begin. The second stage gets much more than the first,
@@ -169,8 +169,8 @@ func (s *state) displaced(messages []Message) (bytes int64) {
 	type change struct {
 		log      *eventLog
 		amount                    // the partition afterwards, before retention
-		replaced map[rank]bool    // by compaction
-		sizes    map[string]int64 // of the newest planned record of each key
+		replaced map[rank]bool    // the records that compaction replaces
+		sizes    map[string]int64 // the size of the newest planned record of each key
 	}
 	changes, keyless := map[*partition]*change{}, map[*eventLog]*uint64{}
 	for _, planned := range s.plan.copies {

@@ -21,10 +21,10 @@ type state struct {
 	alarms     sorted[resource]  // by deadline and id
 	dependents map[string]int    // the number of groups of a log, or of queues with this dead-letter queue
 	lastUse    map[string]uint64 // the rank of each producer
-	bytes      int64             // of all messages, as Info counts them
+	bytes      int64             // the size of all messages, as Info counts it
 	extra      int64             // the further bytes that Config.MaxBytes counts under secondRules
 
-	changed []resource // by the present entry
+	changed []resource // the resources that the present entry has changed
 	budget  int        // the deadlines that the present entry may still end
 	plan    plan
 	news    *consensus.News
@@ -45,7 +45,7 @@ type globals struct {
 	retired  sorted[uint64] // the last position of each deleted log, by the hash of its name
 	floor    uint64         // the highest position that retired has dropped
 	gaps     []gap
-	gapCount uint16 // of all gaps so far; it may wrap around
+	gapCount uint16 // the number of all gaps so far; it may wrap around
 }
 
 // resource is a queue, log or group.

@@ -74,7 +74,7 @@ type bully struct {
 	core     *reign.Core
 	timeout  time.Duration
 	phase    phase
-	deadline time.Time // of the phase
+	deadline time.Time // the end of the phase
 	repeatAt time.Time // when to ask once more; zero if not again
 }
 

@@ -97,7 +97,7 @@ func (b *bully) Timer(now time.Time) {
 		b.core.Claim(now)
 		return
 	}
-	b.Settled() // who answered has gone
+	b.Settled() // the node that answered has gone
 	b.Start(now)
 }
 

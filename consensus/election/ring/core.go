@@ -67,8 +67,8 @@ type Core struct {
 }
 
 const (
-	tries   = 3   // of a hop, before the next node is taken instead
-	maxHops = 512 // that wait for their Ack; older ones are given up
+	tries   = 3   // the tries of one hop, before the ring skips to the next node
+	maxHops = 512 // the hops that may wait for their Ack; older hops are given up
 )
 
 type ring struct {
@@ -76,10 +76,10 @@ type ring struct {
 	collect         bool
 	timeout, resend time.Duration
 
-	participant bool      // has sent or passed on an id in this election
+	participant bool      // this node has sent or passed on an id in this election
 	deadline    time.Time // when to begin again if there is no leader
 	hops        []hop     // in flight
-	number      uint64    // of the last hop in this incarnation; an Ack of an earlier one may end a hop, then the deadline helps
+	number      uint64    // counts this incarnation's hops; if an Ack of an earlier incarnation ends a hop, the deadline helps
 	skip        map[int]time.Time
 }
 

@@ -20,8 +20,8 @@ import (
 // Config configures a Catalog.
 type Config struct {
 	Client *kv.Client    // required; not closed by the Catalog
-	Prefix string        // of all keys, at most 1024 bytes; default "catalog/"
-	TTL    time.Duration // of leases, at least 100 ms; default 10 s
+	Prefix string        // the prefix of all keys, at most 1024 bytes; default "catalog/"
+	TTL    time.Duration // the TTL of leases, at least 100 ms; default 10 s
 	// MaxStale lets Find answer from memory during an outage, up to this age. Find then returns the instances together with a
 	// [*StaleError]. Default 0: only the error of the store.
 	MaxStale time.Duration
@@ -44,7 +44,7 @@ type Catalog struct {
 	registrar *registry.Registrar
 	ctx       context.Context // ends with Close, under mu
 	cancel    context.CancelFunc
-	wg        sync.WaitGroup // of the views
+	wg        sync.WaitGroup // counts the goroutines of the views
 
 	leasing chan struct{} // full while a goroutine uses lease
 	lease   *lease        // nil before the first registration

@@ -23,7 +23,7 @@ type entry struct {
 	at      place
 	id      string
 	key     string
-	lease   *lease   // of the last attempt to write; nil before the first
+	lease   *lease   // the lease of the last attempt to write; nil before the first attempt
 	last    identity // the store that the last Write has met
 	written uint64   // the revision of the last write
 }

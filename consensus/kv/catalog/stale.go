@@ -12,8 +12,8 @@ import (
 // StaleError comes with the instances that Find has taken from memory, because the store does not answer. They may lack any
 // change within Age, also a write of this Catalog. See Config.MaxStale.
 type StaleError struct {
-	Age time.Duration // since the store last confirmed the instances
-	Err error         // of the store, or of the context
+	Age time.Duration // the time since the store last confirmed the instances
+	Err error         // the error of the store, or of the context
 }
 
 // Error returns the age and the cause.

@@ -36,7 +36,7 @@ var (
 type Config[T any] struct {
 	Client   *kv.Client    // required; not closed by the Live
 	Name     string        // required: a path such as "shop/limits"; see [registry.CheckName]
-	Prefix   string        // of all keys; default "config/"
+	Prefix   string        // the prefix of all keys; default "config/"
 	Default  T             // the value before the first Put, as version 0; it is not validated
 	Validate func(T) error // refuses a value; must be safe for concurrent use; default none
 	// Codec encodes the values. The default is JSON that refuses unknown fields. With membership.JSON, older readers ignore
@@ -49,13 +49,13 @@ type Config[T any] struct {
 type Version[T any] struct {
 	Value  T
 	Number uint64    // from 1; 0 for Config.Default
-	Time   time.Time // of the Put, by the writer's clock
+	Time   time.Time // the time of the Put, by the writer's clock
 	Err    error     // in History: why this process refuses the version
 }
 
 // Live is a value that follows the store. It is safe for concurrent use. Callers must not change the values that they get.
 type Live[T any] struct {
-	value atomic.Pointer[T] // of current
+	value atomic.Pointer[T] // the value of current
 
 	cfg      Config[T]
 	stop     context.CancelFunc

@@ -18,8 +18,8 @@ import (
 
 // Limits of a value.
 const (
-	MaxBytes    = 256 << 10 // of its encoding
-	MaxVersions = 100       // that are kept, the current one included
+	MaxBytes    = 256 << 10 // the limit of an encoded value
+	MaxVersions = 100       // the versions that are kept, the current version included
 )
 
 // format is the first byte of a stored version. The time in milliseconds and the encoded value follow.

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	ttl  = 2 * time.Second // of a lease whose end a check waits for
-	long = 24 * time.Hour  // of any other lease; if the stores share a cluster, its end would take a revision in a later check
+	ttl  = 2 * time.Second // the TTL of a lease whose end a check waits for
+	long = 24 * time.Hour  // the TTL of other leases; on a shared cluster their end would take a revision in a later check
 )
 
 func (s *suite) grant(ttl time.Duration) (id uint64) {

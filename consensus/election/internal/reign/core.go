@@ -20,9 +20,9 @@ import (
 const (
 	maxPeers = 256 // a place is one byte of an epoch
 	nameBits = 24
-	claim    = maxPeers << nameBits // what one claim adds
+	claim    = maxPeers << nameBits // each claim raises the epoch by this step
 	maxEpoch = 1 << 62
-	beats    = 5 // per Timeout
+	beats    = 5 // heartbeats per Timeout
 )
 
 // nameOf returns the bits of an epoch that tell its leader's name.
@@ -48,7 +48,7 @@ type Algorithm interface {
 
 // Core is the part of a Core that all algorithms share. Invariants, held between calls:
 //   - the epoch never goes back, and is saved before anybody is told of it;
-//   - the leader, if there is one, is the one whose place is in the epoch;
+//   - the leader, if there is one, is the node whose place is in the epoch;
 //   - the leader is this node or a greater one.
 type Core struct {
 	Out   coterie.Outbox

@@ -30,7 +30,7 @@ type Config struct {
 	Transport coterie.Transport
 	Journal   coterie.Journal
 	Log       *slog.Logger
-	Settings  []greeting.Setting // of the algorithm, which must be the same on all nodes
+	Settings  []greeting.Setting // the algorithm's settings, which must be the same on all nodes
 }
 
 // Node is a running core. It owns its host's goroutine, which has ended when Close returns. Its methods are safe for

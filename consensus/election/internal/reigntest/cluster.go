@@ -32,9 +32,9 @@ type Cluster struct {
 	IDs []coterie.NodeID
 
 	t        *testing.T
-	owner    map[uint64]coterie.NodeID // of an epoch
-	newest   map[coterie.NodeID]uint64 // epoch that a node was told of
-	reigned  map[coterie.NodeID]uint64 // epoch by which a node took office
+	owner    map[uint64]coterie.NodeID // the leader of each epoch
+	newest   map[coterie.NodeID]uint64 // the newest epoch that each node was told of
+	reigned  map[coterie.NodeID]uint64 // the last epoch in which each node took office
 	violated error
 }
 
@@ -119,7 +119,7 @@ func (c *Cluster) Disturb(bound, split time.Duration) {
 	t.Helper()
 	require.NoError(t, c.Play(sim.DrawSchedule(seed, sim.Limits{Nodes: c.IDs, Length: 20 * time.Second})))
 	c.Settle("after the faults", bound)
-	require.NoError(t, c.Run(5*time.Second)) // what a slow link holds back is a fault until it arrives
+	require.NoError(t, c.Run(5*time.Second)) // messages that a slow link delays count as a fault until they arrive
 	c.Crash(c.IDs[n-1])
 	c.Settle("after a crash", bound)
 	c.Restart(c.IDs[n-1])
