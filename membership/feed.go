@@ -37,10 +37,10 @@ func (w *watcher) tell(id coterie.NodeID, l coterie.Liveness) {
 
 // reader is one iteration over the events.
 type reader[T any] struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	known   map[coterie.NodeID]Member[T]
-	changed map[coterie.NodeID]Event[T] // the latest, of those that changed since they were read
-	order   []coterie.NodeID            // of changed, oldest first
+	changed map[coterie.NodeID]Event[T] // the latest event of each member that has changed since it was read
+	order   []coterie.NodeID            // the keys of changed, oldest first
 	signal  chan struct{}
 	closed  bool
 }

@@ -56,10 +56,10 @@ type Member[T any] struct {
 	Address     string // where its transport is reached, as it said itself; empty if it said nothing
 	State       State
 	Incarnation uint64    // how often it has spoken up for itself: a higher one replaces everything lower
-	Life        uint32    // drawn at each start: another one means that the process was restarted
+	Life        uint32    // drawn at each start: a new value means that the process was restarted
 	Since       time.Time // when this node learned of State
-	Meta        T         // what the member says of itself
-	Err         error     // why Meta is not there, nil if it is: ErrPending, or that of decoding it
+	Meta        T         // the metadata that the member publishes
+	Err         error     // nil if Meta is valid; else ErrPending, or the error of decoding it
 }
 
 // ErrPending is the Err of a member whose metadata is too large for gossip and is still being fetched. An event reports

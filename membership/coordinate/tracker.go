@@ -22,7 +22,7 @@ type Tracker struct {
 	random  *rand.Rand
 	own     Coordinate
 	peers   map[coterie.NodeID]*peer
-	order   []coterie.NodeID // of peers, oldest first
+	order   []coterie.NodeID // the keys of peers, oldest first
 	metrics Metrics
 }
 

@@ -86,8 +86,8 @@ func (f *fixed) Level(at time.Time) float64 {
 
 // row is the newest state that a member has sent about itself.
 type row struct {
-	life  uint32 // of its process; 0 is never heard of
-	count uint64 // of its heartbeats in that life
+	life  uint32 // identifies one start of the member's process (Member.Life); 0 if the member was never heard of
+	count uint64 // the number of heartbeats since that start
 	hears set
 }
 
@@ -101,9 +101,9 @@ func (s *set) add(i int)      { s[i/64] |= 1 << (i % 64) }
 // use.
 type Core struct {
 	cfg    Config
-	label  greeting.Label // of Config.Group
+	label  greeting.Label // the label of Config.Group
 	me     int
-	sum    uint64 // of Members: a member with another list is not understood
+	sum    uint64 // the checksum of Members; heartbeats of a member with another list are refused
 	peers  []peer
 	beatAt time.Time
 	beats  uint64
@@ -235,7 +235,7 @@ func (c *Core) sendTo(i int, payload []byte) {
 }
 
 // A heartbeat is a format byte, the checksum of Members, and a row for each member that was ever heard of. A row has
-// the member's place, its life and count, and the set of members that it hears, as bytes.
+// the member's place, the fields life and count, and the set of members that it hears, as bytes.
 func (c *Core) encode() []byte {
 	b := wire.AppendUint64([]byte{format}, c.sum)
 	for i := range c.peers {
@@ -296,7 +296,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	for i := range c.peers {
 		r, ok := rows[i]
 		p := &c.peers[i]
-		// Only the member itself announces a new life: rows of an ended life that others remember are not new.
+		// Only the member itself announces its restart: other members may still remember rows of its earlier process.
 		if !ok || i == c.me || r.life != p.row.life && i != sender && p.row.life != 0 ||
 			r.life == p.row.life && r.count <= p.row.count {
 			continue
@@ -319,7 +319,7 @@ func (c *Core) heard(now time.Time, i int) {
 	case membership.Suspect:
 		c.set(now, i, membership.Alive, membership.EventTrust)
 	default:
-		p.estimator = c.cfg.New() // what it learned of the time before is of no use
+		p.estimator = c.cfg.New() // the samples from before the outage are useless
 		p.estimator.Heartbeat(now)
 		c.set(now, i, membership.Alive, membership.EventJoin)
 	}

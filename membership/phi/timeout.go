@@ -60,9 +60,9 @@ type ChenConfig struct {
 // detected within Interval + Margin + the mean delay. It is not safe for concurrent use.
 type Chen struct {
 	cfg    ChenConfig
-	base   time.Time // of the offsets
+	base   time.Time // the time from which the offsets count
 	last   time.Time
-	number uint64 // of the newest heartbeat
+	number uint64 // the number of the newest heartbeat
 	begun  bool
 	late   int    // heartbeats in a row that came later than their own deadline
 	window window // arrival times less number*Interval, from base

@@ -47,14 +47,14 @@ type DNSConfig struct {
 	// Domain makes the service "orders" stand for "_orders._tcp." and the Domain, and the service "orders:80" for "orders."
 	// and the Domain. By default a service is the whole DNS name.
 	Domain   string
-	Interval time.Duration // between the lookups of a watch, because Go's resolver reports no TTL; default 10 s
-	Timeout  time.Duration // of one lookup; default 5 s
+	Interval time.Duration // the time between a watch's lookups, because Go's resolver reports no TTL; default 10 s
+	Timeout  time.Duration // limits one lookup; default 5 s
 	Resolver Resolver      // default net.DefaultResolver
 
 	// Port is the usual port of the services. A service without SRV records then has the addresses of its domain at this
 	// port, as in RFC 2782. It needs a HostResolver. Default none.
 	Port uint16
-	Log  *slog.Logger // malformed records; default silent
+	Log  *slog.Logger // gets the malformed records; default silent
 }
 
 // DNS is a [Registry] over SRV records (RFC 2782), or over A and AAAA records.

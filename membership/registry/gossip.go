@@ -29,9 +29,9 @@ type Gossip struct {
 	group     membership.Group
 	registrar *Registrar
 	empty     *Table
-	wake      chan struct{}  // of capacity 1: a removal may have to be published again
+	wake      chan struct{}  // has capacity 1; signals that a removal may have to be published again
 	done      chan struct{}  // closed together with the registry
-	wg        sync.WaitGroup // of repeatRemovals
+	wg        sync.WaitGroup // counts the goroutine of repeatRemovals
 
 	writing   chan struct{} // full while the metadata changes; guards published
 	published metadata

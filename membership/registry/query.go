@@ -38,7 +38,7 @@ func (q Query) Validate() error {
 // Condition is a part of a Query. The zero value always holds.
 type Condition struct {
 	equal *attribute           // answered by the index
-	holds func(*Instance) bool // of all other conditions
+	holds func(*Instance) bool // the predicate of every other kind of condition
 	err   error
 }
 

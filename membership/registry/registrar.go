@@ -14,7 +14,7 @@ import (
 
 // Options are the settings of every registry that accepts registrations.
 type Options struct {
-	MaxAttributeBytes int // of the keys and values of one instance, at most 256 KiB; default 16 KiB
+	MaxAttributeBytes int // limits the keys and values of one instance, at most 256 KiB; default 16 KiB
 	// Drain is how long Registration.Close waits after the goodbye, so that clients hear of it before the server stops.
 	// Default 500 ms; negative for none.
 	Drain time.Duration

@@ -35,7 +35,7 @@ type Update struct {
 }
 
 type watcher struct {
-	wake chan struct{}   // of capacity 1
+	wake chan struct{}   // has capacity 1
 	left map[string]bool // for each id of its last list, and with lateGoodbyes each lost id: whether the instance has said goodbye since
 }
 

@@ -12,7 +12,7 @@ import (
 type update struct {
 	weight     float64
 	attributes map[string]string
-	result     chan error // of capacity 1
+	result     chan error // has capacity 1
 }
 
 // Update replaces the weight and the attributes in place. The instance stays listed, and keeps its health and its Check. A

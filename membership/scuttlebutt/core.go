@@ -59,7 +59,7 @@ type Core struct {
 	cfg     Config
 	rand    *rand.Rand
 	own     *state
-	states  map[coterie.NodeID]*state // of this node and its peers
+	states  map[coterie.NodeID]*state // the states of this node and of its peers
 	peers   []*state                  // sorted by owner
 	cursor  int                       // index in peers at which the next digest begins
 	roundAt time.Time                 // zero before the first call

@@ -16,7 +16,7 @@ const (
 	kindRequest = 2 // the sender's marks; answered by deltas
 	kindDeltas  = 3 // each mark is followed by the next entries and by a version of 0
 
-	maxNumber = 1 << 63 // of a generation, so that a higher generation cannot overflow
+	maxNumber = 1 << 63 // the limit of a generation, so that a higher generation cannot overflow
 )
 
 // packet is a packet under construction.

@@ -24,7 +24,7 @@ type Config struct {
 	Meta  []byte   // metadata, at most MaxMeta bytes; default none
 	Keys  [][]byte // AES keys of 16, 24 or 32 bytes: the first encrypts, all decrypt; default none: in the clear
 
-	ProbeInterval time.Duration // P, between probes; default 500 ms
+	ProbeInterval time.Duration // P, the time between probes; default 500 ms
 	ProbeTimeout  time.Duration // how long a direct probe waits for its answer, less than P; default 0.4 P
 	SuspicionMult int           // a suspicion lasts at least SuspicionMult * max(1, log10 n) * P; default 6
 	SyncInterval  time.Duration // between comparisons of the whole view with another member's; default 10 s
@@ -34,10 +34,10 @@ type Config struct {
 
 	RoundTrips RoundTrips // gets the round trips of probes, as a coordinate.Tracker does; default none
 
-	Log *slog.Logger // what members send that is malformed; default silent
+	Log *slog.Logger // gets the malformed packets of other members; default silent
 
 	fill  int  // bytes to which packets are filled: with names of 60 bytes they then fit into 1280 bytes
-	plain bool // SWIM as it was before Lifeguard: for comparison
+	plain bool // runs SWIM without Lifeguard, for comparisons
 }
 
 // RoundTrips is a hook that measures the network by the probes. The Core calls it within Step, so its methods must not

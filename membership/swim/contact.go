@@ -12,9 +12,9 @@ import (
 
 // contact is a seed of which only the address is known.
 type contact struct {
-	seed   coterie.NodeID // as transport.At made it
-	number uint64         // of the last ping to it
-	id     string         // of the member that answered; empty until one has
+	seed   coterie.NodeID // the seed's name, as transport.At made it
+	number uint64         // the number of the last ping to the seed
+	id     string         // the id of the member that answered; empty before the answer
 }
 
 // contacts maps the seeds that are known by their addresses to members. It has each seed at most once.
@@ -59,7 +59,7 @@ type (
 		id      coterie.NodeID
 		address string
 	}
-	// tried reports that a member was called that is not up. The next attempt may go to its other address.
+	// tried reports an attempt to reach a member that is not up. The next attempt may go to its other address.
 	tried struct{ id coterie.NodeID }
 	// identified reports which member is at the address of a seed.
 	identified struct{ seed, id coterie.NodeID }
@@ -71,13 +71,13 @@ type (
 	}
 )
 
-// restarted acts on a member that was started again at another address. The member does not know yet that others remember
-// its earlier life, and must outdo their records of that life. This member therefore sends the record to the new address.
+// restarted acts on a member that was started again at another address. The member does not know yet that others
+// remember its earlier process, and must override their records. This member therefore sends the record to the new address.
 // While the old address still answers, the new address may be out of date, so the old address is probed first.
 func (c *Core) restarted(m *member, address string) {
 	switch {
 	case address == "" || address == m.address():
-		// The answers to its own messages tell it.
+		// The answers to the member's own messages inform it.
 	case m.state == membership.Alive:
 		c.order.prioritize(m)
 	default:
@@ -164,12 +164,12 @@ func (c *Core) sendView(to coterie.NodeID, reply bool) {
 		c.packet = c.packet[:head]
 		c.addMember(m)
 	}
-	if reply { // asked for in the last part, when the receiver knows what it can add
+	if reply { // the last part asks for the reply, because only then the receiver knows which records it can add
 		c.packet[head-9] = 1
 	}
 	c.sendWhole(to)
 	if cap(c.packet) > viewPart/4 {
-		c.packet = nil // it is not often that large
+		c.packet = nil // releases the buffer, which is rarely that large
 	}
 }
 

@@ -77,7 +77,7 @@ func NewCore(cfg Config) (*Core, error) {
 	for _, at := range c.timers() {
 		*at = never
 	}
-	life := uint32(mix(cfg.Seed)>>33) | 1 // part of what is on the wire anyway, and never 0
+	life := uint32(mix(cfg.Seed)>>33) | 1 // identifies this start (Member.Life); never 0; the nonces reveal these bits anyway
 	r := record{
 		id: []byte(cfg.ID), addr: []byte(cfg.Address), life: life,
 		metaSize: uint32(len(cfg.Meta)), meta: cfg.Meta, inline: true,
@@ -196,7 +196,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return err
 	}
 	msgs, err := decode(c.msgs[:0], body)
-	if cap(msgs) <= 128 { // a whole view would keep much
+	if cap(msgs) <= 128 { // the slice of a whole view is too large to keep
 		c.msgs = msgs
 	}
 	if err != nil {
@@ -243,12 +243,12 @@ func (c *Core) stepOne(from coterie.NodeID, m *message) {
 	}
 }
 
-// source is the way on which a record came here.
+// source is the way by which a record has arrived.
 type source uint8
 
 const (
 	byGossip source = iota // as news
-	bySync                 // as part of another's view
+	bySync                 // as part of another member's view
 	byJoin                 // as part of the view that this member asked for when it knew nobody
 )
 
@@ -274,11 +274,11 @@ func (c *Core) learn(r *record, from coterie.NodeID, how source) {
 	case same(r, m) && r.state == membership.Suspect && m.state == membership.Suspect:
 		c.confirm(m, r.by)
 	case how != byGossip && same(r, m) && r.state == membership.Alive && m.state == membership.Unreachable:
-		c.accuse(m) // others hear him: he shall speak up, and be back for us too
+		c.accuse(m) // others hear the member: it must raise its incarnation, so that it is up here too
 	}
 }
 
-// hearOfSelf refutes false records of this member (SWIM, section 4.2), and outdoes the records of its earlier lives.
+// hearOfSelf refutes false records of this member (SWIM, section 4.2), and overrides the records of its earlier processes.
 func (c *Core) hearOfSelf(r *record) {
 	m := c.self
 	if r.inc < m.inc || r.inc == m.inc && r.life == m.life && r.state <= m.state {
@@ -291,7 +291,7 @@ func (c *Core) hearOfSelf(r *record) {
 		c.metrics.PastLives++
 	}
 	if m.state == membership.Left {
-		return // it has said all it has to say
+		return // a member that has left refutes nothing
 	}
 	c.raiseIncarnation(max(m.inc, r.inc))
 }
@@ -304,7 +304,7 @@ func (c *Core) raiseIncarnation(above uint32) {
 	c.up.add(m)
 	c.spread(m, nil)
 	if c.join.active {
-		c.retryAt, c.join.rounds = c.now, 0 // the seeds have not believed what it said before
+		c.retryAt, c.join.rounds = c.now, 0 // the seeds have not accepted the earlier record
 	}
 }
 
@@ -359,11 +359,11 @@ func (c *Core) replace(m *member, r *record, from coterie.NodeID) {
 		c.beginSuspicion(m, r.by)
 	}
 	if life != m.life && m.ext != nil {
-		m.ext.seen = nil // a new life counts its broadcasts from the beginning
+		m.ext.seen = nil // a restarted member counts its broadcasts from the beginning
 	}
 	c.unreachable.track(m)
 	c.report(m, was, life != m.life || text != m.text && inc != m.inc)
-	c.spread(m, r.by) // first, for a request for metadata carries news: none of what m no longer is
+	c.spread(m, r.by) // before wantMeta, whose request carries news and must not carry the outdated change
 	c.wantMeta(m, from)
 	m.tidy()
 }

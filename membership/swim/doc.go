@@ -1,17 +1,17 @@
 // Package swim is group membership at a constant cost for each member. Every member learns which members are in the
 // group, which are alive, and the metadata of each.
 //
-// Use it for groups of 8 to some thousands of members that come and go: to find the servers of a service, to spread
-// load over live servers, to fail over. For a fixed handful of members package heartbeat is simpler and reports more.
+// Use it for groups of 8 to some thousands of members that come and go. It helps to find the servers of a service, to spread
+// load over live servers, and to fail over. For a fixed handful of members package heartbeat is simpler and reports more.
 // Views of different members may differ for a while. So do not use them to decide which node may write: use consensus
 // and fencing tokens.
 //
 // # Guarantees
 //
 //   - Completeness: every connected member learns of every crash, within the time given below.
-//   - Late messages change nothing. Within one life of its process, a member goes from alive to suspect to unreachable,
+//   - Late messages change nothing. While its process runs, a member goes from alive to suspect to unreachable,
 //     dead or left. It comes back only by its own message, with a higher incarnation. A restarted member outdoes the
-//     records of its earlier life.
+//     records of its earlier process.
 //   - A member that returns under its name at another address is back within seconds, whether it had left or crashed. A
 //     seed that does not answer is tried at its first address too, so that its host name is looked up again.
 //   - After a partition, and after any loss of messages, views become equal without an operator.

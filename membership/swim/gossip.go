@@ -52,7 +52,7 @@ func (c *Core) gossip() {
 		c.gossipAt = c.now + int64(c.gossipInterval())
 		return
 	}
-	c.syncSoon(c.cfg.ProbeInterval / 2) // all news is told, as far as chance allows: see whether it arrived
+	c.syncSoon(c.cfg.ProbeInterval / 2) // the gossip has ended; a comparison of views shows whether all news has arrived
 }
 
 // accuse soon informs a member that others consider it unreachable.
@@ -237,7 +237,7 @@ func appendMember(b []byte, m *member, s membership.State, by string) []byte {
 		return append(b, m.meta()...)
 	}
 	sum := uint64(0)
-	if m.ext != nil { // else the sum is 0, and with nothing else to keep it was dropped
+	if m.ext != nil { // without an ext the sum is 0
 		sum = m.ext.metaSum
 	}
 	return wire.AppendUint64(b, sum)

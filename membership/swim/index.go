@@ -5,7 +5,7 @@ import "github.com/cespare/xxhash/v2"
 // index finds members by id: a hash table of pointers with linear probing. A map of strings would take three times the
 // memory. Memory limits the size of a group, because every member stores every other.
 type index struct {
-	slots []*member // a power of two of them, at most 3/4 in use
+	slots []*member // the length is a power of two; at most 3/4 are in use
 	count int
 }
 

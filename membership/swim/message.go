@@ -12,27 +12,27 @@ import (
 // Kinds of messages. A packet holds any number of them.
 const (
 	kindPing     = 1 // answer by an ack of the same number
-	kindPingReq  = 2 // ping the target for me; answer by an ack, or by a nack before I give up
+	kindPingReq  = 2 // ping the target for the sender; answer by an ack, or by a nack before the sender gives up
 	kindAck      = 3
 	kindNack     = 4  // the target has not answered yet, but this member is there
-	kindRecord   = 5  // what is known of a member
-	kindDigest   = 6  // the hash of my view: if yours is another, send me your records
+	kindRecord   = 5  // the known state of a member
+	kindDigest   = 6  // the hash of the sender's view; a receiver with another hash sends its records
 	kindSync     = 7  // first of its packet, whose records are from a whole view
 	kindUser     = 8  // a broadcast of the application
-	kindMetaGet  = 9  // send me metadata from this offset on
+	kindMetaGet  = 9  // asks for metadata from an offset on
 	kindMetaPart = 10 // a part of metadata
 	kindPadding  = 11 // bytes that make a packet too large for a datagram; first in its packet, the note of the next ack
 )
 
-// message is one of them, decoded. Slices are parts of the packet.
+// message is one decoded message. Its slices are parts of the packet.
 type message struct {
 	kind    byte
-	padded  bool   // of kindPing and kindAck: it came, or is to go, by a stream
-	reply   bool   // of kindSync: send me your view too, if it has another hash
-	number  uint64 // of a probe, a broadcast; of kindDigest and kindSync the hash, of kindMeta* the sum
-	target  []byte // of kindPingReq, kindUser (origin), kindMetaGet and kindMetaPart
-	payload []byte // of kindUser and kindMetaPart; of kindAck the note
-	rec     record // of kindRecord; of kindUser its life
+	padded  bool   // kindPing, kindAck: the message travels by a stream
+	reply   bool   // kindSync: the receiver sends its view too, if that has another hash
+	number  uint64 // the number of a probe or broadcast; kindDigest, kindSync: the hash; kindMeta*: the checksum
+	target  []byte // kindPingReq, kindMeta*: the member in question; kindUser: the origin
+	payload []byte // kindUser, kindMetaPart: the data; kindAck: the note
+	rec     record // kindRecord: the record; kindUser: only the field life, for the origin
 	offset  uint32
 }
 
@@ -43,9 +43,9 @@ type record struct {
 	inc      uint32
 	life     uint32
 	addr     []byte
-	by       []byte // of a suspicion: the member that suspects
+	by       []byte // in a suspicion, the member that suspects
 	metaSize uint32
-	metaSum  uint64 // of metadata that is not in the record
+	metaSum  uint64 // the checksum of metadata that is not in the record
 	meta     []byte // if inline
 	inline   bool
 }

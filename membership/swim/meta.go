@@ -12,13 +12,13 @@ import (
 type fetch struct {
 	data  []byte
 	from  coterie.NodeID // the member that is asked for it
-	parts int            // that came since the last request
+	parts int            // the parts that have arrived since the last request
 	at    int64          // when to ask again; never while it waits its turn
 }
 
 const (
 	fetchesAtOnce = 4
-	partsAtOnce   = 8 // parts that a request is answered by
+	partsAtOnce   = 8 // the parts in the answer to one request
 )
 
 // fetches is the queue of the members whose metadata is being fetched, oldest first. Only the first fetchesAtOnce have
@@ -59,7 +59,7 @@ func (c *Core) wantMeta(m *member, from coterie.NodeID) {
 		return
 	}
 	if m.ext.fetch != nil {
-		return // for fill takes one away whose sum is another
+		return // the fetch is still valid, because fill cancels a fetch with another checksum
 	}
 	c.fetches.add(m, from)
 	c.startFetches()

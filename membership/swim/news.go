@@ -6,9 +6,9 @@ import "github.com/coterie-go/coterie/membership"
 type change struct {
 	m       *member // nil for a broadcast
 	by      string  // the member that suspects m
-	body    []byte  // of a broadcast, encoded
-	sent    int     // in how many packets
-	dropped bool    // overtaken by a later one
+	body    []byte  // the encoded broadcast
+	sent    int     // the number of packets that have carried the change
+	dropped bool    // the change is done, or a later change has overtaken it
 }
 
 // release detaches a change from its member when its dissemination has ended.
@@ -22,8 +22,8 @@ func (ch *change) release() {
 // queue orders news by how often it was sent: the least sent goes first (SWIM, section 4.1).
 type queue struct {
 	levels []level
-	count  int // that are not off
-	bytes  int // of bodies
+	count  int // the changes that are not dropped
+	bytes  int // the size of their bodies
 }
 
 type level struct {

@@ -31,7 +31,7 @@ type Node struct {
 
 	receive atomic.Pointer[func(Message)]
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	joins   []*join
 	homes   map[coterie.NodeID]string // addresses of seeds as the transport knew them first
 	goodbye chan struct{}
@@ -191,7 +191,7 @@ func (n *Node) handle(event any) {
 					}
 				})
 			case e.Member.Address != "":
-				_ = book.SetPeer(e.Member.ID, e.Member.Address) // an address that is none stays unused
+				_ = book.SetPeer(e.Member.ID, e.Member.Address) // an invalid address stays unused
 			}
 		}
 		n.feed.Publish(e)

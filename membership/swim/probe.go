@@ -13,16 +13,16 @@ type probe struct {
 	target    *member // nil if there is none
 	number    uint64
 	sentAt    int64
-	timeoutAt int64 // when others are asked
-	indirect  bool  // they were
-	asked     int   // members that owe an ack or a nack
+	timeoutAt int64 // when the indirect probe begins
+	indirect  bool  // the indirect probe has begun
+	asked     int   // the helpers from which an ack or a nack is due
 	nacks     int
 }
 
 // scaled is a duration that grows while this member is not well (Lifeguard, LHA-Probe).
 func (c *Core) scaled(d time.Duration) int64 { return int64(d) * int64(1+c.health) }
 
-// adjustHealth changes the local health.
+// adjustHealth changes the local health multiplier.
 func (c *Core) adjustHealth(by int) {
 	if !c.cfg.plain {
 		c.health = min(max(c.health+by, 0), maxHealth)
@@ -76,7 +76,7 @@ func (c *Core) endProbe() {
 	switch {
 	case p.asked == 0:
 		c.adjustHealth(1)
-	case p.nacks < p.asked: // helpers have not even confirmed that they tried: this member may be the slow one
+	case p.nacks < p.asked: // helpers have not even confirmed that they tried: this member may be the slow side
 		c.adjustHealth(p.asked - p.nacks)
 	}
 	m := p.target

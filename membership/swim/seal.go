@@ -53,7 +53,7 @@ type nonces struct {
 }
 
 func (n *nonces) next() (nonce [nonceSize]byte) {
-	// Each 2^32 packets the salt moves on by an odd constant, to where another seed is as unlikely as anywhere.
+	// Every 2^32 packets the salt moves on by an odd constant. A collision with another seed stays as unlikely as before.
 	salt := mix(n.seed + (n.count>>32)*0x9e3779b97f4a7c15)
 	binary.BigEndian.PutUint64(nonce[:8], salt)
 	binary.BigEndian.PutUint32(nonce[8:], uint32(n.count))

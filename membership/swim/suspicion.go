@@ -11,10 +11,10 @@ import (
 // suspicion is the state of a suspected member's suspicion (Lifeguard, LHA-Suspicion).
 type suspicion struct {
 	began    int64
-	least    int64 // durations
+	least    int64 // the shortest duration; most is the longest
 	most     int64
-	need     int      // confirmations that bring it down to least
-	by       []string // members that suspect it, need+1 at most
+	need     int      // the confirmations that shorten the suspicion to least
+	by       []string // the members that suspect, need+1 at most
 	deadline int64
 }
 
@@ -82,12 +82,12 @@ func (c *Core) leastSuspicion() int64 {
 func (c *Core) beginSuspicion(m *member, by []byte) {
 	s := &suspicion{began: c.now, least: c.leastSuspicion(), need: confirmations}
 	s.most = s.least * suspicionMax
-	if c.cfg.plain || c.up.count-2 < confirmations { // too few that could confirm
+	if c.cfg.plain || c.up.count-2 < confirmations { // too few members could confirm
 		s.need, s.most = 0, s.least
 	}
 	c.suspicions.begin(m, s, by)
 	if string(by) != string(c.cfg.ID) && !c.cfg.plain && c.rand.IntN(max(1, c.up.count-1)) < seekers {
-		c.order.prioritize(m) // independent confirmation, or none, soon
+		c.order.prioritize(m) // a probe soon confirms the suspicion independently, or does not
 	}
 }
 

@@ -13,12 +13,12 @@ import (
 // member is the record of a member, this one or another. A cluster of n members has n squared of these records, so that
 // they must be small: data that few members need at a time is in ext.
 type member struct {
-	text     string // id, address and metadata, as one
-	since    int64  // when state became what it is
+	text     string // id, address and metadata in one string
+	since    int64  // the time of the last change of state
 	ext      *ext   // nil at rest
 	inc      uint32
 	life     uint32
-	metaSize uint32 // what is not in text yet is being fetched
+	metaSize uint32 // the full size of the metadata; if text has less, a fetch is due
 	idLen    uint8
 	addrLen  uint8
 	state    membership.State
@@ -34,10 +34,10 @@ const (
 // ext is the extra state of a member while work for it is in progress.
 type ext struct {
 	suspicion *suspicion
-	change    *change // being disseminated
+	change    *change // the change that is being disseminated
 	fetch     *fetch
-	seen      *window // of its broadcasts
-	metaSum   uint64  // of metadata that is too large for a record
+	seen      *window // the numbers of the member's broadcasts that have arrived
+	metaSum   uint64  // the checksum of metadata that is too large for a record
 	accused   bool    // in news.accused
 	urgent    bool    // in probeOrder.urgent
 }
@@ -91,7 +91,7 @@ func newer(r *record, m *member) bool {
 	return cmp.Or(cmp.Compare(r.inc, m.inc), cmp.Compare(r.life, m.life), cmp.Compare(r.state, m.state)) > 0
 }
 
-// same reports whether a record is of the member's incarnation and life.
+// same reports whether a record has the member's incarnation and life.
 func same(r *record, m *member) bool { return r.inc == m.inc && r.life == m.life }
 
 // lookup finds a member, nil if it is unknown.
@@ -118,7 +118,7 @@ func (m *member) fill(r *record) {
 		default:
 			e.metaSum, e.fetch = r.metaSum, nil
 		}
-	} else if len(meta) > inlineMeta { // this member's own
+	} else if len(meta) > inlineMeta { // this member's own metadata
 		m.more().metaSum = sumMeta(meta)
 	} else if m.ext != nil {
 		m.ext.metaSum, m.ext.fetch = 0, nil
