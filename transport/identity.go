@@ -31,12 +31,12 @@ const uriScheme = "coterie"
 // Renew replaces both while nodes use the Identity. The fields then keep the first certificate and the first roots, and
 // must not be changed. Do not copy an Identity that a node uses.
 type Identity struct {
-	Certificate tls.Certificate // of this node, with its private key
+	Certificate tls.Certificate // this node's certificate, with its private key
 	Roots       *x509.CertPool  // authorities that issue the peers' certificates
 
 	mu      sync.Mutex       // guards the fields below
 	nodes   []coterie.NodeID // the nodes that use the Identity, as Check was told
-	renewed *Identity        // by the last Renew; nil before the first
+	renewed *Identity        // the identity from the last Renew; nil before the first
 }
 
 // LoadIdentity reads an Identity from three PEM files: the node's certificate, followed by intermediates if any; its

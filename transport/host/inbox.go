@@ -243,7 +243,7 @@ func (in *inbox[C]) sleep() bool {
 
 // take swaps the items for the slice of a batch that has been worked off.
 func (in *inbox[C]) take(worked []item[C]) []item[C] {
-	const small = 4096 // a slice that one burst made larger is not held for ever
+	const small = 4096 // the inbox does not keep a larger slice for ever after a burst
 	if cap(worked) > small && len(worked) < cap(worked)/8 {
 		worked = nil
 	}

@@ -24,8 +24,8 @@ func (e *PanicError) Error() string { return fmt.Sprintf("host: panic on %s: %v"
 // input describes the core's current work, for a PanicError.
 type input struct {
 	what    string
-	from    coterie.NodeID // of a message
-	payload []byte         // of a message
+	from    coterie.NodeID // the sender, if the input is a message
+	payload []byte         // the payload, if the input is a message
 }
 
 // String shows a message as hexadecimal digits, a long one in part.

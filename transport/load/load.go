@@ -40,7 +40,7 @@ type Config struct {
 	Poisson     bool          // draws exponential gaps between arrivals; default constant gaps
 	Seed        uint64        // the same seed gives the same Poisson arrivals; default a random seed
 	MaxInFlight int           // further arrivals are dropped; default 10,000, at most 1,000,000
-	Timeout     time.Duration // of a call, from its planned arrival; default none
+	Timeout     time.Duration // limits each call, from its planned arrival; default none
 
 	// Progress, if set, gets a report for each Interval, and last for the rest of the run. A call counts in the interval of its end.
 	// The reports come one at a time. A slow Progress does not delay arrivals.

@@ -13,8 +13,8 @@ type Report struct {
 	Calls        uint64             // calls that ended, including failed calls
 	Errors       uint64             // calls that failed
 	Dropped      uint64             // arrivals without a call, because Config.MaxInFlight calls were in flight
-	Latency      *metrics.Histogram // of successful calls, from the planned arrival
-	ErrorLatency *metrics.Histogram // of failed calls, from the planned arrival
+	Latency      *metrics.Histogram // the latency of successful calls, from the planned arrival
+	ErrorLatency *metrics.Histogram // the latency of failed calls, from the planned arrival
 	MaxLag       time.Duration      // the generator's longest delay, from a planned arrival to the start of its call
 	FirstError   error              `metric:"-"`
 }

@@ -29,10 +29,10 @@ type Family struct {
 // Series is one value of a Family. Scrapes share Labels and Histogram, so nobody may change them.
 type Series struct {
 	Labels    Labels
-	Value     float64    // of a counter or gauge
-	Histogram *Histogram // of a histogram
+	Value     float64    // set for a counter or gauge
+	Histogram *Histogram // set for a histogram
 
-	text string // of Labels
+	text string // Labels as text
 }
 
 // Gather scrapes the Set and returns its metrics, sorted by name. Use it to export them in another format.

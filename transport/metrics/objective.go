@@ -40,7 +40,7 @@ type history struct {
 }
 
 type slot struct {
-	number     int64 // of the period since the start
+	number     int64 // the number of the period, counted from the start
 	total, bad uint64
 }
 

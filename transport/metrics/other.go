@@ -14,8 +14,8 @@ const keepOther = time.Hour
 type sum struct {
 	labels      *labelSet
 	gone        sample
-	parts, last map[part]sample // of this scrape and of the scrape before
-	shown       float64         // by the scrape before
+	parts, last map[part]sample // the parts in this scrape and in the previous scrape
+	shown       float64         // the value that the previous scrape has shown
 	used        time.Time       // the last scrape with a part
 }
 

@@ -41,7 +41,7 @@ type extension struct {
 type reading struct {
 	constant     *labelSet
 	samples      []sample
-	indexes      map[sample]int // of the samples of maps and slices, by metric and place
+	indexes      map[sample]int // for maps and slices: the index in samples, by metric and place
 	keys, before keys
 }
 

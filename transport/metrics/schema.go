@@ -17,10 +17,10 @@ const maxNesting = 4
 // metric describes one name that a source exports.
 type metric struct {
 	name, help string
-	path       string // of the field in Go
+	path       string // the path of the field in Go
 	kind       Kind
-	labels     []string // of the maps and slices around the field
-	up         bool     // it is NAME_up
+	labels     []string // the labels of the maps and slices around the field
+	up         bool     // the metric is NAME_up
 }
 
 // sampleNames returns the names that the metric occupies in the text format.
@@ -42,12 +42,12 @@ type schema struct {
 
 // position is a place in the type of a snapshot.
 type position struct {
-	name   string   // of the metric so far
-	path   string   // in Go
+	name   string   // the name of the metric so far
+	path   string   // the path of the field in Go
 	help   string   // from the innermost tag; empty without one
 	kind   Kind     // from a tag; empty without one
 	label  string   // from a tag; empty without one
-	labels []string // of the enclosing maps and slices
+	labels []string // the labels of the enclosing maps and slices
 }
 
 func (s *schema) compile(t reflect.Type, at position) (extractor, error) {

@@ -21,11 +21,11 @@ type source struct {
 	families []*family // for each metric
 	snapshot func(context.Context) (reflect.Value, error)
 	extract  extractor
-	keys     keys // of the last read; only the running read uses them
+	keys     keys // the keys of the last read; only the running read uses them
 
 	mu      sync.Mutex
 	running *attempt // nil between reads
-	last    []sample // of the newest read that succeeded; the elements never change
+	last    []sample // the samples of the newest read that succeeded; the elements never change
 }
 
 // attempt is one read of a source.

@@ -37,9 +37,9 @@ func (s State) String() string {
 // BreakerConfig configures a Breaker. The zero value is ready to use.
 type BreakerConfig struct {
 	Window      time.Duration    // over which failures are counted, in steps of a tenth; default 10 s
-	MinCalls    int              // within Window, below which it stays closed; default 20
-	FailureRate float64          // of the calls within Window, from which on it opens, over 0 to 1; default 0.5
-	OpenFor     time.Duration    // before it is half-open; default 5 s
+	MinCalls    int              // the breaker stays closed with fewer calls within Window; default 20
+	FailureRate float64          // the share of failed calls within Window that opens the breaker, over 0 to 1; default 0.5
+	OpenFor     time.Duration    // the time until an open breaker is half-open; default 5 s
 	Probes      int              // calls let through when half-open, all of which must succeed; default 1
 	IsFailure   func(error) bool // default: any error but context.Canceled, with which the caller gave up
 	Now         func() time.Time // default time.Now
@@ -72,9 +72,9 @@ type Breaker struct {
 	counts   [slices]struct{ calls, failures int }
 	calls    int           // sum of counts
 	failures int           // sum of counts
-	current  int64         // number of the slice that is counted in
-	since    time.Duration // of the state; when half-open, of the newest probe
-	passed   int           // probes begun, but for those given up
+	current  int64         // the number of the slice that counts the present calls
+	since    time.Duration // when the state began; in the half-open state, when the newest probe began
+	passed   int           // probes that have begun and were not given up
 	good     int           // probes that succeeded
 
 	opened, refused uint64
@@ -138,7 +138,7 @@ func (b *Breaker) Allow() (Pass, error) {
 				b.refused++
 				return Pass{}, ErrOpen
 			}
-			word = b.become(HalfOpen, now) // of the probes nothing is heard: others take their place
+			word = b.become(HalfOpen, now) // no probe has reported back, so new probes take their place
 		}
 	}
 	b.passed++

@@ -10,7 +10,7 @@ import (
 // PerKeyConfig configures a PerKey.
 type PerKeyConfig[K comparable, V any] struct {
 	New     func(K) V // required: makes the value of a key that is asked for first
-	MaxKeys int       // values kept; for one more that of the key longest unused is forgotten; default 10000
+	MaxKeys int       // the most values that are kept; a further key evicts the least recently used key; default 10000
 }
 
 // PerKey keeps a value for each key: a limiter for each user, a breaker for each peer. The number of keys is bounded,
@@ -20,7 +20,7 @@ type PerKey[K comparable, V any] struct {
 
 	mu    sync.Mutex // guards the fields below
 	byKey map[K]*list.Element
-	order list.List // of keyed[K, V], the longest unused first
+	order list.List // holds keyed[K, V], the least recently used first
 }
 
 type keyed[K comparable, V any] struct {

@@ -102,7 +102,7 @@ type ClientConfig struct {
 	Peer coterie.NodeID      // the server; required with TLS and with Endpoint
 	TLS  *transport.Identity // makes connections of mutual TLS 1.3
 
-	Options                 // of calls, but for those of With
+	Options                 // the options of all calls, unless With replaces them
 	Codec     Codec         // default Auto
 	Intercept []Interceptor // around every call, the first outermost
 
@@ -234,7 +234,7 @@ type clientCore struct {
 
 	mu       sync.Mutex          // guards the fields below
 	sessions [2][]*clientSession // for Maybe over an Endpoint, and for AtMostOnce
-	openings [2]*opening         // of one more of these sessions, that calls wait for; nil if there is none
+	openings [2]*opening         // the opening of one more such session, which calls wait for; nil if there is none
 }
 
 // accounts holds the counts that all servers of a Client have in common.

@@ -22,7 +22,7 @@ type clientConn struct {
 	out   outbox
 	pulse pulse
 	ends  time.Time     // end of the server's certificate; zero without TLS
-	shown time.Time     // end of the certificate that the client showed; likewise
+	shown time.Time     // end of the certificate that the client showed; zero without TLS
 	most  int           // bytes of a request that both sides allow
 	beat  time.Duration // between pings, so that neither side takes the other for dead
 	sent  atomic.Int64  // bytes of requests that the server may not have read yet
@@ -31,11 +31,11 @@ type clientConn struct {
 	mu        sync.Mutex // guards the fields below
 	calls     map[uint64]*waiter
 	next      uint64
-	abandoned int64  // of sent, that of calls given up
-	until     uint64 // the newest of these: the server has read them when it answers it, or a later one
-	away      bool   // takes no more calls
-	beats     int    // since there was a call
-	err       error  // why it ended
+	abandoned int64  // the bytes in sent that belong to abandoned calls
+	until     uint64 // the newest abandoned call; an answer to it or to a later call shows that the server has read them
+	away      bool   // the connection takes no more calls
+	beats     int    // the beats since the last call
+	err       error  // why the connection ended
 }
 
 func (c *clientConn) greet(reader *frame.Reader) error {

@@ -23,7 +23,7 @@ type callContext struct {
 	err   error
 	done  chan struct{}      // nil until it is asked for
 	timer *time.Timer        // nil until the handler asks for the channel
-	after map[*func()]func() // of AfterFunc, to be called at the end
+	after map[*func()]func() // the functions of AfterFunc, to be called at the end
 }
 
 // peerKey is the context key that Peer uses.

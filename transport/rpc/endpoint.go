@@ -27,13 +27,13 @@ type Endpoint struct {
 	transport coterie.Transport
 	server    *Server
 	malformed atomic.Uint64
-	label     greeting.Label // of ServerConfig.Group
+	label     greeting.Label // the label of ServerConfig.Group
 	warned    notice.Limiter
 
 	mu      sync.Mutex // guards the fields below
 	next    uint64
-	calls   map[uint64]*datagramCall // of clients
-	running map[remoteCall]*call     // of the server
+	calls   map[uint64]*datagramCall // the calls that the clients wait for
+	running map[remoteCall]*call     // the calls that the server runs
 	closed  bool
 }
 
@@ -51,7 +51,7 @@ type remoteCall struct {
 // NewEndpoint takes over a transport: it sets its handler. The server may be nil on a node that only makes calls.
 func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 	e := &Endpoint{
-		transport: t, server: s, next: rand.Uint64() >> 1, // other than that of an earlier incarnation
+		transport: t, server: s, next: rand.Uint64() >> 1, // random, to differ from the numbers of an earlier incarnation
 		calls: make(map[uint64]*datagramCall), running: make(map[remoteCall]*call),
 	}
 	if s != nil {

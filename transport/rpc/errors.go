@@ -73,7 +73,7 @@ var sentinels = []struct {
 	{UnknownMethod, ErrUnknownMethod},
 	{BadRequest, ErrBadRequest},
 	{TooLarge, ErrTooLarge},
-	{TooLarge, coterie.ErrTooLarge}, // of another package
+	{TooLarge, coterie.ErrTooLarge}, // another package's error
 	{SessionExpired, ErrSessionExpired},
 }
 

@@ -22,7 +22,7 @@ type connLink struct {
 	wg           sync.WaitGroup
 	small, large lane
 
-	waiters sync.Pool // of *waiter
+	waiters sync.Pool // holds *waiter
 
 	mu     sync.Mutex // guards the fields below
 	conns  map[*clientConn]struct{}
@@ -224,7 +224,7 @@ func (l *connLink) connect(ctx context.Context, on *lane) (*clientConn, *frame.R
 
 // waiter is a call that waits for its answer.
 type waiter struct {
-	done   chan struct{} // of capacity 1: the fields below are set
+	done   chan struct{} // has capacity 1; signals that the fields below are set
 	answer response
 	err    error // in place of an answer
 	stream *stream

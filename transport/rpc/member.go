@@ -18,16 +18,16 @@ type member struct {
 	link    *connLink
 	users   atomic.Int64  // calls and streams in progress
 	retired atomic.Bool   // takes no more calls
-	wake    chan struct{} // of capacity 1: a connection has ended, or the member is retired or drained
-	redial  chan struct{} // of capacity 1: a call waits for the next attempt to connect
+	wake    chan struct{} // has capacity 1; signals that a connection has ended, or that the member is retired or drained
+	redial  chan struct{} // has capacity 1; signals that a call waits for the next attempt to connect
 
 	timeouts atomic.Int64 // calls in a row that ended at their deadline
 	silent   atomic.Bool  // its connection is open, and does not answer a ping; written under pool.mu
 
 	// pool.mu guards the fields below.
 	weight   float64
-	attempts uint64 // to connect, that have ended
-	dialErr  error  // of the newest attempt
+	attempts uint64 // the attempts to connect that have ended
+	dialErr  error  // the error of the newest attempt
 	breaks   int    // connections in a row that ended within maxRedial
 	vitals
 }

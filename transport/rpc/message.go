@@ -33,7 +33,7 @@ const (
 // or twice its tag and one more, a length and so many bytes. Key 0 ends the fields. A reader skips fields that it does
 // not know.
 const (
-	fieldMethod     = 1 // of a request: bytes
+	fieldMethod     = 1 // in a request: bytes
 	fieldTimeout    = 2 // microseconds, from 1
 	fieldTrace      = 3 // bytes, the four parts of a traceparent
 	fieldTraceState = 4 // bytes
@@ -43,19 +43,19 @@ const (
 	fieldStream     = 8 // bytes that the caller may be sent at first; its presence makes the call a stream
 	fieldForms      = 9 // how the caller encodes strings and bytes, see forms
 
-	fieldCode    = 1 // of a response
+	fieldCode    = 1 // in a response
 	fieldMessage = 2 // bytes
 	fieldDetail  = 3 // bytes
 	fieldNotRun  = 4 // 1
 
-	fieldFrom = 1 // of hello: bytes
+	fieldFrom = 1 // in a hello: bytes
 	fieldTo   = 2 // bytes
 
-	fieldRefusal = 1 // of welcome: bytes
-	fieldRefCode = 2 // of welcome: why, a Code
+	fieldRefusal = 1 // in a welcome: bytes
+	fieldRefCode = 2 // in a welcome: the Code of the refusal
 
-	fieldMaxMessage = 3 // of hello and welcome: MaxMessage of the side that sends it
-	fieldIdle       = 4 // of hello and welcome: IdleTimeout of the side that sends it, in microseconds
+	fieldMaxMessage = 3 // in a hello or welcome: the sender's MaxMessage
+	fieldIdle       = 4 // in a hello or welcome: the sender's IdleTimeout, in microseconds
 )
 
 // maxHello bounds the body of hello and welcome.
@@ -106,14 +106,14 @@ type request struct {
 	timeout uint64 // microseconds; 0 for none
 	trace   Trace
 	tag     tag    // zero for a call that may be repeated, or cannot be
-	window  uint64 // of a stream
+	window  uint64 // the first credit of a stream; 0 for other calls
 	forms   forms
 	payload []byte
 
-	large *atomic.Bool // of a client: clientMethod.large; nil if that does not matter
-	conn  *clientConn  // of a client: where the last try went
+	large *atomic.Bool // at a client: clientMethod.large; nil if that does not matter
+	conn  *clientConn  // at a client: the connection of the last try
 
-	hedged *atomic.Pointer[connLink] // of a hedged call over many servers: the server of its newest copy
+	hedged *atomic.Pointer[connLink] // for a hedged call over many servers: the server of its newest copy
 }
 
 // appendHead encodes a request without its payload.

@@ -19,8 +19,8 @@ import (
 type outbox struct {
 	to   io.Writer
 	fail func(error)     // called once, with the error of a write
-	wg   *sync.WaitGroup // of the goroutines that write; not zero until close was called
-	most int             // bytes of buf before the messages of streams wait, be there ever so much credit; 0 for no limit
+	wg   *sync.WaitGroup // counts the goroutines that write; not zero until close was called
+	most int             // with so many bytes in buf the messages of streams wait, whatever their credit; 0 for no limit
 
 	moved atomic.Uint64 // writes that took
 	busy  atomic.Bool   // a write is in progress

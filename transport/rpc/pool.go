@@ -17,7 +17,7 @@ import (
 type pool struct {
 	core      *clientCore
 	balancer  balance.Balancer[coterie.NodeID]
-	seed      string                                     // of the subset; random, because many clients may share one ID
+	seed      string                                     // chooses the subset; random, because many clients may share one ID
 	members   atomic.Pointer[map[coterie.NodeID]*member] // copied on write, under mu
 	failovers atomic.Uint64
 	notice    notice.Limiter
@@ -27,7 +27,7 @@ type pool struct {
 	mu                     sync.Mutex                  // guards the fields below
 	list                   *tiers                      // the newest list; nil before the first
 	missing                map[coterie.NodeID]*absence // the servers that were in use when they vanished from the list
-	lowerTiers             int                         // in use
+	lowerTiers             int                         // the number of lower tiers in use
 	reserve                bool                        // a lower tier has servers, and is not in use
 	listedAt               time.Time
 	listErr                error // nil if a list came after the last error

@@ -18,7 +18,7 @@ const (
 // refusals describes the failed dials in a row of one lane. It never changes.
 type refusals struct {
 	count int
-	err   error     // of the last dial
+	err   error     // the error of the last dial
 	at    time.Time // when that dial ended
 	pause time.Duration
 }

@@ -35,7 +35,7 @@ type ServerConfig struct {
 	// travels unencrypted and a caller's id is not verified.
 	TLS *transport.Identity
 
-	Codec      Codec         // of all methods; default Auto
+	Codec      Codec         // the codec of all methods; default Auto
 	Intercept  []Interceptor // around every handler, the first outermost
 	MaxMessage int           // bytes of a request, answer or stream message; default 4 MiB
 	MaxCalls   int           // calls running at a time; default 4096
@@ -44,15 +44,15 @@ type ServerConfig struct {
 	Window     int           // bytes waiting in one direction of a stream; default 256 KiB
 
 	MaxConns         int           // connections; one more is turned away; default 4096
-	MaxHandshakes    int           // of these, connections without a complete handshake; default 256
+	MaxHandshakes    int           // connections among MaxConns without a complete handshake; default 256
 	HandshakeTimeout time.Duration // for TLS and hello together; default 5 s
 	IdleTimeout      time.Duration // silence, or no progress, after which a connection is taken for dead; default 15 s
 
 	// Journal makes the table that deduplicates at-most-once calls survive a restart. Without it the table is in
 	// memory, and a restart ends the clients' sessions. The Server replays and owns the Journal: Close closes it.
 	Journal         coterie.Journal
-	MaxSessions     int // clients whose calls are remembered, the longest unused is forgotten; default 4096
-	MaxSessionBytes int // of calls and answers remembered, likewise; default 64 MiB
+	MaxSessions     int // clients whose calls are remembered; the least recently used is forgotten; default 4096
+	MaxSessionBytes int // bytes of remembered calls and answers, with the same eviction; default 64 MiB
 
 	Log *slog.Logger // connections turned away or cut off, handlers that panic, a certificate that ends; default silent
 
@@ -153,8 +153,8 @@ type Server struct {
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // of the goroutines of listeners and connections, and the ticker
-	active sync.WaitGroup // of calls accepted; Add under mu
+	wg     sync.WaitGroup // counts the goroutines of listeners and connections, and the ticker
+	active sync.WaitGroup // counts the accepted calls; Add under mu
 	once   sync.Once
 
 	waits    context.Context // ends with Shutdown; see Waiting
@@ -168,7 +168,7 @@ type Server struct {
 	listeners map[*net.Listener]struct{} // by pointer, because the type of a listener need not be comparable
 	conns     map[*serverConn]struct{}
 	endpoints map[*Endpoint]struct{}
-	greeting  int // of conns
+	greeting  int // the number of conns that are still in their handshake
 }
 
 // method is a registered method of a server.

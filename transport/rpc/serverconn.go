@@ -38,13 +38,13 @@ type serverConn struct {
 	pulse   pulse
 	from    coterie.NodeID
 	ends    time.Time     // end of the client's certificate; zero without TLS
-	shown   time.Time     // end of the certificate that the server showed; likewise. Guarded by server.mu
+	shown   time.Time     // end of the certificate that the server showed; zero without TLS; guarded by server.mu
 	most    int           // bytes of an answer that both sides allow
-	sign    time.Duration // between signs of life while much data arrives, so that the client does not consider the server dead
-	signed  time.Time     // when the last one was sent; used by the goroutine that reads
-	inside  bool          // a frame has begun that one read did not bring; likewise
+	sign    time.Duration // the time between keep-alives while much data arrives, so that the client does not consider the server dead
+	signed  time.Time     // when the last keep-alive was sent; used by the goroutine that reads
+	inside  bool          // a frame has begun but is incomplete after one read; used by the goroutine that reads
 	awaited bool          // the client may have the welcome, so Shutdown waits for it; guarded by server.mu
-	greeted bool          // the welcome is written, so other frames may follow; likewise
+	greeted bool          // the welcome is written, so other frames may follow; guarded by server.mu
 	reason  atomic.Pointer[error]
 	running atomic.Int64  // calls in progress
 	gone    chan struct{} // closed when the connection has ended
@@ -255,7 +255,7 @@ func (c *serverConn) read(reader *frame.Reader) error {
 			continue
 		}
 		if fresh {
-			now = time.Now() // once for all that one read brings
+			now = time.Now() // once for all frames of one read
 			c.sendKeepAlive(now)
 		}
 		switch k {

@@ -42,8 +42,13 @@ import (
 //   - the Unhealthy servers that this Client has seen in Servers, so not the servers that are still starting;
 //   - with ServerList.Goodbyes, the missing servers.
 //
-// A server does not answer if it refuses connections or keeps closing them, takes over a second to connect, is silent, or has
-// let five calls in a row reach their deadline. An error of a handler is an answer.
+// A server does not answer in these cases:
+//   - It refuses connections, or keeps closing them.
+//   - It takes over a second to connect.
+//   - It is silent.
+//   - It has let five calls in a row reach their deadline.
+//
+// An error of a handler is an answer.
 type Servers interface {
 	// Watch yields the whole list, first as it is and then after changes. It must return when ctx ends. It may continue
 	// after an error. If the sequence ends with an error, the Client calls Watch again after a pause.

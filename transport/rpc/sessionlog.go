@@ -19,11 +19,11 @@ type log struct {
 
 	// The table's mutex guards the fields below.
 	waiting  [][]byte
-	next     *batch        // of waiting
+	next     *batch        // the batch of the waiting records
 	flushing chan struct{} // nil if no goroutine flushes
 	size     int           // bytes of the records since the newest snapshot
 	large    int           // bytes of the newest snapshot
-	err      error         // of the journal: final
+	err      error         // the journal's error, which is final
 }
 
 // batch is a group of records that a single Append makes durable.

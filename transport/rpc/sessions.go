@@ -27,8 +27,8 @@ type table struct {
 
 	mu       sync.Mutex // guards the fields below; never held while the journal syncs
 	sessions map[uint64]*list.Element
-	order    list.List // of *session, the longest unused first
-	bytes    int       // of outcomes
+	order    list.List // holds *session, the least recently used first
+	bytes    int       // the size of all outcomes
 	log      *log      // nil without a journal
 
 	claims map[tag]*claim // calls that a worker has or will have; low is 0 in the keys

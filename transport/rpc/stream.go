@@ -33,7 +33,7 @@ type stream struct {
 	window int // bytes that may wait
 	forms  forms
 
-	readable, writable chan struct{} // of capacity 1: look again
+	readable, writable chan struct{} // each has capacity 1, and tells a waiter to look again
 	finished           chan struct{} // closed when err is set
 
 	mu      sync.Mutex // guards the fields below
@@ -46,7 +46,7 @@ type stream struct {
 	closed  bool       // this side sends no more messages
 	err     error      // how the call ended, io.EOF if well
 
-	onFinish []func() // of WatchStream; called once, with mu held
+	onFinish []func() // the callbacks of WatchStream; called once, with mu held
 }
 
 func newStream(ctx context.Context, id uint64, out *outbox, limit, window, credit int) *stream {
@@ -66,7 +66,7 @@ func nudge(c chan struct{}) {
 }
 
 // cost returns the credit that a message of a given size uses. It is at most half a window. A receiver that waits for
-// the next message may still owe a quarter of the window, and the sender must be able to continue without it.
+// the next message may still hold back a quarter of the window, and the sender must be able to continue without it.
 func cost(size, window int) int { return min(size+messageOverhead, (window+1)/2) }
 
 // deliver takes a message that came. It never blocks; an error is the peer's fault.
@@ -232,9 +232,9 @@ func (s *stream) closeSend() {
 type Stream[Out, In any] struct {
 	s       *stream
 	codec   Codec
-	forms   forms // of the client; at a server only
+	forms   forms // at a server: the client's forms
 	buf     []byte
-	release func() // of a client: gives the call up if it has not ended
+	release func() // at a client: abandons the call if it has not ended
 }
 
 // Context returns the context of the call. In a handler it ends when the caller gives up or the connection breaks.

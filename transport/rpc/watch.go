@@ -37,7 +37,7 @@ type streamWatchKey struct{}
 
 // streamWatch receives the stream that an interceptor's next opens.
 type streamWatch struct {
-	outer  *streamWatch // of an outer interceptor
+	outer  *streamWatch // the watch of an outer interceptor
 	opened atomic.Pointer[stream]
 }
 

@@ -12,7 +12,7 @@ type Clock struct {
 	anchor int64 // world time at which drift was last set, nanoseconds since Config.Start
 	local  int64 // the node's own time then
 	ppb    int64 // drift, parts per billion
-	offset int64 // of the wall clock, to the node's own time
+	offset int64 // the offset of the wall clock from the node's own time
 
 	baseSkew, basePPB int64 // as drawn for the node
 }

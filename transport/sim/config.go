@@ -75,7 +75,7 @@ type Latency struct {
 	Shape  Shape         `json:"shape,omitzero"`
 	Min    time.Duration `json:"min,omitzero"`    // never less
 	Spread time.Duration `json:"spread,omitzero"` // width, mean or median of the added part, by Shape
-	Sigma  float64       `json:"sigma,omitzero"`  // of ShapeLogNormal; default 1
+	Sigma  float64       `json:"sigma,omitzero"`  // the sigma of ShapeLogNormal; default 1
 }
 
 // Fixed is always d.

@@ -73,7 +73,7 @@ func (t *Trace) WriteHTML(out io.Writer) error {
 type drawing struct {
 	diagram
 	t      *Trace
-	index  map[string]int64    // of texts
+	index  map[string]int64    // the index of each text
 	sends  map[uint64]*sending // by message
 	open   map[spanKey]int     // spans without an end, as indexes
 	cuts   map[[2]int32]int    // bands of cut links without an end

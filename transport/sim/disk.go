@@ -16,16 +16,16 @@ type disk struct {
 	override      Disk
 	overrideUntil int64
 	src           source
-	slow          float64 // how many times longer this disk takes than one that is not slow; 1 if it is not
+	slow          float64 // the factor by which this disk is slower than a normal disk; 1 for a normal disk
 
 	records [][]byte
 	sums    []uint64
 	first   int
 	durable int
 
-	batches  []batch // whose effects wait, oldest first
-	head     int     // the oldest of them
-	covered  int     // how many of them the present sync makes durable
+	batches  []batch // the batches whose effects wait, oldest first
+	head     int     // the index of the oldest waiting batch
+	covered  int     // how many batches the present sync makes durable
 	syncing  bool
 	finished bool // the sync is done, but the node stands still
 

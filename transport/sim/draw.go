@@ -18,8 +18,8 @@ type Limits struct {
 	MaxFor   time.Duration    // the longest fault; default a quarter of Length
 	MaxRate  float64          // faults per second of one kind, at most; default 1
 	MaxDrift float64          // parts per million, either way; default 200
-	MaxJump  time.Duration    // of a wall clock, either way; default 1 s, at most a century
-	MaxLoss  float64          // of a lossy link; default 0.3
+	MaxJump  time.Duration    // the largest jump of a wall clock, either way; default 1 s, at most a century
+	MaxLoss  float64          // the largest share of messages that a lossy link loses; default 0.3
 	MaxLost  int              // nodes that FaultWipe and FaultRewind make forget, in the whole schedule; default 1
 	Foreign  []coterie.NodeID // nodes of another cluster; required for FaultForeign
 }

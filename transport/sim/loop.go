@@ -33,8 +33,8 @@ type node struct {
 	app         App
 	ticked      bool  // the Tick after the last Replay was made
 	inLoop      bool  // a batch or its effects are in progress
-	dying       bool  // to be crashed when they are done ...
-	downFor     int64 // ... and to come back after so long; never if negative
+	dying       bool  // the node crashes when the batch and its effects are done
+	downFor     int64 // the time until a dying node restarts; negative is never
 	runQueued   bool
 	inbox, self []mail
 	spare       [2][]mail // spare slices for inbox and self
@@ -44,7 +44,7 @@ type node struct {
 	wake        int64 // the node's own time of Ready.Wake, never if none
 	wakeAt      int64 // when the host's timer fires for it
 	wakeQueued  int64 // when the earliest queued evWake is
-	phase       int64 // of the host's timer grid
+	phase       int64 // the offset of the host's timer grid
 	overdue     overdue.Counter
 }
 

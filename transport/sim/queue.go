@@ -22,7 +22,7 @@ type event struct {
 	from    int32
 	gen     uint32 // the incarnation it belongs to; of evMessage unused
 	sent    int64
-	id      uint64 // of the message, in the trace
+	id      uint64 // the message's id in the trace
 	sum     uint64 // checksum of payload
 	payload []byte
 	fn      func()

@@ -13,7 +13,7 @@ type Record struct {
 	At   time.Duration // since the start of the trace; entries are added in the order of time
 	Kind string        // as [Trace.WriteJSON] names them: "start", "send", "receive", "event", "crash", "violation", ...
 	Node coterie.NodeID
-	Peer coterie.NodeID // of a message: the receiver for "send" and "lost", the sender for "receive" and "reject"
+	Peer coterie.NodeID // a message's receiver for "send" and "lost", its sender for "receive" and "reject"
 	// ID connects the entries of one message or one fault. For "start" it is the incarnation, and for "save" and
 	// "saved" the number of records.
 	ID      uint64

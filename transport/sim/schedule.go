@@ -45,14 +45,14 @@ func FaultKinds() []FaultKind {
 type Fault struct {
 	At       time.Duration    `json:"at"`              // when it begins, from the time of Apply
 	Duration time.Duration    `json:"duration"`        // how long it lasts
-	Kind     FaultKind        `json:"kind"`            // what happens
-	Nodes    []coterie.NodeID `json:"nodes,omitempty"` // to which nodes
-	To       []coterie.NodeID `json:"to,omitempty"`    // receivers, of FaultCut, FaultLink and FaultFar; the others, of FaultForeign
-	Link     *Link            `json:"link,omitempty"`  // of FaultLink
-	Disk     *Disk            `json:"disk,omitempty"`  // of FaultDisk; Slow is not drawn again
-	Drift    float64          `json:"drift,omitempty"` // of FaultDrift, parts per million
-	Jump     time.Duration    `json:"jump,omitempty"`  // of FaultJump
-	Age      time.Duration    `json:"age,omitempty"`   // of FaultRewind; at most back to the time of Apply
+	Kind     FaultKind        `json:"kind"`            // the kind of the fault
+	Nodes    []coterie.NodeID `json:"nodes,omitempty"` // the affected nodes
+	To       []coterie.NodeID `json:"to,omitempty"`    // receivers in FaultCut, FaultLink and FaultFar; the others in FaultForeign
+	Link     *Link            `json:"link,omitempty"`  // for FaultLink
+	Disk     *Disk            `json:"disk,omitempty"`  // for FaultDisk; Slow is not drawn again
+	Drift    float64          `json:"drift,omitempty"` // for FaultDrift, in parts per million
+	Jump     time.Duration    `json:"jump,omitempty"`  // for FaultJump
+	Age      time.Duration    `json:"age,omitempty"`   // for FaultRewind; at most back to the time of Apply
 }
 
 // Schedule lists the faults of a run and their times. It is plain data that can be drawn, shrunk, written as JSON and

@@ -59,7 +59,7 @@ const maxPercentileNodes = 128
 
 type linkCounts struct {
 	sent, delivered, lost, duplicated, bytes uint64
-	total, most                              int64      // of the delays
+	total, most                              int64      // the sum and the maximum of the delays
 	delays                                   *histogram // nil if percentiles are not kept
 }
 

@@ -69,10 +69,10 @@ var traceNames = [...]string{
 // entry is one line of a trace, of about 80 bytes. Payloads are described only when the trace is written.
 type entry struct {
 	at         int64
-	id         uint64 // of a message or a fault, the incarnation of a start, the number of records of a save
-	node, peer int32  // -1 is none; of traceLost the sender and the receiver
+	id         uint64 // the id of a message or a fault, the incarnation of a start, or the number of records of a save
+	node, peer int32  // -1 is none; in traceLost the sender and the receiver
 	kind       traceKind
-	size       int32 // of a message without its payload
+	size       int32 // the size of a message that is traced without its payload
 	payload    []byte
 	text       string
 }

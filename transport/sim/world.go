@@ -55,7 +55,7 @@ var (
 
 // ViolationError reports a broken invariant, a panic or a broken contract.
 type ViolationError struct {
-	Seed    uint64        // of the Config
+	Seed    uint64        // the Seed of the Config
 	Time    time.Time     // virtual time at which it was seen
 	Elapsed time.Duration // since Config.Start
 	Event   uint64        // number of the event after which it was seen

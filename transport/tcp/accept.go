@@ -24,11 +24,11 @@ type inbound struct {
 	conn   net.Conn  // raw, or TLS over it
 	ends   time.Time // end of the peer's certificate; zero without TLS
 	reader *frame.Reader
-	from   coterie.NodeID        // empty until it is let in
-	reason atomic.Pointer[error] // for which cut closed it
+	from   coterie.NodeID        // the peer; empty until it is admitted
+	reason atomic.Pointer[error] // why cut has closed the connection
 	done   chan struct{}         // closed when nothing more will be read from it
 
-	processes lineage  // of this name, as far as pings told; used by the goroutine that serves the connection
+	processes lineage  // the processes that pings have shown under this name; used by the goroutine that serves the connection
 	rival     net.Addr // address of the connection that this one replaced, if any
 }
 
@@ -277,8 +277,8 @@ type intake struct {
 	t        *Transport
 	deadline time.Time // set last
 	signed   time.Time // when the peer last got a sign of life
-	payloads uint64    // not counted yet
-	bytes    uint64    // of these
+	payloads uint64    // the payloads that the metrics do not count yet
+	bytes    uint64    // the size of those payloads
 }
 
 // Read moves the deadline if it was last moved a while ago. While much data comes over a slow link, Read sends signs of

@@ -138,7 +138,7 @@ func (p *peer) run() {
 			return
 		}
 		if moved || time.Since(began) > p.t.cfg.MaxBackoff {
-			failures = 0 // a connection that lasts clears the record, one that is lost at once does not
+			failures = 0 // only a connection that lasts resets the count
 		}
 		if moved {
 			continue
@@ -168,8 +168,8 @@ func (p *peer) awaitWork() bool {
 	return p.ctx.Err() == nil
 }
 
-// pause waits before the next attempt: longer after each failure, and not as long as others do, so that not all of a
-// restarted node's peers come back in the same instant.
+// pause waits before the next attempt. The pause grows with each failure. It has jitter, so that the peers of a
+// restarted node do not all come back in the same instant.
 func (p *peer) pause(failures int) {
 	timer := time.NewTimer(backoff.Policy{First: p.t.cfg.MinBackoff, Longest: p.t.cfg.MaxBackoff}.Pause(failures))
 	defer timer.Stop()

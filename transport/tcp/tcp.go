@@ -32,7 +32,7 @@ type Transport struct {
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // of all goroutines
+	wg     sync.WaitGroup // counts all goroutines
 	down   atomic.Bool    // like closed, for readers without mu
 
 	peers atomic.Pointer[map[coterie.NodeID]*peer] // copied on write, under mu: Send takes no lock to find one

@@ -260,7 +260,7 @@ func testNoCallAfterClose(t *testing.T, c *Cluster) {
 	sendUntil(t, a, "b", []byte("x"), called)
 	within(t, "Close", func() { require.NoError(t, b.Close()) })
 	closed.Store(true)
-	b.Receive(handler) // of no effect
+	b.Receive(handler) // has no effect
 	for range 1000 {
 		_ = a.Send("b", []byte("x"))
 	}

@@ -28,7 +28,7 @@ type Transport struct {
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // of all goroutines
+	wg     sync.WaitGroup // counts all goroutines
 	down   atomic.Bool
 
 	mu       sync.RWMutex // guards the fields below

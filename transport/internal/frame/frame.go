@@ -87,7 +87,7 @@ type Reader struct {
 
 	chunk      []byte
 	start, end int // the part of chunk that was read and not yet returned
-	size       int // of the newest chunk, but for those that a large frame made
+	size       int // the size of the newest chunk, not counting chunks that were made for a large frame
 }
 
 // Sizes of the chunks: they grow with the traffic, so that an idle connection is cheap.

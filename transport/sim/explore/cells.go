@@ -22,9 +22,9 @@ type cell struct {
 
 // move is one step that a node can make.
 type move struct {
-	cell    uint32 // the node's next one
-	effect  uint32 // whose messages the other nodes get
-	cost    uint32 // of the budgets
+	cell    uint32 // the node's next cell
+	effect  uint32 // the effect whose messages the other nodes get
+	cost    uint32 // the part of the budgets that the move uses
 	newView bool   // the view of the node changes
 	again   uint8  // bit 0 is set if the first message stays in flight, bit 1 if the second does
 	turns   uint8  // for the timer of a retry: how many nodes have had their turn, this node included

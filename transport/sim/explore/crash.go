@@ -24,8 +24,8 @@ type moment struct {
 // crash says where a node crashes, and which records its journal returns.
 type crash struct {
 	position
-	kept int // of the unsynced records
-	old  int // of the released records
+	kept int // how many unsynced records the journal returns
+	old  int // how many released records the journal returns
 }
 
 // mark notes that the node can crash now.

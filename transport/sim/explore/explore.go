@@ -50,7 +50,7 @@ type search struct {
 	ends     map[state]error // the answers of Finally, by combination of views
 	reached  bool            // Sometimes held
 	result   Result
-	next     []successor // of the state that is being expanded
+	next     []successor // the successors of the state that is being expanded
 }
 
 // opening is the first start of each node.

@@ -30,13 +30,13 @@ type fingerprint struct {
 	within    string           // the field that is being encoded, as "Type.field"
 	seen      map[place]uint64 // the numbers of places, for circles and shared values
 	places    []place          // in the order of their numbers
-	visits    int              // of places, seen or not
+	visits    int              // counts the visits of places, seen or not
 	later     []laterMap       // maps whose order depends on the numbers of places
 	ambiguous bool             // the same state may have another encoding
 	buf       []byte
 }
 
-// field is one that counts.
+// field is a struct field that is part of the fingerprint.
 type field struct {
 	index int
 	name  string // "Type.field"; empty in a struct of package sync or sync/atomic, whose fields a user does not know

@@ -16,7 +16,7 @@ var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 // maxRounds is how many rounds one input may cause, by messages of a node to itself and timers that are due at once.
 const maxRounds = 1000
 
-// inputKind is what a node gets.
+// inputKind is the kind of a node's input.
 type inputKind uint8
 
 const (
@@ -61,7 +61,7 @@ type lasting struct {
 	released    int      // how many of the oldest records the journal may delete
 }
 
-// machine is one running node: a Core and what transport/host knows of it.
+// machine is one running node: a Core, and the state that transport/host would keep for it.
 type machine struct {
 	*space
 	lasting lasting

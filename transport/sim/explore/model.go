@@ -20,14 +20,14 @@ const (
 	defaultBytes   = 1 << 30
 )
 
-// Model is a small run to explore. V is what an invariant needs to know of one node.
+// Model is a small run to explore. V is the view of one node that an invariant needs.
 type Model[V comparable] struct {
 	Nodes []coterie.NodeID // 1 to 8
 	// New makes the Core of a node. incarnation counts the starts of that node, from 1.
 	New   func(id coterie.NodeID, incarnation uint64) coterie.Core
-	Calls []Call // 1 to 32; those of one node happen in this order, each at any moment
+	Calls []Call // 1 to 32; the calls of one node happen in this order, each at any moment
 
-	Crashes  int  // of all nodes together, at most 255, as the other budgets
+	Crashes  int  // crashes of all nodes together; at most 255, like the other budgets
 	Repeats  int  // messages that arrive once more
 	Timers   int  // timers that fire; without a bound most protocols never end
 	Batch    int  // 2 also gives a node two messages before one Ready

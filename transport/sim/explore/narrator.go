@@ -40,8 +40,8 @@ type narrator struct {
 	tokens    []string
 	trace     *sim.Trace
 	step      int
-	lines     int      // of this step
-	receives  []letter // of this step
+	lines     int      // the number of lines in this step
+	receives  []letter // the messages that this step receives
 	sends     uint64   // id of the newest message
 }
 
@@ -63,7 +63,7 @@ func (n *narrator) tell(s step, token bool) error {
 	if e.in.kind == inLoss {
 		m.note(note{kind: "lose", peer: n.nodes[sender(e.in.first)], payload: n.blobs[content(e.in.first)]})
 	}
-	_, _ = m.play(e.in, e.crashes) // an error is that of the violation, which the caller knows
+	_, _ = m.play(e.in, e.crashes) // the caller knows the only possible error, the violation
 	for _, line := range m.notes {
 		n.write(n.nodes[s.node], line)
 	}

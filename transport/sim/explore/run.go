@@ -12,8 +12,8 @@ import (
 
 // ViolationError is a run that breaks an invariant, or in which a Core panics or refuses its own record.
 type ViolationError struct {
-	Err   error      // from the invariant, or what the Core did
-	Steps int        // of the run, with the steps of the script
+	Err   error      // the error of the invariant, or the fault of the Core
+	Steps int        // the length of the run, with the steps of the script
 	Run   string     // for Replay, without the steps of the script
 	Text  string     // the run for people, one line for each input and effect
 	Trace *sim.Trace // the run as a trace

@@ -25,17 +25,17 @@ const maxBlobs = 1 << 26
 // digest stands for a local state: two that differ have the same one with a probability that can be neglected.
 type digest [16]byte
 
-// local is a state that one node was in: its last input, and the state before it. So the Core can be made again.
+// local is a past state of one node: its last input, and the state before it. These suffice to rebuild the Core.
 type local struct {
 	before uint32 // the local state that took the input; none for a start
 	in     input
-	origin *lasting // of a start
+	origin *lasting // the durable state from which a start begins
 	node   uint8
 	view   uint32
 	fresh  bool // the node has done nothing yet
 	exact  bool // the state belongs to a Script, so its digest has all that the model's budgets would leave out
 	sum    digest
-	sent   digest // of the messages that left
+	sent   digest // the digest of the sent messages
 	rest
 }
 
@@ -47,20 +47,20 @@ type rest struct {
 	late    bool // the timer is due later than now
 }
 
-// effect is what an input does to a node.
+// effect is the result of one input at one node.
 type effect struct {
 	before, after uint32 // local states; before is none for a start, after is none for a call that is not possible yet
 	in            input
 	node          uint8
 	merged        bool     // another input had led to the state after it
-	crashes       []crash  // that interrupt the input, and the starts after it
+	crashes       []crash  // the crashes that interrupt the input, and the starts after it
 	sent          []uint32 // messages, in the order in which they left
-	parcels       []parcel // the same by receiver
+	parcels       []parcel // the same messages, by receiver
 	interrupted   []uint32 // the effects of the same input with crashes
 	err           error
 }
 
-// parcel is what one node gets by one effect.
+// parcel holds the messages that one effect sends to one node.
 type parcel struct {
 	to    uint32
 	inbox uint32

@@ -84,7 +84,7 @@ type mirror struct {
 	*search
 	to       [maxNodes]int
 	messages map[uint32]uint32
-	images   map[uint32][]uint32  // of local states
+	images   map[uint32][]uint32  // the images of each local state
 	views    map[[2]uint32]uint32 // by node and view
 }
 

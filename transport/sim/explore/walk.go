@@ -23,7 +23,7 @@ type walk struct {
 
 type letter struct {
 	message uint32
-	number  int // of those with the same sender and receiver, from 1
+	number  int // counts the messages with the same sender and receiver, from 1
 	id      uint64
 }
 

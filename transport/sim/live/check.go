@@ -18,7 +18,7 @@ type phase int
 const (
 	ends phase = iota
 	begins
-	endsAtOnce // of a fault without duration
+	endsAtOnce // the end of a fault without duration
 )
 
 // change is the beginning or the end of a fault.

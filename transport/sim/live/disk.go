@@ -135,7 +135,7 @@ func (d disk) wait(timer <-chan time.Time, holds func(*state) bool) {
 type journal struct {
 	coterie.Journal
 	disk disk
-	err  error // of the full disk
+	err  error // the error that the full disk has caused
 }
 
 func (j *journal) Append(records ...[]byte) error {
@@ -186,7 +186,7 @@ type snapshotWriter struct {
 	below  io.WriteCloser
 	disk   disk
 	bytes  int
-	err    error // of the full disk
+	err    error // the error that the full disk has caused
 	closed bool
 }
 

@@ -16,7 +16,7 @@ import (
 
 // Config configures Faults.
 type Config struct {
-	Seed    uint64           // of losses and delays
+	Seed    uint64           // seeds the losses and delays
 	Nodes   []coterie.NodeID // all nodes of the cluster; required
 	Targets []coterie.NodeID // the nodes that faults may touch; required
 	Remote  []coterie.NodeID // targets whose own Faults plays the same schedule, as in another process; default none

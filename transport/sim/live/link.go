@@ -21,7 +21,7 @@ type link struct {
 	owner    *faultyTransport
 	from, to coterie.NodeID
 	incoming bool
-	wake     chan struct{} // of capacity 1: the queue has changed
+	wake     chan struct{} // has capacity 1; signals that the queue has changed
 	drained  sync.WaitGroup
 
 	mu       sync.Mutex

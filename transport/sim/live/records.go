@@ -38,10 +38,10 @@ type record struct {
 	At       time.Duration  `json:"at"` // since head.Start, by the monotonic clock
 	Kind     string         `json:"kind"`
 	Peer     coterie.NodeID `json:"peer,omitempty"`
-	ID       uint64         `json:"id,omitempty,string"` // of the message
+	ID       uint64         `json:"id,omitempty,string"` // the message's id
 	Vector   []uint64       `json:"vector,omitempty"`
-	Size     int32          `json:"size,omitempty"`     // of a sent payload
-	Duration time.Duration  `json:"duration,omitempty"` // of a fault
+	Size     int32          `json:"size,omitempty"`     // the size of a sent payload
+	Duration time.Duration  `json:"duration,omitempty"` // the duration of a fault
 	Text     string         `json:"text,omitempty"`
 }
 
@@ -59,8 +59,8 @@ type event struct {
 	input, line int
 	rank        uint64 // the sum of Vector, which grows along each chain of causes
 	previous    *event // on the same timeline
-	send        *event // of a received message; nil if it was not recorded
-	arrived     bool   // of a sent message
+	send        *event // for a received message, the event of its sending; nil if that was not recorded
+	arrived     bool   // for a sent message, whether it has arrived
 }
 
 func lineError(input, line int, err error) error {

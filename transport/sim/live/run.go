@@ -54,9 +54,9 @@ type run struct {
 	down   []coterie.NodeID // Crash was called, and Restart has not returned
 
 	checks     *time.Ticker
-	checking   <-chan error   // of the running Healthy, or nil
-	calling    <-chan error   // of the running Crash or Restart, or nil
-	restarting coterie.NodeID // the node of calling, if that is a Restart
+	checking   <-chan error   // delivers the result of the running Healthy; else nil
+	calling    <-chan error   // delivers the result of the running Crash or Restart; else nil
+	restarting coterie.NodeID // the node of the running Restart
 }
 
 func (r *run) play(ctx context.Context, changes []change) error {
