@@ -1,4 +1,4 @@
-// Package txn defines the types that the transaction packages share: the [ID] of a transaction, the [Vote] of a
+// Package txn defines the types that the transaction packages share. These are the [ID] of a transaction, the [Vote] of a
 // participant, and [Participant], a resource that takes part in a transaction across nodes.
 //
 // Use its child packages where several changes must all happen, or none:

@@ -13,7 +13,7 @@ import (
 
 const (
 	format     = 1
-	chunkBytes = 1 << 20 // of one record of a checkpoint, about
+	chunkBytes = 1 << 20 // the approximate size of one record of a checkpoint
 )
 
 // record is a promise if it has locks. Otherwise it applies its writes and ends the promise of its ID.

@@ -16,8 +16,8 @@ import (
 
 // The limits. An operation beyond them returns coterie.ErrTooLarge and changes nothing.
 const (
-	MaxKeyBytes = 4 << 10  // of a key, and of an ID
-	MaxTxBytes  = 64 << 20 // of the values and locks of one transaction; a lock counts its keys and 64 bytes
+	MaxKeyBytes = 4 << 10  // the limit of a key, and of an ID
+	MaxTxBytes  = 64 << 20 // the limit of one transaction's values and locks; a lock counts its keys and 64 bytes
 )
 
 // Errors of transactions. They come wrapped: test with errors.Is.

@@ -30,7 +30,7 @@ type Tx struct {
 	shared, exclusive sorted.Ranges // the ranges that it has locked at least in this mode
 	bytes             int
 	prepared          bool
-	decision          *record // of a transaction whose end waits for the journal
+	decision          *record // set while the end of the transaction waits for the journal
 	saving            *batch  // holds its newest record
 
 	wanted     map[string]write // the keys that earlier tries wrote, or tried to write

@@ -12,14 +12,14 @@ type record struct {
 	head atomic.Pointer[version]
 	next []atomic.Pointer[record] // the skip list's tower
 
-	prepared *Tx    // a prepared transaction that will write it
-	waiting  int    // how many prepared transactions read it
+	prepared *Tx    // a prepared transaction that will write the key
+	waiting  int    // how many prepared transactions have read the key
 	readers  marks  // the newest serializable transactions that read it and ended
 	cut      uint64 // versions that no transaction can see since this time are removed
-	versions int    // about how many there are
+	versions int    // the approximate number of versions
 	sparse   int    // with more versions, the invisible ones are searched
 
-	mark uint64 // of a range in gaps
+	mark uint64 // in the index of gaps: the mark of the range that begins at the key
 }
 
 // version is a value as of a commit. Only next ever changes: it is cut when no transaction can see the older versions.
@@ -28,7 +28,7 @@ type version struct {
 	stamp   uint64 // the commit time that all stores of the transaction share; at most time
 	value   []byte
 	deleted bool
-	writers writers // of the key, up to this version
+	writers writers // the writers of the key, up to this version
 	next    atomic.Pointer[version]
 }
 

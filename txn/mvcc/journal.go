@@ -13,23 +13,22 @@ import (
 )
 
 // A journal's record begins with the format byte and its kind. Records need no order, except that a decision follows
-// its promise. If a key has two values, the later one counts. A checkpoint may therefore be written between commits,
-// and replaying old records again changes nothing. Of two values of a key the one with the later time counts. A
-// checkpoint may therefore be written between commits, and replaying old records again changes nothing.
+// its promise. If a key has two values, the value with the later time counts. A checkpoint may therefore be written
+// between commits, and replaying old records again changes nothing.
 const (
 	format = 1
 
 	kindCommit   = 1 // time, writes
 	kindPrepared = 2 // id, writes, keys read, ranges read
 	kindDecided  = 3 // id, time; 0 is an abort
-	kindState    = 4 // of a checkpoint: key, time, value
+	kindState    = 4 // in a checkpoint: key, time, value
 )
 
 // logged is a record on its way to the journal.
 type logged struct {
-	record  []byte // nil only waits
-	time    uint64 // becomes visible with it; 0 if nothing does
-	decides *Tx    // the record commits it, and rests on that of its promise; else nil
+	record  []byte // nil if the caller only waits for the earlier records
+	time    uint64 // the commit time that becomes visible with the record; 0 if none
+	decides *Tx    // the transaction that the record commits, or nil; the record depends on that transaction's promise
 	err     error  // written before done is closed
 	done    chan struct{}
 }

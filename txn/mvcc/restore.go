@@ -21,10 +21,10 @@ var errHalfRestored = errors.New("mvcc: a crash has interrupted a restore: delet
 
 // image is a checked chain of backups.
 type image struct {
-	frames  []imageFrame // of the full backup
+	frames  []imageFrame // the frames of the full backup
 	keys    int
 	last    []byte
-	changes map[string]write // of the incremental backups
+	changes map[string]write // the changes of the incremental backups
 }
 
 // headRoom is the longest head of a commit record. With room for it, the store and the journal share one copy of a frame.

@@ -66,9 +66,9 @@ func (tx *Tx) concurrent(r role, mark uint64) bool {
 type footprint struct {
 	commit      uint64
 	distributed bool
-	pivot       bool     // an antidependency leads from it to one that committed before it
+	pivot       bool     // an antidependency leads from this transaction to a transaction that committed earlier
 	writes      []string // in order
-	ranges      []span   // in order, with gaps between them; of a prepared one
+	ranges      []span   // for a prepared transaction: its ranges in order, with gaps between them
 }
 
 // writers has the newest commit times of the two kinds of writer to which no antidependency may lead. A time is 0 if

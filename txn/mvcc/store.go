@@ -81,8 +81,8 @@ type Store struct {
 	mu       sync.Mutex       // guards the fields below, and all changes of the index
 	known    map[txn.ID]*Tx   // transactions with an ID, open and prepared
 	aborted  recent.Aborted   // the IDs that an Abort, a refused Prepare or an earlier Close has ended
-	ranged   map[*Tx]struct{} // prepared ones that looked for something in a range
-	recent   []*footprint     // of serializable transactions that wrote and committed, by commit time, while they matter
+	ranged   map[*Tx]struct{} // the prepared transactions that have searched a range
+	recent   []*footprint     // the committed serializable writers that still matter, by commit time
 	dropped  uint64           // the newest commit that recent has lost to its bound
 	gaps     gaps             // the readers of ranges
 	deleted  []tombstone      // in the order of their commits
@@ -93,7 +93,7 @@ type Store struct {
 	closing  bool
 	ended    chan struct{} // closed when the journal's goroutine has ended
 	appended int           // bytes of commits since the last checkpoint
-	kept     int           // records since its begin
+	kept     int           // records since the begin of the last checkpoint
 	live     int           // bytes of the newest versions, about
 
 	bounds

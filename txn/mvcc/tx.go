@@ -17,33 +17,33 @@ import (
 // at once when it commits, or never. It is a txn.Participant for its own ID. A Tx is used by one goroutine at a time.
 type Tx struct {
 	store       *Store
-	id          txn.ID // empty for one of this store alone
+	id          txn.ID // empty for a transaction of this store alone
 	snapshot    uint64
-	turn        uint64 // how many had begun with it
+	turn        uint64 // how many transactions had begun, this transaction included
 	readOnly    bool
 	distributed bool // it was asked to prepare, so it may have a part in another store
-	historic    bool // of ReadAt: the snapshot is compared with the stamps of versions
+	historic    bool // set by ReadAt: the snapshot is compared with the stamps of versions
 	state       progress
 
-	proposal uint64 // of ProposeTime; guarded by Store.mu
+	proposal uint64 // the result of ProposeTime; guarded by Store.mu
 	stamp    uint64 // the commit time, once it is known; guarded by Store.mu
 
 	writes  map[string]write
 	written *sorted.Keys         // the keys of writes; nil before the first scan
 	emptied sorted.Ranges        // the transaction sees no key here; scans note these ranges at its own deletions
 	scans   []*ownView           // the views of the scans in progress
-	reads   map[*record]struct{} // found, in a Serializable store
-	ranges  []span               // scanned, or looked for and not found
-	foot    *footprint           // since it was prepared
+	reads   map[*record]struct{} // in a Serializable store, the records that reads have found
+	ranges  []span               // the scanned ranges, and the keys that reads have not found
+	foot    *footprint           // set since the transaction was prepared
 
-	commits uint64  // of the store at the begin
+	commits uint64  // the store's count of commits at the begin
 	looked  uint64  // commits up to this time were checked for writes into the ranges; 0 for none
 	newest  uint64  // the newest of those writes
-	writers writers // of those writes
+	writers writers // the writers of those writes
 
-	promise *logged // of its preparation
+	promise *logged // the journal record of the preparation
 
-	before, after *Tx // of the active ones
+	before, after *Tx // the neighbours in the list of active transactions
 }
 
 var _ txn.Participant = (*Tx)(nil)

@@ -15,7 +15,7 @@ import (
 // The limits of the lists of nodes.
 const (
 	MaxAcceptors    = 15
-	MaxParticipants = 256 // of one transaction
+	MaxParticipants = 256 // the limit for one transaction
 
 	maxNameBytes = 255
 )

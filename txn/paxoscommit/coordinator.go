@@ -34,7 +34,7 @@ type run struct {
 	seq          uint64
 	phase        phase
 	members      []coterie.NodeID
-	incarnations []uint64 // of the members before the work; 0 if unknown
+	incarnations []uint64 // the incarnation of each member before the work; 0 if unknown
 	route        route
 	deadline     time.Time // the end of the phase
 	abandonAt    time.Time // zero before the Prepare

@@ -36,7 +36,7 @@ type (
 		ID        txn.ID
 		Committed bool
 		Time      clock.Timestamp // as in SettleAsked
-		Reason    string          // of an abort
+		Reason    string          // the reason for an abort
 	}
 	// Abandoned takes the place of Decided if no decision came within ten minutes plus twice Config.PrepareTimeout after
 	// the Prepare. The transaction may have committed, or may commit later.

@@ -30,7 +30,7 @@ const (
 	kindIncarnation                 // id: from the question; number. As a record: the owner and the epoch in the id
 	kindRefuse                      // to the coordinator; text; number: 1 if the participant surely never voted
 	kindDecision                    // number: an outcome
-	kindAck                         // of a decision. As a record: the participant has finished
+	kindAck                         // acknowledges a decision. As a record: the participant has finished
 	kindForget                      // no node needs the decision any more. Also a record
 	kindPreempted                   // ballot: the higher promise
 

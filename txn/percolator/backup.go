@@ -50,7 +50,7 @@ func (f frozen) Write(ctx context.Context, _ uint64, w io.Writer) (through uint6
 	return 0, dump.Write(w, dump.Header{Kind: dumpKind}, func(frames io.Writer) error {
 		var frame []byte
 		var r row
-		var newest uint64 // of all commits
+		var newest uint64 // the newest time of all commits
 		err := scan(ctx, f.tx.db.cfg.Store, rowPrefix, func(stored string, data []byte) error {
 			key := strings.TrimPrefix(stored, rowPrefix)
 			value, err := f.value(ctx, key, &r, data)
@@ -111,7 +111,7 @@ func (db *DB) checkEmpty(ctx context.Context) error {
 }
 
 // Restore implements [backup.Target]. Open the DB on an empty [Scanner], and keep other clients away. The shards may
-// differ from those of the backup. All keys get a new time from the oracle, so any oracle will do, and gap is unused.
+// differ from the backup's shards. All keys get a new time from the oracle, so any oracle will do, and gap is unused.
 //
 // Restore writes one frame of about 64 KiB at a time. Until it succeeds, Open refuses the store.
 func (db *DB) Restore(ctx context.Context, r io.Reader, _ uint64) error {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	parallelKeys = 16 // keys that one commit changes at a time; longer lists than MaxWrites get more in proportion
+	parallelKeys = 16 // keys that one commit changes at a time; for a list beyond MaxWrites the number grows in proportion
 	manyVersions = 8  // a writer of a longer row asks again which versions are needed
 )
 

@@ -18,10 +18,10 @@ import (
 
 // The limits. An operation beyond them returns coterie.ErrTooLarge and changes nothing.
 const (
-	MaxKeyBytes   = 256       // of one key
-	MaxValueBytes = 64 << 10  // of one value
+	MaxKeyBytes   = 256       // the limit of one key
+	MaxValueBytes = 64 << 10  // the limit of one value
 	MaxWrites     = 1024      // keys that one transaction writes
-	MaxRowBytes   = 960 << 10 // of all versions of a key; writers of a full row get ErrConflict until readers end
+	MaxRowBytes   = 960 << 10 // the limit of all versions of a key; writers of a full row get ErrConflict until readers end
 )
 
 // Errors of this package. They come wrapped: test with errors.Is.
@@ -84,7 +84,7 @@ type DB struct {
 	cfg     Config
 	readers *readers
 	waste   waste
-	rows    sync.Pool // of *row
+	rows    sync.Pool // holds *row
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
 

@@ -22,8 +22,8 @@ const (
 type readers struct {
 	cfg     Config
 	id      uint64
-	needed  atomic.Pointer[snapshots] // of all clients
-	clients atomic.Int64              // in the registry
+	needed  atomic.Pointer[snapshots] // the snapshots that all clients together need
+	clients atomic.Int64              // the number of clients in the registry
 	turn    chan struct{}             // its one slot is held during an announcement
 	closed  atomic.Bool
 	fastest time.Duration // the shortest read of the registry so far; the turn guards it
@@ -34,7 +34,7 @@ type readers struct {
 	newest uint64         // the greatest time that this client has seen
 	listed bool           // an entry of the registry covers this client
 	used   bool           // a transaction has begun since the last renewal
-	due    time.Time      // of the next renewal
+	due    time.Time      // the time of the next renewal
 }
 
 func newReaders(cfg Config, roundTrip time.Duration) *readers {

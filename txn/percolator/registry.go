@@ -45,7 +45,7 @@ type client struct {
 	snapshots
 }
 
-const sharedID = 0 // of each shared entry
+const sharedID = 0 // the id of each shared entry
 
 // shares reports whether a shared entry keeps all snapshots from a time on, for at least a period.
 func (g registry) shares(from uint64, period time.Duration) bool {

@@ -28,7 +28,7 @@ type shards struct {
 	route   func(key string) int
 	stores  []Store
 	checked []atomic.Bool            // by shard
-	list    atomic.Pointer[[]uint64] // of the first label that was checked
+	list    atomic.Pointer[[]uint64] // the list in the first label that was checked
 }
 
 // of returns the shard of a key, and the name of the key there. The label of a Shards as a whole gets a name of its own.

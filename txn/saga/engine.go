@@ -48,10 +48,10 @@ func (k *kind) step(name string) (s *Step, stage int) {
 // live is an unfinished saga with a worker.
 type live struct {
 	in      *instance               // guarded by Engine.mu
-	ctx     context.Context         // of the doing of steps
-	cancel  context.CancelCauseFunc // ends the doing of steps
+	ctx     context.Context         // the context for the calls of Do
+	cancel  context.CancelCauseFunc // ends ctx
 	ended   chan struct{}           // closed when it is Done, Compensated or Stuck, or the engine stops
-	stuck   bool                    // these two are guarded by Engine.mu
+	stuck   bool                    // stuck and trouble are guarded by Engine.mu
 	trouble string
 }
 
@@ -60,7 +60,7 @@ type live struct {
 type Engine struct {
 	cfg   Config
 	kinds map[string]*kind
-	ctx   context.Context // of all steps; ends at Close and when the journal fails
+	ctx   context.Context // the context of all steps; ends at Close and when the journal fails
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
@@ -69,11 +69,11 @@ type Engine struct {
 	book    book
 	live    map[string]*live
 	pending [][]byte // records of the batch being gathered
-	number  int      // of that batch
+	number  int      // the number of that batch
 	written int      // number of the last batch written
 	busy    bool     // a goroutine writes a batch
 	records int      // since the last checkpoint
-	failed  error    // of the journal, final
+	failed  error    // the journal's error, which is final
 	closed  bool
 
 	done, compensated, retries, syncs atomic.Uint64

@@ -44,7 +44,7 @@ func Once(ctx context.Context, store Store, call Call, f func(context.Context) e
 
 // ResultStore is a Store that keeps a result with each mark.
 type ResultStore interface {
-	Store // the keys below are those of Insert
+	Store // the keys of the methods below are the keys passed to Insert
 	// SetResult notes the result of a key, within the same local transaction as Insert.
 	SetResult(ctx context.Context, key string, result []byte) error
 	// Result returns the noted result of a key, empty if there is none.

@@ -38,7 +38,7 @@ const (
 type record struct {
 	kind   recordKind
 	id     string
-	step   string   // Done, Undone; Compensating: the one that failed
+	step   string   // Done, Undone: the step; Compensating: the step that failed
 	blob   []byte   // Begin: the input; Done: the result
 	def    string   // Begin
 	begun  int64    // Begin: nanoseconds of Unix time
@@ -190,10 +190,10 @@ type book struct {
 	owner  coterie.NodeID
 	retain int
 	sagas  map[string]*instance
-	over   []string // finished ones, oldest first
+	over   []string // the finished sagas, oldest first
 	read   bool     // a checkpoint has been seen
 
-	openBytes, overBytes int // of inputs and results
+	openBytes, overBytes int // the size of the inputs and results of the open and of the finished sagas
 }
 
 // apply applies a record to the state.

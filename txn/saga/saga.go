@@ -20,7 +20,7 @@ type Step struct {
 	// Undo compensates Do, even if Do may not have happened. nil if there is nothing to undo.
 	Undo func(ctx context.Context, call Call) error
 
-	Timeout  time.Duration // of one call of Do or Undo; default 30 s
+	Timeout  time.Duration // limits one call of Do or Undo; default 30 s
 	Attempts int           // calls of Do, retries included, before the saga is given up; default 3
 	Backoff  time.Duration // pause after the first failure, twice as long after each one more; default 100 ms
 
@@ -42,7 +42,7 @@ type Call struct {
 	Undo    bool              // it is the compensation
 	Attempt int               // from 1; starts at 1 again after a restart
 	Input   []byte            // the input of the saga; must not be changed
-	Results map[string][]byte // of the finished steps, by name; must not be changed
+	Results map[string][]byte // the results of the finished steps, by name; must not be changed
 }
 
 // Key returns an idempotency key for the called service. The key is the same for every try of one step, or of its
@@ -87,7 +87,7 @@ type Status struct {
 	Begun      time.Time         `metric:"-"`
 	Done       []string          `metric:"-"` // steps done, in the order of their ends
 	Undo       []string          `metric:"-"` // steps still to be undone, in the order of the definition
-	Results    map[string][]byte `metric:"-"` // of the steps done
+	Results    map[string][]byte `metric:"-"` // the results of the finished steps
 	Failed     string            `metric:"-"` // the step that failed, or empty: a timeout, or Cancel
 	Reason     string            `metric:"-"` // why the saga compensates
 	Trouble    string            `metric:"-"` // the newest error of a compensation that is tried again, or that made it Stuck
@@ -208,8 +208,8 @@ func (s *Step) check() error {
 // Config describes an Engine.
 type Config struct {
 	Journal      coterie.Journal // required; the engine's alone, and not closed by it
-	Owner        coterie.NodeID  // whose sagas these are; a journal of another owner is refused
-	Definitions  []Definition    // required: at least those of the unfinished sagas in the journal
+	Owner        coterie.NodeID  // the owner of these sagas; a journal of another owner is refused
+	Definitions  []Definition    // required; must include the definitions of the unfinished sagas in the journal
 	MaxOpen      int             // unfinished sagas, and no more than 256 MiB of their inputs and results; default 65,536
 	Retain       int             // finished sagas remembered, the newest, so that an ID is not done twice, and no more than 64 MiB of them; default 10,000
 	UndoAttempts int             // calls of one Undo before the saga is Stuck; default 10

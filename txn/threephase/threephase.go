@@ -63,8 +63,8 @@ const turnDelays = 7
 type Config struct {
 	ID       coterie.NodeID   // required
 	Nodes    []coterie.NodeID // required, the same on all nodes: the coordinator, then its successors
-	Vote     txn.Vote         // of this node; default No
-	MaxDelay time.Duration    // of a message and the save before it; default 100 ms
+	Vote     txn.Vote         // this node's vote; default No
+	MaxDelay time.Duration    // the longest time for a message and the save before it; default 100 ms
 }
 
 // Core is one node. The coordinator begins at its first Tick. A Core is not safe for concurrent use.

@@ -23,7 +23,7 @@ type calls struct {
 
 const (
 	patience  = time.Millisecond // how long one call may hold up the others
-	slowCalls = 4096             // how many calls get goroutines of their own after one that blocked
+	slowCalls = 4096             // how many calls get goroutines of their own after a call has blocked
 )
 
 // add makes a call in the background.

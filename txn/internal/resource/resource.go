@@ -30,8 +30,8 @@ const (
 type Call struct {
 	ID     txn.ID
 	Method Method
-	Vote   txn.Vote        // of Prepare
-	Reason string          // of a No
+	Vote   txn.Vote        // the result of Prepare
+	Reason string          // the reason for a No
 	Time   clock.Timestamp // proposed by Prepare, or decided for Commit
 }
 

@@ -13,9 +13,9 @@ import (
 // The limits. A step that emits events beyond them is rejected. So is a step whose share cannot be divided any more:
 // the numbers of events along one path of the tree must multiply to less than about 2^60.
 const (
-	MaxDataBytes = 1 << 20 // of Event.Data
-	MaxNameBytes = 255     // of the name of a service, an event or a saga
-	MaxEvents    = 256     // that one step emits
+	MaxDataBytes = 1 << 20 // the limit of Event.Data
+	MaxNameBytes = 255     // the limit for the name of a service, an event or a saga
+	MaxEvents    = 256     // the most events that one step emits
 	MaxDepth     = 256     // steps after the first step, along one path
 )
 
@@ -46,7 +46,7 @@ type message struct {
 	origin
 	kind     kind
 	from, to string
-	path     string // of the step in the tree: one byte for each level, the position among its siblings
+	path     string // the step's place in the tree: for each level one byte, the position among its siblings
 	share    termination.Share
 	name     string
 	data     []byte

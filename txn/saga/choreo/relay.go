@@ -20,8 +20,8 @@ const (
 // relay sends the stored messages of one destination, in two lanes. One lane gives each new message its first try. The other
 // lane repeats whatever stays in the outbox. So messages that keep failing or hanging delay no new message.
 type relay struct {
-	news    chan struct{} // of capacity 1: fresh has keys
-	leftOut chan struct{} // of capacity 1: a new message is left to the repeating lane
+	news    chan struct{} // has capacity 1; signals that fresh has keys
+	leftOut chan struct{} // has capacity 1; signals that a new message is left to the repeating lane
 	claimed sync.Map      // the keys that a lane is sending or removing
 
 	mu    sync.Mutex

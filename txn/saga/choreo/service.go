@@ -58,7 +58,7 @@ type Config[T Tx] struct {
 	Send func(ctx context.Context, to string, payload []byte) error
 
 	Resend      time.Duration // pause after a failed Send, then twice as long, up to 16 times; default 250 ms
-	SendTimeout time.Duration // of one Send; default 30 s
+	SendTimeout time.Duration // limits one Send; default 30 s
 	Log         *slog.Logger  // for messages that cannot be sent or are dropped; nil is silent
 }
 
@@ -67,7 +67,7 @@ type Config[T Tx] struct {
 // Several processes may run a service on one database. Each of them sends the stored events of all, within 16 times Config.Resend.
 type Service[T Tx] struct {
 	cfg     Config[T]
-	prefix  string // of all its keys
+	prefix  string // the prefix of all keys of the service
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup

@@ -22,7 +22,7 @@ const tableHolder = "holder"
 // progress is the starter's record of a saga.
 type progress struct {
 	root           string
-	checksum       uint64            // of the first event
+	checksum       uint64            // the checksum of the first event
 	done, undone   termination.Share // the shares that have returned
 	failed, reason string            // the reason is empty until a rejection or Cancel
 }
