@@ -107,7 +107,7 @@ type HLC struct {
 	skew       skew
 
 	errMu sync.Mutex // guards err
-	err   error      // of the newest Persist
+	err   error      // the error of the newest Persist
 }
 
 // NewHLC starts a clock. If Persist is set, NewHLC persists a first upper bound. An error names the field, or wraps

@@ -90,7 +90,7 @@ type WideHLC struct {
 	last  WideTimestamp
 	renew int64 // from this Wall on, the bound is to be moved
 	upper int64 // every Wall is below it
-	err   error // of the newest Persist
+	err   error // the error of the newest Persist
 }
 
 // NewWideHLC starts a clock; see NewHLC.

@@ -25,10 +25,10 @@ import (
 // The zero value is 0, ready to use. An assigned copy shares memory with the original: use Clone to copy. Several
 // goroutines may read it at once, but a change excludes all other access.
 //
-//nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with clock.Vector
+//nolint:recvcheck // readers have a value receiver, to work on results and map elements, as with clock.Vector
 type GCounter struct {
-	first count   // of the least id; n is 0 if there is none
-	rest  []count // by id, none 0
+	first count   // the count of the least id; n is 0 if there is none
+	rest  []count // the other counts, sorted by id; none is 0
 }
 
 type count struct {

@@ -20,7 +20,7 @@ import (
 type kernel[P any] struct {
 	seen    clock.DotSet
 	live    []lane[P]                 // in the order of arrival: a lane's place is the small handle of its replica
-	handles map[coterie.NodeID]uint32 // of the replicas; nil while there are no more than fewLanes
+	handles map[coterie.NodeID]uint32 // the handle of each replica; nil while there are no more than fewLanes
 }
 
 // fewLanes is the number of replicas up to which a scan is faster than a map. Comparing an id with itself costs almost

@@ -33,7 +33,7 @@ type Anchor[N comparable] struct {
 	mu      sync.Mutex // serializes writers, guards the fields below
 	where   map[string]uint32
 	removed []uint32 // buckets without a node, the last removed at the end
-	l, w    []uint32 // of the paper: where a bucket stands among the working ones, and these
+	l, w    []uint32 // the paper's L and W: each bucket's position among the working buckets, and those buckets
 	domains map[string][]string
 	sorted  []member[N] // result of byName, kept for Order; nil after a change
 }
@@ -285,7 +285,7 @@ func (a *Anchor[N]) Order(hash uint64) iter.Seq[N] {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t := a.tables.Load()
-	var near []N // of one moment
+	var near []N // collected under the lock, so that all belong to one moment
 	for h, i := hash, 0; i < min(2*len(a.where), probes); h, i = mix(h), i+1 {
 		if node := *t.nodes[a.bucket(t, h, a.version.Load())].Load(); !slices.Contains(near, node) {
 			near = append(near, node)

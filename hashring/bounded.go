@@ -28,7 +28,7 @@ type Bounded[N comparable] struct {
 	old    map[N]int  // held by earlier incarnations of nodes that were removed
 	leased map[N]*int // the part of load that Hold has added; each incarnation has its own counter
 	total  int
-	weight float64 // of all nodes; 0 if it must be summed again
+	weight float64 // the total weight of all nodes; 0 if it must be summed again
 }
 
 // NewBounded returns a Bounded over nodes. It returns an error if epsilon is not a positive number.

@@ -13,9 +13,9 @@ type Range struct{ First, Last uint64 }
 // zero N if there is no node now.
 type Move[N comparable] struct {
 	From, To   N
-	Share      float64 // of the hash space
-	Ranges     []Range // of hashes, rising; nil if the plan is not exact
-	Partitions []int   // of two Tables of one size, rising
+	Share      float64 // the share of the hash space that moves
+	Ranges     []Range // the ranges of hashes that move, rising; nil if the plan is not exact
+	Partitions []int   // for two Tables of one size: the partitions that move, rising
 }
 
 // Plan lists the moves that turn one placement into another.

@@ -46,11 +46,11 @@ type Config[N comparable] struct {
 	// is added. Default nil: LocateN ignores failure domains.
 	Domains func(N) []string
 
-	Partitions   int // of a Table, a power of two; default 262,144
-	Replicas     int // of a Table: nodes kept for each partition (replication factor); default 3
-	VirtualNodes int // of a Ring: points of a node of weight 1; default 256
-	TableSize    int // of a Maglev, a prime; default 65,537
-	Capacity     int // of an Anchor: nodes it has room for before it grows; default the nodes it is made with
+	Partitions   int // the partitions of a Table, a power of two; default 262,144
+	Replicas     int // the nodes that a Table keeps for each partition (replication factor); default 3
+	VirtualNodes int // the points that a Ring gives a node of weight 1; default 256
+	TableSize    int // the size of a Maglev's table, a prime; default 65,537
+	Capacity     int // the nodes that an Anchor holds before it grows; default the number of its first nodes
 
 	hashName func(string) uint64 // tests force collisions by it
 }

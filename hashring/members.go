@@ -41,7 +41,7 @@ const (
 type member[N comparable] struct {
 	node    N
 	name    string
-	hash    uint64 // of the name
+	hash    uint64 // the hash of the name
 	weight  float64
 	domains []string // failure domains, outermost first
 }
@@ -114,7 +114,7 @@ type set[N comparable, P any] struct {
 // placed is one version of the members and their placement.
 type placed[N comparable, P any] struct {
 	members []member[N] // sorted, never changed
-	nodes   []N         // of members, in their order; one zero node if there are none
+	nodes   []N         // the nodes of members, in their order; one zero node if there are none
 	place   *P
 }
 

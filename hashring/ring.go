@@ -191,7 +191,7 @@ func (c *circle) merge(old []uint64, ranks []uint32, joined []uint64) {
 	}
 	for _, point := range joined {
 		n, _ := slices.BinarySearchFunc(old, point, func(p, point uint64) int {
-			rank := ranks[rankOf(p)] // of points in one place: one that is gone is the joined node itself, or nobody joins
+			rank := ranks[rankOf(p)] // orders points with one hash; if a node joins, a gone point is its own
 			return cmp.Compare(p>>rankBits<<rankBits|uint64(rank&(1<<rankBits-1)), point)
 		})
 		move(old[:n])

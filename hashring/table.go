@@ -32,7 +32,7 @@ import (
 // A Table is safe for concurrent use.
 type Table[N comparable] struct {
 	set[N, slots]
-	bits     uint // of the number of partitions
+	bits     uint // the base-2 logarithm of the number of partitions
 	replicas int
 }
 
@@ -43,8 +43,8 @@ type slots struct {
 	wide   []uint16 // up to 65,536 nodes
 	full   []uint32
 	shift  uint
-	more   []uint32 // the other columns, a partition's side by side
-	depth  int      // of more
+	more   []uint32 // the other columns; the entries of one partition are adjacent
+	depth  int      // the number of columns in more
 }
 
 // NewTable returns a Table with the given nodes. The error names the wrong field of Config, or is ErrDuplicate.

@@ -110,10 +110,10 @@ func (s Strategy) nodeLoads(v *view, readFraction float64) []float64 {
 
 // Report is the cost of a strategy under a model.
 type Report struct {
-	Load     float64                    // of the busiest node, in seconds of work for each request; averaged over the mix
+	Load     float64                    // the busiest node's load, in seconds of work for each request; averaged over the mix
 	Capacity float64                    // requests per second until a node is saturated: 1/Load; averaged over the mix
 	Network  float64                    // nodes asked for each request, on average
-	Latency  time.Duration              // until a quorum has answered, on average
+	Latency  time.Duration              // the average time until a quorum has answered
 	Nodes    map[coterie.NodeID]float64 // the load of each node
 }
 

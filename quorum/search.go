@@ -125,7 +125,7 @@ type searcher struct {
 type shape struct {
 	system System
 	form   string
-	need   int // of the top gate; 0 for a node
+	need   int // the threshold of the top gate; 0 for a node
 	inputs int
 }
 

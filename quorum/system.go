@@ -26,10 +26,10 @@ type System struct {
 type system struct {
 	ids  []coterie.NodeID // sorted
 	root gate
-	err  error // set: no quorums, no nodes
+	err  error // if set, the system has no quorums and no nodes
 
-	hints []uint32 // of each id, to find it by
-	tail  int      // bytes at the end that all ids share, which say nothing
+	hints []uint32 // the hint of each id, for a quick search
+	tail  int      // the length of the suffix that all ids share, which a hint skips
 }
 
 func newSystem(ids []coterie.NodeID, root gate) System {

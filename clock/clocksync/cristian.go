@@ -13,7 +13,7 @@ import (
 const (
 	protocolFormat = 1
 
-	kindAsk    = 1 // what time is it?
+	kindAsk    = 1 // asks for the time
 	kindTime   = 2 // the answer
 	kindAdjust = 3 // turn your clock
 )

@@ -43,8 +43,8 @@ const (
 // to Receive. It is not safe for concurrent use.
 type Association struct {
 	random  *rand.Rand
-	nonce   NTPTime   // of the open request; 0 if none is
-	sent    time.Time // when it was
+	nonce   NTPTime   // the nonce of the open request; 0 without an open request
+	sent    time.Time // when that request was sent
 	samples []Sample  // newest last, at most stages
 }
 

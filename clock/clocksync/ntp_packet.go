@@ -91,7 +91,7 @@ func (p Packet) AppendBinary(b []byte) ([]byte, error) {
 func (p Packet) MarshalBinary() ([]byte, error) { return p.AppendBinary(make([]byte, 0, packetSize)) }
 
 // UnmarshalBinary sets p from a packet and ignores all bytes after the header. It returns an error and leaves p as it
-// was in these cases: the packet is shorter than the header, its length is not a multiple of 4, or its version is 0.
+// was if the packet is shorter than the header. The same holds if the length is not a multiple of 4, or the version is 0.
 func (p *Packet) UnmarshalBinary(b []byte) error {
 	if len(b) < packetSize || len(b)%4 != 0 {
 		return fmt.Errorf("clocksync: ntp packet: %w: %d bytes", wire.ErrMalformed, len(b))

@@ -44,7 +44,7 @@ type Config struct {
 	// that returned an error.
 	CompactBytes int
 
-	Transport coterie.Transport // of this node; not closed by the Node
+	Transport coterie.Transport // this node's transport; not closed by the Node
 	Journal   coterie.Journal   // not closed by the Node
 	// Handle receives the events Merged, Evicted and Outdated, on the node's goroutine. It may read the State. It must
 	// not block, and must not call the Node. If it is nil, events are dropped.

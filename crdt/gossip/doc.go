@@ -41,8 +41,8 @@
 // Nodes crash and restart with their journal. Messages may be lost, repeated, delayed and reordered. Nodes are not
 // Byzantine.
 //
-// Nodes remember each other's journals. They take no message from a node with an empty journal or an older copy, until all
-// peers of that node have told it how many of its changes they know. Then one of two things happens:
+// Nodes remember each other's journals. They take no message from a node with an empty journal or an older copy. First all
+// peers of that node must tell it how many of its changes they know. Then one of two things happens:
 //   - The journal has all changes that this node has made. The node catches up. It may change the state at once, and no
 //     change is lost, even if it depends on data that the others have collected.
 //   - The journal lacks changes of this node. The node stops with [ErrOutdated], and must come back under a new id. Its changes

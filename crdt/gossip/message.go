@@ -286,7 +286,7 @@ func (c *Core) takeAck(now time.Time, p *peer, r *wire.Reader) error {
 	if err := r.Done(); err != nil {
 		return err
 	}
-	if epoch != c.cfg.Seed || upto > c.log.Last() { // of an earlier incarnation
+	if epoch != c.cfg.Seed || upto > c.log.Last() { // the ack is for an earlier incarnation
 		return nil
 	}
 	if upto > c.log.Acked(p.id) {

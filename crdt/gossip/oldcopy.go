@@ -30,7 +30,7 @@ type mender struct{ core *Core }
 
 func (m mender) Mark(id coterie.NodeID) uint64 { return m.core.cfg.State.Version().Get(id) }
 
-// Mend waits for all peers, because any of them may be the only one that has a lost change.
+// Mend waits for all peers, because any of them may be the only peer with a lost change.
 func (m mender) Mend(_ time.Time, own uint64, marks map[coterie.NodeID]uint64) bool {
 	c := m.core
 	for i := range c.peers {

@@ -8,7 +8,7 @@ import (
 // previous one. All are visible, or all are deleted. Only the first character can have left children, and only the last
 // can have right children outside the block. If an operation needs a child elsewhere, it splits the block first.
 type block struct {
-	replica uint32 // handle
+	replica uint32 // the replica's handle
 	seq, n  uint32 // characters seq..seq+n-1
 	// These locate the bytes of a visible block in Text.bytes. A deleted block has no bytes, and stores its deletion in
 	// the same memory: use deletion and setDeletion.
@@ -18,10 +18,10 @@ type block struct {
 	left, right              uint32 // first left and right child, blocks; right not counting the block itself
 	sibling                  uint32 // next child of the same parent on the same side, by id
 	later                    uint32 // next block of the same replica, by number
-	leaf                     uint32 // of the tree
+	leaf                     uint32 // the leaf of the tree that holds the block
 	isLeft, dead             bool   // is a left child; is deleted
 	gen                      uint8  // how many times it was deleted and brought back
-	fate                     fate   // of a deleted one
+	fate                     fate   // set for a deleted block
 }
 
 // fate is the state of deleted characters on the way to their collection. See Stable.

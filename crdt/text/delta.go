@@ -28,16 +28,16 @@ type op struct {
 	id        coterie.NodeID
 	seq       uint32         // number of the first character inserted, or of the operation
 	n         uint32         // characters inserted; 0 for the other operations
-	text      string         // of characters that come to be visible
-	parentID  coterie.NodeID // of the first character; empty with parentSeq 0 for the beginning of the text
+	text      string         // the characters that become visible
+	parentID  coterie.NodeID // the first character's parent; empty with parentSeq 0 for the beginning of the text
 	parentSeq uint32
 	left      bool
-	dead      bool  // inserted characters are deleted, by:
+	dead      bool  // the inserted characters are deleted, by the operation byID, bySeq
 	gen       uint8 // generation of the characters afterwards: even if they are visible
 	byID      coterie.NodeID
 	bySeq     uint32
 	span      span   // characters that are deleted, come back, or were copied
-	spans     []span // and further ones
+	spans     []span // further such characters
 }
 
 // span is n characters of one replica.

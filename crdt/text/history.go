@@ -37,7 +37,7 @@ type History struct {
 type change struct {
 	chars []span
 	text  string
-	gen   uint8  // of deleted characters
+	gen   uint8  // the generation of deleted characters
 	upto  uint32 // operations of the replica after the edit
 	// The place of deleted characters: after and before these characters, at this position. Both are zero at an end of
 	// the text.

@@ -12,7 +12,7 @@ import (
 // Limits for the deltas that wait for missing predecessors.
 const (
 	MaxPending      = 1 << 16  // deltas
-	maxPendingBytes = 64 << 20 // of them
+	maxPendingBytes = 64 << 20 // the limit for the size of those deltas
 )
 
 // pending stores deltas that arrived before their predecessors. Each is stored under one missing operation. An

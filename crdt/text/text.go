@@ -50,23 +50,23 @@ type Text struct {
 	blocks     []block                   // blocks[0] is none, blocks[root] the beginning of the text
 	freeBlocks []uint32
 	tree       tree
-	bytes      []byte // of visible blocks, and garbage
+	bytes      []byte // the text of the visible blocks, and garbage
 	live       int    // bytes that are not garbage
 	length     int    // visible characters
 	hint       hint
 	lastLookup uint32 // block, or 0
 	lastSlot   int    // in its leaf, of the block that count changed last: typing changes one block again and again
 	pending    pending
-	ripe       []*Delta // no longer wait: Merge takes them
+	ripe       []*Delta // deltas that no longer wait; Merge takes them
 	watchers   []*func(Change)
 	rewound    *rewind // the end of the list that Histories follow
 
-	version clock.Vector // but for replica ahead
+	version clock.Vector // up to date, except for the replica ahead
 	ahead   uint32       // the replica of the latest change
 
 	frontier   clock.Vector // the frontier passed to Stable, here or at a replica whose state was merged
 	collects   bool         // Stable was called
-	tombstones []charID     // then: a character of each deleted block that is not settled
+	tombstones []charID     // if collects is set: one character of each deleted block that is not settled
 	restored   []restored
 	copies     []copied // sorted by from
 	copied     uint32   // entries that were ever added to copies

@@ -70,7 +70,7 @@ func runChoreo(ctx context.Context, _ string) (tally, error) {
 		defer func() { _ = service.Close() }()
 		services[string(name)], stores = service, append(stores, store)
 	}
-	var orphan transfer // of the dead starter
+	var orphan transfer // the transfer whose starter has died
 	var orphanID string
 	return o.run(ctx, func(ctx context.Context, n int, tr transfer) error {
 		starter, id := services[o.coordinator(n)], strconv.Itoa(n)

@@ -108,9 +108,9 @@ func verify(verdicts []verdict) error {
 // verdict counts how one clock orders pairs of events.
 type verdict struct {
 	clock                  string
-	causeRight, causeWrong int // of the pairs of which one happened before the other
-	concurrent, ordered    int // of the others: found to be concurrent, or given an order that is not there
-	realRight, realWrong   int // of all pairs a millisecond or more apart
+	causeRight, causeWrong int // counts the pairs in which one event happened before the other
+	concurrent, ordered    int // counts the other pairs: found to be concurrent, or given an order that is not there
+	realRight, realWrong   int // counts all pairs that are a millisecond or more apart
 }
 
 // judge compares every pair of events with the definition of happened-before. That is the order of events at each node,

@@ -153,7 +153,7 @@ const (
 
 // origin is a slow web server. It fails a request for a page that it is already sending.
 type origin struct {
-	version  atomic.Int64 // of the front page
+	version  atomic.Int64 // the version of the front page
 	requests atomic.Int64
 	sending  sync.Map
 }
@@ -180,7 +180,7 @@ type site struct {
 	latency metrics.Histogram
 
 	mu           sync.Mutex
-	acknowledged []time.Time // of version 1, 2, ...
+	acknowledged []time.Time // when version 1, 2, ... was acknowledged
 }
 
 // change edits the front page, and tells the cache.

@@ -24,7 +24,7 @@ type story struct {
 	out   io.Writer
 	live  bool          // redraw a table in place
 	look  time.Duration // how long to linger after each step
-	lines int           // of the table that is on the screen
+	lines int           // the height of the table that is on the screen
 }
 
 // tell runs the whole demonstration.

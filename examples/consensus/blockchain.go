@@ -20,7 +20,7 @@ const (
 	openBlocks    = 1000
 	attacks       = 400
 	confirmations = 3
-	hopelessLead  = 15 // of the others, at which the attacker gives up
+	hopelessLead  = 15 // the attacker gives up when the other miners lead by so many blocks
 )
 
 // runBlockchain prints forks, reorganizations and double spends for miners with several shares of the hash power.

@@ -14,9 +14,9 @@ import (
 // network describes a simulated network.
 type network struct {
 	name    string
-	latency string // of link, in words
+	latency string // the latency of link, in words
 	link    sim.Link
-	timeout time.Duration // after which a leader is suspected
+	timeout time.Duration // the time after which a leader is suspected
 }
 
 var networks = []network{

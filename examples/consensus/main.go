@@ -49,7 +49,7 @@ type options struct {
 	only  string
 	trace string
 	real  time.Duration
-	sizes []int // of the clusters
+	sizes []int // the sizes of the clusters
 }
 
 func run(out io.Writer, o options) error {

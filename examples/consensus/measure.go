@@ -24,7 +24,7 @@ type row struct {
 	protocol, network, survives string
 	nodes                       int
 	messages, bytes             float64 // per commit
-	roundTrips                  float64 // of a commit
+	roundTrips                  float64 // per commit
 	p50, p99, farP50, recovery  time.Duration
 	silentRate                  float64 // commits per simulated second while one replica is silent
 	rate                        float64 // commits per second of real time; 0 if not measured

@@ -110,7 +110,7 @@ const (
 	plotWidth, plotHeight = 900, 230
 	plotLeft, plotBottom  = 48, 30
 	plotTop               = 16
-	colors                = 8 // of the style sheet
+	colors                = 8 // the number of colours in the style sheet
 )
 
 func (p plot) draw(b *strings.Builder, rows []row, names []string, net string) {

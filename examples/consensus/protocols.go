@@ -37,8 +37,8 @@ type (
 type setup struct {
 	id      coterie.NodeID
 	ids     []coterie.NodeID
-	seed    uint64        // of this incarnation, not 0
-	timeout time.Duration // after which a leader is suspected
+	seed    uint64        // the seed of this incarnation, not 0
+	timeout time.Duration // the time after which a leader is suspected
 
 	// Only a real replica has these.
 	transport coterie.Transport

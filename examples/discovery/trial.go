@@ -148,7 +148,7 @@ type tally struct {
 	calls           map[string]int // by server, since the last line
 	failed, unknown int            // since the last line
 	prices          map[string]int // the last price of each server
-	price           int            // of the last answer
+	price           int            // the price in the last answer
 	orders          map[string]bool
 	err             error // the first violation
 }

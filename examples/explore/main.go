@@ -1,4 +1,4 @@
-// Command explore finds the bug of a lock that looks right: it visits every order of messages of three nodes, prints the
+// Command explore finds the bug of a lock that looks right. It visits every order of messages of three nodes, prints the
 // shortest run in which two nodes hold the lock, and writes it as a diagram. Then it explores the repaired lock completely.
 //
 //	go run ./examples/explore
@@ -39,8 +39,8 @@ type voter struct {
 	id       coterie.NodeID
 	repaired bool
 
-	vote  coterie.NodeID // who has this node's vote
-	votes int            // for this node
+	vote  coterie.NodeID // the node that has this node's vote
+	votes int            // the votes for this node
 }
 
 func (v *voter) Replay([]byte) error  { return nil }
@@ -69,7 +69,7 @@ func (v *voter) Step(_ time.Time, from coterie.NodeID, payload []byte) error {
 			v.votes++
 		}
 	case "left":
-		// The bug: the vote may belong to another node than the one that left.
+		// The bug: the vote may belong to a node other than the node that left.
 		if !v.repaired || v.vote == from {
 			v.vote = ""
 		}

@@ -7,10 +7,10 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
-// What the exploration finds, on every machine.
+// The exploration has these results on every machine.
 const (
 	shortest = 12   // steps to two holders
-	states   = 3588 // of the repaired lock
+	states   = 3588 // the states of the repaired lock
 )
 
 func run(file string) error {

@@ -179,7 +179,7 @@ type write struct {
 
 type replica struct {
 	values map[string]string
-	stamps map[string][2]int // of the values: Lamport time and replica
+	stamps map[string][2]int // the Lamport time and the replica of each value
 	seen   []int
 	clock  int
 	inbox  []write

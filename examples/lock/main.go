@@ -35,7 +35,7 @@ const about = "Stops a worker for longer than its lease and shows how a fence re
 
 const (
 	workers = 5
-	ttl     = 2 * time.Second // of leases: short, so that the others do not wait long for the stopped worker
+	ttl     = 2 * time.Second // the TTL of leases is short, so that the others do not wait long for the stopped worker
 )
 
 func main() {

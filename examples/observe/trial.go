@@ -33,7 +33,7 @@ const (
 type trial struct {
 	cluster
 	faults    *live.Faults
-	objective atomic.Pointer[metrics.Objective] // of the present run
+	objective atomic.Pointer[metrics.Objective] // the objective of the present run
 }
 
 func run() (err error) {

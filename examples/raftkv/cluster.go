@@ -20,10 +20,10 @@ type cluster struct {
 	ids     []coterie.NodeID
 	members []string                             // id=host:port, for the replicas
 	urls    map[coterie.NodeID]string            // for clients
-	clients map[coterie.NodeID]*consensus.Client // of one replica each
+	clients map[coterie.NodeID]*consensus.Client // a client for each replica, which asks only that replica
 	running map[coterie.NodeID]*trial.Process
 	ca      *transport.ThrowawayCA
-	listen  map[coterie.NodeID]string // of those that joined later or have moved
+	listen  map[coterie.NodeID]string // the addresses of the replicas that joined later or have moved
 }
 
 // startCluster creates folders and certificates and starts this program three more times.

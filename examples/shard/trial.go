@@ -45,7 +45,7 @@ func run() error {
 	var requests atomic.Int64
 	var load errgroup.Group
 	for c := range clients {
-		load.Go(func() error { // each client owns its keys, and so knows what it must read
+		load.Go(func() error { // each client owns its keys, and so knows the values that it must read
 			for round := 1; !stop.Load(); round++ {
 				for i := c; i < keys; i += clients {
 					if v, ok := s.get(key(i)); !ok || v != round-1 {

@@ -84,7 +84,7 @@ type Picked[B comparable] struct {
 	b       *backend[B]
 	pool    *pool[B]
 	began   time.Time
-	probe   bool // of an ejected backend
+	probe   bool // the request probes an ejected backend
 }
 
 // Done reports the outcome of the request. Call it exactly once.
@@ -131,22 +131,22 @@ type backend[B comparable] struct {
 	latency   float64       // seconds, peak-EWMA
 	load      float64
 	updated   time.Time
-	current   float64 // of RoundRobin; guarded by its own mutex
+	current   float64 // the running weight of RoundRobin; guarded by RoundRobin's mutex
 }
 
 // pool holds the backends of a balancer.
 type pool[B comparable] struct {
 	cfg   Config[B]
-	hash  func(B) uint64            // of a backend's name; nil if unused
+	hash  func(B) uint64            // hashes a backend's name; nil if unused
 	epoch atomic.Pointer[time.Time] // the time of the first request
 
 	mu      sync.Mutex // guards all; taken before a backend's
 	all     map[B]*backend[B]
 	order   []*backend[B]                 // the same, as they were added
-	live    atomic.Pointer[lineup[B]]     // those to choose from, never changed
-	ejected atomic.Pointer[[]*backend[B]] // those that wait for a probe
+	live    atomic.Pointer[lineup[B]]     // the backends to choose from; a lineup never changes
+	ejected atomic.Pointer[[]*backend[B]] // the backends that wait for a probe
 
-	lastLatency, lastLoad atomic.Uint64 // of the last success of any backend, as math.Float64bits
+	lastLatency, lastLoad atomic.Uint64 // the values of the last success of any backend, as math.Float64bits
 	lastIndex             atomic.Int64  // backend.index of that success; after a change of live it may name another backend
 }
 

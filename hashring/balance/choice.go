@@ -105,7 +105,7 @@ func (s *standing) yields(rival *standing, costlier, band float64, trial bool) b
 	own, other := s.busy, rival.busy
 	if s.weight != rival.weight {
 		// Chance moves requests both ways, and that would level the shares. So only a clear imbalance counts. Requests are
-		// whole, so that one request at the lighter backend is none.
+		// whole numbers, so a difference of one request at the lighter backend is no imbalance.
 		lighter := min(s.weight, rival.weight)
 		if own, other = own*(lighter/s.weight), other*(lighter/rival.weight); max(own, other) <= band*min(own, other)+1 {
 			own = other

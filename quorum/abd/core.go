@@ -132,7 +132,7 @@ type Core struct {
 	registers map[string]register // the registers of this server
 	records   int                 // saved since the last compaction
 	chance    *rand.Rand          // spreads compactions
-	patience  float64             // of the next one, 0.75 to 1
+	patience  float64             // scales the threshold of the next compaction, 0.75 to 1
 
 	identity
 	recovery  *recovery                   // nil if this node has its data
@@ -141,10 +141,10 @@ type Core struct {
 	fencing   bool                        // this batch has begun an incarnation for one of them, but its messages still name the former
 	now       time.Time
 
-	nonce   uint64                // of the timestamps of this incarnation
-	lastSeq uint64                // the greatest sequence number used in one of them
+	nonce   uint64                // the nonce in the timestamps of this incarnation
+	lastSeq uint64                // the greatest sequence number in those timestamps
 	round   uint64                // the newest round, unique among incarnations too
-	rounds  map[uint64]*operation // in progress, by their present round
+	rounds  map[uint64]*operation // the operations in progress, by their present round
 	pending map[uint64]*operation // the same, by the id that the caller gave
 	resends []resend              // in order of time; entries of finished rounds are skipped
 }
@@ -160,11 +160,11 @@ type operation struct {
 	id      uint64
 	key     string
 	write   bool
-	storing bool         // the second round
-	tally   quorum.Tally // of the present round, which is its ballot
+	storing bool         // the operation is in its second round
+	tally   quorum.Tally // counts the answers of the present round, which is its ballot
 	reports []report     // answers of the first round
-	chosen  register     // to store, or to return
-	request []byte       // of the present round
+	chosen  register     // the register to store, or to return
+	request []byte       // the request of the present round
 	asked   quorum.Set   // with Hedge: the servers asked first in the present round; empty before
 }
 
@@ -192,7 +192,7 @@ func NewCore(cfg Config) (*Core, error) {
 		chance:    rng,
 		patience:  1 - rng.Float64()/4,
 		nonce:     rng.Uint64(),
-		round:     rng.Uint64() >> 1, // far from those of other incarnations, whose replies may still come
+		round:     rng.Uint64() >> 1, // far from the rounds of other incarnations, whose replies may still come
 		identity:  newIdentity(cfg),
 		listings:  map[coterie.NodeID]*listing{},
 		rounds:    map[uint64]*operation{},

@@ -30,10 +30,10 @@ const judgement = time.Second
 // identity is the state of a node that concerns folders.
 type identity struct {
 	gate      *greeting.Gate
-	folder    greeting.Folder // of this node
-	memory    greeting.Memory // of the gate, as last saved
+	folder    greeting.Folder // this node's folder
+	memory    greeting.Memory // the gate's memory, as last saved
 	system    uint64          // the checksum of Config.System
-	started   time.Time       // of the first Tick
+	started   time.Time       // the time of the first Tick
 	witnesses quorum.Set      // the servers that have found no fault with this folder since the start
 }
 

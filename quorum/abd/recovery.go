@@ -34,10 +34,10 @@ type recovery struct {
 
 // listing is the progress of a helper.
 type listing struct {
-	round uint64   // of the recovery
+	round uint64   // the round of the recovery
 	keys  []string // sorted; nil after the last page
 	sent  int      // the number of keys up to the end of the latest page
-	size  int      // of a page
+	size  int      // the size of a page
 }
 
 // recoveredSetting tells nodes of release 2 that this incarnation has fetched all registers. They announce their own recovery so.
