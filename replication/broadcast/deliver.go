@@ -63,10 +63,10 @@ func (c *Core) handOver(origin int, number uint64, e *entry, position uint64) {
 	c.out.Emit(Delivered{From: c.peers[origin], Number: number, Payload: e.body, Position: position})
 	c.metrics.Delivered++
 	e.told = true
-	switch {
-	case c.cfg.Order == BestEffort:
+	switch c.cfg.Order {
+	case BestEffort:
 		l.mark(number)
-	case c.cfg.Order == Reliable:
+	case Reliable:
 		if !c.cfg.Confirm {
 			c.note(origin, number, number)
 			l.mark(number)
