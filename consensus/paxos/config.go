@@ -95,7 +95,7 @@ type Config struct {
 var ErrTooLarge = fmt.Errorf("paxos: command %w", coterie.ErrTooLarge)
 
 // ErrBusy is returned by Reconfigure while another configuration is on its way. Nothing was done; try later.
-var ErrBusy = errors.New("paxos: a reconfiguration is in progress")
+var ErrBusy = errors.New("paxos: a reconfiguration is under way")
 
 // ErrInvalidChange is returned by Reconfigure for members that cannot be: none, or without a quorum system.
 var ErrInvalidChange = errors.New("paxos: invalid members")

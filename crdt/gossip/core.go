@@ -23,7 +23,7 @@ var ErrEvicted = errors.New("gossip: evicted")
 // ErrOutdated is returned by Update, and by Node.Err, after other nodes have shown changes of this node that its
 // journal lacks. This means that the journal is an older copy, for example from a backup. New changes would get the
 // names of lost ones. Begin again under a new id, with an empty journal and state, and evict the old id.
-var ErrOutdated = errors.New("gossip: the journal lacks changes that the node has made")
+var ErrOutdated = errors.New("gossip: the journal is older than what the node has done")
 
 // Config configures a node. ID and State are required, Transport and Journal by Start, Seed by NewCore.
 type Config struct {
