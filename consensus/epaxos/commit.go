@@ -131,7 +131,7 @@ func (c *Core) handleCommit(from int, m *message) {
 // sendingTime estimates how long large requests occupy a slow link. Earlier repeats would fill the link with copies. It assumes
 // 1 MB/s at first, and a slower link after each repeat.
 func (c *Core) sendingTime(a *attempt) time.Duration {
-	kilobytes := max(len(a.request), c.flightBytes) / 1000
+	kilobytes := max(len(a.request), c.own.flightBytes) / 1000
 	return min(time.Duration(kilobytes)*time.Millisecond<<min(a.repeats, 3), 8*c.cfg.Timeout)
 }
 

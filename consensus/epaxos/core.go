@@ -43,10 +43,7 @@ type Core struct {
 	rows    []row       // by owner
 	waiting []*instance // their recoveries wait for other instances
 
-	queue        []Command   // not in an instance yet, sorted by id
-	flights      []*instance // opened by this incarnation and not executed yet, oldest first
-	flightBytes  int
-	pendingBytes int // the bytes in queue and flights
+	own ownCommands
 
 	executed vector
 	closures []closure // by owner
@@ -65,11 +62,9 @@ type Core struct {
 	repairAt      part.Instant // the earliest time of the next replacement
 	incoming      *incoming
 
-	limits     replica.Upgrade
-	rules      replica.Upgrade
-	uniques    replica.Upgrade
-	nextUnique uint64 // the Unique of the next own command; 0 before the first
-	numbered   bool   // all members are known to have a UniqueApplier
+	limits  replica.Upgrade
+	rules   replica.Upgrade
+	uniques numbering
 }
 
 // Executed is an event: apply the commands in order, answer the reads among them if Own is set, then call [Core.Applied].
@@ -138,7 +133,7 @@ func (c *Core) settings() []greeting.Setting {
 // Metrics returns the counters.
 func (c *Core) Metrics() Metrics {
 	m := c.metrics
-	m.PendingBytes = c.pendingBytes
+	m.PendingBytes = c.own.pendingBytes
 	for _, instances := range c.rows {
 		m.Instances += len(instances)
 	}
@@ -154,7 +149,7 @@ func (c *Core) Replay(record []byte) error {
 	if err := m.decode(record, len(c.rows)); err != nil {
 		return err
 	}
-	c.learnUpgrade(m.batch)
+	c.uniques.learn(m.batch)
 	switch m.kind {
 	case kindSnapshot:
 		c.transfer.Current = m.file
@@ -223,7 +218,7 @@ func (c *Core) Step(now time.Time, sender coterie.NodeID, payload []byte) error 
 		c.out.Emit(DiskLost{Witness: sender})
 		return nil
 	}
-	c.learnUpgrade(m.batch)
+	c.uniques.learn(m.batch)
 	switch m.kind {
 	case kindPreAccept, kindAccept, kindRecover, kindValidate:
 		if from != c.coordinator(m.id, m.promised) {

@@ -83,9 +83,9 @@ func (c *Core) executeComponent(component vector) {
 }
 
 func (c *Core) executeInstance(in *instance) {
-	own := len(c.flights) > 0 && c.flights[0] == in
+	own := len(c.own.flights) > 0 && c.own.flights[0] == in
 	if own {
-		c.endFlight(func(Command) bool { return in.noop() })
+		c.own.endFlight(func(Command) bool { return in.noop() })
 	}
 	b := in.batch
 	if in.noop() {

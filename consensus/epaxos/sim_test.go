@@ -264,7 +264,7 @@ func (w *world) read() {
 func (w *world) settled() bool {
 	first := w.nodes["a"]
 	for _, n := range w.nodes {
-		if len(n.calls) > 0 || n.pendingBytes != 0 || !slices.Equal(n.executed, first.executed) ||
+		if len(n.calls) > 0 || n.own.pendingBytes != 0 || !slices.Equal(n.executed, first.executed) ||
 			!maps.Equal(n.machine.Values, first.machine.Values) {
 			return false
 		}

@@ -44,7 +44,7 @@ func (c *Core) snapshotDue() bool {
 }
 
 func (c *Core) needsBarrier() bool {
-	return c.snapshotDue() && !slices.ContainsFunc(c.flights, func(in *instance) bool { return in.batch.barrier })
+	return c.snapshotDue() && !slices.ContainsFunc(c.own.flights, func(in *instance) bool { return in.batch.barrier })
 }
 
 func (c *Core) capture(b base) {
@@ -147,8 +147,8 @@ func (c *Core) installIncoming() {
 		c.resetTo(in.base)
 		c.out.Emit(consensus.Installed{Snapshot: in.file})
 		c.checkpoint(in.file)
-		for len(c.flights) > 0 && c.executed.has(c.flights[0].id) {
-			c.endFlight(c.retryOrReject)
+		for len(c.own.flights) > 0 && c.executed.has(c.own.flights[0].id) {
+			c.own.endFlight(c.retryOrReject)
 		}
 	}
 }

@@ -13,15 +13,36 @@ import (
 // batch of another owner. A restart does not undo that: if the floor holds such a batch, the owner of the barrier had seen one, so
 // the barrier is such a batch too.
 
+// numbering gives the own commands their Uniques. Once it is on, it stays on.
+type numbering struct {
+	ability replica.Upgrade
+	on      bool   // all members are known to have a UniqueApplier
+	next    uint64 // the Unique of the next own command; 0 before the first
+}
+
+// learn takes the batch of each message and record, which may be nil.
+func (n *numbering) learn(b *batch) { n.on = n.on || b != nil && b.unique != 0 }
+
+// take returns the first Unique for a batch of count commands, or 0 while the numbering is off.
+func (n *numbering) take(count int, epoch func() uint64) (first uint64) {
+	if n.on && n.next == 0 {
+		n.next = epoch()
+	}
+	if first = n.next; first != 0 {
+		n.next += uint64(count)
+	}
+	return first
+}
+
 func (c *Core) findAbilities() {
 	_, unique := c.cfg.StateMachine.(UniqueApplier)
-	c.uniques = replica.Upgrade{On: unique, Ability: "UniqueApplier"}
+	c.uniques.ability = replica.Upgrade{On: unique, Ability: "UniqueApplier"}
 	c.limits = replica.Upgrade{On: replica.Find(c.cfg.StateMachine).Settle != nil, Ability: "Settler"}
 	c.rules = replica.RulesOf(c.cfg.StateMachine)
 }
 
 func (c *Core) announce(settings []greeting.Setting) []greeting.Setting {
-	return c.limits.Announce(c.uniques.Announce(settings...)...)
+	return c.limits.Announce(c.uniques.ability.Announce(settings...)...)
 }
 
 // upgrade begins to use the abilities that all members have announced.
@@ -29,7 +50,7 @@ func (c *Core) upgrade() {
 	if c.roster.Trusted().Len() < len(c.rows) { // a greeting may come from a node of another cluster
 		return
 	}
-	c.numbered = c.numbered || c.uniques.Due(c.roster.Greetings())
+	c.uniques.on = c.uniques.on || c.uniques.ability.Due(c.roster.Greetings())
 	// Only the first member proposes its limits. Two members with different limits would overwrite each other for ever.
 	if c.self == 0 && c.limits.Due(c.roster.Greetings()) {
 		c.out.Emit(replica.Consent(true))
@@ -39,19 +60,10 @@ func (c *Core) upgrade() {
 	}
 }
 
-// learnUpgrade takes the batch of each message and record, which may be nil.
-func (c *Core) learnUpgrade(b *batch) { c.numbered = c.numbered || b != nil && b.unique != 0 }
-
-// takeUniques returns the first Unique for a batch of count commands, or 0. Each incarnation has an epoch of its own. The time tells
-// it from an incarnation that ran on a copy of the folder with the same Config.Seed.
-func (c *Core) takeUniques(count int) (first uint64) {
-	if c.numbered && c.nextUnique == 0 {
-		c.nextUnique = replica.EpochAfter(0, c.cfg.Seed, uint64(c.self), c.incarnation, uint64(c.origin.UnixNano()))
-	}
-	if first = c.nextUnique; first != 0 {
-		c.nextUnique += uint64(count)
-	}
-	return first
+// uniqueEpoch returns the first Unique of this incarnation. The time makes it differ from the epoch of an incarnation that ran on
+// a copy of the folder with the same Config.Seed.
+func (c *Core) uniqueEpoch() uint64 {
+	return replica.EpochAfter(0, c.cfg.Seed, uint64(c.self), c.incarnation, uint64(c.origin.UnixNano()))
 }
 
 // uniqueOf returns the Unique of a command of the event, or 0.

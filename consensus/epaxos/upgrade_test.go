@@ -148,7 +148,7 @@ func TestCopyOfAFolderGivesOtherUniques(t *testing.T) {
 		require.NoError(t, err)
 		c.Propose(now, 1, []byte("x"))
 		c.Ready()
-		return c.flights[0].batch.unique
+		return c.own.flights[0].batch.unique
 	}
 	require.NotEqual(t, first(time.Unix(1, 0)), first(time.Unix(2, 0)))
 }

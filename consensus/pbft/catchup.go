@@ -11,17 +11,30 @@ import (
 // lacks (§5.2 of the TOCS version). All replicas repeat short messages. Long ones come only from the replica that is
 // asked to help. That is another replica each time, because some may not answer.
 
-func (c *Core) rotateHelper() {
-	n := len(c.group.ids)
-	c.asked = (c.asked + 1) % n
-	if c.asked == c.me {
-		c.asked = (c.asked + 1) % n
+// statusTimer decides when a replica sends its status, and which other replica the status asks for help.
+type statusTimer struct {
+	next   time.Time // the start of the next period
+	due    bool      // the present batch sends a status
+	helper int
+}
+
+// beginPeriod makes a status due, and passes the role of the helper to the next of n replicas.
+func (t *statusTimer) beginPeriod(end time.Time, me, n int) {
+	t.next, t.due = end, true
+	if t.helper = (t.helper + 1) % n; t.helper == me {
+		t.helper = (t.helper + 1) % n
 	}
+}
+
+// takeDue reports whether a status is due, and counts that status as sent.
+func (t *statusTimer) takeDue() (due bool) {
+	due, t.due = t.due, false
+	return due
 }
 
 func (c *Core) sendStatus() {
 	s := status{
-		view: c.view, active: c.active, executed: c.state.seq, stable: c.stable.seq, attested: c.snap.offered, helper: c.asked,
+		view: c.view, active: c.active, executed: c.state.seq, stable: c.stable.seq, attested: c.snap.offered, helper: c.status.helper,
 	}
 	for _, n := range c.sortedSlots() {
 		if n <= c.state.seq || len(s.missing) == maxMissing {
@@ -55,9 +68,9 @@ func (c *Core) handleStatus(from int, s *status) {
 			c.out.Send(to, c.change.mine)
 		}
 	}
-	for i := range c.checks {
-		if c.checks[i].seq > s.stable {
-			c.out.Send(to, payloadOf(c.checks[i].append(nil)))
+	for i := range c.unstable.own {
+		if c.unstable.own[i].seq > s.stable {
+			c.out.Send(to, payloadOf(c.unstable.own[i].append(nil)))
 		}
 	}
 	if c.snap.mine != nil && c.snap.mine.seq > s.attested {
@@ -102,7 +115,7 @@ func (c *Core) help(from int, s *status) {
 	var batches []decided
 	size := 0
 	for n := s.executed - start; n < uint64(len(c.log)) && len(batches) < helpBatches && size < helpBytes; n++ {
-		if size += len(c.log[n].batch.raw) + minVote*c.group.quorum; len(batches) > 0 && size > c.fit.Bytes(from, size) {
+		if size += len(c.log[n].batch.raw) + minVote*c.group.quorum; len(batches) > 0 && size > c.snap.fit.Bytes(from, size) {
 			break
 		}
 		batches = append(batches, c.log[n].decided)
@@ -116,7 +129,7 @@ func (c *Core) help(from int, s *status) {
 // are shorter from now on. It is meant for host.Config.TooLarge.
 func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
 	replica, _ := c.group.find(to)
-	return c.fit.Refused(replica, bytes)
+	return c.snap.fit.Refused(replica, bytes)
 }
 
 // handleDecided takes batches that are proven to be committed.
@@ -130,7 +143,7 @@ func (c *Core) handleDecided(batches []decided) {
 		if s.decided == nil {
 			s.decided = d.proof
 			c.metrics.Caught++
-			c.statusWant = true // the next status asks for the following batches
+			c.status.due = true // the next status asks for the following batches
 		}
 		if s.decided[0].digest == d.batch.digest {
 			c.hold(d.batch, seq)

@@ -12,7 +12,6 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/snap"
 )
 
 // Core is one replica: a consensus.Core. It trusts that its messages have passed Verifier.Verify. Its invariants, held
@@ -48,25 +47,19 @@ type Core struct {
 
 	booted    bool
 	now       time.Time
-	applied   uint64
-	unapplied part.Backlog // the batches that were emitted after applied
+	unapplied part.Backlog // the emitted batches that the state machine has not applied yet
 
 	own    ownRequests
 	pools  []pool
 	change changing
 	peers  []peer
 
-	votes      map[uint64]certificate // the checkpoint votes above the stable checkpoint
-	checks     []vote                 // this replica's own checkpoints, to be repeated
-	statusAt   time.Time
-	statusWant bool // a status is due at once
-	asked      int  // the replica that is asked for help next
-	snap       snapshots
-	terms      *signed.Terms
-	fit        snap.Fit[int]
-	rejoin     rejoining
-	witness    signed.Witness
-	forked     bool // a fork was reported
+	unstable unstableCheckpoints
+	status   statusTimer
+	snap     snapshots
+	terms    *signed.Terms
+	rejoin   rejoining
+	evidence evidence
 
 	lastLeader consensus.Leader
 	in         message
@@ -178,8 +171,9 @@ func NewCore(cfg Config) (*Core, error) {
 	g := newGroup(&cfg)
 	n := len(g.ids)
 	c := &Core{
-		cfg: cfg, group: g, slots: map[uint64]*slot{}, batches: map[digest]*held{}, votes: map[uint64]certificate{},
-		state: newState(n), active: true, next: 1, pools: make([]pool, n), peers: make([]peer, n),
+		cfg: cfg, group: g, slots: map[uint64]*slot{}, batches: map[digest]*held{},
+		unstable: unstableCheckpoints{votes: map[uint64]certificate{}},
+		state:    newState(n), active: true, next: 1, pools: make([]pool, n), peers: make([]peer, n),
 	}
 	c.me, _ = g.find(cfg.ID)
 	c.terms = signed.NewTerms(g.keys, c.me, cfg.Key, cfg.StateMachine, &c.out, func(b []byte) []byte { return appendChunk(0, 0, b) })
@@ -211,7 +205,6 @@ func (c *Core) boot() {
 	c.save(kindIncarnation, c.incarnation)
 	c.terms.Start(c.cfg.Seed + c.incarnation)
 	c.state = c.base.state.clone()
-	c.applied = c.state.index
 	c.dropSettled() // the snapshot may cover replayed slots
 	c.next = c.state.seq + 1
 	for n, s := range c.slots {
@@ -220,8 +213,8 @@ func (c *Core) boot() {
 		}
 	}
 	c.next = max(c.next, c.stable.seq+1)
-	c.statusAt = c.now.Add(time.Duration(c.rand.Uint64() % uint64(c.cfg.StatusInterval)))
-	c.statusWant = c.incarnation > 1
+	c.status.next = c.now.Add(time.Duration(c.rand.Uint64() % uint64(c.cfg.StatusInterval)))
+	c.status.due = c.incarnation > 1
 	if c.base.snapshot.Name != "" {
 		c.out.Emit(consensus.Installed{Index: c.state.index, Snapshot: c.base.snapshot})
 		c.beginHashing()
@@ -367,10 +360,8 @@ func (c *Core) Tick(now time.Time) {
 	if at := c.deadline(); !at.IsZero() && !c.now.Before(at) {
 		c.startViewChange(c.view + 1)
 	}
-	if !c.now.Before(c.statusAt) {
-		c.statusAt = c.now.Add(c.cfg.StatusInterval)
-		c.statusWant = true
-		c.rotateHelper()
+	if !c.now.Before(c.status.next) {
+		c.status.beginPeriod(c.now.Add(c.cfg.StatusInterval), c.me, len(c.group.ids))
 		c.resendOwn()
 		c.passOn()
 		c.snapshotTick()
@@ -386,12 +377,11 @@ func (c *Core) Ready() coterie.Ready {
 		c.sendOwn()
 		c.order()
 		c.execute()
-		if c.statusWant {
-			c.statusWant = false
+		if c.status.takeDue() {
 			c.sendStatus()
 		}
 		c.terms.Ready(c.now)
-		c.out.Wake(c.statusAt)
+		c.out.Wake(c.status.next)
 		c.out.Wake(c.deadline())
 	}
 	return c.terms.Take()

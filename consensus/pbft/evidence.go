@@ -5,10 +5,16 @@ import "github.com/coterie-go/coterie/consensus/internal/signed"
 // forked is an event: a quorum has signed a batch or a checkpoint that contradicts the history of this replica.
 type forked struct{ seq uint64 }
 
+// evidence remembers the signed votes of the peers, so that each contradiction is reported once.
+type evidence struct {
+	witness signed.Witness
+	forked  bool // a fork was reported
+}
+
 // reportFork reports the first fork. Each proof has the signatures of a quorum, so f replicas cannot cause the report.
 func (c *Core) reportFork(seq uint64) {
-	if !c.forked {
-		c.forked = true
+	if !c.evidence.forked {
+		c.evidence.forked = true
 		c.metrics.Diverged++
 		c.out.Emit(forked{seq})
 	}
@@ -46,7 +52,7 @@ func (c *Core) watchMessage(m *message) {
 // watchVote reports a double vote of a peer. After a lost disk the own votes may contradict each other, and the peers drop them.
 func (c *Core) watchVote(v *vote) {
 	step := signed.Step{Phase: byte(v.kind), Position: v.seq, Round: v.view}
-	if v.from != c.me && c.witness.See(v.from, step, v.digest) {
+	if v.from != c.me && c.evidence.witness.See(v.from, step, v.digest) {
 		c.metrics.DoubleVotes++
 		c.out.Emit(signed.DoubleVote{Replica: c.group.ids[v.from], Step: step})
 	}

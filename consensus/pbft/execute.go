@@ -2,6 +2,8 @@ package pbft
 
 import (
 	"bytes"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -13,6 +15,31 @@ import (
 type checkpoint struct {
 	seq   uint64
 	proof certificate
+}
+
+// unstableCheckpoints holds the votes for the checkpoints above the stable checkpoint (§4.3).
+type unstableCheckpoints struct {
+	votes map[uint64]certificate // by sequence number, with a place for each replica
+	own   []vote                 // this replica's votes, oldest first; it repeats them
+}
+
+// add notes a vote in a group of n replicas, and returns all votes for its sequence number.
+func (u *unstableCheckpoints) add(v *vote, n int) certificate {
+	if u.votes[v.seq] == nil {
+		u.votes[v.seq] = make(certificate, n)
+	}
+	u.votes[v.seq][v.from] = *v
+	return u.votes[v.seq]
+}
+
+// discardThrough drops the votes up to a checkpoint that has become stable. It returns this replica's digest there, if it has voted.
+func (u *unstableCheckpoints) discardThrough(seq uint64) (own digest, voted bool) {
+	maps.DeleteFunc(u.votes, func(n uint64, _ certificate) bool { return n <= seq })
+	for len(u.own) > 0 && u.own[0].seq <= seq {
+		own, voted = u.own[0].digest, u.own[0].seq == seq
+		u.own = slices.Delete(u.own, 0, 1)
+	}
+	return own, voted
 }
 
 // execute executes the committed batches, in order, as far as the state machine keeps up.
@@ -148,8 +175,7 @@ func (c *Core) renewIncarnation() {
 // Applied says how far the state machine is.
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
-	c.applied = max(c.applied, index)
-	c.unapplied.Applied(c.applied)
+	c.unapplied.Applied(index)
 	c.execute()
 }
 
@@ -184,7 +210,7 @@ func (c *Core) tellCheckpoint() {
 		return
 	}
 	v := c.signVote(kindCheckpoint, 0, c.state.seq, c.state.digest())
-	c.checks = append(c.checks, v)
+	c.unstable.own = append(c.unstable.own, v)
 	c.broadcast(payloadOf(v.append(nil)))
 }
 
@@ -193,13 +219,7 @@ func (c *Core) handleCheckpoint(v *vote) {
 	if v.seq <= c.stable.seq || v.seq > c.stable.seq+2*c.group.window {
 		return
 	}
-	votes := c.votes[v.seq]
-	if votes == nil {
-		votes = make(certificate, len(c.group.ids))
-		c.votes[v.seq] = votes
-	}
-	votes[v.from] = *v
-	if proof := c.matching(votes, v); len(proof) >= c.group.quorum {
+	if proof := c.matching(c.unstable.add(v, len(c.group.ids)), v); len(proof) >= c.group.quorum {
 		c.becomeStable(proof[:c.group.quorum])
 	}
 }
@@ -213,16 +233,8 @@ func (c *Core) becomeStable(proof certificate) {
 	c.stable = checkpoint{seq, proof}
 	c.lazy = append(c.lazy, proof.append([]byte{format, byte(kindStable)}))
 	c.metrics.Checkpoints++
-	for n := range c.votes {
-		if n <= seq {
-			delete(c.votes, n)
-		}
-	}
-	for len(c.checks) > 0 && c.checks[0].seq <= seq {
-		if c.checks[0].seq == seq {
-			c.compareHistory(c.checks[0].digest)
-		}
-		c.checks = append(c.checks[:0], c.checks[1:]...)
+	if own, voted := c.unstable.discardThrough(seq); voted {
+		c.compareHistory(own)
 	}
 	c.next = max(c.next, seq+1)
 	c.dropSettled()

@@ -441,8 +441,8 @@ func (c *cluster) describe() string {
 	text := fmt.Sprint("decided ", len(c.decided))
 	for _, id := range c.ids {
 		k := c.cores[id]
-		text += fmt.Sprintf("\n%s: view %d active %v executed %d index %d applied %d stable %d base %d log %d next %d slots %d waiting %d pools",
-			id, k.view, k.active, k.state.seq, k.state.index, k.applied, k.stable.seq, k.base.state.seq, len(k.log), k.next, len(k.slots), k.unapplied.Bytes)
+		text += fmt.Sprintf("\n%s: view %d active %v executed %d index %d stable %d base %d log %d next %d slots %d waiting %d pools",
+			id, k.view, k.active, k.state.seq, k.state.index, k.stable.seq, k.base.state.seq, len(k.log), k.next, len(k.slots), k.unapplied.Bytes)
 		for i := range k.pools {
 			text += fmt.Sprintf(" %d", len(k.pools[i].requests))
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/signed"
+	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -27,9 +28,10 @@ type snapshots struct {
 	nextID       uint64
 	reading      map[uint64]chunkAsked // chunks being read for others
 	recv         *receiving
-	fetched      time.Time // when another replica last asked for a piece of the present snapshot
-	skipped      int       // the new snapshots that were dropped because of that transfer
-	idle         int64     // the bytes of batches without commands since the present snapshot
+	fetched      time.Time     // when another replica last asked for a piece of the present snapshot
+	skipped      int           // the new snapshots that were dropped because of that transfer
+	idle         int64         // the bytes of batches without commands since the present snapshot
+	fit          snap.Fit[int] // the size of the pieces that the transport takes, by replica
 	filling      signed.Filling
 	dissent      signed.Dissent
 }
@@ -301,7 +303,7 @@ func (c *Core) handleAskChunk(from int, seq uint64, offset int64) {
 	}
 	c.snap.nextID++
 	c.snap.reading[c.snap.nextID] = chunkAsked{from, seq, offset}
-	limit := min(int64(c.fit.Bytes(from, c.cfg.SnapshotChunkBytes)), c.base.snapshot.Size-offset)
+	limit := min(int64(c.snap.fit.Bytes(from, c.cfg.SnapshotChunkBytes)), c.base.snapshot.Size-offset)
 	c.out.Emit(consensus.ReadChunk{ID: c.snap.nextID, Name: c.base.snapshot.Name, Offset: offset, Limit: int(limit)})
 }
 
@@ -367,7 +369,6 @@ func (c *Core) install(r *receiving) {
 	before := c.base
 	c.base = base{r.state, r.snapshot}
 	c.state = r.state.clone()
-	c.applied = c.state.index
 	c.unapplied.Clear()
 	c.log = nil
 	c.metrics.Installs++
@@ -384,6 +385,6 @@ func (c *Core) install(r *receiving) {
 	c.rewrite()
 	c.supersede(before)
 	c.beginHashing()
-	c.statusWant = true
+	c.status.due = true
 	c.execute()
 }

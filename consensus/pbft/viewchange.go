@@ -209,5 +209,5 @@ func (c *Core) enterView(nv *newView, payload []byte) {
 			c.out.Send(c.group.ids[c.group.primary(c.view)], payloadOf(c.own.sent[i].request.raw))
 		}
 	}
-	c.statusWant = true
+	c.status.due = true
 }

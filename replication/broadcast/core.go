@@ -15,7 +15,7 @@ import (
 // Delivered is the event of a message that is delivered to this node.
 type Delivered struct {
 	From    coterie.NodeID
-	Number  uint64 // of From's messages, from 1; BestEffort leaves some out when From restarts
+	Number  uint64 // counts From's messages, from 1; BestEffort leaves some numbers out when From restarts
 	Payload []byte // nobody may change it
 	// Position is the message's place in the one order of all messages, from 1. It is equal on every node, and 0
 	// without Total. Positions leave out the messages that were Missed, and nothing else.
@@ -54,27 +54,24 @@ type Core struct {
 	started  bool
 	replayed bool // there was a journal
 
-	number  uint64 // of this node's last message
+	number  uint64 // the number of this node's last message
 	bound   uint64 // BestEffort: durable; numbers never go over it without a new one
-	sent    uint64 // of this node's messages, those that were sent a first time
+	sent    uint64 // this node's messages through this number have been sent at least once
 	ledgers []ledger
 	know    [][]uint64 // by origin and node: how many of its messages, from the first on, the node has
 	peer    []peer
 	agree   agree
 
-	changed uint64 // origins of which messages have come in this batch
-	reack   uint64 // origins of which messages came again ...
-	reackTo uint64 // ... and from whom
-	notes   []span // deliveries to note for good
-	saved   int    // bytes saved since the journal was compacted ...
-	records int    // ... and records
-	behind  uint64 // nodes that were told of
+	acks    dueAcks
+	notes   []span // the deliveries that this batch must save
+	journal journalGrowth
+	behind  uint64 // a bit for each node that a Behind event has named
 
 	identity
 	metrics Metrics
 
 	in    message // scratch of decode
-	width int     // of the vectors that decode is reading
+	width int     // the length of the vectors that decode is reading
 	out   coterie.Outbox
 }
 
@@ -248,7 +245,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 func (c *Core) check(from int, m *message) error {
 	switch {
 	case m.group != c.group:
-		return fmt.Errorf("of a group with earlier peers: %w", wire.ErrMalformed)
+		return fmt.Errorf("the sender has an earlier list of peers: %w", wire.ErrMalformed)
 	case m.kind >= kindDone, m.kind > kindAck && c.cfg.Order != Total:
 		return fmt.Errorf("kind %d: %w", m.kind, wire.ErrMalformed)
 	case m.kind == kindData && from == c.self:
@@ -338,8 +335,7 @@ func (c *Core) Ready() coterie.Ready {
 
 func (c *Core) save(record []byte) {
 	c.out.Save(record)
-	c.saved += len(record)
-	c.records++
+	c.journal.add(record)
 }
 
 // Metrics returns the counters.
@@ -348,7 +344,7 @@ func (c *Core) Metrics() Metrics {
 	for i := range c.ledgers {
 		l := &c.ledgers[i]
 		if i != c.self && c.cfg.Order == BestEffort {
-			continue // of these it is kept only that they came
+			continue // the ledger keeps only the arrival of these messages
 		}
 		m.KeptBytes += l.bytes
 		for n := l.base + 1; n <= l.last(); n++ {

@@ -406,7 +406,7 @@ func TestStateReplacesTheJournal(t *testing.T) {
 		for _, record := range records {
 			require.NoError(rt, whole.Replay(record))
 		}
-		c.saved = 1 << 40 // begin anew now
+		c.journal.bytes = 1 << 40 // compacts now
 		ready := c.Ready()
 		anew := newCore(t, order)
 		rest := records[rapid.IntRange(0, len(records)).Draw(rt, "rest"):]

@@ -16,18 +16,12 @@ func (c *Core) onData(from int, m *message, payload []byte) {
 			fresh = c.insert(b.origin, it, from) || fresh
 		}
 		if len(b.items) == 0 {
-			c.again(b.origin, from)
+			c.acks.repeat(1<<b.origin, from)
 		}
 	}
 	if fresh && c.cfg.Order != BestEffort {
 		c.save(payload)
 	}
-}
-
-// again has an acknowledgement sent to the sender, which does not know that the message is here.
-func (c *Core) again(origin, from int) {
-	c.reack |= 1 << origin
-	c.reackTo |= 1 << from
 }
 
 // insert takes one message, and reports whether it is new.
@@ -37,7 +31,7 @@ func (c *Core) insert(origin int, it item, from int) bool {
 	if it.number <= l.base {
 		if !own {
 			c.metrics.Duplicates++
-			c.again(origin, from)
+			c.acks.repeat(1<<origin, from)
 		}
 		return false
 	}
@@ -46,7 +40,7 @@ func (c *Core) insert(origin int, it item, from int) bool {
 		c.acquire(origin, it.number, origin)
 		c.acquire(origin, it.number, from)
 		c.metrics.Duplicates++
-		c.again(origin, from)
+		c.acks.repeat(1<<origin, from)
 		return false
 	}
 	if !c.makeRoom(origin, it.number, len(it.body)+8*len(it.after)+overhead) {
@@ -61,13 +55,13 @@ func (c *Core) insert(origin int, it item, from int) bool {
 	}
 	if c.cfg.Order == BestEffort {
 		c.handOver(origin, it.number, e, 0)
-		if !own { // what is kept is that it was delivered
+		if !own { // the ledger keeps only the fact of the delivery
 			l.strip(it.number, e)
-			c.again(origin, origin)
+			c.acks.repeat(1<<origin, origin)
 		}
 		return true
 	}
-	c.changed |= 1 << origin
+	c.acks.change(origin)
 	c.urge(origin, it.number, e)
 	return true
 }
@@ -112,7 +106,7 @@ func (c *Core) lose(origin int, upTo uint64) bool {
 		l.dropTo(upTo)
 	}
 	l.settle(c.majority)
-	c.changed |= 1 << origin
+	c.acks.change(origin)
 	return true
 }
 
@@ -139,7 +133,7 @@ func (c *Core) onAck(from int, m *message) {
 		return
 	}
 	if m.asks {
-		c.reack, c.reackTo = c.origins(), c.reackTo|1<<from
+		c.acks.repeat(c.origins(), from)
 		c.resendTo(from, 0) // a gate has just opened, and has dropped the messages so far
 	}
 	if progress {
@@ -179,27 +173,41 @@ func (c *Core) sendNew() {
 // low is the first number of an origin that is still here, or that may yet come.
 func (c *Core) low(origin int) uint64 { return c.ledgers[origin].base + 1 }
 
+// dueAcks collects the acknowledgements that a batch must send. Each field has a bit for each node.
+type dueAcks struct {
+	changed uint64 // the origins of new messages; all nodes get their acknowledgement
+	again   uint64 // the origins whose acknowledgement the nodes in againTo have missed
+	againTo uint64
+}
+
+func (a *dueAcks) change(origin int) { a.changed |= 1 << origin }
+
+// repeat acknowledges a set of origins once more, to a node that does not know that their messages are here.
+func (a *dueAcks) repeat(origins uint64, to int) {
+	a.again, a.againTo = a.again|origins, a.againTo|1<<to
+}
+
 // sendAcks acknowledges the messages that have come, to all nodes including this one. Only this node gets an
 // acknowledgement of its own messages: to the other nodes the messages themselves are one. A node that sent messages
 // which were here already gets an acknowledgement again.
 func (c *Core) sendAcks() {
-	if c.changed != 0 && c.cfg.Order != BestEffort {
-		c.out.Send(c.cfg.ID, c.encodeAck(c.changed, false))
-		if others := c.changed &^ (1 << c.self); others != 0 {
+	if c.acks.changed != 0 && c.cfg.Order != BestEffort {
+		c.out.Send(c.cfg.ID, c.encodeAck(c.acks.changed, false))
+		if others := c.acks.changed &^ (1 << c.self); others != 0 {
 			c.sendOthers(c.encodeAck(others, false), 0)
 		}
 	}
-	c.reackTo &^= 1 << c.self
-	if c.reackTo != 0 {
-		ack := c.encodeAck(c.reack, false)
-		for to := c.reackTo; to != 0; to &= to - 1 {
+	c.acks.againTo &^= 1 << c.self
+	if c.acks.againTo != 0 {
+		ack := c.encodeAck(c.acks.again, false)
+		for to := c.acks.againTo; to != 0; to &= to - 1 {
 			c.out.Send(c.peers[bits.TrailingZeros64(to)], ack)
 		}
 	}
 	if c.opened != 0 && c.cfg.Order != BestEffort {
 		c.sendOthers(c.encodeAck(c.origins(), true), ^c.opened) // the gates may have dropped the first one
 	}
-	c.changed, c.reack, c.reackTo, c.opened = 0, 0, 0, 0
+	c.acks, c.opened = dueAcks{}, 0
 }
 
 // sendOthers sends to all nodes except this one and a given set.

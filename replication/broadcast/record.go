@@ -94,7 +94,7 @@ func (c *Core) replayState(m *message) {
 	c.number = max(c.number, m.state.number)
 	for i := range c.ledgers {
 		old, l := c.ledgers[i], &c.ledgers[i]
-		*l = ledger{lost: max(m.state.lost[i], old.base)} // what there was no room for a moment ago does not come again
+		*l = ledger{lost: max(m.state.lost[i], old.base)} // a message that was dropped for lack of room does not come again
 		l.forgetTo(m.state.base[i])
 		l.shed = max(l.base, old.base) // some of it others may not have: they are told, and say so if they have it
 		for n := l.base + 1; n <= old.last(); n++ {
@@ -108,6 +108,16 @@ func (c *Core) replayState(m *message) {
 	c.replayAgree(m)
 }
 
+// journalGrowth counts the records since the last compaction.
+type journalGrowth struct{ records, bytes int }
+
+func (g *journalGrowth) add(record []byte) { g.records, g.bytes = g.records+1, g.bytes+len(record) }
+
+// outweighs reports whether the journal has grown far beyond a state with so many messages and bytes.
+func (g *journalGrowth) outweighs(messages, bytes int) bool {
+	return g.bytes >= 1<<20+2*bytes || g.records >= 4096+4*messages
+}
+
 // compact restarts the journal from the present state when most of it is no longer needed.
 func (c *Core) compact() {
 	bytes, kept := c.agree.bytes(), 0
@@ -116,10 +126,10 @@ func (c *Core) compact() {
 		bytes += l.bytes
 		kept += int(l.last() - l.base)
 	}
-	if c.cfg.Order == BestEffort || c.saved < 1<<20+2*bytes && c.records < 4096+4*kept {
+	if c.cfg.Order == BestEffort || !c.journal.outweighs(kept, bytes) {
 		return
 	}
-	c.saved, c.records = 0, 0
+	c.journal = journalGrowth{}
 	c.save(c.encodeState())
 	records := 1
 	for i := range c.ledgers {

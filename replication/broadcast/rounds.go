@@ -92,7 +92,7 @@ func (c *Core) onJump(m *message, payload []byte) {
 		}
 		l.lost = max(l.lost, n)
 		l.settle(c.majority)
-		c.changed |= 1 << i
+		c.acks.change(i)
 	}
 	c.agree.jump(m.round, m.cuts[0])
 	c.follow()

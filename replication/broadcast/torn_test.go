@@ -39,7 +39,7 @@ func TestCrashWhileTheJournalIsBegunAnew(t *testing.T) {
 			}
 			records = append(records, c.Ready().Save...)
 		}
-		c.saved = 1 << 40 // begin anew now
+		c.journal.bytes = 1 << 40 // compacts now
 		anew := c.Ready().Save
 		records = append(records, anew[:rapid.IntRange(0, len(anew)).Draw(rt, "written")]...)
 

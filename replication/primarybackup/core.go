@@ -27,24 +27,22 @@ type Core struct {
 	now   time.Time
 	begun bool // the first Tick has come
 
-	saves uint64 // records in the journal, counted from where it began
-	marks []span // those that have entries which are needed
-	torn  bool   // the journal replayed so far begins in the middle: entries are missing
+	journal journal
 
 	// Durable, but for commands that are being saved.
 	start  uint64 // how often this node was started
 	view   View
-	term   Term   // of the primary that is obeyed; Start 0 before it was heard
+	term   Term   // the term of the primary that this node obeys; Start is 0 until that primary is heard
 	sealed uint64 // no epoch before this one is obeyed
-	asked  View   // what this node, as the primary, has asked the master for without an answer; Epoch 0 is nothing
+	asked  View   // the view that this node, as the primary, has asked the master for without an answer; Epoch 0 is none
 	log    entryLog
 	meta   Meta // the snapshot before the log's records
 
 	committed uint64
 	emitted   uint64
 	applied   uint64
-	clock     int64 // of the newest entry
-	diverged  bool  // what was committed is not in the primary's log: a snapshot must come
+	clock     int64 // the time of the newest entry
+	diverged  bool  // the primary's log lacks entries that this node has committed: a snapshot must come
 	verified  verified
 
 	identity identity
@@ -52,14 +50,14 @@ type Core struct {
 	silence  silence
 	lead     *reign      // while this node leads
 	cand     *candidacy  // while it wants to see somebody promoted
-	scratch  []Entry     // of the messages decoded
+	scratch  []Entry     // reused for the entries of decoded messages
 	incoming *incoming   // the snapshot that is being taken
 	damaged  bool        // a chunk of the snapshot could not be read
 	taken    uint64      // snapshots that began to come in
-	sender   snap.Sender // of snapshots
+	sender   snap.Sender // sends snapshots
 	live     map[coterie.NodeID]coterie.Liveness
 	deadAt   time.Time // since when the primary is taken for dead, if it is
-	heard    time.Time // of the primary, last
+	heard    time.Time // when the primary was last heard
 	askDue   time.Time // when the master is asked again, by a primary that may not lead
 }
 
@@ -159,11 +157,11 @@ func (c *Core) Tick(now time.Time) {
 func (c *Core) begin() {
 	c.begun = true
 	c.introduce()
-	c.recovery.restarted = c.saves > 0
-	if c.torn {
+	c.recovery.restarted = c.journal.records > 0
+	if c.journal.torn {
 		panic("primarybackup: the journal lacks entries after its snapshot")
 	}
-	if c.saves == 0 {
+	if c.journal.records == 0 {
 		c.saveBase(false)
 	} else {
 		c.saveState()

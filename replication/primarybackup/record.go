@@ -6,18 +6,42 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
+// journal numbers a node's records, and knows which of them hold entries that a restart needs.
+type journal struct {
+	records uint64 // counted from the first replayed record
+	marks   []span // the records with needed entries, oldest first
+	torn    bool   // the records replayed so far begin in the middle: entries are missing
+}
+
+// mark notes that the newest record has entries through last.
+func (j *journal) mark(last uint64) { j.marks = append(j.marks, span{j.records, last}) }
+
+// release drops the marks that a snapshot makes needless, in a log that is saved through last. It returns the number of records
+// to keep: the records from the oldest mark on, or else from the record of the base on.
+func (j *journal) release(base, snapshot, last uint64) (keep int) {
+	n := 0
+	for n < len(j.marks) && (j.marks[n].last <= snapshot || last == snapshot) {
+		n++
+	}
+	oldest := base
+	if j.marks = append([]span(nil), j.marks[n:]...); len(j.marks) > 0 {
+		oldest = j.marks[0].number
+	}
+	return int(j.records - oldest + 1)
+}
+
 // span is a record of entries: its number, and the index of its last entry.
 type span struct{ number, last uint64 }
 
 func (c *Core) save(record []byte) {
 	c.out.Save(record)
-	c.saves++
+	c.journal.records++
 }
 
 // saveEntries saves an append whose entries, or some of them, are new.
 func (c *Core) saveEntries(record []byte, last uint64) {
 	c.save(record)
-	c.marks = append(c.marks, span{c.saves, last})
+	c.journal.mark(last)
 }
 
 // saveState makes the node's promises durable.
@@ -40,29 +64,21 @@ func (c *Core) saveBase(older bool) {
 	}
 	if older {
 		m.entries = c.log.slice(c.meta.Index, through)
-		c.marks = nil
+		c.journal.marks = nil
 	}
 	c.save(c.record(&m))
-	oldest := c.saves
+	base := c.journal.records
 	if len(m.entries) > 0 {
-		c.marks = append(c.marks, span{c.saves, through})
+		c.journal.mark(through)
 	}
 	c.saveFolder()
-	n := 0
-	for n < len(c.marks) && (c.marks[n].last <= c.meta.Index || through == c.meta.Index) {
-		n++
-	}
-	c.marks = append([]span(nil), c.marks[n:]...)
-	if len(c.marks) > 0 {
-		oldest = c.marks[0].number
-	}
-	c.out.Keep(int(c.saves - oldest + 1))
+	c.out.Keep(c.journal.release(base, c.meta.Index, through))
 }
 
 // Replay takes back a record. The journal may begin in the middle of a history. Entries and bases may then lack their
 // predecessors, until a base comes that does not.
 func (c *Core) Replay(record []byte) error {
-	c.saves++
+	c.journal.records++
 	if isFolder(record) {
 		return c.replayFolder(record)
 	}
@@ -76,12 +92,12 @@ func (c *Core) Replay(record []byte) error {
 	case kindState:
 		c.replayState(&m)
 	case kindAppend:
-		if c.saves == 1 || m.index > c.log.last() || c.torn && m.index < c.log.start {
-			c.torn = true
+		if c.journal.records == 1 || m.index > c.log.last() || c.journal.torn && m.index < c.log.start {
+			c.journal.torn = true
 			c.log.reset(m.index, m.at)
 		}
 		if c.merge(m.index, m.entries) {
-			c.marks = append(c.marks, span{c.saves, m.index + uint64(len(m.entries))})
+			c.journal.mark(m.index + uint64(len(m.entries)))
 		}
 	default:
 		return fmt.Errorf("primarybackup: record of kind %d: %w", m.kind, wire.ErrMalformed)
@@ -95,18 +111,18 @@ func (c *Core) replayBase(m *message) {
 	case len(m.entries) > 0:
 		c.log.reset(m.meta.Index, m.meta.Term)
 		c.merge(m.meta.Index, m.entries)
-		c.torn = false
-		c.marks = []span{{c.saves, c.log.last()}}
+		c.journal.torn = false
+		c.journal.marks = []span{{c.journal.records, c.log.last()}}
 	case ok && t == m.meta.Term:
 		c.log.truncate(min(max(m.index, m.meta.Index), c.log.last()))
 		c.log.compact(m.meta.Index)
-		c.torn = c.log.last() < m.index
-	case c.torn && c.log.start > m.meta.Index && m.index > m.meta.Index:
+		c.journal.torn = c.log.last() < m.index
+	case c.journal.torn && c.log.start > m.meta.Index && m.index > m.meta.Index:
 		// The records after this base are partly dropped, so that there is another, later base.
 		c.log.truncate(min(max(m.index, c.log.start), c.log.last()))
 	default:
 		c.log.reset(m.meta.Index, m.meta.Term)
-		c.torn = c.log.last() < m.index
+		c.journal.torn = c.log.last() < m.index
 	}
 	c.meta = m.meta
 	c.committed, c.emitted, c.applied = m.meta.Index, m.meta.Index, m.meta.Index
