@@ -203,24 +203,3 @@ func RequireDeterministic(t *testing.T, run func(seed uint64, trace *sim.Trace) 
 		})
 	}
 }
-
-// RequireFound runs seeds until a planted bug is found, at most to the thousandth, and a few without the bug, in which
-// nothing may be found. The short form begins near the seed that found it last, the long one at the first.
-func RequireFound(t *testing.T, near uint64, run func(seed uint64, planted bool) error) {
-	t.Helper()
-	if testsize.Soak() {
-		near = 1
-	}
-	for seed := near; seed < near+uint64(testsize.N(6, 1000)); seed++ {
-		if err := run(seed, false); err != nil {
-			t.Fatalf("seed %d, without the bug: %v", seed, err)
-		}
-	}
-	for seed := near; seed <= 1000; seed++ {
-		if err := run(seed, true); err != nil {
-			t.Logf("found at seed %d: %.300v", seed, err)
-			return
-		}
-	}
-	t.Fatal("not found within 1,000 seeds")
-}
