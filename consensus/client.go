@@ -39,13 +39,13 @@ type ClientConfig struct {
 type Client struct {
 	cfg   ClientConfig
 	http  *http.Client
-	rpc   map[coterie.NodeID]*rpc.Client // of those whose address is no URL
+	rpc   map[coterie.NodeID]*rpc.Client // the clients for the replicas whose address is no URL
 	nodes []coterie.NodeID               // sorted
 
 	once   *Proposer
 	closed atomic.Bool
 
-	mu     sync.Mutex                // guards what follows
+	mu     sync.Mutex                // guards the fields below
 	target coterie.NodeID            // the leader, as far as is known
 	probes map[coterie.NodeID]*probe // one probe for each replica at which reads wait
 }
@@ -250,8 +250,8 @@ const (
 // ask is one request to a replica.
 type ask struct {
 	verb verb
-	tag  Tag    // of a command of a session
-	id   uint64 // of the session to end
+	tag  Tag    // set for a command of a session
+	id   uint64 // the session to end
 	body []byte
 
 	patience time.Duration // how long the replica can wait before it answers

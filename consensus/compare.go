@@ -11,7 +11,7 @@ import (
 // Diverged is an event for Config.Event: after [Driver.CompareStates] at the node Peer, the state of this node differs from
 // the state of Peer.
 type Diverged struct {
-	Index uint64 // of the entry at which the states were compared
+	Index uint64 // the index of the entry at which the states were compared
 	Peer  coterie.NodeID
 }
 

@@ -31,7 +31,7 @@ type Config struct {
 
 	// The bounds of the table of sessions count when this node's driver proposes to open one: they travel in the log.
 	// In a Byzantine group they count once all replicas run and a quorum has the same bounds.
-	SessionTTL      time.Duration // of the log's clock, that a session may be idle; default 1 h
+	SessionTTL      time.Duration // how long a session may be idle, by the log's clock; default 1 h
 	MaxSessions     int           // default 65,536; beyond it the one idle for longest is forgotten
 	MaxSessionBytes int           // results kept for all sessions; default 64 MiB
 

@@ -84,7 +84,7 @@ type Entry struct {
 
 // Committed is an event: these entries are decided.
 type Committed struct {
-	Index   uint64  // of the first entry
+	Index   uint64  // the index of the first entry
 	Entries []Entry // never changed, so that it may share the core's log
 }
 
@@ -117,7 +117,7 @@ type Leader struct {
 // Appended is an event: this node leads, and has put a proposal into its log at an index, in a term. The entry is not
 // committed yet. A new leader can still replace it, and then the answer to the proposal is Rejected.
 type Appended struct {
-	ID    uint64 // of Propose
+	ID    uint64 // the id that Propose got
 	Index uint64
 	Term  uint64
 }
@@ -126,7 +126,7 @@ type Appended struct {
 // later member. Until then the driver writes only entries that nodes of older versions can read. A Core emits Upgraded when
 // the entry that says so is committed, and after the first Tick of each later incarnation.
 type Upgraded struct {
-	Version uint64 // of the member with the oldest version; from 1
+	Version uint64 // the oldest version among the members; from 1
 }
 
 // Done is an event, the answer to a call of the protocol's own, a change of members for one: that which was given this

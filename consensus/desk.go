@@ -20,8 +20,8 @@ type desk[W any] struct {
 	slots  []slot[W] // a power of two, at most half of it used
 	lastID uint64
 	handed uint64 // the ids up to this one have been handed to the core
-	count  int    // of proposals and reads that wait
-	bytes  int    // of them
+	count  int    // the number of proposals and reads that wait
+	bytes  int    // their size
 
 	batch batch[W]
 	reads map[uint64][]read[W] // by the id of the core's read that serves them
@@ -29,7 +29,7 @@ type desk[W any] struct {
 	clock     replica.Clock
 	upgraded  bool   // every member knows kindEpoch
 	unanimous bool   // the same in a Byzantine group, whose epochs must be aligned
-	epochID   uint64 // of the proposal that began this node's epoch; 0 if there is none, or it was rejected
+	epochID   uint64 // the id of the proposal that began this node's epoch; 0 if there is none, or it was rejected
 }
 
 type slot[W any] struct {
@@ -49,7 +49,7 @@ type batch[W any] struct {
 
 type proposal struct {
 	id         uint64
-	begin, end int // of the envelope in buf
+	begin, end int // the bounds of the envelope in buf
 }
 
 type read[W any] struct {

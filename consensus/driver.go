@@ -30,7 +30,7 @@ type Driver[C Core] struct {
 	host    *host.Host[C]
 	run     applier
 	forward *forwarder  // nil without Config.Forward
-	own     []io.Closer // what StartNode opened, to be closed in order
+	own     []io.Closer // the resources that StartNode opened, to be closed in order
 	unwatch func()      // ends the reports of closed connections
 
 	comparer       comparer  // the core, in a Byzantine group
@@ -38,7 +38,7 @@ type Driver[C Core] struct {
 
 	meter   meter
 	calls   calls
-	waiters sync.Pool  // of *waiter
+	waiters sync.Pool  // holds *waiter
 	mu      sync.Mutex // guards desk and refusal
 	desk    *desk[*waiter]
 	refusal error // why nothing is accepted any more; nil while it is
@@ -59,7 +59,7 @@ type Driver[C Core] struct {
 		endReign  context.CancelFunc
 	}
 
-	answers []answered // of the applying goroutine
+	answers []answered // only the applying goroutine uses it
 
 	closing  sync.Once
 	closeErr error
@@ -71,7 +71,7 @@ type waiter struct {
 	tick   bool          // such an entry, of which only one is proposed at a time
 	began  time.Duration // the time of a caller's proposal, by meter.now
 
-	inspect func(*Machine) error // of a read: runs in place of the query
+	inspect func(*Machine) error // for a read: runs in place of the query
 }
 
 var errStopped = fmt.Errorf("consensus: %w", coterie.ErrClosed)
@@ -189,7 +189,7 @@ func (d *Driver[C]) drainBatch(now time.Time, core C) {
 }
 
 func (d *Driver[C]) tellApplied(now time.Time, core C) {
-	d.telling.Store(false) // before the load: what is applied later tells again
+	d.telling.Store(false) // before the load, so that a later Apply reports again
 	core.Applied(now, d.applied.Load())
 }
 

@@ -28,16 +28,16 @@ const maxKind = byte(kindLimits)
 type envelope struct {
 	kind   kind
 	stamp  int64  // Unix nanoseconds
-	tag    Tag    // of kindOf; of kindEnd the Session alone
+	tag    Tag    // in a kindOf; a kindEnd has only the Session
 	limits limits // the bounds in a kindOpen or a kindLimits
-	epoch  uint64 // of kindEpoch: random
-	body   []byte // of kindPlain, kindOf and kindRestore
+	epoch  uint64 // in a kindEpoch: a random number
+	body   []byte // in a kindPlain, kindOf or kindRestore
 }
 
 // Tag names one command of a session, so that it is applied once however often it is proposed.
 type Tag struct {
 	Session uint64 // the id from OpenSession
-	Seq     uint64 // of the command, from 1; the same in every retry of it, and of no other
+	Seq     uint64 // numbers the session's commands, from 1; every retry of a command has the same number
 	Low     uint64 // no command below it will be proposed again, so that their results may be forgotten; 1 to Seq
 }
 

@@ -21,9 +21,9 @@ const maxRequest = 16 << 20
 // The headers by which Handler and Client speak to each other.
 const (
 	headerError   = "Coterie-Error"   // a key of faults
-	headerLeader  = "Coterie-Leader"  // of a "not-leader"
-	headerCause   = "Coterie-Cause"   // what errors.Is finds in the error beside that, see remoteError; perhaps several
-	headerSession = "Coterie-Session" // of a command, with the next two
+	headerLeader  = "Coterie-Leader"  // the leader, with the error "not-leader"
+	headerCause   = "Coterie-Cause"   // a further error that errors.Is finds, see remoteError; there may be several
+	headerSession = "Coterie-Session" // the Tag of a command, with the next two headers
 	headerSeq     = "Coterie-Seq"
 	headerLow     = "Coterie-Low"
 )

@@ -40,7 +40,7 @@ type Inline struct {
 	desk        *desk[func(Outcome)]
 	done        batch[func(Outcome)]
 	status      coterie.Status
-	now         time.Time // of the newest event or call
+	now         time.Time // the time of the newest event or call
 	telling     bool      // a call that tells the core of the applied index is in progress
 }
 

@@ -41,7 +41,7 @@ type Machine struct {
 	outcomes []Outcome
 	compare  func(entry []byte) (ours bool) // replica.Applier.Compare; nil if the replica takes no part in comparisons
 
-	upload dump.Upload // of a restore in progress
+	upload dump.Upload // the received part of a restore in progress
 	used   bool        // a command or a snapshot has reached the application; replicas may differ in it
 }
 

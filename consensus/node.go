@@ -72,7 +72,7 @@ func (cfg NodeConfig) Validate() error {
 		v.Fail("Listen is empty, and no member's address is that of this node")
 	case d.Transport == nil:
 	case d.Transport.LocalID() != cfg.ID:
-		v.Fail("Transport is that of %q, not of %q", d.Transport.LocalID(), cfg.ID)
+		v.Fail("Transport belongs to %q, not to %q", d.Transport.LocalID(), cfg.ID)
 	case cfg.TLS != nil:
 		v.Fail("TLS is of no use to the Transport that is given")
 	}

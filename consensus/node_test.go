@@ -143,7 +143,7 @@ func TestStartNodeNamesTheField(t *testing.T) {
 		"StateMachine is nil":    func(c *NodeConfig) { c.Driver.StateMachine = nil },
 		"Dir is empty":           func(c *NodeConfig) { c.Driver.Journal = nil },
 		"Listen is empty":        func(c *NodeConfig) { c.Driver.Transport = nil },
-		`Transport is that of "`: func(c *NodeConfig) { c.ID = "b" },
+		`Transport belongs to "`: func(c *NodeConfig) { c.ID = "b" },
 		"TLS is of no use":       func(c *NodeConfig) { c.TLS = new(transport.Identity) },
 	} {
 		cfg := good()

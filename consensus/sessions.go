@@ -27,16 +27,16 @@ const sessionWindow = 1024
 type sessions struct {
 	limits limits
 	fixed  bool                     // a kindLimits has set the limits
-	byID   map[uint64]*list.Element // of *session
+	byID   map[uint64]*list.Element // the elements hold a *session
 	order  list.List
-	bytes  int // of results
+	bytes  int // the size of all results
 }
 
 type session struct {
 	id     uint64
 	active int64 // log time of the last use
 	low    uint64
-	window []answer // of the sequence numbers from low on
+	window []answer // the answers for the sequence numbers from low on
 }
 
 // answer is the result of one command of a session.

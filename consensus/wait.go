@@ -71,7 +71,7 @@ func (d *Driver[C]) reign() (coterie.NodeID, context.Context) {
 }
 
 // WaitLeader returns the leader as soon as this node knows one. A new cluster has none until its first election, so Propose
-// fails before. Another node may lead by the next call; a [Session] follows such changes. The error is that of ctx, or
+// fails before. Another node may lead by the next call; a [Session] follows such changes. It returns the error of ctx, or
 // coterie.ErrClosed.
 func (d *Driver[C]) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 	for {

@@ -95,7 +95,7 @@ type check struct {
 	entries  []coterie.Entry
 	commands [][]byte // copies
 	results  [][]byte // as they were returned
-	copies   [][]byte // of results
+	copies   [][]byte // copies of results
 	answers  []answer // after the last entry
 }
 

@@ -208,7 +208,7 @@ type settings struct {
 
 	Trace  func(TraceEvent)
 	shared []greeting.Setting // told to the other members, and compared
-	rules  replica.Upgrade    // of the state machine
+	rules  replica.Upgrade    // the versions of the state machine's rules
 }
 
 func (cfg Config) settings() settings {

@@ -111,7 +111,7 @@ func (c *Core) checkDisk(p *peer, m *message) bool {
 			return false
 		}
 		p.disk.endLoss()
-		p.match = 0 // what it has counts from this answer on
+		p.match = 0 // the peer's entries count from this answer on
 		c.out.Emit(DiskRestored{ID: p.id})
 	case p.disk.recoveredLoss:
 		return false // late

@@ -31,7 +31,7 @@ type reply struct {
 	term    uint64
 	match   uint64
 	refused bool   // unless a later append was taken
-	index   uint64 // of the entry that the log lacks or contradicts
+	index   uint64 // the index of the entry that the log lacks or contradicts
 	at      uint64 // its term at the leader
 	round   uint64
 	epoch   uint64

@@ -11,7 +11,7 @@ import (
 // pendingChange is a change of members that a call waits for.
 type pendingChange struct {
 	id    uint64
-	index uint64 // of the configuration that ends it; 0 until that is appended
+	index uint64 // the index of the configuration that ends the change; 0 until that is appended
 
 	// While new voters catch up as learners:
 	wish  *Change

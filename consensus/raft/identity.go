@@ -68,7 +68,7 @@ func (id *identity) join(r *rand.PCG, group uint64) {
 type folder struct {
 	greeting.Folder               // its Group is the identity of the cluster, once that is committed
 	former          uint64        // identity that the cluster had before UnsafeRecover; 0 for none
-	timeout         time.Duration // of elections, as of the newest start: the node may have promised to wait for so long
+	timeout         time.Duration // the election time-out of the newest start: the node may have promised to wait for so long
 	lost            uint64        // not 0 while the copies on this disk do not count, see disk.go
 
 	memory greeting.Memory // the folders of the members; stored only once it is settled

@@ -102,7 +102,7 @@ func (c *Core) replayStopped(log *wal.Inspection, dir string) (err error) {
 	return err
 }
 
-// checkSnapshot compares the snapshot with its record. Of the content it judges only the format byte.
+// checkSnapshot compares the snapshot with its record. It judges only the format byte of the content.
 func checkSnapshot(files *wal.Snapshots, dir string, b base) error {
 	if b.snapshot.Name == "" {
 		return nil

@@ -15,7 +15,7 @@ import (
 type transfer struct {
 	snap.Push
 	base   base
-	sentAt instant // of the last message of a snapshot without data
+	sentAt instant // for a snapshot without data: the time of its last message
 }
 
 // receiving is the follower's side: a snapshot that is coming in.

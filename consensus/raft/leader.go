@@ -31,7 +31,7 @@ type leadership struct {
 	stayUntil instant // after a transfer that failed no voter is preferred until then
 	change    pendingChange
 	retired   []string // the snapshots that no record names, but that are still being sent
-	batches   []batch  // what was encoded in this Ready
+	batches   []batch  // the appends that this Ready has encoded
 }
 
 // batch is an encoded append.

@@ -27,12 +27,12 @@ const (
 type cutLog struct {
 	runs   []termRun // the terms of the entries since the newest snapshot that are cut off
 	wanted uint64    // the entries after it are kept, until a snapshot that was asked for comes; at most the base's index if none was
-	askAt  instant   // not before then again
+	askAt  instant   // the earliest time of the next request for a snapshot
 
 	damaged bool // the newest snapshot could not be read, so that another one of its index may replace it
 
-	last    uint64  // of the log, when snapshotIfIdle was last called
-	since   instant // that the log has ended there
+	last    uint64  // the log's last index at the last call of snapshotIfIdle
+	since   instant // since when the log has ended there
 	rebased instant // when the newest snapshot was taken
 }
 

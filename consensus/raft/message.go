@@ -24,7 +24,7 @@ type kind byte
 
 const (
 	kindAppend        kind = iota + 1 // AppendEntries; its bytes are also the record of its entries
-	kindAppendReply                   // what the follower has on disk, or where the logs part
+	kindAppendReply                   // the follower's last entry on disk, or where the logs part
 	kindVote                          // RequestVote, also the pre-vote
 	kindVoteReply                     //
 	kindSnapshot                      // one chunk of InstallSnapshot
@@ -32,9 +32,9 @@ const (
 	kindTimeoutNow                    // leadership transfer: campaign now
 	kindRead                          // a follower asks for a read index
 	kindReadReply                     //
-	kindIntroduce                     // the leader says who and where the members are, to one that cannot know it
+	kindIntroduce                     // the leader sends the members and their addresses to a node that cannot know them
 	kindState                         // record: term and vote
-	kindBase                          // record: what stands before the log: a snapshot, the members
+	kindBase                          // record: the state before the log, which is a snapshot and the members
 	kindClaim                         // the leader says how far a peer has acknowledged its log
 	kindWhole                         // the leader says that the copies of a lost disk count again
 	kindStanding                      // how far the log of a voter is; only in answer to the survey of a recovery
@@ -72,7 +72,7 @@ type message struct {
 	epoch uint64 // index of the leader's configuration, echoed by replies; reads: names the asking incarnation
 
 	commit  uint64
-	count   int               // of entries
+	count   int               // the number of entries
 	body    []byte            // the entries, encoded; the chunk
 	entries []consensus.Entry // the entries, decoded behind the end of the log
 

@@ -346,7 +346,7 @@ func (n *Node) Events(ctx context.Context) iter.Seq[Event] {
 			case <-ctx.Done():
 				return
 			case <-n.Done():
-				ended = true // once more, for what came before
+				ended = true // one more pass yields the events from before the end
 			}
 		}
 	}

@@ -88,7 +88,7 @@ func (c *Core) handleRead(from coterie.NodeID, m *message) {
 // handleReadReply answers every read that was asked for by this question or an earlier one.
 func (c *Core) handleReadReply(_ coterie.NodeID, m *message) {
 	if m.refused || !c.ask.Known(m.epoch, m.round) {
-		return // refused: by one that leads no more; it is asked again, or its successor
+		return // the answer is outdated, or its sender leads no more; the question is repeated
 	}
 	if m.index <= c.committed {
 		c.requireSame(m.index, m.at)

@@ -11,7 +11,7 @@ import (
 // ConfigChanged is an event: the configuration that this node uses has changed, as it does when its entry is appended
 // (§6), or that configuration has been committed.
 type ConfigChanged struct {
-	Index     uint64 // of its entry; the snapshot's if it came with one
+	Index     uint64 // the index of its entry; the snapshot's index if it came with a snapshot
 	Members   Membership
 	Committed bool
 }

@@ -15,7 +15,7 @@ type Metrics struct {
 	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
 	DiskLost       bool           `help:"It is 1 while this node does not count for majorities, because it began with an empty or older disk."`
 	Members        Membership     `metric:"-"`
-	Peers          []PeerMetrics  `metric:"label=peer"` // of a leader; empty elsewhere
+	Peers          []PeerMetrics  `metric:"label=peer"` // set on a leader; empty elsewhere
 	Diverged       uint64         `help:"Calls of CompareStates at a leader whose state differed from the state of this node."`
 
 	Counters

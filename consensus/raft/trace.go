@@ -46,18 +46,18 @@ type TraceEvent struct {
 	Members     Membership
 
 	Peer    coterie.NodeID
-	Message *TraceMessage // of TraceSend and TraceReceive
+	Message *TraceMessage // set for TraceSend and TraceReceive
 }
 
 // TraceMessage is a message as a specification sees it.
 type TraceMessage struct {
 	Type    string // "AppendEntries", "AppendReply", "RequestVote", "VoteReply", "InstallSnapshot", ...; "Greeting" has no part in Raft
 	Term    uint64
-	Index   uint64 // of the entry before, the last entry, the match or the snapshot
-	LogTerm uint64 // of the entry there
+	Index   uint64 // the index of the entry before, the last entry, the match or the snapshot
+	LogTerm uint64 // the term of the entry there
 	Commit  uint64
 	Entries []consensus.Entry
-	Pre     bool // of a vote: it is a pre-vote
+	Pre     bool // the vote is a pre-vote
 	Reject  bool
 }
 

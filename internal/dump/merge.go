@@ -27,7 +27,7 @@ type Item int
 // The kinds of items. In one dump the keys of values rise, and no deletion follows a value with a greater key.
 const (
 	Value    Item = iota
-	Deletion      // of a key in the earlier dumps
+	Deletion      // deletes a key of the earlier dumps
 	Other         // has no key; only the items of the newest dump count
 )
 
@@ -59,7 +59,7 @@ type cursor struct {
 	number     int
 	in         *bufio.Reader
 	frame      []byte
-	rest       wire.Reader // of the frame
+	rest       wire.Reader // the unread part of the frame
 	key, value []byte      // value is the whole item
 }
 

@@ -24,7 +24,7 @@ type Disk struct {
 	mu           sync.Mutex
 	data, synced map[string]string
 	unsynced     []map[string]string
-	failsIn      int // writes and syncs, counting the one that fails; 0 is never
+	failsIn      int // the writes and syncs until the failure, the failing call included; 0 is never
 }
 
 // FailIn makes the nth write or sync from now fail, and all later ones until Crash.

@@ -33,10 +33,10 @@ const asksPerRetry = 8
 type Gate struct {
 	*Peers
 	own      standing
-	settings []Setting // of the protocol
+	settings []Setting // the protocol's settings
 	tag      Tag       // in this node's envelopes
 	passes   []*pass
-	index    map[coterie.NodeID]*pass // of passes, for a Gate with Config.Clients
+	index    map[coterie.NodeID]*pass // finds the passes, for a Gate with Config.Clients
 	visitors int                      // the bound of their passes
 	position uint64                   // as Step last said
 
@@ -50,7 +50,7 @@ type pass struct {
 	id       coterie.NodeID
 	said     Greeting // its newest greeting that was not of another group
 	gated    bool     // that greeting announces a Gate
-	tag      Tag      // of said; 0 before the first greeting
+	tag      Tag      // the tag of said; 0 before the first greeting
 	verdict  Verdict  // on said
 	admitted Tag      // the last incarnation that was Open; it may still run, beside a stranger with its name
 	since    uint64   // the position at which the known folder was met or proved; only a later proof replaces that folder
@@ -60,7 +60,7 @@ type pass struct {
 	asked time.Time
 
 	// Only a Guard sets these fields.
-	greeted time.Time // of its newest greeting
+	greeted time.Time // the time of its newest greeting
 	mute    bool      // it has spoken without a greeting, as an earlier release does
 }
 

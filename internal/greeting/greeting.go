@@ -79,7 +79,7 @@ func Is(payload []byte) bool { return len(payload) > 0 && payload[0] == mark }
 // Greeting is the information that a node announces about itself.
 type Greeting struct {
 	Folder
-	Version  uint64 // of the library, see Version
+	Version  uint64 // the library's version, see Version
 	Settings []Setting
 	serial   uint64 // counts the changes within an incarnation
 }

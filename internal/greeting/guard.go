@@ -42,7 +42,7 @@ type Stop struct{ Err error }
 // Such a group has no leader that could draw its identity. The known folders stand for it: a node of another group has another
 // folder than the member with its name, and says the same about this node. So only the first meeting of two names is unchecked.
 //
-// The Guard saves its own record among those of the Core, but not before all members have a Guard.
+// The Guard saves its own record among the Core's records, but not before all members have a Guard.
 type Guard[C coterie.Core] struct {
 	Core C
 
@@ -61,10 +61,10 @@ type Guard[C coterie.Core] struct {
 	early            early
 
 	now      time.Time
-	deadline time.Time // of the wait for verdicts; zero before the first Tick
-	wake     time.Time // of the Core
-	again    time.Time // of greetOdd
-	warnAt   time.Time // of warnUnguarded
+	deadline time.Time // the end of the wait for verdicts; zero before the first Tick
+	wake     time.Time // the time of the Core's next Tick
+	again    time.Time // the time of the next greetOdd
+	warnAt   time.Time // the time of the next warnUnguarded
 	running  bool      // the Core has had its first Tick
 	stopped  bool
 }
@@ -90,7 +90,7 @@ func (g *Guard[C]) Replay(record []byte) error {
 
 // OtherNode returns the error for the journal of another node.
 func OtherNode(owner, self coterie.NodeID) error {
-	return fmt.Errorf("the journal is that of node %q, not of %q: give each node its own", owner, self)
+	return fmt.Errorf("the journal belongs to node %q, not to %q: give each node its own", owner, self)
 }
 
 // At tells the time of a typed call of the Core.

@@ -24,5 +24,5 @@ func TestOneLiarEndsNoUpgrade(t *testing.T) {
 	require.Empty(t, claim("b"))
 	records := claim("c")
 	require.Len(t, records, 1)
-	require.ErrorContains(t, NewJury("b", nil, 1, source).Replay(records[0]), `that of node "a"`)
+	require.ErrorContains(t, NewJury("b", nil, 1, source).Replay(records[0]), `belongs to node "a"`)
 }

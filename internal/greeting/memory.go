@@ -61,10 +61,10 @@ func ReadMemory(r *wire.Reader) Memory {
 	return m
 }
 
-// Check returns an error if the Memory is that of another node: it lists this node as a peer. Call it during the replay.
+// Check returns an error if the Memory belongs to another node: it lists this node as a peer. Call it during the replay.
 func (m *Memory) Check(self coterie.NodeID) error {
 	if slices.ContainsFunc(m.peers, func(r remembrance) bool { return r.id == self }) {
-		return fmt.Errorf("the journal is that of a peer of node %q: give each node its own", self)
+		return fmt.Errorf("the journal belongs to a peer of node %q: give each node its own", self)
 	}
 	return nil
 }

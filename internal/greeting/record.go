@@ -60,7 +60,7 @@ func (s *guardRecord) replay(record []byte, self coterie.NodeID) error {
 
 // interleaving knows where the records of a Guard stand among the records of its Core. The Core counts only its own in Keep.
 type interleaving struct {
-	records int   // of the Core, since the start of the replay
+	records int   // the Core's records since the start of the replay
 	places  []int // for each record of the Guard in the journal, the number of the Core's records before it
 }
 

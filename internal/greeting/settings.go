@@ -13,7 +13,7 @@ import (
 // Setting is a field of a protocol's Config that the nodes compare. A setting that only one side announces is not
 // compared, so that a new version can add one.
 type Setting struct {
-	Name  string // of the field, "ElectionTimeout"
+	Name  string // the name of the field, such as "ElectionTimeout"
 	Value string // must be the same on both sides; empty for a limit
 	Limit uint64 // the least of all nodes' limits counts
 }

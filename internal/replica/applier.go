@@ -78,8 +78,8 @@ type Applier struct {
 	comparison *comparison // nil before the first request
 	onDigest   func(entry []byte)
 
-	clerk       *snap.Clerk // of runner.files
-	writeFailed bool        // the last piece could not be written; of runner.files
+	clerk       *snap.Clerk // only runner.files uses it
+	writeFailed bool        // the last piece could not be written; only runner.files uses it
 	warnings    notice.Limiter
 	stopping    atomic.Bool // a snapshot in progress is given up
 }

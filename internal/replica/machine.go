@@ -31,18 +31,18 @@ func (s Spacing) After(size int64) int64 {
 type Machine struct {
 	Methods
 	Spacing Spacing
-	Index   uint64 // of the last applied entry
+	Index   uint64 // the index of the last applied entry
 	Base    uint64 // added to the indexes that the application sees
 	Epoch   uint64 // added to an index to give Entry.Unique; while it is 0, entries have no Unique
 
 	protocol string // begins the errors
 	app      coterie.StateMachine
 	reads    []read    // their index is not applied yet
-	last     time.Time // of the last entry that the application has got
+	last     time.Time // the time of the last entry that the application has got
 
 	sinceBytes   int64 // applied since the last snapshot
 	sinceEntries int
-	size         int64 // of the last snapshot
+	size         int64 // the size of the last snapshot
 	checkpoints  checkpoints
 	batches      batches
 

@@ -92,7 +92,7 @@ const (
 const settingsRemedy = "start with the former settings; to change them on purpose, make sure that the new settings decide " +
 	"all earlier commands as before, and remove the file %q from the folder of the snapshots"
 
-// readSettings compares the stored settings with those of the state machine, and returns the names of the other files.
+// readSettings compares the stored settings with the state machine's settings, and returns the names of the other files.
 func (a *Applier) readSettings(names []string) (others []string, err error) {
 	others = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == settingsFile })
 	if a.cfg.Machine.Settings == nil || a.cfg.Simulator != nil {

@@ -173,7 +173,7 @@ func (c *Clerk) append(s File, offset int64, data []byte) error {
 	w := c.writer
 	switch {
 	case w == nil || w.snapshot != s:
-		return errors.New("not the snapshot under way")
+		return errors.New("not the snapshot in progress")
 	case w.written != offset:
 		return fmt.Errorf("%d bytes were written before", w.written)
 	case int64(len(data)) > s.Size-w.written:

@@ -6,12 +6,12 @@ import "time"
 // The zero value takes no piece.
 type Receiver struct {
 	ID   uint64 // names the writes, of which only one is in progress; no earlier transfer had this ID
-	Size int64  // of the snapshot
+	Size int64  // the size of the snapshot
 	Most int    // bytes that may wait for their write; one piece may always wait
 	// Reorder keeps up to Most bytes that arrive before their predecessor. Without it, such a piece counts as a loss.
 	Reorder bool
 
-	window     Window // of the pieces that are asked for, after Pull
+	window     Window // paces the pieces that are asked for, after Pull
 	written    int64
 	taken      int64 // the offset behind the last piece in waiting
 	writing    int   // bytes of the piece that is being written; 0 if none is

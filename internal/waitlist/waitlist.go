@@ -10,7 +10,7 @@ import (
 // List holds the waiting calls. The zero value is empty and ready for use. It is safe for concurrent use.
 type List struct {
 	mu    sync.Mutex
-	calls list.List // of time.Time, the oldest first
+	calls list.List // holds time.Time, the oldest first
 }
 
 // Enter notes a waiting call. leave ends the wait and returns its duration.

@@ -26,7 +26,7 @@ var (
 // FileError reports a file that cannot be used.
 type FileError struct {
 	File   string // its name in the Set
-	Offset int64  // of the first bad block, in bytes; a block has at most 64 KiB of data
+	Offset int64  // the start of the first bad block, in bytes; a block has at most 64 KiB of data
 	Err    error
 }
 

@@ -20,13 +20,13 @@ import (
 // position. Each default gap lifts every counter above the store of the note, so one note stands for all earlier restores.
 type note struct {
 	group    uint64 // a hash of the name
-	position uint64 // of the backup
+	position uint64 // the backup's position
 	gap      uint64
 
 	// The times are Unix microseconds. A store gives out at most one number in each.
-	taken    int64 // of the backup
+	taken    int64 // when the backup was taken
 	restored int64
-	root     int64 // of the oldest backup that was ever restored; before it all stores of the group were one
+	root     int64 // when the oldest restored backup was taken; before that time all stores of the group were one
 }
 
 const noteName = "%x-%d-%d-%d-%d-%d.restored"

@@ -19,7 +19,7 @@ const (
 	maxManifestBytes = 16 << 20
 )
 
-// manifest names all files that one backup needs. It is written last.
+// manifest names all files that a backup needs. It is written last.
 type manifest struct {
 	taken  time.Time
 	groups map[string]chain

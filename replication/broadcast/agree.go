@@ -20,10 +20,10 @@ import (
 
 // agree is the state of the agreement.
 type agree struct {
-	base    uint64 // rounds up to it are forgotten
+	base    uint64 // the rounds through base are forgotten
 	baseCut []uint64
 	decided uint64
-	cuts    [][]uint64 // of the rounds from base+1 to decided
+	cuts    [][]uint64 // the cuts of the rounds from base+1 to decided
 	walked  uint64     // all messages of the rounds up to it were delivered
 
 	promised uint64
@@ -32,9 +32,9 @@ type agree struct {
 
 	leading, electing bool
 	promises          uint64     // the nodes that have promised
-	reports           []accepted // what they had accepted
-	learn             uint64     // rounds that one of them knew to be decided ...
-	learnFrom         int        // ... and which one
+	reports           []accepted // the proposals that those nodes had accepted
+	learn             uint64     // the most rounds that one of those nodes knew to be decided
+	learnFrom         int        // the node that reported learn
 	proposal          []uint64   // in progress in round decided+1
 	votes             uint64
 	repeatAt          time.Time // when to ask again
@@ -54,7 +54,7 @@ func (c *Core) beginAgree() {
 		return
 	}
 	a.walked = a.base
-	for i, n := range a.baseCut { // Confirm: what was skipped, and not confirmed
+	for i, n := range a.baseCut { // with Confirm, these messages were skipped and are not confirmed
 		if l := &c.ledgers[i]; l.delivered < n {
 			c.miss(i, l.delivered+1, n)
 		}

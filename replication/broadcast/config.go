@@ -18,9 +18,9 @@ type Order uint8
 const (
 	BestEffort Order = 1 + iota // to every node, unless the sender crashes
 	Reliable                    // to all or none that stay, in any order
-	FIFO                        // and those of one sender in the order in which it sent them
-	Causal                      // and each after those that its sender had delivered before
-	Total                       // and all in one order, the same everywhere
+	FIFO                        // as Reliable, and each sender's messages in the order of sending
+	Causal                      // as FIFO, and each message after the messages that its sender had delivered before
+	Total                       // as Causal, and all messages in one order, the same everywhere
 )
 
 // String returns the order's name.
@@ -44,8 +44,8 @@ func (o Order) String() string {
 type Config struct {
 	ID    coterie.NodeID   // this node
 	Peers []coterie.NodeID // all nodes, this one among them; the same on each; at most 64
-	Order Order            // what is promised; the same on each
-	Seed  uint64           // of time-outs, a new one per incarnation; Start draws one for 0
+	Order Order            // the guarantee; the same on each node
+	Seed  uint64           // seeds the time-outs; use a new seed for each incarnation; Start draws one for 0
 
 	// FormerPeers has the earlier values of Peers, the oldest first; the same on each node. See "Replacing a node" in the package
 	// comment. A name that has left must not return, and all lists together have at most 64 names. Default none.
@@ -65,7 +65,7 @@ type Config struct {
 	// MaxMessage for each node if that is more.
 	MaxBytes int
 
-	Transport coterie.Transport // of this node; not closed by the Node
+	Transport coterie.Transport // this node's transport; not closed by the Node
 	Journal   coterie.Journal   // not closed by the Node
 	// Handle receives the events Delivered, Missed and Behind, on the goroutine of the host. It must not block, and may
 	// not call the Node. nil drops them.

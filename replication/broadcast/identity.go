@@ -20,8 +20,8 @@ var errExpelled = fmt.Errorf("broadcast: %w: the other nodes remember another fo
 // identity is the state of a node that concerns folders.
 type identity struct {
 	gate      *greeting.Gate
-	folder    greeting.Folder // of this node
-	memory    greeting.Memory // of the gate, as last saved
+	folder    greeting.Folder // this node's folder
+	memory    greeting.Memory // the gate's memory, as last saved
 	witnesses uint64          // the peers that have found no fault with this folder since the start
 	opened    uint64          // the witnesses that are new in this batch
 	expelled  bool            // a peer knows a later folder of this node

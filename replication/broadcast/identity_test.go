@@ -28,7 +28,7 @@ func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
 			break
 		}
 	}
-	require.ErrorContains(t, refused, `the journal is that of node "n00", not of "n01"`)
+	require.ErrorContains(t, refused, `the journal belongs to node "n00", not to "n01"`)
 }
 
 // A node that comes back with an empty disk, or with an older copy, would use its numbers a second time. The others hear

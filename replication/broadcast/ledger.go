@@ -23,15 +23,15 @@ func (e *entry) size() int { return len(e.body) + 8*len(e.after) + overhead }
 // Invariants: base <= got; base <= ready; done <= delivered; entries[head+i] is the entry of number base+1+i.
 type ledger struct {
 	base      uint64
-	got       uint64 // all up to it have come, or are lost
-	ready     uint64 // all up to it are at a majority, or are lost
-	delivered uint64 // all up to it were delivered, or told to be lost
-	done      uint64 // and that is noted for good
-	lost      uint64 // what has not come up to it never will: others have forgotten it
-	shed      uint64 // what was forgotten up to it some node may not have
-	bytes     int    // of what is here
-	undone    int    // of those, of what is after done
-	ahead     int    // of what is after a gap
+	got       uint64 // the messages through got have come, or are lost
+	ready     uint64 // the messages through ready are at a majority, or are lost
+	delivered uint64 // the messages through delivered were delivered, or reported as lost
+	done      uint64 // the journal records the deliveries through done
+	lost      uint64 // a missing message through lost will never come: the other nodes have dropped it
+	shed      uint64 // some node may lack a dropped message through shed
+	bytes     int    // the size of the entries
+	undone    int    // the part of bytes that comes after done
+	ahead     int    // the part of bytes that comes after a gap
 	entries   []entry
 	head      int
 }

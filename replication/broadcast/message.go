@@ -34,8 +34,8 @@ const (
 
 	kindFolder = 14 // see identity.go; nodes of release 1 do not know it
 
-	maxNumber = 1 << 62 // of messages, rounds and ballots
-	maxSpans  = 64      // of what a node has beyond a gap, in one Ack
+	maxNumber = 1 << 62 // the limit for numbers of messages, rounds and ballots
+	maxSpans  = 64      // the most spans beyond a gap that an Ack names
 )
 
 // span is the numbers of one origin's messages from first to last.
@@ -63,13 +63,13 @@ type message struct {
 	kind    byte
 	group   uint32
 	batches []batch
-	spans   []span // Ack: the first of an origin begins at 1; Done: what was delivered, or confirmed
+	spans   []span // Ack: the first span of an origin begins at 1; Done: the delivered or confirmed messages
 	asks    bool   // Ack: the sender wants one back
 	ballot  uint64
 	round   uint64 // Ack, Promise, Need: rounds decided; Propose, Accepted: the round; Decide: the first; Jump: the last
 	last    uint64 // Decide: rounds that the sender knows to be decided
 	cuts    [][]uint64
-	inner   accepted // Promise, State: what the sender has accepted
+	inner   accepted // Promise, State: the proposal that the sender has accepted
 	state   state    // State
 	owner   coterie.NodeID
 	folders []greeting.Folder // Folder: the owner's, then by place
@@ -83,8 +83,8 @@ type accepted struct {
 
 // state is the head of a compacted journal; the messages follow in records of their own.
 type state struct {
-	number uint64   // of this node's last message
-	base   []uint64 // of each origin
+	number uint64   // the number of this node's last message
+	base   []uint64 // the base of each origin's ledger
 	lost   []uint64
 	done   []span // beyond base, and for ordered broadcasts from base
 }

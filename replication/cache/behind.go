@@ -34,7 +34,7 @@ type writeBehind[K comparable, V any] struct {
 	newest   map[K]*dirty[K, V]
 	weight   int64
 	records  int64
-	failure  error         // of the last batch
+	failure  error         // the error of the last batch
 	progress chan struct{} // closed and replaced after each batch
 }
 

@@ -7,7 +7,7 @@ import (
 
 const (
 	bucketSlots = 7
-	lowBits     = 0x0001010101010101 // of the byte of each slot
+	lowBits     = 0x0001010101010101 // the lowest bit in the byte of each slot
 	highBits    = lowBits << 7
 	passedShift = 56
 	maxPassed   = 255 // this count stays until the next resize

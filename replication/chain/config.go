@@ -19,7 +19,7 @@ type Config struct {
 	// StateMachine is called by one goroutine at a time. It may have the methods of consensus.Checker, consensus.Settler and
 	// consensus.Setter.
 	StateMachine coterie.StateMachine
-	Transport    coterie.Transport // of this node; not closed by the Node
+	Transport    coterie.Transport // this node's transport; not closed by the Node
 	Journal      coterie.Journal   // not closed by the Node
 	Snapshots    coterie.Snapshots // snapshots that the journal does not name are removed
 
@@ -51,7 +51,7 @@ type Config struct {
 	// MaxCommandBytes is the length of one command. Nodes exchange their limits, and the least one counts. It must fit
 	// into the queue of the transport. Default 1 MiB, or the space that MaxPendingBytes and MaxLogBytes leave.
 	MaxCommandBytes int
-	MaxPendingBytes int // of what is proposed or sent down and not committed; beyond it ErrOverloaded; default 64 MiB
+	MaxPendingBytes int // limits the proposed or forwarded commands that are not committed; beyond it ErrOverloaded; default 64 MiB
 	// SnapshotBytes is the size of the entries between two snapshots. It rises to the size of the last snapshot, as far as
 	// MaxLogBytes has room. Default 64 MiB.
 	SnapshotBytes int
@@ -59,7 +59,7 @@ type Config struct {
 	// a whole snapshot while no more than half of this is proposed, or it is sent the next snapshot. Default 4 *
 	// SnapshotBytes, or four times the size of the last snapshot if that is more.
 	MaxLogBytes int
-	Seed        uint64 // of the random identities that the node draws; Start draws it if it is 0
+	Seed        uint64 // seeds the random identities that the node draws; Start draws it if it is 0
 	// Clock tells the wall time for Entry.Time, which never goes back even if the clock does. Default time.Now, and for
 	// NewCore none: Entry.Time stands still. A leap ahead of more than 25 hours counts after 15 minutes.
 	Clock func() time.Time

@@ -36,7 +36,7 @@ type (
 	// may yet be committed, coterie.ErrUnknownOutcome.
 	Rejected struct {
 		ID   uint64
-		Read bool // what Read was asked; else Propose
+		Read bool // the ID came from Read; else from Propose
 		Err  error
 	}
 	// Serving says that clean objects may be read here until then. A zero time ends it at once.
@@ -193,7 +193,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case kindChunk:
 		c.receiveChunk(from, &m)
 		return nil
-	case kindBeat: // of any view, because a deaf node does not learn of a new one
+	case kindBeat: // a beat of any view counts, because a deaf node does not learn of a new view
 		k := c.contact(from)
 		c.listen(from, m.echo > k.echo)
 		k.echo = max(k.echo, m.echo)

@@ -31,7 +31,7 @@ type repair struct {
 }
 
 const (
-	repairBytes  = 64 << 10 // of one Update; a longer one would hold up other messages on a slow link
+	repairBytes  = 64 << 10 // the size of one Update; a longer Update would hold up other messages on a slow link
 	repairFlight = 1024     // Updates in flight, at most
 )
 
@@ -47,15 +47,15 @@ func (c *Core) heard(f *follower, m *message) {
 		round.committed = c.committed // a learner of release 1 does not say which beat it answers
 	}
 	if c.term.boot == 0 || m.term != c.term {
-		return // it has not heard of this term; the stream, or what it lacks of it, will tell
+		return // the follower has not heard of this term; the next Update, or the gap before it, will inform the follower
 	}
-	last := c.matched // what stands behind may not be of this term: the follower would take it for that
+	last := c.matched // later entries may be of another term, and the follower would take them for this term's
 	if m.seq > f.matched || m.seq >= last {
 		f.moved = c.now
 	}
 	f.matched = m.seq
 	if m.seq < c.hist.base && (c.isTail() || m.want) {
-		c.offer(f) // a learner, or one that fell behind before it was promoted: no entry tells what it lacks any more
+		c.offer(f) // the follower is a learner, or fell behind before its promotion; the entries that it lacks are compacted
 		if c.isTail() && c.serving(f.trip) {
 			f.repair = nil // a learner that fetches would refuse the entries, and they would take the link from the snapshot
 			return
@@ -107,7 +107,7 @@ func (c *Core) feed(f *follower) {
 	r.window.Expired(now)
 	for {
 		if r.from < c.hist.base {
-			f.repair = nil // a snapshot has taken the place of what it lacks; its next complaint begins another repair
+			f.repair = nil // a snapshot has replaced the missing entries; the follower's next report begins another repair
 			return
 		}
 		number, _, ok := r.window.Next(now)

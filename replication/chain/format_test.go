@@ -323,7 +323,7 @@ func TestMalformedIsRefused(t *testing.T) {
 	bad[len(bad)-1]++
 	require.ErrorIs(t, core.Step(testEpoch, "a", bad), wire.ErrMalformed)
 	require.Equal(t, before, changeable(core))
-	require.ErrorContains(t, core.Replay((&message{kind: kindState, node: "z", boot: 1}).encode()), `that of "z"`)
+	require.ErrorContains(t, core.Replay((&message{kind: kindState, node: "z", boot: 1}).encode()), `belongs to "z"`)
 	require.ErrorIs(t, core.Replay((&message{kind: kindStable}).encode()), wire.ErrMalformed)
 }
 

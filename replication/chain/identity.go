@@ -23,11 +23,11 @@ import (
 type identity struct {
 	folder   greeting.Folder
 	gate     *greeting.Gate
-	memory   greeting.Memory    // of the gate, as the journal has it
+	memory   greeting.Memory    // the gate's memory, as the journal has it
 	settings []greeting.Setting // that the nodes compare
 	upgrade  replica.Upgrade
 	rules    replica.Upgrade
-	source   rand.PCG   // of the identities that this node draws
+	source   rand.PCG   // draws this node's identities
 	replayed func(View) // tells a Node each view in the journal, before its Start returns; may be nil
 
 	outside   bool                         // the view lacks this node

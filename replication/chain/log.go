@@ -8,8 +8,8 @@ import (
 // sequence number identify the whole history up to there: only the head writes in its term, and it writes each number
 // once.
 type term struct {
-	epoch uint64 // of the view
-	boot  uint64 // of the head, which counts its starts
+	epoch uint64 // the epoch of the view
+	boot  uint64 // counts the starts of the head
 }
 
 func (t term) before(o term) bool {
@@ -19,11 +19,11 @@ func (t term) before(o term) bool {
 // Entry is one update in the history of the chain.
 type Entry struct {
 	Origin  coterie.NodeID // the node that proposed it; empty for the chain's own, which begins a term
-	Boot    uint64         // which life of Origin did
-	ID      uint64         // what Origin calls it
-	Floor   uint64         // Origin asks for nothing of its life below this ID any more
-	Time    int64          // of the head's clock, in nanoseconds since 1970; never decreasing
-	Command []byte         // of an entry without Origin: the nodes of the view
+	Boot    uint64         // the incarnation of Origin that proposed it
+	ID      uint64         // the id that Origin has given it
+	Floor   uint64         // that incarnation asks for nothing below this ID any more
+	Time    int64          // the head's clock, in nanoseconds since 1970; never decreasing
+	Command []byte         // an entry without Origin holds the nodes of the view here
 
 	term term
 }
@@ -132,7 +132,7 @@ func (h *history) truncate(seq uint64) {
 	h.count = int(seq - h.base)
 	end := h.skip + h.count
 	last := end / segmentEntries
-	cut := h.segments[last][: end%segmentEntries : end%segmentEntries] // what is appended goes elsewhere
+	cut := h.segments[last][: end%segmentEntries : end%segmentEntries] // an append allocates a new array
 	clear(h.segments[last:])
 	h.segments = append(h.segments[:last], cut)
 }

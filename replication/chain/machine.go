@@ -26,7 +26,7 @@ type session struct {
 	boot  uint64
 	floor uint64          // all below it is over
 	done  map[uint64]bool // at floor or beyond; some below are still there
-	limit int             // of done, when those below floor are dropped
+	limit int             // the size of done at which the ids below floor are dropped
 }
 
 const minDone = 64
@@ -217,7 +217,7 @@ type dirty struct {
 
 type mark struct {
 	seq, object uint64
-	all         bool // of all objects
+	all         bool // the mark stands for all objects
 }
 
 func newDirty(key func(command []byte) []byte) dirty {

@@ -27,17 +27,17 @@ const (
 	kindRequest                 // any node to the head: commands to append
 	kindStable                  // to the tail: so much is on this disk
 	kindCommit                  // the tail to all: so much is on every disk, the paper's acknowledgement
-	kindBeat                    // everybody to everybody, now and then: what the others may have missed, and leases
-	kindView                    // to one whose view is older
+	kindBeat                    // everybody to everybody, now and then: news that the others may have missed, and leases
+	kindView                    // to a node whose view is older
 	kindQuery                   // a node to the tail: how much is committed?
 	kindVersion                 // the answer
 	kindOffer                   // the tail to a learner that lacks too much: take this snapshot
 	kindFetch                   // the learner: from here on
 	kindChunk                   // the tail
 	kindSaved                   // a node to itself: so much is on its disk
-	kindState                   // record: what stands before the entries
-	kindFolder                  // record: what is known of the folders of this node and of the others
-	kindAsk                     // the head to its successor: what do you have behind this entry?
+	kindState                   // record: the state before the entries
+	kindFolder                  // record: the known facts about the folders of this node and of the others
+	kindAsk                     // the head to its successor: asks for the entries behind this entry
 	kindReturn                  // the answer, an Update for the head
 )
 
@@ -68,7 +68,7 @@ type message struct {
 	group uint64 // identity of the chain; 0 until it is known to be committed
 	term  term   // its epoch alone in Query, Request
 	seq   uint64 // the entry before (update), or how far (others); of a beat: matched
-	at    term   // of the entry at seq
+	at    term   // the term of the entry at seq
 	wrote term   // update: of its entries
 	time  int64  // update: of its entries; state: of the last before them
 	want  bool   // update: answer by a beat; beat: an update did not fit
@@ -256,7 +256,7 @@ func decode(payload []byte, known map[string]coterie.NodeID) (m message, err err
 	case kindFetch:
 		m.snapshot.Name, m.offset = r.String(), readOffset(&r)
 		if m.group != 0 {
-			m.snapshot.Size = readOffset(&r) // of the chunk
+			m.snapshot.Size = readOffset(&r) // the size of the chunk
 		}
 	case kindChunk:
 		m.snapshot.Name, m.offset, m.data = r.String(), readOffset(&r), r.Bytes()

@@ -48,7 +48,7 @@ type Node struct {
 	calls    map[uint64]*call // that the core has, by its id of them
 	lastRead uint64           // the newest id of a read
 	asked    []*call          // not yet handed to the core
-	bytes    int              // of those
+	bytes    int              // the size of asked
 	arena    []byte           // the commands of the next calls
 	known    uint64           // the newest that is known to be committed
 	applied  uint64
@@ -57,7 +57,7 @@ type Node struct {
 	attendant
 	closed error // why no call is taken any more
 
-	idle sync.Pool // of *call that have been answered
+	idle sync.Pool // holds values of *call that have been answered
 
 	// Of the applying goroutine alone.
 	boot    uint64 // the incarnation of the node
@@ -74,7 +74,7 @@ type call struct {
 	size    int
 	handed  bool   // the core has it; guarded by mu
 	gone    bool   // nobody waits; guarded by mu
-	id      uint64 // what the core calls it, once handed
+	id      uint64 // the call's id in the core, once handed
 	answer  chan answer
 	done    func(answer) // takes the answer in place of the channel, if no goroutine waits
 }

@@ -13,15 +13,15 @@ import (
 // A later view has at least one node of this view's chain. Nothing is thus committed in it before this node's lease has
 // ended, unless this node is in that view too.
 type lease struct {
-	round     uint64                       // of this node's beats: its boot, then a count, so that no life repeats one
-	sent      [leaseRounds]sentAt          // when they left
-	held      map[coterie.NodeID]time.Time // when this node had asked for what was given, of this view
-	given     map[coterie.NodeID]time.Time // when others were last given theirs, in this view
-	heardOf   map[coterie.NodeID]uint64    // the newest round of others, of this view
-	hold      time.Time                    // when those end that nodes were given that are not in this view
+	round     uint64                       // numbers this node's beats: its boot, then a count, so that no number repeats
+	sent      [leaseRounds]sentAt          // when those beats left
+	held      map[coterie.NodeID]time.Time // when this node asked for each lease that it holds in this view
+	given     map[coterie.NodeID]time.Time // when each other node last got a lease from this node, in this view
+	heardOf   map[coterie.NodeID]uint64    // the newest round of each other node, in this view
+	hold      time.Time                    // the end of the leases that were given to nodes outside this view
 	reported  time.Time                    // Until of the last Serving
 	savedHold bool                         // the newest State record was saved before hold, so a restart must wait too
-	changed   bool                         // since it was last told to the application
+	changed   bool                         // the lease has changed since the last Serving
 }
 
 const leaseRounds = 64
@@ -125,10 +125,10 @@ func (c *Core) tellServing() {
 // during a query waits for the next one, because the tail may have answered the present one before.
 type reads struct {
 	waiting []pendingRead
-	round   uint64    // of the newest query
-	asked   time.Time // when it left; zero if none is in progress
-	known   uint64    // the newest round that was answered ...
-	version uint64    // ... and what the tail had committed then
+	round   uint64    // the number of the newest query
+	asked   time.Time // when that query left; zero if no query is in progress
+	known   uint64    // the newest round that was answered
+	version uint64    // the tail's last committed entry in that answer
 }
 
 type pendingRead struct {

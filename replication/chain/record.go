@@ -28,7 +28,7 @@ func (c *Core) Replay(record []byte) error {
 	switch {
 	case err != nil:
 	case m.kind == kindState && m.node != c.cfg.ID:
-		return fmt.Errorf("chain: the journal is that of %q, not of %q", m.node, c.cfg.ID)
+		return fmt.Errorf("chain: the journal belongs to %q, not to %q", m.node, c.cfg.ID)
 	case m.kind == kindState && c.follows(&m):
 		if c.replayState(&m); c.identity.replayed != nil {
 			c.identity.replayed(c.view.clone())
@@ -65,7 +65,7 @@ func (c *Core) continues(m *message) bool {
 	return ok && t == m.at && !newestTerm(c.view, c.cfg.ID, c.boot).before(m.wrote)
 }
 
-// newestTerm is the newest term that a node's entries can have: of its view, and if it is the head itself, of its life.
+// newestTerm is the newest term that a node's entries can have. It has the view's epoch, and at the head the head's boot.
 func newestTerm(v View, id coterie.NodeID, boot uint64) term {
 	if v.Head() == id {
 		return term{v.Epoch, boot}

@@ -46,9 +46,9 @@ func (s *snapshots) fetchName(seq, boot uint64) string {
 type fetch struct {
 	snap.Receiver
 	from     coterie.NodeID // empty if none is in progress
-	name     string         // what from calls the snapshot
-	snapshot Snapshot       // what it is called here: no two fetches write one file
-	seq      uint64         // it holds all up to here
+	name     string         // the snapshot's name at the sender
+	snapshot Snapshot       // the snapshot under its local name: no two fetches write one file
+	seq      uint64         // the last entry in the snapshot
 	at       term
 	time     int64
 	begun    time.Time
@@ -211,7 +211,7 @@ func (c *Core) ChunkWritten(now time.Time, e WriteChunk, err error) {
 	c.now = now
 	f := &c.fetch
 	if f.snapshot != e.Snapshot || !f.Writing() || f.Written() != e.Offset {
-		c.out.Emit(Superseded{e.Snapshot.Name}) // of a fetch that was given up
+		c.out.Emit(Superseded{e.Snapshot.Name}) // the chunk belongs to a fetch that was given up
 		return
 	}
 	switch whole := f.Wrote(now.Sub(f.begun), err); {
@@ -238,8 +238,8 @@ func (c *Core) install() {
 	c.time, c.sent = max(c.time, f.time), 0
 	c.committed, c.matched, c.emitted = f.seq, f.seq, f.seq
 	c.settlement.truncated(f.seq)
-	c.durable = 0                                   // until the record of it is
-	c.requests.reject(c, coterie.ErrUnknownOutcome) // what was committed in between is not told
+	c.durable = 0                                   // until the record of the snapshot is durable
+	c.requests.reject(c, coterie.ErrUnknownOutcome) // the snapshot hides the outcome of the proposals
 	c.checkpoint()
 	c.out.Emit(Installed{Seq: f.seq, Snapshot: f.snapshot})
 	c.supersede(old)

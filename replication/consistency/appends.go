@@ -12,7 +12,7 @@ import (
 //     same kind. All of them become the state unseen.
 //   - Without a write, a state can only grow towards the longest value that was read, and beyond it.
 func foreseeAppends(h History[Access[string], Answer[string]], ops []int32, m *Model[string, Access[string], Answer[string]]) {
-	var observed []string // what an answer compares the state with
+	var observed []string // the values with which the answers compare the state
 	appends, overwrites, longest := false, false, ""
 	for _, i := range ops {
 		op := &h[i]

@@ -9,8 +9,8 @@ import (
 
 // Delivery is one message handed to the application of one node.
 type Delivery struct {
-	At   coterie.NodeID // who delivered it
-	From coterie.NodeID // who sent it
+	At   coterie.NodeID // the node that delivered it
+	From coterie.NodeID // the node that sent it
 	Name string         // for reports
 	Time clock.Vector   // vector time of its sending, in which that event of From is counted
 }
@@ -29,7 +29,7 @@ type Misdelivery struct {
 func CausalDelivery(trace []Delivery) []Misdelivery {
 	type node struct {
 		delivered []int
-		known     clock.Vector // of every delivered message's time, the highest counts
+		known     clock.Vector // the highest counts among the times of all delivered messages
 	}
 	nodes := make(map[coterie.NodeID]*node)
 	var found []Misdelivery

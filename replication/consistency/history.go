@@ -13,9 +13,9 @@ var ErrHistory = errors.New("consistency: malformed history")
 
 // Operation is one call of one client and its outcome.
 type Operation[In, Out any] struct {
-	Client int // who called; a client has at most one operation in progress
-	In     In  // what it asked for
-	Out    Out // what it was answered; without meaning if Unknown
+	Client int // the caller; a client has at most one operation in progress
+	In     In  // the request
+	Out    Out // the answer; without meaning if Unknown
 
 	// Call and Return are the times since the start of the history. An operation took effect at one moment between
 	// them, both ends included. One operation precedes another only if it returned strictly before the other was
@@ -64,7 +64,7 @@ func (h History[In, Out]) sessions() map[int][]int32 {
 	return sessions
 }
 
-// sortByCall sorts indices by the time of the call. Of operations called at one moment the shorter comes first, so that
+// sortByCall sorts indices by the time of the call. Among operations called at one moment the shorter comes first, so that
 // a client's operation that took no time precedes its next operation.
 func (h History[In, Out]) sortByCall(ops []int32) {
 	compare := func(a, b int32) int {

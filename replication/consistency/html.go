@@ -12,8 +12,8 @@ import (
 
 // Drawing is a history as a picture: a lane for each client, a bar for each operation.
 type Drawing struct {
-	Title  string // what was judged
-	Reason string // what came of it, in a sentence
+	Title  string // names the history that was judged
+	Reason string // the verdict, in a sentence
 	Bad    bool   // whether it was violated
 	Bars   []Bar
 
@@ -90,7 +90,7 @@ const (
 	barHeight  = 30
 	laneTop    = 34
 	gutter     = 14
-	glyph      = 7 // of a label, on average
+	glyph      = 7 // the average width of a character in a label
 	minWidth   = 1150
 )
 
@@ -248,8 +248,8 @@ type event struct {
 }
 
 const (
-	barEnds      = iota // of a bar that took time: so a client's next one starts after it
-	momentStarts        // of a bar that took none
+	barEnds      = iota // the end of a bar that took time comes first, so a client's next bar starts after it
+	momentStarts        // the start of a bar that took no time
 	momentEnds
 	barStarts
 )

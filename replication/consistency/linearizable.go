@@ -103,7 +103,7 @@ const (
 // turns lets several searches go on side by side within one bound of memory.
 type turns[S, In, Out any] struct {
 	memory int
-	nodes  int // of a turn
+	nodes  int // the nodes that a search may visit in one turn
 	open   []*search[S, In, Out]
 	used   int // bytes that the open searches remember
 }

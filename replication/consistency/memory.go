@@ -15,8 +15,8 @@ import (
 // writes of unknown outcome that no operation read.
 type accesses[V comparable] struct {
 	h        History[Access[V], Answer[V]]
-	op       []int32        // of each node: index into h
-	from     []int32        // of each node: the write it read, initially for the initial value, none for a write
+	op       []int32        // for each node, its index in h
+	from     []int32        // for each node, the write that it read; initially for the initial value, none for a write
 	sessions [][]int32      // nodes of each client in program order; a write of unknown outcome is in none
 	lost     [][2]int32     // a write of unknown outcome, and the node before it in its client's order, or none
 	writes   map[string]set // writes of each key, as nodes
@@ -139,7 +139,7 @@ type edge struct {
 type order struct {
 	next   [][]edge
 	before []set   // before[n]: all nodes that come before n; valid after close
-	round  int32   // of edges added now: how often close was called
+	round  int32   // the round of new edges: how often close was called
 	stuck  []int32 // nodes on cycles and behind them, after close has found one
 }
 

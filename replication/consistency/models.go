@@ -42,12 +42,12 @@ type Access[V comparable] struct {
 	Kind  AccessKind `json:"kind"`
 	Key   string     `json:"key,omitempty"`
 	Value V          `json:"value,omitempty"` // to write, to set or to append
-	Old   V          `json:"old,omitempty"`   // what CompareAndSet expects
+	Old   V          `json:"old,omitempty"`   // the value that CompareAndSet expects
 }
 
 // Answer is the answer of a register to an [Access]. It is the zero value for a Write or an Append.
 type Answer[V comparable] struct {
-	Value V    `json:"value,omitempty"` // what was read
+	Value V    `json:"value,omitempty"` // the value that was read
 	OK    bool `json:"ok,omitempty"`    // whether CompareAndSet set
 }
 

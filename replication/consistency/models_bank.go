@@ -15,7 +15,7 @@ type BankIn struct {
 // BankOut is the answer of a bank.
 type BankOut struct {
 	OK       bool    `json:"ok,omitempty"`       // whether the transfer was covered and done
-	Balances []int64 `json:"balances,omitempty"` // of all accounts, if they were asked for
+	Balances []int64 `json:"balances,omitempty"` // the balances of all accounts, if they were asked for
 }
 
 // Bank is a bank whose accounts start with the given balances; a transfer that is not covered is refused.

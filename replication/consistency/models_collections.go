@@ -32,7 +32,7 @@ type SetIn[E cmp.Ordered] struct {
 // SetOut is the answer of a set.
 type SetOut[E cmp.Ordered] struct {
 	OK    bool `json:"ok,omitempty"`
-	Elems []E  `json:"elems,omitempty"` // of SetElements, in any order
+	Elems []E  `json:"elems,omitempty"` // the answer to SetElements, in any order
 }
 
 // Set is a set; its state is sorted.

@@ -28,13 +28,13 @@ type MutexIn struct {
 // MutexOut is the answer to a [MutexIn].
 type MutexOut struct {
 	OK    bool   `json:"ok,omitempty"`
-	Token uint64 `json:"token,omitempty"` // of an Acquire that is OK
+	Token uint64 `json:"token,omitempty"` // the token of an Acquire that is OK
 }
 
 // MutexState is the state of a Mutex.
 type MutexState struct {
 	Held  bool
-	Token uint64 // of the holder; 0 if that is not known
+	Token uint64 // the holder's token; 0 if that is not known
 	Last  uint64 // the highest token given out
 	Seen  uint64 // the highest token the resource let in
 }
@@ -89,7 +89,7 @@ func acquire(s MutexState, out *MutexOut, leased bool) (MutexState, bool) {
 	case out != nil && !out.OK:
 		return s, true
 	case s.Held && !leased:
-		return s, out == nil // of unknown outcome: refused
+		return s, out == nil // an Acquire of unknown outcome counts as refused
 	case out == nil:
 		s.Held, s.Token = true, 0 // with some token that nobody was told
 		return s, true

@@ -24,7 +24,7 @@ type queueOrder[V comparable] struct {
 // could then belong to either passage. The finding is about a value that was dequeued without having been there.
 func newQueueOrder[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32) (q queueOrder[V], f finding, ok bool) {
 	q.passages = make(map[V]*passage)
-	lost := never // the call of the first dequeue of which nobody knows what it took
+	lost := never // the call of the first dequeue whose result is unknown
 	for _, i := range ops {
 		switch op := &h[i]; {
 		case op.In.Enqueue && q.passages[op.In.Value] != nil:
@@ -79,7 +79,7 @@ func refuteQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32) 
 		}
 	}
 	slices.SortStableFunc(in, func(a, b *passage) int { return cmp.Compare(h[a.enqueue].Return, h[b.enqueue].Return) })
-	var last *passage // of those enqueued before b was called, the one that left last
+	var last *passage // among the values that were enqueued before b was called, the last to leave
 	next := 0
 	for _, v := range q.values {
 		b := q.passages[v]

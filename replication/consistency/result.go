@@ -27,10 +27,10 @@ func (v Verdict) String() string {
 
 // Result is a checker's verdict and, if the history is violated, why.
 type Result struct {
-	Model   string  // what was asked, "linearizable register"
-	Verdict Verdict // what was found
-	Ops     []int   // if violated: operations that show it, as indices into the history; Shrink finds fewest
-	Reason  string  // if violated or unknown: one sentence; of an empty history "nothing to judge"
+	Model   string // the question, such as "linearizable register"
+	Verdict Verdict
+	Ops     []int  // if violated: operations that show it, as indices into the history; Shrink finds fewest
+	Reason  string // if violated or unknown: one sentence; of an empty history "nothing to judge"
 }
 
 // String returns the verdict with its reason.

@@ -22,13 +22,13 @@ type search[S, In, Out any] struct {
 
 	ops     []int32 // indices into h, by call, without reads of unknown outcome
 	slot    []int32 // slot of each of ops
-	after   []int32 // of each of ops: the one of its client that returned when it was called, or -1; nil if none did
-	pure    []bool  // of each of ops: it changes no state and has an answer
-	maybe   []bool  // of each of h: it happened between call and return or not at all; nil if there is none such
+	after   []int32 // by position in ops: the client's operation that returned at this call, or -1; nil if there is none
+	pure    []bool  // by position in ops: the operation changes no state and has an answer
+	maybe   []bool  // by index in h: the operation happened between call and return or not at all; nil if there is none such
 	returns []int32 // positions in ops, by return, of those with an answer
-	rank    []int32 // of each of ops: its place in returns; after all of these if it has no answer
+	rank    []int32 // by position in ops: the place in returns; beyond returns if there is no answer
 	known   []int32 // known[k]: how many of ops were called when the answer returns[k] came
-	words   int     // of a mask
+	words   int     // the length of a mask
 
 	// The walk: at[slot] is the operation in progress before the answer at, -1 for none.
 	pos int

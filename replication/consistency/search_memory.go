@@ -16,7 +16,7 @@ type memory[S any] struct {
 	keys   []uint64 // words+1 of each node: position, then mask
 	states []S
 
-	bytes  int // of all of it, with an estimate of what the states refer to
+	bytes  int // the total size, with an estimate of the memory that the states refer to
 	extent int // the estimate for one state
 }
 

@@ -48,7 +48,7 @@ type interleaving[S, In, Out any] struct {
 	m       *Model[S, In, Out]
 	h       History[In, Out]
 	threads []thread
-	keys    []int32 // of each operation: its key's number
+	keys    []int32 // for each operation, the number of its key
 	nkeys   int
 
 	seen    memory[[]S]
@@ -67,8 +67,8 @@ type thread struct {
 
 // place is a node.
 type place[S any] struct {
-	at     []int32 // of each thread: how many of its operations are placed
-	states []S     // of each key
+	at     []int32 // for each thread, the number of its placed operations
+	states []S     // the state of each key
 	next   []int   // threads to try, the best last
 }
 

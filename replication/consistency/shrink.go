@@ -167,7 +167,7 @@ func ShrinkTxns(ctx context.Context, h TxnHistory,
 	shows := func(keep []int) bool {
 		r, err := judge(ctx, pick(keep))
 		return err == nil && len(r.Anomalies) > 0 && r.Anomalies[0].Kind == first.Kind &&
-			!slices.ContainsFunc(r.Anomalies, func(a Anomaly) bool { return !kinds[a.Kind] }) // such as a read of what nobody then wrote
+			!slices.ContainsFunc(r.Anomalies, func(a Anomaly) bool { return !kinds[a.Kind] }) // such as a read of a value whose write is dropped
 	}
 	kept := slices.Compact(slices.Sorted(slices.Values(first.Txns)))
 	if !shows(kept) { // other transactions have read the order of the writes

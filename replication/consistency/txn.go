@@ -15,8 +15,8 @@ import (
 type TxnOp struct {
 	Kind  AccessKind `json:"kind"` // Read, Write or Append
 	Key   string     `json:"key,omitempty"`
-	Value int64      `json:"value,omitempty"` // appended or written; of a register's read, what was read
-	List  []int64    `json:"list,omitempty"`  // of a list's read, what was read
+	Value int64      `json:"value,omitempty"` // the value that was appended or written, or that was read from a register
+	List  []int64    `json:"list,omitempty"`  // the elements that were read from a list
 }
 
 // String returns "append x 3", "read x [1 2]", "write x 3" or "read x 3".
@@ -29,7 +29,7 @@ func (op TxnOp) String() string {
 
 // TxnOut is the outcome of a transaction.
 type TxnOut struct {
-	Ops     []TxnOp `json:"ops,omitempty"`     // what was done, in order, with what was read
+	Ops     []TxnOp `json:"ops,omitempty"`     // the operations in order, with the results of the reads
 	Aborted bool    `json:"aborted,omitempty"` // it was undone: it must leave no trace
 }
 
@@ -71,14 +71,14 @@ type AnomalyKind string
 // The anomalies. A cycle that needs the order of a session or of real time has "-session" or "-realtime" appended.
 const (
 	DirtyWrite        AnomalyKind = "G0"                 // transactions overwrote each other in both directions
-	AbortedRead       AnomalyKind = "G1a"                // what an aborted transaction wrote was read
-	IntermediateRead  AnomalyKind = "G1b"                // what a transaction overwrote itself was read by another
+	AbortedRead       AnomalyKind = "G1a"                // a write of an aborted transaction was read
+	IntermediateRead  AnomalyKind = "G1b"                // a transaction read a value that its writer overwrote later
 	CircularFlow      AnomalyKind = "G1c"                // transactions saw each other's writes in a circle
 	SingleAnti        AnomalyKind = "G-single"           // a cycle with one anti-dependency: read skew
 	LostUpdate        AnomalyKind = "lost update"        // two read one version and both replaced it
 	NonadjacentAnti   AnomalyKind = "G-nonadjacent"      // several anti-dependencies, never two in a row
 	AntiCycle         AnomalyKind = "G2-item"            // two anti-dependencies in a row
-	WriteSkew         AnomalyKind = "write skew"         // two transactions, each missed the other's write of another key
+	WriteSkew         AnomalyKind = "write skew"         // each of two transactions missed the other transaction's write of another key
 	Internal          AnomalyKind = "internal"           // a transaction did not see what it had itself done or seen
 	IncompatibleOrder AnomalyKind = "incompatible order" // two reads of one list, neither the start of the other
 	DuplicateElement  AnomalyKind = "duplicate element"  // one append, seen twice in a list
@@ -98,7 +98,7 @@ type TxnResult struct {
 	Verdict   Verdict   // Unknown if ctx ended first; Holds if Strongest is StrictSerializable, else Violated
 	Strongest Level     // the strongest level that the history shows nothing against
 	Anomalies []Anomaly // an example of each kind, those that weak levels forbid first
-	Reason    string    // of an empty history "nothing to judge"
+	Reason    string    // "nothing to judge" for an empty history
 }
 
 // Allows reports whether the history shows nothing against a level.

@@ -20,9 +20,9 @@ type appended struct {
 
 // list is the known state of one key's list.
 type list struct {
-	longest []int64 // the longest that was read, and ...
-	reader  int32   // ... by whom
-	ids     []int32 // of its elements: index into appends, or none
+	longest []int64 // the longest list that was read
+	reader  int32   // the transaction that read it
+	ids     []int32 // for each element of longest, its index in appends, or none
 	clean   int     // how many of them come before one of an aborted transaction
 	unread  []int32 // committed transactions with an append that no read shows, in order
 	end     int32   // helper after the last version that was read, or none
@@ -38,11 +38,11 @@ func (s *list) left(t int32) bool {
 type lists struct {
 	*dependencies
 	appends []appended
-	id      map[element]int32 // of an element: index into appends
-	heirs   map[element]int32 // of the first so many elements of a list: who read them and then appended
+	id      map[element]int32 // for each element, its index in appends
+	heirs   map[element]int32 // for each prefix of a list, by its length: the transaction that read it and then appended
 	lists   []list
-	start   []int32 // of each transaction: where its operations are in keyOf
-	keyOf   []int32 // of each operation: its key
+	start   []int32 // for each transaction, the index of its first operation in keyOf
+	keyOf   []int32 // for each operation, its key
 	own     []TxnOp // scratch: appends of the transaction at hand
 }
 

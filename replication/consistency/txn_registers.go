@@ -7,8 +7,8 @@ import (
 
 // register is the known state of one key's register.
 type register struct {
-	readers map[int64][]int32 // who read a value from outside
-	follow  map[int64][]int32 // who read a value and then wrote another
+	readers map[int64][]int32 // for each value, the transactions that read it from outside
+	follow  map[int64][]int32 // for each value, the transactions that read it and then wrote another value
 	writers []int32
 }
 
@@ -25,7 +25,7 @@ func (d *dependencies) inferRegisters() error {
 			case op.Kind != Write:
 				return fmt.Errorf("%w: transaction %d has a %v on register %s", ErrHistory, t, op.Kind, op.Key)
 			case op.Value == 0:
-				return fmt.Errorf("%w: transaction %d writes 0 to %s, which is what it holds at first", ErrHistory, t, op.Key)
+				return fmt.Errorf("%w: transaction %d writes 0 to %s, which is the initial value", ErrHistory, t, op.Key)
 			}
 			if other, ok := writer[e]; ok {
 				return fmt.Errorf("%w: transactions %d and %d both write %d to %s", ErrHistory, other, t, op.Value, op.Key)
@@ -58,8 +58,8 @@ func (d *dependencies) inferRegisters() error {
 
 // readRegisters checks a transaction's reads, and notes them and its writes.
 func (d *dependencies) readRegisters(t int32, registers []register, writer map[element]int32, final map[element]bool) {
-	current := make(map[int32]int64)  // what the transaction knows a key to hold
-	external := make(map[int32]int64) // what it read before it wrote
+	current := make(map[int32]int64)  // each key's value, as the transaction knows it
+	external := make(map[int32]int64) // the values that the transaction read before it wrote
 	wrote := make(map[int32]bool)
 	for _, op := range d.ops(t) {
 		k := d.key(op.Key)

@@ -47,7 +47,7 @@ type Config struct {
 	Group    string           // distinguishes groups whose members have the same names
 	Method   Method           // default Weighted
 	Resend   time.Duration    // between repeated messages; default 200 ms
-	MaxBytes int              // of waiting messages, and of this node's references in a sweep; default 64 MiB
+	MaxBytes int              // limits the waiting messages, and this node's references in a sweep; default 64 MiB
 
 	// Only Start uses these fields.
 	Transport coterie.Transport // required; not closed by the Node

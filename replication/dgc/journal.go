@@ -27,8 +27,8 @@ const (
 
 	msgCopy    // a new reference
 	msgRelease // a decrement
-	msgAsk     // for more weight
-	msgGrant   // of fullWeight
+	msgAsk     // asks for more weight
+	msgGrant   // grants fullWeight
 	msgClear   // the object is unreachable: remove its links
 )
 

@@ -12,8 +12,8 @@ import (
 // both the writes from other nodes and the next requests of the clients that were answered.
 type ahead struct {
 	*Core
-	first   coterie.Ready // what leaves now, in slices of its own
-	rest    coterie.Ready // of the round before, the same
+	first   coterie.Ready // the effects that leave now, in slices of their own
+	rest    coterie.Ready // the remaining effects of the round before, also in slices of their own
 	holding bool
 }
 

@@ -32,7 +32,7 @@ type Config struct {
 	// arguments.
 	Merge func(key string, a, b []byte) []byte
 
-	Timeout   time.Duration // of an operation that gets no quorum; at most half of Grace; default 5 s
+	Timeout   time.Duration // ends an operation that gets no quorum; at most half of Grace; default 5 s
 	Resend    time.Duration // silence after which a request is sent again; default 100 ms
 	HintAfter time.Duration // silence after which a replica gets a hint instead; default 500 ms
 	HintTTL   time.Duration // age at which a hint expires; at most a quarter of Grace; default 3 h
@@ -44,7 +44,7 @@ type Config struct {
 	MaxPending   int // operations in progress on this node; default 4096
 	MaxKey       int // bytes in a key; default 1 KiB
 	MaxValue     int // bytes in a value; default 1 MiB
-	MaxSiblings  int // of a key, beyond which a write must come with a context; default 32
+	MaxSiblings  int // with more siblings of a key, a write must come with a context; default 32
 	MaxHintBytes int // that hints may take, stand-in copies included; default 64 MiB
 
 	// Clock is the wall clock. It is read once, at the start, to find out how long the node was away. Required by
@@ -137,7 +137,7 @@ const maxSpan = 100 * 365 * 24 * time.Hour
 
 // Quorum says how many replicas take part in one request. Zero fields take the values of the Config.
 type Quorum struct {
-	N int // of the key's replicas, the first in its order of preference are asked; default all
+	N int // how many replicas of the key are asked, in its order of preference; default all
 	R int // must answer a read
 	W int // must have a write on disk
 }

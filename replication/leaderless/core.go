@@ -15,7 +15,7 @@ type (
 	Got struct {
 		ID      uint64   // as given to Get
 		Values  [][]byte // none for a key never written or deleted, several for siblings; the receiver's own
-		Context []byte   // what was seen, for a write that replaces it
+		Context []byte   // names the versions that were read, for a write that replaces them
 		Err     error    // a *NoQuorumError
 	}
 	// Done ends a write or a delete.
@@ -125,8 +125,8 @@ type peer struct {
 	heardAt            time.Time // when that reading came back: the links then worked in both directions
 	limit              int       // bytes of a batch to it, unless one message is larger
 
-	early, late []byte // what this batch says to it
-	size        int    // of the longer of these in the batch before
+	early, late []byte // this batch's messages to the peer
+	size        int    // the length of the longer of both in the batch before
 	answered    int    // bytes of answers to it in this batch
 	queued      bool
 	minted      map[uint64]event // the events of ops of its start
@@ -260,7 +260,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 			answer = true
 		case m.kind == msgRefused:
 			c.onRefused(p, m)
-		case !p.refused && (p.answered < maxAnswers || !m.kind.isRequest()): // who means well asks again
+		case !p.refused && (p.answered < maxAnswers || !m.kind.isRequest()): // a correct peer repeats a request that is dropped here
 			c.receive(p, m)
 		}
 	}

@@ -128,7 +128,7 @@ func TestNewerFormatsAndForeignJournals(t *testing.T) {
 	require.ErrorAs(t, err, &newer)
 	c, err := NewCore(testCore("b"))
 	require.NoError(t, err)
-	require.ErrorContains(t, c.Replay(sampleRecords()[0]), `the journal is that of "a"`)
+	require.ErrorContains(t, c.Replay(sampleRecords()[0]), `the journal belongs to "a"`)
 }
 
 // A context is good for its key alone, and only as it was given.

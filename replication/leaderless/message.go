@@ -15,23 +15,23 @@ const format = 1
 const (
 	maxID    = 255             // bytes in a node's name
 	maxBatch = 1 << 20         // bytes of messages in one payload, but for a single message that is larger
-	maxClock = uint64(1) << 62 // of a reading
+	maxClock = uint64(1) << 62 // the limit of a clock's reading
 )
 
 // kind is the type of a message.
 type kind byte
 
 const (
-	msgHello   kind = iota + 1 // the sender's clock; asks for that of the receiver if ask is set
+	msgHello   kind = iota + 1 // the sender's clock; asks for the receiver's clock if ask is set
 	msgRefused                 // the receiver, in its present incarnation, was away for too long
 	msgGet                     // coordinator to replicas
 	msgGot                     // and back
-	msgMint                    // coordinator to one replica: make this write an event
+	msgMint                    // coordinator to one replica: assign this write its version
 	msgMinted                  // and back
 	msgStore                   // merge this
 	msgStored                  // it is on disk
 	msgNack                    // it was not done
-	msgHint                    // coordinator to a replica: hand the key to one that was not reached
+	msgHint                    // coordinator to a replica: hand the key to a replica that was not reached
 	msgSync                    // anti-entropy: a step of the exchange
 	msgSaved                   // a node to itself: its epoch is on disk
 	kindEnd
@@ -67,24 +67,24 @@ type header struct {
 	echoStart   uint64 // the receiver's start and clock when the sender last heard of it
 	echoClock   uint64
 	ring        uint64 // hash of the sender's placement
-	serving     bool   // it answers reads: what it has is all it should have
+	serving     bool   // the sender answers reads, because it has all its keys
 }
 
 // message is any message; which fields count depends on the kind.
 type message struct {
 	kind        kind
 	ask         bool           // Hello; Refused: the sender is in touch with most others
-	op          uint64         // of the sender of the request; 0 for none
+	op          uint64         // the operation's number at the sender of the request; 0 for none
 	incarnation uint64         // Refused
 	epoch       uint64         // Saved
 	low         uint64         // Mint: the coordinator asks for nothing before this op any more
 	reason      byte           // Nack
-	more        bool           // Store: answer with what the receiver has beyond it
+	more        bool           // Store: the receiver answers with its further versions
 	key         string         // Get, Mint, Store, Owe
 	target      coterie.NodeID // Mint, Store: for which a stand-in keeps it; Owe
 	age         time.Duration  // Store: since a key without values was deleted
 	value       []byte         // Mint; Sync: the exchange's message
-	context     []byte         // Mint: what the client has seen, encoded
+	context     []byte         // Mint: the versions that the client has seen, encoded
 	set         siblings       // Got, Minted, Store, Stored
 	origins     []origin       // Store: beside the sender; Got, Minted, Stored: the incarnations whose answers do not count
 }

@@ -44,10 +44,10 @@ type Node struct {
 	handle func(any)
 	calls  waiting.Calls[uint64, answer] // by id
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	next  uint64     // id of the next operation
-	asked []request  // what the core was not given yet; the host runs drain if there is anything
-	spare []request  // its memory next time
+	asked []request  // the requests that the core has not got yet; the host runs drain if there are any
+	spare []request  // the memory for the next asked
 }
 
 // request is an operation as a client asks for it.
@@ -91,7 +91,7 @@ func Start(cfg Config) (*Node, error) {
 	v := valid.New("leaderless: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
 		id := cfg.Transport.LocalID()
-		v.Require(id == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, id)
+		v.Require(id == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, id)
 	}
 	v.Require(cfg.Journal != nil, "Journal is required: a replica that forgets is none")
 	if err := v.Err(); err != nil {

@@ -381,7 +381,7 @@ func TestConfigErrors(t *testing.T) {
 		"Config.MaxHintBytes -1":       func(c *leaderless.Config) { c.MaxHintBytes = -1 },
 		"Config.Transport is required": func(c *leaderless.Config) { c.Transport = nil },
 		"Config.Journal is required":   func(c *leaderless.Config) { c.Journal = nil },
-		"Config.Transport is that of":  func(c *leaderless.Config) { c.ID = "b" },
+		"Config.Transport belongs to":  func(c *leaderless.Config) { c.ID = "b" },
 	} {
 		cfg := leaderless.Config{ID: "a", Ring: ring, Transport: link, Journal: new(host.MemoryJournal)}
 		change(&cfg)

@@ -21,7 +21,7 @@ const (
 // op is a request that this node repeats until others have answered it.
 type op struct {
 	kind    opKind
-	number  uint64 // of this start
+	number  uint64 // counts the operations of this start
 	key     string
 	started time.Time
 	over    bool
@@ -32,7 +32,7 @@ type op struct {
 	id          uint64
 	q           Quorum
 	spot        *spot
-	asked       quorum.Set // of spot.nodes
+	asked       quorum.Set // the nodes of spot that were asked
 	acked       quorum.Set
 	nacked      quorum.Set
 	traced      bool // it belongs to a session
@@ -41,8 +41,8 @@ type op struct {
 	standIn     []standIn
 	seen        []byte   // Put: the context, without what checks it
 	value       []byte   // Put; Sync: the request
-	minter      *peer    // Put: who is asked to make it an event; nil while none is known to be there
-	start       uint64   // Put: of that one, when it was chosen
+	minter      *peer    // Put: the node that is asked to assign the version; nil while none is known to be up
+	start       uint64   // Put: the start of minter when it was chosen
 	incarnation uint64   // the same
 	minted      bool     // Put: it has
 	full        bool     // Put: refused for too many siblings
@@ -59,8 +59,8 @@ type op struct {
 // standIn is a node that takes part in place of a replica.
 type standIn struct {
 	peer    *peer
-	place   int  // of the replica in spot.nodes
-	refused bool // it will not
+	place   int  // the replica's index in spot.nodes
+	refused bool // the node has refused to stand in
 }
 
 // reply is the answer of one node and, for a read, its state of the key.
@@ -69,7 +69,7 @@ type reply struct {
 	place       int
 	incarnation uint64
 	set         siblings
-	ended       []origin // of other nodes, whose answers do not count beside it
+	ended       []origin // the incarnations of other nodes whose answers do not count beside this reply
 }
 
 // startOp begins to ask.

@@ -36,8 +36,8 @@ type Placement struct {
 type spot struct {
 	nodes  []coterie.NodeID // at most 2*maxReplicas
 	peers  []*peer          // the same
-	first  []int            // those of Placement.Ring, in order of preference
-	second []int            // those of Placement.Also
+	first  []int            // the replicas by Placement.Ring, in order of preference
+	second []int            // the replicas by Placement.Also
 	self   int              // -1 if this node is none of them
 }
 

@@ -65,9 +65,9 @@ func decodePosition(b []byte, key string) (own dependency, others []dependency, 
 // traced is the event that ends a successful operation of a session, instead of Got or Done.
 type traced struct {
 	id      uint64
-	values  [][]byte   // of a read
-	set     siblings   // that was read or written
-	replies []siblings // of a read
+	values  [][]byte   // the values of a read
+	set     siblings   // the set that was read or written
+	replies []siblings // the replicas' answers to a read
 }
 
 func (c *Core) trace(o *op) *traced {

@@ -13,11 +13,11 @@ import (
 type recordKind byte
 
 const (
-	recordMeta      recordKind = iota + 1 // what the node is
+	recordMeta      recordKind = iota + 1 // the node's identity and counters
 	recordItem                            // a key
 	recordDrop                            // a key is not held any more
 	recordHint                            // a hint: a key is stored for a node
-	recordHintEnded                       // and not any more
+	recordHintEnded                       // a hint has ended
 	recordWipe                            // the node was emptied
 )
 
@@ -46,7 +46,7 @@ type link struct {
 // a time. While the journal is over twice as long as its live records, each record that is saved is followed by the two
 // oldest live ones. No single moment pays for the whole compaction, however much is held.
 type ledger struct {
-	root  link // of the ring of links, oldest first
+	root  link // the root of the ring of links, oldest first
 	last  uint64
 	links int
 	fresh int // records saved in this batch
@@ -235,7 +235,7 @@ func (c *Core) Replay(p []byte) error {
 	switch rec.kind {
 	case recordMeta, recordWipe:
 		if rec.meta.node != c.cfg.ID {
-			return fmt.Errorf("leaderless: the journal is that of %q, not of %q", rec.meta.node, c.cfg.ID)
+			return fmt.Errorf("leaderless: the journal belongs to %q, not to %q", rec.meta.node, c.cfg.ID)
 		}
 		if rec.kind == recordWipe {
 			c.forgetAll()

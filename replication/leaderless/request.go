@@ -21,7 +21,7 @@ func (c *Core) admit(now time.Time, o *op) error {
 	case len(o.value) > c.cfg.MaxValue:
 		return fmt.Errorf("leaderless: value of %d bytes, limit %d: %w", len(o.value), c.cfg.MaxValue, ErrTooLarge)
 	case len(c.ops.byID) >= c.cfg.MaxPending:
-		return fmt.Errorf("leaderless: %d operations under way: %w", len(c.ops.byID), coterie.ErrOverloaded)
+		return fmt.Errorf("leaderless: %d operations in progress: %w", len(c.ops.byID), coterie.ErrOverloaded)
 	case c.ops.byID[o.id] != nil:
 		return fmt.Errorf("leaderless: id %d is in use", o.id)
 	}

@@ -57,8 +57,8 @@ type Status struct {
 	Deleted    int              `help:"Tombstones that the node holds."`
 	Hints      int              `help:"Hints that the node keeps for other nodes."`
 	HintBytes  int              `help:"Bytes of the kept hints."`
-	Refused    []coterie.NodeID `metric:"-"` // whom it refuses, by name
-	SyncedWith []coterie.NodeID `metric:"-"` // with whom a round of anti-entropy has ended since both have the present placement, by name
+	Refused    []coterie.NodeID `metric:"-"` // the nodes that this node refuses, by name
+	SyncedWith []coterie.NodeID `metric:"-"` // the nodes with which a round of anti-entropy has ended under the present placement, by name
 }
 
 // Status returns the node's state.

@@ -15,14 +15,14 @@ type item struct {
 	key       string
 	set       siblings
 	actor     uint64        // epoch under which this node writes the key, plus 1; 0 if it has not
-	sure      bool          // that the set has all events of that epoch
+	sure      bool          // the set is known to have all events of that epoch
 	deletedAt time.Duration // local time when it lost its last value, wherever that was; 0 if it has some
 	heldSince time.Duration // local time since when this node has it as it is
-	origins   []origin      // of a copy in place of others: out of whose store it comes
+	origins   []origin      // for a stand-in's copy: the stores from which the copy comes
 	owned     bool          // this node is its replica
-	hints     int           // hints of it
+	hints     int           // the number of hints for the key
 	changes   uint64        // counts up when the set changes
-	unindexed bool          // the trees have not got it as it is
+	unindexed bool          // the Merkle trees lack the latest change
 }
 
 // maxSiblingBytes bounds the siblings that a write may leave. A key then fits into one message of any transport, even

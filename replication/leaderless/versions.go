@@ -23,7 +23,7 @@ var noSet = siblings{format, 0}
 type part struct {
 	id     []byte
 	n      uint64
-	count  uint64 // of values
+	count  uint64 // the number of values
 	values []byte // as encoded
 	added  []byte // one more value, which is not, if it is not nil
 }

@@ -99,7 +99,7 @@ func (t *Tree) answerNames(b []byte, places []uint64) []byte {
 func (t *Tree) answerList(b []byte, spans []span) []byte {
 	var list []byte
 	count, next := 0, uint64(0)
-	var place uint64 // whose keys are listed, and what was listed before
+	var place uint64 // the place whose keys are being listed; before and counted describe the list before that place
 	var before, counted int
 	for _, s := range spans {
 		t.walk(s, func(it *item) bool {

@@ -8,12 +8,12 @@ import (
 )
 
 const (
-	bucketItems = 1 << 13 // when items are spread over buckets: what is sorted at one time is to stay in the cache
+	bucketItems = 1 << 13 // the items of a bucket; one bucket is sorted at a time, and should stay in the cache
 	bucketBits  = 2 * nibble
 	minChunk    = 16 // items
 	maxChunk    = 128
 	slabItems   = 1 << 10 // that are allocated at one time
-	runItems    = 2       // of a run within a bucket, about
+	runItems    = 2       // the approximate length of a run within a bucket
 	longRun     = 24      // items that are too many to sort by insertion
 )
 
@@ -39,12 +39,12 @@ func Build(cfg Config, keys iter.Seq2[string, []byte]) (*Tree, error) {
 // tree's pages.
 type builder struct {
 	tree    *Tree
-	bits    int // of a place, that choose its bucket: a multiple of nibble
+	bits    int // the bits of a place that choose its bucket: a multiple of nibble
 	buckets []bucket
 	count   int
 	slab    []item // not used yet
 	scratch []item
-	starts  []int32 // of the runs of a bucket
+	starts  []int32 // the starts of the runs of a bucket
 
 	classes *classSums // nil if the keys are too few for it
 }

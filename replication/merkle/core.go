@@ -29,7 +29,7 @@ type SyncConfig struct {
 	Resend       time.Duration // silence before a request is sent again, twice that each further time; default 200 ms
 	GiveUp       time.Duration // silence before an exchange ends with ErrNoReply; default 10 s
 	MaxExchanges int           // that this side asks in at one time; default 64
-	MaxFound     int           // bytes that one Node.Sync may gather, 32 and its key for each difference; default 64 MiB
+	MaxFound     int           // the bytes that a Node.Sync may gather; each difference counts 32 and its key; default 64 MiB
 
 	Peers    []coterie.NodeID // whom to compare with unasked, one after the other in random order; default none
 	Interval time.Duration    // between such exchanges; default 30 s
@@ -81,7 +81,7 @@ func (c SyncConfig) validate() error {
 
 // Found is the event that an exchange found differing keys, at most 1024 in each event. Left is this node's side.
 type Found struct {
-	ID          uint64 // of the exchange
+	ID          uint64 // the exchange's id
 	Peer        coterie.NodeID
 	Differences []Difference // the receiver's to keep
 	Unasked     bool         // it was begun by SyncConfig.Interval, not by Sync
@@ -89,7 +89,7 @@ type Found struct {
 
 // Ended is the event that an exchange has ended; it comes after every Found.
 type Ended struct {
-	ID    uint64 // of the exchange
+	ID    uint64 // the exchange's id
 	Peer  coterie.NodeID
 	Stats Stats
 	Err   error // nil if all was compared, or ErrNoReply, ErrIncompatible or ErrEndless
@@ -114,7 +114,7 @@ type Core struct {
 	rand   *rand.Rand
 	under  []*running // oldest first
 	turn   []coterie.NodeID
-	nextAt time.Time // of the next exchange that nobody asked for
+	nextAt time.Time // the time of the next exchange that nobody asked for
 	out    coterie.Outbox
 
 	replied map[coterie.NodeID]int // bytes of replies in this batch
@@ -149,7 +149,7 @@ func (c *Core) Tree() *Tree { return c.cfg.Tree }
 // coterie.ErrOverloaded if too many are in progress.
 func (c *Core) Sync(now time.Time, peer coterie.NodeID) (id uint64, err error) {
 	if len(c.under) >= c.cfg.MaxExchanges {
-		return 0, fmt.Errorf("merkle: %d exchanges under way: %w", len(c.under), coterie.ErrOverloaded)
+		return 0, fmt.Errorf("merkle: %d exchanges in progress: %w", len(c.under), coterie.ErrOverloaded)
 	}
 	return c.begin(now, peer, false), nil
 }
@@ -181,7 +181,7 @@ func (c *Core) Replay([]byte) error { return errors.New("merkle: a record, and t
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if IsRequest(payload) {
 		if c.replied[from] >= maxReplies {
-			return nil // who means well asks again
+			return nil // a correct peer repeats the request
 		}
 		reply, err := Answer(c.cfg.Tree, payload)
 		if err != nil {

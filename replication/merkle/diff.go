@@ -10,7 +10,7 @@ type Side uint8
 
 // The sides of a Difference.
 const (
-	Left  Side = iota + 1 // only in the first tree, or that of the side that asks
+	Left  Side = iota + 1 // only in the first tree, or in the tree of the side that asks
 	Right                 // only in the second tree, or the peer's
 	Both                  // in both, with different versions
 )

@@ -47,9 +47,9 @@ type Exchange struct {
 
 	root    Fingerprint  // the peer's
 	depth   int          // the deepest range of its sample that differs
-	theirs  []cell       // of the peer's sketch, so far
-	levels  []level      // by depth; nil if the way is not that of ranges
-	waiting int          // parts of them
+	theirs  []cell       // the cells of the peer's sketch so far
+	levels  []level      // by depth; nil unless the exchange compares ranges
+	waiting int          // the parts in levels
 	guesses []guess      // to be asked for by place
 	guessed []guess      // asked for
 	splits  []part       // asked for

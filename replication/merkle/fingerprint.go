@@ -12,7 +12,7 @@ const prime = 1<<61 - 1
 // Fingerprints are compared by ==.
 type Fingerprint struct {
 	Count  int    // keys in the range
-	Sum    uint64 // of digests
+	Sum    uint64 // sum of the digests
 	Moment uint64 // sum of digest times place
 }
 

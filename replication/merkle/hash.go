@@ -44,7 +44,7 @@ const (
 // hasher makes places and digests.
 type hasher struct {
 	hash   Hash
-	secret [16]byte // of SHA256; short, so that secret, key and version often fit into one block
+	secret [16]byte // the key for SHA256; short, so that secret, key and version often fit into one block
 }
 
 func newHasher(cfg Config) hasher {

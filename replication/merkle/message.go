@@ -39,9 +39,9 @@ const (
 	// room is the space in a reply beside its head.
 	room = maxMessage - 64
 
-	fingerprintMax = 5 + 16 // of a fingerprint's bytes, while no range has 2^35 keys
-	maxWidth       = 11     // of a split: 2^11-1 fingerprints fit into a reply
-	firstCells     = 16     // of the sketch, in the reply to a probe
+	fingerprintMax = 5 + 16 // the most bytes of a fingerprint, while no range has 2^35 keys
+	maxWidth       = 11     // the widest split: 2^11-1 fingerprints fit into a reply
+	firstCells     = 16     // the cells of the sketch in the reply to a probe
 	maxPlaces      = 4096   // in a request
 )
 

@@ -20,7 +20,7 @@ import (
 type Node struct {
 	host  *host.Host[*Core]
 	cfg   SyncConfig       // with its defaults
-	calls map[uint64]*call // of the host's goroutine alone
+	calls map[uint64]*call // only the host's goroutine uses it
 
 	notices notice.Limiter
 }

@@ -114,7 +114,7 @@ func (x *Exchange) receiveSplit(r *wire.Reader) error {
 			told = append(told, f)
 			rest = rest.minus(f)
 		}
-		told = append(told, rest) // what the others leave, unless the peer changed meanwhile
+		told = append(told, rest) // the last part is the remainder, unless the peer changed meanwhile
 	}
 	if err := r.Done(); err != nil {
 		return err

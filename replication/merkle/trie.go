@@ -31,7 +31,7 @@ func (a *item) compare(place uint64, key string) int {
 type branch struct {
 	sum   Fingerprint
 	node  *node  // nil if it is a page
-	items []item // of a page
+	items []item // the items of a page
 }
 
 type node [fanOut]branch

@@ -115,7 +115,7 @@ func (n *Node) tellCore() {
 }
 
 func (n *Node) tellApplied(now time.Time, core *Core) {
-	n.telling.Store(false) // before the load: what is applied later tells again
+	n.telling.Store(false) // before the load, so that a later Apply reports again
 	core.Applied(now, n.applied.Load())
 }
 

@@ -38,7 +38,7 @@ func (w *waiter) reply(o outcome) {
 type outcome struct {
 	result []byte
 	err    error
-	at     logPoint // of the state machine, if it was called
+	at     logPoint // the position of the state machine, if it was called
 }
 
 // Propose replicates a command and returns the result of the state machine. It works on the primary only. If ctx ends

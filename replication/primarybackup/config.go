@@ -12,8 +12,8 @@ import (
 // Window bounds the writes that an Async primary may have acknowledged although they are not on every backup.
 type Window struct {
 	Records int           // default 1024
-	Bytes   int           // of commands; default 1 MiB
-	Age     time.Duration // of the oldest such write, when writes begin to wait; default 1 s
+	Bytes   int           // the size of their commands; default 1 MiB
+	Age     time.Duration // the age of the oldest such write at which writes begin to wait; default 1 s
 }
 
 // Config describes a node. ID is required, and Start also needs Transport, Journal, Snapshots and StateMachine. A Core
@@ -24,7 +24,7 @@ type Config struct {
 
 	Transport    coterie.Transport    // Start: required; not closed by the Node
 	Journal      coterie.Journal      // Start: required; not closed by the Node
-	Snapshots    coterie.Snapshots    // Start: required; what is in it and was not written by this node is removed
+	Snapshots    coterie.Snapshots    // Start: required; the node removes the files in it that it has not written
 	StateMachine coterie.StateMachine // Start: required; called by one goroutine; may be a consensus.Checker and a consensus.Settler
 
 	Master   Master           // Start: decides on views; without one they come by Node.Install alone
@@ -32,21 +32,21 @@ type Config struct {
 	Detector coterie.Detector // Start: reports dead nodes; without one only an outdated primary is replaced
 	Manual   bool             // ask nobody for another view: Install alone brings them; set by Start without a Master
 
-	Seed      uint64        // of the random identities that the node draws; Start draws it if it is 0
-	Window    Window        // of Async
+	Seed      uint64        // seeds the random identities that the node draws; Start draws it if it is 0
+	Window    Window        // applies in the mode Async
 	Heartbeat time.Duration // between messages of an idle primary, and until lost ones are repeated; default 50 ms
 	// FailoverWait is how long a candidate waits for backups to answer; later candidates begin so much later. A backup that does
 	// not answer for 20 times as long, and for 20 heartbeats, counts as dead. Default 250 ms.
 	FailoverWait time.Duration
 
-	MaxCommandBytes  int // of one command; default 4 MiB
-	MaxMessageBytes  int // of the commands in one message, beyond the first; default 1 MiB
+	MaxCommandBytes  int // the longest command; default 4 MiB
+	MaxMessageBytes  int // limits the commands in one message, beyond the first; default 1 MiB
 	MaxInflightBytes int // sent to one node and not answered; default 8 MiB
-	MaxPendingBytes  int // of commands that wait, and of those not yet acknowledged; beyond it ErrOverloaded; default 64 MiB
+	MaxPendingBytes  int // limits the commands that wait or are not yet acknowledged; beyond it ErrOverloaded; default 64 MiB
 	MaxPending       int // Start: proposals and reads that wait; beyond it ErrOverloaded; default 65,536
 	MaxUnapplied     int // bytes of commands handed to the state machine and not applied; a backup takes no more than twice so many; default 16 MiB
-	RetainBytes      int // of commands kept in memory, beside those since the last snapshot, for nodes that lag; default 16 MiB
-	ChunkBytes       int // of a snapshot in one message; default 256 KiB
+	RetainBytes      int // bytes of commands before the last snapshot that stay in memory for nodes that lag; default 16 MiB
+	ChunkBytes       int // bytes of a snapshot in one message; default 256 KiB
 	// SnapshotBytes is the size of the commands between two snapshots. It rises to the size of the last snapshot. While a
 	// node is sent a snapshot, it is up to 4 times as much. Default 64 MiB; negative is never.
 	SnapshotBytes int

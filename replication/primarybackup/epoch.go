@@ -112,7 +112,7 @@ func (c *Core) takeOffice() {
 	c.renew(c.lead)
 	c.lead.pending = c.asked // before a restart: the master may have decided so
 	if c.lead.floor > 1 {
-		c.lead.marks = []mark{{index: c.lead.floor}} // what was acknowledged before this term may be of any age
+		c.lead.marks = []mark{{index: c.lead.floor}} // a write that was acknowledged before this term may be of any age
 	}
 }
 
@@ -139,7 +139,7 @@ func (c *Core) renew(l *reign) {
 	c.identity.upgrade.NewTerm()
 	l.pending, l.fencedBy = View{}, 0
 	l.beats = [keptBeats]beat{}
-	for i := range l.reads { // what was confirmed was another view's
+	for i := range l.reads { // the confirmations so far belong to another view
 		l.reads[i].round, l.asking = l.round+1, true
 	}
 	c.saveState()
@@ -212,7 +212,7 @@ func (c *Core) position() Position {
 // onSeal is a candidate's request. A primary does not answer: it is not dead, and goes on if the others let it.
 func (c *Core) onSeal(from coterie.NodeID, m *message) {
 	switch {
-	case c.lead != nil, c.identity.outdated: // nobody may be promoted by what it has
+	case c.lead != nil, c.identity.outdated: // this node's log must not justify a promotion
 	case m.sealed <= c.view.Epoch || m.sealed < c.sealed:
 		c.refuse(from)
 	default:

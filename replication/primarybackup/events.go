@@ -31,7 +31,7 @@ type (
 	// Committed holds entries to be applied, on a primary those that are acknowledged. They come in order and without
 	// gaps; after an Installed from the index that follows it.
 	Committed struct {
-		Index   uint64 // of the first
+		Index   uint64 // the index of the first entry
 		Entries []Entry
 	}
 	// ReadAt answers Core.Read: the state after Index, or later, is fit to answer it.
@@ -85,8 +85,8 @@ type (
 type Position struct {
 	Node  coterie.NodeID
 	Epoch uint64
-	Term  Term   // of the last entry of its log
-	Index uint64 // of that entry
+	Term  Term   // the term of the last entry of its log
+	Index uint64 // the index of that entry
 }
 
 // behind reports whether the other position has more.

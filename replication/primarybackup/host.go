@@ -44,7 +44,7 @@ func (n *Node) handle(_ time.Time, event any) {
 		})
 		return
 	case Wanted:
-		select { // of several the newest counts
+		select { // a newer wish replaces a waiting wish
 		case <-n.wanted:
 		default:
 		}
@@ -101,7 +101,7 @@ func (n *Node) ask(change Change) {
 	}
 	change.Group = ""
 	n.post(func(now time.Time, core *Core) {
-		_ = core.Adopt(now, v) // one that is older, or none, says nothing new
+		_ = core.Adopt(now, v) // an older view, or none, brings nothing new
 		if refused {
 			core.Declined(now, change)
 		}
@@ -121,7 +121,7 @@ func (n *Node) poll() {
 		return
 	}
 	if v.Epoch > 0 {
-		n.post(func(now time.Time, core *Core) { _ = core.Adopt(now, v) }) // one that is known says nothing new
+		n.post(func(now time.Time, core *Core) { _ = core.Adopt(now, v) }) // a known view brings nothing new
 	}
 }
 

@@ -24,11 +24,11 @@ import (
 type identity struct {
 	folder   greeting.Folder
 	gate     *greeting.Gate
-	memory   greeting.Memory    // of the gate, as it is saved
+	memory   greeting.Memory    // the gate's memory, as last saved
 	settings []greeting.Setting // must be equal on all nodes
 	upgrade  replica.Upgrade
 	rules    replica.Upgrade
-	source   rand.PCG // of the identities that this node draws
+	source   rand.PCG // draws this node's identities
 
 	outdated bool // this node's disk does not count, see lost.go; durable
 	renewed  bool // all were asked a second time whether they know identities
@@ -199,7 +199,7 @@ func (c *Core) replayFolder(record []byte) error {
 		return fmt.Errorf("primarybackup: record: %w", err)
 	}
 	if id != c.cfg.ID {
-		return fmt.Errorf("%w: it is that of %q, and this node is %q", errJournal, id, c.cfg.ID)
+		return fmt.Errorf("%w: it belongs to %q, and this node is %q", errJournal, id, c.cfg.ID)
 	}
 	i := &c.identity
 	end := slices.Index(folder.Incarnations, 0)

@@ -22,8 +22,8 @@ func (t Term) String() string { return fmt.Sprintf("%d.%d", t.Epoch, t.Start) }
 
 // Entry is one position of the log. Two logs that have an entry of one index and term are equal up to it.
 type Entry struct {
-	ID       uint64 // what Core.Propose called it; 0 if another node or incarnation did
-	Term     Term   // of the primary that wrote it
+	ID       uint64 // the id that Core.Propose got; 0 if another node or incarnation proposed the entry
+	Term     Term   // the term of the primary that wrote it
 	Time     int64  // the log's clock, Unix nanoseconds, never decreasing
 	Internal bool   // the protocol's own, such as the first of a term; no command for the state machine
 	Command  []byte
@@ -36,7 +36,7 @@ type Entry struct {
 type entryLog struct {
 	start     uint64 // index before the first entry held
 	startTerm Term
-	startSum  uint64 // what Entry.sum was there
+	startSum  uint64 // the value of Entry.sum at start
 	entries   []Entry
 	dead      int // entries cut off at the head whose memory the slice still holds
 }

@@ -25,15 +25,15 @@ const (
 	kindRefused                   // to a node that speaks for an epoch that is over
 	kindSeal                      // candidate to the group: obey no epoch before this one
 	kindSealed                    // the answer: promised, and how far the log goes
-	kindInstall                   // primary to one that needs it: a chunk of a snapshot
+	kindInstall                   // primary to a node that needs it: a chunk of a snapshot
 	kindInstalled                 // the answer: send on from this offset
 	kindView                      // a node that learned of a view to its primary
 	kindSaved                     // a primary to itself: the log is durable so far
-	kindState                     // record: what a node promised
+	kindState                     // record: the promises of a node
 	kindBase                      // record: the log begins after a snapshot
-	kindFolder                    // record: what is known of the folders of this node and of the others
+	kindFolder                    // record: the known facts about the folders of this node and of the others
 	kindForgot                    // backup to a primary that lacks what it has committed in this epoch
-	kindAsk                       // restarted primary to a backup: what do you have behind this entry?
+	kindAsk                       // restarted primary to a backup: asks for the entries behind this entry
 	kindReturn                    // the answer, an append for the primary
 	kindWhole                     // primary to an outdated node with a gate: its disk counts again
 	lastKind
@@ -53,9 +53,9 @@ const (
 
 // Meta names a snapshot of the state machine, and where in the log it stands.
 type Meta struct {
-	Name     string // of the file, in the node's Snapshots; empty if there is none
+	Name     string // the file's name in the node's Snapshots; empty if there is none
 	Index    uint64 // it holds the state after this entry
-	Term     Term   // of that entry
+	Term     Term   // the term of that entry
 	Time     int64  // the log's clock then
 	Size     int64  // bytes
 	Checksum uint64 // xxhash64 of the content
@@ -76,7 +76,7 @@ type message struct {
 	refused uint64  // ack: the index of the append that was not taken
 	sealed  uint64  // refused, seal, sealed, state, base
 	start   uint64  // state, base
-	pending View    // state, base: what the master may have decided on
+	pending View    // state, base: the view on which the master may have decided
 	meta    Meta    // install, base
 	offset  uint64  // install, installed
 	data    []byte  // install

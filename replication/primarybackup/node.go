@@ -24,14 +24,14 @@ import (
 type Node struct {
 	cfg    Config
 	host   *host.Host[*Core]
-	ctx    context.Context // of calls of the Master
+	ctx    context.Context // the context for calls of the Master
 	cancel context.CancelFunc
 	run    *replica.Applier
 	post   func(func(time.Time, *Core)) // runs a function with the core soon, unless the node has stopped
 
 	clock *replica.SharedClock // the log's clock
 
-	waiters sync.Pool                       // of *waiter
+	waiters sync.Pool                       // holds *waiter
 	drain   func(now time.Time, core *Core) // hands the core what was asked
 	tell    func(now time.Time, core *Core) // tells it what was applied
 
@@ -44,7 +44,7 @@ type Node struct {
 	buf     []byte               // their commands and queries
 	waiting map[uint64]*waiter   // proposals without an answer
 	reading map[uint64][]*waiter // by the core's read that serves them
-	count   int                  // of those that wait
+	count   int                  // the number of calls that wait
 	bytes   int
 	seals   map[uint64][]chan Position
 	view    View

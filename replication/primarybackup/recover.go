@@ -19,7 +19,7 @@ type recovery struct {
 	restarted bool             // and not done
 	asking    coterie.NodeID   // empty if none is asked
 	answered  []coterie.NodeID // nodes that have nothing that this node lacks
-	from      uint64           // what stands behind this index?
+	from      uint64           // the question asks for the entries behind this index
 	due       time.Time        // when the question is repeated, to another backup
 }
 
@@ -83,8 +83,8 @@ func (c *Core) onAsk(from coterie.NodeID, m *message) {
 	}
 	answer := message{kind: kindReturn, term: m.at, index: m.index, at: m.at, round: c.view.Epoch}
 	theirs := Position{Term: Term{Epoch: m.start, Start: m.term.Start}, Index: m.commit}
-	if theirs.behind(c.position()) && !c.identity.outdated { // else what this node has does not count
-		if m.index < c.log.start { // only a snapshot has what the primary lacks
+	if theirs.behind(c.position()) && !c.identity.outdated { // the log of an outdated node does not count
+		if m.index < c.log.start { // the entries that the primary lacks are only in a snapshot
 			c.send(from, &message{kind: kindForgot, term: Term{Epoch: c.view.Epoch}})
 			return
 		}

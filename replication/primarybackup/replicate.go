@@ -25,13 +25,13 @@ type reign struct {
 
 	beat    bool // everybody is owed a message
 	beatDue time.Time
-	round   uint64 // of confirmations
+	round   uint64 // the newest round of confirmations
 	asking  bool   // the next messages begin a round
 	reads   []pendingRead
 	batches []batch // encoded in this Ready
 
-	marks     []mark // Async: what was acknowledged when, and is not everywhere
-	pending   View   // what the master is asked for, or will be; Epoch 0 is nothing
+	marks     []mark // Async: when the writes were acknowledged that some backup lacks
+	pending   View   // the view that the master is asked for, or will be; Epoch 0 is none
 	askDue    time.Time
 	beats     [keptBeats]beat // the newest ones, by their number modulo keptBeats
 	beaten    uint64          // so many beats have begun
@@ -69,10 +69,10 @@ type peer struct {
 	inflight      []batch // sent and not answered; without payloads
 	inflightBytes int
 
-	base     uint64    // of one that has diverged: its log begins after
-	shared   uint64    // of a diverged backup in Async: its snapshot must reach this index, see onDiverged
-	snapshot Meta      // installing: which
-	push     snap.Push // of its chunks
+	base     uint64    // for a peer that has diverged: its log begins after this index
+	shared   uint64    // for a diverged backup in Async: its snapshot must reach this index, see onDiverged
+	snapshot Meta      // while installing: the snapshot that is being sent
+	push     snap.Push // sends the snapshot's chunks
 	begun    time.Time // when the push did
 	quiet    int       // beats without a snapshot to send
 }
@@ -340,7 +340,7 @@ func (c *Core) heartbeat(p *peer) {
 func (c *Core) onSaved(m *message) {
 	l := c.lead
 	if l == nil || m.term != c.term || m.index > l.saved {
-		return // of an earlier term or incarnation
+		return // the message is from an earlier term or incarnation
 	}
 	l.open = true
 	if m.index > l.durable {
@@ -361,7 +361,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 		return nil // it was in an earlier view
 	}
 	if m.round > l.round || m.status == taken && m.index > c.log.last() {
-		return fmt.Errorf("%w: of what was never sent", wire.ErrMalformed)
+		return fmt.Errorf("%w: an acknowledgement of entries that were never sent", wire.ErrMalformed)
 	}
 	if p.mending != nil && m.round < p.mending.round {
 		return nil // the former disk may have sent it
@@ -381,7 +381,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 		c.advance()
 	case gapped, conflicts, compacted:
 		if p.mode == installing || p.mode == replicating && m.refused <= p.match || p.mode == probing && m.refused != p.next-1 {
-			break // an answer to what was sent before
+			break // the answer is to an earlier append
 		}
 		next := max(min(m.index+1, c.log.last()+1), p.match+1)
 		if p.mode != probing || next != p.next {
@@ -485,7 +485,7 @@ func (c *Core) windowed(target uint64) uint64 {
 		n++
 	}
 	l.marks = append(l.marks[:0], l.marks[n:]...)
-	if len(l.marks) == 0 && c.committed > safe { // of another mode, or missing at a new backup: it may be of any age
+	if len(l.marks) == 0 && c.committed > safe { // the write comes from another mode, or a new backup lacks it: it may be of any age
 		l.marks = append(l.marks, mark{index: c.committed})
 	}
 	switch {

@@ -140,7 +140,7 @@ func (c *Core) onInstall(from coterie.NodeID, m *message) error {
 		return nil
 	}
 	if c.diverged && c.equalThrough() < m.index {
-		return nil // what is counted must not be dropped; the next heartbeat tells what it is
+		return nil // entries that the primary counts must not be dropped; the next heartbeat names them
 	}
 	if len(m.data) == 0 && m.meta.Size > 0 {
 		return fmt.Errorf("%w: no data", wire.ErrMalformed)
@@ -204,7 +204,7 @@ func (c *Core) install(s Meta) {
 		}
 		return
 	}
-	for index := c.emitted + 1; index <= c.committed; index++ { // of a time as the primary: they are not applied one by one
+	for index := c.emitted + 1; index <= c.committed; index++ { // this node proposed them as the primary; they are not applied one by one
 		c.reject(index, errFenced)
 	}
 	if t, ok := c.log.term(s.Index); ok && t == s.Term {
@@ -237,7 +237,7 @@ func (c *Core) onInstalled(from coterie.NodeID, m *message) {
 		p.next = max(p.snapshot.Index, p.match) + 1
 	case m.offset > uint64(p.snapshot.Size):
 	case m.offset < uint64(p.push.Offset()) && now-p.push.Heard() > patience*c.cfg.Heartbeat:
-		c.beginTransfer(p) // its disk has failed, or it has restarted: nothing is left of what it had
+		c.beginTransfer(p) // the peer's disk has failed, or the peer has restarted: its chunks are gone
 	default:
 		p.push.Arrived(now, int64(m.offset))
 		c.readChunks(p)

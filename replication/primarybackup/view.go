@@ -44,7 +44,7 @@ type View struct {
 	Backups  []coterie.NodeID // count for acknowledgements, and may be promoted; sorted by Start and the master
 	Learners []coterie.NodeID // get the log too, and become backups when they have caught up; sorted likewise
 	Mode     Mode             // default Sync
-	Acks     int              // of SemiSync, how many backups must have a write: 1 to the number of backups; otherwise 0
+	Acks     int              // in SemiSync, how many backups must have a write: 1 to the number of backups; otherwise 0
 	// MinBackups is the least number of backups that remain when dead backups are taken out of the view. Default Acks
 	// in SemiSync, otherwise 1. The value -1 stands for 0: a primary may then acknowledge writes alone, and they are
 	// lost if its disk is.

@@ -14,10 +14,10 @@ import (
 
 // Change asks a master to replace a group's view.
 type Change struct {
-	Group string     // of a Node: Config.Group
+	Group string     // a Node sets its Config.Group here
 	Prev  uint64     // epoch of the view that is to be replaced, 0 for none: if it is another, nothing happens
 	View  View       // with a later Epoch
-	Seals []Position // of nodes that have promised to obey the old epoch no more; needed for another primary
+	Seals []Position // the positions of nodes that have promised to obey the old epoch no more; needed for another primary
 	// Prepared says that the primary, which stays, has ensured that all acknowledged writes are where the view requires
 	// them. Only the primary's Core can do so. Without Prepared, the primary must stay with the same mode, and with
 	// backups that it had before.

@@ -42,7 +42,7 @@ const (
 type collection struct {
 	id              uint64
 	resend, expires time.Time
-	parts           []download // of each member
+	parts           []download // the part of each member
 }
 
 type download struct {

@@ -26,7 +26,7 @@ type Config struct {
 	Resend   time.Duration // between repeated requests of a cut; default 100 ms
 	Timeout  time.Duration // until a cut fails, and until a node releases its part; default 30 s
 	MaxCuts  int           // cuts in progress; a node keeps its part of so many cuts; default 16
-	MaxBytes int           // of one node's part: its state and the messages in flight to it; default 64 MiB
+	MaxBytes int           // limits one node's part: its state and the messages in flight to it; default 64 MiB
 }
 
 func (c Config) resolve() (Config, error) {

@@ -42,7 +42,7 @@ type peer struct {
 	sent     uint64
 	newest   serial   // the highest delivered
 	received uint64   // messages of the incarnation of newest
-	settled  link.Set // of that incarnation: delivered or given up
+	settled  link.Set // the messages of that incarnation that are delivered or given up
 }
 
 const (

@@ -315,7 +315,7 @@ func (c *serverConn) request(body []byte, now time.Time) error {
 	c.mu.Lock()
 	if c.calls[q.id] != nil {
 		c.mu.Unlock()
-		return fmt.Errorf("%w: call %d is under way", errProtocol, q.id)
+		return fmt.Errorf("%w: call %d is in progress", errProtocol, q.id)
 	}
 	c.calls[q.id] = each
 	c.mu.Unlock()

@@ -121,7 +121,7 @@ func (s *Store) validate(tx *Tx) (*footprint, error) {
 	foot, ok := s.antidependencies(tx)
 	if !ok {
 		s.skews.Add(1)
-		return nil, fmt.Errorf("%w: what was read fits no serial order", ErrConflict)
+		return nil, fmt.Errorf("%w: the reads fit no serial order", ErrConflict)
 	}
 	return foot, nil
 }

@@ -30,7 +30,7 @@ func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
 	v := valid.New("twophase: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
-		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport is that of %q", cfg.ID, cfg.Transport.LocalID())
+		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, cfg.Transport.LocalID())
 	}
 	v.Require(cfg.Journal != nil, "Journal is required: a node that forgets its votes breaks them")
 	if err := v.Err(); err != nil {

@@ -244,7 +244,7 @@ func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
 		port := c.net.Join("b")
 		defer port.Close()
 		_, err := twophase.Start(twophase.Config{ID: "b", Transport: port, Journal: c.journals["a"]})
-		require.ErrorContains(t, err, `that of "a"`)
+		require.ErrorContains(t, err, `belongs to "a"`)
 	})
 }
 

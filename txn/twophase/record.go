@@ -167,7 +167,7 @@ func (c *Core) Replay(p []byte) error {
 
 func (c *Core) replayCheckpoint(rec *record) error {
 	if rec.node != c.cfg.ID {
-		return fmt.Errorf("twophase: the journal is that of %q, not of %q", rec.node, c.cfg.ID)
+		return fmt.Errorf("twophase: the journal belongs to %q, not to %q", rec.node, c.cfg.ID)
 	}
 	if rec.epoch < max(c.epoch, 1) {
 		return fmt.Errorf("twophase: the journal counts its starts down, from %d to %d", c.epoch, rec.epoch)

@@ -88,8 +88,8 @@ func GroupCommand(key, value []byte) []byte {
 	return append(append(make([]byte, 0, len(key)+len(value)), key...), value...)
 }
 
-// PrimaryBackup writes and reads at the primary, of two synchronous backups: a write is on three disks when it is
-// acknowledged, where that of raft is on two.
+// PrimaryBackup writes and reads at a primary with two synchronous backups. An acknowledged write is on three disks, while
+// raft needs only two.
 func PrimaryBackup(b *testing.B, dir string) Group {
 	b.Helper()
 	network := workload.GroupNetwork()

@@ -97,7 +97,7 @@ func TwoPhase(t coterie.Transport, j coterie.Journal, r txn.Participant) (Commit
 }
 
 // Commits is a coordinator and four participants, each with a log of its own. With redo the resources note their writes
-// in a stream of their node's log before they vote; else they are in memory, and what is durable is votes and decisions.
+// in a stream of their node's log before they vote. Without redo they are in memory, and only votes and decisions are durable.
 func Commits(start CommitProtocol, redo bool) func(b *testing.B) func(client int) error {
 	return func(b *testing.B) func(client int) error {
 		b.Helper()

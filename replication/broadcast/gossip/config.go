@@ -41,12 +41,12 @@ type Config struct {
 	ID    coterie.NodeID   // this node
 	Peers []coterie.NodeID // the nodes to begin with, this one among them or not; Up and Down change them
 	Mode  Mode             // the same on each node
-	Seed  uint64           // of what is drawn, and the name of the incarnation: a new one for each; Start draws one for 0
+	Seed  uint64           // seeds the random draws and names the incarnation; use a new seed for each; Start draws one for 0
 
 	// Fanout is how many nodes are told or asked in a round; with Lazy, half the number of neighbours, and the same on
 	// each node. Default 2.
 	Fanout   int
-	Interval time.Duration // of the rounds; default 200 ms
+	Interval time.Duration // the time between rounds; default 200 ms
 	Interest int           // Push: told nodes that knew it already until a message is not told any more; default 3
 	Graft    time.Duration // Lazy: how long to wait for a message that was announced; default 100 ms
 
@@ -55,7 +55,7 @@ type Config struct {
 	MaxMessage int           // bytes of one message that this node broadcasts; default 1 MiB
 	Remember   int           // senders of which it is remembered what came, those heard of last; default 65,536
 
-	Transport coterie.Transport // of this node; not closed by the Node
+	Transport coterie.Transport // this node's transport; not closed by the Node
 	// Handle gets each Delivered, on the goroutine of the host. It must not block, and may not call the Node. nil drops
 	// them.
 	Handle func(Delivered)
@@ -72,7 +72,7 @@ const (
 	maxInterval = 1000 * time.Hour
 	overhead    = 128
 	maxChunk    = 1 << 18 // bytes of messages in one payload, unless one message is longer
-	maxIDs      = 1 << 14 // of messages in one payload
+	maxIDs      = 1 << 14 // the most ids of messages in one payload
 )
 
 func (c Config) withDefaults() Config {

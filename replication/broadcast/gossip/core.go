@@ -16,8 +16,8 @@ import (
 // Delivered is the event of a message that came to this node, its own included.
 type Delivered struct {
 	From        coterie.NodeID
-	Incarnation uint64 // of From: its Config.Seed
-	Number      uint64 // of that incarnation's messages, from 1
+	Incarnation uint64 // the Config.Seed of From
+	Number      uint64 // counts that incarnation's messages, from 1
 	Payload     []byte // nobody may change it
 	Hops        int    // over how many nodes it came; 0 is this node's own
 }
@@ -30,16 +30,16 @@ type Delivered struct {
 // A Core is not safe for concurrent use.
 type Core struct {
 	cfg     Config
-	label   greeting.Label // of Config.Group
+	label   greeting.Label // the label of Config.Group
 	rng     *rand.Rand
 	now     time.Time
 	started bool
 	peers   []coterie.NodeID // those up, sorted, without this node
-	number  uint64           // of this node's last message
+	number  uint64           // the number of this node's last message
 
 	store   store
 	roundAt time.Time
-	hot     []*rumor // Push: what is told in the next round
+	hot     []*rumor // Push: the messages to send in the next round
 	tree    tree
 	metrics Metrics
 

@@ -29,7 +29,7 @@ func (c *Core) digest(asks bool) []byte {
 	}
 	var of share
 	if size > maxChunk {
-		of.parts = 1 + 2*uint64(size)/maxChunk // of which none is twice as long as most
+		of.parts = 1 + 2*uint64(size)/maxChunk // no part is then twice as long as the usual part
 		of.part = c.rng.Uint64N(of.parts)
 		all = slices.DeleteFunc(all, func(h *heard) bool { return !of.has(h.source) })
 	}

@@ -14,9 +14,9 @@ import (
 const (
 	format = 1
 
-	kindTell   = 1 // messages, of which the sender wants to know which ones are no news
-	kindKnown  = 2 // which ones were none
-	kindDigest = 3 // what the sender has heard of late; it wants what it lacks
+	kindTell   = 1 // messages; the sender wants to know which of them the receiver had already
+	kindKnown  = 2 // the answer to a Tell: the messages that were known
+	kindDigest = 3 // the ids that the sender has heard of lately; the sender wants the messages that it lacks
 	kindGive   = 4 // messages that answer a Digest or a Graft
 	kindEager  = 5 // messages, along the tree
 	kindIHave  = 6 // messages that the sender has
@@ -48,7 +48,7 @@ type message struct {
 	rumors  []rumor
 	ids     []id
 	asks    bool  // Digest: the receiver shall send its own
-	share   share // Digest: what it is of
+	share   share // Digest: the sources that it covers
 	digests []digest
 }
 

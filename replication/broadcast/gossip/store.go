@@ -27,8 +27,8 @@ type rumor struct {
 	from coterie.NodeID // the node that brought it; empty for this node's own
 
 	came     time.Time
-	interest int // Push: what is left of it
-	rounds   int // Push: in which it may yet be told
+	interest int // Push: the remaining interest
+	rounds   int // Push: the rounds in which the message may still be sent
 }
 
 func (r *rumor) size() int { return len(r.body) + overhead }
@@ -97,7 +97,7 @@ type store struct {
 	bytes int
 
 	heard map[source]*heard
-	order []*heard // those of the map, and no others, in the order in which they were first heard of
+	order []*heard // the values of the map heard, in the order of their first messages
 }
 
 func (s *store) init() {

@@ -204,7 +204,7 @@ func (c *Core) sendTree() {
 	for i, r := range t.fresh {
 		ids = append(ids, r.id)
 		if slices.ContainsFunc(t.fresh[:i], func(o *rumor) bool { return o.from == r.from }) {
-			continue // went with that one
+			continue // an earlier rumor from the same node has taken this rumor along
 		}
 		var rumors []*rumor
 		for _, o := range t.fresh[i:] {

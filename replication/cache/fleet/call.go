@@ -25,7 +25,7 @@ type call struct {
 	scouts       bool          // the read only finds out whether its home answers again
 	fallbackFrom time.Time     // the start of a Get that may fall back, or zero
 
-	began      time.Time        // of the attempt; a lease counts from here, because its grant came later
+	began      time.Time        // the start of the attempt; a lease counts from here, because its grant came later
 	to         []coterie.NodeID // the nodes that have yet to answer
 	home, from member           // both sides when the attempt began
 	repeats    int

@@ -29,7 +29,7 @@ var _ coterie.Core = (*Core)(nil)
 type Core struct {
 	cfg        CoreConfig
 	self       process
-	lastID     uint64 // of requests, recalls and versions; it starts at random, so that no other start uses the same numbers
+	lastID     uint64 // numbers requests, recalls and versions; it starts at random, so that no other start uses the same numbers
 	now        time.Time
 	wake       time.Time
 	metrics    Metrics
@@ -69,7 +69,7 @@ type Core struct {
 // Result is the event that ends a call.
 type Result struct {
 	Call  uint64 // the number that the call returned
-	Value []byte // of a Get; nobody may change it
+	Value []byte // the value of a Get; nobody may change it
 	Err   error
 }
 

@@ -25,7 +25,7 @@ type sharedCore struct {
 	callers map[uint64]chan Result
 	posted  bool  // the host will call Ready
 	refusal error // fails every call
-	trouble error // of the last renewal
+	trouble error // the error of the last renewal
 }
 
 func (s *sharedCore) with(f func(*Core)) {

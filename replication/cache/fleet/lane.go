@@ -26,7 +26,7 @@ type lanes [2]lane
 // lane is a queue of values and its window.
 type lane struct {
 	queue           []*parcel
-	replyBytes      int64 // of the replies in queue
+	replyBytes      int64 // the size of the replies in queue
 	sent, confirmed int64 // bytes of values since the lane began
 	marked          int64 // sent, at the last mark
 	marks           []mark

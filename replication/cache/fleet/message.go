@@ -44,14 +44,14 @@ const (
 	statusAbsent
 	statusUnchanged // the caller's version is still right
 	statusMoved     // this node is not the home, and will never perform the write
-	statusMustStore // of a Set: its sender has a Config.Store
+	statusMustStore // in a Set: its sender has a Config.Store
 	statusFailed    // the value is the text of the error
 	statusTooLarge  // the value is the text of the error
 )
 
 // Other kinds of message give some statuses a meaning of their own. Release 2 ignores the status of a Recall and of a read.
 const (
-	statusHold = statusMoved // of a Recall: the sender still runs a Store of the key; release 2 only removes its copy
+	statusHold = statusMoved // in a Recall: the sender still runs a Store of the key; release 2 only removes its copy
 	// statusProbe marks a Recall without a key that asks about the Set whose id is in version. Released means "send the Set
 	// again", so the answer of release 2 is right too. With the version 0 it is the mark of a lane.
 	statusProbe = statusMustStore

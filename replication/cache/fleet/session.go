@@ -9,7 +9,7 @@ import (
 
 const (
 	maxSessions = 4 * maxNodes
-	maxReplies  = 8 * maxPending   // of one session
+	maxReplies  = 8 * maxPending   // the limit for one session
 	sessionIdle = 10 * time.Minute // Timed has no epoch that ends a session
 )
 
@@ -23,7 +23,7 @@ type session struct {
 	floor     uint64
 	forgotten uint64              // a write up to this id may have happened, although replies lacks it
 	replies   map[uint64]*outcome // nil while the write is in progress
-	order     []uint64            // of the finished writes in replies, by their end
+	order     []uint64            // the ids of the finished writes in replies, in the order of their ends
 	used      time.Time
 }
 

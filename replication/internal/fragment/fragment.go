@@ -22,7 +22,7 @@ const (
 	format    = 1
 	header    = 32       // bytes of a fragment beside its data, at most
 	least     = 256      // a transport that takes less than that is not worth it
-	maxLength = 1 << 30  // of a payload
+	maxLength = 1 << 30  // the longest payload
 	firstCut  = 64 << 20 // the first limit that is tried
 )
 
@@ -30,9 +30,9 @@ const (
 type Transport struct {
 	coterie.Transport
 	limit  atomic.Int64  // bytes of a fragment that the transport takes, as far as known
-	serial atomic.Uint64 // of the payload that was cut last
+	serial atomic.Uint64 // the number of the payload that was cut last
 
-	mu       sync.Mutex // guards partials, not what they point to
+	mu       sync.Mutex // guards the map partials, but not its elements
 	partials map[coterie.NodeID]*partial
 }
 

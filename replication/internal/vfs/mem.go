@@ -32,7 +32,7 @@ type Mem struct {
 type Op struct {
 	Number int    // counts from 0
 	Kind   string // create, write, sync, truncate, rename, remove, syncdir
-	Name   string // of the file or folder
+	Name   string // the name of the file or folder
 	Size   int    // bytes of a write
 }
 
@@ -40,7 +40,7 @@ type Op struct {
 type Fault struct {
 	Err   error
 	Wrote int  // bytes of a write that are done nevertheless
-	Down  bool // the machine goes down in a sync: what it should have written is for Crash to decide
+	Down  bool // the machine goes down in a sync; Crash decides on the fate of the unsynced bytes
 }
 
 // ErrDown is returned by handles from before a crash.

@@ -47,7 +47,7 @@ type Config struct {
 	Faults          int           // crashes at once that leave no orphan with Causal; default 1
 	Interval        time.Duration // between writes of the log, and between status messages; default 50 ms
 	CheckpointEvery time.Duration // default 1 s
-	MaxBytes        int           // of the log in memory, with 64 bytes for each waiting event; default 64 MiB
+	MaxBytes        int           // limits the log in memory, with 64 bytes for each waiting event; default 64 MiB
 }
 
 const (

@@ -39,7 +39,7 @@ type Core struct {
 	started                             time.Time // zero before the first call with a time
 	innerWake, statusDue, checkpointDue time.Time
 
-	vector Vector     // of the present state
+	vector Vector     // the vector of the present state
 	stable Vector     // each member can restore its state through this step from its disk
 	lost   []link.Set // each member's lost steps
 	peers  []peer

@@ -30,7 +30,7 @@ type Config struct {
 	Job     uint64           // identifies the job; messages of another job are refused
 	// Send queues a message for Received at another node or at this node. It must not call a Node. Required.
 	Send     func(to coterie.NodeID, message []byte)
-	MaxBytes int // of unacknowledged work; default 64 MiB
+	MaxBytes int // limits the unacknowledged work; default 64 MiB
 }
 
 // The kinds of message. Each algorithm has its own kinds, so a member with another algorithm is refused.
@@ -61,7 +61,7 @@ type Node struct {
 	cfg        Config
 	links      *link.Endpoint
 	algorithm  algorithm
-	heldBytes  int // of work that the algorithm has not passed to the links yet
+	heldBytes  int // the size of the work that the algorithm has not passed to the links yet
 	busy, done bool
 }
 

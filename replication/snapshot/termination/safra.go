@@ -20,7 +20,7 @@ type safra struct {
 	*Node
 	next     coterie.NodeID
 	balance  uint64 // sent minus received, modulo 2^64
-	sum      uint64 // of the token
+	sum      uint64 // the sum that the token carries
 	black    bool   // work or a black token has arrived since the token last left
 	hasToken bool
 }

@@ -5,7 +5,7 @@ package evict
 // Node is one entry. It holds the links of its Policy and of its Expiry, so that an entry is one allocation.
 type Node[T any] struct {
 	Item   T
-	Hash   uint32 // of the key
+	Hash   uint32 // the hash of the key
 	Weight uint32 // the share of the capacity, at least 1
 	Absent bool   // the entry says that its key has no value
 

@@ -11,7 +11,7 @@ const (
 	firstWindow    = 0.02 // share of the capacity
 	minWindow      = 0.01
 	maxWindow      = 0.8
-	protectedShare = 0.8 // of the main cache
+	protectedShare = 0.8 // share of the main cache
 )
 
 // tinyLFU is W-TinyLFU (Einziger, Friedman and Manes 2017). New nodes enter an LRU window. A node passes from there to
@@ -24,7 +24,7 @@ type tinyLFU[T any] struct {
 	*Policy[T]
 	sketch    Sketch
 	recency   recency
-	share     float64 // of the window in the capacity
+	share     float64 // the window's share of the capacity
 	returning bool    // the incoming node has won by the rule of LIRS
 }
 
