@@ -45,8 +45,6 @@ type reader struct {
 	off   int64 // the offset of the next record
 	end   int64 // where records must end
 	chain uint32
-
-	damaged bool // more has met a damaged record
 }
 
 func newReader(f vfs.File, salt uint64, end int64, fresh bool) *reader {
@@ -97,46 +95,23 @@ func (r *reader) next() (record, error) {
 	return rec, nil
 }
 
-// more takes the data records of a stream that follow directly. It stops before any other record and at the end of the
-// chunk. If one of the records is damaged, it takes none, now and later, and leaves it to next to find the place.
-//
-// One checksum over the whole run is several times faster than one for each small record. The crc of the last record
-// covers the run, except for the crc fields between the records. To pass over them, more overwrites each head with the
-// state that the CRC must have there: the complement of the previous stored crc. A CRC that reads its own state becomes
-// zero. The same state, XORed into the length, then restores it. A wrong stored crc spoils the result, as a wrong body does.
-func (r *reader) more(stream uint32) (taken run, count uint64) {
-	if r.damaged {
-		return nil, 0
-	}
+// more takes the data records of a stream that follow directly, and returns them with their heads. It stops before any
+// other record, before a damaged record and at the end of the chunk, and leaves these cases to next.
+func (r *reader) more(stream uint32) (run []byte, count uint64) {
 	le := binary.LittleEndian
-	taken = r.chunk[r.off-r.at:]
-	rest, chain := taken, r.chain
+	run = r.chunk[r.off-r.at:]
+	rest, chain := run, r.chain
 	for len(rest) >= headSize && le.Uint32(rest[8:]) == kindData|stream<<8 {
-		crc, length := le.Uint32(rest), le.Uint32(rest[4:])
-		if int64(length) > int64(len(rest)-headSize) {
+		size, crc := headSize+int64(le.Uint32(rest[4:])), le.Uint32(rest)
+		if size > int64(len(rest)) || crc32.Update(chain, castagnoli, rest[4:size]) != crc {
 			break
 		}
-		le.PutUint32(rest, ^chain)
-		le.PutUint32(rest[4:], length^^chain)
-		rest, chain = rest[headSize+int(length):], crc
+		rest, chain = rest[size:], crc
 		count++
 	}
-	taken = taken[:len(taken)-len(rest)]
-	if crc32.Update(r.chain, castagnoli, taken) != chain {
-		r.damaged, r.chunk, r.at = true, r.chunk[:0], r.off // next reads the heads from the file again
-		return nil, 0
-	}
-	r.off, r.chain = r.off+int64(len(taken)), chain
-	return taken, count
-}
-
-// run is a sequence of sound data records, whose heads reader.more has overwritten.
-type run []byte
-
-// cut returns the body of the first record, and the other records.
-func (r run) cut() (body []byte, rest run) {
-	size := headSize + int(binary.LittleEndian.Uint32(r)^binary.LittleEndian.Uint32(r[4:]))
-	return r[headSize:size:size], r[size:]
+	run = run[:len(run)-len(rest)]
+	r.off, r.chain = r.off+int64(len(run)), chain
+	return run, count
 }
 
 // tail judges the last few bytes of a segment, too few for a record.

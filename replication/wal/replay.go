@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -129,11 +130,11 @@ func (p *replayer) segment(r *reader, part part) error {
 func (p *replayer) giveMore(r *reader, last uint64) error {
 	run, _ := r.more(p.id)
 	for ; len(run) > 0 && p.next <= last; p.next++ {
-		body, rest := run.cut()
-		if err := p.f(body); err != nil {
+		size := headSize + int(binary.LittleEndian.Uint32(run[4:]))
+		if err := p.f(run[headSize:size:size]); err != nil {
 			return err
 		}
-		run = rest
+		run = run[size:]
 	}
 	p.read, p.data = p.next, p.next
 	return nil

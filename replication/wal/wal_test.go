@@ -248,7 +248,7 @@ func TestRunOfRecords(t *testing.T) {
 	require.Equal(t, damaged, bad.Offset)
 }
 
-// One checksum covers a whole run. It must notice each bit, also in the crc fields, and the error must name the record.
+// The inner loop over a run must notice each bit, also in the crc fields, and the error must name the record.
 func TestReplayFindsEachFlippedBitInARun(t *testing.T) {
 	mem := vfs.NewMem()
 	l := mustOpen(t, Config{Dir: "d", fs: mem, SegmentSize: minSegmentSize})
