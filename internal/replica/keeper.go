@@ -205,7 +205,10 @@ func (k *keeper) supersede(name string) {
 		k.remove(name)
 		k.files = slices.Delete(k.files, i, i+1)
 		if !last {
-			k.released = max(k.released, index)
+			// While an older file is in use, the core has refused this file, and the journal still names the older one.
+			if !slices.ContainsFunc(k.files[:i], func(f keptFile) bool { return !f.spared }) {
+				k.released = max(k.released, index)
+			}
 			k.removeSpared(i)
 		}
 	}

@@ -59,3 +59,18 @@ func TestRefusedStubIsRepeatedOnlyAfterAPause(t *testing.T) {
 	wait()
 	require.True(t, k.begins(2, false, false))
 }
+
+// The next stub can be written before the refusal of a stub arrives. A restart then needs the receipts behind the old snapshot.
+func TestRefusedStubReleasesNoReceipts(t *testing.T) {
+	k := &keeper{stubs: true, remove: func(string) {}}
+	k.installed("whole", 1)
+	k.add(stubPrefix+"5", 5)
+	k.add(stubPrefix+"9", 9)
+	k.supersede(stubPrefix + "5")
+	require.EqualValues(t, 1, k.released)
+
+	k.supersede("whole") // the core has taken the second stub
+	k.add(stubPrefix+"12", 12)
+	k.supersede(stubPrefix + "9")
+	require.EqualValues(t, 9, k.released)
+}
