@@ -64,7 +64,7 @@ type Core struct {
 
 	limits  replica.Upgrade
 	rules   replica.Upgrade
-	uniques numbering
+	uniques uniqueSource
 }
 
 // Executed is an event: apply the commands in order, answer the reads among them if Own is set, then call [Core.Applied].

@@ -13,18 +13,18 @@ import (
 // batch of another owner. A restart does not undo that: if the floor holds such a batch, the owner of the barrier had seen one, so
 // the barrier is such a batch too.
 
-// numbering gives the own commands their Uniques. Once it is on, it stays on.
-type numbering struct {
+// uniqueSource gives the own commands their Uniques. Once it is on, it stays on.
+type uniqueSource struct {
 	ability replica.Upgrade
 	on      bool   // all members are known to have a UniqueApplier
 	next    uint64 // the Unique of the next own command; 0 before the first
 }
 
 // learn takes the batch of each message and record, which may be nil.
-func (n *numbering) learn(b *batch) { n.on = n.on || b != nil && b.unique != 0 }
+func (n *uniqueSource) learn(b *batch) { n.on = n.on || b != nil && b.unique != 0 }
 
 // take returns the first Unique for a batch of count commands, or 0 while the numbering is off.
-func (n *numbering) take(count int, epoch func() uint64) (first uint64) {
+func (n *uniqueSource) take(count int, epoch func() uint64) (first uint64) {
 	if n.on && n.next == 0 {
 		n.next = epoch()
 	}
