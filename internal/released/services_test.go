@@ -59,6 +59,8 @@ func writeRestored(t *testing.T, dir string) {
 		return err
 	})
 	for _, node := range nodes {
+		_, err = node.WaitLeader(ctx)
+		require.NoError(t, err)
 		_, err = node.Read(ctx, nil)
 		require.NoError(t, err)
 	}
@@ -70,8 +72,9 @@ func writeRestored(t *testing.T, dir string) {
 
 func checkRestored(t *testing.T, dir string) {
 	nodes, _ := group(t, dir, startTexts)
-	leading(t, nodes)
 	for id, node := range nodes {
+		_, err := node.WaitLeader(t.Context())
+		require.NoError(t, err, id)
 		got, err := node.Read(t.Context(), nil)
 		require.NoError(t, err, id)
 		require.Equal(t, "restored and changed", string(got), id)
