@@ -54,5 +54,5 @@ func ExampleTx_Commit() {
 	// Output:
 	// false false
 	// <nil>
-	// mvcc: conflict: txn: aborted: what was read fits no serial order
+	// mvcc: conflict: txn: aborted: the reads fit no serial order
 }
