@@ -292,6 +292,11 @@ func (c *Core) guard(settings []greeting.Setting) greeting.GuardConfig {
 	}
 }
 
+// Forget does nothing.
+//
+// Deprecated: It was a switch for tests. A node always saves its epochs.
+func (c *Core) Forget() {}
+
 func (c *Core) check() {
 	if c.leader != none && (c.epochOf(c.epoch) != c.leader || c.leader < c.Me) || c.seen < c.epoch {
 		panic(fmt.Sprintf("%s: %d follows %d by epoch %d, has seen %d", c.pkg, c.Me, c.leader, c.epoch, c.seen))
