@@ -29,12 +29,13 @@ type keeper struct {
 }
 
 type keptFile struct {
-	name    string
-	index   uint64
-	named   bool // it was installed, so a record has named it
-	spared  bool // the core has superseded it, but no other snapshot had taken its place
-	damaged bool
-	missed  bool // the core has failed to read it since the last capture
+	name     string
+	index    uint64
+	named    bool // it was installed, so a record has named it
+	spared   bool // the core has superseded it, but no other snapshot had taken its place
+	damaged  bool
+	reported bool // the log has a line on the damage
+	missed   bool // the core has failed to read it since the last capture
 }
 
 // offer is the time in which no stub replaces a whole snapshot for a peer. The core would drop the snapshot before the transfer
@@ -224,14 +225,22 @@ func (k *keeper) removeSpared(n int) {
 	}
 }
 
-// unreadable notes that a piece of a file could not be read, and reports whether the damage is news. Call begins next.
-func (k *keeper) unreadable(name string) (news bool) {
+// reports tells whether a failed read of a file belongs in the log. Only the first does, and none of a stub or a superseded file.
+func (k *keeper) reports(name string) bool {
+	i := k.find(name)
+	if i < 0 || IsStub(name) || k.files[i].reported {
+		return false
+	}
+	k.files[i].reported = true
+	return true
+}
+
+// unreadable notes that a piece of a file could not be read. Call begins next.
+func (k *keeper) unreadable(name string) {
 	i := k.find(name)
 	if i < 0 {
-		return false // it was superseded
+		return // it was superseded
 	}
-	f := &k.files[i]
-	news, f.damaged, f.missed = !f.damaged && !IsStub(name), true, !k.attested
+	k.files[i].damaged, k.files[i].missed = true, !k.attested
 	k.needed = k.stubs && (k.needed || i == len(k.files)-1)
-	return news
 }

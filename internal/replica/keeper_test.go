@@ -13,7 +13,8 @@ func offering(t *testing.T) (k *keeper, wait func()) {
 	var timers []func()
 	k = &keeper{stubs: true, remove: func(string) {}, after: func(_ time.Duration, f func()) { timers = append(timers, f) }}
 	k.installed(stubPrefix+"1", 1)
-	require.False(t, k.unreadable(stubPrefix+"1"), "a stub is no damage")
+	require.False(t, k.reports(stubPrefix+"1"), "a stub is no damage")
+	k.unreadable(stubPrefix + "1")
 	require.True(t, k.begins(1, false, false))
 	require.False(t, k.writesStub(true))
 	require.True(t, k.written("whole", 1, nil))

@@ -88,6 +88,9 @@ func (a *Applier) ReadPiece(name string, offset int64, limit int, answer func(da
 		if !IsStub(name) {
 			data, err = a.clerk.Read(name, offset, limit)
 		}
+		if err != nil {
+			a.Put(func() { a.reportDamage(name, err) }) // before the answer, which may make the Core supersede the file
+		}
 		answer(data, err)
 		if err == nil {
 			if a.keeper.stubs { // it never changes
@@ -95,12 +98,14 @@ func (a *Applier) ReadPiece(name string, offset int64, limit int, answer func(da
 			}
 			return
 		}
-		a.Put(func() { // after the answer: the Core accepts the replacement because of the error
-			if a.keeper.unreadable(name) {
-				a.cfg.Log.Error("snapshot is damaged or gone; a new snapshot replaces it; check the disk", "node", a.cfg.Node, "name", name, "err", err)
-			}
-		})
+		a.Put(func() { a.keeper.unreadable(name) }) // after the answer: the Core accepts the replacement because of the error
 	})
+}
+
+func (a *Applier) reportDamage(name string, err error) {
+	if a.keeper.reports(name) {
+		a.cfg.Log.Error("snapshot is damaged or gone; a new snapshot replaces it; check the disk", "node", a.cfg.Node, "name", name, "err", err)
+	}
 }
 
 // WritePiece writes a piece of an incoming snapshot. Any goroutine may call it, and another one calls answer.
