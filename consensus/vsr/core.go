@@ -12,8 +12,8 @@
 //
 //   - The view and the log are durable. The paper's recovery without a disk (§4.3) can lose committed operations (Michael et
 //     al., DISC 2017). It also never ends if all replicas restart at once.
-//   - A replica that lost its disk would need that recovery. It takes no part in view changes or commits, for ever. Only members
-//     that met it before recognise the loss. A restored backup can go unnoticed, and lose committed operations.
+//   - A replica that lost its disk would need that recovery. It logs a warning, and takes no part in view changes or commits.
+//     Only members that met it before recognise the loss. A restored backup can go unnoticed, and lose committed operations.
 //   - State transfer (§5.2) does not cut the log back to the commit number first. It replaces entries from the first difference on.
 //   - DoViewChange describes a log, and the new primary fetches the entries. Each Prepare also serves as StartView and Commit.
 //

@@ -18,9 +18,9 @@
 //
 // # Limits
 //
-// An ensemble has at most 15 fixed members. A member that lost its disk is refused by the members that met it before. A
-// transaction has at most 1 MiB, and a leader holds at most 16 MiB of uncommitted ones. The history since the last snapshot is
-// in memory. A member that is restored from a backup can go unnoticed, and lose delivered transactions.
+// An ensemble has at most 15 fixed members. A member that lost its disk is refused by the members that met it before, and logs a
+// warning. A transaction has at most 1 MiB, and a leader holds at most 16 MiB of uncommitted ones. The history since the last
+// snapshot is in memory. A member that is restored from a backup can go unnoticed, and lose delivered transactions.
 //
 // Paper: Junqueira, Reed and Serafini, Zab: High-performance broadcast for primary-backup systems, 2011.
 //

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"log/slog"
 	"strconv"
 	"testing"
 	"time"
@@ -58,4 +59,34 @@ func catchUp(t *testing.T, snapshotEntries int, before func(*sim.World)) {
 	require.NoError(t, err)
 	require.Equal(t, strconv.Itoa(commands), string(count))
 	require.EqualValues(t, 1, counters["c"].Restores.Load())
+}
+
+func TestReplicaWithoutANodeLogsWhyItTakesNoPart(t *testing.T) {
+	ids, timeout := []coterie.NodeID{"a", "b", "c"}, time.Second
+	var log lockedText
+	w, err := sim.New(sim.Config{Seed: 1})
+	require.NoError(t, err)
+	for _, id := range ids {
+		w.Add(id, sim.Node{New: func(uint64) (coterie.Core, sim.App) {
+			core, err := vsr.NewCore(vsr.Config{ID: id, Members: ids, Seed: w.Rand().Uint64() | 1, Timeout: timeout})
+			require.NoError(t, err)
+			return core, consensus.NewInline(consensus.InlineConfig{ID: id, World: w, Config: consensus.Config{
+				StateMachine: new(tally), Clock: w.Clock(id).Now, Log: slog.New(slog.NewTextHandler(&log, nil)),
+			}})
+		}})
+	}
+	require.NoError(t, w.Run(10*time.Second))
+	require.NotContains(t, log.String(), "WARN")
+
+	w.Crash("c")
+	w.Wipe("c")
+	w.Restart("c")
+	require.NoError(t, w.Run(10*time.Second))
+	require.Regexp(t, `takes no part.* node=c .*lost its disk`, log.String())
+
+	timeout *= 2
+	w.Crash("b")
+	w.Restart("b")
+	require.NoError(t, w.Run(10*time.Second))
+	require.Regexp(t, `"peer refused" node=b peer=a .*Timeout`, log.String())
 }

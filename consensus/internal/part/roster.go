@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -39,6 +40,7 @@ type RosterConfig struct {
 	Seed     uint64
 	Timeout  time.Duration
 	Settings []greeting.Setting // beside the protocol, the members and the time-out
+	Warns    bool               // the protocol has no Node that logs the reports, so the Roster emits warnings too
 }
 
 // Roster holds the members of a cluster whose members never change. Two members talk only after they have compared their
@@ -53,6 +55,7 @@ type Roster struct {
 	Lost bool             // a member knew a newer state of this node's disk, so this node talks to no member
 
 	out      *coterie.Outbox
+	warns    bool
 	settings []greeting.Setting
 	gate     *greeting.Gate
 	folder   greeting.Folder // this node's folder
@@ -79,7 +82,7 @@ func NewRoster(cfg RosterConfig, out *coterie.Outbox) (*Roster, error) {
 		return nil, err
 	}
 	return &Roster{
-		IDs: ids, Self: self, Rand: rand.New(rand.NewPCG(cfg.Seed, uint64(self))), out: out, timeout: cfg.Timeout,
+		IDs: ids, Self: self, Rand: rand.New(rand.NewPCG(cfg.Seed, uint64(self))), out: out, warns: cfg.Warns, timeout: cfg.Timeout,
 		settings: append([]greeting.Setting{
 			greeting.Equal("Protocol", cfg.Protocol), greeting.Equal(cfg.Field, namesChecksum(ids)), greeting.Equal("Timeout", cfg.Timeout),
 		}, cfg.Settings...),
@@ -192,6 +195,9 @@ func (r *Roster) judge(member int, report greeting.Report) {
 	}
 	if report.News {
 		r.out.Emit(report)
+		if report.Err != nil {
+			r.warn("peer refused", report.Peer, report.Err)
+		}
 	}
 	if report.Disk == greeting.OtherDisk { // the real member may still run, and checkSender tells the two apart
 		r.strangers = r.strangers.With(member)
@@ -203,8 +209,15 @@ func (r *Roster) judge(member int, report greeting.Report) {
 		r.refused = r.refused.With(member) // it may belong to another cluster, so its verdict on this disk does not count
 	case report.Ours.Lost():
 		r.Lost = true
+		r.warn("the peer knows a later folder of this node, so this node takes no part; start it on its own folder", report.Peer, coterie.ErrLostDisk)
 	case report.Ours != greeting.UnknownDisk:
 		r.approved = r.approved.With(member)
+	}
+}
+
+func (r *Roster) warn(text string, peer coterie.NodeID, err error) {
+	if r.warns {
+		r.out.Emit(replica.Warning{Text: text, Peer: peer, Err: err})
 	}
 }
 

@@ -91,7 +91,7 @@ type role struct {
 func New(name string, cfg Config, protocol Protocol) (*Replica, error) {
 	r := &Replica{PageBytes: 1 << 20, protocol: protocol, timeout: cmp.Or(cfg.Timeout, time.Second), role: role{primary: nobody}}
 	roster, err := part.NewRoster(part.RosterConfig{
-		Protocol: name, Field: "Members", ID: cfg.ID, Members: cfg.Members, Seed: cfg.Seed, Timeout: r.timeout,
+		Protocol: name, Field: "Members", ID: cfg.ID, Members: cfg.Members, Seed: cfg.Seed, Timeout: r.timeout, Warns: true,
 	}, &r.out)
 	if err != nil {
 		return nil, err
