@@ -43,7 +43,7 @@ func (a *applier) route(event any) {
 	case Installed:
 		a.Expect(snap.File(e.Snapshot))
 		a.Put(event)
-	case Committed, ReadAt, Superseded, SnapshotDue, replica.Warning, replica.Consent, replica.Agreed:
+	case Committed, ReadAt, Superseded, SnapshotDue, replica.Warning, replica.Consent, replica.Agreed, replica.Refused:
 		a.Put(event)
 	case Leader, Upgraded: // a tick may be due
 		a.Put(event)

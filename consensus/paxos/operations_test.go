@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -170,7 +171,7 @@ func TestDamagedFormerSnapshotIsNotServed(t *testing.T) {
 	compact(1, "old")
 	n.Compact(n.now, 1, consensus.Snapshot{Name: "needless", Size: 4})
 	compact(2, "new")
-	require.Contains(t, n.events, consensus.Superseded{Name: "needless"})
+	require.Subset(t, n.events, []any{replica.Refused{Name: "needless"}, consensus.Superseded{Name: "needless"}})
 	n.ChunkRead(n.now, 1, nil, consensus.ErrCorruptSnapshot)
 	n.receive("c", message{kind: kindLearn, first: 1, start: 1})
 	require.Contains(t, n.events, consensus.Superseded{Name: "old"})

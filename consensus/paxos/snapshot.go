@@ -8,6 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
@@ -178,6 +179,7 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 	c.enter(now)
 	defer c.checkInvariants()
 	if index < c.base.slot || index == c.base.slot && !c.base.damaged || index > c.delivery.applied {
+		c.out.Emit(replica.Refused{Name: snapshot.Name})
 		c.out.Emit(consensus.Superseded{Name: snapshot.Name})
 		return
 	}

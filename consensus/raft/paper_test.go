@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // §5.1: "Current terms are exchanged whenever servers communicate; if one server's current term is smaller than the
@@ -317,6 +318,7 @@ func TestPaper7SnapshotCoversOnlyWhatIsApplied(t *testing.T) {
 	a.Compact(g.now, a.log.last()+1, consensus.Snapshot{Name: "bad"})
 	a.ready()
 	require.Equal(t, []consensus.Superseded{{Name: "bad"}}, find[consensus.Superseded](a))
+	require.Equal(t, []replica.Refused{{Name: "bad"}}, find[replica.Refused](a))
 	require.Zero(t, a.base.index)
 	a.snapshot()
 	require.Equal(t, a.committed, a.base.index)

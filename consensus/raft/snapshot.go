@@ -6,6 +6,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Compacted is an event: a snapshot of this node has taken the place of the log through Index.
@@ -20,6 +21,7 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 	needless := index < c.base.index || index == c.base.index && !c.cut.damaged
 	// A node that joins gets the log from its beginning, without the first configuration. A snapshot must name its members.
 	if needless || index > c.apply.applied || len(c.membersAt(index).Members) == 0 {
+		c.out.Emit(replica.Refused{Name: snapshot.Name})
 		c.retire(snapshot.Name)
 		return
 	}

@@ -114,7 +114,7 @@ func New(cfg Config) (*Applier, error) {
 }
 
 // Put passes an event to Config.Event, after all earlier events. An event of type func() is called instead, and the
-// Applier takes a Consent, an Agreed and a Warning itself. Any goroutine may call Put.
+// Applier takes a Consent, an Agreed, a Warning and a Refused itself. Any goroutine may call Put.
 func (a *Applier) Put(event any) { a.runner.put(event) }
 
 // After calls f later on the applying goroutine, unless the replica stops before. Any goroutine may call After.
@@ -133,6 +133,8 @@ func (a *Applier) handle(event any) (err error) {
 		a.ticker.agreed = &e
 	case Warning:
 		a.warn(e)
+	case Refused:
+		a.keeper.refused(e.Name)
 	case failure:
 		err = e.err
 	default:

@@ -33,6 +33,7 @@ type keptFile struct {
 	index    uint64
 	named    bool // it was installed, so a record has named it
 	spared   bool // the core has superseded it, but no other snapshot had taken its place
+	refused  bool // no record has named it
 	damaged  bool
 	reported bool // the log has a line on the damage
 	missed   bool // the core has failed to read it since the last capture
@@ -191,6 +192,16 @@ func (k *keeper) installed(name string, index uint64) {
 	k.needed, k.offer, k.released = false, nil, index
 }
 
+// Refused is an event: the Core has not taken a snapshot, and supersedes it next. Without this event, the refusal of a node's first
+// snapshot looks like its replacement by the second.
+type Refused struct{ Name string }
+
+func (k *keeper) refused(name string) {
+	if i := k.find(name); i >= 0 {
+		k.files[i].refused = true
+	}
+}
+
 // supersede removes a file, unless the journal may have no other snapshot to name. Such a file is spared until a later
 // snapshot has taken its place.
 func (k *keeper) supersede(name string) {
@@ -202,13 +213,13 @@ func (k *keeper) supersede(name string) {
 	case last && (i == 0 || k.files[i].named):
 		k.files[i].spared = true
 	default:
-		index := k.files[i].index
+		f := k.files[i]
 		k.remove(name)
 		k.files = slices.Delete(k.files, i, i+1)
-		if !last {
+		if !last && !f.refused {
 			// While an older file is in use, the core has refused this file, and the journal still names the older one.
 			if !slices.ContainsFunc(k.files[:i], func(f keptFile) bool { return !f.spared }) {
-				k.released = max(k.released, index)
+				k.released = max(k.released, f.index)
 			}
 			k.removeSpared(i)
 		}

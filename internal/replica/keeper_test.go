@@ -1,10 +1,15 @@
 package replica
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/snap"
+	"github.com/coterie-go/coterie/transport/host"
 )
 
 // offering returns a keeper that has written a whole snapshot for a peer, and the function that fires its timers.
@@ -74,4 +79,43 @@ func TestRefusedStubReleasesNoReceipts(t *testing.T) {
 	k.add(stubPrefix+"12", 12)
 	k.supersede(stubPrefix + "9")
 	require.EqualValues(t, 9, k.released)
+}
+
+// A node that joins refuses its snapshots until it knows the members. Its journal then names none.
+func TestRefusedFirstStubsReleaseNoReceipts(t *testing.T) {
+	k := &keeper{stubs: true, remove: func(string) {}}
+	refuse := func(name string) {
+		k.refused(name)
+		k.supersede(name)
+	}
+	k.add("first", 5)
+	k.add("second", 9)
+	refuse("first")
+	refuse("second")
+	k.add("third", 12)
+	k.add("fourth", 15)
+	refuse("third")
+	require.Zero(t, k.released)
+
+	k.add("fifth", 20)
+	k.supersede("fourth")
+	require.EqualValues(t, 15, k.released)
+	require.Equal(t, []keptFile{{name: "fifth", index: 20}}, k.files)
+}
+
+// The Core answers the error with a new snapshot, which may supersede the file before the reading goroutine goes on.
+func TestDamageIsLoggedAlthoughTheFileIsSupersededAtOnce(t *testing.T) {
+	var log strings.Builder
+	a, err := New(Config{
+		Machine: new(Machine), Folder: snap.Folder{Files: new(host.MemorySnapshots)}, Log: slog.New(slog.NewTextHandler(&log, nil)),
+		Simulator: &Simulator{After: func(time.Duration, func()) {}},
+	})
+	require.NoError(t, err)
+	a.keeper.installed("gone", 1)
+	a.ReadPiece("gone", 0, 1, func(_ []byte, err error) {
+		require.Error(t, err)
+		a.keeper.add("new", 2)
+		a.Put(func() { a.Supersede("gone") })
+	})
+	require.Equal(t, 1, strings.Count(log.String(), "damaged or gone"))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -137,6 +138,7 @@ func (r *Replica) Compact(now time.Time, index uint64, file consensus.Snapshot) 
 	needless := index == r.log.base || r.now-r.Transfer.Served < r.heartbeat()
 	switch {
 	case index < r.log.base || index > r.emitted || needless && !r.Transfer.Unreadable:
+		r.out.Emit(replica.Refused{Name: file.Name})
 		r.Transfer.Discard(file)
 	case index == r.log.base:
 		r.adoptSnapshot(index, r.log.baseView, file)
