@@ -66,6 +66,7 @@ type member struct {
 	hung    bool // the disk: a Ready with a Save stays where it is
 	full    bool // the disk: only the first chunk of a snapshot finds room
 	lazy    bool // the application: it applies nothing
+	tardy   bool // the application: it ignores SnapshotDue
 	stuck   []coterie.Ready
 	lives   uint64
 }
@@ -217,7 +218,9 @@ func (m *member) event(event any) {
 		m.ChunkWritten(m.g.now, e.ID, nil)
 		m.ready()
 	case consensus.SnapshotDue:
-		m.snapshot()
+		if !m.tardy {
+			m.snapshot()
+		}
 	case consensus.Superseded:
 		delete(m.files, e.Name)
 	}

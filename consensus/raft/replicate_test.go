@@ -1,0 +1,154 @@
+package raft
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/consensus"
+)
+
+// accepted returns the answer of a follower in term 1 that has and has applied the log through an index.
+func accepted(index, round uint64) message {
+	return message{kind: kindAppendReply, term: 1, index: index, hint: index + 1, round: round, epoch: 1}
+}
+
+func TestLeaderGoesBackOnlyForARefusalThatIsNews(t *testing.T) {
+	for name, tc := range map[string]struct {
+		index, round uint64
+		refusals     uint64
+		claims       int
+	}{
+		"of an entry in flight":             {index: 3, round: 1000, refusals: 1},
+		"of an entry that was not sent":     {index: 5, round: 1000},
+		"from before the acknowledgement":   {index: 2, round: 1},
+		"contradicting the acknowledgement": {index: 2, round: 1000, claims: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g, a, _ := settled(t, 3, nil)
+			a.write("acknowledged")
+			a.propose(1, "in")
+			a.propose(2, "flight")
+			require.Equal(t, PeerMetrics{ID: "b", Mode: "replicate", Match: 2, Next: 5, InflightBytes: 8}, a.progress("b"))
+			a.hear("b", message{kind: kindAppendReply, term: 1, refused: true, index: tc.index, hint: 1, at: 1, round: tc.round, epoch: 1})
+			require.Equal(t, tc.refusals, a.Metrics().Refusals)
+			require.Len(t, g.take(kindClaim, "b"), tc.claims)
+		})
+	}
+}
+
+func TestProbeGoesOnUntilTheLogsMeet(t *testing.T) {
+	g, a, b := settled(t, 3, nil)
+	g.cut["c"] = true
+	a.write("x", "y")
+	a.Transfer(g.now, 1, "b")
+	require.NoError(t, a.await(1))
+	answer := accepted(1, 0)
+	answer.term = 2
+	b.hear("c", answer)
+	require.Equal(t, "probe", b.progress("c").Mode)
+	require.Len(t, g.take(kindAppend, "c"), 1)
+}
+
+func TestEntriesReplaceTheHeartbeatAndAreEncodedOnce(t *testing.T) {
+	g, a, _ := settled(t, 3, nil)
+	for _, entries := range []int{1, 0} {
+		for range entries {
+			a.Propose(g.now, 1, []byte("x"))
+		}
+		a.tick(testTimeout / 10)
+		appends := slices.DeleteFunc(g.mail, func(x mail) bool { return x.kind() != kindAppend })
+		g.mail = nil
+		require.Len(t, appends, 2)
+		require.Equal(t, entries, appends[0].decode().count)
+		require.Same(t, &appends[0].payload[0], &appends[1].payload[0])
+	}
+}
+
+func TestOnlyACommitHastensTheHeartbeat(t *testing.T) {
+	g, a, b := settled(t, 3, nil)
+	g.cut["c"], a.hung = true, true
+	a.write("x")
+	a.tick(testTimeout / 80)
+	require.Empty(t, g.mail)
+	a.unhang()
+	g.deliver()
+	a.tick(testTimeout / 80)
+	g.deliver()
+	require.Equal(t, []string{"x"}, b.applied)
+}
+
+func TestAddressesGoOnlyToAPeerThatMayLackThem(t *testing.T) {
+	g, a, _ := settled(t, 3, func(c *Config) { c.Voters[c.ID], c.MaxMessageBytes = "host:1", 1 })
+	a.propose(1, "x")
+	require.Zero(t, g.count(kindIntroduce, ""), "the peers have the configuration")
+	g.deliver()
+	g.cut["d"] = true
+	g.joiner("d")
+	a.change(Change{Set: []Member{{ID: "d", Role: Learner}}})
+	a.tick(testTimeout / 10)
+	require.Len(t, g.take(kindIntroduce, "d"), 1, "d has never answered")
+}
+
+// Old entries may hold addresses that the members have left.
+func TestAddressesPrecedeEachFlightOfOldEntries(t *testing.T) {
+	g, a, _ := settled(t, 3, func(c *Config) { c.Voters[c.ID], c.MaxMessageBytes = "host:1", 1 })
+	g.cut["c"] = true
+	a.write(slices.Repeat([]string{"x"}, 20)...)
+	a.change(Change{Set: []Member{{ID: "c", Address: "host:2"}}})
+	introductions := func(answer message) int {
+		a.hear("c", answer)
+		return len(g.take(kindIntroduce, "c"))
+	}
+	refusal := message{kind: kindAppendReply, term: 1, refused: true, index: 5, hint: 1, at: 1, epoch: 1}
+	require.Equal(t, 1, introductions(refusal))
+	require.Zero(t, introductions(refusal), "the probe is in flight")
+	require.Equal(t, 1, introductions(accepted(2, 0)))
+	require.Zero(t, introductions(accepted(3, 0)), "entry 4 is in flight")
+}
+
+func TestAnswersToOldRoundsKeepTheLeaderInPlace(t *testing.T) {
+	_, a, _ := settled(t, 3, nil)
+	for range 6 {
+		a.tick(testTimeout / 2)
+		a.hear("b", accepted(1, 1))
+	}
+	require.Equal(t, Leader, a.Metrics().Role)
+}
+
+func TestReadCountsTheNewestRoundThatWasAsked(t *testing.T) {
+	g, a, _ := settled(t, 5, nil)
+	a.Read(g.now, 1)
+	a.ready()
+	round := g.take(kindAppend, "b")[0].round
+	a.hear("b", accepted(1, round))
+	a.hear("b", accepted(1, round-1))
+	a.hear("c", accepted(1, round+1))
+	require.Empty(t, find[consensus.ReadAt](a))
+	a.hear("d", accepted(1, round))
+	require.Len(t, find[consensus.ReadAt](a), 1)
+}
+
+// By default a clock may be wrong by 5%, so the lease is about a tenth shorter than the time-out.
+func TestReadsAfterTheLeaseAreAnsweredInOrder(t *testing.T) {
+	g, a, _ := settled(t, 3, func(c *Config) { c.LeaseReads = true })
+	a.tick(95 * testTimeout / 100)
+	round := g.take(kindAppend, "b")[0].round
+	a.Read(g.now, 1)
+	a.hear("b", accepted(1, round))
+	a.Read(g.now, 2)
+	a.ready()
+	require.Empty(t, find[consensus.ReadAt](a))
+	g.deliver()
+	require.Equal(t, []consensus.ReadAt{{ID: 1, Index: 1}, {ID: 2, Index: 1}}, find[consensus.ReadAt](a))
+}
+
+func TestBrokenProgressOfAPeerPanics(t *testing.T) {
+	for _, tc := range []struct{ match, next uint64 }{{1, 1}, {1, 3}} {
+		g, a, _ := settled(t, 3, nil)
+		p := a.lead.find("b")
+		p.match, p.next = tc.match, tc.next
+		require.Panics(t, func() { a.Tick(g.now) }, "%+v", tc)
+	}
+}

@@ -1,0 +1,137 @@
+package raft
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+func TestOnlyANamedVoterTakesANewIdentity(t *testing.T) {
+	_, _, b := settled(t, 3, nil)
+	former, records := b.group(), len(b.journal)
+	asLearner := cluster(7, "a", "b")
+	asLearner.Members[1].Role = Learner
+	for _, members := range []Membership{cluster(7, "a"), asLearner, cluster(0, "a", "b"), cluster(former, "a", "b")} {
+		b.hear("a", message{kind: kindIntroduce, term: 1, members: members})
+		require.Equal(t, former, b.group(), members)
+		require.Len(t, b.journal, records, members)
+	}
+	b.hear("a", message{kind: kindIntroduce, term: 1, members: cluster(7, "a", "b")})
+	require.EqualValues(t, 7, b.group())
+
+	b = newGroup(t, 3, nil).nodes["b"]
+	b.hear("a", message{kind: kindIntroduce, term: 1, members: cluster(7, "a", "b")})
+	require.Zero(t, b.group(), "an empty node was no voter of the former cluster")
+}
+
+func TestLateAnswerToASurveyDeposesNoLeader(t *testing.T) {
+	_, a, _ := settled(t, 3, nil)
+	a.hear("b", message{kind: kindStanding, term: 2})
+	require.Equal(t, Leader, a.Metrics().Role)
+}
+
+func TestQuietLeaderWithAMajorityRefusesARecovery(t *testing.T) {
+	g, a, _ := settled(t, 3, quiesceAfter(testTimeout))
+	g.advance(5 * testTimeout)
+	a.tick(testTimeout)
+	require.ErrorIs(t, a.recover(1, "a", "b"), ErrBusy)
+}
+
+func TestLastDiskCountsAfterARecovery(t *testing.T) {
+	g, b, _ := mending(t)
+	g.cut["b"] = true
+	require.NoError(t, b.recover(1, "b"))
+	require.False(t, b.Metrics().DiskLost)
+	g.advance(testTimeout)
+	b.write("x")
+	require.Equal(t, []string{"x"}, b.applied)
+	require.Zero(t, b.Metrics().PendingBytes)
+}
+
+func TestMendingNodeWithDataKeepsItsClusterAfterARecovery(t *testing.T) {
+	g, b, _ := mending(t)
+	a, former := g.nodes["a"], b.group()
+	g.cut["a"] = true
+	g.advance(3 * testTimeout)
+	require.NoError(t, a.recover(1, "a"))
+	g.cut["a"] = false
+	a.change(Change{Set: []Member{{ID: "b", Role: Learner}}})
+	g.advance(3 * testTimeout)
+	require.Equal(t, former, b.group())
+}
+
+func TestAnswerFromAnUnknownClusterIsSilence(t *testing.T) {
+	for _, recovered := range []bool{false, true} {
+		g, a, _ := bereft(t)
+		g.advance(3 * testTimeout)
+		if recovered {
+			require.NoError(t, a.recover(1, "a", "b"))
+		}
+		g.cut["b"] = true
+		g.advance(3 * testTimeout)
+		a.UnsafeRecover(g.now, 2, []coterie.NodeID{"a", "b"})
+		a.hear("b", message{kind: kindStanding, modern: true, group: 7})
+		require.ErrorIs(t, a.await(2), coterie.ErrNoQuorum)
+	}
+}
+
+// deciding returns a node that has drawn a new identity for itself and b. The messages that lost matches do not arrive.
+func deciding(t *testing.T, lost func(mail) bool) (g *group, a, b *member) {
+	t.Helper()
+	g, a, b = bereft(t)
+	g.advance(3 * testTimeout)
+	former := a.group()
+	g.lose = lost
+	a.UnsafeRecover(g.now, 1, []coterie.NodeID{"a", "b"})
+	g.advance(recoveryGrace * testTimeout)
+	require.NotEqual(t, former, a.group())
+	return g, a, b
+}
+
+func TestVoterThatShowsANewerLogLateGetsNoIdentity(t *testing.T) {
+	for _, witness := range []bool{false, true} {
+		g, a, b := deciding(t, ofKind(kindIntroduce))
+		a.hear("b", message{kind: kindStanding, term: 1, index: 99, at: 1, witness: witness})
+		require.Empty(t, g.take(kindIntroduce, "b"))
+		require.ErrorContains(t, a.await(1), "the log of b ends with entry 99")
+		require.NotEqual(t, a.group(), b.group())
+	}
+}
+
+func TestDecidedRecoverySendsNoNeedlessMessage(t *testing.T) {
+	g, a, b := deciding(t, func(x mail) bool { return x.kind() == kindVote && !x.decode().pre })
+	require.Equal(t, a.group(), b.group())
+	a.tick(testTimeout / 4)
+	require.Zero(t, g.count(kindVote, "c"), "c is no member")
+	require.Empty(t, g.take(kindIntroduce, "b"), "b has answered, so it has the address")
+	for _, group := range []uint64{b.group(), 0} {
+		a.hear("b", message{kind: kindStanding, modern: true, group: group})
+		require.Empty(t, g.take(kindIntroduce, "b"), "b is not in the former cluster")
+	}
+}
+
+func TestSurveyAsksInTheNameOfTheFolderAndOfTheLog(t *testing.T) {
+	g := newGroup(t, 3, nil)
+	b := g.nodes["b"]
+	survey := func() (groups []uint64) {
+		b.crash()
+		g.mail = nil
+		b.UnsafeRecover(g.now, 1, []coterie.NodeID{"a", "b"})
+		b.ready()
+		require.Zero(t, g.count(kindIntroduce, "a"), "no committed configuration of this cluster gives the addresses")
+		for _, m := range g.take(kindVote, "a") {
+			groups = append(groups, m.group)
+		}
+		b.crash()
+		return groups
+	}
+	require.Equal(t, []uint64{0}, survey())
+	leader := message{kind: kindAppend, modern: true, group: 7, term: 1, epoch: 1}
+	b.hear("a", carrying(leader, entryOf(cluster(7, "a", "b", "c"))))
+	require.Equal(t, []uint64{0, 7}, survey())
+	leader.group, leader.commit = 8, 1
+	b.hear("a", leader)
+	require.Equal(t, []uint64{8, 7}, survey())
+}
