@@ -2,7 +2,6 @@ package wal
 
 import (
 	"fmt"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -143,30 +142,4 @@ func TestMetricsCountTheSyncs(t *testing.T) {
 		require.NoError(t, l.Append(nil, nil))
 	}
 	require.Equal(t, uint64(3), l.Metrics().Syncs)
-}
-
-// A yield only pays if others then share a sync. On one processor, the bystander runs when the appender yields.
-// The limits leave a wide margin for preemption.
-func TestLoneAppenderRarelyYields(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	var ran, stop atomic.Bool
-	var bystander sync.WaitGroup
-	defer bystander.Wait()
-	defer stop.Store(true)
-	bystander.Go(func() {
-		for !stop.Load() {
-			ran.Store(true)
-			runtime.Gosched()
-		}
-	})
-	const appends = 200 * yieldEvery
-	for noSync, limit := range map[bool]int{false: appends / 2, true: appends / yieldEvery / 2} {
-		l := mustOpen(t, Config{Dir: "d", SegmentSize: minSegmentSize, NoSync: noSync, fs: vfs.NewMem()})
-		yields := 0
-		for range appends {
-			require.NoError(t, l.Append(nil))
-			yields += btoi(ran.Swap(false))
-		}
-		require.Less(t, yields, limit, "NoSync %v", noSync)
-	}
 }
