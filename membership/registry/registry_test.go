@@ -100,8 +100,10 @@ func TestVersionRange(t *testing.T) {
 		require.Equal(t, want, VersionRange("1.2", "2.0").holds(&Instance{Version: version}), version)
 	}
 	require.True(t, VersionRange("", "").holds(&Instance{Version: "9"}))
-	_, err := tableOf().Find(t.Context(), Query{Service: "s", Where: []Condition{VersionRange(">=1", "")}})
-	require.ErrorIs(t, err, ErrInvalid)
+	for _, bad := range []Condition{VersionRange(">=1", ""), VersionRange("", "<2")} {
+		_, err := tableOf().Find(t.Context(), Query{Service: "s", Where: []Condition{bad}})
+		require.ErrorIs(t, err, ErrInvalid)
+	}
 }
 
 func TestFindSortsByDistance(t *testing.T) {
