@@ -83,6 +83,16 @@ func TestIdleNodeAsksOnceAPauseAndAgainAfterARestart(t *testing.T) {
 	require.Equal(t, 1, a.rest(7*idleAfter/4))
 }
 
+func TestIdleLeaderAsksAgainForASnapshotThatAPeerNeeds(t *testing.T) {
+	g, a, _ := settled(t, 3, small(true))
+	a.tardy, g.cut["c"] = true, true
+	a.writeEntries(15)
+	g.advance(3 * testTimeout)
+	a.tardy, g.cut["c"] = false, false
+	g.advance(3 * idleAfter)
+	require.Equal(t, a.Metrics().LastIndex, g.nodes["c"].Metrics().LastIndex)
+}
+
 func TestIdleWitnessAsksForNoSnapshot(t *testing.T) {
 	g, a, b := settled(t, 3, func(c *Config) {
 		c.Voters, c.Witnesses = map[coterie.NodeID]string{"a": "", "b": ""}, map[coterie.NodeID]string{"c": ""}

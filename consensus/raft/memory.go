@@ -134,7 +134,7 @@ func (c *Core) snapshotIfIdle() {
 		return
 	}
 	writing := time.Duration(c.base.snapshot.Size/slowRate) * time.Second
-	if c.idleOrSlow(writing) {
+	if c.now >= c.cut.askAt && c.idleOrSlow(writing) {
 		c.demandSnapshot()
 		c.cut.askAt = c.now + idleAfter + writing
 	}
