@@ -139,6 +139,9 @@ func (c *Core) hearSurvivor(from coterie.NodeID, m *message) {
 		return
 	case m.kind == kindStanding:
 		if err := c.covers(last, from, m); err != nil && !m.refused {
+			if r.decided { // ErrInvalidChange would promise that nothing has changed
+				err = fmt.Errorf("raft: recovery: an answer came after the new identity (%s): %w", err.Error(), coterie.ErrUnknownOutcome)
+			}
 			c.endRecovery(err)
 			return
 		} else if err != nil && m.group != c.group() {

@@ -95,7 +95,10 @@ func TestVoterThatShowsANewerLogLateGetsNoIdentity(t *testing.T) {
 		g, a, b := deciding(t, ofKind(kindIntroduce))
 		a.hear("b", message{kind: kindStanding, term: 1, index: 99, at: 1, witness: witness})
 		require.Empty(t, g.take(kindIntroduce, "b"))
-		require.ErrorContains(t, a.await(1), "the log of b ends with entry 99")
+		err := a.await(1)
+		require.ErrorContains(t, err, "the log of b ends with entry 99")
+		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+		require.NotErrorIs(t, err, ErrInvalidChange, "the node has changed")
 		require.NotEqual(t, a.group(), b.group())
 	}
 }
