@@ -1,0 +1,67 @@
+package paxos
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+func TestErrorSaysWhyAMessageIsRefused(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.receive("b", chosenOf(leaderB, 1, "x"))
+	placeless := pieceOf(0)
+	placeless.confs = nil
+	gated := (&message{kind: kindRefused, ballot: leaderB}).encode(nil)
+	gated[0] = formatGated
+	other := message{kind: kindPromise, ballot: Ballot{5, "a"}, first: 1, count: 1, body: appendChosenReport(nil, Ballot{4, "c"}, "y")}
+	for _, c := range []struct {
+		from    coterie.NodeID
+		payload []byte
+		want    string
+	}{
+		{"b", encoded(message{kind: kindPrepare, ballot: leaderB}), "Prepare of ballot 3.b has no slot"},
+		{"b", encoded(message{kind: kindPrepare, ballot: Ballot{0, "b"}, first: 1}), "no round"},
+		{"b", encoded(placeless), "makes no sense"},
+		{"a", encoded(pieceOf(0)), "makes no sense"},
+		{"b", encoded(pieceOf(2)), "beyond the snapshot"},
+		{"b", encoded(message{}), "unknown kind(0)"},
+		{"b", encoded(message{kind: 200}), "unknown kind(200)"},
+		{"b", gated, "format"},
+		{"b", encoded(other), "contradicts what is chosen"},
+	} {
+		require.ErrorContains(t, n.Step(n.now, c.from, c.payload), c.want)
+	}
+}
+
+func TestAppliedNeitherGoesBackNorBeyondTheCommittedSlots(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.receive("b", chosenOf(leaderB, 1, "x", "y", "z"))
+	for _, index := range []uint64{2, 1, 4} {
+		n.Applied(n.now, index)
+		require.EqualValues(t, 2, n.Metrics().Applied)
+	}
+}
+
+func TestSmallMessagesShareTheirAllocations(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	m := heartbeatOf(leaderB, 1)
+	require.Zero(t, testing.AllocsPerRun(1000, func() { n.encode(&m) }))
+}
+
+// The simulations rely on these panics.
+func TestBrokenInvariantPanics(t *testing.T) {
+	for name, damage := range map[string]func(*Core){
+		"leads a ballot below its promise": func(c *Core) { c.promised.Round++ },
+		"proposes beyond Alpha":            func(c *Core) { c.lead.next += uint64(c.cfg.Alpha) + 1 },
+		"proposes in a chosen slot":        func(c *Core) { c.lead.next = c.chosen },
+		"negative pending bytes":           func(c *Core) { c.delivery.pending = -1 },
+		"negative unapplied bytes":         func(c *Core) { c.delivery.unapplied.Bytes = -1 },
+	} {
+		n := newLone(t, "a", "b", "c")
+		n.wins("b")
+		damage(n.Core)
+		require.Panics(t, n.checkInvariants, name)
+	}
+}

@@ -1,0 +1,171 @@
+package paxos
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// restartEmpty starts the node on an empty disk, among other nodes that have never met it.
+func (n *lone) restartEmpty() {
+	n.t.Helper()
+	n.journal = nil
+	clear(n.friends)
+	n.boot()
+}
+
+// restartUnsure starts the node with a base, and with a folder that says that it is unsure. b confirms the disk, and c is silent.
+func (n *lone) restartUnsure(group greeting.ID, through uint64, conf savedConf) {
+	n.t.Helper()
+	f := folder{Folder: greeting.Folder{Group: group, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}}, unsure: true}
+	n.journal = [][]byte{
+		encoded(message{kind: kindBase, start: through, chosen: through, confs: []savedConf{conf}}),
+		encoded(message{kind: kindFolder, folder: &f}),
+	}
+	n.silent = "c"
+	clear(n.friends)
+	n.boot()
+}
+
+// greets reports whether the node sends a greeting within some election timeouts.
+func (n *lone) greets(timeouts int) bool {
+	for range timeouts {
+		n.now = n.now.Add(electionTime)
+		n.Tick(n.now)
+		if slices.ContainsFunc(n.Ready().Send, func(e coterie.Envelope) bool { return greeting.Is(e.Payload) }) {
+			return true
+		}
+	}
+	return false
+}
+
+func TestUnsureNodeNamesTheMissingMemberMoreAndMoreRarely(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.restartUnsure(cluster, 0, savedConf{0, membersOf("a", "b", "c")})
+	for range 8 {
+		n.after(2 * electionTime)
+	}
+	require.Equal(t, slices.Repeat([]Unsure{{Members: []coterie.NodeID{"c"}}}, 4), emitted[Unsure](n.events))
+}
+
+func TestWipedNodeSaysThatItsDiskIsLost(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.journal = nil
+	n.crash()
+	n.after(2 * electionTime)
+	require.True(t, emitted[Unsure](n.events)[0].Lost)
+	require.False(t, n.greets(10), "all members have answered")
+}
+
+func TestOlderCopyGetsAnotherDiskIdentity(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	copied := slices.Clone(n.journal)
+	n.crash()
+	n.journal = copied
+	n.crash()
+	require.EqualValues(t, 1, n.Metrics().DiskLosses)
+	require.Equal(t, greeting.OtherDisk, n.friends["b"].Disk("a"))
+}
+
+func TestOnlyANominationThatTheNodeHasCaughtUpWithProvesItsDisk(t *testing.T) {
+	removed := savedConf{8, membersOf("b", "c")}
+	for name, c := range map[string]struct {
+		group  greeting.ID
+		conf   savedConf
+		asked  uint64
+		unsure bool
+	}{
+		"nomination":                    {cluster, removed, 10, false},
+		"the node is a member":          {cluster, savedConf{8, membersOf("a", "b", "c")}, 10, true},
+		"the node is behind":            {cluster, removed, 11, true},
+		"the poll precedes the removal": {cluster, removed, 2, true},
+		"the node knows no cluster":     {0, removed, 10, true},
+	} {
+		n := newLone(t, "a", "b", "c")
+		n.restartUnsure(c.group, 10, c.conf)
+		n.receive("b", message{kind: kindPrepare, poll: true, ballot: leaderB, first: c.asked + 1, chosen: c.asked})
+		require.Equal(t, c.unsure, n.Metrics().Unsure, name)
+	}
+}
+
+func TestFoundersThatHaveMetGreetNoMore(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.group, n.settings = 0, []greeting.Setting{greeting.Equal(voters, "a b c")}
+	n.restartEmpty()
+	require.False(t, n.Metrics().Unsure)
+	require.False(t, n.greets(2*foundingPatience))
+}
+
+func TestFounderGivesUpOnASilentOutsider(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	b, c := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), greeting.New(greeting.Config{ID: "c"})
+	b.Say(greeting.Folder{Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}}, greeting.Equal(voters, "a b c"))
+	c.Say(greeting.Folder{Group: cluster, Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
+	n.journal, n.friends = nil, map[coterie.NodeID]*greeting.Peers{"b": b, "c": c}
+	n.boot()
+	n.silent = "c"
+	n.pass(3 * electionTime)
+	require.True(t, n.Metrics().Unsure)
+	n.pass(7 * electionTime)
+	require.False(t, n.Metrics().Unsure)
+}
+
+func TestEmptyNodeOfARunningClusterNeverGivesUpOnAMember(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.silent = "c"
+	n.restartEmpty()
+	n.receive("b", heartbeatOf(leaderB, 100))
+	poll := message{kind: kindPrepare, poll: true, ballot: Ballot{1, "c"}, first: 1}
+	require.NoError(t, n.Step(n.now, "c", poll.encode(nil)), "a poll without an identity takes no invitation back")
+	n.install(membersOf("a", "b", "c")...)
+	n.pass(2 * foundingPatience * electionTime)
+	require.True(t, n.Metrics().Unsure)
+}
+
+func TestFirstIdentityOfTheLogCounts(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.legacy()
+	n.teach(identityOf(cluster, "a", "b", "c"))
+	n.teach(identityOf(cluster+1, "a", "b", "c"))
+	require.Equal(t, cluster.String(), n.Metrics().Cluster)
+
+	// Release 1 saves the same values, and no folder.
+	n.journal = slices.DeleteFunc(n.journal, func(record []byte) bool { return kind(record[1]) == kindFolder })
+	clear(n.friends)
+	n.crash()
+	require.Equal(t, cluster.String(), n.Metrics().Cluster)
+	require.Equal(t, greeting.FirstDisk, n.friends["b"].Disk("a"))
+}
+
+func TestNodeWithoutIdentitySavesNoFolder(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.legacy()
+	piece := pieceOf(0)
+	piece.body = []byte("xy")
+	require.NoError(t, n.Step(n.now, "b", piece.encode(nil)))
+	n.ready()
+	n.wrote(emitted[consensus.WriteChunk](n.events)[0].ID, nil)
+	require.EqualValues(t, 100, n.Metrics().Chosen)
+	for _, record := range n.journal {
+		require.NotEqual(t, kindFolder, kind(record[1]))
+	}
+}
+
+func TestRepeatedGreetingIsReportedOnlyIfItIsForeign(t *testing.T) {
+	for group, reports := range map[greeting.ID]int{cluster: 1, cluster + 1: 2} {
+		n := newLone(t, "a", "b", "c")
+		b, out := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), &coterie.Outbox{}
+		b.Say(greeting.Folder{Group: group, Disk: 2, Starts: 2, Incarnations: []greeting.ID{3, 2}})
+		b.Ready(n.now, out)
+		payload := out.Take().Send[0].Payload
+		for range 2 {
+			require.NoError(t, n.Step(n.now, "b", payload))
+		}
+		require.Len(t, emitted[greeting.Report](n.Ready().Events), reports)
+	}
+}

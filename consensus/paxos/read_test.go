@@ -1,0 +1,88 @@
+package paxos
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/consensus"
+)
+
+// reads asks for a read, and reports whether the answer comes at once.
+func (n *lone) reads() bool {
+	n.sent, n.events = nil, nil
+	n.Read(n.now, 1)
+	n.ready()
+	return n.hasRead()
+}
+
+func (n *lone) hasRead() bool { return len(emitted[consensus.ReadAt](n.events)) > 0 }
+
+func TestReadCountsTheNewestPossibleRoundOfEachMember(t *testing.T) {
+	n := newLone(t, "a", "b", "c", "d", "e")
+	b := n.wins("b", "c")
+	n.receive("d", message{kind: kindAccepted, ballot: b, round: 100})
+	require.False(t, n.reads())
+	n.echo("b")
+	require.False(t, n.hasRead(), "d has answered a round that had not begun")
+	n.receive("b", message{kind: kindAccepted, ballot: b, round: 1})
+	n.echo("c")
+	require.True(t, n.hasRead(), "the late answer of b takes nothing back")
+}
+
+func TestVotesRenewTheLease(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.cfg.LeaseReads = true
+	n.boot()
+	b := n.wins("b")
+	n.now = n.now.Add(electionTime / 2)
+	n.submit("x")
+	n.receive("b", message{kind: kindAccepted, ballot: b, round: n.sentTo("b", kindAccept)[0].round, spans: []span{{1, 1}}})
+	n.now = n.now.Add(electionTime * 3 / 4)
+	require.True(t, n.reads())
+}
+
+func TestLeaseServesNoReadBeforeTheInheritedSlotsAreChosen(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.cfg.LeaseReads = true
+	n.boot()
+	n.receive("b", acceptOf(leaderB, 1, "x"))
+	n.wins("c")
+	n.echo("c")
+	require.False(t, n.reads())
+	n.echo("c", span{1, 1})
+	require.Equal(t, []consensus.ReadAt{{ID: 1, Index: 1}}, emitted[consensus.ReadAt](n.events))
+}
+
+func TestAnswerToAFormerIncarnationServesNoRead(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	ask := func() message {
+		n.receive("b", heartbeatOf(leaderB, 0))
+		n.reads()
+		question := n.sentTo("b", kindRead)[0]
+		return message{kind: kindReadReply, ballot: leaderB, willing: true, epoch: question.epoch, round: question.round}
+	}
+	former := ask()
+	n.crash()
+	present := ask()
+	n.receive("b", former)
+	require.False(t, n.hasRead())
+	n.receive("b", present)
+	require.True(t, n.hasRead())
+}
+
+func TestFollowerAsksOnlyWhileAReadWaitsAndALeaderIsKnown(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.receive("b", heartbeatOf(leaderB, 0))
+	n.reads()
+	n.now = n.now.Add(2 * electionTime)
+	n.receive("b", heartbeatOf(leaderB, 0))
+	n.after(0)
+	require.Len(t, emitted[consensus.Rejected](n.events), 1)
+	require.Empty(t, n.sent)
+
+	n.reads()
+	n.receive("b", message{kind: kindPrepare, ballot: Ballot{4, "b"}, first: 1})
+	n.after(beatTime)
+	require.Empty(t, n.sent)
+}
