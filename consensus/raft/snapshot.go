@@ -19,7 +19,7 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 	c.enter(now)
 	defer c.checkInvariants()
 	needless := index < c.base.index || index == c.base.index && !c.cut.damaged
-	// A node that joins gets the log from its beginning, without the first configuration. A snapshot must name its members.
+	// A log that release 1 began lacks the first configuration, so a node that joins may know none. A snapshot must name its members.
 	if needless || index > c.apply.applied || len(c.membersAt(index).Members) == 0 {
 		c.out.Emit(replica.Refused{Name: snapshot.Name})
 		c.retire(snapshot.Name)

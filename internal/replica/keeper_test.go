@@ -81,7 +81,7 @@ func TestRefusedStubReleasesNoReceipts(t *testing.T) {
 	require.EqualValues(t, 9, k.released)
 }
 
-// A node that joins refuses its snapshots until it knows the members. Its journal then names none.
+// A node that joins a Raft cluster of release 1 refuses its snapshots until it knows the members. Its journal then names none.
 func TestRefusedFirstStubsReleaseNoReceipts(t *testing.T) {
 	k := &keeper{stubs: true, remove: func(string) {}}
 	refuse := func(name string) {
