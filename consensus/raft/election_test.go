@@ -162,7 +162,7 @@ func TestClosedConnectionOfAnotherNodeHastensNoCampaign(t *testing.T) {
 // The former leader had no lease. A piece of a snapshot does not say whether the new leader has one.
 func TestClosedConnectionWaitsForTheLeaseOfANewLeader(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
-	b.hear("c", firstChunk(2, 5, b.Metrics().Members))
+	b.hear("c", firstChunk(2, b.Metrics().Members))
 	b.Disconnected(g.now, "c")
 	b.tick(testTimeout / 2)
 	require.Zero(t, b.Metrics().PreCampaigns)
@@ -196,7 +196,7 @@ func TestDeposedLeaderNamesItsSuccessor(t *testing.T) {
 	for _, k := range []kind{kindAppend, kindSnapshot} {
 		g, a, _ := settled(t, 3, nil)
 		a.Read(g.now, 1)
-		m := firstChunk(2, 5, a.Metrics().Members)
+		m := firstChunk(2, a.Metrics().Members)
 		m.kind, m.body = k, nil
 		a.hear("b", m)
 		require.Equal(t, []consensus.Rejected{{ID: 1, Err: &coterie.NotLeaderError{Leader: "b"}}}, find[consensus.Rejected](a), k)

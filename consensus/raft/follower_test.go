@@ -84,7 +84,7 @@ func TestFollowerAsksOnlyItsLeaderAndOnlyForWaitingReads(t *testing.T) {
 func TestLateAppendIsDropped(t *testing.T) {
 	const identity = 7
 	heartbeat := message{kind: kindAppend, modern: true, group: identity, term: 1, epoch: 5}
-	snapshot := firstChunk(1, 5, cluster(identity, "a", "b", "c"))
+	snapshot := firstChunk(1, cluster(identity, "a", "b", "c"))
 	snapshot.modern, snapshot.group, snapshot.epoch = true, identity, 5
 	for name, tc := range map[string]struct {
 		commit uint64 // the first entry gives the identity if it is committed

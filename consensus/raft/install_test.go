@@ -139,14 +139,14 @@ func TestWipedWitnessGetsTheLog(t *testing.T) {
 func TestPieceOfASnapshotNamesTheLeader(t *testing.T) {
 	_, _, b := settled(t, 3, nil)
 	b.crash()
-	b.hear("a", firstChunk(1, 5, b.Metrics().Members))
+	b.hear("a", firstChunk(1, b.Metrics().Members))
 	require.EqualValues(t, "a", b.Metrics().Leader)
 }
 
 func TestOnlyTheAwaitedWriteCanFail(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
 	b.hung = true
-	b.hear("a", firstChunk(1, 5, b.Metrics().Members))
+	b.hear("a", firstChunk(1, b.Metrics().Members))
 	b.ChunkWritten(g.now, 99, errAny)
 	b.unhang()
 	b.ChunkWritten(g.now, find[consensus.WriteChunk](b)[0].ID, errAny)
@@ -167,9 +167,9 @@ func TestFollowerReportsTheEndOfItsPauseOnce(t *testing.T) {
 
 func TestImpossibleSnapshotIsAnError(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
-	future := firstChunk(1, 5, b.Metrics().Members)
+	future := firstChunk(1, b.Metrics().Members)
 	future.at = 2
 	require.ErrorContains(t, b.Step(g.now, "a", future.encode(nil)), "snapshot of term 2")
-	empty := firstChunk(1, 5, Membership{})
+	empty := firstChunk(1, Membership{})
 	require.ErrorContains(t, b.Step(g.now, "a", empty.encode(nil)), "with 0 voters")
 }

@@ -116,8 +116,8 @@ func entryOf(m Membership) consensus.Entry {
 	return consensus.Entry{Term: 1, Internal: true, Command: encodeMembership(m)}
 }
 
-// firstChunk returns the first piece of a snapshot that ends with an entry of term 1.
-func firstChunk(term, index uint64, members Membership) message {
+// firstChunk returns the first piece of a snapshot that ends with entry 5 of term 1.
+func firstChunk(term uint64, members Membership) message {
 	file := consensus.Snapshot{Size: 2}
-	return message{kind: kindSnapshot, term: term, index: index, at: 1, members: members, snap: file, body: []byte("x")}
+	return message{kind: kindSnapshot, term: term, index: 5, at: 1, members: members, snap: file, body: []byte("x")}
 }
