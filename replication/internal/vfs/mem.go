@@ -205,12 +205,16 @@ func (m *Mem) Open(name string) (File, error) {
 func (m *Mem) Rename(from, to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	d := m.dirs[filepath.Dir(from)]
+	ino := d.seen[filepath.Base(from)]
+	if ino == nil {
+		return &fs.PathError{Op: "rename", Path: from, Err: fs.ErrNotExist}
+	}
 	if fault := m.begin("rename", from, 0); fault != nil {
 		return fault.Err
 	}
-	d := m.dirs[filepath.Dir(from)]
-	d.seen[filepath.Base(to)] = d.seen[filepath.Base(from)]
 	delete(d.seen, filepath.Base(from))
+	d.seen[filepath.Base(to)] = ino
 	return nil
 }
 
@@ -347,6 +351,9 @@ func (f *memFile) Truncate(size int64) error {
 	}
 	if fault := f.m.begin("truncate", f.name, int(size)); fault != nil {
 		return fault.Err
+	}
+	for at := int(size); at < len(f.ino.seen); at += f.m.SectorSize - at%f.m.SectorSize {
+		f.ino.dirty[at/f.m.SectorSize] = true // if the file grows again, the disk must not keep the old bytes
 	}
 	f.ino.seen = resize(f.ino.seen, int(size))
 	return nil
