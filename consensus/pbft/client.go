@@ -85,8 +85,7 @@ func (c *Client) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return c.client.Read(ctx, query)
 }
 
-// Status identifies the client and says nothing about the log: a Client is no replica, and trusts no single replica's
-// answer.
+// Status returns the zero Status: a Client is no replica, and trusts no single replica's answer.
 func (c *Client) Status() coterie.Status {
 	return c.client.Status()
 }

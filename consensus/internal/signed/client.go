@@ -141,8 +141,7 @@ func (c *Client) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return c.call(ctx, opQuery, query)
 }
 
-// Status identifies the client and says nothing about the log: a Client is no replica, and trusts no single replica's
-// answer.
+// Status returns the zero Status: a Client is no replica, and trusts no single replica's answer.
 func (c *Client) Status() coterie.Status { return coterie.Status{} }
 
 // Close ends the calls in progress and waits for them. Closing twice is harmless.

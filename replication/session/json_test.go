@@ -1,0 +1,14 @@
+package session
+
+import (
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A Session that came back empty would lose its guarantees.
+func TestSessionRefusesJSON(t *testing.T) {
+	require.ErrorIs(t, json.Unmarshal([]byte("{}"), new(Session)), errors.ErrUnsupported)
+}
