@@ -23,8 +23,10 @@ func TestBadInputDoesNotReachTheLog(t *testing.T) {
 			deep = Not(deep)
 		}
 		c.queue(Queue{Name: "deep", Filter: deep, DeadLetter: "q"})
-		before := c.entries()
+		c.queue(Queue{Name: "brief", Lifetime: time.Hour})
 		declare := func(d Declaration) error { return c.Declare(c.ctx, d) }
+		c.NoError(declare(Log{Name: "l"}))
+		before := c.entries()
 		publish := func(n int, m Message) error { return Publish(c.ctx, c, slices.Repeat([]Message{m}, n)...) }
 		_, configErr := New(Config{MaxProducers: -1})
 		_, outboxErr := SQLOutbox{Table: "a; DROP TABLE b"}.Pending(c.ctx)
@@ -37,6 +39,8 @@ func TestBadInputDoesNotReachTheLog(t *testing.T) {
 			"Queue.DeadLetter names":     declare(Queue{Name: "x", DeadLetter: "x"}),
 			"Queue.Lifetime":             declare(Queue{Name: "q.dead", Lifetime: time.Hour}),
 			"Queue.InOrder":              declare(Queue{Name: "q"}),
+			"without a Lifetime":         declare(Queue{Name: "x", DeadLetter: "brief"}),
+			`Group.Name "q" belongs`:     declare(Group{Name: "q", Log: "l"}),
 			"Group.Lease":                declare(Group{Name: "g", Log: "l", Lease: -1}),
 			"by value":                   declare((*Queue)(nil)),
 			"Message.Topic":              publish(1, Message{Topic: "a..b"}),
@@ -234,4 +238,29 @@ func TestProcessOfAnAtMostOnceQueueWaitsWhileTheNextQueueIsFull(t *testing.T) {
 		c.Equal("result", c.take("out").Key)
 		stop()
 	})
+}
+
+// interrupted is a Broker whose caller shuts down during a Take.
+type interrupted struct {
+	Broker
+	cancel func()
+}
+
+func (b interrupted) Take(ctx context.Context, t Take) ([]Delivery, error) {
+	defer b.cancel()
+	return b.Broker.Take(ctx, t)
+}
+
+func TestShutdownStartsAHandlerOnlyIfTheMessageCannotReturn(t *testing.T) {
+	for _, atMostOnce := range []bool{false, true} {
+		onOneNode(t, func(c *cluster) {
+			c.queue(Queue{Name: "q", AtMostOnce: atMostOnce})
+			c.publish(Message{Topic: "q"})
+			ctx, cancel := context.WithCancel(c.ctx)
+			handled := false
+			err := Work(ctx, interrupted{c, cancel}, "q", 1, func(context.Context, Delivery) error { handled = true; return nil })
+			c.ErrorIs(err, context.Canceled)
+			c.Equal([]bool{atMostOnce, !atMostOnce}, []bool{handled, c.info("q").Waiting == 1})
+		})
+	}
 }

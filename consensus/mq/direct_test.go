@@ -60,6 +60,16 @@ func (d *direct) publish(messages ...Message) error {
 	return Publish(context.Background(), d.Client, messages...)
 }
 
+// put publishes an empty message to each topic.
+func (d *direct) put(topics ...string) {
+	for _, topic := range topics {
+		must(0, d.publish(Message{Topic: topic}))
+	}
+}
+
+// limit applies the Config.MaxBytes of a new leader.
+func (d *direct) limit(bytes int64) { d.apply(must(New(Config{MaxBytes: bytes})).Settle()) }
+
 func (d *direct) try(b Batch) error {
 	_, err := d.Commit(context.Background(), b)
 	return err

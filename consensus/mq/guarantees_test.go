@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -204,7 +205,7 @@ func TestWaitingConsumersWriteNothingAndOneMessageWakesOne(t *testing.T) {
 	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q"})
 		replica, before := &countedReads{Replica: Watchable(c.node, c.store)}, c.entries()
-		for range 1000 {
+		for range testsize.N(100, 1000) {
 			go must(NewClient(ClientConfig{Replica: replica})).Take(c.ctx, Take{Queue: "q", Wait: time.Hour})
 		}
 		time.Sleep(maxPatience + time.Second)

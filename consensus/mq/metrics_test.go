@@ -24,6 +24,10 @@ func TestMetricsAgreeWithInspect(t *testing.T) {
 		require.Equal(t, map[string]Backlog{"l": {2, d.info("l").OldestAge}}, m.Logs)
 		require.Equal(t, map[string]Backlog{"g": {2, d.info("g").OldestAge}}, m.Groups)
 
+		d.pass(time.Hour)
+		d.apply(nil)
+		require.Equal(t, time.Hour, d.info("l").OldestAge, "the broker's clock is ahead")
+
 		d.fill(func(int) Message { return Message{Topic: "t"} })
 		require.InDelta(t, 1, d.store.Metrics().Fill, 0.05)
 	})

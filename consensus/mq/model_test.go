@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 // job is a message in the model of a queue. The model searches a plain list at each step.
@@ -60,7 +61,7 @@ func (m *model) due(at time.Time) bool { return !at.IsZero() && !at.After(m.now)
 
 func (m *model) wait(t *rapid.T) {
 	m.now = m.now.Add(rapid.SampledFrom([]time.Duration{time.Second, 3 * time.Second, 25 * time.Hour}).Draw(t, "pause"))
-	must(m.Propose(t.Context(), nil))
+	require.NoError(t, readAnswer(must(m.Propose(t.Context(), nil)), nil))
 	for _, j := range slices.SortedStableFunc(slices.Values(m.jobs), func(a, b *job) int { return a.until.Compare(b.until) }) {
 		if j.token != 0 && m.due(j.until) {
 			j.token, j.timeouts = 0, j.timeouts+1
@@ -224,6 +225,7 @@ func (m *model) check(t *rapid.T) {
 }
 
 func TestStoreAgreesWithItsModel(t *testing.T) {
+	testsize.Checks(t, 20, 1000)
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{T: t, direct: newDirect(Config{}), twin: must(New(Config{}))}
 		m.Client = must(NewClient(ClientConfig{Replica: modelReplica{m.replica, m}}))

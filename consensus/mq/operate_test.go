@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 func (d *direct) names() (names []string) {
@@ -55,15 +58,41 @@ func TestRedriveReturnsOnlyTheLettersOfItsQueue(t *testing.T) {
 	d.kill("a")
 	d.kill("b")
 	d.apply(d.store.Upgrade())
+	size := testsize.N(30, 3000)
 	for range 2 {
-		require.NoError(t, d.publish(slices.Repeat([]Message{{Topic: "both"}}, 3000)...))
+		require.NoError(t, d.publish(slices.Repeat([]Message{{Topic: "both"}}, size)...))
 		d.kill("b")
 		d.kill("a")
 	}
-	require.Equal(t, 6001, must(d.Redrive(t.Context(), "a")))
-	require.Equal(t, []int{6001, 0, 6001}, []int{d.info("a").Depth, d.info("b").Depth, d.info("dead").Depth})
+	require.Equal(t, 2*size+1, must(d.Redrive(t.Context(), "a")))
+	require.Equal(t, []int{2*size + 1, 0, 2*size + 1}, []int{d.info("a").Depth, d.info("b").Depth, d.info("dead").Depth})
 	_, err := d.Redrive(t.Context(), "dead")
 	require.ErrorIs(t, err, ErrInvalid)
+}
+
+// busyReplica lets other clients work after each command.
+type busyReplica struct {
+	coterie.Replica
+	others func()
+}
+
+func (r busyReplica) Propose(ctx context.Context, command []byte) ([]byte, error) {
+	defer r.others()
+	return r.Replica.Propose(ctx, command)
+}
+
+func TestRedriveLeavesLettersThatDieDuringTheCall(t *testing.T) {
+	d := newDirect(Config{})
+	d.declare(Queue{Name: "q", Topics: []string{"q"}, MaxMessages: 1}) // so each entry moves one letter
+	for range 3 {
+		d.put("q")
+		d.kill("q")
+	}
+	operator := must(NewClient(ClientConfig{Replica: busyReplica{d.replica, func() {
+		d.kill("q")
+		require.Less(t, d.entries, 100, "Redrive does not end")
+	}}}))
+	require.Equal(t, 3, must(operator.Redrive(t.Context(), "q")))
 }
 
 func TestCallsOfOperatorsWaitForTheUpgrade(t *testing.T) {
@@ -108,15 +137,31 @@ func TestTemporaryQueueLeavesOnlyItsDeadLetters(t *testing.T) {
 	require.Equal(t, []string{"again", "again.dead", "other", "shared.dead"}, d.names())
 }
 
+func TestDeadLetterQueueThatAUserHasNamedOutlivesATemporaryQueue(t *testing.T) {
+	d := newDirect(Config{})
+	d.declare(Queue{Name: "p", DeadLetter: "named", Lifetime: time.Minute}, Queue{Name: "q", Topics: []string{"q"}, Lifetime: time.Minute})
+	d.put("q")
+	d.kill("q")
+	d.pass(time.Minute)
+	d.declare(d.info("q.dead").Declaration)
+	must(d.Purge(t.Context(), "q.dead"))
+	d.pass(0)
+	require.Equal(t, []string{"named", "q.dead"}, d.names())
+	require.NoError(t, balanced(d.store))
+}
+
 func TestTombstoneStaysUntilEveryGroupHasPassedIt(t *testing.T) {
 	d := newDirect(Config{})
-	d.declare(Log{Name: "l", Topics: []string{"l"}, Compact: true}, Group{Name: "g", Log: "l"}, Log{Name: "plain"})
+	d.declare(Log{Name: "l", Topics: []string{"l"}, Compact: true}, Group{Name: "g", Log: "l"}, Group{Name: "slow", Log: "l"}, Log{Name: "plain"})
 	require.NoError(t, d.publish(Message{Topic: "l", Key: "k"}))
 	require.NoError(t, d.DeleteKey(t.Context(), "l", "k"))
 	d.pass(2 * keepTombstones)
 	records := must(d.Read(t.Context(), Read{Log: "l"}))
 	require.True(t, len(records) == 1 && records[0].Deleted() && records[0].Key == "k")
 	require.NoError(t, d.Seek(t.Context(), "g", 0, records[0].Position+1))
+	d.pass(0)
+	require.Equal(t, 1, d.info("l").Depth)
+	require.NoError(t, d.Delete(t.Context(), "slow"))
 	d.pass(0)
 	require.Zero(t, d.info("l").Bytes)
 	require.ErrorIs(t, d.DeleteKey(t.Context(), "plain", "k"), ErrInvalid)

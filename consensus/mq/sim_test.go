@@ -35,13 +35,18 @@ func balanced(s *Store) error {
 			return fmt.Errorf("empty queue %s has entries in its indexes", name)
 		}
 	}
+	for name, count := range s.state.dependents {
+		if count <= 0 {
+			return fmt.Errorf("the store keeps a count of %d dependents for %q", count, name)
+		}
+	}
 	if total != s.state.bytes+s.state.extra {
 		return fmt.Errorf("the store counts %d bytes and holds %d", s.state.bytes+s.state.extra, total)
 	}
 	return nil
 }
 
-const simMessages = 60
+var simMessages = max(testsize.N(30, 60), 30)
 
 var simNodes = []coterie.NodeID{"a", "b", "c"}
 
@@ -96,7 +101,7 @@ func (w *world) produce(n uint64) {
 	if n%4 == 0 {
 		m.TTL = w.upTo(500)
 	}
-	if n <= simMessages {
+	if n <= uint64(simMessages) {
 		w.send(request{verb: verbCommit, batch: Batch{Publish: []Message{m}}}, func([]byte) { w.produce(n + 1) })
 	}
 }
@@ -129,11 +134,11 @@ func simulate(t *testing.T, seed uint64, trace *sim.Trace) {
 	w.send(request{verb: verbDeclare, declaration: Log{Name: "done", Topics: []string{"done"}}}, func([]byte) {
 		w.send(request{verb: verbDeclare, declaration: q}, func([]byte) { w.produce(1) })
 	})
-	require.NoError(t, w.Play(sim.DrawSchedule(seed, sim.Limits{Nodes: simNodes, Length: 6 * time.Second, MaxFor: time.Second})))
+	require.NoError(t, w.Play(sim.DrawSchedule(seed, sim.Limits{Nodes: simNodes, Length: time.Duration(simMessages) * time.Second / 10, MaxFor: time.Second})))
 	w.HealAll()
 	require.NoError(t, w.RunUntil(func() bool {
 		q, err := lookup[*queue](w.stores["a"].state, "q")
-		w.quiet = err == nil && q.accepted >= simMessages && q.items.len == 0
+		w.quiet = err == nil && q.accepted >= uint64(simMessages) && q.items.len == 0
 		return w.quiet && bytes.Equal(snapshotOf(w.stores["a"]), snapshotOf(w.stores["b"])) &&
 			bytes.Equal(snapshotOf(w.stores["a"]), snapshotOf(w.stores["c"]))
 	}, 5*time.Minute))
@@ -155,7 +160,7 @@ func requireEffectsOnce(t *testing.T, s *state) {
 }
 
 func TestSimAccountsForEveryMessage(t *testing.T) {
-	simtest.Seeds(t, testsize.N(20, 2000), func(t *testing.T, seed uint64) { simulate(t, seed, nil) })
+	simtest.Seeds(t, testsize.N(2, 2000), func(t *testing.T, seed uint64) { simulate(t, seed, nil) })
 }
 
 func TestSimIsDeterministic(t *testing.T) {

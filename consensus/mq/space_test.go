@@ -18,15 +18,22 @@ import (
 
 func sized(topic string, bytes int) Message { return Message{Topic: topic, Body: make([]byte, bytes)} }
 
+func onlyInSoak(t *testing.T) {
+	if !testsize.Soak() {
+		t.Skip("it copies hundreds of megabytes: set COTERIE_SOAK=1; TestLaterStageHasMoreReserve is the short form")
+	}
+}
+
 // Each stage makes its message larger. The earlier stages always go first, so they use up every reserve that they can reach.
 func TestPipelineWorksAFullStoreOff(t *testing.T) {
-	for name, limit := range map[string]int64{"as it was": 100_000, "lowered": 10_000} {
-		d, stages := newDirect(Config{MaxBytes: 100_000}), []string{"a", "b", "c", "d"}
+	full := int64(max(testsize.N(30_000, 100_000), 30_000))
+	for name, limit := range map[string]int64{"as it was": full, "lowered": full / 10} {
+		d, stages := newDirect(Config{MaxBytes: full}), []string{"a", "b", "c", "d"}
 		for _, stage := range stages {
 			d.declare(named(stage))
 		}
 		accepted := d.fill(func(int) Message { return sized("a", 100) })
-		d.apply((&request{verb: verbSettle, limits: Config{MaxBytes: limit, MaxProducers: 1}}).encode())
+		d.limit(limit)
 		held := make([][]Delivery, len(stages))
 		for i := 0; i < len(stages); i++ {
 			if held[i] = append(held[i], d.takeAll(stages[i])...); len(held[i]) == 0 {
@@ -39,7 +46,7 @@ func TestPipelineWorksAFullStoreOff(t *testing.T) {
 			if d.try(b) == nil {
 				held[i], i = held[i][1:], -1
 			}
-			require.Less(t, d.store.state.used(), int64(125_000), name)
+			require.Less(t, d.store.state.used(), full*5/4, name)
 		}
 		require.EqualValues(t, accepted, d.info("d").Acknowledged, name)
 	}
@@ -47,6 +54,7 @@ func TestPipelineWorksAFullStoreOff(t *testing.T) {
 
 // Each stage may enlarge its message, shrink it or keep its size. Messages wait at two stages when the store becomes full.
 func TestAnyPipelineWorksAFullStoreOff(t *testing.T) {
+	onlyInSoak(t)
 	testsize.Checks(t, 2, 300)
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOfN(rapid.SampledFrom([]int{10_000, 200_000, 220_000, 450_000}), 3, 6).Draw(t, "sizes")
@@ -87,7 +95,7 @@ func requireWorkedOff(t require.TestingT, sizes []int, secondStart int) {
 func TestResultsForEmptyQueuesHaveABound(t *testing.T) {
 	d := newDirect(Config{MaxBytes: 1 << 20})
 	d.declare(named("in"))
-	d.fill(func(int) Message { return sized("in", 100) })
+	d.fill(func(int) Message { return sized("in", 1000) })
 	var err error
 	for i, held := 0, d.takeAll("in"); err == nil; i++ {
 		d.declare(named(fmt.Sprint("out", i)))
@@ -109,6 +117,7 @@ func TestSmallPipelinePassesAStuckPipeline(t *testing.T) {
 }
 
 func TestAtMostOnceQueueIsAStageToo(t *testing.T) {
+	onlyInSoak(t)
 	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "a"})
 		c.queue(Queue{Name: "b"})
@@ -136,27 +145,29 @@ func TestAtMostOnceQueueIsAStageToo(t *testing.T) {
 }
 
 func TestStageBehindAnOvershootGoesOn(t *testing.T) {
-	d := newDirect(Config{MaxBytes: 16 << 20})
-	d.declare(named("in"), named("out"))
-	for i := range 30 {
-		d.declare(Queue{Name: fmt.Sprint("q", i), Topics: []string{"wide"}})
-	}
-	require.NoError(t, d.publish(Message{Topic: "out", Delay: time.Hour})) // gives its consumers no work
-	d.fill(func(int) Message { return sized("in", 1000) })
-	held := d.takeAll("in")
-	require.NoError(t, d.try(Batch{Ack: held[:1], Publish: []Message{sized("wide", 400_000)}}))
-	require.ErrorIs(t, d.try(Batch{Ack: held[1:2], Publish: []Message{sized("out", 2000)}}), coterie.ErrOverloaded)
-	require.NoError(t, d.try(Batch{Ack: d.takeAll("q0"), Publish: []Message{sized("out", 500_000)}}))
+	d, in := fullStore()
+	require.NoError(t, d.try(Batch{Ack: in[:1], Publish: []Message{{Topic: "a", Delay: time.Hour}}})) // gives its consumers no work
+	require.NoError(t, d.finish(in[1:2], "wide", 120_000))
+	require.ErrorIs(t, d.finish(in[2:], "a", 2000), coterie.ErrOverloaded)
+	require.NoError(t, d.finish(d.takeAll("wide0"), "a", 150_000))
 }
 
-// One message goes round two queues, and writes to a log each time.
+// declareTwentyLogs makes a message to the topic "l" count twenty times.
+func (d *direct) declareTwentyLogs() {
+	for i := range 20 {
+		d.declare(Log{Name: fmt.Sprint("l", i), Topics: []string{"l"}})
+	}
+}
+
+// One message goes round two queues, and writes to logs each time.
 func TestCycleCannotGrowAFullStoreForEver(t *testing.T) {
 	const limit = 32 << 20
 	d := newDirect(Config{MaxBytes: limit})
-	d.declare(named("in"), named("0"), named("1"), Log{Name: "l", Topics: []string{"l"}})
+	d.declare(named("0"), named("1"))
+	d.declareTwentyLogs()
 	require.NoError(t, d.publish(Message{Topic: "0"}))
-	d.fill(func(int) Message { return sized("in", 3000) })
-	for i := 0; d.try(Batch{Ack: d.takeAll(fmt.Sprint(i % 2)), Publish: []Message{{Topic: fmt.Sprint(1 - i%2)}, sized("l", 500_000)}}) == nil; i++ {
+	d.fill(func(int) Message { return sized("l", 3000) })
+	for i := 0; d.try(Batch{Ack: d.takeAll(fmt.Sprint(i % 2)), Publish: []Message{{Topic: fmt.Sprint(1 - i%2)}, sized("l", 25_000)}}) == nil; i++ {
 		require.Less(t, d.store.state.used(), int64(limit*7/4+(2*maxSteps+1)*MaxBatchBytes))
 	}
 }
@@ -175,10 +186,11 @@ func TestWideCommitThatDisplacesRecordsPasses(t *testing.T) {
 
 func TestLogLeavesAPartOfTheLastReserve(t *testing.T) {
 	d := newDirect(Config{MaxBytes: 1 << 20})
-	d.declare(named("in"), named("out"), Log{Name: "l", Topics: []string{"l"}})
+	d.declare(named("in"), named("out"))
+	d.declareTwentyLogs()
 	d.fill(func(int) Message { return sized("in", 1000) })
 	held := d.takeAll("in")
-	for d.try(Batch{Ack: held[:1], Publish: []Message{sized("l", 500_000)}}) == nil {
+	for d.try(Batch{Ack: held[:1], Publish: []Message{sized("l", 25_000)}}) == nil {
 		held = held[1:]
 	}
 	require.NoError(t, d.try(Batch{Ack: held[:1], Publish: []Message{sized("out", 2000)}}))
@@ -276,7 +288,7 @@ func liveBytes() int64 {
 }
 
 func TestMaxBytesBoundsTheHeap(t *testing.T) {
-	const limit = 4 << 20
+	limit := int64(max(testsize.N(1<<19, 4<<20), 1<<19))
 	keyed := func(n int) Message { return Message{Topic: "q", Key: fmt.Sprint(n), ID: fmt.Sprint(n), TTL: time.Hour} }
 	for name, message := range map[string]func(int) Message{"plain": func(int) Message { return Message{Topic: "q"} }, "keyed": keyed} {
 		empty := liveBytes()
@@ -292,7 +304,7 @@ func TestMaxBytesBoundsTheHeap(t *testing.T) {
 				require.NoError(t, d.try(b))
 			}
 		}
-		require.Less(t, liveBytes()-empty, int64(2*limit), name)
+		require.Less(t, liveBytes()-empty, 2*limit, name)
 
 		d.pass(time.Minute)
 		reasons := map[string]bool{}
@@ -301,26 +313,26 @@ func TestMaxBytesBoundsTheHeap(t *testing.T) {
 			require.NoError(t, d.try(Batch{Ack: held}))
 		}
 		require.Equal(t, map[string]bool{strings.Repeat("x", 255): true, reasonDropped: true}, reasons)
-		require.Less(t, liveBytes()-empty, int64(limit/50), "the emptied queue of %s messages", name)
+		require.Less(t, liveBytes()-empty, max(limit/50, 32<<10), "the emptied queue of %s messages", name)
 		require.NoError(t, balanced(d.store))
 	}
 }
 
 func TestOneEntryEndsABoundedNumberOfDeadlines(t *testing.T) {
-	const count = 3 * MaxBatch
+	batches := 1 + testsize.N(1, 2)
 	d := newDirect(Config{})
 	d.declare(named("late"), named("brief"), Log{Name: "l", Topics: []string{"late"}})
 	fill := func(m Message) {
-		for range count / MaxBatch {
+		for range batches {
 			require.NoError(t, d.publish(slices.Repeat([]Message{m}, MaxBatch)...))
 		}
 	}
 	fill(Message{Topic: "late", Delay: time.Hour})
-	require.Equal(t, 3, d.pass(time.Hour))
-	require.Equal(t, count, d.info("late").Waiting)
+	require.Equal(t, batches, d.pass(time.Hour))
+	require.Equal(t, batches*MaxBatch, d.info("late").Waiting)
 
 	d.declare(Log{Name: "l", Topics: []string{"late"}, MaxMessages: 1})
-	require.Equal(t, 2, d.pass(0))
+	require.Equal(t, batches-1, d.pass(0))
 	require.Equal(t, 1, d.info("l").Depth)
 
 	fill(Message{Topic: "brief", TTL: time.Second})
@@ -332,13 +344,26 @@ func TestIndexAgreesWithAMap(t *testing.T) {
 	var x index[int, int]
 	want := map[int]int{}
 	for step := range 20_000 {
-		if key := step * 7919 % 1000; step/2000%2 == 0 == (step%5 > 0) {
+		if key := step * 7919 % 2003; step/4000%2 == 0 == (step%5 > 0) {
 			x.put(key, step)
 			want[key] = step
 		} else {
 			x.delete(key)
 			delete(want, key)
 		}
-		require.True(t, len(want) == x.len() && want[step%1000] == x.get(step%1000), step)
+		require.True(t, len(want) == x.len() && want[step%2003] == x.get(step%2003), step)
+	}
+}
+
+func TestIndexOfASteadySizeDoesNotAllocate(t *testing.T) {
+	for _, size := range []int{3, 100} {
+		var x index[int, int]
+		require.Zero(t, testing.AllocsPerRun(100, func() {
+			for key := range size {
+				x.put(key, key)
+			}
+			x.delete(0)
+			x.delete(1)
+		}), size)
 	}
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/consensustest"
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 var update = flag.Bool("update", false, "write the golden file of a new format")
@@ -191,6 +192,8 @@ func TestDamagedSnapshotsNeverPanic(t *testing.T) {
 	data := snapshotOf(s)
 	for i := range data {
 		require.Error(t, s.Restore(bytes.NewReader(data[:i])))
+	}
+	for i := 0; i < len(data); i += max(len(data)/testsize.N(20, len(data)), 1) {
 		for _, bit := range []byte{1, 2} {
 			data[i] ^= bit
 			restoreAnything(t, data)
@@ -226,9 +229,11 @@ func TestBackoffDoublesUpToItsLimit(t *testing.T) {
 }
 
 func TestAMillionDroppedProducersBarFewNewNames(t *testing.T) {
-	words, barred := make([]uint64, 1<<18), 0
-	for i := range 1_010_000 {
-		if word, bits := bloomBits(strconv.Itoa(i)); i < 1_000_000 {
+	scale := testsize.N(1, 16) // the short form has a sixteenth of the names and of the words
+	words, dropped, barred := make([]uint64, scale<<14), scale*62_500, 0
+	for i := range dropped + 10_000 {
+		word, bits := bloomBits(strconv.Itoa(i))
+		if word.major /= uint64(16 / scale); i < dropped {
 			words[word.major] |= bits
 		} else if words[word.major]&bits == bits {
 			barred++
@@ -260,6 +265,30 @@ func TestSortedAgreesWithAMapAndFrozenCopiesStay(t *testing.T) {
 		require.Equal(t, slices.Sorted(maps.Keys(want)), keys)
 		require.Equal(t, len(model), s.len)
 	}
+}
+
+// The size of a chunk bounds the work of a change, also after a snapshot.
+func TestSortedKeepsChunksSmallAndFreesThem(t *testing.T) {
+	const size = 4 * chunkSize
+	var s sorted[int]
+	for key := range uint64(size) {
+		s.put(rank{major: key}, 0)
+	}
+	for i := range uint64(size) {
+		require.False(t, slices.ContainsFunc(s.chunks, func(c chunk[int]) bool { return len(c.pairs) > chunkSize }))
+		s.delete(rank{major: size - 1 - i})
+	}
+	require.Zero(t, cap(s.chunks))
+}
+
+func TestSnapshotIgnoresLaterCommands(t *testing.T) {
+	s, commands, _ := secondSample()
+	twin, _, _ := secondSample()
+	write := must(s.Snapshot())
+	exercise(t, s, commands)
+	var got bytes.Buffer
+	require.NoError(t, write(&got))
+	require.Equal(t, snapshotOf(twin), got.Bytes())
 }
 
 func TestDeleteFreesTheQueue(t *testing.T) {

@@ -2,6 +2,7 @@ package mq
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -10,6 +11,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 )
+
+// timeOut takes the available messages of a queue and lets their deliveries time out, so many times.
+func (d *direct) timeOut(queue string, times int) {
+	for range times {
+		d.takeAll(queue)
+		d.pass(time.Minute)
+	}
+}
 
 // See rabbitmq/rabbitmq-website#2207.
 func TestMessageThatKillsItsConsumerDiesAlone(t *testing.T) {
@@ -69,15 +78,46 @@ func TestSuspectsOfAnOutageSoonRunTogether(t *testing.T) {
 	d := newDirect(Config{})
 	d.declare(named("q"))
 	require.NoError(t, d.publish(slices.Repeat([]Message{{Topic: "q"}}, 15)...))
-	for range 2 {
-		d.takeAll("q")
-		d.pass(time.Minute)
-	}
+	d.timeOut("q", 2)
 	for _, want := range []int{1, 2, 4, 8} {
 		held := d.takeAll("q")
 		require.Len(t, held, want)
 		require.NoError(t, d.try(Batch{Ack: held}))
 	}
+}
+
+func TestSuspectsGoOutAloneAgainAfterATimeOutOrARelease(t *testing.T) {
+	d := newDirect(Config{})
+	d.declare(named("q"))
+	d.put("q", "q", "q")
+	d.timeOut("q", 2)
+	require.NoError(t, d.try(Batch{Ack: d.takeAll("q")}))
+	d.timeOut("q", 1)
+	held := d.takeAll("q")
+	require.Len(t, held, 1)
+	require.NoError(t, errors.Join(d.try(Batch{Extend: held}), d.try(Batch{Release: held})))
+	require.Len(t, d.takeAll("q"), 1)
+}
+
+func TestOneOrUnlimitedTimeOutsIsolateNothing(t *testing.T) {
+	for _, limit := range []int{1, Unlimited} {
+		d := newDirect(Config{})
+		d.declare(Queue{Name: "q", Topics: []string{"q"}, MaxTimeouts: limit})
+		d.put("q", "q")
+		require.NoError(t, d.try(Batch{Release: d.takeAll("q")}))
+		require.Len(t, d.takeAll("q"), 2, limit)
+	}
+}
+
+func TestIdleWorkerDoesNotGiveALastDeliveryBack(t *testing.T) {
+	onOneNode(t, func(c *cluster) {
+		c.queue(Queue{Name: "q", MaxTimeouts: 2})
+		c.publish(Message{Topic: "q"})
+		c.take("q")
+		attempt := make(chan int, 1)
+		defer c.work(func(_ context.Context, d Delivery) error { attempt <- d.Attempt; return nil })()
+		c.Equal(2, <-attempt)
+	})
 }
 
 func TestLastDeliveriesPassAHungHandlerAndABacklog(t *testing.T) {
