@@ -50,7 +50,7 @@ type deaf struct {
 
 func (d *deaf) Receive(handle func(coterie.NodeID, []byte)) {
 	d.Transport.Receive(func(from coterie.NodeID, payload []byte) {
-		if !d.now.Load() {
+		if handle != nil && !d.now.Load() {
 			handle(from, payload)
 		}
 	})
