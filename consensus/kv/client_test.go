@@ -420,10 +420,19 @@ func (d direct) Propose(_ context.Context, command []byte) ([]byte, error) {
 	return d.l.s.Apply(coterie.Entry{Index: d.l.index, Time: time.Now(), Command: command}), nil
 }
 
+func (d direct) Read(_ context.Context, query []byte) ([]byte, error) { return d.l.s.Query(query) }
+
+// client returns a client without a replica between it and the Store.
+func (l *log) client() *Client {
+	c, err := NewClient(ClientConfig{Replica: direct{mu: new(sync.Mutex), l: l}})
+	require.NoError(l.t, err)
+	return c
+}
+
 // While a machine is suspended its monotonic clock stands still. Its leases have ended all the same when it wakes up. This
 // test needs a real monotonic clock, which a bubble of synctest lacks.
 func TestLeaseEndsWhileTheMachineIsSuspended(t *testing.T) {
-	c := newClient(t, direct{mu: new(sync.Mutex), l: newLog(t, Config{})})
+	c := newLog(t, Config{}).client()
 	for _, look := range []bool{true, false} {
 		l, err := c.KeepAlive(t.Context(), LeaseConfig{TTL: time.Minute})
 		require.NoError(t, err)

@@ -183,13 +183,12 @@ func (l *Lease) renewed(sent time.Time) {
 	l.look()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	expires := endOf(sent, &l.cfg)
-	if l.ended || !expires.After(l.expires) {
+	if l.ended {
 		return
 	}
-	l.expires = expires
+	l.expires = endOf(sent, &l.cfg)
 	if l.cfg.Renewed != nil {
-		l.cfg.Renewed(expires)
+		l.cfg.Renewed(l.expires)
 	}
 }
 

@@ -116,3 +116,12 @@ func TestLeaseIsNamedByItsEntry(t *testing.T) {
 		}
 	}
 }
+
+func TestChecksLeaveOtherCommandsToApply(t *testing.T) {
+	s := newLog(t, Config{}).s
+	for _, command := range [][]byte{nil, {format}, {0, lastKind}, Txn{}.encode(), s.Settle()} {
+		require.NoError(t, s.CheckCommand(command), "%x", command)
+		require.NoError(t, s.CheckSettle(command), "%x", command)
+	}
+	require.ErrorIs(t, s.CheckSettle(newLog(t, Config{MaxBytes: 1}).s.Settle()), ErrInvalid)
+}
