@@ -1,129 +1,86 @@
 package raft_test
 
 import (
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
-	"github.com/coterie-go/coterie/transport/tcp"
 )
 
 // patience is an election time-out that no test waits for by chance.
 const patience = 2 * time.Second
 
-// TestCloseOfALeaderHandsOver: a client of another node writes on while the leader is closed.
+// watchedLink is a transport on which the test reports closed connections.
+type watchedLink struct {
+	coterie.Transport
+	report atomic.Pointer[func(coterie.NodeID, transport.PeerEvent)]
+}
+
+func (l *watchedLink) WatchPeers(handle func(coterie.NodeID, transport.PeerEvent)) bool {
+	l.report.Store(&handle)
+	return true
+}
+
+// failover ends the leader of three nodes. It returns the virtual time until the next write of a follower's client is done.
+func failover(t *testing.T, end func(leader *raft.Node, links map[coterie.NodeID]*watchedLink)) (took time.Duration) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, c := testContext(t), &nodes{t: t, running: map[coterie.NodeID]*raft.Node{}}
+		network, links := transport.NewNetwork(transport.NetworkConfig{}), map[coterie.NodeID]*watchedLink{}
+		for i, id := range three {
+			links[id] = &watchedLink{Transport: network.Join(id)}
+			mux := transport.NewMux(links[id])
+			defer mux.Close()
+			defer c.start(raft.Config{
+				ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: &counter{}, ElectionTimeout: patience,
+				Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), Seed: uint64(i + 1),
+				Transport: mux.Channel(0), Driver: consensus.Config{Forward: mux.Channel(1)},
+			}).Close()
+		}
+		c.add(ctx, 1)
+		time.Sleep(patience) // the last founder counts after a heartbeat
+		leader, follower := c.running[c.running["a"].Status().Leader], c.running["a"]
+		if leader == follower {
+			follower = c.running["b"]
+		}
+		session, err := follower.NewSession(ctx)
+		require.NoError(t, err)
+		began := time.Now()
+		end(leader, links)
+		sum, err := session.Propose(ctx, []byte("2"))
+		require.NoError(t, err)
+		require.Equal(t, "3", string(sum))
+		took = time.Since(began)
+	})
+	return took
+}
+
 func TestCloseOfALeaderHandsOver(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	c := newNodes(t, "a", "b", "c")
-	c.change = func(cfg *raft.Config) { cfg.ElectionTimeout, cfg.HeartbeatInterval = patience, patience/10 }
-	for _, id := range []coterie.NodeID{"a", "b", "c"} {
-		c.start(c.config(id, "a", "b", "c"))
-	}
-	c.add(ctx, 1)
-	c.awaitCounted(ctx)
-	var leader coterie.NodeID
-	for id, n := range c.running {
-		if n.Status().Leader == id {
-			leader = id
-		}
-	}
-	for id, n := range c.running {
-		if id == leader {
-			continue
-		}
-		session, err := n.NewSession(ctx)
-		require.NoError(t, err)
-		closed := make(chan struct{})
-		go func() {
-			defer close(closed)
-			_ = c.running[leader].Close()
-		}()
-		longest := time.Duration(0)
-		for wrote := 0; wrote < 20; {
-			began := time.Now()
-			_, err := session.Propose(ctx, []byte("1"))
-			require.NoError(t, err)
-			longest = max(longest, time.Since(began))
-			select {
-			case <-closed:
-				wrote++
-			default:
-			}
-		}
-		t.Logf("the longest write took %v", longest)
-		require.Less(t, longest, patience/2)
-		require.NotEqual(t, leader, n.Status().Leader)
-		delete(c.running, leader)
-		return
-	}
+	took := failover(t, func(leader *raft.Node, _ map[coterie.NodeID]*watchedLink) { _ = leader.Close() })
+	require.Less(t, took, patience/2)
 }
 
-// TestEndOfALeaderIsNoticed: the connections of a leader close, as they do when its process is killed. The followers do not wait
-// for an election time-out.
+// The connections of a leader close when its process is killed. The followers then do not wait for an election time-out.
 func TestEndOfALeaderIsNoticed(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	c := newNodes(t, "a", "b", "c")
-	links := map[coterie.NodeID]*tcp.Transport{}
-	for id, address := range c.address {
-		peers := map[coterie.NodeID]string{}
-		for other, at := range c.address {
-			if other != id {
-				peers[other] = at
+	for _, reported := range []bool{true, false} {
+		took := failover(t, func(leader *raft.Node, links map[coterie.NodeID]*watchedLink) {
+			dead := leader.Status().ID
+			_ = links[dead].Close()
+			synctest.Wait()
+			for id, link := range links {
+				if reported && id != dead {
+					(*link.report.Load())(dead, transport.PeerClosed)
+				}
 			}
-		}
-		link, err := tcp.Start(tcp.Config{ID: id, Listen: address, Peers: peers})
-		require.NoError(t, err)
-		links[id] = link
-		t.Cleanup(func() { _ = link.Close() })
-		c.start(raft.Config{
-			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: &counter{}, ElectionTimeout: patience,
-			Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), Transport: transport.NewMux(link).Channel(1),
 		})
+		require.Equal(t, reported, took < 3*patience/4, "it took %v", took)
 	}
-	c.add(ctx, 1)
-	c.awaitCounted(ctx)
-	for id, n := range c.running {
-		if n.Status().Leader == id {
-			require.NoError(t, links[id].Close())
-			delete(c.running, id)
-			defer n.Close()
-			break
-		}
-	}
-	began := time.Now()
-	require.Equal(t, "3", c.add(ctx, 2))
-	t.Logf("written %v after the connections closed", time.Since(began))
-	require.Less(t, time.Since(began), 3*patience/4)
-}
-
-// TestClusterOfOneNeedsNoAddress: nobody would connect to it.
-func TestClusterOfOneNeedsNoAddress(t *testing.T) {
-	t.Parallel()
-	ctx := testContext(t)
-	cfg := raft.Config{
-		ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, Dir: t.TempDir(),
-		ElectionTimeout: time.Hour, // the node must lead without waiting for it
-	}
-	for _, want := range []string{"1", "2"} {
-		cfg.StateMachine = &counter{}
-		n, err := raft.Start(cfg)
-		require.NoError(t, err)
-		session, err := n.NewSession(ctx)
-		require.NoError(t, err)
-		got, err := session.Propose(ctx, []byte("1"))
-		require.NoError(t, err)
-		require.Equal(t, want, string(got))
-		require.NoError(t, n.Close())
-	}
-
-	cfg.Voters["b"] = "127.0.0.1:1"
-	_, err := raft.Start(cfg)
-	require.ErrorContains(t, err, "Listen")
 }

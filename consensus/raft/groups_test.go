@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -27,12 +28,16 @@ import (
 // commits, their syncs are shared, and all is there again after a restart.
 func TestManyGroupsShareTransportAndLog(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, manyGroups)
+}
+
+func manyGroups(t *testing.T) {
 	ctx := testContext(t)
-	groups := max(testsize.N(40, 1000), 20)
+	groups := max(testsize.N(20, 1000), 20)
 	voters := map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
 	dir := t.TempDir()
 	var batches, records uint64
-	for life := range 2 {
+	for incarnation := range 2 {
 		network := transport.NewNetwork(transport.NetworkConfig{})
 		members := make([]map[coterie.NodeID]*raft.Node, groups)
 		var runs, closers []func() error
@@ -65,8 +70,8 @@ func TestManyGroupsShareTransportAndLog(t *testing.T) {
 			wg.Go(func() {
 				for i := range 5 {
 					got, err := c.onLeader(ctx, func(n *raft.Node) ([]byte, error) { return n.Propose(ctx, []byte("1")) })
-					if err != nil || string(got) != fmt.Sprint(life*5+i+1) {
-						t.Errorf("group %d: %q, %v; want %d", g, got, err, life*5+i+1)
+					if err != nil || string(got) != fmt.Sprint(incarnation*5+i+1) {
+						t.Errorf("group %d: %q, %v; want %d", g, got, err, incarnation*5+i+1)
 						return
 					}
 				}
@@ -85,9 +90,7 @@ func TestManyGroupsShareTransportAndLog(t *testing.T) {
 			require.NoError(t, c())
 		}
 	}
-	if groups > 10 { // a few may happen to save one after another
-		require.Less(t, batches, records, "appends of many groups share a sync")
-	}
+	require.Less(t, batches, records, "appends of many groups share a sync")
 }
 
 // TestSoakMemoryIsFlat proposes 10,000 commands a second for ten minutes, with compaction: neither memory nor

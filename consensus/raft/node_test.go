@@ -83,11 +83,19 @@ func (c *nodes) stop(id coterie.NodeID) {
 	delete(c.running, id)
 }
 
-// add adds to the counter through whichever node leads, and tries until it is done.
+// add adds to the counter through whichever node leads. It uses a session, because a busy machine can depose the leader.
 func (c *nodes) add(ctx context.Context, n int) string {
 	c.t.Helper()
-	result, err := c.onLeader(ctx, func(l *raft.Node) ([]byte, error) { return l.Propose(ctx, []byte(strconv.Itoa(n))) })
-	require.NoError(c.t, err)
+	tag := consensus.Tag{Seq: 1, Low: 1}
+	c.admin(ctx, func(l *raft.Node) (err error) {
+		tag.Session, err = l.OpenSession(ctx)
+		return err
+	})
+	var result []byte
+	c.admin(ctx, func(l *raft.Node) (err error) {
+		result, err = l.ProposeAs(ctx, tag, []byte(strconv.Itoa(n)))
+		return err
+	})
 	return string(result)
 }
 
