@@ -11,10 +11,10 @@ import (
 	"github.com/coterie-go/coterie/internal/testsize"
 )
 
-// check runs a property 1,000 times, 100,000 times in the soak.
+// check runs a property 200 times, 100,000 times in the soak.
 func check(t *testing.T, prop func(*rapid.T)) {
 	t.Helper()
-	testsize.Checks(t, 1000, 100_000)
+	testsize.Checks(t, 200, 100_000)
 	rapid.Check(t, prop)
 }
 

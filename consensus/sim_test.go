@@ -237,7 +237,7 @@ func (c *cluster) check() error {
 // sessions (CurvineIO/curvine#676, fluree/db#1839).
 func TestSimExactlyOnce(t *testing.T) {
 	commands, snapshots := 0, 0
-	simtest.Seeds(t, testsize.N(60, 2000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(15, 2000), func(t *testing.T, seed uint64) {
 		c, err := newCluster(seed, nil)
 		require.NoError(t, err)
 		require.NoError(t, c.run(4*time.Second))

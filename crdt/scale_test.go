@@ -9,15 +9,16 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/cputime"
 	"github.com/coterie-go/coterie/internal/testsize"
 )
 
-// quick fails the test if f takes longer than any machine needs for work that grows with n, and not with its square.
+// quick fails the test if f takes more processor time than any machine needs for linear work.
 func quick(t *testing.T, what string, f func()) {
 	t.Helper()
-	began := time.Now()
+	began := cputime.Used()
 	f()
-	require.Less(t, time.Since(began), 5*time.Second, what)
+	require.Less(t, cputime.Since(began), 5*time.Second, what)
 }
 
 func replicaID(i int) coterie.NodeID { return coterie.NodeID(fmt.Sprintf("replica-%08d", i)) }

@@ -18,7 +18,7 @@ import (
 func TestDiffAgreesWithAsking(t *testing.T) {
 	forEach(t, func(t *testing.T, s scheme) {
 		t.Helper()
-		testsize.Checks(t, 10, 500)
+		testsize.Checks(t, 5, 500)
 		if s.name != "table" && s.name != "ring" && s.name != "maglev" {
 			testsize.Checks(t, 2, 50) // measured on a million hashes each
 		}

@@ -147,7 +147,7 @@ func TestNoStrayKeys(t *testing.T) {
 		if !s.exact {
 			t.Skip("moves a few more, as its comment says")
 		}
-		testsize.Checks(t, 40, 2000)
+		testsize.Checks(t, 15, 2000)
 		rapid.Check(t, func(t *rapid.T) {
 			n := rapid.IntRange(1, 12).Draw(t, "nodes")
 			cfg := small(Config[string]{Capacity: rapid.IntRange(0, 20).Draw(t, "capacity")})
@@ -340,7 +340,7 @@ func skipUnderRace(t *testing.T) {
 // Bounds of the busiest of 100 nodes with 1M keys, of which the keys' own noise is 1.03: with no more than a chance of
 // 1 in 1,000 for another set of names to exceed them, by the normal bound of the greatest of 100 shares.
 func TestBalanceAtHundredNodes(t *testing.T) {
-	skipUnderRace(t)
+	testsize.Long(t)
 	for _, c := range []struct {
 		scheme string
 		cfg    Config[string]
@@ -376,7 +376,7 @@ func TestAnchorStaysEvenAfterGrowthAndRemovals(t *testing.T) {
 }
 
 func TestWeightedSharesFollowWeights(t *testing.T) {
-	skipUnderRace(t)
+	testsize.Long(t)
 	forEach(t, func(t *testing.T, s scheme) {
 		if !s.weights {
 			t.Skip("has no weights")

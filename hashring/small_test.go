@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 // A node of any weight has its share, its keys go to the next in order when it leaves, and nothing else moves.
 func TestSmallestWeights(t *testing.T) {
+	testsize.Long(t)
 	const n, keys = 12, 60_000
 	var nodes []string
 	for i := range n {

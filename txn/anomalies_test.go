@@ -213,8 +213,8 @@ func measure(t *testing.T, open store, a anomaly) (cell string) {
 		steps = append(steps, len(strings.Fields(program)))
 	}
 	schedules, stride := interleavings(steps), 1
-	if testsize.Race() && len(a.programs) > 2 {
-		stride = 23
+	if len(a.programs) > 2 {
+		stride = testsize.Stride(5)
 	}
 	ended := false
 	for i := 0; i < len(schedules) && cell == ""; i += stride {

@@ -292,7 +292,7 @@ func runSwarm(seed uint64, trace *sim.Trace) error {
 }
 
 func TestSwarm(t *testing.T) {
-	simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) { require.NoError(t, runSwarm(seed, nil)) })
+	simtest.Seeds(t, testsize.N(12, 1000), func(t *testing.T, seed uint64) { require.NoError(t, runSwarm(seed, nil)) })
 }
 
 func TestSwarmIsDeterministic(t *testing.T) {

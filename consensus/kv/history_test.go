@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/cputime"
 	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -88,10 +89,10 @@ func TestDeletionOfManyKeysIsQuick(t *testing.T) {
 	lease := l.grant(time.Hour)
 	mustBeQuick := func(what string, f func()) {
 		t.Helper()
-		begin := time.Now()
+		begin := cputime.Used()
 		f()
 		if testsize.Soak() {
-			require.Less(t, time.Since(begin), 50*time.Millisecond, what)
+			require.Less(t, cputime.Since(begin), 50*time.Millisecond, what)
 		}
 		require.Equal(t, 2, l.s.View().Len(Span{}))
 		last := l.s.history.of(l.s.revision)

@@ -122,7 +122,7 @@ func TestLimitsBoundTheHeapAfterDeletions(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, at once %v", name, atOnce), func(t *testing.T) {
 				w := newWriter(t, s, Config{MaxBytes: limit, HistoryBytes: limit})
 				n := w.keysIn(limit)
-				for round := range 6 {
+				for round := range max(testsize.N(4, 6), 4) {
 					w.each(n, func(i int) Op { return w.put(round*n + i) })
 					if atOnce {
 						w.each(1, func(int) Op { return Delete{} })

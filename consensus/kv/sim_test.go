@@ -406,7 +406,7 @@ func (w *world) level() bool {
 // increase, everyone enters.
 func TestSimLocks(t *testing.T) {
 	entries, stale := 0, 0
-	simtest.Seeds(t, testsize.N(60, 3000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(15, 3000), func(t *testing.T, seed uint64) {
 		w, err := newWorld(seed, nil, mistakes{})
 		require.NoError(t, err)
 		require.NoError(t, w.run(5*time.Second))

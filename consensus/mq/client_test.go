@@ -52,6 +52,7 @@ func TestBadInputDoesNotReachTheLog(t *testing.T) {
 			"Batch.Release repeats":      c.try(Batch{Ack: []Delivery{{Queue: "q"}}, Release: []Delivery{{Queue: "q"}}}),
 			"handle":                     Work(c.ctx, c, "q", 1, nil),
 			"Config.MaxProducers":        configErr,
+			"SQLOutbox.DB":               SQLOutbox{Table: "outbox"}.Remove(c.ctx, 1),
 			"SQLOutbox.Table":            outboxErr,
 		} {
 			c.ErrorIs(err, ErrInvalid, text)

@@ -160,7 +160,7 @@ func requireEffectsOnce(t *testing.T, s *state) {
 }
 
 func TestSimAccountsForEveryMessage(t *testing.T) {
-	simtest.Seeds(t, testsize.N(2, 2000), func(t *testing.T, seed uint64) { simulate(t, seed, nil) })
+	simtest.Seeds(t, testsize.N(8, 2000), func(t *testing.T, seed uint64) { simulate(t, seed, nil) })
 }
 
 func TestSimIsDeterministic(t *testing.T) {

@@ -18,12 +18,6 @@ import (
 
 func sized(topic string, bytes int) Message { return Message{Topic: topic, Body: make([]byte, bytes)} }
 
-func onlyInSoak(t *testing.T) {
-	if !testsize.Soak() {
-		t.Skip("it copies hundreds of megabytes: set COTERIE_SOAK=1; TestLaterStageHasMoreReserve is the short form")
-	}
-}
-
 // Each stage makes its message larger. The earlier stages always go first, so they use up every reserve that they can reach.
 func TestPipelineWorksAFullStoreOff(t *testing.T) {
 	full := int64(max(testsize.N(30_000, 100_000), 30_000))
@@ -54,8 +48,7 @@ func TestPipelineWorksAFullStoreOff(t *testing.T) {
 
 // Each stage may enlarge its message, shrink it or keep its size. Messages wait at two stages when the store becomes full.
 func TestAnyPipelineWorksAFullStoreOff(t *testing.T) {
-	onlyInSoak(t)
-	testsize.Checks(t, 2, 300)
+	testsize.Checks(t, 1, 300)
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOfN(rapid.SampledFrom([]int{10_000, 200_000, 220_000, 450_000}), 3, 6).Draw(t, "sizes")
 		requireWorkedOff(t, sizes, rapid.IntRange(0, len(sizes)-1).Draw(t, "second start"))
@@ -117,7 +110,7 @@ func TestSmallPipelinePassesAStuckPipeline(t *testing.T) {
 }
 
 func TestAtMostOnceQueueIsAStageToo(t *testing.T) {
-	onlyInSoak(t)
+	testsize.Long(t)
 	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "a"})
 		c.queue(Queue{Name: "b"})

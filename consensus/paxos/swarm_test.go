@@ -48,7 +48,7 @@ func smallPhase2(members []coterie.NodeID) (quorum.ReadWrite, error) {
 func TestSwarm(t *testing.T) {
 	for _, nodes := range []int{3, 5, 7} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			simtest.Seeds(t, testsize.N(40, 1000), func(t *testing.T, seed uint64) {
+			simtest.Seeds(t, testsize.N(10, 1000), func(t *testing.T, seed uint64) {
 				if err := newSimCluster(drawOptions(seed, nodes)).run(); err != nil {
 					t.Fatal(err)
 				}

@@ -22,7 +22,7 @@ func TestByzantine(t *testing.T) {
 	for _, n := range []int{4, 7} {
 		for _, name := range slices.Sorted(maps.Keys(behaviours)) {
 			t.Run(fmt.Sprint(n, name), func(t *testing.T) {
-				simtest.Seeds(t, testsize.N(4, 250), func(t *testing.T, seed uint64) {
+				simtest.Seeds(t, testsize.N(2, 250), func(t *testing.T, seed uint64) {
 					liars := map[coterie.NodeID]liar{"a": behaviours[name]}
 					if n == 7 {
 						liars["b"] = behaviours[name] // they collude
@@ -64,7 +64,7 @@ func TestMoreThanFByzantineReplicasAreFound(t *testing.T) {
 // progress after at most f+1 views.
 func TestSilenceOfEachReplicaInTurn(t *testing.T) {
 	for _, n := range []int{4, 7} {
-		simtest.Seeds(t, testsize.N(2, 100), func(t *testing.T, seed uint64) {
+		simtest.Seeds(t, testsize.N(1, 100), func(t *testing.T, seed uint64) {
 			for i := range n {
 				id := coterie.NodeID(rune('a' + i))
 				c := newCluster(options{

@@ -17,7 +17,7 @@ import (
 func TestCalm(t *testing.T) {
 	for _, n := range []int{1, 3, 4, 7} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			simtest.Seeds(t, testsize.N(3, 30), func(t *testing.T, seed uint64) {
+			simtest.Seeds(t, testsize.N(1, 30), func(t *testing.T, seed uint64) {
 				c := newCluster(options{nodes: n, seed: seed})
 				if err := c.run(); err != nil {
 					t.Fatal(err)
@@ -33,7 +33,7 @@ func TestCalm(t *testing.T) {
 // TestSwarm runs many groups through many climates of faults: none may disagree, apply anything twice, show a client
 // something that is not linearizable, or stay down once the faults are over.
 func TestSwarm(t *testing.T) {
-	for _, size := range []struct{ nodes, seeds int }{{4, 20}, {7, 10}} {
+	for _, size := range []struct{ nodes, seeds int }{{4, 8}, {7, 4}} {
 		n := size.nodes
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			var seen Metrics
@@ -91,7 +91,7 @@ func TestDeterministic(t *testing.T) {
 // A replica that was away gets a snapshot although the others go on and make new ones meanwhile: the one that it fetches
 // stays for some time.
 func TestLateReplicaCatchesUpUnderLoad(t *testing.T) {
-	simtest.Seeds(t, testsize.N(2, 100), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(1, 100), func(t *testing.T, seed uint64) {
 		var late, others uint64
 		c := newCluster(options{
 			nodes: 4, seed: seed, length: 6 * time.Second,

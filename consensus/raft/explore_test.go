@@ -152,7 +152,10 @@ func twoElections() explore.Model[seen] {
 	return m
 }
 
-func TestEveryRunOfTwoElections(t *testing.T) { exploretest.Pin(t, explore.Run(t, twoElections())) }
+func TestEveryRunOfTwoElections(t *testing.T) {
+	testsize.Long(t)
+	exploretest.Pin(t, explore.Run(t, twoElections()))
+}
 
 func TestEveryRunOfTwoElectionsWithACrash(t *testing.T) {
 	if !testsize.Soak() {

@@ -162,9 +162,7 @@ func TestRefusedEditLeavesNoUndoStep(t *testing.T) {
 
 // A text of 1.5 MB compressed takes 100 s on this link, and arrives within a few times that.
 func TestLargeStateCrossesASlowLink(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("it has one goroutine, and compression is slow under the race detector")
-	}
+	testsize.Long(t)
 	for _, queue := range []time.Duration{time.Second, time.Minute, time.Hour} {
 		e := newEditors(t, sim.Link{Bandwidth: 16 << 10, MaxWait: queue})
 		require.NoError(t, e.world.Run(10*time.Second))
@@ -193,6 +191,7 @@ func TestTransferSurvivesARestartOfItsReceiver(t *testing.T) {
 
 // A third node joins two that run, and gets a state that no single message could carry.
 func TestLargeStateReachesANewNode(t *testing.T) {
+	testsize.Long(t)
 	w, err := sim.New(sim.Config{Seed: 5, Link: sim.Link{Loss: 0.2}})
 	require.NoError(t, err)
 	texts := map[id]*text.Text{}

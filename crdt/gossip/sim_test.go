@@ -92,7 +92,7 @@ func encode(t *testing.T, m encoding.BinaryMarshaler) []byte {
 // Every replica changes the set while links and disks fail, crashes included; afterwards all are equal, all deltas are
 // acknowledged, all nodes agree, and nothing is kept for removed elements.
 func TestConvergesUnderFaults(t *testing.T) {
-	simtest.Seeds(t, testsize.N(40, 2000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(15, 2000), func(t *testing.T, seed uint64) {
 		c := newCluster(t, seed, nil, sim.Link{Loss: 0.1, Duplicate: 0.1, Reorder: 0.2})
 		require.NoError(t, c.world.Apply(sim.DrawSchedule(seed, sim.Limits{Nodes: ids, Length: 10 * time.Second})))
 		for i := range 150 {

@@ -296,14 +296,14 @@ func play(t *testing.T, seed uint64, length time.Duration, doc func() document) 
 //
 //	COTERIE_SOAK=1 go test -timeout 0 -run TestSwarm ./crdt/gossip
 func TestSwarmOfTexts(t *testing.T) {
-	simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 		play(t, seed, swarmTime(), textDocuments())
 	})
 }
 
 // The same with a map of each type that a map can hold, and an LWWMap.
 func TestSwarmOfMaps(t *testing.T) {
-	simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 		play(t, seed, swarmTime(), mapDocuments[seed%uint64(len(mapDocuments))])
 	})
 }

@@ -206,7 +206,7 @@ func (s *restorable) pull(t *testing.T, from *Text) error {
 // the text of a replica that never collects. One site is never restored.
 func TestOldCopiesConverge(t *testing.T) {
 	refusals := 0
-	for seed := range testsize.N(100, 20_000) {
+	for seed := range testsize.N(25, 20_000) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { refusals += playOldCopies(t, rand.New(rand.NewPCG(uint64(seed), 4))) })
 	}
 	if !testsize.Race() { // its few seeds have no such case

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -44,6 +45,7 @@ func TestUndoLeavesADeletedCopyAlone(t *testing.T) {
 }
 
 func TestOnlyTheLatestCopiesAreRemembered(t *testing.T) {
+	testsize.Long(t)
 	var x Text
 	h := NewHistory(&x, "a")
 	insert(t, &x, "a", 0, "x")

@@ -5,13 +5,13 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/cputime"
 	"github.com/coterie-go/coterie/internal/testsize"
 )
 
@@ -33,7 +33,7 @@ func (s *site) collect() {
 // Sites type, delete, undo, exchange deltas late or states, and collect at any moment. No site ever refuses what another
 // one sends, equal versions are equal texts, and nothing that was deleted stays for ever.
 func TestStableAtAnyMoment(t *testing.T) {
-	for seed := range testsize.N(200, 20_000) {
+	for seed := range testsize.N(50, 20_000) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 3))
 		sites := make([]*site, 2+rng.IntN(3))
 		for i := range sites {
@@ -136,7 +136,7 @@ func drawEdit(t *testing.T, rng *rand.Rand, s *site) (d Delta) {
 }
 
 // Collecting a cleared log takes less time than typing it, whether its oldest line stays or not. A quadratic collection
-// takes about sixty times as long. The best of five tries counts, because the machine may be busy.
+// takes about sixty times as long. The best of five tries counts, because the garbage collector also takes processor time.
 func TestCollectionIsProportional(t *testing.T) {
 	for _, kept := range []string{"", "the end"} {
 		ratio := collectionOverTyping(t, kept)
@@ -150,19 +150,19 @@ func TestCollectionIsProportional(t *testing.T) {
 func collectionOverTyping(t *testing.T, kept string) float64 {
 	t.Helper()
 	var x Text
-	began := time.Now()
+	began := cputime.Used()
 	insert(t, &x, "a", 0, "the end")
 	for range testsize.N(100_000, 100_000) {
 		if _, err := x.Insert("a", 0, "something happened\n"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	typing, n := time.Since(began), x.Len()-len(kept)
+	typing, n := cputime.Since(began), x.Len()-len(kept)
 	_, err := x.Delete("a", 0, n)
 	require.NoError(t, err)
-	began = time.Now()
+	began = cputime.Used()
 	require.Equal(t, n, x.Stable(x.Version(), x.Version()))
-	collection := time.Since(began)
+	collection := cputime.Since(began)
 	require.NoError(t, x.check())
 	require.Equal(t, kept, x.String())
 	return float64(collection) / float64(typing)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 // trace is an editing trace in the format of github.com/josephg/editing-traces.
@@ -130,6 +131,7 @@ func apply(tb testing.TB, x *Text, by id, p edit) (ds []Delta) {
 }
 
 func TestTraceOfOneAuthor(t *testing.T) {
+	testsize.Long(t)
 	tr := loadTrace(t, "automerge-paper")
 	var x, remote Text
 	var deltas []Delta

@@ -38,7 +38,7 @@ func TestNothingIsLostWhenMembersChange(t *testing.T) {
 
 func TestNothingIsLostInASoak(t *testing.T) {
 	t.Parallel()
-	require.NoError(t, demonstrate(t.Context(), plan{keys: 200, soak: 3 * time.Second}))
+	require.NoError(t, demonstrate(t.Context(), plan{keys: 200, soak: time.Second}))
 }
 
 func TestImpossibleFlagsAreRefused(t *testing.T) {

@@ -99,6 +99,7 @@ func TestAWeightIsAShareAtEveryLoad(t *testing.T) {
 }
 
 func TestABadBackendGetsLessThanItsShareAndRecovers(t *testing.T) {
+	testsize.Long(t)
 	for name, fault := range map[string]outcome{
 		"fails fast":   {0, fail},
 		"refuses fast": {0, Picked[string].Miss},

@@ -4,8 +4,9 @@
 // Each row of the table is a few scenarios that name no package. A scenario sees a group of nodes that write and read
 // keys. An adapter gives that shape to one package, and states which features the package has.
 //
+//   - A plain go test runs a sample of the scenarios. COTERIE_SOAK=1 runs all, as .ci/run does.
 //   - To add a package, write an adapter and list it in adapters_test.go.
 //   - A scenario that fails must have a line in failing_test.go. Delete the line when the fault is corrected.
 //   - After each such change, run: go test ./internal/conditions -run Page -update
-//   - To see the logs of one scenario, run: go test ./internal/conditions -v -run 'Row04/^abd$/empty' -logs
+//   - To see the logs of one scenario, run: COTERIE_SOAK=1 go test ./internal/conditions -v -run 'Row04/^abd$/empty' -logs
 package conditions

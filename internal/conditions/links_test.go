@@ -28,11 +28,12 @@ func TestPartialLinks(t *testing.T) {
 		besideDeaf("deaf leader", 0),
 		besideDeaf("deaf follower", 1),
 	}
-	for _, a := range []*adapter{&pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &epaxosAdapter} {
+	for i, a := range []*adapter{&pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &epaxosAdapter} {
 		t.Run(shortName(a.name), func(t *testing.T) {
 			t.Parallel()
-			for _, s := range scenarios {
+			for k, s := range scenarios {
 				t.Run(s.name, func(t *testing.T) {
+					sample(t, a, i+k)
 					if fault := play(t, a, s); fault != "" {
 						t.Error(fault)
 					}

@@ -200,10 +200,25 @@ func runRow(t *testing.T, r row, parallel bool) {
 			if parallel {
 				t.Parallel()
 			}
-			for _, s := range r.of(a) {
-				t.Run(s.name, func(t *testing.T) { check(t, r, a, s) })
+			for k, s := range r.of(a) {
+				t.Run(s.name, func(t *testing.T) {
+					sample(t, a, i+k+r.number)
+					check(t, r, a, s)
+				})
 			}
 		})
+	}
+}
+
+// sample leaves most scenarios to the long form.
+func sample(t *testing.T, a *adapter, number int) {
+	t.Helper()
+	share := 3
+	if a == &pbftAdapter || a == &hotstuffAdapter || a == &tendermintAdapter {
+		share = 13 // their signatures cost more than all other packages
+	}
+	if !testsize.Race() && number%share != 0 {
+		testsize.Long(t)
 	}
 }
 

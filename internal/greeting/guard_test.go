@@ -182,7 +182,7 @@ func (n *numbering) restart(id coterie.NodeID) {
 }
 
 func TestGuardLetsNoLostDiskCount(t *testing.T) {
-	for seed := range uint64(testsize.N(60, 5000)) {
+	for seed := range uint64(testsize.N(25, 5000)) {
 		n := newNumbering(t, seed+1)
 		n.add("")
 		n.works("")

@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/pbft"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -195,6 +196,7 @@ func TestOldRequestAnswersNoReadOfAWipedReplica(t *testing.T) {
 }
 
 func TestReadsAloneDoNotFillTheJournal(t *testing.T) {
+	testsize.Long(t)
 	onEach(t, byzantine, "abcd", func(g *group) {
 		g.snapshotBytes = 2000
 		g.meet()

@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/replication/primarybackup"
 	"github.com/coterie-go/coterie/transport/host"
@@ -166,6 +167,7 @@ func (g *group) largeState(ids ...coterie.NodeID) {
 }
 
 func TestByzantineReplicasSkipTheSameCheckpoints(t *testing.T) {
+	testsize.Long(t)
 	onEach(t, byzantine, "abcd", func(g *group) {
 		g.largeState(g.founders...)
 		a, d := g.members["a"], g.members["d"]

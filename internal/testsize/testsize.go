@@ -27,6 +27,26 @@ func N(usual, soak int) int {
 	return usual
 }
 
+// Stride returns the step of a loop over all cases. It is 1 in the long form, and usual otherwise. Under the race detector
+// it is seven times usual. A prime is best, because the cases often have a period.
+func Stride(usual int) int {
+	if Soak() {
+		return 1
+	}
+	if race {
+		return 7 * usual
+	}
+	return usual
+}
+
+// Long skips a slow test of a fixed size, except in the long form. Call it in the first line of the test: the step "long"
+// of .ci/run finds it there, and runs the test.
+func Long(t interface{ Skip(args ...any) }) {
+	if !Soak() {
+		t.Skip("runs with COTERIE_SOAK=1")
+	}
+}
+
 // TB is the part of testing.TB that Checks needs.
 type TB interface {
 	Helper()

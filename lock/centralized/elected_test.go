@@ -70,7 +70,7 @@ func (b *beside) Ready() coterie.Ready {
 // With a real election under any faults the same holds, and while any majority is up every request is granted, whoever
 // else is down for good.
 func TestElected(t *testing.T) {
-	simtest.Seeds(t, testsize.N(60, 3000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(15, 3000), func(t *testing.T, seed uint64) {
 		n := 3 + 2*int(seed%2)
 		c := newWorldOf(t, n, sim.Config{
 			Seed: seed, MaxSkew: time.Second, MaxDrift: 200,

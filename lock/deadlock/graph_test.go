@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/cputime"
 	"github.com/coterie-go/coterie/internal/testsize"
 )
 
@@ -347,10 +348,10 @@ func TestVictimsOfManyPairs(t *testing.T) {
 		g.Add(Edge{a, b, 1})
 		g.Add(Edge{b, a, 1})
 	}
-	begun := time.Now()
+	begun := cputime.Used()
 	victims, err := g.Victims(Cheapest(func(Process) float64 { return 1 }))
 	require.NoError(t, err)
 	require.Len(t, victims, pairs)
-	t.Logf("%d pairs in %v", pairs, time.Since(begun))
-	require.Less(t, time.Since(begun), 20*time.Second, "a look at the whole graph for each victim takes minutes")
+	t.Logf("%d pairs in %v", pairs, cputime.Since(begun))
+	require.Less(t, cputime.Since(begun), 20*time.Second, "a look at the whole graph for each victim takes minutes")
 }

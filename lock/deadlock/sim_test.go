@@ -190,7 +190,7 @@ var lossy = sim.Link{Loss: 0.1, Duplicate: 0.1, Reorder: 0.3, Latency: sim.Unifo
 
 func TestEveryDeadlockIsFoundAndNoPhantom(t *testing.T) {
 	deadlocks, events := 0, 0
-	simtest.Seeds(t, testsize.N(120, 5000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(30, 5000), func(t *testing.T, seed uint64) {
 		r := newRun(t, seed, lossy, nil)
 		require.NoError(t, r.play(seed))
 		left := r.deadlocked()
@@ -214,7 +214,7 @@ func TestARunRepeatsItself(t *testing.T) {
 
 // Victims chosen from the events end every deadlock, on all nodes alike.
 func TestVictimsOfEventsEndTheDeadlocks(t *testing.T) {
-	simtest.Seeds(t, testsize.N(40, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(15, 1000), func(t *testing.T, seed uint64) {
 		r := newRun(t, seed, lossy, nil)
 		require.NoError(t, r.play(seed))
 		choose := Cheapest(func(Process) float64 { return 1 })

@@ -17,7 +17,7 @@ import (
 // event that one node holds it.
 func TestPeersChangeOneNodeAfterTheOther(t *testing.T) {
 	entered := 0 // with the old list
-	simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(12, 1000), func(t *testing.T, seed uint64) {
 		grown := map[coterie.NodeID]bool{"n07": true}
 		w := peertest.New(t, 8, sim.Config{Seed: seed}, func(id coterie.NodeID, peers []coterie.NodeID) (*Core, error) {
 			if !grown[id] {

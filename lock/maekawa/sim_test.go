@@ -41,7 +41,7 @@ func run(t *testing.T, seed uint64, n int, trace *sim.Trace) error {
 }
 
 func TestExclusionAndProgressUnderAllFaults(t *testing.T) {
-	simtest.Seeds(t, testsize.N(120, 5000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(30, 5000), func(t *testing.T, seed uint64) {
 		require.NoError(t, run(t, seed, []int{3, 4, 5, 7}[seed%4], nil))
 	})
 }
@@ -96,7 +96,7 @@ func contend(t *testing.T, seed uint64, n, times int) (perVoter float64) {
 // hour until messages are sent again, ten minutes must do.
 func TestContendedAtMostFiveMessagesForEachArbiterAndNoDeadlock(t *testing.T) {
 	worst := 0.0
-	simtest.Seeds(t, testsize.N(250, 10_000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(60, 10_000), func(t *testing.T, seed uint64) {
 		n := []int{3, 4, 6, 7, 9, 13, 25}[seed%7]
 		got := contend(t, seed, n, 4)
 		worst = max(worst, got)

@@ -40,7 +40,7 @@ func disturbKeeping(t *testing.T, seed uint64) error {
 }
 
 func TestKeepExcludesAndRaisesTokensUnderFaults(t *testing.T) {
-	simtest.Seeds(t, testsize.N(100, 10_000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(40, 10_000), func(t *testing.T, seed uint64) {
 		require.NoError(t, disturbKeeping(t, seed))
 	})
 }

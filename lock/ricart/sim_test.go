@@ -42,7 +42,7 @@ func run(t *testing.T, seed uint64, trace *sim.Trace) (*peertest.World, error) {
 // Whatever goes wrong, there is one holder at a time and tokens rise; once it is over, who waits is granted.
 func TestExclusionAndProgressUnderFaults(t *testing.T) {
 	ran, entries, resent, crashes := 0, 0, uint64(0), uint64(0)
-	simtest.Seeds(t, testsize.N(600, 10_000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(150, 10_000), func(t *testing.T, seed uint64) {
 		c, err := run(t, seed, nil)
 		require.NoError(t, err)
 		ran++

@@ -35,7 +35,7 @@ func stormy(seed uint64) sim.Config {
 // Without regeneration there is one holder at every moment, tokens rise at each entry, and when all is healed whoever
 // waits enters.
 func TestNeverTwo(t *testing.T) {
-	simtest.Seeds(t, testsize.N(120, 3000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(50, 3000), func(t *testing.T, seed uint64) {
 		w := newWorld(t, stormy(seed), 3+int(seed%3), -1)
 		require.NoError(t, w.Disturb(sim.Limits{Length: 3 * time.Second, MaxFor: time.Second}, "x", "y"))
 		require.NoError(t, w.Each(time.Minute, "x", "y"))
@@ -46,7 +46,7 @@ func TestNeverTwo(t *testing.T) {
 // With regeneration that holds within each epoch, and a majority goes on without the others.
 func TestRegenerationUnderFaults(t *testing.T) {
 	var made uint64
-	simtest.Seeds(t, testsize.N(60, 3000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(25, 3000), func(t *testing.T, seed uint64) {
 		w := newWorld(t, stormy(seed), 5, 1600*time.Millisecond)
 		require.NoError(t, w.Disturb(sim.Limits{Length: 4 * time.Second, MaxFor: 1300 * time.Millisecond}, "x", "y"))
 		w.Crash(w.IDs[seed%5])

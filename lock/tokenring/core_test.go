@@ -358,7 +358,7 @@ func climate(seed uint64) sim.Link {
 }
 
 func TestFaults(t *testing.T) {
-	simtest.Seeds(t, testsize.N(100, 10_000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(40, 10_000), func(t *testing.T, seed uint64) {
 		require.NoError(t, play(t, seed, climate(seed)))
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
@@ -52,6 +53,7 @@ func oneEntry() explore.Model[bool] {
 
 // The token never rests, so that the depth is limited.
 func TestRunsWithACrashAndARepeatedMessage(t *testing.T) {
+	testsize.Long(t)
 	m := oneEntry()
 	m.Crashes, m.Repeats, m.MaxStates = 1, 1, exploretest.MaxStates()
 	m.MaxDepth = 12

@@ -72,7 +72,7 @@ func TestDetectsWithinItsBounds(t *testing.T) {
 	for _, ring := range []bool{false, true} {
 		t.Run(fmt.Sprintf("ring=%v", ring), func(t *testing.T) {
 			var crash, back time.Duration
-			simtest.Seeds(t, testsize.N(30, 500), func(t *testing.T, seed uint64) {
+			simtest.Seeds(t, testsize.N(8, 500), func(t *testing.T, seed uint64) {
 				n := 3 + int(seed%10)
 				w := newWorld(t, n, ring, sim.Config{Seed: seed, Link: sim.Link{Duplicate: 0.1, Reorder: 0.1}})
 				require.NoError(t, w.Play(sim.DrawSchedule(seed, sim.Limits{Nodes: w.Nodes(), Length: 30 * time.Second})))
@@ -248,7 +248,7 @@ func FuzzHeartbeat(f *testing.F) {
 // In a ring others may not tell of a member's new life, lest an old one that they remember count as a sign of it. One whom
 // the first heartbeats of a restarted member did not reach, and who is not next to it, took it for dead for ever.
 func TestRingHearsOfARestartThatItMissed(t *testing.T) {
-	simtest.Seeds(t, testsize.N(10, 100), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 100), func(t *testing.T, seed uint64) {
 		const n = 7
 		w := newWorld(t, n, true, sim.Config{Seed: seed})
 		all := w.Nodes()

@@ -148,7 +148,7 @@ func busyCluster(t *testing.T, seed uint64) (c cluster, secondsUntil func(reache
 }
 
 func TestBusyNodesStarveNoOtherNode(t *testing.T) {
-	simtest.Seeds(t, testsize.N(2, 50), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(1, 50), func(t *testing.T, seed uint64) {
 		c, secondsUntil := busyCluster(t, seed)
 		set := func(key, value string) (has func(*Core) bool) {
 			c.Do("n0", func(time.Time, coterie.Core) { require.NoError(t, c.core("n0").Set(key, value)) })

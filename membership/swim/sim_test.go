@@ -170,7 +170,7 @@ func TestFaults(t *testing.T) {
 	var settle, crash, back worst
 	var load float64
 	begin := time.Now()
-	simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 		rng := rand.New(rand.NewPCG(seed, 7))
 		n := 8 + rng.IntN(25)
 		if rng.IntN(12) == 0 {
@@ -214,7 +214,7 @@ func TestFaults(t *testing.T) {
 // operator, and so do halves of a cluster (hashicorp/memberlist#222 asks for it).
 func TestHealsAfterALongPartition(t *testing.T) {
 	var heal worst
-	simtest.Seeds(t, testsize.N(12, 300), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(6, 300), func(t *testing.T, seed uint64) {
 		n := []int{2, 3, 5, 8, 16, 32}[seed%6]
 		split := 1 + int(seed/6)%(n-1)
 		c := newCluster(t, n, sim.Config{Seed: seed}, func(_ int, cfg swim.Config) swim.Config {
@@ -413,10 +413,10 @@ func TestForgets(t *testing.T) {
 	c.until("it is back", 20*time.Second, c.agree)
 }
 
-// Lifeguard, section V: one member of 100 is slow to process what it receives, and plain SWIM has it take others for
+// Lifeguard, section V: one member is slow to process its messages, and plain SWIM has it take others for
 // failed again and again: their acks, and their refutations, come to it too late.
 func TestLifeguardCutsFalsePositives(t *testing.T) {
-	const n = 100
+	n := max(testsize.N(50, 100), 50)
 	minutes := time.Duration(testsize.N(2, 60))
 	count := func(plain bool) (wrong, elsewhere int) {
 		c := newCluster(t, n, sim.Config{Seed: 11}, func(_ int, cfg swim.Config) swim.Config {
@@ -461,7 +461,7 @@ func TestCurve(t *testing.T) {
 	for _, loss := range losses {
 		var crash worst
 		failed, suspected, minutes := 0, 0, 0.0
-		for seed := range uint64(testsize.N(3, 100)) {
+		for seed := range uint64(testsize.N(1, 100)) {
 			c := newCluster(t, n, sim.Config{Seed: seed + 1, Link: sim.Link{Loss: loss}}, nil)
 			c.until("join", 2*time.Minute, func() bool { return c.agree() || loss > 0.3 && c.w.Elapsed() > time.Minute })
 			c.events = func(_ coterie.NodeID, _ time.Time, e membership.Event[[]byte]) {

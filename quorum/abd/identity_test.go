@@ -15,7 +15,7 @@ import (
 
 // One server after the other comes back with an empty disk, or with an older copy. No write is lost.
 func TestServersThatHaveForgottenRecover(t *testing.T) {
-	simtest.Seeds(t, testsize.N(12, 2000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(3, 2000), func(t *testing.T, seed uint64) {
 		w := newWorld(t, worldConfig{sim: sim.Config{Seed: seed, Link: sim.Link{Loss: 0.02}}, system: systems(t)[seed%3], keys: 3})
 		require.NoError(t, w.Run(time.Second))
 		for range 4 {

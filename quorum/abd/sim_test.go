@@ -201,7 +201,7 @@ func run(tb testing.TB, seed uint64, cfg worldConfig) *world {
 
 func TestAtomicRegistersAreLinearizable(t *testing.T) {
 	all := systems(t)
-	simtest.Seeds(t, testsize.N(60, 3000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(15, 3000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		w := run(t, seed, worldConfig{system: all[seed%3], keys: 2, hedge: time.Duration(seed%2) * 10 * time.Millisecond, sim: sim.Config{
 			Link: sim.Link{Loss: 0.02, Duplicate: 0.05, Reorder: 0.1}, Disk: sim.Disk{Crash: 0.003, Slow: 0.2}}})
@@ -262,7 +262,7 @@ func regular(t *testing.T, history consistency.History[access, reply]) {
 
 func TestRegularRegistersAreRegular(t *testing.T) {
 	all := systems(t)
-	simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(8, 1000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		w := run(t, seed, worldConfig{system: all[seed%3], keys: 2, form: abd.Regular, sim: sim.Config{
 			Link: sim.Link{Loss: 0.02, Duplicate: 0.05, Reorder: 0.1}, Disk: sim.Disk{Crash: 0.003}}})
@@ -298,7 +298,7 @@ func masking(tb testing.TB, f int) (quorum.ReadWrite, func(id coterie.NodeID, co
 }
 
 func TestSafeRegistersMaskLiars(t *testing.T) {
-	simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(8, 1000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		f := 1 + int(seed%2)
 		system, wrap := masking(t, f)

@@ -45,7 +45,7 @@ func (f folder) notes() []string {
 
 // The newest store works at any rate up to the limit. Former stores give out a few numbers, and still take backups.
 func TestEachRestoreContinuesAboveAllEarlierStores(t *testing.T) {
-	testsize.Checks(t, 100, 6000)
+	testsize.Checks(t, 40, 6000)
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			f, stores := newFolder(), []*counters{{1, 1}}

@@ -171,7 +171,7 @@ func (m *model) check(t *rapid.T) {
 }
 
 func TestSetIsAListOfCopies(t *testing.T) {
-	testsize.Checks(t, 60, 5000)
+	testsize.Checks(t, 15, 5000)
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			m := &model{folder: newFolder(), stores: map[string]modelStore{}, now: map[string]map[string]string{}}

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -91,7 +92,7 @@ func TestNobodyIsBehindWhoTakesAll(t *testing.T) {
 	for _, id := range c.ids {
 		c.client(id, 3*time.Millisecond)
 	}
-	require.NoError(t, c.Run(10*time.Second))
+	require.NoError(t, c.Run(time.Duration(max(testsize.N(3, 10), 3))*time.Second))
 	require.Empty(t, c.behind)
 }
 

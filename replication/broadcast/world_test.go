@@ -132,7 +132,7 @@ func TestBehindAndMissed(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s/confirm=%v", order, confirm), func(t *testing.T) {
-				simtest.Seeds(t, testsize.N(2, 300), func(t *testing.T, seed uint64) {
+				simtest.Seeds(t, testsize.N(1, 300), func(t *testing.T, seed uint64) {
 					testBehind(t, seed, order, confirm)
 				})
 			})
@@ -185,6 +185,7 @@ func testBehind(t *testing.T, seed uint64, order Order, confirm bool) {
 
 // What MaxBytes allows is kept for a node that is away, however many messages and rounds that is.
 func TestAbsentNodeMissesNothingWithinMaxBytes(t *testing.T) {
+	testsize.Long(t)
 	for _, order := range orders[1:] {
 		t.Run(order.String(), func(t *testing.T) {
 			c := newWorld(t, 3, calm, Config{Order: order, MaxMessage: 64, MaxBytes: 1_200_000})
@@ -229,7 +230,7 @@ func TestPromisesWithoutRoom(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s/confirm=%v", order, confirm), func(t *testing.T) {
-				simtest.Seeds(t, testsize.N(8, 1000), func(t *testing.T, seed uint64) {
+				simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 					n := 1 + int(seed%5)
 					c, err := run(t, seed, Config{Order: order, Confirm: confirm, MaxMessage: 64, MaxBytes: n * 5000}, nil)
 					require.NoError(t, err)
@@ -271,9 +272,7 @@ func TestFailover(t *testing.T) {
 
 // A journal does not grow with what was broadcast, and a node that begins from it goes on where it was.
 func TestJournalIsBegunAnew(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("many messages of one goroutine")
-	}
+	testsize.Long(t)
 	for _, order := range []Order{BestEffort, Reliable, Total} {
 		c := newWorld(t, 3, sim.Config{Seed: 1}, Config{Order: order})
 		c.busy = true

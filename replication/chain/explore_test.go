@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
@@ -80,7 +81,10 @@ func changeOfView(t *testing.T) explore.Model[string] {
 	}
 }
 
-func TestEveryRunWithAChangeOfView(t *testing.T) { exploretest.Pin(t, explore.Run(t, changeOfView(t))) }
+func TestEveryRunWithAChangeOfView(t *testing.T) {
+	testsize.Long(t)
+	exploretest.Pin(t, explore.Run(t, changeOfView(t)))
+}
 
 // The middle node proposes a command, and no view changes.
 func TestEveryRunWithALostMessageCommits(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/goldentest"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -270,6 +271,7 @@ func TestSettledIsAnnouncedAfterARestart(t *testing.T) {
 
 // The cut comes after each step of the start in turn. In some runs the node has entries by then, but not the identity of the chain.
 func TestNodeThatIsCutOffWhileTheChainFormsLearnsOfItsEnd(t *testing.T) {
+	testsize.Long(t)
 	for id, rest := range map[coterie.NodeID]string{"a": "bc", "b": "ac", "c": "ab"} {
 		for steps, named := 0, false; !named; steps++ {
 			w := newSimWorld(t, sim.Config{Seed: 1}, 3, 0)

@@ -18,7 +18,7 @@ import (
 
 // A history is like one slice of entries from behind its base, and what it handed out stays as it was.
 func TestHistoryIsLikeOneSlice(t *testing.T) {
-	testsize.Checks(t, 40, 5000)
+	testsize.Checks(t, 10, 5000)
 	rapid.Check(t, func(t *rapid.T) {
 		var (
 			h      history

@@ -68,7 +68,7 @@ func runOperated(seed uint64, w, other *simWorld) error {
 
 func TestSurvivesItsOperators(t *testing.T) {
 	runs, all := 0, [4]int{}
-	simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 		w, other := operated(t, seed)
 		require.NoError(t, runOperated(seed, w, other))
 		runs++
@@ -77,7 +77,7 @@ func TestSurvivesItsOperators(t *testing.T) {
 		}
 	})
 	t.Log("reads, writes, outdated, installed", all)
-	if runs >= 20 { // fewer may miss a kind of fault
+	if runs >= 5 { // fewer may miss a kind of fault
 		require.NotContains(t, all, 0)
 	}
 }

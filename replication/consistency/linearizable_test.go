@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/internal/cputime"
 	"github.com/coterie-go/coterie/internal/testsize"
 )
 
@@ -112,6 +113,7 @@ func hardKey(key string, additions int) (h History[CounterIn, int64]) {
 
 // One key that is hard to judge comes first, and does not hide the violation of the last one.
 func TestHardKeyDoesNotHideAViolation(t *testing.T) {
+	testsize.Long(t)
 	h := append(hardKey("hard", 60), hardKey("harder", 70)...)
 	easy := hardKey("a", 14) // more than one turn
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -175,9 +177,9 @@ func TestChecksEndWithTheirContext(t *testing.T) {
 		"causal": Causal[int], "PRAM": PRAM[int], "convergence": CausalConvergence[int], "follow": WritesFollowReads[int],
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		begin := time.Now()
+		begin := cputime.Used()
 		r, err := check(ctx, long, 0)
-		took := time.Since(begin)
+		took := cputime.Since(begin)
 		cancel()
 		require.NoError(t, err)
 		t.Logf("%s: %v after %v", name, r.Verdict, took)

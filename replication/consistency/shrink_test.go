@@ -230,6 +230,7 @@ func shrinkInFewPasses(t *testing.T, h TxnHistory, judge func(context.Context, T
 
 // Each transaction reads the write of the transaction before it, so the anomaly at the end depends on all 10,000.
 func TestShrinkTxnsLeavesOutAChainOfWriters(t *testing.T) {
+	testsize.Long(t)
 	const n, size = 10_000, 17
 	chain := func(read, write func(key string, v int64) TxnOp) TxnHistory {
 		h := TxnHistory{txn(0, write("0", 1))}

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/hashring"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/merkle"
 )
@@ -36,6 +37,7 @@ func withoutValues(seen []byte) siblings {
 
 // A client cannot make a key grow without bound by contexts that it makes up, one large one or many.
 func TestMadeUpContextsAreBounded(t *testing.T) {
+	testsize.Long(t)
 	now := time.Unix(5000, 0)
 	c, err := NewCore(testCore("a"))
 	require.NoError(t, err)
@@ -58,6 +60,7 @@ func TestMadeUpContextsAreBounded(t *testing.T) {
 
 // A short batch of requests for a long value does not make a node gather gigabytes of answers.
 func TestAnswersToOneBatchAreBounded(t *testing.T) {
+	testsize.Long(t)
 	now := time.Unix(5000, 0)
 	cfg := testCore("a")
 	cfg.MaxValue = 8 << 20

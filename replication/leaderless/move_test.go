@@ -88,7 +88,7 @@ func (c *world) moveAround(rings ...*hashring.Table[coterie.NodeID]) {
 // is where it belongs and nowhere else.
 func TestRingChangesUnderFaults(t *testing.T) {
 	moves := 0
-	simtest.Seeds(t, testsize.N(15, 5000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 5000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		c, err := run(t, seed, nil, func(cfg *Config) {
 			cfg.W = 1 + int(seed%3)

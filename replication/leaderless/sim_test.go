@@ -450,7 +450,7 @@ func plain(*Config) {}
 // refused and rebuilt, and with any fault.
 func TestAcknowledgedWritesAreReadUnderFaults(t *testing.T) {
 	var reads, writes, unknown, rebuilt, accepted, hints, expired, reaped int
-	simtest.Seeds(t, testsize.N(40, 10_000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(10, 10_000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		c, err := run(t, seed, nil, plain)
 		require.NoError(t, err)
@@ -469,7 +469,7 @@ func TestAcknowledgedWritesAreReadUnderFaults(t *testing.T) {
 // The same with keys that are mostly deleted, a grace that is short, and nodes that are away for longer.
 func TestDeletedStaysDeletedUnderFaults(t *testing.T) {
 	var reaped, rebuilt, accepted int
-	simtest.Seeds(t, testsize.N(20, 5000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 5000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		c, err := run(t, seed, nil, func(cfg *Config) {
 			cfg.Grace, cfg.SyncEvery, cfg.Timeout = 700*time.Millisecond, 150*time.Millisecond, 350*time.Millisecond
@@ -486,7 +486,7 @@ func TestDeletedStaysDeletedUnderFaults(t *testing.T) {
 // With sloppy quorums a read may miss what was acknowledged, until the hints are home: then nothing is missing, unless a
 // hint expired, which none does in this time.
 func TestSloppyWritesComeHomeUnderFaults(t *testing.T) {
-	simtest.Seeds(t, testsize.N(20, 5000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 5000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		c, err := run(t, seed, nil, func(cfg *Config) { cfg.Sloppy, cfg.Grace = true, 0 })
 		require.NoError(t, err)
@@ -516,7 +516,7 @@ func onDisks(tb testing.TB, seed uint64, n, w int) error {
 // Clients are answered before the records of the same round are saved. No answer rests on those: what was acknowledged by W
 // disks, one of them the coordinator's, is on them whenever that one crashes. A single copy hides nothing.
 func TestAnswersRestOnWhatIsOnDisk(t *testing.T) {
-	simtest.Seeds(t, testsize.N(10, 5000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 5000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		require.NoError(t, onDisks(t, seed, 1, 1))
 		require.NoError(t, onDisks(t, seed, 3, 1+int(seed%3)))

@@ -242,7 +242,7 @@ func TestGuessesOvertaken(t *testing.T) {
 // Whatever is written meanwhile, on either side, the exchange ends, every message is well-formed, and of the keys that
 // nobody touched none is told that does not differ. The next one, undisturbed, finds exactly what differs.
 func TestWritesDuringAnExchange(t *testing.T) {
-	testsize.Checks(t, 150, 5000)
+	testsize.Checks(t, 60, 5000)
 	rapid.Check(t, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
 		d := rapid.SampledFrom([]int{1, 10, 100, 1000}).Draw(t, "differing")

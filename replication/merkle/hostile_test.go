@@ -23,7 +23,7 @@ import (
 // A peer that damages some of its replies gets an error and no change, or is believed; whatever it says the exchange
 // ends, and of the own keys none is told to be the peer's alone.
 func TestLyingPeer(t *testing.T) {
-	testsize.Checks(t, 120, 20_000)
+	testsize.Checks(t, 50, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
 		a, b := draw(seed, rapid.SampledFrom([]int{0, 100, 3000}).Draw(t, "n"), rapid.SampledFrom([]int{1, 20, 500}).Draw(t, "d"))
@@ -66,19 +66,17 @@ func TestLyingPeer(t *testing.T) {
 // A peer that tells of ever more differences is heard for so long, and costs no more memory than what waits of its
 // latest replies.
 func TestEndlessPeer(t *testing.T) {
+	testsize.Long(t)
 	most := 0
 	for _, test := range []struct {
 		own, count int
 		goesOn     bool
 		err        error
 	}{{5000, 5, true, ErrEndless}, {5000, 1 << 30, true, ErrEndless}, {80_000, 1 << 30, false, nil}} {
-		if testsize.Race() && test.own > 5000 {
-			break // there is nothing to race, and much to do
-		}
 		a, _ := draw(1, test.own, 0)
 		x := NewExchange(build(t, Config{}, a), 1)
 		if test.err != nil {
-			x.most = testsize.N(400, 4000)
+			x.most = 400
 		}
 		r := rand.New(rand.NewPCG(1, 1))
 		for !x.Done() {
@@ -96,7 +94,7 @@ func TestEndlessPeer(t *testing.T) {
 		require.Equal(t, test.err, x.Err())
 		require.Zero(t, x.waiting+len(x.guesses)+len(x.lists))
 	}
-	require.True(t, testsize.Race() || most > manyParts)
+	require.Greater(t, most, manyParts)
 }
 
 // lieTo answers a request by random fingerprints of a count, and lists that are empty, and perhaps go on.

@@ -143,7 +143,7 @@ func (p *pair) event(id coterie.NodeID, incarnation uint64, peer coterie.NodeID,
 // without an error has told exactly what differs, each key once; and once faults are over, exchanges do end.
 func TestExactUnderFaults(t *testing.T) {
 	done, failed, crashes, ran := 0, 0, uint64(0), 0
-	simtest.Seeds(t, testsize.N(80, 3000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(30, 3000), func(t *testing.T, seed uint64) {
 		p := newPair(t, sim.Config{Seed: seed, Link: sim.Link{Loss: 0.1, Duplicate: 0.1, Reorder: 0.2}},
 			[]int{0, 50, 2000}[seed%3], []int{0, 1, 12, 30, 100, 1500}[seed/3%6])
 		nodes := []coterie.NodeID{"a", "b"}
@@ -257,7 +257,7 @@ func (r *replicas) repair(id coterie.NodeID, found merkle.Found) {
 
 // Replicas that take writes while they compare become equal once writes and faults are over.
 func TestReplicasConverge(t *testing.T) {
-	simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(12, 1000), func(t *testing.T, seed uint64) {
 		r := newReplicas(t, sim.Config{Seed: seed, Link: sim.Link{Loss: 0.05, Duplicate: 0.05, Reorder: 0.1}})
 		require.NoError(t, r.Play(sim.DrawSchedule(seed, sim.Limits{Nodes: r.ids, Length: 2 * time.Second, MaxRate: 2})))
 		r.HealAll()

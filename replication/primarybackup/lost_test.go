@@ -71,7 +71,7 @@ func (w *world) String() string {
 
 func TestSurvivesItsOperators(t *testing.T) {
 	runs, outdated, installs := 0, 0, 0
-	simtest.Seeds(t, testsize.N(15, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 		w, other := operated(t, seed)
 		w.busy, other.busy = true, true
 		other.client(0)
@@ -94,7 +94,7 @@ func TestSurvivesItsOperators(t *testing.T) {
 		runs, outdated, installs = runs+1, outdated+w.outdated, installs+w.installs
 	})
 	t.Log("outdated, installed", outdated, installs)
-	if runs >= 15 { // fewer may miss a kind of fault
+	if runs >= 5 { // fewer may miss a kind of fault
 		require.Positive(t, outdated)
 		require.Positive(t, installs)
 	}

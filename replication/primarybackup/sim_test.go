@@ -62,9 +62,9 @@ func TestSurvivesFaults(t *testing.T) {
 	for _, mode := range []Mode{Sync, SemiSync, Async} {
 		t.Run(mode.String(), func(t *testing.T) {
 			ran, acked, failed, installs, unknowns, lost, most := 0, 0, 0, 0, 0, 0, loss{}
-			seeds := testsize.N(20, 800)
+			seeds := testsize.N(5, 800)
 			if mode == Async { // few of its runs lose a write
-				seeds = testsize.N(40, 800)
+				seeds = testsize.N(10, 800)
 			}
 			simtest.Seeds(t, seeds, func(t *testing.T, seed uint64) {
 				w, err := run(t, seed, mode, nil)
@@ -110,7 +110,7 @@ func TestSurvivesRareCases(t *testing.T) {
 
 // A failure of these shrinks to the fewest and mildest faults.
 func TestSurvivesShrinkableSchedules(t *testing.T) {
-	testsize.Checks(t, 40, 2000)
+	testsize.Checks(t, 10, 2000)
 	rapid.Check(t, func(rt *rapid.T) {
 		mode := Mode(rapid.IntRange(0, 2).Draw(rt, "mode"))
 		seed := rapid.Uint64Range(1, 1<<20).Draw(rt, "seed")

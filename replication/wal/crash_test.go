@@ -218,7 +218,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			w.mem.Hook = failFrom(n, down)
 			err := w.script()
 			require.ErrorIs(t, err, errInjected, "operation %d", n)
-			for i, keep := range subsets(uint64(n), testsize.N(4, 300)) {
+			for i, keep := range subsets(uint64(n), testsize.N(1, 300)) {
 				c := w.crashed(keep)
 				at := fmt.Sprintf("sector %d, operation %d, down %v, subset %d", sector, n, down, i)
 				if i == 0 { // first the process alone ends: what the next one sees is in memory, and must not stay there
@@ -399,7 +399,7 @@ func TestFlipOrCutEveryByte(t *testing.T) {
 		}
 		require.Len(t, w.log.segments, 2)
 		for i, seg := range w.log.segments {
-			for off := 0; off < int(seg.size); off += 1 + 20*btoi(testsize.Race()) {
+			for off := 0; off < int(seg.size); off += testsize.Stride(3) {
 				for _, how := range []string{"flip", "cut"} {
 					at := fmt.Sprintf("closed %v, segment %d, %s at %d", closed, i, how, off)
 					c := w.crashed(never)

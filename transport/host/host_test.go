@@ -14,6 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/cputime"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -506,6 +508,7 @@ func TestAFloodOfForgeriesTakesNoOthersPlace(t *testing.T) {
 // While tens of thousands of forged senders wait for Check, what a message costs must not grow with their number:
 // to count them anew for each takes a thousand times as long as the message does.
 func TestAFloodOfForgeriesSlowsNobodyDown(t *testing.T) {
+	testsize.Long(t)
 	hold, stepped := make(chan struct{}), make(chan struct{})
 	d := new(diary)
 	w := &wire{diary: d}
@@ -523,12 +526,12 @@ func TestAFloodOfForgeriesSlowsNobodyDown(t *testing.T) {
 	for i := range 40_000 {
 		w.deliver(coterie.NodeID(fmt.Sprint(i)), "forged")
 	}
-	begin := time.Now()
+	begin := cputime.Used()
 	for range 1000 {
 		w.deliver("b", "honest")
 		<-stepped
 	}
-	require.Less(t, time.Since(begin), 2*time.Second)
+	require.Less(t, cputime.Since(begin), 2*time.Second)
 	close(hold)
 	require.NoError(t, h.Close())
 }

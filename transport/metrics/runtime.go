@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/cputime"
 )
 
 type runtimeMetrics struct {
@@ -31,7 +33,7 @@ func Runtime(set *Set) error {
 		}
 		metrics.Read(s)
 		return runtimeMetrics{
-			CPU:            processorTime(), // The runtime's own estimate advances only with each garbage collection.
+			CPU:            cputime.Used(), // The runtime's own estimate advances only with each garbage collection.
 			MemoryBytes:    s[0].Value.Uint64() - s[1].Value.Uint64(),
 			HeapBytes:      s[2].Value.Uint64(),
 			AllocatedBytes: s[3].Value.Uint64(),

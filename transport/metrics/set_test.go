@@ -325,6 +325,9 @@ func TestStringIsJSONWithTheRuntime(t *testing.T) {
 func TestImportsOnlyTheStandardLibraryWithoutExpvar(t *testing.T) {
 	pkg, err := build.ImportDir(".", 0)
 	require.NoError(t, err)
-	require.NotContains(t, pkg.Imports, "expvar", "it opens /debug/vars")
-	require.NotContains(t, strings.Join(pkg.Imports, " "), ".")
+	inner, err := build.ImportDir("../../internal/cputime", 0)
+	require.NoError(t, err)
+	imports := strings.Replace(strings.Join(pkg.Imports, " "), "github.com/coterie-go/coterie/internal/cputime", strings.Join(inner.Imports, " "), 1)
+	require.NotContains(t, imports, "expvar", "it opens /debug/vars")
+	require.NotContains(t, imports, ".")
 }

@@ -377,7 +377,7 @@ func TestConcurrencyFindsTheCapacity(t *testing.T) {
 		c, err := NewConcurrency(ConcurrencyConfig{Initial: 200, Memory: time.Hour})
 		require.NoError(t, err)
 		peer := make(chan struct{}, capacity)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(max(testsize.N(15, 60), 15))*time.Second)
 		defer cancel()
 		var wg sync.WaitGroup
 		for range 300 {

@@ -171,9 +171,7 @@ func TestRunUntil(t *testing.T) {
 
 // Many messages may be due at one instant, as when a thousand nodes greet each other over equal links: no circle.
 func TestManyEventsAtOneInstantAreNoCircle(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("it takes a million events")
-	}
+	testsize.Long(t)
 	b := newBench(t, sim.Config{}, nil, "a")
 	const n = 1_000_100
 	came := 0

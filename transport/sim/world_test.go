@@ -158,7 +158,7 @@ func play(seed uint64, disk sim.Disk, b bug, kinds ...sim.FaultKind) error {
 }
 
 func TestRegisterUnderEveryFault(t *testing.T) {
-	simtest.Seeds(t, testsize.N(300, 5000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(120, 5000), func(t *testing.T, seed uint64) {
 		require.NoError(t, play(seed, sim.Disk{Crash: 0.005, Slow: 0.2}, none))
 	})
 }
@@ -167,7 +167,7 @@ func TestRegisterUnderEveryFault(t *testing.T) {
 // that is instant and never crashes within a save no seed finds it, with one that is modelled the first does.
 func TestAckBeforeDurableNeedsAModelledDisk(t *testing.T) {
 	others := slices.DeleteFunc(sim.FaultKinds(), func(k sim.FaultKind) bool { return k == sim.FaultDisk || k == sim.FaultStall })
-	for seed := range uint64(testsize.N(200, 2000)) {
+	for seed := range uint64(testsize.N(80, 2000)) {
 		require.NoError(t, play(seed+1, sim.Disk{Sync: sim.Fixed(0)}, ackEarly, others...), "seed %d", seed+1)
 	}
 	requireViolation(t, play(1, sim.Disk{}, ackEarly), "acknowledged writes are on every disk")
@@ -190,6 +190,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 
 // The bug shows whenever the primary crashes within its save. What else is in the schedule, shrinking takes out.
 func TestSchedulesShrink(t *testing.T) {
+	testsize.Long(t)
 	limits := sim.Limits{
 		Nodes: []coterie.NodeID{"a", "b", "c"}, Length: 200 * time.Millisecond, MaxFor: 200 * time.Millisecond,
 		Kinds: []sim.FaultKind{sim.FaultJump, sim.FaultPause, sim.FaultDisk},

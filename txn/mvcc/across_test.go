@@ -154,7 +154,7 @@ func (s *spread) advance(t *rapid.T, stores []*Store, told *[]int) (committed bo
 // Transactions over two stores and inside one, whose steps, votes and commits come in any order: what commits is
 // serializable over both, by trying all orders.
 func TestSerializableAcrossStoresByDefinition(t *testing.T) {
-	testsize.Checks(t, 3000, 200_000)
+	testsize.Checks(t, 800, 200_000)
 	rapid.Check(t, func(t *rapid.T) {
 		initial := map[string]string{"a": "a0", "d": "d0"}
 		stores := make([]*Store, 2)

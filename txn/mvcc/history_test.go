@@ -142,7 +142,7 @@ func drawStep(t *rapid.T, i int) step {
 // Transactions interleaved in any way, with scans, deletions, preparations and restarts between: what commits is
 // serializable, by trying all orders.
 func TestSerializableByDefinition(t *testing.T) {
-	testsize.Checks(t, 3000, 200_000)
+	testsize.Checks(t, 800, 200_000)
 	rapid.Check(t, func(t *rapid.T) {
 		interleave(t, Serializable, func(initial, last map[string]string, committed []*script) {
 			if !serial(initial, last, committed) {

@@ -10,14 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/cputime"
 	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/txn"
 )
 
 // soon fails a test whose work grew with the square of its size: it then takes minutes, and not a second.
-func soon(t *testing.T, begun time.Time) {
+func soon(t *testing.T, begun time.Duration) {
 	t.Helper()
-	require.Less(t, time.Since(begun), 30*time.Second)
+	require.Less(t, cputime.Since(begun), 30*time.Second)
 }
 
 // A reader that stays long keeps the versions since its begin, but does not slow down those that write them.
@@ -26,7 +27,7 @@ func TestHotKeyUnderALongReader(t *testing.T) {
 		s := open(t, Config{Level: level})
 		put(t, s, "n", "first")
 		reader := s.Begin()
-		begun := time.Now()
+		begun := cputime.Used()
 		n := testsize.N(100_000, 1_000_000)
 		for i := range n {
 			require.NoError(t, s.Update(ctx, func(tx *Tx) error {
@@ -48,7 +49,7 @@ func TestHotKeyUnderALongReader(t *testing.T) {
 func TestConcurrentBulkLoads(t *testing.T) {
 	s := open(t, Config{})
 	a, b := s.Begin(), s.Begin()
-	begun := time.Now()
+	begun := cputime.Used()
 	n := testsize.N(50_000, 500_000)
 	for i := range n {
 		for name, tx := range map[string]*Tx{"a": a, "b": b} {
@@ -66,7 +67,7 @@ func TestConcurrentBulkLoads(t *testing.T) {
 // Many transactions that wait for their coordinators slow down neither each other nor the rest.
 func TestManyPrepared(t *testing.T) {
 	s := open(t, Config{})
-	begun := time.Now()
+	begun := cputime.Used()
 	n := testsize.N(30_000, 300_000)
 	for i := range n {
 		prepare(t, s, txn.ID(fmt.Sprint(i)), func(tx *Tx) { require.NoError(t, tx.Put(fmt.Sprint(i), nil)) })
@@ -112,14 +113,14 @@ func TestOldTransactionsAmongManyCommits(t *testing.T) {
 		for i := range testsize.N(100_000, 1_000_000) {
 			put(t, s, "hot", fmt.Sprint(i), fmt.Sprint("z", i%1000), "")
 		}
-		begun := time.Now()
+		begun := cputime.Used()
 		for _, tx := range txs {
 			require.Equal(t, "first", get(tx, "hot"))
 			require.NoError(t, tx.Commit(ctx, ""))
 		}
-		t.Logf("%v for a read and a commit", time.Since(begun)/old)
+		t.Logf("%v for a read and a commit", cputime.Since(begun)/old)
 		if !testsize.Race() {
-			require.Less(t, time.Since(begun), 2*time.Second)
+			require.Less(t, cputime.Since(begun), 2*time.Second)
 		}
 		put(t, s, "a", "")
 		put(t, s, "a", "")

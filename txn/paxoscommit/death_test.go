@@ -109,7 +109,7 @@ func TestNoStateWaitsForADeadNode(t *testing.T) {
 				if !more {
 					break
 				}
-				if c.noteStates(seen); !testsize.Race() || steps%10 == 0 {
+				if c.noteStates(seen); steps%testsize.Stride(3) == 0 {
 					c.World.Crash(victim)
 					c.requireEnd(victim, fmt.Sprintf("scene %d, %s dies after %d steps", scene, victim, steps))
 				}
@@ -125,7 +125,7 @@ func TestNoStateWaitsForADeadNode(t *testing.T) {
 
 // The links are bad, another node restarts, and the load is above Config.MaxOpen.
 func TestNoStateWaitsForADeadNodeUnderLoad(t *testing.T) {
-	simtest.Seeds(t, testsize.N(60, 3000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(25, 3000), func(t *testing.T, seed uint64) {
 		c := newBoundedCluster(t, sim.Config{Seed: seed, Link: sim.Link{Loss: 0.2, Duplicate: 0.1, Reorder: 0.2}}, 2, 1, 3, "web", "spare")
 		rng, victim := c.Rand(), parties[seed%uint64(len(parties))]
 		within := func() time.Duration { return time.Duration(rng.Int64N(int64(5 * time.Second))) }

@@ -230,6 +230,6 @@ func swarm(t *testing.T, seed uint64, trace *sim.Trace) {
 }
 
 func TestAgreementUnderAllFaults(t *testing.T) {
-	simtest.Seeds(t, testsize.N(60, 1500), func(t *testing.T, seed uint64) { swarm(t, seed, nil) })
+	simtest.Seeds(t, testsize.N(25, 1500), func(t *testing.T, seed uint64) { swarm(t, seed, nil) })
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) { swarm(t, 1, trace) })
 }

@@ -112,22 +112,12 @@ func TestEveryTwoFaults(t *testing.T) {
 		return !t.Failed()
 	}
 	whole := runWith(votes, false, func(*world) {})
-	step := 1
-	if testsize.Race() {
-		step = 10
-	}
-	for k := 1; k <= whole.messages && !t.Failed(); k += step {
+	for k := 1; k <= whole.messages && !t.Failed(); k += testsize.Stride(1) {
 		eachCrash(votes, false, func(w *world) { w.lose = k }, 1, try)
 		eachCrash(votes, false, func(w *world) { w.repeat = k }, 1, try)
 	}
 	t.Logf("%d pairs of a message and a crash tried", tried)
-	stride := 1
-	if !testsize.Soak() {
-		stride = 7
-	}
-	if testsize.Race() {
-		stride = 70
-	}
+	stride := testsize.Stride(17)
 	count := 0
 	eachCrash(votes, false, func(*world) {}, 1, func(c crash, _ *world) bool {
 		if count++; count%stride != 0 {

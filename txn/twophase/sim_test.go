@@ -233,7 +233,7 @@ func (b *bankWorld) settle(tb testing.TB) {
 
 func TestBanksKeepTheirSum(t *testing.T) {
 	var committed, aborted, audits int
-	simtest.Seeds(t, testsize.N(60, 3000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(25, 3000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		b := newBankWorld(t, sim.Config{Seed: seed, Link: sim.Link{Loss: 0.02, Duplicate: 0.1, Reorder: 0.2}, Disk: sim.Disk{Crash: 0.003, Slow: 0.2}})
 		require.NoError(t, b.Play(sim.DrawSchedule(seed, sim.Limits{Nodes: b.ids, Length: 10 * time.Second, MaxRate: 2})))

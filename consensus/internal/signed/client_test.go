@@ -126,9 +126,7 @@ func (wordy) Apply(coterie.Entry) []byte { return make([]byte, 1<<20) }
 
 // The last replies are kept by bytes, not by clients alone: anybody may make keys, and ask for long answers.
 func TestClientsTableIsBoundedInBytes(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("much memory, and one goroutine")
-	}
+	testsize.Long(t)
 	table := NewTable("pbft", wordy{new(swarmtest.Sum)}, 0).(*clients)
 	now := time.Unix(1000, 0)
 	ask := func(table *clients, n int) []byte {

@@ -178,7 +178,7 @@ func (m *model) close() {
 }
 
 func TestCatalogAgreesWithAListOfRegistrations(t *testing.T) {
-	testsize.Checks(t, 30, 3000)
+	testsize.Checks(t, 5, 3000)
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			m := &model{stores: []*storetest.Store{storetest.Start()}}

@@ -152,7 +152,7 @@ func TestPromisesUnderFaults(t *testing.T) {
 	for _, mode := range []Mode{Push, Pull, PushPull, Lazy} {
 		t.Run(mode.String(), func(t *testing.T) {
 			told, ran := 0, 0
-			simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
+			simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 				c, err := run(t, seed, mode, nil)
 				require.NoError(t, err)
 				require.Zero(t, c.Stats().Rejected)
@@ -273,9 +273,9 @@ func TestRoundsToReachAll(t *testing.T) {
 	}
 }
 
-// sizes leaves out what takes the race detector too long.
+// sizes leaves the largest size to the long form.
 func sizes(all ...int) []int {
-	if testsize.Race() {
+	if !testsize.Soak() {
 		return all[:len(all)-1]
 	}
 	return all

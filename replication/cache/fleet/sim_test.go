@@ -115,7 +115,7 @@ func checkLinearizable(t *testing.T, seed uint64, trace *sim.Trace) {
 }
 
 func TestWritesAreLinearizableUnderFaults(t *testing.T) {
-	simtest.Seeds(t, testsize.N(15, 2000), func(t *testing.T, seed uint64) { checkLinearizable(t, seed, nil) })
+	simtest.Seeds(t, testsize.N(6, 2000), func(t *testing.T, seed uint64) { checkLinearizable(t, seed, nil) })
 }
 
 func TestTheCoreIsDeterministic(t *testing.T) {
@@ -147,7 +147,7 @@ func checkFreshness(t *testing.T, seed uint64, cfg CoreConfig, retire func(w *wo
 }
 
 func TestNoGetAfterADeleteReturnsAnOlderValue(t *testing.T) {
-	simtest.Seeds(t, testsize.N(15, 2000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(6, 2000), func(t *testing.T, seed uint64) {
 		checkFreshness(t, seed, CoreConfig{Coherence: Coherence(seed % 2)}, func(w *world, id coterie.NodeID, key string, done func()) {
 			op := []kind{kindDelete, kindDelete, kindDeleteTag, kindDeleteTag, kindClear}[w.Rand().IntN(5)]
 			w.start(id, op, key, "", func(r Result) {
@@ -159,7 +159,7 @@ func TestNoGetAfterADeleteReturnsAnOlderValue(t *testing.T) {
 }
 
 func TestAFallbackIsNeverStalerThanStale(t *testing.T) {
-	simtest.Seeds(t, testsize.N(10, 2000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 2000), func(t *testing.T, seed uint64) {
 		cfg := CoreConfig{Coherence: Coherence(seed % 2), FallbackAfter: lease / 10, Stale: lease}
 		checkFreshness(t, seed, cfg, func(w *world, id coterie.NodeID, key string, done func()) {
 			w.start(id, kindDelete, key, "", func(Result) { w.After(cfg.Stale, done) })

@@ -144,7 +144,7 @@ func (c *cluster) settle() {
 func TestEveryOrphanRollsBackAndNoOutputIsUndone(t *testing.T) {
 	for method, name := range []string{"pessimistic", "sender", "causal", "optimistic", "coordinated", "induced", "independent"} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range testsize.N(8, 500) {
+			for seed := range testsize.N(5, 500) {
 				c := newCluster(t, seed, badLinks, Config{Method: Method(method), Interval: 25 * time.Millisecond, CheckpointEvery: 60 * time.Millisecond})
 				for range 10 {
 					c.traffic(c.Rand().IntN(30))

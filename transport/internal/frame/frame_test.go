@@ -64,7 +64,7 @@ func TestNewerFormatIsAFormatError(t *testing.T) {
 
 // However a stream comes in pieces, the same frames are read off it, and stay as they are.
 func TestReaderReadsAnyPieces(t *testing.T) {
-	testsize.Checks(t, 300, 10_000)
+	testsize.Checks(t, 120, 10_000)
 	rapid.Check(t, func(rt *rapid.T) {
 		var stream []byte
 		var want [][]byte

@@ -131,7 +131,7 @@ func check(t *rapid.T, n *naive, m explore.Model[sight]) error {
 
 // The search reaches the same views and the same ends as a search without any reduction, and gives the same verdicts.
 func TestSearchAgreesWithANaiveSearch(t *testing.T) {
-	testsize.Checks(t, 300, 10_000)
+	testsize.Checks(t, 25, 10_000)
 	rapid.Check(t, func(t *rapid.T) {
 		n := drawModel(t)
 		first, passed := n.firstWorlds(), []world(nil)

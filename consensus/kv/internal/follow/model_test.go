@@ -15,7 +15,7 @@ import (
 )
 
 func TestReaderAgreesWithAMapAfterOutagesAndCompactions(t *testing.T) {
-	testsize.Checks(t, 3, 2000)
+	testsize.Checks(t, 10, 2000)
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			s := storetest.Start()

@@ -4,9 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testsize"
 )
 
 func TestALogIsExactForItsLimitAndSafeBeyondIt(t *testing.T) {
+	testsize.Long(t)
 	for _, age := range []uint64{10, Limit, 10 * Limit} { // of the oldest load, in changes
 		const last = 2*Limit + 100
 		var l Log

@@ -1,13 +1,13 @@
 //go:build unix
 
-package metrics
+package cputime
 
 import (
 	"syscall"
 	"time"
 )
 
-func processorTime() time.Duration {
+func used() time.Duration {
 	var usage syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) != nil {
 		return 0

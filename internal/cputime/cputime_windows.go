@@ -1,11 +1,11 @@
-package metrics
+package cputime
 
 import (
 	"syscall"
 	"time"
 )
 
-func processorTime() time.Duration {
+func used() time.Duration {
 	var created, exited, kernel, user syscall.Filetime
 	process, err := syscall.GetCurrentProcess()
 	if err != nil || syscall.GetProcessTimes(process, &created, &exited, &kernel, &user) != nil {
