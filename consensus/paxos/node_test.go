@@ -41,6 +41,19 @@ func leaderOf(t *testing.T, nodes ...*paxos.Node) *paxos.Node {
 	}
 }
 
+// sumAt reads the counter. It retries, because a busy machine can depose the leader.
+func sumAt(t *testing.T, n *paxos.Node) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for ; ; time.Sleep(5 * time.Millisecond) {
+		if sum, err := n.Read(ctx, nil); !errors.Is(err, coterie.ErrNotLeader) || ctx.Err() != nil {
+			require.NoError(t, err)
+			return string(sum)
+		}
+	}
+}
+
 // TestNodeSurvivesRestartsOnDisk runs three nodes over TLS, restarts each from its disk, and makes others the members.
 func TestNodeSurvivesRestartsOnDisk(t *testing.T) {
 	ca, err := transport.NewThrowawayCA()
@@ -79,8 +92,7 @@ func TestNodeSurvivesRestartsOnDisk(t *testing.T) {
 	a, b, c = start("a", false), start("b", false), start("c", false)
 	leader := leaderOf(t, a, b, c)
 	for _, n := range []*paxos.Node{a, b, c} {
-		_, err := n.Read(ctx, nil) // it has applied all
-		require.NoError(t, err)
+		require.Equal(t, "20", sumAt(t, n))
 		require.NoError(t, n.Snapshot(ctx))
 	}
 	d := start("d", true)
@@ -97,13 +109,8 @@ func TestNodeSurvivesRestartsOnDisk(t *testing.T) {
 	}
 	require.NoError(t, a.Close())
 	require.NoError(t, b.Close())
-	leader = leaderOf(t, c, d) // c and d are a majority of the new members, not of the old
-	sum, err := leader.Read(ctx, nil)
-	require.NoError(t, err)
-	require.Equal(t, "20", string(sum))
-	sum, err = d.Read(ctx, nil)
-	require.NoError(t, err)
-	require.Equal(t, "20", string(sum))
+	require.Equal(t, "20", sumAt(t, leaderOf(t, c, d)), "c and d are a majority of the new members, not of the old")
+	require.Equal(t, "20", sumAt(t, d))
 	m, err := d.Metrics(ctx)
 	require.NoError(t, err)
 	require.Len(t, m.Members, 3)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -67,15 +68,15 @@ func TestNodeRefusesAnotherNodesLog(t *testing.T) {
 	require.ErrorAs(t, err, &owner)
 }
 
-// hangingJournal is a disk whose sync hangs as long as hung is locked.
+// hangingJournal is a disk whose sync hangs as long as hung is full.
 type hangingJournal struct {
 	host.MemoryJournal
-	hung sync.Mutex
+	hung chan struct{}
 }
 
 func (j *hangingJournal) Append(records ...[]byte) error {
-	j.hung.Lock()
-	defer j.hung.Unlock()
+	j.hung <- struct{}{}
+	defer func() { <-j.hung }()
 	return j.MemoryJournal.Append(records...)
 }
 
@@ -84,6 +85,10 @@ func (j *hangingJournal) Append(records ...[]byte) error {
 // (hashicorp/raft#503, etcd-io/etcd#15247).
 func TestSyncThatHangsCostsTheLeadership(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, syncThatHangs)
+}
+
+func syncThatHangs(t *testing.T) {
 	ctx := testContext(t)
 	network := transport.NewNetwork(transport.NetworkConfig{})
 	voters := map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
@@ -92,7 +97,7 @@ func TestSyncThatHangsCostsTheLeadership(t *testing.T) {
 	for id := range voters {
 		folder, err := wal.OpenSnapshots(t.TempDir())
 		require.NoError(t, err)
-		journals[id] = &hangingJournal{}
+		journals[id] = &hangingJournal{hung: make(chan struct{}, 1)}
 		n := c.start(raft.Config{
 			ID: id, Voters: voters, StateMachine: &counter{}, Transport: network.Join(id), Journal: journals[id], Snapshots: folder,
 			ElectionTimeout: 200 * time.Millisecond,
@@ -100,10 +105,11 @@ func TestSyncThatHangsCostsTheLeadership(t *testing.T) {
 		t.Cleanup(func() { _ = n.Close() })
 	}
 	require.Equal(t, "1", c.add(ctx, 1))
+	time.Sleep(time.Second) // the last founder counts after a heartbeat
 	var old *raft.Node
 	c.admin(ctx, func(n *raft.Node) error { old = n; return nil })
 	disk := journals[old.Status().ID]
-	disk.hung.Lock()
+	disk.hung <- struct{}{}
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
 	_, err := old.Propose(short, []byte("10"))
@@ -112,7 +118,7 @@ func TestSyncThatHangsCostsTheLeadership(t *testing.T) {
 	delete(c.running, old.Status().ID)
 	got := c.add(ctx, 2)
 	require.Contains(t, []string{"3", "13"}, got, "what left early may have been committed by the next leader")
-	disk.hung.Unlock()
+	<-disk.hung
 	c.running[old.Status().ID] = old
 	sum := c.add(ctx, 0)
 	require.Equal(t, got, sum)

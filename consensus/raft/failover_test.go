@@ -51,6 +51,10 @@ func failover(t *testing.T, end func(leader *raft.Node, links map[coterie.NodeID
 		if leader == follower {
 			follower = c.running["b"]
 		}
+		_, err := follower.Propose(ctx, []byte("1"))
+		var refusal *coterie.NotLeaderError
+		require.ErrorAs(t, err, &refusal, "only a session reaches the leader")
+		require.Equal(t, leader.Status().ID, refusal.Leader)
 		session, err := follower.NewSession(ctx)
 		require.NoError(t, err)
 		began := time.Now()

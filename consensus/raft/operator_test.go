@@ -166,7 +166,7 @@ func TestNodeLogsWhatOperatorsNeed(t *testing.T) {
 	wait(`msg="raft: started" node=a`)
 	wait(`level=WARN msg="raft: no leader; check the addresses`)
 	c.start(c.config("b", "a", "b"))
-	c.addOnce(ctx, 1)
+	c.add(ctx, 1)
 	wait(`msg="raft: leader"`)
 	wait(`msg="raft: members"`)
 	wait(`msg="peer found"`)

@@ -83,6 +83,7 @@ func TestOverUDPAndTCP(t *testing.T) {
 		nodes[i], network = startReal(t, id, seeds, func(c *swim.Config) {
 			c.Keys = [][]byte{key}
 			c.ProbeInterval = 100 * time.Millisecond
+			c.SyncInterval = 500 * time.Millisecond // gossip can miss a member
 			c.SuspicionMult = 10
 			if c.Meta = []byte("small"); i == 1 {
 				c.Meta = make([]byte, 50_000)
