@@ -1,8 +1,6 @@
 package mq_test
 
 import (
-	"path"
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -10,7 +8,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/mq/mqtest"
-	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -20,27 +17,16 @@ func TestConformanceOnOneRaftNode(t *testing.T) {
 	mqtest.Run(t, mqtest.Config{Synctest: true, New: func(t *testing.T) mq.Broker { return mq.RaftBroker(t, "a") }})
 }
 
-// runOnCluster runs the checks that depend most on the replica. The long form runs all checks.
-func runOnCluster(t *testing.T, start func(*testing.T) mq.Broker) {
-	short := []string{"AtomicCommit", "Broker.Cancel", "Consume", "Delay", "Request", "Waiting", "Work"}
-	mqtest.Run(t, mqtest.Config{Synctest: true, New: func(t *testing.T) mq.Broker {
-		if !testsize.Soak() && !slices.Contains(short, path.Base(t.Name())) {
-			t.Skip("set COTERIE_SOAK=1")
-		}
-		return start(t)
-	}})
-}
-
 func TestConformanceOnThreeRaftNodes(t *testing.T) {
-	runOnCluster(t, func(t *testing.T) mq.Broker { return mq.RaftBroker(t, "a", "b", "c") })
+	mqtest.Run(t, mqtest.Config{Synctest: true, New: func(t *testing.T) mq.Broker { return mq.RaftBroker(t, "a", "b", "c") }})
 }
 
 func TestConformanceOnAFollower(t *testing.T) {
-	runOnCluster(t, mq.FollowerBroker)
+	mqtest.Run(t, mqtest.Config{Synctest: true, New: mq.FollowerBroker})
 }
 
 func TestConformanceOnChain(t *testing.T) {
-	runOnCluster(t, func(t *testing.T) (broker mq.Broker) {
+	mqtest.Run(t, mqtest.Config{Synctest: true, New: func(t *testing.T) (broker mq.Broker) {
 		network := transport.NewNetwork(transport.NetworkConfig{})
 		view := chain.View{Epoch: 1, Chain: []coterie.NodeID{"head", "middle", "tail"}}
 		for _, id := range view.Chain {
@@ -60,5 +46,5 @@ func TestConformanceOnChain(t *testing.T) {
 			require.NoError(t, err)
 		}
 		return broker
-	})
+	}})
 }

@@ -178,6 +178,7 @@ func TestLargeStateCrossesASlowLink(t *testing.T) {
 
 // The receiver restarts when it has some of the parts. The transfer begins again long before the sender gives it up.
 func TestTransferSurvivesARestartOfItsReceiver(t *testing.T) {
+	testsize.Long(t)
 	e := newEditors(t, sim.Link{Bandwidth: 1 << 20, MaxWait: time.Minute})
 	require.NoError(t, e.world.Run(10*time.Second))
 	e.world.Crash("c")

@@ -303,7 +303,7 @@ func TestSwarmOfTexts(t *testing.T) {
 
 // The same with a map of each type that a map can hold, and an LWWMap.
 func TestSwarmOfMaps(t *testing.T) {
-	simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(len(mapDocuments), 1000), func(t *testing.T, seed uint64) {
 		play(t, seed, swarmTime(), mapDocuments[seed%uint64(len(mapDocuments))])
 	})
 }

@@ -341,6 +341,7 @@ func TestVictimsAreThoseOfTheObviousSearch(t *testing.T) {
 
 // Many small deadlocks cost no more each than one alone.
 func TestVictimsOfManyPairs(t *testing.T) {
+	testsize.Long(t)
 	g := &Graph{}
 	const pairs = 40_000
 	for i := range pairs {

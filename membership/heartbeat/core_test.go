@@ -72,7 +72,7 @@ func TestDetectsWithinItsBounds(t *testing.T) {
 	for _, ring := range []bool{false, true} {
 		t.Run(fmt.Sprintf("ring=%v", ring), func(t *testing.T) {
 			var crash, back time.Duration
-			simtest.Seeds(t, testsize.N(8, 500), func(t *testing.T, seed uint64) {
+			simtest.Seeds(t, testsize.N(10, 500), func(t *testing.T, seed uint64) {
 				n := 3 + int(seed%10)
 				w := newWorld(t, n, ring, sim.Config{Seed: seed, Link: sim.Link{Duplicate: 0.1, Reorder: 0.1}})
 				require.NoError(t, w.Play(sim.DrawSchedule(seed, sim.Limits{Nodes: w.Nodes(), Length: 30 * time.Second})))

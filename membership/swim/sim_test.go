@@ -216,7 +216,7 @@ func TestHealsAfterALongPartition(t *testing.T) {
 	var heal worst
 	simtest.Seeds(t, testsize.N(6, 300), func(t *testing.T, seed uint64) {
 		n := []int{2, 3, 5, 8, 16, 32}[seed%6]
-		split := 1 + int(seed/6)%(n-1)
+		split := 1 + (n/2-1+int(seed/6))%(n-1)
 		c := newCluster(t, n, sim.Config{Seed: seed}, func(_ int, cfg swim.Config) swim.Config {
 			cfg.Seeds = []coterie.NodeID{nodeID(0)}
 			return cfg

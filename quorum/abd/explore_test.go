@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/quorum/abd"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim/explore"
@@ -92,6 +93,7 @@ func threeOperations(t *testing.T, form abd.Form, first, second, concurrent acce
 }
 
 func TestEveryRunOfOneWriteAndTwoReads(t *testing.T) {
+	testsize.Long(t)
 	for name, m := range map[string]explore.Model[answers]{
 		"read after read":  threeOperations(t, abd.Atomic, readX, readX, writeX),
 		"read after write": threeOperations(t, abd.Atomic, writeX, readX, readX),

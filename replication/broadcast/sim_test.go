@@ -394,7 +394,7 @@ func TestPromisesUnderFaults(t *testing.T) {
 			}
 			t.Run(fmt.Sprintf("%s/confirm=%v", order, confirm), func(t *testing.T) {
 				ran, told, crashes, resent, elections := 0, 0, uint64(0), uint64(0), uint64(0)
-				simtest.Seeds(t, testsize.N(5, 2000), func(t *testing.T, seed uint64) {
+				simtest.Seeds(t, testsize.N(10, 2000), func(t *testing.T, seed uint64) {
 					c, err := run(t, seed, Config{Order: order, Confirm: confirm}, nil)
 					require.NoError(t, err)
 					require.Zero(t, c.Stats().Rejected)

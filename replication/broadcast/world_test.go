@@ -132,7 +132,7 @@ func TestBehindAndMissed(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s/confirm=%v", order, confirm), func(t *testing.T) {
-				simtest.Seeds(t, testsize.N(1, 300), func(t *testing.T, seed uint64) {
+				simtest.Seeds(t, testsize.N(2, 300), func(t *testing.T, seed uint64) {
 					testBehind(t, seed, order, confirm)
 				})
 			})
@@ -230,7 +230,7 @@ func TestPromisesWithoutRoom(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s/confirm=%v", order, confirm), func(t *testing.T) {
-				simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
+				simtest.Seeds(t, testsize.N(8, 1000), func(t *testing.T, seed uint64) {
 					n := 1 + int(seed%5)
 					c, err := run(t, seed, Config{Order: order, Confirm: confirm, MaxMessage: 64, MaxBytes: n * 5000}, nil)
 					require.NoError(t, err)

@@ -81,7 +81,7 @@ func (w *simWorld) cutMaster() {
 // once it is over, everybody comes into the chain and to the same state.
 func TestLinearizableUnderFaults(t *testing.T) {
 	var all [8]int
-	simtest.Seeds(t, testsize.N(8, 5000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(9, 5000), func(t *testing.T, seed uint64) {
 		w := faulty(t, seed, nil)
 		require.NoError(t, w.run(seed))
 		require.Zero(t, w.Stats().Rejected)

@@ -39,7 +39,7 @@ func (e *effects) add(r coterie.Ready) {
 
 // What goes ahead changes the order of nothing that is bound to one: records, what leaves after them, and events.
 func TestAheadHoldsBackWhatRestsOnTheDisk(t *testing.T) {
-	testsize.Checks(t, 15, 3000)
+	testsize.Checks(t, 60, 3000)
 	held, kept, table := 0, 0, ring(t, "a", "b", "c")
 	rapid.Check(t, func(t *rapid.T) {
 		const id = "a"

@@ -130,6 +130,7 @@ func TestListOfACrowdedPlace(t *testing.T) {
 
 // A million keys are built in another way than a few, and chosen ones lie unevenly in it.
 func TestBuildOfMany(t *testing.T) {
+	testsize.Long(t)
 	for _, n := range []int{bucketItems - 1, bucketItems, bucketItems + 1, 30_000} {
 		contents := map[string]string{}
 		for i := range n {

@@ -83,7 +83,7 @@ func TestSurvivesFaults(t *testing.T) {
 				require.Positive(t, installs)
 				require.True(t, mode == Async || lost == 0)
 			}
-			if ran >= 40 && mode == Async { // fewer may be lucky
+			if ran >= 10 && mode == Async { // fewer may be lucky
 				require.Positive(t, lost)
 			}
 		})

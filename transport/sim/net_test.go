@@ -70,6 +70,7 @@ func TestReordering(t *testing.T) {
 }
 
 func TestLatencies(t *testing.T) {
+	testsize.Long(t)
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		latency           sim.Latency

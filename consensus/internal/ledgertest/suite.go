@@ -58,7 +58,7 @@ func stormy(seed uint64) Options {
 
 // Swarm runs groups with every fault, and with twins, silent replicas and replicas that repeat old messages.
 func Swarm(t *testing.T, p Protocol) {
-	simtest.Seeds(t, testsize.N(10, 1000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
 		require.NoError(t, NewCluster(p, stormy(seed)).Swarm())
 	})
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {

@@ -319,6 +319,7 @@ func FuzzStep(f *testing.F) {
 // A digest of many sources is of a part of them, so that no message is too long for a transport; in some rounds all parts
 // have had their turn, and nothing that is known is sent.
 func TestDigestIsBounded(t *testing.T) {
+	testsize.Long(t)
 	const sources = 40_000
 	a, b := newCore(t, PushPull), newCore(t, PushPull, func(cfg *Config) { cfg.ID, cfg.Peers, cfg.Seed = "b", []coterie.NodeID{"a"}, 7 })
 	now := start

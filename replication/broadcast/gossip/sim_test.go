@@ -152,7 +152,7 @@ func TestPromisesUnderFaults(t *testing.T) {
 	for _, mode := range []Mode{Push, Pull, PushPull, Lazy} {
 		t.Run(mode.String(), func(t *testing.T) {
 			told, ran := 0, 0
-			simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
+			simtest.Seeds(t, testsize.N(12, 1000), func(t *testing.T, seed uint64) {
 				c, err := run(t, seed, mode, nil)
 				require.NoError(t, err)
 				require.Zero(t, c.Stats().Rejected)
@@ -243,8 +243,9 @@ func spread(n int, fanout float64, pull, push bool) (rounds int) {
 // Rounds to reach all of n nodes, against the mean by calculation, in which a few rounds of luck at the beginning and the
 // end are left out; and each payload comes once, n-1 in all.
 func TestRoundsToReachAll(t *testing.T) {
+	testsize.Long(t)
 	for _, mode := range []Mode{Pull, PushPull} {
-		for _, n := range sizes(100, 300, 1000) {
+		for _, n := range []int{100, 300, 1000} {
 			interval := 100 * time.Millisecond
 			c := newWorld(t, n, sim.Config{Seed: 7}, Config{Mode: mode, Fanout: 1, Interval: interval})
 			require.NoError(t, c.Run(time.Second))
@@ -273,17 +274,10 @@ func TestRoundsToReachAll(t *testing.T) {
 	}
 }
 
-// sizes leaves the largest size to the long form.
-func sizes(all ...int) []int {
-	if !testsize.Soak() {
-		return all[:len(all)-1]
-	}
-	return all
-}
-
 // The tree: at first messages run on every link; then on n-1, whoever sends, in the time of its depth.
 func TestTreeHasOnePayloadPerNode(t *testing.T) {
-	for _, n := range sizes(2, 10, 100, 1000) {
+	testsize.Long(t)
+	for _, n := range []int{2, 10, 100, 1000} {
 		latency := 5 * time.Millisecond
 		c := newWorld(t, n, sim.Config{Seed: 3, Link: sim.Link{Latency: sim.Uniform(latency/2, latency)}}, Config{Mode: Lazy, Keep: 300 * time.Millisecond})
 		links := 0
