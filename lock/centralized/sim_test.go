@@ -165,7 +165,7 @@ func TestNeverTwo(t *testing.T) {
 // talk again nobody believes in a name that another one holds.
 func TestFailoverUnderFaults(t *testing.T) {
 	ran, entries, gone, givenUp := 0, 0, 0, uint64(0)
-	simtest.Seeds(t, testsize.N(50, 5000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, max(testsize.N(50, 5000), 20), func(t *testing.T, seed uint64) {
 		c, err := climate(t, seed, 5, 320*time.Millisecond, nil)
 		require.NoError(t, err)
 		c.Crash(c.IDs[seed%5])
