@@ -20,6 +20,7 @@
 //	sim           runs Cores in virtual time                tests with faults that follow from a seed
 //	sim/live      the faults of sim on running nodes        tests of whole programs; diagrams of real messages
 //	metrics       one endpoint for all Metrics snapshots    Prometheus, expvar, latency histograms, error budgets
+//	rpc/access    decides who may call a method             tokens, roles and rights of callers
 //	rpc/spans     records calls on both sides               the critical path of a slow call, the origin of an error
 //	load          calls a function at a given rate          latencies under load
 //	resilience    limiters, breakers, retries, shedding     calls to other services and the entrance of a server

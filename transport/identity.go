@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -34,6 +35,9 @@ type Identity struct {
 	Certificate tls.Certificate // this node's certificate, with its private key
 	Roots       *x509.CertPool  // authorities that issue the peers' certificates
 
+	authorities authorities // the Roots with their revocation lists; empty unless ParseIdentity has made the Identity
+	connections sync.Map    // its keys are the *connection of AfterRevoked
+
 	mu      sync.Mutex       // guards the fields below
 	nodes   []coterie.NodeID // the nodes that use the Identity, as Check was told
 	renewed *Identity        // the identity from the last Renew; nil before the first
@@ -42,18 +46,28 @@ type Identity struct {
 // LoadIdentity reads an Identity from three PEM files: the node's certificate, followed by intermediates if any; its
 // private key; the authorities of its peers.
 //
+// The last file may also have X.509 revocation lists. Each list must have a number, and a root of that file must have signed it.
+// For the list of an intermediate, add the intermediate to the roots. Several lists of one root all count.
+//
 // A file may have byte-order marks, indented lines, and text between its blocks. A block that is cut or damaged is an error, and so
 // is an authority that cannot be used.
 func LoadIdentity(certFile, keyFile, rootsFile string) (*Identity, error) {
-	var blocks [3][]byte
-	for i, name := range []string{certFile, keyFile, rootsFile} {
+	files, err := readFiles(certFile, keyFile, rootsFile)
+	if err != nil {
+		return nil, err
+	}
+	return ParseIdentity(files[0], files[1], files[2])
+}
+
+func readFiles(names ...string) (files [][]byte, _ error) {
+	for _, name := range names {
 		data, err := os.ReadFile(name)
 		if err != nil {
 			return nil, fmt.Errorf("transport: load identity: %w", err)
 		}
-		blocks[i] = data
+		files = append(files, data)
 	}
-	return ParseIdentity(blocks[0], blocks[1], blocks[2])
+	return files, nil
 }
 
 // ParseIdentity is LoadIdentity for the contents of the files.
@@ -69,11 +83,11 @@ func ParseIdentity(certPEM, keyPEM, rootsPEM []byte) (*Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("transport: identity: %w", err)
 	}
-	roots, err := parseRoots(files[2])
+	roots, all, err := parseRoots(files[2])
 	if err != nil {
 		return nil, fmt.Errorf("transport: identity: %w", err)
 	}
-	return &Identity{Certificate: cert, Roots: roots}, nil
+	return &Identity{Certificate: cert, Roots: roots, authorities: all}, nil
 }
 
 // Check returns an error if the Identity is incomplete or if its certificate has expired or does not name the node.
@@ -134,12 +148,13 @@ func hasUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 		slices.Contains(cert.ExtKeyUsage, usage) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
-// Renew replaces the certificate and the roots, for every later handshake of the nodes that use the Identity.
-// Connections stay until the certificate with which they were made has expired. Load the renewed files by LoadIdentity,
-// and do not change newer afterwards. Renew is safe during handshakes.
+// Renew replaces the certificate, the roots and the revocation lists, for every later handshake of the nodes that use the Identity.
+// It ends the connections of revoked peers at once. Other connections stay until their certificate has expired. Load the renewed
+// files by LoadIdentity, and do not change newer afterwards. Renew is safe during handshakes. [WatchIdentity] calls it when files change.
 //
 // Renew returns an error and changes nothing if newer is incomplete or its certificate has expired. The same holds if the
 // certificate does not name a node that uses the Identity, or lacks a usage that the present certificate has.
+// It also refuses a revocation list with a lower number than the present list, and the loss of a list whose root stays.
 func (i *Identity) Renew(newer *Identity) error {
 	if newer == nil {
 		return errors.New("transport: renew: the newer Identity is nil")
@@ -158,8 +173,12 @@ func (i *Identity) Renew(newer *Identity) error {
 			return fmt.Errorf("transport: renew: %w", err)
 		}
 	}
+	defer i.connections.Range(i.endIfRevoked) // after the Unlock
 	i.mu.Lock()
 	defer i.mu.Unlock()
+	if err := cmp.Or(i.renewed, i).authorities.checkSuccessor(next); err != nil {
+		return fmt.Errorf("transport: renew: %w", err)
+	}
 	for _, id := range i.nodes {
 		if err := CheckCertificate(leaf, id); err != nil {
 			return fmt.Errorf("transport: renew: %w", err)
@@ -207,7 +226,7 @@ func (i *Identity) leaf() (*x509.Certificate, error) {
 // not know which node the client is: the client says its id, and CheckPeer confirms it.
 //
 // The configuration holds the certificate and the roots of this moment. A server of your own follows Renew if it makes
-// one for each connection, by tls.Config.GetConfigForClient.
+// one for each connection, by tls.Config.GetConfigForClient. See also [Identity.AfterRevoked].
 func (i *Identity) ServerTLS() *tls.Config {
 	latest := i.latest()
 	return &tls.Config{
@@ -216,36 +235,39 @@ func (i *Identity) ServerTLS() *tls.Config {
 		ClientAuth:             tls.RequireAndVerifyClientCert,
 		ClientCAs:              latest.Roots,
 		SessionTicketsDisabled: true, // a resumed session would outlive a change of Roots
+		VerifyConnection:       func(state tls.ConnectionState) error { return latest.authorities.check(state.PeerCertificates...) },
 	}
 }
 
 // ClientTLS returns a configuration for one connection to a node. It shows the certificate, and refuses a server whose
-// certificate is not of Identity.Roots or names another node. The network name that was dialled does not matter.
+// certificate is not of Identity.Roots, is revoked, or names another node. The network name that was dialled does not matter.
 func (i *Identity) ClientTLS(peer coterie.NodeID) *tls.Config {
 	latest := i.latest()
-	roots := latest.Roots
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{latest.Certificate},
-		RootCAs:      roots,
+		RootCAs:      latest.Roots,
 		// The standard check knows DNS names and addresses only. VerifyConnection replaces it: it checks the same chain,
 		// and the node's id instead of the name.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
-			if len(state.PeerCertificates) == 0 {
-				return fmt.Errorf("%w: none was shown", ErrIdentity)
-			}
-			intermediates := x509.NewCertPool()
-			for _, cert := range state.PeerCertificates[1:] {
-				intermediates.AddCert(cert)
-			}
-			_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates})
-			if err != nil {
-				return err
-			}
-			return CheckCertificate(state.PeerCertificates[0], peer)
+			chain := state.PeerCertificates
+			return cmp.Or(latest.verify(x509.ExtKeyUsageServerAuth, chain...), latest.authorities.check(chain...), CheckPeer(state, peer))
 		},
 	}
+}
+
+// verify returns an error unless a chain leads to the Roots.
+func (i *Identity) verify(usage x509.ExtKeyUsage, chain ...*x509.Certificate) error {
+	if len(chain) == 0 {
+		return fmt.Errorf("%w: none was shown", ErrIdentity)
+	}
+	intermediates := x509.NewCertPool()
+	for _, cert := range chain[1:] {
+		intermediates.AddCert(cert)
+	}
+	_, err := chain[0].Verify(x509.VerifyOptions{Roots: i.Roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
+	return err
 }
 
 // CheckPeer returns an error unless the other side of a TLS connection, whose handshake is complete and has verified

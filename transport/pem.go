@@ -16,13 +16,16 @@ var pemRepairs = strings.NewReplacer("\uFEFF", "\n", "\xff\xfe", "\n", "\xfe\xff
 func cleanPEM(file []byte) (clean []byte, err error) {
 	// PEM is ASCII, so UTF-16 differs only by its zero bytes. A joined file may have both encodings.
 	text := pemRepairs.Replace(strings.ReplaceAll(string(file), "\x00", ""))
+	if strings.Contains(text, "\x06\x03\x55\x1d\x14") { // the identifier of a list's number
+		return nil, errors.New("it has a revocation list in DER; convert the list by openssl crl -inform DER")
+	}
 	var open []byte // the lines since the last BEGIN
 	number := 1
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		begins, ends := hasMarker(line, "-----BEGIN "), hasMarker(line, "-----END ")
 		// An editor or a mail program may have changed the markers of a block.
-		ends = ends || strings.Contains(line, "END CERTIFICATE") && !strings.ContainsAny(line[:1], "#;/")
+		ends = ends || (strings.Contains(line, "END CERTIFICATE") || strings.Contains(line, "END X509 CRL")) && !strings.ContainsAny(line[:1], "#;/")
 		if begins && open != nil {
 			break
 		}
@@ -47,12 +50,16 @@ func hasMarker(line, marker string) bool {
 	return strings.HasPrefix(line, marker) || len(line) > len("-----") && strings.HasPrefix(marker, line)
 }
 
-// parseRoots returns the certificates among the blocks. Other blocks, such as keys, are left out.
-func parseRoots(rest []byte) (*x509.CertPool, error) {
-	roots, empty := x509.NewCertPool(), true
+// parseRoots returns the certificates and the revocation lists among the blocks. Other blocks, such as keys, are left out.
+func parseRoots(rest []byte) (_ *x509.CertPool, all authorities, _ error) {
+	roots := x509.NewCertPool()
+	var lists [][]byte
 	for number := 1; len(rest) > 0; number++ {
 		var block *pem.Block
 		block, rest = pem.Decode(rest)
+		if strings.HasSuffix(block.Type, "CRL") {
+			lists = append(lists, block.Bytes)
+		}
 		if !strings.HasSuffix(block.Type, "CERTIFICATE") && block.Type != "PKCS7" {
 			continue
 		}
@@ -61,13 +68,19 @@ func parseRoots(rest []byte) (*x509.CertPool, error) {
 			err = fmt.Errorf("it is a %.40q or has headers; convert it to a plain CERTIFICATE", block.Type)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("PEM block %d of the roots cannot be used, so remove or replace it: %w", number, err)
+			return nil, nil, fmt.Errorf("PEM block %d of the roots cannot be used, so remove or replace it: %w", number, err)
 		}
 		roots.AddCert(cert)
-		empty = false
+		all = append(all, &authority{cert: cert, serials: map[string]bool{}})
 	}
-	if empty {
-		return nil, errors.New("no certificate among the roots")
+	if len(all) == 0 {
+		return nil, nil, errors.New("no certificate among the roots")
 	}
-	return roots, nil
+	for i, der := range lists {
+		if err := all.addList(der); err != nil {
+			return nil, nil, fmt.Errorf("revocation list %d in the file of the roots: %w", i+1, err)
+		}
+	}
+	all.markRevoked()
+	return roots, all, nil
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/x509"
@@ -9,17 +10,23 @@ import (
 	"fmt"
 	"math/big"
 	"net/url"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
 )
 
 // ThrowawayCA is a certificate authority for tests, demonstrations and clusters that live in one process. Its key
-// exists only in memory and is lost with the process. Certificates cannot be revoked. A production cluster needs a real
+// exists only in memory and is lost with the process. A production cluster needs a real
 // authority. It is safe for concurrent use.
 type ThrowawayCA struct {
 	cert *x509.Certificate
 	key  ed25519.PrivateKey
+
+	mu      sync.Mutex // guards the fields below
+	revoked []x509.RevocationListEntry
+	list    []byte // the newest revocation list in PEM; nil before the first Revoke
 }
 
 // throwawayValidity is how long the certificates of a ThrowawayCA are good, from an hour ago, because clocks differ. It is
@@ -32,7 +39,7 @@ func NewThrowawayCA() (*ThrowawayCA, error) {
 		Subject:               pkix.Name{CommonName: "coterie throwaway authority"},
 		IsCA:                  true,
 		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageCertSign,
+		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -78,8 +85,35 @@ func (ca *ThrowawayCA) PEM(id coterie.NodeID) (certPEM, keyPEM, rootsPEM []byte,
 		return nil, nil, nil, fmt.Errorf("transport: throwaway certificate: %w", err)
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
-		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8}),
-		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.cert.Raw}), nil
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8}), ca.RootsPEM(), nil
+}
+
+// RootsPEM returns the file of the roots: the certificate of the authority, and its newest revocation list.
+func (ca *ThrowawayCA) RootsPEM() []byte {
+	ca.mu.Lock()
+	defer ca.mu.Unlock()
+	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.cert.Raw}), ca.list...)
+}
+
+// Revoke puts the present certificate of an identity on a new revocation list, whose next update is in a week. All later
+// results of Identity, PEM and RootsPEM have that list. Give it to the other nodes by [Identity.Renew].
+func (ca *ThrowawayCA) Revoke(identity *Identity) error {
+	leaf, err := identity.latest().leaf()
+	if err != nil {
+		return err
+	}
+	ca.mu.Lock()
+	defer ca.mu.Unlock()
+	now := time.Now()
+	revoked := append(slices.Clip(ca.revoked), x509.RevocationListEntry{SerialNumber: leaf.SerialNumber, RevocationTime: now})
+	der, err := x509.CreateRevocationList(rand.Reader, &x509.RevocationList{
+		Number: big.NewInt(int64(len(revoked))), RevokedCertificateEntries: revoked, ThisUpdate: now, NextUpdate: now.AddDate(0, 0, 7),
+	}, ca.cert, ca.key)
+	if err := cmp.Or(leaf.CheckSignatureFrom(ca.cert), err); err != nil {
+		return fmt.Errorf("transport: revoke a certificate of this authority: %w", err)
+	}
+	ca.revoked, ca.list = revoked, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der})
+	return nil
 }
 
 func (ca *ThrowawayCA) sign(template *x509.Certificate, public any) ([]byte, error) {

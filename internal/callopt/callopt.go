@@ -1,4 +1,4 @@
-// Package callopt carries options of one call of a coterie.Replica in the call's context. The interface gets no new
+// Package callopt carries options of one call between packages, in the call's context. coterie.Replica gets no new
 // methods, and a context also passes through a user's wrapper of a replica. A replica may ignore each option.
 package callopt
 

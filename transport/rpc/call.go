@@ -15,6 +15,7 @@ type call struct {
 	id      uint64
 	method  *method
 	tag     tag
+	caller  callerSum // set only with a tag
 	payload []byte
 	forms   forms
 	stream  *stream   // nil for a unary call
@@ -45,7 +46,7 @@ func (s *Server) newCall(q *request, from origin, now time.Time) (*call, *Error)
 		return nil, refusal(TooLarge, "request of %d bytes, at most %d", len(q.payload), s.cfg.MaxMessage)
 	}
 	c := &call{from: from, id: q.id, method: m, tag: q.tag, payload: q.payload, forms: q.forms, began: now}
-	c.trace, c.server = q.trace, s
+	c.trace, c.token, c.server = q.trace, q.token, s
 	if q.timeout > 0 {
 		c.deadline = c.began.Add(time.Duration(min(q.timeout, maxTimeout)) * time.Microsecond)
 	}
@@ -78,6 +79,7 @@ func (s *Server) start(c *call) *Error {
 
 // claim reports whether a call of a session is for the workers. If they have it already, it is answered with the first.
 func (s *Server) claim(c *call) bool {
+	c.caller = sumCaller(c.peer, c.token)
 	mine, before := s.table.claim(c)
 	if before != nil {
 		before.from.quiet(before)
@@ -159,7 +161,10 @@ func (s *Server) invoke(c *call, buf []byte) (payload []byte, failure *Error) {
 		payload, err = c.method.unary(c, c.payload, buf[:0], c.forms)
 	}
 	if errors.Is(err, context.Canceled) && c.interrupted.Load() {
-		return nil, &Error{Code: UnknownOutcome, Message: "rpc: the server is shutting down and ended the wait", Detail: detailShutdown}
+		return nil, errWaitShutdown
+	}
+	if c.lapsed.Load() && c.stream == nil {
+		return nil, errWaitLapsed
 	}
 	if err != nil {
 		return nil, toError(err)

@@ -34,7 +34,7 @@ const (
 	// returns its answer was executed exactly once. A call that returns an error was executed at most once. With a
 	// ServerConfig.Journal this holds across a restart of the server. Without a Journal, a call that a restart
 	// interrupts returns coterie.ErrUnknownOutcome. The guarantee is for one server. For a replicated service use a
-	// session of package consensus.
+	// session of package consensus. Only a repetition from the same node with the same token gets a stored answer.
 	AtMostOnce
 )
 
@@ -105,6 +105,7 @@ type ClientConfig struct {
 	Options                 // the options of all calls, unless With replaces them
 	Codec     Codec         // default Auto
 	Intercept []Interceptor // around every call, the first outermost
+	Compress  bool          // see ServerConfig.Compress
 
 	MaxMessage int // bytes of a request, answer or stream message; default 4 MiB
 	MaxCalls   int // calls in flight; one more gives coterie.ErrOverloaded; default 16384

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -28,6 +29,8 @@ type clientConn struct {
 	sent  atomic.Int64  // bytes of requests that the server may not have read yet
 	done  chan struct{} // closed when it has ended, and nothing more is written
 
+	slotted bool // the server knows kindToken
+
 	mu        sync.Mutex // guards the fields below
 	calls     map[uint64]*waiter
 	next      uint64
@@ -40,7 +43,7 @@ type clientConn struct {
 
 func (c *clientConn) greet(reader *frame.Reader) error {
 	cfg := &c.link.core.cfg
-	own := settings{uint64(cfg.MaxMessage), cfg.IdleTimeout}
+	own := settings{uint64(cfg.MaxMessage), cfg.IdleTimeout, ownFeatures(cfg.Compress)}
 	if _, err := c.conn.Write(frame.New(kindHello, hello{cfg.ID, cfg.Peer, own}.encode())); err != nil {
 		return err
 	}
@@ -56,6 +59,7 @@ func (c *clientConn) greet(reader *frame.Reader) error {
 		err = fmt.Errorf("refused by the server: %q", w.refusal)
 	}
 	c.most = w.largest(cfg.MaxMessage)
+	c.out.compress, c.slotted = cfg.Compress && w.features&hasCompress != 0, w.features&hasSlots != 0
 	c.beat = min(cfg.IdleTimeout, w.patience()) / beats
 	c.pulse.patience = beatsIn(cfg.IdleTimeout, c.beat)
 	return err
@@ -122,8 +126,11 @@ func (c *clientConn) take(id uint64, why taking) *waiter {
 // read takes frames until the connection ends.
 func (c *clientConn) read(reader *frame.Reader) {
 	defer c.link.wg.Done()
+	if id := c.link.core.cfg.TLS; id != nil {
+		defer id.AfterRevoked(c.conn.(*tls.Conn).ConnectionState(), c.end)()
+	}
 	for {
-		k, body, err := reader.Next()
+		k, body, err := nextFrame(reader, c.out.compress)
 		if err == nil {
 			err = c.frame(k, body)
 		} else {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 )
 
 // callContext is the context of a handler. A standard context costs four allocations, and a timer for each call with a
@@ -15,9 +16,12 @@ type callContext struct {
 	deadline time.Time // zero for none
 	peer     coterie.NodeID
 	trace    Trace
+	token    string
 	server   *Server
 
+	verified    bool        // a certificate proves the peer
 	interrupted atomic.Bool // Shutdown has ended the context during a wait
+	lapsed      atomic.Bool // the right of the caller has ended during a wait
 
 	mu    sync.Mutex // guards the fields below
 	err   error
@@ -26,18 +30,17 @@ type callContext struct {
 	after map[*func()]func() // the functions of AfterFunc, to be called at the end
 }
 
-// peerKey is the context key that Peer uses.
-type peerKey struct{}
-
 // Peer returns the id of the node that called a handler, given the handler's context. With TLS the server has
 // verified the id by the caller's certificate. Without TLS the id is the caller's unverified claim. It is empty
 // if the caller sent no id or the context is not from a handler.
 func Peer(ctx context.Context) coterie.NodeID {
-	id, _ := ctx.Value(peerKey{}).(coterie.NodeID)
-	return id
+	if c, _ := ctx.Value(callKey{}).(*callContext); c != nil {
+		return c.peer
+	}
+	return ""
 }
 
-// callKey is the context key that Waiting uses.
+// callKey is the context key of the callContext itself.
 type callKey struct{}
 
 // Waiting says that a handler begins to wait for an event. Until the handler calls resume, another call may use its
@@ -45,7 +48,8 @@ type callKey struct{}
 // a server wait in this way; further calls keep their places. With the context of no handler it does nothing.
 //
 // [Server.Shutdown] ends the context of a waiting handler. If the handler then returns the context's error, the caller gets
-// coterie.ErrUnknownOutcome, because the handler has begun. An AtLeastOnce call goes on at another server.
+// coterie.ErrUnknownOutcome, because the handler has begun. An AtLeastOnce call goes on at another server. If package access has
+// admitted the call, the end of its token or right has the same effect, whatever the handler returns.
 func Waiting(ctx context.Context) (resume func()) {
 	c, _ := ctx.Value(callKey{}).(*callContext)
 	if c == nil {
@@ -55,9 +59,14 @@ func Waiting(ctx context.Context) (resume func()) {
 		c.interrupted.Store(true)
 		c.cancel(context.Canceled)
 	})
+	release := callopt.Hold(ctx, func(error) {
+		c.lapsed.Store(true)
+		c.cancel(context.Canceled)
+	})
 	left := c.server.workers.leave()
 	return func() {
 		stop()
+		release()
 		if left {
 			c.server.workers.resume()
 		}
@@ -70,8 +79,6 @@ func (c *callContext) Value(key any) any {
 	switch key.(type) {
 	case traceKey:
 		return &c.trace
-	case peerKey:
-		return c.peer
 	case callKey:
 		return c
 	}

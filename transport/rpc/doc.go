@@ -29,6 +29,7 @@
 // and reordered. Servers crash and lose all data that their journal has not made durable. The bytes of a peer are not
 // trusted: they are checked and bounded, and a connection with invalid bytes is counted and closed. With TLS
 // (mutual TLS 1.3) only nodes with a valid certificate may call. Without one, everybody who reaches the port may.
+// Package access gives callers different rights, by the token of [WithToken] or by their certificate.
 //
 // Limits: a server bounds the running and the waiting calls, and refuses further calls at once with ErrOverloaded.
 // Shutdown drains the server. The pauses between retries grow, with jitter, and all calls of a client share one retry

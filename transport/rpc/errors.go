@@ -29,6 +29,8 @@ const (
 	NoQuorum         Code = 11 // coterie.ErrNoQuorum
 	SessionExpired   Code = 12 // ErrSessionExpired [not run]
 	TooLarge         Code = 13 // ErrTooLarge: the answer is over the limit
+	Unauthenticated  Code = 14 // ErrUnauthenticated [not run, unless it ends a stream]
+	Forbidden        Code = 15 // ErrForbidden [not run, unless it ends a stream]
 
 	FirstAppCode Code = 64
 )
@@ -36,7 +38,7 @@ const (
 // String returns a name such as "deadline exceeded".
 func (c Code) String() string {
 	return enum.Name(c, "ok", "failed", "canceled", "deadline exceeded", "unknown method", "bad request", "overloaded",
-		"unavailable", "internal", "unknown outcome", "not leader", "no quorum", "session expired", "too large")
+		"unavailable", "internal", "unknown outcome", "not leader", "no quorum", "session expired", "too large", "unauthenticated", "forbidden")
 }
 
 // Errors of this package. They come wrapped: test with errors.Is.
@@ -55,6 +57,10 @@ var (
 	// no longer deduplicate. This try was not executed. The error is joined with coterie.ErrUnknownOutcome if an
 	// earlier try may have been executed.
 	ErrSessionExpired = errors.New("rpc: session expired")
+	// ErrUnauthenticated is returned when the token of a call is missing, invalid or past its end. Call again with a new token.
+	ErrUnauthenticated = errors.New("rpc: unauthenticated")
+	// ErrForbidden is returned when the caller has no right to a call. The reason stays with the server.
+	ErrForbidden = errors.New("rpc: forbidden")
 )
 
 // sentinels pairs codes with errors. errors.Is finds the sentinel in an Error with its code, and CodeOf finds the code
@@ -75,6 +81,8 @@ var sentinels = []struct {
 	{TooLarge, ErrTooLarge},
 	{TooLarge, coterie.ErrTooLarge}, // another package's error
 	{SessionExpired, ErrSessionExpired},
+	{Unauthenticated, ErrUnauthenticated},
+	{Forbidden, ErrForbidden},
 }
 
 // Error is an error from the server. A handler may return one to choose the code. errors.Is finds the sentinel of the
@@ -115,13 +123,16 @@ func (e *Error) Is(target error) bool {
 	return target == coterie.ErrUnknownOutcome && e.Code == TooLarge && strings.Contains(e.Message, "rpc: answer")
 }
 
-// detailShutdown is the Detail of a waiting call that Shutdown has ended.
-const detailShutdown = "shutdown"
+// These errors end a waiting call.
+var (
+	errWaitShutdown = &Error{Code: UnknownOutcome, Message: "rpc: the server is shutting down and ended the wait", Detail: "shutdown"}
+	errWaitLapsed   = &Error{Code: UnknownOutcome, Message: "rpc: the caller's token or right ended during the wait", Detail: "lapsed"}
+)
 
-// endedByShutdown reports whether Shutdown has ended a waiting call.
-func endedByShutdown(err error) bool {
+// endedWait reports whether the server has ended a waiting call.
+func endedWait(err error) bool {
 	e := (*Error)(nil)
-	return errors.As(err, &e) && e.Code == UnknownOutcome && e.Detail == detailShutdown
+	return errors.As(err, &e) && e.Code == UnknownOutcome && (e.Detail == errWaitShutdown.Detail || e.Detail == errWaitLapsed.Detail)
 }
 
 // CodeOf returns the code for an error on the wire: OK for nil, the code of an *Error, the code of a sentinel, or

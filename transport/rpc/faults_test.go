@@ -379,7 +379,7 @@ func TestSessionsAreBoundedInBytes(t *testing.T) {
 	for range 200 {
 		id, err := tb.open(true)
 		require.NoError(t, err)
-		o, mine, _, refused := tb.begin(tag{id, 1, 1}, nil)
+		o, mine, _, refused := tb.begin(tag{id, 1, 1}, new(call))
 		require.Nil(t, refused)
 		require.True(t, mine)
 		tb.end(tag{id, 1, 1}, o, failure, nil)
@@ -389,7 +389,7 @@ func TestSessionsAreBoundedInBytes(t *testing.T) {
 	require.NoError(t, err)
 	const others = window / 2
 	for seq := uint64(1); seq <= others; seq++ {
-		_, _, _, refused := tb.begin(tag{id, seq, 1}, nil) // and they run on
+		_, _, _, refused := tb.begin(tag{id, seq, 1}, new(call)) // and they run on
 		require.Nil(t, refused)
 	}
 	require.LessOrEqual(t, tb.order.Len(), 1+(most-others*outcomeSize)/1000)
@@ -400,17 +400,17 @@ func TestSessionsAreBoundedInBytes(t *testing.T) {
 		seq++
 		var o *outcome
 		g := tag{id, seq, 1}
-		if o, _, _, refused = tb.begin(g, nil); refused == nil {
+		if o, _, _, refused = tb.begin(g, new(call)); refused == nil {
 			tb.end(g, o, nil, make([]byte, 10<<10))
 		}
 	}
 	require.Equal(t, Overloaded, refused.Code)
 	require.True(t, refused.NotRun)
 	require.LessOrEqual(t, tb.bytes, most+11<<10)
-	_, mine, _, again := tb.begin(tag{id, seq - 1, 1}, nil)
+	_, mine, _, again := tb.begin(tag{id, seq - 1, 1}, new(call))
 	require.Nil(t, again, "an answer that is remembered is given")
 	require.False(t, mine)
-	_, mine, _, again = tb.begin(tag{id, seq, seq}, nil)
+	_, mine, _, again = tb.begin(tag{id, seq, seq}, new(call))
 	require.Nil(t, again, "there is room when the client waits for these no more")
 	require.True(t, mine)
 	require.Equal(t, outcomeSize, tb.bytes)

@@ -51,8 +51,8 @@ func formats() map[string][]byte {
 		"snapshot": goldenTable().encodeLocked(),
 
 		"request with forms":    frame.New(kindRequest, formed.appendHead(nil)),
-		"hello with settings":   frame.New(kindHello, hello{"a", "b", settings{4 << 20, 15 * time.Second}}.encode()),
-		"welcome with settings": frame.New(kindWelcome, welcome{settings: settings{4 << 20, 15 * time.Second}}.encode()),
+		"hello with settings":   frame.New(kindHello, hello{"a", "b", settings{4 << 20, 15 * time.Second, 0}}.encode()),
+		"welcome with settings": frame.New(kindWelcome, welcome{settings: settings{4 << 20, 15 * time.Second, 0}}.encode()),
 	}
 }
 
@@ -248,7 +248,7 @@ func FuzzResponse(f *testing.F) {
 }
 
 func FuzzHello(f *testing.F) {
-	f.Add(hello{"a", "b", settings{1, time.Second}}.encode())
+	f.Add(hello{"a", "b", settings{1, time.Second, 0}}.encode())
 	f.Add(welcome{"no", Failed, settings{}}.encode())
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if h, err := decodeHello(body); err == nil {
@@ -314,7 +314,7 @@ func TestSessionAgreesWithASet(t *testing.T) {
 			g := tag{session: id, seq: rng.Uint64N(30) + 1}
 			g.low = rng.Uint64N(g.seq) + 1
 			low = max(low, g.low)
-			o, mine, _, refused := tb.begin(g, nil)
+			o, mine, _, refused := tb.begin(g, new(call))
 			switch {
 			case g.seq < low:
 				require.NotNil(t, refused)

@@ -1,12 +1,14 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 )
 
 // Info describes the call that an Interceptor surrounds.
@@ -58,15 +60,17 @@ func Handle[Req, Resp any](s *Server, method string, fn func(ctx context.Context
 		return resp, hasRun(err)
 	}
 	if len(all) > 0 {
+		inner := func(ctx context.Context, v any) (any, error) {
+			req, err := as[Req](v)
+			if err != nil {
+				return nil, err
+			}
+			resp, err := fn(ctx, req)
+			return resp, hasRun(err)
+		}
 		call = func(ctx context.Context, req Req) (resp Resp, err error) {
-			v, err := intercept(all, Info{Method: method, Peer: Peer(ctx)}, func(ctx context.Context, v any) (any, error) {
-				req, err := as[Req](v)
-				if err != nil {
-					return nil, err
-				}
-				resp, err := fn(ctx, req)
-				return resp, hasRun(err)
-			})(ctx, req)
+			info := Info{Method: method, Peer: Peer(ctx)}
+			v, err := all[0](ctx, info, req, intercept(all[1:], info, inner)) // a single interceptor needs no closure
 			if err != nil {
 				return resp, err
 			}
@@ -100,8 +104,15 @@ func HandleStream[Req, Resp any](s *Server, method string, fn func(ctx context.C
 	codec, all := s.cfg.Codec, s.cfg.Intercept
 	s.handle(newMethod(method, nil, func(ctx context.Context, in *stream) error {
 		typed := &Stream[Resp, Req]{s: in, codec: codec, forms: in.forms}
-		_, err := intercept(all, Info{Method: method, Peer: Peer(ctx), Stream: true}, func(ctx context.Context, _ any) (any, error) {
-			return nil, hasRun(fn(ctx, typed))
+		_, err := intercept(all, Info{Method: method, Peer: Peer(ctx), Stream: true}, func(ctx context.Context, _ any) (_ any, err error) {
+			var lapsed error
+			defer func() { err = hasRun(cmp.Or(lapsed, err)) }()
+			defer callopt.Hold(ctx, func(reason error) {
+				lapsed = reason
+				in.finish(reason)
+				in.ctx.(*call).cancel(context.Canceled)
+			})()
+			return nil, fn(ctx, typed)
 		})(ctx, nil)
 		return err
 	}))

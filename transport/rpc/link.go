@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 	"github.com/coterie-go/coterie/transport/internal/frame"
@@ -283,7 +284,7 @@ func (l *connLink) start(tryCtx, callCtx context.Context, q *request, w *waiter)
 		if len(q.payload) > c.most {
 			return nil, fmt.Errorf("rpc: request of %d bytes, at most %d at the server: %w", len(q.payload), c.most, ErrTooLarge)
 		}
-		w.size = int64(len(q.payload)) + messageOverhead
+		w.size = int64(len(q.payload)+len(q.token)) + messageOverhead
 		id, n, err := c.register(w)
 		if errors.Is(err, errAway) {
 			c.leave()
@@ -292,7 +293,7 @@ func (l *connLink) start(tryCtx, callCtx context.Context, q *request, w *waiter)
 		if err != nil {
 			return nil, err
 		}
-		q.id, q.conn = id, c
+		q.id, q.conn, q.slot = id, c, c.slotOf(q.token)
 		if deadline, ok := callCtx.Deadline(); ok {
 			q.timeout = uint64(max(time.Until(deadline)/time.Microsecond, 1))
 		}
@@ -304,7 +305,7 @@ func (l *connLink) start(tryCtx, callCtx context.Context, q *request, w *waiter)
 			by = crowded
 		}
 		w.head = q.appendHead(w.head[:0])
-		err = c.out.push(kindRequest, w.head, q.payload, l.core.cfg.QueueBytes, by)
+		err = c.out.pushAs(q.slot, q.token, kindRequest, w.head, q.payload, l.core.cfg.QueueBytes, by)
 		if err == nil {
 			return c, nil
 		}
@@ -366,6 +367,7 @@ func (l *connLink) open(ctx context.Context, m *clientMethod, f forms) (s *strea
 	began := time.Now()
 	m.running.Add(1)
 	q := &request{method: m.name, trace: TraceOf(ctx), window: uint64(cfg.Window), forms: f}
+	q.token, _ = callopt.TokenOf(ctx)
 	c, err := l.start(ctx, ctx, q, w)
 	if err != nil {
 		m.running.Add(-1)

@@ -27,6 +27,8 @@ const (
 	kindPing     kind = 9  // are you there?
 	kindPong     kind = 10 // the answer to it
 	kindGoAway   kind = 11 // from the server: calls in progress will be answered, start no new ones
+	kindDeflated kind = 12 // another frame, whose message is compressed
+	kindToken    kind = 13 // from the client: a byte that names a slot, from 1, and the new token of that slot
 )
 
 // Bodies are a call's number, then fields, then a payload up to the end. A field is a key, twice its tag, and a varint;
@@ -40,13 +42,16 @@ const (
 	fieldSession    = 5
 	fieldSeq        = 6
 	fieldLow        = 7
-	fieldStream     = 8 // bytes that the caller may be sent at first; its presence makes the call a stream
-	fieldForms      = 9 // how the caller encodes strings and bytes, see forms
+	fieldStream     = 8  // bytes that the caller may be sent at first; its presence makes the call a stream
+	fieldForms      = 9  // how the caller encodes strings and bytes, see forms
+	fieldToken      = 10 // bytes
+	fieldSlot       = 11 // instead of fieldToken
 
 	fieldCode    = 1 // in a response
 	fieldMessage = 2 // bytes
 	fieldDetail  = 3 // bytes
 	fieldNotRun  = 4 // 1
+	fieldCaller  = 5 // only in a journal: bytes, the callerSum
 
 	fieldFrom = 1 // in a hello: bytes
 	fieldTo   = 2 // bytes
@@ -56,6 +61,7 @@ const (
 
 	fieldMaxMessage = 3 // in a hello or welcome: the sender's MaxMessage
 	fieldIdle       = 4 // in a hello or welcome: the sender's IdleTimeout, in microseconds
+	fieldFeatures   = 5 // in a hello or welcome: the bits of the sender's features
 )
 
 // maxHello bounds the body of hello and welcome.
@@ -105,6 +111,8 @@ type request struct {
 	method  []byte // part of the frame, when decoded
 	timeout uint64 // microseconds; 0 for none
 	trace   Trace
+	token   string
+	slot    uint64 // if it is not 0, the token travels in this slot of the connection
 	tag     tag    // zero for a call that may be repeated, or cannot be
 	window  uint64 // the first credit of a stream; 0 for other calls
 	forms   forms
@@ -131,6 +139,9 @@ func (q *request) appendHead(b []byte) []byte {
 	b = putInt(b, fieldLow, q.tag.low)
 	b = putInt(b, fieldStream, q.window)
 	b = putInt(b, fieldForms, q.forms.encode())
+	if b = putInt(b, fieldSlot, q.slot); q.slot == 0 {
+		b = putBytes(b, fieldToken, q.token)
+	}
 	return append(b, 0)
 }
 
@@ -163,6 +174,10 @@ func (q *request) decode(body []byte) error {
 			q.window = v
 		case fieldForms:
 			q.forms = decodeForms(v)
+		case fieldToken:
+			q.token = string(p)
+		case fieldSlot:
+			q.slot = v
 		}
 	}
 	if q.trace.TraceID == [16]byte{} {
@@ -182,6 +197,7 @@ func (q *request) decode(body []byte) error {
 type response struct {
 	id      uint64
 	err     *Error // nil for OK
+	caller  callerSum
 	payload []byte
 }
 
@@ -194,6 +210,9 @@ func (p *response) appendHead(b []byte) []byte {
 		if e.NotRun {
 			b = putInt(b, fieldNotRun, 1)
 		}
+	}
+	if p.caller != (callerSum{}) {
+		b = putBytes(b, fieldCaller, p.caller[:])
 	}
 	return append(b, 0)
 }
@@ -219,6 +238,8 @@ func (p *response) decode(body []byte) error {
 			e.Detail = string(b)
 		case fieldNotRun:
 			e.NotRun = v != 0
+		case fieldCaller:
+			copy(p.caller[:], b)
 		}
 	}
 	p.payload = r.Rest()
@@ -283,9 +304,23 @@ func decodeMessage(body []byte) (id uint64, payload []byte, err error) {
 type settings struct {
 	maxMessage uint64        // bytes
 	idle       time.Duration // whole microseconds
+	features   uint64
+}
+
+const (
+	hasCompress = 1 << iota
+	hasSlots
+)
+
+func ownFeatures(compress bool) uint64 {
+	if compress {
+		return hasSlots | hasCompress
+	}
+	return hasSlots
 }
 
 func (s *settings) append(b []byte) []byte {
+	b = putInt(b, fieldFeatures, s.features)
 	return putInt(putInt(b, fieldMaxMessage, s.maxMessage), fieldIdle, uint64(s.idle/time.Microsecond))
 }
 
@@ -296,6 +331,8 @@ func (s *settings) set(tag, v uint64) {
 		s.maxMessage = v
 	case fieldIdle:
 		s.idle = time.Duration(min(v, maxTimeout)) * time.Microsecond
+	case fieldFeatures:
+		s.features = v
 	}
 }
 

@@ -81,7 +81,7 @@ type ServerMetrics struct {
 	Overloaded        uint64 `help:"Requests over MaxCalls and MaxQueue."`
 	TooLarge          uint64 `help:"Requests and frames over MaxMessage."`
 	BadFrames         uint64 `help:"Frames with a wrong format, kind, checksum or body, and messages without credit."`
-	BadCertificates   uint64 `help:"TLS handshakes that failed: a missing, expired or wrong certificate, an older TLS, or no TLS."`
+	BadCertificates   uint64 `help:"TLS handshakes that failed: a missing, expired, revoked or wrong certificate, an older TLS, or no TLS."`
 	Strangers         uint64 `help:"Clients that looked for another node."`
 	OverLimit         uint64 `help:"Connections over MaxConns or MaxHandshakes."`
 	HandshakeTimeouts uint64 `help:"Connections that did not complete their handshake in time."`
@@ -121,7 +121,7 @@ func (c *counters) count(err error) {
 	var format *coterie.FormatError
 	switch {
 	case errors.Is(err, errTLS) && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, net.ErrClosed),
-		errors.Is(err, transport.ErrIdentity), errors.Is(err, errExpired):
+		errors.Is(err, transport.ErrIdentity), errors.Is(err, errExpired), errors.Is(err, transport.ErrRevoked):
 		c.badCertificates.Add(1)
 	case errors.Is(err, errHandshake):
 		c.handshakes.Add(1)

@@ -22,12 +22,15 @@ type outbox struct {
 	wg   *sync.WaitGroup // counts the goroutines that write; not zero until close was called
 	most int             // with so many bytes in buf the messages of streams wait, whatever their credit; 0 for no limit
 
+	compress bool // both sides have Compress
+
 	moved atomic.Uint64 // writes that took
 	busy  atomic.Bool   // a write is in progress
 	holds atomic.Bool   // the waiting frames block the reader
 
 	mu      sync.Mutex    // guards the fields below
 	buf     []byte        // frames that wait
+	slots   slots         // as the server will have them after these frames
 	spare   []byte        // a buffer to fill next
 	writing bool          // a goroutine writes, and will check buf again
 	err     error         // set last
@@ -51,6 +54,16 @@ const (
 // push adds a frame, and makes sure that it is written. It returns the error of an earlier write, or ErrOverloaded if
 // more than limit bytes would wait (0 for no limit). A nil error does not mean that the frame was written.
 func (o *outbox) push(k kind, head, payload []byte, limit int, by how) error {
+	return o.pushAs(0, "", k, head, payload, limit, by)
+}
+
+// pushAs is push for a frame that needs a token in a slot.
+func (o *outbox) pushAs(slot uint64, token string, k kind, head, payload []byte, limit int, by how) error {
+	if o.compress && len(payload) >= minDeflated {
+		if body := deflate(k, head, payload); body != nil {
+			k, head, payload = kindDeflated, nil, body
+		}
+	}
 	sum := frame.Sum(k, head, payload) // outside of the lock: it takes the longest
 	o.mu.Lock()
 	if o.err != nil {
@@ -62,7 +75,7 @@ func (o *outbox) push(k kind, head, payload []byte, limit int, by how) error {
 		o.mu.Unlock()
 		return coterie.ErrOverloaded
 	}
-	o.buf = frame.Append(o.buf, k, sum, head, payload)
+	o.buf = frame.Append(o.slots.appendChange(o.buf, slot, token), k, sum, head, payload)
 	if o.writing {
 		o.mu.Unlock()
 		return nil

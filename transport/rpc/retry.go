@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 )
 
 // requests is a pool for the calls of clients. No code keeps a request after its call.
@@ -22,6 +23,7 @@ func (c *Client) do(ctx context.Context, m *clientMethod, payload []byte, f form
 	q := requests.Get().(*request)
 	defer requests.Put(q)
 	*q = request{method: m.name, payload: payload, trace: TraceOf(ctx), forms: f, large: &m.large}
+	q.token, _ = callopt.TokenOf(ctx)
 	if len(q.trace.State) > maxTraceState {
 		q.trace.State = "" // section 3.3.1.5: rather none than a part
 	}
@@ -114,7 +116,7 @@ func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (answer
 			return answer, unknown, nil
 		}
 		// Only a call without a tag may run a second time.
-		moved := q.tag == (tag{}) && endedByShutdown(err)
+		moved := q.tag == (tag{}) && endedWait(err)
 		unknown = unknown || moved || sentUnanswered(err)
 		if !moved && !retryable(err) || ctx.Err() != nil || c.options.MaxTries > 0 && tries >= c.options.MaxTries {
 			break

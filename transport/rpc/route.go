@@ -141,13 +141,13 @@ type choice struct {
 	picked balance.Picked[coterie.NodeID] // zero if the balancer had no usable server
 }
 
-// done ends the choice and reports the outcome to the balancer. An error with a code of the application is no failure of the
-// server. Neither is a canceled call, unless it lost against its hedge. Both are no success either.
+// done ends the choice and reports the outcome to the balancer. A refused caller and a code of the application are no
+// failures of the server. Neither is a canceled call, unless it lost against its hedge. They are no successes either.
 func (c choice) done(err error, hedged bool) {
 	c.countTimeout(err)
-	switch {
+	switch code := CodeOf(err); {
 	case c.picked.Backend == "":
-	case err != nil && (CodeOf(err) >= FirstAppCode || errors.Is(err, context.Canceled) && !hedged):
+	case code >= FirstAppCode, code == Unauthenticated, code == Forbidden, errors.Is(err, context.Canceled) && !hedged:
 		c.picked.Miss()
 	default:
 		c.picked.Done(balance.Result{Err: err})

@@ -371,7 +371,7 @@ func TestSessionsAreCompacted(t *testing.T) {
 		payload := make([]byte, 4<<10)
 		for seq := uint64(1); seq <= 500; seq++ {
 			g := tag{session: id, seq: seq, low: max(seq, 10) - 9}
-			o, mine, _, refused := tb.begin(g, nil)
+			o, mine, _, refused := tb.begin(g, new(call))
 			require.Nil(t, refused)
 			require.True(t, mine)
 			tb.end(g, o, nil, payload)
@@ -387,7 +387,7 @@ func TestSessionsAreCompacted(t *testing.T) {
 		require.Equal(t, "\x01\x05"+`"a" of the group "prod"`, string(again.log.owner), "the format is fixed")
 		require.ErrorContains(t, again.setOwner("prod", "b"), `belongs to "a" of the group "prod"`)
 		for seq := uint64(1); seq <= 500; seq++ {
-			o, mine, _, refused := again.begin(tag{session: id, seq: seq, low: 1}, nil)
+			o, mine, _, refused := again.begin(tag{session: id, seq: seq, low: 1}, new(call))
 			require.False(t, mine)
 			if seq < 491 {
 				require.Equal(t, UnknownOutcome, refused.Code)
@@ -395,7 +395,7 @@ func TestSessionsAreCompacted(t *testing.T) {
 				require.Len(t, o.payload, len(payload))
 			}
 		}
-		_, _, _, refused := again.begin(tag{session: id, seq: 491 + window, low: 1}, nil)
+		_, _, _, refused := again.begin(tag{session: id, seq: 491 + window, low: 1}, new(call))
 		require.Equal(t, Overloaded, refused.Code)
 		require.NoError(t, again.close())
 	})

@@ -43,6 +43,10 @@ type ServerConfig struct {
 	QueueBytes int           // answers waiting for one connection before no more is read from it; default 1 MiB
 	Window     int           // bytes waiting in one direction of a stream; default 256 KiB
 
+	// Compress makes messages of 1 KiB and more travel compressed, on the connections of clients that have Compress too. It pays on
+	// slow links. The size of a compressed message reveals repetitions, so do not use it if a message joins secrets and text of strangers.
+	Compress bool
+
 	MaxConns         int           // connections; one more is turned away; default 4096
 	MaxHandshakes    int           // connections among MaxConns without a complete handshake; default 256
 	HandshakeTimeout time.Duration // for TLS and hello together; default 5 s
@@ -121,7 +125,7 @@ func positive(config string, limits []limit) error {
 	return v.Err()
 }
 
-// maxOverhead bounds the bytes of a frame beside the message: the method's name, the trace and the text of an error.
+// maxOverhead bounds the bytes of a frame beside the message: the method's name, the trace, the token and the text of an error.
 const maxOverhead = 16 << 10
 
 func maxMessage(config string, n int) error {
@@ -239,7 +243,7 @@ func (s *Server) Serve(l net.Listener) error {
 		s.wg.Add(1)
 		go s.tick()
 		if id := s.cfg.TLS; id != nil {
-			s.wg.Go(func() { notice.Certificate(s.ctx, s.cfg.Log, string(s.cfg.ID), id.Expires) })
+			s.wg.Go(func() { notice.Certificate(s.ctx, s.cfg.Log, string(s.cfg.ID), id) })
 		}
 	}
 	s.mu.Unlock()

@@ -43,6 +43,7 @@ type serverConn struct {
 	sign    time.Duration // the time between keep-alives while much data arrives, so that the client does not consider the server dead
 	signed  time.Time     // when the last keep-alive was sent; used by the goroutine that reads
 	inside  bool          // a frame has begun but is incomplete after one read; used by the goroutine that reads
+	slots   slots         // used by the goroutine that reads
 	awaited bool          // the client may have the welcome, so Shutdown waits for it; guarded by server.mu
 	greeted bool          // the welcome is written, so other frames may follow; guarded by server.mu
 	reason  atomic.Pointer[error]
@@ -168,7 +169,8 @@ func (c *serverConn) greet() (*frame.Reader, error) {
 		}
 		return nil, err
 	}
-	w := welcome{settings: settings{uint64(cfg.MaxMessage), cfg.IdleTimeout}}
+	w := welcome{settings: settings{uint64(cfg.MaxMessage), cfg.IdleTimeout, ownFeatures(cfg.Compress)}}
+	c.out.compress = cfg.Compress && h.features&hasCompress != 0
 	if h.to != "" && h.to != cfg.ID {
 		err = fmt.Errorf("%w: this is %q, not %q", errElsewhere, cfg.ID, h.to)
 	} else if secure, ok := c.conn.(*tls.Conn); ok {
@@ -240,6 +242,9 @@ func (c *serverConn) sendKeepAlive(now time.Time) {
 
 // read takes frames until the connection ends.
 func (c *serverConn) read(reader *frame.Reader) error {
+	if id := c.server.cfg.TLS; id != nil {
+		defer id.AfterRevoked(c.conn.(*tls.Conn).ConnectionState(), c.cut)()
+	}
 	var now time.Time
 	for {
 		fresh := !reader.Buffered()
@@ -247,7 +252,7 @@ func (c *serverConn) read(reader *frame.Reader) error {
 			c.out.awaitRoom(c.server.cfg.QueueBytes)
 		}
 		c.inside = false
-		k, body, err := reader.Next()
+		k, body, err := nextFrame(reader, c.out.compress)
 		if err != nil {
 			if err = c.skipped(err); err != nil {
 				return err
@@ -267,6 +272,8 @@ func (c *serverConn) read(reader *frame.Reader) error {
 			err = c.note(k, body)
 		case kindMessage:
 			err = c.message(body)
+		case kindToken:
+			err = c.slots.change(body)
 		case kindPing:
 			c.out.pushNote(kindPong, note{})
 		default:
@@ -301,12 +308,15 @@ func (c *serverConn) request(body []byte, now time.Time) error {
 	if err := q.decode(body); err != nil {
 		return err
 	}
+	if q.slot != 0 {
+		q.token = c.slots.get(q.slot)
+	}
 	each, failure := c.server.newCall(&q, c, now)
 	if failure != nil {
 		c.refuse(q.id, failure)
 		return nil
 	}
-	each.peer = c.from
+	each.peer, each.verified = c.from, c.server.cfg.TLS != nil
 	if q.window > 0 {
 		cfg := &c.server.cfg
 		each.stream = newStream(each, q.id, &c.out, c.most, cfg.Window, int(min(q.window, 1<<30)))

@@ -89,6 +89,7 @@ const (
 type record struct {
 	what    byte
 	tag     tag
+	caller  callerSum
 	failure *Error
 	payload []byte
 }
@@ -103,22 +104,22 @@ func (r record) encode() []byte {
 	if r.what == recordBegun {
 		return b
 	}
-	return appendOutcome(b, r.failure, r.payload)
+	return appendOutcome(b, r.caller, r.failure, r.payload)
 }
 
-func appendOutcome(b []byte, failure *Error, payload []byte) []byte {
-	p := response{err: failure}
+func appendOutcome(b []byte, caller callerSum, failure *Error, payload []byte) []byte {
+	p := response{err: failure, caller: caller}
 	return wire.AppendBytes(wire.AppendBytes(b, p.appendHead(nil)), payload)
 }
 
-func readOutcome(r *wire.Reader) (*Error, []byte) {
+func readOutcome(r *wire.Reader) (callerSum, *Error, []byte) {
 	var p response
 	if head := r.Bytes(); r.Err() == nil {
 		if err := p.decode(head); err != nil {
 			r.Fail("%v", err)
 		}
 	}
-	return p.err, r.Bytes()
+	return p.caller, p.err, r.Bytes()
 }
 
 // decodeRecord reads any record but a snapshot.
@@ -140,7 +141,7 @@ func decodeRecord(b []byte) (rec record, err error) {
 		rec.tag.seq, rec.tag.low = r.Uvarint(), r.Uvarint()
 	}
 	if rec.what == recordEnded {
-		rec.failure, rec.payload = readOutcome(&r)
+		rec.caller, rec.failure, rec.payload = readOutcome(&r)
 	}
 	if t := rec.tag; r.Err() == nil && (t.session == 0 || rec.what != recordOpened && (t.low == 0 || t.seq < t.low || t.seq-t.low >= window && rec.what == recordBegun)) {
 		r.Fail("call %d of session %d with %d the oldest", t.seq, t.session, t.low)
@@ -206,6 +207,7 @@ func (t *table) replay(b []byte) error {
 			t.shrinkLocked()
 		}
 	case o != nil:
+		o.caller = rec.caller
 		t.setLocked(rec.tag, o, rec.failure, rec.payload)
 	}
 	return nil
@@ -238,7 +240,7 @@ func (t *table) encodeLocked() []byte {
 			if o.running {
 				failure, payload = lost, nil
 			}
-			b = appendOutcome(wire.AppendUvarint(b, seq-s.low), failure, payload)
+			b = appendOutcome(wire.AppendUvarint(b, seq-s.low), o.caller, failure, payload)
 		}
 	}
 	return b
@@ -256,11 +258,11 @@ func (t *table) decode(b []byte) error {
 		e := entry{s: &session{id: r.Uvarint(), low: r.Uvarint(), durable: true, calls: make(map[uint64]*outcome)}}
 		for range r.Count(3) {
 			at := r.Uvarint()
-			failure, payload := readOutcome(&r)
+			caller, failure, payload := readOutcome(&r)
 			if at >= window || e.s.calls[e.s.low+at] != nil {
 				r.Fail("call %d after the oldest", at)
 			}
-			o := &outcome{failure: failure, payload: payload}
+			o := &outcome{caller: caller, failure: failure, payload: payload}
 			e.s.calls[e.s.low+at] = o
 			e.bytes += o.size()
 		}

@@ -31,7 +31,13 @@ type table struct {
 	bytes    int       // the size of all outcomes
 	log      *log      // nil without a journal
 
-	claims map[tag]*claim // calls that a worker has or will have; low is 0 in the keys
+	claims map[claimKey]*claim // calls that a worker has or will have
+}
+
+// claimKey has the caller, so that a repetition by another caller cannot share the answer.
+type claimKey struct {
+	session, seq uint64
+	caller       callerSum
 }
 
 // claim is a call that a worker has or will have, and the newest repetition of it. A repetition needs no worker to wait.
@@ -43,7 +49,7 @@ type claim struct {
 // claim reports whether a call is for the workers. A repetition of a call that they have is answered with that call. The
 // repetition before it, which its client has given up, is returned.
 func (t *table) claim(c *call) (mine bool, before *call) {
-	key := tag{session: c.tag.session, seq: c.tag.seq}
+	key := claimKey{c.tag.session, c.tag.seq, c.caller}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k := t.claims[key]
@@ -62,7 +68,7 @@ func (t *table) claim(c *call) (mine bool, before *call) {
 
 // release ends a claim, and returns the newest repetition of the call, if there is one.
 func (t *table) release(c *call) (again *call) {
-	key := tag{session: c.tag.session, seq: c.tag.seq}
+	key := claimKey{c.tag.session, c.tag.seq, c.caller}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k := t.claims[key]
@@ -83,8 +89,9 @@ type session struct {
 
 // outcome is the result of a call.
 type outcome struct {
-	running bool  // the fields below are not known yet
-	run     *call // that executes it; nil once that is over
+	caller  callerSum // only this caller gets the answer
+	running bool      // the fields below are not known yet
+	run     *call     // that executes it; nil once that is over
 	failure *Error
 	payload []byte
 }
@@ -106,7 +113,7 @@ var lost = &Error{Code: UnknownOutcome, Message: "rpc: the server restarted whil
 
 func newTable(journal coterie.Journal, maxSessions, maxBytes int) (*table, error) {
 	t := &table{
-		maxSessions: maxSessions, maxBytes: maxBytes, sessions: make(map[uint64]*list.Element), claims: make(map[tag]*claim),
+		maxSessions: maxSessions, maxBytes: maxBytes, sessions: make(map[uint64]*list.Element), claims: make(map[claimKey]*claim),
 	}
 	if journal == nil {
 		return t, nil
@@ -221,7 +228,7 @@ func (t *table) begin(g tag, c *call) (o *outcome, mine, durable bool, refused *
 		t.mu.Unlock()
 		return nil, false, s.durable, refusal(Overloaded, "%d bytes of answers, since call %d is under way", t.maxBytes, g.low)
 	}
-	o = &outcome{running: true, run: c}
+	o = &outcome{caller: c.caller, running: true, run: c}
 	s.calls[g.seq] = o
 	t.bytes += o.size()
 	t.shrinkLocked()
@@ -248,7 +255,7 @@ func (t *table) end(g tag, o *outcome, failure *Error, payload []byte) {
 		return
 	}
 	// Do not wait until the answer is durable. If a crash loses it, a repeated call gets ErrUnknownOutcome.
-	_ = t.save(record{what: recordEnded, tag: tag{session: g.session, seq: g.seq, low: 1}, failure: failure, payload: payload}, false)
+	_ = t.save(record{what: recordEnded, tag: tag{session: g.session, seq: g.seq, low: 1}, caller: o.caller, failure: failure, payload: payload}, false)
 }
 
 // setLocked sets an outcome, and returns its session if that remembers it.
@@ -302,6 +309,9 @@ func (s *Server) runOnce(c *call, buf []byte) (payload []byte, failure *Error, s
 		}
 		s.table.end(c.tag, o, failure, payload)
 		return payload, failure, false
+	}
+	if o.caller != c.caller && o.caller != (callerSum{}) {
+		return nil, refusal(Forbidden, "forbidden"), false
 	}
 	s.counters.repeats.Add(1)
 	if !durable {

@@ -238,6 +238,9 @@ func (t *Transport) register(in *inbound, h hello) (before *inbound, err error) 
 
 // read passes a peer's messages to the handler until the connection ends.
 func (t *Transport) read(in *inbound) error {
+	if id := t.cfg.TLS; id != nil {
+		defer id.AfterRevoked(in.conn.(*tls.Conn).ConnectionState(), in.cut)()
+	}
 	source := &intake{in: in, t: t, signed: time.Now()}
 	defer source.count()
 	in.reader.Limit, in.reader.Skim = t.cfg.MaxPayload, 1

@@ -35,7 +35,7 @@ type Metrics struct {
 
 	// These count refused and closed incoming connections, and refused frames, by reason.
 	Strangers         uint64 `help:"Connections of nodes that are not among the peers, or that look for another node."`
-	BadCertificates   uint64 `help:"Connections with a missing, wrong or expired certificate, an older TLS, or no TLS."`
+	BadCertificates   uint64 `help:"Connections with a missing, wrong, expired or revoked certificate, an older TLS, or no TLS."`
 	HandshakeTimeouts uint64 `help:"Connections that did not complete their handshake in time."`
 	OverLimit         uint64 `help:"Connections over MaxConns or MaxHandshakes."`
 	IdleTimeouts      uint64 `help:"Connections of either direction that fell silent or made no progress."`
@@ -103,7 +103,7 @@ func (c *counters) countGreeting(err error) {
 func (c *counters) countStream(err error) {
 	var format *coterie.FormatError
 	switch {
-	case errors.Is(err, errExpired):
+	case errors.Is(err, errExpired), errors.Is(err, transport.ErrRevoked):
 		c.badCertificates.Add(1)
 	case isTimeout(err):
 		c.idleTimeouts.Add(1)

@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -309,6 +310,11 @@ func (p *peer) greet(out *outbound) error {
 
 // exchange writes the queue, and pings, while another goroutine reads the answers to these, until either fails.
 func (p *peer) exchange(ctx context.Context, out *outbound) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if id := p.t.cfg.TLS; id != nil {
+		defer id.AfterRevoked(out.conn.(*tls.Conn).ConnectionState(), cancel)()
+	}
 	stop := context.AfterFunc(ctx, func() { _ = out.raw.Close() })
 	defer stop()
 	var listenErr error
@@ -324,7 +330,7 @@ func (p *peer) exchange(ctx context.Context, out *outbound) error {
 	if err == nil || isClosed(err) {
 		err = listenErr
 	}
-	return err
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 // write writes the queue until a write fails. It returns nil when the connection has ended.

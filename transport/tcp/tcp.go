@@ -75,7 +75,7 @@ func Start(cfg Config) (*Transport, error) {
 	t.wg.Add(1)
 	go t.accept()
 	if cfg.TLS != nil {
-		t.wg.Go(func() { notice.Certificate(t.ctx, cfg.Log, string(cfg.ID), cfg.TLS.Expires) })
+		t.wg.Go(func() { notice.Certificate(t.ctx, cfg.Log, string(cfg.ID), cfg.TLS) })
 	}
 	cfg.Log.Info("tcp: listening", "node", cfg.ID, "address", listener.Addr(), "tls", cfg.TLS != nil)
 	return t, nil

@@ -1,0 +1,74 @@
+package transport
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/valid"
+)
+
+// WatchConfig configures [WatchIdentity].
+type WatchConfig struct {
+	CertFile, KeyFile, RootsFile string // required; as for LoadIdentity
+
+	Interval time.Duration // the time between two looks at the files; default 1 s
+	Log      *slog.Logger  // renewals and refused files; default silent
+}
+
+// WatchIdentity calls Renew when the contents of the files change, until ctx ends. It returns the error of ctx or of the config.
+//
+// Files count when two looks in a row find the same contents. If they are damaged, do not match, or fail Renew, the old
+// identity stays in use and the log warns. The same holds if the roots would cease to accept the node's own certificate.
+func WatchIdentity(ctx context.Context, identity *Identity, cfg WatchConfig) error {
+	v := valid.New("transport: WatchConfig.")
+	v.Refuse(cfg.CertFile == "" || cfg.KeyFile == "" || cfg.RootsFile == "", "CertFile, KeyFile and RootsFile are required")
+	v.Refuse(cfg.Interval < 0, "Interval is negative")
+	if err := v.Err(); err != nil {
+		return err
+	}
+	log := cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("certificate", cfg.CertFile, "roots", cfg.RootsFile)
+	var seen, used [][]byte
+	warnings := new(notice.Limiter)
+	for backoff.Sleep(ctx, cmp.Or(cfg.Interval, time.Second)) == nil {
+		files, err := readFiles(cfg.CertFile, cfg.KeyFile, cfg.RootsFile)
+		if !slices.EqualFunc(files, seen, bytes.Equal) {
+			seen, warnings = files, new(notice.Limiter)
+			continue
+		}
+		if err == nil && !slices.EqualFunc(files, used, bytes.Equal) {
+			if err = identity.reload(files); err == nil {
+				used = files
+				log.Info("transport: identity loaded", "end", identity.Expires())
+			}
+		}
+		if err != nil && warnings.Due("") {
+			log.Warn("transport: the node keeps its former certificate and roots; correct the files", "err", err)
+		}
+	}
+	return ctx.Err()
+}
+
+func (i *Identity) reload(files [][]byte) error {
+	newer, err := ParseIdentity(files[0], files[1], files[2])
+	if err != nil {
+		return err
+	}
+	// A node whose peers have another authority has never passed this test.
+	if err := newer.verifyOwn(); err != nil && i.latest().verifyOwn() == nil {
+		return fmt.Errorf("transport: the roots refuse the node's own certificate: %w", err)
+	}
+	return i.Renew(newer)
+}
+
+func (i *Identity) verifyOwn() error {
+	chain, err := x509.ParseCertificates(slices.Concat(i.Certificate.Certificate...))
+	return cmp.Or(err, i.verify(x509.ExtKeyUsageAny, chain...))
+}

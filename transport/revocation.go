@@ -1,0 +1,136 @@
+package transport
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/asn1"
+	"errors"
+	"fmt"
+	"math/big"
+	"slices"
+	"time"
+)
+
+// ErrRevoked is the reason why a connection is refused or ends if a revocation list names the peer's certificate.
+var ErrRevoked = errors.New("transport: certificate is revoked")
+
+// authority is a root with the content of its revocation lists. It does not change after ParseIdentity.
+type authority struct {
+	cert       *x509.Certificate
+	number     *big.Int        // the highest number of its lists; nil without a list
+	nextUpdate time.Time       // the next update of that list
+	serials    map[string]bool // the certificates of all its lists
+	revoked    bool            // it is an intermediate that another root has revoked
+}
+
+type authorities []*authority
+
+// signed reports whether the authority has signed a text. It ignores the key usage of a root, so that an authority that
+// was made without cRLSign can revoke too.
+func (a *authority) signed(issuer []byte, algorithm x509.SignatureAlgorithm, text, signature []byte) bool {
+	return bytes.Equal(a.cert.RawSubject, issuer) && a.cert.CheckSignature(algorithm, text, signature) == nil
+}
+
+// addList gives a list to each root that has signed it. A root that was issued again stands twice.
+func (all authorities) addList(der []byte) error {
+	list, err := x509.ParseRevocationList(der)
+	if err != nil || list.Number == nil {
+		return errors.Join(errors.New("it must be a version 2 list with a number; for openssl ca, set crlnumber"), err)
+	}
+	for _, e := range list.Extensions {
+		if e.Id.Equal(asn1.ObjectIdentifier{2, 5, 29, 27}) {
+			return errors.New("it is a delta list; give the complete list")
+		}
+	}
+	err = fmt.Errorf("no root has signed it; add the certificate of %q to the roots", list.Issuer)
+	for _, a := range all {
+		if !a.signed(list.RawIssuer, list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) {
+			continue
+		}
+		if err = nil; a.number == nil || a.number.Cmp(list.Number) < 0 {
+			a.number, a.nextUpdate = list.Number, list.NextUpdate
+		}
+		for _, entry := range list.RevokedCertificateEntries {
+			a.serials[entry.SerialNumber.Text(16)] = true
+		}
+	}
+	return err
+}
+
+// markRevoked finds the revoked roots. A peer need not show an intermediate that is among the roots.
+func (all authorities) markRevoked() {
+	for _, a := range all {
+		if !a.revoked && all.check(a.cert) != nil {
+			a.revoked = true
+			all.markRevoked()
+		}
+	}
+}
+
+// check returns ErrRevoked if one of the certificates is revoked.
+func (all authorities) check(chain ...*x509.Certificate) error {
+	for _, c := range chain {
+		serial := c.SerialNumber.Text(16)
+		for _, a := range all {
+			if (a.revoked || a.serials[serial]) && a.signed(c.RawIssuer, c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) {
+				return fmt.Errorf("%w: serial number %s of %q", ErrRevoked, serial, c.Issuer)
+			}
+		}
+	}
+	return nil
+}
+
+// checkSuccessor returns an error if an older file would let revoked nodes in again.
+func (all authorities) checkSuccessor(next *Identity) error {
+	for _, a := range all {
+		if a.number == nil {
+			continue
+		}
+		at := slices.IndexFunc(next.authorities, func(b *authority) bool {
+			return bytes.Equal(a.cert.RawSubject, b.cert.RawSubject) && bytes.Equal(a.cert.RawSubjectPublicKeyInfo, b.cert.RawSubjectPublicKeyInfo)
+		})
+		switch {
+		case at < 0 && (next.verify(x509.ExtKeyUsageAny, a.cert) != nil || next.authorities.check(a.cert) != nil): // it is no longer trusted
+		case at < 0 || next.authorities[at].number == nil:
+			return fmt.Errorf("the roots trust %q, but lack its revocation list; add list %v or a newer one", a.cert.Subject, a.number)
+		case next.authorities[at].number.Cmp(a.number) < 0:
+			return fmt.Errorf("revocation list %v of %q is older than the present list %v", next.authorities[at].number, a.cert.Subject, a.number)
+		}
+	}
+	return nil
+}
+
+// NextUpdate returns the earliest next update of the revocation lists, or the zero time. A list stays in force after it.
+func (i *Identity) NextUpdate() (earliest time.Time) {
+	for _, a := range i.latest().authorities {
+		if !a.nextUpdate.IsZero() && (earliest.IsZero() || a.nextUpdate.Before(earliest)) {
+			earliest = a.nextUpdate
+		}
+	}
+	return earliest
+}
+
+// connection is an open connection that a revocation ends.
+type connection struct {
+	chain []*x509.Certificate
+	end   func(error)
+}
+
+// AfterRevoked calls end with ErrRevoked when Renew revokes the peer of a connection, or at once if the peer is revoked. It is
+// for servers of your own; tcp and rpc call it themselves. The function end must not block. Call stop when the connection has ended.
+func (i *Identity) AfterRevoked(state tls.ConnectionState, end func(error)) (stop func()) {
+	c := &connection{state.PeerCertificates, end}
+	i.connections.Store(c, nil)
+	i.endIfRevoked(c, nil) // a Renew may have come since the handshake
+	return func() { i.connections.Delete(c) }
+}
+
+// endIfRevoked is a function for the Range of connections.
+func (i *Identity) endIfRevoked(key, _ any) bool {
+	c := key.(*connection)
+	if err := i.latest().authorities.check(c.chain...); err != nil && i.connections.CompareAndDelete(c, nil) {
+		c.end(err)
+	}
+	return true
+}

@@ -1,0 +1,27 @@
+// Package access decides who may call a method of an rpc.Server.
+//
+// Use it if the callers of a service have different rights. If all nodes may do everything, mutual TLS is enough. For rights to
+// keys, add [github.com/coterie-go/coterie/consensus/kv.Guard]. The package issues no tokens and parses none: use golang-jwt or
+// go-oidc in [Config].Verify. A client sends its token by [rpc.WithToken].
+//
+//	policy, err := access.NewPolicy(
+//		access.Rule{Role: "reader", Methods: []string{"orders/get", "orders/list"}},
+//		access.Rule{Role: "clerk", Methods: []string{"orders/*"}, If: sameShop})
+//	guard, err := access.New(access.Config{Verify: verifyJWT, Policy: policy})
+//	server, err := rpc.NewServer(rpc.ServerConfig{ID: "a", TLS: identity, Intercept: []rpc.Interceptor{guard.Intercept}})
+//
+// # Guarantees
+//
+//   - A method without a rule is refused.
+//   - A refused call has not run. Its caller gets [rpc.ErrUnauthenticated] or [rpc.ErrForbidden], with NotRun and without a reason.
+//   - Each check uses one whole policy. No decision is remembered, and a new policy makes no token invalid.
+//   - A stream and a call in [rpc.Waiting] end with their token, or when a new policy takes their right. Other calls run to their end.
+//   - No log line and no error contains a token, or the error of Verify.
+//
+// # Limits
+//
+//   - A token has at most [MaxToken] bytes. Each holder of a token can use it, so give the server TLS.
+//   - A token that its issuer withdraws is accepted for up to [Config].MaxAge. Its open streams run until [Caller].Expires.
+//   - Each invalid token costs a call of Verify. Put a limiter before the guard if strangers can reach it.
+//   - The server finds the method and decodes the request before the guard runs. So a caller without rights learns which methods exist.
+package access

@@ -1,0 +1,174 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/maphash"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/transport/rpc"
+)
+
+// MaxToken is the largest size of a token in bytes. Verify sees no larger token.
+const MaxToken = 4 << 10
+
+// Caller is a verified user or node. Calls share its Roles and Attributes, so they must not change after Verify.
+type Caller struct {
+	Name       string
+	Roles      []string
+	Attributes map[string]string // for conditions and handlers
+	Expires    time.Time         // the end of the token; zero is never
+}
+
+func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
+
+// Config configures a Guard. It needs a Policy, and Verify or Peers.
+type Config struct {
+	// Verify checks a token. Many goroutines call it at once. If it cannot decide now, as when its issuer is down, it should
+	// return coterie.ErrOverloaded: the client may then try again. After other errors the caller is unauthenticated.
+	Verify func(ctx context.Context, token string) (Caller, error)
+	// Peers has the roles of the nodes that call without a token. It counts only on connections with TLS. A node's Name is its id.
+	Peers  map[coterie.NodeID][]string
+	Policy *Policy // the first policy; see Guard.SetPolicy
+
+	MaxAge   time.Duration // how long a verified token is remembered at most; default 1 min
+	MaxBytes int           // the memory of these tokens and their callers; default 16 MiB
+	Log      *slog.Logger  // refusals, each kind rarely; default silent
+}
+
+// Guard admits calls. Its methods are safe for concurrent use. It needs no Close.
+type Guard struct {
+	cfg     Config
+	peers   map[coterie.NodeID]*Caller
+	policy  atomic.Pointer[Policy]
+	tokens  tokens
+	holds   sync.Map // its keys are the *hold of streams and waiting calls
+	notices notice.Limiter
+
+	admitted, verified, missing, tooLarge, invalid, expired, undecided, forbidden, ended atomic.Uint64
+}
+
+// New makes a Guard.
+func New(cfg Config) (*Guard, error) {
+	v := valid.New("access: Config.")
+	v.Refuse(cfg.Policy == nil, "Policy is required")
+	v.Refuse(cfg.Verify == nil && len(cfg.Peers) == 0, "Verify or Peers is required")
+	v.Refuse(cfg.MaxAge < 0 || cfg.MaxBytes < 0, "MaxAge and MaxBytes must not be negative")
+	cfg.MaxAge, cfg.Log = cmp.Or(cfg.MaxAge, time.Minute), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	g := &Guard{cfg: cfg, peers: map[coterie.NodeID]*Caller{}}
+	for id, roles := range cfg.Peers {
+		v.Refuse(id == "", "Peers has an empty id")
+		g.peers[id] = &Caller{Name: string(id), Roles: slices.Clone(roles)}
+	}
+	if err := v.Err(); err != nil {
+		return nil, err
+	}
+	g.tokens = tokens{seed: maphash.MakeSeed(), maxBytes: cmp.Or(cfg.MaxBytes, 16<<20), known: map[uint64]*verified{}}
+	g.policy.Store(cfg.Policy)
+	return g, nil
+}
+
+// Intercept is an [rpc.Interceptor] for a server. The handler finds its caller by [CallerOf].
+func (g *Guard) Intercept(ctx context.Context, info rpc.Info, request any, next rpc.Next) (any, error) {
+	ctx, err := g.Admit(ctx, info.Method, request)
+	if err != nil {
+		return nil, err
+	}
+	return next(ctx, request)
+}
+
+// Admit is the check of Intercept, for other entrances such as an HTTP handler. Give the token to ctx by [rpc.WithToken].
+// The returned context has the caller. The error is an [*rpc.Error].
+//
+// If this Guard has admitted ctx before, its caller stays. So a handler can ask for further rights.
+func (g *Guard) Admit(ctx context.Context, method string, request any) (_ context.Context, err error) {
+	p := &permit{Context: ctx, guard: g, method: method}
+	if p.outer = permitOf(ctx); p.outer != nil && p.outer.guard == g && rpc.TokenOf(p.outer) == rpc.TokenOf(ctx) {
+		p.caller = p.outer.caller
+	} else if p.caller, err = g.authenticate(ctx, rpc.TokenOf(ctx)); err != nil {
+		return ctx, err
+	}
+	if p.policy = g.policy.Load(); !p.policy.Allows(ctx, *p.caller, method, request) {
+		return ctx, g.refuse(ctx, &g.forbidden, rpc.Forbidden, "no rule permits "+method, "caller", p.caller.Name, "roles", p.caller.Roles)
+	}
+	g.admitted.Add(1)
+	return p, nil
+}
+
+// Authenticate returns the caller of a token, without a look at the policy. The error is an [*rpc.Error].
+func (g *Guard) Authenticate(ctx context.Context, token string) (Caller, error) {
+	caller, err := g.authenticate(ctx, token)
+	if err != nil {
+		return Caller{}, err
+	}
+	return *caller, nil
+}
+
+func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error) {
+	switch {
+	case token == "":
+		if node := g.peers[rpc.VerifiedPeer(ctx)]; node != nil {
+			return node, nil
+		}
+		return nil, g.refuse(ctx, &g.missing, rpc.Unauthenticated, "no token, and no certificate of a node in Config.Peers")
+	case len(token) > MaxToken:
+		return nil, g.refuse(ctx, &g.tooLarge, rpc.Unauthenticated, "the token is over MaxToken")
+	case g.cfg.Verify == nil:
+		return nil, g.refuse(ctx, &g.invalid, rpc.Unauthenticated, "the call has a token, and Config.Verify is nil")
+	}
+	if caller := g.tokens.find(token); caller != nil {
+		return caller, nil
+	}
+	g.verified.Add(1)
+	began := time.Now()
+	switch caller, err := g.cfg.Verify(ctx, token); {
+	case errors.Is(err, coterie.ErrOverloaded), err != nil && ctx.Err() != nil:
+		return nil, g.refuse(ctx, &g.undecided, rpc.Overloaded, "Config.Verify cannot decide now")
+	case err != nil: // its text may quote the token
+		return nil, g.refuse(ctx, &g.invalid, rpc.Unauthenticated, "Config.Verify has refused the token")
+	case caller.expired(time.Now()):
+		return nil, g.refuse(ctx, &g.expired, rpc.Unauthenticated, "the token has ended", "caller", caller.Name)
+	default:
+		return g.tokens.add(token, caller, began.Add(g.cfg.MaxAge)), nil
+	}
+}
+
+func (g *Guard) refuse(ctx context.Context, count *atomic.Uint64, code rpc.Code, reason string, facts ...any) error {
+	if count.Add(1); g.notices.Due(reason) {
+		g.cfg.Log.WarnContext(ctx, "access: call refused", append(facts, "reason", reason, "peer", rpc.Peer(ctx))...)
+	}
+	return &rpc.Error{Code: code, Message: "rpc: " + code.String(), NotRun: true}
+}
+
+// Metrics counts the decisions of a Guard.
+type Metrics struct {
+	Admitted   uint64 `help:"Checks that a rule has passed."`
+	Verified   uint64 `help:"Calls of Config.Verify."`
+	NoToken    uint64 `help:"Refused calls without a token or a known certificate."`
+	TooLarge   uint64 `help:"Refused calls whose token was over MaxToken."`
+	Invalid    uint64 `help:"Refused calls whose token Config.Verify did not accept."`
+	Expired    uint64 `help:"Refused calls whose token Config.Verify accepted after its end."`
+	Undecided  uint64 `help:"Refused calls for which Config.Verify could not decide."`
+	Forbidden  uint64 `help:"Refused calls of a known caller without the right."`
+	Ended      uint64 `help:"Streams and waits that ended with their token or their right."`
+	TokenBytes int    `help:"Bytes of the remembered tokens and their callers."`
+}
+
+// Metrics returns the counters.
+func (g *Guard) Metrics() Metrics {
+	g.tokens.mu.RLock()
+	defer g.tokens.mu.RUnlock()
+	return Metrics{
+		Admitted: g.admitted.Load(), Verified: g.verified.Load(), NoToken: g.missing.Load(), TooLarge: g.tooLarge.Load(),
+		Invalid: g.invalid.Load(), Expired: g.expired.Load(), Undecided: g.undecided.Load(), Forbidden: g.forbidden.Load(),
+		Ended: g.ended.Load(), TokenBytes: g.tokens.bytes,
+	}
+}
