@@ -244,7 +244,11 @@ type FormatError struct {
 	Got, Max byte   // the format found and the newest one known
 }
 
-// Error states both formats. The data is from a newer version of the library, or is damaged.
+// Error states both formats. The data is from a newer version of the library, is encrypted, or is damaged.
 func (e *FormatError) Error() string {
+	const sealed = 0xe5 // the first byte of encrypted data
+	if e.Got == sealed {
+		return fmt.Sprintf("coterie: %s has format %d, which marks the data of replication/sealed; open it with its keys", e.What, e.Got)
+	}
 	return fmt.Sprintf("coterie: %s has format %d; this version reads up to %d", e.What, e.Got, e.Max)
 }

@@ -15,11 +15,27 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/consensus/tendermint"
 	"github.com/coterie-go/coterie/quorum"
+	"github.com/coterie-go/coterie/replication/sealed"
 )
 
 var raftAdapter = adapter{name: "consensus/raft", has: replicated | procedure, settings: storeSettings, start: onReplica(openRaft)}
 
 func openRaft(p *process, sm coterie.StateMachine) (*raft.Node, error) {
+	return raft.Start(raftConfig(p, sm))
+}
+
+// Package sealed has no Node, so it runs below Raft.
+var sealedAdapter = adapter{
+	name: "replication/sealed", has: raftAdapter.has, settings: storeSettings,
+	start: onReplica(func(p *process, sm coterie.StateMachine) (*raft.Node, error) {
+		secret, cfg := sha256.Sum256(nil), raftConfig(p, sm)
+		seal := sealed.Config{Keys: must(sealed.NewKeys(map[uint32][]byte{1: secret[:]})), Owner: p.id}
+		cfg.Journal, cfg.Snapshots = must(sealed.NewJournal(p.disk, seal)), must(sealed.NewSnapshots(p.disk, seal))
+		return raft.Start(cfg)
+	}),
+}
+
+func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 	cfg := raft.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: pick(p.small, smallLog), MaxMessageBytes: piece(p),
@@ -27,7 +43,7 @@ func openRaft(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 	if p.mux == nil {
 		cfg.Driver.Forward = p.link(1)
 	}
-	return raft.Start(cfg)
+	return cfg
 }
 
 var paxosAdapter = adapter{

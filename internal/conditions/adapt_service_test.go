@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie/replication/cache"
 	"github.com/coterie-go/coterie/replication/cache/fleet"
 	"github.com/coterie-go/coterie/transport/rpc"
+	"github.com/coterie-go/coterie/transport/rpc/access"
 )
 
 // backing is the database behind a cache or a server. It is beside the nodes, and keeps only the keys.
@@ -109,46 +110,65 @@ var fleetAdapter = adapter{
 // A write of rpc is an at-most-once call of the next connected peer, or else of any peer. The servers of a group share a database.
 var rpcAdapter = adapter{
 	name: "transport/rpc", has: peers | journal | kinds | values | waits, settings: []string{"MaxSessions"},
+	start: either(func(p *process) (*node, error) { return startRPC(p, nil, nil) }, startMVCC),
+}
+
+// Package access has no Node, so it guards the servers of rpc.
+var accessAdapter = adapter{
+	name: "transport/rpc/access", has: rpcAdapter.has, settings: rpcAdapter.settings,
 	start: either(func(p *process) (*node, error) {
-		s, err := rpc.NewServer(rpc.ServerConfig{
-			ID: p.id, Group: p.group.name, Journal: p.disk, Log: p.log,
-			MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: pick(p.small, smallLog),
-		})
-		if err != nil {
-			return nil, err
-		}
-		b := backingOf(p)
-		rpc.Handle(s, "write", func(_ context.Context, m []byte) ([]byte, error) { b.keys.Store(keyOf(m), true); return nil, nil })
-		rpc.Handle(s, "read", func(ctx context.Context, key string) (bool, error) {
-			_, err := b.load(ctx, key)
-			return err == nil, ctx.Err()
-		})
-		endpoint := rpc.NewEndpoint(p.link(0), s)
-		clients := map[id]*rpc.Client{}
-		for _, peer := range without(p.peers, p.id) {
-			clients[peer] = must(rpc.NewClient(rpc.ClientConfig{
-				Endpoint: endpoint, ID: p.id, Peer: peer, Options: rpc.Options{Semantics: rpc.AtMostOnce}, Log: p.log,
-			}))
-		}
-		client := func() *rpc.Client {
-			connected := p.group.connected()
-			later := connected[slices.Index(connected, p.id)+1:]
-			return clients[without(slices.Concat(later, connected, p.peers), p.id)[0]]
-		}
-		read := func(ctx context.Context, key string) (bool, error) {
-			return rpc.Call[string, bool](ctx, client(), "read", key)
-		}
-		return &node{
-			read: read, wait: func(ctx context.Context) error { return second(read(ctx, stuck)) },
-			write: func(ctx context.Context, key string, value []byte) error {
-				return second(rpc.Call[[]byte, []byte](ctx, client(), "write", message(key, value)))
+		guard := must(access.New(access.Config{
+			Policy: must(access.NewPolicy(access.Rule{Role: "node", Methods: []string{"read", "write"}})), Log: p.log,
+			Verify: func(_ context.Context, role string) (access.Caller, error) {
+				return access.Caller{Roles: []string{role}}, nil
 			},
-			close: func() (err error) {
-				for _, c := range clients {
-					err = errors.Join(err, c.Close())
-				}
-				return errors.Join(err, endpoint.Close(), s.Close())
-			},
-		}, nil
+		}))
+		sign := func(ctx context.Context, _ rpc.Info, request any, next rpc.Next) (any, error) {
+			return next(rpc.WithToken(ctx, "node"), request)
+		}
+		return startRPC(p, []rpc.Interceptor{guard.Intercept}, []rpc.Interceptor{sign})
 	}, startMVCC),
+}
+
+func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
+	s, err := rpc.NewServer(rpc.ServerConfig{
+		ID: p.id, Group: p.group.name, Journal: p.disk, Log: p.log, Intercept: atServer,
+		MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: pick(p.small, smallLog),
+	})
+	if err != nil {
+		return nil, err
+	}
+	b := backingOf(p)
+	rpc.Handle(s, "write", func(_ context.Context, m []byte) ([]byte, error) { b.keys.Store(keyOf(m), true); return nil, nil })
+	rpc.Handle(s, "read", func(ctx context.Context, key string) (bool, error) {
+		_, err := b.load(ctx, key)
+		return err == nil, ctx.Err()
+	})
+	endpoint := rpc.NewEndpoint(p.link(0), s)
+	clients := map[id]*rpc.Client{}
+	for _, peer := range without(p.peers, p.id) {
+		clients[peer] = must(rpc.NewClient(rpc.ClientConfig{
+			Endpoint: endpoint, ID: p.id, Peer: peer, Options: rpc.Options{Semantics: rpc.AtMostOnce}, Log: p.log, Intercept: atClient,
+		}))
+	}
+	client := func() *rpc.Client {
+		connected := p.group.connected()
+		later := connected[slices.Index(connected, p.id)+1:]
+		return clients[without(slices.Concat(later, connected, p.peers), p.id)[0]]
+	}
+	read := func(ctx context.Context, key string) (bool, error) {
+		return rpc.Call[string, bool](ctx, client(), "read", key)
+	}
+	return &node{
+		read: read, wait: func(ctx context.Context) error { return second(read(ctx, stuck)) },
+		write: func(ctx context.Context, key string, value []byte) error {
+			return second(rpc.Call[[]byte, []byte](ctx, client(), "write", message(key, value)))
+		},
+		close: func() (err error) {
+			for _, c := range clients {
+				err = errors.Join(err, c.Close())
+			}
+			return errors.Join(err, endpoint.Close(), s.Close())
+		},
+	}, nil
 }

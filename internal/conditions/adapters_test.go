@@ -5,10 +5,10 @@ var adapters = []*adapter{
 	&raftAdapter, &paxosAdapter, &epaxosAdapter, &pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &kvAdapter, &mqAdapter,
 	&embedAdapter, &bullyAdapter, &ringAdapter,
 	&chainAdapter, &backupAdapter, &leaderlessAdapter, &broadcastAdapter, &rumourAdapter, &dgcAdapter, &abdAdapter, &crdtAdapter,
-	&merkleAdapter, &cacheAdapter, &fleetAdapter,
+	&merkleAdapter, &cacheAdapter, &fleetAdapter, &sealedAdapter,
 	&fenceAdapter, &leasedAdapter, &centralizedAdapter,
 	&twophaseAdapter, &paxoscommitAdapter, &mvccAdapter, &lockingAdapter, &percolatorAdapter, &sagaAdapter,
-	&swimAdapter, &scuttlebuttAdapter, &heartbeatAdapter, &rpcAdapter,
+	&swimAdapter, &scuttlebuttAdapter, &heartbeatAdapter, &rpcAdapter, &accessAdapter,
 }
 
 // pick returns the first value if the condition holds, and otherwise the zero value, which selects a default.

@@ -37,7 +37,7 @@
 //
 // # Limits
 //
-//   - Files are neither compressed nor encrypted. On Unix only the owner can read new files.
+//   - Files are not compressed. To encrypt them, give [New] a sealed.Snapshots. On Unix only the owner can read new files.
 //   - A restore is atomic for each group, but not over the groups. After a failure a percolator.DB needs a new store.
 //   - A restore needs the memory of the restored store, its log in memory, and at most 64 MiB. A replica needs more while
 //     it writes a snapshot to a slow disk: at most the size of the backup. These bounds count the live heap, not the garbage.

@@ -43,12 +43,14 @@ import (
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/replication/leaderless"
 	"github.com/coterie-go/coterie/replication/primarybackup"
+	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/transport/metrics"
 	"github.com/coterie-go/coterie/transport/resilience"
 	"github.com/coterie-go/coterie/transport/rpc"
+	"github.com/coterie-go/coterie/transport/rpc/access"
 	"github.com/coterie-go/coterie/transport/rpc/spans"
 	"github.com/coterie-go/coterie/transport/sim/live"
 	"github.com/coterie-go/coterie/transport/tcp"
@@ -102,6 +104,7 @@ func addLibrary(t *testing.T) *library {
 		add[leaderless.Metrics](l, "leaderless"),
 		add[primarybackup.Metrics](l, "primarybackup"),
 		add[wal.Metrics](l, "wal"),
+		add[sealed.Metrics](l, "sealed"),
 		add[transport.MuxMetrics](l, "transport_mux"),
 		add[transport.NetworkMetrics](l, "transport_network"),
 		add[host.Metrics](l, "host"),
@@ -110,6 +113,7 @@ func addLibrary(t *testing.T) *library {
 		add[rpc.ClientMetrics](l, "rpc_client"),
 		add[rpc.ServerMetrics](l, "rpc_server"),
 		add[spans.Metrics](l, "spans"),
+		add[access.Metrics](l, "access"),
 		add[live.CaptureMetrics](l, "live_capture"),
 		add[live.Metrics](l, "live"),
 		add[tcp.Metrics](l, "tcp"),

@@ -1,0 +1,27 @@
+// Package sealed encrypts any journal and any snapshots with AES-256-GCM.
+//
+// Use it if disks or backups may reach other hands, and the volume is not encrypted. Keep the keys elsewhere, as in Vault.
+// [github.com/coterie-go/coterie/consensus/embed] needs only the [Keys]. For another node, wrap its files:
+//
+//	keys, err := sealed.NewKeys(map[uint32][]byte{1: secret})
+//	journal, err := sealed.NewJournal(log, sealed.Config{Keys: keys, Owner: "a"})
+//	snapshots, err := sealed.NewSnapshots(folder, sealed.Config{Keys: keys, Owner: "a"})
+//	node, err := raft.Start(raft.Config{ID: "a", Voters: voters, Journal: journal, Snapshots: snapshots, StateMachine: store})
+//
+// backup.New over sealed snapshots gives encrypted backups. docs/operations.md has the steps to encrypt a cluster and to change a key.
+//
+// # Guarantees
+//
+//   - Changed data, data of another owner, plain data and a missing key give an [*Error]. No reader gets bytes that are not authentic.
+//   - The same holds for swapped records, a record that is missing between others, and a cut or renamed snapshot.
+//   - No nonce is used twice under one key, also after a crash or a return to an older disk. Each opening of a journal and each
+//     snapshot derives a key of its own by HKDF-SHA-256, from 128 random bits.
+//
+// # Limits
+//
+//   - Names, sizes and the numbers of keys are visible.
+//   - The loss of the oldest or the newest records goes unnoticed here, because Keep and a crash have the same effect. The same holds
+//     for an older copy of a whole file.
+//   - Do not resume one memory image of a virtual machine twice: both copies would use the same nonces.
+//   - A record grows by 66 bytes. A snapshot grows by 54 bytes, and by 16 bytes for each 64 KiB.
+package sealed

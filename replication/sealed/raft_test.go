@@ -1,0 +1,67 @@
+package sealed
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/replication/backup"
+	"github.com/coterie-go/coterie/replication/wal"
+)
+
+// onNode runs Raft with kv in a folder. Without keys the folder is plain.
+func onNode(dir string, cfg Config, use func(*raft.Node, *kv.Client)) error {
+	log := must(wal.Open(wal.Config{Dir: filepath.Join(dir, "log"), Owner: "a"}))
+	defer log.Close()
+	rc := raft.Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: must(kv.New(kv.Config{}))}
+	if rc.Journal, rc.Snapshots = log, must(wal.OpenSnapshots(filepath.Join(dir, "snapshots"))); cfg.Keys != nil {
+		rc.Journal, rc.Snapshots = must(NewJournal(log, cfg)), must(NewSnapshots(rc.Snapshots, cfg))
+	}
+	node, err := raft.Start(rc)
+	if err != nil {
+		return err
+	}
+	use(node, must(kv.NewClient(kv.ClientConfig{Replica: node})))
+	return node.Close()
+}
+
+func TestNoPayloadIsOnTheDiskInTheClear(t *testing.T) {
+	const text = "a confidential text"
+	// The plain run shows that the search finds the text, in the journal, the snapshot and the backup.
+	for _, c := range []struct {
+		cfg, wrong Config
+		files      int
+	}{{with(1), Config{}, 0}, {Config{}, with(1), 3}} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, dir := t.Context(), t.TempDir()
+			var folder coterie.Snapshots = must(wal.OpenSnapshots(filepath.Join(dir, "backups")))
+			if c.cfg.Keys != nil {
+				folder = must(NewSnapshots(folder, c.cfg))
+			}
+			set := backup.New(folder)
+			require.NoError(t, onNode(dir, c.cfg, func(node *raft.Node, client *kv.Client) {
+				must(client.Put(ctx, text, []byte(text)))
+				require.NoError(t, node.Snapshot(ctx))
+				must(set.Take(ctx, map[string]backup.Source{"kv": client}))
+			}))
+			files := must(filepath.Glob(filepath.Join(dir, "*", "*")))
+			require.Len(t, slices.DeleteFunc(files, func(name string) bool { return !bytes.Contains(must(os.ReadFile(name)), []byte(text)) }), c.files)
+
+			require.ErrorContains(t, onNode(dir, c.wrong, nil), "sealed", "the folder must not look empty")
+			has := func(_ *raft.Node, client *kv.Client) { require.EqualValues(t, text, must(client.Get(ctx, text)).Value) }
+			require.NoError(t, onNode(dir, c.cfg, has))
+			require.NoError(t, onNode(t.TempDir(), with(2), func(node *raft.Node, client *kv.Client) {
+				require.NoError(t, set.Restore(ctx, 1, backup.Into{"kv": client}))
+				has(node, client)
+			}))
+		})
+	}
+}
