@@ -68,7 +68,7 @@ func (d *Driver[C]) leaderState() (clock time.Time, leads, upgraded bool) {
 
 // proposeOwn is replica.Leader.Propose.
 func (d *Driver[C]) proposeOwn(command []byte) error {
-	_, err := d.ask(ownEnvelope(command), &waiter{tick: true})
+	_, err := d.ask(ownEnvelope(command), &waiter{tick: true}, false)
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -30,6 +32,11 @@ type ClientConfig struct {
 
 	TLS  *tls.Config  // for https; default the system's roots and no client certificate
 	HTTP *http.Client // replaces the client that is otherwise made from TLS
+
+	// Token returns the token for a try whose context has none from rpc.WithToken. Watches and leases outlive a token, so it should
+	// return a new token some time before the old one ends. Many goroutines call it at once. Its error ends the call. Default none.
+	// The packages lock/leased and kv/catalog need it, because they make calls with contexts of their own.
+	Token func(ctx context.Context) (string, error)
 
 	TryTimeout time.Duration // how long one replica is waited for before the next is asked; default 2 s
 }
@@ -263,6 +270,13 @@ type ask struct {
 func (c *Client) ask(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
 	limited, cancel := context.WithTimeout(ctx, c.cfg.TryTimeout+a.patience)
 	defer cancel()
+	if _, set := callopt.TokenOf(ctx); !set && c.cfg.Token != nil {
+		token, err := c.cfg.Token(limited)
+		if err != nil {
+			return nil, fmt.Errorf("consensus: ClientConfig.Token: %w", err)
+		}
+		limited = rpc.WithToken(limited, token)
+	}
 	if remote := c.rpc[node]; remote != nil {
 		return askRPC(limited, remote, node, a)
 	}

@@ -102,7 +102,7 @@ func (d *desk[W]) needsEpoch() bool {
 
 // beginEpoch puts an epoch before the batch.
 func (d *desk[W]) beginEpoch(random uint64, who W) {
-	epoch := random>>1 | 1 // with room for the index of every later entry, and never 0
+	epoch := epochOf(random)
 	if d.unanimous {
 		epoch = replica.AlignedEpoch(random)
 	}
@@ -112,6 +112,9 @@ func (d *desk[W]) beginEpoch(random uint64, who W) {
 	copy(d.batch.proposals[1:], d.batch.proposals[:last])
 	d.batch.proposals[0] = first
 }
+
+// epochOf leaves room for the index of every later entry, and is never 0.
+func epochOf(random uint64) uint64 { return random>>1 | 1 }
 
 // rejected notes that the core has rejected a proposal.
 func (d *desk[W]) rejected(id uint64) {

@@ -276,7 +276,7 @@ func (d *Driver[C]) propose(ctx context.Context, e *envelope) (Outcome, error) {
 	w := d.waiters.Get().(*waiter)
 	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the desk before its answer, or by abandon
 	w.began = d.meter.now()
-	id, err := d.ask(e, w)
+	id, err := d.ask(e, w, callopt.IsSecret(ctx))
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -312,7 +312,7 @@ func (d *Driver[C]) await(ctx context.Context, id uint64, w *waiter) (o Outcome,
 }
 
 // ask adds a proposal to the batch. The first of a batch makes the host drain it.
-func (d *Driver[C]) ask(e *envelope, w *waiter) (id uint64, err error) {
+func (d *Driver[C]) ask(e *envelope, w *waiter, secret bool) (id uint64, err error) {
 	d.mu.Lock()
 	if err = d.refusal; err == nil {
 		err = d.desk.room(len(e.body) + maxHeader)
@@ -322,12 +322,21 @@ func (d *Driver[C]) ask(e *envelope, w *waiter) (id uint64, err error) {
 		return 0, err
 	}
 	first := d.desk.empty()
+	d.isolate(secret)
 	id = d.desk.propose(e, w)
+	d.isolate(secret)
 	d.mu.Unlock()
 	if first {
 		_ = d.host.Post(d.drain) // if it has ended, everyone who waits is told
 	}
 	return id, nil
+}
+
+// isolate begins an epoch. An entry between two such calls has an epoch of its own, so no other entry reveals its Unique.
+func (d *Driver[C]) isolate(secret bool) {
+	if secret && d.desk.upgraded && !d.desk.unanimous {
+		d.desk.propose(&envelope{kind: kindEpoch, epoch: epochOf(rand.Uint64())}, new(waiter)) // the global source is unpredictable
+	}
 }
 
 // Read answers a query linearizably. All reads that wait for one round of the core share it. If ctx ends first the

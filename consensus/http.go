@@ -11,8 +11,11 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // maxRequest is the most bytes in one command or query over HTTP.
@@ -41,11 +44,13 @@ var faults = []struct {
 	{"too-large", coterie.ErrTooLarge, http.StatusRequestEntityTooLarge},
 	{"no-quorum", coterie.ErrNoQuorum, http.StatusServiceUnavailable},
 	{"closed", coterie.ErrClosed, http.StatusServiceUnavailable},
+	{"unauthenticated", rpc.ErrUnauthenticated, http.StatusUnauthorized},
+	{"forbidden", rpc.ErrForbidden, http.StatusForbidden},
 }
 
 // Handler serves a replica over HTTP: to curl, and to a Client whose address for the replica is a URL. Serve is faster. Every
 // caller may do everything that the replica can do. So put Handler behind TLS with client certificates, or behind a handler
-// that authenticates callers.
+// that authenticates callers. The check of a kv.Guard finds the bearer token of a request by rpc.TokenOf.
 //
 //	POST   /propose       the body is a command, the answer its result
 //	POST   /read          the body is a query, the answer its result
@@ -55,7 +60,7 @@ var faults = []struct {
 //
 // A command of a session has the headers Coterie-Session, Coterie-Seq and Coterie-Low, see Tag. An error has the header
 // Coterie-Error, which is unknown-outcome, session-expired, not-leader (then Coterie-Leader may name it), overloaded,
-// too-large, no-quorum, closed or other; the body says more. A body may have 16 MiB.
+// too-large, no-quorum, closed, unauthenticated, forbidden or other; the body says more. A body may have 16 MiB.
 func Handler(replica Replica) http.Handler {
 	s := httpServer{replica}
 	mux := http.NewServeMux()
@@ -65,7 +70,7 @@ func Handler(replica Replica) http.Handler {
 	mux.HandleFunc("DELETE /session/{id}", s.end)
 	mux.HandleFunc("GET /status", s.status)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		mux.ServeHTTP(w, r.WithContext(here(r.Context())))
+		mux.ServeHTTP(w, r.WithContext(here(callopt.Bearer(r))))
 	})
 }
 
@@ -163,7 +168,9 @@ func respond(w http.ResponseWriter, result []byte, err error) {
 			break
 		}
 	}
-	w.Header().Set(headerError, name)
+	if w.Header().Set(headerError, name); status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
 	for _, cause := range causesOf(err) {
 		w.Header().Add(headerCause, cause)
 	}
@@ -187,6 +194,11 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 		req.Header.Set(headerSession, strconv.FormatUint(a.tag.Session, 10))
 		req.Header.Set(headerSeq, strconv.FormatUint(a.tag.Seq, 10))
 		req.Header.Set(headerLow, strconv.FormatUint(a.tag.Low, 10))
+	}
+	if token, _ := callopt.TokenOf(ctx); strings.ContainsFunc(token, unicode.IsControl) { // Do would fail as after a lost answer
+		return nil, fmt.Errorf("consensus: the token has a line break or another control character: %w", rpc.ErrUnauthenticated)
+	} else if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
@@ -236,7 +248,9 @@ func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 		return fmt.Errorf("consensus: %s is %w: %s", node, errUnreachable, text)
 	}
 	for _, f := range faults {
-		if f.name == name {
+		if code := rpc.CodeOf(f.err); f.name == name && (code == rpc.Unauthenticated || code == rpc.Forbidden) {
+			return fmt.Errorf("consensus: %s: %w", node, &rpc.Error{Code: code, Message: text, NotRun: true})
+		} else if f.name == name {
 			return fmt.Errorf("consensus: %s: %w (%s)", node, f.err, text)
 		}
 	}

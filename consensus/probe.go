@@ -24,7 +24,7 @@ type probe struct {
 
 // askProbed is ask for a read that waits. It gives up when the node fails its probe.
 func (c *Client) askProbed(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
-	p := c.joinProbe(node, callopt.ProbeOf(ctx))
+	p := c.joinProbe(ctx, node)
 	defer c.leaveProbe(node, p)
 	during, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -36,15 +36,18 @@ func (c *Client) askProbed(ctx context.Context, node coterie.NodeID, a ask) ([]b
 	return answer, err
 }
 
-func (c *Client) joinProbe(node coterie.NodeID, query []byte) *probe {
+func (c *Client) joinProbe(ctx context.Context, node coterie.NodeID) *probe {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.probes[node]
 	if p == nil || p.alive.Err() != nil {
 		p = &probe{done: make(chan struct{})}
 		p.alive, p.end = context.WithCancel(context.Background())
+		if token, set := callopt.TokenOf(ctx); set {
+			p.alive = callopt.WithToken(p.alive, token)
+		}
 		c.probes[node] = p
-		go c.runProbe(node, p, query)
+		go c.runProbe(node, p, callopt.ProbeOf(ctx))
 	}
 	p.waiting++
 	return p

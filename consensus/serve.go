@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -25,6 +26,9 @@ var methods = [...]string{
 // forwardSuffix ends the name of a method that a follower passes on to its leader.
 const forwardSuffix = "/forward"
 
+// secretSuffix ends the name of a method that carries callopt.Secret.
+const secretSuffix = "/secret"
+
 // codeExpired is the code of ErrSessionExpired.
 const codeExpired = rpc.FirstAppCode
 
@@ -35,7 +39,8 @@ var ErrResultTooLarge = fmt.Errorf("consensus: the command was applied, but its 
 
 // Serve gives a replica to clients that Dial makes: it registers methods whose names begin with "consensus/"
 // with the server. A server serves one replica, beside methods of others. A caller may do everything that the
-// replica can do, so give the server an Identity. Commands, queries and results may have as many bytes as
+// replica can do, so give the server an Identity, and perhaps the replica a kv.Guard.
+// Commands, queries and results may have as many bytes as
 // rpc.ServerConfig.MaxMessage allows, less a few; the default of ServerConfig.Codec must not be changed.
 //
 // It panics if the server serves a replica already.
@@ -45,6 +50,12 @@ func Serve(server *rpc.Server, replica Replica) {
 			result, err := fn(here(ctx), body)
 			return result, toRPC(err)
 		})
+		if v == verbPropose || v == verbOpen {
+			rpc.Handle(server, methods[v]+secretSuffix, func(ctx context.Context, body []byte) ([]byte, error) {
+				result, err := fn(callopt.Secret(here(ctx)), body)
+				return result, toRPC(err)
+			})
+		}
 		if v != verbRead && v != verbStatus {
 			rpc.Handle(server, methods[v]+forwardSuffix, func(ctx context.Context, body []byte) ([]byte, error) {
 				result, err := fn(ctx, body)
@@ -167,8 +178,13 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	method := methods[a.verb]
 	if a.forward {
 		method += forwardSuffix
+	} else if callopt.IsSecret(ctx) {
+		method += secretSuffix
 	}
 	answer, err := rpc.Call[[]byte, []byte](ctx, remote, method, body)
+	if plain, secret := strings.CutSuffix(method, secretSuffix); secret && errors.Is(err, rpc.ErrUnknownMethod) { // release 1 or 2
+		answer, err = rpc.Call[[]byte, []byte](ctx, remote, plain, body)
+	}
 	if err == nil {
 		return answer, nil
 	}
@@ -182,6 +198,8 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 			err = fmt.Errorf("%w: %s", rpc.ErrTooLarge, failure.Message)
 		}
 	case errors.Is(err, coterie.ErrUnknownOutcome), errors.Is(err, coterie.ErrNotLeader):
+	case failure != nil && (failure.Code == rpc.Unauthenticated || failure.Code == rpc.Forbidden):
+		failure.NotRun = true // the handler of Serve has run, but not the replica behind its guard
 	case failure != nil && failure.Code == codeExpired:
 		err = fmt.Errorf("%w (%w)", ErrSessionExpired, err)
 	case failure != nil && failure.Code == rpc.Unavailable, errors.Is(err, rpc.ErrUnreachable):

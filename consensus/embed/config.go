@@ -16,7 +16,9 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/rpc/access"
 )
 
 // Config configures a Node. All nodes of a cluster can have the same Config but for the ID and the certificate. Only Dir is
@@ -41,9 +43,15 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 
 	// TLS proves the identities of nodes and Go clients to each other. Without it all data travels unencrypted.
 	TLS *transport.Identity
-	// CertFile, KeyFile and RootsFile are PEM files from which Start loads TLS. The node reads them again every ten election time-outs.
-	// RootsFile must have the authority of the node's own certificate too.
+	// CertFile, KeyFile and RootsFile are PEM files from which Start loads TLS. The node follows a change within two election time-outs.
+	// RootsFile must have the authority of the node's own certificate too, and may have revocation lists.
 	CertFile, KeyFile, RootsFile string
+
+	// Guard checks the calls of Go clients and over HTTP; [MayConnect] lists the methods. Calls within the process have all rights.
+	// A node with a port then needs TLS. It accepts only members and Peers as nodes, because a node may do everything. Default none.
+	Guard *access.Guard
+	// Keys encrypts the journal and the snapshots. The folder must be empty or sealed. Backups need sealed.Snapshots of their own.
+	Keys *sealed.Keys
 
 	ElectionTimeout time.Duration // the silence after which a follower campaigns; default 1 s
 	KV              kv.Config     // the limits of the keys
@@ -107,6 +115,8 @@ func (c Config) validate() error {
 	v.Refuse(files && (c.CertFile == "" || c.KeyFile == "" || c.RootsFile == ""), "CertFile, KeyFile and RootsFile must be given together")
 	v.Refuse(files && c.TLS != nil, "TLS and CertFile are both given")
 	v.Refuse(c.Transport != nil && (files || c.TLS != nil || c.Listener != nil), "Transport leaves no use for TLS or a Listener")
+	port := c.Transport == nil && (len(c.Peers) > 0 || c.Listen != "" || c.Listener != nil)
+	v.Refuse(c.Guard != nil && port && !files && c.TLS == nil, "Guard needs TLS, or else any caller of the port could pass for a node")
 	v.Refuse(c.MaxWaiting < 0, "MaxWaiting %d is negative", c.MaxWaiting)
 	can := replica.Find(c.StateMachine)
 	v.Refuse((can.AdvanceSnapshot != nil || can.Settle != nil || can.Upgrade != nil) && can.Restorable == nil,
@@ -114,8 +124,8 @@ func (c Config) validate() error {
 	return v.Err()
 }
 
-// loadIdentity reads the files, and judges the certificate as a peer with the same authorities does. Otherwise a wrong renewal
-// would show only at the next connection.
+// loadIdentity reads the files, and judges the certificate as a peer with the same authorities does. Otherwise a wrong file
+// would show only at the first connection.
 func (c Config) loadIdentity() (*transport.Identity, error) {
 	identity, err := transport.LoadIdentity(c.CertFile, c.KeyFile, c.RootsFile)
 	if err != nil {

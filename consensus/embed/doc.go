@@ -57,6 +57,6 @@
 // # Limits
 //
 // All keys and messages are in the memory of every node. One command has at most 2 MiB. A transaction whose result would have
-// over 3 MiB is refused with [coterie.ErrTooLarge]. Every caller of the port may read and write all data, so set [Config].TLS
-// unless the network is private.
+// over 3 MiB is refused with [coterie.ErrTooLarge]. Without [Config].Guard every caller of the port may read and write all data, so set
+// [Config].TLS unless the network is private. [Config].Keys encrypts the folder.
 package embed

@@ -18,7 +18,10 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/replication/backup"
+	"github.com/coterie-go/coterie/transport/rpc"
+	"github.com/coterie-go/coterie/transport/rpc/access"
 )
 
 const (
@@ -47,8 +50,9 @@ const (
 
 // Handler serves [Node.DataHandler] and [Node.AdminHandler] together. docs/http.md describes the routes.
 //
-// The handlers do not authenticate callers: serve them on the loopback, behind TLS with client certificates, or behind a handler
-// of your own. They refuse requests from the pages of another origin.
+// The handlers pass the bearer token of each request but the probes to Config.Guard. Without a Guard they authenticate nobody.
+// Serve them on the loopback then, behind TLS with client certificates, or behind a handler of your own.
+// They refuse requests from the pages of another origin.
 func (n *Node) Handler() http.Handler {
 	return n.handler(slices.Concat(n.keyRoutes(), n.queueRoutes(), n.adminRoutes()))
 }
@@ -133,14 +137,17 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 	if route.traits&endless == 0 {
 		limit = cmp.Or(limit, defaultTimeout) + wait
 	}
-	if c.err != nil {
-		return nil, c.err
+	ctx, err := n.admit(c.r, route.pattern)
+	if err := cmp.Or(err, c.err); err != nil {
+		return nil, err
 	}
 	if err := n.enter(); err != nil {
 		return nil, err
 	}
 	defer n.requests.Done()
-	ctx, cancel := context.WithTimeout(c.r.Context(), cmp.Or(limit, kv.MaxTTL))
+	ctx, lapse := context.WithCancelCause(ctx)
+	defer lapse(nil)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(limit, kv.MaxTTL))
 	defer cancel()
 	if route.traits&waits != 0 || wait > 0 {
 		defer n.waiting.Add(-1)
@@ -148,8 +155,12 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 			return nil, fmt.Errorf("embed: %d requests wait, the limit of Config.MaxWaiting: %w", n.cfg.MaxWaiting, coterie.ErrOverloaded)
 		}
 		defer context.AfterFunc(n.running, cancel)()
+		defer callopt.Hold(ctx, lapse)()
 	}
 	if key := c.r.Header.Get("Idempotency-Key"); key != "" && route.traits&once != 0 {
+		if n.cfg.Guard != nil {
+			key += "\n" + access.CallerOf(ctx).Name // no header has a line break
+		}
 		ctx = withOnce(ctx, key)
 	}
 	c.ctx = ctx
@@ -157,8 +168,17 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 		if reason := n.problem(context.WithoutCancel(ctx)); reason != nil {
 			err = fmt.Errorf("%s (%w)", reason.Error(), err)
 		}
+		err = errors.Join(c.lapsed(), err)
 	}
 	return answer, err
+}
+
+// lapsed returns the reason if the caller's token or right has ended during a wait.
+func (c *call) lapsed() error {
+	if err := context.Cause(c.ctx); errors.Is(err, rpc.ErrUnauthenticated) || errors.Is(err, rpc.ErrForbidden) {
+		return err
+	}
+	return nil
 }
 
 var (
@@ -175,7 +195,8 @@ var statuses = []struct {
 	{http.StatusGatewayTimeout, "unknown_outcome", []error{coterie.ErrUnknownOutcome}},
 	{http.StatusRequestEntityTooLarge, "too_large", []error{coterie.ErrTooLarge}},
 	{http.StatusBadRequest, "bad_request", []error{errBadRequest, kv.ErrBadCommand, kv.ErrInvalid, kv.ErrFuture, mq.ErrInvalid, raft.ErrInvalidChange, backup.ErrForeign}},
-	{http.StatusForbidden, "forbidden", []error{errForbidden}},
+	{http.StatusUnauthorized, "unauthenticated", []error{rpc.ErrUnauthenticated}},
+	{http.StatusForbidden, "forbidden", []error{errForbidden, rpc.ErrForbidden}},
 	{http.StatusNotFound, "not_found", []error{kv.ErrNotFound, kv.ErrNoLease, mq.ErrNotFound, mq.ErrUnrouted}},
 	{http.StatusConflict, "conflict", []error{mq.ErrStale, mq.ErrConflict, backup.ErrNotEmpty, raft.ErrBusy}},
 	{http.StatusGone, "compacted", []error{kv.ErrCompacted}},
@@ -206,6 +227,9 @@ func describe(err error) (status int, _ errorJSON) {
 
 func writeError(w http.ResponseWriter, err error) {
 	status, body := describe(err)
+	if status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
 	writeJSON(w, status, body)
 }
 

@@ -282,6 +282,9 @@ func (n *Node) watch(c *call) (any, error) {
 	first, second, _ := strings.Cut(cmp.Or(c.query.Get("revision"), "0"), ".")
 	span, from, skip := c.spanOfQuery(), c.parseNumber("revision", first, 64), c.parseNumber("revision", cmp.Or(second, "0"), 64)
 	c.require(from > 0 || skip == 0, "revision 0 stands for the next change, and has no events to skip")
+	if n.cfg.Guard != nil && c.err == nil { // before the status has left
+		_, c.err = n.cfg.Guard.Admit(c.ctx, MayReadKeys, span)
+	}
 	if c.err != nil {
 		return nil, c.err
 	}
@@ -307,7 +310,7 @@ func (n *Node) watch(c *call) (any, error) {
 	keys, _ := kv.NewClient(kv.ClientConfig{Replica: n.replica, LeaderTimeout: 5 * n.cfg.ElectionTimeout}) // the config is valid
 	for e, err := range keys.Watch(c.ctx, span, from) {
 		if err != nil {
-			_, fault := describe(cmp.Or(n.stopping(), err))
+			_, fault := describe(cmp.Or(n.stopping(), c.lapsed(), err))
 			_ = out.Encode(object{"type": "error", "error": fault.Error, "code": fault.Code})
 			break
 		}

@@ -115,7 +115,7 @@ func (s *site) fails(status int, request, body string, headers ...string) string
 }
 
 var codeOfStatus = map[int]string{
-	400: "bad_request", 403: "forbidden", 404: "not_found", 409: "conflict", 410: "compacted", 412: "condition", 413: "too_large",
+	400: "bad_request", 401: "unauthenticated", 403: "forbidden", 404: "not_found", 409: "conflict", 410: "compacted", 412: "condition", 413: "too_large",
 	422: "key_reused", 429: "overloaded", 503: "unavailable", 504: "unknown_outcome", 507: "full",
 }
 

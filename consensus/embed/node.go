@@ -19,6 +19,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/metrics"
@@ -48,6 +49,9 @@ type Node struct {
 	notices notice.Limiter
 	keeper  keeper
 	own     []io.Closer // closed from the last to the first
+
+	journal   *sealed.Journal // nil without Config.Keys
+	snapshots *sealed.Snapshots
 
 	forming  atomic.Pointer[error] // why this node has no cluster yet
 	compared atomic.Pointer[comparison]
@@ -81,6 +85,10 @@ func Start(cfg Config) (*Node, error) {
 	n.forming.Store(new(n.unanswered(n.others())))
 	n.loops.Go(n.form)
 	n.loops.Go(n.maintain)
+	if c := &n.cfg; c.CertFile != "" {
+		files := transport.WatchConfig{CertFile: c.CertFile, KeyFile: c.KeyFile, RootsFile: c.RootsFile, Interval: c.ElectionTimeout, Log: c.Log}
+		n.loops.Go(func() { _ = transport.WatchIdentity(n.running, c.TLS, files) }) // it ends with Shutdown
+	}
 	return n, nil
 }
 
@@ -96,13 +104,20 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	rc := n.raftConfig()
+	var intercept []rpc.Interceptor
+	if cfg.Guard != nil {
+		intercept = append(intercept, n.intercept)
+	}
 	n.server, err = rpc.NewServer(rpc.ServerConfig{
-		ID: cfg.ID, TLS: cfg.TLS, Log: cfg.Log, MaxMessage: 2 * max(rc.MaxCommandBytes, maxCommandBytes),
+		ID: cfg.ID, TLS: cfg.TLS, Log: cfg.Log, MaxMessage: 2 * max(rc.MaxCommandBytes, maxCommandBytes), Intercept: intercept,
 	})
 	if err != nil {
 		return err
 	}
 	port, err := n.openNetwork(max(rc.MaxCommandBytes, rc.MaxMessageBytes, rc.SnapshotChunkBytes))
+	if err == nil && cfg.Keys != nil {
+		err = n.seal(&rc)
+	}
 	if err == nil {
 		rc.Transport = n.mux.Channel(channelRaft)
 		n.raft, err = raft.Start(rc)
@@ -114,14 +129,17 @@ func (n *Node) open() (err error) {
 	if members := n.raft.Metrics().Members; len(members.Members) > 1 && n.alone() {
 		return fmt.Errorf("embed: Config.Peers is empty, but %s belongs to the cluster of %v; give the addresses", cfg.Dir, members)
 	}
-	whole := newRouter(n.raft, n.machine)
+	var whole consensus.Waiter = newRouter(n.raft, n.machine)
+	if cfg.Guard != nil {
+		whole, err = newGate(whole, cfg.Guard, n.machine), metrics.Add(&n.metrics, "access", nil, cfg.Guard.Metrics)
+	}
 	n.stores = newStores(whole, &n.keeper)
 	n.peers = n.servePeers()
 	n.own = append(n.own, n.peers)
 	if consensus.Serve(n.server, whole); port != nil {
 		n.loops.Go(func() { _ = n.server.Serve(port.clients) }) // it ends with Shutdown
 	}
-	return errors.Join(
+	return errors.Join(err,
 		metrics.Add(&n.metrics, "raft", nil, n.raft.Metrics), metrics.Add(&n.metrics, "driver", nil, n.raft.DriverMetrics),
 		metrics.Add(&n.metrics, "kv", nil, n.machine.keys.Metrics), metrics.Add(&n.metrics, "mq", nil, n.machine.queues.Metrics),
 		metrics.Add(&n.metrics, "rpc", nil, n.server.Metrics), metrics.Add(&n.metrics, "mux", nil, n.mux.Metrics),
@@ -188,7 +206,7 @@ func (n *Node) openNetwork(longest int) (p *port, err error) {
 	n.own = []io.Closer{p}
 	payload := max(8<<20, 2*longest+1<<20)
 	link, err := tcp.Start(tcp.Config{
-		ID: cfg.ID, Listener: p.peers, Dial: dialPeer, TLS: cfg.TLS, AcceptUnknown: true, Log: cfg.Log,
+		ID: cfg.ID, Listener: p.peers, Dial: dialPeer, TLS: cfg.TLS, AcceptUnknown: cfg.Guard == nil, Log: cfg.Log,
 		MaxPayload: payload, QueueBytes: 2 * payload,
 	})
 	if err != nil {
@@ -203,7 +221,7 @@ type closer func()
 
 func (f closer) Close() error { f(); return nil }
 
-// maintain renews the certificate, and gives the log the address of a node that began without a port.
+// maintain forgets strangers, and gives the log the address of a node that began without a port.
 func (n *Node) maintain() {
 	cfg, period := &n.cfg, 10*n.cfg.ElectionTimeout
 	for backoff.Sleep(n.running, period) == nil {
@@ -213,21 +231,11 @@ func (n *Node) maintain() {
 			_ = n.Move(ctx, cfg.ID, cfg.Peers[cfg.ID]) // the next round tries again
 			cancel()
 		}
-		if cfg.CertFile == "" {
-			continue
-		}
-		newer, err := cfg.loadIdentity()
-		if err == nil {
-			err = cfg.TLS.Renew(newer)
-		}
-		if err != nil && n.notices.Due("certificate") {
-			cfg.Log.Warn("embed: the node keeps its former certificate; correct the files", "node", cfg.ID, "err", err)
-		}
 	}
 }
 
 // Server returns the rpc server on the node's port. Add your own methods by rpc.Handle. An rpc.Client reaches them at the node's
-// address in Config.Peers.
+// address in Config.Peers. Config.Guard checks them too.
 func (n *Node) Server() *rpc.Server { return n.server }
 
 // Channel opens a transport to the channel of the same name on the other members, for another protocol such as the fleet cache.

@@ -166,6 +166,8 @@ type ClientConfig struct {
 	Peers map[coterie.NodeID]string // required; entries of Config.Peers; the Client asks only these nodes, so list all
 	ID    coterie.NodeID            // the name in the client's certificate; required with TLS
 	TLS   *transport.Identity       // required if the nodes have one
+
+	Token func(ctx context.Context) (string, error) // for nodes with a Guard; see consensus.ClientConfig.Token
 }
 
 // Client gives the keys and queues of a cluster to a process without a node. Its methods are safe for concurrent use.
@@ -176,7 +178,7 @@ type Client struct {
 
 // Dial returns when one node answers, or with an error when ctx ends. The Client follows the leader by itself. Close it.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
-	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{Addrs: cfg.Peers, ID: cfg.ID, Identity: cfg.TLS})
+	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{Addrs: cfg.Peers, ID: cfg.ID, Identity: cfg.TLS, Token: cfg.Token})
 	if err != nil {
 		return nil, fmt.Errorf("embed: dial the nodes of ClientConfig.Peers: %w", err)
 	}

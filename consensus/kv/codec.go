@@ -58,7 +58,8 @@ const (
 	queryPin
 	queryPage
 	queryUnpin
-	queryFollow // queryEvents with digests; releases 1 and 2 do not know it
+	queryFollow    // queryEvents with digests; releases 1 and 2 do not know it
+	queryLeaseKeys // for a Guard; releases 1 and 2 do not know it
 )
 
 // The kinds of an Op.
@@ -324,7 +325,7 @@ func (q *query) encode() []byte {
 		for _, s := range q.turn.Spans {
 			b = appendSpan(b, s)
 		}
-	case queryLease:
+	case queryLease, queryLeaseKeys:
 		b = wire.AppendUvarint(b, q.lease)
 	case queryPin, queryPage, queryUnpin:
 		b = q.page.append(b)
@@ -357,7 +358,7 @@ func readQuery(b []byte) (query, error) {
 		for range bounded(&r, r.Count(2)) {
 			q.turn.Spans = append(q.turn.Spans, readSpan(&r))
 		}
-	case queryLease:
+	case queryLease, queryLeaseKeys:
 		q.lease = r.Uvarint()
 	case queryPin, queryPage, queryUnpin:
 		q.page = readPage(&r.Reader)

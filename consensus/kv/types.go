@@ -3,6 +3,7 @@ package kv
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -52,6 +53,11 @@ func Prefix(prefix string) Span {
 
 // Contains reports whether the key is in the span.
 func (s Span) Contains(key string) bool { return key >= s.From && (s.To == "" || key < s.To) }
+
+// Covers reports whether the bounds of all others are within the span.
+func (s Span) Covers(others ...Span) bool {
+	return !slices.ContainsFunc(others, func(o Span) bool { return o.From < s.From || s.To != "" && (o.To == "" || o.To > s.To) })
+}
 
 // Op is one act of a Txn: a Put, Delete, Get or Rollback.
 type Op interface {

@@ -47,6 +47,8 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 		}
 		b = wire.AppendVarint(wire.AppendVarint(b, int64(l.ttl)), int64(l.expires.Sub(s.now)))
 		return wire.AppendUvarint(b, uint64(l.keys.len())), true
+	case queryLeaseKeys:
+		return s.leases.byID[q.lease].appendKeys(b), true
 	case queryPin, queryPage, queryUnpin:
 		return s.answerBackup(b, q), true
 	case queryStatus:
@@ -138,5 +140,8 @@ func (q *question) Query() []byte {
 // Watchable is a replica whose Read waits: see consensus.Watchable. Give it to Client on the node itself, and to
 // consensus.Serve for clients far away. store must be the state machine of the replica.
 func Watchable(replica consensus.Replica, store *Store) consensus.Replica {
+	if g, ok := replica.(*guard); ok { // else watches would pass it by
+		return Guard(Watchable(g.replica, store), g.check)
+	}
 	return consensus.Watchable(replica, store)
 }

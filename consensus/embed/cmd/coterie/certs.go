@@ -79,7 +79,7 @@ func loadAuthority(dir string) (*tls.Certificate, error) {
 	if _, err := os.Stat(base + ".pem"); errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(os.MkdirAll(dir, 0o700), issue(base, &x509.Certificate{
 			Subject: pkix.Name{CommonName: "coterie authority " + rand.Text()[:8]}, NotAfter: time.Now().AddDate(20, 0, 0),
-			IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+			IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		}, nil))
 		if err != nil {
 			return nil, err

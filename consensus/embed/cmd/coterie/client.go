@@ -48,6 +48,7 @@ func (r *run) connect() (*client, error) {
 		}
 		scheme = "https://"
 		link.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{identity.Certificate}, RootCAs: identity.Roots}
+		link.TLSClientConfig.VerifyConnection = identity.ServerTLS().VerifyConnection // it checks the revocation lists
 	}
 	c.http = &http.Client{Transport: link, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	for u := range strings.SplitSeq(cmp.Or(*urls, defaultHTTP), ",") {
@@ -71,6 +72,9 @@ func (c *client) open(method, path string, query url.Values, body func() io.Read
 		if failure != nil {
 			return nil, c.usage(failure)
 		}
+		if token := strings.TrimSpace(os.Getenv("COTERIE_TOKEN")); token != "" { // a flag would show in the list of processes
+			request.Header.Set("Authorization", "Bearer "+token)
+		}
 		response, failure := c.http.Do(request)
 		if failure == nil && response.StatusCode == http.StatusOK {
 			return response.Body, nil
@@ -93,7 +97,7 @@ func (c *client) open(method, path string, query url.Values, body func() io.Read
 func unsent(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	_, distrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	return ok && (op.Op == "dial" || op.Op == "remote error") || distrusted || errors.Is(err, http.ErrSchemeMismatch)
+	return ok && (op.Op == "dial" || op.Op == "remote error") || distrusted || errors.Is(err, transport.ErrRevoked) || errors.Is(err, http.ErrSchemeMismatch)
 }
 
 type fault struct{ Error, Code string }
@@ -130,6 +134,8 @@ func (f fault) err() error {
 		return exitError{exitMissing, errors.New(f.Error)}
 	case "unknown_outcome":
 		return exitError{exitUnknown, errors.New(f.Error + "; the change may have happened, so check coterie status and read the state before you repeat it")}
+	case "unauthenticated":
+		return errors.New(f.Error + "; put a valid token into COTERIE_TOKEN")
 	case "unavailable":
 		return errors.New(f.Error + "; nothing was changed; check coterie status")
 	}

@@ -78,7 +78,7 @@ func serveNode(ctx context.Context, node *embed.Node, listener net.Listener, log
 	}
 	scheme := "http://"
 	if identity := node.TLS(); identity != nil {
-		scheme, listener, server.Handler = "https://", tls.NewListener(listener, serverTLS(identity)), demandCertificate(server.Handler)
+		scheme, listener, server.Handler = "https://", tls.NewListener(listener, serverTLS(identity)), demandCertificate(identity, server.Handler)
 	}
 	failed := make(chan error, 1)
 	go func() { failed <- server.Serve(listener) }()
@@ -112,15 +112,18 @@ func serverTLS(identity *transport.Identity) *tls.Config {
 }
 
 // demandCertificate guards all routes but the probes, because a kubelet has no certificate.
-func demandCertificate(next http.Handler) http.Handler {
+func demandCertificate(identity *transport.Identity, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		valid := len(r.TLS.VerifiedChains) > 0 && time.Now().Before(r.TLS.PeerCertificates[0].NotAfter)
+		ctx, revoke := context.WithCancelCause(r.Context())
+		defer revoke(nil)
+		defer identity.AfterRevoked(*r.TLS, revoke)() // a connection and a watch outlive their handshake
+		valid := ctx.Err() == nil && len(r.TLS.VerifiedChains) > 0 && time.Now().Before(r.TLS.PeerCertificates[0].NotAfter)
 		if !valid && r.URL.Path != "/healthz" && r.URL.Path != "/readyz" {
 			w.Header().Set("Connection", "close")
 			http.Error(w, "show a client certificate of the cluster's authority; coterie certs makes one", http.StatusForbidden)
 			return
 		}
-		next.ServeHTTP(w, r)
+		next.ServeHTTP(w, r.WithContext(ctx))
 	})
 }
 

@@ -3,9 +3,10 @@ package main
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"log/slog"
-	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/embed"
+	"github.com/coterie-go/coterie/internal/testport"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -140,31 +142,6 @@ func TestTLS(t *testing.T) {
 	assert.Equal(t, "v", nodes[1].retry("get", "k"))
 }
 
-// pipes is a listener inside a bubble of synctest.
-type pipes struct {
-	conns chan net.Conn
-	open  context.Context
-	close context.CancelFunc
-}
-
-func (p pipes) Accept() (net.Conn, error) {
-	select {
-	case conn := <-p.conns:
-		return conn, nil
-	case <-p.open.Done():
-		return nil, net.ErrClosed
-	}
-}
-
-func (p pipes) Close() error { p.close(); return nil }
-func (pipes) Addr() net.Addr { return &net.TCPAddr{} }
-
-func (p pipes) dial(context.Context, string, string) (net.Conn, error) {
-	near, far := net.Pipe()
-	p.conns <- far
-	return near, nil
-}
-
 func TestTheLastNodeStopsWithinTwoSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, nodes := transport.NewNetwork(transport.NetworkConfig{}), map[coterie.NodeID]*embed.Node{}
@@ -176,13 +153,12 @@ func TestTheLastNodeStopsWithinTwoSeconds(t *testing.T) {
 			require.NoError(t, err)
 			nodes[id] = node
 		}
-		listener := pipes{conns: make(chan net.Conn)}
-		listener.open, listener.close = context.WithCancel(t.Context())
+		listener := testport.NewPipes()
 		ctx, signal := context.WithCancel(t.Context())
 		stopped := make(chan error)
 		go func() { stopped <- serveNode(ctx, nodes["a"], listener, slog.New(slog.DiscardHandler)) }()
 
-		client := http.Client{Transport: &http.Transport{DialContext: listener.dial}}
+		client := http.Client{Transport: &http.Transport{DialContext: listener.DialContext}}
 		write := func() int {
 			response, err := client.Post("http://localhost/v1/txn", "", strings.NewReader(`{"then": [{"put": {"key": "k"}}]}`))
 			if !assert.NoError(t, err) {
@@ -215,4 +191,32 @@ func TestHeapFloorYieldsToTheOperator(t *testing.T) {
 	assert.Zero(t, len(heapFloor()))
 	t.Setenv("GOMEMLIMIT", "")
 	assert.NotZero(t, len(heapFloor()))
+}
+
+func TestARevokedCertificateEndsItsRequests(t *testing.T) {
+	ca, _ := transport.NewThrowawayCA()
+	node, _ := ca.Identity("a")
+	admin, _ := ca.Identity("admin")
+	require.NoError(t, ca.Revoke(admin))
+	handler := demandCertificate(node, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		newer, _ := ca.Identity("a")
+		assert.NoError(t, node.Renew(newer))
+		assert.ErrorIs(t, context.Cause(r.Context()), transport.ErrRevoked)
+	}))
+	for _, status := range []int{http.StatusOK, http.StatusForbidden} {
+		w, r, chain := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/v1/watch", nil), []*x509.Certificate{admin.Certificate.Leaf}
+		r.TLS = &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}
+		handler.ServeHTTP(w, r)
+		assert.Equal(t, status, w.Code)
+	}
+}
+
+func TestTheCommandSendsItsToken(t *testing.T) {
+	t.Setenv("COTERIE_TOKEN", "ann\n")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		assert.Equal(t, "Bearer ann", r.Header.Get("Authorization"))
+		http.Error(w, `{"error":"refused","code":"unauthenticated"}`, http.StatusUnauthorized)
+	}))
+	defer server.Close()
+	call("", "get", "k", "-url", server.URL).fails(t, exitFailed, "COTERIE_TOKEN")
 }

@@ -1,0 +1,199 @@
+package embed
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/transport/rpc"
+	"github.com/coterie-go/coterie/transport/rpc/access"
+)
+
+// These are the methods for the policy of Config.Guard. They are the same for Go clients and for HTTP. The pattern "embed/*" gives all.
+const (
+	MayConnect      = "embed/connect"       // every call to the keys, the queues or Config.StateMachine needs it too
+	MayReadKeys     = "embed/kv/read"       // the request is one kv.Span; kv.Guard lists the spans of each call
+	MayWriteKeys    = "embed/kv/write"      // the request is one kv.Span
+	MayReadQueues   = "embed/mq/read"       // all queries of all queues and logs
+	MayWriteQueues  = "embed/mq/write"      // all their commands; give MayReadQueues with it, because Go clients often ask first
+	MayReadMachine  = "embed/machine/read"  // the request is the query for Config.StateMachine, as []byte
+	MayWriteMachine = "embed/machine/write" // the request is the command, as []byte
+	MayInspect      = "embed/admin/inspect" // the status page, the metrics and the list of members
+	MayOperate      = "embed/admin/operate" // changes of the members; a new member gets all data
+	MayBackUp       = "embed/admin/backup"  // backup and restore of all data, together with the right to all keys
+)
+
+// Below is the condition that a rule for MayReadKeys or MayWriteKeys holds only for the keys with a prefix.
+func Below(prefix string) access.Condition {
+	keys := kv.Prefix(prefix)
+	return func(_ context.Context, _ access.Caller, request any) bool {
+		span, ok := request.(kv.Span)
+		return ok && keys.Covers(span)
+	}
+}
+
+// entranceKey marks the context of a call from outside. The node's own process has all rights.
+type entranceKey struct{}
+
+const byRPC, byHTTP = "rpc", "http"
+
+// intercept guards the rpc server. The user's own methods keep their names.
+func (n *Node) intercept(ctx context.Context, info rpc.Info, request any, next rpc.Next) (any, error) {
+	if strings.HasPrefix(info.Method, "consensus/") {
+		ctx, info.Method = context.WithValue(ctx, entranceKey{}, byRPC), MayConnect
+	}
+	return n.cfg.Guard.Intercept(ctx, info, request, next)
+}
+
+// admit returns the context of an HTTP request. The gate checks the keys later.
+func (n *Node) admit(r *http.Request, pattern string) (ctx context.Context, err error) {
+	if n.cfg.Guard == nil {
+		return r.Context(), nil
+	}
+	ctx = callopt.Bearer(r)
+	need := func(method string, request any) {
+		if err == nil {
+			ctx, err = n.cfg.Guard.Admit(ctx, method, request)
+		}
+	}
+	verb, path, _ := strings.Cut(pattern, " ")
+	either := func(read, write string) string {
+		if verb == http.MethodGet {
+			return read
+		}
+		return write
+	}
+	switch part, rest, _ := strings.Cut(strings.TrimPrefix(path, "/v1/"), "/"); {
+	case part == "kv", part == "txn", part == "watch", part == "leases":
+		need(MayConnect, r)
+		ctx = context.WithValue(ctx, entranceKey{}, byHTTP)
+	case part == "queues", part == "topics", part == "groups", part == "logs":
+		need(MayConnect, r)
+		if need(either(MayReadQueues, MayWriteQueues), r); strings.HasSuffix(rest, "/take") {
+			need(MayReadQueues, r)
+		}
+	case rest == "backup", rest == "restore":
+		need(MayBackUp, r)
+		need(either(MayReadKeys, MayWriteKeys), kv.Span{})
+	default:
+		need(either(MayInspect, MayOperate), r)
+	}
+	return ctx, err
+}
+
+// gate checks the commands and queries that come from outside.
+type gate struct {
+	consensus.Waiter
+	guard   *access.Guard
+	machine *machine
+	keys    consensus.Waiter // a kv.Guard around dryKeys
+}
+
+func newGate(whole consensus.Waiter, guard *access.Guard, m *machine) *gate {
+	g := &gate{Waiter: whole, guard: guard, machine: m}
+	g.keys = kv.Guard(dryKeys{&view{Waiter: whole, kind: kindKeys}}, func(ctx context.Context, reads, writes []kv.Span) (err error) {
+		for i := 0; i < len(reads) && err == nil; i++ {
+			err = g.need(ctx, MayReadKeys, reads[i])
+		}
+		for i := 0; i < len(writes) && err == nil; i++ {
+			err = g.need(ctx, MayWriteKeys, writes[i])
+		}
+		return err
+	})
+	return g
+}
+
+// dryKeys answers queries, but applies no command, because a command of the keys may be a part of a larger command.
+type dryKeys struct{ *view }
+
+// Propose has an answer if the kv.Guard asks for a secret id.
+func (dryKeys) Propose(ctx context.Context, _ []byte) ([]byte, error) {
+	if callopt.IsSecret(ctx) {
+		return []byte{}, nil
+	}
+	return nil, nil
+}
+
+func (g *gate) need(ctx context.Context, method string, request any) error {
+	_, err := g.guard.Admit(ctx, method, request)
+	return err
+}
+
+// permit returns the context for the command.
+func (g *gate) permit(ctx context.Context, command []byte) (context.Context, error) {
+	entrance := ctx.Value(entranceKey{})
+	switch kind, first, rest, err := g.machine.split(command); {
+	case entrance == nil:
+		return ctx, nil
+	case err != nil:
+	case kind == kindKeys:
+		return g.permitKeys(ctx, rest)
+	case kind == kindCommit:
+		if ctx, err = g.permitKeys(ctx, first); len(rest) > 0 {
+			err = cmp.Or(err, g.need(ctx, MayWriteQueues, rest))
+		}
+		return ctx, err
+	case kind == kindQueues:
+		return ctx, g.need(ctx, MayWriteQueues, rest)
+	case kind == kindCustom:
+		return ctx, g.need(ctx, MayWriteMachine, rest)
+	case kind == kindOnce && entrance == byHTTP: // a Go client could name the key of another caller
+		return g.permit(ctx, rest)
+	}
+	return ctx, rpc.ErrForbidden
+}
+
+func (g *gate) permitKeys(ctx context.Context, command []byte) (context.Context, error) {
+	secret, err := g.keys.Propose(ctx, command)
+	if secret != nil {
+		ctx = callopt.Secret(ctx)
+	}
+	return ctx, err
+}
+
+func (g *gate) OpenSession(ctx context.Context) (uint64, error) {
+	return g.Waiter.OpenSession(callopt.Secret(ctx))
+}
+
+func (g *gate) Propose(ctx context.Context, command []byte) ([]byte, error) {
+	ctx, err := g.permit(ctx, command)
+	if err != nil {
+		return nil, err
+	}
+	return g.Waiter.Propose(ctx, command)
+}
+
+func (g *gate) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte) ([]byte, error) {
+	ctx, err := g.permit(ctx, command)
+	if err != nil {
+		return nil, err
+	}
+	return g.Waiter.ProposeAs(ctx, tag, command)
+}
+
+func (g *gate) Wait(ctx context.Context, query []byte, _ time.Duration) ([]byte, error) {
+	return g.Read(ctx, query)
+}
+
+func (g *gate) Read(ctx context.Context, query []byte) (_ []byte, err error) {
+	switch kind, _, rest, _ := g.machine.split(query); { // a malformed query has another kind than these
+	case ctx.Value(entranceKey{}) == nil:
+	case kind == kindKeys:
+		return g.keys.Read(ctx, rest)
+	case kind == kindQueues:
+		ctx, err = g.guard.Admit(ctx, MayReadQueues, rest)
+	case kind == kindCustom:
+		ctx, err = g.guard.Admit(ctx, MayReadMachine, rest)
+	default:
+		err = rpc.ErrForbidden
+	}
+	if err != nil {
+		return nil, err
+	}
+	return g.Waiter.Read(ctx, query)
+}

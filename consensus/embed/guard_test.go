@@ -1,0 +1,172 @@
+package embed
+
+import (
+	"bytes"
+	"context"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/sealed"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/rpc"
+	"github.com/coterie-go/coterie/transport/rpc/access"
+	"github.com/coterie-go/coterie/transport/tcp"
+)
+
+// newGuard takes a token for a list of roles. Each method is a role too. A token ends 20 s after its verification.
+func newGuard() *access.Guard {
+	rules := []access.Rule{{Role: "shop", Methods: []string{"embed/kv/*"}, If: Below("shop/")}, {Role: "shop", Methods: []string{MayConnect}}}
+	for _, method := range allRights {
+		rules = append(rules, access.Rule{Role: method, Methods: []string{method}})
+	}
+	return must(access.New(access.Config{Policy: must(access.NewPolicy(rules...)), Verify: func(_ context.Context, token string) (access.Caller, error) {
+		return access.Caller{Name: token, Roles: words(token), Expires: time.Now().Add(20 * time.Second)}, nil
+	}}))
+}
+
+var allRights = []string{MayConnect, MayReadKeys, MayWriteKeys, MayReadQueues, MayWriteQueues, MayReadMachine, MayWriteMachine, MayInspect, MayOperate, MayBackUp}
+
+func bearer(roles ...string) []string {
+	return []string{"Authorization", "Bearer " + strings.Join(roles, ",")}
+}
+
+func guardedSite(t *testing.T) (*site, *Node) {
+	t.Helper()
+	c := newCluster(t)
+	c.change = func(cfg *Config) { cfg.Guard = newGuard() }
+	_, follower := c.start("abc", "abc").ready("abc").leader()
+	require.NoError(t, follower.Queues().Declare(t.Context(), orders))
+	return newSite(t, follower.Handler()), follower
+}
+
+func TestEachRouteNeedsItsRights(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := guardedSite(t)
+		s.ok("GET /readyz", "")
+		for _, r := range allRoutes(node) {
+			request := regexp.MustCompile(`\{.*?\}`).ReplaceAllString(strings.TrimSuffix(r.pattern, "{$}"), "1")
+			s.fails(401, request, "")
+			s.fails(403, request, "", bearer("guest")...)
+		}
+		for request, rights := range map[string][]string{
+			"GET /v1/kv": {MayConnect, MayReadKeys}, "GET /v1/watch?timeout=1s": {MayConnect, MayReadKeys}, "PUT /v1/kv/a": {MayConnect, MayWriteKeys},
+			"GET /v1/queues": {MayConnect, MayReadQueues}, "POST /v1/topics/order.a": {MayConnect, MayWriteQueues},
+			"POST /v1/queues/orders/take": {MayConnect, MayReadQueues, MayWriteQueues}, "POST /v1/leases?ttl=1s": {MayConnect},
+			"GET /": {MayInspect}, "POST /v1/admin/compare": {MayOperate}, "GET /v1/admin/backup": {MayBackUp, MayReadKeys},
+		} {
+			s.ok(request, "", bearer(rights...)...)
+			for _, lacking := range rights {
+				s.fails(403, request, "", bearer(slices.DeleteFunc(slices.Clone(allRights), func(r string) bool { return r == lacking })...)...)
+			}
+		}
+		s.fails(403, "POST /v1/admin/restore?gap=1", "", bearer(MayBackUp, MayReadKeys, "shop")...)
+	})
+}
+
+func TestARoleStaysBelowItsPrefixOverHTTP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := guardedSite(t)
+		once := func(token string) []string { return append(bearer(token), "Idempotency-Key", "k") }
+		s.fails(403, "PUT /v1/kv/a", "", once("shop")...)
+		s.gives(`{"revision":1}`, "PUT /v1/kv/shop/a", "", once("shop")...)
+		s.gives(`{"revision":2}`, "PUT /v1/kv/shop/a", "", once("shop,other")...)
+		s.gives(`{"revision":1}`, "PUT /v1/kv/shop/a", "", once("shop")...)
+		s.fails(403, "POST /v1/txn", `{"then":[{"put":{"key":"shop/b"}}],"publish":[{"topic":"order.a"}]}`, bearer("shop")...)
+		s.fails(403, "POST /v1/txn", `{"then":[{"put":{"key":"b"}},{"put":{"key":"shop/b"}}],"publish":[{"topic":"order.a"}]}`, bearer("shop", MayWriteQueues)...)
+		lease := func() float64 {
+			return must(strconv.ParseFloat(parsed[struct{ Lease string }](s.ok("POST /v1/leases?ttl=1s", "", bearer("shop")...)).Lease, 64))
+		}
+		require.Greater(t, math.Abs(lease()-lease()), 1e6)
+	})
+}
+
+func TestAWaitOverHTTPEndsWithItsToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := must(Start(Config{Dir: t.TempDir(), Guard: newGuard()}))
+		defer func() { require.NoError(t, node.Shutdown(t.Context())) }()
+		require.NoError(t, node.Queues().Declare(t.Context(), orders))
+		s := newSite(t, node.Handler())
+		require.Contains(t, s.ok("GET /v1/watch?prefix=shop/", "", bearer("shop")...), `"code":"unauthenticated"`)
+		s.fails(401, "POST /v1/queues/orders/take?wait=1m", "", bearer(allRights...)...)
+	})
+}
+
+func TestGuardChecksGoClientsAndAdmitsNoStrangerAsANode(t *testing.T) {
+	ctx, ca := soon(t), must(transport.NewThrowawayCA())
+	cfg := Config{ID: "a", Dir: t.TempDir(), Peers: map[id]string{"a": testport.Address(t)}, Found: true, Guard: newGuard(), ElectionTimeout: 100 * time.Millisecond}
+	_, err := Start(cfg)
+	require.ErrorContains(t, err, "Config.Guard needs TLS")
+	cfg.TLS, cfg.StateMachine = must(ca.Identity("a")), must(kv.New(kv.Config{}))
+	node := must(Start(cfg))
+	defer func() { require.NoError(t, node.Shutdown(ctx)) }()
+	identity := must(ca.Identity("app"))
+	c := must(Dial(ctx, ClientConfig{Peers: cfg.Peers, ID: "app", TLS: identity, Token: func(context.Context) (string, error) { return "shop", nil }}))
+	defer c.Close()
+	must(c.KV().Put(ctx, "shop/a", nil))
+	require.NoError(t, node.Queues().Declare(ctx, orders))
+	_, batch := order("a")
+	for right, call := range map[string]func(context.Context) (any, error){
+		MayReadKeys:     func(ctx context.Context) (any, error) { return c.KV().Freeze(ctx) },
+		MayWriteKeys:    func(ctx context.Context) (any, error) { return c.KV().Put(ctx, "a", nil) },
+		MayReadQueues:   func(ctx context.Context) (any, error) { return c.Queues().List(ctx) },
+		MayWriteQueues:  func(ctx context.Context) (any, error) { return c.Queues().Commit(ctx, batch) },
+		MayReadMachine:  func(ctx context.Context) (any, error) { return c.StateMachine().Read(ctx, []byte("x")) },
+		MayWriteMachine: func(ctx context.Context) (any, error) { return c.StateMachine().Propose(ctx, []byte("x")) },
+	} {
+		_, err := call(ctx)
+		require.ErrorIs(t, err, rpc.ErrForbidden, right)
+		must(call(rpc.WithToken(ctx, "shop,"+right)))
+	}
+	harmless := append([]byte{kindKeys}, must(kv.Txn{}.Command())...)
+	for _, command := range [][]byte{wire.AppendBytes([]byte{kindEach}, harmless), slices.Concat(onceHeader(withOnce(ctx, "k")), harmless), {99}} {
+		_, err := c.cluster.Propose(ctx, command)
+		require.ErrorIs(t, err, rpc.ErrForbidden)
+	}
+
+	stranger := must(tcp.Start(tcp.Config{ID: "app", Listen: "127.0.0.1:0", Peers: cfg.Peers, TLS: identity, Dial: dialPeer}))
+	defer stranger.Close()
+	require.NoError(t, stranger.Send("a", nil))
+	require.Eventually(t, func() bool { return stranger.Metrics().DialErrors > 0 }, 30*time.Second, time.Millisecond)
+}
+
+// TestProcedureEncryptAndChangeTheKey follows docs/operations.md.
+func TestProcedureEncryptAndChangeTheKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("abc", "abc").ready("abc")
+		require.NoError(t, c.nodes["a"].Queues().Declare(t.Context(), orders))
+		require.ErrorIs(t, c.nodes["a"].Reseal(t.Context()), errNoKeys)
+		first, second := bytes.Repeat([]byte{1}, sealed.KeySize), bytes.Repeat([]byte{2}, sealed.KeySize)
+		keys := must(sealed.NewKeys(map[uint32][]byte{1: first}))
+		c.change = func(cfg *Config) { cfg.Keys, cfg.Raft = keys, func(rc *raft.Config) { rc.TrailingEntries = 4 } }
+		for _, name := range names("abc") {
+			c.wipe(name)
+			place(t, &c.start(string(name), "abc").ready("abc").nodes[name].stores, string(name))
+		}
+		require.NoError(t, keys.Add(2, second))
+		for i := range 6 {
+			place(t, &c.nodes["a"].stores, strconv.Itoa(i))
+		}
+		for _, node := range c.ready("abc").nodes {
+			require.Equal(t, []uint32{1, 2}, must(node.KeysInUse()))
+			require.NoError(t, node.Reseal(t.Context()))
+			require.Equal(t, []uint32{2}, must(node.KeysInUse()))
+		}
+		c.stop(names("abc")...)
+		_, err := raft.Inspect(c.dirs["a"])
+		require.ErrorContains(t, err, "replication/sealed")
+		keys = must(sealed.NewKeys(map[uint32][]byte{2: second}))
+		requireOrders(t, &c.start("abc", "abc").ready("abc").nodes["b"].stores, 9)
+	})
+}

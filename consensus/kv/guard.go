@@ -1,0 +1,226 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/transport/rpc"
+)
+
+// Check returns nil if the caller of a context may read and write these spans; see [Span.Covers]. The caller of a refused call
+// gets rpc.ErrForbidden and no reason. Only rpc.ErrUnauthenticated and coterie.ErrOverloaded keep their meaning.
+// One call may be checked in several parts. Many goroutines call a Check at once.
+type Check func(ctx context.Context, reads, writes []Span) error
+
+// Guard returns a replica that checks each call first. Give it to consensus.Serve or consensus.Handler. It must be the
+// outermost wrapper: Guard(Watchable(node, store), check).
+//
+//	call                         reads                      writes
+//	Get, Range, Watch, Await     their keys
+//	Txn, in both branches        conditions, Get, Rollback  Put, Delete, Rollback; the whole prefix of a sequential Put
+//	Lease                        the keys of the lease
+//	Renew, Revoke, Put.Lease                                the keys of the lease
+//	backup                       all keys
+//	Compact, restore                                        all keys
+//	Grant, Status, sessions      no keys                    no keys
+//
+// Unknown commands are refused. A watch is checked before each answer. To find the keys of a lease costs one more read. A
+// lease with over 1,024 keys counts as 1,024 spans, which include the keys between its keys.
+//
+// A session and a lease without keys belong to the callers that know the id. So they get random ids, which costs two more entries
+// of the log. That needs Raft or Paxos, all of whose members have met and are newer than release 2. Other groups number them in order.
+// So does a replica without a Guard: give the clients in the node's own process a Guard that permits all.
+//
+// The port on which the nodes reach each other has no guard. Give the callers certificates of another authority.
+func Guard(replica consensus.Replica, check Check) consensus.Waiter { return &guard{replica, check} }
+
+// guard does not embed the replica, so that no method is unguarded by default.
+type guard struct {
+	replica consensus.Replica
+	check   Check
+}
+
+func (g *guard) Status() coterie.Status { return g.replica.Status() }
+
+func (g *guard) Close() error { return g.replica.Close() }
+
+func (g *guard) OpenSession(ctx context.Context) (uint64, error) {
+	if err := g.permit(ctx, nil, nil); err != nil {
+		return 0, err
+	}
+	return g.replica.OpenSession(callopt.Secret(ctx))
+}
+
+func (g *guard) EndSession(ctx context.Context, id uint64) error {
+	if err := g.permit(ctx, nil, nil); err != nil {
+		return err
+	}
+	return g.replica.EndSession(ctx, id)
+}
+
+func (g *guard) Propose(ctx context.Context, command []byte) ([]byte, error) {
+	ctx, err := g.permitCommand(ctx, command)
+	if err != nil {
+		return nil, err
+	}
+	return g.replica.Propose(ctx, command)
+}
+
+func (g *guard) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte) ([]byte, error) {
+	ctx, err := g.permitCommand(ctx, command)
+	if err != nil {
+		return nil, err
+	}
+	return g.replica.ProposeAs(ctx, tag, command)
+}
+
+func (g *guard) Read(ctx context.Context, query []byte) ([]byte, error) { return g.Wait(ctx, query, 0) }
+
+func (g *guard) Wait(ctx context.Context, b []byte, _ time.Duration) (answer []byte, err error) {
+	q, err := readQuery(b)
+	if err != nil {
+		return appendFault(0, err), nil // as a Store does, so that a newer client falls back to an older query
+	}
+	if err := g.permitQuery(ctx, &q); err != nil {
+		return nil, err
+	}
+	if waiter, ok := g.replica.(consensus.Waiter); ok {
+		answer, err = waiter.Wait(ctx, b, q.wait)
+	} else {
+		answer, err = g.replica.Read(ctx, b)
+	}
+	if q.wait > 0 && err == nil && g.permitQuery(ctx, &q) != nil { // a Client asks again, perhaps with a new token
+		return nil, fmt.Errorf("kv: the caller's right ended during the wait: %w", coterie.ErrUnknownOutcome)
+	}
+	return answer, err
+}
+
+func refusal(code rpc.Code) error {
+	return &rpc.Error{Code: code, Message: "rpc: " + code.String(), NotRun: true}
+}
+
+func (g *guard) permit(ctx context.Context, reads, writes []Span) error {
+	err := g.check(ctx, reads, writes)
+	if err == nil {
+		return nil
+	}
+	if code := rpc.CodeOf(err); code == rpc.Unauthenticated || code == rpc.Overloaded {
+		return refusal(code)
+	}
+	return refusal(rpc.Forbidden)
+}
+
+func (g *guard) permitQuery(ctx context.Context, q *query) error {
+	switch q.kind {
+	case queryGet:
+		return g.permit(ctx, []Span{q.get.Span}, nil)
+	case queryWatch, queryEvents, queryFollow:
+		return g.permit(ctx, []Span{q.span}, nil)
+	case queryTurn:
+		return g.permit(ctx, append([]Span{Key(q.turn.Key)}, q.turn.Spans...), nil)
+	case queryLease:
+		keys, err := g.keysOf(ctx, q.lease)
+		if err != nil {
+			return err
+		}
+		return g.permit(ctx, keys, nil)
+	case queryStatus:
+		return g.permit(ctx, nil, nil)
+	case queryPin, queryPage, queryUnpin, queryLeaseKeys:
+		return g.permit(ctx, []Span{{}}, nil)
+	}
+	return refusal(rpc.Forbidden)
+}
+
+// permitCommand returns the context for the replica.
+func (g *guard) permitCommand(ctx context.Context, b []byte) (context.Context, error) {
+	var reads, writes []Span
+	var leases []uint64
+	switch c, _ := readCommand(b); c.kind { // after an error the kind is 0
+	case cmdTxn:
+		reads, writes, leases = c.txn.spans()
+	case cmdGrant:
+		ctx = callopt.Secret(ctx)
+	case cmdKeepAlive, cmdRevoke:
+		leases = []uint64{c.lease}
+	case cmdCompact, cmdRestore:
+		writes = []Span{{}}
+	default:
+		return ctx, refusal(rpc.Forbidden)
+	}
+	err := g.permit(ctx, reads, writes)
+	for i := 0; i < len(leases) && err == nil; i++ {
+		if writes, err = g.keysOf(ctx, leases[i]); err == nil {
+			err = g.permit(ctx, nil, writes)
+		}
+	}
+	return ctx, err
+}
+
+// spans returns the keys and the leases that a transaction may touch.
+func (t *Txn) spans() (reads, writes []Span, leases []uint64) {
+	for _, c := range t.If {
+		if c.Field != FieldCount {
+			c.Span = Key(c.Key)
+		}
+		reads = append(reads, c.Span)
+	}
+	for _, op := range slices.Concat(t.Then, t.Else) {
+		switch op := op.(type) {
+		case Get:
+			reads = append(reads, op.Span)
+		case Delete:
+			writes = append(writes, op.Span)
+		case Rollback: // its count tells whether a guess equals an old value
+			reads, writes = append(reads, op.Span), append(writes, op.Span)
+		case Put:
+			if writes = append(writes, Key(op.Key)); op.Sequential {
+				writes[len(writes)-1] = Prefix(op.Key)
+			}
+			if op.Lease != 0 && !slices.Contains(leases, op.Lease) {
+				leases = append(leases, op.Lease)
+			}
+		default:
+			reads, writes = append(reads, Span{}), append(writes, Span{})
+		}
+	}
+	return reads, writes, leases
+}
+
+func (g *guard) keysOf(ctx context.Context, lease uint64) (keys []Span, _ error) {
+	answer, err := g.replica.Read(ctx, (&query{kind: queryLeaseKeys, lease: lease}).encode())
+	if err != nil {
+		return nil, err
+	}
+	r, _, err := readAnswer(answer)
+	if errors.Is(err, ErrBadCommand) { // a remote replica of release 1 or 2
+		return []Span{{}}, nil
+	}
+	for err == nil && r.Len() > 0 {
+		keys = append(keys, Span{From: r.String(), To: r.String()})
+		err = wrong(r.Err())
+	}
+	return keys, err
+}
+
+// maxLeaseSpans bounds the work of one queryLeaseKeys.
+const maxLeaseSpans = 1024
+
+// appendKeys appends spans that cover the keys of a lease. The lease may be nil.
+func (l *lease) appendKeys(b []byte) []byte {
+	if l == nil {
+		return b
+	}
+	n := l.keys.len()
+	for i, step := 0, (n+maxLeaseSpans-1)/maxLeaseSpans; i < n; i += step {
+		b = wire.AppendString(wire.AppendString(b, l.keys.nth(i).key()), Key(l.keys.nth(min(i+step, n)-1).key()).To)
+	}
+	return b
+}
