@@ -54,7 +54,10 @@ type DNSConfig struct {
 	// Port is the usual port of the services. A service without SRV records then has the addresses of its domain at this
 	// port, as in RFC 2782. It needs a HostResolver. Default none.
 	Port uint16
-	Log  *slog.Logger // gets the malformed records; default silent
+	// TXT reads TXT records of the form key=value into the attributes, one pair from each record. The records of the service's name hold
+	// for all instances, and those of an SRV target override them. It costs a lookup for each target, and needs a TextResolver.
+	TXT bool
+	Log *slog.Logger // gets the malformed records; default silent
 }
 
 // DNS is a [Registry] over SRV records (RFC 2782), or over A and AAAA records.
@@ -84,6 +87,8 @@ func NewDNS(cfg DNSConfig) (*DNS, error) {
 	v := valid.New("registry: DNSConfig.", err)
 	v.Refuse(cfg.Interval < 0 || cfg.Timeout < 0, "Interval and Timeout must not be negative")
 	v.Refuse(cfg.Port != 0 && !hosts, "Port needs a Resolver with the method LookupHost")
+	_, texts := cfg.Resolver.(TextResolver)
+	v.Refuse(cfg.TXT && !texts, "TXT needs a Resolver with the method LookupTXT")
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
@@ -150,11 +155,17 @@ func (d *DNS) tiers(ctx context.Context, q Query) (tiers [][]Instance, err error
 	if err := q.Validate(); err != nil {
 		return nil, err
 	}
-	records, err := d.lookup(ctx, q.Service)
+	limited, cancel := context.WithTimeout(ctx, d.cfg.Timeout)
+	defer cancel()
+	name, records, err := d.lookup(limited, q.Service)
 	if err != nil {
 		return nil, err
 	}
-	groups, err := d.byPriority(q.Service, records)
+	attributes, err := d.attributes(limited, name, records)
+	if err != nil {
+		return nil, err
+	}
+	groups, err := d.byPriority(q.Service, records, attributes)
 	if len(groups) > 0 && len(q.Where) > 0 {
 		groups = [][]Instance{slices.Concat(groups...)}
 	}
@@ -166,11 +177,11 @@ func (d *DNS) tiers(ctx context.Context, q Query) (tiers [][]Instance, err error
 }
 
 // byPriority turns records into instances, and groups them. A repeated target counts with its lowest priority.
-func (d *DNS) byPriority(service string, records []*net.SRV) (groups [][]Instance, malformed error) {
+func (d *DNS) byPriority(service string, records []*net.SRV, attributes []map[string]string) (groups [][]Instance, malformed error) {
 	best := make(map[string]uint16) // by id
 	instances := make(map[string]Instance)
-	for _, r := range records {
-		in, err := instanceOf(service, r)
+	for i, r := range records {
+		in, err := instanceOf(service, r, attributes[i])
 		if err != nil {
 			malformed = fmt.Errorf("%w, in a DNS record of %q", err, service)
 			d.registrar.Skipped(service, err)
@@ -191,20 +202,22 @@ func (d *DNS) byPriority(service string, records []*net.SRV) (groups [][]Instanc
 	return groups, nil
 }
 
-func instanceOf(service string, r *net.SRV) (Instance, error) {
+func instanceOf(service string, r *net.SRV, attributes map[string]string) (Instance, error) {
 	if r == nil || strings.Trim(r.Target, ".") == "" {
 		return Instance{}, fmt.Errorf("%w SRV record: it has no target", ErrInvalid)
 	}
+	if attributes == nil {
+		attributes = map[string]string{}
+	}
+	attributes["priority"] = strconv.Itoa(int(r.Priority))
 	return Instance{
 		Service: service, Addr: net.JoinHostPort(r.Target, strconv.Itoa(int(r.Port))), Weight: max(float64(r.Weight), zeroWeight),
-		Attributes: map[string]string{"priority": strconv.Itoa(int(r.Priority))},
+		Attributes: attributes,
 	}.prepared(maxAttributeBytes)
 }
 
-// lookup returns the records of a service. It gives addresses the form of SRV records.
-func (d *DNS) lookup(ctx context.Context, service string) ([]*net.SRV, error) {
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.Timeout)
-	defer cancel()
+// lookup returns the DNS name and the records of a service. It gives addresses the form of SRV records.
+func (d *DNS) lookup(ctx context.Context, service string) (string, []*net.SRV, error) {
 	if host, port, ok := d.hostAndPort(service); ok {
 		return d.lookupHost(ctx, host, port)
 	}
@@ -215,13 +228,13 @@ func (d *DNS) lookup(ctx context.Context, service string) ([]*net.SRV, error) {
 	_, records, err := d.cfg.Resolver.LookupSRV(ctx, "", "", name)
 	switch err := d.judge(name, len(records), err); {
 	case err != nil:
-		return nil, err
+		return "", nil, err
 	case len(records) == 1 && records[0] != nil && records[0].Target == ".":
-		return nil, fmt.Errorf("%w %q", errNoService, name)
+		return "", nil, fmt.Errorf("%w %q", errNoService, name)
 	case len(records) == 0 && d.cfg.Port != 0:
 		return d.lookupHost(ctx, domainOf(name), d.cfg.Port)
 	}
-	return records, nil
+	return name, records, nil
 }
 
 // hostAndPort splits a service that stands for A and AAAA records.
@@ -245,12 +258,12 @@ func domainOf(name string) string {
 	return name
 }
 
-func (d *DNS) lookupHost(ctx context.Context, host string, port uint16) (records []*net.SRV, err error) {
+func (d *DNS) lookupHost(ctx context.Context, host string, port uint16) (_ string, records []*net.SRV, err error) {
 	addrs, err := d.cfg.Resolver.(HostResolver).LookupHost(ctx, host)
 	for _, addr := range addrs {
 		records = append(records, &net.SRV{Target: addr, Port: port, Weight: 1})
 	}
-	return records, d.judge(host, len(addrs), err)
+	return host, records, d.judge(host, len(addrs), err)
 }
 
 // judge returns an error if an answer is of no use. An unknown name is an answer without records.
