@@ -1,0 +1,64 @@
+package main
+
+import (
+	"errors"
+	"net/http"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"github.com/coterie-go/coterie/transport/resilience"
+)
+
+type limits struct {
+	rate     float64       // requests per second of one caller
+	burst    int           // requests of one caller at once
+	block    time.Duration // how long a flooding caller is refused
+	capacity int           // calls in flight to all services
+}
+
+var usual = limits{rate: 20, burst: 40, block: 10 * time.Second, capacity: 200}
+
+var (
+	errLimited = errors.New("over the limit")
+	errBlocked = errors.New("blocked for flooding")
+)
+
+// allowance limits one caller, and detects its floods.
+type allowance struct {
+	requests, refusals *resilience.TokenBucket
+	block              time.Duration
+	blockedUntil       atomic.Pointer[time.Time]
+}
+
+// newAllowance takes five times the limit for a flood.
+func (l limits) newAllowance(string) *allowance {
+	return &allowance{
+		requests: must(resilience.NewTokenBucket(resilience.TokenBucketConfig{Rate: l.rate, Burst: l.burst})),
+		refusals: must(resilience.NewTokenBucket(resilience.TokenBucketConfig{Rate: 4 * l.rate, Burst: l.burst})), block: l.block,
+	}
+}
+
+func (a *allowance) take(detected func()) error {
+	switch until := a.blockedUntil.Load(); {
+	case until != nil && time.Now().Before(*until):
+	case a.requests.Allow():
+		return nil
+	case a.refusals.Allow():
+		return errLimited
+	case a.blockedUntil.CompareAndSwap(until, new(time.Now().Add(a.block))):
+		detected()
+	}
+	return errBlocked
+}
+
+// callerKey is the verified name, or else the address. It ignores forwarding headers, because a caller can write any.
+func callerKey(name string, r *http.Request) string {
+	if name != "" {
+		return "name " + name
+	}
+	from, _ := netip.ParseAddrPort(r.RemoteAddr) // net/http has written it
+	addr := from.Addr().Unmap()
+	network, _ := addr.Prefix(min(addr.BitLen(), 64)) // one IPv6 host has a whole /64
+	return "address " + network.String()
+}
