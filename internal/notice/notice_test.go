@@ -55,7 +55,7 @@ func TestCertificateThatEndsSoon(t *testing.T) {
 		renew := func() { end.Store(new(time.Now().Add(Ahead + 10*daily))) }
 		renew()
 		wg.Go(func() {
-			Certificate(ctx, slog.New(slog.NewTextHandler(&log, nil)), "a", func() time.Time { return *end.Load() })
+			Certificate(ctx, slog.New(slog.NewTextHandler(&log, nil)), "a", endsAt(func() time.Time { return *end.Load() }))
 		})
 		warnings := func() int64 {
 			synctest.Wait()
@@ -72,3 +72,9 @@ func TestCertificateThatEndsSoon(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+// endsAt is an Identity without a revocation list.
+type endsAt func() time.Time
+
+func (e endsAt) Expires() time.Time  { return e() }
+func (endsAt) NextUpdate() time.Time { return time.Time{} }

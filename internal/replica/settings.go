@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/sealed"
 )
 
 // Settings are the settings of a state machine that decide its results and cannot travel in the log, by name.
@@ -100,7 +101,9 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 	}
 	own, stored := Settings(a.cfg.Machine.Settings()), Settings{}
 	if len(others) < len(names) {
-		if stored, err = LoadSettings(a.cfg.Folder.Files); err != nil {
+		if stored, err = LoadSettings(a.cfg.Folder.Files); sealed.Mismatch(err) {
+			return nil, fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
+		} else if err != nil {
 			return nil, fmt.Errorf("%s: stored settings: %w; if the file %q in the folder of the snapshots is damaged, remove it, "+
 				"and start with the former settings", a.cfg.Folder.Package, err, settingsFile)
 		}

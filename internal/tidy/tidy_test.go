@@ -34,7 +34,7 @@ var floors = map[string]int{
 
 // shared names the packages that their siblings may import.
 var shared = []string{
-	"replication/wal", "replication/merkle", "replication/snapshot", "lock/deadlock", "membership/coordinate", "transport/metrics",
+	"replication/wal", "replication/sealed", "replication/merkle", "replication/snapshot", "lock/deadlock", "membership/coordinate", "transport/metrics",
 }
 
 // elevated names packages that stand with their subject but run on a higher floor: the registers of quorum/abd and the

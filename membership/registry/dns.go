@@ -55,7 +55,8 @@ type DNSConfig struct {
 	// port, as in RFC 2782. It needs a HostResolver. Default none.
 	Port uint16
 	// TXT reads TXT records of the form key=value into the attributes, one pair from each record. The records of the service's name hold
-	// for all instances, and those of an SRV target override them. It costs a lookup for each target, and needs a TextResolver.
+	// for all instances. The records of an SRV target override them. It costs a lookup for each target, and needs a TextResolver.
+	// If one lookup fails, the whole answer fails, because a query could otherwise miss an instance.
 	TXT bool
 	Log *slog.Logger // gets the malformed records; default silent
 }

@@ -16,7 +16,7 @@ type TextResolver interface {
 	LookupTXT(ctx context.Context, name string) (texts []string, err error)
 }
 
-// attributes returns the attributes of each record. A failed lookup fails all, because a query would otherwise miss an instance.
+// attributes returns the attributes of each record.
 func (d *DNS) attributes(ctx context.Context, name string, records []*net.SRV) ([]map[string]string, error) {
 	all, shared := make([]map[string]string, len(records)), map[string]string{}
 	if !d.cfg.TXT || len(records) == 0 {

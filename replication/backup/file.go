@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/sealed"
 )
 
 // Causes of a [FileError], beside fs.ErrNotExist, *coterie.FormatError and errors of the storage.
@@ -147,6 +148,8 @@ func (r *fileReader) advance() (err error) {
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = fmt.Errorf("%w: the file ends early", ErrCorrupt)
+	} else if errors.Is(err, sealed.ErrDamaged) {
+		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if err != nil {
 		return &FileError{r.name, r.offset, err}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/replication/sealed"
 )
 
 // Take freezes all sources, writes a backup, and returns when it is durable. It works on all groups at the same time.
@@ -76,11 +77,13 @@ func (s *Set) next(ctx context.Context, sources map[string]Source, full bool) (I
 		return 1, nil, err
 	}
 	newest := ids[len(ids)-1]
-	if full {
-		return newest + 1, nil, nil
-	}
 	m, err := s.readManifest(ctx, newest)
-	if err != nil {
+	switch {
+	case sealed.Mismatch(err): // no Prune could read a mixed set, and a plain backup would reveal the data
+		return 0, nil, fmt.Errorf("%w; or begin a new set of backups", err)
+	case full:
+		return newest + 1, nil, nil
+	case err != nil:
 		return 0, nil, fmt.Errorf("%w; start a new chain by TakeFull", err)
 	}
 	for group, c := range m.groups {

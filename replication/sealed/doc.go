@@ -22,6 +22,7 @@
 //   - Names, sizes and the numbers of keys are visible.
 //   - The loss of the oldest or the newest records goes unnoticed here, because Keep and a crash have the same effect. The same holds
 //     for an older copy of a whole file.
+//   - The journal below may keep released records for a while. Their key opens them, also after it has left KeysInUse.
 //   - Do not resume one memory image of a virtual machine twice: both copies would use the same nonces.
 //   - A record grows by 66 bytes. A snapshot grows by 54 bytes, and by 16 bytes for each 64 KiB.
 package sealed

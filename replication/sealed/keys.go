@@ -88,7 +88,7 @@ func (c Config) validate(below any) error {
 
 // These are the causes of an [Error]. Only ErrDamaged means that data is lost.
 var (
-	ErrDamaged = errors.New("the data was changed, cut or moved; restore it from a copy, or replace the node")
+	ErrDamaged = errors.New("the data was changed, cut or moved; use another copy")
 	ErrKey     = errors.New("the key is missing or has other bytes; give the key that sealed the data")
 	ErrOwner   = errors.New("the data belongs to another Config.Owner; check the folder")
 	ErrPlain   = errors.New("the data is not sealed; open it without keys, or begin with an empty folder")
@@ -115,4 +115,11 @@ func (e *Error) Unwrap() error { return e.Err }
 func (k *Keys) fail(what string, key uint32, cause error) error {
 	k.failures.Add(1)
 	return &Error{what, key, cause}
+}
+
+// Mismatch reports whether an error says that sound data was opened with the wrong keys, under another owner, or without its
+// keys. That includes plain data that was opened with keys. Do not repair or remove such data.
+func Mismatch(err error) bool {
+	plain, ok := errors.AsType[*coterie.FormatError](err)
+	return ok && plain.Got == mark || errors.Is(err, ErrKey) || errors.Is(err, ErrOwner) || errors.Is(err, ErrPlain)
 }

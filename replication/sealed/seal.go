@@ -65,10 +65,10 @@ func (c Config) derive(s seal, purpose string) (seal, error) {
 
 // readSeal reads the header at the start of b. After ErrKey and ErrOwner the seal has the number of the key.
 func (c Config) readSeal(b []byte, purpose string) (seal, error) {
-	if len(b) == 0 || b[0] != mark {
+	if len(b) > 0 && b[0] != mark {
 		return seal{}, ErrPlain
 	}
-	r := wire.NewReader(b[1:])
+	r := wire.NewReader(b[min(len(b), 1):])
 	if _, err := r.Format(format, "sealed data"); err != nil {
 		return seal{}, err
 	}

@@ -100,13 +100,13 @@ func TestAChangedSnapshotIsATypedError(t *testing.T) {
 	disk := new(host.MemorySnapshots)
 	require.NoError(t, errors.Join(save(disk, "renamed", b), save(disk, "plain", content(99)), save(disk, "empty", nil)))
 	s := must(NewSnapshots(disk, with(1)))
-	for name, want := range map[string]error{"renamed": ErrDamaged, "plain": ErrPlain, "empty": ErrPlain, "none": fs.ErrNotExist} {
+	for name, want := range map[string]error{"renamed": ErrDamaged, "plain": ErrPlain, "empty": ErrDamaged, "none": fs.ErrNotExist} {
 		_, err := read(s, name)
 		require.ErrorIs(t, err, want)
 	}
 	_, err := s.KeysInUse()
-	require.ErrorIs(t, err, ErrPlain)
-	require.ErrorIs(t, s.Reseal(t.Context()), ErrPlain)
+	require.ErrorIs(t, err, ErrDamaged)
+	require.ErrorIs(t, s.Reseal(t.Context()), ErrDamaged)
 }
 
 func TestAbortKeepsTheFormerSnapshot(t *testing.T) {
