@@ -155,6 +155,7 @@ func hasUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 // Renew returns an error and changes nothing if newer is incomplete or its certificate has expired. The same holds if the
 // certificate does not name a node that uses the Identity, or lacks a usage that the present certificate has.
 // It also refuses a revocation list with a lower number than the present list, and the loss of a list whose root stays.
+// Only a list with a higher number may leave out a revoked certificate.
 func (i *Identity) Renew(newer *Identity) error {
 	if newer == nil {
 		return errors.New("transport: renew: the newer Identity is nil")

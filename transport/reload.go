@@ -26,7 +26,7 @@ type WatchConfig struct {
 // WatchIdentity calls Renew when the contents of the files change, until ctx ends. It returns the error of ctx or of the config.
 //
 // Files count when two looks in a row find the same contents. If they are damaged, do not match, or fail Renew, the old
-// identity stays in use and the log warns. The same holds if the roots would cease to accept the node's own certificate.
+// identity stays in use and the log warns. The same holds if the roots would cease to have the authority of the node's own certificate.
 func WatchIdentity(ctx context.Context, identity *Identity, cfg WatchConfig) error {
 	v := valid.New("transport: WatchConfig.")
 	v.Refuse(cfg.CertFile == "" || cfg.KeyFile == "" || cfg.RootsFile == "", "CertFile, KeyFile and RootsFile are required")
@@ -46,7 +46,7 @@ func WatchIdentity(ctx context.Context, identity *Identity, cfg WatchConfig) err
 		if err == nil && !slices.EqualFunc(files, used, bytes.Equal) {
 			if err = identity.reload(files); err == nil {
 				used = files
-				log.Info("transport: identity loaded", "end", identity.Expires())
+				identity.latest().logLoaded(log)
 			}
 		}
 		if err != nil && warnings.Due("") {
@@ -66,6 +66,17 @@ func (i *Identity) reload(files [][]byte) error {
 		return fmt.Errorf("transport: the roots refuse the node's own certificate: %w", err)
 	}
 	return i.Renew(newer)
+}
+
+func (i *Identity) logLoaded(log *slog.Logger) {
+	revoked := 0
+	for _, a := range i.authorities {
+		revoked += len(a.serials)
+	}
+	log.Info("transport: identity loaded", "end", i.Expires(), "revoked", revoked)
+	if leaf, err := i.leaf(); err == nil && i.authorities.check(leaf) != nil {
+		log.Warn("transport: the node's own certificate is revoked; give it a new key and a new certificate")
+	}
 }
 
 func (i *Identity) verifyOwn() error {

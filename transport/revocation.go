@@ -96,6 +96,12 @@ func (all authorities) checkSuccessor(next *Identity) error {
 			return fmt.Errorf("the roots trust %q, but lack its revocation list; add list %v or a newer one", a.cert.Subject, a.number)
 		case next.authorities[at].number.Cmp(a.number) < 0:
 			return fmt.Errorf("revocation list %v of %q is older than the present list %v", next.authorities[at].number, a.cert.Subject, a.number)
+		case next.authorities[at].number.Cmp(a.number) == 0:
+			for serial := range a.serials {
+				if !next.authorities[at].serials[serial] {
+					return fmt.Errorf("revocation list %v of %q has lost the serial number %s; revoke it again", a.number, a.cert.Subject, serial)
+				}
+			}
 		}
 	}
 	return nil

@@ -123,6 +123,7 @@ func TestRenewRefusesAnOlderOrADroppedList(t *testing.T) {
 	require.NoError(t, renew(root, root.list(5, 9), root.list(3, 9), twin, twin.list(7, 9)))
 	require.NoError(t, renew(twin, twin.list(7, 9), root, root.list(5, 9)))
 	require.ErrorContains(t, renew(root, root.list(4, 9)), "older than the present list 5")
+	require.ErrorContains(t, renew(root, root.list(5, 8)), "lost the serial number 9")
 	require.ErrorContains(t, renew(root), "lack its revocation list")
 	require.ErrorContains(t, identity.Renew(&transport.Identity{Certificate: identity.Certificate, Roots: identity.Roots}), "lack its")
 	require.EqualValues(t, 5, identity.NextUpdate().Unix())
@@ -175,6 +176,9 @@ func TestFilesThatDoNotMatchLeaveTheOldIdentityInUse(t *testing.T) {
 		watch(5 * time.Second)
 		require.Greater(t, identity.Expires(), before)
 		require.Equal(t, []int{5, 1}, []int{strings.Count(log.String(), "WARN"), strings.Count(log.String(), "INFO")})
+		require.NoError(t, ca.Revoke(identity))
+		watch(5*time.Second, cert, key, ca.RootsPEM())
+		require.Regexp(t, "revoked=1\n.*own certificate is revoked", log.String())
 	})
 }
 

@@ -19,6 +19,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/coterie-go/coterie/transport"
 )
 
 // certWord matches NAME[=HOST,...]. The name is safe for a file and in a URI.
@@ -67,11 +69,28 @@ func certs(r *run) error {
 		if former, err := tls.LoadX509KeyPair(base+".pem", base+"-key.pem"); err == nil && !named {
 			template.IPAddresses, template.DNSNames = former.Leaf.IPAddresses, former.Leaf.DNSNames
 		}
+		if err := keepFormer(base); *renew && err != nil {
+			return err
+		}
 		if err = issue(base, template, authority); err == nil {
 			_, _ = fmt.Fprintf(r.out, "%s: -cert-file %[2]s.pem -key-file %[2]s-key.pem -roots-file %s\n", name, base, filepath.Join(*dir, "roots.pem"))
 		}
 	}
 	return err
+}
+
+// keepFormer copies the certificate that a renewal replaces, because it stays valid and may have to be revoked. It refuses a
+// revoked certificate, because a renewal keeps the key.
+func keepFormer(base string) error {
+	former, err := transport.LoadIdentity(base+".pem", base+"-key.pem", filepath.Join(filepath.Dir(base), "roots.pem"))
+	if err != nil {
+		return err
+	}
+	leaf := former.Certificate.Leaf
+	if err := former.ServerTLS().VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}); err != nil {
+		return fmt.Errorf("%w; for a new key, move %s.pem* and %[2]s-key.pem away, and leave out -renew", err, base)
+	}
+	return writePEM(base+".pem."+leaf.SerialNumber.Text(16), "CERTIFICATE", leaf.Raw, os.Rename)
 }
 
 func loadAuthority(dir string) (*tls.Certificate, error) {

@@ -8,7 +8,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -219,4 +221,21 @@ func TestTheCommandSendsItsToken(t *testing.T) {
 	}))
 	defer server.Close()
 	call("", "get", "k", "-url", server.URL).fails(t, exitFailed, "COTERIE_TOKEN")
+}
+
+func TestProcedureShutOutANodeAfterARenewal(t *testing.T) {
+	if _, err := exec.LookPath("openssl"); err != nil {
+		t.Skip("needs openssl")
+	}
+	dir := t.TempDir()
+	call("", "certs", "-dir", dir, "c").ok(t)
+	call("", "certs", "-dir", dir, "-renew", "c").ok(t)
+	page, err := os.ReadFile("../../../../docs/operations.md")
+	require.NoError(t, err)
+	shell := exec.Command("sh", "-euc", string(regexp.MustCompile("(?s)## Shut out a node\n.*?```sh\n(.*?)```").FindSubmatch(page)[1]))
+	shell.Dir = dir
+	out, err := shell.CombinedOutput()
+	require.NoError(t, err, string(out))
+	require.Equal(t, 2, strings.Count(string(out), "Revoking Certificate"))
+	call("", "certs", "-dir", dir, "-renew", "c").fails(t, exitFailed, "for a new key")
 }
