@@ -34,7 +34,8 @@ type ClientConfig struct {
 	HTTP *http.Client // replaces the client that is otherwise made from TLS
 
 	// Token returns the token for a try whose context has none from rpc.WithToken. Watches and leases outlive a token, so it should
-	// return a new token some time before the old one ends. Many goroutines call it at once. Its error ends the call. Default none.
+	// return a new token some time before the old one ends. Many goroutines call it at once. Default none.
+	// Its error ends the call with rpc.ErrUnauthenticated. If it returns coterie.ErrOverloaded, the Client tries again instead.
 	// The packages lock/leased and kv/catalog need it, because they make calls with contexts of their own.
 	Token func(ctx context.Context) (string, error)
 
@@ -131,7 +132,9 @@ func (c *Client) Status() (status coterie.Status) {
 	c.mu.Lock()
 	target := c.target
 	c.mu.Unlock()
-	if b, err := c.ask(context.Background(), target, ask{verb: verbStatus}); err == nil {
+	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.TryTimeout) // also for ClientConfig.Token
+	defer cancel()
+	if b, err := c.ask(ctx, target, ask{verb: verbStatus}); err == nil {
 		_ = json.Unmarshal(b, &status)
 	}
 	return status
@@ -161,7 +164,9 @@ func (c *Client) EndSession(ctx context.Context, id uint64) error {
 func (c *Client) Close() error {
 	c.closed.Store(true)
 	if s := c.once.session.Swap(nil); s != nil {
-		_ = c.EndSession(context.Background(), s.id) // else it expires
+		ctx, cancel := context.WithTimeout(context.Background(), c.cfg.TryTimeout) // also for ClientConfig.Token
+		defer cancel()
+		_ = c.EndSession(ctx, s.id) // else it expires
 	}
 	c.disconnect()
 	return nil
@@ -268,15 +273,15 @@ type ask struct {
 
 // ask makes one request to one node.
 func (c *Client) ask(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
+	if _, set := callopt.TokenOf(ctx); !set && c.cfg.Token != nil {
+		token, err := c.cfg.Token(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("consensus: ClientConfig.Token: %w (%w)", err, rpc.ErrUnauthenticated)
+		}
+		ctx = rpc.WithToken(ctx, token)
+	}
 	limited, cancel := context.WithTimeout(ctx, c.cfg.TryTimeout+a.patience)
 	defer cancel()
-	if _, set := callopt.TokenOf(ctx); !set && c.cfg.Token != nil {
-		token, err := c.cfg.Token(limited)
-		if err != nil {
-			return nil, fmt.Errorf("consensus: ClientConfig.Token: %w", err)
-		}
-		limited = rpc.WithToken(limited, token)
-	}
 	if remote := c.rpc[node]; remote != nil {
 		return askRPC(limited, remote, node, a)
 	}

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -11,12 +12,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // scripted is a Replica that always answers with one error.
@@ -230,4 +233,20 @@ func TestHandlerRefusesBadRequests(t *testing.T) {
 		assert.Equal(t, c.fault, fault, "%s %s", c.method, c.path)
 	}
 	assert.Equal(t, 2, r.mustPropose(t, 1), "a refused request changed the state")
+}
+
+func TestARefusalAfterALostAnswerDoesNotSayNotRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		answers := []error{nil, coterie.ErrUnknownOutcome, rpc.ErrUnauthenticated, rpc.ErrUnauthenticated}
+		c := dialHosts(t, func(w http.ResponseWriter, _ *http.Request) { respond(w, nil, answers[0]); answers = answers[1:] })
+		c.cfg.Token = func(ctx context.Context) (string, error) { time.Sleep(2 * c.cfg.TryTimeout); return "slow", ctx.Err() }
+		for _, notRun := range []bool{false, true} {
+			_, err := c.Read(t.Context(), nil)
+			refusal, _ := errors.AsType[*rpc.Error](err)
+			require.Equal(t, []bool{notRun, !notRun}, []bool{refusal.NotRun, errors.Is(err, coterie.ErrUnknownOutcome)})
+		}
+		c.cfg.Token = func(context.Context) (string, error) { return "", errors.New("the issuer is down") }
+		_, err := c.Read(t.Context(), nil)
+		require.ErrorIs(t, err, rpc.ErrUnauthenticated)
+	})
 }

@@ -248,7 +248,7 @@ func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 		return fmt.Errorf("consensus: %s is %w: %s", node, errUnreachable, text)
 	}
 	for _, f := range faults {
-		if code := rpc.CodeOf(f.err); f.name == name && (code == rpc.Unauthenticated || code == rpc.Forbidden) {
+		if code := rpc.CodeOf(f.err); f.name == name && refusesCaller(code) {
 			return fmt.Errorf("consensus: %s: %w", node, &rpc.Error{Code: code, Message: text, NotRun: true})
 		} else if f.name == name {
 			return fmt.Errorf("consensus: %s: %w (%s)", node, f.err, text)

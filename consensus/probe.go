@@ -18,16 +18,16 @@ var errHung = fmt.Errorf("%w: no answer to a probe", errUnreachable)
 type probe struct {
 	alive   context.Context // ends when the replica has failed, or the last read has left
 	end     context.CancelFunc
-	done    chan struct{} // closed when the goroutine has ended
-	waiting int           // guarded by Client.mu
+	done    chan struct{}            // closed when the goroutine has ended
+	waiting map[context.Context]bool // the reads; guarded by Client.mu
 }
 
 // askProbed is ask for a read that waits. It gives up when the node fails its probe.
 func (c *Client) askProbed(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
-	p := c.joinProbe(ctx, node)
-	defer c.leaveProbe(node, p)
 	during, cancel := context.WithCancel(ctx)
 	defer cancel()
+	p := c.joinProbe(during, node)
+	defer c.leaveProbe(during, node, p)
 	defer context.AfterFunc(p.alive, cancel)()
 	answer, err := c.ask(during, node, a)
 	if errors.Is(err, context.Canceled) && p.alive.Err() != nil && ctx.Err() == nil {
@@ -41,22 +41,19 @@ func (c *Client) joinProbe(ctx context.Context, node coterie.NodeID) *probe {
 	defer c.mu.Unlock()
 	p := c.probes[node]
 	if p == nil || p.alive.Err() != nil {
-		p = &probe{done: make(chan struct{})}
+		p = &probe{done: make(chan struct{}), waiting: map[context.Context]bool{}}
 		p.alive, p.end = context.WithCancel(context.Background())
-		if token, set := callopt.TokenOf(ctx); set {
-			p.alive = callopt.WithToken(p.alive, token)
-		}
 		c.probes[node] = p
 		go c.runProbe(node, p, callopt.ProbeOf(ctx))
 	}
-	p.waiting++
+	p.waiting[ctx] = true
 	return p
 }
 
-func (c *Client) leaveProbe(node coterie.NodeID, p *probe) {
+func (c *Client) leaveProbe(ctx context.Context, node coterie.NodeID, p *probe) {
 	c.mu.Lock()
-	p.waiting--
-	last := p.waiting == 0
+	delete(p.waiting, ctx)
+	last := len(p.waiting) == 0
 	if last && c.probes[node] == p {
 		delete(c.probes, node)
 	}
@@ -65,6 +62,19 @@ func (c *Client) leaveProbe(node coterie.NodeID, p *probe) {
 		p.end()
 		<-p.done
 	}
+}
+
+// probeContext has the token of a read that still waits. The token of the first read may have ended.
+func (c *Client) probeContext(p *probe) context.Context {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for read := range p.waiting {
+		if token, set := callopt.TokenOf(read); set {
+			return callopt.WithToken(p.alive, token)
+		}
+		break
+	}
+	return p.alive
 }
 
 // runProbe asks the node until it fails. The pause and the wait for the answer together take one TryTimeout.
@@ -85,7 +95,7 @@ func (c *Client) runProbe(node coterie.NodeID, p *probe, query []byte) {
 		case <-p.alive.Done():
 			return
 		}
-		limited, cancel := context.WithTimeout(p.alive, c.cfg.TryTimeout-pause)
+		limited, cancel := context.WithTimeout(c.probeContext(p), c.cfg.TryTimeout-pause)
 		_, err := c.ask(limited, node, a)
 		cancel()
 		if unanswered(err) {

@@ -102,3 +102,20 @@ func TestWaitingReadLeavesAStuckReplicaOverRPC(t *testing.T) {
 	_, err := c.Wait(callopt.Probe(ctx, []byte("cheap")), nil, time.Hour)
 	require.NoError(t, err)
 }
+
+func TestAProbeHasTheTokenOfAReadThatStillWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var last atomic.Value
+		c := dialHosts(t, func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/read" {
+				time.Sleep(4200 * time.Millisecond) // it ends between two probes
+			} else {
+				last.Store(r.Header.Get("Authorization"))
+			}
+		})
+		go func() { _, _ = c.Wait(rpc.WithToken(t.Context(), "first"), nil, time.Hour) }()
+		time.Sleep(2 * time.Second)
+		_, err := c.Wait(rpc.WithToken(t.Context(), "second"), nil, time.Hour)
+		require.Equal(t, "Bearer second", last.Load(), err)
+	})
+}

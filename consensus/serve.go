@@ -103,6 +103,8 @@ func toRPC(err error) error {
 	return err
 }
 
+func refusesCaller(code rpc.Code) bool { return code == rpc.Unauthenticated || code == rpc.Forbidden }
+
 // decodeSession takes the id out of the answer to verbOpen.
 func decodeSession(answer []byte) (uint64, error) {
 	id, err := strconv.ParseUint(string(answer), 10, 64)
@@ -198,7 +200,7 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 			err = fmt.Errorf("%w: %s", rpc.ErrTooLarge, failure.Message)
 		}
 	case errors.Is(err, coterie.ErrUnknownOutcome), errors.Is(err, coterie.ErrNotLeader):
-	case failure != nil && (failure.Code == rpc.Unauthenticated || failure.Code == rpc.Forbidden):
+	case failure != nil && refusesCaller(failure.Code):
 		failure.NotRun = true // the handler of Serve has run, but not the replica behind its guard
 	case failure != nil && failure.Code == codeExpired:
 		err = fmt.Errorf("%w (%w)", ErrSessionExpired, err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // Replica is a coterie.Replica that knows sessions: a Driver, a protocol's Node, or a Client far away.
@@ -140,6 +141,9 @@ func retry(ctx context.Context, try func() error) error {
 				continue
 			}
 			err = fmt.Errorf("%w: %w", err, ctx.Err())
+		}
+		if e, ok := errors.AsType[*rpc.Error](err); ok && unknown && refusesCaller(e.Code) {
+			err = &rpc.Error{Code: e.Code, Message: err.Error()} // without NotRun, because only the last try was refused
 		}
 		if err != nil && unknown && !errors.Is(err, coterie.ErrUnknownOutcome) {
 			err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)

@@ -88,6 +88,8 @@ func (n *Node) changeFor(ctx context.Context, from coterie.NodeID, c change) err
 		return n.lead(ctx, c)
 	case c.Op != opAdd || c.ID != from:
 		return fmt.Errorf("%w: %s is no member; ask a member", raft.ErrInvalidChange, from)
+	case n.cfg.Guard != nil:
+		return fmt.Errorf("%w: node %s has Config.Guard, so add %s by hand", raft.ErrInvalidChange, n.cfg.ID, from)
 	case !n.cfg.Join:
 		return fmt.Errorf("%w: node %s lacks Config.Join; set it there, or add %s by hand", raft.ErrInvalidChange, n.cfg.ID, from)
 	}

@@ -34,7 +34,7 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	// set. A node without Peers needs no permission.
 	Found bool
 	// Join lets an empty node ask a running cluster to add it, and lets a member grant that. Without TLS any process that reaches
-	// the port can then become a member. With TLS any holder of a certificate can.
+	// the port can then become a member. With TLS any holder of a certificate can. A member with a Guard grants nothing.
 	Join bool
 	// Listen is the address of the port. The default is this node's address in Peers. If that address has a DNS name other than
 	// localhost, the default is its port on all interfaces, because the name may resolve late.

@@ -55,6 +55,10 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 			founders = append(founders, id)
 		}
 	}
+	// A refused node may be the leader, or a member of the cluster that a lone peer has forgotten.
+	if n.cfg.Guard != nil && n.link != nil && n.link.Metrics().Strangers > 0 && (len(members) > 0 || len(ids) == 1) {
+		return errors.New("embed: this node is empty, and has refused an unknown node; with Config.Guard, restart it with all members in Config.Peers")
+	}
 	if len(members) > 0 {
 		return n.join(members[0], reports[members[0]])
 	}
@@ -84,6 +88,10 @@ func (n *Node) others() []coterie.NodeID {
 func (n *Node) unanswered(silent []coterie.NodeID) error {
 	if len(silent) == 0 {
 		return errors.New("embed: this node is starting")
+	}
+	if n.cfg.Guard != nil {
+		return fmt.Errorf("embed: this node is empty, and %v have not answered; start them, add this node to their cluster, or correct "+
+			"Config.Peers or the certificates", silent)
 	}
 	return fmt.Errorf("embed: this node is empty, and %v have not answered; start them, or correct Config.Peers or the certificates on "+
 		"either side; a member with a new address needs a move", silent)

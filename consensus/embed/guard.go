@@ -17,7 +17,7 @@ import (
 // These are the methods for the policy of Config.Guard. They are the same for Go clients and for HTTP. The pattern "embed/*" gives all.
 const (
 	MayConnect      = "embed/connect"       // every call to the keys, the queues or Config.StateMachine needs it too
-	MayReadKeys     = "embed/kv/read"       // the request is one kv.Span; kv.Guard lists the spans of each call
+	MayReadKeys     = "embed/kv/read"       // the request is one kv.Span; kv.Guard lists the spans; a watch is checked before each answer
 	MayWriteKeys    = "embed/kv/write"      // the request is one kv.Span
 	MayReadQueues   = "embed/mq/read"       // all queries of all queues and logs
 	MayWriteQueues  = "embed/mq/write"      // all their commands; give MayReadQueues with it, because Go clients often ask first

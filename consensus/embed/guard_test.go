@@ -103,7 +103,7 @@ func TestAWaitOverHTTPEndsWithItsToken(t *testing.T) {
 	})
 }
 
-func TestGuardChecksGoClientsAndAdmitsNoStrangerAsANode(t *testing.T) {
+func TestGuardChecksGoClients(t *testing.T) {
 	ctx, ca := soon(t), must(transport.NewThrowawayCA())
 	cfg := Config{ID: "a", Dir: t.TempDir(), Peers: map[id]string{"a": testport.Address(t)}, Found: true, Guard: newGuard(), ElectionTimeout: 100 * time.Millisecond}
 	_, err := Start(cfg)
@@ -134,11 +134,6 @@ func TestGuardChecksGoClientsAndAdmitsNoStrangerAsANode(t *testing.T) {
 		_, err := c.cluster.Propose(ctx, command)
 		require.ErrorIs(t, err, rpc.ErrForbidden)
 	}
-
-	stranger := must(tcp.Start(tcp.Config{ID: "app", Listen: "127.0.0.1:0", Peers: cfg.Peers, TLS: identity, Dial: dialPeer}))
-	defer stranger.Close()
-	require.NoError(t, stranger.Send("a", nil))
-	require.Eventually(t, func() bool { return stranger.Metrics().DialErrors > 0 }, 30*time.Second, time.Millisecond)
 }
 
 // TestProcedureEncryptAndChangeTheKey follows docs/operations.md.
@@ -169,4 +164,23 @@ func TestProcedureEncryptAndChangeTheKey(t *testing.T) {
 		keys = must(sealed.NewKeys(map[uint32][]byte{2: second}))
 		requireOrders(t, &c.start("abc", "abc").ready("abc").nodes["b"].stores, 9)
 	})
+}
+
+func TestAGuardedClusterGrantsNoRequestToJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, node := guardedSite(t)
+		require.ErrorContains(t, node.changeFor(t.Context(), "d", change{Op: opAdd, ID: "d"}), "Config.Guard")
+	})
+}
+
+// The node has lost its disk, and its Peers are from before the cluster grew.
+func TestALoneNodeThatHasRefusedANodeFoundsNoCluster(t *testing.T) {
+	ca, peers := must(transport.NewThrowawayCA()), map[id]string{"a": testport.Address(t)}
+	node := must(Start(Config{ID: "a", Dir: t.TempDir(), Peers: peers, Found: true, Guard: newGuard(), TLS: must(ca.Identity("a")), ElectionTimeout: time.Minute}))
+	defer func() { require.NoError(t, node.Shutdown(t.Context())) }()
+	member := must(tcp.Start(tcp.Config{ID: "b", Listen: "127.0.0.1:0", Peers: peers, TLS: must(ca.Identity("b")), Dial: dialPeer}))
+	defer member.Close()
+	require.NoError(t, member.Send("a", nil))
+	require.Eventually(t, func() bool { return node.link.Metrics().Strangers > 0 }, time.Minute, time.Millisecond)
+	require.ErrorContains(t, node.tryToForm(node.survey(t.Context(), names("a"))), "all members in Config.Peers")
 }

@@ -168,7 +168,9 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 		if reason := n.problem(context.WithoutCancel(ctx)); reason != nil {
 			err = fmt.Errorf("%s (%w)", reason.Error(), err)
 		}
-		err = errors.Join(c.lapsed(), err)
+		if lapsed := c.lapsed(); lapsed != nil {
+			err = fmt.Errorf("%w%.0w", lapsed, err) // err may have an unknown outcome
+		}
 	}
 	return answer, err
 }

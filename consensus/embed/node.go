@@ -43,6 +43,7 @@ type Node struct {
 	machine *machine
 	raft    *raft.Node
 	mux     *transport.Mux
+	link    *tcp.Transport // nil without a port
 	server  *rpc.Server
 	peers   *peers
 	metrics metrics.Set
@@ -212,7 +213,7 @@ func (n *Node) openNetwork(longest int) (p *port, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.mux = transport.NewMux(link)
+	n.link, n.mux = link, transport.NewMux(link)
 	n.own = append(n.own, n.mux)
 	return p, metrics.Add(&n.metrics, "tcp", nil, link.Metrics)
 }

@@ -71,13 +71,15 @@ func (n *Node) servePeers() *peers {
 		if r.Empty {
 			known = r.Peers
 		}
-		if from := rpc.Peer(ctx); !slices.Contains(known, from) {
+		if from := rpc.Peer(ctx); !slices.Contains(known, from) && n.cfg.Guard == nil {
 			p.meet(from, q.Address)
 		}
 		return r, err
 	})
 	rpc.Handle(p.server, methodChange, func(ctx context.Context, q question) (string, error) {
-		p.meet(rpc.Peer(ctx), q.Address) // the change may remove the caller
+		if _, member := n.raft.Metrics().Members.Find(rpc.Peer(ctx)); member || n.cfg.Guard == nil {
+			p.meet(rpc.Peer(ctx), q.Address) // the change may remove the caller
+		}
 		return "", encodeError(n.changeFor(ctx, rpc.Peer(ctx), q.Change))
 	})
 	p.endpoint = rpc.NewEndpoint(channel, p.server)

@@ -53,7 +53,7 @@ func (n *Node) KeysInUse() ([]uint32, error) {
 }
 
 // Reseal takes a snapshot, and writes all files beside the journal under the newest key. The journal keeps the last entries
-// before a snapshot, 4,096 by default. So an old key leaves [Node.KeysInUse] only if so many writes have followed the new key.
+// before a snapshot, 4,096 by default. So an old key leaves [Node.KeysInUse] only if more writes have followed the new key.
 func (n *Node) Reseal(ctx context.Context) error {
 	if n.journal == nil {
 		return errNoKeys

@@ -31,7 +31,7 @@ const (
 // a replica remembers about 65,000 deleted keys, but no deletion of 256 keys or more at once. It remembers fewer keys if
 // their names exceed both a quarter of Config.HistoryBytes and 2 MiB.
 func (c *Client) Freeze(ctx context.Context) (backup.View, error) {
-	f := &frozen{client: c, pin: rand.Uint64() | 1}
+	f := &frozen{client: c, values: context.WithoutCancel(ctx), pin: rand.Uint64() | 1}
 	r, _, err := c.ask(ctx, &query{kind: queryPin, page: page{pin: f.pin}})
 	if err != nil {
 		return nil, err
@@ -45,6 +45,7 @@ func (c *Client) Freeze(ctx context.Context) (backup.View, error) {
 // frozen is the backup.View of a Client.
 type frozen struct {
 	client                       *Client
+	values                       context.Context // has the token for Close
 	pin, origin, revision, floor uint64
 	closed                       bool
 }
@@ -80,7 +81,7 @@ func (f *frozen) Write(ctx context.Context, since uint64, w io.Writer) (through 
 func (f *frozen) Close() error {
 	if !f.closed {
 		f.closed = true
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		ctx, cancel := context.WithTimeout(f.values, time.Second)
 		defer cancel()
 		_, _, _ = f.client.askOnce(ctx, &query{kind: queryUnpin, page: page{pin: f.pin}}) // else the pin expires
 	}

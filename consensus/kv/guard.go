@@ -19,7 +19,7 @@ import (
 // One call may be checked in several parts. Many goroutines call a Check at once.
 type Check func(ctx context.Context, reads, writes []Span) error
 
-// Guard returns a replica that checks each call first. Give it to consensus.Serve or consensus.Handler. It must be the
+// Guard returns a replica that checks each call but its own Status first. Give it to consensus.Serve or consensus.Handler. It must be the
 // outermost wrapper: Guard(Watchable(node, store), check).
 //
 //	call                         reads                      writes
@@ -37,6 +37,9 @@ type Check func(ctx context.Context, reads, writes []Span) error
 // A session and a lease without keys belong to the callers that know the id. So they get random ids, which costs two more entries
 // of the log. That needs Raft or Paxos, all of whose members have met and are newer than release 2. Other groups number them in order.
 // So does a replica without a Guard: give the clients in the node's own process a Guard that permits all.
+//
+// Each reader of a key sees the id of its lease. Once that lease has no keys, such a reader may revoke it, or take it over by a key
+// of its own. A key that joins a lease between the check and the revocation goes with the lease.
 //
 // The port on which the nodes reach each other has no guard. Give the callers certificates of another authority.
 func Guard(replica consensus.Replica, check Check) consensus.Waiter { return &guard{replica, check} }
@@ -165,7 +168,7 @@ func (g *guard) permitCommand(ctx context.Context, b []byte) (context.Context, e
 }
 
 // spans returns the keys and the leases that a transaction may touch.
-func (t *Txn) spans() (reads, writes []Span, leases []uint64) {
+func (t Txn) spans() (reads, writes []Span, leases []uint64) {
 	for _, c := range t.If {
 		if c.Field != FieldCount {
 			c.Span = Key(c.Key)

@@ -253,3 +253,12 @@ func TestAWatchOverHTTPGetsNothingOnAnEndedToken(t *testing.T) {
 		require.Equal(t, "1", seen)
 	})
 }
+
+func TestAViewClosesWithTheTokenOfFreeze(t *testing.T) {
+	bubble(t, func(t *testing.T, node *raft.Node, _ *Store) {
+		var tokens []string
+		c := newClient(t, Guard(node, func(ctx context.Context, _, _ []Span) error { tokens = append(tokens, rpc.TokenOf(ctx)); return nil }))
+		require.NoError(t, sure(c.Freeze(rpc.WithToken(t.Context(), "ann"))).Close())
+		require.Equal(t, []string{"ann"}, slices.Compact(tokens))
+	})
+}

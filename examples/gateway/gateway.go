@@ -103,7 +103,7 @@ func (g *gateway) admit(r *http.Request, method string) (context.Context, error)
 	_, _ = rand.Read(trace.TraceID[:]) // it never fails
 	trace.SpanID = [8]byte(trace.TraceID[:])
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !strings.EqualFold(scheme, "Bearer") {
+	if token = strings.TrimSpace(token); !strings.EqualFold(scheme, "Bearer") {
 		token = ""
 	}
 	ctx := rpc.WithToken(rpc.WithTrace(r.Context(), trace), token)

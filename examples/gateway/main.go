@@ -72,11 +72,11 @@ type system struct {
 	issuer   issuer
 	ca       *transport.ThrowawayCA // a real system has an authority such as step-ca
 	services []*service
-	identity *transport.Identity // of the gateway, towards the services
+	identity *transport.Identity // the gateway shows it to the services
 	gateway  *gateway
 	https    *http.Server
 	addr     string
-	cert     *x509.Certificate // of HTTPS
+	cert     *x509.Certificate // the certificate for HTTPS
 }
 
 func start(port int, l limits, log io.Writer) (*system, error) {

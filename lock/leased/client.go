@@ -11,8 +11,10 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // Config has the store and the duration of the leases.
@@ -365,7 +367,12 @@ func (c *Client) leave(s *session, key string) {
 }
 
 func (c *Client) remove(s *session, key string) {
-	if _, err := c.kv.Txn(s.alive, s.deleteTxn(key)); err != nil && s.alive.Err() == nil {
+	_, err := c.kv.Txn(s.alive, s.deleteTxn(key))
+	// A new token may come soon. Without one the renewals fail too, so the session ends.
+	for try := 0; errors.Is(err, rpc.ErrUnauthenticated) && (backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}).Wait(s.alive, try) == nil; try++ {
+		_, err = c.kv.Txn(s.alive, s.deleteTxn(key))
+	}
+	if err != nil && s.alive.Err() == nil {
 		c.abandon(s) // a lease that is kept alive would keep the key for ever
 	}
 }

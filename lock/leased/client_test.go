@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/lock"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 func TestNewNamesTheField(t *testing.T) {
@@ -573,5 +574,24 @@ func TestLockOnAFollowerSurvivesTheLeader(t *testing.T) {
 			require.NoError(t, l.Err())
 			require.NoError(t, l.Release(t.Context()))
 		}
+	})
+}
+
+func TestAShortLackOfATokenCostsNoOtherLock(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		var lacking atomic.Bool
+		c.leader()
+		client, err := New(Config{Replica: kv.Guard(kv.Watchable(c.leading()), func(context.Context, []kv.Span, []kv.Span) error {
+			return map[bool]error{true: rpc.ErrUnauthenticated}[lacking.Load()]
+		})})
+		require.NoError(t, err)
+		defer client.Close()
+		kept, released := mustAcquire(t, client, "a", lock.Options{}), mustAcquire(t, client, "b", lock.Options{})
+		lacking.Store(true)
+		require.ErrorIs(t, released.Release(t.Context()), rpc.ErrUnauthenticated)
+		time.Sleep(time.Second)
+		lacking.Store(false)
+		mustAcquire(t, client, "b", lock.Options{})
+		require.NoError(t, kept.Release(t.Context()))
 	})
 }

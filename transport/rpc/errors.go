@@ -58,6 +58,7 @@ var (
 	// earlier try may have been executed.
 	ErrSessionExpired = errors.New("rpc: session expired")
 	// ErrUnauthenticated is returned when the token of a call is missing, invalid or past its end. Call again with a new token.
+	// It and ErrForbidden are joined with coterie.ErrUnknownOutcome if an earlier try may have been executed.
 	ErrUnauthenticated = errors.New("rpc: unauthenticated")
 	// ErrForbidden is returned when the caller has no right to a call. The reason stays with the server.
 	ErrForbidden = errors.New("rpc: forbidden")

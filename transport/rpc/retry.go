@@ -139,6 +139,9 @@ func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (answer
 		paused++
 		m.retries.Add(1)
 	}
+	if code := CodeOf(err); unknown && (code == Unauthenticated || code == Forbidden) {
+		err = hasRun(err) // only the last try was refused
+	}
 	if unknown && !errors.Is(err, coterie.ErrUnknownOutcome) {
 		err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
 	}

@@ -27,9 +27,10 @@ func TestATokenTravelsOnOnlyIfTheHandlerPassesIt(t *testing.T) {
 	defer link.Close()
 	c := newTestClient(t, ClientConfig{Endpoint: NewEndpoint(link, s), Peer: "a"})
 	Handle(s, "token", func(ctx context.Context, how string) (string, error) {
-		if how == "" {
+		switch how {
+		case "":
 			return TokenOf(ctx) + string(VerifiedPeer(ctx)), nil
-		} else if how == "pass" {
+		case "pass":
 			ctx = WithToken(ctx, TokenOf(ctx))
 		}
 		return Call[string, string](ctx, c, "token", "")

@@ -32,7 +32,7 @@ func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !no
 
 // Config configures a Guard. It needs a Policy, and Verify or Peers.
 type Config struct {
-	// Verify checks a token. Many goroutines call it at once. If it cannot decide now, as when its issuer is down, it should
+	// Verify checks a token. Many goroutines call it at once, also for the same new token. If its issuer is down, it should
 	// return coterie.ErrOverloaded: the client may then try again. After other errors the caller is unauthenticated.
 	Verify func(ctx context.Context, token string) (Caller, error)
 	// Peers has the roles of the nodes that call without a token. It counts only on connections with TLS. A node's Name is its id.
@@ -129,7 +129,7 @@ func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error)
 	}
 	g.verified.Add(1)
 	began := time.Now()
-	switch caller, err := g.cfg.Verify(ctx, token); {
+	switch caller, err := g.verify(ctx, token); {
 	case errors.Is(err, coterie.ErrOverloaded), err != nil && ctx.Err() != nil:
 		return nil, g.refuse(ctx, &g.undecided, rpc.Overloaded, "Config.Verify cannot decide now")
 	case err != nil: // its text may quote the token
@@ -139,6 +139,16 @@ func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error)
 	default:
 		return g.tokens.add(token, caller, began.Add(g.cfg.MaxAge)), nil
 	}
+}
+
+// verify replaces the value of a panic, because the server logs it. The stack stays.
+func (g *Guard) verify(ctx context.Context, token string) (Caller, error) {
+	defer func() {
+		if recover() != nil {
+			panic("access: Config.Verify has panicked")
+		}
+	}()
+	return g.cfg.Verify(ctx, token)
 }
 
 func (g *Guard) refuse(ctx context.Context, count *atomic.Uint64, code rpc.Code, reason string, facts ...any) error {

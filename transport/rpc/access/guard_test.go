@@ -3,6 +3,7 @@ package access_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"runtime"
@@ -32,6 +33,9 @@ func must[T any](v T, err error) T {
 func verify(_ context.Context, token string) (access.Caller, error) {
 	var role string
 	var end int64
+	if token == "a fatal secret" {
+		panic(token)
+	}
 	if token == "later" {
 		return access.Caller{}, coterie.ErrOverloaded
 	} else if n, _ := fmt.Sscanf(token, "secret %s %d", &role, &end); n == 0 {
@@ -159,6 +163,7 @@ func TestARefusedCallHasNotRunHasNoReasonAndIsNotRetried(t *testing.T) {
 		require.Equal(t, access.Metrics{Verified: 6, NoToken: 1, Invalid: 1, Expired: 1, TooLarge: 1, Forbidden: 1, Undecided: 3, TokenBytes: m.TokenBytes}, m)
 		require.Zero(t, s.ran.Load())
 		require.Equal(t, 6, strings.Count(s.log.String(), "call refused"))
+		require.Equal(t, rpc.Internal, rpc.CodeOf(s.try("a fatal secret", "")))
 		require.NotContains(t, s.log.String(), "secret")
 	})
 }
@@ -231,7 +236,7 @@ func TestTokensAreNotRememberedPastTheirEnd(t *testing.T) {
 			require.NoError(t, s.try(token, ""))
 			require.EqualValues(t, min(i+1, 2), s.Metrics().Verified)
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.Equal(t, errUnknown, s.try(token, ""))
 		require.Equal(t, size, s.Metrics().TokenBytes)
 	})
@@ -282,6 +287,8 @@ func TestAWaitEndsWithItsTokenButWorkDoesNot(t *testing.T) {
 		err := s.try(lasting("clerk", time.Second), "wait")
 		require.ErrorIs(t, err, rpc.ErrUnauthenticated)
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+		refusal, _ := errors.AsType[*rpc.Error](err)
+		require.False(t, refusal.NotRun, "the first try has run")
 		require.NoError(t, s.try(lasting("clerk", time.Second), "work"))
 	})
 }
