@@ -36,6 +36,7 @@ type ClientConfig struct {
 	// Token returns the token for a try whose context has none from rpc.WithToken. Watches and leases outlive a token, so it should
 	// return a new token some time before the old one ends. Many goroutines call it at once. Default none.
 	// Its error ends the call with rpc.ErrUnauthenticated. If it returns coterie.ErrOverloaded, the Client tries again instead.
+	// The Client also tries again when the context of Token ends, after twice the TryTimeout.
 	// The packages lock/leased and kv/catalog need it, because they make calls with contexts of their own.
 	Token func(ctx context.Context) (string, error)
 
@@ -274,7 +275,7 @@ type ask struct {
 // ask makes one request to one node.
 func (c *Client) ask(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
 	if _, set := callopt.TokenOf(ctx); !set && c.cfg.Token != nil {
-		token, err := c.cfg.Token(ctx)
+		token, err := c.token(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("consensus: ClientConfig.Token: %w (%w)", err, rpc.ErrUnauthenticated)
 		}
@@ -286,4 +287,14 @@ func (c *Client) ask(ctx context.Context, node coterie.NodeID, a ask) ([]byte, e
 		return askRPC(limited, remote, node, a)
 	}
 	return c.askHTTP(limited, node, a)
+}
+
+func (c *Client) token(ctx context.Context) (string, error) {
+	limited, cancel := context.WithTimeout(ctx, 2*c.cfg.TryTimeout)
+	defer cancel()
+	token, err := c.cfg.Token(limited)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		err = fmt.Errorf("%w: %s", coterie.ErrOverloaded, err.Error())
+	}
+	return token, err
 }

@@ -239,14 +239,19 @@ func TestARefusalAfterALostAnswerDoesNotSayNotRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := []error{nil, coterie.ErrUnknownOutcome, rpc.ErrUnauthenticated, rpc.ErrUnauthenticated}
 		c := dialHosts(t, func(w http.ResponseWriter, _ *http.Request) { respond(w, nil, answers[0]); answers = answers[1:] })
-		c.cfg.Token = func(ctx context.Context) (string, error) { time.Sleep(2 * c.cfg.TryTimeout); return "slow", ctx.Err() }
+		c.cfg.Token = func(ctx context.Context) (string, error) { time.Sleep(c.cfg.TryTimeout + 1); return "slow", ctx.Err() }
 		for _, notRun := range []bool{false, true} {
 			_, err := c.Read(t.Context(), nil)
 			refusal, _ := errors.AsType[*rpc.Error](err)
 			require.Equal(t, []bool{notRun, !notRun}, []bool{refusal.NotRun, errors.Is(err, coterie.ErrUnknownOutcome)})
 		}
-		c.cfg.Token = func(context.Context) (string, error) { return "", errors.New("the issuer is down") }
+		c.cfg.Token = func(ctx context.Context) (string, error) {
+			c.cfg.Token = func(context.Context) (string, error) { return "", errors.New("the issuer is down") }
+			<-ctx.Done()
+			return "", ctx.Err()
+		}
 		_, err := c.Read(t.Context(), nil)
 		require.ErrorIs(t, err, rpc.ErrUnauthenticated)
+		require.ErrorContains(t, err, "the issuer is down", "a hung Token is asked again")
 	})
 }

@@ -57,7 +57,8 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 	}
 	// A refused node may be the leader, or a member of the cluster that a lone peer has forgotten.
 	if n.cfg.Guard != nil && n.link != nil && n.link.Metrics().Strangers > 0 && (len(members) > 0 || len(ids) == 1) {
-		return errors.New("embed: this node is empty, and has refused an unknown node; with Config.Guard, restart it with all members in Config.Peers")
+		return errors.New("embed: this node is empty, and has refused an unknown node, which its log names; " +
+			"with Config.Guard, restart it with all members in Config.Peers")
 	}
 	if len(members) > 0 {
 		return n.join(members[0], reports[members[0]])

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/replication/sealed"
@@ -59,6 +60,9 @@ func (n *Node) Reseal(ctx context.Context) error {
 		return errNoKeys
 	}
 	err := n.raft.Snapshot(ctx)
+	for try := 0; errors.Is(err, coterie.ErrOverloaded) && pauses.Wait(ctx, try) == nil; try++ { // another snapshot is being written
+		err = n.raft.Snapshot(ctx)
+	}
 	if err == nil {
 		_, err = n.keys.Txn(ctx, kv.Txn{}) // the next record of the journal confirms the release of the old records
 	}

@@ -35,7 +35,8 @@ type Check func(ctx context.Context, reads, writes []Span) error
 // lease with over 1,024 keys counts as 1,024 spans, which include the keys between its keys.
 //
 // A session and a lease without keys belong to the callers that know the id. So they get random ids, which costs two more entries
-// of the log. That needs Raft or Paxos, all of whose members have met and are newer than release 2. Other groups number them in order.
+// of the log. That needs Raft or Paxos, with a leader after release 2 that has met all members, and no member of release 1.
+// Other groups number them in order.
 // So does a replica without a Guard: give the clients in the node's own process a Guard that permits all.
 //
 // Each reader of a key sees the id of its lease. Once that lease has no keys, such a reader may revoke it, or take it over by a key

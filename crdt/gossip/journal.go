@@ -1,11 +1,13 @@
 package gossip
 
 import (
+	"cmp"
 	"encoding"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/greeting"
@@ -76,7 +78,9 @@ func (c *Core) restore(record []byte) error {
 		c.cfg.State.Stable(frontier, clock.Vector{})
 		return nil
 	}
-	return fmt.Errorf("gossip: record of kind %d", record[0])
+r := wire.NewReader(record)
+_, newer := r.Format(recordOutdated, "gossip record")
+return cmp.Or(newer, fmt.Errorf("gossip: record of kind %d", record[0]))
 }
 
 // reset restores the state from before the first record, if the type supports it.

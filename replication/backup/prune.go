@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/coterie-go/coterie/replication/sealed"
 )
 
 // Prune removes old backups, and the data files that no remaining backup needs. The newest keep backups remain, and
@@ -63,6 +65,9 @@ func (s *Set) obsolete(ctx context.Context, keep int, old func(taken time.Time) 
 		if !needed && (errors.Is(err, ErrCorrupt) || errors.Is(err, ErrForeign)) { // nothing can be restored from it
 			names = append(names, id.file())
 			continue
+		}
+		if !needed && sealed.Mismatch(err) {
+			return nil, fmt.Errorf("%w; to give that backup up, delete this file", err)
 		}
 		for _, group := range sortedNames(m.groups) {
 			if !seen[group] {

@@ -78,9 +78,9 @@ func (s *Set) next(ctx context.Context, sources map[string]Source, full bool) (I
 	}
 	newest := ids[len(ids)-1]
 	m, err := s.readManifest(ctx, newest)
-	switch {
-	case sealed.Mismatch(err): // no Prune could read a mixed set, and a plain backup would reveal the data
-		return 0, nil, fmt.Errorf("%w; or begin a new set of backups", err)
+	switch wrong := s.checkSealing(ctx, ids[:len(ids)-1], err); {
+	case wrong != nil: // no Prune could read a mixed set, and a plain backup would reveal the data
+		return 0, nil, fmt.Errorf("%w; or begin a new set of backups", wrong)
 	case full:
 		return newest + 1, nil, nil
 	case err != nil:
@@ -93,6 +93,18 @@ func (s *Set) next(ctx context.Context, sources map[string]Source, full bool) (I
 		}
 	}
 	return newest + 1, m.groups, ctx.Err()
+}
+
+// checkSealing returns an error if the backups are not sealed as the storage would seal the next one. It takes the result of
+// reading the newest manifest. A damaged manifest can look plain, so the older manifests decide then.
+func (s *Set) checkSealing(ctx context.Context, older []ID, err error) error {
+	for i := len(older) - 1; i >= 0 && (errors.Is(err, ErrCorrupt) || errors.Is(err, sealed.ErrPlain)); i-- {
+		_, err = s.readManifest(ctx, older[i])
+	}
+	if sealed.Mismatch(err) {
+		return err
+	}
+	return nil
 }
 
 // writeGroups writes one file for each group. No View waits for another group, because a store may drop an unused View.

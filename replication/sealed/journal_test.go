@@ -143,6 +143,7 @@ func TestNoNonceIsUsedTwiceUnderOneKey(t *testing.T) {
 			require.NoError(t, j.Append(make([]byte, 16)))
 			streams[string(disk.records[len(disk.records)-1][headerSize+nonceSize:][:16])] = true // zeros show the key stream
 		}
+		require.EqualValues(t, 2*(overhead+16), j.position, "a new seal has begun")
 		disk.records = disk.records[:1] // a crash takes records back
 	}
 	require.Len(t, streams, 80)

@@ -86,7 +86,7 @@ func (c Config) validate(below any) error {
 	return v.Err()
 }
 
-// These are the causes of an [Error]. Only ErrDamaged means that data is lost.
+// These are the causes of an [Error]. ErrDamaged means that data is lost. Damage to the very first byte looks like ErrPlain.
 var (
 	ErrDamaged = errors.New("the data was changed, cut or moved; use another copy")
 	ErrKey     = errors.New("the key is missing or has other bytes; give the key that sealed the data")

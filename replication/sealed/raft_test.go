@@ -2,6 +2,7 @@ package sealed_test
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -61,6 +62,7 @@ func TestNoPayloadIsOnTheDiskInTheClear(t *testing.T) {
 			set := backup.New(folder)
 			require.NoError(t, onNode(dir, c.cfg, func(node *raft.Node, client *kv.Client) {
 				must(client.Put(ctx, text, []byte(text)))
+				synctest.Wait() // the node may be writing a snapshot by itself
 				require.NoError(t, node.Snapshot(ctx))
 				must(set.Take(ctx, map[string]backup.Source{"kv": client}))
 			}))
@@ -95,6 +97,15 @@ func TestBackupsTellDamageFromWrongKeys(t *testing.T) {
 			must(set.TakeFull(ctx, sources))
 			require.NoError(t, set.Prune(ctx, 1))
 			require.Equal(t, []backup.ID{2}, must(set.List()))
+
+			must(set.TakeFull(ctx, sources))
+			zeroed := must(filepath.Glob(dir + "/*.manifest"))[1]
+			require.NoError(t, os.WriteFile(zeroed, make([]byte, 100), 0o600))
+			_, err := backup.New(folder).TakeFull(ctx, sources)
+			require.True(t, sealed.Mismatch(err), err)
+			must(set.TakeFull(ctx, sources))
+			require.ErrorContains(t, set.Prune(ctx, 1), "delete this file")
+			require.NoError(t, errors.Join(os.Remove(zeroed), set.Prune(ctx, 1)))
 		}))
 	})
 }

@@ -205,7 +205,7 @@ func TestNoDecisionOutlivesItsPolicy(t *testing.T) {
 		}
 		go func() { ended <- s.try("secret picky", "wait") }()
 		synctest.Wait()
-		require.Empty(t, ended)
+		require.Zero(t, s.Metrics().Ended)
 		s.SetPolicy(must(access.NewPolicy(rule("admin", "*"))))
 		require.EqualValues(t, 2, s.Metrics().Ended)
 		require.Equal(t, errForbidden, s.try("secret clerk", ""))
