@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // Kinds of record, by the first byte.
@@ -78,9 +78,9 @@ func (c *Core) restore(record []byte) error {
 		c.cfg.State.Stable(frontier, clock.Vector{})
 		return nil
 	}
-r := wire.NewReader(record)
-_, newer := r.Format(recordOutdated, "gossip record")
-return cmp.Or(newer, fmt.Errorf("gossip: record of kind %d", record[0]))
+	r := wire.NewReader(record)
+	_, newer := r.Format(recordOutdated, "gossip record")
+	return cmp.Or(newer, fmt.Errorf("gossip: record of kind %d", record[0]))
 }
 
 // reset restores the state from before the first record, if the type supports it.
