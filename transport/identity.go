@@ -224,7 +224,8 @@ func (i *Identity) leaf() (*x509.Certificate, error) {
 }
 
 // ServerTLS returns a configuration that requires of every client a certificate of Identity.Roots. The configuration does
-// not know which node the client is: the client says its id, and CheckPeer confirms it.
+// not know which node the client is: the client says its id, and CheckPeer confirms it. Its VerifyConnection refuses revoked
+// certificates, so a function that replaces it must call it.
 //
 // The configuration holds the certificate and the roots of this moment. A server of your own follows Renew if it makes
 // one for each connection, by tls.Config.GetConfigForClient. See also [Identity.AfterRevoked].
