@@ -1,4 +1,4 @@
-// Package backup takes full and incremental backups of several running stores, verifies them, and restores them.
+// Package backup takes full, incremental and differential backups of several running stores, verifies them, and restores them.
 //
 // Use it to survive the loss of all nodes. A cluster that has lost a minority needs no backup: replace the nodes.
 //
@@ -17,6 +17,7 @@
 //   - Writers go on. A backup has every write and transaction that was acknowledged before [Set.Take] began.
 //   - No backup holds half a transaction of txn/twophase over mvcc stores. [Info] says if the groups are of one moment.
 //   - A backup exists wholly or not at all, also after a crash. Deleted keys stay deleted.
+//   - A backup of [Set.TakeDifferential] needs only itself and the data of the last full backup, which [Set.Prune] keeps.
 //   - A damaged, cut, missing, swapped or newer file gives a [*FileError] before any target changes.
 //   - A store that is not empty refuses a restore.
 //   - Revisions, fencing tokens and the times of an oracle continue after a gap, above the numbers of the lost store.
@@ -42,6 +43,7 @@
 //   - A restore needs the memory of the restored store, its log in memory, and at most 64 MiB. A replica needs more while
 //     it writes a snapshot to a slow disk: at most the size of the backup. These bounds count the live heap, not the garbage.
 //   - An incremental backup writes only changes, but reads the earlier files of its chain.
+//   - For a [Source] with a format of your own, a differential backup is full if Prune has taken its parent off [Set.List].
 //   - A node of pbft, hotstuff or tendermint cannot restore its own backup. With these protocols, use a kv.Client.
 //   - A restored store does not know the leases granted after the backup. Let them run out before clients return.
 //   - Stores remember their changes in memory, so the first backup after a restart is full.

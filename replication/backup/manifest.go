@@ -25,7 +25,7 @@ type manifest struct {
 	groups map[string]chain
 }
 
-// chain is the full backup of one group, and the incremental backups after it.
+// chain is the full backup of one group, and the changes after it. A differential backup has a chain of two files.
 type chain struct {
 	origin, through uint64
 	parts           []part

@@ -88,7 +88,8 @@ func (m *model) backUp(t *rapid.T) {
 	for _, group := range rapid.SliceOfN(rapid.SampledFrom(modelGroups), 1, 6).Draw(t, "groups") {
 		from[group], c.groups[group] = m.stores[group].sourceAndTarget, maps.Clone(m.now[group])
 	}
-	c.id = must(m.Take(t.Context(), from))
+	takes := []func(context.Context, sources) (backup.ID, error){m.Take, m.TakeDifferential, m.Take, m.TakeDifferential, m.TakeFull}
+	c.id = must(takes[rapid.IntRange(0, len(takes)-1).Draw(t, "kind")](t.Context(), from))
 	m.copies = append(m.copies, c)
 	require.NoError(t, m.Verify(t.Context(), c.id))
 	time.Sleep(time.Hour)

@@ -23,15 +23,30 @@ import (
 //
 // Take waits for the decisions of prepared transactions, as long as ctx allows. Its error then names them.
 func (s *Set) Take(ctx context.Context, sources map[string]Source) (ID, error) {
-	return s.take(ctx, sources, false)
+	return s.take(ctx, sources, incremental)
 }
 
 // TakeFull is like [Set.Take], but needs no earlier backup.
 func (s *Set) TakeFull(ctx context.Context, sources map[string]Source) (ID, error) {
-	return s.take(ctx, sources, true)
+	return s.take(ctx, sources, full)
 }
 
-func (s *Set) take(ctx context.Context, sources map[string]Source, full bool) (ID, error) {
+// TakeDifferential is like [Set.Take], but writes each group's changes since the group's last full backup.
+// It writes the whole state if that backup's data is missing, damaged or of another store, or if the store
+// cannot give the changes. The size of the changes does not matter: call [Set.TakeFull] to get a new parent.
+func (s *Set) TakeDifferential(ctx context.Context, sources map[string]Source) (ID, error) {
+	return s.take(ctx, sources, differential)
+}
+
+type kind int
+
+const (
+	full kind = iota
+	incremental
+	differential
+)
+
+func (s *Set) take(ctx context.Context, sources map[string]Source, k kind) (ID, error) {
 	if err := checkGroups(sources); err != nil {
 		return 0, err
 	}
@@ -40,7 +55,7 @@ func (s *Set) take(ctx context.Context, sources map[string]Source, full bool) (I
 		return 0, err
 	}
 	defer unlock()
-	id, parents, err := s.next(ctx, sources, full)
+	id, parents, err := s.next(ctx, sources, k)
 	if err != nil {
 		return 0, err
 	}
@@ -71,7 +86,7 @@ func checkGroups[Store comparable](groups map[string]Store) error {
 }
 
 // next returns the next ID, and the chains that it may continue.
-func (s *Set) next(ctx context.Context, sources map[string]Source, full bool) (ID, map[string]chain, error) {
+func (s *Set) next(ctx context.Context, sources map[string]Source, k kind) (ID, map[string]chain, error) {
 	ids, _, err := s.scan()
 	if err != nil || len(ids) == 0 {
 		return 1, nil, err
@@ -81,10 +96,12 @@ func (s *Set) next(ctx context.Context, sources map[string]Source, full bool) (I
 	switch wrong := s.checkSealing(ctx, ids[:len(ids)-1], err); {
 	case wrong != nil: // no Prune could read a mixed set, and a plain backup would reveal the data
 		return 0, nil, fmt.Errorf("%w; or begin a new set of backups", wrong)
-	case full:
+	case k == full:
 		return newest + 1, nil, nil
 	case err != nil:
 		return 0, nil, fmt.Errorf("%w; start a new chain by TakeFull", err)
+	case k == differential:
+		return newest + 1, s.lastFull(ctx, ids, sources), ctx.Err()
 	}
 	for group, c := range m.groups {
 		long := len(c.parts) == maxChain || c.size() > 2*c.parts[0].size+1<<20
@@ -93,6 +110,35 @@ func (s *Set) next(ctx context.Context, sources map[string]Source, full bool) (I
 		}
 	}
 	return newest + 1, m.groups, ctx.Err()
+}
+
+// lastFull returns each group's last full backup, as far as the readable manifests tell.
+func (s *Set) lastFull(ctx context.Context, ids []ID, sources map[string]Source) map[string]chain {
+	parents := map[string]chain{}
+	for i := len(ids) - 1; i >= 0 && len(parents) < len(sources); i-- {
+		m, _ := s.readManifest(ctx, ids[i])
+		for group, c := range m.groups {
+			if _, seen := parents[group]; !seen && sources[group] != nil {
+				parents[group] = s.base(ctx, group, c)
+			}
+		}
+	}
+	return parents
+}
+
+// base cuts a chain back to its full backup. It returns the empty chain if changes cannot build on that backup.
+func (s *Set) base(ctx context.Context, group string, c chain) chain {
+	first := chain{origin: c.origin, parts: c.parts[:1]}
+	if c.through == 0 || s.verify(ctx, group, first) != nil {
+		return chain{}
+	}
+	if m, _ := s.readManifest(ctx, first.last().id); slices.Equal(m.groups[group].parts, first.parts) {
+		return m.groups[group]
+	}
+	if first.through, _ = s.position(ctx, group, first); first.through == 0 { // Prune keeps the data without its manifest
+		return chain{}
+	}
+	return first
 }
 
 // checkSealing returns an error if the backups are not sealed as the storage would seal the next one. It takes the result of
