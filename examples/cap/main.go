@@ -1,11 +1,11 @@
-// Command cap cuts three nodes into {a} and {b, c}. The same two clients, one on each side, write and read through five
+// Command cap cuts three nodes into {a} and {b, c}. The same two clients, one on each side, write and read through six
 // kinds of replication. It shows how many requests each side gets answered, the cost of the cut, and the consistency of
 // the history that the clients saw.
 //
 // A system that must answer every request cannot be linearizable during a cut (Gilbert and Lynch, "Brewer's conjecture
 // and the feasibility of consistent, available, partition-tolerant web services", 2002). PACELC also asks for the
 // choice without a cut: latency or consistency (Abadi, "Consistency Tradeoffs in Modern Distributed Database System
-// Design", 2012).
+// Design", 2012). The causal store answers every request on both sides, and its history stays causal.
 //
 // The file systems.go starts and calls each kind of replication. Copy the kind that you need.
 //
@@ -25,7 +25,7 @@ import (
 	"github.com/coterie-go/coterie/replication/consistency"
 )
 
-const about = "Cuts three nodes into two sides and shows which side each of five kinds of replication still serves, and which consistency is left."
+const about = "Cuts three nodes into two sides and shows which side each of six kinds of replication still serves, and which consistency is left."
 
 func main() {
 	serve := flag.Bool("serve", false, "go on until interrupted")
@@ -75,6 +75,7 @@ func run(ctx context.Context, out printer) error {
 		{"primary-backup, sync", "PC/EC", startSync},
 		{"the same, local reads", "PC/EL", startSyncLocal},
 		{"primary-backup, async, local reads", "PA/EL", startAsyncLocal},
+		{causalName, "PA/EL", startCausal},
 		{"quorum registers (ABD)", "PC/EC", startQuorum},
 		{"Raft", "PC/EC", startRaft},
 	}

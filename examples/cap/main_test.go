@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/replication/consistency"
 )
 
 func TestRun(t *testing.T) {
@@ -17,8 +19,25 @@ func TestRun(t *testing.T) {
 primary-backup, sync                0/1 0/2         1/1 2/2         0      yes           yes           yes           PC/EC
 the same, local reads               0/1 2/2         1/1 2/2         0      no            yes           yes           PC/EL
 primary-backup, async, local reads  1/1 2/2         1/1 2/2         1      no            no            no            PA/EL
+causal store on broadcast           1/1 2/2         1/1 2/2         0      no            yes           yes           PA/EL
 quorum registers (ABD)              0/1 0/2         1/1 2/2         0      yes           yes           yes           PC/EC
 Raft                                0/1 0/2         1/1 2/2         0      yes           yes           yes           PC/EC
 `, "\n"), last, out.String())
 	require.Contains(t, out.String(), "not linearizable: read")
+}
+
+func TestCheckHoldsTheCausalStoreToItsPromises(t *testing.T) {
+	good := report{name: causalName, choice: "PA/EL"}
+	require.NoError(t, good.play(t.Context(), startCausal))
+	require.NoError(t, check([]report{good}))
+	for name, spoil := range map[string]func(*report){
+		"unanswered write": func(r *report) { r.served[left].writes-- },
+		"unanswered read":  func(r *report) { r.served[left].reads-- },
+		"lost write":       func(r *report) { r.lost++ },
+		"not causal":       func(r *report) { r.verdicts[2] = consistency.Violated },
+	} {
+		bad := good
+		spoil(&bad)
+		require.ErrorContains(t, check([]report{bad}), causalName, name)
+	}
 }

@@ -8,12 +8,14 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/quorum/abd"
+	"github.com/coterie-go/coterie/replication/broadcast"
 	"github.com/coterie-go/coterie/replication/primarybackup"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -280,3 +282,63 @@ func (s *raftStore) cut(ctx context.Context) error {
 
 func (s *raftStore) heal(context.Context) error { s.rejoin(); return nil }
 func (s *raftStore) close() error               { return closeAll(s.nodes) }
+
+// causalStore is causal memory: each client stays at one node. Concurrent writes to one key can leave the nodes different.
+type causalStore struct {
+	wires
+	nodes    map[coterie.NodeID]*broadcast.Node
+	values   sync.Map      // from "node/key" to the value at that node
+	inFlight int           // deliveries that heal has yet to count
+	arrived  chan struct{} // has room for all deliveries of the trial, because Handle must not block
+}
+
+func startCausal() (system, error) {
+	s := &causalStore{wires: newWires(), nodes: map[coterie.NodeID]*broadcast.Node{}, arrived: make(chan struct{}, 1<<30)}
+	for _, id := range nodes {
+		n, err := broadcast.Start(broadcast.Config{
+			ID: id, Peers: nodes, Order: broadcast.Causal, Transport: s.Join(id), Journal: new(host.MemoryJournal),
+			Handle: func(event any) {
+				if d, ok := event.(broadcast.Delivered); ok && d.From != id {
+					key, value, _ := strings.Cut(string(d.Payload), "=")
+					s.values.Store(string(id)+"/"+key, value)
+					s.arrived <- struct{}{}
+				}
+			},
+		})
+		if err != nil {
+			return nil, errors.Join(err, closeAll(s.nodes))
+		}
+		s.nodes[id] = n
+	}
+	return s, nil
+}
+
+// write changes the client's node at once, because even the delivery to the sender needs a majority.
+func (s *causalStore) write(ctx context.Context, client int, key, value string) error {
+	s.values.Store(string(side[client][0])+"/"+key, value)
+	if _, err := s.nodes[side[client][0]].Broadcast(ctx, []byte(key+"="+value)); err != nil {
+		return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err) // only this node has the value
+	}
+	s.inFlight += len(nodes) - 1
+	return nil
+}
+
+func (s *causalStore) read(_ context.Context, client int, key string) (string, error) {
+	stored, _ := s.values.Load(string(side[client][0]) + "/" + key)
+	value, _ := stored.(string)
+	return value, nil
+}
+
+func (s *causalStore) heal(ctx context.Context) error {
+	for s.rejoin(); s.inFlight > 0; s.inFlight-- {
+		select {
+		case <-s.arrived:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+func (s *causalStore) cut(context.Context) error { s.separate(); return nil }
+func (s *causalStore) close() error              { return closeAll(s.nodes) }

@@ -15,6 +15,8 @@ const (
 
 	patience = 15 * time.Second        // for requests that must be answered
 	despair  = 1500 * time.Millisecond // for requests that the cut may make impossible
+
+	causalName = "causal store on broadcast"
 )
 
 // served counts the requests of a client during the cut, and the answered ones.
@@ -143,10 +145,12 @@ func (p *player) note(client int, in access, value string, ok bool) {
 func check(reports []report) error {
 	var errs []error
 	for _, r := range reports {
-		switch {
-		case r.choice == "PC/EC" && r.verdicts[0] != consistency.Holds:
+		switch s := r.served[left]; { // ask has checked the right side
+		case r.choice == "PA/EL" && (s.writes < s.writesAsked || s.reads < s.readsAsked):
+			errs = append(errs, fmt.Errorf("%s answered only %v writes and reads at a during the cut", r.name, s))
+		case r.choice == "PC/EC" && r.verdicts[0] != consistency.Holds, r.name == causalName && r.verdicts[2] != consistency.Holds:
 			errs = append(errs, fmt.Errorf("%s: %s", r.name, r.why))
-		case r.choice != "PA/EL" && r.lost > 0:
+		case (r.choice != "PA/EL" || r.name == causalName) && r.lost > 0:
 			errs = append(errs, fmt.Errorf("%s lost %d acknowledged writes", r.name, r.lost))
 		}
 	}
