@@ -38,7 +38,7 @@ var lockImpls = []struct {
 // BenchmarkLock measures acquisitions with releases of one lock: by a caller alone, and by 16 that contend for it.
 // coterie is three nodes in one process, each of which syncs its disk, and beside the row stands the rate at which the
 // same cluster commits the puts of one client; etcd is one embedded node that syncs; redsync is one Redis, at
-// REDIS_ADDR or localhost:6379, as that is configured.
+// REDIS_ADDR or localhost:6379, as that is configured. The rows with client=tcp split the time of Acquire: see lockSplit.
 func BenchmarkLock(b *testing.B) {
 	for _, callers := range []int{1, 16} {
 		for _, impl := range lockImpls {
@@ -60,10 +60,17 @@ func BenchmarkLock(b *testing.B) {
 				})
 			})
 		}
+		b.Run(fmt.Sprintf("callers=%d/client=tcp/impl=coterie", callers), func(b *testing.B) {
+			if testing.Short() {
+				b.Skip("takes longer than 2 s")
+			}
+			lockSplit(b, callers)
+		})
 	}
 }
 
-func lockCoterie(b *testing.B, callers int) (calls []func() error) {
+// lockCluster starts three nodes with disks, and returns the leader and its store.
+func lockCluster(b *testing.B) (*raft.Node, *kv.Store) {
 	machines := map[coterie.NodeID]*kv.Store{}
 	cluster := raftCoterie(b, b.TempDir(), func(c *raft.Config) {
 		store, err := kv.New(kv.Config{})
@@ -74,7 +81,11 @@ func lockCoterie(b *testing.B, callers int) (calls []func() error) {
 	})
 	b.Cleanup(cluster.close)
 	leader := cluster.find()
-	replica := kv.Watchable(leader, machines[leader.Status().ID])
+	return leader, machines[leader.Status().ID]
+}
+
+func lockCoterie(b *testing.B, callers int) (calls []func() error) {
+	replica := kv.Watchable(lockCluster(b))
 	ctx := context.Background()
 	client, err := leased.New(leased.Config{Replica: replica})
 	if err != nil {
