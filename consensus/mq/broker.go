@@ -69,7 +69,7 @@ type Delivery struct {
 	LastError string
 }
 
-// Record is a message in a log.
+// Record is a message in a log. A Store keeps no Producer, Number or Previous: name the sender in Key or Attributes too.
 type Record struct {
 	Message
 	Partition int
