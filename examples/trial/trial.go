@@ -1,5 +1,7 @@
-// Package trial has the parts that the fault trials of the examples share: free addresses, and child processes that a
-// trial can kill, freeze and thaw.
+// Package trial has the parts that the fault trials of the examples share.
+//
+// A [Program] runs as one node, or starts a [Cluster] of copies of itself. A trial kills, pauses, cuts off and stresses these
+// processes, and a [Meter] reports the effect on clients. [Start] and [FreeAddress] serve programs with flags of their own.
 //
 // Use it to try a copy of an example. A real service needs none of it.
 package trial

@@ -21,6 +21,10 @@ func TestMain(m *testing.M) {
 		io.Copy(os.Stdout, os.Stdin)
 		return
 	}
+	if trial.IsNode() {
+		trial.Program{Serve: reportFaults}.Main()
+		return
+	}
 	m.Run()
 }
 
