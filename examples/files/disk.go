@@ -1,0 +1,122 @@
+package main
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/replication/wal"
+	"github.com/coterie-go/coterie/transport/rpc"
+)
+
+const codeFull = rpc.FirstAppCode
+
+// disk holds the pieces of one node. A file has the name of its piece, a newline, the data, and a CRC-32 of all that.
+// So a piece never passes for a piece of another chunk, index or scheme.
+type disk struct {
+	dir   string
+	owner *wal.Log       // empty; it locks the folder, and refuses another node or cluster
+	files *wal.Snapshots // writes whole files, durably
+	used  atomic.Int64
+	full  atomic.Bool // a piece was refused since the last sweep
+
+	mu      sync.Mutex
+	touched map[string]bool // the pieces that were written since the present sweep began
+}
+
+func openDisk(dir string, owner coterie.NodeID) (d *disk, err error) {
+	d = &disk{dir: filepath.Join(dir, "pieces"), touched: map[string]bool{}}
+	if d.owner, err = wal.Open(wal.Config{Dir: filepath.Join(dir, "owner"), Owner: owner, SegmentSize: 4 << 10}); err == nil {
+		d.files, err = wal.OpenSnapshots(d.dir)
+	}
+	if err == nil {
+		_, err = d.list()
+	}
+	return d, err
+}
+
+func seal(name string, data []byte) []byte {
+	piece := bytes.Join([][]byte{[]byte(name + "\n"), data, make([]byte, 4)}, nil)
+	piece = piece[:len(piece)-4]
+	return binary.BigEndian.AppendUint32(piece, crc32.ChecksumIEEE(piece))
+}
+
+// unseal takes a piece apart, without a check.
+func unseal(piece []byte) (name string, data []byte) {
+	head, data, _ := bytes.Cut(piece[:max(0, len(piece)-4)], []byte("\n"))
+	return string(head), data
+}
+
+func (d *disk) write(piece []byte) error {
+	name, _ := unseal(piece)
+	d.mu.Lock()
+	d.touched[name] = true
+	d.mu.Unlock()
+	var err error = syscall.ENOSPC
+	if d.used.Add(int64(len(piece))) <= *capacity {
+		var w io.WriteCloser
+		if w, err = d.files.Create(name); err == nil {
+			_, _ = w.Write(piece) // Close returns the error
+			err = w.Close()
+		}
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		d.used.Add(-int64(len(piece)))
+		d.full.Store(true)
+		return &rpc.Error{Code: codeFull, Message: "a node is full; delete files, add a node or raise -capacity"}
+	}
+	return err
+}
+
+// read returns a sound piece, or nil. It removes a damaged piece, which the next sweep makes again.
+func (d *disk) read(name string) []byte {
+	file := filepath.Join(d.dir, filepath.Base(name))
+	piece, err := os.ReadFile(file)
+	if err != nil {
+		return nil
+	}
+	end := len(piece) - 4
+	if found, _ := unseal(piece); end < 0 || found != name || crc32.ChecksumIEEE(piece[:end]) != binary.BigEndian.Uint32(piece[end:]) {
+		slog.Warn("files: removing a damaged piece", "piece", name, "err", os.Remove(file))
+		return nil
+	}
+	return piece
+}
+
+// list begins a sweep. It returns the names of all pieces, and counts their bytes again.
+func (d *disk) list() (names map[string]bool, err error) {
+	d.mu.Lock()
+	clear(d.touched)
+	d.mu.Unlock()
+	names, change := map[string]bool{}, -d.used.Load()
+	files, err := d.files.Names()
+	for _, name := range files {
+		if info, err := os.Stat(filepath.Join(d.dir, name)); err == nil {
+			names[name], change = true, change+info.Size()
+		}
+	}
+	if d.used.Add(change); errors.Is(err, fs.ErrNotExist) {
+		err = nil // the next write makes the folder again
+	}
+	return names, err
+}
+
+// remove spares a piece that was written during the sweep, because the sweep may have missed its upload.
+func (d *disk) remove(name string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.touched[name] {
+		return nil
+	}
+	return os.Remove(filepath.Join(d.dir, name))
+}
