@@ -1,0 +1,228 @@
+package main
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/replication/merkle"
+)
+
+// private holds the download in progress, and marks the folder as present.
+const private = ".sync"
+
+// folder is the user's folder with its index.
+type folder struct {
+	index
+	root *os.Root
+	// actor names this start of the node in vectors. So a lost or older database never gives two edits one number.
+	actor           coterie.NodeID
+	sent, conflicts atomic.Int64
+
+	work    sync.Mutex // one scan or one download at a time; guards the following fields
+	hashes  map[string]stamped
+	scanned bool // the database is not new
+}
+
+type stamped struct {
+	content
+	changed time.Time
+}
+
+type status struct {
+	Names            int // deleted names included
+	Fingerprint      merkle.Fingerprint
+	Conflicts, Bytes int64 // since the start: conflicts kept, and bytes of files sent
+	Skipped          map[string][]string
+}
+
+func (f *folder) status() status {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return status{len(f.versions), f.tree.Root(), f.conflicts.Load(), f.sent.Load(), maps.Clone(f.problems)}
+}
+
+func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
+	dir, dirErr := filepath.Abs(dir)
+	database, err := filepath.Abs(database)
+	if inside, _ := filepath.Rel(dir, database); filepath.IsLocal(inside) || dirErr != nil || err != nil {
+		return nil, cmp.Or(dirErr, err, errors.New("-dir holds the key and the database, so it must be outside of -folder"))
+	}
+	f := &folder{actor: id + "~" + coterie.NodeID(rand.Text()[:10]), hashes: map[string]stamped{}}
+	err = f.open(id, database)
+	if f.scanned = len(f.versions) > 0; err == nil && !f.scanned {
+		err = os.MkdirAll(filepath.Join(dir, private), 0o755)
+	}
+	if err == nil {
+		_ = os.Remove(filepath.Join(dir, download)) // only a crash leaves it
+		f.root, err = os.OpenRoot(dir)
+	}
+	return f, err
+}
+
+func (f *folder) close() { _, _ = f.log.Close(), f.root.Close() } // a scan makes up for unsaved records
+
+// inspect returns the content at a name. File times only spare it from reading an unchanged file.
+func (f *folder) inspect(name string) (content, error) {
+	info, err := f.root.Lstat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR):
+		return content{}, nil
+	case err != nil:
+		return content{}, err
+	case info.IsDir():
+		return content{Kind: directory}, nil
+	case !info.Mode().IsRegular():
+		return content{}, errors.New("it is a symbolic link or a special file")
+	}
+	if known := f.hashes[name]; known.changed.Equal(changed(info)) && known.Size == info.Size() && known.Mode == info.Mode().Perm() {
+		return known.content, nil
+	}
+	file, err := f.root.Open(name)
+	if err != nil {
+		return content{}, err
+	}
+	sum, settled := sha256.New(), time.Since(changed(info)).Abs() > 2*time.Second // two edits can have one time
+	size, err := io.Copy(sum, file)
+	c := content{regular, hex.EncodeToString(sum.Sum(nil)), size, info.Mode().Perm()}
+	if after, statErr := f.root.Lstat(name); statErr != nil || !changed(after).Equal(changed(info)) {
+		err = errors.New("it is being written")
+	}
+	if err == nil && settled {
+		f.hashes[name] = stamped{c, changed(info)}
+	}
+	return c, errors.Join(err, file.Close())
+}
+
+// refresh gives a name a new version if the user has changed it.
+func (f *folder) refresh(name string) error {
+	old := f.versions[name]
+	now, err := f.inspect(name)
+	if err != nil || now == old.content {
+		return err
+	}
+	if err = f.checkCase(name); now.Kind == deleted {
+		err = f.present()
+	}
+	if err != nil {
+		return err
+	}
+	v, ok := f.promised[name]
+	if !ok || v.content != now {
+		v = version{content: now, Name: name, Seen: old.Seen.Clone(), Unknown: !f.scanned}
+		v.Edit = clock.Dot{Node: f.actor, Seq: v.Seen.Tick(f.actor)}
+		v.Former = append([]string{old.mark()}, old.Former[:min(7, len(old.Former))]...)
+	}
+	f.note(record{version: v})
+	return nil
+}
+
+// present checks that the folder is still at its place.
+func (f *folder) present() error {
+	opened, _ := f.root.Stat(private)
+	if named, _ := os.Stat(filepath.Join(f.root.Name(), private)); !os.SameFile(opened, named) {
+		return fmt.Errorf("%s has lost its %s; bring the folder back, or delete the database to fetch all files again", f.root.Name(), private)
+	}
+	return nil
+}
+
+// scan notes the user's changes. Its error is final.
+func (f *folder) scan() error {
+	f.work.Lock()
+	defer f.work.Unlock()
+	var names, problems []string
+	skip := func(name string, err error) bool {
+		if err != nil {
+			problems = append(problems, fmt.Sprintf("%q: %v", name, err))
+		}
+		return err != nil
+	}
+	err := fs.WalkDir(f.root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+		if name == "." {
+			return cmp.Or(f.present(), err)
+		}
+		if known := f.versions[name].Kind != deleted; name == private || skip(name, err) || !known && skip(name, checkName(name)) {
+			return map[bool]error{true: fs.SkipDir}[entry.IsDir()]
+		} else if !known {
+			names = append(names, name)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	// Known names go first, because a deletion frees its spelling.
+	for _, name := range append(slices.Collect(maps.Values(f.spelling)), names...) {
+		skip(name, f.refresh(name))
+	}
+	f.scanned = true
+	f.report("scan", problems)
+	return cmp.Or(f.save(), f.compact())
+}
+
+// setAside renames a file to the name of a conflict. It replaces no other content.
+func (f *folder) setAside(v version) error {
+	node, _, _ := strings.Cut(string(v.Edit.Node), "~")
+	dir, base := path.Split(v.Name)
+	first := dir + strings.ToValidUTF8(base[:min(len(base), 200)], "") + ".conflict-" + url.QueryEscape(node)
+	for n, name := 2, first; ; n, name = n+1, fmt.Sprint(first, "-", n) {
+		if there, err := f.inspect(name); err != nil {
+			return err
+		} else if there.Kind == deleted || there.Hash == v.Hash {
+			f.conflicts.Add(1)
+			slog.Info("sync: conflict", "kept", name)
+			return f.root.Rename(v.Name, name)
+		}
+	}
+}
+
+// makeParents makes the folders above a name. A file in their place becomes a conflict.
+func (f *folder) makeParents(name string) error {
+	parent := path.Dir(name)
+	if parent == "." {
+		return nil
+	}
+	err := f.makeParents(parent)
+	if err == nil {
+		err = cmp.Or(f.refresh(parent), f.checkCase(parent))
+	}
+	if err == nil && f.versions[parent].Kind == regular {
+		err = f.setAside(f.versions[parent])
+	}
+	if err == nil && f.versions[parent].Kind != directory {
+		err = cmp.Or(f.root.Mkdir(parent, 0o755), f.syncParent(parent))
+	}
+	return err
+}
+
+// syncParent makes a change of a name durable. Otherwise a power failure would look like an edit.
+func (f *folder) syncParent(name string) error {
+	if runtime.GOOS == "windows" {
+		return nil // it has no such call
+	}
+	dir, err := f.root.Open(path.Dir(name))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

@@ -1,0 +1,105 @@
+// Command sync keeps folders equal on several machines. Each node scans its folder, and pulls newer versions from its peers over mutual TLS.
+//
+//	go run .                     # the trial: edits while one node is cut off, and another is killed
+//	go run . -serve -dir data    # three nodes
+//	echo hello > data/a/folder/note; sleep 2; diff -r data/a/folder data/b/folder
+//	curl 127.0.0.1:8601          # counters, and the names that were skipped
+//
+// A node needs cert.pem, key.pem and roots.pem in its -dir; docs/operations.md shows how to make them.
+//
+// # Guarantees
+//
+//   - Version vectors decide, and file times do not. Of two concurrent edits one keeps the name, and one becomes name.conflict-NODE.
+//   - An edit wins over a concurrent deletion. Otherwise a deleted file stays deleted.
+//   - A node without its database overwrites nothing. Its file gives way if it is one of the last eight contents of the name.
+//     Any other file that differs becomes the conflict.
+//   - A file appears whole, also after a crash. No name from a peer leads out of the folder.
+//   - A folder without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
+//
+// # Limits
+//
+// Contents, folders and the permissions of files travel. A changed file travels whole. Symbolic links, and names that Windows or macOS
+// cannot store, are skipped. The database is in memory too, and keeps deleted names for ever. A start reads all files.
+// A new version replaces a file by a rename, so a program that keeps the file open goes on writing to the replaced file.
+// On other systems than Linux, an edit that keeps both the size and the time of a file travels only after the next start.
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/coterie-go/coterie/examples/trial"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/rpc"
+)
+
+var (
+	folderFlag = flag.String("folder", "", "the folder that the node of -id keeps equal; default folder in -dir")
+	interval   = flag.Duration("interval", 200*time.Millisecond, "least pause between two scans, and between two pulls")
+)
+
+func main() {
+	flag.Usage = func() {
+		fmt.Fprintln(os.Stderr, "Keeps folders equal. Without flags it edits three folders while nodes are cut off and killed.")
+		flag.PrintDefaults()
+	}
+	trial.Program{Nodes: 3, Port: 8601, Prepare: writeCertificates, Serve: serve, Trial: runTrial}.Main()
+}
+
+func serve(ctx context.Context, n trial.Node) error {
+	in := func(name string) string { return filepath.Join(n.Dir, name) }
+	identity, err := transport.LoadIdentity(in("cert.pem"), in("key.pem"), in("roots.pem"))
+	if err != nil {
+		return err
+	}
+	f, err := openFolder(n.ID, cmp.Or(*folderFlag, in("folder")), in("database"))
+	if err != nil {
+		return err
+	}
+	defer f.close()
+	faults := []rpc.Interceptor{cutOff(n)}
+	server, serverErr := rpc.NewServer(rpc.ServerConfig{ID: n.ID, TLS: identity, Intercept: faults, Log: slog.Default()})
+	listener, err := net.Listen("tcp", n.Peers[n.ID])
+	if err := cmp.Or(serverErr, err, f.scan()); err != nil {
+		return err
+	}
+	defer func() { _ = server.Close() }()
+	f.offer(server)
+	go func() { _ = server.Serve(listener) }() // until Close
+	g, ctx := errgroup.WithContext(ctx)
+	for id, address := range n.Peers {
+		if id != n.ID {
+			g.Go(func() error {
+				peer, err := rpc.NewClient(rpc.ClientConfig{ID: n.ID, Peer: id, Addr: address, TLS: identity, Intercept: faults, Log: slog.Default()})
+				if err != nil {
+					return err
+				}
+				for ; ctx.Err() == nil; time.Sleep(*interval) {
+					f.report("pull from "+string(id), f.pull(ctx, peer))
+				}
+				return peer.Close()
+			})
+		}
+	}
+	g.Go(func() error {
+		return trial.ServeHTTP(ctx, n, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(f.status()) }))
+	})
+	g.Go(func() (err error) {
+		for ; err == nil && ctx.Err() == nil; time.Sleep(*interval + time.Duration(f.status().Names)*50*time.Microsecond) {
+			err = f.scan()
+		}
+		return err
+	})
+	return g.Wait()
+}

@@ -1,0 +1,195 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/replication/merkle"
+	"github.com/coterie-go/coterie/transport/rpc"
+)
+
+const download = private + "/download"
+
+// offer lets peers compare the trees, and read versions and files.
+func (f *folder) offer(server *rpc.Server) {
+	rpc.Handle(server, "compare", func(_ context.Context, request []byte) ([]byte, error) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return merkle.Answer(f.tree, request)
+	})
+	rpc.Handle(server, "versions", func(_ context.Context, names []string) ([]version, error) { return f.lookup(names...), nil })
+	rpc.HandleServerStream(server, "read", func(_ context.Context, name string, send func([]byte) error) error {
+		if info, err := f.root.Lstat(name); err != nil || !info.Mode().IsRegular() || f.lookup(name)[0].Kind != regular {
+			return fs.ErrNotExist
+		}
+		file, err := f.root.Open(name)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = file.Close() }()
+		for n, block := 0, make([]byte, 64<<10); err == nil; f.sent.Add(int64(n)) {
+			if n, err = file.Read(block); err == nil {
+				err = send(block[:n])
+			} else if errors.Is(err, io.EOF) {
+				return nil
+			}
+		}
+		return err
+	})
+}
+
+func (f *folder) lookup(names ...string) (found []version) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, name := range names {
+		found = append(found, f.versions[name])
+	}
+	return found
+}
+
+// differences returns the versions of a peer that differ from this node's versions.
+func (f *folder) differences(ctx context.Context, peer *rpc.Client) (found []version, err error) {
+	var names []string
+	f.mu.Lock()
+	for exchange := merkle.NewExchange(f.tree, rand.Uint64()); !exchange.Done() && err == nil; err = cmp.Or(err, exchange.Err()) {
+		message := exchange.Request()
+		f.mu.Unlock()
+		message, err = rpc.Call[[]byte, []byte](ctx, peer, "compare", message)
+		if f.mu.Lock(); err == nil {
+			_, err = exchange.Receive(message)
+		}
+		for name, side := range exchange.Differences() {
+			if side != merkle.Left {
+				names = append(names, name)
+			}
+		}
+	}
+	f.mu.Unlock()
+	for some := range slices.Chunk(names, 200) {
+		versions, err := rpc.Call[[]string, []version](ctx, peer, "versions", some)
+		if found = append(found, versions...); err != nil {
+			return nil, err
+		}
+	}
+	return found, err
+}
+
+// pull takes the newer versions of a peer. It returns the problems; the next pull tries again.
+func (f *folder) pull(ctx context.Context, peer *rpc.Client) (problems []string) {
+	versions, err := f.differences(ctx, peer)
+	if err != nil {
+		return []string{"the peer does not answer"} // rpc logs the cause
+	}
+	slices.SortFunc(versions, func(a, b version) int { // deletions first, from the inside; then new names, from the outside
+		if a.Kind == deleted || b.Kind == deleted {
+			return cmp.Or(a.Kind-b.Kind, strings.Compare(b.Name, a.Name))
+		}
+		return strings.Compare(a.Name, b.Name)
+	})
+	for _, v := range versions {
+		err := f.take(v, rpc.CallServerStream[string, []byte](ctx, peer, "read", v.Name))
+		if err != nil {
+			problems = append(problems, fmt.Sprintf("%q: %v", v.Name, err))
+		}
+		if ctx.Err() != nil || errors.Is(err, rpc.ErrUnreachable) || errors.Is(err, coterie.ErrUnknownOutcome) {
+			break
+		}
+	}
+	return problems
+}
+
+// take puts a peer's version into the folder, unless this node's version wins.
+func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
+	if wanted, _ := judge(f.lookup(v.Name)[0], v); !wanted || checkName(v.Name) != nil {
+		return checkName(v.Name)
+	}
+	f.work.Lock()
+	defer f.work.Unlock()
+	if err := f.refresh(v.Name); err != nil {
+		return err
+	}
+	ours := f.versions[v.Name]
+	wanted, conflict := judge(ours, v)
+	if v.Seen = v.Seen.Merged(ours.Seen); wanted && v.content != ours.content {
+		defer func() { _ = f.root.Remove(download) }() // it is gone after a success
+		if err = f.prepare(ours, v, blocks); err == nil {
+			err = f.install(ours, v, conflict)
+		}
+	}
+	if wanted && err == nil {
+		f.note(record{version: v})
+	}
+	return err
+}
+
+// prepare downloads a file, and makes its folder.
+func (f *folder) prepare(ours, v version, blocks iter.Seq2[[]byte, error]) error {
+	if ours.Kind == directory { // the peer will pull the entries, and so make the folder again
+		if entries, err := fs.ReadDir(f.root.FS(), v.Name); err != nil || len(entries) > 0 {
+			return cmp.Or(err, errors.New("the peer has deleted the folder, but it is not empty here"))
+		}
+	}
+	if v.Kind == deleted {
+		return nil
+	}
+	if err := cmp.Or(f.checkCase(v.Name), f.makeParents(v.Name)); err != nil || v.Kind != regular {
+		return err
+	}
+	file, err := f.root.OpenFile(download, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }() // Sync has reported any error
+	sum, left := sha256.New(), v.Size
+	for block, err := range blocks {
+		block = block[:max(0, min(left, int64(len(block))))] // a file that has grown since still gives this version
+		if err == nil {
+			_, err = io.MultiWriter(file, sum).Write(block)
+		}
+		if left -= int64(len(block)); err != nil {
+			return err
+		} else if left <= 0 {
+			break
+		}
+	}
+	if hex.EncodeToString(sum.Sum(nil)) != v.Hash {
+		return errors.New("it has changed at the peer")
+	}
+	return errors.Join(file.Chmod(v.Mode.Perm()), file.Sync())
+}
+
+// install replaces this node's content, unless the user has changed it during the download.
+func (f *folder) install(ours, v version, conflict bool) error {
+	f.note(record{v, true})
+	if err := f.save(); err != nil {
+		return err
+	}
+	delete(f.hashes, v.Name)
+	err := f.refresh(v.Name)
+	switch {
+	case err != nil || f.versions[v.Name].Edit != ours.Edit:
+		return cmp.Or(err, errors.New("it has changed here"))
+	case conflict:
+		err = f.setAside(ours)
+	case ours.Kind != deleted && ours.Kind != v.Kind:
+		err = f.root.Remove(v.Name)
+	}
+	if err == nil && v.Kind == regular {
+		err = f.root.Rename(download, v.Name)
+	} else if err == nil && v.Kind == directory {
+		err = f.root.Mkdir(v.Name, 0o755)
+	}
+	return cmp.Or(err, f.syncParent(v.Name))
+}
