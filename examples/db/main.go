@@ -23,14 +23,16 @@
 //   - Any node takes any command. Commands are linearizable, and an answered write is on two disks.
 //   - A command with several keys is atomic. Its keys must be in one shard, as {ann}:name and {ann}:mail are.
 //   - A pipeline keeps its order within each shard. Different shards run their parts at the same time.
-//   - After READONLY a connection reads the copy of its node. It never goes back, and sees its own writes. See -max-stale.
+//   - After READONLY a connection reads the copy of its node. It never goes back, and sees its own writes. A node that is cut off
+//     serves old and expired keys, unless -max-stale bounds their age.
 //   - No node repeats a command. After 5 s without a majority, TRYAGAIN means "not done", and UNKNOWN "perhaps done, also later".
 //     A client may repeat commands by itself: give go-redis MaxRetries -1.
 //
 // # Limits
 //
-// A command has at most 1 MiB, an inline command 4 KiB, and a reply 4 MiB. A shard holds 256 MiB, in memory. Nodes cannot leave:
-// replace a lost node by an empty folder with the same flags. A node keeps its last copy of a shard that has moved away.
+// A command has at most 1 MiB, an inline command 4 KiB, and a reply 4 MiB. A shard holds 256 MiB, in memory. Nodes cannot leave.
+// Replace a lost node by an empty folder, with -join and all present nodes as -peers. Without -join, empty nodes can found a shard
+// a second time. If you forgot -join, empty the folder again. A node keeps its last copy of a shard that has moved away.
 // There is no password and no TLS, so keep all ports private.
 package main
 
@@ -61,7 +63,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "A sharded, replicated store for Redis clients. Without flags it kills its nodes under load, and checks the history.")
 		flag.PrintDefaults()
 	}
-	trial.Program{Nodes: 3, Port: 6401, Serve: serve, Trial: runTrial}.Main()
+	trial.Program{Nodes: 3, Port: 6401, Grows: true, Serve: serve, Trial: runTrial}.Main()
 }
 
 func serve(ctx context.Context, cfg trial.Node) error {

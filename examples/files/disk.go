@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/replication/wal"
@@ -30,12 +31,14 @@ type disk struct {
 	used  atomic.Int64
 	full  atomic.Bool // a piece was refused since the last sweep
 
+	stop func(error) // ends the node, so that other nodes replace a failed disk
+
 	mu      sync.Mutex
 	touched map[string]bool // the pieces that were written since the present sweep began
 }
 
-func openDisk(dir string, owner coterie.NodeID) (d *disk, err error) {
-	d = &disk{dir: filepath.Join(dir, "pieces"), touched: map[string]bool{}}
+func openDisk(dir string, owner coterie.NodeID, stop func(error)) (d *disk, err error) {
+	d = &disk{stop: stop, dir: filepath.Join(dir, "pieces"), touched: map[string]bool{}}
 	if d.owner, err = wal.Open(wal.Config{Dir: filepath.Join(dir, "owner"), Owner: owner, SegmentSize: 4 << 10}); err == nil {
 		d.files, err = wal.OpenSnapshots(d.dir)
 	}
@@ -62,8 +65,13 @@ func (d *disk) write(piece []byte) error {
 	d.mu.Lock()
 	d.touched[name] = true
 	d.mu.Unlock()
+	defer time.AfterFunc(50*time.Second, func() { d.stop(errors.New("the disk hangs")) }).Stop()
+	growth := int64(len(piece))
+	if old, err := os.Stat(filepath.Join(d.dir, name)); err == nil {
+		growth -= old.Size()
+	}
 	var err error = syscall.ENOSPC
-	if d.used.Add(int64(len(piece))) <= *capacity {
+	if d.used.Add(growth) <= *capacity {
 		var w io.WriteCloser
 		if w, err = d.files.Create(name); err == nil {
 			_, _ = w.Write(piece) // Close returns the error
@@ -71,9 +79,17 @@ func (d *disk) write(piece []byte) error {
 		}
 	}
 	if errors.Is(err, syscall.ENOSPC) {
-		d.used.Add(-int64(len(piece)))
+		d.used.Add(-growth)
 		d.full.Store(true)
 		return &rpc.Error{Code: codeFull, Message: "a node is full; delete files, add a node or raise -capacity"}
+	}
+	return d.check(err)
+}
+
+// check ends the node after an error of the disk itself.
+func (d *disk) check(err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && !errno.Temporary() {
+		d.stop(err)
 	}
 	return err
 }
@@ -108,7 +124,7 @@ func (d *disk) list() (names map[string]bool, err error) {
 	if d.used.Add(change); errors.Is(err, fs.ErrNotExist) {
 		err = nil // the next write makes the folder again
 	}
-	return names, err
+	return names, d.check(err)
 }
 
 // remove spares a piece that was written during the sweep, because the sweep may have missed its upload.

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -204,15 +205,25 @@ func TestPieces(t *testing.T) {
 
 func TestASweepSparesAPieceThatAnUploadWritesMeanwhile(t *testing.T) {
 	dir := t.TempDir()
-	d, err := openDisk(dir, "a")
+	d, err := openDisk(dir, "a", nil)
 	require.NoError(t, err)
 	require.NoError(t, cmp.Or(d.write(seal("p", nil)), d.remove("p")))
 	names, _ := d.list()
 	require.True(t, names["p"])
 	require.NoError(t, cmp.Or(d.remove("p"), d.owner.Close()))
 	require.Nil(t, d.read("p"))
-	_, err = openDisk(dir, "a of another cluster")
+	_, err = openDisk(dir, "a of another cluster", nil)
 	require.ErrorAs(t, err, new(*wal.OwnerError))
+}
+
+func TestAFailedDiskEndsItsNode(t *testing.T) {
+	var cause error
+	d, err := openDisk(t.TempDir(), "a", func(err error) { cause = err })
+	require.NoError(t, err)
+	defer d.owner.Close()
+	require.NoError(t, cmp.Or(os.Remove(d.dir), os.WriteFile(d.dir, nil, 0o600)))
+	d.list()
+	require.ErrorIs(t, cause, syscall.ENOTDIR)
 }
 
 // BenchmarkCurl moves 64 MB through three nodes with three synced copies, and through webdav on one unsynced folder.

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
 	"path"
 	"strings"
+	"time"
 
 	"golang.org/x/net/webdav"
 
@@ -93,6 +95,20 @@ func (r *response) Write(b []byte) (int, error) {
 	return r.ResponseWriter.Write(b)
 }
 
+// patientBody ends an upload that is silent for a minute, because the upload locks its name.
+type patientBody struct {
+	io.ReadCloser
+	connection *http.ResponseController
+}
+
+func (b patientBody) Read(p []byte) (n int, err error) {
+	_ = b.connection.SetReadDeadline(time.Now().Add(time.Minute)) // Read reports a closed connection
+	if n, err = b.ReadCloser.Read(p); errors.Is(err, io.EOF) {
+		_ = b.connection.SetReadDeadline(time.Time{})
+	}
+	return n, err
+}
+
 func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet && r.URL.Path == "/" {
 		_ = json.NewEncoder(w).Encode(n.status.Load())
@@ -103,7 +119,11 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Method != http.MethodPut {
 		r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
+	} else {
+		r = r.WithContext(r.Context()) // the server looks at the original body
+		r.Body = patientBody{r.Body, http.NewResponseController(w)}
 	}
+	r.Header.Set("Overwrite", cmp.Or(r.Header.Get("Overwrite"), "T"))
 	w.Header().Set("Content-Security-Policy", "sandbox") // a stored page runs no script
 	q := &request{Request: r, node: n, seen: map[string]*entry{}}
 	out := &response{ResponseWriter: w, q: q}

@@ -5,7 +5,7 @@
 //	curl -X MKCOL http://127.0.0.1:8401/coded
 //	curl -T main.go http://127.0.0.1:8401/coded/
 //	curl -r 0-99 http://127.0.0.1:8402/coded/main.go
-//	rclone copy . :webdav:source --webdav-url http://127.0.0.1:8403
+//	rclone copy -I . :webdav:source --webdav-url http://127.0.0.1:8403    # without -I, rclone compares only sizes
 //
 // The founding nodes keep the names and the lists of chunks in kv. A node with -join stores only chunks: give it the founders and
 // itself as -peers. GET / reports the state of a node. The folder is a module of its own; in a copy, drop the replace line of go.mod.
@@ -15,12 +15,14 @@
 //   - A file is visible whole or not at all, and on every node once its upload has returned. That needs a majority of the founders.
 //   - Any one copy, or any four of six coded pieces, give a chunk. Otherwise a read gets 503, or breaks off if it has begun.
 //   - Each piece is synced on another node. If nodes are too few, an upload needs two nodes for copies and three for a code.
-//   - A node that is silent for 3 s is replaced. The nodes make lost and damaged pieces again, and move pieces to new nodes.
+//   - A node that is silent for 3 s, or whose disk fails, is replaced.
+//     The nodes make lost and damaged pieces again, and move pieces to new nodes.
 //   - A chunk without a file or an upload is deleted after -grace, or at once on a full node.
 //
 // # Limits
 //
 // A file has at most 16 GiB, and a path 2 KiB. MOVE takes at most 4,000 entries with 2 MiB of metadata, and keeps their redundancy.
+// COPY of a folder deletes its destination first, and then goes file by file. The fullest node limits the store.
 // A WebDAV lock binds only the clients of one node; If-Match and If-None-Match hold for all nodes.
 // Each node reads all names again and again, so the design ends at about a million chunks.
 // There is no password and no TLS, so keep all ports private. Chunks travel through a random port on the host in -peers.
@@ -67,7 +69,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "A WebDAV server with copies or erasure codes. Without flags it kills its nodes, and checks every file.")
 		flag.PrintDefaults()
 	}
-	trial.Program{Nodes: 6, Port: 8401, Serve: serve, Trial: runTrial}.Main()
+	trial.Program{Nodes: 6, Port: 8401, Grows: true, Serve: serve, Trial: runTrial}.Main()
 }
 
 // node is one process.
@@ -98,6 +100,7 @@ func serve(ctx context.Context, cfg trial.Node) error {
 	if cfg.Join {
 		founders := maps.Clone(cfg.Peers)
 		delete(founders, cfg.ID)
+		slog.Info("files: waiting for the founders", "founders", founders)
 		client, err := embed.Dial(ctx, embed.ClientConfig{Peers: founders})
 		if err != nil {
 			return err
@@ -113,10 +116,10 @@ func serve(ctx context.Context, cfg trial.Node) error {
 		go func() { <-member.Done(); cancel(member.Shutdown(ctx)) }()
 		n.kv = member.KV()
 	}
-	return errors.Join(n.run(ctx, cfg), context.Cause(ctx))
+	return errors.Join(n.run(ctx, cfg, cancel), context.Cause(ctx))
 }
 
-func (n *node) run(ctx context.Context, cfg trial.Node) error {
+func (n *node) run(ctx context.Context, cfg trial.Node, stop func(error)) error {
 	identity := kv.Get{Span: kv.Key(clusterKey)}
 	result, err := n.kv.Txn(ctx, kv.Txn{
 		If: []kv.Compare{kv.Absent(clusterKey)}, Else: []kv.Op{identity},
@@ -126,7 +129,7 @@ func (n *node) run(ctx context.Context, cfg trial.Node) error {
 		return err
 	}
 	n.cluster = string(result.Results[len(result.Results)-1].KVs[0].Value)
-	if n.disk, err = openDisk(cfg.Dir, n.id+" of cluster "+coterie.NodeID(n.cluster)); err != nil {
+	if n.disk, err = openDisk(cfg.Dir, n.id+" of cluster "+coterie.NodeID(n.cluster), stop); err != nil {
 		return err
 	}
 	defer func() { _ = n.disk.owner.Close() }()
@@ -148,6 +151,7 @@ func (n *node) run(ctx context.Context, cfg trial.Node) error {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
+	context.AfterFunc(ctx, func() { _ = services.Close(ctx) }) // a hung disk must not keep the node registered
 	moved := make(chan struct{}, 1)
 	g.Go(func() error { return n.follow(ctx, services, moved) })
 	select {

@@ -156,7 +156,8 @@ func (q *request) Mkdir(_ context.Context, name string, _ fs.FileMode) error {
 	})
 }
 
-// RemoveAll leaves the destination of a COPY or MOVE to the transaction that replaces it. So a failure loses nothing.
+// RemoveAll leaves the destination of a COPY or MOVE to the transaction that replaces it. So a failed MOVE, or COPY of a file,
+// loses nothing.
 func (q *request) RemoveAll(_ context.Context, name string) error {
 	if q.replace = path.Clean("/" + name); q.replace == "/" {
 		return fs.ErrPermission

@@ -148,7 +148,7 @@ type claim struct {
 
 // release removes a piece once the chunk has its whole redundancy at its homes.
 func (n *node) release(ctx context.Context, r *ring, c chunk, piece int) error {
-	if r.Len() < r.width(c) {
+	if r.Len() < r.width(c) && (c.Scheme != coded || r.Len() < 3) { // three nodes hold a code as an upload would
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)

@@ -43,7 +43,7 @@ func (c *Cluster) Start(ctx context.Context, count int, args ...string) (err err
 		c.temporary = true
 	}
 	first, peers := len(c.Nodes), map[coterie.NodeID]string{}
-	_, missing := os.Stat(filepath.Join(c.Dir, "a"))
+	present, _ := os.ReadDir(c.Dir) // Prepare must not replace the keys of an earlier run
 	if c.args = append(c.args, args...); first > 0 {
 		peers = maps.Clone(c.Nodes[first-1].Peers)
 	}
@@ -60,7 +60,7 @@ func (c *Cluster) Start(ctx context.Context, count int, args ...string) (err err
 			err = os.MkdirAll(n.Dir, 0o700)
 		}
 	}
-	if err == nil && missing != nil && c.Prepare != nil {
+	if err == nil && len(present) == 0 && c.Prepare != nil {
 		err = c.Prepare(c.Nodes)
 	}
 	for i := first; i < first+count && err == nil; i++ {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -81,4 +82,11 @@ func TestMeter(t *testing.T) {
 		call(3*time.Second, io.EOF)
 		require.Regexp(t, `^50.00% of 4 calls.* outages 2, longest 3.00 s, mean time between them 5.00 s, to recovery 2.00 s$`, m.String())
 	})
+}
+
+func TestTheLossOfOneFolderReplacesNoKey(t *testing.T) {
+	c := trial.Cluster{Dir: t.TempDir(), Prepare: func([]trial.Node) error { return errors.New("new keys") }}
+	defer c.Close()
+	require.NoError(t, os.Mkdir(c.Dir+"/b", 0o700))
+	require.NoError(t, c.Start(t.Context(), 2))
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport/sim/live"
@@ -30,7 +31,8 @@ type Node struct {
 // Program is an example whose nodes are processes.
 type Program struct {
 	Nodes, Port int                                   // -serve starts so many nodes, for clients from this port on
-	Prepare     func([]Node) error                    // writes keys into the folders of a new cluster; optional
+	Grows       bool                                  // Serve heeds Node.Join
+	Prepare     func([]Node) error                    // writes keys for a cluster whose folder is empty; optional
 	Serve       func(context.Context, Node) error     // runs one node until the context ends
 	Trial       func(context.Context, *Cluster) error // gets a cluster without nodes
 }
@@ -45,7 +47,7 @@ func (p Program) Main() {
 	flag.StringVar(&n.Dir, "dir", "", "folder of that node, or of -serve; without it -serve deletes its data at the end")
 	flag.StringVar(&n.Listen, "listen", "", "address of that node for clients")
 	peers := flag.String("peers", "", "addresses between all nodes: a=host:port,b=host:port")
-	flag.BoolVar(&n.Join, "join", false, "add that node to a running cluster, if the program can grow")
+	flag.BoolVar(&n.Join, "join", false, "add that node to a running cluster")
 	flag.Uint64Var(&c.Seed, "seed", 1, "seed of the faults")
 	flag.Bool("obey", false, "take faults from the standard input, and end with it")
 	serve := flag.Bool("serve", false, fmt.Sprintf("run %d nodes until Ctrl-C, for clients from port %d on", p.Nodes, p.Port))
@@ -55,18 +57,15 @@ func (p Program) Main() {
 	switch {
 	case flag.NArg() > 0 || n.ID == "" && (n.Listen+*peers != "" || n.Dir != "" && !*serve):
 		err = errors.New("the program takes only flags; -listen and -peers need -id, and -dir needs -id or -serve")
+	case n.Join && !p.Grows:
+		err = errors.New("this program has fixed nodes, and takes no -join")
 	case n.ID != "":
 		err = p.node(ctx, n, *peers, c.Seed)
 	case *serve:
 		c.Dir, c.port = n.Dir, p.Port
-		if err = c.Start(ctx, p.Nodes, os.Args[1:]...); err == nil {
+		if err = c.Start(context.WithoutCancel(ctx), p.Nodes, os.Args[1:]...); err == nil {
 			fmt.Printf("clients: 127.0.0.1:%d to %d; data: %s\n", p.Port, p.Port+p.Nodes-1, c.Dir)
-			for _, child := range c.children {
-				<-child.Done
-			}
-			if ctx.Err() == nil {
-				err = errors.New("all nodes have ended")
-			}
+			err = c.wait(ctx)
 		}
 	default:
 		if err = p.Trial(ctx, c); err != nil {
@@ -103,6 +102,20 @@ func (p Program) node(ctx context.Context, n Node, peers string, seed uint64) (e
 	}
 	if err := p.Serve(ctx, n); ctx.Err() == nil {
 		return err
+	}
+	return nil
+}
+
+// wait waits for the nodes. When ctx ends, they get 10 s to save their data.
+func (c *Cluster) wait(ctx context.Context) error {
+	for _, child := range c.children {
+		defer context.AfterFunc(ctx, func() { _ = child.signal(os.Interrupt); time.AfterFunc(10*time.Second, child.Kill) })()
+	}
+	for _, child := range c.children {
+		<-child.Done
+	}
+	if ctx.Err() == nil {
+		return errors.New("all nodes have ended")
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	if trial.IsNode() {
-		trial.Program{Serve: reportFaults}.Main()
+		trial.Program{Grows: true, Serve: reportFaults}.Main()
 		return
 	}
 	m.Run()
