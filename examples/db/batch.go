@@ -18,6 +18,7 @@ type part struct {
 	commands []byte // in RESP
 	starts   []int  // the offset of each command
 	writes   bool   // a command needs the log
+	early    bool   // the commands left before the call of the session
 	deadline time.Time
 	done     chan error
 
@@ -77,7 +78,7 @@ type nearby struct {
 
 // Read answers if the copy has reached the session's position.
 func (n nearby) Read(_ context.Context, _ string, after []byte) (_, position []byte, err error) {
-	for n.shard.held.Load() {
+	for n.shard.readable() {
 		from := len(*n.buffer)
 		*n.buffer = n.shard.store.view(*n.buffer, n.rest())
 		result := (*n.buffer)[from:]

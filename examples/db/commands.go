@@ -197,7 +197,7 @@ func scan(s *store, out []byte, args [][]byte) []byte {
 			return redcon.AppendError(out, syntaxError)
 		}
 	}
-	// path.Match has the patterns of Redis, but its wildcards stop at a slash.
+	// The wildcards of path.Match stop at a slash. Unlike Redis, it matches characters and not bytes.
 	flatten := func(text string) string { return strings.ReplaceAll(text, "/", "\uffff") }
 	if _, err := path.Match(pattern, ""); err != nil || len(pattern) > 1024 {
 		return redcon.AppendError(out, "ERR the pattern is malformed, or over 1024 bytes")

@@ -58,9 +58,11 @@ func (n *node) converse(ctx context.Context, socket net.Conn) {
 		var last string
 		more, last = c.collect(ctx)
 		c.execute(ctx)
+		unread := c.in.Len()
 		if c.out = append(c.out, last...); ctx.Err() != nil || c.flush() != nil {
 			return
 		}
+		more = more || c.in.Len() > unread
 		if last != "" { // a close with unread input would reset the connection, and lose the last reply
 			_, _ = socket.(*net.TCPConn).CloseWrite(), socket.SetReadDeadline(time.Now().Add(timeout))
 			_, _ = io.Copy(io.Discard, socket)
@@ -145,6 +147,8 @@ func (c *conn) collect(ctx context.Context) (more bool, last string) {
 			reply = c.enqueue(command, raw)
 		} else if string(name) == "quit" || string(name) == "post" { // a web page can POST commands to the loopback
 			return false, "+OK\r\n"
+		} else if string(name) == "multi" { // the following commands must not run by themselves
+			return false, "-ERR unknown command 'multi'; closing the connection\r\n"
 		} else {
 			c.execute(ctx)
 			reply = c.control(ctx, string(name), c.args[1:])
@@ -212,16 +216,18 @@ func (c *conn) execute(ctx context.Context) {
 		return
 	}
 	for _, p := range c.active {
-		if p.writes || !c.readOnly {
+		if p.early = p.writes || !c.readOnly || !p.shard.readable(); p.early {
 			p.send(ctx)
 		}
 	}
+	var outage error // after one failed read, no further read waits for its own time-out
 	for _, p := range c.active {
-		var err error
-		if p.writes || !c.readOnly {
+		err := outage
+		if p.early {
 			err = p.session.Write(ctx, "", nil) // the session notes the position, for reads after a later READONLY
-		} else {
+		} else if outage == nil {
 			_, err = p.session.Read(ctx, "")
+			outage = err
 		}
 		if err != nil && ctx.Err() != nil {
 			return // a batcher may still use the part
@@ -283,7 +289,7 @@ func (c *conn) control(ctx context.Context, name string, args [][]byte) any {
 				return cmp.Or(err, errors.New(string(complaint)))
 			}
 		}
-	case slices.Contains([]string{"ping", "echo", "readonly", "readwrite", "select"}, name):
+	case slices.Contains([]string{"ping", "echo", "readonly", "readwrite", "select", "config"}, name):
 		return arityError(name)
 	default:
 		return fmt.Errorf("ERR unknown command '%.128s'", name)

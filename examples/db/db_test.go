@@ -185,6 +185,20 @@ func TestFourNodes(t *testing.T) {
 		assert.Equal(t, "12", client.Get(ctx, "{p}count").Val())
 		assert.ErrorContains(t, client.MGet(ctx, slices.Repeat([]string{"{p}large"}, 5000)...).Err(), "over 4 MiB")
 	})
+	t.Run("a command that arrives during a blocked reply is answered", func(t *testing.T) {
+		near, far := net.Pipe()
+		go l.nodes[0].converse(t.Context(), far)
+		near.SetDeadline(time.Now().Add(time.Minute))
+		io.WriteString(near, "PING\r\n")
+		io.WriteString(near, "PING\r\n")
+		_, err := io.ReadFull(near, make([]byte, 2*len("+PONG\r\n")))
+		assert.NoError(t, err)
+	})
+	t.Run("a transaction runs no command", func(t *testing.T) {
+		_, err := dial(l.nodes[0].Listen).TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Incr(ctx, "m").Err() })
+		assert.Error(t, err)
+		assert.Zero(t, client.Exists(ctx, "m").Val())
+	})
 	t.Run("SCAN finds each key while keys are deleted", func(t *testing.T) {
 		pipe, found := client.Pipeline(), int64(0)
 		for i := range 100 {

@@ -40,6 +40,8 @@ type node struct {
 	clients  sync.Map // an *rpc.Client for each coterie.NodeID
 	closers  []io.Closer
 
+	joinWarning sync.Once
+
 	roster *raft.Node // a group of all nodes without data: its members are the cluster
 	table  *hashring.Table[coterie.NodeID]
 	shards []*shard
@@ -152,7 +154,10 @@ func (n *node) followRoster(ctx context.Context) (err error) {
 				g.Go(func() error { _, err := n.call(ctx, id, "join", request{body: []byte(n.Peers[n.ID])}); return err })
 			}
 		}
-		return g.Wait()
+		if g.Wait() != nil && len(n.roster.Metrics().Members.Members) == 0 {
+			n.joinWarning.Do(func() { slog.Warn("db: not added yet; -peers must list all nodes, and a majority must run") })
+		}
+		return nil
 	}
 	for _, id := range append(voters, slices.Collect(n.table.Nodes())...) {
 		if !slices.Contains(voters, id) {

@@ -28,6 +28,7 @@ type shard struct {
 	proposer      *consensus.Proposer
 	reads, writes *batcher
 	held          atomic.Bool   // this node has a copy that gets the log
+	caughtUp      atomic.Bool   // the copy has answered a linearizable read since the start
 	turn          atomic.Uint32 // selects the node for the next try
 	verdict       atomic.Pointer[verdict]
 }
@@ -69,6 +70,9 @@ func (r *request) UnmarshalBinary(b []byte) error {
 // method includes the number of shards, so that no node serves a node that places keys differently.
 func (s *shard) method() string { return fmt.Sprint(s.name, " of -shards ", s.store.shards) }
 
+// readable reports whether READONLY may use this node's copy. After a restart the copy is empty until a leader confirms its log.
+func (s *shard) readable() bool { return s.held.Load() && s.caughtUp.Load() }
+
 // answer runs a request on this node's copy.
 func (s *shard) answer(ctx context.Context, r request) (result []byte, err error) {
 	switch r.Kind {
@@ -79,7 +83,9 @@ func (s *shard) answer(ctx context.Context, r request) (result []byte, err error
 	case askPropose:
 		result, err = s.Node.ProposeAs(ctx, r.Tag, r.body)
 	case askRead:
-		result, err = s.Read(ctx, r.body)
+		if result, err = s.Read(ctx, r.body); err == nil {
+			s.caughtUp.Store(true)
+		}
 	case askCompare:
 		result, err = s.compare(ctx)
 	case askVerdict:
