@@ -28,7 +28,7 @@ import (
 	"github.com/coterie-go/coterie/replication/merkle"
 )
 
-// private holds the download in progress, and marks the folder as present.
+// private holds the downloads in progress, and marks the folder as present.
 const private = ".sync"
 
 // folder is the user's folder with its index.
@@ -39,9 +39,10 @@ type folder struct {
 	actor           coterie.NodeID
 	sent, conflicts atomic.Int64
 
-	work    sync.Mutex // one scan or one download at a time; guards the following fields
+	work    sync.Mutex // one scan or one change at a time; guards the following fields
 	hashes  map[string]stamped
-	scanned bool // the database is not new
+	busy    map[string]bool // names in a download
+	scanned bool            // the database is not new
 }
 
 type stamped struct {
@@ -68,14 +69,25 @@ func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
 	if inside, _ := filepath.Rel(dir, database); filepath.IsLocal(inside) || dirErr != nil || err != nil {
 		return nil, cmp.Or(dirErr, err, errors.New("-dir holds the key and the database, so it must be outside of -folder"))
 	}
-	f := &folder{actor: id + "~" + coterie.NodeID(rand.Text()[:10]), hashes: map[string]stamped{}}
-	err = f.open(id, database)
-	if f.scanned = len(f.versions) > 0; err == nil && !f.scanned {
-		err = os.MkdirAll(filepath.Join(dir, private), 0o755)
+	f := &folder{actor: id + "~" + coterie.NodeID(rand.Text()[:10]), hashes: map[string]stamped{}, busy: map[string]bool{}}
+	marker := filepath.Join(dir, private, "marker")
+	if _, missing := os.Stat(database); errors.Is(missing, fs.ErrNotExist) {
+		err = cmp.Or(os.MkdirAll(filepath.Dir(marker), 0o700), os.WriteFile(marker, nil, 0o600))
 	}
-	if err == nil {
-		_ = os.Remove(filepath.Join(dir, download)) // only a crash leaves it
-		f.root, err = os.OpenRoot(dir)
+	// A copy of the marker has another time. Without this check, a restored folder would look like edits and deletions.
+	info, statErr := os.Stat(marker)
+	if err = cmp.Or(err, statErr); err == nil {
+		err = f.open(coterie.NodeID(fmt.Sprint(id, " with the marker of ", changed(info).UTC())), database)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w; if %s was restored or replaced, delete %s", err, dir, database)
+	}
+	f.scanned = len(f.versions) > 0
+	if f.root, err = os.OpenRoot(dir); err == nil {
+		parts, _ := fs.Glob(f.root.FS(), download+"*") // only a crash leaves them
+		for _, part := range parts {
+			err = cmp.Or(err, f.root.Remove(part))
+		}
 	}
 	return f, err
 }
@@ -84,6 +96,11 @@ func (f *folder) close() { _, _ = f.log.Close(), f.root.Close() } // a scan make
 
 // inspect returns the content at a name. File times only spare it from reading an unchanged file.
 func (f *folder) inspect(name string) (content, error) {
+	for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) { // os.Root follows links that stay inside
+		if info, err := f.root.Lstat(parent); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+			return content{}, errors.New("it is below a symbolic link")
+		}
+	}
 	info, err := f.root.Lstat(name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR):
@@ -210,7 +227,7 @@ func (f *folder) makeParents(name string) error {
 		err = f.setAside(f.versions[parent])
 	}
 	if err == nil && f.versions[parent].Kind != directory {
-		err = cmp.Or(f.root.Mkdir(parent, 0o755), f.syncParent(parent))
+		err = cmp.Or(f.root.Mkdir(parent, 0o700), f.syncParent(parent))
 	}
 	return err
 }

@@ -12,14 +12,16 @@
 //   - Version vectors decide, and file times do not. Of two concurrent edits one keeps the name, and one becomes name.conflict-NODE.
 //   - An edit wins over a concurrent deletion. Otherwise a deleted file stays deleted.
 //   - A node without its database overwrites nothing. Its file gives way if it is one of the last eight contents of the name.
-//     Any other file that differs becomes the conflict.
+//     Any other file becomes the conflict, or returns if the name was deleted.
 //   - A file appears whole, also after a crash. No name from a peer leads out of the folder.
 //   - A folder without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
+//     On Linux a node does not start on a restored copy of its folder. After any restore, also of the database, delete the database.
 //
 // # Limits
 //
 // Contents, folders and the permissions of files travel. A changed file travels whole. Symbolic links, and names that Windows or macOS
 // cannot store, are skipped. The database is in memory too, and keeps deleted names for ever. A start reads all files.
+// New folders are private. A file travels when its writer pauses. Two names that differ only in case wait until you rename one.
 // A new version replaces a file by a rename, so a program that keeps the file open goes on writing to the replaced file.
 // On other systems than Linux, an edit that keeps both the size and the time of a file travels only after the next start.
 package main

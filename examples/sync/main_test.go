@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -22,6 +23,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/replication/merkle"
+	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -163,7 +165,7 @@ func TestRandomEditsConvergeAndLoseNothing(t *testing.T) {
 			read := func(dir string) files {
 				found := files{}
 				filepath.WalkDir(dir, func(name string, _ fs.DirEntry, _ error) error {
-					if text, err := os.ReadFile(name); err == nil {
+					if text, err := os.ReadFile(name); err == nil && len(text) > 0 {
 						found[strings.TrimPrefix(name, dir+"/")] = string(text)
 					}
 					return nil
@@ -229,4 +231,28 @@ func TestADownloadShowsNoPartAndReplacesNoNewEdit(t *testing.T) {
 	own := files{"f": "own"}
 	assert.Error(t, b.take(a.versions["f"], func(yield func([]byte, error) bool) { own.writeTo(b.dir); yield([]byte("whole"), nil) }))
 	assert.NoError(t, own.areIn(b.dir))
+}
+
+func TestARestoredFolderIsRefused(t *testing.T) {
+	a := newSites(t, t.TempDir())[0]
+	a.close()
+	require.Eventually(t, func() bool { // file times are coarse
+		os.WriteFile(a.dir+"/.sync/marker", nil, 0o600)
+		f, err := openFolder(a.id, a.dir, a.db)
+		if err == nil {
+			f.close()
+		}
+		return errors.As(err, new(*wal.OwnerError))
+	}, time.Minute, time.Millisecond)
+}
+
+func TestNoDeletionFollowsALink(t *testing.T) { // syncthing/syncthing#2571
+	all := newSites(t, t.TempDir())
+	a, b := all[0], all[1]
+	a.edit(files{"A/f": "x"})
+	b.pullFrom(a)
+	require.NoError(t, cmp.Or(os.Rename(a.dir+"/A", a.dir+"/B"), os.Symlink("B", a.dir+"/A")))
+	b.edit(files{"A": ""})
+	a.pullFrom(b)
+	assert.FileExists(t, a.dir+"/B/f")
 }

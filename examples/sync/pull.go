@@ -12,6 +12,7 @@ import (
 	"iter"
 	"math/rand/v2"
 	"os"
+	"path"
 	"slices"
 	"strings"
 
@@ -21,6 +22,8 @@ import (
 )
 
 const download = private + "/download"
+
+var errBusy = errors.New("another peer is sending the file")
 
 // offer lets peers compare the trees, and read versions and files.
 func (f *folder) offer(server *rpc.Server) {
@@ -92,15 +95,21 @@ func (f *folder) pull(ctx context.Context, peer *rpc.Client) (problems []string)
 	if err != nil {
 		return []string{"the peer does not answer"} // rpc logs the cause
 	}
-	slices.SortFunc(versions, func(a, b version) int { // deletions first, from the inside; then new names, from the outside
+	slices.SortFunc(versions, func(a, b version) int { // deletions last, so that a renamed file arrives before it goes
 		if a.Kind == deleted || b.Kind == deleted {
-			return cmp.Or(a.Kind-b.Kind, strings.Compare(b.Name, a.Name))
+			return cmp.Or(b.Kind-a.Kind, strings.Compare(b.Name, a.Name))
 		}
 		return strings.Compare(a.Name, b.Name)
 	})
+	incomplete := false
 	for _, v := range versions {
+		if incomplete && v.Kind == deleted {
+			break
+		}
 		err := f.take(v, rpc.CallServerStream[string, []byte](ctx, peer, "read", v.Name))
-		if err != nil {
+		if errors.Is(err, errBusy) {
+			incomplete = true
+		} else if err != nil {
 			problems = append(problems, fmt.Sprintf("%q: %v", v.Name, err))
 		}
 		if ctx.Err() != nil || errors.Is(err, rpc.ErrUnreachable) || errors.Is(err, coterie.ErrUnknownOutcome) {
@@ -117,15 +126,20 @@ func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
 	}
 	f.work.Lock()
 	defer f.work.Unlock()
-	if err := f.refresh(v.Name); err != nil {
-		return err
+	if err := f.refresh(v.Name); err != nil || f.busy[v.Name] {
+		return cmp.Or(err, errBusy)
 	}
 	ours := f.versions[v.Name]
 	wanted, conflict := judge(ours, v)
 	if v.Seen = v.Seen.Merged(ours.Seen); wanted && v.content != ours.content {
-		defer func() { _ = f.root.Remove(download) }() // it is gone after a success
-		if err = f.prepare(ours, v, blocks); err == nil {
-			err = f.install(ours, v, conflict)
+		part := fmt.Sprint(download, rand.Uint64())
+		f.busy[v.Name] = true
+		defer func() { delete(f.busy, v.Name); _ = f.root.Remove(part) }() // the part is gone after a success
+		if err = f.prepare(ours, v, part, blocks); err == nil && v.Kind != deleted {
+			err = cmp.Or(f.checkCase(v.Name), f.makeParents(v.Name)) // only now it is sure that the peer still has the file
+		}
+		if err == nil {
+			err = f.install(ours, v, part, conflict)
 		}
 	}
 	if wanted && err == nil {
@@ -134,8 +148,8 @@ func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
 	return err
 }
 
-// prepare downloads a file, and makes its folder.
-func (f *folder) prepare(ours, v version, blocks iter.Seq2[[]byte, error]) error {
+// prepare downloads a file. It releases f.work meanwhile, so that a slow peer delays no other work.
+func (f *folder) prepare(ours, v version, part string, blocks iter.Seq2[[]byte, error]) error {
 	if ours.Kind == directory { // the peer will pull the entries, and so make the folder again
 		if entries, err := fs.ReadDir(f.root.FS(), v.Name); err != nil || len(entries) > 0 {
 			return cmp.Or(err, errors.New("the peer has deleted the folder, but it is not empty here"))
@@ -144,10 +158,12 @@ func (f *folder) prepare(ours, v version, blocks iter.Seq2[[]byte, error]) error
 	if v.Kind == deleted {
 		return nil
 	}
-	if err := cmp.Or(f.checkCase(v.Name), f.makeParents(v.Name)); err != nil || v.Kind != regular {
+	if err := cmp.Or(f.checkCase(v.Name), f.checkCase(path.Dir(v.Name))); err != nil || v.Kind != regular {
 		return err
 	}
-	file, err := f.root.OpenFile(download, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f.work.Unlock()
+	defer f.work.Lock()
+	file, err := f.root.OpenFile(part, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -171,7 +187,7 @@ func (f *folder) prepare(ours, v version, blocks iter.Seq2[[]byte, error]) error
 }
 
 // install replaces this node's content, unless the user has changed it during the download.
-func (f *folder) install(ours, v version, conflict bool) error {
+func (f *folder) install(ours, v version, part string, conflict bool) error {
 	f.note(record{v, true})
 	if err := f.save(); err != nil {
 		return err
@@ -187,9 +203,9 @@ func (f *folder) install(ours, v version, conflict bool) error {
 		err = f.root.Remove(v.Name)
 	}
 	if err == nil && v.Kind == regular {
-		err = f.root.Rename(download, v.Name)
+		err = f.root.Rename(part, v.Name)
 	} else if err == nil && v.Kind == directory {
-		err = f.root.Mkdir(v.Name, 0o755)
+		err = f.root.Mkdir(v.Name, 0o700)
 	}
 	return cmp.Or(err, f.syncParent(v.Name))
 }

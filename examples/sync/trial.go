@@ -62,7 +62,7 @@ func (f files) writeTo(dir string) (err error) {
 func (f files) areIn(dir string) error {
 	missing := maps.Clone(f)
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() {
+		if err != nil || !entry.Type().IsRegular() || name == private+"/marker" {
 			return err
 		}
 		text, err := os.ReadFile(filepath.Join(dir, name))
@@ -101,7 +101,7 @@ func runTrial(ctx context.Context, c *trial.Cluster) error {
 	for caught, try := false, 0; !caught; try++ { // the transfer may end before the kill
 		before := want["film"]
 		want["film"] = strings.Repeat(fmt.Sprintf("%8d", try), 4<<20)
-		arrived := func() bool { _, err := os.Stat(filepath.Join(dir(1), download)); return err == nil }
+		arrived := func() bool { parts, _ := fs.Glob(os.DirFS(dir(1)), download+"*"); return len(parts) > 0 }
 		err := files{"film": want["film"]}.writeTo(dir(0))
 		for end := time.Now().Add(3 * time.Second); !arrived() && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
