@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -79,8 +80,11 @@ func (c *client) send(lines []byte) {
 	defer c.writing.Unlock()
 	for n := 0; len(lines) > 0; lines = lines[n:] {
 		_ = c.socket.SetWriteDeadline(time.Now().Add(5 * time.Second))
-		if n, _ = c.socket.Write(lines); n == 0 {
-			_ = c.socket.Close()
+		var err error
+		if n, err = c.socket.Write(lines); n == 0 {
+			if errors.Is(err, os.ErrDeadlineExceeded) { // after another error, the last lines of a client can still be read
+				_ = c.socket.Close()
+			}
 			return
 		}
 	}
@@ -117,7 +121,7 @@ func (c *client) handle(ctx context.Context, words [3]string) bool {
 		c.reply("CAP", "ACK :echo-message")
 	case command == "CAP" && first == "REQ":
 		c.reply("CAP", "NAK :"+second)
-	case slices.Contains([]string{"", "CAP", "USER", "PONG"}, command):
+	case slices.Contains([]string{"", "CAP", "USER", "PONG", "MODE", "WHO"}, command):
 	case command == "NICK" && !nickname.MatchString(first):
 		c.reply("432", "* :A nickname has 1 to 30 letters or digits")
 	case command == "NICK" && c.nick == "*":

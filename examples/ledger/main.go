@@ -13,7 +13,8 @@
 //	     /pbft/              serves pbft.Dial
 //
 // The signature covers the text before its space. The sequence numbers of an account count from 1, so no transfer happens twice,
-// and it is safe to repeat one. Use a key in one ledger only. A node needs its key.pem, and the file ID.pub of each node and of "bank".
+// and it is safe to repeat one. A transfer that is refused for its amount stays valid until its number is used. To cancel it, pay yourself.
+// Use a key in one ledger only. A node needs its key.pem, and the file ID.pub of each node and of "bank".
 package main
 
 import (

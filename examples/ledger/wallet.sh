@@ -5,14 +5,14 @@ nodes=${NODES:-127.0.0.1:8801 127.0.0.1:8802 127.0.0.1:8803 127.0.0.1:8804}
 
 fail() { echo "$1" >&2; exit 1; }
 hex() { od -An -v -tx1 | tr -d ' \n'; }
-account() { openssl pkey -in "$1" -pubout -outform DER | tail -c 32 | hex | grep .; }
+account() { openssl pkey -in "$1" -pubout -outform DER | hex | sed -n 's/^302a300506032b6570032100//p' | grep . || fail "$1 is no Ed25519 key"; }
 
 # agreed prints the answer that two nodes give for an account. Each node gets one short line, so it cannot vote twice.
 agreed() {
 	for try in 1 2 3 4 5; do # a transfer can fall between two answers
 		answer=$(for node in $(printf '%s\n' $nodes | sort -u); do
-			printf '%s\n' "$(curl -s -m 3 "http://$node/accounts/$1" | head -c 300 | tr -cd 'a-z0-9 :-')" &
-		done | grep -E '^([0-9]|refused)' | sort | uniq -d | head -n 1)
+			printf '%s\n' "$(curl -s -m $((3 * try)) "http://$node/accounts/$1" | head -c 300 | tr -cd 'a-z0-9 :-')" &
+		done | grep -E '^([0-9]+ [0-9]+ |refused)' | sort | uniq -d | head -n 1)
 		case $answer in
 		refused*) fail "$answer" ;;
 		?*) echo "$answer"; return ;;
@@ -24,13 +24,16 @@ agreed() {
 # pay sends a transfer to one node after another, until two nodes show it as the last transfer of the account.
 pay() {
 	from=$(account "$1")
+	lock=$1.paying # two equal payments at once would be one transfer
+	mkdir "$lock" || fail "another payment with this key is in progress"
+	trap 'rm -r "$lock"' EXIT
+	trap 'exit 1' INT TERM
 	before=$(agreed "$from")
-	sequence=$(($(echo "$before" | cut -d ' ' -f 2) + 1)) text=$(mktemp) reasons=
-	trap 'rm "$text"' EXIT
+	sequence=$(($(echo "$before" | cut -d ' ' -f 2) + 1)) text=$lock/text reasons=
 	printf '%s' "$from $2 $3 $sequence" >"$text"
 	signature=$(openssl pkeyutl -sign -rawin -inkey "$1" -in "$text" | hex)
 	for node in $nodes; do
-		reason=$(curl -s -m 5 --data-raw "$(cat "$text") $signature" "http://$node/transfers" | head -c 300 | tr -cd 'A-Za-z0-9 :;')
+		reason=$(curl -s -m 12 --data-raw "$(cat "$text") $signature" "http://$node/transfers" | head -c 300 | tr -cd 'A-Za-z0-9 :;')
 		after=$(agreed "$from") || break
 		[ "${after##* }" != "$signature" ] || { echo "done: transfer $sequence"; return; }
 		[ "$(echo "$after" | cut -d ' ' -f 2)" -le "$sequence" ] || break # later transfers hide the outcome

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding"
 	"log/slog"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,7 +47,8 @@ func startEdge(link coterie.Transport, journal coterie.Journal, all []coterie.No
 	if err != nil {
 		return nil, err
 	}
-	return e, e.flush(context.Background()) // it learns the stored names
+	err = e.flush(context.Background()) // it learns the stored names
+	return e, cmp.Or(e.node.Err(), err)
 }
 
 func parse(line string) (name string, value int64, ok bool) {
@@ -63,7 +66,10 @@ func parse(line string) (name string, value int64, ok bool) {
 			}
 		}
 	}
-	return name, int64(math.Round(number)), name != "" && len(name) <= 200 && utf8.ValidString(name) && math.Abs(number) <= math.MaxUint32
+	if value = int64(math.Floor(number)); rand.Float64() < number-math.Floor(number) {
+		value++
+	}
+	return name, value, name != "" && len(name) <= 200 && utf8.ValidString(name) && math.Abs(number) <= math.MaxUint32
 }
 
 // count takes the lines of one packet.

@@ -143,7 +143,7 @@ func runTrial(ctx context.Context, c *trial.Cluster) error {
 		return err
 	}
 	alone, _, err := agree(ctx, c.Nodes[2:], before.Received-cut.Received, before.Received-cut.Received)
-	if err := cmp.Or(err, connect(c, 1), connect(c, 2)); err != nil || alone.Received == cut.Received {
+	if err := cmp.Or(err, trial.Until(ctx, func() error { return connect(c, 1) }), connect(c, 2)); err != nil || alone.Received == cut.Received {
 		return cmp.Or(err, errors.New("node c has counted no meter.ticks while it was cut off"))
 	}
 	after, kept, err := agree(ctx, c.Nodes, last.Synced, last.Received)
