@@ -5,7 +5,7 @@ go 1.26.0
 replace github.com/coterie-go/coterie => ../..
 
 require (
-	github.com/coterie-go/coterie v0.0.0-20261227122428-32f340eb3eff
+	github.com/coterie-go/coterie v0.0.0-20261228184534-2140345622ac
 	github.com/klauspost/reedsolomon v1.14.2
 	github.com/stretchr/testify v1.12.1
 	golang.org/x/net v0.61.0
