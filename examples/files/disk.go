@@ -98,7 +98,7 @@ func (d *disk) check(err error) error {
 func (d *disk) read(name string) []byte {
 	file := filepath.Join(d.dir, filepath.Base(name))
 	piece, err := os.ReadFile(file)
-	if err != nil {
+	if err != nil && !errors.Is(err, syscall.EIO) { // an unreadable piece is a damaged piece
 		return nil
 	}
 	end := len(piece) - 4

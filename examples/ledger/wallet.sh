@@ -25,9 +25,9 @@ agreed() {
 pay() {
 	from=$(account "$1")
 	lock=$1.paying # two equal payments at once would be one transfer
-	mkdir "$lock" || fail "another payment with this key is in progress"
+	mkdir "$lock" || fail "cannot lock the key; if no other payment is in progress, remove $lock"
 	trap 'rm -r "$lock"' EXIT
-	trap 'exit 1' INT TERM
+	trap 'exit 1' HUP INT TERM
 	before=$(agreed "$from")
 	sequence=$(($(echo "$before" | cut -d ' ' -f 2) + 1)) text=$lock/text reasons=
 	printf '%s' "$from $2 $3 $sequence" >"$text"

@@ -80,7 +80,7 @@ func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
 		err = f.open(coterie.NodeID(fmt.Sprint(id, " with the marker of ", changed(info).UTC())), database)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w; if %s was restored or replaced, delete %s", err, dir, database)
+		return nil, fmt.Errorf("%w; after a restore, chmod -R or chown -R of %s, delete %s", err, dir, database)
 	}
 	f.scanned = len(f.versions) > 0
 	if f.root, err = os.OpenRoot(dir); err == nil {

@@ -16,6 +16,7 @@
 //   - A file appears whole, also after a crash. No name from a peer leads out of the folder.
 //   - A folder without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
 //     On Linux a node does not start on a restored copy of its folder. After any restore, also of the database, delete the database.
+//     A chmod or chown of .sync/marker looks like a restore.
 //
 // # Limits
 //

@@ -148,7 +148,7 @@ func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
 	return err
 }
 
-// prepare downloads a file. It releases f.work meanwhile, so that a slow peer delays no other work.
+// prepare downloads a file. It releases f.work meanwhile, so that a slow peer delays no scan and no other download.
 func (f *folder) prepare(ours, v version, part string, blocks iter.Seq2[[]byte, error]) error {
 	if ours.Kind == directory { // the peer will pull the entries, and so make the folder again
 		if entries, err := fs.ReadDir(f.root.FS(), v.Name); err != nil || len(entries) > 0 {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net"
 	"net/http"
@@ -43,7 +44,7 @@ func (c *Cluster) Start(ctx context.Context, count int, args ...string) (err err
 		c.temporary = true
 	}
 	first, peers := len(c.Nodes), map[coterie.NodeID]string{}
-	present, _ := os.ReadDir(c.Dir) // Prepare must not replace the keys of an earlier run
+	present, _ := fs.Glob(os.DirFS(c.Dir), "?/*.pem") // Prepare must not replace the keys of an earlier run
 	if c.args = append(c.args, args...); first > 0 {
 		peers = maps.Clone(c.Nodes[first-1].Peers)
 	}

@@ -88,5 +88,7 @@ func TestTheLossOfOneFolderReplacesNoKey(t *testing.T) {
 	c := trial.Cluster{Dir: t.TempDir(), Prepare: func([]trial.Node) error { return errors.New("new keys") }}
 	defer c.Close()
 	require.NoError(t, os.Mkdir(c.Dir+"/b", 0o700))
+	require.ErrorContains(t, (&trial.Cluster{Dir: c.Dir, Prepare: c.Prepare}).Start(t.Context(), 2), "new keys")
+	require.NoError(t, os.WriteFile(c.Dir+"/b/key.pem", nil, 0o600))
 	require.NoError(t, c.Start(t.Context(), 2))
 }

@@ -32,7 +32,7 @@ type Node struct {
 type Program struct {
 	Nodes, Port int                                   // -serve starts so many nodes, for clients from this port on
 	Grows       bool                                  // Serve heeds Node.Join
-	Prepare     func([]Node) error                    // writes keys for a cluster whose folder is empty; optional
+	Prepare     func([]Node) error                    // writes keys, unless a node has a .pem file; optional
 	Serve       func(context.Context, Node) error     // runs one node until the context ends
 	Trial       func(context.Context, *Cluster) error // gets a cluster without nodes
 }
