@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"sync"
@@ -34,11 +35,12 @@ type disk struct {
 	stop func(error) // ends the node, so that other nodes replace a failed disk
 
 	mu      sync.Mutex
-	touched map[string]bool // the pieces that were written since the present sweep began
+	sizes   map[string]int64
+	touched map[string]int // the pieces that were written during the present sweep, with their writes in progress
 }
 
 func openDisk(dir string, owner coterie.NodeID, stop func(error)) (d *disk, err error) {
-	d = &disk{stop: stop, dir: filepath.Join(dir, "pieces"), touched: map[string]bool{}}
+	d = &disk{stop: stop, dir: filepath.Join(dir, "pieces"), touched: map[string]int{}}
 	if d.owner, err = wal.Open(wal.Config{Dir: filepath.Join(dir, "owner"), Owner: owner, SegmentSize: 4 << 10}); err == nil {
 		d.files, err = wal.OpenSnapshots(d.dir)
 	}
@@ -60,18 +62,24 @@ func unseal(piece []byte) (name string, data []byte) {
 	return string(head), data
 }
 
+// reserve counts a piece before it is written. It returns nil if the piece does not fit.
+func (d *disk) reserve(name string, size int64) (written func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.used.Load()+size-d.sizes[name] > *capacity {
+		return nil
+	}
+	d.used.Add(size - d.sizes[name])
+	d.sizes[name], d.touched[name] = size, d.touched[name]+1
+	return func() { d.mu.Lock(); d.touched[name]--; d.mu.Unlock() }
+}
+
 func (d *disk) write(piece []byte) error {
 	name, _ := unseal(piece)
-	d.mu.Lock()
-	d.touched[name] = true
-	d.mu.Unlock()
 	defer time.AfterFunc(50*time.Second, func() { d.stop(errors.New("the disk hangs")) }).Stop()
-	growth := int64(len(piece))
-	if old, err := os.Stat(filepath.Join(d.dir, name)); err == nil {
-		growth -= old.Size()
-	}
 	var err error = syscall.ENOSPC
-	if d.used.Add(growth) <= *capacity {
+	if written := d.reserve(name, int64(len(piece))); written != nil {
+		defer written()
 		var w io.WriteCloser
 		if w, err = d.files.Create(name); err == nil {
 			_, _ = w.Write(piece) // Close returns the error
@@ -79,7 +87,6 @@ func (d *disk) write(piece []byte) error {
 		}
 	}
 	if errors.Is(err, syscall.ENOSPC) {
-		d.used.Add(-growth)
 		d.full.Store(true)
 		return &rpc.Error{Code: codeFull, Message: "a node is full; delete files, add a node or raise -capacity"}
 	}
@@ -112,16 +119,25 @@ func (d *disk) read(name string) []byte {
 // list begins a sweep. It returns the names of all pieces, and counts their bytes again.
 func (d *disk) list() (names map[string]bool, err error) {
 	d.mu.Lock()
-	clear(d.touched)
+	maps.DeleteFunc(d.touched, func(_ string, writes int) bool { return writes == 0 })
 	d.mu.Unlock()
-	names, change := map[string]bool{}, -d.used.Load()
+	names, sizes, used := map[string]bool{}, map[string]int64{}, int64(0)
 	files, err := d.files.Names()
 	for _, name := range files {
 		if info, err := os.Stat(filepath.Join(d.dir, name)); err == nil {
-			names[name], change = true, change+info.Size()
+			names[name], sizes[name] = true, info.Size()
 		}
 	}
-	if d.used.Add(change); errors.Is(err, fs.ErrNotExist) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for name := range d.touched {
+		sizes[name] = d.sizes[name]
+	}
+	for _, size := range sizes {
+		used += size
+	}
+	d.used.Store(used)
+	if d.sizes = sizes; errors.Is(err, fs.ErrNotExist) {
 		err = nil // the next write makes the folder again
 	}
 	return names, d.check(err)
@@ -131,7 +147,7 @@ func (d *disk) list() (names map[string]bool, err error) {
 func (d *disk) remove(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.touched[name] {
+	if _, touched := d.touched[name]; touched {
 		return nil
 	}
 	return os.Remove(filepath.Join(d.dir, name))

@@ -216,6 +216,18 @@ func TestASweepSparesAPieceThatAnUploadWritesMeanwhile(t *testing.T) {
 	require.ErrorAs(t, err, new(*wal.OwnerError))
 }
 
+func TestASweepCountsAWriteInProgress(t *testing.T) {
+	d, err := openDisk(t.TempDir(), "a", nil)
+	require.NoError(t, err)
+	defer d.owner.Close()
+	failed := d.reserve("p", *capacity)
+	d.list()
+	require.Nil(t, d.reserve("q", 1))
+	failed()
+	d.list()
+	require.NotNil(t, d.reserve("q", 1))
+}
+
 func TestAFailedDiskEndsItsNode(t *testing.T) {
 	var cause error
 	d, err := openDisk(t.TempDir(), "a", func(err error) { cause = err })
