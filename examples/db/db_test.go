@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -41,7 +42,19 @@ func TestMain(m *testing.M) {
 type local struct {
 	nodes   []*node
 	clients []*redis.Client
+	stops   []func()
 	faults  *live.Faults
+}
+
+func launch(t *testing.T, n *node) (stop func()) {
+	t.Helper()
+	require.NoError(t, n.open(4))
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { n.run(ctx) })
+	stop = sync.OnceFunc(func() { cancel(); running.Wait(); n.close() })
+	t.Cleanup(stop)
+	return stop
 }
 
 func startLocal(t *testing.T, stale time.Duration, ids ...coterie.NodeID) (l local) {
@@ -54,10 +67,7 @@ func startLocal(t *testing.T, stale time.Duration, ids ...coterie.NodeID) (l loc
 	for _, id := range ids {
 		door, _ := trial.FreeAddress()
 		n := &node{Node: trial.Node{ID: id, Dir: t.TempDir(), Listen: door, Peers: peers, Faults: l.faults}, maxStale: stale}
-		require.NoError(t, n.open(4))
-		var running sync.WaitGroup
-		running.Go(func() { n.run(t.Context()) })
-		t.Cleanup(func() { running.Wait(); n.close() })
+		l.stops = append(l.stops, launch(t, n))
 		l.nodes, l.clients = append(l.nodes, n), append(l.clients, dial(door))
 	}
 	for i, client := range l.clients {
@@ -261,6 +271,52 @@ func TestReadOnly(t *testing.T) {
 			require.Equal(t, "new", reader.Get(ctx, "k").Val())
 		})
 	}
+}
+
+func TestEmptiedNodesBeginNoShardAgain(t *testing.T) {
+	t.Parallel()
+	l, ctx := startLocal(t, 0, "a", "b", "c", "d", "e", "f", "g"), t.Context()
+	require.NoError(t, l.clients[0].Set(ctx, "k", "v", 0).Err())
+	require.Eventually(t, l.nodes[0].founded, time.Minute, time.Millisecond)
+	number := shardOf([]byte("k"), 4)
+	holders := l.nodes[0].table.LocateN(l.nodes[0].shards[number].name, copies)
+	for _, id := range holders {
+		l.stops[id[0]-'a']()
+	}
+	var emptied []*node
+	for _, id := range holders {
+		n := &node{Node: l.nodes[id[0]-'a'].Node}
+		n.Dir, n.Faults = t.TempDir(), noFaults(id)
+		launch(t, n)
+		emptied = append(emptied, n)
+	}
+	require.Eventually(t, emptied[0].founded, time.Minute, time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	require.ErrorIs(t, dial(emptied[0].Listen).Get(ctx, "k").Err(), os.ErrDeadlineExceeded, "a lost shard does not pass for an empty shard")
+}
+
+func noFaults(id coterie.NodeID) *live.Faults {
+	faults, _ := live.NewFaults(live.Config{Nodes: []coterie.NodeID{id}, Targets: []coterie.NodeID{id}, MaxDown: 1})
+	return faults
+}
+
+func TestReadOnlyUsesNoUnconfirmedCopyAfterARestart(t *testing.T) {
+	t.Parallel()
+	l, ctx := startLocal(t, 0, "a", "b", "c"), t.Context()
+	require.NoError(t, l.clients[0].Set(ctx, "k", "v", 0).Err())
+	for _, stop := range l.stops {
+		stop()
+	}
+	n := &node{Node: l.nodes[0].Node}
+	n.Faults = noFaults(n.ID)
+	launch(t, n)
+	require.Eventually(t, n.shards[shardOf([]byte("k"), 4)].held.Load, time.Minute, time.Millisecond)
+	reader := dial(n.Listen).Conn()
+	require.NoError(t, reader.ReadOnly(ctx).Err())
+	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	defer cancel()
+	require.ErrorIs(t, reader.Get(ctx, "k").Err(), os.ErrDeadlineExceeded)
 }
 
 func apply(s *store, at int64, line string) string {

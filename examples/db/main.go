@@ -31,8 +31,8 @@
 // # Limits
 //
 // A command has at most 1 MiB, an inline command 4 KiB, and a reply 4 MiB. A shard holds 256 MiB, in memory. Nodes cannot leave.
-// Replace a lost node by an empty folder, with -join and all present nodes as -peers. Without -join, empty nodes can found a shard
-// a second time. If you forgot -join, empty the folder again. A node keeps its last copy of a shard that has moved away.
+// A new cluster serves once all its nodes have started. Replace a lost node by an empty folder, with -join and all present nodes as -peers.
+// A node keeps its last copy of a shard that has moved away.
 // There is no password and no TLS, so keep all ports private.
 package main
 
@@ -87,6 +87,7 @@ func (n *node) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	context.AfterFunc(ctx, func() { _ = listener.Close() })
 	g.Go(func() error { return repeat(ctx, n.roster, n.followRoster) })
+	g.Go(func() error { return repeat(ctx, n.roster, n.found) })
 	for _, s := range n.shards {
 		g.Go(func() error { return repeat(ctx, s.Node, s.place) })
 		g.Go(func() error { return s.reads.run(ctx) })

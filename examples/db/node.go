@@ -12,8 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
@@ -42,7 +40,8 @@ type node struct {
 
 	joinWarning sync.Once
 
-	roster *raft.Node // a group of all nodes without data: its members are the cluster
+	roster *raft.Node // a group of all nodes: its members are the cluster
+	facts  *store     // the state of the roster
 	table  *hashring.Table[coterie.NodeID]
 	shards []*shard
 }
@@ -61,7 +60,8 @@ func (n *node) open(shards int) (err error) {
 	}
 	n.mux = transport.NewMux(n.Faults.Transport(link))
 	n.closers = append(n.closers, n.mux)
-	if n.roster, err = n.startGroup("roster", 1, len(n.Peers), newStore(shards), nil); err != nil {
+	n.facts = newStore(shards)
+	if n.roster, err = n.startGroup("roster", 1, len(n.Peers), n.facts, nil); err != nil {
 		return err
 	}
 	for i := range shards {
@@ -78,6 +78,9 @@ func (n *node) open(shards int) (err error) {
 		return err
 	}
 	rpc.Handle(server, "join", func(ctx context.Context, r request) (string, error) {
+		if !n.founded() {
+			return "", errors.New("not all shards have begun")
+		}
 		return "", addMember(ctx, n.roster, rpc.Peer(ctx), string(r.body))
 	})
 	for _, s := range n.shards {
@@ -98,16 +101,25 @@ func (n *node) startGroup(name string, channel, size int, state *store, event fu
 	for _, id := range n.table.LocateN(name, size) {
 		voters[id] = n.Peers[id]
 	}
+	isShard, log := state != n.facts, slog.With("group", name)
+	if isShard {
+		log = slog.New(warnings{log.Handler()})
+	}
 	group, err := raft.Start(raft.Config{
-		ID: n.ID, Voters: voters, Join: n.Join || voters[n.ID] == "", StateMachine: state, MaxCommandBytes: 3 * maxCommand,
+		ID: n.ID, Voters: voters, Join: n.Join || isShard, StateMachine: state, MaxCommandBytes: 3 * maxCommand,
 		Transport: n.mux.Channel(uint64(channel)), Journal: n.log.Stream(name), Snapshots: snapshots, TrailingBytes: 4 << 20,
-		Driver: consensus.Config{Event: event, SnapshotBytes: 16 << 20}, Log: slog.With("group", name),
+		Driver: consensus.Config{Event: event, SnapshotBytes: 16 << 20}, Log: log,
 	})
 	if err == nil {
 		n.closers = append(n.closers, group)
 	}
 	return group, err
 }
+
+// warnings hides the routine events, which each shard would repeat.
+type warnings struct{ slog.Handler }
+
+func (warnings) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelWarn }
 
 func (n *node) close() {
 	for _, c := range slices.Backward(n.closers) {
@@ -142,60 +154,4 @@ func repeat(ctx context.Context, group *raft.Node, step func(context.Context) er
 			return group.Err()
 		}
 	}
-}
-
-// followRoster makes the table equal to the voters of the roster. A new node asks to be added.
-func (n *node) followRoster(ctx context.Context) (err error) {
-	voters := n.roster.Metrics().Members.Voters()
-	if len(voters) == 0 {
-		var g errgroup.Group
-		for id := range n.Peers {
-			if n.Join && id != n.ID { // only the leader answers, because the others do not know this node's address
-				g.Go(func() error { _, err := n.call(ctx, id, "join", request{body: []byte(n.Peers[n.ID])}); return err })
-			}
-		}
-		if g.Wait() != nil && len(n.roster.Metrics().Members.Members) == 0 {
-			n.joinWarning.Do(func() { slog.Warn("db: not added yet; -peers must list all nodes, and a majority must run") })
-		}
-		return nil
-	}
-	for _, id := range append(voters, slices.Collect(n.table.Nodes())...) {
-		if !slices.Contains(voters, id) {
-			err = errors.Join(err, n.table.Remove(id))
-		} else if n.table.Weight(id) == 0 {
-			err = errors.Join(err, n.table.Add(id))
-		}
-	}
-	return err
-}
-
-// addMember adds a node, which votes once it has caught up.
-func addMember(ctx context.Context, group *raft.Node, id coterie.NodeID, address string) error {
-	if _, ok := group.Metrics().Members.Find(id); ok {
-		return nil
-	}
-	return group.Reconfigure(ctx, raft.Change{Set: []raft.Member{{ID: id, Address: address, Role: raft.Learner, AutoPromote: true}}})
-}
-
-// place moves a shard one step towards its nodes in the table. An old copy leaves only when all new copies vote.
-func (s *shard) place(ctx context.Context) error {
-	m, wanted := s.Metrics(), s.node.table.LocateN(s.name, copies)
-	voters := m.Members.Voters()
-	if s.held.Store(slices.Contains(voters, s.node.ID) && slices.Contains(wanted, s.node.ID) && !m.DiskLost); m.Role != raft.Leader {
-		return nil
-	}
-	for _, id := range wanted {
-		if !slices.Contains(voters, id) {
-			if member, ok := s.node.roster.Metrics().Members.Find(id); ok {
-				return addMember(ctx, s.Node, id, member.Address)
-			}
-			return nil
-		}
-	}
-	for _, member := range m.Members.Members {
-		if !slices.Contains(wanted, member.ID) && len(wanted) == copies {
-			return s.Remove(ctx, member.ID)
-		}
-	}
-	return nil
 }

@@ -110,6 +110,7 @@ func crash(ctx context.Context, c *trial.Cluster, i int) error {
 
 func runTrial(ctx context.Context, c *trial.Cluster) error {
 	if logging.Disable(); *compare {
+		fmt.Println("A call that fails, or takes over 500 ms, counts towards an outage.")
 		return errors.Join(crashHalfway(ctx, c, 1), crashHalfway(ctx, c, 3))
 	} else if *scale {
 		return measureScale(ctx, c)
