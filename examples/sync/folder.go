@@ -42,7 +42,8 @@ type folder struct {
 	work    sync.Mutex // one scan or one change at a time; guards the following fields
 	hashes  map[string]stamped
 	busy    map[string]bool // names in a download
-	scanned bool            // the database is not new
+	failed  map[string]failure
+	scanned bool // the database is not new
 }
 
 type stamped struct {
@@ -70,17 +71,23 @@ func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
 		return nil, cmp.Or(dirErr, err, errors.New("-dir holds the key and the database, so it must be outside of -folder"))
 	}
 	f := &folder{actor: id + "~" + coterie.NodeID(rand.Text()[:10]), hashes: map[string]stamped{}, busy: map[string]bool{}}
-	marker := filepath.Join(dir, private, "marker")
-	if _, missing := os.Stat(database); errors.Is(missing, fs.ErrNotExist) {
-		err = cmp.Or(os.MkdirAll(filepath.Dir(marker), 0o700), os.WriteFile(marker, nil, 0o600))
+	f.failed = map[string]failure{}
+	// A copy of a marker has another time. Without this check, a restored folder or database would look like edits and deletions.
+	_, missing := os.Stat(database)
+	for _, marker := range []string{filepath.Join(dir, private, "marker"), filepath.Join(database, "marker")} {
+		if err == nil && errors.Is(missing, fs.ErrNotExist) {
+			err = cmp.Or(os.MkdirAll(filepath.Dir(marker), 0o700), os.WriteFile(marker, nil, 0o600))
+		}
+		info, statErr := os.Stat(marker)
+		if err = cmp.Or(err, statErr); err == nil {
+			id += coterie.NodeID(", marked " + changed(info).UTC().Format(time.RFC3339Nano))
+		}
 	}
-	// A copy of the marker has another time. Without this check, a restored folder would look like edits and deletions.
-	info, statErr := os.Stat(marker)
-	if err = cmp.Or(err, statErr); err == nil {
-		err = f.open(coterie.NodeID(fmt.Sprint(id, " with the marker of ", changed(info).UTC())), database)
+	if err == nil {
+		err = f.open(id, filepath.Join(database, "log"))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w; after a restore, chmod -R or chown -R of %s, delete %s", err, dir, database)
+		return nil, fmt.Errorf("%w; after a restore, chmod -R or chown -R of %s or its database, delete %s", err, dir, database)
 	}
 	f.scanned = len(f.versions) > 0
 	if f.root, err = os.OpenRoot(dir); err == nil {

@@ -95,14 +95,15 @@ func (x *index) checkCase(name string) error {
 	return nil
 }
 
-// report replaces the problems of one activity, and logs the new problems.
+// report replaces the problems of one activity, and logs the first new problem. GET / lists all.
 func (x *index) report(activity string, problems []string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	slices.Sort(problems)
 	for _, problem := range problems {
 		if _, old := slices.BinarySearch(x.problems[activity], problem); !old {
-			slog.Warn("sync: skipped", "in", activity, "reason", problem)
+			slog.Warn("sync: skipped", "in", activity, "reason", problem, "of", len(problems))
+			break
 		}
 	}
 	x.problems[activity] = problems

@@ -233,17 +233,37 @@ func TestADownloadShowsNoPartAndReplacesNoNewEdit(t *testing.T) {
 	assert.NoError(t, own.areIn(b.dir))
 }
 
-func TestARestoredFolderIsRefused(t *testing.T) {
-	a := newSites(t, t.TempDir())[0]
-	a.close()
-	require.Eventually(t, func() bool { // file times are coarse
-		os.WriteFile(a.dir+"/.sync/marker", nil, 0o600)
-		f, err := openFolder(a.id, a.dir, a.db)
-		if err == nil {
-			f.close()
-		}
-		return errors.As(err, new(*wal.OwnerError))
-	}, time.Minute, time.Millisecond)
+func TestARestoredFolderOrDatabaseIsRefused(t *testing.T) {
+	all := newSites(t, t.TempDir())
+	for a, marker := range map[*site]string{all[0]: all[0].dir + "/.sync/marker", all[1]: all[1].db + "/marker"} {
+		a.close()
+		require.Eventually(t, func() bool { // file times are coarse
+			os.WriteFile(marker, nil, 0o600)
+			f, err := openFolder(a.id, a.dir, a.db)
+			if err == nil {
+				f.close()
+			}
+			return errors.As(err, new(*wal.OwnerError))
+		}, time.Minute, time.Millisecond)
+	}
+}
+
+func TestARefusedDownloadWaitsAndKeepsTheOldName(t *testing.T) {
+	all := newSites(t, t.TempDir())
+	a, b := all[0], all[1]
+	a.edit(files{"old": "x", "other": "y"})
+	b.pullFrom(a)
+	a.edit(files{"old": "", "new": "x", "other": ""})
+	require.Error(t, b.take(a.versions["new"], func(yield func([]byte, error) bool) {
+		parts, _ := filepath.Glob(b.dir + "/" + download + "*")
+		os.Remove(parts[0]) // makes the rename fail, also for root
+		yield([]byte("x"), nil)
+	}))
+	assert.Len(t, b.pullFrom(a), 1)
+	assert.NoError(t, files{"old": "x"}.areIn(b.dir))
+	b.failed["new"] = failure{hash: a.versions["new"].Hash, until: time.Now()}
+	assert.Empty(t, b.pullFrom(a))
+	assert.NoError(t, files{"new": "x"}.areIn(b.dir))
 }
 
 func TestNoDeletionFollowsALink(t *testing.T) { // syncthing/syncthing#2571

@@ -15,6 +15,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/replication/merkle"
@@ -24,6 +26,15 @@ import (
 const download = private + "/download"
 
 var errBusy = errors.New("another peer is sending the file")
+
+// failure is a download that the disk has refused. An immediate repeat would fill the link for nothing.
+type failure struct {
+	error
+	hash  string
+	until time.Time
+}
+
+func (f failure) Unwrap() error { return f.error }
 
 // offer lets peers compare the trees, and read versions and files.
 func (f *folder) offer(server *rpc.Server) {
@@ -101,12 +112,15 @@ func (f *folder) pull(ctx context.Context, peer *rpc.Client) (problems []string)
 		}
 		return strings.Compare(a.Name, b.Name)
 	})
-	incomplete := false
+	incomplete, refused := false, map[string]bool{}
 	for _, v := range versions {
-		if incomplete && v.Kind == deleted {
-			break
+		if v.Kind == deleted && (incomplete || refused[f.lookup(v.Name)[0].Hash]) {
+			continue
 		}
 		err := f.take(v, rpc.CallServerStream[string, []byte](ctx, peer, "read", v.Name))
+		if errors.As(err, new(failure)) && !errors.Is(err, syscall.ENOSPC) { // on a full disk the deletion makes room
+			refused[v.Hash] = true
+		}
 		if errors.Is(err, errBusy) {
 			incomplete = true
 		} else if err != nil {
@@ -132,7 +146,10 @@ func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
 	ours := f.versions[v.Name]
 	wanted, conflict := judge(ours, v)
 	if v.Seen = v.Seen.Merged(ours.Seen); wanted && v.content != ours.content {
-		part := fmt.Sprint(download, rand.Uint64())
+		if last := f.failed[v.Name]; last.hash == v.Hash && time.Now().Before(last.until) {
+			return last
+		}
+		part, began := fmt.Sprint(download, rand.Uint64()), time.Now()
 		f.busy[v.Name] = true
 		defer func() { delete(f.busy, v.Name); _ = f.root.Remove(part) }() // the part is gone after a success
 		if err = f.prepare(ours, v, part, blocks); err == nil && v.Kind != deleted {
@@ -140,6 +157,10 @@ func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
 		}
 		if err == nil {
 			err = f.install(ours, v, part, conflict)
+		}
+		if delete(f.failed, v.Name); v.Kind == regular && (errors.As(err, new(*fs.PathError)) || errors.As(err, new(*os.LinkError))) {
+			f.failed[v.Name] = failure{err, v.Hash, time.Now().Add(10*time.Second + 10*time.Since(began))}
+			return f.failed[v.Name]
 		}
 	}
 	if wanted && err == nil {
