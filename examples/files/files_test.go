@@ -80,6 +80,9 @@ func TestNames(t *testing.T) {
 		for i, step := range [][]string{
 			{"^409", "PUT", "/d/f", "x"}, {"^Created", "MKCOL", "/d", ""}, {"^Created", "PUT", "/d/f", "one"}, {"^one$", "GET", "/d/f", ""},
 			{"^412", "PUT", "/d/f", "x", "If-None-Match", "*"}, {"^412", "DELETE", "/d/f", "", "If-Match", `"x"`},
+			{"^412", "COPY", "/d/f", "", "Destination", "/g", "If-Match", `"x"`},
+			{"^412", "PUT", "/d/f", "x", "If-Unmodified-Since", "Sat, 01 Jan 2000 00:00:00 GMT"},
+			{"^Created", "PUT", "/d/f", "one", "If-Unmodified-Since", "Wed, 01 Jan 3000 00:00:00 GMT"},
 			{"^409", "PUT", "/d", "x"}, {"^409", "PUT", "/d/f/g", "x"}, {"^400", "PUT", "/d/f", "x", "Content-Range", "bytes 1-1/3"},
 			{"^400", "GET", "/d/../d/f", ""}, {"^400", "PUT", "/%2e%2e/f", "x"}, {"^400", "COPY", "/d/f", "", "Destination", "/../f"},
 			{"^403", "MOVE", "/d", "", "Destination", "/d/e"}, {"^404", "MOVE", "/none", "", "Destination", "/d", "Overwrite", "T"},

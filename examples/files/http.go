@@ -64,11 +64,20 @@ func (q *request) check() error {
 	if destination.Path != "" && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)) {
 		return statusError{http.StatusForbidden, "the source and the destination contain each other"}
 	}
+	if q.Method == "COPY" { // the copy reads the same entry, from q.seen
+		if source, err := q.lookup(q.URL.Path); err == nil && !q.holds(source) {
+			return errCondition
+		}
+	}
 	return nil
 }
 
-// holds evaluates If-Match and If-None-Match for the entry of the request's own path, which may be nil.
+// holds evaluates If-Match, If-None-Match and If-Unmodified-Since for the entry of the request's own path, which may be nil.
 func (q *request) holds(e *entry) bool {
+	since, err := http.ParseTime(q.Header.Get("If-Unmodified-Since"))
+	if err == nil && e != nil && q.Header.Get("If-Match") == "" && e.Time.Unix() > since.Unix() {
+		return false
+	}
 	tag, _ := cmp.Or(e, new(entry)).ETag(q.Context())
 	matches := func(list string) bool { return e != nil && (list == "*" || strings.Contains(list, tag)) }
 	return (q.Header.Get("If-Match") == "" || matches(q.Header.Get("If-Match"))) && !matches(q.Header.Get("If-None-Match"))
