@@ -15,6 +15,7 @@
 // The signature covers the text before its space. The sequence numbers of an account count from 1, so no transfer happens twice,
 // and it is safe to repeat one. A transfer that is refused for its amount stays valid until its number is used. To cancel it, pay yourself.
 // Use a key in one ledger only. A node needs its key.pem, and the file ID.pub of each node and of "bank".
+// If a node has lost its log, start it with these files and -rejoin. "Replace a lost replica" in package pbft has the steps.
 package main
 
 import (
@@ -40,7 +41,10 @@ import (
 	"github.com/coterie-go/coterie/examples/trial"
 )
 
-var lying = flag.String("lying", "", "id of a node that reports false balances")
+var (
+	lying  = flag.String("lying", "", "id of a node that reports false balances")
+	rejoin = flag.String("rejoin", "", "id of a node whose log was lost or restored; see pbft.Config.Rejoin")
+)
 
 func main() {
 	flag.Usage = func() {
@@ -77,6 +81,7 @@ func serve(ctx context.Context, n trial.Node) error {
 		return err
 	}
 	cfg := pbft.Config{ID: n.ID, Voters: n.Peers, Key: key, Keys: keys, StateMachine: book, Dir: n.Dir, Log: slog.Default()}
+	cfg.Rejoin = *rejoin == string(n.ID)
 	if *lying == string(n.ID) {
 		cfg.StateMachine = byzantine{book}
 	}
