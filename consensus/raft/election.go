@@ -80,7 +80,7 @@ func (c *Core) reportLeaderless() {
 	if !c.election.attempt() {
 		return
 	}
-	e := Leaderless{Attempts: c.election.attempts}
+	e := Leaderless{Attempts: c.election.attempts, Removed: c.follow.expelled}
 	for _, id := range c.conf.System().Nodes() {
 		if _, heard := c.peers.Find(id); !heard && id != c.cfg.ID {
 			e.Unheard = append(e.Unheard, id)

@@ -41,6 +41,7 @@ type Departed struct {
 type Leaderless struct {
 	Attempts uint64
 	Unheard  []coterie.NodeID // members that have never answered this node; nodes of release 1 are among them
+	Removed  bool             // a leader has answered that this node is no member
 }
 
 // ClusterExists is an event: this node has an empty folder, and founds no cluster, because another node of Config.Voters
@@ -84,6 +85,10 @@ func (r *reporter) report(event any) {
 		r.log.Warn("raft: a voter belongs to a cluster, so this node founds none; add this node there, recover that cluster, "+
 			"or stop that voter and empty its folder", "node", r.id, "peer", e.ID)
 	case Leaderless:
+		if e.Removed {
+			r.log.Info("raft: the leader says that this node was removed; stop this node, or add it again", "node", r.id)
+			return
+		}
 		r.log.Warn("raft: no leader; check the addresses of the members and whether a majority of them runs",
 			"node", r.id, "attempts", e.Attempts, "members", r.members, "unheard", e.Unheard)
 	}

@@ -2,6 +2,8 @@ package raft
 
 import (
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -160,4 +162,20 @@ func TestLeaderlessNodeComplains(t *testing.T) {
 	require.NotEmpty(t, events)
 	require.Less(t, len(events), 8)
 	require.Equal(t, Leaderless{Attempts: 5, Unheard: []coterie.NodeID{"b", "c"}}, events[0])
+}
+
+func TestRemovedNodeDoesNotBlameTheCluster(t *testing.T) {
+	g := newGroup(t, 4, nil)
+	a := g.elect("a")
+	g.cut["d"] = true
+	a.change(Change{Remove: []coterie.NodeID{"d"}})
+	g.advance(50 * testTimeout)
+	g.cut["d"] = false
+	g.advance(100 * testTimeout)
+	var text strings.Builder
+	r := reporter{log: slog.New(slog.NewTextHandler(&text, nil))}
+	for _, e := range find[Leaderless](g.nodes["d"]) {
+		r.report(e)
+	}
+	require.Regexp(t, `^(.*WARN.*no leader.*\n)+(.*INFO.*was removed.*\n)+$`, text.String())
 }
