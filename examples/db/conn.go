@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/tidwall/redcon"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/replication/session"
@@ -268,13 +268,13 @@ func (c *conn) control(ctx context.Context, name string, args [][]byte) any {
 			return errors.New("ERR DB index is out of range")
 		}
 	case name == "info":
-		text := "# Server\r\nredis_mode:standalone\r\nloading:0\r\n# Shards\r\n"
+		text := []byte("# Server\r\nredis_mode:standalone\r\nloading:0\r\n# Shards\r\n")
 		for _, s := range c.node.shards {
 			if m := s.Metrics(); s.held.Load() {
-				text += fmt.Sprintf("%s:leader=%s,members=%s\r\n", s.name, m.Leader, m.Members)
+				text = fmt.Appendf(text, "%s:leader=%s,members=%s\r\n", s.name, m.Leader, m.Members)
 			}
 		}
-		return text
+		return string(text)
 	case name == "config" && len(args) > 1 && strings.EqualFold(string(args[0]), "get"):
 		settings := map[string]string{"save": "", "appendonly": "yes", "appendfsync": "always", "databases": "1"}
 		maps.DeleteFunc(settings, func(key, _ string) bool {
@@ -282,12 +282,13 @@ func (c *conn) control(ctx context.Context, name string, args [][]byte) any {
 		})
 		return settings
 	case name == "debug" && len(args) == 1 && strings.EqualFold(string(args[0]), "digest"):
+		g, ctx := errgroup.WithContext(ctx)
+		g.SetLimit(4)
 		for _, s := range c.node.shards {
-			bounded, cancel := context.WithTimeout(ctx, 2*timeout)
-			complaint, err := s.insist(bounded, askCompare, nil)
-			if cancel(); err != nil || len(complaint) > 0 {
-				return cmp.Or(err, errors.New(string(complaint)))
-			}
+			g.Go(func() error { return s.digest(ctx) })
+		}
+		if err := g.Wait(); err != nil {
+			return err
 		}
 	case slices.Contains([]string{"ping", "echo", "readonly", "readwrite", "select", "config"}, name):
 		return arityError(name)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -294,6 +295,21 @@ func TestEmptiedNodesBeginNoShardAgain(t *testing.T) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	require.ErrorIs(t, dial(emptied[0].Listen).Get(ctx, "k").Err(), os.ErrDeadlineExceeded, "a lost shard does not pass for an empty shard")
+}
+
+func TestANodeThatForgotJoinCanJoinLater(t *testing.T) {
+	t.Parallel()
+	cfg := startLocal(t, 0, "a").nodes[0].Node
+	cfg.ID, cfg.Dir, cfg.Listen, cfg.Peers, cfg.Faults = "b", t.TempDir(), "127.0.0.1:0", maps.Clone(cfg.Peers), noFaults("b")
+	cfg.Peers["b"], _ = trial.FreeAddress()
+	n := &node{Node: cfg}
+	stop := launch(t, n)
+	require.Eventually(t, func() bool { return n.roster.Metrics().PreCampaigns > 0 }, time.Minute, time.Millisecond)
+	stop()
+	cfg.Join, cfg.Faults = true, noFaults("b")
+	n = &node{Node: cfg}
+	launch(t, n)
+	require.Eventually(t, n.shards[0].held.Load, time.Minute, time.Millisecond)
 }
 
 func noFaults(id coterie.NodeID) *live.Faults {

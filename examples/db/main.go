@@ -28,10 +28,16 @@
 //   - No node repeats a command. After 5 s without a majority, TRYAGAIN means "not done", and UNKNOWN "perhaps done, also later".
 //     A client may repeat commands by itself: give go-redis MaxRetries -1.
 //
+// # Lost nodes
+//
+// A new cluster serves once all its nodes have started. From then on, start every node with -join. Without it, empty nodes that are
+// a majority of their -peers can begin a second cluster.
+// Replace a lost node by an empty folder, with the same id and address, and with all present nodes as -peers.
+// A shard that has lost two disks answers TRYAGAIN for ever: this program does not offer the recovery of package raft.
+//
 // # Limits
 //
 // A command has at most 1 MiB, an inline command 4 KiB, and a reply 4 MiB. A shard holds 256 MiB, in memory. Nodes cannot leave.
-// A new cluster serves once all its nodes have started. Replace a lost node by an empty folder, with -join and all present nodes as -peers.
 // A node keeps its last copy of a shard that has moved away.
 // There is no password and no TLS, so keep all ports private.
 package main
@@ -86,10 +92,10 @@ func (n *node) run(ctx context.Context) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	context.AfterFunc(ctx, func() { _ = listener.Close() })
-	g.Go(func() error { return repeat(ctx, n.roster, n.followRoster) })
-	g.Go(func() error { return repeat(ctx, n.roster, n.found) })
+	g.Go(func() error { return repeat(ctx, n.roster, time.Second, n.followRoster) })
+	g.Go(func() error { return repeat(ctx, n.roster, timeout/2, n.found) })
 	for _, s := range n.shards {
-		g.Go(func() error { return repeat(ctx, s.Node, s.place) })
+		g.Go(func() error { return repeat(ctx, s.Node, time.Second, s.place) })
 		g.Go(func() error { return s.reads.run(ctx) })
 		g.Go(func() error { return s.writes.run(ctx) })
 	}

@@ -103,7 +103,7 @@ func (n *node) startGroup(name string, channel, size int, state *store, event fu
 	}
 	isShard, log := state != n.facts, slog.With("group", name)
 	if isShard {
-		log = slog.New(warnings{log.Handler()})
+		log = slog.New(warnings{log.Handler(), func() bool { return slices.Contains(n.table.LocateN(name, size), n.ID) }})
 	}
 	group, err := raft.Start(raft.Config{
 		ID: n.ID, Voters: voters, Join: n.Join || isShard, StateMachine: state, MaxCommandBytes: 3 * maxCommand,
@@ -116,10 +116,19 @@ func (n *node) startGroup(name string, channel, size int, state *store, event fu
 	return group, err
 }
 
-// warnings hides the routine events, which each shard would repeat.
-type warnings struct{ slog.Handler }
+// warnings hides the routine events, which each shard would repeat. A shard that has moved away logs only errors.
+type warnings struct {
+	slog.Handler
+	here func() bool
+}
 
-func (warnings) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelWarn }
+func (w warnings) Enabled(_ context.Context, level slog.Level) bool {
+	return level > slog.LevelWarn || level == slog.LevelWarn && w.here()
+}
+
+func (w warnings) WithAttrs(a []slog.Attr) slog.Handler {
+	return warnings{w.Handler.WithAttrs(a), w.here}
+}
 
 func (n *node) close() {
 	for _, c := range slices.Backward(n.closers) {
@@ -141,9 +150,9 @@ func (n *node) call(ctx context.Context, peer coterie.NodeID, method string, r r
 }
 
 // repeat takes a step five times a second while a group runs.
-func repeat(ctx context.Context, group *raft.Node, step func(context.Context) error) error {
+func repeat(ctx context.Context, group *raft.Node, limit time.Duration, step func(context.Context) error) error {
 	for tick := time.Tick(200 * time.Millisecond); ; {
-		bounded, cancel := context.WithTimeout(ctx, time.Second)
+		bounded, cancel := context.WithTimeout(ctx, limit)
 		_ = step(bounded) // the next step tries again, and Raft logs the causes
 		cancel()
 		select {

@@ -28,6 +28,19 @@ func (n *node) found(ctx context.Context) error {
 	if err != nil || n.founded() {
 		return err
 	}
+	var g errgroup.Group
+	for id := range n.table.Nodes() { // a shard that began without one of its copies would not survive a lost disk
+		if id != n.ID {
+			g.Go(func() error {
+				_, err := n.call(ctx, id, n.shards[0].method(), request{header{Kind: askVerdict}, nil})
+				return err
+			})
+		}
+	}
+	if err := g.Wait(); err != nil {
+		n.joinWarning.Do(func() { slog.Warn("db: the new cluster waits for all its nodes", "err", err) })
+		return err
+	}
 	for _, s := range n.shards {
 		if n.table.LocateN(s.name, 1)[0] == n.ID {
 			err = errors.Join(err, s.Found(ctx))
@@ -47,15 +60,16 @@ func (n *node) found(ctx context.Context) error {
 
 // followRoster makes the table equal to the voters of the roster. A new node asks to be added.
 func (n *node) followRoster(ctx context.Context) (err error) {
-	voters := n.roster.Metrics().Members.Voters()
-	if len(voters) == 0 {
+	m := n.roster.Metrics()
+	voters := m.Members.Voters()
+	if len(voters) == 0 || m.LastIndex == 0 { // a start without -join stores voters, but no entry
 		var g errgroup.Group
 		for id := range n.Peers {
 			if n.Join && id != n.ID { // only the leader answers, because the others do not know this node's address
 				g.Go(func() error { _, err := n.call(ctx, id, "join", request{body: []byte(n.Peers[n.ID])}); return err })
 			}
 		}
-		if g.Wait() != nil && len(n.roster.Metrics().Members.Members) == 0 {
+		if g.Wait() != nil && n.roster.Metrics().LastIndex == 0 {
 			n.joinWarning.Do(func() { slog.Warn("db: not added yet; -peers must list all nodes, and a majority must run") })
 		}
 		return nil

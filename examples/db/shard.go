@@ -179,6 +179,17 @@ func (s *shard) noteVerdict(_ time.Time, event any) {
 	}
 }
 
+// digest asks the leader to compare all copies.
+func (s *shard) digest(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*timeout)
+	defer cancel()
+	complaint, err := s.insist(ctx, askCompare, nil)
+	if len(complaint) > 0 {
+		return errors.New(string(complaint))
+	}
+	return err
+}
+
 // compare runs on the leader. It returns a complaint, or nothing if all copies are equal.
 func (s *shard) compare(ctx context.Context) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout-time.Second) // the complaint must reach the caller
