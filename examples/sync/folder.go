@@ -43,6 +43,7 @@ type folder struct {
 	hashes  map[string]stamped
 	busy    map[string]bool // names in a download
 	failed  map[string]failure
+	marks   marks
 	scanned bool // the database is not new
 }
 
@@ -72,22 +73,15 @@ func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
 	}
 	f := &folder{actor: id + "~" + coterie.NodeID(rand.Text()[:10]), hashes: map[string]stamped{}, busy: map[string]bool{}}
 	f.failed = map[string]failure{}
-	// A copy of a marker has another time. Without this check, a restored folder or database would look like edits and deletions.
-	_, missing := os.Stat(database)
-	for _, marker := range []string{filepath.Join(dir, private, "marker"), filepath.Join(database, "marker")} {
-		if err == nil && errors.Is(missing, fs.ErrNotExist) {
-			err = cmp.Or(os.MkdirAll(filepath.Dir(marker), 0o700), os.WriteFile(marker, nil, 0o600))
-		}
-		info, statErr := os.Stat(marker)
-		if err = cmp.Or(err, statErr); err == nil {
-			id += coterie.NodeID(", marked " + changed(info).UTC().Format(time.RFC3339Nano))
-		}
-	}
+	made, err := f.marks.open(dir, database)
 	if err == nil {
-		err = f.open(id, filepath.Join(database, "log"))
+		err = f.open(id+" with the marker of "+coterie.NodeID(made), filepath.Join(database, "log"))
+	}
+	if err == nil { // only now no other process has the database
+		err = f.marks.write()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w; after a restore, chmod -R or chown -R of %s or its database, delete %s", err, dir, database)
+		return nil, fmt.Errorf("%w; after a restore, chmod -R or chown -R of %s, delete %s", err, dir, database)
 	}
 	f.scanned = len(f.versions) > 0
 	if f.root, err = os.OpenRoot(dir); err == nil {
@@ -140,12 +134,20 @@ func (f *folder) inspect(name string) (content, error) {
 
 // refresh gives a name a new version if the user has changed it.
 func (f *folder) refresh(name string) error {
-	old := f.versions[name]
 	now, err := f.inspect(name)
-	if err != nil || now == old.content {
+	if err != nil {
 		return err
 	}
-	if err = f.checkCase(name); now.Kind == deleted {
+	return f.update(name, now)
+}
+
+func (f *folder) update(name string, now content) error {
+	old := f.versions[name]
+	if now == old.content {
+		return nil
+	}
+	err := f.checkCase(name)
+	if now.Kind == deleted {
 		err = f.present()
 	}
 	if err != nil {
@@ -161,47 +163,49 @@ func (f *folder) refresh(name string) error {
 	return nil
 }
 
-// present checks that the folder is still at its place.
-func (f *folder) present() error {
-	opened, _ := f.root.Stat(private)
-	if named, _ := os.Stat(filepath.Join(f.root.Name(), private)); !os.SameFile(opened, named) {
-		return fmt.Errorf("%s has lost its %s; bring the folder back, or delete the database to fetch all files again", f.root.Name(), private)
-	}
-	return nil
-}
-
 // scan notes the user's changes. Its error is final.
 func (f *folder) scan() error {
 	f.work.Lock()
 	defer f.work.Unlock()
-	var names, problems []string
+	var last, problems []string
 	skip := func(name string, err error) bool {
 		if err != nil {
 			problems = append(problems, fmt.Sprintf("%q: %v", name, err))
 		}
 		return err != nil
 	}
+	if err := f.present(); err != nil {
+		return err
+	}
+	// A deletion is found before the walk and noted after it. So peers learn the new name of a renamed file first.
+	for _, name := range slices.Collect(maps.Values(f.spelling)) {
+		if now, err := f.inspect(name); err != nil || now.Kind == deleted || f.update(name, now) != nil {
+			last = append(last, name)
+		}
+	}
 	err := fs.WalkDir(f.root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
 		if name == "." {
-			return cmp.Or(f.present(), err)
+			return err
 		}
 		if known := f.versions[name].Kind != deleted; name == private || skip(name, err) || !known && skip(name, checkName(name)) {
 			return map[bool]error{true: fs.SkipDir}[entry.IsDir()]
-		} else if !known {
-			names = append(names, name)
+		} else if !known && f.refresh(name) != nil {
+			last = append(last, name) // a deletion may free its spelling
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	// Known names go first, because a deletion frees its spelling.
-	for _, name := range append(slices.Collect(maps.Values(f.spelling)), names...) {
+	for _, name := range last {
 		skip(name, f.refresh(name))
 	}
 	f.scanned = true
 	f.report("scan", problems)
-	return cmp.Or(f.save(), f.compact())
+	if err := f.present(); err != nil {
+		return err
+	}
+	return cmp.Or(f.marks.advance(f.status().Fingerprint), f.save(), f.compact())
 }
 
 // setAside renames a file to the name of a conflict. It replaces no other content.

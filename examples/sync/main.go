@@ -15,13 +15,15 @@
 //     Any other file becomes the conflict, or returns if the name was deleted.
 //   - A file appears whole, also after a crash. No name from a peer leads out of the folder.
 //   - A folder without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
-//     On Linux a node does not start on a restored copy of its folder or database. After any restore, delete the database.
-//     The node sees a restore by the file marker in each of them, so a chmod or chown of that file looks like a restore.
+//     A node does not start on an older folder or database, nor on Linux on a copy of its folder.
+//     A restore that leaves out .sync counts as your edits, and a chmod or chown of .sync/marker as a copy.
+//     Stop the node before any restore, and then delete the database.
 //
 // # Limits
 //
-// Contents, folders and the permissions of files travel. A changed file travels whole. Symbolic links, and names that Windows or macOS
-// cannot store, are skipped. The database is in memory too, and keeps deleted names for ever. A start reads all files.
+// Contents, folders and the permissions of files travel. A changed or renamed file travels whole, and a peer sends one file at a time.
+// Symbolic links, and names that Windows or macOS cannot store, are skipped.
+// The database is in memory too, and keeps deleted names for ever. A start reads all files.
 // If the disk refuses a file, the node waits at least 10 s before it fetches the file again.
 // New folders are private. A file travels when its writer pauses. Two names that differ only in case wait until you rename one.
 // A new version replaces a file by a rename, so a program that keeps the file open goes on writing to the replaced file.

@@ -165,7 +165,7 @@ func TestRandomEditsConvergeAndLoseNothing(t *testing.T) {
 			read := func(dir string) files {
 				found := files{}
 				filepath.WalkDir(dir, func(name string, _ fs.DirEntry, _ error) error {
-					if text, err := os.ReadFile(name); err == nil && len(text) > 0 {
+					if text, err := os.ReadFile(name); err == nil && !strings.Contains(name, private) {
 						found[strings.TrimPrefix(name, dir+"/")] = string(text)
 					}
 					return nil
@@ -233,19 +233,42 @@ func TestADownloadShowsNoPartAndReplacesNoNewEdit(t *testing.T) {
 	assert.NoError(t, own.areIn(b.dir))
 }
 
-func TestARestoredFolderOrDatabaseIsRefused(t *testing.T) {
-	all := newSites(t, t.TempDir())
-	for a, marker := range map[*site]string{all[0]: all[0].dir + "/.sync/marker", all[1]: all[1].db + "/marker"} {
+func TestACopiedFolderIsRefused(t *testing.T) {
+	a := newSites(t, t.TempDir())[0]
+	a.close()
+	require.Eventually(t, func() bool { // file times are coarse
+		os.WriteFile(a.dir+"/.sync/marker", nil, 0o600)
+		f, err := openFolder(a.id, a.dir, a.db)
+		if err == nil {
+			f.close()
+		}
+		return errors.As(err, new(*wal.OwnerError))
+	}, time.Minute, time.Millisecond)
+}
+
+func TestARestoreInPlaceIsRefused(t *testing.T) {
+	for i := range 2 {
+		a := newSites(t, t.TempDir())[0]
+		os.WriteFile(a.marks.files[0], fmt.Append(nil, a.marks.count+1), 0o600)
+		require.ErrorContains(t, a.scan(), "was restored")
+		a.restart(false) // as after a crash between the two counts
+		backup, _ := os.ReadFile(a.marks.files[i])
+		a.edit(files{"f": "x"})
 		a.close()
-		require.Eventually(t, func() bool { // file times are coarse
-			os.WriteFile(marker, nil, 0o600)
-			f, err := openFolder(a.id, a.dir, a.db)
-			if err == nil {
-				f.close()
-			}
-			return errors.As(err, new(*wal.OwnerError))
-		}, time.Minute, time.Millisecond)
+		os.WriteFile(a.marks.files[i], backup, 0o600)
+		_, err := openFolder(a.id, a.dir, a.db)
+		require.ErrorContains(t, err, "of another time")
+		a.restart(true)
 	}
+}
+
+func TestARenameShowsTheNewNameFirst(t *testing.T) {
+	a := newSites(t, t.TempDir())[0]
+	a.edit(files{"old": "x"})
+	a.edit(files{"old": "", "renamed": "x"})
+	var history string
+	require.NoError(t, a.log.Replay(func(text []byte) error { history += string(text); return nil }))
+	assert.Regexp(t, `"old".*"renamed".*"old"`, history)
 }
 
 func TestARefusedDownloadWaitsAndKeepsTheOldName(t *testing.T) {

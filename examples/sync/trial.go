@@ -62,7 +62,7 @@ func (f files) writeTo(dir string) (err error) {
 func (f files) areIn(dir string) error {
 	missing := maps.Clone(f)
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() || name == private+"/marker" {
+		if err != nil || !entry.Type().IsRegular() || name == private+"/marker" || name == private+"/count" {
 			return err
 		}
 		text, err := os.ReadFile(filepath.Join(dir, name))
