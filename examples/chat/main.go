@@ -16,7 +16,7 @@
 // # Limits
 //
 // A line has at most 512 bytes. A room keeps its last 10,000 messages, and a client may be in 50 rooms. There are no private messages
-// and no lists of members. There is no password and no TLS, and anybody may take any nickname.
+// and no lists of members. There is no password and no TLS, and anybody may take any nickname. -clients limits the connections.
 package main
 
 import (
@@ -30,10 +30,15 @@ import (
 	"os"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/examples/trial"
 )
+
+// Clients that wait for a majority keep their sockets. Without a limit they would leave no file descriptor for the peers.
+var maxClients = flag.Uint("clients", 900, "most clients of one server; keep it 100 below ulimit -Hn")
 
 func main() {
 	flag.Usage = func() {
@@ -59,14 +64,23 @@ func serve(ctx context.Context, n trial.Node) error {
 	}
 	context.AfterFunc(ctx, func() { _ = node.Close() })
 	go func() { <-node.Done(); _ = listener.Close() }()
+	accept(ctx, broker, listener, *maxClients)
+	return node.Close()
+}
+
+// accept serves clients until the listener closes.
+func accept(ctx context.Context, broker *mq.Client, listener net.Listener, limit uint) {
+	var clients errgroup.Group
+	clients.SetLimit(int(limit))
 	for {
-		if socket, err := listener.Accept(); err == nil {
-			go converse(ctx, broker, socket)
-		} else if errors.Is(err, net.ErrClosed) {
-			return node.Close()
-		} else {
+		if socket, err := listener.Accept(); errors.Is(err, net.ErrClosed) {
+			return
+		} else if err != nil {
 			slog.Warn("chat: cannot accept a client", "err", err)
 			time.Sleep(time.Second)
+		} else if !clients.TryGo(func() error { converse(ctx, broker, socket); return nil }) {
+			_, _ = fmt.Fprint(socket, "ERROR :This server is full; try another server\r\n")
+			_ = socket.Close()
 		}
 	}
 }

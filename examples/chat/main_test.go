@@ -93,6 +93,20 @@ func TestRoom(t *testing.T) {
 	})
 }
 
+func TestAFullServerRefusesClients(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer listener.Close()
+	go accept(t.Context(), nil, listener, 1)
+	for _, step := range [][2]string{{"PING\r\n", "PONG"}, {"", "is full"}} {
+		socket, err := net.Dial("tcp", listener.Addr().String())
+		require.NoError(t, err)
+		defer socket.Close()
+		io.WriteString(socket, step[0])
+		require.Contains(t, user{socket, bufio.NewScanner(socket)}.next(), step[1])
+	}
+}
+
 func TestII(t *testing.T) {
 	if _, err := exec.LookPath("ii"); err != nil {
 		t.Skip("ii is not installed")
