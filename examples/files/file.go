@@ -160,7 +160,9 @@ func (u *upload) Close() error {
 		_ = u.lease.Close(ctx) // otherwise the lease expires
 	}()
 	return u.q.change(u.entry.path, func(old *entry) (kv.Txn, error) {
-		if old != nil && (old.Folder || u.q.Method == "LOCK" || u.q.Header.Get("Overwrite") == "F") {
+		if old != nil && u.q.Header.Get("Overwrite") == "F" {
+			return kv.Txn{}, u.q.fail(errCondition)
+		} else if old != nil && (old.Folder || u.q.Method == "LOCK") {
 			return kv.Txn{}, u.q.fail(statusError{http.StatusConflict, "the name is taken"})
 		}
 		if u.entry.Time = time.Now(); old != nil && u.q.Method == http.MethodPut {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
@@ -93,6 +94,19 @@ func TestNames(t *testing.T) {
 		} {
 			assert.Regexp(t, step[0], do(c.Nodes[i%3], step[1], step[2], step[3], step[4:]...), step)
 		}
+	})
+	t.Run("a MOVE changes the time of its destination", func(t *testing.T) {
+		do(a, "PUT", "/source", "")
+		now := func() string { return time.Now().UTC().Format(http.TimeFormat) }
+		seen := now()
+		require.Eventually(t, func() bool { return now() != seen }, time.Minute, 10*time.Millisecond)
+		do(a, "MOVE", "/source", "", "Destination", "/moved")
+		assert.Regexp(t, "^412", do(b, "PUT", "/moved", "", "If-Unmodified-Since", seen))
+	})
+	t.Run("a weak tag permits no write", func(t *testing.T) {
+		tag, _ := new(entry).ETag(t.Context())
+		assert.Regexp(t, "^412", do(b, "DELETE", "/moved", "", "If-Match", "W/"+tag))
+		assert.Empty(t, do(b, "DELETE", "/moved", "", "If-Match", tag))
 	})
 	t.Run("an upload keeps its chunks, and shows whole or not at all", func(t *testing.T) {
 		do(a, "PUT", "/f", "old")

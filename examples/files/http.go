@@ -80,7 +80,8 @@ func (q *request) holds(e *entry) bool {
 	}
 	tag, _ := cmp.Or(e, new(entry)).ETag(q.Context())
 	matches := func(list string) bool { return e != nil && (list == "*" || strings.Contains(list, tag)) }
-	return (q.Header.Get("If-Match") == "" || matches(q.Header.Get("If-Match"))) && !matches(q.Header.Get("If-None-Match"))
+	strong := strings.ReplaceAll(q.Header.Get("If-Match"), "W/"+tag, "-")
+	return (strong == "" || matches(strong)) && !matches(q.Header.Get("If-None-Match"))
 }
 
 // response holds the status back until the first byte, so that a failed first read can still change it.

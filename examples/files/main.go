@@ -17,13 +17,13 @@
 //   - Each piece is synced on another node. If nodes are too few, an upload needs two nodes for copies and three for a code.
 //   - A node that is silent for 3 s, or whose disk fails, is replaced.
 //     The nodes make lost and damaged pieces again, and move pieces to new nodes.
-//   - A chunk without a file or an upload is deleted after -grace, or at once on a full node.
+//   - A chunk without a file or an upload is deleted after -grace, or soon after a 507. So repeat an upload that gets 507 after a deletion.
 //
 // # Limits
 //
 // A file has at most 16 GiB, and a path 2 KiB. MOVE takes at most 4,000 entries with 2 MiB of metadata, and keeps their redundancy.
 // COPY of a folder deletes its destination first, and then goes file by file. The fullest node limits the store.
-// A WebDAV lock binds only the clients of one node; If-Match and If-None-Match hold for all nodes.
+// A WebDAV lock binds only the clients of one node; If-Match and If-None-Match hold for all nodes. The header If takes no ETag.
 // Each node reads all names again and again, so the design ends at about a million chunks.
 // There is no password and no TLS, so keep all ports private. Chunks travel through a random port on the host in -peers.
 package main
@@ -88,6 +88,9 @@ type node struct {
 
 func serve(ctx context.Context, cfg trial.Node) error {
 	n := &node{id: cfg.ID, locks: webdav.NewMemLS(), schemes: map[string]string{"/": "3"}}
+	if *capacity <= 0 || *grace < 0 {
+		return errors.New("-capacity must be positive, and -grace must not be negative")
+	}
 	for rule := range strings.SplitSeq(*redundancy, ",") {
 		found := regexp.MustCompile(`^\s*(/.*)=([1-9]|all|4\+2)$`).FindStringSubmatch(rule)
 		if found == nil {

@@ -188,6 +188,7 @@ func (q *request) Rename(_ context.Context, from, to string) error {
 			if e.path = to + e.path[len(from):]; len(e.path) > maxPath {
 				return txn, q.fail(errLongPath)
 			}
+			e.Time = time.Now() // clients may know a later time of the new name
 			txn.Then = append(txn.Then, e.put())
 		}
 		return txn, nil

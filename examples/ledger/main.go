@@ -67,6 +67,9 @@ func readKey[K any](file string, parse func([]byte) (any, error)) (K, error) {
 }
 
 func serve(ctx context.Context, n trial.Node) error {
+	if *rejoin != "" && n.Peers[coterie.NodeID(*rejoin)] == "" {
+		return fmt.Errorf("-rejoin has %q, which is no node", *rejoin)
+	}
 	key, err := readKey[ed25519.PrivateKey](filepath.Join(n.Dir, "key.pem"), x509.ParsePKCS8PrivateKey)
 	public := func(id coterie.NodeID) ed25519.PublicKey {
 		key, readErr := readKey[ed25519.PublicKey](filepath.Join(n.Dir, string(id)+".pub"), x509.ParsePKIXPublicKey)

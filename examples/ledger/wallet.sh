@@ -46,7 +46,7 @@ pay() {
 
 case ${1:-}/$# in
 account/2) account "$2" ;;
-balance/2) answer=$(agreed "$2"); echo "${answer%% *}" ;;
+balance/2) answer=$(agreed "${2:-none}"); echo "${answer%% *}" ;;
 pay/4) pay "$2" "$3" "$4" ;;
 *) fail "usage: wallet.sh account KEYFILE | balance ACCOUNT | pay KEYFILE ACCOUNT AMOUNT" ;;
 esac
