@@ -16,7 +16,7 @@
 //   - A file appears whole, also after a crash. No name from a peer leads out of the folder.
 //   - A folder without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
 //     A node does not start on an older folder or database, nor on Linux on a copy of its folder.
-//     A restore that leaves out .sync counts as your edits, and a chmod or chown of .sync/marker as a copy.
+//     A restore that leaves out .sync counts as your edits, and a chmod, chown or touch in .sync as a restore.
 //     Stop the node before any restore, and then delete the database.
 //
 // # Limits

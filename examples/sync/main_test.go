@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -148,6 +149,9 @@ func TestStories(t *testing.T) {
 			converge(all[:]...)
 			for _, s := range all {
 				assert.NoError(t, want.areIn(s.dir))
+				if out, err := exec.Command("diff", "-r", all[0].dir, s.dir).Output(); !errors.Is(err, exec.ErrNotFound) {
+					assert.NoError(t, err, "%s", out)
+				}
 				s.close()
 			}
 		})
@@ -249,13 +253,13 @@ func TestACopiedFolderIsRefused(t *testing.T) {
 func TestARestoreInPlaceIsRefused(t *testing.T) {
 	for i := range 2 {
 		a := newSites(t, t.TempDir())[0]
-		os.WriteFile(a.marks.files[0], fmt.Append(nil, a.marks.count+1), 0o600)
+		setCount(a.marks.files[0], a.marks.count+1)
 		require.ErrorContains(t, a.scan(), "was restored")
 		a.restart(false) // as after a crash between the two counts
-		backup, _ := os.ReadFile(a.marks.files[i])
+		backup := a.marks.read(i)
 		a.edit(files{"f": "x"})
 		a.close()
-		os.WriteFile(a.marks.files[i], backup, 0o600)
+		setCount(a.marks.files[i], backup)
 		_, err := openFolder(a.id, a.dir, a.db)
 		require.ErrorContains(t, err, "of another time")
 		a.restart(true)

@@ -7,13 +7,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
+	"time"
 
 	"github.com/coterie-go/coterie/replication/merkle"
 )
 
 // marks reveals a restored folder or database, which would otherwise look like edits and deletions.
-// Each of them has a file with a count of the changes, so an older state has a lower count.
+// Each of them has a count of the changes, so an older state has a lower count. The count is the time of an empty file, because
+// diff -r would report a content. Its unit is two seconds, which every file system can store.
 type marks struct {
 	files [2]string // in the folder, and in the database
 	count uint64
@@ -26,7 +27,7 @@ func (m *marks) open(dir, database string) (made string, err error) {
 	marker := filepath.Join(dir, private, "marker")
 	if _, missing := os.Stat(database); errors.Is(missing, fs.ErrNotExist) {
 		err = cmp.Or(os.MkdirAll(filepath.Dir(marker), 0o700), os.WriteFile(marker, nil, 0o600), os.MkdirAll(database, 0o700))
-		m.count = m.read(0) + 2 // backups from the time of an earlier database stay lower
+		m.count = max(m.read(0), 1<<28) + 2 // above all earlier backups, and after 1980
 	} else if m.count = m.read(0); m.count-m.read(1) > 1 { // a crash can fall between the two writes
 		err = errors.New("the folder is missing, or of another time than the database")
 	}
@@ -37,19 +38,24 @@ func (m *marks) open(dir, database string) (made string, err error) {
 	return changed(info).UTC().String(), nil
 }
 
-// read returns 0 for a missing or damaged file.
+// read returns 0 for a missing file.
 func (m *marks) read(i int) uint64 {
-	text, _ := os.ReadFile(m.files[i])
-	count, _ := strconv.ParseUint(string(text), 10, 64)
-	return count
+	info, err := os.Stat(m.files[i])
+	if err != nil {
+		return 0
+	}
+	return uint64(info.ModTime().Unix() / 2)
+}
+
+func setCount(name string, count uint64) error {
+	return os.Chtimes(name, time.Time{}, time.Unix(2*int64(count), 0))
 }
 
 func (m *marks) write() error {
 	for _, name := range m.files {
-		file, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY, 0o600) // a crash after a truncation would lose the count
+		file, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY, 0o600)
 		if err == nil {
-			_, err = fmt.Fprintf(file, "%020d", m.count)
-			err = cmp.Or(err, file.Truncate(20), file.Sync(), file.Close())
+			err = cmp.Or(setCount(name, m.count), file.Sync(), file.Close())
 		}
 		if err != nil {
 			return err
