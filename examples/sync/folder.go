@@ -26,6 +26,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/replication/merkle"
+	"github.com/coterie-go/coterie/replication/wal"
 )
 
 // private holds the downloads in progress, and marks the folder as present.
@@ -80,8 +81,10 @@ func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
 	if err == nil { // only now no other process has the database
 		err = f.marks.write()
 	}
-	if err != nil {
+	if errors.Is(err, errRestored) || errors.Is(err, fs.ErrNotExist) || errors.As(err, new(*wal.OwnerError)) {
 		return nil, fmt.Errorf("%w; after a restore, chmod -R or chown -R of %s, delete %s", err, dir, database)
+	} else if err != nil {
+		return nil, err
 	}
 	f.scanned = len(f.versions) > 0
 	if f.root, err = os.OpenRoot(dir); err == nil {

@@ -16,7 +16,8 @@
 //   - A file appears whole, also after a crash. No name from a peer leads out of the folder.
 //   - A folder without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
 //     A node does not start on an older folder or database, nor on Linux on a copy of its folder.
-//     A restore that leaves out .sync counts as your edits, and a chmod, chown or touch in .sync as a restore.
+//     It knows a restore by the file times in .sync, so a chmod, chown or touch there looks like a restore.
+//     A restore that leaves them alone, as rclone --checksum does, counts as your own edits and deletions.
 //     Stop the node before any restore, and then delete the database.
 //
 // # Limits
@@ -24,6 +25,7 @@
 // Contents, folders and the permissions of files travel. A changed or renamed file travels whole, and a peer sends one file at a time.
 // Symbolic links, and names that Windows or macOS cannot store, are skipped.
 // The database is in memory too, and keeps deleted names for ever. A start reads all files.
+// A folder belongs to one node, and must be writable. After a rename that changes only the case, a peer deletes before it fetches.
 // If the disk refuses a file, the node waits at least 10 s before it fetches the file again.
 // New folders are private. A file travels when its writer pauses. Two names that differ only in case wait until you rename one.
 // A new version replaces a file by a rename, so a program that keeps the file open goes on writing to the replaced file.
@@ -69,15 +71,18 @@ func serve(ctx context.Context, n trial.Node) error {
 	if err != nil {
 		return err
 	}
+	listener, err := net.Listen("tcp", n.Peers[n.ID]) // first, so that a second process of this node changes no marks
+	if err != nil {
+		return err
+	}
 	f, err := openFolder(n.ID, cmp.Or(*folderFlag, in("folder")), in("database"))
 	if err != nil {
 		return err
 	}
 	defer f.close()
 	faults := []rpc.Interceptor{cutOff(n)}
-	server, serverErr := rpc.NewServer(rpc.ServerConfig{ID: n.ID, TLS: identity, Intercept: faults, Log: slog.Default()})
-	listener, err := net.Listen("tcp", n.Peers[n.ID])
-	if err := cmp.Or(serverErr, err, f.scan()); err != nil {
+	server, err := rpc.NewServer(rpc.ServerConfig{ID: n.ID, TLS: identity, Intercept: faults, Log: slog.Default()})
+	if err := cmp.Or(err, f.scan()); err != nil {
 		return err
 	}
 	defer func() { _ = server.Close() }()

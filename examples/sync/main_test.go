@@ -266,6 +266,23 @@ func TestARestoreInPlaceIsRefused(t *testing.T) {
 	}
 }
 
+func TestAKillInTheFirstStartIsNoRestore(t *testing.T) {
+	base := t.TempDir()
+	require.NoError(t, files{"a/.sync/count": "x", "a.db/other": "x"}.writeTo(base))
+	assert.NoError(t, newSites(t, base)[0].present())
+}
+
+func TestAFileThatIsRenamedAgainKeepsItsOldName(t *testing.T) {
+	all := newSites(t, t.TempDir())
+	a, b := all[0], all[1]
+	a.edit(files{"first": "x"})
+	b.pullFrom(a)
+	a.edit(files{"first": "", "second": "x"})
+	require.NoError(t, os.Rename(a.dir+"/second", a.dir+"/third"))
+	b.pullFrom(a)
+	assert.NoError(t, files{"first": "x"}.areIn(b.dir))
+}
+
 func TestARenameShowsTheNewNameFirst(t *testing.T) {
 	a := newSites(t, t.TempDir())[0]
 	a.edit(files{"old": "x"})

@@ -12,6 +12,8 @@ import (
 	"github.com/coterie-go/coterie/replication/merkle"
 )
 
+var errRestored = errors.New("the folder is missing, or of another time than the database")
+
 // marks reveals a restored folder or database, which would otherwise look like edits and deletions.
 // Each of them has a count of the changes, so an older state has a lower count. The count is the time of an empty file, because
 // diff -r would report a content. Its unit is two seconds, which every file system can store.
@@ -25,11 +27,12 @@ type marks struct {
 func (m *marks) open(dir, database string) (made string, err error) {
 	m.files = [2]string{filepath.Join(dir, private, "count"), filepath.Join(database, "count")}
 	marker := filepath.Join(dir, private, "marker")
-	if _, missing := os.Stat(database); errors.Is(missing, fs.ErrNotExist) {
+	if _, missing := os.Stat(filepath.Join(database, "log")); errors.Is(missing, fs.ErrNotExist) {
 		err = cmp.Or(os.MkdirAll(filepath.Dir(marker), 0o700), os.WriteFile(marker, nil, 0o600), os.MkdirAll(database, 0o700))
 		m.count = max(m.read(0), 1<<28) + 2 // above all earlier backups, and after 1980
+		err = cmp.Or(err, m.write())
 	} else if m.count = m.read(0); m.count-m.read(1) > 1 { // a crash can fall between the two writes
-		err = errors.New("the folder is missing, or of another time than the database")
+		err = errRestored
 	}
 	info, statErr := os.Stat(marker)
 	if err := cmp.Or(err, statErr); err != nil {

@@ -118,7 +118,8 @@ func (f *folder) pull(ctx context.Context, peer *rpc.Client) (problems []string)
 			continue
 		}
 		err := f.take(v, rpc.CallServerStream[string, []byte](ctx, peer, "read", v.Name))
-		if errors.As(err, new(failure)) && !errors.Is(err, syscall.ENOSPC) { // on a full disk the deletion makes room
+		// A file that has not arrived stays under its old name. Only on a full disk the deletion must make room.
+		if errors.As(err, new(*rpc.Error)) || errors.As(err, new(failure)) && !errors.Is(err, syscall.ENOSPC) {
 			refused[v.Hash] = true
 		}
 		if errors.Is(err, errBusy) {
