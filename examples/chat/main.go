@@ -28,6 +28,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -49,6 +50,9 @@ func main() {
 }
 
 func serve(ctx context.Context, n trial.Node) error {
+	if *maxClients == 0 {
+		return errors.New("-clients must be positive")
+	}
 	store, err := mq.New(mq.Config{})
 	if err != nil {
 		return err
@@ -72,6 +76,7 @@ func serve(ctx context.Context, n trial.Node) error {
 func accept(ctx context.Context, broker *mq.Client, listener net.Listener, limit uint) {
 	var clients errgroup.Group
 	clients.SetLimit(int(limit))
+	warn := sync.OnceFunc(func() { slog.Warn("chat: the server has reached -clients, and refuses further clients") })
 	for {
 		if socket, err := listener.Accept(); errors.Is(err, net.ErrClosed) {
 			return
@@ -79,6 +84,7 @@ func accept(ctx context.Context, broker *mq.Client, listener net.Listener, limit
 			slog.Warn("chat: cannot accept a client", "err", err)
 			time.Sleep(time.Second)
 		} else if !clients.TryGo(func() error { converse(ctx, broker, socket); return nil }) {
+			warn()
 			_, _ = fmt.Fprint(socket, "ERROR :This server is full; try another server\r\n")
 			_ = socket.Close()
 		}
