@@ -78,7 +78,7 @@ func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
 	if err == nil {
 		err = f.open(id+" with the marker of "+coterie.NodeID(made), filepath.Join(database, "log"))
 	}
-	if err == nil { // only now no other process has the database
+	if err == nil { // the open log keeps other processes away from the database
 		err = f.marks.write()
 	}
 	if errors.Is(err, errRestored) || errors.Is(err, fs.ErrNotExist) || errors.As(err, new(*wal.OwnerError)) {
@@ -180,7 +180,7 @@ func (f *folder) scan() error {
 	if err := f.present(); err != nil {
 		return err
 	}
-	// A deletion is found before the walk and noted after it. So peers learn the new name of a renamed file first.
+	// The scan finds deletions before the walk, and notes them after it. Peers then learn the new name of a renamed file first.
 	for _, name := range slices.Collect(maps.Values(f.spelling)) {
 		if now, err := f.inspect(name); err != nil || now.Kind == deleted || f.update(name, now) != nil {
 			last = append(last, name)

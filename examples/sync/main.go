@@ -15,7 +15,7 @@
 //     Any other file becomes the conflict, or returns if the name was deleted.
 //   - A file appears whole, also after a crash. No name from a peer leads out of the folder.
 //   - A folder without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
-//     A node does not start on an older folder or database, nor on Linux on a copy of its folder.
+//     A node does not start if its folder and its database are of different times, nor on Linux on a copy of its folder.
 //     It knows a restore by the file times in .sync, so a chmod, chown or touch there looks like a restore.
 //     A restore that leaves them alone, as rclone --checksum does, counts as your own edits and deletions.
 //     Stop the node before any restore, and then delete the database.

@@ -20,7 +20,7 @@ var errRestored = errors.New("the folder is missing, or of another time than the
 type marks struct {
 	files [2]string // in the folder, and in the database
 	count uint64
-	state merkle.Fingerprint // of the last count
+	state merkle.Fingerprint // the versions at the time of the last count
 }
 
 // open compares the counts. It returns the time of the folder's marker, which differs in a copy that may be incomplete.
