@@ -17,3 +17,14 @@ func Example() {
 	// four nines permit 259 s a month
 	// 14 workers keep 80% of the requests from waiting
 }
+
+// A checkpoint takes 2 s, and a restart takes 10 s.
+func ExampleRecovery() {
+	for _, interval := range []time.Duration{30 * time.Second, 5 * time.Minute} {
+		mean, worst := plan.Recovery(interval, 2*time.Second, 10*time.Second)
+		fmt.Printf("%v between checkpoints: mean %.0f s, worst %.0f s\n", interval, mean, worst)
+	}
+	// Output:
+	// 30s between checkpoints: mean 26 s, worst 42 s
+	// 5m0s between checkpoints: mean 161 s, worst 312 s
+}

@@ -1,12 +1,12 @@
 // Package plan computes the availability and the capacity of a service before you build it.
 //
-// Use it for first estimates: the number of replicas, the number of servers, the gain from more nodes.
+// Use it for first estimates: the number of replicas, the number of servers, the gain from more nodes, the time to recover.
 // For unequal nodes and other quorums than k of n, use package quorum. To measure a running service, use transport/load.
 //
-// Every function returns a float64, and NaN outside its domain. No domain includes NaN or an infinite argument.
+// Every result is a float64, and NaN outside the domain of its function. No domain includes NaN or an infinite argument.
 // Rates are per second, and results that are times are in seconds.
 //
-// The models assume independent failures, Poisson arrivals and exponential service times.
+// Unless a function states its own model, it assumes independent failures, Poisson arrivals and exponential service times.
 // Correlated failures and bursts make a real system worse than these results.
 package plan
 
@@ -47,6 +47,23 @@ func Reliability(mttf, period time.Duration) float64 {
 		return math.NaN()
 	}
 	return math.Exp(-float64(period) / float64(mttf))
+}
+
+// Recovery returns the mean and the worst time from a crash until a job is back at the point of the crash, in seconds.
+// The domain is interval > 0, overhead >= 0 and restart >= 0. The model is:
+//   - The job works for interval, pauses for overhead to write a checkpoint, and repeats these two steps.
+//   - A checkpoint counts only when it is complete. So the worst crash comes just before the end of a checkpoint.
+//   - The job resumes from its newest complete checkpoint. The time from the crash until then is restart.
+//   - The job then repeats the lost work, and the lost part of a checkpoint, at the original speed.
+//   - A crash is equally likely at every moment. No second crash comes during the recovery.
+//
+// The results exclude the time to catch up with input that arrives during the recovery.
+func Recovery(interval, overhead, restart time.Duration) (mean, worst float64) {
+	if interval <= 0 || overhead < 0 || restart < 0 {
+		return math.NaN(), math.NaN()
+	}
+	cycle := interval.Seconds() + overhead.Seconds() // a sum of Durations could overflow
+	return restart.Seconds() + cycle/2, restart.Seconds() + cycle
 }
 
 // Survival returns the probability that at least k of n nodes work, if each node works with probability p.

@@ -65,6 +65,51 @@ func TestServersAgreesWithTheFormulaOfErlangC(t *testing.T) {
 	}
 }
 
+// delayByCrash runs a job in steps of 1 ms, with a crash after so many steps. It returns the steps that the crash adds.
+func delayByCrash(interval, overhead, restart, crash int) int {
+	finish := func(crash int) (now int) {
+		var worked, written, saved int
+		for ; saved < 3*interval; now++ {
+			if now == crash {
+				now, worked, written = now+restart, saved, 0
+			}
+			if worked < saved+interval {
+				worked++
+			} else {
+				written++
+			}
+			if worked == saved+interval && written == overhead {
+				saved, written = worked, 0
+			}
+		}
+		return now
+	}
+	return finish(crash) - finish(-1)
+}
+
+func TestRecoveryAgreesWithACrashAtEveryMoment(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range [][3]int{{1, 0, 0}, {100, 0, 7}, {100, 30, 0}, {60, 5, 200}, {10, 90, 15}} {
+		interval, overhead, restart := c[0], c[1], c[2]
+		moments, sum, longest := 3*(interval+overhead), 0, 0
+		for crash := range moments {
+			delay := delayByCrash(interval, overhead, restart, crash)
+			sum, longest = sum+delay, max(longest, delay)
+		}
+		// A crash within a step also loses a part of that step: half of it on average, and all of it at worst.
+		mean, worst := plan.Recovery(time.Duration(interval)*ms, time.Duration(overhead)*ms, time.Duration(restart)*ms)
+		require.InEpsilon(t, float64(sum)/float64(moments)+0.5, 1000*mean, 1e-9, "%v", c)
+		require.InEpsilon(t, longest+1, 1000*worst, 1e-9, "%v", c)
+	}
+}
+
+func TestRecoveryDoesNotOverflow(t *testing.T) {
+	const longest = time.Duration(math.MaxInt64)
+	mean, worst := plan.Recovery(longest, longest, longest)
+	require.InEpsilon(t, 2*longest.Seconds(), mean, 1e-9)
+	require.InEpsilon(t, 3*longest.Seconds(), worst, 1e-9)
+}
+
 func TestNaNOutsideTheDomain(t *testing.T) {
 	results := []float64{
 		plan.Availability(0, 1), plan.Availability(2, -1), plan.Downtime(1, -1), plan.Reliability(0, 1), plan.Reliability(1, -1),
@@ -74,6 +119,10 @@ func TestNaNOutsideTheDomain(t *testing.T) {
 	for _, bad := range []float64{-1, math.NaN(), math.Inf(1)} {
 		results = append(results, plan.Downtime(bad, 1), plan.Survival(0, 1, bad), plan.Little(bad, 1), plan.Response(bad, 1),
 			plan.Servers(bad, 1, 0.5), plan.Servers(1, 1, bad), plan.Amdahl(2, bad), plan.Scalability(2, 0, bad))
+	}
+	for _, bad := range [][3]time.Duration{{0, 1, 1}, {-1, 1, 1}, {1, -1, 1}, {1, 1, -1}} {
+		mean, worst := plan.Recovery(bad[0], bad[1], bad[2])
+		results = append(results, mean, worst)
 	}
 	for i, v := range results {
 		require.True(t, math.IsNaN(v), "result %d is %v", i, v)
