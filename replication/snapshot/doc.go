@@ -9,6 +9,8 @@
 //	replication/snapshot/recovery      How does a Core without a journal survive a crash?
 //	replication/dgc                    May this shared object be deleted?
 //
+// The example Barriers checkpoints and restores a dataflow, and compares aligned with unaligned barriers.
+//
 // # Guarantees
 //
 //   - Every message that a node received before the cut was sent before the cut.
