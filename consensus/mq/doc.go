@@ -3,7 +3,8 @@
 // Use it for a job queue or an event log without a separate broker. All messages are in the memory of every replica, and
 // every change passes one log. Above about 2 GiB or ten million stored messages, NATS JetStream or Kafka is the better
 // choice. The module [github.com/coterie-go/coterie/consensus/mq/jetstream] keeps the [Broker] interface for that move. For
-// messages that need no durability, use [github.com/coterie-go/coterie/replication/broadcast/gossip].
+// broadcasts that need no durability, use [github.com/coterie-go/coterie/replication/broadcast/gossip].
+// The example Transient runs a broker without a disk, for queues that need not survive a restart.
 //
 // [New] makes the store of one replica, and [NewClient] uses it. [github.com/coterie-go/coterie/consensus/embed.Start] does
 // both for you.

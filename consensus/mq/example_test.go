@@ -9,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/transport/host"
 )
 
 func check(err error) {
@@ -48,6 +49,29 @@ func Example() {
 	// Output:
 	// order.7.paid: Thank you
 	// context canceled
+}
+
+// A broker with its journal in memory waits for no disk. A restart loses its queues and their messages.
+func Example_transient() {
+	store, err := mq.New(mq.Config{})
+	check(err)
+	node, err := raft.Start(raft.Config{
+		ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: store,
+		Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), // in place of Dir
+	})
+	check(err)
+	defer node.Close()
+	broker, err := mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(node, store)})
+	check(err)
+	ctx := context.Background()
+	check(broker.Declare(ctx, mq.Queue{Name: "previews", Topics: []string{"page.changed"}}))
+	check(mq.Publish(ctx, broker, mq.Message{Topic: "page.changed", Body: []byte("/prices")}))
+	pages, err := broker.Take(ctx, mq.Take{Queue: "previews"})
+	check(err)
+	fmt.Printf("render %s\n", pages[0].Body)
+	_, err = broker.Commit(ctx, mq.Batch{Ack: pages})
+	check(err)
+	// Output: render /prices
 }
 
 // Each kind of worker takes tasks by its topic pattern. The patterns do not overlap, so each task is taken once.
