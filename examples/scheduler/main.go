@@ -28,11 +28,13 @@ func main() {
 	role := flag.String("role", "", "for child processes: worker, stalling-worker, or the name of a broker")
 	layout := flag.String("layout", "", "for child processes: the folder and the addresses, as JSON")
 	serve := flag.Bool("serve", false, "keep the brokers and workers running after the check, until Ctrl-C")
+	scale := flag.Bool("scale", false, "in place of the faults, let the load rise and fall: start workers when the queue or its\n"+
+		"oldest age grows, and stop them when they idle; print workers, depth and rates, and make the same check")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()
 	var err error
 	if *role == "" {
-		err = run(*serve)
+		err = run(*serve, *scale)
 	} else {
 		err = runChild(*role, *layout)
 	}
@@ -46,6 +48,8 @@ const (
 	taskCount = 10_000
 	taskQueue = "tasks"
 	resultLog = "results"
+	taskTime  = 100 * time.Millisecond
+	slots     = 64 // the tasks that a worker performs at once
 )
 
 // job is one run of a task.
@@ -62,17 +66,17 @@ func (j job) message(topic string, delay time.Duration) mq.Message {
 	return mq.Message{Topic: topic, Body: body, Delay: delay}
 }
 
-func schedule(ctx context.Context, broker mq.Broker) error {
-	err := errors.Join(
+func declare(ctx context.Context, broker mq.Broker) error {
+	return errors.Join(
 		broker.Declare(ctx, mq.Log{Name: resultLog, Topics: []string{"task.done"}}),
 		broker.Declare(ctx, mq.Queue{
 			Name: taskQueue, Topics: []string{"task.due"}, AckWait: time.Second, Backoff: 100 * time.Millisecond,
 			MaxFailures: 3, MaxTimeouts: mq.Unlimited, // a killed worker is not the fault of its task
 		}),
 	)
-	if err != nil {
-		return err
-	}
+}
+
+func schedule(ctx context.Context, broker mq.Broker) error {
 	messages := make([]mq.Message, taskCount)
 	for task := range messages {
 		var delay time.Duration
@@ -95,7 +99,7 @@ func perform(_ context.Context, d mq.Delivery) ([]mq.Message, error) {
 	if err := json.Unmarshal(d.Body, &j); err != nil {
 		return nil, fmt.Errorf("%w: %w", mq.ErrPermanent, err)
 	}
-	time.Sleep(100 * time.Millisecond) // the work
+	time.Sleep(taskTime) // the work
 	if j.fails() {
 		return nil, errors.New("this task always fails")
 	}
@@ -122,9 +126,9 @@ func (l layout) dial(ctx context.Context) (coterie.Replica, mq.Broker, error) {
 	return replica, broker, err
 }
 
-// runWorker performs up to 64 tasks at once, until ctx ends.
+// runWorker performs tasks until ctx ends.
 func runWorker(ctx context.Context, broker mq.Broker) error {
-	return mq.Process(ctx, broker, taskQueue, 64, perform)
+	return mq.Process(ctx, broker, taskQueue, slots, perform)
 }
 
 // runBroker serves one replica of the queue. It calls started in a new goroutine when it listens.

@@ -19,7 +19,7 @@ import (
 	"github.com/coterie-go/coterie/examples/trial"
 )
 
-func run(serve bool) (err error) {
+func run(serve, scale bool) (err error) {
 	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	ctx, cancel := context.WithTimeout(interrupted, 55*time.Second) // a run takes about 10 s on an idle machine
@@ -33,6 +33,26 @@ func run(serve bool) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := declare(ctx, broker); err != nil {
+		return err
+	}
+	if scale {
+		err = c.runScaling(ctx, broker)
+	} else {
+		err = c.runFaults(ctx, broker, replica)
+	}
+	if err != nil {
+		return err
+	}
+	if err := audit(ctx, broker, c.refused.Load()); err != nil || !serve {
+		return err
+	}
+	fmt.Println("serving consensus.Dial at", c.Clients)
+	<-interrupted.Done()
+	return nil
+}
+
+func (c *cluster) runFaults(ctx context.Context, broker mq.Broker, replica coterie.Replica) (err error) {
 	if err := schedule(ctx, broker); err != nil {
 		return err
 	}
@@ -49,11 +69,6 @@ func run(serve bool) (err error) {
 			return err
 		}
 	}
-	if err := audit(ctx, broker, c.refused.Load()); err != nil || !serve {
-		return err
-	}
-	fmt.Println("serving consensus.Dial at", c.Clients)
-	<-interrupted.Done()
 	return nil
 }
 

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/quorum/plan"
+)
+
+const (
+	maxWorkers   = 6
+	maxAge       = 2 * time.Second // above AckWait, because the tasks of a stopped worker wait that long
+	loadTime     = 10 * time.Second
+	waitingShare = 0.2 // the share of tasks that may find no free slot
+)
+
+// wanted returns the next number of workers, from the queue and the tasks that arrive per second.
+func wanted(workers int, arrivals float64, queue mq.Info) int {
+	rate := arrivals + float64(queue.Waiting)/maxAge.Seconds() // works off the backlog within maxAge
+	needed := int(math.Ceil(plan.Servers(rate, taskTime, waitingShare) / slots))
+	switch {
+	case queue.Waiting > 0 && queue.OldestAge > maxAge: // the workers are slower than the model
+		workers++
+	case queue.Waiting+queue.InFlight <= (workers-1)*slots: // the slots of a whole worker idle
+		workers--
+	}
+	return min(max(workers, needed), maxWorkers)
+}
+
+// arrived returns the number of tasks up to a time. Their rate rises from 0 to twice its mean, and falls to 0 at loadTime.
+func arrived(elapsed time.Duration) int {
+	angle := 2 * math.Pi * min(elapsed.Seconds()/loadTime.Seconds(), 1)
+	return int(math.Round(taskCount * (angle - math.Sin(angle)) / (2 * math.Pi)))
+}
+
+// runScaling publishes the tasks and adjusts the workers, until all tasks are done and one worker is left.
+func (c *cluster) runScaling(ctx context.Context, broker mq.Broker) (err error) {
+	fmt.Println("  time  workers  depth  oldest  arrived/s  done/s")
+	var queue mq.Info
+	for start, task, workers := time.Now(), 0, 0; task < taskCount || queue.Depth > 0 || workers > 1; {
+		before, since := queue, time.Now()
+		for ; time.Since(since) < time.Second/2; time.Sleep(20 * time.Millisecond) {
+			var batch []mq.Message
+			for end := arrived(time.Since(start)); task < end; task++ {
+				batch = append(batch, job{Task: task}.message("task.due", 0))
+			}
+			if err := mq.Publish(ctx, broker, batch...); err != nil {
+				return err
+			}
+		}
+		if queue, err = broker.Inspect(ctx, taskQueue); err != nil {
+			return err
+		}
+		seconds := time.Since(since).Seconds()
+		arrivals, done := float64(queue.Accepted-before.Accepted)/seconds, float64(queue.Acknowledged-before.Acknowledged)/seconds
+		target := wanted(workers, arrivals, queue)
+		for ; workers < target; workers++ {
+			if err := c.start(strconv.Itoa(workers+1), roleWorker); err != nil {
+				return err
+			}
+		}
+		for ; workers > target; workers-- {
+			c.kill(strconv.Itoa(workers)) // any tasks that it still holds come again after AckWait
+		}
+		fmt.Printf("%5.1fs %8d %6d %6.1fs %10.0f %7.0f\n",
+			time.Since(start).Seconds(), workers, queue.Depth, queue.OldestAge.Seconds(), arrivals, done)
+	}
+	return nil
+}
