@@ -1,0 +1,210 @@
+package stream
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/stream/internal/codec"
+)
+
+// buckets is the state of all kinds of windows: for each span of time, a cell for each key.
+type buckets[T any, K comparable, A any] struct {
+	Window[T, K, A]
+	op       *Operator[T, Pane[K, A]]
+	keyCodec *codec.Codec[K]
+	values   *codec.Codec[A]
+	hold     int64          // the time after its end for which open windows need a bucket
+	next     func() instant // returns the first time after op.reached at which close has work
+	close    func(instant)  // makes the panes that end at a time
+
+	list    []*bucket[K, A] // sorted by span
+	recent  *bucket[K, A]   // the bucket of the last event, or nil
+	changed []*bucket[K, A] // the buckets with unsaved changes
+	cells   int
+	final   instant // windows that end by this time take no revision
+	due     instant // no pane ends before this time
+}
+
+type span struct{ start, end instant }
+
+func (s span) compare(t span) int {
+	return cmp.Or(cmp.Compare(s.end, t.end), cmp.Compare(s.start, t.start))
+}
+
+type bucket[K comparable, A any] struct {
+	span
+	table[K, cell[A]]
+	rest []partial[A] // see sliding
+}
+
+type cell[A any] struct {
+	value       A
+	first, last instant // in sessions, the times of the oldest and the newest event
+	revision    int64
+}
+
+func (b *buckets[T, K, A]) keys() int { return b.cells }
+
+// isLate reports whether a window with this end takes no more events.
+func (b *buckets[T, K, A]) isLate(end, mark instant) bool {
+	return end <= max(b.final, mark-int64(b.Revise))
+}
+
+// after returns the buckets that end after a time.
+func (b *buckets[T, K, A]) after(t instant) []*bucket[K, A] {
+	return b.list[sort.Search(len(b.list), func(i int) bool { return b.list[i].end > t }):]
+}
+
+func (b *buckets[T, K, A]) search(s span) (int, bool) {
+	return slices.BinarySearchFunc(b.list, s, (*bucket[K, A]).compare)
+}
+
+// find returns the bucket of a span or nil, and the index of the key or -1.
+func (b *buckets[T, K, A]) find(s span, key K) (*bucket[K, A], int) {
+	if b.recent == nil || b.recent.span != s {
+		at, ok := b.search(s)
+		if !ok {
+			return nil, -1
+		}
+		b.recent = b.list[at]
+	}
+	return b.recent, b.recent.find(key)
+}
+
+func (b *buckets[T, K, A]) open(s span) *bucket[K, A] {
+	at, ok := b.search(s)
+	if !ok {
+		b.list, b.due = slices.Insert(b.list, at, &bucket[K, A]{span: s}), 0
+		b.list[at].tracked = b.op.tracked
+	}
+	return b.list[at]
+}
+
+// admit checks that a key can get further cells.
+func (b *buckets[T, K, A]) admit(key K, cells int) error {
+	switch {
+	case hasNaN(key):
+		return errNaN
+	case cells > 0 && b.cells+cells > b.MaxKeys:
+		return &LimitError{key, "MaxKeys", b.MaxKeys}
+	}
+	return nil
+}
+
+// edit returns a cell for a change, and makes the cell if necessary.
+func (b *buckets[T, K, A]) edit(s span, key K) (*cell[A], error) {
+	in, i := b.find(s, key)
+	if i < 0 {
+		if err := b.admit(key, 1); err != nil {
+			return nil, err
+		}
+		if in == nil {
+			in = b.open(s)
+		}
+	}
+	if in.tracked && len(in.changed) == 0 {
+		b.changed = append(b.changed, in)
+	}
+	if i < 0 {
+		i = in.insert(key)
+		b.cells++
+	}
+	return in.edit(i), nil
+}
+
+// clone returns a value that Add and Combine may change.
+func (b *buckets[T, K, A]) clone(value A) A {
+	if !b.values.Shares {
+		return value
+	}
+	value, err := b.values.Clone(value)
+	if err != nil {
+		b.op.broken = fmt.Errorf("stream: copy the value of a window: %w", err)
+	}
+	return value
+}
+
+// revise adds an event to a cell whose value has left in a pane.
+func (b *buckets[T, K, A]) revise(c *cell[A], event *T) {
+	c.value = b.Add(b.clone(c.value), *event)
+	c.revision++
+}
+
+func (b *buckets[T, K, A]) emit(s span, key K, value A, revision int64) {
+	b.op.ready = append(b.op.ready, Pane[K, A]{timeOf(s.start), timeOf(s.end), key, value, int(revision)})
+}
+
+func (b *buckets[T, K, A]) step(mark instant) bool {
+	if b.due <= mark {
+		b.due = b.next()
+	}
+	closes := b.due <= mark
+	if closes {
+		mark = b.due
+		b.close(mark)
+	}
+	b.op.reached, b.final = mark, max(b.final, mark-int64(b.Revise))
+	return b.drop() || closes
+}
+
+// drop releases the buckets that no window needs, and reports whether there were any.
+func (b *buckets[T, K, A]) drop() (dropped bool) {
+	for ; len(b.list) > 0 && b.list[0].end+b.hold <= b.final; dropped = true {
+		b.cells -= len(b.list[0].rows)
+		*b.list[0] = bucket[K, A]{}
+		b.list = b.list[1:]
+	}
+	return dropped
+}
+
+func (b *buckets[T, K, A]) shape() ([]string, error) {
+	kind := fmt.Sprintf("it is a Window with size %v, slide %v and gap %v", b.Assign.Size, b.Assign.Slide, b.Assign.Gap)
+	return slices.Concat([]string{kind}, b.keyCodec.Shape, b.values.Shape), errors.Join(b.keyCodec.Err, b.values.Err)
+}
+
+func (b *buckets[T, K, A]) save(w *codec.Writer, all bool) {
+	list := b.list
+	if !all {
+		list, b.changed = slices.DeleteFunc(b.changed, func(in *bucket[K, A]) bool { return in.rows == nil }), nil
+	}
+	w.Int(b.final)
+	w.Int(int64(len(list)))
+	for _, in := range list {
+		w.Int(in.start)
+		w.Int(in.end)
+		in.save(w, all, b.keyCodec, func(w *codec.Writer, c *cell[A]) {
+			b.values.Write(w, &c.value)
+			if w.Int(c.revision); b.Assign.Gap != 0 {
+				w.Int(in.end - c.first)
+				w.Int(in.end - c.last)
+			}
+		})
+	}
+}
+
+func (b *buckets[T, K, A]) load(r *wire.Reader) {
+	b.final = int64(r.Uvarint())
+	for range r.Count(4) {
+		in := b.open(span{int64(r.Uvarint()), int64(r.Uvarint())})
+		b.cells -= len(in.rows)
+		in.load(r, b.keyCodec, func(r *wire.Reader, c *cell[A]) {
+			b.values.Read(r, &c.value)
+			if c.revision = int64(r.Uvarint()); b.Assign.Gap != 0 {
+				c.first, c.last = in.end-int64(r.Uvarint()), in.end-int64(r.Uvarint())
+			}
+		})
+		b.cells += len(in.rows)
+	}
+	b.drop()
+}
+
+func (b *buckets[T, K, A]) loaded() error {
+	for _, in := range b.list {
+		in.index()
+	}
+	return nil
+}

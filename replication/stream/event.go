@@ -1,0 +1,78 @@
+package stream
+
+import (
+	"errors"
+	"iter"
+	"slices"
+	"time"
+)
+
+// Event is a value with the facts of its arrival. An operator over events heeds their stamps.
+type Event[T any] struct {
+	Value T
+	Stamp
+}
+
+// Stamp says where and when an event arrived. If Silent or End is set, the event has no value.
+// A [Task] makes such events itself, and shows them only to its operators.
+type Stamp struct {
+	Position  uint64    // the place in the source; it rises from 1, and may have gaps
+	Logged    time.Time // the time of the arrival in the log; optional
+	Processed time.Time // the time at which the Task read the event
+	// Source is the index of the source, and Sources is the number of all sources. Merge and Task set both.
+	Source, Sources int
+	Silent          time.Duration // the source has had no value for this time since its preceding event
+	End             bool          // the source has ended
+}
+
+func (s *Stamp) stamp() *Stamp { return s }
+
+// Events turns values into events without times, for [Merge].
+func Events[T any](values iter.Seq2[T, error]) iter.Seq2[Event[T], error] {
+	return func(yield func(Event[T], error) bool) {
+		values(func(value T, err error) bool { return yield(Event[T]{Value: value}, err) })
+	}
+}
+
+// Merge joins sources, and marks the end of each by [Stamp.End]. The watermark of an operator over the result is the lowest
+// watermark of the sources. Merge ends at the first error. It reads no event ahead, so it loses none.
+//
+// Merge reads the source that is furthest behind by [Stamp.Logged], or else the sources in turn. A source that blocks
+// holds up all others, so a live source must yield [Stamp.Silent] instead. A [Task] reads its sources concurrently.
+func Merge[T any](sources ...iter.Seq2[Event[T], error]) iter.Seq2[Event[T], error] {
+	type input struct {
+		index  int
+		next   func() (Event[T], error, bool)
+		logged instant
+	}
+	return func(yield func(Event[T], error) bool) {
+		var queue []input // sorted by logged
+		for i, source := range sources {
+			next, stop := iter.Pull2(source)
+			defer stop()
+			queue = append(queue, input{index: i, next: next})
+		}
+		for len(queue) > 0 {
+			e, err, ok := queue[0].next()
+			if err == nil && e.Sources > 1 {
+				err = errors.New("stream: a source of Merge is merged already; pass all sources to one Merge")
+			}
+			e.Source, e.Sources, e.End = queue[0].index, len(sources), e.End || !ok
+			if !yield(e, err) || err != nil {
+				return
+			}
+			if e.End {
+				queue = slices.Delete(queue, 0, 1)
+				continue
+			}
+			logged := instantOf(e.Logged)
+			if logged == 0 || e.Silent > 0 {
+				logged = queue[len(queue)-1].logged
+			}
+			queue[0].logged = logged
+			for i := 1; i < len(queue) && queue[i].logged <= logged; i++ {
+				queue[i-1], queue[i] = queue[i], queue[i-1]
+			}
+		}
+	}
+}

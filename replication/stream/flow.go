@@ -1,0 +1,137 @@
+package stream
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/coterie-go/coterie/internal/notice"
+)
+
+// Flow is a sequence of values in a Task. It may have several consumers, which [Config.Build] connects.
+//
+// One goroutine calls the functions of all flows. They run again for events that a crash has undone, so they should
+// change only a [Part]. They must not call the Task.
+type Flow[T any] struct {
+	graph   *graph
+	arrival *arrival // describes the current value
+	derived bool     // the values come from an operator
+	takers  []func(*T)
+	pausers []func() // these get an arrival without a value
+}
+
+// graph is the part of a Task that its flows share.
+type graph struct {
+	parts     parts
+	operators []runningOperator
+	shed      bool
+	log       *slog.Logger
+	warned    notice.Limiter
+	err       error // a function has failed, so the state holds a part of an event
+	changed   bool  // the batch has an event, or an output of an operator
+	behind    bool  // an operator may have further outputs
+}
+
+type runningOperator struct {
+	name    string
+	resume  func()
+	metrics func() OperatorMetrics
+}
+
+func (f *Flow[T]) push(value *T) {
+	for _, take := range f.takers {
+		take(value)
+	}
+}
+
+func (f *Flow[T]) pause() {
+	for _, pause := range f.pausers {
+		pause()
+	}
+}
+
+// Each calls a function for each value, such as [Sink.Emit] or a function that changes a [State].
+func (f *Flow[T]) Each(do func(T)) { f.takers = append(f.takers, func(value *T) { do(*value) }) }
+
+// Map returns the flow of the results of a function.
+func Map[T, U any](in *Flow[T], f func(T) U) *Flow[U] {
+	return FlatMap(in, func(value T, emit func(U)) error { emit(f(value)); return nil })
+}
+
+// FlatMap returns the flow of the values that f emits, so it can filter and split. An error stops the Task, which reads
+// the event again at its next start. For Idle, dropped events count as silence if they have a [Stamp.Logged].
+func FlatMap[T, U any](in *Flow[T], f func(value T, emit func(U)) error) *Flow[U] {
+	out := &Flow[U]{graph: in.graph, arrival: in.arrival, derived: in.derived}
+	var current U
+	var emitted bool
+	emit := func(value U) {
+		current, emitted = value, true
+		out.push(&current)
+	}
+	in.pausers = append(in.pausers, out.pause)
+	in.takers = append(in.takers, func(value *T) {
+		emitted = false
+		if err := f(*value, emit); err != nil {
+			in.graph.err = cmp.Or(in.graph.err, err)
+		} else if !emitted {
+			out.pause()
+		}
+	})
+	return out
+}
+
+// burst is the number of outputs after which an operator lets the Task end the batch.
+const burst = 10_000
+
+// attach runs an operator on a flow. Its outputs form one source, with the operator's watermark as the time of the log.
+func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], error)) *Flow[O] {
+	g := in.graph
+	out := &Flow[O]{graph: g, arrival: &arrival{sources: 1}, derived: true}
+	o, err := open()
+	if err != nil {
+		g.err = errors.Join(g.err, fmt.Errorf("%q: %w", name, err))
+		return out
+	}
+	if in.derived {
+		o.watermark.idle = cmp.Or(o.watermark.idle, 1)
+	}
+	behind := false
+	resume := func() {
+		for sent := 0; o.more(); {
+			if sent >= burst {
+				behind, g.behind = true, true
+				return
+			}
+			out.arrival.logged, g.changed = o.reached, true
+			for sent += len(o.ready); o.given < len(o.ready); o.given++ {
+				out.push(&o.ready[o.given])
+			}
+		}
+		if behind = false; len(out.pausers) > 0 {
+			out.arrival.logged, out.arrival.end = o.reached, o.reached == endOfTime
+			out.pause()
+		}
+	}
+	in.pausers = append(in.pausers, func() { o.watermark.pause(in.arrival); resume() })
+	in.takers = append(in.takers, func(event *T) {
+		for behind {
+			resume()
+		}
+		if err := o.take(event, in.arrival); err != nil {
+			g.refused(name, err)
+		}
+		resume()
+	})
+	g.parts = append(g.parts, namedPart{name: name, Part: &savedOperator[T, O]{Operator: o}})
+	g.operators = append(g.operators, runningOperator{name, resume, o.Metrics})
+	return out
+}
+
+func (g *graph) refused(operator string, err error) {
+	if !g.shed {
+		g.err = cmp.Or(g.err, fmt.Errorf("%q: %w", operator, err))
+	} else if g.warned.Due("refused " + operator) {
+		g.log.Warn("stream: an operator refuses events", "operator", operator, "err", err)
+	}
+}

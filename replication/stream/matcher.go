@@ -1,0 +1,304 @@
+package stream
+
+import (
+	"cmp"
+	"container/heap"
+	"container/list"
+	"errors"
+	"slices"
+
+	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/stream/internal/codec"
+)
+
+// matcher runs a Pattern. It stores events and no partial matches, whose number can be exponential.
+// A cheap summary of each key tells when a match exists, and a search then finds its events.
+type matcher[T any, K comparable] struct {
+	Pattern[T, K]
+	automaton       *automaton[T]
+	op              *Operator[T, Match[T, K]]
+	begins, forbids uint64 // the tests of the first step, and of all Not steps
+	finalNot        bool
+	serials         *codec.Codec[uint64]
+	events          *codec.Codec[savedEvent[T]]
+
+	stored  table[uint64, *held[T, K]] // all events by serial; the fields below follow from it
+	byKey   map[K]*history[T, K]
+	waiting byTime[T, K] // the events that the watermark has not passed
+	seen    list.List    // the other events, oldest first
+
+	tried []bool // for search: each pair of a state and an event
+	path  []*held[T, K]
+}
+
+type savedEvent[T any] struct {
+	Event  T
+	Time   instant
+	Source int
+	Seen   bool // the watermark has passed the event
+	Spent  bool // the event is in a match; with Overlap, it has begun a match
+}
+
+type held[T any, K comparable] struct {
+	savedEvent[T]
+	serial  uint64 // rises in the order of arrival
+	passes  uint64 // the set of tests
+	history *history[T, K]
+	place   *list.Element // the event's element in matcher.seen
+}
+
+// history holds the events of one key.
+type history[T any, K comparable] struct {
+	key    K
+	count  int           // waiting and seen events
+	seen   []*held[T, K] // oldest first; the first event can begin a match
+	latest []instant     // for each state, the latest start of a partial match that is in it, or 0
+}
+
+func (e *held[T, K]) compare(f *held[T, K]) int {
+	if e.Time != f.Time {
+		return cmp.Compare(e.Time, f.Time)
+	}
+	return cmp.Or(cmp.Compare(e.Source, f.Source), cmp.Compare(e.serial, f.serial))
+}
+
+type byTime[T any, K comparable] struct{ events []*held[T, K] }
+
+func (h *byTime[T, K]) Len() int           { return len(h.events) }
+func (h *byTime[T, K]) Less(i, j int) bool { return h.events[i].compare(h.events[j]) < 0 }
+func (h *byTime[T, K]) Swap(i, j int)      { h.events[i], h.events[j] = h.events[j], h.events[i] }
+func (h *byTime[T, K]) Push(e any)         { h.events = append(h.events, e.(*held[T, K])) }
+func (h *byTime[T, K]) Pop() any {
+	e := h.events[h.Len()-1]
+	h.events = slices.Delete(h.events, h.Len()-1, h.Len())
+	return e
+}
+
+func newMatcher[T any, K comparable](p Pattern[T, K], a *automaton[T], o *Operator[T, Match[T, K]]) engine[T] {
+	m := &matcher[T, K]{Pattern: p, automaton: a, op: o, byKey: map[K]*history[T, K]{}}
+	m.serials, m.events, m.stored.tracked = codec.For[uint64](""), codec.For[savedEvent[T]](""), o.tracked
+	for _, e := range a.states[a.start].edges {
+		m.begins |= e.test
+	}
+	for _, s := range a.states[1:] {
+		m.forbids, m.finalNot = m.forbids|s.forbids, m.finalNot || s.final
+	}
+	return m
+}
+
+func (m *matcher[T, K]) keys() int { return len(m.byKey) }
+
+func (m *matcher[T, K]) test(event *T) (passes uint64) {
+	for i, test := range m.automaton.tests {
+		if (*test)(*event) {
+			passes |= 1 << i
+		}
+	}
+	return passes
+}
+
+func (m *matcher[T, K]) add(event *T, t, mark instant, source int) error {
+	if t < mark {
+		return ErrLate
+	}
+	passes := m.test(event)
+	if passes == 0 {
+		return nil
+	}
+	key := m.Key(*event)
+	switch h := m.byKey[key]; {
+	case hasNaN(key):
+		return errNaN
+	case h == nil && len(m.byKey) >= m.MaxKeys:
+		return &LimitError{key, "MaxKeys", m.MaxKeys}
+	case h != nil && h.count >= m.MaxPartial:
+		return &LimitError{key, "MaxPartial", m.MaxPartial}
+	}
+	e := &held[T, K]{savedEvent: savedEvent[T]{Event: *event, Time: t, Source: source}, serial: m.op.counts.Read, passes: passes}
+	*m.stored.edit(m.stored.insert(e.serial)) = e
+	m.hold(e, key)
+	heap.Push(&m.waiting, e)
+	return nil
+}
+
+func (m *matcher[T, K]) hold(e *held[T, K], key K) {
+	if e.history = m.byKey[key]; e.history == nil {
+		e.history = &history[T, K]{key: key, latest: make([]instant, len(m.automaton.states))}
+		m.byKey[key] = e.history
+	}
+	e.history.count++
+}
+
+// release forgets a seen event. The caller removes it from history.seen.
+func (m *matcher[T, K]) release(e *held[T, K]) {
+	m.stored.remove(m.stored.find(e.serial))
+	m.seen.Remove(e.place)
+	if e.history.count--; e.history.count == 0 {
+		delete(m.byKey, e.history.key)
+	}
+}
+
+func (m *matcher[T, K]) step(mark instant) bool {
+	next, expiry := never, never
+	if m.waiting.Len() > 0 {
+		next = m.waiting.events[0].Time
+	}
+	var oldest *held[T, K]
+	if m.seen.Len() > 0 {
+		oldest = m.seen.Front().Value.(*held[T, K])
+		expiry = oldest.Time + int64(m.Within)
+	}
+	switch {
+	case expiry <= min(next, mark):
+		m.op.reached = expiry
+		m.expire(oldest)
+	case next < mark || next == mark && m.waiting.events[0].Source == 0: // at the watermark, only a lower source can still come first
+		m.op.reached = next
+		m.see(heap.Pop(&m.waiting).(*held[T, K]))
+	default:
+		m.op.reached = mark
+		return false
+	}
+	return true
+}
+
+func (m *matcher[T, K]) see(e *held[T, K]) {
+	h := e.history
+	m.stored.edit(m.stored.find(e.serial))
+	e.Seen, e.place, h.seen = true, m.seen.PushBack(e), append(h.seen, e)
+	for m.follow(e); h.latest[0] > e.Time-int64(m.Within) && m.search(h, false); {
+		m.report(h)
+	}
+	m.trim(h)
+}
+
+// expire ends the partial matches that begin with the oldest event of a key.
+func (m *matcher[T, K]) expire(e *held[T, K]) {
+	if m.finalNot && m.search(e.history, true) {
+		m.report(e.history)
+	}
+	e.Spent = true
+	m.trim(e.history)
+}
+
+// trim releases the events before the first event that can begin a match.
+func (m *matcher[T, K]) trim(h *history[T, K]) {
+	for len(h.seen) > 0 && (h.seen[0].Spent || h.seen[0].passes&m.begins == 0) {
+		m.release(h.seen[0])
+		h.seen[0], h.seen = nil, h.seen[1:]
+	}
+}
+
+// takes reports whether an event is free for an edge from a state.
+func (m *matcher[T, K]) takes(from int, e *held[T, K]) bool {
+	return !e.Spent || m.Overlap && from != m.automaton.start
+}
+
+// follow updates history.latest. Lower states come first, so the event moves no partial match twice.
+func (m *matcher[T, K]) follow(e *held[T, K]) {
+	latest := e.history.latest
+	latest[m.automaton.start] = e.Time
+	for i, start := range latest {
+		s := &m.automaton.states[i]
+		for _, edge := range s.edges {
+			if e.passes&edge.test != 0 && m.takes(i, e) {
+				latest[edge.to] = max(latest[edge.to], start)
+			}
+		}
+		if e.passes&s.forbids != 0 {
+			latest[i] = 0
+		}
+	}
+}
+
+// search puts a match into m.path, last event first. At an expiry the match begins with the oldest event, and may end in a Not.
+func (m *matcher[T, K]) search(h *history[T, K], expiry bool) bool {
+	states := m.automaton.states
+	m.tried, m.path = m.tried[:0], m.path[:0]
+	var from func(state, i int) bool
+	from = func(state, i int) bool {
+		for ; i < len(h.seen); i++ {
+			if len(m.tried) == i*len(states) {
+				m.tried = append(m.tried, make([]bool, len(states))...)
+			}
+			if m.tried[i*len(states)+state] {
+				return false
+			}
+			m.tried[i*len(states)+state] = true
+			e := h.seen[i]
+			for _, edge := range states[state].edges {
+				if e.passes&edge.test != 0 && m.takes(state, e) && (edge.to == 0 || from(edge.to, i+1)) {
+					m.path = append(m.path, e)
+					return true
+				}
+			}
+			if e.passes&states[state].forbids != 0 || expiry && i == 0 {
+				return false
+			}
+		}
+		return expiry && states[state].final
+	}
+	return from(m.automaton.start, 0)
+}
+
+// report makes a match of m.path, and spends its events.
+func (m *matcher[T, K]) report(h *history[T, K]) {
+	slices.Reverse(m.path)
+	match := Match[T, K]{timeOf(m.path[0].Time), timeOf(m.op.reached), h.key, make([]T, len(m.path))}
+	for i, e := range m.path {
+		if match.Events[i] = e.Event; i == 0 || !m.Overlap {
+			e.Spent = true
+			m.stored.edit(m.stored.find(e.serial))
+		}
+	}
+	m.op.ready = append(m.op.ready, match)
+	clear(h.latest)
+	h.seen = slices.DeleteFunc(h.seen, func(e *held[T, K]) bool {
+		useless := e.Spent && !m.Overlap && e.passes&m.forbids == 0
+		if useless {
+			m.release(e)
+		}
+		return useless
+	})
+	for _, e := range h.seen {
+		m.follow(e)
+	}
+}
+
+func (m *matcher[T, K]) shape() ([]string, error) {
+	keys, events := keyCodec[K](), codec.For[T]("event")
+	return slices.Concat([]string{"it is a Pattern"}, keys.Shape, events.Shape), errors.Join(keys.Err, events.Err)
+}
+
+func (m *matcher[T, K]) save(w *codec.Writer, all bool) {
+	m.stored.save(w, all, m.serials, func(w *codec.Writer, e **held[T, K]) { m.events.Write(w, &(*e).savedEvent) })
+}
+
+func (m *matcher[T, K]) load(r *wire.Reader) {
+	m.stored.load(r, m.serials, func(r *wire.Reader, e **held[T, K]) {
+		*e = new(held[T, K])
+		m.events.Read(r, &(*e).savedEvent)
+	})
+}
+
+func (m *matcher[T, K]) loaded() error {
+	m.stored.index()
+	var all []*held[T, K]
+	for _, r := range m.stored.rows {
+		if r.value == nil {
+			return errors.New("an event is missing")
+		}
+		r.value.serial, all = r.key, append(all, r.value)
+	}
+	slices.SortFunc(all, (*held[T, K]).compare)
+	for _, e := range all {
+		e.passes = m.test(&e.Event)
+		if m.hold(e, m.Key(e.Event)); e.Seen {
+			e.place, e.history.seen = m.seen.PushBack(e), append(e.history.seen, e)
+			m.follow(e)
+		} else {
+			heap.Push(&m.waiting, e)
+		}
+	}
+	return nil
+}

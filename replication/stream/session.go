@@ -1,0 +1,126 @@
+package stream
+
+import (
+	"cmp"
+	"slices"
+)
+
+// sessions runs session windows. A bucket is one gap long, so the events of a cell belong to one session.
+// One gap after its last event, a cell moves into the key's cell of the next bucket, or else it ends its session.
+type sessions[T any, K comparable, A any] struct {
+	buckets[T, K, A]
+	gap     int64
+	closing *bucket[K, A] // the bucket whose cells end now; it is behind the watermark, so it gets no new cell
+	order   []int32       // the remaining cells of closing, by their last events
+}
+
+func newSessions[T any, K comparable, A any](b buckets[T, K, A]) engine[T] {
+	s := &sessions[T, K, A]{buckets: b, gap: int64(b.Assign.Gap)}
+	s.next, s.close, s.hold = s.nextEnd, s.closeAt, s.gap
+	return s
+}
+
+func (s *sessions[T, K, A]) spanOf(t instant) span {
+	start := floor(t, s.gap)
+	return span{start, start + s.gap}
+}
+
+func (s *sessions[T, K, A]) cellAt(t instant, key K) *cell[A] {
+	if in, i := s.find(s.spanOf(t), key); i >= 0 {
+		return &in.rows[i].value
+	}
+	return nil
+}
+
+// successor returns the cell that continues the session of c, or nil.
+func (s *sessions[T, K, A]) successor(c *cell[A], key K) *cell[A] {
+	if c == nil {
+		return nil
+	}
+	if next := s.cellAt(c.last+s.gap, key); next != nil && next.first < c.last+s.gap {
+		return next
+	}
+	return nil
+}
+
+func (s *sessions[T, K, A]) add(event *T, t, mark instant, _ int) error {
+	switch {
+	case s.isLate(t+1, mark):
+		return ErrLate
+	case t < mark:
+		return s.addLate(event, t)
+	}
+	c, err := s.edit(s.spanOf(t), s.Key(*event))
+	if err == nil {
+		c.value, c.first, c.last = s.Add(c.value, *event), min(cmp.Or(c.first, t), t), max(c.last, t)
+	}
+	return err
+}
+
+// addLate takes an event only if no bound moves, because a session that grows could overlap a pane that has left.
+func (s *sessions[T, K, A]) addLate(event *T, t instant) error {
+	key := s.Key(*event)
+	c := s.cellAt(t, key)
+	if c == nil || t < c.first && s.successor(s.cellAt(t-s.gap, key), key) == nil || t > c.last && s.successor(c, key) == nil {
+		return ErrLate
+	}
+	for c.last+s.gap <= s.op.reached && s.successor(c, key) != nil {
+		c = s.successor(c, key)
+	}
+	c, _ = s.edit(s.spanOf(c.last), key) // the cell exists
+	if end := c.last + s.gap; end > s.op.reached {
+		c.value = s.Add(c.value, *event)
+	} else {
+		s.revise(c, event)
+		s.emit(span{c.first, end}, key, c.value, c.revision)
+	}
+	return nil
+}
+
+func (s *sessions[T, K, A]) endOf(i int32) instant { return s.closing.rows[i].value.last + s.gap }
+
+// begin lists the cells of a bucket that have not ended yet.
+func (s *sessions[T, K, A]) begin(in *bucket[K, A]) {
+	s.closing, s.order = in, make([]int32, 0, len(in.rows))
+	for i := range int32(len(in.rows)) {
+		if s.endOf(i) > s.op.reached {
+			s.order = append(s.order, i)
+		}
+	}
+	slices.SortFunc(s.order, func(i, j int32) int { return cmp.Or(cmp.Compare(s.endOf(i), s.endOf(j)), cmp.Compare(i, j)) })
+}
+
+func (s *sessions[T, K, A]) nextEnd() instant {
+	if len(s.order) > 0 {
+		return s.endOf(s.order[0])
+	}
+	if open := s.after(s.op.reached); len(open) > 0 {
+		return open[0].end
+	}
+	return never
+}
+
+func (s *sessions[T, K, A]) closeAt(end instant) {
+	if len(s.order) == 0 {
+		s.begin(s.after(s.op.reached)[0])
+	}
+	for ; len(s.order) > 0 && s.endOf(s.order[0]) == end; s.order = s.order[1:] {
+		key := s.closing.rows[s.order[0]].key
+		c := &s.closing.rows[s.order[0]].value
+		if s.successor(c, key) == nil {
+			s.emit(span{c.first, end}, key, c.value, 0)
+			continue
+		}
+		next, _ := s.edit(s.spanOf(end), key) // both cells exist
+		c, _ = s.edit(s.closing.span, key)
+		next.first, next.value = c.first, s.Combine(c.value, next.value)
+		c.value = *new(A)
+	}
+}
+
+func (s *sessions[T, K, A]) loaded() error {
+	if open := s.after(s.op.reached - s.gap); len(open) > 0 && open[0].end <= s.op.reached {
+		s.begin(open[0])
+	}
+	return s.buckets.loaded()
+}

@@ -1,0 +1,373 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"slices"
+	"sort"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/testsize"
+)
+
+// logOf serves the events, each from its Logged time on, and then returns an error or is silent.
+func logOf(events []event, end error) Source[item] {
+	events = slices.Clone(events)
+	for i := range events {
+		events[i].Position = uint64(i + 1)
+	}
+	return func(_ context.Context, r Read) ([]event, error) {
+		rest := events[r.After:]
+		if len(rest) == 0 {
+			return nil, end
+		}
+		return rest[:min(r.Max, sort.Search(len(rest), func(i int) bool { return rest[i].Logged.After(time.Now()) }))], nil
+	}
+}
+
+// job is a task with a State and a Sink. By default it counts by key, and emits each id.
+type job struct {
+	Config[item]
+	counts State[string, int]
+	sink   Sink[string]
+	got    []Output[string]
+}
+
+func newJob(d *disk, sources ...Source[item]) *job {
+	j := &job{Config: Config[item]{Name: "job", Sources: sources, Journal: d, Snapshots: d}}
+	j.Parts = map[string]Part{"counts": &j.counts, "sink": &j.sink}
+	j.sink.Send = func(_ context.Context, outputs []Output[string]) error {
+		return d.do(func() { j.got = append(j.got, outputs...) })
+	}
+	j.Build = func(events *Flow[event]) {
+		events.Each(func(e event) { j.count(e); j.sink.Emit(fmt.Sprint(e.Value.id)) })
+	}
+	return j
+}
+
+func (j *job) count(e event) {
+	n, _ := j.counts.Get(e.Value.key)
+	j.counts.Set(e.Value.key, n+1)
+}
+
+func (j *job) emitPane(p idsPane) { j.sink.Emit(show([]idsPane{p})) }
+
+func (j *job) withWindow(w Window[event, string, []int]) *job {
+	j.Build = func(events *Flow[event]) { w.On(events, "window").Each(j.emitPane) }
+	return j
+}
+
+func (j *job) run() error {
+	task, err := Start(j.Config)
+	if err != nil {
+		return err
+	}
+	<-task.Done()
+	return task.Close()
+}
+
+func (j *job) runFor(t *testing.T, d time.Duration) Metrics {
+	t.Helper()
+	task := must(Start(j.Config))
+	time.Sleep(d)
+	require.NoError(t, task.Close())
+	return task.Metrics()
+}
+
+func (j *job) outputs() string { return fmt.Sprint(j.got) }
+
+// distinct drops repeats as a receiver does, and checks that they are true repeats.
+func (j *job) distinct(t require.TestingT) (values []string) {
+	for _, o := range j.got {
+		if int(o.Number) == len(values)+1 {
+			values = append(values, o.Value)
+		}
+		require.Equal(t, values[o.Number-1], o.Value)
+	}
+	return values
+}
+
+// rollUp gathers panes by their ends.
+func rollUp(size int) Window[idsPane, string, []int] {
+	return Window[idsPane, string, []int]{
+		Assign: Tumbling(seconds(size)), Time: func(p idsPane) time.Time { return p.End.Add(-1) }, Key: func(idsPane) string { return "all" },
+		Add: func(a []int, p idsPane) []int { return append(a, p.Value...) },
+	}
+}
+
+func TestKilledTaskEndsLikeAnUndisturbedTask(t *testing.T) {
+	testsize.Checks(t, 300, 30_000)
+	rapid.Check(t, func(t *rapid.T) {
+		w, p, sources := drawWindow(t), drawPattern(t), drawSources(t, seconds(8))
+		if len(sources) > 1 {
+			w.Revise = 0
+		}
+		prepare := func(d *disk) *job {
+			j, w := newJob(d), w
+			for _, events := range sources {
+				j.Sources = append(j.Sources, logOf(events, io.EOF))
+			}
+			w.OnLate = func(e event, _ error) { j.sink.Emit(fmt.Sprint("late", e.Value)) }
+			j.Build = func(events *Flow[event]) {
+				events.Each(j.count)
+				panes := w.On(events, "window")
+				panes.Each(j.emitPane)
+				rollUp(10).On(panes, "roll-up").Each(func(p idsPane) { j.sink.Emit(fmt.Sprint(p.End, len(p.Value))) })
+				p.On(Map(events, func(e event) event { return event{Value: e.Value} }), "pattern").Each(func(m Match[event, string]) { j.sink.Emit(fmt.Sprint(m)) })
+			}
+			return j
+		}
+		d := newDisk()
+		calm, j := prepare(newDisk()), prepare(d)
+		require.NoError(t, calm.run())
+		j.sink.Max, d.lazy = 3, rapid.Bool().Draw(t, "lazy")
+		for _, crashAt := range append(rapid.SliceOfN(rapid.IntRange(1, 60), 5, 12).Draw(t, "crashes"), 0) {
+			d.steps, d.crashAt = 0, crashAt
+			j.Batch, j.SnapshotBytes = rapid.IntRange(1, 5).Draw(t, "batch"), 1000*rapid.IntRange(0, 3).Draw(t, "interval")
+			if err := j.run(); !errors.Is(err, errCrash) {
+				require.NoError(t, err)
+			}
+		}
+		want, got := calm.distinct(t), j.distinct(t)
+		if len(sources) > 1 {
+			slices.Sort(want)
+			slices.Sort(got)
+		}
+		require.Equal(t, want, got)
+		require.Equal(t, maps.Collect(calm.counts.All()), maps.Collect(j.counts.All()))
+	})
+}
+
+func TestTaskSendsRecordedOutputsAgain(t *testing.T) {
+	for atMostOnce, want := range map[bool]string{false: "[{1 call 1} {2 call 2} {3 call 3}]", true: "[{3 call 3}]"} {
+		j, calls := newJob(newDisk(), logOf(at(1, 2), nil)), 0
+		j.Build = func(events *Flow[event]) {
+			events.Each(func(event) { calls++; j.sink.Emit(fmt.Sprint("call ", calls)) })
+		}
+		send := j.sink.Send
+		j.sink.AtMostOnce, j.sink.Send = atMostOnce, func(context.Context, []Output[string]) error { return errCrash }
+		require.ErrorIs(t, j.run(), errCrash)
+		j.sink.Send, j.Sources[0] = send, logOf(at(1, 2, 3), io.EOF)
+		require.NoError(t, j.run())
+		require.NoError(t, j.run(), "a start after a clean stop repeats nothing")
+		require.Equal(t, want, j.outputs())
+	}
+}
+
+func TestLostPositionStopsTheTask(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lost := fmt.Errorf("truncated: %w", io.EOF)
+		j := newJob(newDisk(), logOf(at(1, 2), lost)).withWindow(ids(Tumbling(seconds(10))))
+		task := must(Start(j.Config))
+		require.ErrorIs(t, task.Await(t.Context(), 0, 3), lost)
+		require.ErrorContains(t, task.Close(), "source 0, after position 2")
+		j.Sources[0] = func(context.Context, Read) ([]event, error) { return []event{{Stamp: Stamp{Position: 2}}}, nil }
+		require.ErrorContains(t, j.run(), "positions must rise")
+		j.Sources[0] = logOf(at(1, 2, 3), io.EOF)
+		require.NoError(t, j.run())
+		require.Equal(t, "[{1 0-10[1 2 3]}]", j.outputs())
+		j.Sources[0] = logOf(at(1, 2, 3, 4), io.EOF)
+		require.ErrorIs(t, j.run(), errEnded)
+	})
+}
+
+func TestFailedFlowRecordsNoPartOfAnEvent(t *testing.T) {
+	j, failure := newJob(newDisk(), logOf(at(1, 2), io.EOF)), errPause
+	build := j.Build
+	j.Build = func(events *Flow[event]) {
+		build(FlatMap(events, func(e event, emit func(event)) error { emit(e); return failure }))
+	}
+	task := must(Start(j.Config))
+	require.ErrorContains(t, task.Await(t.Context(), 0, 1), "source 0, position 1")
+	require.ErrorIs(t, task.View(func() { t.Error("View shows a torn state") }), errPause)
+	require.Empty(t, j.got)
+	failure = nil
+	require.NoError(t, j.run())
+	require.Equal(t, "[{1 1} {2 2}]", j.outputs())
+}
+
+func TestRefusedEventStopsTheTaskUnlessItSheds(t *testing.T) {
+	var log strings.Builder
+	w, events := ids(Tumbling(seconds(10))), at(11, 12, 13, 1)
+	w.MaxKeys, events[1].Value.key = 1, "other"
+	j := newJob(newDisk(), logOf(events, io.EOF)).withWindow(w)
+	require.ErrorIs(t, j.run(), coterie.ErrOverloaded)
+	j.Shed, j.Log = true, slog.New(slog.NewTextHandler(&log, nil))
+	require.NoError(t, j.run())
+	require.Equal(t, "[{1 10-20[11 13]}]", j.outputs())
+	require.Regexp(t, "(?s)WARN.*other.*WARN.*late", log.String())
+}
+
+func TestAwaitWaitsForTheDiskAndViewDoesNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, begun := newDisk(), time.Now()
+		j := newJob(d, logOf(at(1, 2), nil))
+		d.sync = time.Second
+		task := must(Start(j.Config))
+		synctest.Wait()
+		require.NoError(t, task.View(func() { require.Equal(t, 1, j.counts.Len()) }))
+		require.Empty(t, j.got)
+		require.NoError(t, task.Await(t.Context(), 0, 2))
+		require.Equal(t, 3*d.sync, time.Since(begun), "two heads and the batch")
+		require.ErrorContains(t, task.Await(t.Context(), 1, 1), "1 sources")
+		require.NoError(t, task.Close())
+		require.ErrorIs(t, task.Await(t.Context(), 0, 3), coterie.ErrClosed)
+		require.ErrorIs(t, task.Savepoint(t.Context(), "late"), coterie.ErrClosed)
+	})
+}
+
+func TestStuckSinkBoundsTheWorkAndCloseEndsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := newJob(newDisk(), logOf(make([]event, 1000), nil))
+		j.Batch, j.sink.Send = 1, func(ctx context.Context, _ []Output[string]) error { return backoff.Sleep(ctx, time.Hour) }
+		task := must(Start(j.Config))
+		time.Sleep(time.Minute)
+		require.ErrorIs(t, task.Close(), context.Canceled)
+		taken, _ := j.counts.Get("")
+		require.Less(t, taken, 3*maxCommits)
+	})
+}
+
+// live makes events that reach the log so many seconds from now.
+func live(times ...int) []event {
+	events := at(times...)
+	for i, t := range times {
+		events[i].Logged = time.Now().Add(seconds(t))
+		events[i].Value.at = int(events[i].Logged.Unix())
+	}
+	return events
+}
+
+func upTo(n, step int) (times []int) {
+	for t := 0; t < n; t += step {
+		times = append(times, t)
+	}
+	return times
+}
+
+func TestTaskTurnsSilenceIntoInput(t *testing.T) {
+	for _, clock := range []func(event) time.Time{eventTime, func(e event) time.Time { return e.Logged }, func(e event) time.Time { return e.Processed }} {
+		synctest.Test(t, func(t *testing.T) {
+			w, j := ids(Tumbling(seconds(10))), newJob(newDisk(), logOf(live(1, 8, 15), nil), logOf(nil, nil))
+			w.Idle, w.Time = time.Second, clock
+			j.Build = func(events *Flow[event]) {
+				rollUp(60).On(w.On(events, "window"), "roll-up").Each(func(p idsPane) { j.sink.Emit(fmt.Sprint(p.Value)) })
+			}
+			require.Less(t, j.runFor(t, seconds(59)).Batches, uint64(12), "silence is seldom recorded")
+			require.Empty(t, j.got)
+			j.runFor(t, seconds(2))
+			require.Equal(t, "[{1 [1 8 15]}]", j.outputs())
+		})
+	}
+}
+
+func TestFilteredSourceCountsAsSilent(t *testing.T) {
+	w, events := ids(Tumbling(seconds(10))), []event{logged(0, 1), logged(0, 6), logged(0, 7), logged(0, 20)}
+	w.Idle = seconds(3)
+	j := newJob(newDisk(), logOf(events, errPause)).withWindow(w)
+	build := j.Build
+	j.Build = func(events *Flow[event]) {
+		build(FlatMap(events, func(e event, emit func(event)) error {
+			if e.Value.id%2 == 1 {
+				emit(e)
+			}
+			return nil
+		}))
+	}
+	require.ErrorIs(t, j.run(), errPause)
+	require.Equal(t, "[{1 0-10[1 7]}]", j.outputs())
+}
+
+func TestOutageOfASourceIsNoSilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, log, reads := ids(Tumbling(seconds(5))), logOf(live(0, 20, 30), nil), 0
+		w.Idle = time.Second
+		cut := func(ctx context.Context, r Read) ([]event, error) {
+			if reads++; reads == 20 {
+				defer time.Sleep(time.Minute) // an empty answer is delayed
+			}
+			return log(ctx, r)
+		}
+		task := must(Start(newJob(newDisk(), cut, logOf(live(upTo(100, 1)...), nil)).withWindow(w).Config))
+		defer task.Close()
+		time.Sleep(seconds(50))
+		require.GreaterOrEqual(t, task.Metrics().Sources[1].Position, uint64(50))
+		time.Sleep(seconds(70))
+		require.EqualValues(t, 103, task.Metrics().Operators["window"].Taken)
+	})
+}
+
+func TestSparseSourceDoesNotRunAheadInAReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := ids(Tumbling(seconds(10)))
+		w.MaxKeys = 20
+		j := newJob(newDisk(), logOf(live(upTo(2000, 1)...), io.EOF), logOf(live(upTo(2000, 20)...), io.EOF)).withWindow(w)
+		j.Batch = 10
+		time.Sleep(time.Hour)
+		require.NoError(t, j.run())
+		require.Len(t, j.got, 200)
+
+		hung := func(ctx context.Context, _ Read) ([]event, error) { return nil, backoff.Sleep(ctx, time.Hour) }
+		require.EqualValues(t, 3, newJob(newDisk(), hung, logOf(live(0, 1, 2), nil)).runFor(t, 2*maxStall).Outputs, "nobody waits long for a hung source")
+	})
+}
+
+func TestManyOutputsOfOneEventTakeSeveralRecords(t *testing.T) {
+	const panes = 4 * burst
+	d, next := newDisk(), uint64(1)
+	j := newJob(d, logOf(at(0, 1e6), errPause))
+	j.SnapshotBytes, j.Build = 1<<30, func(events *Flow[event]) {
+		ids(Sliding(seconds(panes), time.Second)).On(events, "window").Each(func(p idsPane) {
+			j.sink.Emit(fmt.Sprint(p.End.Unix(), strings.Repeat(" ", maxOutputBytes/burst)))
+		})
+	}
+	d.crashAt = 11 // after the first batch
+	task := must(Start(j.Config))
+	require.ErrorIs(t, task.Await(t.Context(), 0, 2), errCrash)
+	d.crashAt = 0
+	task = must(Start(j.Config))
+	require.NoError(t, task.Await(t.Context(), 0, 2))
+	task.Close()
+	for _, value := range j.distinct(t) {
+		require.True(t, strings.HasPrefix(value, fmt.Sprint(next, " ")))
+		next++
+	}
+	require.EqualValues(t, panes+1, next)
+	for _, record := range d.records {
+		require.Less(t, len(record), 2*maxOutputBytes)
+	}
+}
+
+func TestWrongConfigNamesItsField(t *testing.T) {
+	_, err := Start(Config[item]{From: "../x", Batch: -1, Poll: -1, SnapshotBytes: -1})
+	for _, field := range []string{"Name", "From", "Sources", "Build", "Journal", "Snapshots", "Batch", "Poll", "SnapshotBytes"} {
+		require.ErrorContains(t, err, "Config."+field)
+	}
+	for fault, spoil := range map[string]func(*job){
+		"nil source":                      func(j *job) { j.Sources[0] = nil },
+		`"window": stream: Window.Assign`: func(j *job) { j.withWindow(ids(Assign{})) },
+		`"window" is not the only name`:   func(j *job) { j.withWindow(ids(Tumbling(1))).Parts["window"] = new(Value[int]) },
+		`"x" is not the only name`:        func(j *job) { j.Parts["x"] = &j.sink },
+		`"x" is nil`:                      func(j *job) { j.Parts["x"] = nil },
+		"cannot be saved; use":            func(j *job) { j.Parts["x"] = new(Value[any]) },
+		"holds a pointer or a time.Time":  func(j *job) { j.Parts["x"] = new(State[time.Time, int]) },
+		"Sink.Send":                       func(j *job) { j.sink.Send = nil },
+		"in use":                          func(j *job) { j.Drop = []string{"sink"} },
+	} {
+		j := newJob(newDisk(), logOf(nil, io.EOF))
+		spoil(j)
+		require.ErrorContains(t, j.run(), fault)
+	}
+}

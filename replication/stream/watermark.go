@@ -1,0 +1,158 @@
+package stream
+
+import (
+	"cmp"
+	"math"
+	"time"
+)
+
+// instant counts nanoseconds from the year 1870, so that 0 can stand for no time. Events lie between 1900 and 2100, which
+// leaves room to add and subtract a few durations.
+type instant = int64
+
+const (
+	year        = 365 * 24 * time.Hour
+	maxDuration = 10 * year
+	maxSources  = 1 << 16
+
+	unixEpoch = instant(100 * year)
+	endOfTime = instant(math.MaxInt64 - 2*maxDuration) // the watermark after the end of all sources
+	never     = instant(math.MaxInt64)
+)
+
+func instantOf(t time.Time) instant {
+	const year1900, year2100 = -2208988800, 4102444800
+	if seconds := t.Unix(); seconds >= year1900 && seconds < year2100 {
+		return seconds*1e9 + int64(t.Nanosecond()) + unixEpoch
+	}
+	return 0
+}
+
+func timeOf(t instant) time.Time { return time.Unix(0, t-unixEpoch).UTC() }
+
+// floor rounds down to a multiple of step, counted from the Unix epoch.
+func floor(t instant, step int64) instant {
+	rest := (t - unixEpoch) % step
+	if rest < 0 {
+		rest += step
+	}
+	return t - rest
+}
+
+// arrival is the part of a Stamp that operators need.
+type arrival struct {
+	source, sources   int
+	logged, processed instant
+	silent            time.Duration
+	end               bool
+}
+
+// watermark follows the time of each source of one operator.
+type watermark struct {
+	wait, idle, maxAhead int64
+	marks
+	lowest int // the source that holds the watermark back
+}
+
+// marks is the saved part of a watermark.
+type marks struct {
+	Mark            instant // the watermark; it never falls
+	Newest, Arrived instant // the newest event of all sources: its time, and its arrival
+	Sources         []sourceTime
+}
+
+type sourceTime struct {
+	Newest, Previous instant // the times of the newest event and of the last event
+	Arrived          instant // the arrival of the last event, or else of the first event of any source
+	Heard            instant // the source has no further event that arrived before this time
+	Silent           int64   // nanoseconds without an event
+	Ended            bool
+}
+
+func (w *watermark) source(a *arrival) *sourceTime {
+	for len(w.Sources) < a.sources {
+		w.Sources = append(w.Sources, sourceTime{Arrived: w.Arrived})
+	}
+	return &w.Sources[a.source]
+}
+
+// event notes the time of an event, and returns the watermark that judges it. That is the watermark of its own source, so
+// the pace of other sources does not decide whether an event is late.
+func (w *watermark) event(a *arrival, t instant) (instant, error) {
+	s := w.source(a)
+	switch {
+	case t == 0:
+		w.pause(a)
+		return 0, ErrNoTime
+	case a.logged != 0 && t-a.logged > cmp.Or(w.maxAhead, int64(time.Minute)):
+		w.pause(a)
+		return 0, ErrAhead
+	}
+	trusted := t
+	if a.logged == 0 && w.maxAhead > 0 && t-s.Newest > w.maxAhead {
+		trusted = min(t, s.Previous)
+	}
+	s.Newest, s.Previous, s.Arrived, s.Silent = max(s.Newest, trusted), t, cmp.Or(a.logged, a.processed), 0
+	if w.Newest == 0 {
+		for i := range w.Sources {
+			w.Sources[i].Arrived = s.Arrived
+		}
+	}
+	if trusted >= w.Newest {
+		w.Newest, w.Arrived = trusted, s.Arrived
+	}
+	if len(w.Sources) == 1 {
+		w.Mark = max(w.Mark, s.Newest-w.wait)
+	} else if a.source == w.lowest || w.Sources[w.lowest].Silent > 0 {
+		w.raise()
+	}
+	return max(w.Mark, s.Newest-w.wait), nil
+}
+
+// pause notes an input without a value: silence, the end of a source, or an event that was filtered out.
+func (w *watermark) pause(a *arrival) {
+	switch s := w.source(a); {
+	case a.end && !s.Ended:
+		s.Ended = true
+		for i := range w.Sources { // their silence may have begun before the newest event, which raise must not assume
+			w.Sources[i].Silent = 0
+		}
+	case w.idle == 0:
+		return
+	case a.silent > 0:
+		s.Silent, s.Heard = min(s.Silent+int64(min(a.silent, maxDuration)), int64(2*maxDuration)), cmp.Or(a.logged, a.processed)
+	case a.logged != 0 && s.Arrived != 0:
+		s.Silent, s.Heard = min(max(s.Silent, a.logged-s.Arrived), int64(2*maxDuration)), a.logged
+	}
+	w.raise()
+}
+
+// raise moves the watermark up to the lowest source.
+func (w *watermark) raise() {
+	quiet, low := never, endOfTime
+	for i := range w.Sources {
+		if s := &w.Sources[i]; !s.Ended {
+			quiet = min(quiet, s.Silent)
+		}
+	}
+	for i := range w.Sources {
+		if s := &w.Sources[i]; !s.Ended {
+			if mark := w.timeAt(s, quiet) - w.wait; mark < low {
+				low, w.lowest = mark, i
+			}
+		}
+	}
+	w.Mark = max(w.Mark, low)
+}
+
+// timeAt returns the time that a source has reached. An idle source follows the newest event, and goes on while all
+// sources are quiet. It stops where it was last heard, because a backlog may have grown since then.
+func (w *watermark) timeAt(s *sourceTime, quiet int64) instant {
+	if s.Silent == 0 || w.idle == 0 || w.Newest == 0 || max(s.Silent, min(s.Heard, w.Arrived)-s.Arrived) < w.idle {
+		return s.Newest
+	}
+	if s.Heard != 0 && w.Arrived != 0 {
+		quiet = min(quiet, s.Heard-w.Arrived)
+	}
+	return max(s.Newest, w.Newest+quiet)
+}

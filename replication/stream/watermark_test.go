@@ -1,0 +1,91 @@
+package stream
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// logged makes an event of one of two sources, which has reached its log at once.
+func logged(source, t int) event {
+	return event{item{at: t, id: t}, Stamp{Source: source, Sources: 2, Logged: second(t)}}
+}
+
+func silent(source, duration, now int) event {
+	return event{Stamp: Stamp{Source: source, Sources: 2, Silent: seconds(duration), Processed: second(now)}}
+}
+
+func idleWindow() *Operator[event, idsPane] {
+	w := ids(Tumbling(seconds(10)))
+	w.Idle = seconds(30)
+	return must(w.Open())
+}
+
+// ArroyoSystems/arroyo#222.
+func TestSilentSourceHoldsNoWindowOpen(t *testing.T) {
+	o := idleWindow()
+	require.Empty(t, feed(o, logged(0, 1), logged(0, 25), silent(1, 29, 29)))
+	require.Equal(t, "0-10[1]", show(feed(o, silent(1, 1, 30))))
+	require.Empty(t, feed(o, silent(0, 29, 54)))
+	require.Equal(t, "20-30[25]", show(feed(o, silent(0, 1, 55))), "time goes on while all sources are idle")
+	require.Empty(t, feed(o, logged(1, 56), logged(0, 70)), "a source that returns counts again")
+	require.Equal(t, "50-60[56]70-80[70]", show(collect(o.Over(source(at())))), "the end closes every window")
+}
+
+func TestBacklogOfAnIdleSourceIsNotLate(t *testing.T) {
+	o := idleWindow()
+	feed(o, logged(0, 1), silent(0, 40, 41), silent(1, 40, 41))
+	require.Equal(t, "50-60[50 51]", show(feed(o, logged(0, 50), logged(0, 500), logged(1, 51), logged(1, 501))))
+}
+
+func TestWrongClockOfTheReaderMakesNoEventLate(t *testing.T) {
+	const month = 30 * 86400
+	o := idleWindow()
+	require.Equal(t, "0-10[1]", show(feed(o, logged(0, 1), silent(0, 40, month), silent(1, 40, month), logged(0, 42))))
+	require.Empty(t, feed(o, silent(1, 1000, month), event{Stamp: Stamp{Sources: 2, End: true}}, logged(1, 43)))
+	require.Zero(t, o.Metrics().Late)
+}
+
+// redpanda-data/connect#1581.
+func TestOldDataCanBeReplayed(t *testing.T) {
+	o := idleWindow()
+	panes := feed(o, silent(1, 1, 2e9), logged(0, 1), logged(0, 2), logged(0, 40), logged(0, 41), logged(0, 50))
+	require.Equal(t, "0-10[1 2]40-50[40 41]", show(panes), "the time of the log shows that the other source was idle")
+	require.Equal(t, OperatorMetrics{Read: 5, Taken: 5, Keys: 1, Watermark: 50}, o.Metrics())
+}
+
+// lf-edge/ekuiper#530.
+func TestOneEventFarAheadMakesNoOtherLate(t *testing.T) {
+	var reasons []error
+	w, events := ids(Tumbling(seconds(10))), at(9000, 1, 8000, 2, 1e12, int(time.Time{}.Unix()), 500, 501)
+	w.MaxAhead, w.OnLate = time.Minute, func(_ event, err error) { reasons = append(reasons, err) }
+	require.Equal(t, "0-10[1 2]", show(feed(must(w.Open()), events...)))
+	require.Equal(t, []error{ErrNoTime, ErrNoTime}, reasons)
+
+	for i := range events {
+		events[i].Logged = second(440)
+	}
+	w.MaxAhead, reasons = 0, nil
+	require.Equal(t, "0-10[1 2]500-510[500]", show(collect(w.Over(source(events)))))
+	require.Equal(t, []error{ErrAhead, ErrAhead, ErrNoTime, ErrNoTime, ErrAhead}, reasons)
+}
+
+func TestMergeHasTheLowestWatermark(t *testing.T) {
+	w := ids(Tumbling(seconds(10)))
+	require.Equal(t, "0-10[1 2 3]", show(collect(w.Over(Merge(source(at(1, 15, 50, 60, 70)), source(at(2, 3, 12), errPause))))))
+	require.Equal(t, "0-10[1 2]10-20[15]", show(collect(w.Over(Merge(source(at(1, 15, 50), errPause), source(at(2)))))), "an ended source does not count")
+	require.ErrorContains(t, firstError(Merge(Merge(source(at(1)), source(at(2))))), "merged already")
+}
+
+func TestMergeReadsTheSourceThatIsBehind(t *testing.T) {
+	var order []int
+	sparse, dense := []event{logged(0, 100), logged(0, 200)}, []event{logged(0, 1), logged(0, 2), logged(0, 3), silent(0, 1, 4), logged(0, 5)}
+	for i := range dense {
+		sparse[i%2].Sources, dense[i].Sources = 0, 0
+	}
+	for _, e := range collect(Merge(source(sparse), source(dense))) {
+		order = append(order, e.Value.id)
+	}
+	require.Equal(t, []int{100, 1, 2, 3, 0, 200, 5, 0, 0}, order)
+}
