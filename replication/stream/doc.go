@@ -35,7 +35,7 @@
 //
 // Keys, values, outputs and the events of a Pattern may hold integers, floats, booleans, strings, structs, arrays, slices,
 // maps and pointers. Unexported fields are saved too. A type with MarshalBinary and UnmarshalBinary is saved by these
-// methods, unless it embeds another such type. So a [time.Time] keeps its offset, but not the name of its zone.
+// methods, unless it embeds another such type. A [time.Time] keeps its offset, but not the name of its zone.
 // Two pointers to one value come back as two values. [Start] refuses interfaces, functions and channels.
 //
 // # Upgrades
@@ -59,6 +59,6 @@
 //   - A snapshot of S bytes follows I bytes of journal, where I is the larger of S and [Config.SnapshotBytes]. So snapshots
 //     add S/I to the written bytes. The Task pauses for a snapshot, and holds its S bytes in memory.
 //   - Recovery reads one snapshot and the journal after it, so its time follows S+I. It computes no recorded batch again.
-//     A million small keys take about 0.2 s in BenchmarkRecovery. See also [github.com/coterie-go/coterie/quorum/plan.Recovery].
+//     A million small keys take about 0.2 s in the benchmark of this package. See also [github.com/coterie-go/coterie/quorum/plan.Recovery].
 //   - No other process takes over a Task, and tasks exchange data only through logs.
 package stream

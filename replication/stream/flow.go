@@ -56,20 +56,28 @@ func (f *Flow[T]) Each(do func(T)) { f.takers = append(f.takers, func(value *T) 
 
 // Map returns the flow of the results of a function.
 func Map[T, U any](in *Flow[T], f func(T) U) *Flow[U] {
-	return FlatMap(in, func(value T, emit func(U)) error { emit(f(value)); return nil })
+	out, current := follower[U](in), new(U)
+	in.takers = append(in.takers, func(value *T) { *current = f(*value); out.push(current) })
+	return out
+}
+
+// follower returns a flow with the same sources and pauses.
+func follower[U, T any](in *Flow[T]) *Flow[U] {
+	out := &Flow[U]{graph: in.graph, arrival: in.arrival, derived: in.derived}
+	in.pausers = append(in.pausers, out.pause)
+	return out
 }
 
 // FlatMap returns the flow of the values that f emits, so it can filter and split. An error stops the Task, which reads
 // the event again at its next start. For Idle, dropped events count as silence if they have a [Stamp.Logged].
 func FlatMap[T, U any](in *Flow[T], f func(value T, emit func(U)) error) *Flow[U] {
-	out := &Flow[U]{graph: in.graph, arrival: in.arrival, derived: in.derived}
+	out := follower[U](in)
 	var current U
 	var emitted bool
 	emit := func(value U) {
 		current, emitted = value, true
 		out.push(&current)
 	}
-	in.pausers = append(in.pausers, out.pause)
 	in.takers = append(in.takers, func(value *T) {
 		emitted = false
 		if err := f(*value, emit); err != nil {

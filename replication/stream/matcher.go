@@ -3,7 +3,6 @@ package stream
 import (
 	"cmp"
 	"container/heap"
-	"container/list"
 	"errors"
 	"slices"
 
@@ -22,10 +21,10 @@ type matcher[T any, K comparable] struct {
 	serials         *codec.Codec[uint64]
 	events          *codec.Codec[savedEvent[T]]
 
-	stored  table[uint64, *held[T, K]] // all events by serial; the fields below follow from it
+	stored  table[uint64, *held[T, K]] // all events with their serials, without an index; the fields below follow from it
 	byKey   map[K]*history[T, K]
 	waiting byTime[T, K] // the events that the watermark has not passed
-	seen    list.List    // the other events, oldest first
+	seen    held[T, K]   // the anchor of a ring of the other events; the oldest event follows it
 
 	tried []bool // for search: each pair of a state and an event
 	path  []*held[T, K]
@@ -41,10 +40,11 @@ type savedEvent[T any] struct {
 
 type held[T any, K comparable] struct {
 	savedEvent[T]
-	serial  uint64 // rises in the order of arrival
-	passes  uint64 // the set of tests
-	history *history[T, K]
-	place   *list.Element // the event's element in matcher.seen
+	serial       uint64 // rises in the order of arrival
+	passes       uint64 // the set of tests
+	history      *history[T, K]
+	row          int         // the index in matcher.stored
+	older, newer *held[T, K] // the neighbours in matcher.seen
 }
 
 // history holds the events of one key.
@@ -77,6 +77,7 @@ func (h *byTime[T, K]) Pop() any {
 func newMatcher[T any, K comparable](p Pattern[T, K], a *automaton[T], o *Operator[T, Match[T, K]]) engine[T] {
 	m := &matcher[T, K]{Pattern: p, automaton: a, op: o, byKey: map[K]*history[T, K]{}}
 	m.serials, m.events, m.stored.tracked = codec.For[uint64](""), codec.For[savedEvent[T]](""), o.tracked
+	m.seen.older, m.seen.newer = &m.seen, &m.seen
 	for _, e := range a.states[a.start].edges {
 		m.begins |= e.test
 	}
@@ -106,7 +107,8 @@ func (m *matcher[T, K]) add(event *T, t, mark instant, source int) error {
 		return nil
 	}
 	key := m.Key(*event)
-	switch h := m.byKey[key]; {
+	h := m.byKey[key]
+	switch {
 	case hasNaN(key):
 		return errNaN
 	case h == nil && len(m.byKey) >= m.MaxKeys:
@@ -114,15 +116,16 @@ func (m *matcher[T, K]) add(event *T, t, mark instant, source int) error {
 	case h != nil && h.count >= m.MaxPartial:
 		return &LimitError{key, "MaxPartial", m.MaxPartial}
 	}
-	e := &held[T, K]{savedEvent: savedEvent[T]{Event: *event, Time: t, Source: source}, serial: m.op.counts.Read, passes: passes}
-	*m.stored.edit(m.stored.insert(e.serial)) = e
+	e := &held[T, K]{savedEvent: savedEvent[T]{Event: *event, Time: t, Source: source}, serial: m.op.counts.Read, passes: passes, history: h}
+	e.row = m.stored.push(e.serial)
+	m.stored.rows[e.row].value = e
 	m.hold(e, key)
 	heap.Push(&m.waiting, e)
 	return nil
 }
 
 func (m *matcher[T, K]) hold(e *held[T, K], key K) {
-	if e.history = m.byKey[key]; e.history == nil {
+	if e.history == nil {
 		e.history = &history[T, K]{key: key, latest: make([]instant, len(m.automaton.states))}
 		m.byKey[key] = e.history
 	}
@@ -131,8 +134,9 @@ func (m *matcher[T, K]) hold(e *held[T, K], key K) {
 
 // release forgets a seen event. The caller removes it from history.seen.
 func (m *matcher[T, K]) release(e *held[T, K]) {
-	m.stored.remove(m.stored.find(e.serial))
-	m.seen.Remove(e.place)
+	m.stored.rows[len(m.stored.rows)-1].value.row = e.row
+	m.stored.cut(e.row)
+	e.older.newer, e.newer.older, e.older, e.newer = e.newer, e.older, nil, nil
 	if e.history.count--; e.history.count == 0 {
 		delete(m.byKey, e.history.key)
 	}
@@ -143,9 +147,8 @@ func (m *matcher[T, K]) step(mark instant) bool {
 	if m.waiting.Len() > 0 {
 		next = m.waiting.events[0].Time
 	}
-	var oldest *held[T, K]
-	if m.seen.Len() > 0 {
-		oldest = m.seen.Front().Value.(*held[T, K])
+	oldest := m.seen.newer
+	if oldest != &m.seen {
 		expiry = oldest.Time + int64(m.Within)
 	}
 	switch {
@@ -162,11 +165,16 @@ func (m *matcher[T, K]) step(mark instant) bool {
 	return true
 }
 
+func (m *matcher[T, K]) appendSeen(e *held[T, K]) {
+	e.Seen, e.history.seen, e.older, e.newer = true, append(e.history.seen, e), m.seen.older, &m.seen
+	e.older.newer, m.seen.older = e, e
+	m.follow(e)
+}
+
 func (m *matcher[T, K]) see(e *held[T, K]) {
 	h := e.history
-	m.stored.edit(m.stored.find(e.serial))
-	e.Seen, e.place, h.seen = true, m.seen.PushBack(e), append(h.seen, e)
-	for m.follow(e); h.latest[0] > e.Time-int64(m.Within) && m.search(h, false); {
+	m.stored.edit(e.row)
+	for m.appendSeen(e); h.latest[0] > e.Time-int64(m.Within) && m.search(h, false); {
 		m.report(h)
 	}
 	m.trim(h)
@@ -248,7 +256,7 @@ func (m *matcher[T, K]) report(h *history[T, K]) {
 	for i, e := range m.path {
 		if match.Events[i] = e.Event; i == 0 || !m.Overlap {
 			e.Spent = true
-			m.stored.edit(m.stored.find(e.serial))
+			m.stored.edit(e.row)
 		}
 	}
 	m.op.ready = append(m.op.ready, match)
@@ -282,20 +290,19 @@ func (m *matcher[T, K]) load(r *wire.Reader) {
 }
 
 func (m *matcher[T, K]) loaded() error {
-	m.stored.index()
 	var all []*held[T, K]
-	for _, r := range m.stored.rows {
+	for i, r := range m.stored.rows {
 		if r.value == nil {
 			return errors.New("an event is missing")
 		}
-		r.value.serial, all = r.key, append(all, r.value)
+		r.value.serial, r.value.row, all = r.key, i, append(all, r.value)
 	}
 	slices.SortFunc(all, (*held[T, K]).compare)
 	for _, e := range all {
-		e.passes = m.test(&e.Event)
-		if m.hold(e, m.Key(e.Event)); e.Seen {
-			e.place, e.history.seen = m.seen.PushBack(e), append(e.history.seen, e)
-			m.follow(e)
+		key := m.Key(e.Event)
+		e.passes, e.history = m.test(&e.Event), m.byKey[key]
+		if m.hold(e, key); e.Seen {
+			m.appendSeen(e)
 		} else {
 			heap.Push(&m.waiting, e)
 		}

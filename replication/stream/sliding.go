@@ -157,7 +157,7 @@ func (s *sliding[T, K, A]) nextEnd() instant {
 
 func (s *sliding[T, K, A]) closeAt(end instant) {
 	s.moveTo(end)
-	from, to, ready := timeOf(end-s.size), timeOf(end), s.op.ready
+	from, to, ready := timeOf(end-s.size), timeOf(end), slices.Grow(s.op.ready, len(s.sums.rows))
 	for i := 0; i < len(s.sums.rows); {
 		r := &s.sums.rows[i]
 		if !r.value.total.ok {
@@ -167,7 +167,9 @@ func (s *sliding[T, K, A]) closeAt(end instant) {
 			s.sums.remove(i)
 			continue
 		}
-		ready = append(ready, Pane[K, A]{Start: from, End: to, Key: r.key, Value: r.value.total.value})
+		ready = ready[:len(ready)+1] // append would build each pane on the stack first, which is far slower
+		p := &ready[len(ready)-1]
+		p.Start, p.End, p.Key, p.Value, p.Revision = from, to, r.key, r.value.total.value, 0
 		i++
 	}
 	s.op.ready = ready

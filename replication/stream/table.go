@@ -57,14 +57,20 @@ func (t *table[K, V]) put(key K) int {
 
 // insert adds a key that the table lacks.
 func (t *table[K, V]) insert(key K) int {
-	i := len(t.rows)
-	if t.rows = append(t.rows, row[K, V]{key: key}); i < len(t.heads) {
+	i := t.push(key)
+	if i < len(t.heads) {
 		t.link(i)
 	} else {
 		t.index()
 	}
-	t.edit(i)
 	return i
+}
+
+// push is insert without the index.
+func (t *table[K, V]) push(key K) int {
+	t.rows = append(t.rows, row[K, V]{key: key})
+	t.edit(len(t.rows) - 1)
+	return len(t.rows) - 1
 }
 
 // edit marks a row as changed. The result is valid until the next insert or remove.
@@ -82,13 +88,22 @@ func (t *table[K, V]) remove(i int) {
 	*t.linkTo(i) = t.rows[i].next
 	if i != last {
 		*t.linkTo(last) = int32(i + 1)
+	}
+	if t.cut(i); len(t.heads) > 4*cap(t.rows)+64 {
+		t.index()
+	}
+}
+
+// cut is remove without the index.
+func (t *table[K, V]) cut(i int) {
+	last := len(t.rows) - 1
+	if i != last {
 		t.rows[last].dirty = t.rows[i].dirty
 		t.rows[i] = t.rows[last]
 		t.edit(i)
 	}
 	if t.rows = slices.Delete(t.rows, last, last+1); cap(t.rows) > 4*last+64 {
 		t.rows = slices.Clone(t.rows)
-		t.index()
 	}
 }
 

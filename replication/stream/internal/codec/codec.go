@@ -36,7 +36,13 @@ type Codec[T any] struct {
 	root *node
 }
 
-// node describes one type. The kind Interface stands for a type with MarshalBinary.
+// Kinds beside the kinds of package reflect.
+const (
+	kindTime = reflect.UnsafePointer + 1 + iota
+	kindBinary
+)
+
+// node describes one type.
 type node struct {
 	kind  reflect.Kind
 	parts []*node
@@ -65,9 +71,9 @@ func (c *Codec[T]) describe(t reflect.Type, path string, outer map[reflect.Type]
 	part := func(t reflect.Type, name string) { n.parts = append(n.parts, c.describe(t, path+name, outer)) }
 	switch k := n.kind; {
 	case t == reflect.TypeFor[time.Time]():
-		n.kind, kind, c.Points = reflect.Interface, "time", true
+		n.kind, kind, c.Points = kindTime, "time", true
 	case marshals(t):
-		n.kind, kind, c.Shares = reflect.Interface, "binary", true
+		n.kind, kind, c.Shares = kindBinary, "binary", true
 	case k == reflect.Struct:
 		for f := range t.Fields() {
 			part(f.Type, fmt.Sprintf(".%s#%d", f.Name, f.Index[0]))
@@ -144,7 +150,12 @@ func (n *node) write(w *Writer, v reflect.Value, depth int) {
 		w.Bytes = wire.AppendUvarint(w.Bytes, v.Uint())
 	case k <= reflect.Float64:
 		w.Bytes = wire.AppendUint64(w.Bytes, math.Float64bits(v.Float()))
-	case k == reflect.Interface:
+	case k == kindTime: // MarshalBinary fails for some offsets that Parse accepts
+		t := (*time.Time)(v.Addr().UnsafePointer())
+		_, offset := t.Zone()
+		w.Bytes = wire.AppendBool(wire.AppendVarint(wire.AppendVarint(w.Bytes, t.Unix()), int64(offset)), t.Location() == time.Local)
+		w.Int(int64(t.Nanosecond()))
+	case k == kindBinary:
 		data, err := v.Addr().Interface().(binary).MarshalBinary()
 		w.Bytes, w.Err = wire.AppendBytes(w.Bytes, data), err
 	case k == reflect.Struct:
@@ -197,7 +208,9 @@ func (n *node) read(r *wire.Reader, v reflect.Value, depth int) {
 		v.SetUint(r.Uvarint())
 	case k <= reflect.Float64:
 		v.SetFloat(math.Float64frombits(r.Uint64()))
-	case k == reflect.Interface:
+	case k == kindTime:
+		*(*time.Time)(v.Addr().UnsafePointer()) = readTime(r)
+	case k == kindBinary:
 		if err := v.Addr().Interface().(binary).UnmarshalBinary(r.Bytes()); err != nil {
 			r.Fail("%v: %v", v.Type(), err)
 		}
@@ -207,6 +220,18 @@ func (n *node) read(r *wire.Reader, v reflect.Value, depth int) {
 		}
 	case r.Bool():
 		n.readElements(r, v, depth+1)
+	}
+}
+
+func readTime(r *wire.Reader) time.Time {
+	seconds, offset, local := r.Varint(), r.Varint(), r.Bool()
+	switch t := time.Unix(seconds, int64(r.Int(1e9))); {
+	case local:
+		return t
+	case offset == 0:
+		return t.UTC()
+	default:
+		return t.In(time.FixedZone("", int(offset)))
 	}
 }
 

@@ -68,3 +68,10 @@ func TestCyclesAndInterfacesAreErrors(t *testing.T) {
 	require.ErrorContains(t, err, "cycle")
 	require.ErrorContains(t, For[struct{ errs []error }]("value").Err, "value.errs#0[] has the type error")
 }
+
+func TestTimesKeepTheirOffsets(t *testing.T) {
+	times := []time.Time{{}, time.Unix(5, 6), time.Unix(-5, 0).In(time.FixedZone("", -60))}
+	clone, err := For[[]time.Time]("").Clone(times)
+	require.NoError(t, err)
+	require.Equal(t, times, clone)
+}
