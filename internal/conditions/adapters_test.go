@@ -5,7 +5,7 @@ var adapters = []*adapter{
 	&raftAdapter, &paxosAdapter, &epaxosAdapter, &pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &kvAdapter, &mqAdapter,
 	&embedAdapter, &bullyAdapter, &ringAdapter,
 	&chainAdapter, &backupAdapter, &leaderlessAdapter, &broadcastAdapter, &rumourAdapter, &dgcAdapter, &abdAdapter, &crdtAdapter,
-	&merkleAdapter, &cacheAdapter, &fleetAdapter, &sealedAdapter,
+	&merkleAdapter, &cacheAdapter, &fleetAdapter, &sealedAdapter, &streamAdapter,
 	&fenceAdapter, &leasedAdapter, &centralizedAdapter,
 	&twophaseAdapter, &paxoscommitAdapter, &mvccAdapter, &lockingAdapter, &percolatorAdapter, &sagaAdapter,
 	&swimAdapter, &scuttlebuttAdapter, &heartbeatAdapter, &rpcAdapter, &accessAdapter,

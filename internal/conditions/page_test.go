@@ -77,7 +77,7 @@ func cell(a *adapter, r row, faults, reasons *notes) string {
 const introduction = `# Guarantees under hard conditions
 
 The tests of ` + "`internal/conditions`" + ` run whole Nodes through the conditions below, in virtual time. They also write this page.
-A group has three nodes, or four if it is Byzantine. Some scenarios use five or seven. ` + "`mvcc`, `locking`, `saga`, `cache` and the `Fence` of `lock`" + ` have one. Disks and links are simulated in memory.
+A group has three nodes, or four if it is Byzantine. Some scenarios use five or seven. ` + "`mvcc`, `locking`, `saga`, `cache`, `stream` and the `Fence` of `lock`" + ` have one. Disks and links are simulated in memory.
 
 - The replicas run a ` + "`kv.Store`. `kv`, `mq` and `leased`" + ` run on Raft.
 - ` + "All nodes of `embed` have `Found` and `Join`. A write is one `Commit` of a key and a message." + `

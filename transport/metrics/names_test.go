@@ -44,6 +44,7 @@ import (
 	"github.com/coterie-go/coterie/replication/leaderless"
 	"github.com/coterie-go/coterie/replication/primarybackup"
 	"github.com/coterie-go/coterie/replication/sealed"
+	"github.com/coterie-go/coterie/replication/stream"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -103,6 +104,7 @@ func addLibrary(t *testing.T) *library {
 		add[chain.Metrics](l, "chain"),
 		add[leaderless.Metrics](l, "leaderless"),
 		add[primarybackup.Metrics](l, "primarybackup"),
+		add[stream.Metrics](l, "stream"),
 		add[wal.Metrics](l, "wal"),
 		add[sealed.Metrics](l, "sealed"),
 		add[transport.MuxMetrics](l, "transport_mux"),
