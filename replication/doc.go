@@ -54,6 +54,7 @@
 //	How do I keep loaded values in one process?                  cache
 //	How do many processes share their cached values?             cache/fleet
 //	How do I copy several running stores, and restore them?      backup
+//	How do I count, alert and derive views over a log?           stream
 //	What is the state of all nodes and links at one cut?         snapshot
 //	Is the job finished?                                         snapshot/termination
 //	How does a Core without a journal survive a crash?           snapshot/recovery

@@ -1,7 +1,7 @@
 // Command mapreduce counts and sorts on workers that are for study: run real batches on Apache Spark, as spark.py does.
 //
-// It follows Dean and Ghemawat, "MapReduce: Simplified Data Processing on Large Clusters" (2004). The workers share one disk.
-// A map task sorts its split in memory. A job survives the loss of workers, but not of the coordinator.
+// The workers share one disk. A map task sorts its split in memory.
+// A job survives the loss of workers, but not of the coordinator.
 package main
 
 import (
