@@ -3,7 +3,6 @@ package benchmarks
 import (
 	"context"
 	"fmt"
-	"io"
 	"iter"
 	"math/rand/v2"
 	"slices"
@@ -159,13 +158,13 @@ func streamTask(b *testing.B, events []stream.Event[streamOrder], batch int) (to
 	}}
 	task := orPanic(stream.Start(stream.Config[streamOrder]{
 		Name: "sums", Journal: log, Snapshots: orPanic(wal.OpenSnapshots(b.TempDir())), Batch: batch, Parts: map[string]stream.Part{"sink": sink},
-		Sources: []stream.Source[streamOrder]{func(_ context.Context, r stream.Read) ([]stream.Event[streamOrder], error) {
+		Sources: []stream.Source[streamOrder]{{Name: "orders", Read: func(_ context.Context, r stream.Read) ([]stream.Event[streamOrder], error) {
 			if int(r.After) == len(events) {
-				return nil, io.EOF
+				return nil, stream.ErrEnd
 			}
 			reads <- time.Now()
 			return events[r.After:][:r.Max], nil
-		}},
+		}}},
 		Build: func(events *stream.Flow[stream.Event[streamOrder]]) {
 			orders := stream.Map(events, func(e stream.Event[streamOrder]) streamOrder { return e.Value })
 			streamSum(stream.Tumbling(time.Minute)).On(orders, "sums").Each(sink.Emit)

@@ -30,8 +30,9 @@ type task struct {
 func (t *task) close() error { return errors.Join(t.Close(), t.journal.Close()) }
 
 // source reads one partition. If retention has removed the next event, the mq.TruncatedError stops the task.
+// To let a new task begin at the oldest record that is left, read from 0 while After is 0.
 func (s *shop) source(partition int) stream.Source[event] {
-	return func(ctx context.Context, r stream.Read) ([]stream.Event[event], error) {
+	read := func(ctx context.Context, r stream.Read) ([]stream.Event[event], error) {
 		records, err := s.broker.Read(ctx, mq.Read{Log: eventLog.Name, Partition: partition, From: r.After + 1, Max: r.Max, Wait: r.Wait})
 		events := make([]stream.Event[event], len(records))
 		for i, record := range records {
@@ -42,6 +43,7 @@ func (s *shop) source(partition int) stream.Source[event] {
 		}
 		return events, err
 	}
+	return stream.Source[event]{Name: fmt.Sprint(eventLog.Name, "/", partition), Read: read}
 }
 
 // publish is a sink. The broker knows the numbers of the producer, so it drops the repeats after a crash.
@@ -100,7 +102,7 @@ func (s *shop) startReports() (err error) {
 		Steps:  stream.Times(3, stream.Is(func(e event) bool { return e.Kind == failed })),
 		Within: time.Minute, Time: at, Key: byOrder, Wait: wait, Idle: idle,
 	}
-	sink := &stream.Sink[string]{Send: s.publish}
+	sink := &stream.Sink[string]{Send: s.publish, Max: 1000} // so many reports must fit into mq.MaxBatchBytes
 	s.reports, err = s.start(stream.Config[event]{
 		Name: "reports", Parts: map[string]stream.Part{"sink": sink},
 		Build: func(logged *stream.Flow[stream.Event[event]]) {

@@ -133,7 +133,7 @@ func (s *shop) audit(ctx context.Context) error {
 	records, err := s.broker.Read(ctx, mq.Read{Log: "reports"})
 	var events []stream.Event[event]
 	for partition := range eventLog.Partitions {
-		more, readErr := s.source(partition)(ctx, stream.Read{Max: mq.MaxBatch})
+		more, readErr := s.source(partition).Read(ctx, stream.Read{Max: mq.MaxBatch})
 		events, err = append(events, more...), cmp.Or(err, readErr)
 	}
 	var projected map[string]order

@@ -34,7 +34,7 @@ var streamAdapter = adapter{
 		var positions stream.State[string, uint64]
 		log := beside(p, func() *keyLog { return new(keyLog) })
 		t, err := stream.Start(stream.Config[string]{
-			Name: "keys", Sources: []stream.Source[string]{log.read}, Journal: p.disk, Snapshots: p.disk, Log: p.log,
+			Name: "keys", Sources: []stream.Source[string]{{Name: "log", Read: log.read}}, Journal: p.disk, Snapshots: p.disk, Log: p.log,
 			SnapshotBytes: pick(p.setting != "", 1), Parts: map[string]stream.Part{"positions": &positions},
 			Build: func(events *stream.Flow[stream.Event[string]]) {
 				events.Each(func(e stream.Event[string]) { positions.Set(e.Value, e.Position) })

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"context"
-	"io"
 	"strconv"
 	"testing"
 
@@ -16,7 +15,7 @@ func BenchmarkRecovery(b *testing.B) {
 	d := newDisk()
 	j := newJob(d, func(_ context.Context, r Read) (events []event, _ error) {
 		if r.After == 2*keys {
-			return nil, io.EOF
+			return nil, ErrEnd
 		}
 		for i := r.After; len(events) < r.Max; i++ {
 			events = append(events, event{item{key: strconv.Itoa(int(i % keys))}, Stamp{Position: i + 1}})

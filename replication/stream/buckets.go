@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 
@@ -17,14 +18,15 @@ type buckets[T any, K comparable, A any] struct {
 	op       *Operator[T, Pane[K, A]]
 	keyCodec *codec.Codec[K]
 	values   *codec.Codec[A]
-	hold     int64          // the time after its end for which open windows need a bucket
-	next     func() instant // returns the first time after op.reached at which close has work
-	close    func(instant)  // makes the panes that end at a time
+	hold     int64              // the time after its end for which open windows need a bucket
+	next     func() instant     // returns the first time after op.reached at which close has work
+	close    func(instant) bool // makes the next piece of the panes that end at a time, and reports whether it was the last
 
 	list    []*bucket[K, A] // sorted by span
 	recent  *bucket[K, A]   // the bucket of the last event, or nil
 	changed []*bucket[K, A] // the buckets with unsaved changes
 	cells   int
+	cursor  int     // the keys that close has done in its earlier pieces
 	final   instant // windows that end by this time take no revision
 	due     instant // no pane ends before this time
 }
@@ -86,10 +88,14 @@ func (b *buckets[T, K, A]) open(s span) *bucket[K, A] {
 
 // admit checks that a key can get further cells.
 func (b *buckets[T, K, A]) admit(key K, cells int) error {
+	left, final := b.cells, b.op.watermark.Mark-int64(b.Revise)
+	for i := 0; left+cells > b.MaxKeys && i < len(b.list) && b.list[i].end+b.hold <= final; i++ {
+		left -= len(b.list[i].rows) // the next steps drop this bucket
+	}
 	switch {
 	case hasNaN(key):
 		return errNaN
-	case cells > 0 && b.cells+cells > b.MaxKeys:
+	case cells > 0 && left+cells > b.MaxKeys:
 		return &LimitError{key, "MaxKeys", b.MaxKeys}
 	}
 	return nil
@@ -144,21 +150,24 @@ func (b *buckets[T, K, A]) step(mark instant) bool {
 	}
 	closes := b.due <= mark
 	if closes {
-		mark = b.due
-		b.close(mark)
+		if mark = b.due; !b.close(mark) {
+			b.op.reached = mark - 1
+			return true
+		}
+		b.cursor = 0
 	}
 	b.op.reached, b.final = mark, max(b.final, mark-int64(b.Revise))
-	return b.drop() || closes
+	b.drop()
+	return closes
 }
 
-// drop releases the buckets that no window needs, and reports whether there were any.
-func (b *buckets[T, K, A]) drop() (dropped bool) {
-	for ; len(b.list) > 0 && b.list[0].end+b.hold <= b.final; dropped = true {
+// drop releases the buckets that no window needs.
+func (b *buckets[T, K, A]) drop() {
+	for len(b.list) > 0 && b.list[0].end+b.hold <= b.final {
 		b.cells -= len(b.list[0].rows)
 		*b.list[0] = bucket[K, A]{}
 		b.list = b.list[1:]
 	}
-	return dropped
 }
 
 func (b *buckets[T, K, A]) shape() ([]string, error) {
@@ -172,6 +181,7 @@ func (b *buckets[T, K, A]) save(w *codec.Writer, all bool) {
 		list, b.changed = slices.DeleteFunc(b.changed, func(in *bucket[K, A]) bool { return in.rows == nil }), nil
 	}
 	w.Int(b.final)
+	w.Int(int64(b.cursor))
 	w.Int(int64(len(list)))
 	for _, in := range list {
 		w.Int(in.start)
@@ -187,7 +197,7 @@ func (b *buckets[T, K, A]) save(w *codec.Writer, all bool) {
 }
 
 func (b *buckets[T, K, A]) load(r *wire.Reader) {
-	b.final = int64(r.Uvarint())
+	b.final, b.cursor = int64(r.Uvarint()), r.Int(math.MaxInt32)
 	for range r.Count(4) {
 		in := b.open(span{int64(r.Uvarint()), int64(r.Uvarint())})
 		b.cells -= len(in.rows)
@@ -202,7 +212,7 @@ func (b *buckets[T, K, A]) load(r *wire.Reader) {
 	b.drop()
 }
 
-func (b *buckets[T, K, A]) loaded() error {
+func (b *buckets[T, K, A]) loaded() error { //nolint:unparam // a method of engine
 	for _, in := range b.list {
 		in.index()
 	}

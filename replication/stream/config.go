@@ -15,7 +15,8 @@ import (
 // Config describes a Task whose sources have values of the type T.
 type Config[T any] struct {
 	Name string // 1 to 64 letters, digits, "-" and "_"; required
-	// Sources are merged as by Merge. Positions are saved by index, so add new sources at the end, and remove none. Required.
+	// Sources are merged as by Merge. Add new sources at the end, and let a retired source return ErrEnd. Required.
+	// A source that is a batch and 10 s of Logged ahead waits for the others, but not for a read of over 2 s.
 	Sources []Source[T]
 	// Build connects operators to the events. Start calls it once. Required.
 	Build func(events *Flow[Event[T]])
@@ -33,7 +34,7 @@ type Config[T any] struct {
 	// the Task stops, and reads the event again at its next start.
 	Shed bool
 
-	Batch int           // the most events in one read, and so in one record; default 1,000
+	Batch int           // the most events in one read; default 1,000
 	Poll  time.Duration // the time from one read of a silent source to the next; default 250 ms
 	// SnapshotBytes is the growth of the journal between two snapshots. It is at least the size of the last snapshot. Default 16 MiB.
 	SnapshotBytes int
@@ -49,7 +50,11 @@ func (c Config[T]) resolve() (Config[T], error) {
 	v.Require(plainName.MatchString(c.Name), "Name %q %s", c.Name, nameRule)
 	v.Require(c.From == "" || plainName.MatchString(c.From), "From %q %s", c.From, nameRule)
 	v.Require(len(c.Sources) > 0 && len(c.Sources) <= maxSources, "Sources must have 1 to %d sources", maxSources)
-	v.Refuse(slices.ContainsFunc(c.Sources, func(s Source[T]) bool { return s == nil }), "Sources has a nil source")
+	taken := map[string]bool{"": true}
+	for i, s := range c.Sources {
+		v.Refuse(taken[s.Name] || s.Read == nil, "Sources[%d] needs Read, and a Name of its own", i)
+		taken[s.Name] = true
+	}
 	v.Require(c.Build != nil, "Build is required")
 	v.Require(c.Journal != nil, "Journal is required")
 	v.Require(c.Snapshots != nil, "Snapshots is required")
@@ -61,9 +66,9 @@ func (c Config[T]) resolve() (Config[T], error) {
 	return c, v.Err()
 }
 
-// build connects the flows, and empties all parts. The progress of the Task is the part without a name.
-func (c Config[T]) build(progress Part) (*Flow[Event[T]], error) {
-	g := &graph{shed: c.Shed, log: c.Log, parts: parts{{Part: progress}}}
+// build connects the flows, and empties all parts.
+func (c Config[T]) build(progress, sources Part) (*Flow[Event[T]], error) {
+	g := &graph{shed: c.Shed, log: c.Log, parts: parts{{Part: progress}, {name: ".sources", Part: sources}}}
 	events := &Flow[Event[T]]{graph: g, arrival: new(arrival)}
 	c.Build(events)
 	for _, name := range slices.Sorted(maps.Keys(c.Parts)) {

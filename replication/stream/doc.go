@@ -18,15 +18,19 @@
 // time of the slowest source, less Wait. A join is a window over the result of [Merge].
 //
 // A [Task] runs operators over logs. Each batch of events becomes one record of a journal, with the positions, the
-// changed state and the outputs. An operator behind another operator follows its watermark. The program examples/orders
-// reads and writes a log of consensus/mq.
+// changed state and the outputs. The program examples/orders reads and writes a log of consensus/mq.
+//
+// In a Task, an operator behind another operator follows its watermark. Give it the End of each pane or match as the time,
+// or one nanosecond less. It gets a revision as a further pane.
 //
 // # Guarantees
 //
-//   - Results do not depend on batches or restarts, and old events give the same results as live events.
-//   - The pace of the sources changes only the order of Add, the order of outputs with one end, and the revisions before
-//     the last. Idle is the exception: the events of a source that returns may be late.
+//   - Results do not depend on batches or restarts. Old events give the same results as live events.
+//   - The pace of the sources changes no final value, if the order of Add does not matter. It can change the revisions,
+//     and the order of outputs with one end.
+//   - These two rules exclude processing time, refused events, and Idle: the events of a source that returns may be late.
 //   - Each event is taken, late or refused: see [OperatorMetrics].
+//   - A wrong clock of one producer makes no other event late, if events have a [Stamp.Logged]. Otherwise set [Window.MaxAhead].
 //   - After a crash at any point, each event has changed the state once.
 //   - An output leaves after its record is durable. After a crash the Task sends the recorded output again, with its number.
 //   - Damaged or foreign state is an error, and never an empty state.
@@ -36,28 +40,36 @@
 // Keys, values, outputs and the events of a Pattern may hold integers, floats, booleans, strings, structs, arrays, slices,
 // maps and pointers. Unexported fields are saved too. A type with MarshalBinary and UnmarshalBinary is saved by these
 // methods, unless it embeds another such type. A [time.Time] keeps its offset, but not the name of its zone.
-// Two pointers to one value come back as two values. [Start] refuses interfaces, functions and channels.
+// Two pointers to one value come back as two values. Keys, also in maps, must hold no pointer and no time.
+// [Start] refuses other types, such as interfaces. Sliding windows and Revise copy their values by the same rules.
 //
 // # Upgrades
 //
 // A new program may add operators, parts and sources, and fields at the end of a struct. A new operator sees only new events.
+// The old events of a new source are late.
 // Any other change of a saved type, or of the size of a window, gives [ErrMismatch]. Then choose a new name, and list the old
 // name in [Config.Drop]. The Task cannot notice a changed function.
 //
-// Call [Task.Savepoint] before an upgrade. To go back, start the old program with an empty journal and [Config.From].
-// When you delete the former journal, also remove its snapshot, which is the older TASK.checkpoint file.
-// The numbers of the outputs go back too, and they may now stand for other values. So reset each receiver that drops repeats.
+// # Going back
+//
+// Call [Task.Savepoint] before an upgrade. To go back to it, or to replace damaged state:
+//  1. Stop the Task. Move its journal and its snapshots TASK.checkpoint.* away. Always move or copy these together.
+//  2. Reset each receiver that drops repeats. The numbers of the outputs go back, and may now stand for other values.
+//     For consensus/mq, use a new Producer, and expect repeats. This step also follows the restore of an older copy.
+//  3. Start with an empty journal and [Config.From]. Without From, the Task reads its sources from the start.
 //
 // # Limits and costs
 //
 //   - Times lie between the years 1900 and 2100.
 //   - A key in an open window takes at most 64 bytes beside a small key and value. The window itself takes about 200 bytes.
-//     A sliding window has this cost for each slide with an event, and a session for each gap.
-//   - A sliding window stores an event once, but yields a pane for each key at each slide.
-//   - A match takes time in proportion to the stored events of its key. With a final Not, so does each expiry.
-//   - A batch saves each changed value whole. Keep values small.
+//     A session has this cost for each gap with an event.
+//   - A sliding window adds an event to one slide, at that cost, but yields a pane for each key at each slide.
+//     It also keeps a combined value for each slide, and three for each key. So a value that lists its events is expensive.
+//   - A match, or the expiry of a final Not, can take time in proportion to the stored events of its key.
+//   - An event can take time in proportion to the number of sources.
+//   - A batch saves each changed value whole, and replication/wal takes 1 GiB at most. For large values, lower [Config.Batch].
 //   - A snapshot of S bytes follows I bytes of journal, where I is the larger of S and [Config.SnapshotBytes]. So snapshots
-//     add S/I to the written bytes. The Task pauses for a snapshot, and holds its S bytes in memory.
+//     add S/I to the written bytes. The Task pauses for a snapshot, and needs up to 3 S of further memory.
 //   - Recovery reads one snapshot and the journal after it, so its time follows S+I. It computes no recorded batch again.
 //     A million small keys take about 0.2 s in the benchmark of this package. See also [github.com/coterie-go/coterie/quorum/plan.Recovery].
 //   - No other process takes over a Task, and tasks exchange data only through logs.

@@ -7,6 +7,10 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
+// ErrEnd is returned by a [Source] that will never have another event. When all sources have ended, every window closes
+// for ever. It is not io.EOF, which a broken connection or an empty record can cause.
+var ErrEnd = errors.New("stream: the source has ended")
+
 // The reasons that OnLate gets.
 var (
 	ErrLate   = errors.New("stream: the event is behind the watermark")
@@ -17,8 +21,7 @@ var (
 
 // Errors for saved data, which stays unchanged. Data of a newer format gives a [*coterie.FormatError].
 var (
-	// ErrCorrupt is returned for damaged or missing data. Restore a copy, or give the task an empty journal and
-	// [Config.From]. With empty snapshots too, the task reads its sources from the start.
+	// ErrCorrupt is returned for damaged or missing data. See "Going back" in the package comment.
 	ErrCorrupt = errors.New("stream: the saved state is damaged")
 	// ErrOtherTask is returned for the data of a task with another name. Give each task its own journal.
 	ErrOtherTask = errors.New("stream: the saved state belongs to another task")

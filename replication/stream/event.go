@@ -21,16 +21,30 @@ type Stamp struct {
 	Processed time.Time // the time at which the Task read the event
 	// Source is the index of the source, and Sources is the number of all sources. Merge and Task set both.
 	Source, Sources int
-	Silent          time.Duration // the source has had no value for this time since its preceding event
+	Silent          time.Duration // the source has had no value for this time since its last value or Silent
 	End             bool          // the source has ended
 }
 
-func (s *Stamp) stamp() *Stamp { return s }
+// stamped is a pointer to an Event of any type.
+type stamped interface{ arrival() arrival }
 
-// Events turns values into events without times, for [Merge].
-func Events[T any](values iter.Seq2[T, error]) iter.Seq2[Event[T], error] {
+func (s *Stamp) arrival() arrival {
+	return arrival{
+		source: s.Source, sources: max(s.Sources, 1), logged: instantOf(s.Logged), processed: instantOf(s.Processed),
+		silent: s.Silent, end: s.End,
+	}
+}
+
+// Events turns values into events for [Merge]. The function gives [Stamp.Logged]. If no log has stamped the values, it can
+// return their own times, which keeps the sources in step.
+func Events[T any](values iter.Seq2[T, error], logged func(T) time.Time) iter.Seq2[Event[T], error] {
 	return func(yield func(Event[T], error) bool) {
-		values(func(value T, err error) bool { return yield(Event[T]{Value: value}, err) })
+		values(func(value T, err error) bool {
+			if err != nil {
+				return yield(Event[T]{}, err)
+			}
+			return yield(Event[T]{value, Stamp{Logged: logged(value)}}, nil)
+		})
 	}
 }
 
@@ -38,12 +52,14 @@ func Events[T any](values iter.Seq2[T, error]) iter.Seq2[Event[T], error] {
 // watermark of the sources. Merge ends at the first error. It reads no event ahead, so it loses none.
 //
 // Merge reads the source that is furthest behind by [Stamp.Logged], or else the sources in turn. A source that blocks
-// holds up all others, so a live source must yield [Stamp.Silent] instead. A [Task] reads its sources concurrently.
+// holds up all others, so a live source must yield [Stamp.Silent] instead. Give that event the present time as Logged,
+// or else Merge asks the source again after each other event. A [Task] reads its sources concurrently.
 func Merge[T any](sources ...iter.Seq2[Event[T], error]) iter.Seq2[Event[T], error] {
 	type input struct {
 		index  int
 		next   func() (Event[T], error, bool)
 		logged instant
+		timed  bool // logged comes from the source itself
 	}
 	return func(yield func(Event[T], error) bool) {
 		var queue []input // sorted by logged
@@ -66,8 +82,11 @@ func Merge[T any](sources ...iter.Seq2[Event[T], error]) iter.Seq2[Event[T], err
 				continue
 			}
 			logged := instantOf(e.Logged)
-			if logged == 0 || e.Silent > 0 {
+			if queue[0].timed = logged != 0; logged == 0 {
 				logged = queue[len(queue)-1].logged
+				if i := slices.IndexFunc(queue, func(in input) bool { return in.timed }); i >= 0 {
+					logged = queue[i].logged
+				}
 			}
 			queue[0].logged = logged
 			for i := 1; i < len(queue) && queue[i].logged <= logged; i++ {

@@ -3,7 +3,6 @@ package stream_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"iter"
 	"log"
 	"time"
@@ -47,7 +46,8 @@ func Example() {
 // A join is a window over merged sources.
 func ExampleMerge() {
 	type event = stream.Event[Order]
-	sales, refunds := stream.Events(orders(Order{5, "rome", 9}, Order{70, "rome", 4})), stream.Events(orders(Order{20, "rome", 2}))
+	sales := stream.Events(orders(Order{5, "rome", 9}, Order{70, "rome", 4}), Order.At)
+	refunds := stream.Events(orders(Order{20, "rome", 2}), Order.At)
 	join := stream.Window[event, string, [2]int]{
 		Assign: stream.Tumbling(time.Minute),
 		Time:   func(e event) time.Time { return e.Value.At() },
@@ -81,7 +81,7 @@ func ExamplePattern() {
 func ExampleStart() {
 	source := func(_ context.Context, r stream.Read) ([]stream.Event[int], error) {
 		if r.After == 3 {
-			return nil, io.EOF
+			return nil, stream.ErrEnd
 		}
 		return []stream.Event[int]{{Value: 5, Stamp: stream.Stamp{Position: r.After + 1}}}, nil
 	}
@@ -91,7 +91,8 @@ func ExampleStart() {
 		return err
 	}}
 	task, err := stream.Start(stream.Config[int]{
-		Name: "sales", Sources: []stream.Source[int]{source}, Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
+		Name: "sales", Sources: []stream.Source[int]{{Name: "till", Read: source}},
+		Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
 		Parts: map[string]stream.Part{"total": &total, "sink": sink},
 		Build: func(events *stream.Flow[stream.Event[int]]) {
 			events.Each(func(e stream.Event[int]) { total.Set(total.Get() + e.Value); sink.Emit(total.Get()) })

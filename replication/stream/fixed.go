@@ -81,12 +81,17 @@ func (f *fixed[T, K, A]) nextEnd() instant {
 	return never
 }
 
-func (f *fixed[T, K, A]) closeAt(end instant) {
+func (f *fixed[T, K, A]) closeAt(end instant) bool {
+	done := f.cursor
 	for open := f.after(end - 1); len(open) > 0 && open[0].end == end; open = open[1:] {
 		from, to, rows := timeOf(open[0].start), timeOf(end), open[0].rows
-		f.op.ready = slices.Grow(f.op.ready, len(rows))
-		for i := range rows {
-			f.op.ready = append(f.op.ready, Pane[K, A]{Start: from, End: to, Key: rows[i].key, Value: rows[i].value.value})
+		for ; done < len(rows); done, f.cursor = done+1, f.cursor+1 {
+			if len(f.op.ready) == f.op.piece {
+				return false
+			}
+			f.op.ready = append(f.op.ready, Pane[K, A]{Start: from, End: to, Key: rows[done].key, Value: rows[done].value.value})
 		}
+		done -= len(rows)
 	}
+	return true
 }

@@ -89,9 +89,6 @@ func FlatMap[T, U any](in *Flow[T], f func(value T, emit func(U)) error) *Flow[U
 	return out
 }
 
-// burst is the number of outputs after which an operator lets the Task end the batch.
-const burst = 10_000
-
 // attach runs an operator on a flow. Its outputs form one source, with the operator's watermark as the time of the log.
 func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], error)) *Flow[O] {
 	g := in.graph
@@ -104,11 +101,10 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 	if in.derived {
 		o.watermark.idle = cmp.Or(o.watermark.idle, 1)
 	}
-	behind := false
-	resume := func() {
+	resume := func() { // after each piece of outputs the Task may end the batch
 		for sent := 0; o.more(); {
-			if sent >= burst {
-				behind, g.behind = true, true
+			if sent >= o.piece {
+				o.behind, g.behind = true, true
 				return
 			}
 			out.arrival.logged, g.changed = o.reached, true
@@ -116,20 +112,26 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 				out.push(&o.ready[o.given])
 			}
 		}
-		if behind = false; len(out.pausers) > 0 {
+		if o.behind = false; len(out.pausers) > 0 {
 			out.arrival.logged, out.arrival.end = o.reached, o.reached == endOfTime
 			out.pause()
 		}
 	}
-	in.pausers = append(in.pausers, func() { o.watermark.pause(in.arrival); resume() })
+	in.pausers = append(in.pausers, func() {
+		if o.watermark.pause(in.arrival); !o.behind {
+			resume()
+		}
+	})
 	in.takers = append(in.takers, func(event *T) {
-		for behind {
+		for o.behind && instantOf(o.time(*event)) < o.watermark.Mark { // the event may belong to a window that is half closed
 			resume()
 		}
 		if err := o.take(event, in.arrival); err != nil {
 			g.refused(name, err)
 		}
-		resume()
+		if !o.behind {
+			resume()
+		}
 	})
 	g.parts = append(g.parts, namedPart{name: name, Part: &savedOperator[T, O]{Operator: o}})
 	g.operators = append(g.operators, runningOperator{name, resume, o.Metrics})

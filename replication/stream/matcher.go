@@ -17,12 +17,11 @@ type matcher[T any, K comparable] struct {
 	automaton       *automaton[T]
 	op              *Operator[T, Match[T, K]]
 	begins, forbids uint64 // the tests of the first step, and of all Not steps
-	finalNot        bool
 	serials         *codec.Codec[uint64]
 	events          *codec.Codec[savedEvent[T]]
 
 	stored  table[uint64, *held[T, K]] // all events with their serials, without an index; the fields below follow from it
-	byKey   map[K]*history[T, K]
+	byKey   table[K, *history[T, K]]
 	waiting byTime[T, K] // the events that the watermark has not passed
 	seen    held[T, K]   // the anchor of a ring of the other events; the oldest event follows it
 
@@ -49,10 +48,11 @@ type held[T any, K comparable] struct {
 
 // history holds the events of one key.
 type history[T any, K comparable] struct {
-	key    K
-	count  int           // waiting and seen events
-	seen   []*held[T, K] // oldest first; the first event can begin a match
-	latest []instant     // for each state, the latest start of a partial match that is in it, or 0
+	key       K
+	count     int           // waiting and seen events
+	seen      []*held[T, K] // oldest first; the first event can begin a match
+	forbidden instant       // the time of the newest seen event that passes the test of a Not
+	latest    []instant     // for each state, the latest start of a partial match that is in it, or 0
 }
 
 func (e *held[T, K]) compare(f *held[T, K]) int {
@@ -75,19 +75,19 @@ func (h *byTime[T, K]) Pop() any {
 }
 
 func newMatcher[T any, K comparable](p Pattern[T, K], a *automaton[T], o *Operator[T, Match[T, K]]) engine[T] {
-	m := &matcher[T, K]{Pattern: p, automaton: a, op: o, byKey: map[K]*history[T, K]{}}
+	m := &matcher[T, K]{Pattern: p, automaton: a, op: o}
 	m.serials, m.events, m.stored.tracked = codec.For[uint64](""), codec.For[savedEvent[T]](""), o.tracked
 	m.seen.older, m.seen.newer = &m.seen, &m.seen
 	for _, e := range a.states[a.start].edges {
 		m.begins |= e.test
 	}
 	for _, s := range a.states[1:] {
-		m.forbids, m.finalNot = m.forbids|s.forbids, m.finalNot || s.final
+		m.forbids |= s.forbids
 	}
 	return m
 }
 
-func (m *matcher[T, K]) keys() int { return len(m.byKey) }
+func (m *matcher[T, K]) keys() int { return len(m.byKey.rows) }
 
 func (m *matcher[T, K]) test(event *T) (passes uint64) {
 	for i, test := range m.automaton.tests {
@@ -107,14 +107,12 @@ func (m *matcher[T, K]) add(event *T, t, mark instant, source int) error {
 		return nil
 	}
 	key := m.Key(*event)
-	h := m.byKey[key]
-	switch {
-	case hasNaN(key):
-		return errNaN
-	case h == nil && len(m.byKey) >= m.MaxKeys:
-		return &LimitError{key, "MaxKeys", m.MaxKeys}
-	case h != nil && h.count >= m.MaxPartial:
-		return &LimitError{key, "MaxPartial", m.MaxPartial}
+	h, err := m.admit(key)
+	for err != nil && m.step(m.op.watermark.Mark) { // the time of the event may make room
+		h, err = m.admit(key)
+	}
+	if err != nil {
+		return err
 	}
 	e := &held[T, K]{savedEvent: savedEvent[T]{Event: *event, Time: t, Source: source}, serial: m.op.counts.Read, passes: passes, history: h}
 	e.row = m.stored.push(e.serial)
@@ -124,10 +122,31 @@ func (m *matcher[T, K]) add(event *T, t, mark instant, source int) error {
 	return nil
 }
 
+func (m *matcher[T, K]) historyOf(key K) *history[T, K] {
+	if i := m.byKey.find(key); i >= 0 {
+		return m.byKey.rows[i].value
+	}
+	return nil
+}
+
+// admit returns the history of a key, or nil, if there is room for an event.
+func (m *matcher[T, K]) admit(key K) (*history[T, K], error) {
+	switch h := m.historyOf(key); {
+	case hasNaN(key):
+		return nil, errNaN
+	case h == nil && m.keys() >= m.MaxKeys:
+		return nil, &LimitError{key, "MaxKeys", m.MaxKeys}
+	case h != nil && h.count >= m.MaxPartial:
+		return nil, &LimitError{key, "MaxPartial", m.MaxPartial}
+	default:
+		return h, nil
+	}
+}
+
 func (m *matcher[T, K]) hold(e *held[T, K], key K) {
 	if e.history == nil {
 		e.history = &history[T, K]{key: key, latest: make([]instant, len(m.automaton.states))}
-		m.byKey[key] = e.history
+		*m.byKey.edit(m.byKey.insert(key)) = e.history
 	}
 	e.history.count++
 }
@@ -138,7 +157,7 @@ func (m *matcher[T, K]) release(e *held[T, K]) {
 	m.stored.cut(e.row)
 	e.older.newer, e.newer.older, e.older, e.newer = e.newer, e.older, nil, nil
 	if e.history.count--; e.history.count == 0 {
-		delete(m.byKey, e.history.key)
+		m.byKey.remove(m.byKey.find(e.history.key))
 	}
 }
 
@@ -168,6 +187,9 @@ func (m *matcher[T, K]) step(mark instant) bool {
 func (m *matcher[T, K]) appendSeen(e *held[T, K]) {
 	e.Seen, e.history.seen, e.older, e.newer = true, append(e.history.seen, e), m.seen.older, &m.seen
 	e.older.newer, m.seen.older = e, e
+	if e.passes&m.forbids != 0 {
+		e.history.forbidden = e.Time
+	}
 	m.follow(e)
 }
 
@@ -177,12 +199,27 @@ func (m *matcher[T, K]) see(e *held[T, K]) {
 	for m.appendSeen(e); h.latest[0] > e.Time-int64(m.Within) && m.search(h, false); {
 		m.report(h)
 	}
+	if !m.alive(h, e.Time-int64(m.Within)+1, false) {
+		for _, e := range h.seen {
+			e.Spent = true
+		}
+	}
 	m.trim(h)
+}
+
+// alive reports whether a partial match has begun since a time. With final, the match must only wait for its end.
+func (m *matcher[T, K]) alive(h *history[T, K], since instant, final bool) bool {
+	for i, start := range h.latest[:m.automaton.start] {
+		if start >= since && (!final || m.automaton.states[i].final) {
+			return true
+		}
+	}
+	return false
 }
 
 // expire ends the partial matches that begin with the oldest event of a key.
 func (m *matcher[T, K]) expire(e *held[T, K]) {
-	if m.finalNot && m.search(e.history, true) {
+	if m.alive(e.history, e.Time, true) && m.search(e.history, true) {
 		m.report(e.history)
 	}
 	e.Spent = true
@@ -225,6 +262,9 @@ func (m *matcher[T, K]) search(h *history[T, K], expiry bool) bool {
 	m.tried, m.path = m.tried[:0], m.path[:0]
 	var from func(state, i int) bool
 	from = func(state, i int) bool {
+		if states[state].final && h.forbidden < h.seen[i-1].Time {
+			return expiry
+		}
 		for ; i < len(h.seen); i++ {
 			if len(m.tried) == i*len(states) {
 				m.tried = append(m.tried, make([]bool, len(states))...)
@@ -260,6 +300,9 @@ func (m *matcher[T, K]) report(h *history[T, K]) {
 		}
 	}
 	m.op.ready = append(m.op.ready, match)
+	if m.path[0].Time+int64(m.Within) == m.op.reached && (m.Overlap || len(m.path) == 1) {
+		return // the only spent event expires now
+	}
 	clear(h.latest)
 	h.seen = slices.DeleteFunc(h.seen, func(e *held[T, K]) bool {
 		useless := e.Spent && !m.Overlap && e.passes&m.forbids == 0
@@ -300,7 +343,7 @@ func (m *matcher[T, K]) loaded() error {
 	slices.SortFunc(all, (*held[T, K]).compare)
 	for _, e := range all {
 		key := m.Key(e.Event)
-		e.passes, e.history = m.test(&e.Event), m.byKey[key]
+		e.passes, e.history = m.test(&e.Event), m.historyOf(key)
 		if m.hold(e, key); e.Seen {
 			m.appendSeen(e)
 		} else {

@@ -7,7 +7,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/stream/internal/codec"
@@ -25,6 +24,8 @@ type Operator[T, O any] struct {
 	tracked   bool  // a Task saves the changes
 	broken    error // the engine could not copy a value, so its state is wrong
 
+	piece   int     // a window closes for so many keys in one step
+	behind  bool    // in a Task, outputs are due that wait for the next turn
 	reached instant // the engine has made all outputs up to this time
 	ready   []O     // outputs of the engine
 	given   int     // the number of ready outputs that the consumer has
@@ -62,7 +63,10 @@ func newOperator[T, O any](v *valid.Faults, at func(T) time.Time, onLate func(T,
 	checkDuration(v, "Wait", wait, 0)
 	checkDuration(v, "Idle", idle, 0)
 	v.Refuse(maxAhead < 0, "MaxAhead is negative")
-	return &Operator[T, O]{time: at, onLate: onLate, watermark: watermark{wait: int64(wait), idle: int64(idle), maxAhead: int64(maxAhead)}}
+	return &Operator[T, O]{
+		time: at, onLate: onLate, piece: 256,
+		watermark: watermark{wait: int64(wait), idle: int64(idle), maxAhead: int64(maxAhead)},
+	}
 }
 
 func over[T, O any](open func() (*Operator[T, O], error), events iter.Seq2[T, error]) iter.Seq2[O, error] {
@@ -83,20 +87,23 @@ func (o *Operator[T, O]) Over(events iter.Seq2[T, error]) iter.Seq2[O, error] {
 	return func(yield func(O, error) bool) {
 		var event T
 		var none O
-		stamped, hasStamp := any(&event).(interface{ stamp() *Stamp })
+		inPlace, hasStamp := any(&event).(stamped)
+		_, isPointer := any(event).(stamped)
 		if !o.drain(yield) {
 			return
 		}
 		a := arrival{sources: 1}
 		for value, err := range events {
-			if event = value; hasStamp {
-				stamp := stamped.stamp()
-				a = arrival{stamp.Source, max(stamp.Sources, 1), instantOf(stamp.Logged), instantOf(stamp.Processed), stamp.Silent, stamp.End}
-			}
-			switch {
-			case err != nil:
+			if err != nil {
 				yield(none, err)
 				return
+			}
+			if event = value; hasStamp {
+				a = inPlace.arrival()
+			} else if isPointer {
+				a = any(event).(stamped).arrival()
+			}
+			switch {
 			case a.source < 0 || a.source >= a.sources || a.sources > maxSources:
 				yield(none, fmt.Errorf("stream: Stamp.Source is %d, and Sources is %d; the limit is %d sources", a.source, a.sources, maxSources))
 				return
@@ -134,6 +141,7 @@ func (o *Operator[T, O]) drain(yield func(O, error) bool) bool {
 // more steps the engine until it has outputs. One watermark can release millions of outputs, so they come in pieces.
 func (o *Operator[T, O]) more() bool {
 	if o.given > 0 && o.given == len(o.ready) {
+		clear(o.ready)
 		o.ready, o.given = o.ready[:0], 0
 	}
 	for len(o.ready) == 0 {
@@ -152,9 +160,6 @@ func (o *Operator[T, O]) take(event *T, a *arrival) error {
 	t := instantOf(o.time(*event))
 	mark, err := o.watermark.event(a, t)
 	if err == nil {
-		err = o.engine.add(event, t, mark, a.source)
-	}
-	for err != nil && errors.Is(err, coterie.ErrOverloaded) && o.engine.step(o.watermark.Mark) { // the event's own time may make room
 		err = o.engine.add(event, t, mark, a.source)
 	}
 	switch {
@@ -220,6 +225,7 @@ type operatorHeader[O any] struct {
 	Marks                marks
 	Reached              instant
 	Taken, Late, Refused uint64
+	Behind               bool
 	Ready                []O
 }
 
@@ -238,7 +244,9 @@ func (o *savedOperator[T, O]) reset() ([]string, error) {
 
 func (o *savedOperator[T, O]) save(w *codec.Writer, all bool) {
 	w.Err = cmp.Or(w.Err, o.broken)
-	o.codec().Write(w, &operatorHeader[O]{o.watermark.marks, o.reached, o.counts.Taken, o.counts.Late, o.counts.Refused, append([]O(nil), o.ready[o.given:]...)})
+	o.codec().Write(w, &operatorHeader[O]{
+		o.watermark.marks, o.reached, o.counts.Taken, o.counts.Late, o.counts.Refused, o.behind, o.ready[o.given:],
+	})
 	o.engine.save(w, all)
 }
 
@@ -247,6 +255,7 @@ func (o *savedOperator[T, O]) load(r *wire.Reader) {
 	o.codec().Read(r, &h)
 	o.watermark.marks, o.watermark.lowest, o.reached, o.ready, o.given = h.Marks, 0, h.Reached, h.Ready, 0
 	o.counts = OperatorMetrics{Read: h.Taken + h.Late + h.Refused, Taken: h.Taken, Late: h.Late, Refused: h.Refused}
+	o.behind = h.Behind
 	o.engine.load(r)
 }
 

@@ -25,8 +25,8 @@ type Pattern[T any, K comparable] struct {
 	Wait, Idle, MaxAhead time.Duration               // as in Window
 	OnLate               func(event T, reason error) // as in Window
 	MaxKeys              int                         // bounds the keys with stored events; default 1 million
-	// MaxPartial bounds the stored events of one key, which are in partial matches or wait for the watermark.
-	// An event that fits no step is not stored. Default 100,000.
+	// MaxPartial bounds the stored events of one key; default 100,000. An event that passes a test is stored until the
+	// watermark passes it. While its key has a partial match, it may stay for Within. A Not cannot see a refused event.
 	MaxPartial int
 }
 
@@ -68,7 +68,7 @@ func (p Pattern[T, K]) Open() (*Operator[T, Match[T, K]], error) {
 }
 
 // Step is a part of a Pattern. A pattern has at most 64 tests and 256 states. A step for one event takes one state, and
-// [All] takes the product of its parts. To count to higher numbers, use a sliding [Window].
+// [All] of n such steps takes over 2^n. To count to higher numbers, use a sliding [Window].
 type Step[T any] struct {
 	// build adds states that lead to the state next, and returns the first of them.
 	build func(a *automaton[T], next int) int

@@ -224,3 +224,9 @@ func TestWrongPatternNamesItsField(t *testing.T) {
 		}
 	}
 }
+
+func TestDeadAndExpiredMatchesTakeNoRoom(t *testing.T) {
+	p := pattern(4, isA, Not(has(2)))
+	p.MaxPartial = 2
+	require.Equal(t, "6;8;", find(p, "abababa.a.a.a"))
+}

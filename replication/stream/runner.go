@@ -34,7 +34,9 @@ type runner[T any] struct {
 
 	progress  progress
 	saved     Value[progress]
+	names     Value[[]string] // the names of the sources; apart from the progress, which each record holds
 	batch     uint64
+	open      int       // the sources that have not ended
 	lastBytes int       // the size of the last record
 	recorded  time.Time // the time of the last record
 	started   time.Time
@@ -47,9 +49,16 @@ func (r *runner[T]) recover(s *store) (err error) {
 		return err
 	}
 	p, n := r.saved.Get(), len(r.Sources)
-	if len(p.Positions) > n {
-		return fmt.Errorf("%w: it has %d sources, and Config.Sources has %d; a retired source can return io.EOF", ErrMismatch, len(p.Positions), n)
+	var names []string
+	for _, source := range r.Sources {
+		names = append(names, source.Name)
 	}
+	for i, name := range r.names.Get() {
+		if i >= n || names[i] != name {
+			return fmt.Errorf("%w: Config.Sources[%d] must be %q", ErrMismatch, i, name)
+		}
+	}
+	r.names.Set(names)
 	r.progress = progress{make([]uint64, n), make([]uint64, n), make([]bool, n), p.Clock}
 	copy(r.progress.Positions, p.Positions)
 	copy(r.progress.Done, p.Done)
@@ -75,17 +84,14 @@ func (r *runner[T]) run(ctx context.Context) (err error) {
 	if r.unlock(); r.changed {
 		r.record()
 	}
-	for open := len(r.Sources); open > 0 && err == nil && r.err == nil && ctx.Err() == nil; {
+	for r.open = len(r.Sources); r.open > 0 && err == nil && r.err == nil && ctx.Err() == nil; {
 		select {
 		case <-ctx.Done():
 		case request := <-r.task.savepoints:
 			r.record()
 			r.snapshot(request)
 		case a := <-r.answers:
-			if err = r.take(ctx, a); a.ends() {
-				open--
-			}
-			if r.changed || time.Since(r.recorded) >= quietRecord {
+			if err = r.takeWaiting(ctx, a); r.changed || time.Since(r.recorded) >= quietRecord {
 				r.record()
 			}
 		}
@@ -101,10 +107,25 @@ func (r *runner[T]) unlock() {
 	r.task.state.Unlock()
 }
 
+// takeWaiting adds the waiting answers to a batch, so that many sources do not need many syncs.
+func (r *runner[T]) takeWaiting(ctx context.Context, a answer[T]) error {
+	for events, answers := len(a.events), 1; ; events, answers = events+len(a.events), answers+1 {
+		if err := r.take(ctx, a); err != nil || r.err != nil || r.behind || events >= r.Batch || answers == len(r.Sources) {
+			return err
+		}
+		select {
+		case a = <-r.answers:
+		default:
+			return nil
+		}
+	}
+}
+
 // take passes an answer to the flows. It returns a fault of the source, which leaves the state whole.
 func (r *runner[T]) take(ctx context.Context, a answer[T]) error {
 	r.task.state.Lock()
 	defer r.unlock()
+	name := r.Sources[a.source].Name
 	r.progress.Clock = r.base + int64(time.Since(r.started))
 	at, position, processed := r.events.arrival, &r.progress.Positions[a.source], timeOf(r.progress.Clock)
 	*at = arrival{source: a.source, sources: len(r.Sources), processed: r.progress.Clock}
@@ -112,14 +133,14 @@ func (r *runner[T]) take(ctx context.Context, a answer[T]) error {
 		e := &r.current
 		switch *e = a.events[i]; {
 		case r.progress.Ended[a.source]:
-			return fmt.Errorf("source %d: %w", a.source, errEnded)
+			return fmt.Errorf("source %q: %w", name, errEnded)
 		case e.Position <= *position:
-			return fmt.Errorf("source %d has returned position %d after %d; positions must rise", a.source, e.Position, *position)
+			return fmt.Errorf("source %q has returned position %d after %d; positions must rise", name, e.Position, *position)
 		}
 		e.Source, e.Sources, e.Processed = a.source, at.sources, processed
 		*position, at.logged, r.changed = e.Position, instantOf(e.Logged), true
 		if r.events.push(e); r.err != nil {
-			r.err = fmt.Errorf("source %d, position %d: %w", a.source, *position, r.err)
+			r.err = fmt.Errorf("source %q, position %d: %w", name, *position, r.err)
 		}
 		if !r.catchUp(ctx) {
 			return nil
@@ -127,11 +148,11 @@ func (r *runner[T]) take(ctx context.Context, a answer[T]) error {
 	}
 	switch {
 	case a.ends():
-		at.end, r.progress.Ended[a.source], r.changed = true, true, true
+		at.end, r.progress.Ended[a.source], r.changed, r.open = true, true, true, r.open-1
 	case a.err != nil && ctx.Err() == nil:
-		return fmt.Errorf("source %d, after position %d: %w", a.source, *position, a.err)
+		return fmt.Errorf("source %q, after position %d: %w", name, *position, a.err)
 	case a.err == nil && len(a.events) == 0:
-		at.silent, at.processed = a.silent, r.base+int64(a.asked.Sub(r.started))
+		at.silent, at.polled = a.silent, true
 	default:
 		return nil
 	}

@@ -25,56 +25,15 @@ func (s *sessions[T, K, A]) spanOf(t instant) span {
 	return span{start, start + s.gap}
 }
 
-func (s *sessions[T, K, A]) cellAt(t instant, key K) *cell[A] {
-	if in, i := s.find(s.spanOf(t), key); i >= 0 {
-		return &in.rows[i].value
-	}
-	return nil
-}
-
-// successor returns the cell that continues the session of c, or nil.
-func (s *sessions[T, K, A]) successor(c *cell[A], key K) *cell[A] {
-	if c == nil {
-		return nil
-	}
-	if next := s.cellAt(c.last+s.gap, key); next != nil && next.first < c.last+s.gap {
-		return next
-	}
-	return nil
-}
-
 func (s *sessions[T, K, A]) add(event *T, t, mark instant, _ int) error {
-	switch {
-	case s.isLate(t+1, mark):
+	if t < mark {
 		return ErrLate
-	case t < mark:
-		return s.addLate(event, t)
 	}
 	c, err := s.edit(s.spanOf(t), s.Key(*event))
 	if err == nil {
 		c.value, c.first, c.last = s.Add(c.value, *event), min(cmp.Or(c.first, t), t), max(c.last, t)
 	}
 	return err
-}
-
-// addLate takes an event only if no bound moves, because a session that grows could overlap a pane that has left.
-func (s *sessions[T, K, A]) addLate(event *T, t instant) error {
-	key := s.Key(*event)
-	c := s.cellAt(t, key)
-	if c == nil || t < c.first && s.successor(s.cellAt(t-s.gap, key), key) == nil || t > c.last && s.successor(c, key) == nil {
-		return ErrLate
-	}
-	for c.last+s.gap <= s.op.reached && s.successor(c, key) != nil {
-		c = s.successor(c, key)
-	}
-	c, _ = s.edit(s.spanOf(c.last), key) // the cell exists
-	if end := c.last + s.gap; end > s.op.reached {
-		c.value = s.Add(c.value, *event)
-	} else {
-		s.revise(c, event)
-		s.emit(span{c.first, end}, key, c.value, c.revision)
-	}
-	return nil
 }
 
 func (s *sessions[T, K, A]) endOf(i int32) instant { return s.closing.rows[i].value.last + s.gap }
@@ -100,14 +59,17 @@ func (s *sessions[T, K, A]) nextEnd() instant {
 	return never
 }
 
-func (s *sessions[T, K, A]) closeAt(end instant) {
+func (s *sessions[T, K, A]) closeAt(end instant) bool {
 	if len(s.order) == 0 {
 		s.begin(s.after(s.op.reached)[0])
 	}
-	for ; len(s.order) > 0 && s.endOf(s.order[0]) == end; s.order = s.order[1:] {
-		key := s.closing.rows[s.order[0]].key
-		c := &s.closing.rows[s.order[0]].value
-		if s.successor(c, key) == nil {
+	for ; s.cursor < len(s.order) && s.endOf(s.order[s.cursor]) == end; s.cursor++ {
+		if len(s.op.ready) == s.op.piece {
+			return false
+		}
+		r := &s.closing.rows[s.order[s.cursor]]
+		key, c := r.key, &r.value
+		if in, i := s.find(s.spanOf(end), key); i < 0 || in.rows[i].value.first >= end {
 			s.emit(span{c.first, end}, key, c.value, 0)
 			continue
 		}
@@ -116,6 +78,10 @@ func (s *sessions[T, K, A]) closeAt(end instant) {
 		next.first, next.value = c.first, s.Combine(c.value, next.value)
 		c.value = *new(A)
 	}
+	if s.order = s.order[s.cursor:]; len(s.order) == 0 {
+		s.order = nil
+	}
+	return true
 }
 
 func (s *sessions[T, K, A]) loaded() error {

@@ -27,7 +27,7 @@ type Sink[T any] struct {
 }
 
 // Output is a value with its number. The numbers of a Sink count from 1. A receiver that stores the last number
-// together with its effect can drop all repeats.
+// together with its effect can drop all repeats. But see "Going back" in the package comment.
 type Output[T any] struct {
 	Number uint64
 	Value  T

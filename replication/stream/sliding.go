@@ -149,16 +149,22 @@ func (s *sliding[T, K, A]) moveTo(end instant) {
 
 func (s *sliding[T, K, A]) nextEnd() instant {
 	end := s.firstEnd(s.op.reached)
+	if len(s.sums.rows) > 0 { // even an empty window must release these keys
+		return end
+	}
 	if open := s.after(end - s.size); len(open) > 0 {
 		return max(end, s.firstEnd(open[0].start))
 	}
 	return never
 }
 
-func (s *sliding[T, K, A]) closeAt(end instant) {
-	s.moveTo(end)
-	from, to, ready := timeOf(end-s.size), timeOf(end), slices.Grow(s.op.ready, len(s.sums.rows))
-	for i := 0; i < len(s.sums.rows); {
+func (s *sliding[T, K, A]) closeAt(end instant) bool {
+	if s.end != end {
+		s.moveTo(end)
+	}
+	from, to, ready := timeOf(end-s.size), timeOf(end), slices.Grow(s.op.ready, s.op.piece)
+	i := s.cursor
+	for i < min(len(s.sums.rows), s.cursor+s.op.piece) {
 		r := &s.sums.rows[i]
 		if !r.value.total.ok {
 			r.value.total = s.join(r.value.front, r.value.back)
@@ -172,7 +178,8 @@ func (s *sliding[T, K, A]) closeAt(end instant) {
 		p.Start, p.End, p.Key, p.Value, p.Revision = from, to, r.key, r.value.total.value, 0
 		i++
 	}
-	s.op.ready = ready
+	s.op.ready, s.cursor = ready, i
+	return i >= len(s.sums.rows)
 }
 
 func (s *sliding[T, K, A]) save(w *codec.Writer, all bool) {

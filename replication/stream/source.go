@@ -1,8 +1,9 @@
 package stream
 
 import (
+	"cmp"
 	"context"
-	"io"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -10,13 +11,17 @@ import (
 	"github.com/coterie-go/coterie/internal/backoff"
 )
 
-// Source returns the next events of a log, each with Value, Position and perhaps Logged. The Task keeps the slice.
-// It calls each source from one goroutine. The call must return when ctx ends.
-//
-// An empty result says that the log has no further event now. Only that counts as silence, because a call that blocks may
-// have lost its connection. The error [io.EOF] itself ends the source for ever, so wrap the errors of a connection.
-// Any other error stops the Task. A source that has lost the events after the position must return an error.
-type Source[T any] func(ctx context.Context, r Read) ([]Event[T], error)
+// Source is a log, or one partition of a log.
+type Source[T any] struct {
+	// Name is saved with the position, and must be unique. A log that has begun again at position 1 is a new source.
+	Name string
+	// Read returns the next events, each with Value, Position and perhaps Logged. The Task keeps the slice.
+	// It calls Read from one goroutine. The call must return when ctx ends.
+	//
+	// An empty result says that the log has no further event now. Only that counts as silence, because a call that blocks may
+	// have lost its connection. Any error but ErrEnd stops the Task. If the log has lost the next event, Read must fail.
+	Read func(ctx context.Context, r Read) ([]Event[T], error)
+}
 
 // Read is a request to a Source.
 type Read struct {
@@ -30,39 +35,39 @@ type answer[T any] struct {
 	source int
 	events []Event[T]
 	err    error
-	asked  time.Time     // the start of the read
 	silent time.Duration // for an empty result, the silence that it proves
 }
 
-// ends is false for a wrapped io.EOF, which comes from a broken connection.
-func (a answer[T]) ends() bool { return a.err == io.EOF } //nolint:errorlint // see above
+func (a answer[T]) ends() bool { return errors.Is(a.err, ErrEnd) }
 
 // read passes the answers of one source to the runner.
 func (r *runner[T]) read(ctx context.Context, source int, after uint64) {
-	defer r.pace.set(source, never)
-	for heard := time.Now(); ctx.Err() == nil; {
-		a := answer[T]{source: source, asked: time.Now()}
-		a.events, a.err = r.Sources[source](ctx, Read{after, r.Batch, r.Poll})
-		var logged instant
+	defer r.pace.set(source, place{logged: never})
+	var logged instant
+	for heard, unpaced := time.Now(), 0; ctx.Err() == nil; {
+		a, asked := answer[T]{source: source}, time.Now()
+		r.pace.set(source, place{logged, asked})
+		a.events, a.err = r.Sources[source].Read(ctx, Read{after, r.Batch, r.Poll})
+		first := never
 		if n := len(a.events); n > 0 {
-			after, logged, heard = a.events[n-1].Position, instantOf(a.events[n-1].Logged), time.Now()
+			first, logged = cmp.Or(instantOf(a.events[0].Logged), never), cmp.Or(instantOf(a.events[n-1].Logged), never)
+			after, heard, unpaced = a.events[n-1].Position, time.Now(), unpaced+n
 		} else {
-			a.silent, heard = max(a.asked.Sub(heard), 1), a.asked // the answer may be as old as the request
+			a.silent, heard, logged = max(asked.Sub(heard), 1), asked, never // the answer may be as old as the request
+		}
+		if r.pace.set(source, place{logged: first}); first != never && unpaced > r.Batch && len(r.operators) > 0 {
+			r.pace.await(ctx, first)
+			unpaced = len(a.events)
 		}
 		select {
 		case r.answers <- a:
 		case <-ctx.Done():
 		}
-		switch {
-		case a.err != nil:
+		if a.err != nil {
 			return
-		case logged != 0:
-			r.pace.await(ctx, source, logged)
-		default:
-			r.pace.set(source, never)
 		}
 		if len(a.events) == 0 {
-			_ = backoff.Sleep(ctx, r.Poll-time.Since(a.asked)) // the loop looks at ctx
+			_ = backoff.Sleep(ctx, r.Poll-time.Since(asked)) // the loop looks at ctx
 		}
 	}
 }
@@ -71,43 +76,43 @@ func (r *runner[T]) read(ctx context.Context, source int, after uint64) {
 // replay, and all of its windows would stay open.
 type pace struct {
 	mu     sync.Mutex
-	logged []instant // for each source, the Logged of its last event; never if no source should wait for it
+	places []place
 	moved  chan struct{}
+}
+
+type place struct {
+	logged instant   // the source has no further event before this time; never if no source should wait for it
+	asked  time.Time // the start of the read that is in progress, or zero
 }
 
 const (
 	maxLead  = 10 * time.Second // a source that is this far ahead waits
-	maxStall = 2 * time.Second  // no source waits longer for one answer of another source
+	maxStall = 2 * time.Second  // no source waits for a read that has taken so long
 )
 
-func (p *pace) set(source int, logged instant) {
+func (p *pace) set(source int, at place) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.logged[source] = logged
+	p.places[source] = at
 	close(p.moved)
 	p.moved = make(chan struct{})
 }
 
-func (p *pace) await(ctx context.Context, source int, logged instant) {
-	p.set(source, logged)
-	var stalled <-chan time.Time
-	for before := never; ctx.Err() == nil; {
+func (p *pace) await(ctx context.Context, logged instant) {
+	lags := func(at place) bool {
+		return logged-at.logged > int64(maxLead) && (at.asked.IsZero() || time.Since(at.asked) < maxStall)
+	}
+	for ctx.Err() == nil {
 		p.mu.Lock()
-		lowest, moved := slices.Min(p.logged), p.moved
-		slowest := slices.Index(p.logged, lowest)
+		waits, moved := slices.ContainsFunc(p.places, lags), p.moved
 		p.mu.Unlock()
-		if logged-lowest <= int64(maxLead) {
+		if !waits {
 			return
-		}
-		if lowest != before {
-			before, stalled = lowest, time.After(maxStall)
 		}
 		select {
 		case <-moved:
 		case <-ctx.Done():
-		case <-stalled:
-			p.set(slowest, never)
-			before = never
+		case <-time.After(maxStall):
 		}
 	}
 }

@@ -37,8 +37,11 @@ func (s *State[K, V]) Get(key K) (value V, ok bool) {
 	return value, false
 }
 
-// Set stores a value. It panics if the key holds a NaN.
+// Set stores a value. It panics if no Task saves the State, or if the key holds a NaN.
 func (s *State[K, V]) Set(key K, value V) {
+	if !s.table.tracked {
+		panic("stream: Set on a State or Value that is not in Config.Parts")
+	}
 	if hasNaN(key) {
 		panic(errNaN)
 	}

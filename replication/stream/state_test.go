@@ -54,5 +54,8 @@ func TestStateAgreesWithAMapAndWithItsSavedChanges(t *testing.T) {
 			},
 		})
 	})
-	require.Panics(t, func() { new(State[float64, int]).Set(math.NaN(), 1) })
+	var s State[float64, int]
+	require.Panics(t, func() { s.Set(1, 1) })
+	must(s.reset())
+	require.PanicsWithValue(t, errNaN, func() { s.Set(math.NaN(), 1) })
 }

@@ -3,7 +3,6 @@ package stream
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -33,7 +32,6 @@ type store struct {
 
 // head is the first record of a journal. A new head follows each checkpoint.
 type head struct {
-	ID         string // random; it keeps the checkpoints of two journals apart
 	From       string // Config.From of the first start
 	Checkpoint string // empty before the first checkpoint
 	Checksum   uint64
@@ -47,7 +45,7 @@ func (h head) asPart() (*Value[head], parts) {
 	return v, parts{{Part: v}}
 }
 
-func (s *store) checkpointPrefix() string         { return s.task + ".checkpoint." + s.head.ID }
+func (s *store) checkpointPrefix() string         { return s.task + ".checkpoint." }
 func (s *store) savepointFile(name string) string { return s.task + ".savepoint." + name }
 
 // recovery describes the data that a start has found.
@@ -92,13 +90,13 @@ func (s *store) recover(from string, drop []string) (found recovery, err error) 
 func (s *store) findHead(frames []frame, from string) error {
 	if len(frames) == 0 {
 		names, err := s.checkpoints()
-		if s.head.From = from; len(names) > 0 && from == "" {
-			return fmt.Errorf("%w: the journal is empty, but the snapshot %s exists; remove it to begin again", ErrCorrupt, names[0])
+		if s.head.From = from; len(names) > 0 {
+			return fmt.Errorf("%w: the journal is empty, but the snapshot %s exists; to give up that state, remove the file", ErrCorrupt, names[0])
 		}
 		return err
 	}
 	v, asParts := head{}.asPart()
-	if frames[0].kind != kindHead || asParts.load(frames[0], nil) != nil || v.Get().ID == "" {
+	if frames[0].kind != kindHead || asParts.load(frames[0], nil) != nil {
 		return fmt.Errorf("%w: the journal lacks its first records", ErrCorrupt)
 	}
 	if s.head, s.batch = v.Get(), frames[0].batch; from != "" && from != s.head.From {
@@ -127,7 +125,6 @@ func (s *store) loadSnapshot(drop []string) (same bool, size int, err error) {
 	return same && isCheckpoint, len(data), nil
 }
 
-// checkpoints lists the checkpoints of this journal. Before the journal has an ID, it lists all checkpoints of the task.
 func (s *store) checkpoints() ([]string, error) {
 	names, err := s.folder.Files.Names()
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, s.checkpointPrefix()) }), err
@@ -173,14 +170,14 @@ func (s *store) send(ctx context.Context, again bool) (total int, err error) {
 				batches = append(batches, f.sections[i].data)
 			}
 		}
-		sent, err := sink.send(ctx, batches, again)
-		if err != nil {
-			return total, fmt.Errorf("sink %q: %w", p.name, err)
+		if sent, failure := sink.send(ctx, batches, again); failure == nil {
+			total += sent
+		} else { // the other sinks go on, because a sink with AtMostOnce gets no second chance
+			err = errors.Join(err, fmt.Errorf("sink %q: %w", p.name, failure))
 		}
-		total += sent
 	}
 	s.unsent, s.sent = nil, total > 0
-	return total, nil
+	return total, err
 }
 
 func (s *store) write(name string, state []byte) (snap.File, error) {
@@ -189,13 +186,12 @@ func (s *store) write(name string, state []byte) (snap.File, error) {
 
 // checkpoint replaces the journal by a snapshot of the state after the last batch.
 func (s *store) checkpoint(state []byte) error {
-	if s.head.ID == "" { // a head comes first, because a checkpoint beside an empty journal means a lost journal
-		s.head.ID = rand.Text()[:10]
+	if s.head.Count == 0 { // a head comes first, because a checkpoint beside an empty journal means a lost journal
 		if err := s.appendHead(); err != nil {
 			return err
 		}
 	}
-	file, err := s.write(fmt.Sprintf("%s.%d", s.checkpointPrefix(), s.head.Count+1), state)
+	file, err := s.write(fmt.Sprintf("%s%d", s.checkpointPrefix(), s.head.Count+1), state)
 	if err != nil {
 		return err
 	}

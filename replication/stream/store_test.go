@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"slices"
@@ -24,7 +23,7 @@ func TestRecoveryReadsOneSnapshotAndTheJournalAfterIt(t *testing.T) {
 	for i := range events {
 		events[i].Value.key = fmt.Sprint(i % 1000)
 	}
-	j := newJob(d, logOf(events, io.EOF))
+	j := newJob(d, logOf(events, ErrEnd))
 	j.Batch, j.SnapshotBytes = 5, 1
 	task := must(Start(j.Config))
 	<-task.Done()
@@ -48,10 +47,13 @@ func TestSavepointOpensAfterAnUpgrade(t *testing.T) {
 	require.ErrorContains(t, task.Savepoint(t.Context(), "../v1"), "letters")
 	require.NoError(t, task.Close())
 
-	j := newJob(d, logOf(at(1, 11, 12), io.EOF), logOf(nil, io.EOF))
+	j := newJob(d, logOf(at(1, 11, 12), ErrEnd), logOf(nil, ErrEnd))
 	j.From = "v1"
 	require.ErrorContains(t, j.run(), "use an empty journal")
-	j.Journal, j.From = newDisk(), "v2"
+	j.Journal = newDisk()
+	require.ErrorIs(t, j.run(), ErrCorrupt, "the journal may be lost")
+	delete(d.files, "job.checkpoint.1")
+	j.From = "v2"
 	require.ErrorIs(t, j.run(), fs.ErrNotExist)
 	j.From = "v1"
 	require.ErrorIs(t, j.run(), ErrMismatch, "the window has no operator")
@@ -68,16 +70,12 @@ func TestSavepointOpensAfterAnUpgrade(t *testing.T) {
 	require.NoError(t, j.run())
 	j.Drop = nil
 	require.NoError(t, j.run(), "the state is gone")
-
-	old.Sources[0] = logOf(at(1, 11), io.EOF)
-	require.NoError(t, old.run(), "the former journal still has its snapshot")
-	require.Equal(t, "[{1 0-10[1]} {2 10-20[11]}]", old.outputs())
 }
 
 func TestStructMayOnlyGrowAtItsEnd(t *testing.T) {
 	var first Value[struct{ a int }]
 	var second Value[struct{ a, b int }]
-	j := newJob(newDisk(), logOf(at(1), io.EOF))
+	j := newJob(newDisk(), logOf(at(1), ErrEnd))
 	j.Parts["v"], j.Build = &first, func(events *Flow[event]) { events.Each(func(event) { first.Set(struct{ a int }{7}) }) }
 	require.NoError(t, j.run())
 	j.Parts["v"] = &second
@@ -115,11 +113,11 @@ func usedDisk() *disk {
 }
 
 func TestFormat1StaysReadable(t *testing.T) {
-	d, calm := usedDisk(), fullJob(newDisk(), 12, io.EOF)
+	d, calm := usedDisk(), fullJob(newDisk(), 12, ErrEnd)
 	stored := goldentest.Read(t, "format-1.golden", must(json.MarshalIndent([]any{d.records, d.files}, "", " ")))
 	d = newDisk()
 	require.NoError(t, json.Unmarshal(stored, &[]any{&d.records, &d.files}))
-	j := fullJob(d, 12, io.EOF)
+	j := fullJob(d, 12, ErrEnd)
 	require.NoError(t, errors.Join(calm.run(), j.run()))
 	require.Equal(t, calm.got[10:], j.got)
 	require.Equal(t, map[string]int{"": 12}, maps.Collect(j.counts.All()))
@@ -130,7 +128,7 @@ func TestWrongDataIsATypedErrorAndStaysUnchanged(t *testing.T) {
 	name := must(sound.Names())[0]
 	start := func(spoil func(*disk, *job)) error {
 		d := sound.clone()
-		j := fullJob(d, 12, io.EOF)
+		j := fullJob(d, 12, ErrEnd)
 		spoil(d, j)
 		err := j.run()
 		require.Zero(t, d.steps)
@@ -157,9 +155,11 @@ func TestWrongDataIsATypedErrorAndStaysUnchanged(t *testing.T) {
 	require.ErrorAs(t, start(func(d *disk, _ *job) { d.records[0] = flip(d.records[0], 0) }), new(*coterie.FormatError))
 	require.ErrorIs(t, start(func(_ *disk, j *job) { j.Name = "other" }), ErrOtherTask)
 
-	j := newJob(newDisk(), logOf(nil, io.EOF), logOf(nil, io.EOF))
+	j := newJob(newDisk(), logOf(nil, ErrEnd), logOf(nil, ErrEnd))
 	require.NoError(t, j.run())
-	j.Sources = j.Sources[:1]
+	slices.Reverse(j.Sources)
+	require.ErrorIs(t, j.run(), ErrMismatch)
+	j.Sources = j.Sources[1:]
 	require.ErrorIs(t, j.run(), ErrMismatch)
 }
 
@@ -184,7 +184,7 @@ func FuzzRecover(f *testing.F) {
 		asRecord.records, asSnapshot.files[name] = [][]byte{sound.records[0], data}, data
 		for _, d := range []*disk{asRecord, asSnapshot} {
 			r := &runner[item]{Config: fullJob(d, 0, nil).Config}
-			r.graph = must(r.build(&r.saved)).graph
+			r.graph = must(r.build(&r.saved, &r.names)).graph
 			s := &store{task: r.Name, journal: d, parts: r.parts}
 			s.folder.Files = d
 			err := r.recover(s)

@@ -173,4 +173,4 @@ func keyCodec[K comparable]() *codec.Codec[K] {
 
 var errNaN = errors.New("stream: a key holds a NaN, so it differs from itself")
 
-func hasNaN[K comparable](key K) bool { return key != key } //nolint:staticcheck // true for a NaN
+func hasNaN[K comparable](key K) bool { return key != key }

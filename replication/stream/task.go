@@ -77,8 +77,8 @@ func Start[T any](cfg Config[T]) (*Task, error) {
 		return nil, err
 	}
 	n := len(cfg.Sources)
-	r := &runner[T]{Config: cfg, answers: make(chan answer[T]), pace: pace{logged: make([]instant, n), moved: make(chan struct{})}}
-	if r.events, err = cfg.build(&r.saved); err != nil {
+	r := &runner[T]{Config: cfg, answers: make(chan answer[T]), pace: pace{places: make([]place, n), moved: make(chan struct{})}}
+	if r.events, err = cfg.build(&r.saved, &r.names); err != nil {
 		return nil, err
 	}
 	r.graph = r.events.graph
@@ -97,21 +97,21 @@ func Start[T any](cfg Config[T]) (*Task, error) {
 
 	var all sync.WaitGroup
 	var runErr, writeErr error
-	reading, stopReading := context.WithCancel(ctx)
 	sending, stopSending := context.WithCancel(context.Background())
 	for source, after := range r.progress.Positions {
-		all.Go(func() { r.read(reading, source, after) })
+		all.Go(func() { r.read(ctx, source, after) })
 	}
 	all.Go(func() {
-		runErr = r.run(ctx)
-		stopReading()
+		if runErr = r.run(ctx); runErr != nil {
+			stop()
+		}
 		close(t.commits)
 	})
 	all.Go(func() {
 		writeErr = t.write(sending, s)
 		stop()
 		stopSending()
-		for range t.commits { //nolint:revive // the runner must not block after an error
+		for range t.commits { // the runner must not block after an error
 		}
 	})
 	all.Go(func() {
@@ -194,7 +194,7 @@ func (t *Task) publish(batches [][]byte, now *report) {
 }
 
 // Await returns when the effects of a source's events up to a position are durable. [Task.View] then shows them.
-// If the Task stops before, the error is [Task.Err], or else [coterie.ErrClosed].
+// The source is an index into [Config.Sources]. If the Task stops before, the error is [Task.Err], or else [coterie.ErrClosed].
 func (t *Task) Await(ctx context.Context, source int, position uint64) error {
 	for {
 		t.mu.Lock()
@@ -224,7 +224,8 @@ func (t *Task) View(read func()) error {
 }
 
 // Savepoint writes the state and the positions into the snapshot TASK.savepoint.NAME, for [Config.From].
-// The Task never removes it. The name has the form of [Config.Name]. If it exists, the error is [io/fs.ErrExist].
+// The Task must be running, and never removes the file.
+// The name has the form of [Config.Name]. If it exists, the error is [io/fs.ErrExist].
 func (t *Task) Savepoint(ctx context.Context, name string) error {
 	if !plainName.MatchString(name) {
 		return fmt.Errorf("stream: the name %q of a savepoint %s", name, nameRule)

@@ -22,8 +22,10 @@ import (
 	"github.com/coterie-go/coterie/internal/testsize"
 )
 
+type reader = func(context.Context, Read) ([]event, error)
+
 // logOf serves the events, each from its Logged time on, and then returns an error or is silent.
-func logOf(events []event, end error) Source[item] {
+func logOf(events []event, end error) reader {
 	events = slices.Clone(events)
 	for i := range events {
 		events[i].Position = uint64(i + 1)
@@ -45,8 +47,11 @@ type job struct {
 	got    []Output[string]
 }
 
-func newJob(d *disk, sources ...Source[item]) *job {
-	j := &job{Config: Config[item]{Name: "job", Sources: sources, Journal: d, Snapshots: d}}
+func newJob(d *disk, sources ...reader) *job {
+	j := &job{Config: Config[item]{Name: "job", Journal: d, Snapshots: d}}
+	for i, read := range sources {
+		j.Sources = append(j.Sources, Source[item]{fmt.Sprint("log", i), read})
+	}
 	j.Parts = map[string]Part{"counts": &j.counts, "sink": &j.sink}
 	j.sink.Send = func(_ context.Context, outputs []Output[string]) error {
 		return d.do(func() { j.got = append(j.got, outputs...) })
@@ -115,14 +120,15 @@ func TestKilledTaskEndsLikeAnUndisturbedTask(t *testing.T) {
 			w.Revise = 0
 		}
 		prepare := func(d *disk) *job {
-			j, w := newJob(d), w
+			var logs []reader
 			for _, events := range sources {
-				j.Sources = append(j.Sources, logOf(events, io.EOF))
+				logs = append(logs, logOf(events, ErrEnd))
 			}
+			j, w := newJob(d, logs...), w
 			w.OnLate = func(e event, _ error) { j.sink.Emit(fmt.Sprint("late", e.Value)) }
 			j.Build = func(events *Flow[event]) {
 				events.Each(j.count)
-				panes := w.On(events, "window")
+				panes := attach(events, "window", inSmallPieces(w.Open))
 				panes.Each(j.emitPane)
 				rollUp(10).On(panes, "roll-up").Each(func(p idsPane) { j.sink.Emit(fmt.Sprint(p.End, len(p.Value))) })
 				p.On(Map(events, func(e event) event { return event{Value: e.Value} }), "pattern").Each(func(m Match[event, string]) { j.sink.Emit(fmt.Sprint(m)) })
@@ -159,7 +165,7 @@ func TestTaskSendsRecordedOutputsAgain(t *testing.T) {
 		send := j.sink.Send
 		j.sink.AtMostOnce, j.sink.Send = atMostOnce, func(context.Context, []Output[string]) error { return errCrash }
 		require.ErrorIs(t, j.run(), errCrash)
-		j.sink.Send, j.Sources[0] = send, logOf(at(1, 2, 3), io.EOF)
+		j.sink.Send, j.Sources[0].Read = send, logOf(at(1, 2, 3), ErrEnd)
 		require.NoError(t, j.run())
 		require.NoError(t, j.run(), "a start after a clean stop repeats nothing")
 		require.Equal(t, want, j.outputs())
@@ -172,25 +178,25 @@ func TestLostPositionStopsTheTask(t *testing.T) {
 		j := newJob(newDisk(), logOf(at(1, 2), lost)).withWindow(ids(Tumbling(seconds(10))))
 		task := must(Start(j.Config))
 		require.ErrorIs(t, task.Await(t.Context(), 0, 3), lost)
-		require.ErrorContains(t, task.Close(), "source 0, after position 2")
-		j.Sources[0] = func(context.Context, Read) ([]event, error) { return []event{{Stamp: Stamp{Position: 2}}}, nil }
+		require.ErrorContains(t, task.Close(), `source "log0", after position 2`)
+		j.Sources[0].Read = func(context.Context, Read) ([]event, error) { return []event{{Stamp: Stamp{Position: 2}}}, nil }
 		require.ErrorContains(t, j.run(), "positions must rise")
-		j.Sources[0] = logOf(at(1, 2, 3), io.EOF)
+		j.Sources[0].Read = logOf(at(1, 2, 3), ErrEnd)
 		require.NoError(t, j.run())
 		require.Equal(t, "[{1 0-10[1 2 3]}]", j.outputs())
-		j.Sources[0] = logOf(at(1, 2, 3, 4), io.EOF)
+		j.Sources[0].Read = logOf(at(1, 2, 3, 4), ErrEnd)
 		require.ErrorIs(t, j.run(), errEnded)
 	})
 }
 
 func TestFailedFlowRecordsNoPartOfAnEvent(t *testing.T) {
-	j, failure := newJob(newDisk(), logOf(at(1, 2), io.EOF)), errPause
+	j, failure := newJob(newDisk(), logOf(at(1, 2), ErrEnd)), errPause
 	build := j.Build
 	j.Build = func(events *Flow[event]) {
 		build(FlatMap(events, func(e event, emit func(event)) error { emit(e); return failure }))
 	}
 	task := must(Start(j.Config))
-	require.ErrorContains(t, task.Await(t.Context(), 0, 1), "source 0, position 1")
+	require.ErrorContains(t, task.Await(t.Context(), 0, 1), `source "log0", position 1`)
 	require.ErrorIs(t, task.View(func() { t.Error("View shows a torn state") }), errPause)
 	require.Empty(t, j.got)
 	failure = nil
@@ -202,7 +208,7 @@ func TestRefusedEventStopsTheTaskUnlessItSheds(t *testing.T) {
 	var log strings.Builder
 	w, events := ids(Tumbling(seconds(10))), at(11, 12, 13, 1)
 	w.MaxKeys, events[1].Value.key = 1, "other"
-	j := newJob(newDisk(), logOf(events, io.EOF)).withWindow(w)
+	j := newJob(newDisk(), logOf(events, ErrEnd)).withWindow(w)
 	require.ErrorIs(t, j.run(), coterie.ErrOverloaded)
 	j.Shed, j.Log = true, slog.New(slog.NewTextHandler(&log, nil))
 	require.NoError(t, j.run())
@@ -313,41 +319,97 @@ func TestSparseSourceDoesNotRunAheadInAReplay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := ids(Tumbling(seconds(10)))
 		w.MaxKeys = 20
-		j := newJob(newDisk(), logOf(live(upTo(2000, 1)...), io.EOF), logOf(live(upTo(2000, 20)...), io.EOF)).withWindow(w)
+		j := newJob(newDisk(), logOf(live(upTo(2000, 1)...), ErrEnd), logOf(live(upTo(2000, 20)...), ErrEnd)).withWindow(w)
 		j.Batch = 10
 		time.Sleep(time.Hour)
 		require.NoError(t, j.run())
 		require.Len(t, j.got, 200)
 
 		hung := func(ctx context.Context, _ Read) ([]event, error) { return nil, backoff.Sleep(ctx, time.Hour) }
-		require.EqualValues(t, 3, newJob(newDisk(), hung, logOf(live(0, 1, 2), nil)).runFor(t, 2*maxStall).Outputs, "nobody waits long for a hung source")
+		j = newJob(newDisk(), hung, hung, hung, logOf(live(0, 0, 0), nil)).withWindow(w)
+		j.Batch = 1
+		require.EqualValues(t, 3, j.runFor(t, 2*maxStall).Sources[3].Position, "no source waits long for hung sources")
 	})
 }
 
-func TestManyOutputsOfOneEventTakeSeveralRecords(t *testing.T) {
-	const panes = 4 * burst
-	d, next := newDisk(), uint64(1)
-	j := newJob(d, logOf(at(0, 1e6), errPause))
-	j.SnapshotBytes, j.Build = 1<<30, func(events *Flow[event]) {
-		ids(Sliding(seconds(panes), time.Second)).On(events, "window").Each(func(p idsPane) {
-			j.sink.Emit(fmt.Sprint(p.End.Unix(), strings.Repeat(" ", maxOutputBytes/burst)))
+func TestLargeWindowTakesSeveralRecords(t *testing.T) {
+	const keys = 2000
+	events := make([]event, keys, keys+1)
+	for i := range events {
+		events[i].Value.key = fmt.Sprint(i)
+	}
+	for _, assign := range []Assign{Tumbling(seconds(2)), Sliding(seconds(3), seconds(2)), Session(seconds(2))} {
+		d := newDisk()
+		j := newJob(d, logOf(append(events, at(100)...), errPause))
+		j.Batch, j.SnapshotBytes, j.Build = 2*keys, 1<<30, func(events *Flow[event]) {
+			second := rollUp(2)
+			second.Key = func(p idsPane) string { return p.Key }
+			second.On(ids(assign).On(events, "first"), "second").Each(func(p idsPane) {
+				if j.count(event{Value: item{key: p.Key}}); p.Start.Unix() == 0 {
+					j.sink.Emit(p.Key + strings.Repeat(" ", 5*maxOutputBytes/2/keys))
+				}
+			})
+		}
+		d.crashAt = 10 // after the first batch
+		require.ErrorIs(t, must(Start(j.Config)).Await(t.Context(), 0, keys+1), errCrash)
+		d.crashAt = 0
+		task := must(Start(j.Config))
+		require.NoError(t, task.Await(t.Context(), 0, keys+1))
+		task.Close()
+		require.Len(t, j.distinct(t), keys)
+		require.Equal(t, keys, j.counts.Len())
+		for _, record := range d.records {
+			require.Less(t, len(record), 2*maxOutputBytes)
+		}
+	}
+}
+
+func slow(read reader, delay time.Duration) reader {
+	return func(ctx context.Context, r Read) ([]event, error) {
+		defer time.Sleep(delay)
+		return read(ctx, r)
+	}
+}
+
+func TestManySourcesShareSyncsAndRoundTrips(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logs []reader
+		for i := range 100 {
+			logs = append(logs, slow(logOf(live(20*i, 2000+20*i, 4000+20*i), ErrEnd), time.Second))
+		}
+		time.Sleep(2 * time.Hour)
+		d, begun := newDisk(), time.Now()
+		d.sync = time.Second
+		require.NoError(t, newJob(d, logs...).withWindow(ids(Tumbling(time.Hour))).run())
+		require.Less(t, time.Since(begun), seconds(12))
+	})
+}
+
+func TestBacklogAtAStartIsNotLate(t *testing.T) {
+	for _, clock := range []func(event) time.Time{eventTime, func(e event) time.Time { return e.Processed }} {
+		synctest.Test(t, func(t *testing.T) {
+			w, events := ids(Tumbling(seconds(10))), at(upTo(1000, 100)...)
+			for i := range events {
+				events[i].Logged = time.Now().Add(-2 * time.Hour) // an import, into a log whose clock is wrong
+			}
+			w.Idle, w.Time = time.Second, clock
+			j := newJob(newDisk(), logOf(events[:1], nil), logOf(nil, nil)).withWindow(w)
+			require.EqualValues(t, 1, j.runFor(t, seconds(20)).Outputs)
+			j.Sources[0].Read, j.Sources[1].Read = logOf(events, nil), slow(logOf(events[1:], nil), time.Second)
+			require.EqualValues(t, 19, j.runFor(t, seconds(2)).Operators["window"].Taken)
 		})
 	}
-	d.crashAt = 11 // after the first batch
-	task := must(Start(j.Config))
-	require.ErrorIs(t, task.Await(t.Context(), 0, 2), errCrash)
-	d.crashAt = 0
-	task = must(Start(j.Config))
-	require.NoError(t, task.Await(t.Context(), 0, 2))
-	task.Close()
-	for _, value := range j.distinct(t) {
-		require.True(t, strings.HasPrefix(value, fmt.Sprint(next, " ")))
-		next++
-	}
-	require.EqualValues(t, panes+1, next)
-	for _, record := range d.records {
-		require.Less(t, len(record), 2*maxOutputBytes)
-	}
+}
+
+func TestFailedSourceStopsAStuckSinkAndOtherSinksGoOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := newJob(newDisk(), logOf(at(1), errPause))
+		stuck := &Sink[event]{Send: func(ctx context.Context, _ []Output[event]) error { <-ctx.Done(); return ctx.Err() }}
+		build := j.Build
+		j.Parts["first"], j.Build = stuck, func(events *Flow[event]) { events.Each(stuck.Emit); build(events) }
+		require.ErrorIs(t, j.run(), errPause)
+		require.Equal(t, "[{1 1}]", j.outputs())
+	})
 }
 
 func TestWrongConfigNamesItsField(t *testing.T) {
@@ -356,7 +418,7 @@ func TestWrongConfigNamesItsField(t *testing.T) {
 		require.ErrorContains(t, err, "Config."+field)
 	}
 	for fault, spoil := range map[string]func(*job){
-		"nil source":                      func(j *job) { j.Sources[0] = nil },
+		"Sources[0]":                      func(j *job) { j.Sources[0].Read = nil },
 		`"window": stream: Window.Assign`: func(j *job) { j.withWindow(ids(Assign{})) },
 		`"window" is not the only name`:   func(j *job) { j.withWindow(ids(Tumbling(1))).Parts["window"] = new(Value[int]) },
 		`"x" is not the only name`:        func(j *job) { j.Parts["x"] = &j.sink },
@@ -366,7 +428,7 @@ func TestWrongConfigNamesItsField(t *testing.T) {
 		"Sink.Send":                       func(j *job) { j.sink.Send = nil },
 		"in use":                          func(j *job) { j.Drop = []string{"sink"} },
 	} {
-		j := newJob(newDisk(), logOf(nil, io.EOF))
+		j := newJob(newDisk(), logOf(nil, ErrEnd))
 		spoil(j)
 		require.ErrorContains(t, j.run(), fault)
 	}

@@ -44,6 +44,7 @@ type arrival struct {
 	source, sources   int
 	logged, processed instant
 	silent            time.Duration
+	polled            bool // the silence was seen before the latest events of other sources, but after the preceding silence
 	end               bool
 }
 
@@ -64,7 +65,8 @@ type marks struct {
 type sourceTime struct {
 	Newest, Previous instant // the times of the newest event and of the last event
 	Arrived          instant // the arrival of the last event, or else of the first event of any source
-	Heard            instant // the source has no further event that arrived before this time
+	Heard            instant // the log has no further event before this time; 0 if unknown
+	Known, Until     instant // the time of all sources at the last polled silence, and at the silence before it
 	Silent           int64   // nanoseconds without an event
 	Ended            bool
 }
@@ -79,20 +81,25 @@ func (w *watermark) source(a *arrival) *sourceTime {
 // event notes the time of an event, and returns the watermark that judges it. That is the watermark of its own source, so
 // the pace of other sources does not decide whether an event is late.
 func (w *watermark) event(a *arrival, t instant) (instant, error) {
-	s := w.source(a)
+	s, arrived, trusted := w.source(a), a.logged, t
 	switch {
 	case t == 0:
 		w.pause(a)
 		return 0, ErrNoTime
-	case a.logged != 0 && t-a.logged > cmp.Or(w.maxAhead, int64(time.Minute)):
+	case t == a.processed:
+		arrived = t
+	case arrived != 0 && t-arrived > cmp.Or(w.maxAhead, int64(time.Hour)):
 		w.pause(a)
 		return 0, ErrAhead
-	}
-	trusted := t
-	if a.logged == 0 && w.maxAhead > 0 && t-s.Newest > w.maxAhead {
+	case t < s.Newest-w.wait: // a straggler shows no progress, so it does not end a silence
+		w.pause(a)
+		return max(s.Newest-w.wait, w.Mark), nil
+	case arrived != 0:
+		trusted = min(t, arrived)
+	case w.maxAhead > 0 && t-max(s.Newest, w.Mark+w.wait) > w.maxAhead:
 		trusted = min(t, s.Previous)
 	}
-	s.Newest, s.Previous, s.Arrived, s.Silent = max(s.Newest, trusted), t, cmp.Or(a.logged, a.processed), 0
+	s.Newest, s.Previous, s.Arrived, s.Silent = max(s.Newest, trusted), t, arrived, 0
 	if w.Newest == 0 {
 		for i := range w.Sources {
 			w.Sources[i].Arrived = s.Arrived
@@ -120,21 +127,33 @@ func (w *watermark) pause(a *arrival) {
 	case w.idle == 0:
 		return
 	case a.silent > 0:
-		s.Silent, s.Heard = min(s.Silent+int64(min(a.silent, maxDuration)), int64(2*maxDuration)), cmp.Or(a.logged, a.processed)
+		s.Silent, s.Heard, s.Until = min(s.Silent+int64(min(a.silent, maxDuration)), int64(2*maxDuration)), a.logged, never
+		if s.Silent >= w.idle && w.Newest == 0 { // no second event has come to confirm the first
+			w.Newest = s.Previous
+		}
+		if a.polled {
+			s.Heard, s.Until, s.Known = never, s.Known, w.Newest+w.quiet()
+		}
 	case a.logged != 0 && s.Arrived != 0:
-		s.Silent, s.Heard = min(max(s.Silent, a.logged-s.Arrived), int64(2*maxDuration)), a.logged
+		s.Silent, s.Heard, s.Until = min(max(s.Silent, a.logged-s.Arrived), int64(2*maxDuration)), a.logged, never
 	}
 	w.raise()
 }
 
-// raise moves the watermark up to the lowest source.
-func (w *watermark) raise() {
-	quiet, low := never, endOfTime
-	for i := range w.Sources {
+// quiet returns the time for which all sources have been silent.
+func (w *watermark) quiet() int64 {
+	quiet := int64(2 * maxDuration)
+	for i := 0; i < len(w.Sources) && quiet > 0; i++ {
 		if s := &w.Sources[i]; !s.Ended {
 			quiet = min(quiet, s.Silent)
 		}
 	}
+	return quiet
+}
+
+// raise moves the watermark up to the lowest source.
+func (w *watermark) raise() {
+	quiet, low := w.quiet(), endOfTime
 	for i := range w.Sources {
 		if s := &w.Sources[i]; !s.Ended {
 			if mark := w.timeAt(s, quiet) - w.wait; mark < low {
@@ -154,5 +173,5 @@ func (w *watermark) timeAt(s *sourceTime, quiet int64) instant {
 	if s.Heard != 0 && w.Arrived != 0 {
 		quiet = min(quiet, s.Heard-w.Arrived)
 	}
-	return max(s.Newest, w.Newest+quiet)
+	return max(s.Newest, min(w.Newest+quiet, s.Until))
 }

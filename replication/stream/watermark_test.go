@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"iter"
 	"testing"
 	"time"
 
@@ -13,7 +14,7 @@ func logged(source, t int) event {
 }
 
 func silent(source, duration, now int) event {
-	return event{Stamp: Stamp{Source: source, Sources: 2, Silent: seconds(duration), Processed: second(now)}}
+	return event{Stamp: Stamp{Source: source, Sources: 2, Silent: seconds(duration), Logged: second(now)}}
 }
 
 func idleWindow() *Operator[event, idsPane] {
@@ -39,7 +40,7 @@ func TestBacklogOfAnIdleSourceIsNotLate(t *testing.T) {
 	require.Equal(t, "50-60[50 51]", show(feed(o, logged(0, 50), logged(0, 500), logged(1, 51), logged(1, 501))))
 }
 
-func TestWrongClockOfTheReaderMakesNoEventLate(t *testing.T) {
+func TestWrongTimeOfASilenceMakesNoEventLate(t *testing.T) {
 	const month = 30 * 86400
 	o := idleWindow()
 	require.Equal(t, "0-10[1]", show(feed(o, logged(0, 1), silent(0, 40, month), silent(1, 40, month), logged(0, 42))))
@@ -64,11 +65,11 @@ func TestOneEventFarAheadMakesNoOtherLate(t *testing.T) {
 	require.Equal(t, []error{ErrNoTime, ErrNoTime}, reasons)
 
 	for i := range events {
-		events[i].Logged = second(440)
+		events[i].Logged = second(3)
 	}
 	w.MaxAhead, reasons = 0, nil
-	require.Equal(t, "0-10[1 2]500-510[500]", show(collect(w.Over(source(events)))))
-	require.Equal(t, []error{ErrAhead, ErrAhead, ErrNoTime, ErrNoTime, ErrAhead}, reasons)
+	require.Equal(t, "0-10[1 2 3]500-510[500 501]", show(collect(w.Over(source(append(events, at(3)...))))))
+	require.Equal(t, []error{ErrAhead, ErrAhead, ErrNoTime, ErrNoTime}, reasons)
 }
 
 func TestMergeHasTheLowestWatermark(t *testing.T) {
@@ -80,7 +81,7 @@ func TestMergeHasTheLowestWatermark(t *testing.T) {
 
 func TestMergeReadsTheSourceThatIsBehind(t *testing.T) {
 	var order []int
-	sparse, dense := []event{logged(0, 100), logged(0, 200)}, []event{logged(0, 1), logged(0, 2), logged(0, 3), silent(0, 1, 4), logged(0, 5)}
+	sparse, dense := []event{logged(0, 100), logged(0, 200)}, []event{logged(0, 1), logged(0, 2), logged(0, 3), silent(0, 1, 150), logged(0, 5)}
 	for i := range dense {
 		sparse[i%2].Sources, dense[i].Sources = 0, 0
 	}
@@ -88,4 +89,28 @@ func TestMergeReadsTheSourceThatIsBehind(t *testing.T) {
 		order = append(order, e.Value.id)
 	}
 	require.Equal(t, []int{100, 1, 2, 3, 0, 200, 5, 0, 0}, order)
+}
+
+func TestMergeAsksSourcesWithoutTimesInTurn(t *testing.T) {
+	timed := func(times ...int) iter.Seq2[Event[int], error] { return Events(source(times), second) }
+	var order []int
+	for _, e := range collect(Merge(timed(900, 901), timed(1, 2, 3), source(make([]Event[int], 3)), source(make([]Event[int], 3)))) {
+		order = append(order, e.Source)
+	}
+	require.Equal(t, []int{0, 1, 2, 3, 1, 2, 3, 1, 2, 3}, order[:10])
+}
+
+func TestStragglersDoNotEndASilence(t *testing.T) {
+	straggler := logged(1, 140)
+	straggler.Value.at = 0
+	require.Equal(t, "100-110[100]", show(feed(idleWindow(), logged(1, 100), logged(0, 140), straggler)))
+}
+
+func TestIdleWorksWithMaxAheadAndPointers(t *testing.T) {
+	o := must(Window[*event, int, int]{
+		Assign: Tumbling(seconds(10)), Idle: time.Second, MaxAhead: time.Minute,
+		Time: func(e *event) time.Time { return eventTime(*e) }, Key: func(*event) int { return 0 }, Add: func(n int, _ *event) int { return n + 1 },
+	}.Open())
+	require.Len(t, feed(o, &at(0)[0], &event{Stamp: Stamp{Silent: time.Hour}}), 1)
+	require.Len(t, feed(o, &at(3600)[0], &event{Stamp: Stamp{Silent: time.Minute}}), 1)
 }

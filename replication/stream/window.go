@@ -14,7 +14,8 @@ import (
 // it may run many times. Each duration is at most ten years.
 //
 // An event is late if the watermark of its source has passed the end of one of its windows. For sessions it is late as
-// soon as it is behind that watermark. A late event counts in no pane, unless Revise admits it.
+// soon as it is behind that watermark. Unless Revise admits it, a late event counts in no pane, not even in the sliding
+// windows that are still open. So give Wait the whole disorder of the source.
 type Window[T any, K comparable, A any] struct {
 	Assign Assign            // required
 	Time   func(T) time.Time // required; for an Event it may return Logged or Processed
@@ -29,11 +30,12 @@ type Window[T any, K comparable, A any] struct {
 	// Idle is the silence after which a source follows the time of the other sources. While all sources are idle, time goes
 	// on from the newest event. By default a silent source keeps its windows open.
 	Idle time.Duration
-	// MaxAhead bounds the time by which an event may be after its Stamp.Logged; default 1 minute. Without Logged there is no
-	// default. A leap of over MaxAhead then moves the watermark only if the next event of the source confirms it.
+	// MaxAhead bounds the time by which an event may be after its Stamp.Logged; default 1 hour. For the watermark, no event
+	// is newer than its Logged. Without Logged there is no default, so one event far ahead makes all others late.
+	// Set MaxAhead then: a longer leap moves the watermark only if the next event of the source confirms it.
 	MaxAhead time.Duration
-	// Revise keeps closed windows for this time, so that a late event yields its panes again. A session takes a late event
-	// only between its first and its last event. Default 0.
+	// Revise keeps closed windows for this time, so that a late event yields its panes again. Each such pane of a sliding
+	// window combines all of its slides again. Sessions do not allow it. Default 0.
 	Revise time.Duration
 	// OnLate gets each event that counts in no pane, with ErrLate, ErrAhead, ErrNoTime or ErrNoSpan. By default such events
 	// are only counted. After a crash a Task may repeat the call, but not the outputs of Sink.Emit in it.
@@ -67,7 +69,7 @@ type Pane[K comparable, A any] struct {
 	Start, End time.Time // the window in UTC, without End
 	Key        K
 	Value      A   // do not change it, because it may share memory with the state
-	Revision   int // 0 when the window closes; a pane with a higher number replaces the earlier pane
+	Revision   int // above 0 after a late event; the pane then replaces any earlier pane of its key and window
 }
 
 // Over runs a new [Operator] in each loop. To go on after an error, to save the state, or to read the counters, use Open.
@@ -98,6 +100,7 @@ func (w Window[T, K, A]) Open() (*Operator[T, Pane[K, A]], error) {
 	v.Refuse(w.Combine == nil && (a.Slide != a.Size || a.Gap != 0), "Combine is required for sliding and session windows")
 	v.Refuse(values.Err != nil && (a.Slide != a.Size || w.Revise > 0), "Add: sliding windows and Revise copy values, but %v", values.Err)
 	checkDuration(v, "Revise", w.Revise, 0)
+	v.Refuse(w.Revise > 0 && a.Gap != 0, "Revise does not work for sessions, because a late event would move their bounds; raise Wait")
 	v.Refuse(w.MaxKeys < 0, "MaxKeys is negative")
 	if err := v.Err(); err != nil {
 		return nil, err

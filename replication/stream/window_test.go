@@ -115,6 +115,9 @@ func drawWindow(t *rapid.T) Window[event, string, []int] {
 		}},
 	}[rapid.IntRange(0, 3).Draw(t, "kind")])
 	w.Wait, w.Revise = seconds(rapid.IntRange(0, 5).Draw(t, "wait")), seconds(rapid.IntRange(0, 9).Draw(t, "revise"))
+	if w.Assign.Gap > 0 {
+		w.Revise = 0
+	}
 	return w
 }
 
@@ -243,9 +246,6 @@ func TestResultDoesNotDependOnThePaceOfSources(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w, sources := drawWindow(t), drawSources(t, seconds(15))
 		var inTime []event
-		if w.Assign.Gap > 0 {
-			w.Revise = 0
-		}
 		for _, events := range sources {
 			newest := -1000
 			for _, e := range events {
@@ -259,6 +259,14 @@ func TestResultDoesNotDependOnThePaceOfSources(t *testing.T) {
 		}
 		require.Equal(t, slowPanes(w.Assign, inTime), finalPanes(t, collect(w.Over(source(interleave(t, sources))))))
 	})
+}
+
+func inSmallPieces[O any](open func() (*Operator[event, O], error)) func() (*Operator[event, O], error) {
+	return func() (*Operator[event, O], error) {
+		o := must(open())
+		o.piece = 1
+		return o, nil
+	}
 }
 
 // disturbed interrupts the loop by errors and breaks, and moves the state to a new operator each time.
@@ -299,7 +307,7 @@ func TestResultDoesNotDependOnBatchBoundaries(t *testing.T) {
 			Assign: w.Assign, Wait: w.Wait, Revise: w.Revise, Time: eventTime, Key: eventKey,
 			Add: func(a string, e event) string { return fmt.Sprint(a, " ", e.Value.id) }, Combine: func(a, b string) string { return "(" + a + b + ")" },
 		}
-		require.Equal(t, collect(calls.Over(source(events))), disturbed(t, calls.Open, events))
+		require.Equal(t, collect(calls.Over(source(events))), disturbed(t, inSmallPieces(calls.Open), events))
 		require.Equal(t, collect(p.Over(source(events))), disturbed(t, p.Open, events))
 	})
 }
@@ -327,7 +335,7 @@ func TestLateEventNeverMovesASession(t *testing.T) {
 	w, events := ids(Session(seconds(10))), source(at(5, 12, 25, 18, 9, 11, 3))
 	require.Equal(t, "5-22[5 12]25-35[25]", show(collect(w.Over(events))))
 	w.Revise = time.Minute
-	require.Equal(t, "5-22[5 12]5-22[5 9 12]5-22[5 9 11 12]25-35[25]", show(collect(w.Over(events))))
+	require.ErrorContains(t, firstError(w.Over(events)), "Window.Revise")
 }
 
 func TestLongerReviseOpensNoForgottenWindow(t *testing.T) {
@@ -368,7 +376,7 @@ func heapBytes() int {
 }
 
 func TestOpenWindowTakesAtMost64Bytes(t *testing.T) {
-	for _, assign := range []Assign{Tumbling(time.Hour), Sliding(time.Hour, time.Second), Session(time.Hour)} {
+	for _, assign := range []Assign{Tumbling(time.Hour), Sliding(time.Hour, time.Hour/2), Session(time.Hour)} {
 		sum := func(a, b int) int { return a + b }
 		o := must(Window[int, int, int]{
 			Assign: assign, Time: func(int) time.Time { return second(1) }, Key: func(i int) int { return i }, Add: sum, Combine: sum,
@@ -379,6 +387,9 @@ func TestOpenWindowTakesAtMost64Bytes(t *testing.T) {
 				require.LessOrEqual(t, (heapBytes()-before)/o.Metrics().Keys-16, 64)
 			}
 		}
+		require.NoError(t, firstError(o.Over(source([]int{}))))
+		require.Less(t, heapBytes()-before, 100_000, "closed windows keep no memory")
+		runtime.KeepAlive(o)
 	}
 }
 

@@ -1,7 +1,7 @@
 // Package onbeam runs a [stream.Window] in a pipeline of Apache Beam.
 //
 // Use it when the state outgrows the memory of one process. Beam has runners for Flink, Spark and Dataflow.
-// The tests use Prism, the local runner of Beam 2.78, with bounded input. No other runner was tested.
+// The tests use Prism, the local runner of Beam 2.78. No other runner was tested.
 //
 //	transform, err := onbeam.Register("revenue", revenue) // in every process, before beam.Init
 //	panes, timeless := transform.Apply(scope, orders)
@@ -13,6 +13,8 @@
 //   - Beam rounds times down to milliseconds, which shows in the bounds of sessions.
 //   - Beam puts times before 1970 into wrong windows, so such events count as timeless.
 //   - Prism merges sessions that only touch. Package stream keeps them apart.
+//   - On unbounded input, Prism splits sessions, also without this package. Try sessions there with bounded input only.
+//   - The keys 0.0 and -0.0 differ.
 //
 // The sources of the pipeline make the watermark, and the runner manages the memory. So Idle and MaxKeys have no effect.
 // A window yields only its final pane, when that watermark is Wait plus Revise after its end. The runner drops later events.

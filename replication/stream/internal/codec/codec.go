@@ -31,7 +31,7 @@ type Codec[T any] struct {
 	Shape  []string
 	Err    error // the reason why the type has no encoding
 	Shares bool  // a copy of a value may share memory with the value
-	Points bool  // the type holds a pointer or a time.Time, so == does not recognize a decoded value
+	Points bool  // a comparable type holds a pointer or a time.Time, so == does not recognize a decoded value
 
 	root *node
 }
@@ -81,7 +81,10 @@ func (c *Codec[T]) describe(t reflect.Type, path string, outer map[reflect.Type]
 	case k == reflect.Array:
 		part(t.Elem(), fmt.Sprintf("[%d]", t.Len()))
 	case k == reflect.Map:
-		part(t.Key(), "[key]")
+		c.Points = false
+		if part(t.Key(), "[key]"); c.Points {
+			c.Err = fmt.Errorf("%s cannot be saved, because its keys hold a pointer or a time.Time", path)
+		}
 		fallthrough
 	case k == reflect.Slice, k == reflect.Pointer:
 		part(t.Elem(), "[]")

@@ -66,6 +66,7 @@ func TestCyclesAndInterfacesAreErrors(t *testing.T) {
 	value.next = &value
 	_, err := For[awkward]("").Clone(value)
 	require.ErrorContains(t, err, "cycle")
+	require.ErrorContains(t, For[map[*int]int]("value").Err, "its keys hold a pointer")
 	require.ErrorContains(t, For[struct{ errs []error }]("value").Err, "value.errs#0[] has the type error")
 }
 
