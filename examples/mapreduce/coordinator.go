@@ -11,8 +11,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/coterie-go/coterie/consensus/mq"
 )
@@ -37,6 +39,14 @@ type report struct {
 
 func run(ctx context.Context, cfg config) (r report, err error) {
 	start := time.Now()
+	if _, err := os.Stat(filepath.Dir(cfg.Out)); err != nil {
+		return r, fmt.Errorf("-out: %w", err)
+	}
+	for _, name := range []string{cfg.In, cfg.Out} {
+		if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() || !utf8.ValidString(name) {
+			return r, fmt.Errorf("%q must be a regular file, with a name in UTF-8", name)
+		}
+	}
 	mapTasks, err := split(cfg)
 	if err != nil {
 		return r, fmt.Errorf("-in: %w", err)
@@ -148,7 +158,8 @@ func splitters(cfg config, in io.ReaderAt, size int64) (bounds [][]byte) {
 // replace joins the parts in a new file, and renames it. So the output has either its old or its new content.
 func replace(name string, parts []result) error {
 	mode := os.FileMode(0o666)
-	if old, err := os.Lstat(name); err == nil {
+	old, _ := os.Lstat(name) // OpenFile reports the faults of the folder
+	if old != nil {
 		mode = old.Mode()
 	}
 	if !mode.IsRegular() {
@@ -159,6 +170,9 @@ func replace(name string, parts []result) error {
 		return fmt.Errorf("-out: %w", err)
 	}
 	defer os.Remove(out.Name()) //nolint:errcheck // fails after the rename
+	if old != nil {
+		err = out.Chmod(mode) // undoes the umask
+	}
 	for _, part := range parts {
 		f, openErr := os.Open(part.Files[0])
 		_, copyErr := io.CopyN(out, f, part.Bytes) // a nil file gives an error

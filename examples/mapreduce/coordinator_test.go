@@ -111,3 +111,12 @@ func TestCompareNoticesADifferentOutput(t *testing.T) {
 	rows := []config{experiments[0], experiments[1], {name: "other job", Job: "sort", Workers: 2}}
 	require.ErrorContains(t, compare(t.Context(), rows, generate(10)), "other job: the output differs")
 }
+
+func TestShrunkInputIsAnError(t *testing.T) {
+	_, err := task{config: prepare(t, "sort", "a\n"), To: 4}.runMap(t.TempDir())
+	require.ErrorContains(t, err, "shrunk")
+}
+
+func TestByteOrderMarkIsNoPartOfAWord(t *testing.T) {
+	require.Equal(t, "a\t1\n", string(appendWords(nil, []byte("\uFEFFa"))))
+}

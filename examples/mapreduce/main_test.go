@@ -90,6 +90,7 @@ func TestOddFilesAgreeWithTheOracle(t *testing.T) {
 		for _, name := range slices.Sorted(maps.Keys(inputs)) {
 			t.Run(job+"/"+name, func(t *testing.T) {
 				file := prepare(t, job, inputs[name]).In
+				require.NoError(t, os.Chmod(file, 0o666))
 				before, _ := os.Stat(file)
 				output, err := program(t, "-job", job, "-in", file, "-out", file).CombinedOutput()
 				require.NoError(t, err, "%s", output)
@@ -125,7 +126,7 @@ func TestBadInputIsRefused(t *testing.T) {
 		{"-in missing -out out", "", "-in: open missing"},
 		{"-in . -out out", "", "regular file"},
 		{"-in in -out .", "", "regular file"},
-		{"-in in -out missing/out", "", "-out: open missing"},
+		{"-in in -out missing/out", "", "-out: stat missing"},
 		{"-role reduce", "7\n", "a tab"},
 		{"-role reduce", "a\tmany\n", "a count"},
 		{"-role reduce", "b\t1\na\t1\n", "out of order"},

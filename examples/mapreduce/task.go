@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"compress/flate"
+	"errors"
 	"io"
 	"iter"
 	"math"
@@ -35,9 +36,13 @@ func (t task) runMap(dir string) (r result, err error) {
 	}
 	defer f.Close() //nolint:errcheck // only read
 	j, mapped := jobs[t.Job], make([]byte, 0, t.To-t.From+1)
-	in := scanLines(io.NewSectionReader(f, t.From, t.To-t.From))
+	split := &io.LimitedReader{R: io.NewSectionReader(f, t.From, t.To), N: t.To - t.From}
+	in := scanLines(split)
 	for in.Scan() {
 		mapped = j.mapLine(mapped, in.Bytes())
+	}
+	if split.N > 0 {
+		return r, cmp.Or(in.Err(), errors.New("the input has shrunk during the job"))
 	}
 	parts := make([][][]byte, len(t.Splitters)+1)
 	for line := range bytes.Lines(mapped) {

@@ -51,6 +51,9 @@ func compare(ctx context.Context, experiments []config, input []byte) (err error
 		if err := cmp.Or(err, readErr); err != nil {
 			return err
 		}
+		if e.Job == "sort" && len(output) != len(input) {
+			return fmt.Errorf("%s: the sorted output has %d of %d bytes", e.name, len(output), len(input))
+		}
 		if e.Workers == 1 {
 			expected, alone = output, r
 		} else if !bytes.Equal(output, expected) {

@@ -20,9 +20,13 @@ and alerts. Each command is sent twice at once, events come up to 10 s late, a p
 is killed three times. The program then rebuilds the projection, and compares all results with a batch count.`
 
 func main() {
-	dir := flag.String("dir", "", "run the shop once on this folder, without kills; a second run goes on from there")
+	dir := flag.String("dir", "", "run the shop without kills, in the subfolder orders.data; a second run goes on from there")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()
+	if flag.NArg() > 0 {
+		flag.Usage()
+		os.Exit(2)
+	}
 	if err := run(*dir); err != nil {
 		fmt.Fprintln(os.Stderr, "orders:", err)
 		os.Exit(1)

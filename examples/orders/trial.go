@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -23,22 +24,24 @@ import (
 	"github.com/coterie-go/coterie/replication/stream"
 )
 
+const published = "all reports are published" // a kill at this line makes the task send its last outputs again
+
 func run(dir string) (err error) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if dir != "" {
-		return serve(ctx, dir)
+		return serve(ctx, filepath.Join(dir, "orders.data"))
 	}
 	if dir, err = os.MkdirTemp("", "orders"); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	for _, fatal := range []string{"150 commands", "300 commands", "450 commands", "no kill"} {
+	for _, fatal := range []string{"150 commands", "300 commands", published, "no kill"} {
 		alive, kill := context.WithCancel(ctx)
 		defer kill()
 		p, err := trial.Start(alive, os.Stderr, func(line string) {
 			if fmt.Println(line); line == fatal {
-				time.AfterFunc(rand.N(5*time.Millisecond), kill)
+				kill()
 			}
 		}, "-dir", dir)
 		if err != nil {
@@ -100,8 +103,10 @@ func serve(ctx context.Context, dir string) error {
 	if err := cmp.Or(trial.Until(ctx, func() error { return s.audit(ctx) }), s.projection.close()); err != nil {
 		return err
 	}
+	fmt.Println(published)
 	fmt.Println(s.conflicts.Load(), "commands were decided again after a conflict; the projection is deleted and rebuilt")
-	if err := cmp.Or(os.RemoveAll(filepath.Join(dir, "projection")), s.startProjection(ctx)); err != nil {
+	trash := filepath.Join(dir, "trash") // the rename takes the journal and the snapshots away together
+	if err := cmp.Or(os.RemoveAll(trash), os.Rename(filepath.Join(dir, "projection"), trash), os.RemoveAll(trash), s.startProjection(ctx)); err != nil {
 		return err
 	}
 	return errors.Join(s.audit(ctx), s.projection.close(), s.reports.close(), node.Close())
@@ -116,7 +121,7 @@ func batchCount(events []stream.Event[event]) (orders map[string]order, reports 
 		case placed:
 			reports = append(reports, fmt.Sprint("invoice ", e.Order, " ", orders[e.Order].cents))
 		case paid:
-			revenue[e.At.Format("15:04 ")] += e.Cents
+			revenue[e.At.Format("15:04 ")] += orders[e.Order].cents
 		case failed:
 			if failures[e.Order] = append(failures[e.Order], e.At); len(failures[e.Order]) == 3 && e.At.Sub(failures[e.Order][0]) < time.Minute {
 				reports = append(reports, "alert "+e.Order)
@@ -130,7 +135,7 @@ func batchCount(events []stream.Event[event]) (orders map[string]order, reports 
 }
 
 func (s *shop) audit(ctx context.Context) error {
-	records, err := s.broker.Read(ctx, mq.Read{Log: "reports"})
+	records, err := s.broker.Read(ctx, mq.Read{Log: "reports", Max: mq.MaxBatch})
 	var events []stream.Event[event]
 	for partition := range eventLog.Partitions {
 		more, readErr := s.source(partition).Read(ctx, stream.Read{Max: mq.MaxBatch})
@@ -138,7 +143,7 @@ func (s *shop) audit(ctx context.Context) error {
 	}
 	var projected map[string]order
 	if err := cmp.Or(err, s.reports.Err(), s.projection.View(func() { projected = maps.Collect(s.orders.All()) })); err != nil {
-		return err
+		return errors.Join(trial.ErrBroken, err)
 	}
 	var got []string
 	for _, r := range records {
@@ -148,9 +153,14 @@ func (s *shop) audit(ctx context.Context) error {
 	closed := func(reports []string) []string { // the window of the last order may be open
 		return slices.DeleteFunc(slices.Sorted(slices.Values(reports)), func(r string) bool { return r == "invoice last 1" })
 	}
-	if got, want = closed(got), closed(want); len(events) != len(script()) || !reflect.DeepEqual(orders, projected) || !slices.Equal(want, got) {
-		return fmt.Errorf("the results differ: %d of %d events, %d of %d orders, %d of %d reports",
-			len(events), len(script()), len(projected), len(orders), len(got), len(want))
+	got, want = closed(got), closed(want)
+	for i := range min(len(got), len(want)) {
+		if got[i] != want[i] {
+			return fmt.Errorf("a report says %q, and the batch count says %q", got[i], want[i])
+		}
+	}
+	if same := reflect.DeepEqual(orders, projected); !same || len(events) != len(script()) || len(got) != len(want) {
+		return fmt.Errorf("%d of %d events, %d of %d reports, equal projection: %v", len(events), len(script()), len(got), len(want), same)
 	}
 	fmt.Printf("%d orders and %d reports equal the batch count: %q, %q, %q, ...\n", len(orders), len(got), got[0], got[len(got)/2], got[len(got)-1])
 	return nil

@@ -45,7 +45,7 @@ func (c *cluster) runScaling(ctx context.Context, broker mq.Broker) (err error) 
 		before, since := queue, time.Now()
 		for ; time.Since(since) < time.Second/2; time.Sleep(20 * time.Millisecond) {
 			var batch []mq.Message
-			for end := arrived(time.Since(start)); task < end; task++ {
+			for end := min(arrived(time.Since(start)), task+mq.MaxBatch); task < end; task++ {
 				batch = append(batch, job{Task: task}.message("task.due", 0))
 			}
 			if err := mq.Publish(ctx, broker, batch...); err != nil {
@@ -57,17 +57,27 @@ func (c *cluster) runScaling(ctx context.Context, broker mq.Broker) (err error) 
 		}
 		seconds := time.Since(since).Seconds()
 		arrivals, done := float64(queue.Accepted-before.Accepted)/seconds, float64(queue.Acknowledged-before.Acknowledged)/seconds
-		target := wanted(workers, arrivals, queue)
-		for ; workers < target; workers++ {
-			if err := c.start(strconv.Itoa(workers+1), roleWorker); err != nil {
+		workers = wanted(workers, arrivals, queue)
+		for i := range maxWorkers {
+			if name := strconv.Itoa(i); i >= workers {
+				c.kill(name) // any tasks that it still holds come again after AckWait
+			} else if err := c.keepRunning(name); err != nil {
 				return err
 			}
-		}
-		for ; workers > target; workers-- {
-			c.kill(strconv.Itoa(workers)) // any tasks that it still holds come again after AckWait
 		}
 		fmt.Printf("%5.1fs %8d %6d %6.1fs %10.0f %7.0f\n",
 			time.Since(start).Seconds(), workers, queue.Depth, queue.OldestAge.Seconds(), arrivals, done)
 	}
 	return nil
+}
+
+func (c *cluster) keepRunning(name string) error {
+	if worker := c.children[name]; worker != nil {
+		select {
+		case <-worker.Done:
+		default:
+			return nil
+		}
+	}
+	return c.start(name, roleWorker)
 }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -20,7 +21,7 @@ import (
 )
 
 func run(serve, scale bool) (err error) {
-	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	ctx, cancel := context.WithTimeout(interrupted, 55*time.Second) // a run takes about 10 s on an idle machine
 	defer cancel()
