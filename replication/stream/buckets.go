@@ -51,9 +51,15 @@ type cell[A any] struct {
 
 func (b *buckets[T, K, A]) keys() int { return b.cells }
 
-// isLate reports whether a window with this end takes no more events.
-func (b *buckets[T, K, A]) isLate(end, mark instant) bool {
-	return end <= max(b.final, mark-int64(b.Revise))
+// judge returns nil if a window with this end can take an event now.
+func (b *buckets[T, K, A]) judge(end, mark instant) error {
+	switch {
+	case end <= max(b.final, mark-int64(b.Revise)):
+		return ErrLate
+	case b.op.behind && end <= b.op.watermark.Mark:
+		return errBehind
+	}
+	return nil
 }
 
 // after returns the buckets that end after a time.

@@ -30,7 +30,7 @@
 //     and the order of outputs with one end.
 //   - These two rules exclude processing time, refused events, and Idle: the events of a source that returns may be late.
 //   - Each event is taken, late or refused: see [OperatorMetrics].
-//   - A wrong clock of one producer makes no other event late, if events have a [Stamp.Logged]. Otherwise set [Window.MaxAhead].
+//   - A producer's fast clock makes no event late that reaches the log within Wait. Without [Stamp.Logged], set [Window.MaxAhead].
 //   - After a crash at any point, each event has changed the state once.
 //   - An output leaves after its record is durable. After a crash the Task sends the recorded output again, with its number.
 //   - Damaged or foreign state is an error, and never an empty state.

@@ -36,12 +36,12 @@ func (s *Stamp) arrival() arrival {
 }
 
 // Events turns values into events for [Merge]. The function gives [Stamp.Logged]. If no log has stamped the values, it can
-// return their own times, which keeps the sources in step.
+// return their own times, which keeps the sources in step. It may be nil.
 func Events[T any](values iter.Seq2[T, error], logged func(T) time.Time) iter.Seq2[Event[T], error] {
 	return func(yield func(Event[T], error) bool) {
 		values(func(value T, err error) bool {
-			if err != nil {
-				return yield(Event[T]{}, err)
+			if err != nil || logged == nil {
+				return yield(Event[T]{Value: value}, err)
 			}
 			return yield(Event[T]{value, Stamp{Logged: logged(value)}}, nil)
 		})

@@ -25,8 +25,8 @@ func (f *fixed[T, K, A]) add(event *T, t, mark instant, _ int) error {
 		start := floor(t, int64(f.Assign.Size))
 		f.current = span{start, start + int64(f.Assign.Size)}
 	}
-	if f.isLate(f.current.end, mark) {
-		return ErrLate
+	if err := f.judge(f.current.end, mark); err != nil {
+		return err
 	}
 	return f.addTo(f.current, f.Key(*event), event)
 }
@@ -46,8 +46,8 @@ func (f *fixed[T, K, A]) addCustom(event *T, t, mark instant) error {
 	if spans = slices.Compact(spans); len(spans) == 0 {
 		return ErrNoSpan
 	}
-	if f.isLate(spans[0].end, mark) {
-		return ErrLate
+	if err := f.judge(spans[0].end, mark); err != nil {
+		return err
 	}
 	for _, s := range spans {
 		if _, i := f.find(s, key); i < 0 {

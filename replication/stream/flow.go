@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/coterie-go/coterie/internal/notice"
 )
@@ -35,6 +36,7 @@ type graph struct {
 
 type runningOperator struct {
 	name    string
+	behind  *bool
 	resume  func()
 	metrics func() OperatorMetrics
 }
@@ -101,7 +103,7 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 	if in.derived {
 		o.watermark.idle = cmp.Or(o.watermark.idle, 1)
 	}
-	resume := func() { // after each piece of outputs the Task may end the batch
+	o.resume = func() { // after each piece of outputs the Task may end the batch
 		for sent := 0; o.more(); {
 			if sent >= o.piece {
 				o.behind, g.behind = true, true
@@ -119,23 +121,31 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 	}
 	in.pausers = append(in.pausers, func() {
 		if o.watermark.pause(in.arrival); !o.behind {
-			resume()
+			o.resume()
 		}
 	})
 	in.takers = append(in.takers, func(event *T) {
-		for o.behind && instantOf(o.time(*event)) < o.watermark.Mark { // the event may belong to a window that is half closed
-			resume()
-		}
 		if err := o.take(event, in.arrival); err != nil {
 			g.refused(name, err)
 		}
 		if !o.behind {
-			resume()
+			o.resume()
 		}
 	})
 	g.parts = append(g.parts, namedPart{name: name, Part: &savedOperator[T, O]{Operator: o}})
-	g.operators = append(g.operators, runningOperator{name, resume, o.Metrics})
+	g.operators = append(g.operators, runningOperator{name, &o.behind, o.resume, o.Metrics})
 	return out
+}
+
+// turn resumes the last operator that is behind, so that no operator runs ahead of its consumers.
+func (g *graph) turn() {
+	for _, o := range slices.Backward(g.operators) {
+		if *o.behind {
+			o.resume()
+			return
+		}
+	}
+	g.behind = false
 }
 
 func (g *graph) refused(operator string, err error) {

@@ -26,6 +26,7 @@ type Operator[T, O any] struct {
 
 	piece   int     // a window closes for so many keys in one step
 	behind  bool    // in a Task, outputs are due that wait for the next turn
+	resume  func()  // in a Task, passes on the next piece of outputs
 	reached instant // the engine has made all outputs up to this time
 	ready   []O     // outputs of the engine
 	given   int     // the number of ready outputs that the consumer has
@@ -152,7 +153,10 @@ func (o *Operator[T, O]) more() bool {
 	return o.broken == nil
 }
 
-var errEnded = errors.New("stream: an event has come after the end of the input")
+var (
+	errEnded  = errors.New("stream: an event has come after the end of the input")
+	errBehind = errors.New("stream: a window that is due must close before its revision")
+)
 
 // take passes an event to the engine, and counts it. It returns the error of a refused event.
 func (o *Operator[T, O]) take(event *T, a *arrival) error {
@@ -160,7 +164,13 @@ func (o *Operator[T, O]) take(event *T, a *arrival) error {
 	t := instantOf(o.time(*event))
 	mark, err := o.watermark.event(a, t)
 	if err == nil {
-		err = o.engine.add(event, t, mark, a.source)
+		for err = o.engine.add(event, t, mark, a.source); o.behind && errors.Is(err, errBehind); {
+			o.resume()
+			err = o.engine.add(event, t, mark, a.source)
+		}
+		if t < mark {
+			o.watermark.straggler(a, err == nil)
+		}
 	}
 	switch {
 	case err == nil:

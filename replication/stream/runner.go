@@ -151,8 +151,8 @@ func (r *runner[T]) take(ctx context.Context, a answer[T]) error {
 		at.end, r.progress.Ended[a.source], r.changed, r.open = true, true, true, r.open-1
 	case a.err != nil && ctx.Err() == nil:
 		return fmt.Errorf("source %q, after position %d: %w", name, *position, a.err)
-	case a.err == nil && len(a.events) == 0:
-		at.silent, at.polled = a.silent, true
+	case a.err == nil && a.silent > 0:
+		at.silent, at.polled, at.processed = a.silent, true, r.base+int64(a.asked.Sub(r.started))
 	default:
 		return nil
 	}
@@ -172,10 +172,7 @@ func (r *runner[T]) catchUp(ctx context.Context) bool {
 		if !r.behind || ctx.Err() != nil {
 			break
 		}
-		r.behind = false
-		for _, o := range r.operators {
-			o.resume()
-		}
+		r.turn()
 	}
 	return r.err == nil && !r.behind
 }

@@ -59,8 +59,8 @@ func (s *sliding[T, K, A]) within(from, to instant) []*bucket[K, A] {
 
 func (s *sliding[T, K, A]) add(event *T, t, mark instant, _ int) error {
 	lastStart, end := floor(t, s.slide), s.firstEnd(t)
-	if s.isLate(end, mark) {
-		return ErrLate
+	if err := s.judge(end, mark); err != nil {
+		return err
 	}
 	key := s.Key(*event)
 	c, err := s.edit(span{max(lastStart, end-s.slide), min(lastStart+s.slide, end)}, key)
@@ -75,7 +75,7 @@ func (s *sliding[T, K, A]) add(event *T, t, mark instant, _ int) error {
 	for ; end <= min(s.op.reached, lastStart+s.size); end += s.slide {
 		s.emitAgain(span{end - s.size, end}, key)
 	}
-	*s.sumsOf(key) = sums[A]{}
+	*s.sumsOf(key), s.due = sums[A]{}, 0 // a new key can change nextEnd
 	s.fold(func(in *bucket[K, A]) (int, int) { i := in.find(key); return max(i, 0), i + 1 })
 	return nil
 }

@@ -18,7 +18,7 @@ type Source[T any] struct {
 	// Read returns the next events, each with Value, Position and perhaps Logged. The Task keeps the slice.
 	// It calls Read from one goroutine. The call must return when ctx ends.
 	//
-	// An empty result says that the log has no further event now. Only that counts as silence, because a call that blocks may
+	// An empty result says that the log has no further event now. A call that blocks is no silence, because it may
 	// have lost its connection. Any error but ErrEnd stops the Task. If the log has lost the next event, Read must fail.
 	Read func(ctx context.Context, r Read) ([]Event[T], error)
 }
@@ -27,7 +27,7 @@ type Source[T any] struct {
 type Read struct {
 	After uint64        // the position of the last event that the Task has, or 0
 	Max   int           // the most events to return
-	Wait  time.Duration // the longest time to wait for the first event
+	Wait  time.Duration // the longest time to wait for the first event; 0 asks for an answer at once
 }
 
 // answer is the result of one read.
@@ -35,6 +35,7 @@ type answer[T any] struct {
 	source int
 	events []Event[T]
 	err    error
+	asked  time.Time     // the start of the read
 	silent time.Duration // for an empty result, the silence that it proves
 }
 
@@ -43,31 +44,44 @@ func (a answer[T]) ends() bool { return errors.Is(a.err, ErrEnd) }
 // read passes the answers of one source to the runner.
 func (r *runner[T]) read(ctx context.Context, source int, after uint64) {
 	defer r.pace.set(source, place{logged: never})
-	var logged instant
-	for heard, unpaced := time.Now(), 0; ctx.Err() == nil; {
-		a, asked := answer[T]{source: source}, time.Now()
-		r.pace.set(source, place{logged, asked})
-		a.events, a.err = r.Sources[source].Read(ctx, Read{after, r.Batch, r.Poll})
-		first := never
-		if n := len(a.events); n > 0 {
-			first, logged = cmp.Or(instantOf(a.events[0].Logged), never), cmp.Or(instantOf(a.events[n-1].Logged), never)
-			after, heard, unpaced = a.events[n-1].Position, time.Now(), unpaced+n
-		} else {
-			a.silent, heard, logged = max(asked.Sub(heard), 1), asked, never // the answer may be as old as the request
-		}
-		if r.pace.set(source, place{logged: first}); first != never && unpaced > r.Batch && len(r.operators) > 0 {
-			r.pace.await(ctx, first)
-			unpaced = len(a.events)
-		}
+	pass := func(a answer[T]) {
 		select {
 		case r.answers <- a:
 		case <-ctx.Done():
 		}
-		if a.err != nil {
-			return
+	}
+	var logged instant
+	for heard, unpaced, wait := time.Now(), 0, time.Duration(0); ctx.Err() == nil; wait = r.Poll {
+		a := answer[T]{source: source, asked: time.Now()}
+		r.pace.set(source, place{logged, a.asked})
+		a.events, a.err = r.Sources[source].Read(ctx, Read{after, r.Batch, wait})
+		n := len(a.events)
+		if n == 0 {
+			a.silent, heard, logged = max(a.asked.Sub(heard), 1), a.asked, never // the answer may be as old as the request
+			if pass(a); a.err != nil {
+				return
+			}
+			r.pace.set(source, place{logged: never})
+			_ = backoff.Sleep(ctx, wait-time.Since(a.asked)) // the loop looks at ctx
+			continue
 		}
-		if len(a.events) == 0 {
-			_ = backoff.Sleep(ctx, r.Poll-time.Since(asked)) // the loop looks at ctx
+		first := cmp.Or(instantOf(a.events[0].Logged), never)
+		after, heard, logged = a.events[n-1].Position, time.Now(), cmp.Or(instantOf(a.events[n-1].Logged), never)
+		r.pace.set(source, place{logged: first})
+		switch unpaced += n; {
+		case first == never || len(r.operators) == 0:
+		case wait == 0: // the first answers tell the operators which sources are silent
+			r.pace.await(ctx, int64(maxLead)+1)
+		case unpaced > r.Batch:
+			if waits, _ := r.pace.holds(first); waits { // one event tells the operators how far ahead this source is
+				pass(answer[T]{source: source, events: a.events[:1]})
+				a.events = a.events[1:]
+				r.pace.await(ctx, first)
+			}
+			unpaced = n
+		}
+		if pass(a); a.err != nil {
+			return
 		}
 	}
 }
@@ -98,14 +112,18 @@ func (p *pace) set(source int, at place) {
 	p.moved = make(chan struct{})
 }
 
-func (p *pace) await(ctx context.Context, logged instant) {
-	lags := func(at place) bool {
+// holds reports whether a source at this time must wait, and returns the channel of the next change.
+func (p *pace) holds(logged instant) (bool, <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.places, func(at place) bool {
 		return logged-at.logged > int64(maxLead) && (at.asked.IsZero() || time.Since(at.asked) < maxStall)
-	}
+	}), p.moved
+}
+
+func (p *pace) await(ctx context.Context, logged instant) {
 	for ctx.Err() == nil {
-		p.mu.Lock()
-		waits, moved := slices.ContainsFunc(p.places, lags), p.moved
-		p.mu.Unlock()
+		waits, moved := p.holds(logged)
 		if !waits {
 			return
 		}

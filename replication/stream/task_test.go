@@ -152,6 +152,9 @@ func TestKilledTaskEndsLikeAnUndisturbedTask(t *testing.T) {
 			slices.Sort(got)
 		}
 		require.Equal(t, want, got)
+		a, b := must(Start(calm.Config)), must(Start(j.Config))
+		require.NoError(t, errors.Join(a.Close(), b.Close()))
+		require.Equal(t, a.Metrics().Operators, b.Metrics().Operators)
 		require.Equal(t, maps.Collect(calm.counts.All()), maps.Collect(j.counts.All()))
 	})
 }
@@ -390,13 +393,13 @@ func TestBacklogAtAStartIsNotLate(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w, events := ids(Tumbling(seconds(10))), at(upTo(1000, 100)...)
 			for i := range events {
-				events[i].Logged = time.Now().Add(-2 * time.Hour) // an import, into a log whose clock is wrong
+				events[i].Logged = time.Now().Add(-seconds(30)) // an import, into a log whose clock is wrong
 			}
-			w.Idle, w.Time = time.Second, clock
+			w.Idle, w.Time, w.MaxAhead = time.Second, clock, time.Second
 			j := newJob(newDisk(), logOf(events[:1], nil), logOf(nil, nil)).withWindow(w)
 			require.EqualValues(t, 1, j.runFor(t, seconds(20)).Outputs)
-			j.Sources[0].Read, j.Sources[1].Read = logOf(events, nil), slow(logOf(events[1:], nil), time.Second)
-			require.EqualValues(t, 19, j.runFor(t, seconds(2)).Operators["window"].Taken)
+			j.Sources[0].Read, j.Sources[1].Read = logOf(events, nil), slow(logOf(events[1:], nil), seconds(3))
+			require.EqualValues(t, 19, j.runFor(t, seconds(4)).Operators["window"].Taken)
 		})
 	}
 }
@@ -409,6 +412,54 @@ func TestFailedSourceStopsAStuckSinkAndOtherSinksGoOn(t *testing.T) {
 		j.Parts["first"], j.Build = stuck, func(events *Flow[event]) { events.Each(stuck.Emit); build(events) }
 		require.ErrorIs(t, j.run(), errPause)
 		require.Equal(t, "[{1 1}]", j.outputs())
+	})
+}
+
+func TestReplayBesideAQuietSourceNeedsLittleRoom(t *testing.T) {
+	for idle, quiet := range [][]int{{0, 1, 2, 3, 4, 990, 991}, nil} { // a gap at the end of a batch, and an empty log
+		synctest.Test(t, func(t *testing.T) {
+			w := ids(Tumbling(seconds(10)))
+			w.MaxKeys, w.Idle = 5, seconds(idle)
+			j := newJob(newDisk(), logOf(live(upTo(1000, 1)...), nil), slow(logOf(live(quiet...), nil), time.Second)).withWindow(w)
+			j.Batch = 5
+			time.Sleep(time.Hour)
+			require.EqualValues(t, 1000+len(quiet), j.runFor(t, time.Minute).Operators["window"].Taken)
+		})
+	}
+}
+
+func TestOperatorDoesNotRunAheadOfItsConsumer(t *testing.T) {
+	first, second := ids(Tumbling(time.Second)), ids(Sliding(seconds(2), time.Second/4))
+	first.Wait = time.Hour
+	j, newest, lag := newJob(newDisk(), logOf(at(upTo(50, 1)...), ErrEnd)), 0, 0
+	j.Build = func(events *Flow[event]) {
+		events = Map(attach(events, "first", inSmallPieces(first.Open)), func(p idsPane) event { newest = p.Value[0]; return at(newest)[0] })
+		attach(events, "second", inSmallPieces(second.Open)).Each(func(p idsPane) { lag = max(lag, newest-int(p.End.Unix())) })
+	}
+	require.NoError(t, j.run())
+	require.Equal(t, []int{49, 1}, []int{newest, lag})
+}
+
+func TestEventsMayComeWhileAWindowIsHalfClosed(t *testing.T) {
+	testsize.Checks(t, 300, 30_000)
+	rapid.Check(t, func(t *rapid.T) {
+		w, events := drawWindow(t), drawSources(t, seconds(8))[0]
+		for i := range events {
+			events[i].Stamp = Stamp{}
+		}
+		var got []idsPane
+		j := newJob(newDisk(), logOf(at(0), ErrEnd))
+		j.Build = func(one *Flow[event]) {
+			all := FlatMap(one, func(_ event, emit func(event)) error {
+				for _, e := range events {
+					emit(e)
+				}
+				return nil
+			})
+			attach(all, "window", inSmallPieces(w.Open)).Each(func(p idsPane) { got = append(got, p) })
+		}
+		require.NoError(t, j.run())
+		require.Equal(t, collect(w.Over(source(events))), got)
 	})
 }
 

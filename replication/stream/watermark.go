@@ -13,6 +13,7 @@ type instant = int64
 const (
 	year        = 365 * 24 * time.Hour
 	maxDuration = 10 * year
+	maxSkew     = time.Minute // the clock of a Task is taken to be at most this far ahead of the clock of a log
 	maxSources  = 1 << 16
 
 	unixEpoch = instant(100 * year)
@@ -68,6 +69,7 @@ type sourceTime struct {
 	Heard            instant // the log has no further event before this time; 0 if unknown
 	Known, Until     instant // the time of all sources at the last polled silence, and at the silence before it
 	Silent           int64   // nanoseconds without an event
+	Polled           bool    // the last input was a polled silence
 	Ended            bool
 }
 
@@ -91,15 +93,14 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 	case arrived != 0 && t-arrived > cmp.Or(w.maxAhead, int64(time.Hour)):
 		w.pause(a)
 		return 0, ErrAhead
-	case t < s.Newest-w.wait: // a straggler shows no progress, so it does not end a silence
-		w.pause(a)
+	case t < s.Newest-w.wait: // see straggler
 		return max(s.Newest-w.wait, w.Mark), nil
 	case arrived != 0:
 		trusted = min(t, arrived)
 	case w.maxAhead > 0 && t-max(s.Newest, w.Mark+w.wait) > w.maxAhead:
 		trusted = min(t, s.Previous)
 	}
-	s.Newest, s.Previous, s.Arrived, s.Silent = max(s.Newest, trusted), t, arrived, 0
+	s.Newest, s.Previous, s.Arrived, s.Silent, s.Polled = max(s.Newest, trusted), t, arrived, 0, false
 	if w.Newest == 0 {
 		for i := range w.Sources {
 			w.Sources[i].Arrived = s.Arrived
@@ -114,6 +115,16 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 		w.raise()
 	}
 	return max(w.Mark, s.Newest-w.wait), nil
+}
+
+// straggler follows an event behind the watermark. Only a taken event ends a silence, or else a source with a wrong clock
+// would hold all windows open.
+func (w *watermark) straggler(a *arrival, taken bool) {
+	if s := w.source(a); taken {
+		s.Arrived, s.Silent, s.Polled = max(s.Arrived, a.logged), 0, false
+	} else {
+		w.pause(a)
+	}
 }
 
 // pause notes an input without a value: silence, the end of a source, or an event that was filtered out.
@@ -132,10 +143,16 @@ func (w *watermark) pause(a *arrival) {
 			w.Newest = s.Previous
 		}
 		if a.polled {
-			s.Heard, s.Until, s.Known = never, s.Known, w.Newest+w.quiet()
+			s.Polled, s.Heard, s.Until, s.Known = true, a.processed-int64(maxSkew), s.Known, w.Newest+w.quiet()
 		}
 	case a.logged != 0 && s.Arrived != 0:
-		s.Silent, s.Heard, s.Until = min(max(s.Silent, a.logged-s.Arrived), int64(2*maxDuration)), a.logged, never
+		if s.Polled { // a backlog may begin here, so the dropped events must span Idle themselves
+			s.Polled, s.Arrived = false, a.logged
+		}
+		s.Silent, s.Heard = min(max(s.Silent, a.logged-s.Arrived), int64(2*maxDuration)), a.logged
+		if a.logged-s.Arrived >= w.idle {
+			s.Until = never
+		}
 	}
 	w.raise()
 }
@@ -167,11 +184,17 @@ func (w *watermark) raise() {
 // timeAt returns the time that a source has reached. An idle source follows the newest event, and goes on while all
 // sources are quiet. It stops where it was last heard, because a backlog may have grown since then.
 func (w *watermark) timeAt(s *sourceTime, quiet int64) instant {
-	if s.Silent == 0 || w.idle == 0 || w.Newest == 0 || max(s.Silent, min(s.Heard, w.Arrived)-s.Arrived) < w.idle {
+	idle := s.Silent >= w.idle || s.Arrived != 0 && s.Heard-s.Arrived >= w.idle
+	if !idle || s.Silent == 0 || w.idle == 0 || w.Newest == 0 {
 		return s.Newest
 	}
-	if s.Heard != 0 && w.Arrived != 0 {
+	until := s.Until
+	switch {
+	case s.Heard == 0 || w.Arrived == 0:
+	case s.Polled && w.Arrived <= s.Heard: // a replay need not wait for two polls
+		until = max(until, w.Newest)
+	case !s.Polled:
 		quiet = min(quiet, s.Heard-w.Arrived)
 	}
-	return max(s.Newest, min(w.Newest+quiet, s.Until))
+	return max(s.Newest, min(w.Newest+quiet, until))
 }

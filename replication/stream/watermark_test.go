@@ -94,16 +94,18 @@ func TestMergeReadsTheSourceThatIsBehind(t *testing.T) {
 func TestMergeAsksSourcesWithoutTimesInTurn(t *testing.T) {
 	timed := func(times ...int) iter.Seq2[Event[int], error] { return Events(source(times), second) }
 	var order []int
-	for _, e := range collect(Merge(timed(900, 901), timed(1, 2, 3), source(make([]Event[int], 3)), source(make([]Event[int], 3)))) {
+	for _, e := range collect(Merge(timed(900, 901), timed(1, 2, 3), Events(source(make([]int, 3)), nil), source(make([]Event[int], 3)))) {
 		order = append(order, e.Source)
 	}
 	require.Equal(t, []int{0, 1, 2, 3, 1, 2, 3, 1, 2, 3}, order[:10])
 }
 
-func TestStragglersDoNotEndASilence(t *testing.T) {
+func TestOnlyATakenStragglerEndsASilence(t *testing.T) {
 	straggler := logged(1, 140)
 	straggler.Value.at = 0
 	require.Equal(t, "100-110[100]", show(feed(idleWindow(), logged(1, 100), logged(0, 140), straggler)))
+	straggler.Value.at = 101
+	require.Empty(t, feed(idleWindow(), logged(1, 105), logged(0, 140), silent(1, 20, 125), straggler, silent(1, 20, 160)))
 }
 
 func TestIdleWorksWithMaxAheadAndPointers(t *testing.T) {
@@ -113,4 +115,22 @@ func TestIdleWorksWithMaxAheadAndPointers(t *testing.T) {
 	}.Open())
 	require.Len(t, feed(o, &at(0)[0], &event{Stamp: Stamp{Silent: time.Hour}}), 1)
 	require.Len(t, feed(o, &at(3600)[0], &event{Stamp: Stamp{Silent: time.Minute}}), 1)
+}
+
+func TestDroppedEventAfterAPolledSilenceMayBeginABacklog(t *testing.T) {
+	w, now := watermark{idle: int64(seconds(5))}, func(n int) instant { return instantOf(second(n)) }
+	must(w.event(&arrival{sources: 2, logged: now(1000)}, now(1)))
+	w.pause(&arrival{source: 1, sources: 2, processed: now(1010), silent: seconds(10), polled: true})
+	must(w.event(&arrival{sources: 2, logged: now(2000)}, now(900)))
+	w.pause(&arrival{source: 1, sources: 2, logged: now(2000)})
+	require.Zero(t, w.Mark)
+	w.pause(&arrival{source: 1, sources: 2, logged: now(2005)})
+	require.Equal(t, now(900), w.Mark)
+}
+
+func TestOldBurstIsNotHeldByAnEmptyLog(t *testing.T) {
+	last := logged(0, 100)
+	first := last
+	first.Value = item{}
+	require.Equal(t, "0-10[0]", show(feed(idleWindow(), silent(1, 1, 1000), first, last)))
 }

@@ -18,7 +18,7 @@ import (
 // windows that are still open. So give Wait the whole disorder of the source.
 type Window[T any, K comparable, A any] struct {
 	Assign Assign            // required
-	Time   func(T) time.Time // required; for an Event it may return Logged or Processed
+	Time   func(T) time.Time // required; for an Event it may return Logged, or Processed unchanged
 	Key    func(T) K         // required
 	// Add folds an event into a value, which begins as the zero value. It gets events in the order of their arrival. Required.
 	Add func(A, T) A
@@ -28,7 +28,8 @@ type Window[T any, K comparable, A any] struct {
 
 	Wait time.Duration // the watermark of a source is its newest time less Wait; default 0
 	// Idle is the silence after which a source follows the time of the other sources. While all sources are idle, time goes
-	// on from the newest event. By default a silent source keeps its windows open.
+	// on from the newest event. By default a silent source keeps its windows open. Late events do not end a silence.
+	// If the clock of a Task is over a minute ahead of the log, the backlog of an idle source may be late.
 	Idle time.Duration
 	// MaxAhead bounds the time by which an event may be after its Stamp.Logged; default 1 hour. For the watermark, no event
 	// is newer than its Logged. Without Logged there is no default, so one event far ahead makes all others late.

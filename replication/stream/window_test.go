@@ -269,7 +269,7 @@ func inSmallPieces[O any](open func() (*Operator[event, O], error)) func() (*Ope
 	}
 }
 
-// disturbed interrupts the loop by errors and breaks, and moves the state to a new operator each time.
+// disturbed interrupts the loop by errors and breaks, and then mostly moves the state to a new operator.
 func disturbed[O any](t *rapid.T, open func() (*Operator[event, O], error), events []event) (all []O) {
 	now := func() bool { return rapid.IntRange(0, 3).Draw(t, "interrupt") == 2 }
 	rest := func(yield func(event, error) bool) {
@@ -290,6 +290,9 @@ func disturbed[O any](t *rapid.T, open func() (*Operator[event, O], error), even
 				break
 			}
 		}
+		if now() {
+			continue
+		}
 		saved, before := must(o.Save()), o.Metrics()
 		o = must(open())
 		require.NoError(t, o.Restore(saved))
@@ -308,8 +311,19 @@ func TestResultDoesNotDependOnBatchBoundaries(t *testing.T) {
 			Add: func(a string, e event) string { return fmt.Sprint(a, " ", e.Value.id) }, Combine: func(a, b string) string { return "(" + a + b + ")" },
 		}
 		require.Equal(t, collect(calls.Over(source(events))), disturbed(t, inSmallPieces(calls.Open), events))
+		require.Equal(t, collect(w.Over(source(events))), disturbed(t, w.Open, events))
 		require.Equal(t, collect(p.Over(source(events))), disturbed(t, p.Open, events))
 	})
+}
+
+func TestRestoreAfterARevisionKeepsTheOrderOfKeys(t *testing.T) {
+	w := ids(Sliding(seconds(2), time.Second))
+	w.Wait, w.Revise = seconds(5), time.Minute
+	keyed := func(key string, t int) event { return event{Value: item{key: key, at: t}} }
+	o, restored := must(w.Open()), must(w.Open())
+	feed(o, keyed("x", 0), keyed("a", 0), keyed("b", 20), keyed("a", 20), keyed("a", 0))
+	require.NoError(t, restored.Restore(must(o.Save())))
+	require.Equal(t, show(collect(o.Over(source(at())))), show(collect(restored.Over(source(at())))))
 }
 
 func TestCombineGetsTheEarlierValueFirst(t *testing.T) {
