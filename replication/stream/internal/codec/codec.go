@@ -110,7 +110,16 @@ func marshals(t reflect.Type) bool {
 }
 
 // Write appends a value, in at least one byte.
-func (c *Codec[T]) Write(w *Writer, value *T) { c.root.write(w, reflect.ValueOf(value).Elem(), 0) }
+func (c *Codec[T]) Write(w *Writer, value *T) {
+	switch v := any(value).(type) { // the usual keys and values need no reflection
+	case *string:
+		w.Bytes = wire.AppendString(w.Bytes, *v)
+	case *int:
+		w.Bytes = wire.AppendVarint(w.Bytes, int64(*v))
+	default:
+		c.root.write(w, reflect.ValueOf(value).Elem(), 0)
+	}
+}
 
 // Read replaces a value by the next value of the input. The result shares no memory with the input.
 func (c *Codec[T]) Read(r *wire.Reader, value *T) {
