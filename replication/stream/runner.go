@@ -152,7 +152,7 @@ func (r *runner[T]) take(ctx context.Context, a answer[T]) error {
 	case a.err != nil && ctx.Err() == nil:
 		return fmt.Errorf("source %q, after position %d: %w", name, *position, a.err)
 	case a.err == nil && a.silent > 0:
-		at.silent, at.polled, at.processed = a.silent, true, r.base+int64(a.asked.Sub(r.started))
+		at.silent, at.polled, at.processed = a.silent, true, instantOf(a.asked)
 	default:
 		return nil
 	}

@@ -300,6 +300,11 @@ func TestFilteredSourceCountsAsSilent(t *testing.T) {
 }
 
 func TestOutageOfASourceIsNoSilence(t *testing.T) {
+	d := newDisk()
+	synctest.Test(t, func(t *testing.T) { // an earlier start had a fast clock
+		time.Sleep(time.Hour)
+		newJob(d, logOf(nil, nil)).runFor(t, time.Second)
+	})
 	synctest.Test(t, func(t *testing.T) {
 		w, log, reads := ids(Tumbling(seconds(5))), logOf(live(0, 20, 30), nil), 0
 		w.Idle = time.Second
@@ -309,7 +314,7 @@ func TestOutageOfASourceIsNoSilence(t *testing.T) {
 			}
 			return log(ctx, r)
 		}
-		task := must(Start(newJob(newDisk(), cut, logOf(live(upTo(100, 1)...), nil)).withWindow(w).Config))
+		task := must(Start(newJob(d, cut, logOf(live(upTo(100, 1)...), nil)).withWindow(w).Config))
 		defer task.Close()
 		time.Sleep(seconds(50))
 		require.GreaterOrEqual(t, task.Metrics().Sources[1].Position, uint64(50))

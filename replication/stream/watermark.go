@@ -68,6 +68,7 @@ type sourceTime struct {
 	Arrived          instant // the arrival of the last event, or else of the first event of any source
 	Heard            instant // the log has no further event before this time; 0 if unknown
 	Known, Until     instant // the time of all sources at the last polled silence, and at the silence before it
+	Resumed          instant // the arrival of the first dropped event after a polled silence
 	Silent           int64   // nanoseconds without an event
 	Polled           bool    // the last input was a polled silence
 	Ended            bool
@@ -147,10 +148,10 @@ func (w *watermark) pause(a *arrival) {
 		}
 	case a.logged != 0 && s.Arrived != 0:
 		if s.Polled { // a backlog may begin here, so the dropped events must span Idle themselves
-			s.Polled, s.Arrived = false, a.logged
+			s.Polled, s.Resumed = false, a.logged
 		}
 		s.Silent, s.Heard = min(max(s.Silent, a.logged-s.Arrived), int64(2*maxDuration)), a.logged
-		if a.logged-s.Arrived >= w.idle {
+		if a.logged-max(s.Arrived, s.Resumed) >= w.idle {
 			s.Until = never
 		}
 	}
@@ -195,6 +196,9 @@ func (w *watermark) timeAt(s *sourceTime, quiet int64) instant {
 		until = max(until, w.Newest)
 	case !s.Polled:
 		quiet = min(quiet, s.Heard-w.Arrived)
+		if w.Arrived <= s.Heard-w.idle { // a backlog of this source begins far later
+			until = max(until, w.Newest)
+		}
 	}
 	return max(s.Newest, min(w.Newest+quiet, until))
 }

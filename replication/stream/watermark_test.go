@@ -134,3 +134,16 @@ func TestOldBurstIsNotHeldByAnEmptyLog(t *testing.T) {
 	first.Value = item{}
 	require.Equal(t, "0-10[0]", show(feed(idleWindow(), silent(1, 1, 1000), first, last)))
 }
+
+func TestSourceWithOnlyDroppedEventsHoldsNoWindowOpen(t *testing.T) {
+	w, now := watermark{idle: int64(seconds(5))}, func(n int) instant { return instantOf(second(n)) }
+	for n := range 20 {
+		must(w.event(&arrival{sources: 2, logged: now(n)}, now(n)))
+		w.pause(&arrival{source: 1, sources: 2, logged: now(n)})
+		w.pause(&arrival{source: 1, sources: 2, processed: now(n), silent: 1, polled: true})
+	}
+	require.Equal(t, now(18), w.Mark, "polls alternate with dropped events")
+	w.pause(&arrival{source: 1, sources: 2, logged: now(9000)})
+	must(w.event(&arrival{sources: 2, logged: now(100)}, now(100)))
+	require.Equal(t, now(100), w.Mark, "a dropped event is far ahead in a replay")
+}
