@@ -115,7 +115,7 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 	} else if a.source == w.lowest || w.Sources[w.lowest].Silent > 0 {
 		w.raise()
 	}
-	return max(w.Mark, s.Newest-w.wait), nil
+	return w.Mark, nil
 }
 
 // straggler follows an event behind the watermark. Only a taken event ends a silence, or else a source with a wrong clock

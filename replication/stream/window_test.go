@@ -347,7 +347,7 @@ func TestSessionsThatTouchStayApart(t *testing.T) {
 
 // hazelcast/hazelcast-jet#747, apache/beam#18677.
 func TestLateEventNeverMovesASession(t *testing.T) {
-	w, events := ids(Session(seconds(10))), source(at(5, 12, 25, 18, 9, 11, 3))
+	w, events := ids(Session(seconds(10))), source(at(5, 12, 25, 21, 18, 9, 11, 3))
 	require.Equal(t, "5-22[5 12]25-35[25]", show(collect(w.Over(events))))
 	w.Revise = time.Minute
 	require.ErrorContains(t, firstError(w.Over(events)), "Window.Revise")
