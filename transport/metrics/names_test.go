@@ -152,6 +152,8 @@ func addLibrary(t *testing.T) *library {
 		add[choreo.Status](l, "choreo_status"),
 		add[paxoscommit.Status](l, "paxoscommit_status"),
 		add[saga.Status](l, "saga_status"),
+		add[stream.OperatorMetrics](l, "operator"),
+		add[stream.SourceMetrics](l, "source"),
 		add[twophase.Status](l, "twophase_status"),
 	))
 	return l
