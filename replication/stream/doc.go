@@ -64,12 +64,13 @@
 //   - A key in an open window takes at most 64 bytes beside a small key and value. The window itself takes about 200 bytes.
 //     A session has this cost for each gap with an event.
 //   - A sliding window adds an event to one slide, at that cost, but yields a pane for each key at each slide.
-//     It also keeps a combined value for each slide, and three for each key. So a value that lists its events is expensive.
+//     It also keeps a combined value for each slide, and three for each key.
+//     If a value lists its events, the memory therefore grows with the square of the slides in a window.
 //   - A match, or the expiry of a final Not, can take time in proportion to the stored events of its key.
 //   - An event can take time in proportion to the number of sources.
 //   - A batch saves each changed value whole, and replication/wal takes 1 GiB at most. For large values, lower [Config.Batch].
 //   - A snapshot of S bytes follows I bytes of journal, where I is the larger of S and [Config.SnapshotBytes]. So snapshots
-//     add S/I to the written bytes. The Task pauses for a snapshot, and needs up to 3 S of further memory.
+//     add S/I to the written bytes. The Task pauses for a snapshot, and builds it in memory, which can take several times S.
 //   - Recovery reads one snapshot and the journal after it, so its time follows S+I. It computes no recorded batch again.
 //     A million small keys take about 0.2 s in the benchmark of this package. See also [github.com/coterie-go/coterie/quorum/plan.Recovery].
 //   - No other process takes over a Task, and tasks exchange data only through logs.
