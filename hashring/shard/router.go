@@ -1,0 +1,143 @@
+package shard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+)
+
+// Router holds a client's map, and learns from refusals. It is safe for concurrent use.
+type Router struct {
+	read    func(context.Context) (*Map, error)
+	reading chan struct{}       // full during a read
+	view    atomic.Pointer[Map] // its table may hold the rest of a shard that was replaced in part
+	mu      sync.Mutex          // guards metrics, and changes of view
+	metrics Metrics
+}
+
+// Metrics is a snapshot of a Router.
+type Metrics struct {
+	Epoch   uint64 `metric:"gauge" help:"The highest epoch that the router knows."`
+	Learned uint64 `metric:"counter" help:"Refusals that named a newer shard."`
+	Ignored uint64 `metric:"counter" help:"Shards in refusals that were malformed, or of another store."`
+	Reads   uint64 `metric:"counter" help:"Maps that the router has read and accepted."`
+}
+
+// NewRouter returns a router with the map that read returns. It calls read again when a refusal teaches it nothing.
+func NewRouter(ctx context.Context, read func(context.Context) (*Map, error)) (*Router, error) {
+	r := &Router{read: read, reading: make(chan struct{}, 1)}
+	if err := r.Refresh(ctx); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Locate returns the newest known shard of a key.
+func (r *Router) Locate(key string) Shard { return *r.view.Load().table.locate(key) }
+
+// Learn takes the shards of a [StaleError], and reports whether the epoch of any key has risen.
+// If so, try again at once. If not, call [Router.Refresh]. [Router.Do] does both.
+func (r *Router) Learn(shards []Shard) (risen bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	old := r.view.Load()
+	next, admitted := &Map{store: old.store, epoch: old.epoch, list: old.list}, []*Shard(nil)
+	for _, s := range shards {
+		if s, err := admit(s, old.list); err == nil && s.Store == old.store {
+			admitted, next.epoch = append(admitted, s), max(next.epoch, s.Epoch)
+		} else {
+			r.metrics.Ignored++
+		}
+	}
+	if admitted != nil {
+		next.table, risen = old.table.with(admitted)
+	}
+	if risen {
+		r.metrics.Learned++
+		r.metrics.Epoch = next.epoch
+		r.view.Store(next)
+	}
+	return risen
+}
+
+// Update takes a whole map, as from a watch. It refuses a map with [ErrOlder] or [ErrForeign].
+func (r *Router) Update(m *Map) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := m.Follows(r.view.Load()); err != nil {
+		return err
+	}
+	r.metrics.Reads++
+	r.metrics.Epoch = m.epoch
+	r.view.Store(m)
+	return nil
+}
+
+// Refresh reads the map, and passes it to [Router.Update]. Concurrent calls share one successful read.
+func (r *Router) Refresh(ctx context.Context) error {
+	before := r.Metrics().Reads
+	select {
+	case r.reading <- struct{}{}:
+		defer func() { <-r.reading }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if r.Metrics().Reads > before {
+		return nil
+	}
+	m, err := r.read(ctx)
+	if err != nil {
+		return fmt.Errorf("shard: reading the map: %w", err)
+	}
+	return r.Update(m)
+}
+
+// Do calls send with the shard of a key. After a [*StaleError] it tries again if the error or the stored map has a newer shard.
+// Otherwise it returns that error: the shard is sealed, or its owner is behind. Call Do again after a pause.
+//
+// Do returns other errors at once. If the owner did not answer, call [Router.Refresh], because the shard may have moved.
+func (r *Router) Do(ctx context.Context, key string, send func(Shard) error) error {
+	for ctx.Err() == nil {
+		s := r.Locate(key)
+		err := send(s)
+		stale, ok := errors.AsType[*StaleError](err)
+		if !ok {
+			return err
+		}
+		if r.Learn(stale.Shards); !r.Locate(key).newer(s.Ref) {
+			if failed := r.Refresh(ctx); !r.Locate(key).newer(s.Ref) {
+				return errors.Join(err, failed)
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// Scan divides the keys from start to before end among their ranges, and calls send for each part in order, as Do does.
+// An empty end is no bound. After an error, continue at the end of the last part that succeeded. The parts are no snapshot.
+func (r *Router) Scan(ctx context.Context, start, end string, send func(s Shard, from, to string) error) error {
+	if r.view.Load().list || end != "" && start > end {
+		return fmt.Errorf("shard: cannot scan from %q to %q: the bounds are out of order, or the map is a list", start, end)
+	}
+	for to := end; below(start, end); start = to {
+		err := r.Do(ctx, start, func(s Shard) error {
+			if to = end; s.End != "" && below(s.End, end) {
+				to = s.End
+			}
+			return send(s, start, to)
+		})
+		if err != nil || to == end {
+			return err
+		}
+	}
+	return nil
+}
+
+// Metrics returns the present counts.
+func (r *Router) Metrics() Metrics {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.metrics
+}

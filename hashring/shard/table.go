@@ -1,0 +1,77 @@
+package shard
+
+import (
+	"slices"
+	"sort"
+)
+
+// piece gives a shard the keys from start to the next piece.
+type piece struct {
+	start string
+	shard *Shard
+}
+
+// table is an immutable, sorted list of pieces, from the empty key on. It holds pointers, so that a change copies little.
+type table []*piece
+
+func (t table) find(key string) int {
+	return sort.Search(len(t), func(i int) bool { return t[i].start > key }) - 1
+}
+
+func (t table) locate(key string) *Shard { return t[t.find(key)].shard }
+
+// span is a range of keys of one shard.
+type span struct {
+	piece
+	end string
+}
+
+// spans returns the keys of the shards as sorted ranges. A value of a list is a range with one key.
+func spans(shards []*Shard) (all []span) {
+	for _, s := range shards {
+		for _, v := range s.Values {
+			all = append(all, span{piece{v, s}, v + "\x00"})
+		}
+		start := s.Start
+		for _, v := range s.Except {
+			if start < v {
+				all = append(all, span{piece{start, s}, v})
+			}
+			start = v + "\x00"
+		}
+		if s.Values == nil {
+			all = append(all, span{piece{start, s}, s.End})
+		}
+	}
+	sort.Slice(all, func(i, j int) bool { return all[i].start < all[j].start })
+	return all
+}
+
+// with returns a table in which the shards replace older shards, key by key. The rest of an older shard stays,
+// because its owner can name the successor.
+func (t table) with(shards []*Shard) (next table, changed bool) {
+	added, starts := spans(shards), []string{}
+	from, to := t.find(added[0].start), 0
+	for _, s := range added {
+		if s.end == "" {
+			starts, to = append(starts, s.start), len(t)
+		} else {
+			starts, to = append(starts, s.start, s.end), max(to, t.find(s.end)+1)
+		}
+	}
+	for _, p := range t[from:to] {
+		starts = append(starts, p.start)
+	}
+	for _, start := range set(starts) {
+		next = append(next, &piece{start, t[from:to].locate(start)})
+	}
+	for _, s := range added {
+		for i := next.find(s.start); i < len(next) && below(next[i].start, s.end); i++ {
+			if s.shard.newer(next[i].shard.Ref) {
+				next[i].shard, changed = s.shard, true
+			}
+		}
+	}
+	next = slices.CompactFunc(next, func(a, b *piece) bool { return a.shard == b.shard })
+	return slices.Concat(t[:from], next, t[to:]), changed
+}
