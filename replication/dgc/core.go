@@ -76,28 +76,34 @@ type Core struct {
 type table struct {
 	links        *link.Endpoint
 	created      uint64
+	clock        uint64 // the logical time of the last report; Timestamped only
 	objects      map[ID]*object
 	references   map[ID]*reference
 	waitingBytes int
 }
 
-// object is an object of this node. It is freed if its ledger is empty.
+// object is an object of this node. It has holders with Timestamped, and a ledger otherwise.
 type object struct {
-	ledger ledger
-	links  map[ID]bool
+	ledger  ledger
+	holders holders
+	links   map[ID]bool
 }
+
+// live reports whether the object exists and is not freed.
+func (o *object) live() bool { return o != nil && (len(o.ledger) > 0 || len(o.holders) > 0) }
 
 // reference is the one counted reference that all local roots and links to an object share.
 type reference struct {
 	count
 	roots, links uint64
 	waiting      []operation // sends that wait for a grant of weight
+	pins         uint64      // sent copies that the owner has not confirmed; Timestamped only
 }
 
 // NewCore returns a node without objects. The error names each wrong field of the Config.
 func NewCore(cfg Config) (*Core, error) {
 	v := valid.New("Config.", link.CheckMembers(cfg.ID, cfg.Members))
-	v.Refuse(cfg.Method > Generational, "Method %d is unknown", cfg.Method)
+	v.Refuse(cfg.Method > Timestamped, "Method %d is unknown", cfg.Method)
 	v.Refuse(cfg.Resend < 0 || cfg.MaxBytes < 0, "Resend %v or Config.MaxBytes %d is negative", cfg.Resend, cfg.MaxBytes)
 	if err := v.Err(); err != nil {
 		return nil, fmt.Errorf("dgc: %w", err)
@@ -121,7 +127,7 @@ func (c *Core) Step(_ time.Time, from coterie.NodeID, payload []byte) error {
 func (c *Core) Tick(now time.Time) {
 	if c.resendDue.IsZero() {
 		for _, id := range sortedIDs(c.objects) {
-			if len(c.objects[id].ledger) == 0 {
+			if !c.objects[id].live() {
 				c.out.Emit(Freed{id})
 			}
 		}

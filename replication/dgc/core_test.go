@@ -17,6 +17,14 @@ import (
 
 var members = []coterie.NodeID{"a", "b", "c"}
 
+var methods = []Method{Weighted, Generational, Timestamped}
+
+func forEachMethod(t *testing.T, test func(*testing.T, Method)) {
+	for _, method := range methods {
+		t.Run(method.String(), func(t *testing.T) { test(t, method) })
+	}
+}
+
 // cluster runs nodes over links that lose, repeat and reorder. Its model of the heap follows the calls alone.
 type cluster struct {
 	*sim.World
@@ -100,8 +108,8 @@ func (c *cluster) mutate(core *Core) {
 }
 
 func TestExactlyTheUnreachableObjectsAreFreed(t *testing.T) {
-	for seed := range 2 * testsize.N(10, 500) {
-		c := newCluster(t, seed, Method(seed%2))
+	for seed := range len(methods) * testsize.N(10, 500) {
+		c := newCluster(t, seed, methods[seed%len(methods)])
 		for i := range 300 {
 			id := members[c.Rand().IntN(3)]
 			if c.at(id, 2*time.Millisecond, c.mutate); i%20 == 0 {
@@ -120,14 +128,18 @@ func TestExactlyTheUnreachableObjectsAreFreed(t *testing.T) {
 	}
 }
 
-func TestWeightOneAsksForMoreAndDecrementsCountOnce(t *testing.T) {
-	c, x := newCluster(t, 0, Weighted), ID{"a", 1}
+func TestWeightOneAsksForMoreAndDecrementsCountOnce(t *testing.T) { forEachMethod(t, sendManyCopies) }
+
+func sendManyCopies(t *testing.T, method Method) {
+	c, x := newCluster(t, 0, method), ID{"a", 1}
 	c.at("a", time.Second, func(core *Core) { core.Send("b", core.Create(), nil); core.Drop(x) })
 	c.at("b", time.Millisecond, func(core *Core) {
 		for range 60 {
 			require.NoError(t, core.Send("c", x, make([]byte, 500)))
 		}
-		require.EqualValues(t, 1, core.references[x].weight)
+		if method == Weighted {
+			require.EqualValues(t, 1, core.references[x].weight)
+		}
 		core.Drop(x)
 	})
 	c.Crash("b")
@@ -148,8 +160,10 @@ func TestWeightOneAsksForMoreAndDecrementsCountOnce(t *testing.T) {
 	}
 }
 
-func TestCycleOverTwoNodesNeedsTheSweep(t *testing.T) {
-	c, x, y := newCluster(t, 0, Generational), ID{"a", 1}, ID{"b", 1}
+func TestCycleOverTwoNodesNeedsTheSweep(t *testing.T) { forEachMethod(t, sweepCycle) }
+
+func sweepCycle(t *testing.T, method Method) {
+	c, x, y := newCluster(t, 0, method), ID{"a", 1}, ID{"b", 1}
 	c.at("a", time.Second, func(n *Core) { n.Send("b", n.Create(), nil) })
 	c.at("b", time.Second, func(n *Core) {
 		require.NoError(t, errors.Join(n.Send("a", n.Create(), nil), n.Link(y, x), n.Drop(x), n.Drop(y)))
@@ -160,8 +174,8 @@ func TestCycleOverTwoNodesNeedsTheSweep(t *testing.T) {
 	require.Len(t, c.freed, 2)
 }
 
-func sample() (*Core, coterie.Ready) {
-	c, _ := NewCore(Config{ID: "a", Members: members, MaxBytes: 10})
+func sample(method Method) (*Core, coterie.Ready) {
+	c, _ := NewCore(Config{ID: "a", Members: members, Method: method, MaxBytes: 10})
 	x := c.Create()
 	c.Link(x, x)
 	c.Send("b", x, []byte("note"))
@@ -170,8 +184,13 @@ func sample() (*Core, coterie.Ready) {
 }
 
 func TestFormatAndBadInput(t *testing.T) {
-	c, ready := sample()
-	goldentest.Equal(t, "format-1.golden", fmt.Appendf(nil, "%x\n%x\n%x\n", ready.Save, ready.Send[0].Payload, c.Graph()))
+	checkFormatAndBadInput(t, Weighted, "format-1.golden")
+	checkFormatAndBadInput(t, Timestamped, "format-1-timestamped.golden")
+}
+
+func checkFormatAndBadInput(t *testing.T, method Method, golden string) {
+	c, ready := sample(method)
+	goldentest.Equal(t, golden, fmt.Appendf(nil, "%x\n%x\n%x\n", ready.Save, ready.Send[0].Payload, c.Graph()))
 	x, unknown := ID{"a", 1}, ID{"b", 1}
 	for _, err := range []error{c.Drop(unknown), c.Link(x, unknown), c.Follow(x, unknown), c.Unlink(unknown, x)} {
 		require.ErrorIs(t, err, ErrNotHeld)
@@ -189,16 +208,30 @@ func TestFormatAndBadInput(t *testing.T) {
 }
 
 func FuzzMalformedInputChangesNothing(f *testing.F) {
-	c, ready := sample()
-	for _, seed := range append(ready.Save, ready.Send[0].Payload, c.Graph()) {
-		f.Add(seed)
+	for _, method := range methods {
+		c, ready := sample(method)
+		for _, seed := range append(ready.Save, ready.Send[0].Payload, c.Graph()) {
+			f.Add(seed)
+		}
+		for kind := msgCopy; kind <= msgUnpin; kind++ {
+			c.send("a", operation{kind: kind, peer: "b", id: ID{"a", 1}, count: count{1, 1, 0}})
+			f.Add(c.Ready().Send[0].Payload)
+		}
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
-		c, _ := sample()
-		before := c.Graph()
-		_, err := c.Sweep(snapshot.Cut{States: map[coterie.NodeID][]byte{"a": input, "b": input, "c": input}})
-		if err != nil && c.Step(time.Time{}, "b", input) != nil && c.Replay(input) != nil {
-			require.Equal(t, before, c.Graph())
+		for _, method := range methods {
+			c, _ := sample(method)
+			before := savedTable(c)
+			_, err := c.Sweep(snapshot.Cut{States: map[coterie.NodeID][]byte{"a": input, "b": input, "c": input}})
+			if err != nil && c.Step(time.Time{}, "b", input) != nil && c.Step(time.Time{}, "a", input) != nil && c.Replay(input) != nil {
+				require.Equal(t, before, savedTable(c))
+			}
 		}
 	})
+}
+
+func savedTable(c *Core) []byte {
+	c.saveTable()
+	records := c.Ready().Save
+	return records[len(records)-1]
 }

@@ -4,23 +4,24 @@ import (
 	"github.com/coterie-go/coterie/internal/enum"
 )
 
-// Method is a way to count references. Neither method tells the owner of a copy, so no decrement can overtake an increment.
+// Method is a way to track references. Weighted and Generational do not tell the owner of a copy, so no decrement can overtake an increment.
 type Method uint8
 
 // The methods. The package comment compares them.
 const (
 	Weighted     Method = iota // a copy takes half of the weight of its original
 	Generational               // a copy belongs to the next generation, and its original counts it
+	Timestamped                // the owner lists the holders, and a logical time orders the messages of each holder
 )
 
 // String returns a name such as "weighted".
-func (m Method) String() string { return enum.Name(m, "weighted", "generational") }
+func (m Method) String() string { return enum.Name(m, "weighted", "generational", "timestamped") }
 
 // fullWeight is the weight of a new reference, and of each grant.
 const fullWeight = 1 << 24
 
 // count is the part of a reference that its owner gets back. Weighted uses the weight alone. With Generational the
-// weight is always 1.
+// weight is always 1. Timestamped counts nothing: its reports carry their logical time as the generation.
 type count struct{ weight, generation, copies uint64 }
 
 func (m Method) first() count {

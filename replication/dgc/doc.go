@@ -9,7 +9,11 @@
 //	method         a copy of a reference costs                    the owner keeps                finds cycles
 //	Weighted       a round trip to the owner, at weight 1 only    one number                     no
 //	Generational   no message to the owner                        a number for each generation   no
+//	Timestamped    a message to the owner, and one from it        a time for each holder         no
 //	Node.Sweep     nothing; a sweep costs one cut                 nothing                        yes
+//
+// With [Timestamped] each holder reports its new and dropped references, and the owner keeps the report with the highest logical time.
+// A sender stays a holder until the owner has heard from the receiver. Until then the copy counts against the sender's Config.MaxBytes.
 //
 // # Guarantees
 //

@@ -30,6 +30,10 @@ const (
 	msgAsk     // asks for more weight
 	msgGrant   // grants fullWeight
 	msgClear   // the object is unreachable: remove its links
+
+	msgHold  // the sender has got a reference from peer
+	msgDrop  // the sender has no reference any more
+	msgUnpin // the owner has got the msgHold for one copy
 )
 
 // minBudget is the least number of bytes of records between two records of the table.
@@ -121,12 +125,20 @@ func (c *Core) Replay(record []byte) error {
 }
 
 func (c *Core) saveTable() {
-	b := appendNumbers(c.links.Append(nil), c.scope, c.created, uint64(len(c.references)))
+	b := appendNumbers(c.links.Append(nil), c.scope, c.created)
+	timestamped := c.cfg.Method == Timestamped // the scope covers the method, so no other method reads these fields
+	if timestamped {
+		b = appendNumbers(b, c.clock)
+	}
+	b = appendNumbers(b, uint64(len(c.references)))
 	for _, id := range sortedIDs(c.references) {
 		r := c.references[id]
 		b = appendNumbers(r.append(id.append(b)), r.roots, uint64(len(r.waiting)))
 		for _, op := range r.waiting {
 			b = op.append(b)
+		}
+		if timestamped {
+			b = appendNumbers(b, r.pins)
 		}
 	}
 	for _, id := range sortedIDs(c.objects) {
@@ -134,6 +146,9 @@ func (c *Core) saveTable() {
 		b = appendNumbers(appendIDs(id.append(b), o.links), uint64(len(o.ledger)))
 		for _, generation := range slices.Sorted(maps.Keys(o.ledger)) {
 			b = appendNumbers(b, generation, o.ledger[generation])
+		}
+		if timestamped {
+			b = o.holders.append(b)
 		}
 	}
 	c.out.Save(operation{kind: opTable, peer: c.cfg.ID, data: b}.append([]byte{format}))
@@ -147,6 +162,10 @@ func (c *Core) loadTable(op operation) error {
 		in.Fail("the journal of %q was written with another Config.ID, Config.Group or Config.Method", op.peer)
 	}
 	t.created = in.Uvarint()
+	timestamped := c.cfg.Method == Timestamped
+	if timestamped {
+		t.clock = in.Uvarint()
+	}
 	for range in.Count(7) {
 		id, r := readID(&in), &reference{count: readCount(&in), roots: in.Uvarint()}
 		for range in.Count(10) {
@@ -154,10 +173,14 @@ func (c *Core) loadTable(op operation) error {
 			r.waiting = append(r.waiting, send)
 			t.waitingBytes += len(send.data) + link.Overhead
 		}
+		if timestamped {
+			r.pins = in.Uvarint()
+			t.waitingBytes += int(r.pins) * link.Overhead
+		}
 		t.references[id] = r
 	}
 	for in.Len() > 0 {
-		o := &object{ledger{}, map[ID]bool{}}
+		o := &object{ledger: ledger{}, links: map[ID]bool{}}
 		t.objects[readID(&in)] = o
 		for _, target := range readIDs(&in) {
 			if t.references[target] == nil {
@@ -168,6 +191,9 @@ func (c *Core) loadTable(op operation) error {
 		}
 		for range in.Count(2) {
 			o.ledger.add(in.Uvarint(), in.Uvarint())
+		}
+		if timestamped {
+			o.holders = readHolders(&in)
 		}
 	}
 	if in.Err() == nil {

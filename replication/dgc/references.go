@@ -72,13 +72,16 @@ func (c *Core) apply(op operation) error {
 	case op.kind == opCreate:
 		c.created++
 		id, first := ID{c.cfg.ID, c.created}, c.cfg.Method.first()
-		c.objects[id], c.references[id] = &object{ledger{0: first.weight}, map[ID]bool{}}, &reference{count: first, roots: 1}
+		c.objects[id], c.references[id] = &object{ledger: ledger{0: first.weight}, links: map[ID]bool{}}, &reference{count: first, roots: 1}
+		if o := c.objects[id]; c.cfg.Method == Timestamped {
+			o.ledger, o.holders = nil, holders{c.cfg.ID: {holds: true}}
+		}
 	case op.kind == opReceive:
 		return c.links.Receive(op.peer, op.data, func(body []byte) error { return c.onMessage(op.peer, body) })
 	case op.kind == opSweep && c.links.Knows(op.id.Owner):
 		c.send(op.id.Owner, operation{kind: msgClear, id: op.id})
 	case op.kind == opForget:
-		if o := c.objects[op.id]; o != nil && len(o.ledger) > 0 {
+		if c.objects[op.id].live() {
 			return fmt.Errorf("object %v is not freed", op.id)
 		}
 		delete(c.objects, op.id)
@@ -91,6 +94,8 @@ func (c *Core) apply(op operation) error {
 		return c.applyToLink(op)
 	case !c.links.Knows(op.peer):
 		return fmt.Errorf("receiver %q is not in Config.Members", op.peer)
+	case c.cfg.Method == Timestamped:
+		c.sendPinned(op)
 	default:
 		c.sendCopy(op)
 	}
@@ -124,10 +129,19 @@ func (c *Core) unlink(o *object, targets ...ID) {
 	}
 }
 
+func (c *Core) free(id ID) {
+	c.unlink(c.objects[id], sortedIDs(c.objects[id].links)...)
+	c.out.Emit(Freed{id})
+}
+
 func (c *Core) releaseIfUnused(id ID) {
-	if r := c.references[id]; r.roots == 0 && r.links == 0 && len(r.waiting) == 0 {
+	if r := c.references[id]; r.roots == 0 && r.links == 0 && len(r.waiting) == 0 && r.pins == 0 {
 		delete(c.references, id)
-		c.send(id.Owner, operation{kind: msgRelease, id: id, count: r.count})
+		if c.cfg.Method == Timestamped {
+			c.sendReport(operation{kind: msgDrop, id: id})
+		} else {
+			c.send(id.Owner, operation{kind: msgRelease, id: id, count: r.count})
+		}
 	}
 }
 
@@ -146,11 +160,16 @@ func (c *Core) sendCopy(op operation) {
 func (c *Core) send(to coterie.NodeID, m operation) { c.links.Send(to, m.append(nil)) }
 
 func (c *Core) onMessage(from coterie.NodeID, body []byte) error {
+	const misfit = "message of kind %d does not fit the state of %v"
 	in := wire.NewReader(body)
 	m := readOperation(&in)
 	o, r := c.objects[m.id], c.references[m.id]
-	switch live := o != nil && len(o.ledger) > 0; {
+	switch live := o.live(); {
 	case in.Done() != nil:
+	case c.cfg.Method == Timestamped && m.kind != msgClear:
+		if !c.onTimestamped(from, m) {
+			in.Fail(misfit, m.kind, m.id)
+		}
 	case m.kind == msgCopy && m.count.weight > 0 && c.links.Knows(m.id.Owner):
 		if r == nil {
 			c.references[m.id] = &reference{count: m.count}
@@ -161,8 +180,7 @@ func (c *Core) onMessage(from coterie.NodeID, body []byte) error {
 		c.out.Emit(Received{from, m.id, m.data})
 	case m.kind == msgRelease && live:
 		if o.ledger.takeBack(m.count); len(o.ledger) == 0 {
-			c.unlink(o, sortedIDs(o.links)...)
-			c.out.Emit(Freed{m.id})
+			c.free(m.id)
 		}
 	case m.kind == msgAsk && live:
 		o.ledger.add(0, fullWeight)
@@ -176,7 +194,7 @@ func (c *Core) onMessage(from coterie.NodeID, body []byte) error {
 		}
 		c.releaseIfUnused(m.id)
 	case m.kind != msgClear:
-		in.Fail("message of kind %d does not fit the state of %v", m.kind, m.id)
+		in.Fail(misfit, m.kind, m.id)
 	case live:
 		c.unlink(o, sortedIDs(o.links)...)
 	}
