@@ -33,6 +33,15 @@
 //
 // The program examples/cap shows the same partition in all of them.
 //
+// # Other schemes
+//
+//   - Available copies: a write goes to all available copies, and a read goes to any copy. Package chain is this scheme.
+//     Its master decides which copies count as available.
+//   - Local write: the primary moves to the node that writes most. See the example LocalWrite of
+//     [github.com/coterie-go/coterie/consensus/raft].
+//   - Semi-active replication: all nodes apply each command, and one node answers. See the example SemiActive of
+//     [github.com/coterie-go/coterie/replication/broadcast].
+//
 // # Transport and journal
 //
 // All but raft run over a [github.com/coterie-go/coterie.Transport] and a [github.com/coterie-go/coterie.Journal] that you
