@@ -1,5 +1,8 @@
 // Command shard grows a sharded in-memory store from three nodes to five while clients read and write. It prints the
 // plan, moves exactly the keys of the plan, and shows the load before and after. No request fails.
+//
+// With -ranges it keeps ordered keys in three processes. A hot range splits, and one half moves while clients write and scan.
+// The mover and each owner are killed once. The store is in ranges.go; its clients and the faults are in ranges_trial.go.
 package main
 
 import (
@@ -110,8 +113,13 @@ func (s *store) carry(m hashring.Move[string]) (moved int) {
 
 func main() {
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
+	ranges := flag.Bool("ranges", false, "split and move a range of ordered keys instead, and kill each process once")
 	flag.Parse()
-	if err := run(); err != nil {
+	mode := run
+	if *ranges {
+		mode = func() error { return runRanges(flag.Args()) }
+	}
+	if err := mode(); err != nil {
 		fmt.Fprintln(os.Stderr, "shard:", err)
 		os.Exit(1)
 	}

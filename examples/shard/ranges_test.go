@@ -1,0 +1,61 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/hashring/shard"
+	"github.com/coterie-go/coterie/replication/wal"
+)
+
+func TestMain(m *testing.M) {
+	if slices.Contains(os.Args, "-ranges") {
+		main()
+		return
+	}
+	m.Run()
+}
+
+func TestRanges(t *testing.T) {
+	dir := t.TempDir()
+	program := exec.CommandContext(t.Context(), os.Args[0], "-ranges")
+	program.Env = append(os.Environ(), "TMPDIR="+dir)
+	output, err := program.CombinedOutput() // also waits for the children, which share the standard error
+	out := string(output)
+	// A planted bug can name the subtest of its verdict.
+	for name, verdict := range map[string]string{"writes": "writes are lost", "scans": "wrong scan", "owners": "two owners"} {
+		t.Run(name, func(t *testing.T) { require.NotContains(t, out, verdict) })
+	}
+	t.Run("steps", func(t *testing.T) {
+		require.NoError(t, err, out)
+		require.NotContains(t, out, "DATA RACE")
+		require.Regexp(t, `(?s)epoch 1:.*epoch 2:.*epoch 3:.*-9 b.*-9 c.*epoch 4:.*-9 mover.*-9 a.*epoch 5:.*z" of epoch 3 at a`, out)
+		left, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		require.Empty(t, left)
+	})
+}
+
+func TestLatePiecesChangeNothing(t *testing.T) {
+	log, err := wal.Open(wal.Config{Dir: t.TempDir()})
+	require.NoError(t, err)
+	defer log.Close()
+	m, _ := shard.NewRanges("a")
+	m, _ = m.Move(m.Locate("").ID, "b")
+	ref := m.Locate("").Ref
+	o := &owner{id: "b", log: log, shards: m, data: map[string]entry{}, cursors: map[string]int{}}
+	send := func(n int) message {
+		answer, err := o.handle(t.Context(), "import", message{Ref: ref, Copy: "a/1", Cursor: n, Entries: []entry{{"k", n, n}}})
+		require.NoError(t, err)
+		return answer
+	}
+	send(2)
+	require.Equal(t, 2, send(1).Cursor)
+	o.shards, _ = m.Seal(ref.ID)
+	require.NotNil(t, send(3).Stale)
+	require.Equal(t, 2, o.data["k"].Value)
+}
