@@ -147,7 +147,8 @@ func (p children) restart(ctx context.Context, name string) (err error) {
 
 // runRanges runs the trial. A child has arguments: its name, the folder and four addresses.
 func runRanges(args []string) error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE)
+	signal.Ignore(syscall.SIGPIPE) // a closed output must not prevent the cleanup
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, 28*time.Second)
 	defer cancel()
