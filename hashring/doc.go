@@ -11,6 +11,14 @@
 //	owner := table.Locate("user:1001")      // tokyo
 //	copies := table.LocateN("user:1001", 2) // tokyo and paris
 //
+// # Which package?
+//
+//	need                                           take
+//	a service that places keys by hash             Table
+//	a service with ordered scans, or with regions  hashring/shard: ranges or a list, which split, merge and move
+//	a server for each call                         hashring/balance
+//	lookups among nodes that know few others       hashring/dht, for study: Chord, Kademlia, Pastry and CAN
+//
 // # Which scheme?
 //
 // All schemes implement [Locator]:

@@ -24,6 +24,7 @@
 //	rpc/spans     records calls on both sides               the critical path of a slow call, the origin of an error
 //	load          calls a function at a given rate          latencies under load
 //	resilience    limiters, breakers, retries, shedding     calls to other services and the entrance of a server
+//	overlay       flooding and routing among neighbours     study: super-peers, distance vector, link state
 //	transporttest tests of the coterie.Transport contract   a Transport of your own
 //
 // Guarantees: a transport is a [coterie.Transport], which is best effort. It may lose, delay, repeat and reorder payloads,

@@ -1,4 +1,4 @@
-// Package tikv compares txn/percolator with TiKV's client. It is a module of its own, because that client has many
+// Package tikv compares txn/percolator and hashring/shard with TiKV's client. It is a module of its own, because that client has many
 // dependencies.
 package tikv
 

@@ -9,7 +9,8 @@
 //
 // The [Map] lives in a store with compare-and-set, such as consensus/kv. Nobody may use a changed map before it is stored there.
 // A client finds a shard by its [Router], and sends the shard's [Ref] with each request. The owner calls [Map.Check].
-// An owner takes a new map only if [Map.Follows] accepts it, and saves it on its own disk before it uses it.
+// If the Ref has a higher epoch than its map, the owner first reads the stored map. So it learns of each change by the next request.
+// It takes a map only if [Map.Follows] accepts it, and saves it on its own disk before it uses it.
 //
 // # Moving a shard
 //
@@ -18,8 +19,9 @@
 //  3. Copy the remaining writes and deletions. The new owner makes them durable.
 //  4. Store the result of [Map.Switch]. The new owner serves when it has that map, and the old owner may delete its data.
 //
-// After a crash, a mover continues from the shard's [State] in the stored map. Each piece of the copy carries the shard's Ref.
-// The new owner refuses a piece unless its own map has the same Ref, because a late piece would overwrite newer writes.
+// After a crash, a mover continues from the shard's [State] in the stored map. A late piece of a copy must not overwrite newer data.
+// So each piece carries the Ref under which it was read, and its position in the old owner's writes. The new owner takes a piece
+// only if its own map has the same Ref, and if the piece continues the copy that it has saved.
 //
 // # Guarantees
 //

@@ -85,7 +85,7 @@ func (m *Map) fill(list bool, shards []Shard) (err error) {
 	for _, s := range admitted {
 		m.store, m.epoch, m.last = s.Store, max(m.epoch, s.Epoch), max(m.last, s.ID)
 	}
-	m.list, m.table = list, t
+	m.list, m.table = list, t.compact()
 	return nil
 }
 
@@ -164,9 +164,11 @@ func (e *StaleError) Error() string {
 	if len(e.Shards) == 0 {
 		return "shard: the route may be stale"
 	}
-	s, reason := e.Shards[0], "refused"
+	s, reason := e.Shards[0], "stale route"
 	if e.Behind {
-		reason = "refused by a node with an older map"
+		reason = "the node has an older map"
+	} else if s.State == Sealed {
+		reason = "wait for the move"
 	}
 	return fmt.Sprintf("shard: %s: the key is in shard %d, %v at %q since epoch %d", reason, s.ID, s.State, s.Owners, s.Epoch)
 }

@@ -20,6 +20,10 @@ func (t table) find(key string) int {
 
 func (t table) locate(key string) *Shard { return t[t.find(key)].shard }
 
+func (t table) compact() table {
+	return slices.CompactFunc(t, func(a, b *piece) bool { return a.shard == b.shard })
+}
+
 // span is a range of keys of one shard.
 type span struct {
 	piece
@@ -72,6 +76,5 @@ func (t table) with(shards []*Shard) (next table, changed bool) {
 			}
 		}
 	}
-	next = slices.CompactFunc(next, func(a, b *piece) bool { return a.shard == b.shard })
-	return slices.Concat(t[:from], next, t[to:]), changed
+	return slices.Concat(t[:from], next.compact(), t[to:]), changed
 }
