@@ -24,8 +24,8 @@ type Map struct {
 	last         ID // the highest ID so far
 	list         bool
 	table        table
-	index        sync.Once // fills byID, which only owners need
-	byID         map[ID]*Shard
+	once         sync.Once // builds the index, which only owners need
+	index        index
 }
 
 // NewRanges returns the map of a new store, with one range of all keys.
@@ -134,13 +134,8 @@ func (m *Map) Check(self coterie.NodeID, ref Ref, key string) error {
 	if ref.Store != m.store {
 		return fmt.Errorf("%w: the request is for store %d, but %s has store %d", ErrForeign, ref.Store, self, m.store)
 	}
-	m.index.Do(func() {
-		m.byID = make(map[ID]*Shard, len(m.table))
-		for _, p := range m.table {
-			m.byID[p.shard.ID] = p.shard
-		}
-	})
-	if s := m.byID[ref.ID]; s != nil && s.Epoch == ref.Epoch && s.State != Sealed && slices.Contains(s.Owners, self) && contains(s, key) {
+	m.once.Do(func() { m.index = newIndex(m.table) })
+	if s := *m.index.slot(ref.ID); s != nil && s.Epoch == ref.Epoch && s.State != Sealed && slices.Contains(s.Owners, self) && contains(s, key) {
 		return nil
 	}
 	i := m.table.find(key)

@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"math/bits"
 	"slices"
 	"sort"
 )
@@ -77,4 +78,24 @@ func (t table) with(shards []*Shard) (next table, changed bool) {
 		}
 	}
 	return slices.Concat(t[:from], next.compact(), t[to:]), changed
+}
+
+// index is a hash table of shards by ID, at most half full. With a Go map, Check takes twice as long.
+type index []*Shard
+
+func newIndex(t table) index {
+	x := make(index, 2<<bits.Len(uint(len(t))))
+	for _, p := range t {
+		*x.slot(p.shard.ID) = p.shard
+	}
+	return x
+}
+
+// slot returns the place of a shard, or a free place. The golden ratio spreads consecutive IDs evenly.
+func (x index) slot(id ID) **Shard {
+	for i, _ := bits.Mul64(uint64(id)*0x9e3779b97f4a7c15, uint64(len(x))); ; i++ {
+		if s := &x[i&uint64(len(x)-1)]; *s == nil || (*s).ID == id {
+			return s
+		}
+	}
 }
