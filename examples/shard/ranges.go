@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -26,14 +28,16 @@ type entry struct {
 
 // message is a request, an answer, or a record in the log of an owner.
 type message struct {
-	Ref      shard.Ref
-	Key, End string // UTF-8, because messages travel as JSON
-	Value    int
-	Entries  []entry
-	Copy     string // names the copy of one shard from one owner
-	Cursor   int    // the old owner's Seq that this copy has reached
-	Map      *shard.Map
-	Stale    *shard.StaleError
+	Ref         shard.Ref
+	Key, End    string // UTF-8, because messages travel as JSON
+	Value       int
+	Entries     []entry
+	From, To    coterie.NodeID // the two owners of a copy
+	Move        uint64         // names the copy in a record
+	After, Upto int            // a piece holds the writes between these Seq of the old owner
+	Newest      int            // the old owner's last Seq
+	Map         *shard.Map
+	Stale       *shard.StaleError
 }
 
 // cluster connects a process to the stored map and to the owners.
@@ -44,6 +48,9 @@ type cluster struct {
 }
 
 func (c *cluster) call(ctx context.Context, to coterie.NodeID, method string, req message) (message, error) {
+	if c.owners[to] == nil {
+		return message{}, fmt.Errorf("node %q has no address", to)
+	}
 	answer, err := rpc.Call[message, message](ctx, c.owners[to], method, req)
 	if answer.Stale != nil {
 		c.report(fmt.Sprintf("  %s %q of epoch %d at %s: %v", method, req.Key, req.Ref.Epoch, to, answer.Stale))
@@ -82,42 +89,42 @@ func (c *cluster) change(ctx context.Context, f func(*shard.Map) (*shard.Map, er
 }
 
 // finishMoves completes each move in the stored map. The mover has no state of its own: call it again after an error or a crash.
-func (c *cluster) finishMoves(ctx context.Context) error {
-	for {
-		m, err := c.read(ctx)
-		i := slices.IndexFunc(m.Shards(), func(s shard.Shard) bool { return s.State != shard.Serving })
-		if err != nil || i < 0 {
-			return err
-		}
-		s := m.Shards()[i]
-		saved, err := c.copyShard(ctx, s)
-		if err == nil && s.State == shard.Moving {
-			c.report("mover: the first copy is complete")
-			err = c.change(ctx, func(m *shard.Map) (*shard.Map, error) { return m.Seal(s.ID) })
-		} else if err == nil {
-			c.report("mover: the last copy is complete")
-			err = c.change(ctx, func(m *shard.Map) (*shard.Map, error) { return m.Switch(s.ID, saved) })
-		}
-		if err != nil {
-			return err
+func (c *cluster) finishMoves(ctx context.Context) (err error) {
+	for _, state := range []shard.State{shard.Moving, shard.Sealed} {
+		m, readErr := c.read(ctx)
+		err = errors.Join(err, readErr)
+		for _, s := range m.Shards() {
+			if s.State == state {
+				err = errors.Join(err, c.advance(ctx, s))
+			}
 		}
 	}
+	return err
 }
 
-// copyShard copies the writes that the new owner lacks. It returns the shard's epoch in the old owner's saved map.
-func (c *cluster) copyShard(ctx context.Context, s shard.Shard) (saved uint64, err error) {
-	piece := message{Ref: s.Ref, Key: s.Start, End: s.End, Copy: fmt.Sprint(s.Owners[0], "/", s.ID)}
-	for last := false; ; last = len(piece.Entries) < pieceEntries {
-		// The first piece is empty, and only fetches the new owner's cursor.
-		if piece, err = c.call(ctx, s.Targets[0], "import", piece); err != nil || last {
-			return saved, err
-		}
-		if piece, err = c.call(ctx, s.Owners[0], "export", piece); err != nil {
-			return 0, err
-		}
-		saved = piece.Ref.Epoch
-		c.report(fmt.Sprintf("mover: copies %d keys from %s to %s", len(piece.Entries), s.Owners[0], s.Targets[0]))
+// advance copies the writes that the new owner lacks, and takes the next step of the move.
+func (c *cluster) advance(ctx context.Context, s shard.Shard) (err error) {
+	if len(s.Targets) != 1 {
+		return fmt.Errorf("this store has one owner for a shard, not %q: cancel the move", s.Targets)
 	}
+	piece := message{Ref: s.Ref, Key: s.Start, From: s.Owners[0], To: s.Targets[0]} // is empty, and fetches the new owner's position
+	for goal := math.MaxInt; ; goal = min(goal, piece.Newest) {                     // later writes must not prolong the copy
+		if piece, err = c.call(ctx, piece.To, "import", piece); err != nil {
+			return err
+		} else if piece.After >= goal {
+			break
+		}
+		if piece, err = c.call(ctx, piece.From, "export", piece); err != nil {
+			return err
+		}
+		c.report(fmt.Sprintf("mover: copies %d keys from %s to %s", len(piece.Entries), piece.From, piece.To))
+	}
+	if s.State == shard.Moving {
+		c.report("mover: the first copy is complete")
+		return c.change(ctx, func(m *shard.Map) (*shard.Map, error) { return m.Seal(s.Ref) })
+	}
+	c.report("mover: the last copy is complete")
+	return c.change(ctx, func(m *shard.Map) (*shard.Map, error) { return m.Switch(s.Ref) })
 }
 
 // owner serves ranges. A real store would also delete keys and moved ranges, index its data, page its scans and compact its log.
@@ -128,7 +135,7 @@ type owner struct {
 	mu      sync.Mutex // covers a whole request, so that no seal comes between Check and the write
 	shards  *shard.Map
 	data    map[string]entry
-	cursors map[string]int // by message.Copy
+	cursors map[uint64]int // the position of each move to this node
 	seq     int
 }
 
@@ -140,33 +147,29 @@ func (c *cluster) serve(id coterie.NodeID, dir, addr string) error {
 	if err = errors.Join(logErr, serverErr, err); err != nil {
 		return err
 	}
-	o := &owner{id: id, cluster: c, log: log, data: map[string]entry{}, cursors: map[string]int{}}
+	o := &owner{id: id, cluster: c, log: log, data: map[string]entry{}, cursors: map[uint64]int{}}
 	if err := log.Replay(o.apply); err != nil {
 		return err
 	}
-	for _, method := range []string{"put", "scan", "export", "import"} {
+	for _, method := range []string{"found", "put", "scan", "export", "import"} {
 		rpc.Handle(server, method, func(ctx context.Context, req message) (message, error) { return o.handle(ctx, method, req) })
 	}
 	return server.Serve(listener)
 }
 
-func (o *owner) handle(ctx context.Context, method string, req message) (_ message, err error) {
+func (o *owner) handle(ctx context.Context, method string, req message) (message, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.shards == nil || req.Ref.Epoch > o.shards.Epoch() { // the seal arrives in this way too
-		m, err := o.cluster.read(ctx)
-		if err = cmp.Or(err, m.Follows(o.shards)); err == nil {
-			err = o.save(message{Map: m})
-		}
-		if err != nil {
-			return message{}, err
-		}
+	if err := o.catchUp(ctx, req.Ref.Epoch, method == "found"); err != nil || method == "found" {
+		return message{}, err
 	}
-	if method == "put" || method == "scan" {
-		err = o.shards.Check(o.id, req.Ref, req.Key)
-	} else if s := o.shards.Locate(req.Key); s.Ref != req.Ref { // a late piece would overwrite newer writes
-		err = &shard.StaleError{Shards: []shard.Shard{s}}
+	switch method {
+	case "export":
+		return o.export(req)
+	case "import":
+		return o.take(req)
 	}
+	err := o.shards.Check(o.id, req.Ref, req.Key)
 	switch stale, refused := errors.AsType[*shard.StaleError](err); {
 	case refused:
 		return message{Stale: stale}, nil // as an error of the call it would lose its shards
@@ -174,26 +177,53 @@ func (o *owner) handle(ctx context.Context, method string, req message) (_ messa
 		return message{}, err
 	case method == "put":
 		return message{}, o.save(message{Entries: []entry{{Key: req.Key, Value: req.Value}}})
-	case method == "scan":
-		return message{Entries: o.find(req, func(a, b entry) int { return cmp.Compare(a.Key, b.Key) })}, nil
-	case method == "export":
-		if all := o.find(req, func(a, b entry) int { return a.Seq - b.Seq }); len(all) > 0 {
-			req.Entries = all[:min(len(all), pieceEntries)]
-			req.Cursor = req.Entries[len(req.Entries)-1].Seq
-		}
-		return req, nil
-	case req.Cursor > o.cursors[req.Copy]: // the cursor stops a late piece of the present Ref
-		err = o.save(message{Entries: req.Entries, Copy: req.Copy, Cursor: req.Cursor})
 	}
-	req.Entries, req.Cursor = nil, o.cursors[req.Copy]
-	return req, err
+	return message{Entries: o.find(req, func(a, b entry) int { return cmp.Compare(a.Key, b.Key) })}, nil
 }
 
-// find returns the entries of one shard from req.Key to before req.End that were written after req.Cursor.
+// catchUp saves the stored map if a request is newer than the owner's map. The seal arrives in this way too.
+func (o *owner) catchUp(ctx context.Context, epoch uint64, founding bool) error {
+	if o.shards != nil && epoch <= o.shards.Epoch() {
+		return nil
+	}
+	o.mu.Unlock() // a slow read must not stop other requests
+	m, err := o.cluster.read(ctx)
+	o.mu.Lock()
+	if o.shards == nil && !founding && slices.ContainsFunc(m.Shards(), func(s shard.Shard) bool { return s.Owners[0] == o.id }) {
+		return fmt.Errorf("%s owns a shard, but has no saved map: %w", o.id, coterie.ErrLostDisk)
+	}
+	if err = cmp.Or(err, m.Follows(o.shards)); err != nil {
+		return err
+	}
+	return o.save(message{Map: m})
+}
+
+func (o *owner) export(piece message) (message, error) {
+	if _, err := o.shards.CheckCopy(piece.Ref, o.id, piece.To); err != nil {
+		return message{}, err
+	}
+	piece.Entries, piece.Upto, piece.Newest = o.find(piece, func(a, b entry) int { return a.Seq - b.Seq }), o.seq, o.seq
+	if len(piece.Entries) > pieceEntries {
+		piece.Entries, piece.Upto = piece.Entries[:pieceEntries], piece.Entries[pieceEntries-1].Seq
+	}
+	return piece, nil
+}
+
+// take saves the piece if it continues the copy, and answers with the position of the copy.
+func (o *owner) take(piece message) (message, error) {
+	s, err := o.shards.CheckCopy(piece.Ref, piece.From, o.id)
+	if piece.Move = s.Move; err == nil && piece.After == o.cursors[s.Move] {
+		err = o.save(piece)
+	}
+	piece.Entries, piece.After = nil, o.cursors[s.Move]
+	return piece, err
+}
+
+// find returns the entries of one shard from req.Key to before req.End that were written after req.After.
 func (o *owner) find(req message, order func(a, b entry) int) (found []entry) {
 	s := o.shards.Locate(req.Key)
 	for key, e := range o.data {
-		if s.Contains(key) && (kv.Span{From: req.Key, To: req.End}).Contains(key) && e.Seq > req.Cursor {
+		if s.Contains(key) && (kv.Span{From: req.Key, To: req.End}).Contains(key) && e.Seq > req.After {
 			found = append(found, e)
 		}
 	}
@@ -212,7 +242,11 @@ func (o *owner) save(change message) error {
 func (o *owner) apply(record []byte) error {
 	var change message
 	err := json.Unmarshal(record, &change)
-	o.shards, o.cursors[change.Copy] = cmp.Or(change.Map, o.shards), change.Cursor
+	o.shards, o.cursors[change.Move] = cmp.Or(change.Map, o.shards), change.Upto
+	if change.Move != 0 && change.After == 0 { // keys of an earlier stay must not return
+		s := o.shards.Locate(change.Key)
+		maps.DeleteFunc(o.data, func(key string, _ entry) bool { return s.Contains(key) })
+	}
 	for _, e := range change.Entries {
 		o.seq++
 		o.data[e.Key] = entry{e.Key, e.Value, o.seq}

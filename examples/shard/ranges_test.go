@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"slices"
@@ -40,22 +41,20 @@ func TestRanges(t *testing.T) {
 	})
 }
 
-func TestLatePiecesChangeNothing(t *testing.T) {
+func TestOnlyTheNextPieceCounts(t *testing.T) {
 	log, err := wal.Open(wal.Config{Dir: t.TempDir()})
 	require.NoError(t, err)
 	defer log.Close()
 	m, _ := shard.NewRanges("a")
 	m, _ = m.Move(m.Locate("").ID, "b")
 	ref := m.Locate("").Ref
-	o := &owner{id: "b", log: log, shards: m, data: map[string]entry{}, cursors: map[string]int{}}
-	send := func(n int) message {
-		answer, err := o.handle(t.Context(), "import", message{Ref: ref, Copy: "a/1", Cursor: n, Entries: []entry{{"k", n, n}}})
-		require.NoError(t, err)
-		return answer
+	o := &owner{id: "b", log: log, shards: m, data: map[string]entry{"left over": {}}, cursors: map[uint64]int{}}
+	send := func(after, upto int) error {
+		_, err := o.handle(t.Context(), "import", message{Ref: ref, From: "a", After: after, Upto: upto, Entries: []entry{{"k", upto, upto}}})
+		return err
 	}
-	send(2)
-	require.Equal(t, 2, send(1).Cursor)
-	o.shards, _ = m.Seal(ref.ID)
-	require.NotNil(t, send(3).Stale)
-	require.Equal(t, 2, o.data["k"].Value)
+	require.NoError(t, errors.Join(send(0, 2), send(0, 1), send(3, 4)))
+	o.shards, _ = m.Seal(ref)
+	require.Error(t, send(2, 3))
+	require.Equal(t, map[string]entry{"k": {"k", 2, 1}}, o.data)
 }

@@ -184,6 +184,9 @@ func splitUnderLoad(ctx context.Context, c *cluster, p children) error {
 		return shard.FromRanges(shard.Shard{End: "300", Owners: []coterie.NodeID{"a"}},
 			shard.Shard{Start: "300", End: "600", Owners: []coterie.NodeID{"b"}}, shard.Shard{Start: "600", Owners: []coterie.NodeID{"c"}})
 	})
+	for id := range c.owners {
+		err = cmp.Or(err, trial.Until(ctx, func() error { _, err := c.call(ctx, id, "found", message{}); return err }))
+	}
 	router, routerErr := shard.NewRouter(ctx, c.read)
 	if err = cmp.Or(err, routerErr); err != nil {
 		return err

@@ -54,7 +54,7 @@ func TestKademliaLookupEndsWhenTheClosestHaveAnswered(t *testing.T) {
 	require.Empty(t, k.requests)
 }
 
-// libp2p/specs#108
+// See libp2p/specs#108.
 func TestFullBucketPingsItsOldestContactBeforeItEvicts(t *testing.T) {
 	ids := inBucket(0, 3)
 	k := nodeA(2, ids[:2]...)
@@ -88,7 +88,7 @@ func TestKademliaRefreshesEveryBucket(t *testing.T) {
 	}
 }
 
-// libp2p/go-libp2p-kad-dht#387
+// See libp2p/go-libp2p-kad-dht#387.
 func TestEmptyTableTriesItsBootstrapNodesAgain(t *testing.T) {
 	each(t, 1, func(t *testing.T, p protocol, seed uint64) {
 		p.cfg.Refresh = time.Hour

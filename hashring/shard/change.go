@@ -20,7 +20,7 @@ func (m *Map) Split(keys ...string) (*Map, error) {
 		return m, fmt.Errorf("shard: %q and %q are in different shards", keys[0], keys[i])
 	}
 	if !m.list && keys[0] == s.Start || m.list && len(set(keys)) == len(s.Values) {
-		return m, fmt.Errorf("shard: shard %d has a bound at %q already", s.ID, keys[0])
+		return m, fmt.Errorf("shard: shard %d is split at %q already", s.ID, keys[0])
 	}
 	err := s.require(Serving)
 	s.ID = 0
@@ -70,32 +70,47 @@ func (m *Map) Move(id ID, to ...coterie.NodeID) (*Map, error) {
 	if err = cmp.Or(err, s.require(Serving)); err == nil && slices.Equal(set(s.Owners), set(to)) {
 		err = fmt.Errorf("shard: shard %d is at %q already", id, to)
 	}
-	s.State, s.Targets = Moving, to
+	s.State, s.Targets, s.Move = Moving, to, m.epoch+1
 	return m.next(err, s)
 }
 
-// Seal ends the service of a moving shard. The seal takes effect when the old owner has saved the new map.
-func (m *Map) Seal(id ID) (*Map, error) {
-	s, err := m.Shard(id)
-	err, s.State = cmp.Or(err, s.require(Moving)), Sealed
+// Seal ends the service of a moving shard. copied is the Ref of the first copy, so a late mover cannot seal another move.
+// The seal takes effect when the old owner has saved the new map.
+func (m *Map) Seal(copied Ref) (*Map, error) {
+	s, err := m.current(copied, Moving)
+	s.State = Sealed
 	return m.next(err, s)
 }
 
-// Switch gives a sealed shard to its targets. saved is the shard's epoch that the old owner reported before the last copy.
+// Switch gives a sealed shard to its targets. copied is the Ref that both owners accepted for the last copy.
 // Never take it from m: it proves that the old owner has stopped, and that the copy belongs to this move.
-func (m *Map) Switch(id ID, saved uint64) (*Map, error) {
-	s, err := m.Shard(id)
-	if err = cmp.Or(err, s.require(Sealed)); err == nil && saved != s.Epoch {
-		err = fmt.Errorf("shard: shard %d was sealed in epoch %d, but its owner reported epoch %d: send it the map, and copy again", id, s.Epoch, saved)
-	}
-	s.State, s.Owners, s.Targets = Serving, s.Targets, nil
+func (m *Map) Switch(copied Ref) (*Map, error) {
+	s, err := m.current(copied, Sealed)
+	s.State, s.Owners, s.Targets, s.Move = Serving, s.Targets, nil, 0
 	return m.next(err, s)
 }
 
-// Cancel withdraws the move of a moving or sealed shard. The old owners serve, and the targets must discard their copy.
+// CheckCopy returns the shard if a piece of it may travel between two nodes. Both nodes call it, each with its own name in its place.
+func (m *Map) CheckCopy(ref Ref, from, to coterie.NodeID) (Shard, error) {
+	s, err := m.current(ref, Moving, Sealed)
+	if err == nil && (!slices.Contains(s.Owners, from) || !slices.Contains(s.Targets, to) || slices.Contains(s.Owners, to)) {
+		err = fmt.Errorf("shard: shard %d moves from %q to %q, and needs no copy from %q to %q: check the addresses", s.ID, s.Owners, s.Targets, from, to)
+	}
+	return s, err
+}
+
+func (m *Map) current(ref Ref, states ...State) (Shard, error) {
+	s, err := m.Shard(ref.ID)
+	if err == nil && s.Ref != ref {
+		err = fmt.Errorf("shard: the copy is of %+v, but the map has %+v: read the map, and copy again", ref, s.Ref)
+	}
+	return s, cmp.Or(err, s.require(states...))
+}
+
+// Cancel withdraws the move of a moving or sealed shard. The old owners serve again.
 func (m *Map) Cancel(id ID) (*Map, error) {
 	s, err := m.Shard(id)
-	err, s.State, s.Targets = cmp.Or(err, s.require(Moving, Sealed)), Serving, nil
+	err, s.State, s.Targets, s.Move = cmp.Or(err, s.require(Moving, Sealed)), Serving, nil, 0
 	return m.next(err, s)
 }
 

@@ -9,19 +9,23 @@
 //
 // The [Map] lives in a store with compare-and-set, such as consensus/kv. Nobody may use a changed map before it is stored there.
 // A client finds a shard by its [Router], and sends the shard's [Ref] with each request. The owner calls [Map.Check].
-// If the Ref has a higher epoch than its map, the owner first reads the stored map. So it learns of each change by the next request.
+// If the Ref has a higher epoch than its map, the owner first reads the stored map.
 // It takes a map only if [Map.Follows] accepts it, and saves it on its own disk before it uses it.
 //
 // # Moving a shard
 //
 //  1. Store the result of [Map.Move]. Copy the data while the old owner serves.
-//  2. Store the result of [Map.Seal]. The old owner saves that map, and reports the shard's epoch in it.
-//  3. Copy the remaining writes and deletions. The new owner makes them durable.
-//  4. Store the result of [Map.Switch]. The new owner serves when it has that map, and the old owner may delete its data.
+//  2. Store the result of [Map.Seal].
+//  3. Copy the remaining writes and deletions, even if there are none: this request makes the old owner save the seal.
+//  4. Store the result of [Map.Switch]. The new owner serves when it has that map.
 //
-// After a crash, a mover continues from the shard's [State] in the stored map. A late piece of a copy must not overwrite newer data.
-// So each piece carries the Ref under which it was read, and its position in the old owner's writes. The new owner takes a piece
-// only if its own map has the same Ref, and if the piece continues the copy that it has saved.
+// After a crash, a mover continues from the shard's [State] in the stored map. The owners keep these rules, under the lock of their map:
+//
+//   - Both owners call [Map.CheckCopy] for each piece of a copy. The new owner makes the piece durable before it answers.
+//   - The new owner saves [Shard].Move and the position of the copy. It takes only the piece that begins at this position.
+//   - At the first piece of a move, the new owner deletes its old keys of that shard. Otherwise deleted keys could return.
+//   - Apart from that, a node discards the data of a key only while its saved map names it neither owner nor target.
+//   - A node without a saved map refuses a map that names it as an owner, except when the store is founded. It has lost its disk.
 //
 // # Guarantees
 //
@@ -31,9 +35,11 @@
 //
 // # Limits
 //
-//   - A move waits while the old owner is unreachable. To survive its loss, make the owners a replicated group that keeps the map in its log.
-//   - A sealed shard serves neither reads nor writes. If the new owner fails, call [Map.Cancel].
-//   - The stored map must never go back. After a restore from a backup, store the newest map of all owners before any change.
-//   - A change takes time in proportion to the shards. An encoded shard takes about 12 bytes beside its bounds and names.
-//     The whole map must fit into one value of your store.
+//   - A move waits while the old owner is unreachable. To survive its loss, give the shard several owners.
+//     They must act as one owner: a replicated group that keeps the map in its log.
+//   - A sealed shard serves neither reads nor writes. If the new owner fails or loses its disk, call [Map.Cancel].
+//   - After a restore of the map's store, store the newest map of all owners before any change. Owners refuse the restored map,
+//     and also its successors, until these have changed each shard that differs.
+//   - A change takes time in proportion to the shards and the listed values. A refusal may carry all values of a list.
+//   - The whole map is one value of your store. With bounds of 16 bytes, 30,000 ranges fit the default limit of consensus/kv.
 package shard

@@ -62,7 +62,7 @@ func encode(kind byte, flag bool, shards []Shard) []byte {
 		b = wire.AppendUvarint(wire.AppendUvarint(b, uint64(s.ID)), s.Epoch)
 		b = wire.AppendString(wire.AppendString(b, s.Start), s.End)
 		b = appendList(appendList(b, s.Values), s.Except)
-		b = append(appendList(appendList(b, s.Owners), s.Targets), byte(s.State))
+		b = append(wire.AppendUvarint(appendList(appendList(b, s.Owners), s.Targets), s.Move), byte(s.State))
 	}
 	return b
 }
@@ -75,11 +75,11 @@ func decode(kind byte, data []byte, use func(flag bool, shards []Shard) error) e
 	if got := r.Byte(); got != kind {
 		r.Fail("kind %q, not %q", got, kind)
 	}
-	flag, store, shards := r.Bool(), r.Uint64(), make([]Shard, r.Count(9))
+	flag, store, shards := r.Bool(), r.Uint64(), make([]Shard, r.Count(10))
 	for i := range shards {
 		shards[i] = Shard{
 			Ref{store, ID(r.Uvarint()), r.Uvarint()}, r.String(), r.String(), readList[string](&r), readList[string](&r),
-			readList[coterie.NodeID](&r), readList[coterie.NodeID](&r), State(r.Byte()),
+			readList[coterie.NodeID](&r), readList[coterie.NodeID](&r), r.Uvarint(), State(r.Byte()),
 		}
 	}
 	if err := r.Done(); err != nil {

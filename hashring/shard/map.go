@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	// ErrForeign is returned for a map or a request of another store. Correct the address, or the key of the map.
+	// ErrForeign is returned for a map or a request of another store, or of another history. Correct the address, or the stored map.
 	ErrForeign = errors.New("shard: another store")
 	// ErrOlder is returned for a map with an older epoch than the present one. Keep the present map.
 	ErrOlder = errors.New("shard: older map")
@@ -38,9 +38,10 @@ func FromRanges(shards ...Shard) (*Map, error) { return create(false, slices.Clo
 // Exactly one shard has no Values: it is the default shard.
 func NewList(shards ...Shard) (*Map, error) {
 	shards = slices.Clone(shards)
-	i := slices.IndexFunc(shards, func(s Shard) bool { return len(s.Values) == 0 })
-	if i < 0 {
-		return nil, errors.New("shard: a list needs a default shard, which has no Values")
+	isDefault := func(s Shard) bool { return len(s.Values) == 0 }
+	i := slices.IndexFunc(shards, isDefault)
+	if i < 0 || slices.ContainsFunc(shards[i+1:], isDefault) {
+		return nil, errors.New("shard: a list needs exactly one default shard, which has no Values")
 	}
 	shards[i].Except = nil
 	for _, s := range shards {
@@ -123,11 +124,21 @@ func (m *Map) Follows(present *Map) error {
 		return fmt.Errorf("%w: the map is of store %d, not %d", ErrForeign, m.store, present.store)
 	case present != nil && m.epoch < present.epoch:
 		return fmt.Errorf("%w: epoch %d is before %d", ErrOlder, m.epoch, present.epoch)
+	case present == nil:
+		return nil
+	}
+	for _, p := range m.table {
+		s, old := p.shard, present.table.locate(p.start)
+		if s.Epoch <= present.epoch && (s.Ref != old.Ref || s.End != old.End || s.State != old.State || !slices.Equal(s.Owners, old.Owners) ||
+			!slices.Equal(s.Targets, old.Targets)) {
+			return fmt.Errorf("%w: the maps have different histories at %q, as after a restore or a lost compare-and-set", ErrForeign, p.start)
+		}
 	}
 	return nil
 }
 
-// Check returns nil if the node self may serve a request for a key. Otherwise it returns a [*StaleError] or [ErrForeign].
+// Check returns nil if the node self may serve a request for a key. It returns a [*StaleError] if the Ref is not
+// current or the shard is sealed. Any other error, such as [ErrForeign], means that the client has a wrong address.
 // The node must not take a new map between Check and the end of the request: hold one lock over both.
 // For a scan, check its first key, and stop at the shard's End. The first Check of a map builds an index of its shards.
 func (m *Map) Check(self coterie.NodeID, ref Ref, key string) error {
@@ -139,6 +150,9 @@ func (m *Map) Check(self coterie.NodeID, ref Ref, key string) error {
 		return nil
 	}
 	i := m.table.find(key)
+	if s := m.table[i].shard; s.Ref == ref && !slices.Contains(s.Owners, self) {
+		return fmt.Errorf("shard: a request for %q has reached %q: check the address", s.Owners, self)
+	}
 	stale := &StaleError{Shards: []Shard{*m.table[i].shard}, Behind: ref.Epoch > m.epoch}
 	for _, p := range m.table[max(i-1, 0):min(i+2, len(m.table))] {
 		if !m.list && p != m.table[i] && p.shard.Epoch > ref.Epoch {

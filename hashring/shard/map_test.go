@@ -32,9 +32,9 @@ func step(m *Map, key string, to coterie.NodeID) (*Map, error) {
 	case Serving:
 		return m.Move(s.ID, to)
 	case Moving:
-		return m.Seal(s.ID)
+		return m.Seal(s.Ref)
 	default:
-		return m.Switch(s.ID, s.Epoch)
+		return m.Switch(s.Ref)
 	}
 }
 
@@ -108,6 +108,7 @@ func TestNoIDIsUsedAgain(t *testing.T) {
 				require.True(t, bounds[s.ID] == "" || bounds[s.ID] == now && lastSeen[s.ID] == n-1)
 				bounds[s.ID], lastSeen[s.ID] = now, n
 			}
+			require.NoError(t, maps[len(maps)-1].Follows(m))
 			decoded := new(Map)
 			require.NoError(t, json.Unmarshal(must(json.Marshal(m)), decoded))
 			require.Equal(t, m, decoded, "a decoded map continues with the same IDs")
@@ -135,11 +136,11 @@ func TestBadChangesLeaveTheMapUnchanged(t *testing.T) {
 		"out of order":     {refused(m.Split("b", "a")), refused(m.Split("a", "a")), refused(m.Split("a", ""))},
 		"already":          {refused(m.Split("")), refused(m.Split("c")), refused(m.Move(2, "a"))},
 		"different shards": {refused(m.Split("a", "d"))},
-		"not found":        {refused(m.Merge(1, 2)), refused(m.Merge(2, 0)), refused(m.Move(1, "b")), refused(m.Seal(9))},
+		"not found":        {refused(m.Merge(1, 2)), refused(m.Merge(2, 0)), refused(m.Move(1, "b")), refused(m.Seal(Ref{}))},
 		"do not touch":     {refused(m.Merge(2, 4)), refused(m.Merge(2, 2))},
 		"different owners": {refused(m.Merge(2, 3))},
-		"is moving":        {refused(m.Split("h")), refused(m.Merge(4, 5)), refused(m.Merge(5, 4)), refused(m.Move(5, "c")), refused(m.Switch(5, 6))},
-		"is serving":       {refused(m.Seal(2)), refused(m.Cancel(2))},
+		"is moving":        {refused(m.Split("h")), refused(m.Merge(4, 5)), refused(m.Merge(5, 4)), refused(m.Move(5, "c")), refused(m.Switch(m.Locate("g").Ref))},
+		"is serving":       {refused(m.Seal(m.Locate("").Ref)), refused(m.Cancel(2))},
 		"targets":          {refused(m.Move(2)), refused(m.Move(2, "")), refused(m.Move(2, "b", "b"))},
 	} {
 		for _, err := range errs {
@@ -152,13 +153,25 @@ func TestBadShardsMakeNoMap(t *testing.T) {
 	span := func(start, end string) Shard { return Shard{Start: start, End: end, Owners: nodes} }
 	all, de := span("", ""), Shard{Values: []string{"de"}, Owners: nodes}
 	for _, shards := range [][]Shard{
-		nil, {{}}, {all, all}, {de}, {de, de, all}, {span("", "a")}, {span("a", "")},
+		nil, {{}}, {{Owners: []coterie.NodeID{""}}}, {{Owners: nodes, Targets: nodes, Move: 1, State: Sealed + 1}},
+		{all, all}, {de}, {de, de, all}, {span("", "a")}, {span("a", "")},
 		{span("", "b"), span("a", "")}, {span("", "a"), span("b", "")}, {span("", "a"), span("a", "a"), span("a", "")},
 	} {
 		for _, build := range []func(...Shard) (*Map, error){FromRanges, NewList} {
 			_, err := build(shards...)
 			require.Error(t, err, "%v", shards)
 		}
+	}
+}
+
+func TestMapOfAnotherHistoryIsRefused(t *testing.T) {
+	m := sampleRanges()
+	forks := []*Map{must(m.Split("a")), must(m.Split("b")), must(m.Move(2, "b")), must(m.Move(2, "c")), must(m.Cancel(5)), must(step(m, "g", ""))}
+	for i, present := range forks {
+		for _, other := range forks[i+1:] {
+			require.ErrorIs(t, other.Follows(present), ErrForeign)
+		}
+		require.ErrorIs(t, moved(m, "c", "a").Follows(present), ErrForeign)
 	}
 }
 
@@ -194,6 +207,8 @@ func TestFormat(t *testing.T) {
 	twice := sampleRanges().Shards()
 	twice[1].ID = twice[0].ID
 	require.ErrorContains(t, new(Map).UnmarshalBinary(encode('M', false, twice)), "repeated")
+	twice[1].ID = 1 << 63
+	require.ErrorContains(t, new(Map).UnmarshalBinary(encode('M', false, twice)), "too high")
 }
 
 func FuzzDecode(f *testing.F) {

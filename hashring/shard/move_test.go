@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"maps"
 	"math/rand/v2"
 	"testing"
 
@@ -56,14 +57,12 @@ func (s *store) copyAndSwitch(shard Shard) {
 		}
 	}
 	s.pending = append(s.pending, func() {
-		if s.saved[to].Locate(shard.Start).Ref != shard.Ref {
+		if _, err := s.saved[to].CheckCopy(shard.Ref, from, to); err != nil {
 			return
 		}
-		for key, value := range copied {
-			s.data[to][key] = value
-		}
+		maps.Copy(s.data[to], copied)
 		s.pending = append(s.pending, func() {
-			if s.put(s.newest().Switch(shard.ID, shard.Epoch)) {
+			if s.put(s.newest().Switch(shard.Ref)) {
 				s.switches++
 			}
 		})
@@ -123,7 +122,7 @@ func simulate(t *testing.T, holds func(s *store, key string) bool) {
 // finish is a new mover, which knows only the stored map.
 func (s *store) finish(key string) {
 	spread := func() { s.saved["a"], s.saved["b"], s.saved["c"] = s.newest(), s.newest(), s.newest() }
-	s.put(s.newest().Seal(s.newest().Locate(key).ID))
+	s.put(s.newest().Seal(s.newest().Locate(key).Ref))
 	if spread(); s.newest().Locate(key).State == Sealed {
 		s.pending = nil
 		s.copyAndSwitch(s.newest().Locate(key))
@@ -146,14 +145,30 @@ func TestCrashAtAnyStepOfAMoveLosesNoWrite(t *testing.T) {
 
 func TestMoveWaitsWhileTheOldOwnerIsUnreachable(t *testing.T) {
 	moving := must(must(NewRanges("a")).Move(1, "b")) // the last map that reaches a
-	sealed := must(moving.Seal(1))
-	_, err := sealed.Switch(1, moving.Locate("x").Epoch)
-	require.ErrorContains(t, err, "its owner reported epoch 2")
+	sealed := must(moving.Seal(moving.Locate("x").Ref))
+	_, err := sealed.Switch(moving.Locate("x").Ref)
+	require.ErrorContains(t, err, "copy again")
 	require.NoError(t, moving.Check("a", moving.Locate("x").Ref, "x"))
 	for _, m := range []*Map{moving, sealed} {
-		require.ErrorAs(t, m.Check("b", m.Locate("x").Ref, "x"), new(*StaleError))
+		require.ErrorContains(t, m.Check("b", m.Locate("x").Ref, "x"), "check the address")
 	}
 	back := must(sealed.Cancel(1))
 	require.NoError(t, back.Check("a", back.Locate("x").Ref, "x"))
 	require.Error(t, back.Check("a", moving.Locate("x").Ref, "x"))
+}
+
+func TestCopyBelongsToOneMoveAndItsNodes(t *testing.T) {
+	m := must(must(NewRanges("a")).Move(1, "a", "b"))
+	s := m.Locate("")
+	for _, from := range nodes {
+		for _, to := range nodes {
+			_, err := m.CheckCopy(s.Ref, from, to)
+			require.Equal(t, from+to == "ab", err == nil)
+		}
+	}
+	require.Equal(t, s.Move, must(m.Seal(s.Ref)).Locate("").Move)
+	again := must(must(m.Cancel(1)).Move(1, "b"))
+	require.Greater(t, again.Locate("").Move, s.Move)
+	_, err := again.Seal(s.Ref)
+	require.ErrorContains(t, err, "copy again")
 }

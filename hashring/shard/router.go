@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,12 +9,18 @@ import (
 	"sync/atomic"
 )
 
+// refusalsPerRead makes a scan read the map, instead of learning it range by range.
+const refusalsPerRead = 16
+
 // Router holds a client's map, and learns from refusals. It is safe for concurrent use.
 type Router struct {
 	read    func(context.Context) (*Map, error)
 	reading chan struct{}       // full during a read
+	begun   atomic.Uint64       // counts the reads that have begun
+	done    uint64              // the number of the last successful read; guarded by reading
 	view    atomic.Pointer[Map] // its table may hold the rest of a shard that was replaced in part
-	mu      sync.Mutex          // guards metrics, and changes of view
+	mu      sync.Mutex          // guards the fields below, and changes of view
+	whole   *Map                // the last accepted map
 	metrics Metrics
 }
 
@@ -22,10 +29,11 @@ type Metrics struct {
 	Epoch   uint64 `metric:"gauge" help:"The highest epoch that the router knows."`
 	Learned uint64 `metric:"counter" help:"Refusals that named a newer shard."`
 	Ignored uint64 `metric:"counter" help:"Shards in refusals that were malformed, or of another store."`
-	Reads   uint64 `metric:"counter" help:"Maps that the router has read and accepted."`
+	Maps    uint64 `metric:"counter" help:"Whole maps that the router has accepted."`
 }
 
-// NewRouter returns a router with the map that read returns. It calls read again when a refusal teaches it nothing.
+// NewRouter returns a router with the map that read returns. It calls read again when a refusal teaches it nothing,
+// as with each call to a sealed shard. For a large map, let read return its last result while the stored version is unchanged.
 func NewRouter(ctx context.Context, read func(context.Context) (*Map, error)) (*Router, error) {
 	r := &Router{read: read, reading: make(chan struct{}, 1)}
 	if err := r.Refresh(ctx); err != nil {
@@ -42,9 +50,19 @@ func (r *Router) Locate(key string) Shard { return *r.view.Load().table.locate(k
 func (r *Router) Learn(shards []Shard) (risen bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if risen = r.learn(shards); risen {
+		r.metrics.Learned++
+	}
+	return risen
+}
+
+func (r *Router) learn(shards []Shard) (risen bool) {
 	old := r.view.Load()
 	next, admitted := &Map{store: old.store, epoch: old.epoch, list: old.list}, []*Shard(nil)
 	for _, s := range shards {
+		if old.table.locate(cmp.Or(s.Start, cmp.Or(s.Values...))).Ref == s.Ref {
+			continue
+		}
 		if s, err := admit(s, old.list); err == nil && s.Store == old.store {
 			admitted, next.epoch = append(admitted, s), max(next.epoch, s.Epoch)
 		} else {
@@ -55,43 +73,51 @@ func (r *Router) Learn(shards []Shard) (risen bool) {
 		next.table, risen = old.table.with(admitted)
 	}
 	if risen {
-		r.metrics.Learned++
 		r.metrics.Epoch = next.epoch
 		r.view.Store(next)
 	}
 	return risen
 }
 
-// Update takes a whole map, as from a watch. It refuses a map with [ErrOlder] or [ErrForeign].
+// Update takes a whole map, as from a watch. It returns the error of [Map.Follows] for the last whole map.
+// Newer shards from refusals stay.
 func (r *Router) Update(m *Map) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := m.Follows(r.view.Load()); err != nil {
+	if err := m.Follows(r.whole); err != nil {
 		return err
 	}
-	r.metrics.Reads++
+	r.whole = m
+	if r.metrics.Maps++; m.epoch < r.metrics.Epoch {
+		r.learn(m.Shards())
+		return nil
+	}
 	r.metrics.Epoch = m.epoch
 	r.view.Store(m)
 	return nil
 }
 
-// Refresh reads the map, and passes it to [Router.Update]. Concurrent calls share one successful read.
+// Refresh reads the map, and passes it to [Router.Update]. Calls that wait for a running read share the next one.
 func (r *Router) Refresh(ctx context.Context) error {
-	before := r.Metrics().Reads
+	before := r.begun.Load()
 	select {
 	case r.reading <- struct{}{}:
 		defer func() { <-r.reading }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if r.Metrics().Reads > before {
+	if r.done > before {
 		return nil
 	}
+	number := r.begun.Add(1)
 	m, err := r.read(ctx)
 	if err != nil {
 		return fmt.Errorf("shard: reading the map: %w", err)
 	}
-	return r.Update(m)
+	if err = r.Update(m); err == nil {
+		r.done = number
+	}
+	return err
 }
 
 // Do calls send with the shard of a key. After a [*StaleError] it tries again if the error or the stored map has a newer shard.
@@ -121,7 +147,10 @@ func (r *Router) Scan(ctx context.Context, start, end string, send func(s Shard,
 	if r.view.Load().list || end != "" && start > end {
 		return fmt.Errorf("shard: cannot scan from %q to %q: the bounds are out of order, or the map is a list", start, end)
 	}
-	for to := end; below(start, end); start = to {
+	for to, learned := end, r.Metrics().Learned; below(start, end); start = to {
+		if now := r.Metrics().Learned; now-learned >= refusalsPerRead {
+			learned, _ = now, r.Refresh(ctx) // After a failure the refusals still lead the way.
+		}
 		err := r.Do(ctx, start, func(s Shard) error {
 			if to = end; s.End != "" && below(s.End, end) {
 				to = s.End

@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"slices"
 	"testing"
@@ -84,7 +85,7 @@ func TestOneRefusalTeachesBothHalves(t *testing.T) {
 	require.NoError(t, json.Unmarshal(must(json.Marshal(m.Check("a", r.Locate("x").Ref, "x"))), stale))
 	require.Equal(t, &StaleError{Shards: m.Shards()}, stale)
 	require.True(t, r.Learn(stale.Shards))
-	require.Equal(t, Metrics{Epoch: 2, Learned: 1, Reads: 1}, r.Metrics())
+	require.Equal(t, Metrics{Epoch: 2, Learned: 1, Maps: 1}, r.Metrics())
 }
 
 // pingcap/tiflow#684. The map changes between the parts of the scan.
@@ -114,7 +115,7 @@ func TestScanReturnsExactlyItsRange(t *testing.T) {
 func TestRouterRefusesOlderAndForeignMaps(t *testing.T) {
 	old, foreign := must(NewRanges("a")), sampleRanges()
 	m, r := must(old.Split("m")), routerOf(&old)
-	r.Learn(m.Shards())
+	require.NoError(t, r.Update(m))
 	require.ErrorIs(t, r.Update(old), ErrOlder)
 	require.ErrorIs(t, r.Update(foreign), ErrForeign)
 	require.Error(t, r.Update(new(Map)))
@@ -132,16 +133,37 @@ func TestConcurrentCallsShareOneRead(t *testing.T) {
 		r := must(NewRouter(t.Context(), func(context.Context) (*Map, error) { return m, <-answers }))
 		for range 10 {
 			go func() { assert.NoError(t, r.Refresh(t.Context())) }()
+			synctest.Wait()
 		}
-		synctest.Wait()
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		require.ErrorIs(t, r.Refresh(ended), context.Canceled)
 		require.ErrorIs(t, r.Do(ended, "a", nil), context.Canceled)
+		answers <- nil // This read began before nine of the calls.
 		answers <- nil
 		synctest.Wait()
-		require.EqualValues(t, 2, r.Metrics().Reads)
+		require.EqualValues(t, 3, r.Metrics().Maps)
 		answers <- io.EOF
 		require.ErrorIs(t, r.Do(t.Context(), "a", func(Shard) error { return new(StaleError) }), io.EOF)
 	})
+}
+
+func TestReadCountsAlthoughARefusalOvertakesIt(t *testing.T) {
+	stored := sampleRanges()
+	r := routerOf(&stored)
+	stored = moved(stored, "e", "c")
+	newest := must(stored.Split("b"))
+	r.Learn([]Shard{newest.Locate("b")})
+	require.NoError(t, r.Refresh(t.Context()))
+	require.Equal(t, []Shard{newest.Locate("b"), newest.Locate("e")}, []Shard{r.Locate("b"), r.Locate("e")})
+}
+
+func TestLongScanReadsTheMap(t *testing.T) {
+	m := must(NewRanges("a"))
+	r := routerOf(&m)
+	for i := range 200 {
+		m = must(m.Split(fmt.Sprint(i)))
+	}
+	require.NoError(t, r.Scan(t.Context(), "", "", func(s Shard, from, _ string) error { return m.Check("a", s.Ref, from) }))
+	require.Equal(t, Metrics{Epoch: 201, Learned: refusalsPerRead, Maps: 2}, r.Metrics())
 }

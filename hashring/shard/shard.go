@@ -46,6 +46,7 @@ type Shard struct {
 	Except     []string         // the default shard of a list has all keys but these
 	Owners     []coterie.NodeID // one node, or the replicas of one group
 	Targets    []coterie.NodeID // the owners after the move in progress
+	Move       uint64           // names the move in progress by the epoch of its start; otherwise 0
 	State      State
 }
 
@@ -85,7 +86,7 @@ func admit(s Shard, list bool) (*Shard, error) {
 		return nil, fmt.Errorf("shard: shard %d mixes kinds of bounds: a range has Start and End, a list has Values", s.ID)
 	case s.Owners == nil || bad(s.Owners) || bad(s.Targets):
 		return nil, fmt.Errorf("shard: a name is missing or repeated among the owners %q or the targets %q", s.Owners, s.Targets)
-	case s.State > Sealed || (s.State == Serving) != (s.Targets == nil):
+	case s.State > Sealed || (s.State == Serving) != (s.Targets == nil) || (s.State == Serving) != (s.Move == 0):
 		return nil, fmt.Errorf("shard: shard %d cannot be %v with the targets %q", s.ID, s.State, s.Targets)
 	}
 	return &s, nil

@@ -80,7 +80,7 @@ func (t table) with(shards []*Shard) (next table, changed bool) {
 	return slices.Concat(t[:from], next.compact(), t[to:]), changed
 }
 
-// index is a hash table of shards by ID, at most half full. With a Go map, Check takes twice as long.
+// index is a hash table of shards by ID, at most half full. A Go map would cost Check two more cache misses.
 type index []*Shard
 
 func newIndex(t table) index {

@@ -17,6 +17,7 @@ type Ranges struct {
 
 // NewRanges returns the same ranges and keys in each call.
 func NewRanges(b *testing.B) *Ranges {
+	b.Helper()
 	const ranges, width = 10_000, 400_000
 	key := func(n uint32) string { return string(binary.BigEndian.AppendUint32(nil, n)) }
 	r, random := new(Ranges), rand.New(rand.NewPCG(1, 1))
@@ -38,6 +39,7 @@ func NewRanges(b *testing.B) *Ranges {
 
 // Locate finds the shards of the keys.
 func (r *Ranges) Locate(b *testing.B) {
+	b.Helper()
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		r.shards.Locate(r.Keys[i%len(r.Keys)])
@@ -46,6 +48,7 @@ func (r *Ranges) Locate(b *testing.B) {
 
 // Check accepts requests for the keys.
 func (r *Ranges) Check(b *testing.B) {
+	b.Helper()
 	var refs [len(r.Keys)]shard.Ref
 	for i, key := range r.Keys {
 		refs[i] = r.shards.Locate(key).Ref
@@ -60,6 +63,7 @@ func (r *Ranges) Check(b *testing.B) {
 
 // Split divides one range.
 func (r *Ranges) Split(b *testing.B) {
+	b.Helper()
 	for i := 0; b.Loop(); i++ {
 		if _, err := r.shards.Split(r.Keys[i%len(r.Keys)]); err != nil {
 			b.Fatal(err)
