@@ -13,7 +13,7 @@
 //	Node.Sweep     nothing; a sweep costs one cut                 nothing                        yes
 //
 // With [Timestamped] each holder reports its new and dropped references, and the owner keeps the report with the highest logical time.
-// A sender stays a holder until the owner has heard from the receiver. Until then the copy counts against the sender's Config.MaxBytes.
+// A sender stays a holder until the owner has heard from the receiver. Until then the copy counts against Config.MaxBytes of both nodes.
 //
 // # Guarantees
 //

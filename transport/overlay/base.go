@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// A message is: format, kind, the sender's session, number, body. A record is: format, incarnation, state.
+// A message is: format, kind, the sender's session, number, body. A record is: format, ID, incarnation, state.
 const format = 1
 
 const (
@@ -54,6 +54,7 @@ type peer struct {
 	ours, theirs uint64 // the sessions; theirs is 0 before the first message
 	newest       uint64 // the number of the newest vector or profile from this neighbour
 	pending      []*message
+	flying       message // the last sent vector, until its acknowledgement; the next vector waits for it
 }
 
 type message struct {
@@ -86,6 +87,7 @@ func parse(data []byte, read func(*wire.Reader)) error {
 }
 
 // Dropped counts the malformed messages, the bad links and the input beyond the limits, in this incarnation.
+// It also counts messages over an unknown or former link. If it keeps rising, a link is one-sided or a neighbour has lost its journal.
 func (b *base) Dropped() uint64 { return b.dropped }
 
 // drop counts a piece of input if it is bad, and returns bad.
@@ -104,13 +106,18 @@ func (b *base) next() uint64 {
 
 func (b *base) save(state []byte) {
 	b.state = state
-	b.out.Save(append(wire.AppendUvarint([]byte{format}, b.incarnation), state...))
+	b.out.Save(append(appendEntry([]byte{format}, b.cfg.ID, b.incarnation), state...))
 	b.out.Keep(1)
 }
 
 // Replay implements [coterie.Core].
-func (b *base) Replay(record []byte) error {
-	return parse(record, func(r *wire.Reader) { b.incarnation = r.Uvarint() + 1 })
+func (b *base) Replay(record []byte) error { return parse(record, b.readHead) }
+
+func (b *base) readHead(r *wire.Reader) {
+	if id := readID(r); id != b.cfg.ID {
+		r.Fail("the journal belongs to node %q, not to %q", id, b.cfg.ID)
+	}
+	b.incarnation = r.Uvarint() + 1
 }
 
 // Tick implements [coterie.Core].
@@ -150,7 +157,7 @@ func (b *base) SetLinks(now time.Time, links Links) {
 func (b *base) post(to coterie.NodeID, kind byte, topic string, body []byte) {
 	if p := b.peers[to]; p != nil {
 		p.pending = slices.DeleteFunc(p.pending, func(m *message) bool { return m.kind == kind && m.topic == topic })
-		if !b.drop(len(p.pending) == maxPending) {
+		if !b.drop(len(p.pending) >= maxPending && kind != kindProfile) { // nothing would repair a lost profile
 			p.pending = append(p.pending, &message{kind, topic, b.next(), body, b.now})
 		}
 	}
@@ -174,7 +181,7 @@ func (b *base) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		}
 	})
 	p := b.peers[from]
-	if b.drop(err != nil) || p == nil || session < p.theirs {
+	if b.drop(err != nil || p == nil || session < p.theirs) {
 		return err
 	}
 	b.now = now
@@ -184,6 +191,9 @@ func (b *base) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	p.theirs = session
 	if kind == kindAck {
 		p.pending = slices.DeleteFunc(p.pending, func(m *message) bool { return m.number == number })
+		if p.flying.number == number {
+			p.flying = message{}
+		}
 		return nil
 	}
 	b.out.Send(from, p.header(kindAck, number))
@@ -200,10 +210,18 @@ func (b *base) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 // Ready implements [coterie.Core].
 func (b *base) Ready() coterie.Ready {
 	for _, id := range sorted(b.peers) {
-		for _, m := range b.peers[id].pending {
+		p := b.peers[id]
+		for _, m := range p.pending {
+			if m.kind == kindVector && p.flying.due.After(b.now) {
+				b.out.Wake(p.flying.due)
+				continue
+			}
 			if !m.due.After(b.now) {
-				b.out.Send(id, append(b.peers[id].header(m.kind, m.number), m.body...))
+				b.out.Send(id, append(p.header(m.kind, m.number), m.body...))
 				m.due = b.now.Add(cmp.Or(b.cfg.Resend, time.Second))
+				if m.kind == kindVector {
+					p.flying = *m
+				}
 			}
 			b.out.Wake(m.due)
 		}

@@ -24,7 +24,8 @@ type Built struct{ Depth int }
 // A node that is cut off from the root gets no event.
 type BFS struct {
 	base
-	trees map[coterie.NodeID]*tree
+	trees  map[coterie.NodeID]*tree
+	degree int // the number of neighbours at the last change
 }
 
 type tree struct {
@@ -109,7 +110,11 @@ func (b *BFS) echo(t *tree, grew bool) {
 	}
 }
 
-func (b *BFS) relink([]coterie.NodeID) {
+func (b *BFS) relink(fresh []coterie.NodeID) {
+	if len(fresh) == 0 && len(b.links) == b.degree { // only a cost has changed
+		return
+	}
+	b.degree = len(b.links)
 	for _, root := range sorted(b.trees) {
 		b.rebuild(b.trees[root])
 	}

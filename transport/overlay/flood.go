@@ -27,6 +27,7 @@ type Found struct {
 
 // Flood asks all nodes within a number of hops for a name. Answers return along the path of the first query.
 // A node serves only the newest 64 searches of each origin. A restart or a removed link may lose answers: search again.
+// So may a full queue: keep the answers of all running searches below 4,096, with one answer for each holder.
 type Flood struct {
 	base
 	searches map[coterie.NodeID]map[uint64]*search
@@ -47,6 +48,7 @@ func NewFlood(cfg Config) (*Flood, error) {
 }
 
 // Search looks for a name within 0 to 1,024 hops. It emits [Found] for each holder. No event marks its end.
+// At most 64 searches of a node run at a time: one more ends the oldest, and Dropped counts its late answers.
 func (f *Flood) Search(now time.Time, name string, hops int) (Query, error) {
 	if badName(name) || hops < 0 || hops > maxNodes {
 		return Query{}, fmt.Errorf("overlay: a search needs a name of 1 to %d bytes and 0 to %d hops, not %d and %d",
@@ -78,7 +80,7 @@ func (f *Flood) decode(from coterie.NodeID, kind byte, r *wire.Reader) func() {
 }
 
 func (f *Flood) query(from coterie.NodeID, q Query, hops int) {
-	if f.searches[q.Origin] == nil && !f.drop(len(f.searches) == maxNodes) {
+	if f.searches[q.Origin] == nil && len(f.searches) < maxNodes {
 		f.searches[q.Origin] = map[uint64]*search{}
 	}
 	known := f.searches[q.Origin]
@@ -90,7 +92,7 @@ func (f *Flood) query(from coterie.NodeID, q Query, hops int) {
 	}
 	// The first copy may have come by a long path. A later copy with more hops left reaches further.
 	s := known[q.Number]
-	if s == nil || hops <= s.hops {
+	if f.drop(s == nil) || hops <= s.hops {
 		return
 	}
 	if s.hops < 0 {
@@ -118,7 +120,7 @@ func (f *Flood) deliver(q Query) {
 
 func (f *Flood) answer(q Query, holder coterie.NodeID) {
 	s := f.searches[q.Origin][q.Number]
-	if s == nil || slices.Contains(s.holders, holder) || f.drop(len(s.holders) == maxNodes) {
+	if f.drop(s == nil) || slices.Contains(s.holders, holder) || f.drop(len(s.holders) == maxNodes) {
 		return
 	}
 	s.holders = append(s.holders, holder)

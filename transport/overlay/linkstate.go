@@ -10,7 +10,7 @@ import (
 )
 
 // LinkState floods each node's links in an advertisement, so that every node knows the whole graph. An advertisement
-// crosses a link at most once in each direction. A new or restarted neighbour gets all advertisements.
+// crosses a link at most once in each direction, apart from resends. A new or restarted neighbour gets all advertisements.
 // Routes may form a loop while a change spreads.
 type LinkState struct {
 	base

@@ -59,7 +59,7 @@ type Route struct {
 type Config struct {
 	ID     coterie.NodeID // required
 	Links  Links          // the neighbours at this start; the journal does not keep the changes of SetLinks
-	Resend time.Duration  // the wait for an acknowledgement; default 1 s
+	Resend time.Duration  // the wait for an acknowledgement, above the round trip; default 1 s
 
 	Names      []string // Flood and SuperPeer: the names that this node holds
 	Capacity   uint64   // SuperPeer: the strength of this node; the higher ID wins a tie

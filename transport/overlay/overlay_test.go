@@ -49,7 +49,7 @@ func samples(protocol string) (messages, records [][]byte) {
 	}
 	for turn := range 4 {
 		if turn == 3 {
-			cores[1].SetLinks(epoch, Links{"a": 3})
+			cores[1].SetLinks(epoch, Links{"a": 3, "c": 1})
 		}
 		ready := cores[turn%2].Ready()
 		records = append(records, ready.Save...)
@@ -120,6 +120,14 @@ func TestBadInputIsDroppedAndCounted(t *testing.T) {
 	}
 }
 
+func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
+	for _, protocol := range protocols {
+		_, records := samples(protocol)
+		require.NoError(t, newCore(protocol, "a", nil).Replay(records[0]))
+		require.ErrorContains(t, newCore(protocol, "b", nil).Replay(records[0]), `belongs to node "a"`)
+	}
+}
+
 func TestBadArgumentsAreRefused(t *testing.T) {
 	_, err := NewBFS(Config{Resend: -1, Names: []string{""}, SuperPeers: -1, Infinity: -1})
 	for _, field := range []string{"ID", "Resend", "Names", "SuperPeers", "Infinity"} {
@@ -138,6 +146,13 @@ func TestForgottenSearchIsNotDeliveredAgain(t *testing.T) {
 	}
 	require.Len(t, f.Ready().Events, 100)
 	require.Len(t, f.searches["b"], maxSearches)
+}
+
+func TestFullQueueLosesNoProfile(t *testing.T) {
+	s := alone("super").(*SuperPeer)
+	s.peers["b"].pending = slices.Repeat([]*message{{kind: kindAnswer}}, maxPending)
+	s.SetLinks(epoch, Links{"b": 1})
+	require.True(t, slices.ContainsFunc(s.Ready().Send, func(e coterie.Envelope) bool { return e.Payload[1] == kindProfile }))
 }
 
 func TestStateIsBounded(t *testing.T) {

@@ -145,7 +145,6 @@ func TestExploreCutAndRestartFormNoLoop(t *testing.T) {
 			c.(core).SetLinks(now, Links{"a": 1})
 			return true
 		}}},
-		Lose:      func(_, _ nodeID, payload []byte) bool { return payload[1] == kindAck },
 		Crashes:   1,
 		MaxStates: exploretest.MaxStates(),
 		View:      func(c coterie.Core, _ nodeID, _ []any) nodeID { return c.(router).Routes()["c"].Next },
@@ -180,6 +179,17 @@ func TestLinkStateSendsAChangeAtMostTwiceOverAnEdge(t *testing.T) {
 		}
 	})
 	t.Logf("%d advertisements, bound %d", total, 2*pairs)
+}
+
+func TestOneVectorIsInFlightOnALink(t *testing.T) {
+	d := alone("babel")
+	first := baseOf(d).peers["c"].pending[1].number
+	for i := range 10 {
+		require.NoError(t, d.Step(epoch, "b", frame(kindVector, i+1, vector{"z": {cost: 20 - i}}.encode())))
+		require.Len(t, d.Ready().Send, 1, "only the acknowledgement")
+	}
+	require.NoError(t, d.Step(epoch, "c", frame(kindAck, int(first), nil)))
+	require.Len(t, d.Ready().Send, 1, "the newest vector")
 }
 
 func TestHighestCostsAddUp(t *testing.T) {

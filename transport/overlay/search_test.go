@@ -60,6 +60,15 @@ func TestFloodDeliversOnceWithinTheHopLimit(t *testing.T) {
 	})
 }
 
+func TestAnswersToForgottenSearchesAreCounted(t *testing.T) {
+	n := start(t, "flood", graphOf("ab"), 1, sim.Link{Latency: sim.Fixed(time.Millisecond)})
+	for range 100 {
+		n.Do("a", func(now time.Time, c coterie.Core) { must(c.(*Flood).Search(now, "b", 1)) })
+	}
+	n.settle()
+	require.EqualValues(t, 100-len(eventsOf[Found](n, "a")), n.Core("a").(core).Dropped())
+}
+
 const mesh = "ab ac ad ae bc bd be cd ce de"
 
 func TestOneHopOnAFullMeshIsABroadcast(t *testing.T) {
@@ -81,6 +90,15 @@ func TestStrongestLeafReplacesACrashedSuperPeer(t *testing.T) {
 	n.settle()
 	require.Equal(t, []nodeID{"d"}, n.search("e", "d", 2))
 	require.Equal(t, []nodeID{"b", "c", "e"}, sorted(n.events))
+}
+
+func TestOneSidedLinkMakesNoLeaf(t *testing.T) {
+	g := graphOf("ac bc")
+	g.set("a", "b", 1)
+	n := start(t, "super", g, 1, far)
+	require.NoError(t, n.Run(10*time.Second))
+	require.Equal(t, nodeID("c"), n.Core("c").(*SuperPeer).Super())
+	require.Positive(t, n.Core("b").(core).Dropped())
 }
 
 func TestSuperPeersFindEveryHolderAndAskNoLeaf(t *testing.T) {
@@ -159,6 +177,16 @@ func TestSingleWaveBuildsTheWrongTree(t *testing.T) {
 	levels.build("a")
 	levels.settle()
 	require.Equal(t, []Joined{{"a", "a", 1}}, eventsOf[Joined](levels, "c"))
+}
+
+func TestBFSIgnoresAChangeOfCost(t *testing.T) {
+	n := start(t, "bfs", graphOf("ab bc"), 1, far)
+	n.build("a")
+	n.settle()
+	clear(n.events)
+	n.change("b", "c", 7)
+	n.settle()
+	require.Empty(t, n.events)
 }
 
 func TestBFSRebuildsItsTreesAfterFaults(t *testing.T) {

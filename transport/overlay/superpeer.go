@@ -85,6 +85,9 @@ func (s *SuperPeer) dispensable() bool {
 	delete(missing, stronger[0])
 	for queue := []coterie.NodeID{stronger[0]}; len(queue) > 0 && len(missing) > 0; queue = queue[1:] {
 		for id := range s.index[queue[0]].links {
+			if s.index[id].links[queue[0]] == 0 { // a link counts if both ends name it
+				continue
+			}
 			if missing[id] > 0 && slices.Contains(stronger, id) {
 				queue = append(queue, id)
 			}

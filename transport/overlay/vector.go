@@ -62,7 +62,7 @@ func (d *DistanceVector) Routes() map[coterie.NodeID]Route { return maps.Clone(d
 // Replay implements [coterie.Core].
 func (d *DistanceVector) Replay(record []byte) error {
 	return parse(record, func(r *wire.Reader) {
-		d.incarnation = r.Uvarint() + 1
+		d.readHead(r)
 		maps.Copy(d.best, readVector(r))
 		d.state = d.best.encode()
 	})
