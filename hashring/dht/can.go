@@ -14,15 +14,15 @@ const maxNeighbours = 255
 // A zone is halved, one dimension after another, until it holds the place of at most one node. A zone without a live node is
 // taken over by the next node in the other half. So the key's node has the longest common prefix with it, and then the closest place.
 //
-// The paper lets timers decide a take-over. Here the places decide it, so simultaneous crashes and joins need no agreement.
+// Unlike in the paper, the places alone decide each split and take-over, so simultaneous crashes and joins need no agreement.
 // For this a node also knows the nodes with the next lower and the next higher place. It keeps at most 255 neighbours.
+// Before a take-over, a lookup of the dead zone may ask all nodes and fail. One dimension serves about 2,000 nodes.
 type CAN struct {
 	peer
 
 	space      torus
 	own        neighbour
 	neighbours []neighbour // by place
-	orphans    []contact   // the neighbours of the nodes that have died since the last refresh
 }
 
 // neighbour is a node with the region that it has reported.
@@ -31,7 +31,6 @@ type neighbour struct {
 	region
 
 	zones []zone
-	knows []contact
 }
 
 // NewCAN returns a node of a content-addressable network.
@@ -46,8 +45,6 @@ func NewCAN(cfg Config) (*CAN, error) {
 }
 
 func (c *CAN) maxContacts() int { return maxNeighbours }
-
-func (c *CAN) xor(place Key) Key { return place ^ c.self.place }
 
 func (c *CAN) position(place Key) (int, bool) {
 	return slices.BinarySearchFunc(c.neighbours, place, func(n neighbour, place Key) int { return cmp.Compare(n.place, place) })
@@ -64,7 +61,7 @@ func (c *CAN) divide() {
 	if i < len(c.neighbours) {
 		r.last = border(c.self.place, c.neighbours[i].place) - 1
 	}
-	c.own = neighbour{c.self, r, c.space.zones(r), nil}
+	c.own = neighbour{c.self, r, c.space.zones(r)}
 	kept := c.neighbours[:0]
 	for j, n := range c.neighbours {
 		if j == i-1 || j == i || len(kept) < maxNeighbours-2 && c.touches(n.zones) {
@@ -84,13 +81,12 @@ func (c *CAN) add(from contact, r region) {
 	if !known {
 		c.neighbours = slices.Insert(c.neighbours, i, neighbour{})
 	}
-	c.neighbours[i] = neighbour{from, r, c.space.zones(r), c.neighbours[i].knows}
+	c.neighbours[i] = neighbour{from, r, c.space.zones(r)}
 	c.divide()
 }
 
 func (c *CAN) lost(dead contact) {
 	if i, known := c.position(dead.place); known {
-		c.orphans = nearest(append(c.orphans, c.neighbours[i].knows...), maxNeighbours, c.xor)
 		c.neighbours = slices.Delete(c.neighbours, i, i+1)
 		c.divide()
 	}
@@ -121,9 +117,6 @@ func (c *CAN) meet(to contact, follow bool) {
 			return
 		}
 		c.add(to, m.regions[0])
-		if i, kept := c.position(to.place); kept {
-			c.neighbours[i].knows = m.contacts
-		}
 		own, _ := c.position(c.self.place)
 		var inside, adjacent []contact
 		for j, named := range m.contacts {
@@ -136,7 +129,7 @@ func (c *CAN) meet(to contact, follow bool) {
 			}
 		}
 		if inside != nil {
-			adjacent = nearest(inside, 1, c.xor)
+			adjacent = nearest(inside, 1, func(place Key) Key { return place ^ c.self.place })
 		}
 		for _, next := range adjacent {
 			c.meet(next, inside != nil)
@@ -167,11 +160,7 @@ func (c *CAN) check() {
 }
 
 // refresh looks behind each face without a known neighbour. That node then names the other nodes along the face.
-// It also joins through each orphan, because dead zones may enclose this node.
 func (c *CAN) refresh() (steps []func(func())) {
-	for ; len(c.orphans) > 0; c.orphans = c.orphans[1:] {
-		c.join(c.orphans[0], func() {})
-	}
 	for _, z := range c.own.zones {
 		for _, key := range z.beyond() {
 			if !c.own.has(key) && !slices.ContainsFunc(c.neighbours, func(n neighbour) bool { return n.has(key) }) {

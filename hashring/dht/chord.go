@@ -8,7 +8,7 @@ import (
 // Chord places the nodes on a ring, with the operations join, stabilize and rectify as Zave corrected them.
 //
 // Her invariant has two parts. Each member has a live node among its successors. More than Size members are principal:
-// no list of successors skips them. It holds if more than Size nodes found the ring, if only dead nodes time out,
+// no list of successors skips them. It holds if more than Size nodes found the ring and do not restart, if only dead nodes time out,
 // and if no crash itself breaks it. Outside these assumptions, a node without successors falls back on its fingers.
 type Chord struct {
 	peer

@@ -171,3 +171,16 @@ func TestEachSideOfAPartitionHasItsOwnLeader(t *testing.T) {
 		requireLeader(w.ids)
 	})
 }
+
+// Most nodes lose all their successors, and no bootstrap node is left.
+func TestSmallRestOfARingFormsOneRing(t *testing.T) {
+	simtest.Seeds(t, testsize.N(3, 30), func(t *testing.T, seed uint64) {
+		w := newNetwork(t, chord, sim.Config{Seed: seed}, 60, 1)
+		w.cfg.Size = 2
+		for _, id := range w.grow().ids[:40] {
+			w.Crash(id)
+		}
+		w.run(4 * time.Minute)
+		w.requireRight()
+	})
+}

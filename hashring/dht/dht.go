@@ -14,11 +14,13 @@
 //   - Some time after the last join or crash, every lookup is right. Until then a lookup may fail, or name a wrong or dead node.
 //   - That holds if each node still knows a live successor or neighbour, and the survivors do not fall into groups that know only themselves.
 //   - During a partition each side forms its own network, so each side of a Chord ring has its own leader.
+//     A side without a bootstrap node may fall into such groups, and then has several leaders.
 //   - Separate networks unite when they reach a common node of [Config].Bootstrap.
 //
 // # Limits
 //
-// The Cores store no values and keep no journal: after a restart a node joins again. They trust all nodes, and take a silent node for dead.
+// The Cores store no values and keep no journal: after a restart a node joins again. A restarted bootstrap node answers at once,
+// and may be alone for one Config.Refresh. The Cores trust all nodes, and take a silent node for dead.
 // The asking node makes each hop itself, so it must reach every node. A lookup fails after 1,024 requests.
 // Places have 64 bits, and two nodes must not have the same place.
 //

@@ -160,6 +160,14 @@ func TestMeanHopsStayBelowTheBound(t *testing.T) {
 	})
 }
 
+// Nodes that join at once can form two groups of over k nodes that do not know each other.
+func TestKademliaWithFullBuckets(t *testing.T) {
+	testsize.Long(t)
+	p := kademlia
+	p.cfg.Size, p.count = 0, 20
+	newNetwork(t, p, sim.Config{Seed: 1}, 200, 1).grow().requireFewHops()
+}
+
 func TestThousandNodes(t *testing.T) {
 	testsize.Long(t)
 	each(t, 1, func(t *testing.T, p protocol, seed uint64) {

@@ -8,11 +8,11 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// alpha is the number of parallel requests of a lookup.
+// alpha is the number of parallel requests of a lookup. Unlike in the paper, it also holds for the last requests.
 const alpha = 3
 
 // Kademlia measures distance by XOR, and learns contacts from all messages. It prefers old contacts:
-// a full bucket takes a new contact only if its oldest one does not answer.
+// a full bucket takes a new contact only if its oldest one does not answer. With a Size of 1, crashes easily divide the network.
 type Kademlia struct {
 	peer
 
@@ -108,6 +108,7 @@ func (k *Kademlia) check() {
 }
 
 // refresh looks up the node's own place, and a random key of every bucket up to the closest contact.
+// From each result it searches its way back: k close nodes that know only each other would never find their other neighbours.
 // It also pings all contacts, because a dead contact displaces a live one in answers.
 func (k *Kademlia) refresh() (steps []func(func())) {
 	keys := []Key{k.self.place}
@@ -120,7 +121,11 @@ func (k *Kademlia) refresh() (steps []func(func())) {
 		}
 	}
 	for _, key := range keys {
-		steps = append(steps, func(done func()) { k.lookup(key, func([]contact, int) { done() }) })
+		steps = append(steps, func(done func()) {
+			k.lookup(key, func(found []contact, _ int) {
+				k.search(k.self.place, found[:min(len(found), 1)], func([]contact, int) { done() })
+			})
+		})
 	}
 	return steps
 }

@@ -12,6 +12,7 @@ import (
 
 const (
 	sends       = 8    // how often a request goes out
+	maxMet      = 32   // the nodes that are remembered beside the table
 	maxLookups  = 256  // the open lookups of the user
 	maxRequests = 1024 // the requests of one lookup; also the open requests at which probes stop
 )
@@ -46,6 +47,7 @@ type peer struct {
 	terms     terms
 	self      contact
 	bootstrap []contact // without the node itself; the next one to try is first
+	met       []contact // nodes that have answered; the next one to revisit is first
 	out       coterie.Outbox
 	random    rand.PCG
 	requests  []*request // in the order of their due times
@@ -110,7 +112,11 @@ func (p *peer) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	p.now = now
 	if m.kind == answer {
 		if i := slices.IndexFunc(p.requests, func(r *request) bool { return r.message.number == m.number && r.to.id == from }); i >= 0 {
-			p.take(i).then(m)
+			r := p.take(i)
+			if len(p.met) < maxMet && r.to != p.self && !slices.Contains(p.met, r.to) {
+				p.met = append(p.met, r.to)
+			}
+			r.then(m)
 		}
 	} else if p.joined {
 		reply := p.rules.serve(contactOf(from), m)
@@ -129,6 +135,7 @@ func (p *peer) Tick(now time.Time) {
 		if r := p.take(0); r.sent < sends {
 			p.send(r)
 		} else {
+			p.met = remove(p.met, r.to)
 			p.rules.lost(r.to)
 			r.then(nil)
 		}
@@ -145,6 +152,7 @@ func (p *peer) Tick(now time.Time) {
 	if !now.Before(p.refreshAt) && !p.refreshing {
 		p.refreshAt = now.Add(p.cfg.Refresh)
 		p.rejoin()
+		p.revisit()
 		p.repair(p.rules.refresh())
 	}
 }
@@ -164,6 +172,22 @@ func (p *peer) rejoin() {
 		p.joining, p.bootstrap = true, append(p.bootstrap[1:], via)
 		p.rules.join(via, func() { p.joining = false })
 	}
+}
+
+// revisit joins through a live node that has answered before. After many crashes it may be in another part of the network.
+func (p *peer) revisit() {
+	if len(p.met) == 0 {
+		return
+	}
+	via := p.met[0]
+	p.met = append(p.met[1:], via)
+	p.probe(via, message{kind: ping}, func(m *message) {
+		if m == nil {
+			p.revisit()
+		} else {
+			p.rules.join(via, func() {})
+		}
+	})
 }
 
 // repair runs the steps one after another.

@@ -145,6 +145,7 @@ func TestExploreCutAndRestartFormNoLoop(t *testing.T) {
 			c.(core).SetLinks(now, Links{"a": 1})
 			return true
 		}}},
+		Ignore:    []string{"base.dropped"},
 		Crashes:   1,
 		MaxStates: exploretest.MaxStates(),
 		View:      func(c coterie.Core, _ nodeID, _ []any) nodeID { return c.(router).Routes()["c"].Next },
