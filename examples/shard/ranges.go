@@ -11,6 +11,9 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
@@ -60,6 +63,8 @@ func (c *cluster) call(ctx context.Context, to coterie.NodeID, method string, re
 }
 
 func (c *cluster) read(ctx context.Context) (*shard.Map, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
 	stored, err := c.kv.Get(ctx, mapKey)
 	m := new(shard.Map)
 	return m, cmp.Or(err, m.UnmarshalBinary(stored.Value))
@@ -132,6 +137,7 @@ type owner struct {
 	id      coterie.NodeID
 	cluster *cluster
 	log     *wal.Log
+	reads   singleflight.Group
 	mu      sync.Mutex // covers a whole request, so that no seal comes between Check and the write
 	shards  *shard.Map
 	data    map[string]entry
@@ -158,11 +164,11 @@ func (c *cluster) serve(id coterie.NodeID, dir, addr string) error {
 }
 
 func (o *owner) handle(ctx context.Context, method string, req message) (message, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
 	if err := o.catchUp(ctx, req.Ref.Epoch, method == "found"); err != nil || method == "found" {
 		return message{}, err
 	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	switch method {
 	case "export":
 		return o.export(req)
@@ -183,16 +189,32 @@ func (o *owner) handle(ctx context.Context, method string, req message) (message
 
 // catchUp saves the stored map if a request is newer than the owner's map. The seal arrives in this way too.
 func (o *owner) catchUp(ctx context.Context, epoch uint64, founding bool) error {
-	if o.shards != nil && epoch <= o.shards.Epoch() {
+	o.mu.Lock()
+	current := o.shards != nil && epoch <= o.shards.Epoch()
+	o.mu.Unlock() // a slow read must not stop other requests
+	if current {
 		return nil
 	}
-	o.mu.Unlock() // a slow read must not stop other requests
-	m, err := o.cluster.read(ctx)
+	_, err, _ := o.reads.Do("", func() (any, error) {
+		m, err := o.cluster.read(context.WithoutCancel(ctx))
+		if err != nil {
+			return nil, err
+		}
+		return nil, o.adopt(m, founding)
+	})
+	return err
+}
+
+func (o *owner) adopt(m *shard.Map, founding bool) error {
 	o.mu.Lock()
-	if o.shards == nil && !founding && slices.ContainsFunc(m.Shards(), func(s shard.Shard) bool { return s.Owners[0] == o.id }) {
-		return fmt.Errorf("%s owns a shard, but has no saved map: %w", o.id, coterie.ErrLostDisk)
+	defer o.mu.Unlock()
+	holds := func(s shard.Shard) bool {
+		return s.Owners[0] == o.id || s.State == shard.Sealed && s.Targets[0] == o.id
 	}
-	if err = cmp.Or(err, m.Follows(o.shards)); err != nil {
+	if o.shards == nil && !founding && slices.ContainsFunc(m.Shards(), holds) {
+		return fmt.Errorf("%s should hold a shard, but has no saved map: %w", o.id, coterie.ErrLostDisk)
+	}
+	if err := m.Follows(o.shards); err != nil {
 		return err
 	}
 	return o.save(message{Map: m})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring/shard"
 	"github.com/coterie-go/coterie/replication/wal"
 )
@@ -57,4 +58,13 @@ func TestOnlyTheNextPieceCounts(t *testing.T) {
 	o.shards, _ = m.Seal(ref)
 	require.Error(t, send(2, 3))
 	require.Equal(t, map[string]entry{"k": {"k", 2, 1}}, o.data)
+}
+
+func TestNodeWithAnEmptyDiskTakesNoShard(t *testing.T) {
+	m, _ := shard.NewRanges("a")
+	m, _ = m.Move(m.Locate("").ID, "b")
+	m, _ = m.Seal(m.Locate("").Ref)
+	for _, id := range []coterie.NodeID{"a", "b"} {
+		require.ErrorIs(t, (&owner{id: id}).adopt(m, false), coterie.ErrLostDisk)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"sync"
 
@@ -24,7 +25,7 @@ type Map struct {
 	last         ID // the highest ID so far
 	list         bool
 	table        table
-	once         sync.Once // builds the index, which only owners need
+	once         sync.Once // builds the index at its first use, so that a change does not pay for it
 	index        index
 }
 
@@ -124,17 +125,20 @@ func (m *Map) Follows(present *Map) error {
 		return fmt.Errorf("%w: the map is of store %d, not %d", ErrForeign, m.store, present.store)
 	case present != nil && m.epoch < present.epoch:
 		return fmt.Errorf("%w: epoch %d is before %d", ErrOlder, m.epoch, present.epoch)
-	case present == nil:
+	case present == nil || present == m:
 		return nil
 	}
-	for _, p := range m.table {
-		s, old := p.shard, present.table.locate(p.start)
-		if s.Epoch <= present.epoch && (s.Ref != old.Ref || s.End != old.End || s.State != old.State || !slices.Equal(s.Owners, old.Owners) ||
-			!slices.Equal(s.Targets, old.Targets)) {
-			return fmt.Errorf("%w: the maps have different histories at %q, as after a restore or a lost compare-and-set", ErrForeign, p.start)
+	for _, s := range m.Shards() {
+		if s.Epoch <= present.epoch && !reflect.DeepEqual(&s, *present.byID().slot(s.ID)) {
+			return fmt.Errorf("%w: the maps have different histories of shard %d, as after a restore or a lost compare-and-set", ErrForeign, s.ID)
 		}
 	}
 	return nil
+}
+
+func (m *Map) byID() index {
+	m.once.Do(func() { m.index = newIndex(m.table) })
+	return m.index
 }
 
 // Check returns nil if the node self may serve a request for a key. It returns a [*StaleError] if the Ref is not
@@ -145,8 +149,7 @@ func (m *Map) Check(self coterie.NodeID, ref Ref, key string) error {
 	if ref.Store != m.store {
 		return fmt.Errorf("%w: the request is for store %d, but %s has store %d", ErrForeign, ref.Store, self, m.store)
 	}
-	m.once.Do(func() { m.index = newIndex(m.table) })
-	if s := *m.index.slot(ref.ID); s != nil && s.Epoch == ref.Epoch && s.State != Sealed && slices.Contains(s.Owners, self) && contains(s, key) {
+	if s := *m.byID().slot(ref.ID); s != nil && s.Epoch == ref.Epoch && s.State != Sealed && slices.Contains(s.Owners, self) && contains(s, key) {
 		return nil
 	}
 	i := m.table.find(key)

@@ -108,10 +108,10 @@ func TestNoIDIsUsedAgain(t *testing.T) {
 				require.True(t, bounds[s.ID] == "" || bounds[s.ID] == now && lastSeen[s.ID] == n-1)
 				bounds[s.ID], lastSeen[s.ID] = now, n
 			}
-			require.NoError(t, maps[len(maps)-1].Follows(m))
 			decoded := new(Map)
 			require.NoError(t, json.Unmarshal(must(json.Marshal(m)), decoded))
 			require.Equal(t, m, decoded, "a decoded map continues with the same IDs")
+			require.NoError(t, maps[len(maps)-1].Follows(decoded))
 		}
 	})
 }
@@ -173,6 +173,8 @@ func TestMapOfAnotherHistoryIsRefused(t *testing.T) {
 		}
 		require.ErrorIs(t, moved(m, "c", "a").Follows(present), ErrForeign)
 	}
+	m = sampleList()
+	require.ErrorIs(t, must(m.Split("es")).Follows(must(m.Split("es", "it"))), ErrForeign)
 }
 
 func TestMapSharesNoSliceWithItsCaller(t *testing.T) {

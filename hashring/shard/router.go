@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 )
 
-// refusalsPerRead makes a scan read the map, instead of learning it range by range.
-const refusalsPerRead = 16
+// scanRefusals makes a scan read the map once, instead of learning it range by range.
+const scanRefusals = 16
 
 // Router holds a client's map, and learns from refusals. It is safe for concurrent use.
 type Router struct {
@@ -34,6 +34,7 @@ type Metrics struct {
 
 // NewRouter returns a router with the map that read returns. It calls read again when a refusal teaches it nothing,
 // as with each call to a sealed shard. For a large map, let read return its last result while the stored version is unchanged.
+// Give read a time-out of its own, so that an outage of the store does not use up the time of a scan.
 func NewRouter(ctx context.Context, read func(context.Context) (*Map, error)) (*Router, error) {
 	r := &Router{read: read, reading: make(chan struct{}, 1)}
 	if err := r.Refresh(ctx); err != nil {
@@ -109,13 +110,14 @@ func (r *Router) Refresh(ctx context.Context) error {
 	if r.done > before {
 		return nil
 	}
-	number := r.begun.Add(1)
+	number, maps := r.begun.Add(1), r.Metrics().Maps
 	m, err := r.read(ctx)
 	if err != nil {
 		return fmt.Errorf("shard: reading the map: %w", err)
 	}
-	if err = r.Update(m); err == nil {
-		r.done = number
+	// An Update during the read may have brought a newer map.
+	if err = r.Update(m); err == nil || errors.Is(err, ErrOlder) && r.Metrics().Maps > maps {
+		r.done, err = number, nil
 	}
 	return err
 }
@@ -147,9 +149,9 @@ func (r *Router) Scan(ctx context.Context, start, end string, send func(s Shard,
 	if r.view.Load().list || end != "" && start > end {
 		return fmt.Errorf("shard: cannot scan from %q to %q: the bounds are out of order, or the map is a list", start, end)
 	}
-	for to, learned := end, r.Metrics().Learned; below(start, end); start = to {
-		if now := r.Metrics().Learned; now-learned >= refusalsPerRead {
-			learned, _ = now, r.Refresh(ctx) // After a failure the refusals still lead the way.
+	for to, learned, read := end, r.Metrics().Learned, false; below(start, end); start = to {
+		if !read && r.Metrics().Learned-learned >= scanRefusals {
+			read, _ = true, r.Refresh(ctx) // After a failure the refusals still lead the way.
 		}
 		err := r.Do(ctx, start, func(s Shard) error {
 			if to = end; s.End != "" && below(s.End, end) {

@@ -165,5 +165,15 @@ func TestLongScanReadsTheMap(t *testing.T) {
 		m = must(m.Split(fmt.Sprint(i)))
 	}
 	require.NoError(t, r.Scan(t.Context(), "", "", func(s Shard, from, _ string) error { return m.Check("a", s.Ref, from) }))
-	require.Equal(t, Metrics{Epoch: 201, Learned: refusalsPerRead, Maps: 2}, r.Metrics())
+	require.Equal(t, Metrics{Epoch: 201, Learned: scanRefusals, Maps: 2}, r.Metrics())
+}
+
+func TestOlderReadIsAnErrorUnlessAnUpdateOvertookIt(t *testing.T) {
+	old := sampleRanges()
+	r := routerOf(&old)
+	read := r.read
+	r.read = func(context.Context) (*Map, error) { return old, r.Update(must(old.Split("b"))) }
+	require.NoError(t, r.Refresh(t.Context()))
+	r.read = read
+	require.ErrorIs(t, r.Refresh(t.Context()), ErrOlder)
 }
