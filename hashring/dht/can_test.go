@@ -4,11 +4,14 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
+	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
 func TestZonesCoverExactlyTheirRegion(t *testing.T) {
@@ -64,4 +67,21 @@ func TestCANNodeSurvivesAllItsNeighbours(t *testing.T) {
 	}
 	w.run(w.Core(w.ids[1]).(*CAN).cfg.Refresh * 2)
 	w.requireRight()
+}
+
+// A node that joins a settled network asks few nodes, and in one dimension it has only two neighbours.
+func TestCANSurvivesCrashesAfterSingleJoins(t *testing.T) {
+	simtest.Seeds(t, testsize.N(15, 200), func(t *testing.T, seed uint64) {
+		w := newNetwork(t, can, sim.Config{Seed: seed}, 12, 1)
+		w.cfg.Dimensions = 1
+		for _, id := range w.ids {
+			w.start(id)
+			w.run(300 * time.Millisecond)
+		}
+		w.run(35 * time.Second)
+		slices.Reverse(w.ids)
+		w.crashThird()
+		w.run(2 * time.Minute)
+		w.requireRight()
+	})
 }

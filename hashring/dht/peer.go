@@ -47,7 +47,7 @@ type peer struct {
 	terms     terms
 	self      contact
 	bootstrap []contact // without the node itself; the next one to try is first
-	met       []contact // nodes that have answered; the next one to revisit is first
+	met       []contact // nodes that gave an answer or were named in one; the next one to revisit is first
 	out       coterie.Outbox
 	random    rand.PCG
 	requests  []*request // in the order of their due times
@@ -113,9 +113,8 @@ func (p *peer) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if m.kind == answer {
 		if i := slices.IndexFunc(p.requests, func(r *request) bool { return r.message.number == m.number && r.to.id == from }); i >= 0 {
 			r := p.take(i)
-			if len(p.met) < maxMet && r.to != p.self && !slices.Contains(p.met, r.to) {
-				p.met = append(p.met, r.to)
-			}
+			p.remember(r.to)
+			p.remember(m.contacts...)
 			r.then(m)
 		}
 	} else if p.joined {
@@ -174,7 +173,15 @@ func (p *peer) rejoin() {
 	}
 }
 
-// revisit joins through a live node that has answered before. After many crashes it may be in another part of the network.
+func (p *peer) remember(contacts ...contact) {
+	for _, c := range contacts {
+		if len(p.met) < maxMet && c != p.self && !slices.Contains(p.met, c) {
+			p.met = append(p.met, c)
+		}
+	}
+}
+
+// revisit joins through a live node that it remembers. After many crashes it may be in another part of the network.
 func (p *peer) revisit() {
 	if len(p.met) == 0 {
 		return
