@@ -129,7 +129,7 @@ func (m *Map) Follows(present *Map) error {
 		return nil
 	}
 	for _, s := range m.Shards() {
-		if s.Epoch <= present.epoch && !reflect.DeepEqual(&s, *present.byID().slot(s.ID)) {
+		if s.Epoch <= present.epoch && !reflect.DeepEqual(&s, present.byID().slot(s.ID).shard) {
 			return fmt.Errorf("%w: the maps have different histories of shard %d, as after a restore or a lost compare-and-set", ErrForeign, s.ID)
 		}
 	}
@@ -144,12 +144,12 @@ func (m *Map) byID() index {
 // Check returns nil if the node self may serve a request for a key. It returns a [*StaleError] if the Ref is not
 // current or the shard is sealed. Any other error, such as [ErrForeign], means that the client has a wrong address.
 // The node must not take a new map between Check and the end of the request: hold one lock over both.
-// For a scan, check its first key, and stop at the shard's End. The first Check of a map builds an index of its shards.
+// For a scan, check its first key, and stop at the shard's End. The first Check of a map builds an index, of up to 300 bytes for each range.
 func (m *Map) Check(self coterie.NodeID, ref Ref, key string) error {
 	if ref.Store != m.store {
 		return fmt.Errorf("%w: the request is for store %d, but %s has store %d", ErrForeign, ref.Store, self, m.store)
 	}
-	if s := *m.byID().slot(ref.ID); s != nil && s.Epoch == ref.Epoch && s.State != Sealed && slices.Contains(s.Owners, self) && contains(s, key) {
+	if at := m.byID().slot(ref.ID); at.epoch == ref.Epoch && at.serves(self, key) {
 		return nil
 	}
 	i := m.table.find(key)

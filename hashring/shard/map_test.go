@@ -185,6 +185,22 @@ func TestMapSharesNoSliceWithItsCaller(t *testing.T) {
 	require.Equal(t, Shard{Ref: Ref{m.store, 3, 2}, Values: []string{"es", "it"}, Owners: nodes}, m.Locate("it"))
 }
 
+func TestCheckEqualsItsDefinition(t *testing.T) {
+	for _, m := range []*Map{sampleRanges(), sampleList()} {
+		for range 4 {
+			for _, s := range append(m.Shards(), Shard{Ref: Ref{Store: m.store}}) {
+				for _, self := range []coterie.NodeID{"", "a", "b", "c"} {
+					for _, key := range append([]string{"fr"}, keys...) {
+						want := m.Locate(key).Ref == s.Ref && s.State != Sealed && slices.Contains(s.Owners, self)
+						require.Equal(t, want, m.Check(self, s.Ref, key) == nil)
+					}
+				}
+			}
+			m, _ = step(m, "x", "a")
+		}
+	}
+}
+
 func TestLocateAndCheckAllocateNothing(t *testing.T) {
 	for _, m := range []*Map{sampleRanges(), sampleList()} {
 		require.Zero(t, testing.AllocsPerRun(10, func() { require.NoError(t, m.Check("a", m.Locate("fr").Ref, "fr")) }))

@@ -51,9 +51,7 @@ type Shard struct {
 }
 
 // Contains reports whether the key belongs to the shard.
-func (s Shard) Contains(key string) bool { return contains(&s, key) }
-
-func contains(s *Shard, key string) bool {
+func (s Shard) Contains(key string) bool {
 	if len(s.Values)+len(s.Except) == 0 {
 		return s.Start <= key && below(key, s.End)
 	}

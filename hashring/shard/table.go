@@ -4,6 +4,8 @@ import (
 	"math/bits"
 	"slices"
 	"sort"
+
+	"github.com/coterie-go/coterie"
 )
 
 // piece gives a shard the keys from start to the next piece.
@@ -81,20 +83,39 @@ func (t table) with(shards []*Shard) (next table, changed bool) {
 }
 
 // index is a hash table of shards by ID, at most half full. A Go map would cost Check two more cache misses.
-type index []*Shard
+type index []slot
+
+// slot repeats the fields that most requests need, which spares them the cache misses of the whole shard.
+type slot struct {
+	id         ID
+	epoch      uint64
+	start, end string
+	owner      coterie.NodeID // the first owner of a range that serves; otherwise empty
+	shard      *Shard
+}
+
+func (at *slot) serves(self coterie.NodeID, key string) bool {
+	if at.owner == self && self != "" {
+		return at.start <= key && below(key, at.end)
+	}
+	return at.shard != nil && at.shard.State != Sealed && slices.Contains(at.shard.Owners, self) && at.shard.Contains(key)
+}
 
 func newIndex(t table) index {
 	x := make(index, 2<<bits.Len(uint(len(t))))
 	for _, p := range t {
-		*x.slot(p.shard.ID) = p.shard
+		s, at := p.shard, x.slot(p.shard.ID)
+		if *at = (slot{s.ID, s.Epoch, s.Start, s.End, "", s}); s.State != Sealed && s.Values == nil && s.Except == nil {
+			at.owner = s.Owners[0]
+		}
 	}
 	return x
 }
 
 // slot returns the place of a shard, or a free place. The golden ratio spreads consecutive IDs evenly.
-func (x index) slot(id ID) **Shard {
+func (x index) slot(id ID) *slot {
 	for i, _ := bits.Mul64(uint64(id)*0x9e3779b97f4a7c15, uint64(len(x))); ; i++ {
-		if s := &x[i&uint64(len(x)-1)]; *s == nil || (*s).ID == id {
+		if s := &x[i&uint64(len(x)-1)]; s.id == id || s.shard == nil {
 			return s
 		}
 	}
