@@ -19,3 +19,12 @@ func BenchmarkORSetMerge(b *testing.B) {
 		b.Run(fmt.Sprintf("keys=%d", n), func(b *testing.B) { workload.MergeSets(b, workload.SetKeys(n)) })
 	}
 }
+
+// One operation builds or decodes a map of 10,000 records, or edits one field of each record.
+func BenchmarkRecord(b *testing.B) {
+	list, rows := workload.Records(), workload.Rows(10_000)
+	b.Run("work=build", func(b *testing.B) { list.Build(b, rows) })
+	b.Run("work=decode", func(b *testing.B) { list.Decode(b, rows) })
+	b.Run("work=edit", func(b *testing.B) { list.Edit(b, rows) })
+	b.Run("work=apply", func(b *testing.B) { list.Apply(b, rows) })
+}

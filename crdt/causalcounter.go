@@ -25,19 +25,14 @@ type CausalCounter struct{ s MVRegister[int64] }
 // Add counts n, which may be negative, at replica id and returns the delta. The delta contains the replica's only
 // dot, with the sum of all its increments. Only the replica itself may use its id. Sums stop at the ends of 64 bits.
 func (c *CausalCounter) Add(id coterie.NodeID, n int64) (delta CausalCounter) {
-	k, d := c.s.init(), delta.s.init()
-	if l := k.findLane(id); l >= 0 {
-		for _, chunk := range k.live[l].chunks {
-			for _, e := range chunk { // one, unless a foreign encoding has more
-				n = addInt64(n, e.payload)
-				d.seen.Add(clock.Dot{Node: id, Seq: e.seq})
-			}
+	k, own := c.s.init(), make([]ref, 0, 1)
+	for _, chunk := range k.chunksOf(id) {
+		for _, e := range chunk { // one, unless a foreign encoding has more
+			n = addInt64(n, e.payload)
+			own = append(own, ref{k.laneOf(id), e.seq})
 		}
-		k.live[l].chunks = nil
 	}
-	dot, _ := k.add(id, n)
-	d.setSingle(dot, n, &singleton[int64]{})
-	return delta
+	return CausalCounter{c.s.replace(own, id, n)}
 }
 
 // Reset sets the counter to 0 and returns the delta. Increments that this replica has not seen survive.

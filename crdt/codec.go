@@ -40,12 +40,13 @@ const (
 	kindORMap
 	kindList
 	kindCausalCounter
+	kindRecord
 )
 
 var kindNames = [...]string{
 	"?", "grow-only counter", "counter", "bounded counter", "grow-only set", "two-phase set", "last-writer-wins set",
 	"observed-remove set", "remove-wins set", "enable-wins flag", "disable-wins flag", "last-writer-wins register",
-	"multi-value register", "last-writer-wins map", "observed-remove map", "list", "causal counter",
+	"multi-value register", "last-writer-wins map", "observed-remove map", "list", "causal counter", "record",
 }
 
 func (k kind) String() string {
@@ -146,7 +147,17 @@ func readElem[E any](b []byte) (e E, err error) {
 			err = errElement
 		}
 		return e, err
-	case encoding.BinaryUnmarshaler:
+	case *int64:
+		r := wire.NewReader(b)
+		*v = r.Varint()
+		return e, r.Done()
+	}
+	return readOther[E](b)
+}
+
+// readOther is the rest of readElem. It is a separate function because e escapes here.
+func readOther[E any](b []byte) (e E, err error) {
+	if v, ok := any(&e).(encoding.BinaryUnmarshaler); ok {
 		// UnmarshalBinary may keep its argument.
 		err = v.UnmarshalBinary(bytes.Clone(b))
 		return normal(e), err
@@ -199,11 +210,19 @@ func appendSized(b []byte, f func([]byte) ([]byte, error)) ([]byte, error) {
 	return slices.Replace(b, start, start+1, wire.AppendUvarint(length[:0], n)...), nil
 }
 
+// appendContext appends the context with its length.
+func (k *kernel[P]) appendContext(b []byte) ([]byte, error) {
+	if k.seen.IsEmpty() && !k.empty() {
+		return b, errors.New("crdt: a part of a document has no encoding; encode the document, or a copy from Get or Value")
+	}
+	return appendSized(b, k.seen.AppendBinary)
+}
+
 // appendKernel appends the encoding of a kernel. It begins with the context and its length. Then come the replicas
 // with live dots, in the order of ids. Each has its id, the number of its dots, and for each dot the gap before it and
 // the payload with its length.
 func appendKernel[P any](b []byte, k kind, s *kernel[P], enc func([]byte, P) ([]byte, error)) ([]byte, error) {
-	b, err := appendSized(appendHead(b, k), s.seen.AppendBinary)
+	b, err := s.appendContext(appendHead(b, k))
 	if err != nil {
 		return b, err
 	}

@@ -38,7 +38,7 @@ func (l *lane[P]) hash(index uint64) (h uint64) {
 
 // appendDigest appends the digest of a kernel.
 func (k *kernel[P]) appendDigest(b []byte) ([]byte, error) {
-	b, err := appendSized(append(b, format), k.seen.AppendBinary)
+	b, err := k.appendContext(append(b, format))
 	if err != nil {
 		return b, err
 	}
@@ -216,18 +216,20 @@ func (m ORMap[K, V]) AppendDigest(b []byte) ([]byte, error) {
 // Diff returns the part of m that a state with the given digest lacks. It contains only the differences, or little
 // more.
 func (m ORMap[K, V]) Diff(digest []byte) (delta ORMap[K, V], err error) {
-	m = m.fresh().or(m)
-	k, err := m.s.diff(digest)
+	return diffOf(m, &m.fresh().or(m).s.kernel, digest)
+}
+
+// diffOf is Diff for a map or record v, whose kernel is k.
+func diffOf[V Causal[V], P any](v V, k *kernel[P], digest []byte) (delta V, err error) {
+	missing, err := k.diff(digest)
 	if err != nil {
 		return delta, err
 	}
-	d := delta.init()
-	d.seen = k.seen
-	for r, key := range k.all() {
-		dot := k.dot(r)
-		delta.value(key).adopt(dot, m.s.values[key])
-		d.insert(dot, key)
+	delta = v.fresh()
+	for d := range missing.dots() {
+		delta.adopt(d, v)
 	}
+	delta.exchange(missing.seen)
 	return delta, nil
 }
 

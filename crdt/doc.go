@@ -1,5 +1,5 @@
-// Package crdt has counters, sets, flags, registers, maps and lists that many replicas can change at once, without
-// coordination.
+// Package crdt has counters, sets, flags, registers, maps, records and lists that many replicas can change at once,
+// without coordination.
 //
 // Use a CRDT if replicas must accept writes during a partition. Replicas that have received each other's changes are equal.
 // Use [github.com/coterie-go/coterie/consensus] if conflicting operations must be refused, as for unique names, exact
@@ -12,7 +12,8 @@
 //	b.Merge(delta)              // at every other replica
 //
 // Package [github.com/coterie-go/coterie/crdt/gossip] sends the deltas for you. Package
-// [github.com/coterie-go/coterie/crdt/text] has the type for collaborative editing.
+// [github.com/coterie-go/coterie/crdt/text] has the type for collaborative editing, and
+// [github.com/coterie-go/coterie/crdt/ot] edits a text through a server. For rich text in browsers, use Yjs.
 //
 // Every type is state-based with deltas (Almeida, Shoker and Baquero, "Delta State Replicated Data Types", 2018). A mutator
 // changes the replica's state and returns a delta, which is a small state of the same type. Merge takes states and deltas.
@@ -40,10 +41,21 @@
 //	LWWMap          the later one wins, per key                 a time per key, deleted ones       Shapiro et al. 2011
 //	                                                            until Stable
 //	ORMap           values join; an update wins over a remove   a dot per dot of the values        Almeida et al. 2018
+//	Record          each field merges by its own type           a dot per dot of the fields        Almeida et al. 2018
 //	List            all are inserted, runs stay together        a node per element                 Weidner, Kleppmann 2023
 //	text.Text       all are inserted, runs stay together        20 bytes and less per character    Weidner, Kleppmann 2023
 //
 // Types with dots also have the causal context, the set of seen events: one number per replica and one per gap.
+//
+// # The operation-based form
+//
+// An operation-based CRDT sends each operation to all replicas, in causal order. A delta is such an operation. So send the
+// deltas through [github.com/coterie-go/coterie/replication/broadcast] with the order Causal, and merge each on delivery.
+// The broadcast does not store your state. To survive a crash:
+//   - Set Config.Confirm. Save the state of the delivered deltas, and then confirm them.
+//   - Do not save an own delta before its delivery, because a crash may lose its broadcast.
+//   - Use a new replica id after each start, because a delta from before the crash may still arrive.
+//   - After a Missed event, merge the state of another replica.
 //
 // # Identity
 //

@@ -112,6 +112,11 @@ func samples() map[string]struct {
 	li.Insert("a", 2, "z")
 	li.Delete(2)
 	all["list"] = sample{&li, &List[string]{}, `["y","x"]`}
+	var re Record[folder]
+	re.Edit(func(f *folder) { f.Owner.Set("b", 1); f.in("k", func(f *folder) { f.Owner.Set("a", 2) }) })
+	all["record"] = sample{&re, &Record[folder]{}, `{"Owner":[1],"Folders":{"k":{"Owner":[2],"Folders":{}}}}`}
+	all["records"] = sample{new(newMilk()), &newList{}, `{"milk":{"buyers":["ann"],"note":[],"quantity":2,
+		"instead":{"soy":{"note":["plain"],"quantity":0,"ticked":false}}}}`}
 	return all
 }
 

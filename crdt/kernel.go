@@ -21,6 +21,7 @@ type kernel[P any] struct {
 	seen    clock.DotSet
 	live    []lane[P]                 // in the order of arrival: a lane's place is the small handle of its replica
 	handles map[coterie.NodeID]uint32 // the handle of each replica; nil while there are no more than fewLanes
+	edit    *edit                     // the change in progress of the enclosing map or record, if it gathers the delta
 }
 
 // fewLanes is the number of replicas up to which a scan is faster than a map. Comparing an id with itself costs almost
@@ -33,28 +34,10 @@ type ref struct {
 	seq  uint64
 }
 
-// maxChunk is the capacity of a chunk. An insertion moves at most this many entries.
-const maxChunk = 256
-
-// lane holds the live dots of one replica, sorted, in non-empty chunks.
-type lane[P any] struct {
-	id     coterie.NodeID
-	chunks [][]entry[P]
-}
-
-type entry[P any] struct {
-	seq     uint64
-	payload P
-}
-
-// spot is the place of an entry within a lane.
-type spot struct{ chunk, i int }
-
 // singleton is the memory of a kernel with one live dot. Most deltas have one live dot, and need only one allocation
 // this way.
 type singleton[P any] struct {
-	lanes   [1]lane[P]
-	chunks  [1][]entry[P]
+	room[P]
 	entries [1]entry[P]
 }
 
@@ -72,8 +55,9 @@ func (k *kernel[P]) laneOf(id coterie.NodeID) uint32 {
 	if i := k.findLane(id); i >= 0 {
 		return uint32(i)
 	}
-	k.live = append(k.live, lane[P]{id: id})
-	l := uint32(len(k.live) - 1)
+	l := uint32(len(k.live))
+	k.live = extend(k.live)
+	k.live[l].id = id
 	switch {
 	case l == fewLanes:
 		k.handles = make(map[coterie.NodeID]uint32, 2*fewLanes)
@@ -102,12 +86,25 @@ func (k *kernel[P]) findLane(id coterie.NodeID) int {
 	return -1
 }
 
+// chunksOf returns the live dots of a replica.
+func (k *kernel[P]) chunksOf(id coterie.NodeID) [][]entry[P] {
+	if l := k.findLane(id); l >= 0 {
+		return k.live[l].chunks
+	}
+	return nil
+}
+
 // dot returns the dot of r.
 func (k *kernel[P]) dot(r ref) clock.Dot { return clock.Dot{Node: k.live[r.lane].id, Seq: r.seq} }
 
 // add creates a new event of replica id and makes it live with a payload.
-func (k *kernel[P]) add(id coterie.NodeID, payload P) (clock.Dot, ref) {
-	d := k.seen.Next(id)
+func (k *kernel[P]) add(id coterie.NodeID, payload P) (d clock.Dot, r ref) {
+	if k.edit == nil {
+		d = k.seen.Next(id)
+	} else {
+		d = k.edit.seen.Next(id)
+		k.edit.touched = append(k.edit.touched, d)
+	}
 	return d, k.insert(d, payload)
 }
 
@@ -123,6 +120,9 @@ func (k *kernel[P]) remove(r ref) {
 	l := &k.live[r.lane]
 	if at, found := l.find(r.seq); found {
 		l.removeAt(at)
+	}
+	if k.edit != nil {
+		k.edit.touched = append(k.edit.touched, k.dot(r))
 	}
 }
 
@@ -169,6 +169,19 @@ func (k *kernel[P]) all() iter.Seq2[ref, P] {
 	}
 }
 
+// appendRefs appends the live dots.
+func (k *kernel[P]) appendRefs(refs []ref) []ref {
+	for r := range k.all() {
+		refs = append(refs, r)
+	}
+	return refs
+}
+
+// empty reports whether no dot is live.
+func (k *kernel[P]) empty() bool {
+	return !slices.ContainsFunc(k.live, func(l lane[P]) bool { return len(l.chunks) > 0 })
+}
+
 // count returns the number of live dots.
 func (k *kernel[P]) count() (n int) {
 	for l := range k.live {
@@ -184,6 +197,9 @@ func (k *kernel[P]) count() (n int) {
 // side has removed it, and it is removed. It calls added after a dot becomes live, and removed before a dot is removed.
 // Both may be nil.
 func (k *kernel[P]) merge(o *kernel[P], added, removed func(ref, P)) {
+	if k.edit != nil && !o.empty() { // a dot of o may name another operation here, or belong to another field
+		panic("crdt: Merge into a part of a document; merge into the whole document")
+	}
 	k.mergeRemovals(o, removed)
 	for l := range o.live {
 		from := &o.live[l]
@@ -209,7 +225,7 @@ func (k *kernel[P]) merge(o *kernel[P], added, removed func(ref, P)) {
 
 // mergeRemovals removes the dots that are live here, and that o has seen but no longer has as live.
 func (k *kernel[P]) mergeRemovals(o *kernel[P], removed func(ref, P)) {
-	var gone []uint64
+	gone := make([]uint64, 0, 8)
 	var none lane[P]
 	node, mine, theirs := coterie.NodeID(""), -1, &none
 	first := true
@@ -233,97 +249,6 @@ func (k *kernel[P]) mergeRemovals(o *kernel[P], removed func(ref, P)) {
 			}
 			k.remove(r)
 		}
-	}
-}
-
-// missing appends the dots from..to that are live in l and not in o.
-func (l *lane[P]) missing(o *lane[P], from, to uint64, gone []uint64) []uint64 {
-	a, _ := l.find(from)
-	b, _ := o.find(from)
-	for a.chunk < len(l.chunks) {
-		seq := l.chunks[a.chunk][a.i].seq
-		if seq > to {
-			break
-		}
-		for b.chunk < len(o.chunks) && o.chunks[b.chunk][b.i].seq < seq {
-			b = o.next(b)
-		}
-		if b.chunk == len(o.chunks) || o.chunks[b.chunk][b.i].seq != seq {
-			gone = append(gone, seq)
-		}
-		a = l.next(a)
-	}
-	return gone
-}
-
-// next returns the position after at. At the end, its chunk is len(l.chunks).
-func (l *lane[P]) next(at spot) spot {
-	if at.i+1 < len(l.chunks[at.chunk]) {
-		return spot{at.chunk, at.i + 1}
-	}
-	return spot{at.chunk + 1, 0}
-}
-
-// find returns the position of the first entry at or after seq, and whether that entry has the number seq.
-func (l *lane[P]) find(seq uint64) (spot, bool) {
-	lo, hi := 0, len(l.chunks)
-	for lo < hi {
-		mid := int(uint(lo+hi) >> 1)
-		if c := l.chunks[mid]; c[len(c)-1].seq < seq {
-			lo = mid + 1
-		} else {
-			hi = mid
-		}
-	}
-	if lo == len(l.chunks) {
-		return spot{lo, 0}, false
-	}
-	c := l.chunks[lo]
-	a, b := 0, len(c)
-	for a < b {
-		mid := int(uint(a+b) >> 1)
-		if c[mid].seq < seq {
-			a = mid + 1
-		} else {
-			b = mid
-		}
-	}
-	return spot{lo, a}, c[a].seq == seq
-}
-
-// insert adds an entry that does not exist yet. Most entries are added at the end.
-func (l *lane[P]) insert(seq uint64, payload P) {
-	e := entry[P]{seq, payload}
-	n := len(l.chunks)
-	if n == 0 || (len(l.chunks[n-1]) >= maxChunk && l.chunks[n-1][len(l.chunks[n-1])-1].seq < seq) {
-		l.chunks = append(l.chunks, []entry[P]{e})
-		return
-	}
-	at, _ := l.find(seq)
-	if at.chunk == n {
-		l.chunks[n-1] = append(l.chunks[n-1], e)
-		return
-	}
-	c := slices.Insert(l.chunks[at.chunk], at.i, e)
-	l.chunks[at.chunk] = c
-	if len(c) > maxChunk {
-		half := len(c) / 2
-		l.chunks = slices.Insert(l.chunks, at.chunk+1, slices.Clone(c[half:]))
-		clear(c[half:]) // frees the memory of the payloads
-		l.chunks[at.chunk] = c[:half]
-	}
-}
-
-// removeAt removes one entry, and joins chunks that have become small, so that there are never many chunks.
-func (l *lane[P]) removeAt(at spot) {
-	c := slices.Delete(l.chunks[at.chunk], at.i, at.i+1)
-	l.chunks[at.chunk] = c
-	switch next := at.chunk + 1; {
-	case len(c) == 0:
-		l.chunks = slices.Delete(l.chunks, at.chunk, next)
-	case next < len(l.chunks) && len(c)+len(l.chunks[next]) <= maxChunk/2:
-		l.chunks[at.chunk] = append(c, l.chunks[next]...)
-		l.chunks = slices.Delete(l.chunks, next, next+1)
 	}
 }
 

@@ -29,26 +29,26 @@ func (s *MVRegister[T]) init() *kernel[T] {
 // Set writes a value at replica id and returns the delta. It replaces the values that this replica has seen. Only the
 // replica itself may use its id.
 func (s *MVRegister[T]) Set(id coterie.NodeID, value T) (delta MVRegister[T]) {
-	delta = s.Clear()
-	value = normal(value)
-	dot, _ := s.init().add(id, value)
-	delta.init().setSingle(dot, value, &singleton[T]{})
+	return s.replace(s.init().appendRefs(make([]ref, 0, 4)), id, normal(value))
+}
+
+// replace writes a value in the place of the dots old.
+func (s MVRegister[T]) replace(old []ref, id coterie.NodeID, value T) (delta MVRegister[T]) {
+	delta = s.remove(old)
+	if dot, _ := s.s.add(id, value); s.s.edit == nil {
+		delta.init().setSingle(dot, value, &singleton[T]{})
+	}
 	return delta
 }
 
 // Clear removes the values that this replica has seen and returns the delta.
-func (s *MVRegister[T]) Clear() (delta MVRegister[T]) {
-	if s.s == nil {
-		return delta
-	}
-	var refs []ref
-	for r := range s.s.all() {
-		refs = append(refs, r)
-	}
-	d := delta.init()
+func (s *MVRegister[T]) Clear() (delta MVRegister[T]) { return s.remove(s.kernel().appendRefs(nil)) }
+
+func (s MVRegister[T]) remove(refs []ref) (delta MVRegister[T]) {
 	for _, r := range refs {
-		d.seen.Add(s.s.dot(r))
-		s.s.remove(r)
+		if s.s.remove(r); s.s.edit == nil {
+			delta.init().seen.Add(s.s.dot(r))
+		}
 	}
 	return delta
 }
@@ -66,10 +66,7 @@ func (s MVRegister[T]) Values() []T {
 	if s.s == nil {
 		return nil
 	}
-	var refs []ref
-	for r := range s.s.all() {
-		refs = append(refs, r)
-	}
+	refs := s.s.appendRefs(nil)
 	slices.SortFunc(refs, func(a, b ref) int { return s.s.dot(a).Compare(s.s.dot(b)) })
 	values := make([]T, len(refs))
 	for i, r := range refs {

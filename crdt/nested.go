@@ -6,9 +6,9 @@ import (
 	"github.com/coterie-go/coterie/clock"
 )
 
-// Causal is the constraint for the values of an ORMap. It contains the types of this package whose operations are
-// dots, so that they can share the causal context of the map. They are ORSet, RWSet, EWFlag, DWFlag, MVRegister,
-// CausalCounter and ORMap itself.
+// Causal is the constraint for the values of an ORMap and the fields of a Record. It contains the types of this package
+// whose operations are dots, so that they can share the causal context of the map. They are ORSet, RWSet, EWFlag, DWFlag,
+// MVRegister, CausalCounter, Record and ORMap itself.
 //
 // A dot names one operation, and the context lists all dots that a replica has seen. Here is a map of sets:
 //
@@ -24,15 +24,26 @@ type Causal[V any] interface {
 	Clone() V
 	// fresh returns an empty value.
 	fresh() V
+	// adopt makes a dot live if it is live in from. It leaves the context as it is.
+	adopt(d clock.Dot, from V)
+	store
+}
+
+// store is the part of Causal that is the same for all types.
+type store interface {
+	// asField describes the type. It also works on the zero value.
+	asField() field
+	// attach makes the value report its changes to e, or to no edit if e is nil.
+	attach(e *edit)
 	// void reports whether the value was never changed. Then only fresh and Clone may be called, because it has no
 	// memory.
 	void() bool
+	// empty reports whether no dot is live.
+	empty() bool
 	// holds reports whether a dot is live; dots yields all live dots.
 	holds(d clock.Dot) bool
 	dots() iter.Seq[clock.Dot]
-	// adopt makes a dot live that is live in from; discard removes a dot from the live dots. Both leave the context
-	// as it is.
-	adopt(d clock.Dot, from V)
+	// discard removes a dot from the live dots. It leaves the context as it is.
 	discard(d clock.Dot)
 	// exchange sets the context and returns the previous one. A value inside a map has no context of its own.
 	exchange(seen clock.DotSet) clock.DotSet
@@ -45,6 +56,17 @@ type Causal[V any] interface {
 
 // stable is a frontier with the version of the state to collect, because a value in a map has no context of its own.
 type stable struct{ frontier, own clock.Vector }
+
+// standalone gives the copy of a nested value its live dots as its context. Without a context the copy would use a dot twice,
+// and no decoder would accept its encoding.
+func standalone[V store](v V) V {
+	var seen clock.DotSet
+	for d := range v.dots() {
+		seen.Add(d)
+	}
+	v.exchange(seen)
+	return v
+}
 
 // at returns the reference and the payload of a live dot.
 func (k *kernel[P]) at(d clock.Dot) (r ref, payload P, found bool) {
@@ -82,7 +104,11 @@ func (s *keyed[K, P]) discard(d clock.Dot) {
 	}
 }
 
-func (s ORSet[E]) fresh() ORSet[E] { return ORSet[E]{&orset[E]{}} }
+func (s ORSet[E]) fresh() ORSet[E] {
+	v := &singleORSet[E]{}
+	v.set.live = v.mem.spare(v.mem.entries[:])
+	return ORSet[E]{&v.set}
+}
 
 func (s ORSet[E]) adopt(d clock.Dot, from ORSet[E]) { s.s.adopt(d, &from.s.kernel) }
 
@@ -158,7 +184,14 @@ func (f DWFlag) collect(at stable, gone func(clock.Dot)) int {
 	return f.s.collect(at, gone)
 }
 
-func (s MVRegister[T]) fresh() MVRegister[T] { return MVRegister[T]{&kernel[T]{}} }
+func (s MVRegister[T]) fresh() MVRegister[T] {
+	v := &struct {
+		kernel[T]
+		singleton[T]
+	}{}
+	v.live = v.spare(v.entries[:])
+	return MVRegister[T]{&v.kernel}
+}
 
 func (s MVRegister[T]) adopt(d clock.Dot, from MVRegister[T]) {
 	if _, v, found := from.s.at(d); found {
@@ -234,3 +267,32 @@ func (f DWFlag) void() bool { return f.s.s == nil }
 func (f DWFlag) holds(d clock.Dot) bool { return f.s.s.holds(d) }
 
 func (f DWFlag) dots() iter.Seq[clock.Dot] { return f.s.s.dots() }
+
+func (s ORSet[E]) attach(e *edit)      { s.s.attach(e) }
+func (s RWSet[E]) attach(e *edit)      { s.s.attach(e) }
+func (s MVRegister[T]) attach(e *edit) { s.s.attach(e) }
+func (c CausalCounter) attach(e *edit) { c.s.attach(e) }
+func (f EWFlag) attach(e *edit)        { f.s.attach(e) }
+func (f DWFlag) attach(e *edit)        { f.s.attach(e) }
+func (r Record[T]) attach(e *edit)     { r.s.attach(e) }
+func (m ORMap[K, V]) attach(e *edit)   { m.s.attach(e) }
+
+func (s ORSet[E]) asField() field      { return fieldOf(s, kindORSet, layout[E]()) }
+func (s RWSet[E]) asField() field      { return fieldOf(s, kindRWSet, layout[E]()) }
+func (s MVRegister[T]) asField() field { return fieldOf(s, kindMVRegister, layout[T]()) }
+func (c CausalCounter) asField() field { return fieldOf(c, kindCausalCounter, "") }
+func (f EWFlag) asField() field        { return fieldOf(f, kindEWFlag, "") }
+func (f DWFlag) asField() field        { return fieldOf(f, kindDWFlag, "") }
+func (r Record[T]) asField() field     { return fieldOf(r, kindRecord, "") }
+func (m ORMap[K, V]) asField() field {
+	return fieldOf(m, kindORMap, layout[K]()+" "+(*new(V)).asField().layout)
+}
+
+func (s ORSet[E]) empty() bool      { return s.s.empty() }
+func (s RWSet[E]) empty() bool      { return s.s.empty() }
+func (s MVRegister[T]) empty() bool { return s.s.empty() }
+func (c CausalCounter) empty() bool { return c.s.empty() }
+func (f EWFlag) empty() bool        { return f.s.empty() }
+func (f DWFlag) empty() bool        { return f.s.empty() }
+func (r Record[T]) empty() bool     { return r.s.empty() }
+func (m ORMap[K, V]) empty() bool   { return m.s.empty() }

@@ -25,7 +25,8 @@ type ORMap[K comparable, V Causal[V]] struct{ s *ormap[K, V] }
 // dots.
 type ormap[K comparable, V Causal[V]] struct {
 	kernel[K]
-	values map[K]V
+	values  map[K]V
+	editing editing
 }
 
 func (m *ORMap[K, V]) init() *ormap[K, V] {
@@ -39,12 +40,17 @@ func (m *ORMap[K, V]) init() *ormap[K, V] {
 // makes the change at a replica's id and returns the delta: m.Update("k", func(v *crdt.ORSet[string])
 // crdt.ORSet[string] { return v.Add(id, "x") }). If it makes several changes, it must return their merged deltas. It
 // must not change the map itself. The result is the map's delta.
+//
+// A map of records, and a map inside a record, gather the delta themselves, by the rules of [Record.Edit]. See [Edit].
 func (m *ORMap[K, V]) Update(key K, change func(value *V) (delta V)) (delta ORMap[K, V]) {
 	key = normal(key)
 	s := m.init()
 	v, found := s.values[key]
 	if !found {
 		v = v.fresh()
+	}
+	if s.edit != nil || m.nesting().record != nil {
+		return deltaOf(*m, &s.kernel, s.gather(key, v, change))
 	}
 	v.exchange(s.seen)
 	inner := change(&v).Clone()
@@ -80,6 +86,7 @@ func (m *ORMap[K, V]) Remove(key K) (delta ORMap[K, V]) {
 	if !m.Contains(key) {
 		return delta
 	}
+	m.s.editing.refuse()
 	d := delta.init()
 	for dot := range m.s.values[key].dots() {
 		d.seen.Add(dot)
@@ -96,20 +103,25 @@ func (m *ORMap[K, V]) Merge(o ORMap[K, V]) {
 		return
 	}
 	s := m.init()
+	s.editing.refuse()
 	s.merge(&o.s.kernel, func(r ref, key K) {
 		m.value(key).adopt(s.dot(r), o.s.values[key])
 	}, func(r ref, key K) {
-		s.values[key].discard(s.dot(r))
-		s.tidy(key)
+		s.discard(s.dot(r), key)
 	})
+}
+
+// discard removes a dot from the value of its key.
+func (s *ormap[K, V]) discard(d clock.Dot, key K) {
+	v := s.values[key]
+	if v.discard(d); v.empty() {
+		delete(s.values, key)
+	}
 }
 
 // tidy removes the value of a key without dots.
 func (s *ormap[K, V]) tidy(key K) {
-	if v, found := s.values[key]; found {
-		for range v.dots() {
-			return
-		}
+	if v, found := s.values[key]; found && v.empty() {
 		delete(s.values, key)
 	}
 }
@@ -123,7 +135,7 @@ func (m ORMap[K, V]) Get(key K) (value V, found bool) {
 	if !found {
 		return value, false
 	}
-	return v.Clone(), true
+	return standalone(v.Clone()), true
 }
 
 // Contains reports whether the map has the key.
@@ -150,7 +162,7 @@ func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 			return
 		}
 		for key, v := range m.s.values {
-			if !yield(key, v.Clone()) {
+			if !yield(key, standalone(v.Clone())) {
 				return
 			}
 		}
@@ -205,8 +217,9 @@ func (m ORMap[K, V]) Context() clock.DotSet {
 // AppendBinary appends the encoding of m. Equal states have equal encodings. It returns an error if a key or value
 // cannot be encoded.
 func (m ORMap[K, V]) AppendBinary(b []byte) ([]byte, error) {
-	if m.s == nil {
-		return appendKernel(b, kindORMap, &kernel[mapDot[K]]{}, nil)
+	m.init()
+	if m.nesting().record != nil {
+		return appendDocument(b, m, &m.s.kernel)
 	}
 	k := &kernel[mapDot[K]]{seen: m.s.seen}
 	for r, key := range m.s.all() {
@@ -236,6 +249,9 @@ func (m ORMap[K, V]) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil
 // UnmarshalBinary sets m from an encoding. It returns an error for malformed bytes and leaves m as it was. A newer
 // format gives a *coterie.FormatError.
 func (m *ORMap[K, V]) UnmarshalBinary(b []byte) error {
+	if m.nesting().record != nil {
+		return readDocument(b, m)
+	}
 	raw, err := readKernel(b, kindORMap, func(p []byte) ([]byte, error) { return p, nil })
 	if err != nil {
 		return err
@@ -291,9 +307,13 @@ func jsonObject[K comparable](all iter.Seq2[K, any]) ([]byte, error) {
 	return append(append([]byte{'{'}, bytes.Join(parts, []byte{','})...), '}'), nil
 }
 
-func (m ORMap[K, V]) fresh() (v ORMap[K, V]) {
-	v.init()
-	return v
+func (m ORMap[K, V]) fresh() ORMap[K, V] {
+	v := &struct {
+		ormap[K, V]
+		singleton[K]
+	}{}
+	v.values, v.live = make(map[K]V), v.spare(v.entries[:])
+	return ORMap[K, V]{&v.ormap}
 }
 
 func (m ORMap[K, V]) void() bool { return m.s == nil }
@@ -323,9 +343,8 @@ func (m ORMap[K, V]) value(key K) V {
 
 func (m ORMap[K, V]) discard(d clock.Dot) {
 	if r, key, found := m.s.at(d); found {
-		m.s.values[key].discard(d)
+		m.s.discard(d, key)
 		m.s.remove(r)
-		m.s.tidy(key)
 	}
 }
 

@@ -41,6 +41,12 @@ func (s *ORSet[E]) init() *orset[E] {
 func (s *ORSet[E]) Add(id coterie.NodeID, e E) (delta ORSet[E]) {
 	e = normal(e)
 	set := s.init()
+	if set.edit != nil { // needs no delta
+		s.Remove(e)
+		_, r := set.add(id, member[E]{e})
+		set.added(r, member[E]{e})
+		return delta
+	}
 	d := &singleORSet[E]{}
 	fresh := false
 	if set.index.first != nil {

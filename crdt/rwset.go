@@ -2,6 +2,7 @@ package crdt
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
@@ -90,6 +91,9 @@ func (s *RWSet[E]) put(id coterie.NodeID, p rwMember[E]) (delta RWSet[E]) {
 	var room [4]ref
 	set.supersede(set.refs(room[:0], p.e), &d.kernel)
 	set.collected.appendTo(&d.seen, p.e)
+	if set.edit != nil {
+		set.edit.touched = slices.AppendSeq(set.edit.touched, d.seen.All())
+	}
 	dot, r := set.add(id, p)
 	set.added(r, p)
 	d.setSingle(dot, p, &singleton[rwMember[E]]{})

@@ -63,3 +63,6 @@ func (m LWWMap[K, V]) String() string { return show(m) }
 
 // String returns the entries as a JSON object.
 func (m ORMap[K, V]) String() string { return show(m) }
+
+// String returns the fields as a JSON object.
+func (r Record[T]) String() string { return show(r) }

@@ -1,0 +1,264 @@
+package crdt
+
+import (
+	"fmt"
+	"iter"
+	"reflect"
+
+	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// Record is a struct T whose fields are CRDTs of different types. Each field merges by the rules of its own type. A field
+// is any [Causal], also an [ORMap] or another Record. Nested records and maps make a document.
+//
+// The tag `crdt:"name"` gives a field its name in encodings; the default is its name in Go. If T is not valid, the first
+// use panics with the text of [CheckRecord].
+//
+// In an ORMap, replicas that create one key at once get one record with the edits of all. A removed record keeps the edits
+// that its remover had not seen; see [CausalCounter] for the extent of a counter's edit. The key exists while a field has
+// data. An empty set and a disabled EWFlag have none.
+//
+// Versions of a program may add, drop and reorder fields. A replica stores, forwards and removes the fields that its struct
+// lacks. A name must keep its type for ever, including the types of keys and elements: see [ErrFieldType]. So use a nested
+// Record, and not a register, for a struct that will get more fields.
+//
+// The zero value has empty fields, ready to use. An assigned copy is the same record: use Clone to copy. Several goroutines
+// may read it at once, but a change excludes all other access.
+type Record[T any] struct{ s *record }
+
+// record stores each live dot twice, as ormap does: in its field, and in the kernel with the index of that field.
+type record struct {
+	kernel[int]
+	schema  *schema
+	values  []store // by the index in schema.fields; nil for a field that never had a dot
+	editing editing
+}
+
+// Edit returns [Record.Edit] as a function for [ORMap.Update].
+func Edit[T any](change func(fields *T)) func(*Record[T]) Record[T] {
+	return func(r *Record[T]) Record[T] { return r.Edit(change) }
+}
+
+// Edit calls change and returns one delta with all its changes of the fields. The function must not keep a field.
+//
+// Only the outermost Edit or Update returns the delta. Ignore the results of all calls inside it: they may be empty.
+//
+// Edit panics if the function assigns to a field, or merges another value into a field. After any panic the earlier
+// changes stay, as if their delta was lost.
+func (r *Record[T]) Edit(change func(fields *T)) (delta Record[T]) {
+	r.s = r.state()
+	var fields T
+	return deltaOf(*r, &r.s.kernel, r.s.gather(reflect.ValueOf(&fields).Elem(), func() { change(&fields) }))
+}
+
+// gather puts the values into the struct fields, and calls change.
+func (s *record) gather(fields reflect.Value, change func()) *edit {
+	s.editing.refuse()
+	s.editing = true
+	e, start := s.begin()
+	lent := make([]store, 0, 16) // on the stack for most records
+	for i := range fields.NumField() {
+		lent = append(lent, s.peek(i))
+		lent[i].attach(e)
+		fields.Field(i).Set(reflect.ValueOf(lent[i]))
+	}
+	defer func() {
+		s.editing = false
+		for _, v := range lent {
+			v.attach(nil)
+		}
+		s.finish(e.touched[start:], func(d clock.Dot) (int, bool) {
+			for i, v := range lent {
+				if v.holds(d) {
+					s.values[i] = v
+					return i, true
+				}
+			}
+			return 0, false
+		})
+	}()
+	change()
+	for i, v := range lent {
+		if fields.Field(i).Interface() != v {
+			panic(fmt.Sprintf("crdt: the function of Edit has replaced field %q; change the field through its methods", s.schema.fields[i].name))
+		}
+	}
+	return e
+}
+
+// Value returns a copy of the fields. Changes of the copy do not affect the record.
+func (r Record[T]) Value() T {
+	return r.Clone().fields(standalone[store])
+}
+
+// View calls read with the fields and copies nothing, which suits a record with a large map. The function must not change
+// or keep a field.
+func (r Record[T]) View(read func(fields T)) { read(r.fields(func(v store) store { return v })) }
+
+func (r Record[T]) fields(prepare func(store) store) (fields T) {
+	s, to := r.state(), reflect.ValueOf(&fields).Elem()
+	for i, v := range s.values[:to.NumField()] {
+		if v != nil {
+			to.Field(i).Set(reflect.ValueOf(prepare(v)))
+		}
+	}
+	return fields
+}
+
+// Merge merges another replica's state or delta into r. It shares no memory with o, except memory inside the elements.
+func (r *Record[T]) Merge(o Record[T]) {
+	if o.s == nil || o.s == r.s {
+		return
+	}
+	r.s = r.state()
+	s := r.s
+	s.editing.refuse()
+	s.merge(&o.s.kernel,
+		func(at ref, i int) { s.schema.fields[i].adopt(s.value(i), s.dot(at), o.s.values[i]) },
+		func(at ref, i int) { s.values[i].discard(s.dot(at)) })
+}
+
+// Stable collects the tombstones of the fields, as [RWSet.Stable] does, and returns their number. Tombstones in a field
+// that T lacks go with the next state or Diff of a replica that has collected them.
+func (r Record[T]) Stable(frontier clock.Vector) int {
+	r.s = r.state()
+	return r.collect(stable{frontier, r.s.seen.Vector()}, func(clock.Dot) {})
+}
+
+// Clone returns a copy that shares no memory with r, except memory inside the elements.
+func (r Record[T]) Clone() (c Record[T]) {
+	if r.s == nil {
+		return c
+	}
+	c = r.fresh()
+	c.s.kernel = r.s.clone()
+	for i, v := range r.s.values {
+		if v != nil {
+			c.s.values[i] = r.s.schema.fields[i].clone(v)
+		}
+	}
+	return c
+}
+
+// Context returns the events that the record has seen, as a copy.
+func (r Record[T]) Context() clock.DotSet { return r.state().seen.Clone() }
+
+// AppendDigest appends a digest of r, for another replica's Diff.
+func (r Record[T]) AppendDigest(b []byte) ([]byte, error) { return r.state().appendDigest(b) }
+
+// Diff returns the part of r that a state with the given digest lacks, or little more.
+func (r Record[T]) Diff(digest []byte) (delta Record[T], err error) {
+	return diffOf(r, &r.state().kernel, digest)
+}
+
+// AppendBinary appends the encoding of r. Equal states have equal encodings. It returns an error if an element cannot be
+// encoded, or if more than 128 records and maps are nested.
+func (r Record[T]) AppendBinary(b []byte) ([]byte, error) {
+	return appendDocument(b, r, &r.state().kernel)
+}
+
+// MarshalBinary returns the encoding of r.
+func (r Record[T]) MarshalBinary() ([]byte, error) { return r.AppendBinary(nil) }
+
+// UnmarshalBinary sets r from an encoding. After an error r is as it was. Errors: [ErrFieldType], a *coterie.FormatError
+// for a newer format, and an error for malformed bytes.
+func (r *Record[T]) UnmarshalBinary(b []byte) error { return readDocument(b, r) }
+
+// MarshalJSON returns an object with the fields of T, for people: it omits the data that a merge needs. It also omits
+// nested records without data, because a type may contain itself.
+func (r Record[T]) MarshalJSON() ([]byte, error) {
+	s := r.state()
+	return jsonObject(func(yield func(string, any) bool) {
+		for name, i := range s.schema.byName {
+			v := s.peek(i)
+			if omit := v.empty() && nestingOf(v).shape() == 1; !omit && !yield(name, v) {
+				return
+			}
+		}
+	})
+}
+
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+func (r *Record[T]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(r) }
+
+// state returns the memory of r, or new memory for the zero value.
+func (r Record[T]) state() *record {
+	if r.s == nil {
+		return r.fresh().s
+	}
+	return r.s
+}
+
+// peek returns the value of a field, or a new value that the record does not keep.
+func (s *record) peek(i int) store {
+	if s.values[i] == nil {
+		return s.schema.fields[i].fresh()
+	}
+	return s.values[i]
+}
+
+func (s *record) value(i int) store {
+	s.values[i] = s.peek(i)
+	return s.values[i]
+}
+
+func (r Record[T]) fresh() Record[T] {
+	v := &struct {
+		record
+		room[int]
+		entries [8]entry[int]
+		few     [7]store
+	}{}
+	v.schema, v.live = schemaOf(reflect.TypeFor[T]()), v.spare(v.entries[:])
+	v.values = append(v.few[:0], make([]store, len(v.schema.fields))...)
+	return Record[T]{&v.record}
+}
+
+func (r Record[T]) void() bool                              { return r.s == nil }
+func (r Record[T]) holds(d clock.Dot) bool                  { return r.s.holds(d) }
+func (r Record[T]) dots() iter.Seq[clock.Dot]               { return r.s.dots() }
+func (r Record[T]) exchange(seen clock.DotSet) clock.DotSet { return r.s.exchange(seen) }
+
+func (r Record[T]) adopt(d clock.Dot, from Record[T]) {
+	if _, i, found := from.s.at(d); found {
+		r.s.schema.fields[i].adopt(r.s.value(i), d, from.s.values[i])
+		r.s.insert(d, i)
+	}
+}
+
+func (r Record[T]) discard(d clock.Dot) {
+	if at, i, found := r.s.at(d); found {
+		r.s.values[i].discard(d)
+		r.s.remove(at)
+	}
+}
+
+func (r Record[T]) collect(at stable, gone func(clock.Dot)) (n int) {
+	drop := func(d clock.Dot) {
+		gone(d)
+		r.s.drop(d)
+	}
+	for _, v := range r.s.values {
+		if v != nil {
+			n += v.collect(at, drop)
+		}
+	}
+	return n
+}
+
+func (r Record[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
+	_, i, _ := r.s.at(d)
+	f := &r.s.schema.fields[i]
+	b, err := r.s.values[i].appendDot(append(b, f.prefix...), d)
+	return b, f.wrap(err)
+}
+
+func (r Record[T]) takeDot(d clock.Dot, b []byte) error {
+	i, payload, err := r.s.schema.find(b)
+	if err == nil {
+		r.s.insert(d, i)
+		err = r.s.value(i).takeDot(d, payload)
+	}
+	return r.s.schema.fields[i].wrap(err)
+}

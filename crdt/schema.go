@@ -1,0 +1,169 @@
+package crdt
+
+import (
+	"bytes"
+	"cmp"
+	"encoding"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// ErrFieldType is returned, with the name of the field, when an encoding has a field of a [Record] with another type.
+var ErrFieldType = errors.New("written with another type; give the changed field a new name")
+
+// CheckRecord returns an error if T, or a record inside T, is not valid for a [Record]. T must be a struct whose fields are
+// exported, are [Causal], and have different names. Call it in a test.
+func CheckRecord[T any]() error {
+	_, err := readSchema(reflect.TypeFor[T](), map[reflect.Type]bool{})
+	return err
+}
+
+// schema describes the struct of a record.
+type schema struct {
+	// fields ends with an extra register without a prefix. It holds the dots of all unknown fields, still encoded.
+	fields []field
+	byName map[string]int
+}
+
+// field has the methods of Causal that name the value's own type.
+type field struct {
+	name   string
+	layout string // describes the type; its hash is part of the format
+	prefix []byte // the label with its length
+	fresh  func() store
+	clone  func(store) store
+	adopt  func(to store, d clock.Dot, from store)
+}
+
+func fieldOf[V Causal[V]](zero V, k kind, elements string) field {
+	return field{
+		layout: fmt.Sprintf("%d(%s)", k, elements),
+		fresh:  func() store { return zero.fresh() },
+		clone:  func(v store) store { return v.(V).Clone() },
+		adopt:  func(to store, d clock.Dot, from store) { to.(V).adopt(d, from.(V)) },
+	}
+}
+
+func (f *field) wrap(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("field %q: %w", f.name, err)
+}
+
+// schemas stores the schema of each struct type.
+var schemas sync.Map
+
+func schemaOf(t reflect.Type) *schema {
+	if s, found := schemas.Load(t); found {
+		return s.(*schema)
+	}
+	s, err := readSchema(t, map[reflect.Type]bool{})
+	if err != nil {
+		panic(err.Error())
+	}
+	schemas.Store(t, s)
+	return s
+}
+
+// readSchema also checks the records inside t. The set checked ends the recursion for a type that contains itself.
+func readSchema(t reflect.Type, checked map[reflect.Type]bool) (*schema, error) {
+	if t.Kind() != reflect.Struct {
+		return nil, fmt.Errorf("crdt: record %v is not a struct", t)
+	}
+	checked[t] = true
+	s := &schema{byName: map[string]int{}}
+	for declared := range t.Fields() {
+		name := cmp.Or(declared.Tag.Get("crdt"), declared.Name)
+		zero, causal := reflect.TypeAssert[store](reflect.Zero(declared.Type))
+		var fault string
+		switch first, twice := s.byName[name]; {
+		case !causal || declared.Type.PkgPath() != reflect.TypeFor[schema]().PkgPath(): // pointers and wrappers have the methods too
+			fault = fmt.Sprintf("has type %v, which is no crdt.Causal", declared.Type)
+		case !declared.IsExported():
+			fault = "is not exported"
+		case twice:
+			fault = fmt.Sprintf("has the name %q, as field %s has", name, t.Field(first).Name)
+		case name == "-" || strings.Contains(name, ","):
+			fault = fmt.Sprintf("has the tag %q, but the tag is only a name and has no options", name)
+		}
+		if fault != "" {
+			return nil, fmt.Errorf("crdt: record %v: field %s %s", t, declared.Name, fault)
+		}
+		inside := nestingOf(zero)
+		if inside.record != nil && !checked[inside.record] {
+			if _, err := readSchema(inside.record, checked); err != nil {
+				return nil, err
+			}
+		}
+		f := zero.asField()
+		head := wire.AppendUint64([]byte{inside.shape()}, xxhash.Sum64String(f.layout))[:labelHead]
+		f.name, f.prefix = name, wire.AppendBytes(nil, append(head, name...))
+		s.byName[name] = len(s.fields)
+		s.fields = append(s.fields, f)
+	}
+	s.fields = append(s.fields, MVRegister[string]{}.asField())
+	return s, nil
+}
+
+// find returns the field of an encoded dot, and the payload for that field. The caller has checked the label's length.
+func (s *schema) find(b []byte) (i int, payload []byte, err error) {
+	r := wire.NewReader(b)
+	i, known := s.byName[string(r.Bytes()[labelHead:])]
+	if !known {
+		return len(s.fields) - 1, b, nil
+	}
+	if !bytes.HasPrefix(b, s.fields[i].prefix) {
+		return i, nil, ErrFieldType
+	}
+	return i, r.Rest(), nil
+}
+
+// layout describes the encoding of an element. A decoder for another layout would misread the element or drop a part of it.
+// The names of types and the order of fields do not count.
+func layout[E any]() string {
+	switch any(new(E)).(type) {
+	case *time.Time:
+	case encoding.BinaryUnmarshaler:
+		return "binary"
+	}
+	if t := reflect.TypeFor[E](); t.Kind() < reflect.Array || t.Kind() == reflect.String {
+		return t.Kind().String() // appendElem ignores its JSON methods
+	}
+	return jsonLayout(reflect.TypeFor[E](), nil)
+}
+
+func jsonLayout(t reflect.Type, outer []reflect.Type) string {
+	var parts []string
+	switch k, path := t.Kind(), append(outer, t); {
+	case t == timeType:
+		return "time"
+	case encodesItself(t) || slices.Contains(outer, t):
+		return "own"
+	case k == reflect.Struct:
+		for f := range t.Fields() {
+			if tag := f.Tag.Get("json"); tag != "-" && (f.IsExported() || f.Anonymous) {
+				name, _, _ := strings.Cut(tag, ",")
+				parts = append(parts, cmp.Or(name, f.Name)+":"+jsonLayout(f.Type, path))
+			}
+		}
+		slices.Sort(parts)
+	case k == reflect.Map:
+		parts = []string{jsonLayout(t.Key(), path), jsonLayout(t.Elem(), path)}
+	case k == reflect.Array:
+		parts = []string{fmt.Sprint(t.Len()), jsonLayout(t.Elem(), path)}
+	case k == reflect.Slice || k == reflect.Pointer:
+		parts = []string{jsonLayout(t.Elem(), path)}
+	}
+	return fmt.Sprint(t.Kind(), parts)
+}
