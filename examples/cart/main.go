@@ -1,6 +1,6 @@
-// Command cart is a shop in three data centres that continues to sell during a partition. Carts are ORMaps of ORSets,
-// in which an add wins over a concurrent remove. The stock is a BoundedCounter, so the three centres together cannot
-// sell more than there is. Each pair of centres exchanges deltas. In the middle of the sale one centre is cut off, and
+// Command cart is a shop in three data centres that continues to sell during a partition. A cart is an ORMap of
+// Records, and each field of a record merges by its own rule. The stock is a BoundedCounter, so the three centres together
+// cannot sell more than there is. Each pair of centres exchanges deltas. In the middle of the sale one centre is cut off, and
 // continues to sell with the rights that it holds. At the end the three centres merge their states. The states must be
 // equal, and nothing may be oversold. Otherwise the program exits with status 1.
 package main
@@ -16,16 +16,24 @@ import (
 
 const about = "Sells from three data centres while one of them is cut off. Exits 1 if the copies differ at the end, or if stock is oversold."
 
+type item struct {
+	Quantity crdt.CausalCounter      `crdt:"quantity"`
+	Gift     crdt.EWFlag             `crdt:"gift"`
+	Note     crdt.MVRegister[string] `crdt:"note"`
+}
+
+type cart = crdt.ORMap[string, crdt.Record[item]]
+
 // shop is one data centre. Each change returns a delta, which the caller sends to the other shops.
 type shop struct {
 	id    coterie.NodeID
-	carts crdt.ORMap[string, crdt.ORSet[string]]
+	carts crdt.ORMap[string, cart]
 	stock crdt.BoundedCounter
 	sold  int
 }
 
 type delta struct {
-	carts crdt.ORMap[string, crdt.ORSet[string]]
+	carts crdt.ORMap[string, cart]
 	stock crdt.BoundedCounter
 }
 
@@ -53,13 +61,15 @@ func (s *shop) restock(n uint64, others ...coterie.NodeID) (delta, error) {
 
 // sell takes one item from the stock and puts it into the cart. It asks no other shop.
 // If this shop has no rights left, the error is crdt.ErrRights: let another shop lend some.
-func (s *shop) sell(customer, item string) (delta, error) {
+func (s *shop) sell(customer, name string) (delta, error) {
 	sale, err := s.stock.Dec(s.id, 1)
 	if err != nil {
 		return delta{}, err
 	}
 	s.sold++
-	return delta{carts: s.add(customer, item).carts, stock: sale}, nil
+	d := s.edit(customer, name, func(i *item) { i.Quantity.Add(s.id, 1) })
+	d.stock = sale
+	return d, nil
 }
 
 // lend gives half of this shop's rights to another shop.
@@ -68,12 +78,14 @@ func (s *shop) lend(to coterie.NodeID) (delta, error) {
 	return delta{stock: share}, err
 }
 
-func (s *shop) add(customer, item string) delta {
-	return delta{carts: s.carts.Update(customer, func(c *crdt.ORSet[string]) crdt.ORSet[string] { return c.Add(s.id, item) })}
+// edit changes an item of a cart, and creates both if they are missing.
+func (s *shop) edit(customer, name string, change func(*item)) delta {
+	return delta{carts: s.carts.Update(customer, func(c *cart) cart { return c.Update(name, crdt.Edit(change)) })}
 }
 
-func (s *shop) remove(customer, item string) delta {
-	return delta{carts: s.carts.Update(customer, func(c *crdt.ORSet[string]) crdt.ORSet[string] { return c.Remove(item) })}
+// remove takes an item out of a cart. Edits that this shop has not seen survive.
+func (s *shop) remove(customer, name string) delta {
+	return delta{carts: s.carts.Update(customer, func(c *cart) cart { return c.Remove(name) })}
 }
 
 // merge applies the delta of another shop. Deltas may arrive in any order, and more than once.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -12,6 +11,9 @@ import (
 const (
 	stock     = 100
 	customers = 400
+
+	// Eve's poster has the edits of both sides. Her shirt has only the edit that its remover had not seen.
+	merged = `{"poster":{"gift":true,"note":["for Ada"],"quantity":1},"shirt":{"gift":false,"note":[],"quantity":1}}`
 )
 
 // world is the three shops and the network between them.
@@ -38,8 +40,12 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	d.carts = ams.add("eve", "ticket").carts
 	w.send(ams, d)
+	w.send(ams, ams.edit("eve", "poster", func(i *item) { i.Quantity.Add(ams.id, 1) }))
+	w.send(ams, ams.edit("eve", "shirt", func(i *item) {
+		i.Quantity.Add(ams.id, 3)
+		i.Note.Set(ams.id, "size M")
+	}))
 	w.sync()
 	fmt.Printf("%d tickets: rights ams %d, nyc %d, sin %d\n", ams.stock.Value(), ams.stock.Rights("ams"),
 		nyc.stock.Rights("nyc"), sin.stock.Rights("sin"))
@@ -48,9 +54,11 @@ func run() error {
 	w.sync()
 	fmt.Printf("%d sold so far; now sin is cut off\n", w.sold())
 	w.cut = "sin"
-	// During the partition, a customer removes a ticket from the cart in one place and adds it in another.
-	w.send(ams, ams.remove("eve", "ticket"))
-	w.send(sin, sin.add("eve", "ticket"))
+	// The two sides change different fields of the poster. One side removes the shirt, and the other side changes it.
+	w.send(ams, ams.edit("eve", "poster", func(i *item) { i.Gift.Enable(ams.id) }))
+	w.send(sin, sin.edit("eve", "poster", func(i *item) { i.Note.Set(sin.id, "for Ada") }))
+	w.send(ams, ams.remove("eve", "shirt"))
+	w.send(sin, sin.edit("eve", "shirt", func(i *item) { i.Quantity.Add(sin.id, 1) }))
 	w.sell(customers)
 	w.sync()
 	fmt.Printf("cut off: ams sees %d left, sin %d; its own rights are %d\n", ams.stock.Value(), sin.stock.Value(),
@@ -135,6 +143,8 @@ func (w *world) sold() (n int) {
 func (w *world) check() error {
 	first := w.shops[0]
 	for _, s := range w.shops {
+		eve, _ := s.carts.Get("eve")
+		fmt.Printf("eve's cart at %s: %v\n", s.id, eve)
 		for _, pair := range [][2]interface{ MarshalBinary() ([]byte, error) }{{s.carts, first.carts}, {s.stock, first.stock}} {
 			a, err := pair[0].MarshalBinary()
 			if err != nil {
@@ -150,15 +160,14 @@ func (w *world) check() error {
 		}
 	}
 	eve, _ := first.carts.Get("eve")
-	fmt.Printf("merged: %d sold of %d, %d left, %d carts; eve's ticket is in her cart: %v\n", w.sold(), stock,
-		first.stock.Value(), first.carts.Len(), eve.Contains("ticket"))
+	fmt.Printf("merged: %d sold of %d, %d left, %d carts\n", w.sold(), stock, first.stock.Value(), first.carts.Len())
 	switch {
 	case w.sold() > stock:
 		return fmt.Errorf("oversold: %d of %d", w.sold(), stock)
 	case uint64(stock-w.sold()) != first.stock.Value():
 		return fmt.Errorf("%d sold, but %d left", w.sold(), first.stock.Value())
-	case !eve.Contains("ticket"):
-		return errors.New("an add was lost to a concurrent remove")
+	case eve.String() != merged:
+		return fmt.Errorf("eve's cart is %v, not %s", eve, merged)
 	}
 	return nil
 }
