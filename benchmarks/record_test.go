@@ -1,0 +1,80 @@
+package benchmarks
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/workload"
+)
+
+// BenchmarkRecord works on 10,000 records with a title, a quantity, a tick, a note and three tags. impl=maps keeps a record
+// as a map of five string registers. impl=yjs keeps it as a Y.Map, with a Y.Array for the tags.
+func BenchmarkRecord(b *testing.B) {
+	rows := workload.Rows(10_000)
+	recordRows(b, "coterie", workload.Records(), rows)
+	recordRows(b, "maps", workload.List[registers]{
+		Fill: func(m *registers, row workload.Row) registers {
+			delta := setRegister(m, "title", row.Title)
+			delta.Merge(setRegister(m, "quantity", strconv.FormatInt(row.Quantity, 10)))
+			delta.Merge(setRegister(m, "ticked", "true"))
+			delta.Merge(setRegister(m, "note", row.Note))
+			delta.Merge(setRegister(m, "tags", strings.Join(row.Tags, ",")))
+			return delta
+		},
+		SetNote: func(m *registers, note string) registers { return setRegister(m, "note", note) },
+	}, rows)
+	for _, work := range []string{"build", "decode", "edit", "apply"} {
+		b.Run("work="+work+"/impl=yjs", func(b *testing.B) { recordYjs(b, work, rows) })
+	}
+}
+
+type registers = crdt.ORMap[string, crdt.MVRegister[string]]
+
+func setRegister(m *registers, name, value string) registers {
+	return m.Update(name, func(r *crdt.MVRegister[string]) crdt.MVRegister[string] { return r.Set("phone", value) })
+}
+
+func recordRows[V crdt.Causal[V]](b *testing.B, impl string, list workload.List[V], rows []workload.Row) {
+	b.Helper()
+	b.Run("work=build/impl="+impl, func(b *testing.B) {
+		list.Build(b, rows)
+		before := crdtHeap()
+		m := list.Of(rows)
+		b.ReportMetric(float64(crdtHeap()-before), "heap-B")
+		runtime.KeepAlive(m)
+	})
+	b.Run("work=decode/impl="+impl, func(b *testing.B) { list.Decode(b, rows) })
+	b.Run("work=edit/impl="+impl, func(b *testing.B) { list.Edit(b, rows) })
+	b.Run("work=apply/impl="+impl, func(b *testing.B) { list.Apply(b, rows) })
+}
+
+// recordYjs reports the figures of testdata/record.js.
+func recordYjs(b *testing.B, work string, rows []workload.Row) {
+	b.Helper()
+	dir := os.Getenv("COTERIE_YJS")
+	if dir == "" {
+		b.Skip("COTERIE_YJS names no folder with yjs")
+	}
+	script, err := os.ReadFile("testdata/record.js")
+	workload.Check(b, err)
+	in, err := json.Marshal(map[string]any{"work": work, "rows": rows, "stride": workload.Stride})
+	workload.Check(b, err)
+	var figures map[string]float64
+	for b.Loop() {
+		cmd := exec.Command("node", "-e", string(script))
+		cmd.Dir, cmd.Stdin, cmd.Stderr = dir, bytes.NewReader(in), os.Stderr
+		out, err := cmd.Output()
+		workload.Check(b, err)
+		workload.Check(b, json.Unmarshal(out, &figures))
+	}
+	for unit, n := range figures {
+		b.ReportMetric(n, unit)
+	}
+}
