@@ -29,6 +29,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/consensus/tendermint"
 	crdtgossip "github.com/coterie-go/coterie/crdt/gossip"
+	"github.com/coterie-go/coterie/crdt/ot"
 	"github.com/coterie-go/coterie/hashring/shard"
 	"github.com/coterie-go/coterie/lock/leased"
 	"github.com/coterie-go/coterie/membership/coordinate"
@@ -93,6 +94,7 @@ func addLibrary(t *testing.T) *library {
 		add[raft.Metrics](l, "raft"),
 		add[tendermint.Metrics](l, "tendermint"),
 		add[crdtgossip.Metrics](l, "crdt_gossip"),
+		add[ot.Metrics](l, "crdt_ot"),
 		add[shard.Metrics](l, "shard_router"),
 		add[coordinate.Metrics](l, "coordinate"),
 		add[registry.Metrics](l, "registry"),

@@ -1,0 +1,138 @@
+package ot
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/coterie-go/coterie"
+)
+
+// Client is one editor's copy of a text. It has one edit in flight, and composes further edits meanwhile.
+// It does no I/O and is not safe for concurrent use. The zero value has an empty text at revision 0.
+type Client struct {
+	doc          Doc    // the server's text, as far as it was received
+	sent, unsent Op     // sent applies to doc, and unsent applies after sent
+	id           string // the ID of sent; empty if no edit is in flight
+	text         string // the text after unsent
+}
+
+// NewClient returns a Client that starts from a server's text.
+func NewClient(doc Doc) *Client { return &Client{doc: doc, text: doc.Text} }
+
+// Text returns the text with all local edits.
+func (c *Client) Text() string { return c.text }
+
+// Rev returns the newest revision that c has received.
+func (c *Client) Rev() uint64 { return c.doc.Rev }
+
+// Edit applies a local change to Text. It may return [ErrInvalid] or [coterie.ErrTooLarge], and then changes nothing.
+func (c *Client) Edit(op Op) error {
+	text, err := op.Apply(c.text)
+	if err = cmp.Or(err, (&Edit{Op: op}).fits(len(c.text), len(text))); err == nil {
+		c.text, c.unsent = text, c.unsent.Compose(op)
+	}
+	return err
+}
+
+// Outgoing returns the edit to submit, or false if the server has confirmed all local changes.
+// It returns a retry of the same edit until Receive gets that edit back.
+func (c *Client) Outgoing() (Edit, bool) {
+	if c.id == "" && !c.unsent.IsEmpty() {
+		c.id, c.sent, c.unsent = rand.Text()[:16], c.unsent, Op{}
+	}
+	return Edit{c.id, c.doc.Rev, c.sent}, c.id != ""
+}
+
+// Receive takes edits of the server, including the client's own, and ignores duplicates. It returns the change of Text,
+// for the editor and its cursors. It may return [ErrGap] or [ErrInvalid], and then changes nothing.
+func (c *Client) Receive(edits ...Edit) (change Op, err error) {
+	next := *c
+	for _, e := range edits {
+		if e.Rev < next.doc.Rev {
+			continue
+		} else if e.Rev > next.doc.Rev {
+			return Op{}, fmt.Errorf("%w: got the edit of revision %d at revision %d", ErrGap, e.Rev, next.doc.Rev)
+		}
+		if next.doc.Text, err = e.Op.Apply(next.doc.Text); err != nil {
+			return Op{}, err
+		}
+		if next.doc.Rev++; next.id != "" && e.ID == next.id {
+			next.id, next.sent = "", Op{}
+			continue
+		}
+		next.sent, e.Op = next.sent.Transform(e.Op, Left), e.Op.Transform(next.sent, Right)
+		next.unsent, e.Op = next.unsent.Transform(e.Op, Left), e.Op.Transform(next.unsent, Right)
+		change = change.Compose(e.Op)
+	}
+	if next.text, err = change.Apply(c.text); err != nil {
+		return Op{}, err
+	}
+	*c = next
+	return change, nil
+}
+
+// Draft is the local work before [Client.Reload], to show to the user or for a three-way merge.
+type Draft struct {
+	Base string `json:"base"` // the last text that was received from the server
+	Sent Op     `json:"sent"` // the edit that was in flight, as a change of Base
+	Text string `json:"text"` // Base with all local edits
+}
+
+// Reload continues from the server's whole text, after [ErrBehind] or a refused edit. It keeps the unsent edit, and places
+// it by comparing the texts. In a passage that others have rewritten, insertions move to its edge and deletions have no effect.
+//
+// An edit in flight is not sent again, because it may have been applied. Reload then does all its work, and returns
+// [coterie.ErrUnknownOutcome]: ask the user to check Draft.Sent. Invalid UTF-8 gives [ErrInvalid] and changes nothing.
+func (c *Client) Reload(doc Doc) (Draft, error) {
+	draft := Draft{c.doc.Text, c.sent, c.text}
+	base, _ := c.sent.Apply(c.doc.Text)
+	if !utf8.ValidString(base) || !utf8.ValidString(doc.Text) {
+		return draft, fmt.Errorf("%w: the text is not UTF-8", ErrInvalid)
+	}
+	var b builder
+	b.diff([]rune(base), []rune(doc.Text))
+	unsent := c.unsent.Transform(b.finish(), Left)
+	text, err := unsent.Apply(doc.Text)
+	if err != nil {
+		return draft, err
+	}
+	if c.id != "" {
+		err = fmt.Errorf("ot: %w for edit %s; check whether the text has Draft.Sent", coterie.ErrUnknownOutcome, c.id)
+	}
+	*c = Client{doc: doc, unsent: unsent, text: text}
+	return draft, err
+}
+
+// diff adds a change between two texts. It splits them at a passage that each has once. The passage is not near an end
+// of from, so the depth is logarithmic. A shortest change would take quadratic time.
+func (b *builder) diff(from, to []rune) {
+	const passage = 16
+	head, tail := 0, 0
+	for ; len(from) > 0 && len(to) > 0 && from[0] == to[0]; head++ {
+		from, to = from[1:], to[1:]
+	}
+	for ; len(from) > 0 && len(to) > 0 && from[len(from)-1] == to[len(to)-1]; tail++ {
+		from, to = from[:len(from)-1], to[:len(to)-1]
+	}
+	b.add(part{skip, head, ""})
+	defer b.add(part{skip, tail, ""})
+	before, after := string(from), string(to)
+	for _, eighths := range []int{4, 3, 5, 2, 6, 1, 7} {
+		i := (len(from) - passage) * eighths / 8
+		if i <= 0 {
+			break
+		}
+		if anchor := string(from[i : i+passage]); strings.Count(after, anchor) == 1 && strings.Count(before, anchor) == 1 {
+			left, _, _ := strings.Cut(after, anchor)
+			j := utf8.RuneCountInString(left)
+			b.diff(from[:i], to[:j])
+			b.diff(from[i:], to[j:])
+			return
+		}
+	}
+	b.add(part{insert, len(to), after})
+	b.add(part{remove, len(from), ""})
+}

@@ -1,0 +1,31 @@
+// Package ot edits plain text by operational transformation, with a server that orders the edits.
+//
+// Use it for browser editors that send the operations of the npm package ot-text-unicode. Use crdt/text for long offline
+// work, or without a server. A server that decodes and applies the 260,000 keystrokes of a paper of 105 kB needs:
+//
+//	                   ot                crdt/text
+//	time per edit      10 µs             0.7 µs
+//	bytes per edit     55, as JSON       21
+//	memory             2.6 MB, bounded   1.3 MB
+//	stored state       1.2 MB            74 kB
+//
+// # Protocol
+//
+// You carry the messages, for example over a WebSocket. [Client] follows these rules, and a browser must do the same:
+//  1. Load a [Doc]: {"rev":7,"text":"hello"}.
+//  2. Send one [Edit] with a new random id: {"id":"Zk3q81Lw","rev":7,"op":[5," world"]}. Retry with the same id.
+//  3. Receive the server's edits in order. Transform local edits over them, with the local edits on the left side.
+//  4. The edit with your id is the confirmation. Only then send the next edit.
+//
+// A [Server] works alone, in memory. If it restarts without its newest state, it reuses revisions, so all clients must reload.
+// For durability make it the [coterie.StateMachine] of a Raft group, and use [Propose], [Fetch] and [Load].
+//
+// # Guarantees and limits
+//
+// Clients without local edits have the same text at the same revision. Messages may be lost, repeated and reordered.
+// An edit applies at most once. The server finds a retry in its history, and keeps nothing for a client.
+// A client behind [MaxHistoryBytes] of history gets [ErrBehind], and [Client.Reload] keeps its unsent edit.
+//
+// Each edit copies the text, which has at most [MaxTextBytes]. A replica also limits the size of a command.
+// The server does not authenticate clients.
+package ot

@@ -1,0 +1,149 @@
+package ot
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/coterie-go/coterie"
+)
+
+// Propose is [Server.Submit] through a replica of a Server. A retry is safe after each error, also at another node.
+func Propose(ctx context.Context, replica coterie.Replica, e Edit) (rev uint64, err error) {
+	a, err := call(ctx, replica.Propose, e)
+	return a.Rev, err
+}
+
+// Fetch is [Server.Since] as a linearizable read of a replica.
+func Fetch(ctx context.Context, replica coterie.Replica, rev uint64) ([]Edit, error) {
+	a, err := call(ctx, replica.Read, rev)
+	return a.Edits, err
+}
+
+// Load is [Server.Doc] as a linearizable read of a replica.
+func Load(ctx context.Context, replica coterie.Replica) (Doc, error) {
+	a, err := call(ctx, replica.Read, nil)
+	return a.Doc, err
+}
+
+// answer is the content of a result or a snapshot.
+type answer struct {
+	Doc
+	Edits []Edit        `json:"edits,omitzero"`
+	Err   *refusalError `json:"error,omitzero"`
+}
+
+// refusalError carries an error through a replica.
+type refusalError struct {
+	Text  string `json:"text"`
+	Kinds []int  `json:"kinds"` // indexes of errorKinds
+}
+
+var errorKinds = []error{ErrInvalid, ErrBehind, coterie.ErrUnknownOutcome, coterie.ErrTooLarge, coterie.ErrOverloaded}
+
+func (e *refusalError) Error() string { return e.Text }
+func (e *refusalError) Is(err error) bool {
+	return slices.Contains(e.Kinds, slices.Index(errorKinds, err))
+}
+
+func (a answer) with(err error) []byte {
+	if err != nil {
+		a.Err = &refusalError{Text: err.Error()}
+		for i, kind := range errorKinds {
+			if errors.Is(err, kind) {
+				a.Err.Kinds = append(a.Err.Kinds, i)
+			}
+		}
+	}
+	b, _ := encode(a) // only an invalid Op fails, and the history has none
+	return b
+}
+
+func call(ctx context.Context, send func(context.Context, []byte) ([]byte, error), request any) (a answer, err error) {
+	b, err := encode(request)
+	if err != nil {
+		return a, err
+	}
+	if b, err = send(ctx, b); err != nil {
+		return a, err
+	}
+	if err = decode(b, "answer", &a); a.Err != nil {
+		err = a.Err
+	}
+	return a, err
+}
+
+// CheckCommand keeps malformed commands and newer formats out of the log.
+func (*Server) CheckCommand(command []byte) error { return decode(command, "command", new(Edit)) }
+
+// MachineKind lets a node refuse the data of another state machine.
+func (*Server) MachineKind() string { return "ot" }
+
+// Apply implements [coterie.StateMachine], for [Propose].
+func (s *Server) Apply(entry coterie.Entry) []byte {
+	var e Edit
+	if decode(entry.Command, "command", &e) != nil {
+		return answer{}.with(ErrInvalid) // the texts of encoding/json may differ between replicas
+	}
+	rev, err := s.Submit(e)
+	return answer{Doc: Doc{Rev: rev}}.with(err)
+}
+
+// Query implements [coterie.StateMachine], for [Fetch] and [Load].
+func (s *Server) Query(query []byte) ([]byte, error) {
+	var rev *uint64
+	if err := decode(query, "query", &rev); err != nil {
+		return nil, err
+	}
+	if rev == nil {
+		return encode(s.Doc())
+	}
+	edits, err := s.Since(*rev)
+	return answer{Edits: edits}.with(err), nil
+}
+
+// Snapshot implements [coterie.StateMachine]. A snapshot holds the text and the history.
+func (s *Server) Snapshot() (func(io.Writer) error, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a := answer{Doc: Doc{s.rev, string(s.text)}, Edits: append([]Edit{}, s.history...)}
+	return func(w io.Writer) error { _, err := w.Write(a.with(nil)); return err }, nil
+}
+
+// Restore implements [coterie.StateMachine]. An error changes nothing.
+func (s *Server) Restore(r io.Reader) error {
+	var a answer
+	b, err := io.ReadAll(r)
+	if err = cmp.Or(err, decode(b, "snapshot", &a)); err != nil {
+		return err
+	}
+	valid := utf8.Valid(b) && a.Edits != nil && len(a.Text) <= MaxTextBytes
+	for i, e := range a.Edits {
+		valid = valid && e.Rev < a.Rev && a.Rev-e.Rev == uint64(len(a.Edits)-i)
+	}
+	if !valid {
+		return fmt.Errorf("%w: the text or the history of the snapshot is damaged", ErrInvalid)
+	}
+	s.reset(a.Doc, a.Edits)
+	return nil
+}
+
+// Empty reports whether a backup may replace the state.
+func (s *Server) Empty() bool { return s.Doc().Rev == 0 }
+
+// Restored follows the Restore of a backup. It raises the revision by gap, so that all earlier clients get [ErrBehind].
+func (s *Server) Restored(_ time.Time, gap uint64) {
+	s.reset(Doc{s.Doc().Rev + gap, s.Doc().Text}, nil)
+}
+
+func (s *Server) reset(doc Doc, history []Edit) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.history, s.historyBytes = nil, 0
+	s.advance(doc.Rev, []byte(doc.Text), history...)
+}

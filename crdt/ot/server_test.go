@@ -1,0 +1,219 @@
+package ot
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testsize"
+)
+
+func snapshot(s *Server) []byte {
+	var b bytes.Buffer
+	return must(&b, must(s.Snapshot())(&b)).Bytes()
+}
+
+func restart(s *Server) *Server {
+	next := new(Server)
+	return must(next, next.Restore(bytes.NewReader(snapshot(s))))
+}
+
+// write applies the ops of another client.
+func write(s *Server, ops ...Op) *Server {
+	for _, op := range ops {
+		must(s.Submit(Edit{fmt.Sprint("w", s.Doc().Rev), s.Doc().Rev, op}))
+	}
+	return s
+}
+
+// flood pushes all edits out of the history, and keeps the text.
+func flood(s *Server) {
+	for range 9 {
+		write(s, Insert(0, strings.Repeat("x", MaxHistoryBytes/8)), Delete(0, MaxHistoryBytes/8))
+	}
+}
+
+func settle(s *Server, c *Client) {
+	for e, ok := c.Outgoing(); ok || c.Rev() < s.Doc().Rev; e, ok = c.Outgoing() {
+		if ok {
+			must(s.Submit(e))
+		}
+		must(c.Receive(must(s.Since(c.Rev()))...))
+	}
+}
+
+// All characters are distinct. The oracle is the set of characters that somebody typed and nobody deleted.
+func TestClientsConvergeOverLinksThatLoseRepeatAndReorder(t *testing.T) {
+	testsize.Checks(t, 200, 50_000)
+	rapid.Check(t, func(t *rapid.T) {
+		d, s, clients := rapidDice(t), new(Server), []*Client{{}, {}, {}}
+		var sent []Edit
+		var want string
+		for step := range 80 {
+			switch c := clients[d(3)]; d(6) {
+			case 0, 1:
+				text, typed := []rune(c.Text()), string([]rune{'😀' + rune(step), '世' + rune(step)})
+				pos := d(len(text) + 1)
+				n := d(min(3, len(text)-pos+1))
+				require.NoError(t, c.Edit(Replace(pos, n, typed)))
+				for _, r := range text[pos : pos+n] {
+					want = strings.ReplaceAll(want, string(r), "")
+				}
+				want += typed
+			case 2, 3:
+				if e, ok := c.Outgoing(); ok {
+					sent = append(sent, e)
+					must(s.Submit(sent[len(sent)-1-d(len(sent))]))
+				}
+			case 4:
+				before, edits := *c, must(s.Since(uint64(d(int(s.Doc().Rev)+1))))
+				edits = edits[:len(edits)-d(len(edits)+1)]
+				change, err := c.Receive(edits...)
+				if len(edits) > 0 && edits[0].Rev > before.Rev() {
+					require.ErrorIs(t, err, ErrGap)
+					require.Equal(t, before, *c)
+				} else {
+					require.Equal(t, c.Text(), must(must(change, err).Apply(before.Text())))
+				}
+			case 5:
+				s = restart(s)
+			}
+		}
+		for _, c := range clients {
+			settle(s, c)
+		}
+		for _, e := range sent {
+			must(s.Submit(e))
+		}
+		for _, c := range clients {
+			settle(s, c)
+			require.Equal(t, s.Doc().Text, c.Text())
+		}
+		require.ElementsMatch(t, []rune(want), []rune(s.Doc().Text))
+	})
+}
+
+func TestClientBehindTheBoundedHistoryKeepsItsUnsentEdit(t *testing.T) {
+	d := dice(rand.New(rand.NewPCG(1, 2)).IntN)
+	head, tail := d.text(500), d.text(500)
+	s := write(new(Server), Insert(0, head+"old"+tail))
+	c := NewClient(s.Doc())
+	require.NoError(t, c.Edit(Replace(500, 3, "new")))
+	flood(write(s, Insert(1003, "]"), Insert(0, "[")))
+	require.Equal(t, Metrics{21, len(s.Doc().Text), 15, s.historyBytes}, s.Metrics())
+	require.LessOrEqual(t, s.historyBytes, MaxHistoryBytes)
+	require.Len(t, must(s.Since(6)), 8, "one page")
+	require.ErrorIs(t, second(s.Since(5)), ErrBehind)
+	require.ErrorIs(t, second(s.Since(c.Rev())), ErrBehind)
+
+	require.Equal(t, Draft{Base: head + "old" + tail, Text: head + "new" + tail}, must(c.Reload(s.Doc())))
+	settle(s, c)
+	require.Equal(t, "["+head+"new"+tail+"]", s.Doc().Text)
+	require.Equal(t, s.Doc().Text, c.Text())
+}
+
+func TestEditInFlightBehindTheHistoryHasAnUnknownOutcome(t *testing.T) {
+	for arrived, want := range map[bool]string{true: "unsent text sent", false: "unsent text"} {
+		s := write(new(Server), Insert(0, "text"))
+		c := NewClient(s.Doc())
+		require.NoError(t, c.Edit(Insert(4, " sent")))
+		e, _ := c.Outgoing()
+		require.NoError(t, c.Edit(Insert(0, "unsent ")))
+		if arrived {
+			must(s.Submit(e))
+		}
+		flood(s)
+		require.ErrorIs(t, second(s.Submit(e)), ErrBehind)
+		require.ErrorIs(t, second(s.Submit(e)), coterie.ErrUnknownOutcome)
+		draft, err := c.Reload(s.Doc())
+		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+		require.Equal(t, Draft{"text", e.Op, "unsent text sent"}, draft)
+		settle(s, c)
+		require.Equal(t, want, s.Doc().Text)
+	}
+}
+
+func TestRestartedClientIsNotTakenForARetry(t *testing.T) {
+	var s Server
+	for range 2 {
+		var c Client
+		require.NoError(t, c.Edit(Insert(0, "a")))
+		e, _ := c.Outgoing()
+		must(s.Submit(e))
+	}
+	require.Equal(t, Doc{2, "aa"}, s.Doc())
+}
+
+func TestRefusedEditChangesNothing(t *testing.T) {
+	s := write(new(Server), Insert(0, "ab"), Insert(2, "cd"))
+	before := snapshot(s)
+	for name, e := range map[string]Edit{
+		"past the end":     {"x", 2, Delete(3, 2)},
+		"past the old end": {"x", 1, Insert(3, "x")},
+		"future":           {"x", 3, Insert(0, "x")},
+		"invalid UTF-8":    {"x", 1, Insert(0, "\xff")},
+		"no id":            {"", 2, Insert(0, "x")},
+		"long id":          {strings.Repeat("x", 65), 2, Insert(0, "x")},
+		"taken id, moved":  {"w1", 1, Insert(1, "cd")},
+		"taken id":         {"w1", 1, Insert(2, "x")},
+	} {
+		require.ErrorIs(t, second(s.Submit(e)), ErrInvalid, name)
+	}
+	require.ErrorIs(t, second(s.Submit(Edit{"x", 2, Insert(0, strings.Repeat("x", MaxTextBytes-3))})), coterie.ErrTooLarge)
+	require.Equal(t, before, snapshot(s))
+
+	write(s, Insert(0, strings.Repeat("x", MaxTextBytes-4)))
+	comb := parse("[" + strings.Repeat(`1,{"d":1},`, 1<<15) + `"x"]`)
+	require.ErrorIs(t, second(s.Submit(Edit{"x", 3, comb})), coterie.ErrTooLarge)
+	write(s, Delete(0, 1), Insert(0, "y"))
+}
+
+func TestClientRefusesBadInput(t *testing.T) {
+	c := NewClient(Doc{1, "ab"})
+	before := *c
+	require.ErrorIs(t, c.Edit(Delete(2, 1)), ErrInvalid)
+	require.ErrorIs(t, c.Edit(Insert(0, strings.Repeat("x", MaxTextBytes))), coterie.ErrTooLarge)
+	require.ErrorIs(t, second(c.Receive(Edit{"a", 1, Delete(0, 1)}, Edit{"b", 2, Delete(1, 1)})), ErrInvalid)
+	require.ErrorIs(t, second(c.Reload(Doc{2, "\xff"})), ErrInvalid)
+	require.ErrorIs(t, second(NewClient(Doc{1, "\xff"}).Reload(Doc{})), ErrInvalid)
+	require.Equal(t, before, *c)
+	require.Equal(t, Delete(0, 1), must(c.Receive(Edit{"", 1, Delete(0, 1)})), "an empty ID confirms nothing")
+}
+
+func TestLargeEditFarBehindMustCatchUpFirst(t *testing.T) {
+	s, c := write(new(Server), make([]Op, 300)...), new(Client)
+	require.NoError(t, c.Edit(Insert(0, strings.Repeat("x", MaxTextBytes))))
+	e, _ := c.Outgoing()
+	require.ErrorIs(t, second(s.Submit(e)), coterie.ErrOverloaded)
+	must(c.Receive(must(s.Since(0))...))
+	settle(s, c)
+	require.Len(t, s.Doc().Text, MaxTextBytes)
+}
+
+func TestWaitEndsWithAnEditOrWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, got := new(Server), make(chan []Edit, 2)
+		for range 2 {
+			go func() { got <- must(s.Wait(t.Context(), 1)) }()
+		}
+		for range 2 {
+			synctest.Wait()
+			require.Empty(t, got)
+			write(s, Insert(0, "a"))
+		}
+		for range 2 {
+			require.Equal(t, []Edit{{"w1", 1, Insert(0, "a")}}, <-got)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		require.ErrorIs(t, second(s.Wait(ctx, 2)), context.Canceled)
+	})
+}
