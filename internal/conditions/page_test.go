@@ -55,6 +55,10 @@ func (n *notes) write(page *strings.Builder, row int) {
 // cell returns the verdict of a package in a row, and adds its reasons to the notes.
 func cell(a *adapter, r row, faults, reasons *notes) string {
 	name := shortName(a.name)
+	if r.number == settingsRow.number && len(a.settings) == 0 {
+		reasons.add("It has no settings.", name)
+		return "–"
+	}
 	if len(r.of(a)) == 0 {
 		for _, x := range absent {
 			if r.scenarios(a)[0].needs&^a.has&x.feature != 0 {
@@ -79,7 +83,7 @@ const introduction = `# Guarantees under hard conditions
 The tests of ` + "`internal/conditions`" + ` run whole Nodes through the conditions below, in virtual time. They also write this page.
 A group has three nodes, or four if it is Byzantine. Some scenarios use five or seven. ` + "`mvcc`, `locking`, `saga`, `cache`, `stream` and the `Fence` of `lock`" + ` have one. Disks and links are simulated in memory.
 
-- The replicas run a ` + "`kv.Store`. `kv`, `mq` and `leased`" + ` run on Raft.
+- The replicas run a ` + "`kv.Store`. `kv`, `mq`, `ot` and `leased`" + ` run on Raft.
 - ` + "All nodes of `embed` have `Found` and `Join`. A write is one `Commit` of a key and a message." + `
 - ` + "`chain` and `primarybackup` have a master that never fails, and `heartbeat` as their detector. `primarybackup` runs in the mode `Sync`." + `
 - With a lock or an election, a write uses a fenced resource. With a commit protocol it is a transaction of the connected nodes.
