@@ -62,7 +62,7 @@ run(); console.log(run(), result.length);`
 	})
 }
 
-// BenchmarkOTTransform transforms one edit of one character over another. Edits at one position take the general path.
+// BenchmarkOTTransform transforms one edit of one character over another. Replacements have two parts, and take the general path.
 func BenchmarkOTTransform(b *testing.B) {
 	run := func(b *testing.B, doc string, ops []ot.Op) {
 		b.Run("impl=coterie", func(b *testing.B) {
@@ -73,7 +73,7 @@ func BenchmarkOTTransform(b *testing.B) {
 		otPeer(b, doc, ops, `type.transform(ops[i&63], ops[(i+1)&63], 'left')`)
 	}
 	otTexts(b, run)
-	b.Run("text=ascii/position=same", func(b *testing.B) { run(b, "", slices.Repeat([]ot.Op{ot.Insert(5, "x")}, 64)) })
+	b.Run("text=ascii/edit=replace", func(b *testing.B) { run(b, "", slices.Repeat([]ot.Op{ot.Replace(5, 1, "x"), ot.Replace(9, 1, "y")}, 32)) })
 }
 
 // BenchmarkOTApply applies one edit to 100,000 characters. impl=coterie allocates a string, and impl=coterie-append reuses a

@@ -136,13 +136,15 @@ const (
 // Transform returns o as it applies after other, where both were made for one text. The argument side is the side of o.
 // Applying a and b.Transform(a, Right) gives the same text as applying b and a.Transform(b, Left).
 func (o Op) Transform(other Op, side Side) Op {
-	if len(o.parts) == 1 && len(other.parts) == 1 { // most edits change one place, and do not touch each other
+	if len(o.parts) == 1 && len(other.parts) == 1 { // most edits change one place, and then need no allocation
 		switch p, q := &o.parts[0], &other.parts[0]; {
-		case o.at+p.n < other.at:
+		case o.at+p.n <= other.at, p.kind == insert && o.at == other.at && (side == Left || q.kind == remove):
 			return o
 		case q.kind == remove && other.at+q.n <= o.at:
 			return Op{o.at - q.n, o.parts}
-		case q.kind == insert && other.at < o.at && o.at+p.n+q.n <= maxSpan:
+		case q.kind == remove && o.at == other.at && p.n <= q.n:
+			return Op{}
+		case q.kind == insert && other.at <= o.at && o.at+p.n+q.n <= maxSpan:
 			return Op{o.at + q.n, o.parts}
 		}
 	}

@@ -167,6 +167,19 @@ require('readline').createInterface({input: process.stdin}).on('line', line => {
 	t.Logf("%d pairs agree", pairs)
 }
 
+func TestShortcutsOfTransformAgreeWithTheGeneralPath(t *testing.T) {
+	var ops []Op
+	for i := range 15 {
+		ops = append(ops, Insert(i/3, "abc"[i%3:]), Delete(i/3, 1+i%3))
+	}
+	for _, a := range ops {
+		for _, b := range ops {
+			require.Equal(t, a.interleave(b, Left), a.Transform(b, Left))
+			require.Equal(t, a.interleave(b, Right), a.Transform(b, Right))
+		}
+	}
+}
+
 func TestCursorStaysAtItsCharacter(t *testing.T) {
 	for pos, want := range []int{0, 1, 3, 3, 5} {
 		require.Equal(t, want, parse(`[1,"😭y",{"d":2},"q"]`).Cursor(pos))
