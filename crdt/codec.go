@@ -64,7 +64,7 @@ func readHead(r *wire.Reader, k kind) error {
 		return err
 	}
 	if got := kind(r.Byte()); r.Err() == nil && got != k {
-		r.Fail("a %v", got)
+		r.Fail("the encoding has another type: %v", got)
 	}
 	return nil
 }
@@ -210,19 +210,11 @@ func appendSized(b []byte, f func([]byte) ([]byte, error)) ([]byte, error) {
 	return slices.Replace(b, start, start+1, wire.AppendUvarint(length[:0], n)...), nil
 }
 
-// appendContext appends the context with its length.
-func (k *kernel[P]) appendContext(b []byte) ([]byte, error) {
-	if k.seen.IsEmpty() && !k.empty() {
-		return b, errors.New("crdt: a part of a document has no encoding; encode the document, or a copy from Get or Value")
-	}
-	return appendSized(b, k.seen.AppendBinary)
-}
-
 // appendKernel appends the encoding of a kernel. It begins with the context and its length. Then come the replicas
 // with live dots, in the order of ids. Each has its id, the number of its dots, and for each dot the gap before it and
 // the payload with its length.
 func appendKernel[P any](b []byte, k kind, s *kernel[P], enc func([]byte, P) ([]byte, error)) ([]byte, error) {
-	b, err := s.appendContext(appendHead(b, k))
+	b, err := appendSized(appendHead(b, k), s.seen.AppendBinary)
 	if err != nil {
 		return b, err
 	}

@@ -38,7 +38,7 @@ func (l *lane[P]) hash(index uint64) (h uint64) {
 
 // appendDigest appends the digest of a kernel.
 func (k *kernel[P]) appendDigest(b []byte) ([]byte, error) {
-	b, err := k.appendContext(append(b, format))
+	b, err := appendSized(append(b, format), k.seen.AppendBinary)
 	if err != nil {
 		return b, err
 	}

@@ -55,7 +55,7 @@
 //   - Set Config.Confirm. Save the state of the delivered deltas, and then confirm them.
 //   - Do not save an own delta before its delivery, because a crash may lose its broadcast.
 //   - Use a new replica id after each start, because a delta from before the crash may still arrive.
-//   - After a Missed event, merge the state of another replica.
+//   - After a Missed event, merge and save the state of a replica that has delivered those messages, such as their sender.
 //
 // # Identity
 //

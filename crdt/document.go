@@ -1,6 +1,7 @@
 package crdt
 
 import (
+	"errors"
 	"iter"
 	"math"
 	"reflect"
@@ -54,6 +55,13 @@ func (n nesting) shape() byte {
 	return 2 * n.maps
 }
 
+// shapeOf panics for an invalid struct, also in an empty map. Otherwise the first delta of a peer would cause the panic.
+func shapeOf(root store) byte {
+	n := nestingOf(root)
+	schemaOf(n.record)
+	return n.shape()
+}
+
 // Keys and labels have separate tables, so that references to the few labels stay short.
 const (
 	keyTable = iota
@@ -89,8 +97,11 @@ func replicasOf(seen clock.DotSet) iter.Seq[coterie.NodeID] {
 
 // appendDocument appends the encoding of root, whose kernel is k.
 func appendDocument[P any](b []byte, root store, k *kernel[P]) ([]byte, error) {
-	shape := nestingOf(root).shape()
-	b, err := k.appendContext(append(appendHead(b, kindRecord), shape))
+	if k.seen.IsEmpty() && !k.empty() {
+		return b, errors.New("crdt: a part of a document has no encoding; encode the document, or a copy from Get or Value")
+	}
+	shape := shapeOf(root)
+	b, err := appendSized(append(appendHead(b, kindRecord), shape), k.seen.AppendBinary)
 	if err != nil {
 		return b, err
 	}
@@ -156,7 +167,7 @@ func readDocument[V Causal[V]](b []byte, to *V) error {
 	if err := readHead(&r, kindRecord); err != nil {
 		return err
 	}
-	shape := nestingOf(root).shape()
+	shape := shapeOf(root)
 	if got := r.Byte(); got != shape {
 		r.Fail("records inside %d maps, not %d", got/2, shape/2)
 	}

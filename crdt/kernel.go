@@ -19,7 +19,7 @@ import (
 // Invariant: every live dot is in the context.
 type kernel[P any] struct {
 	seen    clock.DotSet
-	live    []lane[P]                 // in the order of arrival: a lane's place is the small handle of its replica
+	live    []lane[P]                 // a lane's place is the small handle of its replica
 	handles map[coterie.NodeID]uint32 // the handle of each replica; nil while there are no more than fewLanes
 	edit    *edit                     // the change in progress of the enclosing map or record, if it gathers the delta
 }
@@ -50,10 +50,19 @@ func (k *kernel[P]) setSingle(d clock.Dot, payload P, mem *singleton[P]) {
 	k.seen.Add(d)
 }
 
-// laneOf returns the handle of a replica, and assigns one at the first use.
+// laneOf returns the handle of a replica, and assigns one at the first use. A small kernel reuses an empty lane, so
+// that a register does not grow with each replica that has ever written it.
 func (k *kernel[P]) laneOf(id coterie.NodeID) uint32 {
 	if i := k.findLane(id); i >= 0 {
 		return uint32(i)
+	}
+	if k.handles == nil {
+		for i := range k.live {
+			if len(k.live[i].chunks) == 0 { // no ref names an empty lane
+				k.live[i].id = id
+				return uint32(i)
+			}
+		}
 	}
 	l := uint32(len(k.live))
 	k.live = extend(k.live)
@@ -197,7 +206,7 @@ func (k *kernel[P]) count() (n int) {
 // side has removed it, and it is removed. It calls added after a dot becomes live, and removed before a dot is removed.
 // Both may be nil.
 func (k *kernel[P]) merge(o *kernel[P], added, removed func(ref, P)) {
-	if k.edit != nil && !o.empty() { // a dot of o may name another operation here, or belong to another field
+	if k.edit != nil { // a dot of o may name another operation here, or belong to another field
 		panic("crdt: Merge into a part of a document; merge into the whole document")
 	}
 	k.mergeRemovals(o, removed)

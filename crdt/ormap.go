@@ -135,7 +135,16 @@ func (m ORMap[K, V]) Get(key K) (value V, found bool) {
 	if !found {
 		return value, false
 	}
-	return standalone(v.Clone()), true
+	return m.copyOf(v), true
+}
+
+// copyOf copies a value. Only the copy of a document gets a context. Existing programs merge other copies, and a context
+// would make such a merge remove dots.
+func (m ORMap[K, V]) copyOf(v V) V {
+	if m.nesting().record == nil {
+		return v.Clone()
+	}
+	return standalone(v.Clone())
 }
 
 // Contains reports whether the map has the key.
@@ -162,7 +171,7 @@ func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 			return
 		}
 		for key, v := range m.s.values {
-			if !yield(key, standalone(v.Clone())) {
+			if !yield(key, m.copyOf(v)) {
 				return
 			}
 		}
@@ -171,6 +180,9 @@ func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 
 // Stable drops the data that its values keep to handle concurrent events that can no longer arrive, as RWSet.Stable
 // does. It returns the number of dropped items.
+//
+// A key that has only tombstones goes with them. If such an element is added again, a replica that still has its tombstone
+// shows the element only after it has merged a state or Diff.
 func (m ORMap[K, V]) Stable(frontier clock.Vector) int {
 	if m.s == nil {
 		return 0

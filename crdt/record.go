@@ -1,6 +1,7 @@
 package crdt
 
 import (
+	"errors"
 	"fmt"
 	"iter"
 	"reflect"
@@ -21,7 +22,8 @@ import (
 //
 // Versions of a program may add, drop and reorder fields. A replica stores, forwards and removes the fields that its struct
 // lacks. A name must keep its type for ever, including the types of keys and elements: see [ErrFieldType]. So use a nested
-// Record, and not a register, for a struct that will get more fields.
+// Record, and not a register, for a struct that will get more fields. A map of records cannot read the encoding of a map of
+// maps: copy such data with Edit, at one replica.
 //
 // The zero value has empty fields, ready to use. An assigned copy is the same record: use Clone to copy. Several goroutines
 // may read it at once, but a change excludes all other access.
@@ -40,7 +42,8 @@ func Edit[T any](change func(fields *T)) func(*Record[T]) Record[T] {
 	return func(r *Record[T]) Record[T] { return r.Edit(change) }
 }
 
-// Edit calls change and returns one delta with all its changes of the fields. The function must not keep a field.
+// Edit calls change and returns one delta with all its changes of the fields. The function must not keep a field, or
+// encode the document. The cost grows with the changes and the number of fields.
 //
 // Only the outermost Edit or Update returns the delta. Ignore the results of all calls inside it: they may be empty.
 //
@@ -65,6 +68,7 @@ func (s *record) gather(fields reflect.Value, change func()) *edit {
 	}
 	defer func() {
 		s.editing = false
+		fields.SetZero() // a kept pointer must not reach the record
 		for _, v := range lent {
 			v.attach(nil)
 		}
@@ -250,6 +254,9 @@ func (r Record[T]) collect(at stable, gone func(clock.Dot)) (n int) {
 func (r Record[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, i, _ := r.s.at(d)
 	f := &r.s.schema.fields[i]
+	if !r.s.values[i].holds(d) {
+		return b, f.wrap(errors.New("changed outside Edit, or encoded inside it"))
+	}
 	b, err := r.s.values[i].appendDot(append(b, f.prefix...), d)
 	return b, f.wrap(err)
 }

@@ -152,7 +152,8 @@ func TestInnerEditMayChangeOuterFields(t *testing.T) {
 func TestMisuseOfEditPanicsAndKeepsTheDocumentWhole(t *testing.T) {
 	var list oldList
 	var foreign crdt.EWFlag
-	foreign.Enable("z")
+	foreign.Enable("a")
+	foreign.Disable()
 	for want, misuse := range map[string]func(*crdt.Record[Item]){
 		`replaced field "note"`: func(r *crdt.Record[Item]) { r.Edit(func(i *Item) { i.Note = crdt.MVRegister[string]{} }) },
 		"replaced the value":    func(r *crdt.Record[Item]) { *r = r.Clone() },
@@ -225,4 +226,26 @@ func TestDocumentEncodesEachKeyAndNameOnce(t *testing.T) {
 	var read crdt.ORMap[string, crdt.Record[workload.Item]]
 	send(t, &read, list)
 	require.Equal(t, list.String(), read.String())
+}
+
+func TestChangeOutsideEditInventsNoData(t *testing.T) {
+	var r crdt.Record[Item]
+	var kept *Item
+	r.Edit(func(i *Item) { kept = i; i.Ticked.Enable("a") })
+	kept.Ticked.Disable()
+	require.True(t, r.Value().Ticked.Enabled())
+	r.View(func(i Item) { i.Ticked.Disable() })
+	_, err := r.MarshalBinary()
+	require.ErrorContains(t, err, `field "ticked": changed outside Edit`)
+}
+
+func TestCopiesFromMapsOfSetsMergeToTheirUnion(t *testing.T) {
+	var union crdt.ORSet[string]
+	for _, e := range []string{"x", "y"} {
+		var m crdt.ORMap[string, crdt.ORSet[string]]
+		m.Update("k", func(s *crdt.ORSet[string]) crdt.ORSet[string] { return s.Add("a", e) })
+		set, _ := m.Get("k")
+		union.Merge(set)
+	}
+	require.Equal(t, []string{"x", "y"}, sorted(union.All()))
 }

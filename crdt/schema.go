@@ -19,6 +19,10 @@ import (
 )
 
 // ErrFieldType is returned, with the name of the field, when an encoding has a field of a [Record] with another type.
+// Replicas refuse each other's states while such a field has data. To recover, clear the field with the program that wrote
+// it. Then give the field a new name in all programs, because journals still hold the old writes.
+//
+// The check cannot tell two element types apart if both have their own encoding methods.
 var ErrFieldType = errors.New("written with another type; give the changed field a new name")
 
 // CheckRecord returns an error if T, or a record inside T, is not valid for a [Record]. T must be a struct whose fields are
@@ -92,6 +96,8 @@ func readSchema(t reflect.Type, checked map[reflect.Type]bool) (*schema, error) 
 			fault = fmt.Sprintf("has type %v, which is no crdt.Causal", declared.Type)
 		case !declared.IsExported():
 			fault = "is not exported"
+		case declared.Tag.Get("crdt") == "" && strings.Contains(string(declared.Tag), "crdt:"):
+			fault = fmt.Sprintf("has the malformed tag %#q", declared.Tag)
 		case twice:
 			fault = fmt.Sprintf("has the name %q, as field %s has", name, t.Field(first).Name)
 		case name == "-" || strings.Contains(name, ","):
@@ -154,7 +160,10 @@ func jsonLayout(t reflect.Type, outer []reflect.Type) string {
 		for f := range t.Fields() {
 			if tag := f.Tag.Get("json"); tag != "-" && (f.IsExported() || f.Anonymous) {
 				name, _, _ := strings.Cut(tag, ",")
-				parts = append(parts, cmp.Or(name, f.Name)+":"+jsonLayout(f.Type, path))
+				if !f.Anonymous || f.Type.Kind() != reflect.Struct { // JSON has no name for an embedded struct
+					name = cmp.Or(name, f.Name)
+				}
+				parts = append(parts, name+":"+jsonLayout(f.Type, path))
 			}
 		}
 		slices.Sort(parts)

@@ -31,6 +31,10 @@ func refused[T any](t *testing.T, want string) {
 
 func TestInvalidStructPanicsAndNamesTheField(t *testing.T) {
 	require.NoError(t, crdt.CheckRecord[folder]())
+	require.Panics(t, func() { _, _ = crdt.ORMap[int, crdt.Record[int]]{}.MarshalBinary() })
+	refused[struct {
+		A crdt.EWFlag `crdt:""`
+	}](t, "field A has the malformed tag")
 	refused[*Item](t, "is not a struct")
 	refused[priced[int]](t, "field Price has type int, which is no crdt.Causal")
 	refused[priced[any]](t, "field Price has type")
@@ -103,6 +107,8 @@ func TestNamesInGoAreNotPartOfAFieldsType(t *testing.T) {
 		Skipped int `json:"-"`
 	}
 	require.NoError(t, register[renamed]().UnmarshalBinary(bytesOf(t, register[struct{ A, B int }]())))
+	type plain struct{ A, B int }
+	require.NoError(t, register[struct{ renamed }]().UnmarshalBinary(bytesOf(t, register[struct{ plain }]())))
 	require.NoError(t, register[id]().UnmarshalBinary(bytesOf(t, register[string]())))
 }
 
