@@ -229,7 +229,7 @@ func diffOf[V Causal[V], P any](v V, k *kernel[P], digest []byte) (delta V, err 
 	for d := range missing.dots() {
 		delta.adopt(d, v)
 	}
-	delta.exchange(missing.seen)
+	delta.core().exchange(missing.seen)
 	return delta, nil
 }
 

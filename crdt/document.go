@@ -195,7 +195,7 @@ func readDocument[V Causal[V]](b []byte, to *V) error {
 	if err := r.Done(); err != nil {
 		return decoded(kindRecord, err)
 	}
-	root.exchange(seen)
+	root.core().exchange(seen)
 	*to = root
 	return nil
 }

@@ -52,7 +52,7 @@ func deltaOf[V Causal[V], P any](v V, k *kernel[P], e *edit) (delta V) {
 			delta.adopt(d, v)
 		}
 	}
-	delta.exchange(seen)
+	delta.core().exchange(seen)
 	return delta
 }
 
@@ -70,11 +70,11 @@ func (s *ormap[K, V]) gather(key K, v V, change func(*V) V) *edit {
 	s.editing.refuse()
 	s.editing = true
 	e, start := s.begin()
-	v.attach(e)
+	v.core().attach(e)
 	defer func() {
 		s.editing = false
-		v.attach(nil)
-		s.finish(e.touched[start:], func(d clock.Dot) (K, bool) { return key, v.holds(d) })
+		v.core().attach(nil)
+		s.finish(e.touched[start:], func(d clock.Dot) (K, bool) { return key, v.core().holds(d) })
 		s.values[key] = v
 		s.tidy(key)
 	}()

@@ -31,27 +31,30 @@ type Causal[V any] interface {
 
 // store is the part of Causal that is the same for all types.
 type store interface {
-	// asField describes the type. It also works on the zero value.
+	// asField describes the type.
 	asField() field
-	// attach makes the value report its changes to e, or to no edit if e is nil.
-	attach(e *edit)
-	// void reports whether the value was never changed. Then only fresh and Clone may be called, because it has no
+	// void reports whether the value was never changed. Then only fresh, Clone and asField may be called, because it has no
 	// memory.
 	void() bool
-	// empty reports whether no dot is live.
-	empty() bool
-	// holds reports whether a dot is live; dots yields all live dots.
-	holds(d clock.Dot) bool
-	dots() iter.Seq[clock.Dot]
+	core() core
 	// discard removes a dot from the live dots. It leaves the context as it is.
 	discard(d clock.Dot)
-	// exchange sets the context and returns the previous one. A value inside a map has no context of its own.
-	exchange(seen clock.DotSet) clock.DotSet
 	// appendDot appends the payload of a live dot; takeDot makes a dot live with an encoded payload.
 	appendDot(b []byte, d clock.Dot) ([]byte, error)
 	takeDot(d clock.Dot, p []byte) error
 	// collect implements Stable, and reports the removed dots.
 	collect(at stable, gone func(clock.Dot)) int
+}
+
+// core is the kernel of a value, without the type of its payloads.
+type core interface {
+	// holds reports whether a dot is live; dots yields all live dots.
+	holds(d clock.Dot) bool
+	dots() iter.Seq[clock.Dot]
+	empty() bool
+	// exchange sets the context and returns the previous one. A value inside a map has no context of its own.
+	exchange(seen clock.DotSet) clock.DotSet
+	attach(e *edit)
 }
 
 // stable is a frontier with the version of the state to collect, because a value in a map has no context of its own.
@@ -61,10 +64,10 @@ type stable struct{ frontier, own clock.Vector }
 // and no decoder would accept its encoding.
 func standalone[V store](v V) V {
 	var seen clock.DotSet
-	for d := range v.dots() {
+	for d := range v.core().dots() {
 		seen.Add(d)
 	}
-	v.exchange(seen)
+	v.core().exchange(seen)
 	return v
 }
 
@@ -114,8 +117,6 @@ func (s ORSet[E]) adopt(d clock.Dot, from ORSet[E]) { s.s.adopt(d, &from.s.kerne
 
 func (s ORSet[E]) discard(d clock.Dot) { s.s.discard(d) }
 
-func (s ORSet[E]) exchange(seen clock.DotSet) clock.DotSet { return s.s.exchange(seen) }
-
 func (s ORSet[E]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, p, _ := s.s.at(d)
 	return appendMember(b, p)
@@ -134,8 +135,6 @@ func (s RWSet[E]) fresh() RWSet[E] { return RWSet[E]{&rwset[E]{}} }
 func (s RWSet[E]) adopt(d clock.Dot, from RWSet[E]) { s.s.adopt(d, &from.s.kernel) }
 
 func (s RWSet[E]) discard(d clock.Dot) { s.s.discard(d) }
-
-func (s RWSet[E]) exchange(seen clock.DotSet) clock.DotSet { return s.s.exchange(seen) }
 
 func (s RWSet[E]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, p, _ := s.s.at(d)
@@ -158,8 +157,6 @@ func (f EWFlag) adopt(d clock.Dot, from EWFlag) { f.s.adopt(d, from.s) }
 
 func (f EWFlag) discard(d clock.Dot) { f.s.discard(d) }
 
-func (f EWFlag) exchange(seen clock.DotSet) clock.DotSet { return f.s.exchange(seen) }
-
 func (f EWFlag) appendDot(b []byte, d clock.Dot) ([]byte, error) { return f.s.appendDot(b, d) }
 
 func (f EWFlag) takeDot(d clock.Dot, b []byte) error { return f.s.takeDot(d, b) }
@@ -173,8 +170,6 @@ func (f DWFlag) fresh() DWFlag { return DWFlag{f.s.fresh()} }
 func (f DWFlag) adopt(d clock.Dot, from DWFlag) { f.s.adopt(d, from.s) }
 
 func (f DWFlag) discard(d clock.Dot) { f.s.discard(d) }
-
-func (f DWFlag) exchange(seen clock.DotSet) clock.DotSet { return f.s.exchange(seen) }
 
 func (f DWFlag) appendDot(b []byte, d clock.Dot) ([]byte, error) { return f.s.appendDot(b, d) }
 
@@ -201,8 +196,6 @@ func (s MVRegister[T]) adopt(d clock.Dot, from MVRegister[T]) {
 
 func (s MVRegister[T]) discard(d clock.Dot) { s.s.drop(d) }
 
-func (s MVRegister[T]) exchange(seen clock.DotSet) clock.DotSet { return s.s.exchange(seen) }
-
 func (s MVRegister[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, v, _ := s.s.at(d)
 	return appendElem(b, v)
@@ -224,8 +217,6 @@ func (c CausalCounter) adopt(d clock.Dot, from CausalCounter) { c.s.adopt(d, fro
 
 func (c CausalCounter) discard(d clock.Dot) { c.s.discard(d) }
 
-func (c CausalCounter) exchange(seen clock.DotSet) clock.DotSet { return c.s.exchange(seen) }
-
 func (c CausalCounter) appendDot(b []byte, d clock.Dot) ([]byte, error) { return c.s.appendDot(b, d) }
 
 func (c CausalCounter) takeDot(d clock.Dot, b []byte) error { return c.s.takeDot(d, b) }
@@ -234,48 +225,15 @@ func (c CausalCounter) collect(stable, func(clock.Dot)) int { return 0 }
 
 func (s ORSet[E]) void() bool { return s.s == nil }
 
-func (s ORSet[E]) holds(d clock.Dot) bool { return s.s.holds(d) }
-
-func (s ORSet[E]) dots() iter.Seq[clock.Dot] { return s.s.dots() }
-
 func (s RWSet[E]) void() bool { return s.s == nil }
-
-func (s RWSet[E]) holds(d clock.Dot) bool { return s.s.holds(d) }
-
-func (s RWSet[E]) dots() iter.Seq[clock.Dot] { return s.s.dots() }
 
 func (s MVRegister[T]) void() bool { return s.s == nil }
 
-func (s MVRegister[T]) holds(d clock.Dot) bool { return s.s.holds(d) }
-
-func (s MVRegister[T]) dots() iter.Seq[clock.Dot] { return s.s.dots() }
-
 func (c CausalCounter) void() bool { return c.s.s == nil }
-
-func (c CausalCounter) holds(d clock.Dot) bool { return c.s.s.holds(d) }
-
-func (c CausalCounter) dots() iter.Seq[clock.Dot] { return c.s.s.dots() }
 
 func (f EWFlag) void() bool { return f.s.s == nil }
 
-func (f EWFlag) holds(d clock.Dot) bool { return f.s.s.holds(d) }
-
-func (f EWFlag) dots() iter.Seq[clock.Dot] { return f.s.s.dots() }
-
 func (f DWFlag) void() bool { return f.s.s == nil }
-
-func (f DWFlag) holds(d clock.Dot) bool { return f.s.s.holds(d) }
-
-func (f DWFlag) dots() iter.Seq[clock.Dot] { return f.s.s.dots() }
-
-func (s ORSet[E]) attach(e *edit)      { s.s.attach(e) }
-func (s RWSet[E]) attach(e *edit)      { s.s.attach(e) }
-func (s MVRegister[T]) attach(e *edit) { s.s.attach(e) }
-func (c CausalCounter) attach(e *edit) { c.s.attach(e) }
-func (f EWFlag) attach(e *edit)        { f.s.attach(e) }
-func (f DWFlag) attach(e *edit)        { f.s.attach(e) }
-func (r Record[T]) attach(e *edit)     { r.s.attach(e) }
-func (m ORMap[K, V]) attach(e *edit)   { m.s.attach(e) }
 
 func (s ORSet[E]) asField() field      { return fieldOf(s, kindORSet, layout[E]()) }
 func (s RWSet[E]) asField() field      { return fieldOf(s, kindRWSet, layout[E]()) }
@@ -288,11 +246,11 @@ func (m ORMap[K, V]) asField() field {
 	return fieldOf(m, kindORMap, layout[K]()+" "+(*new(V)).asField().layout)
 }
 
-func (s ORSet[E]) empty() bool      { return s.s.empty() }
-func (s RWSet[E]) empty() bool      { return s.s.empty() }
-func (s MVRegister[T]) empty() bool { return s.s.empty() }
-func (c CausalCounter) empty() bool { return c.s.empty() }
-func (f EWFlag) empty() bool        { return f.s.empty() }
-func (f DWFlag) empty() bool        { return f.s.empty() }
-func (r Record[T]) empty() bool     { return r.s.empty() }
-func (m ORMap[K, V]) empty() bool   { return m.s.empty() }
+func (s ORSet[E]) core() core      { return &s.s.kernel }
+func (s RWSet[E]) core() core      { return &s.s.kernel }
+func (s MVRegister[T]) core() core { return s.s }
+func (c CausalCounter) core() core { return c.s.core() }
+func (f EWFlag) core() core        { return f.s.core() }
+func (f DWFlag) core() core        { return f.s.core() }
+func (r Record[T]) core() core     { return &r.s.kernel }
+func (m ORMap[K, V]) core() core   { return &m.s.kernel }

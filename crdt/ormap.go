@@ -52,18 +52,18 @@ func (m *ORMap[K, V]) Update(key K, change func(value *V) (delta V)) (delta ORMa
 	if s.edit != nil || m.nesting().record != nil {
 		return deltaOf(*m, &s.kernel, s.gather(key, v, change))
 	}
-	v.exchange(s.seen)
+	v.core().exchange(s.seen)
 	inner := change(&v).Clone()
-	s.seen = v.exchange(clock.DotSet{})
+	s.seen = v.core().exchange(clock.DotSet{})
 	d := delta.init()
 	if inner.void() { // nothing was changed
 		return delta
 	}
-	d.seen = inner.exchange(clock.DotSet{})
+	d.seen = inner.core().exchange(clock.DotSet{})
 	s.values[key] = v
 	for dot := range d.seen.All() {
 		switch r, _, live := s.at(dot); {
-		case inner.holds(dot):
+		case inner.core().holds(dot):
 			d.insert(dot, key)
 			if !live {
 				s.insert(dot, key)
@@ -88,7 +88,7 @@ func (m *ORMap[K, V]) Remove(key K) (delta ORMap[K, V]) {
 	}
 	m.s.editing.refuse()
 	d := delta.init()
-	for dot := range m.s.values[key].dots() {
+	for dot := range m.s.values[key].core().dots() {
 		d.seen.Add(dot)
 		m.s.drop(dot)
 	}
@@ -114,14 +114,14 @@ func (m *ORMap[K, V]) Merge(o ORMap[K, V]) {
 // discard removes a dot from the value of its key.
 func (s *ormap[K, V]) discard(d clock.Dot, key K) {
 	v := s.values[key]
-	if v.discard(d); v.empty() {
+	if v.discard(d); v.core().empty() {
 		delete(s.values, key)
 	}
 }
 
 // tidy removes the value of a key without dots.
 func (s *ormap[K, V]) tidy(key K) {
-	if v, found := s.values[key]; found && v.empty() {
+	if v, found := s.values[key]; found && v.core().empty() {
 		delete(s.values, key)
 	}
 }
@@ -330,10 +330,6 @@ func (m ORMap[K, V]) fresh() ORMap[K, V] {
 
 func (m ORMap[K, V]) void() bool { return m.s == nil }
 
-func (m ORMap[K, V]) holds(d clock.Dot) bool { return m.s.holds(d) }
-
-func (m ORMap[K, V]) dots() iter.Seq[clock.Dot] { return m.s.dots() }
-
 func (m ORMap[K, V]) adopt(d clock.Dot, from ORMap[K, V]) {
 	_, key, found := from.s.at(d)
 	if !found {
@@ -359,8 +355,6 @@ func (m ORMap[K, V]) discard(d clock.Dot) {
 		m.s.remove(r)
 	}
 }
-
-func (m ORMap[K, V]) exchange(seen clock.DotSet) clock.DotSet { return m.s.exchange(seen) }
 
 func (m ORMap[K, V]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, key, _ := m.s.at(d)

@@ -3,7 +3,6 @@ package crdt
 import (
 	"errors"
 	"fmt"
-	"iter"
 	"reflect"
 
 	"github.com/coterie-go/coterie/clock"
@@ -63,18 +62,18 @@ func (s *record) gather(fields reflect.Value, change func()) *edit {
 	lent := make([]store, 0, 16) // on the stack for most records
 	for i := range fields.NumField() {
 		lent = append(lent, s.peek(i))
-		lent[i].attach(e)
+		lent[i].core().attach(e)
 		fields.Field(i).Set(reflect.ValueOf(lent[i]))
 	}
 	defer func() {
 		s.editing = false
 		fields.SetZero() // a kept pointer must not reach the record
 		for _, v := range lent {
-			v.attach(nil)
+			v.core().attach(nil)
 		}
 		s.finish(e.touched[start:], func(d clock.Dot) (int, bool) {
 			for i, v := range lent {
-				if v.holds(d) {
+				if v.core().holds(d) {
 					s.values[i] = v
 					return i, true
 				}
@@ -176,7 +175,7 @@ func (r Record[T]) MarshalJSON() ([]byte, error) {
 	return jsonObject(func(yield func(string, any) bool) {
 		for name, i := range s.schema.byName {
 			v := s.peek(i)
-			if omit := v.empty() && nestingOf(v).shape() == 1; !omit && !yield(name, v) {
+			if omit := v.core().empty() && nestingOf(v).shape() == 1; !omit && !yield(name, v) {
 				return
 			}
 		}
@@ -219,10 +218,7 @@ func (r Record[T]) fresh() Record[T] {
 	return Record[T]{&v.record}
 }
 
-func (r Record[T]) void() bool                              { return r.s == nil }
-func (r Record[T]) holds(d clock.Dot) bool                  { return r.s.holds(d) }
-func (r Record[T]) dots() iter.Seq[clock.Dot]               { return r.s.dots() }
-func (r Record[T]) exchange(seen clock.DotSet) clock.DotSet { return r.s.exchange(seen) }
+func (r Record[T]) void() bool { return r.s == nil }
 
 func (r Record[T]) adopt(d clock.Dot, from Record[T]) {
 	if _, i, found := from.s.at(d); found {
@@ -254,7 +250,7 @@ func (r Record[T]) collect(at stable, gone func(clock.Dot)) (n int) {
 func (r Record[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, i, _ := r.s.at(d)
 	f := &r.s.schema.fields[i]
-	if !r.s.values[i].holds(d) {
+	if !r.s.values[i].core().holds(d) {
 		return b, f.wrap(errors.New("changed outside Edit, or encoded inside it"))
 	}
 	b, err := r.s.values[i].appendDot(append(b, f.prefix...), d)
