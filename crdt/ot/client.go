@@ -29,10 +29,12 @@ func (c *Client) Text() string { return c.text }
 func (c *Client) Rev() uint64 { return c.doc.Rev }
 
 // Edit applies a local change to Text. It may return [ErrInvalid] or [coterie.ErrTooLarge], and then changes nothing.
+// All unsent changes count as one edit, which holds about 16,000 replacements.
 func (c *Client) Edit(op Op) error {
 	text, err := op.Apply(c.text)
-	if err = cmp.Or(err, (&Edit{Op: op}).fits(len(c.text), len(text))); err == nil {
-		c.text, c.unsent = text, c.unsent.Compose(op)
+	unsent := Edit{Op: c.unsent.Compose(op)}
+	if err = cmp.Or(err, unsent.fits(len(c.text), len(text))); err == nil {
+		c.text, c.unsent = text, unsent.Op
 	}
 	return err
 }

@@ -217,3 +217,15 @@ func TestWaitEndsWithAnEditOrWithItsContext(t *testing.T) {
 		require.ErrorIs(t, second(s.Wait(ctx, 2)), context.Canceled)
 	})
 }
+
+func TestEditsDoNotComposeBeyondTheLimit(t *testing.T) {
+	s := write(new(Server), Insert(0, strings.Repeat("ab", 20_000)))
+	c, places := NewClient(s.Doc()), strings.Repeat(`"A",{"d":1},1,`, 10_000)
+	first, next := parse("["+places+`"!"]`), parse("[20001,"+places+`"!"]`)
+	require.NoError(t, c.Edit(first))
+	require.ErrorIs(t, c.Edit(next), coterie.ErrTooLarge)
+	settle(s, c)
+	require.NoError(t, c.Edit(next))
+	settle(s, c)
+	require.NotContains(t, s.Doc().Text, "a")
+}
