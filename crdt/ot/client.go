@@ -52,28 +52,43 @@ func (c *Client) Outgoing() (Edit, bool) {
 // for the editor and its cursors. It may return [ErrGap] or [ErrInvalid], and then changes nothing.
 func (c *Client) Receive(edits ...Edit) (change Op, err error) {
 	next := *c
+	var all, others []Op // all applies to doc, and others applies after sent
 	for _, e := range edits {
 		if e.Rev < next.doc.Rev {
 			continue
 		} else if e.Rev > next.doc.Rev {
 			return Op{}, fmt.Errorf("%w: got the edit of revision %d at revision %d", ErrGap, e.Rev, next.doc.Rev)
 		}
-		if next.doc.Text, err = e.Op.Apply(next.doc.Text); err != nil {
-			return Op{}, err
-		}
-		if next.doc.Rev++; next.id != "" && e.ID == next.id {
+		all = append(all, e.Op)
+		next.doc.Rev++
+		if next.id != "" && e.ID == next.id {
 			next.id, next.sent = "", Op{}
 			continue
 		}
-		next.sent, e.Op = next.sent.Transform(e.Op, Left), e.Op.Transform(next.sent, Right)
-		next.unsent, e.Op = next.unsent.Transform(e.Op, Left), e.Op.Transform(next.unsent, Right)
-		change = change.Compose(e.Op)
+		others = append(others, e.Op.Transform(next.sent, Right))
+		next.sent = next.sent.Transform(e.Op, Left) // edit by edit, to order insertions as the server does
 	}
+	if next.doc.Text, err = compose(all).Apply(c.doc.Text); err != nil {
+		return Op{}, err
+	}
+	change = compose(others)
+	next.unsent, change = c.unsent.Transform(change, Left), change.Transform(c.unsent, Right)
 	if next.text, err = change.Apply(c.text); err != nil {
 		return Op{}, err
 	}
 	*c = next
 	return change, nil
+}
+
+// compose joins ops by halves, because joining them one by one takes quadratic time.
+func compose(ops []Op) Op {
+	switch len(ops) {
+	case 0:
+		return Op{}
+	case 1:
+		return ops[0]
+	}
+	return compose(ops[:len(ops)/2]).Compose(compose(ops[len(ops)/2:]))
 }
 
 // Draft is the local work before [Client.Reload], to show to the user or for a three-way merge.

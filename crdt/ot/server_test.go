@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -228,4 +229,19 @@ func TestEditsDoNotComposeBeyondTheLimit(t *testing.T) {
 	require.NoError(t, c.Edit(next))
 	settle(s, c)
 	require.NotContains(t, s.Doc().Text, "a")
+}
+
+func TestReceiveCopiesNoTextForEachEdit(t *testing.T) {
+	const n = 2000
+	c, edits := NewClient(Doc{0, strings.Repeat("ab", n)}), make([]Edit, n)
+	for i := range edits {
+		require.NoError(t, c.Edit(Insert(3*i+1, "-")))
+		edits[i] = Edit{"w", uint64(i), Insert(3*i, "+")}
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	must(c.Receive(edits...))
+	runtime.ReadMemStats(&after)
+	require.Equal(t, strings.Repeat("+a-b", n), c.Text())
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(16_000*n))
 }
