@@ -88,13 +88,14 @@ func (s *Server) Submit(e Edit) (rev uint64, err error) {
 		return 0, err
 	}
 	work := 0
-	for _, h := range newer { // an applied copy of e must be here: its sender had not seen it at e.Rev
+	paste := len(e.Op.parts) == 1 && e.Op.parts[0].kind == insert // a transformation never reads its text
+	for _, h := range newer {                                     // an applied copy of e must be here: its sender had not seen it at e.Rev
 		switch work += e.size(); {
 		case h.ID == e.ID && h.Op.at == e.Op.at && slices.Equal(h.Op.parts, e.Op.parts):
 			return h.Rev + 1, nil
 		case h.ID == e.ID:
 			return 0, fmt.Errorf("%w: another edit has the id %s; draw a random id for each edit", ErrInvalid, e.ID)
-		case work > maxWorkBytes:
+		case work > maxWorkBytes && !paste:
 			return 0, fmt.Errorf("ot: %w: an edit of %d bytes is %d revisions behind; receive them first", coterie.ErrOverloaded, e.size(), len(newer))
 		}
 		e.Op = e.Op.Transform(h.Op, Left)

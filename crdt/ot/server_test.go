@@ -190,8 +190,10 @@ func TestClientRefusesBadInput(t *testing.T) {
 }
 
 func TestLargeEditFarBehindMustCatchUpFirst(t *testing.T) {
-	s, c := write(new(Server), make([]Op, 300)...), new(Client)
-	require.NoError(t, c.Edit(Insert(0, strings.Repeat("x", MaxTextBytes))))
+	s := write(new(Server), Insert(0, "a"))
+	c := NewClient(s.Doc())
+	write(s, make([]Op, 300)...)
+	require.NoError(t, c.Edit(Insert(1, strings.Repeat("x", MaxTextBytes-2)).Compose(Insert(0, "x"))))
 	e, _ := c.Outgoing()
 	require.ErrorIs(t, second(s.Submit(e)), coterie.ErrOverloaded)
 	must(c.Receive(must(s.Since(0))...))
@@ -244,4 +246,10 @@ func TestReceiveCopiesNoTextForEachEdit(t *testing.T) {
 	runtime.ReadMemStats(&after)
 	require.Equal(t, strings.Repeat("+a-b", n), c.Text())
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(16_000*n))
+}
+
+// During each upload of the paste the others type on, so its sender cannot catch up first.
+func TestLargePasteMayBeFarBehind(t *testing.T) {
+	s := write(new(Server), make([]Op, 300)...)
+	require.NoError(t, second(s.Submit(Edit{"x", 0, Insert(0, strings.Repeat("x", MaxTextBytes))})))
 }
