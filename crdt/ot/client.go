@@ -126,7 +126,6 @@ func (c *Client) Reload(doc Doc) (Draft, error) {
 // diff adds a change between two texts. It splits them at a passage that each has once. The passage is not near an end
 // of from, so the depth is logarithmic. A shortest change would take quadratic time.
 func (b *builder) diff(from, to []rune) {
-	const passage = 16
 	head, tail := 0, 0
 	for ; len(from) > 0 && len(to) > 0 && from[0] == to[0]; head++ {
 		from, to = from[1:], to[1:]
@@ -137,17 +136,19 @@ func (b *builder) diff(from, to []rune) {
 	b.add(part{skip, head, ""})
 	defer b.add(part{skip, tail, ""})
 	before, after := string(from), string(to)
-	for _, eighths := range []int{4, 3, 5, 2, 6, 1, 7} {
-		i := (len(from) - passage) * eighths / 8
-		if i <= 0 {
-			break
-		}
-		if anchor := string(from[i : i+passage]); strings.Count(after, anchor) == 1 && strings.Count(before, anchor) == 1 {
-			left, _, _ := strings.Cut(after, anchor)
-			j := utf8.RuneCountInString(left)
-			b.diff(from[:i], to[:j])
-			b.diff(from[i:], to[j:])
-			return
+	for _, passage := range []int{32, 16, 8, 4} {
+		for _, eighths := range []int{4, 3, 5, 2, 6, 1, 7} {
+			i := (len(from) - passage) * eighths / 8
+			if i <= 0 {
+				break
+			}
+			if anchor := string(from[i : i+passage]); strings.Count(after, anchor) == 1 && strings.Count(before, anchor) == 1 {
+				left, _, _ := strings.Cut(after, anchor)
+				j := utf8.RuneCountInString(left)
+				b.diff(from[:i], to[:j])
+				b.diff(from[i:], to[j:])
+				return
+			}
 		}
 	}
 	b.add(part{insert, len(to), after})

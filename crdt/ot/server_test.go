@@ -253,3 +253,10 @@ func TestLargePasteMayBeFarBehind(t *testing.T) {
 	s := write(new(Server), make([]Op, 300)...)
 	require.NoError(t, second(s.Submit(Edit{"x", 0, Insert(0, strings.Repeat("x", MaxTextBytes))})))
 }
+
+func TestReloadPlacesAnEditBetweenCloseChanges(t *testing.T) {
+	c := NewClient(Doc{1, "milk, tea"})
+	require.NoError(t, c.Edit(Insert(6, "green ")))
+	must(c.Reload(Doc{9, "bread, milk, tea, jam"}))
+	require.Equal(t, "bread, milk, green tea, jam", c.Text())
+}
