@@ -99,10 +99,10 @@ type Draft struct {
 }
 
 // Reload continues from the server's whole text, after [ErrBehind] or a refused edit. It keeps the unsent edit, and places
-// it by comparing the texts. In a passage that others have rewritten, insertions move to its edge and deletions have no effect.
-//
-// An edit in flight is not sent again, because it may have been applied. Reload then does all its work, and returns
-// [coterie.ErrUnknownOutcome]: ask the user to check Draft.Sent. Invalid UTF-8 gives [ErrInvalid] and changes nothing.
+// it by comparing the texts, which may fail in repetitive text. Invalid UTF-8 gives [ErrInvalid] and changes nothing.
+// With two other errors Reload does all its work, but the user must compare Text with Draft.Text:
+//   - [coterie.ErrUnknownOutcome]: an edit was in flight. It is not sent again, because it may have been applied.
+//   - [ErrConflict]: an insertion may be misplaced, and a deletion may be incomplete or hit equal characters of others.
 func (c *Client) Reload(doc Doc) (Draft, error) {
 	draft := Draft{c.doc.Text, c.sent, c.text}
 	base, _ := c.sent.Apply(c.doc.Text)
@@ -111,16 +111,38 @@ func (c *Client) Reload(doc Doc) (Draft, error) {
 	}
 	var b builder
 	b.diff([]rune(base), []rune(doc.Text))
-	unsent := c.unsent.Transform(b.finish(), Left)
+	others := b.finish()
+	unsent := c.unsent.Transform(others, Left)
 	text, err := unsent.Apply(doc.Text)
 	if err != nil {
 		return draft, err
 	}
 	if c.id != "" {
 		err = fmt.Errorf("ot: %w for edit %s; check whether the text has Draft.Sent", coterie.ErrUnknownOutcome, c.id)
+	} else if touches(c.unsent, others) {
+		err = ErrConflict
 	}
 	*c = Client{doc: doc, unsent: unsent, text: text}
 	return draft, err
+}
+
+// touches reports whether a change of a overlaps a change of b, or is close to it.
+func touches(a, b Op) bool {
+	const margin = 2 // so few code points often match by chance
+	for len(a.parts) > 0 && len(b.parts) > 0 {
+		if b.at < a.at && a.parts[0].kind != skip { // advance the earlier Op, up to its next change
+			a, b = b, a
+		}
+		p := a.parts[0]
+		if p.kind != insert {
+			a.at += p.n
+		}
+		if p.kind != skip && a.at+margin >= b.at {
+			return true
+		}
+		a.parts = a.parts[1:]
+	}
+	return false
 }
 
 // diff adds a change between two texts. It splits them at a passage that each has once. The passage is not near an end

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -259,4 +260,33 @@ func TestReloadPlacesAnEditBetweenCloseChanges(t *testing.T) {
 	require.NoError(t, c.Edit(Insert(6, "green ")))
 	must(c.Reload(Doc{9, "bread, milk, tea, jam"}))
 	require.Equal(t, "bread, milk, green tea, jam", c.Text())
+}
+
+func TestReloadReportsChangesAtOnePlace(t *testing.T) {
+	for text, want := range map[string]error{
+		"- mango\n- milk\n- tea\n": ErrConflict, "- mint\n- tea\n": ErrConflict, "": ErrConflict,
+		"- milk\n- tea\n": nil, "- milk\n- tea bags\n": nil,
+	} {
+		c := NewClient(Doc{1, "- milk\n- tea\n"})
+		require.NoError(t, c.Edit(Delete(0, 7)))
+		require.ErrorIs(t, second(c.Reload(Doc{9, text})), want, text)
+		require.EqualValues(t, 9, c.Rev())
+	}
+}
+
+func TestTouchesAgreesWithMarkedPositions(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		d, marks := rapidDice(t), make([]int, 33)
+		var ops [2]Op
+		for k := range ops {
+			for pos := 30 - d(12); pos >= 3; pos -= 6 + d(12) {
+				n := d(4)
+				ops[k] = ops[k].Compose(Replace(pos-n, n, "xx"[:max(0, 2-n)]))
+				for i := pos - n; i <= pos+2; i++ {
+					marks[i]++
+				}
+			}
+		}
+		require.Equal(t, slices.Contains(marks, 2), touches(ops[0], ops[1]))
+	})
 }
