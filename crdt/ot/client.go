@@ -96,28 +96,35 @@ type Draft struct {
 	Base string `json:"base"` // the last text that was received from the server
 	Sent Op     `json:"sent"` // the edit that was in flight, as a change of Base
 	Text string `json:"text"` // Base with all local edits
+
+	// Missing restores Sent in the client's new text. It is empty unless the server's text seems unchanged at the places of Sent.
+	// Sent was then probably lost, or undone by others. After [ErrBehind], pass Missing to [Client.Edit] before any other change.
+	Missing Op `json:"missing"`
 }
 
 // Reload continues from the server's whole text, after [ErrBehind] or a refused edit. It keeps the unsent edit, and places
 // it by comparing the texts, which may fail in repetitive text. Invalid UTF-8 gives [ErrInvalid] and changes nothing.
 // With two other errors Reload does all its work, but the user must compare Text with Draft.Text:
-//   - [coterie.ErrUnknownOutcome]: an edit was in flight. It is not sent again, because it may have been applied.
+//   - [coterie.ErrUnknownOutcome]: an edit was in flight. It is not sent again, because it may have been applied. See Draft.Missing.
 //   - [ErrConflict]: an insertion may be misplaced, and a deletion may be incomplete or hit equal characters of others.
 func (c *Client) Reload(doc Doc) (Draft, error) {
-	draft := Draft{c.doc.Text, c.sent, c.text}
+	draft := Draft{Base: c.doc.Text, Sent: c.sent, Text: c.text}
 	base, _ := c.sent.Apply(c.doc.Text)
 	if !utf8.ValidString(base) || !utf8.ValidString(doc.Text) {
 		return draft, fmt.Errorf("%w: the text is not UTF-8", ErrInvalid)
 	}
-	var b builder
-	b.diff([]rune(base), []rune(doc.Text))
-	others := b.finish()
+	others, distance := compare(base, doc.Text)
 	unsent := c.unsent.Transform(others, Left)
 	text, err := unsent.Apply(doc.Text)
 	if err != nil {
 		return draft, err
 	}
 	if c.id != "" {
+		// Among equal characters an applied edit may appear at another place, so the distances must also show the loss.
+		if ifLost, d := compare(c.doc.Text, doc.Text); d < distance && !touches(c.sent, ifLost) {
+			whole, _ := c.sent.Compose(c.unsent).Transform(ifLost, Left).Apply(doc.Text)
+			draft.Missing, _ = compare(text, whole)
+		}
 		err = fmt.Errorf("ot: %w for edit %s; check whether the text has Draft.Sent", coterie.ErrUnknownOutcome, c.id)
 	} else if touches(c.unsent, others) {
 		err = ErrConflict
@@ -143,6 +150,18 @@ func touches(a, b Op) bool {
 		a.parts = a.parts[1:]
 	}
 	return false
+}
+
+// compare returns a change between two texts, and the number of code points that it inserts or deletes.
+func compare(from, to string) (change Op, distance int) {
+	var b builder
+	b.diff([]rune(from), []rune(to))
+	for _, p := range b.parts {
+		if p.kind != skip {
+			distance += p.n
+		}
+	}
+	return b.finish(), distance
 }
 
 // diff adds a change between two texts. It splits them at a passage that each has once. The passage is not near an end

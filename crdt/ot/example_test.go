@@ -50,14 +50,19 @@ func ExampleOp_Transform() {
 // A client has typed offline. The server answers with ErrBehind, so the client loads the whole text.
 func ExampleClient_Reload() {
 	client := ot.NewClient(ot.Doc{Rev: 1, Text: "milk, tea"})
-	client.Edit(ot.Insert(6, "green "))
+	client.Edit(ot.Insert(6, "g"))
+	client.Outgoing() // this edit never arrives
+	client.Edit(ot.Insert(7, "reen "))
 
 	draft, err := client.Reload(ot.Doc{Rev: 90_000, Text: "bread, milk, tea"})
+	client.Edit(draft.Missing)
 	if err != nil {
 		fmt.Println("please compare with your version:", draft.Text)
 	}
 	fmt.Println(client.Text())
-	// Output: bread, milk, green tea
+	// Output:
+	// please compare with your version: milk, green tea
+	// bread, milk, green tea
 }
 
 // Raft orders and stores the edits. This cluster has one node.

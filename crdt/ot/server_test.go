@@ -137,7 +137,7 @@ func TestEditInFlightBehindTheHistoryHasAnUnknownOutcome(t *testing.T) {
 		require.ErrorIs(t, second(s.Submit(e)), coterie.ErrUnknownOutcome)
 		draft, err := c.Reload(s.Doc())
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
-		require.Equal(t, Draft{"text", e.Op, "unsent text sent"}, draft)
+		require.Equal(t, Draft{"text", e.Op, "unsent text sent", map[bool]Op{false: Insert(11, " sent")}[arrived]}, draft)
 		settle(s, c)
 		require.Equal(t, want, s.Doc().Text)
 	}
@@ -289,4 +289,28 @@ func TestTouchesAgreesWithMarkedPositions(t *testing.T) {
 		}
 		require.Equal(t, slices.Contains(marks, 2), touches(ops[0], ops[1]))
 	})
+}
+
+func TestMissingRestoresALostEditAndRepeatsNoAppliedEdit(t *testing.T) {
+	for _, tt := range []struct {
+		base         string
+		sent, unsent Op
+		server, want string
+	}{
+		{"Bob, ", Insert(5, "h"), Insert(6, "ello"), "Dear Bob, ", "Dear Bob, hello"},
+		{"Bob, ", Insert(5, "h"), Insert(6, "ello"), "Dear Bob, h", "Dear Bob, hello"},
+		{"the cat sat", Replace(4, 3, "d"), Insert(5, "og"), "the cat sat down", "the dog sat down"},
+		{"helo", Insert(2, "l"), Op{}, "hello", "hello"}, // the comparison finds the insertion at 3
+		{"helllo", Delete(2, 1), Op{}, "hello", "hello"},
+		{"ab", Insert(1, "x"), Op{}, "1x2", "1x2"},
+	} {
+		c := NewClient(Doc{1, tt.base})
+		require.NoError(t, c.Edit(tt.sent))
+		c.Outgoing()
+		require.NoError(t, c.Edit(tt.unsent))
+		draft, err := c.Reload(Doc{9, tt.server})
+		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+		require.NoError(t, c.Edit(draft.Missing))
+		require.Equal(t, tt.want, c.Text())
+	}
 }
