@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"unicode/utf8"
@@ -72,8 +73,10 @@ func (e *Edit) UnmarshalJSON(data []byte) error {
 		Rev *uint64
 		Op  *Op
 	}
-	if err := json.Unmarshal(data, &in); err != nil {
+	if err := json.Unmarshal(data, &in); errors.Is(err, ErrInvalid) {
 		return err
+	} else if err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	if in.Rev == nil || in.Op == nil || !validID(in.ID) {
 		return errFields

@@ -314,3 +314,9 @@ func TestMissingRestoresALostEditAndRepeatsNoAppliedEdit(t *testing.T) {
 		require.Equal(t, tt.want, c.Text())
 	}
 }
+
+func TestFieldOfAnotherTypeIsInvalid(t *testing.T) {
+	for _, in := range []string{`{"id":5,"rev":1,"op":[]}`, `{"id":"a","rev":-1,"op":[]}`, `{"id":"a","rev":"1","op":[]}`, `[]`} {
+		require.ErrorIs(t, new(Edit).UnmarshalJSON([]byte(in)), ErrInvalid, in)
+	}
+}
