@@ -13,11 +13,13 @@
 //
 // You carry the messages, for example over a WebSocket. [Client] follows these rules, and a browser must do the same:
 //  1. Load a [Doc]: {"rev":7,"text":"hello"}.
-//  2. Send one [Edit] with a new random id: {"id":"Zk3q81Lw","rev":7,"op":[5," world"]}. Retry with the same id.
-//  3. Receive the server's edits in order. Transform local edits over them, with the local edits on the left side.
+//  2. Send one [Edit] with a new random id: {"id":"Zk3q81Lw","rev":7,"op":[5," world"]}. A retry repeats this message.
+//  3. Receive the server's edits in order: the next edit has your rev, and raises it by 1.
+//     Transform local edits over the edits of others, with the local edits on the left side.
 //  4. The edit with your id is the confirmation. Only then send the next edit.
 //
-// A [Server] works alone, in memory. If it restarts without its newest state, it reuses revisions, so all clients must reload.
+// A [Server] works alone, in memory. If it restarts without its newest state, it reuses revisions, and old clients damage the text.
+// To make them reload, call Restored(now, uint64(now.UnixMicro())) on a Server that starts empty.
 // For durability make it the [coterie.StateMachine] of a Raft group, and use [Propose], [Fetch] and [Load].
 //
 // # Guarantees and limits
@@ -26,6 +28,7 @@
 // An edit applies at most once. The server finds a retry in its history, and keeps nothing for a client.
 // A client behind [MaxHistoryBytes] of history gets [ErrBehind], and [Client.Reload] keeps its unsent edit.
 //
-// Each edit copies the text, which has at most [MaxTextBytes]. A replica also limits the size of a command.
-// The server does not authenticate clients.
+// Each edit copies the text, which has at most [MaxTextBytes]. Raft's default MaxCommandBytes refuses some large pastes;
+// 10 MiB holds every edit. JavaScript needs revisions below 2^53, so keep the gap of a restore well below that.
+// The server does not authenticate clients, and does not detect a client of another document.
 package ot
