@@ -268,7 +268,8 @@ func (b *builder) add(p part) {
 		return
 	}
 	last := &b.parts[len(b.parts)-1]
-	if last.n += p.n; last.text == "" || p.text == "" {
+	last.n += p.n
+	if last.text == "" || p.text == "" {
 		last.text = ""
 		return
 	}

@@ -17,7 +17,7 @@ const (
 	MaxTextBytes    = 1 << 20 // the text, in UTF-8
 	MaxHistoryBytes = 2 << 20 // the memory of the history: some 18,000 keystrokes
 
-	maxWorkBytes = 256 << 20 // the sum of an edit's sizes over its transformations; it bounds the time of Submit
+	maxWorkBytes = 256 << 20 // the sum of an edit's costs over its transformations; it bounds the time of Submit
 	maxEditBytes = MaxHistoryBytes * 3 / 4
 	maxPageBytes = 1 << 20
 )
@@ -55,6 +55,19 @@ func (e *Edit) size() int {
 	return n
 }
 
+// cost estimates the bytes that one transformation of e reads. It reads an inserted text only to join it with another.
+func (e *Edit) cost() int {
+	pasted := 0
+	for _, p := range e.Op.parts {
+		if p.kind == insert && pasted > 0 {
+			return e.size()
+		} else if p.kind == insert {
+			pasted = len(p.text)
+		}
+	}
+	return e.size() - pasted
+}
+
 // Doc is the whole text at one revision. Each edit raises the revision by 1.
 type Doc struct {
 	Rev  uint64 `json:"rev"`
@@ -90,14 +103,14 @@ func (s *Server) Submit(e Edit) (rev uint64, err error) {
 		return 0, err
 	}
 	work := 0
-	paste := len(e.Op.parts) == 1 && e.Op.parts[0].kind == insert // a transformation never reads its text
-	for _, h := range newer {                                     // an applied copy of e must be here: its sender had not seen it at e.Rev
-		switch work += e.size(); {
+	for _, h := range newer { // an applied copy of e must be here: its sender had not seen it at e.Rev
+		work += e.cost()
+		switch {
 		case h.ID == e.ID && h.Op.at == e.Op.at && slices.Equal(h.Op.parts, e.Op.parts):
 			return h.Rev + 1, nil
 		case h.ID == e.ID:
 			return 0, fmt.Errorf("%w: another edit has the id %s; draw a random id for each edit", ErrInvalid, e.ID)
-		case work > maxWorkBytes && !paste:
+		case work > maxWorkBytes:
 			return 0, fmt.Errorf("ot: %w: an edit of %d bytes is %d revisions behind; receive them first", coterie.ErrOverloaded, e.size(), len(newer))
 		}
 		e.Op = e.Op.Transform(h.Op, Left)

@@ -251,8 +251,8 @@ func TestReceiveCopiesNoTextForEachEdit(t *testing.T) {
 
 // During each upload of the paste the others type on, so its sender cannot catch up first.
 func TestLargePasteMayBeFarBehind(t *testing.T) {
-	s := write(new(Server), make([]Op, 300)...)
-	require.NoError(t, second(s.Submit(Edit{"x", 0, Insert(0, strings.Repeat("x", MaxTextBytes))})))
+	s := write(write(new(Server), Insert(0, "selected")), make([]Op, 300)...)
+	require.NoError(t, second(s.Submit(Edit{"x", 1, Replace(0, 8, strings.Repeat("x", MaxTextBytes))})))
 }
 
 func TestReloadPlacesAnEditBetweenCloseChanges(t *testing.T) {
