@@ -46,6 +46,7 @@ func (c *Client) Outgoing() (Edit, bool) {
 
 // Receive takes edits of the server, including the client's own, and ignores duplicates. It returns the change of Text,
 // for the editor and its cursors. It may return [ErrGap] or [ErrInvalid], and then changes nothing.
+// Its time grows with the number of edits times the number of places that the edit in flight changes.
 func (c *Client) Receive(edits ...Edit) (change Op, err error) {
 	next := *c
 	var all, others []Op // all applies to doc, and others applies after sent

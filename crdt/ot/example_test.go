@@ -55,8 +55,7 @@ func ExampleClient_Reload() {
 	client.Edit(ot.Insert(7, "reen "))
 
 	draft, err := client.Reload(ot.Doc{Rev: 90_000, Text: "bread, milk, tea"})
-	client.Edit(draft.Missing)
-	if err != nil {
+	if client.Edit(draft.Missing) != nil || err != nil {
 		fmt.Println("please compare with your version:", draft.Text)
 	}
 	fmt.Println(client.Text())

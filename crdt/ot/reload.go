@@ -16,6 +16,7 @@ type Draft struct {
 
 	// Missing restores Sent in the client's new text. It is empty unless the server's text seems unchanged at the places of Sent.
 	// Sent was then probably lost, or undone by others. After [ErrBehind], pass Missing to [Client.Edit] before any other change.
+	// In repetitive text the comparison may err, and Missing then repeats an applied edit.
 	Missing Op `json:"missing"`
 }
 
@@ -39,8 +40,7 @@ func (c *Client) Reload(doc Doc) (Draft, error) {
 	if c.id != "" {
 		// Among equal characters an applied edit may appear at another place, so the distances must also show the loss.
 		if ifLost, d := compare(c.doc.Text, doc.Text); d < distance && !touches(c.sent, ifLost) {
-			whole, _ := c.sent.Compose(c.unsent).Transform(ifLost, Left).Apply(doc.Text)
-			draft.Missing, _ = compare(text, whole)
+			draft.Missing = unsent.undo(doc.Text).Compose(c.sent.Compose(c.unsent).Transform(ifLost, Left))
 		}
 		err = fmt.Errorf("ot: %w for edit %s; check whether the text has Draft.Sent", coterie.ErrUnknownOutcome, c.id)
 	} else if touches(c.unsent, others) {
@@ -48,6 +48,21 @@ func (c *Client) Reload(doc Doc) (Draft, error) {
 	}
 	*c = Client{doc: doc, unsent: unsent, text: text}
 	return draft, err
+}
+
+// undo returns the Op that leads back to text after o.
+func (o Op) undo(text string) Op {
+	var b builder
+	rest := part{insert, utf8.RuneCountInString(text), text}
+	for p := range o.all {
+		if p.kind == insert {
+			p = part{remove, p.n, ""}
+		} else if old := rest.cut(p.n); p.kind == remove {
+			p = old
+		}
+		b.add(p)
+	}
+	return b.finish()
 }
 
 // touches reports whether a change of a overlaps a change of b, or is close to it.
@@ -104,7 +119,7 @@ func (b *builder) diffMiddle(from, to []rune) {
 			if i <= 0 {
 				break
 			}
-			if anchor := string(from[i : i+passage]); strings.Count(after, anchor) == 1 && strings.Count(before, anchor) == 1 {
+			if anchor := string(from[i : i+passage]); once(after, anchor) && once(before, anchor) {
 				left, _, _ := strings.Cut(after, anchor)
 				j := utf8.RuneCountInString(left)
 				b.diff(from[:i], to[:j])
@@ -115,4 +130,10 @@ func (b *builder) diffMiddle(from, to []rune) {
 	}
 	b.add(part{insert, len(to), after})
 	b.add(part{remove, len(from), ""})
+}
+
+// once reports whether s has the passage at exactly one place. strings.Count would miss places that overlap.
+func once(s, passage string) bool {
+	i := strings.Index(s, passage)
+	return i >= 0 && !strings.Contains(s[i+1:], passage)
 }

@@ -55,17 +55,14 @@ func (e *Edit) size() int {
 	return n
 }
 
-// cost estimates the bytes that one transformation of e reads. It reads an inserted text only to join it with another.
-func (e *Edit) cost() int {
-	pasted := 0
-	for _, p := range e.Op.parts {
-		if p.kind == insert && pasted > 0 {
-			return e.size()
-		} else if p.kind == insert {
-			pasted = len(p.text)
+// inserted returns the number of insertions in o, and their bytes.
+func (o Op) inserted() (n, size int) {
+	for _, p := range o.parts {
+		if p.kind == insert {
+			n, size = n+1, size+len(p.text)
 		}
 	}
-	return e.size() - pasted
+	return n, size
 }
 
 // Doc is the whole text at one revision. Each edit raises the revision by 1.
@@ -102,9 +99,13 @@ func (s *Server) Submit(e Edit) (rev uint64, err error) {
 	} else if err != nil {
 		return 0, err
 	}
-	work := 0
+	work, before := 0, 0
 	for _, h := range newer { // an applied copy of e must be here: its sender had not seen it at e.Rev
-		work += e.cost()
+		n, free := e.Op.inserted()
+		if n < before { // a transformation reads inserted texts only to join them
+			free = 0
+		}
+		work, before = work+e.size()-free, n
 		switch {
 		case h.ID == e.ID && h.Op.at == e.Op.at && slices.Equal(h.Op.parts, e.Op.parts):
 			return h.Rev + 1, nil

@@ -137,7 +137,8 @@ func TestEditInFlightBehindTheHistoryHasAnUnknownOutcome(t *testing.T) {
 		require.ErrorIs(t, second(s.Submit(e)), coterie.ErrUnknownOutcome)
 		draft, err := c.Reload(s.Doc())
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
-		require.Equal(t, Draft{"text", e.Op, "unsent text sent", map[bool]Op{false: Insert(11, " sent")}[arrived]}, draft)
+		require.Equal(t, Draft{"text", e.Op, "unsent text sent", draft.Missing}, draft)
+		require.Equal(t, draft.Text, must(draft.Missing.Apply(c.Text())))
 		settle(s, c)
 		require.Equal(t, want, s.Doc().Text)
 	}
@@ -191,15 +192,18 @@ func TestClientRefusesBadInput(t *testing.T) {
 }
 
 func TestLargeEditFarBehindMustCatchUpFirst(t *testing.T) {
-	s := write(new(Server), Insert(0, "a"))
+	s := write(new(Server), Insert(0, strings.Repeat("a", 300)))
 	c := NewClient(s.Doc())
-	write(s, make([]Op, 300)...)
-	require.NoError(t, c.Edit(Insert(1, strings.Repeat("x", MaxTextBytes-2)).Compose(Insert(0, "x"))))
+	for i := range 300 { // each deletion joins two insertions
+		write(s, Delete(0, 1))
+		require.NoError(t, c.Edit(Insert(300-i, "x")))
+	}
+	require.NoError(t, c.Edit(Insert(0, strings.Repeat("x", MaxTextBytes-600))))
 	e, _ := c.Outgoing()
 	require.ErrorIs(t, second(s.Submit(e)), coterie.ErrOverloaded)
 	must(c.Receive(must(s.Since(0))...))
 	settle(s, c)
-	require.Len(t, s.Doc().Text, MaxTextBytes)
+	require.Len(t, s.Doc().Text, MaxTextBytes-300)
 }
 
 func TestWaitEndsWithAnEditOrWithItsContext(t *testing.T) {
@@ -252,7 +256,7 @@ func TestReceiveCopiesNoTextForEachEdit(t *testing.T) {
 // During each upload of the paste the others type on, so its sender cannot catch up first.
 func TestLargePasteMayBeFarBehind(t *testing.T) {
 	s := write(write(new(Server), Insert(0, "selected")), make([]Op, 300)...)
-	require.NoError(t, second(s.Submit(Edit{"x", 1, Replace(0, 8, strings.Repeat("x", MaxTextBytes))})))
+	require.NoError(t, second(s.Submit(Edit{"x", 1, Replace(1, 7, strings.Repeat("x", MaxTextBytes-2)).Compose(Insert(0, "x"))})))
 }
 
 func TestReloadPlacesAnEditBetweenCloseChanges(t *testing.T) {
@@ -319,4 +323,27 @@ func TestFieldOfAnotherTypeIsInvalid(t *testing.T) {
 	for _, in := range []string{`{"id":5,"rev":1,"op":[]}`, `{"id":"a","rev":-1,"op":[]}`, `{"id":"a","rev":"1","op":[]}`, `[]`} {
 		require.ErrorIs(t, new(Edit).UnmarshalJSON([]byte(in)), ErrInvalid, in)
 	}
+}
+
+func TestMissingRetypesNoTextOfOthers(t *testing.T) {
+	rows := strings.Repeat("0,0,0,1\n", 1000)
+	c := NewClient(Doc{1, rows})
+	require.NoError(t, c.Edit(parse(`[800,"(",6400,")"]`)))
+	c.Outgoing()
+	draft, _ := c.Reload(Doc{9, "#" + rows})
+	require.Equal(t, parse(`[801,"(",6400,")"]`), draft.Missing)
+}
+
+func TestUndoLeadsBackToTheText(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		d := rapidDice(t)
+		text := d.text(d(20))
+		op, after := d.op(text)
+		require.Equal(t, text, must(op.undo(text).Apply(after)))
+	})
+}
+
+func TestOverlappingPassagesAreNotUnique(t *testing.T) {
+	require.False(t, once("tea tea tea", "tea tea"))
+	require.True(t, once("tea tea jam", "tea tea"))
 }
