@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"testing"
 
 	"github.com/coterie-go/coterie"
@@ -98,17 +96,9 @@ func BenchmarkTextReplay(b *testing.B) {
 
 // crdtYjs runs the trace once through yjs in node.
 func crdtYjs(b *testing.B, edits []workload.Edit) {
-	dir := os.Getenv("COTERIE_YJS")
-	if dir == "" {
-		b.Skip("COTERIE_YJS names no folder with yjs")
-	}
 	rows := make([][3]any, len(edits))
 	for i, e := range edits {
 		rows[i] = [3]any{e.Pos, e.Del, e.Ins}
-	}
-	in, err := json.Marshal(rows)
-	if err != nil {
-		b.Fatal(err)
 	}
 	const script = `const Y = require('yjs'), edits = JSON.parse(require('fs').readFileSync(0));
 let doc, start;
@@ -117,21 +107,8 @@ for (let i = 0; i < 2; i++) {
   for (const [pos, del, ins] of edits) { if (del) t.delete(pos, del); if (ins) t.insert(pos, ins); }
   start = process.hrtime.bigint() - start;
 }
-console.log(Number(start) / edits.length, Y.encodeStateAsUpdateV2(doc).length);`
-	for b.Loop() {
-		cmd := exec.Command("node", "-e", script)
-		cmd.Dir, cmd.Stdin, cmd.Stderr = dir, strings.NewReader(string(in)), os.Stderr
-		out, err := cmd.Output()
-		if err != nil {
-			b.Fatal(err)
-		}
-		var ns, size float64
-		if _, err := fmt.Sscan(string(out), &ns, &size); err != nil {
-			b.Fatal(err)
-		}
-		b.ReportMetric(ns, "ns/edit")
-		b.ReportMetric(size, "wire-B")
-	}
+console.log(JSON.stringify({'ns/edit': Number(start) / edits.length, 'wire-B': Y.encodeStateAsUpdateV2(doc).length}));`
+	inNode(b, "yjs", script, rows)
 }
 
 // BenchmarkTextRemote applies the deltas of the same history at another replica.

@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -34,12 +31,6 @@ func otTexts(b *testing.B, f func(b *testing.B, doc string, ops []ot.Op)) {
 // otPeer repeats an expression in node, for one second to warm up and for one second to measure.
 func otPeer(b *testing.B, doc string, ops []ot.Op, expression string) {
 	b.Run("impl=ot-text-unicode", func(b *testing.B) {
-		dir := os.Getenv("COTERIE_YJS")
-		if _, err := os.Stat(filepath.Join(dir, "node_modules", "ot-text-unicode")); dir == "" || err != nil {
-			b.Skip("COTERIE_YJS names no folder with node_modules/ot-text-unicode")
-		}
-		in, err := json.Marshal([]any{doc, ops})
-		workload.Check(b, err)
 		script := `const {type} = require('ot-text-unicode'), [doc, ops] = JSON.parse(require('fs').readFileSync(0));
 let result;
 function batch() { for (let i = 0; i < 512; i++) result = ` + expression + `; }
@@ -48,17 +39,8 @@ function run() {
   for (; performance.now() - start < 1000; n += 512) batch();
   return (performance.now() - start) * 1e6 / n;
 }
-run(); console.log(run(), result.length);`
-		var ns float64
-		for b.Loop() {
-			cmd := exec.Command("node", "-e", script)
-			cmd.Dir, cmd.Stdin, cmd.Stderr = dir, bytes.NewReader(in), os.Stderr
-			out, err := cmd.Output()
-			workload.Check(b, err)
-			_, err = fmt.Sscan(string(out), &ns)
-			workload.Check(b, err)
-		}
-		b.ReportMetric(ns, "ns/op")
+run(); console.log(JSON.stringify({'ns/op': run()})); globalThis.kept = result;`
+		inNode(b, "ot-text-unicode", script, []any{doc, ops})
 	})
 }
 
@@ -73,7 +55,9 @@ func BenchmarkOTTransform(b *testing.B) {
 		otPeer(b, doc, ops, `type.transform(ops[i&63], ops[(i+1)&63], 'left')`)
 	}
 	otTexts(b, run)
-	b.Run("text=ascii/edit=replace", func(b *testing.B) { run(b, "", slices.Repeat([]ot.Op{ot.Replace(5, 1, "x"), ot.Replace(9, 1, "y")}, 32)) })
+	b.Run("text=ascii/edit=replace", func(b *testing.B) {
+		run(b, "", slices.Repeat([]ot.Op{ot.Replace(5, 1, "x"), ot.Replace(9, 1, "y")}, 32))
+	})
 }
 
 // BenchmarkOTApply applies one edit to 100,000 characters. impl=coterie allocates a string, and impl=coterie-append reuses a

@@ -1,10 +1,7 @@
 package benchmarks
 
 import (
-	"bytes"
-	"encoding/json"
 	"os"
-	"os/exec"
 	"runtime"
 	"strconv"
 	"strings"
@@ -30,8 +27,12 @@ func BenchmarkRecord(b *testing.B) {
 		},
 		SetNote: func(m *registers, note string) registers { return setRegister(m, "note", note) },
 	}, rows)
+	script, err := os.ReadFile("testdata/record.js")
+	workload.Check(b, err)
 	for _, work := range []string{"build", "decode", "edit", "apply"} {
-		b.Run("work="+work+"/impl=yjs", func(b *testing.B) { recordYjs(b, work, rows) })
+		b.Run("work="+work+"/impl=yjs", func(b *testing.B) {
+			inNode(b, "yjs", string(script), map[string]any{"work": work, "rows": rows, "stride": workload.Stride})
+		})
 	}
 }
 
@@ -53,28 +54,4 @@ func recordRows[V crdt.Causal[V]](b *testing.B, impl string, list workload.List[
 	b.Run("work=decode/impl="+impl, func(b *testing.B) { list.Decode(b, rows) })
 	b.Run("work=edit/impl="+impl, func(b *testing.B) { list.Edit(b, rows) })
 	b.Run("work=apply/impl="+impl, func(b *testing.B) { list.Apply(b, rows) })
-}
-
-// recordYjs reports the figures of testdata/record.js.
-func recordYjs(b *testing.B, work string, rows []workload.Row) {
-	b.Helper()
-	dir := os.Getenv("COTERIE_YJS")
-	if dir == "" {
-		b.Skip("COTERIE_YJS names no folder with yjs")
-	}
-	script, err := os.ReadFile("testdata/record.js")
-	workload.Check(b, err)
-	in, err := json.Marshal(map[string]any{"work": work, "rows": rows, "stride": workload.Stride})
-	workload.Check(b, err)
-	var figures map[string]float64
-	for b.Loop() {
-		cmd := exec.Command("node", "-e", string(script))
-		cmd.Dir, cmd.Stdin, cmd.Stderr = dir, bytes.NewReader(in), os.Stderr
-		out, err := cmd.Output()
-		workload.Check(b, err)
-		workload.Check(b, json.Unmarshal(out, &figures))
-	}
-	for unit, n := range figures {
-		b.ReportMetric(n, unit)
-	}
 }
