@@ -32,7 +32,7 @@ linters:
       rules:
         library:
           list-mode: strict
-          files: ["$all", "!$test", "!**/*test/*.go"]
+          files: ["$all", "!$test", "!**/*test/*.go", "!**/internal/testkit/**"]
           allow:
             - $gostd
             - github.com/coterie-go/coterie

@@ -24,7 +24,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 // embedCluster has the calls of three processes, by the name of the work. Each call goes to their leader.
@@ -100,7 +100,7 @@ func embedCoterie(b *testing.B, binary string) embedCluster {
 	peers, web := map[coterie.NodeID]string{}, map[coterie.NodeID]string{}
 	var list []string
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
-		peers[id], web[id] = testport.Address(b), testport.Address(b)
+		peers[id], web[id] = testkit.Address(b), testkit.Address(b)
 		list = append(list, string(id)+"="+peers[id])
 	}
 	for id := range peers {
@@ -153,7 +153,7 @@ func embedEtcd(b *testing.B) embedCluster {
 	var members [3][5]string
 	var list, endpoints []string
 	for i := range members {
-		members[i] = [5]string{fmt.Sprint("m", i), filepath.Join(b.TempDir(), "data"), testport.Address(b), testport.Address(b)}
+		members[i] = [5]string{fmt.Sprint("m", i), filepath.Join(b.TempDir(), "data"), testkit.Address(b), testkit.Address(b)}
 		list, endpoints = append(list, members[i][0]+"=http://"+members[i][2]), append(endpoints, members[i][3])
 	}
 	for _, member := range members {

@@ -24,7 +24,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -66,7 +66,7 @@ func BenchmarkKVMemory(b *testing.B) {
 }
 
 func memoryRun(b *testing.B, impl, after string) {
-	start, dir, addresses := memoryCoterie, filepath.Join(b.TempDir(), "data"), [2]string{testport.Address(b), testport.Address(b)}
+	start, dir, addresses := memoryCoterie, filepath.Join(b.TempDir(), "data"), [2]string{testkit.Address(b), testkit.Address(b)}
 	if impl == "etcd" {
 		start = memoryEtcd
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 // mqJetStream starts one server for each replica, creates the stream, and connects to its leader.
@@ -23,7 +23,7 @@ func mqJetStream(b *testing.B, syncAlways bool, cfg jetstream.StreamConfig) (jet
 	}
 	var routes []string
 	for range cfg.Replicas {
-		routes = append(routes, testport.Address(b))
+		routes = append(routes, testkit.Address(b))
 	}
 	clients := map[string]jetstream.JetStream{}
 	for i, route := range routes {

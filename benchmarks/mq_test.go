@@ -15,7 +15,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/topic"
 )
 
@@ -141,7 +141,7 @@ func mqBatches(b *testing.B, size int, publish func() error) float64 {
 func mqStart(tb testing.TB, nodes int, d mq.Declaration) (*mq.Client, *mqTimedStore) {
 	voters := map[coterie.NodeID]string{}
 	for i := range nodes {
-		voters[coterie.NodeID(fmt.Sprint("n", i))] = testport.Address(tb)
+		voters[coterie.NodeID(fmt.Sprint("n", i))] = testkit.Address(tb)
 	}
 	clients, stores := map[coterie.NodeID]*mq.Client{}, map[coterie.NodeID]*mqTimedStore{}
 	for id := range voters {

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
 )
@@ -47,7 +47,7 @@ func listener(t *testing.T) (address string, accepted chan net.Conn) {
 
 func nobody(t *testing.T) string {
 	t.Helper()
-	return testport.Address(t)
+	return testkit.Address(t)
 }
 
 // TestCommittedAddressComesFirst, and the configured one counts when no node answers at the committed one, or the wrong node.

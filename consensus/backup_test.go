@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/internal/dump"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 func restoreCommand(offset uint64, data string) []byte {
@@ -29,7 +29,7 @@ func TestFormatsDuringARestoreArePinned(t *testing.T) {
 	m, command := NewMachine(MachineConfig{}), restoreCommand(0, "piece")
 	_, err := m.Apply(Committed{Index: 1, Entries: []Entry{{Command: command}}})
 	require.NoError(t, err)
-	goldentest.Equal(t, "restore-1.golden", fmt.Appendf(nil, "%x\n%d %x\n", command, m.format(), headerOf(t, m)))
+	testkit.EqualGolden(t, "restore-1.golden", fmt.Appendf(nil, "%x\n%d %x\n", command, m.format(), headerOf(t, m)))
 }
 
 func TestMalformedBackupDoesNotReachTheStateMachine(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie/clock"
 	. "github.com/coterie-go/coterie/crdt" //nolint:revive // the laws are of its types, and read better without the name
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // The script of basho/riak_dt#82: a removed element came back, or an added one was lost, after a merge with a replica

@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/cputime"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // quick fails the test if f takes more processor time than any machine needs for linear work.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"

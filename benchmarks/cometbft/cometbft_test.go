@@ -18,7 +18,7 @@ import (
 	"github.com/cometbft/cometbft/proxy"
 	"github.com/cometbft/cometbft/types"
 
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 // application wakes the proposer of each decided transaction.
@@ -60,7 +60,7 @@ func startCometBFT(b *testing.B) proposer {
 	var last *node.Node
 	var app *application
 	for _, key := range keys {
-		address, identity := testport.Address(b), &p2p.NodeKey{PrivKey: ed25519.GenPrivKey()}
+		address, identity := testkit.Address(b), &p2p.NodeKey{PrivKey: ed25519.GenPrivKey()}
 		cfg := cometConfig(b.TempDir(), address, peers)
 		check(b, genesis.SaveAs(cfg.GenesisFile()))
 		app = new(application)

@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/hotstuff"
 	"github.com/coterie-go/coterie/consensus/tendermint"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -84,7 +84,7 @@ func group[N coterie.Replica](start func(hotstuff.Config) (N, error)) func(*test
 			check(b, err)
 			cfg.TLS, err = authority.Identity(cfg.ID)
 			check(b, err)
-			voters[cfg.ID], configs = testport.Address(b), append(configs, cfg)
+			voters[cfg.ID], configs = testkit.Address(b), append(configs, cfg)
 		}
 		for _, cfg := range configs {
 			n, err := start(cfg)

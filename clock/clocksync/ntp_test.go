@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func check(t *testing.T, prop func(*rapid.T)) {

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/durabletest"
+	"github.com/coterie-go/coterie/internal/testkit/durabletest"
 )
 
 // faulty is a Counter with one of the mistakes that Check looks for.

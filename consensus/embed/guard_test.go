@@ -16,7 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/transport"
@@ -105,7 +105,7 @@ func TestAWaitOverHTTPEndsWithItsToken(t *testing.T) {
 
 func TestGuardChecksGoClients(t *testing.T) {
 	ctx, ca := soon(t), must(transport.NewThrowawayCA())
-	cfg := Config{ID: "a", Dir: t.TempDir(), Peers: map[id]string{"a": testport.Address(t)}, Found: true, Guard: newGuard(), ElectionTimeout: 100 * time.Millisecond}
+	cfg := Config{ID: "a", Dir: t.TempDir(), Peers: map[id]string{"a": testkit.Address(t)}, Found: true, Guard: newGuard(), ElectionTimeout: 100 * time.Millisecond}
 	_, err := Start(cfg)
 	require.ErrorContains(t, err, "Config.Guard needs TLS")
 	cfg.TLS, cfg.StateMachine = must(ca.Identity("a")), must(kv.New(kv.Config{}))
@@ -175,7 +175,7 @@ func TestAGuardedClusterGrantsNoRequestToJoin(t *testing.T) {
 
 // The node has lost its disk, and its Peers are from before the cluster grew.
 func TestALoneNodeThatHasRefusedANodeFoundsNoCluster(t *testing.T) {
-	ca, peers := must(transport.NewThrowawayCA()), map[id]string{"a": testport.Address(t)}
+	ca, peers := must(transport.NewThrowawayCA()), map[id]string{"a": testkit.Address(t)}
 	node := must(Start(Config{ID: "a", Dir: t.TempDir(), Peers: peers, Found: true, Guard: newGuard(), TLS: must(ca.Identity("a")), ElectionTimeout: time.Minute}))
 	defer func() { require.NoError(t, node.Shutdown(t.Context())) }()
 	member := must(tcp.Start(tcp.Config{ID: "b", Listen: "127.0.0.1:0", Peers: peers, TLS: must(ca.Identity("b")), Dial: dialPeer}))

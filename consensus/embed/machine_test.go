@@ -18,7 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/consensustest"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -198,13 +198,13 @@ func TestStoredFormats(t *testing.T) {
 		log = wire.AppendBytes(log, command)
 	}
 	replayed := &direct{machine: must(newMachine(Config{StateMachine: new(counter)})), now: d.now}
-	for r := wire.NewReader(goldentest.Read(t, "commands-1.golden", log)); r.Len() > 0; {
+	for r := wire.NewReader(testkit.ReadGolden(t, "commands-1.golden", log)); r.Len() > 0; {
 		replayed.apply(r.Bytes())
 	}
-	goldentest.Equal(t, "snapshot-1.golden", snapshotOf(replayed.machine))
+	testkit.EqualGolden(t, "snapshot-1.golden", snapshotOf(replayed.machine))
 
 	restored, s := newDirect(new(counter))
-	require.NoError(t, restored.Restore(bytes.NewReader(goldentest.Read(t, "snapshot-1.golden", nil))))
+	require.NoError(t, restored.Restore(bytes.NewReader(testkit.ReadGolden(t, "snapshot-1.golden", nil))))
 	txn, batch := order("7")
 	require.True(t, must(s.Commit(withOnce(t.Context(), "key"), txn, batch)).Succeeded)
 	require.Equal(t, 1, must(s.Queues().Inspect(t.Context(), "orders")).Depth)

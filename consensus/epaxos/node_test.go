@@ -15,7 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -89,7 +89,7 @@ func TestNodesOverTCPAndFiles(t *testing.T) {
 	peers := peersOf(3)
 	var configs []Config
 	for id := range peers {
-		peers[id] = testport.Address(t)
+		peers[id] = testkit.Address(t)
 		configs = append(configs, Config{ID: id, Peers: peers, Dir: t.TempDir(), SnapshotBytes: 2000})
 	}
 	requireCounts(t, startAll(t, configs...), 0, 4)

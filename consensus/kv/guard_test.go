@@ -22,7 +22,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/rpc"
 	"github.com/coterie-go/coterie/transport/rpc/access"
 )
@@ -224,7 +224,7 @@ func TestAWatchContinuesWithANewToken(t *testing.T) {
 
 func TestAWatchOverHTTPGetsNothingOnAnEndedToken(t *testing.T) {
 	bubble(t, func(t *testing.T, node *raft.Node, s *Store) {
-		ctx, door, pipes := t.Context(), tokensThatEnd(), testport.NewPipes()
+		ctx, door, pipes := t.Context(), tokensThatEnd(), testkit.NewPipes()
 		server := http.Server{Handler: consensus.Handler(Guard(Watchable(node, s), func(ctx context.Context, reads, writes []Span) error {
 			return cmp.Or(errOf(door.Authenticate(ctx, rpc.TokenOf(ctx))), clerk(ctx, reads, writes))
 		}))}

@@ -16,8 +16,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/goldentest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // address leads to one store, and later to another store.
@@ -309,5 +309,5 @@ func TestFormatOfAWatchWithDigestsIsPinned(t *testing.T) {
 		require.NoError(t, err)
 		got = fmt.Appendf(got, "%x\n%x\n", q.encode(), a)
 	}
-	goldentest.Equal(t, "follow-1.golden", got)
+	testkit.EqualGolden(t, "follow-1.golden", got)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
@@ -43,7 +43,7 @@ func proposers(t *testing.T, n int) explore.Model[string] {
 			}
 			return nil
 		},
-		MaxStates: exploretest.MaxStates(),
+		MaxStates: testkit.MaxStates(),
 	}
 	for _, id := range ids[:n] {
 		m.Calls = append(m.Calls, explore.Call{Node: id, Name: "propose", Do: func(now time.Time, core coterie.Core) bool {
@@ -56,7 +56,7 @@ func proposers(t *testing.T, n int) explore.Model[string] {
 func TestEveryRunOfTwoProposers(t *testing.T) {
 	m := proposers(t, 2)
 	m.Crashes, m.Sometimes = 1, func(chosen []string) bool { return chosen[2] == "b" }
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 // Two lost messages can end a ballot.
@@ -69,5 +69,5 @@ func TestEveryRunWithLostMessagesChoosesAValue(t *testing.T) {
 		}
 		return nil
 	}
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/consensus/paxos"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
@@ -61,7 +61,7 @@ func TestNodeSurvivesRestartsOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	address := map[coterie.NodeID]string{}
 	for _, id := range []coterie.NodeID{"a", "b", "c", "d"} {
-		address[id] = testport.Address(t)
+		address[id] = testkit.Address(t)
 	}
 	start := func(id coterie.NodeID, join bool) *paxos.Node {
 		identity, err := ca.Identity(id)

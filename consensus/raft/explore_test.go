@@ -11,9 +11,9 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/exploretest"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
@@ -147,14 +147,14 @@ func voters() explore.Model[seen] {
 func twoElections() explore.Model[seen] {
 	m := voters()
 	m.Calls = []explore.Call{{Node: "a", Name: "nothing", Do: func(time.Time, coterie.Core) bool { return false }}}
-	m.Timers, m.MaxStates = 2, exploretest.MaxStates()
+	m.Timers, m.MaxStates = 2, testkit.MaxStates()
 	m.Sometimes = func(nodes []seen) bool { return nodes[0].led[1] && nodes[1].log[2].term == 2 }
 	return m
 }
 
 func TestEveryRunOfTwoElections(t *testing.T) {
 	testsize.Long(t)
-	exploretest.Pin(t, explore.Run(t, twoElections()))
+	testkit.PinExploration(t, explore.Run(t, twoElections()))
 }
 
 func TestEveryRunOfTwoElectionsWithACrash(t *testing.T) {
@@ -163,14 +163,14 @@ func TestEveryRunOfTwoElectionsWithACrash(t *testing.T) {
 	}
 	m := twoElections()
 	m.Crashes = 1
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 func TestEveryRunOfAnElectionAndAProposalWithACrash(t *testing.T) {
 	m := voters()
-	m.Timers, m.Crashes, m.MaxStates = 1, 1, exploretest.MaxStates()
+	m.Timers, m.Crashes, m.MaxStates = 1, 1, testkit.MaxStates()
 	m.Sometimes = func(nodes []seen) bool { return nodes[0].log[2].command == "a" }
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 // The model reads unexported fields, so this row cannot stand in the module benchmarks.
@@ -328,12 +328,12 @@ func TestEveryRunWithALostMessageCommitsEverywhere(t *testing.T) {
 	m.New = func(id coterie.NodeID, incarnation uint64) coterie.Core {
 		return reticent{newReticent(id, incarnation).(reticent).Core, true}
 	}
-	m.Losses, m.Ignore, m.Times, m.MaxStates = 1, nil, nil, exploretest.MaxStates()
+	m.Losses, m.Ignore, m.Times, m.MaxStates = 1, nil, nil, testkit.MaxStates()
 	m.Finally = func(nodes []seen) error {
 		if slices.ContainsFunc(nodes, func(node seen) bool { return node.log[2].command != "a" }) {
 			return errors.New("a node waits for ever for the entry")
 		}
 		return nil
 	}
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }

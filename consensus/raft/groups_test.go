@@ -17,7 +17,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"

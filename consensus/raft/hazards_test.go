@@ -10,7 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // TestVoteIsDurableBeforeItIsTold loses the disk's unsynced bytes between a vote and another candidate of the same term

@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -49,7 +49,7 @@ func newNodes(t *testing.T, ids ...coterie.NodeID) *nodes {
 
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	return testport.Address(t)
+	return testkit.Address(t)
 }
 
 func (c *nodes) config(id coterie.NodeID, voters ...coterie.NodeID) raft.Config {

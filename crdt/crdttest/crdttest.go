@@ -31,7 +31,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // State is the constraint for a tested type: its pointer must merge, copy and encode. Equal states must have equal

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // collector is a type that keeps data to handle concurrent events, and drops the data when these events are stable.

@@ -16,7 +16,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/consensustest"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -55,8 +55,8 @@ func TestFormatsArePinned(t *testing.T) {
 	for _, err := range []error{ErrInvalid, ErrBehind, coterie.ErrUnknownOutcome, coterie.ErrTooLarge, coterie.ErrOverloaded} {
 		lines = append(lines, answer{}.with(err))
 	}
-	goldentest.Equal(t, "messages-1.golden", bytes.Join(lines, []byte("\n")))
-	stored := goldentest.Read(t, "snapshot-1.golden", snapshot(&s))
+	testkit.EqualGolden(t, "messages-1.golden", bytes.Join(lines, []byte("\n")))
+	stored := testkit.ReadGolden(t, "snapshot-1.golden", snapshot(&s))
 	require.NoError(t, write(&restored, Insert(0, "x")).Restore(bytes.NewReader(stored)))
 	require.Equal(t, stored, snapshot(&s))
 	require.Equal(t, Doc{3, "h<lo😭!"}, restored.Doc())

@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/internal/cputime"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // site is a replica with what it knows of the others.

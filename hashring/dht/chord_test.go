@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 	"github.com/coterie-go/coterie/transport/sim/simtest"
@@ -125,8 +125,8 @@ func TestChordSurvivesTheCrashOfTheSuccessorDuringAJoin(t *testing.T) {
 func TestExploreAJoin(t *testing.T) {
 	ids := []coterie.NodeID{"a", "b", "c"}
 	slices.SortFunc(ids, byPlace)
-	exploretest.Pin(t, explore.Run(t, explore.Model[contact]{
-		Nodes: ids, MaxStates: exploretest.MaxStates(),
+	testkit.PinExploration(t, explore.Run(t, explore.Model[contact]{
+		Nodes: ids, MaxStates: testkit.MaxStates(),
 		New: func(id coterie.NodeID, _ uint64) coterie.Core {
 			return must(NewChord(Config{ID: id, Bootstrap: ids[:2], Size: 1}))
 		},

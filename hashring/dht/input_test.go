@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -44,7 +44,7 @@ func TestFormat(t *testing.T) {
 		require.Equal(t, sample(i), must(node.decode(payload)))
 		text = fmt.Appendf(text, "%x %s\n", payload, node.Describe(payload))
 	}
-	goldentest.Equal(t, "format-1.golden", fmt.Appendf(text, "%x\n", Hash("a")))
+	testkit.EqualGolden(t, "format-1.golden", fmt.Appendf(text, "%x\n", Hash("a")))
 }
 
 func TestBadMessagesAreDroppedAndCounted(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 var (
@@ -218,7 +218,7 @@ func samples() [][]byte {
 
 func TestFormat(t *testing.T) {
 	all := samples()
-	goldentest.Equal(t, "format-1.golden", fmt.Appendf(nil, "%x\n", all))
+	testkit.EqualGolden(t, "format-1.golden", fmt.Appendf(nil, "%x\n", all))
 	require.ErrorAs(t, new(Map).UnmarshalBinary([]byte{format + 1}), new(*coterie.FormatError))
 	require.ErrorContains(t, new(Map).UnmarshalBinary(all[2]), "kind")
 	require.ErrorContains(t, sampleList().UnmarshalBinary(all[0]), "immutable")

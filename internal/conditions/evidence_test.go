@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // A leader that has lost its disk proposes again for a position that it has forgotten. The manual permits that start, so no

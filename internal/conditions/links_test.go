@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // timeout is the default time-out of the protocols in this file.

@@ -22,7 +22,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 // TestRollingUpgrade replaces the nodes of a cluster of each release one by one while clients write. Halfway, an upgraded
@@ -123,8 +123,8 @@ func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, dir: t.TempDir(), clients: map[coterie.NodeID]string{}, running: map[coterie.NodeID]*process{}}
 	var peers []string
 	for _, id := range three {
-		peers = append(peers, string(id)+"="+testport.Address(t))
-		c.clients[id] = testport.Address(t)
+		peers = append(peers, string(id)+"="+testkit.Address(t))
+		c.clients[id] = testkit.Address(t)
 	}
 	c.peers = strings.Join(peers, ",")
 	t.Cleanup(func() {

@@ -17,7 +17,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/replication/primarybackup"
 	"github.com/coterie-go/coterie/transport/host"

@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/vsr"
-	"github.com/coterie-go/coterie/internal/durabletest"
+	"github.com/coterie-go/coterie/internal/testkit/durabletest"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 

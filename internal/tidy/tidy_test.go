@@ -15,7 +15,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 const module = "github.com/coterie-go/coterie"

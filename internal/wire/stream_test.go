@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // The input begins shortly before the end of the first buffer, or has values that are longer than a buffer.

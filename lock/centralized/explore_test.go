@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
@@ -62,12 +62,12 @@ func failover(t *testing.T) explore.Model[bool] {
 
 func TestEveryFailoverWithACrashAndARepeatedMessage(t *testing.T) {
 	m := failover(t)
-	m.Crashes, m.Repeats, m.MaxStates = 1, 1, exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.Crashes, m.Repeats, m.MaxStates = 1, 1, testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 func TestEveryRunWithALostMessageEnds(t *testing.T) {
 	m := peertest.WithALoss(failover(t), true)
-	m.MaxStates = exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.MaxStates = testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }

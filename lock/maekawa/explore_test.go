@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
@@ -80,12 +80,12 @@ func TestEveryRunWithACrashAndARepeatedMessage(t *testing.T) {
 	m := oneEntry()
 	require.Equal(t, 1410, explore.Run(t, m).States)
 	m.Crashes, m.Repeats, m.Finally = 1, 1, nil // a node that restarts waits for a timer, and none fires
-	m.MaxStates = exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.MaxStates = testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 func TestEveryRunWithALostMessageEnds(t *testing.T) {
 	m := peertest.WithALoss(oneEntry(), holding)
-	m.MaxStates = exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.MaxStates = testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }

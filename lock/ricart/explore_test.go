@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
@@ -81,8 +81,8 @@ func TestStatesAreThoseOfSpin(t *testing.T) {
 func TestEveryRunWithACrashAndARepeatedMessage(t *testing.T) {
 	m := entries(1)
 	m.Crashes, m.Repeats = 1, 1
-	m.MaxStates = exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.MaxStates = testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 // A reply to a withdrawn request does not count for the next request. Two nodes ask twice each.
@@ -98,19 +98,19 @@ func TestEveryRunWithWithdrawnRequests(t *testing.T) {
 		}
 	}
 	m.Sometimes = func(held []bool) bool { return held[1] }
-	m.MaxDepth, m.MaxStates = 12, exploretest.MaxStates()
+	m.MaxDepth, m.MaxStates = 12, testkit.MaxStates()
 	t.Log(explore.Run(t, m))
 }
 
 // Slow disks and batches add runs, and none of them breaks the lock.
 func TestEveryRunWithSlowDisksAndBatches(t *testing.T) {
 	m := entries(1)
-	m.SlowDisk, m.Batch, m.Crashes, m.MaxStates = true, 2, 1, exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.SlowDisk, m.Batch, m.Crashes, m.MaxStates = true, 2, 1, testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 func TestEveryRunWithALostMessageEnds(t *testing.T) {
 	m := peertest.WithALoss(entries(1), true)
-	m.MaxStates = exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.MaxStates = testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }

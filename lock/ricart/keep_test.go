@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/explore"
@@ -55,8 +55,8 @@ func TestEveryRunWithKeptPermissions(t *testing.T) {
 		return core
 	}
 	m.Sometimes = func(held []bool) bool { return held[1] }
-	m.Crashes, m.Repeats, m.MaxStates = 1, 1, exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.Crashes, m.Repeats, m.MaxStates = 1, 1, testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 func TestKeepSendsNothingForASecondEntry(t *testing.T) {

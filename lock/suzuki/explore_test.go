@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
@@ -52,12 +52,12 @@ func oneEntry() explore.Model[bool] {
 
 func TestEveryRunWithACrashAndARepeatedMessage(t *testing.T) {
 	m := oneEntry()
-	m.Crashes, m.Repeats, m.MaxStates = 1, 1, exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.Crashes, m.Repeats, m.MaxStates = 1, 1, testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 func TestEveryRunWithALostMessageEnds(t *testing.T) {
 	m := peertest.WithALoss(oneEntry(), true)
-	m.MaxStates = exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.MaxStates = testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/lock/internal/peertest"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
@@ -55,15 +55,15 @@ func oneEntry() explore.Model[bool] {
 func TestRunsWithACrashAndARepeatedMessage(t *testing.T) {
 	testsize.Long(t)
 	m := oneEntry()
-	m.Crashes, m.Repeats, m.MaxStates = 1, 1, exploretest.MaxStates()
+	m.Crashes, m.Repeats, m.MaxStates = 1, 1, testkit.MaxStates()
 	m.MaxDepth = 12
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 func TestEveryRunWithALostMessageEnds(t *testing.T) {
 	two := oneEntry()
 	two.Calls = two.Calls[2:] // of b and c
 	m := peertest.WithALoss(two, true)
-	m.MaxStates = exploretest.MaxStates()
-	exploretest.Pin(t, explore.Run(t, m))
+	m.MaxStates = testkit.MaxStates()
+	testkit.PinExploration(t, explore.Run(t, m))
 }

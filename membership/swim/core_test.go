@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/quorum/abd"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim/explore"
@@ -99,8 +99,8 @@ func TestEveryRunOfOneWriteAndTwoReads(t *testing.T) {
 		"read after write": threeOperations(t, abd.Atomic, writeX, readX, readX),
 	} {
 		t.Run(name, func(t *testing.T) {
-			m.MaxStates = exploretest.MaxStates()
-			exploretest.Pin(t, explore.Run(t, m))
+			m.MaxStates = testkit.MaxStates()
+			testkit.PinExploration(t, explore.Run(t, m))
 		})
 	}
 }
@@ -113,12 +113,12 @@ func TestExplorationFindsThatRegularReadsGoBack(t *testing.T) {
 // Two lost messages leave a phase without a quorum.
 func TestEveryRunWithLostMessagesEnds(t *testing.T) {
 	m := threeOperations(t, abd.Atomic, writeX, readX, readX)
-	m.Calls, m.Losses, m.Sometimes, m.MaxStates = m.Calls[:2], 2, nil, exploretest.MaxStates()
+	m.Calls, m.Losses, m.Sometimes, m.MaxStates = m.Calls[:2], 2, nil, testkit.MaxStates()
 	m.Finally = func(nodes []answers) error {
 		if nodes[0].done < 2 {
 			return errors.New("an operation waits for ever")
 		}
 		return nil
 	}
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }

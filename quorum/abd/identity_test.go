@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/quorum/abd"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/quorum/abd"
 	"github.com/coterie-go/coterie/replication/consistency"

@@ -18,7 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/txn/mvcc"

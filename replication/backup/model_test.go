@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie/consensus/kv"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/txn/mvcc"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -37,7 +37,7 @@ func TestFormatsOfEpochsArePinned(t *testing.T) {
 	require.NoError(t, err)
 	var file bytes.Buffer
 	require.NoError(t, write(&file))
-	goldentest.Equal(t, "epochs-3.golden", fmt.Appendf(nil, "%x\n%x\n", payload, file.Bytes()))
+	testkit.EqualGolden(t, "epochs-3.golden", fmt.Appendf(nil, "%x\n%x\n", payload, file.Bytes()))
 	require.NoError(t, again.restore(&file))
 	require.Equal(t, m.Epoch, again.Epoch)
 }

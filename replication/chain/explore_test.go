@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
@@ -53,7 +53,7 @@ func changeOfView(t *testing.T) explore.Model[string] {
 			{Node: "b", Name: "propose", Do: propose},
 		},
 		Ignore:    []string{"Core.contacts"}, // they only cause requests to a master
-		MaxStates: exploretest.MaxStates(),
+		MaxStates: testkit.MaxStates(),
 		View: func(_ coterie.Core, history string, events []any) string {
 			for _, event := range events {
 				if committed, ok := event.(Committed); ok {
@@ -83,7 +83,7 @@ func changeOfView(t *testing.T) explore.Model[string] {
 
 func TestEveryRunWithAChangeOfView(t *testing.T) {
 	testsize.Long(t)
-	exploretest.Pin(t, explore.Run(t, changeOfView(t)))
+	testkit.PinExploration(t, explore.Run(t, changeOfView(t)))
 }
 
 // The middle node proposes a command, and no view changes.
@@ -100,5 +100,5 @@ func TestEveryRunWithALostMessageCommits(t *testing.T) {
 	}
 	explore.Run(t, m) // without a loss no timer is needed
 	m.Losses = 1
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }

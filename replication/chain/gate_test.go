@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -99,7 +99,7 @@ func TestFormatOfTheGateIsPinned(t *testing.T) {
 	c.identity.memory, c.identity.proofs = greeting.ReadMemory(&r), true
 	c.saveFolder()
 	line := fmt.Sprintf("Folder %x\n", c.Ready().Save[0])
-	goldentest.Equal(t, "gate-3.golden", []byte(line))
+	testkit.EqualGolden(t, "gate-3.golden", []byte(line))
 	requireReadable(t, line)
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/internal/cputime"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func mustLinearizable[S, In, Out any](t *testing.T, h History[In, Out], m Model[S, In, Out]) Result {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // bruteForce is the definition: some order of all operations with an answer, and of any of unknown outcome, keeps

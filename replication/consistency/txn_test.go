@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func rd(key string, list ...int64) TxnOp { return TxnOp{Kind: Read, Key: key, List: list} }

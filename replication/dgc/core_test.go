@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/snapshot"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -190,7 +190,7 @@ func TestFormatAndBadInput(t *testing.T) {
 
 func checkFormatAndBadInput(t *testing.T, method Method, golden string) {
 	c, ready := sample(method)
-	goldentest.Equal(t, golden, fmt.Appendf(nil, "%x\n%x\n%x\n", ready.Save, ready.Send[0].Payload, c.Graph()))
+	testkit.EqualGolden(t, golden, fmt.Appendf(nil, "%x\n%x\n%x\n", ready.Save, ready.Send[0].Payload, c.Graph()))
 	x, unknown := ID{"a", 1}, ID{"b", 1}
 	for _, err := range []error{c.Drop(unknown), c.Link(x, unknown), c.Follow(x, unknown), c.Unlink(unknown, x)} {
 		require.ErrorIs(t, err, ErrNotHeld)

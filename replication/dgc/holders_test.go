@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/link"
 )
@@ -184,7 +184,7 @@ func TestFormatOfReports(t *testing.T) {
 	s := newScript(t)
 	hold, drop := s.deliver(s.send("a", "b")), s.drop("b")
 	unpin := s.deliver(slices.Concat(hold, drop))
-	goldentest.Equal(t, "format-1-reports.golden", fmt.Appendf(nil, "%x\n%x\n%x\n%x\n%x\n",
+	testkit.EqualGolden(t, "format-1-reports.golden", fmt.Appendf(nil, "%x\n%x\n%x\n%x\n%x\n",
 		hold[0].Payload, drop[0].Payload, unpin[0].Payload, savedTable(s.cores["a"]), savedTable(s.cores["b"])))
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -340,5 +340,5 @@ func TestFormatsOfTheGateArePinned(t *testing.T) {
 		require.NoError(t, again.Replay(record))
 		require.Equal(t, c.identity, again.identity)
 	}
-	goldentest.Equal(t, "gate-3.golden", text)
+	testkit.EqualGolden(t, "gate-3.golden", text)
 }

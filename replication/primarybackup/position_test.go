@@ -7,15 +7,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/replication/internal/position"
 )
 
 var samplePosition = logPoint{Term{1, 2}, 3}.encode(4)
 
 func TestPositionFormatIsPinned(t *testing.T) {
-	goldentest.Equal(t, "position-1.golden", samplePosition)
+	testkit.EqualGolden(t, "position-1.golden", samplePosition)
 	_, err := decodePoint([]byte{positionFormat + 1}, 0)
 	require.ErrorAs(t, err, new(*coterie.FormatError))
 }
@@ -44,7 +44,7 @@ func TestSnapshotKeepsTheEndsOfTerms(t *testing.T) {
 	require.EqualValues(t, snapshotFormat, applyAndSave(Term{1, 2}, "")[0], "release 2 may have to read the file")
 	applyAndSave(Term{1, 2}, "identity\x01")
 	file := applyAndSave(Term{3, 1}, "")
-	goldentest.Equal(t, "snapshot-3.golden", file)
+	testkit.EqualGolden(t, "snapshot-3.golden", file)
 
 	again := fresh()
 	require.NoError(t, again.restore(4, bytes.NewReader(file)))

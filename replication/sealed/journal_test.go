@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -216,9 +216,9 @@ func TestWrongKeysAndConfigsAreErrors(t *testing.T) {
 }
 
 func TestFormat1StaysReadable(t *testing.T) {
-	records := goldentest.Read(t, "journal1.golden", slices.Concat(sealedAs(with(7), "ab")...))
+	records := testkit.ReadGolden(t, "journal1.golden", slices.Concat(sealedAs(with(7), "ab")...))
 	require.Equal(t, "ab", must(replay(with(7), records[:overhead+1], records[overhead+1:])))
-	require.Equal(t, content(chunkSize+3), must(unseal(goldentest.Read(t, "snapshot1.golden", stored(chunkSize+3)))))
+	require.Equal(t, content(chunkSize+3), must(unseal(testkit.ReadGolden(t, "snapshot1.golden", stored(chunkSize+3)))))
 }
 
 func FuzzOpen(f *testing.F) {

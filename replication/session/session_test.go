@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/replication/leaderless"
 	"github.com/coterie-go/coterie/replication/primarybackup"
@@ -256,7 +256,7 @@ func TestTokenFormatAndBadInput(t *testing.T) {
 		cfg := session.Config{Store: fixedStore{}, Name: "users", MaxAge: time.Second}
 		s := open(t, cfg, nil)
 		s.Read(t.Context(), "k")
-		goldentest.Equal(t, "token-1.golden", s.Token())
+		testkit.EqualGolden(t, "token-1.golden", s.Token())
 		for i := range 8 * len(s.Token()) {
 			damaged := s.Token()
 			damaged[i/8] ^= 1 << (i % 8)

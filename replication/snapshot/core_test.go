@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -128,7 +128,7 @@ func TestFormatIsPinned(t *testing.T) {
 			text = fmt.Appendf(text, "send %x\n", e.Payload)
 		}
 	}
-	goldentest.Equal(t, "format-1.golden", text)
+	testkit.EqualGolden(t, "format-1.golden", text)
 }
 
 func FuzzMalformedInputChangesNothing(f *testing.F) {

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -114,7 +114,7 @@ func usedDisk() *disk {
 
 func TestFormat1StaysReadable(t *testing.T) {
 	d, calm := usedDisk(), fullJob(newDisk(), 12, ErrEnd)
-	stored := goldentest.Read(t, "format-1.golden", must(json.MarshalIndent([]any{d.records, d.files}, "", " ")))
+	stored := testkit.ReadGolden(t, "format-1.golden", must(json.MarshalIndent([]any{d.records, d.files}, "", " ")))
 	d = newDisk()
 	require.NoError(t, json.Unmarshal(stored, &[]any{&d.records, &d.files}))
 	j := fullJob(d, 12, ErrEnd)

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -72,7 +72,7 @@ func TestFormatsAreStable(t *testing.T) {
 		}
 	}
 	require.Len(t, kinds, int(kindAdvertisement)+1)
-	goldentest.Equal(t, "formats.golden", text)
+	testkit.EqualGolden(t, "formats.golden", text)
 }
 
 func FuzzDecoders(f *testing.F) {

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/explore"
@@ -132,7 +132,7 @@ func TestInfeasibleRouteIsGivenUpAtOnce(t *testing.T) {
 // Node b of the line a-b-c loses its link to c, and one node restarts without that link.
 func TestExploreCutAndRestartFormNoLoop(t *testing.T) {
 	g := graphOf("ab bc")
-	exploretest.Pin(t, explore.Run(t, explore.Model[nodeID]{
+	testkit.PinExploration(t, explore.Run(t, explore.Model[nodeID]{
 		Nodes: sorted(g),
 		New: func(id nodeID, incarnation uint64) coterie.Core {
 			if incarnation > 1 {
@@ -147,7 +147,7 @@ func TestExploreCutAndRestartFormNoLoop(t *testing.T) {
 		}}},
 		Ignore:    []string{"base.dropped"},
 		Crashes:   1,
-		MaxStates: exploretest.MaxStates(),
+		MaxStates: testkit.MaxStates(),
 		View:      func(c coterie.Core, _ nodeID, _ []any) nodeID { return c.(router).Routes()["c"].Next },
 		Sometimes: func(next []nodeID) bool { return next[0] == "b" && next[1] == "" },
 		Always: func(next []nodeID) error {

@@ -17,7 +17,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring/balance"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -87,11 +87,11 @@ func TestAStoredAnswerGoesToTheSameCallerOnly(t *testing.T) {
 }
 
 func TestTheFieldsOfTokensAndCompressionKeepTheirFormat(t *testing.T) {
-	goldentest.Equal(t, "token.golden", fmt.Appendf(nil, "%x\n%x\n%x\n%x\n%x\n", new(slots).appendChange(nil, 3, "ann"), (&request{slot: 3}).appendHead(nil),
+	testkit.EqualGolden(t, "token.golden", fmt.Appendf(nil, "%x\n%x\n%x\n%x\n%x\n", new(slots).appendChange(nil, 3, "ann"), (&request{slot: 3}).appendHead(nil),
 		(&request{id: 1, token: "ann"}).appendHead(nil),
 		record{what: recordEnded, tag: tag{9, 1, 1}, caller: sumCaller("a", "ann")}.encode(), hello{settings: settings{features: ownFeatures(true)}}.encode()))
 	message := bytes.Repeat([]byte("abc"), 400)
-	k, body, err := inflate(goldentest.Read(t, "deflated.golden", deflate(kindMessage, []byte{7}, message)), len(message))
+	k, body, err := inflate(testkit.ReadGolden(t, "deflated.golden", deflate(kindMessage, []byte{7}, message)), len(message))
 	require.NoError(t, err)
 	require.Equal(t, append([]byte{kindMessage, 7}, message...), append([]byte{k}, body...))
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
 	"github.com/coterie-go/coterie/transport/transporttest"

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/txntest"

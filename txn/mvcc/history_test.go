@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/replication/consistency/consistencytest"
 	"github.com/coterie-go/coterie/transport/host"

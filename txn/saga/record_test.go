@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"

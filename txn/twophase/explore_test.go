@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/twophase"
@@ -72,7 +72,7 @@ func twoParticipants(t *testing.T) explore.Model[outcomes] {
 		}}},
 		// Fire captures only the Core and the owner of the timer. The list of members only saves an allocation.
 		Ignore:    []string{"Timer.Fire", "Core.members"},
-		MaxStates: exploretest.MaxStates(),
+		MaxStates: testkit.MaxStates(),
 		Late:      func(_, _ coterie.NodeID, _ []byte) bool { return false }, // no answer depends on the time
 		View:      noteOutcomes,
 		Always: func(nodes []outcomes) error {
@@ -100,7 +100,7 @@ func twoParticipants(t *testing.T) explore.Model[outcomes] {
 func TestEveryRunOfTwoParticipantsWithACrash(t *testing.T) {
 	m := twoParticipants(t)
 	m.Crashes, m.Timers = 1, 1
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 // No crash and no lost message leaves a participant in doubt, and both participants hear of a commit.
@@ -120,5 +120,5 @@ func TestEveryRunWithACrashAndALostMessageEnds(t *testing.T) {
 		}
 		return nil
 	}
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }

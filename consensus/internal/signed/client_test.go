@@ -18,7 +18,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // If too few answer alike, the caller hears when its context ends that the outcome is unknown.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/internal/storetest"
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/membership/registry"
 )
 
@@ -173,7 +173,7 @@ func TestAWorkerEndsWithItsStore(t *testing.T) {
 
 func TestGoldenOrigin(t *testing.T) {
 	o := origin{7, newIdentity(time.Unix(0, 5), 6), 8}
-	goldentest.Equal(t, "origin-1.hex", fmt.Appendf(nil, "%x\n", o.encode()))
+	testkit.EqualGolden(t, "origin-1.hex", fmt.Appendf(nil, "%x\n", o.encode()))
 }
 
 func FuzzOrigin(f *testing.F) {

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie/consensus/kv/internal/storetest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func TestLiveAgreesWithAListOfVersions(t *testing.T) {

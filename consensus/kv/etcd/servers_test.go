@@ -21,7 +21,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/etcd"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 const patience = time.Minute
@@ -69,7 +69,7 @@ func startCluster(tb testing.TB, size int, tune ...func(*embed.Config)) *cluster
 	c := &cluster{tb: tb}
 	var peers []string
 	for i := range size {
-		m := newMember(tb.TempDir(), testport.Address(tb), testport.Address(tb))
+		m := newMember(tb.TempDir(), testkit.Address(tb), testkit.Address(tb))
 		m.cfg.Name = fmt.Sprint("m", i)
 		c.members, peers = append(c.members, m), append(peers, m.cfg.InitialClusterFromName(m.cfg.Name))
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/mq/watermill"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func TestWatermillSuite(t *testing.T) {

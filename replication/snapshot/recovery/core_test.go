@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/goldentest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -245,7 +245,7 @@ func TestFormatAndBadInput(t *testing.T) {
 	data := c.Ready().Send[0].Payload
 	c.Checkpoint(now)
 	ready := c.Ready()
-	goldentest.Equal(t, "format-1.golden", fmt.Appendf(nil, "%x\n%x\n%x\n", data, ready.Save, ready.Send[0].Payload))
+	testkit.EqualGolden(t, "format-1.golden", fmt.Appendf(nil, "%x\n%x\n%x\n", data, ready.Save, ready.Send[0].Payload))
 	require.ErrorContains(t, causes{}.wrap("b", Config{}).Step(now, "a", data), "Config.Method")
 	require.ErrorAs(t, c.Step(now, "b", []byte{2}), new(*coterie.FormatError))
 

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 	"github.com/coterie-go/coterie/transport/rpc/access"
@@ -73,7 +73,7 @@ type shop struct {
 func inShop(t *testing.T, secure bool, test func(t *testing.T, s *shop)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s, pipes := new(shop), testport.NewPipes()
+		s, pipes := new(shop), testkit.NewPipes()
 		log := slog.New(slog.NewTextHandler(&s.log, nil))
 		s.Guard = must(access.New(access.Config{Verify: verify, Policy: shopPolicy(), Log: log, Peers: map[coterie.NodeID][]string{"node": {"reader"}}}))
 		there := rpc.ServerConfig{ID: "a", Intercept: []rpc.Interceptor{s.Intercept}, Log: log}

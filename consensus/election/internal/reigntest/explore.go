@@ -10,7 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election"
-	"github.com/coterie-go/coterie/internal/exploretest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
@@ -26,7 +26,7 @@ func Explore[C Core](t *testing.T, depth int, newCore func(id coterie.NodeID, pe
 	t.Helper()
 	m := model(t, newCore)
 	m.Crashes, m.Timers, m.MaxDepth = 1, 1, depth
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 // ExploreLoss visits the runs of three nodes with one call of Elect and one lost message. All nodes must follow one leader in the end.
@@ -40,7 +40,7 @@ func ExploreLoss[C Core](t *testing.T, newCore func(id coterie.NodeID, peers []c
 		}
 		return nil
 	}
-	exploretest.Pin(t, explore.Run(t, m))
+	testkit.PinExploration(t, explore.Run(t, m))
 }
 
 func model[C Core](t *testing.T, newCore func(id coterie.NodeID, peers []coterie.NodeID) (C, error)) explore.Model[followed] {
@@ -58,7 +58,7 @@ func model[C Core](t *testing.T, newCore func(id coterie.NodeID, peers []coterie
 			return true
 		}}},
 		Begin:     func(s *explore.Script) { s.Deliver() },
-		MaxStates: exploretest.MaxStates(),
+		MaxStates: testkit.MaxStates(),
 		Ignore:    []string{"Core.Sent"},
 		View: func(_ coterie.Core, last followed, events []any) followed {
 			for _, event := range events {

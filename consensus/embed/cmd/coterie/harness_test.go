@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/consensus/embed"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 // asCommand is the variable that makes the test binary the command.
@@ -110,7 +110,7 @@ func await(t *testing.T, happened func() (ok bool, state any)) {
 // freeAddress returns an address that stays free while its node is down. On Linux it has a host that no other test uses.
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	_, port, _ := net.SplitHostPort(testport.Address(t))
+	_, port, _ := net.SplitHostPort(testkit.Address(t))
 	own := fmt.Sprintf("127.%d.%d.%d:%s", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254), port)
 	l, err := net.Listen("tcp", own)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/embed"
-	"github.com/coterie-go/coterie/internal/testport"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -155,7 +155,7 @@ func TestTheLastNodeStopsWithinTwoSeconds(t *testing.T) {
 			require.NoError(t, err)
 			nodes[id] = node
 		}
-		listener := testport.NewPipes()
+		listener := testkit.NewPipes()
 		ctx, signal := context.WithCancel(t.Context())
 		stopped := make(chan error)
 		go func() { stopped <- serveNode(ctx, nodes["a"], listener, slog.New(slog.DiscardHandler)) }()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/internal/storetest"
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func TestReaderAgreesWithAMapAfterOutagesAndCompactions(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/coterie-go/coterie/internal/goldentest"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -49,7 +49,7 @@ func TestFormat1KeepsAwkwardValues(t *testing.T) {
 	value := awkward{time.Unix(1, 2).UTC(), "\xff", new(0), nil, []int{}, math.Inf(1), netip.IPv6Loopback(), big.NewInt(-5), map[[1]uint]bool{{3}: true}, new(awkward)}
 	c, w, got := For[awkward](""), Writer{}, awkward{none: []int{1}}
 	c.Write(&w, &value)
-	goldentest.Equal(t, "format-1.golden", w.Bytes)
+	testkit.EqualGolden(t, "format-1.golden", w.Bytes)
 	r := wire.NewReader(w.Bytes)
 	c.Read(&r, &got)
 	require.NoError(t, r.Done())

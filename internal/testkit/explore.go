@@ -1,6 +1,4 @@
-// Package exploretest pins the sizes of the library's own explorations. A changed size shows that a change of a protocol
-// has added or removed runs.
-package exploretest
+package testkit
 
 import (
 	"fmt"
@@ -10,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/coterie-go/coterie/internal/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // MaxStates returns the value for explore.Model.MaxStates. It is small under the race detector, and otherwise 0, the default.
@@ -21,9 +19,10 @@ func MaxStates() int {
 	return 0
 }
 
-// Pin logs the result of an exploration, and requires the line "TEST: RESULT" in testdata/explore.golden.
-// Under the race detector the run is incomplete, and Pin only logs it.
-func Pin(t *testing.T, result fmt.Stringer) {
+// PinExploration logs the result of an exploration, and requires the line "TEST: RESULT" in testdata/explore.golden.
+// A changed result shows that a change of a protocol has added or removed runs. Under the race detector the exploration
+// is incomplete, and the result is only logged.
+func PinExploration(t *testing.T, result fmt.Stringer) {
 	t.Helper()
 	t.Log(result)
 	if testsize.Race() {

@@ -1,5 +1,4 @@
-// Package testport finds addresses for servers that a test starts, stops and starts again.
-package testport
+package testkit
 
 import (
 	"fmt"
@@ -31,6 +30,6 @@ func Address(t TB) string {
 			return address
 		}
 	}
-	t.Fatal("testport: no port is free")
+	t.Fatal("testkit: no port is free")
 	return ""
 }
