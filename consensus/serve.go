@@ -23,12 +23,6 @@ var methods = [...]string{
 	verbStatus:  "consensus/status",  // answered by coterie.Status as JSON
 }
 
-// forwardSuffix ends the name of a method that a follower passes on to its leader.
-const forwardSuffix = "/forward"
-
-// secretSuffix ends the name of a method that carries callopt.Secret.
-const secretSuffix = "/secret"
-
 // codeExpired is the code of ErrSessionExpired.
 const codeExpired = rpc.FirstAppCode
 
@@ -37,10 +31,12 @@ const codeExpired = rpc.FirstAppCode
 // command, or raise rpc.ServerConfig.MaxMessage. A follower gets results up to the payload limit of its transport.
 var ErrResultTooLarge = fmt.Errorf("consensus: the command was applied, but its result is too large (%w)", coterie.ErrUnknownOutcome)
 
-// Serve gives a replica to clients that Dial makes: it registers methods whose names begin with "consensus/"
-// with the server. A server serves one replica, beside methods of others. A caller may do everything that the
-// replica can do, so give the server an Identity, and perhaps the replica a kv.Guard.
-// Commands, queries and results may have as many bytes as
+// Serve gives a replica to clients that Dial makes. It registers the methods consensus/propose, read, open, end and status
+// with the server. Of these, propose, open and end write. They also have names with a suffix, which only the server's metrics
+// show: interceptors always see the plain name.
+//
+// A server serves one replica, beside methods of others. A caller may do everything that the replica can do, so give the
+// server an Identity, and perhaps the replica a kv.Guard. Commands, queries and results may have as many bytes as
 // rpc.ServerConfig.MaxMessage allows, less a few; the default of ServerConfig.Codec must not be changed.
 //
 // It panics if the server serves a replica already.
@@ -51,13 +47,13 @@ func Serve(server *rpc.Server, replica Replica) {
 			return result, toRPC(err)
 		})
 		if v == verbPropose || v == verbOpen {
-			rpc.Handle(server, methods[v]+secretSuffix, func(ctx context.Context, body []byte) ([]byte, error) {
+			rpc.Handle(server, methods[v]+callopt.SecretSuffix, func(ctx context.Context, body []byte) ([]byte, error) {
 				result, err := fn(callopt.Secret(here(ctx)), body)
 				return result, toRPC(err)
 			})
 		}
 		if v != verbRead && v != verbStatus {
-			rpc.Handle(server, methods[v]+forwardSuffix, func(ctx context.Context, body []byte) ([]byte, error) {
+			rpc.Handle(server, methods[v]+callopt.ForwardSuffix, func(ctx context.Context, body []byte) ([]byte, error) {
 				result, err := fn(ctx, body)
 				return result, toRPC(err)
 			})
@@ -179,12 +175,12 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	}
 	method := methods[a.verb]
 	if a.forward {
-		method += forwardSuffix
+		method += callopt.ForwardSuffix
 	} else if callopt.IsSecret(ctx) {
-		method += secretSuffix
+		method += callopt.SecretSuffix
 	}
 	answer, err := rpc.Call[[]byte, []byte](ctx, remote, method, body)
-	if plain, secret := strings.CutSuffix(method, secretSuffix); secret && errors.Is(err, rpc.ErrUnknownMethod) { // release 1 or 2
+	if plain, secret := strings.CutSuffix(method, callopt.SecretSuffix); secret && errors.Is(err, rpc.ErrUnknownMethod) { // release 1 or 2
 		answer, err = rpc.Call[[]byte, []byte](ctx, remote, plain, body)
 	}
 	if err == nil {

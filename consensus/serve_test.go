@@ -194,3 +194,23 @@ func FuzzProposal(f *testing.F) {
 		require.Equal(t, string(command), string(same))
 	})
 }
+
+func TestInterceptorsSeeOnlyTheDocumentedMethods(t *testing.T) {
+	echoName := func(_ context.Context, info rpc.Info, _ any, _ rpc.Next) (any, error) {
+		return []byte(info.Method), nil
+	}
+	addr, server := serveRPC(t, scripted{}, rpc.ServerConfig{Intercept: []rpc.Interceptor{echoName}}, nil)
+	rpc.Handle(server, "mail/forward", func(context.Context, []byte) ([]byte, error) { return nil, nil })
+	c, err := rpc.NewClient(rpc.ClientConfig{Addr: addr})
+	require.NoError(t, err)
+	defer c.Close()
+	seen := map[string]int{}
+	for method := range server.Metrics().Methods {
+		name, err := rpc.Call[[]byte, []byte](t.Context(), c, method, nil)
+		require.NoError(t, err)
+		seen[string(name)]++
+	}
+	require.Equal(t, map[string]int{
+		"consensus/propose": 3, "consensus/open": 3, "consensus/end": 2, "consensus/read": 1, "consensus/status": 1, "mail/forward": 1,
+	}, seen)
+}

@@ -68,8 +68,9 @@ func Handle[Req, Resp any](s *Server, method string, fn func(ctx context.Context
 			resp, err := fn(ctx, req)
 			return resp, hasRun(err)
 		}
+		plain := callopt.PlainMethod(method)
 		call = func(ctx context.Context, req Req) (resp Resp, err error) {
-			info := Info{Method: method, Peer: Peer(ctx)}
+			info := Info{Method: plain, Peer: Peer(ctx)}
 			v, err := all[0](ctx, info, req, intercept(all[1:], info, inner)) // a single interceptor needs no closure
 			if err != nil {
 				return resp, err
