@@ -46,11 +46,12 @@ type Identity struct {
 // LoadIdentity reads an Identity from three PEM files: the node's certificate, followed by intermediates if any; its
 // private key; the authorities of its peers.
 //
-// The last file may also have X.509 revocation lists. Each list must have a number, and a root of that file must have signed it.
-// For the list of an intermediate, add the intermediate to the roots. Several lists of one root all count.
+// The last file may also have X.509 revocation lists. A root of that file must have signed each list that revokes a certificate.
+// For the list of an intermediate, add the intermediate to the roots. Several lists of one root all apply. A list without a
+// number has the number 0.
 //
-// A file may have byte-order marks, indented lines, and text between its blocks. A block that is cut or damaged is an error, and so
-// is an authority that cannot be used.
+// A file may have byte-order marks, indented lines, and text between its blocks. A block that is cut or damaged is an error.
+// An intact authority that crypto/x509 cannot use is not trusted. That is an error only if no other authority is left.
 func LoadIdentity(certFile, keyFile, rootsFile string) (*Identity, error) {
 	files, err := readFiles(certFile, keyFile, rootsFile)
 	if err != nil {

@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"cmp"
 	"crypto/x509"
+	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -51,9 +53,11 @@ func hasMarker(line, marker string) bool {
 }
 
 // parseRoots returns the certificates and the revocation lists among the blocks. Other blocks, such as keys, are left out.
+// So is an intact authority that Go cannot use, because the bundles of many systems have one.
 func parseRoots(rest []byte) (_ *x509.CertPool, all authorities, _ error) {
 	roots := x509.NewCertPool()
 	var lists [][]byte
+	var skipped error // the reason for the first authority that was left out
 	for number := 1; len(rest) > 0; number++ {
 		var block *pem.Block
 		block, rest = pem.Decode(rest)
@@ -68,13 +72,18 @@ func parseRoots(rest []byte) (_ *x509.CertPool, all authorities, _ error) {
 			err = fmt.Errorf("it is a %.40q or has headers; convert it to a plain CERTIFICATE", block.Type)
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("PEM block %d of the roots cannot be used, so remove or replace it: %w", number, err)
+			err = fmt.Errorf("PEM block %d of the roots cannot be used, so remove or replace it: %w", number, err)
+			if !intact(block.Bytes) {
+				return nil, nil, err
+			}
+			skipped = cmp.Or(skipped, err)
+			continue
 		}
 		roots.AddCert(cert)
 		all = append(all, &authority{cert: cert, serials: map[string]bool{}})
 	}
 	if len(all) == 0 {
-		return nil, nil, errors.New("no certificate among the roots")
+		return nil, nil, errors.Join(errors.New("no certificate among the roots"), skipped)
 	}
 	for i, der := range lists {
 		if err := all.addList(der); err != nil {
@@ -83,4 +92,11 @@ func parseRoots(rest []byte) (_ *x509.CertPool, all authorities, _ error) {
 	}
 	all.markRevoked()
 	return roots, all, nil
+}
+
+// intact reports whether the content of a block consists of whole ASN.1 sequences. A lost or repeated line breaks their lengths.
+func intact(der []byte) bool {
+	var parts []asn1.RawValue
+	rest, err := asn1.Unmarshal(der, &parts)
+	return err == nil && (len(rest) == 0 || intact(rest))
 }

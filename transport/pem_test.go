@@ -1,9 +1,10 @@
 package transport_test
 
 import (
+	"bytes"
 	"crypto/x509"
 	"encoding/binary"
-	"encoding/pem"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -57,13 +58,26 @@ func TestCutPEMBlockIsAnError(t *testing.T) {
 	}
 	_, err := transport.ParseIdentity([]byte(cert+second[:100]), []byte(key), []byte(first))
 	require.ErrorContains(t, err, "the file of the certificate: PEM block 2 is cut")
-	for _, unusable := range []string{
-		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("a line is missing")})),
-		strings.ReplaceAll(second, "CERTIFICATE", "TRUSTED CERTIFICATE"),
-		strings.ReplaceAll(second, "CERTIFICATE", "PKCS7"),
-	} {
-		_, err = transport.ParseIdentity([]byte(cert), []byte(key), []byte(first+unusable))
+	lines := strings.SplitAfter(second, "\n")
+	for i := 1; i < len(lines)-2; i++ {
+		lacksLine := strings.Join(slices.Concat(lines[:i], lines[i+1:]), "")
+		_, err = transport.ParseIdentity([]byte(cert), []byte(key), []byte(first+lacksLine))
 		require.ErrorContains(t, err, "PEM block 2 of the roots cannot be used")
+	}
+}
+
+func TestIntactRootThatGoCannotUseIsLeftOut(t *testing.T) {
+	own, other := issued{}.issue("own", 1), issued{}.issue("other", 0x7a7b7c)
+	for name, unusable := range map[string]string{
+		"negative serial number": inPEM("CERTIFICATE", bytes.Replace(other.cert.Raw, []byte("\x7a\x7b\x7c"), []byte("\xfa\x7b\x7c"), 1)),
+		"with trust settings":    inPEM("TRUSTED CERTIFICATE", slices.Concat(other.cert.Raw, []byte{0x30, 0})),
+		"PKCS7":                  inPEM("PKCS7", other.cert.Raw),
+	} {
+		identity, err := own.trusting(unusable, own)
+		require.NoError(t, err, name)
+		require.True(t, identity.Roots.Equal(must(own.trusting(own)).Roots), name)
+		_, err = own.trusting(unusable)
+		require.ErrorContains(t, err, "PEM block 1 of the roots cannot be used", name)
 	}
 }
 

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/asn1"
@@ -34,16 +35,18 @@ func (a *authority) signed(issuer []byte, algorithm x509.SignatureAlgorithm, tex
 
 // addList gives a list to each root that has signed it. A root that was issued again stands twice.
 func (all authorities) addList(der []byte) error {
-	list, err := x509.ParseRevocationList(der)
-	if err != nil || list.Number == nil {
-		return errors.Join(errors.New("it must be a version 2 list with a number; for openssl ca, set crlnumber"), err)
+	list, err := parseList(der)
+	if err != nil {
+		return fmt.Errorf("it is damaged; copy it again: %w", err)
 	}
 	for _, e := range list.Extensions {
 		if e.Id.Equal(asn1.ObjectIdentifier{2, 5, 29, 27}) {
 			return errors.New("it is a delta list; give the complete list")
 		}
 	}
-	err = fmt.Errorf("no root has signed it; add the certificate of %q to the roots", list.Issuer)
+	if len(list.RevokedCertificateEntries) > 0 { // its issuer may be an intermediate, whose revoked peers would get in
+		err = fmt.Errorf("no root has signed it; add the certificate of %q to the roots", list.Issuer)
+	}
 	for _, a := range all {
 		if !a.signed(list.RawIssuer, list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) {
 			continue
@@ -56,6 +59,29 @@ func (all authorities) addList(der []byte) error {
 		}
 	}
 	return err
+}
+
+// parseList parses a revocation list, and gives it the number 0 if it has none.
+//
+// Without a file of numbers, openssl ca writes a list of version 1, which crypto/x509 refuses. It differs from version 2 only
+// by the missing field for the version. So parseList adds the field, and keeps the original bytes for the signature.
+func parseList(der []byte) (*x509.RevocationList, error) {
+	var outer struct{ Signed, Algorithm, Signature asn1.RawValue }
+	if _, err := asn1.Unmarshal(der, &outer); err != nil {
+		return nil, err
+	}
+	signed := outer.Signed.FullBytes
+	if version2 := []byte{asn1.TagInteger, 1, 1}; !bytes.HasPrefix(outer.Signed.Bytes, version2) {
+		outer.Signed = asn1.RawValue{Tag: asn1.TagSequence, IsCompound: true, Bytes: slices.Concat(version2, outer.Signed.Bytes)}
+		der, _ = asn1.Marshal(outer) // raw values always encode
+	}
+	list, err := x509.ParseRevocationList(der)
+	if err != nil {
+		return nil, err
+	}
+	list.RawTBSRevocationList = signed
+	list.Number = cmp.Or(list.Number, new(big.Int))
+	return list, nil
 }
 
 // markRevoked finds the revoked roots. A peer need not show an intermediate that is among the roots.

@@ -105,7 +105,7 @@ func TestAListThatCannotBeUsedIsAnError(t *testing.T) {
 	for text, list := range map[string]string{
 		"no root has signed it": issued{}.issue("root", 1).list(1, 2),
 		"delta list":            root.list(1, 2, pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 27}, Value: []byte{2, 1, 0}}),
-		"set crlnumber":         inPEM("X509 CRL", block.Bytes[1:]),
+		"it is damaged":         inPEM("X509 CRL", block.Bytes[1:]),
 		"in DER":                string(block.Bytes),
 		"cut or damaged":        strings.ReplaceAll(root.list(1, 2), "-----", "—"),
 	} {
@@ -191,4 +191,30 @@ func FuzzRevocationList(f *testing.F) {
 			require.ErrorIs(t, identity.ServerTLS().VerifyConnection(showing(root.issue("n", 2))), transport.ErrRevoked)
 		}
 	})
+}
+
+// firstVersion returns a list as openssl ca writes it without crlnumber.
+func (by issued) firstVersion(serials ...int64) string {
+	algorithm := pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 3, 101, 112}} // Ed25519
+	fields := []any{algorithm, asn1.RawValue{FullBytes: by.cert.RawSubject}, time.Unix(0, 0).UTC()}
+	var entries []any
+	for _, serial := range serials {
+		entries = append(entries, []any{serial, time.Unix(0, 0).UTC()})
+	}
+	signed := must(asn1.Marshal(append(fields, entries)))
+	signature := asn1.BitString{Bytes: ed25519.Sign(by.key, signed), BitLength: 8 * ed25519.SignatureSize}
+	return inPEM("X509 CRL", must(asn1.Marshal([]any{asn1.RawValue{FullBytes: signed}, algorithm, signature})))
+}
+
+func TestAListWithoutANumberApplies(t *testing.T) {
+	root := issued{}.issue("root", 1)
+	emptyForeign := issued{}.issue("other", 1).firstVersion()
+	identity, err := root.trusting(root, root.firstVersion(2), emptyForeign)
+	require.NoError(t, err)
+	for serial, want := range map[int64]error{2: transport.ErrRevoked, 3: nil} {
+		shown := tls.ConnectionState{PeerCertificates: []*x509.Certificate{root.issue("a", serial).cert}}
+		require.ErrorIs(t, identity.ServerTLS().VerifyConnection(shown), want)
+	}
+	require.NoError(t, identity.Renew(must(root.trusting(root, root.firstVersion(2, 3)))))
+	require.ErrorContains(t, identity.Renew(must(root.trusting(root, root.firstVersion(2)))), "has lost the serial number 3")
 }
