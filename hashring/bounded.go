@@ -195,5 +195,5 @@ func (b *Bounded[N]) SetWeight(node N, weight float64) error {
 	return b.Locator.SetWeight(node, weight)
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state.
-func (b *Bounded[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(b) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves b unchanged. Build b again before you use it.
+func (b *Bounded[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(b, text) }

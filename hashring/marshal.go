@@ -133,8 +133,8 @@ func (t *Table[N]) UnmarshalBinary(data []byte) error {
 	return t.restore(data, schemeTable, []int{t.Partitions(), t.replicas})
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
-func (t *Table[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(t) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves t unchanged. Build t again before you use it.
+func (t *Table[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(t, text) }
 
 // AppendBinary appends the state: the nodes with their weights and domains.
 func (r *Ring[N]) AppendBinary(b []byte) ([]byte, error) {
@@ -147,8 +147,8 @@ func (r *Ring[N]) UnmarshalBinary(data []byte) error {
 	return r.restore(data, schemeRing, []int{r.virtual})
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
-func (r *Ring[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(r) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves r unchanged. Build r again before you use it.
+func (r *Ring[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(r, text) }
 
 // AppendBinary appends the state: the nodes with their weights and domains.
 func (r *Rendezvous[N]) AppendBinary(b []byte) ([]byte, error) {
@@ -160,8 +160,8 @@ func (r *Rendezvous[N]) UnmarshalBinary(data []byte) error {
 	return r.restore(data, schemeRendezvous, nil)
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
-func (r *Rendezvous[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(r) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves r unchanged. Build r again before you use it.
+func (r *Rendezvous[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(r, text) }
 
 // AppendBinary appends the state: the nodes with their weights and domains.
 func (m *Maglev[N]) AppendBinary(b []byte) ([]byte, error) {
@@ -174,8 +174,8 @@ func (m *Maglev[N]) UnmarshalBinary(data []byte) error {
 	return m.restore(data, schemeMaglev, []int{int(m.prime)})
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
-func (m *Maglev[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(m) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves m unchanged. Build m again before you use it.
+func (m *Maglev[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(m, text) }
 
 // AppendBinary appends the state: the nodes, in their order.
 func (j *Jump[N]) AppendBinary(b []byte) ([]byte, error) {
@@ -194,8 +194,8 @@ func (j *Jump[N]) UnmarshalBinary(data []byte) error {
 	return nil
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
-func (j *Jump[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(j) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves j unchanged. Build j again before you use it.
+func (j *Jump[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(j, text) }
 
 // AppendBinary appends the state: the nodes in the order of their buckets, and the free buckets in the order of their
 // removal. These two determine the rest.
@@ -259,8 +259,8 @@ func (a *Anchor[N]) UnmarshalBinary(data []byte) error {
 	return nil
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
-func (a *Anchor[N]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(a) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves a unchanged. Build a again before you use it.
+func (a *Anchor[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(a, text) }
 
 // rebuild fills all buckets and then removes the free ones in the order of their removal. An addition reuses the
 // bucket that was removed last, so the result is the same state as after the real history.

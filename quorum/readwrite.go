@@ -181,5 +181,5 @@ func shrink(s Set, holds func(Set) bool) Set {
 	return s
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state.
-func (rw *ReadWrite) UnmarshalJSON([]byte) error { return wire.RefuseJSON(rw) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves rw unchanged. Build rw again before you use it.
+func (rw *ReadWrite) UnmarshalJSON(text []byte) error { return wire.SkipJSON(rw, text) }

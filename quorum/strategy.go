@@ -310,5 +310,5 @@ func fill(row []float64, sets []Set, node int, coefficient float64) {
 	}
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state.
-func (s *Strategy) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves s unchanged. Build s again before you use it.
+func (s *Strategy) UnmarshalJSON(text []byte) error { return wire.SkipJSON(s, text) }

@@ -253,5 +253,5 @@ func (s *system) hint(id coterie.NodeID) uint32 {
 // lowest returns the lowest node of a non-empty set.
 func lowest(s Set) int { return bits.TrailingZeros64(uint64(s)) }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state.
-func (q *System) UnmarshalJSON([]byte) error { return wire.RefuseJSON(q) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves q unchanged. Build q again before you use it.
+func (q *System) UnmarshalJSON(text []byte) error { return wire.SkipJSON(q, text) }

@@ -33,7 +33,7 @@ func TestDataComesBackFromJSONOrRefusesIt(t *testing.T) {
 		for name, has := range methods {
 			lossy := slices.Contains(has, "MarshalJSON") || opaque[name] && slices.Contains(has, "UnmarshalBinary")
 			if ast.IsExported(name) && lossy && !slices.Contains(has, "UnmarshalJSON") {
-				t.Errorf("%s.%s needs an UnmarshalJSON; see wire.RefuseJSON", p.path, name)
+				t.Errorf("%s.%s needs an UnmarshalJSON; see wire.RefuseJSON and wire.SkipJSON", p.path, name)
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding"
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // RefuseJSON returns the error of an UnmarshalJSON for a type whose JSON lacks a part of its state. Without that method,
@@ -14,4 +15,16 @@ func RefuseJSON(v any) error {
 		remedy = "put its binary encoding into a field of type []byte, and call UnmarshalBinary"
 	}
 	return fmt.Errorf("%w: JSON does not hold the whole state of a %T; %s", errors.ErrUnsupported, v, remedy)
+}
+
+// SkipJSON is the UnmarshalJSON of a type that a program builds again from other data, such as a ring from its nodes. It accepts
+// null and the empty object, which encoding/json writes for the type, so that the fields beside v load.
+//
+// It fits only a type whose zero value cannot be used. Otherwise a program could take the zero value for the saved one.
+func SkipJSON(v any, text []byte) error {
+	switch strings.Join(strings.Fields(string(text)), "") {
+	case "{}", "null":
+		return nil
+	}
+	return RefuseJSON(v)
 }

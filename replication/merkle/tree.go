@@ -176,5 +176,5 @@ func (t *Tree) at(place uint64) []item {
 	return within(b.items, span{place, place + 1})
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state.
-func (t *Tree) UnmarshalJSON([]byte) error { return wire.RefuseJSON(t) }
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves t unchanged. Build t again before you use it.
+func (t *Tree) UnmarshalJSON(text []byte) error { return wire.SkipJSON(t, text) }
