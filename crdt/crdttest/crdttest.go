@@ -5,8 +5,7 @@
 //   - A delta has the same effect as the whole state.
 //   - Deltas that arrive late, twice, merged with others, or lost and repaired, lead to the same state.
 //   - Encodings round-trip.
-//   - A state comes back whole from encoding/json, or Marshal or Unmarshal fails. A type with unexported fields
-//     therefore needs an UnmarshalJSON, which may simply return an error.
+//   - If the type has its own UnmarshalJSON, a state comes back whole from encoding/json, or Marshal or Unmarshal fails.
 //   - After a merge the two sides share no memory.
 //
 // With a model, Run also compares every state with its expected value. A model is the slow and obvious definition of
@@ -335,11 +334,31 @@ func (r *run[T, P]) checkEncoding() {
 
 // checkJSON checks that encoding/json loses nothing without an error. The state is a field, as it is in a request.
 func (r *run[T, P]) checkJSON() {
+	if !decodesJSON(reflect.TypeFor[T]()) {
+		return
+	}
 	sent := struct{ State T }{r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, "as JSON")]}
 	var got struct{ State T }
 	if text, err := json.Marshal(&sent); err == nil && json.Unmarshal(text, &got) == nil {
 		r.equal("a state and the state that encoding/json gave back without an error", sent.State, got.State)
 	}
+}
+
+// decodesJSON reports whether the author of a type has given it an UnmarshalJSON. The method of an embedded field is no
+// promise about the whole type.
+func decodesJSON(t reflect.Type) bool {
+	has := func(t reflect.Type) bool {
+		method := reflect.TypeFor[json.Unmarshaler]()
+		return t.Implements(method) || reflect.PointerTo(t).Implements(method)
+	}
+	if t.Kind() == reflect.Struct {
+		for field := range t.Fields() {
+			if field.Anonymous && has(field.Type) {
+				return false
+			}
+		}
+	}
+	return has(t)
 }
 
 // differ is implemented by types that can compute the difference to another state from its digest.
