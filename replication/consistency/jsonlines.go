@@ -27,6 +27,8 @@ type jsonHeader struct {
 
 const jsonFormat = "coterie history"
 
+var ownPackage = reflect.TypeFor[jsonHeader]().PkgPath()
+
 // jsonOperation is every other line; times are nanoseconds.
 type jsonOperation[In, Out any] struct {
 	Client  int           `json:"client"`
@@ -74,12 +76,16 @@ func WriteJSON[In, Out any](w io.Writer, h History[In, Out]) error {
 
 // ReadJSON reads what WriteJSON wrote. A malformed line is an ErrHistory, a newer format a *coterie.FormatError.
 //
-// Each operation needs the keys "client", "call" and "in". Further keys are ignored, unless they may be other names for missing
-// keys. So ReadJSON refuses:
-//   - an unknown key in a line that lacks "return" or "out", and is not marked "unknown";
+// Each operation needs the key "client". Another missing key means zero, and further keys are ignored. But a file that has other
+// names for the keys would be judged without its data. So ReadJSON refuses:
+//   - a file in which no line has "call", or no line has "in";
+//   - an unknown key in a line that lacks "call", "return", "in" or "out", unless another line has both keys;
 //   - an unknown key inside "in" or "out", if the type is of this package or if the value would be zero.
+//
+// A line that is marked "unknown" needs neither "return" nor "out". A [Write] or an [Append] needs no "out".
 func ReadJSON[In, Out any](r io.Reader) (History[In, Out], error) {
 	var h History[In, Out]
+	var keys keyCheck
 	version := 0
 	err := eachLine(r, func(n int, line []byte) (err error) {
 		line = bytes.TrimSpace(line)
@@ -90,10 +96,11 @@ func ReadJSON[In, Out any](r io.Reader) (History[In, Out], error) {
 		if len(line) == 0 {
 			return nil
 		}
-		o, err := readOperation[In, Out](line)
+		o, found, err := readOperation[In, Out](line)
 		if err != nil {
 			return fmt.Errorf("%w: line %d: %w", ErrHistory, n, err)
 		}
+		keys.add(n, line, found)
 		if version == jsonBytes {
 			o.In, o.Out = mapStrings(o.In, restoreBytes), mapStrings(o.Out, restoreBytes)
 		}
@@ -106,13 +113,16 @@ func ReadJSON[In, Out any](r io.Reader) (History[In, Out], error) {
 	case version == 0:
 		return nil, fmt.Errorf("%w: the file is empty", ErrHistory)
 	}
+	if err := keys.err(); err != nil {
+		return nil, err
+	}
 	if err := h.Validate(); err != nil {
 		return nil, err
 	}
 	return h, nil
 }
 
-func readOperation[In, Out any](line []byte) (op Operation[In, Out], err error) {
+func readOperation[In, Out any](line []byte) (op Operation[In, Out], keys lineKeys, err error) {
 	var raw struct {
 		Client       *int
 		Call, Return *time.Duration
@@ -120,43 +130,54 @@ func readOperation[In, Out any](line []byte) (op Operation[In, Out], err error) 
 		In, Out      json.RawMessage
 	}
 	unknownKey, err := decodeJSON(line, &raw)
-	switch {
-	case err != nil:
-		return op, err
-	case raw.Client == nil:
-		return op, lacks("client", line, unknownKey)
-	case raw.Call == nil:
-		return op, lacks("call", line, unknownKey)
-	case raw.In == nil || string(raw.In) == "null" && !encodesAs(new(In), raw.In):
-		return op, lacks("in", line, unknownKey)
-	case unknownKey != nil && !raw.Unknown && raw.Return == nil:
-		return op, lacks("return", line, unknownKey)
-	case unknownKey != nil && !raw.Unknown && (raw.Out == nil || string(raw.Out) == "null" && !encodesAs(new(Out), raw.Out)):
-		return op, lacks("out", line, unknownKey)
+	if err != nil {
+		return op, keys, err
 	}
-	op = Operation[In, Out]{Client: *raw.Client, Call: *raw.Call, Unknown: raw.Unknown}
+	if raw.Client == nil {
+		return op, keys, fmt.Errorf(`an operation without "client": %.60s`, line)
+	}
+	if unknownKey != nil {
+		keys.unknown = unknownKeys(line)
+	}
+	op = Operation[In, Out]{Client: *raw.Client, Unknown: raw.Unknown}
+	if raw.Call != nil {
+		op.Call = *raw.Call
+	}
 	if raw.Return != nil && !raw.Unknown {
 		op.Return = *raw.Return
 	}
-	if err = readValue("in", raw.In, &op.In); err == nil && raw.Out != nil && !raw.Unknown {
+	if raw.In != nil {
+		err = readValue("in", raw.In, &op.In)
+	}
+	if err == nil && raw.Out != nil && !raw.Unknown {
 		err = readValue("out", raw.Out, &op.Out)
 	}
-	return op, err
+	keys.has = keySet{keyCall: raw.Call != nil, keyIn: hasValue[In](raw.In), keyReturn: raw.Return != nil, keyOut: hasValue[Out](raw.Out)}
+	keys.needs = keySet{keyCall: true, keyIn: true, keyReturn: !raw.Unknown, keyOut: !raw.Unknown && hasOutput[Out](op.In)}
+	return op, keys, err
 }
 
-func lacks(key string, line []byte, unknownKey error) error {
-	if unknownKey != nil {
-		return fmt.Errorf("an operation without %q (%w): %.60s", key, unknownKey, line)
-	}
-	return fmt.Errorf("an operation without %q: %.60s", key, line)
+// hasValue reports whether a key is present. A null is a value only of a type that encodes as null.
+func hasValue[T any](text []byte) bool {
+	return text != nil && (string(text) != "null" || encodesAs(new(T), text))
 }
+
+// hasOutput reports whether the operation with an input may have an output.
+func hasOutput[Out any](in any) bool {
+	if access, ok := in.(interface{ onlyWrites() bool }); ok && reflect.TypeOf(in).PkgPath() == ownPackage {
+		return !access.onlyWrites()
+	}
+	return reflect.TypeFor[Out]().Size() > 0
+}
+
+func (a Access[V]) onlyWrites() bool { return a.Kind == Write || a.Kind == Append }
 
 // readValue decodes an input or an output. A type of the caller may have lost a field since WriteJSON wrote the value.
 func readValue[T any](key string, text []byte, v *T) error {
 	unknownKey, err := decodeJSON(text, v)
 	if unknownKey != nil && !encodesAs(v, text) {
 		t := reflect.TypeFor[T]()
-		if t.PkgPath() == reflect.TypeFor[jsonHeader]().PkgPath() || t.Size() > 0 && reflect.ValueOf(v).Elem().IsZero() {
+		if t.PkgPath() == ownPackage || t.Size() > 0 && reflect.ValueOf(v).Elem().IsZero() {
 			err = unknownKey
 		}
 	}

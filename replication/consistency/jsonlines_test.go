@@ -75,3 +75,24 @@ func TestZeroValueWithItsOwnFurtherKeyOpens(t *testing.T) {
 	require.Equal(t, written, read)
 	require.ErrorContains(t, readLine[labelled, labelled](`{"client":0,"call":1,"return":2,"in":{"count":7}}`), `"count"`)
 }
+
+func TestNotesAreToldFromOtherNamesByTheWholeFile(t *testing.T) {
+	const whole = `{"node":"a","client":1,"call":3,"return":4,"in":1,"out":1}`
+	for line, want := range map[string]string{
+		`{"node":"a","client":0,"call":1,"return":2,"in":1}`:            ``,
+		`{"node":"a","client":0}`:                                       ``, // the recorder leaves out zeros
+		`{"node":"a","client":0,"call":1,"return":2,"in":1,"result":1}`: `without "out" (json: unknown field "result")`,
+		`{"node":"a","client":0,"start":1,"return":2,"in":1,"out":1}`:   `without "call" (json: unknown field "start")`,
+	} {
+		for _, file := range []string{line + "\n" + whole, whole + "\n" + line} {
+			if err := readLine[int, int](file); want == "" {
+				require.NoError(t, err, file)
+			} else {
+				require.ErrorContains(t, err, want, file)
+			}
+		}
+	}
+	const write = `{"client":0,"call":1,"return":2,"in":{"kind":1,"value":7},"bytes":8}`
+	require.NoError(t, readLine[consistency.Access[int], consistency.Answer[int]](write))
+	require.NoError(t, readLine[any, struct{}](write))
+}
