@@ -129,6 +129,27 @@ func TestRepeatedMoveChangesNothingElse(t *testing.T) {
 	require.ErrorContains(t, set(Member{ID: "d", Address: "new:1"}), "call Promote", "the snapshot hides the move")
 }
 
+func TestBareMemberResetsThePriorityUnlessItRepeatsAMove(t *testing.T) {
+	g := newGroup(t, 3, nil)
+	a, call := g.elect("a"), uint64(0)
+	set := func(address string, priority int) int {
+		call++
+		a.Reconfigure(g.now, call, Change{Set: []Member{{ID: "c", Address: address, Priority: priority}}})
+		require.NoError(t, a.await(call))
+		got, _ := a.conf.Find("c")
+		return got.Priority
+	}
+	require.Equal(t, []int{-1, 0}, []int{set("old:1", -1), set("old:1", 0)})
+	require.Equal(t, []int{-1, -1, -1, 0}, []int{set("old:1", -1), set("new:1", 0), set("new:1", 0), set("", 0)})
+	require.Equal(t, []int{-2, 0}, []int{set("new:1", -2), set("new:1", 0)}, "the priority is newer than the move")
+
+	set("new:1", -1)
+	a.snapshot()
+	a.crash()
+	g.elect("a")
+	require.Zero(t, set("new:1", 0))
+}
+
 // TestDamagedSnapshotIsReplacedAtItsIndex: nothing has been written since the snapshot. The new one has the same name, which must
 // not be released.
 func TestDamagedSnapshotIsReplacedAtItsIndex(t *testing.T) {

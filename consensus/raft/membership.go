@@ -151,10 +151,11 @@ func (m Membership) clone() Membership {
 type Change struct {
 	// Set adds members, or changes their role, address or priority. An empty address keeps the present one.
 	//
-	// An entry with only the ID and an address of a member changes only the address, also when it is repeated; [Node.Move] says
-	// that more plainly. There is one exception: a learner that still has the address with which it was added becomes a voter.
-	// Thus a call that adds a voter can be repeated too. If a snapshot hides how a learner got this address, the error is
-	// ErrInvalidChange.
+	// An entry with only the ID and a new address of a member changes only the address, also when it is repeated; [Node.Move] says
+	// that more plainly. If such an entry has the present address and repeats no move, a voter gets the priority 0, and a learner
+	// becomes a voter. An entry with only the ID always has that effect.
+	//
+	// After a restart a snapshot may hide the move. A voter then gets the priority 0. For a learner the error is ErrInvalidChange.
 	Set    []Member
 	Remove []coterie.NodeID // to remove; it is an error if one of them is no member
 }

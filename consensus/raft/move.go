@@ -71,26 +71,36 @@ func (c *Core) endTrial(change pendingChange) {
 	}
 }
 
-// arrivals says for each learner whether it has moved since it became one. A learner is missing if a snapshot hides that.
+// arrivals says whether a member has moved: a learner since it became one, and a voter since it got its priority. A member is
+// missing if a snapshot hides that.
 //
-// A Member with only the ID and the present address of a learner can repeat a move, or a call that adds a voter. Only the
-// past tells the two apart.
+// A Member with only the ID and the present address can repeat a move. It can also repeat a call that adds a voter, or set
+// the priority to 0. Only the past tells these apart.
 type arrivals map[coterie.NodeID]bool
 
 // note takes one change of the configuration.
 func (a *arrivals) note(before, after Membership) {
 	maps.DeleteFunc(*a, func(id coterie.NodeID, _ bool) bool { return !after.has(id) })
-	for _, m := range after.Members {
-		old, was := before.Find(m.ID)
-		moved := was && old.Address != m.Address
-		if m.Role != Learner || old.Role == Learner && !moved || len(before.Members) == 0 {
-			continue
-		}
-		if *a == nil {
-			*a = arrivals{}
-		}
-		(*a)[m.ID] = moved
+	if len(before.Members) == 0 {
+		return
 	}
+	for _, m := range after.Members {
+		switch old, was := before.Find(m.ID); {
+		case m.Role == Voter && m.Priority != old.Priority:
+			delete(*a, m.ID)
+		case was && m.Address != old.Address:
+			a.set(m.ID, true)
+		case m.Role == Learner && old.Role != Learner:
+			a.set(m.ID, false)
+		}
+	}
+}
+
+func (a *arrivals) set(id coterie.NodeID, moved bool) {
+	if *a == nil {
+		*a = arrivals{}
+	}
+	(*a)[id] = moved
 }
 
 // resolve returns the change without the effect of entries that repeat a move.
@@ -102,9 +112,9 @@ func (a *arrivals) resolve(change Change, present Membership) (Change, error) {
 			continue
 		}
 		switch moved, known := (*a)[set.ID]; {
-		case old.Role != Learner || moved:
+		case moved || old.Role == Witness:
 			change.Set[i] = old
-		case !known:
+		case old.Role == Learner && !known:
 			return change, fmt.Errorf("%w: %s is a learner at %q already; call Promote to make it a voter", ErrInvalidChange, set.ID, set.Address)
 		}
 	}
