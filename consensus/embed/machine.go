@@ -231,6 +231,14 @@ func (m *machine) Upgrade() []byte {
 	return m.each(func(can replica.Methods) func() []byte { return can.Upgrade })
 }
 
+// ClockAhead is the method of the queues.
+func (m *machine) ClockAhead(by time.Duration) []byte {
+	if command := m.queues.ClockAhead(by); command != nil {
+		return append([]byte{kindQueues}, command...)
+	}
+	return nil
+}
+
 // Rules returns one number for the rules of all parts. Nodes only compare it.
 func (m *machine) Rules() int {
 	return m.parts[kindQueues].can.Rules + 100*m.parts[kindKeys].can.Rules + 10_000*m.parts[kindCustom].can.Rules

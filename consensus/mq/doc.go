@@ -48,17 +48,22 @@
 // own, a delay or a TTL each add up to 100 bytes. Declarations and producers come on top of [Config].MaxBytes. Restore holds the
 // old state, the snapshot and the new state in memory. One log entry ends at most 10,000 deadlines, and further entries follow.
 //
+// # Clocks
+//
 // A leader whose wall clock is ahead ends delays, deliveries and TTLs early. A running replica ignores a large leap for 15
-// minutes; see [consensus.Config].Clock. Beyond that, one leap takes at most 25 hours from a TTL, a MaxAge or a Lifetime. The
-// store cannot tell a leap from an outage, so the rest of a longer outage does not count for them either. It remembers 64
-// such gaps.
+// minutes; see [consensus.Config].Clock. Beyond that, the store cannot tell a leap from an outage. So one pause between two
+// log entries brings a deletion by TTL, MaxAge or Lifetime at most 25 hours nearer. The store remembers 64 such pauses.
+//
+// No consumer gets a message after its TTL, however long the pause was. The message is hidden until its deletion: [Info] counts
+// it as delayed, it takes space of [Config].MaxBytes, and Purge removes it. If the leader's wall clock is set back in that
+// time, the pause was a leap, and the message returns. Later messages of its key may have overtaken it meanwhile.
 //
 // No Commit spans two stores. The package speaks no AMQP, MQTT or Kafka protocol.
 //
 // # Upgrades
 //
-// A store keeps the rules of earlier releases until all members run this release. Until then the calls for operators return
-// [errors.ErrUnsupported], and CHANGELOG.md lists the rules that wait. The replicas of this library make the switch by
+// A store keeps the rules of earlier releases until all members run this release. CHANGELOG.md lists the rules that wait. Under
+// the rules of release 2, the calls for operators return [errors.ErrUnsupported]. The replicas of this library make the switch by
 // themselves. On a replica of your own, or behind a wrapper that hides [Store.Rules], propose the command of [Store.Upgrade]
 // when all nodes are upgraded. There a client switches a store that was never used, so all of its nodes must run this
 // release.

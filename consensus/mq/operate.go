@@ -140,8 +140,8 @@ func (s *state) purge(name string, c *codec) error {
 	if err != nil {
 		return err
 	}
-	number(c, &q.items.len)
-	q.expired += uint64(q.items.len)
+	number(c, new(q.depth()))
+	q.expired += uint64(q.depth())
 	q.backlog = backlog{}
 	q.grow(-q.bytes, -q.extra)
 	s.touch(q)

@@ -64,19 +64,24 @@ func (q *queue) bury(id uint64, m content, p progress) bool {
 func (q *queue) expire() {
 	for ; q.state.budget > 0 && q.state.passed(q.timers.first().major); q.state.budget-- {
 		id := q.timers.first().minor
+		if q.hidden.get(rank{major: id}).progress != nil {
+			m, p := q.unhide(id)
+			q.discard(id, m, p)
+			continue
+		}
 		switch m, p := q.leave(id); {
 		case p.phase == inFlight:
 			q.timeOut(id, m, p)
 		case q.state.lapsed(&p):
-			q.expired++
 			q.remove(id, m)
+			q.discard(id, m, p)
 		case q.state.passed(p.until):
 			q.offer(id, m, p)
 		default: // a gap has moved the end of its TTL
 			q.enter(id, newItem(m, p))
 		}
 	}
-	if q.state.passed(q.ends) || q.orphan && q.items.len == 0 {
+	if q.state.passed(q.ends) || q.orphan && q.depth() == 0 {
 		q.state.budget--
 		q.state.remove(q)
 	}
@@ -104,7 +109,7 @@ func (q *queue) abandonDeadLetters() {
 		return
 	}
 	dead.orphan = true
-	if s.touch(dead); dead.items.len == 0 {
+	if s.touch(dead); dead.depth() == 0 {
 		s.remove(dead)
 	}
 }

@@ -92,6 +92,9 @@ type queue struct {
 type backlog struct {
 	items sorted[item] // by id, which is a stamp
 
+	hidden      sorted[item] // by id; of the indexes, only timers lists these messages; see hidden.go
+	hiddenBytes int64
+
 	// Indexes of the items.
 	ready    sorted[struct{}]      // by priority or turn, and id; without the suspects
 	suspects sorted[struct{}]      // as ready
@@ -120,8 +123,10 @@ func (q *queue) declaration() Declaration  { return q.Queue }
 func (q *queue) links() ([]string, string) { return q.Topics, q.DeadLetter }
 func (q *queue) item(id uint64) item       { return q.items.get(rank{major: id}) }
 
+func (q *queue) depth() int { return q.items.len + q.hidden.len }
+
 func (q *queue) deadline() uint64 {
-	if q.orphan && q.items.len == 0 {
+	if q.orphan && q.depth() == 0 {
 		return overdue
 	}
 	return earliest(q.timers.first().major, q.ends)
@@ -265,8 +270,8 @@ func (q *queue) take(limit int, c *codec) {
 		id := q.next()
 		m, p := q.leave(id)
 		if q.state.lapsed(&p) { // beyond the budget of this entry
-			q.expired++
 			q.remove(id, m)
+			q.discard(id, m, p)
 			continue
 		}
 		limit--
@@ -290,8 +295,8 @@ func (q *queue) take(limit int, c *codec) {
 
 func (q *queue) inspect() (Info, uint64) {
 	return Info{
-		Declaration: q.Queue, Depth: q.items.len, Bytes: q.bytes,
-		Waiting: q.inPhase[ready] + q.inPhase[blocked], Delayed: q.inPhase[delayed], InFlight: q.inPhase[inFlight],
+		Declaration: q.Queue, Depth: q.depth(), Bytes: q.bytes + q.hiddenBytes,
+		Waiting: q.inPhase[ready] + q.inPhase[blocked], Delayed: q.inPhase[delayed] + q.hidden.len, InFlight: q.inPhase[inFlight],
 		Accepted: q.accepted, Acknowledged: q.acknowledged, Dead: q.dead, Expired: q.expired,
 	}, q.items.first().major
 }

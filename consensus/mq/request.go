@@ -29,13 +29,20 @@ const (
 	verbRedrive
 	verbSeek
 	verbDeleteKey
+
+	// The following verbs need thirdRules.
+	verbThirdRules // switches them on; as a query: does this version know them?
+	verbClockAhead
 )
 
 func (v verb) format() byte {
-	if v < verbUpgrade {
+	switch {
+	case v < verbUpgrade:
 		return firstRules
+	case v < verbThirdRules:
+		return secondRules
 	}
-	return secondRules
+	return thirdRules
 }
 
 // request is a command or a query. The verb says which field counts.
@@ -51,6 +58,7 @@ type request struct {
 	until       uint64 // verbRedrive: the last place
 	claim       Claim
 	key         string
+	ahead       uint64 // verbClockAhead: nanoseconds
 }
 
 // requests saves each command the allocation of its messages, which are larger than their encoding.
@@ -69,7 +77,9 @@ func (r *request) code(c *codec) {
 	switch r.verb {
 	case verbDeclare:
 		c.declaration(&r.declaration)
-	case verbUpgrade:
+	case verbUpgrade, verbThirdRules:
+	case verbClockAhead:
+		number(c, &r.ahead)
 	case verbDelete, verbInspect, verbList, verbPurge:
 		c.string(&r.name)
 	case verbDeleteKey:
@@ -112,7 +122,7 @@ func (r *request) validate() error {
 		return fmt.Errorf("%w: Declaration is a %T; pass a Queue, Log, Group or Producer by value", ErrInvalid, r.declaration)
 	case verbCommit, verbResults:
 		return r.batch.Validate()
-	case verbUpgrade, verbList:
+	case verbUpgrade, verbThirdRules, verbClockAhead, verbList:
 		return nil
 	case verbPeek, verbRedrive:
 		return r.peek.validate()
@@ -151,7 +161,7 @@ func (r *request) encode() []byte {
 
 // parse fills the request from its bytes, and validates it.
 func (r *request) parse(b []byte) error {
-	if err := decode(b, "request", secondRules, r.code); err != nil {
+	if err := decode(b, "request", thirdRules, r.code); err != nil {
 		return err
 	}
 	return r.validate()

@@ -13,7 +13,8 @@ import (
 // also the text of an error, must stay as it is: sessions store answers, and Byzantine groups compare them.
 const (
 	firstRules  = 1
-	secondRules = 2
+	secondRules = 2 // release 3
+	thirdRules  = 3 // a message is hidden at the end of its TTL, also behind a gap
 )
 
 var _ consensus.Upgrader = (*Store)(nil)
@@ -21,17 +22,17 @@ var _ consensus.Upgrader = (*Store)(nil)
 // Rules returns the number of the newest rules of Apply: see [consensus.Upgrader], and "Upgrades" in the package comment.
 func (s *Store) Rules() int {
 	s.supervised.Store(true)
-	return secondRules
+	return thirdRules
 }
 
 // Upgrade returns the command that switches the newest rules on, or nil if they are on: see [consensus.Upgrader].
 func (s *Store) Upgrade() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state.upgraded() {
+	if s.state.rules == thirdRules {
 		return nil
 	}
-	return (&request{verb: verbUpgrade}).encode()
+	return (&request{verb: verbThirdRules}).encode()
 }
 
 // SkipFirstRules makes a new Store begin with the rules that follow releases 1 and 2. It is for a state machine that wraps the
@@ -49,17 +50,19 @@ var errNotUpgraded = fmt.Errorf("mq: %w until all members of the group have been
 
 // knows returns an error for a verb that the present rules lack.
 func (s *state) knows(v verb) error {
-	if v != verbUpgrade && v.format() > s.rules {
+	if v != verbUpgrade && v != verbThirdRules && v.format() > s.rules {
 		return errNotUpgraded
 	}
 	return nil
 }
 
-func (s *state) upgrade() {
-	if s.upgraded() {
+// upgrade switches rules on, together with all earlier rules.
+func (s *state) upgrade(rules byte) {
+	before := s.rules
+	s.rules = max(before, rules)
+	if before >= secondRules {
 		return
 	}
-	s.rules = secondRules
 	s.noteExcess()
 	for _, r := range s.resources {
 		if g, ok := r.(*group); ok {
@@ -86,12 +89,24 @@ func (c *Client) standing(ctx context.Context) (s standing, err error) {
 	if _, refused := errors.AsType[*refusedError](err); refused {
 		s.rules, err = firstRules, nil
 	} else if err == nil && s.rules == firstRules {
-		s.rules, err = secondRules, c.command(ctx, &request{verb: verbUpgrade}, nil)
+		s.rules, err = c.upgrade(ctx)
 	}
 	if err == nil {
 		c.rules.Store(uint32(s.rules))
 	}
 	return s, err
+}
+
+// upgrade switches the newest rules on that the store knows, and returns them.
+func (c *Client) upgrade(ctx context.Context) (rules byte, err error) {
+	r := &request{verb: verbThirdRules}
+	err = c.query(ctx, r, nil)
+	if _, refused := errors.AsType[*refusedError](err); refused { // release 3
+		r.verb = verbUpgrade
+	} else if err != nil {
+		return 0, err
+	}
+	return r.verb.format(), c.command(ctx, r, nil)
 }
 
 // awaitUpgrade returns nil if the store has secondRules. An earlier release would stop at a verb of these rules. It waits for the

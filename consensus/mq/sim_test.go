@@ -26,12 +26,12 @@ func balanced(s *Store) error {
 		if !ok {
 			continue
 		}
-		held := q.ready.len + q.suspects.len + q.inPhase[blocked] + q.inPhase[delayed] + q.tokens.len
-		if q.accepted != q.acknowledged+q.dead+q.expired+uint64(held) || held != q.items.len {
+		held := q.ready.len + q.suspects.len + q.inPhase[blocked] + q.inPhase[delayed] + q.tokens.len + q.hidden.len
+		if q.accepted != q.acknowledged+q.dead+q.expired+uint64(held) || held != q.depth() {
 			info, _ := q.inspect()
 			return fmt.Errorf("queue %s does not add up: %+v", name, info)
 		}
-		if held == 0 && (q.bytes|q.extra != 0 || q.timers.len+q.keys.len()+q.unique.len()+q.turns.len > 0 || q.flying != [len(q.flying)]int{}) {
+		if held == 0 && (q.bytes|q.extra|q.hiddenBytes != 0 || q.timers.len+q.keys.len()+q.unique.len()+q.turns.len > 0 || q.flying != [len(q.flying)]int{}) {
 			return fmt.Errorf("empty queue %s has entries in its indexes", name)
 		}
 	}

@@ -107,7 +107,7 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 func (s *Store) Restore(r io.Reader) error {
 	restored := newState(s.cfg, &s.news)
 	in := &codec{reading: true, in: wire.NewStream(nil, r)}
-	if err := in.decode("snapshot", secondRules, func(c *codec) { restored.restore(&stream{codec: c}) }); err != nil {
+	if err := in.decode("snapshot", thirdRules, func(c *codec) { restored.restore(&stream{codec: c}) }); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -164,7 +164,10 @@ func (g *globals) code(c *stream) {
 		number(c.codec, &g.gapCount)
 		list(c.codec, &g.gaps, maxGaps, func(skipped *gap) {
 			number(c.codec, &skipped.after, &skipped.length)
-			c.require(skipped.length <= g.now, "gap out of range")
+			if c.format >= thirdRules {
+				number(c.codec, &skipped.leap)
+			}
+			c.require(skipped.leap <= skipped.length && skipped.length <= g.now, "gap out of range")
 		})
 	}
 }
@@ -172,6 +175,7 @@ func (g *globals) code(c *stream) {
 func (q *queue) freeze() resource {
 	frozen := *q
 	frozen.items = q.items.freeze()
+	frozen.hidden = q.hidden.freeze()
 	return &frozen
 }
 
@@ -193,8 +197,16 @@ func (q *queue) code(c *stream) {
 			q.enter(at.major, it)
 		}
 	})
+	if c.format >= thirdRules {
+		table(c, &q.hidden, math.MaxUint64, c.item, func(at rank, it item) {
+			free := at.major > 0 && at.major <= q.state.lastStamp && q.item(at.major).progress == nil
+			if c.require(free && it.until > 0 && it.suspicion <= lastChance, "hidden message out of range") {
+				q.hide(at.major, it)
+			}
+		})
+	}
 	if c.reading {
-		c.require(q.accepted == q.acknowledged+q.dead+q.expired+uint64(q.items.len), "the counts of a queue do not add up")
+		c.require(q.accepted == q.acknowledged+q.dead+q.expired+uint64(q.depth()), "the counts of a queue do not add up")
 	}
 }
 

@@ -106,8 +106,11 @@ func (s *Store) execute(r *request, c *codec, agree func() bool) error {
 		return s.state.delete(r.name)
 	case verbCommit, verbResults:
 		return s.state.commit(r, c, agree)
-	case verbUpgrade:
-		s.state.upgrade()
+	case verbUpgrade, verbThirdRules:
+		s.state.upgrade(r.verb.format())
+		return nil
+	case verbClockAhead:
+		s.state.noteLeaps(r.ahead)
 		return nil
 	case verbPurge:
 		return s.state.purge(r.name, c)
@@ -167,6 +170,8 @@ func (s *state) query(r *request, c *codec) error {
 		return err
 	}
 	switch r.verb {
+	case verbThirdRules:
+		return nil
 	case verbList:
 		s.list(r.name, c)
 		return nil

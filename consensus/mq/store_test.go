@@ -86,6 +86,19 @@ func secondSample() (s *Store, commands, answers [][]byte) {
 	return s, commands, answers
 }
 
+// thirdSample continues secondSample under thirdRules. One message returns after a leap, and one stays hidden.
+func thirdSample() (s *Store, commands, answers [][]byte) {
+	s, commands, answers = secondSample()
+	apply := func(at time.Duration, r request) {
+		commands = append(commands, r.encode())
+		answers = append(answers, s.Apply(coterie.Entry{Time: epoch.Add(at), Command: r.encode()}))
+	}
+	apply(0, request{verb: verbThirdRules})
+	apply(0, request{verb: verbCommit, batch: Batch{Publish: []Message{{Topic: "v", TTL: 2 * longestGap}, {Topic: "v", TTL: 5 * longestGap}}}})
+	apply(8*longestGap, request{verb: verbClockAhead, ahead: uint64(2 * longestGap)})
+	return s, commands, answers
+}
+
 func secondQueries() [][]byte {
 	return append(sampleQueries(), (&request{verb: verbList, name: "l"}).encode(), (&request{verb: verbPeek, peek: Peek{Queue: "q"}}).encode(),
 		(&request{verb: verbSettle, limits: Config{MaxBytes: 1, MaxProducers: 1}}).encode())
@@ -102,6 +115,7 @@ func sampleQueries() [][]byte {
 func TestGoldenFormats(t *testing.T) {
 	requireGolden(t, "testdata/format1.golden", sample, sampleQueries())
 	requireGolden(t, "testdata/format2.golden", secondSample, secondQueries())
+	requireGolden(t, "testdata/format3.golden", thirdSample, secondQueries())
 }
 
 func requireGolden(t *testing.T, file string, sample func() (*Store, [][]byte, [][]byte), queries [][]byte) {
@@ -126,7 +140,7 @@ func requireGolden(t *testing.T, file string, sample func() (*Store, [][]byte, [
 }
 
 func TestNewerFormatsAreRefused(t *testing.T) {
-	s, newer := must(New(Config{})), []byte("\x03mq")
+	s, newer := must(New(Config{})), []byte("\x04mq")
 	for _, err := range []error{s.CheckCommand(newer), s.Restore(bytes.NewReader(newer)), new(Filter).UnmarshalBinary(newer)} {
 		require.ErrorAs(t, err, new(*coterie.FormatError))
 	}
@@ -134,7 +148,7 @@ func TestNewerFormatsAreRefused(t *testing.T) {
 }
 
 func TestStoreCanBeReplicated(t *testing.T) {
-	_, commands, _ := secondSample()
+	_, commands, _ := thirdSample()
 	consensustest.Check(t, consensustest.Config{
 		New: func() coterie.StateMachine { return must(New(Config{})) }, Commands: commands, Queries: secondQueries(),
 	})
@@ -150,7 +164,7 @@ func exercise(t *testing.T, s *Store, commands [][]byte) {
 }
 
 func FuzzRequest(f *testing.F) {
-	_, commands, answers := secondSample()
+	_, commands, answers := thirdSample()
 	for _, seed := range slices.Concat(commands, answers, secondQueries(), [][]byte{[]byte("garbage")}) {
 		f.Add(seed)
 	}
@@ -171,7 +185,7 @@ func FuzzRequest(f *testing.F) {
 }
 
 func restoreAnything(t *testing.T, data []byte) {
-	s, commands, _ := secondSample()
+	s, commands, _ := thirdSample()
 	if before := snapshotOf(s); s.Restore(bytes.NewReader(data)) != nil {
 		require.Equal(t, before, snapshotOf(s))
 	} else {
@@ -183,6 +197,8 @@ func FuzzSnapshot(f *testing.F) {
 	s, _, _ := sample()
 	f.Add(snapshotOf(s))
 	s, _, _ = secondSample()
+	f.Add(snapshotOf(s))
+	s, _, _ = thirdSample()
 	f.Add(snapshotOf(s))
 	f.Fuzz(restoreAnything)
 }

@@ -12,6 +12,7 @@ type Methods struct {
 	CheckSettle  func(command []byte) error
 	Settings     func() map[string]string
 	Deadline     func() time.Time
+	ClockAhead   func(by time.Duration) (command []byte) // see mq.Store.ClockAhead
 	Upgrade      func() (command []byte)
 	Rules        int // 0 without Upgrade
 	Restorable   Restorable
@@ -85,6 +86,9 @@ func Find(machine any) (m Methods) {
 	}
 	if x, ok := machine.(interface{ Deadline() time.Time }); ok {
 		m.Deadline = x.Deadline
+	}
+	if x, ok := machine.(interface{ ClockAhead(time.Duration) []byte }); ok {
+		m.ClockAhead = x.ClockAhead
 	}
 	if x, ok := machine.(upgrader); ok {
 		m.Rules, m.Upgrade = x.Rules(), x.Upgrade

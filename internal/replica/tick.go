@@ -80,9 +80,15 @@ func (a *Applier) next(clock time.Time, settles, upgrades, ticks bool) (command 
 	if !ticks || m.Deadline == nil {
 		return nil, time.Time{}
 	}
+	ahead := clock.Sub(a.cfg.Leader.Wall())
+	if ahead > aheadTick && m.ClockAhead != nil {
+		if command = m.ClockAhead(ahead); command != nil {
+			return command, a.ticker.last.Add(minTick)
+		}
+	}
 	at = m.TickAt(a.ticker.last)
 	mark := slices.MaxFunc([]time.Time{a.ticker.last, m.last}, time.Time.Compare).Add(aheadTick)
-	if (at.IsZero() || mark.Before(at)) && clock.Sub(a.cfg.Leader.Wall()) > aheadTick {
+	if (at.IsZero() || mark.Before(at)) && ahead > aheadTick {
 		at = mark
 	}
 	return nil, at

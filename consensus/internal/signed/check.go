@@ -17,6 +17,7 @@ func (t *clients) Methods() replica.Methods {
 	m.CheckCommand, m.CheckSettle, m.Byzantine = checkOf(m), nil, true
 	m.CheckpointBytes = int64(t.checkpointBytes)
 	m.Settle, m.Upgrade = local(m.Settle), local(m.Upgrade)
+	m.ClockAhead = nil // the wall clock of one replica proves nothing
 	return m
 }
 
