@@ -58,6 +58,8 @@ type Kinded interface {
 //  1. Make the new version decide all earlier commands as the old version did. Let a later command switch the new rule on.
 //  2. Stop all nodes, remove that file on each node, and start the new version.
 //  3. Propose the command that switches the new rule on.
+//
+// kv.Config.ValidateVersion can also change without these steps.
 type Setter interface {
 	Settings() map[string]string // by the name of the field, "kv.Config.ValidateVersion"
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -32,8 +33,11 @@ type Config struct {
 	// the keys that go with an ended lease. Default none.
 	Validate func(before, after View, changes []Event) error
 	// ValidateVersion is the version of Validate, a number of your own. Change it whenever Validate decides differently than
-	// before, by the steps of [consensus.Setter]: a key in the View before can switch the new rule on. Replicas with different
-	// numbers refuse each other, and a replica does not start on a folder that was used with another number.
+	// before. Replicas with different numbers refuse each other, so end the writes and close all replicas for the change.
+	//
+	// A replica then replays the log behind its snapshot. If the new Validate changes a result there, the replica stops with an
+	// error, and can go back to the former version. A snapshot before Close avoids that. A replica that was not closed starts
+	// only with its former number. See "Change Validate" in docs/operations.md.
 	ValidateVersion int
 }
 
@@ -195,7 +199,7 @@ func (*Store) MachineKind() string { return "kv" }
 
 // Settings names the settings that must be equal on all replicas and cannot travel: see consensus.Setter.
 func (s *Store) Settings() map[string]string {
-	return map[string]string{"kv.Config.ValidateVersion": strconv.Itoa(s.cfg.ValidateVersion)}
+	return map[string]string{replica.ValidateVersion: strconv.Itoa(s.cfg.ValidateVersion)}
 }
 
 func (s *Store) execute(e *coterie.Entry, c *command, maxResultBytes int64) ([]byte, error) {

@@ -75,6 +75,8 @@ type Applier struct {
 	keeper  keeper
 	ticker  ticker
 
+	staleResults bool // the folder has the results of the last run
+
 	comparison *comparison // nil before the first request
 	onDigest   func(entry []byte)
 
@@ -140,8 +142,9 @@ func (a *Applier) handle(event any) (err error) {
 	default:
 		err = a.cfg.Event(event)
 	}
-	if a.labels != nil && err == nil && a.cfg.Machine.Index > 0 {
+	if a.labels != nil && err == nil && a.cfg.Machine.Index > 0 && !a.cfg.Machine.results.proving() {
 		a.storeLabels()
+		err = a.removeResults()
 	}
 	return err
 }

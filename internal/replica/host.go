@@ -24,6 +24,7 @@ type threads struct {
 
 	events, pieces *mailbox.Mailbox
 	wg             sync.WaitGroup
+	closing        sync.Once
 	ended          chan struct{} // closed when nothing is applied any more
 	failure        error         // why the replica stopped by itself; written before ended is closed
 }
@@ -193,5 +194,6 @@ func (a *Applier) Close() error {
 	if t.failure != nil {
 		return t.failure
 	}
+	t.closing.Do(a.storeResults)
 	return err
 }

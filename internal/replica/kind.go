@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/url"
 	"strings"
+
+	"github.com/coterie-go/coterie"
 )
 
 // The kind of the state machine is the name of a file beside the snapshots. A journal cannot hold it, because an earlier
@@ -41,7 +43,7 @@ func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 	return snapshots, nil
 }
 
-// label is a small file beside the snapshots that describes the state machine: its kind, its settings, or its database.
+// label is a small file beside the snapshots that describes the state machine: its kind, its settings, its results, or its database.
 type label struct {
 	name    string
 	content []byte
@@ -49,7 +51,7 @@ type label struct {
 
 // IsLabel reports whether a file beside the snapshots is a label.
 func IsLabel(name string) bool {
-	return name == settingsFile || strings.HasPrefix(name, kindPrefix) || strings.HasPrefix(name, databasePrefix)
+	return name == settingsFile || name == resultsFile || strings.HasPrefix(name, kindPrefix) || strings.HasPrefix(name, databasePrefix)
 }
 
 // storeLabels stores the missing labels once the state machine has accepted data of the folder. Before that the journal may
@@ -70,4 +72,14 @@ func (a *Applier) storeLabel(l label) error {
 		return err
 	}, nil)
 	return err
+}
+
+func readLabel(files coterie.Snapshots, name string) ([]byte, error) {
+	file, err := files.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	content, err := io.ReadAll(file)
+	_ = file.Close() // read only: nothing is lost
+	return content, err
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -45,6 +46,7 @@ type Machine struct {
 	size         int64 // the size of the last snapshot
 	checkpoints  checkpoints
 	batches      batches
+	results      *results // nil unless the application has a ValidateVersion
 
 	// Commands before the entry with the limits were decided by this node's configuration, which may differ in a replay. So
 	// a snapshot follows that entry.
@@ -92,6 +94,9 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 		m.sinceEntries++
 		m.sinceBytes += int64(size)
 		m.checkpoints.bytes += int64(size)
+		if err := m.results.reach(m.Index); err != nil {
+			return fmt.Errorf("%s: %w", m.protocol, err)
+		}
 	}
 	return m.endBatch()
 }
@@ -121,6 +126,7 @@ func (m *Machine) apply(e coterie.Entry) (result []byte) {
 	} else {
 		result = m.app.Apply(e)
 	}
+	m.results.add(e.Time, result)
 	if !m.settled && m.Settle != nil && !m.Byzantine && len(e.Command) > 0 && m.current() {
 		m.settled = m.Settle() == nil
 		m.unsettled = m.unsettled || !m.settled
@@ -175,12 +181,15 @@ func (m *Machine) SnapshotDue() bool {
 	return s.Entries > 0 && m.sinceEntries >= s.Entries || s.Bytes > 0 && m.sinceBytes >= s.After(m.size)
 }
 
+// replaying reports whether the state is not yet fit for a snapshot.
+func (m *Machine) replaying() bool { return !m.current() || m.results.proving() }
+
 // Freeze freezes the state of the application, and returns the function that writes it.
 func (m *Machine) Freeze() (write func(io.Writer) error, err error) {
 	if err := m.endBatch(); err != nil {
 		return nil, err
 	}
-	if !m.current() {
+	if m.replaying() {
 		return nil, fmt.Errorf("%w: the node replays its log", coterie.ErrOverloaded)
 	}
 	if write, err = m.app.Snapshot(); err == nil && m.Durable != nil {
@@ -209,6 +218,7 @@ func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error
 func (m *Machine) captured() {
 	m.sinceBytes, m.sinceEntries, m.checkpoints.skipped = 0, 0, 0
 	m.unsettled = m.unsettled && !m.settled
+	m.results.captured(m.Index)
 }
 
 // Written notes the size of the newest snapshot.
@@ -228,5 +238,5 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	}
 	m.Index, m.sinceBytes, m.sinceEntries, m.checkpoints = index, 0, 0, checkpoints{last: index}
 	m.settled, m.unsettled = m.Settle != nil && m.current() && m.Settle() == nil, false
-	return m.endBatch()
+	return cmp.Or(m.results.restored(index), m.endBatch())
 }

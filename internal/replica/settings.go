@@ -3,7 +3,6 @@ package replica
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"time"
@@ -95,12 +94,13 @@ const settingsRemedy = "start with the former settings; to change them on purpos
 
 // readSettings compares the stored settings with the state machine's settings, and returns the names of the other files.
 func (a *Applier) readSettings(names []string) (others []string, err error) {
-	others = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == settingsFile })
+	others = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == settingsFile || name == resultsFile })
+	a.staleResults = slices.Contains(names, resultsFile)
 	if a.cfg.Machine.Settings == nil || a.cfg.Simulator != nil {
 		return others, nil
 	}
 	own, stored := Settings(a.cfg.Machine.Settings()), Settings{}
-	if len(others) < len(names) {
+	if slices.Contains(names, settingsFile) {
 		if stored, err = LoadSettings(a.cfg.Folder.Files); sealed.Mismatch(err) {
 			return nil, fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
 		} else if err != nil {
@@ -108,25 +108,39 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 				"and start with the former settings", a.cfg.Folder.Package, err, settingsFile)
 		}
 	}
-	if name, differs := own.Differs(stored); differs {
-		return nil, fmt.Errorf("%s: %s is %s, but the log in this folder was applied with %s: "+settingsRemedy,
-			a.cfg.Folder.Package, name, own[name], stored[name], settingsFile)
+	a.followResults(own, len(stored) == 0)
+	for _, name := range slices.Sorted(maps.Keys(own)) {
+		if former, known := stored[name]; known && former != own[name] {
+			if err := a.admitChange(name, former, own[name]); err != nil {
+				return nil, fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
+			}
+		}
 	}
-	known := len(stored)
-	if maps.Copy(stored, own); len(stored) > known {
-		a.labels = append(a.labels, label{settingsFile, stored.Append([]byte{settingsFormat})})
+	merged := maps.Clone(stored)
+	maps.Copy(merged, own)
+	if !maps.Equal(merged, stored) {
+		a.labels = append(a.labels, label{settingsFile, merged.Append([]byte{settingsFormat})})
 	}
 	return others, nil
 }
 
+// admitChange returns an error for a changed setting, unless the replay can prove the change harmless.
+func (a *Applier) admitChange(name, former, value string) error {
+	change := fmt.Sprintf("%s is %s, but the log in this folder was applied with %s", name, value, former)
+	results := a.cfg.Machine.results
+	switch {
+	case name != ValidateVersion || results == nil:
+		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
+	case results.former == nil:
+		return fmt.Errorf("%s, and the last run has left no results to compare: %s", change, validateRemedy)
+	}
+	results.change = change
+	return nil
+}
+
 // LoadSettings reads the stored settings. Without them the error is fs.ErrNotExist.
 func LoadSettings(files coterie.Snapshots) (Settings, error) {
-	file, err := files.Open(settingsFile)
-	if err != nil {
-		return nil, err
-	}
-	content, err := io.ReadAll(file)
-	_ = file.Close() // read only: nothing is lost
+	content, err := readLabel(files, settingsFile)
 	if err != nil {
 		return nil, err
 	}

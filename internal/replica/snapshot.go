@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -25,7 +26,7 @@ func SnapshotName(node coterie.NodeID, index, incarnation, serial uint64) string
 func (a *Applier) RemoveOrphans(named string) error {
 	names := slices.DeleteFunc(a.orphans, func(name string) bool { return name == stubPrefix+named })
 	a.orphans = nil
-	return a.cfg.Folder.RemoveOrphans(names, named)
+	return cmp.Or(a.cfg.Folder.RemoveOrphans(names, named), a.removeResults())
 }
 
 // Expect makes ReadPiece compare a snapshot with its size and checksum. Call it for an installed snapshot before the Core
@@ -148,9 +149,9 @@ func (a *Applier) capture(done chan<- error) {
 		a.cfg.Log.Warn("the log outgrows the transfer of a snapshot; if this repeats, write less, or raise SnapshotBytes and MaxLogBytes",
 			"node", a.cfg.Node)
 	}
-	if a.cfg.Compact == nil || !m.current() || !k.begins(m.Index, !a.Hold && m.SnapshotDue(), asked) {
+	if a.cfg.Compact == nil || m.replaying() || !k.begins(m.Index, !a.Hold && m.SnapshotDue(), asked) {
 		switch {
-		case asked && !m.current():
+		case asked && m.replaying():
 			done <- fmt.Errorf("%w: the node replays its log", coterie.ErrOverloaded)
 		case asked && k.writing:
 			done <- fmt.Errorf("%w: a snapshot is being written", coterie.ErrOverloaded)
