@@ -10,6 +10,7 @@ import (
 	"math"
 	"reflect"
 	"slices"
+	"sort"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
@@ -248,7 +249,9 @@ func (k *kernel[P]) lanes() []*lane[P] {
 			lanes = append(lanes, &k.live[l])
 		}
 	}
-	slices.SortFunc(lanes, func(a, b *lane[P]) int { return clock.Dot{Node: a.id}.Compare(clock.Dot{Node: b.id}) })
+	if len(lanes) > 1 { // slices.SortFunc would add a whole sort to the program for each type of element
+		sort.Slice(lanes, func(i, j int) bool { return lanes[i].id < lanes[j].id })
+	}
 	return lanes
 }
 

@@ -180,11 +180,11 @@ func (f DWFlag) collect(at stable, gone func(clock.Dot)) int {
 }
 
 func (s MVRegister[T]) fresh() MVRegister[T] {
-	v := &struct {
-		kernel[T]
-		singleton[T]
+	v := &struct { // embedded fields would get copies of their methods, for each T
+		kernel kernel[T]
+		mem    singleton[T]
 	}{}
-	v.live = v.spare(v.entries[:])
+	v.kernel.live = v.mem.spare(v.mem.entries[:])
 	return MVRegister[T]{&v.kernel}
 }
 

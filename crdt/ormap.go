@@ -321,10 +321,11 @@ func jsonObject[K comparable](all iter.Seq2[K, any]) ([]byte, error) {
 
 func (m ORMap[K, V]) fresh() ORMap[K, V] {
 	v := &struct {
-		ormap[K, V]
-		singleton[K]
+		ormap ormap[K, V]
+		mem   singleton[K]
 	}{}
-	v.values, v.live = make(map[K]V), v.spare(v.entries[:])
+	v.ormap.values = make(map[K]V)
+	v.ormap.live = v.mem.spare(v.mem.entries[:])
 	return ORMap[K, V]{&v.ormap}
 }
 

@@ -206,16 +206,21 @@ func (s *record) value(i int) store {
 	return s.values[i]
 }
 
-func (r Record[T]) fresh() Record[T] {
+func (r Record[T]) fresh() Record[T] { return Record[T]{newRecord(reflect.TypeFor[T]())} }
+
+// newRecord takes one allocation for a small record. It is not generic, so a program compiles it once for all its records.
+func newRecord(fields reflect.Type) *record {
 	v := &struct {
-		record
-		room[int]
+		record  record
+		room    room[int]
 		entries [8]entry[int]
 		few     [7]store
 	}{}
-	v.schema, v.live = schemaOf(reflect.TypeFor[T]()), v.spare(v.entries[:])
-	v.values = append(v.few[:0], make([]store, len(v.schema.fields))...)
-	return Record[T]{&v.record}
+	s := &v.record
+	s.schema = schemaOf(fields)
+	s.live = v.room.spare(v.entries[:])
+	s.values = append(v.few[:0], make([]store, len(s.schema.fields))...)
+	return s
 }
 
 func (r Record[T]) void() bool { return r.s == nil }

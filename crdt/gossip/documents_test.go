@@ -134,7 +134,7 @@ type inner = crdt.ORMap[string, crdt.RWSet[string]]
 
 // mapDocument is a map with keys that everybody changes, and one for each node that it alone changes.
 type mapDocument[V crdt.Causal[V]] struct {
-	crdt.ORMap[string, V]
+	state   crdt.ORMap[string, V]
 	on, off func(v *V, by id, e string) V
 	holds   func(v V, e string) bool
 	mine    string // what is to be under the own key; empty for nothing
@@ -144,10 +144,10 @@ func mapOf[V crdt.Causal[V]](on, off func(*V, id, string) V, holds func(V, strin
 	return func() document { return &mapDocument[V]{on: on, off: off, holds: holds} }
 }
 
-func (d *mapDocument[V]) replicated() gossip.Replicated { return gossip.State(&d.ORMap) }
+func (d *mapDocument[V]) replicated() gossip.Replicated { return gossip.State(&d.state) }
 
 func (d *mapDocument[V]) version() string {
-	b, err := d.AppendDigest(nil)
+	b, err := d.state.AppendDigest(nil)
 	if err != nil {
 		return err.Error()
 	}
@@ -155,7 +155,7 @@ func (d *mapDocument[V]) version() string {
 }
 
 func (d *mapDocument[V]) value() string {
-	b, err := d.MarshalJSON()
+	b, err := d.state.MarshalJSON()
 	return fmt.Sprint(string(b), err)
 }
 
@@ -168,14 +168,14 @@ func (d *mapDocument[V]) edit(t *testing.T, rng *rand.Rand, by id) []byte {
 	var delta crdt.ORMap[string, V]
 	switch what := rng.IntN(10); {
 	case what == 0 && !own:
-		delta = d.Remove(key)
+		delta = d.state.Remove(key)
 	case what < 5:
-		delta = d.Update(key, func(v *V) V { return d.off(v, by, e) })
+		delta = d.state.Update(key, func(v *V) V { return d.off(v, by, e) })
 		if own {
 			d.mine = ""
 		}
 	default:
-		delta = d.Update(key, func(v *V) V { return d.on(v, by, e) })
+		delta = d.state.Update(key, func(v *V) V { return d.on(v, by, e) })
 		if own {
 			d.mine = e
 		}
@@ -184,7 +184,7 @@ func (d *mapDocument[V]) edit(t *testing.T, rng *rand.Rand, by id) []byte {
 }
 
 func (d *mapDocument[V]) check(by id) error {
-	if v, found := d.Get(string(by)); d.mine != "" && (!found || !d.holds(v, d.mine)) {
+	if v, found := d.state.Get(string(by)); d.mine != "" && (!found || !d.holds(v, d.mine)) {
 		return errors.New("what only this node changes is lost")
 	}
 	return nil
