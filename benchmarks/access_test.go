@@ -15,7 +15,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"pgregory.net/rapid"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/rpcload"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 	"github.com/coterie-go/coterie/transport/rpc/access"
@@ -162,7 +163,7 @@ func BenchmarkAccessPolicy(b *testing.B) {
 func BenchmarkAccessEcho(b *testing.B) {
 	token, verify := accessEd25519()
 	ca, payload := orPanic(transport.NewThrowawayCA()), make([]byte, 64)
-	open := func(tokens int, intercept ...rpc.Interceptor) (calls []workload.EchoCall) {
+	open := func(tokens int, intercept ...rpc.Interceptor) (calls []rpcload.EchoCall) {
 		server, listener := orPanic(rpc.NewServer(rpc.ServerConfig{ID: "a", TLS: orPanic(ca.Identity("a")), Intercept: intercept})), workload.Listen(b)
 		workload.Cleanup(b, server.Close)
 		rpc.Handle(server, "service0/echo", func(_ context.Context, p []byte) ([]byte, error) { return p, nil })
@@ -187,10 +188,10 @@ func BenchmarkAccessEcho(b *testing.B) {
 	}))
 	for _, tokens := range []int{1, 64} {
 		ours, plain, name := open(tokens, guard.Intercept), open(0), fmt.Sprint("tokens=", tokens, "/impl=")
-		b.Run(name+"coterie", func(b *testing.B) { workload.Echo(b, ours, payload) })
-		b.Run(name+"unwrapped", func(b *testing.B) { workload.Echo(b, plain, payload) })
+		b.Run(name+"coterie", func(b *testing.B) { rpcload.Echo(b, ours, payload) })
+		b.Run(name+"unwrapped", func(b *testing.B) { rpcload.Echo(b, plain, payload) })
 		b.Run(name+"alternating", func(b *testing.B) {
-			alternate(b, func() { workload.EchoN(b.Context(), b, ours, payload, 10_000, nil) }, func() { workload.EchoN(b.Context(), b, plain, payload, 10_000, nil) })
+			alternate(b, func() { rpcload.EchoN(b.Context(), b, ours, payload, 10_000, nil) }, func() { rpcload.EchoN(b.Context(), b, plain, payload, 10_000, nil) })
 		})
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/coterie-go/coterie/hashring/balance"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/rpcload"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -20,7 +21,7 @@ const balancedCallers = 64
 // balancedImpls start three servers on the loopback, and return a call over all of them and a function that kills one.
 var balancedImpls = []struct {
 	name string
-	open func(*testing.B, rpc.Options) (call workload.EchoCall, kill func())
+	open func(*testing.B, rpc.Options) (call rpcload.EchoCall, kill func())
 }{{"coterie", balancedCoterie}, {"by-hand", balancedByHand}, {"grpc", balancedGRPC}}
 
 // BenchmarkBalancedEcho echoes 64 bytes over three servers. The row by-hand is a balancer and three rpc.Clients.
@@ -28,7 +29,7 @@ func BenchmarkBalancedEcho(b *testing.B) {
 	for _, impl := range balancedImpls {
 		b.Run("servers=3/callers=64/impl="+impl.name, func(b *testing.B) {
 			call, _ := impl.open(b, rpc.Options{})
-			workload.Echo(b, rpcSame(balancedCallers, call), make([]byte, 64))
+			rpcload.Echo(b, rpcSame(balancedCallers, call), make([]byte, 64))
 		})
 	}
 }
@@ -45,7 +46,7 @@ func BenchmarkBalancedKill(b *testing.B) {
 			for b.Loop() {
 				call, kill := impl.open(b, rpc.Options{Semantics: rpc.AtLeastOnce})
 				var begun atomic.Int64
-				workload.EchoN(b.Context(), b, rpcSame(balancedCallers, func(ctx context.Context, p []byte) (int, error) {
+				rpcload.EchoN(b.Context(), b, rpcSame(balancedCallers, func(ctx context.Context, p []byte) (int, error) {
 					if begun.Add(1) == 2500 {
 						kill()
 					}
@@ -80,7 +81,7 @@ func balancedClient(b *testing.B, cfg rpc.ClientConfig) *rpc.Client {
 	return client
 }
 
-func balancedCoterie(b *testing.B, o rpc.Options) (workload.EchoCall, func()) {
+func balancedCoterie(b *testing.B, o rpc.Options) (rpcload.EchoCall, func()) {
 	list, kill := balancedServers(b)
 	client := balancedClient(b, rpc.ClientConfig{Servers: list, Options: o})
 	return func(ctx context.Context, p []byte) (int, error) {
@@ -89,7 +90,7 @@ func balancedCoterie(b *testing.B, o rpc.Options) (workload.EchoCall, func()) {
 	}, kill
 }
 
-func balancedByHand(b *testing.B, o rpc.Options) (workload.EchoCall, func()) {
+func balancedByHand(b *testing.B, o rpc.Options) (rpcload.EchoCall, func()) {
 	list, kill := balancedServers(b)
 	balancer, err := balance.NewPowerOfTwo(balance.Config[*rpc.Client]{})
 	discoveryCheck(b, err)
@@ -107,7 +108,7 @@ func balancedByHand(b *testing.B, o rpc.Options) (workload.EchoCall, func()) {
 	}, kill
 }
 
-func balancedGRPC(b *testing.B, _ rpc.Options) (call workload.EchoCall, kill func()) {
+func balancedGRPC(b *testing.B, _ rpc.Options) (call rpcload.EchoCall, kill func()) {
 	echo := func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		p := new([]byte)
 		return p, decode(p)

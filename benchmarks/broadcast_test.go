@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/broadcastload"
 	"github.com/coterie-go/coterie/replication/broadcast"
 )
 
@@ -16,6 +16,6 @@ func BenchmarkBroadcast(b *testing.B) {
 		"causal": broadcast.Causal, "total": broadcast.Total,
 	}
 	for _, name := range []string{"besteffort", "reliable", "fifo", "causal", "total"} {
-		b.Run(fmt.Sprintf("order=%s/impl=coterie", name), func(b *testing.B) { workload.Broadcast(b, orders[name]) })
+		b.Run(fmt.Sprintf("order=%s/impl=coterie", name), func(b *testing.B) { broadcastload.Broadcast(b, orders[name]) })
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/golang/groupcache"
 
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload/cacheload"
 )
 
 // BenchmarkCacheRemoteGet reads values that another node has cached, over TCP on loopback. Both nodes run in this process.
@@ -22,15 +22,15 @@ func BenchmarkCacheRemoteGet(b *testing.B) {
 		name  string
 		start func(*testing.B) func(key int) (string, error)
 	}{{"coterie", cacheStartFleet}, {"groupcache", cacheStartGroupcache}} {
-		b.Run(fmt.Sprintf("bytes=64/callers=%d/impl=%s", stores.FleetCallers, impl.name), func(b *testing.B) {
-			stores.ReadFleet(b, impl.start(b))
+		b.Run(fmt.Sprintf("bytes=64/callers=%d/impl=%s", cacheload.FleetCallers, impl.name), func(b *testing.B) {
+			cacheload.ReadFleet(b, impl.start(b))
 		})
 	}
 }
 
 func cacheStartFleet(b *testing.B) func(int) (string, error) {
 	b.Helper()
-	atReader, _ := stores.Fleet(b)
+	atReader, _ := cacheload.Fleet(b)
 	return atReader
 }
 
@@ -38,9 +38,9 @@ func cacheStartFleet(b *testing.B) func(int) (string, error) {
 var cacheGroups = sync.OnceValues(func() (*groupcache.HTTPPool, *groupcache.Group) {
 	pool := groupcache.NewHTTPPoolOpts("reader", nil)
 	home := groupcache.NewGroup("home", 1<<20, groupcache.GetterFunc(func(_ context.Context, _ string, to groupcache.Sink) error {
-		return to.SetString(stores.FleetValue)
+		return to.SetString(cacheload.FleetValue)
 	}))
-	for key := range stores.FleetKeys { // the pool has no peers yet, so the home loads and keeps each value
+	for key := range cacheload.FleetKeys { // the pool has no peers yet, so the home loads and keeps each value
 		home.Get(context.Background(), strconv.Itoa(key), groupcache.StringSink(new(string)))
 	}
 	return pool, groupcache.NewGroup("reader", 0, groupcache.GetterFunc(func(_ context.Context, key string, _ groupcache.Sink) error {
@@ -56,7 +56,7 @@ func cacheStartGroupcache(b *testing.B) func(int) (string, error) {
 		pool.ServeHTTP(w, r)
 	}))
 	b.Cleanup(server.Close)
-	connections := &http.Transport{MaxIdleConnsPerHost: stores.FleetCallers}
+	connections := &http.Transport{MaxIdleConnsPerHost: cacheload.FleetCallers}
 	b.Cleanup(connections.CloseIdleConnections)
 	pool.Transport = func(context.Context) http.RoundTripper { return connections }
 	pool.Set(server.URL)

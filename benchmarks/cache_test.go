@@ -21,7 +21,7 @@ import (
 	"github.com/maypok86/otter/v2"
 
 	"github.com/coterie-go/coterie/hashring"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload/cacheload"
 	"github.com/coterie-go/coterie/replication/cache"
 )
 
@@ -117,9 +117,9 @@ func cacheWorkload(b *testing.B, name string, size int) []string {
 	random, hot := rand.New(rand.NewPCG(1, 2)), size*9/10
 	switch name {
 	case "zipf":
-		return stores.Zipf(cacheMillion(), 1_000_000, 0)
+		return cacheload.Zipf(cacheMillion(), 1_000_000, 0)
 	case "zipf-scans":
-		return stores.Zipf(cacheMillion(), 1_000_000, 30_000)
+		return cacheload.Zipf(cacheMillion(), 1_000_000, 30_000)
 	case "moving-fast": // the hot keys fit, and all of them change after 11 requests for each
 		return cacheTrace(func(i int) int { return i/(10*size)*size + random.IntN(hot) })
 	case "moving-slow":
@@ -175,8 +175,8 @@ func BenchmarkCacheHitRatio(b *testing.B) {
 func BenchmarkCacheGet(b *testing.B) {
 	for _, impl := range []string{"coterie", "coterie-on-otter", "otter", "ristretto", "theine"} {
 		b.Run("goroutines=2/impl="+impl, func(b *testing.B) {
-			c := cacheOpen(b, impl, stores.CacheKeys)
-			stores.CacheHits(b, c.get, c.set)
+			c := cacheOpen(b, impl, cacheload.CacheKeys)
+			cacheload.CacheHits(b, c.get, c.set)
 		})
 	}
 }

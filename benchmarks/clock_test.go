@@ -13,7 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/clockload"
 )
 
 // BenchmarkLamport is one clock shared by all procs (-cpu 1,2). A witnessed time is one ahead of the clock's own, so
@@ -30,7 +30,7 @@ func BenchmarkLamport(b *testing.B) {
 		{"op=witness/impl=coterie", func() { _, _ = ours.Witness(ours.Now() + 1) }},
 		{"op=witness/impl=serf", func() { theirs.Witness(theirs.Time() + 1) }},
 	} {
-		b.Run(row.name, func(b *testing.B) { workload.Parallel(b, row.op) })
+		b.Run(row.name, func(b *testing.B) { clockload.Parallel(b, row.op) })
 	}
 }
 
@@ -38,16 +38,16 @@ func BenchmarkLamport(b *testing.B) {
 // and counter in a struct behind a lock. time.Now is the floor: any clock must read it.
 func BenchmarkHLCNow(b *testing.B) {
 	mutex := &clockMutexHLC{now: func() int64 { return time.Now().UnixNano() }}
-	b.Run("impl=coterie", workload.HLCNow)
-	b.Run("impl=mutex", func(b *testing.B) { workload.Parallel(b, func() { mutex.Now() }) })
-	b.Run("impl=timenow", func(b *testing.B) { workload.Parallel(b, func() { clockSink(time.Now()) }) })
+	b.Run("impl=coterie", clockload.HLCNow)
+	b.Run("impl=mutex", func(b *testing.B) { clockload.Parallel(b, func() { mutex.Now() }) })
+	b.Run("impl=timenow", func(b *testing.B) { clockload.Parallel(b, func() { clockSink(time.Now()) }) })
 }
 
 // BenchmarkVectorCompare compares vectors of the same ids that differ at the end, so that nobody can stop early.
 func BenchmarkVectorCompare(b *testing.B) {
 	for _, n := range []int{16, 1024} {
-		base, later := workload.OrderedVectors(n)
-		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) { workload.CompareVectors(b, n) })
+		base, later := clockload.OrderedVectors(n)
+		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) { clockload.CompareVectors(b, n) })
 		b.Run(fmt.Sprintf("n=%d/impl=map", n), func(b *testing.B) {
 			for b.Loop() {
 				if clockMap(base).compare(later) != clock.Before {
@@ -62,8 +62,8 @@ func BenchmarkVectorCompare(b *testing.B) {
 // each form goes back to its ids in the way that is cheapest for it: a copy for the slice, deletes for the map.
 func BenchmarkVectorMerge(b *testing.B) {
 	for _, n := range []int{16, 1024} {
-		base, other, union, extra := workload.ConcurrentVectors(n)
-		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) { workload.MergeVectors(b, n) })
+		base, other, union, extra := clockload.ConcurrentVectors(n)
+		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) { clockload.MergeVectors(b, n) })
 		b.Run(fmt.Sprintf("n=%d/impl=map", n), func(b *testing.B) {
 			b.ReportAllocs()
 			v := clockMap(maps.Clone(base))
@@ -85,7 +85,7 @@ func BenchmarkVectorMerge(b *testing.B) {
 // keep an encoder, which writes gob's type description, and coterie's node ids, once.
 func BenchmarkVectorEncode(b *testing.B) {
 	for _, n := range []int{16, 1024} {
-		drawn, _ := workload.VectorCounts(n)
+		drawn, _ := clockload.VectorCounts(n)
 		counts := clockMap(drawn) // gob writes the name of the type
 		v := clock.VectorOf(counts)
 		b.Run(fmt.Sprintf("n=%d/impl=coterie", n), func(b *testing.B) {

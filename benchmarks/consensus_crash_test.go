@@ -12,7 +12,8 @@ import (
 	"github.com/coterie-go/coterie/consensus/epaxos"
 	"github.com/coterie-go/coterie/consensus/vsr"
 	"github.com/coterie-go/coterie/consensus/zab"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/consensusload"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -38,7 +39,7 @@ func consensusOfCores(
 			return replicas, err
 		}
 		driver, err := consensus.Start(core, consensus.Config{
-			StateMachine: stores.Nothing{}, Transport: network.Join(id), Journal: &host.MemoryJournal{}, Snapshots: &raftFiles{},
+			StateMachine: workload.Nothing{}, Transport: network.Join(id), Journal: &host.MemoryJournal{}, Snapshots: &raftFiles{},
 		})
 		if err != nil {
 			return replicas, err
@@ -49,7 +50,7 @@ func consensusOfCores(
 }
 
 // epaxosKeys is a state machine without state. Equal commands conflict.
-type epaxosKeys struct{ stores.Nothing }
+type epaxosKeys struct{ workload.Nothing }
 
 func (*epaxosKeys) Apply([]byte) []byte        { return nil }
 func (*epaxosKeys) Conflicts(a, b []byte) bool { return bytes.Equal(a, b) }
@@ -64,7 +65,7 @@ func BenchmarkEPaxos(b *testing.B) {
 func epaxosMeasure(b *testing.B, proposingReplicas, conflictPercent uint64) {
 	b.Helper()
 	ctx, network := context.Background(), transport.NewNetwork(transport.NetworkConfig{Direct: true})
-	peers := stores.Voters([]coterie.NodeID{"a", "b", "c"})
+	peers := consensusload.Voters([]coterie.NodeID{"a", "b", "c"})
 	var nodes []*epaxos.Node
 	for id := range peers {
 		node, err := epaxos.Start(epaxos.Config{

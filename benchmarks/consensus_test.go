@@ -6,7 +6,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload/consensusload"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -19,8 +19,8 @@ type consensusProtocol struct {
 
 // consensusProtocols are the library's protocols.
 var consensusProtocols = append([]consensusProtocol{
-	{"raft", stores.Raft, 3},
-	{"paxos", stores.Paxos, 3},
+	{"raft", consensusload.Raft, 3},
+	{"paxos", consensusload.Paxos, 3},
 	{"vsr", consensusVSR, 3},
 	{"zab", consensusZab, 3},
 }, consensusByzantine...)
@@ -30,7 +30,7 @@ var consensusProtocols = append([]consensusProtocol{
 func BenchmarkConsensus(b *testing.B) {
 	for _, p := range consensusProtocols {
 		b.Run(fmt.Sprintf("protocol=%s/impl=coterie", p.name), func(b *testing.B) {
-			raftMeasure(b, 64, "commits/s", stores.Proposer(b, p.nodes, p.start))
+			raftMeasure(b, 64, "commits/s", consensusload.Proposer(b, p.nodes, p.start))
 		})
 	}
 	b.Run("protocol=epaxos/impl=coterie", func(b *testing.B) { epaxosMeasure(b, 1, 0) })

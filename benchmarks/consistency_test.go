@@ -15,7 +15,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/historyload"
 	"github.com/coterie-go/coterie/replication/consistency"
 )
 
@@ -26,16 +26,16 @@ type (
 
 var consistencyRows = []struct {
 	name    string
-	clients workload.Clients
+	clients historyload.Clients
 	ops     []int
 }{
-	{"register", workload.RegisterClients(10), []int{1000, 10_000, 1_000_000}},
-	{"register50", workload.RegisterClients(50), []int{1000}},
-	{"kv", workload.Clients{
+	{"register", historyload.RegisterClients(10), []int{1000, 10_000, 1_000_000}},
+	{"register50", historyload.RegisterClients(50), []int{1000}},
+	{"kv", historyload.Clients{
 		Count: 10, Keys: 10, Model: consistency.KV,
 		Kinds: []consistency.AccessKind{consistency.Read, consistency.Write, consistency.Append},
 	}, []int{10_000}},
-	{"cas", workload.Clients{
+	{"cas", historyload.Clients{
 		Count: 10, Keys: 10, Values: 5,
 		Kinds: []consistency.AccessKind{consistency.Read, consistency.Write, consistency.CompareAndSet},
 		Model: func() consistency.Model[string, consistencyAccess, consistencyAnswer] {
@@ -195,9 +195,9 @@ func BenchmarkSerializable(b *testing.B) {
 			if testing.Short() && n == 1_000_000 {
 				b.Skip("over 2 s")
 			}
-			h := workload.ListAppends(n)
+			h := historyload.ListAppends(n)
 			b.ReportAllocs()
-			consistencyLoop(b, func() { workload.JudgeListAppends(b, h) })
+			consistencyLoop(b, func() { historyload.JudgeListAppends(b, h) })
 		})
 	}
 }

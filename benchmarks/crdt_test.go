@@ -13,12 +13,14 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/text"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/crdtload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/textload"
 )
 
 // crdtTrace returns the edits of the automerge-paper trace and the text that they end in. Without the trace, from the
 // folder of COTERIE_TRACES or beside the repository, it makes up as many edits of the same kinds.
-func crdtTrace(b *testing.B) (edits []workload.Edit, end string) {
+func crdtTrace(b *testing.B) (edits []textload.Edit, end string) {
 	b.Helper()
 	dir := os.Getenv("COTERIE_TRACES")
 	if dir == "" {
@@ -27,7 +29,7 @@ func crdtTrace(b *testing.B) (edits []workload.Edit, end string) {
 	f, err := os.Open(filepath.Join(dir, "automerge-paper.json.gz"))
 	if err != nil {
 		fmt.Printf("no editing trace (%v): using a generated one\n", err)
-		return workload.Typing(b, 259_778)
+		return textload.Typing(b, 259_778)
 	}
 	defer f.Close()
 	z, err := gzip.NewReader(f)
@@ -37,7 +39,7 @@ func crdtTrace(b *testing.B) (edits []workload.Edit, end string) {
 	var trace struct {
 		EndContent string `json:"endContent"`
 		Txns       []struct {
-			Patches []workload.Edit `json:"patches"`
+			Patches []textload.Edit `json:"patches"`
 		} `json:"txns"`
 	}
 	if err := json.NewDecoder(z).Decode(&trace); err != nil {
@@ -65,7 +67,7 @@ func BenchmarkTextReplay(b *testing.B) {
 	edits, end := crdtTrace(b)
 	b.Run("trace=automerge-paper/impl=coterie", func(b *testing.B) {
 		before := crdtHeap()
-		doc := workload.ReplayEdits(b, edits, end)
+		doc := textload.ReplayEdits(b, edits, end)
 		used := float64(crdtHeap() - before)
 		b.ReportMetric(used/float64(doc.Len()), "heap-B/char")
 		runtime.KeepAlive(doc)
@@ -95,7 +97,7 @@ func BenchmarkTextReplay(b *testing.B) {
 }
 
 // crdtYjs runs the trace once through yjs in node.
-func crdtYjs(b *testing.B, edits []workload.Edit) {
+func crdtYjs(b *testing.B, edits []textload.Edit) {
 	rows := make([][3]any, len(edits))
 	for i, e := range edits {
 		rows[i] = [3]any{e.Pos, e.Del, e.Ins}
@@ -114,7 +116,7 @@ console.log(JSON.stringify({'ns/edit': Number(start) / edits.length, 'wire-B': Y
 // BenchmarkTextRemote applies the deltas of the same history at another replica.
 func BenchmarkTextRemote(b *testing.B) {
 	edits, end := crdtTrace(b)
-	b.Run("trace=automerge-paper/impl=coterie", func(b *testing.B) { workload.MergeEdits(b, edits, end) })
+	b.Run("trace=automerge-paper/impl=coterie", func(b *testing.B) { textload.MergeEdits(b, edits, end) })
 }
 
 // BenchmarkTextEncode encodes and decodes the whole text with all that merges need.
@@ -167,8 +169,8 @@ var crdtMap crdtMapCounter
 // BenchmarkGCounterInc counts at one of a counter's replicas and takes the delta.
 func BenchmarkGCounterInc(b *testing.B) {
 	for _, n := range []int{1, 16} {
-		ids := workload.CRDTReplicas(n)
-		b.Run(fmt.Sprintf("replicas=%d/impl=coterie", n), func(b *testing.B) { workload.IncCounter(b, n) })
+		ids := crdtload.CRDTReplicas(n)
+		b.Run(fmt.Sprintf("replicas=%d/impl=coterie", n), func(b *testing.B) { crdtload.IncCounter(b, n) })
 		b.Run(fmt.Sprintf("replicas=%d/impl=map", n), func(b *testing.B) {
 			b.ReportAllocs()
 			c := crdtMapCounter{}
@@ -184,7 +186,7 @@ func BenchmarkGCounterInc(b *testing.B) {
 
 // BenchmarkGCounterMerge merges the states of two counters of 16 replicas.
 func BenchmarkGCounterMerge(b *testing.B) {
-	ids := workload.CRDTReplicas(16)
+	ids := crdtload.CRDTReplicas(16)
 	b.Run("replicas=16/impl=coterie", func(b *testing.B) {
 		b.ReportAllocs()
 		var x, y crdt.GCounter
@@ -285,8 +287,8 @@ var crdtSetMap *crdtMapSet
 
 // BenchmarkORSetAdd adds fresh keys of 16 bytes to a set, which begins anew at 100,000, and takes the deltas.
 func BenchmarkORSetAdd(b *testing.B) {
-	keys := workload.SetKeys(crdtElems)
-	b.Run("key=16/impl=coterie", func(b *testing.B) { workload.AddToSet(b, keys) })
+	keys := crdtload.SetKeys(crdtElems)
+	b.Run("key=16/impl=coterie", func(b *testing.B) { crdtload.AddToSet(b, keys) })
 	b.Run("key=16/impl=map", func(b *testing.B) {
 		b.ReportAllocs()
 		s := newCRDTMapSet()
@@ -303,7 +305,7 @@ func BenchmarkORSetAdd(b *testing.B) {
 
 // BenchmarkORSetMergeDelta adds an element at one replica, and merges the delta into a set of 100,000.
 func BenchmarkORSetMergeDelta(b *testing.B) {
-	keys := workload.SetKeys(crdtElems)
+	keys := crdtload.SetKeys(crdtElems)
 	b.Run("n=100000/impl=coterie", func(b *testing.B) {
 		b.ReportAllocs()
 		var s, o crdt.ORSet[string]
@@ -332,13 +334,13 @@ func BenchmarkORSetMergeDelta(b *testing.B) {
 
 // BenchmarkORSetMergeFull merges the full state of an equal set of 100,000 elements.
 func BenchmarkORSetMergeFull(b *testing.B) {
-	keys := workload.SetKeys(crdtElems)
-	b.Run("n=100000/impl=coterie", func(b *testing.B) { workload.MergeSets(b, keys) })
+	keys := crdtload.SetKeys(crdtElems)
+	b.Run("n=100000/impl=coterie", func(b *testing.B) { crdtload.MergeSets(b, keys) })
 	b.Run("n=100000/impl=map", func(b *testing.B) {
 		b.ReportAllocs()
 		s, o := newCRDTMapSet(), newCRDTMapSet()
 		for i, k := range keys {
-			s.add(workload.CRDTReplicas(3)[i%3], k)
+			s.add(crdtload.CRDTReplicas(3)[i%3], k)
 		}
 		o.merge(s)
 		for b.Loop() {
@@ -354,7 +356,7 @@ func BenchmarkORSetEncode(b *testing.B) {
 	b.Run("n=100000/impl=coterie", func(b *testing.B) {
 		before := crdtHeap()
 		var s crdt.ORSet[string]
-		for _, k := range workload.SetKeys(crdtElems) {
+		for _, k := range crdtload.SetKeys(crdtElems) {
 			s.Add("a", k)
 		}
 		heap := float64(crdtHeap() - before)
@@ -370,7 +372,7 @@ func BenchmarkORSetEncode(b *testing.B) {
 	b.Run("n=100000/impl=map", func(b *testing.B) {
 		before := crdtHeap()
 		s := newCRDTMapSet()
-		for _, k := range workload.SetKeys(crdtElems) {
+		for _, k := range crdtload.SetKeys(crdtElems) {
 			s.add("a", k)
 		}
 		heap := float64(crdtHeap() - before)

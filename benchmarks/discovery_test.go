@@ -20,7 +20,8 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv/catalog"
 	"github.com/coterie-go/coterie/consensus/kv/config"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/registryload"
 	"github.com/coterie-go/coterie/membership/registry"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -155,7 +156,7 @@ func discoveryEtcd(b *testing.B) discoveryRegister {
 
 // BenchmarkDiscoveryFind finds 10 of 1,000 instances by two attributes with ten values each.
 func BenchmarkDiscoveryFind(b *testing.B) {
-	all := workload.Instances(1000)
+	all := registryload.Instances(1000)
 	b.Run("instances=1000/impl=coterie", func(b *testing.B) {
 		ctx, client := b.Context(), discoveryStore(b, 1, false)
 		writer, reader := discoveryCatalog(b, client), discoveryCatalog(b, client)
@@ -163,10 +164,10 @@ func BenchmarkDiscoveryFind(b *testing.B) {
 			_, err := writer.Register(ctx, in)
 			discoveryCheck(b, err)
 		}
-		workload.Find(b, len(all), reader.Find)
+		registryload.Find(b, len(all), reader.Find)
 	})
 	b.Run("instances=1000/impl=scan", func(b *testing.B) {
-		workload.Find(b, len(all), func(context.Context, registry.Query) (found []registry.Instance, _ error) {
+		registryload.Find(b, len(all), func(context.Context, registry.Query) (found []registry.Instance, _ error) {
 			for i := range all {
 				if in := &all[i]; in.Attributes["zone"] == "zone-3" && in.Attributes["tier"] == "tier-7" {
 					found = append(found, *in)

@@ -17,7 +17,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	craft "github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/transport/tcp"
 )
@@ -28,7 +28,7 @@ func failoverCoterie(cfg failoverConfig) (failoverNode, error) {
 		voters[coterie.NodeID(fmt.Sprint(i))] = address
 	}
 	n, err := craft.Start(craft.Config{
-		ID: coterie.NodeID(fmt.Sprint(cfg.Index)), Voters: voters, StateMachine: stores.Nothing{}, ElectionTimeout: failoverTimeout,
+		ID: coterie.NodeID(fmt.Sprint(cfg.Index)), Voters: voters, StateMachine: workload.Nothing{}, ElectionTimeout: failoverTimeout,
 		Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
 	})
 	if err != nil {

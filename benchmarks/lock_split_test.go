@@ -10,8 +10,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/lockload"
 	"github.com/coterie-go/coterie/lock/leased"
 	"github.com/coterie-go/coterie/transport/metrics"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -39,7 +39,7 @@ func lockSplit(b *testing.B, callers int) {
 	workload.Check(b, err)
 	workload.Cleanup(b, client.Close)
 
-	call := func() error { return stores.Lock(b.Context(), client) }
+	call := func() error { return lockload.Lock(b.Context(), client) }
 	workload.Check(b, call()) // opens the connection, the session and the lease
 	timers := func() []*metrics.Histogram {
 		return []*metrics.Histogram{atLeader.times.Clone(), atClient.times.Clone(), client.Metrics().Wait}

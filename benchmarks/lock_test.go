@@ -20,7 +20,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload/lockload"
 	"github.com/coterie-go/coterie/lock/leased"
 )
 
@@ -110,7 +110,7 @@ func lockCoterie(b *testing.B, callers int) (calls []func() error) {
 	took := time.Since(begin)
 	b.Cleanup(func() { b.ReportMetric(puts/took.Seconds(), "commits/s") })
 	for range callers {
-		calls = append(calls, func() error { return stores.Lock(ctx, client) })
+		calls = append(calls, func() error { return lockload.Lock(ctx, client) })
 	}
 	return calls
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/swimload"
 	"github.com/coterie-go/coterie/membership/phi"
 	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/transport/tcp"
@@ -366,6 +366,6 @@ func BenchmarkSwimSim(b *testing.B) {
 		if testing.Short() {
 			b.Skip("takes seconds")
 		}
-		workload.SwimSim(b, n)
+		swimload.SwimSim(b, n)
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/merkleload"
 	"github.com/coterie-go/coterie/replication/merkle"
 )
 
@@ -15,7 +15,7 @@ const merkleKeys = 1_000_000
 // BenchmarkMerkleBuild builds a tree of a million keys; impl=hash only hashes each key and version, by the standard
 // library, and keeps nothing.
 func BenchmarkMerkleBuild(b *testing.B) {
-	keys, versions := workload.MerkleData(merkleKeys)
+	keys, versions := merkleload.MerkleData(merkleKeys)
 	perLeaf := func(b *testing.B) {
 		b.Helper()
 		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/merkleKeys, "ns/leaf")
@@ -24,7 +24,7 @@ func BenchmarkMerkleBuild(b *testing.B) {
 		b.Run(fmt.Sprintf("n=%d/hash=%v/impl=coterie", merkleKeys, hash), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				workload.MerkleTree(b, hash, keys, versions)
+				merkleload.MerkleTree(b, hash, keys, versions)
 			}
 			perLeaf(b)
 		})
@@ -52,11 +52,11 @@ func sha256Block(block [64]byte, key string, version []byte) [64]byte {
 
 // BenchmarkMerkleUpdate gives one of a million keys another version.
 func BenchmarkMerkleUpdate(b *testing.B) {
-	keys, versions := workload.MerkleData(merkleKeys)
+	keys, versions := merkleload.MerkleData(merkleKeys)
 	for _, hash := range []merkle.Hash{merkle.XXHash, merkle.SHA256} {
-		tree := workload.MerkleTree(b, hash, keys, versions)
+		tree := merkleload.MerkleTree(b, hash, keys, versions)
 		b.Run(fmt.Sprintf("n=%d/hash=%v/impl=coterie", merkleKeys, hash), func(b *testing.B) {
-			workload.UpdateTree(b, tree, keys)
+			merkleload.UpdateTree(b, tree, keys)
 		})
 	}
 }
@@ -65,8 +65,8 @@ func BenchmarkMerkleUpdate(b *testing.B) {
 // third in version. Both ends run in turn, so that the time is that of both, without a network; wire-B is the payload
 // bytes both ways.
 func BenchmarkReconcile(b *testing.B) {
-	keys, versions := workload.MerkleData(merkleKeys)
+	keys, versions := merkleload.MerkleData(merkleKeys)
 	for _, d := range []int{0, 1, 1000, 10_000} {
-		b.Run(fmt.Sprintf("d=%d/impl=coterie", d), func(b *testing.B) { workload.Reconcile(b, keys, versions, d) })
+		b.Run(fmt.Sprintf("d=%d/impl=coterie", d), func(b *testing.B) { merkleload.Reconcile(b, keys, versions, d) })
 	}
 }

@@ -9,15 +9,15 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/txnload"
 	"github.com/coterie-go/coterie/txn/mvcc"
 )
 
 // mvccRun spreads b.N operations over the callers.
 func mvccRun(b *testing.B, f func(caller, i int) error) {
 	b.Helper()
-	workload.Run(b, stores.StoreCallers, f)
+	workload.Run(b, txnload.StoreCallers, f)
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "txns/s")
 }
 
@@ -29,11 +29,11 @@ func BenchmarkMVCC(b *testing.B) {
 	for _, keys := range []string{"disjoint", "same"} {
 		disjoint := keys == "disjoint"
 		b.Run(fmt.Sprintf("op=txn/keys=%s/impl=coterie", keys), func(b *testing.B) {
-			s := stores.MVCC(b, disjoint)
+			s := txnload.MVCC(b, disjoint)
 			mvccRun(b, func(c, i int) error {
 				return s.Update(ctx, func(tx *mvcc.Tx) error {
 					for j := range 2 {
-						key := stores.StoreKey(disjoint, c, 7*i+j)
+						key := txnload.StoreKey(disjoint, c, 7*i+j)
 						tx.Get(key)
 						if err := tx.Put(key, value); err != nil {
 							return err
@@ -49,7 +49,7 @@ func BenchmarkMVCC(b *testing.B) {
 				for {
 					err := db.Update(func(tx *badger.Txn) error {
 						for j := range 2 {
-							key := []byte(stores.StoreKey(disjoint, c, 7*i+j))
+							key := []byte(txnload.StoreKey(disjoint, c, 7*i+j))
 							if _, err := tx.Get(key); err != nil {
 								return err
 							}
@@ -65,9 +65,9 @@ func BenchmarkMVCC(b *testing.B) {
 				}
 			})
 		})
-		all := stores.StoreKeys(disjoint)
+		all := txnload.StoreKeys(disjoint)
 		b.Run(fmt.Sprintf("op=read/keys=%s/impl=coterie", keys), func(b *testing.B) {
-			s := stores.MVCC(b, disjoint)
+			s := txnload.MVCC(b, disjoint)
 			mvccRun(b, func(_, i int) error {
 				if _, ok := s.Get(all[i%len(all)]); !ok {
 					return errors.New("not found")
@@ -107,7 +107,7 @@ func mvccBadger(b *testing.B, disjoint bool) *badger.DB {
 	}
 	b.Cleanup(func() { _ = db.Close() })
 	batch := db.NewWriteBatch()
-	for _, key := range stores.StoreKeys(disjoint) {
+	for _, key := range txnload.StoreKeys(disjoint) {
 		if err := batch.Set([]byte(key), make([]byte, 16)); err != nil {
 			b.Fatal(err)
 		}

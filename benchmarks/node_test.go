@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 )
 
 // inNode runs a script that needs an npm package. The script reads input as JSON, measures itself, and prints a JSON object

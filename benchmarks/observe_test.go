@@ -20,7 +20,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	oteltrace "go.opentelemetry.io/otel/trace"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/observeload"
 	"github.com/coterie-go/coterie/transport/load"
 	"github.com/coterie-go/coterie/transport/metrics"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -56,8 +57,8 @@ func BenchmarkObserveRecord(b *testing.B) {
 		{"otel", func(d time.Duration) { otel.Record(context.Background(), d.Seconds()) }},
 		{"victoriametrics", func(d time.Duration) { vm.Update(d.Seconds()) }},
 	} {
-		b.Run("cores=1/impl="+impl.name, func(b *testing.B) { workload.Record(b, impl.record) })
-		b.Run("cores=all/impl="+impl.name, func(b *testing.B) { workload.RecordParallel(b, impl.record) })
+		b.Run("cores=1/impl="+impl.name, func(b *testing.B) { observeload.Record(b, impl.record) })
+		b.Run("cores=all/impl="+impl.name, func(b *testing.B) { observeload.RecordParallel(b, impl.record) })
 	}
 }
 
@@ -67,7 +68,7 @@ func BenchmarkObserveScrape(b *testing.B) {
 	for source := range 20 {
 		name := fmt.Sprint("source", source)
 		classic, vmHistogram := observeClassic(name), vm.NewHistogram(name)
-		for _, d := range workload.Latencies() {
+		for _, d := range observeload.Latencies() {
 			classic.Observe(d.Seconds())
 			vmHistogram.Update(d.Seconds())
 		}
@@ -75,12 +76,12 @@ func BenchmarkObserveScrape(b *testing.B) {
 		for i := range 50 {
 			name := fmt.Sprintf("%s_%d_total", name, i)
 			counter := prometheus.NewCounter(prometheus.CounterOpts{Name: name})
-			counter.Add(workload.CounterValue)
+			counter.Add(observeload.CounterValue)
 			registry.MustRegister(counter)
-			vm.NewCounter(name).Add(workload.CounterValue)
+			vm.NewCounter(name).Add(observeload.CounterValue)
 		}
 	}
-	b.Run("impl=coterie", func(b *testing.B) { workload.Scrape(b, 20) })
+	b.Run("impl=coterie", func(b *testing.B) { observeload.Scrape(b, 20) })
 	observeRow(b, "impl=victoriametrics", func() { vm.WritePrometheus(io.Discard) })
 	observeRow(b, "impl=prometheus", func() {
 		families, _ := registry.Gather()
@@ -136,7 +137,7 @@ func BenchmarkObserveSpan(b *testing.B) {
 		tracer := provider.Tracer("x")
 		rows := func(theirs context.Context, position string) {
 			name := fmt.Sprintf("sampled=%v/span=%s/impl=", share > 0, position)
-			b.Run(name+"coterie", func(b *testing.B) { workload.Span(b, share, position == "child") })
+			b.Run(name+"coterie", func(b *testing.B) { observeload.Span(b, share, position == "child") })
 			observeRow(b, name+"otel", func() {
 				ctx, span := tracer.Start(theirs, info.Method,
 					oteltrace.WithSpanKind(oteltrace.SpanKindClient), oteltrace.WithAttributes(attribute.String("peer", string(info.Peer))))
@@ -154,7 +155,7 @@ func BenchmarkObserveSpan(b *testing.B) {
 
 // BenchmarkObserveLive compares TCP with and without idle wrappers, for bursts of 1,000 messages.
 func BenchmarkObserveLive(b *testing.B) {
-	wrapped, bare := workload.Burst(b, true), workload.Burst(b, false)
+	wrapped, bare := observeload.Burst(b, true), observeload.Burst(b, false)
 	b.Run("impl=coterie", func(b *testing.B) { workload.Repeat(b, wrapped) })
 	b.Run("impl=bare-tcp", func(b *testing.B) { workload.Repeat(b, bare) })
 	// The difference is below the noise between two rows. Alternating bursts meet the same noise.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie/crdt/ot"
 	"github.com/coterie-go/coterie/crdt/text"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 )
 
 // otTexts runs f for two texts of 100,000 code points, with 64 edits of one character that are spread evenly over the text.

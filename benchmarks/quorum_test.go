@@ -10,7 +10,8 @@ import (
 	"go.etcd.io/raft/v3/quorum"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/quorumload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/tcpload"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -20,7 +21,7 @@ func BenchmarkTally(b *testing.B) {
 	for _, kind := range []string{"majority", "grid", "weighted"} {
 		for _, n := range []int{3, 5, 11} {
 			b.Run(fmt.Sprintf("system=%s/n=%d/impl=coterie", kind, n), func(b *testing.B) {
-				workload.Tally(b, kind, n)
+				quorumload.Tally(b, kind, n)
 			})
 			if kind != "majority" {
 				continue
@@ -44,9 +45,9 @@ func BenchmarkTally(b *testing.B) {
 // BenchmarkCall asks 5 nodes of this process and waits for the first 3. goroutines is what one writes by hand: a
 // goroutine for each node, a channel, a context canceled at the third answer, and a wait for the rest.
 func BenchmarkCall(b *testing.B) {
-	b.Run("impl=coterie", func(b *testing.B) { workload.QuorumCall(b, 5) })
+	b.Run("impl=coterie", func(b *testing.B) { quorumload.QuorumCall(b, 5) })
 	b.Run("impl=goroutines", func(b *testing.B) {
-		ids, get := workload.QuorumNodes(5)
+		ids, get := quorumload.QuorumNodes(5)
 		b.ReportAllocs()
 		for b.Loop() {
 			if answers := quorumByHand(ids, get); answers != 3 {
@@ -110,7 +111,7 @@ func (e *quorumEcho) Ready() coterie.Ready { return e.Take() }
 func quorumRoundTrip(b *testing.B) time.Duration {
 	b.Helper()
 	ids := []coterie.NodeID{"ping", "pong"}
-	links := workload.Loopback(b, ids...)
+	links := tcpload.Loopback(b, ids...)
 	back := make(chan struct{}, 1)
 	var ping *host.Host[*quorumEcho]
 	for _, id := range ids {
@@ -157,7 +158,7 @@ func BenchmarkABD(b *testing.B) {
 	for _, op := range []string{"read", "write"} {
 		b.Run(fmt.Sprintf("op=%s/impl=coterie", op), func(b *testing.B) {
 			rtt := quorumRoundTrip(b)
-			do := workload.ABD(b, op)
+			do := quorumload.ABD(b, op)
 			times := make([]time.Duration, 0, 1<<16)
 			b.ReportAllocs()
 			for b.Loop() {

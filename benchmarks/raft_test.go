@@ -15,7 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -156,7 +156,7 @@ func raftCoterie(b *testing.B, dir string, change func(*raft.Config)) *raftNodes
 	r := &raftNodes{}
 	var logs []*wal.Log
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
-		cfg := raft.Config{ID: id, Voters: voters, StateMachine: stores.Nothing{}, Transport: network.Join(id), Snapshots: &raftFiles{}}
+		cfg := raft.Config{ID: id, Voters: voters, StateMachine: workload.Nothing{}, Transport: network.Join(id), Snapshots: &raftFiles{}}
 		if dir == "" {
 			cfg.Journal = &host.MemoryJournal{}
 		} else {

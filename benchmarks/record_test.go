@@ -8,16 +8,17 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/crdt"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/recordload"
 )
 
 // BenchmarkRecord works on 10,000 records with a title, a quantity, a tick, a note and three tags. impl=maps keeps a record
 // as a map of five string registers. impl=yjs keeps it as a Y.Map, with a Y.Array for the tags.
 func BenchmarkRecord(b *testing.B) {
-	rows := workload.Rows(10_000)
-	recordRows(b, "coterie", workload.Records(), rows)
-	recordRows(b, "maps", workload.List[registers]{
-		Fill: func(m *registers, row workload.Row) registers {
+	rows := recordload.Rows(10_000)
+	recordRows(b, "coterie", recordload.Records(), rows)
+	recordRows(b, "maps", recordload.List[registers]{
+		Fill: func(m *registers, row recordload.Row) registers {
 			delta := setRegister(m, "title", row.Title)
 			delta.Merge(setRegister(m, "quantity", strconv.FormatInt(row.Quantity, 10)))
 			delta.Merge(setRegister(m, "ticked", "true"))
@@ -31,7 +32,7 @@ func BenchmarkRecord(b *testing.B) {
 	workload.Check(b, err)
 	for _, work := range []string{"build", "decode", "edit", "apply"} {
 		b.Run("work="+work+"/impl=yjs", func(b *testing.B) {
-			inNode(b, "yjs", string(script), map[string]any{"work": work, "rows": rows, "stride": workload.Stride})
+			inNode(b, "yjs", string(script), map[string]any{"work": work, "rows": rows, "stride": recordload.Stride})
 		})
 	}
 }
@@ -42,7 +43,7 @@ func setRegister(m *registers, name, value string) registers {
 	return m.Update(name, func(r *crdt.MVRegister[string]) crdt.MVRegister[string] { return r.Set("phone", value) })
 }
 
-func recordRows[V crdt.Causal[V]](b *testing.B, impl string, list workload.List[V], rows []workload.Row) {
+func recordRows[V crdt.Causal[V]](b *testing.B, impl string, list recordload.List[V], rows []recordload.Row) {
 	b.Helper()
 	b.Run("work=build/impl="+impl, func(b *testing.B) {
 		list.Build(b, rows)

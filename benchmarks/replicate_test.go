@@ -13,8 +13,9 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/groupload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/hostload"
 )
 
 // replicateModes are the ways to keep copies. One operation in so many is a write, the others read. A mode without a
@@ -22,12 +23,12 @@ import (
 var replicateModes = []struct {
 	name   string
 	writes int
-	start  func(b *testing.B, dir string) stores.Group
+	start  func(b *testing.B, dir string) groupload.Group
 }{
-	{"sync", 1, stores.PrimaryBackup},
-	{"chain", 1, stores.Chain},
-	{"craq", 20, stores.Chain},
-	{"leaderless", 1, stores.Leaderless},
+	{"sync", 1, groupload.PrimaryBackup},
+	{"chain", 1, groupload.Chain},
+	{"craq", 20, groupload.Chain},
+	{"leaderless", 1, groupload.Leaderless},
 }
 
 const (
@@ -45,7 +46,7 @@ func BenchmarkReplicate(b *testing.B) {
 	for _, mode := range replicateModes {
 		for _, impl := range []struct {
 			name  string
-			start func(b *testing.B, dir string) stores.Group
+			start func(b *testing.B, dir string) groupload.Group
 		}{{"coterie", mode.start}, {"raft", replicateRaft}} {
 			if impl.start == nil {
 				continue
@@ -63,10 +64,10 @@ func BenchmarkReplicate(b *testing.B) {
 }
 
 // replicateLoop has each client do one operation after the other, b.N in all.
-func replicateLoop(b *testing.B, g stores.Group, writes int) {
+func replicateLoop(b *testing.B, g groupload.Group, writes int) {
 	value := bytes.Repeat([]byte("x"), 16)
 	for i := range replicateKeys / 8 { // until everything is warm
-		if err := g.Write(i%replicateClients, stores.GroupKey(uint64(i)), value); err != nil {
+		if err := g.Write(i%replicateClients, groupload.GroupKey(uint64(i)), value); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -81,7 +82,7 @@ func replicateLoop(b *testing.B, g stores.Group, writes int) {
 			mine := make([]time.Duration, 0, b.N/replicateClients+16)
 			defer func() { samples[client] = mine }()
 			for i := next.Add(1); i <= int64(b.N); i = next.Add(1) {
-				key := stores.GroupKey(uint64(i) * 0x9e3779b97f4a7c15 >> 54) // the upper bits are spread evenly
+				key := groupload.GroupKey(uint64(i) * 0x9e3779b97f4a7c15 >> 54) // the upper bits are spread evenly
 				begin := time.Now()
 				reads := writes > 1 && i%int64(writes) != 0
 				var err error
@@ -112,14 +113,14 @@ func replicateLoop(b *testing.B, g stores.Group, writes int) {
 }
 
 // replicateRaft writes and reads at the leader, which serves a linearizable read by one round of heartbeats.
-func replicateRaft(b *testing.B, dir string) stores.Group {
+func replicateRaft(b *testing.B, dir string) groupload.Group {
 	b.Helper()
-	network := workload.GroupNetwork()
+	network := hostload.GroupNetwork()
 	r := &raftNodes{}
 	for _, id := range workload.GroupIDs {
 		n, err := raft.Start(raft.Config{
-			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: stores.GroupMap{},
-			Transport: network.Join(id), Journal: stores.GroupJournal(b, dir, id), Snapshots: &raftFiles{},
+			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: groupload.GroupMap{},
+			Transport: network.Join(id), Journal: groupload.GroupJournal(b, dir, id), Snapshots: &raftFiles{},
 		})
 		if err != nil {
 			b.Fatal(err)
@@ -137,10 +138,10 @@ func replicateRaft(b *testing.B, dir string) stores.Group {
 			r.leader.Store(r.find())
 		}
 	}
-	return stores.Group{
+	return groupload.Group{
 		Write: func(_ int, key, value []byte) error {
 			return atLeader(func(n *raft.Node) error {
-				_, err := n.Propose(ctx, stores.GroupCommand(key, value))
+				_, err := n.Propose(ctx, groupload.GroupCommand(key, value))
 				return err
 			})
 		},

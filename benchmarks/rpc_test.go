@@ -23,14 +23,15 @@ import (
 	"storj.io/drpc/drpcconn"
 	"storj.io/drpc/drpcserver"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/rpcload"
 )
 
 // rpcImpl starts a server on the loopback and returns the calls of so many callers, by one connection if the peer can
 // have several calls under way on one.
 type rpcImpl struct {
 	name string
-	open func(b *testing.B, callers int) []workload.EchoCall
+	open func(b *testing.B, callers int) []rpcload.EchoCall
 }
 
 // BenchmarkEcho makes calls whose answer is their request, both ends in this process, over the loopback. Every caller
@@ -39,7 +40,7 @@ type rpcImpl struct {
 // goroutines for handlers: frames of a number and a payload, and a server that answers in the loop that reads.
 func BenchmarkEcho(b *testing.B) {
 	impls := []rpcImpl{
-		{"coterie", workload.RPC},
+		{"coterie", rpcload.RPC},
 		{"netrpc", rpcNetRPC},
 		{"grpc-unary", rpcGRPCUnary},
 		{"grpc-stream", rpcGRPCStream},
@@ -51,15 +52,15 @@ func BenchmarkEcho(b *testing.B) {
 		for _, callers := range []int{1, 64, 512} {
 			for _, impl := range impls {
 				b.Run(fmt.Sprintf("size=%d/callers=%d/impl=%s", size, callers, impl.name), func(b *testing.B) {
-					workload.Echo(b, impl.open(b, callers), make([]byte, size))
+					rpcload.Echo(b, impl.open(b, callers), make([]byte, size))
 				})
 			}
 		}
 	}
 }
 
-func rpcSame(callers int, call workload.EchoCall) []workload.EchoCall {
-	return slices.Repeat([]workload.EchoCall{call}, callers)
+func rpcSame(callers int, call rpcload.EchoCall) []rpcload.EchoCall {
+	return slices.Repeat([]rpcload.EchoCall{call}, callers)
 }
 
 // RPCEcho is the service of net/rpc, which wants an exported type.
@@ -71,7 +72,7 @@ func (RPCEcho) Echo(req []byte, resp *[]byte) error {
 	return nil
 }
 
-func rpcNetRPC(b *testing.B, callers int) []workload.EchoCall {
+func rpcNetRPC(b *testing.B, callers int) []rpcload.EchoCall {
 	s := netrpc.NewServer()
 	if err := s.Register(RPCEcho{}); err != nil {
 		b.Fatal(err)
@@ -152,7 +153,7 @@ func rpcGRPC(b *testing.B) *grpc.ClientConn {
 	return c
 }
 
-func rpcGRPCUnary(b *testing.B, callers int) []workload.EchoCall {
+func rpcGRPCUnary(b *testing.B, callers int) []rpcload.EchoCall {
 	c := rpcGRPC(b)
 	return rpcSame(callers, func(ctx context.Context, p []byte) (int, error) {
 		var resp []byte
@@ -161,11 +162,11 @@ func rpcGRPCUnary(b *testing.B, callers int) []workload.EchoCall {
 	})
 }
 
-func rpcGRPCStream(b *testing.B, callers int) []workload.EchoCall {
+func rpcGRPCStream(b *testing.B, callers int) []rpcload.EchoCall {
 	c := rpcGRPC(b)
 	ctx, cancel := context.WithTimeout(b.Context(), 10*time.Minute)
 	b.Cleanup(cancel)
-	var calls []workload.EchoCall
+	var calls []rpcload.EchoCall
 	for range callers {
 		stream, err := c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/Echo/Stream")
 		if err != nil {
@@ -183,7 +184,7 @@ func rpcGRPCStream(b *testing.B, callers int) []workload.EchoCall {
 	return calls
 }
 
-func rpcNATS(b *testing.B, callers int) []workload.EchoCall {
+func rpcNATS(b *testing.B, callers int) []rpcload.EchoCall {
 	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, NoLog: true, NoSigs: true})
 	if err != nil {
 		b.Fatal(err)
@@ -237,7 +238,7 @@ func (rpcDRPCEcho) HandleRPC(stream drpc.Stream, _ string) error {
 }
 
 // rpcDRPC gives each caller a connection, for a connection of drpc has one call at a time.
-func rpcDRPC(b *testing.B, callers int) []workload.EchoCall {
+func rpcDRPC(b *testing.B, callers int) []rpcload.EchoCall {
 	l := workload.Listen(b)
 	ctx, cancel := context.WithCancel(b.Context())
 	done := make(chan error, 1)
@@ -246,7 +247,7 @@ func rpcDRPC(b *testing.B, callers int) []workload.EchoCall {
 		cancel()
 		<-done
 	})
-	var calls []workload.EchoCall
+	var calls []rpcload.EchoCall
 	for range callers {
 		raw, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
@@ -274,7 +275,7 @@ type rpcBare struct {
 	pending map[uint64]chan int
 }
 
-func rpcMux(b *testing.B, callers int) []workload.EchoCall {
+func rpcMux(b *testing.B, callers int) []rpcload.EchoCall {
 	l := workload.Listen(b)
 	done := make(chan error, 3)
 	go func() { done <- rpcMuxServe(l) }()
@@ -292,7 +293,7 @@ func rpcMux(b *testing.B, callers int) []workload.EchoCall {
 			<-done
 		}
 	})
-	var calls []workload.EchoCall
+	var calls []rpcload.EchoCall
 	for range callers {
 		answer := make(chan int, 1)
 		calls = append(calls, func(ctx context.Context, p []byte) (int, error) {

@@ -10,7 +10,7 @@ import (
 	"github.com/minio/sio"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/walload"
 	"github.com/coterie-go/coterie/replication/sealed"
 )
 
@@ -37,7 +37,7 @@ func BenchmarkSealed(b *testing.B) {
 	gcm, nonce, out := orPanic(cipher.NewGCM(orPanic(aes.NewCipher(key)))), make([]byte, 12), make([]byte, 0, 512)
 	sideBySide(b, "op=record", "aes-gcm", 10_000, appending(orPanic(sealed.NewJournal(sink, cfg))), func() { gcm.Seal(out, nonce, record, nil) })
 	sideBySide(b, "op=synced-record", "unwrapped", 10,
-		appending(orPanic(sealed.NewJournal(workload.WAL(b, b.TempDir(), false), cfg))), appending(workload.WAL(b, b.TempDir(), false)))
+		appending(orPanic(sealed.NewJournal(walload.WAL(b, b.TempDir(), false), cfg))), appending(walload.WAL(b, b.TempDir(), false)))
 
 	write := func(w io.WriteCloser, err error) { orPanic(orPanic(orPanic(w, err).Write(snapshot)), w.Close()) }
 	snapshots := orPanic(sealed.NewSnapshots(sink, cfg))

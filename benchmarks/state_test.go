@@ -5,8 +5,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload/sessionload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/snapshotload"
 	"github.com/coterie-go/coterie/replication/leaderless"
 	"github.com/coterie-go/coterie/replication/session"
 	"github.com/coterie-go/coterie/transport"
@@ -24,7 +24,7 @@ func stateJoin(b *testing.B, network *transport.Network, id coterie.NodeID) cote
 // BenchmarkSnapshotWrap sends a message of 100 bytes around three hosts in memory, with no cut in progress.
 func BenchmarkSnapshotWrap(b *testing.B) {
 	for _, impl := range []string{"coterie", "unwrapped"} {
-		b.Run("net=memory/impl="+impl, func(b *testing.B) { workload.Relay(b, impl == "coterie") })
+		b.Run("net=memory/impl="+impl, func(b *testing.B) { snapshotload.Relay(b, impl == "coterie") })
 	}
 }
 
@@ -32,7 +32,7 @@ func BenchmarkSnapshotWrap(b *testing.B) {
 func BenchmarkSessionRead(b *testing.B) {
 	ctx := b.Context()
 	rows := func(name string, store session.Store, alone func() error) {
-		for i, read := range []func() error{stores.SessionReader(b, store, backupValue()), alone} {
+		for i, read := range []func() error{sessionload.SessionReader(b, store, backupValue()), alone} {
 			b.Run("store="+name+"/impl="+[]string{"coterie", "store-alone"}[i], func(b *testing.B) {
 				for b.Loop() {
 					if err := read(); err != nil {
@@ -42,7 +42,7 @@ func BenchmarkSessionRead(b *testing.B) {
 			})
 		}
 	}
-	store := stores.SessionPrimary(b)
+	store := sessionload.SessionPrimary(b)
 	rows("primarybackup", store, func() error { _, _, err := store.Node.ReadLocal(ctx, []byte("key")); return err })
 
 	network := transport.NewNetwork(transport.NetworkConfig{})

@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/cputime"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/crdtload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/walload"
 	"github.com/coterie-go/coterie/replication/stream"
 	"github.com/coterie-go/coterie/replication/wal"
 )
@@ -25,7 +26,7 @@ func (o streamOrder) at() time.Time { return time.UnixMilli(o.milli) }
 func (o streamOrder) key() string   { return o.shop }
 
 func streamOrders(n int) (orders []streamOrder) {
-	random, shops := rand.New(rand.NewPCG(1, 0)), workload.SetKeys(10_000)
+	random, shops := rand.New(rand.NewPCG(1, 0)), crdtload.SetKeys(10_000)
 	for i := range int64(n) {
 		orders = append(orders, streamOrder{1.8e12 + i, shops[random.IntN(len(shops))], random.IntN(3)})
 	}
@@ -114,7 +115,7 @@ func BenchmarkStream(b *testing.B) {
 
 	const few = 2000
 	appends := streamRow(b, "work=task/batch=1/impl=wal", few, none, func(b *testing.B) bool {
-		log := workload.WAL(b, b.TempDir(), false)
+		log := walload.WAL(b, b.TempDir(), false)
 		for range few {
 			orPanic(0, log.Append(make([]byte, 256)))
 		}
@@ -149,7 +150,7 @@ func streamMatches(orders []streamOrder) (matches int) {
 // returns, under full load.
 func streamTask(b *testing.B, events []stream.Event[streamOrder], batch int) (total int) {
 	type pane = stream.Pane[string, int]
-	log, reads := workload.WAL(b, b.TempDir(), false), make(chan time.Time, len(events)/batch)
+	log, reads := walload.WAL(b, b.TempDir(), false), make(chan time.Time, len(events)/batch)
 	sink := &stream.Sink[pane]{Send: func(_ context.Context, outputs []stream.Output[pane]) error {
 		for _, o := range outputs {
 			total += o.Value.Value

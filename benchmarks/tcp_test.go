@@ -9,15 +9,15 @@ import (
 	"net"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/tcpload"
 )
 
 // BenchmarkTCPOneWay sends small messages to one peer over loopback and counts those that have arrived. raw is what a
 // program without this library would write: one goroutine that frames messages, with length and CRC32C, through a
 // bufio.Writer, and one that reads them through a bufio.Reader into a slice each.
 func BenchmarkTCPOneWay(b *testing.B) {
-	b.Run("size=64/impl=coterie", func(b *testing.B) { workload.OneWay(b, 64, workload.TCP) })
-	b.Run("size=64/impl=raw", func(b *testing.B) { workload.OneWay(b, 64, tcpRaw) })
+	b.Run("size=64/impl=coterie", func(b *testing.B) { tcpload.OneWay(b, 64, tcpload.TCP) })
+	b.Run("size=64/impl=raw", func(b *testing.B) { tcpload.OneWay(b, 64, tcpRaw) })
 }
 
 func tcpRaw(b *testing.B, arrived func([]byte)) (send func([]byte) error, flush func() error) {

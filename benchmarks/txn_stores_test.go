@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload/txnload"
 	"github.com/coterie-go/coterie/txn/locking"
 	"github.com/coterie-go/coterie/txn/mvcc"
 )
@@ -20,12 +20,12 @@ import (
 func BenchmarkLocking(b *testing.B) {
 	for _, impl := range []struct {
 		name string
-		open func(*testing.B) stores.ReadWrite
-	}{{"coterie", stores.OnLocking(locking.WoundWait)}, {"coterie-detect", stores.OnLocking(locking.Detect)}, {"mvcc", stores.OnMVCC}} {
+		open func(*testing.B) txnload.ReadWrite
+	}{{"coterie", txnload.OnLocking(locking.WoundWait)}, {"coterie-detect", txnload.OnLocking(locking.Detect)}, {"mvcc", txnload.OnMVCC}} {
 		b.Run("keys=disjoint/impl="+impl.name, func(b *testing.B) {
 			update := impl.open(b)
 			mvccRun(b, func(c, i int) error {
-				return update(func() {}, stores.StoreKey(true, c, 7*i), stores.StoreKey(true, c, 7*i+1))
+				return update(func() {}, txnload.StoreKey(true, c, 7*i), txnload.StoreKey(true, c, 7*i+1))
 			})
 		})
 		for _, pieces := range []int{1, 10} {
@@ -52,7 +52,7 @@ func txnCompute(pieces int) {
 
 // BenchmarkReadAt reads keys in one read-only transaction, with nothing prepared. The rows impl=view use Store.View.
 func BenchmarkReadAt(b *testing.B) {
-	ctx, keys := context.Background(), stores.StoreKeys(false)
+	ctx, keys := context.Background(), txnload.StoreKeys(false)
 	s, err := mvcc.Open(mvcc.Config{History: time.Minute, Level: mvcc.Snapshot})
 	if err != nil {
 		b.Fatal(err)

@@ -14,14 +14,14 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/txnload"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/paxoscommit"
 	"github.com/coterie-go/coterie/txn/saga"
 )
 
-func txnPaxos(t coterie.Transport, j coterie.Journal, r txn.Participant) (stores.CommitNode, error) {
+func txnPaxos(t coterie.Transport, j coterie.Journal, r txn.Participant) (txnload.CommitNode, error) {
 	acceptors := []coterie.NodeID{"c", "p0", "p1"}
 	return paxoscommit.Start(paxoscommit.Config{ID: t.LocalID(), Acceptors: acceptors, Transport: t, Journal: j, Resource: r})
 }
@@ -79,16 +79,16 @@ func txnNewDisk(b *testing.B, name string) *txnDisk {
 // syncs and answers, then a sync at the coordinator. Nothing is checked, nothing can be recovered.
 func txnFloor(b *testing.B) func(client int) error {
 	dir := b.TempDir()
-	disks := make([]*txnDisk, stores.Participants+1)
+	disks := make([]*txnDisk, txnload.Participants+1)
 	for i := range disks {
 		disks[i] = txnNewDisk(b, filepath.Join(dir, strconv.Itoa(i)))
 	}
 	return func(int) error {
-		votes := make(chan error, stores.Participants)
+		votes := make(chan error, txnload.Participants)
 		for _, d := range disks[1:] {
 			d.requests <- votes
 		}
-		for range stores.Participants {
+		for range txnload.Participants {
 			if err := <-votes; err != nil {
 				return err
 			}
@@ -146,8 +146,8 @@ func BenchmarkTwoPhase(b *testing.B) {
 		name  string
 		start func(b *testing.B) func(client int) error
 	}{
-		{"coterie", stores.Commits(stores.TwoPhase, false)}, {"coterie-redo", stores.Commits(stores.TwoPhase, true)},
-		{"paxoscommit", stores.Commits(txnPaxos, false)}, {"floor", txnFloor}, {"badger", txnBadger},
+		{"coterie", txnload.Commits(txnload.TwoPhase, false)}, {"coterie-redo", txnload.Commits(txnload.TwoPhase, true)},
+		{"paxoscommit", txnload.Commits(txnPaxos, false)}, {"floor", txnFloor}, {"badger", txnBadger},
 	}
 	for _, clients := range []int{1, 16, 512} {
 		for _, impl := range impls {
@@ -163,10 +163,10 @@ func BenchmarkTwoPhase(b *testing.B) {
 // saga, shared by the sagas that run at the same time.
 func BenchmarkSaga(b *testing.B) {
 	const steps = 4
-	definition := stores.Saga(steps)
+	definition := txnload.Saga(steps)
 	for _, clients := range []int{1, 16, 512} {
 		b.Run(fmt.Sprintf("clients=%d/impl=coterie", clients), func(b *testing.B) {
-			e, err := saga.Start(saga.Config{Journal: stores.TxnLog(b, b.TempDir()), Definitions: []saga.Definition{definition}})
+			e, err := saga.Start(saga.Config{Journal: txnload.TxnLog(b, b.TempDir()), Definitions: []saga.Definition{definition}})
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -11,7 +11,7 @@ import (
 	raftwal "github.com/hashicorp/raft-wal"
 	tidwall "github.com/tidwall/wal"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/walload"
 	"github.com/coterie-go/coterie/replication/wal"
 )
 
@@ -23,7 +23,7 @@ type walPeer struct {
 
 func walCoterie(noSync bool) walPeer {
 	return walPeer{"coterie", func(b *testing.B, dir string) func([]byte) error {
-		l := workload.WAL(b, dir, noSync)
+		l := walload.WAL(b, dir, noSync)
 		return func(record []byte) error { return l.Append(record) }
 	}}
 }
@@ -110,7 +110,7 @@ func BenchmarkWALAppendSync(b *testing.B) {
 		for _, peer := range []walPeer{walCoterie(false), walTidwall(false), walRaftWAL, walLoop} {
 			b.Run(fmt.Sprintf("appenders=%d/impl=%s", appenders, peer.name), func(b *testing.B) {
 				appendOne := peer.open(b, b.TempDir())
-				workload.AppendRecords(b, appenders, func(_ int, record []byte) error { return appendOne(record) })
+				walload.AppendRecords(b, appenders, func(_ int, record []byte) error { return appendOne(record) })
 			})
 		}
 	}
@@ -121,7 +121,7 @@ func BenchmarkWALAppendNoSync(b *testing.B) {
 	for _, peer := range []walPeer{walCoterie(true), walTidwall(true)} {
 		b.Run("impl="+peer.name, func(b *testing.B) {
 			appendOne := peer.open(b, b.TempDir())
-			workload.AppendRecords(b, 1, func(_ int, record []byte) error { return appendOne(record) })
+			walload.AppendRecords(b, 1, func(_ int, record []byte) error { return appendOne(record) })
 		})
 	}
 }
@@ -131,8 +131,8 @@ const walFill = 500_000
 
 // BenchmarkWALReplay opens a log and reads all of it; MB/s counts the records' own bytes.
 func BenchmarkWALReplay(b *testing.B) {
-	batch := workload.RecordBatch()
-	b.Run("impl=coterie", func(b *testing.B) { workload.ReplayWAL(b, walFill) })
+	batch := walload.RecordBatch()
+	b.Run("impl=coterie", func(b *testing.B) { walload.ReplayWAL(b, walFill) })
 	b.Run("impl=tidwall", func(b *testing.B) {
 		dir, opts := b.TempDir(), &tidwall.Options{NoSync: true, NoCopy: true}
 		l, err := tidwall.Open(dir, opts)
@@ -162,7 +162,7 @@ func BenchmarkWALReplay(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		workload.ReportRecords(b, b.N*walFill)
+		walload.ReportRecords(b, b.N*walFill)
 	})
 	b.Run("impl=raft-wal", func(b *testing.B) {
 		if testing.Short() {
@@ -191,7 +191,7 @@ func BenchmarkWALReplay(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		workload.ReportRecords(b, b.N*fill)
+		walload.ReportRecords(b, b.N*fill)
 	})
 }
 
@@ -209,10 +209,10 @@ func BenchmarkWALStreams(b *testing.B) {
 				b.Fatal(err)
 			}
 		}
-		workload.AppendRecords(b, journals, func(i int, record []byte) error { return js[i].Append(record) })
+		walload.AppendRecords(b, journals, func(i int, record []byte) error { return js[i].Append(record) })
 	}
 	b.Run("layout=streams/impl=coterie", func(b *testing.B) {
-		l := workload.WAL(b, b.TempDir(), false)
+		l := walload.WAL(b, b.TempDir(), false)
 		run(b, func(i int) (journal, error) { return l.Stream(fmt.Sprint("group-", i)), nil })
 	})
 	b.Run("layout=files/impl=coterie", func(b *testing.B) {

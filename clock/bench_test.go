@@ -4,22 +4,22 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/clockload"
 )
 
 // One operation is a timestamp from a hybrid clock that all procs share.
-func BenchmarkHLCNow(b *testing.B) { workload.HLCNow(b) }
+func BenchmarkHLCNow(b *testing.B) { clockload.HLCNow(b) }
 
 // One operation compares two vectors that differ only in the last node.
 func BenchmarkVectorCompare(b *testing.B) {
 	for _, n := range []int{16, 1024} {
-		b.Run(fmt.Sprintf("nodes=%d", n), func(b *testing.B) { workload.CompareVectors(b, n) })
+		b.Run(fmt.Sprintf("nodes=%d", n), func(b *testing.B) { clockload.CompareVectors(b, n) })
 	}
 }
 
 // One operation merges a vector in place; every eighth merge adds nodes, and a copy removes them again.
 func BenchmarkVectorMerge(b *testing.B) {
 	for _, n := range []int{16, 1024} {
-		b.Run(fmt.Sprintf("nodes=%d", n), func(b *testing.B) { workload.MergeVectors(b, n) })
+		b.Run(fmt.Sprintf("nodes=%d", n), func(b *testing.B) { clockload.MergeVectors(b, n) })
 	}
 }

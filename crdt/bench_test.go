@@ -4,25 +4,26 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/crdtload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/recordload"
 )
 
 // One operation increments a counter of 16 replicas, and returns the delta.
-func BenchmarkGCounterInc(b *testing.B) { workload.IncCounter(b, 16) }
+func BenchmarkGCounterInc(b *testing.B) { crdtload.IncCounter(b, 16) }
 
 // One operation adds a new key of 16 bytes to a set of up to 100,000 keys, and returns the delta.
-func BenchmarkORSetAdd(b *testing.B) { workload.AddToSet(b, workload.SetKeys(100_000)) }
+func BenchmarkORSetAdd(b *testing.B) { crdtload.AddToSet(b, crdtload.SetKeys(100_000)) }
 
 // One operation merges the full state of an equal set.
 func BenchmarkORSetMerge(b *testing.B) {
 	for _, n := range []int{1000, 100_000} {
-		b.Run(fmt.Sprintf("keys=%d", n), func(b *testing.B) { workload.MergeSets(b, workload.SetKeys(n)) })
+		b.Run(fmt.Sprintf("keys=%d", n), func(b *testing.B) { crdtload.MergeSets(b, crdtload.SetKeys(n)) })
 	}
 }
 
 // One operation builds or decodes a map of 10,000 records, or edits one field of each record.
 func BenchmarkRecord(b *testing.B) {
-	list, rows := workload.Records(), workload.Rows(10_000)
+	list, rows := recordload.Records(), recordload.Rows(10_000)
 	b.Run("work=build", func(b *testing.B) { list.Build(b, rows) })
 	b.Run("work=decode", func(b *testing.B) { list.Decode(b, rows) })
 	b.Run("work=edit", func(b *testing.B) { list.Edit(b, rows) })

@@ -10,7 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/recordload"
 )
 
 type Item struct {
@@ -217,13 +217,13 @@ func TestEditOfALargeDocumentCostsNoMore(t *testing.T) {
 }
 
 func TestDocumentEncodesEachKeyAndNameOnce(t *testing.T) {
-	rows := workload.Rows(500)
+	rows := recordload.Rows(500)
 	rows[0].Key, rows[1].Key, rows[2].Key = "", strings.Repeat("s", 128), strings.Repeat("l", 129)
-	list := workload.Records().Of(rows)
+	list := recordload.Records().Of(rows)
 	for text, want := range map[string]int{"quantity": 1, "item-499": 1, rows[1].Key: 1, rows[2].Key: 7} {
 		require.Equal(t, want, strings.Count(string(bytesOf(t, list)), text), text)
 	}
-	var read crdt.ORMap[string, crdt.Record[workload.Item]]
+	var read crdt.ORMap[string, crdt.Record[recordload.Item]]
 	send(t, &read, list)
 	require.Equal(t, list.String(), read.String())
 }

@@ -3,7 +3,7 @@ package lock_test
 import (
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/lock"
 )
 

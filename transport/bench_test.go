@@ -5,7 +5,8 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/tcpload"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -17,7 +18,7 @@ func BenchmarkNetworkSend(b *testing.B) {
 			from, to := net.Join("from"), net.Join("to")
 			workload.Cleanup(b, from.Close)
 			workload.Cleanup(b, to.Close)
-			workload.OneWay(b, 64, func(_ *testing.B, arrived func([]byte)) (send func([]byte) error, flush func() error) {
+			tcpload.OneWay(b, 64, func(_ *testing.B, arrived func([]byte)) (send func([]byte) error, flush func() error) {
 				to.Receive(func(_ coterie.NodeID, p []byte) { arrived(p) })
 				return func(p []byte) error { return from.Send("to", p) }, func() error { return nil }
 			})

@@ -9,12 +9,12 @@ import (
 	"github.com/tikv/client-go/v2/tikv"
 	"go.uber.org/zap"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/shardload"
 )
 
 // BenchmarkShard works on 10,000 ranges. TiKV's region cache holds all of them.
 func BenchmarkShard(b *testing.B) {
-	ranges := workload.NewRanges(b)
+	ranges := shardload.NewRanges(b)
 	b.Run("work=check/impl=coterie", ranges.Check)
 	b.Run("work=split/impl=coterie", ranges.Split)
 	b.Run("work=split/impl=slice", func(b *testing.B) {

@@ -6,13 +6,13 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/kvload"
 )
 
 // One operation is a Put of 256 bytes on one node in memory.
 func BenchmarkPut(b *testing.B) {
-	client, _ := stores.KV(b)
+	client, _ := kvload.KV(b)
 	value := make([]byte, 256)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -23,7 +23,7 @@ func BenchmarkPut(b *testing.B) {
 
 // One operation is a linearizable Get of 256 bytes on one node in memory.
 func BenchmarkGet(b *testing.B) {
-	client, _ := stores.KV(b)
+	client, _ := kvload.KV(b)
 	_, err := client.Put(b.Context(), "key", make([]byte, 256))
 	workload.Check(b, err)
 	b.ReportAllocs()

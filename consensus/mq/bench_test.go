@@ -4,15 +4,15 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/consensus/mq"
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/kvload"
 )
 
 // One operation is the publish, take and acknowledgement of 100 bytes on one node in memory.
 func BenchmarkQueue(b *testing.B) {
 	store, err := mq.New(mq.Config{})
 	workload.Check(b, err)
-	broker, err := mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(stores.Solo(b, store), store)})
+	broker, err := mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(kvload.Solo(b, store), store)})
 	workload.Check(b, err)
 	ctx, message := b.Context(), mq.Message{Topic: "job", Body: make([]byte, 100)}
 	workload.Check(b, broker.Declare(ctx, mq.Queue{Name: "jobs", Topics: []string{"job"}}))

@@ -48,6 +48,8 @@
 // own, a delay or a TTL each add up to 100 bytes. Declarations and producers come on top of [Config].MaxBytes. Restore holds the
 // old state, the snapshot and the new state in memory. One log entry ends at most 10,000 deadlines, and further entries follow.
 //
+// No Commit spans two stores. The package speaks no AMQP, MQTT or Kafka protocol.
+//
 // # Clocks
 //
 // A leader whose wall clock is ahead ends delays, deliveries and TTLs early. A running replica ignores a large leap for 15
@@ -57,8 +59,6 @@
 // No consumer gets a message after its TTL, however long the pause was. The message is hidden until its deletion: [Info] counts
 // it as delayed, it takes space of [Config].MaxBytes, and Purge removes it. If the leader's wall clock is set back in that
 // time, the pause was a leap, and the message returns. Later messages of its key may have overtaken it meanwhile.
-//
-// No Commit spans two stores. The package speaks no AMQP, MQTT or Kafka protocol.
 //
 // # Upgrades
 //

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/consensusload"
 )
 
 // One operation is the commit of 16 bytes by 4 replicas in memory.
 func BenchmarkCommit(b *testing.B) {
-	propose := stores.Proposer(b, 4, stores.Signed(stores.PBFT))
+	propose := consensusload.Proposer(b, 4, consensusload.Signed(consensusload.PBFT))
 	for _, proposers := range []int{1, 64} {
 		b.Run(fmt.Sprint("proposers=", proposers), func(b *testing.B) {
 			workload.Run(b, proposers, func(int, int) error { return propose() })

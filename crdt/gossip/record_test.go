@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/gossip"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/recordload"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
@@ -36,7 +36,7 @@ func TestRecordsConvergeUnderFaults(t *testing.T) {
 
 // The restart loses the stored delta, so the nodes must find the difference by their digests.
 func TestOnlyTheDifferenceOfRecordsTravels(t *testing.T) {
-	type record = crdt.Record[workload.Item]
+	type record = crdt.Record[recordload.Item]
 	w, err := sim.New(sim.Config{Seed: 1})
 	require.NoError(t, err)
 	lists := map[id]*crdt.ORMap[string, record]{}
@@ -54,10 +54,10 @@ func TestOnlyTheDifferenceOfRecordsTravels(t *testing.T) {
 		}))
 		require.NoError(t, w.Run(5*time.Second))
 	}
-	lists["a"].Merge(workload.Records().Of(workload.Rows(2000)))
+	lists["a"].Merge(recordload.Records().Of(recordload.Rows(2000)))
 	publish(*lists["a"])
 	w.Crash("b")
-	publish(lists["a"].Update("item-7", crdt.Edit(func(i *workload.Item) { i.Note.Set("a", "news") })))
+	publish(lists["a"].Update("item-7", crdt.Edit(func(i *recordload.Item) { i.Note.Set("a", "news") })))
 	publish(lists["a"].Remove("item-900"))
 	w.Crash("a")
 	before := w.Stats().Bytes

@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/textload"
 )
 
 // One operation types a whole document, with one Insert or Delete for each keystroke.
 func BenchmarkEdit(b *testing.B) {
 	for _, n := range []int{1000, 100_000} {
 		b.Run(fmt.Sprintf("edits=%d", n), func(b *testing.B) {
-			edits, end := workload.Typing(b, n)
-			workload.ReplayEdits(b, edits, end)
+			edits, end := textload.Typing(b, n)
+			textload.ReplayEdits(b, edits, end)
 		})
 	}
 }
@@ -21,8 +21,8 @@ func BenchmarkEdit(b *testing.B) {
 func BenchmarkMerge(b *testing.B) {
 	for _, n := range []int{1000, 100_000} {
 		b.Run(fmt.Sprintf("edits=%d", n), func(b *testing.B) {
-			edits, end := workload.Typing(b, n)
-			workload.MergeEdits(b, edits, end)
+			edits, end := textload.Typing(b, n)
+			textload.MergeEdits(b, edits, end)
 		})
 	}
 }

@@ -3,11 +3,11 @@ package shard_test
 import (
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/shardload"
 )
 
-func BenchmarkLocate(b *testing.B) { workload.NewRanges(b).Locate(b) }
+func BenchmarkLocate(b *testing.B) { shardload.NewRanges(b).Locate(b) }
 
-func BenchmarkCheck(b *testing.B) { workload.NewRanges(b).Check(b) }
+func BenchmarkCheck(b *testing.B) { shardload.NewRanges(b).Check(b) }
 
-func BenchmarkSplit(b *testing.B) { workload.NewRanges(b).Split(b) }
+func BenchmarkSplit(b *testing.B) { shardload.NewRanges(b).Split(b) }

@@ -38,10 +38,9 @@ var shared = []string{
 }
 
 // elevated names packages that stand with their subject but run on a higher floor: the registers of quorum/abd and the
-// gossip of CRDTs are protocols, and need a transport. The replica runtime runs a host. The workloads of benchmarks start all packages.
+// gossip of CRDTs are protocols, and need a transport. The replica runtime runs a host.
 var elevated = map[string]int{
 	"quorum/abd": 3, "crdt/gossip": 3, "internal/replica": 3, "internal/gated": 3, "internal/quorumsum": 2,
-	"internal/workload": 7, "internal/workload/stores": 7,
 }
 
 // pkg is one directory of Go files.
@@ -135,13 +134,15 @@ func (p *pkg) imports(yield func(file, imported string)) {
 
 // isTest reports whether the package is one of test helpers, such as simtest.
 func (p *pkg) isTest() bool {
-	return strings.HasSuffix(p.path, "test") || strings.HasPrefix(p.path, "internal/workload") ||
-		strings.HasPrefix(p.path, "internal/") && strings.Contains(p.path, "test")
+	return strings.HasSuffix(p.path, "test") || strings.HasPrefix(p.path, "internal/testkit")
 }
 
 func floorOf(p string) (int, bool) {
 	if f, ok := elevated[p]; ok {
 		return f, true
+	}
+	if strings.HasPrefix(p, "internal/testkit/workload/") { // each one starts its subject
+		return floors["examples"], true
 	}
 	top, _, _ := strings.Cut(p, "/")
 	f, ok := floors[top]

@@ -1,14 +1,16 @@
-package valid
+package valid_test
 
 import (
 	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 func TestAllFaultsAreJoinedInOrder(t *testing.T) {
-	v := New("100%: Config.", io.EOF, nil)
+	v := valid.New("100%: Config.", io.EOF, nil)
 	require.False(t, v.Require(false, "ID is required"))
 	v.Refuse(true, "Size %d is negative", -1)
 	v.Fail("Dir: %w", io.ErrClosedPipe)
@@ -19,7 +21,7 @@ func TestAllFaultsAreJoinedInOrder(t *testing.T) {
 }
 
 func TestNoFaultIsNil(t *testing.T) {
-	v := New("Config.", nil)
+	v := valid.New("Config.", nil)
 	require.True(t, v.Require(true, "ID is required"))
 	v.Refuse(false, "Size is negative")
 	v.Add(nil)

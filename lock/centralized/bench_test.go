@@ -4,8 +4,9 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/consensus/election/bully"
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/hostload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/lockload"
 	"github.com/coterie-go/coterie/lock/centralized"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -13,7 +14,7 @@ import (
 
 // One operation is an Acquire and its Release, by a node that is not the coordinator, among three nodes in memory.
 func BenchmarkAcquire(b *testing.B) {
-	network, peers := workload.GroupNetwork(), workload.GroupIDs
+	network, peers := hostload.GroupNetwork(), workload.GroupIDs
 	var nodes []*centralized.Node
 	for _, id := range peers {
 		mux := transport.NewMux(network.Join(id))
@@ -29,9 +30,9 @@ func BenchmarkAcquire(b *testing.B) {
 		nodes = append(nodes, node)
 	}
 	locks := nodes[0]
-	workload.Check(b, stores.Lock(b.Context(), locks)) // waits for the election
+	workload.Check(b, lockload.Lock(b.Context(), locks)) // waits for the election
 	b.ReportAllocs()
 	for b.Loop() {
-		workload.Check(b, stores.Lock(b.Context(), locks))
+		workload.Check(b, lockload.Lock(b.Context(), locks))
 	}
 }

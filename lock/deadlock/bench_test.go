@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/lock/deadlock"
 )
 

@@ -3,8 +3,8 @@ package sharded_test
 import (
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/lockload"
 	"github.com/coterie-go/coterie/lock/sharded"
 )
 
@@ -17,6 +17,6 @@ func BenchmarkAcquire(b *testing.B) {
 	workload.Cleanup(b, locks.Close)
 	b.ReportAllocs()
 	for b.Loop() {
-		workload.Check(b, stores.Lock(b.Context(), locks))
+		workload.Check(b, lockload.Lock(b.Context(), locks))
 	}
 }

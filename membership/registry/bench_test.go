@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/hostload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/registryload"
 	"github.com/coterie-go/coterie/membership/registry"
 	"github.com/coterie-go/coterie/membership/swim"
 )
@@ -13,21 +15,21 @@ import (
 func BenchmarkFind(b *testing.B) {
 	for _, instances := range []int{100, 1000} {
 		b.Run(fmt.Sprint("instances=", instances), func(b *testing.B) {
-			reg, err := registry.NewFixed(workload.Instances(instances)...)
+			reg, err := registry.NewFixed(registryload.Instances(instances)...)
 			workload.Check(b, err)
-			workload.Find(b, instances, reg.Find)
+			registryload.Find(b, instances, reg.Find)
 		})
 	}
 }
 
 // One operation registers an instance and says goodbye, in a group of one member.
 func BenchmarkRegister(b *testing.B) {
-	node, err := swim.Start(swim.Config{ID: "a", Transport: workload.GroupNetwork().Join("a")})
+	node, err := swim.Start(swim.Config{ID: "a", Transport: hostload.GroupNetwork().Join("a")})
 	workload.Check(b, err)
 	workload.Cleanup(b, node.Close)
 	reg, err := registry.New(registry.Config{Group: node, Options: registry.Options{Drain: -1}})
 	workload.Check(b, err)
-	ctx, instance := b.Context(), workload.Instances(1)[0]
+	ctx, instance := b.Context(), registryload.Instances(1)[0]
 	workload.Cleanup(b, func() error { return reg.Close(ctx) })
 	b.ReportAllocs()
 	for b.Loop() {

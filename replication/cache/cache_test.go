@@ -26,20 +26,20 @@ func keysOf(c *texts) []string { return slices.Sorted(maps.Keys(maps.Collect(c.A
 
 // The table grows and shrinks under its readers. See dgraph-io/ristretto#161.
 func TestNoSetIsDroppedUnderLoad(t *testing.T) {
-	c := open(t, Config[[2]int, int]{MaxEntries: 4000})
+	c := open(t, Config[int, int]{MaxEntries: 4000})
 	var writers sync.WaitGroup
 	for writer := range 4 {
 		writers.Go(func() {
 			for range testsize.N(10, 1000) {
 				for i := range 1000 {
-					key := [2]int{writer, i / 2}
+					key := 1000*writer + i/2
 					c.Set(t.Context(), key, i)
 					if value, ok := c.GetIfPresent(key); !assert.True(t, ok && value == i) {
 						return
 					}
 				}
 				for i := range 500 {
-					c.Invalidate([2]int{writer, i})
+					c.Invalidate(1000*writer + i)
 				}
 			}
 		})
@@ -260,13 +260,13 @@ func TestAHitDoesNotAllocate(t *testing.T) {
 }
 
 func TestSimulatePredictsTheCacheAndRanksThePolicies(t *testing.T) {
-	zipf, trace := rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.01, 1, 10_000), make([]uint64, 10_000)
+	zipf, trace := rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.01, 1, 10_000), make([]int, 10_000)
 	for i := range trace {
-		trace[i] = zipf.Uint64()
+		trace[i] = int(zipf.Uint64())
 	}
 	ratios := map[Policy]float64{}
 	for _, policy := range Policies() {
-		c := open(t, Config[uint64, int]{MaxEntries: 100, Policy: policy})
+		c := open(t, Config[int, int]{MaxEntries: 100, Policy: policy})
 		for _, key := range trace {
 			if _, ok := c.GetIfPresent(key); !ok {
 				c.Set(t.Context(), key, 0)

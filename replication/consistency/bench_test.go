@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/historyload"
 )
 
 // One operation judges a linearizable history of 10 busy clients on one register.
 func BenchmarkLinearizable(b *testing.B) {
 	for _, n := range []int{1000, 10_000} {
 		b.Run(fmt.Sprintf("ops=%d", n), func(b *testing.B) {
-			clients := workload.RegisterClients(10)
+			clients := historyload.RegisterClients(10)
 			history := clients.Record(n)
 			b.ReportAllocs()
 			for b.Loop() {
@@ -25,10 +25,10 @@ func BenchmarkLinearizable(b *testing.B) {
 func BenchmarkListAppend(b *testing.B) {
 	for _, n := range []int{1000, 10_000} {
 		b.Run(fmt.Sprintf("txns=%d", n), func(b *testing.B) {
-			history := workload.ListAppends(n)
+			history := historyload.ListAppends(n)
 			b.ReportAllocs()
 			for b.Loop() {
-				workload.JudgeListAppends(b, history)
+				historyload.JudgeListAppends(b, history)
 			}
 		})
 	}

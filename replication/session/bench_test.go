@@ -3,13 +3,13 @@ package session_test
 import (
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/sessionload"
 )
 
 // One operation is a read at a primary that has the session's last write.
 func BenchmarkRead(b *testing.B) {
-	read := stores.SessionReader(b, stores.SessionPrimary(b), []byte("value"))
+	read := sessionload.SessionReader(b, sessionload.SessionPrimary(b), []byte("value"))
 	b.ReportAllocs()
 	for b.Loop() {
 		workload.Check(b, read())

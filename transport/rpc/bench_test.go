@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/rpcload"
 )
 
 // One operation is a call over the loopback whose answer is its request.
@@ -12,7 +12,7 @@ func BenchmarkCall(b *testing.B) {
 	for _, size := range []int{64, 4096} {
 		for _, callers := range []int{1, 64} {
 			b.Run(fmt.Sprintf("size=%d/callers=%d", size, callers), func(b *testing.B) {
-				workload.Echo(b, workload.RPC(b, callers), make([]byte, size))
+				rpcload.Echo(b, rpcload.RPC(b, callers), make([]byte, size))
 			})
 		}
 	}

@@ -5,14 +5,14 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/consensus/kv/catalog"
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/kvload"
 	"github.com/coterie-go/coterie/membership/registry"
 )
 
 // One operation is a registration and its end, on one node in memory.
 func BenchmarkRegister(b *testing.B) {
-	client, _ := stores.KV(b)
+	client, _ := kvload.KV(b)
 	c, err := catalog.New(catalog.Config{Client: client, Options: registry.Options{Drain: -1}})
 	workload.Check(b, err)
 	workload.Cleanup(b, func() error { return c.Close(context.Background()) })

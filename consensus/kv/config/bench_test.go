@@ -4,13 +4,13 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie/consensus/kv/config"
-	"github.com/coterie-go/coterie/internal/workload"
-	"github.com/coterie-go/coterie/internal/workload/stores"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/kvload"
 )
 
 // One operation is a read of the current value.
 func BenchmarkGet(b *testing.B) {
-	client, _ := stores.KV(b)
+	client, _ := kvload.KV(b)
 	live, err := config.Open(b.Context(), config.Config[int]{Client: client, Name: "limit", Default: 1})
 	workload.Check(b, err)
 	workload.Cleanup(b, live.Close)
@@ -22,7 +22,7 @@ func BenchmarkGet(b *testing.B) {
 
 // One operation is the commit of a new version on one node in memory.
 func BenchmarkPut(b *testing.B) {
-	client, _ := stores.KV(b)
+	client, _ := kvload.KV(b)
 	live, err := config.Open(b.Context(), config.Config[int]{Client: client, Name: "limit", Default: 1})
 	workload.Check(b, err)
 	workload.Cleanup(b, live.Close)

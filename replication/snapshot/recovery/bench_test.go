@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/replication/snapshot/recovery"
 )
 

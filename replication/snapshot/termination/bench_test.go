@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/workload"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/replication/snapshot/termination"
 )
 

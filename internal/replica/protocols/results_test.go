@@ -1,0 +1,158 @@
+package protocols
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/kv"
+)
+
+const withLog = "raft paxos chain primarybackup " + byzantine
+
+// validated is a group of kv stores. Version n of their Validate refuses the key "n".
+type validated struct {
+	*group
+	stores map[coterie.NodeID]*kv.Store
+}
+
+func onValidated(t *testing.T, protocols, founders string, test func(v validated)) {
+	t.Helper()
+	onEach(t, protocols, founders, func(g *group) {
+		v := validated{g, map[coterie.NodeID]*kv.Store{}}
+		v.restart(1)
+		test(v)
+	})
+}
+
+func (v validated) startVersion(id coterie.NodeID, version int) error {
+	store, err := kv.New(kv.Config{ValidateVersion: version, Validate: func(_, _ kv.View, changes []kv.Event) error {
+		if changes[0].KV.Key == strconv.Itoa(version) {
+			return errBad
+		}
+		return nil
+	}})
+	require.NoError(v, err)
+	v.stores[id] = store
+	return v.tryStart(id, store)
+}
+
+func (v validated) closeAll() {
+	for _, m := range v.members {
+		_ = m.Close() // it repeats the error of a node that has stopped
+	}
+}
+
+func (v validated) restart(version int) {
+	v.closeAll()
+	for _, id := range v.founders {
+		require.NoError(v, v.startVersion(id, version))
+	}
+	time.Sleep(10 * time.Second)
+}
+
+// put writes a key, and gives all replicas the time to apply it.
+func (v validated) put(key string) error {
+	defer time.Sleep(2 * time.Second)
+	leader := v.members["a"].node.(coterie.Replica).Status().Leader
+	client, err := kv.NewClient(kv.ClientConfig{Replica: v.members[leader].node.(coterie.Replica)})
+	require.NoError(v, err)
+	defer client.Close(v.Context())
+	_, err = client.Put(v.Context(), key, nil)
+	return err
+}
+
+func (v validated) snapshot(ids ...coterie.NodeID) {
+	for _, id := range ids {
+		require.NoError(v, v.members[id].node.(interface{ Snapshot(context.Context) error }).Snapshot(v.Context()))
+	}
+}
+
+// requireKeys requires that each replica runs, and has executed exactly the writes of these keys.
+func (v validated) requireKeys(keys ...string) {
+	v.Helper()
+	for id, store := range v.stores {
+		require.NoError(v, v.members[id].Err())
+		require.EqualValues(v, len(keys), store.View().Revision(), id)
+		for _, key := range keys {
+			_, found := store.View().Get(key)
+			require.True(v, found, "%s lacks %s", id, key)
+		}
+	}
+}
+
+func TestValidateChangesIfTheReplayGivesTheSameResults(t *testing.T) {
+	onValidated(t, withLog, "abcd", func(v validated) {
+		require.NoError(v, v.put("x"))
+		v.restart(1)
+		v.restart(2)
+		v.restart(3)
+		require.NoError(v, v.put("1"))
+		require.ErrorIs(v, v.put("3"), kv.ErrInvalid)
+		v.restart(3)
+		v.requireKeys("x", "1")
+	})
+}
+
+func TestValidateThatChangesAResultStopsTheNodeAndLosesNothing(t *testing.T) {
+	for key, kept := range map[string][]string{"2": {"2", "x"}, "1": {"x"}} { // version 2 is stricter, or looser
+		onValidated(t, "raft paxos", "abc", func(v validated) {
+			require.Equal(v, key == "2", v.put(key) == nil)
+			v.snapshotBytes = 1 // no snapshot must keep a wrong state
+			for range 2 {
+				v.restart(2)
+				var stops error
+				for _, m := range v.members {
+					stops = errors.Join(stops, m.Err())
+				}
+				require.ErrorContains(v, stops, "ValidateVersion is 2, but the log in this folder was applied with 1, and the new Validate")
+			}
+			v.snapshotBytes = 0
+			v.restart(1)
+			require.NoError(v, v.put("x"))
+			v.snapshot(v.founders...)
+			v.restart(2)
+			v.requireKeys(kept...)
+		})
+	}
+}
+
+func TestValidateDoesNotChangeAfterACrash(t *testing.T) {
+	onValidated(t, "raft", "abc", func(v validated) {
+		require.NoError(v, v.put("x"))
+		v.restart(1) // the results of this Close must not outlive the next write
+		require.NoError(v, v.put("2"))
+		a := v.members["a"]
+		a.files.full.Store(true) // Close writes nothing
+		v.closeAll()
+		a.files.full.Store(false)
+		require.ErrorContains(v, v.startVersion("a", 2), "no results to compare")
+
+		require.NoError(v, v.startVersion("a", 1))
+		v.closeAll()
+		require.ErrorContains(v, v.startVersion("a", 2), "no results to compare", "alone, the node may not have replayed all entries")
+
+		v.restart(1)
+		require.NoError(v, v.put("y"))
+		v.snapshot(v.founders...)
+		v.restart(2)
+		v.requireKeys("x", "2", "y")
+	})
+}
+
+func TestReplicaThatWasDownKeepsTheFormerDecisions(t *testing.T) {
+	onValidated(t, "raft paxos", "abc", func(v validated) {
+		require.NoError(v, v.put("x"))
+		v.crash("c")
+		time.Sleep(10 * time.Second)
+		require.NoError(v, v.put("2"))
+		v.snapshot("a", "b")
+		v.restart(2)
+		v.requireKeys("x", "2")
+	})
+}
