@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 func httpManual() string {
@@ -55,7 +57,6 @@ func (w *interrupted) Write(line []byte) (int, error) {
 	return w.ResponseWriter.Write(line)
 }
 
-// Each block runs in one shell. A command begins with "$ ", and goes on in indented lines. In the output, "…" is any number or time.
 func TestHTTPManualCommandsGiveTheShownOutput(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is missing, so the commands of docs/http.md were not run")
@@ -73,29 +74,13 @@ func TestHTTPManualCommandsGiveTheShownOutput(t *testing.T) {
 	}))
 	defer server.Close()
 
-	const address = "http://127.0.0.1:8080"
-	manual := httpManual()
-	blocks := regexp.MustCompile("(?s)```console\n(.*?)```").FindAllStringSubmatch(manual, -1)
-	require.NotEmpty(t, blocks)
-	require.Len(t, blocks, strings.Count(manual, "```")/2, "a block is not marked as console")
-	for _, block := range blocks {
-		var script, shown string
-		for line := range strings.Lines(block[1]) {
-			if strings.HasPrefix(line, "$ ") || strings.HasPrefix(line, " ") {
-				script += strings.TrimPrefix(line, "$ ")
-			} else {
-				shown += line
-			}
-		}
-		require.Equal(t, strings.Count(script, "curl "), strings.Count(script, address), "each curl must go to the test's node:\n%s", script)
-		shownLines.Store(int64(strings.Count(shown, "\n")))
+	for _, block := range testkit.Consoles(t, httpManual()) {
+		shownLines.Store(int64(strings.Count(block.Shown, "\n")))
 		var log strings.Builder
-		shell := exec.CommandContext(t.Context(), "sh", "-ec", strings.ReplaceAll(script, address, server.URL))
-		shell.Dir, shell.Stderr = t.TempDir(), &log
-		shell.Env = []string{"PATH=" + os.Getenv("PATH"), "CURL_HOME=" + shell.Dir, "no_proxy=*"}
+		shell := block.Shell(t, server.URL)
+		shell.Stderr = &log
 		output, err := shell.Output()
-		require.NoError(t, err, "%s%s", script, &log)
-		pattern := strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(shown)), "…", "[-+:.0-9TZ]+")
-		require.Regexp(t, "^"+pattern+"$", strings.TrimSpace(string(output)), script)
+		require.NoError(t, err, "%s%s", block.Script, &log)
+		require.Regexp(t, testkit.ShownPattern(strings.TrimSpace(block.Shown)), strings.TrimSpace(string(output)), block.Script)
 	}
 }

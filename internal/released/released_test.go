@@ -11,8 +11,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // A keeper writes data into an empty folder with one package, and checks that a folder holds this data.
@@ -57,9 +61,18 @@ var keepers = []keeper{
 	{"gossip-text", writeDocument, checkDocument},
 	{"ricart-keep", writeLock(startRicartKeep), checkLock(startRicartKeep)},
 	{"mvcc-history", writeHistory, checkHistory},
+	// Releases 1 and 2 have no data of the following keepers.
+	{"hotstuff", writeCopies(startHotStuff), checkCopies(startHotStuff)},
+	{"tendermint", writeCopies(startTendermint), checkCopies(startTendermint)},
+	{"embed", writeEmbedded, checkEmbedded},
+	{"paxoscommit", writeAccepted, checkAccepted},
+	{"stream", writeTask, checkTask},
+	{"ot", writeEdits, checkEdits},
+	{"record", writeRecord, checkRecord},
+	{"shard", writeShards, checkShards},
 }
 
-// TestMain runs more tests at a time than a small machine has cores, because most of them wait for an election or a sync.
+// TestMain runs more tests at a time than a small machine has cores, because most of them wait for a sync.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "6"); err != nil {
 		panic(err)
@@ -67,8 +80,41 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// TestStoredDataOpens opens copies of all data that released versions stored.
-func TestStoredDataOpens(t *testing.T) {
+// The keepers run on fixed dates, because their data has leases and timestamps.
+var (
+	writingDay = time.Date(2026, 12, 30, 0, 0, 0, 0, time.UTC) // the archives of releases 1 and 2 are up to 12 days older
+	readingDay = writingDay.AddDate(0, 0, 1)
+)
+
+// on runs a function of a keeper in virtual time, which begins at a date.
+func on(t *testing.T, date time.Time, dir string, f func(t *testing.T, dir string)) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(date))
+		watchdog := time.AfterFunc(time.Hour, func() { panic(t.Name() + " makes no progress") })
+		defer watchdog.Stop()
+		f(t, dir)
+	})
+}
+
+// fill writes the data of a keeper into a new folder.
+func (k keeper) fill(t *testing.T) (dir string) {
+	dir = t.TempDir()
+	on(t, writingDay, dir, func(t *testing.T, dir string) {
+		k.write(t, dir)
+		time.Sleep(5 * time.Second) // a group switches to its newest formats
+	})
+	return dir
+}
+
+func TestStoredDataOpens(t *testing.T) { openArchives(t, readingDay) }
+
+func TestStoredDataOpensFiveYearsLater(t *testing.T) {
+	testsize.Long(t)
+	openArchives(t, readingDay.AddDate(5, 0, 0))
+}
+
+// openArchives opens copies of all data that released versions stored.
+func openArchives(t *testing.T, date time.Time) {
 	archives, err := filepath.Glob("testdata/*/*.tar.gz")
 	require.NoError(t, err)
 	require.NotEmpty(t, archives)
@@ -80,7 +126,7 @@ func TestStoredDataOpens(t *testing.T) {
 			require.NotEqual(t, -1, i, "no keeper checks this data")
 			dir := t.TempDir()
 			unpack(t, archive, dir)
-			keepers[i].check(t, dir)
+			on(t, date, dir, keepers[i].check)
 		})
 	}
 }
@@ -90,9 +136,7 @@ func TestWhatIsWrittenNowOpens(t *testing.T) {
 	for _, k := range keepers {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()
-			dir := t.TempDir()
-			t.Run("write", func(t *testing.T) { k.write(t, dir) })
-			k.check(t, dir)
+			on(t, readingDay, k.fill(t), k.check)
 		})
 	}
 }
@@ -104,8 +148,7 @@ func TestWrite(t *testing.T) {
 		t.Skip("COTERIE_RELEASED_WRITE names the folder to write")
 	}
 	for _, k := range keepers {
-		dir := t.TempDir()
-		t.Run(k.name, func(t *testing.T) { k.write(t, dir) })
+		dir := k.fill(t)
 		require.NoError(t, os.MkdirAll(filepath.Join("testdata", release), 0o755))
 		pack(t, dir, filepath.Join("testdata", release, k.name+".tar.gz"))
 	}

@@ -15,10 +15,12 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/hotstuff"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/pbft"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/consensus/tendermint"
 	"github.com/coterie-go/coterie/hashring"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/replication/leaderless"
@@ -59,6 +61,8 @@ func checkRaft(t *testing.T, dir string)  { checkKeys(t, dir, startRaft) }
 func writePaxos(t *testing.T, dir string) { writeKeys(t, dir, startPaxos) }
 func checkPaxos(t *testing.T, dir string) { checkKeys(t, dir, startPaxos) }
 
+const leaseTTL = 1000 * time.Hour
+
 func writeKeys(t *testing.T, dir string, start func(*testing.T, place) (stored, error)) {
 	nodes, _ := group(t, dir, start)
 	client := clientOf(t, leading(t, nodes))
@@ -72,7 +76,7 @@ func writeKeys(t *testing.T, dir string, start func(*testing.T, place) (stored, 
 	}
 	_, err := client.Delete(ctx, kv.Key("k/07"))
 	require.NoError(t, err)
-	lease, err := client.Grant(ctx, 1000*time.Hour)
+	lease, err := client.Grant(ctx, leaseTTL)
 	require.NoError(t, err)
 	_, err = client.Txn(ctx, kv.Txn{Then: []kv.Op{
 		kv.Put{Key: "held", Value: []byte("yes"), Lease: lease}, kv.Put{Key: "queue/", Sequential: true},
@@ -92,13 +96,17 @@ func checkKeys(t *testing.T, dir string, start func(*testing.T, place) (stored, 
 	}
 	require.Len(t, keys, 39)
 	require.NotContains(t, keys, "k/07")
+	_, err := client.Put(ctx, "new", []byte("after"))
+	require.NoError(t, err)
 	held, err := client.Get(ctx, "held")
+	if time.Since(writingDay) > leaseTTL {
+		require.ErrorIs(t, err, kv.ErrNotFound)
+		return
+	}
 	require.NoError(t, err)
 	lease, err := client.Lease(ctx, held.Lease)
 	require.NoError(t, err)
 	require.Equal(t, 1, lease.Keys)
-	_, err = client.Put(ctx, "new", []byte("after"))
-	require.NoError(t, err)
 }
 
 // leading waits until a node leads.
@@ -134,9 +142,8 @@ func (j *journal) Snapshot() (func(io.Writer) error, error) {
 	return func(w io.Writer) error { _, err := w.Write(frozen); return err }, nil
 }
 
-func startPBFT(_ *testing.T, p place) (*pbft.Node, error) {
-	keys := map[coterie.NodeID]ed25519.PublicKey{}
-	var own ed25519.PrivateKey
+func (p place) signingKeys() (keys map[coterie.NodeID]ed25519.PublicKey, own ed25519.PrivateKey) {
+	keys = map[coterie.NodeID]ed25519.PublicKey{}
 	for id := range voters {
 		key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte(id), ed25519.SeedSize))
 		keys[id] = key.Public().(ed25519.PublicKey)
@@ -144,6 +151,25 @@ func startPBFT(_ *testing.T, p place) (*pbft.Node, error) {
 			own = key
 		}
 	}
+	return keys, own
+}
+
+func startHotStuff(_ *testing.T, p place) (coterie.Replica, error) {
+	keys, own := p.signingKeys()
+	return hotstuff.Start(hotstuff.Config{
+		ID: p.id, Voters: voters, Keys: keys, Key: own, StateMachine: new(journal), Dir: p.dir, Transport: p.transport, SnapshotBytes: 1000,
+	})
+}
+
+func startTendermint(_ *testing.T, p place) (coterie.Replica, error) {
+	keys, own := p.signingKeys()
+	return tendermint.Start(tendermint.Config{
+		ID: p.id, Voters: voters, Keys: keys, Key: own, StateMachine: new(journal), Dir: p.dir, Transport: p.transport, SnapshotBytes: 1000,
+	})
+}
+
+func startPBFT(_ *testing.T, p place) (*pbft.Node, error) {
+	keys, own := p.signingKeys()
 	return pbft.Start(pbft.Config{
 		ID: p.id, Voters: voters, Keys: keys, Key: own, StateMachine: new(journal), Dir: p.dir, Transport: p.transport,
 		CheckpointInterval: 8, SnapshotBytes: 1000,
@@ -166,7 +192,7 @@ func appendTexts[N coterie.Replica](t *testing.T, dir string, start func(*testin
 // atLeader calls f with the leader, and again with the next one if the node no longer leads.
 func atLeader[N coterie.Replica](t *testing.T, nodes map[coterie.NodeID]N, f func(leader N) error) {
 	t.Helper()
-	for t.Context().Err() == nil {
+	for retry := time.Tick(10 * time.Millisecond); ; <-retry {
 		if err := f(leading(t, nodes)); !errors.Is(err, coterie.ErrNotLeader) {
 			require.NoError(t, err)
 			return

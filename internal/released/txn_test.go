@@ -15,9 +15,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/rpc"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/mvcc"
+	"github.com/coterie-go/coterie/txn/paxoscommit"
 	"github.com/coterie-go/coterie/txn/saga"
 	"github.com/coterie-go/coterie/txn/twophase"
 )
@@ -83,6 +85,33 @@ func writeInDoubt(t *testing.T, dir string) {
 
 func checkInDoubt(t *testing.T, dir string) {
 	nodes, _ := group(t, dir, startBranch)
+	require.Equal(t, string(readFile(t, dir, "committed")), string(<-nodes["b"].ended))
+}
+
+type acceptor struct {
+	*paxoscommit.Node
+	*promise
+}
+
+func startAcceptor(t *testing.T, p place) (acceptor, error) {
+	hearing := &deaf{Transport: p.transport}
+	resource := &promise{ended: make(chan txn.ID, 10), vote: func() { hearing.now.Store(p.id == "b") }}
+	node, err := paxoscommit.Start(paxoscommit.Config{ID: p.id, Acceptors: three, Transport: hearing, Journal: openLog(t, p.dir, p.id), Resource: resource})
+	return acceptor{node, resource}, err
+}
+
+// writeAccepted is writeInDoubt for Paxos Commit.
+func writeAccepted(t *testing.T, dir string) {
+	nodes, _ := group(t, dir, startAcceptor)
+	time.Sleep(5 * time.Second) // b must have met the others before it turns deaf
+	err := nodes["a"].Run(t.Context(), []coterie.NodeID{"a", "b"}, func(context.Context, txn.ID) error { return nil })
+	require.NoError(t, err)
+	writeFile(t, dir, "committed", []byte(<-nodes["a"].ended))
+	require.Empty(t, nodes["b"].ended)
+}
+
+func checkAccepted(t *testing.T, dir string) {
+	nodes, _ := group(t, dir, startAcceptor)
 	require.Equal(t, string(readFile(t, dir, "committed")), string(<-nodes["b"].ended))
 }
 
@@ -190,15 +219,14 @@ func checkLog(t *testing.T, dir string) {
 }
 
 // startServer serves one method that counts its calls.
-func startServer(t *testing.T, dir string, calls *atomic.Int64) (*rpc.Server, string) {
+func startServer(t *testing.T, dir string, calls *atomic.Int64) (*rpc.Server, *testkit.Pipes) {
 	server, err := rpc.NewServer(rpc.ServerConfig{Journal: openLog(t, dir, "a")})
 	require.NoError(t, err)
 	rpc.Handle(server, "add", func(_ context.Context, n int) (int, error) { return int(calls.Add(int64(n))), nil })
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	listener := testkit.NewPipes()
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(func() { _ = server.Close() })
-	return server, listener.Addr().String()
+	return server, listener
 }
 
 // A tap keeps the bytes that a client sends.
@@ -218,13 +246,13 @@ func (c tap) Write(b []byte) (int, error) {
 // writeCalls leaves the table of a server that has executed one at-most-once call, and the bytes of the request.
 func writeCalls(t *testing.T, dir string) {
 	var calls atomic.Int64
-	_, addr := startServer(t, dir, &calls)
+	_, listener := startServer(t, dir, &calls)
 	var mu sync.Mutex
 	var sent bytes.Buffer
 	client, err := rpc.NewClient(rpc.ClientConfig{
 		Options: rpc.Options{Semantics: rpc.AtMostOnce},
 		Dial: func(ctx context.Context) (net.Conn, error) {
-			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+			conn, err := listener.Dial(ctx)
 			return tap{conn, &mu, &sent}, err
 		},
 	})
@@ -241,8 +269,8 @@ func writeCalls(t *testing.T, dir string) {
 // checkCalls sends the request again: the server answers it from its table.
 func checkCalls(t *testing.T, dir string) {
 	var calls atomic.Int64
-	server, addr := startServer(t, dir, &calls)
-	conn, err := net.Dial("tcp", addr)
+	server, listener := startServer(t, dir, &calls)
+	conn, err := listener.Dial(t.Context())
 	require.NoError(t, err)
 	defer conn.Close()
 	go func() { _, _ = io.Copy(io.Discard, conn) }()

@@ -28,17 +28,15 @@ import (
 // TestRollingUpgrade replaces the nodes of a cluster of each release one by one while clients write. Halfway, an upgraded
 // node goes back to the old binary. Each replaced node catches up by a snapshot of many messages.
 func TestRollingUpgrade(t *testing.T) {
-	sources := filepath.SplitList(os.Getenv("COTERIE_RELEASED_SOURCE"))
-	if len(sources) == 0 {
-		t.Skip("COTERIE_RELEASED_SOURCE lists checkouts of the releases, as PATH does; .ci/run released makes them")
-	}
-	newer := build(t, filepath.Join("..", ".."))
+	sources := checkouts(t)
+	t.Parallel()
+	newer := build(t, today, nodeProgram)
 	for _, source := range sources {
 		t.Run(filepath.Base(source), func(t *testing.T) {
-			program := filepath.Join(source, "internal", "released", "testdata", "node")
+			program := filepath.Join(source, nodeProgram)
 			require.NoError(t, os.MkdirAll(program, 0o755))
 			writeFile(t, program, "main.go", readFile(t, filepath.Join("testdata", "node"), "main.go"))
-			upgrade(t, build(t, source), newer)
+			upgrade(t, build(t, source, nodeProgram), newer)
 		})
 	}
 }
@@ -90,17 +88,6 @@ func replace(c *cluster, load *load, id coterie.NodeID, binary string, leader co
 	installs, leads := c.ask(id, "installs"), c.ask(leader, "leader")
 	c.t.Logf("node %s has installed %s snapshots; the leader is %q", id, installs, leads)
 	return installs != "0" && leads == string(leader)
-}
-
-// build makes the node program with the library in the given checkout.
-func build(t *testing.T, source string) (binary string) {
-	t.Helper()
-	binary = filepath.Join(t.TempDir(), "node")
-	cmd := exec.Command("go", "build", "-o", binary, "./internal/released/testdata/node")
-	cmd.Dir = source
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, string(out))
-	return binary
 }
 
 // A cluster is three processes.
