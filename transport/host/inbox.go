@@ -9,19 +9,24 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
+// task is a function of a caller that needs the core.
+type task interface {
+	run(now time.Time, core coterie.Core)
+}
+
 // item is a message, a call whose caller waits, or a posted function.
-type item[C coterie.Core] struct {
+type item struct {
 	from    coterie.NodeID
 	payload []byte
-	call    *call[C]
-	post    func(now time.Time, core C)
+	call    *call
+	post    task
 }
 
 // call is a Do in progress.
-type call[C coterie.Core] struct {
-	run   func(now time.Time, core C)
+type call struct {
+	task  task
 	state atomic.Int32
-	done  chan struct{} // closed when run has returned, or never will be called
+	done  chan struct{} // closed when the task has returned, or never will be called
 }
 
 const (
@@ -32,14 +37,14 @@ const (
 )
 
 // inbox holds the items that wait for the host's goroutine, within the bounds of Config.
-type inbox[C coterie.Core] struct {
-	host   *Host[C]
+type inbox struct {
+	host   *loop
 	signal chan struct{} // one token: there is something, and the goroutine sleeps
 	places chan struct{} // one token for each Do in progress
 	checks sync.WaitGroup
 
 	mu       sync.Mutex // guards the fields below
-	items    []item[C]
+	items    []item
 	waiting  load // the messages in items
 	checking load // the messages with senders
 	sleeping bool
@@ -63,16 +68,16 @@ type sender struct {
 	waiting load // in the queue, and those taken from it that are not checked yet
 }
 
-func newInbox[C coterie.Core](h *Host[C]) *inbox[C] {
-	in := &inbox[C]{host: h, signal: make(chan struct{}, 1), places: make(chan struct{}, h.cfg.InboxCount)}
-	if h.cfg.Check != nil {
+func newInbox(l *loop) *inbox {
+	in := &inbox{host: l, signal: make(chan struct{}, 1), places: make(chan struct{}, l.cfg.InboxCount)}
+	if l.cfg.Check != nil {
 		in.senders = make(map[coterie.NodeID]*sender)
 	}
 	return in
 }
 
 // put adds a call; false if the host has ended.
-func (in *inbox[C]) put(it item[C]) bool {
+func (in *inbox) put(it item) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.ended {
@@ -84,7 +89,7 @@ func (in *inbox[C]) put(it item[C]) bool {
 }
 
 // wakeUp wakes the goroutine if it sleeps. The caller holds mu.
-func (in *inbox[C]) wakeUp() {
+func (in *inbox) wakeUp() {
 	if in.sleeping {
 		in.sleeping = false
 		select {
@@ -95,7 +100,7 @@ func (in *inbox[C]) wakeUp() {
 }
 
 // receive is the transport's handler.
-func (in *inbox[C]) receive(from coterie.NodeID, payload []byte) {
+func (in *inbox) receive(from coterie.NodeID, payload []byte) {
 	in.mu.Lock()
 	if in.ended || !in.admit(from, payload) {
 		in.mu.Unlock()
@@ -104,7 +109,7 @@ func (in *inbox[C]) receive(from coterie.NodeID, payload []byte) {
 	}
 	if in.senders == nil {
 		in.waiting.add(payload)
-		in.items = append(in.items, item[C]{from: from, payload: payload})
+		in.items = append(in.items, item{from: from, payload: payload})
 		in.wakeUp()
 		in.mu.Unlock()
 		return
@@ -126,7 +131,7 @@ func (in *inbox[C]) receive(from coterie.NodeID, payload []byte) {
 // sender of few messages finds a place. This is the dynamic threshold of Choudhury and Hahne (1998). Up to half full
 // this holds for every sender, and nothing is counted. A message that is alone always finds a place. The caller holds
 // mu.
-func (in *inbox[C]) admit(from coterie.NodeID, payload []byte) bool {
+func (in *inbox) admit(from coterie.NodeID, payload []byte) bool {
 	all := sum(in.waiting, in.checking)
 	maxCount, maxBytes := in.host.cfg.InboxCount, in.host.cfg.InboxBytes
 	if all.count == 0 || all.count < maxCount/2 && all.bytes+len(payload) <= maxBytes/2 {
@@ -147,7 +152,7 @@ func (in *inbox[C]) admit(from coterie.NodeID, payload []byte) bool {
 }
 
 // share begins to count by peer. The caller holds mu.
-func (in *inbox[C]) share() {
+func (in *inbox) share() {
 	in.sharing = true
 	if in.shares == nil {
 		in.shares = make(map[coterie.NodeID]load)
@@ -164,14 +169,14 @@ func (in *inbox[C]) share() {
 }
 
 // count adds a message to its sender's share. The caller holds mu.
-func (in *inbox[C]) count(from coterie.NodeID, payload []byte) {
+func (in *inbox) count(from coterie.NodeID, payload []byte) {
 	of := in.shares[from]
 	of.add(payload)
 	in.shares[from] = of
 }
 
 // discount takes a message off its sender's share. The caller holds mu.
-func (in *inbox[C]) discount(from coterie.NodeID, payload []byte) {
+func (in *inbox) discount(from coterie.NodeID, payload []byte) {
 	of := in.shares[from]
 	if of.drop(payload); of.count == 0 {
 		delete(in.shares, from)
@@ -181,7 +186,7 @@ func (in *inbox[C]) discount(from coterie.NodeID, payload []byte) {
 }
 
 // check runs Config.Check on the queued messages of a sender and passes the accepted ones on, until the queue is empty.
-func (in *inbox[C]) check(from coterie.NodeID, s *sender) {
+func (in *inbox) check(from coterie.NodeID, s *sender) {
 	var queue [][]byte
 	for {
 		in.mu.Lock()
@@ -202,7 +207,7 @@ func (in *inbox[C]) check(from coterie.NodeID, s *sender) {
 			}
 			if err == nil && !in.ended {
 				in.waiting.add(payload)
-				in.items = append(in.items, item[C]{from: from, payload: payload})
+				in.items = append(in.items, item{from: from, payload: payload})
 				in.wakeUp()
 			}
 			in.mu.Unlock()
@@ -215,16 +220,16 @@ func (in *inbox[C]) check(from coterie.NodeID, s *sender) {
 }
 
 // refuse reports a message that Config.Check has refused.
-func (in *inbox[C]) refuse(from coterie.NodeID, err error) {
-	h := in.host
-	h.metrics.refused.Add(1)
-	if h.warned.refused.Due(string(from)) {
-		h.cfg.Log.Warn("message refused", "node", h.id, "from", from, "err", err)
+func (in *inbox) refuse(from coterie.NodeID, err error) {
+	l := in.host
+	l.metrics.refused.Add(1)
+	if l.warned.refused.Due(string(from)) {
+		l.cfg.Log.Warn("message refused", "node", l.id, "from", from, "err", err)
 	}
 }
 
 // callCheck makes a panic of Check an error: it saw a stranger's bytes, and the core has not.
-func (in *inbox[C]) callCheck(from coterie.NodeID, payload []byte) (err error) {
+func (in *inbox) callCheck(from coterie.NodeID, payload []byte) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("check: %w", newPanicError(r, input{what: "a message", from: from, payload: payload}.String()))
@@ -234,7 +239,7 @@ func (in *inbox[C]) callCheck(from coterie.NodeID, payload []byte) (err error) {
 }
 
 // sleep reports whether there is nothing to do; from then on the next item gives a signal.
-func (in *inbox[C]) sleep() bool {
+func (in *inbox) sleep() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.sleeping = len(in.items) == 0
@@ -242,7 +247,7 @@ func (in *inbox[C]) sleep() bool {
 }
 
 // take swaps the items for the slice of a batch that has been worked off.
-func (in *inbox[C]) take(worked []item[C]) []item[C] {
+func (in *inbox) take(worked []item) []item {
 	const small = 4096 // the inbox does not keep a larger slice for ever after a burst
 	if cap(worked) > small && len(worked) < cap(worked)/8 {
 		worked = nil
@@ -267,18 +272,18 @@ func (in *inbox[C]) take(worked []item[C]) []item[C] {
 }
 
 // runCall runs a call unless its caller has given up.
-func (in *inbox[C]) runCall(now time.Time, c *call[C]) {
+func (in *inbox) runCall(now time.Time, c *call) {
 	<-in.places
 	if !c.state.CompareAndSwap(callWaiting, callStarted) {
 		return
 	}
 	defer close(c.done)
-	c.run(now, in.host.core)
+	c.task.run(now, in.host.core)
 	c.state.Store(callRan)
 }
 
 // end closes the inbox, and returns the remaining items.
-func (in *inbox[C]) end() []item[C] {
+func (in *inbox) end() []item {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.ended = true
@@ -286,7 +291,7 @@ func (in *inbox[C]) end() []item[C] {
 }
 
 // abandon tells the callers that their calls will not run.
-func abandon[C coterie.Core](items []item[C]) {
+func abandon(items []item) {
 	for i := range items {
 		if c := items[i].call; c != nil && c.state.CompareAndSwap(callWaiting, callGivenUp) {
 			close(c.done)

@@ -29,8 +29,10 @@ type counters struct {
 }
 
 // Metrics returns the counters; each is exact, but they are not read at one moment.
-func (h *Host[C]) Metrics() Metrics {
-	m := &h.metrics
+func (h *Host[C]) Metrics() Metrics { return h.loop.readMetrics() }
+
+func (l *loop) readMetrics() Metrics {
+	m := &l.metrics
 	return Metrics{
 		Rounds:     m.rounds.Load(),
 		Steps:      m.steps.Load(),

@@ -19,25 +19,25 @@ func roundUp(t time.Time) time.Time {
 }
 
 // wait returns when there is something to do, false if it is to end.
-func (h *Host[C]) wait() bool {
+func (l *loop) wait() bool {
 	for {
 		select {
-		case <-h.stop:
+		case <-l.stop:
 			return false
 		default:
 		}
-		if len(h.self) > 0 || !h.in.sleep() {
+		if len(l.self) > 0 || !l.in.sleep() {
 			return true
 		}
-		h.arm()
+		l.arm()
 		select {
-		case <-h.in.signal:
+		case <-l.in.signal:
 			return true
-		case <-h.stop:
+		case <-l.stop:
 			return false
-		case <-h.timer.C:
-			h.armed = time.Time{}
-			if !h.wake.IsZero() && !time.Now().Before(h.wake) {
+		case <-l.timer.C:
+			l.armed = time.Time{}
+			if !l.wake.IsZero() && !time.Now().Before(l.wake) {
 				return true
 			}
 		}
@@ -46,16 +46,16 @@ func (h *Host[C]) wait() bool {
 
 // arm makes the timer fire in time for wake. A timer that fires too early costs less than moving it in each round,
 // as a wake time that every message pushes back would.
-func (h *Host[C]) arm() {
-	if h.wake.IsZero() {
+func (l *loop) arm() {
+	if l.wake.IsZero() {
 		return
 	}
-	at := roundUp(h.wake)
-	if !h.armed.IsZero() && !at.Before(h.armed) {
+	at := roundUp(l.wake)
+	if !l.armed.IsZero() && !at.Before(l.armed) {
 		return
 	}
-	h.armed = at
-	h.timer.Reset(time.Until(at))
+	l.armed = at
+	l.timer.Reset(time.Until(at))
 }
 
 // burst is the number of idle Ticks that a core gets between two pauses, once it has had overdue.Limit of them.
@@ -63,13 +63,13 @@ const burst = 10
 
 // pace delays the next Tick of a core whose Ticks do nothing and are due again at once. Such a core would occupy a
 // processor. It is slowed down and not stopped, because it may do work that the host cannot see.
-func (h *Host[C]) pace(now time.Time, ready *coterie.Ready) {
-	if idle := h.overdue.Ticked(now, ready); idle < overdue.Limit || idle%burst != 0 {
+func (l *loop) pace(now time.Time, ready *coterie.Ready) {
+	if idle := l.overdue.Ticked(now, ready); idle < overdue.Limit || idle%burst != 0 {
 		return
 	}
-	h.wake = now.Add(grid)
-	if h.overdue.Spinning() && h.warned.spinning.Due("") {
-		h.cfg.Log.Warn("the core keeps asking for a Tick at a time in the past, and the Tick does nothing; the host slows it down",
-			"node", h.id, "wake", ready.Wake, "late", now.Sub(ready.Wake))
+	l.wake = now.Add(grid)
+	if l.overdue.Spinning() && l.warned.spinning.Due("") {
+		l.cfg.Log.Warn("the core keeps asking for a Tick at a time in the past, and the Tick does nothing; the host slows it down",
+			"node", l.id, "wake", ready.Wake, "late", now.Sub(ready.Wake))
 	}
 }
