@@ -36,11 +36,11 @@ type Identity struct {
 	Roots       *x509.CertPool  // authorities that issue the peers' certificates
 
 	authorities authorities // the Roots with their revocation lists; empty unless ParseIdentity has made the Identity
-	connections sync.Map    // its keys are the *connection of AfterRevoked
 
-	mu      sync.Mutex       // guards the fields below
-	nodes   []coterie.NodeID // the nodes that use the Identity, as Check was told
-	renewed *Identity        // the identity from the last Renew; nil before the first
+	mu          sync.Mutex               // guards the fields below
+	nodes       []coterie.NodeID         // the nodes that use the Identity, as Check was told
+	renewed     *Identity                // the identity from the last Renew; nil before the first
+	connections map[*connection]struct{} // the connections of AfterRevoked
 }
 
 // LoadIdentity reads an Identity from three PEM files: the node's certificate, followed by intermediates if any; its
@@ -175,7 +175,7 @@ func (i *Identity) Renew(newer *Identity) error {
 			return fmt.Errorf("transport: renew: %w", err)
 		}
 	}
-	defer i.connections.Range(i.endIfRevoked) // after the Unlock
+	defer i.endRevoked() // after the Unlock
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if err := cmp.Or(i.renewed, i).authorities.checkSuccessor(next); err != nil {

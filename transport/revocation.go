@@ -8,6 +8,7 @@ import (
 	"encoding/asn1"
 	"errors"
 	"fmt"
+	"maps"
 	"math/big"
 	"slices"
 	"time"
@@ -153,16 +154,37 @@ type connection struct {
 // for servers of your own; tcp and rpc call it themselves. The function end must not block. Call stop when the connection has ended.
 func (i *Identity) AfterRevoked(state tls.ConnectionState, end func(error)) (stop func()) {
 	c := &connection{state.PeerCertificates, end}
-	i.connections.Store(c, nil)
-	i.endIfRevoked(c, nil) // a Renew may have come since the handshake
-	return func() { i.connections.Delete(c) }
+	i.mu.Lock()
+	if i.connections == nil {
+		i.connections = map[*connection]struct{}{}
+	}
+	i.connections[c] = struct{}{}
+	i.mu.Unlock()
+	i.endIfRevoked(c) // a Renew may have come since the handshake
+	return func() { i.remove(c) }
 }
 
-// endIfRevoked is a function for the Range of connections.
-func (i *Identity) endIfRevoked(key, _ any) bool {
-	c := key.(*connection)
-	if err := i.latest().authorities.check(c.chain...); err != nil && i.connections.CompareAndDelete(c, nil) {
+// remove reports whether the connection was still open.
+func (i *Identity) remove(c *connection) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	_, open := i.connections[c]
+	delete(i.connections, c)
+	return open
+}
+
+// endRevoked ends the connections of all revoked peers.
+func (i *Identity) endRevoked() {
+	i.mu.Lock()
+	open := maps.Clone(i.connections)
+	i.mu.Unlock()
+	for c := range open {
+		i.endIfRevoked(c)
+	}
+}
+
+func (i *Identity) endIfRevoked(c *connection) {
+	if err := i.latest().authorities.check(c.chain...); err != nil && i.remove(c) {
 		c.end(err)
 	}
-	return true
 }

@@ -89,8 +89,8 @@ func (j *Journal) replay(f func(record []byte) error) error {
 	if skipped > 0 && skipped >= s.oldest && (err == nil || refused != nil) {
 		return errors.Join(j.cfg.Keys.fail("the oldest records", skipped, ErrKey), err)
 	}
-	for key := range j.cfg.Keys.secrets.Range { // until a header confirms their release, a crash can bring older records back
-		if key := key.(uint32); key >= s.oldest && key < s.key {
+	for key := range j.cfg.Keys.all() { // until a header confirms their release, a crash can bring older records back
+		if key >= s.oldest && key < s.key {
 			j.runs = append(j.runs, run{key: key})
 		}
 	}

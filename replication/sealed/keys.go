@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 
@@ -18,7 +19,8 @@ const KeySize = 32
 
 // Keys is a set of numbered keys. The key with the highest number seals new data. The methods are safe for concurrent use.
 type Keys struct {
-	secrets sync.Map // holds a keyBytes by uint32; package fmt does not print its content
+	adding  sync.Mutex
+	secrets atomic.Pointer[map[uint32]keyBytes] // Add replaces the map; package fmt does not print its content
 	newest  atomic.Uint32
 
 	sealed, opened, failures atomic.Uint64
@@ -48,11 +50,22 @@ func (k *Keys) Add(number uint32, secret []byte) error {
 	}
 	root, _ := hkdf.Extract(sha256.New, secret, nil) // these calls refuse only other lengths
 	check, _ := hkdf.Expand(sha256.New, root, "check", 4)
-	if known, _ := k.secrets.LoadOrStore(number, keyBytes{root, check}); !bytes.Equal(known.(keyBytes).root, root) {
+	k.adding.Lock()
+	defer k.adding.Unlock()
+	secrets := map[uint32]keyBytes{number: {root, check}}
+	maps.Copy(secrets, k.all())
+	if !bytes.Equal(secrets[number].root, root) {
 		return fmt.Errorf("sealed: key %d has other bytes already; give the new key a higher number", number)
 	}
-	for old := k.newest.Load(); old < number; old = k.newest.Load() {
-		k.newest.CompareAndSwap(old, number)
+	k.secrets.Store(&secrets)
+	k.newest.Store(max(k.newest.Load(), number))
+	return nil
+}
+
+// all returns the keys by number. The map never changes.
+func (k *Keys) all() map[uint32]keyBytes {
+	if secrets := k.secrets.Load(); secrets != nil {
+		return *secrets
 	}
 	return nil
 }

@@ -48,13 +48,13 @@ func (c Config) newSeal(key, oldest uint32, purpose string) (seal, error) {
 
 // derive gives a seal its key, and the fields from checksAt on.
 func (c Config) derive(s seal, purpose string) (seal, error) {
-	secret, ok := c.Keys.secrets.Load(s.key)
+	secret, ok := c.Keys.all()[s.key]
 	if !ok {
 		return s, ErrKey
 	}
 	start, owner := s.header[:checksAt], sha256.Sum256([]byte(c.Owner))
-	key, _ := hkdf.Expand(sha256.New, secret.(keyBytes).root, string(start)+string(owner[:])+purpose, KeySize) // the lengths are valid
-	s.header = slices.Concat(start, secret.(keyBytes).check, owner[:4])
+	key, _ := hkdf.Expand(sha256.New, secret.root, string(start)+string(owner[:])+purpose, KeySize) // the lengths are valid
+	s.header = slices.Concat(start, secret.check, owner[:4])
 	s.header = binary.BigEndian.AppendUint32(s.header, crc32.ChecksumIEEE(s.header))
 	block, err := aes.NewCipher(key)
 	if err == nil {
