@@ -202,6 +202,7 @@ type settings struct {
 	demands             bool
 	driven              bool
 	join                bool
+	revalidated         bool        // see replica.MayHaveChanged
 	founders            *Membership // the members that Found begins with; nil unless Join is set and Voters names this node
 
 	listed map[coterie.NodeID]string // the addresses in the Config
@@ -220,7 +221,7 @@ func (cfg Config) settings() settings {
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,
 		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven,
 		join: cfg.Join, founders: cfg.founders(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
-		listed: cfg.addresses(),
+		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine),
 	}
 }
 

@@ -126,7 +126,7 @@ func (c *Core) boot(now time.Time) {
 		c.base.known = true
 		c.conf.configuration = configuration{Membership: c.base.members}
 	}
-	c.dropStrippedTail()
+	c.dropUnfitTail()
 	promised := c.ident.restart(&c.rand, c.cfg.ElectionTimeout)
 	if fresh || c.ident.folder.Starts > 0 {
 		c.saveBase()

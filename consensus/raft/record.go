@@ -165,11 +165,16 @@ func (c *Core) replayBase(m *message) error {
 	return nil
 }
 
-// dropStrippedTail cuts the replayed log before the base if it has entries without commands, so that no follower gets them. The
-// node may have received them as a witness. The configuration that says so can be in a record that the journal has already released.
-func (c *Core) dropStrippedTail() {
+// dropUnfitTail cuts the replayed log before the base if no follower must get these entries. Such a follower gets the snapshot.
+//   - An entry may lack its command, because the node received it as a witness. The configuration that says so can be in a
+//     record that the journal has already released.
+//   - A former kv.Config.Validate may have judged the entries. A follower that was down would judge them by the new one, and
+//     lose a write that the snapshot has.
+func (c *Core) dropUnfitTail() {
 	for i := c.base.index; i > c.log.start; i-- {
-		if e := c.log.at(i); !e.Internal && len(e.Command) == 0 {
+		e := c.log.at(i)
+		stripped := !e.Internal && len(e.Command) == 0
+		if stripped || c.cfg.revalidated {
 			c.log.compact(c.base.index)
 			return
 		}

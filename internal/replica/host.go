@@ -24,7 +24,6 @@ type threads struct {
 
 	events, pieces *mailbox.Mailbox
 	wg             sync.WaitGroup
-	closing        sync.Once
 	ended          chan struct{} // closed when nothing is applied any more
 	failure        error         // why the replica stopped by itself; written before ended is closed
 }
@@ -151,6 +150,13 @@ func (a *Applier) stop(err error) {
 	t.failure = err
 	a.cfg.Stopped(a.cause(err))
 	t.pieces.Put(hostDone{})
+	select {
+	case <-t.host.Done():
+		if err == nil {
+			a.storeResults()
+		}
+	default: // the journal hangs, and so would another write
+	}
 	close(t.ended)
 	if err != nil {
 		_ = t.host.Close() // err is why
@@ -194,6 +200,5 @@ func (a *Applier) Close() error {
 	if t.failure != nil {
 		return t.failure
 	}
-	t.closing.Do(a.storeResults)
 	return err
 }

@@ -18,6 +18,12 @@ import (
 // equal state. Therefore Close stores a checksum of the results, and the replay under a new version must arrive at it.
 const ValidateVersion = "kv.Config.ValidateVersion"
 
+// MayHaveChanged reports whether an earlier run of a state machine may have had another Validate. The machine may be nil.
+func MayHaveChanged(machine any) bool {
+	settings := Find(machine).Settings
+	return settings != nil && cmp.Or(settings()[ValidateVersion], "0") != "0"
+}
+
 // The file stands beside the snapshots: format byte | count | marks. It is true only until the next entry is applied, so each
 // start removes it. An earlier release removes it as an orphan.
 const (
