@@ -1,6 +1,7 @@
 package hashring
 
 import (
+	"encoding/json"
 	"errors"
 	"math"
 	"sync"
@@ -195,5 +196,11 @@ func (b *Bounded[N]) SetWeight(node N, weight float64) error {
 	return b.Locator.SetWeight(node, weight)
 }
 
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves b unchanged. Build b again before you use it.
-func (b *Bounded[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(b, text) }
+// UnmarshalJSON accepts the object that encoding/json writes, and leaves b unchanged. Build b again before you use it.
+func (b *Bounded[N]) UnmarshalJSON(text []byte) error {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(text, &fields) == nil && len(fields) == 1 && fields["Locator"] != nil {
+		text = fields["Locator"]
+	}
+	return wire.SkipJSON(b, text)
+}
