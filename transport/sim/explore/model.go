@@ -42,7 +42,7 @@ type Model[V comparable] struct {
 
 	// Symmetric states that the ids of nodes decide nothing, and that all nodes have the same seed and calls. Nodes that
 	// have done nothing yet then act in the order of Nodes. It is true of Raft, and false where ids break ties.
-	// The search checks the statement. Unequal calls are an error. After any other difference it visits all orders.
+	// The search checks the statement. If it is false, the search visits all orders.
 	Symmetric bool
 	// Lose, if set, names messages that never arrive: those that the model leaves out.
 	Lose func(from, to coterie.NodeID, payload []byte) bool

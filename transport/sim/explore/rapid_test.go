@@ -114,14 +114,9 @@ func forbid(unwanted sights) func([]sight) error {
 	}
 }
 
-// check explores a model. A model with unequal calls may be refused, and is then explored without Symmetric.
-func check(t *rapid.T, n *naive, m explore.Model[sight]) error {
+// check explores a model, and replays its violation.
+func check(t *rapid.T, m explore.Model[sight]) error {
 	result, err := explore.Check(m)
-	if err != nil && strings.Contains(err.Error(), "Model.Symmetric needs equal calls") {
-		require.Greater(t, len(slices.Compact(slices.Clone(n.calls[:len(m.Nodes)]))), 1, err)
-		m.Symmetric = false
-		return check(t, n, m)
-	}
 	require.Equal(t, err == nil, result.Complete())
 	if v, ok := errors.AsType[*explore.ViolationError](err); ok {
 		require.ErrorIs(t, explore.Replay(m, v.Run), errUnwanted, "the replay of %v", v)
@@ -152,7 +147,7 @@ func TestSearchAgreesWithANaiveSearch(t *testing.T) {
 		m, unwanted := n.model, rapid.SampledFrom(sorted(want.depth)).Draw(t, "unwanted views")
 		m.Always = forbid(unwanted)
 		var v *explore.ViolationError
-		require.ErrorAs(t, check(t, n, m), &v)
+		require.ErrorAs(t, check(t, m), &v)
 		if m.Crashes == 0 && !m.Symmetric && m.Begin == nil {
 			require.Equal(t, want.depth[unwanted], v.Steps, "the shortest run")
 		}
@@ -160,9 +155,9 @@ func TestSearchAgreesWithANaiveSearch(t *testing.T) {
 		unwanted = rapid.SampledFrom(sorted(want.ends)).Draw(t, "unwanted end")
 		m.Always, m.Finally = nil, forbid(unwanted)
 		if retried, ok := n.search(first, func(s sights) bool { return s == unwanted }, 2*limit); ok && retried.stuck {
-			require.ErrorIs(t, check(t, n, m), errUnwanted)
+			require.ErrorIs(t, check(t, m), errUnwanted)
 		} else if ok {
-			require.NoError(t, check(t, n, m))
+			require.NoError(t, check(t, m))
 		}
 	})
 }
@@ -174,12 +169,12 @@ func compareViews(t *rapid.T, n *naive, want findings) {
 	}
 	m, views, ends := n.model, map[sights]bool{}, map[sights]bool{}
 	m.Always = collect(views)
-	require.NoError(t, check(t, n, m))
+	require.NoError(t, check(t, m))
 	require.Equal(t, sorted(want.depth), sorted(views), "views without Finally")
 
 	clear(views)
 	m.Finally = collect(ends)
-	require.NoError(t, check(t, n, m))
+	require.NoError(t, check(t, m))
 	require.Equal(t, sorted(want.depth), sorted(views), "views with Finally")
 	require.Equal(t, sorted(want.ends), sorted(ends), "ends")
 }

@@ -2,7 +2,6 @@ package explore
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 )
@@ -41,7 +40,7 @@ func (x *search) checkSymmetry() error {
 		}
 		m := mirror{search: x, to: to, messages: map[uint32]uint32{}, images: map[uint32][]uint32{}, views: map[[2]uint32]uint32{}}
 		if !m.matchFirst() || !m.matchAll(visited) || !m.accepts(views, ends) {
-			return x.asymmetry()
+			return errAsymmetric
 		}
 	}
 	return nil
@@ -58,24 +57,6 @@ func permutations(list []int) (all [][]int) {
 		}
 	}
 	return all
-}
-
-// asymmetry returns the error for a model that has failed the check.
-func (x *search) asymmetry() error {
-	names := func(node int) (list []string) {
-		for _, c := range x.calls[node] {
-			list = append(list, c.Name)
-		}
-		return list
-	}
-	a := x.equals[0]
-	for _, b := range x.equals[1:] {
-		if !slices.Equal(names(a), names(b)) {
-			return fmt.Errorf("explore: Model.Symmetric needs equal calls, but %s has %q and %s has %q; give all nodes the same calls, "+
-				"or leave Symmetric out", x.nodes[a], names(a), x.nodes[b], names(b))
-		}
-	}
-	return errAsymmetric
 }
 
 // mirror finds the images of states, messages and views under one permutation. Payloads may name nodes, so an image is

@@ -46,13 +46,12 @@ func TestSymmetryReducesAModelWhosePayloadsNameNodes(t *testing.T) {
 	require.Less(t, few.States, explore.Run(t, m).States)
 }
 
-func TestSymmetricModelWithUnequalCallsIsRefused(t *testing.T) {
+func TestSymmetricModelWithUnequalCallsIsExploredInAllOrders(t *testing.T) {
 	m := greeters()
 	m.Calls = m.Calls[1:]
-	result, err := explore.Check(m)
-	require.EqualError(t, err, `explore: Model.Symmetric needs equal calls, but a has [] and b has ["greet"]; `+
-		`give all nodes the same calls, or leave Symmetric out`)
-	require.False(t, result.Complete())
+	plain := m
+	plain.Symmetric = false
+	require.Equal(t, explore.Run(t, plain).States, explore.Run(t, m).States)
 
 	m.Calls = []explore.Call{{Node: "a", Name: "nothing", Do: func(time.Time, coterie.Core) bool { return false }}}
 	require.True(t, explore.Run(t, m).Complete(), "a call that is never possible makes no difference")
