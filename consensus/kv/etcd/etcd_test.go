@@ -27,7 +27,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/etcd"
-	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 func TestConfigNamesTheField(t *testing.T) {
@@ -126,7 +125,7 @@ func TestUnsentWrite(t *testing.T) {
 		defer client.Close()
 		return second(must(etcd.New(etcd.Config{Client: client, Timeout: timeout}))(t).Txn(limited(t), kv.Txn{Then: []kv.Op{kv.Put{}}}))
 	}
-	listener := must(net.Listen("tcp", testkit.Address(t)))(t)
+	listener := must(net.Listen("tcp", freeAddress(t)))(t)
 	address := listener.Addr().String()
 	refuse := grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("connection refused") })
 	err := write(address, 50*time.Millisecond, refuse)

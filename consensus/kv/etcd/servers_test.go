@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"net"
 	"net/url"
 	"os"
 	"strings"
@@ -21,7 +22,6 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/etcd"
-	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 const patience = time.Minute
@@ -57,6 +57,22 @@ func (m *member) stop() {
 	m.server = nil
 }
 
+var portsTried atomic.Int64
+
+// freeAddress returns another address at each call. Its port is below the ports of outgoing connections, so it stays free while
+// its server is stopped.
+func freeAddress(tb testing.TB) string {
+	tb.Helper()
+	for range 1000 {
+		address := fmt.Sprint("127.0.0.1:", 10_000+(100*int64(os.Getpid())+portsTried.Add(1))%22_000)
+		if l, err := net.Listen("tcp", address); err == nil && l.Close() == nil {
+			return address
+		}
+	}
+	tb.Fatal("no port is free")
+	return ""
+}
+
 // cluster is a group of servers on the loopback.
 type cluster struct {
 	tb       testing.TB
@@ -69,7 +85,7 @@ func startCluster(tb testing.TB, size int, tune ...func(*embed.Config)) *cluster
 	c := &cluster{tb: tb}
 	var peers []string
 	for i := range size {
-		m := newMember(tb.TempDir(), testkit.Address(tb), testkit.Address(tb))
+		m := newMember(tb.TempDir(), freeAddress(tb), freeAddress(tb))
 		m.cfg.Name = fmt.Sprint("m", i)
 		c.members, peers = append(c.members, m), append(peers, m.cfg.InitialClusterFromName(m.cfg.Name))
 	}

@@ -2,6 +2,7 @@ package watermill_test
 
 import (
 	"context"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +17,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/mq/watermill"
-	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func TestWatermillSuite(t *testing.T) {
@@ -34,7 +34,7 @@ func TestWatermillSuite(t *testing.T) {
 				t.Cleanup(func() { subscriber.Close() })
 				return publisher, subscriber
 			}
-			short := inOrder || !testsize.Soak() // the long form sends 20,000 messages in real time
+			short := inOrder || os.Getenv("COTERIE_SOAK") != "1" // the long form sends 20,000 messages in real time
 			features := tests.Features{ConsumerGroups: true, Persistent: true, GuaranteedOrder: inOrder, ForceShort: short}
 			tests.TestPubSub(t, features, func(t *testing.T) (message.Publisher, message.Subscriber) { return inGroup(t, "") }, inGroup)
 		})

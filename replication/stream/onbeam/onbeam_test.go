@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -19,7 +20,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/internal/cputime"
-	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/stream"
 )
 
@@ -128,8 +128,12 @@ func execute(t *testing.T, pipeline *beam.Pipeline) (values []string) {
 }
 
 func TestPanesEqualThePanesOfPrism(t *testing.T) {
+	seeds := 4
+	if os.Getenv("COTERIE_SOAK") == "1" {
+		seeds = 100
+	}
 	for name := range transforms {
-		for seed := range testsize.N(4, 100) {
+		for seed := range seeds {
 			random, events := rand.New(rand.NewPCG(uint64(seed), 0)), []event{{Milli: time.Time{}.UnixMilli()}}
 			for now := []int64{1.8e12, 1000}[seed%2]; len(events) < 500; now += 2 * random.Int64N(50) {
 				events = append(events, event{now - 2*random.Int64N(500), strconv.Itoa(random.IntN(5)), 1 + random.IntN(1000)})
