@@ -9,6 +9,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/enum"
+
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // KV is a key with its value and its history in brief. The Value must not be changed. In a KV from a [View] or for
@@ -234,7 +236,7 @@ var (
 	// ErrNoLease is returned for a lease that has ended or never was. It never comes back.
 	ErrNoLease = errors.New("kv: no such lease")
 	// ErrInvalid is returned if Config.Validate refused the Txn, with the text of its error. Nothing was changed.
-	ErrInvalid = errors.New("kv: refused by validation")
+	ErrInvalid = errors.New(replica.Refusal)
 	// ErrFull is returned when the store is full by Config.MaxBytes. Nothing was changed.
 	ErrFull = errors.New("kv: store is full")
 	// ErrBadCommand is returned for a command or query that is malformed or breaks a bound. Nothing was changed.

@@ -142,7 +142,7 @@ func (a *Applier) handle(event any) (err error) {
 	default:
 		err = a.cfg.Event(event)
 	}
-	if a.labels != nil && err == nil && a.cfg.Machine.Index > 0 && !a.cfg.Machine.results.proving() {
+	if a.labels != nil && err == nil && a.cfg.Machine.Index > 0 && !a.cfg.Machine.results.onTrial() {
 		a.storeLabels()
 		err = a.removeResults()
 	}

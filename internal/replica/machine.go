@@ -126,7 +126,7 @@ func (m *Machine) apply(e coterie.Entry) (result []byte) {
 	} else {
 		result = m.app.Apply(e)
 	}
-	m.results.add(e.Time, result)
+	m.results.add(m.Epoch, e.Time, result)
 	if !m.settled && m.Settle != nil && !m.Byzantine && len(e.Command) > 0 && m.current() {
 		m.settled = m.Settle() == nil
 		m.unsettled = m.unsettled || !m.settled

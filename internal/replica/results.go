@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -18,13 +19,16 @@ import (
 // equal state. Therefore Close stores a checksum of the results, and the replay under a new version must arrive at it.
 const ValidateVersion = "kv.Config.ValidateVersion"
 
+// Refusal is the text of kv.ErrInvalid. It stands in the result of each command that Validate has refused.
+const Refusal = "kv: refused by validation"
+
 // MayHaveChanged reports whether an earlier run of a state machine may have had another Validate. The machine may be nil.
 func MayHaveChanged(machine any) bool {
 	settings := Find(machine).Settings
 	return settings != nil && cmp.Or(settings()[ValidateVersion], "0") != "0"
 }
 
-// The file stands beside the snapshots: format byte | count | marks. It is true only until the next entry is applied, so each
+// The file stands beside the snapshots: format byte | formerRun. It is true only until the next entry is applied, so each
 // start removes it. An earlier release removes it as an orphan.
 const (
 	resultsFile   = "results"
@@ -34,51 +38,80 @@ const (
 	keptMarks = 8
 )
 
-const validateRemedy = "start with the former version, write once, then call Snapshot and Close on each node; " +
-	`see "Change Validate" in docs/operations.md`
+const validateRemedy = `start with the former version, write once, and follow "Change Validate" in docs/operations.md`
 
 // mark is the checksum of the results through an index.
 type mark struct{ index, sum uint64 }
 
+// formerRun describes the last run at its Close.
+type formerRun struct {
+	closed time.Time
+	epoch  uint64
+	marks  []mark // the marks of its snapshots, and then its end
+}
+
 // results follows the results of a Machine. A nil *results follows nothing.
+//
+// A new ValidateVersion is on trial in two parts of the log:
+//  1. The entries that the last run has applied must give its checksum.
+//  2. The entries that only other nodes have applied must not be refused. Suppose that the leader has acknowledged a write, and
+//     that both followers were closed before they applied it. If they refused it now, they would go on without the write.
 type results struct {
 	sum   uint64
 	marks []mark // the places at which a replay may begin, oldest first
 
-	former  []mark    // the marks of the last run, and then its end; nil after a crash
-	change  string    // describes a new ValidateVersion until the replay has proved it harmless
-	started time.Time // the beginning of this run
-	whole   bool      // this run has applied all entries that earlier runs have applied
+	former  *formerRun // nil after a crash
+	change  string     // describes a new ValidateVersion while it is on trial
+	differs bool       // the new version has failed its trial
+	started time.Time  // the beginning of this run
+	whole   bool       // this run has applied all entries that earlier runs have applied
 }
 
-// proving reports whether the state may differ from the state of the last run. No snapshot must keep such a state.
-func (r *results) proving() bool { return r != nil && r.change != "" }
+// onTrial reports whether the folder must still name the former version, so that the node can go back.
+func (r *results) onTrial() bool { return r != nil && r.change != "" }
 
-// add takes the result of an entry with a time of the log's clock.
-func (r *results) add(at time.Time, result []byte) {
+// proving reports whether the state may differ from the state of the last run. No snapshot must keep such a state.
+func (r *results) proving() bool { return r.onTrial() && !r.whole }
+
+// add takes the result of an entry, with its epoch and its time.
+func (r *results) add(epoch uint64, at time.Time, result []byte) {
 	if r == nil {
 		return
 	}
 	r.sum = 31*r.sum + xxhash.Sum64(result)
-	if !r.whole && r.former == nil { // after a crash, only a new entry shows that the replay is over
-		r.whole = at.After(r.started)
+	switch {
+	case !r.whole: // after a crash, only a new entry shows that the replay is over
+		r.whole = r.former == nil && at.After(r.started)
+	case !r.onTrial():
+	case r.beforeChange(epoch, at):
+		r.differs = r.differs || bytes.Contains(result, []byte(Refusal))
+	default:
+		r.change = ""
 	}
 }
 
-// reach follows each move of the Machine's index. It returns an error if a new version has changed a result.
+// beforeChange reports whether the former version has written an entry. The time of the start alone does not show that,
+// because the other nodes may have started earlier.
+func (r *results) beforeChange(epoch uint64, at time.Time) bool {
+	if at.IsZero() { // the protocol has no log
+		return false
+	}
+	sameLeader := epoch == r.former.epoch
+	return at.Before(r.former.closed) || sameLeader && !at.After(r.started)
+}
+
+// reach follows each move of the Machine's index. It returns an error if a new version has failed its trial.
 func (r *results) reach(index uint64) error {
-	if r == nil || r.whole || r.former == nil {
+	if r == nil || r.former == nil {
 		return nil
 	}
-	end := r.former[len(r.former)-1]
-	if index < end.index {
-		return nil
+	if end := r.former.marks[len(r.former.marks)-1]; !r.whole && index >= end.index {
+		r.whole = true
+		r.differs = r.onTrial() && r.sum != end.sum
 	}
-	if r.proving() && r.sum != end.sum {
-		return fmt.Errorf("%s, and the new Validate decides a command before entry %d differently: %s", r.change, index+1, validateRemedy)
+	if r.differs {
+		return fmt.Errorf("%s, and the new Validate gives a command before entry %d another verdict or error text: %s", r.change, index+1, validateRemedy)
 	}
-	r.whole = true
-	r.change = ""
 	return nil
 }
 
@@ -94,9 +127,11 @@ func (r *results) restored(index uint64) error {
 	if r == nil {
 		return nil
 	}
-	for _, m := range r.former {
-		if m.index <= index {
-			r.sum = m.sum
+	if r.former != nil {
+		for _, m := range r.former.marks {
+			if m.index <= index {
+				r.sum = m.sum
+			}
 		}
 	}
 	r.marks = nil
@@ -110,31 +145,41 @@ func (a *Applier) followResults(own Settings, fresh bool) {
 	if _, has := own[ValidateVersion]; !has || m.Durable != nil { // a durable state machine does not repeat its results
 		return
 	}
-	m.results = &results{started: time.Now(), whole: fresh}
+	m.results = &results{started: a.wall(), whole: fresh}
 	if a.staleResults {
-		m.results.former, _ = a.loadResults() // a damaged file proves nothing, like a missing file
+		m.results.former = a.loadResults()
 	}
 }
 
-func (a *Applier) loadResults() (marks []mark, err error) {
+// wall reads the clock by which this node would stamp entries.
+func (a *Applier) wall() time.Time {
+	if l := a.cfg.Leader; l != nil && l.Wall != nil {
+		return l.Wall()
+	}
+	return time.Now()
+}
+
+// loadResults returns nil if the file cannot be read. Such a file proves nothing, like a missing file.
+func (a *Applier) loadResults() *formerRun {
 	content, err := readLabel(a.cfg.Folder.Files, resultsFile)
 	if err != nil {
-		return nil, err
+		return nil
 	}
 	r := wire.NewReader(content)
 	_, err = r.Format(resultsFormat, "results")
+	former := &formerRun{closed: time.Unix(0, r.Varint()), epoch: r.Uint64()}
 	for range r.Count(9) {
-		marks = append(marks, mark{r.Uvarint(), r.Uint64()})
+		former.marks = append(former.marks, mark{r.Uvarint(), r.Uint64()})
 	}
-	if err := cmp.Or(err, r.Done()); err != nil {
-		return nil, err
+	if err != nil || r.Done() != nil || len(former.marks) == 0 {
+		return nil
 	}
-	return marks, nil
+	return former
 }
 
-// removeResults removes the file of the last run, unless a proof still needs it.
+// removeResults removes the file of the last run, unless a trial still needs it.
 func (a *Applier) removeResults() error {
-	if !a.staleResults || a.cfg.Machine.results.proving() {
+	if !a.staleResults || a.cfg.Machine.results.onTrial() {
 		return nil
 	}
 	a.staleResults = false
@@ -147,11 +192,13 @@ func (a *Applier) removeResults() error {
 // storeResults follows the last entry of a run.
 func (a *Applier) storeResults() {
 	m := a.cfg.Machine
-	if m.results == nil || !m.results.whole || m.Index == 0 {
+	if m.results == nil || !m.results.whole || m.results.onTrial() || m.Index == 0 {
 		return
 	}
 	marks := append(slices.Clone(m.results.marks), mark{m.Index, m.results.sum})
-	content := wire.AppendUvarint([]byte{resultsFormat}, uint64(len(marks)))
+	content := wire.AppendVarint([]byte{resultsFormat}, StampOf(a.wall()))
+	content = wire.AppendUint64(content, m.Epoch)
+	content = wire.AppendUvarint(content, uint64(len(marks)))
 	for _, each := range marks {
 		content = wire.AppendUint64(wire.AppendUvarint(content, each.index), each.sum)
 	}

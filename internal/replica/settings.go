@@ -131,6 +131,8 @@ func (a *Applier) admitChange(name, former, value string) error {
 	switch {
 	case name != ValidateVersion || results == nil:
 		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
+	case value == "0": // see MayHaveChanged
+		return fmt.Errorf("%s: give this Validate a number other than 0, also if it is an earlier one", change)
 	case results.former == nil:
 		return fmt.Errorf("%s, and the last run has left no results to compare: %s", change, validateRemedy)
 	}

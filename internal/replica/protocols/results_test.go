@@ -59,12 +59,17 @@ func (v validated) restart(version int) {
 // put writes a key, and gives all replicas the time to apply it.
 func (v validated) put(key string) error {
 	defer time.Sleep(2 * time.Second)
+	client := v.client()
+	defer client.Close(v.Context())
+	_, err := client.Put(v.Context(), key, nil)
+	return err
+}
+
+func (v validated) client() *kv.Client {
 	leader := v.members["a"].node.(coterie.Replica).Status().Leader
 	client, err := kv.NewClient(kv.ClientConfig{Replica: v.members[leader].node.(coterie.Replica)})
 	require.NoError(v, err)
-	defer client.Close(v.Context())
-	_, err = client.Put(v.Context(), key, nil)
-	return err
+	return client
 }
 
 func (v validated) snapshot(ids ...coterie.NodeID) {
@@ -154,5 +159,30 @@ func TestReplicaThatWasDownKeepsTheFormerDecisions(t *testing.T) {
 		v.snapshot("a", "b")
 		v.restart(2)
 		v.requireKeys("x", "2")
+	})
+}
+
+func TestWriteThatOnlyTheLeaderHasAppliedSurvivesAStricterValidate(t *testing.T) {
+	onValidated(t, "raft paxos chain primarybackup", "abc", func(v validated) {
+		require.NoError(v, v.put("x"))
+		_, err := v.client().Put(v.Context(), "2", nil)
+		require.NoError(v, err)
+		v.restart(2)
+		v.restart(1)
+		v.requireKeys("x", "2")
+	})
+}
+
+func TestLateReplicaTakesTheRefusalsOfTheNewValidate(t *testing.T) {
+	onValidated(t, "raft paxos", "abc", func(v validated) {
+		require.NoError(v, v.put("x"))
+		v.closeAll()
+		require.ErrorContains(v, v.startVersion("a", 0), "other than 0")
+		require.NoError(v, errors.Join(v.startVersion("a", 2), v.startVersion("b", 2)))
+		time.Sleep(10 * time.Second)
+		require.ErrorIs(v, v.put("2"), kv.ErrInvalid)
+		require.NoError(v, v.startVersion("c", 2))
+		require.NoError(v, v.put("1"))
+		v.requireKeys("x", "1")
 	})
 }
