@@ -58,7 +58,8 @@
 //
 // No consumer gets a message after its TTL, however long the pause was. The message is hidden until its deletion: [Info] counts
 // it as delayed, it takes space of [Config].MaxBytes, and Purge removes it. If the leader's wall clock is set back in that
-// time, the pause was a leap, and the message returns. Later messages of its key may have overtaken it meanwhile.
+// time, and stays there for about 15 minutes, the pause was a leap. The message then returns for good. Later messages of its key
+// may have overtaken it meanwhile.
 //
 // # Upgrades
 //

@@ -54,8 +54,13 @@ func TestOutageHidesAMessageAndACorrectedClockBringsItBack(t *testing.T) {
 		defer node.Close()
 		require.Empty(t, must(c.Take(ctx, Take{Queue: "q", Wait: time.Minute})))
 		require.Equal(t, 1, must(c.Inspect(ctx, "q")).Delayed)
+		for _, brief := range []time.Duration{0, 10 * oneDay} { // a clock that is behind for a moment changes nothing
+			offset.Store(int64(brief))
+			require.Empty(t, must(c.Take(ctx, Take{Queue: "q", Wait: 10 * time.Minute})))
+		}
 		offset.Store(0)
-		require.Len(t, must(c.Take(ctx, Take{Queue: "q", Wait: time.Minute})), 1)
+		require.Empty(t, must(c.Take(ctx, Take{Queue: "q", Wait: 14 * time.Minute})))
+		require.Len(t, must(c.Take(ctx, Take{Queue: "q", Wait: 4 * time.Minute})), 1)
 	})
 }
 

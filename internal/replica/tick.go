@@ -28,6 +28,20 @@ type ticker struct {
 	pending bool      // a proposal has no answer yet
 	last    time.Time // the log's clock at the last proposal
 	armed   time.Time // the log's clock for which the earliest timer is set; zero if none is set
+	ahead   time.Time // since this time of the log's clock, that clock is ahead of the wall clock; zero if it is not
+}
+
+// staysAhead reports whether the log's clock has been ahead for the time of probation. A machine may boot with a stale wall
+// clock, which must not pass for the correction of a leap.
+func (t *ticker) staysAhead(clock time.Time, by time.Duration) bool {
+	if by <= aheadTick {
+		t.ahead = time.Time{}
+		return false
+	}
+	if t.ahead.IsZero() {
+		t.ahead = clock
+	}
+	return clock.Sub(t.ahead) >= probation
 }
 
 // longestTimer is when a deadline is looked at again at the latest, because the wall clock may have jumped.
@@ -81,7 +95,7 @@ func (a *Applier) next(clock time.Time, settles, upgrades, ticks bool) (command 
 		return nil, time.Time{}
 	}
 	ahead := clock.Sub(a.cfg.Leader.Wall())
-	if ahead > aheadTick && m.ClockAhead != nil {
+	if a.ticker.staysAhead(clock, ahead) && m.ClockAhead != nil {
 		if command = m.ClockAhead(ahead); command != nil {
 			return command, a.ticker.last.Add(minTick)
 		}
