@@ -87,7 +87,7 @@ func parseRoots(rest []byte) (_ *x509.CertPool, all authorities, _ error) {
 	}
 	for i, der := range lists {
 		if err := all.addList(der); err != nil {
-			return nil, nil, fmt.Errorf("revocation list %d in the file of the roots: %w", i+1, err)
+			return nil, nil, fmt.Errorf("revocation list %d in the file of the roots: %w", i+1, errors.Join(err, skipped))
 		}
 	}
 	all.markRevoked()

@@ -76,6 +76,8 @@ func TestIntactRootThatGoCannotUseIsLeftOut(t *testing.T) {
 		identity, err := own.trusting(unusable, own)
 		require.NoError(t, err, name)
 		require.True(t, identity.Roots.Equal(must(own.trusting(own)).Roots), name)
+		_, err = own.trusting(unusable, own, other.list(1, 2))
+		require.ErrorContains(t, err, "PEM block 1 of the roots cannot be used", "the reason why its list has no root")
 		_, err = own.trusting(unusable)
 		require.ErrorContains(t, err, "PEM block 1 of the roots cannot be used", name)
 	}
