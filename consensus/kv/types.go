@@ -9,7 +9,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/enum"
-
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
