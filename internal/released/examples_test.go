@@ -195,7 +195,7 @@ func declaredNames(d ast.Decl) (names []string) {
 func addReferences(names map[string]bool, file *ast.File, d ast.Decl) {
 	for n := range ast.Preorder(d) {
 		id, ok := n.(*ast.Ident)
-		//nolint:staticcheck // the parser's resolution needs no types; if it misses a name, the build fails
+		// The parser's resolution needs no types. If it misses a name, the build fails.
 		if ok && (id.Obj != nil && id.Obj == file.Scope.Lookup(id.Name) || slices.Contains(file.Unresolved, id)) {
 			names[id.Name] = true
 		}
