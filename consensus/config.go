@@ -42,6 +42,7 @@ type Config struct {
 	// Clock may leap more than 25 hours ahead of the monotonic clock, or of the entries of a busy leader. The node then ignores
 	// the leap for 15 minutes. So a mistake that is corrected in time ends no deadline. A true leap then also ages the entries
 	// of those minutes. A node believes the time at which it starts.
+	// In a test, advance Clock by at most a day at a time with a write after each step, or use testing/synctest.
 	Clock func() time.Time
 	// Check is the host's: it sees each message before the core does.
 	Check func(from coterie.NodeID, payload []byte) error

@@ -103,6 +103,7 @@ type Rejected struct {
 
 // Installed is an event: the state machine must be restored from the snapshot, which holds the state through Index.
 // The entries up to Index that were not yet emitted never will be.
+// Call Applied after the restore. Until then the node is not promoted, and no leader hands over to it.
 type Installed struct {
 	Index    uint64
 	Snapshot Snapshot

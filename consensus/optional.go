@@ -26,6 +26,7 @@ type Settler interface {
 //
 // A replica proposes its settings while all replicas run this version of the library, and a quorum has the same settings. It
 // calls Settle once at its start, before the first entry, to compare them.
+// Until the first such proposal, keep the settings equal on all replicas.
 type SettleChecker interface {
 	CheckSettle(command []byte) error
 }
@@ -45,6 +46,8 @@ type Upgrader interface {
 // Kinded is a StateMachine that names the kind of its data. A node stores the kind beside its snapshots, and in a backup.
 // It refuses the folder and the backup of another kind. A state machine without this method
 // is never refused, and data without a kind is adopted.
+//
+// The stored kind is the file "kind-NAME" in [Config].Snapshots.
 type Kinded interface {
 	MachineKind() string // such as "kv"; at most 64 bytes; it never changes
 }

@@ -97,7 +97,7 @@
 // MarshalJSON shows a value to people and to other programs. Only a [GCounter] and a [PNCounter] come back from their JSON.
 // For all other types UnmarshalJSON returns an error, because a replica needs more than the value. Package
 // [github.com/coterie-go/coterie/transport/rpc] sends a CRDT in its binary encoding, but a struct as JSON. So put the result
-// of MarshalBinary into a field of the struct.
+// of MarshalBinary into a field of the struct. Even a zero value gives that error, so tag an unneeded field with `json:"-"`.
 //
 // Replicas are trusted: a Byzantine replica can remove or forge any data. Several goroutines may read a value at once,
 // but a change excludes all other access.

@@ -16,6 +16,7 @@
 // # Links that stay broken
 //
 //   - A leader can send and not receive. After three Timeouts the others begin an election without it.
+//     To detect this, each follower sends the leader one message in each Timeout.
 //   - The second greatest node does not hear the leader. It takes office once. Then it follows the leader again, for as
 //     long as a smaller node attests that the leader is alive.
 //
@@ -31,6 +32,7 @@
 //
 // Nodes refuse a peer with other Peers, and a node of another group. A node that all its reachable peers refuse elects nobody.
 // A Core without its Node makes none of these checks.
+// Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
 package election
 
 import "github.com/coterie-go/coterie"

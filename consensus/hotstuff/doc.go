@@ -54,6 +54,8 @@
 //   - Four things begin once all replicas have run a release after release 2 at one moment. A silent replica delays them.
 //     Entries get their Unique, large states get fewer snapshots, lost disks are noticed, and sessions get only limits that
 //     a quorum has had.
+//   - To compare releases and limits, each replica sends each peer one short message a second. The limits of sessions change
+//     only while all replicas run.
 //   - Without Config.TLS an outsider can read all messages and delay late replicas. It cannot forge votes.
 //
 // # Papers

@@ -81,6 +81,14 @@
 //
 // A Client is a source and a target of package [backup]: see [Client.Freeze] and [Client.Restore].
 //
+// # A replaced store
+//
+// Clients need no restart after a restore, or after the cluster has started again with empty data directories.
+//   - [Client.Watch] and [Client.WatchAfter] end with [ErrReplaced], or with [ErrCompacted] after a restore from a backup. Read
+//     the keys again.
+//   - A [Lease] and its locks are lost at the next renewal, unless the backup has the lease. Until then a lock can have two
+//     holders. So keep clients away from the new store for the longest TTL.
+//
 // # Faults
 //
 // The Replica says which faults of nodes, disks and networks it survives. A leader whose wall clock is ahead ends leases early.

@@ -38,6 +38,9 @@ const (
 // only if the new store had the same keys in the span at the same revision. Watch cannot tell from which store the
 // revision from comes, but WatchAfter can. A replica of release 1 or 2 shows only a revision that went back. That limit
 // lasts for up to a minute after the watch has last met such a replica.
+//
+// A replica remembers a bounded number of deletions beyond its history, and fewer if the keys are long. So a watch that
+// falls behind many deletions can end with ErrCompacted, although its own keys have not changed.
 func (c *Client) Watch(ctx context.Context, s Span, from uint64) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := watcher{client: c, query: query{span: s, from: position{revision: from}}}

@@ -18,6 +18,9 @@ import (
 // handler after its lease, by its own clock. So the lease must exceed one and a half times the duration of a Commit. For an
 // effect that happens once, use Broker.Commit with Batch.Heartbeat, Batch.Positions and Batch.Publish.
 //
+// The context of handle ends when the lease has run out by the local clock. After each heartbeat Consume calls Broker.Inspect,
+// to learn the present Group.Lease.
+//
 // Consume leaves the group and returns the cause when ctx ends, handle fails or ends its goroutine, or the broker has a
 // lasting error. After a [*TruncatedError], accept the loss by [Client.Seek], or commit a newer position.
 func Consume(ctx context.Context, b Broker, group string, handle func(context.Context, Record) error) error {

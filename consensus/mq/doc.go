@@ -55,6 +55,7 @@
 // A leader whose wall clock is ahead ends delays, deliveries and TTLs early. A running replica ignores a large leap for 15
 // minutes; see [consensus.Config].Clock. Beyond that, the store cannot tell a leap from an outage. So one pause between two
 // log entries brings a deletion by TTL, MaxAge or Lifetime at most 25 hours nearer. The store remembers 64 such pauses.
+// An idle store with deadlines writes an entry every 12 hours, so idle time is no such pause.
 //
 // No consumer gets a message after its TTL, however long the pause was. The message is hidden until its deletion: [Info] counts
 // it as delayed, it takes space of [Config].MaxBytes, and Purge removes it. If the leader's wall clock is set back in that
@@ -63,7 +64,7 @@
 //
 // # Upgrades
 //
-// A store keeps the rules of earlier releases until all members run this release. CHANGELOG.md lists the rules that wait. Under
+// A store keeps the rules of earlier releases until all members run this release. [Store.Upgrade] lists the rules that wait. Under
 // the rules of release 2, the calls for operators return [errors.ErrUnsupported]. The replicas of this library make the switch by
 // themselves. On a replica of your own, or behind a wrapper that hides [Store.Rules], propose the command of [Store.Upgrade]
 // when all nodes are upgraded. There a client switches a store that was never used, so all of its nodes must run this

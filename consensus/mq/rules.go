@@ -26,6 +26,18 @@ func (s *Store) Rules() int {
 }
 
 // Upgrade returns the command that switches the newest rules on, or nil if they are on: see [consensus.Upgrader].
+//
+// In a store of release 1 or 2, these rules wait for the command:
+//   - The calls for operators work, such as [Client.List].
+//   - [Config].MaxBytes includes the indexes and the last error of a message in a queue. A full store has a reserve for pipelines.
+//   - A batch that can never fit is also coterie.ErrTooLarge, and [Process] treats it as a failure.
+//   - Messages that have had half of [Queue].MaxTimeouts go out a few at a time, and alone before their last timeout.
+//   - One pause between two log entries brings a deletion by TTL, MaxAge or Lifetime at most 25 hours nearer.
+//   - A log that is deleted and declared again continues after its old positions.
+//   - A group without a position gets a [*TruncatedError] if retention removes a record that is newer than the group.
+//   - The default dead-letter queue of a queue with a Lifetime is deleted once that queue has ended and no dead letter is left.
+//
+// One rule also waits in a store of release 3: a message is hidden at the end of its TTL, even after a pause of over 25 hours.
 func (s *Store) Upgrade() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -37,6 +37,8 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 // When ctx ends, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
 // and counts no failure. Work returns earlier only for a lasting error of the broker, such as ErrNotFound.
 //
+// Work measures the deadline by the local clock. After each extension it calls Broker.Inspect, to learn the present AckWait.
+//
 // [Worker] adds a time limit for handle, and a log.
 func Work(ctx context.Context, b Broker, queue string, workers int, handle func(context.Context, Delivery) error) error {
 	return Worker{Broker: b, Queue: queue, Workers: workers}.Work(ctx, handle)

@@ -98,6 +98,7 @@ var ErrTooLarge = fmt.Errorf("paxos: command %w", coterie.ErrTooLarge)
 var ErrBusy = errors.New("paxos: a reconfiguration is under way")
 
 // ErrInvalidChange is returned by Reconfigure for members that cannot be: none, or without a quorum system.
+// Without Config.Transport, it is also returned for an address without a port.
 var ErrInvalidChange = errors.New("paxos: invalid members")
 
 // withDefaults returns the Config with every default filled in.

@@ -33,6 +33,8 @@
 // are linearizable only while no clock gains or loses more than [Config].ClockDrift. The cluster makes progress while a node
 // can talk to a phase 1 and a phase 2 quorum in less than [Config].ElectionTimeout.
 //
+// A deposed leader ends its undecided proposals with [coterie.ErrUnknownOutcome]. They do not wait for the next leader.
+//
 // # What differs from raft
 //
 //   - Slots are accepted and chosen in any order, so that a lost message delays no later vote.

@@ -197,6 +197,7 @@ func (c *Core) configured() {
 // leader fills the slots between them with no-ops if need be. As each slot has one configuration, the old and the new
 // one need not meet. Before anything is proposed, the new members must answer and apply the log: otherwise the answer is
 // ErrNotCaughtUp. An empty address keeps the present address of a member.
+// The quorums of the next configuration must also consist of members that have answered lately and applied the log.
 func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 	c.enter(now)
 	members = slices.Clone(members)

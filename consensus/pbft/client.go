@@ -34,6 +34,7 @@ type ClientConfig struct {
 	TLS *tls.Config
 	// Nodes and Ask are used instead of Addrs: Ask gives a signed request to one replica's Node.Request by other means.
 	// It must be safe for concurrent use.
+	// Ask also carries the request by which [Dial] asks each server for its ID and the size of its group.
 	Nodes []coterie.NodeID
 	Ask   func(ctx context.Context, to coterie.NodeID, signed []byte) (reply []byte, err error)
 	// TryTimeout is how long f+1 replicas are waited for before all are asked, and then all again. Default 2 s.

@@ -40,8 +40,10 @@
 //   - Large states get fewer snapshots.
 //   - Replicas notice the lost disks of their peers.
 //   - Sessions get only limits that a quorum has had in Config.Driver.
+//     They change only while all replicas run.
 //
 // A replica refuses the journal of another replica or group, unless only earlier releases have written that journal.
+// Other names in Config.Voters, other Keys or another Group make another group.
 //
 // # Reports of faults
 //
@@ -67,6 +69,7 @@
 // # Limits and costs
 //
 // The protocol keeps nothing secret, and the members cannot change while it runs.
+// To compare releases and limits, each replica sends each peer one short message a second.
 //
 // The state machine must be deterministic. The bytes of its snapshots must be deterministic too, or a replica that is
 // far behind cannot be brought up to date. It takes a snapshot only if f+1 replicas attest the digest of its content.

@@ -79,6 +79,16 @@
 //
 // With three nodes the sum is at most 464 MiB, beside the state machine.
 //
+// # Limits
+//
+//   - The log in memory takes at most the sum of the first three rows above.
+//   - A snapshot is due when the journal has grown by 16 times [Config].MaxLogBytes since the last snapshot. A restart reads
+//     all of that journal.
+//   - A follower that needs a snapshot catches up if the cluster writes less than MaxLogBytes during the transfer.
+//   - After [Node.Close] of the leader, writes pause for some milliseconds.
+//   - If the leader's process is killed, writes pause for a tenth to a fifth of [Config].ElectionTimeout. The round trips and
+//     fsyncs of one election add to that. [Config].LeaseReads adds one ElectionTimeout.
+//
 // # Upgrades
 //
 // A cluster of release 1 gets an identity when all its members run a newer version. Until then nodes write only what

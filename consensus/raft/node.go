@@ -40,6 +40,8 @@ var _ consensus.Replica = (*Node)(nil)
 
 // Start starts a node, or restarts one from its journal. It returns as soon as the node runs, which is before a leader
 // is elected. Close it.
+//
+// Start refuses the journal of one of the node's peers.
 func Start(cfg Config) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1

@@ -32,9 +32,13 @@
 // # Members
 //
 // Each node must have all others as peers. Join adds a node while the group runs, and Evict removes a node for ever.
-// Call Join on every node, and Evict on one or more. While the nodes disagree on the members, they continue to
-// replicate but collect nothing. Metrics.Disagreeing shows this. The same holds while a node runs the first version of
-// this package.
+// While the nodes disagree on the members, they continue to replicate but collect nothing. Metrics.Disagreeing shows
+// this. The same holds while a node runs the first version of this package.
+//   - To add a node, call [Node.Join] on every node. Then start the new node with all others in Config.Peers.
+//   - To remove a node, call [Node.Evict] on one or more nodes. Its id is never used again.
+//   - Restore a node from a backup only if the node has made no change since the backup. It catches up when all its
+//     peers have answered, so evict dead peers.
+//   - After any other loss of data, and after [ErrOutdated], add a node with a new id and an empty journal. Evict the old id.
 //
 // # Fault model
 //
@@ -54,6 +58,7 @@
 // node a new id, unless you know that its copy is complete.
 //
 // Nodes refuse a node of another group.
+// Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
 //
 // An old copy may also lack a Join. Put all present members into Config.Peers of a restored node. A node that knows no
 // peer collects alone, and a text then cannot merge with the others any more.

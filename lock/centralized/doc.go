@@ -41,6 +41,7 @@
 // epoch. It needs half of all peers for that, rounded up, and with Lost negative all others. Then it works again, and holds
 // nothing. Nodes refuse a peer with other Config.Peers, and a node of another group. A Core without its Node makes none of these checks.
 // The peers miss a copy from the node's last run, such as the snapshot of a volume: start that node with an empty journal instead.
+// Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
 //
 // Byzantine peers are not tolerated. There are 2^32 epochs.
 //

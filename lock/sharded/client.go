@@ -21,6 +21,9 @@
 //   - A change of the list takes waiters out of their queues. They queue again, in any order.
 //   - The list has at most 1,024 primaries and changes at most 65,535 times. Do not delete its key.
 //   - The tokens of a primary must be below 2^48.
+//   - If the store is replaced, a Client loses its locks at the next renewal, unless a restored backup has its lease. Until
+//     then a lock can have two holders, so keep clients away from the new store for the longest TTL.
+//   - If the new store lacks the list of primaries, calls return [ErrList]. [Open] writes a new list from Config.Primaries.
 package sharded
 
 import (

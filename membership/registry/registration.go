@@ -44,6 +44,7 @@ type Registration struct {
 
 // Instance returns a copy of the instance with its defaults, its Check and its present health. You may pass it to Register,
 // to return after ErrRemoved. To change a registered instance, use [Registration.Update].
+// Clear the field Check to register the instance without its check.
 func (r *Registration) Instance() Instance {
 	in := r.stored()
 	in.Attributes = maps.Clone(in.Attributes)

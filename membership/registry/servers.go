@@ -16,6 +16,8 @@ import (
 //   - an instance that fails its check, because the check may be at fault, unless the query has IncludeUnhealthy;
 //   - an instance that is missing without a goodbye, because the registry may be at fault;
 //   - in a [DNS], the records of each higher priority number, if the query has no condition.
+//
+// To take an instance out for certain, close its [Registration] or remove the instance. A failing check is not enough.
 func Servers(r Registry, q Query) rpc.Servers {
 	if d, ok := r.(*DNS); ok {
 		return dnsServers{d, q}

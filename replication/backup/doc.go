@@ -12,6 +12,16 @@
 //	consensus.Driver (raft.Node)   its whole state   no
 //	percolator.DB                  its whole state   no, but it is one group with all its shards
 //
+// # A backup job
+//
+//  1. [Open] a directory that holds only backups, on another disk than the nodes.
+//  2. Call [Set.Take] with a deadline. If the deadline ends a wait, the error names the undecided transactions or the lock.
+//  3. Call [Set.Verify]. If it reports damage, take another backup.
+//  4. Call [Set.Prune] or [Set.PruneOlder].
+//
+// [Set.WithProgress] reports the progress of these calls and of a restore. The program examples/backup shows the steps for
+// txn/mvcc stores under two-phase commit.
+//
 // # Guarantees
 //
 //   - Writers go on. A backup has every write and transaction that was acknowledged before [Set.Take] began.
@@ -27,6 +37,7 @@
 //
 // Any number of goroutines and processes may use the folder of [Open]. A call waits as long as its context allows.
 // The locks are the files .write.lock and .read.lock, and end with their process.
+// Run all jobs on one folder as one user, because only the owner can read the files.
 //
 //	call               waits for
 //	Open, List, Info   nothing

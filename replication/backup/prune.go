@@ -13,6 +13,9 @@ import (
 // Prune removes old backups, and the data files that no remaining backup needs. The newest keep backups remain, and
 // the newest backup of each group. Prune removes nothing unless the newest files of each group pass [Set.Verify].
 //
+// If the error names a damaged file, take a new backup by [Set.TakeFull]. If that file is a *.manifest, replace it by a good
+// copy, or delete it.
+//
 // To give up a group for good, delete the files *.manifest of the backups that have it. The next Prune removes its data.
 func (s *Set) Prune(ctx context.Context, keep int) error {
 	return s.prune(ctx, keep, func(time.Time) bool { return true })

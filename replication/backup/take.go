@@ -34,6 +34,7 @@ func (s *Set) TakeFull(ctx context.Context, sources map[string]Source) (ID, erro
 // TakeDifferential is like [Set.Take], but writes each group's changes since the group's last full backup.
 // It writes the whole state if that backup's data is missing, damaged or of another store, or if the store
 // cannot give the changes. The size of the changes does not matter: call [Set.TakeFull] to get a new parent.
+// Do so when the changes grow large. A restore needs only two data files for each group.
 func (s *Set) TakeDifferential(ctx context.Context, sources map[string]Source) (ID, error) {
 	return s.take(ctx, sources, differential)
 }

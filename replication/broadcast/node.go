@@ -60,6 +60,7 @@ func Start(cfg Config) (*Node, error) {
 
 // Broadcast sends a message to all nodes, as Core.Broadcast does, and returns its number. Errors: the errors of
 // [Core.Broadcast]; or, if the message was not sent, the error of ctx or coterie.ErrClosed.
+// The error is coterie.ErrLostDisk once the node has learned that its disk is empty or an older copy: see Config.FormerPeers.
 func (n *Node) Broadcast(ctx context.Context, payload []byte) (number uint64, err error) {
 	failed := n.host.Do(ctx, func(now time.Time, core *Core) { number, err = core.Broadcast(now, payload) })
 	return number, errors.Join(failed, err)

@@ -43,6 +43,22 @@
 // While any node of the chain is down or cut off, there are no updates, and after Lease no reads. This lasts until the
 // node is back or left out. After it was left out, updates wait until the leases granted to it have ended.
 //
+// # Empty nodes and wrong addresses
+//
+// An empty node learns views only from its Config.Master, as long as the master answers. Without a master, do not call
+// Configure only on a learner that has no entries yet: the chain takes no view from it.
+//
+// An empty node knows no identity, so a wrong address makes it look like a wiped member of another chain. That chain takes
+// no view from the node, and keeps its record of the real member's disk. Its master may still leave out the real member.
+// With Config.Join the member returns by itself.
+//
+// An empty node can join the wrong chain in two cases. In both, correct the address, and start the node with an empty data
+// directory again.
+//   - No master answers the node. The node may take the view of the other chain. Configure then returns [ErrView], or the
+//     log says "a view that its master has not decided".
+//   - Both chains are in the same epoch, have tails of the same name, and have just let in a learner of the node's name.
+//     The node may take the other chain's data. Its own chain then logs "peer refused".
+//
 // # Rules for views
 //
 //   - Each epoch follows the one before, by one decision after the other.

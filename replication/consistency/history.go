@@ -9,6 +9,7 @@ import (
 )
 
 // ErrHistory is wrapped by every error about a malformed history.
+// The readers also return it for an entry without a client, text after an entry, and an answer that does not match its invocation.
 var ErrHistory = errors.New("consistency: malformed history")
 
 // Operation is one call of one client and its outcome.

@@ -37,6 +37,7 @@
 //     then miss writes. Just after Start, requests wait up to 1 s for the peers to recognise the journal.
 //   - Nodes refuse a node with another Config.N, and a node of another group. A Node that has met only such peers answers
 //     each request with coterie.ErrNoQuorum.
+//   - Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
 //   - Messages are lost, repeated, delayed and reordered. A node drops a message that is older than a quarter of
 //     Config.Grace, or was meant for an earlier start of the node.
 //   - Nodes are not Byzantine.

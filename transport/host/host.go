@@ -15,6 +15,7 @@
 // Fault model: a Host stops for good (fail-stop) when the journal returns an error, or when the core or the handler
 // panics. Err and Done report the stop. Malformed messages change nothing. Metrics counts each one, and the log has
 // one warning about each sender in ten minutes.
+// Other lasting faults are also logged once in ten minutes.
 //
 // A core spins if it keeps asking for a Tick at a time in the past, and the Tick saves, sends and emits nothing. After
 // 500 such Ticks the host logs a warning, and gives the core at most 1,000 of them a second. Messages and calls are not

@@ -64,6 +64,7 @@ type Target struct {
 }
 
 // ServerList lists the servers of a Client at one moment.
+// Code that filters a list must filter Backups and Unhealthy too, because a Client may call them.
 type ServerList struct {
 	Servers []Target
 	Left    []coterie.NodeID // the servers that said goodbye since the previous list

@@ -286,6 +286,7 @@ func (s *Store) Begin() *Tx {
 // in a transaction across nodes. The error is ErrPrepared once the transaction is prepared. It is txn.ErrUnknown after
 // an Abort of the ID, a refused Prepare, or a Close since an earlier Join. A part of the work may then be lost, so the
 // rest must not commit. The store remembers the newest 65,536 such IDs.
+// Try the transaction again under a new ID.
 func (s *Store) Join(id txn.ID) (*Tx, error) {
 	if id == "" {
 		return nil, errors.New("mvcc: Join without an ID")

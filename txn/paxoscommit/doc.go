@@ -21,6 +21,9 @@
 // under its old name. An acceptor that does so counts for nothing, and its Node stops with coterie.ErrLostDisk. The peers miss
 // the loss at other nodes, and a copy from an acceptor's last run. A resource must not serve txn/twophase at the same time.
 //
+// Nodes refuse a node of another group.
+// Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
+//
 // A coordinator waits for a decision for ten minutes plus twice Config.PrepareTimeout, and then reports an unknown outcome.
 // The acceptors keep the decision for a silent coordinator twice as long, so clock rates must differ by less than a
 // factor of two. If a node of release 2 has handled the transaction, they may keep the decision until the acknowledgement.

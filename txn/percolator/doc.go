@@ -18,6 +18,8 @@
 //
 // A DB is a source and a target of package replication/backup. [DB.Freeze] reads all [Shards] at one moment. Separate
 // backups of the shards can hold half a transaction. With one shard, a backup of its store and of the oracle's node works too.
+// Each shard stores the list of all shards, so a backup with a missing, empty or foreign shard fails with [ErrShards].
+// [DB.Restore] needs an empty store, and works with any oracle.
 //
 // # Limits and costs
 //

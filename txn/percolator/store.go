@@ -12,6 +12,8 @@ import (
 
 // Store is a key-value store that is linearizable for each key. It must be safe for concurrent use, and hold values of
 // [MaxRowBytes]. Neither side changes a value after passing it.
+//
+// Clients use the keys below "row/", and the keys "clients", "crowded", "probe", "shards" and "waste".
 type Store interface {
 	// Get returns the value of a key and its version. A missing key has the version 0, and is no error.
 	Get(ctx context.Context, key string) (value []byte, version uint64, err error)

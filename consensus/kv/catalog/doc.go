@@ -24,9 +24,18 @@
 // service, and watches the store until the service was unused for a minute or two. It does so for up to 1024 names, and
 // reads further names from the store each time.
 //
-// The first registration writes the key "identity" below Config.Prefix. Delete it only to empty the store for a restore. A
-// replaced store knows only the aliases, delegations and removals of its backup. The earlier registration of an id can win if:
-//   - its process runs release 2, or kv.Config.Validate refuses that key;
+// # A replaced store
+//
+// A Catalog needs no restart: it logs the event, reads again and registers again. The new store knows only the aliases,
+// delegations and removals of its backup, so repeat the others. A [Worker] loses its lease at the next renewal, unless the
+// backup has the lease. Until then two Workers can have one number, so keep clients away from the new store for the longest TTL.
+//
+// The first registration writes the key "identity" below Config.Prefix. A replaced store also gets keys below "origin/" there.
+// A kv.Config.Validate must accept both. A store with the key "identity" is not empty, so it refuses a restore. Stop the
+// catalogs and delete that key first. Do not delete it for another reason.
+//
+// In a replaced store, the earlier registration of an id can win if:
+//   - its process runs release 2, or kv.Config.Validate refuses the key "identity";
 //   - the store has gone back to a copy of its folders;
 //   - the later registration began in a second store, and then a backup of the first store was restored.
 package catalog

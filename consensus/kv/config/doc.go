@@ -14,6 +14,7 @@
 //   - During an outage Get returns the last value. Err reports the outage within 10 s.
 //   - If the store is replaced by an empty one or by a backup, a reader takes the value of the new store, even an older
 //     version. If the new store has no value, the reader keeps its last value and Err returns ErrNoVersion.
+//     Put the value again in that case. The reader logs the replacement, and needs no restart.
 //
 // # Limits
 //

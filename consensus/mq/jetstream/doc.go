@@ -3,6 +3,7 @@
 // Use it when the messages outgrow the memory of an mq.Store. Stay with the Store if you need a feature from the list below.
 // Each queue and each partition is a stream on disk. One more stream holds the declarations, and another the failures of
 // messages and the names of deleted queues.
+// The name of the latter is PREFIX_histories. The permissions of the NATS user must include STREAM.MSG.DELETE and STREAM.PURGE.
 //
 // The Broker routes and filters in the client, so all publishers must use this package.
 //
@@ -13,6 +14,7 @@
 //   - A Commit is as durable as the server makes it. By default the server syncs every two minutes; set its sync_interval to
 //     "always" to match a Store.
 //   - When an acknowledgement returns, the ID and the space of its message are free.
+//   - Failures, releases and timeouts of a message are counted separately.
 //   - Declare deletes no message of a queue. A new TTL holds only for new messages, and a lower limit only refuses messages.
 //   - An answer to a delivery of a deleted queue touches no message of a new queue.
 //   - If an operator deletes the consumer of a queue, Take creates it again. Tokens go on rising, unless the server's clock is

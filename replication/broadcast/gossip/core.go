@@ -81,6 +81,7 @@ func (c *Core) Replay([]byte) error { return errors.New("gossip: a record, thoug
 
 // Broadcast sends a message to all nodes, and delivers it to this one. The payload must not be changed any more. It
 // returns an error for a payload over Config.MaxMessage.
+// That limit does not apply to the messages of other nodes: a longer message is delivered.
 func (c *Core) Broadcast(now time.Time, payload []byte) (number uint64, err error) {
 	c.now = now
 	if len(payload) > c.cfg.MaxMessage {

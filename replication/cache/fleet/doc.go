@@ -34,6 +34,7 @@
 //   - Gets that reach the home during a write wait for that write. If it fails, their load goes before the next write.
 //   - Without the master, all terms end within one lease, running Stores are cancelled, and all calls wait. The values
 //     stay in memory. Choose a Lease longer than an election of the master.
+//     An outage of the master can thus fail a running Set.
 //   - DeleteTag and Clear repeat until all nodes answer within half a lease. Choose a Lease of several round trips.
 //   - A node that reaches the master stays in the list. Nodes that cannot reach it wait for its keys.
 //
@@ -62,6 +63,7 @@
 //     so they pass the larger values.
 //   - Replies that wait for a window take up to MaxBytes more, or 128 MiB, and half of that for one window. Beyond that
 //     the readers ask again, and the home may load again.
+//   - A node may decline to keep a large loaded value, as the default policy of package cache does.
 //   - Each change of the node list removes all copies, and the values whose home has changed. A node removes all its
 //     values if it has missed another node's whole stay, and that node may have written.
 //   - After a failed renewal, a home starts no load of that stale value for a pause. It doubles from 100 ms to 10 s.

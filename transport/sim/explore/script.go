@@ -10,6 +10,7 @@ import (
 
 // Script makes the steps that come before an exploration: deep bugs need a run that leads up to them. A step that is not
 // possible ends the script, and is the error of Check. With Model.SlowDisk, each step waits for its saves.
+// A step that names an unknown node is an error too.
 type Script struct {
 	w   *walk
 	err error
