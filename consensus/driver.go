@@ -93,7 +93,7 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 	}}
 	err := d.run.init(cfg, replica.Config{
 		Node: d.id, Incarnation: rand.Uint64(), Read: d.answerRead, Stopped: d.answerAll, Closed: errStopped, Diverged: d.diverged,
-		Matched: d.matched, Leader: &replica.Leader{State: d.leaderState, Wall: cfg.Clock, Propose: d.proposeOwn},
+		Matched: d.matched, Leader: &replica.Leader{State: d.leaderState, Wall: cfg.Clock, Propose: d.proposeOwn, Compare: d.CompareStates},
 	})
 	if err != nil {
 		return nil, err

@@ -154,6 +154,7 @@ func (a *Applier) idle() {
 	a.cfg.Machine.Readable(a.cfg.Read)
 	a.capture(nil)
 	a.tick()
+	a.compareAfterChange()
 }
 
 func (a *Applier) lock() {

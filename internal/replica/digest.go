@@ -97,18 +97,23 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 // judge reports the result once both digests are known.
 func (a *Applier) judge(c *comparison) {
-	switch {
-	case c.own == nil || c.theirs == nil:
-	case bytes.Equal(c.own, c.theirs):
+	if c.own == nil || c.theirs == nil {
+		return
+	}
+	equal := bytes.Equal(c.own, c.theirs)
+	if equal {
 		a.cfg.Log.Info("the states are equal", "node", a.cfg.Node, "peer", c.peer, "index", c.index)
 		if a.cfg.Matched != nil {
 			a.cfg.Matched(c.index, c.peer)
 		}
-	default:
+	} else {
 		a.cfg.Log.Error("the state of this replica differs from the state of the peer; "+
 			"if the other replicas say so too, the peer is wrong; correct the build of the wrong replica, and replace its disk",
 			"replica", a.cfg.Node, "peer", c.peer, "index", c.index)
 		a.cfg.Diverged(c.index, c.peer)
+	}
+	if err := a.cfg.Machine.results.compared(c.peer, equal); err != nil {
+		a.Put(failure{fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)})
 	}
 }
 

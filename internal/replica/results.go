@@ -3,12 +3,14 @@ package replica
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -38,7 +40,7 @@ const (
 	keptMarks = 8
 )
 
-const validateRemedy = `start with the former version, write once, and follow "Change Validate" in docs/operations.md`
+const validateRemedy = `start with the former version, write once, and follow "Change Validate" in docs/groups.md`
 
 // mark is the checksum of the results through an index.
 type mark struct{ index, sum uint64 }
@@ -56,6 +58,9 @@ type formerRun struct {
 //  1. The entries that the last run has applied must give its checksum.
 //  2. The entries that only other nodes have applied must not be refused. Suppose that the leader has acknowledged a write, and
 //     that both followers were closed before they applied it. If they refused it now, they would go on without the write.
+//
+// A looser Validate passes part 2 although it executes a refused write. Only the other nodes know the former verdict, and a
+// snapshot may hide it from their own replay. So the replicas also compare their states after the change.
 type results struct {
 	sum   uint64
 	marks []mark // the places at which a replay may begin, oldest first
@@ -65,6 +70,9 @@ type results struct {
 	differs bool       // the new version has failed its trial
 	started time.Time  // the beginning of this run
 	whole   bool       // this run has applied all entries that earlier runs have applied
+
+	compareDue bool // the version has changed, and this node has not yet begun a comparison of the states
+	unproven   bool // part 2 had entries, and no comparison has confirmed the state since
 }
 
 // onTrial reports whether the folder must still name the former version, so that the node can go back.
@@ -84,6 +92,7 @@ func (r *results) add(epoch uint64, at time.Time, result []byte) {
 		r.whole = r.former == nil && at.After(r.started)
 	case !r.onTrial():
 	case r.beforeChange(epoch, at):
+		r.unproven = true
 		r.differs = r.differs || bytes.Contains(result, []byte(Refusal))
 	default:
 		r.change = ""
@@ -113,6 +122,19 @@ func (r *results) reach(index uint64) error {
 		return fmt.Errorf("%s, and the new Validate gives a command before entry %d another verdict or error text: %s", r.change, index+1, validateRemedy)
 	}
 	return nil
+}
+
+// compared takes the result of a comparison with a peer. It returns an error if the new version explains a difference.
+func (r *results) compared(peer coterie.NodeID, equal bool) error {
+	if r == nil || !r.unproven {
+		return nil
+	}
+	if equal {
+		r.unproven = false
+		return nil
+	}
+	return fmt.Errorf("%s has changed before this replica had applied its whole log, and now its state differs from the state of %s: "+
+		`see "Change Validate" in docs/groups.md`, ValidateVersion, peer)
 }
 
 // captured notes a snapshot of the present state.
@@ -149,6 +171,24 @@ func (a *Applier) followResults(own Settings, fresh bool) {
 	if a.staleResults {
 		m.results.former = a.loadResults()
 	}
+}
+
+// compareAfterChange makes a leader compare the states of all replicas once, if its ValidateVersion has changed. Byzantine
+// replicas compare their states at each snapshot anyway.
+func (a *Applier) compareAfterChange() {
+	r := a.cfg.Machine.results
+	if r == nil || !r.compareDue || a.cfg.Machine.Byzantine || a.cfg.Leader == nil {
+		return
+	}
+	if _, leads, _ := a.cfg.Leader.State(); !leads {
+		return
+	}
+	r.compareDue = false
+	a.runner.background(func() {
+		if err := a.cfg.Leader.Compare(context.Background()); err != nil { // it also returns when the node stops
+			a.After(time.Second, func() { r.compareDue = true })
+		}
+	})
 }
 
 // wall reads the clock by which this node would stamp entries.

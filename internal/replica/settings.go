@@ -137,6 +137,7 @@ func (a *Applier) admitChange(name, former, value string) error {
 		return fmt.Errorf("%s, and the last run has left no results to compare: %s", change, validateRemedy)
 	}
 	results.change = change
+	results.compareDue = true
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"slices"
 	"time"
 )
@@ -15,6 +16,8 @@ type Leader struct {
 	// Propose proposes a command, which is empty for a tick. Unless it returns an error, the protocol calls
 	// Applier.Answered when the proposal has its answer.
 	Propose func(command []byte) error
+	// Compare is the CompareStates of the Node. It is needed only if the node can lead, and not in a simulation.
+	Compare func(context.Context) error
 }
 
 // Consent is an event of a Byzantine group: it says whether enough replicas would vote for the limits of this replica. While

@@ -22,7 +22,7 @@ func (n *Node) newApplier(simulator *replica.Simulator) (*replica.Applier, error
 		Folder: snap.Folder{Files: n.cfg.Snapshots, Package: "chain", Corrupt: ErrCorruptSnapshot},
 		Closed: coterie.ErrClosed, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
 		Event: n.perform, Read: n.answerRead, Stopped: n.stopped,
-		Leader:  &replica.Leader{State: n.leaderState, Wall: n.cfg.Clock, Propose: n.proposeOwn},
+		Leader:  &replica.Leader{State: n.leaderState, Wall: n.cfg.Clock, Propose: n.proposeOwn, Compare: n.CompareStates},
 		Capture: n.machine.snapshot, Restore: n.restore, Compact: n.compact, Diverged: n.diverged,
 	})
 }

@@ -41,7 +41,7 @@ func (n *Node) newApplier(simulator *replica.Simulator) (*replica.Applier, error
 		Folder: snap.Folder{Files: n.cfg.Snapshots, Package: "primarybackup", Corrupt: ErrCorruptSnapshot},
 		Closed: errStopped, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
 		Event: n.perform, Read: n.answerRead, Stopped: n.stopped,
-		Leader:  &replica.Leader{State: n.leaderState, Wall: n.cfg.Clock, Propose: n.proposeOwn},
+		Leader:  &replica.Leader{State: n.leaderState, Wall: n.cfg.Clock, Propose: n.proposeOwn, Compare: n.CompareStates},
 		Capture: n.capture, Restore: n.machine.restore, Compact: n.compact, Diverged: n.diverged, SnapshotsEmptyLog: true,
 	})
 }

@@ -1,9 +1,12 @@
 package protocols
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,6 +28,9 @@ func onValidated(t *testing.T, protocols, founders string, test func(v validated
 	t.Helper()
 	onEach(t, protocols, founders, func(g *group) {
 		v := validated{g, map[coterie.NodeID]*kv.Store{}}
+		for _, id := range g.founders {
+			g.member(id).link = &deafLink{Transport: g.member(id).link}
+		}
 		v.restart(1)
 		test(v)
 	})
@@ -44,7 +50,9 @@ func (v validated) startVersion(id coterie.NodeID, version int) error {
 
 func (v validated) closeAll() {
 	for _, m := range v.members {
-		_ = m.Close() // it repeats the error of a node that has stopped
+		if m.node != nil {
+			_ = m.Close() // it repeats the error of a node that has stopped
+		}
 	}
 }
 
@@ -184,5 +192,67 @@ func TestLateReplicaTakesTheRefusalsOfTheNewValidate(t *testing.T) {
 		require.NoError(v, v.startVersion("c", 2))
 		require.NoError(v, v.put("1"))
 		v.requireKeys("x", "1")
+	})
+}
+
+// A stalled follower has a refused write in its log. The snapshots of the others hide that write from their replay.
+func TestLooserValidateStopsAReplicaThatMissedTheFormerVerdict(t *testing.T) {
+	onValidated(t, "raft paxos", "abc", func(v validated) {
+		require.NoError(v, v.put("x"))
+		leader := v.members["a"].node.(coterie.Replica).Status().Leader
+		followers := slices.DeleteFunc(slices.Clone(v.founders), func(id coterie.NodeID) bool { return id == leader })
+		late := followers[0]
+		link := v.members[late].link.(*deafLink)
+		link.after.Store(new("last words"))
+		_, err := v.client().Put(v.Context(), "1", []byte("last words"))
+		require.ErrorIs(v, err, kv.ErrInvalid)
+		time.Sleep(500 * time.Millisecond)
+		v.snapshot(leader, followers[1])
+		require.NoError(v, v.members[followers[1]].Close()) // no handover adds an entry
+		v.closeAll()
+		link.after.Store(nil)
+		link.deaf.Store(false)
+
+		require.NoError(v, errors.Join(v.startVersion(leader, 2), v.startVersion(followers[1], 2)))
+		time.Sleep(10 * time.Second)
+		require.NoError(v, v.startVersion(late, 2))
+		time.Sleep(10 * time.Second)
+		if v.protocol == "raft" {
+			require.ErrorContains(v, v.members[late].Err(), "before this replica had applied its whole log")
+		} else {
+			v.requireKeys("x")
+		}
+
+		v.restart(1)
+		v.requireKeys("x")
+	})
+}
+
+// deafLink drops all messages behind the message that contains a text.
+type deafLink struct {
+	coterie.Transport
+	after atomic.Pointer[string]
+	deaf  atomic.Bool
+}
+
+func (l *deafLink) Receive(handle func(coterie.NodeID, []byte)) {
+	l.Transport.Receive(func(from coterie.NodeID, payload []byte) {
+		if handle == nil || l.deaf.Load() {
+			return
+		}
+		if text := l.after.Load(); text != nil && bytes.Contains(payload, []byte(*text)) {
+			l.deaf.Store(true)
+		}
+		handle(from, payload)
+	})
+}
+
+func TestReplicasCompareTheirStatesOnlyAfterAChangeOfValidate(t *testing.T) {
+	onValidated(t, "raft paxos chain primarybackup", "abc", func(v validated) {
+		require.NoError(v, v.put("x"))
+		v.restart(1)
+		require.NotContains(v, v.members["c"].log.String(), "the states are equal")
+		v.restart(2)
+		require.Contains(v, v.members["c"].log.String(), "the states are equal")
 	})
 }
