@@ -10,7 +10,7 @@ import (
 
 // NodeID names a node for ever. A restarted node keeps its NodeID. A node whose disk was wiped has forgotten its
 // promises, so it needs a new NodeID unless its protocol notices the loss. A Raft node notices it and keeps its NodeID.
-// docs/operations.md has the rule of each protocol, under "Lost disks in other groups".
+// "Lost disks in other groups" in docs/groups.md has the rule of each protocol.
 type NodeID string
 
 // Core is one node's part of a protocol: a deterministic, single-threaded state machine. It does no I/O, starts no

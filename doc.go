@@ -44,7 +44,7 @@
 //
 // # Layers
 //
-// Imports only point down:
+// A package imports lower layers, its parent, and a few shared siblings, such as replication/wal:
 //
 //	7  examples       whole programs
 //	6  txn            transactions across nodes
@@ -55,6 +55,10 @@
 //	1  clock, hashring, quorum: values and functions
 //	0  this package
 //
+// The packages quorum/abd and crdt/gossip stand beside their subjects, but belong to layer 3, because they need a host.
+//
 // Some functions coordinate other nodes without being a protocol between peers, such as a quorum read or a call with
 // retries. They are ordinary blocking Go: a context first, errors returned, goroutines joined before the call returns.
+//
+// Constructors take a Config. Their error may name several wrong fields.
 package coterie

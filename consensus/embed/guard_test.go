@@ -136,7 +136,7 @@ func TestGuardChecksGoClients(t *testing.T) {
 	}
 }
 
-// TestProcedureEncryptAndChangeTheKey follows docs/operations.md.
+// TestProcedureEncryptAndChangeTheKey follows docs/groups.md.
 func TestProcedureEncryptAndChangeTheKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")

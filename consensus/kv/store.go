@@ -37,7 +37,7 @@ type Config struct {
 	//
 	// A replica then replays the log behind its snapshot. If the new Validate changes a result there, the replica stops with an
 	// error, and can go back to the former version. A snapshot before Close avoids that. A replica that was not closed starts
-	// only with its former number. See "Change Validate" in docs/operations.md.
+	// only with its former number. See "Change Validate" in docs/groups.md.
 	ValidateVersion int
 }
 

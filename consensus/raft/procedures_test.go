@@ -19,7 +19,7 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// The tests of this file run the procedures of docs/operations.md, each named after its heading.
+// The tests of this file run the procedures of docs/operations.md and docs/groups.md, each named after its heading.
 
 func TestProcedureMakeCertificates(t *testing.T) {
 	openssl, err := exec.LookPath("openssl")
@@ -172,7 +172,7 @@ func TestProcedureMoveANode(t *testing.T) {
 	})
 }
 
-func TestProcedureRestoreFromACopiedFolder(t *testing.T) {
+func TestProcedureRestoreFromACopiedDirectory(t *testing.T) {
 	procedure(t, three, func(ctx context.Context, t *testing.T, c *nodes) {
 		c.awaitApplied(ctx, "a")
 		c.stop("a")

@@ -30,21 +30,20 @@
 // If a replica's clock runs ahead of the others by more than Config.Drift, leases end before their holders know. If it
 // runs behind, the leases of dead holders last longer.
 //
-// If the store loses data, an old holder notices that only at its next renewal, and a waiter may enter earlier. To rule out
-// two holders, keep clients away from the new store for the longest TTL. In an empty store the tokens also begin again.
+// If the store loses data, an old holder notices that only at its next renewal, and a waiter may enter earlier. A restore
+// keeps only the leases of its backup. To rule out two holders, keep clients away from the new store for the longest TTL.
+// In an empty store the tokens also begin again.
 //
 // # Costs
 //
-// The time of an acquisition has three parts. The lock benchmark measures their means in its rows client=tcp:
+// The time of an acquisition has three parts:
 //
-//	part      1 caller   16 callers   measured as
-//	network   19%         2%          the command's time at the client, less its time at the leader
-//	commit    75%         5%          the command's time at the leader: replicate, sync and apply
-//	queue      6%        93%          the rest of Acquire: the wait for earlier holders, and the Client's own work
-//	total     0.7 ms     14 ms
+//	network   the command's time at the client, less its time at the leader
+//	commit    the command's time at the leader: replicate, fsync and apply
+//	queue     the rest of Acquire: the wait for earlier holders, and the Client's own work
 //
-// The callers share one lock and release it at once. The Client uses loopback TCP. The three replicas share one process
-// and one disk. benchmarks/RESULTS.md has the times, and benchmarks/README.md has the command and the machine.
+// benchmarks/RESULTS.md has their means, in the rows client=tcp of the lock benchmark. There the callers share one lock and release
+// it at once. The Client uses loopback TCP, and three replicas share one process and one disk.
 //
 // On a real network, add a round trip to the leader to "network", and a round trip between replicas to "commit".
 // Each caller ahead adds its holding time and one hand-over to "queue". A hand-over costs about "network" plus "commit".

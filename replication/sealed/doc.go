@@ -8,7 +8,7 @@
 //	snapshots, err := sealed.NewSnapshots(folder, sealed.Config{Keys: keys, Owner: "a"})
 //	node, err := raft.Start(raft.Config{ID: "a", Voters: voters, Journal: journal, Snapshots: snapshots, StateMachine: store})
 //
-// backup.New over sealed snapshots gives encrypted backups. docs/operations.md has the steps to encrypt a cluster and to change a key.
+// backup.New over sealed snapshots gives encrypted backups. docs/groups.md has the steps to encrypt a cluster and to change a key.
 //
 // # Guarantees
 //

@@ -20,7 +20,7 @@ import (
 var (
 	errPeerLost = errors.New("its votes count again when it has proved itself up to date; that needs a quorum of other replicas")
 	errOwnLoss  = errors.New("this replica has lost its disk or runs on an older copy, unless the peer is faulty; " +
-		`see "Lost disks in other groups" in docs/operations.md`)
+		`see "Lost disks in other groups" in docs/groups.md`)
 )
 
 // Run adds the duties of a Node, before the replay: the gate, and the limits of the driver's sessions. With accept the
