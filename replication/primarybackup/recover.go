@@ -65,7 +65,10 @@ func (c *Core) askNext() {
 
 func (c *Core) ask() {
 	r := &c.recovery
-	r.due = c.now.Add(4 * c.cfg.Heartbeat)
+	// The wait doubles, because onReturn drops the answer of a backup once the next one is asked. With a fixed wait below the
+	// round trip, no answer would ever be taken.
+	wait := max(4*c.cfg.Heartbeat, c.now.Sub(r.begun))
+	r.due = c.now.Add(min(wait, 64*c.cfg.Heartbeat))
 	at, _ := c.log.term(r.from)
 	last := c.log.lastTerm()
 	c.send(r.asking, &message{kind: kindView, view: c.view}) // it may not have heard
