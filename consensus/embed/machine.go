@@ -261,6 +261,9 @@ func (m *machine) Settings() map[string]string {
 	return all
 }
 
+// SnapshotsVary reports whether the machine has a user's part, which may write a map in random order.
+func (m *machine) SnapshotsVary() bool { return m.parts[kindCustom].StateMachine != nil }
+
 // Empty implements consensus.Restorable.
 func (m *machine) Empty() bool {
 	for _, p := range m.active() {

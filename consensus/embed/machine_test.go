@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/consensustest"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -258,4 +259,9 @@ func FuzzMachine(f *testing.F) {
 		require.NoError(t, m.Restore(bytes.NewReader(snapshotOf(m))))
 		_ = m.Restore(bytes.NewReader(input))
 	})
+}
+
+func TestOnlyAMachineWithoutAUsersPartIsComparedUnasked(t *testing.T) {
+	require.False(t, replica.Find(must(newMachine(Config{}))).SnapshotsVary)
+	require.True(t, replica.Find(must(newMachine(Config{StateMachine: new(counter)}))).SnapshotsVary)
 }

@@ -142,6 +142,10 @@ func (a *Applier) handle(event any) (err error) {
 	default:
 		err = a.cfg.Event(event)
 	}
+	if r := a.cfg.Machine.results; r != nil && r.diverged != nil {
+		return r.diverged
+	}
+	a.warnUnproven()
 	if a.labels != nil && err == nil && a.cfg.Machine.Index > 0 && !a.cfg.Machine.results.onTrial() {
 		a.storeLabels()
 		err = a.removeResults()

@@ -112,9 +112,7 @@ func (a *Applier) judge(c *comparison) {
 			"replica", a.cfg.Node, "peer", c.peer, "index", c.index)
 		a.cfg.Diverged(c.index, c.peer)
 	}
-	if err := a.cfg.Machine.results.compared(c.peer, equal); err != nil {
-		a.Put(failure{fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)})
-	}
+	a.confirm(c.peer, equal)
 }
 
 func (a *Applier) digestEntry(c *comparison) []byte {

@@ -22,6 +22,9 @@ type Methods struct {
 
 	AdvanceSnapshot func(snapshot []byte, gap uint64) ([]byte, error)
 
+	// SnapshotsVary says that equal states may give snapshots of different bytes. The runtime then starts no comparison by itself.
+	SnapshotsVary bool
+
 	// Byzantine says that any replica may refuse a command, because all replicas check it before they vote. It
 	// also says that the Core chooses the index of each snapshot, because other replicas must attest it.
 	Byzantine bool
@@ -98,6 +101,9 @@ func Find(machine any) (m Methods) {
 	}
 	if x, ok := machine.(batcher); ok {
 		m.EndBatch = x.EndBatch
+	}
+	if x, ok := machine.(interface{ SnapshotsVary() bool }); ok {
+		m.SnapshotsVary = x.SnapshotsVary()
 	}
 	m.Durable, _ = machine.(Durable)
 	m.Restorable, _ = machine.(Restorable)

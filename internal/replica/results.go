@@ -3,14 +3,12 @@ package replica
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -40,7 +38,8 @@ const (
 	keptMarks = 8
 )
 
-const validateRemedy = `start with the former version, write once, and follow "Change Validate" in docs/groups.md`
+const validateRemedy = `start with the former version, write once, and follow "Change Validate" in docs/groups.md; ` +
+	`if the other replicas already work with the new version, replace the disk of this replica instead`
 
 // mark is the checksum of the results through an index.
 type mark struct{ index, sum uint64 }
@@ -60,7 +59,7 @@ type formerRun struct {
 //     that both followers were closed before they applied it. If they refused it now, they would go on without the write.
 //
 // A looser Validate passes part 2 although it executes a refused write. Only the other nodes know the former verdict, and a
-// snapshot may hide it from their own replay. So the replicas also compare their states after the change.
+// snapshot may hide it from their own replay. So the replicas also compare their states after the change: see confirm.go.
 type results struct {
 	sum   uint64
 	marks []mark // the places at which a replay may begin, oldest first
@@ -71,8 +70,11 @@ type results struct {
 	started time.Time  // the beginning of this run
 	whole   bool       // this run has applied all entries that earlier runs have applied
 
-	compareDue bool // the version has changed, and this node has not yet begun a comparison of the states
-	unproven   bool // part 2 had entries, and no comparison has confirmed the state since
+	compareDue bool  // the version has changed, and this node has not yet begun a comparison of the states
+	unproven   bool  // part 2 had entries, and no comparison has confirmed the state since
+	warned     bool  // the log has reported that
+	kept       bool  // a snapshot has the unproven state
+	diverged   error // the comparison has refuted the unproven state; it stops the replica before the next event
 }
 
 // onTrial reports whether the folder must still name the former version, so that the node can go back.
@@ -118,29 +120,20 @@ func (r *results) reach(index uint64) error {
 		r.whole = true
 		r.differs = r.onTrial() && r.sum != end.sum
 	}
+	if r.differs && r.unproven {
+		return fmt.Errorf("%s, and the new Validate refuses entry %d, whose former verdict this replica does not know: %s", r.change, index, validateRemedy)
+	}
 	if r.differs {
 		return fmt.Errorf("%s, and the new Validate gives a command before entry %d another verdict or error text: %s", r.change, index+1, validateRemedy)
 	}
 	return nil
 }
 
-// compared takes the result of a comparison with a peer. It returns an error if the new version explains a difference.
-func (r *results) compared(peer coterie.NodeID, equal bool) error {
-	if r == nil || !r.unproven {
-		return nil
-	}
-	if equal {
-		r.unproven = false
-		return nil
-	}
-	return fmt.Errorf("%s has changed before this replica had applied its whole log, and now its state differs from the state of %s: "+
-		`see "Change Validate" in docs/groups.md`, ValidateVersion, peer)
-}
-
 // captured notes a snapshot of the present state.
 func (r *results) captured(index uint64) {
 	if r != nil {
 		r.marks = append(r.marks[max(len(r.marks)+1-keptMarks, 0):], mark{index, r.sum})
+		r.kept = r.unproven
 	}
 }
 
@@ -157,6 +150,7 @@ func (r *results) restored(index uint64) error {
 		}
 	}
 	r.marks = nil
+	r.unproven = false
 	r.captured(index)
 	return r.reach(index)
 }
@@ -171,24 +165,6 @@ func (a *Applier) followResults(own Settings, fresh bool) {
 	if a.staleResults {
 		m.results.former = a.loadResults()
 	}
-}
-
-// compareAfterChange makes a leader compare the states of all replicas once, if its ValidateVersion has changed. Byzantine
-// replicas compare their states at each snapshot anyway.
-func (a *Applier) compareAfterChange() {
-	r := a.cfg.Machine.results
-	if r == nil || !r.compareDue || a.cfg.Machine.Byzantine || a.cfg.Leader == nil {
-		return
-	}
-	if _, leads, _ := a.cfg.Leader.State(); !leads {
-		return
-	}
-	r.compareDue = false
-	a.runner.background(func() {
-		if err := a.cfg.Leader.Compare(context.Background()); err != nil { // it also returns when the node stops
-			a.After(time.Second, func() { r.compareDue = true })
-		}
-	})
 }
 
 // wall reads the clock by which this node would stamp entries.

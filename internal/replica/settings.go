@@ -131,6 +131,8 @@ func (a *Applier) admitChange(name, former, value string) error {
 	switch {
 	case name != ValidateVersion || results == nil:
 		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
+	case former == divergedVersion:
+		return errDiverged
 	case value == "0": // see MayHaveChanged
 		return fmt.Errorf("%s: give this Validate a number other than 0, also if it is an earlier one", change)
 	case results.former == nil:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/transport/host"
 )
 
 const withLog = "raft paxos chain primarybackup " + byzantine
@@ -74,10 +75,25 @@ func (v validated) put(key string) error {
 }
 
 func (v validated) client() *kv.Client {
-	leader := v.members["a"].node.(coterie.Replica).Status().Leader
+	var leader coterie.NodeID
+	for id, m := range v.members {
+		if m.node.(coterie.Replica).Status().Leader == id && !closed(m.Done()) {
+			leader = id
+		}
+	}
+	require.NotEmpty(v, leader, "no replica leads")
 	client, err := kv.NewClient(kv.ClientConfig{Replica: v.members[leader].node.(coterie.Replica)})
 	require.NoError(v, err)
 	return client
+}
+
+func closed(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
 }
 
 func (v validated) snapshot(ids ...coterie.NodeID) {
@@ -195,36 +211,78 @@ func TestLateReplicaTakesTheRefusalsOfTheNewValidate(t *testing.T) {
 	})
 }
 
-// A stalled follower has a refused write in its log. The snapshots of the others hide that write from their replay.
+// hideRefusal stalls a follower that has a refused write in its log. The other replicas take snapshots, and go on with a version
+// that permits the write. The follower stays closed.
+func (v validated) hideRefusal() (late coterie.NodeID) {
+	require.NoError(v, v.put("x"))
+	leader := v.members["a"].node.(coterie.Replica).Status().Leader
+	followers := slices.DeleteFunc(slices.Clone(v.founders), func(id coterie.NodeID) bool { return id == leader })
+	late = followers[0]
+	link := v.members[late].link.(*deafLink)
+	link.after.Store(new("last words"))
+	_, err := v.client().Put(v.Context(), "1", []byte("last words"))
+	require.ErrorIs(v, err, kv.ErrInvalid)
+	time.Sleep(500 * time.Millisecond)
+	v.snapshot(leader, followers[1])
+	require.NoError(v, v.members[followers[1]].Close()) // no handover adds an entry
+	v.closeAll()
+	link.after.Store(nil)
+	link.deaf.Store(false)
+
+	require.NoError(v, errors.Join(v.startVersion(leader, 2), v.startVersion(followers[1], 2)))
+	time.Sleep(10 * time.Second)
+	return late
+}
+
 func TestLooserValidateStopsAReplicaThatMissedTheFormerVerdict(t *testing.T) {
-	onValidated(t, "raft paxos", "abc", func(v validated) {
-		require.NoError(v, v.put("x"))
-		leader := v.members["a"].node.(coterie.Replica).Status().Leader
-		followers := slices.DeleteFunc(slices.Clone(v.founders), func(id coterie.NodeID) bool { return id == leader })
-		late := followers[0]
-		link := v.members[late].link.(*deafLink)
-		link.after.Store(new("last words"))
-		_, err := v.client().Put(v.Context(), "1", []byte("last words"))
-		require.ErrorIs(v, err, kv.ErrInvalid)
-		time.Sleep(500 * time.Millisecond)
-		v.snapshot(leader, followers[1])
-		require.NoError(v, v.members[followers[1]].Close()) // no handover adds an entry
-		v.closeAll()
-		link.after.Store(nil)
-		link.deaf.Store(false)
-
-		require.NoError(v, errors.Join(v.startVersion(leader, 2), v.startVersion(followers[1], 2)))
-		time.Sleep(10 * time.Second)
-		require.NoError(v, v.startVersion(late, 2))
-		time.Sleep(10 * time.Second)
-		if v.protocol == "raft" {
-			require.ErrorContains(v, v.members[late].Err(), "before this replica had applied its whole log")
-		} else {
-			v.requireKeys("x")
+	onValidated(t, "raft", "abc", func(v validated) {
+		late := v.hideRefusal()
+		for range 2 {
+			require.NoError(v, v.startVersion(late, 2))
+			time.Sleep(10 * time.Second)
+			require.ErrorContains(v, v.members[late].Close(), "before this replica had applied its whole log")
 		}
-
+		require.Contains(v, v.members[late].log.String(), "if it is looser, compare the states")
 		v.restart(1)
 		v.requireKeys("x")
+	})
+}
+
+func TestReplicaThatHasKeptAWrongStateNeedsANewDisk(t *testing.T) {
+	for _, snapshotBytes := range []int{0, 1} {
+		onValidated(t, "raft", "abc", func(v validated) {
+			late := v.hideRefusal()
+			require.NoError(v, v.put("y"))
+			v.snapshotBytes = snapshotBytes
+			for range 2 { // the first start can end before the write ends its trial
+				if v.startVersion(late, 2) == nil {
+					time.Sleep(10 * time.Second)
+					require.ErrorContains(v, v.members[late].Close(), "its state differs")
+				}
+			}
+			require.NoError(v, v.replaceDisk(late, 2))
+			v.requireKeys("x", "y")
+		})
+	}
+}
+
+func (v validated) replaceDisk(id coterie.NodeID, version int) error {
+	defer time.Sleep(10 * time.Second)
+	v.members[id].journal = new(host.MemoryJournal)
+	v.members[id].files = new(countedFiles)
+	return v.startVersion(id, version)
+}
+
+func TestKilledReplicaFollowsAChangeOfValidateOnANewDisk(t *testing.T) {
+	onValidated(t, "raft", "abc", func(v validated) {
+		require.NoError(v, v.put("x"))
+		v.members["c"].files.full.Store(true) // Close writes nothing
+		v.closeAll()
+		require.NoError(v, errors.Join(v.startVersion("a", 2), v.startVersion("b", 2)))
+		require.ErrorContains(v, v.startVersion("c", 2), "replace the disk")
+		require.NoError(v, v.replaceDisk("c", 2))
+		require.NoError(v, v.put("1"))
+		v.requireKeys("x", "1")
 	})
 }
 

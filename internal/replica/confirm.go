@@ -1,0 +1,71 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// After a change of the ValidateVersion, a comparison of the states confirms the entries that [results] cannot prove.
+
+// divergedVersion is the stored ValidateVersion of a folder whose state is wrong under each version.
+const divergedVersion = "diverged"
+
+var errDiverged = errors.New(ValidateVersion + ` has changed before this replica had applied its whole log, and its state differs ` +
+	`from the leader's: see "Change Validate" in docs/groups.md`)
+
+// warnUnproven reports an unproven state once, because a restart can interrupt the comparison.
+func (a *Applier) warnUnproven() {
+	r := a.cfg.Machine.results
+	if r == nil || !r.unproven || r.warned {
+		return
+	}
+	r.warned = true
+	a.cfg.Log.Warn("the new Validate has decided entries of the former version; if it is looser, compare the states of the replicas",
+		"node", a.cfg.Node)
+}
+
+// compareAfterChange makes a leader compare the states of all replicas once, if its ValidateVersion has changed. Byzantine
+// replicas compare their states at each snapshot anyway.
+func (a *Applier) compareAfterChange() {
+	m := a.cfg.Machine
+	r := m.results
+	if r == nil || !r.compareDue || m.Byzantine || m.SnapshotsVary || a.cfg.Leader == nil {
+		return
+	}
+	if _, leads, _ := a.cfg.Leader.State(); !leads {
+		return
+	}
+	r.compareDue = false
+	a.runner.background(func() {
+		if err := a.cfg.Leader.Compare(context.Background()); err != nil { // it also returns when the node stops
+			a.After(time.Second, func() { r.compareDue = true })
+		}
+	})
+}
+
+// confirm takes the result of a comparison with a peer. It stops the replica if the new version explains a difference.
+func (a *Applier) confirm(peer coterie.NodeID, equal bool) {
+	m := a.cfg.Machine
+	r := m.results
+	if r == nil || !r.unproven {
+		return
+	}
+	if equal {
+		r.unproven = false
+		return
+	}
+	// A restart would not repeat the trial if the folder names the new version, or has a snapshot of the wrong state. The former
+	// version would not correct such a folder either.
+	if !r.onTrial() || r.kept {
+		settings := Settings(maps.Clone(m.Settings()))
+		settings[ValidateVersion] = divergedVersion
+		a.labels = []label{{settingsFile, settings.Append([]byte{settingsFormat})}}
+		a.storeLabels()
+	}
+	r.diverged = fmt.Errorf("%s: compared with %s: %w", a.cfg.Folder.Package, peer, errDiverged)
+}
