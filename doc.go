@@ -36,7 +36,7 @@
 //	+------------------------+   +----------------------------------+
 //
 // The host guarantees the following to every Core:
-//   - Messages and events leave only when the records saved in the same batch are durable.
+//   - Messages and events leave only when the records saved in the same batch are durable. [Outbox.SendEarly] is the exception.
 //   - A message from a node to itself comes back after that. So a node counts its own vote or copy exactly when it is
 //     safe.
 //   - One sync serves a whole batch.
