@@ -97,6 +97,7 @@ func TestCloseWithAStuckDiskLeavesNobodyWaiting(t *testing.T) {
 		n := startAlone(t, Config{Journal: journal})
 		_, err := n.Propose(t.Context(), []byte("x=1"))
 		require.NoError(t, err)
+		synctest.Wait() // or an earlier record could hang, and the next proposal would never reach the core
 		<-journal.disk
 		errs := make(chan error, 1)
 		go func() {
