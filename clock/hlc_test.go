@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 )
@@ -243,6 +244,7 @@ func TestHLCKeepsRoomBelowTheBound(t *testing.T) {
 
 // With the room below the bound used up and no way to move it, the clock issues nothing rather than something unsafe.
 func TestHLCWithoutRoomIssuesZero(t *testing.T) {
+	testsize.OneGoroutine(t)
 	w, d := newFakeWall(), &disk{}
 	h := mustHLC(t, HLCConfig{Now: w.now, Persist: d.persist, Window: time.Millisecond})
 	d.fail = errors.New("disk full")

@@ -16,6 +16,7 @@ import (
 
 // The plan agrees with asking both placements, for every sampled hash, and its shares add up.
 func TestDiffAgreesWithAsking(t *testing.T) {
+	testsize.OneGoroutine(t)
 	forEach(t, func(t *testing.T, s scheme) {
 		t.Helper()
 		testsize.Checks(t, 5, 500)

@@ -257,6 +257,7 @@ func TestLargeSystemsAreFast(t *testing.T) {
 
 // What nodes that stand in the same places have in common is looked at once, not for each choice of some of them.
 func TestNodesThatAreAlikeCostNothing(t *testing.T) {
+	testsize.OneGoroutine(t)
 	all := names(quorum.MaxNodes)
 	joint := quorum.And(quorum.Majority(all[:41]...), quorum.Majority(all[1:42]...)) // one node is replaced
 	_, err := quorum.NewReadWrite(quorum.Majority(all[:41]...), joint)

@@ -424,6 +424,7 @@ func TestSimLocks(t *testing.T) {
 
 // The store cannot protect a lock from these clients, and the checks of the simulation notice that.
 func TestSimFindsMistakesOfClients(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for name, m := range map[string]mistakes{"no look at the clock": {careless: true}, "release of any holder": {sweeping: true}} {
 		t.Run(name, func(t *testing.T) {
 			for seed := uint64(1); seed <= 500; seed++ {

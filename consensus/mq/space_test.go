@@ -48,6 +48,7 @@ func TestPipelineWorksAFullStoreOff(t *testing.T) {
 
 // Each stage may enlarge its message, shrink it or keep its size. Messages wait at two stages when the store becomes full.
 func TestAnyPipelineWorksAFullStoreOff(t *testing.T) {
+	testsize.OneGoroutine(t)
 	testsize.Checks(t, 1, 300)
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOfN(rapid.SampledFrom([]int{10_000, 200_000, 220_000, 450_000}), 3, 6).Draw(t, "sizes")

@@ -9,11 +9,13 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
 // A node that was away catches up although the cluster writes more in a round trip than one answer holds.
 func TestDistantNodeCatchesUpUnderLoad(t *testing.T) {
+	testsize.OneGoroutine(t)
 	o := simOptions{config: func(c *Config) {
 		c.ElectionTimeout, c.HeartbeatInterval, c.TrailingEntries = time.Second, 100*time.Millisecond, 1<<20
 	}}

@@ -19,6 +19,7 @@ type liar = func(*cluster, *Core) coterie.Core
 
 // TestByzantine has f replicas of each kind of liar, the first primary among them, and faults of every kind on top.
 func TestByzantine(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for _, n := range []int{4, 7} {
 		for _, name := range slices.Sorted(maps.Keys(behaviours)) {
 			t.Run(fmt.Sprint(n, name), func(t *testing.T) {
@@ -63,6 +64,7 @@ func TestMoreThanFByzantineReplicasAreFound(t *testing.T) {
 // relab/hotstuff#106: a view change must get past any leader that is silent. Each replica in turn is; every seed makes
 // progress after at most f+1 views.
 func TestSilenceOfEachReplicaInTurn(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for _, n := range []int{4, 7} {
 		simtest.Seeds(t, testsize.N(1, 100), func(t *testing.T, seed uint64) {
 			for i := range n {

@@ -202,6 +202,7 @@ func requireSafe(t *testing.T, m explore.Model[seen], states int) {
 
 // Two candidates begin, so that a voter that forgets its vote in a crash would give one term two leaders.
 func TestShortRunsOfTwoCandidatesWithACrash(t *testing.T) {
+	testsize.OneGoroutine(t)
 	m := voters()
 	m.Begin = func(s *explore.Script) { s.Timer("a"); s.Timer("c") }
 	m.Crashes = 1
@@ -236,6 +237,7 @@ func figure8(s *explore.Script) {
 
 // Each script leads up to an entry of one leader that another leader could contradict.
 func TestShortRunsAfterAChangeOfLeader(t *testing.T) {
+	testsize.OneGoroutine(t)
 	const states = 5000
 	after := func(begin func(*explore.Script)) explore.Model[seen] {
 		m := voters()
@@ -297,6 +299,7 @@ func TestEveryRunWithSlowDisksCommitsOnlyDurableEntries(t *testing.T) {
 }
 
 func TestSymmetryHidesNoViewUpToNames(t *testing.T) {
+	testsize.OneGoroutine(t)
 	explored := func(symmetric bool) (views map[string]bool, states int) {
 		views = map[string]bool{}
 		m := twoElections()

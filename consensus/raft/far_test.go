@@ -64,6 +64,7 @@ func TestFarLearnerIsPromotedUnderLoad(t *testing.T) {
 
 // TestLearnerThatFallsBehindIsNotPromoted: one that gets the log more slowly than the others write it would hold them up.
 func TestLearnerThatFallsBehindIsNotPromoted(t *testing.T) {
+	testsize.OneGoroutine(t)
 	w := newTown(t, sim.Config{}, consensus.Config{StateMachine: mass{}}, nil, "a", "b", "c")
 	leader := w.core(w.elected())
 	w.write(4, 10_000, 5*time.Millisecond)

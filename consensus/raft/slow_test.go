@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -111,6 +112,7 @@ func (s *simCluster) closeConnections(dead coterie.NodeID) {
 
 // TestKilledLeaderIsReplacedInTime runs with the default time-out of one second.
 func TestKilledLeaderIsReplacedInTime(t *testing.T) {
+	testsize.OneGoroutine(t)
 	const ms = time.Millisecond
 	for _, test := range []struct{ roundTrip, sync, limit time.Duration }{
 		{ms, ms, 220 * ms}, {240 * ms, ms, 1400 * ms}, {ms, 200 * ms, 1500 * ms}, {400 * ms, 200 * ms, 3000 * ms},

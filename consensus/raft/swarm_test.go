@@ -43,6 +43,7 @@ func drawOptions(seed uint64, nodes int) simOptions {
 // repeat what a client was told, or stay down once the faults are over. Two runs of three have slow links and disks.
 // They end with a fault that lasts, after which the time to the next commit has a bound: see strike.
 func TestSwarm(t *testing.T) {
+	testsize.OneGoroutine(t)
 	var seen Counters
 	runs, named, blows := 0, 0, 0
 	for _, nodes := range []int{3, 5, 7} {
@@ -115,6 +116,7 @@ func TestSwarmIsDeterministic(t *testing.T) {
 // TestSwarmAtCriticalSeeds repeats runs in which safety depends on one rule. Each run fails with the bug of its name in
 // testdata/planted. A change of the protocol's timing can make a seed harmless: then search for another seed.
 func TestSwarmAtCriticalSeeds(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for _, test := range []struct {
 		name    string
 		climate func(*simOptions)
@@ -193,6 +195,7 @@ func TestSwarmOfWitnessDisks(t *testing.T) {
 // TestLeaseNeedsTheClocksBound runs lease reads through handovers and cuts with clocks as bad as Config.ClockDrift allows,
 // and finds nothing; with clocks beyond the bound it finds what is documented: a read that is out of date.
 func TestLeaseNeedsTheClocksBound(t *testing.T) {
+	testsize.OneGoroutine(t)
 	run := func(seed uint64, clockDrift float64) error {
 		o := drawOptions(seed, 3)
 		handovers(&o)

@@ -22,6 +22,7 @@ type room struct {
 }
 
 func TestRecordsConvergeUnderFaults(t *testing.T) {
+	testsize.OneGoroutine(t)
 	type record = crdt.Record[room]
 	rooms := mapOf(func(v *record, by id, e string) record {
 		return v.Edit(func(r *room) {

@@ -76,6 +76,7 @@ func (d dice) op(text string) (op Op, result string) {
 
 // Each character is kept or deleted, and each gap gets an insertion or none.
 func TestAllPairsOfEditsConvergeInBothOrders(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for n := range 5 {
 		text := []rune("aé世😭")[:n]
 		all := func(first rune) (ops []Op, results []string) {

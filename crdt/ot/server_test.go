@@ -192,6 +192,7 @@ func TestClientRefusesBadInput(t *testing.T) {
 }
 
 func TestLargeEditFarBehindMustCatchUpFirst(t *testing.T) {
+	testsize.OneGoroutine(t)
 	s := write(new(Server), Insert(0, strings.Repeat("a", 300)))
 	c := NewClient(s.Doc())
 	for i := range 300 { // each deletion joins two insertions
@@ -239,6 +240,7 @@ func TestEditsDoNotComposeBeyondTheLimit(t *testing.T) {
 }
 
 func TestReceiveCopiesNoTextForEachEdit(t *testing.T) {
+	testsize.OneGoroutine(t)
 	const n = 2000
 	c, edits := NewClient(Doc{0, strings.Repeat("ab", n)}), make([]Edit, n)
 	for i := range edits {

@@ -459,6 +459,7 @@ func mergeWaiting(t *testing.T, x, of *Text) {
 // Changes that come last first, each many times over, wait in no more memory than once, and take no time that grows with
 // the square of their number.
 func TestPending(t *testing.T) {
+	testsize.OneGoroutine(t)
 	const n = 20_000
 	var a, b, c Text
 	deltas := make([]Delta, n)
@@ -488,6 +489,7 @@ func TestPending(t *testing.T) {
 
 // A few bytes must not inflate to gigabytes; what compresses so well is written plain, and read.
 func TestInflationIsBounded(t *testing.T) {
+	testsize.OneGoroutine(t)
 	var a, b Text
 	insert(t, &a, "a", 0, strings.Repeat("x", 8<<20))
 	whole, err := a.MarshalBinary()

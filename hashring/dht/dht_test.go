@@ -154,6 +154,7 @@ func TestLookupsAreRightWithoutChurn(t *testing.T) {
 }
 
 func TestMeanHopsStayBelowTheBound(t *testing.T) {
+	testsize.OneGoroutine(t)
 	each(t, testsize.N(1, 20), func(t *testing.T, p protocol, seed uint64) {
 		newNetwork(t, p, sim.Config{Seed: seed}, 10, 1).grow().requireFewHops()
 		newNetwork(t, p, sim.Config{Seed: seed}, 100, 1).grow().requireFewHops()
@@ -179,6 +180,7 @@ func TestThousandNodes(t *testing.T) {
 }
 
 func TestLookupsAreRightAfterAThirdHasCrashed(t *testing.T) {
+	testsize.OneGoroutine(t)
 	each(t, testsize.N(1, 50), func(t *testing.T, p protocol, seed uint64) {
 		w := newNetwork(t, p, sim.Config{Seed: seed}, 45, 3).grow()
 		slices.Reverse(w.ids) // The bootstrap nodes crash too.
@@ -188,6 +190,7 @@ func TestLookupsAreRightAfterAThirdHasCrashed(t *testing.T) {
 }
 
 func TestLookupsAreRightAfterFaultsOnSlowLinks(t *testing.T) {
+	testsize.OneGoroutine(t)
 	link := sim.Link{Latency: sim.Uniform(100*time.Millisecond, 200*time.Millisecond), Loss: 0.02, Duplicate: 0.05, Reorder: 0.05}
 	each(t, testsize.N(2, 100), func(t *testing.T, p protocol, seed uint64) {
 		w := newNetwork(t, p, sim.Config{Seed: seed, Link: link}, 16, 1+int(seed%3)).grow()
@@ -198,6 +201,7 @@ func TestLookupsAreRightAfterFaultsOnSlowLinks(t *testing.T) {
 }
 
 func TestNetworksUniteAfterAPartition(t *testing.T) {
+	testsize.OneGoroutine(t)
 	each(t, testsize.N(1, 50), func(t *testing.T, p protocol, seed uint64) {
 		w := newNetwork(t, p, sim.Config{Seed: seed}, 16, 1).grow()
 		w.Partition(w.ids[:8])

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 )
@@ -166,6 +167,7 @@ func newWorld(t require.TestingT, size, piece int, l link, pushed bool, seed uin
 // TestWindowFillsTheLink: pieces in flight make a transfer as fast as the link, near and far. One piece at a time takes a
 // round trip each. They do not make other messages wait for long.
 func TestWindowFillsTheLink(t *testing.T) {
+	testsize.OneGoroutine(t)
 	const piece = 256 << 10
 	for name, tc := range map[string]struct {
 		link

@@ -438,6 +438,7 @@ func TestPromisesInRareCases(t *testing.T) {
 }
 
 func TestDeterministic(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for _, order := range orders {
 		simtest.RequireDeterministic(t, func(trace *sim.Trace) {
 			_, err := run(t, 7, Config{Order: order}, trace)

@@ -88,6 +88,7 @@ func TestEveryRunWithAChangeOfView(t *testing.T) {
 
 // The middle node proposes a command, and no view changes.
 func TestEveryRunWithALostMessageCommits(t *testing.T) {
+	testsize.OneGoroutine(t)
 	m := changeOfView(t)
 	m.Calls, m.Sometimes, m.Ignore = m.Calls[2:], nil, nil
 	m.Finally = func(histories []string) error {

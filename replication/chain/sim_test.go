@@ -101,6 +101,7 @@ func TestLinearizableInRareCases(t *testing.T) {
 }
 
 func TestDeterministic(t *testing.T) {
+	testsize.OneGoroutine(t)
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) { require.NoError(t, faulty(t, 7, trace).run(7)) })
 }
 

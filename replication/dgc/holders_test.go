@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/link"
 )
@@ -165,6 +166,7 @@ func TestLateDropOfAForgottenObjectIsAcknowledged(t *testing.T) {
 }
 
 func TestCopiesAreBoundedWhileTheOwnerIsDown(t *testing.T) {
+	testsize.OneGoroutine(t)
 	play(t, func(t *testing.T, s *script) {
 		s.settle(s.send("a", "b"))
 		var reports []message

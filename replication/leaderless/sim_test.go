@@ -530,6 +530,7 @@ func TestWriteGetsOneVersionAcrossARestart(t *testing.T) {
 }
 
 func TestDeterministic(t *testing.T) {
+	testsize.OneGoroutine(t)
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {
 		_, err := run(t, 8, trace, plain)
 		require.NoError(t, err)

@@ -92,6 +92,7 @@ func TestSurvivesFaults(t *testing.T) {
 
 // Each of these runs meets a rare case, in which a bug of testdata/planted breaks a promise.
 func TestSurvivesRareCases(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for _, test := range []struct {
 		mode Mode
 		seed uint64
@@ -129,6 +130,7 @@ func TestSurvivesShrinkableSchedules(t *testing.T) {
 }
 
 func TestDeterministic(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for _, mode := range []Mode{Sync, SemiSync, Async} {
 		t.Run(fmt.Sprint(mode), func(t *testing.T) {
 			simtest.RequireDeterministic(t, func(trace *sim.Trace) {

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
@@ -47,6 +48,7 @@ func stormy(seed uint64, trace *sim.Trace) (*cluster, error) {
 }
 
 func TestSameSeedSameTrace(t *testing.T) {
+	testsize.OneGoroutine(t)
 	simtest.Seeds(t, 20, func(t *testing.T, seed uint64) {
 		simtest.RequireDeterministic(t, func(trace *sim.Trace) {
 			_, err := stormy(seed, trace)

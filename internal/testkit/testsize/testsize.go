@@ -47,6 +47,14 @@ func Long(t interface{ Skip(args ...any) }) {
 	}
 }
 
+// OneGoroutine skips a slow test under the race detector. It is only for tests without concurrency, such as simulations, in
+// which the detector can find nothing. The plain run has all their seeds and assertions.
+func OneGoroutine(t interface{ Skip(args ...any) }) {
+	if race {
+		t.Skip("runs on one goroutine, so it cannot have a data race")
+	}
+}
+
 // TB is the part of testing.TB that Checks needs.
 type TB interface {
 	Helper()

@@ -149,6 +149,7 @@ func run(t *testing.T, seed uint64, mode Mode, trace *sim.Trace) (*world, error)
 
 // Whatever goes wrong, nothing is created or delivered twice; once it is over, what is sent comes to all nodes.
 func TestPromisesUnderFaults(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for _, mode := range []Mode{Push, Pull, PushPull, Lazy} {
 		t.Run(mode.String(), func(t *testing.T) {
 			told, ran := 0, 0
