@@ -104,9 +104,6 @@ func (r *results) add(epoch uint64, at time.Time, result []byte) {
 // beforeChange reports whether the former version has written an entry. The time of the start alone does not show that,
 // because the other nodes may have started earlier.
 func (r *results) beforeChange(epoch uint64, at time.Time) bool {
-	if at.IsZero() { // the protocol has no log
-		return false
-	}
 	sameLeader := epoch == r.former.epoch
 	return at.Before(r.former.closed) || sameLeader && !at.After(r.started)
 }

@@ -40,6 +40,7 @@ type tally struct {
 	limit   int // configured
 	kind    string
 	version string // of its rules; default none
+	setting string // the name of that setting; default "Version"
 	lenient bool   // it refuses nothing
 	rules   int    // the newest that it knows; default none
 	state   tallyState
@@ -95,7 +96,7 @@ func (m *tally) Settings() map[string]string {
 	if m.version == "" {
 		return nil
 	}
-	return map[string]string{"Version": m.version}
+	return map[string]string{cmp.Or(m.setting, "Version"): m.version}
 }
 
 func (m *tally) CheckCommand(command []byte) error {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -312,5 +313,14 @@ func TestReplicasCompareTheirStatesOnlyAfterAChangeOfValidate(t *testing.T) {
 		require.NotContains(v, v.members["c"].log.String(), "the states are equal")
 		v.restart(2)
 		require.Contains(v, v.members["c"].log.String(), "the states are equal")
+	})
+}
+
+func TestValidateDoesNotChangeWithoutALog(t *testing.T) {
+	onEach(t, "epaxos", "a", func(g *group) {
+		a := g.start("a", &tally{setting: replica.ValidateVersion, version: "1"})
+		_, err := a.Propose(g.Context(), []byte("x"))
+		require.NoError(g, errors.Join(err, a.Close()))
+		require.ErrorContains(g, g.tryStart("a", &tally{setting: replica.ValidateVersion, version: "2"}), `remove the file "settings"`)
 	})
 }
