@@ -33,16 +33,21 @@ func TestThePage(t *testing.T) {
 		require.NoError(t, r.Body.Close())
 		return r.StatusCode
 	}
-	for _, action := range []string{"partition", "heal", "pause", "resume", "kill", "start", "leave"} {
+	for _, action := range []string{"partition", "heal", "pause", "resume", "kill", "start"} {
 		require.Equal(t, http.StatusOK, act(action, "3"), action)
 	}
 	require.Equal(t, http.StatusBadRequest, act("kill", "9"))
 	require.Equal(t, http.StatusBadRequest, act("dance", "1"))
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
-	for begin := time.Now(); c.show()[0].Sees[2].State != "left"; <-ticker.C {
-		require.Less(t, time.Since(begin), 30*time.Second)
+	await := func(observer, member int, state string) {
+		for begin := time.Now(); c.show()[observer].Sees[member].State != state; <-ticker.C {
+			require.Less(t, time.Since(begin), 30*time.Second)
+		}
 	}
+	await(2, 0, "alive") // a member that has not joined yet has nobody to tell that it leaves
+	require.Equal(t, http.StatusOK, act("leave", "3"))
+	await(0, 2, "left")
 	text := render(c.look(), c.running(), "title", true)
 	require.Contains(t, text, "m3    is down")
 	require.Contains(t, text, "left")
