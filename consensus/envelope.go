@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"errors"
+	"math"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/wire"
@@ -83,7 +84,7 @@ func appendLimits(b []byte, l limits) []byte {
 }
 
 func readLimits(r *wire.Reader) limits {
-	l := limits{ttl: int64(r.Uvarint()), count: r.Int(1 << 40), bytes: r.Int(1 << 60)}
+	l := limits{ttl: int64(r.Uvarint()), count: r.Int(wire.MaxCount), bytes: r.Int(min(1<<60, math.MaxInt))}
 	if l.ttl < 0 {
 		r.Fail("negative time to live")
 	}

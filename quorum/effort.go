@@ -13,7 +13,7 @@ var ErrTooLarge = errors.New("quorum: system too large to analyse")
 // effort limits an analysis. Its unit is a simple step of a few nanoseconds.
 type effort struct {
 	ctx  context.Context // nil is none
-	left int
+	left int64
 }
 
 // patience is the effort of an analysis without a context: a few seconds.
@@ -29,7 +29,7 @@ func (e *effort) spend(steps int) error {
 		}
 		return nil
 	}
-	if e.left -= steps; e.left < 0 {
+	if e.left -= int64(steps); e.left < 0 {
 		return ErrTooLarge
 	}
 	return nil

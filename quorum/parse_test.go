@@ -1,6 +1,7 @@
 package quorum_test
 
 import (
+	"math"
 	"strings"
 	"testing"
 
@@ -37,7 +38,7 @@ func TestParseReadsWhatStringWrites(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		weights, total := map[coterie.NodeID]int{}, 0
 		for _, id := range names(5) {
-			weights[id] = rapid.SampledFrom([]int{0, 1, 1, 2, 5, 1 << 40}).Draw(t, "weight")
+			weights[id] = rapid.SampledFrom([]int{0, 1, 1, 2, 5, min(1<<40, math.MaxInt>>8)}).Draw(t, "weight")
 			total += weights[id]
 		}
 		if total == 0 {

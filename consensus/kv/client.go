@@ -222,7 +222,7 @@ func (c *Client) Lease(ctx context.Context, id uint64) (LeaseInfo, error) {
 	if err != nil {
 		return LeaseInfo{}, err
 	}
-	info := LeaseInfo{TTL: time.Duration(r.Varint()), Left: time.Duration(r.Varint()), Keys: r.Int(1 << 40)}
+	info := LeaseInfo{TTL: time.Duration(r.Varint()), Left: time.Duration(r.Varint()), Keys: r.Int(wire.MaxCount)}
 	return info, wrong(r.Done())
 }
 
@@ -245,7 +245,7 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 		return Status{Revision: revision, Oldest: r.Uvarint(), Keys: -1, Bytes: -1, Leases: -1}, nil
 	}
 	s := Status{
-		Revision: revision, Oldest: r.Uvarint(), Keys: r.Int(1 << 40), Bytes: int64(r.Int(1 << 60)), Leases: r.Int(1 << 40),
+		Revision: revision, Oldest: r.Uvarint(), Keys: r.Int(wire.MaxCount), Bytes: r.Int64(1 << 60), Leases: r.Int(wire.MaxCount),
 	}
 	return s, wrong(r.Done())
 }

@@ -349,7 +349,7 @@ func readQuery(b []byte) (query, error) {
 	case queryWatch:
 		q.span, q.from.revision = readSpan(&r), r.Uvarint()
 	case queryEvents, queryFollow:
-		q.span, q.from = readSpan(&r), position{revision: r.Uvarint(), skip: r.Int(1 << 40)}
+		q.span, q.from = readSpan(&r), position{revision: r.Uvarint(), skip: r.Int(wire.MaxCount)}
 		if kind == queryFollow {
 			q.digest = digest(r.Uint64())
 		}
@@ -489,7 +489,7 @@ func appendResult(b []byte, res *Result) []byte {
 }
 
 func readResult(r *wire.Reader) Result {
-	return Result{Key: r.String(), Count: r.Int(1 << 40), KVs: readKVs(r), More: r.Bool()}
+	return Result{Key: r.String(), Count: r.Int(wire.MaxCount), KVs: readKVs(r), More: r.Bool()}
 }
 
 func appendTxnResult(b []byte, t *TxnResult) []byte {

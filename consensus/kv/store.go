@@ -59,7 +59,7 @@ func (b bounds) append(to []byte) []byte {
 
 func readBounds(r *wire.Reader) bounds {
 	const most = 1<<63 - 1
-	return bounds{int64(r.Int(most)), int64(r.Int(most)), int64(r.Int(most))}
+	return bounds{r.Int64(most), r.Int64(most), r.Int64(most)}
 }
 
 func (c Config) withDefaults() Config {

@@ -117,7 +117,7 @@ func (w *watcher) next(ctx context.Context) ([]Event, error) {
 	}
 	next, known := position{revision: r.Uvarint()}, digest(0)
 	if w.kind != queryWatch {
-		next.skip = r.Int(1 << 40)
+		next.skip = r.Int(wire.MaxCount)
 	}
 	if w.kind == queryFollow {
 		known = digest(r.Uint64())

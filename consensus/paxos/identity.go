@@ -50,7 +50,7 @@ func (f *folder) append(b []byte) []byte {
 }
 
 func readFolder(r *wire.Reader, settled bool) *folder {
-	f := &folder{Folder: greeting.ReadFolder(r), alpha: r.Uvarint(), timeout: time.Duration(r.Int(math.MaxInt64)), unsure: r.Bool()}
+	f := &folder{Folder: greeting.ReadFolder(r), alpha: r.Uvarint(), timeout: time.Duration(r.Int64(math.MaxInt64)), unsure: r.Bool()}
 	if !settled {
 		f.memory = greeting.ReadFolders(r)
 		return f

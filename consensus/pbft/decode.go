@@ -119,12 +119,12 @@ func (m *message) decodeUnsigned(r *wire.Reader) error {
 			m.attestations = append(m.attestations, readAttestation(r))
 		}
 	case kindAskChunk:
-		m.seq, m.offset = r.Uvarint(), int64(r.Int(1<<50))
+		m.seq, m.offset = r.Uvarint(), r.Int64(1<<50)
 	case kindChunk:
-		m.seq, m.offset, m.data = r.Uvarint(), int64(r.Int(1<<50)), r.Rest()
+		m.seq, m.offset, m.data = r.Uvarint(), r.Int64(1<<50), r.Rest()
 	case kindBase:
 		m.state = readState(r)
-		m.snap = consensus.Snapshot{Name: r.String(), Size: int64(r.Int(1 << 50)), Checksum: r.Uint64()}
+		m.snap = consensus.Snapshot{Name: r.String(), Size: r.Int64(1 << 50), Checksum: r.Uint64()}
 	case kindView:
 		m.seq, m.active = r.Uvarint(), r.Bool()
 	case kindIncarnation:

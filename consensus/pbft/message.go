@@ -355,7 +355,7 @@ func readAttestation(r *wire.Reader) attestation {
 	}
 	v := attestation{seq: r.Uvarint()}
 	copy(v.state[:], r.Fixed(sha256.Size))
-	v.size = int64(r.Int(1 << 50))
+	v.size = r.Int64(1 << 50)
 	v.checksum = r.Uint64()
 	copy(v.content[:], r.Fixed(sha256.Size))
 	v.from = r.Int(maxReplicas - 1)

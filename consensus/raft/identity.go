@@ -84,7 +84,7 @@ func (f *folder) append(b []byte) []byte {
 }
 
 func readFolder(r *wire.Reader) *folder {
-	return &folder{Folder: greeting.ReadFolder(r), former: r.Uint64(), lost: r.Uvarint(), timeout: time.Duration(r.Int(math.MaxInt64))}
+	return &folder{Folder: greeting.ReadFolder(r), former: r.Uint64(), lost: r.Uvarint(), timeout: time.Duration(r.Int64(math.MaxInt64))}
 }
 
 // group is the committed identity of this node's cluster, 0 if it has none.

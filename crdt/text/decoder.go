@@ -141,7 +141,7 @@ func (x *decoder) op(head, gen byte, before *op) (o op, err error) {
 }
 
 func (x *decoder) insertion(o *op, head byte) {
-	o.n = uint32(x.sizes.Int(maxSeq))
+	o.n = uint32(x.sizes.Int64(maxSeq))
 	if o.n == 0 {
 		x.sizes.Fail("an insertion of nothing")
 		return
@@ -202,7 +202,7 @@ func (x *decoder) deletion(o *op) {
 		var s span
 		s.id = x.name(&x.dels)
 		s.seq = number(&x.dels, last)
-		s.n = uint32(x.dels.Int(maxSeq))
+		s.n = uint32(x.dels.Int64(maxSeq))
 		if x.dels.Err() == nil && (s.n == 0 || uint64(s.seq)+uint64(s.n) > maxSeq) {
 			x.dels.Fail("%d characters from %d", s.n, s.seq)
 		}

@@ -27,7 +27,7 @@ func (t *Text) Delete(id coterie.NodeID, pos, n int) (Delta, error) {
 		at, k, start := t.charBefore(pos + 1)
 		k--
 		b := &t.blocks[at]
-		m := min(b.n-k, uint32(min(rest, math.MaxUint32)))
+		m := min(b.n-k, uint32(min(int64(rest), math.MaxUint32)))
 		o.addSpan(span{t.replicas[b.replica].id, b.seq + k, m})
 		t.hint = hint{at, start}
 		if k == 0 {

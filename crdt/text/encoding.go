@@ -193,7 +193,7 @@ func (d *Delta) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (d *Delta) UnmarshalJSON([]byte) error { return wire.RefuseJSON(d) }
 
 // AppendBinary appends the encoding of the whole text. It is the same as the encoding of Since with the zero Vector. It
@@ -231,7 +231,7 @@ func (t *Text) UnmarshalBinary(b []byte) error {
 // MarshalJSON returns the text as a string.
 func (t *Text) MarshalJSON() ([]byte, error) { return json.Marshal(t.String()) }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (t *Text) UnmarshalJSON([]byte) error { return wire.RefuseJSON(t) }
 
 func (c *columns) insertion(o *op, lastParent map[coterie.NodeID]uint32, lastDel *int64) (head byte) {

@@ -117,6 +117,9 @@ func (r *Reader) Varint() int64 {
 	return v
 }
 
+// MaxCount is a limit for [Reader.Int] that no number of things in memory reaches.
+const MaxCount = min(1<<40, math.MaxInt)
+
 // Int reads an unsigned varint that must be at most limit, for sizes and small numbers.
 func (r *Reader) Int(limit int) int {
 	v := r.Uvarint()
@@ -125,6 +128,16 @@ func (r *Reader) Int(limit int) int {
 		return 0
 	}
 	return int(v)
+}
+
+// Int64 is Int for a number that may not fit an int of 32 bits, such as a duration or the size of a file.
+func (r *Reader) Int64(limit int64) int64 {
+	v := r.Uvarint()
+	if v > uint64(limit) {
+		r.Fail("number %d over its limit %d", v, limit)
+		return 0
+	}
+	return int64(v)
 }
 
 // Count reads the number of elements that follow, each at least minSize bytes long (1 if less). It fails if the

@@ -332,7 +332,7 @@ func readSeq(r *wire.Reader) uint64 {
 	return v
 }
 
-func readBoot(r *wire.Reader) uint64 { return uint64(r.Int(maxBoot)) }
+func readBoot(r *wire.Reader) uint64 { return uint64(r.Int64(maxBoot)) }
 
 func appendSnapshot(b []byte, s Snapshot) []byte {
 	b = wire.AppendString(b, s.Name)

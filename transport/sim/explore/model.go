@@ -107,7 +107,7 @@ func (m *Model[V]) validate() error {
 	}
 	v.Refuse(m.Batch < 0 || m.Batch > 2, "Batch %d is not within 0 and 2", m.Batch)
 	v.Refuse(m.MaxDepth < 0, "MaxDepth %d is negative", m.MaxDepth)
-	v.Refuse(m.MaxStates < 0 || m.MaxStates >= int(none), "MaxStates %d is not within 0 and %d", m.MaxStates, none-1)
+	v.Refuse(m.MaxStates < 0 || int64(m.MaxStates) >= int64(none), "MaxStates %d is not within 0 and %d", m.MaxStates, int64(none-1))
 	v.Refuse(m.MaxBytes < 0, "MaxBytes %d is negative", m.MaxBytes)
 	return v.Err()
 }
