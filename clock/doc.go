@@ -46,6 +46,11 @@
 // counts as an event itself. [Lamport.Witness] and [HLC.Update] do both. For a Vector, call [Vector.Merge], then
 // [Vector.Tick]. Without a tick at the receipt, a following send would have the same vector as the receipt.
 //
+// # Storing a clock
+//
+// Vectors, dot sets, timestamps and a Lamport come back whole from encoding/json. For a column of database/sql, wrap them in a
+// [coterie.Stored]. An HLC has settings and no encoding: see [HLCConfig].Persist.
+//
 // # Guarantees
 //
 // Every order is exact under these faults: nodes crash and restart with their saved clock, and messages are lost,

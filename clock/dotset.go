@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/shared"
 )
 
 // DotSet is a set of events, also called a causal context (Almeida, Shoker and Baquero, "Delta State Replicated Data
@@ -15,11 +16,12 @@ import (
 // Vector.
 //
 // The zero value is the empty set, ready to use. Several goroutines may read a DotSet at once, but a change excludes
-// all other access. An assigned copy shares memory with the original, as with a map: use Clone to copy.
+// all other access. An assigned copy is the same set, as with a map: use Clone to copy. Only copies of the zero value are
+// independent.
 //
 //nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with time.Time
 type DotSet struct {
-	nodes []dots // by id, none empty
+	nodes shared.Slice[dots] // by id, none empty
 }
 
 // dots holds the events of one node: 1..upto, and the runs beyond. Invariants: runs are sorted, no run is empty, and
@@ -35,9 +37,9 @@ type run struct{ from, to uint64 }
 
 // DotSetOf returns the set of all events that v knows.
 func DotSetOf(v Vector) DotSet {
-	s := DotSet{nodes: make([]dots, len(v.entries))}
-	for i, e := range v.entries {
-		s.nodes[i] = dots{id: e.id, upto: e.n}
+	s := DotSet{nodes: shared.Make[dots](v.Len())}
+	for _, e := range v.entries.Get() {
+		s.nodes.Append(dots{id: e.id, upto: e.n})
 	}
 	return s
 }
@@ -45,13 +47,13 @@ func DotSetOf(v Vector) DotSet {
 // Contains reports whether d is in the set.
 func (s DotSet) Contains(d Dot) bool {
 	i, found := s.find(d.Node)
-	return found && s.nodes[i].contains(d.Seq)
+	return found && s.nodes.Get()[i].contains(d.Seq)
 }
 
 // Contiguous returns the greatest n for which the set contains the events 1..n of a node.
 func (s DotSet) Contiguous(id coterie.NodeID) uint64 {
 	if i, found := s.find(id); found {
-		return s.nodes[i].upto
+		return s.nodes.Get()[i].upto
 	}
 	return 0
 }
@@ -59,29 +61,29 @@ func (s DotSet) Contiguous(id coterie.NodeID) uint64 {
 // Max returns the greatest event of a node in the set, 0 if there is none.
 func (s DotSet) Max(id coterie.NodeID) uint64 {
 	if i, found := s.find(id); found {
-		return s.nodes[i].last()
+		return s.nodes.Get()[i].last()
 	}
 	return 0
 }
 
 // Vector returns the contiguous part of the set.
 func (s DotSet) Vector() Vector {
-	v := Vector{entries: make([]entry, 0, len(s.nodes))}
-	for i := range s.nodes {
-		if n := s.nodes[i].upto; n > 0 {
-			v.entries = append(v.entries, entry{s.nodes[i].id, n})
+	v := Vector{entries: shared.Make[entry](len(s.nodes.Get()))}
+	for _, d := range s.nodes.Get() {
+		if d.upto > 0 {
+			v.entries.Append(entry{d.id, d.upto})
 		}
 	}
 	return v
 }
 
 // IsEmpty reports whether the set has no event.
-func (s DotSet) IsEmpty() bool { return len(s.nodes) == 0 }
+func (s DotSet) IsEmpty() bool { return len(s.nodes.Get()) == 0 }
 
 // IsContiguous reports whether the set has no gaps, so that it is equal to a Vector.
 func (s DotSet) IsContiguous() bool {
-	for i := range s.nodes {
-		if len(s.nodes[i].runs) > 0 {
+	for _, d := range s.nodes.Get() {
+		if len(d.runs) > 0 {
 			return false
 		}
 	}
@@ -90,9 +92,9 @@ func (s DotSet) IsContiguous() bool {
 
 // Len returns the number of events in the set.
 func (s DotSet) Len() (n uint64) {
-	for i := range s.nodes {
-		n += s.nodes[i].upto
-		for _, r := range s.nodes[i].runs {
+	for _, d := range s.nodes.Get() {
+		n += d.upto
+		for _, r := range d.runs {
 			n += r.to - r.from + 1
 		}
 	}
@@ -120,8 +122,8 @@ func (s DotSet) All() iter.Seq[Dot] {
 // number of the last. The set must not change during the iteration.
 func (s DotSet) Runs() iter.Seq2[Dot, uint64] {
 	return func(yield func(Dot, uint64) bool) {
-		for i := range s.nodes {
-			n := &s.nodes[i]
+		for i := range s.nodes.Get() {
+			n := &s.nodes.Get()[i]
 			if n.upto > 0 && !yield(Dot{n.id, 1}, n.upto) {
 				return
 			}
@@ -136,7 +138,7 @@ func (s DotSet) Runs() iter.Seq2[Dot, uint64] {
 
 // Compare returns the order of s and o as sets: Before if s is a proper subset of o.
 func (s DotSet) Compare(o DotSet) Ordering {
-	a, b := s.nodes, o.nodes
+	a, b := s.nodes.Get(), o.nodes.Get()
 	less, greater := false, false
 	for len(a) > 0 && len(b) > 0 {
 		switch x, y := &a[0], &b[0]; {
@@ -165,7 +167,7 @@ func (s DotSet) Compare(o DotSet) Ordering {
 
 // Covers reports whether s has all events of o.
 func (s DotSet) Covers(o DotSet) bool {
-	a, b := s.nodes, o.nodes
+	a, b := s.nodes.Get(), o.nodes.Get()
 	for len(b) > 0 {
 		for len(a) > 0 && a[0].id != b[0].id && a[0].id < b[0].id {
 			a = a[1:]
@@ -180,9 +182,10 @@ func (s DotSet) Covers(o DotSet) bool {
 
 // Clone returns a copy that shares no memory with s.
 func (s DotSet) Clone() DotSet {
-	c := DotSet{nodes: slices.Clone(s.nodes)}
-	for i := range c.nodes {
-		c.nodes[i].runs = slices.Clone(c.nodes[i].runs)
+	c := DotSet{nodes: s.nodes.Clone()}
+	nodes := c.nodes.Get()
+	for i := range nodes {
+		nodes[i].runs = slices.Clone(nodes[i].runs)
 	}
 	return c
 }
@@ -217,10 +220,11 @@ func (s DotSet) String() string {
 
 // find returns the position of a node's events, or their place if there are none yet.
 func (s DotSet) find(id coterie.NodeID) (int, bool) {
-	lo, hi := 0, len(s.nodes)
+	nodes := s.nodes.Get()
+	lo, hi := 0, len(nodes)
 	for lo < hi {
 		mid := int(uint(lo+hi) >> 1)
-		switch e := s.nodes[mid].id; {
+		switch e := nodes[mid].id; {
 		case e == id:
 			return mid, true
 		case e < id:

@@ -42,50 +42,51 @@ func (s *DotSet) AddRun(first Dot, last uint64) {
 // Remove deletes one event from the set and reports whether it was there.
 func (s *DotSet) Remove(d Dot) bool {
 	i, found := s.find(d.Node)
-	if !found || !s.nodes[i].contains(d.Seq) {
+	if !found || !s.nodes.Get()[i].contains(d.Seq) {
 		return false
 	}
-	s.nodes[i].subtract(&dots{runs: []run{{d.Seq, d.Seq}}})
+	s.nodes.Get()[i].subtract(&dots{runs: []run{{d.Seq, d.Seq}}})
 	s.dropEmpty()
 	return true
 }
 
 // Merge adds all events of o to s. It leaves o as it is, shares no memory with it, and allocates only if s grows.
 func (s *DotSet) Merge(o DotSet) {
-	if 16*len(o.nodes) < len(s.nodes) { // a delta of few nodes: search them, rather than walk over all
-		for j := range o.nodes {
-			s.of(o.nodes[j].id).merge(&o.nodes[j])
+	a, b := s.nodes.Get(), o.nodes.Get()
+	if 16*len(b) < len(a) { // a delta of few nodes: search them, rather than walk over all
+		for j := range b {
+			s.of(b[j].id).merge(&b[j])
 		}
 		return
 	}
 	i := 0
-	for j := range o.nodes {
-		from := &o.nodes[j]
-		for i < len(s.nodes) && s.nodes[i].id != from.id && s.nodes[i].id < from.id {
+	for j := range b {
+		from := &b[j]
+		for i < len(a) && a[i].id != from.id && a[i].id < from.id {
 			i++
 		}
-		if i == len(s.nodes) || s.nodes[i].id != from.id {
-			s.mergeUnion(i, o.nodes[j:])
+		if i == len(a) || a[i].id != from.id {
+			s.mergeUnion(i, b[j:])
 			return
 		}
-		s.nodes[i].merge(from)
+		a[i].merge(from)
 	}
 }
 
 // mergeUnion merges b into s from index i on. The first node of b is missing in s and belongs at i. It makes room
 // once and merges from the back, so that nothing is overwritten before it is read.
 func (s *DotSet) mergeUnion(i int, b []dots) {
-	old, grown := len(s.nodes), 0
+	a := s.nodes.Get()
+	old, grown := len(a), 0
 	for x, y := i, 0; y < len(b); y++ {
-		for x < old && s.nodes[x].id < b[y].id {
+		for x < old && a[x].id < b[y].id {
 			x++
 		}
-		if x == old || s.nodes[x].id != b[y].id {
+		if x == old || a[x].id != b[y].id {
 			grown++
 		}
 	}
-	s.nodes = slices.Grow(s.nodes, grown)[:old+grown]
-	a := s.nodes
+	a = s.nodes.Resize(old + grown)
 	x, w := old-1, len(a)-1
 	for y := len(b) - 1; y >= 0; w-- {
 		switch {
@@ -106,7 +107,7 @@ func (s *DotSet) mergeUnion(i int, b []dots) {
 
 // Subtract deletes all events of o from s and leaves o as it is.
 func (s *DotSet) Subtract(o DotSet) {
-	a, b := s.nodes, o.nodes
+	a, b := s.nodes.Get(), o.nodes.Get()
 	emptied := false
 	for len(a) > 0 && len(b) > 0 {
 		switch {
@@ -127,21 +128,22 @@ func (s *DotSet) Subtract(o DotSet) {
 
 // Reset empties the set and keeps its memory.
 func (s *DotSet) Reset() {
-	clear(s.nodes)
-	s.nodes = s.nodes[:0]
+	clear(s.nodes.Get())
+	s.nodes.Resize(0)
 }
 
 func (s *DotSet) dropEmpty() {
-	s.nodes = slices.DeleteFunc(s.nodes, func(d dots) bool { return d.last() == 0 })
+	kept := slices.DeleteFunc(s.nodes.Get(), func(d dots) bool { return d.last() == 0 })
+	s.nodes.Resize(len(kept))
 }
 
 // of returns the events of a node and creates the entry if it is missing; the caller then adds an event.
 func (s *DotSet) of(id coterie.NodeID) *dots {
 	i, found := s.find(id)
 	if !found {
-		s.nodes = slices.Insert(s.nodes, i, dots{id: id})
+		s.nodes.Insert(i, dots{id: id})
 	}
-	return &s.nodes[i]
+	return &s.nodes.Get()[i]
 }
 
 // add adds a run, joins it with the runs that it overlaps or touches, and compacts.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/shared"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -20,9 +21,9 @@ import (
 // It never fails. Equal sets have equal encodings.
 func (s DotSet) AppendBinary(b []byte) ([]byte, error) {
 	b = append(b, format)
-	b = wire.AppendUvarint(b, uint64(len(s.nodes)))
-	for i := range s.nodes {
-		d := &s.nodes[i]
+	b = wire.AppendUvarint(b, uint64(len(s.nodes.Get())))
+	for i := range s.nodes.Get() {
+		d := &s.nodes.Get()[i]
 		b = wire.AppendString(b, d.id)
 		b = wire.AppendUvarint(b, d.upto)
 		b = wire.AppendUvarint(b, uint64(len(d.runs)))
@@ -48,11 +49,12 @@ func (s *DotSet) UnmarshalBinary(b []byte) error {
 		return err
 	}
 	count := r.Count(3)
-	nodes := make([]dots, 0, min(count, 1024)) // 48 bytes each: a forged count costs little
-	for range count {
+	nodes := shared.Make[dots](min(count, 1024)) // 48 bytes each: a forged count costs little
+	var last coterie.NodeID
+	for i := range count {
 		d := dots{id: coterie.NodeID(r.String()), upto: r.Uvarint()}
-		if r.Err() == nil && len(nodes) > 0 && d.id <= nodes[len(nodes)-1].id {
-			r.Fail("id %q after %q", d.id, nodes[len(nodes)-1].id)
+		if r.Err() == nil && i > 0 && d.id <= last {
+			r.Fail("id %q after %q", d.id, last)
 		}
 		d.runs = readRuns(&r, d.upto)
 		if r.Err() == nil && d.last() == 0 {
@@ -61,12 +63,13 @@ func (s *DotSet) UnmarshalBinary(b []byte) error {
 		if r.Err() != nil {
 			break
 		}
-		nodes = append(nodes, d)
+		nodes.Append(d)
+		last = d.id
 	}
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("clock: dot set: %w", err)
 	}
-	s.nodes = nodes
+	*s = DotSet{nodes}
 	return nil
 }
 
@@ -98,7 +101,7 @@ func readRuns(r *wire.Reader, upto uint64) (runs []run) {
 
 // MarshalJSON returns an object of node ids and runs, {"a":[[1,5],[7,7]]}.
 func (s DotSet) MarshalJSON() ([]byte, error) {
-	m := make(map[coterie.NodeID][][2]uint64, len(s.nodes))
+	m := make(map[coterie.NodeID][][2]uint64, len(s.nodes.Get()))
 	for first, last := range s.Runs() {
 		m[first.Node] = append(m[first.Node], [2]uint64{first.Seq, last})
 	}

@@ -106,7 +106,7 @@ func TestDotSetCompacts(t *testing.T) {
 		s.Add(Dot{"a", seq})
 	}
 	require.False(t, s.IsContiguous())
-	require.Len(t, s.nodes[0].runs, 500)
+	require.Len(t, s.nodes.Get()[0].runs, 500)
 	for seq := uint64(999); seq >= 1 && seq < 1000; seq -= 2 {
 		s.Add(Dot{"a", seq})
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/shared"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -27,9 +28,10 @@ import (
 // so a merge takes the greater of each.
 //
 // The zero value is a key that was never written. Several goroutines may read a DVVSet at once, but a change excludes
-// all other access. Values are copied by assignment.
+// all other access. An assigned copy is the same set, as with a map: use Clone to copy. The values of type T are copied by
+// assignment.
 type DVVSet[T any] struct {
-	entries []siblings[T] // by id, n never 0
+	entries shared.Slice[siblings[T]] // by id, n never 0
 }
 
 // siblings holds the writes through one replica: their number n, and the values of the newest writes, oldest first.
@@ -37,23 +39,25 @@ type siblings[T any] struct {
 	id     coterie.NodeID
 	n      uint64
 	values []T
+	// newer has the JSON of each value with fields that T lacks, by the number of its write.
+	newer map[uint64]json.RawMessage
 }
 
 func (s *siblings[T]) removed() uint64 { return s.n - uint64(len(s.values)) }
 
 // Context returns all writes that the set knows. The client sends it back with its next write.
 func (s DVVSet[T]) Context() Vector {
-	v := Vector{entries: make([]entry, len(s.entries))}
-	for i := range s.entries {
-		v.entries[i] = entry{s.entries[i].id, s.entries[i].n}
+	v := Vector{entries: shared.Make[entry](len(s.entries.Get()))}
+	for _, e := range s.entries.Get() {
+		v.entries.Append(entry{e.id, e.n})
 	}
 	return v
 }
 
 // Len returns the number of values: 0 for a deleted or unwritten key, more than 1 for a conflict.
 func (s DVVSet[T]) Len() (n int) {
-	for i := range s.entries {
-		n += len(s.entries[i].values)
+	for i := range s.entries.Get() {
+		n += len(s.entries.Get()[i].values)
 	}
 	return n
 }
@@ -62,8 +66,8 @@ func (s DVVSet[T]) Len() (n int) {
 // iteration.
 func (s DVVSet[T]) All() iter.Seq2[Dot, T] {
 	return func(yield func(Dot, T) bool) {
-		for i := range s.entries {
-			e := &s.entries[i]
+		for i := range s.entries.Get() {
+			e := &s.entries.Get()[i]
 			for j, value := range e.values {
 				if !yield(Dot{e.id, e.removed() + uint64(j) + 1}, value) {
 					return
@@ -76,8 +80,8 @@ func (s DVVSet[T]) All() iter.Seq2[Dot, T] {
 // Values returns the values in the order of All.
 func (s DVVSet[T]) Values() []T {
 	values := make([]T, 0, s.Len())
-	for i := range s.entries {
-		values = append(values, s.entries[i].values...)
+	for i := range s.entries.Get() {
+		values = append(values, s.entries.Get()[i].values...)
 	}
 	return values
 }
@@ -88,9 +92,9 @@ func (s *DVVSet[T]) Write(id coterie.NodeID, context Vector, value T) Dot {
 	s.Discard(context)
 	i, found := s.find(id)
 	if !found {
-		s.entries = slices.Insert(s.entries, i, siblings[T]{id: id})
+		s.entries.Insert(i, siblings[T]{id: id})
 	}
-	e := &s.entries[i]
+	e := &s.entries.Get()[i]
 	e.n++
 	e.values = append(e.values, value)
 	return Dot{id, e.n}
@@ -103,15 +107,15 @@ const mostUnheard = MaxTime / 2
 // Discard removes the values that context has seen. It is a delete by a client that had read context. It ignores an
 // entry of more than 2^62 writes, which no replica can have made, unless this set itself knows of so many.
 func (s *DVVSet[T]) Discard(context Vector) {
-	for _, c := range context.entries {
+	for _, c := range context.entries.Get() {
 		i, found := s.find(c.id)
-		if c.n > mostUnheard && (!found || c.n > s.entries[i].n) {
+		if c.n > mostUnheard && (!found || c.n > s.entries.Get()[i].n) {
 			continue
 		}
 		if !found {
-			s.entries = slices.Insert(s.entries, i, siblings[T]{id: c.id})
+			s.entries.Insert(i, siblings[T]{id: c.id})
 		}
-		s.entries[i].raise(c.n, c.n, nil)
+		s.entries.Get()[i].merge(&siblings[T]{n: c.n})
 	}
 }
 
@@ -119,20 +123,20 @@ func (s *DVVSet[T]) Discard(context Vector) {
 // that either side has seen replaced. It is a semilattice join. It leaves o as it is and shares no memory with it,
 // except memory inside the values.
 func (s *DVVSet[T]) Merge(o DVVSet[T]) {
-	for j := range o.entries {
-		from := &o.entries[j]
+	for j := range o.entries.Get() {
+		from := &o.entries.Get()[j]
 		i, found := s.find(from.id)
 		if !found {
-			s.entries = slices.Insert(s.entries, i, siblings[T]{id: from.id})
+			s.entries.Insert(i, siblings[T]{id: from.id})
 		}
-		s.entries[i].raise(from.n, from.removed(), from.values)
+		s.entries.Get()[i].merge(from)
 	}
 }
 
 // Compare returns the order of the two histories: Before if a merge would change s but not o. It makes one pass over
 // both and does not allocate.
 func (s DVVSet[T]) Compare(o DVVSet[T]) Ordering {
-	a, b := s.entries, o.entries
+	a, b := s.entries.Get(), o.entries.Get()
 	less, greater := false, false
 	for len(a) > 0 && len(b) > 0 {
 		switch x, y := &a[0], &b[0]; {
@@ -153,15 +157,17 @@ func (s DVVSet[T]) Compare(o DVVSet[T]) Ordering {
 
 // Clone returns a copy that shares no memory with s, except memory inside the values.
 func (s DVVSet[T]) Clone() DVVSet[T] {
-	c := DVVSet[T]{entries: slices.Clone(s.entries)}
-	for i := range c.entries {
-		c.entries[i].values = slices.Clone(c.entries[i].values)
+	c := DVVSet[T]{entries: s.entries.Clone()}
+	for i := range c.entries.Get() {
+		e := &c.entries.Get()[i]
+		e.values = slices.Clone(e.values)
+		e.newer = maps.Clone(e.newer)
 	}
 	return c
 }
 
 func (s DVVSet[T]) find(id coterie.NodeID) (int, bool) {
-	return slices.BinarySearchFunc(s.entries, id, func(e siblings[T], id coterie.NodeID) int {
+	return slices.BinarySearchFunc(s.entries.Get(), id, func(e siblings[T], id coterie.NodeID) int {
 		switch {
 		case e.id == id:
 			return 0
@@ -170,6 +176,25 @@ func (s DVVSet[T]) find(id coterie.NodeID) (int, bool) {
 		}
 		return 1
 	})
+}
+
+// merge adds another set's knowledge of the same replica.
+func (s *siblings[T]) merge(o *siblings[T]) {
+	s.raise(o.n, o.removed(), o.values)
+	if s.newer == nil && o.newer == nil {
+		return
+	}
+	for write, text := range o.newer {
+		s.keep(write, text)
+	}
+	maps.DeleteFunc(s.newer, func(write uint64, _ json.RawMessage) bool { return write <= s.removed() })
+}
+
+func (s *siblings[T]) keep(write uint64, text json.RawMessage) {
+	if s.newer == nil {
+		s.newer = make(map[uint64]json.RawMessage)
+	}
+	s.newer[write] = text
 }
 
 // raise increases s.n and the number of removed writes to at least the given numbers. The argument values holds the
@@ -197,12 +222,14 @@ func (s *siblings[T]) raise(n, removed uint64, values []T) {
 //   - the number of writes
 //   - the number of values
 //   - for each value, its length and the bytes that encode appends
+//
+// If the values will gain fields, let T hold their encoded bytes. Otherwise an older program passes them on without these fields.
 func (s DVVSet[T]) AppendBinaryFunc(b []byte, encode func([]byte, T) ([]byte, error)) ([]byte, error) {
 	b = append(b, format)
-	b = wire.AppendUvarint(b, uint64(len(s.entries)))
+	b = wire.AppendUvarint(b, uint64(len(s.entries.Get())))
 	var scratch []byte
-	for i := range s.entries {
-		e := &s.entries[i]
+	for i := range s.entries.Get() {
+		e := &s.entries.Get()[i]
 		b = wire.AppendString(b, e.id)
 		b = wire.AppendUvarint(b, e.n)
 		b = wire.AppendUvarint(b, uint64(len(e.values)))
@@ -225,12 +252,10 @@ func (s *DVVSet[T]) UnmarshalBinaryFunc(b []byte, decode func([]byte) (T, error)
 	if _, err := r.Format(format, "sibling set"); err != nil {
 		return err
 	}
-	var entries []siblings[T]
 	count := r.Count(3)
-	if count > 0 {
-		entries = make([]siblings[T], 0, min(count, 16)) // as many as there are as a rule
-	}
-	for range count {
+	entries := shared.Make[siblings[T]](min(count, 16)) // a forged count costs little
+	var last coterie.NodeID
+	for i := range count {
 		e := siblings[T]{id: coterie.NodeID(r.String()), n: r.Uvarint()}
 		for range r.Count(1) {
 			raw := r.Bytes()
@@ -245,56 +270,23 @@ func (s *DVVSet[T]) UnmarshalBinaryFunc(b []byte, decode func([]byte) (T, error)
 		}
 		switch {
 		case r.Err() != nil:
-		case len(entries) > 0 && e.id <= entries[len(entries)-1].id:
-			r.Fail("id %q after %q", e.id, entries[len(entries)-1].id)
+		case i > 0 && e.id <= last:
+			r.Fail("id %q after %q", e.id, last)
 		case e.n == 0 || e.n >= MaxTime || uint64(len(e.values)) > e.n:
 			r.Fail("%d values of %d writes through %q", len(e.values), e.n, e.id)
 		}
 		if r.Err() != nil {
 			break
 		}
-		entries = append(entries, e)
+		entries.Append(e)
+		last = e.id
 	}
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("clock: sibling set: %w", err)
 	}
-	s.entries = entries
+	*s = DVVSet[T]{entries}
 	return nil
-}
-
-// dvvJSON is one replica of a DVVSet in JSON.
-type dvvJSON[T any] struct {
-	Writes uint64 `json:"writes"`
-	Values []T    `json:"values"`
 }
 
 // String returns the values and the context, as in "[x y] at {a:3 b:1}".
 func (s DVVSet[T]) String() string { return fmt.Sprint(s.Values(), " at ", s.Context()) }
-
-// MarshalJSON returns an object of replicas, {"a":{"writes":3,"values":["x"]}}.
-func (s DVVSet[T]) MarshalJSON() ([]byte, error) {
-	m := make(map[coterie.NodeID]dvvJSON[T], len(s.entries))
-	for _, e := range s.entries {
-		m[e.id] = dvvJSON[T]{e.n, append([]T{}, e.values...)}
-	}
-	return json.Marshal(m)
-}
-
-// UnmarshalJSON sets s from an object of replicas. An error leaves s as it was.
-func (s *DVVSet[T]) UnmarshalJSON(b []byte) error {
-	var m map[coterie.NodeID]dvvJSON[T]
-	if err := json.Unmarshal(b, &m); err != nil {
-		return fmt.Errorf("clock: sibling set: %w", err)
-	}
-	entries := make([]siblings[T], 0, len(m))
-	for _, id := range slices.Sorted(maps.Keys(m)) {
-		e := m[id]
-		if e.Writes == 0 || e.Writes >= MaxTime || uint64(len(e.Values)) > e.Writes {
-			return fmt.Errorf("clock: sibling set: %w: %d values of %d writes through %q",
-				wire.ErrMalformed, len(e.Values), e.Writes, id)
-		}
-		entries = append(entries, siblings[T]{id, e.Writes, e.Values})
-	}
-	s.entries = entries
-	return nil
-}

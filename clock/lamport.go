@@ -6,8 +6,6 @@ import (
 	"math"
 	"strconv"
 	"sync/atomic"
-
-	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // MaxTime is the greatest value that a clock accepts from other nodes. It limits a witnessed Lamport time, an entry
@@ -59,5 +57,21 @@ func (l *Lamport) Witness(t uint64) (uint64, error) {
 	}
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state.
-func (l *Lamport) UnmarshalJSON([]byte) error { return wire.RefuseJSON(l) }
+// MarshalJSON returns the number that Now returns. Pass a pointer to json.Marshal, also for a struct that contains a Lamport.
+func (l *Lamport) MarshalJSON() ([]byte, error) { return strconv.AppendUint(nil, l.Now(), 10), nil }
+
+// UnmarshalJSON sets the clock to a number of at most MaxTime. After an error, and for null, the clock stays as it was.
+func (l *Lamport) UnmarshalJSON(text []byte) error {
+	if string(text) == "null" {
+		return nil
+	}
+	t, err := strconv.ParseUint(string(text), 10, 64)
+	switch {
+	case err != nil: // encoding/json writes {} for a copy of a clock, and earlier releases for each clock
+		return fmt.Errorf("clock: %w: the JSON %.40q is no Lamport time; pass a pointer to json.Marshal", errors.ErrUnsupported, text)
+	case t > MaxTime:
+		return fmt.Errorf("clock: Lamport time %d: %w", t, ErrOverflow)
+	}
+	l.time.Store(t)
+	return nil
+}

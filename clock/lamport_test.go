@@ -2,6 +2,7 @@ package clock
 
 import (
 	"encoding/json"
+	"errors"
 	"math"
 	"slices"
 	"sync"
@@ -126,4 +127,17 @@ func FuzzTimestampUnmarshal(f *testing.F) {
 		require.NoError(t, err)
 		require.Equal(t, b, again)
 	})
+}
+
+func TestLamportComesBackFromJSON(t *testing.T) {
+	var sent, got struct{ Clock Lamport }
+	sent.Clock.Tick()
+	text, err := json.Marshal(&sent)
+	require.NoError(t, err)
+	require.JSONEq(t, `{"Clock":1}`, string(text))
+	require.NoError(t, json.Unmarshal(text, &got))
+	require.NoError(t, json.Unmarshal([]byte(`{"Clock":null}`), &got))
+	require.ErrorIs(t, json.Unmarshal([]byte(`{"Clock":{}}`), &got), errors.ErrUnsupported)
+	require.ErrorIs(t, json.Unmarshal([]byte(`{"Clock":9223372036854775808}`), &got), ErrOverflow)
+	require.EqualValues(t, 1, got.Clock.Now())
 }

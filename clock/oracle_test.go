@@ -107,9 +107,9 @@ func requireDots(t require.TestingT, want dotModel, got DotSet) {
 	require.Equal(t, sorted, slices.Collect(got.All()))
 	require.Equal(t, uint64(len(want)), got.Len())
 	require.Equal(t, len(want) == 0, got.IsEmpty())
-	for i, d := range got.nodes {
+	for i, d := range got.nodes.Get() {
 		require.NotZero(t, d.last(), "a node without events")
-		require.True(t, i == 0 || got.nodes[i-1].id < d.id)
+		require.True(t, i == 0 || got.nodes.Get()[i-1].id < d.id)
 		end := d.upto
 		for _, r := range d.runs {
 			require.Greater(t, r.from, end+1, "runs touch")

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/shared"
 )
 
 // Vector is a vector clock, or version vector: for each node, the number of its known events. Papers: Fidge, 1988;
@@ -22,12 +23,12 @@ import (
 //
 // It is a slice of entries sorted by node id, without zeros. A node without an entry has 0 events, and a zero from
 // elsewhere counts as no entry. The zero value is the vector without events, ready to use. Several goroutines may
-// read a Vector at once, but a change excludes all other access. An assigned copy shares the entries with the
-// original, as with a map: use Clone to copy.
+// read a Vector at once, but a change excludes all other access. An assigned copy is the same vector, as with a map:
+// use Clone to copy. Only copies of the zero value are independent.
 //
 //nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with time.Time
 type Vector struct {
-	entries []entry
+	entries shared.Slice[entry]
 }
 
 // entry is the count of one node, never 0.
@@ -38,10 +39,10 @@ type entry struct {
 
 // VectorOf returns the vector with the given counts. It ignores zeros.
 func VectorOf(counts map[coterie.NodeID]uint64) Vector {
-	v := Vector{entries: make([]entry, 0, len(counts))}
+	v := Vector{entries: shared.Make[entry](len(counts))}
 	for _, id := range slices.Sorted(maps.Keys(counts)) {
 		if n := counts[id]; n > 0 {
-			v.entries = append(v.entries, entry{id, n})
+			v.entries.Append(entry{id, n})
 		}
 	}
 	return v
@@ -50,20 +51,20 @@ func VectorOf(counts map[coterie.NodeID]uint64) Vector {
 // Get returns the number of known events of a node, 0 for an unknown node.
 func (v Vector) Get(id coterie.NodeID) uint64 {
 	if i, found := v.find(id); found {
-		return v.entries[i].n
+		return v.entries.Get()[i].n
 	}
 	return 0
 }
 
 // Len returns the number of nodes with events.
-func (v Vector) Len() int { return len(v.entries) }
+func (v Vector) Len() int { return len(v.entries.Get()) }
 
 // All yields each node with events and their number, in the order of node ids. The vector must not change during the
 // iteration.
 func (v Vector) All() iter.Seq2[coterie.NodeID, uint64] {
 	return func(yield func(coterie.NodeID, uint64) bool) {
-		for i := range v.entries {
-			if !yield(v.entries[i].id, v.entries[i].n) {
+		for _, e := range v.entries.Get() {
+			if !yield(e.id, e.n) {
 				return
 			}
 		}
@@ -73,7 +74,7 @@ func (v Vector) All() iter.Seq2[coterie.NodeID, uint64] {
 // Compare returns the order of v and o: Before if o knows all events of v and more. It makes one pass over both and
 // does not allocate.
 func (v Vector) Compare(o Vector) Ordering {
-	a, b := v.entries, o.entries
+	a, b := v.entries.Get(), o.entries.Get()
 	less, greater := false, false
 	for len(a) > 0 && len(b) > 0 {
 		// Two vectors of one system mostly have the same ids, and equality is much cheaper than order.
@@ -98,7 +99,7 @@ func (v Vector) Compare(o Vector) Ordering {
 
 // Covers reports whether v knows all events that o knows: v.Compare(o) is Equal or After.
 func (v Vector) Covers(o Vector) bool {
-	a, b := v.entries, o.entries
+	a, b := v.entries.Get(), o.entries.Get()
 	for len(b) > 0 {
 		for len(a) > 0 && a[0].id != b[0].id && a[0].id < b[0].id {
 			a = a[1:]
@@ -115,20 +116,20 @@ func (v Vector) Covers(o Vector) bool {
 func (v Vector) Contains(d Dot) bool { return d.Seq > 0 && d.Seq <= v.Get(d.Node) }
 
 // Clone returns a copy that shares no memory with v.
-func (v Vector) Clone() Vector { return Vector{entries: slices.Clone(v.entries)} }
+func (v Vector) Clone() Vector { return Vector{entries: v.entries.Clone()} }
 
 // Merged returns the least vector that covers v and o, and leaves both as they are.
 func (v Vector) Merged(o Vector) Vector {
-	m := Vector{entries: make([]entry, len(v.entries), len(v.entries)+o.extra(v))}
-	copy(m.entries, v.entries)
+	m := Vector{entries: shared.Make[entry](v.Len() + extra(o.entries.Get(), v.entries.Get()))}
+	m.CopyFrom(v)
 	m.Merge(o)
 	return m
 }
 
 // Ticked returns v with one more event of a node, and leaves v as it is.
 func (v Vector) Ticked(id coterie.NodeID) Vector {
-	t := Vector{entries: make([]entry, len(v.entries), len(v.entries)+1)}
-	copy(t.entries, v.entries)
+	t := Vector{entries: shared.Make[entry](v.Len() + 1)}
+	t.CopyFrom(v)
 	t.Tick(id)
 	return t
 }
@@ -137,7 +138,7 @@ func (v Vector) Ticked(id coterie.NodeID) Vector {
 func (v Vector) String() string {
 	var s strings.Builder
 	s.WriteByte('{')
-	for i, e := range v.entries {
+	for i, e := range v.entries.Get() {
 		if i > 0 {
 			s.WriteByte(' ')
 		}
@@ -154,9 +155,9 @@ func (v Vector) String() string {
 func (v *Vector) Tick(id coterie.NodeID) uint64 {
 	i, found := v.find(id)
 	if !found {
-		v.entries = slices.Insert(v.entries, i, entry{id: id})
+		v.entries.Insert(i, entry{id: id})
 	}
-	e := &v.entries[i]
+	e := &v.entries.Get()[i]
 	if e.n++; e.n == 0 {
 		panic("clock: Tick of a Vector entry at the maximum of 64 bits")
 	}
@@ -168,18 +169,18 @@ func (v *Vector) Set(id coterie.NodeID, n uint64) {
 	i, found := v.find(id)
 	switch {
 	case found && n == 0:
-		v.entries = slices.Delete(v.entries, i, i+1)
+		v.entries.Resize(len(slices.Delete(v.entries.Get(), i, i+1)))
 	case found:
-		v.entries[i].n = n
+		v.entries.Get()[i].n = n
 	case n > 0:
-		v.entries = slices.Insert(v.entries, i, entry{id, n})
+		v.entries.Insert(i, entry{id, n})
 	}
 }
 
 // Merge adds the knowledge of o to v: v becomes the least vector that covers both. It leaves o as it is and shares no
 // memory with it. It allocates only if o has nodes that v lacks and the capacity of v is too small.
 func (v *Vector) Merge(o Vector) {
-	a, b := v.entries, o.entries
+	a, b := v.entries.Get(), o.entries.Get()
 	// The common case first: as long as the ids agree, only counts change.
 	i := 0
 	for i < len(a) && i < len(b) && a[i].id == b[i].id {
@@ -194,10 +195,9 @@ func (v *Vector) Merge(o Vector) {
 // mergeUnion merges b from entry i on, where the ids begin to differ. It makes room at the end and merges from the
 // back, so that no entry is overwritten before it is read.
 func (v *Vector) mergeUnion(i int, b []entry) {
-	old := len(v.entries)
-	grown := Vector{entries: b[i:]}.extra(Vector{entries: v.entries[i:]})
-	v.entries = slices.Grow(v.entries, grown)[:old+grown]
-	a := v.entries
+	old := len(v.entries.Get())
+	grown := extra(b[i:], v.entries.Get()[i:])
+	a := v.entries.Resize(old + grown)
 	x, y, w := old-1, len(b)-1, len(a)-1
 	for y >= i {
 		switch {
@@ -216,9 +216,8 @@ func (v *Vector) mergeUnion(i int, b []entry) {
 	}
 }
 
-// extra returns how many ids of v are not in o.
-func (v Vector) extra(o Vector) (n int) {
-	a, b := v.entries, o.entries
+// extra returns how many ids of a are not in b.
+func extra(a, b []entry) (n int) {
 	for len(a) > 0 && len(b) > 0 {
 		switch {
 		case a[0].id == b[0].id:
@@ -234,14 +233,15 @@ func (v Vector) extra(o Vector) (n int) {
 }
 
 // CopyFrom makes v equal to o. It reuses the memory of v if that is large enough.
-func (v *Vector) CopyFrom(o Vector) { v.entries = append(v.entries[:0], o.entries...) }
+func (v *Vector) CopyFrom(o Vector) { copy(v.entries.Resize(o.Len()), o.entries.Get()) }
 
 // find returns the position of the entry of id, or its place if there is none yet.
 func (v Vector) find(id coterie.NodeID) (int, bool) {
-	lo, hi := 0, len(v.entries)
+	entries := v.entries.Get()
+	lo, hi := 0, len(entries)
 	for lo < hi {
 		mid := int(uint(lo+hi) >> 1)
-		switch e := v.entries[mid].id; {
+		switch e := entries[mid].id; {
 		case e == id:
 			return mid, true
 		case e < id:

@@ -17,11 +17,12 @@ import (
 func (v Vector) AppendBinary(b []byte) ([]byte, error) {
 	b = slices.Grow(b, v.sizeBound())
 	b = append(b, format)
-	b = wire.AppendUvarint(b, uint64(len(v.entries)))
+	b = wire.AppendUvarint(b, uint64(len(v.entries.Get())))
 	at := len(b)
 	b = b[:cap(b)] // written by index: the room is there, and append would ask for each byte
-	for i := range v.entries {
-		e := &v.entries[i]
+	entries := v.entries.Get()
+	for i := range entries {
+		e := &entries[i]
 		at = putUvarint(b, at, uint64(len(e.id)))
 		at += copy(b[at:], e.id)
 		at = putUvarint(b, at, e.n)
@@ -41,19 +42,20 @@ func (v *Vector) UnmarshalBinary(b []byte) error {
 	if err := scanVector(b, func(int, []byte, uint64) {}); err != nil {
 		return err
 	}
+	var entries []entry
 	kept := 0
 	_ = scanVector(b, func(left int, id []byte, n uint64) {
 		if kept == 0 {
-			v.entries = slices.Grow(v.entries[:0], left)
+			entries = v.entries.Resize(left)
 		}
-		old := v.entries[:cap(v.entries)][kept].id
+		old := entries[kept].id
 		if old != coterie.NodeID(id) { // compares without a copy
 			old = coterie.NodeID(id)
 		}
-		v.entries = append(v.entries, entry{old, n})
+		entries[kept] = entry{old, n}
 		kept++
 	})
-	v.entries = v.entries[:kept]
+	v.entries.Resize(kept)
 	return nil
 }
 
@@ -102,16 +104,16 @@ func putUvarint(b []byte, at int, n uint64) int {
 // sizeBound returns an upper bound of the encoding's size in bytes.
 func (v Vector) sizeBound() int {
 	size := 1 + binary.MaxVarintLen64
-	for i := range v.entries {
-		size += len(v.entries[i].id) + 2*binary.MaxVarintLen64
+	for _, e := range v.entries.Get() {
+		size += len(e.id) + 2*binary.MaxVarintLen64
 	}
 	return size
 }
 
 // MarshalJSON returns an object of node ids and counts, {"a":1,"b":2}.
 func (v Vector) MarshalJSON() ([]byte, error) {
-	m := make(map[coterie.NodeID]uint64, len(v.entries))
-	for _, e := range v.entries {
+	m := make(map[coterie.NodeID]uint64, len(v.entries.Get()))
+	for _, e := range v.entries.Get() {
 		m[e.id] = e.n
 	}
 	return json.Marshal(m)

@@ -49,13 +49,14 @@ func (e *VectorEncoder) AppendVector(b []byte, v Vector) []byte {
 
 // appendEntries appends the entries. It fails if an id is unknown to the stream.
 func (e *VectorEncoder) appendEntries(b []byte, v Vector) ([]byte, bool) {
-	b = wire.AppendUvarint(b, uint64(len(v.entries)))
+	b = wire.AppendUvarint(b, uint64(len(v.entries.Get())))
 	at := len(b)
-	b = slices.Grow(b, len(v.entries)*2*binary.MaxVarintLen64)
+	b = slices.Grow(b, len(v.entries.Get())*2*binary.MaxVarintLen64)
 	b = b[:cap(b)]
 	k := 0
-	for i := range v.entries {
-		x := &v.entries[i]
+	entries := v.entries.Get()
+	for i := range entries {
+		x := &entries[i]
 		for k < len(e.known) && e.known[k].id != x.id {
 			k++
 		}
@@ -72,8 +73,7 @@ func (e *VectorEncoder) appendEntries(b []byte, v Vector) ([]byte, bool) {
 // learn assigns numbers to the ids of v that are new to the stream, and returns these ids.
 func (e *VectorEncoder) learn(v Vector) (fresh []coterie.NodeID) {
 	k := e.known
-	for i := range v.entries {
-		id := v.entries[i].id
+	for id := range v.All() {
 		for len(k) > 0 && k[0].id != id && k[0].id < id {
 			k = k[1:]
 		}
@@ -132,8 +132,9 @@ func (d *VectorDecoder) DecodeVector(b []byte, v *Vector) error {
 // decodeEntries checks the entries and, if v is not nil, stores them.
 func (*VectorDecoder) decodeEntries(r wire.Reader, ids []coterie.NodeID, v *Vector) error {
 	count := r.Count(2)
+	var entries []entry
 	if v != nil {
-		v.entries = slices.Grow(v.entries[:0], count)
+		entries = v.entries.Resize(count)
 	}
 	var last coterie.NodeID
 	for i := range count {
@@ -144,7 +145,7 @@ func (*VectorDecoder) decodeEntries(r wire.Reader, ids []coterie.NodeID, v *Vect
 		}
 		last = ids[number]
 		if v != nil {
-			v.entries = append(v.entries, entry{last, n})
+			entries[i] = entry{last, n}
 		}
 	}
 	return r.Done()
