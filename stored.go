@@ -1,0 +1,135 @@
+package coterie
+
+import (
+	"bytes"
+	"database/sql/driver"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+)
+
+// Stored makes a clock, a CRDT or a quorum system a field of a JSON document, or a column of database/sql. The value comes back
+// whole, with all data that a merge needs. Without Stored, the JSON of most CRDTs only shows their elements.
+//
+//	var cart coterie.Stored[crdt.ORSet[string]]
+//	err := tx.QueryRow("SELECT items FROM carts WHERE id = $1 FOR UPDATE", id).Scan(&cart)
+//	cart.V.Merge(delta)
+//	_, err = tx.Exec("UPDATE carts SET items = $1 WHERE id = $2", cart, id)
+//
+// The column must hold bytes: BYTEA or BLOB. A type with MarshalBinary and UnmarshalBinary is stored in that encoding, which is
+// a base64 string in JSON. Each other type is stored as its own JSON. A type without any encoding gives an error when it is written.
+//
+// Use a pointer for a type that must not be copied: Stored[*clock.Lamport], Stored[*text.Text]. A nil pointer is NULL, and NULL
+// reads as the zero T. Reading replaces V and does not merge. After an error V is as it was.
+//
+//nolint:recvcheck // database/sql and encoding/json get values to write, and pointers to read
+type Stored[T any] struct{ V T }
+
+// Value implements [driver.Valuer].
+func (s Stored[T]) Value() (driver.Value, error) {
+	b, err := encodeStored(reflect.ValueOf(&s.V), false)
+	if err != nil || b == nil {
+		return nil, err
+	}
+	return b, nil
+}
+
+// Scan implements [database/sql.Scanner].
+func (s *Stored[T]) Scan(column any) error {
+	switch column := column.(type) {
+	case nil:
+		*s = Stored[T]{}
+		return nil
+	case []byte: // the driver uses this memory again
+		return decodeStored(reflect.ValueOf(&s.V), bytes.Clone(column), false)
+	case string:
+		return decodeStored(reflect.ValueOf(&s.V), []byte(column), false)
+	}
+	return fmt.Errorf("coterie: a stored %v needs a column of bytes, not %T", reflect.TypeFor[T](), column)
+}
+
+// MarshalJSON returns the whole state of V.
+func (s Stored[T]) MarshalJSON() ([]byte, error) {
+	text, err := encodeStored(reflect.ValueOf(&s.V), true)
+	if err == nil && text == nil {
+		return []byte("null"), nil
+	}
+	return text, err
+}
+
+// UnmarshalJSON sets V from the result of MarshalJSON.
+func (s *Stored[T]) UnmarshalJSON(text []byte) error {
+	if string(text) == "null" {
+		return s.Scan(nil)
+	}
+	return decodeStored(reflect.ValueOf(&s.V), text, true)
+}
+
+type binaryCodec interface {
+	encoding.BinaryMarshaler
+	encoding.BinaryUnmarshaler
+}
+
+// encodeStored encodes the value behind a pointer. The result is nil if that value is a nil pointer.
+func encodeStored(from reflect.Value, asJSON bool) (b []byte, err error) {
+	if from.Elem().Kind() == reflect.Pointer {
+		from = from.Elem()
+	}
+	if from.IsNil() {
+		return nil, nil
+	}
+	codec, binary := from.Interface().(binaryCodec)
+	if !binary {
+		return wholeJSON(from)
+	}
+	if b, err = codec.MarshalBinary(); err != nil || !asJSON {
+		return b, err
+	}
+	return json.Marshal(b)
+}
+
+// wholeJSON refuses a value that cannot come back. An error of the later read would come after the loss.
+func wholeJSON(from reflect.Value) ([]byte, error) {
+	text, err := json.Marshal(from.Interface())
+	if err != nil {
+		return nil, err
+	}
+	_, own := from.Interface().(json.Marshaler)
+	if v := from.Elem(); !own && v.Kind() == reflect.Struct && !v.IsZero() && string(text) == "{}" {
+		return nil, fmt.Errorf("coterie: %w: a %v has no encoding; store the values from which you make it", errors.ErrUnsupported, v.Type())
+	}
+	return text, decodeStored(reflect.New(from.Type()), text, true)
+}
+
+// decodeStored replaces the value behind a pointer. It decodes into new memory, because a copy of the old value may be in use.
+func decodeStored(to reflect.Value, b []byte, asJSON bool) error {
+	t := to.Type().Elem()
+	into := reflect.New(t)
+	result := into.Elem()
+	if t.Kind() == reflect.Pointer {
+		into = reflect.New(t.Elem())
+		result.Set(into)
+	}
+	if err := unmarshalStored(into.Interface(), b, asJSON); err != nil {
+		return fmt.Errorf("coterie: stored %v: %w", t, err)
+	}
+	to.Elem().Set(result)
+	return nil
+}
+
+func unmarshalStored(into any, b []byte, asJSON bool) error {
+	codec, binary := into.(binaryCodec)
+	switch {
+	case !binary:
+		return json.Unmarshal(b, into)
+	case !asJSON:
+		return codec.UnmarshalBinary(b)
+	}
+	var encoded []byte
+	if !bytes.HasPrefix(b, []byte(`"`)) || json.Unmarshal(b, &encoded) != nil {
+		return fmt.Errorf("the JSON %.40q is no base64 string; the writer must use Stored too", b)
+	}
+	return codec.UnmarshalBinary(encoded)
+}
