@@ -26,13 +26,33 @@ var ErrRights = errors.New("crdt: not enough rights")
 // lost or late deltas. It requires that every replica has a unique id and never loses its own operations. If a replica
 // is lost for ever, its rights are lost too.
 //
-// The zero value is 0, ready to use. An assigned copy shares memory with the original: use Clone to copy. Several
+// The zero value is 0, ready to use. An assigned copy is the same counter: use Clone to copy. Several
 // goroutines may read it at once, but a change excludes all other access.
 //
 //nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with clock.Vector
 type BoundedCounter struct {
+	_ [0]func() // == would compare addresses
+	s *bounded
+}
+
+type bounded struct {
 	moved []move // R: sorted by from, then to; if from equals to, n is the total that the replica counted up
 	used  GCounter
+}
+
+func (c *BoundedCounter) init() *bounded {
+	if c.s == nil {
+		c.s = new(bounded)
+	}
+	return c.s
+}
+
+// read returns the state, for reading only.
+func (c BoundedCounter) read() bounded {
+	if c.s == nil {
+		return bounded{}
+	}
+	return *c.s
 }
 
 // move is the total number of rights that went from one replica to another.
@@ -47,7 +67,7 @@ func (c *BoundedCounter) Inc(id coterie.NodeID, n uint64) (delta BoundedCounter)
 	if n == 0 {
 		return delta
 	}
-	return BoundedCounter{moved: []move{c.add(id, id, n)}}
+	return c.add(id, id, n)
 }
 
 // Dec counts down by n at replica id, using the replica's rights, and returns the delta. If the replica has too few
@@ -56,7 +76,10 @@ func (c *BoundedCounter) Dec(id coterie.NodeID, n uint64) (delta BoundedCounter,
 	if have := c.Rights(id); have < n {
 		return delta, fmt.Errorf("%w: %s has %d of %d", ErrRights, id, have, n)
 	}
-	return BoundedCounter{used: c.used.Inc(id, n)}, nil
+	if n > 0 {
+		delta.init().used = c.s.used.Inc(id, n)
+	}
+	return delta, nil
 }
 
 // Transfer moves n rights from replica from to another replica, and returns the delta. Only the replica from itself may
@@ -68,21 +91,22 @@ func (c *BoundedCounter) Transfer(from, to coterie.NodeID, n uint64) (delta Boun
 	if from == to || n == 0 {
 		return delta, nil
 	}
-	return BoundedCounter{moved: []move{c.add(from, to, n)}}, nil
+	return c.add(from, to, n), nil
 }
 
-func (c *BoundedCounter) add(from, to coterie.NodeID, n uint64) move {
-	m := c.slot(from, to)
+func (c *BoundedCounter) add(from, to coterie.NodeID, n uint64) (delta BoundedCounter) {
+	m := c.init().slot(from, to)
 	m.n = addUint64(m.n, n)
-	return *m
+	delta.init().moved = []move{*m}
+	return delta
 }
 
-func (c *BoundedCounter) slot(from, to coterie.NodeID) *move {
-	i, found := slices.BinarySearchFunc(c.moved, move{from: from, to: to}, compareMoves)
+func (s *bounded) slot(from, to coterie.NodeID) *move {
+	i, found := slices.BinarySearchFunc(s.moved, move{from: from, to: to}, compareMoves)
 	if !found {
-		c.moved = slices.Insert(c.moved, i, move{from: from, to: to})
+		s.moved = slices.Insert(s.moved, i, move{from: from, to: to})
 	}
-	return &c.moved[i]
+	return &s.moved[i]
 }
 
 func compareMoves(a, b move) int {
@@ -96,7 +120,7 @@ func compareMoves(a, b move) int {
 // exact.
 func (c BoundedCounter) Rights(id coterie.NodeID) uint64 {
 	var in, out uint64
-	for _, m := range c.moved {
+	for _, m := range c.read().moved {
 		switch {
 		case m.to == id:
 			in = addUint64(in, m.n)
@@ -104,7 +128,7 @@ func (c BoundedCounter) Rights(id coterie.NodeID) uint64 {
 			out = addUint64(out, m.n)
 		}
 	}
-	out = addUint64(out, c.used.Get(id))
+	out = addUint64(out, c.read().used.Get(id))
 	if out > in { // the transfers to it are not known here yet
 		return 0
 	}
@@ -115,12 +139,12 @@ func (c BoundedCounter) Rights(id coterie.NodeID) uint64 {
 // local state knows only the latter.
 func (c BoundedCounter) Value() uint64 {
 	var up uint64
-	for _, m := range c.moved {
+	for _, m := range c.read().moved {
 		if m.from == m.to {
 			up = addUint64(up, m.n)
 		}
 	}
-	if used := c.used.Value(); used < up {
+	if used := c.read().used.Value(); used < up {
 		return up - used
 	}
 	return 0
@@ -128,17 +152,21 @@ func (c BoundedCounter) Value() uint64 {
 
 // Merge merges another replica's state or delta into c. It leaves o as it is and shares no memory with it.
 func (c *BoundedCounter) Merge(o BoundedCounter) {
-	for _, m := range o.moved {
-		at := c.slot(m.from, m.to)
+	if o.s == nil {
+		return
+	}
+	s := c.init()
+	for _, m := range o.s.moved {
+		at := s.slot(m.from, m.to)
 		at.n = max(at.n, m.n)
 	}
-	c.used.Merge(o.used)
+	s.used.Merge(o.s.used)
 }
 
 // Context returns the number of rights that each replica has created, given away and used, as GCounter.Context does.
 func (c BoundedCounter) Context() clock.Vector {
-	return counted(c.used.Context(), func(yield func(coterie.NodeID, uint64) bool) {
-		for _, m := range c.moved {
+	return counted(c.read().used.Context(), func(yield func(coterie.NodeID, uint64) bool) {
+		for _, m := range c.read().moved {
 			if !yield(m.from, m.n) {
 				return
 			}
@@ -148,16 +176,19 @@ func (c BoundedCounter) Context() clock.Vector {
 
 // Clone returns a copy that shares no memory with c.
 func (c BoundedCounter) Clone() BoundedCounter {
-	return BoundedCounter{slices.Clone(c.moved), c.used.Clone()}
+	if c.s == nil {
+		return c
+	}
+	return BoundedCounter{s: &bounded{slices.Clone(c.s.moved), c.s.used.Clone()}}
 }
 
 // AppendBinary appends the encoding of c. It never fails. Equal states have equal encodings.
 func (c BoundedCounter) AppendBinary(b []byte) ([]byte, error) {
-	b = wire.AppendUvarint(appendHead(b, kindBoundedCounter), uint64(len(c.moved)))
-	for _, m := range c.moved {
+	b = wire.AppendUvarint(appendHead(b, kindBoundedCounter), uint64(len(c.read().moved)))
+	for _, m := range c.read().moved {
 		b = wire.AppendUvarint(wire.AppendString(wire.AppendString(b, m.from), m.to), m.n)
 	}
-	return c.used.appendCounts(b), nil
+	return c.read().used.appendCounts(b), nil
 }
 
 // MarshalBinary returns the encoding of c.
@@ -170,7 +201,7 @@ func (c *BoundedCounter) UnmarshalBinary(b []byte) error {
 	if err := readHead(&r, kindBoundedCounter); err != nil {
 		return err
 	}
-	var read BoundedCounter
+	var read bounded
 	for range r.Count(3) {
 		m := move{coterie.NodeID(r.String()), coterie.NodeID(r.String()), r.Uvarint()}
 		if n := len(read.moved); r.Err() == nil && (m.n == 0 || (n > 0 && compareMoves(read.moved[n-1], m) >= 0)) {
@@ -185,14 +216,17 @@ func (c *BoundedCounter) UnmarshalBinary(b []byte) error {
 	if err := r.Done(); err != nil {
 		return decoded(kindBoundedCounter, err)
 	}
-	*c = read
+	c.s = nil
+	if len(read.moved) > 0 || read.used.Value() > 0 {
+		c.s = &read
+	}
 	return nil
 }
 
 // MarshalJSON returns {"value":5,"rights":{"a":3,"b":2}}.
 func (c BoundedCounter) MarshalJSON() ([]byte, error) {
-	rights, spent := map[coterie.NodeID]uint64{}, maps.Collect(c.used.All())
-	for _, m := range c.moved {
+	rights, spent := map[coterie.NodeID]uint64{}, maps.Collect(c.read().used.All())
+	for _, m := range c.read().moved {
 		rights[m.to] = addUint64(rights[m.to], m.n)
 		if m.from != m.to {
 			spent[m.from] = addUint64(spent[m.from], m.n)
@@ -207,5 +241,5 @@ func (c BoundedCounter) MarshalJSON() ([]byte, error) {
 	}{c.Value(), rights})
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (c *BoundedCounter) UnmarshalJSON([]byte) error { return wire.RefuseJSON(c) }

@@ -26,26 +26,28 @@ type CausalCounter struct{ s MVRegister[int64] }
 // dot, with the sum of all its increments. Only the replica itself may use its id. Sums stop at the ends of 64 bits.
 func (c *CausalCounter) Add(id coterie.NodeID, n int64) (delta CausalCounter) {
 	k, own := c.s.init(), make([]ref, 0, 1)
+	var sum int64
 	for _, chunk := range k.chunksOf(id) {
-		for _, e := range chunk { // one, unless a foreign encoding has more
-			n = addInt64(n, e.payload)
+		for _, e := range chunk { // one, unless a delta is missing
+			sum = e.payload
 			own = append(own, ref{k.laneOf(id), e.seq})
 		}
 	}
-	return CausalCounter{c.s.replace(own, id, n)}
+	return CausalCounter{c.s.replace(own, id, addInt64(sum, n))}
 }
 
 // Reset sets the counter to 0 and returns the delta. Increments that this replica has not seen survive.
 func (c *CausalCounter) Reset() (delta CausalCounter) { return CausalCounter{c.s.Clear()} }
 
-// Value returns the sum. It stops at the ends of 64 bits.
+// Value returns the total of the newest sum of each replica. It stops at the ends of 64 bits.
 func (c CausalCounter) Value() int64 {
 	if c.s.s == nil {
 		return 0
 	}
 	var up, down uint64 // apart, so that the order of the replicas does not matter at the ends
-	for _, n := range c.s.s.all() {
-		if n < 0 {
+	for i := range c.s.s.live {
+		// While a delta is missing, an older sum of the replica is still live. The newest sum contains it.
+		if n := c.s.s.live[i].newest().payload; n < 0 {
 			down = addUint64(down, -uint64(n))
 		} else {
 			up = addUint64(up, uint64(n))
@@ -78,7 +80,7 @@ func (c CausalCounter) MarshalBinary() ([]byte, error) { return c.AppendBinary(n
 // UnmarshalBinary sets c from an encoding. It returns an error for malformed bytes and leaves c as it was. A newer
 // format gives a *coterie.FormatError.
 func (c *CausalCounter) UnmarshalBinary(b []byte) error {
-	k, err := readKernel(b, kindCausalCounter, readElem[int64])
+	k, err := readKernel(b, kindCausalCounter, receive[int64])
 	if err != nil {
 		return err
 	}
@@ -91,7 +93,7 @@ func (c CausalCounter) MarshalJSON() ([]byte, error) {
 	return strconv.AppendInt(nil, c.Value(), 10), nil
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (c *CausalCounter) UnmarshalJSON([]byte) error { return wire.RefuseJSON(c) }
 
 // addInt64 adds and stops at the ends of the range.

@@ -211,11 +211,13 @@ func appendSized(b []byte, f func([]byte) ([]byte, error)) ([]byte, error) {
 	return slices.Replace(b, start, start+1, wire.AppendUvarint(length[:0], n)...), nil
 }
 
+var errDotTwice = errors.New("copies from ORMap.Get were merged, and share an operation; merge the maps instead")
+
 // appendKernel appends the encoding of a kernel. It begins with the context and its length. Then come the replicas
 // with live dots, in the order of ids. Each has its id, the number of its dots, and for each dot the gap before it and
 // the payload with its length.
 func appendKernel[P any](b []byte, k kind, s *kernel[P], enc func([]byte, P) ([]byte, error)) ([]byte, error) {
-	b, err := appendSized(appendHead(b, k), s.seen.AppendBinary)
+	b, err := appendSized(appendHead(b, k), s.context().AppendBinary)
 	if err != nil {
 		return b, err
 	}
@@ -230,8 +232,15 @@ func appendKernel[P any](b []byte, k kind, s *kernel[P], enc func([]byte, P) ([]
 		last := uint64(0)
 		for _, chunk := range l.chunks {
 			for i := range chunk {
+				if chunk[i].seq == last {
+					return b, decoded(k, errDotTwice)
+				}
 				b = wire.AppendUvarint(b, chunk[i].seq-last-1)
 				last = chunk[i].seq
+				if f := s.forms.get(clock.Dot{Node: l.id, Seq: last}); f != ownForm {
+					b = wire.AppendBytes(b, f.append(nil))
+					continue
+				}
 				if b, err = appendSized(b, func(b []byte) ([]byte, error) { return enc(b, chunk[i].payload) }); err != nil {
 					return b, fmt.Errorf("crdt: %v: %w", k, err)
 				}
@@ -256,7 +265,7 @@ func (k *kernel[P]) lanes() []*lane[P] {
 }
 
 // readKernel is the reverse of appendKernel.
-func readKernel[P any](b []byte, k kind, dec func([]byte) (P, error)) (s kernel[P], err error) {
+func readKernel[P any](b []byte, k kind, dec func([]byte) (P, form, error)) (s kernel[P], err error) {
 	r := wire.NewReader(b)
 	if err := readHead(&r, k); err != nil {
 		return s, err
@@ -289,7 +298,7 @@ func readKernel[P any](b []byte, k kind, dec func([]byte) (P, error)) (s kernel[
 }
 
 // readLane reads the n live dots of the last lane.
-func readLane[P any](r *wire.Reader, s *kernel[P], n int, dec func([]byte) (P, error)) {
+func readLane[P any](r *wire.Reader, s *kernel[P], n int, dec func([]byte) (P, form, error)) {
 	l := &s.live[len(s.live)-1]
 	last := uint64(0)
 	for range n {
@@ -302,13 +311,14 @@ func readLane[P any](r *wire.Reader, s *kernel[P], n int, dec func([]byte) (P, e
 			r.Fail("dot %d of %q out of order or not in the context", seq, l.id)
 			return
 		}
-		payload, err := dec(p)
+		payload, f, err := dec(p)
 		if err != nil {
 			r.Fail("%v", err)
 			return
 		}
 		last = seq
 		l.insert(seq, payload)
+		s.forms.set(clock.Dot{Node: l.id, Seq: seq}, f)
 	}
 }
 

@@ -100,12 +100,11 @@ func (k *kernel[P]) diff(digest []byte) (d kernel[P], err error) {
 	if err := r.Done(); err != nil {
 		return kernel[P]{}, err
 	}
-	news := k.seen.Clone()
-	news.Subtract(theirs)
-	d.seen.Merge(news)
+	d.seen.Merge(without(k.seen, theirs))
 	for r, p := range k.all() {
 		if dot := k.dot(r); !theirs.Contains(dot) {
 			d.insert(dot, p)
+			d.forms.set(dot, k.forms.get(dot))
 		}
 	}
 	return d, nil

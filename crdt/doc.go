@@ -63,6 +63,15 @@
 // the old id it would give a new operation the name of an earlier one, and the replicas would differ for ever. The same
 // happens if two replicas have one id.
 //
+// # Adding a field to an element
+//
+// A struct may gain fields while old and new programs run side by side. A replica stores and forwards each element in the bytes
+// that it has received. So an old program loses no field, and all replicas are equal after the deploy. The limits are:
+//   - A write of an old program replaces the whole value, as each write does. Use a [Record] to write single fields.
+//   - Keys and elements of sets that differ only in new fields are one key for an old program. Its remove takes them all, and
+//     its add to an ORSet or RWSet replaces them.
+//   - Inside a Record, only the struct of a register may change: see [ErrFieldType].
+//
 // # Causal stability
 //
 // Some types keep data to handle concurrent events that may still arrive: a removed element of an [RWSet], a deleted
@@ -95,9 +104,12 @@
 // UTF-8, and fields beside an embedded time.Time. The error names the type and the field.
 //
 // MarshalJSON shows a value to people and to other programs. Only a [GCounter] and a [PNCounter] come back from their JSON.
-// For all other types UnmarshalJSON returns an error, because a replica needs more than the value. Package
-// [github.com/coterie-go/coterie/transport/rpc] sends a CRDT in its binary encoding, but a struct as JSON. So put the result
-// of MarshalBinary into a field of the struct. Even a zero value gives that error, so tag an unneeded field with `json:"-"`.
+// For all other types UnmarshalJSON returns an error, even for a zero value, because a replica needs more than the value. Wrap a
+// CRDT in a [coterie.Stored] to make it a field of a JSON document or a column of database/sql. Package
+// [github.com/coterie-go/coterie/transport/rpc] sends a CRDT in its binary encoding, but a struct as JSON.
+//
+// An assigned copy sees the whole of each change, or none of it; the comment of each type says which. Copies of a zero value are
+// independent, and UnmarshalBinary separates a value from its copies.
 //
 // Replicas are trusted: a Byzantine replica can remove or forge any data. Several goroutines may read a value at once,
 // but a change excludes all other access.

@@ -3,6 +3,7 @@ package crdt
 import (
 	"slices"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 )
 
@@ -13,6 +14,15 @@ type edit struct {
 	seen    *clock.DotSet // the context of the outermost value
 	touched []clock.Dot   // a live dot occurs once
 	room    [8]clock.Dot  // the first memory of touched
+	newest  clock.Dot     // the latest dot that a replica has made in this edit; zero if the edit has only removed dots
+	maps    int           // the number of nested Updates in progress
+}
+
+// next returns a new dot of replica id.
+func (e *edit) next(id coterie.NodeID) clock.Dot {
+	e.newest = e.seen.Next(id)
+	e.touched = append(e.touched, e.newest)
+	return e.newest
 }
 
 // attach makes the kernel report to e, or to no edit if e is nil.
@@ -71,7 +81,12 @@ func (s *ormap[K, V]) gather(key K, v V, change func(*V) V) *edit {
 	s.editing = true
 	e, start := s.begin()
 	v.core().attach(e)
+	e.maps++
 	defer func() {
+		if r, ok := any(v).(interface{ state() *record }); ok {
+			r.state().markPresent(e.touched[start:])
+		}
+		e.maps--
 		s.editing = false
 		v.core().attach(nil)
 		s.finish(e.touched[start:], func(d clock.Dot) (K, bool) { return key, v.core().holds(d) })

@@ -48,7 +48,7 @@ func (f *EWFlag) UnmarshalBinary(b []byte) error { return f.s.unmarshalKind(b, k
 // MarshalJSON returns true or false.
 func (f EWFlag) MarshalJSON() ([]byte, error) { return strconv.AppendBool(nil, f.Enabled()), nil }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (f *EWFlag) UnmarshalJSON([]byte) error { return wire.RefuseJSON(f) }
 
 // DWFlag is a flag that is off after a concurrent Enable and Disable (disable wins). It is an RWSet with one possible
@@ -94,5 +94,5 @@ func (f *DWFlag) UnmarshalBinary(b []byte) error { return f.s.unmarshalKind(b, k
 // MarshalJSON returns true or false.
 func (f DWFlag) MarshalJSON() ([]byte, error) { return strconv.AppendBool(nil, f.Enabled()), nil }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (f *DWFlag) UnmarshalJSON([]byte) error { return wire.RefuseJSON(f) }

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"flag"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -126,6 +127,10 @@ func TestGoldenFormats(t *testing.T) {
 		b, err := s.full.MarshalBinary()
 		require.NoError(t, err)
 		path := filepath.Join("testdata", "golden", name+".hex")
+		if strings.HasPrefix(name, "record") {
+			requireReads(t, path, s.empty, s.json) // release 3 wrote no marks of presence
+			path = filepath.Join("testdata", "golden", name+"-marked.hex")
+		}
 		if *update {
 			require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
 			require.NoError(t, os.WriteFile(path, []byte(hex.EncodeToString(b)+"\n"), 0o644))
@@ -133,14 +138,22 @@ func TestGoldenFormats(t *testing.T) {
 		want, err := os.ReadFile(path)
 		require.NoError(t, err)
 		require.Equal(t, strings.TrimSpace(string(want)), hex.EncodeToString(b), name)
-		require.NoError(t, s.empty.UnmarshalBinary(b), name)
-		again, err := s.empty.MarshalBinary()
-		require.NoError(t, err)
-		require.Equal(t, b, again, name)
-		j, err := json.Marshal(s.empty)
-		require.NoError(t, err)
-		require.JSONEq(t, s.json, string(j), name)
+		requireReads(t, path, s.empty, s.json)
 	}
+}
+
+// requireReads requires that a golden file decodes to a value, and that the value has the same encoding.
+func requireReads(t *testing.T, path string, into codec, wantJSON string) {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	b, err := hex.DecodeString(strings.TrimSpace(string(text)))
+	require.NoError(t, err)
+	require.NoError(t, into.UnmarshalBinary(b), path)
+	require.Equal(t, b, bytesOf(t, into), path)
+	shown, err := json.Marshal(into)
+	require.NoError(t, err)
+	require.JSONEq(t, wantJSON, string(shown), path)
 }
 
 // Every part of an encoding, every other type's and a newer format's give an error, and change nothing.
@@ -173,7 +186,7 @@ func TestMalformedChangesNothing(t *testing.T) {
 // Elements of every kind come out as they went in.
 func TestElements(t *testing.T) {
 	roundTrip(t, "text", "", "\x00ä")
-	roundTrip(t, 0, -5, 1<<62)
+	roundTrip(t, 0, -5, math.MaxInt)
 	roundTrip[int8](t, 0, -128, 127)
 	roundTrip[uint16](t, 0, 65535)
 	roundTrip(t, true, false)

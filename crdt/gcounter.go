@@ -13,22 +13,23 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/shared"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // GCounter counts up. Each replica has its own count, and the value is the sum of all counts (Shapiro et al., "A
 // Comprehensive Study of Convergent and Commutative Replicated Data Types", 2011, Specification 6).
 //
-// An increment does not allocate, because the first replica's count is stored in the value itself. So a delta needs no
-// other memory.
+// An increment does not allocate, because a counter with one replica stores the count in the value itself. So a delta needs
+// no other memory.
 //
-// The zero value is 0, ready to use. An assigned copy shares memory with the original: use Clone to copy. Several
-// goroutines may read it at once, but a change excludes all other access.
+// The zero value is 0, ready to use. An assigned copy is the same counter if two replicas had counted, and
+// independent otherwise: use Clone to copy. Several goroutines may read it at once, but a change excludes all other access.
 //
 //nolint:recvcheck // readers have a value receiver, to work on results and map elements, as with clock.Vector
 type GCounter struct {
-	first count   // the count of the least id; n is 0 if there is none
-	rest  []count // the other counts, sorted by id; none is 0
+	only count               // the count, as long as many has no memory; n is 0 if there is none
+	many shared.Slice[count] // sorted by id; none is 0
 }
 
 type count struct {
@@ -42,38 +43,44 @@ func (c *GCounter) Inc(id coterie.NodeID, n uint64) (delta GCounter) {
 	if n == 0 {
 		return delta
 	}
-	at := &c.first
-	if at.n == 0 || at.id != id {
-		at = c.slot(id)
-	}
+	at := c.slot(id)
 	at.n = addUint64(at.n, n)
-	return GCounter{first: *at}
+	return GCounter{only: *at}
 }
 
 // slot returns the count of an id, and creates it if there is none.
 func (c *GCounter) slot(id coterie.NodeID) *count {
-	if c.first.n == 0 || c.first.id == id {
-		c.first.id = id
-		return &c.first
+	if c.many.IsZero() {
+		if c.only.n == 0 || c.only.id == id {
+			c.only.id = id
+			return &c.only
+		}
+		c.share()
 	}
-	i, found := c.find(id)
-	switch {
-	case found:
-	case id < c.first.id:
-		c.rest = slices.Insert(c.rest, 0, c.first)
-		c.first = count{id: id}
-		return &c.first
-	default:
-		c.rest = slices.Insert(c.rest, i, count{id: id})
+	i, found := findCount(c.many.Get(), id)
+	if !found {
+		c.many.Insert(i, count{id: id})
 	}
-	return &c.rest[i]
+	return &c.many.Get()[i]
 }
 
-func (c *GCounter) find(id coterie.NodeID) (int, bool) {
-	lo, hi := 0, len(c.rest)
+// share moves the count out of the value. A count beside shared memory would show an assigned copy half of a merge.
+func (c *GCounter) share() {
+	if !c.many.IsZero() {
+		return
+	}
+	c.many = shared.Make[count](2)
+	if c.only.n > 0 {
+		c.many.Append(c.only)
+	}
+	c.only = count{}
+}
+
+func findCount(counts []count, id coterie.NodeID) (int, bool) {
+	lo, hi := 0, len(counts)
 	for lo < hi {
 		mid := int(uint(lo+hi) >> 1)
-		switch e := c.rest[mid].id; {
+		switch e := counts[mid].id; {
 		case e == id:
 			return mid, true
 		case e < id:
@@ -87,20 +94,20 @@ func (c *GCounter) find(id coterie.NodeID) (int, bool) {
 
 // Value returns the sum of all counts. It stops at the end of 64 bits.
 func (c GCounter) Value() uint64 {
-	n := c.first.n
-	for i := range c.rest {
-		n = addUint64(n, c.rest[i].n)
+	n := c.only.n
+	for _, e := range c.many.Get() {
+		n = addUint64(n, e.n)
 	}
 	return n
 }
 
 // Get returns the count of one replica.
 func (c GCounter) Get(id coterie.NodeID) uint64 {
-	if c.first.id == id {
-		return c.first.n
+	if i, found := findCount(c.many.Get(), id); found {
+		return c.many.Get()[i].n
 	}
-	if i, found := c.find(id); found {
-		return c.rest[i].n
+	if c.only.id == id {
+		return c.only.n
 	}
 	return 0
 }
@@ -108,11 +115,11 @@ func (c GCounter) Get(id coterie.NodeID) uint64 {
 // All yields each replica's count, by id. The counter must not change during the iteration.
 func (c GCounter) All() iter.Seq2[coterie.NodeID, uint64] {
 	return func(yield func(coterie.NodeID, uint64) bool) {
-		if c.first.n == 0 || !yield(c.first.id, c.first.n) {
-			return
+		if c.only.n > 0 {
+			yield(c.only.id, c.only.n)
 		}
-		for i := range c.rest {
-			if !yield(c.rest[i].id, c.rest[i].n) {
+		for _, e := range c.many.Get() {
+			if !yield(e.id, e.n) {
 				return
 			}
 		}
@@ -122,26 +129,16 @@ func (c GCounter) All() iter.Seq2[coterie.NodeID, uint64] {
 // Merge merges another replica's state or delta into c. It leaves o as it is and shares no memory with it. It allocates
 // only for replicas that c lacks.
 func (c *GCounter) Merge(o GCounter) {
-	if o.first.n == 0 {
-		return
+	if o.only.n > 0 {
+		c.raise(o.only)
 	}
-	c.raise(o.first)
+	ours, theirs := c.many.Get(), o.many.Get()
 	i := 0
-	for j := range o.rest {
-		from := &o.rest[j]
-		if i < len(c.rest) && c.rest[i].id == from.id { // most often both know the same replicas
-			c.rest[i].n = max(c.rest[i].n, from.n)
-			i++
-			continue
-		}
-		for i < len(c.rest) && c.rest[i].id != from.id && c.rest[i].id < from.id {
-			i++
-		}
-		if i < len(c.rest) && c.rest[i].id == from.id {
-			c.rest[i].n = max(c.rest[i].n, from.n)
-			continue
-		}
-		c.raise(*from)
+	for ; i < len(ours) && i < len(theirs) && ours[i].id == theirs[i].id; i++ { // most often both know the same replicas
+		ours[i].n = max(ours[i].n, theirs[i].n)
+	}
+	for _, e := range theirs[i:] {
+		c.raise(e)
 	}
 }
 
@@ -164,7 +161,7 @@ func counted(v clock.Vector, counts iter.Seq2[coterie.NodeID, uint64]) clock.Vec
 }
 
 // Clone returns a copy that shares no memory with c.
-func (c GCounter) Clone() GCounter { return GCounter{c.first, slices.Clone(c.rest)} }
+func (c GCounter) Clone() GCounter { return GCounter{c.only, c.many.Clone()} }
 
 // AppendBinary appends the encoding of c. It never fails. Equal states have equal encodings.
 func (c GCounter) AppendBinary(b []byte) ([]byte, error) {
@@ -172,10 +169,11 @@ func (c GCounter) AppendBinary(b []byte) ([]byte, error) {
 }
 
 func (c GCounter) appendCounts(b []byte) []byte {
-	if c.first.n == 0 {
-		return wire.AppendUvarint(b, 0)
+	replicas := len(c.many.Get())
+	if c.only.n > 0 {
+		replicas = 1
 	}
-	b = wire.AppendUvarint(b, uint64(1+len(c.rest)))
+	b = wire.AppendUvarint(b, uint64(replicas))
 	for id, n := range c.All() {
 		b = wire.AppendUvarint(wire.AppendString(b, id), n)
 	}
@@ -202,19 +200,21 @@ func (c *GCounter) UnmarshalBinary(b []byte) error {
 
 func readCounts(r *wire.Reader) (c GCounter) {
 	n := r.Count(2)
+	var last coterie.NodeID
 	for i := range n {
 		e := count{coterie.NodeID(r.String()), r.Uvarint()}
 		switch {
 		case r.Err() != nil:
 			return c
-		case e.n == 0 || (i == 1 && e.id <= c.first.id) || (i > 1 && e.id <= c.rest[i-2].id):
+		case e.n == 0 || (i > 0 && e.id <= last):
 			r.Fail("count of %q is 0 or out of order", e.id)
 			return c
-		case i == 0:
-			c.first = e
+		case n == 1:
+			c.only = e
 		default:
-			c.rest = append(c.rest, e)
+			c.many.Append(e)
 		}
+		last = e.id
 	}
 	return c
 }
@@ -244,28 +244,40 @@ func (c *GCounter) UnmarshalJSON(b []byte) error {
 
 // PNCounter counts up and down. It has a GCounter for each direction (Shapiro et al., 2011, Specification 7).
 //
-// The zero value is 0, ready to use. An assigned copy shares memory with the original: use Clone to copy. Several
-// goroutines may read it at once, but a change excludes all other access.
+// The zero value is 0, ready to use. An assigned copy is the same counter if two replicas had counted in one direction, and
+// independent otherwise: use Clone to copy. Several goroutines may read it at once, but a change excludes all other access.
 //
 //nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with clock.Vector
 type PNCounter struct{ up, down GCounter }
 
+// pair follows each change. It shares both halves or none, so that an assigned copy never sees half of a merge.
+func (c *PNCounter) pair() {
+	if c.up.many.IsZero() != c.down.many.IsZero() {
+		c.up.share()
+		c.down.share()
+	}
+}
+
 // Add counts n, which may be negative, at replica id and returns the delta. Only the replica itself may use its id.
 func (c *PNCounter) Add(id coterie.NodeID, n int64) (delta PNCounter) {
 	if n < 0 {
-		return PNCounter{down: c.down.Inc(id, -uint64(n))}
+		return c.Dec(id, -uint64(n))
 	}
-	return PNCounter{up: c.up.Inc(id, uint64(n))}
+	return c.Inc(id, uint64(n))
 }
 
 // Inc counts n up at replica id and returns the delta.
 func (c *PNCounter) Inc(id coterie.NodeID, n uint64) (delta PNCounter) {
-	return PNCounter{up: c.up.Inc(id, n)}
+	delta.up = c.up.Inc(id, n)
+	c.pair()
+	return delta
 }
 
 // Dec counts n down at replica id and returns the delta.
 func (c *PNCounter) Dec(id coterie.NodeID, n uint64) (delta PNCounter) {
-	return PNCounter{down: c.down.Inc(id, n)}
+	delta.down = c.down.Inc(id, n)
+	c.pair()
+	return delta
 }
 
 // Value returns the total counted up minus the total counted down. It stops at the ends of 64 bits.
@@ -283,13 +295,18 @@ func difference(up, down uint64) int64 {
 func (c *PNCounter) Merge(o PNCounter) {
 	c.up.Merge(o.up)
 	c.down.Merge(o.down)
+	c.pair()
 }
 
 // Context returns the sum of both counts of each replica, as GCounter.Context does.
 func (c PNCounter) Context() clock.Vector { return counted(c.up.Context(), c.down.All()) }
 
 // Clone returns a copy that shares no memory with c.
-func (c PNCounter) Clone() PNCounter { return PNCounter{c.up.Clone(), c.down.Clone()} }
+func (c PNCounter) Clone() PNCounter {
+	clone := PNCounter{c.up.Clone(), c.down.Clone()}
+	clone.pair()
+	return clone
+}
 
 // AppendBinary appends the encoding of c. It never fails. Equal states have equal encodings.
 func (c PNCounter) AppendBinary(b []byte) ([]byte, error) {
@@ -308,6 +325,7 @@ func (c *PNCounter) UnmarshalBinary(b []byte) error {
 	}
 	read := PNCounter{up: readCounts(&r)}
 	read.down = readCounts(&r)
+	read.pair()
 	if err := r.Done(); err != nil {
 		return decoded(kindPNCounter, err)
 	}
@@ -334,5 +352,6 @@ func (c *PNCounter) UnmarshalJSON(b []byte) error {
 		return decoded(kindPNCounter, errors.New(`the JSON lacks "up" or "down"`))
 	}
 	c.up, c.down = *read.Up, *read.Down
+	c.pair()
 	return nil
 }

@@ -11,23 +11,61 @@ import (
 
 // GSet is a set that only grows (Shapiro et al., 2011, Specification 11).
 //
-// The zero value is an empty set, ready to use. An assigned copy shares memory with the original: use Clone to copy.
+// The zero value is an empty set, ready to use. An assigned copy is the same set: use Clone to copy.
 // Several goroutines may read it at once, but a change excludes all other access.
-type GSet[E comparable] struct{ elems map[E]struct{} }
+type GSet[E comparable] struct{ elems map[E]formSet }
+
+// formSet has the forms of one element. The nil set stands for ownForm alone.
+type formSet map[form]struct{}
+
+// union adds the forms of o. The result may be s, but shares no memory with o.
+func (s formSet) union(o formSet) formSet {
+	if s == nil {
+		s = formSet{ownForm: {}}
+	}
+	if o == nil {
+		s[ownForm] = struct{}{}
+	}
+	maps.Copy(s, o)
+	return s
+}
 
 // Add adds e and returns the delta.
 func (s *GSet[E]) Add(e E) (delta GSet[E]) {
 	e = normal(e)
-	s.put(e)
-	delta.put(e)
+	s.put(e, nil)
+	delta.put(e, nil)
 	return delta
 }
 
-func (s *GSet[E]) put(e E) {
+func (s *GSet[E]) init() {
 	if s.elems == nil {
-		s.elems = make(map[E]struct{})
+		s.elems = make(map[E]formSet)
 	}
-	s.elems[e] = struct{}{}
+}
+
+func (s *GSet[E]) put(e E, forms formSet) {
+	s.init()
+	switch old, found := s.elems[e]; {
+	case !found:
+		s.elems[e] = maps.Clone(forms)
+	case old != nil || forms != nil:
+		s.elems[e] = old.union(forms)
+	}
+}
+
+// variants yields each form of each element.
+func (s GSet[E]) variants(yield func(variant[E], struct{}) bool) {
+	for e, forms := range s.elems {
+		if forms == nil && !yield(variant[E]{key: e}, struct{}{}) {
+			return
+		}
+		for f := range forms {
+			if !yield(variant[E]{e, f}, struct{}{}) {
+				return
+			}
+		}
+	}
 }
 
 // Contains reports whether e is in the set.
@@ -44,13 +82,21 @@ func (s GSet[E]) All() iter.Seq[E] { return maps.Keys(s.elems) }
 
 // Merge merges another replica's state or delta into s. It leaves o as it is and shares no memory with it.
 func (s *GSet[E]) Merge(o GSet[E]) {
-	for e := range o.elems {
-		s.put(e)
+	for e, forms := range o.elems {
+		s.put(e, forms)
 	}
 }
 
 // Clone returns a copy that shares no memory with s.
-func (s GSet[E]) Clone() GSet[E] { return GSet[E]{maps.Clone(s.elems)} }
+func (s GSet[E]) Clone() GSet[E] {
+	c := GSet[E]{maps.Clone(s.elems)}
+	for e, forms := range s.elems {
+		if forms != nil {
+			c.elems[e] = maps.Clone(forms)
+		}
+	}
+	return c
+}
 
 // AppendBinary appends the encoding of s. Equal states have equal encodings. It returns an error if an element cannot
 // be encoded.
@@ -59,8 +105,7 @@ func (s GSet[E]) AppendBinary(b []byte) ([]byte, error) {
 }
 
 func (s GSet[E]) appendElems(b []byte) ([]byte, error) {
-	return appendSorted(b, func(yield func(E, struct{}) bool) { maps.All(s.elems)(yield) },
-		func(b []byte, e E, _ struct{}) ([]byte, error) { return appendKey(b, e) })
+	return appendSorted(b, s.variants, func(b []byte, e variant[E], _ struct{}) ([]byte, error) { return e.append(b) })
 }
 
 // MarshalBinary returns the encoding of s.
@@ -83,9 +128,13 @@ func (s *GSet[E]) UnmarshalBinary(b []byte) error {
 
 func readSet[E comparable](r *wire.Reader) (s GSet[E]) {
 	readSorted(r, func(p []byte) error {
-		e, err := readElem[E](p)
-		if err == nil {
-			s.put(e)
+		e, f, err := receive[E](p)
+		switch {
+		case err != nil:
+		case f == ownForm:
+			s.put(e, nil)
+		default:
+			s.put(e, formSet{f: {}})
 		}
 		return err
 	})
@@ -95,7 +144,7 @@ func readSet[E comparable](r *wire.Reader) (s GSet[E]) {
 // MarshalJSON returns the elements as an array.
 func (s GSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (s *GSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
 
 // appendSorted appends the entries of a map, each with its length, in the order of their bytes.
@@ -142,19 +191,33 @@ func readSorted(r *wire.Reader, take func(p []byte) error) {
 // (Shapiro et al., 2011, Specification 12). It stores every element for ever, even removed ones, so use it for ids
 // that occur only once.
 //
-// The zero value is an empty set, ready to use. An assigned copy shares memory with the original: use Clone to copy.
+// The zero value is an empty set, ready to use. An assigned copy is the same set: use Clone to copy.
 // Several goroutines may read it at once, but a change excludes all other access.
 type TwoPhaseSet[E comparable] struct{ added, removed GSet[E] }
 
+// pair follows each change. It gives both halves memory or none, so that an assigned copy never sees half of a merge.
+func (s *TwoPhaseSet[E]) pair() {
+	if s.added.elems != nil || s.removed.elems != nil {
+		s.added.init()
+		s.removed.init()
+	}
+}
+
 // Add adds e and returns the delta. It has no effect on an element that was removed.
 func (s *TwoPhaseSet[E]) Add(e E) (delta TwoPhaseSet[E]) {
-	return TwoPhaseSet[E]{added: s.added.Add(e)}
+	delta.added = s.added.Add(e)
+	delta.pair()
+	s.pair()
+	return delta
 }
 
 // Remove removes e for ever and returns the delta. The delta is empty if e is not in the set.
 func (s *TwoPhaseSet[E]) Remove(e E) (delta TwoPhaseSet[E]) {
 	if s.Contains(e) {
-		delta.removed = s.removed.Add(e)
+		e = normal(e)
+		delta.removed.put(e, s.added.elems[e])
+		delta.pair()
+		s.removed.Merge(delta.removed)
 	}
 	return delta
 }
@@ -185,6 +248,7 @@ func (s TwoPhaseSet[E]) All() iter.Seq[E] {
 func (s *TwoPhaseSet[E]) Merge(o TwoPhaseSet[E]) {
 	s.added.Merge(o.added)
 	s.removed.Merge(o.removed)
+	s.pair()
 }
 
 // Clone returns a copy that shares no memory with s.
@@ -214,6 +278,7 @@ func (s *TwoPhaseSet[E]) UnmarshalBinary(b []byte) error {
 	}
 	read := TwoPhaseSet[E]{added: readSet[E](&r)}
 	read.removed = readSet[E](&r)
+	read.pair()
 	if err := r.Done(); err != nil {
 		return decoded(kindTwoPhaseSet, err)
 	}
@@ -224,5 +289,5 @@ func (s *TwoPhaseSet[E]) UnmarshalBinary(b []byte) error {
 // MarshalJSON returns the elements as an array.
 func (s TwoPhaseSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (s *TwoPhaseSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }

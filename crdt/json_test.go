@@ -35,5 +35,5 @@ func TestJSONOfAMapIsRefusedWithAdvice(t *testing.T) {
 	var got struct{ Names crdt.LWWMap[string, string] }
 	err := json.Unmarshal([]byte(`{"Names":{"a":"b"}}`), &got)
 	require.ErrorIs(t, err, errors.ErrUnsupported)
-	require.ErrorContains(t, err, "crdt.LWWMap[string,string]; put its binary encoding")
+	require.ErrorContains(t, err, "crdt.LWWMap[string,string]; wrap it in a coterie.Stored")
 }

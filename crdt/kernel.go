@@ -16,12 +16,14 @@ import (
 // The live dots of a replica are sorted by number. So the few dots of a delta are found by a search, and two full
 // states are compared in one pass. This keeps the cost of a merge in proportion to the smaller side.
 //
-// Invariant: every live dot is in the context.
+// Invariant: every live dot is in the context. The context of a nested value is the context of the outermost value.
 type kernel[P any] struct {
 	seen    clock.DotSet
 	live    []lane[P]                 // a lane's place is the small handle of its replica
 	handles map[coterie.NodeID]uint32 // the handle of each replica; nil while there are no more than fewLanes
 	edit    *edit                     // the change in progress of the enclosing map or record, if it gathers the delta
+	watched *clock.DotSet             // gets each changed dot, while the value is lent to the function of ORMap.Update
+	forms   dotForms                  // of the payloads
 }
 
 // fewLanes is the number of replicas up to which a scan is faster than a map. Comparing an id with itself costs almost
@@ -109,10 +111,10 @@ func (k *kernel[P]) dot(r ref) clock.Dot { return clock.Dot{Node: k.live[r.lane]
 // add creates a new event of replica id and makes it live with a payload.
 func (k *kernel[P]) add(id coterie.NodeID, payload P) (d clock.Dot, r ref) {
 	if k.edit == nil {
+		k.ownContext()
 		d = k.seen.Next(id)
 	} else {
-		d = k.edit.seen.Next(id)
-		k.edit.touched = append(k.edit.touched, d)
+		d = k.edit.next(id)
 	}
 	return d, k.insert(d, payload)
 }
@@ -121,6 +123,9 @@ func (k *kernel[P]) add(id coterie.NodeID, payload P) (d clock.Dot, r ref) {
 func (k *kernel[P]) insert(d clock.Dot, payload P) ref {
 	l := k.laneOf(d.Node)
 	k.live[l].insert(d.Seq, payload)
+	if k.watched != nil {
+		k.watched.Add(d)
+	}
 	return ref{l, d.Seq}
 }
 
@@ -132,6 +137,47 @@ func (k *kernel[P]) remove(r ref) {
 	}
 	if k.edit != nil {
 		k.edit.touched = append(k.edit.touched, k.dot(r))
+	}
+	if k.watched != nil {
+		k.watched.Add(k.dot(r))
+	}
+	if k.forms != nil {
+		delete(k.forms, k.dot(r))
+	}
+}
+
+// report adds dots that need not be live to the delta of the enclosing map or record.
+func (k *kernel[P]) report(dots clock.DotSet) {
+	if k.edit != nil {
+		k.edit.touched = slices.AppendSeq(k.edit.touched, dots.All())
+	}
+	if k.watched != nil {
+		k.watched.Merge(dots)
+	}
+}
+
+// context returns the seen dots with all live dots. A copy from ORMap.Get has live dots outside its context.
+func (k *kernel[P]) context() clock.DotSet {
+	for i := range k.live {
+		if !k.live[i].within(k.seen) {
+			return withDots(k.seen, k.dots())
+		}
+	}
+	return k.seen
+}
+
+func withDots(seen clock.DotSet, dots iter.Seq[clock.Dot]) clock.DotSet {
+	seen = seen.Clone()
+	for d := range dots {
+		seen.Add(d)
+	}
+	return seen
+}
+
+// ownContext prepares a copy from ORMap.Get for a new dot, which must differ from its live dots.
+func (k *kernel[P]) ownContext() {
+	if k.seen.IsEmpty() {
+		k.seen = k.context()
 	}
 }
 
@@ -209,6 +255,9 @@ func (k *kernel[P]) merge(o *kernel[P], added, removed func(ref, P)) {
 	if k.edit != nil { // a dot of o may name another operation here, or belong to another field
 		panic("crdt: Merge into a part of a document; merge into the whole document")
 	}
+	if k.watched != nil {
+		k.watched.Merge(without(o.context(), k.seen))
+	}
 	k.mergeRemovals(o, removed)
 	for l := range o.live {
 		from := &o.live[l]
@@ -216,13 +265,15 @@ func (k *kernel[P]) merge(o *kernel[P], added, removed func(ref, P)) {
 		for _, chunk := range from.chunks {
 			for i := range chunk {
 				e := &chunk[i]
-				if k.seen.Contains(clock.Dot{Node: from.id, Seq: e.seq}) {
+				d := clock.Dot{Node: from.id, Seq: e.seq}
+				if k.seen.Contains(d) {
 					continue
 				}
 				if to < 0 {
 					to = int(k.laneOf(from.id))
 				}
 				k.live[to].insert(e.seq, e.payload)
+				k.forms.set(d, o.forms.get(d))
 				if added != nil {
 					added(ref{uint32(to), e.seq}, e.payload)
 				}
@@ -230,6 +281,13 @@ func (k *kernel[P]) merge(o *kernel[P], added, removed func(ref, P)) {
 		}
 	}
 	k.seen.Merge(o.seen)
+}
+
+// without returns the dots of a that b lacks.
+func without(a, b clock.DotSet) clock.DotSet {
+	a = a.Clone()
+	a.Subtract(b)
+	return a
 }
 
 // mergeRemovals removes the dots that are live here, and that o has seen but no longer has as live.
@@ -263,7 +321,7 @@ func (k *kernel[P]) mergeRemovals(o *kernel[P], removed func(ref, P)) {
 
 // clone returns a copy that shares only the memory inside the payloads.
 func (k *kernel[P]) clone() kernel[P] {
-	c := kernel[P]{seen: k.seen.Clone(), live: slices.Clone(k.live), handles: maps.Clone(k.handles)}
+	c := kernel[P]{seen: k.seen.Clone(), live: slices.Clone(k.live), handles: maps.Clone(k.handles), forms: maps.Clone(k.forms)}
 	for l := range c.live {
 		c.live[l].chunks = slices.Clone(c.live[l].chunks)
 		for i, chunk := range c.live[l].chunks {

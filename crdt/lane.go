@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
 )
 
 // maxChunk is the capacity of a chunk. An insertion moves at most this many entries.
@@ -65,6 +66,24 @@ func (l *lane[P]) missing(o *lane[P], from, to uint64, gone []uint64) []uint64 {
 		a = l.next(a)
 	}
 	return gone
+}
+
+// newest returns the entry with the highest number, or the zero entry.
+func (l *lane[P]) newest() (e entry[P]) {
+	if n := len(l.chunks); n > 0 {
+		e = l.chunks[n-1][len(l.chunks[n-1])-1]
+	}
+	return e
+}
+
+// within reports whether a context has all dots of the lane.
+func (l *lane[P]) within(seen clock.DotSet) bool {
+	for at, _ := l.find(seen.Contiguous(l.id) + 1); at.chunk < len(l.chunks); at = l.next(at) {
+		if !seen.Contains(clock.Dot{Node: l.id, Seq: l.chunks[at.chunk][at.i].seq}) {
+			return false
+		}
+	}
+	return true
 }
 
 // next returns the position after at. At the end, its chunk is len(l.chunks).

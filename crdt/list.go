@@ -35,6 +35,7 @@ type listNode[T any] struct {
 	id, parent clock.Dot // the zero Dot is the root
 	left, dead bool
 	value      T
+	form       form
 }
 
 func (l *List[T]) init() *list[T] {
@@ -98,7 +99,7 @@ func (l *List[T]) Delete(pos int) (delta List[T]) {
 	n := l.s.order[at-1]
 	n.dead = true
 	var none T
-	n.value = none
+	n.value, n.form = none, ownForm
 	l.s.live--
 	d := *n
 	delta.init().take(&d)
@@ -113,7 +114,8 @@ func (s *list[T]) take(n *listNode[T]) {
 		s.seen.Add(n.id)
 		s.order = nil
 	case n.dead && !old.dead:
-		old.dead, old.value = true, n.value
+		old.dead = true
+		old.value, old.form = n.value, ownForm
 		s.order = nil
 	}
 }
@@ -247,7 +249,7 @@ func (l List[T]) AppendBinary(b []byte) ([]byte, error) {
 			continue
 		}
 		var err error
-		if b, err = appendSized(b, func(b []byte) ([]byte, error) { return appendElem(b, n.value) }); err != nil {
+		if b, err = appendSized(b, func(b []byte) ([]byte, error) { return appendValue(b, n.value, n.form) }); err != nil {
 			return b, decoded(kindList, err)
 		}
 	}
@@ -300,7 +302,7 @@ func readListNode[T any](r *wire.Reader) *listNode[T] {
 	p := r.Bytes()
 	if r.Err() == nil {
 		var err error
-		if n.value, err = readElem[T](p); err != nil {
+		if n.value, n.form, err = receive[T](p); err != nil {
 			r.Fail("%v", err)
 		}
 	}
@@ -310,5 +312,5 @@ func readListNode[T any](r *wire.Reader) *listNode[T] {
 // MarshalJSON returns the values as an array.
 func (l List[T]) MarshalJSON() ([]byte, error) { return json.Marshal(l.Values()) }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (l *List[T]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(l) }

@@ -110,7 +110,7 @@ func (s MVRegister[T]) MarshalBinary() ([]byte, error) { return s.AppendBinary(n
 // UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s as it was. A newer
 // format gives a *coterie.FormatError.
 func (s *MVRegister[T]) UnmarshalBinary(b []byte) error {
-	k, err := readKernel(b, kindMVRegister, readElem[T])
+	k, err := readKernel(b, kindMVRegister, receive[T])
 	if err != nil {
 		return err
 	}
@@ -127,5 +127,5 @@ func (s MVRegister[T]) MarshalJSON() ([]byte, error) {
 	return json.Marshal(values)
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (s *MVRegister[T]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }

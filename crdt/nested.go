@@ -2,6 +2,7 @@ package crdt
 
 import (
 	"iter"
+	"reflect"
 
 	"github.com/coterie-go/coterie/clock"
 )
@@ -55,6 +56,8 @@ type core interface {
 	// exchange sets the context and returns the previous one. A value inside a map has no context of its own.
 	exchange(seen clock.DotSet) clock.DotSet
 	attach(e *edit)
+	watch(changed *clock.DotSet)
+	context() clock.DotSet
 }
 
 // stable is a frontier with the version of the state to collect, because a value in a map has no context of its own.
@@ -63,11 +66,7 @@ type stable struct{ frontier, own clock.Vector }
 // standalone gives the copy of a nested value its live dots as its context. Without a context the copy would use a dot twice,
 // and no decoder would accept its encoding.
 func standalone[V store](v V) V {
-	var seen clock.DotSet
-	for d := range v.core().dots() {
-		seen.Add(d)
-	}
-	v.core().exchange(seen)
+	v.core().exchange(withDots(clock.DotSet{}, v.core().dots()))
 	return v
 }
 
@@ -94,11 +93,14 @@ func (k *kernel[P]) exchange(seen clock.DotSet) (before clock.DotSet) {
 
 func (s *keyed[K, P]) adopt(d clock.Dot, from *kernel[P]) {
 	if _, p, found := from.at(d); found {
-		s.take(d, p)
+		s.take(d, p, from.forms.get(d))
 	}
 }
 
-func (s *keyed[K, P]) take(d clock.Dot, p P) { s.added(s.insert(d, p), p) }
+func (s *keyed[K, P]) take(d clock.Dot, p P, f form) {
+	s.added(s.insert(d, p), p)
+	s.forms.set(d, f)
+}
 
 func (s *keyed[K, P]) discard(d clock.Dot) {
 	if r, p, found := s.at(d); found {
@@ -119,13 +121,16 @@ func (s ORSet[E]) discard(d clock.Dot) { s.s.discard(d) }
 
 func (s ORSet[E]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, p, _ := s.s.at(d)
+	if f := s.s.forms.get(d); f != ownForm {
+		return f.append(b), nil
+	}
 	return appendMember(b, p)
 }
 
 func (s ORSet[E]) takeDot(d clock.Dot, b []byte) error {
-	p, err := readMember[E](b)
+	p, f, err := readMember[E](b)
 	if err == nil {
-		s.s.take(d, p)
+		s.s.take(d, p, f)
 	}
 	return err
 }
@@ -138,13 +143,16 @@ func (s RWSet[E]) discard(d clock.Dot) { s.s.discard(d) }
 
 func (s RWSet[E]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, p, _ := s.s.at(d)
+	if f := s.s.forms.get(d); f != ownForm {
+		return f.append(b), nil
+	}
 	return appendRWMember(b, p)
 }
 
 func (s RWSet[E]) takeDot(d clock.Dot, b []byte) error {
-	p, err := readRWMember[E](b)
+	p, f, err := readRWMember[E](b)
 	if err == nil {
-		s.s.take(d, p)
+		s.s.take(d, p, f)
 	}
 	return err
 }
@@ -191,6 +199,7 @@ func (s MVRegister[T]) fresh() MVRegister[T] {
 func (s MVRegister[T]) adopt(d clock.Dot, from MVRegister[T]) {
 	if _, v, found := from.s.at(d); found {
 		s.s.insert(d, v)
+		s.s.forms.set(d, from.s.forms.get(d))
 	}
 }
 
@@ -198,13 +207,14 @@ func (s MVRegister[T]) discard(d clock.Dot) { s.s.drop(d) }
 
 func (s MVRegister[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, v, _ := s.s.at(d)
-	return appendElem(b, v)
+	return appendValue(b, v, s.s.forms.get(d))
 }
 
 func (s MVRegister[T]) takeDot(d clock.Dot, b []byte) error {
-	v, err := readElem[T](b)
+	v, f, err := receive[T](b)
 	if err == nil {
 		s.s.insert(d, v)
+		s.s.forms.set(d, f)
 	}
 	return err
 }
@@ -237,13 +247,22 @@ func (f DWFlag) void() bool { return f.s.s == nil }
 
 func (s ORSet[E]) asField() field      { return fieldOf(s, kindORSet, layout[E]()) }
 func (s RWSet[E]) asField() field      { return fieldOf(s, kindRWSet, layout[E]()) }
-func (s MVRegister[T]) asField() field { return fieldOf(s, kindMVRegister, layout[T]()) }
 func (c CausalCounter) asField() field { return fieldOf(c, kindCausalCounter, "") }
 func (f EWFlag) asField() field        { return fieldOf(f, kindEWFlag, "") }
 func (f DWFlag) asField() field        { return fieldOf(f, kindDWFlag, "") }
 func (r Record[T]) asField() field     { return fieldOf(r, kindRecord, "") }
+
+func (s MVRegister[T]) asField() field {
+	f := fieldOf(s, kindMVRegister, layout[T]())
+	f.growth = growthOf(reflect.TypeFor[T](), layout[T]())
+	return f
+}
+
 func (m ORMap[K, V]) asField() field {
-	return fieldOf(m, kindORMap, layout[K]()+" "+(*new(V)).asField().layout)
+	value := (*new(V)).asField()
+	f := fieldOf(m, kindORMap, layout[K]()+" "+value.layout)
+	f.growth = value.growth.inMap(layout[K](), value.layout)
+	return f
 }
 
 func (s ORSet[E]) core() core      { return &s.s.kernel }

@@ -36,12 +36,16 @@ func (m *ORMap[K, V]) init() *ormap[K, V] {
 	return m.s
 }
 
-// Update changes the value of a key by the function change. If the key is missing, the value is empty. The function
-// makes the change at a replica's id and returns the delta: m.Update("k", func(v *crdt.ORSet[string])
-// crdt.ORSet[string] { return v.Add(id, "x") }). If it makes several changes, it must return their merged deltas. It
-// must not change the map itself. The result is the map's delta.
+// Update changes the value of a key by the function change, and returns the map's delta. If the key is missing, the value is
+// empty. The function may make any number of changes, and must not change the map itself:
 //
-// A map of records, and a map inside a record, gather the delta themselves, by the rules of [Record.Edit]. See [Edit].
+//	m.Update("k", func(v *crdt.ORSet[string]) crdt.ORSet[string] { v.Add(id, "x"); v.Add(id, "y"); return *v })
+//
+// The map gathers the delta itself, and ignores the result of the function. The function may assign a changed Clone of the
+// value, or the zero value. Another value numbers its operations by itself: Update panics if these numbers are in use in the map.
+//
+// A key exists while its value has data; an empty set and a disabled EWFlag have none. A record stays until Remove. A map of
+// records, and a map inside a record, follow the rules of [Record.Edit]. See [Edit].
 func (m *ORMap[K, V]) Update(key K, change func(value *V) (delta V)) (delta ORMap[K, V]) {
 	key = normal(key)
 	s := m.init()
@@ -52,30 +56,11 @@ func (m *ORMap[K, V]) Update(key K, change func(value *V) (delta V)) (delta ORMa
 	if s.edit != nil || m.nesting().record != nil {
 		return deltaOf(*m, &s.kernel, s.gather(key, v, change))
 	}
-	v.core().exchange(s.seen)
-	inner := change(&v).Clone()
-	s.seen = v.core().exchange(clock.DotSet{})
-	d := delta.init()
-	if inner.void() { // nothing was changed
-		return delta
+	changed := s.update(key, v, change)
+	delta.init().seen = changed
+	for d := range changed.All() {
+		delta.adopt(d, *m)
 	}
-	d.seen = inner.core().exchange(clock.DotSet{})
-	s.values[key] = v
-	for dot := range d.seen.All() {
-		switch r, _, live := s.at(dot); {
-		case inner.core().holds(dot):
-			d.insert(dot, key)
-			if !live {
-				s.insert(dot, key)
-			}
-		case live:
-			s.remove(r)
-		}
-	}
-	if d.count() > 0 {
-		d.values[key] = inner
-	}
-	s.tidy(key)
 	return delta
 }
 
@@ -127,6 +112,7 @@ func (s *ormap[K, V]) tidy(key K) {
 }
 
 // Get returns a copy of the value of a key. To change the map, use Update: changes of the copy do not affect it.
+// The copy can be encoded, but it does not know the removed elements. So replicas must merge whole maps.
 func (m ORMap[K, V]) Get(key K) (value V, found bool) {
 	if m.s == nil {
 		return value, false
@@ -181,7 +167,8 @@ func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 // Stable drops the data that its values keep to handle concurrent events that can no longer arrive, as RWSet.Stable
 // does. It returns the number of dropped items.
 //
-// A key that has only tombstones goes with them. If such an element is added again, a replica that still has its tombstone
+// A key that has only tombstones goes with them, unless its value is a record.
+// If such an element is added again, a replica that still has its tombstone
 // shows the element only after it has merged a state or Diff.
 func (m ORMap[K, V]) Stable(frontier clock.Vector) int {
 	if m.s == nil {
@@ -248,7 +235,7 @@ type mapDot[K comparable] struct {
 
 // appendEntry appends a key with its length and the value's payload of one dot.
 func (m ORMap[K, V]) appendEntry(b []byte, key K, d clock.Dot) ([]byte, error) {
-	b, err := appendSized(b, func(b []byte) ([]byte, error) { return appendKey(b, key) })
+	b, err := appendSized(b, variant[K]{key, m.s.forms.get(d)}.append)
 	if err != nil {
 		return b, err
 	}
@@ -264,7 +251,7 @@ func (m *ORMap[K, V]) UnmarshalBinary(b []byte) error {
 	if m.nesting().record != nil {
 		return readDocument(b, m)
 	}
-	raw, err := readKernel(b, kindORMap, func(p []byte) ([]byte, error) { return p, nil })
+	raw, err := readKernel(b, kindORMap, func(p []byte) ([]byte, form, error) { return p, ownForm, nil })
 	if err != nil {
 		return err
 	}
@@ -295,7 +282,7 @@ func (m ORMap[K, V]) MarshalJSON() ([]byte, error) {
 	})
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (m *ORMap[K, V]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(m) }
 
 // jsonObject returns a JSON object, sorted by keys.
@@ -338,6 +325,7 @@ func (m ORMap[K, V]) adopt(d clock.Dot, from ORMap[K, V]) {
 	}
 	m.value(key).adopt(d, from.s.values[key])
 	m.s.insert(d, key)
+	m.s.forms.set(d, from.s.forms.get(d))
 }
 
 // value returns the value of a key, or a new value if there is none.
@@ -368,7 +356,7 @@ func (m ORMap[K, V]) takeDot(d clock.Dot, b []byte) error {
 	if err := r.Err(); err != nil {
 		return err
 	}
-	key, err := readElem[K](p)
+	key, f, err := receive[K](p)
 	if err != nil {
 		return err
 	}
@@ -377,5 +365,6 @@ func (m ORMap[K, V]) takeDot(d clock.Dot, b []byte) error {
 		return err
 	}
 	m.s.insert(d, key)
+	m.s.forms.set(d, f)
 	return nil
 }

@@ -184,7 +184,7 @@ func (s *ORSet[E]) unmarshalKind(b []byte, kind kind) error {
 // MarshalJSON returns the elements as an array, for people: it omits the data that a merge needs.
 func (s ORSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (s *ORSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
 
 func (s ORSet[E]) kernel() *kernel[member[E]] {
@@ -196,7 +196,7 @@ func (s ORSet[E]) kernel() *kernel[member[E]] {
 
 func appendMember[E comparable](b []byte, p member[E]) ([]byte, error) { return appendKey(b, p.e) }
 
-func readMember[E comparable](b []byte) (member[E], error) {
-	e, err := readElem[E](b)
-	return member[E]{e}, err
+func readMember[E comparable](b []byte) (member[E], form, error) {
+	e, f, err := receive[E](b)
+	return member[E]{e}, f, err
 }

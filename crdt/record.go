@@ -16,23 +16,25 @@ import (
 // use panics with the text of [CheckRecord].
 //
 // In an ORMap, replicas that create one key at once get one record with the edits of all. A removed record keeps the edits
-// that its remover had not seen; see [CausalCounter] for the extent of a counter's edit. The key exists while a field has
-// data. An empty set and a disabled EWFlag have none.
+// that its remover had not seen; see [CausalCounter] for the extent of a counter's edit. The first edit that adds data creates
+// the key. The key then stays until Remove, also if all fields become empty.
 //
 // Versions of a program may add, drop and reorder fields. A replica stores, forwards and removes the fields that its struct
-// lacks. A name must keep its type for ever, including the types of keys and elements: see [ErrFieldType]. So use a nested
-// Record, and not a register, for a struct that will get more fields. A map of records cannot read the encoding of a map of
-// maps: copy such data with Edit, at one replica.
+// lacks. A name must keep its type for ever, including the types of keys and elements: see [ErrFieldType]. Only the struct in an
+// [MVRegister] may gain fields. A map of records cannot read the encoding of a map of maps: copy such data with Edit, at one
+// replica.
 //
 // The zero value has empty fields, ready to use. An assigned copy is the same record: use Clone to copy. Several goroutines
 // may read it at once, but a change excludes all other access.
 type Record[T any] struct{ s *record }
 
-// record stores each live dot twice, as ormap does: in its field, and in the kernel with the index of that field.
+// record stores each live dot twice, as ormap does: in its field, and in the kernel with the index of that field. The
+// kernel's forms are labels.
 type record struct {
 	kernel[int]
 	schema  *schema
 	values  []store // by the index in schema.fields; nil for a field that never had a dot
+	marks   int32   // the number of live marks of presence
 	editing editing
 }
 
@@ -118,8 +120,26 @@ func (r *Record[T]) Merge(o Record[T]) {
 	s := r.s
 	s.editing.refuse()
 	s.merge(&o.s.kernel,
-		func(at ref, i int) { s.schema.fields[i].adopt(s.value(i), s.dot(at), o.s.values[i]) },
-		func(at ref, i int) { s.values[i].discard(s.dot(at)) })
+		func(at ref, i int) { s.adoptIn(i, s.dot(at), o.s) },
+		func(at ref, i int) { s.discardIn(i, s.dot(at)) })
+}
+
+// adoptIn adds a dot of another record to field i. It leaves the kernel as it is.
+func (s *record) adoptIn(i int, d clock.Dot, from *record) {
+	if i == markIndex {
+		s.marks++
+		return
+	}
+	s.schema.fields[i].adopt(s.value(i), d, from.values[i])
+}
+
+// discardIn removes a dot from field i. It leaves the kernel as it is.
+func (s *record) discardIn(i int, d clock.Dot) {
+	if i == markIndex {
+		s.marks--
+		return
+	}
+	s.values[i].discard(d)
 }
 
 // Stable collects the tombstones of the fields, as [RWSet.Stable] does, and returns their number. Tombstones in a field
@@ -136,6 +156,7 @@ func (r Record[T]) Clone() (c Record[T]) {
 	}
 	c = r.fresh()
 	c.s.kernel = r.s.clone()
+	c.s.marks = r.s.marks
 	for i, v := range r.s.values {
 		if v != nil {
 			c.s.values[i] = r.s.schema.fields[i].clone(v)
@@ -182,7 +203,7 @@ func (r Record[T]) MarshalJSON() ([]byte, error) {
 	})
 }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (r *Record[T]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(r) }
 
 // state returns the memory of r, or new memory for the zero value.
@@ -227,14 +248,15 @@ func (r Record[T]) void() bool { return r.s == nil }
 
 func (r Record[T]) adopt(d clock.Dot, from Record[T]) {
 	if _, i, found := from.s.at(d); found {
-		r.s.schema.fields[i].adopt(r.s.value(i), d, from.s.values[i])
+		r.s.adoptIn(i, d, from.s)
 		r.s.insert(d, i)
+		r.s.forms.set(d, from.s.forms.get(d))
 	}
 }
 
 func (r Record[T]) discard(d clock.Dot) {
 	if at, i, found := r.s.at(d); found {
-		r.s.values[i].discard(d)
+		r.s.discardIn(i, d)
 		r.s.remove(at)
 	}
 }
@@ -254,18 +276,31 @@ func (r Record[T]) collect(at stable, gone func(clock.Dot)) (n int) {
 
 func (r Record[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, i, _ := r.s.at(d)
+	if i == markIndex {
+		return append(b, markPrefix...), nil
+	}
 	f := &r.s.schema.fields[i]
 	if !r.s.values[i].core().holds(d) {
 		return b, f.wrap(errors.New("changed outside Edit, or encoded inside it"))
 	}
-	b, err := r.s.values[i].appendDot(append(b, f.prefix...), d)
+	if label := r.s.forms.get(d); label != ownForm {
+		b = label.append(b)
+	} else {
+		b = append(b, f.prefix...)
+	}
+	b, err := r.s.values[i].appendDot(b, d)
 	return b, f.wrap(err)
 }
 
 func (r Record[T]) takeDot(d clock.Dot, b []byte) error {
-	i, payload, err := r.s.schema.find(b)
+	if string(b) == markPrefix {
+		r.s.addMark(d)
+		return nil
+	}
+	i, label, payload, err := r.s.schema.find(b)
 	if err == nil {
 		r.s.insert(d, i)
+		r.s.forms.set(d, label)
 		err = r.s.value(i).takeDot(d, payload)
 	}
 	return r.s.schema.fields[i].wrap(err)

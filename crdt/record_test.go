@@ -220,7 +220,7 @@ func TestDocumentEncodesEachKeyAndNameOnce(t *testing.T) {
 	rows := recordload.Rows(500)
 	rows[0].Key, rows[1].Key, rows[2].Key = "", strings.Repeat("s", 128), strings.Repeat("l", 129)
 	list := recordload.Records().Of(rows)
-	for text, want := range map[string]int{"quantity": 1, "item-499": 1, rows[1].Key: 1, rows[2].Key: 7} {
+	for text, want := range map[string]int{"quantity": 1, "item-499": 1, rows[1].Key: 1, rows[2].Key: 8} {
 		require.Equal(t, want, strings.Count(string(bytesOf(t, list)), text), text)
 	}
 	var read crdt.ORMap[string, crdt.Record[recordload.Item]]

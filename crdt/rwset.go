@@ -2,7 +2,6 @@ package crdt
 
 import (
 	"iter"
-	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
@@ -91,9 +90,7 @@ func (s *RWSet[E]) put(id coterie.NodeID, p rwMember[E]) (delta RWSet[E]) {
 	var room [4]ref
 	set.supersede(set.refs(room[:0], p.e), &d.kernel)
 	set.collected.appendTo(&d.seen, p.e)
-	if set.edit != nil {
-		set.edit.touched = slices.AppendSeq(set.edit.touched, d.seen.All())
-	}
+	set.report(d.seen)
 	dot, r := set.add(id, p)
 	set.added(r, p)
 	d.setSingle(dot, p, &singleton[rwMember[E]]{})
@@ -251,7 +248,7 @@ func (s *RWSet[E]) unmarshalKind(b []byte, kind kind) error {
 // MarshalJSON returns the elements as an array, for people: it omits the data that a merge needs.
 func (s RWSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 
-// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use UnmarshalBinary.
+// UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (s *RWSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
 
 func (s RWSet[E]) kernel() *kernel[rwMember[E]] {
@@ -265,11 +262,14 @@ func appendRWMember[E comparable](b []byte, p rwMember[E]) ([]byte, error) {
 	return appendKey(wire.AppendBool(b, p.adds), p.e)
 }
 
-func readRWMember[E comparable](b []byte) (p rwMember[E], err error) {
+func readRWMember[E comparable](b []byte) (p rwMember[E], f form, err error) {
 	r := wire.NewReader(b)
 	p.adds = r.Bool()
 	if err = r.Err(); err == nil {
-		p.e, err = readElem[E](r.Rest())
+		p.e, f, err = receive[E](r.Rest())
 	}
-	return p, err
+	if f != ownForm {
+		f = formOf(b) // the whole payload
+	}
+	return p, f, err
 }

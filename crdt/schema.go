@@ -22,7 +22,9 @@ import (
 // Replicas refuse each other's states while such a field has data. To recover, clear the field with the program that wrote
 // it. Then give the field a new name in all programs, because journals still hold the old writes.
 //
-// The check cannot tell two element types apart if both have their own encoding methods.
+// The check cannot tell two element types apart if both have their own encoding methods. The struct of an
+// [MVRegister] may gain or lose fields, but not both at once. So the check judges each value of such a register: it refuses a
+// value that does not decode, and a value with a renamed field.
 var ErrFieldType = errors.New("written with another type; give the changed field a new name")
 
 // CheckRecord returns an error if T, or a record inside T, is not valid for a [Record]. T must be a struct whose fields are
@@ -42,8 +44,9 @@ type schema struct {
 // field has the methods of Causal that name the value's own type.
 type field struct {
 	name   string
-	layout string // describes the type; its hash is part of the format
-	prefix []byte // the label with its length
+	layout string  // describes the type; its hash is part of the format
+	prefix []byte  // the label with its length
+	growth *growth // nil if the type must not change at all
 	fresh  func() store
 	clone  func(store) store
 	adopt  func(to store, d clock.Dot, from store)
@@ -51,11 +54,18 @@ type field struct {
 
 func fieldOf[V Causal[V]](zero V, k kind, elements string) field {
 	return field{
-		layout: fmt.Sprintf("%d(%s)", k, elements),
+		layout: layoutOf(k, elements),
 		fresh:  func() store { return zero.fresh() },
 		clone:  func(v store) store { return v.(V).Clone() },
 		adopt:  func(to store, d clock.Dot, from store) { to.(V).adopt(d, from.(V)) },
 	}
+}
+
+func layoutOf(k kind, elements string) string { return fmt.Sprintf("%d(%s)", k, elements) }
+
+// headOf returns the bytes of a label before the name.
+func headOf(shape byte, layout string) []byte {
+	return wire.AppendUint64([]byte{shape}, xxhash.Sum64String(layout))[:labelHead]
 }
 
 func (f *field) wrap(err error) error {
@@ -113,7 +123,7 @@ func readSchema(t reflect.Type, checked map[reflect.Type]bool) (*schema, error) 
 			}
 		}
 		f := zero.asField()
-		head := wire.AppendUint64([]byte{inside.shape()}, xxhash.Sum64String(f.layout))[:labelHead]
+		head := headOf(inside.shape(), f.layout)
 		f.name, f.prefix = name, wire.AppendBytes(nil, append(head, name...))
 		s.byName[name] = len(s.fields)
 		s.fields = append(s.fields, f)
@@ -122,17 +132,22 @@ func readSchema(t reflect.Type, checked map[reflect.Type]bool) (*schema, error) 
 	return s, nil
 }
 
-// find returns the field of an encoded dot, and the payload for that field. The caller has checked the label's length.
-func (s *schema) find(b []byte) (i int, payload []byte, err error) {
+// find returns the field of an encoded dot, the form of its label, and the payload for that field. The caller has checked the
+// label's length.
+func (s *schema) find(b []byte) (i int, f form, payload []byte, err error) {
 	r := wire.NewReader(b)
-	i, known := s.byName[string(r.Bytes()[labelHead:])]
-	if !known {
-		return len(s.fields) - 1, b, nil
+	label := r.Bytes()
+	i, known := s.byName[string(label[labelHead:])]
+	payload = r.Rest()
+	switch {
+	case !known:
+		return len(s.fields) - 1, ownForm, b, nil
+	case bytes.HasPrefix(b, s.fields[i].prefix):
+		return i, ownForm, payload, nil
+	case s.fields[i].growth.explains(label[:labelHead], payload):
+		return i, formOf(b[:len(b)-len(payload)]), payload, nil
 	}
-	if !bytes.HasPrefix(b, s.fields[i].prefix) {
-		return i, nil, ErrFieldType
-	}
-	return i, r.Rest(), nil
+	return i, ownForm, nil, ErrFieldType
 }
 
 // layout describes the encoding of an element. A decoder for another layout would misread the element or drop a part of it.

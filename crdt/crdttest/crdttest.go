@@ -16,6 +16,8 @@
 // replicas also collect at random moments, with the frontier of a crdt.Stability. A collection must not change any
 // value.
 //
+// [RunHabits] has optional laws for assigned copies, missing deltas, and versions of a program with other fields.
+//
 // The types of package crdt pass these tests; use the package for your own types. It checks many cases, but it proves
 // nothing.
 package crdttest

@@ -1,0 +1,93 @@
+package crdt
+
+import (
+	"bytes"
+	"encoding/json"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// growth describes a field of a record that is a register of a struct, or maps that end in such a register.
+//
+// A label has only a hash of the field's type, and a new field in the struct changes that hash. The hash must stay as it is,
+// because release 3 compares it. So the JSON of a value has to show whether its type is another version of the struct.
+type growth struct {
+	element reflect.Type
+	maps    byte
+	rivals  []string // the layouts of other types with the same JSON: a set in the place of the register, or another key
+}
+
+// growthOf returns nil if the element of a register has no struct in its JSON.
+func growthOf(element reflect.Type, layout string) *growth {
+	if !strings.Contains(layout, reflect.Struct.String()) {
+		return nil
+	}
+	return &growth{element: element, rivals: []string{layoutOf(kindORSet, layout)}}
+}
+
+// inMap returns the growth of a map, given the layouts of its key and its value.
+func (g *growth) inMap(key, value string) *growth {
+	if g == nil {
+		return nil
+	}
+	m := &growth{element: g.element, maps: g.maps + 1}
+	for _, rival := range g.rivals {
+		m.rivals = append(m.rivals, layoutOf(kindORMap, key+" "+rival))
+	}
+	keys := []string{"string", "time", "binary"}
+	for k := reflect.Bool; k <= reflect.Float64; k++ {
+		keys = append(keys, k.String())
+	}
+	for _, other := range keys {
+		m.rivals = append(m.rivals, layoutOf(kindORMap, other+" "+value))
+	}
+	return m
+}
+
+// explains reports whether a dot with another head of its label holds an older or newer version of the struct.
+func (g *growth) explains(head, payload []byte) bool {
+	if g == nil {
+		return false
+	}
+	shape := nesting{maps: g.maps}.shape()
+	isRival := func(layout string) bool { return bytes.Equal(head, headOf(shape, layout)) }
+	if head[0] != shape || slices.ContainsFunc(g.rivals, isRival) {
+		return false
+	}
+	r := wire.NewReader(payload)
+	for range g.maps {
+		r.Bytes() // a key
+	}
+	text := r.Rest()
+	element := reflect.New(g.element)
+	var theirs, ours any
+	if json.Unmarshal(text, element.Interface()) != nil || json.Unmarshal(text, &theirs) != nil {
+		return false
+	}
+	again, err := json.Marshal(element.Elem().Interface())
+	if err != nil || json.Unmarshal(again, &ours) != nil {
+		return false
+	}
+	return partOf(ours, theirs) || partOf(theirs, ours)
+}
+
+// partOf reports whether two JSON values are equal, except that the objects of whole may have further members.
+func partOf(part, whole any) bool {
+	switch part := part.(type) {
+	case map[string]any:
+		members, isObject := whole.(map[string]any)
+		for name, value := range part {
+			if other, found := members[name]; !found || !partOf(value, other) {
+				return false
+			}
+		}
+		return isObject
+	case []any:
+		items, isArray := whole.([]any)
+		return isArray && slices.EqualFunc(part, items, partOf)
+	}
+	return part == whole
+}

@@ -1,0 +1,56 @@
+package crdt_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/crdt"
+)
+
+type folders = crdt.ORMap[string, crdt.Record[folder]]
+
+func own(m *folders, by id, path string) folders {
+	return m.Update("k", crdt.Edit(func(f *folder) { f.in(path, func(f *folder) { f.Owner.Set(by, 1) }) }))
+}
+
+func disown(m *folders, path string) folders {
+	return m.Update("k", crdt.Edit(func(f *folder) { f.in(path, func(f *folder) { f.Owner.Clear() }) }))
+}
+
+func TestRecordStaysUntilRemove(t *testing.T) {
+	var a, b folders
+	b.Merge(disown(&a, ""))
+	require.Zero(t, a.Len(), "an edit without a change creates no key")
+	b.Merge(own(&a, "a", ""))
+	a.Merge(disown(&b, ""))
+	require.True(t, a.Contains("k"))
+	require.True(t, b.Contains("k"))
+
+	b = b.Clone()
+	a.Merge(own(&b, "b", ""))
+	require.Equal(t, "{a:1-2 b:1}", a.Context().String(), "a record needs one mark")
+	b.Merge(a.Remove("k"))
+	require.Zero(t, b.Len())
+}
+
+func TestRecordThatSurvivedARemoveStaysToo(t *testing.T) {
+	var a, b folders
+	b.Merge(own(&a, "a", "l"))
+	own(&b, "b", "l")
+	b.Merge(a.Remove("k")) // it takes the marks of both records
+	a.Merge(b)
+	c := b.Clone()
+
+	// All three remove the same dot, but c empties another record.
+	deltas := []folders{disown(&a, "l"), disown(&b, "l"), c.Update("k", crdt.Edit(func(f *folder) { f.Folders.Remove("l") }))}
+	for _, m := range []*folders{&a, &b, &c} {
+		require.True(t, m.Contains("k"))
+		for _, delta := range deltas {
+			m.Merge(delta)
+		}
+		require.Equal(t, bytesOf(t, a), bytesOf(t, m))
+	}
+	b.Merge(a.Remove("k"))
+	require.Zero(t, b.Len())
+}

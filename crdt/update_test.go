@@ -1,0 +1,63 @@
+package crdt_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/crdt"
+)
+
+type cart = crdt.ORSet[string]
+
+func twoCarts() (m crdt.ORMap[string, cart]) {
+	m.Update("ann", func(c *cart) cart { return c.Add("a", "milk") })
+	m.Update("bob", func(c *cart) cart { return c.Add("a", "tea") })
+	return m
+}
+
+func TestUpdateGivesOneDeltaForEachStyleOfCallback(t *testing.T) {
+	want := new(twoCarts()).Update("ann", func(c *cart) cart { return c.Add("a", "eggs") })
+	for style, change := range map[string]func(*cart) cart{
+		"whole value": func(c *cart) cart { c.Add("a", "eggs"); return *c },
+		"no result":   func(c *cart) cart { c.Add("a", "eggs"); return cart{} },
+		"assignment":  func(c *cart) cart { *c = c.Clone(); return c.Add("a", "eggs") },
+		"merge":       func(c *cart) cart { delta := new(c.Clone()).Add("a", "eggs"); c.Merge(delta); return delta },
+	} {
+		m := twoCarts()
+		require.Equal(t, bytesOf(t, want), bytesOf(t, m.Update("ann", change)), style)
+		require.JSONEq(t, `{"ann":["eggs","milk"],"bob":["tea"]}`, m.String(), style)
+	}
+}
+
+func TestUpdateRefusesAValueWhoseDotsAreInUse(t *testing.T) {
+	m := twoCarts()
+	for _, key := range []string{"ann", "bob", "new"} {
+		require.Panics(t, func() {
+			m.Update(key, func(c *cart) cart { *c = cart{}; return c.Add("a", "eggs") })
+		})
+		require.Equal(t, bytesOf(t, twoCarts()), bytesOf(t, m))
+	}
+}
+
+func TestChangedCopyFromGetDecodes(t *testing.T) {
+	c, _ := twoCarts().Get("ann")
+	var twice, read cart
+	twice.Merge(c)
+	twice.Merge(c)
+	_, err := twice.MarshalBinary()
+	require.ErrorContains(t, err, "merge the maps instead")
+
+	c.Add("a", "eggs")
+	require.NoError(t, read.UnmarshalBinary(bytesOf(t, c)))
+	require.JSONEq(t, `["eggs","milk"]`, read.String())
+}
+
+func TestCounterWithAGapAddsToItsNewestSum(t *testing.T) {
+	var c, restored crdt.CausalCounter
+	restored.Merge(c.Add("a", 1000))
+	c.Add("a", 1)
+	restored.Merge(c.Add("a", 1))
+	restored.Add("a", 1)
+	require.EqualValues(t, 1003, restored.Value())
+}
