@@ -18,6 +18,10 @@ type CallConfig struct {
 	// interval passes without a quorum. If a node fails, it asks the next one at once. This trades latency for fewer
 	// requests. Default 0, which asks all nodes at once.
 	Hedge time.Duration
+	// Stragglers lets the requests in progress go on once a quorum has answered, also after the end of the call's context. The
+	// context of each request then has the values of the call's context, but shows no deadline. Nodes that Hedge has not asked
+	// stay unasked. Default nil, which cancels these requests.
+	Stragglers *Stragglers
 }
 
 // Result is the answer of one node.
@@ -40,8 +44,10 @@ type Responses[T any] struct {
 // If nodes is nil, it asks all nodes of the System, in their order. A node that is named twice is asked once. If a
 // node is not part of the System, Err returns an error, and no node is asked.
 //
-// A canceled call may or may not have taken effect on its node. A quorum call is not enough for a write that must
-// eventually reach all nodes.
+// A canceled call may or may not have taken effect on its node. For a write that should reach all nodes, use [CallWith]
+// and [Stragglers].
+//
+// Call itself asks no node: [Responses.Wait] and [Responses.All] do.
 func Call[T any](ctx context.Context, sys System, nodes []coterie.NodeID, fn func(context.Context, coterie.NodeID) (T, error)) Responses[T] {
 	return CallWith(ctx, CallConfig{}, sys, nodes, fn)
 }
@@ -84,11 +90,14 @@ func (r Responses[T]) Wait() (map[coterie.NodeID]T, error) {
 	return values, r.Err()
 }
 
-// Err returns nil if a quorum answered, if the loop over All was left early, or if the call has not been made.
-// Otherwise it returns a *NoQuorumError, which wraps coterie.ErrNoQuorum, or an error for a wrong argument.
+// Err returns nil if a quorum answered, or if the loop over All was left early. Otherwise it returns a *NoQuorumError, which
+// wraps coterie.ErrNoQuorum, or an error for a wrong argument. Err does not make the call: before All or Wait it returns an error.
 func (r Responses[T]) Err() error {
 	if r.call == nil {
 		return errNoCall
+	}
+	if !r.call.made {
+		return errNotMade
 	}
 	return r.call.err
 }
@@ -140,6 +149,7 @@ func (e *NoQuorumError) Unwrap() []error {
 
 var (
 	errNoCall    = errors.New("quorum: zero Responses")
+	errNotMade   = errors.New("quorum: no node was asked yet; call Wait or All before Err")
 	errCallTwice = errors.New("quorum: a call is made only once")
 	errExited    = errors.New("quorum: the function ended its goroutine")
 )
@@ -152,14 +162,15 @@ type call[T any] struct {
 	nodes []coterie.NodeID
 	fn    func(context.Context, coterie.NodeID) (T, error)
 
-	made   bool
-	err    error
-	asked  []coterie.NodeID // the nodes to ask, in order
-	begun  int              // how many of asked have been
-	under  Set              // nodes that were asked and have not answered
-	held   Set              // nodes that answered without error, or need not be asked
-	failed []NodeError
-	enough func() bool // with hedging: whether those asked so far may suffice; nil is the default
+	made     bool
+	err      error
+	asked    []coterie.NodeID // the nodes to ask, in order
+	begun    int              // how many of asked have been
+	under    Set              // nodes that were asked and have not answered
+	held     Set              // nodes that answered without error, or need not be asked
+	failed   []NodeError
+	requests []*request  // with Stragglers: by the index in asked
+	enough   func() bool // with hedging: whether those asked so far may suffice; nil is the default
 }
 
 type arrival[T any] struct {
@@ -180,14 +191,20 @@ func (c *call[T]) run(each func(coterie.NodeID, Result[T]) bool) {
 		i := c.begun
 		c.begun++
 		c.under = c.under.With(c.sys.index(c.asked[i]))
-		go func() {
-			a := arrival[T]{node: i, res: Result[T]{Err: errExited}}
-			defer func() { results <- a }() // also when fn calls runtime.Goexit
-			a.res.Value, a.res.Err = c.fn(ctx, c.asked[i])
-		}()
+		if c.cfg.Stragglers == nil {
+			go c.ask(ctx, i, results, nil)
+			return
+		}
+		r := newRequest(ctx)
+		c.requests = append(c.requests, r)
+		go c.ask(r.ctx, i, results, r.done)
 	}
 	arrived := 0
 	defer func() {
+		if c.cfg.Stragglers != nil && c.sys.root.opens(c.held) {
+			c.handOver()
+			arrived = c.begun
+		}
 		cancel()
 		for ; arrived < c.begun; arrived++ {
 			c.note(<-results)
@@ -215,6 +232,33 @@ func (c *call[T]) run(each func(coterie.NodeID, Result[T]) bool) {
 		case <-ended:
 			ended, hedge = nil, nil
 		}
+	}
+}
+
+// ask calls one node. The channel done may be nil.
+func (c *call[T]) ask(ctx context.Context, i int, results chan<- arrival[T], done chan<- error) {
+	a := arrival[T]{node: i, res: Result[T]{Err: errExited}}
+	defer func() { // also when fn calls runtime.Goexit
+		results <- a
+		if done != nil {
+			done <- a.res.Err
+		}
+	}()
+	a.res.Value, a.res.Err = c.fn(ctx, c.asked[i])
+}
+
+// handOver gives the requests in progress, and the failures so far, to the Stragglers.
+func (c *call[T]) handOver() {
+	for i, r := range c.requests {
+		if id := c.asked[i]; c.under.Has(c.sys.index(id)) {
+			c.cfg.Stragglers.adopt(id, r)
+		} else {
+			r.detach() // saves the goroutine that would cancel it
+			r.cancel(nil)
+		}
+	}
+	for _, f := range c.failed {
+		c.cfg.Stragglers.report(f.Node, f.Err)
 	}
 }
 

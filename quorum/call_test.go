@@ -318,3 +318,10 @@ func TestCallAgreesWithItsSystem(t *testing.T) {
 
 // The old name means the same type.
 var _ *quorum.Found = (*quorum.SearchResult)(nil)
+
+func TestErrBeforeTheCallIsAnError(t *testing.T) {
+	r := quorum.Call(t.Context(), quorum.Node("a"), nil, func(context.Context, coterie.NodeID) (int, error) { return 0, nil })
+	require.ErrorContains(t, r.Err(), "no node was asked")
+	_, err := r.Wait()
+	require.NoError(t, err)
+}

@@ -17,7 +17,9 @@
 //
 // [Tally] counts the votes of one ballot by node. [System.Committed] is Raft's commit rule. [Call] asks nodes concurrently
 // until a quorum has answered, over any RPC or function. [Newest], [MajorityValue] and [ReadRepair] combine the answers into
-// one. [ReadWrite.Analyse] and [Search] find the best system for a workload on given nodes. Package
+// one. [Stragglers] lets the slower nodes of a write finish.
+//
+// [ReadWrite.Analyse] and [Search] find the best system for a workload on given nodes. Package
 // [github.com/coterie-go/coterie/quorum/abd] has registers that work over any of these systems. Package
 // [github.com/coterie-go/coterie/quorum/plan] computes availability and capacity.
 //

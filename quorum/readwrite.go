@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // ReadWrite is a read-write quorum system (a bicoterie). It consists of two Systems over the same nodes, and every
@@ -180,6 +179,3 @@ func shrink(s Set, holds func(Set) bool) Set {
 	}
 	return s
 }
-
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves rw unchanged. Build rw again before you use it.
-func (rw *ReadWrite) UnmarshalJSON(text []byte) error { return wire.SkipJSON(rw, text) }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/wire"
 )
 
 // System defines which sets of nodes are quorums. A set that contains a quorum is a quorum. Build it from nodes by
@@ -252,6 +251,3 @@ func (s *system) hint(id coterie.NodeID) uint32 {
 
 // lowest returns the lowest node of a non-empty set.
 func lowest(s Set) int { return bits.TrailingZeros64(uint64(s)) }
-
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves q unchanged. Build q again before you use it.
-func (q *System) UnmarshalJSON(text []byte) error { return wire.SkipJSON(q, text) }

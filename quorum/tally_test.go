@@ -193,3 +193,17 @@ func TestNodesAreFoundByName(t *testing.T) {
 		require.Equal(t, slices.Contains(ids, stranger), s.Has(stranger))
 	})
 }
+
+func TestAssignedTallyIsIndependent(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		sys := drawFormula(t, names(5), 2).sys
+		tally := quorum.NewTally(sys, 1)
+		for _, id := range sys.Nodes() {
+			original, outcome := tally, tally.Outcome()
+			tally.Add(id, rapid.Bool().Draw(t, "yes"))
+			_, answered := original.Answered(id)
+			require.False(t, answered)
+			require.Equal(t, outcome, original.Outcome())
+		}
+	})
+}

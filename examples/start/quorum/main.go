@@ -23,11 +23,14 @@ func main() {
 func run(ctx context.Context) error {
 	majority := quorum.Majority("a", "b", "c")
 	versions := map[coterie.NodeID]*atomic.Int64{"a": {}, "b": {}, "c": {}} // they stand for your servers
-	down, errDown := coterie.NodeID("c"), errors.New("connection refused")
+	errDown := errors.New("connection refused")
 
-	// Call runs the function for all nodes at once, and ends when a majority has answered.
-	_, err := quorum.Call(ctx, majority, nil, func(_ context.Context, id coterie.NodeID) (struct{}, error) {
-		if id == down {
+	// A write goes to all nodes at once, and returns when a majority has answered. The slower nodes finish in the background.
+	stragglers := &quorum.Stragglers{Report: func(err quorum.NodeError) { log.Println("a copy needs repair:", err) }}
+	defer stragglers.Close()
+	writes := quorum.CallConfig{Stragglers: stragglers}
+	_, err := quorum.CallWith(ctx, writes, majority, nil, func(_ context.Context, id coterie.NodeID) (struct{}, error) {
+		if id == "c" {
 			return struct{}{}, errDown
 		}
 		versions[id].Store(7)
@@ -37,10 +40,9 @@ func run(ctx context.Context) error {
 		return err
 	}
 
-	// Any two majorities share a node, so the read meets the write.
-	down = "a"
+	// Any two majorities share a node, so the read meets the write. A plain Call cancels the slower nodes.
 	newest, err := quorum.Newest(quorum.Call(ctx, majority, nil, func(_ context.Context, id coterie.NodeID) (int64, error) {
-		if id == down {
+		if id == "a" {
 			return 0, errDown
 		}
 		return versions[id].Load(), nil
