@@ -23,10 +23,14 @@ import (
 // same order, or copy the state by AppendBinary. Every node has weight 1. It takes about 150 bytes per node.
 //
 // It is safe for concurrent use. Locate and LocateHash take no lock: they retry if a writer interfered. The other
-// methods wait for writers.
+// methods wait for writers. An assigned copy is the same Anchor.
 type Anchor[N comparable] struct {
 	naming naming[N]
+	*buckets[N]
+}
 
+// buckets is the part of an Anchor that changes in place.
+type buckets[N comparable] struct {
 	version atomic.Uint64 // odd while a writer is at work
 	tables  atomic.Pointer[anchorTables[N]]
 
@@ -57,7 +61,7 @@ func NewAnchor[N comparable](cfg Config[N], nodes ...N) (*Anchor[N], error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	a := &Anchor[N]{naming: n}
+	a := &Anchor[N]{naming: n, buckets: new(buckets[N])}
 	capacity := max(cfg.Capacity, len(nodes), 1)
 	a.reset(capacity, capacity)
 	return a, a.Add(nodes...)

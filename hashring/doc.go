@@ -43,9 +43,9 @@
 //   - [Anchor] is for equal nodes that change often, if all processes see the changes in one order.
 //   - [Jump] is for numbered shards, if shards are only added, or removed from the end.
 //
-// [Bounded] adds a limit on each node's load to any scheme. [Diff] lists the keys that move between two placements. The
-// encoded state of a scheme begins with a format byte. Processes can exchange it, so that schemes that depend on history
-// agree.
+// [Bounded] adds a limit on each node's load to any scheme. [Diff] lists the keys that move between two placements, and
+// [DiffN] their copies. The encoded state of a scheme begins with a format byte. Processes can exchange it, so that schemes that
+// depend on history agree.
 //
 // Keys are hashed with 64-bit xxHash, which has no secret key. So an attacker who can choose keys can choose many keys
 // of one node. The placement of a node depends only on the hash of its name.

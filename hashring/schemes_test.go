@@ -2,8 +2,10 @@ package hashring
 
 import (
 	"encoding"
+	"errors"
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -487,5 +489,27 @@ func FuzzState(f *testing.F) {
 		require.NoError(t, err)
 		require.NoError(t, o.UnmarshalBinary(again))
 		require.Equal(t, owners(l, 50), owners(o, 50))
+	})
+}
+
+// Most schemes have a mutex, so vet reports such an assignment. It must still do no damage.
+func TestOriginalSeesAllChangesOfAnAssignedSchemeOrNone(t *testing.T) {
+	forEach(t, func(t *testing.T, s scheme) {
+		rapid.Check(t, func(t *rapid.T) {
+			nodes := names(rapid.IntRange(2, 6).Draw(t, "nodes"))
+			cfg := Config[string]{Partitions: 64, TableSize: 61, VirtualNodes: 4, Capacity: 8}
+			original, err := s.make(cfg, nodes...)
+			require.NoError(t, err)
+			want, err := s.make(cfg, nodes...)
+			require.NoError(t, err)
+			assigned := reflect.New(reflect.TypeOf(original).Elem())
+			assigned.Elem().Set(reflect.ValueOf(original).Elem())
+			require.NoError(t, assigned.Interface().(locator).Add("new"))
+			if original.Weight("new") > 0 {
+				require.NoError(t, want.Add("new"))
+			}
+			require.NoError(t, errors.Join(original.Add("next"), want.Add("next")))
+			require.Equal(t, owners(want, 50), owners(original, 50))
+		})
 	})
 }

@@ -25,7 +25,9 @@ import (
 //
 // A node's share of the partitions is in proportion to its weight, with a relative error of about 1/sqrt(partitions per
 // node). With the default number, the fullest of 100 nodes is about 5% above the mean, and the fullest of 1,000 about
-// 20%. Set Config.Partitions once, to 1,000 times the expected number of nodes: another number gives another placement.
+// 20%. Set Config.Partitions to a power of two near 1,000 times the expected number of nodes, such as 8,192 for 8 nodes. Set it
+// once, because another number gives another placement.
+//
 // A change rebuilds the table. This takes about 0.5 us per partition for any number of changed nodes. It takes 9 to 12
 // bytes per partition, or 1 to 4 with Config.Replicas 1.
 //

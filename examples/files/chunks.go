@@ -123,8 +123,8 @@ func (n *node) follow(ctx context.Context, services registry.Registry, moved cha
 				_ = p.Close()
 			}
 		}
-		if share := hashring.Diff(old.Table, r.Table).Share(); share > 0 && len(moved) == 0 {
-			slog.Info("files: chunks move", "nodes", r.Len(), "share", share)
+		if share := hashring.DiffN(old.Table, r.Table, ofTotal).Share(); share > 0 && len(moved) == 0 {
+			slog.Info("files: chunks move", "nodes", r.Len(), "copies_per_chunk", share)
 			moved <- struct{}{}
 		}
 		old = r

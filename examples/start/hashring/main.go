@@ -27,7 +27,7 @@ func run() error {
 	if err := servers.Add("cairo"); err != nil {
 		return err
 	}
-	plan := hashring.Diff(before, servers) // plan.Moves says which data to copy
-	fmt.Printf("cairo joins, and %.0f%% of the keys move\n", 100*plan.Share())
+	plan := hashring.DiffN(before, servers, 2) // for two copies of each key; plan.Moves says which data to copy
+	fmt.Printf("cairo joins, and takes over a copy of %.0f%% of the keys\n", 100*plan.Share())
 	return nil
 }
