@@ -21,7 +21,7 @@ func Answer(t *Tree, payload []byte) (reply []byte, err error) {
 		b = t.answerProbe(b, q)
 	case kindSketch:
 		for i := q.from; i < q.to; i++ {
-			b = appendCell(b, t.sketch[i])
+			b = appendCell(b, t.sketch()[i])
 		}
 	case kindSplit:
 		b = t.answerSplit(b, q)
@@ -42,7 +42,7 @@ func (t *Tree) answerProbe(b []byte, q *request) []byte {
 	}
 	b = wire.AppendBool(b, true)
 	for i := range firstCells {
-		b = appendCell(b, t.sketch[i])
+		b = appendCell(b, t.sketch()[i])
 	}
 	for _, depth := range sampleDepths(root.Count) {
 		b = appendFingerprint(b, t.fingerprint(prefix(0, depth)))

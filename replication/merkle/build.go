@@ -93,11 +93,11 @@ func (b *builder) build() error {
 	if b.count > 4*classes {
 		b.classes = new(classSums)
 	}
-	if err := b.branch(&b.tree.root, 0, 0); err != nil {
+	if err := b.branch(b.tree.root(), 0, 0); err != nil {
 		return err
 	}
 	if b.classes != nil {
-		b.tree.sketch = b.classes.sketch()
+		*b.tree.sketch() = b.classes.sketch()
 	}
 	return nil
 }
@@ -238,7 +238,7 @@ func (b *builder) page(to *branch, items []item, at *cursor) {
 		if b.classes != nil {
 			b.classes.add(it.place, f, check)
 		} else {
-			b.tree.sketch.add(it.place, f, check)
+			b.tree.sketch().add(it.place, f, check)
 		}
 	}
 	to.items = at.take(len(items))

@@ -40,7 +40,7 @@ func Diff(a, b *Tree) iter.Seq2[string, Side] {
 	if a.hasher != b.hasher {
 		panic("merkle: Diff of trees whose Config differs")
 	}
-	return func(yield func(string, Side) bool) { diff(&a.root, &b.root, all, yield) }
+	return func(yield func(string, Side) bool) { diff(a.root(), b.root(), all, yield) }
 }
 
 // diff compares two branches that have the places of own. It returns false if yield did.

@@ -17,7 +17,7 @@ type peeled struct {
 func (t *Tree) peel(theirs []cell) (found []peeled, ok bool) {
 	var d sketch
 	for i := range theirs {
-		d[i] = t.sketch[i].minus(theirs[i])
+		d[i] = t.sketch()[i].minus(theirs[i])
 	}
 	for again := true; again && len(found) <= len(theirs); {
 		again = false

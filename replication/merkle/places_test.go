@@ -98,7 +98,7 @@ func TestCrowdedPlaces(t *testing.T) {
 			require.True(t, left.Delete(k))
 		}
 		check(t, left, nil)
-		require.Nil(t, left.root.node)
+		require.Nil(t, left.root().node)
 	})
 }
 

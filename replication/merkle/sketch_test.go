@@ -29,7 +29,7 @@ func TestSketchDecodes(t *testing.T) {
 		for seed := range uint64(100) {
 			a, b := draw(seed, 50, test.d)
 			left, right := build(t, Config{}, a), build(t, Config{}, b)
-			found, ok := left.peel(right.sketch[:test.cells])
+			found, ok := left.peel(right.sketch()[:test.cells])
 			if !ok {
 				require.Nil(t, found)
 				continue

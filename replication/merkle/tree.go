@@ -34,11 +34,31 @@ func (c Config) validate() error {
 //   - a page has more than 64 keys only if all bits are used up, an inner node at least 16
 //   - the sketch matches the keys
 //
-// A Tree is not safe for concurrent use, and must not change while an iterator over it runs.
+// A Tree is not safe for concurrent use, and must not change while an iterator over it runs. An assigned copy is the same tree.
 type Tree struct {
-	hasher hasher
+	_       [0]func() // == would compare addresses
+	hasher  hasher
+	content *content // nil in the zero value
+}
+
+// content is the part of a Tree that changes. All copies of the Tree share it.
+type content struct {
 	root   branch
 	sketch sketch
+}
+
+// noContent stands for the content of a zero Tree. It never changes.
+var noContent content
+
+func (t *Tree) root() *branch { return &t.read().root }
+
+func (t *Tree) sketch() *sketch { return &t.read().sketch }
+
+func (t *Tree) read() *content {
+	if t.content == nil {
+		return &noContent
+	}
+	return t.content
 }
 
 // all is every place.
@@ -49,7 +69,7 @@ func New(cfg Config) (*Tree, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	return &Tree{hasher: newHasher(cfg)}, nil
+	return &Tree{hasher: newHasher(cfg), content: new(content)}, nil
 }
 
 // Set adds a key, or gives it another version, in O(log n). A version is any bytes that differ when the values do: a
@@ -60,6 +80,9 @@ func (t *Tree) Set(key string, version []byte) {
 }
 
 func (t *Tree) set(it item) {
+	if t.content == nil {
+		t.content = new(content)
+	}
 	var path [levels + 1]*branch
 	b, level := t.descend(it.place, &path)
 	at, found := find(b.items, it.place, it.key)
@@ -105,7 +128,7 @@ func (t *Tree) Delete(key string) bool {
 
 // descend returns the page of a place and its level, and fills in the path to it.
 func (t *Tree) descend(place uint64, path *[levels + 1]*branch) (page *branch, level int) {
-	b := &t.root
+	b := t.root()
 	for ; b.node != nil; level++ {
 		path[level] = b
 		b = b.node.child(place, level)
@@ -119,7 +142,7 @@ func (t *Tree) add(path []*branch, place uint64, change Fingerprint, check uint6
 	for _, b := range path {
 		b.sum = b.sum.plus(change)
 	}
-	t.sketch.add(place, change, check)
+	t.sketch().add(place, change, check)
 }
 
 // Get returns the digest that a key has; ok is false if the key is not there.
@@ -141,11 +164,11 @@ func (t *Tree) Digest(key string, version []byte) Digest {
 }
 
 // Len returns how many keys there are.
-func (t *Tree) Len() int { return t.root.sum.Count }
+func (t *Tree) Len() int { return t.root().sum.Count }
 
 // Root returns the fingerprint of all keys. Two trees of one Config with equal roots have equal contents, but for a
 // chance of about 2^-60.
-func (t *Tree) Root() Fingerprint { return t.root.sum }
+func (t *Tree) Root() Fingerprint { return t.root().sum }
 
 // Place returns where a key stands in the order of the tree: in [0, 2^60), a hash of the key.
 func (t *Tree) Place(key string) uint64 { return t.hasher.place(key) }
@@ -157,7 +180,7 @@ func (t *Tree) fingerprint(s span) Fingerprint {
 	if s = s.within(all); s.low >= s.high {
 		return Fingerprint{}
 	}
-	return t.root.fingerprint(all, s)
+	return t.root().fingerprint(all, s)
 }
 
 // All yields every key and its digest, in the order of places, which looks random and is the same on every replica.
@@ -167,7 +190,7 @@ func (t *Tree) All() iter.Seq2[string, Digest] {
 	}
 }
 
-func (t *Tree) walk(s span, yield func(*item) bool) { t.root.walk(all, s, yield) }
+func (t *Tree) walk(s span, yield func(*item) bool) { t.root().walk(all, s, yield) }
 
 // at returns the items of one place: seldom more than one.
 func (t *Tree) at(place uint64) []item {

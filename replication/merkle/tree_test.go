@@ -34,9 +34,9 @@ func check(t require.TestingT, tree *Tree, contents map[string]string) {
 		again.add(place, one(place, digest), checkOf(place, digest))
 	}
 	require.Equal(t, whole, tree.Root())
-	require.Equal(t, again, tree.sketch)
+	require.Equal(t, again, *tree.sketch())
 	require.Equal(t, len(contents), tree.Len())
-	checkBranch(t, &tree.root, all, 0)
+	checkBranch(t, tree.root(), all, 0)
 	seen := map[string]bool{}
 	var before *item
 	tree.walk(all, func(it *item) bool {
@@ -190,7 +190,25 @@ func TestEmptied(t *testing.T) {
 	require.Equal(t, root, tree.Root())
 	for i := range 5000 {
 		require.True(t, tree.Delete(fmt.Sprint(i)))
-		require.True(t, tree.root.node != nil || tree.Len() <= maxPage)
+		require.True(t, tree.root().node != nil || tree.Len() <= maxPage)
 	}
 	require.Equal(t, *build(t, Config{}, nil), *tree)
+}
+
+func TestAssignedTreeIsTheSameTree(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var original Tree
+		check(t, &original, nil)
+		original.Set("first", nil)
+		assigned, contents := original, map[string]string{"first": ""}
+		for _, n := range rapid.SliceOfN(rapid.IntRange(0, 200), 1, 100).Draw(t, "keys") {
+			if key := fmt.Sprint(n); assigned.Delete(key) {
+				delete(contents, key)
+			} else {
+				assigned.Set(key, nil)
+				contents[key] = ""
+			}
+		}
+		check(t, &original, contents)
+	})
 }
