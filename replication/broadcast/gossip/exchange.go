@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/coterie-go/coterie"
@@ -60,12 +61,15 @@ func (c *Core) onDigest(from coterie.NodeID, m *message) {
 	for _, d := range m.digests {
 		has[d.source] = d.spans
 	}
-	var lacks []*rumor
-	size := 0
-	for _, r := range c.store.kept() {
-		if !m.share.has(r.source) || covers(has[r.source], r.number) {
-			continue
+	var missing, lacks []*rumor
+	for source, kept := range c.store.bySource {
+		if m.share.has(source) {
+			missing = appendMissing(missing, kept, has[source])
 		}
+	}
+	slices.SortFunc(missing, func(a, b *rumor) int { return cmp.Compare(a.arrival, b.arrival) })
+	size := 0
+	for _, r := range missing {
 		if c.cfg.Mode == Lazy && c.now.Sub(r.came) < c.cfg.Graft {
 			break // it is probably still in progress along the tree, as are those after it
 		}

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -27,8 +28,9 @@ type rumor struct {
 	from coterie.NodeID // the node that brought it; empty for this node's own
 
 	came     time.Time
-	interest int // Push: the remaining interest
-	rounds   int // Push: the rounds in which the message may still be sent
+	arrival  uint64 // its place in the order of arrivals
+	interest int    // Push: the remaining interest
+	rounds   int    // Push: the rounds in which the message may still be sent
 }
 
 func (r *rumor) size() int { return len(r.body) + overhead }
@@ -91,10 +93,12 @@ func (h *heard) add(number uint64) {
 
 // store holds the messages that are kept for other nodes, oldest first, and remembers which messages have come.
 type store struct {
-	all   []*rumor // those from head on are kept
-	head  int
-	byID  map[id]*rumor
-	bytes int
+	all      []*rumor // those from head on are kept
+	head     int
+	byID     map[id]*rumor
+	bytes    int
+	bySource map[source][]*rumor // the kept messages of each source, sorted by number
+	arrivals uint64
 
 	heard map[source]*heard
 	order []*heard // the values of the map heard, in the order of their first messages
@@ -102,6 +106,7 @@ type store struct {
 
 func (s *store) init() {
 	s.byID, s.heard = map[id]*rumor{}, map[source]*heard{}
+	s.bySource = map[source][]*rumor{}
 }
 
 func (s *store) has(m id) bool {
@@ -131,6 +136,43 @@ func (s *store) add(r *rumor, now time.Time, remember int) {
 	s.all = append(s.all, r)
 	s.byID[r.id] = r
 	s.bytes += r.size()
+	s.arrivals++
+	r.arrival = s.arrivals
+	of := s.bySource[r.source]
+	s.bySource[r.source] = slices.Insert(of, beyond(of, r.number), r)
+}
+
+// beyond returns the index of the first message with a greater number.
+func beyond(sorted []*rumor, number uint64) int {
+	return sort.Search(len(sorted), func(i int) bool { return sorted[i].number > number })
+}
+
+// unlist removes a message from bySource. The oldest message is near the front, so the front moves.
+func (s *store) unlist(r *rumor) {
+	of := s.bySource[r.source]
+	if len(of) == 1 {
+		delete(s.bySource, r.source)
+		return
+	}
+	copy(of[1:], of[:beyond(of, r.number)-1])
+	of[0] = nil
+	s.bySource[r.source] = of[1:]
+}
+
+// appendMissing appends the first messages of one source that lie outside the spans, until they exceed one payload. It skips a
+// whole span by one search.
+func appendMissing(missing, sorted []*rumor, spans []span) []*rumor {
+	for size := 0; len(sorted) > 0 && size <= maxChunk; {
+		if len(spans) > 0 && spans[0].first <= sorted[0].number {
+			sorted = sorted[beyond(sorted, spans[0].last):]
+			spans = spans[1:]
+			continue
+		}
+		missing = append(missing, sorted[0])
+		size += sorted[0].size()
+		sorted = sorted[1:]
+	}
+	return missing
 }
 
 // forgetSource forgets the source that was silent for longest. There are many, and it is rare.
@@ -156,6 +198,7 @@ func (s *store) evict(before time.Time, most int) (evicted uint64) {
 		}
 		s.bytes -= s.all[s.head].size()
 		delete(s.byID, s.all[s.head].id)
+		s.unlist(s.all[s.head])
 		s.all[s.head] = nil
 		s.head++
 	}
