@@ -136,7 +136,7 @@ func (a *Applier) admitChange(name, former, value string) error {
 	case former == divergedVersion:
 		return errDiverged
 	case value == "0": // see MayHaveChanged
-		return fmt.Errorf("%s: give this Validate a number other than 0, also if it is an earlier one", change)
+		return fmt.Errorf(`%s: give this Validate a number other than 0; to undo a failed change, see "Change Validate" in docs/groups.md`, change)
 	case results.former == nil:
 		return fmt.Errorf("%s, and the last run has left no results to compare: %s", change, validateRemedy)
 	}

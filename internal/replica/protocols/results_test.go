@@ -324,3 +324,19 @@ func TestValidateDoesNotChangeWithoutALog(t *testing.T) {
 		require.ErrorContains(g, g.tryStart("a", &tally{setting: replica.ValidateVersion, version: "2"}), `remove the file "settings"`)
 	})
 }
+
+func TestFailedFirstChangeOfValidateCanBeUndone(t *testing.T) {
+	onEach(t, "raft", "abc", func(g *group) {
+		v := validated{g, map[coterie.NodeID]*kv.Store{}}
+		v.restart(0)
+		require.NoError(v, v.put("1"))
+		v.snapshot("a")
+		v.restart(1)
+		require.Error(v, errors.Join(v.members["b"].Err(), v.members["c"].Err()))
+		v.closeAll()
+		require.NoError(v, v.members["a"].files.Remove("settings"))
+		v.restart(0)
+		require.NoError(v, v.put("x"))
+		v.requireKeys("1", "x")
+	})
+}
