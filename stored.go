@@ -8,6 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
+
+	"github.com/coterie-go/coterie/internal/roundtrip"
 )
 
 // Stored makes a clock, a CRDT or a quorum system a field of a JSON document, or a column of database/sql. The value comes back
@@ -19,7 +22,8 @@ import (
 //	_, err = tx.Exec("UPDATE carts SET items = $1 WHERE id = $2", cart, id)
 //
 // The column must hold bytes: BYTEA or BLOB. A type with MarshalBinary and UnmarshalBinary is stored in that encoding, which is
-// a base64 string in JSON. Each other type is stored as its own JSON. A type without any encoding gives an error when it is written.
+// a base64 string in JSON. Each other type is stored as its own JSON. A value that would not come back whole gives an error
+// when it is written. So wrap each CRDT by itself, and not the struct around it.
 //
 // Use a pointer for a type that must not be copied: Stored[*clock.Lamport], Stored[*text.Text]. A nil pointer is NULL, and NULL
 // reads as the zero T. Reading replaces V and does not merge. After an error V is as it was.
@@ -81,26 +85,35 @@ func encodeStored(from reflect.Value, asJSON bool) (b []byte, err error) {
 		return nil, nil
 	}
 	codec, binary := from.Interface().(binaryCodec)
-	if !binary {
-		return wholeJSON(from)
+	if binary {
+		b, err = codec.MarshalBinary()
+	} else {
+		b, err = json.Marshal(from.Interface())
 	}
-	if b, err = codec.MarshalBinary(); err != nil || !asJSON {
-		return b, err
+	if err == nil && (!binary || roundtrip.EmbedsEncoder(from.Type().Elem())) {
+		err = checkStored(from, b)
 	}
-	return json.Marshal(b)
+	if err == nil && binary && asJSON {
+		return json.Marshal(b)
+	}
+	return b, err
 }
 
-// wholeJSON refuses a value that cannot come back. An error of the later read would come after the loss.
-func wholeJSON(from reflect.Value) ([]byte, error) {
-	text, err := json.Marshal(from.Interface())
+// checkStored refuses a value that does not come back from b. An error of the later read would come after the loss.
+func checkStored(from reflect.Value, b []byte) error {
+	back := reflect.New(from.Type().Elem())
+	err := unmarshalStored(back.Interface(), b, false)
+	if err == nil {
+		err = roundtrip.Check(from.Elem(), back.Elem())
+	}
+	// Check trusts a type with its own JSON, but a clock.DVVSet holds values of the user.
+	if values := from.MethodByName("Values"); err == nil && strings.HasPrefix(from.Type().String(), "*clock.DVVSet[") {
+		err = roundtrip.Check(values.Call(nil)[0], back.MethodByName("Values").Call(nil)[0])
+	}
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("coterie: %w: this %v cannot be stored whole: %w", errors.ErrUnsupported, from.Type().Elem(), err)
 	}
-	_, own := from.Interface().(json.Marshaler)
-	if v := from.Elem(); !own && v.Kind() == reflect.Struct && !v.IsZero() && string(text) == "{}" {
-		return nil, fmt.Errorf("coterie: %w: a %v has no encoding; store the values from which you make it", errors.ErrUnsupported, v.Type())
-	}
-	return text, decodeStored(reflect.New(from.Type()), text, true)
+	return nil
 }
 
 // decodeStored replaces the value behind a pointer. It decodes into new memory, because a copy of the old value may be in use.

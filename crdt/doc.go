@@ -69,7 +69,7 @@
 // that it has received. So an old program loses no field, and all replicas are equal after the deploy. The limits are:
 //   - A write of an old program replaces the whole value, as each write does. Use a [Record] to write single fields.
 //   - Keys and elements of sets that differ only in new fields are one key for an old program. Its remove takes them all, and
-//     its add to an ORSet or RWSet replaces them.
+//     its add to an ORSet or RWSet replaces them. An LWWMap or LWWSet shows their latest write, and Stable waits until all are deleted.
 //   - Inside a Record, only the struct of a register may change: see [ErrFieldType].
 //
 // # Causal stability

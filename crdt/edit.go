@@ -15,7 +15,6 @@ type edit struct {
 	touched []clock.Dot   // a live dot occurs once
 	room    [8]clock.Dot  // the first memory of touched
 	newest  clock.Dot     // the latest dot that a replica has made in this edit; zero if the edit has only removed dots
-	maps    int           // the number of nested Updates in progress
 }
 
 // next returns a new dot of replica id.
@@ -81,12 +80,10 @@ func (s *ormap[K, V]) gather(key K, v V, change func(*V) V) *edit {
 	s.editing = true
 	e, start := s.begin()
 	v.core().attach(e)
-	e.maps++
 	defer func() {
-		if r, ok := any(v).(interface{ state() *record }); ok {
-			r.state().markPresent(e.touched[start:])
+		if r, ok := any(v).(interface{ state() *record }); ok && len(e.touched) > start {
+			r.state().markPresent()
 		}
-		e.maps--
 		s.editing = false
 		v.core().attach(nil)
 		s.finish(e.touched[start:], func(d clock.Dot) (K, bool) { return key, v.core().holds(d) })

@@ -1,17 +1,14 @@
 package crdt
 
 import (
-	"cmp"
-	"encoding"
 	"encoding/json"
 	"fmt"
-	"math"
-	"math/bits"
 	"reflect"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/roundtrip"
 )
 
 // Other replicas get an element as bytes, and compare it or use it as a key. So decoding must give back an equal
@@ -125,7 +122,7 @@ func appendJSON[E any](b []byte, e E) ([]byte, error) {
 // checkBinary returns an error if b, the element's own binary encoding, may come from an embedded field and loses
 // other fields.
 func checkBinary[E any](b []byte, e E) error {
-	if !embedsEncoder(reflect.TypeFor[E]()) {
+	if !roundtrip.EmbedsEncoder(reflect.TypeFor[E]()) {
 		return nil
 	}
 	back, err := readElem[E](b)
@@ -137,102 +134,8 @@ func checkBinary[E any](b []byte, e E) error {
 
 // checkUnchanged returns an error that names the first difference between an element and its decoded form.
 func checkUnchanged[E any](e, back E) error {
-	where, same := unchanged(reflect.ValueOf(&e).Elem(), reflect.ValueOf(&back).Elem())
-	if same {
-		return nil
+	if err := roundtrip.Check(reflect.ValueOf(&e).Elem(), reflect.ValueOf(&back).Elem()); err != nil {
+		return fmt.Errorf("element of type %T: %w", e, err)
 	}
-	return fmt.Errorf("element of type %T: decoding would change %s", e, cmp.Or(where, "its value"))
-}
-
-// unchanged reports whether a value is the same after encoding and decoding. If not, it also returns the field that
-// differs. Numbers in interfaces become floats, and an empty slice or map may become nil; these do not count as changes.
-// It trusts types with their own JSON or text encoding.
-func unchanged(a, b reflect.Value) (where string, same bool) {
-	if a.Kind() != b.Kind() {
-		return "", number(a) == number(b)
-	}
-	if encodesItself(a.Type()) && !embedsEncoder(a.Type()) {
-		return "", a.Type() == b.Type() // in an interface it comes back as a plain string or map
-	}
-	switch a.Kind() {
-	case reflect.Struct:
-		for i := range a.NumField() {
-			if where, same := unchanged(a.Field(i), b.Field(i)); !same {
-				return join(a.Type().Field(i).Name, where), false
-			}
-		}
-		return "", true
-	case reflect.Array, reflect.Slice:
-		if a.Len() != b.Len() {
-			return "", false
-		}
-		for i := range a.Len() {
-			if where, same := unchanged(a.Index(i), b.Index(i)); !same {
-				return join(fmt.Sprint(i), where), false
-			}
-		}
-		return "", true
-	case reflect.Map:
-		if a.Len() != b.Len() || a.Type().Key() != b.Type().Key() {
-			return "", false
-		}
-		for _, k := range a.MapKeys() {
-			if !b.MapIndex(k).IsValid() {
-				return fmt.Sprint(k), false
-			}
-			if where, same := unchanged(a.MapIndex(k), b.MapIndex(k)); !same {
-				return join(fmt.Sprint(k), where), false
-			}
-		}
-		return "", true
-	case reflect.Pointer, reflect.Interface:
-		if a.IsNil() || b.IsNil() {
-			return "", a.IsNil() == b.IsNil()
-		}
-		return unchanged(a.Elem(), b.Elem())
-	case reflect.Func, reflect.Chan, reflect.UnsafePointer:
-		return "", a.IsZero()
-	default:
-		return "", a.Equal(b)
-	}
-}
-
-func join(field, rest string) string {
-	if rest == "" {
-		return field
-	}
-	return field + "." + rest
-}
-
-func encodesItself(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return p.Implements(reflect.TypeFor[json.Marshaler]()) || p.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-}
-
-// embedsEncoder reports whether a struct embeds a type such as time.Time beside other fields. The promoted methods of
-// that type encode only the embedded field.
-func embedsEncoder(t reflect.Type) bool {
-	if t.Kind() != reflect.Struct || t.NumField() < 2 {
-		return false
-	}
-	for f := range t.Fields() {
-		if f.Anonymous && encodesItself(f.Type) {
-			return true
-		}
-	}
-	return false
-}
-
-// number returns a number that a float64 holds exactly, and NaN for every other value.
-func number(v reflect.Value) float64 {
-	exact := func(n uint64) bool { return bits.Len64(n)-bits.TrailingZeros64(n) <= 53 }
-	switch {
-	case v.CanInt() && exact(uint64(max(v.Int(), -v.Int()))):
-		return float64(v.Int())
-	case v.CanUint() && exact(v.Uint()):
-		return float64(v.Uint())
-	case v.CanFloat():
-		return v.Float()
-	}
-	return math.NaN()
+	return nil
 }

@@ -20,9 +20,12 @@ type growth struct {
 	rivals  []string // the layouts of other types with the same JSON: a set in the place of the register, or another key
 }
 
+// hasStruct reports whether a layout describes JSON with a struct in it.
+func hasStruct(layout string) bool { return strings.Contains(layout, reflect.Struct.String()) }
+
 // growthOf returns nil if the element of a register has no struct in its JSON.
 func growthOf(element reflect.Type, layout string) *growth {
-	if !strings.Contains(layout, reflect.Struct.String()) {
+	if !hasStruct(layout) {
 		return nil
 	}
 	return &growth{element: element, rivals: []string{layoutOf(kindORSet, layout)}}
@@ -67,11 +70,16 @@ func (g *growth) explains(head, payload []byte) bool {
 	if json.Unmarshal(text, element.Interface()) != nil || json.Unmarshal(text, &theirs) != nil {
 		return false
 	}
+	strict := json.NewDecoder(bytes.NewReader(text))
+	strict.DisallowUnknownFields()
+	if theirs != nil && strict.Decode(reflect.New(g.element).Interface()) == nil {
+		return true // this program knows all fields
+	}
 	again, err := json.Marshal(element.Elem().Interface())
 	if err != nil || json.Unmarshal(again, &ours) != nil {
 		return false
 	}
-	return partOf(ours, theirs) || partOf(theirs, ours)
+	return partOf(ours, theirs)
 }
 
 // partOf reports whether two JSON values are equal, except that the objects of whole may have further members.

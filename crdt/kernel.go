@@ -1,6 +1,7 @@
 package crdt
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -23,6 +24,7 @@ type kernel[P any] struct {
 	handles map[coterie.NodeID]uint32 // the handle of each replica; nil while there are no more than fewLanes
 	edit    *edit                     // the change in progress of the enclosing map or record, if it gathers the delta
 	watched *clock.DotSet             // gets each changed dot, while the value is lent to the function of ORMap.Update
+	origin  *clock.DotSet             // in a clone of a lent value: its watched, which identifies that Update
 	forms   dotForms                  // of the payloads
 }
 
@@ -322,6 +324,7 @@ func (k *kernel[P]) mergeRemovals(o *kernel[P], removed func(ref, P)) {
 // clone returns a copy that shares only the memory inside the payloads.
 func (k *kernel[P]) clone() kernel[P] {
 	c := kernel[P]{seen: k.seen.Clone(), live: slices.Clone(k.live), handles: maps.Clone(k.handles), forms: maps.Clone(k.forms)}
+	c.origin = cmp.Or(k.watched, k.origin)
 	for l := range c.live {
 		c.live[l].chunks = slices.Clone(c.live[l].chunks)
 		for i, chunk := range c.live[l].chunks {

@@ -22,8 +22,8 @@ type stamped[T any] struct {
 func told(at clock.Timestamp) bool { return at.Time > 0 && at.Time <= clock.MaxTime }
 
 // after reports whether s wins over o. The later write wins. If the times are equal, a deletion wins. Two values with
-// the same time mean that a clock is broken. Then the value with the greater encoding wins, so that replicas still
-// agree.
+// the same time mean that a clock is broken, or that an earlier release has stripped unknown fields from a copy. Then the
+// struct with more fields wins, and else the greater encoding, so that replicas still agree.
 func (s *stamped[T]) after(o *stamped[T]) bool {
 	switch c := s.at.Compare(o.at); {
 	case c != 0:
@@ -33,7 +33,29 @@ func (s *stamped[T]) after(o *stamped[T]) bool {
 	}
 	a, errA := appendValue(nil, s.value, s.form)
 	b, errB := appendValue(nil, o.value, o.form)
-	return errA == nil && errB == nil && bytes.Compare(a, b) > 0
+	if errA != nil || errB != nil || bytes.Equal(a, b) {
+		return false
+	}
+	if x, y := countMembers(a), countMembers(b); x != y && hasStruct(layout[T]()) {
+		return x > y
+	}
+	return bytes.Compare(a, b) > 0
+}
+
+// countMembers returns the number of members of all objects in a JSON text.
+func countMembers(text []byte) (n int) {
+	quoted := false
+	for i := 0; i < len(text); i++ {
+		switch {
+		case text[i] == '\\':
+			i++
+		case text[i] == '"':
+			quoted = !quoted
+		case text[i] == ':' && !quoted:
+			n++
+		}
+	}
+	return n
 }
 
 // append appends time, node, state and value.

@@ -57,6 +57,7 @@ type core interface {
 	exchange(seen clock.DotSet) clock.DotSet
 	attach(e *edit)
 	watch(changed *clock.DotSet)
+	clonedDuring(update *clock.DotSet) bool
 	context() clock.DotSet
 }
 

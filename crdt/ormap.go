@@ -113,6 +113,7 @@ func (s *ormap[K, V]) tidy(key K) {
 
 // Get returns a copy of the value of a key. To change the map, use Update: changes of the copy do not affect it.
 // The copy can be encoded, but it does not know the removed elements. So replicas must merge whole maps.
+// Do not merge a changed copy with another copy, because their operations may have the same numbers.
 func (m ORMap[K, V]) Get(key K) (value V, found bool) {
 	if m.s == nil {
 		return value, false
@@ -167,7 +168,7 @@ func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 // Stable drops the data that its values keep to handle concurrent events that can no longer arrive, as RWSet.Stable
 // does. It returns the number of dropped items.
 //
-// A key that has only tombstones goes with them, unless its value is a record.
+// A key that has only tombstones goes with them; for records see [Record].
 // If such an element is added again, a replica that still has its tombstone
 // shows the element only after it has merged a state or Diff.
 func (m ORMap[K, V]) Stable(frontier clock.Vector) int {

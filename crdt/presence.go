@@ -1,9 +1,6 @@
 package crdt
 
 import (
-	"strconv"
-
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 )
 
@@ -15,23 +12,13 @@ const (
 	markPrefix = "\x05\x00\x00\x00\x00-" // the label of a mark with its length; no payload follows
 )
 
-// markPresent follows an Update of a record in a map. The argument has the dots that the Update has added or removed.
-func (s *record) markPresent(touched []clock.Dot) {
-	e := s.edit
-	switch {
-	case s.marks > 0 || len(touched) == 0:
-	case !e.newest.IsZero():
+// markPresent follows an Update that has changed a record in a map.
+//
+// A removal names no replica, so an edit that only removes cannot make a dot. It could derive one from a removed dot. But that
+// mark would undo a concurrent Remove, and leave a gap in the context for ever.
+func (s *record) markPresent() {
+	if e := s.edit; s.marks == 0 && !e.newest.IsZero() {
 		s.addMark(e.next(e.newest.Node))
-	case s.empty():
-		// Release 3 wrote the record, or it has survived a concurrent Remove. Now it has lost its last dot, and a removal names no
-		// replica that could make a new one. So the mark derives its dot from a removed dot and the depth. These determine the
-		// record, so replicas that derive the same dot make the same mark. Such a dot leaves a gap in the context.
-		d := touched[0]
-		d.Node += coterie.NodeID("\x1fmark" + strconv.Itoa(e.maps))
-		if e.seen.Add(d) {
-			e.touched = append(e.touched, d)
-			s.addMark(d)
-		}
 	}
 }
 

@@ -34,23 +34,16 @@ func TestRecordStaysUntilRemove(t *testing.T) {
 	require.Zero(t, b.Len())
 }
 
-func TestRecordThatSurvivedARemoveStaysToo(t *testing.T) {
+func TestRecordThatSurvivedARemoveStaysAfterItsNextEdit(t *testing.T) {
 	var a, b folders
 	b.Merge(own(&a, "a", "l"))
 	own(&b, "b", "l")
-	b.Merge(a.Remove("k")) // it takes the marks of both records
-	a.Merge(b)
-	c := b.Clone()
-
-	// All three remove the same dot, but c empties another record.
-	deltas := []folders{disown(&a, "l"), disown(&b, "l"), c.Update("k", crdt.Edit(func(f *folder) { f.Folders.Remove("l") }))}
-	for _, m := range []*folders{&a, &b, &c} {
-		require.True(t, m.Contains("k"))
-		for _, delta := range deltas {
-			m.Merge(delta)
-		}
-		require.Equal(t, bytesOf(t, a), bytesOf(t, m))
-	}
 	b.Merge(a.Remove("k"))
-	require.Zero(t, b.Len())
+	a.Merge(b)
+	disown(&a, "l")
+	require.Zero(t, a.Len(), "without the concurrent edit, the Remove applies")
+
+	own(&b, "b", "l")
+	disown(&b, "l")
+	require.JSONEq(t, `{"k":{"Owner":[],"Folders":{"l":{"Owner":[],"Folders":{}}}}}`, b.String())
 }

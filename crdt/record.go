@@ -17,7 +17,8 @@ import (
 //
 // In an ORMap, replicas that create one key at once get one record with the edits of all. A removed record keeps the edits
 // that its remover had not seen; see [CausalCounter] for the extent of a counter's edit. The first edit that adds data creates
-// the key. The key then stays until Remove, also if all fields become empty.
+// the key. The key then stays until Remove, also if all fields become empty. A record that has survived a concurrent Remove, or
+// that release 3 has created, stays only while it has data. Its next edit that adds data makes it stay again.
 //
 // Versions of a program may add, drop and reorder fields. A replica stores, forwards and removes the fields that its struct
 // lacks. A name must keep its type for ever, including the types of keys and elements: see [ErrFieldType]. Only the struct in an

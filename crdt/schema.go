@@ -15,6 +15,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/roundtrip"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -23,8 +24,9 @@ import (
 // it. Then give the field a new name in all programs, because journals still hold the old writes.
 //
 // The check cannot tell two element types apart if both have their own encoding methods. The struct of an
-// [MVRegister] may gain or lose fields, but not both at once. So the check judges each value of such a register: it refuses a
-// value that does not decode, and a value with a renamed field.
+// [MVRegister] may gain or lose fields, but not both at once. So the check judges each value of such a register. It refuses a
+// value that does not decode. It also refuses a value that has an unknown field and lacks a known one, unless that field has
+// omitempty. A renamed field with omitempty therefore reads as empty, although replicas keep its bytes.
 var ErrFieldType = errors.New("written with another type; give the changed field a new name")
 
 // CheckRecord returns an error if T, or a record inside T, is not valid for a [Record]. T must be a struct whose fields are
@@ -169,7 +171,7 @@ func jsonLayout(t reflect.Type, outer []reflect.Type) string {
 	switch k, path := t.Kind(), append(outer, t); {
 	case t == timeType:
 		return "time"
-	case encodesItself(t) || slices.Contains(outer, t):
+	case roundtrip.EncodesItself(t) || slices.Contains(outer, t):
 		return "own"
 	case k == reflect.Struct:
 		for f := range t.Fields() {

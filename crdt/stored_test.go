@@ -108,7 +108,16 @@ func TestEachClockComesBackFromStored(t *testing.T) {
 func TestStoredRefusesToWriteAValueThatCannotComeBack(t *testing.T) {
 	hlc, err := clock.NewHLC(clock.HLCConfig{Node: "a"})
 	require.NoError(t, err)
-	for _, v := range []driver.Valuer{coterie.Stored[*clock.HLC]{V: hlc}, coterie.Stored[[]cart]{V: make([]cart, 1)}} {
+	type embedding struct {
+		crdt.GCounter
+		Owner string
+	}
+	var key clock.DVVSet[string]
+	key.Write("a", clock.Vector{}, "\xff")
+	for _, v := range []driver.Valuer{
+		coterie.Stored[*clock.HLC]{V: hlc}, coterie.Stored[[]cart]{V: make([]cart, 1)}, coterie.Stored[any]{V: cart{}},
+		coterie.Stored[embedding]{V: embedding{Owner: "ann"}}, coterie.Stored[clock.DVVSet[string]]{V: key},
+	} {
 		_, err := v.Value()
 		require.ErrorIs(t, err, errors.ErrUnsupported)
 	}

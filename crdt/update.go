@@ -12,6 +12,8 @@ import (
 
 func (k *kernel[P]) watch(changed *clock.DotSet) { k.watched = changed }
 
+func (k *kernel[P]) clonedDuring(update *clock.DotSet) bool { return k.origin == update }
+
 // update runs the user's function on the value v of a key, and returns the dots that it has added or removed.
 func (s *ormap[K, V]) update(key K, v V, change func(*V) V) (changed clock.DotSet) {
 	defer func() { s.settle(key, v, changed) }() // the map stays consistent after a panic
@@ -42,8 +44,10 @@ func (s *ormap[K, V]) replace(old, assigned V, changed *clock.DotSet) V {
 		v = assigned.Clone()
 	}
 	for d := range v.core().dots() {
-		// Peers know an earlier operation by this dot, so they would never take the new one.
-		if s.seen.Contains(d) && !changed.Contains(d) && !sameOperation(old, v, d) {
+		switch {
+		case !s.seen.Contains(d), sameOperation(old, v, d):
+		case changed.Contains(d) && (!s.holds(d) || v.core().clonedDuring(changed)): // the function has made d, or takes back its removal
+		default: // peers know another operation by this dot, so they would never take this one
 			panic("crdt: the function of Update has assigned a value from elsewhere; change the value through its methods")
 		}
 	}

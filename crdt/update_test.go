@@ -22,10 +22,16 @@ func TestUpdateGivesOneDeltaForEachStyleOfCallback(t *testing.T) {
 		"whole value": func(c *cart) cart { c.Add("a", "eggs"); return *c },
 		"no result":   func(c *cart) cart { c.Add("a", "eggs"); return cart{} },
 		"assignment":  func(c *cart) cart { *c = c.Clone(); return c.Add("a", "eggs") },
+		"rollback":    func(c *cart) cart { saved := c.Clone(); c.Clear(); *c = saved; return c.Add("a", "eggs") },
 		"merge":       func(c *cart) cart { delta := new(c.Clone()).Add("a", "eggs"); c.Merge(delta); return delta },
 	} {
 		m := twoCarts()
-		require.Equal(t, bytesOf(t, want), bytesOf(t, m.Update("ann", change)), style)
+		peer, delta := twoCarts(), m.Update("ann", change)
+		peer.Merge(delta)
+		require.Equal(t, bytesOf(t, m), bytesOf(t, peer), style)
+		if style != "rollback" { // its delta repeats the milk
+			require.Equal(t, bytesOf(t, want), bytesOf(t, delta), style)
+		}
 		require.JSONEq(t, `{"ann":["eggs","milk"],"bob":["tea"]}`, m.String(), style)
 	}
 }
@@ -38,6 +44,9 @@ func TestUpdateRefusesAValueWhoseDotsAreInUse(t *testing.T) {
 		})
 		require.Equal(t, bytesOf(t, twoCarts()), bytesOf(t, m))
 	}
+	require.Panics(t, func() {
+		m.Update("ann", func(c *cart) cart { c.Clear(); *c = cart{}; return c.Add("a", "eggs") })
+	})
 }
 
 func TestChangedCopyFromGetDecodes(t *testing.T) {

@@ -19,8 +19,8 @@ type CallConfig struct {
 	// requests. Default 0, which asks all nodes at once.
 	Hedge time.Duration
 	// Stragglers lets the requests in progress go on once a quorum has answered, also after the end of the call's context. The
-	// context of each request then has the values of the call's context, but shows no deadline. Nodes that Hedge has not asked
-	// stay unasked. Default nil, which cancels these requests.
+	// context of each request then has the values of the call's context, but shows no deadline: context.Cause says why it ended.
+	// Nodes that Hedge has not asked stay unasked. Default nil, which cancels these requests.
 	Stragglers *Stragglers
 }
 

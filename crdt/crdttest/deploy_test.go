@@ -80,3 +80,14 @@ func TestEqualJSONDoesNotHideAnotherTypeOfField(t *testing.T) {
 		require.ErrorIs(t, new(crdt.Record[team[person]]).UnmarshalBinary(b), crdt.ErrFieldType)
 	}
 }
+
+// Journals and backups still hold the copies that earlier releases have stripped.
+func TestStrippedCopyLosesToTheWholeValue(t *testing.T) {
+	var whole crdt.LWWRegister[person]
+	whole.Set(at(1, "a"), person{`"ann:`, "home"})
+	stripped := as[crdt.LWWRegister[person]](t, new(crdt.LWWRegister[oldPerson]).Set(at(1, "a"), oldPerson{`"ann:`}))
+	whole.Merge(stripped)
+	stripped.Merge(whole)
+	got, _, _ := stripped.Get()
+	require.Equal(t, "home", got.Email)
+}

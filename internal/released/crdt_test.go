@@ -61,7 +61,7 @@ func TestCRDTsBesideTheLastRelease(t *testing.T) {
 	}
 	old, current := replicas[0], replicas[2]
 	t.Run("the old replica keeps and removes a mark", func(t *testing.T) { untickAndRemove(t, current, old) })
-	t.Run("a record of the old replica gets a mark", func(t *testing.T) { untickAndRemove(t, old, current) })
+	t.Run("a record of the old replica gets a mark at its next edit", func(t *testing.T) { untickAndRemove(t, old, current) })
 }
 
 func converge(t *rapid.T, kind string, replicas []crdtReplica) {
@@ -93,6 +93,7 @@ func untickAndRemove(t *testing.T, creator, other crdtReplica) {
 	creator(t, crdtRequest{Reset: "Record"})
 	other(t, crdtRequest{Reset: "Record"})
 	other(t, crdtRequest{Merge: creator(t, crdtRequest{Op: tick, Key: "pack"}).Delta})
+	other(t, crdtRequest{Op: tick, Key: "pack"})
 	unticked := other(t, crdtRequest{Op: untick, Key: "pack"})
 	require.Contains(t, unticked.Shown, "pack")
 	require.Equal(t, unticked.Shown, creator(t, crdtRequest{Merge: unticked.State}).Shown)
