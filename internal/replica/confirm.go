@@ -34,7 +34,7 @@ func (a *Applier) warnUnproven() {
 func (a *Applier) compareAfterChange() {
 	m := a.cfg.Machine
 	r := m.results
-	if r == nil || !r.compareDue || m.Byzantine || m.SnapshotsVary || a.cfg.Leader == nil {
+	if r == nil || !r.compareDue || m.Byzantine || m.SnapshotsVary {
 		return
 	}
 	if _, leads, _ := a.cfg.Leader.State(); !leads {

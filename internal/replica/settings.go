@@ -131,7 +131,7 @@ func (a *Applier) admitChange(name, former, value string) error {
 	switch {
 	case name != ValidateVersion || results == nil:
 		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
-	case a.cfg.Leader == nil: // without one order of the commands, neither the replay nor a comparison proves anything
+	case a.cfg.Leader == nil || a.cfg.Leader.Compare == nil: // without one order of the commands, neither the replay nor a comparison proves anything
 		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
 	case former == divergedVersion:
 		return errDiverged
