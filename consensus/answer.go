@@ -17,7 +17,7 @@ type answered struct {
 }
 
 // answerApplied tells the core the last applied entry, and gives the proposers their outcomes.
-func (d *Driver[C]) answerApplied(outcomes []Outcome) {
+func (d *driver) answerApplied(outcomes []Outcome) {
 	d.applied.Store(d.run.machine.Index())
 	d.clock.Store(d.run.machine.now)
 	if !d.telling.Swap(true) { // one call in progress is enough
@@ -41,7 +41,7 @@ func (d *Driver[C]) answerApplied(outcomes []Outcome) {
 }
 
 // answerRead answers the reads that a read of the core serves.
-func (d *Driver[C]) answerRead(id uint64) {
+func (d *driver) answerRead(id uint64) {
 	d.mu.Lock()
 	reads := d.desk.answeredRead(id)
 	d.mu.Unlock()
@@ -57,7 +57,7 @@ func (d *Driver[C]) answerRead(id uint64) {
 }
 
 // leaderState is replica.Leader.State.
-func (d *Driver[C]) leaderState() (clock time.Time, leads, upgraded bool) {
+func (d *driver) leaderState() (clock time.Time, leads, upgraded bool) {
 	now, wall := time.Now(), replica.StampOf(d.cfg.Clock())
 	d.mu.Lock()
 	d.desk.clock.See(now, d.run.machine.now)
@@ -67,13 +67,13 @@ func (d *Driver[C]) leaderState() (clock time.Time, leads, upgraded bool) {
 }
 
 // proposeOwn is replica.Leader.Propose.
-func (d *Driver[C]) proposeOwn(command []byte) error {
+func (d *driver) proposeOwn(command []byte) error {
 	_, err := d.ask(ownEnvelope(command), &waiter{tick: true}, false)
 	return err
 }
 
 // answerAll answers all waiting calls of a driver that has stopped.
-func (d *Driver[C]) answerAll(cause error) {
+func (d *driver) answerAll(cause error) {
 	d.refuse(cause)
 	d.status.Lock()
 	d.status.endReign() // forwarded calls end, because this node learns of no other leader

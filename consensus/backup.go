@@ -27,7 +27,7 @@ const maxRestoreBytes = 64 << 30
 // Freeze implements [backup.Source]. It calls Snapshot of the state machine at the point of a linearizable read.
 // The function that Snapshot returns may run beside the function of another snapshot. The View writes the whole state, once.
 // Sessions and members are not a part of the backup.
-func (d *Driver[C]) Freeze(ctx context.Context) (backup.View, error) {
+func (d *driver) Freeze(ctx context.Context) (backup.View, error) {
 	f, wall := &frozen{kind: dump.Tag(dumpKind, d.run.machine.app.Kind)}, replica.StampOf(d.cfg.Clock())
 	var left atomic.Bool // by the caller or by the applying goroutine; after an error the later one releases the state
 	err := d.inspect(ctx, func(m *Machine) (err error) {
@@ -52,7 +52,7 @@ func (d *Driver[C]) Freeze(ctx context.Context) (backup.View, error) {
 }
 
 // inspect runs f on the applying goroutine, in place of the query of a linearizable read.
-func (d *Driver[C]) inspect(ctx context.Context, f func(*Machine) error) error {
+func (d *driver) inspect(ctx context.Context, f func(*Machine) error) error {
 	_, err := d.read(ctx, nil, f)
 	return err
 }
@@ -87,7 +87,7 @@ func (f *frozen) Close() error {
 }
 
 // CheckRestore implements [backup.Checker].
-func (d *Driver[C]) CheckRestore(ctx context.Context, r io.Reader) error {
+func (d *driver) CheckRestore(ctx context.Context, r io.Reader) error {
 	r, err := d.untag(r)
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func (d *Driver[C]) CheckRestore(ctx context.Context, r io.Reader) error {
 //   - Each replica holds the backup in memory, at most 64 GiB. It releases the bytes as the state machine reads them.
 //   - If Restore of the state machine fails, the replicas stop, as for any bad snapshot.
 //   - Protocols that tolerate Byzantine nodes refuse a restore, because one node could replace the state.
-func (d *Driver[C]) Restore(ctx context.Context, r io.Reader, gap uint64) error {
+func (d *driver) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 	r, err := d.untag(r)
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func advanceBackup(r io.Reader, gap uint64, advance func([]byte, uint64) ([]byte
 }
 
 // untag checks the kind of the state machine in a backup, and returns the backup as the replicas read it.
-func (d *Driver[C]) untag(r io.Reader) (io.Reader, error) {
+func (d *driver) untag(r io.Reader) (io.Reader, error) {
 	kind, plain, err := dump.Untag(r)
 	if err != nil {
 		return nil, fmt.Errorf("consensus: restore: %w", err)

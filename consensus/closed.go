@@ -14,14 +14,14 @@ type disconnector interface {
 
 // watchPeers tells the core of closed connections, if it wants to hear of them and the transport knows. It returns the
 // function that ends that.
-func (d *Driver[C]) watchPeers(core C) (stop func()) {
+func (d *driver) watchPeers(core Core) (stop func()) {
 	watcher, ok := d.cfg.Transport.(transport.PeerWatcher)
-	if _, wants := any(core).(disconnector); !ok || !wants {
+	if _, wants := core.(disconnector); !ok || !wants {
 		return func() {}
 	}
 	watcher.WatchPeers(func(peer coterie.NodeID, event transport.PeerEvent) {
 		if event == transport.PeerClosed {
-			_ = d.host.Post(func(now time.Time, core C) { any(core).(disconnector).Disconnected(now, peer) }) // ended: nobody asks
+			_ = d.host.Post(func(now time.Time, core Core) { core.(disconnector).Disconnected(now, peer) }) // ended: nobody asks
 		}
 	})
 	return func() { watcher.WatchPeers(nil) }

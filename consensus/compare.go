@@ -32,9 +32,9 @@ type comparer interface {
 //     logs nothing if it runs release 1 or 2, or if a snapshot brings it past the index.
 //   - In a Byzantine group, call it on any replica. That replica fills the log up to the next snapshot, which costs up to
 //     Config.SnapshotBytes of the protocol. Each replica then names the replicas that differ from f+1 others.
-func (d *Driver[C]) CompareStates(ctx context.Context) error {
+func (d *driver) CompareStates(ctx context.Context) error {
 	if d.comparer != nil {
-		return d.Do(ctx, func(now time.Time, _ C) { d.comparer.CompareStates(now) })
+		return d.do(ctx, func(now time.Time, _ Core) { d.comparer.CompareStates(now) })
 	}
 	if _, err := d.propose(ctx, skippedEnvelope([]byte(replica.DigestRequest))); err != nil {
 		return err
@@ -54,13 +54,13 @@ func skippedEnvelope(body []byte) *envelope {
 
 func (e *envelope) skipped() bool { return e.kind == kindOf && e.tag.Session == 0 }
 
-func (d *Driver[C]) diverged(index uint64, peer coterie.NodeID) { d.show(Diverged{index, peer}) }
+func (d *driver) diverged(index uint64, peer coterie.NodeID) { d.show(Diverged{index, peer}) }
 
-func (d *Driver[C]) matched(index uint64, peer coterie.NodeID) { d.show(Matched{index, peer}) }
+func (d *driver) matched(index uint64, peer coterie.NodeID) { d.show(Matched{index, peer}) }
 
 // show gives Config.Event an event of the applying goroutine.
-func (d *Driver[C]) show(event any) {
+func (d *driver) show(event any) {
 	if d.cfg.Event != nil {
-		_ = d.host.Post(func(now time.Time, _ C) { d.cfg.Event(now, event) }) // ended: nobody asks
+		_ = d.host.Post(func(now time.Time, _ Core) { d.cfg.Event(now, event) }) // ended: nobody asks
 	}
 }

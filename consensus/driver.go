@@ -24,10 +24,14 @@ import (
 //
 // A Driver owns the goroutine of its host, one for the state machine, one for chunks of snapshots, and one while it
 // writes a snapshot. All have ended when Close returns nil. Its methods are safe for concurrent use.
-type Driver[C Core] struct {
+type Driver[C Core] struct{ driver }
+
+// driver is the part of a Driver that does not name the type of the core. If it were generic, each package that imports a
+// protocol would compile it again.
+type driver struct {
 	cfg     Config
 	id      coterie.NodeID
-	host    *host.Host[C]
+	host    *host.Host[Core]
 	run     applier
 	forward *forwarder  // nil without Config.Forward
 	own     []io.Closer // the resources that StartNode opened, to be closed in order
@@ -43,12 +47,12 @@ type Driver[C Core] struct {
 	desk    *desk[*waiter]
 	refusal error // why nothing is accepted any more; nil while it is
 
-	done    batch[*waiter]              // the last batch, whose slices are used again; of the host's goroutine
-	drain   func(now time.Time, core C) // hands the batch to the core
-	applied atomic.Uint64               // for the core
-	clock   atomic.Int64                // the log's, as applied
-	telling atomic.Bool                 // a call that tells the core of applied is in progress
-	tell    func(now time.Time, core C) // that call
+	done    batch[*waiter]                 // the last batch, whose slices are used again; of the host's goroutine
+	drain   func(now time.Time, core Core) // hands the batch to the core
+	applied atomic.Uint64                  // for the core
+	clock   atomic.Int64                   // the log's, as applied
+	telling atomic.Bool                    // a call that tells the core of applied is in progress
+	tell    func(now time.Time, core Core) // that call
 
 	status struct {
 		sync.Mutex
@@ -80,25 +84,35 @@ var errStopped = fmt.Errorf("consensus: %w", coterie.ErrClosed)
 // Close. The core is the driver's from now on. Start returns ErrCorruptSnapshot if the file of that snapshot is
 // damaged.
 func Start[C Core](core C, cfg Config) (*Driver[C], error) {
-	cfg = cfg.withDefaults()
-	if err := cfg.validate(); err != nil {
+	d := new(Driver[C])
+	if err := d.start(core, cfg); err != nil {
 		return nil, err
 	}
-	d := &Driver[C]{cfg: cfg, id: cfg.Transport.LocalID(), desk: newDesk[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)}
+	return d, nil
+}
+
+func (d *driver) start(core Core, cfg Config) error {
+	cfg = cfg.withDefaults()
+	if err := cfg.validate(); err != nil {
+		return err
+	}
+	d.cfg = cfg
+	d.id = cfg.Transport.LocalID()
+	d.desk = newDesk[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)
 	d.drain, d.tell, d.meter.started = d.drainBatch, d.tellApplied, time.Now()
 	d.waiters.New = func() any { return &waiter{answer: make(chan Outcome, 1)} }
 	d.status.reign, d.status.endReign = context.WithCancel(context.Background())
 	d.run = applier{applied: d.answerApplied, post: func(f func(time.Time, Core)) {
-		_ = d.host.Post(func(now time.Time, core C) { f(now, core) }) // ended: nobody asks
+		_ = d.host.Post(f) // ended: nobody asks
 	}}
 	err := d.run.init(cfg, replica.Config{
 		Node: d.id, Incarnation: rand.Uint64(), Read: d.answerRead, Stopped: d.answerAll, Closed: errStopped, Diverged: d.diverged,
 		Matched: d.matched, Leader: &replica.Leader{State: d.leaderState, Wall: cfg.Clock, Propose: d.proposeOwn, Compare: d.CompareStates},
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if d.comparer, _ = any(core).(comparer); d.comparer == nil {
+	if d.comparer, _ = core.(comparer); d.comparer == nil {
 		d.run.machine.compare = d.run.Compare
 	}
 	d.host, err = replica.Host(d.run.Applier, core, host.Config{
@@ -106,21 +120,21 @@ func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 		TooLarge: tooLarge(core),
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := replica.Restore[Installed](d.run.Applier); err != nil {
-		return nil, err
+		return err
 	}
 	if cfg.Forward != nil {
 		d.forward = newForwarder(cfg.Forward, d)
 	}
 	d.unwatch = d.watchPeers(core)
 	d.run.Run()
-	return d, nil
+	return nil
 }
 
 // handle takes the core's events, on the host's goroutine.
-func (d *Driver[C]) handle(now time.Time, event any) {
+func (d *driver) handle(now time.Time, event any) {
 	shown := true // to Config.Event
 	switch e := event.(type) {
 	case Committed:
@@ -161,7 +175,7 @@ func (d *Driver[C]) handle(now time.Time, event any) {
 }
 
 // drainBatch hands the core all that has been asked since the last time.
-func (d *Driver[C]) drainBatch(now time.Time, core C) {
+func (d *driver) drainBatch(now time.Time, core Core) {
 	wall := replica.StampOf(d.cfg.Clock())
 	d.mu.Lock()
 	if d.desk.onlyReads() {
@@ -188,12 +202,12 @@ func (d *Driver[C]) drainBatch(now time.Time, core C) {
 	d.done = batch[*waiter]{proposals: b.proposals}
 }
 
-func (d *Driver[C]) tellApplied(now time.Time, core C) {
+func (d *driver) tellApplied(now time.Time, core Core) {
 	d.telling.Store(false) // before the load, so that a later Apply reports again
 	core.Applied(now, d.applied.Load())
 }
 
-func (d *Driver[C]) reject(e Rejected) {
+func (d *driver) reject(e Rejected) {
 	d.mu.Lock()
 	who, ok := d.desk.answered(e.ID)
 	reads := d.desk.answeredRead(e.ID)
@@ -207,7 +221,7 @@ func (d *Driver[C]) reject(e Rejected) {
 	}
 }
 
-func (d *Driver[C]) answer(who *waiter, o Outcome) {
+func (d *driver) answer(who *waiter, o Outcome) {
 	switch {
 	case who.tick:
 		d.run.Answered()
@@ -219,7 +233,7 @@ func (d *Driver[C]) answer(who *waiter, o Outcome) {
 // Propose replicates a command and returns the result of the state machine. It is not tried again; a Session does that
 // without applying it twice. Beside the errors of coterie.Replica: if ctx ends first the error is ctx.Err(), and
 // ErrUnknownOutcome too unless the command has not left this node. The command may be changed after the return.
-func (d *Driver[C]) Propose(ctx context.Context, command []byte) ([]byte, error) {
+func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	o, err := d.propose(ctx, &envelope{kind: kindPlain, body: command})
 	if err == nil || !callopt.Forwards(ctx) {
 		return o.Result, err
@@ -233,7 +247,7 @@ func (d *Driver[C]) Propose(ctx context.Context, command []byte) ([]byte, error)
 
 // ProposeAs is Propose of one try of a session's command: of all tries with one Tag at most one is applied, and all
 // that are answered give its result. Use a Session, which numbers and retries.
-func (d *Driver[C]) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte, error) {
+func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte, error) {
 	if tag.Low == 0 || tag.Low > tag.Seq {
 		return nil, fmt.Errorf("consensus: Tag.Low %d is not from 1 to Tag.Seq %d", tag.Low, tag.Seq)
 	}
@@ -245,7 +259,7 @@ func (d *Driver[C]) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]b
 }
 
 // OpenSession opens a session and returns its id. One whose answer is lost stays open until it expires.
-func (d *Driver[C]) OpenSession(ctx context.Context) (id uint64, err error) {
+func (d *driver) OpenSession(ctx context.Context) (id uint64, err error) {
 	o, err := d.propose(ctx, &envelope{kind: kindOpen, limits: d.cfg.limits()})
 	if err == nil {
 		return o.Index, nil
@@ -258,7 +272,7 @@ func (d *Driver[C]) OpenSession(ctx context.Context) (id uint64, err error) {
 }
 
 // EndSession makes the replicas forget a session.
-func (d *Driver[C]) EndSession(ctx context.Context, id uint64) error {
+func (d *driver) EndSession(ctx context.Context, id uint64) error {
 	_, err := d.propose(ctx, &envelope{kind: kindEnd, tag: Tag{Session: id}})
 	if err != nil {
 		_, err = d.passOn(ctx, err, ask{verb: verbEnd, id: id})
@@ -266,7 +280,7 @@ func (d *Driver[C]) EndSession(ctx context.Context, id uint64) error {
 	return err
 }
 
-func (d *Driver[C]) propose(ctx context.Context, e *envelope) (Outcome, error) {
+func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return Outcome{}, err
 	}
@@ -285,7 +299,7 @@ func (d *Driver[C]) propose(ctx context.Context, e *envelope) (Outcome, error) {
 	return o, err
 }
 
-func (d *Driver[C]) await(ctx context.Context, id uint64, w *waiter) (o Outcome, err error) {
+func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, err error) {
 	if ctx.Done() == nil { // a select would cost more than all the rest of this
 		o = <-w.answer
 		return o, o.Err
@@ -312,7 +326,7 @@ func (d *Driver[C]) await(ctx context.Context, id uint64, w *waiter) (o Outcome,
 }
 
 // ask adds a proposal to the batch. The first of a batch makes the host drain it.
-func (d *Driver[C]) ask(e *envelope, w *waiter, secret bool) (id uint64, err error) {
+func (d *driver) ask(e *envelope, w *waiter, secret bool) (id uint64, err error) {
 	d.mu.Lock()
 	if err = d.refusal; err == nil {
 		err = d.desk.room(len(e.body) + maxHeader)
@@ -333,7 +347,7 @@ func (d *Driver[C]) ask(e *envelope, w *waiter, secret bool) (id uint64, err err
 }
 
 // isolate begins an epoch. An entry between two such calls has an epoch of its own, so no other entry reveals its Unique.
-func (d *Driver[C]) isolate(secret bool) {
+func (d *driver) isolate(secret bool) {
 	if secret && d.desk.upgraded && !d.desk.unanimous {
 		d.desk.propose(&envelope{kind: kindEpoch, epoch: epochOf(rand.Uint64())}, new(waiter)) // the global source is unpredictable
 	}
@@ -341,11 +355,11 @@ func (d *Driver[C]) isolate(secret bool) {
 
 // Read answers a query linearizably. All reads that wait for one round of the core share it. If ctx ends first the
 // error is ctx.Err(). The query may be changed after the return.
-func (d *Driver[C]) Read(ctx context.Context, query []byte) ([]byte, error) {
+func (d *driver) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return d.read(ctx, query, nil)
 }
 
-func (d *Driver[C]) read(ctx context.Context, query []byte, inspect func(*Machine) error) ([]byte, error) {
+func (d *driver) read(ctx context.Context, query []byte, inspect func(*Machine) error) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -380,16 +394,20 @@ func (d *Driver[C]) read(ctx context.Context, query []byte, inspect func(*Machin
 // are the host's: ctx.Err() or ErrClosed (wrapped) only if f has not run and never will. f must not block, and may not
 // call the Driver.
 func (d *Driver[C]) Do(ctx context.Context, f func(now time.Time, core C)) error {
+	return d.do(ctx, func(now time.Time, core Core) { f(now, core.(C)) })
+}
+
+func (d *driver) do(ctx context.Context, f func(now time.Time, core Core)) error {
 	return d.host.Do(ctx, f)
 }
 
 // Snapshot writes a snapshot of all that has been applied and gives it to the core, which may then compact its log. The
 // driver also does so by itself, at the intervals in Config. Snapshot does not wait for the pause after a failed snapshot.
 // The error is ErrOverloaded while another snapshot is being written. A [Durable] state machine is synced, and not copied.
-func (d *Driver[C]) Snapshot(ctx context.Context) error { return d.run.Snapshot(ctx) }
+func (d *driver) Snapshot(ctx context.Context) error { return d.run.Snapshot(ctx) }
 
 // Status returns this node's present view of the cluster.
-func (d *Driver[C]) Status() coterie.Status {
+func (d *driver) Status() coterie.Status {
 	d.status.Lock()
 	defer d.status.Unlock()
 	return coterie.Status{
@@ -398,19 +416,19 @@ func (d *Driver[C]) Status() coterie.Status {
 }
 
 // Done is closed when the driver has stopped, by Close or by itself.
-func (d *Driver[C]) Done() <-chan struct{} { return d.run.Done() }
+func (d *driver) Done() <-chan struct{} { return d.run.Done() }
 
 // Err tells why the driver stopped by itself: the host's error, a corrupt snapshot, a log of a newer version. It is
 // nil while it runs and after a Close.
-func (d *Driver[C]) Err() error { return d.run.Err() }
+func (d *driver) Err() error { return d.run.Err() }
 
 // Close stops the driver and waits for its goroutines. A pending proposal gets ErrClosed, and also ErrUnknownOutcome if
 // it had reached the core. Close returns Err, or host.ErrJournalStuck if a sync hangs. Closing twice is harmless.
-func (d *Driver[C]) Close() error { return d.CloseWith(nil) }
+func (d *driver) Close() error { return d.CloseWith(nil) }
 
 // CloseWith closes the driver and then, in order, everything else that was opened for it. A journal that hangs in a
 // sync is left open, because its Close would wait for that sync.
-func (d *Driver[C]) CloseWith(own []io.Closer) error {
+func (d *driver) CloseWith(own []io.Closer) error {
 	d.closing.Do(func() {
 		err := d.halt()
 		own = append(d.own, own...)
@@ -424,7 +442,7 @@ func (d *Driver[C]) CloseWith(own []io.Closer) error {
 	return d.closeErr
 }
 
-func (d *Driver[C]) halt() error {
+func (d *driver) halt() error {
 	d.refuse(errStopped)
 	d.unwatch()
 	if d.forward != nil {
@@ -434,7 +452,7 @@ func (d *Driver[C]) halt() error {
 }
 
 // refuse makes the driver accept nothing more.
-func (d *Driver[C]) refuse(err error) {
+func (d *driver) refuse(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.refusal == nil {
@@ -444,4 +462,4 @@ func (d *Driver[C]) refuse(err error) {
 
 // NewSession opens a session, by which proposals are tried again without being applied twice. It reaches the leader from any
 // node if there is a Config.Forward; without one it waits until this node leads.
-func (d *Driver[C]) NewSession(ctx context.Context) (*Session, error) { return NewSession(ctx, d) }
+func (d *driver) NewSession(ctx context.Context) (*Session, error) { return NewSession(ctx, d) }

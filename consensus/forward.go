@@ -143,7 +143,7 @@ func here(ctx context.Context) context.Context { return context.WithValue(ctx, h
 
 // passOn sends a request that this node has refused to the leader. It returns the error of the refusal if there is no
 // other node to ask. It waits as long as this node knows of no other leader.
-func (d *Driver[C]) passOn(ctx context.Context, refused error, a ask) ([]byte, error) {
+func (d *driver) passOn(ctx context.Context, refused error, a ask) ([]byte, error) {
 	if !errors.Is(refused, coterie.ErrNotLeader) || ctx.Value(hereKey{}) != nil {
 		return nil, refused
 	}
@@ -182,7 +182,7 @@ func (d *Driver[C]) passOn(ctx context.Context, refused error, a ask) ([]byte, e
 }
 
 // warnOfForward logs once why calls do not reach the leader. A call without a deadline would return no error.
-func (d *Driver[C]) warnOfForward(leader coterie.NodeID, cause error) {
+func (d *driver) warnOfForward(leader coterie.NodeID, cause error) {
 	d.forwardWarning.Do(func() {
 		d.cfg.Log.Warn("consensus: calls of sessions wait until this node leads", "node", d.id, "leader", leader, "err", cause)
 	})

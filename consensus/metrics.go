@@ -36,7 +36,7 @@ func (m *meter) end(began time.Duration, err error) {
 }
 
 // DriverMetrics returns a snapshot. It does not wait for the Core, so it also answers while the disk hangs.
-func (d *Driver[C]) DriverMetrics() DriverMetrics {
+func (d *driver) DriverMetrics() DriverMetrics {
 	m := DriverMetrics{Failed: d.meter.failed.Load(), CommitLatency: d.meter.latency.Snapshot(), Host: d.host.Metrics()}
 	d.mu.Lock()
 	defer d.mu.Unlock()

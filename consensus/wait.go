@@ -64,7 +64,7 @@ type reigning interface {
 	reign() (coterie.NodeID, context.Context)
 }
 
-func (d *Driver[C]) reign() (coterie.NodeID, context.Context) {
+func (d *driver) reign() (coterie.NodeID, context.Context) {
 	d.status.Lock()
 	defer d.status.Unlock()
 	return d.status.leader, d.status.reign
@@ -73,7 +73,7 @@ func (d *Driver[C]) reign() (coterie.NodeID, context.Context) {
 // WaitLeader returns the leader as soon as this node knows one. A new cluster has none until its first election, so Propose
 // fails before. Another node may lead by the next call; a [Session] follows such changes. It returns the error of ctx, or
 // coterie.ErrClosed.
-func (d *Driver[C]) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
+func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 	for {
 		leader, reign := d.reign()
 		if reign.Err() == nil && leader != "" {
