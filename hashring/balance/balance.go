@@ -82,7 +82,7 @@ type Stats struct {
 type Picked[B comparable] struct {
 	Backend B
 	b       *backend[B]
-	pool    *pool[B]
+	pool    interface{ done(Picked[B], Result) } // with *pool[B], each importer of a Picked would compile all methods of the pool
 	began   time.Time
 	probe   bool // the request probes an ejected backend
 }

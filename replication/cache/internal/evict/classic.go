@@ -3,33 +3,33 @@ package evict
 import "math/rand/v2"
 
 // fifo evicts the oldest node.
-type fifo[T any] struct{ *Policy[T] }
+type fifo[T any] struct{ policy *Policy[T] }
 
 func (f fifo[T]) insert(n *Node[T]) {
-	f.makeRoom(int64(n.Weight))
-	f.push(0, n)
+	f.policy.makeRoom(int64(n.Weight))
+	f.policy.push(0, n)
 }
 
 func (fifo[T]) touch(*Node[T]) {}
 
-func (f fifo[T]) victim(int64) *Node[T] { return f.queues[0].oldest }
+func (f fifo[T]) victim(int64) *Node[T] { return f.policy.queues[0].oldest }
 
 // lru evicts the least recently used node.
 type lru[T any] struct{ fifo[T] }
 
-func (l lru[T]) touch(n *Node[T]) { l.move(0, n) }
+func (l lru[T]) touch(n *Node[T]) { l.policy.move(0, n) }
 
 // lfu evicts the least frequently used node. The index of a queue is the number of hits, up to 254.
 type lfu[T any] struct{ fifo[T] }
 
-func (l lfu[T]) touch(n *Node[T]) { l.move(min(n.queue+1, absentQueue-1), n) }
+func (l lfu[T]) touch(n *Node[T]) { l.policy.move(min(n.queue+1, absentQueue-1), n) }
 
 func (l lfu[T]) victim(int64) *Node[T] {
 	hits := 0
-	for l.queues[hits].oldest == nil {
+	for l.policy.queues[hits].oldest == nil {
 		hits++
 	}
-	return l.queues[hits].oldest
+	return l.policy.queues[hits].oldest
 }
 
 // random evicts each node with the same probability.
@@ -60,19 +60,19 @@ func (r *random[T]) victim(int64) *Node[T] { return r.nodes[r.source.Uint64()%ui
 // sieve is SIEVE. A hand moves from old to new nodes, and evicts the first node without a hit since its last pass.
 // One queue holds the nodes ahead of the hand, and the other queue the nodes behind it.
 type sieve[T any] struct {
-	*Policy[T]
-	ahead uint8
+	policy *Policy[T]
+	ahead  uint8
 }
 
 func (s *sieve[T]) insert(n *Node[T]) {
-	s.makeRoom(int64(n.Weight))
+	s.policy.makeRoom(int64(n.Weight))
 	s.wrap()
-	s.push(s.ahead, n)
+	s.policy.push(s.ahead, n)
 }
 
 // wrap returns the hand to the oldest node after it has passed the newest node.
 func (s *sieve[T]) wrap() {
-	if s.queues[s.ahead].oldest == nil {
+	if s.policy.queues[s.ahead].oldest == nil {
 		s.ahead ^= 1
 	}
 }
@@ -82,11 +82,11 @@ func (*sieve[T]) touch(n *Node[T]) { n.uses = 1 }
 func (s *sieve[T]) victim(int64) *Node[T] {
 	for {
 		s.wrap()
-		n := s.queues[s.ahead].oldest
+		n := s.policy.queues[s.ahead].oldest
 		if n.uses == 0 {
 			return n
 		}
 		n.uses = 0
-		s.move(s.ahead^1, n)
+		s.policy.move(s.ahead^1, n)
 	}
 }

@@ -91,11 +91,11 @@ func New[T any](name string, capacity int64, evicted func(*Node[T])) *Policy[T] 
 	case "random":
 		p.algorithm = &random[T]{fifo: fifo[T]{p}, positions: map[*Node[T]]int{}}
 	case "arc":
-		p.algorithm = &arc[T]{Policy: p}
+		p.algorithm = &arc[T]{policy: p}
 	case "s3-fifo":
-		p.algorithm = &s3FIFO[T]{Policy: p}
+		p.algorithm = &s3FIFO[T]{policy: p}
 	case "sieve":
-		p.algorithm = &sieve[T]{Policy: p}
+		p.algorithm = &sieve[T]{policy: p}
 	default:
 		return nil
 	}

@@ -40,7 +40,7 @@ func (g *ghosts) trim(index uint8, limit int64) {
 
 // arc is the Adaptive Replacement Cache. A request for a ghost enlarges the queue that the ghost left.
 type arc[T any] struct {
-	*Policy[T]
+	policy      *Policy[T]
 	ghosts      ghosts
 	target      int64 // weight of the recent queue
 	wasFrequent bool  // the incoming node was a ghost of the frequent queue
@@ -55,20 +55,20 @@ func (a *arc[T]) insert(n *Node[T]) {
 	case !found:
 		to = recent
 	case from == recent:
-		a.target = min(a.capacity, a.target+weight*max(1, b2/b1))
+		a.target = min(a.policy.capacity, a.target+weight*max(1, b2/b1))
 	default:
 		a.target = max(0, a.target-weight*max(1, b1/b2))
 	}
-	a.makeRoom(weight)
-	a.push(to, n)
-	a.ghosts.trim(recent, a.capacity-a.queues[recent].weight)
-	a.ghosts.trim(frequent, a.capacity-a.ghosts.queues[recent].weight)
+	a.policy.makeRoom(weight)
+	a.policy.push(to, n)
+	a.ghosts.trim(recent, a.policy.capacity-a.policy.queues[recent].weight)
+	a.ghosts.trim(frequent, a.policy.capacity-a.ghosts.queues[recent].weight)
 }
 
-func (a *arc[T]) touch(n *Node[T]) { a.move(frequent, n) }
+func (a *arc[T]) touch(n *Node[T]) { a.policy.move(frequent, n) }
 
 func (a *arc[T]) victim(int64) *Node[T] {
-	n, t1 := a.queues[frequent].oldest, a.queues[recent]
+	n, t1 := a.policy.queues[frequent].oldest, a.policy.queues[recent]
 	if n == nil || t1.weight > a.target || t1.weight > 0 && t1.weight == a.target && a.wasFrequent {
 		n = t1.oldest
 	}
@@ -78,7 +78,7 @@ func (a *arc[T]) victim(int64) *Node[T] {
 
 // s3FIFO is S3-FIFO. A small queue filters out the nodes without hits. The main queue reinserts nodes with hits.
 type s3FIFO[T any] struct {
-	*Policy[T]
+	policy *Policy[T]
 	ghosts ghosts
 }
 
@@ -87,29 +87,29 @@ func (s *s3FIFO[T]) insert(n *Node[T]) {
 	if _, found := s.ghosts.take(n.Hash); found {
 		to = frequent
 	}
-	s.makeRoom(int64(n.Weight))
-	s.push(to, n)
+	s.policy.makeRoom(int64(n.Weight))
+	s.policy.push(to, n)
 }
 
 func (*s3FIFO[T]) touch(n *Node[T]) { n.uses = min(n.uses+1, 3) }
 
 func (s *s3FIFO[T]) victim(int64) *Node[T] {
-	for s.queues[recent].weight >= max(1, s.capacity/10) || s.queues[frequent].oldest == nil {
-		n := s.queues[recent].oldest
+	for s.policy.queues[recent].weight >= max(1, s.policy.capacity/10) || s.policy.queues[frequent].oldest == nil {
+		n := s.policy.queues[recent].oldest
 		if n.uses == 0 {
 			s.ghosts.add(recent, n.Hash, n.Weight)
-			s.ghosts.trim(recent, s.capacity-s.capacity/10)
+			s.ghosts.trim(recent, s.policy.capacity-s.policy.capacity/10)
 			return n
 		}
 		n.uses = 0
-		s.move(frequent, n)
+		s.policy.move(frequent, n)
 	}
 	for {
-		n := s.queues[frequent].oldest
+		n := s.policy.queues[frequent].oldest
 		if n.uses == 0 {
 			return n
 		}
 		n.uses--
-		s.move(frequent, n)
+		s.policy.move(frequent, n)
 	}
 }
