@@ -27,8 +27,6 @@ import (
 //
 // Use a pointer for a type that must not be copied: Stored[*clock.Lamport], Stored[*text.Text]. A nil pointer is NULL, and NULL
 // reads as the zero T. Reading replaces V and does not merge. After an error V is as it was.
-//
-//nolint:recvcheck // database/sql and encoding/json get values to write, and pointers to read
 type Stored[T any] struct{ V T }
 
 // Value implements [driver.Valuer].
@@ -84,7 +82,7 @@ func encodeStored(from reflect.Value, asJSON bool) (b []byte, err error) {
 	if from.IsNil() {
 		return nil, nil
 	}
-	codec, binary := from.Interface().(binaryCodec)
+	codec, binary := reflect.TypeAssert[binaryCodec](from)
 	if binary {
 		b, err = codec.MarshalBinary()
 	} else {

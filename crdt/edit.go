@@ -24,6 +24,12 @@ func (e *edit) next(id coterie.NodeID) clock.Dot {
 	return e.newest
 }
 
+func (e *edit) touch(dots clock.DotSet) {
+	for d := range dots.All() {
+		e.touched = append(e.touched, d)
+	}
+}
+
 // attach makes the kernel report to e, or to no edit if e is nil.
 func (k *kernel[P]) attach(e *edit) { k.edit, k.seen = e, clock.DotSet{} }
 

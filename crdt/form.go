@@ -74,11 +74,11 @@ func (v variant[K]) append(b []byte) ([]byte, error) {
 // dotForms has the form of each live dot, except ownForm.
 type dotForms map[clock.Dot]form
 
-func (m dotForms) get(d clock.Dot) form {
-	if m == nil { // saves a call in the usual case
+func (m *dotForms) get(d clock.Dot) form {
+	if *m == nil { // saves a call in the usual case
 		return ownForm
 	}
-	return m[d]
+	return (*m)[d]
 }
 
 func (m *dotForms) set(d clock.Dot, f form) {

@@ -151,7 +151,7 @@ func (k *kernel[P]) remove(r ref) {
 // report adds dots that need not be live to the delta of the enclosing map or record.
 func (k *kernel[P]) report(dots clock.DotSet) {
 	if k.edit != nil {
-		k.edit.touched = slices.AppendSeq(k.edit.touched, dots.All())
+		k.edit.touch(dots)
 	}
 	if k.watched != nil {
 		k.watched.Merge(dots)

@@ -1,29 +1,41 @@
-package crdt
+package crdt_test
 
 import (
 	"fmt"
+	"reflect"
+	"runtime"
 	"testing"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/crdt"
 )
 
+// lanesOf looks into a value. A test inside the package would compile it, and its importers in the tests, a second time.
+func lanesOf(v any) reflect.Value {
+	return reflect.ValueOf(v).FieldByName("s").Elem().FieldByName("live")
+}
+
 func TestRegisterKeepsNoLaneOfAFormerWriter(t *testing.T) {
-	var r MVRegister[int]
+	var r crdt.MVRegister[int]
 	for i := range 100 {
-		r.Set(coterie.NodeID(fmt.Sprint(i)), i)
+		r.Set(id(fmt.Sprint(i)), i)
 	}
-	require.Len(t, r.s.live, 1)
+	require.Equal(t, 1, lanesOf(r).Len())
 	require.Equal(t, []int{99}, r.Values())
 }
 
 func TestOutgrownRoomPinsNoPayload(t *testing.T) {
-	var mem singleton[string]
-	k := kernel[string]{live: mem.spare(mem.entries[:])}
-	k.add("a", "first")
-	require.Equal(t, "first", mem.entries[0].payload)
-	k.add("a", "second")
-	require.Zero(t, mem.entries[0])
-	require.Equal(t, 2, k.count())
+	payload := make([]byte, 1024)
+	kept := weak.Make(&payload[0])
+	var writer crdt.MVRegister[[]byte]
+	r := writer.Set("a", payload) // a delta has room for one value
+	removal := writer.Clear()
+	r.Merge(writer.Set("a", nil))
+	require.Len(t, r.Values(), 2)
+	r.Merge(removal)
+	runtime.GC()
+	require.Nil(t, kept.Value())
+	require.Len(t, r.Values(), 1)
 }

@@ -1,14 +1,16 @@
-package crdt
+package crdt_test
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/crdt"
 )
 
 // What a merge brings or takes counts for the next Delete, though nobody has read the list between.
 func TestListDeletesRightAfterAMerge(t *testing.T) {
-	var a, b List[string]
+	var a, b crdt.List[string]
 	for i, v := range []string{"x", "y", "z"} {
 		a.Insert("a", i, v)
 	}

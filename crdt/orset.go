@@ -20,9 +20,7 @@ import (
 // copy. Several goroutines may read it at once, but a change excludes all other access.
 type ORSet[E comparable] struct{ s *orset[E] }
 
-type orset[E comparable] struct {
-	keyed[E, member[E]]
-}
+type orset[E comparable] = keyed[E, member[E]]
 
 // singleORSet is a delta of one element, in one allocation.
 type singleORSet[E comparable] struct {
@@ -99,7 +97,7 @@ func (s *ORSet[E]) Clear() (delta ORSet[E]) {
 // Merge merges another replica's state or delta into s. It leaves o as it is and shares no memory with it.
 func (s *ORSet[E]) Merge(o ORSet[E]) {
 	if o.s != nil && o.s != s.s {
-		s.init().join(&o.s.keyed)
+		s.init().join(o.s)
 	}
 }
 

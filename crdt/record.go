@@ -30,7 +30,7 @@ import (
 type Record[T any] struct{ s *record }
 
 // record stores each live dot twice, as ormap does: in its field, and in the kernel with the index of that field. The
-// kernel's forms are labels.
+// kernel's forms are labels. It is not generic, so a program compiles it once for all its records.
 type record struct {
 	kernel[int]
 	schema  *schema
@@ -103,13 +103,16 @@ func (r Record[T]) Value() T {
 func (r Record[T]) View(read func(fields T)) { read(r.fields(func(v store) store { return v })) }
 
 func (r Record[T]) fields(prepare func(store) store) (fields T) {
-	s, to := r.state(), reflect.ValueOf(&fields).Elem()
+	r.state().fill(reflect.ValueOf(&fields).Elem(), prepare)
+	return fields
+}
+
+func (s *record) fill(to reflect.Value, prepare func(store) store) {
 	for i, v := range s.values[:to.NumField()] {
 		if v != nil {
 			to.Field(i).Set(reflect.ValueOf(prepare(v)))
 		}
 	}
-	return fields
 }
 
 // Merge merges another replica's state or delta into r. It shares no memory with o, except memory inside the elements.
@@ -118,10 +121,13 @@ func (r *Record[T]) Merge(o Record[T]) {
 		return
 	}
 	r.s = r.state()
-	s := r.s
+	r.s.join(o.s)
+}
+
+func (s *record) join(o *record) {
 	s.editing.refuse()
-	s.merge(&o.s.kernel,
-		func(at ref, i int) { s.adoptIn(i, s.dot(at), o.s) },
+	s.merge(&o.kernel,
+		func(at ref, i int) { s.adoptIn(i, s.dot(at), o) },
 		func(at ref, i int) { s.discardIn(i, s.dot(at)) })
 }
 
@@ -156,14 +162,18 @@ func (r Record[T]) Clone() (c Record[T]) {
 		return c
 	}
 	c = r.fresh()
-	c.s.kernel = r.s.clone()
-	c.s.marks = r.s.marks
-	for i, v := range r.s.values {
+	c.s.copyFrom(r.s)
+	return c
+}
+
+func (s *record) copyFrom(o *record) {
+	s.kernel = o.clone()
+	s.marks = o.marks
+	for i, v := range o.values {
 		if v != nil {
-			c.s.values[i] = r.s.schema.fields[i].clone(v)
+			s.values[i] = s.schema.fields[i].clone(v)
 		}
 	}
-	return c
 }
 
 // Context returns the events that the record has seen, as a copy.
@@ -192,8 +202,9 @@ func (r *Record[T]) UnmarshalBinary(b []byte) error { return readDocument(b, r) 
 
 // MarshalJSON returns an object with the fields of T, for people: it omits the data that a merge needs. It also omits
 // nested records without data, because a type may contain itself.
-func (r Record[T]) MarshalJSON() ([]byte, error) {
-	s := r.state()
+func (r Record[T]) MarshalJSON() ([]byte, error) { return r.state().marshalJSON() }
+
+func (s *record) marshalJSON() ([]byte, error) {
 	return jsonObject(func(yield func(string, any) bool) {
 		for name, i := range s.schema.byName {
 			v := s.peek(i)
@@ -230,7 +241,7 @@ func (s *record) value(i int) store {
 
 func (r Record[T]) fresh() Record[T] { return Record[T]{newRecord(reflect.TypeFor[T]())} }
 
-// newRecord takes one allocation for a small record. It is not generic, so a program compiles it once for all its records.
+// newRecord takes one allocation for a small record.
 func newRecord(fields reflect.Type) *record {
 	v := &struct {
 		record  record
@@ -247,27 +258,33 @@ func newRecord(fields reflect.Type) *record {
 
 func (r Record[T]) void() bool { return r.s == nil }
 
-func (r Record[T]) adopt(d clock.Dot, from Record[T]) {
-	if _, i, found := from.s.at(d); found {
-		r.s.adoptIn(i, d, from.s)
-		r.s.insert(d, i)
-		r.s.forms.set(d, from.s.forms.get(d))
+func (r Record[T]) adopt(d clock.Dot, from Record[T]) { r.s.adopt(d, from.s) }
+
+func (s *record) adopt(d clock.Dot, from *record) {
+	if _, i, found := from.at(d); found {
+		s.adoptIn(i, d, from)
+		s.insert(d, i)
+		s.forms.set(d, from.forms.get(d))
 	}
 }
 
-func (r Record[T]) discard(d clock.Dot) {
-	if at, i, found := r.s.at(d); found {
-		r.s.discardIn(i, d)
-		r.s.remove(at)
+func (r Record[T]) discard(d clock.Dot) { r.s.discard(d) }
+
+func (s *record) discard(d clock.Dot) {
+	if at, i, found := s.at(d); found {
+		s.discardIn(i, d)
+		s.remove(at)
 	}
 }
 
-func (r Record[T]) collect(at stable, gone func(clock.Dot)) (n int) {
+func (r Record[T]) collect(at stable, gone func(clock.Dot)) (n int) { return r.s.collect(at, gone) }
+
+func (s *record) collect(at stable, gone func(clock.Dot)) (n int) {
 	drop := func(d clock.Dot) {
 		gone(d)
-		r.s.drop(d)
+		s.drop(d)
 	}
-	for _, v := range r.s.values {
+	for _, v := range s.values {
 		if v != nil {
 			n += v.collect(at, drop)
 		}
@@ -275,34 +292,38 @@ func (r Record[T]) collect(at stable, gone func(clock.Dot)) (n int) {
 	return n
 }
 
-func (r Record[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
-	_, i, _ := r.s.at(d)
+func (r Record[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) { return r.s.appendDot(b, d) }
+
+func (s *record) appendDot(b []byte, d clock.Dot) ([]byte, error) {
+	_, i, _ := s.at(d)
 	if i == markIndex {
 		return append(b, markPrefix...), nil
 	}
-	f := &r.s.schema.fields[i]
-	if !r.s.values[i].core().holds(d) {
+	f := &s.schema.fields[i]
+	if !s.values[i].core().holds(d) {
 		return b, f.wrap(errors.New("changed outside Edit, or encoded inside it"))
 	}
-	if label := r.s.forms.get(d); label != ownForm {
+	if label := s.forms.get(d); label != ownForm {
 		b = label.append(b)
 	} else {
 		b = append(b, f.prefix...)
 	}
-	b, err := r.s.values[i].appendDot(b, d)
+	b, err := s.values[i].appendDot(b, d)
 	return b, f.wrap(err)
 }
 
-func (r Record[T]) takeDot(d clock.Dot, b []byte) error {
+func (r Record[T]) takeDot(d clock.Dot, b []byte) error { return r.s.takeDot(d, b) }
+
+func (s *record) takeDot(d clock.Dot, b []byte) error {
 	if string(b) == markPrefix {
-		r.s.addMark(d)
+		s.addMark(d)
 		return nil
 	}
-	i, label, payload, err := r.s.schema.find(b)
+	i, label, payload, err := s.schema.find(b)
 	if err == nil {
-		r.s.insert(d, i)
-		r.s.forms.set(d, label)
-		err = r.s.value(i).takeDot(d, payload)
+		s.insert(d, i)
+		s.forms.set(d, label)
+		err = s.value(i).takeDot(d, payload)
 	}
-	return r.s.schema.fields[i].wrap(err)
+	return s.schema.fields[i].wrap(err)
 }

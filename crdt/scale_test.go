@@ -1,4 +1,4 @@
-package crdt
+package crdt_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/internal/cputime"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
@@ -26,19 +27,19 @@ func replicaID(i int) coterie.NodeID { return coterie.NodeID(fmt.Sprintf("replic
 // A state of many replicas, such as the devices of an application's users, is merged in one walk, and so is each delta.
 func TestManyReplicas(t *testing.T) {
 	n := testsize.N(20_000, 20_000)
-	var a, b ORSet[int]
+	var a, b crdt.ORSet[int]
 	quick(t, "changes of many replicas", func() {
 		for i := range n {
 			b.Merge(a.Add(replicaID(i*7919%n), i))
 		}
 	})
 	quick(t, "merge of their state", func() {
-		var c ORSet[int]
+		var c crdt.ORSet[int]
 		c.Merge(a)
 		c.Merge(b)
 		require.Equal(t, n, c.Len())
 	})
-	var c BoundedCounter
+	var c crdt.BoundedCounter
 	quick(t, "rights of many replicas", func() {
 		for i := range n {
 			c.Inc(replicaID(i), 1)
@@ -51,21 +52,21 @@ func TestManyReplicas(t *testing.T) {
 // A map's value may be large: to change it, or to remove its key, does not go through all of it for each of its parts.
 func TestLargeValueInAMap(t *testing.T) {
 	n := testsize.N(30_000, 30_000)
-	var a, b ORMap[string, ORSet[int]]
+	var a, b crdt.ORMap[string, crdt.ORSet[int]]
 	quick(t, "changes of one value", func() {
 		for i := range n {
-			b.Merge(a.Update("k", func(v *ORSet[int]) ORSet[int] { return v.Add("a", i) }))
+			b.Merge(a.Update("k", func(v *crdt.ORSet[int]) crdt.ORSet[int] { return v.Add("a", i) }))
 		}
 	})
 	quick(t, "removal of its key", func() { b.Merge(a.Remove("k")) })
 	require.Zero(t, b.Len())
-	require.Zero(t, b.s.count())
+	require.Zero(t, lanesOf(b).Index(0).FieldByName("chunks").Len(), "the map keeps no live dot")
 }
 
 // Acknowledgements come one by one, and the log of a peer that is away is full.
 func TestLongDeltaLog(t *testing.T) {
 	n := testsize.N(200_000, 200_000)
-	var l DeltaLog
+	var l crdt.DeltaLog
 	l.Add("b")
 	quick(t, "a full log", func() {
 		for range n {
@@ -86,8 +87,8 @@ func TestLongDeltaLog(t *testing.T) {
 // frontier waited for what it had told before, for ever if that node wrote no more.
 func TestLWWMapCollectsAfterAnOverwrite(t *testing.T) {
 	at := func(time uint64, node coterie.NodeID) clock.Timestamp { return clock.Timestamp{Time: time, Node: node} }
-	var m LWWMap[string, int]
-	var s Stability
+	var m crdt.LWWMap[string, int]
+	var s crdt.Stability
 	s.Join("b")
 	m.Put(at(1, "c"), "k", 1)
 	s.Ack("b", m.Context())

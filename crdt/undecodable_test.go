@@ -1,4 +1,4 @@
-package crdt
+package crdt_test
 
 import (
 	"math"
@@ -7,28 +7,29 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/crdt"
 )
 
 // What would not be read back is not written: a journal with it could not be replayed.
 func TestNothingIsEncodedThatIsNotDecoded(t *testing.T) {
 	for _, at := range []clock.Timestamp{{}, {Node: "a"}, {Time: clock.MaxTime + 1, Node: "a"}} {
-		var r LWWRegister[string]
+		var r crdt.LWWRegister[string]
 		r.Set(at, "x")
 		_, _, found := r.Get()
 		require.False(t, found, at)
-		var m LWWMap[string, string]
+		var m crdt.LWWMap[string, string]
 		m.Put(at, "k", "x")
 		m.Delete(at, "k")
 		_, found = m.Time("k")
 		require.False(t, found, at)
 	}
-	var r LWWRegister[string]
+	var r crdt.LWWRegister[string]
 	r.Set(clock.Timestamp{Time: clock.MaxTime, Node: "a"}, "x")
 	b, err := r.MarshalBinary()
 	require.NoError(t, err)
 	require.NoError(t, r.UnmarshalBinary(b))
 
-	var f LWWRegister[float64]
+	var f crdt.LWWRegister[float64]
 	f.Set(clock.Timestamp{Time: 1, Node: "a"}, math.NaN())
 	_, err = f.MarshalBinary()
 	require.Error(t, err)

@@ -107,10 +107,15 @@ var replicas = [...]coterie.NodeID{"a", "b", "c"}
 // detector a tenth.
 func Run[T any, P State[T]](t *testing.T, s Suite[T]) {
 	t.Helper()
+	runLaws(t, subjectOf[T, P](s))
+}
+
+func runLaws(t *testing.T, s subject) {
+	t.Helper()
 	t.Run("random", func(t *testing.T) {
 		testsize.Checks(t, 1000, 100_000)
 		rapid.Check(t, func(t *rapid.T) {
-			r := &run[T, P]{t: t, suite: s}
+			r := newRun(t, s)
 			r.play(rapid.IntRange(1, 12).Draw(t, "steps"))
 			r.checkLaws()
 			r.checkDelivery()
@@ -122,22 +127,22 @@ func Run[T any, P State[T]](t *testing.T, s Suite[T]) {
 	t.Run("aliasing", func(t *testing.T) {
 		testsize.Checks(t, 200, 20_000)
 		rapid.Check(t, func(t *rapid.T) {
-			r := &run[T, P]{t: t, suite: s}
+			r := newRun(t, s)
 			r.play(rapid.IntRange(1, 8).Draw(t, "steps"))
 			r.checkAliasing()
 		})
 	})
-	if _, ok := any(new(T)).(collector); ok {
-		t.Run("stable", func(t *testing.T) { stable[T, P](t, s) })
+	if _, ok := s.zero().pointer().(collector); ok {
+		t.Run("stable", func(t *testing.T) { stable(t, s) })
 	}
 	if s.Model != nil {
-		t.Run("exhaustive", func(t *testing.T) { exhaust[T, P](t, s) })
+		t.Run("exhaustive", func(t *testing.T) { exhaust(t, s) })
 	}
 }
 
 // replica is a state with the events that it has merged.
-type replica[T any] struct {
-	state  T
+type replica struct {
+	state  state
 	merged []bool
 }
 
@@ -148,16 +153,18 @@ type tester interface {
 }
 
 // run is one random history.
-type run[T any, P State[T]] struct {
+type run struct {
 	t        *rapid.T
-	suite    Suite[T]
-	replicas [len(replicas)]replica[T]
+	suite    subject
+	replicas [len(replicas)]replica
 	events   []Event
-	deltas   []T
-	states   []T // copies of states and deltas at random moments
+	deltas   []state
+	states   []state // copies of states and deltas at random moments
 }
 
-func (r *run[T, P]) play(steps int) {
+func newRun(t *rapid.T, s subject) *run { return &run{t: t, suite: s, replicas: s.replicas()} }
+
+func (r *run) play(steps int) {
 	for range steps {
 		at := rapid.IntRange(0, len(replicas)-1).Draw(r.t, "replica")
 		switch what := rapid.IntRange(0, 5).Draw(r.t, "step"); {
@@ -165,18 +172,18 @@ func (r *run[T, P]) play(steps int) {
 			r.operate(at, rapid.IntRange(0, len(r.suite.Ops)-1).Draw(r.t, "op"))
 		case what < 5:
 			n := rapid.IntRange(0, len(r.events)-1).Draw(r.t, "delta")
-			P(&r.replicas[at].state).Merge(r.deltas[n])
+			r.replicas[at].state.Merge(r.deltas[n])
 			mark(&r.replicas[at].merged, n)
 		default:
 			from := rapid.IntRange(0, len(replicas)-1).Draw(r.t, "from")
-			P(&r.replicas[at].state).Merge(r.replicas[from].state)
+			r.replicas[at].state.Merge(r.replicas[from].state)
 			for n, merged := range r.replicas[from].merged {
 				if merged {
 					mark(&r.replicas[at].merged, n)
 				}
 			}
 		}
-		r.states = append(r.states, P(&r.replicas[at].state).Clone())
+		r.states = append(r.states, r.replicas[at].state.Clone())
 		r.checkModel(&r.replicas[at])
 	}
 }
@@ -189,20 +196,20 @@ func mark(set *[]bool, n int) {
 }
 
 // operate makes one operation. It checks that the delta has the same effect on the previous state as the operation.
-func (r *run[T, P]) operate(at, op int) {
+func (r *run) operate(at, op int) {
 	n := len(r.events)
 	to := &r.replicas[at]
-	before := P(&to.state).Clone()
+	before := to.state.Clone()
 	delta := r.suite.Ops[op].Do(&to.state, replicas[at], n)
-	P(&before).Merge(delta)
+	before.Merge(delta)
 	r.equal("the state before merged with the delta, and the state after", before, to.state)
 	r.events = append(r.events, Event{n, replicas[at], r.suite.Ops[op].Name, of(r.events, to.merged)})
 	r.deltas = append(r.deltas, delta)
-	r.states = append(r.states, P(&delta).Clone())
+	r.states = append(r.states, delta.Clone())
 	mark(&to.merged, n)
 }
 
-func (r *run[T, P]) checkModel(at *replica[T]) {
+func (r *run) checkModel(at *replica) {
 	r.t.Helper()
 	if r.suite.Model == nil {
 		return
@@ -210,7 +217,7 @@ func (r *run[T, P]) checkModel(at *replica[T]) {
 	checkModel(r.t, r.suite, r.events, at.merged, at.state)
 }
 
-func checkModel[T any](t tester, s Suite[T], events []Event, merged []bool, state T) {
+func checkModel(t tester, s subject, events []Event, merged []bool, state state) {
 	t.Helper()
 	history := of(events, merged)
 	if got, want := s.Value(state), s.Model(history); !reflect.DeepEqual(got, want) {
@@ -240,73 +247,73 @@ func describe(history []Event) string {
 	return b.String()
 }
 
-func (r *run[T, P]) equal(what string, a, b T) {
+func (r *run) equal(what string, a, b state) {
 	r.t.Helper()
-	if x, y := encode[T, P](r.t, a), encode[T, P](r.t, b); !bytes.Equal(x, y) {
+	if x, y := encode(r.t, a), encode(r.t, b); !bytes.Equal(x, y) {
 		r.t.Fatalf("%s differ: %v and %v\n%x\n%x\n%s", what, r.suite.Value(a), r.suite.Value(b), x, y, describe(r.events))
 	}
 }
 
-func encode[T any, P State[T]](t tester, s T) []byte {
+func encode(t tester, s state) []byte {
 	t.Helper()
-	b, err := P(&s).AppendBinary(nil)
+	b, err := s.AppendBinary(nil)
 	if err != nil {
 		t.Fatalf("encoding: %v", err)
 	}
 	return b
 }
 
-func join[T any, P State[T]](states ...T) T {
-	var s T
+func join(states ...state) state {
+	s := states[0].zero()
 	for _, o := range states {
-		P(&s).Merge(o)
+		s.Merge(o)
 	}
 	return s
 }
 
 // checkLaws checks the laws of a semilattice.
-func (r *run[T, P]) checkLaws() {
-	pick := func(name string) T { return r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, name)] }
+func (r *run) checkLaws() {
+	pick := func(name string) state { return r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, name)] }
 	a, b, c := pick("a"), pick("b"), pick("c")
-	r.equal("a and a merged with a", a, join[T, P](a, a, a))
-	r.equal("a merged with b, and b with a", join[T, P](a, b), join[T, P](b, a))
-	r.equal("(a b) c and a (b c)", join[T, P](join[T, P](a, b), c), join[T, P](a, join[T, P](b, c)))
-	r.equal("a b and (a b) a", join[T, P](a, b), join[T, P](a, b, a))
+	r.equal("a and a merged with a", a, join(a, a, a))
+	r.equal("a merged with b, and b with a", join(a, b), join(b, a))
+	r.equal("(a b) c and a (b c)", join(join(a, b), c), join(a, join(b, c)))
+	r.equal("a b and (a b) a", join(a, b), join(a, b, a))
 }
 
 // checkDelivery checks that every way of delivering the deltas ends in the same state.
-func (r *run[T, P]) checkDelivery() {
+func (r *run) checkDelivery() {
 	if len(r.deltas) == 0 {
 		return
 	}
-	var all T
+	all := r.suite.zero()
 	for i := range r.replicas {
-		P(&all).Merge(r.replicas[i].state)
+		all.Merge(r.replicas[i].state)
 	}
-	var late, group T
+	late, group := r.suite.zero(), r.suite.zero()
 	for i, n := range rapid.Permutation(indexes(len(r.deltas))).Draw(r.t, "order") {
-		P(&late).Merge(r.deltas[n])
+		late.Merge(r.deltas[n])
 		if i%3 == 0 {
-			P(&late).Merge(r.deltas[n]) // again
+			late.Merge(r.deltas[n]) // again
 		}
-		P(&group).Merge(r.deltas[n])
+		group.Merge(r.deltas[n])
 	}
 	r.equal("all states, and all deltas in any order", all, late)
-	r.equal("all states, and all deltas as one group", all, join[T, P](group))
+	r.equal("all states, and all deltas as one group", all, join(group))
 	lost := rapid.IntRange(0, len(r.deltas)-1).Draw(r.t, "lost")
-	var gap T
+	gap := r.suite.zero()
 	for n, d := range r.deltas {
 		if n != lost {
-			P(&gap).Merge(d)
+			gap.Merge(d)
 		}
 	}
-	P(&gap).Merge(r.deltas[lost])
+	gap.Merge(r.deltas[lost])
 	r.equal("all states, and all deltas with one repaired", all, gap)
 	everything := make([]bool, len(r.events))
 	for i := range everything {
 		everything[i] = true
 	}
-	r.checkModel(&replica[T]{all, everything})
+	r.checkModel(&replica{all, everything})
 }
 
 func indexes(n int) []int {
@@ -318,31 +325,31 @@ func indexes(n int) []int {
 }
 
 // checkEncoding checks that a decoded state is equal to the encoded one and behaves in the same way.
-func (r *run[T, P]) checkEncoding() {
+func (r *run) checkEncoding() {
 	a := r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, "encoded")]
 	b := r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, "other")]
-	wire := encode[T, P](r.t, a)
-	var read T
-	if err := P(&read).UnmarshalBinary(wire); err != nil {
+	wire := encode(r.t, a)
+	read := r.suite.zero()
+	if err := read.UnmarshalBinary(wire); err != nil {
 		r.t.Fatalf("decoding what was encoded: %v", err)
 	}
 	for i := range wire {
 		wire[i] ^= 0xff // the decoded state must not share memory with the input
 	}
 	r.equal("a state and what was decoded of its encoding", a, read)
-	r.equal("merging a state and what was decoded of it", join[T, P](b, a), join[T, P](b, read))
-	r.equal("merging into a state and into what was decoded", join[T, P](a, b), join[T, P](read, b))
+	r.equal("merging a state and what was decoded of it", join(b, a), join(b, read))
+	r.equal("merging into a state and into what was decoded", join(a, b), join(read, b))
 }
 
-// checkJSON checks that encoding/json loses nothing without an error. The state is a field, as it is in a request.
-func (r *run[T, P]) checkJSON() {
-	if !decodesJSON(reflect.TypeFor[T]()) {
+// checkJSON checks that encoding/json loses nothing without an error.
+func (r *run) checkJSON() {
+	if !decodesJSON(reflect.TypeOf(r.suite.zero().pointer()).Elem()) {
 		return
 	}
-	sent := struct{ State T }{r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, "as JSON")]}
-	var got struct{ State T }
-	if text, err := json.Marshal(&sent); err == nil && json.Unmarshal(text, &got) == nil {
-		r.equal("a state and the state that encoding/json gave back without an error", sent.State, got.State)
+	sent := r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, "as JSON")]
+	got := r.suite.zero()
+	if text, err := json.Marshal(sent.pointer()); err == nil && json.Unmarshal(text, got.pointer()) == nil {
+		r.equal("a state and the state that encoding/json gave back without an error", sent, got)
 	}
 }
 
@@ -363,48 +370,37 @@ func decodesJSON(t reflect.Type) bool {
 	return has(t)
 }
 
-// differ is implemented by types that can compute the difference to another state from its digest.
-type differ[T any] interface {
-	AppendDigest(b []byte) ([]byte, error)
-	Diff(digest []byte) (T, error)
-}
-
 // checkDiff checks, for a type with digests, that the difference has the same effect as the whole state.
-func (r *run[T, P]) checkDiff() {
+func (r *run) checkDiff() {
 	a := r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, "digested")]
 	b := r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, "differing")]
-	from, ok := any(&b).(differ[T])
-	if !ok {
+	diff, err := b.diff(a)
+	if diff == nil && err == nil {
 		return
 	}
-	digest, err := any(&a).(differ[T]).AppendDigest(nil)
-	if err != nil {
-		r.t.Fatalf("digest: %v", err)
-	}
-	diff, err := from.Diff(digest)
 	if err != nil {
 		r.t.Fatalf("difference: %v", err)
 	}
-	r.equal("a merged with b, and with what it lacks of b", join[T, P](a, b), join[T, P](a, diff))
+	r.equal("a merged with b, and with what it lacks of b", join(a, b), join(a, diff))
 }
 
 // checkAliasing checks that after a merge, changes of one side do not affect the other side, deltas or copies.
-func (r *run[T, P]) checkAliasing() {
+func (r *run) checkAliasing() {
 	before := make([][]byte, 0, len(r.deltas)+len(r.states)+1)
-	kept := append(append([]T(nil), r.deltas...), r.states...)
-	var into T
+	kept := append(append([]state(nil), r.deltas...), r.states...)
+	into := r.suite.zero()
 	for _, s := range kept {
-		P(&into).Merge(s)
+		into.Merge(s)
 	}
-	into = P(&into).Clone()
-	other := join[T, P](into)
+	into = into.Clone()
+	other := join(into)
 	kept = append(kept, into)
 	for _, s := range kept {
-		before = append(before, encode[T, P](r.t, s))
+		before = append(before, encode(r.t, s))
 	}
 	n := len(r.events)
 	for i := range r.replicas {
-		r.replicas[i].state = join[T, P](r.replicas[i].state, into)
+		r.replicas[i].state = join(r.replicas[i].state, into)
 	}
 	for i := range 2 * len(r.suite.Ops) {
 		op := r.suite.Ops[i%len(r.suite.Ops)]
@@ -414,7 +410,7 @@ func (r *run[T, P]) checkAliasing() {
 		}
 	}
 	for i, s := range kept {
-		if after := encode[T, P](r.t, s); !bytes.Equal(before[i], after) {
+		if after := encode(r.t, s); !bytes.Equal(before[i], after) {
 			r.t.Fatalf("a change of a state that merged it changed state %d: %x, was %x", i, after, before[i])
 		}
 	}
@@ -422,29 +418,30 @@ func (r *run[T, P]) checkAliasing() {
 
 // exhaust checks the model for every history of three replicas and four operations. Before each operation, the replica
 // may have merged any subset of the earlier operations, in causal order or not.
-func exhaust[T any, P State[T]](t *testing.T, s Suite[T]) {
+func exhaust(t *testing.T, s subject) {
 	ops := min(len(s.Ops), 3)
 	if s.Small > 0 {
 		ops = min(s.Small, len(s.Ops))
 	}
-	x := &exhaustion[T, P]{t: t, suite: s, ops: s.Ops[:ops], skip: 1}
+	testsize.CollectLess(t)
+	x := &exhaustion{t: t, suite: s, ops: s.Ops[:ops], skip: 1}
 	if testsize.Race() && !testsize.Soak() {
 		x.skip = 31 // a part of them
 	}
-	x.descend([len(replicas)]replica[T]{}, nil, nil, 0)
+	x.descend(s.replicas(), nil, nil, 0)
 	t.Logf("%d histories", x.histories)
 }
 
-type exhaustion[T any, P State[T]] struct {
+type exhaustion struct {
 	t               *testing.T
-	suite           Suite[T]
-	ops             []Op[T]
+	suite           subject
+	ops             []Op[state]
 	histories, skip int
 }
 
 const depth = 4
 
-func (x *exhaustion[T, P]) descend(at [len(replicas)]replica[T], events []Event, deltas []T, used int) {
+func (x *exhaustion) descend(at [len(replicas)]replica, events []Event, deltas []state, used int) {
 	n := len(events)
 	if n == depth {
 		if x.histories++; x.histories%x.skip == 0 {
@@ -461,11 +458,11 @@ func (x *exhaustion[T, P]) descend(at [len(replicas)]replica[T], events []Event,
 			for _, op := range x.ops {
 				next := at
 				to := &next[by]
-				to.state = P(&at[by].state).Clone()
+				to.state = at[by].state.Clone()
 				to.merged = append([]bool(nil), at[by].merged...)
 				for m := range n {
 					if mask>>m&1 == 1 {
-						P(&to.state).Merge(deltas[m])
+						to.state.Merge(deltas[m])
 						mark(&to.merged, m)
 					}
 				}
@@ -488,13 +485,13 @@ func redundant(mask int, merged []bool) bool {
 	return false
 }
 
-func (x *exhaustion[T, P]) leaf(at [len(replicas)]replica[T], events []Event, deltas []T) {
+func (x *exhaustion) leaf(at [len(replicas)]replica, events []Event, deltas []state) {
 	x.t.Helper()
 	for i := range at {
 		checkModel(x.t, x.suite, events, at[i].merged, at[i].state)
 	}
 	all := []bool{true, true, true, true}
-	checkModel(x.t, x.suite, events, all, join[T, P](at[0].state, at[1].state, at[2].state))
-	checkModel(x.t, x.suite, events, all, join[T, P](at[2].state, at[1].state, at[0].state))
-	checkModel(x.t, x.suite, events, all, join[T, P](deltas[3], deltas[1], deltas[2], deltas[0]))
+	checkModel(x.t, x.suite, events, all, join(at[0].state, at[1].state, at[2].state))
+	checkModel(x.t, x.suite, events, all, join(at[2].state, at[1].state, at[0].state))
+	checkModel(x.t, x.suite, events, all, join(deltas[3], deltas[1], deltas[2], deltas[0]))
 }

@@ -32,76 +32,88 @@ type Habits[T any] struct {
 //   - A delta has the effect of its operation. If the type takes a callback, add an Op whose callback makes several changes.
 func RunHabits[T any, P State[T]](t *testing.T, s Suite[T], h Habits[T]) {
 	t.Helper()
-	law := func(name string, applies bool, check func(r *run[T, P])) {
+	boxed := Habits[state]{Shares: h.Shares, Relay: h.Relay}
+	if h.Total != nil {
+		boxed.Total = func(s state) int64 { return h.Total(*unbox[T](s)) }
+	}
+	if h.Parts != nil {
+		boxed.Parts = func(s state) []encoding.BinaryMarshaler { return h.Parts(*unbox[T](s)) }
+	}
+	runHabits(t, subjectOf[T, P](s), boxed)
+}
+
+func runHabits(t *testing.T, s subject, h Habits[state]) {
+	t.Helper()
+	law := func(name string, applies bool, check func(r *run)) {
 		if !applies {
 			return
 		}
 		t.Run(name, func(t *testing.T) {
 			testsize.Checks(t, 200, 20_000)
 			rapid.Check(t, func(t *rapid.T) {
-				r := &run[T, P]{t: t, suite: s}
+				r := newRun(t, s)
 				r.play(rapid.IntRange(1, 12).Draw(t, "steps"))
 				check(r)
 			})
 		})
 	}
-	law("deltas", true, func(r *run[T, P]) { r.checkDelivery() })
-	law("copies", true, func(r *run[T, P]) { r.checkCopies(h.Shares) })
-	law("relay", h.Relay != nil, func(r *run[T, P]) { r.checkRelay(h.Relay) })
-	law("gaps", h.Total != nil, func(r *run[T, P]) { r.checkGaps(h.Total) })
-	law("parts", h.Parts != nil, func(r *run[T, P]) { checkParts(r.t, h.Parts(r.anyState())) })
+	law("deltas", true, func(r *run) { r.checkDelivery() })
+	law("copies", true, func(r *run) { r.checkCopies(h.Shares) })
+	law("relay", h.Relay != nil, func(r *run) { r.checkRelay(h.Relay) })
+	law("gaps", h.Total != nil, func(r *run) { r.checkGaps(h.Total) })
+	law("parts", h.Parts != nil, func(r *run) { checkParts(r.t, h.Parts(r.anyState())) })
 }
 
-func (r *run[T, P]) anyState() T {
+func (r *run) anyState() state {
 	return r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, "state")]
 }
 
-func (r *run[T, P]) anyOp() Op[T] {
+func (r *run) anyOp() Op[state] {
 	return r.suite.Ops[rapid.IntRange(0, len(r.suite.Ops)-1).Draw(r.t, "op")]
 }
 
 // same also compares the visible values, because an encoding may omit a damaged length or index.
-func (r *run[T, P]) same(a, b T) bool {
-	return bytes.Equal(encode[T, P](r.t, a), encode[T, P](r.t, b)) && reflect.DeepEqual(r.suite.Value(a), r.suite.Value(b))
+func (r *run) same(a, b state) bool {
+	return bytes.Equal(encode(r.t, a), encode(r.t, b)) && reflect.DeepEqual(r.suite.Value(a), r.suite.Value(b))
 }
 
 // checkCopies changes each replica through an assigned copy.
-func (r *run[T, P]) checkCopies(shares bool) {
+func (r *run) checkCopies(shares bool) {
 	for step := range 4 * len(replicas) {
 		at := step % len(replicas)
-		assigned := &r.replicas[at].state
-		original, before := *assigned, P(assigned).Clone()
+		assigned := r.replicas[at].state
+		original, before := assigned.assigned(), assigned.Clone()
 		if rapid.Bool().Draw(r.t, "merges") {
-			P(assigned).Merge(r.anyState())
+			assigned.Merge(r.anyState())
 		} else {
-			r.anyOp().Do(assigned, replicas[at], len(r.events)+step)
+			r.anyOp().Do(&assigned, replicas[at], len(r.events)+step)
 		}
-		r.states = append(r.states, P(assigned).Clone())
-		mayStay := !shares || r.same(before, *new(T))
-		if r.same(original, *assigned) || (mayStay && r.same(original, before)) {
+		r.states = append(r.states, assigned.Clone())
+		mayStay := !shares || r.same(before, r.suite.zero())
+		if r.same(original, assigned) || (mayStay && r.same(original, before)) {
 			continue
 		}
 		r.t.Fatalf("an assigned copy went from %v to %v, and the original is %v\n%s",
-			r.suite.Value(before), r.suite.Value(*assigned), r.suite.Value(original), describe(r.events))
+			r.suite.Value(before), r.suite.Value(assigned), r.suite.Value(original), describe(r.events))
 	}
 }
 
-func (r *run[T, P]) checkRelay(relay func(...[]byte) ([]byte, error)) {
+func (r *run) checkRelay(relay func(...[]byte) ([]byte, error)) {
 	a, b, c := r.anyState(), r.anyState(), r.anyState()
-	var back T
-	passed, err := relay(encode[T, P](r.t, a), encode[T, P](r.t, b), encode[T, P](r.t, c))
+	back := r.suite.zero()
+	passed, err := relay(encode(r.t, a), encode(r.t, b), encode(r.t, c))
 	if err == nil {
-		err = P(&back).UnmarshalBinary(passed)
+		err = back.UnmarshalBinary(passed)
 	}
 	if err != nil {
 		r.t.Fatalf("relay: %v", err)
 	}
-	r.equal("a merge in this version, and in the other version", join[T, P](a, b, c), back)
+	r.equal("a merge in this version, and in the other version", join(a, b, c), back)
 }
 
 // checkGaps gives a reader some of the deltas of one writer.
-func (r *run[T, P]) checkGaps(total func(T) int64) {
-	var writer, reader T
+func (r *run) checkGaps(total func(state) int64) {
+	writer, reader := r.suite.zero(), r.suite.zero()
 	var least, most int64
 	for n := range 8 {
 		before := total(writer)
@@ -109,7 +121,7 @@ func (r *run[T, P]) checkGaps(total func(T) int64) {
 		least += min(total(writer)-before, 0)
 		most += max(total(writer)-before, 0)
 		if rapid.Bool().Draw(r.t, "arrives") {
-			P(&reader).Merge(delta)
+			reader.Merge(delta)
 		}
 		if got := total(reader); got < least || got > most {
 			r.t.Fatalf("the decreases sum to %d and the increases to %d, but a replica with some of the deltas shows %d", least, most, got)
@@ -117,14 +129,16 @@ func (r *run[T, P]) checkGaps(total func(T) int64) {
 	}
 }
 
+type codec interface {
+	encoding.BinaryMarshaler
+	encoding.BinaryUnmarshaler
+}
+
 func checkParts(t tester, parts []encoding.BinaryMarshaler) {
 	for _, part := range parts {
-		read, ok := reflect.New(reflect.Indirect(reflect.ValueOf(part)).Type()).Interface().(interface {
-			encoding.BinaryMarshaler
-			encoding.BinaryUnmarshaler
-		})
+		read, ok := reflect.TypeAssert[codec](reflect.New(reflect.Indirect(reflect.ValueOf(part)).Type()))
 		if !ok {
-			t.Fatalf("a part of type %T has no UnmarshalBinary", part)
+			t.Fatalf("a part of type %state has no UnmarshalBinary", part)
 		}
 		sent, err := part.MarshalBinary()
 		if err == nil {

@@ -19,18 +19,19 @@ type collector interface {
 }
 
 // collecting is a replica that collects, with a twin that has the same history and never collects.
-type collecting[T any] struct {
-	state, plain T
+type collecting struct {
+	state, plain state
 	stability    crdt.Stability
 }
 
 // stable checks a collector. Replicas operate, merge each other's states, and call Stable at random moments with their
 // own frontier. A reader must never see a difference to replicas that never collect.
-func stable[T any, P State[T]](t *testing.T, s Suite[T]) {
+func stable(t *testing.T, s subject) {
 	testsize.Checks(t, 300, 100_000)
 	rapid.Check(t, func(t *rapid.T) {
-		var all [len(replicas)]collecting[T]
+		var all [len(replicas)]collecting
 		for i := range all {
+			all[i].state, all[i].plain = s.zero(), s.zero()
 			for j, id := range replicas {
 				if j != i {
 					all[i].stability.Join(id)
@@ -41,12 +42,12 @@ func stable[T any, P State[T]](t *testing.T, s Suite[T]) {
 			if to == from {
 				return
 			}
-			P(&all[to].state).Merge(all[from].state)
-			P(&all[to].plain).Merge(all[from].plain)
-			all[to].stability.Ack(replicas[from], any(&all[from].state).(collector).Context().Vector())
+			all[to].state.Merge(all[from].state)
+			all[to].plain.Merge(all[from].plain)
+			all[to].stability.Ack(replicas[from], all[from].state.pointer().(collector).Context().Vector())
 		}
 		collect := func(at int) {
-			c := any(&all[at].state).(collector)
+			c := all[at].state.pointer().(collector)
 			c.Stable(all[at].stability.Frontier(c.Context().Vector()))
 		}
 		for n := range rapid.IntRange(1, 30).Draw(t, "steps") {
@@ -76,7 +77,7 @@ func stable[T any, P State[T]](t *testing.T, s Suite[T]) {
 			}
 		}
 		for i := range all {
-			if a, b := encode[T, P](t, all[0].state), encode[T, P](t, all[i].state); !bytes.Equal(a, b) {
+			if a, b := encode(t, all[0].state), encode(t, all[i].state); !bytes.Equal(a, b) {
 				t.Fatalf("after the last collection %s and %s differ: %v and %v\n%x\n%x", replicas[0], replicas[i],
 					s.Value(all[0].state), s.Value(all[i].state), a, b)
 			}

@@ -58,6 +58,7 @@ func load(t *testing.T) []*pkg {
 	if testsize.Race() {
 		t.Skip("the rules read source files on one goroutine")
 	}
+	testsize.CollectLess(t)
 	all, err := loadOnce()
 	if err != nil {
 		t.Fatal(err)
@@ -159,8 +160,8 @@ func TestImportsPointDown(t *testing.T) {
 		p.imports(func(file, imported string) {
 			below, ok := strings.CutPrefix(imported, module)
 			if !ok || p.path == "" {
-				if ok {
-					t.Errorf("%s: the root package imports %s; it may import nothing of this module", file, imported)
+				if ok && below != "/internal/roundtrip" { // Stored shares this check with crdt; it needs only the standard library
+					t.Errorf("%s: the root package imports %s; it may import nothing else of this module", file, imported)
 				}
 				return
 			}

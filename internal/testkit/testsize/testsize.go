@@ -6,6 +6,7 @@ package testsize
 import (
 	"flag"
 	"os"
+	"runtime/debug"
 	"strconv"
 )
 
@@ -65,6 +66,7 @@ type TB interface {
 // line or in RAPID_CHECKS takes precedence. The test must not run in parallel with others.
 func Checks(t TB, usual, soak int) {
 	t.Helper()
+	CollectLess(t)
 	f := flag.Lookup("rapid.checks")
 	if f == nil || os.Getenv("RAPID_CHECKS") != "" || given(f.Name) {
 		return
@@ -74,6 +76,14 @@ func Checks(t TB, usual, soak int) {
 		panic("testsize: " + err.Error())
 	}
 	t.Cleanup(func() { _ = f.Value.Set(old) })
+}
+
+// CollectLess saves processor time. Properties and parsers allocate much and keep little, so the default collects every few megabytes.
+func CollectLess(t TB) {
+	if os.Getenv("GOGC") == "" {
+		old := debug.SetGCPercent(400)
+		t.Cleanup(func() { debug.SetGCPercent(old) })
+	}
 }
 
 // given reports whether the flag was set on the command line; f.Value.Set in Checks does not count.
