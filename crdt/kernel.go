@@ -25,7 +25,7 @@ type kernel[P any] struct {
 	edit    *edit                     // the change in progress of the enclosing map or record, if it gathers the delta
 	watched *clock.DotSet             // gets each changed dot, while the value is lent to the function of ORMap.Update
 	origin  *clock.DotSet             // in a clone of a lent value: its watched, which identifies that Update
-	forms   dotForms                  // of the payloads
+	forms   dotForms                  // the received bytes of the payloads that this program would encode differently
 }
 
 // fewLanes is the number of replicas up to which a scan is faster than a map. Comparing an id with itself costs almost

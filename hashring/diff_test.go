@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 )
@@ -39,6 +40,7 @@ func TestDiffNTurnsTheOldCopiesIntoTheNewOnes(t *testing.T) {
 }
 
 func TestSixthNodeTakesOneOfThreeCopiesOfHalfTheKeys(t *testing.T) {
+	testsize.OneGoroutine(t)
 	forEach(t, func(t *testing.T, s scheme) {
 		cfg := Config[string]{Partitions: 8192, Capacity: 6} // the comment of Table advises this number
 		before, err := s.make(cfg, names(5)...)

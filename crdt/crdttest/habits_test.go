@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/crdttest"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 type id = coterie.NodeID
@@ -27,6 +28,7 @@ func at(n int, by id) clock.Timestamp { return clock.Timestamp{Time: uint64(n + 
 
 func habits[T any, P crdttest.State[T]](t *testing.T, h crdttest.Habits[T], ops ...func(s *T, by id, n int) T) {
 	t.Helper()
+	testsize.OneGoroutine(t)
 	suite := crdttest.Suite[T]{Value: func(s T) any {
 		if sized, ok := any(s).(interface{ Len() int }); ok {
 			return fmt.Sprint(s, sized.Len())
