@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"strings"
 
 	"github.com/coterie-go/coterie/internal/roundtrip"
 )
@@ -23,7 +22,7 @@ import (
 //
 // The column must hold bytes: BYTEA or BLOB. A type with MarshalBinary and UnmarshalBinary is stored in that encoding, which is
 // a base64 string in JSON. Each other type is stored as its own JSON. A value that would not come back whole gives an error
-// when it is written. So wrap each CRDT by itself, and not the struct around it.
+// when it is written. So wrap each CRDT by itself, and not the struct around it. Of a clock.HLC, store the result of Last.
 //
 // Use a pointer for a type that must not be copied: Stored[*clock.Lamport], Stored[*text.Text]. A nil pointer is NULL, and NULL
 // reads as the zero T. Reading replaces V and does not merge. After an error V is as it was.
@@ -82,6 +81,9 @@ func encodeStored(from reflect.Value, asJSON bool) (b []byte, err error) {
 	if from.IsNil() {
 		return nil, nil
 	}
+	if err := refuseEmbeddedPointer(from.Type().Elem()); err != nil {
+		return nil, err
+	}
 	codec, binary := reflect.TypeAssert[binaryCodec](from)
 	if binary {
 		b, err = codec.MarshalBinary()
@@ -102,11 +104,7 @@ func checkStored(from reflect.Value, b []byte) error {
 	back := reflect.New(from.Type().Elem())
 	err := unmarshalStored(back.Interface(), b, false)
 	if err == nil {
-		err = roundtrip.Check(from.Elem(), back.Elem())
-	}
-	// Check trusts a type with its own JSON, but a clock.DVVSet holds values of the user.
-	if values := from.MethodByName("Values"); err == nil && strings.HasPrefix(from.Type().String(), "*clock.DVVSet[") {
-		err = roundtrip.Check(values.Call(nil)[0], back.MethodByName("Values").Call(nil)[0])
+		err = roundtrip.Checker{Strict: true}.Check(from.Elem(), back.Elem())
 	}
 	if err != nil {
 		return fmt.Errorf("coterie: %w: this %v cannot be stored whole: %w", errors.ErrUnsupported, from.Type().Elem(), err)
@@ -131,6 +129,9 @@ func decodeStored(to reflect.Value, b []byte, asJSON bool) error {
 }
 
 func unmarshalStored(into any, b []byte, asJSON bool) error {
+	if err := refuseEmbeddedPointer(reflect.TypeOf(into).Elem()); err != nil {
+		return err
+	}
 	codec, binary := into.(binaryCodec)
 	switch {
 	case !binary:
@@ -143,4 +144,17 @@ func unmarshalStored(into any, b []byte, asJSON bool) error {
 		return fmt.Errorf("the JSON %.40q is no base64 string; the writer must use Stored too", b)
 	}
 	return codec.UnmarshalBinary(encoded)
+}
+
+// refuseEmbeddedPointer prevents a panic: in a new struct, the promoted decoder of such a field would run on nil.
+func refuseEmbeddedPointer(t reflect.Type) error {
+	if t.Kind() != reflect.Struct {
+		return nil
+	}
+	for f := range t.Fields() {
+		if f.Anonymous && f.Type.Kind() == reflect.Pointer {
+			return fmt.Errorf("coterie: %w: %v embeds a pointer; store the %v by itself", errors.ErrUnsupported, t, f.Type)
+		}
+	}
+	return nil
 }

@@ -134,7 +134,7 @@ func checkBinary[E any](b []byte, e E) error {
 
 // checkUnchanged returns an error that names the first difference between an element and its decoded form.
 func checkUnchanged[E any](e, back E) error {
-	if err := roundtrip.Check(reflect.ValueOf(&e).Elem(), reflect.ValueOf(&back).Elem()); err != nil {
+	if err := (roundtrip.Checker{}).Check(reflect.ValueOf(&e).Elem(), reflect.ValueOf(&back).Elem()); err != nil {
 		return fmt.Errorf("element of type %T: %w", e, err)
 	}
 	return nil

@@ -42,7 +42,9 @@ func (m *ORMap[K, V]) init() *ormap[K, V] {
 //	m.Update("k", func(v *crdt.ORSet[string]) crdt.ORSet[string] { v.Add(id, "x"); v.Add(id, "y"); return *v })
 //
 // The map gathers the delta itself, and ignores the result of the function. The function may assign a changed Clone of the
-// value, or the zero value. Another value numbers its operations by itself: Update panics if these numbers are in use in the map.
+// value, or the zero value. It must not assign or merge any other value, also not the value of another key: add its elements instead.
+// Such a value has its own numbers for its operations, so replicas lose elements or differ. Update panics for an assigned value
+// whose numbers this replica already uses.
 //
 // A key exists while its value has data; an empty set and a disabled EWFlag have none. A record stays until Remove. A map of
 // records, and a map inside a record, follow the rules of [Record.Edit]. See [Edit].

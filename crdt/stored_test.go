@@ -112,11 +112,18 @@ func TestStoredRefusesToWriteAValueThatCannotComeBack(t *testing.T) {
 		crdt.GCounter
 		Owner string
 	}
+	type row struct {
+		clock.Timestamp
+		Name string
+	}
+	type hidden struct{ version clock.Vector }
 	var key clock.DVVSet[string]
 	key.Write("a", clock.Vector{}, "\xff")
 	for _, v := range []driver.Valuer{
 		coterie.Stored[*clock.HLC]{V: hlc}, coterie.Stored[[]cart]{V: make([]cart, 1)}, coterie.Stored[any]{V: cart{}},
 		coterie.Stored[embedding]{V: embedding{Owner: "ann"}}, coterie.Stored[clock.DVVSet[string]]{V: key},
+		coterie.Stored[row]{V: row{Name: "ann"}}, coterie.Stored[hidden]{V: hidden{version: key.Context()}},
+		coterie.Stored[struct{ *crdt.GCounter }]{},
 	} {
 		_, err := v.Value()
 		require.ErrorIs(t, err, errors.ErrUnsupported)

@@ -48,7 +48,7 @@ func (s *ormap[K, V]) replace(old, assigned V, changed *clock.DotSet) V {
 		case !s.seen.Contains(d), sameOperation(old, v, d):
 		case changed.Contains(d) && (!s.holds(d) || v.core().clonedDuring(changed)): // the function has made d, or takes back its removal
 		default: // peers know another operation by this dot, so they would never take this one
-			panic("crdt: the function of Update has assigned a value from elsewhere; change the value through its methods")
+			panic("crdt: the function of Update has assigned a value from elsewhere; clear the value and add the elements instead")
 		}
 	}
 	for d := range old.core().dots() {

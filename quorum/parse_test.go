@@ -2,6 +2,7 @@ package quorum_test
 
 import (
 	"math"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -76,7 +77,7 @@ func TestParseErrorsTellThePlace(t *testing.T) {
 		"": "at byte 0: unexpected end", "a &": "at byte 3: unexpected end", "a b": `at byte 2: unexpected "b"`, "a & b | c": "use parentheses",
 		"(a": "')' is missing", "a)": `unexpected ")"`, "& a": `unexpected "&"`, "3 of (a, b)": "3 of a total of 2", "0 of (a)": "0 of a total of 1",
 		"2 of (a,)": `unexpected ")"`, "0*a": "weight", "2*(a & b)": "weight", "2*3*a": "weight", `"a`: "closing quote",
-		"9223372036854775807*a & 2*b": "too large", quorum.Majority("a", "a").String(): "unexpected",
+		strconv.Itoa(math.MaxInt) + "*a & 2*b": "too large", quorum.Majority("a", "a").String(): "unexpected",
 	} {
 		_, err := quorum.Parse(text)
 		require.ErrorContains(t, err, want, text)

@@ -138,7 +138,7 @@ func checkParts(t tester, parts []encoding.BinaryMarshaler) {
 	for _, part := range parts {
 		read, ok := reflect.TypeAssert[codec](reflect.New(reflect.Indirect(reflect.ValueOf(part)).Type()))
 		if !ok {
-			t.Fatalf("a part of type %state has no UnmarshalBinary", part)
+			t.Fatalf("a part of type %T has no UnmarshalBinary", part)
 		}
 		sent, err := part.MarshalBinary()
 		if err == nil {

@@ -9,11 +9,19 @@ import (
 	"math"
 	"math/bits"
 	"reflect"
+	"strings"
 )
 
+// Checker compares a value with its decoded form.
+type Checker struct {
+	// Strict also looks at the types with their own JSON: in a field that JSON skips, and inside a clock.DVVSet. Package crdt
+	// must not set it, because released versions accept such elements.
+	Strict bool
+}
+
 // Check returns an error that names the first difference between a value and its decoded form.
-func Check(sent, back reflect.Value) error {
-	if where, same := unchanged(sent, back); !same {
+func (c Checker) Check(sent, back reflect.Value) error {
+	if where, same := c.unchanged(sent, back); !same {
 		return fmt.Errorf("decoding would change %s", cmp.Or(where, "its value"))
 	}
 	return nil
@@ -22,17 +30,24 @@ func Check(sent, back reflect.Value) error {
 // unchanged reports whether a value is the same after encoding and decoding. If not, it also returns the field that
 // differs. Numbers in interfaces become floats, and an empty slice or map may become nil; these do not count as changes.
 // It trusts types with their own JSON or text encoding.
-func unchanged(a, b reflect.Value) (where string, same bool) {
+func (c Checker) unchanged(a, b reflect.Value) (where string, same bool) {
 	if a.Kind() != b.Kind() {
 		return "", number(a) == number(b)
 	}
-	if EncodesItself(a.Type()) && !EmbedsEncoder(a.Type()) {
+	if EncodesItself(a.Type()) && !embeds(a.Type(), EncodesItself) {
+		if c.Strict && a.Type() == b.Type() && a.CanInterface() && strings.HasPrefix(a.Type().String(), "clock.DVVSet[") {
+			where, same := c.unchanged(a.MethodByName("Values").Call(nil)[0], b.MethodByName("Values").Call(nil)[0])
+			return join("Values", where), same
+		}
 		return "", a.Type() == b.Type() // in an interface it comes back as a plain string or map
 	}
 	switch a.Kind() {
 	case reflect.Struct:
 		for i := range a.NumField() {
-			if where, same := unchanged(a.Field(i), b.Field(i)); !same {
+			if c.Strict && skipped(a.Type().Field(i)) && !a.Field(i).IsZero() && b.Field(i).IsZero() {
+				return a.Type().Field(i).Name, false
+			}
+			if where, same := c.unchanged(a.Field(i), b.Field(i)); !same {
 				return join(a.Type().Field(i).Name, where), false
 			}
 		}
@@ -42,7 +57,7 @@ func unchanged(a, b reflect.Value) (where string, same bool) {
 			return "", false
 		}
 		for i := range a.Len() {
-			if where, same := unchanged(a.Index(i), b.Index(i)); !same {
+			if where, same := c.unchanged(a.Index(i), b.Index(i)); !same {
 				return join(fmt.Sprint(i), where), false
 			}
 		}
@@ -55,7 +70,7 @@ func unchanged(a, b reflect.Value) (where string, same bool) {
 			if !b.MapIndex(k).IsValid() {
 				return fmt.Sprint(k), false
 			}
-			if where, same := unchanged(a.MapIndex(k), b.MapIndex(k)); !same {
+			if where, same := c.unchanged(a.MapIndex(k), b.MapIndex(k)); !same {
 				return join(fmt.Sprint(k), where), false
 			}
 		}
@@ -64,12 +79,17 @@ func unchanged(a, b reflect.Value) (where string, same bool) {
 		if a.IsNil() || b.IsNil() {
 			return "", a.IsNil() == b.IsNil()
 		}
-		return unchanged(a.Elem(), b.Elem())
+		return c.unchanged(a.Elem(), b.Elem())
 	case reflect.Func, reflect.Chan, reflect.UnsafePointer:
 		return "", a.IsZero()
 	default:
 		return "", a.Equal(b)
 	}
+}
+
+// skipped reports whether encoding/json leaves a field out.
+func skipped(f reflect.StructField) bool {
+	return (!f.IsExported() && !f.Anonymous) || f.Tag.Get("json") == "-"
 }
 
 func join(field, rest string) string {
@@ -88,11 +108,17 @@ func EncodesItself(t reflect.Type) bool {
 // EmbedsEncoder reports whether a struct embeds a type such as time.Time beside other fields. The promoted methods of
 // that type encode only the embedded field.
 func EmbedsEncoder(t reflect.Type) bool {
+	return embeds(t, func(field reflect.Type) bool {
+		return EncodesItself(field) || reflect.PointerTo(field).Implements(reflect.TypeFor[encoding.BinaryMarshaler]())
+	})
+}
+
+func embeds(t reflect.Type, encodes func(reflect.Type) bool) bool {
 	if t.Kind() != reflect.Struct || t.NumField() < 2 {
 		return false
 	}
 	for f := range t.Fields() {
-		if f.Anonymous && EncodesItself(f.Type) {
+		if f.Anonymous && encodes(f.Type) {
 			return true
 		}
 	}
