@@ -90,7 +90,7 @@ func encodeStored(from reflect.Value, asJSON bool) (b []byte, err error) {
 	} else {
 		b, err = json.Marshal(from.Interface())
 	}
-	if err == nil && (!binary || roundtrip.EmbedsEncoder(from.Type().Elem())) {
+	if err == nil && (!binary || roundtrip.Checker{Strict: true}.EmbedsEncoder(from.Type().Elem())) {
 		err = checkStored(from, b)
 	}
 	if err == nil && binary && asJSON {

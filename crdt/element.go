@@ -122,7 +122,7 @@ func appendJSON[E any](b []byte, e E) ([]byte, error) {
 // checkBinary returns an error if b, the element's own binary encoding, may come from an embedded field and loses
 // other fields.
 func checkBinary[E any](b []byte, e E) error {
-	if !roundtrip.EmbedsEncoder(reflect.TypeFor[E]()) {
+	if !(roundtrip.Checker{}).EmbedsEncoder(reflect.TypeFor[E]()) {
 		return nil
 	}
 	back, err := readElem[E](b)

@@ -34,3 +34,18 @@ func TestNothingIsEncodedThatIsNotDecoded(t *testing.T) {
 	_, err = f.MarshalBinary()
 	require.Error(t, err)
 }
+
+// cachedTime leaves its cache out of its encoding on purpose.
+type cachedTime struct {
+	clock.Timestamp
+	Cache string
+}
+
+func (c cachedTime) AppendBinary(b []byte) ([]byte, error) { return c.Timestamp.AppendBinary(b) }
+
+func TestElementWithItsOwnEncodingMayEmbedATimestamp(t *testing.T) {
+	var r crdt.LWWRegister[cachedTime]
+	r.Set(at(1, "a"), cachedTime{at(1, "a"), "x"})
+	_, err := r.MarshalBinary()
+	require.NoError(t, err)
+}

@@ -107,7 +107,11 @@ func EncodesItself(t reflect.Type) bool {
 
 // EmbedsEncoder reports whether a struct embeds a type such as time.Time beside other fields. The promoted methods of
 // that type encode only the embedded field.
-func EmbedsEncoder(t reflect.Type) bool {
+// Only a Strict check counts an embedded type that has just a binary encoding.
+func (c Checker) EmbedsEncoder(t reflect.Type) bool {
+	if !c.Strict {
+		return embeds(t, EncodesItself)
+	}
 	return embeds(t, func(field reflect.Type) bool {
 		return EncodesItself(field) || reflect.PointerTo(field).Implements(reflect.TypeFor[encoding.BinaryMarshaler]())
 	})
