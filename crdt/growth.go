@@ -16,8 +16,10 @@ import (
 // because release 3 compares it. So the JSON of a value has to show whether its type is another version of the struct.
 type growth struct {
 	element reflect.Type
+	names   []string // of the fields in its JSON, at any depth
 	maps    byte
-	rivals  []string // the layouts of other types with the same JSON: a set in the place of the register, or another key
+	layout  func(element string) string // of the whole field
+	rivals  []string                    // the layouts of other types with the same JSON: a set in the place of the register, or another key
 }
 
 // hasStruct reports whether a layout describes JSON with a struct in it.
@@ -28,7 +30,15 @@ func growthOf(element reflect.Type, layout string) *growth {
 	if !hasStruct(layout) {
 		return nil
 	}
-	return &growth{element: element, rivals: []string{layoutOf(kindORSet, layout)}}
+	var names []string
+	jsonLayout(element, nil, func(name string) string {
+		names = append(names, name)
+		return name
+	})
+	return &growth{
+		element: element, names: names, rivals: []string{layoutOf(kindORSet, layout)},
+		layout: func(element string) string { return layoutOf(kindMVRegister, element) },
+	}
 }
 
 // inMap returns the growth of a map, given the layouts of its key and its value.
@@ -36,7 +46,8 @@ func (g *growth) inMap(key, value string) *growth {
 	if g == nil {
 		return nil
 	}
-	m := &growth{element: g.element, maps: g.maps + 1}
+	m := &growth{element: g.element, names: g.names, maps: g.maps + 1}
+	m.layout = func(element string) string { return layoutOf(kindORMap, key+" "+g.layout(element)) }
 	for _, rival := range g.rivals {
 		m.rivals = append(m.rivals, layoutOf(kindORMap, key+" "+rival))
 	}
@@ -79,23 +90,52 @@ func (g *growth) explains(head, payload []byte) bool {
 	if err != nil || json.Unmarshal(again, &ours) != nil {
 		return false
 	}
-	return partOf(ours, theirs)
+	unknown := map[string]bool{}
+	return partOf(ours, theirs, unknown) && !g.renamed(text, unknown, isRival)
 }
 
-// partOf reports whether two JSON values are equal, except that the objects of whole may have further members.
-func partOf(part, whole any) bool {
+// renamed reports whether the writer's struct is this program's struct with one field under an unknown name. The JSON alone does
+// not show that for a field with omitempty.
+func (g *growth) renamed(text []byte, unknown map[string]bool, isWriter func(layout string) bool) bool {
+	for _, old := range g.names {
+		if bytes.Contains(text, []byte(`"`+old+`":`)) {
+			continue
+		}
+		for name := range unknown {
+			layout := jsonLayout(g.element, nil, func(field string) string {
+				if field == old {
+					return name
+				}
+				return field
+			})
+			if isWriter(g.layout(layout)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// partOf reports whether two JSON values are equal, except that the objects of whole may have further members. It adds the names
+// of these members to further.
+func partOf(part, whole any, further map[string]bool) bool {
 	switch part := part.(type) {
 	case map[string]any:
 		members, isObject := whole.(map[string]any)
 		for name, value := range part {
-			if other, found := members[name]; !found || !partOf(value, other) {
+			if other, found := members[name]; !found || !partOf(value, other, further) {
 				return false
+			}
+		}
+		for name := range members {
+			if _, known := part[name]; !known {
+				further[name] = true
 			}
 		}
 		return isObject
 	case []any:
 		items, isArray := whole.([]any)
-		return isArray && slices.EqualFunc(part, items, partOf)
+		return isArray && slices.EqualFunc(part, items, func(a, b any) bool { return partOf(a, b, further) })
 	}
 	return part == whole
 }

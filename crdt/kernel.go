@@ -23,8 +23,9 @@ type kernel[P any] struct {
 	live    []lane[P]                 // a lane's place is the small handle of its replica
 	handles map[coterie.NodeID]uint32 // the handle of each replica; nil while there are no more than fewLanes
 	edit    *edit                     // the change in progress of the enclosing map or record, if it gathers the delta
-	watched *clock.DotSet             // gets each changed dot, while the value is lent to the function of ORMap.Update
-	origin  *clock.DotSet             // in a clone of a lent value: its watched, which identifies that Update
+	loan    *loan                     // set while the value is lent to the function of ORMap.Update
+	origin  *loan                     // in a clone of a lent value: that loan
+	copyOf  keyHash                   // in a copy from ORMap.Get: its key
 	forms   dotForms                  // the received bytes of the payloads that this program would encode differently
 }
 
@@ -125,8 +126,8 @@ func (k *kernel[P]) add(id coterie.NodeID, payload P) (d clock.Dot, r ref) {
 func (k *kernel[P]) insert(d clock.Dot, payload P) ref {
 	l := k.laneOf(d.Node)
 	k.live[l].insert(d.Seq, payload)
-	if k.watched != nil {
-		k.watched.Add(d)
+	if k.loan != nil {
+		k.loan.changed.Add(d)
 	}
 	return ref{l, d.Seq}
 }
@@ -140,8 +141,8 @@ func (k *kernel[P]) remove(r ref) {
 	if k.edit != nil {
 		k.edit.touched = append(k.edit.touched, k.dot(r))
 	}
-	if k.watched != nil {
-		k.watched.Add(k.dot(r))
+	if k.loan != nil {
+		k.loan.changed.Add(k.dot(r))
 	}
 	if k.forms != nil {
 		delete(k.forms, k.dot(r))
@@ -153,8 +154,8 @@ func (k *kernel[P]) report(dots clock.DotSet) {
 	if k.edit != nil {
 		k.edit.touch(dots)
 	}
-	if k.watched != nil {
-		k.watched.Merge(dots)
+	if k.loan != nil {
+		k.loan.changed.Merge(dots)
 	}
 }
 
@@ -257,10 +258,12 @@ func (k *kernel[P]) merge(o *kernel[P], added, removed func(ref, P)) {
 	if k.edit != nil { // a dot of o may name another operation here, or belong to another field
 		panic("crdt: Merge into a part of a document; merge into the whole document")
 	}
-	if k.watched != nil {
-		k.watched.Merge(without(o.context(), k.seen))
+	if k.loan != nil {
+		k.loan.changed.Merge(without(o.context(), k.seen))
 	}
-	k.mergeRemovals(o, removed)
+	if k.copyOf == o.copyOf || k.copyOf == 0 || o.copyOf == 0 { // the copy of one key has removed nothing of another key
+		k.mergeRemovals(o, removed)
+	}
 	for l := range o.live {
 		from := &o.live[l]
 		to := -1
@@ -324,7 +327,8 @@ func (k *kernel[P]) mergeRemovals(o *kernel[P], removed func(ref, P)) {
 // clone returns a copy that shares only the memory inside the payloads.
 func (k *kernel[P]) clone() kernel[P] {
 	c := kernel[P]{seen: k.seen.Clone(), live: slices.Clone(k.live), handles: maps.Clone(k.handles), forms: maps.Clone(k.forms)}
-	c.origin = cmp.Or(k.watched, k.origin)
+	c.origin = cmp.Or(k.loan, k.origin)
+	c.copyOf = k.copyOf
 	for l := range c.live {
 		c.live[l].chunks = slices.Clone(c.live[l].chunks)
 		for i, chunk := range c.live[l].chunks {

@@ -56,7 +56,9 @@ func (s MVRegister[T]) remove(refs []ref) (delta MVRegister[T]) {
 // Merge merges another replica's state or delta into s.
 func (s *MVRegister[T]) Merge(o MVRegister[T]) {
 	if o.s != nil && o.s != s.s {
-		s.init().merge(o.s, nil, nil)
+		k := s.init()
+		k.beforeMerge(*s, o, o.s.copyOf)
+		k.merge(o.s, nil, nil)
 	}
 }
 

@@ -56,8 +56,9 @@ type core interface {
 	// exchange sets the context and returns the previous one. A value inside a map has no context of its own.
 	exchange(seen clock.DotSet) clock.DotSet
 	attach(e *edit)
-	watch(changed *clock.DotSet)
-	clonedDuring(update *clock.DotSet) bool
+	setLoan(l *loan)
+	clonedDuring(l *loan) bool
+	copiedKey() *keyHash
 	context() clock.DotSet
 }
 

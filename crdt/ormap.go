@@ -42,9 +42,9 @@ func (m *ORMap[K, V]) init() *ormap[K, V] {
 //	m.Update("k", func(v *crdt.ORSet[string]) crdt.ORSet[string] { v.Add(id, "x"); v.Add(id, "y"); return *v })
 //
 // The map gathers the delta itself, and ignores the result of the function. The function may assign a changed Clone of the
-// value, or the zero value. It must not assign or merge any other value, also not the value of another key: add its elements instead.
-// Such a value has its own numbers for its operations, so replicas lose elements or differ. Update panics for an assigned value
-// whose numbers this replica already uses.
+// value, or the zero value. To take over another value, add its elements. Update panics if the function assigns or merges the
+// copy of another key, or a value that uses a live dot of the map for another operation. As with any Merge, one replica id must
+// not have written two unrelated values that are merged.
 //
 // A key exists while its value has data; an empty set and a disabled EWFlag have none. A record stays until Remove. A map of
 // records, and a map inside a record, follow the rules of [Record.Edit]. See [Edit].
@@ -91,6 +91,7 @@ func (m *ORMap[K, V]) Merge(o ORMap[K, V]) {
 	}
 	s := m.init()
 	s.editing.refuse()
+	s.beforeMerge(*m, o, o.s.copyOf)
 	s.merge(&o.s.kernel, func(r ref, key K) {
 		m.value(key).adopt(s.dot(r), o.s.values[key])
 	}, func(r ref, key K) {
@@ -115,25 +116,27 @@ func (s *ormap[K, V]) tidy(key K) {
 
 // Get returns a copy of the value of a key. To change the map, use Update: changes of the copy do not affect it.
 // The copy can be encoded, but it does not know the removed elements. So replicas must merge whole maps.
-// Do not merge a changed copy with another copy, because their operations may have the same numbers.
 func (m ORMap[K, V]) Get(key K) (value V, found bool) {
 	if m.s == nil {
 		return value, false
 	}
-	v, found := m.s.values[normal(key)]
+	key = normal(key)
+	v, found := m.s.values[key]
 	if !found {
 		return value, false
 	}
-	return m.copyOf(v), true
+	return m.copyOf(key, v), true
 }
 
 // copyOf copies a value. Only the copy of a document gets a context. Existing programs merge other copies, and a context
 // would make such a merge remove dots.
-func (m ORMap[K, V]) copyOf(v V) V {
-	if m.nesting().record == nil {
-		return v.Clone()
+func (m ORMap[K, V]) copyOf(key K, v V) V {
+	v = v.Clone()
+	if m.nesting().record != nil {
+		return standalone(v)
 	}
-	return standalone(v.Clone())
+	*v.core().copiedKey() = hashKey(key)
+	return v
 }
 
 // Contains reports whether the map has the key.
@@ -160,7 +163,7 @@ func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 			return
 		}
 		for key, v := range m.s.values {
-			if !yield(key, m.copyOf(v)) {
+			if !yield(key, m.copyOf(key, v)) {
 				return
 			}
 		}

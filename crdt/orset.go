@@ -97,7 +97,9 @@ func (s *ORSet[E]) Clear() (delta ORSet[E]) {
 // Merge merges another replica's state or delta into s. It leaves o as it is and shares no memory with it.
 func (s *ORSet[E]) Merge(o ORSet[E]) {
 	if o.s != nil && o.s != s.s {
-		s.init().join(o.s)
+		set := s.init()
+		set.beforeMerge(*s, o, o.s.copyOf)
+		set.join(o.s)
 	}
 }
 

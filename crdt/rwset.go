@@ -161,7 +161,9 @@ func (s RWSet[E]) superfluous(refs []ref, frontier clock.Vector) (drop []ref) {
 // Merge merges another replica's state or delta into s. It leaves o as it is and shares no memory with it.
 func (s *RWSet[E]) Merge(o RWSet[E]) {
 	if o.s != nil && o.s != s.s {
-		s.init().join(&o.s.keyed)
+		set := s.init()
+		set.beforeMerge(*s, o, o.s.copyOf)
+		set.join(&o.s.keyed)
 	}
 }
 

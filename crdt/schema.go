@@ -26,7 +26,8 @@ import (
 // The check cannot tell two element types apart if both have their own encoding methods. The struct of an
 // [MVRegister] may gain or lose fields, but not both at once. So the check judges each value of such a register. It refuses a
 // value that does not decode. It also refuses a value that has an unknown field and lacks a known one, unless that field has
-// omitempty. A renamed field with omitempty therefore reads as empty, although replicas keep its bytes.
+// omitempty. If such a field is renamed and nothing else changes, its values are refused too. With further changes the check
+// takes the new name for a new field: replicas keep its bytes, and the old field reads as empty.
 var ErrFieldType = errors.New("written with another type; give the changed field a new name")
 
 // CheckRecord returns an error if T, or a record inside T, is not valid for a [Record]. T must be a struct whose fields are
@@ -163,10 +164,11 @@ func layout[E any]() string {
 	if t := reflect.TypeFor[E](); t.Kind() < reflect.Array || t.Kind() == reflect.String {
 		return t.Kind().String() // appendElem ignores its JSON methods
 	}
-	return jsonLayout(reflect.TypeFor[E](), nil)
+	return jsonLayout(reflect.TypeFor[E](), nil, func(name string) string { return name })
 }
 
-func jsonLayout(t reflect.Type, outer []reflect.Type) string {
+// jsonLayout passes the name of each field through rename.
+func jsonLayout(t reflect.Type, outer []reflect.Type, rename func(string) string) string {
 	var parts []string
 	switch k, path := t.Kind(), append(outer, t); {
 	case t == timeType:
@@ -180,16 +182,16 @@ func jsonLayout(t reflect.Type, outer []reflect.Type) string {
 				if !f.Anonymous || f.Type.Kind() != reflect.Struct { // JSON has no name for an embedded struct
 					name = cmp.Or(name, f.Name)
 				}
-				parts = append(parts, name+":"+jsonLayout(f.Type, path))
+				parts = append(parts, rename(name)+":"+jsonLayout(f.Type, path, rename))
 			}
 		}
 		slices.Sort(parts)
 	case k == reflect.Map:
-		parts = []string{jsonLayout(t.Key(), path), jsonLayout(t.Elem(), path)}
+		parts = []string{jsonLayout(t.Key(), path, rename), jsonLayout(t.Elem(), path, rename)}
 	case k == reflect.Array:
-		parts = []string{fmt.Sprint(t.Len()), jsonLayout(t.Elem(), path)}
+		parts = []string{fmt.Sprint(t.Len()), jsonLayout(t.Elem(), path, rename)}
 	case k == reflect.Slice || k == reflect.Pointer:
-		parts = []string{jsonLayout(t.Elem(), path)}
+		parts = []string{jsonLayout(t.Elem(), path, rename)}
 	}
 	return fmt.Sprint(t.Kind(), parts)
 }

@@ -110,6 +110,14 @@ func TestChangedTypeOfAFieldIsRefusedByName(t *testing.T) {
 	}
 }
 
+func TestRenamedOptionalFieldIsRefused(t *testing.T) {
+	type optional struct {
+		A int `json:",omitempty"`
+	}
+	require.ErrorIs(t, register[optional]().UnmarshalBinary(bytesOf(t, register[struct{ B int }]())), crdt.ErrFieldType)
+	require.NoError(t, register[optional]().UnmarshalBinary(bytesOf(t, register[struct{ A, B int }]())))
+}
+
 func TestNamesInGoAreNotPartOfAFieldsType(t *testing.T) {
 	type renamed struct {
 		B       int

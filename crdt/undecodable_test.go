@@ -49,3 +49,29 @@ func TestElementWithItsOwnEncodingMayEmbedATimestamp(t *testing.T) {
 	_, err := r.MarshalBinary()
 	require.NoError(t, err)
 }
+
+type cachedAny[T any] struct {
+	clock.Timestamp
+	Cache T
+}
+
+func (c *cachedAny[T]) AppendBinary(b []byte) ([]byte, error) { return c.Timestamp.AppendBinary(b) }
+
+func TestOnlyAnInheritedEncodingMustKeepAllFields(t *testing.T) {
+	type event struct {
+		clock.Timestamp
+		Text string
+	}
+	var inherited crdt.LWWRegister[event]
+	inherited.Set(at(1, "a"), event{at(1, "a"), ""})
+	_, err := inherited.MarshalBinary()
+	require.NoError(t, err)
+	inherited.Set(at(2, "a"), event{at(1, "a"), "x"})
+	_, err = inherited.MarshalBinary()
+	require.ErrorContains(t, err, "would change Text")
+
+	var own crdt.LWWRegister[cachedAny[int]]
+	own.Set(at(1, "a"), cachedAny[int]{at(1, "a"), 1})
+	_, err = own.MarshalBinary()
+	require.NoError(t, err)
+}

@@ -6,49 +6,87 @@ import (
 	"github.com/coterie-go/coterie/clock"
 )
 
-// A map outside a document lends its context to the value that Update changes. So the value is a whole CRDT for the user's
-// function, which may merge, clone and replace it. The map watches the dots that change meanwhile. It cannot take the
-// function's result as the delta: the whole value has the context of all keys, and would remove the other keys at a peer.
+// loan is one call of the function of Update, in a map outside a document.
+//
+// The map lends its context to the value. So the value is a whole CRDT for the user's function, which may merge, clone and
+// replace it. The map watches the dots that change meanwhile. It cannot take the function's result as the delta: the whole
+// value has the context of all keys, and would remove the other keys at a peer.
+type loan struct {
+	changed clock.DotSet
+	key     keyHash
+	lender  core  // the kernel of the map, as it was before the call
+	outer   *loan // of the map itself, in a map of maps
+}
 
-func (k *kernel[P]) watch(changed *clock.DotSet) { k.watched = changed }
+// Peers know another operation by such a value's dot, so they would never take the new operation.
+const valueFromElsewhere = "crdt: the function of Update has assigned or merged a value from elsewhere; add its elements instead"
 
-func (k *kernel[P]) clonedDuring(update *clock.DotSet) bool { return k.origin == update }
+func (k *kernel[P]) setLoan(l *loan) { k.loan = l }
+
+func (k *kernel[P]) clonedDuring(l *loan) bool { return k.origin == l }
+
+// refuseOtherKey panics for a copy of the value of another key. A dot belongs to one key for ever.
+func (l *loan) refuseOtherKey(v store) {
+	if key := *v.core().copiedKey(); key != 0 && key != l.key && !v.core().empty() {
+		panic(valueFromElsewhere)
+	}
+}
+
+// checkMerge panics if the map uses a live dot of from for another operation.
+func (l *loan) checkMerge(lent, from store) {
+	l.refuseOtherKey(from)
+	for d := range from.core().dots() {
+		inUse := lent.core().holds(d) || l.heldUnchanged(d)
+		if inUse && !sameOperation(lent, from, d) {
+			panic(valueFromElsewhere)
+		}
+	}
+}
+
+// heldUnchanged reports whether a dot is live in one of the enclosing maps, and no running function has changed it.
+func (l *loan) heldUnchanged(d clock.Dot) bool {
+	return l != nil && !l.changed.Contains(d) && (l.lender.holds(d) || l.outer.heldUnchanged(d))
+}
 
 // update runs the user's function on the value v of a key, and returns the dots that it has added or removed.
-func (s *ormap[K, V]) update(key K, v V, change func(*V) V) (changed clock.DotSet) {
-	defer func() { s.settle(key, v, changed) }() // the map stays consistent after a panic
-	if result := s.lend(v, &changed, change); any(result) != any(v) {
-		v = s.replace(v, result, &changed)
+func (s *ormap[K, V]) update(key K, v V, change func(*V) V) clock.DotSet {
+	l := &loan{key: hashKey(key), lender: &s.kernel, outer: s.loan}
+	defer func() { s.settle(key, v, l.changed) }() // the map stays consistent after a panic
+	if result := s.lend(v, l, change); any(result) != any(v) {
+		v = s.replace(v, result, l)
 	}
-	return changed
+	return l.changed
 }
 
 // lend returns the value that the function leaves behind its pointer.
-func (s *ormap[K, V]) lend(v V, changed *clock.DotSet, change func(*V) V) V {
+func (s *ormap[K, V]) lend(v V, l *loan, change func(*V) V) V {
 	s.ownContext()
 	lent := v.core()
 	lent.exchange(s.seen)
-	lent.watch(changed)
+	lent.setLoan(l)
 	defer func() {
-		lent.watch(nil)
+		lent.setLoan(nil)
 		s.seen = lent.exchange(clock.DotSet{})
 	}()
 	change(&v)
 	return v
 }
 
-// replace returns a copy of an assigned value, and adds its differences from the old value to changed.
-func (s *ormap[K, V]) replace(old, assigned V, changed *clock.DotSet) V {
+// replace returns a copy of an assigned value, and adds its differences from the old value to the changed dots.
+func (s *ormap[K, V]) replace(old, assigned V, l *loan) V {
 	v := old.fresh()
 	if !assigned.void() {
 		v = assigned.Clone()
 	}
+	l.refuseOtherKey(v)
+	*v.core().copiedKey() = 0
+	changed := &l.changed
 	for d := range v.core().dots() {
 		switch {
 		case !s.seen.Contains(d), sameOperation(old, v, d):
-		case changed.Contains(d) && (!s.holds(d) || v.core().clonedDuring(changed)): // the function has made d, or takes back its removal
-		default: // peers know another operation by this dot, so they would never take this one
-			panic("crdt: the function of Update has assigned a value from elsewhere; clear the value and add the elements instead")
+		case changed.Contains(d) && (!s.holds(d) || v.core().clonedDuring(l)): // the function has made d, or takes back its removal
+		default:
+			panic(valueFromElsewhere)
 		}
 	}
 	for d := range old.core().dots() {

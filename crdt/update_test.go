@@ -70,3 +70,52 @@ func TestCounterWithAGapAddsToItsNewestSum(t *testing.T) {
 	restored.Add("a", 1)
 	require.EqualValues(t, 1003, restored.Value())
 }
+
+func TestUpdateRefusesAMergeThatWouldDropElements(t *testing.T) {
+	m := twoCarts()
+	var unrelated cart
+	unrelated.Add("a", "eggs")
+	for _, key := range []string{"ann", "bob", "new"} {
+		require.Panics(t, func() { m.Update(key, func(c *cart) cart { c.Merge(unrelated); return *c }) })
+		require.Equal(t, bytesOf(t, twoCarts()), bytesOf(t, m))
+	}
+
+	type shop = crdt.ORMap[string, cart]
+	var shops crdt.ORMap[string, shop]
+	shops.Update("north", func(s *shop) shop { s.Merge(m); return *s })
+	require.Panics(t, func() {
+		shops.Update("south", func(s *shop) shop { return s.Update("ann", func(c *cart) cart { c.Merge(unrelated); return *c }) })
+	})
+}
+
+func TestCopyFromGetGoesBackOnlyToItsKey(t *testing.T) {
+	bob, _ := twoCarts().Get("bob")
+	removed := twoCarts()
+	removed.Remove("bob")
+	for _, change := range []func(*cart) cart{
+		func(c *cart) cart { c.Merge(bob); return *c },
+		func(c *cart) cart { *c = bob; return *c },
+	} {
+		for _, m := range []crdt.ORMap[string, cart]{{}, twoCarts(), removed} {
+			require.Panics(t, func() { m.Update("robert", change) })
+		}
+		m := twoCarts()
+		m.Update("bob", change)
+		require.Equal(t, bytesOf(t, twoCarts()), bytesOf(t, m))
+	}
+}
+
+func TestMergeOfChangedCopiesOfTwoKeysKeepsAllElements(t *testing.T) {
+	ann, _ := twoCarts().Get("ann")
+	bob, _ := twoCarts().Get("bob")
+	check := func(want string) {
+		for _, all := range [][]cart{{ann.Clone(), bob}, {bob.Clone(), ann}} {
+			all[0].Merge(all[1])
+			require.JSONEq(t, want, all[0].String())
+		}
+	}
+	ann.Add("a", "eggs") // takes the dot of the tea
+	check(`["eggs","milk","tea"]`)
+	ann.Remove("eggs")
+	check(`["milk","tea"]`)
+}
