@@ -29,7 +29,10 @@ func (c *CausalCounter) Add(id coterie.NodeID, n int64) (delta CausalCounter) {
 	var sum int64
 	for _, chunk := range k.chunksOf(id) {
 		for _, e := range chunk { // one, unless a delta is missing
-			sum = e.payload
+			if k.copyOf != severalKeys {
+				sum = 0
+			}
+			sum = addInt64(sum, e.payload)
 			own = append(own, ref{k.laneOf(id), e.seq})
 		}
 	}
@@ -45,13 +48,22 @@ func (c CausalCounter) Value() int64 {
 		return 0
 	}
 	var up, down uint64 // apart, so that the order of the replicas does not matter at the ends
-	for i := range c.s.s.live {
-		// While a delta is missing, an older sum of the replica is still live. The newest sum contains it.
-		if n := c.s.s.live[i].newest().payload; n < 0 {
+	add := func(n int64) {
+		if n < 0 {
 			down = addUint64(down, -uint64(n))
 		} else {
 			up = addUint64(up, uint64(n))
 		}
+	}
+	if c.s.s.copyOf == severalKeys { // the sums belong to different counters
+		for _, n := range c.s.s.all() {
+			add(n)
+		}
+		return difference(up, down)
+	}
+	for i := range c.s.s.live {
+		// While a delta is missing, an older sum of the replica is still live. The newest sum contains it.
+		add(c.s.s.live[i].newest().payload)
 	}
 	return difference(up, down)
 }

@@ -1,8 +1,10 @@
 package crdt
 
 import (
-	"fmt"
 	"hash/maphash"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
 )
 
 // keyHash stands for the key of an ORMap inside one process. Unlike the key in an interface, it needs no allocation. 0 is no key.
@@ -14,39 +16,81 @@ func hashKey[K comparable](key K) keyHash { return keyHash(maphash.Comparable(ke
 
 func (k *kernel[P]) copiedKey() *keyHash { return &k.copyOf }
 
-// beforeMerge handles the merges in which one dot may name two operations. k is the kernel of into.
+// severalKeys marks a merge of the copies of different keys. No hash is even.
+const severalKeys keyHash = 2
+
+// beforeMerge looks at the origin of a value that is merged. k is the kernel of into, and key is the keyHash of from.
 func (k *kernel[P]) beforeMerge(into, from store, key keyHash) {
-	if k.loan != nil || key != 0 {
-		k.separateDots(into, from, key)
+	switch {
+	case k.loan != nil:
+		k.loan.checkMerge(into, from, k.seen)
+	case key == 0, key == k.copyOf:
+	case k.copyOf != 0:
+		k.copyOf = severalKeys
+	case k.seen.IsEmpty():
+		k.copyOf = key
 	}
 }
 
-// separateDots refuses such a merge inside Update. Elsewhere it keeps both operations. A copy from ORMap.Get lacks the context of
-// its map, so a change of the copy may take the dot of another key.
-func (k *kernel[P]) separateDots(into, from store, key keyHash) {
-	if k.loan != nil {
-		k.loan.checkMerge(into, from)
+// A copy from ORMap.Get lacks the context of its map, so its next number may belong to another key. Therefore the changes of a copy
+// are drafts, with numbers that no map reaches. A draft gets an ordinary number when it returns to a map.
+const (
+	firstDraft = 1 << 52
+	draftBits  = 20 // the copies of two keys have different newest dots, and begin so many bits apart
+)
+
+// ownContext prepares a copy from ORMap.Get for a new dot.
+func (k *kernel[P]) ownContext() {
+	if k.seen.IsEmpty() && !k.empty() {
+		k.seen = withDrafts(k.context())
+	}
+}
+
+// withDrafts makes the next dot of each known replica a draft.
+func withDrafts(seen clock.DotSet) clock.DotSet {
+	newest := map[coterie.NodeID]uint64{}
+	for first, last := range seen.Runs() {
+		newest[first.Node] = last
+	}
+	for node, seq := range newest {
+		seen.Add(clock.Dot{Node: node, Seq: firstDraft + (seq<<draftBits)%(firstDraft/2)})
+	}
+	return seen
+}
+
+func hasDrafts(dots clock.DotSet) bool {
+	for _, last := range dots.Runs() {
+		if last >= firstDraft {
+			return true
+		}
+	}
+	return false
+}
+
+// adoptDrafts gives ordinary numbers to the drafts that the function of Update has brought into v. seen is the context of the map.
+func (l *loan) adoptDrafts(v store, seen *clock.DotSet) {
+	if !hasDrafts(l.changed) || hasDrafts(without(*seen, l.changed)) { // in the second case the map is a copy itself
 		return
 	}
-	if key == k.copyOf || k.edit != nil || k.seen.IsEmpty() {
-		return
+	var drafts clock.DotSet
+	for d := range l.changed.All() {
+		if d.Seq >= firstDraft {
+			drafts.Add(d)
+		}
 	}
-	used := k.context().Clone()
-	used.Merge(from.core().context())
-	for d := range from.core().dots() {
-		// Any other value that has seen d and lacks it may have removed this very operation.
-		taken := k.seen.Contains(d) && (k.copyOf != 0 || k.holds(d))
-		if !taken || sameOperation(into, from, d) {
+	seen.Merge(l.changed)
+	seen.Subtract(drafts)
+	l.changed.Subtract(drafts)
+	for d := range drafts.All() {
+		if !v.core().holds(d) {
 			continue
 		}
-		free := used.Next(d.Node)
-		payload, err := from.appendDot(nil, d)
-		if err == nil {
-			err = into.takeDot(free, payload)
+		next := seen.Next(d.Node)
+		l.changed.Add(next)
+		if payload, err := v.appendDot(nil, d); err == nil && v.takeDot(next, payload) == nil {
+			v.discard(d)
+		} else { // an element without an encoding reaches no peer, so its number may stay
+			l.changed.Add(d)
 		}
-		if err != nil {
-			panic(fmt.Sprint("crdt: merge of the changed copies of two keys: ", err))
-		}
-		k.seen.Add(free)
 	}
 }

@@ -101,8 +101,8 @@
 // offset, and other replicas get the same instant.
 //
 // MarshalBinary returns an error for other elements that decoding would change. Examples are unexported fields, invalid
-// UTF-8, and fields beside an embedded time.Time or clock.Timestamp. The error names the type and the field. A type that
-// declares its own binary encoding is trusted.
+// UTF-8, and fields beside an embedded time.Time. The error names the type and the field. A type that declares its own binary
+// encoding is trusted. A type that inherits it, as from a clock.Timestamp, must keep its exported fields.
 //
 // MarshalJSON shows a value to people and to other programs. Only a [GCounter] and a [PNCounter] come back from their JSON.
 // For all other types UnmarshalJSON returns an error, even for a zero value, because a replica needs more than the value. Wrap a

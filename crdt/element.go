@@ -125,20 +125,59 @@ func appendJSON[E any](b []byte, e E) ([]byte, error) {
 // other fields.
 func checkBinary[E any](b []byte, e E) error {
 	t := reflect.TypeFor[E]()
-	if !(roundtrip.Checker{}).EmbedsEncoder(t) && !inheritsBinary(t) {
+	embedsText := roundtrip.Checker{}.EmbedsEncoder(t)
+	if !embedsText && !inheritsBinary(t) {
 		return nil
 	}
 	back, err := readElem[E](b)
 	if err != nil {
 		return fmt.Errorf("element of type %T: %w", e, err)
 	}
-	return checkUnchanged(e, back)
+	if embedsText {
+		return checkUnchanged(e, back)
+	}
+	if name := lostField(reflect.ValueOf(e), reflect.ValueOf(back)); name != "" {
+		return fmt.Errorf("element of type %T: decoding would change %s", e, name)
+	}
+	return nil
 }
 
-// inheritsBinary reports whether a struct with several fields is encoded by the promoted method of one of them. A type with its
+// lostField returns an exported field that an inherited encoding has left out. Other fields may be caches.
+func lostField(sent, back reflect.Value) string {
+	if !sent.IsValid() || !back.IsValid() || !inheritsBinary(sent.Type()) {
+		return ""
+	}
+	for i := range sent.NumField() {
+		f, a, b := sent.Type().Field(i), sent.Field(i), back.Field(i)
+		if f.Anonymous && encodesBinary(f.Type) {
+			if name := lostField(reflect.Indirect(a), reflect.Indirect(b)); name != "" {
+				return name
+			}
+		} else if f.IsExported() && f.Tag.Get("json") != "-" && !a.IsZero() && b.IsZero() {
+			return f.Name
+		}
+	}
+	return ""
+}
+
+func encodesBinary(t reflect.Type) bool {
+	decoder := reflect.TypeFor[encoding.BinaryUnmarshaler]()
+	return t.Implements(decoder) || reflect.PointerTo(t).Implements(decoder)
+}
+
+func embedsField(t reflect.Type) bool {
+	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
+		if t.Field(i).Anonymous {
+			return true
+		}
+	}
+	return false
+}
+
+// inheritsBinary reports whether a struct is encoded by the promoted method of a field. A type with its
 // own method may leave out fields on purpose. Reflection lists both kinds of method alike, but a promoted method has no source.
 func inheritsBinary(t reflect.Type) bool {
-	if !(roundtrip.Checker{Strict: true}).EmbedsEncoder(t) {
+	if !embedsField(t) {
 		return false
 	}
 	appends := reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.BinaryAppender]())

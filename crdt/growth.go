@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -16,10 +17,12 @@ import (
 // because release 3 compares it. So the JSON of a value has to show whether its type is another version of the struct.
 type growth struct {
 	element reflect.Type
-	names   []string // of the fields in its JSON, at any depth
 	maps    byte
 	layout  func(element string) string // of the whole field
 	rivals  []string                    // the layouts of other types with the same JSON: a set in the place of the register, or another key
+
+	mu      sync.Mutex
+	renames map[string][]string // the results of headsWith
 }
 
 // hasStruct reports whether a layout describes JSON with a struct in it.
@@ -30,13 +33,8 @@ func growthOf(element reflect.Type, layout string) *growth {
 	if !hasStruct(layout) {
 		return nil
 	}
-	var names []string
-	jsonLayout(element, nil, func(name string) string {
-		names = append(names, name)
-		return name
-	})
 	return &growth{
-		element: element, names: names, rivals: []string{layoutOf(kindORSet, layout)},
+		element: element, rivals: []string{layoutOf(kindORSet, layout)},
 		layout: func(element string) string { return layoutOf(kindMVRegister, element) },
 	}
 }
@@ -46,7 +44,7 @@ func (g *growth) inMap(key, value string) *growth {
 	if g == nil {
 		return nil
 	}
-	m := &growth{element: g.element, names: g.names, maps: g.maps + 1}
+	m := &growth{element: g.element, maps: g.maps + 1}
 	m.layout = func(element string) string { return layoutOf(kindORMap, key+" "+g.layout(element)) }
 	for _, rival := range g.rivals {
 		m.rivals = append(m.rivals, layoutOf(kindORMap, key+" "+rival))
@@ -91,29 +89,47 @@ func (g *growth) explains(head, payload []byte) bool {
 		return false
 	}
 	unknown := map[string]bool{}
-	return partOf(ours, theirs, unknown) && !g.renamed(text, unknown, isRival)
+	return partOf(ours, theirs, unknown) && !g.renamed(unknown, head)
 }
 
 // renamed reports whether the writer's struct is this program's struct with one field under an unknown name. The JSON alone does
 // not show that for a field with omitempty.
-func (g *growth) renamed(text []byte, unknown map[string]bool, isWriter func(layout string) bool) bool {
-	for _, old := range g.names {
-		if bytes.Contains(text, []byte(`"`+old+`":`)) {
-			continue
+func (g *growth) renamed(unknown map[string]bool, head []byte) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for name := range unknown {
+		if g.renames == nil || len(g.renames) > maxRenames {
+			g.renames = map[string][]string{}
 		}
-		for name := range unknown {
-			layout := jsonLayout(g.element, nil, func(field string) string {
-				if field == old {
-					return name
-				}
-				return field
-			})
-			if isWriter(g.layout(layout)) {
-				return true
-			}
+		if g.renames[name] == nil {
+			g.renames[name] = g.headsWith(name, head[0])
+		}
+		if slices.Contains(g.renames[name], string(head)) {
+			return true
 		}
 	}
 	return false
+}
+
+// maxRenames bounds growth.renames, because peers choose the names.
+const maxRenames = 1024
+
+// headsWith returns the heads of all layouts in which one field, at any depth, has the given name instead of its own.
+func (g *growth) headsWith(name string, shape byte) (heads []string) {
+	for target := 1; ; target++ {
+		fields := 0
+		layout := jsonLayout(g.element, nil, func(field string) string {
+			fields++
+			if fields == target {
+				return name
+			}
+			return field
+		})
+		if target > fields {
+			return heads
+		}
+		heads = append(heads, string(headOf(shape, g.layout(layout))))
+	}
 }
 
 // partOf reports whether two JSON values are equal, except that the objects of whole may have further members. It adds the names

@@ -177,13 +177,6 @@ func withDots(seen clock.DotSet, dots iter.Seq[clock.Dot]) clock.DotSet {
 	return seen
 }
 
-// ownContext prepares a copy from ORMap.Get for a new dot, which must differ from its live dots.
-func (k *kernel[P]) ownContext() {
-	if k.seen.IsEmpty() {
-		k.seen = k.context()
-	}
-}
-
 // drop is remove for a dot that may not be live.
 func (k *kernel[P]) drop(d clock.Dot) {
 	if r, _, found := k.at(d); found {
@@ -261,9 +254,7 @@ func (k *kernel[P]) merge(o *kernel[P], added, removed func(ref, P)) {
 	if k.loan != nil {
 		k.loan.changed.Merge(without(o.context(), k.seen))
 	}
-	if k.copyOf == o.copyOf || k.copyOf == 0 || o.copyOf == 0 { // the copy of one key has removed nothing of another key
-		k.mergeRemovals(o, removed)
-	}
+	k.mergeRemovals(o, removed)
 	for l := range o.live {
 		from := &o.live[l]
 		to := -1

@@ -42,9 +42,9 @@ func (m *ORMap[K, V]) init() *ormap[K, V] {
 //	m.Update("k", func(v *crdt.ORSet[string]) crdt.ORSet[string] { v.Add(id, "x"); v.Add(id, "y"); return *v })
 //
 // The map gathers the delta itself, and ignores the result of the function. The function may assign a changed Clone of the
-// value, or the zero value. To take over another value, add its elements. Update panics if the function assigns or merges the
-// copy of another key, or a value that uses a live dot of the map for another operation. As with any Merge, one replica id must
-// not have written two unrelated values that are merged.
+// value, a changed copy from Get, or the zero value. To take over the value of another key, or an unrelated value, add its
+// elements: operations have numbers, and all replicas of a map must use one number for one operation under one key. Update panics
+// if this replica already uses a number of an assigned or merged value for something else.
 //
 // A key exists while its value has data; an empty set and a disabled EWFlag have none. A record stays until Remove. A map of
 // records, and a map inside a record, follow the rules of [Record.Edit]. See [Edit].
@@ -116,6 +116,7 @@ func (s *ormap[K, V]) tidy(key K) {
 
 // Get returns a copy of the value of a key. To change the map, use Update: changes of the copy do not affect it.
 // The copy can be encoded, but it does not know the removed elements. So replicas must merge whole maps.
+// Before you merge a changed copy with other values, make sure that the id of the change is new to them, or is in the copy already.
 func (m ORMap[K, V]) Get(key K) (value V, found bool) {
 	if m.s == nil {
 		return value, false

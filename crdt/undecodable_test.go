@@ -70,6 +70,17 @@ func TestOnlyAnInheritedEncodingMustKeepAllFields(t *testing.T) {
 	_, err = inherited.MarshalBinary()
 	require.ErrorContains(t, err, "would change Text")
 
+	type outer struct {
+		event
+		cache int
+	}
+	var deeper crdt.LWWRegister[outer]
+	for i, text := range []string{"", "x"} {
+		deeper.Set(at(i+1, "a"), outer{event{at(1, "a"), text}, 1})
+		_, err = deeper.MarshalBinary()
+		require.Equal(t, text != "", err != nil, err)
+	}
+
 	var own crdt.LWWRegister[cachedAny[int]]
 	own.Set(at(1, "a"), cachedAny[int]{at(1, "a"), 1})
 	_, err = own.MarshalBinary()

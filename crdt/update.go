@@ -13,6 +13,7 @@ import (
 // value has the context of all keys, and would remove the other keys at a peer.
 type loan struct {
 	changed clock.DotSet
+	foreign bool // the function has assigned or merged a value
 	key     keyHash
 	lender  core  // the kernel of the map, as it was before the call
 	outer   *loan // of the map itself, in a map of maps
@@ -25,18 +26,13 @@ func (k *kernel[P]) setLoan(l *loan) { k.loan = l }
 
 func (k *kernel[P]) clonedDuring(l *loan) bool { return k.origin == l }
 
-// refuseOtherKey panics for a copy of the value of another key. A dot belongs to one key for ever.
-func (l *loan) refuseOtherKey(v store) {
-	if key := *v.core().copiedKey(); key != 0 && key != l.key && !v.core().empty() {
-		panic(valueFromElsewhere)
-	}
-}
-
-// checkMerge panics if the map uses a live dot of from for another operation.
-func (l *loan) checkMerge(lent, from store) {
-	l.refuseOtherKey(from)
+// checkMerge panics if the map has used a live dot of from for another operation. A dot belongs to one key for ever.
+func (l *loan) checkMerge(lent, from store, seen clock.DotSet) {
+	l.foreign = true
+	key := *from.core().copiedKey()
+	otherKey := key != 0 && key != l.key
 	for d := range from.core().dots() {
-		inUse := lent.core().holds(d) || l.heldUnchanged(d)
+		inUse := lent.core().holds(d) || l.heldUnchanged(d) || (otherKey && seen.Contains(d))
 		if inUse && !sameOperation(lent, from, d) {
 			panic(valueFromElsewhere)
 		}
@@ -54,6 +50,9 @@ func (s *ormap[K, V]) update(key K, v V, change func(*V) V) clock.DotSet {
 	defer func() { s.settle(key, v, l.changed) }() // the map stays consistent after a panic
 	if result := s.lend(v, l, change); any(result) != any(v) {
 		v = s.replace(v, result, l)
+	}
+	if l.foreign {
+		l.adoptDrafts(v, &s.seen)
 	}
 	return l.changed
 }
@@ -78,7 +77,7 @@ func (s *ormap[K, V]) replace(old, assigned V, l *loan) V {
 	if !assigned.void() {
 		v = assigned.Clone()
 	}
-	l.refuseOtherKey(v)
+	l.foreign = true
 	*v.core().copiedKey() = 0
 	changed := &l.changed
 	for d := range v.core().dots() {

@@ -18,12 +18,19 @@ func twoCarts() (m crdt.ORMap[string, cart]) {
 
 func TestUpdateGivesOneDeltaForEachStyleOfCallback(t *testing.T) {
 	want := new(twoCarts()).Update("ann", func(c *cart) cart { return c.Add("a", "eggs") })
+	withEggs := func() cart {
+		c, _ := twoCarts().Get("ann")
+		c.Add("a", "eggs")
+		return c
+	}
 	for style, change := range map[string]func(*cart) cart{
-		"whole value": func(c *cart) cart { c.Add("a", "eggs"); return *c },
-		"no result":   func(c *cart) cart { c.Add("a", "eggs"); return cart{} },
-		"assignment":  func(c *cart) cart { *c = c.Clone(); return c.Add("a", "eggs") },
-		"rollback":    func(c *cart) cart { saved := c.Clone(); c.Clear(); *c = saved; return c.Add("a", "eggs") },
-		"merge":       func(c *cart) cart { delta := new(c.Clone()).Add("a", "eggs"); c.Merge(delta); return delta },
+		"whole value":   func(c *cart) cart { c.Add("a", "eggs"); return *c },
+		"no result":     func(c *cart) cart { c.Add("a", "eggs"); return cart{} },
+		"assignment":    func(c *cart) cart { *c = c.Clone(); return c.Add("a", "eggs") },
+		"assigned copy": func(c *cart) cart { *c = withEggs(); return *c },
+		"merged copy":   func(c *cart) cart { c.Merge(withEggs()); return *c },
+		"rollback":      func(c *cart) cart { saved := c.Clone(); c.Clear(); *c = saved; return c.Add("a", "eggs") },
+		"merge":         func(c *cart) cart { delta := new(c.Clone()).Add("a", "eggs"); c.Merge(delta); return delta },
 	} {
 		m := twoCarts()
 		peer, delta := twoCarts(), m.Update("ann", change)
@@ -88,7 +95,7 @@ func TestUpdateRefusesAMergeThatWouldDropElements(t *testing.T) {
 	})
 }
 
-func TestCopyFromGetGoesBackOnlyToItsKey(t *testing.T) {
+func TestCopyFromGetCannotChangeItsKeyInOneMap(t *testing.T) {
 	bob, _ := twoCarts().Get("bob")
 	removed := twoCarts()
 	removed.Remove("bob")
@@ -96,9 +103,13 @@ func TestCopyFromGetGoesBackOnlyToItsKey(t *testing.T) {
 		func(c *cart) cart { c.Merge(bob); return *c },
 		func(c *cart) cart { *c = bob; return *c },
 	} {
-		for _, m := range []crdt.ORMap[string, cart]{{}, twoCarts(), removed} {
+		for _, m := range []crdt.ORMap[string, cart]{twoCarts(), removed} {
 			require.Panics(t, func() { m.Update("robert", change) })
 		}
+		var view crdt.ORMap[string, cart]
+		view.Update("robert", change)
+		require.JSONEq(t, `{"robert":["tea"]}`, view.String())
+
 		m := twoCarts()
 		m.Update("bob", change)
 		require.Equal(t, bytesOf(t, twoCarts()), bytesOf(t, m))
@@ -114,8 +125,22 @@ func TestMergeOfChangedCopiesOfTwoKeysKeepsAllElements(t *testing.T) {
 			require.JSONEq(t, want, all[0].String())
 		}
 	}
-	ann.Add("a", "eggs") // takes the dot of the tea
+	ann.Add("a", "eggs")
 	check(`["eggs","milk","tea"]`)
 	ann.Remove("eggs")
 	check(`["milk","tea"]`)
+}
+
+func TestMergeOfTheCountersOfTwoKeysIsTheirSum(t *testing.T) {
+	var m crdt.ORMap[int64, crdt.CausalCounter]
+	for _, n := range []int64{1, 2} {
+		m.Update(n, func(c *crdt.CausalCounter) crdt.CausalCounter { return c.Add("a", n) })
+	}
+	var total crdt.CausalCounter
+	for _, c := range m.All() {
+		total.Merge(c)
+	}
+	require.EqualValues(t, 3, total.Value())
+	total.Add("a", 4)
+	require.EqualValues(t, 7, total.Value())
 }
