@@ -58,6 +58,8 @@ type Core struct {
 	rank    int    // position among the acceptors; -1 for another node
 	quorums quorum.ReadWrite
 
+	unchecked bool // a Node runs the Core, and no peer remembers its journal
+
 	now     time.Time
 	epoch   uint64 // number of this start
 	next    uint64 // number of the next transaction; 0 before the start
@@ -181,6 +183,11 @@ func (c *Core) advance(now time.Time) {
 	c.now = now
 	if c.next > 0 {
 		return
+	}
+	if c.epoch == 0 && c.unchecked {
+		// The journal may have been lost. With its former IDs the node would take an old decision for the outcome of a new
+		// transaction. A random epoch would not do, because participants refuse an epoch below those that they have forgotten.
+		c.epoch = uint64(max(now.UnixMicro(), 0))
 	}
 	c.epoch, c.next = c.epoch+1, 1
 	c.checkpoint()

@@ -17,9 +17,12 @@
 //
 // # Limits
 //
-// The acceptors are fixed. Nodes with different lists refuse each other. A node that lost its journal must not return
-// under its old name. An acceptor that does so counts for nothing, and its Node stops with coterie.ErrLostDisk. The peers miss
-// the loss at other nodes, and a copy from an acceptor's last run. A resource must not serve txn/twophase at the same time.
+// The acceptors are fixed. Nodes with different lists refuse each other. An acceptor or a participant that lost its journal
+// must not return under its old name. An acceptor that does so counts for nothing, and its Node stops with coterie.ErrLostDisk. The
+// peers miss the loss at a participant, and a copy from a node's last run. A resource must not serve txn/twophase at the same time.
+//
+// A Node that only coordinates may return with an empty journal, but not with an older copy. It takes the epoch of its first IDs
+// from the wall clock, which must be later than at its former first start.
 //
 // Nodes refuse a node of another group.
 // Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.

@@ -210,3 +210,25 @@ func FuzzStepAndReplay(f *testing.F) {
 		c.Ready()
 	})
 }
+
+func TestCoordinatorWithoutItsJournalUsesNoIDAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sites, _ := startSites(t)
+		sites["y"].Close()
+		var epochs []uint64
+		for range 2 {
+			time.Sleep(time.Millisecond)
+			cfg := sites["y"].cfg
+			cfg.Journal = new(host.MemoryJournal)
+			node, err := Start(cfg)
+			require.NoError(t, err)
+			require.ErrorIs(t, node.Run(t.Context(), everyNode[2:3], func(_ context.Context, id txn.ID) error {
+				_, epoch, _, _ := txnid.Parse(id)
+				epochs = append(epochs, epoch)
+				return io.EOF
+			}), io.EOF)
+			node.Close()
+		}
+		require.Less(t, epochs[0], epochs[1])
+	})
+}

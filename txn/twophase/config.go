@@ -27,7 +27,7 @@ type Config struct {
 
 	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their journals, and refuses
 	// a peer that returns with an empty journal or an older copy, or that belongs to another group. A node that is not listed
-	// may take part too, unchecked. Set it in every service, once no node runs release 1 or 2.
+	// may take part too, unchecked. Set it in every service, once no node runs release 1 or 2. Without it Start logs a warning.
 	Peers *Peers
 
 	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one

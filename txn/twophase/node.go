@@ -36,6 +36,10 @@ func Start(cfg Config) (*Node, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
+	if cfg.Peers == nil && cfg.Log != nil {
+		cfg.Log.Warn("twophase: Config.Peers is not set, so a node that returns without its journal goes unnoticed, and can split a decision",
+			"node", cfg.ID)
+	}
 	greeter := newGreeter(core.cfg)
 	n := &Node{Coordinator: &Coordinator{cfg: core.cfg, greeter: greeter, open: greeter.open}}
 	n.resource = resource.New(resource.Config{
