@@ -26,7 +26,8 @@ type Settler interface {
 //
 // A replica proposes its settings while all replicas run this version of the library, and a quorum has the same settings. It
 // calls Settle once at its start, before the first entry, to compare them.
-// Until the first such proposal, keep the settings equal on all replicas.
+// Until the first such proposal, keep the settings equal on all replicas. A replica without a log refuses to work while more than
+// f peers have other settings.
 type SettleChecker interface {
 	CheckSettle(command []byte) error
 }

@@ -1,11 +1,13 @@
 package mq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 )
 
@@ -60,6 +62,13 @@ func (g *globals) upgraded() bool { return g.rules >= secondRules }
 
 var errNotUpgraded = fmt.Errorf("mq: %w until all members of the group have been up at the same time, with this release", errors.ErrUnsupported)
 
+func notUpgraded(members []coterie.NodeID) error {
+	if len(members) == 0 {
+		return errNotUpgraded
+	}
+	return fmt.Errorf("%w; start, upgrade or remove %q", errNotUpgraded, members)
+}
+
 // knows returns an error for a verb that the present rules lack.
 func (s *state) knows(v verb) error {
 	if v != verbUpgrade && v != verbThirdRules && v.format() > s.rules {
@@ -88,6 +97,8 @@ func (s *state) upgrade(rules byte) {
 type standing struct {
 	rules byte
 	now   uint64
+
+	refusal error // the reason for firstRules, if the store gives one
 }
 
 func (c *codec) standing(s *standing) {
@@ -99,6 +110,9 @@ func (c *codec) standing(s *standing) {
 func (c *Client) standing(ctx context.Context) (s standing, err error) {
 	err = c.query(ctx, &request{verb: verbSettle, limits: Config{MaxBytes: 1, MaxProducers: 1}}, func(in *codec) { in.standing(&s) })
 	if _, refused := errors.AsType[*refusedError](err); refused {
+		if errors.Is(err, errors.ErrUnsupported) {
+			s.refusal = err
+		}
 		s.rules, err = firstRules, nil
 	} else if err == nil && s.rules == firstRules {
 		s.rules, err = c.upgrade(ctx)
@@ -123,15 +137,16 @@ func (c *Client) upgrade(ctx context.Context) (rules byte, err error) {
 
 // awaitUpgrade returns nil if the store has secondRules. An earlier release would stop at a verb of these rules. It waits for the
 // grace period, because a group that has just started takes a moment to compare the versions of its members.
-func (c *Client) awaitUpgrade(ctx context.Context) error {
+func (c *Client) awaitUpgrade(ctx context.Context) (err error) {
+	var s standing
 	for earlier, begun := 0, time.Now(); c.rules.Load() < secondRules; earlier++ {
 		if time.Since(begun) > grace {
-			return errNotUpgraded
+			return cmp.Or(s.refusal, errNotUpgraded)
 		}
 		if earlier > 0 {
 			_ = pauses().Wait(ctx, earlier) // the query reports the end of ctx
 		}
-		if _, err := c.standing(ctx); err != nil {
+		if s, err = c.standing(ctx); err != nil {
 			return err
 		}
 	}

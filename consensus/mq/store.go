@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Config holds the limits of a Store. The leader's limits travel in the log, and count on every replica. In a Byzantine
@@ -48,12 +49,15 @@ type Store struct {
 	news consensus.News
 	// supervised says that a replica of this library has asked for Rules. That replica knows when all members are upgraded.
 	supervised atomic.Bool
+	laggards
 
 	mu      sync.Mutex // guards the following fields
 	state   *state
 	lobbies map[string]*lobby // by the name of the queue; not replicated
 	tickets uint64            // the number of consumers that have waited
 }
+
+type laggards = replica.Laggards
 
 // New makes an empty Store. The error names the field of the Config.
 func New(cfg Config) (*Store, error) {
@@ -158,8 +162,11 @@ func (s *Store) Query(query []byte) ([]byte, error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if r.verb == verbSettle && (s.state.upgraded() || s.state.lastStamp == 0 && !s.supervised.Load()) {
-			c.standing(&standing{s.state.rules, s.state.now})
+			c.standing(&standing{rules: s.state.rules, now: s.state.now})
 			return nil
+		}
+		if r.verb == verbSettle {
+			return notUpgraded(replica.Lagging(&s.laggards))
 		}
 		return s.state.query(&r, c)
 	}), nil

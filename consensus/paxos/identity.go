@@ -78,6 +78,7 @@ func (c *Core) identify() {
 	c.introduce()
 	c.peers.Restore(c.folder.memory)
 	c.settings.measure(c.peers, c.memberIDs())
+	c.settings.rules.Report(c.peers.Without, nil)
 	if c.folder.Group != 0 {
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
@@ -128,6 +129,7 @@ func (c *Core) greetMembers() {
 	if c.booted() { // else boot does it
 		c.peers.Greet(ids...)
 		c.settings.measure(c.peers, c.memberIDs())
+		c.settings.rules.Report(c.peers.Without, nil)
 	}
 }
 
@@ -144,6 +146,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 		c.out.Emit(r)
 	}
 	c.settings.measure(c.peers, c.memberIDs())
+	c.settings.rules.Report(c.peers.Without, nil)
 	if c.folder.Starts == 0 && c.isNew() && c.peers.All(greeting.Version) {
 		c.enroll()
 	}
@@ -234,6 +237,7 @@ func (c *Core) enroll() {
 	c.saveFolder()
 	c.introduce()
 	c.settings.measure(c.peers, c.memberIDs())
+	c.settings.rules.Report(c.peers.Without, nil)
 }
 
 // saveFolder makes the folder's identity durable. Nodes of release 1 cannot read this record.

@@ -189,6 +189,16 @@ func (s *state) clone() state {
 	return c
 }
 
+// hasDecided reports whether the replayed journal has a decision.
+func (c *Core) hasDecided() bool {
+	for _, s := range c.slots {
+		if s.decided != nil {
+			return true
+		}
+	}
+	return c.base.state.seq > 0
+}
+
 // boot is the first Tick.
 func (c *Core) boot() {
 	c.booted = true
@@ -203,7 +213,7 @@ func (c *Core) boot() {
 	}
 	c.saveRecord(c.ownerRecord())
 	c.save(kindIncarnation, c.incarnation)
-	c.terms.Start(c.cfg.Seed + c.incarnation)
+	c.terms.Start(c.cfg.Seed+c.incarnation, c.hasDecided())
 	c.state = c.base.state.clone()
 	c.dropSettled() // the snapshot may cover replayed slots
 	c.next = c.state.seq + 1

@@ -201,6 +201,7 @@ func (c *Core) greetMembers() {
 		}
 	}
 	c.peers.Greet(ids...)
+	c.cfg.rules.Report(c.peers.Without, c.conf.isWitness)
 }
 
 // handleGreeting takes what another node says of itself.
@@ -222,6 +223,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	}
 	if r.News {
 		c.peers.updateLimits()
+		c.cfg.rules.Report(c.peers.Without, c.conf.isWitness)
 	}
 	if r.News || r.Foreign {
 		c.out.Emit(r)

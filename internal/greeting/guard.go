@@ -67,6 +67,8 @@ type Guard[C coterie.Core] struct {
 	warnAt   time.Time // the time of the next warnUnguarded
 	running  bool      // the Core has had its first Tick
 	stopped  bool
+
+	asksFormer bool // see greetFormer
 }
 
 // NewGuard wraps a Core that has not started.
@@ -129,6 +131,7 @@ func (g *Guard[C]) start() {
 		s.mark, s.confirmed = g.cfg.Mender.Mark(g.cfg.ID), false
 	}
 	g.greet()
+	g.greetFormer()
 	if g.saved.folder.Disk == 0 {
 		g.saved.folder, g.warnAt = Passing(g.cfg.Source), g.now.Add(unguardedAfter)
 		g.say()
@@ -140,6 +143,9 @@ func (g *Guard[C]) start() {
 }
 
 func (g *Guard[C]) run() {
+	if g.asksFormer {
+		g.gate.Greet(g.members...)
+	}
 	g.running = true
 	g.Core.Tick(g.now)
 }
@@ -167,6 +173,20 @@ func (g *Guard[C]) greet() bool {
 	return true
 }
 
+// greetFormer lets a held node whose new settings leave it alone ask its former peers. If they still run, they refuse it.
+// Otherwise the node would be a second group beside them, with higher epochs than theirs.
+func (g *Guard[C]) greetFormer() {
+	if !g.cfg.Hold || len(g.gate.peers) > 0 || g.saved.agreed == g.settings {
+		return
+	}
+	var former []coterie.NodeID
+	for _, p := range g.saved.memory.peers {
+		former = append(former, p.id)
+	}
+	g.gate.Greet(former...)
+	g.asksFormer = len(former) > 0
+}
+
 // Step gives the Core the messages that count.
 func (g *Guard[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	g.now = now
@@ -179,7 +199,10 @@ func (g *Guard[C]) Step(now time.Time, from coterie.NodeID, payload []byte) erro
 		return g.onGreeting(from, payload)
 	}
 	message, tag := Unwrap(payload)
-	if g.early.judge(g.gate, from, payload) != Open {
+	if verdict := g.early.judge(g.gate, from, payload); verdict != Open {
+		if verdict == Refused && g.gate.find(from) == nil { // a guest does not greet by itself when its settings are corrected
+			g.gate.Ask(from)
+		}
 		return nil
 	}
 	if tag == 0 {

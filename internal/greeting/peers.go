@@ -205,6 +205,9 @@ func (q *peer) judge() (learned bool) {
 	if q.disk == OlderDisk {
 		q.known.Starts = max(q.known.Starts, q.said.Starts) // or its restarts would make it seem new, see remembered
 	}
+	if q.disk == FirstDisk && q.refused != nil {
+		return false // the peer has never counted, so it may return with the right settings and an empty folder
+	}
 	if q.said.Disk == 0 || q.disk.Lost() || q.known.incarnation() == q.said.incarnation() && q.known.Group == q.said.Group {
 		return false
 	}
@@ -312,6 +315,16 @@ func (p *Peers) AllName(setting string, exempt func(coterie.NodeID) bool) bool {
 		_, ok := find(q.said.Settings, setting)
 		return !ok && (exempt == nil || !exempt(q.id))
 	})
+}
+
+// Without lists the peers whose newest greeting lacks a setting, and the peers that have not greeted.
+func (p *Peers) Without(setting string) (ids []coterie.NodeID) {
+	for _, q := range p.peers {
+		if _, ok := find(q.said.Settings, setting); !ok {
+			ids = append(ids, q.id)
+		}
+	}
+	return ids
 }
 
 // Least returns the smallest limit that this node and its peers have announced for a setting. Peers that have not

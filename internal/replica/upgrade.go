@@ -17,6 +17,8 @@ type Upgrade struct {
 	On      bool   // an Applier runs the Core; set it before the first Tick
 	Ability string // the name that members announce; default "Epochs"
 
+	laggards *Laggards // may be nil
+
 	renewed bool // the members were asked again in this term
 	done    bool // the entry was appended in this term
 }
@@ -61,11 +63,42 @@ func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) 
 // [Shared] announces it. When it is due, the Core emits [Agreed]. The machine may be nil.
 func RulesOf(machine any) Upgrade {
 	rules := Find(machine).Rules
-	return Upgrade{On: rules > 0, Ability: "Rules " + strconv.Itoa(rules)}
+	return Upgrade{On: rules > 0, Ability: "Rules " + strconv.Itoa(rules), laggards: laggardsIn(machine)}
 }
 
 // Agreed is an event: all members have run state machines with the rules of this node at one moment. The Applier then
 // proposes the command that switches the rules on.
 type Agreed struct {
 	Leaderless bool // this node proposes although it does not lead
+}
+
+// FirstLimits holds the command that sets the limits of the application, for the first leader of a new group. The Applier proposes
+// that command too, but only after some round trips. Each replica would decide the commands before it by its own Config.
+type FirstLimits struct{ command []byte }
+
+// FirstLimitsOf takes a state machine that has applied nothing.
+func FirstLimitsOf(machine any) FirstLimits {
+	if settle := Find(machine).Settle; settle != nil {
+		return FirstLimits{settle()}
+	}
+	return FirstLimits{}
+}
+
+// Pending reports whether Take may still return a command.
+func (f *FirstLimits) Pending() bool { return f.command != nil }
+
+// Take returns the command that must precede the first command of a caller, or nil. It returns nil if a member may not know the
+// command, and at each later call. A group that this node founds has no earlier release to go back to. There a member that has not
+// greeted yet counts as able, as in Raft and Paxos.
+func (f *FirstLimits) Take(peers *greeting.Peers, founding bool) (command []byte) {
+	command, f.command = f.command, nil
+	if command == nil {
+		return nil
+	}
+	for _, id := range peers.Without(new(Upgrade).setting()) {
+		if _, greeted := peers.Find(id); greeted || !founding {
+			return nil
+		}
+	}
+	return command
 }

@@ -126,6 +126,8 @@ func (c *Core) whole() bool {
 		return false
 	case c.witnesses != 0 && c.cfg.System.IsRead(c.witnesses|c.cfg.System.Set(c.cfg.ID)), len(c.nodes) == 1, c.cfg.Faulty > 0:
 		return true
+	case c.witnesses == 0 && slices.ContainsFunc(c.nodes, func(id coterie.NodeID) bool { return c.gate.Refusal(id) != nil }):
+		return false // its own quorums may need no other server
 	}
 	return !c.memory.Settled && c.now.Sub(c.started) >= judgement
 }

@@ -138,6 +138,8 @@ func (c *Core) Broadcast(now time.Time, payload []byte) (number uint64, err erro
 		return 0, errors.New("broadcast: before the first Tick")
 	case c.expelled:
 		return 0, errExpelled
+	case c.amongStrangers():
+		return 0, errAmongStrangers
 	case uint64(len(payload)) > c.gate.Least("MaxMessage"):
 		return 0, fmt.Errorf("broadcast: message %w: %d bytes, over the %d of Config.MaxMessage, the least of all nodes",
 			coterie.ErrTooLarge, len(payload), c.gate.Least("MaxMessage"))

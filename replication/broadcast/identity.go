@@ -2,6 +2,7 @@ package broadcast
 
 import (
 	"fmt"
+	"math/bits"
 	"slices"
 
 	"github.com/coterie-go/coterie"
@@ -17,6 +18,14 @@ var errExpelled = fmt.Errorf("broadcast: %w: the other nodes remember another fo
 	"Start the node on its latest folder, or replace it: on all nodes, append Config.Peers to Config.FormerPeers, and "+
 	"put a new name into Config.Peers", coterie.ErrLostDisk)
 
+var errAmongStrangers = fmt.Errorf("broadcast: %w: all peers belong to another group; check the addresses and the folder of this node",
+	coterie.ErrNoQuorum)
+
+// amongStrangers reports whether the node has met only nodes of another group. Its callers probably mean that group.
+func (c *Core) amongStrangers() bool {
+	return c.witnesses == 0 && c.strangers != 0 && bits.OnesCount64(c.strangers) == len(c.cfg.Peers)-1
+}
+
 // identity is the state of a node that concerns folders.
 type identity struct {
 	gate      *greeting.Gate
@@ -24,6 +33,7 @@ type identity struct {
 	memory    greeting.Memory // the gate's memory, as last saved
 	witnesses uint64          // the peers that have found no fault with this folder since the start
 	opened    uint64          // the witnesses that are new in this batch
+	strangers uint64          // the peers that have belonged to another group since the start
 	expelled  bool            // a peer knows a later folder of this node
 }
 
@@ -63,7 +73,9 @@ func (c *Core) onGreeting(from int, payload []byte) error {
 		c.out.Emit(r)
 	}
 	switch {
-	case r.Peer == "" || r.Err != nil || r.Stranger:
+	case r.Stranger:
+		c.strangers |= 1 << from
+	case r.Peer == "" || r.Err != nil:
 	case !r.Answers && (r.Greeting.Disk != 0 || c.gate.Disk(r.Peer).Lost()): // a founder has stored no folder to judge by
 	case r.Ours.Lost():
 		c.expelled = true

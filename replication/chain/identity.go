@@ -27,6 +27,7 @@ type identity struct {
 	settings []greeting.Setting // that the nodes compare
 	upgrade  replica.Upgrade
 	rules    replica.Upgrade
+	limits   replica.FirstLimits
 	source   rand.PCG   // draws this node's identities
 	replayed func(View) // tells a Node each view in the journal, before its Start returns; may be nil
 
@@ -115,6 +116,19 @@ func (c *Core) leaveReleases() {
 		c.out.Emit(replica.Agreed{})
 	}
 	i.gate.Settle()
+}
+
+// limitsOrigin is the origin of the entry with the first limits. No node has proposed it, so nobody waits for its result.
+const limitsOrigin = "coterie.limits"
+
+// beginWithLimits lets the head of a new chain put its limits before the first command.
+func (c *Core) beginWithLimits() {
+	if c.boot > 1 || c.hist.base > 0 || !slices.ContainsFunc(c.batch.entries, func(e Entry) bool { return e.Origin != "" }) {
+		return
+	}
+	if command := c.identity.limits.Take(c.identity.gate.Peers, false); command != nil {
+		c.batch.insertCommand(Entry{Origin: limitsOrigin, Boot: 1, ID: 1, Floor: 1, Command: command})
+	}
 }
 
 // members lists the nodes of the view, as the chain's own entries do.

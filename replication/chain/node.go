@@ -134,6 +134,7 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 	}
 	core.identity.settings = append(core.identity.settings, replica.Shared(cfg.StateMachine)...)
 	core.identity.rules = replica.RulesOf(cfg.StateMachine)
+	core.identity.limits = replica.FirstLimitsOf(cfg.StateMachine)
 	core.identity.replayed = func(v View) { n.view = v }
 	n.hand, n.detects = n.take, cfg.Detector != nil
 	n.clock = replica.NewSharedClock(cfg.Clock, simulator)

@@ -44,6 +44,12 @@ func (b *batch) prepend(e Entry) {
 	b.bytes += e.size()
 }
 
+// insertCommand puts an entry before all commands, and behind the entry that begins a term.
+func (b *batch) insertCommand(e Entry) {
+	b.entries = slices.Insert(b.entries, slices.IndexFunc(b.entries, func(e Entry) bool { return e.Origin != "" }), e)
+	b.bytes += e.size()
+}
+
 // appended empties the batch, whose entries now end the history at last.
 func (b *batch) appended(now time.Time, last uint64) {
 	clear(b.entries)
@@ -53,6 +59,7 @@ func (b *batch) appended(now time.Time, last uint64) {
 
 // appendBatch gives the batch's commands their places in the history: the head's "process update".
 func (c *Core) appendBatch() {
+	c.beginWithLimits()
 	c.time = max(c.time, c.wallTime())
 	for rest := c.batch.entries; len(rest) > 0; {
 		n, size := 0, 0

@@ -28,6 +28,7 @@ type identity struct {
 	settings []greeting.Setting // must be equal on all nodes
 	upgrade  replica.Upgrade
 	rules    replica.Upgrade
+	limits   replica.FirstLimits
 	source   rand.PCG // draws this node's identities
 
 	outdated bool // this node's disk does not count, see lost.go; durable
@@ -211,3 +212,14 @@ func (c *Core) replayFolder(record []byte) error {
 }
 
 var errJournal = errors.New("primarybackup: the journal belongs to another node; give each node its own folder")
+
+// beginWithLimits lets the primary of a new group put its limits before the first command. No caller waits for the ID 0.
+func (c *Core) beginWithLimits(stamp int64) {
+	if !c.identity.limits.Pending() {
+		return
+	}
+	founding := c.start == 1 && c.log.start == 0 && !slices.ContainsFunc(c.log.entries, func(e Entry) bool { return !e.Internal })
+	if command := c.identity.limits.Take(c.identity.gate.Peers, founding); command != nil && founding {
+		c.append(Entry{Time: stamp, Command: command})
+	}
+}

@@ -123,6 +123,7 @@ func Start(cfg Config) (*Node, error) {
 // Core to handle.
 func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 	core.identity.upgrade.On, core.silence.watched = true, core.cfg.Detector != nil
+	core.identity.limits = replica.FirstLimitsOf(core.cfg.StateMachine)
 	n = &Node{
 		cfg: core.cfg, waiting: map[uint64]*waiter{}, reading: map[uint64][]*waiter{}, seals: map[uint64][]chan Position{},
 		moved: make(chan struct{}), wanted: make(chan Change, 1),

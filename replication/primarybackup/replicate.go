@@ -139,6 +139,7 @@ func (c *Core) Propose(now time.Time, id uint64, stamp int64, command []byte) {
 		c.out.Emit(Rejected{id, err})
 		return
 	}
+	c.beginWithLimits(stamp)
 	c.append(Entry{ID: id, Time: stamp, Command: command})
 }
 

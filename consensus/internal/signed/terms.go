@@ -15,6 +15,8 @@ import (
 
 // Terms compares the settings and the limits of the replicas' state machines. No decision rests on f replicas or fewer.
 //   - If more than f peers announce other settings, a correct replica has other settings. This replica then refuses to work.
+//   - Until the log has limits, each replica decides by its own limits. So for a new replica the limits are such a setting, until it
+//     has met a quorum with the same limits.
 //   - If all replicas announce, all know the command that sets limits. If a quorum also has the limits of this replica, that
 //     command will get its votes. Only then may the runtime propose it, because a refused request blocks all later ones.
 //   - If all replicas announce, all can read the entry that begins an epoch.
@@ -36,8 +38,10 @@ type Terms struct {
 	unanimous bool   // replica.Unanimous was emitted
 	consent   replica.Consent
 	refusal   error
-	ruled     streak // all peers announce the same rules
-	agreed    bool   // replica.Agreed was emitted
+	seasoned  bool            // the replica has started on a log, or has met a quorum with its limits
+	rules     replica.Upgrade // only reports the peers without these rules
+	ruled     streak          // all peers announce the same rules
+	agreed    bool            // replica.Agreed was emitted
 
 	sessions    streak // as fitting, for the limits of the sessions
 	sessionsFit bool   // that streak is confirmed
@@ -86,6 +90,7 @@ const (
 // NewTerms returns the Terms of a replica. The application has applied nothing yet, and may be nil.
 func NewTerms(g *Group, me int, key ed25519.PrivateKey, app coterie.StateMachine, out *coterie.Outbox, wrap func([]byte) []byte) *Terms {
 	t, m := &Terms{group: g, key: key, me: me, out: out, wrap: wrap}, replica.Find(app)
+	t.rules = replica.RulesOf(app)
 	t.own.rules = uint64(max(m.Rules, 0))
 	if m.Settings != nil {
 		t.own.settings = m.Settings()
@@ -101,7 +106,8 @@ func NewTerms(g *Group, me int, key ed25519.PrivateKey, app coterie.StateMachine
 }
 
 // Start takes a number that no earlier incarnation of this replica had. It comes after the replay, and before Step and Ready.
-func (t *Terms) Start(incarnation uint64) {
+func (t *Terms) Start(incarnation uint64, hasLog bool) {
+	t.seasoned = hasLog
 	t.own.incarnation += incarnation
 	if t.jury != nil {
 		t.jury.Start()
@@ -222,7 +228,32 @@ func (t *Terms) compare(from int) {
 	others := slices.DeleteFunc(slices.Clone(t.peers), func(p termsPeer) bool { return p.mismatch == nil })
 	if len(others) > t.group.Faulty {
 		t.refusal = fmt.Errorf("call refused, because the settings of %d replicas differ: %w", len(others), others[0].mismatch)
+	} else if !t.seasoned {
+		t.compareFirstLimits()
 	}
+	t.rules.Report(func(string) []coterie.NodeID {
+		return t.peersWhere(func(p *termsPeer) bool { return p.said.rules != t.own.rules })
+	}, nil)
+}
+
+// compareFirstLimits decides on the refusal of a new replica.
+func (t *Terms) compareFirstLimits() {
+	equal := t.peersWhere(func(p *termsPeer) bool { return p.met > 0 && bytes.Equal(p.said.limits, t.own.limits) })
+	others := t.peersWhere(func(p *termsPeer) bool { return len(p.said.limits) > 0 && !bytes.Equal(p.said.limits, t.own.limits) })
+	t.seasoned = t.own.limits == nil || len(equal)+1 >= t.group.Quorum
+	if !t.seasoned && len(others) > t.group.Faulty {
+		t.refusal = fmt.Errorf("call refused, because the state machines of %q have other limits than this new replica: "+
+			"give all replicas the same Config, and restart the corrected replicas", others)
+	}
+}
+
+func (t *Terms) peersWhere(holds func(*termsPeer) bool) (ids []coterie.NodeID) {
+	for i := range t.peers {
+		if i != t.me && holds(&t.peers[i]) {
+			ids = append(ids, t.group.IDs[i])
+		}
+	}
+	return ids
 }
 
 // judge tells the runtime whether it may propose epochs, its rules, and its limits.
