@@ -20,7 +20,7 @@ type ledger struct {
 }
 
 type transaction struct {
-	key                string
+	key, value         string
 	participants       []id
 	committed, aborted []id
 	acknowledged       bool
@@ -81,16 +81,16 @@ func (d database) Abort(_ context.Context, tx txn.ID) error {
 	return nil
 }
 
-// read reports whether a transaction has committed the key at this node, or without this node.
-func (d database) read(_ context.Context, key string) (bool, error) {
+// read returns the newest value that a transaction has committed at this node, or without this node.
+func (d database) read(_ context.Context, key string) (value string, _ error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, t := range d.all {
 		if t.key == key && (slices.Contains(t.committed, d.id) || len(t.committed) > 0 && !slices.Contains(t.participants, d.id)) {
-			return true, nil
+			value = max(value, t.value)
 		}
 	}
-	return false, nil
+	return value, nil
 }
 
 // committer is a Node of a commit protocol.
@@ -102,7 +102,7 @@ type committer interface {
 
 // node runs each write as a transaction. Its participants are the coordinator and the nodes without a broken link.
 func (d database) node(g *group, c committer) *node {
-	write := func(ctx context.Context, key string, _ []byte) error {
+	write := func(ctx context.Context, key string, value []byte) error {
 		participants, began := append(without(g.connected(), d.id), d.id), txn.ID("")
 		err := c.Run(ctx, participants, func(_ context.Context, tx txn.ID) error {
 			d.mu.Lock()
@@ -110,7 +110,7 @@ func (d database) node(g *group, c committer) *node {
 			if earlier := d.all[tx]; earlier != nil { // a node without its journal may repeat an ID
 				d.all[tx+txn.ID(earlier.key)] = earlier
 			}
-			began, d.all[tx] = tx, &transaction{key: key, participants: participants}
+			began, d.all[tx] = tx, &transaction{key: key, value: brief(value), participants: participants}
 			return nil
 		})
 		d.update(began, func(t *transaction) { t.acknowledged = err == nil })
@@ -124,7 +124,8 @@ var twophaseAdapter = adapter{
 	start: func(p *process) (*node, error) {
 		d := databaseOf(p)
 		n, err := twophase.Start(twophase.Config{
-			ID: p.id, Peers: twophase.NewPeers(p.peers...), Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log,
+			ID: p.id, Peers: tuned(p, named, "Peers", twophase.NewPeers(p.peers...)), AcceptJournal: acceptJournal(p),
+			Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log,
 			PrepareTimeout: pick(p.setting != "", time.Second),
 		})
 		if err != nil {
@@ -148,7 +149,9 @@ var paxoscommitAdapter = adapter{
 		if p.setting == "Acceptors" {
 			acceptors = p.peers[1:2]
 		}
-		n, err := paxoscommit.Start(paxoscommit.Config{ID: p.id, Acceptors: acceptors, Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log})
+		n, err := paxoscommit.Start(paxoscommit.Config{
+			ID: p.id, Acceptors: acceptors, Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log, AcceptJournal: acceptJournal(p),
+		})
 		if err != nil {
 			return nil, err
 		}

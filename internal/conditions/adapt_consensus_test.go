@@ -1,12 +1,14 @@
 package conditions
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"errors"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/epaxos"
 	"github.com/coterie-go/coterie/consensus/hotstuff"
 	"github.com/coterie-go/coterie/consensus/mq"
@@ -18,7 +20,34 @@ import (
 	"github.com/coterie-go/coterie/replication/sealed"
 )
 
-var raftAdapter = adapter{name: "consensus/raft", has: replicated | procedure, settings: storeSettings, start: onReplica(openRaft)}
+var raftAdapter = adapter{
+	name: "consensus/raft", has: replicated | procedure, settings: storeSettings,
+	restore: recoverRaft,
+	start:   onReplica(openRaft),
+}
+
+// recoverRaft makes the newest copy a cluster of its own, and adds the other nodes with empty folders.
+func recoverRaft(g *group, ids []id) error {
+	newest := ids[len(ids)-1]
+	g.start(newest)
+	api := g.process(newest).node.api.(interface {
+		UnsafeRecover(context.Context, ...id) error
+	})
+	err := g.call(patience, func(ctx context.Context) error { return api.UnsafeRecover(ctx, newest) })
+	g.tuning |= restored
+	for _, n := range without(ids, newest) {
+		delete(g.folders, n)
+		g.start(n)
+		add := func(ctx context.Context) error {
+			if r, ok := api.(*raft.Node); ok {
+				return r.Reconfigure(ctx, raft.Change{Set: []raft.Member{{ID: n}}})
+			}
+			return api.(*embed.Node).Add(ctx, n, "")
+		}
+		err = cmp.Or(err, retry(patience, func() error { return g.call(attempt, add) }))
+	}
+	return err
+}
 
 func openRaft(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 	return raft.Start(raftConfig(p, sm))
@@ -27,6 +56,7 @@ func openRaft(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 // Package sealed has no Node, so it runs below Raft.
 var sealedAdapter = adapter{
 	name: "replication/sealed", has: raftAdapter.has, settings: storeSettings,
+	restore: recoverRaft,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 		secret, cfg := sha256.Sum256(nil), raftConfig(p, sm)
 		seal := sealed.Config{Keys: must(sealed.NewKeys(map[uint32][]byte{1: secret[:]})), Owner: p.id}
@@ -38,27 +68,18 @@ var sealedAdapter = adapter{
 func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 	cfg := raft.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
-		Seed: p.seed, Driver: driver(p), TrailingBytes: pick(p.small, smallLog), MaxMessageBytes: piece(p),
+		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog), MaxMessageBytes: piece(p, "MaxMessageBytes"),
+		Join: tuned(p, restored, "Join", true),
 	}
 	if p.mux == nil {
-		cfg.Driver.Forward = p.link(1)
+		cfg.Driver.Forward = tuned(p, usual, "Driver.Forward", p.link(1))
 	}
 	return cfg
 }
 
 var paxosAdapter = adapter{
 	name: "consensus/paxos", has: replicated | procedure, settings: append([]string{"Quorums", "Alpha"}, storeSettings...),
-	start: onReplica(func(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
-		cfg := paxos.Config{
-			ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
-			Seed: p.seed, Driver: driver(p), TrailingBytes: pick(p.small, smallLog), MaxMessageBytes: piece(p),
-			Alpha: pick(p.setting == "Alpha", 16),
-		}
-		if p.setting == "Quorums" {
-			cfg.Quorums = func([]id) (quorum.ReadWrite, error) { return onlyOne(p), nil }
-		}
-		return paxos.Start(cfg)
-	}),
+	start: onReplica(openPaxos),
 	replace: func(g *group, lost id) error {
 		g.start(lost)
 		reconfigure := func(ids []id) error {
@@ -72,6 +93,18 @@ var paxosAdapter = adapter{
 		}
 		return errors.Join(reconfigure(without(g.ids, lost)), reconfigure(g.ids))
 	},
+}
+
+func openPaxos(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
+	cfg := paxos.Config{
+		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
+		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog), MaxMessageBytes: piece(p, "MaxMessageBytes"),
+		Alpha: pick(p.setting == "Alpha", 16),
+	}
+	if p.setting == "Quorums" {
+		cfg.Quorums = func([]id) (quorum.ReadWrite, error) { return onlyOne(p), nil }
+	}
+	return paxos.Start(cfg)
 }
 
 // onlyOne returns the quorums in which one node decides alone: the first node that starts with the setting.
@@ -95,7 +128,7 @@ var epaxosAdapter = adapter{
 		}
 		n, err := epaxos.Start(epaxos.Config{
 			ID: p.id, Peers: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
-			Seed: p.seed, SnapshotBytes: pick[int64](p.small, smallLog),
+			Seed: p.seed, SnapshotBytes: tuned[int64](p, small, "SnapshotBytes", smallLog),
 		})
 		if err != nil {
 			return nil, err
@@ -140,8 +173,9 @@ var pbftAdapter = adapter{
 		keys, key := signing(p)
 		return pbft.Start(pbft.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
-			Log: p.log, Seed: p.seed, Driver: driver(p), SnapshotBytes: pick(p.small, smallLog), CheckpointInterval: pick(p.small, 4),
-			MaxBatchBytes: piece(p), SnapshotChunkBytes: piece(p), Rejoin: p.setting == "Rejoin",
+			Log: p.log, Seed: p.seed, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), CheckpointInterval: tuned(p, small, "CheckpointInterval", 4),
+			MaxBatchBytes: piece(p, "MaxBatchBytes"), SnapshotChunkBytes: piece(p, "SnapshotChunkBytes"),
+			Rejoin: p.setting == "Rejoin", AcceptJournal: acceptJournal(p),
 		})
 	}),
 	replace: func(g *group, lost id) error {
@@ -166,7 +200,8 @@ var hotstuffAdapter = adapter{
 		keys, key := signing(p)
 		return hotstuff.Start(hotstuff.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
-			Log: p.log, Driver: driver(p), SnapshotBytes: pick(p.small, smallLog), MaxBatchBytes: piece(p),
+			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), MaxBatchBytes: piece(p, "MaxBatchBytes"),
+			AcceptJournal: acceptJournal(p),
 		})
 	}),
 }
@@ -177,7 +212,8 @@ var tendermintAdapter = adapter{
 		keys, key := signing(p)
 		return tendermint.Start(tendermint.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
-			Log: p.log, Driver: driver(p), SnapshotBytes: pick(p.small, smallLog), MaxBatchBytes: piece(p),
+			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), MaxBatchBytes: piece(p, "MaxBatchBytes"),
+			AcceptJournal: acceptJournal(p),
 		})
 	}),
 }

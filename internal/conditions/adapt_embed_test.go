@@ -3,7 +3,7 @@ package conditions
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +17,7 @@ import (
 // embedAdapter gives all nodes Found and Join. A write commits a key and a message.
 var embedAdapter = adapter{
 	name: "consensus/embed", has: replicated | waits | further | procedure, settings: append([]string{alone}, storeSettings...),
+	restore: recoverRaft,
 	start: either(startEmbed, func(p *process) (*node, error) {
 		p.otherMachine = false // the other machine is a kv.Store by itself
 		return kvAdapter.start(p)
@@ -33,7 +34,8 @@ func startEmbed(p *process) (*node, error) {
 		ID: p.id, Peers: p.addresses(), Found: true, Join: true, Transport: p.link(0), Log: p.log, KV: storeConfig(p),
 		Raft: func(cfg *raft.Config) {
 			cfg.Journal, cfg.Snapshots, cfg.Seed, cfg.Driver = p.disk, p.disk, p.seed, driver(p)
-			cfg.TrailingBytes, cfg.MaxMessageBytes = pick(p.small, smallLog), piece(p)
+			cfg.TrailingBytes = tuned(p, small, "TrailingBytes", smallLog)
+			cfg.MaxMessageBytes = piece(p, "MaxMessageBytes")
 			cfg.Driver.Event = func(_ time.Time, event any) {
 				if l, ok := event.(consensus.Leader); ok {
 					leader.Store(l.ID)
@@ -45,6 +47,7 @@ func startEmbed(p *process) (*node, error) {
 		return nil, err
 	}
 	n := keysNode(e.Replica(), e.KV())
+	n.api = e
 	n.leader = func() id { return leader.Load().(id) }
 	n.close = func() error { return e.Shutdown(context.Background()) }
 	n.err = func() error {
@@ -56,10 +59,7 @@ func startEmbed(p *process) (*node, error) {
 		}
 	}
 	n.write = func(ctx context.Context, key string, value []byte) error { return placeOrder(ctx, e, key, value) }
-	n.list = withMessages(p, e, n.list)
-	n.remove = func(ctx context.Context, key string) error {
-		return errors.Join(e.Queues().DeleteKey(ctx, orders.Name, key), second(e.KV().Delete(ctx, kv.Key(key))))
-	}
+	n.list = withMessages(e, n.list)
 	n.wait = func(ctx context.Context) error {
 		if err := e.Queues().Declare(ctx, mq.Queue{Name: "empty", Topics: []string{"empty"}}); err != nil {
 			return err
@@ -80,7 +80,7 @@ func startEmbed(p *process) (*node, error) {
 // placeOrder commits a key and a message. The first order of a group declares the log.
 func placeOrder(ctx context.Context, e *embed.Node, key string, value []byte) error {
 	txn := kv.Txn{Then: []kv.Op{kv.Put{Key: key, Value: value}}}
-	batch := mq.Batch{Publish: []mq.Message{{Topic: orders.Topics[0], Key: key, Body: tiny}}}
+	batch := mq.Batch{Publish: []mq.Message{{Topic: orders.Topics[0], Key: key, Body: []byte(brief(value))}}}
 	if _, err := e.Commit(ctx, txn, batch); !errors.Is(err, mq.ErrUnrouted) {
 		return err
 	}
@@ -90,22 +90,26 @@ func placeOrder(ctx context.Context, e *embed.Node, key string, value []byte) er
 	return second(e.Commit(ctx, txn, batch))
 }
 
-// withMessages lists only the keys that have their message. A message without its key is a wrong result.
-func withMessages(p *process, e *embed.Node, list func(context.Context) ([]string, error)) func(context.Context) ([]string, error) {
-	return func(ctx context.Context) (both []string, _ error) {
-		records, err := e.Queues().Read(ctx, mq.Read{Log: orders.Name, Max: mq.MaxBatch})
-		if err != nil && !errors.Is(err, mq.ErrNotFound) {
-			return nil, err
-		}
+// withMessages checks that each value has its message. A delete leaves the message alone.
+func withMessages(e *embed.Node, list func(context.Context) (map[string]string, error)) func(context.Context) (map[string]string, error) {
+	return func(ctx context.Context) (map[string]string, error) {
 		keys, err := list(ctx)
 		if err != nil {
 			return nil, err
 		}
+		records, err := e.Queues().Read(ctx, mq.Read{Log: orders.Name, Max: mq.MaxBatch})
+		if except(err, mq.ErrNotFound) != nil {
+			return nil, err
+		}
+		messages := map[string]string{}
 		for _, r := range records {
-			if both = append(both, r.Key); !slices.Contains(keys, r.Key) {
-				p.group.trial.wrong("%s has the message of %q without the key", p.id, r.Key)
+			messages[r.Key] = string(r.Body)
+		}
+		for key, value := range keys {
+			if key != "busy" && messages[key] != value { // only an error, because a write may come between the two reads
+				return nil, fmt.Errorf("%q has the value %q, and the message %q", key, value, messages[key])
 			}
 		}
-		return both, nil
+		return keys, nil
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,12 +23,12 @@ type guarded struct {
 	mu      sync.Mutex
 	newest  uint64
 	holders map[uint64]any // by token
-	keys    map[string]bool
+	keys    map[string]string
 	tries   atomic.Int32
 }
 
 func guardedOf(p *process) *guarded {
-	return beside(p, func() *guarded { return &guarded{holders: map[uint64]any{}, keys: map[string]bool{}} })
+	return beside(p, func() *guarded { return &guarded{holders: map[uint64]any{}, keys: map[string]string{}} })
 }
 
 // enter calls f unless the token is old. A token with two holders is a wrong result.
@@ -50,15 +49,15 @@ func (r *guarded) enter(p *process, holder any, token uint64, f func()) error {
 // node writes and reads the keys inside the function locked.
 func (r *guarded) node(locked func(context.Context, func()) error) *node {
 	return &node{
-		write: func(ctx context.Context, key string, _ []byte) error {
-			return locked(ctx, func() { r.keys[key] = true })
+		write: func(ctx context.Context, key string, value []byte) error {
+			return locked(ctx, func() { r.keys[key] = brief(value) })
 		},
-		read: func(ctx context.Context, key string) (found bool, err error) {
+		read: func(ctx context.Context, key string) (found string, err error) {
 			err = locked(ctx, func() { found = r.keys[key] })
 			return found, err
 		},
-		list: func(ctx context.Context) (keys []string, err error) {
-			err = locked(ctx, func() { keys = slices.Collect(maps.Keys(r.keys)) })
+		list: func(ctx context.Context) (keys map[string]string, err error) {
+			err = locked(ctx, func() { keys = maps.Clone(r.keys) })
 			return keys, err
 		},
 	}
@@ -79,6 +78,8 @@ func lockNode(p *process, l locker, epochs bool) *node {
 			return err
 		}
 		defer lease.Release(ctx)
+		r.enter(p, lease, lease.Token(), func() {})
+		time.Sleep(time.Millisecond) // a second holder would outdate the token meanwhile
 		if err = r.enter(p, lease, lease.Token(), f); err != nil && !epochs {
 			p.group.trial.wrong("%s gets an old token: %v", p.id, err)
 		}
@@ -132,6 +133,7 @@ var centralizedAdapter = adapter{
 // leasedAdapter runs the locks on a kv.Store on Raft.
 var leasedAdapter = adapter{
 	name: "lock/leased", has: locks | wallClock | procedure, settings: []string{"TTL"},
+	restore: recoverRaft,
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		r, err := openRaft(p, s)
@@ -141,6 +143,7 @@ var leasedAdapter = adapter{
 		l := must(leased.New(leased.Config{Replica: kv.Watchable(r, s.Store), TTL: pick(p.setting == "TTL", 3*time.Second)}))
 		n := lockNode(p, l, false)
 		n.close = func() error { return errors.Join(l.Close(), r.Close()) }
+		n.api = r
 		n.err, n.leader = r.Err, func() id { return r.Status().Leader }
 		return n, nil
 	},
@@ -195,7 +198,8 @@ var ringAdapter = adapter{
 	}),
 }
 
-// A write gives the Fence the token 2 for a key, and a read finds out whether it refuses the token 1. A Fence has no Close.
+// A write gives the Fence a new token for a key. A read returns the value of the oldest token that the Fence accepts.
+// A Fence has no Close.
 var fenceAdapter = adapter{
 	name: "lock", size: 1, has: journal | kinds, settings: []string{"Retain"},
 	start: either(func(p *process) (*node, error) {
@@ -203,12 +207,24 @@ var fenceAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
+		type issued struct {
+			last   atomic.Uint64
+			values backing
+		}
+		tokens := beside(p, func() *issued { return new(issued) })
 		return &node{
 			close: func() error { p.disk.change(func() { p.disk.fault = errKilled }); return nil },
-			write: func(_ context.Context, key string, _ []byte) error { return f.Check(key, 2) },
-			read: func(_ context.Context, key string) (bool, error) {
-				err := f.Check(key, 1)
-				return errors.Is(err, lock.ErrStale), pick(!errors.Is(err, lock.ErrStale), err)
+			write: func(_ context.Context, key string, value []byte) error {
+				token := tokens.last.Add(1)
+				tokens.values.set(fmt.Sprint(token), value)
+				return f.Check(key, token)
+			},
+			read: func(_ context.Context, key string) (string, error) {
+				token := f.Seen(key)
+				if token > 1 && f.Check(key, token-1) == nil {
+					p.group.trial.wrong("the fence accepts the token %d after %d", token-1, token)
+				}
+				return tokens.values.get(fmt.Sprint(token)), nil
 			},
 		}, nil
 	}, startMVCC),

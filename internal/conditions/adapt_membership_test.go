@@ -1,12 +1,12 @@
 package conditions
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,15 +31,22 @@ func living[T any](members []membership.Member[T]) (ids []id) {
 	return ids
 }
 
-// The metadata of a swim member are the keys that it has written, and its newest value. Each group has its own AES key.
+// The metadata of a swim member are the keys that it has written, and its newest value.
 var swimAdapter = adapter{
-	name: "membership/swim", has: peers | state | values | eventual, settings: []string{"ProbeInterval"},
+	name: "membership/swim", largest: 64 << 10, has: peers | state | values | eventual, settings: []string{"ProbeInterval"},
 	start: func(p *process) (*node, error) {
 		var mu sync.Mutex
-		meta := func(value []byte) []byte { return append([]byte(";"+strings.Join(p.disk.notes(), ";")+";"), value...) }
+		meta := func(value []byte) []byte {
+			var all []byte
+			for key, noted := range p.disk.notes() {
+				all = fmt.Appendf(all, "%s=%s;", key, noted)
+			}
+			return append(all, value...)
+		}
 		secret := sha256.Sum256([]byte(p.group.name))
 		n, err := swim.Start(swim.Config{
-			ID: p.id, Seeds: without(p.peers, p.id), Meta: meta(nil), Keys: [][]byte{secret[:]}, Transport: p.link(0), Log: p.log,
+			ID: p.id, Seeds: without(p.peers, p.id), Meta: meta(nil), Keys: tuned(p, named, "Keys", [][]byte{secret[:]}),
+			Transport: p.link(0), Log: p.log,
 			Seed: p.seed, ProbeInterval: pick(p.setting != "", 2*time.Second),
 		})
 		if err != nil {
@@ -50,18 +57,21 @@ var swimAdapter = adapter{
 			write: func(ctx context.Context, key string, value []byte) error {
 				mu.Lock()
 				defer mu.Unlock()
-				p.disk.note(key)
+				p.disk.note(key, brief(value))
 				return n.Update(ctx, meta(value))
 			},
-			read: func(_ context.Context, key string) (bool, error) {
-				has := func(m membership.Member[[]byte]) bool { return bytes.Contains(m.Meta, []byte(";"+key+";")) }
-				return slices.ContainsFunc(n.Members(), has), nil
+			read: func(_ context.Context, key string) (string, error) {
+				var found string
+				for _, m := range n.Members() {
+					found = max(found, newest(string(m.Meta), key))
+				}
+				return found, nil
 			},
 		}, nil
 	},
 }
 
-// A scuttlebutt node saves nothing, so the application sets its keys again after a restart. Values are cut to the limit.
+// A scuttlebutt node saves nothing, so the application sets its keys again after a restart. Values lose their padding.
 var scuttlebuttAdapter = adapter{
 	name: "membership/scuttlebutt", has: peers | state | eventual, settings: []string{"MaxPacket"},
 	start: func(p *process) (*node, error) {
@@ -71,16 +81,18 @@ var scuttlebuttAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
+		var mu sync.Mutex
 		write := func(ctx context.Context, key string, value []byte) error {
-			p.disk.note(key)
-			return n.Set(ctx, key, string(value[:min(len(value), 400)]))
+			mu.Lock()
+			defer mu.Unlock()
+			return n.Set(ctx, key, p.disk.note(key, brief(value)))
 		}
-		for _, key := range p.disk.notes() {
-			write(context.Background(), key, tiny)
+		for key, value := range p.disk.notes() {
+			write(context.Background(), key, []byte(value))
 		}
-		return &node{close: n.Close, write: write, read: func(ctx context.Context, key string) (bool, error) {
+		return &node{close: n.Close, write: write, read: func(ctx context.Context, key string) (string, error) {
 			found, err := n.Values(ctx, key)
-			return len(found) > 0, err
+			return slices.Max(slices.AppendSeq([]string{""}, maps.Values(found))), err
 		}}, nil
 	},
 }
@@ -89,11 +101,11 @@ var rumourAdapter = adapter{
 	name: "replication/broadcast/gossip", has: peers | values | eventual, settings: []string{"Mode", "MaxMessage"},
 	start: func(p *process) (*node, error) {
 		n, err := gossip.Start(gossip.Config{
-			ID: p.id, Peers: p.peers, Group: p.group.name, Transport: p.link(0), Log: p.log, Seed: p.seed,
-			MaxBytes:   pick(p.small, 4*smallLog),
+			ID: p.id, Peers: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
+			MaxBytes:   tuned(p, small, "MaxBytes", 4*smallLog),
 			Mode:       cmp.Or(pick(p.setting == "Mode", gossip.Lazy), gossip.PushPull),
-			MaxMessage: cmp.Or(pick(p.setting == "MaxMessage", 1<<10), pick(p.small, 2*smallLog)),
-			Handle:     func(d gossip.Delivered) { p.disk.note(keyOf(d.Payload)) },
+			MaxMessage: cmp.Or(pick(p.setting == "MaxMessage", 1<<10), tuned(p, small, "MaxMessage", 2*smallLog)),
+			Handle:     func(d gossip.Delivered) { p.disk.note(split(d.Payload)) },
 		})
 		if err != nil {
 			return nil, err
@@ -103,7 +115,7 @@ var rumourAdapter = adapter{
 			write: func(ctx context.Context, key string, value []byte) error {
 				return second(n.Broadcast(ctx, message(key, value)))
 			},
-			read: func(_ context.Context, key string) (bool, error) { return p.disk.noted(key), n.Err() },
+			read: func(_ context.Context, key string) (string, error) { return p.disk.noted(key), n.Err() },
 		}, nil
 	},
 }
@@ -113,25 +125,25 @@ var heartbeatAdapter = adapter{
 	name: "membership/heartbeat", has: peers, settings: []string{"Interval", alone},
 	start: func(p *process) (*node, error) {
 		n, err := heartbeat.Start(heartbeat.Config{
-			ID: p.id, Members: p.peers, Group: p.group.name, Transport: p.link(0), Log: p.log, Seed: p.seed,
+			ID: p.id, Members: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
 			Interval: pick(p.setting == "Interval", 100*time.Millisecond),
 		})
 		if err != nil {
 			return nil, err
 		}
-		keys := beside(p, func() *sync.Map { return new(sync.Map) })
+		keys := backingOf(p)
 		var closed atomic.Bool
 		return &node{
 			close: func() error { closed.Store(true); return n.Close() },
 			alive: func() []id { return living(n.Members()) },
-			write: func(_ context.Context, key string, _ []byte) error {
+			write: func(_ context.Context, key string, value []byte) error {
 				if closed.Load() || !n.Report().Majority { // Report returns no error
 					return coterie.ErrNoQuorum
 				}
-				keys.Store(key, true)
+				keys.set(key, value)
 				return nil
 			},
-			read: func(_ context.Context, key string) (bool, error) { _, ok := keys.Load(key); return ok, nil },
+			read: func(_ context.Context, key string) (string, error) { return keys.get(key), nil },
 		}, nil
 	},
 }
@@ -140,27 +152,33 @@ var heartbeatAdapter = adapter{
 var merkleAdapter = adapter{
 	name: "replication/merkle", has: peers | state | eventual | further, settings: []string{"Resend"},
 	start: func(p *process) (*node, error) {
-		tree := must(merkle.New(merkle.Config{Hash: merkle.SHA256, Secret: []byte(p.group.name)}))
-		for _, key := range p.disk.notes() {
-			tree.Set(key, nil)
+		tree := must(merkle.New(merkle.Config{
+			Hash: tuned(p, named, "Hash", merkle.SHA256), Secret: tuned(p, named, "Secret", []byte(p.group.name)),
+		}))
+		for key, value := range p.disk.notes() {
+			tree.Set(key, []byte(value))
 		}
 		var n atomic.Pointer[merkle.Node]
-		write := func(ctx context.Context, key string, _ []byte) error {
-			return n.Load().Update(ctx, func(t *merkle.Tree) { t.Set(key, nil); p.disk.note(key) })
+		write := func(ctx context.Context, key string, value []byte) error {
+			return n.Load().Update(ctx, func(t *merkle.Tree) { t.Set(key, []byte(p.disk.note(key, brief(value)))) })
 		}
 		others := without(p.peers, p.id)
 		n.Store(must(merkle.Start(merkle.SyncConfig{
-			Tree: tree, Peers: others, Interval: 500 * time.Millisecond, Transport: p.link(0), Log: p.log, Seed: p.seed,
+			Tree: tree, Peers: others, Interval: tuned(p, usual, "Interval", 500*time.Millisecond),
+			Transport: p.link(0), Log: p.log, Seed: p.seed,
 			Resend: pick(p.setting != "", time.Second),
-			Found: func(_ id, differences []merkle.Difference) {
+			Found: func(peer id, differences []merkle.Difference) {
+				theirs := p.socket.diskOf(peer)
 				for _, d := range differences {
-					go write(p.group.trial.ctx, d.Key, nil)
+					if theirs != nil {
+						go write(p.group.trial.ctx, d.Key, []byte(theirs.noted(d.Key)))
+					}
 				}
 			},
 		})))
 		return &node{
 			close: n.Load().Close, write: write,
-			read: func(_ context.Context, key string) (bool, error) { return p.disk.noted(key), nil },
+			read: func(_ context.Context, key string) (string, error) { return p.disk.noted(key), nil },
 			calls: map[string]func(context.Context) error{"Sync": func(ctx context.Context) error {
 				_, _, err := n.Load().Sync(ctx, others[0])
 				return err

@@ -1,6 +1,7 @@
 package conditions
 
 import (
+	"bytes"
 	"context"
 	"encoding"
 	"errors"
@@ -39,7 +40,7 @@ type master struct {
 func (m master) call(ctx context.Context, f func()) error {
 	g := m.from.group
 	time.Sleep(2 * g.delay)
-	if !slices.Contains(g.reachable(), m.from.id) {
+	if !slices.Contains(g.reachable(), m.from.id) || g.isSevered() {
 		return errors.Join(coterie.ErrNoQuorum, ctx.Err())
 	}
 	m.mu.Lock()
@@ -82,7 +83,7 @@ var chainAdapter = adapter{
 		return chain.Start(chain.Config{
 			ID: p.id, View: chain.View{Epoch: 1, Chain: p.peers}, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Seed: p.seed, Clock: p.clock, Master: master{shared, p}, Join: true, Detector: detector,
-			SnapshotBytes: pick(p.small, 4*smallLog), MaxCommandBytes: piece(p),
+			SnapshotBytes: tuned(p, small, "SnapshotBytes", 4*smallLog), MaxCommandBytes: piece(p, "MaxCommandBytes"),
 		})
 	}),
 }
@@ -94,8 +95,8 @@ var backupAdapter = adapter{
 		return primarybackup.Start(primarybackup.Config{
 			ID: p.id, Initial: primarybackup.View{Epoch: 1, Primary: p.peers[0], Backups: p.peers[1:]}, StateMachine: sm,
 			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock,
-			Master: master{shared, p}, Detector: detector, SnapshotBytes: pick(p.small, smallLog), RetainBytes: pick(p.small, smallLog),
-			MaxMessageBytes: piece(p),
+			Master: master{shared, p}, Detector: detector, SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), RetainBytes: tuned(p, small, "RetainBytes", smallLog),
+			MaxMessageBytes: piece(p, "MaxMessageBytes"),
 		})
 	}),
 }
@@ -107,13 +108,15 @@ var abdAdapter = adapter{
 		if p.setting == "System" {
 			system = onlyOne(p)
 		}
-		n, err := abd.Start(abd.Config{ID: p.id, System: system, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed})
+		n, err := abd.Start(abd.Config{
+			ID: p.id, System: system, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, AcceptJournal: acceptJournal(p),
+		})
 		if err != nil {
 			return nil, err
 		}
-		return &node{close: n.Close, err: n.Err, write: n.Write, read: func(ctx context.Context, key string) (bool, error) {
+		return &node{close: n.Close, err: n.Err, write: n.Write, read: func(ctx context.Context, key string) (string, error) {
 			value, err := n.Read(ctx, key)
-			return len(value) > 0, err
+			return brief(value), err
 		}}, nil
 	},
 }
@@ -123,11 +126,12 @@ func ringOf(ids []id) *hashring.Table[id] {
 }
 
 var leaderlessAdapter = adapter{
-	name: "replication/leaderless", has: peers | journal | state | values | wallClock | procedure, settings: []string{"N"},
+	name: "replication/leaderless", has: peers | journal | state | values | wallClock | regular | procedure, settings: []string{"N"},
 	start: func(p *process) (*node, error) {
 		n, err := leaderless.Start(leaderless.Config{
-			ID: p.id, Ring: ringOf(p.peers), N: pick(p.setting == "N", 1) + pick(p.small, len(p.peers)), // row 9 takes two faults
-			Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock, MaxHintBytes: pick(p.small, smallLog),
+			ID: p.id, Ring: ringOf(p.peers), N: pick(p.setting == "N", 1) + tuned(p, replaced, "N", 5), // row 9 takes two faults
+			AcceptJournal: acceptJournal(p),
+			Transport:     p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock, MaxHintBytes: tuned(p, small, "MaxHintBytes", smallLog),
 			Merge: func(_ string, a, b []byte) []byte { return []byte(max(string(a), string(b))) },
 		})
 		if err != nil {
@@ -137,9 +141,16 @@ var leaderlessAdapter = adapter{
 		return &node{
 			close: n.Close, err: n.Err, api: n,
 			write: func(ctx context.Context, key string, value []byte) error { return c.Put(ctx, key, value, nil) },
-			read: func(ctx context.Context, key string) (bool, error) {
+			read: func(ctx context.Context, key string) (string, error) {
 				value, err := c.Get(ctx, key)
-				return len(value.Siblings) > 0, err
+				return brief(bytes.Join(value.Siblings, nil)), err
+			},
+			remove: func(ctx context.Context, key string) error {
+				value, err := c.Get(ctx, key)
+				if err != nil || len(value.Siblings) == 0 {
+					return err
+				}
+				return c.Delete(ctx, key, value.Context)
 			},
 		}, nil
 	},
@@ -165,16 +176,27 @@ func replaceInRing(g *group, lost id) error {
 	}
 	return errors.Join(place(before, after), onAll(func(ctx context.Context, n *leaderless.Node) error {
 		s, err := n.Status(ctx)
-		return errors.Join(err, n.Sync(ctx), pick(len(s.SyncedWith) < len(g.up())-1, errMissing))
+		return errors.Join(err, n.Sync(ctx), pick(len(s.SyncedWith) < len(g.up())-1, errors.New("a peer has not synced")))
 	}), place(after, before), place(after, nil))
 }
 
 // message joins a key and a value for packages that carry plain bytes.
 func message(key string, value []byte) []byte { return append([]byte(key+"="), value...) }
 
-func keyOf(message []byte) string {
-	key, _, _ := strings.Cut(string(message[:min(len(message), 64)]), "=")
-	return strings.Clone(key)
+// split returns the key and the brief value of a message.
+func split(message []byte) (key, value string) {
+	k, v, _ := bytes.Cut(message, []byte("="))
+	return string(k), brief(v)
+}
+
+// newest returns the greatest value of a key in a text of messages that have semicolons between them.
+func newest(text, key string) (value string) {
+	for m := range strings.SplitSeq(text, ";") {
+		if v, found := strings.CutPrefix(m, key+"="); found {
+			value = max(value, v)
+		}
+	}
+	return value
 }
 
 // A broadcast counts as acknowledged when its sender has delivered it.
@@ -189,10 +211,16 @@ var broadcastAdapter = adapter{
 		n, err := broadcast.Start(broadcast.Config{
 			ID: p.id, Peers: p.peers, Order: order, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed,
 			FormerPeers: *beside(p, func() *[][]id { return new([][]id) }),
-			MaxMessage:  pick(p.small, 2*smallLog), MaxBytes: pick(p.small, 5*smallLog*len(p.peers)),
+			MaxMessage:  tuned(p, small, "MaxMessage", 2*smallLog), MaxBytes: tuned(p, small, "MaxBytes", 5*smallLog*len(p.peers)),
 			Handle: func(event any) {
 				if d, ok := event.(broadcast.Delivered); ok {
-					if p.disk.note(keyOf(d.Payload)); d.From == p.id {
+					key, value := split(d.Payload)
+					if order == broadcast.Total { // the nodes then agree only if they deliver in one order
+						p.disk.change(func() { p.disk.keys[key] = value })
+					} else {
+						p.disk.note(key, value)
+					}
+					if d.From == p.id {
 						own.Store(d.Number, true)
 					}
 				}
@@ -203,7 +231,7 @@ var broadcastAdapter = adapter{
 		}
 		return &node{
 			close: n.Close, err: n.Err,
-			read: func(_ context.Context, key string) (bool, error) { return p.disk.noted(key), n.Err() },
+			read: func(_ context.Context, key string) (string, error) { return p.disk.noted(key), n.Err() },
 			write: func(ctx context.Context, key string, value []byte) error {
 				number, err := n.Broadcast(ctx, message(key, value))
 				for pause := time.Millisecond; err == nil; pause += pause / 4 {
@@ -222,12 +250,23 @@ var broadcastAdapter = adapter{
 			},
 		}, nil
 	},
+	restore: func(g *group, ids []id) error { // a new group, on the application's state from the newest copy
+		fresh := emptyFolder()
+		fresh.keys = g.folders[ids[len(ids)-1]].keys
+		for _, n := range ids {
+			g.folders[n] = fresh
+		}
+		g.start(ids...)
+		return nil
+	},
 	replace: func(g *group, lost id) error {
 		running := g.up()
 		g.kill(running...)
 		*g.outside.(*[][]id) = [][]id{g.ids}
 		g.ids = append(without(g.ids, lost), "z")
-		g.locked(func() { g.acked = nil }) // a new member gets only the later messages
+		fresh := emptyFolder()
+		fresh.keys = g.folders[running[0]].keys // a new member gets only the later messages, so the application copies its state
+		g.folders["z"] = fresh
 		for _, n := range append(running, "z") {
 			if err := g.try(n); err != nil {
 				return err
@@ -243,7 +282,7 @@ var crdtAdapter = adapter{
 		var registers crdt.ORMap[string, crdt.MVRegister[string]]
 		n, err := gossip.Start(gossip.Config{
 			ID: p.id, Peers: without(p.peers, p.id), State: gossip.State(&registers), Transport: p.link(0), Journal: p.disk, Log: p.log,
-			Seed: p.seed, LogBytes: pick(p.small, smallLog) + pick(p.setting == "LogBytes", 1), CompactBytes: pick(p.small, smallLog),
+			Seed: p.seed, LogBytes: tuned(p, small, "LogBytes", smallLog) + pick(p.setting == "LogBytes", 1), CompactBytes: tuned(p, small, "CompactBytes", smallLog),
 		})
 		if err != nil {
 			return nil, err
@@ -255,11 +294,27 @@ var crdtAdapter = adapter{
 					return registers.Update(key, func(r *crdt.MVRegister[string]) crdt.MVRegister[string] { return r.Set(p.id, string(value)) }), nil
 				})
 			},
-			read: func(ctx context.Context, key string) (found bool, err error) {
-				err = n.View(ctx, func() { found = registers.Contains(key) })
+			read: func(ctx context.Context, key string) (found string, err error) {
+				err = n.View(ctx, func() {
+					r, _ := registers.Get(key)
+					found = brief([]byte(slices.Max(append(r.Values(), ""))))
+				})
 				return found, err
 			},
+			remove: func(ctx context.Context, key string) error {
+				return n.Update(ctx, func() (encoding.BinaryMarshaler, error) { return registers.Remove(key), nil })
+			},
 		}, nil
+	},
+	restore: func(g *group, ids []id) error { // the newest copy fills nodes with new names
+		newest := ids[len(ids)-1]
+		g.start(newest)
+		g.ids = []id{newest, "y", "z"}
+		defer g.start("y", "z")
+		return g.ask(newest, func(ctx context.Context, at *node) error {
+			n := at.api.(*gossip.Node)
+			return errors.Join(n.Evict(ctx, ids[0]), n.Evict(ctx, ids[1]), n.Join(ctx, "y"), n.Join(ctx, "z"))
+		})
 	},
 	replace: func(g *group, lost id) error {
 		g.ids = append(without(g.ids, lost), "z")
@@ -276,10 +331,10 @@ var crdtAdapter = adapter{
 var dgcAdapter = adapter{
 	name: "replication/dgc", has: peers | journal | eventual | direct | further, settings: []string{"Method", alone},
 	start: func(p *process) (*node, error) {
-		objects := beside(p, func() *sync.Map { return new(sync.Map) }) // from a key to its dgc.ID, and back
+		objects := beside(p, func() *sync.Map { return new(sync.Map) }) // from a dgc.ID to its key and value
 		n, err := dgc.Start(dgc.Config{
-			ID: p.id, Members: p.peers, Group: p.group.name, Method: pick(p.setting == "Method", dgc.Generational),
-			Transport: p.link(0), Journal: p.disk, Log: p.log,
+			ID: p.id, Members: p.peers, Group: groupName(p), Method: pick(p.setting == "Method", dgc.Generational),
+			Transport: p.link(0), Journal: p.disk, Log: p.log, AcceptJournal: acceptJournal(p),
 			Handle: func(event any) {
 				if freed, ok := event.(dgc.Freed); ok {
 					p.group.trial.wrong("%v is freed while nodes hold it", freed.Object)
@@ -289,7 +344,7 @@ var dgcAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
-		write := func(ctx context.Context, key string, _ []byte) error {
+		write := func(ctx context.Context, key string, value []byte) error {
 			var object dgc.ID
 			err := n.Do(ctx, func(c *dgc.Core) (err error) {
 				object = c.Create()
@@ -301,15 +356,20 @@ var dgcAdapter = adapter{
 			if err != nil {
 				return err
 			}
-			if earlier, taken := objects.LoadOrStore(object, key); taken {
+			if earlier, taken := objects.LoadOrStore(object, key+"="+brief(value)); taken {
 				p.group.trial.wrong("the object of %q gets the ID of the live object of %q", key, earlier)
 			}
-			objects.Store(key, object)
 			return nil
 		}
-		read := func(ctx context.Context, key string) (found bool, err error) {
-			object, _ := objects.Load(key)
-			err = n.Do(ctx, func(c *dgc.Core) error { found = object != nil && c.Roots()[object.(dgc.ID)] > 0; return nil })
+		read := func(ctx context.Context, key string) (found string, err error) {
+			err = n.Do(ctx, func(c *dgc.Core) error {
+				for object := range c.Roots() {
+					if m, known := objects.Load(object); known {
+						found = max(found, newest(m.(string), key))
+					}
+				}
+				return nil
+			})
 			return found, err
 		}
 		sweep := func(ctx context.Context) error {

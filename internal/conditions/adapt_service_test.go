@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc/access"
 )
 
-// backing is the database behind a cache or a server. It is beside the nodes, and keeps only the keys.
+// backing is the database behind a cache or a server. It is beside the nodes, and keeps the values without their padding.
 type backing struct {
 	keys   sync.Map
 	master views // of a fleet
@@ -23,24 +23,31 @@ func backingOf(p *process) *backing {
 	return beside(p, func() *backing { return &backing{master: views{StateMachine: new(fleet.Master)}} })
 }
 
+func (b *backing) set(key string, value []byte) { b.keys.Store(key, brief(value)) }
+
+func (b *backing) get(key string) string {
+	value, _ := b.keys.Load(key)
+	text, _ := value.(string)
+	return text
+}
+
 // load never answers for the key stuck.
 func (b *backing) load(ctx context.Context, key string) ([]byte, error) {
 	if key == stuck {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	_, found := b.keys.Load(key)
-	return tiny, pick(!found, cache.ErrNotFound)
+	value := b.get(key)
+	return []byte(value), pick(value == "", cache.ErrNotFound)
 }
 
 func (b *backing) Load(context.Context, []string) (map[string][]byte, error) {
 	panic("Config.Load is set")
 }
-func (b *backing) Delete(context.Context, []string) error { panic("no scenario deletes") }
 
 func (b *backing) Store(_ context.Context, values map[string][]byte) error {
-	for key := range values {
-		b.keys.Store(key, true)
+	for key, value := range values {
+		b.set(key, value)
 	}
 	return nil
 }
@@ -56,9 +63,9 @@ func cacheNode(c cached) *node {
 	return &node{
 		close: c.Close, write: c.Set,
 		wait: func(ctx context.Context) error { return second(c.Get(ctx, stuck)) },
-		read: func(ctx context.Context, key string) (bool, error) {
-			_, err := c.Get(ctx, key)
-			return err == nil, pick(!errors.Is(err, cache.ErrNotFound), err)
+		read: func(ctx context.Context, key string) (string, error) {
+			value, err := c.Get(ctx, key)
+			return brief(value), except(err, cache.ErrNotFound)
 		},
 	}
 }
@@ -75,7 +82,9 @@ var cacheAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
-		return cacheNode(c), nil
+		n := cacheNode(c)
+		n.remove = c.Delete
+		return n, nil
 	}, startMVCC),
 }
 
@@ -91,13 +100,21 @@ func (u untilKilled) Store(ctx context.Context, values map[string][]byte) error 
 	return u.backing.Store(ctx, values)
 }
 
+func (u untilKilled) Delete(ctx context.Context, keys []string) error {
+	empty := map[string][]byte{}
+	for _, key := range keys {
+		empty[key] = nil
+	}
+	return u.Store(ctx, empty)
+}
+
 var fleetAdapter = adapter{
 	name: "replication/cache/fleet", has: peers | values | waits, settings: []string{"Lease", "Coherence"},
 	start: func(p *process) (*node, error) {
 		b := backingOf(p)
 		n, err := fleet.Start(fleet.Config[[]byte]{
 			Transport: p.link(0), Master: master{&b.master, p}, MaxBytes: 1 << 20, Log: p.log, Load: b.load,
-			Store: func(_ context.Context, key string, _ []byte) error { b.keys.Store(key, true); return nil },
+			Store: func(_ context.Context, key string, value []byte) error { b.set(key, value); return nil },
 			Lease: pick(p.setting == "Lease", time.Second), Coherence: pick(p.setting == "Coherence", fleet.Update),
 		})
 		if err != nil {
@@ -132,17 +149,17 @@ var accessAdapter = adapter{
 
 func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
 	s, err := rpc.NewServer(rpc.ServerConfig{
-		ID: p.id, Group: p.group.name, Journal: p.disk, Log: p.log, Intercept: atServer,
-		MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: pick(p.small, smallLog),
+		ID: p.id, Group: groupName(p), Journal: p.disk, Log: p.log, Intercept: atServer,
+		MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: tuned(p, small, "MaxSessionBytes", smallLog),
 	})
 	if err != nil {
 		return nil, err
 	}
 	b := backingOf(p)
-	rpc.Handle(s, "write", func(_ context.Context, m []byte) ([]byte, error) { b.keys.Store(keyOf(m), true); return nil, nil })
-	rpc.Handle(s, "read", func(ctx context.Context, key string) (bool, error) {
-		_, err := b.load(ctx, key)
-		return err == nil, ctx.Err()
+	rpc.Handle(s, "write", func(_ context.Context, m []byte) ([]byte, error) { b.keys.Store(split(m)); return nil, nil })
+	rpc.Handle(s, "read", func(ctx context.Context, key string) (string, error) {
+		value, _ := b.load(ctx, key)
+		return string(value), ctx.Err()
 	})
 	endpoint := rpc.NewEndpoint(p.link(0), s)
 	clients := map[id]*rpc.Client{}
@@ -156,8 +173,8 @@ func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
 		later := connected[slices.Index(connected, p.id)+1:]
 		return clients[without(slices.Concat(later, connected, p.peers), p.id)[0]]
 	}
-	read := func(ctx context.Context, key string) (bool, error) {
-		return rpc.Call[string, bool](ctx, client(), "read", key)
+	read := func(ctx context.Context, key string) (string, error) {
+		return rpc.Call[string, string](ctx, client(), "read", key)
 	}
 	return &node{
 		read: read, wait: func(ctx context.Context) error { return second(read(ctx, stuck)) },

@@ -37,7 +37,7 @@ func (s store) Apply(e coterie.Entry) []byte {
 func newStore(p *process) store { return store{must(kv.New(storeConfig(p))), p.group.trial} }
 
 func storeConfig(p *process) kv.Config {
-	cfg := kv.Config{MaxBytes: pick[int64](p.setting == "MaxBytes", smallStore), HistoryBytes: pick[int64](p.small, smallLog)}
+	cfg := kv.Config{MaxBytes: pick[int64](p.setting == "MaxBytes", smallStore), HistoryBytes: tuned[int64](p, small, "HistoryBytes", smallLog)}
 	if p.setting == "ValidateVersion" {
 		cfg.ValidateVersion = 2
 		cfg.Validate = func(_, _ kv.View, changes []kv.Event) error {
@@ -107,7 +107,7 @@ func (s store) node(r replica, c *kv.Client) *node {
 	n := keysNode(r, c)
 	n.api, n.close, n.err = r, r.Close, r.Err
 	n.leader = func() id { return r.Status().Leader }
-	n.holds = func(key string) bool { _, ok := s.View().Get(key); return ok }
+	n.holds = func(key string) string { found, _ := s.View().Get(key); return brief(found.Value) }
 	return n
 }
 
@@ -117,14 +117,18 @@ func keysNode(r coterie.Replica, c *kv.Client) *node {
 		write:   func(ctx context.Context, key string, value []byte) error { return second(c.Put(ctx, key, value)) },
 		remove:  func(ctx context.Context, key string) error { return second(c.Delete(ctx, kv.Key(key))) },
 		propose: func(ctx context.Context, command []byte) error { return second(r.Propose(ctx, command)) },
-		read: func(ctx context.Context, key string) (bool, error) {
-			found, _, err := c.Range(ctx, kv.Get{Span: kv.Key(key), CountOnly: true})
-			return found.Count > 0, reveal(err)
+		read: func(ctx context.Context, key string) (string, error) {
+			found, _, err := c.Range(ctx, kv.Get{Span: kv.Key(key)})
+			if len(found.KVs) == 0 {
+				return "", reveal(err)
+			}
+			return brief(found.KVs[0].Value), nil
 		},
-		list: func(ctx context.Context) (keys []string, _ error) {
-			all, _, err := c.Range(ctx, kv.Get{Span: kv.Prefix(""), KeysOnly: true})
+		list: func(ctx context.Context) (map[string]string, error) {
+			keys := map[string]string{}
+			all, _, err := c.Range(ctx, kv.Get{Span: kv.Prefix("")})
 			for _, found := range all.KVs {
-				keys = append(keys, found.Key)
+				keys[found.Key] = brief(found.Value)
 			}
 			return keys, reveal(err)
 		},
@@ -133,12 +137,14 @@ func keysNode(r coterie.Replica, c *kv.Client) *node {
 			if err != nil {
 				return err
 			}
-			return second(c.Txn(ctx, kv.Txn{Then: []kv.Op{kv.Put{Key: key, Lease: lease}}}))
+			return second(c.Txn(ctx, kv.Txn{Then: []kv.Op{kv.Put{Key: key, Value: []byte(key), Lease: lease}}}))
 		},
 	}
 }
 
 func second[T any](_ T, err error) error { return err }
+
+func except(err, harmless error) error { return pick(!errors.Is(err, harmless), err) }
 
 // closeClient closes a client as a service does at its end, and then the replica below it.
 func closeClient(client func(context.Context) error, r replica) func() error {
@@ -152,6 +158,7 @@ func closeClient(client func(context.Context) error, r replica) func() error {
 // kvAdapter runs the store on Raft, with sessions and watches.
 var kvAdapter = adapter{
 	name: "consensus/kv", has: replicated | waits | procedure, settings: storeSettings,
+	restore: recoverRaft,
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		r, err := openRaft(p, s.orOther(p))
@@ -174,6 +181,7 @@ var kvAdapter = adapter{
 // mqAdapter runs the broker on Raft. Each key is a log that keeps its newest message.
 var mqAdapter = adapter{
 	name: "consensus/mq", has: replicated&^leases | waits | procedure, settings: []string{"MaxBytes"},
+	restore: recoverRaft,
 	start: func(p *process) (*node, error) {
 		s := must(mq.New(mq.Config{MaxBytes: pick[int64](p.setting == "MaxBytes", smallStore)}))
 		var sm coterie.StateMachine = s
@@ -186,7 +194,8 @@ var mqAdapter = adapter{
 		}
 		c := must(mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(r, s)}))
 		return &node{
-			close: closeClient(c.Close, r), err: r.Err, remove: c.Delete,
+			api: r, close: closeClient(c.Close, r), err: r.Err,
+			remove: func(ctx context.Context, key string) error { return except(c.Delete(ctx, key), mq.ErrNotFound) },
 			leader: func() id { return r.Status().Leader },
 			propose: func(ctx context.Context, command []byte) error { // two letters follow the format byte
 				return second(r.Propose(ctx, slices.Insert(command, 1, 'm', 'q')))
@@ -197,9 +206,12 @@ var mqAdapter = adapter{
 				}
 				return mq.Publish(ctx, c, mq.Message{Topic: key, Body: value})
 			},
-			read: func(ctx context.Context, key string) (bool, error) {
-				info, err := c.Inspect(ctx, key)
-				return info.Depth > 0, pick(!errors.Is(err, mq.ErrNotFound), err)
+			read: func(ctx context.Context, key string) (string, error) {
+				records, err := c.Read(ctx, mq.Read{Log: key})
+				if len(records) == 0 {
+					return "", except(err, mq.ErrNotFound)
+				}
+				return brief(records[len(records)-1].Body), nil
 			},
 			wait: func(ctx context.Context) error {
 				if err := c.Declare(ctx, mq.Queue{Name: "empty", Topics: []string{"empty"}}); err != nil {
@@ -213,8 +225,5 @@ var mqAdapter = adapter{
 
 // driver returns the settings that all protocols on a consensus.Driver share.
 func driver(p *process) consensus.Config {
-	return consensus.Config{Clock: p.clock, SnapshotBytes: pick[int64](p.small, smallLog)}
+	return consensus.Config{Clock: p.clock, SnapshotBytes: tuned[int64](p, small, "Driver.SnapshotBytes", smallLog)}
 }
-
-// piece returns a size for the pieces of a transfer if the transport takes only short messages, and otherwise 0.
-func piece(p *process) int { return pick(p.group.limit < 1<<20, p.group.limit/4) }

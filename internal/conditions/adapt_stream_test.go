@@ -14,10 +14,10 @@ type keyLog struct {
 	events []stream.Event[string]
 }
 
-func (l *keyLog) add(key string) uint64 {
+func (l *keyLog) add(event string) uint64 {
 	l.Lock()
 	defer l.Unlock()
-	l.events = append(l.events, stream.Event[string]{Value: key, Stamp: stream.Stamp{Position: uint64(len(l.events) + 1)}})
+	l.events = append(l.events, stream.Event[string]{Value: event, Stamp: stream.Stamp{Position: uint64(len(l.events) + 1)}})
 	return uint64(len(l.events))
 }
 
@@ -31,13 +31,13 @@ func (l *keyLog) read(_ context.Context, r stream.Read) ([]stream.Event[string],
 var streamAdapter = adapter{
 	name: "replication/stream", size: 1, has: journal | kinds | waits, settings: []string{"SnapshotBytes"},
 	start: either(func(p *process) (*node, error) {
-		var positions stream.State[string, uint64]
+		var table stream.State[string, string]
 		log := beside(p, func() *keyLog { return new(keyLog) })
 		t, err := stream.Start(stream.Config[string]{
 			Name: "keys", Sources: []stream.Source[string]{{Name: "log", Read: log.read}}, Journal: p.disk, Snapshots: p.disk, Log: p.log,
-			SnapshotBytes: pick(p.setting != "", 1), Parts: map[string]stream.Part{"positions": &positions},
+			SnapshotBytes: pick(p.setting != "", 1), Parts: map[string]stream.Part{"table": &table},
 			Build: func(events *stream.Flow[stream.Event[string]]) {
-				events.Each(func(e stream.Event[string]) { positions.Set(e.Value, e.Position) })
+				events.Each(func(e stream.Event[string]) { table.Set(split([]byte(e.Value))) })
 			},
 		})
 		if err != nil {
@@ -45,10 +45,12 @@ var streamAdapter = adapter{
 		}
 		return &node{
 			close: t.Close, err: t.Err,
-			write: func(ctx context.Context, key string, _ []byte) error { return t.Await(ctx, 0, log.add(key)) },
-			wait:  func(ctx context.Context) error { return t.Await(ctx, 0, math.MaxUint64) },
-			read: func(_ context.Context, key string) (found bool, err error) {
-				err = t.View(func() { _, found = positions.Get(key) })
+			write: func(ctx context.Context, key string, value []byte) error {
+				return t.Await(ctx, 0, log.add(string(message(key, value))))
+			},
+			wait: func(ctx context.Context) error { return t.Await(ctx, 0, math.MaxUint64) },
+			read: func(_ context.Context, key string) (found string, err error) {
+				err = t.View(func() { found, _ = table.Get(key) })
 				return found, err
 			},
 		}, nil

@@ -43,14 +43,21 @@ func startMVCC(p *process) (*node, error) {
 	}
 	return &node{
 		close: s.Close, err: s.Err,
+		remove: func(ctx context.Context, key string) error {
+			return s.Update(ctx, func(tx *mvcc.Tx) error { return tx.Delete(key) })
+		},
 		write: func(ctx context.Context, key string, value []byte) error {
 			return s.Update(ctx, func(tx *mvcc.Tx) error { return tx.Put(key, value) })
 		},
-		read: func(ctx context.Context, key string) (found bool, err error) {
-			err = s.View(ctx, func(tx *mvcc.Tx) error { _, found = tx.Get(key); return nil })
+		read: func(ctx context.Context, key string) (found string, err error) {
+			err = s.View(ctx, func(tx *mvcc.Tx) error {
+				value, _ := tx.Get(key)
+				found = brief(value)
+				return nil
+			})
 			return found, err
 		},
-		wait: func(context.Context) error { return s.Begin().Put("kept", tiny) }, // the transaction never ends
+		wait: func(context.Context) error { return s.Begin().Put("kept", []byte("value")) }, // the transaction never ends
 	}, nil
 }
 
@@ -61,20 +68,27 @@ func startLocking(p *process) (*node, error) {
 	}
 	return &node{
 		close: s.Close,
+		remove: func(ctx context.Context, key string) error {
+			return s.Update(ctx, func(tx *locking.Tx) error { return tx.Delete(ctx, key) })
+		},
 		write: func(ctx context.Context, key string, value []byte) error {
 			return s.Update(ctx, func(tx *locking.Tx) error { return tx.Put(ctx, key, value) })
 		},
-		read: func(ctx context.Context, key string) (found bool, err error) {
-			err = s.View(ctx, func(tx *locking.Tx) (err error) { _, found, err = tx.Get(ctx, key); return err })
+		read: func(ctx context.Context, key string) (found string, err error) {
+			err = s.View(ctx, func(tx *locking.Tx) error {
+				value, _, err := tx.Get(ctx, key)
+				found = brief(value)
+				return err
+			})
 			return found, err
 		},
 		wait: func(ctx context.Context) error { // the first transaction never ends, and all others wait for its lock
-			return errors.Join(s.Begin().Put(ctx, "kept", tiny), s.Begin().Put(ctx, "kept", tiny))
+			return errors.Join(s.Begin().Put(ctx, "kept", []byte("value")), s.Begin().Put(ctx, "kept", []byte("value")))
 		},
 	}, nil
 }
 
-// A write is a saga of one step, with the key as its ID.
+// A write is a saga of one step, whose result is the value. The ID of the newest saga of each key is beside the node.
 var sagaAdapter = adapter{
 	name: "txn/saga", size: 1, has: journal | kinds | waits, settings: []string{"UndoAttempts"},
 	start: either(func(p *process) (*node, error) {
@@ -82,8 +96,9 @@ var sagaAdapter = adapter{
 			if string(call.Input) == stuck {
 				<-ctx.Done()
 			}
-			return nil, ctx.Err()
+			return call.Input, ctx.Err()
 		}
+		sagas := backingOf(p)
 		e, err := saga.Start(saga.Config{
 			Journal: p.disk, Owner: p.id, Definitions: []saga.Definition{{Name: "write", Steps: []saga.Step{{Name: "do", Do: do}}}},
 			UndoAttempts: pick(p.setting != "", 1),
@@ -93,11 +108,17 @@ var sagaAdapter = adapter{
 		}
 		return &node{
 			close: e.Close, err: e.Err,
-			write: func(ctx context.Context, key string, value []byte) error { return e.Run(ctx, "write", key, value) },
-			wait:  func(ctx context.Context) error { return e.Run(ctx, "write", stuck, []byte(stuck)) },
-			read: func(_ context.Context, key string) (bool, error) {
-				s, err := e.Status(key)
-				return len(s.Done) > 0, pick(!errors.Is(err, saga.ErrUnknown), err)
+			write: func(ctx context.Context, key string, value []byte) error {
+				err := e.Run(ctx, "write", brief(value), value)
+				if err == nil {
+					sagas.set(key, value)
+				}
+				return err
+			},
+			wait: func(ctx context.Context) error { return e.Run(ctx, "write", stuck, []byte(stuck)) },
+			read: func(_ context.Context, key string) (string, error) {
+				s, err := e.Status(sagas.get(key))
+				return brief(s.Results["do"]), except(err, saga.ErrUnknown)
 			},
 		}, nil
 	}, startMVCC),
@@ -106,6 +127,7 @@ var sagaAdapter = adapter{
 // percolatorAdapter runs its clients on a kv.Store on Raft. The oracle is beside the nodes, and never fails.
 var percolatorAdapter = adapter{
 	name: "txn/percolator", has: peers | journal | wallClock | waits | procedure, settings: []string{"LockTTL"},
+	restore: recoverRaft,
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		r, err := openRaft(p, s)
@@ -142,7 +164,7 @@ var percolatorAdapter = adapter{
 			}
 		}
 		return &node{
-			err: r.Err, leader: func() id { return r.Status().Leader },
+			api: r, err: r.Err, leader: func() id { return r.Status().Leader },
 			close: sync.OnceValue(func() error {
 				close(stop)
 				err := closeClient(client.Close, r)()
@@ -151,9 +173,14 @@ var percolatorAdapter = adapter{
 			write: func(ctx context.Context, key string, value []byte) error {
 				return use(ctx, func() error { return db.Update(ctx, func(tx *percolator.Tx) error { return tx.Put(key, value) }) })
 			},
-			read: func(ctx context.Context, key string) (bool, error) {
-				err := use(ctx, func() error { return db.View(ctx, func(tx *percolator.Tx) error { return second(tx.Get(ctx, key)) }) })
-				return err == nil, pick(!errors.Is(err, percolator.ErrNotFound), err)
+			read: func(ctx context.Context, key string) (string, error) {
+				var value []byte
+				get := func(tx *percolator.Tx) (err error) { value, err = tx.Get(ctx, key); return err }
+				err := use(ctx, func() error { return db.View(ctx, get) })
+				return brief(value), except(err, percolator.ErrNotFound)
+			},
+			remove: func(ctx context.Context, key string) error {
+				return use(ctx, func() error { return db.Update(ctx, func(tx *percolator.Tx) error { return tx.Delete(key) }) })
 			},
 			wait: func(ctx context.Context) error { return use(ctx, func() error { return second(db.Begin(ctx)) }) }, // it never ends
 		}, nil

@@ -3,7 +3,7 @@ package conditions
 // adapters are the lines of the table. The tests of internal/tidy read the field name of each adapter from the source.
 var adapters = []*adapter{
 	&raftAdapter, &paxosAdapter, &epaxosAdapter, &pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &kvAdapter, &mqAdapter,
-	&embedAdapter, &otAdapter, &bullyAdapter, &ringAdapter,
+	&durableRaftAdapter, &durablePaxosAdapter, &embedAdapter, &otAdapter, &bullyAdapter, &ringAdapter,
 	&chainAdapter, &backupAdapter, &leaderlessAdapter, &broadcastAdapter, &rumourAdapter, &dgcAdapter, &abdAdapter, &crdtAdapter,
 	&merkleAdapter, &cacheAdapter, &fleetAdapter, &sealedAdapter, &streamAdapter,
 	&fenceAdapter, &leasedAdapter, &centralizedAdapter,

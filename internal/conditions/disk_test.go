@@ -17,10 +17,10 @@ type folder struct {
 	records   [][]byte
 	second    [][]byte // the records of a second journal
 	snapshots map[string][]byte
-	keys      map[string]bool // the application's own file, for packages that only deliver messages
+	keys      map[string]string // the application's own file, for packages that only deliver messages, or its database
 }
 
-func emptyFolder() folder { return folder{snapshots: map[string][]byte{}, keys: map[string]bool{}} }
+func emptyFolder() folder { return folder{snapshots: map[string][]byte{}, keys: map[string]string{}} }
 
 func (f folder) clone() folder {
 	return folder{slices.Clone(f.records), slices.Clone(f.second), maps.Clone(f.snapshots), maps.Clone(f.keys)}
@@ -115,15 +115,18 @@ func (d *disk) Names() (names []string, _ error) {
 	return names, nil
 }
 
-// note and noted write and read the application's own file.
-func (d *disk) note(key string) { d.change(func() { d.keys[key] = true }) }
-
-func (d *disk) noted(key string) (found bool) {
-	d.change(func() { found = d.keys[key] })
-	return found
+// note writes a value into the application's own file, unless the file has a newer one. It returns the newer value.
+func (d *disk) note(key, value string) string {
+	d.change(func() { d.keys[key] = max(d.keys[key], value) })
+	return d.noted(key)
 }
 
-func (d *disk) notes() []string { return slices.Sorted(maps.Keys(d.copy().keys)) }
+func (d *disk) noted(key string) (value string) {
+	d.change(func() { value = d.keys[key] })
+	return value
+}
+
+func (d *disk) notes() map[string]string { return d.copy().keys }
 
 // secondJournal is another journal in the same folder, as a stream of a wal.Log is. It never truncates.
 type secondJournal struct{ *disk }

@@ -1,11 +1,12 @@
-// Package conditions runs the packages for services through fifteen hard conditions, as whole Nodes and in virtual time.
+// Package conditions runs the packages for services through hard conditions, as whole Nodes and in virtual time.
 // It has tests only. docs/guarantees.md shows their results.
 //
-// Each row of the table is a few scenarios that name no package. A scenario sees a group of nodes that write and read
-// keys. An adapter gives that shape to one package, and states which features the package has.
+// Each condition is a row of scenarios that name no package. A scenario sees a group of nodes that write, delete and read
+// keys. An adapter gives that shape to one package, and states which features the package has. A history judges each read.
+// After each scenario the healthy nodes must work and agree.
 //
-//   - A plain go test runs a sample of the scenarios. COTERIE_SOAK=1 runs all, as .ci/run does.
-//   - To add a package, write an adapter and list it in adapters_test.go.
+//   - A plain go test runs a sample of the scenarios. COTERIE_SOAK=1 runs all quick ones, as .ci/run does. The flag -full adds the rest.
+//   - To add a package, write an adapter and list it in adapters_test.go. Pass each setting through the function tuned.
 //   - A scenario that fails must have a line in failing_test.go. Delete the line when the fault is corrected.
 //   - After each such change, run: go test ./internal/conditions -run Page -update
 //   - To see the logs of one scenario, run: COTERIE_SOAK=1 go test ./internal/conditions -v -run 'Row04/^abd$/empty' -logs

@@ -15,7 +15,7 @@ func TestWayBackIsNoDoubleVote(t *testing.T) {
 		t.Skip("many signatures; the rows run these Nodes under the race detector")
 	}
 	for _, a := range []*adapter{&pbftAdapter, &hotstuffAdapter, &tendermintAdapter} {
-		t.Run(shortName(a.name), func(t *testing.T) {
+		t.Run(a.shortName(), func(t *testing.T) {
 			t.Parallel()
 			all := diskRow.of(a)
 			lost := all[slices.IndexFunc(all, func(s scenario) bool { return s.name == "empty writer" })]
@@ -24,7 +24,7 @@ func TestWayBackIsNoDoubleVote(t *testing.T) {
 				if g.warnings(regexp.MustCompile("two different votes")) > 0 {
 					fail("a replica reports a double vote")
 				}
-			}}); fault != "" {
+			}}, 0); fault != "" {
 				t.Error(fault)
 			}
 		})

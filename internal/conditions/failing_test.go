@@ -13,18 +13,19 @@ const (
 	someRuns             // the order of goroutines decides, so either result passes
 )
 
-// fault is a known fault of one package in one row.
+// fault is a known fault of some packages in one row.
 type fault struct {
-	pkg       string // the name of its subtest
+	packages  string // the names of their subtests, with spaces between them
 	row       int
 	scenarios string // with commas between them
 	mode      mode
 	effect    string // for the user
 }
 
-func knownFault(pkg string, row int, scenario string) (fault, bool) {
+func knownFault(a *adapter, row int, scenario string) (fault, bool) {
+	scenario = strings.TrimSuffix(scenario, " on a Mux")
 	i := slices.IndexFunc(failing, func(f fault) bool {
-		return f.pkg == shortName(pkg) && f.row == row && slices.Contains(strings.Split(f.scenarios, ", "), scenario)
+		return slices.Contains(strings.Fields(f.packages), a.shortName()) && f.row == row && slices.Contains(strings.Split(f.scenarios, ", "), scenario)
 	})
 	if i < 0 {
 		return fault{}, false
@@ -32,5 +33,41 @@ func knownFault(pkg string, row int, scenario string) (fault, bool) {
 	return failing[i], true
 }
 
+const (
+	raftStores = "kv mq embed ot sealed"
+	onRaft     = "raft raft-durable " + raftStores
+	onPaxos    = "paxos paxos-durable"
+	byzantine  = "pbft hotstuff tendermint"
+
+	eachRestore  = "running, running leader last, stopped, stopped leader last"
+	eachMaxBytes = "one MaxBytes, half MaxBytes, absent MaxBytes"
+	firstLimits  = "Each replica decides the first writes by its own `MaxBytes`, so the states can differ for good. Start with equal limits."
+)
+
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
-var failing = []fault{}
+var failing = []fault{
+	{onRaft + " " + onPaxos, 16, "late node", everyRun, "A late node never catches up, unless it has the settings for short messages."},
+	{
+		onRaft + " " + onPaxos + " percolator " + byzantine, 16, "burst", someRuns,
+		"A batch of small writes can exceed a payload, and stops the group. Use the settings for short messages.",
+	},
+	{
+		onRaft + " " + onPaxos + " broadcast " + byzantine, 16, "large write", everyRun,
+		"One write that exceeds a payload blocks all later writes.",
+	},
+	{"abd fleet", 16, "large write", everyRun, "After a write that exceeds a payload, reads of its key fail."},
+	{"leaderless broadcast-gossip", 16, "large write", everyRun, "A write that exceeds a payload stays on one node."},
+	{"broadcast-gossip", 16, "burst", someRuns, "Messages of a burst never reach some nodes."},
+	{
+		onRaft + " leased percolator " + onPaxos, 17, "quick, slow", someRuns,
+		"The copies dial the addresses in their logs. The originals then take their own disks for lost, and may stop. Use a separate network.",
+	},
+	{onPaxos, 18, "stopped, stopped leader last", everyRun, "If nodes have restarted between the copies, the group never works again."},
+	{"epaxos", 18, eachRestore, everyRun, "The older copies stop with `ErrDiskLost`, and there is no way back. The package is for study."},
+	{"dgc", 18, eachRestore, everyRun, "New objects get the IDs of live objects. The package is for study."},
+	{"raft paxos epaxos kv mq embed sealed", 19, eachMaxBytes, someRuns, firstLimits},
+	{
+		"dgc", 19, "one Method, half Method, absent Method", someRuns,
+		"A node with another `Method` may create objects before it is refused, and loses them. The package is for study.",
+	},
+}

@@ -19,7 +19,7 @@ import (
 
 // options are the choices of a scenario that an adapter turns into a Config.
 type options struct {
-	small        bool   // keep little log, and take snapshots often
+	tuning       tuning
 	otherMachine bool   // run another kind of state machine
 	setting      string // one of adapter.settings, which gets its unusual value
 }
@@ -39,6 +39,9 @@ type process struct {
 	socket *socket
 	mux    *transport.Mux // nil unless the scenario shares one transport
 	node   *node
+
+	tunedFields []string
+	events      []error // group.mu guards it
 }
 
 // link returns the transport of the protocol (0), or a second one between the same nodes (1).
@@ -46,7 +49,19 @@ func (p *process) link(number int) coterie.Transport {
 	if p.mux != nil {
 		return p.mux.Channel(uint64(number) + 1)
 	}
-	return &p.socket.lanes[number]
+	return p.wire(number)
+}
+
+// wire returns a transport with the abilities that the scenario gives it.
+func (p *process) wire(number int) coterie.Transport {
+	l := &p.socket.lanes[number]
+	switch {
+	case p.group.plain:
+		return struct{ coterie.Transport }{l}
+	case p.group.site != "":
+		return locatingLane{l}
+	}
+	return l
 }
 
 // clock is the wall clock of the process.
@@ -57,11 +72,11 @@ func (p *process) clock() time.Time {
 	return time.Now()
 }
 
-// addresses returns the members with empty addresses.
+// addresses returns the members. Their addresses are empty unless the network has a site.
 func (p *process) addresses() map[id]string {
 	all := map[id]string{}
 	for _, peer := range p.peers {
-		all[peer] = ""
+		all[peer] = pick(p.group.site != "", string(peer)+"."+p.group.site+":7000")
 	}
 	return all
 }
@@ -79,15 +94,17 @@ type group struct {
 	folders map[id]folder // of the stopped nodes
 	refused map[id]error  // nodes whose last start failed
 	starts  int
-	outside any // services beside the nodes, such as a master; see beside
+	bulky   bool // the values do not fit one answer
+	history *history
+	begun   atomic.Bool // the sound start of the scenario is over
+	outside any         // services beside the nodes, such as a master; see beside
 	ahead   atomic.Pointer[id]
 
 	mu      sync.Mutex
 	running map[id]*process
-	away    map[id]bool   // nodes that hear nobody
-	acked   []string      // keys of the acknowledged writes
-	writers map[string]id // of these writes
-	lines   []string      // of the log, from level Warn
+	away    map[id]bool // nodes that hear nobody
+	excused map[id]bool // nodes at fault that refuse
+	lines   []string    // of the log, from level Warn
 }
 
 // beside returns the service that all nodes of the group share. It outlives their crashes and their disks.
@@ -138,10 +155,10 @@ func (g *group) up() (ids []id) {
 	return ids
 }
 
-// reachable lists the running nodes that are not cut off.
+// reachable lists the running nodes that are neither cut off nor excused.
 func (g *group) reachable() []id {
 	ids := g.up()
-	g.locked(func() { ids = slices.DeleteFunc(ids, func(n id) bool { return g.away[n] }) })
+	g.locked(func() { ids = slices.DeleteFunc(ids, func(n id) bool { return g.away[n] || g.excused[n] }) })
 	return ids
 }
 
@@ -168,13 +185,16 @@ func (g *group) try(n id) error {
 	fmt.Fprint(seed, g.name, n, g.starts)
 	p := &process{
 		options: g.options, group: g, id: n, peers: slices.Clone(g.ids), disk: &disk{folder: f.clone(), sync: g.sync},
-		log: slog.New(slog.NewTextHandler(g, nil)).With("at", g.name+"/"+string(n)), seed: seed.Sum64() | 1, socket: g.plug(n),
+		seed: seed.Sum64() | 1, socket: g.plug(n),
 	}
+	p.log = slog.New(slog.NewTextHandler(g, &slog.HandlerOptions{ReplaceAttr: p.noteError})).With("at", g.name+"/"+string(n))
+	g.trial.tunings |= g.tuning
+	g.locked(func() { delete(g.excused, n) })
 	if g.setting == alone {
 		p.peers = []id{n}
 	}
 	if g.shared {
-		p.mux = transport.NewMux(&p.socket.lanes[0])
+		p.mux = transport.NewMux(p.wire(0))
 	}
 	var err error
 	p.node, err = g.adapter.start(p)
@@ -183,6 +203,7 @@ func (g *group) try(n id) error {
 		g.end(p)
 		return err
 	}
+	g.change(func() { p.socket.disk = p.disk })
 	g.locked(func() { g.running[n] = p })
 	return nil
 }

@@ -1,7 +1,6 @@
 package conditions
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -29,12 +28,12 @@ func TestPartialLinks(t *testing.T) {
 		besideDeaf("deaf follower", 1),
 	}
 	for i, a := range []*adapter{&pbftAdapter, &hotstuffAdapter, &tendermintAdapter, &epaxosAdapter} {
-		t.Run(shortName(a.name), func(t *testing.T) {
+		t.Run(a.shortName(), func(t *testing.T) {
 			t.Parallel()
 			for k, s := range scenarios {
 				t.Run(s.name, func(t *testing.T) {
 					sample(t, a, i+k)
-					if fault := play(t, a, s); fault != "" {
+					if fault := play(t, a, s, 0); fault != "" {
 						t.Error(fault)
 					}
 				})
@@ -101,7 +100,7 @@ func (g *group) stream(length time.Duration, ids ...id) []time.Duration {
 	for i := range times {
 		all.Go(func() {
 			began := time.Now()
-			errs[i] = g.ask(ids[i%len(ids)], func(ctx context.Context, at *node) error { return at.write(ctx, "busy", tiny) })
+			errs[i] = g.put(ids[i%len(ids)], "busy", tiny)
 			times[i] = time.Since(began)
 		})
 		time.Sleep(pause)

@@ -1,7 +1,11 @@
 package conditions
 
 import (
+	"cmp"
 	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,11 +28,19 @@ type network struct {
 	cut      map[link]bool
 	detours  map[link]*network // links whose address leads to the node of that name in another group
 	recorded map[link][][]byte // the first payloads of lane 0, if the map is not nil
+
+	plain   bool // the transports have only four methods, reorder messages, and have short queues
+	random  *rand.Rand
+	severed func() bool // reports that all links are cut; may be nil
+
+	site  string              // a part of each address; empty if the nodes use no addresses
+	sites map[string]*network // all networks that an address can lead to
 }
 
 func newNetwork() *network {
 	return &network{
 		delay: time.Millisecond, limit: 16 << 20, sockets: map[id]*socket{}, cut: map[link]bool{}, detours: map[link]*network{},
+		random: rand.New(rand.NewPCG(1, 1)),
 	}
 }
 
@@ -37,6 +49,11 @@ func (n *network) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
+}
+
+func (n *network) isSevered() (severed bool) {
+	n.change(func() { severed = n.severed != nil && n.severed() })
+	return severed
 }
 
 // drop loses all further messages from one node to another.
@@ -53,15 +70,19 @@ type packet struct {
 
 // socket connects one process to the network. Each lane is a transport of its own.
 type socket struct {
-	net   *network
-	id    id
-	inbox chan packet
-	done  chan struct{}
-	lanes [2]lane
+	net     *network
+	id      id
+	inbox   chan packet
+	done    chan struct{}
+	lanes   [2]lane
+	disk    *disk             // for applications that fetch data from a peer
+	queued  map[id]int        // messages on their way, by receiver, if the network is plain
+	located map[id][]*network // where the addresses of each peer lead
 }
 
 func (n *network) plug(name id) *socket {
 	s := &socket{net: n, id: name, inbox: make(chan packet, 1024), done: make(chan struct{})}
+	s.queued, s.located = map[id]int{}, map[id][]*network{}
 	for i := range s.lanes {
 		s.lanes[i].socket, s.lanes[i].number = s, i
 	}
@@ -96,7 +117,7 @@ func (s *socket) post(to id, p packet) {
 		n.recorded[l] = append(n.recorded[l], p.payload)
 	}
 	n.mu.Unlock()
-	if lost {
+	if lost || n.isSevered() {
 		return
 	}
 	if target == nil {
@@ -110,6 +131,35 @@ func (s *socket) post(to id, p packet) {
 			}
 		}
 	})
+}
+
+// shortQueue is the number of messages to one peer that a plain transport holds.
+const shortQueue = 32
+
+// scatter posts a packet after up to 2 ms, or drops it if the queue is full.
+func (s *socket) scatter(to id, p packet) {
+	s.net.change(func() {
+		if s.queued[to] == shortQueue {
+			return
+		}
+		s.queued[to]++
+		time.AfterFunc(time.Duration(s.net.random.Int64N(int64(2*time.Millisecond))), func() {
+			s.net.change(func() { s.queued[to]-- })
+			s.post(to, p)
+		})
+	})
+}
+
+// diskOf returns the disk of the process to which the address of a peer leads, or nil.
+func (s *socket) diskOf(peer id) (d *disk) {
+	var target *network
+	s.net.change(func() { target = cmp.Or(s.net.detours[link{s.id, peer}], s.net) })
+	target.change(func() {
+		if other := target.sockets[peer]; other != nil {
+			d = other.disk
+		}
+	})
+	return d
 }
 
 func (s *socket) deliver() {
@@ -141,7 +191,11 @@ func (l *lane) Send(to id, payload []byte) error {
 	if limit := l.socket.net.limit; len(payload) > limit {
 		return fmt.Errorf("send %d bytes to %s, limit %d: %w", len(payload), to, limit, transport.ErrTooLarge)
 	}
-	l.socket.post(to, packet{lane: l.number, payload: payload})
+	if p := (packet{lane: l.number, payload: payload}); l.socket.net.plain {
+		l.socket.scatter(to, p)
+	} else {
+		l.socket.post(to, p)
+	}
 	return nil
 }
 
@@ -167,4 +221,36 @@ func (l *lane) take(p packet) {
 	case p.event != 0 && l.watch != nil:
 		l.watch(p.from, p.event)
 	}
+}
+
+// locatingLane is also a transport.PeerLocator. As package tcp does, it tries the next address when nobody listens at the present one.
+type locatingLane struct{ *lane }
+
+func (l locatingLane) LocatePeer(peer id, addresses []string, moved bool) error {
+	s := l.socket
+	s.net.change(func() {
+		if len(addresses) == 0 || addresses[0] == "" {
+			return
+		}
+		s.located[peer] = nil
+		for _, address := range addresses {
+			_, site, _ := strings.Cut(strings.TrimSuffix(address, ":7000"), ".")
+			s.located[peer] = append(s.located[peer], s.net.sites[site])
+		}
+		if way := (link{s.id, peer}); moved || !slices.Contains(s.located[peer], s.net.detours[way]) {
+			s.net.detours[way] = s.located[peer][0]
+		}
+	})
+	return nil
+}
+
+func (l locatingLane) Send(to id, payload []byte) error {
+	if s := l.socket; s.diskOf(to) == nil {
+		s.net.change(func() {
+			if all, way := s.located[to], (link{s.id, to}); len(all) > 0 {
+				s.net.detours[way] = all[(slices.Index(all, s.net.detours[way])+1)%len(all)]
+			}
+		})
+	}
+	return l.lane.Send(to, payload)
 }

@@ -1,6 +1,7 @@
 package conditions
 
 import (
+	_ "embed"
 	"flag"
 	"fmt"
 	"os"
@@ -15,7 +16,7 @@ var update = flag.Bool("update", false, "rewrite docs/guarantees.md")
 
 var rows = []row{
 	slowRow, killRow, linkRow, diskRow, folderRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
-	clockRow, callsRow, closeRow,
+	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow,
 }
 
 // absent says why a row does not apply to a package that lacks a feature.
@@ -23,11 +24,30 @@ var absent = []struct {
 	feature
 	reason string
 }{
-	{peers, "It has no peers."},
-	{journal, "It has no disk."},
-	{snapshots, "It sends no snapshot from a file."},
-	{state, "It has no state that a late node must fetch."},
-	{wallClock, "It takes no wall clock that the test can set."},
+	{peers, "no peers"},
+	{journal, "no disk"},
+	{snapshots, "no stored snapshot to send"},
+	{state, "no state that a late node must fetch"},
+	{wallClock, "no wall clock that the test can set"},
+}
+
+// tunings has the heading and the text for each reason to change settings.
+var tunings = []struct {
+	tuning
+	title, text string
+}{
+	{usual, "Always set", "Without these, followers forward no calls of sessions, and trees are compared only on demand."},
+	{
+		named, "A named group",
+		"Without these, two groups mix their data, and `twophase` misses a lost journal. Give each group its own name, key or secret.",
+	},
+	{short, "Short messages", "A transport of 64 KiB a payload needs these. The other scenarios have 16 MiB, as package `tcp` does."},
+	{replaced, "Two faults", "The scenario of the manual's steps has a dead node beside the lost disk."},
+	{restored, "After a restore", "These are a part of the manual's steps."},
+	{
+		small, "Small logs",
+		"These make a snapshot due, or fill a queue, after a few writes. With `-full`, conditions 9 and 11 also run on the default sizes.",
+	},
 }
 
 // notes lists sentences in the order of their first use, each with its packages.
@@ -43,83 +63,108 @@ func (n *notes) add(sentence, pkg string) {
 	if n.packages[sentence] == nil {
 		n.sentences = append(n.sentences, sentence)
 	}
-	n.packages[sentence] = append(n.packages[sentence], "`"+pkg+"`")
+	n.packages[sentence] = append(n.packages[sentence], pkg)
 }
 
-func (n *notes) write(page *strings.Builder, row int) {
+// write takes a format for the packages and their sentence.
+func (n *notes) write(page *strings.Builder, format string) {
 	for _, sentence := range n.sentences {
-		fmt.Fprintf(page, "| %d | %s | %s |\n", row, strings.Join(n.packages[sentence], ", "), sentence)
+		fmt.Fprintf(page, format, codeList(n.packages[sentence]), sentence)
 	}
 }
 
-// cell returns the verdict of a package in a row, and adds its reasons to the notes.
-func cell(a *adapter, r row, faults, reasons *notes) string {
-	name := shortName(a.name)
-	if r.number == settingsRow.number && len(a.settings) == 0 {
-		reasons.add("It has no settings.", name)
-		return "–"
+func codeList(names []string) string { return "`" + strings.Join(names, "`, `") + "`" }
+
+// untested says why no scenario of a row applies to a package, or returns "".
+func untested(a *adapter, r row) string {
+	if len(r.of(a)) > 0 {
+		return ""
 	}
-	if len(r.of(a)) == 0 {
-		for _, x := range absent {
-			if r.scenarios(a)[0].needs&^a.has&x.feature != 0 {
-				reasons.add(x.reason, name)
-				return "–"
-			}
+	if len(r.scenarios(a)) == 0 {
+		return "no settings"
+	}
+	for _, x := range absent {
+		if r.scenarios(a)[0].needs&^a.has&x.feature != 0 {
+			return x.reason
 		}
-		panic(fmt.Sprintf("no scenario of row %d applies to %s, and the list absent has no reason", r.number, a.name))
 	}
-	verdict := "holds"
+	panic(fmt.Sprintf("no scenario of row %d applies to %s, and the list absent has no reason", r.number, a.name))
+}
+
+func (r row) write(page *strings.Builder) {
+	fmt.Fprintf(page, "\n### %d. %s\n\n%s\n\n- **Holds:** %s\n", r.number, r.title, r.condition, r.demand)
+	var links []string
+	for _, x := range tunings {
+		if title := strings.ToLower(x.title); r.tunings&x.tuning != 0 {
+			links = append(links, fmt.Sprintf("[%s](#%s)", title, strings.ReplaceAll(title, " ", "-")))
+		}
+	}
+	if links != nil {
+		fmt.Fprintf(page, "- **Settings:** %s.\n", strings.Join(links, ", "))
+	}
 	for _, f := range failing {
-		if f.pkg == name && f.row == r.number {
-			faults.add(f.effect+pick(f.mode == someRuns, " Only some runs show it."), name)
-			verdict = "**fails**"
+		if f.row == r.number {
+			fmt.Fprintf(page, "- **Fails** for %s. %s\n", codeList(strings.Fields(f.packages)), f.effect)
 		}
 	}
-	return verdict
+	var skipped notes
+	for _, a := range adapters {
+		if reason := untested(a, r); reason != "" && a.has&peers != 0 {
+			skipped.add(reason, a.shortName())
+		}
+	}
+	skipped.write(page, "- Not tested for %s: %s.\n")
 }
 
-const introduction = `# Guarantees under hard conditions
+// tunedFields starts a node, and returns the fields that its adapter sets for one reason.
+func tunedFields(t *testing.T, a *adapter, reason tuning) (fields []string) {
+	play(t, a, scenario{run: func(g *group) {
+		g.tuning = reason
+		g.limit = shortMessage
+		g.start(g.ids[0])
+		fields = slices.Compact(slices.Sorted(slices.Values(g.process(g.ids[0]).tunedFields)))
+		fail(checked)
+	}}, reason)
+	return fields
+}
 
-The tests of ` + "`internal/conditions`" + ` run whole Nodes through the conditions below, in virtual time. They also write this page.
-A group has three nodes, or four if it is Byzantine. Some scenarios use five or seven. ` + "`mvcc`, `locking`, `saga`, `cache`, `stream` and the `Fence` of `lock`" + ` have one. Disks and links are simulated in memory.
+func (a *adapter) model() string {
+	switch {
+	case a.has&eventual != 0:
+		return "eventual: a read gives a written value or none, and within 30 s the newest one"
+	case a.has&regular != 0:
+		return "regular: a read gives the newest acknowledged write, or a concurrent one"
+	case a.has&peers == 0:
+		return "linearizable, in one process; conditions about peers do not apply"
+	}
+	return "linearizable"
+}
 
-- The replicas run a ` + "`kv.Store`. `kv`, `mq`, `ot` and `leased`" + ` run on Raft.
-- ` + "All nodes of `embed` have `Found` and `Join`. A write is one `Commit` of a key and a message." + `
-- ` + "`chain` and `primarybackup` have a master that never fails, and `heartbeat` as their detector. `primarybackup` runs in the mode `Sync`." + `
-- With a lock or an election, a write uses a fenced resource. With a commit protocol it is a transaction of the connected nodes.
-- ` + "`twophase` has `Config.Peers`, and `heartbeat`, `broadcast/gossip`, `dgc` and `rpc` have a `Group`." + `
-- In rows 4 to 8 and 12 a node may refuse, with an error or a warning that names the cause.
+//go:embed introduction.txt
+var introduction string
 
-## Conditions
-
-| row | condition | demand |
-|---|---|---|
-`
-
-func page() string {
+func page(t *testing.T) string {
 	var p strings.Builder
 	p.WriteString(introduction)
-	head := "| package |"
-	for _, r := range rows {
-		fmt.Fprintf(&p, "| %d | %s | %s |\n", r.number, r.condition, r.demand)
-		head += fmt.Sprintf(" %d |", r.number)
-	}
-	fmt.Fprintf(&p, "\n## Results\n\nA dash means that the row does not apply.\n\n%s\n|%s\n", head, strings.Repeat("---|", len(rows)+1))
-	faults, reasons := make([]notes, len(rows)), make([]notes, len(rows))
+	var models notes
 	for _, a := range adapters {
-		fmt.Fprintf(&p, "| `%s` |", a.name)
-		for i, r := range rows {
-			fmt.Fprintf(&p, " %s |", cell(a, r, &faults[i], &reasons[i]))
+		models.add(a.model(), a.shortName())
+	}
+	models.write(&p, "| %s | %s |\n")
+	p.WriteString("\n## Conditions\n\nEach condition holds for all these packages with their default settings, unless its list says otherwise.\n")
+	for _, r := range rows {
+		r.write(&p)
+	}
+	p.WriteString("\n## Settings\n")
+	for _, x := range tunings {
+		fmt.Fprintf(&p, "\n### %s\n\n%s\n\n| packages | fields of Config |\n|---|---|\n", x.title, x.text)
+		var settings notes
+		for _, a := range adapters {
+			if fields := tunedFields(t, a, x.tuning); len(fields) > 0 {
+				settings.add(codeList(fields), a.shortName())
+			}
 		}
-		p.WriteString("\n")
-	}
-	p.WriteString("\n## Cells that fail\n\n| row | packages | effect |\n|---|---|---|\n")
-	for i, r := range rows {
-		faults[i].write(&p, r.number)
-	}
-	p.WriteString("\n## Cells that do not apply\n\n| row | packages | reason |\n|---|---|---|\n")
-	for i, r := range rows {
-		reasons[i].write(&p, r.number)
+		settings.write(&p, "| %s | %s |\n")
 	}
 	return p.String()
 }
@@ -128,20 +173,22 @@ func page() string {
 func TestPageShowsTheResults(t *testing.T) {
 	const file = "../../docs/guarantees.md"
 	if *update {
-		require.NoError(t, os.WriteFile(file, []byte(page()), 0o644))
+		require.NoError(t, os.WriteFile(file, []byte(page(t)), 0o644))
 	}
 	stored, err := os.ReadFile(file)
 	require.NoError(t, err)
-	require.Equal(t, page(), string(stored), "run: go test ./internal/conditions -run Page -update")
+	require.Equal(t, page(t), string(stored), "run: go test ./internal/conditions -run Page -update")
 }
 
 func TestPageListsOnlyScenariosThatRun(t *testing.T) {
 	for _, f := range failing {
-		i := slices.IndexFunc(adapters, func(a *adapter) bool { return shortName(a.name) == f.pkg })
-		require.GreaterOrEqual(t, i, 0, "%s has no adapter", f.pkg)
-		for name := range strings.SplitSeq(f.scenarios, ", ") {
-			runs := slices.ContainsFunc(rows[f.row-1].of(adapters[i]), func(s scenario) bool { return s.name == name })
-			require.True(t, runs, "%s has no scenario %q in row %d", f.pkg, name, f.row)
+		for pkg := range strings.FieldsSeq(f.packages) {
+			i := slices.IndexFunc(adapters, func(a *adapter) bool { return a.shortName() == pkg })
+			require.GreaterOrEqual(t, i, 0, "%s has no adapter", pkg)
+			for name := range strings.SplitSeq(f.scenarios, ", ") {
+				runs := slices.ContainsFunc(rows[f.row-1].of(adapters[i]), func(s scenario) bool { return s.name == name })
+				require.True(t, runs, "%s has no scenario %q in row %d", pkg, name, f.row)
+			}
 		}
 	}
 }

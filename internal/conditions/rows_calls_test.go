@@ -14,20 +14,17 @@ func TestRow14EachNode(t *testing.T)  { runRow(t, callsRow, true) }
 func TestRow15Close(t *testing.T)     { runRow(t, closeRow, true) }
 
 var clockRow = row{
-	13, "one clock jumps ahead by a month, and back",
-	"no write is lost, and the group goes on; afterwards a lease of 10 s lasts between 9 s and 13 s",
+	13, "A clock that jumps", 0,
+	"One clock jumps ahead by a month, and back.",
+	"The other nodes go on meanwhile. Afterwards a lease of 10 s lasts between 9 s and 13 s.",
 	always(scenario{"writes", wallClock, func(g *group) {
 		g.jump(g.begin()[0])
-		g.progress(patience, "back", g.ids...)
-		g.intact(g.ids...)
 	}}, scenario{"restart", wallClock | peers, func(g *group) {
 		n := g.begin()[0]
 		g.ahead.Store(&n)
 		g.restart(n)
 		g.jump(n)
 		g.restart(n)
-		g.progress(patience, "back", g.ids...)
-		g.intact(g.ids...)
 	}}, scenario{"lease", wallClock | leases, func(g *group) {
 		n := g.begin()[0]
 		g.jump(n)
@@ -37,11 +34,11 @@ var clockRow = row{
 		}
 		defer g.busy(n)()
 		time.Sleep(9 * time.Second)
-		if found, err := g.get(n, "leased"); !found {
+		if view, err := g.fetch(n, "leased"); view["leased"] == "" {
 			fail("a lease of 10 s has ended after 9 s: %v", err)
 		}
 		time.Sleep(4 * time.Second)
-		if found, err := g.get(n, "leased"); found || err != nil {
+		if view, err := g.fetch(n, "leased"); view["leased"] != "" || err != nil {
 			fail("a lease of 10 s has not ended after 13 s: %v", err)
 		}
 	}}),
@@ -57,7 +54,9 @@ func (g *group) jump(n id) {
 }
 
 var callsRow = row{
-	14, "each call on each node, also on a channel of a shared transport", "the first attempt succeeds, there or at the node that the error names",
+	14, "Any node", 0,
+	"Each call goes to each node, also on a channel of a `transport.Mux`.",
+	"The first attempt succeeds, there or at the node that the error names.",
 	always(
 		scenario{"own transport", 0, (*group).eachCall},
 		scenario{"shared transport", peers, func(g *group) { g.shared = true; g.eachCall() }},
@@ -74,15 +73,17 @@ func (g *group) eachCall() {
 		if err := each(g.ids, func(reader id) error { return g.shows(reader, key) }); err != nil {
 			fail("a read: %v", err)
 		}
-		if found, err := g.get(n, "unknown"); found || err != nil {
-			fail("a read of an unknown key at %s returns %v, %v", n, found, err)
+		if err := g.shows(n, "unknown"); err != nil {
+			fail("a read of an unknown key at %s returns %v", n, err)
 		}
 	}
 	g.otherCalls()
 }
 
 var closeRow = row{
-	15, "Close with waiting calls, and with an ended context", "all calls return within 15 s; no goroutine stays",
+	15, "Close and cancel", 0,
+	"A node closes while calls wait, or their context ends.",
+	"All calls return within 15 s, and no goroutine stays.",
 	always(scenario{"waiting calls", 0, func(g *group) {
 		for _, n := range g.begin() {
 			g.isolate(n)
@@ -99,6 +100,8 @@ var closeRow = row{
 				fail("%s acknowledges a write after Close", n)
 			}
 		}
+		g.heal()
+		g.restart(g.ids...)
 	}}, scenario{"ended context", 0, func(g *group) {
 		n := g.begin()[0]
 		g.isolate(n)
@@ -109,14 +112,13 @@ var closeRow = row{
 		allReturn(open, "the end of the context")
 		allReturn(launch(ctx, g.process(n).node), "a call with an ended context")
 		g.heal()
-		g.progress(patience, "after", g.ids...)
 	}}),
 }
 
 // launch starts each call of a node, and counts the calls that have not returned.
 func launch(ctx context.Context, at *node) *atomic.Int32 {
 	calls := map[string]func(context.Context) error{
-		"write": func(ctx context.Context) error { return at.write(ctx, "waiting", tiny) },
+		"write": func(ctx context.Context) error { return at.write(ctx, "waiting", []byte("value")) },
 		"read":  func(ctx context.Context) error { _, err := at.read(ctx, "waiting"); return err },
 	}
 	if at.wait != nil {

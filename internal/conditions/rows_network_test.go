@@ -17,14 +17,19 @@ func TestRow06WrongAddress(t *testing.T)      { runRow(t, addressRow, true) }
 func TestRow08BadInput(t *testing.T)          { runRow(t, inputRow, true) }
 
 var slowRow = row{
-	1, "round trips of 300 ms; syncs of 150 ms", "with the default settings, each node takes a write within 10 s",
+	1, "Slow links and disks", 0,
+	"A round trip takes 300 ms, and a sync 150 ms.",
+	"Each node takes a write within 10 s, and within 30 s after a restart of all nodes.",
 	always(scenario{"writes", 0, func(g *group) {
 		g.slow()
 		g.begin()
 		for i := range 2 {
 			g.progress(10*time.Second, fmt.Sprint("slow", i), g.ids...)
 		}
-		g.intact(g.ids...)
+	}}, scenario{"restart", journal, func(g *group) {
+		g.slow()
+		g.restart(g.begin()...)
+		g.progress(patience, "restarted", g.ids...)
 	}}, scenario{"other calls", further, func(g *group) {
 		g.slow()
 		g.begin()
@@ -46,7 +51,9 @@ func (g *group) otherCalls() {
 }
 
 var killRow = row{
-	2, "a node is killed and its connections close, also under row 1", "each other node takes a write within 15 s; under row 1 within 30 s",
+	2, "A killed node", 0,
+	"A node is killed while clients work, and its connections close.",
+	"Each other node takes a write within 15 s, or within 30 s on slow links and disks.",
 	always(
 		scenario{"leader", peers, func(g *group) { g.survives(g.begin()[0], 15*time.Second) }},
 		scenario{"follower", peers, func(g *group) { g.survives(g.begin()[1], 15*time.Second) }},
@@ -55,6 +62,8 @@ var killRow = row{
 }
 
 func (g *group) survives(victim id, limit time.Duration) {
+	defer g.busy(g.up()...)()
+	time.Sleep(g.delay) // the first calls are in flight
 	g.kill(victim)
 	err := each(g.up(), func(n id) error {
 		return retry(limit, func() error {
@@ -67,15 +76,15 @@ func (g *group) survives(victim id, limit time.Duration) {
 	if err != nil {
 		fail("no progress within %v after the end of %s: %v", limit, victim, err)
 	}
-	g.intact(g.up()...)
 }
 
 // latencyFactor is how much slower a write may be beside a broken link.
 const latencyFactor = 5
 
 var linkRow = row{
-	3, "one link is cut, or works one way only, or a node hears nobody; the fault stays",
-	"after 15 s no write fails at the other nodes, and the median takes at most 5 times as long as before",
+	3, "A broken link", 0,
+	"One link is cut or works one way only, or a node hears nobody. The fault stays.",
+	"After 15 s no write fails at the other nodes, and the median takes at most 5 times as long as before.",
 	always(
 		brokenLink("cut", func(g *group, a, b id) []id { g.drop(a, b); g.drop(b, a); return []id{a, b} }),
 		brokenLink("from the leader", func(g *group, a, b id) []id { g.drop(a, b); return []id{a, b} }),
@@ -112,7 +121,6 @@ func brokenLink(name string, fault func(g *group, leader, follower id) (touched 
 		if now := g.median("broken", 11, sound); now > latencyFactor*usual {
 			fail("the median write takes %v, and took %v before", now, usual)
 		}
-		g.intact(sound...)
 	}}
 }
 
@@ -134,8 +142,9 @@ func (g *group) median(key string, count int, ids []id) time.Duration {
 var otherGroup = regexp.MustCompile(`(?i)(other|foreign|different) (cluster|group)|belongs to|refused|signature|decrypt`)
 
 var addressRow = row{
-	6, "an address leads to another group with the same node names",
-	"no data mixes, and both groups work when the address is corrected; a package that carries no values must log the refusal",
+	6, "A wrong address", named,
+	"An address leads to another group with the same node names. Both groups have run before.",
+	"No data mixes, and both groups work when the address is corrected.",
 	always(
 		scenario{"one way", peers, func(g *group) { g.wrongAddress(false) }},
 		scenario{"both ways", peers, func(g *group) { g.wrongAddress(true) }},
@@ -161,15 +170,15 @@ func (g *group) wrongAddress(answers bool) {
 		other.offer(fmt.Sprint("theirs", i), tiny)
 		time.Sleep(settle)
 	}
+	g.lacks(other)
+	other.lacks(g)
 	g.heal()
 	other.heal()
 	g.start(moved)
-	for _, x := range []*group{g, other} {
-		x.progress(patience, x.name+"-later", x.ids...)
-		x.intact(x.ids...)
-	}
-	g.lacks(other.acknowledged()...)
-	other.lacks(g.acknowledged()...)
+	other.conclude()
+	g.intact(g.ids...)
+	g.lacks(other)
+	other.lacks(g)
 	if answers && g.has&(state|values) == 0 && g.warnings(otherGroup)+other.warnings(otherGroup) == 0 {
 		fail("the groups exchange messages, and no node logs a refusal")
 	}
@@ -181,15 +190,11 @@ var anyLine = regexp.MustCompile(``)
 const newerFormat = 0x0f
 
 var inputRow = row{
-	8, "a command or message of a newer version, or a malformed one",
-	"no panic; the group goes on; a bad command is refused; 1,000 bad messages in 10 s cause at most 20 lines of log",
+	8, "Bad input", 0,
+	"A command or a message is malformed, or comes from a newer version.",
+	"No node panics, and a command of a newer format is refused. 1,000 bad messages in 10 s cause at most 20 lines of log.",
 	always(
 		scenario{"messages", peers, func(g *group) {
-			g.badMessages()
-			g.progress(patience, "after", g.ids...)
-			g.intact(g.ids...)
-		}},
-		scenario{"log", peers, func(g *group) {
 			if lines := g.badMessages(); lines > 20 {
 				fail("1,000 bad messages cause %d lines of log", lines)
 			}
@@ -206,7 +211,6 @@ var inputRow = row{
 			}
 			g.progress(patience, "after", g.ids...)
 			g.restart(g.ids...)
-			g.intact(g.ids...)
 		}},
 	),
 }

@@ -1,6 +1,7 @@
 package conditions
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"runtime"
@@ -14,25 +15,42 @@ func TestRow09LargeState(t *testing.T)      { runRow(t, stateRow, true) }
 func TestRow10DamagedSnapshot(t *testing.T) { runRow(t, damageRow, true) }
 func TestRow11Silence(t *testing.T)         { runRow(t, silenceRow, false) }
 
-// smallLog is the number of bytes of log that a node keeps with options.small.
-const smallLog = 64 << 10
+// defaultSizes names the scenarios that write enough to pass the default sizes of logs and queues. They take minutes.
+const defaultSizes = "default sizes"
+
+// bulk returns the number and the size of the largest values that make up so many bytes.
+func (g *group) bulk(total int) (count, size int) {
+	size = cmp.Or(g.largest, 512<<10)
+	return total / size, size
+}
 
 var stateRow = row{
-	9, "a state larger than one message and than the kept log; then rows 2 and 4, and the manual's procedure for a lost disk",
-	"the newcomer catches up under load within 30 s, also if a message has at most 64 KiB, and then counts",
+	9, "A large state", small | short | replaced,
+	"A node lacks more than one message holds, and more than the log keeps. Or it follows the manual's steps for a lost disk.",
+	"The node catches up under load within 30 s, and then the group survives the crash of another node.",
 	always(
-		scenario{"late node", state, func(g *group) { g.lateNode(512<<10, 24<<10) }},
-		scenario{"short messages", state, func(g *group) { g.lateNode(64<<10, 12<<10) }},
+		scenario{"late node", state, func(g *group) {
+			g.tuning |= small
+			g.lateNode(24, 24<<10)
+		}},
+		scenario{defaultSizes, state | values, func(g *group) {
+			g.bulky = true
+			g.lateNode(g.bulk(160 << 20))
+		}},
+		scenario{"short messages", state, func(g *group) {
+			g.tuning |= small | short
+			g.limit = shortMessage
+			g.lateNode(24, 12<<10)
+		}},
 		scenario{"procedure", procedure, (*group).replaceDisk},
 	),
 }
 
-func (g *group) lateNode(limit, valueSize int) {
-	g.small, g.limit = true, limit
+func (g *group) lateNode(count, valueSize int) {
 	ids := g.begin()
 	late := ids[1]
 	g.kill(late)
-	g.load(24, valueSize, numbered("large"))
+	g.load(count, valueSize, func(i int) string { return fmt.Sprint("large", i%64) })
 	stop := g.busy(ids[0])
 	defer stop()
 	g.start(late)
@@ -49,11 +67,13 @@ func (g *group) catchesUp(n id) {
 		g.intact(n)
 		return
 	}
-	keys := g.acknowledged()
+	keys := without(g.history.keys(), "busy")
 	err := retry(patience, func() error {
 		synctest.Wait()
-		if i := slices.IndexFunc(keys, func(key string) bool { return !holds(key) }); i >= 0 {
-			return fmt.Errorf("it lacks %q", keys[i])
+		for _, key := range keys {
+			if err := g.history.judge(key, visible(holds(key)), g.history.now(), false); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
@@ -64,7 +84,7 @@ func (g *group) catchesUp(n id) {
 
 // replaceDisk follows the manual in a group that tolerates two faults, with one member down. Then the leader crashes.
 func (g *group) replaceDisk() {
-	g.small = true
+	g.tuning |= small | replaced
 	g.resize(max(5, 2*g.size-1)) // a Byzantine group needs seven
 	ids := g.begin()
 	lost := ids[1]
@@ -95,14 +115,16 @@ func (g *group) fillState(n id) {
 	g.load(24, 16<<10, numbered("large"))
 	time.Sleep(settle)
 	if len(g.process(n).disk.copy().snapshots) == 0 {
-		g.trial.t.Errorf("%s has no snapshot: the adapter must heed options.small", n)
+		g.trial.t.Errorf("%s has no snapshot: the adapter must heed the tuning small", n)
 	}
 }
 
 var badSnapshot = regexp.MustCompile(`(?i)snapshot`)
 
 var damageRow = row{
-	10, "the sender's snapshot is damaged or gone", "a line of the log names the snapshot, and the newcomer catches up within 30 s",
+	10, "A damaged snapshot", small,
+	"The snapshot that a late node needs is damaged or gone.",
+	"A line of the log names the snapshot, and the node catches up within 30 s.",
 	always(
 		spoiled("damaged", func(files map[string][]byte) {
 			for name, b := range files {
@@ -118,7 +140,7 @@ var damageRow = row{
 // spoiled harms the snapshots of all running nodes, because any of them may become the sender.
 func spoiled(name string, harm func(files map[string][]byte)) scenario {
 	return scenario{name, snapshots, func(g *group) {
-		g.small = true
+		g.tuning |= small
 		ids := g.begin()
 		g.kill(ids[1])
 		g.fillState(ids[0])
@@ -136,14 +158,16 @@ func spoiled(name string, harm func(files map[string][]byte)) scenario {
 }
 
 var silenceRow = row{
-	11, "a peer, a client or a handler never answers again",
-	"other work goes on; if writes carry values, 4 MiB of writes to one key add less than 2 MiB of heap",
+	11, "Silence", small,
+	"A peer, a client or a handler never answers again.",
+	"Other work goes on. The heap grows until the logs and queues are full, and ten times the writes to one key add no more.",
 	always(
-		scenario{"peer", peers, func(g *group) {
-			g.isolate(g.begin()[1])
-			g.progress(patience, "after", g.reachable()...)
+		scenario{"peer", peers, func(g *group) { g.isolate(g.begin()[1]) }},
+		scenario{"memory", peers | values, func(g *group) {
+			g.tuning |= small
+			g.boundedMemory(16, max(64<<10, g.largest))
 		}},
-		scenario{"memory", peers | values, (*group).boundedMemory},
+		scenario{defaultSizes, peers | values, func(g *group) { g.boundedMemory(g.bulk(160 << 20)) }},
 		scenario{"client", waits, func(g *group) {
 			ids := g.begin()
 			for _, n := range ids {
@@ -153,22 +177,30 @@ var silenceRow = row{
 			}
 			time.Sleep(settle)
 			g.progress(attempt, "beside", ids...)
-			g.intact(ids...)
 		}},
 	),
 }
 
-func (g *group) boundedMemory() {
-	const value, count = 64 << 10, 64
-	g.small = true
-	ids := g.begin()
-	g.isolate(ids[1])
+// boundedMemory compares the heap during some writes with the heap after ten times as many. Snapshots make the heap rise and fall,
+// so it takes the highest of four measurements, and permits a difference of a tenth of all written bytes.
+func (g *group) boundedMemory(count, size int) {
+	g.isolate(g.begin()[1])
 	same := func(int) string { return "same" }
-	g.load(count/2, value, same)
-	before := g.heap()
-	g.load(count, value, same)
-	if growth := g.heap() - before; growth > value*count/2 {
-		fail("%d KiB of writes to one key add %d KiB of heap", value*count>>10, growth>>10)
+	peak := func() (highest int) {
+		for range 4 {
+			g.load(count/4, size, same)
+			highest = max(highest, g.heap())
+		}
+		return highest
+	}
+	idle := g.heap()
+	first := peak() - idle
+	g.load(8*count, size, same)
+	last := peak() - idle
+	report := fmt.Sprintf("%d KiB of writes add %d KiB of heap, and ten times as many add %d KiB", count*size>>10, first>>10, last>>10)
+	g.trial.t.Log(report)
+	if last > first+count*size {
+		fail("%s", report)
 	}
 }
 

@@ -16,7 +16,10 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-var logs = flag.Bool("logs", false, "print the logs of the nodes and the steps of the scenarios")
+var (
+	logs = flag.Bool("logs", false, "print the logs of the nodes and the steps of the scenarios")
+	full = flag.Bool("full", false, "also run the scenarios that fill the default sizes, and sabotage every package")
+)
 
 // The scenarios make much short-lived garbage beside a small heap.
 func TestMain(m *testing.M) {
@@ -40,6 +43,7 @@ const (
 	leases                        // keys that expire: node.lease
 	waits                         // calls that can wait for ever by design: node.wait
 	eventual                      // reads that may lack an acknowledged write for a while
+	regular                       // two reads during a write may see the new value, and then the old value
 	direct                        // only the writer sends a write to the other nodes
 	further                       // calls beside write and read: node.calls
 	procedure                     // a procedure in the manual for a lost disk: adapter.replace
@@ -48,27 +52,32 @@ const (
 // adapter joins one package to the table.
 type adapter struct {
 	name     string // the import path below the module
+	variant  string // tells two adapters of one package apart
+	largest  int    // bytes of the longest value; default 512 KiB
 	size     int    // of a group; default 3
 	has      feature
 	settings []string // fields that options.setting can change
 	start    func(*process) (*node, error)
 	// replace does the steps of the manual for a stopped node whose disk is lost. By default the node only starts.
 	replace func(g *group, lost id) error
+	// restore does the steps of the manual for stopped nodes on copies of different times. The newest copy is the last one.
+	// By default the nodes start once with the tuning restored.
+	restore func(g *group, oldestFirst []id) error
 }
 
 // node is a running Node. The fields write, read and close are required.
 type node struct {
 	write func(ctx context.Context, key string, value []byte) error
-	read  func(ctx context.Context, key string) (found bool, err error)
+	read  func(ctx context.Context, key string) (string, error) // all reads return the result of brief
 	close func() error
 
 	err     func() error                                                   // the reason why the node has stopped by itself
 	leader  func() id                                                      // as far as this node knows
-	list    func(context.Context) ([]string, error)                        // reads all keys by one call, which saves time
-	holds   func(key string) bool                                          // looks into the node's own copy; default read
+	list    func(context.Context) (map[string]string, error)               // reads all keys by one call, which saves time
+	holds   func(key string) string                                        // looks into the node's own copy; default read
 	alive   func() []id                                                    // the members that the node takes for alive
 	propose func(ctx context.Context, command []byte) error                // passes raw bytes to the state machine
-	remove  func(ctx context.Context, key string) error                    // makes room
+	remove  func(ctx context.Context, key string) error                    // default: a write of a tombstone
 	lease   func(ctx context.Context, key string, ttl time.Duration) error // writes a key that expires
 	wait    func(ctx context.Context) error                                // waits for a client or a handler that never answers
 	calls   map[string]func(context.Context) error                         // further calls, which succeed in a sound group
@@ -85,6 +94,8 @@ type scenario struct {
 // row is one condition.
 type row struct {
 	number            int
+	title             string
+	tunings           tuning // that its scenarios use beside usual; named is set for all of them
 	condition, demand string
 	scenarios         func(*adapter) []scenario
 }
@@ -105,9 +116,11 @@ func fail(format string, args ...any) { panic(failure(fmt.Sprintf(format, args..
 
 // trial is one run of a scenario.
 type trial struct {
-	t      *testing.T
-	ctx    context.Context // ends after the scenario
-	groups []*group
+	t       *testing.T
+	ctx     context.Context // ends after the scenario
+	groups  []*group
+	first   tuning // of each new group
+	tunings tuning // of all starts
 
 	mu     sync.Mutex
 	faults []string
@@ -131,7 +144,7 @@ func (r *trial) newGroup(a *adapter, name string) *group {
 	g := &group{
 		adapter: a, network: newNetwork(), trial: r, name: name, ids: []id{"a", "b", "c"},
 		folders: map[id]folder{}, refused: map[id]error{}, running: map[id]*process{}, away: map[id]bool{},
-		writers: map[string]id{},
+		excused: map[id]bool{}, history: newHistory(), options: options{tuning: r.first},
 	}
 	if a.size > 0 {
 		g.resize(a.size)
@@ -143,10 +156,10 @@ func (r *trial) newGroup(a *adapter, name string) *group {
 func (g *group) resize(size int) { g.ids = []id{"a", "b", "c", "d", "e", "f", "g"}[:size] }
 
 // play runs a scenario in virtual time, and returns its first fault, or "".
-func play(t *testing.T, a *adapter, s scenario) (fault string) {
-	r := &trial{t: t}
+func play(t *testing.T, a *adapter, s scenario, tunings tuning) (fault string) {
+	r := &trial{t: t, first: usual | tunings&named}
 	// A goroutine that never waits stops virtual time. Nothing can end it, so only the name of the scenario can be saved.
-	defer time.AfterFunc(3*time.Minute, func() { debug.SetTraceback("all"); panic(t.Name() + " spins") }).Stop()
+	defer time.AfterFunc(10*time.Minute, func() { debug.SetTraceback("all"); panic(t.Name() + " spins") }).Stop()
 	defer func() {
 		// synctest.Test panics if goroutines remain in the bubble.
 		if p := recover(); p != nil {
@@ -172,21 +185,26 @@ func play(t *testing.T, a *adapter, s scenario) (fault string) {
 			}
 			time.Sleep(time.Minute) // calls and messages in flight end
 		}()
-		s.run(r.newGroup(a, "ours"))
+		g := r.newGroup(a, "ours")
+		s.run(g)
+		g.conclude()
 	})
+	if r.tunings&^(usual|tunings) != 0 {
+		t.Error("the scenario uses a tuning that its row does not list, so the page lacks its settings")
+	}
 	return ""
 }
 
 // check compares the result of a scenario with the list of failing scenarios.
 func check(t *testing.T, r row, a *adapter, s scenario) {
-	known, listed := knownFault(a.name, r.number, s.name)
-	switch fault := play(t, a, s); {
+	known, listed := knownFault(a, r.number, s.name)
+	switch fault := play(t, a, s, r.tunings); {
 	case fault != "" && !listed:
-		t.Errorf("%s, row %d, %q fails: %s", a.name, r.number, s.name, fault)
+		t.Errorf("%s, row %d, %q fails: %s", a.shortName(), r.number, s.name, fault)
 	case fault == "" && listed && known.mode == everyRun:
-		t.Errorf("%s, row %d, %q holds now: delete it from failing_test.go, and run the tests with -run Page -update", a.name, r.number, s.name)
+		t.Errorf("%s, row %d, %q holds now: delete it from failing_test.go, and run the tests with -run Page -update", a.shortName(), r.number, s.name)
 	case fault != "":
-		t.Logf("%s, row %d, %q fails, as listed: %s", a.name, r.number, s.name, fault)
+		t.Logf("%s, row %d, %q fails, as listed: %s", a.shortName(), r.number, s.name, fault)
 	}
 }
 
@@ -196,12 +214,15 @@ func runRow(t *testing.T, r row, parallel bool) {
 		if testsize.Race() && (i+r.number)%raceShare != 0 {
 			continue
 		}
-		t.Run(shortName(a.name), func(t *testing.T) {
+		t.Run(a.shortName(), func(t *testing.T) {
 			if parallel {
 				t.Parallel()
 			}
 			for k, s := range r.of(a) {
 				t.Run(s.name, func(t *testing.T) {
+					if s.name == defaultSizes && !*full {
+						t.Skip("needs -full")
+					}
 					sample(t, a, i+k+r.number)
 					check(t, r, a, s)
 				})
@@ -226,9 +247,9 @@ func sample(t *testing.T, a *adapter, number int) {
 const raceShare = 10
 
 // shortName names the subtest of a package. A slash would begin another level of subtests.
-func shortName(name string) string {
-	if path.Base(name) == "gossip" {
-		return path.Base(path.Dir(name)) + "-gossip"
+func (a *adapter) shortName() string {
+	if path.Base(a.name) == "gossip" {
+		return path.Base(path.Dir(a.name)) + "-gossip"
 	}
-	return path.Base(name)
+	return path.Base(a.name) + pick(a.variant != "", "-"+a.variant)
 }

@@ -1,0 +1,76 @@
+package conditions
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/mq"
+)
+
+func TestQueuesNameTheMemberThatHoldsBackTheirRules(t *testing.T) {
+	for _, a := range []*adapter{&raftAdapter, &paxosAdapter, &pbftAdapter} {
+		fault := play(t, a, scenario{run: func(g *group) {
+			g.otherMachine = true
+			present, absent := g.ids[:len(g.ids)-1], g.ids[len(g.ids)-1]
+			g.start(present...)
+			time.Sleep(3 * patience) // a new group of Paxos waits for its absent member
+			for _, n := range present {
+				client := must(mq.NewClient(mq.ClientConfig{Replica: g.process(n).node.api.(coterie.Replica)}))
+				err := g.call(patience, func(ctx context.Context) error { return second(client.Purge(ctx, "orders")) })
+				g.call(attempt, client.Close)
+				if !errors.Is(err, errors.ErrUnsupported) || !strings.HasSuffix(err.Error(), `["`+string(absent)+`"]`) {
+					fail("Purge at %s returns: %v", n, err)
+				}
+			}
+			fail(checked)
+		}}, 0)
+		require.Equal(t, checked, fault, a.name)
+	}
+}
+
+// checked ends a scenario before its last clients.
+const checked = "checked"
+
+func TestTwoPhaseCommitWarnsWithoutPeers(t *testing.T) {
+	for with, want := range map[tuning]int{0: 3, named: 0} {
+		require.Empty(t, play(t, &twophaseAdapter, scenario{run: func(g *group) {
+			g.begin()
+			if got := g.warnings(regexp.MustCompile("Config.Peers")); got != want {
+				fail("%d warnings", got)
+			}
+		}}, with))
+	}
+}
+
+// Row 7 demands that such a node refuses while its former peers run.
+func TestElectionShrinksToOneNode(t *testing.T) {
+	require.Empty(t, play(t, &bullyAdapter, scenario{run: func(g *group) {
+		g.kill(g.begin()...)
+		g.setting = alone
+		g.start(g.ids[0])
+	}}, 0))
+}
+
+// The page says that these packages need the settings of a named group.
+func TestGroupsWithoutANameMix(t *testing.T) {
+	for _, a := range []*adapter{&merkleAdapter, &swimAdapter, &rumourAdapter} {
+		require.Contains(t, play(t, a, scenario{run: func(g *group) { g.wrongAddress(true) }}, 0), "nobody wrote there", a.name)
+	}
+}
+
+// The page gives this advice to the packages that fail in row 16.
+func TestSettingsForShortMessagesCarryABurst(t *testing.T) {
+	for _, a := range []*adapter{&raftAdapter, &paxosAdapter, &pbftAdapter, &hotstuffAdapter} {
+		require.Empty(t, play(t, a, onPlainTransport(scenario{run: func(g *group) {
+			g.tuning |= short
+			g.burst()
+		}}, false), short), a.name)
+	}
+}

@@ -1,0 +1,140 @@
+package conditions
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
+)
+
+// saboteur breaks the nodes of one scenario. It waits for the end of the sound start, so that the later checks must notice.
+type saboteur struct {
+	mu     sync.Mutex
+	first  map[string]string // the first acknowledged value of each key
+	served bool
+}
+
+var sabotages = []struct {
+	name string
+	harm func(*saboteur, *group, *node)
+}{
+	{"garbled value", (*saboteur).garble},
+	{"stale read", (*saboteur).serveStale},
+	{"dropped write", (*saboteur).dropWrite},
+	{"deleted key returns", (*saboteur).bringBack},
+	{"no recovery", (*saboteur).cutOff},
+}
+
+func (*saboteur) garble(g *group, n *node) {
+	write := n.write
+	n.write = func(ctx context.Context, key string, value []byte) error {
+		if g.begun.Load() {
+			value = slices.Clone(value)
+			value[len(value)-1] ^= 1
+		}
+		return write(ctx, key, value)
+	}
+}
+
+// serveStale gives one stale answer. An eventual read may do that, so there all answers are stale.
+func (s *saboteur) serveStale(g *group, n *node) {
+	s.replaceReads(n, overwrittenKey, func(value string) string {
+		if s.served && g.has&eventual == 0 {
+			return value
+		}
+		s.served = true
+		return s.first[overwrittenKey]
+	})
+}
+
+func (s *saboteur) bringBack(_ *group, n *node) {
+	s.replaceReads(n, deletedKey, func(string) string { return s.first[deletedKey] })
+}
+
+// replaceReads changes the answers for a key that has been written.
+func (s *saboteur) replaceReads(n *node, target string, replace func(value string) string) {
+	sound := *n
+	n.holds, n.list = nil, nil
+	n.write = func(ctx context.Context, key string, value []byte) error {
+		err := sound.write(ctx, key, value)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err == nil && s.first[key] == "" {
+			s.first[key] = brief(value)
+		}
+		return err
+	}
+	n.read = func(ctx context.Context, key string) (string, error) {
+		value, err := sound.read(ctx, key)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err == nil && key == target && s.first[key] != "" {
+			value = replace(value)
+		}
+		return value, err
+	}
+}
+
+func (*saboteur) dropWrite(g *group, n *node) {
+	write := n.write
+	n.write = func(ctx context.Context, key string, value []byte) error {
+		if g.begun.Load() && key == overwrittenKey {
+			return nil
+		}
+		return write(ctx, key, value)
+	}
+}
+
+// cutOff cuts all links for good. A node without peers fails its calls, with words that sound like an excuse.
+func (*saboteur) cutOff(g *group, n *node) {
+	g.change(func() { g.severed = g.begun.Load })
+	write := n.write
+	n.write = func(ctx context.Context, key string, value []byte) error {
+		if g.begun.Load() && g.has&peers == 0 {
+			return errors.New("the disk or the folder is older, and the settings differ")
+		}
+		return write(ctx, key, value)
+	}
+}
+
+func sabotaged(a *adapter, harm func(*saboteur, *group, *node)) *adapter {
+	broken, s := *a, &saboteur{first: map[string]string{}}
+	broken.start = func(p *process) (*node, error) {
+		n, err := a.start(p)
+		if err == nil && p.group.name == "ours" {
+			harm(s, p.group, n)
+		}
+		return n, err
+	}
+	return &broken
+}
+
+// Without -full the packages take turns, so that each sabotage meets each row in a few packages.
+func TestSabotageFailsEveryScenario(t *testing.T) {
+	if testsize.Race() {
+		t.Skip("the rows run these Nodes under the race detector")
+	}
+	for k, sabotage := range sabotages {
+		for i, a := range adapters {
+			t.Run(sabotage.name+"/"+a.shortName(), func(t *testing.T) {
+				t.Parallel()
+				if k != i%len(sabotages) {
+					testsize.Long(t)
+				}
+				for _, r := range rows {
+					all := slices.DeleteFunc(r.of(a), func(s scenario) bool { return s.name == defaultSizes || s.name == "memory" })
+					for j, s := range all {
+						if *full || ((i+k+r.number)%11 == 0 && j == i%len(all)) {
+							require.NotEmpty(t, play(t, sabotaged(a, sabotage.harm), s, r.tunings), "row %d, %q passes", r.number, s.name)
+						}
+					}
+				}
+			})
+		}
+	}
+}
