@@ -60,9 +60,13 @@ type Participant interface {
 	Abort(ctx context.Context, id ID) error
 }
 
-// Recoverer is a Participant that can list its prepared transactions. After a restart its node asks for them and aborts
-// those without a recorded vote. The node crashed between the participant's promise and the record of the vote, so no
-// other node will ever decide them. Implement it if the promises of the Participant survive a crash.
+// Recoverer is a Participant that can list its prepared transactions. After a restart its node looks for those without a
+// recorded vote: it may have crashed between the participant's promise and the record. Implement it if the promises of the
+// Participant survive a crash.
+//
+// The list may have the transactions of other nodes that share the resource. So a node of twophase aborts such a transaction only
+// when its coordinator says so, and a node of paxoscommit waits for a decision. Both log the transactions that stay.
+// The stores of this library belong to one node, which aborts at once.
 type Recoverer interface {
 	Participant
 	// Prepared lists the transactions that are prepared and neither committed nor aborted.
@@ -87,6 +91,9 @@ var (
 	// ErrAborted is returned when a transaction has been aborted: nothing of it happened anywhere. The caller may try
 	// again from the beginning.
 	ErrAborted = errors.New("txn: aborted")
+	// ErrNotVisible is returned when a transaction is committed, but the call has ended before all participants showed it. They
+	// will. The caller must not run the transaction again.
+	ErrNotVisible = errors.New("txn: committed, but not yet visible at all participants")
 	// ErrUnknown is returned for the ID of a transaction that does not exist: it never began, or it has finished and
 	// its record was dropped.
 	ErrUnknown = errors.New("txn: unknown transaction")

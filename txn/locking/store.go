@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/recent"
+	"github.com/coterie-go/coterie/txn/internal/resource"
 )
 
 // The limits. An operation beyond them returns coterie.ErrTooLarge and changes nothing.
@@ -44,6 +45,8 @@ type Config struct {
 
 // Store is a transactional key-value store. It is safe for concurrent use.
 type Store struct {
+	unshared
+
 	cfg     Config
 	stopped chan struct{} // closed when failure is set
 	journal journal
@@ -171,3 +174,6 @@ func (s *Store) Metrics() Metrics {
 	m.Keys, m.Locked = len(s.data.values), len(s.locks.keys)+s.locks.ranged
 	return m
 }
+
+// unshared lets a node abort the prepared transactions for which it has no vote.
+type unshared = resource.Unshared

@@ -15,6 +15,7 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/recent"
+	"github.com/coterie-go/coterie/txn/internal/resource"
 )
 
 // Errors of transactions. They come wrapped: test with errors.Is.
@@ -73,6 +74,8 @@ type Config struct {
 // Store is a multi-version key-value store. It is safe for concurrent use, but each of its transactions must be used by
 // one goroutine at a time. With a Journal it owns one goroutine, which has ended when Close returns.
 type Store struct {
+	unshared
+
 	cfg   Config
 	index index
 
@@ -468,3 +471,6 @@ func (a *activeSet) len() int {
 	defer a.mu.Unlock()
 	return a.n
 }
+
+// unshared lets a node abort the prepared transactions for which it has no vote.
+type unshared = resource.Unshared

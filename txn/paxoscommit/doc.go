@@ -36,6 +36,9 @@
 // [Status] names the silent node. If it is gone for good, start a node under its name with an empty journal and no
 // Resource. That node acknowledges the decisions. It must not be an acceptor or coordinate, and no Run may wait for its vote.
 //
+// A participant may crash between its Prepare and its vote. If the coordinator dies too, and nobody else has voted, no decision comes.
+// A txn.Recoverer of your own then keeps the transaction, and the log names it. Abort it by hand.
+//
 // An old message can cause a Commit or Abort of a finished transaction. The resource must ignore that call, as
 // txn.Participant demands.
 //

@@ -67,7 +67,10 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	close(hosted)
-	n.resource.Recover(func(ids []txn.ID) { _ = n.host.Post(func(now time.Time, c *Core) { c.Recover(now, ids) }) })
+	n.resource.Recover(
+		func(ids []txn.ID) { _ = n.host.Post(func(now time.Time, c *Core) { c.Recover(now, ids) }) },
+		func(_, _ []txn.ID) {}, // the acceptors announce each decision to its participants, and the protocol has no inquiry
+	)
 	return n, nil
 }
 

@@ -59,7 +59,8 @@ func (c *Core) Enlist(now time.Time, id txn.ID) error {
 	return nil
 }
 
-// Recover takes the transactions that the resource found prepared after a restart. It aborts those without a vote.
+// Recover takes the transactions that the resource found prepared after a restart. It aborts those without a vote, so
+// the list must not have the transactions of another node.
 func (c *Core) Recover(now time.Time, ids []txn.ID) {
 	c.advance(now)
 	for _, id := range ids {

@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"runtime"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,9 +15,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/gated"
-	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/waiting"
-	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/coordinator"
 )
@@ -73,10 +69,10 @@ type Coordinator struct {
 // asks the participants to prepare. work may be nil. If work panics, the transaction is aborted.
 //
 // Run returns nil when the decision to commit is durable. The participants commit then or, after a crash, later;
-// [Coordinator.Settle] waits for them. Otherwise the error is
+// [Coordinator.RunVisible] waits for them. Otherwise the error is
 //
 //   - an *AbortedError (txn.ErrAborted) that wraps the error of work or ctx, or names the node that refused: nothing
-//     happened;
+//     happened. It names at once a participant that neither the transport nor Config.Peers knows;
 //   - coterie.ErrUnknownOutcome if the node stopped during the decision: its next start knows the outcome;
 //   - coterie.ErrOverloaded, coterie.ErrClosed or the error of ctx if the transaction did not begin.
 func (c *Coordinator) Run(ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error) error {
@@ -89,27 +85,61 @@ func (c *Coordinator) Run(ctx context.Context, participants []coterie.NodeID, wo
 func (c *Coordinator) RunTimed(
 	ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error,
 ) (clock.Timestamp, error) {
+	d, err := c.run(ctx, participants, work)
+	return d.Time, err
+}
+
+// RunVisible is [Coordinator.Run], and returns nil only when every participant has committed. A read that follows sees the
+// transaction. That takes a further round trip and sync, and up to 20 ms at an idle participant.
+//
+// If ctx ends or the node stops during that wait, the error is txn.ErrNotVisible: the transaction is committed.
+func (c *Coordinator) RunVisible(ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error) error {
+	d, err := c.run(ctx, participants, work)
+	if err != nil {
+		return err
+	}
+	finished := make(chan struct{})
+	_ = c.host.Post(func(_ time.Time, core *Core) { // Await sees the host's end
+		if t := core.coord.Get(d.ID); t != nil {
+			t.finished = func() { close(finished) }
+		} else {
+			close(finished)
+		}
+	})
+	if _, err := waiting.Await(ctx, c.host.Done(), finished); err != nil {
+		//nolint:errorlint // callers repeat a transaction after the error of a context
+		return fmt.Errorf("twophase: %s: %w: %v", d.ID, txn.ErrNotVisible, err)
+	}
+	return nil
+}
+
+func (c *Coordinator) run(ctx context.Context, participants []coterie.NodeID, work func(context.Context, txn.ID) error) (Decided, error) {
 	participants = slices.Clone(participants) // the work may change the caller's slice
 	if err := c.admit(ctx, participants); err != nil {
-		return clock.Timestamp{}, err
+		return Decided{}, err
 	}
 	defer c.open.Leave(participants)
 	members := membersOf(participants)
 	crowded := c.calls.Len() > 0
+	var unknown coterie.NodeID
 	if work != nil {
-		c.greeter.ask(ctx, members, crowded)
+		unknown = c.greeter.ask(ctx, members, crowded)
 	}
 	id, done, err := c.begin(slices.Clone(members))
 	if err != nil {
-		return clock.Timestamp{}, err
+		return Decided{}, err
 	}
 	// No caller waits for an abort: before the decision it cannot fail, and after the decision it does nothing.
 	abort := func(reason string) {
 		_ = c.host.Post(func(now time.Time, core *Core) { _ = core.Abort(now, id, reason) })
 	}
+	if unknown != "" {
+		abort(noAddress)
+		return Decided{}, &AbortedError{ID: id, By: unknown, Reason: noAddress}
+	}
 	if work != nil {
 		if err := coordinator.Work(ctx, id, work, abort); err != nil {
-			return clock.Timestamp{}, &AbortedError{ID: id, By: c.cfg.ID, Err: err}
+			return Decided{}, &AbortedError{ID: id, By: c.cfg.ID, Err: err}
 		}
 	}
 	c.open.Await(true, participants...)
@@ -119,12 +149,14 @@ func (c *Coordinator) RunTimed(
 	switch {
 	case err != nil:
 		c.unknown.Add(1)
-		return clock.Timestamp{}, fmt.Errorf("twophase: %s: %w", id, err)
+		return Decided{}, fmt.Errorf("twophase: %s: %w", id, err)
 	case !d.Committed:
-		return clock.Timestamp{}, &AbortedError{ID: id, By: d.By, Reason: d.Reason, Err: gaveUp}
+		return Decided{}, &AbortedError{ID: id, By: d.By, Reason: d.Reason, Err: gaveUp}
 	}
-	return d.Time, nil
+	return d, nil
 }
+
+const noAddress = "the transport has no address of this participant; check its name"
 
 // ballot is a transaction whose members must be asked for their votes.
 type ballot struct {
@@ -178,7 +210,14 @@ func (c *Coordinator) send(b *ballot) {
 		if slices.Contains(c.cfg.Peers.list(), m.node) || c.greeter.hasGate(m.node) {
 			payload = c.host.Wrap(payload)
 		}
-		_ = c.greeter.Send(m.node, payload) // the core repeats it
+		if c.greeter.nobodyKnows(m.node, c.greeter.Send(m.node, payload)) { // after any other error the core repeats it
+			id, by := b.id, m.node
+			_ = c.host.Post(func(_ time.Time, core *Core) {
+				if t := core.coord.Get(id); t != nil && t.phase == Voting {
+					core.decideAbort(t, by, noAddress)
+				}
+			})
+		}
 	}
 }
 
@@ -246,243 +285,4 @@ func (c *Coordinator) Settle(ctx context.Context) error {
 		})
 	}
 	return err
-}
-
-// Work is lost when its participant restarts, and the participant cannot distinguish the lost work from later work. Run
-// therefore asks each participant for its incarnation before the work begins, and Prepare repeats the answer. A
-// participant in another incarnation votes No. The number of a node's start is its incarnation.
-//
-// The question is an inquiry about a transaction of epoch 0, which never existed. A node without support for
-// incarnations answers "aborted" to it, and thereby shows that it has none.
-
-const (
-	noIncarnation      = 0              // the node does not know incarnations
-	unknownIncarnation = math.MaxUint64 // the node did not answer in time
-)
-
-// greeter is the transport of a node. It answers questions for the incarnation, and takes the answers, separately from
-// the host, because a round of the host may take as long as a sync.
-type greeter struct {
-	coterie.Transport
-	own      atomic.Uint64 // this node's incarnation; 0 until its journal has it
-	resend   time.Duration // until a question is repeated
-	patience time.Duration // until the work begins without an answer
-	open     *coordinator.Admission
-
-	mu    sync.Mutex // guards the fields below
-	peers map[coterie.NodeID]*peer
-	gated map[coterie.NodeID]bool // these nodes have sent a greeting of the gate, so they may expect envelopes
-}
-
-// peer is a participant as the greeter knows it. One question at a time is in flight to a participant, and its answer
-// serves all waiting callers.
-type peer struct {
-	incarnation uint64        // by the last answer
-	asked       uint64        // number of the last question
-	answered    uint64        // number of the last question that was answered
-	wanted      uint64        // number of the last question that a caller waits for
-	news        chan struct{} // closed at the next answer; nil if no goroutine waits
-}
-
-func newGreeter(cfg Config) *greeter {
-	return &greeter{
-		Transport: cfg.Transport, resend: max(cfg.Resend/4, time.Millisecond), patience: max(cfg.Resend, cfg.PrepareTimeout/10),
-		open:  coordinator.NewAdmission(cfg.MaxOpen, cfg.PrepareTimeout),
-		peers: map[coterie.NodeID]*peer{}, gated: map[coterie.NodeID]bool{},
-	}
-}
-
-// Receive implements coterie.Transport.
-func (g *greeter) Receive(handle func(from coterie.NodeID, payload []byte)) {
-	if handle == nil {
-		g.Transport.Receive(nil)
-		return
-	}
-	g.Transport.Receive(func(from coterie.NodeID, payload []byte) {
-		if greeting.Is(payload) {
-			g.noteGate(from)
-		}
-		if !g.take(from, payload) {
-			handle(from, payload)
-		}
-	})
-}
-
-// maxGated bounds the names in greeter.gated. A further node gets its first Prepare only by the repetition.
-const maxGated = 1 << 12
-
-func (g *greeter) noteGate(id coterie.NodeID) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.gated) < maxGated {
-		g.gated[id] = true
-	}
-}
-
-func (g *greeter) hasGate(id coterie.NodeID) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.gated[id]
-}
-
-// take handles a message about an incarnation, and reports whether it was one.
-func (g *greeter) take(from coterie.NodeID, payload []byte) bool {
-	if len(payload) < 2 || payload[0] != format {
-		return false
-	}
-	r := wire.NewReader(payload[2:])
-	switch k := kind(payload[1]); k {
-	case kindInquire:
-		number, ok := questionNumber(r.Bytes(), g.LocalID())
-		if !ok {
-			return false
-		}
-		if own := g.own.Load(); own != 0 { // else the question comes again
-			_ = g.Send(from, about(kindIncarnation, g.LocalID(), number, own))
-		}
-		return true
-	case kindAnswer, kindIncarnation:
-		number, ok := questionNumber(r.Bytes(), from)
-		if !ok {
-			return false
-		}
-		incarnation := uint64(noIncarnation)
-		if k == kindIncarnation {
-			incarnation = r.Uvarint()
-		}
-		if r.Err() == nil {
-			g.answered(from, number, incarnation)
-		}
-		return true
-	default:
-		return false
-	}
-}
-
-// about is a message about the incarnation of a node: a question, or the answer to it.
-func about(k kind, node coterie.NodeID, number, incarnation uint64) []byte {
-	var digits [20]byte
-	n := strconv.AppendUint(digits[:0], number, 10)
-	b := append(make([]byte, 0, 2+3+len(node)+3+len(n)+10), format, byte(k))
-	b = wire.AppendUvarint(b, uint64(len(node)+3+len(n)))
-	b = append(append(append(b, node...), "/0/"...), n...)
-	if k == kindInquire {
-		return wire.AppendBool(b, false)
-	}
-	return wire.AppendUvarint(b, incarnation)
-}
-
-// questionNumber returns the number of a question for the incarnation of a node, which stands in the place of an ID.
-func questionNumber(id []byte, node coterie.NodeID) (number uint64, ok bool) {
-	n := len(node)
-	if len(id) < n+4 || string(id[:n]) != string(node) || string(id[n:n+3]) != "/0/" {
-		return 0, false
-	}
-	number, err := strconv.ParseUint(string(id[n+3:]), 10, 64)
-	return number, err == nil
-}
-
-// answered records an answer, and asks the next question if a caller waits for it.
-func (g *greeter) answered(from coterie.NodeID, number, incarnation uint64) {
-	g.mu.Lock()
-	p := g.peers[from]
-	if p == nil || number != p.asked || number == p.answered {
-		g.mu.Unlock()
-		return
-	}
-	p.answered, p.incarnation = number, incarnation
-	g.open.Heard(false, from)
-	if p.news != nil {
-		close(p.news)
-		p.news = nil
-	}
-	next := p.wanted > p.asked
-	if next {
-		p.asked++
-		number = p.asked
-	}
-	g.mu.Unlock()
-	if next {
-		g.question(from, number)
-	}
-}
-
-func (g *greeter) question(to coterie.NodeID, number uint64) {
-	_ = g.Send(to, about(kindInquire, to, number, 0))
-}
-
-// ask sets the work of each member to its present incarnation. For a member that does not answer in time it is the last
-// known one. If other calls are in progress, ask yields before it sends, so that calls that are ready to run share the
-// questions.
-func (g *greeter) ask(ctx context.Context, members []member, crowded bool) {
-	// Until the answers are there, member.work is the number of the question that the member must answer.
-	self := g.LocalID()
-	g.mu.Lock()
-	for i := range members {
-		if m := &members[i]; m.node != self {
-			m.work = g.want(m.node)
-		}
-	}
-	if crowded {
-		g.mu.Unlock()
-		runtime.Gosched()
-		g.mu.Lock()
-	}
-	defer g.mu.Unlock()
-	for _, m := range members {
-		if p := g.peers[m.node]; m.node != self && p.asked == p.answered && p.asked < m.work {
-			p.asked++
-			g.mu.Unlock()
-			g.question(m.node, m.work)
-			g.mu.Lock()
-		}
-	}
-	end := time.Now().Add(g.patience)
-	for i := range members {
-		if m := &members[i]; m.node == self {
-			m.work = g.own.Load()
-		} else {
-			m.work = g.await(ctx, m.node, m.work, end)
-		}
-	}
-}
-
-// want returns the number of the next question to a node, and notes that a caller waits for it. An answer that is on
-// its way does not count, because it may be older than a restart. The caller holds mu.
-func (g *greeter) want(n coterie.NodeID) uint64 {
-	p := g.peers[n]
-	if p == nil {
-		p = &peer{incarnation: unknownIncarnation}
-		g.peers[n] = p
-	}
-	p.wanted = p.asked + 1
-	g.open.Await(false, n)
-	return p.wanted
-}
-
-// await waits for the answer to a question, and repeats the one in flight. The caller holds mu, which await releases
-// while it waits.
-func (g *greeter) await(ctx context.Context, n coterie.NodeID, number uint64, end time.Time) uint64 {
-	p := g.peers[n]
-	for p.answered < number {
-		left := time.Until(end)
-		if left <= 0 || ctx.Err() != nil {
-			break
-		}
-		if p.news == nil {
-			p.news = make(chan struct{})
-		}
-		news, asked := p.news, p.asked
-		g.mu.Unlock()
-		timer := time.NewTimer(min(left, g.resend))
-		select {
-		case <-news:
-		case <-ctx.Done():
-		case <-timer.C:
-			g.question(n, asked)
-		}
-		timer.Stop()
-		g.mu.Lock()
-	}
-	return p.incarnation
 }

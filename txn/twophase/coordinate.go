@@ -66,15 +66,16 @@ func (m *member) knowsIncarnations() bool {
 
 // coord is a transaction that this node coordinates.
 type coord struct {
-	id      txn.ID
-	phase   Phase
-	members []member
-	left    int    // members whose answer is awaited
-	time    uint64 // the greatest time that a member proposed
-	since   time.Time
-	tries   int
-	timer   timer.Timer
-	ask     question // for the members that have not answered
+	id       txn.ID
+	phase    Phase
+	members  []member
+	left     int    // members whose answer is awaited
+	time     uint64 // the greatest time that a member proposed
+	since    time.Time
+	tries    int
+	timer    timer.Timer
+	finished func()   // called when all members have acknowledged the commit; may be nil
+	ask      question // for the members that have not answered
 }
 
 func (t *coord) member(n coterie.NodeID) *member {
@@ -368,6 +369,9 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	if t.left == 0 {
 		c.saveLazily(recordEnd, t.id)
 		c.dropCoord(t)
+		if t.finished != nil {
+			t.finished()
+		}
 	}
 	return nil
 }

@@ -6,6 +6,8 @@
 // because locks are held from the work to the decision. A participant that voted yes must wait while its coordinator is
 // down and no other participant knows the decision. Package saga holds no locks, but others see the steps between.
 //
+// For PostgreSQL, MySQL and MariaDB, use [github.com/coterie-go/coterie/txn/twophase/sqltxn]. In one process it needs no Node.
+//
 // A [Node] has both roles: Run coordinates a transaction, and Config.Resource takes part in the transactions of any
 // node.
 //
@@ -13,6 +15,8 @@
 //
 //   - All participants that decide, decide alike.
 //   - Run returns nil only when the decision to commit is durable; every participant then commits eventually.
+//   - RunVisible returns nil only when every participant has committed.
+//   - Nodes with different names may share a resource; see [txn.Recoverer].
 //   - A participant that voted yes never aborts alone.
 //   - A participant that restarts after the work of a transaction has begun votes No, because it may have lost a part
 //     of the work. This needs a coordinator and a participant that both know incarnations; older nodes do not.

@@ -67,7 +67,12 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	greeter.own.Store(n.epoch)
-	n.resource.Recover(func(ids []txn.ID) { _ = n.host.Post(func(now time.Time, core *Core) { core.Recover(now, ids) }) })
+	n.resource.Recover(
+		func(ids []txn.ID) { _ = n.host.Post(func(now time.Time, core *Core) { core.Recover(now, ids) }) },
+		func(found, gone []txn.ID) {
+			_ = n.host.Post(func(now time.Time, core *Core) { core.recoverShared(now, found, gone) })
+		},
+	)
 	return n, nil
 }
 

@@ -65,13 +65,30 @@ func (c *Core) Enlist(now time.Time, id txn.ID) error {
 }
 
 // Recover reports the transactions that the resource found prepared after a restart. The node aborts those that it does
-// not know, because it never sent a vote for them.
+// not know, because it never sent a vote for them. So the list must not have the transactions of another node that shares the
+// resource. Pass those to Enlist instead, which asks their coordinators.
 func (c *Core) Recover(now time.Time, prepared []txn.ID) {
 	c.now = now
 	for _, id := range prepared {
 		if _, _, err := parseID(id); err == nil && c.part.Get(id) == nil {
 			c.newPart(id, Aborting)
 			c.out.Emit(AbortAsked{id})
+		}
+	}
+}
+
+// recoverShared is Recover for a list that may have the transactions of other nodes. Such a node may be about to commit, so only the
+// coordinator's answer "aborted" permits an abort. After a commit it gives that answer only when all participants have finished.
+func (c *Core) recoverShared(now time.Time, found, gone []txn.ID) {
+	c.now = now
+	for _, id := range found {
+		if _, _, err := parseID(id); err == nil && c.part.Get(id) == nil && !c.recent.Get(id).known() {
+			c.inquire(c.newPart(id, Working))
+		}
+	}
+	for _, id := range gone {
+		if p := c.part.Get(id); p != nil && p.phase == Working {
+			c.dropPart(p)
 		}
 	}
 }

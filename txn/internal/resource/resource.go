@@ -79,23 +79,6 @@ func (c *Caller) Cancel() { c.cancel() }
 // Wait waits for all calls. No Add may follow.
 func (c *Caller) Wait() { c.calls.wg.Wait() }
 
-// Recover passes the prepared transactions of a txn.Recoverer to found, in the background.
-func (c *Caller) Recover(found func([]txn.ID)) {
-	r, ok := c.cfg.Resource.(txn.Recoverer)
-	if !ok {
-		return
-	}
-	c.calls.wg.Go(func() {
-		c.repeat(func() error {
-			ids, err := r.Prepared(c.ctx)
-			if err == nil {
-				found(ids)
-			}
-			return err
-		})
-	})
-}
-
 func (c *Caller) serve(call Call) {
 	if call.Method == Prepare {
 		if err := c.guard(func() error { return c.prepare(&call) }); err != nil {

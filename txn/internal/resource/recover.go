@@ -1,0 +1,75 @@
+package resource
+
+import (
+	"time"
+
+	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/txnid"
+)
+
+// Unshared is embedded by a txn.Recoverer that lists only the transactions of its own node.
+type Unshared struct{}
+
+func (Unshared) servesOneNode() {}
+
+// relist is the time between two looks at the transactions that a shared resource had at the start.
+const relist = 10 * time.Second
+
+// Recover lists the prepared transactions of a txn.Recoverer, in the background. The list of an Unshared resource goes to own.
+// Any other list may have the transactions of other nodes. It goes to shared, which later gets the IDs that have gone.
+func (c *Caller) Recover(own func([]txn.ID), shared func(found, gone []txn.ID)) {
+	r, ok := c.cfg.Resource.(txn.Recoverer)
+	if !ok {
+		return
+	}
+	c.calls.wg.Go(func() {
+		ids := c.list(r)
+		if _, unshared := r.(interface{ servesOneNode() }); unshared {
+			own(ids)
+			return
+		}
+		shared(ids, nil)
+		for len(ids) > 0 && backoff.Sleep(c.ctx, relist) == nil {
+			var gone []txn.ID
+			ids, gone = partition(ids, c.list(r))
+			shared(nil, gone)
+			if len(ids) > 0 && c.cfg.Log != nil && c.notices.Due("prepared") {
+				c.cfg.Log.Warn(c.cfg.Protocol+": transactions are prepared since before the start; start their coordinators, or end them by hand",
+					"node", c.cfg.Node, "count", len(ids), "first", ids[0])
+			}
+		}
+	})
+}
+
+// list leaves out the transactions of other software. It returns nothing after Cancel.
+func (c *Caller) list(r txn.Recoverer) (ids []txn.ID) {
+	c.repeat(func() error {
+		all, err := r.Prepared(c.ctx)
+		if err != nil {
+			return err
+		}
+		for _, id := range all {
+			if _, _, _, ok := txnid.Parse(id); ok {
+				ids = append(ids, id)
+			}
+		}
+		return nil
+	})
+	return ids
+}
+
+func partition(before, now []txn.ID) (left, gone []txn.ID) {
+	present := map[txn.ID]bool{}
+	for _, id := range now {
+		present[id] = true
+	}
+	for _, id := range before {
+		if present[id] {
+			left = append(left, id)
+		} else {
+			gone = append(gone, id)
+		}
+	}
+	return left, gone
+}
