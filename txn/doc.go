@@ -2,6 +2,7 @@
 // participant, and [Participant], a resource that takes part in a transaction across nodes.
 //
 // Use its child packages where several changes must all happen, or none:
+//   - To commit in several SQL databases, call [github.com/coterie-go/coterie/txn/twophase/sqltxn.Open].
 //   - To commit on several nodes, call [github.com/coterie-go/coterie/txn/twophase.Start] on each node, then Run on one of
 //     them.
 //   - For long work whose steps can be compensated, use [github.com/coterie-go/coterie/txn/saga].

@@ -65,6 +65,7 @@ import (
 	"github.com/coterie-go/coterie/txn/saga"
 	"github.com/coterie-go/coterie/txn/saga/choreo"
 	"github.com/coterie-go/coterie/txn/twophase"
+	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/names.txt")
@@ -129,6 +130,7 @@ func addLibrary(t *testing.T) *library {
 		add[paxoscommit.Metrics](l, "paxoscommit"),
 		add[percolator.Metrics](l, "percolator"),
 		add[saga.Metrics](l, "saga"),
+		add[sqltxn.Metrics](l, "sqltxn"),
 		add[twophase.Metrics](l, "twophase"),
 		add[coterie.Status](l, "status"),
 		add[consensus.DriverMetrics](l, "driver"),

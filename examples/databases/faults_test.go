@@ -1,0 +1,184 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
+)
+
+func TestLostMessagesAndRestartsEndInOneOutcome(t *testing.T) {
+	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
+		var committed []string
+		for id, fault := range map[string]func(caught){
+			"lost request":   func(caught) {},
+			"lost answer":    func(r caught) { r.deliver() },
+			"restart before": func(caught) { w.restart(name) },
+			"restart after":  func(r caught) { r.deliver(); w.restart(name) },
+		} {
+			w.proxies[name].at("PREPARE ", fault)
+			require.ErrorIs(w, c.Run(w.ctx(), both, insert(id)), txn.ErrAborted, id)
+			w.endsWith(committed...)
+
+			w.proxies[name].at("COMMIT", fault)
+			require.NoError(w, c.Run(w.ctx(), both, insert(id)), id)
+			require.Contains(w, w.transfers(name), id)
+			committed = append(committed, id)
+			w.endsWith(committed...)
+		}
+	})
+}
+
+// latePrepare closes the client's connection at its PREPARE. The returned function lets the server execute that statement.
+func (w *world) latePrepare(name string) (deliver func()) {
+	released, delivered := make(chan struct{}), make(chan struct{})
+	w.proxies[name].at("PREPARE ", func(r caught) {
+		r.hangUp()
+		<-released
+		r.deliver()
+		close(delivered)
+	})
+	return func() {
+		close(released)
+		<-delivered
+	}
+}
+
+func TestPrepareThatArrivesAfterARestartOfTheInstance(t *testing.T) {
+	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
+		deliver := w.latePrepare(name)
+		require.ErrorIs(w, c.Run(w.ctx(), both, insert("x")), txn.ErrAborted)
+		c.Close()
+		w.open(w.dir)
+		deliver()
+		w.endsWith()
+	})
+}
+
+// MariaDB calls a branch unknown while the old connection has it: actiontech/dble#1084.
+func TestCommitWaitsForAHalfOpenConnection(t *testing.T) {
+	w := newWorld(t)
+	c := w.open(w.dir)
+	w.proxies["west"].at("COMMIT", func(r caught) {
+		r.hangUp()
+		w.await("a refused commit", func() bool { return c.Metrics().Failures > 0 })
+	})
+	require.NoError(t, c.Run(w.ctx(), both, insert("x")))
+	require.Len(t, w.transfers("west"), 1)
+}
+
+func TestBranchThatHasOnlyReadLosesItsConnection(t *testing.T) {
+	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
+		w.proxies[name].at("COMMIT", func(caught) {})
+		require.NoError(w, c.Run(w.ctx(), both, func(_ context.Context, tx map[string]*sqltxn.Tx) error {
+			return tx[name].QueryRow("SELECT count(*) FROM accounts").Scan(new(int))
+		}))
+		w.endsWith()
+	})
+}
+
+func TestEndedContext(t *testing.T) {
+	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
+		for word, want := range map[string]error{"INSERT": txn.ErrAborted, "PREPARE ": txn.ErrAborted, "COMMIT": txn.ErrNotVisible} {
+			ctx, cancel := context.WithCancel(w.ctx())
+			w.proxies[name].at(word, func(r caught) { r.deliver(); cancel() })
+			require.ErrorIs(w, c.Run(ctx, both, insert(strings.ToLower(word))), want)
+			cancel()
+		}
+		w.endsWith("commit")
+	})
+}
+
+func TestCommitPassesAPoolThatWaitsForItsLocks(t *testing.T) {
+	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
+		pool := w.pools[name]
+		pool.SetMaxOpenConns(2)
+		var others errgroup.Group
+		w.proxies[name].at("COMMIT", func(caught) {
+			for range 8 {
+				others.Go(func() error { return second(pool.ExecContext(w.ctx(), "UPDATE accounts SET balance = 1 WHERE id = 0")) })
+			}
+			w.await("a full pool", func() bool { return pool.Stats().WaitCount >= 7 })
+		})
+		require.NoError(w, transfer(w.ctx(), c, "x", 0, 1))
+		require.NoError(w, others.Wait())
+		c.Close()
+		require.Equal(w, 2, pool.Stats().MaxOpenConnections)
+	})
+}
+
+// strand stops an instance while one database has a prepared branch of the transfer x.
+func (w *world) strand(c *sqltxn.Coordinator, name string, decided bool) {
+	word, want := "PREPARE ", txn.ErrAborted
+	if decided {
+		word, want = "COMMIT", txn.ErrNotVisible
+	}
+	ctx, cancel := context.WithCancel(w.ctx())
+	defer cancel()
+	w.proxies[name].at(word, func(r caught) {
+		w.proxies[name].down.Store(true)
+		if decided {
+			cancel()
+		} else {
+			r.deliver()
+		}
+	})
+	require.ErrorIs(w, c.Run(ctx, both, insert("x")), want)
+	c.Close()
+	w.proxies[name].down.Store(false)
+	require.Len(w, w.prepared(), 1)
+}
+
+func TestOpenSettlesOnlyItsOwnTransactions(t *testing.T) {
+	for _, want := range [][]string{nil, {"x"}} {
+		atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
+			w.strand(c, name, want != nil)
+			w.exec("east", "BEGIN", "PREPARE TRANSACTION 'a/1/1'")
+			w.exec("west", "XA START 'a/1/1'", "DELETE FROM accounts", "XA END 'a/1/1'", "XA PREPARE 'a/1/1'")
+			w.open(w.TempDir())
+			w.openConfig(sqltxn.Config{Dir: w.dir, Databases: map[string]*sql.DB{name: w.pools[otherThan(name)]}}).Close() // a wrong address
+			require.Len(w, w.prepared(), 3)
+
+			w.open(w.dir)
+			require.Equal(w, []string{"a/1/1", "a/1/1"}, w.prepared())
+			w.exec("east", "ROLLBACK PREPARED 'a/1/1'")
+			w.exec("west", "XA ROLLBACK 'a/1/1'")
+			w.endsWith(want...)
+		})
+	}
+}
+
+func otherThan(name string) string { return both[1-slices.Index(both, name)] }
+
+func TestOperatorResolvesWithoutTheJournal(t *testing.T) {
+	for _, want := range [][]string{nil, {"x"}} {
+		atEachServer(t, func(w *world, lost *sqltxn.Coordinator, name string) {
+			began := time.Now()
+			w.strand(lost, name, want != nil)
+			c := w.open(w.TempDir())
+			branches, err := c.InDoubt(w.ctx())
+			require.NoError(w, err)
+			require.Len(w, branches, 1)
+			b := branches[0]
+			require.Equal(w, name, b.Database)
+			require.False(w, b.Own)
+			require.Positive(w, b.Age)
+			require.Less(w, b.Age, time.Since(began)+time.Second)
+			require.GreaterOrEqual(w, c.Metrics().OldestInDoubt, b.Age)
+
+			require.ErrorIs(w, lost.Resolve(w.ctx(), b.ID, true), txn.ErrContradiction)
+			require.NoError(w, c.Resolve(w.ctx(), b.ID, len(w.transfers(otherThan(name))) > 0))
+			require.ErrorIs(w, c.Resolve(w.ctx(), b.ID, true), txn.ErrUnknown)
+			w.endsWith(want...)
+			w.await("the metric", func() bool { return c.Metrics().OldestInDoubt == 0 })
+		})
+	}
+}

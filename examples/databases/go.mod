@@ -1,0 +1,23 @@
+module github.com/coterie-go/coterie/examples/databases
+
+go 1.26.0
+
+replace github.com/coterie-go/coterie => ../..
+
+require (
+	github.com/coterie-go/coterie v0.0.0-20261227122428-32f340eb3eff
+	github.com/go-sql-driver/mysql v1.11.0
+	github.com/jackc/pgx/v5 v5.11.0
+	github.com/stretchr/testify v1.12.1
+	golang.org/x/sync v0.24.0
+)
+
+require (
+	filippo.io/edwards25519 v1.2.0 // indirect
+	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/jackc/pgpassfile v1.0.0 // indirect
+	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
+	github.com/jackc/puddle/v2 v2.2.2 // indirect
+	go.yaml.in/yaml/v3 v3.0.5 // indirect
+	golang.org/x/text v0.29.0 // indirect
+)

@@ -1,0 +1,143 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/crdt/text"
+	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
+)
+
+// documented returns the first group of each match in a source file of the library.
+func documented(t *testing.T, file, pattern string) (found []string) {
+	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/coterie-go/coterie").Output()
+	require.NoError(t, err)
+	source, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(root)), file))
+	require.NoError(t, err)
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(source), -1) {
+		found = append(found, match[1])
+	}
+	require.NotEmpty(t, found)
+	return found
+}
+
+const quotedSQL = `"((?:SELECT|INSERT|UPDATE) [^"]*)"`
+
+func TestStatementsOfTheGodoc(t *testing.T) {
+	w := newWorld(t)
+	w.exec("east", "DROP TABLE IF EXISTS orders, carts", "CREATE TABLE orders (item TEXT)", "CREATE TABLE carts (id INT, items BYTEA)",
+		"INSERT INTO carts VALUES (1, NULL)")
+	w.exec("west", "CREATE OR REPLACE TABLE stock (item TEXT, pieces INT)", "INSERT INTO stock VALUES ('lamp', 5)")
+	order, carts := documented(t, "txn/twophase/sqltxn/example_test.go", quotedSQL), documented(t, "stored.go", quotedSQL)
+	c := w.open(w.dir)
+	for i := range 2 {
+		require.NoError(t, c.Run(w.ctx(), both, func(_ context.Context, tx map[string]*sqltxn.Tx) error {
+			var cart coterie.Stored[crdt.ORSet[string]]
+			require.NoError(t, tx["east"].QueryRow(carts[0], 1).Scan(&cart))
+			require.Equal(t, i, cart.V.Len())
+			cart.V.Add("a", "lamp")
+			require.NoError(t, second(tx["east"].Exec(carts[1], cart, 1)))
+			require.NoError(t, second(tx["east"].Exec(order[0], "lamp")))
+			return second(tx["west"].Exec(order[1], "lamp"))
+		}))
+	}
+	require.Equal(t, []string{"3"}, w.column("west", "SELECT pieces FROM stock"))
+}
+
+func TestOutboxPublishesEachRowOnceBesideASecondRelay(t *testing.T) {
+	w := newWorld(t)
+	w.exec("east", "DROP TABLE IF EXISTS outbox, outbox_counter", strings.Join(documented(t, "consensus/mq/outbox.go", `(?m)^//\t(.*)`), "\n"))
+	store, err := mq.New(mq.Config{})
+	require.NoError(t, err)
+	node, err := raft.Start(raft.Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: store, Dir: w.dir})
+	require.NoError(t, err)
+	defer node.Close()
+	broker, err := mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(node, store)})
+	require.NoError(t, err)
+	require.NoError(t, broker.Declare(w.ctx(), mq.Log{Name: "all", Topics: []string{"t"}}))
+
+	slow, err := w.direct["east"].Begin() // it takes the first id, and commits last
+	require.NoError(t, err)
+	require.NoError(t, second(slow.Exec("INSERT INTO outbox (topic) VALUES ('t')")))
+	w.exec("east", `INSERT INTO outbox (topic, message_key, body) SELECT 't', n, '\x00ff' FROM generate_series(1, 250) n`)
+	ctx, cancel := context.WithCancel(w.ctx())
+	defer cancel()
+	ended := make(chan error, 2)
+	for range cap(ended) {
+		go func() {
+			ended <- mq.Relay(ctx, broker, "shop", mq.SQLOutbox{DB: w.pools["east"], Table: "public.outbox"})
+		}()
+	}
+	empty := func() bool { return len(w.column("east", "SELECT id FROM outbox")) == 0 }
+	w.await("an empty outbox", empty)
+	require.NoError(t, slow.Commit())
+	w.await("the slow row", empty)
+	require.Empty(t, ended)
+
+	records, err := broker.Read(ctx, mq.Read{Log: "all", Max: 256})
+	require.NoError(t, err)
+	require.Len(t, records, 251)
+	for i, r := range records[:250] {
+		require.Equal(t, fmt.Sprint(i+1, "\x00\xff"), r.Key+string(r.Body))
+	}
+}
+
+// comesBack takes a value through a column of each server.
+func comesBack[T any](w *world, fill func(*T)) {
+	sent := coterie.Stored[*T]{V: new(T)}
+	fill(sent.V)
+	want, err := sent.Value()
+	require.NoError(w, err)
+	for name, placeholder := range map[string]string{"east": "$1", "west": "?"} {
+		var back coterie.Stored[*T]
+		require.NoError(w, second(w.pools[name].Exec("UPDATE cell SET content = "+placeholder, sent)))
+		require.NoError(w, w.pools[name].QueryRow("SELECT content FROM cell").Scan(&back))
+		got, err := back.Value()
+		require.NoError(w, err)
+		require.Equal(w, want, got, "%T in %s", sent.V, name)
+	}
+}
+
+func TestClocksAndCRDTsAreColumns(t *testing.T) {
+	w := newWorld(t)
+	for name, kind := range map[string]string{"east": "BYTEA", "west": "BLOB"} {
+		w.exec(name, "DROP TABLE IF EXISTS cell", "CREATE TABLE cell (content "+kind+")", "INSERT INTO cell VALUES (NULL)")
+	}
+	const odd = "'\\\x00ü"
+	at := clock.Timestamp{Time: 1 << 40, Node: "a"}
+	type item struct{ Done crdt.EWFlag }
+	comesBack(w, func(v *clock.Timestamp) { *v = at })
+	comesBack(w, func(v *clock.Lamport) { v.Tick() })
+	comesBack(w, func(v *clock.Vector) { v.Tick("a") })
+	comesBack(w, func(v *clock.DotSet) { v.Next("a") })
+	comesBack(w, func(v *crdt.GCounter) { v.Inc("a", 200) })
+	comesBack(w, func(v *crdt.PNCounter) { v.Add("a", -200) })
+	comesBack(w, func(v *crdt.CausalCounter) { v.Add("a", -200) })
+	comesBack(w, func(v *crdt.GSet[string]) { v.Add(odd) })
+	comesBack(w, func(v *crdt.TwoPhaseSet[string]) { v.Add(odd) })
+	comesBack(w, func(v *crdt.LWWSet[string]) { v.Add(at, odd) })
+	comesBack(w, func(v *crdt.ORSet[string]) { v.Add("a", odd) })
+	comesBack(w, func(v *crdt.RWSet[string]) { v.Add("a", odd) })
+	comesBack(w, func(v *crdt.DWFlag) { v.Enable("a") })
+	comesBack(w, func(v *crdt.LWWRegister[string]) { v.Set(at, odd) })
+	comesBack(w, func(v *crdt.MVRegister[string]) { v.Set("a", odd) })
+	comesBack(w, func(v *crdt.LWWMap[string, string]) { v.Put(at, odd, odd) })
+	comesBack(w, func(v *crdt.List[string]) { v.Insert("a", 0, odd) })
+	comesBack(w, func(v *text.Text) { v.Insert("a", 0, odd) })
+	comesBack(w, func(v *crdt.ORMap[string, crdt.Record[item]]) {
+		v.Update(odd, crdt.Edit(func(i *item) { i.Done.Enable("a") }))
+	})
+}

@@ -1,0 +1,261 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
+)
+
+// All tests share two servers, so they run one after another.
+var (
+	servers = map[string]*server{}
+	both    = []string{"east", "west"}
+
+	startServers = sync.OnceValue(func() error {
+		for name, create := range map[string]func() (*server, error){"east": newPostgres, "west": newMariaDB} {
+			s, err := create()
+			if err != nil {
+				return err
+			}
+			servers[name] = s
+		}
+		return nil
+	})
+)
+
+func TestMain(m *testing.M) {
+	mysql.SetLogger(log.New(io.Discard, "", 0))
+	if len(os.Args) == 5 && os.Args[1] == "instance" {
+		runInstance(os.Args[2], os.Args[3], os.Args[4])
+	}
+	m.Run()
+	for _, s := range servers {
+		s.remove()
+	}
+}
+
+const accounts = 16
+
+// world has empty tables. The Coordinators reach them through proxies.
+type world struct {
+	testing.TB
+	direct, pools map[string]*sql.DB
+	proxies       map[string]*proxy
+	dir           string
+}
+
+func newWorld(t testing.TB) *world {
+	if err := startServers(); errors.Is(err, errNotInstalled) && os.Getenv("COTERIE_DATABASES") != "required" {
+		t.Skip(err)
+	}
+	require.NoError(t, startServers())
+	w := &world{TB: t, direct: map[string]*sql.DB{}, pools: map[string]*sql.DB{}, proxies: map[string]*proxy{}, dir: t.TempDir()}
+	for name, s := range servers {
+		w.direct[name] = w.connect(s.driver, s.source())
+		w.direct[name].SetMaxIdleConns(0) // the servers restart
+		w.proxies[name] = newProxy(t, s.address())
+		w.pools[name] = w.connect(s.driver, fmt.Sprintf(s.pattern, w.proxies[name].Addr()))
+		w.exec(name, "DROP TABLE IF EXISTS accounts, transfers")
+		require.NoError(t, createTables(w.pools[name], accounts))
+	}
+	return w
+}
+
+func (w *world) connect(driver, source string) *sql.DB {
+	db, err := sql.Open(driver, source)
+	require.NoError(w, err)
+	w.Cleanup(func() { db.Close() })
+	return db
+}
+
+// ctx keeps a fault from blocking all later tests.
+func (w *world) ctx() context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	w.Cleanup(cancel)
+	return ctx
+}
+
+func (w *world) open(dir string) *sqltxn.Coordinator {
+	return w.openConfig(sqltxn.Config{Dir: dir, Databases: w.pools})
+}
+
+func (w *world) openConfig(cfg sqltxn.Config) *sqltxn.Coordinator {
+	c, err := sqltxn.Open(w.ctx(), cfg)
+	require.NoError(w, err)
+	w.Cleanup(func() { c.Close() })
+	return c
+}
+
+// exec runs statements on one connection.
+func (w *world) exec(name string, statements ...string) {
+	conn, err := w.direct[name].Conn(w.ctx())
+	require.NoError(w, err)
+	defer conn.Close()
+	for _, statement := range statements {
+		_, err := conn.ExecContext(w.ctx(), statement)
+		require.NoError(w, err, statement)
+	}
+}
+
+// column returns the last column of a query.
+func (w *world) column(name, query string) (values []string) {
+	rows, err := w.direct[name].Query(query)
+	require.NoError(w, err)
+	defer rows.Close()
+	names, _ := rows.Columns()
+	for rows.Next() {
+		var value string
+		require.NoError(w, rows.Scan(slices.Repeat([]any{&value}, len(names))...))
+		values = append(values, value)
+	}
+	require.NoError(w, rows.Err())
+	slices.Sort(values)
+	return values
+}
+
+func (w *world) transfers(name string) []string { return w.column(name, "SELECT id FROM transfers") }
+
+func (w *world) prepared() []string {
+	return append(w.column("east", "SELECT gid FROM pg_prepared_xacts"), w.column("west", "XA RECOVER")...)
+}
+
+// await polls, because a server sends no events. InnoDB renews its list of transactions only after 100 ms without a reader.
+func (w *world) await(what string, holds func() bool) {
+	w.Helper()
+	for ctx := w.ctx(); !holds(); time.Sleep(120 * time.Millisecond) {
+		if ctx.Err() != nil {
+			w.Fatalf("waited in vain for %s; prepared: %q", what, w.prepared())
+		}
+	}
+}
+
+func (w *world) awaitIdle() {
+	w.Helper()
+	w.await("the end of all transactions", func() bool {
+		open := w.column("east", "SELECT query FROM pg_stat_activity WHERE state LIKE 'idle in transaction%'")
+		return len(w.prepared())+len(open)+len(w.column("west", "SELECT trx_id FROM information_schema.innodb_trx")) == 0
+	})
+}
+
+// endsWith demands that no transaction stays open or prepared, and that both databases have these transfers.
+func (w *world) endsWith(ids ...string) {
+	w.Helper()
+	w.awaitIdle()
+	for _, name := range both {
+		assert.ElementsMatch(w, ids, w.transfers(name), name)
+	}
+}
+
+type work = func(context.Context, map[string]*sqltxn.Tx) error
+
+// insert writes one transfer into all databases, and then does more work.
+func insert(id string, more ...work) work {
+	return func(ctx context.Context, tx map[string]*sqltxn.Tx) (err error) {
+		for _, t := range tx {
+			err = errors.Join(err, second(t.Exec("INSERT INTO transfers VALUES ('"+id+"')")))
+		}
+		for _, f := range more {
+			err = errors.Join(err, f(ctx, tx))
+		}
+		return err
+	}
+}
+
+func second[T any](_ T, err error) error { return err }
+
+// proxy passes connections on to a server.
+type proxy struct {
+	net.Listener
+	trap atomic.Pointer[trap]
+	down atomic.Bool // each connection closes at its next request
+}
+
+// trap takes over the connection of the next request with a word.
+type trap struct {
+	word   string
+	spring func(caught)
+}
+
+// caught is a request that has not reached the server. Both connections close when the trap returns.
+type caught struct {
+	hangUp  func() // closes the connection to the client
+	deliver func() // sends the request, and drops the answer
+}
+
+func (p *proxy) at(word string, spring func(caught)) { p.trap.Store(&trap{word, spring}) }
+
+func newProxy(t testing.TB, target string) *proxy {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	t.Cleanup(func() { listener.Close() })
+	p := &proxy{Listener: listener}
+	go func() {
+		for client, err := p.Accept(); err == nil; client, err = p.Accept() {
+			go p.serve(client, target)
+		}
+	}()
+	return p
+}
+
+func (p *proxy) serve(client net.Conn, target string) {
+	defer client.Close()
+	upstream, err := net.Dial("tcp", target)
+	if err != nil {
+		return
+	}
+	defer upstream.Close()
+	var trapped atomic.Bool
+	answered := make(chan struct{})
+	go func() {
+		defer close(answered)
+		buffer := make([]byte, 1<<16)
+		for n, err := upstream.Read(buffer); !trapped.Load(); n, err = upstream.Read(buffer) {
+			client.Write(buffer[:n])
+			if err != nil {
+				client.Close()
+				return
+			}
+		}
+	}()
+	buffer := make([]byte, 1<<16)
+	for n, err := client.Read(buffer); err == nil && !p.down.Load(); n, err = client.Read(buffer) {
+		if t := p.trap.Load(); t != nil && bytes.Contains(buffer[:n], []byte(t.word)) && p.trap.CompareAndSwap(t, nil) {
+			trapped.Store(true)
+			t.spring(caught{func() { client.Close() }, func() { upstream.Write(buffer[:n]); <-answered }})
+			return
+		}
+		upstream.Write(buffer[:n])
+	}
+}
+
+// atEachServer runs a test once for each kind of server, with a Coordinator.
+func atEachServer(t *testing.T, test func(w *world, c *sqltxn.Coordinator, name string)) {
+	for _, name := range both {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			test(w, w.open(w.dir), name)
+		})
+	}
+}
+
+func (w *world) restart(name string, settings ...string) {
+	servers[name].kill()
+	assert.NoError(w, servers[name].start(settings...))
+}

@@ -1,0 +1,50 @@
+// Package sqltxn commits one transaction in several SQL databases, or in none. It speaks PREPARE TRANSACTION to PostgreSQL, and
+// XA to MySQL and MariaDB. It works on a *sql.DB, and imports no driver.
+//
+// One process needs a [Coordinator] and a folder for its journal. If the databases belong to different services, give each
+// service's twophase.Node a [Participant]. If one side is a message, an outbox is simpler: see mq.SQLOutbox.
+//
+// # Guarantees
+//
+//   - A transaction has one outcome in all databases, through lost answers, ended contexts, and crashes of the process or a server.
+//   - The decision is synced before the first commit. When Run returns nil, every database shows the transaction.
+//   - Instances with their own folders may share the databases. Each one ends only the transactions that carry its random identity.
+//   - No connection returns to its pool inside a transaction.
+//   - A commit or rollback uses the connection of its work. If that connection is lost and the pool stays full, the Coordinator
+//     raises the pool's MaxOpenConns for a moment: the other connections may be waiting for the locks of this very transaction.
+//
+// The databases commit one after another, so a concurrent reader can see the transaction in only one of them.
+//
+// # Servers
+//
+// PostgreSQL needs max_prepared_transactions. Set it to max_connections, on standbys too. It cannot prepare work that has used a
+// temporary table, LISTEN or NOTIFY. After a failed statement it aborts the transaction, unless the work returns to a savepoint.
+// Only the same role, or a superuser, can end a prepared transaction.
+//
+// MySQL needs version 5.7.7, and from version 8 the privilege XA_RECOVER_ADMIN. MariaDB needs version 10.5.2. Earlier versions
+// roll a prepared transaction back at a disconnect. All tables must use InnoDB. The tests run on PostgreSQL 15 and MariaDB 10.11.
+//
+// A server must keep each transaction that it has prepared. So keep innodb_flush_log_at_trx_commit at 1, and fail over only to a
+// synchronous replica.
+//
+// No server sees a deadlock that spans two databases. Use the databases in one order, and give each Run a deadline.
+//
+// # Transactions in doubt
+//
+// A prepared transaction holds its locks until its instance ends it. Alert on Metrics.OldestInDoubt, which covers all instances.
+// [Coordinator.InDoubt] lists the transactions.
+//
+//   - If an instance is dead, call [Open] with its folder, on any machine. Close it when InDoubt lists no branch that is Own.
+//   - If the folder is lost, call [Coordinator.Resolve] for each transaction. Commit it if one database already shows its data.
+//     Otherwise roll it back: Run has not returned nil, although it may have returned txn.ErrNotVisible.
+//
+// Never restore or copy the folder: treat it as lost instead. A copy takes up to 256 of the following transactions for aborted, and
+// leaves all later ones to the operator. A transaction may also return with a restored database. The journal decides it as before,
+// unless more than 4,096 aborts and starts have followed. It then leaves the transaction to the operator.
+//
+// # Costs
+//
+// A transaction takes one connection of each of its databases. Beside the work, it costs three round trips to PostgreSQL or four to
+// MySQL, and two syncs there. A database that is only read costs the same. Concurrent transactions share the sync of the journal.
+// Each second the Coordinator lists the prepared transactions of each database.
+package sqltxn

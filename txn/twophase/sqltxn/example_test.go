@@ -1,0 +1,32 @@
+package sqltxn_test
+
+import (
+	"context"
+	"database/sql"
+	"log"
+	"time"
+
+	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
+)
+
+var orders, stock *sql.DB // from sql.Open: PostgreSQL and MariaDB
+
+// An order and its change of the stock are in both databases, or in neither. The program examples/databases runs on real servers.
+func Example() { //nolint:testableexamples // this module has no driver
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	c, err := sqltxn.Open(ctx, sqltxn.Config{Dir: "/var/lib/shop/txn", Databases: map[string]*sql.DB{"orders": orders, "stock": stock}})
+	if err != nil {
+		log.Panic(err)
+	}
+	defer c.Close()
+
+	err = c.Run(ctx, []string{"orders", "stock"}, func(ctx context.Context, tx map[string]*sqltxn.Tx) error {
+		if _, err := tx["orders"].ExecContext(ctx, "INSERT INTO orders (item) VALUES ($1)", "lamp"); err != nil {
+			return err
+		}
+		_, err := tx["stock"].ExecContext(ctx, "UPDATE stock SET pieces = pieces - 1 WHERE item = ?", "lamp")
+		return err
+	})
+	log.Print(err)
+}
