@@ -76,7 +76,8 @@ var scuttlebuttAdapter = adapter{
 	name: "membership/scuttlebutt", has: peers | state | eventual, settings: []string{"MaxPacket"},
 	start: func(p *process) (*node, error) {
 		n, err := scuttlebutt.Start(scuttlebutt.Config{
-			ID: p.id, Peers: p.peers, Transport: p.link(0), Log: p.log, Seed: p.seed, MaxPacket: pick(p.setting != "", 1024),
+			ID: p.id, Peers: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
+			MaxPacket: pick(p.setting != "", 1024),
 		})
 		if err != nil {
 			return nil, err

@@ -24,6 +24,7 @@ var (
 // The scenarios make much short-lived garbage beside a small heap.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(800)
+	debug.SetMemoryLimit(6 << 30) // for the flag -full
 	m.Run()
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -35,6 +36,11 @@ type Config struct {
 
 	// OnChange gets each Change of a Node, on the node's goroutine. It must not block or call the Node. Default none.
 	OnChange func(Change)
+
+	// Group names the group. Nodes with different names refuse each other, so a wrong address mixes no keys. A node without a name
+	// mixes with all, so a running group can get its name node by node. Releases up to 3 cannot read the messages of a node with a
+	// name: upgrade all nodes first.
+	Group string
 }
 
 // Change is an event: a key of this node or of a peer was written or deleted.
@@ -56,6 +62,7 @@ type Metrics struct {
 // Core is one node's part of the protocol. Its invariant: a copy at version v has every entry up to v that the owner has
 // not overwritten. So one number says which entries a copy lacks. A Core is not safe for concurrent use.
 type Core struct {
+	label   greeting.Label
 	cfg     Config
 	rand    *rand.Rand
 	own     *state
@@ -78,6 +85,8 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	c := &Core{cfg: cfg, rand: rand.New(rand.NewPCG(cfg.Seed, 0)), own: &state{owner: cfg.ID}}
+	c.label = greeting.LabelOf(cfg.Group)
+	c.cfg.MaxPacket -= len(c.label)
 	return c, c.SetPeers(cfg.Peers...)
 }
 
@@ -187,8 +196,9 @@ func (c *Core) Tick(now time.Time) {
 
 // Step takes one packet. A malformed packet is an error and changes nothing.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
+	payload, foreign := c.label.Cut(payload)
 	kind, parts, err := decode(payload)
-	if err != nil {
+	if err := cmp.Or(foreign, err); err != nil {
 		c.metrics.Malformed++
 		return err
 	}
@@ -210,5 +220,5 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 // Ready returns the effects of the calls since the last Ready.
 func (c *Core) Ready() coterie.Ready {
 	c.out.Wake(c.roundAt)
-	return c.out.Take()
+	return c.label.Add(c.out.Take())
 }
