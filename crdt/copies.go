@@ -39,9 +39,9 @@ const (
 	draftBits  = 20 // the copies of two keys have different newest dots, and begin so many bits apart
 )
 
-// ownContext prepares a copy from ORMap.Get for a new dot.
+// ownContext prepares a copy from ORMap.Get for its first change.
 func (k *kernel[P]) ownContext() {
-	if k.seen.IsEmpty() && !k.empty() {
+	if k.edit == nil && k.seen.IsEmpty() && !k.empty() {
 		k.seen = withDrafts(k.context())
 	}
 }

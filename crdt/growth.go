@@ -115,21 +115,27 @@ func (g *growth) renamed(unknown map[string]bool, head []byte) bool {
 const maxRenames = 1024
 
 // headsWith returns the heads of all layouts in which one field, at any depth, has the given name instead of its own.
+// One struct may occur several times, so all fields with one name may have changed too.
 func (g *growth) headsWith(name string, shape byte) (heads []string) {
-	for target := 1; ; target++ {
-		fields := 0
-		layout := jsonLayout(g.element, nil, func(field string) string {
-			fields++
-			if fields == target {
-				return name
-			}
-			return field
-		})
-		if target > fields {
-			return heads
+	var fields []string
+	jsonLayout(g.element, nil, func(field string) string {
+		fields = append(fields, field)
+		return field
+	})
+	for target, old := range fields {
+		for _, everywhere := range []bool{false, true} {
+			place := -1
+			layout := jsonLayout(g.element, nil, func(field string) string {
+				place++
+				if place == target || (everywhere && field == old) {
+					return name
+				}
+				return field
+			})
+			heads = append(heads, string(headOf(shape, g.layout(layout))))
 		}
-		heads = append(heads, string(headOf(shape, g.layout(layout))))
 	}
+	return heads
 }
 
 // partOf reports whether two JSON values are equal, except that the objects of whole may have further members. It adds the names

@@ -118,6 +118,7 @@ func (s *keyed[K, P]) join(o *keyed[K, P]) { s.merge(&o.kernel, s.added, s.remov
 
 // supersede removes the live dots refs, and adds them to the context of a delta.
 func (s *keyed[K, P]) supersede(refs []ref, delta *kernel[P]) {
+	s.ownContext()
 	for _, r := range refs {
 		payload, _ := s.get(r)
 		delta.seen.Add(s.dot(r))

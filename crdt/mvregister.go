@@ -45,6 +45,9 @@ func (s MVRegister[T]) replace(old []ref, id coterie.NodeID, value T) (delta MVR
 func (s *MVRegister[T]) Clear() (delta MVRegister[T]) { return s.remove(s.kernel().appendRefs(nil)) }
 
 func (s MVRegister[T]) remove(refs []ref) (delta MVRegister[T]) {
+	if len(refs) > 0 {
+		s.s.ownContext()
+	}
 	for _, r := range refs {
 		if s.s.remove(r); s.s.edit == nil {
 			delta.init().seen.Add(s.s.dot(r))

@@ -89,8 +89,8 @@ func (s *ORSet[E]) Clear() (delta ORSet[E]) {
 	for r := range s.s.all() {
 		d.seen.Add(s.s.dot(r))
 	}
+	s.s.ownContext()
 	s.s.mergeRemovals(&d.kernel, s.s.removed)
-	s.s.seen.Merge(d.seen) // a copy from ORMap.Get lacks them
 	return delta
 }
 

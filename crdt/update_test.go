@@ -136,6 +136,12 @@ func TestMergeOfTheCountersOfTwoKeysIsTheirSum(t *testing.T) {
 	for _, n := range []int64{1, 2} {
 		m.Update(n, func(c *crdt.CausalCounter) crdt.CausalCounter { return c.Add("a", n) })
 	}
+	one, _ := m.Get(1)
+	one.Add("a", 10)
+	changed := m.Clone()
+	changed.Update(1, func(c *crdt.CausalCounter) crdt.CausalCounter { c.Merge(one); return *c })
+	require.JSONEq(t, `{"1":11,"2":2}`, changed.String())
+
 	var total crdt.CausalCounter
 	for _, c := range m.All() {
 		total.Merge(c)
