@@ -65,8 +65,8 @@ type Participant interface {
 // Participant survive a crash.
 //
 // The list may have the transactions of other nodes that share the resource. So a node of twophase aborts such a transaction only
-// when its coordinator says so, and a node of paxoscommit waits for a decision. Both log the transactions that stay.
-// The stores of this library belong to one node, which aborts at once.
+// when its coordinator says so, and a node of paxoscommit only if it is that coordinator. Both log the transactions that stay.
+// The stores of mvcc and locking belong to one node, which aborts at once.
 type Recoverer interface {
 	Participant
 	// Prepared lists the transactions that are prepared and neither committed nor aborted.

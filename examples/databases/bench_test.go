@@ -31,7 +31,7 @@ func BenchmarkCommit(b *testing.B) {
 	})
 	b.Run("callers=16/impl=coterie", func(b *testing.B) {
 		measure(b, func(account int) error {
-			return c.Run(b.Context(), both, func(_ context.Context, tx map[string]*sqltxn.Tx) error {
+			return c.Run(b.Context(), both, func(_ context.Context, tx map[string]*sql.Tx) error {
 				return errors.Join(second(tx["east"].Exec(deposit, account)), second(tx["west"].Exec(deposit, account)))
 			})
 		})

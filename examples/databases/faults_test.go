@@ -3,11 +3,14 @@ package main
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
@@ -78,11 +81,47 @@ func TestCommitWaitsForAHalfOpenConnection(t *testing.T) {
 func TestBranchThatHasOnlyReadLosesItsConnection(t *testing.T) {
 	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
 		w.proxies[name].at("COMMIT", func(caught) {})
-		require.NoError(w, c.Run(w.ctx(), both, func(_ context.Context, tx map[string]*sqltxn.Tx) error {
+		require.NoError(w, c.Run(w.ctx(), both, func(_ context.Context, tx map[string]*sql.Tx) error {
 			return tx[name].QueryRow("SELECT count(*) FROM accounts").Scan(new(int))
 		}))
 		w.endsWith()
 	})
+}
+
+func TestLostCommitWithoutAutocommit(t *testing.T) {
+	w := newWorld(t)
+	w.pools["west"] = w.connect("mysql", fmt.Sprintf(servers["west"].pattern, w.proxies["west"].Addr())+"?autocommit=0")
+	w.proxies["west"].at("COMMIT", func(caught) {})
+	require.NoError(t, w.open(w.dir).Run(w.ctx(), both, insert("x")))
+	w.endsWith("x")
+	var autocommit bool
+	require.NoError(t, w.pools["west"].QueryRow("SELECT @@autocommit").Scan(&autocommit))
+	require.False(t, autocommit)
+}
+
+func TestDeadlineEndsADeadlockAcrossTheDatabases(t *testing.T) {
+	w := newWorld(t)
+	w.pools["west"] = w.connect("mysql", servers["west"].source()+"?innodb_lock_wait_timeout=2")
+	c := w.open(w.dir)
+	update := map[string]string{"east": "UPDATE accounts SET balance = $1", "west": "UPDATE accounts SET balance = ?"}
+	ctx, cancel := context.WithCancel(w.ctx())
+	defer cancel()
+	var first, callers sync.WaitGroup
+	first.Add(len(both))
+	for _, name := range both {
+		callers.Go(func() {
+			assert.ErrorIs(t, c.Run(ctx, both, insert(name, func(_ context.Context, tx map[string]*sql.Tx) error {
+				tx[name].Exec(update[name], 1)
+				first.Done()
+				first.Wait()
+				return second(tx[otherThan(name)].Exec(update[otherThan(name)], 2))
+			})), txn.ErrAborted)
+		})
+	}
+	w.await("the deadlock", func() bool { return len(w.column("east", "SELECT pid FROM pg_locks WHERE NOT granted")) > 0 })
+	cancel()
+	callers.Wait()
+	w.endsWith()
 }
 
 func TestEndedContext(t *testing.T) {
@@ -174,9 +213,9 @@ func TestOperatorResolvesWithoutTheJournal(t *testing.T) {
 			require.Less(w, b.Age, time.Since(began)+time.Second)
 			require.GreaterOrEqual(w, c.Metrics().OldestInDoubt, b.Age)
 
-			require.ErrorIs(w, lost.Resolve(w.ctx(), b.ID, true), txn.ErrContradiction)
-			require.NoError(w, c.Resolve(w.ctx(), b.ID, len(w.transfers(otherThan(name))) > 0))
-			require.ErrorIs(w, c.Resolve(w.ctx(), b.ID, true), txn.ErrUnknown)
+			require.ErrorIs(w, lost.Resolve(w.ctx(), b, true), txn.ErrContradiction)
+			require.NoError(w, c.Resolve(w.ctx(), b, len(w.transfers(otherThan(name))) > 0))
+			require.ErrorIs(w, c.Resolve(w.ctx(), b, true), txn.ErrUnknown)
 			w.endsWith(want...)
 			w.await("the metric", func() bool { return c.Metrics().OldestInDoubt == 0 })
 		})

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"os"
 	"os/exec"
@@ -18,7 +19,6 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/text"
-	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
 )
 
 // documented returns the first group of each match in a source file of the library.
@@ -44,7 +44,7 @@ func TestStatementsOfTheGodoc(t *testing.T) {
 	order, carts := documented(t, "txn/twophase/sqltxn/example_test.go", quotedSQL), documented(t, "stored.go", quotedSQL)
 	c := w.open(w.dir)
 	for i := range 2 {
-		require.NoError(t, c.Run(w.ctx(), both, func(_ context.Context, tx map[string]*sqltxn.Tx) error {
+		require.NoError(t, c.Run(w.ctx(), both, func(_ context.Context, tx map[string]*sql.Tx) error {
 			var cart coterie.Stored[crdt.ORSet[string]]
 			require.NoError(t, tx["east"].QueryRow(carts[0], 1).Scan(&cart))
 			require.Equal(t, i, cart.V.Len())

@@ -108,7 +108,7 @@ func run(dir, postgresURL, mysqlDSN string) error {
 func transfer(ctx context.Context, c *sqltxn.Coordinator, id string, account, amount int) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	return c.Run(ctx, []string{"east", "west"}, func(ctx context.Context, tx map[string]*sqltxn.Tx) error {
+	return c.Run(ctx, []string{"east", "west"}, func(ctx context.Context, tx map[string]*sql.Tx) error {
 		if _, err := tx["east"].ExecContext(ctx, "UPDATE accounts SET balance = balance - $1 WHERE id = $2", amount, account); err != nil {
 			return err
 		}

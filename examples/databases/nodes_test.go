@@ -54,7 +54,7 @@ func (s *services) stop() {
 
 func (s *services) run(ctx context.Context, f work) error {
 	return s.coordinator.RunVisible(ctx, bothNodes, func(ctx context.Context, id txn.ID) (err error) {
-		tx := map[string]*sqltxn.Tx{}
+		tx := map[string]*sql.Tx{}
 		for _, name := range both {
 			if tx[name], err = s.participants[name].Join(ctx, id); err != nil {
 				return err
@@ -65,7 +65,7 @@ func (s *services) run(ctx context.Context, f work) error {
 }
 
 func TestNodesCommitThroughARestartAndASecondInstance(t *testing.T) {
-	atEachServer(t, func(w *world, _ *sqltxn.Coordinator, name string) {
+	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
 		dir := w.TempDir()
 		s := w.startServices(dir)
 		require.NoError(w, s.run(w.ctx(), insert("first")))
@@ -83,6 +83,9 @@ func TestNodesCommitThroughARestartAndASecondInstance(t *testing.T) {
 		s.stop()
 		w.proxies[name].down.Store(false)
 		require.NoError(w, w.startServices(w.TempDir()).run(w.ctx(), insert("second")))
+		stranger, err := c.Participant(name)
+		require.NoError(w, err)
+		require.ErrorContains(w, stranger.Commit(w.ctx(), "west/1/3"), "another Config.Dir")
 		w.startServices(dir)
 		w.endsWith("first", "stranded", "second")
 	})
@@ -90,13 +93,16 @@ func TestNodesCommitThroughARestartAndASecondInstance(t *testing.T) {
 
 func TestNodeReleasesABranchWithoutAVote(t *testing.T) {
 	atEachServer(t, func(w *world, _ *sqltxn.Coordinator, name string) {
-		const id = `o'reilly \ ü/1/1`
+		const id, odd = "west/1/99", `o'reilly \ ü/1/1`
 		dir := w.TempDir()
 		s := w.startServices(dir)
 		p := s.participants[name]
 		require.NoError(w, s.run(w.ctx(), insert("first")))
 		require.ErrorIs(w, second(p.Prepare(w.ctx(), id)), txn.ErrUnknown)
-		require.ErrorIs(w, second(p.Join(w.ctx(), id+id+id)), coterie.ErrTooLarge)
+		require.ErrorIs(w, second(p.Join(w.ctx(), odd+odd+odd)), coterie.ErrTooLarge)
+		require.NoError(w, second(p.Join(w.ctx(), odd)))
+		require.NoError(w, second(p.Prepare(w.ctx(), odd)))
+		require.NoError(w, p.Abort(w.ctx(), odd))
 		tx, err := p.Join(w.ctx(), id)
 		require.NoError(w, err)
 		require.NoError(w, second(tx.Exec("DELETE FROM transfers")))

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -59,7 +60,7 @@ func TestWorkThatToleratesAnError(t *testing.T) {
 	w := newWorld(t)
 	c := w.open(w.dir)
 	try := func(id, name string, statements ...string) error {
-		return c.Run(w.ctx(), both, insert(id, func(_ context.Context, tx map[string]*sqltxn.Tx) error {
+		return c.Run(w.ctx(), both, insert(id, func(_ context.Context, tx map[string]*sql.Tx) error {
 			for _, statement := range statements {
 				tx[name].Exec(statement)
 			}
@@ -85,7 +86,7 @@ func TestToleratedDeadlockAborts(t *testing.T) {
 		var callers errgroup.Group
 		for i := range 2 {
 			callers.Go(func() error {
-				return c.Run(w.ctx(), both, insert(fmt.Sprint(i), func(_ context.Context, tx map[string]*sqltxn.Tx) error {
+				return c.Run(w.ctx(), both, insert(fmt.Sprint(i), func(_ context.Context, tx map[string]*sql.Tx) error {
 					tx[name].Exec(fmt.Sprint("UPDATE accounts SET balance = 1 WHERE id = ", i))
 					first.Done()
 					first.Wait()
@@ -118,23 +119,13 @@ func TestSmallPoolAndOneRow(t *testing.T) {
 	}
 }
 
-// queries is the interface of generated code.
-type queries interface {
-	ExecContext(context.Context, string, ...any) (sql.Result, error)
-	PrepareContext(context.Context, string) (*sql.Stmt, error)
-	QueryContext(context.Context, string, ...any) (*sql.Rows, error)
-	QueryRowContext(context.Context, string, ...any) *sql.Row
-}
-
-var _ = []queries{new(sql.Tx), new(sqltxn.Tx)}
-
 func TestCarelessWork(t *testing.T) {
 	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
 		const query = "SELECT id FROM accounts"
-		var kept *sqltxn.Tx
+		var kept *sql.Tx
 		var statement *sql.Stmt
 		try := func(id string, f func() error) error {
-			return c.Run(w.ctx(), both, insert(id, func(_ context.Context, tx map[string]*sqltxn.Tx) error {
+			return c.Run(w.ctx(), both, insert(id, func(_ context.Context, tx map[string]*sql.Tx) error {
 				kept = tx[name]
 				return f()
 			}))
@@ -143,11 +134,20 @@ func TestCarelessWork(t *testing.T) {
 		require.NoError(w, try("unread row", func() error { return kept.QueryRow(query).Err() }))
 		require.NoError(w, try("open statement", func() (err error) { statement, err = kept.Prepare("DELETE FROM transfers"); return err }))
 		require.Error(w, second(statement.Exec()))
+		require.NoError(w, try("rows of a statement", func() error {
+			s, _ := kept.Prepare(query)
+			return second(s.Query())
+		}))
+		require.ErrorIs(w, try("nested", func() error {
+			kept.Query(query)
+			return errors.Join(second(kept.Exec("DELETE FROM transfers")), io.EOF)
+		}), txn.ErrAborted)
+		require.ErrorContains(w, try("commit", func() error { kept.Commit(); return nil }), "neither Commit")
 		require.Error(w, kept.QueryRow("DELETE FROM transfers").Err())
 		require.ErrorIs(w, second(kept.Exec("DELETE FROM transfers")), sql.ErrTxDone)
 		require.ErrorIs(w, try("error", func() error { return io.EOF }), io.EOF)
 		require.Panics(w, func() { try("panic", func() error { panic(io.EOF) }) })
-		w.endsWith("open rows", "unread row", "open statement")
+		w.endsWith("open rows", "unread row", "open statement", "rows of a statement")
 	})
 }
 
@@ -155,7 +155,7 @@ func TestIsolation(t *testing.T) {
 	w := newWorld(t)
 	for level, want := range map[sql.IsolationLevel]int{sql.LevelReadCommitted: 1, sql.LevelRepeatableRead: 0} {
 		c := w.openConfig(sqltxn.Config{Dir: t.TempDir(), Databases: w.pools, Isolation: level})
-		require.NoError(t, c.Run(w.ctx(), both, func(_ context.Context, all map[string]*sqltxn.Tx) error {
+		require.NoError(t, c.Run(w.ctx(), both, func(_ context.Context, all map[string]*sql.Tx) error {
 			for name, tx := range all {
 				var before, after int
 				require.NoError(t, tx.QueryRow("SELECT max(balance) FROM accounts").Scan(&before))

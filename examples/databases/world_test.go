@@ -163,11 +163,11 @@ func (w *world) endsWith(ids ...string) {
 	}
 }
 
-type work = func(context.Context, map[string]*sqltxn.Tx) error
+type work = func(context.Context, map[string]*sql.Tx) error
 
 // insert writes one transfer into all databases, and then does more work.
 func insert(id string, more ...work) work {
-	return func(ctx context.Context, tx map[string]*sqltxn.Tx) (err error) {
+	return func(ctx context.Context, tx map[string]*sql.Tx) (err error) {
 		for _, t := range tx {
 			err = errors.Join(err, second(t.Exec("INSERT INTO transfers VALUES ('"+id+"')")))
 		}

@@ -36,8 +36,9 @@
 // [Status] names the silent node. If it is gone for good, start a node under its name with an empty journal and no
 // Resource. That node acknowledges the decisions. It must not be an acceptor or coordinate, and no Run may wait for its vote.
 //
-// A participant may crash between its Prepare and its vote. If the coordinator dies too, and nobody else has voted, no decision comes.
-// A txn.Recoverer of your own then keeps the transaction, and the log names it. Abort it by hand.
+// Nodes may share a txn.Recoverer, if none of them coordinates the work of another one on it. At its start a node aborts only the
+// transactions without a vote that it has coordinated. For the others no decision comes if their coordinator has died too, before any
+// vote. The log names such a transaction: abort it by hand.
 //
 // An old message can cause a Commit or Abort of a finished transaction. The resource must ignore that call, as
 // txn.Participant demands.

@@ -67,10 +67,11 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	close(hosted)
-	n.resource.Recover(
-		func(ids []txn.ID) { _ = n.host.Post(func(now time.Time, c *Core) { c.Recover(now, ids) }) },
-		func(_, _ []txn.ID) {}, // the acceptors announce each decision to its participants, and the protocol has no inquiry
-	)
+	own := func(ids []txn.ID) { _ = n.host.Post(func(now time.Time, c *Core) { c.Recover(now, ids) }) }
+	n.resource.Recover(own, func(found, _ []txn.ID) {
+		// The protocol has no inquiry. The transactions of other coordinators wait for the decision of the acceptors.
+		own(slices.DeleteFunc(slices.Clone(found), func(id txn.ID) bool { return coordinatorOf(id) != cfg.ID }))
+	})
 	return n, nil
 }
 

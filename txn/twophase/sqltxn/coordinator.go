@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -69,8 +70,13 @@ type Coordinator struct {
 type member struct {
 	*database
 	participant *Participant
-	listed      atomic.Pointer[[]xid] // by the last sweep that got a list
-	settled     atomic.Uint64         // the database has no branch of Run below this number
+	listed      atomic.Pointer[listing] // by the last sweep that got a list
+	settled     atomic.Uint64           // the database has no branch of Run below this number
+}
+
+type listing struct {
+	branches []xid
+	at       time.Time
 }
 
 // Open opens the journal, and checks the servers, which must be up. It ends the transactions that an earlier start has left.
@@ -96,6 +102,8 @@ func Open(ctx context.Context, cfg Config) (_ *Coordinator, err error) {
 	c.log.Info("sqltxn: started", "dir", cfg.Dir, "journal", journalName(c.journal.identity))
 	c.life, c.stop = context.WithCancel(context.Background())
 	for _, m := range c.members {
+		m.handles = openHandles()
+		m.listed.Store(&listing{at: time.Now()})
 		c.sweep(ctx, m)
 		c.running.Go(func() { c.watch(m) })
 	}
@@ -129,6 +137,7 @@ func (c *Coordinator) Close() error {
 	c.running.Wait()
 	for _, m := range c.members {
 		m.participant.close()
+		_ = m.handles.Close() // it has no connection
 	}
 	return c.files.Close()
 }

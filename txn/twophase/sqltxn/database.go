@@ -27,6 +27,7 @@ const (
 type database struct {
 	name    string
 	pool    *sql.DB
+	handles *sql.DB // see handle
 	dialect dialect
 	spare   *semaphore.Weighted // admits one connection beside those of the work
 }
@@ -46,7 +47,9 @@ func (d *database) check(ctx context.Context) error {
 	}
 	defer conn.Close()
 	if d.dialect, err = dialectOf(ctx, conn); err == nil {
-		_, err = d.dialect.prepared(ctx, conn)
+		if _, err = d.dialect.prepared(ctx, conn); err != nil && d.dialect == (mysql{}) {
+			err = fmt.Errorf("%w; MySQL needs the privilege XA_RECOVER_ADMIN", err)
+		}
 	}
 	return d.wrap(err)
 }
@@ -105,9 +108,27 @@ func (d *database) settle(ctx context.Context, decide func(xid) outcome) (left [
 	if found, err = d.dialect.prepared(ctx, conn); err != nil {
 		return nil, d.wrap(err)
 	}
+	return d.endBranches(ctx, conn, found, func(x xid) outcome {
+		if !slices.Contains(due, x) {
+			return unknown
+		}
+		return decide(x)
+	})
+}
+
+func (d *database) endBranches(ctx context.Context, conn *sql.Conn, found []xid, decide func(xid) outcome) (left []xid, err error) {
+	if !slices.ContainsFunc(found, func(x xid) bool { return decide(x) != unknown }) {
+		return found, nil
+	}
+	if statement := d.dialect.takeOver(); statement != "" {
+		defer discard(conn) // its settings are no longer those of the pool
+		if _, err := conn.ExecContext(ctx, statement); err != nil {
+			return found, d.wrap(err)
+		}
+	}
 	failures := map[xid]error{}
-	for _, x := range due {
-		if o := decide(x); o != unknown && slices.Contains(found, x) {
+	for _, x := range found {
+		if o := decide(x); o != unknown {
 			_, failures[x] = conn.ExecContext(ctx, d.dialect.finish(x, o == committed))
 		}
 	}

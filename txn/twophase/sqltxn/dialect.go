@@ -16,6 +16,7 @@ type dialect interface {
 	prepare(x xid) []string
 	rollback(x xid) []string // before prepare
 	finish(x xid, commit bool) string
+	takeOver() string // lets a connection end the branches of other connections; may be empty
 	prepared(ctx context.Context, conn *sql.Conn) ([]xid, error)
 }
 
@@ -81,6 +82,8 @@ func (p postgres) finish(x xid, commit bool) string {
 	return "ROLLBACK PREPARED " + p.quote(x)
 }
 
+func (postgres) takeOver() string { return "" }
+
 // Only a connection to the database of a transaction can end it.
 func (postgres) prepared(ctx context.Context, conn *sql.Conn) ([]xid, error) {
 	const query = "SELECT gid FROM pg_prepared_xacts WHERE database = current_database()"
@@ -115,6 +118,9 @@ func (m mysql) finish(x xid, commit bool) string {
 	}
 	return "XA ROLLBACK " + m.quote(x)
 }
+
+// Without autocommit, MariaDB answers XAER_OUTSIDE.
+func (mysql) takeOver() string { return "SET autocommit = 1" }
 
 // The list covers the whole server. It also has a transaction that still belongs to a connection, although XA COMMIT from
 // elsewhere calls that transaction unknown.

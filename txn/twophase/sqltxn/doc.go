@@ -10,8 +10,8 @@
 //   - The decision is synced before the first commit. When Run returns nil, every database shows the transaction.
 //   - Instances with their own folders may share the databases. Each one ends only the transactions that carry its random identity.
 //   - No connection returns to its pool inside a transaction.
-//   - A commit or rollback uses the connection of its work. If that connection is lost and the pool stays full, the Coordinator
-//     raises the pool's MaxOpenConns for a moment: the other connections may be waiting for the locks of this very transaction.
+//   - A commit or rollback uses the connection of its work. The recovery needs another one. If the pool stays full, the Coordinator
+//     raises its MaxOpenConns by one for a moment, because all its users may be waiting for the locks of a prepared transaction.
 //
 // The databases commit one after another, so a concurrent reader can see the transaction in only one of them.
 //
@@ -27,14 +27,19 @@
 // A server must keep each transaction that it has prepared. So keep innodb_flush_log_at_trx_commit at 1, and fail over only to a
 // synchronous replica.
 //
+// Let each server accept one more connection than the pool has. PgBouncer must run in session mode: in transaction mode it gives
+// the connection away after PREPARE, and the commit then queues behind the work that waits for it.
+//
 // No server sees a deadlock that spans two databases. Use the databases in one order, and give each Run a deadline.
+// In MySQL and MariaDB an interrupted statement may go on waiting, with its locks. Set innodb_lock_wait_timeout near that deadline.
 //
 // # Transactions in doubt
 //
-// A prepared transaction holds its locks until its instance ends it. Alert on Metrics.OldestInDoubt, which covers all instances.
-// [Coordinator.InDoubt] lists the transactions.
+// A prepared transaction holds its locks until its instance ends it. Alert on Metrics.OldestInDoubt, which covers all instances,
+// and on Metrics.ListAge. [Coordinator.InDoubt] lists the transactions.
 //
-//   - If an instance is dead, call [Open] with its folder, on any machine. Close it when InDoubt lists no branch that is Own.
+//   - If an instance is dead, call [Open] with its folder, on any machine. Start its Nodes too, if it had Participants.
+//     Close it when InDoubt lists no branch that is Own.
 //   - If the folder is lost, call [Coordinator.Resolve] for each transaction. Commit it if one database already shows its data.
 //     Otherwise roll it back: Run has not returned nil, although it may have returned txn.ErrNotVisible.
 //

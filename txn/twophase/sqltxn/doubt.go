@@ -40,7 +40,7 @@ func (c *Coordinator) sweep(ctx context.Context, m *member) {
 	first := c.journal.firstActive()
 	left, err := m.settle(ctx, c.outcome)
 	if err == nil || left != nil {
-		m.listed.Store(&left)
+		m.listed.Store(&listing{left, time.Now()})
 	}
 	if err == nil {
 		m.settled.Store(first)
@@ -75,7 +75,7 @@ type Branch struct {
 	Database string        // the name in the Config of its instance
 	Journal  string        // the identity of that instance, which Open logs
 	Age      time.Duration // since the transaction began, by the clock of that instance; up to a second too high
-	Own      bool          // this Coordinator has the outcome, and ends the branch by itself
+	Own      bool          // this Coordinator ends the branch, or else the Node of its Participant
 }
 
 // InDoubt lists the prepared branches of all instances, the oldest first. Under load it shows the commits in progress too.
@@ -88,6 +88,7 @@ func (c *Coordinator) InDoubt(ctx context.Context) (branches []Branch, err error
 		for _, x := range found {
 			if !seen[x] {
 				_, own := c.journal.outcome(x.id)
+				own = own || (x.journal == c.journal.identity && ofNode(x.id))
 				branches = append(branches, Branch{x.id, x.database, journalName(x.journal), x.age(), own})
 			}
 			seen[x] = true
@@ -97,19 +98,21 @@ func (c *Coordinator) InDoubt(ctx context.Context) (branches []Branch, err error
 	return branches, err
 }
 
-// Resolve commits or rolls back the branches of a transaction whose journal is lost. Its instance must be dead for good, and this
-// Coordinator should have all its databases. A wrong choice splits the transaction: see the package comment.
+// Resolve commits or rolls back all branches with the ID and the Journal of b. The journal with the decision must be lost for good,
+// and this Coordinator should have all databases of the transaction. A wrong choice splits it: see the package comment.
 //
-// The error is txn.ErrUnknown if no database has a branch, and txn.ErrContradiction if the transaction is this Coordinator's own.
+// The error is txn.ErrUnknown if no database has a branch, and txn.ErrContradiction for a transaction of this Coordinator's Run.
+// Only the Nodes know the decision for a Participant, so ask the Status of each Node first.
 // After any other error, repeat the call with the same choice.
-func (c *Coordinator) Resolve(ctx context.Context, id txn.ID, commit bool) (err error) {
+func (c *Coordinator) Resolve(ctx context.Context, b Branch, commit bool) (err error) {
+	id := b.ID
 	if _, own := c.journal.outcome(id); own {
 		return fmt.Errorf("sqltxn: the journal decides %s: %w", id, txn.ErrContradiction)
 	}
 	found := false
 	for _, m := range c.members {
 		_, failure := m.settle(ctx, func(x xid) outcome {
-			if x.id != id {
+			if x.id != id || journalName(x.journal) != b.Journal {
 				return unknown
 			}
 			found = true
@@ -131,6 +134,7 @@ type Metrics struct {
 	Failures      uint64        `help:"Times that the prepared transactions of a database could not be listed or ended."`
 	InDoubt       int           `help:"Prepared transactions of all instances, in the newest list of each database."`
 	OldestInDoubt time.Duration `help:"The age of the oldest of these transactions."`
+	ListAge       time.Duration `help:"The age of the oldest of these lists. It grows while a database gives no connection or no answer."`
 }
 
 // Metrics returns the counters. It asks no database.
@@ -138,11 +142,11 @@ func (c *Coordinator) Metrics() Metrics {
 	metrics := Metrics{Committed: c.committed.Load(), Aborted: c.aborted.Load(), Failures: c.failures.Load()}
 	ids := map[txn.ID]bool{}
 	for _, m := range c.members {
-		if listed := m.listed.Load(); listed != nil {
-			for _, x := range *listed {
-				ids[x.id] = true
-				metrics.OldestInDoubt = max(metrics.OldestInDoubt, x.age())
-			}
+		listed := m.listed.Load()
+		metrics.ListAge = max(metrics.ListAge, time.Since(listed.at))
+		for _, x := range listed.branches {
+			ids[x.id] = true
+			metrics.OldestInDoubt = max(metrics.OldestInDoubt, x.age())
 		}
 	}
 	metrics.InDoubt = len(ids)

@@ -21,7 +21,7 @@ func Example() { //nolint:testableexamples // this module has no driver
 	}
 	defer c.Close()
 
-	err = c.Run(ctx, []string{"orders", "stock"}, func(ctx context.Context, tx map[string]*sqltxn.Tx) error {
+	err = c.Run(ctx, []string{"orders", "stock"}, func(ctx context.Context, tx map[string]*sql.Tx) error {
 		if _, err := tx["orders"].ExecContext(ctx, "INSERT INTO orders (item) VALUES ($1)", "lamp"); err != nil {
 			return err
 		}

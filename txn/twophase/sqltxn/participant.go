@@ -2,6 +2,7 @@ package sqltxn
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,30 +12,25 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/recent"
-	"github.com/coterie-go/coterie/txn/internal/resource"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
 
 // Participant is one database as the Resource of one twophase.Node. The Node's journal has the votes, and Config.Dir has the identity
 // of the branches. So keep both on one disk, and keep the name of the database. It is safe for concurrent use.
 type Participant struct {
-	unshared
-
 	c       *Coordinator
 	db      *database
 	joining singleflight.Group
 
 	mu    sync.Mutex
-	open  map[txn.ID]*Tx
+	open  map[txn.ID]*session
 	ended recent.Map[xid] // late work must not begin a transaction again; the xid is set if an abort may have overtaken the PREPARE
 }
-
-type unshared = resource.Unshared
 
 var _ txn.Recoverer = (*Participant)(nil)
 
 func newParticipant(c *Coordinator, d *database) *Participant {
-	return &Participant{c: c, db: d, open: map[txn.ID]*Tx{}, ended: recent.Map[xid]{Limit: recent.MaxAborted}}
+	return &Participant{c: c, db: d, open: map[txn.ID]*session{}, ended: recent.Map[xid]{Limit: recent.MaxAborted}}
 }
 
 // Participant returns the Participant of a database. The error says that Config.Databases lacks the name.
@@ -47,11 +43,11 @@ func (c *Coordinator) Participant(database string) (*Participant, error) {
 }
 
 // Join returns the Tx of a transaction, and begins it at the first call. The Tx keeps a connection until the decision, also after
-// ctx has ended. For a remote coordinator, call Node.Enlist next.
+// ctx has ended. For a remote coordinator, call Node.Enlist next. [Coordinator.Run] has the rules for the work.
 //
 // The error is txn.ErrUnknown if the transaction is over. It is coterie.ErrTooLarge if the ID has over 64 bytes, escaped as in a URL.
 // A coordinator's name of 40 letters and digits leaves enough room.
-func (p *Participant) Join(ctx context.Context, id txn.ID) (*Tx, error) {
+func (p *Participant) Join(ctx context.Context, id txn.ID) (*sql.Tx, error) {
 	x := newXID(id, p.c.journal.identity, p.db.name)
 	if len(x.global()) > maxGlobal {
 		return nil, fmt.Errorf("sqltxn: the ID %q is %w, over %d bytes: shorten the name of its coordinator", id, coterie.ErrTooLarge, maxGlobal)
@@ -60,37 +56,40 @@ func (p *Participant) Join(ctx context.Context, id txn.ID) (*Tx, error) {
 		return nil, err
 	}
 	defer p.c.running.Done()
-	t, err, _ := p.joining.Do(string(id), func() (any, error) { return p.join(ctx, x) })
-	return t.(*Tx), err
+	s, err, _ := p.joining.Do(string(id), func() (any, error) { return p.join(ctx, x) })
+	if err != nil {
+		return nil, err
+	}
+	return s.(*session).tx, nil
 }
 
-func (p *Participant) join(ctx context.Context, x xid) (*Tx, error) {
-	if t, err := p.admit(x.id, nil); t != nil || err != nil {
-		return t, err
+func (p *Participant) join(ctx context.Context, x xid) (*session, error) {
+	if s, err := p.admit(x.id, nil); s != nil || err != nil {
+		return s, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(p.c.life, cancel)()
-	t, err := p.db.begin(ctx, p.c.life, x, p.c.isolation)
+	s, err := p.db.begin(ctx, p.c.life, x, p.c.isolation)
 	if err != nil {
 		return nil, fmt.Errorf("sqltxn: %w", err)
 	}
-	if _, err := p.admit(x.id, t); err != nil { // an abort has come meanwhile
-		t.end(ctx, false)
+	if _, err := p.admit(x.id, s); err != nil { // an abort has come meanwhile
+		s.end(ctx, false)
 		return nil, err
 	}
-	return t, nil
+	return s, nil
 }
 
-// admit returns the open Tx of a transaction, or nil. It stores t first, unless t is nil.
-func (p *Participant) admit(id txn.ID, t *Tx) (*Tx, error) {
+// admit returns the open session of a transaction, or nil. It stores s first, unless s is nil.
+func (p *Participant) admit(id txn.ID, s *session) (*session, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !ofNode(id) || p.ended.Has(id) {
 		return nil, fmt.Errorf("sqltxn: %q is over, or is no ID of a Node: %w", id, txn.ErrUnknown)
 	}
-	if t != nil {
-		p.open[id] = t
+	if s != nil {
+		p.open[id] = s
 	}
 	return p.open[id], nil
 }
@@ -105,11 +104,10 @@ func ofNode(id txn.ID) bool {
 func (p *Participant) Prepare(ctx context.Context, id txn.ID) (txn.Vote, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	t, err := p.admit(id, nil)
+	s, err := p.admit(id, nil)
 	switch {
-	case t != nil:
-		defer context.AfterFunc(ctx, t.stop)() // the abort comes only after this call, so a blocked statement must not hold it up
-		err = t.prepare(ctx)
+	case s != nil:
+		err = s.prepare(ctx)
 	case err == nil:
 		var ids []txn.ID
 		if ids, err = p.Prepared(ctx); err == nil && !slices.Contains(ids, id) {
@@ -130,21 +128,29 @@ func (p *Participant) Abort(ctx context.Context, id txn.ID) error { return p.end
 
 func (p *Participant) end(ctx context.Context, id txn.ID, commit bool) error {
 	p.mu.Lock()
-	t := p.open[id]
+	s := p.open[id]
 	delete(p.open, id)
 	if !p.ended.Has(id) {
 		p.ended.Put(id, xid{})
 	}
 	p.mu.Unlock()
-	if t != nil && t.end(ctx, commit) {
+	if s != nil && s.end(ctx, commit) {
 		return nil
 	}
-	if t != nil && !commit {
+	if s != nil && !commit {
 		p.mu.Lock()
-		p.ended.Put(id, t.xid)
+		p.ended.Put(id, s.xid)
 		p.mu.Unlock()
 	}
-	return p.db.finish(ctx, p.c.journal.identity, id, commit)
+	if err := p.db.finish(ctx, p.c.journal.identity, id, commit); err != nil || !commit {
+		return err
+	}
+	// The coordinator must not forget a commit whose branch has the identity of a lost folder.
+	left, err := p.db.list(ctx)
+	if s == nil && slices.ContainsFunc(left, func(x xid) bool { return x.id == id && x.database == p.db.name }) {
+		return fmt.Errorf("sqltxn: %s was prepared with another Config.Dir: use that folder, or commit by Resolve", id)
+	}
+	return err
 }
 
 // prepareWasLost reports whether the branch was aborted without a confirmation. The server may prepare it later.
@@ -169,8 +175,8 @@ func (p *Participant) Prepared(ctx context.Context) (ids []txn.ID, err error) {
 func (p *Participant) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, t := range p.open {
-		t.abandon()
+	for _, s := range p.open {
+		s.abandon()
 	}
 	clear(p.open)
 }
