@@ -3,6 +3,7 @@ package sqltxn_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"log"
 	"time"
 
@@ -29,4 +30,13 @@ func Example() { //nolint:testableexamples // this module has no driver
 		return err
 	})
 	log.Print(err)
+}
+
+// Open names each mistake of a Config before it touches a database.
+func ExampleOpen() {
+	_, err := sqltxn.Open(context.Background(), sqltxn.Config{})
+	fmt.Println(err)
+	// Output:
+	// sqltxn: Config.Dir is required
+	// sqltxn: Config.Databases is required
 }
