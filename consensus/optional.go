@@ -26,8 +26,8 @@ type Settler interface {
 //
 // A replica proposes its settings while all replicas run this version of the library, and a quorum has the same settings. It
 // calls Settle once at its start, before the first entry, to compare them.
-// Until the first such proposal, keep the settings equal on all replicas. A replica without a log refuses to work while more than
-// f peers have other settings.
+// Until the first such proposal, keep the settings equal on all replicas. Replicas with different settings do not work
+// together, until all replicas have once run with equal settings.
 type SettleChecker interface {
 	CheckSettle(command []byte) error
 }

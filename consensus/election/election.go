@@ -31,6 +31,7 @@
 // So may a copy from the node's last run, which the peers do not recognise: start that node with an empty journal instead.
 //
 // Nodes refuse a peer with other Peers, and a node of another group. A node that all its reachable peers refuse elects nobody.
+// A node that restarts as its only peer asks its former peers. If one of them answers, the node waits until they are silent for 20 s.
 // A Core without its Node makes none of these checks.
 // Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
 package election

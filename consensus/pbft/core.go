@@ -189,16 +189,6 @@ func (s *state) clone() state {
 	return c
 }
 
-// hasDecided reports whether the replayed journal has a decision.
-func (c *Core) hasDecided() bool {
-	for _, s := range c.slots {
-		if s.decided != nil {
-			return true
-		}
-	}
-	return c.base.state.seq > 0
-}
-
 // boot is the first Tick.
 func (c *Core) boot() {
 	c.booted = true
@@ -213,7 +203,7 @@ func (c *Core) boot() {
 	}
 	c.saveRecord(c.ownerRecord())
 	c.save(kindIncarnation, c.incarnation)
-	c.terms.Start(c.cfg.Seed+c.incarnation, c.hasDecided())
+	c.terms.Start(c.cfg.Seed + c.incarnation)
 	c.state = c.base.state.clone()
 	c.dropSettled() // the snapshot may cover replayed slots
 	c.next = c.state.seq + 1
@@ -273,7 +263,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		err := c.terms.Step(c.now, i, m.data, c.state.seq)
 		return cmp.Or(err, c.terms.StepEarly(func(vote []byte) error { return c.Step(now, from, vote) }))
 	}
-	if c.terms.Refusal() != nil && i != c.me || m.kind.binds() && !c.terms.Counts(i, payload) {
+	if c.terms.Ignores(i) || m.kind.binds() && !c.terms.Counts(i, payload) {
 		return nil
 	}
 	c.watchMessage(m)

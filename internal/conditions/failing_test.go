@@ -71,3 +71,23 @@ var failing = []fault{
 		"A node with another `Method` may create objects before it is refused, and loses them. The package is for study.",
 	},
 }
+
+// limits has the cases beside the scenarios of a row in which its demand does not hold. The godocs of the packages state them.
+var limits = map[int][]string{
+	4: {
+		"`paxoscommit` notices only the loss of an acceptor. An empty node of `dgc` can use IDs again before a peer answers.",
+		"Until all members have once run together, they remember no folders.",
+	},
+	7: {
+		"Limits such as `MaxBytes` reach the log when all members have run together. Each replay decides earlier writes by its own Config.",
+		"A node of an election that restarts as its only peer leads when its former peers are silent, also if they are only cut off.",
+	},
+	11: {"A dead client keeps its locks until their time ends, in `leased` and `percolator`."},
+	12: {"The scenario of a full store runs on `kv.Store` and `mq.Store`. With `percolator` a full store can refuse a delete too."},
+	13: {"While the clock of the leader is ahead, leases and the deadlines of messages can end early."},
+	18: {
+		"Fencing tokens from after the copies come again, and a transaction from after the first copy can split.",
+		"`chain` and `primarybackup` do not work with a master that is older than their newest copy.",
+	},
+	19: {"Nodes compare their settings only when they meet. A node whose own `Peers` or quorums need nobody else works alone until then."},
+}

@@ -86,6 +86,14 @@ func (h *history) keys() []string {
 	return slices.Sorted(maps.Keys(h.writes))
 }
 
+// acknowledgedAt reports whether one of the nodes has acknowledged a write.
+func (h *history) acknowledgedAt(ids []id) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	all := slices.Concat(slices.Collect(maps.Values(h.writes))...)
+	return slices.ContainsFunc(all, func(w *recordedWrite) bool { return !w.Unknown && slices.Contains(ids, w.at) })
+}
+
 // forgive permits the loss of some writes.
 func (h *history) forgive(lost func(*recordedWrite) bool) {
 	h.mu.Lock()

@@ -107,6 +107,9 @@ func (r row) write(page *strings.Builder) {
 			fmt.Fprintf(page, "- **Fails** for %s. %s\n", codeList(strings.Fields(f.packages)), f.effect)
 		}
 	}
+	for _, limit := range limits[r.number] {
+		fmt.Fprintf(page, "- **Limit:** %s\n", limit)
+	}
 	var skipped notes
 	for _, a := range adapters {
 		if reason := untested(a, r); reason != "" && a.has&peers != 0 {

@@ -52,9 +52,11 @@ func TestTwoPhaseCommitWarnsWithoutPeers(t *testing.T) {
 // Row 7 demands that such a node refuses while its former peers run.
 func TestElectionShrinksToOneNode(t *testing.T) {
 	require.Empty(t, play(t, &bullyAdapter, scenario{run: func(g *group) {
-		g.kill(g.begin()...)
+		g.begin()
 		g.setting = alone
-		g.start(g.ids[0])
+		g.restart(g.ids[0])
+		time.Sleep(attempt)
+		g.kill(g.ids[1:]...)
 	}}, 0))
 }
 
@@ -73,4 +75,23 @@ func TestSettingsForShortMessagesCarryABurst(t *testing.T) {
 			g.burst()
 		}}, false), short), a.name)
 	}
+}
+
+func TestWipedReplicaWorksDuringAChangeOfLimits(t *testing.T) {
+	require.Empty(t, play(t, &tendermintAdapter, scenario{run: func(g *group) {
+		g.begin()
+		g.setting = "MaxBytes"
+		g.restart("a", "b")
+		g.setting = ""
+		g.kill("d")
+		delete(g.folders, "d")
+		g.start("d")
+	}}, 0))
+}
+
+func TestMinorityWithItsOwnQuorumsServesNoRead(t *testing.T) {
+	require.Empty(t, play(t, &abdAdapter, scenario{run: func(g *group) {
+		g.resize(7)
+		founding{setting: "System", half: true}.run(g)
+	}}, 0))
 }

@@ -116,8 +116,10 @@ func brokenLink(name string, fault func(g *group, leader, follower id) (touched 
 		touched := fault(g, ids[0], ids[1])
 		stop := g.busy(touched...)
 		defer stop()
-		time.Sleep(15 * time.Second)
 		sound := without(ids, touched...)
+		stopSound := g.busy(sound[0]) // it outdates the copies of the touched nodes
+		time.Sleep(15 * time.Second)
+		stopSound()
 		if now := g.median("broken", 11, sound); now > latencyFactor*usual {
 			fail("the median write takes %v, and took %v before", now, usual)
 		}

@@ -98,7 +98,7 @@ var firstRow = row{
 		for _, name := range without(a.settings, alone) { // a new node that is alone is another group
 			all = append(all,
 				founding{setting: name}.scenario("one "+name),
-				founding{setting: name, half: true}.scenario("half "+name),
+				founding{setting: name, half: true, restart: true}.scenario("half "+name),
 				founding{setting: name, absent: true}.scenario("absent "+name),
 			)
 		}
@@ -110,6 +110,7 @@ var firstRow = row{
 type founding struct {
 	setting string // of the last node
 	half    bool   // two nodes have the setting
+	restart bool   // the first node has run alone before
 	absent  bool   // the last node starts after the first writes
 }
 
@@ -117,6 +118,11 @@ func (f founding) scenario(name string) scenario { return scenario{name, peers, 
 
 func (f founding) run(g *group) {
 	odd := g.ids[len(g.ids)-1-pick(f.half, 1):]
+	if f.restart {
+		g.start(g.ids[0])
+		time.Sleep(time.Second)
+		g.kill(g.ids[0])
+	}
 	g.start(without(g.ids, odd...)...)
 	g.begun.Store(true)
 	write := func(key string) {
@@ -165,11 +171,11 @@ func (g *group) compareCopies() {
 	}
 }
 
-// correct gives the minority of a new group the setting of the majority. A node that refuses the change has never worked with
-// the majority, so it starts again with an empty folder.
+// correct gives all nodes of a new group the setting of the nodes that work, or else of the majority. A node that refuses the
+// change has never worked with those nodes, so it starts again with an empty folder.
 func (g *group) correct(odd []id) {
 	setting, minority := g.setting, without(g.ids, odd...)
-	if len(odd) <= len(minority) {
+	if len(odd) <= len(minority) || (g.history.acknowledgedAt(minority) && !g.history.acknowledgedAt(odd)) {
 		g.setting, minority = "", odd
 	}
 	g.kill(minority...)

@@ -18,11 +18,8 @@ func TestRow11Silence(t *testing.T)         { runRow(t, silenceRow, false) }
 // defaultSizes names the scenarios that write enough to pass the default sizes of logs and queues. They take minutes.
 const defaultSizes = "default sizes"
 
-// bulk returns the number and the size of the largest values that make up so many bytes.
-func (g *group) bulk(total int) (count, size int) {
-	size = cmp.Or(g.largest, 512<<10)
-	return total / size, size
-}
+// bulk returns the number and the size of values that fill the default sizes. For most packages that is 160 MiB.
+func (g *group) bulk() (count, size int) { return 320, cmp.Or(g.largest, 512<<10) }
 
 var stateRow = row{
 	9, "A large state", small | short | replaced,
@@ -35,7 +32,7 @@ var stateRow = row{
 		}},
 		scenario{defaultSizes, state | values, func(g *group) {
 			g.bulky = true
-			g.lateNode(g.bulk(160 << 20))
+			g.lateNode(g.bulk())
 		}},
 		scenario{"short messages", state, func(g *group) {
 			g.tuning |= small | short
@@ -165,9 +162,9 @@ var silenceRow = row{
 		scenario{"peer", peers, func(g *group) { g.isolate(g.begin()[1]) }},
 		scenario{"memory", peers | values, func(g *group) {
 			g.tuning |= small
-			g.boundedMemory(16, max(64<<10, g.largest))
+			g.boundedMemory(16+pick(g.largest > 0, 16), max(64<<10, g.largest))
 		}},
-		scenario{defaultSizes, peers | values, func(g *group) { g.boundedMemory(g.bulk(160 << 20)) }},
+		scenario{defaultSizes, peers | values, func(g *group) { g.boundedMemory(g.bulk()) }},
 		scenario{"client", waits, func(g *group) {
 			ids := g.begin()
 			for _, n := range ids {

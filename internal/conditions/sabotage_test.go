@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -136,5 +137,30 @@ func TestSabotageFailsEveryScenario(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// These sabotages act during the fault, or on the keys from before it.
+func TestSabotageOfOneMomentFailsItsRow(t *testing.T) {
+	localReads := func(_ *saboteur, _ *group, n *node) {
+		read := n.read
+		n.read = func(ctx context.Context, key string) (string, error) {
+			if value, err := read(ctx, key); err == nil {
+				return value, nil
+			}
+			return n.holds(key), nil
+		}
+	}
+	for _, s := range linkRow.of(&raftAdapter) {
+		if strings.HasPrefix(s.name, "deaf") {
+			require.Contains(t, play(t, sabotaged(&raftAdapter, localReads), s, 0), errStale.Error(), s.name)
+		}
+	}
+	restartForgetsDeletes := func(s *saboteur, g *group, n *node) {
+		restarted := g.begun.Load()
+		s.replaceReads(n, g.firstDeleted(), func(string) string { return pick(restarted, s.first[g.firstDeleted()]) })
+	}
+	for _, r := range []row{diskRow, folderRow, stateRow, fullRow, restoreRow} {
+		require.Contains(t, play(t, sabotaged(&raftAdapter, restartForgetsDeletes), r.of(&raftAdapter)[0], r.tunings), errStale.Error(), r.title)
 	}
 }

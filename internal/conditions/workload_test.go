@@ -26,15 +26,21 @@ func (g *group) offer(key string, size int) error {
 	return each(g.up(), func(n id) error { return g.put(n, key+"-"+string(n), size) })
 }
 
-// begin starts all nodes, writes two keys at each, and returns them with the leader first.
+// begin starts all nodes, writes two keys at each, and writes and deletes a third one. It returns the nodes with the leader first.
 func (g *group) begin() []id {
 	g.start(g.ids...)
 	g.progress(2*patience, g.name, g.ids...)
 	g.progress(patience, g.name+"-spare", g.ids...)
+	g.progress(patience, g.name+"-gone", g.ids[0])
+	if err := retry(patience, func() error { return g.delete(g.ids[0], g.firstDeleted()) }); err != nil {
+		fail("a delete fails: %v", err)
+	}
 	time.Sleep(settle)
 	g.begun.Store(true)
 	return g.roles()
 }
+
+func (g *group) firstDeleted() string { return g.name + "-gone-a" }
 
 // revise overwrites one key that begin has written at a node, and deletes the other one. A node that misses this holds stale data.
 func (g *group) revise(limit time.Duration, n id) error {

@@ -12,6 +12,8 @@ import (
 // The caller signs the letters of a Jury, and passes on only fresh letters with the signature of their sender. So a replica can
 // lie about its own folder alone, and each replica judges its peers by their own words. The signatures also name the group.
 type Jury struct {
+	Unfit bool // the members differ in a way that must keep this replica from settling the Gate
+
 	gate   *Gate
 	source rand.Source
 	saved  guardRecord
@@ -77,7 +79,9 @@ func (j *Jury) Prove(position uint64) { j.gate.Prove(max(position, j.gate.own.pr
 // Ready returns the letters that are due, a record to save before they leave, and the time of the next call.
 func (j *Jury) Ready(now time.Time) coterie.Ready {
 	if len(j.gate.peers) > 0 {
-		j.gate.Settle()
+		if !j.Unfit {
+			j.gate.Settle()
+		}
 	}
 	if j.gate.own.settled && j.saved.folder.Disk == 0 {
 		j.begin()
@@ -102,3 +106,6 @@ func (j *Jury) Save(out *coterie.Outbox) {
 
 // Seal is [Gate.Seal].
 func (j *Jury) Seal(sends []coterie.Envelope) { j.gate.Seal(sends) }
+
+// Settled is Memory.Settled.
+func (j *Jury) Settled() bool { return j.gate.own.settled }

@@ -43,8 +43,9 @@ type Unguarded struct{ Peers []coterie.NodeID }
 
 const (
 	unguardedAfter = time.Minute
-	oddRetries     = 5 // a refused peer or a stranger is forgotten after so many greetings without an answer
-	lateVerdicts   = 5 // once a member has accepted the folder, the others get one of so many parts of Patience
+	oddRetries     = 5  // a refused peer or a stranger is forgotten after so many greetings without an answer
+	formerRetries  = 20 // the same for a former member, whose silence lets this node act alone
+	lateVerdicts   = 5  // once a member has accepted the folder, the others get one of so many parts of Patience
 )
 
 // stranger reports whether the peer belongs to another group.
@@ -98,13 +99,14 @@ func (g *Guard[C]) accepted() {
 }
 
 // refusal returns why a node without a fitting member must not act. Of two nodes with different settings, the wrong one is the
-// node whose settings have changed since a member accepted them. That node stays refused when the other one goes away.
+// node whose settings have changed since a member accepted them. That node stays refused when the other one goes away,
+// unless it is meant to be alone.
 func (g *Guard[C]) refusal() error {
 	cause := g.changedSettings
 	for _, q := range g.gate.peers {
 		switch {
 		case q.refused != nil && g.saved.agreed != g.settings:
-			if cause = q.refused; g.saved.agreed != 0 {
+			if cause = q.refused; g.saved.agreed != 0 && !g.asksFormer {
 				g.changedSettings = cause
 			}
 		case q.stranger():
@@ -121,11 +123,15 @@ func (g *Guard[C]) refusal() error {
 // greeting of a silent one, which may have stopped or gone back to a release that never greets.
 func (g *Guard[C]) greetOdd() {
 	g.again = time.Time{}
+	silence := oddRetries * g.gate.cfg.Retry
+	if g.asksFormer {
+		silence = formerRetries * g.gate.cfg.Retry
+	}
 	for _, q := range g.gate.peers {
 		if !q.odd() {
 			continue
 		}
-		if p := g.gate.issue(q.id); g.now.Sub(p.greeted) >= oddRetries*g.gate.cfg.Retry {
+		if p := g.gate.issue(q.id); g.now.Sub(p.greeted) >= silence {
 			*q = peer{id: q.id, known: q.known}
 			*p = pass{id: p.id, admitted: p.admitted, since: p.since}
 			g.gate.expectGate(q)

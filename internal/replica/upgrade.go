@@ -88,15 +88,15 @@ func FirstLimitsOf(machine any) FirstLimits {
 func (f *FirstLimits) Pending() bool { return f.command != nil }
 
 // Take returns the command that must precede the first command of a caller, or nil. It returns nil if a member may not know the
-// command, and at each later call. A group that this node founds has no earlier release to go back to. There a member that has not
+// command, and at each later call. A group without commands has no data that an earlier release must read. So a member that has not
 // greeted yet counts as able, as in Raft and Paxos.
-func (f *FirstLimits) Take(peers *greeting.Peers, founding bool) (command []byte) {
+func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
 	command, f.command = f.command, nil
 	if command == nil {
 		return nil
 	}
 	for _, id := range peers.Without(new(Upgrade).setting()) {
-		if _, greeted := peers.Find(id); greeted || !founding {
+		if _, greeted := peers.Find(id); greeted {
 			return nil
 		}
 	}

@@ -122,14 +122,27 @@ func (c *Core) heed(r greeting.Report) {
 // from itself, and a new client knows no earlier folder.
 func (c *Core) whole() bool {
 	switch {
-	case c.recovery != nil:
+	case c.recovery != nil, c.outnumbered():
 		return false
 	case c.witnesses != 0 && c.cfg.System.IsRead(c.witnesses|c.cfg.System.Set(c.cfg.ID)), len(c.nodes) == 1, c.cfg.Faulty > 0:
 		return true
-	case c.witnesses == 0 && slices.ContainsFunc(c.nodes, func(id coterie.NodeID) bool { return c.gate.Refusal(id) != nil }):
-		return false // its own quorums may need no other server
 	}
 	return !c.memory.Settled && c.now.Sub(c.started) >= judgement
+}
+
+// outnumbered reports whether the servers with other settings are at least as many as this server and its witnesses. Its own
+// quorums may need none of them, so it would miss their writes.
+func (c *Core) outnumbered() bool {
+	lead := 1 + c.witnesses.Len()
+	if c.cfg.Faulty > 0 || 2*lead > len(c.nodes) {
+		return false
+	}
+	for _, id := range c.nodes {
+		if c.gate.Refusal(id) != nil {
+			lead--
+		}
+	}
+	return lead <= 0
 }
 
 // askWitnesses greets the servers whose verdicts are missing. After a long partition the next greeting could be a minute away.

@@ -123,13 +123,17 @@ const limitsOrigin = "coterie.limits"
 
 // beginWithLimits lets the head of a new chain put its limits before the first command.
 func (c *Core) beginWithLimits() {
-	if c.boot > 1 || c.hist.base > 0 || !slices.ContainsFunc(c.batch.entries, func(e Entry) bool { return e.Origin != "" }) {
+	if !c.identity.limits.Pending() || !slices.ContainsFunc(c.batch.entries, isCommand) {
 		return
 	}
-	if command := c.identity.limits.Take(c.identity.gate.Peers, false); command != nil {
+	first := c.hist.base == 0 && !slices.ContainsFunc(c.hist.between(0, c.hist.last()), isCommand)
+	command := c.identity.limits.Take(c.identity.gate.Peers)
+	if command != nil && first && !slices.ContainsFunc(c.view.Chain, c.released) {
 		c.batch.insertCommand(Entry{Origin: limitsOrigin, Boot: 1, ID: 1, Floor: 1, Command: command})
 	}
 }
+
+func isCommand(e Entry) bool { return e.Origin != "" }
 
 // members lists the nodes of the view, as the chain's own entries do.
 func (c *Core) members() []byte {

@@ -46,7 +46,7 @@ func (b *batch) prepend(e Entry) {
 
 // insertCommand puts an entry before all commands, and behind the entry that begins a term.
 func (b *batch) insertCommand(e Entry) {
-	b.entries = slices.Insert(b.entries, slices.IndexFunc(b.entries, func(e Entry) bool { return e.Origin != "" }), e)
+	b.entries = slices.Insert(b.entries, slices.IndexFunc(b.entries, isCommand), e)
 	b.bytes += e.size()
 }
 

@@ -218,8 +218,8 @@ func (c *Core) beginWithLimits(stamp int64) {
 	if !c.identity.limits.Pending() {
 		return
 	}
-	founding := c.start == 1 && c.log.start == 0 && !slices.ContainsFunc(c.log.entries, func(e Entry) bool { return !e.Internal })
-	if command := c.identity.limits.Take(c.identity.gate.Peers, founding); command != nil && founding {
+	first := c.log.start == 0 && !slices.ContainsFunc(c.log.entries, func(e Entry) bool { return !e.Internal })
+	if command := c.identity.limits.Take(c.identity.gate.Peers); command != nil && first {
 		c.append(Entry{Time: stamp, Command: command})
 	}
 }

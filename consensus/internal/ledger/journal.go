@@ -131,7 +131,7 @@ func (r *Replica) boot() {
 	r.journal.replayed = nil
 	// The clock keeps the number new after a lost disk. Otherwise an old request in the log could answer a new read.
 	r.beginIncarnation(max(r.own.last.incarnation+1, uint64(max(r.Now.UnixMilli(), 0))))
-	r.terms.Start(r.own.last.incarnation, r.snap.base.state.height > 0 || len(found.commits) > 0)
+	r.terms.Start(r.own.last.incarnation)
 	if r.snap.base.state.height > 0 {
 		r.restore(r.snap.base)
 	}

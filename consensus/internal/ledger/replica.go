@@ -128,7 +128,7 @@ func (r *Replica) Step(now time.Time, from coterie.NodeID, payload []byte) error
 		err := r.terms.Step(r.Now, p.sender, p.data, r.tip.Height)
 		return cmp.Or(err, r.terms.StepEarly(func(vote []byte) error { return r.Step(now, from, vote) }))
 	}
-	if r.terms.Refusal() != nil && p.sender != r.Me {
+	if r.terms.Ignores(p.sender) {
 		return nil
 	}
 	r.catchUp.peers[p.sender].heard = r.Now

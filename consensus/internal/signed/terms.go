@@ -15,8 +15,8 @@ import (
 
 // Terms compares the settings and the limits of the replicas' state machines. No decision rests on f replicas or fewer.
 //   - If more than f peers announce other settings, a correct replica has other settings. This replica then refuses to work.
-//   - Until the log has limits, each replica decides by its own limits. So for a new replica the limits are such a setting, until it
-//     has met a quorum with the same limits.
+//   - Until the log has limits, each replica decides by its own limits. So the limits are such a setting, until all replicas
+//     have run with equal limits.
 //   - If all replicas announce, all know the command that sets limits. If a quorum also has the limits of this replica, that
 //     command will get its votes. Only then may the runtime propose it, because a refused request blocks all later ones.
 //   - If all replicas announce, all can read the entry that begins an epoch.
@@ -38,10 +38,10 @@ type Terms struct {
 	unanimous bool   // replica.Unanimous was emitted
 	consent   replica.Consent
 	refusal   error
-	seasoned  bool            // the replica has started on a log, or has met a quorum with its limits
-	rules     replica.Upgrade // only reports the peers without these rules
-	ruled     streak          // all peers announce the same rules
-	agreed    bool            // replica.Agreed was emitted
+	unequal   []coterie.NodeID // the peers with other limits
+	rules     replica.Upgrade  // only reports the peers without these rules
+	ruled     streak           // all peers announce the same rules
+	agreed    bool             // replica.Agreed was emitted
 
 	sessions    streak // as fitting, for the limits of the sessions
 	sessionsFit bool   // that streak is confirmed
@@ -106,16 +106,26 @@ func NewTerms(g *Group, me int, key ed25519.PrivateKey, app coterie.StateMachine
 }
 
 // Start takes a number that no earlier incarnation of this replica had. It comes after the replay, and before Step and Ready.
-func (t *Terms) Start(incarnation uint64, hasLog bool) {
-	t.seasoned = hasLog
+func (t *Terms) Start(incarnation uint64) {
 	t.own.incarnation += incarnation
 	if t.jury != nil {
 		t.jury.Start()
 	}
 }
 
-// Refusal returns why this replica must take no calls and no other messages of its peers, or nil.
-func (t *Terms) Refusal() error { return t.refusal }
+// Refusal returns why this replica must take no calls, or nil.
+func (t *Terms) Refusal() error {
+	if t.refusal == nil && t.founding() && len(t.unequal) > t.group.Faulty {
+		return fmt.Errorf("call refused, because the state machines of %q have other limits, and the log has none yet: "+
+			"run all replicas with the same Config once", t.unequal)
+	}
+	return t.refusal
+}
+
+// Ignores reports whether this replica must take only the announcements of a replica.
+func (t *Terms) Ignores(from int) bool {
+	return from != t.me && (t.Refusal() != nil || (t.founding() && t.hasOtherLimits(&t.peers[from])))
+}
 
 // Ready sends the announcements that have changed, and repeats all of them from time to time. Call it in each Ready.
 func (t *Terms) Ready(now time.Time) {
@@ -228,23 +238,22 @@ func (t *Terms) compare(from int) {
 	others := slices.DeleteFunc(slices.Clone(t.peers), func(p termsPeer) bool { return p.mismatch == nil })
 	if len(others) > t.group.Faulty {
 		t.refusal = fmt.Errorf("call refused, because the settings of %d replicas differ: %w", len(others), others[0].mismatch)
-	} else if !t.seasoned {
-		t.compareFirstLimits()
+	}
+	t.unequal = t.peersWhere(t.hasOtherLimits)
+	if t.jury != nil {
+		t.jury.Unfit = len(t.unequal) > 0
 	}
 	t.rules.Report(func(string) []coterie.NodeID {
 		return t.peersWhere(func(p *termsPeer) bool { return p.said.rules != t.own.rules })
 	}, nil)
 }
 
-// compareFirstLimits decides on the refusal of a new replica.
-func (t *Terms) compareFirstLimits() {
-	equal := t.peersWhere(func(p *termsPeer) bool { return p.met > 0 && bytes.Equal(p.said.limits, t.own.limits) })
-	others := t.peersWhere(func(p *termsPeer) bool { return len(p.said.limits) > 0 && !bytes.Equal(p.said.limits, t.own.limits) })
-	t.seasoned = t.own.limits == nil || len(equal)+1 >= t.group.Quorum
-	if !t.seasoned && len(others) > t.group.Faulty {
-		t.refusal = fmt.Errorf("call refused, because the state machines of %q have other limits than this new replica: "+
-			"give all replicas the same Config, and restart the corrected replicas", others)
-	}
+// founding reports whether the replicas have never all run with equal limits. The gate settles only then, and remembers that.
+// A replica that has lost its disk learns it from its peers.
+func (t *Terms) founding() bool { return t.jury != nil && !t.jury.Settled() }
+
+func (t *Terms) hasOtherLimits(p *termsPeer) bool {
+	return t.own.limits != nil && len(p.said.limits) > 0 && !bytes.Equal(p.said.limits, t.own.limits)
 }
 
 func (t *Terms) peersWhere(holds func(*termsPeer) bool) (ids []coterie.NodeID) {

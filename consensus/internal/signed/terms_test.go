@@ -55,7 +55,7 @@ func (g *announcers) start(version, limit string, replicas ...int) {
 	for _, i := range replicas {
 		g.starts++
 		g.all[i] = NewTerms(g.group, i, keyOf(i), configured{nil, version, limit}, new(coterie.Outbox), bytes.Clone)
-		g.all[i].Start(g.starts, true)
+		g.all[i].Start(g.starts)
 	}
 }
 
@@ -175,7 +175,7 @@ func TestLimitsOfSessionsNeedTheSignaturesOfAQuorum(t *testing.T) {
 	g.start("1", "x", 0, 1, 2, 3)
 	for i, limit := range []int{7, 1, 7, 7} {
 		g.all[i].Run(consensus.Config{MaxSessions: limit}, false, rand.NewPCG(1, uint64(i)))
-		g.all[i].Start(1, true)
+		g.all[i].Start(1)
 	}
 	g.run(3)
 	require.Nil(t, g.all[1].Due(1000))
