@@ -27,7 +27,7 @@ type Settler interface {
 // A replica proposes its settings while all replicas run this version of the library, and a quorum has the same settings. It
 // calls Settle once at its start, before the first entry, to compare them.
 // Until the first such proposal, keep the settings equal on all replicas. Replicas with different settings do not work
-// together, until all replicas have once run with equal settings.
+// together, until all replicas have once run with equal settings, or that proposal is the first command of the log.
 type SettleChecker interface {
 	CheckSettle(command []byte) error
 }

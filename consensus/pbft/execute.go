@@ -91,6 +91,7 @@ func (c *Core) run(s *slot, b *batch) {
 	if len(entries) == 0 {
 		c.countIdle(b)
 	} else {
+		c.terms.Commit(first, entries)
 		c.out.Emit(consensus.Committed{Index: first, Entries: entries})
 		c.unapplied.Add(c.state.index, b.bytes)
 	}

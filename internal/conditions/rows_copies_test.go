@@ -41,7 +41,7 @@ func (g *group) drill(pause time.Duration) {
 	}
 	for i := range 2 {
 		time.Sleep(settle)
-		copies.offer(fmt.Sprint("drill", i), tiny)
+		copies.offer(fmt.Sprint("drill", i))
 		g.progress(patience, fmt.Sprint("live", i), g.ids...)
 	}
 	if g.warnings(regexp.MustCompile("lost its disk|older copy")) > 0 {

@@ -87,7 +87,7 @@ func (s stale) run(g *group) {
 	g.folders[victim] = wrong
 	g.mayRefuse(victim, lostDisk)
 	for i := range 2 {
-		g.offer(fmt.Sprint("beside", i), tiny)
+		g.offer(fmt.Sprint("beside", i))
 		g.inspect(g.up()...)
 		time.Sleep(4 * time.Second)
 	}
@@ -212,7 +212,7 @@ func (g *group) folderOfOtherGroup() {
 	g.clearLog()
 	g.try(n)
 	time.Sleep(settle)
-	err := g.offer("beside", tiny)
+	err := g.offer("beside")
 	time.Sleep(settle)
 	if g.refused[n] == nil && !otherGroup.MatchString(fmt.Sprint(err, g.stopped(n))) && g.warnings(otherGroup) == 0 {
 		fail("%s runs on the folder, and no node names the other group", n)
@@ -235,7 +235,7 @@ var fullRow = row{
 		for _, n := range g.begin() {
 			g.process(n).disk.fill()
 		}
-		err := g.offer("full", tiny)
+		err := g.offer("full")
 		named := slices.ContainsFunc(g.ids, func(n id) bool { return fullDisk(errors.Join(err, g.stopped(n))) })
 		if err != nil && !named {
 			fail("writes fail, and no error names the full disk: %v", err)

@@ -168,8 +168,8 @@ func (g *group) wrongAddress(answers bool) {
 	}
 	other.restart(moved) // at the address, and perhaps with the addresses, of our group
 	for i := range 2 {
-		g.offer(fmt.Sprint("ours", i), tiny)
-		other.offer(fmt.Sprint("theirs", i), tiny)
+		g.offer(fmt.Sprint("ours", i))
+		other.offer(fmt.Sprint("theirs", i))
 		time.Sleep(settle)
 	}
 	g.lacks(other)

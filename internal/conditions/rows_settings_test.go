@@ -156,7 +156,7 @@ func (g *group) compareCopies() {
 	if g.process(g.ids[0]).node.holds == nil {
 		return
 	}
-	g.offer("marker", tiny)
+	g.offer("marker")
 	time.Sleep(settle)
 	synctest.Wait()
 	marked := slices.DeleteFunc(g.up(), func(n id) bool {
@@ -175,7 +175,11 @@ func (g *group) compareCopies() {
 // change has never worked with those nodes, so it starts again with an empty folder.
 func (g *group) correct(odd []id) {
 	setting, minority := g.setting, without(g.ids, odd...)
-	if len(odd) <= len(minority) || (g.history.acknowledgedAt(minority) && !g.history.acknowledgedAt(odd)) {
+	oddLoses := len(odd) <= len(minority)
+	if works := g.history.acknowledgedAt(odd); works != g.history.acknowledgedAt(minority) {
+		oddLoses = !works
+	}
+	if oddLoses {
 		g.setting, minority = "", odd
 	}
 	g.kill(minority...)

@@ -22,8 +22,8 @@ func (g *group) progress(limit time.Duration, key string, ids ...id) {
 }
 
 // offer tries one write at each running node. The nodes may refuse.
-func (g *group) offer(key string, size int) error {
-	return each(g.up(), func(n id) error { return g.put(n, key+"-"+string(n), size) })
+func (g *group) offer(key string) error {
+	return each(g.up(), func(n id) error { return g.put(n, key+"-"+string(n), tiny) })
 }
 
 // begin starts all nodes, writes two keys at each, and writes and deletes a third one. It returns the nodes with the leader first.

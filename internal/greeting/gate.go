@@ -92,7 +92,7 @@ func (g *Gate) Say(folder Folder, lost bool, settings ...Setting) {
 	for _, q := range g.peers {
 		if q.heard != 0 && !foreign(&g.self, &q.said) {
 			known := q.known
-			q.judge()
+			q.judge(g.cfg.Lone)
 			g.judgeMember(q, known)
 		}
 	}

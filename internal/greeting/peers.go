@@ -26,6 +26,8 @@ type Config struct {
 	Mutual bool
 	// Faulty is the number of peers that may lie. The Gate learns that it is Settled only from more peers than that.
 	Faulty int
+	// Lone says that a peer may work without this node, even if it is refused. Its first folder is then remembered too.
+	Lone bool
 }
 
 // maxRetry limits the retry interval to this multiple of Config.Retry. Nodes of release 1 never answer, and log each
@@ -163,7 +165,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		q.said, q.heard = l.Greeting, heard
 		q.refused = p.cfg.compare(from, &p.self, &q.said)
 		if q.disk = UnknownDisk; !foreign(&p.self, &q.said) {
-			r.Learned = q.judge()
+			r.Learned = q.judge(p.cfg.Lone)
 		}
 	}
 	q.ours, q.stale, q.answered = r.Ours, false, l.heard == p.sum
@@ -200,12 +202,12 @@ func (p *Peers) late(q *peer, l *letter) bool {
 }
 
 // judge compares the peer's folder with the known folder. It reports whether the peer's folder becomes the known one.
-func (q *peer) judge() (learned bool) {
+func (q *peer) judge(lone bool) (learned bool) {
 	q.disk = q.known.compare(&q.said.Folder)
 	if q.disk == OlderDisk {
 		q.known.Starts = max(q.known.Starts, q.said.Starts) // or its restarts would make it seem new, see remembered
 	}
-	if q.disk == FirstDisk && q.refused != nil {
+	if q.disk == FirstDisk && q.refused != nil && !lone {
 		return false // the peer has never counted, so it may return with the right settings and an empty folder
 	}
 	if q.said.Disk == 0 || q.disk.Lost() || q.known.incarnation() == q.said.incarnation() && q.known.Group == q.said.Group {

@@ -49,7 +49,7 @@ type identity struct {
 
 func newIdentity(cfg Config) identity {
 	return identity{
-		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.Lease}),
+		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.Lease, Lone: true}),
 		settings: []greeting.Setting{greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("Lease", cfg.Lease)},
 		fits:     map[coterie.NodeID]bool{}, mute: map[coterie.NodeID]time.Time{}, maxCommand: cfg.MaxCommandBytes, lease: cfg.Lease,
 	}

@@ -45,7 +45,7 @@ type Config struct {
 
 // Store is a transactional key-value store. It is safe for concurrent use.
 type Store struct {
-	unshared
+	unshared //nolint:unused // package resource looks for its method
 
 	cfg     Config
 	stopped chan struct{} // closed when failure is set
@@ -176,4 +176,4 @@ func (s *Store) Metrics() Metrics {
 }
 
 // unshared lets a node abort the prepared transactions for which it has no vote.
-type unshared = resource.Unshared
+type unshared = resource.Unshared //nolint:unused // package resource looks for its method

@@ -74,7 +74,7 @@ type Config struct {
 // Store is a multi-version key-value store. It is safe for concurrent use, but each of its transactions must be used by
 // one goroutine at a time. With a Journal it owns one goroutine, which has ended when Close returns.
 type Store struct {
-	unshared
+	unshared //nolint:unused // package resource looks for its method
 
 	cfg   Config
 	index index
@@ -473,4 +473,4 @@ func (a *activeSet) len() int {
 }
 
 // unshared lets a node abort the prepared transactions for which it has no vote.
-type unshared = resource.Unshared
+type unshared = resource.Unshared //nolint:unused // package resource looks for its method

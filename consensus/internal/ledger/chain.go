@@ -133,6 +133,7 @@ func (r *Replica) execute(b *Block) {
 		entries = append(entries, consensus.Entry{Term: b.Round, Internal: true})
 	}
 	if len(entries) > 0 {
+		r.terms.Commit(r.state.index+1, entries)
 		r.results.add(consensus.Committed{Index: r.state.index + 1, Entries: entries}, len(b.raw))
 	}
 	r.state.height, r.state.digest, r.state.index = b.Height, b.Digest, r.state.index+uint64(len(entries))

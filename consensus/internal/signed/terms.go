@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 )
@@ -16,7 +17,7 @@ import (
 // Terms compares the settings and the limits of the replicas' state machines. No decision rests on f replicas or fewer.
 //   - If more than f peers announce other settings, a correct replica has other settings. This replica then refuses to work.
 //   - Until the log has limits, each replica decides by its own limits. So the limits are such a setting, until all replicas
-//     have run with equal limits.
+//     have run with equal limits, or the limits are the first command of the log.
 //   - If all replicas announce, all know the command that sets limits. If a quorum also has the limits of this replica, that
 //     command will get its votes. Only then may the runtime propose it, because a refused request blocks all later ones.
 //   - If all replicas announce, all can read the entry that begins an epoch.
@@ -42,6 +43,9 @@ type Terms struct {
 	rules     replica.Upgrade  // only reports the peers without these rules
 	ruled     streak           // all peers announce the same rules
 	agreed    bool             // replica.Agreed was emitted
+
+	blank       uint64 // the log has no command of the application through this index
+	limitsFirst bool   // its first such command sets the limits of this replica
 
 	sessions    streak // as fitting, for the limits of the sessions
 	sessionsFit bool   // that streak is confirmed
@@ -116,7 +120,7 @@ func (t *Terms) Start(incarnation uint64) {
 // Refusal returns why this replica must take no calls, or nil.
 func (t *Terms) Refusal() error {
 	if t.refusal == nil && t.founding() && len(t.unequal) > t.group.Faulty {
-		return fmt.Errorf("call refused, because the state machines of %q have other limits, and the log has none yet: "+
+		return fmt.Errorf("call refused, because the state machines of %q have other limits, and the log does not begin with limits: "+
 			"run all replicas with the same Config once", t.unequal)
 	}
 	return t.refusal
@@ -133,6 +137,7 @@ func (t *Terms) Ready(now time.Time) {
 		return
 	}
 	if t.jury != nil {
+		t.jury.Unfit = len(t.unequal) > 0 && !t.limitsFirst
 		t.postLetters(t.jury.Ready(now))
 	}
 	repeat := !now.Before(t.sendAt)
@@ -240,15 +245,28 @@ func (t *Terms) compare(from int) {
 		t.refusal = fmt.Errorf("call refused, because the settings of %d replicas differ: %w", len(others), others[0].mismatch)
 	}
 	t.unequal = t.peersWhere(t.hasOtherLimits)
-	if t.jury != nil {
-		t.jury.Unfit = len(t.unequal) > 0
-	}
 	t.rules.Report(func(string) []coterie.NodeID {
 		return t.peersWhere(func(p *termsPeer) bool { return p.said.rules != t.own.rules })
 	}, nil)
 }
 
-// founding reports whether the replicas have never all run with equal limits. The gate settles only then, and remembers that.
+// Commit takes the committed entries from an index on. It looks for the first command of the application.
+func (t *Terms) Commit(index uint64, entries []consensus.Entry) {
+	const plainKind, sessionKind = 1, 2 // of the driver's envelopes
+	if index != t.blank+1 {
+		return
+	}
+	for _, e := range entries {
+		if !e.Internal && len(e.Command) > limitsAt && (e.Command[0] == plainKind || e.Command[0] == sessionKind) {
+			sum := sha256.Sum256(executed(e.Command[limitsAt:]))
+			t.limitsFirst = e.Command[0] == plainKind && bytes.Equal(sum[:], t.own.limits)
+			return
+		}
+		t.blank++
+	}
+}
+
+// founding reports whether unequal limits could still give unequal states. The gate settles only after that, and remembers it.
 // A replica that has lost its disk learns it from its peers.
 func (t *Terms) founding() bool { return t.jury != nil && !t.jury.Settled() }
 

@@ -71,6 +71,7 @@ func TestOneReplicaCannotSetTheLimits(t *testing.T) {
 				}
 				_, err := patiently(g.members["a"].Propose, settle["a"])
 				require.NoError(g, err)
+				time.Sleep(time.Second) // d learns that the log begins with limits
 				_, err = patiently(g.members["d"].Propose, settle["d"])
 				require.ErrorIs(g, err, context.DeadlineExceeded)
 			})

@@ -45,7 +45,7 @@ func (d *database) check(ctx context.Context) error {
 	if err != nil {
 		return d.wrap(err)
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	if d.dialect, err = dialectOf(ctx, conn); err == nil {
 		if _, err = d.dialect.prepared(ctx, conn); err != nil && d.dialect == (mysql{}) {
 			err = fmt.Errorf("%w; MySQL needs the privilege XA_RECOVER_ADMIN", err)
@@ -97,7 +97,7 @@ func (d *database) settle(ctx context.Context, decide func(xid) outcome) (left [
 	if err != nil {
 		return nil, d.wrap(err)
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	found, err := d.dialect.prepared(ctx, conn)
 	due := slices.DeleteFunc(slices.Clone(found), func(x xid) bool { return decide(x) == unknown })
 	if err != nil || len(due) == 0 {

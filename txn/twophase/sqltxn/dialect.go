@@ -139,7 +139,7 @@ func selectXIDs(ctx context.Context, conn *sql.Conn, query string, scan func(*sq
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", query, err)
 	}
-	defer rows.Close()
+	defer func() { _ = rows.Close() }()
 	var all []xid
 	for rows.Next() {
 		global, branch, err := scan(rows)
