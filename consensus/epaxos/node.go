@@ -17,6 +17,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
@@ -89,7 +90,7 @@ func (n *Node) start(core *Core) error {
 		return err
 	}
 	n.host, err = replica.Host(n.applier.Applier, core, host.Config{
-		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, Handle: n.applier.route, TooLarge: core.TooLarge,
+		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Log: cfg.Log, Handle: n.applier.route, TooLarge: core.TooLarge,
 	})
 	if err != nil {
 		return err

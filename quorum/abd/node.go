@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
@@ -52,7 +53,7 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	n := &Node{log: cfg.Log, slots: make(chan struct{}, core.cfg.MaxPending)}
-	n.host, err = host.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, Handle: n.handle})
+	n.host, err = host.Start(core, host.Config{Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Log: cfg.Log, Handle: n.handle})
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
@@ -43,7 +44,7 @@ func Start(cfg Config) (*Node, error) {
 		handle = func(any) {}
 	}
 	h, err := host.Start(core, host.Config{
-		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log,
+		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) {
 			if r, ok := event.(greeting.Report); ok {
 				r.Log(cfg.Log)

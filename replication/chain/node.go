@@ -12,10 +12,10 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
-	"github.com/coterie-go/coterie/replication/internal/fragment"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -111,7 +111,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n.post = func(f func(time.Time, *Core)) { _ = n.host.Post(f) } // if the host has ended, waiting calls see it
 	if n.host, err = replica.Host(n.run, core, host.Config{
-		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: n.cfg.Log,
+		Transport: fragment.NewWithBursts(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: n.cfg.Log,
 	}); err != nil {
 		return nil, fmt.Errorf("chain: %w", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -100,7 +101,7 @@ func Start(cfg Config) (*Node, error) {
 	n := &Node{cfg: core.cfg, slots: make(chan struct{}, core.cfg.MaxPending), handle: cfg.Handle}
 	n.node = n
 	n.host, err = gated.Start(&ahead{Core: core}, host.Config{
-		Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.event, Log: cfg.Log, TooLarge: core.tooLarge,
+		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Handle: n.event, Log: cfg.Log, TooLarge: core.tooLarge,
 	}, greeting.GuardConfig{
 		Members: core.appendMembers, Settings: []greeting.Setting{greeting.Equal("Config.N", core.cfg.N)},
 		Accept: cfg.AcceptJournal, Remedy: "replace it in the ring by a node with a new name",

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
-	"github.com/coterie-go/coterie/replication/internal/fragment"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -100,7 +100,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n.post = func(f func(time.Time, *Core)) { _ = n.host.Post(f) } // if the host has ended, all waiting callers are told
 	n.host, err = replica.Host(n.run, core, host.Config{
-		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout,
+		Transport: fragment.NewWithBursts(cfg.Transport), Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("primarybackup: %w", err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/overdue"
@@ -63,6 +64,9 @@ func start(core coterie.Core, cfg Config) (*loop, error) {
 	l.in = newInbox(l)
 	if err := l.replay(); err != nil {
 		return nil, err
+	}
+	if splitter, ok := cfg.Transport.(*fragment.Transport); ok {
+		splitter.Split, splitter.Stalled = l.split, l.warnOfLimit
 	}
 	cfg.Transport.Receive(l.in.receive)
 	go l.run()
@@ -379,20 +383,28 @@ func (l *loop) unsendable(to coterie.NodeID, bytes int, err error) {
 	if !errors.Is(err, coterie.ErrTooLarge) {
 		return
 	}
-	warn := func() {
-		if l.warned.tooLarge.Due(string(to)) {
-			l.cfg.Log.Warn("message over the limit of the transport", "node", l.id, "to", to, "err", err)
-		}
-	}
 	if l.cfg.TooLarge == nil {
-		warn()
+		l.warnOfLimit(to, err)
 		return
 	}
 	l.in.put(item{post: typedTask[coterie.Core](func(now time.Time, _ coterie.Core) {
 		if !l.cfg.TooLarge(now, to, bytes) {
-			warn()
+			l.warnOfLimit(to, err)
 		}
 	})})
+}
+
+// split reports a message that travels in fragments. Shorter messages cost less, and also reach a peer of an earlier release.
+func (l *loop) split(to coterie.NodeID, bytes int) {
+	if l.cfg.TooLarge != nil {
+		l.in.put(item{post: typedTask[coterie.Core](func(now time.Time, _ coterie.Core) { l.cfg.TooLarge(now, to, bytes) })})
+	}
+}
+
+func (l *loop) warnOfLimit(to coterie.NodeID, err error) {
+	if l.warned.tooLarge.Due(string(to)) {
+		l.cfg.Log.Warn("message over the limit of the transport", "node", l.id, "to", to, "err", err)
+	}
 }
 
 // costly is how long a sync takes that is worth a turn of the scheduler to share.

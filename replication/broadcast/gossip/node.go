@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -32,7 +33,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	h, err := host.Start(core, host.Config{
-		Transport: cfg.Transport, Log: cfg.Log,
+		Transport: fragment.New(cfg.Transport), Log: cfg.Log,
 		Handle: func(_ time.Time, event any) {
 			if d, ok := event.(Delivered); ok && cfg.Handle != nil {
 				cfg.Handle(d)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/cache"
@@ -117,7 +118,7 @@ func Start[V any](cfg Config[V]) (*Node[V], error) {
 	n.close = sync.OnceValue(n.shutDown)
 	n.shared.mu.Lock() // no job may start before n.host is set
 	defer n.shared.mu.Unlock()
-	if n.host, err = host.Start(&n.shared, host.Config{Transport: cfg.Transport, Handle: n.handle, Log: cfg.Log}); err != nil {
+	if n.host, err = host.Start(&n.shared, host.Config{Transport: fragment.New(cfg.Transport), Handle: n.handle, Log: cfg.Log}); err != nil {
 		n.cancel()
 		return nil, fmt.Errorf("fleet: %w", err)
 	}

@@ -36,12 +36,12 @@ func (r *recorder) Send(_ coterie.NodeID, payload []byte) error {
 func TestExactlyThePayloadsWithoutALostFragmentArrive(t *testing.T) {
 	testsize.Checks(t, 100, 10000)
 	rapid.Check(t, func(t *rapid.T) {
-		link, peers := &recorder{limit: rapid.IntRange(2*least, 1000).Draw(t, "limit")}, []coterie.NodeID{"a", "b"}
+		link, peers := &recorder{limit: rapid.IntRange(4*leastBurst, 1100).Draw(t, "limit")}, []coterie.NodeID{"a", "b"}
 		want, got, queues := map[coterie.NodeID][][]byte{}, map[coterie.NodeID][][]byte{}, map[coterie.NodeID][][]byte{}
-		New(link).Receive(func(from coterie.NodeID, payload []byte) { got[from] = append(got[from], payload) })
+		NewWithBursts(link).Receive(func(from coterie.NodeID, payload []byte) { got[from] = append(got[from], payload) })
 		var turns []coterie.NodeID
 		for _, from := range peers {
-			sender := New(link)
+			sender := NewWithBursts(link) // without a handler it sends no stream
 			for _, size := range rapid.SliceOf(rapid.SampledFrom([]int{1200, link.limit + 1, link.limit, 1})).Draw(t, "sizes") {
 				payload := bytes.Repeat(fmt.Append(nil, from, len(turns)), size)[:size]
 				link.sent = nil
