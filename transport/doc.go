@@ -29,4 +29,20 @@
 //
 // Guarantees: a transport is a [coterie.Transport], which is best effort. It may lose, delay, repeat and reorder payloads,
 // and it never blocks a sender.
+//
+// # Your own Transport
+//
+// The four methods of [coterie.Transport] are enough. The program examples/httptransport has them on a net/http server.
+// If payloads have a limit, Send must return [ErrTooLarge] beyond it. The Nodes of this library then send shorter batches, or
+// split a message of up to 128 MiB. For that they hold about 8 MiB and two such messages for each peer.
+// A split message advances by 16 payloads in a round trip, so a limit of a few KiB is slow between distant nodes.
+//
+// These interfaces are optional:
+//   - [PeerSetter]: the transport gets the addresses of members that join or move, or for which Send returns [ErrUnknownPeer].
+//   - [PeerBook]: removed members are forgotten, or get your own address back.
+//   - [PeerLocator]: the transport gets several addresses of a peer, and tries them in turn.
+//   - [Listener]: package swim needs no Config.Address. A channel of a Mux lacks it.
+//   - [PeerWatcher]: a closed connection starts an election before the time-out.
+//   - [PartsSender]: a Mux copies no payload.
+//   - [SideCarrier]: followers pass calls to their leader. A channel of a Mux has it over any transport.
 package transport

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"net"
 	"slices"
 	"sync"
 
@@ -20,27 +21,40 @@ type PeerLocator interface {
 
 // Locator returns the PeerLocator of a transport, or nil if the transport uses no addresses.
 //
-// For a transport that has only a method SetPeer(id, address), Locator returns an adapter. The adapter cannot tell
-// whether an address answers, so it falls back to no other address. It restores the owner's address if the transport
-// also has a method Peer(id) that returns the address. Without Peer it removes no peer.
+// For a transport that is only a [PeerSetter], Locator returns an adapter. The adapter cannot tell whether an address answers, so
+// it falls back to no other address. It restores the owner's address if the transport is a [PeerBook]. Otherwise it removes no peer,
+// and sets a first address only with moved, because the owner may have set one. Use moved when Send returns [ErrUnknownPeer].
 func Locator(t coterie.Transport) PeerLocator {
 	switch t := t.(type) {
 	case PeerLocator:
 		return t
-	case addressBook:
+	case PeerSetter:
 		return &bookLocator{book: t, changes: map[coterie.NodeID]change{}}
 	}
 	return nil
 }
 
-// addressBook is a transport that holds one address for each peer.
-type addressBook interface {
+// PeerSetter is an optional interface of a transport that holds one address for each peer. Packages tcp and udp implement it.
+type PeerSetter interface {
+	// SetPeer adds a peer, or changes its address. An empty address removes the peer. SetPeer must not block.
 	SetPeer(id coterie.NodeID, address string) error
 }
 
-// bookLocator is the PeerLocator of an addressBook.
+// PeerBook is a [PeerSetter] that also returns its addresses. With it a protocol keeps the addresses that the owner has set.
+type PeerBook interface {
+	PeerSetter
+	// Peer returns the address of a peer, or "".
+	Peer(id coterie.NodeID) (address string)
+}
+
+// Listener is an optional interface of a transport that knows its own address. Packages tcp and udp implement it.
+type Listener interface {
+	Addr() net.Addr
+}
+
+// bookLocator is the PeerLocator of a PeerSetter.
 type bookLocator struct {
-	book addressBook
+	book PeerSetter
 
 	mu      sync.Mutex // guards changes
 	changes map[coterie.NodeID]change
@@ -56,7 +70,7 @@ func (b *bookLocator) LocatePeer(id coterie.NodeID, addresses []string, moved bo
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	c := b.changes[id]
-	reader, readable := b.book.(interface{ Peer(coterie.NodeID) string })
+	reader, readable := b.book.(PeerBook)
 	if readable {
 		if present := reader.Peer(id); present != c.set {
 			c = change{owners: present}
@@ -118,6 +132,22 @@ func (c *channel) LocatePeer(id coterie.NodeID, addresses []string, moved bool) 
 		delete(c.located, id)
 	}
 	return book.replace(id, former, addresses, moved)
+}
+
+// SetPeer implements [PeerSetter]. It changes only this channel's address of the peer.
+func (c *channel) SetPeer(id coterie.NodeID, address string) error {
+	if address == "" {
+		return c.LocatePeer(id, nil, false)
+	}
+	return c.LocatePeer(id, []string{address}, true)
+}
+
+// Peer implements [PeerBook]. It returns "" unless the transport below is a PeerBook.
+func (c *channel) Peer(id coterie.NodeID) string {
+	if book, ok := c.mux.below.(PeerBook); ok {
+		return book.Peer(id)
+	}
+	return ""
 }
 
 // release withdraws the addresses of a closed channel.

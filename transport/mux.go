@@ -46,7 +46,7 @@ type Gatherer = PartsSender
 // are dropped and counted. A channel costs a few hundred bytes and no goroutine, so ten thousand Raft groups may share
 // a connection.
 //
-// A channel passes on the abilities of the transport below: it is a [PeerWatcher] and a [PeerLocator]. A peer keeps an
+// A channel passes on the abilities of the transport below: it is a [PeerWatcher], a [PeerLocator] and a [PeerBook]. A peer keeps an
 // address while any open channel has that address. A channel is also a [SideCarrier].
 //
 // A payload is 2 to 11 bytes longer on the transport below than on a channel. It is copied once for that, unless the
@@ -240,6 +240,7 @@ type channel struct {
 var (
 	_ PeerWatcher = (*channel)(nil)
 	_ PeerLocator = (*channel)(nil)
+	_ PeerBook    = (*channel)(nil)
 	_ SideCarrier = (*channel)(nil)
 )
 

@@ -89,17 +89,6 @@ func (g *guarded) do(f func(*Core)) {
 	f(g.core)
 }
 
-// addressBook is a transport that must be given the addresses of its peers, as udp and tcp must.
-type addressBook interface {
-	SetPeer(id coterie.NodeID, address string) error
-}
-
-// knownBook also returns the address of a peer.
-type knownBook interface {
-	addressBook
-	Peer(id coterie.NodeID) (address string)
-}
-
 // router gives the transport the addresses that members report about themselves.
 type router struct {
 	coterie.Transport
@@ -110,7 +99,7 @@ type router struct {
 // steps.
 func (r router) Send(to coterie.NodeID, payload []byte) error {
 	err := r.Transport.Send(to, payload)
-	book, ok := r.Transport.(addressBook)
+	book, ok := r.Transport.(transport.PeerSetter)
 	if !ok || !errors.Is(err, transport.ErrUnknownPeer) {
 		return err
 	}
@@ -137,7 +126,7 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = drawSeed()
 	}
-	if at, ok := cfg.Transport.(interface{ Addr() net.Addr }); ok && cfg.Address == "" {
+	if at, ok := cfg.Transport.(transport.Listener); ok && cfg.Address == "" {
 		host, _, err := net.SplitHostPort(at.Addr().String())
 		ip := net.ParseIP(host)
 		v.Refuse(err != nil || ip == nil || ip.IsUnspecified(),
@@ -181,7 +170,7 @@ func (n *Node) handle(event any) {
 	t := n.transport
 	switch e := event.(type) {
 	case membership.Event[[]byte]:
-		if book, ok := t.(addressBook); ok && e.Member.ID != t.LocalID() {
+		if book, ok := t.(transport.PeerSetter); ok && e.Member.ID != t.LocalID() {
 			switch {
 			case e.Member.State > membership.Suspect && n.detour(e.Member.ID, e.Member.Address):
 			case e.Kind == membership.EventForget:
@@ -212,7 +201,7 @@ func (n *Node) handle(event any) {
 			}
 		})
 	case moved:
-		if book, ok := t.(addressBook); ok {
+		if book, ok := t.(transport.PeerSetter); ok {
 			_ = book.SetPeer(e.id, e.address)
 		}
 	case tried:
@@ -244,7 +233,7 @@ func (n *Node) eachJoin(tell func(*join)) {
 // settle remembers the addresses at which the transport reaches the seeds. Such an address may be a host name, which
 // leads to the seed's next address.
 func (n *Node) settle(seeds []coterie.NodeID) {
-	book, ok := n.transport.(knownBook)
+	book, ok := n.transport.(transport.PeerBook)
 	if !ok {
 		return
 	}
@@ -263,7 +252,7 @@ func (n *Node) detour(id coterie.NodeID, said string) bool {
 	n.mu.Lock()
 	home := n.homes[id]
 	n.mu.Unlock()
-	book, ok := n.transport.(knownBook)
+	book, ok := n.transport.(transport.PeerBook)
 	if !ok || home == "" || home == said {
 		return false
 	}

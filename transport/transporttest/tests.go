@@ -102,10 +102,12 @@ func testPayloadsAreKept(t *testing.T, c *Cluster) {
 	for range rounds {
 		sent = append(sent, random(4+rand.IntN(300)))
 	}
-	for _, payload := range sent {
-		require.NoError(t, a.Send("b", payload))
-	}
-	sendUntil(t, a, "b", sent[0], enough)
+	eventually(t, func() bool { // a short queue takes only a part of each burst
+		for _, payload := range sent {
+			require.NoError(t, a.Send("b", payload))
+		}
+		return len(enough) > 0
+	}, func() string { return "hardly anything arrives" })
 	b.Receive(nil)
 	for _, payload := range append(kept, sent...) {
 		require.True(t, unchanged(payload), "a payload was changed: %x", payload)

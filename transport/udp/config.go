@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/transport"
 )
 
 // Config configures a Transport.
@@ -75,7 +76,7 @@ func (c Config) validate() error {
 	}
 	if c.Stream != nil {
 		v.Require(c.Stream.LocalID() == c.ID, "Stream belongs to %q, not to %q", c.Stream.LocalID(), c.ID)
-		_, book := c.Stream.(addressBook)
+		_, book := c.Stream.(transport.PeerSetter)
 		v.Require(book || c.StreamIdle == 0, "StreamIdle needs a Stream that has SetPeer")
 	}
 	return v.Err()

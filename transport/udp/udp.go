@@ -44,11 +44,6 @@ type packetConn interface {
 	WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error)
 }
 
-// addressBook is a stream that must be told where peers are.
-type addressBook interface {
-	SetPeer(id coterie.NodeID, address string) error
-}
-
 // peer is a node that can be sent to.
 type peer struct {
 	id coterie.NodeID
@@ -267,7 +262,7 @@ func unmap(at netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(at.Addr
 
 // sendStream sends by the stream.
 func (t *Transport) sendStream(p *peer, payload []byte) error {
-	book, ok := t.cfg.Stream.(addressBook)
+	book, ok := t.cfg.Stream.(transport.PeerSetter)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if ok && p.stream.IsZero() && p.id != t.cfg.ID {
@@ -297,7 +292,7 @@ func (t *Transport) closeIdle(p *peer) {
 		p.idle.Reset(left)
 		return
 	}
-	_ = t.cfg.Stream.(addressBook).SetPeer(p.id, "") // it can only be closed
+	_ = t.cfg.Stream.(transport.PeerSetter).SetPeer(p.id, "") // it can only be closed
 	p.stream, p.idle = time.Time{}, nil
 	t.counters.idleStreams.Add(1)
 }
@@ -357,7 +352,7 @@ func (t *Transport) SetPeer(id coterie.NodeID, address string) error {
 	}
 	open := !p.stream.IsZero()
 	p.move(address)
-	if book, ok := t.cfg.Stream.(addressBook); ok && open {
+	if book, ok := t.cfg.Stream.(transport.PeerSetter); ok && open {
 		if address == "" {
 			p.stream = time.Time{}
 		}

@@ -42,9 +42,7 @@ func (w wrapper) Side() coterie.Transport {
 
 // SetPeer sets the address of a peer, if the wrapped transport uses addresses.
 func (w wrapper) SetPeer(id coterie.NodeID, address string) error {
-	if book, ok := w.below.(interface {
-		SetPeer(coterie.NodeID, string) error
-	}); ok {
+	if book, ok := w.below.(transport.PeerSetter); ok {
 		return book.SetPeer(id, address)
 	}
 	return nil
