@@ -43,6 +43,9 @@ type Gate struct {
 	asking  bool // a pass has ask
 	changed bool // the Memory
 	renewed bool // Settle has asked for the second time
+
+	retracted bool
+	stalledAt uint64 // the end of the log at the last retraction
 }
 
 // pass is the judgement of one peer or visitor.
@@ -55,6 +58,8 @@ type pass struct {
 	admitted Tag      // the last incarnation that was Open; it may still run, beside a stranger with its name
 	since    uint64   // the position at which the known folder was met or proved; only a later proof replaces that folder
 	lenient  bool     // the peer may not know yet that this node's folder has an identity, and so expects envelopes
+
+	former *formerDisk // nil unless the known folder was Mending when it was met
 
 	ask   bool // a message was dropped in this batch
 	asked time.Time
@@ -156,6 +161,16 @@ func (g *Gate) judgeMember(q *peer, known Folder) Disk {
 		q.known = known // a wrong address may lead to that group; Say judges again when this node has one
 	case disk.Lost() && ours && (theirs.lost || theirs.proved > p.since) && g.accepts(q):
 		q.known, q.disk = q.said.Folder, SameDisk
+	}
+	switch {
+	case !theirs.lost && !q.disk.Lost():
+		p.former = nil
+	case p.former != nil && p.former.successor != q.said.Disk && theirs.lost && !p.former.retracted:
+		p.former = nil // the successor may have counted
+	case p.former != nil && p.former.retracted && theirs.lost:
+		q.known = known
+	case p.former == nil && theirs.lost && q.known.Disk != known.Disk:
+		p.former = &formerDisk{folder: known, since: p.since, successor: q.known.Disk}
 	}
 	if q.known.incarnation() != known.incarnation() || q.known.Disk != known.Disk || q.known.Group != known.Group {
 		p.since, g.changed = max(p.since, g.position), true

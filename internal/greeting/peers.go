@@ -112,6 +112,13 @@ func (p *Peers) Say(folder Folder, settings ...Setting) {
 	}
 }
 
+// Postpone delays the greetings of the last Say. A peer that asks still gets its answer at once.
+func (p *Peers) Postpone(until time.Time) {
+	for _, q := range p.peers {
+		q.owed, q.due = false, until
+	}
+}
+
 func checksum(g *Greeting) uint64 { return max(xxhash.Sum64(g.append(nil)), 1) }
 
 // Report is an event: the result of a received greeting.

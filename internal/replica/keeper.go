@@ -40,7 +40,7 @@ type keptFile struct {
 }
 
 // offer is the time in which no stub replaces a whole snapshot for a peer. The core would drop the snapshot before the transfer
-// has begun, or would drop the log behind it. The offer ends when no new piece was read for longestSnapshotPause.
+// has begun. The offer ends when no new piece was read for longestSnapshotPause.
 type offer struct {
 	read   int64 // the end of the furthest piece that was read; a repeated piece is no progress
 	lately bool  // read has grown since the last timer
@@ -64,13 +64,12 @@ func (k *keeper) pieceRead(end int64) {
 	}
 }
 
-// overdue notes that the log has grown too long to wait for the end of a transfer. It reports whether that has ended an offer.
-func (k *keeper) overdue() bool {
-	if k.offer == nil || k.offer.read == 0 {
-		return false
+// overdue notes that the log has grown too long to wait for the end of a transfer. The core spools the log behind a transfer
+// that has begun.
+func (k *keeper) overdue() {
+	if k.offer != nil && k.offer.read > 0 {
+		k.offer = nil
 	}
-	k.offer = nil
-	return true
 }
 
 // pause is a wait that doubles each time.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -109,13 +110,20 @@ func (a *Applier) reportDamage(name string, err error) {
 	}
 }
 
+// SpoolPrefix begins the names of the files in which a Core keeps the log for a peer.
+const SpoolPrefix = "spool-"
+
 // WritePiece writes a piece of an incoming snapshot. Any goroutine may call it, and another one calls answer.
 func (a *Applier) WritePiece(file snap.File, offset int64, data []byte, answer func(err error)) {
 	a.runner.files(func() {
 		err := a.clerk.Write(file, offset, data)
 		cause := err != nil && (offset == 0 || !a.writeFailed) // the pieces after a failed piece fail only because of it
 		if a.writeFailed = err != nil; cause && a.warnings.Due("write") {
-			a.cfg.Log.Warn("incoming snapshot cannot be written, so this node stays behind; check the disk", "node", a.cfg.Node, "err", err)
+			text := "incoming snapshot cannot be written, so this node stays behind; check the disk"
+			if strings.HasPrefix(file.Name, SpoolPrefix) {
+				text = "the log for a peer cannot be written; check the disk"
+			}
+			a.cfg.Log.Warn(text, "node", a.cfg.Node, "err", err)
 		}
 		answer(err)
 	})
@@ -145,9 +153,8 @@ func (a *Applier) Snapshot(ctx context.Context) error {
 // capture starts a snapshot if one is due, or if the user waits on done.
 func (a *Applier) capture(done chan<- error) {
 	m, k, asked := a.cfg.Machine, &a.keeper, done != nil
-	if m.Spacing.Bytes > 0 && m.sinceBytes/transferSpacings > m.Spacing.Bytes && k.overdue() {
-		a.cfg.Log.Warn("the log outgrows the transfer of a snapshot; if this repeats, write less, or raise SnapshotBytes and MaxLogBytes",
-			"node", a.cfg.Node)
+	if m.Spacing.Bytes > 0 && m.sinceBytes/transferSpacings > m.Spacing.Bytes {
+		k.overdue()
 	}
 	if a.cfg.Compact == nil || m.replaying() || !k.begins(m.Index, !a.Hold && m.SnapshotDue(), asked) {
 		switch {

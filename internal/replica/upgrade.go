@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 
 	"github.com/coterie-go/coterie"
@@ -101,4 +102,26 @@ func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
 		}
 	}
 	return command
+}
+
+// Current is the setting of a Node of Raft or Paxos after release 3. It joins fragments, and knows [GapEntry].
+var Current = greeting.Least("coterie.release", 4)
+
+// IsCurrent reports whether a peer has announced [Current].
+func IsCurrent(peers *greeting.Peers, id coterie.NodeID) bool {
+	g, _ := peers.Find(id)
+	return slices.ContainsFunc(g.Settings, func(s greeting.Setting) bool { return s.Name == Current.Name })
+}
+
+// Outdated is an event: it names a member that lacks [Current], or none. A Core emits it whenever that may have changed.
+type Outdated struct{ Peer coterie.NodeID }
+
+// FindOutdated takes whether all members greet, which release 1 does not. If they do, a silent member is only down.
+func FindOutdated(peers *greeting.Peers, allGreet bool) Outdated {
+	for _, id := range peers.Without(Current.Name) {
+		if _, greeted := peers.Find(id); greeted || !allGreet {
+			return Outdated{id}
+		}
+	}
+	return Outdated{}
 }

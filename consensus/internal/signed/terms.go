@@ -252,7 +252,7 @@ func (t *Terms) compare(from int) {
 
 // Commit takes the committed entries from an index on. It looks for the first command of the application.
 func (t *Terms) Commit(index uint64, entries []consensus.Entry) {
-	const plainKind, sessionKind = 1, 2 // of the driver's envelopes
+	const plainKind, sessionKind = 1, 2 // the first bytes of the driver's envelopes
 	if index != t.blank+1 {
 		return
 	}

@@ -28,6 +28,8 @@ type Options struct {
 	Drift    float64       // the drift of clocks, in parts per million
 	NoFaults bool          // only the test itself causes faults
 	Trace    *sim.Trace
+
+	MaxPayload int // the limit of the transport, see Limit; 0 is none
 }
 
 // DrawWeather draws links and disks: half of the time sound ones.

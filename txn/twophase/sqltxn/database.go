@@ -29,7 +29,7 @@ type database struct {
 	pool    *sql.DB
 	handles *sql.DB // see handle
 	dialect dialect
-	spare   *semaphore.Weighted // admits one connection beside those of the work
+	spare   *semaphore.Weighted // admits one connection beside the connections of the work
 }
 
 func (d *database) wrap(err error) error {
@@ -121,7 +121,7 @@ func (d *database) endBranches(ctx context.Context, conn *sql.Conn, found []xid,
 		return found, nil
 	}
 	if statement := d.dialect.takeOver(); statement != "" {
-		defer discard(conn) // its settings are no longer those of the pool
+		defer discard(conn) // its settings differ from the pool's
 		if _, err := conn.ExecContext(ctx, statement); err != nil {
 			return found, d.wrap(err)
 		}

@@ -1,0 +1,57 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"time"
+
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// recoveryGap is a tenth of the least gap of a restore. So the restore of an earlier backup stays above a recovered store.
+const recoveryGap = 100_000_000
+
+// KindGap is the first byte of a [GapEntry], among the kinds of commands in package consensus.
+const KindGap = 9
+
+// GapEntry returns the first command after a recovery, or nil if the state machine gives out no numbers. The lost nodes may have
+// given out revisions and fencing tokens that this log lacks. The command is: kind | no stamp | gap.
+func GapEntry(machine any) []byte {
+	if m := Find(machine); m.Restorable == nil && m.AdvanceSnapshot == nil {
+		return nil
+	}
+	return wire.AppendUvarint(wire.AppendUint64([]byte{KindGap}, 0), recoveryGap)
+}
+
+// LeaveGap raises the counters of the application, as a restore does. An error is final.
+func (m *Machine) LeaveGap(now time.Time, gap uint64) error {
+	m.Base += gap
+	if m.Skips() {
+		return nil
+	}
+	if m.AdvanceSnapshot != nil {
+		if err := m.advance(gap); err != nil {
+			return fmt.Errorf("%s: the state machine cannot leave the gap of a recovery: %w", m.protocol, err)
+		}
+	}
+	if m.Restorable != nil {
+		m.Restorable.Restored(now, gap)
+	}
+	return nil
+}
+
+func (m *Machine) advance(gap uint64) error {
+	write, err := m.Freeze()
+	if err != nil {
+		return err
+	}
+	var state bytes.Buffer
+	if err := write(&state); err != nil {
+		return err
+	}
+	advanced, err := m.AdvanceSnapshot(state.Bytes(), gap)
+	if err != nil {
+		return err
+	}
+	return m.Replace(bytes.NewReader(advanced))
+}
