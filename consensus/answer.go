@@ -20,6 +20,7 @@ type answered struct {
 func (d *driver) answerApplied(outcomes []Outcome) {
 	d.applied.Store(d.run.machine.Index())
 	d.clock.Store(d.run.machine.now)
+	d.used.Store(d.run.machine.used)
 	if !d.telling.Swap(true) { // one call in progress is enough
 		_ = d.host.Post(d.tell) // if it has ended, nobody needs to know
 	}

@@ -51,6 +51,8 @@ type Config struct {
 	Event        func(now time.Time, event any)
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close bears with one hung sync; default 10 s
+
+	members *directory // set by StartNode, for a transport of the caller that uses addresses
 }
 
 func (c Config) withDefaults() Config {

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bytes"
 	"fmt"
 	"time"
 
@@ -30,6 +31,8 @@ type desk[W any] struct {
 	upgraded  bool   // every member knows kindEpoch
 	unanimous bool   // the same in a Byzantine group, whose epochs must be aligned
 	epochID   uint64 // the id of the proposal that began this node's epoch; 0 if there is none, or it was rejected
+	limits    []byte // the command with the limits of the state machine, or nil
+	limitsID  uint64 // as epochID, for that command
 }
 
 type slot[W any] struct {
@@ -107,6 +110,25 @@ func (d *desk[W]) beginEpoch(random uint64, who W) {
 		epoch = replica.AlignedEpoch(random)
 	}
 	d.epochID = d.propose(&envelope{kind: kindEpoch, epoch: epoch}, who)
+	d.lastToFront()
+}
+
+// beginWithLimits puts the limits before the first batch of a new cluster. The runtime proposes them too, but only after some
+// round trips. Each replica would decide the commands before them by its own Config.
+func (d *desk[W]) beginWithLimits(who W) {
+	if d.limits == nil || d.limitsID != 0 || len(d.batch.proposals) == 0 {
+		return
+	}
+	first := d.batch.proposals[0]
+	if e, _ := decode(d.batch.buf[first.begin:first.end]); e.kind == kindPlain && bytes.Equal(e.body, d.limits) {
+		d.limitsID = first.id
+		return
+	}
+	d.limitsID = d.propose(ownEnvelope(d.limits), who)
+	d.lastToFront()
+}
+
+func (d *desk[W]) lastToFront() {
 	last := len(d.batch.proposals) - 1
 	first := d.batch.proposals[last]
 	copy(d.batch.proposals[1:], d.batch.proposals[:last])
@@ -120,6 +142,9 @@ func epochOf(random uint64) uint64 { return random>>1 | 1 }
 func (d *desk[W]) rejected(id uint64) {
 	if id == d.epochID {
 		d.epochID = 0
+	}
+	if id == d.limitsID {
+		d.limitsID = 0
 	}
 }
 

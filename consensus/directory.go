@@ -2,24 +2,27 @@ package consensus
 
 import (
 	"cmp"
+	"errors"
 	"iter"
 	"log/slog"
 	"slices"
+	"sync"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport"
 )
 
-// directory gives a transport two addresses of each member: the newest one in the log, and the configured one. After
-// its start only the host's goroutine uses it.
+// directory gives a transport two addresses of each member: the newest one in the log, and the configured one.
 type directory struct {
 	self       coterie.NodeID
 	book       transport.PeerLocator
 	configured map[coterie.NodeID]string
 	log        *slog.Logger
 
-	first   map[coterie.NodeID]string // the first address that the transport has of each member; may be empty
-	started bool                      // the first members have been learned
+	mu           sync.Mutex // guards the fields below
+	displacement displacement
+	first        map[coterie.NodeID]string // the first address that the transport has of each member; may be empty
+	started      bool                      // the first members have been learned
 }
 
 func newDirectory(self coterie.NodeID, book transport.PeerLocator, configured map[coterie.NodeID]string, log *slog.Logger) *directory {
@@ -33,7 +36,13 @@ func newDirectory(self coterie.NodeID, book transport.PeerLocator, configured ma
 // learn takes the members that an event names. A member without an address keeps its address. If it was forgotten, it
 // gets the configured address again.
 func (d *directory) learn(members iter.Seq2[coterie.NodeID, string]) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.checkPlace(members)
 	for id, logged := range members {
+		if d.displacement.withholds(id, logged) {
+			logged = ""
+		}
 		address := cmp.Or(logged, d.first[id], d.configured[id])
 		if first, known := d.first[id]; id == d.self || known && address == first {
 			continue
@@ -47,16 +56,46 @@ func (d *directory) learn(members iter.Seq2[coterie.NodeID, string]) {
 
 func (d *directory) locate(id coterie.NodeID, address string, moved bool) {
 	d.first[id] = address
-	addresses := slices.Compact([]string{address, cmp.Or(d.configured[id], address)})
-	if err := d.book.LocatePeer(id, addresses, moved); err != nil {
+	if err := d.book.LocatePeer(id, d.candidates(id), moved); err != nil {
 		d.log.Warn("the cluster has a wrong address of a member", "node", d.self, "peer", id, "err", err)
 	}
 }
 
 // forget withdraws the addresses of a removed node.
 func (d *directory) forget(id coterie.NodeID) {
+	if id == "" {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	if _, known := d.first[id]; known {
 		delete(d.first, id)
 		_ = d.book.LocatePeer(id, nil, false) // the transport is closed, or has reported the error before
 	}
+}
+
+// directed gives a transport the address of a member that the transport does not know. With only a method SetPeer, nothing else
+// shows whether the owner has set an address.
+type directed struct {
+	coterie.Transport
+	members *directory
+}
+
+func (t directed) Send(to coterie.NodeID, payload []byte) error {
+	err := t.Transport.Send(to, payload)
+	if err != nil && errors.Is(err, transport.ErrUnknownPeer) && t.members.insist(to) {
+		return t.Transport.Send(to, payload)
+	}
+	return err
+}
+
+// insist reports whether the transport has taken the address of a member.
+func (d *directory) insist(id coterie.NodeID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.first[id] != "" && d.book.LocatePeer(id, d.candidates(id), true) == nil
+}
+
+func (d *directory) candidates(id coterie.NodeID) []string {
+	return slices.Compact([]string{d.first[id], cmp.Or(d.configured[id], d.first[id])})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -39,6 +40,10 @@ type driver struct {
 
 	comparer       comparer  // the core, in a Byzantine group
 	forwardWarning sync.Once // see warnOfForward
+
+	fit   fit
+	pacer *replica.Pacer
+	used  atomic.Bool // the state machine has got a command or a snapshot
 
 	meter   meter
 	calls   calls
@@ -98,6 +103,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	}
 	d.cfg = cfg
 	d.id = cfg.Transport.LocalID()
+	d.pacer = replica.NewPacer()
 	d.desk = newDesk[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)
 	d.drain, d.tell, d.meter.started = d.drainBatch, d.tellApplied, time.Now()
 	d.waiters.New = func() any { return &waiter{answer: make(chan Outcome, 1)} }
@@ -115,9 +121,13 @@ func (d *driver) start(core Core, cfg Config) error {
 	if d.comparer, _ = core.(comparer); d.comparer == nil {
 		d.run.machine.compare = d.run.Compare
 	}
+	link := cfg.Transport
+	if cfg.members != nil {
+		link = directed{link, cfg.members}
+	}
 	d.host, err = replica.Host(d.run.Applier, core, host.Config{
-		Transport: cfg.Transport, Journal: cfg.Journal, Handle: d.handle, Check: cfg.Check, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout,
-		TooLarge: tooLarge(core),
+		Transport: fragment.New(link), Journal: cfg.Journal, Handle: d.handle, Check: cfg.Check, Log: cfg.Log,
+		CloseTimeout: cfg.CloseTimeout, TooLarge: tooLarge(core),
 	})
 	if err != nil {
 		return err
@@ -125,8 +135,11 @@ func (d *driver) start(core Core, cfg Config) error {
 	if err := replica.Restore[Installed](d.run.Applier); err != nil {
 		return err
 	}
+	if settle := d.run.machine.app.Settle; settle != nil && !d.used.Load() && d.fit.outdated.Load() != nil {
+		d.desk.limits = settle()
+	}
 	if cfg.Forward != nil {
-		d.forward = newForwarder(cfg.Forward, d)
+		d.forward = newForwarder(forwardLink{fragment.New(cfg.Forward), &d.fit}, d)
 	}
 	d.unwatch = d.watchPeers(core)
 	d.run.Run()
@@ -146,6 +159,12 @@ func (d *driver) handle(now time.Time, event any) {
 		d.reject(e)
 		shown = false
 	case ReadAt, ReadChunk, WriteChunk, replica.Agreed:
+		shown = false
+	case replica.Outdated:
+		d.fit.outdated.Store(&e)
+		shown = false
+	case replica.Pace:
+		d.pacer.Set(e)
 		shown = false
 	case Installed:
 		d.status.Lock()
@@ -186,6 +205,9 @@ func (d *driver) drainBatch(now time.Time, core Core) {
 		d.mu.Lock()
 	}
 	d.desk.clock.See(now, d.clock.Load())
+	if !d.used.Load() && (d.desk.upgraded || d.fit.allCurrent()) {
+		d.desk.beginWithLimits(new(waiter))
+	}
 	if d.desk.needsEpoch() {
 		d.desk.beginEpoch(rand.Uint64(), new(waiter))
 	}
@@ -286,6 +308,14 @@ func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
 	}
 	if err := d.run.check(e, d.Status); err != nil {
 		return Outcome{}, err
+	}
+	if err := d.fit.check(d.cfg.Transport, len(e.body)); err != nil {
+		return Outcome{}, err
+	}
+	if d.pacer.Limits() {
+		if err := d.pacer.Wait(ctx, d.Done(), len(e.body)+maxHeader); err != nil {
+			return Outcome{}, err
+		}
 	}
 	w := d.waiters.Get().(*waiter)
 	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the desk before its answer, or by abandon

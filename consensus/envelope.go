@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -21,9 +22,11 @@ const (
 	kindEpoch                   // begins an epoch; no kind before it is newer than release 1
 	kindRestore                 // a piece of a backup
 	kindLimits                  // fixes the limits of the sessions, so that no kindOpen changes them; for Byzantine groups
+
+	kindGap kind = replica.KindGap // raises the counters of the state machine after a recovery
 )
 
-const maxKind = byte(kindLimits)
+const maxKind = byte(kindGap)
 
 // envelope is the frame that the driver puts around a command. Its stamp is the proposing leader's wall clock.
 type envelope struct {
@@ -32,6 +35,7 @@ type envelope struct {
 	tag    Tag    // in a kindOf; a kindEnd has only the Session
 	limits limits // the bounds in a kindOpen or a kindLimits
 	epoch  uint64 // in a kindEpoch: a random number
+	gap    uint64 // in a kindGap
 	body   []byte // in a kindPlain, kindOf or kindRestore
 }
 
@@ -50,7 +54,7 @@ type limits struct {
 }
 
 // The encoding is kind | stamp (8 bytes) | kindOf: session, seq, seq-low; kindOpen: limits; kindEnd: session;
-// kindLimits: limits, proof; kindEpoch: epoch (8 bytes) | body.
+// kindLimits: limits, proof; kindEpoch: epoch (8 bytes); kindGap: gap | body.
 // The stamp has a fixed place, so that a batch is stamped when it leaves.
 
 const stampAt = 1
@@ -69,6 +73,8 @@ func (e *envelope) append(b []byte) []byte {
 		b = wire.AppendUvarint(b, e.tag.Session)
 	case kindEpoch:
 		b = wire.AppendUint64(b, e.epoch)
+	case kindGap:
+		b = wire.AppendUvarint(b, e.gap)
 	case kindPlain, kindTick, kindRestore:
 	}
 	return append(b, e.body...)
@@ -105,7 +111,7 @@ func logTime(stamp int64) time.Time { return time.Unix(0, stamp).UTC() }
 // that trusts its nodes need not call CheckCommand. The commands of [Driver.Restore] are refused too.
 func CheckCommand(command []byte) error {
 	e, err := decode(command)
-	if e.kind == kindRestore {
+	if e.kind == kindRestore || e.kind == kindGap {
 		return errors.New("consensus: a protocol for Byzantine faults takes no restore from one node")
 	}
 	return err
@@ -156,6 +162,8 @@ func decode(b []byte) (envelope, error) {
 		if e.epoch = r.Uint64(); e.epoch == 0 {
 			r.Fail("epoch 0")
 		}
+	case kindGap:
+		e.gap = r.Uvarint()
 	case kindTick:
 	}
 	if err := r.Done(); err != nil {

@@ -35,7 +35,7 @@ const (
 //
 // A Machine is not safe for concurrent use. It runs a [Durable] state machine only within a Driver or an Inline.
 type Machine struct {
-	app      *replica.Machine // its Epoch comes from the newest kindEpoch; its Base is 0 unless a backup was restored
+	app      *replica.Machine // its Epoch comes from the newest kindEpoch; its Base is 0 before a restore or recovery
 	sessions *sessions
 	now      int64 // the log's clock: the largest stamp so far
 	outcomes []Outcome
@@ -128,6 +128,9 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 		m.sessions.end(e.tag.Session)
 	case kindEpoch:
 		m.app.Epoch = e.epoch
+	case kindGap:
+		m.upload = dump.Upload{}
+		final = m.app.LeaveGap(m.Now(), e.gap)
 	case kindRestore:
 		o.Err, final = m.applyPiece(e.body)
 	}
@@ -184,7 +187,7 @@ func (m *Machine) Written(size int64) { m.app.Written(size) }
 
 // A snapshot is: format byte | length of the header (uvarint) | header | state of the application. The header is: index |
 // the log's clock | sessions and, in format 2, epoch. Without an epoch a snapshot has format 1, for nodes of release 1.
-// Format 3 adds: base | upload. Only a cluster that has begun a restore writes it. Format 4 adds a byte that says that the
+// Format 3 adds: base | upload. Only a cluster that has begun a restore, or has recovered, writes it. Format 4 adds a byte that says that the
 // limits of the sessions are fixed. Only a Byzantine group writes it.
 const snapshotFormat = 4
 

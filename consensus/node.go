@@ -101,6 +101,9 @@ func StartNode[C Core](core C, cfg NodeConfig) (*Driver[C], error) {
 		return nil, errors.Join(err, closeAll(own))
 	}
 	d.own = own
+	if cfg.Driver.Transport == nil {
+		d.fit.taken.Store(int64(cfg.MaxPayload))
+	}
 	return d, nil
 }
 
@@ -154,20 +157,33 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		}
 	}
 	if book != nil && cfg.Addresses != nil {
-		d.Event = cfg.follow(book, peers, places)
+		members := newDirectory(cfg.ID, book, peers, cfg.Log)
+		members.displacement = displacement{own: cfg.Peers[cfg.ID], listen: cfg.Listen}
+		if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {
+			members.displacement.listen = l.Addr().String()
+		}
+		if places == nil {
+			d.members = members
+		} else {
+			members.displacement.listen = cfg.listen()
+		}
+		d.Event = cfg.follow(members, places)
+		own = append([]io.Closer{members}, own...)
 	}
 	return d, own, nil
 }
 
 // follow returns a Config.Event that tells the transport of addresses. places is nil on a transport of the caller.
-func (cfg NodeConfig) follow(book transport.PeerLocator, configured map[coterie.NodeID]string, places *addresses) func(time.Time, any) {
-	members := newDirectory(cfg.ID, book, configured, cfg.Log)
+func (cfg NodeConfig) follow(members *directory, places *addresses) func(time.Time, any) {
 	return func(now time.Time, event any) {
 		if found := cfg.Addresses(event); found != nil {
 			members.learn(found)
 		}
 		if cfg.Departed != nil {
 			members.forget(cfg.Departed(event))
+		}
+		if r, ok := event.(greeting.Report); ok && r.Answers {
+			members.answered()
 		}
 		if r, ok := event.(greeting.Report); ok && places != nil {
 			if r.Foreign {

@@ -74,6 +74,7 @@ type Restorable interface {
 	// Empty reports whether a backup may replace the state.
 	Empty() bool
 	// Restored follows the Restore of a backup, at a time of the log's clock. It raises each counter by gap.
+	// UnsafeRecover of Raft and Paxos also calls it, on the present state.
 	Restored(now time.Time, gap uint64)
 }
 
@@ -124,8 +125,8 @@ type Batcher interface {
 //   - A snapshot for a peer is a file on both nodes. So each disk needs room for a copy of the state, and for one more if two
 //     peers need snapshots at different times. The file is removed when the log has gone on, and on the sender 30 to 60 s after the transfer.
 //     Raft keeps it for a peer that has stopped in the middle, until that peer returns or is removed.
-//   - The sender keeps the log behind that snapshot in memory. The peer catches up only if the writes meanwhile fit four
-//     times [Config].SnapshotBytes, and with Raft twice its MaxLogBytes. Count the time to write, send and restore the snapshot.
+//   - The sender keeps the log behind that snapshot in files beside it: by default at most 1 GiB, or twice the snapshot.
+//     From half of that bound on, the leader slows its writers until the peer has caught up.
 //   - [Driver.Restore] holds the backup in memory.
 type Durable interface {
 	Batcher

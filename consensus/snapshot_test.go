@@ -318,7 +318,7 @@ func TestCheckCommand(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := drawEnvelope(t)
 		command := e.append(nil)
-		if err := CheckCommand(command); (err != nil) != (e.kind == kindRestore) {
+		if err := CheckCommand(command); (err != nil) != (e.kind == kindRestore || e.kind == kindGap) {
 			t.Fatalf("%v of a command as a driver makes it: %x", err, command)
 		}
 		command = slices.Concat(command[:rapid.IntRange(0, len(command)).Draw(t, "cut")], rapid.SliceOfN(rapid.Byte(), 0, 3).Draw(t, "more"))
@@ -336,7 +336,7 @@ func TestCheckCommand(t *testing.T) {
 			}
 		case stops != nil:
 			t.Fatalf("%x stops a replica (%v); checked: %v", command, stops, err)
-		case len(command) > 0 && kind(command[0]) == kindRestore:
+		case len(command) > 0 && (kind(command[0]) == kindRestore || kind(command[0]) == kindGap):
 			require.Error(t, err)
 		case errors.Is(out[0].Err, wire.ErrMalformed) != (err != nil):
 			t.Fatalf("%x: applied with %v, checked with %v", command, out[0].Err, err)
@@ -363,6 +363,8 @@ func drawEnvelope(t *rapid.T) envelope {
 		e.tag.Session = rapid.Uint64().Draw(t, "session")
 	case kindEpoch:
 		e.epoch = rapid.Uint64Min(1).Draw(t, "epoch")
+	case kindGap:
+		e.gap = rapid.Uint64().Draw(t, "gap")
 	case kindTick:
 	}
 	return e

@@ -1,0 +1,139 @@
+package consensus
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// A node is displaced if its Config and its log agree on no address, not even on its own. Either the whole cluster has moved, or
+// the node runs on a copy, as in a restore drill. A copy must not dial the addresses in its log. The originals would take it for
+// a later start of its node, and then take their own disks for older copies.
+//
+// So a displaced node dials only the addresses in its Config. That ends if a leader reaches it while no peer answers at those
+// addresses. The cluster then knows the node at its present address, which it never does for a copy.
+type displacement struct {
+	own, listen string // the addresses of this node in its Config
+
+	former   map[string]bool           // the addresses in the log at the start; nil unless the node is displaced
+	withheld map[coterie.NodeID]string // the newest of them, for each member
+	lasts    bool                      // a peer has answered, or the node is closed
+	timer    *time.Timer               // ends the displacement; nil until a leader has reached the node
+}
+
+// answerTime is how long a running peer may need to answer, with the pauses between the attempts to connect.
+const answerTime = 5 * time.Second
+
+// withholds reports whether the node must not dial the logged address of a member.
+func (p *displacement) withholds(id coterie.NodeID, logged string) bool {
+	if p.former[logged] {
+		p.withheld[id] = logged
+	} else if logged != "" {
+		delete(p.withheld, id)
+	}
+	return p.former[logged]
+}
+
+// checkPlace takes the members of an event. The caller holds d.mu.
+func (d *directory) checkPlace(members iter.Seq2[coterie.NodeID, string]) {
+	p := &d.displacement
+	switch all := maps.Collect(members); {
+	case !d.started && d.allDiffer(all):
+		p.former, p.withheld = map[string]bool{}, map[coterie.NodeID]string{}
+		for _, logged := range all {
+			p.former[logged] = logged != ""
+		}
+		d.log.Warn("the log and the Config agree on no address; this node may be a copy, so it dials only the members in its Config",
+			"node", d.self, "logged", all)
+	case p.former != nil:
+		if all[d.self] != "" { // an event without this node may name only the leader
+			p.dropRemoved(all)
+		}
+		if p.timer == nil && !p.lasts {
+			p.timer = time.AfterFunc(answerTime, d.endDisplacement)
+		}
+	}
+}
+
+// dropRemoved frees the addresses of the nodes that are no members any more. The operator may add a new node there.
+func (p *displacement) dropRemoved(members map[coterie.NodeID]string) {
+	for id, address := range p.withheld {
+		if _, member := members[id]; !member {
+			delete(p.withheld, id)
+			delete(p.former, address)
+		}
+	}
+}
+
+func (d *directory) allDiffer(logged map[coterie.NodeID]string) bool {
+	p := &d.displacement
+	for id, address := range d.configured {
+		if logged[id] == address {
+			return false
+		}
+	}
+	own := logged[d.self]
+	placed := p.own != "" || (p.listen != "" && len(d.configured) > 0) // the Config says where the cluster is
+	return own != "" && placed && own != p.own && !listensAt(p.listen, own)
+}
+
+// listensAt reports whether a listener gets the connections to an address. Then only the Config is old.
+func listensAt(listen, address string) bool {
+	ownHost, ownPort, err := net.SplitHostPort(listen)
+	host, port, _ := net.SplitHostPort(address)
+	if err != nil || port != ownPort {
+		return false
+	}
+	if host == ownHost {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	found, _ := net.DefaultResolver.LookupIP(ctx, "ip", host) // in doubt the node is displaced
+	if ownHost != "" && !net.ParseIP(ownHost).IsUnspecified() {
+		own, _ := net.DefaultResolver.LookupIP(ctx, "ip", ownHost)
+		return slices.ContainsFunc(own, func(ip net.IP) bool { return slices.ContainsFunc(found, ip.Equal) })
+	}
+	local, _ := net.InterfaceAddrs()
+	return slices.ContainsFunc(local, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && slices.ContainsFunc(found, network.IP.Equal)
+	})
+}
+
+func (d *directory) endDisplacement() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := &d.displacement
+	if p.lasts {
+		return
+	}
+	for id, logged := range p.withheld {
+		if id != d.self {
+			d.log.Info("a leader reaches this node, so it dials the address in its log too", "node", d.self, "peer", id)
+			d.locate(id, logged, true)
+		}
+	}
+	p.former = nil
+}
+
+// answered notes that a peer has heard this node.
+func (d *directory) answered() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.displacement.lasts = true
+	if d.displacement.timer != nil {
+		d.displacement.timer.Stop()
+	}
+}
+
+// Close keeps the directory from changing the transport later.
+func (d *directory) Close() error {
+	d.answered()
+	return nil
+}

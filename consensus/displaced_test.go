@@ -1,0 +1,62 @@
+package consensus
+
+import (
+	"log/slog"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+// dialled holds the addresses that a transport has got.
+type dialled map[coterie.NodeID][]string
+
+func (d dialled) LocatePeer(id coterie.NodeID, addresses []string, _ bool) error {
+	d[id] = addresses
+	return nil
+}
+
+func TestCopyDialsOnlyItsConfig(t *testing.T) {
+	logged := moved{"a": "127.0.0.1:1", "b": "127.0.0.1:2", "c": "127.0.0.1:3"}
+	for name, c := range map[string]struct {
+		own, listen, b string
+		later          []moved
+		answered       bool
+		dialsLog       bool
+	}{
+		"a copy":                       {own: "new:1", b: "new:2"},
+		"a copy beside its original":   {own: "new:1", listen: ":11", b: "new:2"},
+		"a copy of a node with Join":   {listen: ":11", b: "new:2"},
+		"a copy with a leader":         {own: "new:1", b: "new:2", later: []moved{logged}, answered: true},
+		"a recovered copy":             {own: "new:1", b: "new:2", later: []moved{{"a": logged["a"]}}},
+		"a new node at an old address": {own: "new:1", b: "new:2", later: []moved{{"a": logged["a"]}, logged}, answered: true, dialsLog: true},
+		"the first node of a move":     {own: "new:1", b: "new:2", later: []moved{logged}, dialsLog: true},
+		"only this node has moved":     {own: "new:1", b: logged["b"], dialsLog: true},
+		"only the peers have moved":    {own: logged["a"], b: "new:2", dialsLog: true},
+		"an old Config":                {own: "old:1", listen: logged["a"], b: "old:2", dialsLog: true},
+		"an old Config and a wildcard": {own: "old:1", listen: ":1", b: "old:2", dialsLog: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			book := dialled{}
+			d := newDirectory("a", book, map[coterie.NodeID]string{"b": c.b}, slog.New(slog.DiscardHandler))
+			d.displacement = displacement{own: c.own, listen: c.listen}
+			for _, members := range append([]moved{logged}, c.later...) {
+				d.learn(members.addresses())
+				time.Sleep(time.Second)
+			}
+			if c.answered {
+				d.answered()
+			}
+			time.Sleep(time.Minute)
+			require.NoError(t, d.Close())
+			require.Contains(t, book["b"], c.b, name)
+			for _, id := range []coterie.NodeID{"b", "c"} {
+				require.Equal(t, c.dialsLog, slices.Contains(book[id], logged[id]), "%s: %s", name, id)
+			}
+		})
+	}
+}
