@@ -183,7 +183,7 @@ func TestHTTPWithoutAQuorum(t *testing.T) {
 		c.stop(others...)
 		s.fails(503, "GET /v1/kv/before", "")
 		s.ok("POST /v1/admin/recover?voters="+string(leader.cfg.ID), "")
-		s.gives(`{"revision":3}`, "PUT /v1/kv/alone", "")
+		s.gives(`{"revision":100000003}`, "PUT /v1/kv/alone", "")
 	})
 }
 

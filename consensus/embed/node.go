@@ -166,6 +166,10 @@ func (n *Node) raftConfig() raft.Config {
 	rc := raft.Config{
 		ID: n.cfg.ID, Voters: n.cfg.Peers, Join: true, Dir: n.cfg.Dir, StateMachine: n.machine, Log: n.cfg.Log,
 		ElectionTimeout: n.cfg.ElectionTimeout, MaxCommandBytes: maxCommandBytes,
+		Listen: n.cfg.Listen, // the Raft node opens no port, but compares this address with its log
+	}
+	if n.cfg.Listener != nil {
+		rc.Listen = n.cfg.Listener.Addr().String()
 	}
 	if n.cfg.Raft != nil {
 		n.cfg.Raft(&rc)
@@ -296,8 +300,8 @@ func (n *Node) problem(ctx context.Context) error {
 	case !member && !m.Members.Joint():
 		return fmt.Errorf("embed: this node is no member of the cluster of %v; add it again, or stop it", m.Members)
 	case m.Leader == "":
-		return fmt.Errorf("embed: no leader is known; check that a majority of %v runs with its data, and that this node is still a member; "+
-			"recover only if that majority is lost for good", m.Members)
+		return fmt.Errorf("embed: no leader is known: %s; check that a majority of %v runs with its data, and that this node is still a member; "+
+			"recover only if that majority is lost for good", m.Problem, m.Members)
 	}
 	return nil
 }

@@ -64,15 +64,12 @@ func (c *Core) handleRefusal(p *peer, m *message) {
 	}
 	// An entry cannot agree if its term is later than the term of the follower's entry at the hint.
 	agree := min(m.hint, m.index-1)
-	for agree > p.match && agree > c.log.start {
-		if term, ok := c.log.term(agree); ok && term <= m.at {
-			break
-		}
+	for agree > p.match && agree > c.logStart() && c.sentTerm(agree) > m.at {
 		agree--
 	}
 	p.probe(max(agree, p.match) + 1)
 	// A follower whose state machine is slow refuses again and again.
-	p.inflight.limit = c.cfg.MaxMessageBytes
+	p.inflight.limit = c.sender.Bytes(p.id, c.cfg.MaxMessageBytes)
 }
 
 // acceptReply returns the peer that has answered, or nil if the answer does not count. Even a refusal shows that the peer is
@@ -94,6 +91,7 @@ func (c *Core) acceptReply(from coterie.NodeID, m *message) *peer {
 	}
 	if p.presence.answer(c.now) {
 		c.out.Emit(MemberFound{ID: p.id})
+		c.noteWork()
 	}
 	if m.round > p.round && m.round <= l.round {
 		p.round = m.round
@@ -113,7 +111,7 @@ func (c *Core) updateFlow(p *peer, m *message) {
 	}
 	p.inflight.acknowledge(p.match)
 	c.measure(p, m)
-	p.behind = p.behind && (p.mode != replicating || !p.logPace.current)
+	p.behind = p.behind && (p.mode != replicating || !p.logPace.current || (p.loading && c.spools()))
 }
 
 // resumeWaiting continues the procedures that wait for the progress of a peer.

@@ -49,19 +49,6 @@ func TestLogIsCutOnlyBeyondItsBound(t *testing.T) {
 	require.EqualValues(t, 7, a.Metrics().FirstIndex, "half of the bound stays")
 }
 
-func TestLogAfterARequestedSnapshotIsKept(t *testing.T) {
-	_, a, _ := settled(t, 1, small(true))
-	a.tardy = true
-	for len(find[consensus.SnapshotDue](a)) == 0 {
-		require.Less(t, a.Metrics().LastIndex, uint64(200))
-		a.writeEntries(1)
-		a.ready()
-	}
-	requested := a.Metrics().LastIndex
-	a.writeEntries(18)
-	require.Equal(t, requested+1, a.Metrics().FirstIndex)
-}
-
 func TestIdleNodeAsksForASnapshotOnlyIfItFreesMuch(t *testing.T) {
 	_, a, _ := settled(t, 1, small(true))
 	a.writeEntries(1)

@@ -77,6 +77,7 @@ type Config struct {
 	// counts. Start accepts at most 16 MiB if it opens the network itself.
 	MaxCommandBytes int
 	// MaxMessageBytes is how many bytes of commands one message carries; it always carries one. Default 512 KiB.
+	// After the transport has refused a message, the batches get shorter by themselves.
 	MaxMessageBytes int
 	// MaxInflightBytes and MaxInflightMessages are how much is sent to a follower before it answers. Default 4 MiB
 	// and 256.
@@ -88,11 +89,13 @@ type Config struct {
 	MaxUnapplied int
 	// TrailingEntries are kept in memory and in the journal before a snapshot, for followers that are a little late, as
 	// long as their commands are no more than TrailingBytes. Default 4096, negative is none; and 16 MiB.
+	// For an absent follower of a large state, a Node that leads keeps up to TrailingBytes more on its disk, in any number of
+	// entries. A TrailingEntries below the default switches that off.
 	TrailingEntries int
 	TrailingBytes   int
 	// MaxLogBytes is how much memory the applied part of the log takes, in bytes. Older entries stay in the journal alone. A
-	// follower that needs them gets a snapshot, for which the Core asks by consensus.SnapshotDue. While a follower is catching
-	// up, twice as much is kept. Default 64 MiB. A Core without a Node keeps all entries until Compact.
+	// follower that needs them gets a snapshot, for which the Core asks by consensus.SnapshotDue. For a follower that is catching
+	// up, the leader keeps them on its disk: see the package comment. Default 64 MiB. A Core without a Node keeps all entries until Compact.
 	MaxLogBytes int
 	// SnapshotChunkBytes is the size of the pieces a snapshot travels in. Default 256 KiB.
 	SnapshotChunkBytes int
@@ -106,6 +109,8 @@ type Config struct {
 
 // maxCommandBytes is the highest Config.MaxCommandBytes that works with the defaults of all other limits.
 const maxCommandBytes = 16 << 20
+
+const defaultTrailingEntries = 4096
 
 // withDefaults returns the Config with every default filled in.
 func (cfg Config) withDefaults() Config {
@@ -129,7 +134,7 @@ func (cfg Config) withDefaults() Config {
 	set(&cfg.MaxInflightMessages, 256)
 	set(&cfg.MaxPendingBytes, 64<<20)
 	set(&cfg.MaxUnapplied, 16<<20)
-	set(&cfg.TrailingEntries, 4096)
+	set(&cfg.TrailingEntries, defaultTrailingEntries)
 	set(&cfg.TrailingBytes, 16<<20)
 	set(&cfg.MaxLogBytes, 64<<20)
 	set(&cfg.SnapshotChunkBytes, 256<<10)
@@ -210,6 +215,7 @@ type settings struct {
 	Trace  func(TraceEvent)
 	shared []greeting.Setting // told to the other members, and compared
 	rules  replica.Upgrade    // the versions of the state machine's rules
+	gap    []byte             // the first command after a recovery; may be nil
 }
 
 func (cfg Config) settings() settings {
@@ -221,7 +227,7 @@ func (cfg Config) settings() settings {
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,
 		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven,
 		join: cfg.Join, founders: cfg.founders(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
-		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine),
+		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine), gap: replica.GapEntry(cfg.StateMachine),
 	}
 }
 
@@ -229,6 +235,9 @@ func (cfg Config) settings() settings {
 func (cfg Config) shared() []greeting.Setting {
 	list := []greeting.Setting{
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
+	}
+	if cfg.driven {
+		list = append(list, replica.Current)
 	}
 	return append(list, replica.Shared(cfg.StateMachine)...)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
@@ -88,6 +89,7 @@ type Core struct {
 
 	// Snapshots (§7).
 	cut    cutLog
+	spool  spooledLog
 	sender snap.Sender
 	recv   receiving
 
@@ -114,6 +116,8 @@ func NewCore(cfg Config) (*Core, error) {
 	c := &Core{cfg: cfg.settings(), timer: electionTimer{due: never, heard: long}}
 	c.base.members = cfg.bootstrap() // unless a record says otherwise
 	c.peers.maxCommand, c.peers.leastTimeout = cfg.MaxCommandBytes, cfg.ElectionTimeout
+	c.spool.Spool = part.Spool{Out: &c.out, Seed: cfg.Seed, Memory: cfg.MaxLogBytes}
+	c.spool.state.Durable = replica.Find(cfg.StateMachine).Durable != nil
 	c.rand.Seed(cfg.Seed, 0x72616674)
 	return c, nil
 }
@@ -160,6 +164,9 @@ func (c *Core) boot(now time.Time) {
 	if c.mayLead && len(c.conf.System().Nodes()) == 1 {
 		c.timer.due = c.now // there is nobody to wait for
 	}
+	if c.cfg.driven && c.empty() && c.mayLead { // the election changes all greetings, so only the first candidate needs them now
+		c.peers.Postpone(c.clock.time(c.timer.due))
+	}
 }
 
 // enter begins every input. It advances the time. A leader that a quorum may have left then steps down before it does
@@ -180,9 +187,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
 		return c.handleGreeting(now, from, payload)
 	}
-	payload, tag := greeting.Unwrap(payload)
+	plain, tag := greeting.Unwrap(payload)
 	m := &c.buffers.in
-	if err := m.decode(payload); err != nil {
+	if err := m.decode(plain); err != nil {
 		return err
 	}
 	if c.log.last() == 0 {
@@ -199,7 +206,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	c.enter(now)
 	defer c.checkInvariants()
-	if !c.passes(from, tag, m) {
+	if c.cfg.driven && c.leader == "" && c.conf.has(from) {
+		c.election.roll.Hear(c.now, from)
+	}
+	if !c.passes(from, tag, m) || (m.kind == kindAppend && c.holdEarly(from, m, payload)) {
 		return nil
 	}
 	c.noteCaller(from, m)
@@ -212,7 +222,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if m.modern && (m.kind == kindAppend || m.kind == kindSnapshot) && c.empty() {
 		c.enroll(false)
 	}
-	c.dispatch(from, m, payload)
+	c.dispatch(from, m, plain)
 	return nil
 }
 
@@ -225,6 +235,7 @@ func (c *Core) dispatch(from coterie.NodeID, m *message, payload []byte) {
 			m.entries = nil
 			c.log.tidy()
 		}
+		c.stepEarly()
 	case kindAppendReply:
 		c.handleAppendReply(from, m)
 	case kindVote:
@@ -342,6 +353,7 @@ func (c *Core) admit(from coterie.NodeID, m *message) bool {
 func (c *Core) Tick(now time.Time) {
 	c.enter(now)
 	defer c.checkInvariants()
+	c.stepEarly()
 	switch {
 	case c.lead != nil:
 		c.tickLeader()
@@ -410,7 +422,7 @@ func (c *Core) scheduleTick() {
 	if c.lead != nil {
 		at = c.lead.due()
 	}
-	at = min(at, c.ask.Due)
+	at = min(at, c.ask.Due, c.follow.early.due())
 	if r := c.recovery; r != nil {
 		at = min(at, r.askAt, r.deadline)
 	}

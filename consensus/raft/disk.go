@@ -129,6 +129,19 @@ func (c *Core) checkDisk(p *peer, m *message) bool {
 	return true
 }
 
+// takeBack ends the loss of a peer that has returned on its former disk, before its new disk has counted.
+func (c *Core) takeBack(p *peer) {
+	if p.disk.lost == 0 || p.disk.released {
+		return
+	}
+	p.disk.endLoss()
+	p.match = 0
+	if p.mode == replicating {
+		p.probe(p.next)
+	}
+	c.out.Emit(DiskRestored{ID: p.id})
+}
+
 // restoreDisk tells a peer that its disk counts again, once that is proven.
 func (c *Core) restoreDisk(p *peer) {
 	if p.match >= p.disk.proof && (p.disk.released || c.proven(p)) {

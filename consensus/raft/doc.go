@@ -39,6 +39,10 @@
 //   - An entry that a witness and one voter hold is lost with the disk of that voter.
 //   - Until the last founding member has been up to date once, it counts as a lost disk.
 //
+// If a majority starts on empty folders, for example on unmounted volumes, it can return on its own disks.
+// The own disk of a node in a minority counts as lost then, so the node needs a majority without it.
+// [Metrics].Problem and the log say why a cluster has no leader.
+//
 // # Clusters do not mix
 //
 // A cluster has a random identity, which every message and every folder names. A node refuses another cluster and logs both
@@ -69,7 +73,7 @@
 // Four Configs bound the memory of one node of a group. An idle node takes almost none of it.
 //
 //	part                           field                              default
-//	applied entries                Config.MaxLogBytes                 64 MiB; twice that while a follower catches up
+//	applied entries                Config.MaxLogBytes                 64 MiB; as much again on its way to the spool
 //	entries not yet committed      Config.MaxPendingBytes             64 MiB
 //	entries not yet applied        Config.MaxUnapplied                16 MiB
 //	waiting proposals and reads    consensus.Config.MaxPendingBytes   64 MiB
@@ -84,7 +88,12 @@
 //   - The log in memory takes at most the sum of the first three rows above.
 //   - A snapshot is due when the journal has grown by 16 times [Config].MaxLogBytes since the last snapshot. A restart reads
 //     all of that journal.
-//   - A follower that needs a snapshot catches up if the cluster writes less than MaxLogBytes during the transfer.
+//   - For a follower that catches up, the leader spools the log to files beside the snapshots. They take at most 4 times
+//     MaxLogBytes. A state is large if it is [consensus.Durable], or exceeds MaxLogBytes. Then the bound is 16 times MaxLogBytes,
+//     or twice the snapshot.
+//   - With a large state the leader slows its writers from half of that bound on, while a follower that has needed a snapshot
+//     makes progress. By default they keep at least 1 MiB/s. At the bound the leader warns, and the follower gets another
+//     snapshot. It slows the writers no more, until it restarts or the leader changes.
 //   - After [Node.Close] of the leader, writes pause for some milliseconds.
 //   - If the leader's process is killed, writes pause for a tenth to a fifth of [Config].ElectionTimeout. The round trips and
 //     fsyncs of one election add to that. [Config].LeaseReads adds one ElectionTimeout.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/quorum"
 )
@@ -16,6 +17,7 @@ type election struct {
 	backers  []coterie.NodeID // the nodes that have voted for this node
 	unsure   []coterie.NodeID // the nodes that have abstained because of a lost disk, see askUnsure
 	attempts uint64           // the campaigns since this node last knew a leader
+	roll     part.RollCall
 }
 
 func (e *election) begin(voters quorum.System, term uint64) {
@@ -80,13 +82,25 @@ func (c *Core) reportLeaderless() {
 	if !c.election.attempt() {
 		return
 	}
-	e := Leaderless{Attempts: c.election.attempts, Removed: c.follow.expelled}
+	e := Leaderless{Attempts: c.election.attempts, Removed: c.follow.expelled, Problem: c.problem()}
 	for _, id := range c.conf.System().Nodes() {
 		if _, heard := c.peers.Find(id); !heard && id != c.cfg.ID {
 			e.Unheard = append(e.Unheard, id)
 		}
 	}
 	c.out.Emit(e)
+}
+
+// problem explains why this node has no leader, or returns "".
+func (c *Core) problem() string {
+	if c.led() || !c.cfg.driven {
+		return ""
+	}
+	return c.election.roll.Explain(c.now, part.Standstill{
+		Self: c.cfg.ID, Voters: c.conf.System(), Peers: c.peers.Gate,
+		Lost:      func(id coterie.NodeID) bool { return id == c.cfg.ID && c.ident.folder.lost != 0 },
+		Campaigns: c.election.attempts > 1, Timeout: c.cfg.ElectionTimeout,
+	})
 }
 
 // elect is the election itself (§5.2). forced is set if the leader asked for it.
@@ -236,6 +250,7 @@ func (c *Core) becomeLeader() {
 func (c *Core) stepDown() {
 	l := c.lead
 	c.lead = nil
+	c.tendSpool()
 	c.cutTail(l.saved, c.notLeader())
 	for _, r := range l.reads {
 		c.refuseRead(r)

@@ -42,6 +42,7 @@ type Leaderless struct {
 	Attempts uint64
 	Unheard  []coterie.NodeID // members that have never answered this node; nodes of release 1 are among them
 	Removed  bool             // a leader has answered that this node is no member
+	Problem  string           // the reason and the next step, as in Metrics
 }
 
 // ClusterExists is an event: this node has an empty folder, and founds no cluster, because another node of Config.Voters
@@ -89,8 +90,7 @@ func (r *reporter) report(event any) {
 			r.log.Info("raft: the leader says that this node was removed; stop this node, or add it again", "node", r.id)
 			return
 		}
-		r.log.Warn("raft: no leader; check the addresses of the members and whether a majority of them runs",
-			"node", r.id, "attempts", e.Attempts, "members", r.members, "unheard", e.Unheard)
+		r.log.Warn("raft: no leader; the cluster cannot commit", "node", r.id, "problem", e.Problem, "attempts", e.Attempts, "members", r.members, "unheard", e.Unheard)
 	}
 }
 

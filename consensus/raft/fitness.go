@@ -22,6 +22,7 @@ func (c *Core) measure(p *peer, m *message) {
 	if m.hint > 0 {
 		applied = m.hint - 1
 	}
+	p.loading = m.hint == 1
 	p.applyPace.note(c.now, applied, c.apply.applied)
 }
 

@@ -12,6 +12,7 @@ type followership struct {
 	epoch    uint64 // the index of the newest configuration that the leader of this term has named in a message
 	expelled bool   // a leader has said that this node is no member, and no append has come since
 	ack      reply
+	early    earlyAppends
 }
 
 // late notes the epoch of an append, and reports whether this node has heard of a newer one. The append counts as lost then:

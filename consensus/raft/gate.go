@@ -51,10 +51,22 @@ func (c *Core) applyVerdicts(r greeting.Report) {
 		// A node of release 2 gives this verdict also on a disk that has been proven.
 		c.markDiskLost()
 	}
+	c.peers.Retract(c.log.last(), c.meetsEveryMajority)
+	if c.lead == nil || c.lead.find(r.Peer) == nil {
+		return
+	}
+	p := c.lead.find(r.Peer)
+	if r.Learned || r.Disk.Lost() { // it has restarted
+		p.outrun, p.stride = false, stride{}
+	}
+	if r.Learned && r.Disk == greeting.SameDisk && r.Greeting.Gated() && c.peers.Verdict(r.Peer) == greeting.Open {
+		c.takeBack(p)
+	}
 }
 
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (c *Core) flushGate() {
+	c.peers.Commit(c.committed)
 	c.peers.Ready(c.clock.time(c.now), &c.out)
 	if m, ok := c.peers.Changed(); ok && m.Settled {
 		c.ident.folder.memory = m

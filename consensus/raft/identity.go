@@ -154,6 +154,7 @@ func (c *Core) noteCaller(from coterie.NodeID, m *message) {
 	}
 	if c.log.last() == 0 && c.conf.Identity == 0 && from != c.cfg.ID && m.kind.leads() {
 		c.ident.legacy = !m.modern
+		c.reportVersions()
 	}
 }
 
@@ -201,7 +202,15 @@ func (c *Core) greetMembers() {
 		}
 	}
 	c.peers.Greet(ids...)
+	c.reportVersions()
+}
+
+// reportVersions tells the state machine and the driver of the members that run earlier releases.
+func (c *Core) reportVersions() {
 	c.cfg.rules.Report(c.peers.Without, c.conf.isWitness)
+	if c.cfg.driven {
+		c.out.Emit(replica.FindOutdated(c.peers.Peers, c.modern()))
+	}
 }
 
 // handleGreeting takes what another node says of itself.
@@ -223,9 +232,9 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	}
 	if r.News {
 		c.peers.updateLimits()
-		c.cfg.rules.Report(c.peers.Without, c.conf.isWitness)
+		c.reportVersions()
 	}
-	if r.News || r.Foreign {
+	if r.News || r.Foreign || (r.Answers && c.cfg.driven) {
 		c.out.Emit(r)
 	}
 	c.applyVerdicts(r)

@@ -50,11 +50,19 @@ func (r *receiving) begin(m *message, incarnation uint64, maxBytes int) {
 }
 
 // startFor returns the index after which a peer can get the log as entries.
-func (c *Core) startFor(p *peer) uint64 { return max(c.log.start, p.floor) }
+func (c *Core) startFor(p *peer) uint64 {
+	if p.seat.witness {
+		return max(c.log.start, p.floor)
+	}
+	return max(c.logStart(), p.floor)
+}
 
 // witnessedUntil returns the index of the configuration that ended the last time of a node as a witness; 0 if this log shows no
 // such time. A wiped node that replayed that time would take its disk for the disk of a witness, see lacksCommands.
 func (c *Core) witnessedUntil(id coterie.NodeID) (index uint64) {
+	if c.logStart() < c.log.start {
+		index = c.log.start // the spool may hold such a time
+	}
 	witness := c.base.members.isWitness(id)
 	for i := c.log.start + 1; i <= c.log.last(); i++ {
 		if e := c.log.at(i); e.Internal && len(e.Command) > 0 {
@@ -104,7 +112,7 @@ func (c *Core) pushSnapshot(p *peer) {
 // gone by then: a peer that has nothing of the snapshot gets the newest one instead.
 func (c *Core) resumeSending(p *peer) {
 	t := p.transfer
-	if t.base.index < c.log.start && t.Offset() == 0 {
+	if t.base.index < c.logStart() && t.Offset() == 0 {
 		c.endSending(p, p.match+1)
 		return
 	}
@@ -126,6 +134,10 @@ func (c *Core) readChunks(p *peer) {
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.enter(now)
 	defer c.checkInvariants()
+	if c.spool.Owns(id) {
+		c.spool.ChunkRead(id, data, err)
+		return
+	}
 	piece, ok := c.sender.Done(id)
 	if !ok || c.lead == nil {
 		return
@@ -148,14 +160,15 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	}
 }
 
-// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces of the snapshot
+// TooLarge says that the transport has refused a message of so many bytes. It reports whether the batches and the pieces of snapshots
 // for that peer are shorter from now on. It is meant for host.Config.TooLarge.
 func (c *Core) TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bool) {
 	if c.enter(now); c.lead == nil {
 		return false
 	}
 	p := c.lead.find(to)
-	if shorter = p != nil && p.transfer != nil && c.sender.Refused(to, bytes); shorter {
+	shorter = p != nil && c.sender.Refused(to, bytes)
+	if shorter && p.transfer != nil {
 		c.pushSnapshot(p)
 	}
 	return shorter
@@ -262,6 +275,7 @@ func (c *Core) handleSnapshot(from coterie.NodeID, m *message) {
 		}
 		r.begin(m, c.ask.Epoch, c.cfg.MaxInflightBytes)
 	}
+	r.Reorder = c.follow.early.reorders
 	switch {
 	case m.snap.Size == 0:
 		c.install()
@@ -293,6 +307,10 @@ func (c *Core) writeChunk() {
 func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 	c.enter(now)
 	defer c.checkInvariants()
+	if c.spool.Owns(id) {
+		c.spool.ChunkWritten(id, err)
+		return
+	}
 	r := &c.recv
 	if r.ID != id || !r.Writing() {
 		return

@@ -9,10 +9,11 @@ import (
 
 // leadership is the volatile state of a leader (figure 2).
 type leadership struct {
-	peers []*peer // sorted by id
-	self  *peer   // nil once the leader is no member
-	begin uint64  // index of the first entry of the term
-	saved uint64  // the entries through it are in records
+	peers     []*peer // sorted by id
+	self      *peer   // nil once the leader is no member
+	begin     uint64  // index of the first entry of the term
+	saved     uint64  // the entries through it are in records
+	inherited uint64  // the commit index at the election
 
 	// A round is a number that every append carries and every answer echoes. An answer of a quorum to a round proves
 	// that no other leader was elected before the round began (§8).
@@ -44,7 +45,7 @@ type batch struct {
 
 func newLeadership(c *Core) *leadership {
 	l := &leadership{
-		begin: c.log.last() + 1, saved: c.log.last(), beatDue: c.now, workAt: c.now,
+		begin: c.log.last() + 1, saved: c.log.last(), inherited: c.committed, beatDue: c.now, workAt: c.now,
 		contact: part.NewContact(c.now, c.cfg.ElectionTimeout),
 	}
 	c.lead = l
@@ -90,7 +91,6 @@ type levels func(*peer) uint64
 
 func matchOf(p *peer) uint64 { return p.counts(p.match) }
 func roundOf(p *peer) uint64 { return p.counts(p.round) }
-func heardOf(p *peer) uint64 { return uint64(max(p.presence.heard, 0)) }
 
 // counts returns what the peer adds to a quorum: nothing, if it may have lost its disk.
 func (p *peer) counts(value uint64) uint64 {
@@ -169,9 +169,22 @@ func (c *Core) answered() bool {
 	if l.self != nil {
 		l.self.presence.heard = c.now
 	}
-	heard := instant(l.quorumOf(heardOf, c.conf.Joint()))
+	heard := instant(l.quorumOf(c.heardOf, c.conf.Joint()))
 	l.contact.Until = max(l.contact.Until, heard+c.timer.patience(c.cfg.ElectionTimeout))
 	return c.now < l.contact.Until
+}
+
+// heardOf returns the time of a peer's last answer. A lost disk counts only while this leader can prove it, as in a cluster of two.
+// Otherwise a leader that can commit nothing would keep its followers from electing another one.
+func (c *Core) heardOf(p *peer) uint64 {
+	soundAndNear := func(id coterie.NodeID) bool {
+		q := c.lead.find(id)
+		return q != nil && q.disk.lost == 0 && q.presence.silence(c.now) < c.timer.patience(c.cfg.ElectionTimeout)
+	}
+	if p.disk.lost != 0 && !p.disk.released && !c.proven(p) && !c.meetsEveryMajority(soundAndNear) {
+		return 0
+	}
+	return uint64(max(p.presence.heard, 0))
 }
 
 // leased reports whether the lease holds: no other node can have been elected yet.
@@ -192,6 +205,7 @@ func (c *Core) tickLeader() {
 	}
 	l.beat = true
 	c.snapshotIfIdle()
+	c.tendSpool()
 	if c.idle() {
 		if c.cfg.QuiesceAfter > 0 && c.now-l.workAt >= c.cfg.QuiesceAfter {
 			c.timer.enterQuiet()
@@ -212,14 +226,14 @@ func (c *Core) tickLeader() {
 	c.assignIdentity()
 }
 
-// idle reports whether the group has no pending work.
+// idle reports whether the group has no pending work. A silent peer has none: its first answer wakes the group.
 func (c *Core) idle() bool {
 	l := c.lead
 	if l.saved != c.log.last() || c.committed != c.log.last() || len(l.reads) > 0 || l.transfer.pending() || l.change.wish != nil {
 		return false
 	}
 	for _, p := range l.peers {
-		if p != l.self && (p.match != c.committed || p.committed != c.committed) {
+		if p != l.self && !p.presence.silent && (p.match != c.committed || p.committed != c.committed) {
 			return false
 		}
 	}

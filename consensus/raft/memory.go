@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie/consensus"
@@ -9,7 +10,7 @@ import (
 
 // The log in memory has a bound in bytes, however large a snapshot is and however slow the state machine:
 //   - Applied entries beyond Config.MaxLogBytes are cut off. They stay in the journal until the next snapshot. A peer that
-//     needs them gets a snapshot, which the leader asks the application for.
+//     needs them gets them from the spool, or gets a snapshot, which the leader asks the application for.
 //   - A follower whose state machine is slow takes no more entries than Config.MaxPendingBytes.
 //   - A kept entry does not hold the buffer that it came in.
 //
@@ -25,9 +26,8 @@ const (
 
 // cutLog describes the applied entries that were cut off, and the snapshot that was asked for.
 type cutLog struct {
-	runs   []termRun // the terms of the entries since the newest snapshot that are cut off
-	wanted uint64    // the entries after it are kept, until a snapshot that was asked for comes; at most the base's index if none was
-	askAt  instant   // the earliest time of the next request for a snapshot
+	runs  termRuns // the terms of the entries since the newest snapshot that are cut off
+	askAt instant  // the earliest time of the next request for a snapshot
 
 	damaged bool // the newest snapshot could not be read, so that another one of its index may replace it
 
@@ -39,22 +39,21 @@ type cutLog struct {
 // termRun is a run of entries of one term, up to last.
 type termRun struct{ last, term uint64 }
 
-// add notes the term of the next entry that is cut off.
-func (l *cutLog) add(index, term uint64) {
-	if n := len(l.runs); n > 0 && l.runs[n-1].term == term {
-		l.runs[n-1].last = index
+// termRuns holds the terms of entries that are not in memory, oldest first.
+type termRuns []termRun
+
+// add notes the term of the next entry.
+func (r *termRuns) add(index, term uint64) {
+	if n := len(*r); n > 0 && (*r)[n-1].term == term {
+		(*r)[n-1].last = index
 	} else {
-		l.runs = append(l.runs, termRun{index, term})
+		*r = append(*r, termRun{index, term})
 	}
 }
 
-// term returns the term of an entry that was cut off since the newest snapshot.
-func (l *cutLog) term(index uint64) uint64 {
-	i := 0
-	for l.runs[i].last < index {
-		i++
-	}
-	return l.runs[i].term
+// at returns the term of an entry that was added.
+func (r *termRuns) at(index uint64) uint64 {
+	return (*r)[slices.IndexFunc(*r, func(run termRun) bool { return index <= run.last })].term
 }
 
 // rebase notes a new snapshot through an index.
@@ -65,29 +64,20 @@ func (l *cutLog) rebase(now instant, index uint64) {
 	}
 }
 
-// trim cuts off applied entries when the log in memory is too long. Peers that are catching up can make it twice as long.
+// trim cuts off applied entries when the log in memory is too long.
 func (c *Core) trim() {
 	l := &c.log
 	if !c.cfg.demands || l.size <= c.cfg.MaxLogBytes || c.witness {
 		return
 	}
-	through := c.apply.applied
-	if l.size <= 2*c.cfg.MaxLogBytes {
-		through = c.wantedAfter(through)
-		if c.cut.wanted > c.base.index {
-			through = min(through, c.cut.wanted)
-		}
-	}
 	start, size := l.start, l.size
-	for start < through && size > c.cfg.MaxLogBytes/2 {
+	for start < c.apply.applied && size > c.cfg.MaxLogBytes/2 {
 		start++
 		e := l.at(start)
 		size -= costOf(e)
-		c.cut.add(start, e.Term)
+		c.cut.runs.add(start, e.Term)
 	}
-	if start > l.start {
-		l.compact(start)
-	}
+	c.cutLogThrough(start)
 	if l.grown/journalFactor > c.cfg.MaxLogBytes {
 		c.demandSnapshot()
 	}
@@ -101,12 +91,13 @@ func (c *Core) termAt(index uint64) uint64 {
 	if term, ok := c.log.term(index); ok {
 		return term
 	}
-	return c.cut.term(index)
+	return c.cut.runs.at(index)
 }
 
 // rebased forgets what a new snapshot makes superfluous.
 func (c *Core) rebased() {
 	c.cut.rebase(c.now, c.base.index)
+	c.spool.state.Note(c.base.snapshot)
 	c.log.grown = 0
 	for i := max(c.base.index, c.log.start); i < c.log.last(); i++ {
 		c.log.grown += costOf(c.log.at(i + 1))
@@ -115,9 +106,6 @@ func (c *Core) rebased() {
 
 // demandSnapshot asks the application for a snapshot, and again after a while: it may be writing another one.
 func (c *Core) demandSnapshot() {
-	if c.cut.wanted <= c.base.index {
-		c.cut.wanted = c.apply.emitted
-	}
 	if c.now >= c.cut.askAt {
 		c.cut.askAt = c.now + c.cfg.ElectionTimeout
 		c.out.Emit(consensus.SnapshotDue{})

@@ -182,8 +182,22 @@ func (n *Node) Found(ctx context.Context) error {
 
 // AddLearner adds a node that gets the log but does not count, on the leader. It must run, with Config.Join. Promote
 // it when it has caught up; or add it with AutoPromote, by Reconfigure.
+//
+// A member that votes keeps its role, so a program may call AddLearner at each start. Another address moves it, as [Node.Move] does.
+// To take a vote away, call Reconfigure.
 func (n *Node) AddLearner(ctx context.Context, id coterie.NodeID, address string) error {
-	return n.Reconfigure(ctx, Change{Set: []Member{{ID: id, Address: address, Role: Learner}}})
+	learner := Member{ID: id, Address: address, Role: Learner}
+	if err := n.checkAddresses(Change{Set: []Member{learner}}); err != nil {
+		return err
+	}
+	return n.Call(ctx, func(now time.Time, core *Core, call uint64) {
+		member := learner
+		if present, ok := core.conf.Find(id); ok && present.votes() {
+			member = present
+			member.Address = cmp.Or(address, present.Address)
+		}
+		core.Reconfigure(now, call, Change{Set: []Member{member}})
+	})
 }
 
 // Promote makes a learner a voter, on the leader. It is ErrNotCaughtUp as long as the learner has not applied the log: try

@@ -35,6 +35,10 @@ type peer struct {
 	transfer *transfer // nil unless mode is installing
 	behind   bool      // the peer has needed a snapshot, and has not caught up since
 	floor    uint64    // the peer must get the entries through this index by a snapshot, see witnessedUntil
+	loading  bool      // the peer's state machine restores a snapshot
+	outrun   bool      // this incarnation of the peer has used up the budget of a spool
+	segment  *entryLog // the part of the spool that the peer is getting; may be nil
+	stride   stride
 
 	presence  presence
 	disk      peerDisk

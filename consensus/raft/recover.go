@@ -8,6 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // A recovery has two steps. First the node surveys the other members, which changes nothing; see survey.go. Then it draws a new
@@ -41,6 +42,10 @@ type parting struct{ group, index, term uint64 }
 //
 // The cluster gets a new identity. The voters named here take it by themselves, and keep their data. All other nodes of the old
 // cluster are refused: start them with Config.Join and empty folders, and add them again.
+//
+// On a Node, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] continue after a gap of
+// 100,000,000, as after a restore. There is no gap if a named voter runs release 3 or earlier. After a gap, add no such node.
+// The gap begins at the numbers of this node. So it does not cover another recovery that this node has missed.
 //
 // The node first asks the other members, for at most five election time-outs. It waits up to two of them for members that the
 // call does not name. These errors mean that nothing has changed:
@@ -142,7 +147,7 @@ func (c *Core) recovered(next Membership) bool {
 // led reports whether this node leads, or has heard a leader lately.
 func (c *Core) led() bool { return c.leader != "" && c.protectsLeader() }
 
-// leadsMajority reports whether other voters have confirmed this leader lately. Answers from lost disks can keep a leader in its
+// leadsMajority reports whether other voters have confirmed this leader lately. Answers from a lost disk can keep a leader in its
 // place, but they confirm nothing.
 func (c *Core) leadsMajority() bool {
 	return c.lead != nil && !c.lead.alone && c.now < c.lead.contact.At+c.cfg.ElectionTimeout
@@ -236,7 +241,7 @@ func (c *Core) decide() error {
 		c.renameCluster(&r.next)
 		// A term that no lost node has reached, so that none of its entries is taken for one of this.
 		c.becomeFollower(c.term+recoveryTerms, "")
-		c.appendAsFollower(consensus.Entry{Term: c.term, Internal: true, Command: encodeMembership(r.next)})
+		c.appendAsFollower(c.firstEntries()...)
 		c.timer.heard = long
 		for _, s := range r.others {
 			c.sendIdentity(s)
@@ -248,13 +253,29 @@ func (c *Core) decide() error {
 	return nil
 }
 
-// appendAsFollower appends a configuration to the log of a node that does not lead.
-func (c *Core) appendAsFollower(e consensus.Entry) {
-	m := message{kind: kindAppend, term: c.term, index: c.log.last(), at: c.log.lastTerm(), count: 1}
+// firstEntries returns the entries with which the recovered cluster begins. The gap goes first, because a voter that has the
+// configuration may lead.
+func (c *Core) firstEntries() (entries []consensus.Entry) {
+	outdated := slices.ContainsFunc(c.recovery.others, func(s survivor) bool { return !replica.IsCurrent(c.peers.Peers, s.id) })
+	if c.cfg.driven && c.cfg.gap != nil {
+		if outdated {
+			c.out.Emit(replica.Warning{Text: "raft: a voter of the recovery runs an earlier release, so revisions and fencing tokens may repeat"})
+		} else {
+			entries = append(entries, consensus.Entry{Term: c.term, Command: c.cfg.gap})
+		}
+	}
+	return append(entries, consensus.Entry{Term: c.term, Internal: true, Command: encodeMembership(c.recovery.next)})
+}
+
+// appendAsFollower appends entries to the log of a node that does not lead, in one record. The last one is a configuration.
+func (c *Core) appendAsFollower(entries ...consensus.Entry) {
+	m := message{kind: kindAppend, term: c.term, index: c.log.last(), at: c.log.lastTerm(), count: len(entries)}
 	c.stamp(&m)
-	m.body = appendEntry(nil, &e, c.term)
-	c.log.append(e)
-	c.apply.pending += len(e.Command)
+	for _, e := range entries {
+		m.body = appendEntry(m.body, &e, c.term)
+		c.log.append(e)
+		c.apply.pending += len(e.Command)
+	}
 	c.adopt(c.log.last())
 	c.save(m.encode(nil), c.log.last())
 }

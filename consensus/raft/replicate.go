@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"math"
 	"math/bits"
 
 	"github.com/coterie-go/coterie/consensus"
@@ -86,7 +87,7 @@ func (c *Core) saveNew() {
 		return
 	}
 	for l.saved < c.log.last() {
-		b := c.encodeAppend(l.saved, false)
+		b := c.encodeAppend(&c.log, l.saved, false, math.MaxInt)
 		c.save(b.payload[greeting.EnvelopeBytes:], b.last)
 		l.saved = b.last
 	}
@@ -118,8 +119,12 @@ func (c *Core) feed(p *peer) {
 			c.beginTransfer(p)
 			return
 		}
+		log := c.logFor(p)
+		if log == nil {
+			return
+		}
 		// A witness must know that it is one when it gets entries without data: entries before its membership keep theirs.
-		b := c.encodeAppend(p.next-1, p.seat.witness && p.next > p.seat.since)
+		b := c.encodeAppend(log, p.next-1, p.seat.witness && p.next > p.seat.since, c.sender.Bytes(p.id, math.MaxInt))
 		c.traceAppend(b.payload, p.id)
 		if c.syncsFirst(p) {
 			c.out.Send(p.id, b.payload)
@@ -174,7 +179,7 @@ func (c *Core) appendMessage(prev uint64) message {
 		quiet: c.timer.quiet, free: !c.cfg.LeaseReads,
 	}
 	if prev > 0 {
-		m.at, _ = c.log.term(prev)
+		m.at = c.sentTerm(prev)
 	}
 	c.stamp(&m)
 	return m
@@ -186,23 +191,23 @@ const strippedSize = 8
 
 // encodeAppend returns an append of the entries after prev, as many as a message holds. It reuses the bytes that were
 // already encoded in this Ready: peers in step, and the journal, get the same bytes. A witness gets entries without
-// their commands.
-func (c *Core) encodeAppend(prev uint64, stripped bool) batch {
+// their commands. fit bounds the encoded entries, for a transport that has refused a message.
+func (c *Core) encodeAppend(log *entryLog, prev uint64, stripped bool, fit int) batch {
 	l := c.lead
 	for i := range l.batches {
-		if b := &l.batches[i]; b.prev == prev && b.last > prev && b.stripped == stripped {
+		if b := &l.batches[i]; b.prev == prev && b.last > prev && b.stripped == stripped && len(b.payload) <= fit {
 			return *b
 		}
 	}
 	last, bytes, size := prev, 0, 0
-	for last < c.log.last() {
-		e := c.log.at(last + 1)
+	for last < log.last() {
+		e := log.at(last + 1)
 		n := len(e.Command)
 		counted := n
 		if stripped && !e.Internal {
 			n, counted = 0, strippedSize
 		}
-		if last > prev && bytes+counted > c.cfg.MaxMessageBytes {
+		if last > prev && (bytes+counted > c.cfg.MaxMessageBytes || size+n > fit) {
 			break
 		}
 		last++
@@ -212,7 +217,7 @@ func (c *Core) encodeAppend(prev uint64, stripped bool) batch {
 	m := c.appendMessage(prev)
 	m.count = int(last - prev)
 	payload := appendHeader(m.header(c.peers.Envelope(make([]byte, 0, greeting.EnvelopeBytes+m.headerLen()+size))), &m)
-	for entries := range c.log.runs(prev, last) {
+	for entries := range log.runs(prev, last) {
 		for i := range entries {
 			if stripped && !entries[i].Internal {
 				payload = appendEntry(payload, &consensus.Entry{Term: entries[i].Term}, c.term)

@@ -62,6 +62,7 @@ type simOptions struct {
 	kinds   []sim.FaultKind   // beside the usual ones
 	old     bool              // the cluster begins as one of release 1, and gets its identity on the way
 	blow    *blow             // see strike
+	driven  bool              // the cores spool their logs and hold early appends, as in a Node
 }
 
 // simOp is a write under way.
@@ -103,6 +104,11 @@ func newSimCluster(o simOptions) *simCluster {
 	if o.config != nil {
 		o.config(&s.cfg)
 	}
+	s.cfg.driven = o.driven
+	if o.MaxPayload > 0 {
+		s.cfg.MaxMessageBytes, s.cfg.SnapshotChunkBytes, s.cfg.MaxInflightBytes = 0, 0, 0
+		s.cfg.MaxLogBytes *= 10
+	}
 	s.inv.init(s)
 	for _, id := range s.IDs {
 		s.add(id, o.join)
@@ -135,7 +141,7 @@ func (s *simCluster) add(id coterie.NodeID, join bool) {
 				}
 			}
 		})
-		return core, n
+		return s.o.Limit(core), n
 	}})
 	if err != nil {
 		panic(err)
@@ -177,7 +183,7 @@ func (n *simNode) Event(_ time.Time, event any) {
 }
 
 func (n *simNode) do(f func(time.Time, *Core)) {
-	_ = n.s.Do(n.id, func(now time.Time, core coterie.Core) { f(now, core.(*Core)) })
+	_ = n.s.Do(n.id, func(now time.Time, core coterie.Core) { f(now, swarmtest.Unwrap[*Core](core)) })
 }
 
 func (n *simNode) apply(e consensus.Committed) {
@@ -340,11 +346,11 @@ func (s *simCluster) write() {
 	s.nextOp++
 	id := s.nextOp
 	key, log := s.Registers.Any(s.Rand)
-	value := fmt.Sprintf("%d", id)
+	value := s.o.Pad(fmt.Sprint(id))
 	op := log.Invoke(int(id), consistency.Access[string]{Kind: consistency.Write, Value: value})
 	s.ops[id] = simOp{log, op}
 	command := []byte(key + "=" + value)
-	if err := s.Do(s.target().id, func(now time.Time, core coterie.Core) { core.(*Core).Propose(now, id, command) }); err != nil {
+	if err := s.Do(s.target().id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Propose(now, id, command) }); err != nil {
 		delete(s.ops, id)
 		log.Fail(op)
 	}
@@ -360,7 +366,7 @@ func (s *simCluster) read() {
 		n = s.target()
 	}
 	n.reads[id] = simRead{log: log, op: op, key: key}
-	if s.Do(n.id, func(now time.Time, core coterie.Core) { core.(*Core).Read(now, id) }) != nil {
+	if s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Read(now, id) }) != nil {
 		log.Fail(op)
 		delete(n.reads, id)
 	}
@@ -485,7 +491,7 @@ func (s *simCluster) change() {
 		for _, id := range s.IDs {
 			c.Set = append(c.Set, Member{ID: id, Priority: s.Rand.IntN(2)})
 		}
-		_ = s.Do(n.id, func(now time.Time, core coterie.Core) { core.(*Core).Reconfigure(now, 1, c) })
+		_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Reconfigure(now, 1, c) })
 		return
 	}
 	for range 1 + s.Rand.IntN(2) {
@@ -504,11 +510,11 @@ func (s *simCluster) change() {
 			c.Set = append(c.Set, Member{ID: id, Role: role, AutoPromote: role == Learner && s.Rand.IntN(2) == 0, Priority: s.Rand.IntN(2)})
 		}
 	}
-	_ = s.Do(n.id, func(now time.Time, core coterie.Core) { core.(*Core).Reconfigure(now, 1, c) })
+	_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Reconfigure(now, 1, c) })
 }
 
 func (s *simCluster) transfer() {
 	n := s.target()
 	to := s.AnyID()
-	_ = s.Do(n.id, func(now time.Time, core coterie.Core) { core.(*Core).Transfer(now, 2, to) })
+	_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Transfer(now, 2, to) })
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -127,7 +128,7 @@ func TestKilledLeaderIsReplacedInTime(t *testing.T) {
 			w.Crash(dead)
 			w.After(test.roundTrip/2+time.Microsecond, func() {
 				for _, id := range ids {
-					_ = w.Do(id, func(now time.Time, c coterie.Core) { c.(*Core).Disconnected(now, dead) })
+					_ = w.Do(id, func(now time.Time, c coterie.Core) { swarmtest.Unwrap[*Core](c).Disconnected(now, dead) })
 				}
 			})
 			w.write(1, 1, 0)

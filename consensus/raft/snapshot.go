@@ -33,9 +33,7 @@ func (c *Core) compact(index uint64, snapshot consensus.Snapshot) {
 	old := c.base.snapshot.Name
 	c.base = base{index, c.termAt(index), c.membersAt(index), snapshot, true}
 	c.conf.compact(index)
-	if start := c.tailStart(index); start > c.log.start {
-		c.log.compact(start)
-	}
+	c.cutLogThrough(c.tailStart(index))
 	c.rebased()
 	if c.lead != nil {
 		// The newest entries get their records first, because Keep counts back from the record of the base.
@@ -50,11 +48,14 @@ func (c *Core) compact(index uint64, snapshot consensus.Snapshot) {
 }
 
 // tailStart returns the index after which the log is kept when a snapshot takes the place of the entries up to another index. It
-// keeps a tail for followers that are a little late. It also keeps the entries behind an older snapshot that is on its way to a
+// keeps a tail for followers that are a little late. A Core without a spool also keeps the entries behind an older snapshot that is on its way to a
 // peer, until that peer has caught up. Without them the peer would need one snapshot after the other while the cluster writes.
 func (c *Core) tailStart(index uint64) uint64 {
-	wanted, tailBytes := c.wantedAfter(index), c.cfg.TrailingBytes
-	if c.cfg.demands && c.idleOrSlow(0) {
+	wanted, tailBytes := index, c.cfg.TrailingBytes
+	if !c.spools() {
+		wanted, _ = c.need(index)
+	}
+	if c.cfg.demands && c.idleOrSlow(0) && !c.anyPeerLacks(index) {
 		tailBytes = min(tailBytes, c.cfg.MaxLogBytes/slowFraction)
 	}
 	start, bytes := index, 0
@@ -69,25 +70,9 @@ func (c *Core) tailStart(index uint64) uint64 {
 	return start
 }
 
-// wantedAfter returns the index, at most the given one, after which a peer that is catching up needs the log. A peer that
-// does not answer needs nothing.
-func (c *Core) wantedAfter(index uint64) uint64 {
-	if c.lead == nil {
-		return index
-	}
-	for _, p := range c.lead.peers {
-		if !p.behind || p.presence.silence(c.now) > 2*c.cfg.ElectionTimeout {
-			continue
-		}
-		has := p.match
-		if p.transfer != nil {
-			has = max(has, p.transfer.base.index)
-		}
-		if has >= c.log.start { // else it needs a newer snapshot
-			index = min(index, has)
-		}
-	}
-	return index
+// anyPeerLacks reports whether this node leads, and a peer may lack the entry at an index.
+func (c *Core) anyPeerLacks(index uint64) bool {
+	return c.lead != nil && slices.ContainsFunc(c.lead.peers, func(p *peer) bool { return p.match < index && !p.behind })
 }
 
 // membersAt returns the configuration at an index between the base and the commit index.

@@ -14,6 +14,8 @@ type Metrics struct {
 	PendingBytes   int            `help:"Bytes of the commands that are not committed yet."`
 	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
 	DiskLost       bool           `help:"It is 1 while this node does not count for majorities, because it began with an empty or older disk."`
+	SpoolBytes     int64          `help:"Bytes of log that this node keeps on its disk for a peer that catches up."`
+	Problem        string         `metric:"-"` // why a Node has no leader, and the next step; empty while it has one
 	Members        Membership     `metric:"-"`
 	Peers          []PeerMetrics  `metric:"label=peer"` // set on a leader; empty elsewhere
 	Diverged       uint64         `help:"Calls of CompareStates at a leader whose state differed from the state of this node."`
@@ -65,6 +67,7 @@ func (c *Core) Metrics() Metrics {
 	m.LastIndex, m.FirstIndex, m.CommitIndex, m.AppliedIndex = c.log.last(), c.log.start+1, c.committed, c.apply.applied
 	m.PendingBytes, m.UnappliedBytes = c.apply.pending, c.apply.unapplied.Bytes
 	m.DiskLost = c.ident.folder.lost != 0
+	m.SpoolBytes, m.Problem = c.spool.Bytes(), c.problem()
 	m.Members = c.conf.clone()
 	if c.lead != nil {
 		for _, p := range c.lead.peers {

@@ -89,7 +89,14 @@ func (c *Core) lastOf(group uint64) (last parting, ok bool) {
 	before := c.base.members.Identity
 	for _, conf := range c.conf.logged {
 		if before == group && conf.Identity != group && group != 0 {
-			return parting{group, conf.index - 1, c.termAt(conf.index - 1)}, true
+			index := conf.index - 1
+			if c.termAt(index) == c.termAt(conf.index) { // the gap belongs to the recovery
+				if index == c.base.index {
+					break
+				}
+				index--
+			}
+			return parting{group, index, c.termAt(index)}, true
 		}
 		before = conf.Identity
 	}

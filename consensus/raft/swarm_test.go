@@ -50,6 +50,8 @@ func TestSwarm(t *testing.T) {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) {
 				o := drawOptions(seed, nodes)
+				o.DrawLimit()
+				o.driven = seed%5 > 1
 				o.old = seed%4 == 0
 				if seed%3 != 0 {
 					o.drawSlow()
@@ -58,7 +60,7 @@ func TestSwarm(t *testing.T) {
 				if err := s.run(); err != nil {
 					t.Fatal(err)
 				}
-				if o.blow != nil {
+				if o.blow != nil && o.MaxPayload == 0 { // without fragments, a new leader needs round trips to learn the limit
 					if struck, err := s.strike(); err != nil {
 						t.Fatal(err)
 					} else if struck {
@@ -177,7 +179,7 @@ func TestSwarmOfWitnessDisks(t *testing.T) {
 				if _, member := n.core.conf.Find(w); !member {
 					change = Change{Set: []Member{{ID: w, Role: Role(s.Rand.IntN(3))}}}
 				}
-				_ = s.Do(n.id, func(now time.Time, core coterie.Core) { core.(*Core).Reconfigure(now, 1, change) })
+				_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Reconfigure(now, 1, change) })
 			})
 		}
 		s := newSimCluster(o)

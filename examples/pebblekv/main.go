@@ -2,7 +2,7 @@
 // processes, wipes one under load, and then kills and restarts each.
 //
 //	go run .             with 64 MiB
-//	go run . -mib 2048   needs 14 GiB of disk
+//	go run . -mib 2048   needs 20 GiB of disk
 //
 // Copy store.go and main.go. The folder is a module of its own; in a copy, drop the replace line of go.mod.
 package main

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -16,16 +17,22 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/examples/trial"
 )
 
-const valueBytes = 4 << 10
+const (
+	valueBytes = 4 << 10
+	writers    = 128
+)
 
-// report prints the number of puts once the node answers a linearizable read.
-func report(ctx context.Context, node coterie.Replica) {
+// report prints the numbers of puts and of received snapshots once the node answers a linearizable read.
+func report(ctx context.Context, node *raft.Node) {
 	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		if puts, err := node.Read(ctx, nil); err == nil {
-			fmt.Println(string(puts))
+		try, cancel := context.WithTimeout(ctx, 2*time.Second) // a slower read shows only that the node has reached an old state
+		puts, err := node.Read(try, nil)
+		if cancel(); err == nil {
+			fmt.Println(string(puts), node.Metrics().Installs)
 			return
 		}
 	}
@@ -38,6 +45,7 @@ type cluster struct {
 	nodes        [3]*trial.Process
 	lines        [3]chan string
 	client       *consensus.Client
+	keys         int64 // later puts overwrite earlier ones
 	puts         atomic.Int64
 }
 
@@ -63,32 +71,39 @@ func (c *cluster) restart(ctx context.Context, i int, wipe bool) (puts string, e
 		return "", err
 	}
 	select {
-	case puts = <-c.lines[i]:
-		fmt.Printf("node %d: wiped %t, has %s puts after %v\n", i, wipe, puts, time.Since(begin).Round(time.Millisecond))
+	case line := <-c.lines[i]:
+		puts, snapshots, _ := strings.Cut(line, " ")
+		fmt.Printf("node %d: wiped %t, has %s puts after %s snapshots and %v\n", i, wipe, puts, snapshots, time.Since(begin).Round(time.Millisecond))
 		return puts, nil
 	case <-c.nodes[i].Done:
 		return "", fmt.Errorf("node %d has ended", i)
 	}
 }
 
-// load puts random values by several writers, each with a pause between its puts, while more returns true.
-func (c *cluster) load(ctx context.Context, g *errgroup.Group, writers int, pause time.Duration, more func() bool) {
+// load puts random values as fast as the cluster takes them, while more returns true.
+func (c *cluster) load(ctx context.Context, more func() bool) error {
+	var g errgroup.Group
+	begin, before := time.Now(), c.puts.Load()
 	for range writers {
 		g.Go(func() (err error) {
 			value := make([]byte, valueBytes)
-			for ; err == nil && more(); time.Sleep(pause) {
+			for err == nil && more() {
 				_, _ = rand.Read(value) // never fails
-				_, err = c.client.Propose(ctx, fmt.Appendf(nil, "%012d=%s", c.puts.Add(1), value))
+				_, err = c.client.Propose(ctx, fmt.Appendf(nil, "%012d=%s", c.puts.Add(1)%c.keys, value))
 			}
 			return err
 		})
 	}
+	err := g.Wait()
+	puts := c.puts.Load() - before
+	fmt.Printf("%d puts of %d bytes, %.0f a second\n", puts, valueBytes, float64(puts)/time.Since(begin).Seconds())
+	return err
 }
 
 func runTrial(ctx context.Context, mib int) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(mib)*time.Second/2)
 	defer cancel()
-	c := new(cluster)
+	c := &cluster{keys: max(int64(mib)<<20/valueBytes, 1)}
 	if c.dir, err = os.MkdirTemp("", "pebblekv"); err != nil {
 		return err
 	}
@@ -112,14 +127,12 @@ func runTrial(ctx context.Context, mib int) (err error) {
 		return err
 	}
 	defer func() { _ = c.client.Close() }() // the nodes end too
-	var g errgroup.Group
-	c.load(ctx, &g, 128, 0, func() bool { return c.puts.Load()*valueBytes < int64(mib)<<20 })
-	if err := g.Wait(); err != nil {
+	if err := c.load(ctx, func() bool { return c.puts.Load() < c.keys }); err != nil {
 		return err
 	}
-	fmt.Printf("%d puts of %d bytes\n", c.puts.Load(), valueBytes)
+	var g errgroup.Group
 	var caughtUp atomic.Bool
-	c.load(ctx, &g, 2, 10*time.Millisecond, func() bool { return !caughtUp.Load() })
+	g.Go(func() error { return c.load(ctx, func() bool { return !caughtUp.Load() }) })
 	_, err = c.restart(ctx, 0, true)
 	caughtUp.Store(true)
 	err = errors.Join(err, g.Wait())
