@@ -16,6 +16,9 @@ type ack struct {
 func (c *Core) promise(ballot Ballot) {
 	c.promised, c.records.promiseUnsaved = ballot, true
 	c.timer.reported = 0
+	if c.cfg.driven {
+		c.timer.fruitless++
+	}
 }
 
 // handleAccept is phase 2b: the acceptor accepts unless it has promised a higher ballot.
@@ -44,11 +47,12 @@ func (c *Core) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 }
 
 // acceptRun accepts a run of slots. It ignores a run that lies too far ahead, as if the message were lost, so that a
-// node that is far behind holds no more than the others. It also ignores a run of a deposed leader that contradicts a
+// node that is far behind holds no more than the others. So does a node whose state machine lags.
+// It also ignores a run of a deposed leader that contradicts a
 // chosen value.
 func (c *Core) acceptRun(m *message, payload []byte) {
 	last := m.first + uint64(m.count) - 1
-	if last > c.chosen+2*uint64(c.cfg.Alpha) {
+	if last > c.chosen+2*uint64(c.cfg.Alpha) || c.applyLags() {
 		return
 	}
 	news := m.first == c.log.last()+1 && len(m.metas) == 0
@@ -68,6 +72,11 @@ func (c *Core) acceptRun(m *message, payload []byte) {
 		}
 	}
 	if news {
+		for i := range m.entries {
+			if e := &m.entries[i]; e.Internal {
+				c.retireDisks(m.first+uint64(i), e.Command)
+			}
+		}
 		c.save(payload, last)
 		if m.ballot == c.promised {
 			c.records.promiseUnsaved = false // this record holds the promise too

@@ -98,6 +98,21 @@ func (b *book) depart(now instant, out *coterie.Outbox, members []coterie.NodeID
 	}
 }
 
+// locateAll names the newest addresses of the replayed log in one event, which the Node compares with its Config.
+func (c *Core) locateAll() {
+	var all []Member
+	for _, conf := range slices.Backward(c.confs) {
+		for _, m := range conf.members {
+			if i := slices.IndexFunc(all, func(newer Member) bool { return newer.ID == m.ID }); i < 0 {
+				all = append(all, m)
+			} else if all[i].Address == "" {
+				all[i] = m
+			}
+		}
+	}
+	c.book.locate(c.now, &c.out, all)
+}
+
 // flushBook updates the transport's addresses at the end of a batch. No node departs during a change of the members.
 func (c *Core) flushBook() {
 	if c.book.source != "" && !c.learning() {

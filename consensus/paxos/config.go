@@ -77,18 +77,21 @@ type Config struct {
 	// MaxCommandBytes is the longest command. A longer one is ErrTooLarge. The least value of all members counts. Default 1 MiB.
 	MaxCommandBytes int
 	// MaxMessageBytes is how many bytes of commands one message carries; it always carries one. Default 512 KiB.
+	// After the transport has refused a message, the batches get shorter by themselves.
 	MaxMessageBytes int
 	// MaxPendingBytes is how many bytes of commands may wait to be chosen; more are ErrOverloaded. Default 64 MiB.
 	MaxPendingBytes int
 	// MaxUnapplied is how many bytes of commands may be emitted beyond Applied. Default 16 MiB.
 	MaxUnapplied int
 	// TrailingEntries are kept in memory and in the journal before a snapshot, for nodes that are a little late.
-	// Default 4096; negative is none. Their commands have at most TrailingBytes, by default 16 MiB. While a node fetches the
-	// snapshot, four times as many bytes are kept, so that it finds the slots behind it.
+	// Default 4096; negative is none. Their commands have at most TrailingBytes, by default 16 MiB. While another node fetches the
+	// snapshot, a Core keeps four times as many bytes, so that the slots behind it are there. A Node keeps those slots on its disk.
 	TrailingEntries int
 	TrailingBytes   int
 	// SnapshotChunkBytes is the size of the pieces a snapshot travels in. Default 256 KiB.
 	SnapshotChunkBytes int
+
+	driven bool // a Driver runs the Core; set by Start
 }
 
 // ErrTooLarge is returned for a command longer than Config.MaxCommandBytes. Nothing was done; make it shorter.

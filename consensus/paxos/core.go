@@ -1,6 +1,8 @@
 package paxos
 
 import (
+	"cmp"
+	"math"
 	"math/rand/v2"
 	"time"
 
@@ -8,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // instant is a point of the node's monotonic clock, counted from its first Tick.
@@ -47,6 +50,7 @@ type Core struct {
 	behind   pull
 	recv     receiving
 	server   snapshotServer
+	spool    spooledLog
 
 	// The proposer.
 	round  uint64         // the highest round that this node has seen
@@ -54,6 +58,8 @@ type Core struct {
 	lead   *leadership    // nil unless the node is the leader
 	leader coterie.NodeID // "" if no leader is known
 	timer  electionTimer
+	roll   part.RollCall
+	polls  uint64 // since this node last knew a leader
 
 	// The cluster, see reconfigure.go, identity.go and disk.go.
 	confs    configurations
@@ -63,6 +69,8 @@ type Core struct {
 	settings memberSettings
 	disk     diskCheck
 	founding founding
+	recovery *recovery // nil unless UnsafeRecover is in progress
+	summons  summons
 
 	origin time.Time // the time of the first Tick
 	now    instant
@@ -70,6 +78,7 @@ type Core struct {
 	ask     part.Questions // the reads that wait for the leader's answer
 	ack     ack
 	in      message // the message that Step handles
+	fit     int     // bounds the encoded values of a message, for a transport that has refused one
 	arena   []byte  // the memory in which small messages are encoded
 	metrics Counters
 }
@@ -95,7 +104,12 @@ func NewCore(cfg Config) (*Core, error) {
 	c := &Core{
 		confs: configurations{conf}, timer: newElectionTimer(cfg.ElectionTimeout), book: newBook(cfg.Voters),
 		server: snapshotServer{linger: 2 * cfg.ElectionTimeout}, settings: newMemberSettings(&cfg),
-		disk: diskCheck{met: map[coterie.NodeID]acquaintance{}}, founding: founding{due: never},
+		disk: diskCheck{met: map[coterie.NodeID]acquaintance{}}, founding: founding{due: never}, fit: math.MaxInt,
+	}
+	c.spool = spooledLog{
+		Spool: part.Spool{Out: &c.out, Seed: cfg.Seed, Memory: max(4*cfg.TrailingBytes, int(cmp.Or(cfg.Driver.SnapshotBytes, 64<<20)))},
+		state: part.State{Durable: replica.Find(cfg.StateMachine).Durable != nil}, pupils: map[coterie.NodeID]*pupil{},
+		outrun: map[coterie.NodeID]greeting.ID{},
 	}
 	cfg.StateMachine, cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.Voters = nil, nil, nil, nil, nil
 	cfg.TLS, cfg.Log, cfg.Driver = nil, nil, consensus.Config{}
@@ -110,6 +124,7 @@ func (c *Core) booted() bool { return c.peers != nil }
 func (c *Core) boot(now time.Time) {
 	c.origin = now
 	c.chosen = c.base.slot
+	c.spool.state.Note(c.base.snapshot)
 	c.trimReplayed()
 	if c.log.start > c.base.slot {
 		panic("paxos: the journal lacks the slots between the snapshot and the log")
@@ -131,6 +146,9 @@ func (c *Core) boot(now time.Time) {
 	c.ask = part.NewQuestions(c.rand.Uint64())
 	c.configured()
 	c.advance()
+	if c.cfg.driven {
+		c.locateAll()
+	}
 	c.identify()
 	c.becomeFollower("")
 	if ids := c.memberIDs(); len(ids) == 1 && ids[0] == c.cfg.ID {
@@ -162,7 +180,11 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if err := m.decode(payload, c.promised); err != nil {
 		return err
 	}
-	if !c.belongs(from, m) {
+	if m.kind == kindSurvey || m.kind == kindStanding {
+		return c.stepRecovery(now, from, m)
+	}
+	recovers := c.transfersRecovery(from, m)
+	if !recovers && !c.belongs(from, m) {
 		return nil
 	}
 	if err := c.check(from, m); err != nil {
@@ -172,9 +194,17 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	defer c.checkInvariants()
 	c.book.keep(c.now, &c.out, from)
 	c.founding.noteInvitation(m)
-	if !c.passes(from, tag, m) {
-		return nil
+	if c.leader == "" && c.confs.newest().has(from) {
+		c.roll.Hear(c.now, from)
 	}
+	if recovers || (!c.frozen() && c.passes(from, tag, m)) {
+		c.dispatch(from, m, payload)
+	}
+	return nil
+}
+
+// dispatch hands a message that counts to its part of the protocol.
+func (c *Core) dispatch(from coterie.NodeID, m *message, payload []byte) {
 	c.round = max(c.round, m.ballot.Round)
 	switch m.kind {
 	case kindPrepare:
@@ -197,9 +227,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.handleRead(from, m)
 	case kindReadReply:
 		c.handleReadReply(m)
-	case kindState, kindBase, kindFolder:
+	case kindWhole:
+		c.handleWhole(from, m)
+	case kindState, kindBase, kindFolder, kindSurvey, kindStanding:
 	}
-	return nil
 }
 
 // check refuses a message that no correct node sends, before anything has changed.
@@ -220,7 +251,7 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 		if len(m.confs) == 0 || from == c.cfg.ID {
 			return m.wrong("makes no sense")
 		}
-	case kindPromise, kindAccepted, kindRefused, kindLearn, kindChosen, kindRead, kindReadReply:
+	case kindPromise, kindAccepted, kindRefused, kindLearn, kindChosen, kindRead, kindReadReply, kindWhole, kindSurvey, kindStanding:
 	}
 	switch m.kind {
 	case kindPromise, kindAccept, kindChosen:
@@ -286,11 +317,18 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
 	c.delivery.apply(index)
+	if c.behind.paused && !c.applyLags() {
+		c.behind.paused = false
+		c.learn()
+	}
 }
 
 // Ready ends a batch. It encodes the messages of the batch once for all acceptors.
 func (c *Core) Ready() coterie.Ready {
 	if c.booted() {
+		if c.recovery != nil {
+			c.proceedRecovery()
+		}
 		if c.lead != nil {
 			c.propose()
 		}
@@ -322,6 +360,9 @@ func (c *Core) wake() {
 		at = min(at, c.bid.retry)
 	}
 	at = min(at, c.ask.Due, c.behind.due, c.founding.due, c.server.due())
+	if c.recovery != nil {
+		at = min(at, c.recovery.askAt)
+	}
 	if at != never {
 		c.out.Wake(c.origin.Add(at))
 	}

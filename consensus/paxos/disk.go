@@ -1,6 +1,8 @@
 package paxos
 
 import (
+	"slices"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
@@ -15,7 +17,8 @@ import (
 // foundingPatience, the others begin without them. A first voter whose cluster does not list the node holds it back only while
 // that voter answers.
 //
-// A node that has lost its disk counts again after two calls of Reconfigure: one without it, and then one with it. The members
+// A node that has lost its disk counts again after a renewal, see renew.go. Two calls of Reconfigure do the same: one without
+// it, and then one with it. The members
 // forget the disk of a node that is removed. A member that has missed both calls accepts the disk by its proof, see hearNomination.
 
 // foundingPatience is for how many election timeouts a new node waits for the other first voters.
@@ -26,7 +29,7 @@ const foundingPatience = 60
 const outsiderPatience = 4
 
 // Unsure is an event: this node takes no part in ballots, because its disk is new, or may have been replaced. It needs a greeting
-// of these members, or, if it has lost data, a call of Reconfigure without it and then one with it. The event comes again,
+// of these members, or, if it has lost data, a leader: see the package comment. The event comes again,
 // more and more rarely.
 type Unsure struct {
 	Lost    bool             // a member knew a newer state of the disk
@@ -45,6 +48,7 @@ type acquaintance struct {
 	fits    bool          // its settings fit
 	verdict greeting.Disk // its verdict on this node's disk; UnknownDisk if it has given none
 	lists   bool          // it has greeted this new node of its own accord, as it greets the members of its cluster
+	first   bool          // this incarnation has met no earlier folder of it
 	asked   int           // the greetings of askOutsiders since its last greeting
 }
 
@@ -69,6 +73,7 @@ func (d *diskCheck) note(r greeting.Report, isNew bool) {
 	}
 	old := d.met[r.Peer]
 	met := acquaintance{fits: r.Err == nil || r.Foreign, verdict: old.verdict} // a foreign node's messages name its cluster
+	met.first = r.Disk == greeting.FirstDisk || (old.first && r.Disk == greeting.SameDisk)
 	met.lists = old.lists || isNew && r.Asks
 	if r.Ours != greeting.UnknownDisk {
 		met.verdict = r.Ours
@@ -137,11 +142,9 @@ func (c *Core) tellUnsure() {
 	if !c.folder.unsure || !c.disk.wait() {
 		return
 	}
-	e := Unsure{Lost: c.metrics.DiskLosses > 0}
+	e := Unsure{Lost: c.knowsOfLoss()}
 	for _, m := range c.confs.newest().members {
-		met := c.disk.met[m.ID]
-		e.Lost = e.Lost || met.verdict.Lost()
-		if m.ID != c.cfg.ID && !met.confirms() {
+		if m.ID != c.cfg.ID && !c.disk.met[m.ID].confirms() {
 			e.Members = append(e.Members, m.ID)
 		}
 	}
@@ -231,6 +234,29 @@ func (c *Core) hearNomination(from coterie.NodeID, m *message) {
 	if c.folder.unsure && !c.disk.met[from].confirms() {
 		return
 	}
+	c.proveDisk(slot)
+}
+
+// forgetUnsure keeps a node with a lost disk from remembering the first folder that it meets of another such node. Both may run
+// on unmounted volumes. It would take the other node's own disk for a loss.
+func (c *Core) forgetUnsure() {
+	if !c.folder.unsure || !c.knowsOfLoss() {
+		return
+	}
+	for id, met := range c.disk.met {
+		if met.first && c.says(id, unsure) {
+			c.peers.Recall(id, greeting.Folder{})
+		}
+	}
+}
+
+// knowsOfLoss reports whether a member has known another disk of this node.
+func (c *Core) knowsOfLoss() bool {
+	return c.metrics.DiskLosses > 0 || slices.ContainsFunc(c.confs.newest().members, func(m Member) bool { return c.disk.met[m.ID].verdict.Lost() })
+}
+
+// proveDisk lets the disk count. No former disk has voted on a slot after the given one.
+func (c *Core) proveDisk(slot uint64) {
 	c.peers.Prove(slot)
 	c.disk.forgetVerdicts()
 	if c.folder.unsure {

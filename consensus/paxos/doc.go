@@ -53,14 +53,23 @@
 // name. Therefore check the addresses before the first start.
 //
 // A member that comes back with an empty disk, or with an older copy of its disk, is recognised by the members that met it
-// before. It only learns, as if it were down, until [Node.Reconfigure] has removed it and added it again. An older copy is
+// before. It only learns, as if it were down. It counts again when a quorum without it has chosen a new configuration, and it has
+// caught up. A Node that leads sees to that, once it has met every member with a release after 3. Otherwise let
+// [Node.Reconfigure] remove the member and add it again. An older copy is
 // not recognised while all members that met a later start of the node are down. A copy that was made during the node's last
 // run is never recognised.
+//
+// [Metrics].Problem and the log say why a cluster has no leader. If the quorum is lost for good, call [Node.UnsafeRecover].
 //
 // A new cluster begins when all first voters have greeted each other. If some of them are absent, the others wait for 60 election
 // timeouts. An empty first voter takes the log of an existing cluster only if that cluster lists it, or is about to add it.
 // If another first voter belongs to a cluster that lists the empty voter, the empty voter begins no cluster. If that cluster
 // does not list it, it waits while the other voter answers, and at most ten election timeouts longer.
+//
+// # Limits
+//
+// For a node that catches up, a Node spools the log to its disk and may slow its writers, as in package raft. In the place of
+// MaxLogBytes stands Driver.SnapshotBytes, or four times [Config].TrailingBytes if that is more.
 //
 // # Papers
 //

@@ -77,8 +77,7 @@ func (c *Core) identify() {
 	}
 	c.introduce()
 	c.peers.Restore(c.folder.memory)
-	c.settings.measure(c.peers, c.memberIDs())
-	c.settings.rules.Report(c.peers.Without, nil)
+	c.reviewGreetings()
 	if c.folder.Group != 0 {
 		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
@@ -128,8 +127,7 @@ func (c *Core) greetMembers() {
 	}
 	if c.booted() { // else boot does it
 		c.peers.Greet(ids...)
-		c.settings.measure(c.peers, c.memberIDs())
-		c.settings.rules.Report(c.peers.Without, nil)
+		c.reviewGreetings()
 	}
 }
 
@@ -142,15 +140,15 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 		return err
 	}
 	c.disk.note(r, c.isNew())
-	if r.News || r.Foreign {
+	if r.News || r.Foreign || (r.Answers && c.cfg.driven) {
 		c.out.Emit(r)
 	}
-	c.settings.measure(c.peers, c.memberIDs())
-	c.settings.rules.Report(c.peers.Without, nil)
+	c.reviewGreetings()
 	if c.folder.Starts == 0 && c.isNew() && c.peers.All(greeting.Version) {
 		c.enroll()
 	}
 	c.judgeDisk()
+	c.forgetUnsure()
 	return nil
 }
 
@@ -236,8 +234,7 @@ func (c *Core) enroll() {
 	}
 	c.saveFolder()
 	c.introduce()
-	c.settings.measure(c.peers, c.memberIDs())
-	c.settings.rules.Report(c.peers.Without, nil)
+	c.reviewGreetings()
 }
 
 // saveFolder makes the folder's identity durable. Nodes of release 1 cannot read this record.

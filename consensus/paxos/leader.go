@@ -30,6 +30,7 @@ type leadership struct {
 	inherited uint64            // the last slot of which anything was known when the leadership began
 	queue     []consensus.Entry // commands without a slot
 	change    *change
+	renewal   renewal
 	unsettled bool   // a configuration is new, and its members may not know so
 	sent      []sent // the runs of slots that may have to be sent again, oldest first
 	told      uint64 // the last chosen slot that all acceptors were told of
@@ -76,6 +77,7 @@ func (c *Core) becomeLeader() {
 	l.unsettled = true // its predecessor may have begun a change
 	c.lead, c.leader = l, c.cfg.ID
 	c.timer.stop()
+	c.polls = 0
 	c.recv.end()
 	c.metrics.Elections++
 	c.rebuildPeers()
@@ -131,6 +133,7 @@ func (c *Core) tickLeader() {
 	}
 	c.probeMembers()
 	c.proposeIdentity()
+	c.renewDisks()
 	c.resend()
 	c.tellAddress()
 }

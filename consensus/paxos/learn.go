@@ -17,10 +17,11 @@ type pull struct {
 	due     instant // when to ask
 	heard   instant // when from was chosen to be asked, or last sent something that was missing
 
-	asked instant       // when the newest question left
-	wait  time.Duration // the wait for an answer, until the question is repeated
-	burst int           // answers that a question asks for
-	left  int           // answers to the newest question that have not come
+	asked  instant       // when the newest question left
+	wait   time.Duration // the wait for an answer, until the question is repeated
+	burst  int           // answers that a question asks for
+	left   int           // answers to the newest question that have not come
+	paused bool          // the next question waits for the state machine
 }
 
 // maxBurst is how many answers a question may ask for. Each has Config.MaxMessageBytes.
@@ -89,6 +90,7 @@ func (c *Core) tickLearner() {
 		c.learn()
 	}
 	c.server.expire(c.now, &c.out)
+	c.tendSpool()
 }
 
 // learn asks for the first slots that are missing, or for the rest of a snapshot.
@@ -101,6 +103,11 @@ func (c *Core) learn() {
 	case c.recv.base.slot > c.chosen:
 		c.fetch()
 		return
+	case c.applyLags(): // a rare question keeps the log at the other node
+		b.burst, b.left, b.paused = 1, 0, true
+		if b.due = b.asked + c.cfg.ElectionTimeout; c.now < b.due {
+			return
+		}
 	}
 	b.burst = max(b.burst, 1)
 	if g, _ := c.peers.Find(b.from); g.Version == 0 {
@@ -115,16 +122,13 @@ func (c *Core) learn() {
 func (c *Core) handleLearn(from coterie.NodeID, m *message) {
 	switch {
 	case m.first > c.chosen || from == c.cfg.ID:
-	case m.first > c.log.start:
+	case m.first > c.logStart():
 		burst := uint64(1)
 		if m.start == 0 {
 			burst = min(m.offset+1, maxBurst)
 		}
-		for first := m.first; burst > 0 && first <= c.chosen; burst-- {
-			var payload []byte
-			payload, first = c.encodeRun(kindChosen, c.promised, first, c.chosen)
-			c.out.Send(from, payload)
-		}
+		c.notePupil(from, m.first-1, 0, "")
+		c.teach(from, m.first, burst)
 	default:
 		c.serve(from, m.start, int64(m.offset))
 	}
@@ -185,6 +189,11 @@ func (c *Core) paceQuestions(from coterie.NodeID, through uint64) {
 		b.burst /= 2
 	}
 	c.learn()
+}
+
+// applyLags reports whether so many chosen values wait for the state machine that the node should fetch no more.
+func (c *Core) applyLags() bool {
+	return c.delivery.emitted < c.chosen && c.delivery.pending > c.cfg.MaxPendingBytes
 }
 
 // deposedBy reports whether a slot has another chosen value than this leader has proposed there. Only a higher ballot

@@ -35,13 +35,16 @@ const (
 	kindState                     // record: the ballot promised, and the last chosen slot
 	kindBase                      // record: the state before the log; it needs no earlier record
 	kindFolder                    // record: the identity of the folder and of the cluster
+	kindWhole                     // the disk of the receiver counts again, see renew.go
+	kindSurvey                    // the question of a recovery, see recover.go
+	kindStanding                  // the answer to it
 )
 
 func (k kind) String() string {
 	names := [...]string{
 		kindPrepare: "Prepare", kindPromise: "Promise", kindAccept: "Accept", kindAccepted: "Accepted", kindRefused: "Refused",
 		kindLearn: "Learn", kindChosen: "Chosen", kindSnapshot: "Snapshot", kindRead: "ReadIndex", kindReadReply: "ReadReply",
-		kindState: "State", kindBase: "Base", kindFolder: "Folder",
+		kindState: "State", kindBase: "Base", kindFolder: "Folder", kindWhole: "Whole", kindSurvey: "Survey", kindStanding: "Standing",
 	}
 	if k == 0 || int(k) >= len(names) {
 		return fmt.Sprintf("kind(%d)", byte(k))
@@ -58,7 +61,7 @@ type message struct {
 	first  uint64      // the first slot that the message is about
 	chosen uint64      // the sender's last chosen slot; base, snapshot: the last slot in the snapshot
 	round  uint64      // the leader's round, echoed by answers; read: the question's number; promise: the next part's slot
-	epoch  uint64      // read: the incarnation that asks
+	epoch  uint64      // read: the incarnation that asks; whole: the incarnation that counts
 	start  uint64      // promise: the last compacted slot; base: the log's start; learn: the incoming snapshot's slot
 	offset uint64      // learn, snapshot: the position in the snapshot
 
@@ -127,7 +130,7 @@ func header(b []byte, k kind, group greeting.ID, ballot Ballot) []byte {
 // leads reports whether only a leader, a candidate or a teacher sends the message: a node acts upon it.
 func (m *message) leads() bool {
 	switch m.kind {
-	case kindAccept, kindChosen, kindSnapshot:
+	case kindAccept, kindChosen, kindSnapshot, kindWhole:
 		return true
 	case kindPrepare:
 		return !m.poll
@@ -147,7 +150,7 @@ func (m *message) encode(b []byte) []byte {
 		b = wire.AppendBool(b, m.poll)
 		b = wire.AppendUvarint(b, m.first)
 		b = wire.AppendUvarint(b, m.chosen)
-	case kindPromise:
+	case kindPromise, kindSurvey, kindStanding:
 		b = wire.AppendBool(b, m.poll)
 		b = wire.AppendBool(b, m.willing)
 		for _, v := range [...]uint64{m.first, m.chosen, m.start, m.round, uint64(m.count)} {
@@ -177,7 +180,7 @@ func (m *message) encode(b []byte) []byte {
 		b = wire.AppendUvarint(b, m.offset)
 		b = wire.AppendBytes(b, m.body)
 		b = wire.AppendUint64(b, xxhash.Sum64(m.body))
-	case kindRead, kindReadReply:
+	case kindRead, kindReadReply, kindWhole:
 		b = wire.AppendBool(b, m.willing)
 		for _, v := range [...]uint64{m.epoch, m.round, m.chosen} {
 			b = wire.AppendUvarint(b, v)
@@ -284,7 +287,7 @@ func (m *message) readValues() error {
 
 func (m *message) readMeta(r *wire.Reader, head byte) meta {
 	switch {
-	case head >= headEnd || m.kind != kindPromise && head >= headBallot, head&headEmpty != 0 && head != headEmpty:
+	case head >= headEnd || m.kind != kindPromise && m.kind != kindStanding && head >= headBallot, head&headEmpty != 0 && head != headEmpty:
 		r.Fail("value head %d", head)
 		return meta{}
 	case head == headEmpty:
@@ -362,7 +365,7 @@ func (m *message) decode(payload []byte, like Ballot) error {
 	case kindPrepare:
 		m.poll = r.Bool()
 		m.first, m.chosen = readNumber(&r), readNumber(&r)
-	case kindPromise:
+	case kindPromise, kindSurvey, kindStanding:
 		m.poll, m.willing = r.Bool(), r.Bool()
 		m.first, m.chosen, m.start, m.round = readNumber(&r), readNumber(&r), readNumber(&r), readNumber(&r)
 		m.count = r.Count(1)
@@ -390,7 +393,7 @@ func (m *message) decode(payload []byte, like Ballot) error {
 		if m.snap.Size < 0 || m.offset+uint64(len(m.body)) > uint64(m.snap.Size) {
 			r.Fail("piece ends beyond the snapshot")
 		}
-	case kindRead, kindReadReply:
+	case kindRead, kindReadReply, kindWhole:
 		m.willing = r.Bool()
 		m.epoch, m.round, m.chosen = r.Uvarint(), r.Uvarint(), readNumber(&r)
 	case kindBase:
@@ -456,7 +459,7 @@ func describe(payload []byte) string {
 		return fmt.Sprintf("%s index=%d", head, m.chosen)
 	case kindFolder:
 		return fmt.Sprintf("%v group=%v start=%d unsure=%t", m.kind, m.folder.Group, m.folder.Starts, m.folder.unsure)
-	case kindRefused, kindRead, kindState:
+	case kindRefused, kindRead, kindState, kindWhole, kindSurvey, kindStanding:
 	}
 	return head
 }

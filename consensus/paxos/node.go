@@ -38,6 +38,7 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1
 	}
+	cfg.driven = true
 	core, err := NewCore(cfg)
 	runs := cfg.node()
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}
@@ -131,6 +132,12 @@ func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 		}
 	}
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.Reconfigure(now, id, members) })
+}
+
+// UnsafeRecover makes the given voters the whole cluster, after the quorum has been lost for good. This node must be one of them.
+// See [Core.UnsafeRecover] for the risks and the errors.
+func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) error {
+	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.UnsafeRecover(now, id, voters) })
 }
 
 // Metrics returns the counters of this node's Core. It waits for the present step of the Core; the error is ctx's or

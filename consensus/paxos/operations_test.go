@@ -242,7 +242,7 @@ func TestOldAddressWaitsUntilTheNodeHasCaughtUp(t *testing.T) {
 		l.extend([]consensus.Entry{{Term: 3, Internal: true, Command: value}}, l.era(Ballot{3, "b"}))
 		teacher := Core{log: l, chosen: 3, cfg: n.Core.cfg, folder: n.folder}
 		teacher.peers = greeting.NewGate(greeting.Config{ID: "b"}) // its envelopes name no incarnation
-		run, _ := teacher.encodeRun(kindChosen, Ballot{3, "b"}, slot, slot)
+		run, _ := teacher.encodeRun(&teacher.log, kindChosen, Ballot{3, "b"}, slot, slot)
 		require.Empty(t, book["b"])
 		require.NoError(t, n.Step(n.now, "b", run))
 		n.events = nil

@@ -49,6 +49,7 @@ func (c *Core) becomeFollower(leader coterie.NodeID) {
 	c.lead, c.bid, c.leader = nil, nil, leader
 	if l != nil {
 		c.stepDown(l)
+		c.tendSpool()
 	}
 	c.timer.draw(c.now, &c.rand)
 }
@@ -89,6 +90,8 @@ func (c *Core) heardLeader(from coterie.NodeID) {
 		c.becomeFollower(from)
 	}
 	c.timer.hearLeader(c.now)
+	c.polls = 0
+	c.tendSpool() // a follower has no Ticks
 }
 
 // sticky reports whether the node has promised to take part in no other node's ballot now. That holds if it leads, or
@@ -102,15 +105,22 @@ func (c *Core) sticky(from coterie.NodeID) bool {
 // and disturbs no leader.
 func (c *Core) campaign() {
 	c.becomeFollower("")
+	if c.frozen() {
+		return
+	}
 	if !c.member() || c.folder.unsure {
 		if !c.learning() || c.now >= c.behind.heard+c.cfg.ElectionTimeout {
 			c.inquire()
 		}
 		c.askOutsiders()
 		c.tellUnsure()
+		if c.knowsOfLoss() {
+			c.reportLeaderless()
+		}
 		return
 	}
 	c.metrics.Polls++
+	c.reportLeaderless()
 	c.round = max(c.round, c.promised.Round)
 	conf := c.configAt(c.chosen + 1)
 	b := &bid{ballot: Ballot{c.round + 1, c.cfg.ID}, poll: true, tally: quorum.NewTally(conf.quorums.Read(), 1), retry: never}
@@ -234,19 +244,19 @@ func (c *Core) handlePrepare(from coterie.NodeID, m *message) {
 		c.becomeFollower("")
 	}
 	c.timer.hearPrepare(c.now, m.first)
-	c.report(from, m.first)
+	c.report(from, message{kind: kindPromise, willing: true}, m.first)
 }
 
-// report answers phase 1 with the slots from one on, as many as a message holds.
-func (c *Core) report(to coterie.NodeID, first uint64) {
-	m := message{
-		kind: kindPromise, group: c.folder.Group, willing: true, ballot: c.promised, first: first, chosen: c.chosen, start: c.log.start,
-	}
+// report completes an answer with the slots from one on, as many as a message holds, and sends it.
+func (c *Core) report(to coterie.NodeID, m message, first uint64) {
+	m.group, m.ballot = c.folder.Group, c.promised
+	m.first, m.chosen, m.start = first, c.chosen, c.log.start
 	if first > c.log.start {
 		bytes := 0
 		for i := first; i <= c.log.last(); i++ {
 			s, e := c.log.at(i)
-			if m.count > 0 && bytes+len(e.Command) > c.cfg.MaxMessageBytes || m.count >= 1<<16 {
+			full := bytes+len(e.Command) > c.cfg.MaxMessageBytes || len(m.body)+len(e.Command) > c.fit
+			if (m.count > 0 && full) || m.count >= 1<<16 {
 				m.round = i
 				break
 			}
@@ -326,6 +336,10 @@ func (c *Core) keepReport(i uint64, v *value) {
 	if v.state == empty || i <= c.chosen || c.lead != nil && i < c.lead.next {
 		return
 	}
+	b.keep(i, v)
+}
+
+func (b *bid) keep(i uint64, v *value) {
 	b.last = max(b.last, i)
 	old, ok := b.values[i]
 	if !ok || old.state != chosen && (v.state == chosen || old.ballot.Less(v.ballot)) {

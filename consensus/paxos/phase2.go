@@ -134,40 +134,47 @@ func (c *Core) toPeers(payload []byte) {
 
 // encodeAccept encodes the values of a run of slots that this leader has proposed, as many as a message holds.
 func (c *Core) encodeAccept(first, last uint64) (payload []byte, next uint64) {
-	return c.encodeRun(kindAccept, c.bid.ballot, first, last)
+	return c.encodeRun(&c.log, kindAccept, c.bid.ballot, first, last)
 }
 
-func (c *Core) encodeRun(k kind, ballot Ballot, first, last uint64) (payload []byte, next uint64) {
-	next = first
+// valueBytes is about the size of a value without its command and its ballots.
+const valueBytes = 5
+
+func (c *Core) encodeRun(log *slotLog, k kind, ballot Ballot, first, last uint64) (payload []byte, next uint64) {
 	bytes, size := 0, 0
-	of := c.log.era(ballot)
-	for next <= last {
-		s, e := c.log.at(next)
-		if next > first && bytes+len(e.Command) > c.cfg.MaxMessageBytes {
+	of := log.era(ballot)
+	for next = first; next <= last; next++ {
+		s, e := log.at(next)
+		if next > first && (bytes+len(e.Command) > c.cfg.MaxMessageBytes || size+len(e.Command) > c.fit) {
 			break
 		}
 		bytes += len(e.Command)
-		size += len(e.Command) + 5
+		size += len(e.Command) + valueBytes
 		if s.origin != of {
-			size += len(c.log.ballot(s.origin).Node) + 11
+			size += len(log.ballot(s.origin).Node) + 11
 		}
-		next++
 	}
+	return c.encodeSlots(log, k, ballot, first, next, size), next
+}
+
+// encodeSlots encodes the slots from first on and before next, which take about size bytes.
+func (c *Core) encodeSlots(log *slotLog, k kind, ballot Ballot, first, next uint64, size int) []byte {
 	m := message{kind: k, ballot: ballot, first: first, chosen: c.chosen, count: int(next - first)}
 	if c.lead != nil {
 		m.round = c.lead.round
 	}
 	b := c.peers.Envelope(make([]byte, 0, greeting.EnvelopeBytes+size+72+len(ballot.Node)))
 	b = m.appendRunHeader(header(b, k, c.folder.Group, ballot))
+	of := log.era(ballot)
 	for i := first; i < next; i++ {
-		s, e := c.log.at(i)
+		s, e := log.at(i)
 		if s.origin == of {
 			b = appendOwn(b, e)
 		} else {
-			b = appendOlder(b, e, c.log.ballot(s.origin))
+			b = appendOlder(b, e, log.ballot(s.origin))
 		}
 	}
-	return b, next
+	return b
 }
 
 // beat sends every acceptor a heartbeat with the last chosen slot and the round.

@@ -160,6 +160,10 @@ func (c *Core) adoptChosen(slot uint64, e *consensus.Entry) {
 		c.adoptIdentity(&r)
 		return
 	}
+	renews := false
+	for ; r.Err() == nil && r.Len() > 0; renews = true { // see retireDisks
+		_, _ = r.String(), r.Uint64()
+	}
 	if r.Done() != nil || len(members) == 0 {
 		return
 	}
@@ -169,6 +173,9 @@ func (c *Core) adoptChosen(slot uint64, e *consensus.Entry) {
 		return
 	}
 	c.noteAlpha(slot)
+	if renews {
+		c.noteRenewal(slot, conf)
+	}
 	c.confs = append(c.confs, conf)
 	c.metrics.ConfigChanges++
 	c.configured()
@@ -178,7 +185,9 @@ func (c *Core) adoptChosen(slot uint64, e *consensus.Entry) {
 func (c *Core) configured() {
 	conf := c.confs.newest()
 	c.out.Emit(ConfigChanged{From: conf.from, Members: slices.Clone(conf.members)})
-	c.book.locate(c.now, &c.out, conf.members)
+	if c.booted() || !c.cfg.driven { // else locateAll follows
+		c.book.locate(c.now, &c.out, conf.members)
+	}
 	if c.lead != nil {
 		c.lead.unsettled = true
 		c.lead.contact.At = long // the former members granted the lease, and the new members may elect at once
@@ -213,7 +222,7 @@ func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 		c.out.Emit(Done{ID: id, Err: fmt.Errorf("%w: there are none", ErrInvalidChange)})
 	case err != nil:
 		c.out.Emit(Done{ID: id, Err: fmt.Errorf("%w: %w", ErrInvalidChange, err)})
-	case c.lead.change != nil || len(c.active()) > 1 || !c.current():
+	case c.lead.change != nil || c.lead.renewal.proposed || len(c.active()) > 1 || !c.current():
 		c.out.Emit(Done{ID: id, Err: ErrBusy})
 	default:
 		c.lead.change = &change{id: id, value: appendMembers(nil, members), probe: c.newProbe(conf)}

@@ -150,6 +150,9 @@ func (c *Core) replay(m *message) error {
 		c.promised = m.ballot
 		c.base = base{slot: m.chosen, snapshot: m.snap, known: true}
 		c.confs = confs
+		if m.group != 0 && c.folder.Group != 0 && m.group != c.folder.Group { // a recovery; a crash may have cut off its next record
+			c.folder.Group, c.folder.unsure = m.group, false
+		}
 		c.log.compact(m.start)
 	case kindState:
 		if c.base.known {

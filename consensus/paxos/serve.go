@@ -88,6 +88,7 @@ func (c *Core) serve(to coterie.NodeID, slot uint64, offset int64) {
 	if of.slot != slot || offset >= of.snapshot.Size {
 		offset = 0
 	}
+	c.notePupil(to, of.slot, offset, of.snapshot.Name)
 	// The other node takes the length of the first piece for all pieces.
 	sender := &c.server.sender
 	if p, ok := sender.Serve(to, snap.File(of.snapshot), offset, sender.Bytes(to, c.cfg.SnapshotChunkBytes)); ok {
@@ -96,15 +97,22 @@ func (c *Core) serve(to coterie.NodeID, slot uint64, offset int64) {
 	}
 }
 
-// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces of snapshots for
+// TooLarge says that the transport has refused a message of so many bytes. It reports whether the batches and the pieces of snapshots for
 // that node are shorter from now on. It is meant for host.Config.TooLarge.
 func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
-	return c.server.sender.Refused(to, bytes) && bytes/2 < c.cfg.SnapshotChunkBytes
+	shorter = c.server.sender.Refused(to, bytes) && bytes/2 < max(c.cfg.SnapshotChunkBytes, c.cfg.MaxMessageBytes)
+	c.fit = c.server.sender.Bytes(to, c.fit)
+	return shorter
 }
 
 // ChunkRead sends a piece that was asked for.
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.enter(now)
+	if c.spool.Owns(id) {
+		c.spool.ChunkRead(id, data, err)
+		c.resumeTeaching()
+		return
+	}
 	p, ok := c.server.sender.Done(id)
 	if !ok {
 		return

@@ -22,6 +22,7 @@ type memberSettings struct {
 	ownMaxCommand int                // this node's Config.MaxCommandBytes
 	maxCommand    int                // the least Config.MaxCommandBytes of the members
 	leaseTime     time.Duration      // the least Config.ElectionTimeout of the members; 0 until each member has reported it
+	gap           []byte             // the first command after a recovery; may be nil
 }
 
 func newMemberSettings(cfg *Config) memberSettings {
@@ -29,9 +30,14 @@ func newMemberSettings(cfg *Config) memberSettings {
 		greeting.Equal("Alpha", cfg.Alpha), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes),
 	}
+	var gap []byte
+	if cfg.driven {
+		own = append(own, replica.Current)
+		gap = replica.GapEntry(cfg.StateMachine)
+	}
 	return memberSettings{
 		own: append(own, replica.Shared(cfg.StateMachine)...), rules: replica.RulesOf(cfg.StateMachine),
-		ownMaxCommand: cfg.MaxCommandBytes, maxCommand: cfg.MaxCommandBytes,
+		ownMaxCommand: cfg.MaxCommandBytes, maxCommand: cfg.MaxCommandBytes, gap: gap,
 	}
 }
 
@@ -48,6 +54,15 @@ func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID)
 	}
 	if peers.All(greeting.Version) {
 		s.leaseTime = time.Duration(peers.Least("ElectionTimeout"))
+	}
+}
+
+// reviewGreetings takes the limits and the versions from the newest greetings.
+func (c *Core) reviewGreetings() {
+	c.settings.measure(c.peers, c.memberIDs())
+	c.settings.rules.Report(c.peers.Without, nil)
+	if c.cfg.driven {
+		c.out.Emit(replica.FindOutdated(c.peers.Peers, c.folder.Starts > 0))
 	}
 }
 

@@ -23,6 +23,7 @@ type simOptions struct {
 	swarmtest.Options
 	config  func(*Config)
 	changes bool // members change
+	driven  bool // the cores spool their logs and renew disks, as in a Node
 	each    func(coterie.NodeID, *Config)
 	kinds   []sim.FaultKind   // beside the usual ones
 	script  func(*simCluster) // more that goes wrong
@@ -127,6 +128,10 @@ func newSimCluster(o simOptions) *simCluster {
 	for _, id := range s.IDs {
 		s.cfg.Voters[id] = ""
 	}
+	if o.MaxPayload > 0 {
+		s.cfg.MaxMessageBytes, s.cfg.SnapshotChunkBytes = 0, 0
+	}
+	s.cfg.driven = o.driven
 	if o.config != nil {
 		o.config(&s.cfg)
 	}
@@ -156,7 +161,7 @@ func (s *simCluster) start(id coterie.NodeID, incarnation uint64) (coterie.Core,
 		Config: consensus.Config{StateMachine: n.machine, SnapshotEntries: 20 + s.Rand.IntN(60), Clock: s.Clock(id).Now},
 	})
 	s.nodes[id] = n
-	return core, n
+	return s.o.Limit(core), n
 }
 
 // Event checks what a node says is decided, then lets its application have it.
@@ -235,7 +240,7 @@ func (s *simCluster) write() {
 		return
 	}
 	s.nextOp++
-	value := fmt.Sprint(s.nextOp)
+	value := s.o.Pad(fmt.Sprint(s.nextOp))
 	if s.Rand.IntN(4) == 0 && s.counted < maxCounted {
 		s.counted++
 		op := s.counter.Invoke(s.nextOp, consistency.CounterIn{Kind: consistency.CounterAddGet, Delta: 1})
@@ -312,7 +317,7 @@ func (s *simCluster) change() {
 	for _, i := range s.Rand.Perm(len(s.IDs))[:1+s.Rand.IntN(len(s.IDs))] {
 		members = append(members, Member{ID: s.IDs[i]})
 	}
-	_ = s.Do(n.id, func(now time.Time, core coterie.Core) { core.(*Core).Reconfigure(now, 1, members) })
+	_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Reconfigure(now, 1, members) })
 }
 
 // run is one simulation.

@@ -18,6 +18,7 @@ type receiving struct {
 	base  base
 	confs []savedConf
 	group greeting.ID // the cluster whose state the snapshot holds
+	piece int         // the length of the first piece
 	begun uint64      // the transfers of this incarnation so far; each has its own ID and file name
 }
 
@@ -28,12 +29,16 @@ func (r *receiving) begin(m *message, seed uint64) {
 	*r = receiving{
 		Receiver: snap.Receiver{ID: id, Size: m.snap.Size, Most: fetchBytes},
 		base:     base{slot: m.chosen, snapshot: consensus.Snapshot{Name: name, Size: m.snap.Size, Checksum: m.snap.Checksum}, known: true},
-		confs:    slices.Clone(m.confs), group: m.group, begun: id,
+		confs:    slices.Clone(m.confs), group: m.group, begun: id, piece: len(m.body),
 	}
 }
 
-// wants reports whether a piece belongs to this snapshot.
+// wants reports whether a piece belongs to this transfer. If the sender has shortened its pieces, the transfer begins again,
+// because each question would leave a gap.
 func (r *receiving) wants(m *message) bool {
+	if len(m.body) < r.piece && int64(m.offset)+int64(len(m.body)) < m.snap.Size {
+		return false
+	}
 	return r.base.slot == m.chosen && r.base.snapshot.Checksum == m.snap.Checksum && r.base.snapshot.Size == m.snap.Size
 }
 
@@ -112,6 +117,10 @@ func (c *Core) writePiece() {
 func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 	c.enter(now)
 	defer c.checkInvariants()
+	if c.spool.Owns(id) {
+		c.spool.ChunkWritten(id, err)
+		return
+	}
 	r := &c.recv
 	if r.ID != id || !r.Writing() {
 		return
@@ -154,11 +163,19 @@ func (c *Core) install() {
 	old := c.base
 	oldConfs := c.savedConfs(old.slot)
 	c.log.compact(r.base.slot)
+	c.spool.Clear()
+	c.spool.state.Note(r.base.snapshot)
+	if c.bid != nil {
+		c.becomeFollower("") // the snapshot may hide a renewal
+	}
 	c.base, c.confs = r.base, confs
 	c.chosen = r.base.slot
 	c.delivery.skipTo(r.base.slot, &c.log)
 	if !c.folder.memory.Settled {
 		c.peers.Greet() // the snapshot may hide that a node of release 2, which names no proof, was removed and added again
+	}
+	if c.summons.group != 0 && r.group == c.summons.group {
+		c.rename(r.group)
 	}
 	c.saveBase()
 	c.metrics.Installs++
@@ -189,8 +206,13 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 	for len(c.confs) > 1 && c.confs[1].from <= index+1 {
 		c.confs = c.confs[1:]
 	}
-	c.log.compact(c.tail(index, old.slot))
-	c.saveBase()
+	c.spool.state.Note(snapshot)
+	if r := c.recovery; r != nil && r.stage == capturing && index == c.chosen {
+		c.beginAgain()
+	} else {
+		c.cutLogThrough(c.tail(index, old.slot))
+		c.saveBase()
+	}
 	c.metrics.Compactions++
 	c.server.retire(c.now, &c.out, old, oldConfs)
 }
@@ -199,7 +221,7 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 // snapshot that ends with the slot fetched. Another node may be about to ask for the slots after fetched.
 func (c *Core) tail(index, fetched uint64) uint64 {
 	after, bytes := index-min(index, uint64(max(c.cfg.TrailingEntries, 0))), c.cfg.TrailingBytes
-	if c.server.servesBase(c.now) {
+	if c.server.servesBase(c.now) && !c.cfg.driven { // a Node has the spool
 		after, bytes = min(after, fetched), 4*bytes
 	}
 	start := index

@@ -17,6 +17,8 @@ type Metrics struct {
 	Applied        uint64         `metric:"gauge" help:"The last slot that the state machine has applied."`
 	PendingBytes   int            `help:"Bytes of the commands that are not committed yet."`
 	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
+	SpoolBytes     int64          `help:"Bytes of log that this node keeps on its disk for a peer that catches up."`
+	Problem        string         `metric:"-"` // why this node has no leader, and the next step; empty while it has one
 	Members        []Member       `metric:"-"` // the members of the newest configuration
 	MembersFrom    uint64         `metric:"gauge" help:"The slot from which the newest members decide."`
 	Cluster        string         `metric:"-"` // the cluster's identity; "none" until it has one
@@ -57,6 +59,6 @@ func (c *Core) Metrics() Metrics {
 		Ballot: c.promised, Leader: c.leader, Leads: c.lead != nil, LastSlot: c.log.last(), FirstSlot: c.log.start + 1,
 		Chosen: c.chosen, Applied: c.delivery.applied, PendingBytes: c.delivery.pending, UnappliedBytes: c.delivery.unapplied.Bytes,
 		Members: slices.Clone(conf.members), MembersFrom: conf.from, Counters: c.metrics,
-		Cluster: c.folder.Group.String(), Unsure: c.folder.unsure,
+		Cluster: c.folder.Group.String(), Unsure: c.folder.unsure, SpoolBytes: c.spool.Bytes(), Problem: c.problem(),
 	}
 }

@@ -49,7 +49,10 @@ func TestSwarm(t *testing.T) {
 	for _, nodes := range []int{3, 5, 7} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			simtest.Seeds(t, testsize.N(10, 1000), func(t *testing.T, seed uint64) {
-				if err := newSimCluster(drawOptions(seed, nodes)).run(); err != nil {
+				o := drawOptions(seed, nodes)
+				o.DrawLimit()
+				o.driven = seed%3 != 0
+				if err := newSimCluster(o).run(); err != nil {
 					t.Fatal(err)
 				}
 			})

@@ -8,12 +8,13 @@ import (
 // electionTimer says when this node begins a ballot, and for how long it owes its leader to take part in no other ballot.
 // After a message of the leader, the timer fires no sooner than Config.ElectionTimeout.
 type electionTimer struct {
-	least    time.Duration // Config.ElectionTimeout
-	former   time.Duration // Config.ElectionTimeout of the former incarnation
-	timeout  time.Duration // drawn between least and twice as much
-	due      instant       // when to begin a ballot; never while this node leads
-	heard    instant       // when the last message of the leader came
-	reported uint64        // the highest first slot of a Prepare of the promised ballot
+	least     time.Duration // Config.ElectionTimeout
+	former    time.Duration // Config.ElectionTimeout of the former incarnation
+	timeout   time.Duration // drawn between least and twice as much
+	due       instant       // when to begin a ballot; never while this node leads
+	heard     instant       // when the last message of the leader came
+	reported  uint64        // the highest first slot of a Prepare of the promised ballot
+	fruitless int           // the ballots that a Node has promised since it last had a leader
 }
 
 func newElectionTimer(least time.Duration) electionTimer {
@@ -26,13 +27,18 @@ func (t *electionTimer) draw(now instant, source *rand.PCG) {
 	t.restart(now)
 }
 
-func (t *electionTimer) restart(now instant) { t.due = now + t.timeout }
+// restart doubles the time-out from the fourth fruitless ballot on. A promise with a long value may travel in fragments, and take
+// longer than a time-out. It would always arrive for a ballot that is over.
+func (t *electionTimer) restart(now instant) {
+	const patience, doublings = 3, 5
+	t.due = now + t.timeout<<min(max(t.fruitless-patience, 0), doublings)
+}
 
-func (t *electionTimer) stop() { t.due = never }
+func (t *electionTimer) stop() { t.due, t.fruitless = never, 0 }
 
 // hearLeader notes a message of the leader.
 func (t *electionTimer) hearLeader(now instant) {
-	t.heard = now
+	t.heard, t.fruitless = now, 0
 	t.restart(now)
 }
 

@@ -68,7 +68,7 @@ var sealedAdapter = adapter{
 func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 	cfg := raft.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
-		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog), MaxMessageBytes: piece(p, "MaxMessageBytes"),
+		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
 		Join: tuned(p, restored, "Join", true),
 	}
 	if p.mux == nil {
@@ -79,26 +79,21 @@ func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 
 var paxosAdapter = adapter{
 	name: "consensus/paxos", has: replicated | procedure, settings: append([]string{"Quorums", "Alpha"}, storeSettings...),
-	start: onReplica(openPaxos),
-	replace: func(g *group, lost id) error {
-		g.start(lost)
-		reconfigure := func(ids []id) error {
-			var members []paxos.Member
-			for _, n := range ids {
-				members = append(members, paxos.Member{ID: n})
-			}
-			return retry(patience, func() error {
-				return g.ask(g.roles()[0], func(ctx context.Context, at *node) error { return at.api.(*paxos.Node).Reconfigure(ctx, members...) })
-			})
-		}
-		return errors.Join(reconfigure(without(g.ids, lost)), reconfigure(g.ids))
-	},
+	restore: recoverPaxos,
+	start:   onReplica(openPaxos),
+}
+
+// recoverPaxos starts all copies, and names all of them in a recovery on the newest one.
+func recoverPaxos(g *group, ids []id) error {
+	g.start(ids...)
+	newest := g.process(ids[len(ids)-1]).node.api.(*paxos.Node)
+	return g.call(patience, func(ctx context.Context) error { return newest.UnsafeRecover(ctx, ids...) })
 }
 
 func openPaxos(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
 	cfg := paxos.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
-		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog), MaxMessageBytes: piece(p, "MaxMessageBytes"),
+		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
 		Alpha: pick(p.setting == "Alpha", 16),
 	}
 	if p.setting == "Quorums" {
@@ -174,7 +169,6 @@ var pbftAdapter = adapter{
 		return pbft.Start(pbft.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Seed: p.seed, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), CheckpointInterval: tuned(p, small, "CheckpointInterval", 4),
-			MaxBatchBytes: piece(p, "MaxBatchBytes"), SnapshotChunkBytes: piece(p, "SnapshotChunkBytes"),
 			Rejoin: p.setting == "Rejoin", AcceptJournal: acceptJournal(p),
 		})
 	}),
@@ -200,7 +194,7 @@ var hotstuffAdapter = adapter{
 		keys, key := signing(p)
 		return hotstuff.Start(hotstuff.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
-			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), MaxBatchBytes: piece(p, "MaxBatchBytes"),
+			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
 			AcceptJournal: acceptJournal(p),
 		})
 	}),
@@ -212,7 +206,7 @@ var tendermintAdapter = adapter{
 		keys, key := signing(p)
 		return tendermint.Start(tendermint.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
-			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), MaxBatchBytes: piece(p, "MaxBatchBytes"),
+			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
 			AcceptJournal: acceptJournal(p),
 		})
 	}),

@@ -20,7 +20,7 @@ var (
 	durableRaftAdapter = adapter{name: "consensus/raft", variant: "durable", has: durable, start: onDatabase(openRaft), restore: recoverRaft}
 
 	durablePaxosAdapter = adapter{
-		name: "consensus/paxos", variant: "durable", has: durable, start: onDatabase(openPaxos), replace: paxosAdapter.replace,
+		name: "consensus/paxos", variant: "durable", has: durable, start: onDatabase(openPaxos), restore: recoverPaxos,
 	}
 )
 

@@ -35,7 +35,6 @@ func startEmbed(p *process) (*node, error) {
 		Raft: func(cfg *raft.Config) {
 			cfg.Journal, cfg.Snapshots, cfg.Seed, cfg.Driver = p.disk, p.disk, p.seed, driver(p)
 			cfg.TrailingBytes = tuned(p, small, "TrailingBytes", smallLog)
-			cfg.MaxMessageBytes = piece(p, "MaxMessageBytes")
 			cfg.Driver.Event = func(_ time.Time, event any) {
 				if l, ok := event.(consensus.Leader); ok {
 					leader.Store(l.ID)

@@ -83,7 +83,7 @@ var chainAdapter = adapter{
 		return chain.Start(chain.Config{
 			ID: p.id, View: chain.View{Epoch: 1, Chain: p.peers}, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Seed: p.seed, Clock: p.clock, Master: master{shared, p}, Join: true, Detector: detector,
-			SnapshotBytes: tuned(p, small, "SnapshotBytes", 4*smallLog), MaxCommandBytes: piece(p, "MaxCommandBytes"),
+			SnapshotBytes: tuned(p, small, "SnapshotBytes", 4*smallLog),
 		})
 	}),
 }
@@ -96,7 +96,6 @@ var backupAdapter = adapter{
 			ID: p.id, Initial: primarybackup.View{Epoch: 1, Primary: p.peers[0], Backups: p.peers[1:]}, StateMachine: sm,
 			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock,
 			Master: master{shared, p}, Detector: detector, SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), RetainBytes: tuned(p, small, "RetainBytes", smallLog),
-			MaxMessageBytes: piece(p, "MaxMessageBytes"),
 		})
 	}),
 }

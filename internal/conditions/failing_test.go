@@ -34,38 +34,16 @@ func knownFault(a *adapter, row int, scenario string) (fault, bool) {
 }
 
 const (
-	raftStores = "kv mq embed ot sealed"
-	onRaft     = "raft raft-durable " + raftStores
-	onPaxos    = "paxos paxos-durable"
-	byzantine  = "pbft hotstuff tendermint"
-
 	eachRestore  = "running, running leader last, stopped, stopped leader last"
 	eachMaxBytes = "one MaxBytes, half MaxBytes, absent MaxBytes"
-	firstLimits  = "Each replica decides the first writes by its own `MaxBytes`, so the states can differ for good. Start with equal limits."
+	firstLimits  = "Each replica decides the first writes by its own `MaxBytes`, so the states can differ for good. The package is for study."
 )
 
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
 var failing = []fault{
-	{onRaft + " " + onPaxos, 16, "late node", everyRun, "A late node never catches up, unless it has the settings for short messages."},
-	{
-		onRaft + " " + onPaxos + " percolator " + byzantine, 16, "burst", someRuns,
-		"A batch of small writes can exceed a payload, and stops the group. Use the settings for short messages.",
-	},
-	{
-		onRaft + " " + onPaxos + " broadcast " + byzantine, 16, "large write", everyRun,
-		"One write that exceeds a payload blocks all later writes.",
-	},
-	{"abd fleet", 16, "large write", everyRun, "After a write that exceeds a payload, reads of its key fail."},
-	{"leaderless broadcast-gossip", 16, "large write", everyRun, "A write that exceeds a payload stays on one node."},
-	{"broadcast-gossip", 16, "burst", someRuns, "Messages of a burst never reach some nodes."},
-	{
-		onRaft + " leased percolator " + onPaxos, 17, "quick, slow", someRuns,
-		"The copies dial the addresses in their logs. The originals then take their own disks for lost, and may stop. Use a separate network.",
-	},
-	{onPaxos, 18, "stopped, stopped leader last", everyRun, "If nodes have restarted between the copies, the group never works again."},
 	{"epaxos", 18, eachRestore, everyRun, "The older copies stop with `ErrDiskLost`, and there is no way back. The package is for study."},
 	{"dgc", 18, eachRestore, everyRun, "New objects get the IDs of live objects. The package is for study."},
-	{"raft paxos epaxos kv mq embed sealed", 19, eachMaxBytes, someRuns, firstLimits},
+	{"epaxos", 19, eachMaxBytes, someRuns, firstLimits},
 	{
 		"dgc", 19, "one Method, half Method, absent Method", someRuns,
 		"A node with another `Method` may create objects before it is refused, and loses them. The package is for study.",
@@ -85,8 +63,10 @@ var limits = map[int][]string{
 	11: {"A dead client keeps its locks until their time ends, in `leased` and `percolator`."},
 	12: {"The scenario of a full store runs on `kv.Store` and `mq.Store`. With `percolator` a full store can refuse a delete too."},
 	13: {"While the clock of the leader is ahead, leases and the deadlines of messages can end early."},
+	16: {"A node of release 3 or earlier joins no fragments. Raft and Paxos then refuse a command that exceeds a payload; other packages may stall."},
+	17: {"Raft and Paxos take a node for a copy only if its Config and its log agree on no address."},
 	18: {
-		"Fencing tokens from after the copies come again, and a transaction from after the first copy can split.",
+		"Without the gap of `UnsafeRecover`, fencing tokens from after the copies come again. A transaction from after the first copy can split.",
 		"`chain` and `primarybackup` do not work with a master that is older than their newest copy.",
 	},
 	19: {"Nodes compare their settings only when they meet. A node whose own `Peers` or quorums need nobody else works alone until then."},

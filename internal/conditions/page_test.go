@@ -41,7 +41,6 @@ var tunings = []struct {
 		named, "A named group",
 		"Without these, two groups mix their data, and `twophase` misses a lost journal. Give each group its own name, key or secret.",
 	},
-	{short, "Short messages", "A transport of 64 KiB a payload needs these. The other scenarios have 16 MiB, as package `tcp` does."},
 	{replaced, "Two faults", "The scenario of the manual's steps has a dead node beside the lost disk."},
 	{restored, "After a restore", "These are a part of the manual's steps."},
 	{

@@ -67,16 +67,6 @@ func TestGroupsWithoutANameMix(t *testing.T) {
 	}
 }
 
-// The page gives this advice to the packages that fail in row 16.
-func TestSettingsForShortMessagesCarryABurst(t *testing.T) {
-	for _, a := range []*adapter{&raftAdapter, &paxosAdapter, &pbftAdapter, &hotstuffAdapter} {
-		require.Empty(t, play(t, a, onPlainTransport(scenario{run: func(g *group) {
-			g.tuning |= short
-			g.burst()
-		}}, false), short), a.name)
-	}
-}
-
 func TestWipedReplicaWorksDuringAChangeOfLimits(t *testing.T) {
 	require.Empty(t, play(t, &tendermintAdapter, scenario{run: func(g *group) {
 		g.begin()

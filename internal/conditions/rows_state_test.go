@@ -22,7 +22,7 @@ const defaultSizes = "default sizes"
 func (g *group) bulk() (count, size int) { return 320, cmp.Or(g.largest, 512<<10) }
 
 var stateRow = row{
-	9, "A large state", small | short | replaced,
+	9, "A large state", small | replaced,
 	"A node lacks more than one message holds, and more than the log keeps. Or it follows the manual's steps for a lost disk.",
 	"The node catches up under load within 30 s, and then the group survives the crash of another node.",
 	always(
@@ -35,7 +35,7 @@ var stateRow = row{
 			g.lateNode(g.bulk())
 		}},
 		scenario{"short messages", state, func(g *group) {
-			g.tuning |= small | short
+			g.tuning |= small
 			g.limit = shortMessage
 			g.lateNode(24, 12<<10)
 		}},

@@ -10,7 +10,6 @@ const (
 	usual    tuning = 1 << iota // all rows have it
 	named                       // the nodes know their group
 	small                       // keep little log, and take snapshots often
-	short                       // the transport takes only short messages
 	restored                    // the first start after a restore of the whole group
 	replaced                    // the steps of the manual for a lost disk
 )
@@ -29,9 +28,6 @@ func tuned[T any](p *process, reason tuning, field string, value T) (zero T) {
 	p.tunedFields = append(p.tunedFields, field)
 	return value
 }
-
-// piece returns a size for the pieces of a transfer, if the transport takes only short messages.
-func piece(p *process, field string) int { return tuned(p, short, field, p.group.limit/4) }
 
 func acceptJournal(p *process) bool { return tuned(p, restored, "AcceptJournal", true) }
 

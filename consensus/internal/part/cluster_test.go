@@ -1,0 +1,275 @@
+package part_test
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/paxos"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/host"
+)
+
+// These tests run the behaviour that Raft and Paxos share on whole Nodes, in virtual time.
+
+type id = coterie.NodeID
+
+type node interface {
+	coterie.Replica
+	Snapshot(context.Context) error
+	UnsafeRecover(context.Context, ...id) error
+}
+
+type disk struct {
+	journal   host.MemoryJournal
+	snapshots host.MemorySnapshots
+}
+
+type cluster struct {
+	*testing.T
+	protocol string
+	ids      []id
+	network  *transport.Network
+	nodes    map[id]node
+	links    map[id]coterie.Transport
+	disks    map[id]*disk
+	seed     uint64
+
+	// Set these fields before a start.
+	limit       int // of a payload
+	jitter      time.Duration
+	memory      int // the bytes of log in memory; the state is larger
+	restoreTime time.Duration
+	join        bool
+	quiesce     time.Duration
+
+	messages, bytes, restores atomic.Int64
+
+	mu     sync.Mutex
+	random *rand.Rand
+	log    strings.Builder
+}
+
+// onEach runs a test for each of the protocols. The nodes are named by single letters.
+func onEach(t *testing.T, protocols, names string, test func(*cluster)) {
+	for protocol := range strings.FieldsSeq(protocols) {
+		t.Run(protocol, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := &cluster{
+					T: t, protocol: protocol, network: transport.NewNetwork(transport.NetworkConfig{}), random: rand.New(rand.NewPCG(1, 1)),
+					nodes: map[id]node{}, links: map[id]coterie.Transport{}, disks: map[id]*disk{},
+				}
+				for _, name := range names {
+					c.ids = append(c.ids, id(name))
+				}
+				defer func() {
+					c.stop(slices.Collect(maps.Keys(c.nodes))...)
+					if t.Failed() {
+						t.Log(c.warnings())
+					}
+				}()
+				test(c)
+			})
+		})
+	}
+}
+
+const both = "raft paxos"
+
+func (c *cluster) Write(line []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.log.Write(line)
+}
+
+func (c *cluster) warnings() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.log.String()
+}
+
+func (c *cluster) voters() map[id]string {
+	voters := map[id]string{}
+	for _, n := range c.ids {
+		voters[n] = ""
+	}
+	return voters
+}
+
+func (c *cluster) start(ids ...id) {
+	log := slog.New(slog.NewTextHandler(c, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	driver := consensus.Config{SnapshotBytes: int64(c.memory)}
+	for _, n := range ids {
+		d, app := c.plug(n)
+		var err error
+		if c.protocol == "raft" {
+			c.nodes[n], err = raft.Start(raft.Config{
+				ID: n, Voters: c.voters(), Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
+				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
+				MaxMessageBytes: c.memory / 128, MaxLogBytes: c.memory, QuiesceAfter: c.quiesce,
+			})
+		} else {
+			c.nodes[n], err = paxos.Start(paxos.Config{
+				ID: n, Voters: c.voters(), Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
+				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
+				MaxMessageBytes: c.memory / 128, Alpha: c.memory >> 12,
+			})
+		}
+		require.NoError(c, err)
+	}
+}
+
+// plug prepares the start of a node.
+func (c *cluster) plug(n id) (*disk, *counter) {
+	c.seed++
+	c.disks[n] = cmp.Or(c.disks[n], new(disk))
+	c.links[n] = link{c.network.Join(n), c}
+	return c.disks[n], &counter{c: c}
+}
+
+// stop cuts the links first, so that no leader hands over.
+func (c *cluster) stop(ids ...id) {
+	for _, n := range ids {
+		require.NoError(c, c.links[n].Close())
+	}
+	for _, n := range ids {
+		require.NoError(c, c.nodes[n].Close())
+		delete(c.nodes, n)
+	}
+}
+
+// wipe restarts nodes on empty disks.
+func (c *cluster) wipe(ids ...id) {
+	c.stop(ids...)
+	for _, n := range ids {
+		delete(c.disks, n)
+	}
+	c.start(ids...)
+}
+
+func call(f func(context.Context, []byte) ([]byte, error), size int) (count uint64, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	result, err := f(ctx, make([]byte, size))
+	if err != nil {
+		return 0, err
+	}
+	return binary.BigEndian.Uint64(result), nil
+}
+
+// write waits for a leader that commits, and returns the result.
+func (c *cluster) write() (leader id, count uint64) {
+	c.Helper()
+	c.await("a commit", func() bool {
+		return slices.ContainsFunc(slices.Sorted(maps.Keys(c.nodes)), func(n id) bool {
+			var err error
+			leader = n
+			count, err = call(c.nodes[n].Propose, 1)
+			return err == nil
+		})
+	})
+	return leader, count
+}
+
+func (c *cluster) await(event string, happened func() bool) {
+	c.Helper()
+	for end := time.Now().Add(3 * time.Minute); !happened(); time.Sleep(100 * time.Millisecond) {
+		require.True(c, time.Now().Before(end), "waited in vain for %s", event)
+	}
+}
+
+// begin starts all nodes, and lets them meet.
+func (c *cluster) begin() (leader id, followers []id) {
+	c.start(c.ids...)
+	leader, _ = c.write()
+	time.Sleep(5 * time.Second)
+	return leader, slices.DeleteFunc(slices.Clone(c.ids), func(n id) bool { return n == leader })
+}
+
+func (c *cluster) awaitRead(n id) {
+	c.Helper()
+	c.await(fmt.Sprint("a read at ", n), func() bool { _, err := call(c.nodes[n].Read, 0); return err == nil })
+}
+
+// report holds the Metrics that both protocols have.
+type report struct {
+	problem string
+	spooled int64
+	lost    bool
+}
+
+func (c *cluster) report(n id) report {
+	if r, ok := c.nodes[n].(*raft.Node); ok {
+		m := r.Metrics()
+		return report{m.Problem, m.SpoolBytes, m.DiskLost}
+	}
+	m, err := c.nodes[n].(*paxos.Node).Metrics(c.Context())
+	require.NoError(c, err)
+	return report{m.Problem, m.SpoolBytes, m.Unsure}
+}
+
+type link struct {
+	coterie.Transport
+	c *cluster
+}
+
+func (l link) Send(to id, payload []byte) error {
+	c := l.c
+	if c.limit > 0 && len(payload) > c.limit {
+		return transport.ErrTooLarge
+	}
+	order := time.Duration(c.messages.Add(1))
+	c.bytes.Add(int64(len(payload)))
+	if c.jitter == 0 {
+		return l.Transport.Send(to, payload)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	time.AfterFunc(time.Millisecond+order+time.Duration(c.random.Int64N(int64(c.jitter))), func() { _ = l.Transport.Send(to, payload) })
+	return nil
+}
+
+// counter gives out a number for each command.
+type counter struct {
+	c     *cluster
+	count uint64
+}
+
+func (m *counter) Apply(coterie.Entry) []byte {
+	m.count++
+	return binary.BigEndian.AppendUint64(nil, m.count)
+}
+
+func (m *counter) Query([]byte) ([]byte, error) {
+	return binary.BigEndian.AppendUint64(nil, m.count), nil
+}
+func (m *counter) Empty() bool                      { return m.count == 0 }
+func (m *counter) Restored(_ time.Time, gap uint64) { m.count += gap }
+
+func (m *counter) Snapshot() (func(io.Writer) error, error) {
+	state := append(binary.BigEndian.AppendUint64(nil, m.count), make([]byte, m.c.memory)...)
+	return func(w io.Writer) error { _, err := w.Write(state); return err }, nil
+}
+
+func (m *counter) Restore(r io.Reader) error {
+	m.c.restores.Add(1)
+	time.Sleep(m.c.restoreTime)
+	return binary.Read(r, binary.BigEndian, &m.count)
+}
