@@ -166,10 +166,11 @@ func (n *Node) raftConfig() raft.Config {
 	rc := raft.Config{
 		ID: n.cfg.ID, Voters: n.cfg.Peers, Join: true, Dir: n.cfg.Dir, StateMachine: n.machine, Log: n.cfg.Log,
 		ElectionTimeout: n.cfg.ElectionTimeout, MaxCommandBytes: maxCommandBytes,
-		Listen: n.cfg.Listen, // the Raft node opens no port, but compares this address with its log
 	}
-	if n.cfg.Listener != nil {
+	if n.cfg.Listener != nil { // the Raft node opens no port, but compares this address with its log
 		rc.Listen = n.cfg.Listener.Addr().String()
+	} else if n.cfg.Transport == nil {
+		rc.Listen = n.cfg.Listen
 	}
 	if n.cfg.Raft != nil {
 		n.cfg.Raft(&rc)

@@ -53,12 +53,12 @@ type cluster struct {
 	seed     uint64
 
 	// Set these fields before a start.
-	limit       int // of a payload
-	jitter      time.Duration
-	memory      int // the bytes of log in memory; the state is larger
-	restoreTime time.Duration
-	join        bool
-	quiesce     time.Duration
+	limit         int // of a payload
+	delay, jitter time.Duration
+	memory        int // the bytes of log in memory; the state is larger
+	restoreTime   time.Duration
+	join          bool
+	quiesce       time.Duration
 
 	messages, bytes, restores atomic.Int64
 
@@ -242,7 +242,7 @@ func (l link) Send(to id, payload []byte) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	time.AfterFunc(time.Millisecond+order+time.Duration(c.random.Int64N(int64(c.jitter))), func() { _ = l.Transport.Send(to, payload) })
+	time.AfterFunc(c.delay+time.Millisecond+order+time.Duration(c.random.Int64N(int64(c.jitter))), func() { _ = l.Transport.Send(to, payload) })
 	return nil
 }
 

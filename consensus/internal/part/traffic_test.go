@@ -111,7 +111,7 @@ func TestGroupFallsQuietWithoutANodeAndWakesForIt(t *testing.T) {
 // The answer to a candidate takes longer than an election time-out.
 func TestElectionAfterALongCommandOnAThinLink(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
-		c.limit, c.jitter = 1400, 200*time.Millisecond
+		c.limit, c.delay, c.jitter = 1400, 150*time.Millisecond, time.Nanosecond
 		leader, _ := c.begin()
 		_, err := c.nodes[leader].Propose(c.Context(), make([]byte, 200<<10))
 		require.NoError(c, err)
