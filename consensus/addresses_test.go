@@ -151,10 +151,10 @@ func TestRemovedNodeIsAddedAgain(t *testing.T) {
 				"own": ownBook{newAddresses(configured), link}, "given": link, "channel": transport.Locator(transport.NewMux(link).Channel(1)),
 			}[kind]
 			d := newDirectory("a", book, configured, slog.New(slog.DiscardHandler))
-			d.learn(moved{"b": "b:1"}.addresses())
+			d.learn(time.Now(), moved{"b": "b:1"}.addresses())
 			d.forget("b")
 			require.Equal(t, c.owners, link.Peer("b"), "%s, %s", kind, name)
-			d.learn(moved{"b": c.again}.addresses())
+			d.learn(time.Now(), moved{"b": c.again}.addresses())
 			require.Equal(t, c.want, link.Peer("b"), "%s, %s", kind, name)
 		}
 	}

@@ -52,7 +52,7 @@ type Config struct {
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close bears with one hung sync; default 10 s
 
-	members *directory // set by StartNode, for a transport of the caller that uses addresses
+	members *directory // set by StartNode, for a transport that uses addresses
 }
 
 func (c Config) withDefaults() Config {

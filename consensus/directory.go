@@ -5,8 +5,10 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport"
@@ -35,10 +37,12 @@ func newDirectory(self coterie.NodeID, book transport.PeerLocator, configured ma
 
 // learn takes the members that an event names. A member without an address keeps its address. If it was forgotten, it
 // gets the configured address again.
-func (d *directory) learn(members iter.Seq2[coterie.NodeID, string]) {
+func (d *directory) learn(now time.Time, members iter.Seq2[coterie.NodeID, string]) {
+	all := maps.Collect(members)
+	d.compare(now, all)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.checkPlace(members)
+	d.checkPlace(now, all)
 	for id, logged := range members {
 		if d.displacement.withholds(id, logged) {
 			logged = ""

@@ -2,11 +2,12 @@ package consensus
 
 import (
 	"context"
-	"iter"
-	"maps"
+	"fmt"
 	"net"
 	"slices"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
 )
@@ -19,7 +20,10 @@ import (
 // addresses. The cluster then knows the node at its present address, which it never does for a copy.
 type displacement struct {
 	own, listen string // the addresses of this node in its Config
+	files       coterie.Snapshots
 
+	marked   bool                      // see markName
+	start    time.Time                 // the time of the events that the replay causes
 	former   map[string]bool           // the addresses in the log at the start; nil unless the node is displaced
 	withheld map[coterie.NodeID]string // the newest of them, for each member
 	lasts    bool                      // a peer has answered, or the node is closed
@@ -39,24 +43,68 @@ func (p *displacement) withholds(id coterie.NodeID, logged string) bool {
 	return p.former[logged]
 }
 
-// checkPlace takes the members of an event. The caller holds d.mu.
-func (d *directory) checkPlace(members iter.Seq2[coterie.NodeID, string]) {
+// compare takes the newest addresses of the replayed log. Only its first call counts.
+func (d *directory) compare(now time.Time, logged map[coterie.NodeID]string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	p := &d.displacement
-	switch all := maps.Collect(members); {
-	case !d.started && d.allDiffer(all):
+	if !p.start.IsZero() {
+		return
+	}
+	p.start = now
+	if !p.marked && d.allDiffer(logged) && !listensAt(p.listen, logged[d.self]) {
 		p.former, p.withheld = map[string]bool{}, map[coterie.NodeID]string{}
-		for _, logged := range all {
+		d.log.Warn("the log and the Config agree on no address; this node may be a copy, so it dials only the members in its Config",
+			"node", d.self, "logged", logged)
+	}
+}
+
+// checkPlace takes the members of an event. The caller holds d.mu.
+func (d *directory) checkPlace(now time.Time, members map[coterie.NodeID]string) {
+	p := &d.displacement
+	switch {
+	case p.former == nil:
+		if !p.marked && !now.Equal(p.start) && d.allDiffer(members) {
+			d.mark()
+		}
+	case now.Equal(p.start):
+		for _, logged := range members {
 			p.former[logged] = logged != ""
 		}
-		d.log.Warn("the log and the Config agree on no address; this node may be a copy, so it dials only the members in its Config",
-			"node", d.self, "logged", all)
-	case p.former != nil:
-		if all[d.self] != "" { // an event without this node may name only the leader
-			p.dropRemoved(all)
+	default:
+		if members[d.self] != "" { // an event without this node may name only the leader
+			p.dropRemoved(members)
 		}
 		if p.timer == nil && !p.lasts {
 			p.timer = time.AfterFunc(answerTime, d.endDisplacement)
 		}
+	}
+}
+
+// markName names an empty file beside the snapshots. It says that the node has worked in its cluster under this Config, although
+// all its addresses are old. Without it such a cluster would stand still after a restart of all nodes.
+func (d *directory) markName() string {
+	return fmt.Sprintf("placed-%016x", xxhash.Sum64(fmt.Append(nil, d.displacement.own, d.configured)))
+}
+
+// mark writes that file. The caller holds d.mu.
+func (d *directory) mark() {
+	d.displacement.marked = true
+	file, err := d.displacement.files.Create(d.markName())
+	if err == nil {
+		err = file.Close()
+	}
+	if err != nil {
+		d.log.Warn("all addresses in the Config are old; correct them before the next start", "node", d.self, "err", err)
+	}
+}
+
+// renewMark follows the start of the driver, which removes each file that no record names.
+func (d *directory) renewMark() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.displacement.marked {
+		d.mark()
 	}
 }
 
@@ -79,7 +127,7 @@ func (d *directory) allDiffer(logged map[coterie.NodeID]string) bool {
 	}
 	own := logged[d.self]
 	placed := p.own != "" || (p.listen != "" && len(d.configured) > 0) // the Config says where the cluster is
-	return own != "" && placed && own != p.own && !listensAt(p.listen, own)
+	return own != "" && placed && own != p.own
 }
 
 // listensAt reports whether a listener gets the connections to an address. Then only the Config is old.
@@ -120,6 +168,7 @@ func (d *directory) endDisplacement() {
 		}
 	}
 	p.former = nil
+	d.mark()
 }
 
 // answered notes that a peer has heard this node.

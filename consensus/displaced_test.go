@@ -43,9 +43,9 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			book := dialled{}
 			d := newDirectory("a", book, map[coterie.NodeID]string{"b": c.b}, slog.New(slog.DiscardHandler))
-			d.displacement = displacement{own: c.own, listen: c.listen}
+			d.displacement = displacement{own: c.own, listen: c.listen, files: newMemory()}
 			for _, members := range append([]moved{logged}, c.later...) {
-				d.learn(members.addresses())
+				d.learn(time.Now(), members.addresses())
 				time.Sleep(time.Second)
 			}
 			if c.answered {
@@ -59,4 +59,23 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestNodeRemembersThatItsConfigIsOnlyOld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		files, present := newMemory(), moved{"a": "new:1", "b": "new:2"}
+		start := func(config moved, events ...moved) dialled {
+			book, cfg := dialled{}, NodeConfig{ID: "a", Peers: config, Listen: ":9", Log: slog.New(slog.DiscardHandler)}
+			d := cfg.directory(book, moved{"b": config["b"]}, files)
+			for _, members := range events {
+				d.learn(time.Now(), members.addresses())
+				time.Sleep(time.Second)
+			}
+			return book
+		}
+		old := moved{"a": "old:1", "b": "old:2"}
+		start(old, old, present)
+		require.Contains(t, start(old, present)["b"], "new:2")
+		require.NotContains(t, start(moved{"a": "drill:1", "b": "drill:2"}, present)["b"], "new:2")
+	})
 }

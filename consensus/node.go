@@ -8,10 +8,12 @@ import (
 	"log/slog"
 	"maps"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
@@ -101,6 +103,9 @@ func StartNode[C Core](core C, cfg NodeConfig) (*Driver[C], error) {
 		return nil, errors.Join(err, closeAll(own))
 	}
 	d.own = own
+	if runs.members != nil {
+		runs.members.renewMark()
+	}
 	if cfg.Driver.Transport == nil {
 		d.fit.taken.Store(int64(cfg.MaxPayload))
 	}
@@ -157,27 +162,34 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		}
 	}
 	if book != nil && cfg.Addresses != nil {
-		members := newDirectory(cfg.ID, book, peers, cfg.Log)
-		members.displacement = displacement{own: cfg.Peers[cfg.ID], listen: cfg.Listen}
-		if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {
-			members.displacement.listen = l.Addr().String()
-		}
-		if places == nil {
-			d.members = members
-		} else {
-			members.displacement.listen = cfg.listen()
-		}
-		d.Event = cfg.follow(members, places)
-		own = append([]io.Closer{members}, own...)
+		d.members = cfg.directory(book, peers, d.Snapshots)
+		d.Event = cfg.follow(d.members, places)
+		own = append([]io.Closer{d.members}, own...)
 	}
 	return d, own, nil
+}
+
+func (cfg NodeConfig) directory(book transport.PeerLocator, peers map[coterie.NodeID]string, files coterie.Snapshots) *directory {
+	d := newDirectory(cfg.ID, book, peers, cfg.Log)
+	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: cfg.Listen, files: files}
+	if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {
+		d.displacement.listen = l.Addr().String()
+	} else if cfg.Driver.Transport == nil {
+		d.displacement.listen = cfg.listen()
+	}
+	names, _ := files.Names() // Start reports the error
+	d.displacement.marked = slices.Contains(names, d.markName())
+	return d
 }
 
 // follow returns a Config.Event that tells the transport of addresses. places is nil on a transport of the caller.
 func (cfg NodeConfig) follow(members *directory, places *addresses) func(time.Time, any) {
 	return func(now time.Time, event any) {
+		if logged, ok := event.(replica.Logged); ok {
+			members.compare(now, logged)
+		}
 		if found := cfg.Addresses(event); found != nil {
-			members.learn(found)
+			members.learn(now, found)
 		}
 		if cfg.Departed != nil {
 			members.forget(cfg.Departed(event))

@@ -1,11 +1,13 @@
 package paxos
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // departed is an event: the transport is to forget this node, until an event names the node again.
@@ -98,19 +100,18 @@ func (b *book) depart(now instant, out *coterie.Outbox, members []coterie.NodeID
 	}
 }
 
-// locateAll names the newest addresses of the replayed log in one event, which the Node compares with its Config.
+// locateAll names the addresses in the replayed log. The Node must have the newest ones before it dials any.
 func (c *Core) locateAll() {
-	var all []Member
-	for _, conf := range slices.Backward(c.confs) {
+	newest := replica.Logged{}
+	for _, conf := range c.confs {
 		for _, m := range conf.members {
-			if i := slices.IndexFunc(all, func(newer Member) bool { return newer.ID == m.ID }); i < 0 {
-				all = append(all, m)
-			} else if all[i].Address == "" {
-				all[i] = m
-			}
+			newest[m.ID] = cmp.Or(m.Address, newest[m.ID])
 		}
 	}
-	c.book.locate(c.now, &c.out, all)
+	c.out.Emit(newest)
+	for _, conf := range c.confs {
+		c.book.locate(c.now, &c.out, conf.members)
+	}
 }
 
 // flushBook updates the transport's addresses at the end of a batch. No node departs during a change of the members.

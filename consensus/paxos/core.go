@@ -59,7 +59,7 @@ type Core struct {
 	leader coterie.NodeID // "" if no leader is known
 	timer  electionTimer
 	roll   part.RollCall
-	polls  uint64 // since this node last knew a leader
+	polls  uint64 // since this node last had a leader that could commit
 
 	// The cluster, see reconfigure.go, identity.go and disk.go.
 	confs    configurations

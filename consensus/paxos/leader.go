@@ -77,7 +77,6 @@ func (c *Core) becomeLeader() {
 	l.unsettled = true // its predecessor may have begun a change
 	c.lead, c.leader = l, c.cfg.ID
 	c.timer.stop()
-	c.polls = 0
 	c.recv.end()
 	c.metrics.Elections++
 	c.rebuildPeers()
@@ -195,6 +194,7 @@ func (c *Core) confirm() {
 		round = min(round, conf.accepts.Committed(l.rounds))
 	}
 	if l.contact.Confirm(round) {
+		c.polls = 0
 		c.extend()
 		c.answerReads()
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Node is a running member of a cluster, and a coterie.Replica of its state machine. The Driver in it has the calls
@@ -24,8 +25,9 @@ import (
 type Node struct {
 	*consensus.Driver[*Core]
 
-	ownsNetwork bool          // Start has opened the transport
-	diverged    atomic.Uint64 // for Metrics
+	ownsNetwork bool             // Start has opened the transport
+	diverged    atomic.Uint64    // for Metrics
+	clock       func() time.Time // Config.Driver.Clock
 }
 
 var _ consensus.Replica = (*Node)(nil)
@@ -42,7 +44,7 @@ func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
 	runs := cfg.node()
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}
-	n := &Node{ownsNetwork: cfg.Transport == nil}
+	n := &Node{clock: cfg.Driver.Clock, ownsNetwork: cfg.Transport == nil}
 	outer := runs.Driver.Event
 	runs.Driver.Event = func(now time.Time, event any) {
 		news.report(event)
@@ -137,7 +139,10 @@ func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 // UnsafeRecover makes the given voters the whole cluster, after the quorum has been lost for good. This node must be one of them.
 // See [Core.UnsafeRecover] for the risks and the errors.
 func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) error {
-	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.UnsafeRecover(now, id, voters) })
+	return n.Call(ctx, func(now time.Time, core *Core, id uint64) {
+		core.settings.gap = replica.StampGap(core.settings.gap, n.clock)
+		core.UnsafeRecover(now, id, voters)
+	})
 }
 
 // Metrics returns the counters of this node's Core. It waits for the present step of the Core; the error is ctx's or

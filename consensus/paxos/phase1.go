@@ -51,6 +51,7 @@ func (c *Core) becomeFollower(leader coterie.NodeID) {
 		c.stepDown(l)
 		c.tendSpool()
 	}
+	c.timer.since = c.now
 	c.timer.draw(c.now, &c.rand)
 }
 
@@ -90,7 +91,9 @@ func (c *Core) heardLeader(from coterie.NodeID) {
 		c.becomeFollower(from)
 	}
 	c.timer.hearLeader(c.now)
-	c.polls = 0
+	if c.timer.leaderLasts() {
+		c.polls = 0
+	}
 	c.tendSpool() // a follower has no Ticks
 }
 

@@ -124,12 +124,13 @@ func (c *Core) proceedRecovery() {
 	}
 }
 
-// led reports whether this node has heard a leader lately, or leads other nodes with their confirmation.
+// led reports whether this node has a leader that can commit, other than a lone one. With flexible quorums a node may win each
+// election, and resign a time-out later.
 func (c *Core) led() bool {
 	if c.lead != nil {
 		return len(c.lead.peers) > 1 && c.now < c.lead.contact.At+c.cfg.ElectionTimeout
 	}
-	return c.leader != "" && c.timer.leaderIsRecent(c.now)
+	return c.leader != "" && c.timer.leaderIsRecent(c.now) && c.timer.leaderLasts()
 }
 
 func (c *Core) concludeSurvey() {
@@ -138,12 +139,13 @@ func (c *Core) concludeSurvey() {
 		return
 	}
 	var silent, busy, sound []coterie.NodeID
+	reporting := false
 	for _, s := range r.survivors {
 		switch answers := c.now-s.heard <= timeout; {
 		case answers && s.busy:
 			busy = append(busy, s.id)
-		case answers && !s.complete && !c.led():
-			return
+		case answers && !s.complete:
+			reporting = true
 		case !answers && s.named:
 			silent = append(silent, s.id)
 		case s.sound && !s.named:
@@ -161,6 +163,8 @@ func (c *Core) concludeSurvey() {
 		err = fmt.Errorf("%w: the cluster has a leader, %s", ErrBusy, c.leader)
 	case busy != nil:
 		err = fmt.Errorf("%w: %v have a leader, or take part in another recovery", ErrBusy, busy)
+	case reporting:
+		return
 	case isQuorum(conf.quorums.Read(), sound) && isQuorum(conf.accepts, sound):
 		err = fmt.Errorf("%w: the quorum is not lost: %v have answered, and the call does not name them", ErrBusy, sound)
 	default:

@@ -64,7 +64,7 @@ func (c *Core) reportLeaderless() {
 // problem explains why this node has no leader, or returns "".
 func (c *Core) problem() string {
 	switch {
-	case c.leader != "" || !c.booted():
+	case !c.booted() || (c.leader != "" && c.polls < 4):
 		return ""
 	case c.frozen():
 		return fmt.Sprintf("a recovery waits for the snapshot of %s: if that lasts, read the log of that node", cmp.Or(c.summons.from, c.cfg.ID))
@@ -73,9 +73,14 @@ func (c *Core) problem() string {
 	case c.folder.unsure && !c.knowsOfLoss() && c.isNew():
 		return "this node is new, and waits for the other first voters: start them, or check their addresses"
 	}
+	lost := func(id coterie.NodeID) bool { return c.says(id, unsure) || (id == c.cfg.ID && c.folder.unsure) }
+	voters := c.active()[0].accepts
+	if isQuorum(voters, slices.DeleteFunc(c.memberIDs(), lost)) {
+		voters = c.active()[0].quorums.Read()
+	}
 	return c.roll.Explain(c.now, part.Standstill{
-		Self: c.cfg.ID, Voters: c.active()[0].quorums.Read(), Peers: c.peers, Campaigns: c.polls > 1 && !c.folder.unsure,
+		Self: c.cfg.ID, Voters: voters, Peers: c.peers, Campaigns: c.polls > 1 && !c.folder.unsure,
 		Timeout: c.cfg.ElectionTimeout,
-		Lost:    func(id coterie.NodeID) bool { return c.says(id, unsure) || (id == c.cfg.ID && c.folder.unsure) },
+		Lost:    lost,
 	})
 }

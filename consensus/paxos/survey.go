@@ -61,7 +61,8 @@ func (c *Core) related(group greeting.ID) bool {
 func (c *Core) survey(s *survivor) {
 	r := c.recovery
 	m := message{kind: kindSurvey, ballot: c.promised, poll: r.stage == spreading, chosen: c.logStart()}
-	collects := r.stage == surveying && c.now >= r.began+recoveryGrace*c.cfg.ElectionTimeout && !c.led()
+	collects := r.stage == surveying && c.now >= r.began+recoveryGrace*c.cfg.ElectionTimeout && !c.led() &&
+		!slices.ContainsFunc(r.survivors, func(s *survivor) bool { return s.busy && c.now-s.heard <= c.cfg.ElectionTimeout })
 	m.willing = s.named && (collects || r.stage != surveying)
 	if collects && !s.complete {
 		m.first = s.next

@@ -13,6 +13,7 @@ type electionTimer struct {
 	timeout   time.Duration // drawn between least and twice as much
 	due       instant       // when to begin a ballot; never while this node leads
 	heard     instant       // when the last message of the leader came
+	since     instant       // when the first message of the leader came
 	reported  uint64        // the highest first slot of a Prepare of the promised ballot
 	fruitless int           // the ballots that a Node has promised since it last had a leader
 }
@@ -50,6 +51,9 @@ func (t *electionTimer) hearPrepare(now instant, first uint64) {
 		t.restart(now)
 	}
 }
+
+// leaderLasts reports whether the leader has stayed longer than it can without a phase 2 quorum.
+func (t *electionTimer) leaderLasts() bool { return t.heard-t.since > t.least*3/2 }
 
 // leaderIsRecent reports whether the leader's lease may still rest on this node.
 func (t *electionTimer) leaderIsRecent(now instant) bool {

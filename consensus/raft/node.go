@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Node is a running member of a cluster, and a coterie.Replica of its state machine. The Driver in it has the calls
@@ -26,8 +27,9 @@ import (
 type Node struct {
 	*consensus.Driver[*Core]
 
-	ownsNetwork bool          // Start has opened it
-	diverged    atomic.Uint64 // for Metrics
+	ownsNetwork bool             // Start has opened it
+	diverged    atomic.Uint64    // for Metrics
+	clock       func() time.Time // Config.Driver.Clock
 	leaving     sync.Once
 	patience    time.Duration // with a voter that takes over at Close
 
@@ -48,7 +50,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	cfg.driven = true
 	cfg.demands = cfg.Driver.SnapshotBytes >= 0 || cfg.Driver.SnapshotEntries > 0
-	n := &Node{watchers: map[*watcher]struct{}{}}
+	n := &Node{clock: cfg.Driver.Clock, watchers: map[*watcher]struct{}{}}
 	runs := cfg.node()
 	outer := runs.Driver.Event
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}
@@ -260,7 +262,10 @@ func (n *Node) TransferLeadership(ctx context.Context, id coterie.NodeID) error 
 // UnsafeRecover makes the given voters the whole cluster, after the majority has been lost for good. This node must be
 // one of them. See [Core.UnsafeRecover] for the risks and the errors.
 func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) error {
-	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.UnsafeRecover(now, id, voters) })
+	return n.Call(ctx, func(now time.Time, core *Core, id uint64) {
+		core.cfg.gap = replica.StampGap(core.cfg.gap, n.clock)
+		core.UnsafeRecover(now, id, voters)
+	})
 }
 
 // Liveness gives the node a failure detector's verdict on another node: a quiet group then wakes. It is meant for

@@ -15,12 +15,27 @@ const recoveryGap = 100_000_000
 const KindGap = 9
 
 // GapEntry returns the first command after a recovery, or nil if the state machine gives out no numbers. The lost nodes may have
-// given out revisions and fencing tokens that this log lacks. The command is: kind | no stamp | gap.
+// given out revisions and fencing tokens that this log lacks. The command is: kind | stamp | gap.
 func GapEntry(machine any) []byte {
 	if m := Find(machine); m.Restorable == nil && m.AdvanceSnapshot == nil {
 		return nil
 	}
-	return wire.AppendUvarint(wire.AppendUint64([]byte{KindGap}, 0), recoveryGap)
+	return gapAt(0)
+}
+
+// StampGap returns a GapEntry with the time of a wall clock, which may be nil. So leases get their full time after the outage.
+func StampGap(entry []byte, clock func() time.Time) []byte {
+	if entry == nil {
+		return nil
+	}
+	if clock == nil {
+		clock = time.Now
+	}
+	return gapAt(StampOf(clock()))
+}
+
+func gapAt(stamp int64) []byte {
+	return wire.AppendUvarint(wire.AppendUint64([]byte{KindGap}, uint64(stamp)), recoveryGap)
 }
 
 // LeaveGap raises the counters of the application, as a restore does. An error is final.

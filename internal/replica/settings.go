@@ -65,6 +65,9 @@ const (
 	DefaultMaxSessionBytes = 64 << 20
 )
 
+// Logged is an event: the newest address of each member in the replayed log. A Core that names older addresses first emits it before them.
+type Logged map[coterie.NodeID]string
+
 // Warning is an event for the log. The same Text about the same Peer is logged rarely.
 type Warning struct {
 	Text string

@@ -23,6 +23,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -57,10 +58,11 @@ type cluster struct {
 	delay, jitter time.Duration
 	memory        int // the bytes of log in memory; the state is larger
 	restoreTime   time.Duration
+	quorums       func([]id) (quorum.ReadWrite, error)
 	join          bool
 	quiesce       time.Duration
 
-	messages, bytes, restores atomic.Int64
+	messages, bytes, restores, restoredAt atomic.Int64
 
 	mu     sync.Mutex
 	random *rand.Rand
@@ -129,7 +131,7 @@ func (c *cluster) start(ids ...id) {
 			c.nodes[n], err = paxos.Start(paxos.Config{
 				ID: n, Voters: c.voters(), Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
 				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
-				MaxMessageBytes: c.memory / 128, Alpha: c.memory >> 12,
+				MaxMessageBytes: c.memory / 128, Alpha: c.memory >> 12, Quorums: c.quorums,
 			})
 		}
 		require.NoError(c, err)
@@ -260,8 +262,12 @@ func (m *counter) Apply(coterie.Entry) []byte {
 func (m *counter) Query([]byte) ([]byte, error) {
 	return binary.BigEndian.AppendUint64(nil, m.count), nil
 }
-func (m *counter) Empty() bool                      { return m.count == 0 }
-func (m *counter) Restored(_ time.Time, gap uint64) { m.count += gap }
+func (m *counter) Empty() bool { return m.count == 0 }
+
+func (m *counter) Restored(now time.Time, gap uint64) {
+	m.count += gap
+	m.c.restoredAt.Store(now.UnixNano())
+}
 
 func (m *counter) Snapshot() (func(io.Writer) error, error) {
 	state := append(binary.BigEndian.AppendUint64(nil, m.count), make([]byte, m.c.memory)...)

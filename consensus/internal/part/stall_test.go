@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/quorum"
 )
 
 func TestMajorityReturnsFromUnmountedVolumes(t *testing.T) {
@@ -94,9 +95,11 @@ func TestRecoveryKeepsTheDataAndLeavesAGap(t *testing.T) {
 			c.stop(c.ids[len(survivors):]...)
 			time.Sleep(3 * time.Second)
 			require.ErrorIs(c, c.nodes["a"].UnsafeRecover(c.Context(), "a", "e"), coterie.ErrNoQuorum)
+			called := time.Now()
 			require.NoError(c, c.nodes["a"].UnsafeRecover(c.Context(), survivors...))
 			_, count := c.write()
 			require.EqualValues(c, gap+2, count)
+			require.Equal(c, called.UnixNano(), c.restoredAt.Load(), "leases begin again after the outage")
 
 			c.stop(survivors...)
 			c.start(append(survivors, "d")...) // d belongs to the former cluster
@@ -201,5 +204,19 @@ func TestOldVerdictDoesNotBringBackAFormerDisk(t *testing.T) {
 			time.Sleep(10 * time.Second)
 		}
 		require.Contains(c, c.report(witness).problem, "the other voters are no quorum")
+	})
+}
+
+// Two nodes elect, so there is always a leader. It needs four nodes to commit.
+func TestRecoveryDoesNotTrustALeaderWithoutItsQuorum(t *testing.T) {
+	onEach(t, "paxos", "abcde", func(c *cluster) {
+		c.quorums = func(members []id) (quorum.ReadWrite, error) { return quorum.FlexiblePaxos(4, members...) }
+		_, followers := c.begin()
+		c.wipe(followers[:2]...)
+		time.Sleep(time.Minute)
+		require.Contains(c, c.warnings(), "the other voters are no quorum")
+		require.NoError(c, c.nodes[followers[2]].UnsafeRecover(c.Context(), c.ids...))
+		_, count := c.write()
+		require.EqualValues(c, gap+2, count)
 	})
 }
