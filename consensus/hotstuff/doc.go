@@ -48,7 +48,7 @@
 //     replicas attest. The snapshot moves in pieces, with 2 MiB in flight.
 //   - The log between two snapshots is Config.SnapshotBytes, or from half to twice the size of a larger state.
 //   - A replica replaces a damaged snapshot by filling the log up to the next one, with at most Config.SnapshotBytes.
-//   - Pieces of snapshots shrink to the limit of the transport. Blocks do not, so Config.MaxBatchBytes must fit that limit.
+//   - Pieces of snapshots shrink to the limit of the transport. Blocks travel in fragments, which release 3 cannot join.
 //   - The log stays in memory for two such intervals, and for up to ten while snapshots wait for peers.
 //   - A Byzantine replica can propose commands, end sessions, and move the log's clock ahead, so that leases end early.
 //   - Four things begin once all replicas have run a release after release 2 at one moment. A silent replica delays them.

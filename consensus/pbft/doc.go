@@ -75,7 +75,7 @@
 // far behind cannot be brought up to date. It takes a snapshot only if f+1 replicas attest the digest of its content.
 // The log between two snapshots is Config.SnapshotBytes, or from half to twice the size of a larger state. It stays in memory.
 // A replica replaces a damaged snapshot by filling the log up to the next one, with about Config.SnapshotBytes. Pieces of
-// snapshots shrink to the limit of the transport. Batches do not, so Config.MaxBatchBytes must fit that limit.
+// snapshots shrink to the limit of the transport. Batches travel in fragments, which release 3 cannot join.
 //
 // Requests, pre-prepares, prepares, commits, checkpoints, view changes and new views are signed, as in the OSDI
 // version. The later version replaces most signatures by authenticators. A [Verifier] checks the signatures before the
