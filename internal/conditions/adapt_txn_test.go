@@ -138,12 +138,13 @@ var percolatorAdapter = adapter{
 		oracle := percolator.NewOracle(master{beside(p, func() *views { return &views{StateMachine: new(percolator.OracleState)} }), p})
 		// Open needs a majority, so it runs beside the start of the other nodes.
 		var db *percolator.DB
+		openTimeout := tuned(p, far, "OpenTimeout", patience)
 		opened, stop := make(chan struct{}), make(chan struct{})
 		go func() {
 			defer close(opened)
 			for db == nil {
 				db, _ = percolator.Open(percolator.Config{
-					Store: percolator.KV(client, ""), Oracle: oracle, LockTTL: pick(p.setting != "", time.Second),
+					Store: percolator.KV(client, ""), Oracle: oracle, LockTTL: pick(p.setting != "", time.Second), OpenTimeout: openTimeout,
 				})
 				select {
 				case <-stop:

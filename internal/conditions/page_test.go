@@ -37,6 +37,7 @@ var tunings = []struct {
 	title, text string
 }{
 	{usual, "Always set", "Without these, followers forward no calls of sessions, and trees are compared only on demand."},
+	{far, "Slow links", "`Open` makes a dozen calls in a row, which can take longer than its default of 10 s."},
 	{
 		named, "A named group",
 		"Without these, two groups mix their data, and `twophase` misses a lost journal. Give each group its own name, key or secret.",

@@ -17,7 +17,7 @@ func TestRow06WrongAddress(t *testing.T)      { runRow(t, addressRow, true) }
 func TestRow08BadInput(t *testing.T)          { runRow(t, inputRow, true) }
 
 var slowRow = row{
-	1, "Slow links and disks", 0,
+	1, "Slow links and disks", far,
 	"A round trip takes 300 ms, and a sync 150 ms.",
 	"Each node takes a write within 10 s, and within 30 s after a restart of all nodes.",
 	always(scenario{"writes", 0, func(g *group) {
@@ -37,7 +37,10 @@ var slowRow = row{
 	}}),
 }
 
-func (g *group) slow() { g.delay, g.sync = 150*time.Millisecond, 150*time.Millisecond }
+func (g *group) slow() {
+	g.delay, g.sync = 150*time.Millisecond, 150*time.Millisecond
+	g.tuning |= far
+}
 
 // otherCalls demands that the further calls of each node succeed, there or at the node that the error names.
 func (g *group) otherCalls() {
@@ -51,7 +54,7 @@ func (g *group) otherCalls() {
 }
 
 var killRow = row{
-	2, "A killed node", 0,
+	2, "A killed node", far,
 	"A node is killed while clients work, and its connections close.",
 	"Each other node takes a write within 15 s, or within 30 s on slow links and disks.",
 	always(

@@ -10,6 +10,7 @@ const (
 	usual    tuning = 1 << iota // all rows have it
 	named                       // the nodes know their group
 	small                       // keep little log, and take snapshots often
+	far                         // the links and the disks are slow
 	restored                    // the first start after a restore of the whole group
 	replaced                    // the steps of the manual for a lost disk
 )
