@@ -25,9 +25,9 @@ import (
 type Node struct {
 	*consensus.Driver[*Core]
 
-	ownsNetwork bool             // Start has opened the transport
-	diverged    atomic.Uint64    // for Metrics
-	clock       func() time.Time // Config.Driver.Clock
+	ownsNetwork bool              // Start has opened the transport
+	diverged    atomic.Uint64     // for Metrics
+	clock       *func() time.Time // Config.Driver.Clock; the pointer keeps a Node comparable
 }
 
 var _ consensus.Replica = (*Node)(nil)
@@ -44,7 +44,7 @@ func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
 	runs := cfg.node()
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}
-	n := &Node{clock: cfg.Driver.Clock, ownsNetwork: cfg.Transport == nil}
+	n := &Node{clock: new(cfg.Driver.Clock), ownsNetwork: cfg.Transport == nil}
 	outer := runs.Driver.Event
 	runs.Driver.Event = func(now time.Time, event any) {
 		news.report(event)
@@ -140,7 +140,7 @@ func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 // See [Core.UnsafeRecover] for the risks and the errors.
 func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) error {
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) {
-		core.settings.gap = replica.StampGap(core.settings.gap, n.clock)
+		core.settings.gap = replica.StampGap(core.settings.gap, *n.clock)
 		core.UnsafeRecover(now, id, voters)
 	})
 }
