@@ -2,12 +2,9 @@ package consensus
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"slices"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
 )
@@ -18,11 +15,13 @@ import (
 //
 // So a displaced node dials only the addresses in its Config. That ends if a leader reaches it while no peer answers at those
 // addresses. The cluster then knows the node at its present address, which it never does for a copy.
+//
+// The Config may also be only old, and then all nodes would wait for each other. A mark in the folder tells the two cases apart.
+// Releases 1 to 3 wrote no mark. Without one, a node that does not listen at its configured address needs no leader to reach it.
 type displacement struct {
 	own, listen string // the addresses of this node in its Config
-	files       coterie.Snapshots
+	mark        configMark
 
-	marked   bool                      // see markName
 	start    time.Time                 // the time of the events that the replay causes
 	former   map[string]bool           // the addresses in the log at the start; nil unless the node is displaced
 	withheld map[coterie.NodeID]string // the newest of them, for each member
@@ -52,10 +51,14 @@ func (d *directory) compare(now time.Time, logged map[coterie.NodeID]string) {
 		return
 	}
 	p.start = now
-	if !p.marked && d.allDiffer(logged) && !listensAt(p.listen, logged[d.self]) {
-		p.former, p.withheld = map[string]bool{}, map[coterie.NodeID]string{}
-		d.log.Warn("the log and the Config agree on no address; this node may be a copy, so it dials only the members in its Config",
-			"node", d.self, "logged", logged)
+	if p.mark.matches() || !d.allDiffer(logged) || listensAt(p.listen, logged[d.self]) {
+		return
+	}
+	p.former, p.withheld = map[string]bool{}, map[coterie.NodeID]string{}
+	d.log.Warn("the log and the Config agree on no address; this node may be a copy, so it dials only the members in its Config",
+		"node", d.self, "logged", logged)
+	if p.mark.found == "" && !listensAt(p.listen, p.own) {
+		p.timer = time.AfterFunc(answerTime, d.endDisplacement)
 	}
 }
 
@@ -64,7 +67,7 @@ func (d *directory) checkPlace(now time.Time, members map[coterie.NodeID]string)
 	p := &d.displacement
 	switch {
 	case p.former == nil:
-		if !p.marked && !now.Equal(p.start) && d.allDiffer(members) {
+		if !p.mark.matches() && !now.Equal(p.start) && d.allDiffer(members) {
 			d.mark()
 		}
 	case now.Equal(p.start):
@@ -81,30 +84,27 @@ func (d *directory) checkPlace(now time.Time, members map[coterie.NodeID]string)
 	}
 }
 
-// markName names an empty file beside the snapshots. It says that the node has worked in its cluster under this Config, although
-// all its addresses are old. Without it such a cluster would stand still after a restart of all nodes.
-func (d *directory) markName() string {
-	return fmt.Sprintf("placed-%016x", xxhash.Sum64(fmt.Append(nil, d.displacement.own, d.configured)))
-}
+// mark notes that the node works in its cluster under this Config. The caller holds d.mu.
+func (d *directory) mark() { d.saveMark(d.displacement.mark.own) }
 
-// mark writes that file. The caller holds d.mu.
-func (d *directory) mark() {
-	d.displacement.marked = true
-	file, err := d.displacement.files.Create(d.markName())
-	if err == nil {
-		err = file.Close()
-	}
-	if err != nil {
-		d.log.Warn("all addresses in the Config are old; correct them before the next start", "node", d.self, "err", err)
+func (d *directory) saveMark(name string) {
+	if err := d.displacement.mark.save(name); err != nil {
+		d.log.Warn("the folder cannot note the addresses of the Config; keep these addresses up to date", "node", d.self, "err", err)
 	}
 }
 
-// renewMark follows the start of the driver, which removes each file that no record names.
-func (d *directory) renewMark() {
+// markStart follows the start of the driver, which has removed each snapshot file that no record names.
+func (d *directory) markStart() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.displacement.marked {
+	p := &d.displacement
+	// The Snapshots of the caller get a further file only if the listener of a copy would not reveal that copy.
+	wanted := p.mark.dir != "" || p.listen == "" || p.mark.found != ""
+	switch {
+	case p.former == nil && wanted && len(d.configured) > 0:
 		d.mark()
+	case p.mark.found != "":
+		d.saveMark(p.mark.found)
 	}
 }
 
@@ -130,7 +130,7 @@ func (d *directory) allDiffer(logged map[coterie.NodeID]string) bool {
 	return own != "" && placed && own != p.own
 }
 
-// listensAt reports whether a listener gets the connections to an address. Then only the Config is old.
+// listensAt reports whether a listener gets the connections to an address.
 func listensAt(listen, address string) bool {
 	ownHost, ownPort, err := net.SplitHostPort(listen)
 	host, port, _ := net.SplitHostPort(address)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport"
 )
 
 // dialled holds the addresses that a transport has got.
@@ -26,6 +27,7 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 		own, listen, b string
 		later          []moved
 		answered       bool
+		unmarked       bool // the folder is from release 3
 		dialsLog       bool
 	}{
 		"a copy":                       {own: "new:1", b: "new:2"},
@@ -35,6 +37,9 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 		"a recovered copy":             {own: "new:1", b: "new:2", later: []moved{{"a": logged["a"]}}},
 		"a new node at an old address": {own: "new:1", b: "new:2", later: []moved{{"a": logged["a"]}, logged}, answered: true, dialsLog: true},
 		"the first node of a move":     {own: "new:1", b: "new:2", later: []moved{logged}, dialsLog: true},
+		"an old Config of release 3":   {own: "old:1", listen: ":11", b: "old:2", unmarked: true, dialsLog: true},
+		"a copy of release 3":          {own: "new:11", listen: "new:11", b: "new:2", unmarked: true},
+		"such a copy behind a proxy":   {own: "new:1", listen: ":11", b: "new:2", unmarked: true, answered: true},
 		"only this node has moved":     {own: "new:1", b: logged["b"], dialsLog: true},
 		"only the peers have moved":    {own: logged["a"], b: "new:2", dialsLog: true},
 		"an old Config":                {own: "old:1", listen: logged["a"], b: "old:2", dialsLog: true},
@@ -43,7 +48,10 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			book := dialled{}
 			d := newDirectory("a", book, map[coterie.NodeID]string{"b": c.b}, slog.New(slog.DiscardHandler))
-			d.displacement = displacement{own: c.own, listen: c.listen, files: newMemory()}
+			d.displacement = displacement{own: c.own, listen: c.listen, mark: readMark("", newMemory(), nil)}
+			if !c.unmarked {
+				d.displacement.mark.found = "the Config of the original"
+			}
 			for _, members := range append([]moved{logged}, c.later...) {
 				d.learn(time.Now(), members.addresses())
 				time.Sleep(time.Second)
@@ -62,20 +70,26 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 }
 
 func TestNodeRemembersThatItsConfigIsOnlyOld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		files, present := newMemory(), moved{"a": "new:1", "b": "new:2"}
-		start := func(config moved, events ...moved) dialled {
-			book, cfg := dialled{}, NodeConfig{ID: "a", Peers: config, Listen: ":9", Log: slog.New(slog.DiscardHandler)}
-			d := cfg.directory(book, moved{"b": config["b"]}, files)
-			for _, members := range events {
-				d.learn(time.Now(), members.addresses())
-				time.Sleep(time.Second)
+	for _, dir := range []string{"", t.TempDir()} {
+		synctest.Test(t, func(t *testing.T) {
+			files := newMemory()
+			start := func(config, logged moved, wait time.Duration) []string {
+				book, cfg := dialled{}, NodeConfig{ID: "a", Dir: dir, Peers: config, Log: slog.New(slog.DiscardHandler)}
+				cfg.Driver.Transport = transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+				defer cfg.Driver.Transport.Close()
+				d := cfg.directory(book, moved{"b": config["b"]}, files)
+				d.learn(time.Now(), logged.addresses())
+				d.markStart()
+				time.Sleep(wait)
+				require.NoError(t, d.Close())
+				return book["b"]
 			}
-			return book
-		}
-		old := moved{"a": "old:1", "b": "old:2"}
-		start(old, old, present)
-		require.Contains(t, start(old, present)["b"], "new:2")
-		require.NotContains(t, start(moved{"a": "drill:1", "b": "drill:2"}, present)["b"], "new:2")
-	})
+			old, present := moved{"a": "old:1", "b": "old:2"}, moved{"a": "new:1", "b": "new:2"}
+			start(old, old, 0)
+			require.Contains(t, start(old, present, 0), "new:2")
+			for range 2 {
+				require.NotContains(t, start(moved{"a": "drill:1", "b": "drill:2"}, present, time.Minute), "new:2")
+			}
+		})
+	}
 }

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -104,7 +103,7 @@ func StartNode[C Core](core C, cfg NodeConfig) (*Driver[C], error) {
 	}
 	d.own = own
 	if runs.members != nil {
-		runs.members.renewMark()
+		runs.members.markStart()
 	}
 	if cfg.Driver.Transport == nil {
 		d.fit.taken.Store(int64(cfg.MaxPayload))
@@ -171,14 +170,12 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 
 func (cfg NodeConfig) directory(book transport.PeerLocator, peers map[coterie.NodeID]string, files coterie.Snapshots) *directory {
 	d := newDirectory(cfg.ID, book, peers, cfg.Log)
-	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: cfg.Listen, files: files}
+	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: cfg.Listen, mark: readMark(cfg.Dir, files, cfg.Peers)}
 	if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {
 		d.displacement.listen = l.Addr().String()
 	} else if cfg.Driver.Transport == nil {
 		d.displacement.listen = cfg.listen()
 	}
-	names, _ := files.Names() // Start reports the error
-	d.displacement.marked = slices.Contains(names, d.markName())
 	return d
 }
 
