@@ -63,7 +63,10 @@ var limits = map[int][]string{
 	11: {"A dead client keeps its locks until their time ends, in `leased` and `percolator`."},
 	12: {"The scenario of a full store runs on `kv.Store` and `mq.Store`. With `percolator` a full store can refuse a delete too."},
 	13: {"While the clock of the leader is ahead, leases and the deadlines of messages can end early."},
-	16: {"A node of release 3 or earlier joins no fragments. Raft and Paxos then refuse a command that exceeds a payload; other packages may stall."},
+	16: {
+		"A node of release 3 or earlier joins no fragments. Once they have met it, the consensus protocols and `broadcast` refuse a command over one payload.",
+		"A Byzantine replica can pose as such a node. With `abd`, `leaderless` and `fleet`, a longer value reaches only the upgraded nodes.",
+	},
 	17: {"Raft and Paxos take a node for a copy only if its Config and its log agree on no address."},
 	18: {
 		"Without the gap of `UnsafeRecover`, fencing tokens from after the copies come again. A transaction from after the first copy can split.",

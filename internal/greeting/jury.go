@@ -14,17 +14,19 @@ import (
 type Jury struct {
 	Unfit bool // the members differ in a way that must keep this replica from settling the Gate
 
-	gate   *Gate
-	source rand.Source
-	saved  guardRecord
-	dirty  bool // saved is not in the journal yet
-	early  early
-	out    coterie.Outbox
+	settings []Setting
+	gate     *Gate
+	source   rand.Source
+	saved    guardRecord
+	dirty    bool // saved is not in the journal yet
+	early    early
+	out      coterie.Outbox
 }
 
 // NewJury returns the Jury of a replica in a group with at most so many faulty members. The source must differ in each incarnation.
-func NewJury(id coterie.NodeID, members []coterie.NodeID, faulty int, source rand.Source) *Jury {
-	return &Jury{gate: NewGate(Config{ID: id, Peers: members, Faulty: faulty}), source: source, saved: guardRecord{owner: id}}
+func NewJury(id coterie.NodeID, members []coterie.NodeID, faulty int, source rand.Source, settings ...Setting) *Jury {
+	gate := NewGate(Config{ID: id, Peers: members, Faulty: faulty})
+	return &Jury{gate: gate, settings: settings, source: source, saved: guardRecord{owner: id}}
 }
 
 // Replay takes a record for which [IsRecord] reports true. It refuses the record of another replica.
@@ -34,7 +36,7 @@ func (j *Jury) Replay(record []byte) error { return j.saved.replay(record, j.gat
 func (j *Jury) Start() {
 	if j.saved.folder.Disk == 0 {
 		j.saved.folder = Passing(j.source)
-		j.gate.Say(j.saved.folder, false)
+		j.gate.Say(j.saved.folder, false, j.settings...)
 		return
 	}
 	j.begin()
@@ -44,7 +46,7 @@ func (j *Jury) Start() {
 func (j *Jury) begin() {
 	j.saved.folder.Start(j.source)
 	j.dirty = true
-	j.gate.Say(j.saved.folder, false)
+	j.gate.Say(j.saved.folder, false, j.settings...)
 }
 
 // Step is [Gate.Step].
@@ -106,6 +108,9 @@ func (j *Jury) Save(out *coterie.Outbox) {
 
 // Seal is [Gate.Seal].
 func (j *Jury) Seal(sends []coterie.Envelope) { j.gate.Seal(sends) }
+
+// Peers returns the newest greetings.
+func (j *Jury) Peers() *Peers { return j.gate.Peers }
 
 // Settled is Memory.Settled.
 func (j *Jury) Settled() bool { return j.gate.own.settled }

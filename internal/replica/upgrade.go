@@ -104,7 +104,7 @@ func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
 	return command
 }
 
-// Current is the setting of a Node of Raft or Paxos after release 3. It joins fragments, and knows [GapEntry].
+// Current is the setting of a Node after release 3. It joins fragments, and in Raft and Paxos it knows [GapEntry].
 var Current = greeting.Least("coterie.release", 4)
 
 // IsCurrent reports whether a peer has announced [Current].

@@ -143,6 +143,8 @@ func (c *Core) Broadcast(now time.Time, payload []byte) (number uint64, err erro
 	case uint64(len(payload)) > c.gate.Least("MaxMessage"):
 		return 0, fmt.Errorf("broadcast: message %w: %d bytes, over the %d of Config.MaxMessage, the least of all nodes",
 			coterie.ErrTooLarge, len(payload), c.gate.Least("MaxMessage"))
+	case c.payload.Check(len(payload)) != nil:
+		return 0, fmt.Errorf("broadcast: %w", c.payload.Check(len(payload)))
 	case l.undone+size > c.leastLimit()/2, it.number == maxNumber, !c.makeRoom(c.self, it.number, size):
 		return 0, fmt.Errorf("broadcast: %d bytes wait to be delivered: %w", l.undone, coterie.ErrOverloaded)
 	}

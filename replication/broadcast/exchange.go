@@ -150,7 +150,7 @@ func (c *Core) sendNew() {
 		size := 0
 		for n := c.sent + 1; n <= c.number; n++ {
 			e := l.peek(n)
-			if len(numbers) > 0 && size+e.size() > maxChunk {
+			if len(numbers) > 0 && size+e.size() > c.payload.Batch(maxChunk) {
 				break
 			}
 			size += e.size()

@@ -6,7 +6,9 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -35,6 +37,9 @@ type identity struct {
 	opened    uint64          // the witnesses that are new in this batch
 	strangers uint64          // the peers that have belonged to another group since the start
 	expelled  bool            // a peer knows a later folder of this node
+
+	inNode  bool // a Node runs this Core, and joins fragments for it
+	payload fragment.Limit
 }
 
 // introduce greets the peers after a start.
@@ -56,8 +61,14 @@ func (c *Core) incarnate() {
 }
 
 func (c *Core) say() {
-	c.gate.Say(c.folder, false, greeting.Equal("the checksum of Config.Order, Config.Peers and Config.FormerPeers", c.group),
-		greeting.Least("MaxMessage", c.cfg.MaxMessage), greeting.Least("MaxBytes", c.cfg.MaxBytes))
+	settings := []greeting.Setting{
+		greeting.Equal("the checksum of Config.Order, Config.Peers and Config.FormerPeers", c.group),
+		greeting.Least("MaxMessage", c.cfg.MaxMessage), greeting.Least("MaxBytes", c.cfg.MaxBytes),
+	}
+	if c.inNode {
+		settings = append(settings, replica.Current)
+	}
+	c.gate.Say(c.folder, false, settings...)
 }
 
 // leastLimit is the limit of the node that keeps the least.
@@ -71,6 +82,9 @@ func (c *Core) onGreeting(from int, payload []byte) error {
 	}
 	if r.News {
 		c.out.Emit(r)
+	}
+	if c.inNode {
+		c.payload.Watch(replica.FindOutdated(c.gate.Peers, true).Peer, &c.out)
 	}
 	switch {
 	case r.Stranger:

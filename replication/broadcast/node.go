@@ -39,6 +39,8 @@ func Start(cfg Config) (*Node, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
+	core.inNode = true
+	core.payload = fragment.Limit{Longest: max(core.cfg.MaxMessage, maxChunk), Frame: overhead + 8*len(core.peers)}
 	handle := cfg.Handle
 	if handle == nil {
 		handle = func(any) {}

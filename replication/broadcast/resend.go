@@ -50,7 +50,7 @@ func (c *Core) resendTo(node int, age time.Duration) (sent bool, next time.Time)
 	var batches, size int
 	var body []byte
 	silence := int(c.peer[node].wait / c.cfg.Resend)
-	limit := maxChunk / (silence * silence) // ever less to a node that never answers
+	limit := c.payload.Batch(maxChunk / (silence * silence)) // ever less to a node that never answers
 	for i := range c.ledgers {
 		l := &c.ledgers[i]
 		if !c.sends(i) || node == i && c.cfg.Order == BestEffort {

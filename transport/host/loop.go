@@ -321,10 +321,14 @@ func (l *loop) perform(now time.Time, ready coterie.Ready) error {
 	if l.cfg.Handle != nil {
 		l.input = input{what: "an event, in Config.Handle"}
 		for _, event := range ready.Events {
-			if stop, ok := event.(greeting.Stop); ok {
-				return stop.Err
+			switch e := event.(type) {
+			case greeting.Stop:
+				return e.Err
+			case *fragment.Limit:
+				e.Measure(l.cfg.Transport.(*fragment.Transport)) // only the Core of a Node emits it
+			default:
+				l.cfg.Handle(now, event)
 			}
-			l.cfg.Handle(now, event)
 		}
 	}
 	return nil

@@ -23,6 +23,12 @@ var (
 		`see "Lost disks in other groups" in docs/groups.md`)
 )
 
+// Beside its commands, a proposal has heads, signatures and a certificate with a vote of each replica.
+const (
+	proposalBytes = 384
+	voteBytes     = 80
+)
+
 // Run adds the duties of a Node, before the replay: the gate, and the limits of the driver's sessions. With accept the
 // replica answers each accusation by a proof without a reason.
 //
@@ -31,7 +37,8 @@ func (t *Terms) Run(driver consensus.Config, accept bool, source rand.Source) {
 	t.own.sessions = sessionLimits(driver)
 	t.own.sessionsSignature = t.group.Sign(t.key, sessionsText(t.own.sessions))
 	t.peers[t.me].said = t.own
-	t.jury = greeting.NewJury(t.group.IDs[t.me], t.group.IDs, t.group.Faulty, source)
+	t.jury = greeting.NewJury(t.group.IDs[t.me], t.group.IDs, t.group.Faulty, source, replica.Current)
+	t.Payload.Frame = proposalBytes + voteBytes*len(t.group.IDs)
 	t.own.incarnation, t.accept = source.Uint64(), accept
 	if accept {
 		t.out.Emit(replica.Warning{Text: "Config.AcceptJournal is set, so this node counts even if it has lost data; unset it for the next start"})
@@ -99,6 +106,7 @@ func (t *Terms) takeLetter(from int, letter []byte, position uint64) error {
 	}
 	r, err := t.jury.Step(t.group.IDs[from], letter, position)
 	t.early = t.jury.Early(t.group.IDs[from])
+	t.Payload.Watch(replica.FindOutdated(t.jury.Peers(), true).Peer, t.out)
 	if r.News && r.Disk.Lost() && !t.jury.Open(r.Peer) {
 		t.out.Emit(replica.Warning{Text: "peer has lost its disk, or runs on an older copy", Peer: r.Peer, Err: errPeerLost})
 	}

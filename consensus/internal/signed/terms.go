@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 )
@@ -25,6 +26,8 @@ import (
 //
 // Terms emits replica.Consent, replica.Unanimous, replica.Agreed and replica.Warning. It does nothing without a state machine.
 type Terms struct {
+	Payload fragment.Limit // the Core sets Longest
+
 	group *Group
 	key   ed25519.PrivateKey
 	me    int

@@ -1,0 +1,63 @@
+package released
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit"
+)
+
+// startNarrow starts the program in testdata/narrow, and returns a function that gives it one line.
+func startNarrow(t *testing.T, binary string, args ...string) func(count, bytes int) string {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	require.NoError(t, err)
+	out, err := cmd.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	t.Cleanup(func() {
+		cancel()
+		_ = cmd.Wait() // it was killed
+	})
+	answers := bufio.NewScanner(out)
+	return func(count, bytes int) string {
+		_, err := fmt.Fprintln(in, count, bytes)
+		require.NoError(t, err)
+		require.True(t, answers.Scan(), "%v gives no answer to %d %d", args, count, bytes)
+		return answers.Text()
+	}
+}
+
+// Node d is down, so each commit needs the node of release 3.
+func TestShortPayloadsBesideRelease3(t *testing.T) {
+	program, err := filepath.Abs("testdata/narrow/main.go")
+	require.NoError(t, err)
+	former, present := build(t, lastRelease(t), program), build(t, today, program)
+	for _, protocol := range []string{"pbft", "hotstuff", "tendermint", "broadcast"} {
+		t.Run(protocol, func(t *testing.T) {
+			t.Parallel()
+			addresses := []string{testkit.Address(t), testkit.Address(t), testkit.Address(t), testkit.Address(t)}
+			start := func(binary, id string) func(int, int) string {
+				return startNarrow(t, binary, append([]string{protocol, id}, addresses...)...)
+			}
+			a, old := start(present, "a"), start(former, "c")
+			start(present, "b")
+			require.Equal(t, "<nil>", old(1, 1))
+			a(1, 0)
+			require.Contains(t, a(1, 20_000), "c joins no fragments")
+			require.Equal(t, "<nil>", a(1, 15_000))
+			require.Equal(t, "<nil>", a(40, 1000))
+			old(42, 0)
+		})
+	}
+}
