@@ -22,6 +22,7 @@ const (
 	cmdRevoke
 	cmdCompact
 
+	cmdGrace   = 14 // a leader proposes it
 	cmdRestore = 15
 
 	// cmdSettle is proposed by a leader, not by a client. The kinds between are free for newer clients.
@@ -41,7 +42,7 @@ func newer(b []byte) *coterie.FormatError {
 	case len(b) < 2 || b[0] == 0 || b[0] > lastFormat:
 	case b[0] > format:
 		return &coterie.FormatError{What: "kv command", Got: b[0], Max: format}
-	case b[1] > cmdCompact && b[1] <= lastKind && b[1] != cmdSettle && b[1] != cmdRestore:
+	case b[1] > cmdCompact && b[1] <= lastKind && (b[1] < cmdGrace || b[1] > cmdSettle):
 		return &coterie.FormatError{What: "kind of kv command", Got: b[1], Max: cmdCompact}
 	}
 	return nil
@@ -78,6 +79,7 @@ type command struct {
 	ttl      time.Duration
 	revision uint64
 	bounds   bounds
+	grace    time.Duration
 	piece    dump.Piece
 }
 
@@ -280,6 +282,8 @@ func readCommand(b []byte) (command, error) {
 		c.revision = r.Uvarint()
 	case cmdRestore:
 		c.piece = dump.ReadPiece(&r.Reader)
+	case cmdGrace:
+		c.grace = time.Duration(r.Int64(int64(MaxTTL)))
 	case cmdSettle:
 		c.bounds = readBounds(&r.Reader)
 	default:

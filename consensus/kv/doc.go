@@ -42,7 +42,7 @@
 //     ErrCompacted. At replicas of release 1 or 2, it notices only a restore, and a store whose revision is lower than
 //     before.
 //   - A lease ends when the log's clock has passed its TTL since the last renewal, at one place in the log. Its keys go with
-//     it, and no renewal brings it back. No other clock decides, also on an idle log.
+//     it, and no renewal brings it back. No other clock decides, also on an idle log. [Config].LeaseGrace delays that end after an outage.
 //   - After a restore from a backup no id of a lease is given again. This needs a cluster without members of release 1.
 //   - A command that is malformed, over a bound or refused changes nothing.
 //

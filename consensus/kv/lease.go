@@ -16,6 +16,7 @@ type lease struct {
 	ttl     time.Duration
 	expires time.Time
 	keys    *node // the newest revision's
+	graced  bool  // it has had its grace since the last renewal
 	place   int   // in the heap
 }
 
@@ -44,6 +45,7 @@ func (l *leases) renew(id uint64, now time.Time) bool {
 		return false
 	}
 	x.expires = now.Add(x.ttl)
+	x.graced = false
 	heap.Fix(&l.heap, x.place)
 	return true
 }
@@ -98,6 +100,7 @@ func (l *leases) move(e edition, m move) {
 
 // expire ends the leases whose time has come, each at a revision of its own if it had keys.
 func (s *Store) expire() {
+	s.leases.extendAfterOutage(s.now, s.grace)
 	for len(s.leases.heap) > 0 && !s.leases.heap[0].expires.After(s.now) {
 		s.end(s.leases.heap[0])
 		s.counters.ExpiredLeases++

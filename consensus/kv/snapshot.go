@@ -17,7 +17,8 @@ import (
 // Each later revision is the list of its events. Format 1 has no bounds. A list is its length and its elements.
 // As long as the log has no bounds a snapshot has format 1, for nodes of release 1.
 // During a restore it has format 3, which ends with: leases | upload | whether bounds follow | bounds.
-const snapshotFormat = 3
+// With a grace for leases it has format 4. That is format 3 with a mark after each lease, and the grace after the leases.
+const snapshotFormat = 4
 
 // Snapshot freezes the state and its history, in time that grows with the number of revisions and leases only.
 func (s *Store) Snapshot() (func(io.Writer) error, error) {
@@ -32,9 +33,15 @@ func (s *Store) Snapshot() (func(io.Writer) error, error) {
 		l := s.leases.byID[id]
 		leases = wire.AppendVarint(wire.AppendUvarint(leases, id), int64(l.ttl))
 		leases = wire.AppendVarint(leases, l.expires.UnixNano())
+		if s.grace > 0 {
+			leases = wire.AppendBool(leases, l.graced)
+		}
+	}
+	if s.grace > 0 {
+		leases = wire.AppendVarint(leases, int64(s.grace))
 	}
 	var upload io.Reader
-	if !s.upload.Idle() {
+	if !s.upload.Idle() || s.grace > 0 {
 		upload, _ = s.upload.Encoding()
 	}
 	frozen.leases, frozen.upload = newLeases(), dump.Upload{} // s goes on changing its leases and its upload
@@ -49,6 +56,8 @@ func (s *state) write(w io.Writer, leases []byte, upload io.Reader) error {
 		b = b[:0]
 	}
 	switch {
+	case s.grace > 0:
+		b = append(b, 4)
 	case upload != nil:
 		b = append(b, 3)
 	case s.settled:
@@ -143,12 +152,18 @@ func readState(from io.Reader) (*state, error) {
 		if l.ttl <= 0 || s.leases.has(l.id) {
 			r.Fail("lease %d of %v", l.id, l.ttl)
 		}
+		l.graced = f == 4 && r.Bool()
 		s.leases.add(&l)
 	}
-	if f == 3 {
+	if f == 4 {
+		if s.grace = time.Duration(r.Varint()); s.grace <= 0 {
+			r.Fail("grace of %v", s.grace)
+		}
+	}
+	if f >= 3 {
 		s.upload = dump.ReadUpload(&r)
 	}
-	if f == 2 || f == 3 && r.Bool() {
+	if f == 2 || f >= 3 && r.Bool() {
 		s.bounds, s.settled = readBounds(r.Ahead(3*binary.MaxVarintLen64)), true
 	}
 	if err := r.Done(); err != nil {

@@ -39,6 +39,13 @@ type Config struct {
 	// error, and can go back to the former version. A snapshot before Close avoids that. A replica that was not closed starts
 	// only with its former number. See "Change Validate" in docs/groups.md.
 	ValidateVersion int
+
+	// LeaseGrace is the time that an owner gets for a renewal after an outage in which a lease should have ended. A lease gets
+	// at most its TTL, and only once between two renewals. The lock of a dead owner passes on so much later.
+	//
+	// The leader's value enters the log once all members have a value. Release 3 cannot read the log from then on. A negative value
+	// switches the grace off. The default, 0, keeps the value of the log, and a new log has no grace.
+	LeaseGrace time.Duration
 }
 
 // bounds are the part of a Config that travels in the log.
@@ -103,9 +110,10 @@ type state struct {
 	sequence uint64 // the number of the newest sequential key
 	history  history
 	leases   leases
-	bounds   bounds      // the limits from the log, or from this replica's Config until the log has limits
-	settled  bool        // the log has set the limits
-	upload   dump.Upload // the received part of a restore in progress
+	grace    time.Duration // Config.LeaseGrace, from the log
+	bounds   bounds        // the limits from the log, or from this replica's Config until the log has limits
+	settled  bool          // the log has set the limits
+	upload   dump.Upload   // the received part of a restore in progress
 }
 
 // New makes an empty Store. The error names the field of the Config.
@@ -185,10 +193,13 @@ func (s *Store) Settle() []byte {
 
 // CheckSettle refuses a command that sets other bounds than this Store has: see consensus.SettleChecker.
 func (s *Store) CheckSettle(command []byte) error {
-	if len(command) < 2 || command[1] != cmdSettle {
+	if len(command) < 2 || (command[1] != cmdSettle && command[1] != cmdGrace) {
 		return nil
 	}
-	if c, err := readCommand(command); err == nil && c.bounds != s.cfg.bounds() {
+	switch c, _ := readCommand(command); { // after an error the kind is 0
+	case c.kind == cmdGrace && (s.cfg.LeaseGrace == 0 || c.grace != s.cfg.grace()):
+		return fmt.Errorf("%w: the command sets the grace %v, but Config.LeaseGrace is %v", ErrInvalid, c.grace, s.cfg.LeaseGrace)
+	case c.kind == cmdSettle && c.bounds != s.cfg.bounds():
 		return fmt.Errorf("%w: the command sets the bounds %+v, but Config has %+v", ErrInvalid, c.bounds, s.cfg.bounds())
 	}
 	return nil
@@ -228,6 +239,8 @@ func (s *Store) execute(e *coterie.Entry, c *command, maxResultBytes int64) ([]b
 		if err := s.applyPiece(c.piece); err != nil {
 			return nil, err
 		}
+	case cmdGrace:
+		s.setGrace(c.grace)
 	case cmdSettle:
 		s.bounds, s.settled = c.bounds, true
 		s.trim()

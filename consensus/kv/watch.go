@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -90,16 +91,26 @@ func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
 		return
 	}
 	w.wait = w.client.longestWait()
+	progress, reports := ctx.Value(callopt.ProgressKey{}).(callopt.Progress)
+	if reports {
+		w.wait = 0
+	}
 	b := w.client.newPacer()
 	for {
 		asked, known := time.Now(), w.digest
 		events, err := w.next(ctx)
-		if err = b.pause(ctx, err, len(events) > 0 || w.digest != known || time.Since(asked) > w.wait/2); err != nil {
+		if err = b.pause(ctx, err, len(events) > 0 || w.digest != known || time.Since(asked) >= w.wait/2); err != nil {
 			yield(Event{}, err)
 			return
 		}
 		for _, e := range events {
 			if !yield(e, nil) {
+				return
+			}
+		}
+		if reports {
+			w.wait = progress.Every
+			if !progress.Report(w.from.revision) {
 				return
 			}
 		}

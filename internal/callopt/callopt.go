@@ -2,7 +2,10 @@
 // methods, and a context also passes through a user's wrapper of a replica. A replica may ignore each option.
 package callopt
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 type (
 	forwardKey struct{}
@@ -25,3 +28,13 @@ func ProbeOf(ctx context.Context) []byte {
 	query, _ := ctx.Value(probeKey{}).([]byte)
 	return query
 }
+
+// Progress asks a watch of package kv for its position: first at once, and then after each answer of the replica.
+type Progress struct {
+	Every time.Duration // the longest wait for an answer
+	// Report gets the next revision that may still have an event. It returns false to end the watch.
+	Report func(revision uint64) bool
+}
+
+// ProgressKey is the context key of a Progress.
+type ProgressKey struct{}
