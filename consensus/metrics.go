@@ -16,6 +16,9 @@ type DriverMetrics struct {
 	Failed        uint64             `help:"Proposals that were accepted and then ended with an error."`
 	CommitLatency *metrics.Histogram `help:"Time from a successful proposal until this node had applied it."`
 	Host          host.Metrics
+
+	SnapshotFailures uint64 `help:"Snapshots that could not be written. The log grows until one succeeds."`
+	SnapshotProblem  string `metric:"-"` // the error of the last snapshot; empty if it has succeeded
 }
 
 // meter measures the proposals of a Driver.
@@ -38,6 +41,7 @@ func (m *meter) end(began time.Duration, err error) {
 // DriverMetrics returns a snapshot. It does not wait for the Core, so it also answers while the disk hangs.
 func (d *driver) DriverMetrics() DriverMetrics {
 	m := DriverMetrics{Failed: d.meter.failed.Load(), CommitLatency: d.meter.latency.Snapshot(), Host: d.host.Metrics()}
+	m.SnapshotFailures, m.SnapshotProblem = d.run.SnapshotFailures()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := d.meter.now()

@@ -67,13 +67,14 @@ type Applier struct {
 	// Hold delays the next snapshot, because the Core has not taken the last one yet.
 	Hold bool
 
-	cfg     Config
-	runner  runner
-	threads *threads // the runner, unless it is a simulation
-	orphans []string // the snapshots that were there at the start, until the journal has named one
-	labels  []label  // the folder lacks them
-	keeper  keeper
-	ticker  ticker
+	cfg      Config
+	runner   runner
+	threads  *threads // the runner, unless it is a simulation
+	orphans  []string // the snapshots that were there at the start, until the journal has named one
+	labels   []label  // the folder lacks them
+	keeper   keeper
+	ticker   ticker
+	failures atomic.Pointer[snapshotFailures] // nil before the first snapshot
 
 	staleResults bool // the folder has the results of the last run
 

@@ -169,6 +169,7 @@ func (a *Applier) capture(done chan<- error) {
 	}
 	index := m.Index
 	a.save(k.writesStub(m.SnapshotDue()), func(file snap.File, err error) {
+		a.noteSnapshot(err)
 		answer := func() {
 			if asked {
 				done <- err
@@ -189,6 +190,7 @@ func (a *Applier) capture(done chan<- error) {
 func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
 	index := a.cfg.Machine.Index
 	a.save(false, func(file snap.File, err error) {
+		a.noteSnapshot(err)
 		if err == nil {
 			a.keeper.add(file.Name, index)
 			a.Expect(file)
@@ -237,4 +239,25 @@ func (a *Applier) newName(prefix string) string {
 			return name
 		}
 	}
+}
+
+type snapshotFailures struct {
+	count   uint64
+	problem string
+}
+
+// SnapshotFailures counts the snapshots that have failed. The problem is empty unless the last one has. Any goroutine may call it.
+func (a *Applier) SnapshotFailures() (count uint64, problem string) {
+	if f := a.failures.Load(); f != nil {
+		return f.count, f.problem
+	}
+	return 0, ""
+}
+
+func (a *Applier) noteSnapshot(err error) {
+	var f snapshotFailures
+	if f.count, _ = a.SnapshotFailures(); err != nil {
+		f = snapshotFailures{f.count + 1, err.Error()}
+	}
+	a.failures.Store(&f)
 }
