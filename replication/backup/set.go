@@ -93,3 +93,19 @@ func (s *Set) Info(ctx context.Context, id ID) (Info, error) {
 	info.OneMoment = len(moments) == 1
 	return info, nil
 }
+
+// Origin tells from which store the backup of a group comes, so that you can notice a replaced store before [Set.Prune].
+// The origin is that of the [View], or 0. The position grows with each change of one store; it is 0 if the Set cannot tell.
+// The error is a [*FileError], with [ErrForeign] if the backup lacks the group.
+func (s *Set) Origin(ctx context.Context, id ID, group string) (origin, position uint64, err error) {
+	m, err := s.readManifest(ctx, id)
+	if err != nil {
+		return 0, 0, err
+	}
+	c, ok := m.groups[group]
+	if !ok {
+		return 0, 0, &FileError{File: id.file(), Err: fmt.Errorf("%w: it lacks the group %q", ErrForeign, group)}
+	}
+	position, err = s.position(ctx, group, c)
+	return c.origin, position, err
+}
