@@ -1,20 +1,16 @@
 package embed
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/internal/dump"
-	"github.com/coterie-go/coterie/replication/backup"
 )
 
 // change is an act that only the leader can do.
@@ -197,44 +193,5 @@ func (n *Node) Compare(ctx context.Context) error {
 			return nil
 		}
 	}
-	return err
-}
-
-// Freeze implements [backup.Source]. The backup has keys, queues and Config.StateMachine at one moment.
-func (n *Node) Freeze(ctx context.Context) (view backup.View, err error) {
-	if _, err := n.keys.Status(ctx); err != nil { // it waits for a leader
-		return nil, err
-	}
-	return n.raft.Freeze(ctx)
-}
-
-// CheckRestore implements [backup.Checker]. It makes this node the leader.
-func (n *Node) CheckRestore(ctx context.Context, r io.Reader) error {
-	if err := n.takeOver(ctx); err != nil {
-		return err
-	}
-	var head bytes.Buffer
-	err := n.raft.CheckRestore(ctx, io.TeeReader(r, &head))
-	if err == nil { // in the log, a wrong header would stop every member
-		_, err = n.machine.readHeader(dump.Data(io.MultiReader(&head, r)))
-	}
-	return err
-}
-
-// Restore implements [backup.Target]. The cluster must have no key, lease or queue. This node becomes the leader first, so it must
-// be a voter. See [consensus.Driver.Restore] for the limits, and the package comment for a program that writes at its start.
-func (n *Node) Restore(ctx context.Context, r io.Reader, gap uint64) error {
-	var head bytes.Buffer
-	if err := n.CheckRestore(ctx, io.TeeReader(r, &head)); err != nil {
-		return err
-	}
-	return n.raft.Restore(ctx, io.MultiReader(&head, r), gap)
-}
-
-func (n *Node) takeOver(ctx context.Context) error {
-	if err := n.HandOver(ctx, n.cfg.ID); err != nil {
-		return err
-	}
-	_, err := n.keys.Status(ctx) // the former leader answers before this node has won
 	return err
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -15,6 +14,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
@@ -28,6 +29,10 @@ type call struct {
 	r     *http.Request
 	query url.Values
 	err   error
+
+	room  bodyRoom
+	holds *semaphore.Weighted // the part of room that has the body; may be nil
+	held  int64
 }
 
 func (c *call) require(ok bool, format string, args ...any) {
@@ -62,26 +67,6 @@ func (c *call) duration(name string) time.Duration {
 	d, err := time.ParseDuration(cmp.Or(c.query.Get(name), "0"))
 	c.require(err == nil && d >= 0 && d <= kv.MaxTTL, `%s is %q; want a duration such as "2s"`, name, c.query.Get(name))
 	return d
-}
-
-// Read reads the body. It fails if nothing arrives for stallTimeout.
-func (c *call) Read(b []byte) (int, error) {
-	control := http.NewResponseController(c.w)
-	_ = control.SetReadDeadline(time.Now().Add(stallTimeout)) // a wrapper of the writer may have no deadlines
-	n, err := c.r.Body.Read(b)
-	if err == nil || errors.Is(err, io.EOF) {
-		_ = control.SetReadDeadline(time.Time{})
-	}
-	return n, err
-}
-
-func (c *call) body() []byte {
-	body, err := io.ReadAll(http.MaxBytesReader(c.w, io.NopCloser(c), maxBodyBytes))
-	if _, large := errors.AsType[*http.MaxBytesError](err); large && c.err == nil {
-		c.err = fmt.Errorf("embed: the body is %w: the limit is %d bytes", coterie.ErrTooLarge, maxBodyBytes)
-	}
-	c.require(err == nil, "the body is incomplete: %v", err)
-	return body
 }
 
 // decode reads the body as one JSON value, and ignores the Content-Type. An empty body leaves v as it is.
@@ -164,16 +149,14 @@ func (c *call) limitWrite() {
 	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(stallTimeout))
 }
 
-// Write sends a piece of a stream at once.
+// unlimitWrite follows each piece of a stream. In HTTP/2 the deadline would end a quiet stream.
+func (c *call) unlimitWrite() { _ = http.NewResponseController(c.w).SetWriteDeadline(time.Time{}) }
+
+// Write writes a piece of a stream.
 func (c *call) Write(b []byte) (int, error) {
-	control := http.NewResponseController(c.w)
 	c.limitWrite()
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // in HTTP/2 it would end a quiet stream
-	n, err := c.w.Write(b)
-	if err == nil {
-		err = control.Flush()
-	}
-	return n, err
+	defer c.unlimitWrite()
+	return c.w.Write(b)
 }
 
 // blob is any bytes. In JSON it is a string if it is UTF-8, and else {"base64": "..."}.

@@ -54,8 +54,14 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	Keys *sealed.Keys
 
 	ElectionTimeout time.Duration // the silence after which a follower campaigns; default 1 s
-	KV              kv.Config     // the limits of the keys
+	KV              kv.Config     // the limits of the keys; a new cluster has a LeaseGrace of 5 s by default
 	Queues          mq.Config     // the limits of the queues
+	// IdempotencyBytes is the size of the table of Idempotency-Keys; default 64 MiB. The leader's value applies on all nodes, once
+	// no member runs release 3. 512 MiB hold 10,000 small writes a second.
+	IdempotencyBytes int64
+	// LogBytes is the least size of the log between two snapshots, and bounds the log in memory; default 64 MiB, from 1 MiB to 1 GiB.
+	// A smaller value saves disk space and memory, and costs more snapshots. docs/operations.md has the rule for sizing.
+	LogBytes int64
 
 	// StateMachine is a state machine of your own in the same log and backups; see [Node.StateMachine]. It may have the optional
 	// methods of package consensus, but an Advancer, Settler or Upgrader must be Restorable too. Every node must have it before
@@ -118,6 +124,8 @@ func (c Config) validate() error {
 	port := c.Transport == nil && (len(c.Peers) > 0 || c.Listen != "" || c.Listener != nil)
 	v.Refuse(c.Guard != nil && port && !files && c.TLS == nil, "Guard needs TLS, or else any caller of the port could pass for a node")
 	v.Refuse(c.MaxWaiting < 0, "MaxWaiting %d is negative", c.MaxWaiting)
+	v.Refuse(c.IdempotencyBytes < 0, "IdempotencyBytes %d is negative", c.IdempotencyBytes)
+	v.Refuse(c.LogBytes != 0 && (c.LogBytes < leastLogBytes || c.LogBytes > 1<<30), "LogBytes is %d; want 1 MiB to 1 GiB", c.LogBytes)
 	can := replica.Find(c.StateMachine)
 	v.Refuse((can.AdvanceSnapshot != nil || can.Settle != nil || can.Upgrade != nil) && can.Restorable == nil,
 		"StateMachine is a consensus.Advancer, Settler or Upgrader, and must be Restorable too, so that its backups can be restored")

@@ -74,8 +74,10 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 	if len(founders) == 0 {
 		return errors.New("embed: all peers are empty; set Config.Found to found a cluster, or check that their folders are mounted")
 	}
+	n.machine.founder.Store(!slices.ContainsFunc(ids, func(id coterie.NodeID) bool { return reports[id].Rules < secondRules }))
 	if founders[0] == n.cfg.ID { // several candidates would split the votes
 		if err := n.raft.Found(n.running); err != nil {
+			n.machine.founder.Store(false)
 			return fmt.Errorf("embed: %w; name all members in Config.Peers, or stop the nodes of a former cluster", err)
 		}
 	}

@@ -27,8 +27,7 @@ import (
 const (
 	defaultTimeout = 10 * time.Second // the time for a request, beside the time that it asks to wait
 	stallTimeout   = 30 * time.Second // for each read of a body, and each write of a stream
-	maxBodyBytes   = 4 << 20
-	maxGets        = 128 // the gets of one transaction; each get returns at least one value, of any size
+	maxGets        = 128              // the gets of one transaction; each get returns at least one value, of any size
 )
 
 // route is one pattern of an http.ServeMux.
@@ -46,6 +45,7 @@ const (
 	waits                      // it counts for Config.MaxWaiting, as a request with the parameter wait does
 	guarded                    // it obeys If-Match and If-None-Match
 	endless                    // it has no default time-out
+	hasBody                    // the body of this POST is data; in any other POST it has parameters
 )
 
 // Handler serves [Node.DataHandler] and [Node.AdminHandler] together. docs/http.md describes the routes.
@@ -82,6 +82,7 @@ func (n *Node) handler(routes []route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		if err := n.checkOrigin(r); err != nil {
+			n.traffic.count("", 0, err)
 			writeError(w, err)
 			return
 		}
@@ -113,9 +114,12 @@ func (n *Node) checkOrigin(r *http.Request) error {
 func (n *Node) serve(route route) http.HandlerFunc {
 	params := append(strings.Fields(route.params), "timeout")
 	return func(w http.ResponseWriter, r *http.Request) {
-		c := &call{w: w, r: r}
+		c, begun := &call{w: w, r: r, room: n.bodies}, time.Now()
 		if c.query, c.err = url.ParseQuery(r.URL.RawQuery); c.err != nil {
 			c.err = fmt.Errorf("%w: %w", errBadRequest, c.err)
+		}
+		if r.Method == http.MethodPost && route.traits&hasBody == 0 {
+			c.addBodyParams()
 		}
 		for _, name := range slices.Sorted(maps.Keys(c.query)) {
 			c.require(slices.Contains(params, name) && len(c.query[name]) == 1, "the parameter %q is unknown or repeated; this route has %v", name, params)
@@ -123,8 +127,13 @@ func (n *Node) serve(route route) http.HandlerFunc {
 		c.require(route.traits&guarded != 0 || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Header["If-Match"] == nil && r.Header["If-None-Match"] == nil,
 			"only the write of one key obeys If-Match and If-None-Match; use /v1/txn")
 		answer, err := n.run(route, c)
+		timed := route.pattern
+		if route.traits&endless != 0 || c.query.Has("wait") {
+			timed = ""
+		}
+		n.traffic.count(timed, time.Since(begun), err)
 		if c.limitWrite(); err != nil {
-			writeError(w, err)
+			c.refuse(err)
 		} else if answer != nil {
 			writeJSON(w, http.StatusOK, answer)
 		}
@@ -137,7 +146,16 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 	if route.traits&endless == 0 {
 		limit = cmp.Or(limit, defaultTimeout) + wait
 	}
-	ctx, err := n.admit(c.r, route.pattern)
+	ctx, lapse := context.WithCancelCause(c.r.Context())
+	defer lapse(nil)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(limit, kv.MaxTTL))
+	defer cancel()
+	if n.cfg.Guard != nil {
+		// The check of the token may ask an issuer. Neither a wait nor a stream lengthens its time.
+		timer := time.AfterFunc(cmp.Or(c.duration("timeout"), defaultTimeout), cancel)
+		ctx, err = n.admit(c.r.WithContext(ctx), route.pattern)
+		timer.Stop()
+	}
 	if err := cmp.Or(err, c.err); err != nil {
 		return nil, err
 	}
@@ -145,10 +163,7 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 		return nil, err
 	}
 	defer n.requests.Done()
-	ctx, lapse := context.WithCancelCause(ctx)
-	defer lapse(nil)
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(limit, kv.MaxTTL))
-	defer cancel()
+	defer c.keepRoom(0)
 	if route.traits&waits != 0 || wait > 0 {
 		defer n.waiting.Add(-1)
 		if n.waiting.Add(1) > int64(n.cfg.MaxWaiting) {
@@ -225,6 +240,18 @@ func describe(err error) (status int, _ errorJSON) {
 		}
 	}
 	return http.StatusInternalServerError, errorJSON{err.Error(), "internal"}
+}
+
+// refuse sends an error. An EventSource gives up at any status but 200, so it gets an error that may pass as an event.
+func (c *call) refuse(err error) {
+	status, _ := describe(err)
+	if !c.wantsEvents() || (status != http.StatusServiceUnavailable && status != http.StatusTooManyRequests) {
+		writeError(c.w, err)
+		return
+	}
+	f := watchStream{c: c}
+	f.setHeaders()
+	f.fail(err)
 }
 
 func writeError(w http.ResponseWriter, err error) {

@@ -47,6 +47,7 @@ func TestHTTPEveryRouteWorksOnAFollower(t *testing.T) {
 		assert.Equal(t, leader.cfg.ID, parsed[Overview](s.ok("GET /v1/admin/status", "")).Leader)
 		members := func() []Member { return parsed[Overview](s.ok("GET /v1/admin/members", "")).Members }
 		s.gives(`{"equal":true}`, "POST /v1/admin/compare", "")
+		s.ok("POST /v1/admin/compact", "")
 		s.ok("PUT /v1/admin/members/d?address=d:1", "")
 		s.ok("POST /v1/admin/members/d/move?address=d:2", "")
 		assert.Equal(t, Member{ID: "d", Address: "d:2", Role: "learner", Problem: "no answer"}, members()[3])

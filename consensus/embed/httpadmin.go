@@ -7,7 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
+	"maps"
 	"net/http"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/coterie-go/coterie"
@@ -33,8 +37,13 @@ func (n *Node) adminRoutes() []route {
 			defer cancel()
 			return object{}, n.UnsafeRecover(ctx, convert(words(c.query.Get("voters")), func(s string) coterie.NodeID { return coterie.NodeID(s) })...)
 		}},
+		{"POST /v1/admin/compact", "keep_history", 0, func(c *call) (any, error) {
+			keepHistory := c.flag("keep_history")
+			return act(c, func() error { return n.compact(c.ctx, keepHistory) })
+		}},
 		{"GET /v1/admin/backup", "", endless, n.backUp},
-		{"POST /v1/admin/restore", "gap", endless, func(c *call) (any, error) {
+		{"POST /v1/admin/restore", "gap", endless | hasBody, func(c *call) (any, error) {
+			defer c.discardBody()
 			gap := c.number("gap", 64)
 			c.require(gap > 0, "gap is required: the numbers of the cluster continue so far above those of the backup")
 			return act(c, func() error {
@@ -58,6 +67,7 @@ func (n *Node) backUp(c *call) (any, error) {
 		return nil, err
 	}
 	c.w.Header().Set("Content-Type", "application/octet-stream")
+	c.w.Header().Set("Coterie-Origin", fmt.Sprintf("%016x", view.(frozen).origin))
 	if _, err := view.Write(c.ctx, 0, c); cmp.Or(err, view.Close()) != nil {
 		panic(http.ErrAbortHandler) // the status has left, so only a broken connection tells the caller
 	}
@@ -69,8 +79,31 @@ var pageText string
 
 var pageTemplate = sync.OnceValue(func() *template.Template {
 	share := func(f Fill) float64 { return float64(f.Bytes) / float64(f.MaxBytes) }
-	return template.Must(template.New("").Funcs(template.FuncMap{"share": share}).Parse(pageText))
+	return template.Must(template.New("").Funcs(template.FuncMap{"share": share, "queueRows": queueRows}).Parse(pageText))
 })
+
+type queueRow struct {
+	Name  string
+	Depth int
+	Dead  string
+}
+
+// queueRows leaves out each default dead-letter queue while it is empty. The row of its queue has the count.
+func queueRows(depths map[string]int) (rows []queueRow) {
+	const suffix = ".dead"
+	for _, name := range slices.Sorted(maps.Keys(depths)) {
+		owner, dead := strings.CutSuffix(name, suffix)
+		if _, owned := depths[owner]; dead && owned && depths[name] == 0 {
+			continue
+		}
+		row := queueRow{name, depths[name], "–"}
+		if letters, ok := depths[name+suffix]; ok {
+			row.Dead = strconv.Itoa(letters)
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
 
 func (n *Node) page(c *call) (any, error) {
 	c.w.Header().Set("Content-Type", "text/html; charset=utf-8")

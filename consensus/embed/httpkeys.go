@@ -2,8 +2,6 @@ package embed
 
 import (
 	"cmp"
-	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
@@ -21,7 +19,7 @@ func (n *Node) keyRoutes() []route {
 		{"DELETE /v1/kv/{key...}", "", once | guarded, n.deleteKey},
 		{"GET /v1/kv", "key prefix from to revision limit keys_only", 0, n.getRange},
 		{"DELETE /v1/kv", "prefix from to all", once, n.deleteRange},
-		{"POST /v1/txn", "", once, n.transact},
+		{"POST /v1/txn", "", once | hasBody, n.transact},
 		{"GET /v1/watch", "key prefix from to revision", waits | endless, n.watch},
 		{"POST /v1/leases", "ttl", once, func(c *call) (any, error) {
 			ttl := c.duration("ttl")
@@ -122,11 +120,26 @@ func (n *Node) getKey(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	mod := strconv.FormatUint(res.KVs[0].Mod, 10)
+	c.w.Header().Set("ETag", `"`+mod+`"`)
+	if c.r.Header.Get("If-Match") != "" && !c.listsTag("If-Match", mod) {
+		return nil, fmt.Errorf("%w: the key was last written at revision %s", ErrCondition, mod)
+	}
+	if c.listsTag("If-None-Match", mod) || c.listsTag("If-None-Match", "W/"+mod) {
+		c.w.WriteHeader(http.StatusNotModified)
+		return nil, nil
+	}
 	c.w.Header().Set("Content-Type", "application/octet-stream")
-	c.w.Header().Set("ETag", `"`+strconv.FormatUint(res.KVs[0].Mod, 10)+`"`)
 	c.limitWrite()
 	_, _ = c.w.Write(res.KVs[0].Value) // the caller has left
 	return nil, nil
+}
+
+// listsTag reports whether a condition of RFC 9110, section 13.1, names an ETag or any value. The quotes may be missing.
+func (c *call) listsTag(header, tag string) bool {
+	return slices.ContainsFunc(words(strings.Join(c.r.Header[header], ",")), func(listed string) bool {
+		return listed == "*" || strings.ReplaceAll(listed, `"`, "") == tag
+	})
 }
 
 // writeKey does one operation under the conditions of the headers.
@@ -275,55 +288,4 @@ func (n *Node) transact(c *call) (any, error) {
 		Revision  uint64   `json:"revision"`
 		Succeeded bool     `json:"succeeded"`
 	}{convert(res.Published, toPublished), convert(res.Results, toResult), res.Revision, res.Succeeded}, err
-}
-
-// watch streams one line of JSON for each event. The position "7.2" stands after the first two events of revision 7.
-func (n *Node) watch(c *call) (any, error) {
-	first, second, _ := strings.Cut(cmp.Or(c.query.Get("revision"), "0"), ".")
-	span, from, skip := c.spanOfQuery(), c.parseNumber("revision", first, 64), c.parseNumber("revision", cmp.Or(second, "0"), 64)
-	c.require(from > 0 || skip == 0, "revision 0 stands for the next change, and has no events to skip")
-	if n.cfg.Guard != nil && c.err == nil { // before the status has left
-		_, c.err = n.cfg.Guard.Admit(c.ctx, MayReadKeys, span)
-	}
-	if c.err != nil {
-		return nil, c.err
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, defaultTimeout)
-	store, err := n.keys.Status(ctx)
-	cancel()
-	switch from = cmp.Or(from, store.Revision+1); {
-	case err != nil:
-		return nil, err
-	case from <= store.Oldest:
-		return nil, &kv.CompactedError{Asked: from, Oldest: store.Oldest}
-	case from > store.Revision+1:
-		return nil, fmt.Errorf("%w: asked for %d, the newest is %d; read the keys again", kv.ErrFuture, from, store.Revision)
-	}
-	c.w.Header().Set("Content-Type", "application/x-ndjson")
-	if c.r.Method == http.MethodHead {
-		return nil, nil
-	}
-	out := json.NewEncoder(c)
-	_ = out.Encode(object{"type": "begin", "resume": fmt.Sprintf("%d.%d", from, skip)}) // a caller that has left ends c.ctx
-	at, seen := from, uint64(0)
-	// On a node without a leader the watch ends, so that the caller goes to another node.
-	keys, _ := kv.NewClient(kv.ClientConfig{Replica: n.replica, LeaderTimeout: 5 * n.cfg.ElectionTimeout}) // the config is valid
-	for e, err := range keys.Watch(c.ctx, span, from) {
-		if err != nil {
-			_, fault := describe(cmp.Or(n.stopping(), c.lapsed(), err))
-			_ = out.Encode(object{"type": "error", "error": fault.Error, "code": fault.Code})
-			break
-		}
-		if e.Revision() != at {
-			at, seen, skip = e.Revision(), 0, 0
-		}
-		line := object{"type": "put", "kv": toKV(e.KV), "resume": fmt.Sprintf("%d.%d", at, seen+1)}
-		if e.Deleted() {
-			line["type"] = "delete"
-		}
-		if seen++; seen > skip && out.Encode(line) != nil {
-			break
-		}
-	}
-	return nil, nil
 }

@@ -17,7 +17,7 @@ func (n *Node) queueRoutes() []route {
 		{"PUT /v1/queues/{name}", "", once, n.declare},
 		{"GET /v1/queues/{name}", "", 0, n.inspect},
 		{"DELETE /v1/queues/{name}", "", once, func(c *call) (any, error) { return object{}, n.queues.Delete(c.ctx, name(c)) }},
-		{"POST /v1/topics/{topic}", "key id delay ttl priority", once, n.publish},
+		{"POST /v1/topics/{topic}", "key id delay ttl priority", once | hasBody, n.publish},
 		{"POST /v1/queues/{name}/take", "max wait", 0, n.take},
 		{"POST /v1/queues/{name}/{verb}/{token}", "after reason permanent", once, n.settle},
 		{"GET /v1/queues/{name}/messages", "after max", 0, n.peek},
@@ -151,7 +151,6 @@ func (n *Node) publish(c *call) (any, error) {
 
 func (n *Node) take(c *call) (any, error) {
 	take := mq.Take{Queue: c.r.PathValue("name"), Max: int(c.number("max", 30)), Wait: c.duration("wait")}
-	c.body() // the server notices a caller that leaves only after the end of the body
 	return reply(c, "messages", func() ([]object, error) {
 		deliveries, err := n.queues.Take(c.ctx, take)
 		if left := c.r.Context().Err(); left != nil && len(deliveries) > 0 {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -180,6 +181,14 @@ func (s *site) depth(queue string) int {
 type watchLine struct {
 	Type, Resume, Code string
 	KV                 shownKV
+	More               bool
+}
+
+// parseLine gives the resume in its short form.
+func parseLine(text string) watchLine {
+	line := parsed[watchLine](text)
+	line.Resume = regexp.MustCompile(`^\d+\.\d+`).FindString(line.Resume)
+	return line
 }
 
 // feed is an open watch.
@@ -194,18 +203,34 @@ func (s *site) watch(query string) *feed {
 	r := s.open("GET /v1/watch?"+query, "")
 	require.Equal(s.t, http.StatusOK, r.StatusCode, query)
 	f := &feed{Closer: r.Body, lines: bufio.NewReader(r.Body)}
-	first := f.next()
+	first := parseLine(must(f.lines.ReadString('\n')))
 	require.Equal(s.t, "begin", first.Type)
 	f.begin = first.Resume
 	return f
 }
 
-func (f *feed) next() watchLine { return parsed[watchLine](must(f.lines.ReadString('\n'))) }
+// next and rest skip the reports of progress.
+func (f *feed) next() watchLine {
+	for {
+		if line := parseLine(must(f.lines.ReadString('\n'))); line.Type != "begin" {
+			return line
+		}
+	}
+}
 
 // rest reads the lines up to the end of the stream.
 func (f *feed) rest() (lines []watchLine) {
-	for line := range strings.Lines(string(must(io.ReadAll(f.lines)))) {
-		lines = append(lines, parsed[watchLine](line))
+	for text := range strings.Lines(string(must(io.ReadAll(f.lines)))) {
+		if line := parseLine(text); line.Type != "begin" {
+			lines = append(lines, line)
+		}
 	}
 	return lines
+}
+
+// await reads the next change in the background, because the pipe of a site has no room for the reports of progress.
+func (f *feed) await() <-chan watchLine {
+	line := make(chan watchLine, 1)
+	go func() { line <- f.next() }()
+	return line
 }

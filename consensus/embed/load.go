@@ -69,6 +69,9 @@ func (c *Config) addFlags(f *flag.FlagSet) {
 	f.IntVar(&c.KV.HistorySize, "kv-history-size", c.KV.HistorySize, "the revisions that are kept for watches; default 10000")
 	f.Func("kv-history-bytes", "the `size` of these revisions; default 64MiB", sizeInto(&c.KV.HistoryBytes))
 	f.Func("queues-max-bytes", "the `size` of all messages; default 1GiB", sizeInto(&c.Queues.MaxBytes))
+	f.DurationVar(&c.KV.LeaseGrace, "kv-lease-grace", c.KV.LeaseGrace, "the time for a renewal after an outage; -1s is none; default 5s in a new cluster")
+	f.Func("idempotency-bytes", "the `size` of the table of Idempotency-Keys; default 64MiB", sizeInto(&c.IdempotencyBytes))
+	f.Func("raft-log-bytes", "the least `size` of the log between two snapshots; default 64MiB", sizeInto(&c.LogBytes))
 	f.IntVar(&c.MaxWaiting, "max-waiting", c.MaxWaiting, "watches and long polls over HTTP at a time; default 10000")
 	f.Func("hosts", "the `names` under which a proxy passes plain HTTP to the loopback, as a,b", func(s string) error {
 		c.Hosts = words(s)
@@ -113,10 +116,18 @@ func sizeInto(size *int64) func(string) error {
 // service whose name begins with coterie.
 var otherVariables = regexp.MustCompile(`^COTERIE_(URL|TOKEN|SOAK|SEED|(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_.+)?))$`)
 
+var serviceVariable = regexp.MustCompile(`^(.+?_)(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_.+)?)$`)
+
+// isServiceLink reports whether Kubernetes has set a variable for a Service. The program may have a flag of the same name.
+func isServiceLink(name string) bool {
+	parts := serviceVariable.FindStringSubmatch(name)
+	return parts != nil && os.Getenv(parts[1]+"SERVICE_HOST") != "" && strings.Contains(os.Getenv(parts[1]+"PORT"), "://")
+}
+
 func environment() map[string]any {
 	values := map[string]any{}
 	for _, pair := range os.Environ() { // a file of variables may have Windows line ends
-		if name, value, _ := strings.Cut(strings.TrimSpace(pair), "="); strings.HasPrefix(name, "COTERIE_") && value != "" {
+		if name, value, _ := strings.Cut(strings.TrimSpace(pair), "="); strings.HasPrefix(name, "COTERIE_") && value != "" && !isServiceLink(name) {
 			values[name] = strings.TrimSpace(value)
 		}
 	}

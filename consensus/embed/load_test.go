@@ -142,3 +142,14 @@ func FuzzConfigJSON(f *testing.F) {
 		}
 	})
 }
+
+func TestVariablesOfAServiceSetNoFlag(t *testing.T) {
+	t.Setenv("COTERIE_SERVICE_HOST", "192.0.2.1")
+	for value, want := range map[string]int{"tcp://192.0.2.1:8080": 1, "2": 2} {
+		t.Setenv("COTERIE_PORT", value)
+		flags := flag.NewFlagSet("", flag.ContinueOnError)
+		port := flags.Int("port", 1, "")
+		must(LoadConfig(flags, nil))
+		require.Equal(t, want, *port)
+	}
+}

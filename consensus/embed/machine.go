@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -22,6 +23,7 @@ const (
 	kindEach                   // commands of the three parts, each with its length
 	kindOnce                   // the digest of an Idempotency-Key | a command of the first three kinds
 	kindCustom                 // a command or query of Config.StateMachine
+	kindRules                  // the settings of the second rules
 )
 
 // maxResultBytes bounds the result of a transaction, so that it fits a connection and leaves room in the table of sessions. It is
@@ -32,9 +34,15 @@ const maxResultBytes = 3 << 20
 type machine struct {
 	keys   *kv.Store
 	queues *mq.Store
-	parts  [kindCustom + 1]part // by kind; empty for the kinds that have no state machine
-	used   bool                 // Config.StateMachine has had a command. Until then no snapshot has it, so it can be added later.
+	parts  [kindRules + 1]part // by kind; empty for the kinds that have no state machine
+	used   bool                // Config.StateMachine has had a command. Until then no snapshot has it, so it can be added later.
 	once   onceTable
+	origin atomic.Uint64 // see settings; 0 under the first rules
+
+	// These fields are not replicated.
+	wanted     settings
+	founder    atomic.Bool // this node has seen that all peers are empty, and know the second rules
+	firstGrace []byte
 }
 
 type part struct {
@@ -49,7 +57,7 @@ func newMachine(cfg Config) (*machine, error) {
 		return nil, err
 	}
 	queues.SkipFirstRules() // no version of this package has only these rules, and the switch would wait for all members
-	m := &machine{keys: keys, queues: queues}
+	m := &machine{keys: keys, queues: queues, wanted: settingsOf(cfg), firstGrace: firstGrace(cfg.KV)}
 	for kind, sm := range map[byte]coterie.StateMachine{kindKeys: keys, kindQueues: queues, kindCustom: cfg.StateMachine} {
 		m.parts[kind] = part{sm, replica.Find(sm)}
 	}
@@ -66,9 +74,9 @@ func (m *machine) active() []*part {
 
 // split takes a command or a query apart. A node without Config.StateMachine treats kindCustom as a newer format.
 func (m *machine) split(b []byte) (kind byte, first, rest []byte, err error) {
-	r, newest := wire.NewReader(b), kindCustom
-	if m.parts[kindCustom].StateMachine == nil {
-		newest--
+	r, newest := wire.NewReader(b), kindRules
+	if m.parts[kindCustom].StateMachine == nil && len(b) > 0 && b[0] == kindCustom {
+		newest = kindOnce
 	}
 	if kind, err = r.Format(newest, "embed command, or one that needs Config.StateMachine,"); err != nil {
 		return 0, nil, nil, err
@@ -123,7 +131,7 @@ func (m *machine) CheckCommand(command []byte) error {
 // Apply gives a command to its part, and a tick to each part that has deadlines.
 func (m *machine) Apply(e coterie.Entry) []byte {
 	if len(e.Command) > 0 {
-		answer, _ := m.execute(e, e.Command)
+		answer, _ := m.execute(e, e.Command, maxResultBytes)
 		return answer
 	}
 	for _, p := range m.active() {
@@ -134,51 +142,61 @@ func (m *machine) Apply(e coterie.Entry) []byte {
 	return nil
 }
 
-// execute applies a command at the place of an entry. It reports a refusal only for kindCommit.
-func (m *machine) execute(e coterie.Entry, command []byte) (answer []byte, refused bool) {
+// execute applies a command at the place of an entry. It reports a refusal only for kindCommit, whose result may have resultBytes.
+func (m *machine) execute(e coterie.Entry, command []byte, resultBytes int64) (answer []byte, refusal error) {
 	kind, first, rest, err := m.split(command)
 	if newer, ok := errors.AsType[*coterie.FormatError](err); ok {
 		panic(newer) // the driver stops this node before it differs from the others
 	}
 	switch {
 	case err != nil:
-		return nil, true
+		return nil, err
+	case kind == kindRules:
+		m.applyRules(rest)
+		return nil, nil
 	case kind == kindCommit:
-		return m.commit(e, first, rest)
+		return m.commit(e, first, rest, resultBytes)
 	case kind == kindEach:
 		for _, command := range listed(rest) {
-			m.execute(e, command)
+			_, _ = m.execute(e, command, resultBytes) // nobody waits for these answers
 		}
-		return nil, false
+		return nil, nil
 	case kind == kindOnce:
-		return m.once.apply(onceKey(first), rest, e.Time, func() ([]byte, bool) { return m.execute(e, rest) }), false
+		return m.once.apply(onceKey(first), rest, e.Time, func(room int64) ([]byte, error) { return m.execute(e, rest, room) }), nil
 	}
 	m.used = m.used || kind == kindCustom
 	if e.Command = rest; kind == kindKeys {
-		return m.keys.ApplyWithin(e, maxResultBytes), false
+		return m.keys.ApplyWithin(e, maxResultBytes), nil
 	}
-	return m.parts[kind].Apply(e), false
+	return m.parts[kind].Apply(e), nil
 }
 
+var errBatchRefused = errors.New("embed: the queues have refused the batch")
+
 // commit applies the transaction only if the batch is sure to pass, and the batch only if the transaction has succeeded.
-func (m *machine) commit(e coterie.Entry, txn, batch []byte) (answer []byte, refused bool) {
+func (m *machine) commit(e coterie.Entry, txn, batch []byte, resultBytes int64) (answer []byte, refusal error) {
 	var outcome []byte
-	refused = true
+	refusal = errBatchRefused
 	transact := func() bool {
 		e := e
 		e.Command = txn
 		before := m.keys.View().Revision()
-		outcome = m.keys.ApplyWithin(e, maxResultBytes)
+		outcome = m.keys.ApplyWithin(e, resultBytes)
 		result, err := kv.ReadTxnResult(outcome)
-		refused = err != nil || !result.Succeeded && result.Revision == before
+		refusal = err
+		// The first rules notice an else only if it writes.
+		ranElse := result.Revision != before || (m.upgraded() && len(result.Results) > 0)
+		if err == nil && !result.Succeeded && !ranElse {
+			refusal = ErrCondition
+		}
 		return err == nil && result.Succeeded
 	}
 	if e.Command = batch; len(batch) == 0 {
 		transact()
-		return wire.AppendBytes(nil, outcome), refused
+		return wire.AppendBytes(nil, outcome), refusal
 	}
 	receipt := m.queues.ApplyIf(e, transact)
-	return append(wire.AppendBytes(make([]byte, 0, len(outcome)+len(receipt)+3), outcome), receipt...), refused
+	return append(wire.AppendBytes(make([]byte, 0, len(outcome)+len(receipt)+3), outcome), receipt...), refusal
 }
 
 // Query asks one part.
@@ -206,42 +224,12 @@ func (m *machine) Deadline() (earliest time.Time) {
 	return earliest
 }
 
-// each joins one command of each part into a command of kindEach. It returns nil if no part has a command.
-func (m *machine) each(method func(replica.Methods) func() []byte) (all []byte) {
-	for kind, p := range m.parts {
-		if f := method(p.can); f != nil {
-			if command := f(); command != nil {
-				all = wire.AppendBytes(all, append([]byte{byte(kind)}, command...))
-			}
-		}
-	}
-	if all == nil {
-		return nil
-	}
-	return append([]byte{kindEach}, all...)
-}
-
-// Settle implements consensus.Settler.
-func (m *machine) Settle() []byte {
-	return m.each(func(can replica.Methods) func() []byte { return can.Settle })
-}
-
-// Upgrade implements consensus.Upgrader.
-func (m *machine) Upgrade() []byte {
-	return m.each(func(can replica.Methods) func() []byte { return can.Upgrade })
-}
-
 // ClockAhead is the method of the queues.
 func (m *machine) ClockAhead(by time.Duration) []byte {
 	if command := m.queues.ClockAhead(by); command != nil {
 		return append([]byte{kindQueues}, command...)
 	}
 	return nil
-}
-
-// Rules returns one number for the rules of all parts. Nodes only compare it.
-func (m *machine) Rules() int {
-	return m.parts[kindQueues].can.Rules + 100*m.parts[kindKeys].can.Rules + 10_000*m.parts[kindCustom].can.Rules
 }
 
 // MachineKind implements consensus.Kinded.

@@ -153,7 +153,7 @@ func TestIdempotencyKeysAreBounded(t *testing.T) {
 	var table onceTable
 	begun, runs := time.Unix(1_800_000_000, 0), 0
 	apply := func(key byte, command string, after time.Duration) byte {
-		return table.apply(onceKey{key}, []byte(command), begun.Add(after), func() ([]byte, bool) { runs++; return make([]byte, onceBytes/4), false })[0]
+		return table.apply(onceKey{key}, []byte(command), begun.Add(after), func(int64) ([]byte, error) { runs++; return make([]byte, onceBytes/4), nil })[0]
 	}
 	for key := range byte(4) {
 		require.Equal(t, onceAnswered, apply(key, "put", 0))
@@ -239,7 +239,7 @@ func TestSnapshotOfManyChunks(t *testing.T) {
 
 func TestUnknownCommandStopsTheMachine(t *testing.T) {
 	m := must(newMachine(Config{}))
-	for _, command := range [][]byte{{kindCustom}, {kindCustom + 1}, {kindEach, 1, kindCustom}} {
+	for _, command := range [][]byte{{kindCustom}, {kindRules + 1}, {kindEach, 1, kindCustom}} {
 		require.ErrorAs(t, m.CheckCommand(command), new(*coterie.FormatError))
 		require.Panics(t, func() { m.Apply(coterie.Entry{Command: command}) })
 	}

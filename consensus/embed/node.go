@@ -57,6 +57,8 @@ type Node struct {
 	forming  atomic.Pointer[error] // why this node has no cluster yet
 	compared atomic.Pointer[comparison]
 	waiting  atomic.Int64 // watches and long polls over HTTP
+	bodies   bodyRoom
+	traffic  traffic
 
 	running  context.Context // ends when Shutdown begins
 	stop     context.CancelFunc
@@ -69,7 +71,7 @@ type Node struct {
 // Start starts a node, or restarts one from its folder. It does not wait for other nodes: calls wait until there is a leader,
 // and [Node.Ready] says why there is none. Call Shutdown when you are done.
 func Start(cfg Config) (*Node, error) {
-	n := &Node{cfg: cfg.withDefaults()}
+	n := &Node{cfg: cfg.withDefaults(), bodies: newBodyRoom()}
 	n.cfg.Peers, n.stopped = maps.Clone(n.cfg.Peers), sync.OnceValue(n.shutdown)
 	n.running, n.stop = context.WithCancel(context.Background())
 	if cfg.Listener != nil {
@@ -116,6 +118,9 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	port, err := n.openNetwork(max(rc.MaxCommandBytes, rc.MaxMessageBytes, rc.SnapshotChunkBytes))
+	if err == nil && cfg.LogBytes != 0 {
+		err = n.openJournal(&rc)
+	}
 	if err == nil && cfg.Keys != nil {
 		err = n.seal(&rc)
 	}
@@ -144,7 +149,8 @@ func (n *Node) open() (err error) {
 		metrics.Add(&n.metrics, "raft", nil, n.raft.Metrics), metrics.Add(&n.metrics, "driver", nil, n.raft.DriverMetrics),
 		metrics.Add(&n.metrics, "kv", nil, n.machine.keys.Metrics), metrics.Add(&n.metrics, "mq", nil, n.machine.queues.Metrics),
 		metrics.Add(&n.metrics, "rpc", nil, n.server.Metrics), metrics.Add(&n.metrics, "mux", nil, n.mux.Metrics),
-		metrics.Add(&n.metrics, "embed", nil, n.Metrics), metrics.Runtime(&n.metrics))
+		metrics.Add(&n.metrics, "embed", nil, n.Metrics), metrics.Add(&n.metrics, "embed_http", nil, n.traffic.snapshot),
+		metrics.Add(&n.metrics, "embed_tls", nil, n.tlsMetrics), metrics.Runtime(&n.metrics))
 }
 
 // advise adds the next step to an error about the folder.
@@ -166,6 +172,7 @@ func (n *Node) raftConfig() raft.Config {
 	rc := raft.Config{
 		ID: n.cfg.ID, Voters: n.cfg.Peers, Join: true, Dir: n.cfg.Dir, StateMachine: n.machine, Log: n.cfg.Log,
 		ElectionTimeout: n.cfg.ElectionTimeout, MaxCommandBytes: maxCommandBytes,
+		MaxLogBytes: int(n.cfg.LogBytes), TrailingBytes: int(n.cfg.LogBytes / 4), Driver: consensus.Config{SnapshotBytes: n.cfg.LogBytes},
 	}
 	if n.cfg.Listener != nil { // the Raft node opens no port, but compares this address with its log
 		rc.Listen = n.cfg.Listener.Addr().String()
@@ -255,17 +262,6 @@ func (n *Node) TLS() *transport.Identity { return n.cfg.TLS }
 
 // MetricsSet returns the set that /metrics serves. Add your own sources to it.
 func (n *Node) MetricsSet() *metrics.Set { return &n.metrics }
-
-// Metrics describes the part of a node that its other sources in [Node.MetricsSet] do not cover.
-type Metrics struct {
-	HasLeader bool  `help:"It is 1 while this node knows a leader."`
-	Waiting   int64 `help:"Watches and long polls that are open over HTTP."`
-}
-
-// Metrics returns a snapshot.
-func (n *Node) Metrics() Metrics {
-	return Metrics{HasLeader: n.raft.Status().Leader != "", Waiting: n.waiting.Load()}
-}
 
 // Done is closed when the node has stopped, by Shutdown or by a fault such as a failed disk. Shutdown then returns the fault.
 func (n *Node) Done() <-chan struct{} { return n.raft.Done() }

@@ -1,10 +1,12 @@
 package embed
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -16,7 +18,8 @@ import (
 const (
 	onceLongest  = 24 * time.Hour  // an answer is dropped after this time
 	onceShortest = 5 * time.Minute // an answer stays for this time, even if the table is full
-	onceBytes    = 64 << 20        // the size of the table
+	onceBytes    = 64 << 20        // the size of the table under the first rules, and by default
+	onceLarge    = 1 << 10         // under the second rules, longer answers leave a quarter of the table to the others
 	onceOverhead = 128             // bytes that an answer counts beside its length
 )
 
@@ -29,7 +32,7 @@ const (
 
 var (
 	errKeyReused = errors.New("embed: the Idempotency-Key belongs to another request; give each request a key of its own")
-	errKeysFull  = errors.New("embed: the table of Idempotency-Keys is full; try again later, or send no key")
+	errKeysFull  = errors.New("embed: the table of Idempotency-Keys is full; try again later, send no key, or raise Config.IdempotencyBytes")
 )
 
 // onceKey is the start of the SHA-256 of an Idempotency-Key.
@@ -47,41 +50,83 @@ type onceRecord struct {
 type onceTable struct {
 	records []*onceRecord // the oldest first; a snapshot shares the slice
 	byKey   map[onceKey]*onceRecord
-	bytes   int
+	large   int64 // the bytes of the large answers
+
+	// Any goroutine may read these fields.
+	limit    atomic.Int64 // the size in the log; 0 under the first rules
+	bytes    atomic.Int64
+	refusals atomic.Uint64 // not replicated
 }
 
+func (t *onceTable) maxBytes() int64 { return cmp.Or(t.limit.Load(), onceBytes) }
+
+func (t *onceTable) full() bool { return t.bytes.Load() >= t.maxBytes() }
+
+// crowded reports whether the table takes only small answers.
+func (t *onceTable) crowded() bool { return t.limit.Load() > 0 && t.large >= t.maxBytes()/4*3 }
+
 // apply returns the stored answer of a key, or runs the command. If run reports a refusal, nothing is stored.
-func (t *onceTable) apply(key onceKey, command []byte, now time.Time, run func() (answer []byte, refused bool)) []byte {
-	for len(t.records) > 0 {
-		oldest := t.records[0]
-		if age := now.Sub(time.Unix(0, oldest.at)); age < onceShortest || age < onceLongest && t.bytes < onceBytes {
-			break
-		}
-		delete(t.byKey, oldest.key)
-		t.records, t.bytes = t.records[1:], t.bytes-len(oldest.answer)-onceOverhead
-	}
+func (t *onceTable) apply(key onceKey, command []byte, now time.Time, run func(resultBytes int64) (answer []byte, refusal error)) []byte {
+	t.dropOld(now)
 	hash := xxhash.Sum64(command)
 	switch known := t.byKey[key]; {
 	case known != nil && known.command == hash:
 		return known.answer
 	case known != nil:
 		return []byte{onceReused}
-	case t.bytes >= onceBytes:
-		return []byte{onceFull}
+	case t.full():
+		return t.refuse()
 	}
-	answer, refused := run()
+	resultBytes := int64(maxResultBytes)
+	if t.crowded() {
+		resultBytes = onceLarge
+	}
+	answer, refusal := run(resultBytes)
+	if t.crowded() && errors.Is(refusal, coterie.ErrTooLarge) {
+		return t.refuse()
+	}
 	answer = append([]byte{onceAnswered}, answer...)
-	if !refused {
+	if refusal == nil {
 		t.add(&onceRecord{key, hash, now.UnixNano(), answer})
 	}
 	return answer
+}
+
+func (t *onceTable) refuse() []byte {
+	t.refusals.Add(1)
+	return []byte{onceFull}
+}
+
+func (t *onceTable) dropOld(now time.Time) {
+	for len(t.records) > 0 {
+		oldest, lifetime := t.records[0], onceLongest
+		if t.full() || t.crowded() {
+			lifetime = onceShortest
+		}
+		if now.Sub(time.Unix(0, oldest.at)) < lifetime {
+			return
+		}
+		delete(t.byKey, oldest.key)
+		t.records = t.records[1:]
+		t.count(oldest, -1)
+	}
 }
 
 func (t *onceTable) add(r *onceRecord) {
 	if t.byKey == nil {
 		t.byKey = map[onceKey]*onceRecord{}
 	}
-	t.records, t.byKey[r.key], t.bytes = append(t.records, r), r, t.bytes+len(r.answer)+onceOverhead
+	t.records = append(t.records, r)
+	t.byKey[r.key] = r
+	t.count(r, +1)
+}
+
+func (t *onceTable) count(r *onceRecord, sign int64) {
+	bytes := sign * int64(len(r.answer)+onceOverhead)
+	t.bytes.Add(bytes)
+	if len(r.answer) > onceLarge {
+		t.large += bytes
+	}
 }
 
 type onceContext struct{}

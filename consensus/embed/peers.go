@@ -17,8 +17,9 @@ import (
 
 // Nodes call these methods of each other, on channelPeers. Requests and answers are JSON, so a later version can add fields.
 const (
-	methodReport = "report" // question, answered by a report
-	methodChange = "change" // question with a change
+	methodReport  = "report"  // question, answered by a report
+	methodChange  = "change"  // question with a change
+	methodCompact = "compact" // question; the node takes a snapshot
 )
 
 // question is the request of a node to another node.
@@ -37,6 +38,8 @@ type report struct {
 	Applied    uint64
 	Problem    string // why the node cannot serve
 	Comparison comparison
+	Rules      int // the newest rules that it knows; 0 for release 3
+	Warnings   []string
 }
 
 // foreign reports whether the node belongs to another cluster than the given one.
@@ -82,6 +85,12 @@ func (n *Node) servePeers() *peers {
 		}
 		return "", encodeError(n.changeFor(ctx, rpc.Peer(ctx), q.Change))
 	})
+	rpc.Handle(p.server, methodCompact, func(ctx context.Context, _ question) (string, error) {
+		if _, member := n.raft.Metrics().Members.Find(rpc.Peer(ctx)); !member {
+			return "", rpc.ErrForbidden
+		}
+		return "", n.shortenLog(ctx)
+	})
 	p.endpoint = rpc.NewEndpoint(channel, p.server)
 	return p
 }
@@ -92,7 +101,7 @@ func (n *Node) report(ctx context.Context) (report, error) {
 	found := len(n.cfg.Peers) == 1 && (m.Leader != "" || m.DiskLost)
 	r := report{
 		Empty: m.LastIndex == 0 && !found, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)),
-		Cluster: m.Members.Identity, Applied: n.raft.Status().Applied,
+		Cluster: m.Members.Identity, Applied: n.raft.Status().Applied, Rules: secondRules, Warnings: n.warnings(),
 	}
 	for _, member := range m.Members.Members {
 		r.Members = append(r.Members, member.ID)
@@ -130,7 +139,7 @@ func (p *peers) Close() error { return errors.Join(p.endpoint.Close(), p.server.
 
 func ask[Answer any](ctx context.Context, n *Node, to coterie.NodeID, method string, c change) (answer Answer, err error) {
 	semantics := rpc.AtLeastOnce
-	if method == methodChange {
+	if method != methodReport {
 		semantics = rpc.AtMostOnce
 	}
 	client, err := rpc.NewClient(rpc.ClientConfig{Endpoint: n.peers.endpoint, ID: n.cfg.ID, Peer: to, Options: rpc.Options{Semantics: semantics}})

@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/replication/wal"
@@ -21,11 +19,8 @@ func (n *Node) seal(rc *raft.Config) (err error) {
 	if rc.Dir == "" && (rc.Journal == nil || rc.Snapshots == nil) {
 		return errors.New("embed: Config.Keys needs Config.Dir")
 	}
-	if rc.Journal == nil {
-		if rc.Journal, err = wal.Open(wal.Config{Dir: filepath.Join(rc.Dir, "log"), Owner: rc.ID, Log: rc.Log}); err != nil {
-			return err
-		}
-		n.own = append(n.own, rc.Journal)
+	if err := n.openJournal(rc); err != nil {
+		return err
 	}
 	if rc.Snapshots == nil {
 		if rc.Snapshots, err = wal.OpenSnapshots(filepath.Join(rc.Dir, "snapshots")); err != nil {
@@ -59,18 +54,5 @@ func (n *Node) Reseal(ctx context.Context) error {
 	if n.journal == nil {
 		return errNoKeys
 	}
-	err := n.raft.Snapshot(ctx)
-	for try := 0; errors.Is(err, coterie.ErrOverloaded) && pauses.Wait(ctx, try) == nil; try++ { // another snapshot is being written
-		err = n.raft.Snapshot(ctx)
-	}
-	if err == nil {
-		_, err = n.keys.Txn(ctx, kv.Txn{}) // the next record of the journal confirms the release of the old records
-	}
-	if err == nil {
-		_, err = n.keys.Status(ctx) // a follower has that record afterwards
-	}
-	if err != nil {
-		return err
-	}
-	return n.snapshots.Reseal(ctx)
+	return n.shortenLog(ctx)
 }

@@ -14,14 +14,19 @@ import (
 
 // A snapshot is: format | whether Config.StateMachine follows | the onceTable | keys | queues | Config.StateMachine.
 // Each of the last four is a section. A section is a row of chunks, each after its length of 4 bytes. An empty chunk ends it.
+// Under the second rules the format is 2, and their settings stand before the first section.
 const (
-	snapshotFormat = 1
+	snapshotFormat = 2
 	chunkBytes     = 64 << 10
 )
 
 // Snapshot freezes all parts at one entry.
 func (m *machine) Snapshot() (func(io.Writer) error, error) {
-	header := wire.AppendBool([]byte{snapshotFormat}, m.used)
+	header := wire.AppendBool([]byte{1}, m.used)
+	if m.upgraded() {
+		header[0] = 2
+		header = settings{m.origin.Load(), m.once.limit.Load()}.append(header)
+	}
 	sections := []func(io.Writer) error{m.once.snapshot()}
 	for _, p := range m.active() {
 		write, err := p.Snapshot()
@@ -46,32 +51,46 @@ func (m *machine) Snapshot() (func(io.Writer) error, error) {
 	}, nil
 }
 
-// readHeader reports whether a snapshot has Config.StateMachine. It refuses a snapshot that this machine cannot take. Any goroutine
-// may call it.
-func (m *machine) readHeader(from io.Reader) (used bool, err error) {
-	header := make([]byte, 2)
-	_, err = io.ReadFull(from, header)
-	r := wire.NewReader(header)
-	_, format := r.Format(snapshotFormat, "embed snapshot")
-	used = r.Bool()
-	if err = cmp.Or(err, format, r.Done()); err != nil {
-		return false, fmt.Errorf("embed: snapshot: %w", err)
-	}
-	if used && m.parts[kindCustom].StateMachine == nil {
-		err = fmt.Errorf("embed: the data %w: it needs a Config.StateMachine, and this node has none; run the program that has it", backup.ErrForeign)
-	}
-	return used, err
+type snapshotHeader struct {
+	used     bool // the snapshot has Config.StateMachine
+	settings      // zero under the first rules
 }
 
-// Restore replaces the state of all parts. A backup without Config.StateMachine leaves that part as it is.
+// readHeader refuses a snapshot that this machine cannot take. Any goroutine may call it.
+func (m *machine) readHeader(from io.Reader) (h snapshotHeader, err error) {
+	b := make([]byte, settingsBytes)
+	_, err = io.ReadFull(from, b[:2])
+	r := wire.NewReader(b[:2])
+	format, newer := r.Format(snapshotFormat, "embed snapshot")
+	h.used = r.Bool()
+	if err = cmp.Or(err, newer, r.Done()); err == nil && format == 2 {
+		if _, err = io.ReadFull(from, b); err == nil {
+			h.settings, err = readSettings(b)
+		}
+	}
+	if err != nil {
+		return h, fmt.Errorf("embed: snapshot: %w", err)
+	}
+	if h.used && m.parts[kindCustom].StateMachine == nil {
+		err = fmt.Errorf("embed: the data %w: it needs a Config.StateMachine, and this node has none; run the program that has it", backup.ErrForeign)
+	}
+	return h, err
+}
+
+// Restore replaces the state of all parts. A backup without Config.StateMachine leaves that part as it is, and a backup
+// of the first rules leaves the rules.
 func (m *machine) Restore(from io.Reader) error {
 	in := bufio.NewReader(from)
-	used, err := m.readHeader(in)
+	h, err := m.readHeader(in)
 	if err != nil {
 		return err
 	}
 	sections := []func(io.Reader) error{m.once.restore, m.keys.Restore, m.queues.Restore}
-	if used {
+	if h.origin != 0 {
+		m.origin.Store(h.origin)
+		m.once.limit.Store(h.onceBytes)
+	}
+	if h.used {
 		m.used, sections = true, append(sections, m.parts[kindCustom].Restore)
 	}
 	for _, restore := range sections {
@@ -149,7 +168,8 @@ func (t *onceTable) snapshot() func(io.Writer) error {
 }
 
 func (t *onceTable) restore(from io.Reader) error {
-	*t = onceTable{}
+	t.records, t.byKey, t.large = nil, nil, 0
+	t.bytes.Store(0)
 	in := wire.NewStream(nil, from)
 	for in.More() && in.Err() == nil {
 		r := new(onceRecord)

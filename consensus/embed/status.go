@@ -20,7 +20,8 @@ type Overview struct {
 	Keys     int            `json:"keys"`
 	KV       Fill           `json:"kv"`
 	Queues   Fill           `json:"queues"`
-	Depths   map[string]int `json:"depths"` // the messages of each queue
+	Depths   map[string]int `json:"depths"`             // the messages of each queue
+	Warnings []string       `json:"warnings,omitempty"` // trouble of any member, and stores that are nearly full
 }
 
 // Member describes a member of the cluster.
@@ -81,6 +82,17 @@ func (n *Node) Overview(ctx context.Context) Overview {
 			entry.Role = "leader"
 		}
 		o.Members = append(o.Members, entry)
+		for _, warning := range append(reports[member.ID].Warnings, entry.Problem) {
+			if warning != "" && warning != o.Problem {
+				o.Warnings = append(o.Warnings, fmt.Sprintf("node %s: %s", member.ID, warning))
+			}
+		}
+	}
+	if keys.Fill > warnAtFill {
+		o.Warnings = append(o.Warnings, fmt.Sprintf("the keys take %v; delete some, or raise the limit", o.KV))
+	}
+	if queues.Fill > warnAtFill {
+		o.Warnings = append(o.Warnings, fmt.Sprintf("the queues take %v; work them off, or raise the limit", o.Queues))
 	}
 	return o
 }

@@ -67,6 +67,7 @@ type Result struct {
 // The batch is checked first, so a full queue or a stale delivery is the error even if a condition does not hold. A message
 // that the queues drop as a duplicate does not stop the transaction: use a condition to make a Commit safe to repeat.
 func (s *stores) Commit(ctx context.Context, txn kv.Txn, batch mq.Batch) (res Result, err error) {
+	hasElse := len(txn.Else) > 0 // a later use of txn would keep its values in memory while the command waits
 	first, err := txn.Command()
 	var second []byte
 	if err == nil && batch.Len() > 0 {
@@ -85,7 +86,7 @@ func (s *stores) Commit(ctx context.Context, txn kv.Txn, batch mq.Batch) (res Re
 			return Result{}, err
 		}
 	}
-	if res.TxnResult, err = kv.ReadTxnResult(first); err == nil && !res.Succeeded && len(txn.Else) == 0 {
+	if res.TxnResult, err = kv.ReadTxnResult(first); err == nil && !res.Succeeded && !hasElse {
 		err = ErrCondition
 	}
 	return res, err

@@ -1,0 +1,184 @@
+package embed
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/coterie-go/coterie"
+)
+
+const (
+	maxBodyBytes   = 4 << 20
+	smallBodyBytes = 64 << 10
+	// roomBytes bounds the small bodies in flight, and the large ones. A body takes several times its size until it is applied.
+	roomBytes = 16 << 20
+)
+
+// bodyRoom bounds the memory of the requests in flight. A large body waits unread. A small body takes its room only when it has
+// arrived, so no slow upload blocks it.
+type bodyRoom struct{ small, large *semaphore.Weighted }
+
+func newBodyRoom() bodyRoom {
+	return bodyRoom{semaphore.NewWeighted(roomBytes), semaphore.NewWeighted(roomBytes)}
+}
+
+var (
+	errNoRoom    = fmt.Errorf("embed: other requests have filled the room for bodies until the timeout; try again later: %w", coterie.ErrOverloaded)
+	errLargeBody = fmt.Errorf("embed: the body is %w: the limit is %d bytes", coterie.ErrTooLarge, maxBodyBytes)
+)
+
+func (c *call) reserve(room *semaphore.Weighted, bytes int64) error {
+	if !room.TryAcquire(bytes) && room.Acquire(c.ctx, bytes) != nil {
+		return errNoRoom
+	}
+	c.holds = room
+	c.held = bytes
+	return nil
+}
+
+// keepRoom gives back all but some bytes of the room of the call.
+func (c *call) keepRoom(bytes int64) {
+	if c.held > bytes {
+		c.holds.Release(c.held - bytes)
+		c.held = bytes
+	}
+}
+
+// Read reads the body. It fails if nothing arrives for stallTimeout. A call that holds room must also keep its own deadline.
+func (c *call) Read(b []byte) (int, error) {
+	control, end := http.NewResponseController(c.w), time.Now().Add(stallTimeout)
+	if c.held > 0 {
+		if err := c.ctx.Err(); err != nil {
+			return 0, err
+		}
+		if deadline, _ := c.ctx.Deadline(); deadline.Before(end) {
+			end = deadline
+		}
+	}
+	_ = control.SetReadDeadline(end) // a wrapper of the writer may have no deadlines
+	n, err := c.r.Body.Read(b)
+	if err == nil || errors.Is(err, io.EOF) {
+		_ = control.SetReadDeadline(time.Time{})
+	}
+	return n, err
+}
+
+// body returns the whole body, and holds its room until the call ends.
+func (c *call) body() []byte {
+	body, err := c.readBody()
+	if errors.Is(err, errNoRoom) || errors.Is(err, errLargeBody) {
+		c.keepRoom(0)
+		c.discardBody()
+	}
+	c.err = cmp.Or(c.err, err)
+	return body
+}
+
+func (c *call) readBody() (body []byte, err error) {
+	length := c.r.ContentLength
+	if length > maxBodyBytes {
+		return nil, errLargeBody
+	}
+	if length <= smallBodyBytes { // or unknown
+		if body, err = c.readUpTo(nil, smallBodyBytes); err != nil {
+			return nil, err
+		}
+		if len(body) <= smallBodyBytes {
+			return body, c.reserve(c.room.small, int64(len(body)))
+		}
+		length = maxBodyBytes
+	}
+	// In HTTP/2 the unread bodies would fill the window of their connection, and stop the requests that have room.
+	waitsUnread := c.r.ProtoMajor < 2
+	if waitsUnread {
+		if err := c.reserve(c.room.large, length); err != nil {
+			return nil, err
+		}
+	}
+	switch body, err = c.readUpTo(body, maxBodyBytes); {
+	case err != nil:
+		return nil, err
+	case len(body) > maxBodyBytes:
+		return nil, errLargeBody
+	case !waitsUnread:
+		return body, c.reserve(c.room.large, int64(len(body)))
+	}
+	c.keepRoom(int64(len(body)))
+	return body, nil
+}
+
+// readUpTo appends the body to its begun part. The result exceeds the limit by one byte if the body is longer.
+func (c *call) readUpTo(begun []byte, limit int) ([]byte, error) {
+	body := bytes.NewBuffer(begun)
+	body.Grow(int(min(max(c.r.ContentLength, 0), int64(limit))) + bytes.MinRead)
+	_, err := body.ReadFrom(io.LimitReader(c, int64(limit+1-len(begun))))
+	switch {
+	case err == nil:
+		return body.Bytes(), nil
+	case c.held > 0 && (c.ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded)):
+		return nil, fmt.Errorf("embed: the body has not arrived in time; give a slow upload a longer timeout: %w", context.DeadlineExceeded)
+	}
+	return nil, fmt.Errorf("%w: the body is incomplete: %s", errBadRequest, err.Error())
+}
+
+// discardBody reads a refused body for a moment. Many clients see the answer only after their upload, and else a broken connection.
+func (c *call) discardBody() {
+	control := http.NewResponseController(c.w)
+	if c.r.Header.Get("Expect") != "" || control.SetReadDeadline(time.Now().Add(farewell)) != nil {
+		return
+	}
+	if _, err := io.Copy(io.Discard, c.r.Body); err == nil {
+		_ = control.SetReadDeadline(time.Time{})
+	}
+}
+
+// addBodyParams adds the parameters in the body of a POST to those of the query. The body is a JSON object or a form.
+// The server also notices a caller that leaves only after the end of the body.
+func (c *call) addBodyParams() {
+	if c.r.Body == nil {
+		return
+	}
+	body, err := c.readUpTo(nil, smallBodyBytes)
+	c.err = cmp.Or(c.err, err)
+	c.require(len(body) <= smallBodyBytes, "the parameters in the body have over %d bytes", smallBodyBytes)
+	params, err := parseParams(bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff"))))
+	c.require(err == nil, "the body is neither a JSON object nor a form with parameters: %v", err)
+	for name, values := range params {
+		if !slices.Equal(c.query[name], values) {
+			c.query[name] = append(c.query[name], values...)
+		}
+	}
+}
+
+func parseParams(body []byte) (url.Values, error) {
+	if slices.Contains([]string{"null", "[]", `""`}, string(body)) { // some clients encode a missing body so
+		return nil, nil
+	}
+	if !bytes.HasPrefix(body, []byte("{")) {
+		return url.ParseQuery(string(body))
+	}
+	var fields object
+	err, params := decodeStrictly(body, &fields), url.Values{}
+	for name, value := range fields {
+		switch value.(type) {
+		case nil:
+		case string, bool, json.Number:
+			params.Set(name, fmt.Sprint(value))
+		default:
+			err = fmt.Errorf("%.40q is no string, number or switch", name)
+		}
+	}
+	return params, err
+}

@@ -1,0 +1,97 @@
+package embed
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/transport/rpc/access"
+)
+
+func TestSlowUploadsHoldOnlyTheRoomOfLargeBodies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := singleSite(t, nil)
+		for _, length := range []int{maxBodyBytes, smallBodyBytes} {
+			for range roomBytes / length {
+				s.raw(fmt.Sprintf("PUT /v1/kv/slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\nx", length))
+			}
+		}
+		synctest.Wait()
+		s.ok("PUT /v1/kv/small?timeout=1s", "x")
+		large := strings.Repeat("x", 2*smallBodyBytes)
+		require.Contains(t, s.fails(429, "PUT /v1/kv/large?timeout=1s", large), "room for bodies")
+		s.ok("PUT /v1/kv/large", large) // the slow uploads end at their own deadlines
+		time.Sleep(3 * stallTimeout)    // package http lingers at a connection with an unread body
+	})
+}
+
+func TestBodyOfUnknownLengthGivesItsRoomBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := singleSite(t, nil)
+		s.ok("PUT /v1/kv/a", "x")
+		for size, status := range map[int]int{0: 200, smallBodyBytes: 200, smallBodyBytes + 1: 200, maxBodyBytes + 1: 413} {
+			for _, protocol := range []int{1, 2} {
+				w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPut, "/v1/kv/a", bytes.NewReader(make([]byte, size)))
+				r.ContentLength, r.ProtoMajor = -1, protocol
+				node.Handler().ServeHTTP(w, r)
+				require.Equal(t, status, w.Code)
+				require.Equal(t, status == 200, len(must(node.KV().Get(soon(t), "a")).Value) == size)
+			}
+		}
+		require.True(t, node.bodies.small.TryAcquire(roomBytes) && node.bodies.large.TryAcquire(roomBytes))
+	})
+}
+
+func TestParametersInTheBodyOfAPost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := singleSite(t, nil)
+		s.ok("PUT /v1/queues/q", "")
+		for _, body := range []string{`{"permanent": true}`, "permanent=true&reason=x"} {
+			s.ok("POST /v1/topics/q", "job")
+			s.ok("POST /v1/queues/q/retry/"+s.token("q"), body)
+		}
+		require.Equal(t, 2, s.depth("q.dead"))
+		for _, body := range []string{"", "{}", " null\n", `{"max": 1, "wait": null}`} {
+			s.ok("POST /v1/queues/q/take?max=1", body)
+		}
+		for _, body := range []string{`{"max": 2}`, `{"other": 1}`, `{"max": [1]}`, "{", "%"} {
+			s.fails(400, "POST /v1/queues/q/take?max=1", body)
+		}
+	})
+}
+
+// RFC 9110, sections 13.1.1 and 13.1.2.
+func TestConditionalGet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := singleSite(t, nil)
+		s.ok("PUT /v1/kv/a", "x")
+		for tags, want := range map[string][2]int{`"1"`: {200, 304}, `"7", "1"`: {200, 304}, "*": {200, 304}, `W/"1"`: {412, 304}, `"11"`: {412, 200}} {
+			require.Equal(t, want, [2]int{s.do("GET /v1/kv/a", "", "If-Match", tags).status, s.do("GET /v1/kv/a", "", "If-None-Match", tags).status}, tags)
+		}
+	})
+}
+
+func TestTimeoutCoversTheCheckOfAToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		silentIssuer := func(ctx context.Context, _ string) (access.Caller, error) {
+			<-ctx.Done()
+			return access.Caller{}, ctx.Err()
+		}
+		s, _ := singleSite(t, func(cfg *Config) {
+			cfg.Guard = must(access.New(access.Config{Verify: silentIssuer, Policy: must(access.NewPolicy())}))
+		})
+		for request, want := range map[string]time.Duration{"GET /v1/kv/a?timeout=2s": 2 * time.Second, "GET /v1/watch": defaultTimeout} {
+			begun := time.Now()
+			s.fails(429, request, "", "Authorization", "Bearer x")
+			require.Equal(t, want, time.Since(begun))
+		}
+	})
+}

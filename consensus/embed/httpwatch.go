@@ -1,0 +1,206 @@
+package embed
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/callopt"
+)
+
+// progressEvery is the longest wait for a change. A quiet watch then repeats its line of the type begin.
+const progressEvery = 5 * time.Second
+
+// position is the field resume of a watch. "7.2" stands after the first two events of revision 7. Under the second rules the
+// identity of the cluster follows, because another cluster has other events there.
+type position struct{ revision, events, cluster uint64 }
+
+func (p position) String() string {
+	if p.cluster == 0 {
+		return fmt.Sprintf("%d.%d", p.revision, p.events)
+	}
+	return fmt.Sprintf("%d.%d.%016x", p.revision, p.events, p.cluster)
+}
+
+// position returns the start of a watch, and whether it comes from an earlier watch. A browser repeats its first URL, so the header wins.
+func (c *call) position() (p position, resumed bool) {
+	text := cmp.Or(c.r.Header.Get("Last-Event-ID"), c.query.Get("revision"), "0")
+	revision, rest, resumed := strings.Cut(text, ".")
+	events, cluster, _ := strings.Cut(rest, ".")
+	p.revision = c.parseNumber("revision", revision, 64)
+	p.events = c.parseNumber("revision", cmp.Or(events, "0"), 64)
+	if strings.Contains(rest, ".") {
+		p.cluster, _ = strconv.ParseUint(cluster, 16, 64) // it is 0 after an error
+		c.require(len(cluster) == 16 && p.cluster != 0, "revision is %q; want a number, or the resume of a watch", text)
+	}
+	c.require(p.revision > 0 || p.events == 0, "revision 0 stands for the next change, and has no events to skip")
+	return p, resumed
+}
+
+func (n *Node) watch(c *call) (any, error) {
+	span := c.spanOfQuery()
+	from, resumed := c.position()
+	if n.cfg.Guard != nil && c.err == nil {
+		_, c.err = n.cfg.Guard.Admit(c.ctx, MayReadKeys, span)
+	}
+	if c.err != nil {
+		return nil, c.err
+	}
+	from, err := n.checkPosition(c.ctx, from, resumed)
+	if err != nil {
+		return nil, err
+	}
+	f := &watchStream{c: c, from: from, at: position{revision: from.revision, cluster: from.cluster}}
+	if c.r.Method == http.MethodHead {
+		f.setHeaders()
+		return nil, nil
+	}
+	// On a node without a leader the watch ends, so that the caller goes to another node.
+	keys, _ := kv.NewClient(kv.ClientConfig{Replica: n.replica, LeaderTimeout: 5 * n.cfg.ElectionTimeout}) // the config is valid
+	ctx := context.WithValue(c.ctx, callopt.ProgressKey{}, callopt.Progress{Every: progressEvery, Report: f.endBatch})
+	for e, err := range keys.Watch(ctx, span, from.revision) {
+		switch {
+		case err == nil:
+			f.add(e)
+		case f.flushed.IsZero():
+			return nil, err
+		default:
+			f.fail(cmp.Or(n.stopping(), c.lapsed(), err))
+		}
+	}
+	return nil, nil
+}
+
+// checkPosition returns the position as this cluster names it.
+func (n *Node) checkPosition(ctx context.Context, p position, resumed bool) (position, error) {
+	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
+	defer cancel()
+	store, err := n.keys.Status(ctx)
+	if err != nil {
+		return p, err
+	}
+	m, err := n.look(ctx)
+	p.revision = cmp.Or(p.revision, store.Revision+1)
+	switch {
+	case err != nil:
+		return p, err
+	case p.cluster != 0 && p.cluster != m.Members.Identity:
+		return p, fmt.Errorf("embed: the position belongs to the cluster %016x, and this is %016x; read the keys again%.0w",
+			p.cluster, m.Members.Identity, kv.ErrCompacted)
+	case p.revision <= store.Oldest && !resumed: // a watch may resume before the history if its own keys have not changed
+		return p, &kv.CompactedError{Asked: p.revision, Oldest: store.Oldest}
+	case p.revision > store.Revision+1:
+		return p, fmt.Errorf("%w: asked for %d, the newest is %d; read the keys again", kv.ErrFuture, p.revision, store.Revision)
+	}
+	if n.machine.upgraded() { // release 3 refuses the longer form
+		p.cluster = m.Members.Identity
+	}
+	return p, nil
+}
+
+// watchStream writes the answer to a watch, as lines of JSON or as server-sent events.
+type watchStream struct {
+	c        *call
+	from, at position
+	held     object    // the newest change; it waits until it is known whether its revision goes on
+	flushed  time.Time // zero until the status has left
+	err      error     // the caller has left
+}
+
+const eventStream = "text/event-stream"
+
+func (c *call) wantsEvents() bool {
+	return c.r.URL.Path == "/v1/watch" && strings.HasPrefix(strings.ToLower(c.r.Header.Get("Accept")), eventStream)
+}
+
+func (f *watchStream) setHeaders() {
+	h := f.c.w.Header()
+	h.Set("Content-Type", "application/x-ndjson")
+	if f.c.wantsEvents() {
+		h.Set("Content-Type", eventStream)
+	}
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Accel-Buffering", "no") // nginx would hold the lines back
+}
+
+func (f *watchStream) begin() {
+	if f.flushed.IsZero() {
+		f.setHeaders()
+		f.write(object{"type": "begin", "resume": f.from.String()})
+		_ = f.flush() // see endBatch
+	}
+}
+
+func (f *watchStream) add(e kv.Event) {
+	f.begin()
+	f.release(e.Revision())
+	f.at.events++
+	if f.at.revision == f.from.revision && f.at.events <= f.from.events {
+		return
+	}
+	f.held = object{"type": "put", "kv": toKV(e.KV), "resume": f.at.String()}
+	if e.Deleted() {
+		f.held["type"] = "delete"
+	}
+}
+
+// release takes the revision with which the watch goes on, and writes the held change.
+func (f *watchStream) release(next uint64) {
+	if f.held != nil {
+		f.held["more"] = next == f.at.revision
+		f.write(f.held)
+		f.held = nil
+	}
+	if next != f.at.revision {
+		f.at = position{revision: next, cluster: f.at.cluster}
+	}
+}
+
+// endBatch reports whether the watch goes on. Behind a wrapper that cannot flush it ends, because only the end delivers the lines.
+func (f *watchStream) endBatch(next uint64) bool {
+	f.begin()
+	quiet := f.held == nil
+	f.release(next)
+	if quiet {
+		if time.Since(f.flushed) < progressEvery/2 {
+			return f.err == nil
+		}
+		resume := f.at
+		if resume.revision == f.from.revision {
+			resume.events = max(resume.events, f.from.events)
+		}
+		f.write(object{"type": "begin", "resume": resume.String()})
+	}
+	return f.err == nil && f.flush() == nil
+}
+
+func (f *watchStream) fail(err error) {
+	_, fault := describe(err)
+	f.write(object{"type": "error", "error": fault.Error, "code": fault.Code})
+}
+
+func (f *watchStream) write(line object) {
+	text, _ := json.Marshal(line) // these types have no errors, and JSON escapes each line break
+	if f.c.wantsEvents() {
+		text = fmt.Appendf(nil, "data: %s\n", text)
+		if resume, ok := line["resume"]; ok {
+			text = fmt.Appendf(text, "id: %s\n", resume)
+		}
+	}
+	if f.err == nil {
+		_, f.err = f.c.Write(append(text, '\n'))
+	}
+}
+
+func (f *watchStream) flush() error {
+	f.flushed = time.Now()
+	f.c.limitWrite()
+	defer f.c.unlimitWrite()
+	return http.NewResponseController(f.c.w).Flush()
+}

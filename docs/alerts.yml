@@ -1,0 +1,58 @@
+# Alert rules for Prometheus. They expect the job name "coterie".
+groups:
+  - name: coterie
+    rules:
+      - alert: CoterieMemberDown
+        expr: up{job="coterie"} == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} does not answer. Start or replace it."}
+      - alert: CoterieNoLeader
+        expr: embed_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} knows no leader. Run coterie status."}
+      - alert: CoterieDiskLost
+        expr: raft_disk_lost == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has not caught up on its new disk. Run coterie status."}
+      - alert: CoterieSnapshotsFail
+        expr: increase(driver_snapshot_failures_total[10m]) > 0
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} cannot write snapshots. Check its disk."}
+      - alert: CoterieDiskTooSmall
+        expr: (embed_disk_free_bytes >= 0) < embed_disk_needed_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} may fill its disk. Enlarge it, or run coterie compact."}
+      - alert: CoterieDiskSlow
+        expr: histogram_quantile(0.99, rate(driver_host_sync_latency_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} syncs slowly. Check its disk."}
+      - alert: CoterieKeysNearlyFull
+        expr: kv_fill > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} is nearly full. Delete keys, or raise -kv-max-bytes."}
+      - alert: CoterieQueuesNearlyFull
+        expr: mq_fill > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} is nearly full. Work the queues off, or raise -queues-max-bytes."}
+      - alert: CoterieIdempotencyKeysFull
+        expr: increase(embed_idempotency_refusals_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} refuses Idempotency-Keys. Raise -idempotency-bytes."}
+      - alert: CoterieCertificateEnds
+        expr: embed_tls_left_seconds < 14 * 86400
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} needs a new certificate for {{ $labels.subject }}."}
+      - alert: CoterieRequestsFail
+        expr: >-
+          sum without (code) (rate(embed_http_requests_total{code=~"internal|unavailable|unknown_outcome|overloaded|full"}[5m]))
+          > 0.05 * sum without (code) (rate(embed_http_requests_total[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} fails over 5% of its requests. Run coterie health."}
