@@ -3,8 +3,12 @@ package main
 import (
 	"bytes"
 	"cmp"
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -24,6 +28,7 @@ type client struct {
 	*run
 	http    *http.Client
 	urls    []string // the first one is tried first
+	picked  bool     // see pick
 	json    bool
 	timeout time.Duration
 }
@@ -41,13 +46,17 @@ func (r *run) connect() (*client, error) {
 		return nil, err
 	}
 	link, scheme := &http.Transport{DialContext: (&net.Dialer{Timeout: 3 * time.Second}).DialContext, TLSHandshakeTimeout: 5 * time.Second}, "http://"
+	link.DisableKeepAlives = true // a write on a connection that the node has just closed would have an unknown outcome
 	if *cert+*key+*roots != "" {
-		identity, err := transport.LoadIdentity(*cert, *key, *roots)
+		identity, err := clientIdentity(*cert, *key, *roots)
 		if err != nil {
-			return nil, r.usage(fmt.Errorf("%w; give all of -cert-file, -key-file and -roots-file", err))
+			return nil, r.usage(fmt.Errorf("%w; give all of -cert-file, -key-file and -roots-file, or only -roots-file", err))
 		}
 		scheme = "https://"
-		link.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{identity.Certificate}, RootCAs: identity.Roots}
+		link.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: identity.Roots}
+		if *cert != "" {
+			link.TLSClientConfig.Certificates = []tls.Certificate{identity.Certificate}
+		}
 		link.TLSClientConfig.VerifyConnection = identity.ServerTLS().VerifyConnection // it checks the revocation lists
 	}
 	c.http = &http.Client{Transport: link, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
@@ -60,61 +69,40 @@ func (r *run) connect() (*client, error) {
 	return c, nil
 }
 
-// patience sets how long the client waits for the head of an answer. 0 is for ever.
-func (c *client) patience(d time.Duration) {
-	c.http.Transport.(*http.Transport).ResponseHeaderTimeout = d
-}
-
-// open makes a request. It goes on to the next node as long as it is sure that the request has had no effect.
-func (c *client) open(method, path string, query url.Values, body func() io.Reader) (_ io.ReadCloser, err error) {
-	for range c.urls {
-		request, failure := http.NewRequestWithContext(c.ctx, method, c.urls[0]+path+"?"+query.Encode(), body())
-		if failure != nil {
-			return nil, c.usage(failure)
-		}
-		if token := strings.TrimSpace(os.Getenv("COTERIE_TOKEN")); token != "" { // a flag would show in the list of processes
-			request.Header.Set("Authorization", "Bearer "+token)
-		}
-		response, failure := c.http.Do(request)
-		if failure == nil && response.StatusCode == http.StatusOK {
-			return response.Body, nil
-		}
-		if failure == nil {
-			if err = errors.Join(err, refusal(response)); response.StatusCode != http.StatusServiceUnavailable {
-				return nil, err
-			}
-		} else if method != http.MethodGet && !unsent(failure) {
-			return nil, fault{failure.Error(), "unknown_outcome"}.err()
-		} else {
-			err = errors.Join(err, fmt.Errorf("%w; check that the node runs, and -url and the certificates", failure))
-		}
-		c.urls = append(c.urls[1:], c.urls[0])
+// clientIdentity also loads the roots alone. Only an Identity checks their revocation lists, so it gets a certificate that nobody sees.
+func clientIdentity(certFile, keyFile, rootsFile string) (*transport.Identity, error) {
+	if certFile+keyFile != "" {
+		return transport.LoadIdentity(certFile, keyFile, rootsFile)
 	}
-	return nil, err
+	roots, err := os.ReadFile(rootsFile)
+	if err != nil {
+		return nil, err
+	}
+	public, private, _ := ed25519.GenerateKey(nil) // ParseIdentity would report a failure of these calls
+	key, _ := x509.MarshalPKCS8PrivateKey(private)
+	cert, _ := x509.CreateCertificate(rand.Reader, new(x509.Certificate), new(x509.Certificate), public, private)
+	encode := func(kind string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}) }
+	return transport.ParseIdentity(encode("CERTIFICATE", cert), encode("PRIVATE KEY", key), roots)
 }
 
-// unsent reports whether a request has failed before a node could read it.
-func unsent(err error) bool {
-	op, ok := errors.AsType[*net.OpError](err)
-	_, distrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	return ok && (op.Op == "dial" || op.Op == "remote error") || distrusted || errors.Is(err, transport.ErrRevoked) || errors.Is(err, http.ErrSchemeMismatch)
+// obeysKey reports whether a route has "once" in docs/http.md. The path still has its {}.
+func obeysKey(method, path string) bool {
+	ignores := strings.HasPrefix(path, "/v1/admin/") || strings.HasSuffix(path, "/take") || strings.HasSuffix(path, "/redrive")
+	return method != http.MethodGet && !ignores
 }
 
 type fault struct{ Error, Code string }
 
-func refusal(response *http.Response) error {
-	defer func() { _ = response.Body.Close() }()
-	text, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10))
-	var f fault
+// refusal reads an error. The fault has no code unless a node has sent it.
+func refusal(response *http.Response, body io.Reader) (f fault, _ error) {
+	text, _ := io.ReadAll(io.LimitReader(body, 64<<10))
 	if json.Unmarshal(text, &f) != nil || f.Error == "" {
-		f.Error = fmt.Sprintf("%s answers %s: %.200q; check -url and the certificates", response.Request.URL.Host, response.Status, bytes.TrimSpace(text))
-		if response.StatusCode >= http.StatusInternalServerError && response.StatusCode != http.StatusServiceUnavailable {
-			f.Code = "unknown_outcome" // a proxy has lost the answer
-		}
-	} else if f.Code == "conflict" {
-		return conflictError{errors.New(f.Error + afterConflict[response.Request.URL.Path])}
+		f = fault{Error: fmt.Sprintf("%s answers %s: %.200q; check -url and the certificates", response.Request.URL.Host, response.Status, bytes.TrimSpace(text))}
 	}
-	return f.err()
+	if f.Code == "conflict" {
+		return f, conflictError{errors.New(f.Error + afterConflict[response.Request.URL.Path])}
+	}
+	return f, f.err()
 }
 
 // conflictError is a refusal that has changed nothing. It tells a backup.Set that no restore has happened.
@@ -132,35 +120,25 @@ func (f fault) err() error {
 	switch f.Code {
 	case "not_found":
 		return exitError{exitMissing, errors.New(f.Error)}
-	case "unknown_outcome":
-		return exitError{exitUnknown, errors.New(f.Error + "; the change may have happened, so check coterie status and read the state before you repeat it")}
 	case "unauthenticated":
 		return errors.New(f.Error + "; put a valid token into COTERIE_TOKEN")
-	case "unavailable":
-		return errors.New(f.Error + "; nothing was changed; check coterie status")
 	}
 	return errors.New(f.Error)
 }
 
 // fetch makes a short request, and returns its whole answer.
-func (c *client) fetch(method, path string, query url.Values, body []byte) ([]byte, error) {
-	wait, _ := time.ParseDuration(query.Get("wait"))
-	query.Set("timeout", c.timeout.String())
-	c.patience(c.timeout + wait + 3*time.Second)
-	answer, err := c.open(method, path, query, func() io.Reader { return bytes.NewReader(body) })
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = answer.Close() }()
-	if body, err = io.ReadAll(answer); err != nil && method != http.MethodGet {
-		err = fault{err.Error(), "unknown_outcome"}.err()
-	}
-	return body, err
+func (c *client) fetch(r request) (answer []byte, err error) {
+	wait, _ := time.ParseDuration(r.query.Get("wait"))
+	r.query.Set("timeout", c.timeout.String())
+	r.silence = c.timeout + wait + slack
+	r.whole = &answer
+	_, err = c.do(r)
+	return answer, err
 }
 
 // read makes a GET, and decodes its answer.
 func (c *client) read(path string, query url.Values, v any) (raw []byte, err error) {
-	if raw, err = c.fetch(http.MethodGet, path, query, nil); err == nil {
+	if raw, err = c.fetch(request{method: http.MethodGet, path: path, query: query}); err == nil {
 		if err = json.Unmarshal(raw, v); err != nil {
 			err = fmt.Errorf("the answer is not from coterie: %w; check -url", err)
 		}
@@ -200,7 +178,7 @@ func (c *client) request(route string, query url.Values) (err error) {
 		body = []byte(words[0])
 	}
 	if err == nil {
-		body, err = c.fetch(parts[0], path, query, body)
+		body, err = c.fetch(request{method: parts[0], path: path, query: query, body: body, once: obeysKey(parts[0], parts[1])})
 	}
 	if err != nil {
 		return err

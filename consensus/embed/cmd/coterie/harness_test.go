@@ -124,7 +124,8 @@ func freeAddress(t *testing.T) string {
 type node struct {
 	t                   *testing.T
 	id, dir, peer, http string
-	process             bool     // it runs in a process of its own
+	process             bool // it runs in a process of its own
+	pid                 int
 	flags               []string // for serve
 	client              []string // flags for the other commands
 	log                 output
@@ -186,6 +187,7 @@ func (n *node) serve(flags ...string) {
 	_, err = cmd.StdinPipe()
 	require.NoError(n.t, err)
 	require.NoError(n.t, cmd.Start())
+	n.pid = cmd.Process.Pid
 	n.end = func(s os.Signal) int {
 		cmd.Process.Signal(s)
 		cmd.Wait()

@@ -32,6 +32,7 @@ func commands() []command {
 		{"certs", "NAME[=HOST,...]...", "make an authority, and certificates for nodes and clients", certs},
 		{"inspect", "DIR", "read the folder of a stopped node, and change nothing", inspect},
 		{"status", "", "show the members, the leader and the stores", status},
+		{"health", "", "fail if a member is silent, or has a warning", health},
 		{"member list", "", "show the members", status},
 		{"member add", "ID ADDRESS", "add a node; it votes once it has caught up", plain("PUT /v1/admin/members/{}?address={}")},
 		{"member remove", "ID", "take a node out of the cluster", plain("DELETE /v1/admin/members/{}")},
@@ -53,8 +54,11 @@ func commands() []command {
 		{"queue purge", "NAME", "remove all messages of a queue", plain("POST /v1/queues/{}/purge")},
 		{"queue delete", "NAME", "remove a queue with its messages", plain("DELETE /v1/queues/{}")},
 		{"backup", "DIR", "add a backup of the cluster to a folder, and verify it", takeBackup},
+		{"backups", "DIR", "list the backups of a folder", listBackups},
 		{"restore", "DIR", "load the newest backup of a folder into an empty cluster", restore},
 		{"recover", "ID...", "make these nodes the whole cluster, after the majority is lost for good", recoverCluster},
+		{"compact", "", "free the disks: drop the old revisions, and take a snapshot on each member", compact},
+		{"version", "", "show the version of this program", version},
 	}
 }
 
@@ -163,5 +167,6 @@ func (r *run) usage(err error) error {
 var asFlags = strings.NewReplacer(
 	"Config.ID", "-id", "Config.Dir", "-dir", "Config.Peers", "-peers", "Config.Found", "-found", "Config.Join", "-join", "Config.Listen", "-listen",
 	"Config.Hosts", "-hosts", "Config.MaxWaiting", "-max-waiting", "Config.ElectionTimeout", "-election-timeout",
+	"Config.IdempotencyBytes", "-idempotency-bytes", "Config.LogBytes", "-raft-log-bytes", "give RestoreWithGap a gap", "give -gap",
 	"Config.CertFile, KeyFile and RootsFile", "-cert-file, -key-file and -roots-file",
 )

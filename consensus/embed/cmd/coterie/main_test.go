@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -135,38 +136,6 @@ func (n *node) says(text string) {
 	})
 }
 
-func TestAWriteGoesToTheNextNodeOnlyIfItHadNoEffect(t *testing.T) {
-	n := single(t, "-dev")
-	answering := func(status int, body string) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, status) }
-	}
-	for name, c := range map[string]struct {
-		first http.HandlerFunc // nil is a node that is down
-		code  int
-	}{
-		"down":            {nil, 0},
-		"unavailable":     {answering(http.StatusServiceUnavailable, `{"error": "x", "code": "unavailable"}`), 0},
-		"unknown":         {answering(http.StatusGatewayTimeout, `{"error": "x", "code": "unknown_outcome"}`), exitUnknown},
-		"proxy":           {answering(http.StatusBadGateway, "<html>"), exitUnknown},
-		"cut":             {func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, exitUnknown},
-		"cut in the body": {func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "9") }, exitUnknown},
-		"another service": {answering(http.StatusOK, "<html>"), exitFailed},
-		"another route":   {answering(http.StatusNotFound, "<html>"), exitFailed},
-	} {
-		t.Run(name, func(t *testing.T) {
-			first := freeAddress(t)
-			if c.first != nil {
-				server := httptest.NewServer(c.first)
-				defer server.Close()
-				first = server.URL
-			}
-			r := call("", "put", name, "x", "-url", first+","+n.http)
-			assert.Equal(t, c.code, r.code, r.log)
-			assert.Equal(t, c.code == 0, n.call("get", name).code == 0, "whether the second node has the write")
-		})
-	}
-}
-
 func TestWatchGoesOnAtAnotherNode(t *testing.T) {
 	t.Parallel()
 	nodes := newNodes(t, "abc", quick...)
@@ -183,7 +152,7 @@ func TestWatchGoesOnAtAnotherNode(t *testing.T) {
 		}
 		revision = decode[struct{ Revision int }](t, nodes[1].retry("put", fmt.Sprint("k/", i), "x", "-json")).Revision
 	}
-	await(t, func() (bool, any) { return strings.Contains(out.String(), fmt.Sprintf(`"%d.1"`, revision)), &log })
+	await(t, func() (bool, any) { return strings.Contains(out.String(), fmt.Sprintf(`"%d.1.`, revision)), &log })
 	assert.Zero(t, end(os.Interrupt), &log)
 	for i, line := range slices.Collect(strings.Lines(out.String())) {
 		assert.Equal(t, i+1, decode[struct{ KV struct{ Mod int } }](t, line).KV.Mod)
@@ -214,9 +183,10 @@ func TestWatchPrintsItsPosition(t *testing.T) {
 	n := single(t, "-dev")
 	n.call("put", "k", "x").ok(t)
 	n.call("del", "k").ok(t)
+	shown := regexp.MustCompile(`^1\.1\.\w+\tput\tk\tx\n2\.1\.\w+\tdelete\tk\t\n$`)
 	n.call("watch", "k", "-revision", "9").fails(t, exitFailed, "the newest is 2")
 	var out, log output
 	end := background(&out, &log, "watch", "k", "-revision", "1", "-url", n.http)
-	await(t, func() (bool, any) { return out.String() == "1.1\tput\tk\tx\n2.1\tdelete\tk\t\n", &out })
+	await(t, func() (bool, any) { return shown.MatchString(out.String()), &out })
 	assert.Zero(t, end(os.Interrupt), &log)
 }

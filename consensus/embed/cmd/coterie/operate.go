@@ -1,12 +1,9 @@
 package main
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -15,47 +12,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/embed"
-	"github.com/coterie-go/coterie/internal/dump"
-	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/backup"
 )
-
-// group is the name of the cluster in a backup.
-const group = "coterie"
-
-// remote is a cluster as the source, view and target of a backup. The node fixes the moment when Write begins.
-type remote struct{ *client }
-
-func (r remote) Freeze(context.Context) (backup.View, error) { return r, nil }
-func (remote) Close() error                                  { return nil }
-
-func (r remote) Write(_ context.Context, _ uint64, w io.Writer) (through uint64, err error) {
-	r.patience(r.timeout + 3*time.Second)
-	stream, err := r.open(http.MethodGet, "/v1/admin/backup", nil, func() io.Reader { return nil })
-	if err != nil {
-		return 0, err
-	}
-	defer func() { _ = stream.Close() }()
-	// Another service, or a proxy that cuts the answer, must not pass for a backup.
-	_, plain, err := dump.Untag(io.TeeReader(stream, w))
-	if err == nil {
-		_, err = dump.Read(plain, "consensus", func(_ dump.Header, frame *wire.Reader) { frame.Rest() })
-	}
-	if err != nil {
-		return 0, fmt.Errorf("no whole backup has arrived from %s: %w; check -url and the node, and try again", r.urls[0], err)
-	}
-	return 0, nil
-}
-
-func (r remote) Restore(_ context.Context, from io.Reader, gap uint64) error {
-	r.patience(0)
-	r.urls = r.urls[:1] // the stream cannot begin again
-	answer, err := r.open(http.MethodPost, "/v1/admin/restore", url.Values{"gap": {strconv.FormatUint(gap, 10)}}, func() io.Reader { return from })
-	if err != nil {
-		return err
-	}
-	return answer.Close()
-}
 
 func terminal(w io.Writer) bool {
 	file, ok := w.(*os.File)
@@ -88,12 +46,56 @@ func (c *client) showBackup(set *backup.Set, id backup.ID) error {
 	if err != nil {
 		return err
 	}
-	answer, _ := json.Marshal(map[string]any{"id": id, "taken": info.Taken, "bytes": info.Bytes}) // these types have no errors
-	return c.show(append(answer, '\n'))
+	return c.showFields(map[string]any{"id": id, "taken": info.Taken, "bytes": info.Bytes})
+}
+
+func listBackups(r *run) error {
+	c, err := r.offline()
+	if err != nil {
+		return err
+	}
+	set, _, ids, err := c.openExisting()
+	if err != nil {
+		return err
+	}
+	list := []any{}
+	for _, id := range ids {
+		info, damage := set.Info(c.ctx, id)
+		var origin uint64
+		if len(info.Groups) > 0 {
+			origin, _, damage = set.Origin(c.ctx, id, info.Groups[0])
+		}
+		if err = errors.Join(err, damage); damage == nil {
+			list = append(list, map[string]any{"id": id, "taken": info.Taken, "bytes": info.Bytes, "origin": fmt.Sprintf("%016x", origin)})
+		}
+	}
+	return errors.Join(c.showFields(map[string]any{"backups": list}), err)
+}
+
+// openExisting is openSet for a command that must not make the folder.
+func (c *client) openExisting() (set *backup.Set, done func(), ids []backup.ID, err error) {
+	if _, err := os.Stat(c.words[0]); err != nil {
+		return nil, nil, nil, fmt.Errorf("%w; name a folder of coterie backup", err)
+	}
+	if set, done, err = c.openSet(); err == nil {
+		ids, err = set.List()
+	}
+	return set, done, ids, err
+}
+
+func compact(r *run) error {
+	keep := r.flags.Bool("keep-history", false, "keep the old revisions, which watches and reads may still need")
+	c, err := r.connect()
+	if err != nil {
+		return err
+	}
+	c.timeout = max(c.timeout, 5*time.Minute)
+	return c.request("POST /v1/admin/compact", url.Values{"keep_history": {strconv.FormatBool(*keep)}})
 }
 
 func takeBackup(r *run) error {
 	keep := r.flags.Uint("keep", 0, "afterwards delete all but so many backups; default keep all")
+	unrelated := r.flags.Bool("new-cluster", false, "accept another cluster than that of the newest backup; -keep then deletes the former backups too")
 	c, err := r.connect()
 	if err != nil {
 		return err
@@ -102,7 +104,13 @@ func takeBackup(r *run) error {
 	if err != nil {
 		return err
 	}
-	id, err := set.TakeFull(c.ctx, map[string]backup.Source{group: remote{c}})
+	cluster := &remote{client: c}
+	if !*unrelated {
+		if cluster.earlier, err = sources(c.ctx, set); err != nil {
+			return err
+		}
+	}
+	id, err := set.TakeFull(c.ctx, map[string]backup.Source{group: cluster})
 	if err == nil {
 		err = set.Verify(c.ctx, id)
 	}
@@ -117,30 +125,27 @@ func takeBackup(r *run) error {
 
 func restore(r *run) error {
 	id := r.flags.Uint64("id", 0, "the `number` of the backup; default the newest")
+	gap := r.flags.Uint64("gap", 0, "revisions and tokens continue by this `number` above the backup; default a billion, and a million for each second since")
 	c, err := r.connect()
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(c.words[0]); err != nil { // Open would make the folder
-		return fmt.Errorf("%w; name a folder of coterie backup", err)
+	set, done, ids, err := c.openExisting()
+	if err != nil {
+		return err
 	}
-	set, done, err := c.openSet()
-	var ids []backup.ID
-	if err == nil {
-		ids, err = set.List()
-	}
-	if err == nil && *id == 0 && len(ids) > 0 {
+	if *id == 0 && len(ids) > 0 {
 		*id = uint64(slices.Max(ids))
 	}
-	if err != nil || !slices.Contains(ids, backup.ID(*id)) {
-		return errors.Join(err, fmt.Errorf("%s has the backups %v; name a folder of coterie backup, and one of them by -id", c.words[0], ids))
+	if !slices.Contains(ids, backup.ID(*id)) {
+		return fmt.Errorf("%s has the backups %v; name a folder of coterie backup, and one of them by -id", c.words[0], ids)
 	}
 	info, err := set.Info(c.ctx, backup.ID(*id))
 	if err == nil { // it picks a node that answers
 		_, err = c.read("/v1/kv", url.Values{"limit": {"1"}, "keys_only": {"true"}}, new(any))
 	}
 	if err == nil { // a program may have given its group another name
-		err = set.Restore(c.ctx, backup.ID(*id), backup.Into{info.Groups[0]: remote{c}})
+		err = set.RestoreWithGap(c.ctx, backup.ID(*id), backup.Into{info.Groups[0]: &remote{client: c}}, *gap)
 	}
 	if done(); err != nil {
 		return err

@@ -115,7 +115,7 @@ func TestTLS(t *testing.T) {
 	}
 	put(certFlags(foreign, "admin")...).fails(t, exitFailed, "unknown authority")
 	put(append(certFlags(foreign, "admin"), "-roots-file", filepath.Join(dir, "roots.pem"))...).fails(t, exitFailed, "certificate")
-	put("-roots-file", filepath.Join(dir, "roots.pem")).fails(t, exitUsage, "give all of")
+	put("-roots-file", filepath.Join(dir, "roots.pem")).fails(t, exitFailed, "show a client certificate")
 	assert.NotZero(t, put().code)
 	assert.Equal(t, "v", nodes[1].retry("get", "k"))
 

@@ -4,14 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -93,11 +93,66 @@ func status(r *run) error {
 	if !c.json && c.name == "status" {
 		_, _ = fmt.Fprintf(out, "\ncluster\t%s, term %d, as %s sees it\n", cmp.Or(o.Cluster, "none"), o.Term, safe(o.ID))
 		_, _ = fmt.Fprintf(out, "keys\t%v; %d keys at revision %d\nqueues\t%v; %d queues\n", o.KV, o.Keys, o.Revision, o.Queues, len(o.Depths))
+		for _, warning := range o.Warnings {
+			_, _ = fmt.Fprintf(out, "warning\t%s\n", safe(warning))
+		}
 	}
 	if o.Problem != "" {
 		err = errors.New(o.Problem)
 	}
 	return errors.Join(out.Flush(), err)
+}
+
+// health fails for any trouble. The command status fails only if the asked node cannot serve.
+func health(r *run) error {
+	c, err := r.connect()
+	if err != nil {
+		return err
+	}
+	var o embed.Overview
+	if _, err := c.read("/v1/admin/status", url.Values{}, &o); err != nil {
+		return err
+	}
+	trouble := append([]string{}, o.Warnings...)
+	for _, m := range o.Members {
+		if m.Problem != "" && len(o.Warnings) == 0 { // release 3 gives no warnings
+			trouble = append(trouble, fmt.Sprintf("node %s: %s", m.ID, m.Problem))
+		}
+	}
+	if o.Problem != "" || len(o.Members) == 0 {
+		trouble = append(trouble, cmp.Or(o.Problem, "the answer names no member; check -url"))
+	}
+	if err := c.showFields(map[string]any{"healthy": len(trouble) == 0, "warnings": trouble}); err != nil || len(trouble) == 0 {
+		return err
+	}
+	return errors.New("the cluster is degraded")
+}
+
+func version(r *run) error {
+	c, err := r.offline()
+	if err != nil {
+		return err
+	}
+	name := "unknown"
+	if build, ok := debug.ReadBuildInfo(); ok {
+		name = cmp.Or(build.Main.Version, name)
+	}
+	return c.showFields(map[string]any{"version": name, "go": runtime.Version(), "system": runtime.GOOS + "/" + runtime.GOARCH})
+}
+
+// offline is connect for a command that asks no node.
+func (r *run) offline() (*client, error) {
+	c := &client{run: r}
+	r.flags.BoolVar(&c.json, "json", false, "print JSON, for scripts")
+	return c, r.parse()
+}
+
+func (c *client) showFields(fields map[string]any) error {
+	answer, err := json.Marshal(fields)
+	if err != nil {
+		return err
+	}
+	return c.show(append(answer, '\n'))
 }
 
 // selectKeys connects, and returns the query for the argument: one key, or a prefix.
@@ -179,6 +234,9 @@ func get(r *run) error {
 	}
 }
 
+// progressTime is the longest silence of a watch.
+const progressTime = 10 * time.Second
+
 // watch goes on at the next node when its node fails, and misses no change.
 func watch(r *run) error {
 	revision := r.flags.String("revision", "0", "the first `revision`; default the next change")
@@ -186,16 +244,13 @@ func watch(r *run) error {
 	if err != nil {
 		return err
 	}
-	c.patience(c.timeout + 3*time.Second)
 	for heard := (time.Time{}); c.ctx.Err() == nil; _ = backoff.Sleep(c.ctx, 200*time.Millisecond) {
 		query.Set("revision", *revision)
-		stream, err := c.open(http.MethodGet, "/v1/watch", query, func() io.Reader { return nil })
+		stream, err := c.do(request{method: http.MethodGet, path: "/v1/watch", query: query})
 		if err == nil {
-			ctx, cancel := context.WithCancel(c.ctx)
-			go c.guard(ctx, c.urls[0], stream)
 			err, heard = c.follow(stream, revision), time.Now()
-			cancel()
-			c.urls = append(c.urls[1:], c.urls[0])
+			stream.Close()
+			c.nextNode()
 		} else if time.Since(heard) < c.timeout {
 			continue
 		}
@@ -206,22 +261,8 @@ func watch(r *run) error {
 	return nil
 }
 
-// guard closes a stream when ctx ends, or when its node stops answering. The stream of a frozen node looks like a quiet key.
-func (c *client) guard(ctx context.Context, node string, stream io.Closer) {
-	defer func() { _ = stream.Close() }()
-	for period := max(c.timeout, 100*time.Millisecond); backoff.Sleep(ctx, period) == nil; {
-		probe, cancel := context.WithTimeout(ctx, period)
-		request, _ := http.NewRequestWithContext(probe, http.MethodHead, node+"/healthz", nil) // the stream has this URL
-		response, err := c.http.Do(request)
-		if cancel(); err != nil {
-			return
-		}
-		_ = response.Body.Close()
-	}
-}
-
 // follow prints the events of one stream. It returns nil if another stream can go on.
-func (c *client) follow(stream io.Reader, resume *string) (err error) {
+func (c *client) follow(stream *stream, resume *string) (err error) {
 	for in := json.NewDecoder(stream); err == nil; {
 		var raw json.RawMessage
 		var e struct {
@@ -231,6 +272,9 @@ func (c *client) follow(stream io.Reader, resume *string) (err error) {
 		}
 		if in.Decode(&raw) != nil || json.Unmarshal(raw, &e) != nil || e.Code == "unavailable" {
 			return nil //nolint:nilerr // the stream has broken
+		}
+		if strings.Count(e.Resume, ".") > 1 { // such a node reports its progress; behind a proxy the probes may reach another node
+			stream.silence = progressTime + c.timeout
 		}
 		switch *resume = cmp.Or(e.Resume, *resume); {
 		case e.Type == "error":

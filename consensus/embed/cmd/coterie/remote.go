@@ -1,0 +1,138 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/backup"
+)
+
+// group is the name of the cluster in a backup.
+const group = "coterie"
+
+// remote is a cluster as the source and target of a backup.
+type remote struct {
+	*client
+	earlier []source // the backups to which a new one must be related, the oldest first
+}
+
+// source tells from which cluster a backup comes.
+type source struct {
+	origin   uint64 // 0 for a backup of release 3
+	position uint64 // the index of the log
+}
+
+// continues reports whether a cluster has the data of the earlier backups, also by a restore or a recovery.
+func (s source) continues(earlier []source) bool {
+	if len(earlier) == 0 {
+		return true
+	}
+	newest := earlier[len(earlier)-1]
+	if newest.origin == 0 { // only a log that has gone back reveals a new cluster
+		return s.position >= newest.position
+	}
+	// The restore of an older backup brings back its origin, or leaves a new one if that backup had none.
+	restoredFrom := func(b source) bool {
+		return (b.origin == s.origin || b.origin == 0) && s.position >= b.position+backup.DefaultGap
+	}
+	return s.origin == newest.origin || slices.ContainsFunc(earlier, restoredFrom)
+}
+
+// sources skips a backup that names no source, because its damage must not prevent the next backup.
+func sources(ctx context.Context, set *backup.Set) (list []source, err error) {
+	ids, err := set.List()
+	for _, id := range ids {
+		if origin, position, damage := set.Origin(ctx, id, group); damage == nil || origin != 0 {
+			list = append(list, source{origin, position})
+		}
+	}
+	return list, cmp.Or(err, ctx.Err())
+}
+
+func (r *remote) Freeze(context.Context) (backup.View, error) {
+	s, err := r.do(request{method: http.MethodGet, path: "/v1/admin/backup", silence: r.timeout + slack})
+	if err != nil {
+		return nil, err
+	}
+	origin, _ := strconv.ParseUint(s.response.Header.Get("Coterie-Origin"), 16, 64) // release 3 sends none
+	return download{r, s, origin}, nil
+}
+
+// download is the view of a remote.
+type download struct {
+	from   *remote
+	stream *stream
+	origin uint64
+}
+
+func (d download) Origin() uint64 { return d.origin }
+
+func (d download) Close() error {
+	d.stream.Close()
+	return nil
+}
+
+func (d download) Write(_ context.Context, _ uint64, w io.Writer) (through uint64, err error) {
+	// Another service, or a proxy that cuts the answer, must not pass for a backup.
+	var header dump.Header
+	_, plain, err := dump.Untag(io.TeeReader(d.stream, w))
+	if err == nil {
+		header, err = dump.Read(plain, "consensus", func(_ dump.Header, frame *wire.Reader) { frame.Rest() })
+	}
+	if err != nil {
+		return 0, fmt.Errorf("no whole backup has arrived from %s: %w; check -url and the node, and try again", d.from.urls[0], err)
+	}
+	if !(source{d.origin, header.Through}).continues(d.from.earlier) {
+		return 0, fmt.Errorf("the folder has the backups of another cluster than %s; if that cluster has lost its data, restore it; "+
+			"otherwise use another folder, or give -new-cluster once", d.from.urls[0])
+	}
+	return 0, nil
+}
+
+func (r *remote) Restore(_ context.Context, from io.Reader, gap uint64) error {
+	u := &upload{from: from}
+	_, err := r.do(request{
+		method: http.MethodPost, path: "/v1/admin/restore", query: url.Values{"gap": {strconv.FormatUint(gap, 10)}}, upload: u, whole: new([]byte),
+	})
+	complete := u.stop()
+	if exit, ok := errors.AsType[exitError](err); ok && exit.code == exitUnknown && !complete {
+		return conflictError{fmt.Errorf("the upload to %s has ended early, so nothing was restored; check that the cluster runs and is empty", r.urls[0])}
+	}
+	return err
+}
+
+// upload guards a file that its owner closes. Package http may go on reading a body after it has returned the answer.
+type upload struct {
+	mu       sync.Mutex
+	from     io.Reader // nil after stop
+	complete bool
+}
+
+func (u *upload) Read(b []byte) (int, error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.from == nil {
+		return 0, fs.ErrClosed
+	}
+	n, err := u.from.Read(b)
+	u.complete = errors.Is(err, io.EOF)
+	return n, err
+}
+
+func (u *upload) stop() (complete bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.from = nil
+	return u.complete
+}
