@@ -29,7 +29,7 @@ func Inspect(dir string) (*Inspection, error) {
 	lock := filepath.Join(dir, lockName)
 	_, err := os.Stat(lock)
 	if err == nil {
-		l.lock, err = vfs.LockFile(lock, true, 0o644)
+		l.lock, err = vfs.LockFile(lock, true, 0o600)
 	}
 	if errors.Is(err, vfs.ErrLocked) {
 		return nil, fmt.Errorf("%w: %s", ErrLocked, dir)

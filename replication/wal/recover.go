@@ -17,6 +17,9 @@ const lockName = "LOCK"
 // torn tail is cut, and Recovery reports it. All records that it found are durable when it returns, even if the process
 // before failed to sync them.
 //
+// A new log is private: its files have the mode 0600, and new folders 0700. An existing log gives new files the mode of its
+// newest segment. The umask applies too. On Windows, files inherit the permissions of their folder.
+//
 // It returns [ErrLocked], an [*OwnerError] for the log of another node, or a [*CorruptionError] for damage. It returns
 // a *coterie.FormatError for a log that a newer version wrote, or an error of the file system. No error changes the
 // content of the log.

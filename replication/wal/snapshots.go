@@ -31,7 +31,9 @@ type Snapshots struct {
 var _ coterie.Snapshots = (*Snapshots)(nil)
 
 // OpenSnapshots opens a folder of snapshots, making it if need be, and removes what unfinished ones left in it.
-func OpenSnapshots(dir string) (*Snapshots, error) { return openSnapshots(vfs.OS{}, dir) }
+//
+// New snapshots get the mode of the existing snapshots, or else of the log in the folder "log" beside dir. Without both they are private.
+func OpenSnapshots(dir string) (*Snapshots, error) { return openSnapshots(snapshotSystem(dir), dir) }
 
 func openSnapshots(fsys vfs.FS, dir string) (*Snapshots, error) {
 	if dir == "" {

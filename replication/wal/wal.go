@@ -51,7 +51,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.Log = cmp.Or(c.Log, c.Logger, slog.New(slog.DiscardHandler))
 	if c.fs == nil {
-		c.fs = vfs.OS{}
+		c.fs = logSystem(c.Dir)
 	}
 	return c
 }

@@ -11,13 +11,20 @@ import (
 // ErrLocked is returned by Lock where another holder has the lock.
 var ErrLocked = errors.New("locked by another holder")
 
-// OS is the operating system's file system.
-type OS struct{}
+// OS is the operating system's file system. The zero value makes private files and folders.
+type OS struct {
+	Shared fs.FileMode // the permissions of the group and of others for new files, before the umask
+}
+
+func (o OS) fileMode() fs.FileMode { return 0o600 | o.Shared }
+
+// folderMode lets each reader of the files enter the folder.
+func (o OS) folderMode() fs.FileMode { return o.fileMode() | (o.fileMode()&0o444)>>2 }
 
 type osFile struct{ *os.File }
 
 // MkdirAll makes the folder, from the top down, each synced into its parent.
-func (o OS) MkdirAll(dir string) error { return o.MkdirMode(dir, 0o755) }
+func (o OS) MkdirAll(dir string) error { return o.MkdirMode(dir, o.folderMode()) }
 
 // MkdirMode is MkdirAll with the permissions of the last folder. A folder that exists keeps its permissions.
 func (o OS) MkdirMode(dir string, mode fs.FileMode) error {
@@ -56,8 +63,8 @@ func (OS) List(dir string) ([]string, error) {
 }
 
 // Create makes the file and reserves its blocks where the system can.
-func (OS) Create(name string, size int64) (File, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+func (o OS) Create(name string, size int64) (File, error) {
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, o.fileMode())
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +95,7 @@ func (OS) Remove(name string) error { return os.Remove(name) }
 func (OS) SyncDir(dir string) error { return syncDir(dir) }
 
 // Lock takes an exclusive lock on the file.
-func (OS) Lock(name string) (io.Closer, error) { return LockFile(name, false, 0o644) }
+func (o OS) Lock(name string) (io.Closer, error) { return LockFile(name, false, o.fileMode()) }
 
 // Sync syncs the data, and the metadata that is needed to read it back.
 func (f osFile) Sync() error {
