@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 // MaxToken is the largest size of a token in bytes. Verify sees no larger token.
-const MaxToken = 4 << 10
+const MaxToken = 16 << 10
 
 // Caller is a verified user or node. Calls share its Roles and Attributes, so they must not change after Verify.
 type Caller struct {
@@ -30,7 +31,7 @@ type Caller struct {
 
 func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
 
-// Config configures a Guard. It needs a Policy, and Verify or Peers.
+// Config configures a Guard. It needs a Policy, and Verify, Peers or PeerAsRole.
 type Config struct {
 	// Verify checks a token. Many goroutines call it at once, also for the same new token. If its issuer is down, it should
 	// return coterie.ErrOverloaded: the client may then try again. After other errors the caller is unauthenticated.
@@ -42,6 +43,10 @@ type Config struct {
 	MaxAge   time.Duration // how long a verified token is remembered at most; default 1 min
 	MaxBytes int           // the memory of these tokens and their callers; default 16 MiB
 	Log      *slog.Logger  // refusals, each kind rarely; default silent
+
+	// PeerAsRole gives a node that Peers lacks one role: the id in its certificate. So SetPolicy can add and remove such callers.
+	// Each holder of a certificate for the name of a role then has that role.
+	PeerAsRole bool
 }
 
 // Guard admits calls. Its methods are safe for concurrent use. It needs no Close.
@@ -60,7 +65,7 @@ type Guard struct {
 func New(cfg Config) (*Guard, error) {
 	v := valid.New("access: Config.")
 	v.Refuse(cfg.Policy == nil, "Policy is required")
-	v.Refuse(cfg.Verify == nil && len(cfg.Peers) == 0, "Verify or Peers is required")
+	v.Refuse(cfg.Verify == nil && len(cfg.Peers) == 0 && !cfg.PeerAsRole, "Verify or Peers is required")
 	v.Refuse(cfg.MaxAge < 0 || cfg.MaxBytes < 0, "MaxAge and MaxBytes must not be negative")
 	cfg.MaxAge, cfg.Log = cmp.Or(cfg.MaxAge, time.Minute), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	g := &Guard{cfg: cfg, peers: map[coterie.NodeID]*Caller{}}
@@ -115,7 +120,7 @@ func (g *Guard) Authenticate(ctx context.Context, token string) (Caller, error) 
 func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error) {
 	switch {
 	case token == "":
-		if node := g.peers[rpc.VerifiedPeer(ctx)]; node != nil {
+		if node := g.certified(ctx); node != nil {
 			return node, nil
 		}
 		return nil, g.refuse(ctx, &g.missing, rpc.Unauthenticated, "no token, and no certificate of a node in Config.Peers")
@@ -139,6 +144,18 @@ func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error)
 	default:
 		return g.tokens.add(token, caller, began.Add(g.cfg.MaxAge)), nil
 	}
+}
+
+// certified returns the caller that the certificate of a call names, or nil.
+func (g *Guard) certified(ctx context.Context) *Caller {
+	id := cmp.Or(rpc.VerifiedPeer(ctx), coterie.NodeID(callopt.PeerOf(ctx)))
+	if node := g.peers[id]; node != nil {
+		return node
+	}
+	if id == "" || !g.cfg.PeerAsRole {
+		return nil
+	}
+	return &Caller{Name: string(id), Roles: []string{string(id)}}
 }
 
 // verify replaces the value of a panic, because the server logs it. The stack stays.

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -323,4 +324,17 @@ func TestConfigNamesItsFaults(t *testing.T) {
 		_, err := access.New(cfg)
 		require.ErrorContains(t, err, text)
 	}
+}
+
+func TestACertificateIsARoleOnlyWithPeerAsRole(t *testing.T) {
+	cfg := access.Config{Policy: shopPolicy(), Peers: map[coterie.NodeID][]string{"admin": {"reader"}}}
+	put := func(name string) error {
+		_, err := must(access.New(cfg)).Admit(callopt.WithPeer(t.Context(), name), "orders/put", nil)
+		return err
+	}
+	require.ErrorIs(t, put("clerk"), rpc.ErrUnauthenticated)
+	cfg.PeerAsRole = true
+	require.NoError(t, put("clerk"))
+	require.ErrorIs(t, put("admin"), rpc.ErrForbidden, "Peers comes first")
+	require.ErrorIs(t, put(""), rpc.ErrUnauthenticated)
 }
