@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
+	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/replication/wal"
 )
 
@@ -38,16 +39,27 @@ type Inspection struct {
 //   - [wal.ErrLocked]: a node runs on the folder.
 //   - *coterie.FormatError: a newer version has written the folder.
 //   - fs.ErrPermission: the process may not read a file.
-func Inspect(dir string) (Inspection, error) {
+func Inspect(dir string) (Inspection, error) { return InspectSealed(dir, nil) }
+
+// InspectSealed is [Inspect] for a folder that package sealed has encrypted, with the node's ID as the owner. Nil keys stand for a
+// plain folder. Wrong keys are no damage: they give an error for which [sealed.Mismatch] is true.
+func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
 	logDir, snapshotDir := filepath.Join(dir, "log"), filepath.Join(dir, "snapshots")
-	files := wal.InspectSnapshots(snapshotDir)
+	var files coterie.Snapshots = wal.InspectSnapshots(snapshotDir)
 	c, _ := NewCore(Config{ID: "unknown", Join: true, Seed: 1}) // the config is valid
 	var in Inspection
 	log, logErr := wal.Inspect(logDir)
 	if logErr == nil {
 		defer func() { _ = log.Close() }() // read only: nothing is lost
 		in.ID, in.TornBytes, c.cfg.ID = log.Owner, log.TornBytes, log.Owner
-		logErr = c.replayStopped(log, logDir)
+		var journal coterie.Journal = stoppedJournal{log}
+		if keys != nil && log.Owner != "" {
+			var err error
+			if journal, files, err = unseal(journal, files, sealed.Config{Keys: keys, Owner: log.Owner}); err != nil {
+				return Inspection{}, err
+			}
+		}
+		logErr = c.replayStopped(journal, logDir)
 	} else if !errors.Is(logErr, fs.ErrNotExist) {
 		return in, logErr
 	}
@@ -61,15 +73,19 @@ func Inspect(dir string) (Inspection, error) {
 	names = slices.DeleteFunc(names, replica.IsLabel)
 	if c.journal.records == 0 && len(names) > 0 && (log == nil || logErr == nil) {
 		logErr = fmt.Errorf("%s: %w, but there are snapshots: %q", logDir, consensus.ErrLogMissing, names)
-	} else if log == nil || errors.Is(logErr, errNoRaft) {
+	} else if log == nil || errors.Is(logErr, errNoRaft) && !sealed.Mismatch(logErr) {
 		return Inspection{}, fmt.Errorf("raft: %s is no folder of a Raft node; give the Config.Dir of the node: %w", dir, logErr)
 	}
 	snapshotErr := checkSnapshot(files, snapshotDir, c.base)
 	if logErr != nil && errors.Is(snapshotErr, fs.ErrNotExist) {
 		snapshotErr = nil // a record behind the damage may have replaced the snapshot
 	}
-	for _, err := range []error{logErr, listErr, snapshotErr, checkSettings(files, snapshotDir)} {
-		if _, newer := errors.AsType[*coterie.FormatError](err); newer || errors.Is(err, fs.ErrPermission) {
+	faults := []error{logErr, listErr, snapshotErr}
+	if keys == nil || in.ID != "" { // sealed settings do not open without the name of their owner
+		faults = append(faults, checkSettings(files, snapshotDir))
+	}
+	for _, err := range faults {
+		if _, newer := errors.AsType[*coterie.FormatError](err); newer || sealed.Mismatch(err) || errors.Is(err, fs.ErrPermission) {
 			return Inspection{}, err
 		} else if err != nil {
 			in.Damage = append(in.Damage, err.Error())
@@ -78,10 +94,25 @@ func Inspect(dir string) (Inspection, error) {
 	return in, nil
 }
 
+// stoppedJournal is a journal for reading only.
+type stoppedJournal struct{ *wal.Inspection }
+
+func (stoppedJournal) Append(...[]byte) error { return fs.ErrPermission }
+func (stoppedJournal) Keep(int) error         { return fs.ErrPermission }
+
+func unseal(journal coterie.Journal, files coterie.Snapshots, cfg sealed.Config) (coterie.Journal, coterie.Snapshots, error) {
+	journal, err := sealed.NewJournal(journal, cfg)
+	if err != nil {
+		return nil, nil, err
+	}
+	files, err = sealed.NewSnapshots(files, cfg)
+	return journal, files, err
+}
+
 var errNoRaft = fmt.Errorf("its log is of another protocol%.0w", fs.ErrNotExist)
 
 // replayStopped replays and boots the Core. It turns a panic into an error, as the host of a Node does.
-func (c *Core) replayStopped(log *wal.Inspection, dir string) (err error) {
+func (c *Core) replayStopped(log coterie.Journal, dir string) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%s: %v", dir, p)
@@ -103,7 +134,7 @@ func (c *Core) replayStopped(log *wal.Inspection, dir string) (err error) {
 }
 
 // checkSnapshot compares the snapshot with its record. It judges only the format byte of the content.
-func checkSnapshot(files *wal.Snapshots, dir string, b base) error {
+func checkSnapshot(files coterie.Snapshots, dir string, b base) error {
 	if b.snapshot.Name == "" {
 		return nil
 	}
@@ -121,7 +152,7 @@ func checkSnapshot(files *wal.Snapshots, dir string, b base) error {
 }
 
 // checkSettings decodes the stored settings of the state machine, if there are any.
-func checkSettings(files *wal.Snapshots, dir string) error {
+func checkSettings(files coterie.Snapshots, dir string) error {
 	if _, err := replica.LoadSettings(files); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s: the file of the settings: %w", dir, err)
 	}
