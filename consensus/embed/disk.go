@@ -49,7 +49,7 @@ func (n *Node) compact(ctx context.Context, keepHistory bool) error {
 	for _, id := range own.Members {
 		failure := errors.New("no answer")
 		if id == n.cfg.ID {
-			failure = n.shortenLog(ctx)
+			failure = n.compactOwn(ctx)
 		} else if _, answered := reports[id]; answered {
 			_, failure = ask[string](ctx, n, id, methodCompact, change{})
 		}
@@ -60,7 +60,14 @@ func (n *Node) compact(ctx context.Context, keepHistory bool) error {
 	return err
 }
 
-// shortenLog takes a snapshot of all acknowledged writes. With Config.Keys it also reseals the other files.
+func (n *Node) compactOwn(ctx context.Context) error {
+	if n.cfg.Keys != nil {
+		return n.Reseal(ctx)
+	}
+	return n.shortenLog(ctx)
+}
+
+// shortenLog takes a snapshot of all acknowledged writes.
 func (n *Node) shortenLog(ctx context.Context) error {
 	if _, err := n.keys.Status(ctx); err != nil {
 		return err
@@ -75,10 +82,7 @@ func (n *Node) shortenLog(ctx context.Context) error {
 	if err == nil {
 		_, err = n.keys.Status(ctx) // a follower has that record afterwards
 	}
-	if err != nil || n.snapshots == nil {
-		return err
-	}
-	return n.snapshots.Reseal(ctx)
+	return err
 }
 
 // folderBytes adds up the files of the log and of the snapshots. It skips a file that goes away meanwhile.

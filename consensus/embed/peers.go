@@ -89,7 +89,7 @@ func (n *Node) servePeers() *peers {
 		if _, member := n.raft.Metrics().Members.Find(rpc.Peer(ctx)); !member {
 			return "", rpc.ErrForbidden
 		}
-		return "", n.shortenLog(ctx)
+		return "", n.compactOwn(ctx)
 	})
 	p.endpoint = rpc.NewEndpoint(channel, p.server)
 	return p

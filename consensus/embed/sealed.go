@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/replication/wal"
@@ -48,11 +51,51 @@ func (n *Node) KeysInUse() ([]uint32, error) {
 	return slices.Compact(slices.Sorted(slices.Values(append(keys, more...)))), nil
 }
 
-// Reseal takes a snapshot, and writes all files beside the journal under the newest key. The journal keeps the last entries
-// before a snapshot, 4,096 by default. So an old key leaves [Node.KeysInUse] only if more writes have followed the new key.
+// Reseal takes a snapshot, writes all files beside the journal under the newest key, and logs [Node.KeysInUse].
+//
+// The journal keeps the last entries before a snapshot, 4,096 by default. If it has an old key, Reseal first writes so many empty
+// transactions. The old key can still stay in use, with more raft.Config.TrailingEntries or while a follower lags. Call it again then.
 func (n *Node) Reseal(ctx context.Context) error {
 	if n.journal == nil {
 		return errNoKeys
 	}
-	return n.shortenLog(ctx)
+	if err := n.displaceOldKeys(ctx); err != nil {
+		return err
+	}
+	if err := n.shortenLog(ctx); err != nil {
+		return err
+	}
+	if err := n.snapshots.Reseal(ctx); err != nil {
+		return err
+	}
+	keys, err := n.KeysInUse()
+	if err == nil {
+		n.cfg.Log.Info("embed: resealed", "keys_in_use", keys)
+	}
+	return err
+}
+
+// displaceOldKeys fills the end of the journal with entries under the newest key. A quiet cluster would keep an old key for ever.
+func (n *Node) displaceOldKeys(ctx context.Context) error {
+	keys, err := n.journal.KeysInUse()
+	if err != nil || len(keys) == 1 {
+		return err
+	}
+	const writers, writesEach = 256, 17 // together over 4,096; the writers share their syncs
+	var all errgroup.Group
+	for range writers {
+		all.Go(func() error {
+			for range writesEach {
+				if _, err := n.keys.Txn(ctx, kv.Txn{}); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	if err := all.Wait(); err != nil {
+		return err
+	}
+	_, err = n.keys.Status(ctx) // a follower has applied the entries afterwards
+	return err
 }
