@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/transport/rpc"
 	"github.com/coterie-go/coterie/transport/rpc/access"
@@ -19,7 +20,7 @@ const (
 	MayConnect      = "embed/connect"       // every call to the keys, the queues or Config.StateMachine needs it too
 	MayReadKeys     = "embed/kv/read"       // the request is one kv.Span; kv.Guard lists the spans; a watch is checked before each answer
 	MayWriteKeys    = "embed/kv/write"      // the request is one kv.Span
-	MayReadQueues   = "embed/mq/read"       // all queries of all queues and logs
+	MayReadQueues   = "embed/mq/read"       // all queries of all queues and logs; see QueueRules for fewer rights
 	MayWriteQueues  = "embed/mq/write"      // all their commands; give MayReadQueues with it, because Go clients often ask first
 	MayReadMachine  = "embed/machine/read"  // the request is the query for Config.StateMachine, as []byte
 	MayWriteMachine = "embed/machine/write" // the request is the command, as []byte
@@ -34,6 +35,32 @@ func Below(prefix string) access.Condition {
 	return func(_ context.Context, _ access.Caller, request any) bool {
 		span, ok := request.(kv.Span)
 		return ok && keys.Covers(span)
+	}
+}
+
+// QueueRules returns the rules that limit a role to some topics and queues, also within a transaction. The role needs [MayConnect]
+// too. The rights of two calls do not add up within one batch: a batch passes if one mq.Rights covers all its parts.
+func QueueRules(role string, rights mq.Rights) []access.Rule {
+	return []access.Rule{
+		{Role: role, Methods: []string{MayReadQueues}, If: atGate(rights.AllowsQuery)},
+		{Role: role, Methods: []string{MayWriteQueues}, If: atGate(rights.AllowsCommand)},
+	}
+}
+
+// deferralKey has a *bool. A condition sets it to admit an HTTP request only up to the gate.
+type deferralKey struct{}
+
+// atGate is a condition on the commands or queries of the queues. It cannot judge an HTTP request, whose body is still unread.
+func atGate(allows func([]byte) bool) access.Condition {
+	return func(ctx context.Context, _ access.Caller, request any) bool {
+		if encoded, ok := request.([]byte); ok {
+			return allows(encoded)
+		}
+		deferred, ok := ctx.Value(deferralKey{}).(*bool)
+		if ok {
+			*deferred = true
+		}
+		return ok
 	}
 }
 
@@ -74,8 +101,15 @@ func (n *Node) admit(r *http.Request, pattern string) (ctx context.Context, err 
 		ctx = context.WithValue(ctx, entranceKey{}, byHTTP)
 	case part == "queues", part == "topics", part == "groups", part == "logs":
 		need(MayConnect, r)
+		connected, deferred := ctx, false
+		ctx = context.WithValue(ctx, deferralKey{}, &deferred)
 		if need(either(MayReadQueues, MayWriteQueues), r); strings.HasSuffix(rest, "/take") {
 			need(MayReadQueues, r)
+		}
+		// The gate checks only on demand, because a user's condition may know only the HTTP request. The conditional permits
+		// are dropped, or else each new policy would end all long polls.
+		if deferred {
+			ctx = context.WithValue(connected, entranceKey{}, byHTTP)
 		}
 	case rest == "backup", rest == "restore":
 		need(MayBackUp, r)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math"
+	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -28,6 +30,12 @@ import (
 // newGuard takes a token for a list of roles. Each method is a role too. A token ends 20 s after its verification.
 func newGuard() *access.Guard {
 	rules := []access.Rule{{Role: "shop", Methods: []string{"embed/kv/*"}, If: Below("shop/")}, {Role: "shop", Methods: []string{MayConnect}}}
+	rules = append(rules, QueueRules("publisher", mq.Rights{Publish: []string{"order.a"}})...)
+	rules = append(rules, QueueRules("consumer", mq.Rights{Consume: []string{"orders"}})...)
+	rules = append(rules, QueueRules("manager", mq.Rights{Manage: []string{"orders"}, Subscribe: []string{"order.*"}})...)
+	rules = append(rules, access.Rule{Role: "by-path", Methods: []string{"embed/*"}, If: func(_ context.Context, _ access.Caller, request any) bool {
+		return !strings.HasSuffix(request.(*http.Request).URL.Path, "/purge")
+	}})
 	for _, method := range allRights {
 		rules = append(rules, access.Rule{Role: method, Methods: []string{method}})
 	}
@@ -92,6 +100,59 @@ func TestARoleStaysBelowItsPrefixOverHTTP(t *testing.T) {
 	})
 }
 
+func TestPublishConsumeAndManageAreSeparateRights(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := guardedSite(t)
+		roles := []string{"publisher", "consumer", "manager"}
+		only := func(role, request, body string) string {
+			t.Helper()
+			others := slices.DeleteFunc(slices.Clone(roles), func(r string) bool { return r == role })
+			s.fails(403, request, body, append(bearer(append(others, MayConnect)...), "Idempotency-Key", request)...)
+			s.fails(403, request, body, bearer(append(others, MayConnect)...)...)
+			if role == "nobody" {
+				return ""
+			}
+			return s.ok(request, body, append(bearer(role, MayConnect), "Idempotency-Key", request)...)
+		}
+		only("publisher", "POST /v1/topics/order.a", "")
+		only("publisher", "POST /v1/txn", `{"publish":[{"topic":"order.a"}]}`)
+		only("nobody", "POST /v1/txn", `{"publish":[{"topic":"order.a"},{"topic":"order.b"}]}`)
+		only("consumer", "GET /v1/queues/orders/messages", "")
+		taken := parsed[struct{ Messages []struct{ Token string } }](only("consumer", "POST /v1/queues/orders/take?max=9", "")).Messages
+		require.Len(t, taken, 2)
+		only("consumer", "POST /v1/queues/orders/ack/"+taken[0].Token, "")
+		only("consumer", "POST /v1/txn", `{"ack":[{"queue":"orders","token":"`+taken[1].Token+`"}]}`)
+		only("manager", "PUT /v1/queues/orders", `{"topics":["order.b"]}`)
+		only("nobody", "PUT /v1/queues/orders", `{"topics":[">"]}`)
+		only("manager", "POST /v1/queues/orders/purge", "")
+		only("manager", "POST /v1/queues/orders/redrive", "")
+		only("manager", "DELETE /v1/queues/orders", "")
+		for _, r := range node.queueRoutes() {
+			only("nobody", regexp.MustCompile(`\{.*?\}`).ReplaceAllString(strings.Replace(r.pattern, "{verb}", "ack", 1), "1"), "{}")
+		}
+	})
+}
+
+// Release 3 shows a condition only the HTTP request of a route of the queues.
+func TestAConditionOnTheHTTPRequestDecidesAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := guardedSite(t)
+		s.ok("POST /v1/topics/order.a", "", bearer("by-path")...)
+		s.fails(403, "POST /v1/queues/orders/purge", "", bearer("by-path")...)
+	})
+}
+
+// longToken has 16 KiB, as the token of a user with many groups.
+var longToken = "shop," + strings.Repeat("g", 16<<10-len("shop,"))
+
+func TestALongTokenPassesOverHTTP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := guardedSite(t)
+		s.ok("PUT /v1/kv/shop/a", "", bearer(longToken)...)
+		s.fails(401, "PUT /v1/kv/shop/a", "", bearer(longToken+"g")...)
+	})
+}
+
 func TestAWaitOverHTTPEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := must(Start(Config{Dir: t.TempDir(), Guard: newGuard()}))
@@ -115,6 +176,7 @@ func TestGuardChecksGoClients(t *testing.T) {
 	c := must(Dial(ctx, ClientConfig{Peers: cfg.Peers, ID: "app", TLS: identity, Token: func(context.Context) (string, error) { return "shop", nil }}))
 	defer c.Close()
 	must(c.KV().Put(ctx, "shop/a", nil))
+	must(c.KV().Put(rpc.WithToken(ctx, longToken), "shop/a", nil))
 	require.NoError(t, node.Queues().Declare(ctx, orders))
 	_, batch := order("a")
 	for right, call := range map[string]func(context.Context) (any, error){
@@ -144,7 +206,7 @@ func TestProcedureEncryptAndChangeTheKey(t *testing.T) {
 		require.ErrorIs(t, c.nodes["a"].Reseal(t.Context()), errNoKeys)
 		first, second := bytes.Repeat([]byte{1}, sealed.KeySize), bytes.Repeat([]byte{2}, sealed.KeySize)
 		keys := must(sealed.NewKeys(map[uint32][]byte{1: first}))
-		c.change = func(cfg *Config) { cfg.Keys, cfg.Raft = keys, func(rc *raft.Config) { rc.TrailingEntries = 4 } }
+		c.change = func(cfg *Config) { cfg.Keys = keys }
 		for _, name := range names("abc") {
 			c.wipe(name)
 			place(t, &c.start(string(name), "abc").ready("abc").nodes[name].stores, string(name))
