@@ -4,19 +4,22 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/replication/sealed"
 )
 
 func inspect(r *run) error {
 	c := &client{run: r}
 	r.flags.BoolVar(&c.json, "json", false, "print JSON, for scripts")
+	sealPath := r.flags.String("seal-file", os.Getenv("COTERIE_SEAL_FILE"), "the `file` with the keys of a sealed folder; default $COTERIE_SEAL_FILE")
 	if err := r.parse(); err != nil {
 		return err
 	}
-	found, err := raft.Inspect(r.words[0])
+	found, err := inspectFolder(r.words[0], *sealPath)
 	if err != nil {
-		return fmt.Errorf("%w; name the -dir of a stopped node", err)
+		return err
 	}
 	members := []any{}
 	for _, m := range found.Members.Members {
@@ -31,4 +34,18 @@ func inspect(r *run) error {
 		return errors.New("the folder is damaged; if the other nodes are sound, start this node with an empty folder, and else restore a backup")
 	}
 	return err
+}
+
+func inspectFolder(dir, sealPath string) (found raft.Inspection, err error) {
+	var keys *sealed.Keys
+	if sealPath != "" {
+		if keys, err = loadKeys(sealPath); err != nil {
+			return found, err
+		}
+	}
+	found, err = raft.InspectSealed(dir, keys)
+	if err != nil && !sealed.Mismatch(err) {
+		return found, fmt.Errorf("%w; name the -dir of a stopped node", err)
+	}
+	return found, adviseKeys(err)
 }

@@ -25,6 +25,9 @@ func serve(r *run) error {
 	address := r.flags.String("http", defaultHTTP, "the `address` for HTTP; with -cert-file it is HTTPS, and demands client certificates")
 	dev := r.flags.Bool("dev", false, "run a single node that writes no file; its data ends with the process")
 	insecure := r.flags.Bool("insecure", false, "listen beyond the loopback without TLS; every caller may then do everything")
+	var files protection
+	r.flags.StringVar(&files.policyPath, "policy-file", "", "the `file` with the rights of the callers; default each certificate may do everything")
+	r.flags.StringVar(&files.sealPath, "seal-file", "", "the `file` with the keys that encrypt the folder; default no encryption")
 	cfg, err := embed.LoadConfig(r.flags, r.words)
 	switch {
 	case err != nil:
@@ -34,6 +37,8 @@ func serve(r *run) error {
 		err = errors.New("-dev keeps no data and has no peers; leave out -dev, or -dir, -peers and -listen")
 	case !*dev && cfg.Dir == "":
 		err = errors.New("give a folder by -dir, or try -dev")
+	case files.policyPath != "" && cfg.CertFile == "":
+		err = errors.New("-policy-file knows callers by their certificates; give -cert-file, -key-file and -roots-file, which coterie certs makes")
 	case cfg.CertFile == "" && !*insecure && (!loopback(*address) || cfg.Listen != "" && !loopback(cfg.Listen)):
 		err = errors.New("an address beyond the loopback needs -cert-file, -key-file and -roots-file, which coterie certs makes, or -insecure")
 	}
@@ -49,6 +54,9 @@ func serve(r *run) error {
 		}
 		return a
 	}}))
+	if err := files.configure(&cfg); err != nil {
+		return r.usage(err)
+	}
 	listener, err := new(net.ListenConfig).Listen(r.ctx, "tcp", *address)
 	if err != nil {
 		return fmt.Errorf("%w; choose another address by -http", err)
@@ -56,10 +64,11 @@ func serve(r *run) error {
 	defer func() { _ = listener.Close() }()
 	node, err := embed.Start(cfg)
 	if err != nil {
-		return err
+		return adviseKeys(err)
 	}
+	defer files.follow(r.ctx, node, cfg.Log)()
 	defer runtime.KeepAlive(heapFloor())
-	return serveNode(r.ctx, node, listener, cfg.Log)
+	return serveNode(r.ctx, node, files.handler(node), listener, cfg.Log)
 }
 
 // heapFloor returns memory that the garbage collector counts as live. With little data the collector would otherwise run many
@@ -71,9 +80,9 @@ func heapFloor() []byte {
 	return make([]byte, 64<<20)
 }
 
-func serveNode(ctx context.Context, node *embed.Node, listener net.Listener, log *slog.Logger) (err error) {
+func serveNode(ctx context.Context, node *embed.Node, handler http.Handler, listener net.Listener, log *slog.Logger) (err error) {
 	server := &http.Server{
-		Handler: node.Handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 	scheme := "http://"

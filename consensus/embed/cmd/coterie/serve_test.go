@@ -158,7 +158,9 @@ func TestTheLastNodeStopsWithinTwoSeconds(t *testing.T) {
 		listener := testkit.NewPipes()
 		ctx, signal := context.WithCancel(t.Context())
 		stopped := make(chan error)
-		go func() { stopped <- serveNode(ctx, nodes["a"], listener, slog.New(slog.DiscardHandler)) }()
+		go func() {
+			stopped <- serveNode(ctx, nodes["a"], nodes["a"].Handler(), listener, slog.New(slog.DiscardHandler))
+		}()
 
 		client := http.Client{Transport: &http.Transport{DialContext: listener.DialContext}}
 		write := func() int {

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"sync"
+
+	"github.com/coterie-go/coterie/consensus/embed"
+	"github.com/coterie-go/coterie/replication/sealed"
+)
+
+// protection joins -policy-file and -seal-file to a node. An empty path switches its part off.
+type protection struct {
+	policyPath, sealPath       string
+	policyContent, sealContent []byte // as of the start
+	policy                     *policyFile
+	seal                       *sealFile
+}
+
+// configure reads the files, and sets the Guard and the Keys.
+func (p *protection) configure(cfg *embed.Config) (err error) {
+	if p.policyPath != "" {
+		p.policy = newPolicyFile(cfg.Log)
+		cfg.Guard = p.policy.guard
+		if p.policyContent, err = readInto(p.policyPath, p.policy.load); err != nil {
+			return err
+		}
+	}
+	if p.sealPath != "" {
+		p.seal = &sealFile{keys: new(sealed.Keys)}
+		cfg.Keys = p.seal.keys
+		p.sealContent, err = readInto(p.sealPath, p.seal.load)
+	}
+	return err
+}
+
+// follow reloads the files until stop is called.
+func (p *protection) follow(ctx context.Context, node *embed.Node, log *slog.Logger) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var loops sync.WaitGroup
+	if p.policy != nil {
+		loops.Go(func() { followFile(ctx, log, p.policyPath, p.policyContent, p.policy.load) })
+	}
+	if p.seal != nil {
+		p.seal.inUse = node.KeysInUse
+		loops.Go(func() { followFile(ctx, log, p.sealPath, p.sealContent, p.seal.load) })
+	}
+	return func() {
+		cancel()
+		loops.Wait()
+	}
+}
+
+func (p *protection) handler(node *embed.Node) http.Handler {
+	if p.policy == nil {
+		return node.Handler()
+	}
+	return p.policy.nameCallers(node.Handler())
+}
