@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,7 +52,11 @@ func (m *configMark) save(name string) error {
 	}
 	m.found = name
 	if m.dir != "" {
-		return os.WriteFile(filepath.Join(m.dir, markFile), []byte(name), 0o644) // it holds no secret
+		mode := fs.FileMode(0o600)
+		if log, err := os.Stat(filepath.Join(m.dir, "log")); err == nil { // a backup agent that reads the log must read the mark too
+			mode = log.Mode() & 0o644
+		}
+		return os.WriteFile(filepath.Join(m.dir, markFile), []byte(name), mode)
 	}
 	file, err := m.files.Create(name)
 	if err != nil {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -11,10 +10,9 @@ import (
 )
 
 func inspect(r *run) error {
-	c := &client{run: r}
-	r.flags.BoolVar(&c.json, "json", false, "print JSON, for scripts")
 	sealPath := r.flags.String("seal-file", os.Getenv("COTERIE_SEAL_FILE"), "the `file` with the keys of a sealed folder; default $COTERIE_SEAL_FILE")
-	if err := r.parse(); err != nil {
+	c, err := r.offline()
+	if err != nil {
 		return err
 	}
 	found, err := inspectFolder(r.words[0], *sealPath)
@@ -25,12 +23,12 @@ func inspect(r *run) error {
 	for _, m := range found.Members.Members {
 		members = append(members, map[string]any{"id": m.ID, "address": m.Address, "role": m.Role.String()})
 	}
-	answer, _ := json.Marshal(map[string]any{ // these types have no errors
+	err = c.showFields(map[string]any{
 		"id": found.ID, "cluster": fmt.Sprintf("%016x", found.Members.Identity), "members": members, "term": found.Term,
 		"last_index": found.LastIndex, "last_term": found.LastTerm, "snapshot_index": found.SnapshotIndex, "disk_lost": found.DiskLost,
 		"torn_bytes": found.TornBytes, "damage": append([]string{}, found.Damage...),
 	})
-	if err = c.show(append(answer, '\n')); len(found.Damage) > 0 {
+	if len(found.Damage) > 0 {
 		return errors.New("the folder is damaged; if the other nodes are sound, start this node with an empty folder, and else restore a backup")
 	}
 	return err

@@ -161,3 +161,14 @@ func TestACallerIsTheFirstKnownNameOfItsCertificate(t *testing.T) {
 	cert.URIs[0].Scheme = "coterie"
 	require.Equal(t, "admin", f.nameOf(cert))
 }
+
+func TestBackupAndWriteTogetherPermitARestore(t *testing.T) {
+	t.Parallel()
+	p, dir := startPoliced(t), t.TempDir()
+	p.as("cron", "backup", dir).ok(t)
+	p.retry("queue", "delete", "mail")
+	p.retry("queue", "delete", "mail.dead")
+	p.as("cron", "restore", dir).fails(t, exitFailed, "forbidden")
+	p.logsAfter("file loaded", func() { saveText(t, p.policy, "cron backup\ncron write *\n") })
+	p.as("cron", "restore", dir).ok(t)
+}

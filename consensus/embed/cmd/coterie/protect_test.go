@@ -3,6 +3,8 @@ package main
 import (
 	"encoding/base64"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -94,7 +96,8 @@ func TestProcedureChangeTheKeyOfAQuietNode(t *testing.T) {
 
 		saveText(t, p.sealPath, firstKey+secondKey)
 		p.logs("file loaded")
-		require.NoError(t, p.node.Reseal(t.Context()))
+		admin := callopt.WithPeer(t.Context(), "admin")
+		p.node.Handler().ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(admin, http.MethodPost, "/v1/admin/compact?keep_history", nil))
 		require.Contains(t, p.log.String(), "keys_in_use=[2]")
 		saveText(t, p.sealPath, secondKey)
 		p.logs("file loaded")

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"runtime"
+	"runtime/metrics"
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/embed"
@@ -67,7 +68,7 @@ func serve(r *run) error {
 		return adviseKeys(err)
 	}
 	defer files.follow(r.ctx, node, cfg.Log)()
-	defer runtime.KeepAlive(heapFloor())
+	go holdFloor(heapFloor(), node.Done())
 	return serveNode(r.ctx, node, files.handler(node), listener, cfg.Log)
 }
 
@@ -78,6 +79,20 @@ func heapFloor() []byte {
 		return nil
 	}
 	return make([]byte, 64<<20)
+}
+
+// holdFloor releases the floor when the rest of the heap has reached its size. From then on the floor would only cost memory.
+func holdFloor(floor []byte, done <-chan struct{}) {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	looks := time.Tick(100 * time.Millisecond)
+	for metrics.Read(live); live[0].Value.Uint64() < 2*uint64(len(floor)); metrics.Read(live) {
+		select {
+		case <-looks:
+		case <-done:
+			return
+		}
+	}
+	runtime.KeepAlive(floor)
 }
 
 func serveNode(ctx context.Context, node *embed.Node, handler http.Handler, listener net.Listener, log *slog.Logger) (err error) {
