@@ -46,5 +46,5 @@ func (c Console) Shell(t *testing.T, url string) *exec.Cmd {
 
 // ShownPattern returns the regular expression for an output of a [Console].
 func ShownPattern(shown string) *regexp.Regexp {
-	return regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(shown), "…", "[-+:.0-9TZ]+") + "$")
+	return regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(shown), "…", "[-+:.0-9a-fTZ]+") + "$")
 }
