@@ -41,11 +41,15 @@ func (c *Client) Outgoing() (Edit, bool) {
 	if c.id == "" && !c.unsent.IsEmpty() {
 		c.id, c.sent, c.unsent = rand.Text()[:16], c.unsent, Op{}
 	}
-	return Edit{c.id, c.doc.Rev, c.sent}, c.id != ""
+	if c.id == "" {
+		return Edit{Rev: c.doc.Rev}, false
+	}
+	return Edit{ID: c.id, Rev: c.doc.Rev, Op: c.sent, BaseSum: sum([]byte(c.doc.Text))}, true
 }
 
 // Receive takes edits of the server, including the client's own, and ignores duplicates. It returns the change of Text,
-// for the editor and its cursors. It may return [ErrGap] or [ErrInvalid], and then changes nothing.
+// for the editor and its cursors. It may return [ErrGap], [ErrInvalid], or [ErrBehind] for edits of another text.
+// An error changes nothing.
 // Its time grows with the number of edits times the number of places that the edit in flight changes.
 func (c *Client) Receive(edits ...Edit) (change Op, err error) {
 	next := *c
@@ -55,6 +59,11 @@ func (c *Client) Receive(edits ...Edit) (change Op, err error) {
 			continue
 		} else if e.Rev > next.doc.Rev {
 			return Op{}, fmt.Errorf("%w: got the edit of revision %d at revision %d", ErrGap, e.Rev, next.doc.Rev)
+		}
+		if e.Rev == c.doc.Rev { // the later edits build on this edit
+			if err := e.checkBase(sum([]byte(c.doc.Text))); err != nil {
+				return Op{}, err
+			}
 		}
 		all = append(all, e.Op)
 		next.doc.Rev++

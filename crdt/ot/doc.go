@@ -13,14 +13,24 @@
 //
 // You carry the messages, for example over a WebSocket. [Client] follows these rules, and a browser must do the same:
 //  1. Load a [Doc]: {"rev":7,"text":"hello"}.
-//  2. Send one [Edit] with a new random id: {"id":"Zk3q81Lw","rev":7,"op":[5," world"]}. A retry repeats this message.
+//  2. Send one [Edit] with a new random id: {"id":"Zk3q81Lw","rev":7,"op":[5," world"],"baseSum":907060871}.
+//     A retry repeats this message.
 //  3. Receive the server's edits in order: the next edit has your rev, and raises it by 1.
 //     Transform local edits over the edits of others, with the local edits on the left side.
 //  4. The edit with your id is the confirmation. Only then send the next edit.
 //
-// A [Server] works alone, in memory. If it restarts without its newest state, it reuses revisions, and old clients damage the text.
-// To make them reload, call Restored(now, uint64(now.UnixMicro())) on a Server that starts empty.
+// A [Server] works alone, in memory.
 // For durability make it the [coterie.StateMachine] of a Raft group, and use [Propose], [Fetch] and [Load].
+//
+// # The identity of a text
+//
+// A Server that you fill again, or restore from an older snapshot, gives the same revisions to other texts.
+// So an edit names its text by a checksum, Edit.BaseSum. Server and Client refuse an edit of another text with [ErrBehind].
+// A browser computes the sum from the server's text at rev, without its local edits.
+// A group checks sums from the moment at which all its members run this release; see [Server.Upgrade].
+//
+// An edit without a sum passes unchecked, and [Server.Wait] keeps a client of a higher revision waiting.
+// To make these clients reload too, call Restored(now, uint64(now.UnixMicro())) on a Server that starts without its newest state.
 //
 // # Guarantees and limits
 //
@@ -30,5 +40,5 @@
 //
 // Each edit copies the text, which has at most [MaxTextBytes]. Raft's default MaxCommandBytes refuses some large pastes;
 // 10 MiB holds every edit. JavaScript needs revisions below 2^53, so keep the gap of a restore well below that.
-// The server does not authenticate clients, and does not detect a client of another document.
+// The server does not authenticate clients.
 package ot

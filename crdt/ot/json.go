@@ -66,23 +66,43 @@ func (o *Op) UnmarshalJSON(data []byte) error {
 	return op.err()
 }
 
-// UnmarshalJSON requires all three fields, so that a misspelled field is not taken for revision 0 or for an empty Op.
+// UnmarshalJSON requires "id", "rev" and "op", so that a misspelled field is not taken for revision 0 or for an empty Op.
 func (e *Edit) UnmarshalJSON(data []byte) error {
+	edit, baseSum, err := unmarshalEdit[uint64](data)
+	if err != nil {
+		return err
+	}
+	*e = edit
+	e.BaseSum = baseSum
+	return nil
+}
+
+// uncheckedEdit is an Edit as release 3 reads it.
+type uncheckedEdit Edit
+
+// UnmarshalJSON ignores "baseSum", whatever its value.
+func (e *uncheckedEdit) UnmarshalJSON(data []byte) error {
+	edit, _, err := unmarshalEdit[json.RawMessage](data)
+	*e = uncheckedEdit(edit)
+	return err
+}
+
+func unmarshalEdit[Sum any](data []byte) (e Edit, baseSum Sum, err error) {
 	var in struct {
-		ID  string
-		Rev *uint64
-		Op  *Op
+		ID      string
+		Rev     *uint64
+		Op      *Op
+		BaseSum Sum
 	}
 	if err := json.Unmarshal(data, &in); errors.Is(err, ErrInvalid) {
-		return err
+		return e, baseSum, err
 	} else if err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+		return e, baseSum, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	if in.Rev == nil || in.Op == nil || !validID(in.ID) {
-		return errFields
+		return e, baseSum, errFields
 	}
-	*e = Edit{in.ID, *in.Rev, *in.Op}
-	return nil
+	return Edit{ID: in.ID, Rev: *in.Rev, Op: *in.Op}, in.BaseSum, nil
 }
 
 // appendJSON does not escape HTML, which would take six bytes for each angle bracket.
@@ -94,14 +114,19 @@ func appendJSON(b []byte, v any) ([]byte, error) {
 	return bytes.TrimSpace(buf.Bytes()), err
 }
 
-// format is the first byte of commands, queries, answers and snapshots. JSON follows it.
-const format = 1
+// The first byte of commands, queries, answers and snapshots. JSON follows it.
+const (
+	format         = 1
+	upgradedFormat = 2 // only upgradeCommand, and the snapshots after it
+)
 
 func encode(v any) ([]byte, error) { return appendJSON([]byte{format}, v) }
 
-func decode(b []byte, what string, v any) error {
+func decode(b []byte, what string, v any) error { return decodeUpTo(format, b, what, v) }
+
+func decodeUpTo(newest byte, b []byte, what string, v any) error {
 	r := wire.NewReader(b)
-	if _, err := r.Format(format, "ot", what); err != nil {
+	if _, err := r.Format(newest, "ot", what); err != nil {
 		return err
 	}
 	if err := json.Unmarshal(r.Rest(), v); err != nil {

@@ -79,19 +79,41 @@ func call(ctx context.Context, send func(context.Context, []byte) ([]byte, error
 }
 
 // CheckCommand keeps malformed commands and newer formats out of the log.
-func (*Server) CheckCommand(command []byte) error { return decode(command, "command", new(Edit)) }
+func (*Server) CheckCommand(command []byte) error {
+	if string(command) == upgradeCommand {
+		return nil
+	}
+	return decode(command, "command", new(uncheckedEdit))
+}
 
 // MachineKind lets a node refuse the data of another state machine.
 func (*Server) MachineKind() string { return "ot" }
 
 // Apply implements [coterie.StateMachine], for [Propose].
 func (s *Server) Apply(entry coterie.Entry) []byte {
-	var e Edit
-	if decode(entry.Command, "command", &e) != nil {
-		return answer{}.with(ErrInvalid) // the texts of encoding/json may differ between replicas
-	}
-	rev, err := s.Submit(e)
+	rev, err := s.apply(entry.Command)
 	return answer{Doc: Doc{Rev: rev}}.with(err)
+}
+
+func (s *Server) apply(command []byte) (rev uint64, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var e Edit
+	var present uint64
+	switch {
+	case string(command) == upgradeCommand:
+		s.upgrade()
+		return s.rev, nil
+	case s.upgraded:
+		present = sum(s.text)
+		err = decode(command, "command", &e)
+	default:
+		err = decode(command, "command", (*uncheckedEdit)(&e))
+	}
+	if err != nil {
+		return 0, ErrInvalid // the texts of encoding/json may differ between replicas
+	}
+	return s.submit(e, present)
 }
 
 // Query implements [coterie.StateMachine], for [Fetch] and [Load].
@@ -112,14 +134,22 @@ func (s *Server) Snapshot() (func(io.Writer) error, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a := answer{Doc: Doc{s.rev, string(s.text)}, Edits: append([]Edit{}, s.history...)}
-	return func(w io.Writer) error { _, err := w.Write(a.with(nil)); return err }, nil
+	upgraded := s.upgraded
+	return func(w io.Writer) error {
+		b := a.with(nil)
+		if upgraded {
+			b[0] = upgradedFormat
+		}
+		_, err := w.Write(b)
+		return err
+	}, nil
 }
 
 // Restore implements [coterie.StateMachine]. An error changes nothing.
 func (s *Server) Restore(r io.Reader) error {
 	var a answer
 	b, err := io.ReadAll(r)
-	if err = cmp.Or(err, decode(b, "snapshot", &a)); err != nil {
+	if err = cmp.Or(err, decodeUpTo(upgradedFormat, b, "snapshot", &a)); err != nil {
 		return err
 	}
 	valid := utf8.Valid(b) && a.Edits != nil && len(a.Text) <= MaxTextBytes
@@ -129,6 +159,9 @@ func (s *Server) Restore(r io.Reader) error {
 	if !valid {
 		return fmt.Errorf("%w: the text or the history of the snapshot is damaged", ErrInvalid)
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.upgraded = b[0] == upgradedFormat
 	s.reset(a.Doc, a.Edits)
 	return nil
 }
@@ -138,12 +171,12 @@ func (s *Server) Empty() bool { return s.Doc().Rev == 0 }
 
 // Restored follows the Restore of a backup. It raises the revision by gap, so that all earlier clients get [ErrBehind].
 func (s *Server) Restored(_ time.Time, gap uint64) {
-	s.reset(Doc{s.Doc().Rev + gap, s.Doc().Text}, nil)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reset(Doc{s.rev + gap, string(s.text)}, nil)
 }
 
 func (s *Server) reset(doc Doc, history []Edit) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.history, s.historyBytes = nil, 0
 	s.advance(doc.Rev, []byte(doc.Text), history...)
 }

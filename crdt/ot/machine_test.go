@@ -25,16 +25,20 @@ var _ interface {
 	consensus.Checker
 	consensus.Kinded
 	consensus.Restorable
+	consensus.Upgrader
 } = (*Server)(nil)
 
 var (
 	commands = [][]byte{
-		must(encode(Edit{"a", 0, Insert(0, "hello 😭")})),
-		must(encode(Edit{"b", 1, parse(`[1,{"d":"el"},"<",2,{"d":1}]`)})),
-		must(encode(Edit{"c", 1, Insert(7, "!")})),
-		must(encode(Edit{"c", 1, Insert(7, "!")})),
-		must(encode(Edit{"d", 9, Op{}})),
-		nil, {format, '{'}, {format + 1},
+		must(encode(Edit{ID: "a", Rev: 0, Op: Insert(0, "hello 😭")})),
+		must(encode(Edit{ID: "b", Rev: 1, Op: parse(`[1,{"d":"el"},"<",2,{"d":1}]`)})),
+		must(encode(Edit{ID: "c", Rev: 1, Op: Insert(7, "!")})),
+		must(encode(Edit{ID: "c", Rev: 1, Op: Insert(7, "!")})),
+		must(encode(Edit{ID: "d", Rev: 9, Op: Op{}})),
+		nil, {format, '{'}, {upgradedFormat + 1},
+		[]byte(upgradeCommand),
+		must(encode(Edit{ID: "e", Rev: 3, Op: Insert(0, "e")})),
+		must(encode(Edit{ID: "f", Rev: 3, Op: Insert(0, "f"), BaseSum: 7})),
 	}
 	queries = [][]byte{must(encode(nil)), must(encode(1))}
 )
@@ -64,7 +68,7 @@ func TestFormatsArePinned(t *testing.T) {
 }
 
 func TestNewerAndDamagedDataIsRefused(t *testing.T) {
-	s, newer := write(new(Server), Insert(0, "a")), []byte{format + 1}
+	s, newer := write(new(Server), Insert(0, "a")), []byte{upgradedFormat + 1}
 	for _, err := range []error{s.CheckCommand(newer), second(s.Query(newer)), s.Restore(bytes.NewReader(newer))} {
 		require.ErrorAs(t, err, new(*coterie.FormatError))
 	}
@@ -167,8 +171,8 @@ func TestClientsConvergeAndRetriesApplyOnceWhileTheLeaderIsKilled(t *testing.T) 
 		}
 		leader := nodes[node.Status().Leader]
 		for _, err := range []error{
-			second(Fetch(ctx, leader, 99)), second(Propose(ctx, leader, Edit{"x", 0, Delete(0, 1)})),
-			second(Propose(ctx, leader, Edit{"x", 0, Delete(-1, 1)})), second(Propose(ctx, leader, Edit{})),
+			second(Fetch(ctx, leader, 99)), second(Propose(ctx, leader, Edit{ID: "x", Rev: 0, Op: Delete(0, 1)})),
+			second(Propose(ctx, leader, Edit{ID: "x", Rev: 0, Op: Delete(-1, 1)})), second(Propose(ctx, leader, Edit{})),
 		} {
 			require.ErrorIs(t, err, ErrInvalid)
 			require.NotErrorIs(t, err, ErrBehind)
@@ -186,7 +190,7 @@ func FuzzDecoders(f *testing.F) {
 		var op Op
 		if op.UnmarshalJSON(b) == nil {
 			require.Equal(t, op, parse(string(must(op.MarshalJSON()))))
-			s.Submit(Edit{"x", 1, op})
+			s.Submit(Edit{ID: "x", Rev: 1, Op: op})
 		}
 		before := snapshot(s)
 		s.Query(b)

@@ -25,7 +25,8 @@ const (
 var (
 	// ErrInvalid is returned for malformed input, an edit past the end of the text, or a future revision. Nothing has changed.
 	ErrInvalid = errors.New("ot: invalid input")
-	// ErrBehind is returned for a revision that the history has dropped. Load the whole text, and call [Client.Reload].
+	// ErrBehind is returned for a revision that the history has dropped, or at which client and server have different texts.
+	// Load the whole text, and call [Client.Reload].
 	ErrBehind = errors.New("ot: behind the history")
 	// ErrGap is returned by [Client.Receive] when an earlier edit is missing. Fetch the edits since [Client.Rev].
 	ErrGap = errors.New("ot: edits are missing")
@@ -40,6 +41,9 @@ type Edit struct {
 	ID  string `json:"id"`  // random for each edit, and equal in its retries; 1 to 64 printable ASCII characters
 	Rev uint64 `json:"rev"` // the revision of the text that Op changes
 	Op  Op     `json:"op"`
+
+	// BaseSum identifies the text that Op changes: 1 plus the CRC-32 (IEEE) of its UTF-8. With 0, nobody checks the text.
+	BaseSum uint64 `json:"baseSum,omitzero"`
 }
 
 func validID(id string) bool {
@@ -78,6 +82,7 @@ type Server struct {
 	text, spare  []byte // an edit builds the next text in spare
 	history      []Edit // the newest edits as they were applied; the last edit leads to rev
 	historyBytes int
+	upgraded     bool          // Apply checks and records sums
 	changed      chan struct{} // closed at the next change; nil until a call waits
 }
 
@@ -90,10 +95,20 @@ type Server struct {
 func (s *Server) Submit(e Edit) (rev uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.submit(e, sum(s.text))
+}
+
+// submit takes the sum of the present text, or 0 to record no sum.
+func (s *Server) submit(e Edit, present uint64) (rev uint64, err error) {
 	if !validID(e.ID) {
 		return 0, errFields
 	}
 	newer, err := s.since(e.Rev)
+	if len(newer) > 0 {
+		err = e.checkBase(newer[0].BaseSum)
+	} else if err == nil {
+		err = e.checkBase(present)
+	}
 	if errors.Is(err, ErrBehind) {
 		return 0, fmt.Errorf("%w; %w for earlier copies of edit %s", err, coterie.ErrUnknownOutcome, e.ID)
 	} else if err != nil {
@@ -120,6 +135,7 @@ func (s *Server) Submit(e Edit) (rev uint64, err error) {
 	if err = cmp.Or(err, e.fits(len(s.text), len(text))); err != nil {
 		return 0, err
 	}
+	e.BaseSum = present
 	e.Rev, s.spare = s.rev, s.text
 	s.advance(e.Rev+1, text, e)
 	return s.rev, nil

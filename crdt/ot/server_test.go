@@ -31,7 +31,7 @@ func restart(s *Server) *Server {
 // write applies the ops of another client.
 func write(s *Server, ops ...Op) *Server {
 	for _, op := range ops {
-		must(s.Submit(Edit{fmt.Sprint("w", s.Doc().Rev), s.Doc().Rev, op}))
+		must(s.Submit(Edit{ID: fmt.Sprint("w", s.Doc().Rev), Rev: s.Doc().Rev, Op: op}))
 	}
 	return s
 }
@@ -159,23 +159,23 @@ func TestRefusedEditChangesNothing(t *testing.T) {
 	s := write(new(Server), Insert(0, "ab"), Insert(2, "cd"))
 	before := snapshot(s)
 	for name, e := range map[string]Edit{
-		"past the end":     {"x", 2, Delete(3, 2)},
-		"past the old end": {"x", 1, Insert(3, "x")},
-		"future":           {"x", 3, Insert(0, "x")},
-		"invalid UTF-8":    {"x", 1, Insert(0, "\xff")},
-		"no id":            {"", 2, Insert(0, "x")},
-		"long id":          {strings.Repeat("x", 65), 2, Insert(0, "x")},
-		"taken id, moved":  {"w1", 1, Insert(1, "cd")},
-		"taken id":         {"w1", 1, Insert(2, "x")},
+		"past the end":     {ID: "x", Rev: 2, Op: Delete(3, 2)},
+		"past the old end": {ID: "x", Rev: 1, Op: Insert(3, "x")},
+		"future":           {ID: "x", Rev: 3, Op: Insert(0, "x")},
+		"invalid UTF-8":    {ID: "x", Rev: 1, Op: Insert(0, "\xff")},
+		"no id":            {ID: "", Rev: 2, Op: Insert(0, "x")},
+		"long id":          {ID: strings.Repeat("x", 65), Rev: 2, Op: Insert(0, "x")},
+		"taken id, moved":  {ID: "w1", Rev: 1, Op: Insert(1, "cd")},
+		"taken id":         {ID: "w1", Rev: 1, Op: Insert(2, "x")},
 	} {
 		require.ErrorIs(t, second(s.Submit(e)), ErrInvalid, name)
 	}
-	require.ErrorIs(t, second(s.Submit(Edit{"x", 2, Insert(0, strings.Repeat("x", MaxTextBytes-3))})), coterie.ErrTooLarge)
+	require.ErrorIs(t, second(s.Submit(Edit{ID: "x", Rev: 2, Op: Insert(0, strings.Repeat("x", MaxTextBytes-3))})), coterie.ErrTooLarge)
 	require.Equal(t, before, snapshot(s))
 
 	write(s, Insert(0, strings.Repeat("x", MaxTextBytes-4)))
 	comb := parse("[" + strings.Repeat(`1,{"d":1},`, 1<<15) + `"x"]`)
-	require.ErrorIs(t, second(s.Submit(Edit{"x", 3, comb})), coterie.ErrTooLarge)
+	require.ErrorIs(t, second(s.Submit(Edit{ID: "x", Rev: 3, Op: comb})), coterie.ErrTooLarge)
 	write(s, Delete(0, 1), Insert(0, "y"))
 }
 
@@ -184,11 +184,11 @@ func TestClientRefusesBadInput(t *testing.T) {
 	before := *c
 	require.ErrorIs(t, c.Edit(Delete(2, 1)), ErrInvalid)
 	require.ErrorIs(t, c.Edit(Insert(0, strings.Repeat("x", MaxTextBytes))), coterie.ErrTooLarge)
-	require.ErrorIs(t, second(c.Receive(Edit{"a", 1, Delete(0, 1)}, Edit{"b", 2, Delete(1, 1)})), ErrInvalid)
+	require.ErrorIs(t, second(c.Receive(Edit{ID: "a", Rev: 1, Op: Delete(0, 1)}, Edit{ID: "b", Rev: 2, Op: Delete(1, 1)})), ErrInvalid)
 	require.ErrorIs(t, second(c.Reload(Doc{2, "\xff"})), ErrInvalid)
 	require.ErrorIs(t, second(NewClient(Doc{1, "\xff"}).Reload(Doc{})), ErrInvalid)
 	require.Equal(t, before, *c)
-	require.Equal(t, Delete(0, 1), must(c.Receive(Edit{"", 1, Delete(0, 1)})), "an empty ID confirms nothing")
+	require.Equal(t, Delete(0, 1), must(c.Receive(Edit{ID: "", Rev: 1, Op: Delete(0, 1)})), "an empty ID confirms nothing")
 }
 
 func TestLargeEditFarBehindMustCatchUpFirst(t *testing.T) {
@@ -219,7 +219,7 @@ func TestWaitEndsWithAnEditOrWithItsContext(t *testing.T) {
 			write(s, Insert(0, "a"))
 		}
 		for range 2 {
-			require.Equal(t, []Edit{{"w1", 1, Insert(0, "a")}}, <-got)
+			require.Equal(t, []Edit{{ID: "w1", Rev: 1, Op: Insert(0, "a"), BaseSum: sum([]byte("a"))}}, <-got)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -245,7 +245,7 @@ func TestReceiveCopiesNoTextForEachEdit(t *testing.T) {
 	c, edits := NewClient(Doc{0, strings.Repeat("ab", n)}), make([]Edit, n)
 	for i := range edits {
 		require.NoError(t, c.Edit(Insert(3*i+1, "-")))
-		edits[i] = Edit{"w", uint64(i), Insert(3*i, "+")}
+		edits[i] = Edit{ID: "w", Rev: uint64(i), Op: Insert(3*i, "+")}
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -258,7 +258,7 @@ func TestReceiveCopiesNoTextForEachEdit(t *testing.T) {
 // During each upload of the paste the others type on, so its sender cannot catch up first.
 func TestLargePasteMayBeFarBehind(t *testing.T) {
 	s := write(write(new(Server), Insert(0, "selected")), make([]Op, 300)...)
-	require.NoError(t, second(s.Submit(Edit{"x", 1, Replace(1, 7, strings.Repeat("x", MaxTextBytes-2)).Compose(Insert(0, "x"))})))
+	require.NoError(t, second(s.Submit(Edit{ID: "x", Rev: 1, Op: Replace(1, 7, strings.Repeat("x", MaxTextBytes-2)).Compose(Insert(0, "x"))})))
 }
 
 func TestReloadPlacesAnEditBetweenCloseChanges(t *testing.T) {
