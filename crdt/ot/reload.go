@@ -14,17 +14,20 @@ type Draft struct {
 	Sent Op     `json:"sent"` // the edit that was in flight, as a change of Base
 	Text string `json:"text"` // Base with all local edits
 
-	// Missing restores Sent in the client's new text. It is empty unless the server's text seems unchanged at the places of Sent.
+	// Missing restores Sent in the client's new text. It is empty unless the places of Sent are certain and unchanged.
 	// Sent was then probably lost, or undone by others. After [ErrBehind], pass Missing to [Client.Edit] before any other change.
 	// In repetitive text the comparison may err, and Missing then repeats an applied edit.
 	Missing Op `json:"missing"`
 }
 
 // Reload continues from the server's whole text, after [ErrBehind] or a refused edit. It keeps the unsent edit, and places
-// it by comparing the texts, which may fail in repetitive text. Invalid UTF-8 gives [ErrInvalid] and changes nothing.
-// With two other errors Reload does all its work, but the user must compare Text with Draft.Text:
+// it by comparing the texts. Invalid UTF-8 gives [ErrInvalid] and changes nothing.
+// With one or both of two other errors Reload does all its work, but the user must compare Text with Draft.Text:
 //   - [coterie.ErrUnknownOutcome]: an edit was in flight. It is not sent again, because it may have been applied. See Draft.Missing.
-//   - [ErrConflict]: an insertion may be misplaced, and a deletion may be incomplete or hit equal characters of others.
+//   - [ErrConflict]: the place of a change is not certain, and Text has a guess. Ask the user before you call [Client.Outgoing].
+//
+// A place is certain if its lines are unchanged, up to 64 code points on each side, and both texts have them once.
+// Repeated lines need unchanged neighbours that tell them apart.
 func (c *Client) Reload(doc Doc) (Draft, error) {
 	draft := Draft{Base: c.doc.Text, Sent: c.sent, Text: c.text}
 	base, _ := c.sent.Apply(c.doc.Text)
@@ -37,17 +40,24 @@ func (c *Client) Reload(doc Doc) (Draft, error) {
 	if err != nil {
 		return draft, err
 	}
+	certain := isCertain(c.unsent, others, base, doc.Text)
 	if c.id != "" {
-		// Among equal characters an applied edit may appear at another place, so the distances must also show the loss.
-		if ifLost, d := compare(c.doc.Text, doc.Text); d < distance && !touches(c.sent, ifLost) {
-			draft.Missing = unsent.undo(doc.Text).Compose(c.sent.Compose(c.unsent).Transform(ifLost, Left))
+		// An applied edit may leave its lines intact, as a new line does. So the distances must also show the loss.
+		if ifLost, d := compare(c.doc.Text, doc.Text); d < distance && isCertain(c.sent, ifLost, c.doc.Text, doc.Text) {
+			local := c.sent.Compose(c.unsent)
+			draft.Missing = unsent.undo(doc.Text).Compose(local.Transform(ifLost, Left))
+			certain = isCertain(local, ifLost, c.doc.Text, doc.Text)
 		}
 		err = fmt.Errorf("ot: %w for edit %s; check whether the text has Draft.Sent", coterie.ErrUnknownOutcome, c.id)
-	} else if touches(c.unsent, others) {
-		err = ErrConflict
 	}
 	*c = Client{doc: doc, unsent: unsent, text: text}
-	return draft, err
+	switch {
+	case certain:
+		return draft, err
+	case err != nil:
+		return draft, fmt.Errorf("%w; %w", err, ErrConflict)
+	}
+	return draft, ErrConflict
 }
 
 // undo returns the Op that leads back to text after o.
@@ -63,25 +73,6 @@ func (o Op) undo(text string) Op {
 		b.add(p)
 	}
 	return b.finish()
-}
-
-// touches reports whether a change of a overlaps a change of b, or is close to it.
-func touches(a, b Op) bool {
-	const margin = 2 // so few code points often match by chance
-	for len(a.parts) > 0 && len(b.parts) > 0 {
-		if b.at < a.at && a.parts[0].kind != skip { // advance the earlier Op, up to its next change
-			a, b = b, a
-		}
-		p := a.parts[0]
-		if p.kind != insert {
-			a.at += p.n
-		}
-		if p.kind != skip && a.at+margin >= b.at {
-			return true
-		}
-		a.parts = a.parts[1:]
-	}
-	return false
 }
 
 // compare returns a change between two texts, and the number of code points that it inserts or deletes.

@@ -30,7 +30,7 @@ var (
 	ErrBehind = errors.New("ot: behind the history")
 	// ErrGap is returned by [Client.Receive] when an earlier edit is missing. Fetch the edits since [Client.Rev].
 	ErrGap = errors.New("ot: edits are missing")
-	// ErrConflict is returned by [Client.Reload] when others have changed a place of the unsent edit. Show Draft.Text to the user.
+	// ErrConflict is returned by [Client.Reload] when a place of the unsent edit is changed or ambiguous. Show Draft.Text to the user.
 	ErrConflict = errors.New("ot: others have changed the same place; check the merged text")
 
 	errFields = fmt.Errorf(`%w: an edit needs "rev", "op", and an "id" of 1 to 64 printable ASCII characters`, ErrInvalid)

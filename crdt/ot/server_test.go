@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -278,23 +277,6 @@ func TestReloadReportsChangesAtOnePlace(t *testing.T) {
 		require.ErrorIs(t, second(c.Reload(Doc{9, text})), want, text)
 		require.EqualValues(t, 9, c.Rev())
 	}
-}
-
-func TestTouchesAgreesWithMarkedPositions(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		d, marks := rapidDice(t), make([]int, 33)
-		var ops [2]Op
-		for k := range ops {
-			for pos := 30 - d(12); pos >= 3; pos -= 6 + d(12) {
-				n := d(4)
-				ops[k] = ops[k].Compose(Replace(pos-n, n, "xx"[:max(0, 2-n)]))
-				for i := pos - n; i <= pos+2; i++ {
-					marks[i]++
-				}
-			}
-		}
-		require.Equal(t, slices.Contains(marks, 2), touches(ops[0], ops[1]))
-	})
 }
 
 func TestMissingRestoresALostEditAndRepeatsNoAppliedEdit(t *testing.T) {
