@@ -29,7 +29,7 @@ import (
 	"github.com/coterie-go/coterie/replication/wal"
 )
 
-// private holds the downloads in progress, and marks the folder as present.
+// private holds the downloads in progress and the trash, and marks the folder as present.
 const private = ".sync"
 
 // folder is the user's folder with its index.
@@ -45,6 +45,7 @@ type folder struct {
 	busy    map[string]bool // names in a download
 	failed  map[string]failure
 	marks   marks
+	trash   trash
 	scanned bool // the database is not new
 }
 
@@ -88,6 +89,7 @@ func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
 	}
 	f.scanned = len(f.versions) > 0
 	if f.root, err = os.OpenRoot(dir); err == nil {
+		err = f.openTrash()
 		parts, _ := fs.Glob(f.root.FS(), download+"*") // only a crash leaves them
 		for _, part := range parts {
 			err = cmp.Or(err, f.root.Remove(part))

@@ -18,8 +18,9 @@ type index struct {
 	log      *wal.Log
 	unsaved  [][]byte
 	records  int
-	promised map[string]version // a peer's version that a crash may have left in the folder
-	spelling map[string]string  // the existing names, by their lower case
+	promised map[string]version         // a peer's version that a crash may have left in the folder
+	spelling map[string]string          // the existing names, by their lower case
+	holders  map[string]map[string]bool // the names of the files, by their hash
 
 	mu       sync.Mutex // guards the following fields
 	versions map[string]version
@@ -34,6 +35,7 @@ type record struct {
 
 func (x *index) open(id coterie.NodeID, dir string) (err error) {
 	x.promised, x.spelling, x.versions, x.problems = map[string]version{}, map[string]string{}, map[string]version{}, map[string][]string{}
+	x.holders = map[string]map[string]bool{}
 	x.tree, _ = merkle.New(merkle.Config{}) // the zero Config is valid
 	if x.log, err = wal.Open(wal.Config{Dir: dir, Owner: id}); err != nil {
 		return err
@@ -59,10 +61,26 @@ func (x *index) note(r record) {
 	} else if x.spelling[lower] == r.Name {
 		delete(x.spelling, lower)
 	}
+	x.noteHolder(r.version)
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.versions[r.Name] = r.version
 	x.tree.Set(r.Name, text)
+}
+
+func (x *index) noteHolder(v version) {
+	former := x.versions[v.Name].Hash
+	delete(x.holders[former], v.Name)
+	if len(x.holders[former]) == 0 {
+		delete(x.holders, former)
+	}
+	if v.Kind != regular {
+		return
+	}
+	if x.holders[v.Hash] == nil {
+		x.holders[v.Hash] = map[string]bool{}
+	}
+	x.holders[v.Hash][v.Name] = true
 }
 
 func (x *index) save() (err error) {

@@ -2,7 +2,7 @@
 //
 //	go run .                     # the trial: edits while one node is cut off, and another is killed
 //	go run . -serve -dir data    # three nodes
-//	echo hello > data/a/folder/note; sleep 2; diff -r data/a/folder data/b/folder
+//	echo hello > data/a/folder/note; sleep 2; diff -r -x .sync data/a/folder data/b/folder
 //	curl 127.0.0.1:8601          # counters, and the names that were skipped
 //
 // A node needs cert.pem, key.pem and roots.pem in its -dir; docs/operations.md shows how to make them.
@@ -13,16 +13,21 @@
 //   - An edit wins over a concurrent deletion. Otherwise a deleted file stays deleted.
 //   - A node without its database overwrites nothing. Its file gives way if it is one of the last eight contents of the name.
 //     Any other file becomes the conflict, or returns if the name was deleted.
+//   - If a peer's version replaces or deletes a node's last copy of a content, the node keeps it as .sync/trash/NUMBER/name.
+//     Over -trash-mib, the node deletes and logs the oldest of these files. The newest file always stays.
 //   - A file appears whole, also after a crash. No name from a peer leads out of the folder.
 //   - A folder without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
 //     A node does not start if its folder and its database are of different times, nor on Linux on a copy of its folder.
 //     It knows a restore by the file times in .sync, so a chmod, chown or touch there looks like a restore.
 //     A restore that leaves them alone, as rclone --checksum does, counts as your own edits and deletions.
+//     The newer files are then in the trash of the peers.
 //     Stop the node before any restore, and then delete the database.
 //
 // # Limits
 //
-// Contents, folders and the permissions of files travel. A changed or renamed file travels whole, and a peer sends one file at a time.
+// Contents, folders and the permissions of files travel. A changed file travels whole, and a peer sends one file at a time.
+// A renamed or copied file does not travel: each node copies its own file.
+// A deletion frees no space while its file is in the trash. To make room, stop the node and delete .sync/trash.
 // Symbolic links, and names that Windows or macOS cannot store, are skipped.
 // The database is in memory too, and keeps deleted names for ever. A start reads all files.
 // A folder belongs to one node, and must be writable. After a rename that changes only the case, a peer deletes before it fetches.
@@ -54,6 +59,7 @@ import (
 
 var (
 	folderFlag = flag.String("folder", "", "the folder that the node of -id keeps equal; default folder in -dir")
+	trashMiB   = flag.Uint64("trash-mib", 1024, "MiB of replaced and deleted files that a node keeps in .sync/trash")
 	interval   = flag.Duration("interval", 200*time.Millisecond, "least pause between two scans, and between two pulls")
 )
 

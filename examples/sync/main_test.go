@@ -149,7 +149,7 @@ func TestStories(t *testing.T) {
 			converge(all[:]...)
 			for _, s := range all {
 				assert.NoError(t, want.areIn(s.dir))
-				if out, err := exec.Command("diff", "-r", all[0].dir, s.dir).Output(); !errors.Is(err, exec.ErrNotFound) {
+				if out, err := exec.Command("diff", "-r", "-x", private, all[0].dir, s.dir).Output(); !errors.Is(err, exec.ErrNotFound) {
 					assert.NoError(t, err, "%s", out)
 				}
 				s.close()
@@ -272,7 +272,7 @@ func TestAKillInTheFirstStartIsNoRestore(t *testing.T) {
 	assert.NoError(t, newSites(t, base)[0].present())
 }
 
-func TestAFileThatIsRenamedAgainKeepsItsOldName(t *testing.T) {
+func TestAFileThatIsRenamedAgainKeepsAName(t *testing.T) {
 	all := newSites(t, t.TempDir())
 	a, b := all[0], all[1]
 	a.edit(files{"first": "x"})
@@ -280,7 +280,7 @@ func TestAFileThatIsRenamedAgainKeepsItsOldName(t *testing.T) {
 	a.edit(files{"first": "", "second": "x"})
 	require.NoError(t, os.Rename(a.dir+"/second", a.dir+"/third"))
 	b.pullFrom(a)
-	assert.NoError(t, files{"first": "x"}.areIn(b.dir))
+	assert.NoError(t, files{"second": "x"}.areIn(b.dir))
 }
 
 func TestARenameShowsTheNewNameFirst(t *testing.T) {
@@ -296,13 +296,14 @@ func TestARefusedDownloadWaitsAndKeepsTheOldName(t *testing.T) {
 	all := newSites(t, t.TempDir())
 	a, b := all[0], all[1]
 	a.edit(files{"old": "x", "other": "y"})
-	b.pullFrom(a)
+	all[2].pullFrom(a)
 	a.edit(files{"old": "", "new": "x", "other": ""})
 	require.Error(t, b.take(a.versions["new"], func(yield func([]byte, error) bool) {
 		parts, _ := filepath.Glob(b.dir + "/" + download + "*")
 		os.Remove(parts[0]) // makes the rename fail, also for root
 		yield([]byte("x"), nil)
 	}))
+	b.pullFrom(all[2]) // only now, or b would have copied its own file
 	assert.Len(t, b.pullFrom(a), 1)
 	assert.NoError(t, files{"old": "x"}.areIn(b.dir))
 	b.failed["new"] = failure{hash: a.versions["new"].Hash, until: time.Now()}

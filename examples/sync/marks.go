@@ -15,6 +15,7 @@ import (
 var errRestored = errors.New("the folder is missing, or of another time than the database")
 
 // marks reveals a restored folder or database, which would otherwise look like edits and deletions.
+// The trash cannot replace this check: an old or incomplete copy may lack more files than the trash holds.
 // Each of them has a count of the changes, so an older state has a lower count. The count is the time of an empty file, because
 // diff -r would report a content. Its unit is two seconds, which every file system can store.
 type marks struct {

@@ -48,20 +48,36 @@ func (f *folder) offer(server *rpc.Server) {
 		if info, err := f.root.Lstat(name); err != nil || !info.Mode().IsRegular() || f.lookup(name)[0].Kind != regular {
 			return fs.ErrNotExist
 		}
-		file, err := f.root.Open(name)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = file.Close() }()
-		for n, block := 0, make([]byte, 64<<10); err == nil; f.sent.Add(int64(n)) {
-			if n, err = file.Read(block); err == nil {
-				err = send(block[:n])
-			} else if errors.Is(err, io.EOF) {
-				return nil
+		for block, err := range f.read(name) {
+			if err != nil {
+				return err
+			}
+			f.sent.Add(int64(len(block)))
+			if err := send(block); err != nil {
+				return err
 			}
 		}
-		return err
+		return nil
 	})
+}
+
+// read yields the blocks of a file, in one buffer.
+func (f *folder) read(name string) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		file, err := f.root.Open(name)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		defer func() { _ = file.Close() }()
+		block := make([]byte, 64<<10)
+		for {
+			n, err := file.Read(block)
+			if errors.Is(err, io.EOF) || !yield(block[:n], err) || err != nil {
+				return
+			}
+		}
+	}
 }
 
 func (f *folder) lookup(names ...string) (found []version) {
@@ -118,7 +134,7 @@ func (f *folder) pull(ctx context.Context, peer *rpc.Client) (problems []string)
 			continue
 		}
 		err := f.take(v, rpc.CallServerStream[string, []byte](ctx, peer, "read", v.Name))
-		// A file that has not arrived stays under its old name. Only on a full disk the deletion must make room.
+		// A file that has not arrived stays under its old name. Only on a full disk the deletion goes ahead, and may make room.
 		if errors.As(err, new(*rpc.Error)) || errors.As(err, new(failure)) && !errors.Is(err, syscall.ENOSPC) {
 			refused[v.Hash] = true
 		}
@@ -156,7 +172,9 @@ func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
 		if err = f.prepare(ours, v, part, blocks); err == nil && v.Kind != deleted {
 			err = cmp.Or(f.checkCase(v.Name), f.makeParents(v.Name)) // only now it is sure that the peer still has the file
 		}
-		if err == nil {
+		if err == nil && !conflict && f.isLastCopy(ours, v) {
+			err = f.discard(ours, func() error { return f.install(ours, v, part, false) })
+		} else if err == nil {
 			err = f.install(ours, v, part, conflict)
 		}
 		if delete(f.failed, v.Name); v.Kind == regular && (errors.As(err, new(*fs.PathError)) || errors.As(err, new(*os.LinkError))) {
@@ -170,7 +188,8 @@ func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
 	return err
 }
 
-// prepare downloads a file. It releases f.work meanwhile, so that a slow peer delays no scan and no other download.
+// prepare downloads a file, or copies it if this node has the content.
+// It releases f.work meanwhile, so that a slow peer delays no scan and no other download.
 func (f *folder) prepare(ours, v version, part string, blocks iter.Seq2[[]byte, error]) error {
 	if ours.Kind == directory { // the peer will pull the entries, and so make the folder again
 		if entries, err := fs.ReadDir(f.root.FS(), v.Name); err != nil || len(entries) > 0 {
@@ -183,9 +202,21 @@ func (f *folder) prepare(ours, v version, part string, blocks iter.Seq2[[]byte, 
 	if err := cmp.Or(f.checkCase(v.Name), f.checkCase(path.Dir(v.Name))); err != nil || v.Kind != regular {
 		return err
 	}
+	local := cmp.Or(f.holder(v.Hash, ""), f.trash.byHash[v.Hash])
 	f.work.Unlock()
 	defer f.work.Lock()
-	file, err := f.root.OpenFile(part, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if local != "" {
+		if f.store(v.content, part, f.read(local)) == nil {
+			return nil
+		}
+		_ = f.root.Remove(part) // the user may have changed the local file; the next store reports a fault of the disk
+	}
+	return f.store(v.content, part, blocks)
+}
+
+// store writes a new file, and checks its hash.
+func (f *folder) store(v content, name string, blocks iter.Seq2[[]byte, error]) error {
+	file, err := f.root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -203,7 +234,7 @@ func (f *folder) prepare(ours, v version, part string, blocks iter.Seq2[[]byte, 
 		}
 	}
 	if hex.EncodeToString(sum.Sum(nil)) != v.Hash {
-		return errors.New("it has changed at the peer")
+		return errors.New("it has changed at its source")
 	}
 	return errors.Join(file.Chmod(v.Mode.Perm()), file.Sync())
 }

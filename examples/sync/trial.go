@@ -62,6 +62,9 @@ func (f files) writeTo(dir string) (err error) {
 func (f files) areIn(dir string) error {
 	missing := maps.Clone(f)
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if name == trashFolder {
+			return fs.SkipDir
+		}
 		if err != nil || !entry.Type().IsRegular() || name == private+"/marker" || name == private+"/count" {
 			return err
 		}
