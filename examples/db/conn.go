@@ -39,6 +39,7 @@ type conn struct {
 	local    []byte // the results of this node's copies
 	args     [][]byte
 	readOnly bool
+	protocol int     // the version of RESP: 2 or 3
 	parts    []*part // by shard
 	active   []*part // the parts with commands
 	order    []slot  // the commands of the pipeline
@@ -53,7 +54,7 @@ func (n *node) converse(ctx context.Context, socket net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	context.AfterFunc(ctx, func() { _ = socket.Close() })
-	c := &conn{node: n, socket: socket, parts: make([]*part, len(n.shards))}
+	c := &conn{node: n, socket: socket, protocol: 2, parts: make([]*part, len(n.shards))}
 	for more := false; more || c.read() == nil; {
 		var last string
 		more, last = c.collect(ctx)
@@ -241,7 +242,7 @@ func (c *conn) execute(ctx context.Context) {
 		}
 	}
 	for _, s := range c.order {
-		c.out = append(c.out, s.part.replies[s.index]...)
+		c.appendReply(s.part.replies[s.index])
 	}
 	for _, p := range c.active {
 		if clear(p.replies); cap(p.commands) > bufferBytes {
@@ -267,6 +268,8 @@ func (c *conn) control(ctx context.Context, name string, args [][]byte) any {
 		} else if n != 0 {
 			return errors.New("ERR DB index is out of range")
 		}
+	case name == "hello":
+		return c.hello(args)
 	case name == "info":
 		text := []byte("# Server\r\nredis_mode:standalone\r\nloading:0\r\n# Shards\r\n")
 		for _, s := range c.node.shards {
@@ -276,11 +279,11 @@ func (c *conn) control(ctx context.Context, name string, args [][]byte) any {
 		}
 		return string(text)
 	case name == "config" && len(args) > 1 && strings.EqualFold(string(args[0]), "get"):
-		settings := map[string]string{"save": "", "appendonly": "yes", "appendfsync": "always", "databases": "1"}
-		maps.DeleteFunc(settings, func(key, _ string) bool {
+		settings := map[string]any{"save": "", "appendonly": "yes", "appendfsync": "always", "databases": "1"}
+		maps.DeleteFunc(settings, func(key string, _ any) bool {
 			return !slices.ContainsFunc(args[1:], func(p []byte) bool { ok, _ := path.Match(strings.ToLower(string(p)), key); return ok })
 		})
-		return settings
+		return c.mapOf(settings)
 	case name == "debug" && len(args) == 1 && strings.EqualFold(string(args[0]), "digest"):
 		g, ctx := errgroup.WithContext(ctx)
 		g.SetLimit(4)

@@ -15,7 +15,7 @@
 // # Commands
 //
 //   - Data: GET, SET with EX, PX, NX and XX, MGET, MSET, DEL, EXISTS, INCR, INCRBY, EXPIRE without options, TTL, and SCAN with MATCH and COUNT.
-//   - Connection: PING, ECHO, SELECT 0, INFO, CONFIG GET, QUIT, READONLY and READWRITE.
+//   - Connection: HELLO 2 and 3, PING, ECHO, SELECT 0, INFO, CONFIG GET, QUIT, READONLY and READWRITE.
 //   - DEBUG DIGEST compares the replicas of each shard at one index of its log. It answers OK, or names a replica that differs.
 //
 // # Guarantees
