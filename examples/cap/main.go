@@ -1,6 +1,6 @@
 // Command cap cuts three nodes into {a} and {b, c}. The same two clients, one on each side, write and read through six
 // kinds of replication. It shows how many requests each side gets answered, the cost of the cut, and the consistency of
-// the history that the clients saw.
+// the history that the clients saw. It also measures the latency of each kind without a cut.
 //
 // A system that must answer every request cannot be linearizable during a cut (Gilbert and Lynch, "Brewer's conjecture
 // and the feasibility of consistent, available, partition-tolerant web services", 2002). PACELC also asks for the
@@ -70,7 +70,7 @@ type system interface {
 func run(ctx context.Context, out printer) error {
 	rows := []struct {
 		name, choice string
-		start        func() (system, error)
+		start        func(wires) (system, error)
 	}{
 		{"primary-backup, sync", "PC/EC", startSync},
 		{"the same, local reads", "PC/EL", startSyncLocal},
@@ -85,6 +85,9 @@ func run(ctx context.Context, out printer) error {
 		wg.Go(func() {
 			reports[i] = report{name: row.name, choice: row.choice}
 			reports[i].err = reports[i].play(ctx, row.start)
+			if reports[i].err == nil {
+				reports[i].err = reports[i].measure(ctx, row.start)
+			}
 		})
 	}
 	wg.Wait()

@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -40,4 +41,20 @@ func TestCheckHoldsTheCausalStoreToItsPromises(t *testing.T) {
 		spoil(&bad)
 		require.ErrorContains(t, check([]report{bad}), causalName, name)
 	}
+}
+
+// In virtual time, each latency is a whole number of round trips.
+func TestLatencyOfEachKind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		require.NoError(t, run(t.Context(), printer{&out}))
+		require.Contains(t, out.String(), `
+primary-backup, sync                    20.0     20.0
+the same, local reads                   20.0      0.0
+primary-backup, async, local reads       0.0      0.0
+causal store on broadcast                0.0      0.0
+quorum registers (ABD)                  40.0     20.0
+Raft                                    20.0     20.0
+`)
+	})
 }

@@ -50,10 +50,20 @@ func retry[N any](ctx context.Context, reach []coterie.NodeID, of map[coterie.No
 // wires is a network that can be cut between a and the others.
 type wires struct {
 	*transport.Network
+	delay time.Duration // the time that a message takes
 	isCut bool
 }
 
-func newWires() wires { return wires{Network: transport.NewNetwork(transport.NetworkConfig{})} }
+func newWires(delay time.Duration) wires {
+	return wires{Network: transport.NewNetwork(transport.NetworkConfig{}), delay: delay}
+}
+
+func (w *wires) join(id coterie.NodeID) coterie.Transport {
+	if w.delay == 0 {
+		return w.Join(id)
+	}
+	return slowLink{w.Join(id), w.delay}
+}
 
 func (w *wires) separate() {
 	w.Cut("a", "b")
@@ -124,17 +134,19 @@ type primaryBackup struct {
 	local bool // reads ask only the nearest node
 }
 
-func startSync() (system, error)       { return startPrimaryBackup(primarybackup.Sync, false) }
-func startSyncLocal() (system, error)  { return startPrimaryBackup(primarybackup.Sync, true) }
-func startAsyncLocal() (system, error) { return startPrimaryBackup(primarybackup.Async, true) }
+func startSync(w wires) (system, error)      { return startPrimaryBackup(w, primarybackup.Sync, false) }
+func startSyncLocal(w wires) (system, error) { return startPrimaryBackup(w, primarybackup.Sync, true) }
+func startAsyncLocal(w wires) (system, error) {
+	return startPrimaryBackup(w, primarybackup.Async, true)
+}
 
-func startPrimaryBackup(mode primarybackup.Mode, local bool) (system, error) {
+func startPrimaryBackup(w wires, mode primarybackup.Mode, local bool) (system, error) {
 	s := &primaryBackup{
-		wires: newWires(), nodes: map[coterie.NodeID]*primarybackup.Node{}, mode: mode, local: local,
+		wires: w, nodes: map[coterie.NodeID]*primarybackup.Node{}, mode: mode, local: local,
 	}
 	for _, id := range nodes {
 		n, err := primarybackup.Start(primarybackup.Config{
-			ID: id, Initial: primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b", "c"}, Mode: mode}, Transport: s.Join(id),
+			ID: id, Initial: primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b", "c"}, Mode: mode}, Transport: s.join(id),
 			Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), StateMachine: &table{values: map[string]string{}},
 			Window: primarybackup.Window{Age: time.Minute},
 		})
@@ -199,14 +211,14 @@ type quorumRegisters struct {
 	nodes map[coterie.NodeID]*abd.Node
 }
 
-func startQuorum() (system, error) {
+func startQuorum(w wires) (system, error) {
 	majority, err := quorum.Symmetric(quorum.Majority(nodes...))
 	if err != nil {
 		return nil, err
 	}
-	s := &quorumRegisters{wires: newWires(), nodes: map[coterie.NodeID]*abd.Node{}}
+	s := &quorumRegisters{wires: w, nodes: map[coterie.NodeID]*abd.Node{}}
 	for _, id := range nodes {
-		n, err := abd.Start(abd.Config{ID: id, System: majority, Transport: s.Join(id), Journal: new(host.MemoryJournal)})
+		n, err := abd.Start(abd.Config{ID: id, System: majority, Transport: s.join(id), Journal: new(host.MemoryJournal)})
 		if err != nil {
 			return nil, errors.Join(err, closeAll(s.nodes))
 		}
@@ -238,11 +250,11 @@ type raftStore struct {
 	nodes map[coterie.NodeID]*raft.Node
 }
 
-func startRaft() (system, error) {
-	s := &raftStore{wires: newWires(), nodes: map[coterie.NodeID]*raft.Node{}}
+func startRaft(w wires) (system, error) {
+	s := &raftStore{wires: w, nodes: map[coterie.NodeID]*raft.Node{}}
 	for _, id := range nodes {
 		n, err := raft.Start(raft.Config{
-			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, ElectionTimeout: 300 * time.Millisecond, Transport: s.Join(id),
+			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, ElectionTimeout: 300 * time.Millisecond, Transport: s.join(id),
 			Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), StateMachine: &table{values: map[string]string{}},
 		})
 		if err != nil {
@@ -271,13 +283,18 @@ func (s *raftStore) read(ctx context.Context, client int, key string) (value str
 
 // cut first makes a the leader, so that the leader is on the smaller side.
 func (s *raftStore) cut(ctx context.Context) error {
-	for ctx.Err() == nil && s.nodes["a"].Status().Leader != "a" {
+	s.leadAtA(ctx)
+	s.separate()
+	return ctx.Err()
+}
+
+// leadAtA returns when a is the leader, or when ctx ends.
+func (s *raftStore) leadAtA(ctx context.Context) {
+	for ; ctx.Err() == nil && s.nodes["a"].Status().Leader != "a"; time.Sleep(time.Millisecond) {
 		for _, n := range s.nodes {
 			_ = n.TransferLeadership(ctx, "a") // but for one, none of them leads
 		}
 	}
-	s.separate()
-	return ctx.Err()
 }
 
 func (s *raftStore) heal(context.Context) error { s.rejoin(); return nil }
@@ -292,11 +309,11 @@ type causalStore struct {
 	arrived  chan struct{} // has room for all deliveries of the trial, because Handle must not block
 }
 
-func startCausal() (system, error) {
-	s := &causalStore{wires: newWires(), nodes: map[coterie.NodeID]*broadcast.Node{}, arrived: make(chan struct{}, 1<<30)}
+func startCausal(w wires) (system, error) {
+	s := &causalStore{wires: w, nodes: map[coterie.NodeID]*broadcast.Node{}, arrived: make(chan struct{}, 1<<30)}
 	for _, id := range nodes {
 		n, err := broadcast.Start(broadcast.Config{
-			ID: id, Peers: nodes, Order: broadcast.Causal, Transport: s.Join(id), Journal: new(host.MemoryJournal),
+			ID: id, Peers: nodes, Order: broadcast.Causal, Transport: s.join(id), Journal: new(host.MemoryJournal),
 			Handle: func(event any) {
 				if d, ok := event.(broadcast.Delivered); ok && d.From != id {
 					key, value, _ := strings.Cut(string(d.Payload), "=")

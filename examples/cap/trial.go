@@ -31,13 +31,15 @@ type report struct {
 	why          string
 	history      consistency.History[access, answer]
 	err          error
+
+	writeTime, readTime time.Duration // the median latencies without a cut
 }
 
 var models = [...]string{"linearizable", "sequential", "causal"}
 
 // play runs the script: before, during and after the cut.
-func (r *report) play(ctx context.Context, start func() (system, error)) error {
-	s, err := start()
+func (r *report) play(ctx context.Context, start func(wires) (system, error)) error {
+	s, err := start(newWires(0))
 	if err != nil {
 		return err
 	}
@@ -195,6 +197,7 @@ func show(out printer, reports []report) {
 		}
 		out.printf("\n")
 	}
+	showLatency(out, reports)
 	out.printf("writes and reads answered, of those asked while {a} was cut off from {b, c}; and what became of them\n\n")
 	out.printf("%-35s %-15s %-15s %-6s", "", "{a}: w r", "{b, c}: w r", "lost")
 	for _, m := range models {
