@@ -28,3 +28,17 @@ func ExampleRecovery() {
 	// 30s between checkpoints: mean 26 s, worst 42 s
 	// 5m0s between checkpoints: mean 161 s, worst 312 s
 }
+
+// More nodes, or a larger node? A job takes 100 s on one node, and each further node adds 1 s of coordination.
+func ExampleScaleOut() {
+	const work, price = 100 * time.Second, 0.01
+	for _, n := range []int{1, 10, 40} {
+		out, outCost := plan.ScaleOut(n, work, time.Second, price)
+		up, upCost := plan.ScaleUp(n, work, price)
+		fmt.Printf("times %d: more nodes %.1f s for $%.2f, a larger node %.1f s for $%.2f\n", n, out, outCost, up, upCost)
+	}
+	// Output:
+	// times 1: more nodes 100.0 s for $1.00, a larger node 100.0 s for $1.00
+	// times 10: more nodes 19.0 s for $1.90, a larger node 30.3 s for $3.03
+	// times 40: more nodes 41.5 s for $16.60, a larger node 21.3 s for $8.53
+}

@@ -144,3 +144,26 @@ func Scalability(n int, contention, coherence float64) float64 {
 	nodes := float64(n)
 	return nodes / (1 + (nodes-1)*(contention+coherence*nodes))
 }
+
+// ScaleOut returns the seconds that a job takes on n nodes, work/n + (n-1)*coordination, and the cost of these nodes for that time.
+// One node alone takes the time work, and costs price per second. The time is least near sqrt(work/coordination) nodes.
+// The domain is n >= 1, work >= 0, coordination >= 0 and price >= 0.
+func ScaleOut(n int, work, coordination time.Duration, price float64) (seconds, cost float64) {
+	if n < 1 || work < 0 || coordination < 0 || !isAmount(price) {
+		return math.NaN(), math.NaN()
+	}
+	nodes := float64(n)
+	seconds = work.Seconds()/nodes + (nodes-1)*coordination.Seconds()
+	return seconds, seconds * nodes * price
+}
+
+// ScaleUp is [ScaleOut] for one node of n times the size, which costs n*price per second. The job takes work/(1 + ln n).
+// The logarithm is a rule of thumb for diminishing returns, so measure before you buy. The domain is n >= 1, work >= 0 and price >= 0.
+func ScaleUp(n int, work time.Duration, price float64) (seconds, cost float64) {
+	if n < 1 || work < 0 || !isAmount(price) {
+		return math.NaN(), math.NaN()
+	}
+	size := float64(n)
+	seconds = work.Seconds() / (1 + math.Log(size))
+	return seconds, seconds * size * price
+}

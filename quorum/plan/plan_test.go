@@ -124,6 +124,14 @@ func TestNaNOutsideTheDomain(t *testing.T) {
 		mean, worst := plan.Recovery(bad[0], bad[1], bad[2])
 		results = append(results, mean, worst)
 	}
+	both := func(seconds, cost float64) { results = append(results, seconds, cost) }
+	both(plan.ScaleOut(0, 1, 1, 1))
+	both(plan.ScaleOut(1, -1, 1, 1))
+	both(plan.ScaleOut(1, 1, -1, 1))
+	both(plan.ScaleOut(1, 1, 1, math.Inf(1)))
+	both(plan.ScaleUp(0, 1, 1))
+	both(plan.ScaleUp(1, -1, 1))
+	both(plan.ScaleUp(1, 1, -1))
 	for i, v := range results {
 		require.True(t, math.IsNaN(v), "result %d is %v", i, v)
 	}
