@@ -37,20 +37,22 @@ type gateway struct {
 	reads, writes *rpc.Client
 	metrics       metrics.Set
 	block         time.Duration
+	drop          bool
 	log           *slog.Logger
 
-	limited, blocked, fallbacks atomic.Uint64
+	limited, blocked, dropped, fallbacks atomic.Uint64
 }
 
 type counts struct {
 	Limited   uint64 `help:"Requests over the limit of their caller."`
 	Blocked   uint64 `help:"Requests of blocked callers."`
+	Dropped   uint64 `help:"Connections of blocked addresses that were closed before TLS."`
 	Fallbacks uint64 `help:"Requests that got the standard offer."`
 }
 
 func newGateway(services registry.Registry, identity *transport.Identity, guard *access.Guard, l limits, log *slog.Logger) *gateway {
 	g := &gateway{
-		guard: guard, log: log, block: l.block,
+		guard: guard, log: log, block: l.block, drop: l.drop,
 		callers: must(resilience.NewPerKey(resilience.PerKeyConfig[string, *allowance]{New: l.newAllowance})),
 		shedder: must(resilience.NewShedder(resilience.ShedderConfig{Capacity: l.capacity, Shares: [4]float64{1, 0.9, 0.1, 0.1}})),
 		offers:  must(cache.New(cache.Config[string, string]{MaxBytes: 16 << 20, TTL: 10 * time.Second})),
@@ -62,7 +64,7 @@ func newGateway(services registry.Registry, identity *transport.Identity, guard 
 	return must(g, errors.Join(
 		metrics.Add(&g.metrics, "access", nil, guard.Metrics), metrics.Add(&g.metrics, "rpc", nil, g.reads.Metrics),
 		metrics.Add(&g.metrics, "shedder", nil, g.shedder.Metrics), metrics.Add(&g.metrics, "cache", nil, g.offers.Metrics),
-		metrics.Add(&g.metrics, "gateway", nil, func() counts { return counts{g.limited.Load(), g.blocked.Load(), g.fallbacks.Load()} })))
+		metrics.Add(&g.metrics, "gateway", nil, func() counts { return counts{g.limited.Load(), g.blocked.Load(), g.dropped.Load(), g.fallbacks.Load()} })))
 }
 
 func (g *gateway) close() { _, _ = g.reads.Close(), g.offers.Close() }
@@ -72,7 +74,7 @@ func (g *gateway) routes() http.Handler {
 	route := func(pattern, method string, answer func(ctx context.Context, id string) (string, error)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			var text string
-			ctx, err := g.admit(r, method)
+			ctx, err := g.admit(w, r, method)
 			if err == nil {
 				text, err = answer(ctx, r.PathValue("id"))
 			}
@@ -87,7 +89,7 @@ func (g *gateway) routes() http.Handler {
 		return g.call(ctx, resilience.Critical, g.writes, "orders/pay", id)
 	})
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
-		if ctx, err := g.admit(r, "metrics"); err != nil {
+		if ctx, err := g.admit(w, r, "metrics"); err != nil {
 			g.respond(ctx, w, "", err)
 		} else {
 			g.metrics.ServeHTTP(w, r)
@@ -98,7 +100,7 @@ func (g *gateway) routes() http.Handler {
 
 // admit returns the context for the services, with the trace and the token. The token is verified before the limit, or else a
 // flood would block all users behind its address.
-func (g *gateway) admit(r *http.Request, method string) (context.Context, error) {
+func (g *gateway) admit(w http.ResponseWriter, r *http.Request, method string) (context.Context, error) {
 	var trace rpc.Trace
 	_, _ = rand.Read(trace.TraceID[:]) // it never fails
 	trace.SpanID = [8]byte(trace.TraceID[:])
@@ -110,6 +112,9 @@ func (g *gateway) admit(r *http.Request, method string) (context.Context, error)
 	caller, unknown := g.guard.Authenticate(ctx, token)
 	key := callerKey(caller.Name, r)
 	limited := g.callers.Get(key).take(func() { g.log.WarnContext(ctx, "blocked for flooding", "caller", key, "for", g.block) })
+	if g.drop && caller.Name == "" && errors.Is(limited, errBlocked) {
+		w.Header().Set("Connection", "close") // or else the flood would go on over its open connections
+	}
 	if err := cmp.Or(limited, unknown); err != nil {
 		return ctx, err
 	}

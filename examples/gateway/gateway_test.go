@@ -89,7 +89,7 @@ func TestThePrintedCommandsGetTheirStatuses(t *testing.T) {
 		t.Skip("needs curl")
 	}
 	r, w := io.Pipe()
-	go func() { w.CloseWithError(serve(t.Context(), w, 0, "", "")) }()
+	go func() { w.CloseWithError(serve(t.Context(), w, 0, usual, "", "")) }()
 	t.Cleanup(func() { must(io.ReadAll(r)) })
 	script := make([]byte, 1<<16)
 	shell := exec.Command("sh", "-c", string(script[:must(r.Read(script))]))

@@ -15,6 +15,7 @@ type limits struct {
 	burst    int           // requests of one caller at once
 	block    time.Duration // how long a flooding caller is refused
 	capacity int           // calls in flight to all services
+	drop     bool          // close the connections of a blocked address before TLS
 }
 
 var usual = limits{rate: 20, burst: 40, block: 10 * time.Second, capacity: 200}
@@ -52,12 +53,21 @@ func (a *allowance) take(detected func()) error {
 	return errBlocked
 }
 
+func (a *allowance) isBlocked() bool {
+	until := a.blockedUntil.Load()
+	return until != nil && time.Now().Before(*until)
+}
+
 // callerKey is the verified name, or else the address. It ignores forwarding headers, because a caller can write any.
 func callerKey(name string, r *http.Request) string {
 	if name != "" {
 		return "name " + name
 	}
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // net/http has written it
+	return addressKey(r.RemoteAddr)
+}
+
+func addressKey(remote string) string {
+	from, _ := netip.ParseAddrPort(remote) // package net has written it
 	addr := from.Addr().Unmap()
 	network, _ := addr.Prefix(min(addr.BitLen(), 64)) // one IPv6 host has a whole /64
 	return "address " + network.String()

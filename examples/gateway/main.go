@@ -2,7 +2,8 @@
 // Without flags it tries its own servers with a flood, an overload and a revoked certificate.
 //
 //	cd examples/gateway && go run .
-//	go run . -serve    # prints curl commands
+//	go run . -serve          # prints curl commands
+//	go run . -serve -drop    # also closes the connections of a blocked address, before TLS
 package main
 
 import (
@@ -41,6 +42,9 @@ func main() {
 	port := flag.Int("port", 8443, "with -serve: the port for HTTPS on the loopback")
 	from := flag.String("tcp", "", "with -serve: forward plain TCP from this `address`, without any check")
 	to := flag.String("to", "", "with -tcp: the `addresses` to forward to, as a:1,b:2; default the gateway")
+	l := usual
+	flag.BoolVar(&l.drop, "drop", false, "with -serve: if an address floods without a valid token, close its connections before TLS;\n"+
+		"this shuts out all users behind that address, or behind -tcp")
 	flag.Parse()
 	if flag.NArg() > 0 || flag.NFlag() > 0 && !*keep || *to != "" && *from == "" {
 		flag.Usage()
@@ -49,7 +53,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	var err error
 	if *keep {
-		err = serve(ctx, os.Stdout, *port, *from, *to)
+		err = serve(ctx, os.Stdout, *port, l, *from, *to)
 	} else {
 		err = trial(ctx, os.Stdout)
 	}
@@ -94,6 +98,9 @@ func start(port int, l limits, log io.Writer) (*system, error) {
 	}
 	s.identity = must(s.ca.Identity("gateway"))
 	s.gateway = newGateway(must(registry.NewFixed(instances...)), s.identity, newGuard(s.issuer.public, logger), l, logger)
+	if l.drop {
+		listener = dropper{listener, s.gateway}
+	}
 	cert := selfSigned()
 	s.cert, s.https = cert.Leaf, &http.Server{
 		Handler: s.gateway.routes(), TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}}, MaxHeaderBytes: 16 << 10,
@@ -131,8 +138,8 @@ ask -H "Authorization: Bearer $bob" 'https://%[1]s/offers/[1-200]' | tail -1 # 4
 # ann may also read /metrics.
 `
 
-func serve(ctx context.Context, out io.Writer, port int, from, to string) error {
-	s, err := start(port, usual, os.Stderr)
+func serve(ctx context.Context, out io.Writer, port int, l limits, from, to string) error {
+	s, err := start(port, l, os.Stderr)
 	if err != nil {
 		return err
 	}
