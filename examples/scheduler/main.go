@@ -25,16 +25,17 @@ repeat, and 25 always fail. Every second a worker is killed. One worker is stopp
 killed twice. The program then checks that no task was lost or done twice.`
 
 func main() {
-	role := flag.String("role", "", "for child processes: worker, stalling-worker, or the name of a broker")
+	role := flag.String("role", "", "for child processes: worker, stalling-worker, computing-worker, or the name of a broker")
 	layout := flag.String("layout", "", "for child processes: the folder and the addresses, as JSON")
 	serve := flag.Bool("serve", false, "keep the brokers and workers running after the check, until Ctrl-C")
 	scale := flag.Bool("scale", false, "in place of the faults, let the load rise and fall: start workers when the queue or its\n"+
 		"oldest age grows, and stop them when they idle; print workers, depth and rates, and make the same check")
+	cpu := flag.Bool("cpu", false, "like -scale, but the tasks also compute, and the number of workers follows their CPU use; needs Unix")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()
 	var err error
 	if *role == "" {
-		err = run(*serve, *scale)
+		err = run(*serve, *scale || *cpu, *cpu)
 	} else {
 		err = runChild(*role, *layout)
 	}
@@ -127,8 +128,8 @@ func (l layout) dial(ctx context.Context) (coterie.Replica, mq.Broker, error) {
 }
 
 // runWorker performs tasks until ctx ends.
-func runWorker(ctx context.Context, broker mq.Broker) error {
-	return mq.Process(ctx, broker, taskQueue, slots, perform)
+func runWorker(ctx context.Context, broker mq.Broker, handler func(context.Context, mq.Delivery) ([]mq.Message, error)) error {
+	return mq.Process(ctx, broker, taskQueue, slots, handler)
 }
 
 // runBroker serves one replica of the queue. It calls started in a new goroutine when it listens.

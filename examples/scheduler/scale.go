@@ -38,8 +38,14 @@ func arrived(elapsed time.Duration) int {
 }
 
 // runScaling publishes the tasks and adjusts the workers, until all tasks are done and one worker is left.
-func (c *cluster) runScaling(ctx context.Context, broker mq.Broker) (err error) {
-	fmt.Println("  time  workers  depth  oldest  arrived/s  done/s")
+func (c *cluster) runScaling(ctx context.Context, broker mq.Broker, byCPU bool) (err error) {
+	role := roleWorker
+	heading := "  time  workers  depth  oldest  arrived/s  done/s"
+	if byCPU {
+		role = roleComputing
+		heading += "  cores"
+	}
+	fmt.Println(heading)
 	var queue mq.Info
 	for start, task, workers := time.Now(), 0, 0; task < taskCount || queue.Depth > 0 || workers > 1; {
 		before, since := queue, time.Now()
@@ -57,21 +63,28 @@ func (c *cluster) runScaling(ctx context.Context, broker mq.Broker) (err error) 
 		}
 		seconds := time.Since(since).Seconds()
 		arrivals, done := float64(queue.Accepted-before.Accepted)/seconds, float64(queue.Acknowledged-before.Acknowledged)/seconds
-		workers = wanted(workers, arrivals, queue)
+		var coresColumn string
+		if byCPU {
+			cores := time.Duration(c.cpu.Swap(0)).Seconds() / seconds
+			coresColumn = fmt.Sprintf(" %6.2f", cores)
+			workers = wantedByCPU(workers, cores, queue)
+		} else {
+			workers = wanted(workers, arrivals, queue)
+		}
 		for i := range maxWorkers {
 			if name := strconv.Itoa(i); i >= workers {
 				c.kill(name) // any tasks that it still holds come again after AckWait
-			} else if err := c.keepRunning(name); err != nil {
+			} else if err := c.keepRunning(name, role); err != nil {
 				return err
 			}
 		}
-		fmt.Printf("%5.1fs %8d %6d %6.1fs %10.0f %7.0f\n",
-			time.Since(start).Seconds(), workers, queue.Depth, queue.OldestAge.Seconds(), arrivals, done)
+		fmt.Printf("%5.1fs %8d %6d %6.1fs %10.0f %7.0f%s\n",
+			time.Since(start).Seconds(), workers, queue.Depth, queue.OldestAge.Seconds(), arrivals, done, coresColumn)
 	}
 	return nil
 }
 
-func (c *cluster) keepRunning(name string) error {
+func (c *cluster) keepRunning(name, role string) error {
 	if worker := c.children[name]; worker != nil {
 		select {
 		case <-worker.Done:
@@ -79,5 +92,5 @@ func (c *cluster) keepRunning(name string) error {
 			return nil
 		}
 	}
-	return c.start(name, roleWorker)
+	return c.start(name, role)
 }

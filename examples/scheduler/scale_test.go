@@ -36,3 +36,14 @@ func TestLoadRisesAndFalls(t *testing.T) {
 	require.Greater(t, rate(loadTime/2), 10*max(rate(0), rate(loadTime-time.Second)))
 	require.Equal(t, []int{0, taskCount, taskCount}, []int{arrived(0), arrived(loadTime), arrived(time.Hour)})
 }
+
+func TestWorkersFollowTheirCPUUse(t *testing.T) {
+	var got []int
+	workers := 0
+	for _, targets := range []float64{0, 0.9, 1.1, 3.5, 3.5, 100, 0, 0, 0.5, 0, 0, 0} {
+		workers = wantedByCPU(workers, targets*cpuTarget, mq.Info{})
+		got = append(got, workers)
+	}
+	require.Equal(t, []int{1, 1, 2, 4, 4, maxWorkers, 5, 4, 3, 2, 1, 1}, got)
+	require.Equal(t, 3, wantedByCPU(3, 0, mq.Info{Waiting: 1}), "no worker stops while tasks wait")
+}

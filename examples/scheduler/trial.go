@@ -20,7 +20,10 @@ import (
 	"github.com/coterie-go/coterie/examples/trial"
 )
 
-func run(serve, scale bool) (err error) {
+func run(serve, scale, byCPU bool) (err error) {
+	if byCPU && !hasCPUTime {
+		return errors.New("-cpu needs a Unix system; use -scale alone")
+	}
 	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	ctx, cancel := context.WithTimeout(interrupted, 55*time.Second) // a run takes about 10 s on an idle machine
@@ -38,7 +41,7 @@ func run(serve, scale bool) (err error) {
 		return err
 	}
 	if scale {
-		err = c.runScaling(ctx, broker)
+		err = c.runScaling(ctx, broker, byCPU)
 	} else {
 		err = c.runFaults(ctx, broker, replica)
 	}
@@ -132,10 +135,12 @@ func audit(ctx context.Context, broker mq.Broker, refused int64) error {
 
 // The roles of workers, and the lines that a child prints for its parent.
 const (
-	roleWorker   = "worker"
-	roleStalling = "stalling-worker"
-	lineReady    = "ready"
-	lineRefused  = "refused"
+	roleWorker    = "worker"
+	roleStalling  = "stalling-worker"
+	roleComputing = "computing-worker"
+	lineCPU       = "cpu %d" // in nanoseconds
+	lineReady     = "ready"
+	lineRefused   = "refused"
 )
 
 // runChild runs a broker or a worker under the control of the parent process.
@@ -151,7 +156,7 @@ func runChild(role, encoded string) error {
 		}
 		os.Exit(0) // the parent has gone
 	}()
-	if role != roleWorker && role != roleStalling {
+	if role != roleWorker && role != roleStalling && role != roleComputing {
 		return runBroker(coterie.NodeID(role), l, reportReady)
 	}
 	ctx := context.Background()
@@ -165,7 +170,12 @@ func runChild(role, encoded string) error {
 			<-resumed
 		}
 	})
-	return runWorker(ctx, observed{broker, stall})
+	handler := perform
+	if role == roleComputing {
+		handler = compute
+		go reportCPU()
+	}
+	return runWorker(ctx, observed{broker, stall}, handler)
 }
 
 // reportReady waits until a new node has caught up, because it votes only then. Until then the parent must kill no other node.
@@ -199,6 +209,7 @@ type cluster struct {
 	layout
 	children map[string]*child // brokers by name, workers by number
 	refused  atomic.Int64
+	cpu      atomic.Int64 // the nanoseconds of processor time that workers have reported since the last decision
 }
 
 type child struct {
@@ -217,6 +228,11 @@ func (c *cluster) start(name, role string) error {
 			close(ready)
 		case lineRefused:
 			c.refused.Add(1)
+		default:
+			var used int64
+			if _, err := fmt.Sscanf(line, lineCPU, &used); err == nil {
+				c.cpu.Add(used)
+			}
 		}
 	}, "-role", role, "-layout", string(encoded))
 	if err == nil {
