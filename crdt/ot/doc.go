@@ -4,10 +4,10 @@
 // work, or without a server. A server that decodes and applies the 260,000 keystrokes of a paper of 105 kB needs:
 //
 //	                   ot                crdt/text
-//	time per edit      10 µs             0.5 µs
+//	time per edit      14 µs             0.5 µs
 //	bytes per edit     55, as JSON       21
-//	memory             2.6 MB, bounded   1.3 MB
-//	stored state       1.2 MB            74 kB
+//	memory             2.8 MB, bounded   1.3 MB
+//	stored state       1.6 MB            74 kB
 //
 // # Protocol
 //
@@ -26,7 +26,7 @@
 //
 // A Server that you fill again, or restore from an older snapshot, gives the same revisions to other texts.
 // So an edit names its text by a checksum, Edit.BaseSum. Server and Client refuse an edit of another text with [ErrBehind].
-// A browser computes the sum from the server's text at rev, without its local edits.
+// A browser computes the sum from the server's text at rev, without its local edits. The sum adds 21 bytes to an edit.
 // A group checks sums from the moment at which all its members run this release; see [Server.Upgrade].
 //
 // An edit without a sum passes unchecked, and [Server.Wait] keeps a client of a higher revision waiting.

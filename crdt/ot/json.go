@@ -68,12 +68,12 @@ func (o *Op) UnmarshalJSON(data []byte) error {
 
 // UnmarshalJSON requires "id", "rev" and "op", so that a misspelled field is not taken for revision 0 or for an empty Op.
 func (e *Edit) UnmarshalJSON(data []byte) error {
-	edit, baseSum, err := unmarshalEdit[uint64](data)
+	edit, base, err := unmarshalEdit[uint64](data)
 	if err != nil {
 		return err
 	}
 	*e = edit
-	e.BaseSum = baseSum
+	e.BaseSum = base
 	return nil
 }
 
@@ -87,7 +87,7 @@ func (e *uncheckedEdit) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-func unmarshalEdit[Sum any](data []byte) (e Edit, baseSum Sum, err error) {
+func unmarshalEdit[Sum any](data []byte) (e Edit, base Sum, err error) {
 	var in struct {
 		ID      string
 		Rev     *uint64
@@ -95,12 +95,12 @@ func unmarshalEdit[Sum any](data []byte) (e Edit, baseSum Sum, err error) {
 		BaseSum Sum
 	}
 	if err := json.Unmarshal(data, &in); errors.Is(err, ErrInvalid) {
-		return e, baseSum, err
+		return e, base, err
 	} else if err != nil {
-		return e, baseSum, fmt.Errorf("%w: %w", ErrInvalid, err)
+		return e, base, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	if in.Rev == nil || in.Op == nil || !validID(in.ID) {
-		return e, baseSum, errFields
+		return e, base, errFields
 	}
 	return Edit{ID: in.ID, Rev: *in.Rev, Op: *in.Op}, in.BaseSum, nil
 }
