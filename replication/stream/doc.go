@@ -66,7 +66,8 @@
 //   - A sliding window adds an event to one slide, at that cost, but yields a pane for each key at each slide.
 //     It also keeps a combined value for each slide, and three for each key.
 //     If a value lists its events, the memory therefore grows with the square of the slides in a window.
-//   - A match, or the expiry of a final Not, can take time in proportion to the stored events of its key.
+//   - The time for a Pattern follows the number of events, also for one busy key.
+//     With a Not, a match can also take time for each stored event of its key that the Not forbids.
 //   - An event can take time in proportion to the number of sources.
 //   - A batch saves each changed value whole, and replication/wal takes 1 GiB at most. For large values, lower [Config.Batch].
 //   - A snapshot of S bytes follows I bytes of journal, where I is the larger of S and [Config.SnapshotBytes]. So snapshots

@@ -149,7 +149,10 @@ func (g *graph) turn() {
 }
 
 func (g *graph) refused(operator string, err error) {
-	if !g.shed {
+	// A stop for one busy key would end the work for all keys, and would recur at each start.
+	limit, isLimit := errors.AsType[*LimitError](err)
+	busyKey := isLimit && limit.Field == "MaxPartial"
+	if !g.shed && !busyKey {
 		g.err = cmp.Or(g.err, fmt.Errorf("%q: %w", operator, err))
 	} else if g.warned.Due("refused " + operator) {
 		g.log.Warn("stream: an operator refuses events", "operator", operator, "err", err)

@@ -25,8 +25,9 @@ type matcher[T any, K comparable] struct {
 	waiting byTime[T, K] // the events that the watermark has not passed
 	seen    held[T, K]   // the anchor of a ring of the other events; the oldest event follows it
 
-	tried []bool // for search: each pair of a state and an event
-	path  []*held[T, K]
+	near   int             // a pass over so many events is cheaper than the means to avoid it
+	failed map[stretch]int // the lowest index from which the current search has failed
+	path   []*held[T, K]
 }
 
 type savedEvent[T any] struct {
@@ -48,11 +49,14 @@ type held[T any, K comparable] struct {
 
 // history holds the events of one key.
 type history[T any, K comparable] struct {
-	key       K
-	count     int           // waiting and seen events
-	seen      []*held[T, K] // oldest first; the first event can begin a match
-	forbidden instant       // the time of the newest seen event that passes the test of a Not
-	latest    []instant     // for each state, the latest start of a partial match that is in it, or 0
+	key   K
+	count int           // waiting and seen events, without the released events
+	seen  []*held[T, K] // oldest first; the first event can begin a match; released events stay until compact
+	// latest has for each state the latest start of a partial match that is in it, or 0.
+	// Between a match and compact it may be too high, which costs only a search.
+	latest  []instant
+	matched int                // the events of all matches since compact
+	jumps   map[choice][]int32 // for the first seen events, the number of directly following events that do not fit
 }
 
 func (e *held[T, K]) compare(f *held[T, K]) int {
@@ -61,6 +65,9 @@ func (e *held[T, K]) compare(f *held[T, K]) int {
 	}
 	return cmp.Or(cmp.Compare(e.Source, f.Source), cmp.Compare(e.serial, f.serial))
 }
+
+// released reports whether a seen event has left the ring.
+func (e *held[T, K]) released() bool { return e.older == nil }
 
 type byTime[T any, K comparable] struct{ events []*held[T, K] }
 
@@ -75,7 +82,7 @@ func (h *byTime[T, K]) Pop() any {
 }
 
 func newMatcher[T any, K comparable](p Pattern[T, K], a *automaton[T], o *Operator[T, Match[T, K]]) engine[T] {
-	m := &matcher[T, K]{Pattern: p, automaton: a, op: o}
+	m := &matcher[T, K]{Pattern: p, automaton: a, op: o, near: 16}
 	m.serials, m.events, m.stored.tracked = codec.For[uint64](""), codec.For[savedEvent[T]](""), o.tracked
 	m.seen.older, m.seen.newer = &m.seen, &m.seen
 	for _, e := range a.states[a.start].edges {
@@ -151,7 +158,7 @@ func (m *matcher[T, K]) hold(e *held[T, K], key K) {
 	e.history.count++
 }
 
-// release forgets a seen event. The caller removes it from history.seen.
+// release forgets a seen event. Later, trim or compact removes it from history.seen.
 func (m *matcher[T, K]) release(e *held[T, K]) {
 	m.stored.rows[len(m.stored.rows)-1].value.row = e.row
 	m.stored.cut(e.row)
@@ -187,9 +194,6 @@ func (m *matcher[T, K]) step(mark instant) bool {
 func (m *matcher[T, K]) appendSeen(e *held[T, K]) {
 	e.Seen, e.history.seen, e.older, e.newer = true, append(e.history.seen, e), m.seen.older, &m.seen
 	e.older.newer, m.seen.older = e, e
-	if e.passes&m.forbids != 0 {
-		e.history.forbidden = e.Time
-	}
 	m.follow(e)
 }
 
@@ -199,6 +203,7 @@ func (m *matcher[T, K]) see(e *held[T, K]) {
 	for m.appendSeen(e); h.latest[0] > e.Time-int64(m.Within) && m.search(h, false); {
 		m.report(h)
 	}
+	h.latest[0] = 0 // no complete match is left
 	if !m.alive(h, e.Time-int64(m.Within)+1, false) {
 		for _, e := range h.seen {
 			e.Spent = true
@@ -229,14 +234,22 @@ func (m *matcher[T, K]) expire(e *held[T, K]) {
 // trim releases the events before the first event that can begin a match.
 func (m *matcher[T, K]) trim(h *history[T, K]) {
 	for len(h.seen) > 0 && (h.seen[0].Spent || h.seen[0].passes&m.begins == 0) {
-		m.release(h.seen[0])
-		h.seen[0], h.seen = nil, h.seen[1:]
+		if !h.seen[0].released() {
+			m.release(h.seen[0])
+		}
+		h.dropOldest()
 	}
 }
 
-// takes reports whether an event is free for an edge from a state.
-func (m *matcher[T, K]) takes(from int, e *held[T, K]) bool {
-	return !e.Spent || m.Overlap && from != m.automaton.start
+func (h *history[T, K]) dropOldest() {
+	h.seen[0] = nil
+	h.seen = h.seen[1:]
+	if h.jumps == nil { // even a loop over no map has a cost
+		return
+	}
+	for c, jumps := range h.jumps {
+		h.jumps[c] = jumps[min(1, len(jumps)):]
+	}
 }
 
 // follow updates history.latest. Lower states come first, so the event moves no partial match twice.
@@ -246,7 +259,7 @@ func (m *matcher[T, K]) follow(e *held[T, K]) {
 	for i, start := range latest {
 		s := &m.automaton.states[i]
 		for _, edge := range s.edges {
-			if e.passes&edge.test != 0 && m.takes(i, e) {
+			if e.fits(m.choiceFor(i, edge)) {
 				latest[edge.to] = max(latest[edge.to], start)
 			}
 		}
@@ -254,39 +267,6 @@ func (m *matcher[T, K]) follow(e *held[T, K]) {
 			latest[i] = 0
 		}
 	}
-}
-
-// search puts a match into m.path, last event first. At an expiry the match begins with the oldest event, and may end in a Not.
-func (m *matcher[T, K]) search(h *history[T, K], expiry bool) bool {
-	states := m.automaton.states
-	m.tried, m.path = m.tried[:0], m.path[:0]
-	var from func(state, i int) bool
-	from = func(state, i int) bool {
-		if states[state].final && h.forbidden < h.seen[i-1].Time {
-			return expiry
-		}
-		for ; i < len(h.seen); i++ {
-			if len(m.tried) == i*len(states) {
-				m.tried = append(m.tried, make([]bool, len(states))...)
-			}
-			if m.tried[i*len(states)+state] {
-				return false
-			}
-			m.tried[i*len(states)+state] = true
-			e := h.seen[i]
-			for _, edge := range states[state].edges {
-				if e.passes&edge.test != 0 && m.takes(state, e) && (edge.to == 0 || from(edge.to, i+1)) {
-					m.path = append(m.path, e)
-					return true
-				}
-			}
-			if e.passes&states[state].forbids != 0 || expiry && i == 0 {
-				return false
-			}
-		}
-		return expiry && states[state].final
-	}
-	return from(m.automaton.start, 0)
 }
 
 // report makes a match of m.path, and spends its events.
@@ -303,14 +283,26 @@ func (m *matcher[T, K]) report(h *history[T, K]) {
 	if m.path[0].Time+int64(m.Within) == m.op.reached && (m.Overlap || len(m.path) == 1) {
 		return // the only spent event expires now
 	}
-	clear(h.latest)
-	h.seen = slices.DeleteFunc(h.seen, func(e *held[T, K]) bool {
-		useless := e.Spent && !m.Overlap && e.passes&m.forbids == 0
-		if useless {
-			m.release(e)
+	if !m.Overlap {
+		h.latest[0] = 0 // any other complete match needs the same last event
+		for _, e := range m.path {
+			if e.passes&m.forbids == 0 {
+				m.release(e)
+			}
 		}
-		return useless
-	})
+	}
+	h.matched += len(m.path)
+	if h.matched*m.near >= len(h.seen) { // a pass after each match would cost a busy key the square of its events
+		m.compact(h)
+	}
+}
+
+// compact removes the released events from a history, and makes its summary exact.
+func (m *matcher[T, K]) compact(h *history[T, K]) {
+	h.seen = slices.DeleteFunc(h.seen, (*held[T, K]).released)
+	h.matched = 0
+	h.jumps = nil
+	clear(h.latest)
 	for _, e := range h.seen {
 		m.follow(e)
 	}

@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/cputime"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -122,6 +125,7 @@ func TestPatternsAgreeWithTheOracleForEveryOrderThatWaitAllows(t *testing.T) {
 		p := drawPattern(t)
 		events := interleave(t, drawSources(t, p.Wait))
 		o := must(p.Open())
+		o.engine.(*matcher[event, string]).near = rapid.IntRange(0, 2).Draw(t, "near") // treats each key as a busy key
 		matches := collect(o.Over(source(events)))
 		slices.SortStableFunc(events, func(a, b event) int { return cmp.Or(a.Value.at-b.Value.at, a.Source-b.Source) })
 		require.Equal(t, collect(p.Over(source(events))), matches)
@@ -229,4 +233,45 @@ func TestDeadAndExpiredMatchesTakeNoRoom(t *testing.T) {
 	p := pattern(4, isA, Not(has(2)))
 	p.MaxPartial = 2
 	require.Equal(t, "6;8;", find(p, "abababa.a.a.a"))
+}
+
+func TestBusyKeyCostsAsMuchAsManyCalmKeys(t *testing.T) {
+	testsize.OneGoroutine(t)
+	const rounds = 6000
+	for round, p := range map[string]Pattern[event, string]{
+		"aaaaab": pattern(1e6, Times(3, isA), isB),
+		"aaabcc": pattern(1e6, isA, isB, isC),
+		"aaaabc": pattern(1e6, All(isA, isB, isC)),
+		"aaaab":  pattern(1e6, isA, Not(has(4)), isB),
+		"aaab":   pattern(1e6, isA, isB, Not(has(4))),
+	} {
+		cost := func(keys int) time.Duration {
+			events := letters(strings.Repeat(round, rounds))
+			for i := range events {
+				events[i].Value.key = fmt.Sprint(i / len(round) % keys)
+			}
+			before := cputime.Used()
+			require.Len(t, collect(p.Over(source(events))), rounds, round)
+			return cputime.Since(before)
+		}
+		require.Less(t, cost(1), 10*max(cost(rounds/2), 20*time.Millisecond), round)
+	}
+}
+
+func TestBusyKeyDoesNotStopTheTask(t *testing.T) {
+	events := letters(strings.Repeat("a", 100_007) + "ab")
+	for i := range 100_007 {
+		events[i].Value.key = "busy"
+	}
+	j := newJob(newDisk(), logOf(events, ErrEnd))
+	log := j.keepLog()
+	j.Build = func(events *Flow[event]) {
+		pattern(1e6, isA, isB).On(events, "pattern").Each(func(m Match[event, string]) { j.sink.Emit(fmt.Sprint(m.Start.Unix())) })
+	}
+	task := must(Start(j.Config))
+	<-task.Done()
+	require.NoError(t, task.Err())
+	require.Equal(t, "[{1 100007}]", j.outputs())
+	require.EqualValues(t, 7, task.Metrics().Operators["pattern"].Refused)
+	require.Regexp(t, "WARN.*busy.*MaxPartial", log.String())
 }

@@ -74,6 +74,13 @@ func (j *job) withWindow(w Window[event, string, []int]) *job {
 	return j
 }
 
+// keepLog returns the log. Read it after the task has stopped.
+func (j *job) keepLog() *strings.Builder {
+	log := new(strings.Builder)
+	j.Log = slog.New(slog.NewTextHandler(log, nil))
+	return log
+}
+
 func (j *job) run() error {
 	task, err := Start(j.Config)
 	if err != nil {
