@@ -47,6 +47,10 @@
 //
 // A new program may add operators, parts and sources, and fields at the end of a struct. A new operator sees only new events.
 // The old events of a new source are late.
+//
+// A [Sink] may change its type. Keep its name, so that its numbers go on. Close the old Task without an error first,
+// because unsent outputs of the old type give [ErrMismatch]. A Sink with a new name counts from 1, so reset its receiver.
+//
 // Any other change of a saved type, or of the size of a window, gives [ErrMismatch]. Then choose a new name, and list the old
 // name in [Config.Drop]. The Task cannot notice a changed function.
 //

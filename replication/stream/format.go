@@ -35,6 +35,8 @@ type section struct {
 	data        []byte
 }
 
+func (s section) isSink() bool { return strings.HasPrefix(s.shape, sinkShape) }
+
 type namedPart struct {
 	name  string
 	shape []string
@@ -84,17 +86,21 @@ func decodeFrame(data []byte, task string) (f frame, err error) {
 	return f, nil
 }
 
-// restore loads a whole state. It reports whether the state has exactly these parts and shapes.
-func (all parts) restore(data []byte, task string, drop []string) (same bool, err error) {
+// restore loads a whole state. It returns the sections of that state.
+func (all parts) restore(data []byte, task string, drop []string) ([]section, error) {
 	f, err := decodeFrame(data, task)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	if f.kind != kindState || len(f.sections) == 0 {
-		return false, fmt.Errorf("%w: the data is no whole state", ErrCorrupt)
+		return nil, fmt.Errorf("%w: the data is no whole state", ErrCorrupt)
 	}
-	same = slices.EqualFunc(all, f.sections, func(p namedPart, s section) bool { return p.name == s.name && strings.Join(p.shape, "\n") == s.shape })
-	return same, all.load(f, drop)
+	return f.sections, all.load(f, drop)
+}
+
+// equal reports whether a state has exactly these parts and shapes.
+func (all parts) equal(sections []section) bool {
+	return slices.EqualFunc(all, sections, func(p namedPart, s section) bool { return p.name == s.name && strings.Join(p.shape, "\n") == s.shape })
 }
 
 func (all parts) load(f frame, drop []string) error {
@@ -106,16 +112,29 @@ func (all parts) load(f frame, drop []string) error {
 			}
 			return fmt.Errorf("%w: no operator or part has the name %q; Config.Drop can delete that state", ErrMismatch, s.name)
 		}
-		for line := range strings.SplitSeq(s.shape, "\n") {
-			if line != "" && !slices.Contains(all[i].shape, line) {
-				return fmt.Errorf("%w: %q has changed; in the saved state %s", ErrMismatch, s.name, line)
-			}
+		if err := all[i].adopt(s); err != nil {
+			return err
 		}
 		r := wire.NewReader(s.data)
 		all[i].load(&r)
 		if err := r.Done(); err != nil {
 			return fmt.Errorf("%w: %q: %w", ErrCorrupt, s.name, err)
 		}
+	}
+	return nil
+}
+
+// adopt prepares a part for the shape of a section. A Sink may change its type, because its lasting state is only a number.
+func (p namedPart) adopt(s section) error {
+	for line := range strings.SplitSeq(s.shape, "\n") {
+		if line == "" || slices.Contains(p.shape, line) {
+			continue
+		}
+		sink, ok := p.Part.(sender)
+		if !ok || !s.isSink() {
+			return fmt.Errorf("%w: %q has changed; in the saved state %s", ErrMismatch, s.name, line)
+		}
+		sink.retype()
 	}
 	return nil
 }

@@ -59,6 +59,9 @@ func (r *runner[T]) recover(s *store) (err error) {
 		}
 	}
 	r.names.Set(names)
+	for _, name := range r.droppedSinks {
+		r.Log.Warn("stream: a sink is dropped; a sink with a new name counts from 1, so reset a receiver that drops repeats", "sink", name)
+	}
 	r.progress = progress{make([]uint64, n), make([]uint64, n), make([]bool, n), p.Clock}
 	copy(r.progress.Positions, p.Positions)
 	copy(r.progress.Done, p.Done)

@@ -19,6 +19,7 @@ type Sink[T any] struct {
 	// AtMostOnce sends no output again after a crash or an error. Lost outputs leave a gap in the numbers.
 	AtMostOnce bool
 
+	retyped bool // the saved outputs have another type
 	values  *codec.Codec[T]
 	batch   codec.Writer
 	current T      // saves an allocation in Emit
@@ -27,15 +28,22 @@ type Sink[T any] struct {
 }
 
 // Output is a value with its number. The numbers of a Sink count from 1. A receiver that stores the last number
-// together with its effect can drop all repeats. But see "Going back" in the package comment.
+// together with its effect can drop all repeats. But see "Upgrades" and "Going back" in the package comment.
 type Output[T any] struct {
 	Number uint64
 	Value  T
 }
 
+// sinkShape is the first line of the shape of a Sink.
+const sinkShape = "it is a Sink"
+
 // sender is a Sink of any type.
 type sender interface {
 	pendingBytes() int
+	// retype notes that the saved outputs have another type.
+	retype()
+	// canResend reports whether send can handle a result of save from before the start.
+	canResend(batch []byte) bool
 	// send delivers the outputs in results of save, and returns their number.
 	send(ctx context.Context, batches [][]byte, again bool) (int, error)
 }
@@ -55,10 +63,18 @@ func (s *Sink[T]) reset() ([]string, error) {
 	if s.Send == nil || s.Max < 0 {
 		return nil, errors.New("Sink.Send is required, and Sink.Max must not be negative")
 	}
-	return append([]string{"it is a Sink"}, s.values.Shape...), s.values.Err
+	return append([]string{sinkShape}, s.values.Shape...), s.values.Err
 }
 
 func (s *Sink[T]) pendingBytes() int { return len(s.batch.Bytes) }
+
+func (s *Sink[T]) retype() { s.retyped = true }
+
+func (s *Sink[T]) canResend(batch []byte) bool {
+	r := wire.NewReader(batch)
+	r.Uvarint() // the number of earlier outputs
+	return !s.retyped || s.AtMostOnce || r.Uvarint() == 0
+}
 
 // save writes no outputs into a snapshot, because a snapshot directly follows a batch.
 func (s *Sink[T]) save(w *codec.Writer, _ bool) {

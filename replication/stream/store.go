@@ -52,6 +52,7 @@ func (s *store) savepointFile(name string) string { return s.task + ".savepoint.
 type recovery struct {
 	same                     bool // the checkpoint has the parts and shapes of this program
 	stateBytes, journalBytes int
+	droppedSinks             []string
 }
 
 // recover loads the parts. It writes nothing.
@@ -69,7 +70,7 @@ func (s *store) recover(from string, drop []string) (found recovery, err error) 
 		err = s.findHead(frames, from)
 	}
 	if err == nil && (s.head.Checkpoint != "" || s.head.From != "") {
-		found.same, found.stateBytes, err = s.loadSnapshot(drop)
+		err = s.loadSnapshot(drop, &found)
 	}
 	for i := 1; i < len(frames) && err == nil; i++ {
 		switch f := frames[i]; {
@@ -84,7 +85,7 @@ func (s *store) recover(from string, drop []string) (found recovery, err error) 
 	if err != nil {
 		return found, err
 	}
-	return found, s.parts.loaded()
+	return found, errors.Join(s.checkUnsent(), s.parts.loaded())
 }
 
 func (s *store) findHead(frames []frame, from string) error {
@@ -105,24 +106,32 @@ func (s *store) findHead(frames []frame, from string) error {
 	return nil
 }
 
-func (s *store) loadSnapshot(drop []string) (same bool, size int, err error) {
+func (s *store) loadSnapshot(drop []string, found *recovery) error {
 	name, isCheckpoint := cmp.Or(s.head.Checkpoint, s.savepointFile(s.head.From)), s.head.Checkpoint != ""
 	var data []byte
+	var sections []section
 	r, err := s.folder.Files.Open(name)
 	if err == nil {
 		data, err = io.ReadAll(r)
 		_ = r.Close() // read only: nothing is lost
 	}
 	if err == nil {
-		same, err = s.parts.restore(data, s.task, drop)
+		sections, err = s.parts.restore(data, s.task, drop)
 	}
 	if isCheckpoint && (errors.Is(err, fs.ErrNotExist) || err == nil && xxhash.Sum64(data) != s.head.Checksum) {
 		err = fmt.Errorf("%w: the file is missing, or belongs to another copy of the journal", ErrCorrupt)
 	}
 	if err != nil {
-		return false, 0, fmt.Errorf("snapshot %s: %w", name, err)
+		return fmt.Errorf("snapshot %s: %w", name, err)
 	}
-	return same && isCheckpoint, len(data), nil
+	found.same = isCheckpoint && s.parts.equal(sections)
+	found.stateBytes = len(data)
+	for _, saved := range sections {
+		if saved.isSink() && slices.Contains(drop, saved.name) {
+			found.droppedSinks = append(found.droppedSinks, saved.name)
+		}
+	}
+	return nil
 }
 
 func (s *store) checkpoints() ([]string, error) {
@@ -157,6 +166,27 @@ func (s *store) append(batches [][]byte) error {
 	return s.journal.Append(records...)
 }
 
+// unsentOf returns the data of a sink in the unsent batches.
+func (s *store) unsentOf(name string) (batches [][]byte) {
+	for _, f := range s.unsent {
+		if i := slices.IndexFunc(f.sections, func(s section) bool { return s.name == name }); i >= 0 {
+			batches = append(batches, f.sections[i].data)
+		}
+	}
+	return batches
+}
+
+// checkUnsent refuses outputs that a sink would decode as values of another type.
+func (s *store) checkUnsent() error {
+	for _, p := range s.parts {
+		sink, ok := p.Part.(sender)
+		if ok && slices.ContainsFunc(s.unsentOf(p.name), func(batch []byte) bool { return !sink.canResend(batch) }) {
+			return fmt.Errorf("%w: the sink %q has unsent outputs of its former type; start and close the former program once", ErrMismatch, p.name)
+		}
+	}
+	return nil
+}
+
 // send delivers the outputs of the recorded batches, and returns their number.
 func (s *store) send(ctx context.Context, again bool) (total int, err error) {
 	for _, p := range s.parts {
@@ -164,13 +194,7 @@ func (s *store) send(ctx context.Context, again bool) (total int, err error) {
 		if !ok {
 			continue
 		}
-		var batches [][]byte
-		for _, f := range s.unsent {
-			if i := slices.IndexFunc(f.sections, func(s section) bool { return s.name == p.name }); i >= 0 {
-				batches = append(batches, f.sections[i].data)
-			}
-		}
-		if sent, failure := sink.send(ctx, batches, again); failure == nil {
+		if sent, failure := sink.send(ctx, s.unsentOf(p.name), again); failure == nil {
 			total += sent
 		} else { // the other sinks go on, because a sink with AtMostOnce gets no second chance
 			err = errors.Join(err, fmt.Errorf("sink %q: %w", p.name, failure))

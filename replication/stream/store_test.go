@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -196,4 +197,37 @@ func FuzzRecover(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestSinkKeepsItsNumbersWhenItsTypeChanges(t *testing.T) {
+	d := newDisk()
+	old := newJob(d, logOf(at(1, 2), errPause))
+	send := old.sink.Send
+	old.sink.Send = func(context.Context, []Output[string]) error { return errCrash }
+	require.ErrorIs(t, old.run(), errCrash)
+
+	var got []Output[int]
+	sink := &Sink[int]{Send: func(_ context.Context, outputs []Output[int]) error {
+		got = append(got, outputs...)
+		return nil
+	}}
+	j := newJob(d, logOf(at(1, 2, 30), errPause))
+	j.Parts["sink"] = sink
+	j.Build = func(events *Flow[event]) { events.Each(func(e event) { sink.Emit(e.Value.id) }) }
+	require.ErrorContains(t, j.run(), "unsent outputs of its former type")
+
+	old.sink.Send = send
+	old.Sources[0].Read = logOf(at(1, 2), nil)
+	require.NoError(t, must(Start(old.Config)).Close())
+	require.Equal(t, "[{1 1} {2 2}]", old.outputs())
+	require.ErrorIs(t, j.run(), errPause)
+	require.Equal(t, []Output[int]{{3, 30}}, got)
+
+	j.Parts = map[string]Part{"counts": sink}
+	j.Drop = []string{"sink"}
+	require.ErrorIs(t, j.run(), ErrMismatch, "a State cannot become a Sink")
+	j.Parts = map[string]Part{"counts": &j.counts, "renamed": sink}
+	log := j.keepLog()
+	require.ErrorIs(t, j.run(), errPause)
+	require.Regexp(t, "WARN.*counts from 1.*sink=sink", log.String())
 }
