@@ -20,8 +20,15 @@
 // A [Task] runs operators over logs. Each batch of events becomes one record of a journal, with the positions, the
 // changed state and the outputs. The program examples/orders reads and writes a log of consensus/mq.
 //
-// In a Task, an operator behind another operator follows its watermark. Give it the End of each pane or match as the time,
-// or one nanosecond less. It gets a revision as a further pane.
+// In a Task, an operator behind another operator follows its watermark. It gets a revision as a further pane.
+// The time of a pane is End.Add(-1), because End belongs to the next window. The time of a match is its End.
+//
+// # Wrong times
+//
+// One event far ahead can move the watermark, and make the following events late. A [Stamp.Logged] from a log prevents
+// that. Without a log, set [Window.MaxAhead]. Otherwise the operator reports a leap of over an hour that later events contradict:
+//   - The report comes when the leap has made ten more events late than have been in time. For a wrong year, equal numbers suffice.
+//   - The loop yields one error that is [ErrLate], and a Task logs a warning. With OnLate, that function gets the events instead.
 //
 // # Guarantees
 //

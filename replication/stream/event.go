@@ -59,7 +59,8 @@ func Merge[T any](sources ...iter.Seq2[Event[T], error]) iter.Seq2[Event[T], err
 		index  int
 		next   func() (Event[T], error, bool)
 		logged instant
-		timed  bool // logged comes from the source itself
+		last   instant // the Logged of the last event
+		timed  bool    // logged comes from the source itself
 	}
 	return func(yield func(Event[T], error) bool) {
 		var queue []input // sorted by logged
@@ -81,7 +82,11 @@ func Merge[T any](sources ...iter.Seq2[Event[T], error]) iter.Seq2[Event[T], err
 				queue = slices.Delete(queue, 0, 1)
 				continue
 			}
-			logged := instantOf(e.Logged)
+			logged, before := instantOf(e.Logged), queue[0].last
+			queue[0].last = logged
+			if before != 0 && logged-before > yearLeap { // with a wrong year, the source would wait for all other sources to end
+				logged = before
+			}
 			if queue[0].timed = logged != 0; logged == 0 {
 				logged = queue[len(queue)-1].logged
 				if i := slices.IndexFunc(queue, func(in input) bool { return in.timed }); i >= 0 {

@@ -101,6 +101,7 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 		return out
 	}
 	if in.derived {
+		o.watermark.derived = true
 		o.watermark.idle = cmp.Or(o.watermark.idle, 1)
 	}
 	o.resume = func() { // after each piece of outputs the Task may end the batch
@@ -126,7 +127,7 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 	})
 	in.takers = append(in.takers, func(event *T) {
 		if err := o.take(event, in.arrival); err != nil {
-			g.refused(name, err)
+			g.lost(name, err)
 		}
 		if !o.behind {
 			o.resume()
@@ -148,13 +149,23 @@ func (g *graph) turn() {
 	g.behind = false
 }
 
-func (g *graph) refused(operator string, err error) {
-	// A stop for one busy key would end the work for all keys, and would recur at each start.
+// lost handles an error of Operator.take.
+func (g *graph) lost(operator string, err error) {
 	limit, isLimit := errors.AsType[*LimitError](err)
 	busyKey := isLimit && limit.Field == "MaxPartial"
-	if !g.shed && !busyKey {
+	switch {
+	case errors.Is(err, ErrLate):
+		g.warn(operator, "stream: a wrong time makes events late", "err", err)
+	case g.shed, busyKey: // a stop for one busy key would end the work for all keys, and would recur at each start
+		g.warn(operator, "stream: an operator refuses events", "err", err)
+	default:
 		g.err = cmp.Or(g.err, fmt.Errorf("%q: %w", operator, err))
-	} else if g.warned.Due("refused " + operator) {
-		g.log.Warn("stream: an operator refuses events", "operator", operator, "err", err)
+	}
+}
+
+// warn logs a lasting fault of an operator, rarely.
+func (g *graph) warn(operator, message, key string, value any) {
+	if g.warned.Due(message + operator) {
+		g.log.Warn(message, "operator", operator, key, value)
 	}
 }

@@ -84,6 +84,7 @@ func over[T, O any](open func() (*Operator[T, O], error), events iter.Seq2[T, er
 //
 // An error of the source is yielded and ends the loop. Neither that nor a break loses state or outputs: call Over again
 // with the remaining events. The error of a refused event, such as a [*LimitError], does not end the loop.
+// Neither does the [ErrLate] that reports a wrong time; see "Wrong times" in the package comment.
 func (o *Operator[T, O]) Over(events iter.Seq2[T, error]) iter.Seq2[O, error] {
 	return func(yield func(O, error) bool) {
 		var event T
@@ -158,7 +159,7 @@ var (
 	errBehind = errors.New("stream: a window that is due must close before its revision")
 )
 
-// take passes an event to the engine, and counts it. It returns the error of a refused event.
+// take passes an event to the engine, and counts it. It returns the error of a refused event, or the report of a leap.
 func (o *Operator[T, O]) take(event *T, a *arrival) error {
 	o.counts.Read++
 	t := instantOf(o.time(*event))
@@ -181,6 +182,8 @@ func (o *Operator[T, O]) take(event *T, a *arrival) error {
 	case errors.Is(err, ErrLate), errors.Is(err, ErrAhead), errors.Is(err, ErrNoTime), errors.Is(err, ErrNoSpan):
 		if o.counts.Late++; o.onLate != nil {
 			o.onLate(*event, err)
+		} else if errors.Is(err, ErrLate) {
+			return o.watermark.blameLeap(a.source, t)
 		}
 		return nil
 	}
@@ -266,6 +269,7 @@ func (o *savedOperator[T, O]) load(r *wire.Reader) {
 	o.watermark.marks, o.watermark.lowest, o.reached, o.ready, o.given = h.Marks, 0, h.Reached, h.Ready, 0
 	o.counts = OperatorMetrics{Read: h.Taken + h.Late + h.Refused, Taken: h.Taken, Late: h.Late, Refused: h.Refused}
 	o.behind = h.Behind
+	o.watermark.leaps = make([]leap, len(h.Marks.Sources))
 	o.engine.load(r)
 }
 

@@ -179,8 +179,8 @@ func (t *Task) send(ctx context.Context, s *store, again bool) error {
 
 func (t *Task) publish(batches [][]byte, now *report) {
 	for name, m := range now.operators {
-		if m.Late > t.metrics.Operators[name].Late && t.graph.warned.Due("late "+name) {
-			t.graph.log.Warn("stream: events are late, too far ahead, or without a time", "operator", name, "events", m.Late)
+		if m.Late > t.metrics.Operators[name].Late {
+			t.graph.warn(name, "stream: events are late, too far ahead, or without a time", "events", m.Late)
 		}
 	}
 	t.mu.Lock()

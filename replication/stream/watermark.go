@@ -52,8 +52,10 @@ type arrival struct {
 // watermark follows the time of each source of one operator.
 type watermark struct {
 	wait, idle, maxAhead int64
+	derived              bool // the events come from another operator
 	marks
-	lowest int // the source that holds the watermark back
+	leaps  []leap // for each source
+	lowest int    // the source that holds the watermark back
 }
 
 // marks is the saved part of a watermark.
@@ -77,6 +79,7 @@ type sourceTime struct {
 func (w *watermark) source(a *arrival) *sourceTime {
 	for len(w.Sources) < a.sources {
 		w.Sources = append(w.Sources, sourceTime{Arrived: w.Arrived})
+		w.leaps = append(w.leaps, leap{})
 	}
 	return &w.Sources[a.source]
 }
@@ -96,11 +99,13 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 		return 0, ErrAhead
 	case t < s.Newest-w.wait: // see straggler
 		return max(s.Newest-w.wait, w.Mark), nil
-	case arrived != 0:
+	case arrived != 0 && !w.doubtsLog(a, t):
 		trusted = min(t, arrived)
 	case w.maxAhead > 0 && t-max(s.Newest, w.Mark+w.wait) > w.maxAhead:
 		trusted = min(t, s.Previous)
+		arrived = min(arrived, trusted)
 	}
+	w.noteLeap(a, t, s.Newest, trusted)
 	s.Newest, s.Previous, s.Arrived, s.Silent, s.Polled = max(s.Newest, trusted), t, arrived, 0, false
 	if w.Newest == 0 {
 		for i := range w.Sources {
@@ -116,6 +121,15 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 		w.raise()
 	}
 	return w.Mark, nil
+}
+
+// doubtsLog reports whether MaxAhead treats an event as if it had no Logged. A Logged that only repeats the time of the
+// event confirms nothing, unless the clock of a Task agrees.
+func (w *watermark) doubtsLog(a *arrival, t instant) bool {
+	if w.maxAhead == 0 || w.derived || w.Sources[a.source].Newest == 0 {
+		return false
+	}
+	return a.logged == t && t-a.processed > w.maxAhead
 }
 
 // straggler follows an event behind the watermark. Only a taken event ends a silence, or else a source with a wrong clock

@@ -32,8 +32,9 @@ type Window[T any, K comparable, A any] struct {
 	// If the clock of a Task is over a minute ahead of the log, the backlog of an idle source may be late.
 	Idle time.Duration
 	// MaxAhead bounds the time by which an event may be after its Stamp.Logged; default 1 hour. For the watermark, no event
-	// is newer than its Logged. Without Logged there is no default, so one event far ahead makes all others late.
+	// is newer than its Logged. If Logged is missing, or only repeats the time of the event, there is no default.
 	// Set MaxAhead then: a longer leap moves the watermark only if the next event of the source confirms it.
+	// See "Wrong times" in the package comment.
 	MaxAhead time.Duration
 	// Revise keeps closed windows for this time, so that a late event yields its panes again. Each such pane of a sliding
 	// window combines all of its slides again. Sessions do not allow it. Default 0.

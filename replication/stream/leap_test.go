@@ -1,0 +1,67 @@
+package stream
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+const (
+	hours = 3600
+	years = 365 * 24 * hours
+)
+
+// withWrongRow makes an event in each of 100 seconds, and moves one event ahead.
+func withWrongRow(row, ahead int) []event {
+	events := at(upTo(100, 1)...)
+	events[row].Value.at += ahead
+	return events
+}
+
+func TestLoopReportsAWrongTimeOnce(t *testing.T) {
+	w := ids(Tumbling(seconds(10)))
+	for _, events := range [][]event{withWrongRow(0, years), withWrongRow(10, 36*years), withWrongRow(98, years), withWrongRow(10, 8*hours)} {
+		reports := 0
+		for _, err := range w.Over(source(events)) {
+			if errors.Is(err, ErrLate) {
+				reports++
+			}
+		}
+		require.Equal(t, 1, reports)
+
+		j := newJob(newDisk(), logOf(events, ErrEnd)).withWindow(w)
+		log := j.keepLog()
+		require.NoError(t, j.run())
+		require.Contains(t, log.String(), "source 0 has leapt to")
+	}
+}
+
+func TestOrdinaryLateEventsAreNoError(t *testing.T) {
+	for name, times := range map[string][]int{
+		"stragglers after a night": {1, 9 * hours, 2, 3, 4, 9*hours + 1},
+		"an old upload":            slices.Concat(upTo(9*hours, 600), upTo(100, 1)),
+		"a year behind":            {1, 2, -years, 3},
+	} {
+		o := must(ids(Tumbling(seconds(10))).Open())
+		require.NoError(t, firstError(o.Over(source(at(times...)))), name)
+		require.NotZero(t, o.Metrics().Late, name)
+	}
+}
+
+func TestMaxAheadProtectsFilesThatAreMergedByTheirOwnTimes(t *testing.T) {
+	w := ids(Tumbling(seconds(10)))
+	w.MaxAhead = time.Hour
+	w.MaxKeys = 4 // the files must stay in step
+	var wrong, right []item
+	for _, e := range withWrongRow(10, years) {
+		wrong = append(wrong, e.Value)
+		right = append(right, item{at: e.Value.id})
+	}
+	own := func(i item) time.Time { return second(i.at) }
+	o := must(w.Open())
+	require.NoError(t, firstError(o.Over(Merge(Events(source(wrong), own), Events(source(right), own)))))
+	require.EqualValues(t, 200, o.Metrics().Taken)
+}
