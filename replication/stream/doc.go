@@ -35,7 +35,8 @@
 //   - Results do not depend on batches or restarts. Old events give the same results as live events.
 //   - The pace of the sources changes no final value, if the order of Add does not matter. It can change the revisions,
 //     and the order of outputs with one end.
-//   - These two rules exclude processing time, refused events, and Idle: the events of a source that returns may be late.
+//   - These two rules exclude processing time, refused events, Idle and Skip: the events of a source that returns may be late.
+//     They also exclude events that are late because of the estimate in [FlatMap].
 //   - Each event is taken, late or refused: see [OperatorMetrics].
 //   - A producer's fast clock makes no event late that reaches the log within Wait. Without [Stamp.Logged], set [Window.MaxAhead].
 //   - After a crash at any point, each event has changed the state once.

@@ -30,7 +30,7 @@ var (
 )
 
 // LimitError reports an event that an operator has refused for lack of room. It is a [coterie.ErrOverloaded].
-// Raise the limit, or set Idle if a silent source holds the watermark back. The limit must hold all events that come
+// Raise the limit, or set Skip or Idle if a silent source holds the watermark back. The limit must hold all events that come
 // before a source counts as idle, which in a Task takes two more polls.
 type LimitError struct {
 	Key   any    // the key of the event

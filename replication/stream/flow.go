@@ -71,7 +71,11 @@ func follower[U, T any](in *Flow[T]) *Flow[U] {
 }
 
 // FlatMap returns the flow of the values that f emits, so it can filter and split. An error stops the Task, which reads
-// the event again at its next start. For Idle, dropped events count as silence if they have a [Stamp.Logged].
+// the event again at its next start.
+//
+// A dropped event advances its source if it has a [Stamp.Logged]. Operators assume that it took as long to reach the log as the
+// last emitted event. They wait until the log is a minute further, because a backlog may follow. With Idle, it counts as silence instead.
+// Without Logged, or if the delay varies by over a minute beyond Wait, filter in [Window.Add] or in the steps of the [Pattern].
 func FlatMap[T, U any](in *Flow[T], f func(value T, emit func(U)) error) *Flow[U] {
 	out := follower[U](in)
 	var current U
@@ -102,6 +106,7 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 	}
 	if in.derived {
 		o.watermark.derived = true
+		o.watermark.skips = false
 		o.watermark.idle = cmp.Or(o.watermark.idle, 1)
 	}
 	o.resume = func() { // after each piece of outputs the Task may end the batch
@@ -121,7 +126,8 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 		}
 	}
 	in.pausers = append(in.pausers, func() {
-		if o.watermark.pause(in.arrival); !o.behind {
+		o.watermark.pass(in.arrival)
+		if !o.behind {
 			o.resume()
 		}
 	})

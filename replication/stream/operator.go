@@ -59,14 +59,16 @@ func checkDuration(v *valid.Faults, field string, d, least time.Duration) {
 	v.Require(d >= least && d <= maxDuration, "%s is %v; it must be between %v and ten years", field, d, least)
 }
 
-func newOperator[T, O any](v *valid.Faults, at func(T) time.Time, onLate func(T, error), wait, idle, maxAhead time.Duration) *Operator[T, O] {
+func newOperator[T, O any](v *valid.Faults, at func(T) time.Time, onLate func(T, error), wait, idle, skip, maxAhead time.Duration) *Operator[T, O] {
 	v.Require(at != nil, "Time is required")
 	checkDuration(v, "Wait", wait, 0)
 	checkDuration(v, "Idle", idle, 0)
+	checkDuration(v, "Skip", skip, 0)
+	v.Refuse(idle != 0 && skip != 0, "Skip and Idle are both set; choose one")
 	v.Refuse(maxAhead < 0, "MaxAhead is negative")
 	return &Operator[T, O]{
 		time: at, onLate: onLate, piece: 256,
-		watermark: watermark{wait: int64(wait), idle: int64(idle), maxAhead: int64(maxAhead)},
+		watermark: watermark{wait: int64(wait), idle: int64(max(idle, skip)), skips: skip > 0, maxAhead: int64(maxAhead)},
 	}
 }
 
@@ -170,7 +172,7 @@ func (o *Operator[T, O]) take(event *T, a *arrival) error {
 			err = o.engine.add(event, t, mark, a.source)
 		}
 		if t < mark {
-			o.watermark.straggler(a, err == nil)
+			o.watermark.straggler(a, t, err == nil)
 		}
 	}
 	switch {

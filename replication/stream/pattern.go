@@ -22,9 +22,9 @@ type Pattern[T any, K comparable] struct {
 	// Overlap lets matches share events. Each event still begins at most one match.
 	Overlap bool
 
-	Wait, Idle, MaxAhead time.Duration               // as in Window
-	OnLate               func(event T, reason error) // as in Window
-	MaxKeys              int                         // bounds the keys with stored events; default 1 million
+	Wait, Idle, Skip, MaxAhead time.Duration               // as in Window
+	OnLate                     func(event T, reason error) // as in Window
+	MaxKeys                    int                         // bounds the keys with stored events; default 1 million
 	// MaxPartial bounds the stored events of one key; default 100,000. An event that passes a test is stored until the
 	// watermark passes it. While its key has a partial match, it may stay for Within. A Not cannot see a refused event.
 	// A Task counts and logs the events beyond this limit, and goes on.
@@ -51,7 +51,7 @@ func (p Pattern[T, K]) On(events *Flow[T], name string) *Flow[Match[T, K]] {
 // Open returns an Operator with an empty state. The error names each wrong field.
 func (p Pattern[T, K]) Open() (*Operator[T, Match[T, K]], error) {
 	v := valid.New("stream: Pattern.")
-	o := newOperator[T, Match[T, K]](v, p.Time, p.OnLate, p.Wait, p.Idle, p.MaxAhead)
+	o := newOperator[T, Match[T, K]](v, p.Time, p.OnLate, p.Wait, p.Idle, p.Skip, p.MaxAhead)
 	a := &automaton[T]{states: []state{{final: true}}}
 	a.start = a.begin(p.Steps, 0)
 	v.Require(a.fault == "", "Steps %s", a.fault)

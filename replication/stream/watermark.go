@@ -11,10 +11,11 @@ import (
 type instant = int64
 
 const (
-	year        = 365 * 24 * time.Hour
-	maxDuration = 10 * year
-	maxSkew     = time.Minute // the clock of a Task is taken to be at most this far ahead of the clock of a log
-	maxSources  = 1 << 16
+	year         = 365 * 24 * time.Hour
+	maxDuration  = 10 * year
+	maxSkew      = time.Minute // the clock of a Task is taken to be at most this far ahead of the clock of a log
+	backlogGrace = time.Minute // a dropped event applies when its log is this much further
+	maxSources   = 1 << 16
 
 	unixEpoch = instant(100 * year)
 	endOfTime = instant(math.MaxInt64 - 2*maxDuration) // the watermark after the end of all sources
@@ -52,6 +53,7 @@ type arrival struct {
 // watermark follows the time of each source of one operator.
 type watermark struct {
 	wait, idle, maxAhead int64
+	skips                bool // idle comes from Skip
 	derived              bool // the events come from another operator
 	marks
 	leaps  []leap // for each source
@@ -70,7 +72,7 @@ type sourceTime struct {
 	Arrived          instant // the arrival of the last event, or else of the first event of any source
 	Heard            instant // the log has no further event before this time; 0 if unknown
 	Known, Until     instant // the time of all sources at the last polled silence, and at the silence before it
-	Resumed          instant // the arrival of the first dropped event after a polled silence
+	Resumed          instant // with Idle, the arrival of the first dropped event after a polled silence; otherwise see pass
 	Silent           int64   // nanoseconds without an event
 	Polled           bool    // the last input was a polled silence
 	Ended            bool
@@ -106,11 +108,10 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 		arrived = min(arrived, trusted)
 	}
 	w.noteLeap(a, t, s.Newest, trusted)
-	s.Newest, s.Previous, s.Arrived, s.Silent, s.Polled = max(s.Newest, trusted), t, arrived, 0, false
+	w.endSilence(s)
+	s.Newest, s.Previous, s.Arrived = max(s.Newest, trusted), t, arrived
 	if w.Newest == 0 {
-		for i := range w.Sources {
-			w.Sources[i].Arrived = s.Arrived
-		}
+		w.begin(trusted, arrived)
 	}
 	if trusted >= w.Newest {
 		w.Newest, w.Arrived = trusted, s.Arrived
@@ -121,6 +122,35 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 		w.raise()
 	}
 	return w.Mark, nil
+}
+
+// begin follows the first event of all sources. That event gives a time to the events that a filter has dropped before it.
+func (w *watermark) begin(t, arrived instant) {
+	for i := range w.Sources {
+		s := &w.Sources[i]
+		if s.Arrived != 0 && arrived != 0 {
+			s.Newest = t + s.Arrived - arrived
+		} else {
+			s.Arrived = arrived
+		}
+	}
+}
+
+func (w *watermark) endSilence(s *sourceTime) {
+	if w.skips {
+		w.endOutage()
+	}
+	s.Silent = 0
+	s.Polled = false
+}
+
+// endOutage forgets a silence of all sources. Otherwise the first backlog to arrive would make the other backlogs late.
+func (w *watermark) endOutage() {
+	if w.quiet() >= w.idle {
+		for i := range w.Sources {
+			w.Sources[i].Silent = 0
+		}
+	}
 }
 
 // doubtsLog reports whether MaxAhead treats an event as if it had no Logged. A Logged that only repeats the time of the
@@ -134,12 +164,61 @@ func (w *watermark) doubtsLog(a *arrival, t instant) bool {
 
 // straggler follows an event behind the watermark. Only a taken event ends a silence, or else a source with a wrong clock
 // would hold all windows open.
-func (w *watermark) straggler(a *arrival, taken bool) {
-	if s := w.source(a); taken {
-		s.Arrived, s.Silent, s.Polled = max(s.Arrived, a.logged), 0, false
+func (w *watermark) straggler(a *arrival, t instant, taken bool) {
+	s := w.source(a)
+	if taken {
+		s.Arrived = max(s.Arrived, a.logged)
+		w.endSilence(s)
 	} else {
 		w.pause(a)
 	}
+	// If only dropped events have passed this event, the delay has grown. With the old delay all further events would be late.
+	if !w.runsOn() && s.Resumed != 0 && t > s.Previous {
+		s.Previous = t
+		s.Arrived = max(s.Arrived, a.logged+s.Newest-t)
+	}
+}
+
+// runsOn reports whether time goes on during a silence of all sources.
+func (w *watermark) runsOn() bool { return w.idle > 0 && !w.skips }
+
+// pass is pause for a Flow, in which a filter may have dropped an event. That event may be the first of a backlog, and far older
+// than its arrival suggests. So its arrival waits in Resumed, until the backlog has had time to show an event with its own time.
+func (w *watermark) pass(a *arrival) {
+	if a.end || a.silent > 0 || w.runsOn() {
+		w.pause(a)
+		return
+	}
+	s := w.source(a)
+	if a.logged == 0 || a.logged > a.processed+int64(maxSkew) { // a log with a wrong clock must not close the windows
+		return
+	}
+	w.endSilence(s)
+	switch {
+	case s.Resumed == 0 || a.logged < s.Resumed:
+		s.Resumed = a.logged
+	case a.logged-s.Resumed >= int64(backlogGrace):
+		w.advance(s, s.Resumed)
+		s.Resumed = a.logged
+	}
+}
+
+// advance moves a source to the estimated time of a dropped event.
+func (w *watermark) advance(s *sourceTime, arrived instant) {
+	switch {
+	case w.Newest == 0: // see begin
+	case s.Arrived == 0 || w.Arrived == 0 || arrived <= s.Arrived:
+		return
+	case s.Newest == 0: // the source has shown no delay of its own
+		s.Newest = w.Newest + arrived - w.Arrived
+	default:
+		s.Newest += arrived - s.Arrived
+	}
+	s.Arrived = arrived
+	if s.Newest > w.Newest {
+		w.Newest, w.Arrived = s.Newest, arrived
+	}
+	w.raise()
 }
 
 // pause notes an input without a value: silence, the end of a source, or an event that was filtered out.
@@ -158,7 +237,7 @@ func (w *watermark) pause(a *arrival) {
 			w.Newest = s.Previous
 		}
 		if a.polled {
-			s.Polled, s.Heard, s.Until, s.Known = true, a.processed-int64(maxSkew), s.Known, w.Newest+w.quiet()
+			s.Polled, s.Heard, s.Until, s.Known = true, a.processed-int64(maxSkew), s.Known, w.Newest+w.runOn()
 		}
 	case a.logged != 0 && s.Arrived != 0:
 		if s.Polled { // a backlog may begin here, so the dropped events must span Idle themselves
@@ -183,9 +262,17 @@ func (w *watermark) quiet() int64 {
 	return quiet
 }
 
+// runOn returns the time that has passed for idle sources since the newest event.
+func (w *watermark) runOn() int64 {
+	if w.skips {
+		return 0
+	}
+	return w.quiet()
+}
+
 // raise moves the watermark up to the lowest source.
 func (w *watermark) raise() {
-	quiet, low := w.quiet(), endOfTime
+	quiet, low := w.runOn(), endOfTime
 	for i := range w.Sources {
 		if s := &w.Sources[i]; !s.Ended {
 			if mark := w.timeAt(s, quiet) - w.wait; mark < low {
@@ -199,7 +286,8 @@ func (w *watermark) raise() {
 // timeAt returns the time that a source has reached. An idle source follows the newest event, and goes on while all
 // sources are quiet. It stops where it was last heard, because a backlog may have grown since then.
 func (w *watermark) timeAt(s *sourceTime, quiet int64) instant {
-	idle := s.Silent >= w.idle || s.Arrived != 0 && s.Heard-s.Arrived >= w.idle
+	gapInLog := s.Arrived != 0 && s.Heard-s.Arrived >= w.idle
+	idle := s.Silent >= w.idle || gapInLog && !w.skips // the gap may be an outage
 	if !idle || s.Silent == 0 || w.idle == 0 || w.Newest == 0 {
 		return s.Newest
 	}

@@ -30,7 +30,11 @@ type Window[T any, K comparable, A any] struct {
 	// Idle is the silence after which a source follows the time of the other sources. While all sources are idle, time goes
 	// on from the newest event. By default a silent source keeps its windows open. Late events do not end a silence.
 	// If the clock of a Task is over a minute ahead of the log, the backlog of an idle source may be late.
+	// The backlog after an outage of the producers is late too. Use Skip if such events must count.
 	Idle time.Duration
+	// Skip is like Idle, but time stands still while all sources are silent. So the last windows wait for further events.
+	// After such a silence each source has this time again to deliver its backlog. Set at most one of Idle and Skip.
+	Skip time.Duration
 	// MaxAhead bounds the time by which an event may be after its Stamp.Logged; default 1 hour. For the watermark, no event
 	// is newer than its Logged. If Logged is missing, or only repeats the time of the event, there is no default.
 	// Set MaxAhead then: a longer leap moves the watermark only if the next event of the source confirms it.
@@ -87,7 +91,7 @@ func (w Window[T, K, A]) On(events *Flow[T], name string) *Flow[Pane[K, A]] {
 // Open returns an Operator with an empty state. The error names each wrong field.
 func (w Window[T, K, A]) Open() (*Operator[T, Pane[K, A]], error) {
 	v, a, values := valid.New("stream: Window."), w.Assign, codec.For[A]("value")
-	o := newOperator[T, Pane[K, A]](v, w.Time, w.OnLate, w.Wait, w.Idle, w.MaxAhead)
+	o := newOperator[T, Pane[K, A]](v, w.Time, w.OnLate, w.Wait, w.Idle, w.Skip, w.MaxAhead)
 	switch sized := a.Size != 0 || a.Slide != 0; {
 	case sized && a.Gap == 0 && a.Func == nil:
 		checkDuration(v, "Assign.Size", a.Size, 1)

@@ -425,6 +425,8 @@ func TestWrongWindowNamesItsField(t *testing.T) {
 		"Add":                 func(w *window) { w.Add = nil },
 		"Wait":                func(w *window) { w.Wait = -1 },
 		"Idle":                func(w *window) { w.Idle = -1 },
+		"Skip":                func(w *window) { w.Skip = -1 },
+		"Skip and Idle":       func(w *window) { w.Skip, w.Idle = 1, 1 },
 		"Revise":              func(w *window) { w.Revise = -1 },
 		"MaxAhead":            func(w *window) { w.MaxAhead = -1 },
 		"MaxKeys":             func(w *window) { w.MaxKeys = -1 },

@@ -1,0 +1,83 @@
+package stream
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// behindFilter drops events before the flows of the job.
+func (j *job) behindFilter(keep func(id int) bool) *job {
+	build := j.Build
+	j.Build = func(events *Flow[event]) {
+		build(FlatMap(events, func(e event, emit func(event)) error {
+			if keep(e.Value.id) {
+				emit(e)
+			}
+			return nil
+		}))
+	}
+	return j
+}
+
+// outage makes an event in each of 600 seconds. From the second minute on, they reach the log only at the given second.
+func outage(until int) []event {
+	events := live(upTo(600, 1)...)
+	for i := 60; i < len(events); i++ {
+		events[i].Logged = time.Now().Add(seconds(until))
+	}
+	return events
+}
+
+func TestDroppedEventsAdvanceTheirSource(t *testing.T) {
+	for _, age := range []time.Duration{0, time.Hour} {
+		for _, skip := range []time.Duration{0, seconds(5)} {
+			synctest.Test(t, func(t *testing.T) {
+				w := ids(Tumbling(seconds(10)))
+				w.Skip = skip
+				j := newJob(newDisk(), slow(logOf(live(upTo(200, 1)...), nil), seconds(3)), logOf(live(upTo(200, 2)...), nil))
+				j.withWindow(w).behindFilter(func(id int) bool { return id == 1 })
+				time.Sleep(age)
+				for range 5 {
+					j.runFor(t, seconds(40))
+				}
+				require.Len(t, j.got, 1, "age %v, Skip %v", age, skip)
+			})
+		}
+	}
+}
+
+func TestDroppedEventsMakeNoBacklogLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := newJob(newDisk(), logOf(outage(600), nil)).withWindow(ids(Tumbling(seconds(10))))
+		j.behindFilter(func(id int) bool { return id%100 == 0 })
+		require.EqualValues(t, 6, j.runFor(t, seconds(601)).Operators["window"].Taken)
+	})
+}
+
+func TestEstimateForDroppedEventsLearnsALongerDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		events := live(upTo(3000, 1)...)
+		for i := 1; i < len(events); i++ {
+			events[i].Logged = events[i].Logged.Add(5 * time.Minute)
+		}
+		time.Sleep(time.Hour)
+		j := newJob(newDisk(), logOf(events, nil)).withWindow(ids(Tumbling(seconds(10))))
+		j.behindFilter(func(id int) bool { return id%300 == 0 })
+		require.EqualValues(t, 1, j.runFor(t, time.Second).Operators["window"].Late)
+	})
+}
+
+func TestSkipPassesAnEmptySourceAndWaitsForAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := ids(Tumbling(seconds(10)))
+		w.Skip = seconds(5)
+		j := newJob(newDisk(), logOf(outage(600), nil), logOf(outage(603), nil), logOf(nil, nil)).withWindow(w)
+		j.runFor(t, seconds(300))
+		require.Len(t, j.got, 5)
+		require.EqualValues(t, 1200, j.runFor(t, seconds(400)).Operators["window"].Taken)
+		require.Len(t, j.got, 59)
+	})
+}
