@@ -23,6 +23,12 @@
 // In a Task, an operator behind another operator follows its watermark. It gets a revision as a further pane.
 // The time of a pane is End.Add(-1), because End belongs to the next window. The time of a match is its End.
 //
+// # Windows that stay open
+//
+// An empty or silent source holds the watermark. [SourceMetrics.Holds] shows that source, and after a minute the log names it.
+// Set [Window.Skip] to go on without it. Set [Window.Idle] instead if windows must also close while all sources are silent.
+// An operator whose Time returns [Stamp.Processed] needs neither, because it follows the clock of its Task. For filters, see [FlatMap].
+//
 // # Wrong times
 //
 // One event far ahead can move the watermark, and make the following events late. A [Stamp.Logged] from a log prevents

@@ -26,7 +26,12 @@ type Stamp struct {
 }
 
 // stamped is a pointer to an Event of any type.
-type stamped interface{ arrival() arrival }
+type stamped interface {
+	arrival() arrival
+	stamp() *Stamp
+}
+
+func (s *Stamp) stamp() *Stamp { return s }
 
 func (s *Stamp) arrival() arrival {
 	return arrival{

@@ -35,10 +35,13 @@ type graph struct {
 }
 
 type runningOperator struct {
-	name    string
-	behind  *bool
-	resume  func()
-	metrics func() OperatorMetrics
+	name      string
+	behind    *bool
+	resume    func()
+	metrics   func() OperatorMetrics
+	tick      func(clock instant)
+	watermark *watermark
+	stall     stall
 }
 
 func (f *Flow[T]) push(value *T) {
@@ -140,7 +143,9 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 		}
 	})
 	g.parts = append(g.parts, namedPart{name: name, Part: &savedOperator[T, O]{Operator: o}})
-	g.operators = append(g.operators, runningOperator{name, &o.behind, o.resume, o.Metrics})
+	g.operators = append(g.operators, runningOperator{
+		name: name, behind: &o.behind, resume: o.resume, metrics: o.Metrics, tick: o.tick, watermark: &o.watermark,
+	})
 	return out
 }
 

@@ -20,6 +20,7 @@ type Operator[T, O any] struct {
 	newEngine func(*Operator[T, O]) engine[T]
 	engine    engine[T]
 	watermark watermark
+	timeKind  timeKind
 	counts    OperatorMetrics
 	tracked   bool  // a Task saves the changes
 	broken    error // the engine could not copy a value, so its state is wrong
@@ -164,8 +165,12 @@ var (
 // take passes an event to the engine, and counts it. It returns the error of a refused event, or the report of a leap.
 func (o *Operator[T, O]) take(event *T, a *arrival) error {
 	o.counts.Read++
-	t := instantOf(o.time(*event))
+	at := o.time(*event)
+	t := instantOf(at)
 	mark, err := o.watermark.event(a, t)
+	if o.tracked && o.timeKind != otherTime {
+		o.learnTime(event, a, at)
+	}
 	if err == nil {
 		for err = o.engine.add(event, t, mark, a.source); o.behind && errors.Is(err, errBehind); {
 			o.resume()

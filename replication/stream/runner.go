@@ -58,6 +58,11 @@ func (r *runner[T]) recover(s *store) (err error) {
 			return fmt.Errorf("%w: Config.Sources[%d] must be %q", ErrMismatch, i, name)
 		}
 	}
+	for _, o := range r.operators {
+		if len(o.watermark.Sources) > n {
+			return fmt.Errorf("%w: %q has more sources than its task", ErrCorrupt, o.name)
+		}
+	}
 	r.names.Set(names)
 	for _, name := range r.droppedSinks {
 		r.Log.Warn("stream: a sink is dropped; a sink with a new name counts from 1, so reset a receiver that drops repeats", "sink", name)
@@ -87,6 +92,8 @@ func (r *runner[T]) run(ctx context.Context) (err error) {
 	if r.unlock(); r.changed {
 		r.record()
 	}
+	ticker := time.NewTicker(r.Poll)
+	defer ticker.Stop()
 	for r.open = len(r.Sources); r.open > 0 && err == nil && r.err == nil && ctx.Err() == nil; {
 		select {
 		case <-ctx.Done():
@@ -94,9 +101,13 @@ func (r *runner[T]) run(ctx context.Context) (err error) {
 			r.record()
 			r.snapshot(request)
 		case a := <-r.answers:
-			if err = r.takeWaiting(ctx, a); r.changed || time.Since(r.recorded) >= quietRecord {
-				r.record()
-			}
+			err = r.takeWaiting(ctx, a)
+			r.changed = r.changed || time.Since(r.recorded) >= quietRecord
+		case <-ticker.C:
+			r.tick(ctx)
+		}
+		if r.changed {
+			r.record()
 		}
 	}
 	if r.record(); r.err != nil {
@@ -129,7 +140,7 @@ func (r *runner[T]) take(ctx context.Context, a answer[T]) error {
 	r.task.state.Lock()
 	defer r.unlock()
 	name := r.Sources[a.source].Name
-	r.progress.Clock = r.base + int64(time.Since(r.started))
+	r.readClock()
 	at, position, processed := r.events.arrival, &r.progress.Positions[a.source], timeOf(r.progress.Clock)
 	*at = arrival{source: a.source, sources: len(r.Sources), processed: r.progress.Clock}
 	for i := range a.events {
@@ -202,9 +213,12 @@ func (r *runner[T]) record() {
 }
 
 func (r *runner[T]) report() *report {
-	now := &report{slices.Clone(r.progress.Done), make(map[string]OperatorMetrics, len(r.operators))}
+	now := &report{slices.Clone(r.progress.Done), make(map[string]OperatorMetrics, len(r.operators)), make([]int, len(r.Sources))}
 	for _, o := range r.operators {
 		now.operators[o.name] = o.metrics()
+		for _, source := range o.watermark.holders() {
+			now.holds[source]++
+		}
 	}
 	return now
 }

@@ -33,7 +33,8 @@ type Task struct {
 	torn  error        // the reason why the parts are not whole
 
 	mu        sync.Mutex
-	positions []uint64      // the durable position of each source
+	positions []uint64 // the durable position of each source
+	holds     []int
 	moved     chan struct{} // closed when the positions change
 	metrics   Metrics
 	err       error
@@ -51,6 +52,7 @@ type commit struct {
 type report struct {
 	positions []uint64
 	operators map[string]OperatorMetrics
+	holds     []int // SourceMetrics.Holds of each source
 }
 
 // Metrics describes the durable work of a Task. Its own counters begin at Start.
@@ -67,6 +69,7 @@ type Metrics struct {
 // SourceMetrics describes one source of a Task.
 type SourceMetrics struct {
 	Position uint64 `metric:"gauge" help:"The position up to which all effects are durable."`
+	Holds    int    `help:"Operators whose watermark waits for this source, although newer events have come."`
 }
 
 // Start restores the saved state, and runs the task in the background. The error names each wrong field of the Config and
@@ -90,7 +93,8 @@ func Start[T any](cfg Config[T]) (*Task, error) {
 	first := r.report()
 	t := &Task{
 		graph: r.graph, commits: make(chan commit, maxCommits), savepoints: make(chan commit), stop: stop, done: make(chan struct{}),
-		positions: first.positions, moved: make(chan struct{}), metrics: Metrics{Operators: first.operators, SnapshotBytes: r.stateBytes},
+		positions: first.positions, holds: first.holds, moved: make(chan struct{}),
+		metrics: Metrics{Operators: first.operators, SnapshotBytes: r.stateBytes},
 	}
 	r.task = t
 	cfg.Log.Info("stream: the task starts", "positions", t.positions, "snapshot_bytes", r.stateBytes, "journal_bytes", r.journalBytes)
@@ -190,6 +194,7 @@ func (t *Task) publish(batches [][]byte, now *report) {
 		t.metrics.JournalBytes += uint64(len(record))
 	}
 	close(t.moved)
+	t.holds = now.holds
 	t.positions, t.metrics.Operators, t.moved = now.positions, now.operators, make(chan struct{})
 }
 
@@ -249,8 +254,8 @@ func (t *Task) Metrics() Metrics {
 	defer t.mu.Unlock()
 	m := t.metrics
 	m.Operators = maps.Clone(m.Operators)
-	for _, position := range t.positions {
-		m.Sources = append(m.Sources, SourceMetrics{position})
+	for i, position := range t.positions {
+		m.Sources = append(m.Sources, SourceMetrics{position, t.holds[i]})
 	}
 	return m
 }

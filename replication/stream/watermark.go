@@ -57,6 +57,7 @@ type watermark struct {
 	derived              bool // the events come from another operator
 	marks
 	leaps  []leap // for each source
+	blind  bool   // since the last event, a filter has dropped an event without a usable Logged
 	lowest int    // the source that holds the watermark back
 }
 
@@ -108,6 +109,7 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 		arrived = min(arrived, trusted)
 	}
 	w.noteLeap(a, t, s.Newest, trusted)
+	w.blind = false
 	w.endSilence(s)
 	s.Newest, s.Previous, s.Arrived = max(s.Newest, trusted), t, arrived
 	if w.Newest == 0 {
@@ -191,6 +193,7 @@ func (w *watermark) pass(a *arrival) {
 	}
 	s := w.source(a)
 	if a.logged == 0 || a.logged > a.processed+int64(maxSkew) { // a log with a wrong clock must not close the windows
+		w.blind = true
 		return
 	}
 	w.endSilence(s)
@@ -281,6 +284,21 @@ func (w *watermark) raise() {
 		}
 	}
 	w.Mark = max(w.Mark, low)
+}
+
+// holders returns the sources that keep the watermark behind newer events.
+func (w *watermark) holders() (sources []int) {
+	newer := w.Newest-w.wait > w.Mark || w.blind
+	if !newer || w.Newest == 0 || w.derived {
+		return nil
+	}
+	quiet := w.runOn()
+	for i := range w.Sources {
+		if s := &w.Sources[i]; !s.Ended && w.timeAt(s, quiet)-w.wait <= w.Mark {
+			sources = append(sources, i)
+		}
+	}
+	return sources
 }
 
 // timeAt returns the time that a source has reached. An idle source follows the newest event, and goes on while all
