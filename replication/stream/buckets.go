@@ -185,6 +185,7 @@ func (b *buckets[T, K, A]) save(w *codec.Writer, all bool) {
 	list := b.list
 	if !all {
 		list, b.changed = slices.DeleteFunc(b.changed, func(in *bucket[K, A]) bool { return in.rows == nil }), nil
+		b.op.largeBytes = 0
 	}
 	w.Int(b.final)
 	w.Int(int64(b.cursor))
@@ -193,7 +194,11 @@ func (b *buckets[T, K, A]) save(w *codec.Writer, all bool) {
 		w.Int(in.start)
 		w.Int(in.end)
 		in.save(w, all, b.keyCodec, func(w *codec.Writer, c *cell[A]) {
+			before := len(w.Bytes)
 			b.values.Write(w, &c.value)
+			if size := len(w.Bytes) - before; size >= largeValue && !all {
+				b.op.largeBytes += size
+			}
 			if w.Int(c.revision); b.Assign.Gap != 0 {
 				w.Int(in.end - c.first)
 				w.Int(in.end - c.last)

@@ -88,6 +88,10 @@
 //     With a Not, a match can also take time for each stored event of its key that the Not forbids.
 //   - An event can take time in proportion to the number of sources.
 //   - A batch saves each changed value whole, and replication/wal takes 1 GiB at most. For large values, lower [Config.Batch].
+//   - After window values of 1 KiB or more, a batch gathers one event for each 256 bytes of them, up to [Config.Batch].
+//     An output, [Task.Await], 10 s without an event, or an age of 10 minutes ends it earlier. [Metrics] follows the batches.
+//   - Beyond these bounds, a growing value writes the square of its size. To count many distinct visitors, make the
+//     visitor the key, and count the panes in a second window.
 //   - A snapshot of S bytes follows I bytes of journal, where I is the larger of S and [Config.SnapshotBytes]. So snapshots
 //     add S/I to the written bytes. The Task pauses for a snapshot, and builds it in memory, which can take several times S.
 //   - Recovery reads one snapshot and the journal after it, so its time follows S+I. It computes no recorded batch again.

@@ -35,13 +35,14 @@ type graph struct {
 }
 
 type runningOperator struct {
-	name      string
-	behind    *bool
-	resume    func()
-	metrics   func() OperatorMetrics
-	tick      func(clock instant)
-	watermark *watermark
-	stall     stall
+	name       string
+	behind     *bool
+	resume     func()
+	metrics    func() OperatorMetrics
+	tick       func(clock instant)
+	watermark  *watermark
+	largeBytes *int
+	stall      stall
 }
 
 func (f *Flow[T]) push(value *T) {
@@ -144,7 +145,7 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 	})
 	g.parts = append(g.parts, namedPart{name: name, Part: &savedOperator[T, O]{Operator: o}})
 	g.operators = append(g.operators, runningOperator{
-		name: name, behind: &o.behind, resume: o.resume, metrics: o.Metrics, tick: o.tick, watermark: &o.watermark,
+		name: name, behind: &o.behind, resume: o.resume, metrics: o.Metrics, tick: o.tick, watermark: &o.watermark, largeBytes: &o.largeBytes,
 	})
 	return out
 }

@@ -25,6 +25,8 @@ type Operator[T, O any] struct {
 	tracked   bool  // a Task saves the changes
 	broken    error // the engine could not copy a value, so its state is wrong
 
+	largeBytes int // in a Task, the size of the large values in the last record
+
 	piece   int     // a window closes for so many keys in one step
 	behind  bool    // in a Task, outputs are due that wait for the next turn
 	resume  func()  // in a Task, passes on the next piece of outputs

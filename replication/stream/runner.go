@@ -32,15 +32,17 @@ type runner[T any] struct {
 	answers chan answer[T]
 	pace    pace
 
-	progress  progress
-	saved     Value[progress]
-	names     Value[[]string] // the names of the sources; apart from the progress, which each record holds
-	batch     uint64
-	open      int       // the sources that have not ended
-	lastBytes int       // the size of the last record
-	recorded  time.Time // the time of the last record
-	started   time.Time
-	base      instant // the processing time at the start
+	progress   progress
+	saved      Value[progress]
+	names      Value[[]string] // the names of the sources; apart from the progress, which each record holds
+	batch      uint64
+	open       int       // the sources that have not ended
+	lastBytes  int       // the size of the last record
+	recorded   time.Time // the time of the last record
+	unrecorded int       // the events since the last record
+	lastEvent  instant   // the processing time of the last event
+	started    time.Time
+	base       instant // the processing time at the start
 }
 
 // recover loads the saved state. The processing time goes on from there, even if the wall clock has gone back.
@@ -105,8 +107,9 @@ func (r *runner[T]) run(ctx context.Context) (err error) {
 			r.changed = r.changed || time.Since(r.recorded) >= quietRecord
 		case <-ticker.C:
 			r.tick(ctx)
+		case <-r.task.demanded:
 		}
-		if r.changed {
+		if r.changed && r.batchEnds() {
 			r.record()
 		}
 	}
@@ -123,8 +126,8 @@ func (r *runner[T]) unlock() {
 
 // takeWaiting adds the waiting answers to a batch, so that many sources do not need many syncs.
 func (r *runner[T]) takeWaiting(ctx context.Context, a answer[T]) error {
-	for events, answers := len(a.events), 1; ; events, answers = events+len(a.events), answers+1 {
-		if err := r.take(ctx, a); err != nil || r.err != nil || r.behind || events >= r.Batch || answers == len(r.Sources) {
+	for answers := 1; ; answers++ {
+		if err := r.take(ctx, a); err != nil || r.err != nil || r.behind || r.unrecorded >= r.Batch || answers == len(r.Sources) {
 			return err
 		}
 		select {
@@ -143,6 +146,10 @@ func (r *runner[T]) take(ctx context.Context, a answer[T]) error {
 	r.readClock()
 	at, position, processed := r.events.arrival, &r.progress.Positions[a.source], timeOf(r.progress.Clock)
 	*at = arrival{source: a.source, sources: len(r.Sources), processed: r.progress.Clock}
+	if len(a.events) > 0 {
+		r.unrecorded += len(a.events)
+		r.lastEvent = r.progress.Clock
+	}
 	for i := range a.events {
 		e := &r.current
 		switch *e = a.events[i]; {
@@ -201,6 +208,7 @@ func (r *runner[T]) record() {
 	}
 	r.saved.Set(r.progress)
 	r.batch++
+	r.unrecorded = 0
 	var record []byte
 	if record, r.err = r.parts.encode(frame{kind: kindBatch, task: r.Name, batch: r.batch}, r.lastBytes*9/8); r.err != nil {
 		return

@@ -26,6 +26,7 @@ type Task struct {
 	graph      *graph
 	commits    chan commit
 	savepoints chan commit
+	demanded   chan struct{} // wakes the runner after a change of awaited
 	stop       context.CancelFunc
 	done       chan struct{}
 
@@ -35,6 +36,7 @@ type Task struct {
 	mu        sync.Mutex
 	positions []uint64 // the durable position of each source
 	holds     []int
+	awaited   []uint64      // for each source, the lowest position for which Await waits, or 0
 	moved     chan struct{} // closed when the positions change
 	metrics   Metrics
 	err       error
@@ -93,7 +95,7 @@ func Start[T any](cfg Config[T]) (*Task, error) {
 	first := r.report()
 	t := &Task{
 		graph: r.graph, commits: make(chan commit, maxCommits), savepoints: make(chan commit), stop: stop, done: make(chan struct{}),
-		positions: first.positions, holds: first.holds, moved: make(chan struct{}),
+		positions: first.positions, holds: first.holds, moved: make(chan struct{}), awaited: make([]uint64, n), demanded: make(chan struct{}, 1),
 		metrics: Metrics{Operators: first.operators, SnapshotBytes: r.stateBytes},
 	}
 	r.task = t
@@ -194,6 +196,7 @@ func (t *Task) publish(batches [][]byte, now *report) {
 		t.metrics.JournalBytes += uint64(len(record))
 	}
 	close(t.moved)
+	clear(t.awaited)
 	t.holds = now.holds
 	t.positions, t.metrics.Operators, t.moved = now.positions, now.operators, make(chan struct{})
 }
@@ -211,6 +214,7 @@ func (t *Task) Await(ctx context.Context, source int, position uint64) error {
 		if positions[source] >= position {
 			return nil
 		}
+		t.demand(source, position)
 		if _, err := waiting.Await(ctx, t.done, moved); err != nil {
 			return cmp.Or(t.Err(), err)
 		}
