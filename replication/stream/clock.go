@@ -44,8 +44,8 @@ func (o *Operator[T, O]) readsProcessed(event *T, at time.Time) bool {
 	stamp := e.stamp()
 	processed := stamp.Processed
 	defer func() { stamp.Processed = processed }()
-	stamp.Processed = processed.Add(time.Hour)
-	return !o.time(*event).Equal(at)
+	stamp.Processed = processed.Add(maxDuration)
+	return o.time(*event).Equal(stamp.Processed)
 }
 
 // tick moves an operator by processing time to the clock of its Task. No source can deliver an event before that time.

@@ -79,7 +79,8 @@ func follower[U, T any](in *Flow[T]) *Flow[U] {
 //
 // A dropped event advances its source if it has a [Stamp.Logged]. Operators assume that it took as long to reach the log as the
 // last emitted event. They wait until the log is a minute further, because a backlog may follow. With Idle, it counts as silence instead.
-// Without Logged, or if the delay varies by over a minute beyond Wait, filter in [Window.Add] or in the steps of the [Pattern].
+// If the delay can grow by over a minute beyond Wait, as with hourly uploads, set [Window.Idle] above the longest delay.
+// Without Logged, filter in [Window.Add] or in the steps of the [Pattern].
 func FlatMap[T, U any](in *Flow[T], f func(value T, emit func(U)) error) *Flow[U] {
 	out := follower[U](in)
 	var current U

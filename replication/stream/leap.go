@@ -31,7 +31,7 @@ func (w *watermark) noteLeap(a *arrival, t, from, to instant) {
 // blameLeap follows a late event. It returns an error once for each leap that the late events contradict.
 func (w *watermark) blameLeap(source int, t instant) error {
 	l := &w.leaps[source]
-	if t < l.from || l.to-t <= minLeap {
+	if w.derived || t < l.from || l.to-t <= minLeap {
 		return nil
 	}
 	l.surplus++
