@@ -1,7 +1,7 @@
 // Package onbeam runs a [stream.Window] in a pipeline of Apache Beam.
 //
-// Use it when the state outgrows the memory of one process. Beam has runners for Flink, Spark and Dataflow.
-// The tests use Prism, the local runner of Beam 2.78. No other runner was tested.
+// Use it when the state outgrows the memory of one process.
+// Only Prism, the local runner of Beam 2.78, has run this package. The runners for Flink, Spark and Dataflow have not.
 //
 //	transform, err := onbeam.Register("revenue", revenue) // in every process, before beam.Init
 //	panes, timeless := transform.Apply(scope, orders)
@@ -16,11 +16,19 @@
 //   - On unbounded input, Prism splits sessions, also without this package. Try sessions there with bounded input only.
 //   - The keys 0.0 and -0.0 differ.
 //
-// The sources of the pipeline make the watermark, and the runner manages the memory. So Idle and MaxKeys have no effect.
+// The sources of the pipeline make the watermark, and the runner manages the memory. So Idle, Skip and MaxKeys have no effect.
 // A window yields only its final pane, when that watermark is Wait plus Revise after its end. The runner drops later events.
+//
+// # Timestamps
+//
+// Let an unbounded source use Window.Time as the timestamp of each event, so that its watermark waits for a backlog.
+// If the source stamps the time of arrival, Apply must move events back, and Wait must cover their whole delay.
+// The runner may drop an event whose window has expired by its timestamp. Apply logs a warning about such events, and
+// counts them in Beam's counter NAME.behind of the namespace "onbeam". Only the runner sees events that are late at their source.
 package onbeam
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -32,6 +40,7 @@ import (
 	"github.com/apache/beam/sdks/v2/go/pkg/beam/core/graph/window/trigger"
 	"github.com/apache/beam/sdks/v2/go/pkg/beam/register"
 
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/stream"
 	"github.com/coterie-go/coterie/replication/stream/internal/codec"
@@ -48,6 +57,7 @@ type Transform[T any, K comparable, A any] struct {
 	keys   *codec.Codec[K]
 	values *codec.Codec[A]
 	panes  *codec.Codec[stream.Pane[K, A]]
+	warned *notice.Limiter
 }
 
 // Register makes a window known to Beam, which cannot send closures to its workers. Each process must call it before
@@ -55,7 +65,9 @@ type Transform[T any, K comparable, A any] struct {
 //
 // The error is [errors.ErrUnsupported] for Assign.Func, OnLate, MaxAhead, and sizes that are no whole milliseconds.
 func Register[T any, K comparable, A any](name string, w stream.Window[T, K, A]) (*Transform[T, K, A], error) {
-	t := &Transform[T, K, A]{name, w, codec.For[T]("event"), codec.For[K]("key"), codec.For[A]("value"), codec.For[stream.Pane[K, A]]("")}
+	t := &Transform[T, K, A]{
+		name, w, codec.For[T]("event"), codec.For[K]("key"), codec.For[A]("value"), codec.For[stream.Pane[K, A]](""), new(notice.Limiter),
+	}
 	o, err := w.Open()
 	if err == nil {
 		_, err = o.Save() // checks the types of the key and the value
@@ -87,7 +99,7 @@ func (t *Transform[T, K, A]) registerTypes() {
 		return
 	}
 	register.Emitter3[beam.EventTime, []byte, []byte]()
-	register.DoFn3x1[T, func(beam.EventTime, []byte, []byte), func(T), error](new(keyFn[T, K, A]))
+	register.DoFn5x1[context.Context, beam.EventTime, T, func(beam.EventTime, []byte, []byte), func(T), error](new(keyFn[T, K, A]))
 	register.Combiner1[[]byte](new(combineFn[T, K, A]))
 	register.DoFn2x3[[]byte, func(*[]byte) bool, []byte, []byte, error](new(foldFn[T, K, A]))
 	register.DoFn3x2[beam.Window, []byte, []byte, stream.Pane[K, A], error](new(paneFn[T, K, A]))

@@ -77,6 +77,7 @@ func TestMain(m *testing.M) {
 	}
 	register.Function1x0(note)
 	register.Function1x0(addUp)
+	register.Function1x0(addUpStats)
 	register.Function1x1(eventAt)
 	register.Function2x0(generate)
 	register.Emitter1[event]()
@@ -166,6 +167,42 @@ func TestWindowWaitsBehindTheWatermarkOfBeam(t *testing.T) {
 		got := execute(t, pipeline)
 		require.Len(t, got, 1)
 		require.Contains(t, got[0], "a {2 1}")
+	}
+}
+
+func TestEventThatMovesIntoAnExpiredWindowIsCounted(t *testing.T) {
+	for name, c := range map[string]struct{ stamp, sum, behind int64 }{
+		"its own time": {7100, 2, 0}, "a delay within Wait": {8999, 2, 0}, "a longer delay": {9500, 1, 1},
+	} {
+		live := teststream.NewConfig()
+		for _, stamp := range []int64{7050, c.stamp} {
+			require.NoError(t, errors.Join(live.AdvanceWatermark(stamp), live.AddElements(stamp, int64(7100))))
+		}
+		require.NoError(t, live.AdvanceWatermarkToInfinity())
+		pipeline, s := beam.NewPipelineWithRoot()
+		panes, _ := transforms["folded"].Apply(s, beam.ParDo(s, eventAt, teststream.Create(s, live)))
+		beam.ParDo0(s, addUpStats, panes)
+		var behind int64
+		for _, counter := range must(prism.Execute(t.Context(), pipeline)).Metrics().AllMetrics().Counters() {
+			if counter.Name() == "folded.behind" {
+				behind += counter.Result()
+			}
+		}
+		require.Equal(t, c.sum, total.Swap(0), name)
+		require.Equal(t, c.behind, behind, name)
+	}
+}
+
+func addUpStats(p stream.Pane[string, stats]) { total.Add(int64(p.Value.sum)) }
+
+func TestExpiryFollowsTheFirstPaneOfAnEvent(t *testing.T) {
+	for name, transform := range transforms {
+		for at := int64(0); at < 2000; at += 50 {
+			for pane, err := range transform.window.Over(func(yield func(event, error) bool) { yield(eventAt(at), nil) }) {
+				require.Equal(t, must(pane, err).End.Add(transform.window.Wait).UnixMilli(), transform.expiry(at), name)
+				break
+			}
+		}
 	}
 }
 

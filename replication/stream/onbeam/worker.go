@@ -1,12 +1,14 @@
 package onbeam
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"reflect"
 
 	"github.com/apache/beam/sdks/v2/go/pkg/beam"
 	"github.com/apache/beam/sdks/v2/go/pkg/beam/core/graph/window"
+	"github.com/apache/beam/sdks/v2/go/pkg/beam/log"
 
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/stream"
@@ -52,12 +54,23 @@ func decode[V any](c *codec.Codec[V], data []byte) (value V, err error) {
 	return value, r.Done()
 }
 
-func (f *keyFn[T, K, A]) ProcessElement(event T, emit func(beam.EventTime, []byte, []byte), timeless func(T)) error {
+func (f *keyFn[T, K, A]) ProcessElement(
+	ctx context.Context, stamp beam.EventTime, event T, emit func(beam.EventTime, []byte, []byte), timeless func(T),
+) error {
 	w := &f.t.window
 	at := w.Time(event)
 	if year := at.UTC().Year(); year < 1970 || year >= 2100 {
 		timeless(event)
 		return nil
+	}
+	// The source promises only that its watermark has not passed the stamp. An earlier time is safe while its windows last
+	// beyond the stamp. Other events still go on, because they count if the watermark is further back, as in bounded input.
+	if stamp.Milliseconds() >= f.t.expiry(at.UnixMilli()) {
+		beam.NewCounter("onbeam", f.Name+".behind").Inc(ctx, 1)
+		if f.t.warned.Due("behind") {
+			log.Warnf(ctx, "onbeam: %q: the runner may drop an event of %v with the timestamp %v; let the source stamp Window.Time, or raise Wait",
+				f.Name, at, stamp.ToTime())
+		}
 	}
 	key, err := encode(f.t.keys, w.Key(event))
 	var value []byte
@@ -72,6 +85,18 @@ func (f *keyFn[T, K, A]) ProcessElement(event T, emit func(beam.EventTime, []byt
 		emit(beam.EventTime(at.UnixMilli()), key, value)
 	}
 	return err
+}
+
+// expiry returns the watermark at which the runner closes the first window of an event. Both times are Unix milliseconds.
+func (t *Transform[T, K, A]) expiry(at int64) int64 {
+	a, lateness := t.window.Assign, (t.window.Wait + t.window.Revise).Milliseconds()
+	if a.Gap != 0 {
+		return at + a.Gap.Milliseconds() + lateness
+	}
+	slide := a.Slide.Milliseconds()
+	lastEnd := at - at%slide + a.Size.Milliseconds()
+	earlierWindows := (lastEnd - at - 1) / slide
+	return lastEnd - earlierWindows*slide + lateness
 }
 
 // MergeAccumulators takes no bytes for no value, because the zero value need not be neutral for Combine.
