@@ -8,7 +8,7 @@ import (
 
 const (
 	largeValue    = 1024 // bytes from which the value of a window makes batches longer
-	bytesPerEvent = 256  // the bytes of large values that one event justifies
+	bytesPerEvent = 256  // each event justifies so many bytes of large values
 	maxBatchTime  = 10 * time.Minute
 )
 

@@ -89,7 +89,7 @@ func over[T, O any](open func() (*Operator[T, O], error), events iter.Seq2[T, er
 //
 // An error of the source is yielded and ends the loop. Neither that nor a break loses state or outputs: call Over again
 // with the remaining events. The error of a refused event, such as a [*LimitError], does not end the loop.
-// Neither does the [ErrLate] that reports a wrong time; see "Wrong times" in the package comment.
+// The loop also goes on after the [ErrLate] that reports a wrong time; see "Wrong times" in the package comment.
 func (o *Operator[T, O]) Over(events iter.Seq2[T, error]) iter.Seq2[O, error] {
 	return func(yield func(O, error) bool) {
 		var event T

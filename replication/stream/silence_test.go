@@ -75,6 +75,7 @@ func TestSkipPassesAnEmptySourceAndWaitsForAnOutage(t *testing.T) {
 		w := ids(Tumbling(seconds(10)))
 		w.Skip = seconds(5)
 		j := newJob(newDisk(), logOf(outage(600), nil), logOf(outage(603), nil), logOf(nil, nil)).withWindow(w)
+		j.Poll = time.Second / 2
 		j.runFor(t, seconds(300))
 		require.Len(t, j.got, 5)
 		require.EqualValues(t, 1200, j.runFor(t, seconds(400)).Operators["window"].Taken)
