@@ -80,7 +80,9 @@ func TestAdviceOnALimitError(t *testing.T) {
 			w := ids(Tumbling(seconds(10)))
 			w.MaxKeys = 3
 			j := newJob(newDisk(), logOf(live(upTo(100, 1)...), nil), logOf(nil, nil))
-			require.ErrorIs(t, j.withWindow(w).run(), coterie.ErrOverloaded)
+			task := must(Start(j.withWindow(w).Config))
+			defer task.Close()
+			require.ErrorIs(t, task.Await(t.Context(), 0, 100), coterie.ErrOverloaded)
 			w.MaxKeys++ // room for the events that come before the source counts as idle
 			remedy(&w)
 			require.EqualValues(t, 100, j.withWindow(w).runFor(t, seconds(100)).Operators["window"].Taken)
