@@ -32,6 +32,7 @@ type graph struct {
 	err       error // a function has failed, so the state holds a part of an event
 	changed   bool  // the batch has an event, or an output of an operator
 	behind    bool  // an operator may have further outputs
+	dropped   any   // points to the value that a FlatMap is dropping; else nil
 }
 
 type runningOperator struct {
@@ -79,7 +80,11 @@ func follower[U, T any](in *Flow[T]) *Flow[U] {
 //
 // A dropped event advances its source if it has a [Stamp.Logged]. Operators assume that it took as long to reach the log as the
 // last emitted event. They wait until the log is a minute further, because a backlog may follow. With Idle, it counts as silence instead.
-// If the delay can grow by over a minute beyond Wait, as with hourly uploads, set [Window.Idle] above the longest delay.
+//
+// An operator on T, or on the value of such an [Event], also calls its Time for one dropped event a minute. The source never passes that
+// time, so ordered events stay in time. A panic of that call is ignored. Other operators have only the estimate, and count and log the events
+// that it makes late. If the delay can grow by over a minute beyond Wait, as with hourly uploads, set [Window.Idle] above the longest delay.
+//
 // Without Logged, filter in [Window.Add] or in the steps of the [Pattern].
 func FlatMap[T, U any](in *Flow[T], f func(value T, emit func(U)) error) *Flow[U] {
 	out := follower[U](in)
@@ -94,7 +99,9 @@ func FlatMap[T, U any](in *Flow[T], f func(value T, emit func(U)) error) *Flow[U
 		if err := f(*value, emit); err != nil {
 			in.graph.err = cmp.Or(in.graph.err, err)
 		} else if !emitted {
+			in.graph.dropped = value
 			out.pause()
+			in.graph.dropped = nil
 		}
 	})
 	return out
@@ -131,7 +138,7 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 		}
 	}
 	in.pausers = append(in.pausers, func() {
-		o.watermark.pass(in.arrival)
+		o.watermark.pass(in.arrival, func() instant { return o.timeOfDropped(g.dropped) })
 		if !o.behind {
 			o.resume()
 		}
@@ -149,6 +156,19 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 		name: name, behind: &o.behind, resume: o.resume, metrics: o.Metrics, tick: o.tick, watermark: &o.watermark, largeBytes: &o.largeBytes,
 	})
 	return out
+}
+
+// timeOfDropped returns the time of a value that a filter has dropped, or 0 if this operator cannot read it.
+func (o *Operator[T, O]) timeOfDropped(dropped any) instant {
+	event, ok := dropped.(*T)
+	if whole, wrapped := dropped.(*Event[T]); wrapped {
+		event, ok = &whole.Value, true
+	}
+	if !ok {
+		return 0
+	}
+	defer func() { _ = recover() }() // the filter may be there to keep such values from Time
+	return instantOf(o.time(*event))
 }
 
 // turn resumes the last operator that is behind, so that no operator runs ahead of its consumers.

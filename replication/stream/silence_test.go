@@ -22,6 +22,20 @@ func (j *job) behindFilter(keep func(id int) bool) *job {
 	return j
 }
 
+// behindBlindFilter drops values of another type, whose times no operator can read.
+func (j *job) behindBlindFilter(keep func(id int) bool) *job {
+	build := j.Build
+	j.Build = func(events *Flow[event]) {
+		build(FlatMap(Map(events, func(e event) *event { return &e }), func(e *event, emit func(event)) error {
+			if keep(e.Value.id) {
+				emit(*e)
+			}
+			return nil
+		}))
+	}
+	return j
+}
+
 // outage makes an event in each of 600 seconds. From the second minute on, they reach the log only at the given second.
 func outage(until int) []event {
 	events := live(upTo(600, 1)...)
@@ -52,7 +66,7 @@ func TestDroppedEventsAdvanceTheirSource(t *testing.T) {
 func TestDroppedEventsMakeNoBacklogLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newJob(newDisk(), logOf(outage(600), nil)).withWindow(ids(Tumbling(seconds(10))))
-		j.behindFilter(func(id int) bool { return id%100 == 0 })
+		j.behindBlindFilter(func(id int) bool { return id%100 == 0 })
 		require.EqualValues(t, 6, j.runFor(t, seconds(601)).Operators["window"].Taken)
 	})
 }
@@ -65,8 +79,12 @@ func TestEstimateForDroppedEventsLearnsALongerDelay(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		j := newJob(newDisk(), logOf(events, nil)).withWindow(ids(Tumbling(seconds(10))))
-		j.behindFilter(func(id int) bool { return id%300 == 0 })
-		require.EqualValues(t, 1, j.runFor(t, time.Second).Operators["window"].Late)
+		rare := func(id int) bool { return id%300 == 0 }
+		require.EqualValues(t, 1, j.behindBlindFilter(rare).runFor(t, time.Second).Operators["window"].Late)
+
+		j = newJob(newDisk(), logOf(events, nil)).withWindow(ids(Tumbling(seconds(10)))).behindFilter(rare)
+		require.Zero(t, j.runFor(t, time.Second).Operators["window"].Late, "the dropped events show the delay")
+		require.Len(t, j.got, 10)
 	})
 }
 
@@ -80,5 +98,14 @@ func TestSkipPassesAnEmptySourceAndWaitsForAnOutage(t *testing.T) {
 		require.Len(t, j.got, 5)
 		require.EqualValues(t, 1200, j.runFor(t, seconds(400)).Operators["window"].Taken)
 		require.Len(t, j.got, 59)
+	})
+}
+
+func TestTimeMayPanicForADroppedEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := ids(Tumbling(seconds(10)))
+		w.Time = func(e event) time.Time { return []time.Time{eventTime(e)}[e.Value.id] }
+		j := newJob(newDisk(), logOf(live(upTo(200, 1)...), nil)).withWindow(w).behindFilter(func(id int) bool { return id == 0 })
+		require.EqualValues(t, 1, j.runFor(t, seconds(200)).Outputs)
 	})
 }

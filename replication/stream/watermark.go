@@ -186,7 +186,7 @@ func (w *watermark) runsOn() bool { return w.idle > 0 && !w.skips }
 
 // pass is pause for a Flow, in which a filter may have dropped an event. That event may be the first of a backlog, and far older
 // than its arrival suggests. So its arrival waits in Resumed, until the backlog has had time to show an event with its own time.
-func (w *watermark) pass(a *arrival) {
+func (w *watermark) pass(a *arrival, ownTime func() instant) {
 	if a.end || a.silent > 0 || w.runsOn() {
 		w.pause(a)
 		return
@@ -201,25 +201,29 @@ func (w *watermark) pass(a *arrival) {
 	case s.Resumed == 0 || a.logged < s.Resumed:
 		s.Resumed = a.logged
 	case a.logged-s.Resumed >= int64(backlogGrace):
-		w.advance(s, s.Resumed)
+		w.advance(s, s.Resumed, cmp.Or(ownTime(), never))
 		s.Resumed = a.logged
 	}
 }
 
-// advance moves a source to the estimated time of a dropped event.
-func (w *watermark) advance(s *sourceTime, arrived instant) {
-	switch {
-	case w.Newest == 0: // see begin
-	case s.Arrived == 0 || w.Arrived == 0 || arrived <= s.Arrived:
+// advance moves a source to the estimated time of a dropped event, but not beyond a limit.
+func (w *watermark) advance(s *sourceTime, arrived, limit instant) {
+	if w.Newest == 0 { // see begin
+		s.Arrived = min(arrived, limit)
 		return
-	case s.Newest == 0: // the source has shown no delay of its own
-		s.Newest = w.Newest + arrived - w.Arrived
-	default:
-		s.Newest += arrived - s.Arrived
 	}
-	s.Arrived = arrived
+	delay := s.Arrived - s.Newest
+	if s.Newest == 0 { // the source has shown no delay of its own
+		delay = w.Arrived - w.Newest
+	}
+	estimate := min(arrived-delay, limit)
+	if s.Arrived == 0 || w.Arrived == 0 || arrived <= s.Arrived || estimate <= s.Newest {
+		return
+	}
+	s.Newest = estimate
+	s.Arrived = estimate + delay
 	if s.Newest > w.Newest {
-		w.Newest, w.Arrived = s.Newest, arrived
+		w.Newest, w.Arrived = s.Newest, s.Arrived
 	}
 	w.raise()
 }
