@@ -56,6 +56,7 @@ func (d *directory) learn(now time.Time, members iter.Seq2[coterie.NodeID, strin
 		d.locate(id, address, address != former && (d.started || former == ""))
 	}
 	d.started = true
+	d.mark()
 }
 
 func (d *directory) locate(id coterie.NodeID, address string, moved bool) {

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"maps"
 	"net"
 	"slices"
 	"time"
@@ -19,10 +20,15 @@ import (
 // The Config may also be only old, and then all nodes would wait for each other. A mark in the folder tells the two cases apart.
 // Releases 1 to 3 wrote no mark. Without one, a node that does not listen at its configured address needs no leader to reach it.
 type displacement struct {
-	own, listen string // the addresses of this node in its Config
-	mark        configMark
+	own, listen string                    // the addresses of this node in its Config
+	configured  map[coterie.NodeID]string // with this node
+	file        markFile
+	found       placeMark // the mark of the last run
 
 	start    time.Time                 // the time of the events that the replay causes
+	logged   map[coterie.NodeID]string // the newest addresses in the log
+	running  bool                      // the driver has started, and is not closed
+	resumed  bool                      // former comes from the mark
 	former   map[string]bool           // the addresses in the log at the start; nil unless the node is displaced
 	withheld map[coterie.NodeID]string // the newest of them, for each member
 	lasts    bool                      // a peer has answered, or the node is closed
@@ -51,13 +57,20 @@ func (d *directory) compare(now time.Time, logged map[coterie.NodeID]string) {
 		return
 	}
 	p.start = now
-	if p.mark.matches() || !d.allDiffer(logged) || listensAt(p.listen, logged[d.self]) {
+	p.logged, p.withheld = map[coterie.NodeID]string{}, map[coterie.NodeID]string{}
+	maps.Copy(p.logged, logged)
+	switch marked := p.found.describes(logged); {
+	case marked && len(p.found.Former) > 0 && maps.Equal(p.configured, p.found.Configured):
+		// The copies may have committed some of their own addresses since. The others still lead to the originals.
+		p.former, p.resumed = maps.Clone(p.found.Former), true
+	case marked && p.found.permits(d.self, p.configured), !d.allDiffer(logged), listensAt(p.listen, logged[d.self]):
 		return
+	default:
+		p.former = map[string]bool{}
 	}
-	p.former, p.withheld = map[string]bool{}, map[coterie.NodeID]string{}
-	d.log.Warn("the log and the Config agree on no address; this node may be a copy, so it dials only the members in its Config",
+	d.log.Warn("the log has other addresses than the Config; this node may be a copy, so it dials only the members in its Config",
 		"node", d.self, "logged", logged)
-	if p.mark.found == "" && !listensAt(p.listen, p.own) {
+	if p.found.Configured == nil && !listensAt(p.listen, p.own) {
 		p.timer = time.AfterFunc(answerTime, d.endDisplacement)
 	}
 }
@@ -65,11 +78,11 @@ func (d *directory) compare(now time.Time, logged map[coterie.NodeID]string) {
 // checkPlace takes the members of an event. The caller holds d.mu.
 func (d *directory) checkPlace(now time.Time, members map[coterie.NodeID]string) {
 	p := &d.displacement
+	if !now.Equal(p.start) {
+		maps.Copy(p.logged, members)
+	}
 	switch {
-	case p.former == nil:
-		if !p.mark.matches() && !now.Equal(p.start) && d.allDiffer(members) {
-			d.mark()
-		}
+	case p.former == nil, p.resumed && now.Equal(p.start):
 	case now.Equal(p.start):
 		for _, logged := range members {
 			p.former[logged] = logged != ""
@@ -84,28 +97,31 @@ func (d *directory) checkPlace(now time.Time, members map[coterie.NodeID]string)
 	}
 }
 
-// mark notes that the node works in its cluster under this Config. The caller holds d.mu.
-func (d *directory) mark() { d.saveMark(d.displacement.mark.own) }
-
-func (d *directory) saveMark(name string) {
-	if err := d.displacement.mark.save(name); err != nil {
+// mark saves the knowledge for the next start. The caller holds d.mu.
+func (d *directory) mark() {
+	p := &d.displacement
+	// The Snapshots of the caller get a further file only if the listener does not tell a copy from its original.
+	needed := p.file.dir != "" || p.listen == "" || p.found.Configured != nil || p.former != nil || d.allDiffer(p.logged)
+	m := placeMark{Configured: p.configured, Logged: p.logged}
+	if p.former != nil && !p.lasts { // the node does not know yet what it is
+		m = p.found
+	} else if len(p.withheld) > 0 {
+		m.Former = p.former
+	}
+	if !p.running || !needed || len(d.configured) == 0 || m.Configured == nil {
+		return
+	}
+	if err := p.file.save(m); err != nil {
 		d.log.Warn("the folder cannot note the addresses of the Config; keep these addresses up to date", "node", d.self, "err", err)
 	}
 }
 
-// markStart follows the start of the driver, which has removed each snapshot file that no record names.
+// markStart follows the start of the driver, because a refused folder must stay unchanged.
 func (d *directory) markStart() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := &d.displacement
-	// The Snapshots of the caller get a further file only if the listener of a copy would not reveal that copy.
-	wanted := p.mark.dir != "" || p.listen == "" || p.mark.found != ""
-	switch {
-	case p.former == nil && wanted && len(d.configured) > 0:
-		d.mark()
-	case p.mark.found != "":
-		d.saveMark(p.mark.found)
-	}
+	d.displacement.running = true
+	d.mark()
 }
 
 // dropRemoved frees the addresses of the nodes that are no members any more. The operator may add a new node there.
@@ -163,7 +179,7 @@ func (d *directory) endDisplacement() {
 	}
 	for id, logged := range p.withheld {
 		if id != d.self {
-			d.log.Info("a leader reaches this node, so it dials the address in its log too", "node", d.self, "peer", id)
+			d.log.Info("no peer answers at its configured address, so this node dials the address in its log too", "node", d.self, "peer", id)
 			d.locate(id, logged, true)
 		}
 	}
@@ -175,14 +191,21 @@ func (d *directory) endDisplacement() {
 func (d *directory) answered() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.displacement.lasts = true
-	if d.displacement.timer != nil {
-		d.displacement.timer.Stop()
+	p := &d.displacement
+	if p.timer != nil {
+		p.timer.Stop()
+	}
+	if !p.lasts {
+		p.lasts = true
+		d.mark()
 	}
 }
 
 // Close keeps the directory from changing the transport later.
 func (d *directory) Close() error {
+	d.mu.Lock()
+	d.displacement.running = false
+	d.mu.Unlock()
 	d.answered()
 	return nil
 }

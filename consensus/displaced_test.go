@@ -48,9 +48,9 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			book := dialled{}
 			d := newDirectory("a", book, map[coterie.NodeID]string{"b": c.b}, slog.New(slog.DiscardHandler))
-			d.displacement = displacement{own: c.own, listen: c.listen, mark: readMark("", newMemory(), nil)}
+			d.displacement = displacement{own: c.own, listen: c.listen}
 			if !c.unmarked {
-				d.displacement.mark.found = "the Config of the original"
+				d.displacement.found = placeMark{Configured: logged, Logged: logged}
 			}
 			for _, members := range append([]moved{logged}, c.later...) {
 				d.learn(time.Now(), members.addresses())
@@ -69,27 +69,40 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 	}
 }
 
-func TestNodeRemembersThatItsConfigIsOnlyOld(t *testing.T) {
-	for _, dir := range []string{"", t.TempDir()} {
-		synctest.Test(t, func(t *testing.T) {
-			files := newMemory()
-			start := func(config, logged moved, wait time.Duration) []string {
-				book, cfg := dialled{}, NodeConfig{ID: "a", Dir: dir, Peers: config, Log: slog.New(slog.DiscardHandler)}
-				cfg.Driver.Transport = transport.NewNetwork(transport.NetworkConfig{}).Join("a")
-				defer cfg.Driver.Transport.Close()
-				d := cfg.directory(book, moved{"b": config["b"]}, files)
-				d.learn(time.Now(), logged.addresses())
-				d.markStart()
-				time.Sleep(wait)
-				require.NoError(t, d.Close())
-				return book["b"]
-			}
-			old, present := moved{"a": "old:1", "b": "old:2"}, moved{"a": "new:1", "b": "new:2"}
-			start(old, old, 0)
-			require.Contains(t, start(old, present, 0), "new:2")
-			for range 2 {
-				require.NotContains(t, start(moved{"a": "drill:1", "b": "drill:2"}, present, time.Minute), "new:2")
-			}
-		})
+func TestMarkTellsACopyFromAnOldConfig(t *testing.T) {
+	type run struct {
+		config, logged moved
+		answered       bool
+	}
+	old, live, drill := moved{"a": "old:1", "b": "old:2"}, moved{"a": "live:1", "b": "live:2"}, moved{"a": "drill:1", "b": "drill:2"}
+	for name, c := range map[string]struct {
+		runs     []run
+		dialsLog bool
+	}{
+		"an old Config":         {[]run{{old, live, false}, {old, live, true}}, true},
+		"an edited old Config":  {[]run{{old, live, false}, {moved{"a": "old:1", "b": "old:2", "c": "new:3"}, live, true}}, true},
+		"a restarted copy":      {[]run{{live, live, true}, {drill, live, false}, {drill, live, false}}, false},
+		"a copy of release 3":   {[]run{{drill, live, true}, {drill, live, false}}, false},
+		"a mark of another log": {[]run{{drill, drill, true}, {drill, live, false}}, false},
+		"a half moved copy":     {[]run{{drill, live, true}, {drill, moved{"a": "drill:1", "b": "live:2"}, true}}, false},
+	} {
+		for _, dir := range []string{"", t.TempDir()} {
+			synctest.Test(t, func(t *testing.T) {
+				files, book, link := newMemory(), dialled{}, transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+				defer link.Close()
+				for _, r := range c.runs {
+					cfg := NodeConfig{ID: "a", Dir: dir, Peers: r.config, Driver: Config{Transport: link}, Log: slog.New(slog.DiscardHandler)}
+					d := cfg.directory(book, moved{"b": r.config["b"]}, files)
+					d.learn(time.Now(), r.logged.addresses())
+					d.markStart()
+					if r.answered {
+						d.answered()
+					}
+					time.Sleep(time.Minute)
+					require.NoError(t, d.Close())
+				}
+				require.Equal(t, c.dialsLog, slices.Contains(book["b"], live["b"]), name)
+			})
+		}
 	}
 }

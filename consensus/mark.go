@@ -1,66 +1,94 @@
 package consensus
 
 import (
-	"fmt"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
-	"strings"
-
-	"github.com/cespare/xxhash/v2"
+	"slices"
 
 	"github.com/coterie-go/coterie"
 )
 
-// configMark names the configured addresses under which a folder has last worked in its cluster; see displacement.
-// It is a file in the node's folder, or else an empty file among its snapshots.
-type configMark struct {
-	dir   string
-	files coterie.Snapshots
-	own   string // the mark of the present Config
-	found string // the mark in the folder; empty for none
+// placeMark tells the next start where a folder has last run; see displacement. The zero value is no mark.
+type placeMark struct {
+	Configured map[coterie.NodeID]string
+	Logged     map[coterie.NodeID]string
+	Former     map[string]bool // the addresses that the node must not dial; empty unless it was displaced
 }
 
+// describes reports whether the mark belongs to a log. A restore may have replaced the log, and left the mark.
+func (m *placeMark) describes(logged map[coterie.NodeID]string) bool {
+	for id, address := range m.Logged {
+		if logged[id] == address {
+			return true
+		}
+	}
+	return false
+}
+
+// permits reports whether the node has worked in its cluster under a Config. A copy would have another address of its own there.
+func (m *placeMark) permits(self coterie.NodeID, configured map[coterie.NodeID]string) bool {
+	sameNode := configured[self] != "" && configured[self] == m.Configured[self]
+	return len(m.Former) == 0 && (sameNode || maps.Equal(configured, m.Configured))
+}
+
+// The file of a mark is: format | JSON.
 const (
-	markFile   = "placed"
-	markPrefix = markFile + "-"
+	markName   = "placed"
+	markFormat = 1
 )
 
-// readMark takes an unreadable mark for none. Start reports a folder that cannot be read.
-func readMark(dir string, files coterie.Snapshots, peers map[coterie.NodeID]string) configMark {
-	m := configMark{files: files, own: fmt.Sprintf("%s%016x", markPrefix, xxhash.Sum64(fmt.Append(nil, peers)))}
-	if _, err := os.Stat(dir); err == nil {
-		content, _ := os.ReadFile(filepath.Join(dir, markFile))
-		m.dir = dir
-		m.found = string(content)
-		return m
-	}
-	names, _ := files.Names()
-	for _, name := range names {
-		if strings.HasPrefix(name, markPrefix) && !m.matches() {
-			m.found = name
-		}
-	}
-	return m
+// markFile keeps the mark in the node's folder, or else among its snapshots.
+type markFile struct {
+	dir     string
+	files   coterie.Snapshots
+	content []byte // as it was last read or written
 }
 
-func (m *configMark) matches() bool { return m.found == m.own }
+// openMark takes an unreadable mark for none. Start reports a folder that cannot be read.
+func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
+	var content []byte
+	f.files = files
+	if _, err := os.Stat(dir); err == nil {
+		content, _ = os.ReadFile(filepath.Join(dir, markName))
+		f.dir = dir
+		f.content = content
+	} else if names, _ := files.Names(); slices.Contains(names, markName) {
+		// The start of the driver removes this file, so the next save must write it again.
+		if file, err := files.Open(markName); err == nil {
+			content, _ = io.ReadAll(file)
+			_ = file.Close() // read only: nothing is lost
+		}
+	}
+	if len(content) == 0 || content[0] != markFormat || json.Unmarshal(content[1:], &m) != nil {
+		return f, placeMark{}
+	}
+	return f, m
+}
 
-func (m *configMark) save(name string) error {
-	if m.dir != "" && name == m.found {
+func (f *markFile) save(m placeMark) error {
+	text, _ := json.Marshal(m) // these types have no errors
+	content := append([]byte{markFormat}, text...)
+	if bytes.Equal(content, f.content) {
 		return nil
 	}
-	m.found = name
-	if m.dir != "" {
+	f.content = content
+	if f.dir != "" {
 		mode := fs.FileMode(0o600)
-		if log, err := os.Stat(filepath.Join(m.dir, "log")); err == nil { // a backup agent that reads the log must read the mark too
+		if log, err := os.Stat(filepath.Join(f.dir, "log")); err == nil { // a backup agent that reads the log must read the mark too
 			mode = log.Mode() & 0o644
 		}
-		return os.WriteFile(filepath.Join(m.dir, markFile), []byte(name), mode)
+		return os.WriteFile(filepath.Join(f.dir, markName), content, mode)
 	}
-	file, err := m.files.Create(name)
+	file, err := f.files.Create(markName)
 	if err != nil {
 		return err
 	}
-	return file.Close()
+	_, err = file.Write(content)
+	return errors.Join(err, file.Close())
 }

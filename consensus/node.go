@@ -170,7 +170,8 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 
 func (cfg NodeConfig) directory(book transport.PeerLocator, peers map[coterie.NodeID]string, files coterie.Snapshots) *directory {
 	d := newDirectory(cfg.ID, book, peers, cfg.Log)
-	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: cfg.Listen, mark: readMark(cfg.Dir, files, cfg.Peers)}
+	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: cfg.Listen, configured: maps.Clone(cfg.Peers)}
+	d.displacement.file, d.displacement.found = openMark(cfg.Dir, files)
 	if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {
 		d.displacement.listen = l.Addr().String()
 	} else if cfg.Driver.Transport == nil {

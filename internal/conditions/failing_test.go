@@ -64,7 +64,7 @@ var limits = map[int][]string{
 	12: {"The scenario of a full store runs on `kv.Store` and `mq.Store`. With `percolator` a full store can refuse a delete too."},
 	13: {"While the clock of the leader is ahead, leases and the deadlines of messages can end early."},
 	16: {
-		"A node of release 3 or earlier joins no fragments. Once they have met it, the consensus protocols and `broadcast` refuse a command over one payload.",
+		"A node of release 3 or earlier joins no fragments. If they have met it since their start, the consensus protocols and `broadcast` refuse a command over one payload.",
 		"A Byzantine replica can pose as such a node. With `abd`, `leaderless` and `fleet`, a longer value reaches only the upgraded nodes.",
 	},
 	17: {"Raft and Paxos take a node for a copy only if its Config and its log agree on no address."},

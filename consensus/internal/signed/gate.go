@@ -23,11 +23,8 @@ var (
 		`see "Lost disks in other groups" in docs/groups.md`)
 )
 
-// Beside its commands, a proposal has heads, signatures and a certificate with a vote of each replica.
-const (
-	proposalBytes = 384
-	voteBytes     = 80
-)
+// proposalBytes is about the size of the heads and signatures around a lone command.
+const proposalBytes = 208
 
 // Run adds the duties of a Node, before the replay: the gate, and the limits of the driver's sessions. With accept the
 // replica answers each accusation by a proof without a reason.
@@ -38,7 +35,7 @@ func (t *Terms) Run(driver consensus.Config, accept bool, source rand.Source) {
 	t.own.sessionsSignature = t.group.Sign(t.key, sessionsText(t.own.sessions))
 	t.peers[t.me].said = t.own
 	t.jury = greeting.NewJury(t.group.IDs[t.me], t.group.IDs, t.group.Faulty, source, replica.Current)
-	t.Payload.Frame = proposalBytes + voteBytes*len(t.group.IDs)
+	t.Payload.Frame = proposalBytes
 	t.own.incarnation, t.accept = source.Uint64(), accept
 	if accept {
 		t.out.Emit(replica.Warning{Text: "Config.AcceptJournal is set, so this node counts even if it has lost data; unset it for the next start"})

@@ -85,7 +85,7 @@ func clientIdentity(certFile, keyFile, rootsFile string) (*transport.Identity, e
 	return transport.ParseIdentity(encode("CERTIFICATE", cert), encode("PRIVATE KEY", key), roots)
 }
 
-// obeysKey reports whether a route has "once" in docs/http.md. The path still has its {}.
+// obeysKey reports whether a route obeys an Idempotency-Key. The path still has its {}.
 func obeysKey(method, path string) bool {
 	ignores := strings.HasPrefix(path, "/v1/admin/") || strings.HasSuffix(path, "/take") || strings.HasSuffix(path, "/redrive")
 	return method != http.MethodGet && !ignores
