@@ -12,6 +12,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} knows no leader. Run coterie status."}
+      - alert: CoterieWarns
+        expr: embed_warnings > 0
+        for: 30m
+        labels: {severity: info}
+        annotations: {summary: "{{ $labels.instance }} has a warning. Run coterie health."}
       - alert: CoterieDiskLost
         expr: raft_disk_lost == 1
         for: 15m

@@ -22,16 +22,17 @@ import (
 const (
 	maxBodyBytes   = 4 << 20
 	smallBodyBytes = 64 << 10
-	// roomBytes bounds the small bodies in flight, and the large ones. A body takes several times its size until it is applied.
-	roomBytes = 16 << 20
+	uploadBytes    = 64 << 20    // the large bodies that are being read, or have just arrived
+	roomBytes      = 8 << 20     // the bodies of one class at work; each takes several times its size until it is applied
+	workTime       = time.Second // a request that has waited needs this time; later it would only get an unknown outcome
 )
 
-// bodyRoom bounds the memory of the requests in flight. A large body waits unread. A small body takes its room only when it has
-// arrived, so no slow upload blocks it.
-type bodyRoom struct{ small, large *semaphore.Weighted }
+// bodyRoom bounds the memory of the requests in flight. A large body first waits unread for a place among the uploads. A body takes
+// the room of its class only when it has arrived, so no slow upload blocks a small request.
+type bodyRoom struct{ uploads, small, large *semaphore.Weighted }
 
 func newBodyRoom() bodyRoom {
-	return bodyRoom{semaphore.NewWeighted(roomBytes), semaphore.NewWeighted(roomBytes)}
+	return bodyRoom{semaphore.NewWeighted(uploadBytes), semaphore.NewWeighted(roomBytes), semaphore.NewWeighted(roomBytes)}
 }
 
 var (
@@ -39,20 +40,26 @@ var (
 	errLargeBody = fmt.Errorf("embed: the body is %w: the limit is %d bytes", coterie.ErrTooLarge, maxBodyBytes)
 )
 
+// reserve waits for room, and then gives back the room that the call has held.
 func (c *call) reserve(room *semaphore.Weighted, bytes int64) error {
-	if !room.TryAcquire(bytes) && room.Acquire(c.ctx, bytes) != nil {
-		return errNoRoom
+	if !room.TryAcquire(bytes) {
+		deadline, _ := c.ctx.Deadline()
+		ctx, cancel := context.WithDeadline(c.ctx, deadline.Add(-min(workTime, c.timeout()/4)))
+		defer cancel()
+		if room.Acquire(ctx, bytes) != nil {
+			return errNoRoom
+		}
 	}
+	c.leaveRoom()
 	c.holds = room
 	c.held = bytes
 	return nil
 }
 
-// keepRoom gives back all but some bytes of the room of the call.
-func (c *call) keepRoom(bytes int64) {
-	if c.held > bytes {
-		c.holds.Release(c.held - bytes)
-		c.held = bytes
+func (c *call) leaveRoom() {
+	if c.held > 0 {
+		c.holds.Release(c.held)
+		c.held = 0
 	}
 }
 
@@ -79,7 +86,7 @@ func (c *call) Read(b []byte) (int, error) {
 func (c *call) body() []byte {
 	body, err := c.readBody()
 	if errors.Is(err, errNoRoom) || errors.Is(err, errLargeBody) {
-		c.keepRoom(0)
+		c.leaveRoom()
 		c.discardBody()
 	}
 	c.err = cmp.Or(c.err, err)
@@ -101,9 +108,8 @@ func (c *call) readBody() (body []byte, err error) {
 		length = maxBodyBytes
 	}
 	// In HTTP/2 the unread bodies would fill the window of their connection, and stop the requests that have room.
-	waitsUnread := c.r.ProtoMajor < 2
-	if waitsUnread {
-		if err := c.reserve(c.room.large, length); err != nil {
+	if c.r.ProtoMajor < 2 {
+		if err := c.reserve(c.room.uploads, length); err != nil {
 			return nil, err
 		}
 	}
@@ -112,11 +118,8 @@ func (c *call) readBody() (body []byte, err error) {
 		return nil, err
 	case len(body) > maxBodyBytes:
 		return nil, errLargeBody
-	case !waitsUnread:
-		return body, c.reserve(c.room.large, int64(len(body)))
 	}
-	c.keepRoom(int64(len(body)))
-	return body, nil
+	return body, c.reserve(c.room.large, int64(len(body)))
 }
 
 // readUpTo appends the body to its begun part. The result exceeds the limit by one byte if the body is longer.
@@ -144,7 +147,7 @@ func (c *call) discardBody() {
 	}
 }
 
-// addBodyParams adds the parameters in the body of a POST to those of the query. The body is a JSON object or a form.
+// addBodyParams adds the parameters in the body of a POST to the query. The body is a JSON object or a form.
 // The server also notices a caller that leaves only after the end of the body.
 func (c *call) addBodyParams() {
 	if c.r.Body == nil {
@@ -156,14 +159,15 @@ func (c *call) addBodyParams() {
 	params, err := parseParams(bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff"))))
 	c.require(err == nil, "the body is neither a JSON object nor a form with parameters: %v", err)
 	for name, values := range params {
-		if !slices.Equal(c.query[name], values) {
+		inPath := c.r.PathValue(name) != "" && slices.Equal(values, []string{c.r.PathValue(name)})
+		if !inPath && !slices.Equal(c.query[name], values) {
 			c.query[name] = append(c.query[name], values...)
 		}
 	}
 }
 
 func parseParams(body []byte) (url.Values, error) {
-	if slices.Contains([]string{"null", "[]", `""`}, string(body)) { // some clients encode a missing body so
+	if slices.Contains([]string{"null", "[]", `""`, "'{}'"}, string(body)) { // some clients encode a missing body so
 		return nil, nil
 	}
 	if !bytes.HasPrefix(body, []byte("{")) {

@@ -19,8 +19,8 @@ import (
 func TestSlowUploadsHoldOnlyTheRoomOfLargeBodies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := singleSite(t, nil)
-		for _, length := range []int{maxBodyBytes, smallBodyBytes} {
-			for range roomBytes / length {
+		for length, room := range map[int]int{maxBodyBytes: uploadBytes, smallBodyBytes: roomBytes} {
+			for range room / length {
 				s.raw(fmt.Sprintf("PUT /v1/kv/slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\nx", length))
 			}
 		}
@@ -28,8 +28,8 @@ func TestSlowUploadsHoldOnlyTheRoomOfLargeBodies(t *testing.T) {
 		s.ok("PUT /v1/kv/small?timeout=1s", "x")
 		large := strings.Repeat("x", 2*smallBodyBytes)
 		require.Contains(t, s.fails(429, "PUT /v1/kv/large?timeout=1s", large), "room for bodies")
-		s.ok("PUT /v1/kv/large", large) // the slow uploads end at their own deadlines
-		time.Sleep(3 * stallTimeout)    // package http lingers at a connection with an unread body
+		s.ok("PUT /v1/kv/large?timeout=20s", large) // the slow uploads end at their own deadlines
+		time.Sleep(3 * stallTimeout)                // package http lingers at a connection with an unread body
 	})
 }
 
@@ -46,7 +46,7 @@ func TestBodyOfUnknownLengthGivesItsRoomBack(t *testing.T) {
 				require.Equal(t, status == 200, len(must(node.KV().Get(soon(t), "a")).Value) == size)
 			}
 		}
-		require.True(t, node.bodies.small.TryAcquire(roomBytes) && node.bodies.large.TryAcquire(roomBytes))
+		require.True(t, node.bodies.small.TryAcquire(roomBytes) && node.bodies.large.TryAcquire(roomBytes) && node.bodies.uploads.TryAcquire(uploadBytes))
 	})
 }
 
@@ -59,7 +59,7 @@ func TestParametersInTheBodyOfAPost(t *testing.T) {
 			s.ok("POST /v1/queues/q/retry/"+s.token("q"), body)
 		}
 		require.Equal(t, 2, s.depth("q.dead"))
-		for _, body := range []string{"", "{}", " null\n", `{"max": 1, "wait": null}`} {
+		for _, body := range []string{"", "{}", " null\n", `{"name": "q", "max": 1, "wait": null}`} {
 			s.ok("POST /v1/queues/q/take?max=1", body)
 		}
 		for _, body := range []string{`{"max": 2}`, `{"other": 1}`, `{"max": [1]}`, "{", "%"} {

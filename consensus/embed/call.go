@@ -69,6 +69,8 @@ func (c *call) duration(name string) time.Duration {
 	return d
 }
 
+func (c *call) timeout() time.Duration { return cmp.Or(c.duration("timeout"), defaultTimeout) }
+
 // decode reads the body as one JSON value, and ignores the Content-Type. An empty body leaves v as it is.
 func (c *call) decode(v any) {
 	if body := bytes.TrimSpace(bytes.TrimPrefix(c.body(), []byte("\ufeff"))); len(body) > 0 && c.err == nil {

@@ -152,7 +152,7 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 	defer cancel()
 	if n.cfg.Guard != nil {
 		// The check of the token may ask an issuer. Neither a wait nor a stream lengthens its time.
-		timer := time.AfterFunc(cmp.Or(c.duration("timeout"), defaultTimeout), cancel)
+		timer := time.AfterFunc(c.timeout(), cancel)
 		ctx, err = n.admit(c.r.WithContext(ctx), route.pattern)
 		timer.Stop()
 	}
@@ -163,7 +163,7 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 		return nil, err
 	}
 	defer n.requests.Done()
-	defer c.keepRoom(0)
+	defer c.leaveRoom()
 	if route.traits&waits != 0 || wait > 0 {
 		defer n.waiting.Add(-1)
 		if n.waiting.Add(1) > int64(n.cfg.MaxWaiting) {

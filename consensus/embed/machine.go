@@ -57,7 +57,7 @@ func newMachine(cfg Config) (*machine, error) {
 		return nil, err
 	}
 	queues.SkipFirstRules() // no version of this package has only these rules, and the switch would wait for all members
-	m := &machine{keys: keys, queues: queues, wanted: settingsOf(cfg), firstGrace: firstGrace(cfg.KV)}
+	m := &machine{keys: keys, queues: queues, wanted: settingsOf(cfg), firstGrace: graceCommand(cmp.Or(cfg.KV.LeaseGrace, defaultLeaseGrace))}
 	for kind, sm := range map[byte]coterie.StateMachine{kindKeys: keys, kindQueues: queues, kindCustom: cfg.StateMachine} {
 		m.parts[kind] = part{sm, replica.Find(sm)}
 	}

@@ -16,6 +16,7 @@ import (
 type Metrics struct {
 	HasLeader bool  `help:"It is 1 while this node knows a leader."`
 	Waiting   int64 `help:"Watches and long polls that are open over HTTP."`
+	Warnings  int   `help:"Warnings of this node. The status has their texts."`
 
 	IdempotencyBytes    int64  `help:"Bytes in the table of Idempotency-Keys."`
 	IdempotencyMaxBytes int64  `help:"The size of the table of Idempotency-Keys that is in force."`
@@ -28,6 +29,12 @@ type Metrics struct {
 
 // Metrics returns a snapshot.
 func (n *Node) Metrics() Metrics {
+	m := n.measure()
+	m.Warnings = len(n.warnings(m))
+	return m
+}
+
+func (n *Node) measure() Metrics {
 	once := &n.machine.once
 	m := Metrics{
 		HasLeader: n.raft.Status().Leader != "", Waiting: n.waiting.Load(), DiskFreeBytes: -1,
@@ -138,11 +145,14 @@ const (
 )
 
 // warnings names the trouble that will stop this node unless an operator acts.
-func (n *Node) warnings() (list []string) {
+func (n *Node) warnings(m Metrics) (list []string) {
+	if n.cfg.Warnings != nil {
+		list = append(list, n.cfg.Warnings()...)
+	}
 	if problem := n.raft.DriverMetrics().SnapshotProblem; problem != "" {
 		list = append(list, "the last snapshot has failed, so the log grows; check the disk: "+problem)
 	}
-	if m := n.Metrics(); m.DiskFreeBytes >= 0 && m.DiskFreeBytes < m.DiskNeededBytes {
+	if m.DiskFreeBytes >= 0 && m.DiskFreeBytes < m.DiskNeededBytes {
 		list = append(list, fmt.Sprintf("the disk has %d MiB free, and the folder can grow by %d MiB; enlarge the disk, or compact",
 			m.DiskFreeBytes>>20, m.DiskNeededBytes>>20))
 	}

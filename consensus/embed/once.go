@@ -62,8 +62,16 @@ func (t *onceTable) maxBytes() int64 { return cmp.Or(t.limit.Load(), onceBytes) 
 
 func (t *onceTable) full() bool { return t.bytes.Load() >= t.maxBytes() }
 
-// crowded reports whether the table takes only small answers.
-func (t *onceTable) crowded() bool { return t.limit.Load() > 0 && t.large >= t.maxBytes()/4*3 }
+// resultBytes returns the longest result that the table takes now.
+func (t *onceTable) resultBytes() int64 {
+	if t.limit.Load() == 0 {
+		return maxResultBytes
+	}
+	return min(max(t.maxBytes()/4*3-t.large, onceLarge), maxResultBytes)
+}
+
+// crowded reports whether the table may have to refuse a large answer.
+func (t *onceTable) crowded() bool { return t.resultBytes() < maxResultBytes }
 
 // apply returns the stored answer of a key, or runs the command. If run reports a refusal, nothing is stored.
 func (t *onceTable) apply(key onceKey, command []byte, now time.Time, run func(resultBytes int64) (answer []byte, refusal error)) []byte {
@@ -77,11 +85,7 @@ func (t *onceTable) apply(key onceKey, command []byte, now time.Time, run func(r
 	case t.full():
 		return t.refuse()
 	}
-	resultBytes := int64(maxResultBytes)
-	if t.crowded() {
-		resultBytes = onceLarge
-	}
-	answer, refusal := run(resultBytes)
+	answer, refusal := run(t.resultBytes())
 	if t.crowded() && errors.Is(refusal, coterie.ErrTooLarge) {
 		return t.refuse()
 	}
@@ -100,7 +104,7 @@ func (t *onceTable) refuse() []byte {
 func (t *onceTable) dropOld(now time.Time) {
 	for len(t.records) > 0 {
 		oldest, lifetime := t.records[0], onceLongest
-		if t.full() || t.crowded() {
+		if t.full() || (t.crowded() && t.large > 0) {
 			lifetime = onceShortest
 		}
 		if now.Sub(time.Unix(0, oldest.at)) < lifetime {

@@ -101,7 +101,7 @@ func (n *Node) report(ctx context.Context) (report, error) {
 	found := len(n.cfg.Peers) == 1 && (m.Leader != "" || m.DiskLost)
 	r := report{
 		Empty: m.LastIndex == 0 && !found, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)),
-		Cluster: m.Members.Identity, Applied: n.raft.Status().Applied, Rules: secondRules, Warnings: n.warnings(),
+		Cluster: m.Members.Identity, Applied: n.raft.Status().Applied, Rules: secondRules, Warnings: n.warnings(n.measure()),
 	}
 	for _, member := range m.Members.Members {
 		r.Members = append(r.Members, member.ID)

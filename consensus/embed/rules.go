@@ -88,9 +88,9 @@ func (m *machine) ownRules() (list []byte) {
 	return list
 }
 
-// firstGrace returns the command that sets the grace of a new cluster, or nil.
-func firstGrace(cfg kv.Config) []byte {
-	keys, _ := kv.New(kv.Config{LeaseGrace: cmp.Or(cfg.LeaseGrace, defaultLeaseGrace)}) // every grace is valid
+// graceCommand returns the command that gives a store without a grace this one, or nil.
+func graceCommand(grace time.Duration) []byte {
+	keys, _ := kv.New(kv.Config{LeaseGrace: grace}) // every grace is valid
 	return keys.Upgrade()
 }
 

@@ -76,11 +76,11 @@ func TestLargeAnswersLeaveRoomAndTheLeadersSizeApplies(t *testing.T) {
 		s := newSite(t, b.Handler())
 		s.ok("PUT /v1/kv/large", strings.Repeat("x", 20_000))
 		const txn = `{"then": [{"put": {"key": "seen"}}, {"get": {"key": "large"}}]}`
-		for i := range 4 {
+		for i := range 3 {
 			s.ok("POST /v1/txn", txn, "Idempotency-Key", strconv.Itoa(i))
 		}
 		s.fails(429, "POST /v1/txn", txn, "Idempotency-Key", "late")
-		s.gives(`{"revision": 6}`, "PUT /v1/kv/small", "", "Idempotency-Key", "small")
+		s.gives(`{"revision": 5}`, "PUT /v1/kv/small", "", "Idempotency-Key", "small")
 		require.NoError(t, b.Compare(soon(t)))
 		require.Contains(t, s.ok("GET /metrics", ""), "embed_idempotency_refusals_total 1\n")
 		time.Sleep(onceShortest)
@@ -100,4 +100,16 @@ func TestLeaseOutlastsAnOutageOfANewCluster(t *testing.T) {
 		time.Sleep(defaultLeaseGrace)
 		require.ErrorIs(t, keys.Renew(soon(t), dead), kv.ErrNoLease)
 	})
+}
+
+func TestBackupOfRelease3LeavesTheRulesOfANewCluster(t *testing.T) {
+	old, s := newDirect(nil)
+	must(s.KV().Grant(t.Context(), time.Minute))
+	d, _ := newDirect(nil)
+	d.founder.Store(true)
+	d.apply(d.Settle())
+	require.NoError(t, d.Restore(bytes.NewReader(snapshotOf(old.machine))))
+	require.True(t, d.upgraded())
+	require.Equal(t, defaultLeaseGrace, d.keys.Metrics().LeaseGrace)
+	require.Equal(t, 1, d.keys.Metrics().Leases)
 }

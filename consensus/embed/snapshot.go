@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/backup"
 )
@@ -85,6 +86,7 @@ func (m *machine) Restore(from io.Reader) error {
 	if err != nil {
 		return err
 	}
+	grace := m.keys.Metrics().LeaseGrace
 	sections := []func(io.Reader) error{m.once.restore, m.keys.Restore, m.queues.Restore}
 	if h.origin != 0 {
 		m.origin.Store(h.origin)
@@ -101,6 +103,9 @@ func (m *machine) Restore(from io.Reader) error {
 		if _, err := io.Copy(io.Discard, section); err != nil { // a state machine need not read to the end
 			return fmt.Errorf("embed: snapshot: %w", err)
 		}
+	}
+	if h.origin == 0 && grace > 0 { // this is a backup, so Restored sets the clock next
+		m.keys.Apply(coterie.Entry{Command: graceCommand(grace)})
 	}
 	return nil
 }

@@ -1,5 +1,7 @@
 package kv
 
+import "time"
+
 // Metrics describes the Store of one replica, as far as that replica has applied the log. The counters begin with [New], and count
 // replayed entries too.
 type Metrics struct {
@@ -11,6 +13,8 @@ type Metrics struct {
 	Refused       uint64  `help:"Commands that ended with an error and changed nothing."`
 	Full          uint64  `help:"Commands that were refused because the store was full."`
 	ExpiredLeases uint64  `help:"Leases that ended because nobody renewed them."`
+
+	LeaseGrace time.Duration `help:"The grace of the leases after an outage that is in force."`
 }
 
 // Metrics returns a snapshot. Unlike [Client.Status] it asks no other node, so it also answers without a leader.
@@ -20,6 +24,7 @@ func (s *Store) Metrics() Metrics {
 	m := s.counters
 	m.Status = Status{Revision: s.revision, Oldest: s.oldest(), Keys: s.root.len(), Bytes: s.root.size(), Leases: len(s.leases.byID)}
 	m.MaxBytes, m.HistoryBytes = s.bounds.maxBytes, s.history.bytes
+	m.LeaseGrace = s.grace
 	m.Fill = float64(m.Bytes) / float64(m.MaxBytes)
 	return m
 }

@@ -97,7 +97,7 @@ type fault struct{ Error, Code string }
 func refusal(response *http.Response, body io.Reader) (f fault, _ error) {
 	text, _ := io.ReadAll(io.LimitReader(body, 64<<10))
 	if json.Unmarshal(text, &f) != nil || f.Error == "" {
-		f = fault{Error: fmt.Sprintf("%s answers %s: %.200q; check -url and the certificates", response.Request.URL.Host, response.Status, bytes.TrimSpace(text))}
+		f = fault{Error: fmt.Sprintf("%s answers %s: %.200q; check -url and the certificates, and the version of the node", response.Request.URL.Host, response.Status, bytes.TrimSpace(text))}
 	}
 	if f.Code == "conflict" {
 		return f, conflictError{errors.New(f.Error + afterConflict[response.Request.URL.Path])}
@@ -120,6 +120,8 @@ func (f fault) err() error {
 	switch f.Code {
 	case "not_found":
 		return exitError{exitMissing, errors.New(f.Error)}
+	case "forbidden":
+		return errors.New(f.Error + "; with a policy, the log of the node names the caller and the missing right")
 	case "unauthenticated":
 		return errors.New(f.Error + "; put a valid token into COTERIE_TOKEN")
 	}

@@ -78,7 +78,7 @@ func readInto(path string, load func(content []byte) error) ([]byte, error) {
 }
 
 // followFile calls load when a file no longer has the content that was seen at the start, and after each later change, until ctx ends.
-func followFile(ctx context.Context, log *slog.Logger, path string, seen []byte, load func(content []byte) error) {
+func (p *protection) followFile(ctx context.Context, log *slog.Logger, path string, seen []byte, load func(content []byte) error) {
 	loaded := true
 	var warnings *notice.Limiter
 	for backoff.Sleep(ctx, time.Second) == nil {
@@ -97,8 +97,12 @@ func followFile(ctx context.Context, log *slog.Logger, path string, seen []byte,
 		}
 		if err == nil {
 			loaded = true
+			p.refused.Delete(path)
 			log.Info("coterie: file loaded", "file", path)
-		} else if warnings.Due("") {
+			continue
+		}
+		p.refused.Store(path, true)
+		if warnings.Due("") {
 			log.Warn("coterie: file refused; the node keeps its last good content; correct it before the next start", "file", path, "err", err)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -89,13 +90,17 @@ func compact(r *run) error {
 	if err != nil {
 		return err
 	}
-	c.timeout = max(c.timeout, 5*time.Minute)
-	return c.request("POST /v1/admin/compact", url.Values{"keep_history": {strconv.FormatBool(*keep)}})
+	var answer []byte
+	query := url.Values{"keep_history": {strconv.FormatBool(*keep)}, "timeout": {max(c.timeout, 5*time.Minute).String()}}
+	if _, err := c.do(request{method: http.MethodPost, path: "/v1/admin/compact", query: query, whole: &answer}); err != nil {
+		return err
+	}
+	return c.show(answer)
 }
 
 func takeBackup(r *run) error {
 	keep := r.flags.Uint("keep", 0, "afterwards delete all but so many backups; default keep all")
-	unrelated := r.flags.Bool("new-cluster", false, "accept another cluster than that of the newest backup; -keep then deletes the former backups too")
+	newCluster := r.flags.Bool("new-cluster", false, "accept another cluster than that of the newest backup; -keep then deletes the former backups too")
 	c, err := r.connect()
 	if err != nil {
 		return err
@@ -105,8 +110,8 @@ func takeBackup(r *run) error {
 		return err
 	}
 	cluster := &remote{client: c}
-	if !*unrelated {
-		if cluster.earlier, err = sources(c.ctx, set); err != nil {
+	if !*newCluster {
+		if cluster.earlier, err = readLineage(c.ctx, set, c.words[0]); err != nil {
 			return err
 		}
 	}
@@ -140,16 +145,18 @@ func restore(r *run) error {
 	if !slices.Contains(ids, backup.ID(*id)) {
 		return fmt.Errorf("%s has the backups %v; name a folder of coterie backup, and one of them by -id", c.words[0], ids)
 	}
+	cluster := &remote{client: c}
 	info, err := set.Info(c.ctx, backup.ID(*id))
 	if err == nil { // it picks a node that answers
 		_, err = c.read("/v1/kv", url.Values{"limit": {"1"}, "keys_only": {"true"}}, new(any))
 	}
 	if err == nil { // a program may have given its group another name
-		err = set.RestoreWithGap(c.ctx, backup.ID(*id), backup.Into{info.Groups[0]: &remote{client: c}}, *gap)
+		err = set.RestoreWithGap(c.ctx, backup.ID(*id), backup.Into{info.Groups[0]: cluster}, *gap)
 	}
 	if done(); err != nil {
 		return err
 	}
+	cluster.noteRestore(c.words[0])
 	return c.showBackup(set, backup.ID(*id))
 }
 

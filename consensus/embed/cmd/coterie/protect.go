@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"sync"
@@ -16,10 +17,19 @@ type protection struct {
 	policyContent, sealContent []byte // as of the start
 	policy                     *policyFile
 	seal                       *sealFile
+	refused                    sync.Map // its keys are the paths whose present content would prevent the next start
+}
+
+func (p *protection) warnings() (list []string) {
+	for path := range p.refused.Range {
+		list = append(list, fmt.Sprintf("the file %s was refused; correct it before the next start, as the log says", path))
+	}
+	return list
 }
 
 // configure reads the files, and sets the Guard and the Keys.
 func (p *protection) configure(cfg *embed.Config) (err error) {
+	cfg.Warnings = p.warnings
 	if p.policyPath != "" {
 		p.policy = newPolicyFile(cfg.Log)
 		cfg.Guard = p.policy.guard
@@ -40,11 +50,11 @@ func (p *protection) follow(ctx context.Context, node *embed.Node, log *slog.Log
 	ctx, cancel := context.WithCancel(ctx)
 	var loops sync.WaitGroup
 	if p.policy != nil {
-		loops.Go(func() { followFile(ctx, log, p.policyPath, p.policyContent, p.policy.load) })
+		loops.Go(func() { p.followFile(ctx, log, p.policyPath, p.policyContent, p.policy.load) })
 	}
 	if p.seal != nil {
 		p.seal.inUse = node.KeysInUse
-		loops.Go(func() { followFile(ctx, log, p.sealPath, p.sealContent, p.seal.load) })
+		loops.Go(func() { p.followFile(ctx, log, p.sealPath, p.sealContent, p.seal.load) })
 	}
 	return func() {
 		cancel()

@@ -71,6 +71,7 @@ func TestAReloadKeepsTheLastGoodPolicy(t *testing.T) {
 		p.logs("line 2")
 		require.NoError(t, os.Remove(p.policyPath))
 		p.logs("file refused")
+		require.Contains(t, p.node.Overview(t.Context()).Warnings[0], "policy.txt was refused")
 		require.True(t, admits("admin"))
 		require.False(t, admits("guest"))
 
@@ -78,6 +79,7 @@ func TestAReloadKeepsTheLastGoodPolicy(t *testing.T) {
 		p.logs("file loaded")
 		saveText(t, p.policyPath, "guest all")
 		p.logs("file loaded")
+		require.Zero(t, p.node.Metrics().Warnings)
 		require.False(t, admits("admin"))
 		require.True(t, admits("guest"))
 	})

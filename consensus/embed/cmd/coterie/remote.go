@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"sync"
 
@@ -24,40 +22,7 @@ const group = "coterie"
 // remote is a cluster as the source and target of a backup.
 type remote struct {
 	*client
-	earlier []source // the backups to which a new one must be related, the oldest first
-}
-
-// source tells from which cluster a backup comes.
-type source struct {
-	origin   uint64 // 0 for a backup of release 3
-	position uint64 // the index of the log
-}
-
-// continues reports whether a cluster has the data of the earlier backups, also by a restore or a recovery.
-func (s source) continues(earlier []source) bool {
-	if len(earlier) == 0 {
-		return true
-	}
-	newest := earlier[len(earlier)-1]
-	if newest.origin == 0 { // only a log that has gone back reveals a new cluster
-		return s.position >= newest.position
-	}
-	// The restore of an older backup brings back its origin, or leaves a new one if that backup had none.
-	restoredFrom := func(b source) bool {
-		return (b.origin == s.origin || b.origin == 0) && s.position >= b.position+backup.DefaultGap
-	}
-	return s.origin == newest.origin || slices.ContainsFunc(earlier, restoredFrom)
-}
-
-// sources skips a backup that names no source, because its damage must not prevent the next backup.
-func sources(ctx context.Context, set *backup.Set) (list []source, err error) {
-	ids, err := set.List()
-	for _, id := range ids {
-		if origin, position, damage := set.Origin(ctx, id, group); damage == nil || origin != 0 {
-			list = append(list, source{origin, position})
-		}
-	}
-	return list, cmp.Or(err, ctx.Err())
+	earlier lineage // a new backup must continue it
 }
 
 func (r *remote) Freeze(context.Context) (backup.View, error) {
@@ -93,7 +58,7 @@ func (d download) Write(_ context.Context, _ uint64, w io.Writer) (through uint6
 	if err != nil {
 		return 0, fmt.Errorf("no whole backup has arrived from %s: %w; check -url and the node, and try again", d.from.urls[0], err)
 	}
-	if !(source{d.origin, header.Through}).continues(d.from.earlier) {
+	if !d.from.earlier.admit(source{d.origin, header.Through}) {
 		return 0, fmt.Errorf("the folder has the backups of another cluster than %s; if that cluster has lost its data, restore it; "+
 			"otherwise use another folder, or give -new-cluster once", d.from.urls[0])
 	}
@@ -110,6 +75,14 @@ func (r *remote) Restore(_ context.Context, from io.Reader, gap uint64) error {
 		return conflictError{fmt.Errorf("the upload to %s has ended early, so nothing was restored; check that the cluster runs and is empty", r.urls[0])}
 	}
 	return err
+}
+
+// noteRestore lets the restored cluster add backups to the folder. Without the note, its first backup may need -new-cluster.
+func (r *remote) noteRestore(dir string) {
+	if view, err := r.Freeze(r.ctx); err == nil {
+		lineage{dir: dir}.note(view.(download).origin, related)
+		_ = view.Close() // it has no errors
+	}
 }
 
 // upload guards a file that its owner closes. Package http may go on reading a body after it has returned the answer.

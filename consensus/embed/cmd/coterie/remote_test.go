@@ -32,15 +32,22 @@ func TestBackupRefusesAnUnrelatedCluster(t *testing.T) {
 	require.Len(t, list, 4)
 	assert.Equal(t, list[0], list[1])
 	assert.NotEqual(t, list[1], list[2])
+
+	again := single(t, "-dev")
+	again.call("restore", dir, "-id", "1").ok(t)
+	again.call("backup", dir).ok(t)
 }
 
 func TestBackupsOfRelease3AreJudgedByTheirPosition(t *testing.T) {
-	old, mixed := []source{{0, 50}}, []source{{0, 50}, {7, 60}}
-	assert.True(t, source{7, 50}.continues(old))
-	assert.False(t, source{8, 3}.continues(old))
-	assert.False(t, source{8, 70}.continues(mixed))
-	assert.True(t, source{8, 70 + backup.DefaultGap}.continues(mixed))
-	assert.False(t, source{8, 70 + backup.DefaultGap}.continues(mixed[1:]))
+	old := lineage{dir: t.TempDir(), newest: source{0, 50}}
+	assert.True(t, old.admit(source{7, 50}))
+	assert.False(t, old.admit(source{8, 3}))
+	assert.False(t, old.admit(source{8, 70}), "the refused cluster has gone on")
+
+	mixed := old // the old command has made the newest backup
+	mixed.origin = 7
+	assert.True(t, mixed.admit(source{7, 60}))
+	assert.False(t, mixed.admit(source{9, 70 + backup.DefaultGap}))
 }
 
 // The refusal arrives while the upload still reads its file.

@@ -10,9 +10,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
-	"runtime"
-	"runtime/metrics"
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/embed"
@@ -68,31 +65,8 @@ func serve(r *run) error {
 		return adviseKeys(err)
 	}
 	defer files.follow(r.ctx, node, cfg.Log)()
-	go holdFloor(heapFloor(), node.Done())
+	go paceCollector(heapFloor(), node.Done())
 	return serveNode(r.ctx, node, files.handler(node), listener, cfg.Log)
-}
-
-// heapFloor returns memory that the garbage collector counts as live. With little data the collector would otherwise run many
-// times a second. The memory is never touched, but a busy node keeps up to the same amount of garbage more.
-func heapFloor() []byte {
-	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" { // the operator decides
-		return nil
-	}
-	return make([]byte, 64<<20)
-}
-
-// holdFloor releases the floor when the rest of the heap has reached its size. From then on the floor would only cost memory.
-func holdFloor(floor []byte, done <-chan struct{}) {
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	looks := time.Tick(100 * time.Millisecond)
-	for metrics.Read(live); live[0].Value.Uint64() < 2*uint64(len(floor)); metrics.Read(live) {
-		select {
-		case <-looks:
-		case <-done:
-			return
-		}
-	}
-	runtime.KeepAlive(floor)
 }
 
 func serveNode(ctx context.Context, node *embed.Node, handler http.Handler, listener net.Listener, log *slog.Logger) (err error) {
