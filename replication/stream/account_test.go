@@ -52,6 +52,7 @@ func TestEachEventEndsInAnOutputAReportOrACounter(outer *testing.T) {
 		p := pattern(60, isA, Not(has(2))) // each taken event is a match
 		p.MaxPartial = 3
 		j := newJob(newDisk(), make([]reader, len(logs))...)
+		j.Shed = len(logs) > 1 // else a silent log may stop the task with an error
 		j.Poll = seconds(15)
 		j.Build = func(events *Flow[event]) {
 			w.On(events, "window").Each(func(p idsPane) { inWindow = append(inWindow, p.Value...) })

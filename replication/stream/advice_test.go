@@ -157,3 +157,17 @@ func TestAdviceOnDaysInATimeZone(t *testing.T) {
 	}})
 	require.Equal(t, "-7200-79200[79199]79200-165600[79200]", show(collect(w.Over(source(at(22*hours-1, 22*hours))))))
 }
+
+func TestAdviceOnAMissingTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := ids(Tumbling(seconds(10)))
+		w.Time = func(e event) time.Time {
+			if e.Value.id < 60 {
+				return e.Processed.Add(-1)
+			}
+			return eventTime(e)
+		}
+		j := newJob(newDisk(), logOf(outage(600), nil)).withWindow(w)
+		require.Zero(t, j.runFor(t, seconds(601)).Operators["window"].Late)
+	})
+}

@@ -90,7 +90,7 @@ func (r *runner[T]) watch(o *runningOperator) {
 	if len(holders) == 0 || o.stall.since == 0 || o.stall.mark != w.Mark {
 		o.stall = stall{w.Mark, now}
 	}
-	if now-o.stall.since < w.idle+int64(stallWarning) {
+	if now-o.stall.since < w.idle+int64(stallWarning) || (!w.blind && !w.lags()) {
 		return
 	}
 	var names []string

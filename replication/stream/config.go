@@ -31,7 +31,7 @@ type Config[T any] struct {
 	// Drop names operators and parts that the program no longer has. Their state and their unsent outputs are deleted.
 	Drop []string
 	// Shed lets the Task go on without an event that an operator refuses, as for MaxKeys. The event is counted. By default
-	// the Task stops, and reads the event again at its next start. Pattern.MaxPartial never stops a Task.
+	// the Task stops, and reads the event again at its next start. See also Pattern.MaxPartial.
 	Shed bool
 
 	Batch int           // the most events in one read; default 1,000

@@ -27,13 +27,15 @@
 //
 // An empty or silent source holds the watermark. [SourceMetrics.Holds] shows that source, and after a minute the log names it.
 // Set [Window.Skip] to go on without it. Set [Window.Idle] instead if windows must also close while all sources are silent.
-// An operator whose Time returns [Stamp.Processed] needs neither, because it follows the clock of its Task. For filters, see [FlatMap].
+// An operator whose Time returns [Stamp.Processed] needs neither, because it follows the clock of its Task.
+// If Processed only stands in for a missing time, return Processed.Add(-1), which starts no clock. For filters, see [FlatMap].
 //
 // # Wrong times
 //
 // One event far ahead can move the watermark, and make the following events late. A [Stamp.Logged] from a log prevents
-// that. Without a log, set [Window.MaxAhead]. Otherwise the operator reports a leap of over an hour that later events contradict:
-//   - The report comes when the leap has made ten more events late than have been in time. For a wrong year, equal numbers suffice.
+// that. Without a log, set [Window.MaxAhead]. Otherwise the operator reports a leap of over 30 minutes that later events contradict:
+//   - The report comes when the leap has made 100 more events late than have been in time.
+//   - At the end of a loop ten more suffice, and for a wrong year equal numbers.
 //   - The loop yields one error that is [ErrLate], and a Task logs a warning. With OnLate, that function gets the events instead.
 //
 // # Guarantees

@@ -78,14 +78,13 @@ func follower[U, T any](in *Flow[T]) *Flow[U] {
 // FlatMap returns the flow of the values that f emits, so it can filter and split. An error stops the Task, which reads
 // the event again at its next start.
 //
-// A dropped event advances its source if it has a [Stamp.Logged]. Operators assume that it took as long to reach the log as the
-// last emitted event. They wait until the log is a minute further, because a backlog may follow. With Idle, it counts as silence instead.
-//
-// An operator on T, or on the value of such an [Event], also calls its Time for one dropped event a minute. The source never passes that
-// time, so ordered events stay in time. A panic of that call is ignored. Other operators have only the estimate, and count and log the events
-// that it makes late. If the delay can grow by over a minute beyond Wait, as with hourly uploads, set [Window.Idle] above the longest delay.
-//
-// Without Logged, filter in [Window.Add] or in the steps of the [Pattern].
+// A dropped event advances its source if it has a [Stamp.Logged], once the log is a minute further. The source moves as far as the log,
+// but not beyond the own time of a dropped event. So the operator calls its Time for one dropped event a minute, and ignores a panic there.
+//   - That needs an operator on T, or on the value of such an [Event]. Any other operator waits, and the log names the source.
+//     With [Window.Skip] it goes by the log alone.
+//   - If the emitted events can fall over a minute behind the dropped events, as uploads behind heartbeats do, they are late.
+//     Set [Window.Idle] above the longest delay then. With Idle, a dropped event counts as silence.
+//   - Without Logged, filter in [Window.Add] or in the steps of the [Pattern].
 func FlatMap[T, U any](in *Flow[T], f func(value T, emit func(U)) error) *Flow[U] {
 	out := follower[U](in)
 	var current U
@@ -145,7 +144,7 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 	})
 	in.takers = append(in.takers, func(event *T) {
 		if err := o.take(event, in.arrival); err != nil {
-			g.lost(name, err)
+			g.lost(name, err, o.starved)
 		}
 		if !o.behind {
 			o.resume()
@@ -167,8 +166,11 @@ func (o *Operator[T, O]) timeOfDropped(dropped any) instant {
 	if !ok {
 		return 0
 	}
-	defer func() { _ = recover() }() // the filter may be there to keep such values from Time
-	return instantOf(o.time(*event))
+	defer func() { _ = recover() }()                    // the filter may be there to keep such values from Time
+	if t := instantOf(o.time(*event)); t != unixEpoch { // a missing number gives that time
+		return t
+	}
+	return 0
 }
 
 // turn resumes the last operator that is behind, so that no operator runs ahead of its consumers.
@@ -183,9 +185,9 @@ func (g *graph) turn() {
 }
 
 // lost handles an error of Operator.take.
-func (g *graph) lost(operator string, err error) {
+func (g *graph) lost(operator string, err error, starved bool) {
 	limit, isLimit := errors.AsType[*LimitError](err)
-	busyKey := isLimit && limit.Field == "MaxPartial"
+	busyKey := isLimit && limit.Field == "MaxPartial" && !starved
 	switch {
 	case errors.Is(err, ErrLate):
 		g.warn(operator, "stream: a wrong time makes events late", "err", err)

@@ -23,7 +23,9 @@ func withWrongRow(row, ahead int) []event {
 
 func TestLoopReportsAWrongTimeOnce(t *testing.T) {
 	w := ids(Tumbling(seconds(10)))
-	for _, events := range [][]event{withWrongRow(0, years), withWrongRow(10, 36*years), withWrongRow(98, years), withWrongRow(10, 8*hours)} {
+	twice := withWrongRow(10, years)
+	twice[11].Value.at += 2 * years
+	for _, events := range [][]event{withWrongRow(0, years), withWrongRow(10, 36*years), withWrongRow(98, years), withWrongRow(10, hours), twice} {
 		reports := 0
 		for _, err := range w.Over(source(events)) {
 			if errors.Is(err, ErrLate) {
@@ -32,7 +34,7 @@ func TestLoopReportsAWrongTimeOnce(t *testing.T) {
 		}
 		require.Equal(t, 1, reports)
 
-		j := newJob(newDisk(), logOf(events, ErrEnd)).withWindow(w)
+		j := newJob(newDisk(), logOf(append(events, at(upTo(300, 1)[100:]...)...), ErrEnd)).withWindow(w)
 		log := j.keepLog()
 		require.NoError(t, j.run())
 		require.Contains(t, log.String(), "source 0 has leapt to")
@@ -43,6 +45,7 @@ func TestOrdinaryLateEventsAreNoError(t *testing.T) {
 	for name, times := range map[string][]int{
 		"stragglers after a night": {1, 9 * hours, 2, 3, 4, 9*hours + 1},
 		"an old upload":            slices.Concat(upTo(9*hours, 600), upTo(100, 1)),
+		"an old second row":        {1, -years, 2, 3},
 		"a year behind":            {1, 2, -years, 3},
 	} {
 		o := must(ids(Tumbling(seconds(10))).Open())

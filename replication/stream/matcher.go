@@ -144,6 +144,7 @@ func (m *matcher[T, K]) admit(key K) (*history[T, K], error) {
 	case h == nil && m.keys() >= m.MaxKeys:
 		return nil, &LimitError{key, "MaxKeys", m.MaxKeys}
 	case h != nil && h.count >= m.MaxPartial:
+		m.op.starved = 2*len(h.seen) < h.count && m.op.watermark.lags()
 		return nil, &LimitError{key, "MaxPartial", m.MaxPartial}
 	default:
 		return h, nil

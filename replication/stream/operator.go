@@ -25,7 +25,8 @@ type Operator[T, O any] struct {
 	tracked   bool  // a Task saves the changes
 	broken    error // the engine could not copy a value, so its state is wrong
 
-	largeBytes int // in a Task, the size of the large values in the last record
+	starved    bool // the last key over MaxPartial was full because another source holds the watermark
+	largeBytes int  // in a Task, the size of the large values in the last record
 
 	piece   int     // a window closes for so many keys in one step
 	behind  bool    // in a Task, outputs are due that wait for the next turn
@@ -126,7 +127,12 @@ func (o *Operator[T, O]) Over(events iter.Seq2[T, error]) iter.Seq2[O, error] {
 			}
 		}
 		o.watermark.Mark = endOfTime
-		o.drain(yield)
+		if !o.drain(yield) {
+			return
+		}
+		if err := o.watermark.lastBlame(); err != nil {
+			yield(none, err)
+		}
 	}
 }
 

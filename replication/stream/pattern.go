@@ -27,7 +27,8 @@ type Pattern[T any, K comparable] struct {
 	MaxKeys                    int                         // bounds the keys with stored events; default 1 million
 	// MaxPartial bounds the stored events of one key; default 100,000. An event that passes a test is stored until the
 	// watermark passes it. While its key has a partial match, it may stay for Within. A Not cannot see a refused event.
-	// A Task counts and logs the events beyond this limit, and goes on.
+	// A Task counts and logs the events beyond this limit, and goes on. It stops, as for MaxKeys, if most of the key's events
+	// wait for a source that is a minute behind.
 	MaxPartial int
 }
 

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
 )
 
 // behindFilter drops events before the flows of the job.
@@ -34,6 +36,12 @@ func (j *job) behindBlindFilter(keep func(id int) bool) *job {
 		}))
 	}
 	return j
+}
+
+func skipping() Window[event, string, []int] {
+	w := ids(Tumbling(seconds(10)))
+	w.Skip = seconds(5)
+	return w
 }
 
 // outage makes an event in each of 600 seconds. From the second minute on, they reach the log only at the given second.
@@ -65,7 +73,7 @@ func TestDroppedEventsAdvanceTheirSource(t *testing.T) {
 
 func TestDroppedEventsMakeNoBacklogLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := newJob(newDisk(), logOf(outage(600), nil)).withWindow(ids(Tumbling(seconds(10))))
+		j := newJob(newDisk(), logOf(outage(600), nil)).withWindow(skipping())
 		j.behindBlindFilter(func(id int) bool { return id%100 == 0 })
 		require.EqualValues(t, 6, j.runFor(t, seconds(601)).Operators["window"].Taken)
 	})
@@ -78,13 +86,18 @@ func TestEstimateForDroppedEventsLearnsALongerDelay(t *testing.T) {
 			events[i].Logged = events[i].Logged.Add(5 * time.Minute)
 		}
 		time.Sleep(time.Hour)
-		j := newJob(newDisk(), logOf(events, nil)).withWindow(ids(Tumbling(seconds(10))))
+		j := newJob(newDisk(), logOf(events, nil)).withWindow(skipping())
 		rare := func(id int) bool { return id%300 == 0 }
 		require.EqualValues(t, 1, j.behindBlindFilter(rare).runFor(t, time.Second).Operators["window"].Late)
 
 		j = newJob(newDisk(), logOf(events, nil)).withWindow(ids(Tumbling(seconds(10)))).behindFilter(rare)
 		require.Zero(t, j.runFor(t, time.Second).Operators["window"].Late, "the dropped events show the delay")
 		require.Len(t, j.got, 10)
+
+		j = newJob(newDisk(), logOf(events, nil)).withWindow(ids(Tumbling(seconds(10)))).behindBlindFilter(rare)
+		log := j.keepLog()
+		require.Zero(t, j.runFor(t, 2*stallWarning).Operators["window"].Late, "by default the operator makes no guess")
+		require.Contains(t, log.String(), "sources=[log0]")
 	})
 }
 
@@ -103,9 +116,21 @@ func TestSkipPassesAnEmptySourceAndWaitsForAnOutage(t *testing.T) {
 
 func TestTimeMayPanicForADroppedEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := ids(Tumbling(seconds(10)))
+		w := skipping()
 		w.Time = func(e event) time.Time { return []time.Time{eventTime(e)}[e.Value.id] }
 		j := newJob(newDisk(), logOf(live(upTo(200, 1)...), nil)).withWindow(w).behindFilter(func(id int) bool { return id == 0 })
 		require.EqualValues(t, 1, j.runFor(t, seconds(200)).Outputs)
+	})
+}
+
+func TestKeyThatWaitsForASilentSourceLosesNoEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := pattern(1, Is(func(event) bool { return true }))
+		p.MaxPartial = 50
+		j := newJob(newDisk(), logOf(live(upTo(100, 1)...), nil), logOf(nil, nil))
+		j.Build = func(events *Flow[event]) { p.On(events, "pattern") }
+		task := must(Start(j.Config))
+		defer task.Close()
+		require.ErrorIs(t, task.Await(t.Context(), 0, 100), coterie.ErrOverloaded)
 	})
 }

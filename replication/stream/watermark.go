@@ -57,7 +57,7 @@ type watermark struct {
 	derived              bool // the events come from another operator
 	marks
 	leaps  []leap // for each source
-	blind  bool   // since the last event, a filter has dropped an event without a usable Logged
+	blind  bool   // since the last event, a filter has dropped an event without a usable time
 	lowest int    // the source that holds the watermark back
 }
 
@@ -201,7 +201,11 @@ func (w *watermark) pass(a *arrival, ownTime func() instant) {
 	case s.Resumed == 0 || a.logged < s.Resumed:
 		s.Resumed = a.logged
 	case a.logged-s.Resumed >= int64(backlogGrace):
-		w.advance(s, s.Resumed, cmp.Or(ownTime(), never))
+		limit := ownTime()
+		w.blind = limit == 0 && !w.skips // the log alone would make the events of a lagging producer late
+		if !w.blind {
+			w.advance(s, s.Resumed, cmp.Or(limit, never))
+		}
 		s.Resumed = a.logged
 	}
 }
@@ -304,6 +308,9 @@ func (w *watermark) holders() (sources []int) {
 	}
 	return sources
 }
+
+// lags reports whether the watermark is well behind the newest event. Sources that stop one after the other are no fault.
+func (w *watermark) lags() bool { return w.Newest-w.wait-w.Mark >= int64(stallWarning) }
 
 // timeAt returns the time that a source has reached. An idle source follows the newest event, and goes on while all
 // sources are quiet. It stops where it was last heard, because a backlog may have grown since then.
