@@ -33,13 +33,32 @@ func (o Op) spans() (all []span) {
 	return append(all, s)
 }
 
+// touches reports whether a change of a overlaps a change of b, or is close to it.
+func touches(a, b Op) bool {
+	const margin = 2 // so few code points often match by chance
+	others := b.spans()
+	for _, change := range a.spans() {
+		for len(others) > 0 && others[0].end+margin < change.start {
+			others = others[1:]
+		}
+		if len(others) > 0 && others[0].start <= change.end+margin {
+			return true
+		}
+	}
+	return false
+}
+
 // isCertain reports whether each change of edit has exactly one place in the text to, and whether guess moves the change there.
 // Both Ops apply to from, and guess leads to the text to.
 func isCertain(edit, guess Op, from, to string) bool {
 	if edit.IsEmpty() || guess.IsEmpty() {
 		return true
 	}
-	m := matcher{from: newIndexed(from), to: newIndexed(to)}
+	if touches(edit, guess) {
+		return false
+	}
+	// With a line break at each end, the first and the last line match only whole lines.
+	m := matcher{from: newIndexed("\n" + from + "\n"), to: newIndexed("\n" + to + "\n")}
 	others := guess.spans()
 	shift := 0
 	for _, change := range edit.spans() {
@@ -47,10 +66,7 @@ func isCertain(edit, guess Op, from, to string) bool {
 			shift += others[0].inserted - (others[0].end - others[0].start)
 			others = others[1:]
 		}
-		if len(others) > 0 && others[0].start <= change.end {
-			return false
-		}
-		if !m.confirms(change, shift) {
+		if !m.confirms(span{start: change.start + 1, end: change.end + 1}, shift) {
 			return false
 		}
 	}

@@ -27,9 +27,8 @@ func TestReloadReportsEachUncertainPlace(t *testing.T) {
 				c.Outgoing()
 				require.NoError(t, c.Edit(Insert(9, "!")))
 			}
-			draft, err := c.Reload(Doc{9, text})
+			_, err := c.Reload(Doc{9, text})
 			require.ErrorIs(t, err, ErrConflict, name)
-			require.True(t, draft.Missing.IsEmpty(), name)
 			if inFlight {
 				require.ErrorIs(t, err, coterie.ErrUnknownOutcome, name)
 			}
@@ -72,6 +71,7 @@ func TestReloadWithoutAnErrorTicksTheRightLine(t *testing.T) {
 
 func TestReloadPlacesThousandsOfChanges(t *testing.T) {
 	var text strings.Builder
+	text.WriteString("To do\n")
 	var ticks []Op
 	for i := range 5000 {
 		ticks = append(ticks, Replace(text.Len()+1, 1, "x"))
@@ -81,4 +81,12 @@ func TestReloadPlacesThousandsOfChanges(t *testing.T) {
 	require.NoError(t, c.Edit(compose(ticks)))
 	must(c.Reload(Doc{9, "Title\n" + text.String()}))
 	require.Equal(t, "Title\n"+strings.ReplaceAll(text.String(), "[ ]", "[x]"), c.Text())
+}
+
+func TestReloadMatchesWholeLinesAtTheEndsOfAText(t *testing.T) {
+	for base, text := range map[string]string{"todo\n[ ] item 1": "todo\n[ ] item 12", "1 pear [ ]\n": "21 pear [ ]\n", "Mon\n[ ] gym\nTue\n": "Tue\n[ ] gym\n"} {
+		c := NewClient(Doc{1, base})
+		require.NoError(t, c.Edit(Replace(strings.Index(base, "[")+1, 1, "x")))
+		require.ErrorIs(t, second(c.Reload(Doc{9, text})), ErrConflict, base)
+	}
 }

@@ -23,11 +23,18 @@ func (e *Edit) checkBase(base uint64) error {
 // upgradeCommand makes Apply check and record sums. Release 3 ignores them, so its replicas would apply a refused edit.
 const upgradeCommand = string(rune(upgradedFormat)) + `"upgrade"`
 
-// Rules returns the number of the newest rules of Apply, for consensus.Upgrader.
-func (*Server) Rules() int { return upgradedFormat }
+// RulesFor is the method Rules of consensus.Upgrader if the state machine of the node is this Server itself. Otherwise it returns 0.
+// So a state machine that embeds a Server gets no command that it does not expect.
+func (s *Server) RulesFor(machine any) int {
+	if machine != any(s) {
+		return 0
+	}
+	return upgradedFormat
+}
 
 // Upgrade returns the command that makes Apply check Edit.BaseSum, or nil after that command.
-// A node proposes it by itself once all members run this release. If your state machine wraps a Server, pass on Rules and Upgrade.
+// A node proposes it by itself once all members run this release.
+// A state machine that wraps a Server s needs a method Rules that returns s.RulesFor(s), and must pass this command to Apply.
 func (s *Server) Upgrade() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testkit"
 )
 
@@ -81,4 +82,10 @@ func TestReplicasAreEqualAfterTheUpgradeIfOneHasDroppedSums(t *testing.T) {
 	must(kept.apply(kept.Upgrade()))
 	must(dropped.apply(dropped.Upgrade()))
 	require.Equal(t, snapshot(kept), snapshot(dropped))
+}
+
+func TestMachineThatEmbedsAServerGetsNoUpgrade(t *testing.T) {
+	s := new(Server)
+	require.NotNil(t, replica.Find(s).Upgrade)
+	require.Nil(t, replica.Find(struct{ *Server }{s}).Upgrade)
 }

@@ -25,7 +25,6 @@ var _ interface {
 	consensus.Checker
 	consensus.Kinded
 	consensus.Restorable
-	consensus.Upgrader
 } = (*Server)(nil)
 
 var (

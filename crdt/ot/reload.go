@@ -14,8 +14,9 @@ type Draft struct {
 	Sent Op     `json:"sent"` // the edit that was in flight, as a change of Base
 	Text string `json:"text"` // Base with all local edits
 
-	// Missing restores Sent in the client's new text. It is empty unless the places of Sent are certain and unchanged.
+	// Missing restores Sent in the client's new text. It is empty unless the server's text seems unchanged at the places of Sent.
 	// Sent was then probably lost, or undone by others. After [ErrBehind], pass Missing to [Client.Edit] before any other change.
+	// With [ErrConflict] its place is a guess too.
 	// In repetitive text the comparison may err, and Missing then repeats an applied edit.
 	Missing Op `json:"missing"`
 }
@@ -43,7 +44,7 @@ func (c *Client) Reload(doc Doc) (Draft, error) {
 	certain := isCertain(c.unsent, others, base, doc.Text)
 	if c.id != "" {
 		// An applied edit may leave its lines intact, as a new line does. So the distances must also show the loss.
-		if ifLost, d := compare(c.doc.Text, doc.Text); d < distance && isCertain(c.sent, ifLost, c.doc.Text, doc.Text) {
+		if ifLost, d := compare(c.doc.Text, doc.Text); d < distance && !touches(c.sent, ifLost) {
 			local := c.sent.Compose(c.unsent)
 			draft.Missing = unsent.undo(doc.Text).Compose(local.Transform(ifLost, Left))
 			certain = isCertain(local, ifLost, c.doc.Text, doc.Text)

@@ -61,6 +61,12 @@ type upgrader interface {
 	Upgrade() (command []byte)
 }
 
+// bareUpgrader is an upgrader only while no other state machine embeds it; see ot.Server.
+type bareUpgrader interface {
+	RulesFor(machine any) int
+	Upgrade() (command []byte)
+}
+
 // Wrapper is a state machine around another one. It begins with the result of [Find] for the inner machine, so that it
 // hides no method by accident.
 type Wrapper interface {
@@ -95,6 +101,8 @@ func Find(machine any) (m Methods) {
 	}
 	if x, ok := machine.(upgrader); ok {
 		m.Rules, m.Upgrade = x.Rules(), x.Upgrade
+	} else if x, ok := machine.(bareUpgrader); ok && x.RulesFor(machine) > 0 {
+		m.Rules, m.Upgrade = x.RulesFor(machine), x.Upgrade
 	}
 	if x, ok := machine.(advancer); ok {
 		m.AdvanceSnapshot = x.AdvanceSnapshot
