@@ -128,6 +128,7 @@ func (f *folder) pull(ctx context.Context, peer *rpc.Client) (problems []string)
 		}
 		return strings.Compare(a.Name, b.Name)
 	})
+	defer f.trimTrash()
 	incomplete, refused := false, map[string]bool{}
 	for _, v := range versions {
 		if v.Kind == deleted && (incomplete || refused[f.lookup(v.Name)[0].Hash]) {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -97,7 +98,6 @@ func (f *folder) discard(v version, replace func() error) error {
 		return errors.Join(err, f.root.RemoveAll(folder))
 	}
 	f.trash.add(folder, file, v.content)
-	f.trimTrash()
 	return err
 }
 
@@ -117,7 +117,22 @@ func (f *folder) duplicate(v version, file string) error {
 }
 
 // trimTrash deletes the oldest entries over the limit. The newest entry stays, however large it is.
+// It follows a whole pull, because a renamed file may be in the trash until its new name arrives. Such entries go first.
 func (f *folder) trimTrash() {
+	f.work.Lock()
+	defer f.work.Unlock()
+	if f.trash.bytes <= f.trash.limit {
+		return
+	}
+	var returned, last []trashEntry
+	for _, e := range f.trash.entries {
+		if f.holder(e.hash, "") != "" {
+			returned = append(returned, e)
+		} else {
+			last = append(last, e)
+		}
+	}
+	f.trash.entries = slices.Concat(returned, last)
 	for f.trash.bytes > f.trash.limit && len(f.trash.entries) > 1 {
 		oldest := f.trash.entries[0]
 		if err := f.root.RemoveAll(oldest.folder); err != nil {

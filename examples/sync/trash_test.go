@@ -99,3 +99,14 @@ func TestAFailedChangeKeepsATrashEntryOnlyIfTheFileIsGone(t *testing.T) {
 	require.Error(t, b.discard(b.versions["f"], func() error { return cmp.Or(b.root.Remove("f"), fs.ErrPermission) }))
 	require.Equal(t, []string{"only"}, b.trashed())
 }
+
+func TestARotatedFilePushesNoLastCopyOut(t *testing.T) {
+	large := strings.Repeat("x", 10*blockBytes)
+	a, b := newPair(t, files{"note": "only", "log": large})
+	b.trash.limit = 5 * blockBytes
+	for _, change := range []files{{"note": ""}, {"log": "new", "log.1": large}} {
+		a.edit(change)
+		require.Empty(t, b.pullFrom(a))
+	}
+	require.Equal(t, []string{"only"}, b.trashed())
+}
