@@ -3,6 +3,7 @@ package ot
 import (
 	"index/suffixarray"
 	"slices"
+	"strings"
 )
 
 const (
@@ -57,8 +58,11 @@ func isCertain(edit, guess Op, from, to string) bool {
 	if touches(edit, guess) {
 		return false
 	}
-	// With a line break at each end, the first and the last line match only whole lines.
-	m := matcher{from: newIndexed("\n" + from + "\n"), to: newIndexed("\n" + to + "\n")}
+	edge := ""
+	if strings.Contains(from, "\n") || strings.Contains(to, "\n") {
+		edge = "\n" // otherwise the first and the last line could match a part of another line
+	}
+	m := matcher{from: newIndexed(edge + from + edge), to: newIndexed(edge + to + edge)}
 	others := guess.spans()
 	shift := 0
 	for _, change := range edit.spans() {
@@ -66,7 +70,7 @@ func isCertain(edit, guess Op, from, to string) bool {
 			shift += others[0].inserted - (others[0].end - others[0].start)
 			others = others[1:]
 		}
-		if !m.confirms(span{start: change.start + 1, end: change.end + 1}, shift) {
+		if !m.confirms(span{start: change.start + len(edge), end: change.end + len(edge)}, shift) {
 			return false
 		}
 	}
