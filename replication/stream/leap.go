@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -19,22 +20,27 @@ const (
 // leap is the last long step in the time of a source that no log has confirmed. The step was probably a wrong time if most
 // of the following events lie before it. A leap changes no result, so it is not saved.
 type leap struct {
-	from, to instant // the watermarks of the source before and after the step
-	lost     instant // the time of the first event that the step has made late; 0 for none
-	steps    int     // the long steps that it consists of
-	surplus  int64   // the late events since then, less the events in time
+	from    []instant // the watermarks of the source before its last long steps; each may be wrong, so they count as one
+	to      instant   // the watermark after these steps
+	lost    instant   // the time of the first event that the step has made late; 0 for none
+	surplus int64     // the late events since then, less the events in time
 }
 
 // noteLeap follows an event that is in time. The source has reached the time from before it, and the time to after it.
 func (w *watermark) noteLeap(a *arrival, t, from, to instant) {
 	l := &w.leaps[a.source]
 	if to-from > minLeap && (a.logged == 0 || a.logged == t) {
-		confirmed := l.surplus < -lastMargin || l.steps > lastMargin
-		if l.steps == 0 || confirmed { // otherwise the earlier step may be wrong too, and both count as one
-			*l = leap{from: from - w.wait}
+		if l.surplus < -lastMargin { // the events since the earlier steps have confirmed them
+			*l = leap{from: l.from[:0]}
+		}
+		if len(l.from) > lastMargin {
+			l.from = slices.Delete(l.from, 0, 1)
+		}
+		l.from = append(l.from, from-w.wait)
+		if l.lost < l.from[0] {
+			l.lost = 0
 		}
 		l.to = to - w.wait
-		l.steps++
 		l.surplus = max(l.surplus, 0)
 	}
 	l.surplus--
@@ -43,7 +49,7 @@ func (w *watermark) noteLeap(a *arrival, t, from, to instant) {
 // blameLeap follows a late event. It returns an error once for each leap that the late events contradict.
 func (w *watermark) blameLeap(source int, t instant) error {
 	l := &w.leaps[source]
-	if w.derived || t < l.from || l.to-t <= minLeap {
+	if w.derived || len(l.from) == 0 || t < l.from[0] || l.to-t <= minLeap {
 		return nil
 	}
 	l.lost = cmp.Or(l.lost, t)

@@ -41,6 +41,15 @@ func TestLoopReportsAWrongTimeOnce(t *testing.T) {
 	}
 }
 
+func TestLoopReportsWrongYearsAmongRareEvents(t *testing.T) {
+	for row := range 3 * lastMargin {
+		events := at(upTo(200*hours, 2*hours)...)
+		events[row].Value.at += years
+		events[row+1].Value.at += years
+		require.ErrorIs(t, firstError(ids(Tumbling(seconds(10))).Over(source(events))), ErrLate, row)
+	}
+}
+
 func TestOrdinaryLateEventsAreNoError(t *testing.T) {
 	for name, times := range map[string][]int{
 		"stragglers after a night": {1, 9 * hours, 2, 3, 4, 9*hours + 1},
