@@ -20,6 +20,7 @@ func TestOnePackageAppliesEntries(t *testing.T) {
 			ast.Inspect(f, func(n ast.Node) bool {
 				switch duty := dutyOf(n); {
 				case duty == "", duty == "snap.NewClerk" && p.path == "consensus" && base == "files.go": // for a user's own loop
+				case duty == "coterie.Entry" && p.path == "consensus/embed" && base == "snapshot.go": // a machine hands a setting to its own part
 				case p.path == "internal/replica":
 					inRuntime[duty] = true
 				default:
