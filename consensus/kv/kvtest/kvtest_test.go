@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -44,6 +45,7 @@ func (d defect) cluster(t *testing.T, cfg kv.Config) (follower, leader consensus
 	}
 	network, voters := transport.NewNetwork(transport.NetworkConfig{}), map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
 	nodes := map[coterie.NodeID]consensus.Replica{}
+	var started []*raft.Node
 	for id := range voters {
 		store, err := kv.New(cfg)
 		require.NoError(t, err)
@@ -60,13 +62,19 @@ func (d defect) cluster(t *testing.T, cfg kv.Config) (follower, leader consensus
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, errors.Join(node.Close(), link.Close())) })
 		nodes[id] = kv.Watchable(node, store)
+		started = append(started, node)
 	}
 	stop = func() {
 		for _, node := range nodes {
 			require.NoError(t, node.Close())
 		}
 	}
+	// A node that has missed the first election votes only after it has caught up. Until then the leader must not stop.
+	cannotVote := func(n *raft.Node) bool { return n.Status().Applied == 0 || n.Metrics().DiskLost }
 	for ; ; time.Sleep(10 * time.Millisecond) {
+		if slices.ContainsFunc(started, cannotVote) {
+			continue
+		}
 		for id, node := range nodes {
 			if leader := node.Status().Leader; leader != "" && leader != id {
 				return node, nodes[leader], stop
