@@ -4,7 +4,7 @@
 // work, or without a server. A server that decodes and applies the 260,000 keystrokes of a paper of 105 kB needs:
 //
 //	                   ot                crdt/text
-//	time per edit      14 µs             0.5 µs
+//	time per edit      23 µs             1 µs
 //	bytes per edit     55, as JSON       21
 //	memory             2.8 MB, bounded   1.3 MB
 //	stored state       1.6 MB            74 kB
