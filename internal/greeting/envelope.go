@@ -75,11 +75,10 @@ func rank(e coterie.Envelope) int {
 	return 1
 }
 
-// JudgeRelayed is [Gate.Judge] for a message that its sender may have passed on in the envelope of its author, to save a copy. The
-// author's incarnation must be Open. The sender is then judged by its last greeting, so the message must promise nothing about it.
-func (g *Gate) JudgeRelayed(from coterie.NodeID, tag Tag) Verdict {
-	if tag != 0 && slices.ContainsFunc(g.passes, func(p *pass) bool { return p.tag == tag && p.verdict == Open }) {
-		tag = g.issue(from).tag
+// relayerTag returns the Tag by which a relayed message is judged; see Policy.Relayed.
+func (g *Gate) relayerTag(from coterie.NodeID, author Tag) Tag {
+	if author != 0 && slices.ContainsFunc(g.passes, func(p *pass) bool { return p.tag == author && p.verdict == Open }) {
+		return g.issue(from).tag
 	}
-	return g.Judge(from, tag)
+	return author
 }

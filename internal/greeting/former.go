@@ -4,7 +4,7 @@ import "github.com/coterie-go/coterie"
 
 // A node that has started on an unmounted volume may return on its former disk. That is safe only if the new disk has never counted.
 
-// formerDisk is the knowledge that a Mending folder has replaced.
+// formerDisk is the knowledge that a Recovering folder has replaced.
 type formerDisk struct {
 	folder    Folder
 	since     uint64
@@ -13,12 +13,12 @@ type formerDisk struct {
 	retracted bool // folder is the known folder again
 }
 
-// Retract lets the Mending peers return on their former folders, if so many disks are lost that no proof can succeed. The function
+// Retract lets the Recovering peers return on their former folders, if so many disks are lost that no proof can succeed. The function
 // provable says whether the sound nodes are enough for a proof. last is the end of the log. Call Retract after each greeting.
 //
-// An old verdict may have missed a proof. So the peers are asked again, and must all still be Mending.
+// An old verdict may have missed a proof. So the peers are asked again, and must all still be Recovering.
 func (g *Gate) Retract(last uint64, provable func(sound func(coterie.NodeID) bool) bool) {
-	mends := func(id coterie.NodeID) bool { return g.Verdict(id) == Mending || (id == g.cfg.ID && g.own.lost) }
+	mends := func(id coterie.NodeID) bool { return g.Verdict(id) == Recovering || (id == g.cfg.ID && g.own.lost) }
 	if provable(func(id coterie.NodeID) bool { return !mends(id) }) {
 		return
 	}
@@ -52,7 +52,7 @@ func (g *Gate) Commit(position uint64) {
 	g.retracted = false
 	for _, q := range g.peers {
 		if p := g.pass(q.id); p != nil && p.former != nil && p.former.retracted {
-			if p.verdict == Mending {
+			if p.verdict == Recovering {
 				q.known, g.changed = q.said.Folder, true
 			}
 			p.former = nil

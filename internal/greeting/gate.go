@@ -12,12 +12,15 @@ type Verdict uint8
 
 // The verdicts. A protocol drops a message unless it is Open, or part of the way back of a node that has lost its disk.
 const (
-	Unjudged Verdict = iota // the sender's incarnation has not greeted yet; the Gate asks it to
-	Open                    // the message counts
-	Refused                 // the sender's settings do not fit
-	Stale                   // this node knows a later folder of the sender, and the sender may not have heard so
-	Mending                 // the sender has saved that its disk does not count, and waits for the protocol's proof
+	Unjudged   Verdict = iota // the sender's incarnation has not greeted yet; the Gate asks it to
+	Open                      // the message counts
+	Refused                   // the sender's settings do not fit
+	Stale                     // this node knows a later folder of the sender, and the sender may not have heard so
+	Recovering                // the sender has saved that its disk does not count, and waits for the protocol's proof
 )
+
+// Lost reports whether the sender may have lost data that it acknowledged.
+func (v Verdict) Lost() bool { return v == Stale || v == Recovering }
 
 // maxVisitors bounds the passes of nodes that are no members, as far as this node knows. A new leader can be one.
 const maxVisitors = 64
@@ -59,7 +62,7 @@ type pass struct {
 	since    uint64   // the position at which the known folder was met or proved; only a later proof replaces that folder
 	lenient  bool     // the peer may not know yet that this node's folder has an identity, and so expects envelopes
 
-	former *formerDisk // nil unless the known folder was Mending when it was met
+	former *formerDisk // nil unless the known folder was Recovering when it was met
 
 	ask   bool // a message was dropped in this batch
 	asked time.Time
@@ -196,7 +199,7 @@ func (g *Gate) rule(p *pass, said *Greeting, refused error, stale bool) {
 	case refused != nil:
 		p.verdict = Refused
 	case theirs.lost:
-		p.verdict = Mending
+		p.verdict = Recovering
 	case stale:
 		p.verdict = Stale
 	default:
@@ -223,9 +226,9 @@ func (g *Gate) Adopt(id coterie.NodeID) {
 	}
 }
 
-// Judge returns the verdict on a message. tag is from [Unwrap]. If the sender is Unjudged or Stale, the next Ready greets it again,
+// judge returns the verdict on a message. tag is from [Unwrap]. If the sender is Unjudged or Stale, the next Ready greets it again,
 // so neither a lost greeting nor a lost verdict lasts. It also does so if a stranger has greeted under the sender's name since.
-func (g *Gate) Judge(from coterie.NodeID, tag Tag) Verdict {
+func (g *Gate) judge(from coterie.NodeID, tag Tag) Verdict {
 	if from == g.cfg.ID {
 		return Open
 	}
@@ -258,8 +261,14 @@ func (g *Gate) Verdict(id coterie.NodeID) Verdict {
 	return Unjudged
 }
 
-// Ready sends the greetings that are due, and asks for the next Tick. Call it in the Ready of each batch.
-func (g *Gate) Ready(now time.Time, out *coterie.Outbox) {
+// Flush sends the greetings that are due, asks for the next Tick, and returns the Memory if it has changed. Call it in each Ready,
+// and save the Memory in the same batch: no verdict may leave before its reason is durable.
+func (g *Gate) Flush(now time.Time, out *coterie.Outbox) (m Memory, changed bool) {
+	g.sendGreetings(now, out)
+	return g.Changed()
+}
+
+func (g *Gate) sendGreetings(now time.Time, out *coterie.Outbox) {
 	if g.asking && g.sum != 0 {
 		g.asking = false
 		for _, p := range g.passes {

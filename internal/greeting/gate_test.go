@@ -249,7 +249,7 @@ func TestPromiseFromBeforeTheLossStaysStale(t *testing.T) {
 	p.wait()
 	p.talk()
 	require.Equal(t, Unjudged, p.verdict(promise))
-	require.Equal(t, Mending, p.verdict(p.sealed("b")))
+	require.Equal(t, Recovering, p.verdict(p.sealed("b")))
 }
 
 // TestStrangerWithTheNameOfAMemberDoesNotLockItOut: a wrong address leads an empty node, or a node of another group, to a.

@@ -27,7 +27,7 @@
 // Each protocol has its own proof that a node with a lost disk is up to date again. The Gate carries only the result:
 //
 //  1. The node reads the verdict in Report.Ours. It saves that it is lost, begins an incarnation, and calls Say.
-//  2. Its peers judge its messages as Mending. The protocol takes only the messages that its proof needs.
+//  2. Its peers judge its messages as Recovering. The protocol takes only the messages that its proof needs.
 //  3. After the proof the node calls [Gate.Prove], and is Open again.
 //
 // A node that never does so stays Stale.

@@ -22,9 +22,9 @@ type Mender interface {
 
 // loss is the state of the way back.
 type loss struct {
-	marks []Setting // for the peers that are Mending
+	marks []Setting // for the peers that are Recovering
 
-	// The peer that told of the loss must meet the node while it is Mending. Otherwise the peer would tell of the loss again.
+	// The peer that told of the loss must meet the node while it is Recovering. Otherwise the peer would tell of the loss again.
 	accuser coterie.NodeID
 	until   time.Time // the end of the wait for the accuser's mark
 }
@@ -71,12 +71,12 @@ func (g *Guard[C]) accused(by coterie.NodeID) {
 	g.begin()
 }
 
-// giveMarks announces a mark for each member that is Mending.
+// giveMarks announces a mark for each member that is Recovering.
 func (g *Guard[C]) giveMarks() {
 	var marks []Setting
 	for _, q := range g.gate.peers {
 		p := g.gate.issue(q.id)
-		if p.verdict != Mending {
+		if p.verdict != Recovering {
 			continue
 		}
 		p.admitted = 0 // a late message of the lost folder could outdate the mark
@@ -103,7 +103,7 @@ func (g *Guard[C]) mend() {
 	for _, q := range g.gate.peers {
 		mark, given := find(q.said.Settings, markName(&g.saved.folder))
 		verdict := g.gate.issue(q.id).verdict
-		if given && (verdict == Open || verdict == Mending) {
+		if given && (verdict == Open || verdict == Recovering) {
 			all[q.id] = mark.Limit
 		}
 		if given && verdict == Open {

@@ -3,6 +3,7 @@ package greeting
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -91,4 +92,39 @@ func (cfg *Config) compare(peer coterie.NodeID, ours, theirs *Greeting) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// Quorums is the part of a quorum system that QuorumChecksum needs. Package quorum stands on a higher layer.
+type Quorums[Set any] interface {
+	Set(...coterie.NodeID) Set
+	IsQuorum(Set) bool
+}
+
+// exactMembers is the number of members up to which QuorumChecksum covers every set of them. Beyond it, the checksum covers as
+// many sets, drawn from a fixed seed.
+const exactMembers = 12
+
+// QuorumChecksum returns a checksum of the sets of members that are quorums, never 0. Two ways to write one system have the same
+// checksum. It depends on the order of the members, but not on their names. Nodes store it, so it must never change.
+func QuorumChecksum[Set any](read, write Quorums[Set], members []coterie.NodeID) uint64 {
+	draw := rand.NewPCG(1, 1)
+	contains := func(set, member int) bool {
+		if len(members) <= exactMembers {
+			return set>>member&1 == 1
+		}
+		return int(draw.Uint64()%(1<<exactMembers)) < set
+	}
+	var answers []byte
+	var ids []coterie.NodeID
+	for set := range 1 << min(len(members), exactMembers) {
+		ids = ids[:0]
+		for i, id := range members {
+			if contains(set, i) {
+				ids = append(ids, id)
+			}
+		}
+		answers = wire.AppendBool(answers, read.IsQuorum(read.Set(ids...)))
+		answers = wire.AppendBool(answers, write.IsQuorum(write.Set(ids...)))
+	}
+	return max(xxhash.Sum64(answers), 1)
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/quorumsum"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/quorum"
 )
@@ -39,7 +38,7 @@ type identity struct {
 
 func newIdentity(cfg Config) identity {
 	servers := cfg.System.Nodes()
-	sum := wire.AppendUint64(nil, quorumsum.Of(cfg.System, servers))
+	sum := wire.AppendUint64(nil, greeting.QuorumChecksum(cfg.System.Read(), cfg.System.Write(), servers))
 	for _, id := range servers {
 		sum = wire.AppendString(sum, id)
 	}
@@ -161,7 +160,7 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, kind byte) bool {
 	case msgAskPage: // a server that cannot save its loss stays Stale
 		return verdict != greeting.Unjudged && verdict != greeting.Refused && c.isServer(from)
 	case msgQuery, msgStore: // the operations of a mending server rely on other servers
-		return (verdict == greeting.Open || verdict == greeting.Mending) && c.counts(from)
+		return (verdict == greeting.Open || verdict == greeting.Recovering) && c.counts(from)
 	}
 	return verdict == greeting.Open && c.counts(from)
 }

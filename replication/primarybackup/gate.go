@@ -30,7 +30,7 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 		if !c.ungated(from) { // a node of release 2 cannot say that it has saved its loss
 			return false
 		}
-	case greeting.Mending:
+	case greeting.Recovering:
 	case greeting.Unjudged, greeting.Refused:
 		return false
 	}
