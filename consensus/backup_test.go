@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie/internal/dump"
 	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 )
 
 func restoreCommand(offset uint64, data string) []byte {
@@ -45,7 +46,7 @@ func TestByzantineProtocolsRefuseARestore(t *testing.T) {
 
 func TestSnapshotDuringARestoreDoesNotCopyTheUpload(t *testing.T) {
 	const pieces, size = 32, 512 << 10
-	m := NewMachine(MachineConfig{StateMachine: anything{}})
+	m := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
 	for i := range uint64(pieces) {
 		_, err := m.Apply(Committed{Index: i + 1, Entries: []Entry{{Command: restoreCommand(i*size, string(make([]byte, size)))}}})
 		require.NoError(t, err)
@@ -59,7 +60,7 @@ func TestSnapshotDuringARestoreDoesNotCopyTheUpload(t *testing.T) {
 	require.NoError(t, err)
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(written/2))
 
-	again := NewMachine(MachineConfig{StateMachine: anything{}})
+	again := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
 	require.NoError(t, again.Restore(pieces, bytes.NewReader(capture(t, m))))
 	require.True(t, bytes.Equal(headerOf(t, m), headerOf(t, again)))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -16,7 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -253,22 +254,9 @@ func TestCloseAnswersEveryone(t *testing.T) {
 	})
 }
 
-// failing is a journal whose disk breaks.
-type failing struct {
-	host.MemoryJournal
-	broken error
-}
-
-func (f *failing) Append(records ...[]byte) error {
-	if f.broken != nil {
-		return f.broken
-	}
-	return f.MemoryJournal.Append(records...)
-}
-
 func TestHostThatFailsAnswersEveryone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		journal := new(failing)
+		journal := new(replicatest.Journal)
 		d, err := Start(&solo{id: "a"}, Config{
 			Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a"),
 			Journal:   journal, Snapshots: newMemory(), StateMachine: new(tally),
@@ -277,7 +265,7 @@ func TestHostThatFailsAnswersEveryone(t *testing.T) {
 		_, err = d.Propose(t.Context(), []byte("1"))
 		require.NoError(t, err)
 		broken := errors.New("disk on fire")
-		require.NoError(t, d.Do(t.Context(), func(time.Time, *solo) { journal.broken = broken }))
+		require.NoError(t, d.Do(t.Context(), func(time.Time, *solo) { journal.Fail("", broken) }))
 		_, err = d.Propose(t.Context(), []byte("1"))
 		assert.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 		assert.ErrorIs(t, err, broken)
@@ -334,7 +322,7 @@ func TestProposeAllocates(t *testing.T) {
 	}
 	d, err := Start(&solo{id: "a"}, Config{
 		Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a"),
-		Journal:   discard{}, Snapshots: newMemory(), StateMachine: nothing{},
+		Journal:   discard{}, Snapshots: newMemory(), StateMachine: workload.Nothing{},
 	})
 	require.NoError(t, err)
 	defer d.Close()
@@ -437,7 +425,7 @@ func BenchmarkPropose(b *testing.B) {
 		b.Run(fmt.Sprintf("proposers=%d", proposers), func(b *testing.B) {
 			d, err := Start(&solo{id: "a"}, Config{
 				Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a"),
-				Journal:   discard{}, Snapshots: newMemory(), StateMachine: nothing{},
+				Journal:   discard{}, Snapshots: newMemory(), StateMachine: workload.Nothing{},
 			})
 			require.NoError(b, err)
 			defer d.Close()
@@ -465,15 +453,6 @@ func (discard) Replay(func([]byte) error) error { return nil }
 func (discard) Append(...[]byte) error          { return nil }
 func (discard) Keep(int) error                  { return nil }
 func (discard) Close() error                    { return nil }
-
-// nothing is a state machine that does nothing.
-type nothing struct{ coterie.StateMachine }
-
-func (nothing) Apply(coterie.Entry) []byte { return nil }
-
-func (nothing) Snapshot() (func(io.Writer) error, error) {
-	return func(io.Writer) error { return nil }, nil
-}
 
 // A lease must hold when a read is asked, not when the host last read its clock: the process may have been paused
 // between the two, for longer than the lease.

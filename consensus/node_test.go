@@ -14,28 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
-
-// stuckJournal hangs in its next sync while hang is open.
-type stuckJournal struct {
-	host.MemoryJournal
-	hang   chan struct{}
-	closed bool
-}
-
-func (j *stuckJournal) Append(records ...[]byte) error {
-	if j.hang != nil {
-		<-j.hang
-	}
-	return j.MemoryJournal.Append(records...)
-}
-
-func (j *stuckJournal) Close() error {
-	j.closed = true
-	return j.MemoryJournal.Close()
-}
 
 // book is a transport that notes the addresses it is told.
 type book struct {
@@ -59,7 +41,9 @@ func (b *book) Close() error {
 func TestCloseWithWhileASyncHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := transport.NewNetwork(transport.NetworkConfig{})
-		journal, link := &stuckJournal{hang: make(chan struct{})}, &book{Transport: net.Join("a")}
+		journal := new(replicatest.Journal)
+		resume := journal.Hang()
+		link := &book{Transport: net.Join("a")}
 		d, err := Start(&solo{id: "a"}, Config{
 			Transport: link, Journal: journal, Snapshots: newMemory(), StateMachine: new(tally), CloseTimeout: time.Minute,
 		})
@@ -76,7 +60,7 @@ func TestCloseWithWhileASyncHangs(t *testing.T) {
 		require.ErrorIs(t, err, host.ErrJournalStuck)
 		require.Equal(t, time.Minute, time.Since(began))
 		require.True(t, link.closed)
-		require.False(t, journal.closed)
+		require.False(t, journal.Closed())
 		require.Equal(t, err, d.Close(), "closing twice tells the same")
 		err = <-answer
 		require.ErrorIs(t, err, coterie.ErrClosed)
@@ -84,7 +68,7 @@ func TestCloseWithWhileASyncHangs(t *testing.T) {
 		_, err = d.Propose(t.Context(), []byte("1"))
 		require.ErrorIs(t, err, coterie.ErrClosed)
 		<-d.Done()
-		close(journal.hang) // the goroutine of the host ends at last
+		resume() // the goroutine of the host ends at last
 	})
 }
 

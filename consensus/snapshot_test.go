@@ -21,6 +21,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -505,25 +506,16 @@ func FuzzRestore(f *testing.F) {
 		}
 		in := wire.NewStream(nil, header)
 		index := in.Uvarint()
-		m := NewMachine(MachineConfig{StateMachine: anything{}})
+		m := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
 		if m.Restore(index, bytes.NewReader(b)) != nil {
 			require.Equal(t, 0, m.Sessions())
 			return
 		}
 		before := headerOf(t, m)
-		again := NewMachine(MachineConfig{StateMachine: anything{}})
+		again := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
 		require.NoError(t, again.Restore(index, bytes.NewReader(capture(t, m))))
 		require.Equal(t, before, headerOf(t, again))
 		e := envelope{kind: kindTick, stamp: 1 << 62}
 		_, _ = m.Apply(Committed{index + 1, []Entry{{Command: e.append(nil)}}})
 	})
-}
-
-// anything is a state machine that restores from anything.
-type anything struct{ coterie.StateMachine }
-
-func (anything) Apply(coterie.Entry) []byte { return nil }
-func (anything) Restore(io.Reader) error    { return nil }
-func (anything) Snapshot() (func(io.Writer) error, error) {
-	return func(io.Writer) error { return nil }, nil
 }

@@ -2,7 +2,6 @@ package raft_test
 
 import (
 	"context"
-	"log/slog"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,6 +12,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/transport/tcp"
@@ -68,7 +69,7 @@ func TestEveryNodeOnAChannelServesSessions(t *testing.T) {
 				group = append(group, channelStart(t, cfg))
 			}
 			for i, n := range group {
-				require.Equal(t, strconv.Itoa(3*restarts+i+1), channelAdd(testContext(t), t, n))
+				require.Equal(t, strconv.Itoa(3*restarts+i+1), channelAdd(replicatest.Context(t), t, n))
 			}
 			for _, n := range group {
 				require.NoError(t, n.Close())
@@ -83,12 +84,12 @@ type channelWithoutSide struct{ coterie.Transport }
 func TestCallThatCannotBeForwardedNamesTheRemedy(t *testing.T) {
 	for remedy, hidden := range map[string]coterie.NodeID{"channel of a transport.Mux": "b", "upgrade it": "a"} {
 		synctest.Test(t, func(t *testing.T) {
-			network, log := transport.NewNetwork(transport.NetworkConfig{}), &logBook{}
+			network, log := transport.NewNetwork(transport.NetworkConfig{}), &testkit.Log{}
 			start := func(id coterie.NodeID) *raft.Node {
 				mux := transport.NewMux(network.Join(id))
 				t.Cleanup(func() { _ = mux.Close() })
 				cfg := raft.Config{
-					Voters: map[coterie.NodeID]string{"a": ""}, Join: id != "a", Transport: mux.Channel(1), Log: slog.New(slog.NewTextHandler(log, nil)),
+					Voters: map[coterie.NodeID]string{"a": ""}, Join: id != "a", Transport: mux.Channel(1), Log: log.Logger(),
 				}
 				if id == hidden {
 					cfg.Transport = channelWithoutSide{cfg.Transport}
@@ -114,7 +115,7 @@ func TestCallThatCannotBeForwardedNamesTheRemedy(t *testing.T) {
 
 func TestGroupsOnOnePortGrowAndShrinkApart(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	atA, a := channelPort(t, "a")
 	atB, b := channelPort(t, "b")
 	voters := map[coterie.NodeID]string{"a": a}
@@ -144,7 +145,7 @@ func TestGroupsOnOnePortGrowAndShrinkApart(t *testing.T) {
 
 func TestNodeOnAChannelRestartsWithAnOldConfigFile(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	atA, a := channelPort(t, "a")
 	atB, b := channelPort(t, "b")
 	leader := channelStart(t, raft.Config{Voters: map[coterie.NodeID]string{"a": a}, Transport: atA.Channel(1)})
@@ -158,6 +159,6 @@ func TestNodeOnAChannelRestartsWithAnOldConfigFile(t *testing.T) {
 	require.NoError(t, learner.Close())
 	require.NoError(t, cfg.Transport.Close())
 
-	cfg.Voters, cfg.Transport = map[coterie.NodeID]string{"a": freeAddress(t)}, atB.Channel(1)
+	cfg.Voters, cfg.Transport = map[coterie.NodeID]string{"a": testkit.Address(t)}, atB.Channel(1)
 	require.Equal(t, "3", channelAdd(ctx, t, channelStart(t, cfg)))
 }

@@ -1,13 +1,11 @@
 package raft_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,23 +14,24 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
-	"github.com/coterie-go/coterie/transport/host"
 )
 
 // TestNodeDoesNotStartOnADamagedLog flips a bit in the middle of what was synced: the node says where, and neither votes
 // nor leads. What a crash leaves, a torn tail, is no damage.
 func TestNodeDoesNotStartOnADamagedLog(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a")
 	c.start(c.config("a", "a"))
 	for i := range 20 {
 		c.add(ctx, i)
 	}
 	c.stop("a")
-	files, err := filepath.Glob(filepath.Join(c.dir, "a", "log", "*"))
+	files, err := filepath.Glob(filepath.Join(c.Dir("a"), "log", "*"))
 	require.NoError(t, err)
 	segment := slices.MaxFunc(files, func(a, b string) int {
 		x, err := os.Stat(a)
@@ -57,27 +56,15 @@ func TestNodeRefusesAnotherNodesLog(t *testing.T) {
 	c := newNodes(t, "a", "b")
 	c.start(c.config("a", "a"))
 	twice := c.config("a", "a")
-	twice.Listen = freeAddress(t)
+	twice.Listen = testkit.Address(t)
 	_, err := raft.Start(twice)
 	require.ErrorIs(t, err, wal.ErrLocked)
 	c.stop("a")
 	other := c.config("b", "b")
-	other.Dir = filepath.Join(c.dir, "a")
+	other.Dir = c.Dir("a")
 	_, err = raft.Start(other)
 	var owner *wal.OwnerError
 	require.ErrorAs(t, err, &owner)
-}
-
-// hangingJournal is a disk whose sync hangs as long as hung is full.
-type hangingJournal struct {
-	host.MemoryJournal
-	hung chan struct{}
-}
-
-func (j *hangingJournal) Append(records ...[]byte) error {
-	j.hung <- struct{}{}
-	defer func() { <-j.hung }()
-	return j.MemoryJournal.Append(records...)
 }
 
 // TestSyncThatHangsCostsTheLeadership hangs the leader's disk for as long as it takes: who waits there is let go by its
@@ -89,15 +76,15 @@ func TestSyncThatHangsCostsTheLeadership(t *testing.T) {
 }
 
 func syncThatHangs(t *testing.T) {
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	network := transport.NewNetwork(transport.NetworkConfig{})
 	voters := map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
-	journals := map[coterie.NodeID]*hangingJournal{}
+	journals := map[coterie.NodeID]*replicatest.Journal{}
 	c := &nodes{t: t, running: map[coterie.NodeID]*raft.Node{}}
 	for id := range voters {
 		folder, err := wal.OpenSnapshots(t.TempDir())
 		require.NoError(t, err)
-		journals[id] = &hangingJournal{hung: make(chan struct{}, 1)}
+		journals[id] = new(replicatest.Journal)
 		n := c.start(raft.Config{
 			ID: id, Voters: voters, StateMachine: &counter{}, Transport: network.Join(id), Journal: journals[id], Snapshots: folder,
 			ElectionTimeout: 200 * time.Millisecond,
@@ -108,8 +95,7 @@ func syncThatHangs(t *testing.T) {
 	time.Sleep(time.Second) // the last founder counts after a heartbeat
 	var old *raft.Node
 	c.admin(ctx, func(n *raft.Node) error { old = n; return nil })
-	disk := journals[old.Status().ID]
-	disk.hung <- struct{}{}
+	resume := journals[old.Status().ID].Hang()
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
 	_, err := old.Propose(short, []byte("10"))
@@ -118,53 +104,34 @@ func syncThatHangs(t *testing.T) {
 	delete(c.running, old.Status().ID)
 	got := c.add(ctx, 2)
 	require.Contains(t, []string{"3", "13"}, got, "what left early may have been committed by the next leader")
-	<-disk.hung
+	resume()
 	c.running[old.Status().ID] = old
 	sum := c.add(ctx, 0)
 	require.Equal(t, got, sum)
 	for _, n := range c.running {
-		b, err := retryRead(ctx, n)
+		b, err := replicatest.Read(ctx, n)
 		require.NoError(t, err)
 		require.Equal(t, sum, b)
 	}
 }
 
-// failingJournal is a disk whose syncs fail from some time on.
-type failingJournal struct {
-	host.MemoryJournal
-	mu    sync.Mutex
-	fails bool
-	on    []byte // if set, only an append with these bytes fails
-}
-
 var errDisk = errors.New("input/output error")
-
-func (j *failingJournal) Append(records ...[]byte) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.fails && bytes.Contains(bytes.Join(records, nil), j.on) {
-		return errDisk
-	}
-	return j.MemoryJournal.Append(records...)
-}
 
 // TestSyncThatFailsStopsTheNode: it acknowledges nothing more, and says why.
 func TestSyncThatFailsStopsTheNode(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	network := transport.NewNetwork(transport.NetworkConfig{})
 	folder, err := wal.OpenSnapshots(t.TempDir())
 	require.NoError(t, err)
-	disk := &failingJournal{}
+	disk := new(replicatest.Journal)
 	c := &nodes{t: t, running: map[coterie.NodeID]*raft.Node{}}
 	n := c.start(raft.Config{
 		ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: &counter{}, Transport: network.Join("a"),
 		Journal: disk, Snapshots: folder, ElectionTimeout: 100 * time.Millisecond,
 	})
 	c.add(ctx, 1)
-	disk.mu.Lock()
-	disk.fails, disk.on = true, []byte("2222222") // the node also saves records of its own
-	disk.mu.Unlock()
+	disk.Fail("2222222", errDisk) // the node also saves records of its own
 	_, err = n.Propose(ctx, []byte("2222222"))
 	require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 	<-n.Done()

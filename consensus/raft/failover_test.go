@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -33,7 +34,7 @@ func (l *watchedLink) WatchPeers(handle func(coterie.NodeID, transport.PeerEvent
 func failover(t *testing.T, end func(leader *raft.Node, links map[coterie.NodeID]*watchedLink)) (took time.Duration) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := testContext(t), &nodes{t: t, running: map[coterie.NodeID]*raft.Node{}}
+		ctx, c := replicatest.Context(t), &nodes{t: t, running: map[coterie.NodeID]*raft.Node{}}
 		network, links := transport.NewNetwork(transport.NetworkConfig{}), map[coterie.NodeID]*watchedLink{}
 		for i, id := range three {
 			links[id] = &watchedLink{Transport: network.Join(id)}

@@ -17,6 +17,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
@@ -32,7 +34,7 @@ func TestManyGroupsShareTransportAndLog(t *testing.T) {
 }
 
 func manyGroups(t *testing.T) {
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	groups := max(testsize.N(20, 1000), 20)
 	voters := map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
 	dir := t.TempDir()
@@ -160,10 +162,10 @@ func TestSoakMemoryIsFlat(t *testing.T) {
 // on one grid, and go out together: a peer gets one write for many of them.
 func TestHeartbeatsOfManyGroupsShareWrites(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	const groups = 40
 	voters := map[coterie.NodeID]string{"a": "", "b": ""}
-	address := map[coterie.NodeID]string{"a": freeAddress(t), "b": freeAddress(t)}
+	address := map[coterie.NodeID]string{"a": testkit.Address(t), "b": testkit.Address(t)}
 	wires := map[coterie.NodeID]*tcp.Transport{}
 	members := make([]*nodes, groups)
 	for id, peer := range map[coterie.NodeID]coterie.NodeID{"a": "b", "b": "a"} {

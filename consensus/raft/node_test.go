@@ -3,7 +3,6 @@ package raft_test
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
@@ -15,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/testkit"
-	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 )
 
 // counter adds up what it is told.
@@ -23,22 +22,16 @@ type counter = swarmtest.Sum
 
 // nodes is a cluster on loopback TCP and real disks.
 type nodes struct {
+	*replicatest.Loopback // nil if the test makes each Config itself
+
 	t       *testing.T
-	dir     string
-	ca      *transport.ThrowawayCA
-	address map[coterie.NodeID]string
 	running map[coterie.NodeID]*raft.Node
 	change  func(*raft.Config)
 }
 
 func newNodes(t *testing.T, ids ...coterie.NodeID) *nodes {
 	t.Helper()
-	ca, err := transport.NewThrowawayCA()
-	require.NoError(t, err)
-	c := &nodes{t: t, dir: t.TempDir(), ca: ca, address: map[coterie.NodeID]string{}, running: map[coterie.NodeID]*raft.Node{}}
-	for _, id := range ids {
-		c.address[id] = freeAddress(t)
-	}
+	c := &nodes{Loopback: replicatest.NewLoopback(t, ids...), t: t, running: map[coterie.NodeID]*raft.Node{}}
 	t.Cleanup(func() {
 		for _, n := range c.running {
 			_ = n.Close()
@@ -47,21 +40,11 @@ func newNodes(t *testing.T, ids ...coterie.NodeID) *nodes {
 	return c
 }
 
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	return testkit.Address(t)
-}
-
 func (c *nodes) config(id coterie.NodeID, voters ...coterie.NodeID) raft.Config {
-	identity, err := c.ca.Identity(id)
-	require.NoError(c.t, err)
 	cfg := raft.Config{
-		ID: id, Voters: map[coterie.NodeID]string{}, Dir: filepath.Join(c.dir, string(id)), TLS: identity,
-		StateMachine: &counter{}, Listen: c.address[id],
+		ID: id, Voters: c.Voters(voters...), Dir: c.Dir(id), TLS: c.TLS(id),
+		StateMachine: &counter{}, Listen: c.Address[id],
 		ElectionTimeout: 400 * time.Millisecond, HeartbeatInterval: 40 * time.Millisecond,
-	}
-	for _, v := range voters {
-		cfg.Voters[v] = c.address[v]
 	}
 	if c.change != nil {
 		c.change(&cfg)
@@ -143,17 +126,10 @@ func (c *nodes) awaitCounted(ctx context.Context) {
 	}
 }
 
-func testContext(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 // TestNodeLosesNothingWhenTheLeaderGoes stops the leader of three real nodes, goes on, and starts it again.
 func TestNodeLosesNothingWhenTheLeaderGoes(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b", "c")
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
 		c.start(c.config(id, "a", "b", "c"))
@@ -174,7 +150,7 @@ func TestNodeLosesNothingWhenTheLeaderGoes(t *testing.T) {
 	}
 	c.admin(ctx, func(n *raft.Node) error { return n.Snapshot(ctx) })
 	n := c.start(c.config(leader, "a", "b", "c"))
-	got, err := retryRead(ctx, n)
+	got, err := replicatest.Read(ctx, n)
 	require.NoError(t, err)
 	require.Equal(t, strconv.Itoa(sum), got, "a read on a follower sees all that was acknowledged")
 }
@@ -183,7 +159,7 @@ func TestNodeLosesNothingWhenTheLeaderGoes(t *testing.T) {
 // two go on.
 func TestSessionsReachTheLeaderFromAnyNode(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b", "c")
 	sessions := map[coterie.NodeID]*consensus.Session{}
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
@@ -214,25 +190,16 @@ func TestSessionsReachTheLeaderFromAnyNode(t *testing.T) {
 	add()
 	for id, n := range c.running {
 		require.NoError(t, sessions[id].Close(ctx))
-		got, err := retryRead(ctx, n)
+		got, err := replicatest.Read(ctx, n)
 		require.NoError(t, err)
 		require.Equal(t, strconv.Itoa(sum), got)
-	}
-}
-
-func retryRead(ctx context.Context, n *raft.Node) (string, error) {
-	for {
-		b, err := n.Read(ctx, nil)
-		if err == nil || ctx.Err() != nil || !errors.Is(err, coterie.ErrNotLeader) {
-			return string(b), err
-		}
 	}
 }
 
 // TestNodeMembersComeAndGo grows one node to three and replaces the first, over real TCP and disks.
 func TestNodeMembersComeAndGo(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b", "c")
 	a := c.start(c.config("a", "a"))
 	c.add(ctx, 1)
@@ -241,7 +208,7 @@ func TestNodeMembersComeAndGo(t *testing.T) {
 		cfg := c.config(id, "a")
 		cfg.Join = true
 		c.start(cfg)
-		c.admin(ctx, func(n *raft.Node) error { return n.AddLearner(ctx, id, c.address[id]) })
+		c.admin(ctx, func(n *raft.Node) error { return n.AddLearner(ctx, id, c.Address[id]) })
 		c.admin(ctx, func(n *raft.Node) error { return n.Promote(ctx, id) }) // waits until it has caught up
 	}
 	require.Equal(t, "3", c.add(ctx, 2))
@@ -270,7 +237,7 @@ func TestNodeMembersComeAndGo(t *testing.T) {
 // restarted from snapshots: the table of sessions is among what they hold (CurvineIO/curvine#676).
 func TestNodeSessionAppliesOnce(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b", "c")
 	ids := []coterie.NodeID{"a", "b", "c"}
 	for _, id := range ids {
@@ -305,7 +272,7 @@ func TestNodeSessionAppliesOnce(t *testing.T) {
 // TestNodeRestartsAtAnotherAddress moves a node to another address: the leader is told, and the node counts again.
 func TestNodeRestartsAtAnotherAddress(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b", "c")
 	ids := []coterie.NodeID{"a", "b", "c"}
 	for _, id := range ids {
@@ -320,10 +287,10 @@ func TestNodeRestartsAtAnotherAddress(t *testing.T) {
 		return n.TransferLeadership(ctx, "a")
 	})
 	c.stop("c")
-	c.address["c"] = freeAddress(t)
+	c.Address["c"] = testkit.Address(t)
 	c.start(c.config("c", ids...))
 	c.admin(ctx, func(n *raft.Node) error {
-		return n.Reconfigure(ctx, raft.Change{Set: []raft.Member{{ID: "c", Address: c.address["c"]}}})
+		return n.Reconfigure(ctx, raft.Change{Set: []raft.Member{{ID: "c", Address: c.Address["c"]}}})
 	})
 	c.stop("b")
 	require.Equal(t, "3", c.add(ctx, 2), "with c at its new address")
@@ -356,7 +323,7 @@ func TestStartNamesTheField(t *testing.T) {
 // TestNodeEventsAreBounded: a reader that does not read misses the oldest events, and is told how many.
 func TestNodeEventsAreBounded(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a")
 	c.change = func(cfg *raft.Config) {
 		cfg.ElectionTimeout, cfg.HeartbeatInterval = 100*time.Millisecond, 10*time.Millisecond
@@ -411,8 +378,8 @@ func TestNodeEventsLeaveNothingBehind(t *testing.T) {
 	ctx := &countingContext{Context: t.Context(), done: make(chan struct{})}
 	for i := range 3 {
 		events := a.Events(ctx)
-		c.add(testContext(t), 1)
-		require.NoError(t, a.Reconfigure(testContext(t), raft.Change{Set: []raft.Member{{ID: "a", Priority: i + 1}}}))
+		c.add(replicatest.Context(t), 1)
+		require.NoError(t, a.Reconfigure(replicatest.Context(t), raft.Change{Set: []raft.Member{{ID: "a", Priority: i + 1}}}))
 		for range events {
 			break
 		}
@@ -429,7 +396,7 @@ var (
 // TestClusterOfOneNeedsNoAddress: nobody would connect to it.
 func TestClusterOfOneNeedsNoAddress(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	cfg := raft.Config{
 		ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, Dir: t.TempDir(),
 		ElectionTimeout: time.Hour, // the node must lead without waiting for it

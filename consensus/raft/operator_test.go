@@ -1,16 +1,13 @@
 package raft_test
 
 import (
-	"bytes"
 	"context"
-	"log/slog"
 	"maps"
 	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,27 +16,11 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
-
-// logBook is a log that tests read.
-type logBook struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (b *logBook) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
-}
-
-func (b *logBook) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.String()
-}
 
 // addOnce adds to the counter by a session, so that another leader on a busy machine changes no result.
 func (c *nodes) addOnce(ctx context.Context, n int) string {
@@ -59,7 +40,7 @@ func (c *nodes) addOnce(ctx context.Context, n int) string {
 // c is down, so that a needs b.
 func TestNodeWithAnOldConfigFile(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b", "c")
 	ids := []coterie.NodeID{"a", "b", "c"}
 	for _, id := range ids {
@@ -67,12 +48,12 @@ func TestNodeWithAnOldConfigFile(t *testing.T) {
 	}
 	c.addOnce(ctx, 1)
 	c.awaitCounted(ctx)
-	file := maps.Clone(c.address)
+	file := maps.Clone(c.Address)
 	c.stop("b")
-	c.address["b"] = freeAddress(t)
+	c.Address["b"] = testkit.Address(t)
 	c.start(c.config("b", ids...))
 	c.admin(ctx, func(n *raft.Node) error {
-		return n.Reconfigure(ctx, raft.Change{Set: []raft.Member{{ID: "b", Address: c.address["b"]}}})
+		return n.Reconfigure(ctx, raft.Change{Set: []raft.Member{{ID: "b", Address: c.Address["b"]}}})
 	})
 	require.Equal(t, "2", c.addOnce(ctx, 1))
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
@@ -82,7 +63,7 @@ func TestNodeWithAnOldConfigFile(t *testing.T) {
 	old.Voters = file
 	c.start(old)
 	onlyItself := c.config("b", ids...) // b cannot call a, so that a must find b
-	onlyItself.Voters = map[coterie.NodeID]string{"a": freeAddress(t), "b": c.address["b"], "c": file["c"]}
+	onlyItself.Voters = map[coterie.NodeID]string{"a": testkit.Address(t), "b": c.Address["b"], "c": file["c"]}
 	c.start(onlyItself)
 	require.Equal(t, "3", c.addOnce(ctx, 1))
 }
@@ -90,7 +71,7 @@ func TestNodeWithAnOldConfigFile(t *testing.T) {
 // TestClusterThatHasMovedWhole: every address that the cluster has committed is wrong, and those in the config files are right.
 func TestClusterThatHasMovedWhole(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b", "c")
 	ids := []coterie.NodeID{"a", "b", "c"}
 	for _, id := range ids {
@@ -99,7 +80,7 @@ func TestClusterThatHasMovedWhole(t *testing.T) {
 	c.addOnce(ctx, 1)
 	for _, id := range ids {
 		c.stop(id)
-		c.address[id] = freeAddress(t)
+		c.Address[id] = testkit.Address(t)
 	}
 	for _, id := range ids {
 		c.start(c.config(id, ids...))
@@ -111,13 +92,13 @@ func TestClusterThatHasMovedWhole(t *testing.T) {
 // mix, and the log says why.
 func TestNodeMeetsAnotherCluster(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	one, two := newNodes(t, "a", "b"), newNodes(t, "a", "b")
-	two.ca = one.ca
-	books := map[*nodes]*logBook{}
+	two.CA = one.CA
+	books := map[*nodes]*testkit.Log{}
 	for _, c := range []*nodes{one, two} {
-		books[c] = &logBook{}
-		c.change = func(cfg *raft.Config) { cfg.Log = slog.New(slog.NewTextHandler(books[c], nil)) }
+		books[c] = &testkit.Log{}
+		c.change = func(cfg *raft.Config) { cfg.Log = books[c].Logger() }
 		for _, id := range []coterie.NodeID{"a", "b"} {
 			c.start(c.config(id, "a", "b"))
 		}
@@ -127,7 +108,7 @@ func TestNodeMeetsAnotherCluster(t *testing.T) {
 	one.stop("b")
 	one.stop("a")
 	astray := one.config("a", "a", "b")
-	astray.Voters["b"] = two.address["b"]
+	astray.Voters["b"] = two.Address["b"]
 	a := one.start(astray)
 	for !strings.Contains(books[two].String(), "two groups that do not mix") {
 		select {
@@ -145,11 +126,11 @@ func TestNodeMeetsAnotherCluster(t *testing.T) {
 // TestNodeLogsWhatOperatorsNeed: the start, the members, the leader, and that there is none.
 func TestNodeLogsWhatOperatorsNeed(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
-	book := &logBook{}
+	ctx := replicatest.Context(t)
+	book := &testkit.Log{}
 	c := newNodes(t, "a", "b")
 	c.change = func(cfg *raft.Config) {
-		cfg.Log = slog.New(slog.NewTextHandler(book, nil))
+		cfg.Log = book.Logger()
 		cfg.ElectionTimeout, cfg.HeartbeatInterval = 50*time.Millisecond, 10*time.Millisecond
 	}
 	c.start(c.config("a", "a", "b"))
@@ -183,13 +164,13 @@ func TestNodeLogsWhatOperatorsNeed(t *testing.T) {
 // TestStartWithoutTheLog: the disk of the log is not mounted. The snapshots stay.
 func TestStartWithoutTheLog(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a")
 	c.start(c.config("a", "a"))
 	c.addOnce(ctx, 1)
 	require.NoError(t, c.running["a"].Snapshot(ctx))
 	c.stop("a")
-	log, away := filepath.Join(c.dir, "a", "log"), filepath.Join(c.dir, "away")
+	log, away := filepath.Join(c.Dir("a"), "log"), c.Dir("away")
 	require.NoError(t, os.Rename(log, away))
 	for range 2 { // the first attempt leaves nothing that the second could take for a log
 		_, err := raft.Start(c.config("a", "a"))
@@ -209,7 +190,7 @@ func (*echo) Apply(e coterie.Entry) []byte { return []byte{byte(len(e.Command) %
 // TestLongestCommand: Config.MaxCommandBytes counts the command alone, and the highest value works with all defaults.
 func TestLongestCommand(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	for _, limit := range []int{1000, 16 << 20} {
 		network := transport.NewNetwork(transport.NetworkConfig{})
 		c := &nodes{t: t, running: map[coterie.NodeID]*raft.Node{}}
@@ -233,7 +214,7 @@ func TestLongestCommand(t *testing.T) {
 // TestLongestCommandOverTCP sends the longest command that Config allows to another node.
 func TestLongestCommandOverTCP(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b")
 	c.change = func(cfg *raft.Config) { cfg.MaxCommandBytes, cfg.StateMachine = 16<<20, &echo{} }
 	for _, id := range []coterie.NodeID{"a", "b"} {
@@ -246,7 +227,7 @@ func TestLongestCommandOverTCP(t *testing.T) {
 // TestWrongConfigIsRefused where it is written, not when it is dialled.
 func TestWrongConfigIsRefused(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b")
 	cfg := c.config("a", "a")
 	cfg.MaxCommandBytes = 16<<20 + 1

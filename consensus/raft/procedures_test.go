@@ -16,6 +16,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -69,7 +71,7 @@ func procedure(t *testing.T, ids []coterie.NodeID, steps func(ctx context.Contex
 	for _, size := range []string{"small", "large"} {
 		t.Run(size, func(t *testing.T) {
 			t.Parallel()
-			ctx, c := testContext(t), newNodes(t, ids...)
+			ctx, c := replicatest.Context(t), newNodes(t, ids...)
 			if size == "large" {
 				c.change = func(cfg *raft.Config) { cfg.StateMachine, cfg.TrailingEntries = &bulky{}, -1 }
 			}
@@ -106,15 +108,15 @@ var three = []coterie.NodeID{"a", "b", "c"}
 
 // join starts a node with an empty folder that waits to be added.
 func (c *nodes) join(id coterie.NodeID, members ...coterie.NodeID) {
-	c.address[id] = freeAddress(c.t)
+	c.Address[id] = testkit.Address(c.t)
 	cfg := c.config(id, members...)
-	cfg.Join, cfg.Listen = true, c.address[id]
+	cfg.Join, cfg.Listen = true, c.Address[id]
 	c.start(cfg)
 }
 
 func (c *nodes) set(ctx context.Context, id coterie.NodeID) {
 	c.admin(ctx, func(n *raft.Node) error {
-		return n.Reconfigure(ctx, raft.Change{Set: []raft.Member{{ID: id, Address: c.address[id]}}})
+		return n.Reconfigure(ctx, raft.Change{Set: []raft.Member{{ID: id, Address: c.Address[id]}}})
 	})
 }
 
@@ -124,7 +126,7 @@ func (c *nodes) awaitApplied(ctx context.Context, id coterie.NodeID) {
 	want, err := c.onLeader(ctx, func(n *raft.Node) ([]byte, error) { return n.Read(ctx, nil) })
 	require.NoError(c.t, err)
 	for {
-		got, err := retryRead(ctx, c.running[id])
+		got, err := replicatest.Read(ctx, c.running[id])
 		if err == nil && got == string(want) {
 			return
 		}
@@ -165,8 +167,8 @@ func TestProcedureReplaceADeadNode(t *testing.T) {
 func TestProcedureMoveANode(t *testing.T) {
 	procedure(t, three, func(ctx context.Context, t *testing.T, c *nodes) {
 		c.stop("b")
-		c.address["b"] = freeAddress(t)
-		c.admin(ctx, func(n *raft.Node) error { return n.Move(ctx, "b", c.address["b"]) })
+		c.Address["b"] = testkit.Address(t)
+		c.admin(ctx, func(n *raft.Node) error { return n.Move(ctx, "b", c.Address["b"]) })
 		c.start(c.config("b", "a", "b", "c"))
 		c.awaitApplied(ctx, "b")
 	})

@@ -24,6 +24,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -85,8 +87,8 @@ func startProcesses(t *testing.T, change func(*childConfig)) *processes {
 	voters := map[coterie.NodeID]string{}
 	nodes := map[coterie.NodeID]string{}
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
-		voters[id] = freeAddress(t)
-		nodes[id] = freeAddress(t)
+		voters[id] = testkit.Address(t)
+		nodes[id] = testkit.Address(t)
 	}
 	dir := t.TempDir()
 	for id := range voters {
@@ -109,7 +111,7 @@ func startProcesses(t *testing.T, change func(*childConfig)) *processes {
 		p.await(id, "counts")
 	}
 	var err error
-	p.client, err = consensus.Dial(testContext(t), consensus.ClientConfig{Addrs: nodes})
+	p.client, err = consensus.Dial(replicatest.Context(t), consensus.ClientConfig{Addrs: nodes})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = p.client.Close() })
 	return p
@@ -182,7 +184,7 @@ func TestKilledProcessesLoseNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	p := startProcesses(t, nil)
 	sum := 0
 	count := func(n int) {
@@ -220,7 +222,7 @@ func TestFullDiskStopsOneNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	p := startProcesses(t, func(c *childConfig) {
 		if c.ID == "b" {
 			c.FileSize = 1<<20 + 64<<10 // the first segment, and little of the second
@@ -243,13 +245,13 @@ func TestFullDiskStopsOneNode(t *testing.T) {
 // nothing is lost.
 func TestRemovedDirectoryOfARunningNode(t *testing.T) {
 	t.Parallel()
-	ctx := testContext(t)
+	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b", "c")
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
 		c.start(c.config(id, "a", "b", "c"))
 	}
 	c.add(ctx, 1)
-	require.NoError(t, os.RemoveAll(filepath.Join(c.dir, "c")))
+	require.NoError(t, os.RemoveAll(c.Dir("c")))
 	require.Equal(t, "3", c.add(ctx, 2))
 	c.admin(ctx, func(n *raft.Node) error {
 		if n.Status().ID == "c" {
@@ -257,7 +259,7 @@ func TestRemovedDirectoryOfARunningNode(t *testing.T) {
 		}
 		return nil
 	})
-	_, err := retryRead(ctx, c.running["c"]) // there is something in the snapshot
+	_, err := replicatest.Read(ctx, c.running["c"]) // there is something in the snapshot
 	require.NoError(t, err)
 	require.ErrorIs(t, c.running["c"].Snapshot(ctx), os.ErrNotExist)
 	require.Equal(t, "6", c.add(ctx, 3))

@@ -40,6 +40,8 @@ var shared = []string{
 // elevated names packages that stand with their subject but run on a higher floor: the registers of quorum/abd and the
 // gossip of CRDTs are protocols, and need a transport. The replica runtime runs a host.
 var elevated = map[string]int{
+	"internal/testkit/replicatest": 3, // it gives Nodes their transports and journals
+
 	"quorum/abd": 3, "crdt/gossip": 3, "internal/replica": 3, "internal/gated": 3, "internal/quorumsum": 2,
 }
 

@@ -10,11 +10,9 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -23,6 +21,8 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -44,10 +44,8 @@ type disk struct {
 }
 
 type cluster struct {
-	*testing.T
-	protocol string
-	ids      []id
-	network  *transport.Network
+	replicatest.Group
+	warnings testkit.Log
 	nodes    map[id]node
 	links    map[id]coterie.Transport
 	disks    map[id]*disk
@@ -66,70 +64,42 @@ type cluster struct {
 
 	mu     sync.Mutex
 	random *rand.Rand
-	log    strings.Builder
 }
 
 // onEach runs a test for each of the protocols. The nodes are named by single letters.
 func onEach(t *testing.T, protocols, names string, test func(*cluster)) {
-	for protocol := range strings.FieldsSeq(protocols) {
-		t.Run(protocol, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := &cluster{
-					T: t, protocol: protocol, network: transport.NewNetwork(transport.NetworkConfig{}), random: rand.New(rand.NewPCG(1, 1)),
-					nodes: map[id]node{}, links: map[id]coterie.Transport{}, disks: map[id]*disk{},
-				}
-				for _, name := range names {
-					c.ids = append(c.ids, id(name))
-				}
-				defer func() {
-					c.stop(slices.Collect(maps.Keys(c.nodes))...)
-					if t.Failed() {
-						t.Log(c.warnings())
-					}
-				}()
-				test(c)
-			})
-		})
-	}
+	replicatest.OnEach(t, protocols, names, func(g replicatest.Group) {
+		c := &cluster{
+			Group: g, random: rand.New(rand.NewPCG(1, 1)),
+			nodes: map[id]node{}, links: map[id]coterie.Transport{}, disks: map[id]*disk{},
+		}
+		defer func() {
+			c.stop(slices.Collect(maps.Keys(c.nodes))...)
+			if c.Failed() {
+				c.Log(c.warnings.String())
+			}
+		}()
+		test(c)
+	})
 }
 
 const both = "raft paxos"
 
-func (c *cluster) Write(line []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.log.Write(line)
-}
-
-func (c *cluster) warnings() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.log.String()
-}
-
-func (c *cluster) voters() map[id]string {
-	voters := map[id]string{}
-	for _, n := range c.ids {
-		voters[n] = ""
-	}
-	return voters
-}
-
 func (c *cluster) start(ids ...id) {
-	log := slog.New(slog.NewTextHandler(c, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	log := slog.New(slog.NewTextHandler(&c.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	driver := consensus.Config{SnapshotBytes: int64(c.memory)}
 	for _, n := range ids {
 		d, app := c.plug(n)
 		var err error
-		if c.protocol == "raft" {
+		if c.Protocol == "raft" {
 			c.nodes[n], err = raft.Start(raft.Config{
-				ID: n, Voters: c.voters(), Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
+				ID: n, Voters: c.Voters(), Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
 				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, MaxLogBytes: c.memory, QuiesceAfter: c.quiesce,
 			})
 		} else {
 			c.nodes[n], err = paxos.Start(paxos.Config{
-				ID: n, Voters: c.voters(), Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
+				ID: n, Voters: c.Voters(), Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
 				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, Alpha: c.memory >> 12, Quorums: c.quorums,
 			})
@@ -142,7 +112,7 @@ func (c *cluster) start(ids ...id) {
 func (c *cluster) plug(n id) (*disk, *counter) {
 	c.seed++
 	c.disks[n] = cmp.Or(c.disks[n], new(disk))
-	c.links[n] = link{c.network.Join(n), c}
+	c.links[n] = link{c.Network.Join(n), c}
 	return c.disks[n], &counter{c: c}
 }
 
@@ -199,10 +169,10 @@ func (c *cluster) await(event string, happened func() bool) {
 
 // begin starts all nodes, and lets them meet.
 func (c *cluster) begin() (leader id, followers []id) {
-	c.start(c.ids...)
+	c.start(c.Founders...)
 	leader, _ = c.write()
 	time.Sleep(5 * time.Second)
-	return leader, slices.DeleteFunc(slices.Clone(c.ids), func(n id) bool { return n == leader })
+	return leader, slices.DeleteFunc(slices.Clone(c.Founders), func(n id) bool { return n == leader })
 }
 
 func (c *cluster) awaitRead(n id) {

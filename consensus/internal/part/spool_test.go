@@ -63,7 +63,7 @@ func TestWipedNodeCatchesUpByOneSnapshot(t *testing.T) {
 		require.NoError(c, err)
 		require.EqualValues(c, written+1, count)
 		require.EqualValues(c, 1, c.restores.Load())
-		require.Contains(c, c.warnings(), "writes are slowed")
+		require.Contains(c, c.warnings.String(), "writes are slowed")
 		c.requireFullSpeed(leader)
 	})
 }
@@ -80,7 +80,7 @@ func TestDeadNodeNeitherSlowsTheWritersNorKeepsTheSpool(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
 		leader, wiped, stop := c.wipeUnderLoad(time.Minute)
 		defer stop()
-		c.await("a pace", func() bool { return strings.Contains(c.warnings(), "writes are slowed") })
+		c.await("a pace", func() bool { return strings.Contains(c.warnings.String(), "writes are slowed") })
 		stop()
 		require.NoError(c, c.links[wiped].Close())
 		c.requireFullSpeed(leader)
@@ -95,7 +95,7 @@ func TestLostSpoolCostsAnotherSnapshot(t *testing.T) {
 			require.NoError(c, c.disks[leader].snapshots.Remove(name))
 		}
 		c.awaitRead(wiped)
-		require.Contains(c, c.warnings(), "damaged or gone")
+		require.Contains(c, c.warnings.String(), "damaged or gone")
 		require.EqualValues(c, 2, c.restores.Load())
 	})
 }
@@ -130,7 +130,7 @@ func TestStuckNodeSlowsTheWritersOnlyOnce(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
 		leader, _, stop := c.wipeUnderLoad(5 * time.Minute)
 		defer stop()
-		c.await("the end of the budget", func() bool { return strings.Contains(c.warnings(), "too slow for the writes") })
+		c.await("the end of the budget", func() bool { return strings.Contains(c.warnings.String(), "too slow for the writes") })
 		stop()
 		stop = c.load(leader)
 		time.Sleep(20 * time.Second)
@@ -144,12 +144,12 @@ func TestDeposedLeaderRemovesItsSpool(t *testing.T) {
 		leader, wiped, stop := c.wipeUnderLoad(10 * time.Second)
 		stop()
 		require.NotEmpty(c, c.spoolFiles(leader))
-		for _, n := range c.ids {
-			c.network.Cut(leader, n)
+		for _, n := range c.Founders {
+			c.Network.Cut(leader, n)
 		}
 		c.awaitRead(wiped)
-		for _, n := range c.ids {
-			c.network.Heal(leader, n)
+		for _, n := range c.Founders {
+			c.Network.Heal(leader, n)
 		}
 		c.await("an empty spool", func() bool { return len(c.spoolFiles(leader)) == 0 })
 	})

@@ -26,7 +26,7 @@ func TestMajorityReturnsFromUnmountedVolumes(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			reason := fmt.Sprint(unmounted, " have empty or older disks, and the other voters are no quorum")
 			require.Contains(c, c.report(leader).problem, reason)
-			require.Contains(c, c.warnings(), reason)
+			require.Contains(c, c.warnings.String(), reason)
 
 			c.disks = own
 			for _, n := range append([]id{leader}, unmounted...) {
@@ -36,7 +36,7 @@ func TestMajorityReturnsFromUnmountedVolumes(t *testing.T) {
 			}
 			_, count := c.write()
 			require.EqualValues(c, 2, count)
-			for _, n := range c.ids {
+			for _, n := range c.Founders {
 				c.awaitRead(n)
 				c.await("a sound node", func() bool { return c.report(n) == report{} })
 			}
@@ -56,8 +56,8 @@ func TestStatusNamesTheSilentVoters(t *testing.T) {
 func TestLeaderThatCannotCommitGivesWay(t *testing.T) {
 	onEach(t, both, "abcde", func(c *cluster) {
 		leader, followers := c.begin()
-		c.network.Cut(leader, followers[0])
-		c.network.Cut(leader, followers[1])
+		c.Network.Cut(leader, followers[0])
+		c.Network.Cut(leader, followers[1])
 		c.wipe(followers[2])
 		c.write() // the leader reaches one sound follower, which is a majority with the two that are cut off
 	})
@@ -82,7 +82,7 @@ func TestAddLearnerLeavesAVoterItsVote(t *testing.T) {
 		n := c.nodes[leader].(*raft.Node)
 		require.NoError(c, n.AddLearner(c.Context(), followers[0], ""))
 		require.NoError(c, n.AddLearner(c.Context(), followers[1], "elsewhere"))
-		require.Equal(c, c.ids, n.Metrics().Members.Voters())
+		require.Equal(c, c.Founders, n.Metrics().Members.Voters())
 	})
 }
 
@@ -92,7 +92,7 @@ func TestRecoveryKeepsTheDataAndLeavesAGap(t *testing.T) {
 	for _, survivors := range [][]id{{"a"}, {"a", "b"}} {
 		onEach(t, both, "abcde", func(c *cluster) {
 			c.begin()
-			c.stop(c.ids[len(survivors):]...)
+			c.stop(c.Founders[len(survivors):]...)
 			time.Sleep(3 * time.Second)
 			require.ErrorIs(c, c.nodes["a"].UnsafeRecover(c.Context(), "a", "e"), coterie.ErrNoQuorum)
 			called := time.Now()
@@ -104,7 +104,7 @@ func TestRecoveryKeepsTheDataAndLeavesAGap(t *testing.T) {
 			c.stop(survivors...)
 			c.start(append(survivors, "d")...) // d belongs to the former cluster
 			leader, _ := c.write()
-			c.await("a refusal", func() bool { return strings.Contains(c.warnings(), "two groups that do not mix") })
+			c.await("a refusal", func() bool { return strings.Contains(c.warnings.String(), "two groups that do not mix") })
 			c.stop("d")
 			delete(c.disks, "e")
 			c.join = true
@@ -132,7 +132,7 @@ func (c *cluster) add(leader id, present []id, added id) {
 func TestRecoveryOfAWorkingClusterIsRefused(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
 		c.begin()
-		for _, n := range c.ids {
+		for _, n := range c.Founders {
 			err := c.nodes[n].UnsafeRecover(c.Context(), n)
 			require.True(c, errors.Is(err, raft.ErrBusy) || errors.Is(err, paxos.ErrBusy), "%v", err)
 		}
@@ -188,18 +188,18 @@ func TestOldVerdictDoesNotBringBackAFormerDisk(t *testing.T) {
 			require.NoError(c, c.nodes[next].(*raft.Node).TransferLeadership(c.Context(), leader))
 			c.write()
 		}
-		c.network.Cut(leader, witness)
+		c.Network.Cut(leader, witness)
 		c.wipe(replaced)
 		time.Sleep(300 * time.Millisecond)
-		c.network.Cut(replaced, witness)
-		c.network.Heal(leader, witness)
+		c.Network.Cut(replaced, witness)
+		c.Network.Heal(leader, witness)
 		c.await("a proof", func() bool { return !c.report(replaced).lost })
-		c.network.Cut(leader, witness)
+		c.Network.Cut(leader, witness)
 		c.write()
 		c.stop(leader, replaced)
 		c.disks[leader], c.disks[replaced] = older, former
 		for _, n := range []id{leader, replaced} {
-			c.network.Heal(n, witness)
+			c.Network.Heal(n, witness)
 			c.start(n)
 			time.Sleep(10 * time.Second)
 		}
@@ -214,8 +214,8 @@ func TestRecoveryDoesNotTrustALeaderWithoutItsQuorum(t *testing.T) {
 		_, followers := c.begin()
 		c.wipe(followers[:2]...)
 		time.Sleep(time.Minute)
-		require.Contains(c, c.warnings(), "the other voters are no quorum")
-		require.NoError(c, c.nodes[followers[2]].UnsafeRecover(c.Context(), c.ids...))
+		require.Contains(c, c.warnings.String(), "the other voters are no quorum")
+		require.NoError(c, c.nodes[followers[2]].UnsafeRecover(c.Context(), c.Founders...))
 		_, count := c.write()
 		require.EqualValues(c, gap+2, count)
 	})

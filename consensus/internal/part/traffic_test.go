@@ -31,9 +31,9 @@ func TestCommandThatCannotReachAnOutdatedMemberIsRefusedAlone(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
 		c.limit = 8 << 10
 		var core consensus.Core
-		core, err := raft.NewCore(raft.Config{ID: "c", Voters: c.voters(), Seed: 9, ElectionTimeout: time.Hour})
-		if c.protocol == "paxos" {
-			core, err = paxos.NewCore(paxos.Config{ID: "c", Voters: c.voters(), Seed: 9, ElectionTimeout: time.Hour})
+		core, err := raft.NewCore(raft.Config{ID: "c", Voters: c.Voters(), Seed: 9, ElectionTimeout: time.Hour})
+		if c.Protocol == "paxos" {
+			core, err = paxos.NewCore(paxos.Config{ID: "c", Voters: c.Voters(), Seed: 9, ElectionTimeout: time.Hour})
 		}
 		require.NoError(c, err)
 		d, app := c.plug("c")
@@ -83,8 +83,8 @@ func TestFirstElectionTakesFewMessages(t *testing.T) {
 	for seed := range uint64(10) {
 		onEach(t, "raft", "abc", func(c *cluster) {
 			c.seed, c.jitter = 3*seed, time.Nanosecond
-			c.start(c.ids...)
-			for !slices.ContainsFunc(c.ids, func(n id) bool { return c.nodes[n].Status().Leader == n }) {
+			c.start(c.Founders...)
+			for !slices.ContainsFunc(c.Founders, func(n id) bool { return c.nodes[n].Status().Leader == n }) {
 				time.Sleep(300 * time.Microsecond)
 			}
 			c.Log(c.messages.Load(), "messages")

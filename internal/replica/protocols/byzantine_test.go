@@ -214,7 +214,7 @@ func TestVotesThatOvertakeTheGreetingsAreNotLost(t *testing.T) {
 	onEach(t, "pbft tendermint", "abcd", func(g *group) {
 		g.meet()
 		time.Sleep(time.Second) // the record of the last commit follows within a time-out
-		for _, id := range g.founders {
+		for _, id := range g.Founders {
 			require.NoError(g, g.members[id].Close())
 		}
 		g.startAll()

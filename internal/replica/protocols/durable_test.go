@@ -81,14 +81,14 @@ func (g *group) wholeSnapshots(m *member) []string {
 func (g *group) trio() (counters map[coterie.NodeID]*durabletest.Counter, leader *member, follower coterie.NodeID) {
 	g.Helper()
 	g.snapshotBytes, g.tail, counters = 1000, -1, map[coterie.NodeID]*durabletest.Counter{}
-	for _, id := range g.founders {
+	for _, id := range g.Founders {
 		counters[id] = newCounter()
 		g.start(id, counters[id])
 	}
 	time.Sleep(10 * time.Second)
 	id, err := g.members["a"].driven().WaitLeader(g.Context())
 	require.NoError(g, err)
-	return counters, g.members[id], g.founders[(slices.Index(g.founders, id)+1)%3]
+	return counters, g.members[id], g.Founders[(slices.Index(g.Founders, id)+1)%3]
 }
 
 func TestDurableMachineGetsEachEntryOnce(t *testing.T) {
@@ -263,7 +263,7 @@ func TestRestartedNodeAndLateNodeAreAMajority(t *testing.T) {
 		require.NoError(g, leader.driven().Snapshot(g.Context()))
 		g.count(leader, "w", 1)
 		id := leader.driven().Status().ID
-		g.crash(g.founders[(slices.Index(g.founders, late)+1)%3])
+		g.crash(g.Founders[(slices.Index(g.Founders, late)+1)%3])
 		g.crash(id)
 		g.start(id, afterCrash(counters[id], allWrites))
 		g.start(late, afterCrash(counters[late], allWrites))
@@ -279,7 +279,7 @@ func TestStartReadsAWholeSnapshotOnlyWithoutASoundStub(t *testing.T) {
 		g.count(leader, "w", 20)
 		counters[late] = afterCrash(counters[late], 0)
 		g.requireCount(g.start(late, counters[late]), "w", "20")
-		for _, id := range g.founders {
+		for _, id := range g.Founders {
 			g.crash(id)
 		}
 		checked := 0
@@ -496,14 +496,14 @@ func (unwritable) Snapshot() (func(io.Writer) error, error) {
 func TestLogIsCompactedWhileWholeSnapshotsFail(t *testing.T) {
 	onEach(t, withDatabases, "abc", func(g *group) {
 		counters, _, late := g.trio()
-		for _, id := range g.founders {
+		for _, id := range g.Founders {
 			if g.crash(id); id != late {
 				counters[id] = afterCrash(counters[id], allWrites)
 				g.start(id, unwritable{counters[id]})
 			}
 		}
 		time.Sleep(10 * time.Second)
-		id, err := g.members[g.founders[(slices.Index(g.founders, late)+1)%3]].driven().WaitLeader(g.Context())
+		id, err := g.members[g.Founders[(slices.Index(g.Founders, late)+1)%3]].driven().WaitLeader(g.Context())
 		require.NoError(g, err)
 		leader := g.members[id]
 		g.count(leader, "w", 20)
@@ -604,7 +604,7 @@ func TestDurableMachinesSurviveRandomCrashes(t *testing.T) {
 			}
 			for next, tries := uint64(1), 0; next <= commands; tries++ {
 				require.Less(g, tries, 100*commands, "seed %d", seed)
-				id := g.founders[random.IntN(3)]
+				id := g.Founders[random.IntN(3)]
 				switch n := random.IntN(60); {
 				case n == 0, n < 6 && g.members[id].Err() != nil:
 					restart(id)
@@ -621,7 +621,7 @@ func TestDurableMachinesSurviveRandomCrashes(t *testing.T) {
 				}
 				time.Sleep(50 * time.Millisecond)
 			}
-			for _, id := range g.founders {
+			for _, id := range g.Founders {
 				restart(id)
 			}
 			time.Sleep(time.Minute)

@@ -30,10 +30,10 @@ const (
 
 func TestCommandIsCheckedBeforeTheLog(t *testing.T) {
 	check := func(g *group) {
-		for _, id := range g.founders {
+		for _, id := range g.Founders {
 			g.start(id, new(tally))
 		}
-		m := g.members[g.founders[len(g.founders)-1]]
+		m := g.members[g.Founders[len(g.Founders)-1]]
 		g.write(m, 1)
 		_, err := patiently(m.Propose, "bad")
 		require.ErrorIs(g, err, errBad)
@@ -45,7 +45,7 @@ func TestCommandIsCheckedBeforeTheLog(t *testing.T) {
 
 func TestNoCorrectReplicaVotesForARefusedCommand(t *testing.T) {
 	onEach(t, byzantine, "abcd", func(g *group) {
-		for _, id := range g.founders {
+		for _, id := range g.Founders {
 			g.start(id, &tally{lenient: id == "a"})
 		}
 		_, err := patiently(g.members["a"].Propose, "bad")
@@ -170,7 +170,7 @@ func (g *group) largeState(ids ...coterie.NodeID) {
 func TestByzantineReplicasSkipTheSameCheckpoints(t *testing.T) {
 	testsize.Long(t)
 	onEach(t, byzantine, "abcd", func(g *group) {
-		g.largeState(g.founders...)
+		g.largeState(g.Founders...)
 		a, d := g.members["a"], g.members["d"]
 		g.write(a, 1)
 		g.crash("d")
@@ -235,7 +235,7 @@ func TestDamagedSnapshotOfTheSenderIsReplaced(t *testing.T) {
 		for _, m := range []*member{a, g.start("b", late)} {
 			switch n := m.node.(type) {
 			case *chain.Node:
-				require.NoError(g, n.Configure(g.Context(), chain.View{Epoch: 2, Chain: g.founders, Learners: learners}))
+				require.NoError(g, n.Configure(g.Context(), chain.View{Epoch: 2, Chain: g.Founders, Learners: learners}))
 			case *primarybackup.Node:
 				require.NoError(g, n.Install(g.Context(), primarybackup.View{Epoch: 2, Primary: "a", Learners: learners}))
 			}
@@ -254,7 +254,7 @@ func TestDamagedSnapshotOfTheSenderIsReplaced(t *testing.T) {
 		g.flip(a)
 		g.flip(b)
 		g.flip(c)
-		d.link = g.network.Join("d")
+		d.link = g.Network.Join("d")
 		require.Equal(g, "32", g.read(g.start("d", new(tally))), "the state machine gets no filler")
 		time.Sleep(time.Second)
 		committed := a.node.(coterie.Replica).Status().Committed

@@ -18,7 +18,7 @@ import (
 )
 
 func (g *group) startAll() {
-	for _, id := range g.founders {
+	for _, id := range g.Founders {
 		g.start(id, new(tally))
 	}
 }

@@ -8,11 +8,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"log/slog"
 	"math"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -29,9 +27,10 @@ import (
 	"github.com/coterie-go/coterie/consensus/pbft"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/consensus/tendermint"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/replication/primarybackup"
-	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -137,7 +136,7 @@ type member struct {
 	link    coterie.Transport
 	journal *host.MemoryJournal
 	files   *countedFiles
-	log     lockedText
+	log     testkit.Log
 
 	// Settings of a Byzantine replica.
 	driver consensus.Config
@@ -158,55 +157,27 @@ func (f *countedFiles) Create(name string) (io.WriteCloser, error) {
 	return f.MemorySnapshots.Create(name)
 }
 
-type lockedText struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *lockedText) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *lockedText) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
-
 // group is a cluster of one protocol in memory.
 type group struct {
-	*testing.T
-	protocol      string
-	founders      []coterie.NodeID
+	replicatest.Group
 	snapshotBytes int
 	tail          int              // TrailingEntries of raft and paxos
 	clock         func() time.Time // of chain and primarybackup
-	network       *transport.Network
 	members       map[coterie.NodeID]*member
 }
 
 // onEach runs a test for each protocol, in virtual time. Each letter of founders names a node.
 func onEach(t *testing.T, protocols, founders string, test func(g *group)) {
 	t.Helper()
-	for protocol := range strings.FieldsSeq(protocols) {
-		t.Run(protocol, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				g := &group{T: t, protocol: protocol, network: transport.NewNetwork(transport.NetworkConfig{}), members: map[coterie.NodeID]*member{}}
-				for _, letter := range founders {
-					g.founders = append(g.founders, coterie.NodeID(letter))
-				}
-				test(g)
-			})
-		})
-	}
+	replicatest.OnEach(t, protocols, founders, func(g replicatest.Group) {
+		test(&group{Group: g, members: map[coterie.NodeID]*member{}})
+	})
 }
 
 // member returns a member, and makes its disk at the first call.
 func (g *group) member(id coterie.NodeID) *member {
 	if g.members[id] == nil {
-		m := &member{link: g.network.Join(id), journal: new(host.MemoryJournal), files: new(countedFiles)}
+		m := &member{link: g.Network.Join(id), journal: new(host.MemoryJournal), files: new(countedFiles)}
 		g.members[id] = m
 		g.Cleanup(func() {
 			if m.link != nil {
@@ -234,7 +205,7 @@ func (g *group) crash(id coterie.NodeID) {
 func (g *group) tryStart(id coterie.NodeID, machine coterie.StateMachine) error {
 	m := g.member(id)
 	if m.link == nil {
-		m.link = g.network.Join(id)
+		m.link = g.Network.Join(id)
 	}
 	n, err := g.open(id, m, machine)
 	if err == nil {
@@ -245,15 +216,16 @@ func (g *group) tryStart(id coterie.NodeID, machine coterie.StateMachine) error 
 }
 
 func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine) (node, error) {
-	log := slog.New(slog.NewTextHandler(&m.log, nil))
+	log := m.log.Logger()
 	keyOf := func(id coterie.NodeID) ed25519.PrivateKey {
 		return ed25519.NewKeyFromSeed(bytes.Repeat([]byte(id), ed25519.SeedSize))
 	}
-	voters, keys := map[coterie.NodeID]string{}, map[coterie.NodeID]ed25519.PublicKey{}
-	for _, id := range g.founders {
-		voters[id], keys[id] = "", keyOf(id).Public().(ed25519.PublicKey)
+	voters := g.Voters()
+	keys := map[coterie.NodeID]ed25519.PublicKey{}
+	for _, id := range g.Founders {
+		keys[id] = keyOf(id).Public().(ed25519.PublicKey)
 	}
-	switch g.protocol {
+	switch g.Protocol {
 	case "raft":
 		cfg := raft.Config{ID: id, Voters: voters, StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log}
 		if _, witness := voters["w"]; witness {
@@ -269,12 +241,12 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 		})
 	case "chain":
 		return chain.Start(chain.Config{
-			ID: id, View: chain.View{Epoch: 1, Chain: g.founders}, SnapshotBytes: g.snapshotBytes, Clock: g.clock,
+			ID: id, View: chain.View{Epoch: 1, Chain: g.Founders}, SnapshotBytes: g.snapshotBytes, Clock: g.clock,
 			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
 		})
 	case "primarybackup":
 		return primarybackup.Start(primarybackup.Config{
-			ID: id, Initial: primarybackup.View{Primary: g.founders[0], Backups: g.founders[1:]}, SnapshotBytes: g.snapshotBytes, RetainBytes: 1,
+			ID: id, Initial: primarybackup.View{Primary: g.Founders[0], Backups: g.Founders[1:]}, SnapshotBytes: g.snapshotBytes, RetainBytes: 1,
 			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log, Clock: g.clock,
 		})
 	case "epaxos":

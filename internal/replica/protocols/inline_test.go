@@ -1,7 +1,6 @@
 package protocols
 
 import (
-	"log/slog"
 	"strconv"
 	"testing"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/vsr"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/testkit/durabletest"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -63,7 +63,7 @@ func catchUp(t *testing.T, snapshotEntries int, before func(*sim.World)) {
 
 func TestReplicaWithoutANodeLogsWhyItTakesNoPart(t *testing.T) {
 	ids, timeout := []coterie.NodeID{"a", "b", "c"}, time.Second
-	var log lockedText
+	var log testkit.Log
 	w, err := sim.New(sim.Config{Seed: 1})
 	require.NoError(t, err)
 	for _, id := range ids {
@@ -71,7 +71,7 @@ func TestReplicaWithoutANodeLogsWhyItTakesNoPart(t *testing.T) {
 			core, err := vsr.NewCore(vsr.Config{ID: id, Members: ids, Seed: w.Rand().Uint64() | 1, Timeout: timeout})
 			require.NoError(t, err)
 			return core, consensus.NewInline(consensus.InlineConfig{ID: id, World: w, Config: consensus.Config{
-				StateMachine: new(tally), Clock: w.Clock(id).Now, Log: slog.New(slog.NewTextHandler(&log, nil)),
+				StateMachine: new(tally), Clock: w.Clock(id).Now, Log: log.Logger(),
 			}})
 		}})
 	}

@@ -30,7 +30,7 @@ func onValidated(t *testing.T, protocols, founders string, test func(v validated
 	t.Helper()
 	onEach(t, protocols, founders, func(g *group) {
 		v := validated{g, map[coterie.NodeID]*kv.Store{}}
-		for _, id := range g.founders {
+		for _, id := range g.Founders {
 			g.member(id).link = &deafLink{Transport: g.member(id).link}
 		}
 		v.restart(1)
@@ -60,7 +60,7 @@ func (v validated) closeAll() {
 
 func (v validated) restart(version int) {
 	v.closeAll()
-	for _, id := range v.founders {
+	for _, id := range v.Founders {
 		require.NoError(v, v.startVersion(id, version))
 	}
 	time.Sleep(10 * time.Second)
@@ -145,7 +145,7 @@ func TestValidateThatChangesAResultStopsTheNodeAndLosesNothing(t *testing.T) {
 			v.snapshotBytes = 0
 			v.restart(1)
 			require.NoError(v, v.put("x"))
-			v.snapshot(v.founders...)
+			v.snapshot(v.Founders...)
 			v.restart(2)
 			v.requireKeys(kept...)
 		})
@@ -169,7 +169,7 @@ func TestValidateDoesNotChangeAfterACrash(t *testing.T) {
 
 		v.restart(1)
 		require.NoError(v, v.put("y"))
-		v.snapshot(v.founders...)
+		v.snapshot(v.Founders...)
 		v.restart(2)
 		v.requireKeys("x", "2", "y")
 	})
@@ -217,7 +217,7 @@ func TestLateReplicaTakesTheRefusalsOfTheNewValidate(t *testing.T) {
 func (v validated) hideRefusal() (late coterie.NodeID) {
 	require.NoError(v, v.put("x"))
 	leader := v.members["a"].node.(coterie.Replica).Status().Leader
-	followers := slices.DeleteFunc(slices.Clone(v.founders), func(id coterie.NodeID) bool { return id == leader })
+	followers := slices.DeleteFunc(slices.Clone(v.Founders), func(id coterie.NodeID) bool { return id == leader })
 	late = followers[0]
 	link := v.members[late].link.(*deafLink)
 	link.after.Store(new("last words"))

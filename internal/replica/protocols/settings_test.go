@@ -61,7 +61,7 @@ func TestUnreadableSettingsAreRefused(t *testing.T) {
 func TestPlannedChangeOfValidate(t *testing.T) {
 	onEach(t, "raft chain pbft", "abcd", func(g *group) {
 		start := func(version int) *kv.Client {
-			for _, id := range g.founders {
+			for _, id := range g.Founders {
 				store, err := kv.New(kv.Config{ValidateVersion: version, Validate: func(before, _ kv.View, changes []kv.Event) error {
 					forbidden := "b"
 					if _, switched := before.Get("rules/2"); switched && version == 2 {
