@@ -1,79 +1,114 @@
 package raft
 
-import "github.com/coterie-go/coterie/consensus"
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+)
+
+// ConfigChanged is an event: the configuration that this node uses has changed, as it does when its entry is appended
+// (§6), or that configuration has been committed.
+type ConfigChanged struct {
+	Index     uint64 // the index of its entry; the snapshot's index if it came with a snapshot
+	Members   Membership
+	Committed bool
+}
+
+// Introduced is an event: the members and their newest known addresses. It comes after each ConfigChanged, and when the
+// leader sends members that this node's log does not have yet. Use Introduced only to reach the members.
+type Introduced struct {
+	Members Membership
+}
 
 // announcer remembers the events on leaders and members that the application has got, so that it gets each change once.
 type announcer struct {
-	leader     consensus.Leader // the last Leader event
+	*state
+	trace *tracer
+
+	lastLeader consensus.Leader // the last Leader event
 	members    Membership       // the members of the last ConfigChanged for a new configuration
 	introduced Membership       // the members that the leader has sent; empty once this log has the leader's configuration
 	settled    uint64           // the index of the last configuration that was announced as committed
 	agreed     Membership       // the committed members that the next Departed events compare with
 }
 
-// newLeader notes the leader and the term, and reports whether they have changed.
-func (a *announcer) newLeader(l consensus.Leader) bool {
-	changed := l != a.leader
-	a.leader = l
-	return changed
-}
-
-// newMembers notes the configuration in use, and reports whether it has changed.
-func (a *announcer) newMembers(m Membership) bool {
-	if a.members.Equal(m) {
+// announceLeader tells the application of another leader or term, and reports whether there is one.
+func (a *announcer) announceLeader() (changed bool) {
+	l := consensus.Leader{ID: a.leader, Term: a.term}
+	if l == a.lastLeader {
 		return false
 	}
-	a.members = m
+	a.lastLeader = l
+	a.out.Emit(l)
 	return true
 }
 
-// newIntroduction notes the members that the leader has sent, and reports whether they have changed.
-func (a *announcer) newIntroduction(m Membership) bool {
-	if a.introduced.Equal(m) {
-		return false
+// announceMembers tells the application of another configuration. outdated says that the leader has a newer one.
+func (a *announcer) announceMembers(outdated bool) {
+	if a.members.Equal(a.conf.Membership) {
+		return
 	}
-	a.introduced = m
-	return true
+	a.members = a.conf.Membership
+	a.trace.event(TraceConfig)
+	a.out.Emit(ConfigChanged{Index: a.conf.index, Members: a.conf.clone(), Committed: a.configCommitted()})
+	if !outdated {
+		a.introduced = Membership{}
+	}
+	a.locate(a.addresses())
 }
 
-// newCommit notes the index of a committed configuration, and reports whether it is new.
-func (a *announcer) newCommit(index uint64) bool {
-	fresh := a.settled < index
-	a.settled = max(a.settled, index)
-	return fresh
+// owesCommit reports whether the configuration in use has not been announced as committed.
+func (a *announcer) owesCommit() bool { return a.settled < a.conf.index }
+
+func (a *announcer) announceCommit() {
+	a.settled = a.conf.index
+	a.out.Emit(ConfigChanged{Index: a.conf.index, Members: a.conf.clone(), Committed: true})
+}
+
+// announceDepartures reports the nodes that the committed configuration has lost. A leader does that later, in dropPeer.
+func (a *announcer) announceDepartures() {
+	if a.role != Leader && len(a.conf.Members) > 0 {
+		for i := range a.agreed.Members {
+			a.reportDeparture(a.agreed.Members[i].ID)
+		}
+	}
+	a.agreed = a.conf.Membership
+}
+
+// reportDeparture tells the application that a former member needs nothing more.
+func (l *logState) reportDeparture(id coterie.NodeID) {
+	if _, member := l.conf.Find(id); !member && !l.conf.Joint() {
+		l.out.Emit(Departed{ID: id})
+	}
+}
+
+// introduceMembers passes on the members that the leader has sent.
+func (a *announcer) introduceMembers(members Membership) {
+	if !a.introduced.Equal(members) {
+		a.introduced = members
+		a.locate(members)
+	}
+}
+
+// introduceSender takes the address of a member that is missing from this log. The sender is no leader, so its other addresses may
+// be old. A node with an empty log takes nothing, because the sender may belong to another cluster.
+func (a *announcer) introduceSender(from coterie.NodeID, theirs Membership) {
+	sender, listed := theirs.Find(from)
+	known := a.conf.has(from) || a.introduced.has(from)
+	if !listed || known || a.log.last() == 0 {
+		return
+	}
+	members := append(slices.Clone(a.addresses().Members), sender)
+	sortMembers(members)
+	a.locate(Membership{Members: members, Identity: a.conf.Identity})
 }
 
 // addresses returns the members with the newest known addresses. A log that is catching up may have addresses that the members
 // have left.
-func (a *announcer) addresses(logged Membership) Membership {
+func (a *announcer) addresses() Membership {
 	if len(a.introduced.Members) > 0 {
 		return a.introduced
 	}
-	return logged
+	return a.conf.Membership
 }
-
-// announceLeader tells the application of another leader or term.
-func (c *Core) announceLeader() {
-	if l := (consensus.Leader{ID: c.leader, Term: c.term}); c.news.newLeader(l) {
-		if l.ID != "" {
-			c.election.attempts = 0
-		}
-		c.out.Emit(l)
-	}
-}
-
-// announceMembers tells the application of another configuration.
-func (c *Core) announceMembers() {
-	if !c.clock.started || !c.news.newMembers(c.conf.Membership) {
-		return
-	}
-	c.trace(TraceConfig, nil, "")
-	c.out.Emit(ConfigChanged{Index: c.conf.index, Members: c.conf.clone(), Committed: c.conf.index <= c.committed})
-	if !c.outdated() {
-		c.news.introduced = Membership{}
-	}
-	c.locate(c.news.addresses(c.conf.Membership))
-}
-
-// locate tells the application the addresses of the members.
-func (c *Core) locate(m Membership) { c.out.Emit(Introduced{Members: m.clone()}) }

@@ -19,12 +19,18 @@ type applyQueue struct {
 
 // restart begins after the snapshot that ends at index.
 func (q *applyQueue) restart(log *entryLog, index uint64) {
-	q.emitted, q.applied, q.pending = index, index, 0
+	q.emitted = index
+	q.applied = index
+	q.pending = 0
 	q.unapplied.Clear()
 	for i := index; i < log.last(); i++ {
 		q.pending += len(log.at(i + 1).Command)
 	}
 }
+
+func (q *applyQueue) add(bytes int)    { q.pending += bytes }
+func (q *applyQueue) remove(bytes int) { q.pending -= bytes }
+func (q *applyQueue) beginLoading()    { q.loading = true }
 
 // full reports whether a command would exceed the limit of the pending bytes. An empty queue takes any command.
 func (q *applyQueue) full(bytes, limit int) bool { return q.pending > 0 && q.pending+bytes > limit }
@@ -43,13 +49,16 @@ func (q *applyQueue) next(log *entryLog, committed uint64, limit int) (through u
 
 // emit notes that the application gets the entries that next has returned.
 func (q *applyQueue) emit(through uint64, bytes int) {
-	q.emitted, q.pending = through, q.pending-bytes
+	q.emitted = through
+	q.pending -= bytes
 	q.unapplied.Add(through, bytes)
 }
 
 // skip counts the entries that next has returned as applied. A witness has no state machine.
 func (q *applyQueue) skip(through uint64, bytes int) {
-	q.emitted, q.applied, q.pending = through, through, q.pending-bytes
+	q.emitted = through
+	q.applied = through
+	q.pending -= bytes
 	q.unapplied.Clear()
 }
 
@@ -67,28 +76,35 @@ func (q *applyQueue) advance(index uint64) bool {
 // Applied says how far the state machine is.
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
-	if c.apply.advance(index) {
-		c.trim()
+	advanced := c.apply.advance(index)
+	if advanced {
+		c.server.trim()
 	}
 }
 
-// emitCommitted passes committed entries to the application, as far as the application keeps up.
-func (c *Core) emitCommitted() {
-	after := c.apply.emitted
-	if after == c.committed || c.witness && c.conf.index > c.committed {
-		return // The configuration that makes this node a witness may yet be taken back.
+// emitCommitted is the first rule for all servers of figure 2. It passes the committed entries to the application in their order,
+// as far as the application keeps up.
+func (s *server) emitCommitted() {
+	after := s.apply.emitted
+	if after == s.committed {
+		return
 	}
-	switch through, bytes := c.apply.next(&c.log, c.committed, c.cfg.MaxUnapplied); {
+	if s.witness && !s.configCommitted() {
+		return // The configuration that makes this node a witness may yet be taken back. Skipped entries would then be missing.
+	}
+	switch through, bytes := s.apply.next(&s.log, s.committed, s.cfg.MaxUnapplied); {
 	case through == after:
-	case c.witness:
-		c.apply.skip(through, bytes)
-		c.compactWitness()
+	case s.witness:
+		s.apply.skip(through, bytes)
+		if s.committed-s.base.index >= witnessLog+uint64(max(s.cfg.TrailingEntries, 0)) {
+			s.compact(s.committed, consensus.Snapshot{})
+		}
 	default:
-		c.apply.emit(through, bytes)
-		c.metrics.Committed += through - after
+		s.apply.emit(through, bytes)
+		s.metrics.Committed += through - after
 		index := after + 1
-		for run := range c.log.runs(after, through) {
-			c.out.Emit(consensus.Committed{Index: index, Entries: run})
+		for run := range s.log.runs(after, through) {
+			s.out.Emit(consensus.Committed{Index: index, Entries: run})
 			index += uint64(len(run))
 		}
 	}

@@ -17,29 +17,30 @@ const orphanFactor = 10
 func (c *Core) Disconnected(now time.Time, id coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()
-	if c.lead != nil {
-		if p := c.lead.find(id); p != nil {
-			p.presence.closed = true
+	if c.server.lead != nil {
+		if p := c.server.lead.peers.find(id); p != nil {
+			p.presence.disconnect()
 		}
 		return
 	}
 	if id == c.leader && id != "" {
-		c.timer.lostLeader(c.now, c.cfg.ElectionTimeout)
+		c.server.timer.lostLeader()
 	}
 }
 
 // meetRival prevents a split vote among the followers of a leader whose connections have closed. They all campaign at nearly
 // the same time, and on a slow link their requests cross. So a node that has granted a pre-vote waits for a full time-out,
 // unless it campaigns already and is the better candidate. It gives way only once, because the rival may be unable to win.
-func (c *Core) meetRival(from coterie.NodeID, m *message, granted bool) {
-	equal := m.index == c.log.last() && m.at == c.log.lastTerm()
+func (s *server) meetRival(from coterie.NodeID, m *message, granted bool) {
+	winsTie := s.role != Follower && m.position() == s.lastPosition() && s.cfg.ID < from
 	switch {
-	case !c.timer.orphaned:
-	case granted && (c.role == Follower || !equal || from < c.cfg.ID):
-		c.timer.orphaned = false
-		c.becomeFollower(c.term, "")
-	case !granted && c.role == PreCandidate && !c.upToDate(m):
+	case !s.timer.orphaned:
+	case granted && !winsTie:
+		s.timer.endRace()
+		s.becomeFollower(s.term, "")
+	case !granted && s.role == PreCandidate && !s.upToDate(m):
 		// The rival may have refused this node's request, because it had not seen the connection close yet.
-		c.send(from, &message{kind: kindVote, term: c.term + 1, pre: true, index: c.log.last(), at: c.log.lastTerm()})
+		request := s.election.request()
+		s.net.send(from, &request)
 	}
 }

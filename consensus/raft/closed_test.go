@@ -20,7 +20,7 @@ func TestClosedConnectionStartsAnElection(t *testing.T) {
 			for range seed {
 				g.heartbeat("a")
 			}
-			heard := g.nodes["b"].timer.heard
+			heard := g.nodes["b"].server.timer.heard
 			g.cut["a"] = true
 			for _, id := range []coterie.NodeID{"b", "c"} {
 				g.nodes[id].Disconnected(g.now, "a")
@@ -54,18 +54,18 @@ func TestFalseAlarmChangesNothing(t *testing.T) {
 	require.NotZero(t, b.metrics.PreCampaigns)
 	g.lose = nil
 	g.heartbeat("a")
-	require.GreaterOrEqual(t, b.timer.timeout, testTimeout)
+	require.GreaterOrEqual(t, b.server.timer.timeout, testTimeout)
 	g.advance(10 * testTimeout)
 	require.Equal(t, Leader, a.role)
 	require.Equal(t, term, a.term)
 	require.EqualValues(t, "a", b.leader)
 
 	a.Disconnected(g.now, "c")
-	require.EqualValues(t, "b", a.furthest(), "leadership goes to a node that is there")
+	require.EqualValues(t, "b", a.server.lead.peers.furthest(), "leadership goes to a node that is there")
 	a.Disconnected(g.now, "b")
-	require.Empty(t, a.furthest())
+	require.Empty(t, a.server.lead.peers.furthest())
 	g.advance(testTimeout / 2)
-	require.NotEmpty(t, a.furthest(), "both answer again")
+	require.NotEmpty(t, a.server.lead.peers.furthest(), "both answer again")
 }
 
 // TestNodeAloneLeadsAtOnce: nobody else could vote.

@@ -1,132 +1,93 @@
 package raft
 
-import "github.com/coterie-go/coterie"
+import (
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
 
 // handleAppendReply applies the rules for leaders of figure 2 to the answer of a peer. The leader's own answer comes from its
 // disk, see saveNew.
-func (c *Core) handleAppendReply(from coterie.NodeID, m *message) {
-	p := c.acceptReply(from, m)
+func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
+	l := s.lead
+	if l == nil {
+		return
+	}
+	p := l.acceptReply(from, m)
 	if p == nil {
 		return
 	}
 	// "If AppendEntries fails because of log inconsistency: decrement nextIndex and retry (§5.3)."
 	if m.refused {
-		c.handleRefusal(p, m)
+		l.disks.checkRefusal(p, m)
+		l.replicator.handleRefusal(p, m)
 		return
 	}
-	if m.index > c.log.last() {
+	if m.matchIndex > s.log.last() {
 		return // No correct peer says so: the answer is of this leader's term, and the leader's log only grows.
 	}
 	// "If successful: update nextIndex and matchIndex for follower (§5.3)."
-	if m.index > p.match {
-		p.match, p.next, p.matchRound = m.index, max(p.next, m.index+1), m.round
-		p.inflight.widen(c.cfg.MaxInflightBytes)
+	if m.matchIndex > p.match {
+		p.advance(m.matchIndex, m.round, s.cfg.MaxInflightBytes)
 		if p.seat.votes() {
-			c.advanceCommit()
+			s.advanceCommit()
 		}
 	}
-	if c.lead != nil { // A leader steps down when it has committed its own removal.
-		c.updateFlow(p, m)
-		c.resumeWaiting(p)
+	if s.lead == nil {
+		return // A leader steps down when it has committed its own removal.
+	}
+	l.replicator.updateFlow(p, m)
+
+	// These procedures wait for the progress of a peer.
+	if !p.disk.counts() {
+		l.disks.restore(p)
+	}
+	if l.change.wish != nil {
+		s.appendMembers(l.change.proceed())
+	}
+	if l.handover.pending() {
+		l.handover.proceed()
+	}
+	if p.seat.leaving && min(p.match, p.committed, s.committed) >= s.conf.index { // it knows of its removal
+		l.dropPeer(p)
 	}
 }
 
 // advanceCommit is the last rule of figure 2. The commit index becomes the highest index that a majority has matched, if the
 // entry there is of the leader's term (§5.4.2).
-func (c *Core) advanceCommit() {
-	l := c.lead
-	index := l.quorumOf(matchOf, c.conf.Joint())
-	if index <= c.committed || index < l.begin {
+func (s *server) advanceCommit() {
+	peers := &s.lead.peers
+	index := peers.quorumOf(matchOf)
+	if index <= s.committed || !peers.ofOwnTerm(index) {
 		return
 	}
-	c.committed = index
-	c.trace(TraceCommit, nil, "")
-	c.afterCommit()
-	if c.lead != nil {
-		c.answerReads()
+	s.commitTo(index)
+	if s.lead != nil {
+		s.lead.reads.serveConfirmed()
 	}
 }
 
-// handleRefusal moves next back to where the logs may agree (§5.3). The follower's hint lets it skip whole terms.
-func (c *Core) handleRefusal(p *peer, m *message) {
-	if m.index <= p.match && m.round > p.matchRound {
-		c.claim(p)
-	}
-	if m.index <= p.match || m.index >= p.next || p.mode == installing {
-		return // The refusal is late: the peer has accepted the entry since, or the leader has gone back already.
-	}
-	if p.mode == probing && m.index != p.next-1 {
+// ofOwnTerm reports whether an entry is of the leader's term. A majority of copies commits only such an entry (figure 8).
+//
+// Suppose that only a has entry 2 of term 2, and only c has entry 2 of term 3. In term 4, a copies its entry to b and crashes.
+// The last term of c is still the highest. So b elects c, which replaces an entry that a majority had.
+func (t *tracker) ofOwnTerm(index uint64) bool { return index >= t.begin }
+
+// commitTo learns that the log is decided through an index that it holds.
+func (s *server) commitTo(index uint64) {
+	if index <= s.committed {
 		return
 	}
-	c.metrics.Refusals++
-	if m.hint == 0 && p.match == 0 && !p.seat.witness {
-		p.floor = c.witnessedUntil(p.id)
-	}
-	// An entry cannot agree if its term is later than the term of the follower's entry at the hint.
-	agree := min(m.hint, m.index-1)
-	for agree > p.match && agree > c.logStart() && c.sentTerm(agree) > m.at {
-		agree--
-	}
-	p.probe(max(agree, p.match) + 1)
-	// A follower whose state machine is slow refuses again and again.
-	p.inflight.limit = c.sender.Bytes(p.id, c.cfg.MaxMessageBytes)
+	s.setCommitted(index)
+	s.trace.event(TraceCommit)
+	s.afterCommit()
 }
 
-// acceptReply returns the peer that has answered, or nil if the answer does not count. Even a refusal shows that the peer is
-// alive, and that it followed this leader in the round that it echoes (§8).
-func (c *Core) acceptReply(from coterie.NodeID, m *message) *peer {
-	l := c.lead
-	if l == nil {
-		return nil
-	}
-	p := l.find(from)
-	if p == nil || m.epoch < p.seat.since {
-		return nil // An answer from a former membership describes another disk.
-	}
-	if m.lost|p.disk.lost != 0 && !c.checkDisk(p, m) {
-		return nil
-	}
-	if p.transfer != nil && p.presence.silence(c.now) > 2*c.cfg.ElectionTimeout {
-		c.resumeSending(p)
-	}
-	if p.presence.answer(c.now) {
-		c.out.Emit(MemberFound{ID: p.id})
-		c.noteWork()
-	}
-	if m.round > p.round && m.round <= l.round {
-		p.round = m.round
-		c.confirm()
-	}
-	return p
-}
-
-// updateFlow decides how the leader sends to a peer that has accepted an append, and measures how far the peer is behind.
-func (c *Core) updateFlow(p *peer, m *message) {
-	p.probeSent = false
-	if p.mode == installing && (p.match >= p.transfer.base.index || p.match >= c.startFor(p)) {
-		c.endSending(p, p.match+1)
-	}
-	if p.mode == probing && p.match+1 >= p.next {
-		p.mode = replicating
-	}
-	p.inflight.acknowledge(p.match)
-	c.measure(p, m)
-	p.behind = p.behind && (p.mode != replicating || !p.logPace.current || (p.loading && c.spools()))
-}
-
-// resumeWaiting continues the procedures that wait for the progress of a peer.
-func (c *Core) resumeWaiting(p *peer) {
-	l := c.lead
-	if p.disk.lost != 0 {
-		c.restoreDisk(p)
-	}
-	if l.change.wish != nil {
-		c.proceedChange()
-	}
-	if l.transfer.pending() {
-		c.tryTransfer()
-	}
-	if p.seat.leaving && min(p.match, p.committed, c.committed) >= c.conf.index {
-		c.dropPeer(p)
+// Resume implements [consensus.Resumer].
+func (c *Core) Resume(now time.Time, index uint64) {
+	c.enter(now)
+	defer c.checkInvariants()
+	if index <= c.log.last() {
+		c.server.commitTo(index)
 	}
 }

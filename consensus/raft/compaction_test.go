@@ -162,15 +162,15 @@ func replayed(t *testing.T, records ...message) Metrics {
 
 func TestReplayTakesAConflictBeforeTheFirstRecord(t *testing.T) {
 	m := replayed(t,
-		carrying(message{term: 1, index: 5, at: 1}, consensus.Entry{Term: 1}),
-		carrying(message{term: 2, index: 3, at: 1}, consensus.Entry{Term: 2}),
-		message{kind: kindBase, term: 2, index: 3, at: 1, members: cluster(0, "a", "b")})
+		carrying(message{term: 1, prevIndex: 5, prevTerm: 1}, consensus.Entry{Term: 1}),
+		carrying(message{term: 2, prevIndex: 3, prevTerm: 1}, consensus.Entry{Term: 2}),
+		message{kind: kindBase, term: 2, snapIndex: 3, snapTerm: 1, members: cluster(0, "a", "b")})
 	require.EqualValues(t, 4, m.LastIndex)
 }
 
 func TestReplayDropsTheConfigurationsThatASnapshotContradicts(t *testing.T) {
 	m := replayed(t,
 		carrying(message{term: 1}, consensus.Entry{Term: 1}, entryOf(cluster(0, "a", "b", "c"))),
-		message{kind: kindBase, term: 2, index: 1, at: 2, members: cluster(0, "a", "b")})
+		message{kind: kindBase, term: 2, snapIndex: 1, snapTerm: 2, members: cluster(0, "a", "b")})
 	require.Equal(t, "a b", m.Members.String())
 }

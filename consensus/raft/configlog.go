@@ -33,6 +33,9 @@ func (l *configLog) push(b *base, conf configuration) {
 	l.logged = append(l.logged, conf)
 }
 
+// forgetMoves is for a received snapshot, which hides how the members have got their addresses.
+func (l *configLog) forgetMoves() { l.arrivals = nil }
+
 // truncate removes the configurations after the entry last.
 func (l *configLog) truncate(last uint64) {
 	for len(l.logged) > 0 && l.logged[len(l.logged)-1].index > last {

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
@@ -23,147 +24,74 @@ import (
 // A new node starts in this state too, for it cannot know whether it had a disk before. Only nodes that found a cluster
 // together skip it: an empty node votes for a candidate whose log is empty.
 
-// empty reports whether nothing has ever been on this disk, as far as this node can tell.
-func (c *Core) empty() bool {
-	return c.ident.folder.Starts == 0 && c.log.last() == 0 && !c.ident.legacy
-}
-
-// enroll gives an empty disk its identity. The copies on the disk of a founder of the cluster count at once.
-func (c *Core) enroll(founder bool) {
-	c.ident.enroll(&c.rand, founder)
-	c.saveBase()
-	c.findSelf()
-	c.introduceSelf()
-}
-
 // markDiskLost marks this node's disk as lost, because a peer knows of a newer state of the disk.
 func (c *Core) markDiskLost() {
-	if c.ident.folder.lost != 0 || c.empty() {
+	a := &c.admission
+	if a.diskLoss() != 0 || a.ident.empty() {
 		return
 	}
-	if c.lead != nil {
-		c.becomeFollower(c.term, "")
+	if c.server.lead != nil {
+		c.server.becomeFollower(c.term, "")
 	}
 	c.metrics.DiskLosses++
-	c.ident.folder.Disk = 0
-	c.enroll(false)
-	c.resetTimeout()
+	a.ident.disown()
+	a.enroll(false)
+	c.server.timer.reset()
 }
 
 // abstains reports whether this node must not vote for the sender of a request, because its disk may have been wiped.
-func (c *Core) abstains(m *message) bool {
-	return !m.backed && (c.ident.folder.lost != 0 || m.modern && c.empty() && (m.index > 0 || m.group != 0))
+//
+// Suppose that a and b have committed entry 7, and b is wiped. If b voted for c, then c would lead without entry 7.
+func (a *admission) abstains(request *message) bool {
+	switch {
+	case request.backed: // see askAbstainers
+		return false
+	case a.diskLoss() != 0:
+		return true
+	case !request.modern: // a cluster of release 1 could never prove this disk
+		return false
+	}
+	return a.ident.empty() && !request.createsCluster()
 }
 
-// pollFormer asks for the votes of the nodes that count only in the committed configuration. These votes elect no node,
-// but they back this node.
-func (c *Core) pollFormer(m *message) {
-	for _, id := range c.former().Voters() {
-		if id != c.cfg.ID && !slices.Contains(c.conf.System().Nodes(), id) {
-			c.send(id, m)
-		}
-	}
+// lacksAcknowledged reports whether the leader remembers an acknowledgement that this log does not bear out.
+//
+// Suppose that the folder of b is copied while b runs. Then b acknowledges entry 7, and restarts on the copy. Its greeting shows no
+// loss, so b could elect a leader without entry 7.
+func (a *admission) lacksAcknowledged(from coterie.NodeID, m *message) bool {
+	return from == a.leader && m.matchIndex > a.log.start && !a.log.matches(m.matchIndex, m.matchTerm)
 }
 
-// former returns the committed configuration, whose members a change may still need. The members from before a recovery are
-// of another cluster, and no step waits for them.
-func (c *Core) former() Membership {
-	if m := c.membersAt(c.committed); m.Identity == c.conf.Identity {
-		return m
-	}
-	return Membership{}
+// provesDisk reports whether the leader's word is about the present loss, and whether condition 3 holds.
+//
+// Suppose that b is proven, acknowledges entry 9, and is wiped again. A late copy of the first proof would let b vote without entry 9.
+func (a *admission) provesDisk(from coterie.NodeID, m *message) bool {
+	presentLoss := m.lost != 0 && m.lost == a.diskLoss()
+	return from == a.leader && presentLoss && a.log.last() >= m.proofIndex
 }
 
-// askUnsure asks those again who abstained because of their disks, once enough others have voted for this node.
-func (c *Core) askUnsure() {
-	if len(c.election.unsure) == 0 || !c.meetsEveryMajority(c.election.backedBy) {
-		return
+// endLoss lets this disk count again.
+func (a *admission) endLoss(proofIndex uint64) {
+	a.ident.endLoss()
+	// The forgotten vote may have elected this leader. A second vote in the term could elect another one.
+	a.voteFor(a.leader)
+	// The proof counts only with the identity, and the leader may need this node for the commit that mayJoin awaits.
+	if g, _ := a.peers.Find(a.leader); a.ident.group() == 0 && g.Group != 0 && uint64(g.Group) == a.conf.Identity {
+		a.takeIdentity(a.conf.Identity)
 	}
-	m := message{kind: kindVote, term: c.term, index: c.log.last(), at: c.log.lastTerm(), backed: true}
-	if c.role == PreCandidate {
-		m.term, m.pre = c.term+1, true
-	}
-	for _, id := range c.election.unsure {
-		c.send(id, &m)
-	}
-	c.election.unsure = c.election.unsure[:0]
-	c.timer.postpone(c.now + c.timer.timeout) // The new question takes one more round trip.
+	a.peers.Prove(proofIndex)
+	a.saveBase()
 }
 
-// peerDisk is a leader's knowledge of the disk of a peer. A number that the peer has drawn names each loss.
-type peerDisk struct {
-	lost          uint64 // the present loss; 0 while the disk counts
-	proof         uint64 // the index of the entry E for the present loss
-	released      bool   // the leader has told the peer that its disk counts again
-	recoveredLoss uint64 // the last loss from which the peer has recovered
-}
-
-func (d *peerDisk) beginLoss(loss, proof uint64) { d.lost, d.proof, d.released = loss, proof, false }
-
-func (d *peerDisk) endLoss() { d.lost, d.recoveredLoss, d.released = 0, d.lost, false }
-
-// checkDisk looks at the answer of a peer whose disk is lost, or was. It reports whether the answer counts for anything.
-func (c *Core) checkDisk(p *peer, m *message) bool {
-	switch m.lost {
-	case p.disk.lost:
-	case 0: // it is whole again, or this is late, and from before the loss
-		if !p.disk.released {
-			return false
-		}
-		p.disk.endLoss()
-		p.match = 0 // the peer's entries count from this answer on
-		c.out.Emit(DiskRestored{ID: p.id})
-	case p.disk.recoveredLoss:
-		return false // late
-	default:
-		p.match, p.round = 0, 0
-		if p.mode == replicating {
-			p.mode = probing
-		}
-		p.inflight.clear()
-		c.metrics.LostDisks++
-		c.log.append(consensus.Entry{Term: c.term, Internal: true})
-		p.disk.beginLoss(m.lost, c.log.last())
-		c.out.Emit(DiskLost{ID: p.id})
-	}
-	return true
-}
-
-// takeBack ends the loss of a peer that has returned on its former disk, before its new disk has counted.
-func (c *Core) takeBack(p *peer) {
-	if p.disk.lost == 0 || p.disk.released {
-		return
-	}
-	p.disk.endLoss()
-	p.match = 0
-	if p.mode == replicating {
-		p.probe(p.next)
-	}
-	c.out.Emit(DiskRestored{ID: p.id})
-}
-
-// restoreDisk tells a peer that its disk counts again, once that is proven.
-func (c *Core) restoreDisk(p *peer) {
-	if p.match >= p.disk.proof && (p.disk.released || c.proven(p)) {
-		p.disk.released = true
-		c.send(p.id, &message{kind: kindWhole, term: c.term, lost: p.disk.lost, index: p.disk.proof})
-	}
-}
-
-// proven reports whether condition 2 holds.
-func (c *Core) proven(p *peer) bool {
-	has := func(id coterie.NodeID) bool {
-		q := c.lead.find(id)
-		return q != nil && q.disk.lost == 0 && q.match >= p.disk.proof
-	}
-	return c.committed >= p.disk.proof || c.meetsEveryMajority(has)
-}
-
-// meetsEveryMajority reports whether every majority, of the newest and of the committed configuration, that has a lost node has also
-// one of the nodes for which has reports true. None of these is lost.
-func (c *Core) meetsEveryMajority(has func(coterie.NodeID) bool) bool {
-	for _, members := range [][]Member{c.conf.Members, c.conf.Outgoing, c.former().Members} {
-		voters, have := 0, 0
+// meetsEveryMajority reports whether every majority that has a lost node also has one of the sound nodes for which has reports true.
+// It looks at the newest and at the committed configuration, because other nodes may use either.
+//
+// Suppose that c, d and e of five voters have elected e, and c is wiped. The deposed leader a and its follower b know nothing of it.
+// If their word were enough for c, the three would commit beside e.
+func (l *logState) meetsEveryMajority(has func(coterie.NodeID) bool) bool {
+	for _, members := range [][]Member{l.conf.Members, l.conf.Outgoing, l.committedMembers().Members} {
+		voters := 0
+		have := 0
 		for i := range members {
 			if members[i].votes() {
 				voters++
@@ -179,40 +107,150 @@ func (c *Core) meetsEveryMajority(has func(coterie.NodeID) bool) bool {
 	return true
 }
 
-// handleWhole ends the loss. The node has a leader in this term, so it must not vote in it any more.
-func (c *Core) handleWhole(from coterie.NodeID, m *message) {
-	if from != c.leader || c.ident.folder.lost == 0 || m.lost != c.ident.folder.lost || c.log.last() < m.index {
-		return
-	}
-	c.ident.folder.lost = 0
-	if c.vote == "" {
-		c.vote = from
-	}
-	// The proof counts only with the identity, and the leader may need this node for the commit that followIdentity awaits.
-	if g, _ := c.peers.Find(from); c.group() == 0 && g.Group != 0 && uint64(g.Group) == c.conf.Identity {
-		c.takeIdentity(c.conf.Identity)
-	}
-	c.peers.Prove(m.index)
-	c.saveBase()
-	c.adoptNewest()
+func (e *election) noteBacker(id coterie.NodeID) {
+	e.backers = append(e.backers, id)
+	e.askAbstainers()
 }
 
-// claim asks a peer whether it still has the entries that it acknowledged in this term. The leader asks after a refusal that
-// contradicts an acknowledgement, because the refusal may be late.
-func (c *Core) claim(p *peer) {
-	if c.modern() {
-		at, _ := c.log.term(p.match)
-		c.send(p.id, &message{kind: kindClaim, term: c.term, index: p.match, at: at})
-		return
-	}
-	// A node of release 1 cannot be asked. It gets the log again from where it is.
-	p.match, p.mode = 0, probing
-	p.inflight.clear()
+func (e *election) noteAbstention(id coterie.NodeID) {
+	e.abstainers = append(e.abstainers, id)
+	e.askAbstainers()
 }
 
-// handleClaim compares the leader's memory with the log, which never shrinks within a term.
-func (c *Core) handleClaim(from coterie.NodeID, m *message) {
-	if from == c.leader && m.index > c.log.start && !c.log.matches(m.index, m.at) {
-		c.markDiskLost()
+// askAbstainers asks the nodes with lost disks again, once the backers meet every majority. A forgotten vote or entry then has a
+// witness among the backers, which would have refused this candidate.
+func (e *election) askAbstainers() {
+	backs := func(id coterie.NodeID) bool { return slices.Contains(e.backers, id) }
+	if len(e.abstainers) == 0 || !e.meetsEveryMajority(backs) {
+		return
 	}
+	request := e.request()
+	request.backed = true
+	for _, id := range e.abstainers {
+		e.net.send(id, &request)
+	}
+	e.abstainers = e.abstainers[:0]
+	e.timer.postpone(e.now + e.timer.timeout) // The new question takes one more round trip.
+}
+
+// peerDisk is a leader's knowledge of the disk of a peer. A number that the peer has drawn names each loss.
+type peerDisk struct {
+	lost          uint64 // the present loss; 0 while the disk counts
+	proof         uint64 // the index of the entry E for the present loss
+	released      bool   // the leader has told the peer that its disk counts again
+	recoveredLoss uint64 // the last loss from which the peer has recovered
+}
+
+// counts reports whether the answers of the peer count for commits, reads and leases.
+//
+// Suppose that b elects c, and is wiped. It has forgotten the new term, so it answers the deposed leader a. If a counted that
+// answer, it would commit beside c.
+func (d *peerDisk) counts() bool { return d.lost == 0 }
+
+func (d *peerDisk) release() { d.released = true }
+
+func (d *peerDisk) beginLoss(loss, proof uint64) {
+	d.lost = loss
+	d.proof = proof
+	d.released = false
+}
+
+func (d *peerDisk) endLoss() {
+	d.recoveredLoss = d.lost
+	d.lost = 0
+	d.released = false
+}
+
+// diskProver is the leader's share of the outer layer. It takes each lost disk through the three conditions above.
+// The matchIndex of a peer never outlasts the disk that has acknowledged it.
+type diskProver struct {
+	*state
+	net   *messenger
+	peers *tracker
+}
+
+// acceptAnswer takes the mark on an answer, and reports whether the answer is from the peer's present disk.
+//
+// Suppose that b acknowledges entry 7, is wiped, and reports the loss. Then the first answer arrives. The leader would count a
+// copy that is gone.
+func (d *diskProver) acceptAnswer(p *peer, loss uint64) bool {
+	switch loss {
+	case p.disk.lost:
+	case 0:
+		if !p.disk.released {
+			return false // from before the loss
+		}
+		d.endLoss(p)
+	case p.disk.recoveredLoss:
+		return false // from a loss that has ended
+	default:
+		p.forgetDisk()
+		d.metrics.LostDisks++
+		d.appendOwn(consensus.Entry{Term: d.term, Internal: true}) // the entry E
+		p.disk.beginLoss(loss, d.log.last())
+		d.out.Emit(DiskLost{ID: p.id})
+	}
+	return true
+}
+
+func (d *diskProver) endLoss(p *peer) {
+	p.disk.endLoss()
+	p.forgetMatch() // the peer's entries count from its next acknowledgement on
+	d.out.Emit(DiskRestored{ID: p.id})
+}
+
+// cancelLoss ends the loss of a peer that has returned on its former disk. That is too late once the new disk may have voted.
+func (d *diskProver) cancelLoss(p *peer) {
+	if p.disk.counts() || p.disk.released {
+		return
+	}
+	d.endLoss(p)
+	if p.mode == replicating {
+		p.probe(p.next)
+	}
+}
+
+// restore tells a peer that its disk counts again, once that is proven. It repeats that at each marked answer.
+func (d *diskProver) restore(p *peer) {
+	caughtUp := p.match >= p.disk.proof // condition 3
+	if caughtUp && (p.disk.released || d.proven(p)) {
+		p.disk.release()
+		d.net.send(p.id, &message{kind: kindDiskRestored, term: d.term, lost: p.disk.lost, proofIndex: p.disk.proof})
+	}
+}
+
+// proven reports whether condition 2 holds.
+//
+// Suppose that b and c have committed entry 7 in term 2, and b is wiped. The deposed leader a brings b up to its own log.
+// If that were enough, a and b would commit another entry 7.
+func (d *diskProver) proven(p *peer) bool {
+	hasProof := func(id coterie.NodeID) bool {
+		q := d.peers.find(id)
+		return q != nil && q.disk.counts() && q.match >= p.disk.proof
+	}
+	return d.committed >= p.disk.proof || d.meetsEveryMajority(hasProof)
+}
+
+// supportsLeader reports whether the answers of a peer keep this leader in its place. A lost disk does so only while the leader can
+// prove it, as in a cluster of two. Otherwise a leader that can commit nothing would keep its followers from electing another one.
+func (d *diskProver) supportsLeader(p *peer, patience time.Duration) bool {
+	soundAndNear := func(id coterie.NodeID) bool {
+		q := d.peers.find(id)
+		return q != nil && q.disk.counts() && q.presence.silence(d.now) < patience
+	}
+	return p.disk.counts() || p.disk.released || d.proven(p) || d.meetsEveryMajority(soundAndNear)
+}
+
+// checkRefusal looks for a refusal that contradicts an earlier acknowledgement. The refusal may be late, so the peer must decide,
+// by lacksAcknowledged.
+func (d *diskProver) checkRefusal(p *peer, m *message) {
+	if m.refusedIndex > p.match || m.round <= p.matchRound {
+		return
+	}
+	if modern, _ := d.net.labels.label(kindVerifyMatch); !modern {
+		p.resendLog()
+		return
+	}
+	term, _ := d.log.term(p.match)
+	d.net.send(p.id, &message{kind: kindVerifyMatch, term: d.term, matchIndex: p.match, matchTerm: term})
 }

@@ -13,28 +13,30 @@ import (
 // On a link that keeps the order, a gap means a loss. So nothing is held until an append has come out of order. A Core without
 // a Node answers each append at once.
 type earlyAppends struct {
-	reorders           bool
-	term, round, index uint64 // of the newest append
+	*state
+	reorders bool
+	newest   appendOrder
 
-	held     []earlyAppend // sorted by index
-	bytes    int
-	stepping bool // a held append is being handled
+	held     []earlyAppend // sorted by prevIndex
+	bytes    int           // the sum of the held payloads
+	stepping bool          // a held append is being handled
+}
+
+// appendOrder is the place of an append among the appends of its leader.
+type appendOrder struct{ term, round, prevIndex uint64 }
+
+func (a appendOrder) before(b appendOrder) bool {
+	if a.term != b.term {
+		return false
+	}
+	return cmp.Or(cmp.Compare(a.round, b.round), cmp.Compare(a.prevIndex, b.prevIndex)) < 0
 }
 
 type earlyAppend struct {
-	from    coterie.NodeID
-	index   uint64 // of the entry before its entries
-	payload []byte
-	due     instant // when the gap counts as a loss
-}
-
-// note looks at the order in which the appends come.
-func (e *earlyAppends) note(m *message) {
-	if m.term == e.term && (m.round < e.round || (m.round == e.round && m.index < e.index)) {
-		e.reorders = true
-		return
-	}
-	e.term, e.round, e.index = m.term, m.round, m.index
+	from      coterie.NodeID
+	prevIndex uint64
+	payload   []byte
+	due       instant // when the gap counts as a loss
 }
 
 func (e *earlyAppends) due() instant {
@@ -45,35 +47,45 @@ func (e *earlyAppends) due() instant {
 	return at
 }
 
-// holdEarly reports whether it has kept an append for later. The payload has its envelope.
-func (c *Core) holdEarly(from coterie.NodeID, m *message, payload []byte) bool {
-	e := &c.follow.early
-	if !c.cfg.driven || e.stepping || from != c.leader || m.term != c.term {
+// hold reports whether it has kept an append for later. The payload has its envelope.
+func (e *earlyAppends) hold(from coterie.NodeID, m *message, payload []byte) bool {
+	if !e.cfg.driven || e.stepping || from != e.leader || m.term != e.term {
 		return false
 	}
-	e.note(m)
-	if !e.reorders || m.index <= c.log.last() || len(e.held) >= c.cfg.MaxInflightMessages || e.bytes >= c.cfg.MaxInflightBytes {
+	if order := (appendOrder{m.term, m.round, m.prevIndex}); order.before(e.newest) {
+		e.reorders = true
+	} else {
+		e.newest = order
+	}
+	full := len(e.held) >= e.cfg.MaxInflightMessages || e.bytes >= e.cfg.MaxInflightBytes
+	if !e.reorders || m.prevIndex <= e.log.last() || full {
 		return false
 	}
-	i, _ := slices.BinarySearchFunc(e.held, m.index, func(a earlyAppend, index uint64) int { return cmp.Compare(a.index, index) })
-	e.held = slices.Insert(e.held, i, earlyAppend{from, m.index, payload, c.now + c.cfg.HeartbeatInterval/4})
+	i, _ := slices.BinarySearchFunc(e.held, m.prevIndex, func(a earlyAppend, index uint64) int { return cmp.Compare(a.prevIndex, index) })
+	e.held = slices.Insert(e.held, i, earlyAppend{from, m.prevIndex, payload, e.now + e.cfg.HeartbeatInterval/4})
 	e.bytes += len(payload)
 	return true
 }
 
-// stepEarly handles the held appends that fit the log now. After a loss it handles all, so that they are refused.
-func (c *Core) stepEarly() {
-	e := &c.follow.early
+// release passes on the held appends that fit the log now. After a loss it passes on all, so that they are refused.
+func (e *earlyAppends) release(step func(from coterie.NodeID, payload []byte)) {
 	if len(e.held) == 0 || e.stepping {
 		return
 	}
-	lost := c.now >= e.due()
+	lost := e.now >= e.due()
 	e.stepping = true
-	for len(e.held) > 0 && (lost || e.held[0].index <= c.log.last()) {
+	for len(e.held) > 0 && (lost || e.held[0].prevIndex <= e.log.last()) {
 		a := e.held[0]
 		e.held = slices.Delete(e.held, 0, 1)
 		e.bytes -= len(a.payload)
-		_ = c.Step(c.clock.time(c.now), a.from, a.payload) // it was checked at its arrival
+		step(a.from, a.payload)
 	}
 	e.stepping = false
+}
+
+// stepEarly admits the held appends again, because the verdict on their sender may have changed.
+func (c *Core) stepEarly() {
+	c.early.release(func(from coterie.NodeID, payload []byte) {
+		_ = c.Step(c.clock.time(c.now), from, payload) // it was checked at its arrival
+	})
 }

@@ -1,292 +1,247 @@
 package raft
 
 import (
-	"math/bits"
 	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/consensus/internal/part"
-	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/quorum"
 )
 
-// election counts the answers to this node's present campaign. Each pre-vote and each vote begins with an empty count.
-type election struct {
-	ballots  quorum.Tally
-	backers  []coterie.NodeID // the nodes that have voted for this node
-	unsure   []coterie.NodeID // the nodes that have abstained because of a lost disk, see askUnsure
-	attempts uint64           // the campaigns since this node last knew a leader
-	roll     part.RollCall
-}
-
-func (e *election) begin(voters quorum.System, term uint64) {
-	e.ballots = quorum.NewTally(voters, term)
-	e.backers, e.unsure = e.backers[:0], e.unsure[:0]
-}
-
-func (e *election) back(id coterie.NodeID) { e.backers = append(e.backers, id) }
-
-func (e *election) backedBy(id coterie.NodeID) bool { return slices.Contains(e.backers, id) }
-
-// attempt counts a campaign, and reports whether it is the 5th in a row, the 10th, the 20th and so on.
-func (e *election) attempt() (report bool) {
-	e.attempts++
-	return e.attempts%5 == 0 && bits.OnesCount64(e.attempts/5) == 1
-}
-
 // becomeFollower enters a term, or stays in it, without leading. A new term forgets the vote.
-func (c *Core) becomeFollower(term uint64, leader coterie.NodeID) {
-	if term > c.term {
-		c.term, c.vote, c.journal.dirty, c.follow.epoch = term, "", true, 0
-		c.timer.leaderFree = false
+func (s *server) becomeFollower(term uint64, leader coterie.NodeID) {
+	if term > s.term {
+		s.enterTerm(term)
+		s.follow.forgetLeader()
+		s.timer.setLeaseless(false)
 	}
-	wasLeading := c.lead != nil
-	c.role, c.leader = Follower, leader
-	if wasLeading {
-		c.stepDown()
+	s.setRole(Follower, leader)
+	if l := s.lead; l != nil {
+		s.lead = nil
+		s.spool.detach()
+		// Entries without a record were never sent, so their proposals have certainly failed.
+		s.truncate(l.replicator.saved, s.notLeader())
+		s.useNewestMembers()
+		l.resign()
 	}
-	c.timer.leaveQuiet()
-	c.resetTimeout()
-	c.trace(TraceBecome, nil, leader)
+	s.timer.setQuiet(false)
+	s.timer.reset()
+	s.trace.catchUp()
 }
 
-// campaign begins an election by asking who would vote (thesis §9.6): no term is spent on an election that cannot be
-// won.
-func (c *Core) campaign() {
-	if !c.mayLead {
-		c.timer.due = never
+// campaign asks the voters whether they would elect this node (pre-vote, thesis §9.6). So a node that is cut off does not
+// raise its term, which would depose the leader at its return.
+func (s *server) campaign() {
+	if !s.mayLead {
+		s.timer.stop()
 		return
 	}
-	c.becomeFollower(c.term, "")
-	if !c.mayCampaign() {
+	s.becomeFollower(s.term, "")
+	if !s.outer.mayCampaign() {
 		return
 	}
-	if c.apply.loading && c.election.attempts == 0 && len(c.conf.System().Nodes()) > 1 {
-		c.election.attempts++ // as the leader it could answer nothing yet, so the others get one time-out more
-		return
+	attempts := s.election.countAttempt()
+	if s.apply.loading && attempts == 1 && len(s.conf.System().Nodes()) > 1 {
+		return // As the leader it could answer nothing yet, so the others get one time-out more.
 	}
-	c.role = PreCandidate
-	c.metrics.PreCampaigns++
-	c.reportLeaderless()
-	c.reportSettler()
-	c.trace(TraceBecome, nil, "")
-	c.poll(&message{kind: kindVote, term: c.term + 1, pre: true})
-	c.election.back(c.cfg.ID)
-	// A pre-vote promises nothing, so that the node may count its own without a save.
-	c.actOnOutcome(c.election.ballots.Add(c.cfg.ID, true))
+	s.setRole(PreCandidate, "")
+	s.metrics.PreCampaigns++
+	s.outer.campaigned(attempts, s.follow.expelled)
+	s.trace.catchUp()
+	s.election.poll(s.election.request())
+	// A pre-vote promises nothing, so the node counts its own without a save.
+	s.election.noteBacker(s.cfg.ID)
+	s.countVote(s.cfg.ID, true)
 }
 
-// reportLeaderless counts a campaign, and tells the application at growing intervals that there is no leader.
-func (c *Core) reportLeaderless() {
-	if !c.election.attempt() {
-		return
-	}
-	e := Leaderless{Attempts: c.election.attempts, Removed: c.follow.expelled, Problem: c.problem()}
-	for _, id := range c.conf.System().Nodes() {
-		if _, heard := c.peers.Find(id); !heard && id != c.cfg.ID {
-			e.Unheard = append(e.Unheard, id)
-		}
-	}
-	c.out.Emit(e)
+// becomeCandidate is the first rule for candidates of figure 2 (§5.2). forced is set if the leader asked for the election.
+func (s *server) becomeCandidate(forced bool) {
+	s.outer.votingForSelf()
+	// Begin the next term, and reset the election timer.
+	s.becomeFollower(s.term+1, "")
+	s.setRole(Candidate, "")
+	s.voteFor(s.cfg.ID)
+	s.metrics.Campaigns++
+	s.trace.catchUp()
+	request := s.election.request()
+	request.forced = forced
+	s.election.poll(request)
+	// The own vote counts only when it is durable, so it travels as a message. Otherwise the node could lead, crash, and
+	// elect another node in the same term.
+	s.net.send(s.cfg.ID, &message{kind: kindVoteReply, term: s.term})
 }
 
-// problem explains why this node has no leader, or returns "".
-func (c *Core) problem() string {
-	if c.led() || !c.cfg.driven {
-		return ""
-	}
-	return c.election.roll.Explain(c.now, part.Standstill{
-		Self: c.cfg.ID, Voters: c.conf.System(), Peers: c.peers.Gate,
-		Lost:      func(id coterie.NodeID) bool { return id == c.cfg.ID && c.ident.folder.lost != 0 },
-		Campaigns: c.election.attempts > 1, Timeout: c.cfg.ElectionTimeout,
-	})
-}
-
-// elect is the election itself (§5.2). forced is set if the leader asked for it.
-func (c *Core) elect(forced bool) {
-	if c.empty() {
-		c.enroll(true)
-	}
-	c.becomeFollower(c.term+1, "")
-	c.role, c.vote, c.journal.dirty = Candidate, c.cfg.ID, true
-	c.metrics.Campaigns++
-	c.trace(TraceBecome, nil, "")
-	c.poll(&message{kind: kindVote, term: c.term, forced: forced})
-	// Its own vote it counts like any other, when it is durable.
-	c.send(c.cfg.ID, &message{kind: kindVoteReply, term: c.term})
-}
-
-// poll puts the question to every voter of both configurations.
-func (c *Core) poll(m *message) {
-	m.index, m.at = c.log.last(), c.log.lastTerm()
-	c.election.begin(c.conf.System(), m.term)
-	for _, id := range c.conf.System().Nodes() {
-		if id != c.cfg.ID {
-			c.send(id, m)
-		}
-	}
-	if c.conf.index > c.committed {
-		c.pollFormer(m)
-	}
-}
-
-// handleVote answers RequestVote (figure 2) and its pre-form.
-func (c *Core) handleVote(from coterie.NodeID, m *message) {
-	if m.pre && m.forced {
-		c.answerSurvey(from)
-		return
-	}
-	reply := message{kind: kindVoteReply, term: c.term, pre: m.pre}
+// handleVote is the receiver of RequestVote (figure 2), and of a pre-vote. compareTerms has refused an earlier term.
+func (s *server) handleVote(from coterie.NodeID, m *message) {
+	reply := message{kind: kindVoteReply, term: s.term, pre: m.pre, refused: true}
 	switch {
-	case !c.upToDate(m), m.index == 0 && c.heldBack() != "":
-		reply.refused = true
-	case c.abstains(m):
-		reply.refused, reply.lost = true, max(c.ident.folder.lost, 1)
-		if m.pre && m.term > c.term {
+	case !s.upToDate(m):
+	case m.lastIndex == 0 && !s.outer.mayBootstrap():
+	case s.outer.abstains(m):
+		reply.lost = max(s.outer.diskLoss(), emptyDisk)
+		if m.pre && m.term > s.term {
 			reply.term = m.term - 1 // the candidate's own, or it would take the answer for a late one
 		}
 	case m.pre:
-		reply.refused = m.term <= c.term || c.protectsLeader()
-		if !reply.refused {
+		if m.term > s.term && !s.timer.protectsLeader() {
+			reply.refused = false
 			reply.term = m.term
 		}
+	case s.votedForOther(from):
+	case s.vote == "" && s.timer.forbidsVote(m): // another message has brought the term, so compareTerms has not asked
 	default:
-		// The term may have come by another message than this, which admit would have ignored: the leader that this node
-		// has heard from is protected all the same.
-		reply.refused = c.vote != from && (c.vote != "" || c.protectsLeader() && !m.forced)
-		if !reply.refused {
-			c.journal.dirty = c.journal.dirty || c.vote == ""
-			c.vote = from
-			if m.modern && c.empty() {
-				c.enroll(m.index == 0)
-			}
-			c.resetTimeout()
-		}
+		reply.refused = false
+		s.voteFor(from)
+		s.outer.voted(m)
+		s.timer.reset()
 	}
-	c.send(from, &reply)
+	s.net.send(from, &reply)
 	if !m.pre {
 		return
 	}
-	c.meetRival(from, m, !reply.refused)
+	s.meetRival(from, m, !reply.refused)
 	if reply.refused {
-		c.warnFounder(from, m)
-		c.showLeader(from)
+		s.outer.refusedPreVote(from, m)
+		s.showLeader(from)
 	}
 }
 
-// upToDate reports whether the log of a candidate is at least as up to date as this log (§5.4.1).
-func (c *Core) upToDate(m *message) bool {
-	return m.at > c.log.lastTerm() || m.at == c.log.lastTerm() && m.index >= c.log.last()
+// upToDate is the election restriction (§5.4.1): the log of a candidate must be at least as up to date as this log.
+//
+// Suppose that a and b have committed entry 7, and c lacks it. If b voted for c, then c would lead, and replace entry 7.
+func (l *logState) upToDate(request *message) bool {
+	return request.position().atLeast(l.lastPosition())
 }
 
 // showLeader answers a node that asks for votes because a leader, if there is one, does not reach it. The leader sends
 // a heartbeat. A quiet follower looks for the leader. A node that was removed while it was away disturbs no other node.
 // The leader sends it the list of members.
-func (c *Core) showLeader(to coterie.NodeID) {
+func (s *server) showLeader(to coterie.NodeID) {
 	switch {
-	case c.conf.elects(to):
-		c.noteWork()
-	case c.lead != nil:
-		c.send(to, &message{kind: kindIntroduce, term: c.term, members: c.conf.Membership})
+	case s.conf.elects(to):
+		s.noteWork()
+	case s.lead != nil:
+		s.net.send(to, &message{kind: kindIntroduce, term: s.term, members: s.conf.Membership})
 	}
 }
 
 // handleVoteReply counts one node's answer in the current election.
-func (c *Core) handleVoteReply(from coterie.NodeID, m *message) {
-	switch {
-	case m.pre && m.lost != 0 && c.role == PreCandidate:
-	case m.pre && m.refused:
-		return // It may answer an earlier question, and it promises nothing: the same node can grant the present one.
-	case m.pre && c.role == PreCandidate && m.term == c.term+1:
-	case !m.pre && c.role == Candidate && m.term == c.term:
-	default:
-		return // an answer to an election that is over
+func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
+	if !s.election.awaits(m) {
+		return
 	}
 	if m.lost != 0 {
-		c.election.unsure = append(c.election.unsure, from)
-		c.askUnsure()
+		s.election.noteAbstention(from)
 		return
 	}
-	c.actOnOutcome(c.election.ballots.Add(from, !m.refused))
-	if !m.refused && c.role != Follower && c.role != Leader {
-		c.election.back(from)
-		c.askUnsure()
+	s.countVote(from, !m.refused)
+	campaigns := s.role == PreCandidate || s.role == Candidate
+	if !m.refused && campaigns {
+		s.election.noteBacker(from)
 	}
 }
 
-// actOnOutcome acts on the outcome of an election. A lost election is tried again after the time-out.
-func (c *Core) actOnOutcome(outcome quorum.Outcome) {
+// countVote is the second rule for candidates of figure 2: a majority makes the leader. A lost election is tried again after
+// the time-out.
+func (s *server) countVote(from coterie.NodeID, granted bool) {
+	outcome := s.election.count(from, granted)
 	switch {
 	case outcome == quorum.Lost:
-		c.role = Follower
-		c.trace(TraceBecome, nil, "")
-	case outcome == quorum.Won && c.role == PreCandidate && c.heldBack() == "":
-		c.elect(false)
-	case outcome == quorum.Won && c.role == Candidate:
-		c.becomeLeader()
+		s.setRole(Follower, s.leader)
+		s.trace.catchUp()
+	case outcome == quorum.Won && s.role == PreCandidate && s.outer.mayBootstrap():
+		s.becomeCandidate(false)
+	case outcome == quorum.Won && s.role == Candidate:
+		s.becomeLeader()
 	}
 }
 
-// becomeLeader begins to lead (§5.2, §8): an entry of its own term tells the leader what is committed.
-func (c *Core) becomeLeader() {
-	c.role, c.leader = Leader, c.cfg.ID
-	c.timer.due, c.timer.orphaned, c.follow.expelled = never, false, false
-	c.recv.clear() // a leader has every committed entry already (§5.4.1)
-	c.metrics.Elections++
-	c.lead = newLeadership(c)
-	c.trace(TraceBecome, nil, c.cfg.ID)
-	if c.log.last() == 0 && c.modern() {
-		first := c.conf.clone()
-		first.Identity = uint64(greeting.Draw(&c.rand))
-		c.appendMembers(first)
+// becomeLeader begins to lead (§5.2). Its first entry serves as the first heartbeat of figure 2. The commit of that entry tells
+// the leader which earlier entries are committed (§8).
+func (s *server) becomeLeader() {
+	s.setRole(Leader, s.cfg.ID)
+	s.timer.stop()
+	s.timer.endRace()
+	s.follow.setExpelled(false)
+	s.recv.clear() // a leader has every committed entry already (§5.4.1)
+	s.metrics.Elections++
+	s.lead = s.newLeadership()
+	s.useNewestMembers()
+	s.trace.catchUp()
+	if first := s.outer.firstMembers(); first != nil {
+		s.appendMembers(first)
 		return
 	}
-	c.log.append(consensus.Entry{Term: c.term, Internal: true})
+	s.appendOwn(consensus.Entry{Term: s.term, Internal: true})
 }
 
-// stepDown gives up what only a leader has. Entries that were never sent are taken back; of those that were, only
-// their fate tells.
-func (c *Core) stepDown() {
-	l := c.lead
-	c.lead = nil
-	c.tendSpool()
-	c.cutTail(l.saved, c.notLeader())
-	for _, r := range l.reads {
-		c.refuseRead(r)
-	}
-	c.endTrial(l.change)
-	if l.change.id != 0 {
-		c.finish(l.change.id, coterie.ErrUnknownOutcome)
-	}
-	if l.transfer.id != 0 {
-		// The term is over. Whether the target leads is not known yet. But the call asked only that this node gives up
-		// its leadership.
-		c.finish(l.transfer.id, nil)
-	}
-	for _, name := range l.retired {
-		c.retire(name)
-	}
+// election counts the answers to this node's present campaign. Each pre-vote and each vote begins with an empty count.
+type election struct {
+	*state
+	net   *messenger
+	timer *electionTimer
+
+	ballots    quorum.Tally
+	backers    []coterie.NodeID // the nodes that have voted for this node
+	abstainers []coterie.NodeID // the nodes that have abstained because of a lost disk, see askAbstainers
+	attempts   uint64           // the campaigns since this node last knew a leader
 }
 
-// cutTail removes the entries after an index from the log, and rejects their proposals with err.
-func (c *Core) cutTail(last uint64, err error) {
-	for i := last; i < c.log.last(); i++ {
-		e := c.log.at(i + 1)
-		c.apply.pending -= len(e.Command)
-		if e.ID != 0 {
-			c.reject(e.ID, err)
+func (e *election) countAttempt() uint64 {
+	e.attempts++
+	return e.attempts
+}
+
+func (e *election) resetAttempts() { e.attempts = 0 }
+
+// request returns the RequestVote of the present campaign.
+func (e *election) request() message {
+	m := message{kind: kindVote, term: e.term, lastIndex: e.log.last(), lastTerm: e.log.lastTerm()}
+	if e.role == PreCandidate {
+		m.term++
+		m.pre = true
+	}
+	return m
+}
+
+// poll begins a count, and sends the request to every voter of both sides of the configuration.
+func (e *election) poll(request message) {
+	system := e.conf.System()
+	e.ballots = quorum.NewTally(system, request.term)
+	e.backers = e.backers[:0]
+	e.abstainers = e.abstainers[:0]
+	for _, id := range system.Nodes() {
+		if id != e.cfg.ID {
+			e.net.send(id, &request)
 		}
 	}
-	c.log.truncate(last)
-	c.conf.truncate(last)
-	c.adoptNewest()
+	if e.configCommitted() {
+		return
+	}
+	// The voters that only the committed configuration has elect no node, but askAbstainers needs them as backers.
+	for _, id := range e.committedMembers().Voters() {
+		if id != e.cfg.ID && !slices.Contains(system.Nodes(), id) {
+			e.net.send(id, &request)
+		}
+	}
 }
 
-// handleTimeoutNow is the end of a leadership transfer (thesis §3.10): the leader of this term wants this node to
-// campaign at once.
-func (c *Core) handleTimeoutNow(from coterie.NodeID) {
-	if from == c.leader && c.lead == nil && c.mayLead {
-		c.elect(true)
+// awaits reports whether an answer belongs to the present count.
+//
+// Suppose that b grants a pre-vote to a, and then votes for c. If a took the late pre-vote for a vote, both would lead the term.
+func (e *election) awaits(reply *message) bool {
+	switch {
+	case !reply.pre:
+		return e.role == Candidate && reply.term == e.term
+	case e.role != PreCandidate:
+		return false
+	case reply.lost != 0:
+		return true
 	}
+	// A refusal may answer an earlier request, and it promises nothing: the same node can grant the present request.
+	return !reply.refused && reply.term == e.term+1
+}
+
+func (e *election) count(from coterie.NodeID, granted bool) quorum.Outcome {
+	return e.ballots.Add(from, granted)
 }

@@ -90,11 +90,11 @@ func TestVoteWithoutAMajorityDoesNotDelayTheNextCampaign(t *testing.T) {
 
 func TestRemovedVoterCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
-	b.hear("a", carrying(message{term: 1, index: 1, at: 1, commit: 1, epoch: 2}, entryOf(cluster(b.group(), "a", "c"))))
+	b.hear("a", carrying(message{term: 1, prevIndex: 1, prevTerm: 1, commit: 1, configIndex: 2}, entryOf(cluster(b.admission.ident.group(), "a", "c"))))
 	b.tick(2 * testTimeout)
 	require.Len(t, g.take(kindVote, "c"), 1, "a voter of both configurations is asked once")
 
-	b.hear("a", message{kind: kindAppend, term: 1, index: 2, at: 1, commit: 2, epoch: 2})
+	b.hear("a", message{kind: kindAppend, term: 1, prevIndex: 2, prevTerm: 1, commit: 2, configIndex: 2})
 	b.tick(2 * testTimeout)
 	require.Empty(t, g.take(kindVote, "c"))
 	require.Zero(t, b.Ready().Wake, "it has nothing to wait for")
@@ -142,7 +142,7 @@ func TestPromiseOfALongerTimeoutOutlivesARestart(t *testing.T) {
 	b.crash()
 	g.cut["b"] = false
 	b.tick(5 * testTimeout)
-	b.hear("c", message{kind: kindVote, term: 2, index: 1, at: 1})
+	b.hear("c", message{kind: kindVote, term: 2, lastIndex: 1, lastTerm: 1})
 	require.EqualValues(t, 1, b.Metrics().VotesIgnored)
 }
 
@@ -172,7 +172,7 @@ func TestOrphanGivesWayOnlyOnce(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
 	b.Disconnected(g.now, "a")
 	for range 4 {
-		b.hear("c", message{kind: kindVote, term: 2, pre: true, index: 1, at: 1})
+		b.hear("c", message{kind: kindVote, term: 2, pre: true, lastIndex: 1, lastTerm: 1})
 		b.tick(testTimeout / 2)
 	}
 	require.NotZero(t, b.Metrics().PreCampaigns)
@@ -186,7 +186,7 @@ func TestCampaigningOrphanAsksAWeakerRivalAgain(t *testing.T) {
 	require.Empty(t, g.take(kindVote, "c"), "it does not campaign yet")
 	b.tick(testTimeout / 2)
 	require.Len(t, g.take(kindVote, "c"), 1)
-	b.hear("c", message{kind: kindVote, term: 1, pre: true, index: 1, at: 1})
+	b.hear("c", message{kind: kindVote, term: 1, pre: true, lastIndex: 1, lastTerm: 1})
 	require.Empty(t, g.take(kindVote, "c"), "this rival lacks only the term")
 	b.hear("c", weaker)
 	require.Len(t, g.take(kindVote, "c"), 1)
@@ -197,7 +197,8 @@ func TestDeposedLeaderNamesItsSuccessor(t *testing.T) {
 		g, a, _ := settled(t, 3, nil)
 		a.Read(g.now, 1)
 		m := firstChunk(2, a.Metrics().Members)
-		m.kind, m.body = k, nil
+		m.kind, m.chunk = k, nil
+		m.prevIndex, m.prevTerm = m.snapIndex, m.snapTerm
 		a.hear("b", m)
 		require.Equal(t, []consensus.Rejected{{ID: 1, Err: &coterie.NotLeaderError{Leader: "b"}}}, find[consensus.Rejected](a), k)
 	}

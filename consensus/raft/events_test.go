@@ -31,7 +31,7 @@ func TestEachOutageCountsItsOwnCampaigns(t *testing.T) {
 		for range 5 {
 			b.tick(2 * testTimeout)
 		}
-		b.hear("a", message{kind: kindAppend, term: 1, epoch: 1})
+		b.hear("a", message{kind: kindAppend, term: 1, configIndex: 1})
 	}
 	require.Equal(t, []Leaderless{{Attempts: 5}, {Attempts: 5}}, find[Leaderless](g.nodes["b"]))
 }

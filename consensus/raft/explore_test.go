@@ -43,14 +43,14 @@ func (r reticent) Ready() coterie.Ready {
 	ready := r.Core.Ready()
 	r.rand.Seed(1, 1) // the exploration decides which timer fires first
 	ready.Send = slices.DeleteFunc(ready.Send, func(e coterie.Envelope) bool { return greeting.Is(e.Payload) })
-	due := min(r.timer.due, r.ask.Due)
+	due := min(r.server.timer.due, r.server.ask.Due)
 	switch {
-	case r.beats && r.lead != nil:
-		due = r.lead.beatDue
+	case r.beats && r.server.lead != nil:
+		due = r.server.lead.beatDue
 	case r.beats && r.term > 0:
 		due = never
-	case r.lead != nil:
-		r.lead.beatDue, due = never, never
+	case r.server.lead != nil:
+		r.server.lead.beatDue, due = never, never
 	}
 	if ready.Wake = r.clock.time(due); due == never {
 		ready.Wake = time.Time{}
@@ -60,7 +60,7 @@ func (r reticent) Ready() coterie.Ready {
 
 func look(core coterie.Core, before seen, events []any) seen {
 	c, v := core.(reticent).Core, before
-	if c.lead != nil {
+	if c.server.lead != nil {
 		v.led[c.term] = true
 	}
 	for _, event := range events {
@@ -111,17 +111,17 @@ func voters() explore.Model[seen] {
 			if err != nil {
 				panic(err)
 			}
-			c.ident.legacy = true // or else the record of the identity holds the first vote too
+			c.admission.ident.legacy = true // or else the record of the identity holds the first vote too
 			return reticent{Core: c}
 		},
 		Symmetric: true,
 		Ignore: []string{
-			"gate.Gate", "Core.metrics", "Core.buffers", "election.attempts", "election.backers", "journal.records", "journal.marks",
-			"Core.cfg", "nodeClock.origin", "identity.folder", "leadership.batches", "Core.cut", "presence.heard", "leadership.workAt",
-			"peer.applyPace",
+			"gate.Gate", "env.metrics", "Core.in", "server.kept", "messenger.arena", "election.attempts", "election.backers",
+			"journal.records", "journal.marks", "env.cfg", "nodeClock.origin", "identity.folder", "state.folder", "replicator.batches",
+			"server.schedule", "leadership.schedule", "snapshotSender.schedule", "presence.heard", "leadership.workAt", "peer.applyPace",
 		},
 		Times: []string{
-			"Core.now", "electionTimer.heard", "electionTimer.due", "stamp.at", "leadership.beatDue",
+			"env.now", "electionTimer.heard", "electionTimer.due", "stamp.at", "leadership.beatDue",
 			"Contact.At", "Contact.Until",
 		},
 		Late: func(_, _ coterie.NodeID, payload []byte) bool {
@@ -133,7 +133,7 @@ func voters() explore.Model[seen] {
 	for _, id := range ids {
 		m.Calls = append(m.Calls, explore.Call{Node: id, Name: "propose", Do: func(now time.Time, core coterie.Core) bool {
 			c := core.(reticent)
-			if c.lead == nil {
+			if c.server.lead == nil {
 				return false
 			}
 			c.Propose(now, 1, []byte(c.cfg.ID))

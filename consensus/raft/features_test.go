@@ -32,7 +32,7 @@ func TestNodeOfHigherTermComesBack(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.elect("a")
 	c := g.nodes["c"]
-	c.becomeFollower(c.term+5, "") // it was asked for a vote that went nowhere
+	c.server.becomeFollower(c.term+5, "") // it was asked for a vote that went nowhere
 	c.ready()
 	g.advance(10 * testTimeout)
 	led := 0
@@ -109,7 +109,7 @@ func TestRestartedNodeKeepsItsPromise(t *testing.T) {
 	g.elect("a")
 	b := g.nodes["b"]
 	b.crash()
-	ask := message{kind: kindVote, term: b.term + 1, pre: true, index: 99, at: 99}
+	ask := message{kind: kindVote, term: b.term + 1, pre: true, lastIndex: 99, lastTerm: 99}
 	require.NoError(t, b.Step(g.now, "c", ask.encode(nil)))
 	b.ready()
 	require.True(t, g.mail[0].decode().refused)
@@ -122,8 +122,8 @@ func TestFollowerProtectsItsLeader(t *testing.T) {
 	a := g.elect("a")
 	b := g.nodes["b"]
 	for _, ask := range []message{
-		{kind: kindVote, term: a.term + 1, pre: true, index: 99, at: a.term},
-		{kind: kindVote, term: a.term + 1, index: 99, at: a.term},
+		{kind: kindVote, term: a.term + 1, pre: true, lastIndex: 99, lastTerm: a.term},
+		{kind: kindVote, term: a.term + 1, lastIndex: 99, lastTerm: a.term},
 	} {
 		require.NoError(t, b.Step(g.now, "c", ask.encode(nil)))
 		b.ready()
@@ -134,7 +134,7 @@ func TestFollowerProtectsItsLeader(t *testing.T) {
 		require.Equal(t, a.term, b.term)
 		require.EqualValues(t, "a", b.leader)
 	}
-	ask := message{kind: kindVote, term: a.term + 1, index: 99, at: a.term, forced: true}
+	ask := message{kind: kindVote, term: a.term + 1, lastIndex: 99, lastTerm: a.term, forced: true}
 	require.NoError(t, b.Step(g.now, "c", ask.encode(nil)))
 	require.EqualValues(t, "c", b.vote)
 }
@@ -158,7 +158,7 @@ func TestPromiseOutlivesTheTerm(t *testing.T) {
 	next := a.term + 1
 	step("e", message{kind: kindVoteReply, term: next, pre: true, refused: true})
 	require.Equal(t, next, b.term)
-	ask := message{kind: kindVote, term: next, index: 99, at: next}
+	ask := message{kind: kindVote, term: next, lastIndex: 99, lastTerm: next}
 	require.True(t, step("d", ask).refused)
 	require.Empty(t, b.vote)
 	g.now = g.now.Add(testTimeout)
@@ -253,11 +253,11 @@ func TestStepThatCommitsAllocatesNothing(t *testing.T) {
 	answers := make([][]byte, 0, 300)
 	for i := range 300 {
 		a.propose(uint64(i+1), "x")
-		require.NoError(t, a.Step(g.now, "a", (&message{kind: kindAppendReply, term: a.term, index: a.log.last(), epoch: a.conf.index}).encode(nil)))
+		require.NoError(t, a.Step(g.now, "a", (&message{kind: kindAppendReply, term: a.term, matchIndex: a.log.last(), configIndex: a.conf.index}).encode(nil)))
 		answers = append(answers, (&message{
-			kind: kindAppendReply, term: a.term, index: a.log.last(), round: a.lead.round, epoch: a.conf.index,
-			modern: true, group: a.group(),
-		}).encode(g.nodes["b"].peers.Envelope(nil)))
+			kind: kindAppendReply, term: a.term, matchIndex: a.log.last(), round: a.server.lead.peers.round, configIndex: a.conf.index,
+			modern: true, group: a.admission.ident.group(),
+		}).encode(g.nodes["b"].admission.peers.Envelope(nil)))
 	}
 	before, n := a.committed, 0
 	allocs := testing.AllocsPerRun(200, func() {
@@ -290,7 +290,7 @@ func TestUnappliedIsBounded(t *testing.T) {
 	m := &member{Core: core, g: g}
 	g.nodes["a"], g.ids = m, []coterie.NodeID{"a"}
 	core.Tick(g.now)
-	core.elect(false)
+	core.server.becomeCandidate(false)
 	emitted := 0
 	run := func() {
 		for range 5 {
@@ -342,13 +342,13 @@ func TestQuietGroupSleepsAndWakes(t *testing.T) {
 	g.heartbeat("a")
 	require.Equal(t, []string{"x", "y"}, b.applied)
 	g.advance(5 * testTimeout)
-	require.True(t, b.timer.quiet)
+	require.True(t, b.server.timer.quiet)
 	b.Read(g.now, 3)
 	b.ready()
 	g.deliver()
 	require.Len(t, find[consensus.ReadAt](b), 1)
 	g.advance(5 * testTimeout)
-	require.True(t, b.timer.quiet)
+	require.True(t, b.server.timer.quiet)
 	g.cut["a"] = true
 	b.Liveness(g.now, "a", coterie.Dead)
 	b.ready()
@@ -364,7 +364,7 @@ func TestPriorityDecidesWhoLeads(t *testing.T) {
 	a.ready()
 	g.advance(2 * testTimeout)
 	require.Equal(t, Leader, g.nodes["c"].role)
-	require.GreaterOrEqual(t, g.nodes["a"].timer.timeout, testTimeout*3/2)
+	require.GreaterOrEqual(t, g.nodes["a"].server.timer.timeout, testTimeout*3/2)
 }
 
 // TestUnsafeRecoverWithoutMajority: two of three are gone for good; the third goes on alone, and the ones that come

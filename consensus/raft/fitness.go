@@ -1,41 +1,35 @@
 package raft
 
-import "github.com/coterie-go/coterie"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/coterie-go/coterie"
+)
 
 // fit reports whether a peer has answered lately, has the log, and has applied it. This one test decides on promotion, on
 // handover, on preferred leaders, and on whether the cluster could work after a change of members.
-func (c *Core) fit(p *peer) bool {
-	return c.caughtUp(p) && !p.presence.closed && c.now-p.applyPace.metAt <= 2*c.cfg.ElectionTimeout
+func (t *tracker) fit(p *peer) bool {
+	return t.caughtUp(p) && !p.presence.closed && t.now-p.applyPace.metAt <= 2*t.cfg.ElectionTimeout
 }
 
 // caughtUp reports whether a peer has all entries that were committed one round trip ago. Under a steady load it never has
 // those that are committed now.
-func (c *Core) caughtUp(p *peer) bool {
-	return p.mode == replicating && p.disk.lost == 0 && p.presence.silence(c.now) <= c.cfg.ElectionTimeout &&
-		(p.logPace.current || p.match >= c.committed)
+func (t *tracker) caughtUp(p *peer) bool {
+	answers := p.mode == replicating && p.presence.silence(t.now) <= t.cfg.ElectionTimeout
+	hasLog := p.logPace.current || p.match >= t.committed
+	return answers && hasLog && p.disk.counts()
 }
 
 // measure takes from an answer how far the log and the state machine of a peer are.
-func (c *Core) measure(p *peer, m *message) {
-	p.logPace.note(p.match, m.round, c.committed, c.lead.round+1)
-	applied := m.index // a witness applies nothing, and a node of release 1 or 2 does not report it
-	if m.hint > 0 {
-		applied = m.hint - 1
+func (t *tracker) measure(p *peer, m *message) {
+	p.logPace.note(p.match, m.round, t.committed, t.round+1)
+	applied := m.matchIndex // a witness applies nothing, and a node of release 1 or 2 does not report it
+	if m.hasApplied {
+		applied = m.applied
 	}
-	p.loading = m.hint == 1
-	p.applyPace.note(c.now, applied, c.apply.applied)
-}
-
-// reportApplied returns the hint of an answer that accepts an append: one more than the index that the state machine has
-// reached. Nodes of releases 1 and 2 send 0 there, and ignore it.
-func (c *Core) reportApplied() uint64 {
-	switch {
-	case c.witness:
-		return 0
-	case c.apply.loading:
-		return 1
-	}
-	return c.apply.applied + 1
+	p.applyPace.note(t.now, applied, t.apply.applied)
 }
 
 // logPace compares the log of a peer with the leader's commit index of one round trip before.
@@ -74,11 +68,13 @@ func (p *applyPace) note(now instant, peer, leader uint64) {
 
 // furthest returns the other fit voter with the longest log, "" if there is none. Among equal logs the newest answer
 // decides.
-func (c *Core) furthest() coterie.NodeID {
+func (t *tracker) furthest() coterie.NodeID {
 	var best *peer
-	for _, p := range c.lead.peers {
-		if p != c.lead.self && p.eligible() && c.fit(p) &&
-			(best == nil || p.match > best.match || p.match == best.match && p.presence.heard > best.presence.heard) {
+	for _, p := range t.all {
+		if p == t.self || !p.eligible() || !t.fit(p) {
+			continue
+		}
+		if best == nil || cmp.Or(cmp.Compare(p.match, best.match), cmp.Compare(p.presence.heard, best.presence.heard)) > 0 {
 			best = p
 		}
 	}
@@ -89,4 +85,25 @@ func (c *Core) furthest() coterie.NodeID {
 }
 
 // eligible reports whether a peer could be the next leader: a voter of the newest configuration.
-func (p *peer) eligible() bool { return p.seat.voter && !p.seat.witness && p.disk.lost == 0 }
+func (p *peer) eligible() bool { return p.seat.voter && !p.seat.witness && p.disk.counts() }
+
+// feasible returns an error unless a majority of the next voters is fit. The voters in except do not count.
+//
+// Suppose that c of a, b and c is down, and the leader a removes b. The change applies at once, and needs c for its commit.
+// The leader could neither commit it nor take it back.
+func (t *tracker) feasible(next Membership, except ...coterie.NodeID) error {
+	voters := next.Voters()
+	var down []coterie.NodeID
+	for _, id := range voters {
+		p := t.find(id)
+		up := p != nil && !p.seat.leaving && t.fit(p) && p.presence.atNewAddress() && !slices.Contains(except, id)
+		if !up && id != t.cfg.ID {
+			down = append(down, id)
+		}
+	}
+	if 2*len(down) >= len(voters) {
+		return fmt.Errorf("%w: %v do not answer, are not up to date or are new witnesses, of the voters %v that the change would leave",
+			coterie.ErrNoQuorum, down, voters)
+	}
+	return nil
+}

@@ -1,192 +1,216 @@
 package raft
 
-import (
-	"fmt"
-	"time"
+import "github.com/coterie-go/coterie"
 
-	"github.com/coterie-go/coterie"
-)
-
-// followership is a node's volatile state towards its leader. Within a term epoch only grows, unless the cluster changes.
-type followership struct {
-	epoch    uint64 // the index of the newest configuration that the leader of this term has named in a message
-	expelled bool   // a leader has said that this node is no member, and no append has come since
-	ack      reply
-	early    earlyAppends
+// handleAppend is the receiver of AppendEntries, with the five steps of figure 2. compareTerms has done step 1: the term is this
+// node's. The entries of the message stand behind the end of the log.
+func (s *server) handleAppend(from coterie.NodeID, m *message, payload []byte) {
+	f := &s.follow
+	if m.count > manyEntries {
+		defer m.releaseEntries(&s.log)
+	}
+	s.acceptLeader(from, m.quiet)
+	s.timer.setLeaseless(m.leaseless)
+	s.recv.resume()
+	f.setExpelled(false)
+	if m.count == 0 {
+		s.schedule.heartbeat()
+	}
+	if f.predatesConfig(m) {
+		return
+	}
+	f.noteConfig(m.configIndex)
+	f.ack.begin(from, s.term, m.round, m.configIndex)
+	if f.matchesPrevious(m) {
+		last := s.storeEntries(m, payload)
+		// Step 5. The commit index stops at the last entry of the message. Behind it the log may have entries of a deposed
+		// leader, which would be applied in the place of the committed ones.
+		s.commitTo(min(m.commit, last))
+		f.ack.accept(max(last, s.committed))
+	} else {
+		// Step 2.
+		f.ack.refuse(position{m.prevIndex, m.prevTerm})
+	}
+	s.outer.followed(m.group, m.commit >= m.configIndex)
 }
 
-// late notes the epoch of an append, and reports whether this node has heard of a newer one. The append counts as lost then:
-// this node may have been a witness, which gets entries without their commands, and hold data now.
-func (f *followership) late(epoch uint64) bool {
-	if epoch < f.epoch {
+// acceptLeader applies two rules of figure 2 to a message of this term's leader. A candidate becomes a follower, and the wait
+// for the next election begins again.
+func (s *server) acceptLeader(from coterie.NodeID, quiet bool) {
+	if s.role != Follower || s.leader != from {
+		s.becomeFollower(s.term, from)
+	}
+	s.timer.heardLeader(quiet)
+}
+
+// storeEntries is steps 3 and 4 of AppendEntries. It returns the last entry of the message that the log has now.
+// The bytes of the message are the record.
+func (s *server) storeEntries(m *message, payload []byte) (last uint64) {
+	last = m.prevIndex + uint64(m.count)
+	first := s.follow.firstNew(m)
+	switch {
+	case first > last:
+		return last
+	case first <= s.log.last():
+		// Step 3: delete the conflicting entry, and all entries behind it.
+		s.metrics.Truncated += s.log.last() - first + 1
+		s.truncate(first-1, coterie.ErrUnknownOutcome)
+		s.useNewestMembers()
+	case s.follow.applyLags(len(m.body)):
+		return first - 1 // the leader sends the rest again
+	}
+	// Step 4: append the new entries.
+	s.appendReceived(m.entries[first-m.prevIndex-1:])
+	for index := first; index <= last; index++ {
+		if isConfiguration(s.log.at(index)) {
+			s.noteConfiguration(index)
+			s.useNewestMembers()
+		}
+	}
+	s.saveEntries(payload, last)
+	return last
+}
+
+// follower is a node's volatile state towards its leader. Within a term leaderConfig only grows, unless the cluster changes.
+type follower struct {
+	*state
+	net *messenger
+
+	leaderConfig uint64 // the index of the newest configuration that the leader of this term has named in a message
+	expelled     bool   // a leader has said that this node is no member, and no append has come since
+	ack          reply
+}
+
+func (f *follower) forgetLeader()             { f.leaderConfig = 0 }
+func (f *follower) noteConfig(index uint64)   { f.leaderConfig = max(f.leaderConfig, index) }
+func (f *follower) setExpelled(expelled bool) { f.expelled = expelled }
+
+// predatesConfig reports whether the leader has named a newer configuration since it sent an append. The append counts as lost then.
+//
+// Suppose that the witness w is removed, wiped, and added as a voter. A late append for the witness has entries without their
+// commands. If w took them, its state would lack those writes.
+func (f *follower) predatesConfig(m *message) bool { return m.configIndex < f.leaderConfig }
+
+// lacksConfig reports whether the leader has a newer configuration than this log.
+func (f *follower) lacksConfig() bool { return f.conf.index < f.leaderConfig }
+
+// removed reports whether this node knows that it is no member any more.
+func (f *follower) removed() bool {
+	if f.expelled {
 		return true
 	}
-	f.epoch = epoch
-	return false
+	if f.role == Leader || f.conf.index == 0 || len(f.conf.Members) == 0 {
+		return false
+	}
+	final := f.configCommitted() && !f.conf.Joint() && !f.lacksConfig()
+	return final && !f.conf.has(f.cfg.ID)
 }
 
-// reply is the answer to the leader that a batch of appends comes to: one message, however many there were.
-type reply struct {
-	due     bool
-	to      coterie.NodeID
-	term    uint64
-	match   uint64
-	refused bool   // unless a later append was taken
-	index   uint64 // the index of the entry that the log lacks or contradicts
-	at      uint64 // its term at the leader
-	round   uint64
-	epoch   uint64
-}
-
-// begin makes an answer to a message due, and notes the round and the epoch to echo. A reply is about one term and leader.
-func (r *reply) begin(to coterie.NodeID, term uint64, m *message) {
-	if !r.due || r.term != term {
-		*r = reply{due: true, to: to, term: term}
+// matchesPrevious is the consistency check of §5.3: the log must have the entry before the entries of the message.
+//
+// Suppose that b has entry 7 of a deposed leader. If b took entry 8 of the new leader, it would commit its own entry 7 with it.
+func (f *follower) matchesPrevious(m *message) bool {
+	if m.prevIndex > f.committed {
+		return f.log.matches(m.prevIndex, m.prevTerm)
 	}
-	r.round, r.epoch = max(r.round, m.round), max(r.epoch, m.epoch)
-}
-
-// accept notes that the log agrees with the leader's log through an index.
-func (r *reply) accept(match uint64) { r.match = max(r.match, match) }
-
-// refuse notes an entry of the leader that the log lacks or contradicts. The reply names the earliest such entry.
-func (r *reply) refuse(index, term uint64) {
-	if !r.refused || index < r.index {
-		r.refused, r.index, r.at = true, index, term
-	}
-}
-
-// handleAppend is the receiver's side of AppendEntries (figure 2). The term is this node's; the message has been
-// decoded, its entries behind the end of the log.
-func (c *Core) handleAppend(from coterie.NodeID, m *message, payload []byte) {
-	if c.role != Follower || c.leader != from {
-		c.becomeFollower(c.term, from)
-	}
-	c.timer.heardLeader(c.now, m.quiet)
-	c.timer.leaderFree = m.free
-	c.resumeIntake()
-	c.follow.expelled = false
-	if m.count == 0 {
-		c.snapshotIfIdle()
-	}
-	if c.follow.late(m.epoch) {
-		return
-	}
-	c.follow.ack.begin(from, c.term, m)
-	defer c.followIdentity(m)
-	if m.index > c.log.last() || !c.precedes(m) {
-		c.follow.ack.refuse(m.index, m.at)
-		return
-	}
-	last := m.index + uint64(m.count)
-	switch fresh := c.firstNew(m); {
-	case fresh > last:
-	case fresh > c.log.last() && c.applyLags(len(m.body)):
-		last = fresh - 1 // the leader sends the rest again
-	default:
-		c.storeEntries(m, fresh, payload)
-	}
-	c.commitTo(min(m.commit, last))
-	c.follow.ack.accept(max(last, c.committed))
-}
-
-// precedes reports whether the log agrees with the entry before the message's. Committed entries agree with every
-// leader's entries (Leader Completeness), and all entries before the log are committed.
-func (c *Core) precedes(m *message) bool {
-	if m.index > c.committed {
-		return c.log.matches(m.index, m.at)
-	}
-	c.requireSame(m.index, m.at)
+	// Committed entries agree with every leader's entries (Leader Completeness), also if a snapshot has replaced them.
+	f.requireSame(m.prevIndex, m.prevTerm)
 	return true
 }
 
-// firstNew returns the index of the message's first entry that the log lacks or contradicts; the next after the
-// message if there is none.
-func (c *Core) firstNew(m *message) uint64 {
+// firstNew returns the index of the message's first entry that the log lacks or contradicts; the index after the
+// message if there is none. Only a contradiction may shorten the log.
+//
+// Suppose that b acknowledges entries 7 and 8, and the leader commits them. Then a late append brings only entry 7. If b cut its
+// log there, entry 8 would lose its majority.
+func (f *follower) firstNew(m *message) uint64 {
 	for i := range m.entries {
-		index := m.index + 1 + uint64(i)
-		if index <= c.committed {
-			c.requireSame(index, m.entries[i].Term)
-			continue
-		}
-		if !c.log.matches(index, m.entries[i].Term) {
+		index := m.prevIndex + 1 + uint64(i)
+		if index <= f.committed {
+			f.requireSame(index, m.entries[i].Term)
+		} else if !f.log.matches(index, m.entries[i].Term) {
 			return index
 		}
 	}
-	return m.index + uint64(m.count) + 1
+	return m.prevIndex + uint64(m.count) + 1
 }
 
-// storeEntries makes the message's entries from an index on the end of the log. Its bytes are the record.
-func (c *Core) storeEntries(m *message, fresh uint64, payload []byte) {
-	if fresh <= c.log.last() {
-		c.metrics.Truncated += c.log.last() - fresh + 1
-		c.cutTail(fresh-1, coterie.ErrUnknownOutcome)
+// applyLags reports whether the state machine is so far behind that a follower takes no more entries. Those that are not
+// committed do not count alone: a new leader may need more of them to commit anything.
+func (f *follower) applyLags(bytes int) bool {
+	return f.apply.emitted < f.committed && f.apply.pending+bytes > f.cfg.MaxPendingBytes
+}
+
+// sendReply answers the leader at the end of a batch, so the answer leaves after the sync. loss is questions.diskLoss.
+func (f *follower) sendReply(loss uint64) {
+	a := &f.ack
+	a.end()
+	if a.term != f.term {
+		return // A later leader may have replaced the entries within this batch. The former leader must not count them.
 	}
-	entries := m.entries[fresh-m.index-1:]
-	copy(c.log.room(len(entries)), entries)
-	c.log.extend(len(entries))
-	for i := range entries {
-		e := c.log.at(fresh + uint64(i))
-		c.apply.pending += len(e.Command)
-		if e.Internal && len(e.Command) > 0 {
-			c.adopt(fresh + uint64(i))
+	m := message{kind: kindAppendReply, term: a.term, round: a.round, configIndex: a.configIndex, lost: loss}
+	switch {
+	case a.refuses():
+		m.refused = true
+		m.refusedIndex = a.missing.index
+		m.agreeIndex, m.agreeTerm = f.mayAgree(a.missing.index, a.missing.term)
+	case f.withholdsAcks():
+		return
+	default:
+		m.matchIndex = a.match
+		m.hasApplied = !f.witness
+		if m.hasApplied && !f.apply.loading {
+			m.applied = f.apply.applied
 		}
 	}
-	c.save(payload, c.log.last())
-}
-
-// Resume implements [consensus.Resumer].
-func (c *Core) Resume(now time.Time, index uint64) {
-	c.enter(now)
-	defer c.checkInvariants()
-	if index <= c.log.last() {
-		c.commitTo(index)
-	}
-}
-
-// commitTo learns that the log is decided through an index that it holds.
-func (c *Core) commitTo(index uint64) {
-	if index <= c.committed {
-		return
-	}
-	if index > c.log.last() {
-		panic(fmt.Sprintf("raft: told of commit %d, the log ends at %d", index, c.log.last()))
-	}
-	c.committed = index
-	c.trace(TraceCommit, nil, "")
-	c.afterCommit()
-}
-
-// flushReply answers the leader at the end of a batch, when all that was taken is being saved.
-func (c *Core) flushReply() {
-	a := &c.follow.ack
-	if !a.due {
-		return
-	}
-	a.due = false
-	refused := a.refused && a.index > a.match
-	if a.term != c.term || c.withholdsAcks() && !refused {
-		return
-	}
-	m := message{kind: kindAppendReply, term: a.term, index: a.match, round: a.round, epoch: a.epoch, lost: c.ident.folder.lost}
-	m.hint = c.reportApplied()
-	if refused {
-		m.refused, m.index = true, a.index
-		m.hint, m.at = c.mayAgree(a.index, a.at)
-	}
-	c.send(a.to, &m)
+	f.net.send(a.to, &m)
 }
 
 // mayAgree returns the last entry, up to an index, that can agree with the log of a leader whose entry there has the given
 // term, and that entry's term. The terms of a log never decrease, so that no entry of a newer term can. The leader skips its
 // own entries by the same rule. So each answer bypasses at least one term (§5.3).
-func (c *Core) mayAgree(index, leaderTerm uint64) (agree, term uint64) {
-	agree = min(index, c.log.last())
+func (f *follower) mayAgree(index, leaderTerm uint64) (agree, term uint64) {
+	agree = min(index, f.log.last())
 	for {
-		term, _ = c.log.term(agree)
-		if term <= leaderTerm || agree <= max(c.committed, c.log.start) {
+		term, _ = f.log.term(agree)
+		if term <= leaderTerm || agree <= max(f.committed, f.log.start) {
 			return agree, term
 		}
 		agree--
 	}
 }
+
+// reply is the answer to the leader that a batch of appends comes to: one message, however many there were.
+type reply struct {
+	due         bool
+	to          coterie.NodeID
+	term        uint64
+	match       uint64
+	missing     position // the earliest entry of the leader that the log lacked or contradicted; index 0 for none
+	round       uint64
+	configIndex uint64
+}
+
+// begin makes an answer due, and notes the round and the configuration to echo. A reply is about one term and leader.
+func (r *reply) begin(to coterie.NodeID, term, round, configIndex uint64) {
+	if !r.due || r.term != term {
+		*r = reply{due: true, to: to, term: term}
+	}
+	r.round = max(r.round, round)
+	r.configIndex = max(r.configIndex, configIndex)
+}
+
+func (r *reply) end() { r.due = false }
+
+// accept notes that the log agrees with the leader's log through an index.
+func (r *reply) accept(match uint64) { r.match = max(r.match, match) }
+
+// refuse notes an entry of the leader that the log lacks or contradicts. The reply names the earliest such entry.
+func (r *reply) refuse(entry position) {
+	if r.missing.index == 0 || entry.index < r.missing.index {
+		r.missing = entry
+	}
+}
+
+// refuses reports whether an entry is still missing. A later append of the batch may have brought it.
+func (r *reply) refuses() bool { return r.missing.index > r.match }

@@ -12,20 +12,20 @@ import (
 func TestRefusalNamesTheEarliestGapOfABatch(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
 	for _, index := range []uint64{7, 5, 9} {
-		m := message{kind: kindAppend, term: 1, index: index, at: 1, epoch: 1}
+		m := message{kind: kindAppend, term: 1, prevIndex: index, prevTerm: 1, configIndex: 1}
 		require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
 	}
 	b.ready()
-	require.EqualValues(t, 5, g.take(kindAppendReply, "a")[0].index)
+	require.EqualValues(t, 5, g.take(kindAppendReply, "a")[0].refusedIndex)
 }
 
 func TestPendingBytesFollowARestartAndATruncation(t *testing.T) {
 	_, _, b := settled(t, 3, nil)
 	b.snapshot()
-	b.hear("a", carrying(message{term: 1, index: 1, at: 1, epoch: 1}, consensus.Entry{Term: 1, Command: []byte("long")}))
+	b.hear("a", carrying(message{term: 1, prevIndex: 1, prevTerm: 1, configIndex: 1}, consensus.Entry{Term: 1, Command: []byte("long")}))
 	b.crash()
 	require.Equal(t, 4, b.Metrics().PendingBytes)
-	b.hear("c", carrying(message{term: 2, index: 1, at: 1, epoch: 1}, consensus.Entry{Term: 2, Command: []byte("x")}))
+	b.hear("c", carrying(message{term: 2, prevIndex: 1, prevTerm: 1, configIndex: 1}, consensus.Entry{Term: 2, Command: []byte("x")}))
 	require.Equal(t, 1, b.Metrics().PendingBytes)
 }
 
@@ -42,8 +42,8 @@ func TestSlowFollowerStillReplacesAConflict(t *testing.T) {
 	_, _, b := settled(t, 3, func(c *Config) { c.MaxUnapplied, c.MaxPendingBytes = 1, 1 })
 	b.lazy = true
 	old := consensus.Entry{Term: 1, Command: []byte("old")}
-	b.hear("a", carrying(message{term: 1, index: 1, at: 1, commit: 3, epoch: 1}, old, old, old))
-	b.hear("c", carrying(message{term: 2, index: 3, at: 1, commit: 3, epoch: 1}, consensus.Entry{Term: 2, Command: []byte("new")}))
+	b.hear("a", carrying(message{term: 1, prevIndex: 1, prevTerm: 1, commit: 3, configIndex: 1}, old, old, old))
+	b.hear("c", carrying(message{term: 2, prevIndex: 3, prevTerm: 1, commit: 3, configIndex: 1}, consensus.Entry{Term: 2, Command: []byte("new")}))
 	require.Equal(t, []uint64{1, 1, 1, 2}, logTerms(b.Core))
 }
 
@@ -54,13 +54,13 @@ func TestFollowerIsRemovedOnlyWhileItsLeaderSaysSo(t *testing.T) {
 		rejected := find[consensus.Rejected](b)
 		return rejected[len(rejected)-1].Err
 	}
-	others := cluster(b.group(), "a", "c")
-	b.hear("c", message{kind: kindAppend, term: 2, epoch: 1})
+	others := cluster(b.admission.ident.group(), "a", "c")
+	b.hear("c", message{kind: kindAppend, term: 2, configIndex: 1})
 	b.hear("a", message{kind: kindIntroduce, term: 1, members: others})
 	require.ErrorIs(t, refusal(), coterie.ErrNotLeader, "a is deposed")
 	b.hear("c", message{kind: kindIntroduce, term: 2, members: others})
 	require.ErrorIs(t, refusal(), ErrRemoved)
-	b.hear("c", message{kind: kindAppend, term: 2, epoch: 1})
+	b.hear("c", message{kind: kindAppend, term: 2, configIndex: 1})
 	require.ErrorIs(t, refusal(), coterie.ErrNotLeader)
 }
 
@@ -74,7 +74,7 @@ func TestFollowerAsksOnlyItsLeaderAndOnlyForWaitingReads(t *testing.T) {
 		for _, x := range *caught {
 			if x.kind() == kindRead {
 				require.EqualValues(t, "a", x.to)
-				require.NotZero(t, x.decode().round)
+				require.NotZero(t, x.decode().question)
 			}
 		}
 	}
@@ -83,9 +83,9 @@ func TestFollowerAsksOnlyItsLeaderAndOnlyForWaitingReads(t *testing.T) {
 // An append from before the leader's newest configuration may lack its commands.
 func TestLateAppendIsDropped(t *testing.T) {
 	const identity = 7
-	heartbeat := message{kind: kindAppend, modern: true, group: identity, term: 1, epoch: 5}
+	heartbeat := message{kind: kindAppend, modern: true, group: identity, term: 1, configIndex: 5}
 	snapshot := firstChunk(1, cluster(identity, "a", "b", "c"))
-	snapshot.modern, snapshot.group, snapshot.epoch = true, identity, 5
+	snapshot.modern, snapshot.group, snapshot.configIndex = true, identity, 5
 	for name, tc := range map[string]struct {
 		commit uint64 // the first entry gives the identity if it is committed
 		news   message
@@ -99,12 +99,12 @@ func TestLateAppendIsDropped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g := newGroup(t, 3, nil)
 			b := g.nodes["b"]
-			first := message{modern: true, group: identity, term: 1, commit: tc.commit, epoch: 1}
+			first := message{modern: true, group: identity, term: 1, commit: tc.commit, configIndex: 1}
 			b.hear("a", carrying(first, entryOf(snapshot.members)))
 			b.hear("a", tc.news)
 			tc.other.modern = true
 			b.hear("c", tc.other)
-			first.index, first.at = 1, 1
+			first.prevIndex, first.prevTerm = 1, 1
 			b.hear("a", carrying(first, consensus.Entry{Term: 1}))
 			require.EqualValues(t, 1, b.Metrics().LastIndex)
 		})
@@ -114,8 +114,8 @@ func TestLateAppendIsDropped(t *testing.T) {
 func TestNewNodeAnswersTheLeaderOfAnotherClusterInTheSameTerm(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	b := g.nodes["b"]
-	b.hear("a", message{kind: kindAppend, modern: true, group: 7, term: 1, epoch: 5})
-	b.hear("c", message{kind: kindAppend, modern: true, group: 8, term: 1, epoch: 1})
+	b.hear("a", message{kind: kindAppend, modern: true, group: 7, term: 1, configIndex: 5})
+	b.hear("c", message{kind: kindAppend, modern: true, group: 8, term: 1, configIndex: 1})
 	require.Len(t, g.take(kindAppendReply, "c"), 1)
 }
 
@@ -123,7 +123,7 @@ func TestNewNodeAnswersTheLeaderOfAnotherClusterInTheSameTerm(t *testing.T) {
 func mending(t *testing.T) (g *group, b *member, whole message) {
 	t.Helper()
 	g, _, b = settled(t, 3, nil)
-	caught := g.intercept(ofKind(kindWhole))
+	caught := g.intercept(ofKind(kindDiskRestored))
 	b.wipe()
 	b.crash()
 	g.advance(testTimeout)
@@ -135,20 +135,20 @@ func TestLossEndsOnlyByTheLeadersProofOfIt(t *testing.T) {
 	g, b, whole := mending(t)
 	otherLoss, laterEntry := whole, whole
 	otherLoss.lost++
-	laterEntry.index++
+	laterEntry.proofIndex++
 	b.hear("c", whole)
 	b.hear("a", otherLoss)
 	b.hear("a", laterEntry)
 	require.True(t, b.Metrics().DiskLost)
 	b.hear("a", whole)
 	require.False(t, b.Metrics().DiskLost)
-	b.hear("c", message{kind: kindVote, term: 1, forced: true, index: 9, at: 1})
+	b.hear("c", message{kind: kindVote, term: 1, forced: true, lastIndex: 9, lastTerm: 1})
 	require.True(t, g.take(kindVoteReply, "c")[0].refused, "it may have voted in this term")
 }
 
 func TestAbstentionTellsALateCandidateTheTerm(t *testing.T) {
 	g, b, _ := mending(t)
-	b.hear("c", message{kind: kindVote, term: 1, pre: true, index: 9, at: 1})
+	b.hear("c", message{kind: kindVote, term: 1, pre: true, lastIndex: 9, lastTerm: 1})
 	require.EqualValues(t, 1, g.take(kindVoteReply, "c")[0].term)
 }
 
@@ -161,7 +161,7 @@ func TestHeartbeatWritesNothingToAMendingDisk(t *testing.T) {
 
 func TestLeaderSearchesTheLogOfALostDiskAgain(t *testing.T) {
 	_, a, _ := settled(t, 3, nil)
-	a.hear("b", message{kind: kindAppendReply, term: 1, epoch: 1, lost: 7})
+	a.hear("b", message{kind: kindAppendReply, term: 1, configIndex: 1, lost: 7})
 	require.Equal(t, PeerMetrics{ID: "b", Mode: "probe", Next: 2}, a.progress("b"))
 }
 
@@ -170,13 +170,13 @@ func TestDiskIsLostOnlyIfItLacksAnEntryThatTheLeaderClaims(t *testing.T) {
 	a.write("x")
 	g.heartbeat("a")
 	b.snapshot()
-	b.hear("a", message{kind: kindClaim, term: 1, index: 1, at: 1})
-	b.hear("c", message{kind: kindClaim, term: 1, index: 3, at: 1})
+	b.hear("a", message{kind: kindVerifyMatch, term: 1, matchIndex: 1, matchTerm: 1})
+	b.hear("c", message{kind: kindVerifyMatch, term: 1, matchIndex: 3, matchTerm: 1})
 	require.False(t, b.Metrics().DiskLost)
-	before, _ := a.peers.Find("b")
-	b.hear("a", message{kind: kindClaim, term: 1, index: 3, at: 1})
+	before, _ := a.admission.peers.Find("b")
+	b.hear("a", message{kind: kindVerifyMatch, term: 1, matchIndex: 3, matchTerm: 1})
 	require.True(t, b.Metrics().DiskLost)
 	g.greet()
-	after, _ := a.peers.Find("b")
+	after, _ := a.admission.peers.Find("b")
 	require.NotEqual(t, before.Disk, after.Disk, "it greets as another disk")
 }

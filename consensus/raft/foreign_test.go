@@ -7,74 +7,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
-// foreignPrefix begins the ids of the nodes of another cluster, and their commands.
-const foreignPrefix = "x/"
-
-// foreignNode is a node of another cluster, and its application.
-type foreignNode struct {
-	s    *simCluster
-	id   coterie.NodeID
-	core *Core
-	next uint64
-}
-
-// Event applies entries and checks that they are the cluster's own.
-func (n *foreignNode) Event(_ time.Time, event any) {
-	e, ok := event.(consensus.Committed)
-	if !ok {
-		return
-	}
-	for _, entry := range e.Entries {
-		if !entry.Internal && string(entry.Command) != foreignPrefix {
-			n.s.Broken("%s applies %q of another cluster", n.id, entry.Command)
-		}
-	}
-	last := e.Index + uint64(len(e.Entries)) - 1
-	_ = n.s.Do(n.id, func(now time.Time, core coterie.Core) { core.(*Core).Applied(now, last) })
-}
-
 // addForeigners starts a second cluster, whose nodes have the same names and write all the time.
 func (s *simCluster) addForeigners() {
-	for _, name := range s.IDs {
-		id := foreignPrefix + name
-		s.foreign = append(s.foreign, id)
-		err := s.Add(id, sim.Node{Name: name, New: func(incarnation uint64) (coterie.Core, sim.App) {
-			cfg := s.cfg
-			cfg.ID, cfg.Seed = name, s.o.Seed*31+incarnation*17+xxhash.Sum64String(string(id))
-			core, err := NewCore(cfg)
-			if err != nil {
-				panic(err)
-			}
-			return core, &foreignNode{s: s, id: id, core: core}
-		}})
-		if err != nil {
-			panic(err)
-		}
-	}
-	s.Every(20*time.Millisecond, func() {
-		for _, id := range s.foreign {
-			n, up := s.App(id).(*foreignNode)
-			if !up {
-				continue
-			}
-			_ = s.Do(id, func(now time.Time, core coterie.Core) {
-				if c := core.(*Core); c.lead != nil {
-					n.next++
-					c.Propose(now, n.next, []byte(foreignPrefix))
-				}
-			})
-		}
-	})
+	s.foreign = swarmtest.AddForeigners(s.Cluster, func(name coterie.NodeID, seed uint64) (*Core, error) {
+		cfg := s.cfg
+		cfg.ID = name
+		cfg.Seed = seed
+		return NewCore(cfg)
+	}, func(c *Core) bool { return c.server.lead != nil })
 }
 
 // TestSwarmOfOperatorsMistakes adds to all other faults a disk that is wiped, full disks, far links, and wrong addresses behind
@@ -122,11 +70,11 @@ func TestSwarmOfOldCopies(t *testing.T) {
 			behind := func(n *simNode) bool { return n.index <= since }
 			s.Every(300*time.Millisecond, func() {
 				id := s.AnyID()
-				copies[id], starts[id] = s.CopyDisk(id), s.nodes[id].core.ident.folder.Starts
+				copies[id], starts[id] = s.CopyDisk(id), s.nodes[id].core.admission.ident.folder.Starts
 			})
 			s.Every(2*time.Second, func() {
 				id := s.AnyID()
-				if c := s.nodes[id].core; c.lead != nil && c.ident.folder.Starts == starts[id] {
+				if c := s.nodes[id].core; c.server.lead != nil && c.admission.ident.folder.Starts == starts[id] {
 					return // only a leader recognises a copy from the node's last start
 				}
 				if _, ok := copies[id]; !ok || !s.formed() || slices.ContainsFunc(s.order, behind) {
@@ -192,7 +140,7 @@ func TestSwarmOfStaleFolders(t *testing.T) {
 
 // remembers reports whether the journals of all other nodes name the present incarnation of a node.
 func (s *simCluster) remembers(id coterie.NodeID) bool {
-	starts := s.nodes[id].core.ident.folder.Incarnations
+	starts := s.nodes[id].core.admission.ident.folder.Incarnations
 	names := func(record []byte) bool {
 		return record[0] == formatGated && bytes.Contains(record, wire.AppendUint64(nil, uint64(starts[0])))
 	}

@@ -52,7 +52,7 @@ func TestFoundersWaitForAForeignVoter(t *testing.T) {
 	g.advance(30 * testTimeout)
 	for _, m := range []*member{b, c} {
 		require.Zero(t, m.term)
-		require.False(t, m.outside())
+		require.False(t, m.server.follow.removed())
 	}
 	g.cut["a"] = true
 	g.advance(6 * testTimeout)
@@ -96,7 +96,7 @@ func TestJoiningNodesWaitForFound(t *testing.T) {
 		g.advance(testTimeout)
 		for id, m := range g.nodes {
 			require.Equal(t, []string{"x"}, m.applied, id)
-			require.Equal(t, a.group(), m.group(), id)
+			require.Equal(t, a.admission.ident.group(), m.admission.ident.group(), id)
 			require.Equal(t, g.ids, m.conf.Voters(), id)
 			require.Zero(t, m.metrics.DiskLosses+m.metrics.LostDisks, id)
 		}
@@ -222,13 +222,13 @@ func TestSwarmOfFounders(t *testing.T) {
 			s.After(at, func() { s.CrashFor(s.AnyID(), down) })
 		}
 		whole := func() bool {
-			return s.formed() && !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.group() == 0 || !n.core.mayLead })
+			return s.formed() && !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.admission.ident.group() == 0 || !n.core.mayLead })
 		}
 		if err := s.RunUntil(whole, 200*swarmTimeout); err != nil {
 			t.Fatal(err, s.describe())
 		}
 		for _, n := range s.order {
-			require.Equal(t, s.order[0].core.group(), n.core.group())
+			require.Equal(t, s.order[0].core.admission.ident.group(), n.core.admission.ident.group())
 			require.Equal(t, s.IDs, n.core.conf.Voters())
 		}
 		require.NoError(t, s.simulate())

@@ -10,7 +10,7 @@ import (
 )
 
 func TestFoundChangesNothing(t *testing.T) {
-	leader := message{kind: kindAppend, modern: true, group: 7, term: 1, epoch: 1}
+	leader := message{kind: kindAppend, modern: true, group: 7, term: 1, configIndex: 1}
 	for name, tc := range map[string]struct {
 		config func(*Config)
 		before func(b *member)
@@ -46,7 +46,7 @@ func TestFoundYieldsOnlyToALeaderOrCandidateOfACluster(t *testing.T) {
 func TestOnlyAWarningThatListsAFounderHoldsItBackForGood(t *testing.T) {
 	listed := cluster(7, "a", "b", "c")
 	vote, warning := message{kind: kindVote, term: 1}, message{kind: kindIntroduce, members: listed}
-	entries := carrying(message{term: 1, epoch: 1}, entryOf(listed))
+	entries := carrying(message{term: 1, configIndex: 1}, entryOf(listed))
 	for name, tc := range map[string]struct {
 		messages []message
 		held     bool
@@ -74,13 +74,13 @@ func TestOnlyAnEmptyMemberIsWarnedOfItsCluster(t *testing.T) {
 	cfg.ID, cfg.Voters = "z", map[coterie.NodeID]string{"b": "", "z": ""}
 	g.add(cfg)
 	warnings := func(from coterie.NodeID, index, group uint64) int {
-		b.hear(from, message{kind: kindVote, modern: true, group: group, term: 1, pre: true, index: index})
+		b.hear(from, message{kind: kindVote, modern: true, group: group, term: 1, pre: true, lastIndex: index})
 		require.Equal(t, 1, g.count(kindVoteReply, from))
 		return len(g.take(kindIntroduce, from))
 	}
 	require.Equal(t, 1, warnings("c", 0, 0))
 	require.Zero(t, warnings("c", 1, 0), "it has a log")
-	require.Zero(t, warnings("c", 0, b.group()), "it knows the cluster")
+	require.Zero(t, warnings("c", 0, b.admission.ident.group()), "it knows the cluster")
 	require.Zero(t, warnings("z", 0, 0), "it is no member")
 	b.hear("a", message{kind: kindIntroduce, term: 1, members: cluster(7, "a", "b")})
 	require.Zero(t, warnings("c", 0, 0), "a recovery has replaced the members that b knows")
@@ -119,7 +119,7 @@ func TestOnlyANewNodeTakesTheIdentityFromCommittedData(t *testing.T) {
 		if tc.voted {
 			b.hear("a", message{kind: kindVote, term: 1})
 		}
-		b.hear("a", carrying(message{modern: true, group: 7, term: 1, commit: 1, epoch: 9}, entryOf(cluster(tc.data, "a", "b", "c"))))
-		require.Equal(t, tc.takes, b.group(), name)
+		b.hear("a", carrying(message{modern: true, group: 7, term: 1, commit: 1, configIndex: 9}, entryOf(cluster(tc.data, "a", "b", "c"))))
+		require.Equal(t, tc.takes, b.admission.ident.group(), name)
 	}
 }

@@ -4,8 +4,13 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
+
+// joinRemedy is for those who have written more Voters into their config files to make a cluster grow.
+const joinRemedy = "make the one cluster grow by a node of the other: start that node with Config.Join and an empty folder, then call " +
+	"AddLearner and Promote"
 
 // gate judges the messages of the members by their greetings, and keeps the limits that all members share. No limit exceeds this
 // node's own.
@@ -15,61 +20,139 @@ type gate struct {
 	leastTimeout time.Duration // the shortest election time-out of all members; a lease rests on the promise of each member
 }
 
+func (g *gate) open(cfg *settings) {
+	g.Gate = greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.ElectionTimeout, Remedy: joinRemedy})
+}
+
 // updateLimits computes the limits again after a new greeting.
 func (g *gate) updateLimits() {
 	g.maxCommand = int(g.Least("MaxCommandBytes"))
 	g.leastTimeout = time.Duration(g.Least("ElectionTimeout"))
 }
 
-// passes reports whether the gate lets a message in. A few messages count in no quorum, and are needed before the sender is Open.
-func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
-	switch c.peers.Judge(from, tag) {
-	case greeting.Open, greeting.Mending: // a mending node marks its answers, see disk.go
+// admit reports whether the gate lets a message in.
+func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) bool {
+	if a.cfg.driven && a.leader == "" && a.conf.has(from) {
+		a.roll.Hear(a.now, from)
+	}
+	sender, ok := policy.Admit(a.peers.Gate, struct{}{}, from, tag, m)
+	if sender == greeting.Stale && m.lost != 0 {
+		a.peers.adoptRelease2(from)
+	}
+	return ok
+}
+
+// policy lists the messages that pass although their sender is not Open.
+var policy = greeting.Policy[struct{}, *message]{
+	Recovering: greeting.Always[struct{}, *message], // it marks its answers, see disk.go
+	Stale:      safeFromStaleDisk,
+	Unjudged:   safeBeforeGreeting,
+}
+
+// safeFromStaleDisk reports whether a message may come from a disk that this node knows as wiped or older. It must count in no quorum.
+//
+// Suppose that a and b have committed entry 7, and b returns on an older copy. If c took the vote of b, it would lead without entry 7.
+func safeFromStaleDisk(_ struct{}, _ coterie.NodeID, m *message) bool {
+	switch {
+	case m.lost != 0: // the sender says itself that its answer does not count
 		return true
-	case greeting.Stale: // an empty node must hear that its cluster exists, and a candidate may need it, see askUnsure
-		if g, _ := c.peers.Find(from); m.lost != 0 && !g.Gated() {
-			c.peers.Adopt(from) // a node of release 2 has no other way to say that it has saved the loss
-		}
-		return m.lost != 0 || m.pre && (m.kind == kindVote && m.index == 0 || m.kind == kindVoteReply)
-	case greeting.Unjudged: // this node may lack the sender's address, or the sender has renamed the cluster in a recovery
-		return m.kind == kindIntroduce || m.kind == kindVote && m.pre && m.forced
-	case greeting.Refused:
+	case m.isPreVote(): // the refusal tells an empty node that its cluster exists
+		return m.lastIndex == 0
+	case m.kind == kindVoteReply: // a pre-vote promises nothing, and a candidate may need it, see askAbstainers
+		return m.pre
 	}
 	return false
 }
 
-// applyVerdicts acts on the verdicts of a greeting: this node's on the peer's disk, and the peer's on this node's disk.
-func (c *Core) applyVerdicts(r greeting.Report) {
-	if r.Disk.Lost() && (c.group() == 0 || !r.Greeting.Gated() && !c.ident.folder.memory.Settled) {
-		c.peers.Adopt(r.Peer) // the leader sees to it that the disk does not count
+// safeBeforeGreeting reports whether a message may come from an incarnation that has not greeted. Its disk may be stale, so the
+// message must count in no quorum, see safeFromStaleDisk.
+func safeBeforeGreeting(_ struct{}, _ coterie.NodeID, m *message) bool {
+	// Without an introduction this node may lack the address to greet. The sender of a survey may have renamed the cluster.
+	return m.kind == kindIntroduce || m.survey
+}
+
+// handleGreeting takes the description that another node gives of itself, and its verdict on this node's disk.
+func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
+	c.enter(now)
+	defer c.checkInvariants()
+	a := &c.admission
+	c.server.trace.greeting(TraceReceive, from)
+	r, err := a.peers.Step(from, payload, c.committed, &c.out)
+	if err != nil || r.Peer == "" {
+		return err
 	}
-	switch {
-	case r.Ours == greeting.OlderDisk && c.ident.folder.Starts > 0:
+	if r.Renamed && c.log.last() == 0 && a.diskLoss() != 0 {
+		// This node has its identity from late messages, which a transport kept from before a recovery. It has no data to mix.
+		a.takeIdentity(uint64(r.Greeting.Group))
+		return nil
+	}
+	a.noteGreeting(&r)
+	if a.ident.supersededBy(&r) {
 		c.markDiskLost()
-	case r.Ours == greeting.OtherDisk && r.Greeting.Gated() && r.Greeting.Group != 0 && (c.group() != 0 || r.Peer == c.ident.caller):
-		// Another cluster has a node of this name too, so a node without an identity believes only the cluster that addresses it.
-		// A node of release 2 gives this verdict also on a disk that has been proven.
-		c.markDiskLost()
 	}
-	c.peers.Retract(c.log.last(), c.meetsEveryMajority)
-	if c.lead == nil || c.lead.find(r.Peer) == nil {
-		return
+	a.peers.Retract(c.log.last(), c.meetsEveryMajority)
+	if c.server.lead == nil {
+		return nil
 	}
-	p := c.lead.find(r.Peer)
-	if r.Learned || r.Disk.Lost() { // it has restarted
-		p.outrun, p.stride = false, stride{}
+	if p := c.server.lead.peers.find(r.Peer); p != nil {
+		if r.Learned || r.Disk.Lost() {
+			p.catchUp.restart()
+		}
+		if a.peers.backOnKnownDisk(&r) {
+			c.server.lead.disks.cancelLoss(p)
+		}
 	}
-	if r.Learned && r.Disk == greeting.SameDisk && r.Greeting.Gated() && c.peers.Verdict(r.Peer) == greeting.Open {
-		c.takeBack(p)
+	return nil
+}
+
+func (a *admission) noteGreeting(r *greeting.Report) {
+	a.bootstrap.observeGreeting(r.Peer, uint64(r.Greeting.Group))
+	if r.News {
+		a.peers.updateLimits()
+		a.reportVersions()
+	}
+	if part.Reportable(*r, a.cfg.driven) {
+		a.out.Emit(*r)
+	}
+	if r.Disk.Lost() && a.leavesLossToLeader(r) {
+		a.peers.Adopt(r.Peer)
 	}
 }
 
-// flushGate sends the greetings that are due, and saves the folders that they have shown.
-func (c *Core) flushGate() {
-	c.peers.Commit(c.committed)
-	c.peers.Ready(c.clock.time(c.now), &c.out)
-	if m, ok := c.peers.Changed(); ok && m.Settled {
-		c.ident.folder.memory = m
-		c.saveBase()
+// supersededBy reports whether a peer has met a later disk of this node.
+//
+// Suppose that b acknowledges entry 7, and is restored from last night's copy. Only its peers know that. If b went on voting,
+// it could elect a leader without entry 7.
+func (id *identity) supersededBy(r *greeting.Report) bool {
+	switch {
+	case r.Ours == greeting.OlderDisk:
+		return id.folder.enrolled()
+	case r.Ours != greeting.OtherDisk, r.Greeting.Group == 0:
+		return false
+	case !r.Greeting.Gated(): // a node of release 2 gives this verdict also on a disk that has been proven
+		return false
+	}
+	// Another cluster has a node of this name too, so a node without an identity believes only the cluster that addresses it.
+	return id.group() != 0 || r.Peer == id.caller
+}
+
+// backOnKnownDisk reports whether a peer has restarted on the disk that last counted, as after a start on an unmounted volume.
+// Any other disk may lack an acknowledged entry, and needs the proof of disk.go.
+func (g *gate) backOnKnownDisk(r *greeting.Report) bool {
+	return r.Learned && r.Disk == greeting.SameDisk && r.Greeting.Gated() && g.Verdict(r.Peer) == greeting.Open
+}
+
+// introduceSelf tells the members who this node is.
+func (a *admission) introduceSelf() {
+	a.peers.Say(a.ident.folder.Folder, a.ident.folder.lost != 0, a.cfg.shared...)
+}
+
+// flush sends the greetings that are due, and saves the folders that they have shown.
+func (a *admission) flush() {
+	a.peers.Commit(a.committed)
+	memory, changed := a.peers.Flush(a.clock.time(a.now), &a.out)
+	if changed && memory.Settled {
+		a.ident.folder.remember(memory)
+		a.saveBase()
 	}
 }

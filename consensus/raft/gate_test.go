@@ -67,7 +67,7 @@ func TestCopyOfRelease1CatchesUp(t *testing.T) {
 	copied := slices.Clone(b.journal)
 	g.deaf = false
 	g.advance(10 * testTimeout)
-	require.NotZero(t, b.group())
+	require.NotZero(t, b.admission.ident.group())
 	for i := range 11 {
 		a.propose(uint64(i+1), fmt.Sprint(i))
 	}
@@ -89,7 +89,7 @@ func TestProvenDiskVotesForAMemberThatWasAway(t *testing.T) {
 	b.wipe()
 	b.crash()
 	g.advance(5 * testTimeout)
-	require.Zero(t, b.ident.folder.lost)
+	require.Zero(t, b.admission.ident.folder.lost)
 	b.crash()
 	g.nodes["e"].crash()
 	g.cut = map[coterie.NodeID]bool{"a": true, "c": true}
@@ -122,7 +122,7 @@ func TestCopyFromDuringALossCatchesUp(t *testing.T) {
 	b.wipe()
 	b.crash()
 	g.advance(testTimeout / 2)
-	require.NotZero(t, b.ident.folder.lost)
+	require.NotZero(t, b.admission.ident.folder.lost)
 	copied := slices.Clone(b.journal)
 	g.cut["c"] = false
 	requireRecovered(t, g)
@@ -141,7 +141,7 @@ func TestEmptyNodeElectsTheOtherOfTwo(t *testing.T) {
 	g.advance(5 * testTimeout)
 	g.cut["b"] = true
 	g.advance(5 * testTimeout)
-	require.Nil(t, a.lead)
+	require.Nil(t, a.server.lead)
 	b.wipe()
 	b.cfg.Voters, b.cfg.Join = nil, true
 	b.crash()

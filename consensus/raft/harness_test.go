@@ -254,7 +254,7 @@ func (m *member) snapshot() {
 func (g *group) released() {
 	g.deaf = true
 	for _, id := range g.ids {
-		g.nodes[id].ident.legacy = true
+		g.nodes[id].admission.ident.legacy = true
 	}
 }
 
@@ -330,7 +330,7 @@ func (g *group) elect(id coterie.NodeID) *member {
 	g.greet()
 	g.now = g.now.Add(2 * testTimeout) // nobody is protected any more
 	n := g.nodes[id]
-	n.timer.due = n.elapsed()
+	n.server.timer.due = n.elapsed()
 	n.Tick(g.now)
 	n.ready()
 	g.deliver()
@@ -357,7 +357,7 @@ func (m *member) Step(now time.Time, from coterie.NodeID, payload []byte) error 
 		payload = d.encode(nil)
 		if sender := m.g.nodes[from]; sender != nil {
 			m.g.greet()
-			payload = d.encode(sender.peers.Envelope(nil))
+			payload = d.encode(sender.admission.peers.Envelope(nil))
 		}
 	}
 	return m.Core.Step(now, from, payload)

@@ -41,7 +41,7 @@ func TestVoteIsDurableBeforeItIsTold(t *testing.T) {
 	// Nor is it forgotten if the term was durable already.
 	g = newGroup(t, 3, nil)
 	a = g.nodes["a"]
-	a.becomeFollower(5, "")
+	a.server.becomeFollower(5, "")
 	a.ready()
 	require.NoError(t, a.Step(g.now, "b", ask.encode(nil)))
 	a.ready()
@@ -172,7 +172,7 @@ func TestAnswerGoesToTheNewestLeader(t *testing.T) {
 	b.ready()
 	require.Len(t, g.mail, 1)
 	require.EqualValues(t, "c", g.mail[0].to)
-	require.EqualValues(t, 1, g.mail[0].decode().index)
+	require.EqualValues(t, 1, g.mail[0].decode().matchIndex)
 }
 
 // TestUnsentProposalIsNotDone: what was proposed in the batch in which the leader steps down never left it, and the
@@ -182,7 +182,7 @@ func TestUnsentProposalIsNotDone(t *testing.T) {
 	a := g.elect("a")
 	last := a.log.last()
 	a.Propose(g.now, 5, []byte("x"))
-	m := message{kind: kindAppend, term: a.term + 1, index: last, at: a.term, count: 1}
+	m := message{kind: kindAppend, term: a.term + 1, prevIndex: last, prevTerm: a.term, count: 1}
 	m.body = appendEntry(nil, &consensus.Entry{Term: m.term, Internal: true}, m.term)
 	require.NoError(t, a.Step(g.now, "b", m.encode(nil)))
 	a.ready()
@@ -197,7 +197,7 @@ func TestUnsentProposalIsNotDone(t *testing.T) {
 func TestAnswersCountNodesNotMessages(t *testing.T) {
 	g := newGroup(t, 5, nil)
 	a := g.nodes["a"]
-	a.elect(false)
+	a.server.becomeCandidate(false)
 	vote := message{kind: kindVoteReply, term: a.term}
 	for range 5 {
 		require.NoError(t, a.Step(g.now, "b", vote.encode(nil)))
@@ -222,7 +222,7 @@ func TestTruncationIsNeverAMix(t *testing.T) {
 	b.fill([]uint64{1, 1, 2, 2, 2, 2})
 	before := len(b.journal)
 	replace := func(term, prev, at uint64, n int) {
-		m := message{kind: kindAppend, term: term, index: prev, at: at, count: n}
+		m := message{kind: kindAppend, term: term, prevIndex: prev, prevTerm: at, count: n}
 		for range n {
 			m.body = appendEntry(m.body, &consensus.Entry{Term: term, Command: []byte("n")}, term)
 		}
@@ -301,7 +301,7 @@ func TestReplayOfAnyLaterStartEndsTheSame(t *testing.T) {
 			default:
 				prev := rapid.Uint64Range(core.committed, core.log.last()).Draw(t, "prev")
 				at, _ := core.log.term(prev)
-				m := message{kind: kindAppend, term: term, index: prev, at: at, count: rapid.IntRange(0, 3).Draw(t, "count")}
+				m := message{kind: kindAppend, term: term, prevIndex: prev, prevTerm: at, count: rapid.IntRange(0, 3).Draw(t, "count")}
 				for range m.count {
 					m.body = appendEntry(m.body, &consensus.Entry{Term: term, Command: []byte("c")}, term)
 				}
@@ -335,7 +335,7 @@ func TestReplayOfAnyLaterStartEndsTheSame(t *testing.T) {
 func TestJournalWithAHole(t *testing.T) {
 	core, err := NewCore(Config{ID: "a", Seed: 1, Voters: map[coterie.NodeID]string{"a": ""}})
 	require.NoError(t, err)
-	m := message{kind: kindAppend, term: 1, index: 5, at: 1, count: 1, body: []byte{0, 0}}
+	m := message{kind: kindAppend, term: 1, prevIndex: 5, prevTerm: 1, count: 1, body: []byte{0, 0}}
 	require.NoError(t, core.Replay(m.encode(nil)))
 	require.Panics(t, func() { core.Tick(time.Unix(0, 0)) })
 }

@@ -22,11 +22,18 @@ func (e *HistoryError) Error() string {
 		e.Node, e.Index, e.Ours, e.Leader, e.Theirs)
 }
 
-// requireSame stops the node if a leader contradicts a committed entry. For an entry in its snapshot the node knows only an
-// upper bound: the term of the snapshot. That is enough to notice a recovery, which skips many terms.
-func (c *Core) requireSame(index, term uint64) {
-	ours, known := c.log.term(max(index, c.log.start))
-	if known && (ours < term || ours > term && index >= c.log.start) {
-		panic(&HistoryError{Node: c.cfg.ID, Leader: c.leader, Index: index, Ours: ours, Theirs: term})
+// requireSame stops the node if a leader contradicts a committed entry.
+//
+// Suppose that b has applied entry 7, and an operator recovers the cluster on a, which lacks it. If b followed a, the two
+// would have different states for ever.
+func (s *state) requireSame(index, term uint64) {
+	ours, known := s.log.term(max(index, s.log.start))
+	contradicts := ours != term
+	if index < s.log.start {
+		// The term of the snapshot is only an upper bound. That is enough to notice a recovery, which skips many terms.
+		contradicts = ours < term
+	}
+	if known && contradicts {
+		panic(&HistoryError{Node: s.cfg.ID, Leader: s.leader, Index: index, Ours: ours, Theirs: term})
 	}
 }

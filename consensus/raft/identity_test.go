@@ -18,17 +18,17 @@ func TestNewClusterHasAnIdentity(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.cut["c"] = true
 	a, b := g.elect("a"), g.nodes["b"]
-	require.NotZero(t, a.group())
-	require.Equal(t, a.group(), b.group())
+	require.NotZero(t, a.admission.ident.group())
+	require.Equal(t, a.admission.ident.group(), b.admission.ident.group())
 	require.Equal(t, []consensus.Upgraded{{Version: greeting.Version}}, find[consensus.Upgraded](b))
 	members, err := decodeMembership(a.log.at(1).Command)
 	require.NoError(t, err)
-	require.Equal(t, a.group(), members.Identity)
+	require.Equal(t, a.admission.ident.group(), members.Identity)
 	g.cut["c"] = false
 	g.advance(testTimeout)
-	require.Equal(t, a.group(), g.nodes["c"].group())
+	require.Equal(t, a.admission.ident.group(), g.nodes["c"].admission.ident.group())
 	b.crash()
-	require.Equal(t, a.group(), b.group(), "it is known before the first message")
+	require.Equal(t, a.admission.ident.group(), b.admission.ident.group(), "it is known before the first message")
 	require.Equal(t, []consensus.Upgraded{{Version: greeting.Version}}, find[consensus.Upgraded](b)[1:])
 }
 
@@ -45,7 +45,7 @@ func TestClustersDoNotMix(t *testing.T) {
 			g.deliver()
 		}
 	}
-	require.NotEqual(t, one.nodes["a"].group(), two.nodes["a"].group())
+	require.NotEqual(t, one.nodes["a"].admission.ident.group(), two.nodes["a"].admission.ident.group())
 	// The leader of the second cluster has more entries, and reaches the followers of the first.
 	b := one.nodes["b"]
 	before := slices.Clone(b.applied)
@@ -56,7 +56,7 @@ func TestClustersDoNotMix(t *testing.T) {
 			require.NoError(t, b.Step(one.now, "a", m.payload))
 		}
 	}
-	leader.elect(true)
+	leader.server.becomeCandidate(true)
 	leader.ready()
 	for _, m := range slices.Concat(two.mail, two.hello) {
 		if m.to == "b" {
@@ -69,8 +69,8 @@ func TestClustersDoNotMix(t *testing.T) {
 	require.Positive(t, b.metrics.Foreign)
 
 	var out coterie.Outbox
-	leader.peers.Renew()
-	leader.peers.Ready(two.now, &out)
+	leader.admission.peers.Renew()
+	leader.admission.peers.Ready(two.now, &out)
 	for _, e := range out.Take().Send {
 		if e.To == "b" {
 			require.NoError(t, b.Core.Step(one.now, "a", e.Payload))
@@ -89,7 +89,7 @@ func TestOldClusterGetsAnIdentityWhenAllKnowIt(t *testing.T) {
 	a := g.elect("a")
 	old := true
 	g.lose = func(m mail) bool {
-		old = old && m.payload[0] == format && m.kind() < kindClaim
+		old = old && m.payload[0] == format && m.kind() < kindVerifyMatch
 		return false
 	}
 	for i := range 10 {
@@ -119,9 +119,9 @@ func TestOldClusterGetsAnIdentityWhenAllKnowIt(t *testing.T) {
 	require.Zero(t, a.conf.Identity, "c may be a node of release 1")
 	g.cut = lost
 	g.advance(70 * testTimeout)
-	require.NotZero(t, a.group())
+	require.NotZero(t, a.admission.ident.group())
 	for _, id := range g.ids {
-		require.Equal(t, a.group(), g.nodes[id].group())
+		require.Equal(t, a.admission.ident.group(), g.nodes[id].admission.ident.group())
 		require.Len(t, find[consensus.Upgraded](g.nodes[id]), 1)
 		g.nodes[id].crash()
 	}
@@ -136,9 +136,9 @@ func TestContradictedCommitStopsTheNode(t *testing.T) {
 	a := g.elect("a")
 	a.propose(1, "x")
 	g.deliver()
-	a.becomeFollower(a.term+5, "b")
+	a.server.becomeFollower(a.term+5, "b")
 	for _, m := range []message{
-		{kind: kindAppend, term: a.term, index: 2, at: a.term},
+		{kind: kindAppend, term: a.term, prevIndex: 2, prevTerm: a.term},
 		{kind: kindAppend, term: a.term, count: 1, body: appendEntry(nil, &consensus.Entry{Term: a.term}, a.term)},
 	} {
 		stopped := func() (stopped any) {
@@ -163,7 +163,7 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 		g.deliver()
 	}
 	g.heartbeat("a")
-	former := a.group()
+	former := a.admission.ident.group()
 	g.cut["c"], g.cut["d"], g.cut["e"] = true, true, true
 	g.now = g.now.Add(2 * testTimeout)
 	a.UnsafeRecover(g.now, 9, []coterie.NodeID{"a", "b"})
@@ -171,8 +171,8 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 	g.advance(10 * testTimeout)
 	require.Equal(t, []Done{{ID: 9}}, find[Done](a))
 	b, c := g.nodes["b"], g.nodes["c"]
-	require.NotEqual(t, former, a.group())
-	require.Equal(t, a.group(), b.group())
+	require.NotEqual(t, former, a.admission.ident.group())
+	require.Equal(t, a.admission.ident.group(), b.admission.ident.group())
 	require.Equal(t, "a b", b.conf.String())
 	leader := a
 	if b.role == Leader {
@@ -185,7 +185,7 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 
 	clear(g.cut)
 	g.advance(10 * testTimeout)
-	require.Equal(t, former, c.group())
+	require.Equal(t, former, c.admission.ident.group())
 	require.Len(t, c.applied, 5)
 	require.Equal(t, "a b", a.conf.String())
 
@@ -199,7 +199,7 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 	leader.ready()
 	g.advance(10 * testTimeout)
 	require.Equal(t, b.applied, c.applied)
-	require.Equal(t, a.group(), c.group())
+	require.Equal(t, a.admission.ident.group(), c.admission.ident.group())
 }
 
 // TestSettingsOfTheStateMachineAreCompared: members that would apply a command differently refuse each other.
@@ -213,7 +213,7 @@ func TestSettingsOfTheStateMachineAreCompared(t *testing.T) {
 	}
 	g.advance(20 * testTimeout)
 	a, b := g.nodes["a"], g.nodes["b"]
-	require.ErrorContains(t, a.peers.Refusal("b"), "Bound is 0 on a, but 1 on b")
+	require.ErrorContains(t, a.admission.peers.Refusal("b"), "Bound is 0 on a, but 1 on b")
 	require.Zero(t, a.term+b.term, "neither votes for the other")
 	b.Propose(g.now, 1, make([]byte, 150))
 	b.ready()
@@ -253,19 +253,19 @@ func TestLeaseLastsForTheLeastTimeout(t *testing.T) {
 	g.heartbeat("a")
 	g.now = g.now.Add(testTimeout / 2)
 	a.enter(g.now)
-	require.True(t, a.leased())
+	require.True(t, a.server.lead.contact.leased())
 	g.now = g.now.Add(testTimeout / 2)
 	a.enter(g.now)
-	require.False(t, a.leased(), "b and c may have elected another leader")
+	require.False(t, a.server.lead.contact.leased(), "b and c may have elected another leader")
 
 	a.cfg.ElectionTimeout = testTimeout
 	a.crash()
 	g.now = g.now.Add(9 * testTimeout)
 	a.enter(g.now)
-	require.True(t, a.protectsLeader())
+	require.True(t, a.server.timer.protectsLeader())
 	g.now = g.now.Add(testTimeout)
 	a.enter(g.now)
-	require.False(t, a.protectsLeader())
+	require.False(t, a.server.timer.protectsLeader())
 }
 
 // TestNewNodeTakesTheIdentityWithItsFirstData: otherwise another cluster that lists the node could continue these data.
@@ -285,6 +285,6 @@ func TestNewNodeTakesTheIdentityWithItsFirstData(t *testing.T) {
 		g.advance(testTimeout / 2)
 		require.Less(t, a.committed, a.conf.index, "the newest configuration is not committed")
 		require.Equal(t, []string{"x"}, c.applied)
-		require.Equal(t, a.group(), c.group())
+		require.Equal(t, a.admission.ident.group(), c.admission.ident.group())
 	}
 }

@@ -59,6 +59,6 @@ func TestWokenFollowerGivesItsLeaderATimeout(t *testing.T) {
 	g.advance(5 * testTimeout)
 	b.tick(2 * testTimeout)
 	b.propose(1, "x")
-	b.hear("c", message{kind: kindVote, term: 2, pre: true, index: 1, at: 1})
+	b.hear("c", message{kind: kindVote, term: 2, pre: true, lastIndex: 1, lastTerm: 1})
 	require.True(t, g.take(kindVoteReply, "c")[0].refused)
 }

@@ -44,14 +44,17 @@ func Inspect(dir string) (Inspection, error) { return InspectSealed(dir, nil) }
 // InspectSealed is [Inspect] for a folder that package sealed has encrypted, with the node's ID as the owner. Nil keys stand for a
 // plain folder. Wrong keys are no damage: they give an error for which [sealed.Mismatch] is true.
 func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
-	logDir, snapshotDir := filepath.Join(dir, "log"), filepath.Join(dir, "snapshots")
+	logDir := filepath.Join(dir, "log")
+	snapshotDir := filepath.Join(dir, "snapshots")
 	var files coterie.Snapshots = wal.InspectSnapshots(snapshotDir)
 	c, _ := NewCore(Config{ID: "unknown", Join: true, Seed: 1}) // the config is valid
 	var in Inspection
 	log, logErr := wal.Inspect(logDir)
 	if logErr == nil {
 		defer func() { _ = log.Close() }() // read only: nothing is lost
-		in.ID, in.TornBytes, c.cfg.ID = log.Owner, log.TornBytes, log.Owner
+		in.ID = log.Owner
+		in.TornBytes = log.TornBytes
+		c.cfg.ID = log.Owner
 		var journal coterie.Journal = stoppedJournal{log}
 		if keys != nil && log.Owner != "" {
 			var err error
@@ -63,8 +66,12 @@ func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
 	} else if !errors.Is(logErr, fs.ErrNotExist) {
 		return in, logErr
 	}
-	in.Members, in.Term, in.LastIndex, in.LastTerm = c.conf.clone(), c.term, c.log.last(), c.log.lastTerm()
-	in.SnapshotIndex, in.DiskLost = c.base.index, c.ident.folder.lost != 0
+	in.Members = c.conf.clone()
+	in.Term = c.term
+	in.LastIndex = c.log.last()
+	in.LastTerm = c.log.lastTerm()
+	in.SnapshotIndex = c.base.index
+	in.DiskLost = c.admission.diskLoss() != 0
 
 	names, listErr := files.Names()
 	if errors.Is(listErr, fs.ErrNotExist) {

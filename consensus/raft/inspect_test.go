@@ -166,7 +166,7 @@ func TestInspectDescribesAStoppedNode(t *testing.T) {
 func TestInspectFindsDamageExactlyIfStartRefuses(t *testing.T) {
 	sound, _ := stoppedFolder(t, 100)
 	half := func(b []byte) []byte { return b[:len(b)/2] }
-	gap := message{kind: kindAppend, term: 1, index: 100, at: 1}
+	gap := message{kind: kindAppend, term: 1, prevIndex: 100, prevTerm: 1}
 	for name, c := range map[string]struct {
 		harm harm
 		file string // that the damage names; empty for a sound folder
@@ -215,7 +215,7 @@ func TestInspectRefusesNewerFormats(t *testing.T) {
 	sound, last := stoppedFolder(t, 100)
 	newer := func(b []byte) []byte { b[0] = 0x0f; return b }
 	base := message{
-		kind: kindBase, term: last.Term, index: last.LastIndex, at: last.Term,
+		kind: kindBase, term: last.Term, snapIndex: last.LastIndex, snapTerm: last.Term,
 		snap: consensus.Snapshot{Name: "newer", Size: 1, Checksum: xxhash.Sum64String("\x0f")},
 	}
 	for name, h := range map[string]harm{

@@ -24,7 +24,7 @@ func lagging(t *testing.T) (g *group, a, c *member) {
 func stalled(t *testing.T, offset uint64) (g *group, a, c *member) {
 	t.Helper()
 	g, a, c = lagging(t)
-	g.lose = func(x mail) bool { return x.kind() == kindSnapshot && x.decode().hint >= offset }
+	g.lose = func(x mail) bool { return x.kind() == kindSnapshot && x.decode().offset >= offset }
 	g.heartbeat("a")
 	require.Equal(t, "snapshot", a.progress("c").Mode)
 	require.EqualValues(t, offset, a.progress("c").SnapshotOffset)
@@ -52,8 +52,8 @@ func TestTransferOfASnapshotOutlastsASilence(t *testing.T) {
 func TestLateAnswersDoNotDisturbTheTransferOfASnapshot(t *testing.T) {
 	_, a, _ := stalled(t, 4)
 	before := a.Metrics()
-	a.hear("c", message{kind: kindSnapshotReply, term: 1, index: 2, hint: 8, epoch: 1})
-	a.hear("b", message{kind: kindSnapshotReply, term: 1, index: 3, hint: 8, epoch: 1})
+	a.hear("c", message{kind: kindSnapshotReply, term: 1, snapIndex: 2, offset: 8, configIndex: 1})
+	a.hear("b", message{kind: kindSnapshotReply, term: 1, snapIndex: 3, offset: 8, configIndex: 1})
 	require.Equal(t, before, a.Metrics())
 }
 
@@ -64,10 +64,10 @@ func TestNewLeaderIgnoresOldAnswersWhileItSendsASnapshot(t *testing.T) {
 	a.Transfer(g.now, 1, "b")
 	require.NoError(t, a.await(1))
 	before := b.Metrics()
-	b.hear("c", message{kind: kindAppendReply, term: 2, refused: true, index: 1, epoch: 3})
+	b.hear("c", message{kind: kindAppendReply, term: 2, refused: true, refusedIndex: 1, configIndex: 3})
 	require.Equal(t, before, b.Metrics())
 	for _, tc := range []struct{ epoch, offset uint64 }{{2, 0}, {3, 4}} {
-		b.hear("c", message{kind: kindSnapshotReply, term: 2, index: 3, hint: 4, epoch: tc.epoch})
+		b.hear("c", message{kind: kindSnapshotReply, term: 2, snapIndex: 3, offset: 4, configIndex: tc.epoch})
 		require.EqualValues(t, tc.offset, b.progress("c").SnapshotOffset)
 	}
 }
@@ -77,7 +77,7 @@ func TestPeerThatConfirmsPiecesIsNotLost(t *testing.T) {
 	g.cut["c"] = true
 	for range 3 {
 		g.advance(testTimeout)
-		a.hear("c", message{kind: kindSnapshotReply, term: 1, index: 3, hint: 4, epoch: 1})
+		a.hear("c", message{kind: kindSnapshotReply, term: 1, snapIndex: 3, offset: 4, configIndex: 1})
 	}
 	require.Empty(t, find[MemberLost](a))
 }
@@ -124,7 +124,7 @@ func TestStubIsOnlyAnnouncedToASilentPeer(t *testing.T) {
 	require.NotEmpty(t, find[consensus.ReadChunk](a), "c still answers")
 	caught := g.intercept(func(x mail) bool { return x.to == "c" })
 	g.advance(3 * testTimeout)
-	require.True(t, slices.ContainsFunc(*caught, func(x mail) bool { return x.kind() == kindSnapshot && len(x.decode().body) == 0 }))
+	require.True(t, slices.ContainsFunc(*caught, func(x mail) bool { return x.kind() == kindSnapshot && len(x.decode().chunk) == 0 }))
 }
 
 func TestWipedWitnessGetsTheLog(t *testing.T) {
@@ -160,7 +160,7 @@ func TestFollowerReportsTheEndOfItsPauseOnce(t *testing.T) {
 	require.EqualValues(t, 1, c.Metrics().ChunkErrors)
 	c.tick(testTimeout / 2)
 	for range 2 {
-		c.hear("a", message{kind: kindAppend, term: 1, epoch: 1})
+		c.hear("a", message{kind: kindAppend, term: 1, configIndex: 1})
 	}
 	require.Len(t, g.take(kindSnapshotReply, "a"), 1)
 }
@@ -168,7 +168,7 @@ func TestFollowerReportsTheEndOfItsPauseOnce(t *testing.T) {
 func TestImpossibleSnapshotIsAnError(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
 	future := firstChunk(1, b.Metrics().Members)
-	future.at = 2
+	future.snapTerm = 2
 	require.ErrorContains(t, b.Step(g.now, "a", future.encode(nil)), "snapshot of term 2")
 	empty := firstChunk(1, Membership{})
 	require.ErrorContains(t, b.Step(g.now, "a", empty.encode(nil)), "with 0 voters")

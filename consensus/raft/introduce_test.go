@@ -40,7 +40,7 @@ func TestSilentMemberLearnsAddresses(t *testing.T) {
 	run(500, "")
 	var leader, follower coterie.NodeID
 	for id, c := range cores {
-		if c.lead != nil {
+		if c.server.lead != nil {
 			leader = id
 		} else {
 			follower = id
@@ -49,7 +49,7 @@ func TestSilentMemberLearnsAddresses(t *testing.T) {
 	require.NotEmpty(t, leader)
 	told = 0
 	run(500, follower)
-	require.NotNil(t, cores[leader].lead)
+	require.NotNil(t, cores[leader].server.lead)
 	require.Positive(t, told)
 }
 

@@ -16,16 +16,16 @@ func (c *Core) checkInvariants() {
 	if c.log.lastTerm() > c.term {
 		panic(fmt.Sprintf("raft: log ends in term %d, the node is in %d", c.log.lastTerm(), c.term))
 	}
-	if (c.lead != nil) != (c.role == Leader) {
-		panic(fmt.Sprintf("raft: %v with leadership %t", c.role, c.lead != nil))
+	if (c.server.lead != nil) != (c.role == Leader) {
+		panic(fmt.Sprintf("raft: %v with leadership %t", c.role, c.server.lead != nil))
 	}
-	if c.lead == nil {
+	if c.server.lead == nil {
 		return
 	}
 	if c.vote != c.cfg.ID {
 		panic(fmt.Sprintf("raft: leads term %d, but voted for %q", c.term, c.vote))
 	}
-	for _, p := range c.lead.peers {
+	for _, p := range c.server.lead.peers.all {
 		if p.match >= p.next || p.match > c.log.last() || p.next > c.log.last()+1 {
 			panic(fmt.Sprintf("raft: peer %s: match %d, next %d, last %d", p.id, p.match, p.next, c.log.last()))
 		}

@@ -7,235 +7,211 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
-// leadership is the volatile state of a leader (figure 2).
+// leadership is the volatile state of a leader. It lasts for one term. It owns the heartbeat, and drives the leader's parts.
 type leadership struct {
-	peers     []*peer // sorted by id
-	self      *peer   // nil once the leader is no member
-	begin     uint64  // index of the first entry of the term
-	saved     uint64  // the entries through it are in records
-	inherited uint64  // the commit index at the election
+	*state
+	mode     *quietMode
+	schedule *snapshotSchedule
+	spool    *spooledLog
 
-	// A round is a number that every append carries and every answer echoes. An answer of a quorum to a round proves
-	// that no other leader was elected before the round began (§8).
-	round     uint64
-	contact   part.Contact // with a quorum
-	asked     bool         // all members have been asked for their version a second time
-	alone     bool         // the leader is a quorum
-	voidLease bool         // a transfer was begun in this term: another may be elected at any time
+	peers      tracker
+	replicator replicator
+	snapshots  snapshotSender
+	contact    quorumContact
+	reads      leaderReads
+	handover   handover
+	change     memberChange
+	disks      diskProver
 
-	beat    bool    // a heartbeat to every peer is due
-	beatDue instant // heartbeat
+	beat    bool    // this batch ends with a heartbeat to every peer
+	beatDue instant // the time of the next heartbeat
 	workAt  instant // the last time there was something to do
-
-	reads     part.Reads // in the order of their rounds
-	transfer  handover
-	stayUntil instant // after a transfer that failed no voter is preferred until then
-	change    pendingChange
-	retired   []string // the snapshots that no record names, but that are still being sent
-	batches   []batch  // the appends that this Ready has encoded
 }
 
-// batch is an encoded append.
-type batch struct {
-	prev, last uint64
-	bytes      int
-	stripped   bool
-	payload    []byte
-}
+// newLeadership connects the parts of a leader. It has no peers until rebuildPeers.
+func (s *server) newLeadership() *leadership {
+	st := s.state
+	mode := &s.timer.quietMode
+	l := new(leadership)
+	*l = leadership{
+		state: st, mode: mode, schedule: &s.schedule, spool: &s.spool, beatDue: s.now, workAt: s.now,
 
-func newLeadership(c *Core) *leadership {
-	l := &leadership{
-		begin: c.log.last() + 1, saved: c.log.last(), inherited: c.committed, beatDue: c.now, workAt: c.now,
-		contact: part.NewContact(c.now, c.cfg.ElectionTimeout),
+		peers: tracker{state: st, begin: s.log.last() + 1, inherited: s.committed},
+		replicator: replicator{
+			state: st, net: &s.net, outer: s.outer, mode: mode, peers: &l.peers, spool: &s.spool, snapshots: &l.snapshots,
+			saved: s.log.last(),
+		},
+		snapshots: snapshotSender{state: st, net: &s.net, peers: &l.peers, spool: &s.spool, schedule: &s.schedule, pieces: &s.pieces},
+		contact: quorumContact{
+			state: st, outer: s.outer, mode: mode, peers: &l.peers, disks: &l.disks,
+			Contact: part.NewContact(s.now, s.cfg.ElectionTimeout),
+		},
+		reads:    leaderReads{state: st, net: &s.net, peers: &l.peers, contact: &l.contact},
+		handover: handover{state: st, net: &s.net, peers: &l.peers, contact: &l.contact},
+		change:   memberChange{state: st, peers: &l.peers, contact: &l.contact},
+		disks:    diskProver{state: st, net: &s.net, peers: &l.peers},
 	}
-	c.lead = l
-	c.adoptNewest()
+	s.spool.attach(&l.peers, &l.replicator)
 	return l
 }
 
-// find returns the peer of that id, nil if there is none.
-func (l *leadership) find(id coterie.NodeID) *peer {
-	for _, p := range l.peers {
-		if p.id == id {
-			return p
-		}
-	}
-	return nil
+// resign answers the calls that wait for this leader.
+func (l *leadership) resign() {
+	l.reads.refuseAll()
+	l.change.fail(coterie.ErrUnknownOutcome)
+	// Whether the target of a transfer leads is not known yet. But the call asked only that this node gives up its leadership.
+	l.finish(l.handover.id, nil)
+	l.snapshots.releaseAll()
 }
 
-// reportSilence reports a member that does not answer any more, once.
-func (c *Core) reportSilence(p *peer) {
-	if p != c.lead.self && !p.seat.leaving && p.presence.lapse(c.now, c.timer.patience(2*c.cfg.ElectionTimeout)) {
-		c.out.Emit(MemberLost{ID: p.id})
+// rebuildPeers follows a change of the configuration.
+func (l *leadership) rebuildPeers() {
+	for _, p := range l.peers.rebuild() {
+		l.snapshots.abandon(p)
 	}
+	l.contact.extend()
+}
+
+// dropPeer ends the work for a former member.
+func (l *leadership) dropPeer(p *peer) {
+	l.peers.remove(p)
+	l.reportDeparture(p.id)
+	l.snapshots.abandon(p)
+}
+
+// acceptReply returns the peer that has answered, or nil if the answer does not count. Even a refusal shows that the peer is
+// alive, and that it followed this leader in the round that it echoes (§8).
+func (l *leadership) acceptReply(from coterie.NodeID, m *message) *peer {
+	p := l.peers.find(from)
+	if p == nil || p.seat.predates(m) {
+		return nil
+	}
+	accepted := l.disks.acceptAnswer(p, m.lost)
+	if !accepted {
+		return nil
+	}
+	if p.transfer != nil && l.peers.absent(p) {
+		l.snapshots.resume(p)
+	}
+	found := p.presence.answer(l.now)
+	if found {
+		l.out.Emit(MemberFound{ID: p.id})
+		l.noteWork()
+	}
+	if m.round > p.round && m.round <= l.peers.round {
+		p.setRound(m.round)
+		l.confirm()
+	}
+	return p
+}
+
+// confirm takes notice of the newest round that a quorum has answered.
+func (l *leadership) confirm() {
+	advanced := l.contact.confirm()
+	if advanced {
+		l.reads.serveConfirmed()
+	}
+}
+
+// replicate is the leader's end of a batch. New entries become records and messages of the same bytes. Peers that lag
+// get the entries that they lack. Every peer with a message due gets one.
+func (l *leadership) replicate() {
+	r := &l.replicator
+	l.reads.serveConfirmed()
+	if r.hasNew() {
+		l.noteWork()
+	}
+	if l.beat || r.hasNew() || r.someLag() {
+		l.contact.beginRound()
+	}
+	r.broadcast(l.beat)
+	if l.beat {
+		l.beat = false
+		l.beatDue = l.nextBeat()
+	}
+	if !l.mode.quiet && l.peers.awaitCommit() {
+		// The next entries would tell the peers of the commit. Without new entries, an earlier heartbeat does.
+		l.beatDue = min(l.beatDue, l.now+l.cfg.HeartbeatInterval/8)
+	}
+	if l.peers.alone && l.contact.Confirmed < l.peers.round {
+		l.confirm() // no answer will come
+	}
+}
+
+// nextBeat returns the time of the next heartbeat. It is a multiple of the interval, the same for all groups of a
+// process, so that their heartbeats to one peer go out together.
+func (l *leadership) nextBeat() instant {
+	interval := l.mode.patience(l.cfg.HeartbeatInterval)
+	at := l.now + interval
+	return at - instant(l.clock.time(at).UnixNano()%int64(interval))
 }
 
 // due returns when the leader has something to do.
 func (l *leadership) due() instant {
-	at := min(l.beatDue, l.contact.Until)
-	if l.transfer.pending() {
-		at = min(at, l.transfer.deadline)
-	}
-	for _, p := range l.peers {
-		if p.transfer != nil {
-			if due, ok := p.transfer.Due(); ok {
-				at = min(at, due)
-			}
-		}
+	at := min(l.beatDue, l.contact.Until, l.snapshots.due())
+	if l.handover.pending() {
+		at = min(at, l.handover.deadline)
 	}
 	return at
 }
 
-// levels is the value that each peer has reached, as quorumOf counts it.
-type levels func(*peer) uint64
-
-func matchOf(p *peer) uint64 { return p.counts(p.match) }
-func roundOf(p *peer) uint64 { return p.counts(p.round) }
-
-// counts returns what the peer adds to a quorum: nothing, if it may have lost its disk.
-func (p *peer) counts(value uint64) uint64 {
-	if p.disk.lost != 0 {
-		return 0
-	}
-	return value
-}
-
-// quorumOf returns the highest value that a majority has reached, of both sides while joint. quorum.System.Committed
-// is the same rule for any system; this one runs at every answer.
-func (l *leadership) quorumOf(value levels, joint bool) uint64 {
-	level := majorityOf(l.peers, value, false)
-	if joint {
-		level = min(level, majorityOf(l.peers, value, true))
-	}
-	return level
-}
-
-// majorityOf returns the highest value that a majority of one side has reached. It sorts the values, highest first.
-func majorityOf(peers []*peer, value levels, outgoing bool) uint64 {
-	var few [9]uint64
-	sorted := few[:0]
-	for _, p := range peers {
-		if outgoing && !p.seat.outgoing || !outgoing && !p.seat.voter {
-			continue
-		}
-		v := value(p)
-		sorted = append(sorted, v)
-		i := len(sorted) - 1
-		for ; i > 0 && sorted[i-1] < v; i-- {
-			sorted[i] = sorted[i-1]
-		}
-		sorted[i] = v
-	}
-	if len(sorted) == 0 {
-		return 0
-	}
-	return sorted[len(sorted)/2]
-}
-
-func (c *Core) newRound() {
-	l := c.lead
-	l.round++
-	if l.self != nil {
-		l.self.round = l.round
-	}
-	l.contact.Began(l.round, c.now, c.cfg.ElectionTimeout)
-}
-
-// confirm takes notice of the newest round that a quorum has answered.
-func (c *Core) confirm() {
-	if l := c.lead; l.contact.Confirm(l.quorumOf(roundOf, c.conf.Joint())) {
-		c.extendContact()
-		c.answerReads()
-	}
-}
-
-// extendContact sets when the leader must resign, from its last contact with a quorum.
-func (c *Core) extendContact() {
-	l := c.lead
-	switch {
-	case l.alone:
-		l.contact.Until = never
-	case c.timer.quiet:
-		l.contact.Until = l.contact.At + c.timer.patience(c.cfg.ElectionTimeout)
-	default:
-		l.contact.Extend(c.now, c.cfg.ElectionTimeout)
-	}
-}
-
-// answered reports whether a quorum has answered within the time that is left to a leader, and keeps its place for so long.
-// The answers may be to old rounds: on a slow link they have waited behind the log. Such an answer proves no lease.
-func (c *Core) answered() bool {
-	l := c.lead
-	if l.self != nil {
-		l.self.presence.heard = c.now
-	}
-	heard := instant(l.quorumOf(c.heardOf, c.conf.Joint()))
-	l.contact.Until = max(l.contact.Until, heard+c.timer.patience(c.cfg.ElectionTimeout))
-	return c.now < l.contact.Until
-}
-
-// heardOf returns the time of a peer's last answer. A lost disk counts only while this leader can prove it, as in a cluster of two.
-// Otherwise a leader that can commit nothing would keep its followers from electing another one.
-func (c *Core) heardOf(p *peer) uint64 {
-	soundAndNear := func(id coterie.NodeID) bool {
-		q := c.lead.find(id)
-		return q != nil && q.disk.lost == 0 && q.presence.silence(c.now) < c.timer.patience(c.cfg.ElectionTimeout)
-	}
-	if p.disk.lost != 0 && !p.disk.released && !c.proven(p) && !c.meetsEveryMajority(soundAndNear) {
-		return 0
-	}
-	return uint64(max(p.presence.heard, 0))
-}
-
-// leased reports whether the lease holds: no other node can have been elected yet.
-func (c *Core) leased() bool {
-	l := c.lead
-	return l.alone || !l.voidLease && l.contact.Leased(c.now, c.peers.leastTimeout, c.cfg.ClockDrift)
-}
-
-// tickLeader does what has become due.
-func (c *Core) tickLeader() {
-	l := c.lead
-	if l.transfer.pending() && c.now >= l.transfer.deadline {
-		c.endTransfer(ErrTransferFailed)
-	}
-	c.tickTransfers()
-	if c.now < l.beatDue {
-		return
-	}
-	l.beat = true
-	c.snapshotIfIdle()
-	c.tendSpool()
-	if c.idle() {
-		if c.cfg.QuiesceAfter > 0 && c.now-l.workAt >= c.cfg.QuiesceAfter {
-			c.timer.enterQuiet()
-			c.extendContact()
-		}
-	} else {
-		c.noteWork()
-	}
-	for _, p := range slices.Clone(l.peers) {
-		c.reportSilence(p)
-		if p.seat.leaving && c.now >= p.seat.leaveBy && c.conf.index <= c.committed {
-			c.dropPeer(p)
-		}
-	}
-	c.preferOther()
-	c.proceedChange()
-	c.promote()
-	c.assignIdentity()
-}
-
-// idle reports whether the group has no pending work. A silent peer has none: its first answer wakes the group.
-func (c *Core) idle() bool {
-	l := c.lead
-	if l.saved != c.log.last() || c.committed != c.log.last() || len(l.reads) > 0 || l.transfer.pending() || l.change.wish != nil {
+// tick does the work that has become due, and reports whether that includes a heartbeat.
+func (l *leadership) tick() (heartbeat bool) {
+	l.handover.tick()
+	l.snapshots.tick()
+	if l.now < l.beatDue {
 		return false
 	}
-	for _, p := range l.peers {
-		if p != l.self && !p.presence.silent && (p.match != c.committed || p.committed != c.committed) {
-			return false
-		}
+	// Figure 2: a leader repeats its heartbeat, so that no follower begins an election.
+	l.beat = true
+	l.schedule.heartbeat()
+	l.spool.tend()
+	switch {
+	case !l.idle():
+		l.noteWork()
+	case l.cfg.QuiesceAfter > 0 && l.now-l.workAt >= l.cfg.QuiesceAfter:
+		l.mode.setQuiet(true)
+		l.contact.extend()
+	}
+	for _, p := range slices.Clone(l.peers.all) {
+		l.watch(p)
+	}
+	if preferred := l.handover.preferred(); preferred != "" {
+		l.noteWork()
+		l.handover.begin(0, preferred)
 	}
 	return true
+}
+
+// watch reports a member that has fallen silent, once. It gives up a former member whose time has ended.
+func (l *leadership) watch(p *peer) {
+	switch {
+	case p.seat.leaving:
+		if l.now >= p.seat.leaveBy && l.configCommitted() {
+			l.dropPeer(p)
+		}
+	case p != l.peers.self:
+		lapsed := p.presence.lapse(l.now, l.mode.patience(2*l.cfg.ElectionTimeout))
+		if lapsed {
+			l.out.Emit(MemberLost{ID: p.id})
+		}
+	}
+}
+
+// idle reports whether the group has no pending work.
+func (l *leadership) idle() bool {
+	writes := l.replicator.hasNew() || l.committed != l.log.last()
+	calls := len(l.reads.waiting) > 0 || l.handover.pending() || l.change.wish != nil
+	return !writes && !calls && l.peers.inStep()
+}
+
+// noteWork notes that there is something to do. A quiet leader speaks up at once, and must hear from a quorum in time again.
+func (l *leadership) noteWork() {
+	l.workAt = l.now
+	if l.mode.quiet {
+		l.mode.setQuiet(false)
+		l.beat = true
+		l.beatDue = l.now
+		l.contact.wake()
+	}
 }

@@ -35,7 +35,8 @@ func (p *page) last() uint64 { return p.after + uint64(len(p.entries)) }
 
 // move gives the entries new memory of a capacity.
 func (p *page) move(capacity int) {
-	p.entries, p.dead = append(make([]consensus.Entry, 0, capacity), p.entries...), 0
+	p.entries = append(make([]consensus.Entry, 0, capacity), p.entries...)
+	p.dead = 0
 }
 
 // shrink gives back most of the spare memory.
@@ -151,6 +152,9 @@ func (l *entryLog) truncate(last uint64) {
 	l.full = slices.Delete(l.full, l.fullThrough(last), len(l.full))
 }
 
+// countGrowthFrom begins the count of grown at a new snapshot through an index.
+func (l *entryLog) countGrowthFrom(index uint64) { l.grown = l.cost(max(index, l.start), l.last()) }
+
 // tidy gives back room that a message took whose entries were not.
 func (l *entryLog) tidy() {
 	if cap(l.tail.entries) > 2*len(l.tail.entries)+manyEntries {
@@ -167,7 +171,9 @@ func (l *entryLog) compact(through uint64) {
 	l.full = slices.Delete(l.full, 0, l.fullThrough(through))
 	p := l.pageAfter(through)
 	n := int(through - p.after)
-	p.after, p.entries, p.dead = through, p.entries[n:], p.dead+n
+	p.after = through
+	p.entries = p.entries[n:]
+	p.dead += n
 	if p.dead > len(p.entries) {
 		p.shrink()
 	}

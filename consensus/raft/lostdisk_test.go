@@ -34,7 +34,7 @@ func requireRecovered(t *testing.T, g *group) {
 	g.advance(20 * testTimeout)
 	for _, id := range g.ids {
 		require.Len(t, g.nodes[id].applied, 11, "%s", id)
-		require.Zero(t, g.nodes[id].ident.folder.lost, "%s", id)
+		require.Zero(t, g.nodes[id].admission.ident.folder.lost, "%s", id)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestWipedDiskDoesNotCount(t *testing.T) {
 	b.crash()
 	g.advance(3 * testTimeout / 4) // a is still the leader
 	b.crash()
-	require.NotZero(t, b.ident.folder.lost)
+	require.NotZero(t, b.admission.ident.folder.lost)
 	before := a.committed
 	a.propose(50, "waits")
 	g.deliver()
@@ -79,7 +79,7 @@ func TestWipedDiskDoesNotCount(t *testing.T) {
 	g.advance(20 * testTimeout)
 	require.Equal(t, "waits", a.applied[len(a.applied)-1])
 	require.Equal(t, a.applied, b.applied)
-	require.Zero(t, b.ident.folder.lost)
+	require.Zero(t, b.admission.ident.folder.lost)
 }
 
 // TestOlderCopyIsRecognised: the folder of b is put back to what it was before its last start. Its peers have met a later
@@ -101,7 +101,7 @@ func TestOlderCopyIsRecognised(t *testing.T) {
 	b.journal = backup
 	b.crash()
 	g.greet()
-	require.NotZero(t, b.ident.folder.lost)
+	require.NotZero(t, b.admission.ident.folder.lost)
 	require.EqualValues(t, 1, b.metrics.DiskLosses)
 	g.cut["a"], g.cut["c"] = true, false
 	g.advance(20 * testTimeout)
@@ -144,7 +144,7 @@ func TestOldNodeFromAnOlderCopyCatchesUp(t *testing.T) {
 	g.heartbeat("a")
 	b.journal = backup
 	b.crash()
-	b.ident.legacy = true
+	b.admission.ident.legacy = true
 	requireRecovered(t, g)
 }
 
@@ -189,7 +189,7 @@ func TestLateAnswersOfALostDisk(t *testing.T) {
 	b.crash()
 	g.cut["c"] = false
 	g.advance(2 * testTimeout)
-	require.Zero(t, b.ident.folder.lost)
+	require.Zero(t, b.admission.ident.folder.lost)
 	g.lose = nil
 	require.NotEmpty(t, late)
 	for _, m := range late {
@@ -214,7 +214,7 @@ func TestNewClusterFormsWithoutOneNode(t *testing.T) {
 	require.Equal(t, []string{"x"}, a.applied)
 	g.cut["c"] = false
 	g.advance(testTimeout)
-	require.Zero(t, g.nodes["c"].ident.folder.lost)
+	require.Zero(t, g.nodes["c"].admission.ident.folder.lost)
 	g.cut["b"] = true
 	a.propose(2, "y")
 	g.deliver()
@@ -233,6 +233,6 @@ func TestLostDisksOfMostNodesAreNotHealed(t *testing.T) {
 	}
 	g.advance(20 * testTimeout)
 	require.Len(t, g.nodes["a"].applied, 11)
-	require.NotZero(t, g.nodes["b"].ident.folder.lost)
-	require.NotZero(t, g.nodes["c"].ident.folder.lost)
+	require.NotZero(t, g.nodes["b"].admission.ident.folder.lost)
+	require.NotZero(t, g.nodes["c"].admission.ident.folder.lost)
 }

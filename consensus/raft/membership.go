@@ -212,7 +212,8 @@ func (change Change) apply(m Membership) (Membership, error) {
 // command no other member holds any more; it then votes for none of them. Therefore the voters with data must be a
 // majority without the witnesses.
 func (m Membership) sound() error {
-	voters, witnesses := 0, 0
+	voters := 0
+	witnesses := 0
 	for i := range m.Members {
 		switch m.Members[i].Role {
 		case Voter:
@@ -239,7 +240,8 @@ func sortMembers(members []Member) {
 // comes or goes: every majority of m then meets every majority of next (thesis §4.1). Otherwise it is the joint
 // configuration (§6).
 func (m Membership) stepTo(next Membership) Membership {
-	before, after := m.Voters(), next.Voters()
+	before := m.Voters()
+	after := next.Voters()
 	differ := 0
 	for _, id := range before {
 		if !slices.Contains(after, id) {
@@ -294,7 +296,8 @@ func readMembers(r *wire.Reader) []Member {
 	members := make([]Member, 0, n)
 	for range n {
 		m := Member{ID: coterie.NodeID(r.String()), Address: r.String(), Role: Role(r.Byte())}
-		m.Priority, m.AutoPromote = int(r.Varint()), r.Bool()
+		m.Priority = int(r.Varint())
+		m.AutoPromote = r.Bool()
 		if r.Err() != nil {
 			return nil
 		}

@@ -18,7 +18,7 @@ import (
 func TestQuorumAgreesWithSystem(t *testing.T) {
 	testsize.Checks(t, 200, 10000)
 	rapid.Check(t, func(t *rapid.T) {
-		l := &leadership{}
+		l := tracker{state: new(state)}
 		var m Membership
 		n := rapid.IntRange(1, 12).Draw(t, "members")
 		joint := rapid.Bool().Draw(t, "joint")
@@ -36,10 +36,11 @@ func TestQuorumAgreesWithSystem(t *testing.T) {
 				m.Outgoing = append(m.Outgoing, Member{ID: p.id})
 			}
 			value[p.id] = p.match
-			l.peers = append(l.peers, p)
+			l.all = append(l.all, p)
 		}
 		want := m.System().Committed(func(id coterie.NodeID) uint64 { return value[id] })
-		if got := l.quorumOf(matchOf, joint); got != want {
+		l.conf.Membership = m
+		if got := l.quorumOf(matchOf); got != want {
 			t.Fatalf("%v of %v: %d, by counting %d", value, m, got, want)
 		}
 	})
@@ -177,7 +178,7 @@ func TestChangeWaitsForEntryOfOwnTerm(t *testing.T) {
 	a := g.nodes["a"]
 	g.lose = func(m mail) bool { return m.kind() == kindAppend }
 	g.now = g.now.Add(2 * testTimeout)
-	a.campaign()
+	a.server.campaign()
 	a.ready()
 	g.deliver()
 	require.Equal(t, Leader, a.role)
@@ -255,7 +256,7 @@ func TestReaddedMemberStartsAnew(t *testing.T) {
 			require.NoError(t, a.Step(g.now, m.from, m.payload))
 		}
 	}
-	require.Zero(t, a.lead.find("c").match)
+	require.Zero(t, a.server.lead.peers.find("c").match)
 }
 
 // TestLeaderThatIsRemovedHandsOver: it goes on until the configuration without it is committed, then the next leader is
@@ -290,11 +291,11 @@ func TestNodeRemovedWhileAway(t *testing.T) {
 	b.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"a"}})
 	b.ready()
 	g.advance(10 * testTimeout)
-	require.Nil(t, b.lead.find("a"), "it is given up")
+	require.Nil(t, b.server.lead.peers.find("a"), "it is given up")
 	require.Empty(t, find[consensus.Rejected](a))
 	g.cut["a"] = false
 	g.advance(10 * testTimeout)
 	require.Equal(t, []consensus.Rejected{{ID: 7, Err: coterie.ErrUnknownOutcome}}, find[consensus.Rejected](a))
 	require.Equal(t, Leader, b.role)
-	require.True(t, b.timer.quiet)
+	require.True(t, b.server.timer.quiet)
 }

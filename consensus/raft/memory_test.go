@@ -88,7 +88,7 @@ func TestMalformedAppendTakesNoMemory(t *testing.T) {
 	require.Less(t, cap(b.log.tail.entries), 100)
 
 	m.body[2*n-1] = 0
-	m.index, m.at = 7, 1 // the log has no entry 7
+	m.prevIndex, m.prevTerm = 7, 1 // the log has no entry 7
 	require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
 	require.Less(t, cap(b.log.tail.entries), 2000, "well formed, but not taken")
 }
@@ -105,7 +105,7 @@ func TestSmallEntryDoesNotKeepItsBuffer(t *testing.T) {
 	require.Equal(t, "small", string(b.log.at(1).Command))
 
 	long := consensus.Entry{Term: 1, Command: make([]byte, 1<<20)}
-	m = message{kind: kindAppend, term: 1, index: 1, at: 1, count: 1, body: appendEntry(nil, &long, 1)}
+	m = message{kind: kindAppend, term: 1, prevIndex: 1, prevTerm: 1, count: 1, body: appendEntry(nil, &long, 1)}
 	payload = m.encode(nil)
 	require.NoError(t, b.Step(g.now, "a", payload))
 	require.Same(t, &payload[len(payload)-1], &b.log.at(2).Command[1<<20-1], "a long one is not copied")

@@ -24,26 +24,26 @@ func goldenMessages() map[string]message {
 	entries := appendEntry(nil, &consensus.Entry{Term: 6, Internal: true}, 7)
 	entries = appendEntry(entries, &consensus.Entry{Term: 7, Command: []byte("command")}, 7)
 	return map[string]message{
-		"append":        {kind: kindAppend, term: 7, index: 300, at: 6, commit: 299, round: 5, epoch: 2, quiet: true, count: 2, body: entries},
-		"appendreply":   {kind: kindAppendReply, term: 7, index: 300, hint: 200, at: 3, round: 5, epoch: 2, refused: true},
-		"vote":          {kind: kindVote, term: 7, index: 300, at: 6, pre: true, forced: true},
+		"append":        {kind: kindAppend, term: 7, prevIndex: 300, prevTerm: 6, commit: 299, round: 5, configIndex: 2, quiet: true, count: 2, body: entries},
+		"appendreply":   {kind: kindAppendReply, term: 7, refusedIndex: 300, agreeIndex: 200, agreeTerm: 3, round: 5, configIndex: 2, refused: true},
+		"vote":          {kind: kindVote, term: 7, lastIndex: 300, lastTerm: 6, pre: true, survey: true},
 		"votereply":     {kind: kindVoteReply, term: 7, pre: true, refused: true},
-		"snapshot":      {kind: kindSnapshot, term: 7, index: 300, at: 6, epoch: 2, members: members, snap: snap, hint: 10, body: []byte("chunk")},
-		"snapshotreply": {kind: kindSnapshotReply, term: 7, index: 300, hint: 10, epoch: 2},
+		"snapshot":      {kind: kindSnapshot, term: 7, snapIndex: 300, snapTerm: 6, configIndex: 2, members: members, snap: snap, offset: 10, chunk: []byte("chunk")},
+		"snapshotreply": {kind: kindSnapshotReply, term: 7, snapIndex: 300, offset: 10, configIndex: 2},
 		"timeoutnow":    {kind: kindTimeoutNow, term: 7},
-		"read":          {kind: kindRead, term: 7, epoch: 1 << 60, round: 3},
-		"readreply":     {kind: kindReadReply, term: 7, epoch: 1 << 60, round: 3, index: 300, at: 6},
+		"read":          {kind: kindRead, term: 7, asker: 1 << 60, question: 3},
+		"readreply":     {kind: kindReadReply, term: 7, asker: 1 << 60, question: 3, readIndex: 300, readTerm: 6},
 		"introduce":     {kind: kindIntroduce, term: 7, members: members},
 		"state":         {kind: kindState, term: 7, vote: "a"},
-		"base":          {kind: kindBase, term: 7, vote: "a", index: 300, at: 6, members: members, snap: snap},
+		"base":          {kind: kindBase, term: 7, vote: "a", snapIndex: 300, snapTerm: 6, members: members, snap: snap},
 	}
 }
 
 // modernMessages pin formatModern: every kind names the identity of the cluster, and some have more fields.
 func modernMessages() map[string]message {
 	all := goldenMessages()
-	all["claim"] = message{kind: kindClaim, term: 7, index: 300, at: 6}
-	all["whole"] = message{kind: kindWhole, term: 7, index: 300, lost: 1 << 60}
+	all["claim"] = message{kind: kindVerifyMatch, term: 7, matchIndex: 300, matchTerm: 6}
+	all["whole"] = message{kind: kindDiskRestored, term: 7, proofIndex: 300, lost: 1 << 60}
 	for name, m := range all {
 		m.modern, m.group = true, 0x1112131415161718
 		switch m.kind {
@@ -74,7 +74,7 @@ func TestGoldenFormat(t *testing.T) {
 	gated.folder.memory.Settled = true
 	requireGolden(t, "golden3", map[string]message{
 		"base":     gated,
-		"standing": {kind: kindStanding, modern: true, group: 9, term: 7, index: 300, at: 6, commit: 299, hint: 5, lost: 1 << 60, refused: true, witness: true},
+		"standing": {kind: kindSurveyReply, modern: true, group: 9, term: 7, lastIndex: 300, lastTerm: 6, commit: 299, commitTerm: 5, lost: 1 << 60, busy: true, witness: true},
 	})
 	file := filepath.Join("testdata", "golden2", "configuration")
 	members := modernMessages()["introduce"].members
@@ -122,7 +122,7 @@ func FuzzStep(f *testing.F) {
 		now := time.Unix(0, 0)
 		core.Tick(now)
 		if role%2 == 1 {
-			core.elect(false)
+			core.server.becomeCandidate(false)
 			vote := message{kind: kindVoteReply, term: core.term}
 			_ = core.Step(now, "a", vote.encode(nil))
 			_ = core.Step(now, "b", vote.encode(nil))
@@ -188,7 +188,7 @@ func TestMalformedChangesNothing(t *testing.T) {
 		(&message{kind: kindAppend, term: 9, count: 2, body: []byte{0, 0}}).encode(nil),
 		append((&message{kind: kindVote, term: 9}).encode(nil), 1),
 		(&message{kind: kindVote, term: maxIndex + 1}).encode(nil),
-		(&message{kind: kindAppend, term: 9, at: 10}).encode(nil),
+		(&message{kind: kindAppend, term: 9, prevTerm: 10}).encode(nil),
 	} {
 		require.Error(t, a.Step(g.now, "b", m), "%x", m)
 		require.Equal(t, state, fmt.Sprint(a.term, a.vote, a.log.last(), a.committed, a.role), "%x", m)

@@ -16,13 +16,13 @@ func (c *Core) Move(now time.Time, id uint64, member coterie.NodeID, address str
 	defer c.checkInvariants()
 	m, ok := c.conf.Find(member)
 	switch {
-	case c.lead != nil && !ok:
+	case c.server.lead != nil && !ok:
 		c.finish(id, fmt.Errorf("%w: %s is no member", ErrInvalidChange, member))
 	case address == "":
 		c.finish(id, fmt.Errorf("%w: the new address of %s is empty", ErrInvalidChange, member))
 	default:
 		m.Address = address
-		c.reconfigure(id, Change{Set: []Member{m}}, 0)
+		c.server.reconfigure(id, Change{Set: []Member{m}}, 0)
 	}
 }
 
@@ -30,10 +30,36 @@ func (c *Core) Move(now time.Time, id uint64, member coterie.NodeID, address str
 // address in the log would leave no majority to correct it. The trial lasts until no answer over a former address counts as recent.
 //
 // The leader cannot try its own address. If the leader moves, every voter that moves with it must therefore answer.
-func (c *Core) tryAddresses(next Membership) (pending bool, err error) {
-	l, trial := c.lead, c.conf.clone()
-	var moved []coterie.NodeID
-	var leaderMoves bool
+func (c *memberChange) tryAddresses(next Membership) (pending bool, err error) {
+	trial, moved, leaderMoves := c.untried(next)
+	switch {
+	case c.trialEnd == 0:
+		othersSuffice := !leaderMoves && c.peers.feasible(next, moved...) == nil
+		if len(moved) == 0 || othersSuffice {
+			for _, id := range moved {
+				c.peers.find(id).presence.move(c.now + c.cfg.ElectionTimeout)
+			}
+			return false, nil
+		}
+		c.trialEnd = c.now + 2*c.cfg.ElectionTimeout
+		c.contact.Outlast(c.trialEnd, c.cfg.ElectionTimeout)
+		c.locate(trial)
+		return true, nil
+	case c.now < c.trialEnd:
+		return true, nil
+	}
+	unfit := func(id coterie.NodeID) bool { return !c.peers.fit(c.peers.find(id)) }
+	leaderAtRisk := leaderMoves && slices.ContainsFunc(moved, unfit)
+	if leaderAtRisk || c.peers.feasible(next) != nil {
+		return false, fmt.Errorf("%w: too few of %v answer at their new addresses; check the addresses, and start the nodes there first",
+			coterie.ErrNoQuorum, moved)
+	}
+	return false, nil
+}
+
+// untried returns the present members with the next addresses of the peers, and the other voters that move.
+func (c *memberChange) untried(next Membership) (trial Membership, moved []coterie.NodeID, leaderMoves bool) {
+	trial = c.conf.clone()
 	for i, old := range trial.Members {
 		switch m, ok := next.Find(old.ID); {
 		case !ok || !part.Untried(old.Address, m.Address, c.cfg.listed[m.ID]):
@@ -46,29 +72,7 @@ func (c *Core) tryAddresses(next Membership) (pending bool, err error) {
 			}
 		}
 	}
-	unfit := func(id coterie.NodeID) bool { return !c.fit(l.find(id)) }
-	switch {
-	case l.change.trialEnd == 0 && (len(moved) == 0 || !leaderMoves && c.feasible(next, moved...) == nil):
-		for _, id := range moved {
-			l.find(id).presence.countsFrom = c.now + c.cfg.ElectionTimeout
-		}
-		return false, nil
-	case l.change.trialEnd == 0:
-		l.change.trialEnd = c.now + 2*c.cfg.ElectionTimeout
-		l.contact.Outlast(l.change.trialEnd, c.cfg.ElectionTimeout)
-		c.locate(trial)
-	case c.now >= l.change.trialEnd && (c.feasible(next) != nil || leaderMoves && slices.ContainsFunc(moved, unfit)):
-		return false, fmt.Errorf("%w: too few of %v answer at their new addresses; check the addresses, and start the nodes there first",
-			coterie.ErrNoQuorum, moved)
-	}
-	return c.now < l.change.trialEnd, nil
-}
-
-// endTrial gives the transport the addresses in the log again.
-func (c *Core) endTrial(change pendingChange) {
-	if change.trialEnd != 0 {
-		c.locate(c.conf.Membership)
-	}
+	return trial, moved, leaderMoves
 }
 
 // arrivals says whether a member has moved: a learner since it became one, and a voter since it got its priority. A member is

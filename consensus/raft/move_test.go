@@ -90,7 +90,7 @@ func TestMoveInAClusterOfTwo(t *testing.T) {
 	require.Equal(t, before, a.g.now, "an address in the Config needs no trial")
 
 	a.Move(a.g.now, 3, "b", "typo:1")
-	a.becomeFollower(a.term, "")
+	a.server.becomeFollower(a.term, "")
 	require.Error(t, a.await(3))
 	require.Equal(t, "listed:1", address("b"), "the trial ends with the leadership")
 }

@@ -99,7 +99,10 @@ func (n *Node) Close() error {
 // node returns the settings of a Node apart from its Core.
 func (cfg Config) node() consensus.NodeConfig {
 	d := cfg.Driver
-	d.Transport, d.Journal, d.Snapshots, d.StateMachine = cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.StateMachine
+	d.Transport = cfg.Transport
+	d.Journal = cfg.Journal
+	d.Snapshots = cfg.Snapshots
+	d.StateMachine = cfg.StateMachine
 	if _, witness := cfg.Witnesses[cfg.ID]; witness && d.StateMachine == nil {
 		d.StateMachine = nothing{}
 	}
@@ -348,8 +351,10 @@ func (n *Node) Events(ctx context.Context) iter.Seq[Event] {
 		defer stop() // ctx may outlive many readers
 		for ended := false; ; {
 			n.mu.Lock()
-			events, missed := w.events, w.missed
-			w.events, w.missed = nil, 0
+			events := w.events
+			missed := w.missed
+			w.events = nil
+			w.missed = 0
 			n.mu.Unlock()
 			if missed > 0 && !yield(EventsMissed{missed}) {
 				return

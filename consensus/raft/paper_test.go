@@ -36,7 +36,7 @@ func TestPaper51StaleTermIsRefused(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
 	g.mail = nil
-	m := message{kind: kindAppend, term: a.term - 1 + 0, index: 0}
+	m := message{kind: kindAppend, term: a.term - 1 + 0, prevIndex: 0}
 	m.term = 1
 	if a.term == 1 {
 		g.elect("b")
@@ -72,7 +72,7 @@ func TestPaper52CandidateVotesForItselfWhenThatIsDurable(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.nodes["a"]
 	a.Tick(g.now)
-	a.elect(false)
+	a.server.becomeCandidate(false)
 	a.hung = true
 	a.ready()
 	require.Empty(t, g.mail, "nothing leaves before the vote is durable")
@@ -106,7 +106,7 @@ func TestPaper52MajorityWins(t *testing.T) {
 	}{{1, 0, true}, {3, 0, false}, {3, 1, true}, {5, 1, false}, {5, 2, true}} {
 		g := newGroup(t, tc.nodes, nil)
 		a := g.nodes["a"]
-		a.elect(false)
+		a.server.becomeCandidate(false)
 		own := message{kind: kindVoteReply, term: a.term}
 		require.NoError(t, a.Step(g.now, "a", own.encode(nil)))
 		for i := range tc.others {
@@ -139,7 +139,7 @@ func TestPaper52LeaderSendsHeartbeats(t *testing.T) {
 func TestPaper52CandidateYieldsToLeader(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.nodes["a"]
-	a.elect(false)
+	a.server.becomeCandidate(false)
 	m := message{kind: kindAppend, term: a.term}
 	require.NoError(t, a.Step(g.now, "b", m.encode(nil)))
 	require.Equal(t, Follower, a.role)
@@ -152,10 +152,10 @@ func TestPaper52TimeoutsAreRandom(t *testing.T) {
 	a := g.nodes["a"]
 	seen := map[time.Duration]bool{}
 	for range 100 {
-		a.resetTimeout()
-		require.GreaterOrEqual(t, a.timer.timeout, testTimeout)
-		require.Less(t, a.timer.timeout, 2*testTimeout)
-		seen[a.timer.timeout] = true
+		a.server.timer.reset()
+		require.GreaterOrEqual(t, a.server.timer.timeout, testTimeout)
+		require.Less(t, a.server.timer.timeout, 2*testTimeout)
+		seen[a.server.timer.timeout] = true
 	}
 	require.Greater(t, len(seen), 90)
 }
@@ -212,11 +212,11 @@ func TestPaper53LeaderMendsEveryLogOfFigure7(t *testing.T) {
 func (m *member) fill(terms []uint64) {
 	for _, term := range terms {
 		e := consensus.Entry{Term: term, Command: []byte{'t', byte('0' + term)}}
-		rec := message{kind: kindAppend, term: term, index: m.log.last(), at: m.log.lastTerm(), count: 1}
+		rec := message{kind: kindAppend, term: term, prevIndex: m.log.last(), prevTerm: m.log.lastTerm(), count: 1}
 		rec.body = appendEntry(nil, &e, term)
 		m.log.append(e)
 		m.apply.pending += len(e.Command)
-		m.save(rec.encode(nil), m.log.last())
+		m.saveEntries(rec.encode(nil), m.log.last())
 	}
 	m.ready()
 }
@@ -237,7 +237,7 @@ func TestPaper541VoterDeniesOutdatedCandidate(t *testing.T) {
 		g := newGroup(t, 3, nil)
 		a := g.nodes["a"]
 		a.fill([]uint64{1, 1, 2})
-		ask := message{kind: kindVote, term: 5, index: tc.last, at: tc.term}
+		ask := message{kind: kindVote, term: 5, lastIndex: tc.last, lastTerm: tc.term}
 		require.NoError(t, a.Step(g.now, "b", ask.encode(nil)))
 		a.ready()
 		require.Equal(t, tc.granted, !g.mail[0].decode().refused, "%+v", tc)
@@ -265,12 +265,12 @@ func TestPaper542OldTermsAreNotCommittedByCounting(t *testing.T) {
 			return false
 		}
 		d := m.decode()
-		return d.index+uint64(d.count) > 2 || m.to == "d"
+		return d.prevIndex+uint64(d.count) > 2 || m.to == "d"
 	}
 	a := g.elect("a")
 	g.heartbeat("a")
 	g.heartbeat("a")
-	require.EqualValues(t, 2, a.lead.find("c").match)
+	require.EqualValues(t, 2, a.server.lead.peers.find("c").match)
 	require.Zero(t, a.committed)
 }
 

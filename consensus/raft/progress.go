@@ -31,14 +31,10 @@ type peer struct {
 	sentNow    bool // the present batch has a message for the peer
 	inflight   window
 
-	// Snapshots (§7), see install.go.
+	// Snapshots (§7).
 	transfer *transfer // nil unless mode is installing
-	behind   bool      // the peer has needed a snapshot, and has not caught up since
 	floor    uint64    // the peer must get the entries through this index by a snapshot, see witnessedUntil
-	loading  bool      // the peer's state machine restores a snapshot
-	outrun   bool      // this incarnation of the peer has used up the budget of a spool
-	segment  *entryLog // the part of the spool that the peer is getting; may be nil
-	stride   stride
+	catchUp  catchUp
 
 	presence  presence
 	disk      peerDisk
@@ -46,10 +42,94 @@ type peer struct {
 	applyPace applyPace
 }
 
+func (p *peer) setRound(round uint64) { p.round = round }
+func (p *peer) setFloor(index uint64) { p.floor = index }
+func (p *peer) beginBatch()           { p.sentNow = false }
+
+func (p *peer) forgetMatch() { p.match = 0 }
+
+// forgetDisk takes back all answers of a peer that has lost its disk.
+func (p *peer) forgetDisk() {
+	p.match = 0
+	p.round = 0
+	if p.mode == replicating {
+		p.mode = probing
+	}
+	p.inflight.clear()
+}
+
+// pause holds the next probe back until an answer or a heartbeat.
+func (p *peer) pause() { p.probeSent = true }
+
+// advance takes a higher matchIndex from the answer to a round.
+func (p *peer) advance(match, round uint64, maxInflight int) {
+	p.match = match
+	p.matchRound = round
+	p.next = max(p.next, match+1)
+	p.inflight.widen(maxInflight)
+}
+
+// accepted notes that the peer has accepted an append. That ends the probing, unless the answer is to an earlier append.
+func (p *peer) accepted() {
+	p.probeSent = false
+	if p.mode == probing && p.match+1 >= p.next {
+		p.mode = replicating
+	}
+	p.inflight.acknowledge(p.match)
+}
+
+// awaitsRefusal reports whether the refusal of an entry is news. It is late if the peer has accepted the entry since, or if the
+// leader has gone back already.
+func (p *peer) awaitsRefusal(index uint64) bool {
+	switch {
+	case index <= p.match, p.mode == installing:
+		return false
+	case p.mode == probing:
+		return index == p.next-1
+	}
+	return index < p.next
+}
+
 // probe goes back to one message at a time, from the entry next on.
 func (p *peer) probe(next uint64) {
-	p.mode, p.probeSent, p.next = probing, false, next
+	p.mode = probing
+	p.probeSent = false
+	p.next = next
 	p.inflight.clear()
+}
+
+// sentEntries notes an append with entries. Only a peer whose log is known to agree gets the next append before its answer.
+func (p *peer) sentEntries(b *batch, committed uint64) {
+	p.sentNow = true
+	p.committed = min(committed, b.last)
+	if p.mode == probing {
+		p.probeSent = true
+		return
+	}
+	p.next = b.last + 1
+	p.inflight.add(b.last, b.bytes)
+}
+
+func (p *peer) sentHeartbeat(committed uint64) {
+	p.sentNow = true
+	p.probeSent = true
+	p.committed = committed
+}
+
+func (p *peer) beginTransfer(b base) {
+	p.mode = installing
+	p.probeSent = false
+	p.inflight.clear()
+	p.transfer = &transfer{base: b}
+	p.catchUp.begin()
+}
+
+// endTransfer goes on with the log, behind the entries that the peer is known to have.
+func (p *peer) endTransfer() {
+	p.transfer = nil
+	p.mode = probing
+	p.probeSent = false
+	p.next = p.match + 1
 }
 
 // seat is the place of a peer in the configuration. A peer that is leaving has no vote on either side.
@@ -62,24 +142,47 @@ type seat struct {
 	since    uint64  // the index of the configuration at which this membership began; older answers do not count
 }
 
+// predates reports whether an answer is from a former membership of the peer.
+//
+// Suppose that b acknowledges entry 7, and the answer is late. Meanwhile b is removed, wiped and added again, in the same term.
+// The leader would count a copy of entry 7 that is gone.
+func (s *seat) predates(answer *message) bool { return answer.configIndex < s.since }
+
 // votes reports whether the peer counts for a quorum, on either side.
 func (s *seat) votes() bool { return s.voter || s.outgoing }
 
+// votesOn reports whether the peer votes on one side of the configuration.
+func (s *seat) votesOn(outgoing bool) bool {
+	if outgoing {
+		return s.outgoing
+	}
+	return s.voter
+}
+
 // vacate removes all roles, before add gives the roles of a new configuration.
-func (s *seat) vacate() { s.voter, s.outgoing, s.witness = false, false, false }
+func (s *seat) vacate() {
+	s.voter = false
+	s.outgoing = false
+	s.witness = false
+}
 
 // add gives the peer its role on one side of the configuration.
 func (s *seat) add(m Member, outgoing bool) {
-	s.voter = s.voter || !outgoing && m.votes()
-	s.outgoing = s.outgoing || outgoing && m.votes()
+	if outgoing {
+		s.outgoing = m.votes()
+	} else {
+		s.voter = m.votes()
+	}
 	s.witness = s.witness || m.Role == Witness
 }
 
 // leave marks the peer as removed. A second call keeps the first deadline.
 func (s *seat) leave(deadline instant) {
 	if !s.leaving {
-		s.leaving, s.leaveBy = true, deadline
-		s.voter, s.outgoing = false, false
+		s.leaving = true
+		s.leaveBy = deadline
+		s.voter = false
+		s.outgoing = false
 	}
 }
 
@@ -101,8 +204,10 @@ func (w *window) empty() bool { return len(w.spans) == w.first }
 
 // open reports whether another append may be sent. One append always may, whatever its size.
 func (w *window) open(maxMessages, maxBytes int) bool {
-	n := len(w.spans) - w.first
-	return n == 0 || n < maxMessages && w.bytes < min(w.limit, maxBytes)
+	if w.empty() {
+		return true
+	}
+	return len(w.spans)-w.first < maxMessages && w.bytes < min(w.limit, maxBytes)
 }
 
 func (w *window) add(last uint64, bytes int) {
@@ -112,6 +217,8 @@ func (w *window) add(last uint64, bytes int) {
 
 func (w *window) widen(maxBytes int) { w.limit = min(2*w.limit, maxBytes) }
 
+func (w *window) narrow(bytes int) { w.limit = bytes }
+
 // acknowledge removes the appends that end at match or before it.
 func (w *window) acknowledge(match uint64) {
 	for w.first < len(w.spans) && w.spans[w.first].last <= match {
@@ -119,14 +226,20 @@ func (w *window) acknowledge(match uint64) {
 		w.first++
 	}
 	if w.empty() {
-		w.spans, w.first = w.spans[:0], 0
+		w.spans = w.spans[:0]
+		w.first = 0
 	} else if w.first >= 64 && w.first >= len(w.spans)/2 {
-		w.spans, w.first = append(w.spans[:0], w.spans[w.first:]...), 0
+		w.spans = append(w.spans[:0], w.spans[w.first:]...)
+		w.first = 0
 	}
 }
 
 // clear removes all appends: they were lost, or will be sent again.
-func (w *window) clear() { w.spans, w.first, w.bytes = w.spans[:0], 0, 0 }
+func (w *window) clear() {
+	w.spans = w.spans[:0]
+	w.first = 0
+	w.bytes = 0
+}
 
 // presence says whether a peer answers. Each period of silence is reported once, and so is its end.
 type presence struct {
@@ -135,6 +248,10 @@ type presence struct {
 	closed     bool    // the peer's connection has closed since its last answer
 	silent     bool    // MemberLost has been emitted, and MemberFound has not
 }
+
+func (p *presence) hear(now instant)        { p.heard = now }
+func (p *presence) disconnect()             { p.closed = true }
+func (p *presence) move(countsFrom instant) { p.countsFrom = countsFrom }
 
 // silence returns the time since the last answer.
 func (p *presence) silence(now instant) instant { return now - p.heard }
@@ -145,7 +262,9 @@ func (p *presence) atNewAddress() bool { return p.heard >= p.countsFrom }
 // answer notes an answer, and reports whether it ends a reported silence.
 func (p *presence) answer(now instant) (found bool) {
 	found = p.silent
-	p.heard, p.closed, p.silent = now, false, false
+	p.heard = now
+	p.closed = false
+	p.silent = false
 	return found
 }
 

@@ -15,8 +15,7 @@ type quietMode struct{ quiet bool }
 
 const quietFactor = 32
 
-func (q *quietMode) enterQuiet() { q.quiet = true }
-func (q *quietMode) leaveQuiet() { q.quiet = false }
+func (q *quietMode) setQuiet(quiet bool) { q.quiet = quiet }
 
 // patience returns the length of the time-out d in the present mode.
 func (q *quietMode) patience(d time.Duration) time.Duration {
@@ -26,27 +25,12 @@ func (q *quietMode) patience(d time.Duration) time.Duration {
 	return d
 }
 
-// noteWork notes that there is something to do in the group. If it was quiet, a leader speaks up at once, and must hear
-// from a quorum in time again. A follower asks its leader for a heartbeat, and campaigns if none comes in time.
-func (c *Core) noteWork() {
-	l := c.lead
-	if l != nil {
-		l.workAt = c.now
-	}
-	if !c.timer.quiet {
-		return
-	}
-	c.timer.leaveQuiet()
-	if l != nil {
-		l.beat, l.beatDue = true, c.now
-		l.contact.Until = c.now + c.cfg.ElectionTimeout
-		c.extendContact()
-		return
-	}
-	c.timer.heard = c.now
-	c.resetTimeout()
-	if c.leader != "" {
-		c.send(c.leader, &message{kind: kindRead, term: c.term, epoch: c.ask.Epoch})
+// noteWork notes that there is something to do in the group, and wakes the group if it was quiet.
+func (s *server) noteWork() {
+	if s.lead != nil {
+		s.lead.noteWork()
+	} else {
+		s.ask.wakeLeader()
 	}
 }
 
@@ -54,7 +38,8 @@ func (c *Core) noteWork() {
 // expects to hear from it at once; a quiet leader wakes.
 func (c *Core) Liveness(now time.Time, id coterie.NodeID, l coterie.Liveness) {
 	c.enter(now)
-	if c.lead != nil || id == c.leader && l != coterie.Alive {
-		c.noteWork()
+	leaderSuspected := id == c.leader && l != coterie.Alive
+	if c.server.lead != nil || leaderSuspected {
+		c.server.noteWork()
 	}
 }

@@ -23,7 +23,7 @@ func TestQuietGroupWakesAtAnyRequest(t *testing.T) {
 			w := newTown(t, sim.Config{}, consensus.Config{StateMachine: mass{}}, func(c *Config) { c.QuiesceAfter = 2 * time.Second }, "a", "b", "c")
 			old, follower := w.elected(), w.follower()
 			w.run(20 * time.Second)
-			require.True(t, w.core(follower).timer.quiet)
+			require.True(t, w.core(follower).server.timer.quiet)
 			w.Crash(old)
 			for i := 0; w.leader() == ""; i++ {
 				require.Less(t, i, 25, "200 ms each")

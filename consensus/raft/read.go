@@ -13,117 +13,170 @@ import (
 func (c *Core) Read(now time.Time, id uint64) {
 	c.enter(now)
 	defer c.checkInvariants()
+	c.server.read(id)
+}
+
+func (s *server) read(id uint64) {
 	switch {
-	case c.witness: // it has no state to read
-		c.reject(id, c.notLeader())
-	case c.outside():
-		c.reject(id, ErrRemoved)
-	case c.lead != nil:
-		c.metrics.Reads++
-		c.leadRead(part.Read{ID: id})
-	case c.leader == "":
-		c.noteWork()
-		c.reject(id, c.notLeader())
+	case s.witness: // it has no state to read
+		s.reject(id, s.notLeader())
+	case s.follow.removed():
+		s.reject(id, ErrRemoved)
+	case s.lead != nil:
+		s.metrics.Reads++
+		s.lead.read(part.Read{ID: id})
+	case s.leader == "":
+		s.noteWork()
+		s.reject(id, s.notLeader())
 	default:
-		c.metrics.Reads++
-		c.metrics.ReadsForwarded++
-		c.ask.Add(id, c.now+2*c.cfg.ElectionTimeout)
+		s.metrics.Reads++
+		s.metrics.ReadsForwarded++
+		s.ask.Add(id, s.now+2*s.cfg.ElectionTimeout)
 	}
-}
-
-// leadRead serves a read as the leader.
-func (c *Core) leadRead(r part.Read) {
-	l := c.lead
-	c.noteWork()
-	if c.cfg.LeaseReads && c.committed >= l.begin && c.leased() && len(l.reads) == 0 {
-		c.metrics.LeaseReads++
-		c.serveRead(r)
-		return
-	}
-	// The round must begin after the question. Answers to it that follow with others still in flight are later ones.
-	r.Round = l.round + 1
-	l.reads = append(l.reads, r)
-	l.beat = true
-}
-
-// answerReads serves the reads whose rounds are confirmed. A leader does not know which entries are committed before it
-// has committed the first entry of its term (§8).
-func (c *Core) answerReads() {
-	l := c.lead
-	if len(l.reads) == 0 || c.committed < l.begin {
-		return
-	}
-	l.reads.Confirmed(l.contact.Confirmed, c.serveRead)
-}
-
-func (c *Core) serveRead(r part.Read) {
-	if r.From == "" {
-		c.out.Emit(consensus.ReadAt{ID: r.ID, Index: c.committed})
-		return
-	}
-	term, _ := c.log.term(c.committed)
-	c.send(r.From, &message{kind: kindReadReply, term: c.term, epoch: r.Epoch, round: r.Question, index: c.committed, at: term})
-}
-
-// refuseRead answers a read of a leader that leads no more.
-func (c *Core) refuseRead(r part.Read) {
-	if r.From == "" {
-		c.reject(r.ID, c.notLeader())
-	}
-	// A follower asks the next leader of its own accord.
 }
 
 // handleRead takes a follower's question. Question 0 only wakes the leader of a quiet group.
-func (c *Core) handleRead(from coterie.NodeID, m *message) {
+func (s *server) handleRead(from coterie.NodeID, m *message) {
 	switch {
-	case c.lead == nil:
-		c.send(from, &message{kind: kindReadReply, term: c.term, epoch: m.epoch, round: m.round, refused: true})
-	case m.round == 0:
-		c.noteWork()
+	case s.lead == nil:
+		s.net.send(from, &message{kind: kindReadReply, term: s.term, asker: m.asker, question: m.question, refused: true})
+	case m.question == 0:
+		s.lead.noteWork()
 	default:
-		c.leadRead(part.Read{From: from, Epoch: m.epoch, Question: m.round})
+		s.lead.read(part.Read{From: from, Epoch: m.asker, Question: m.question})
 	}
 }
 
 // handleReadReply answers every read that was asked for by this question or an earlier one.
-func (c *Core) handleReadReply(_ coterie.NodeID, m *message) {
-	if m.refused || !c.ask.Known(m.epoch, m.round) {
-		return // the answer is outdated, or its sender leads no more; the question is repeated
+func (s *server) handleReadReply(m *message) {
+	if m.refused || !s.ask.awaits(m) {
+		return // the question is repeated
 	}
-	if m.index <= c.committed {
-		c.requireSame(m.index, m.at)
+	if m.readIndex <= s.committed {
+		s.requireSame(m.readIndex, m.readTerm)
 	}
-	if c.lead == nil && c.log.matches(m.index, m.at) {
+	if s.lead == nil && s.log.matches(m.readIndex, m.readTerm) {
 		// The entry at that index is the committed one, so that this node need not wait to be told.
-		c.commitTo(m.index)
+		s.commitTo(m.readIndex)
 	}
-	c.ask.Answered(m.round, func(id uint64) { c.out.Emit(consensus.ReadAt{ID: id, Index: m.index}) })
+	s.ask.Answered(m.question, func(id uint64) { s.out.Emit(consensus.ReadAt{ID: id, Index: m.readIndex}) })
 }
 
-// flushAsked puts the reads of the batch to the leader.
-func (c *Core) flushAsked() {
-	if c.ask.Fresh() {
-		c.askLeader()
-	}
-}
-
-func (c *Core) askLeader() {
-	question, ok := c.ask.Ask(c.now + c.cfg.HeartbeatInterval)
-	if ok && c.leader != "" && c.lead == nil {
-		c.noteWork()
-		c.send(c.leader, &message{kind: kindRead, term: c.term, epoch: c.ask.Epoch, round: question})
-	}
-}
-
-// tickReads asks again, for messages are lost and leaders change, and gives up in the end.
-func (c *Core) tickReads() {
-	switch {
-	case c.now < c.ask.Due:
+// read serves a read by the lease, or begins a round for it.
+func (l *leadership) read(r part.Read) {
+	l.noteWork()
+	if l.reads.mayUseLease() {
+		l.metrics.LeaseReads++
+		l.reads.serve(r)
 		return
-	case c.lead != nil:
-		c.ask.Expired(never, func(id uint64) { c.leadRead(part.Read{ID: id}) })
-	default:
-		c.ask.Expired(c.now, func(id uint64) { c.reject(id, c.notLeader()) })
 	}
-	c.askLeader()
+	l.reads.awaitNextRound(r)
+	l.beat = true
+}
+
+// leaderReads holds the reads that wait until a quorum has confirmed the leader, in the order of their rounds.
+type leaderReads struct {
+	*state
+	net     *messenger
+	peers   *tracker
+	contact *quorumContact
+
+	waiting part.Reads
+}
+
+func (l *leaderReads) mayUseLease() bool {
+	return l.cfg.LeaseReads && l.peers.committedOwnEntry() && l.contact.leased() && len(l.waiting) == 0
+}
+
+// awaitNextRound lets a read wait for a round that begins after it.
+//
+// Suppose that b answers round 5 of a, and the answer is late. Then c is elected and commits a write, and a gets a read.
+// If round 5 confirmed that read, it would miss the write.
+func (l *leaderReads) awaitNextRound(r part.Read) {
+	r.Round = l.peers.round + 1
+	l.waiting = append(l.waiting, r)
+}
+
+// serveConfirmed serves the reads whose rounds a quorum has answered.
+func (l *leaderReads) serveConfirmed() {
+	if len(l.waiting) > 0 && l.peers.committedOwnEntry() {
+		l.waiting.Confirmed(l.contact.Confirmed, l.serve)
+	}
+}
+
+func (l *leaderReads) serve(r part.Read) {
+	if r.From == "" {
+		l.out.Emit(consensus.ReadAt{ID: r.ID, Index: l.committed})
+		return
+	}
+	term, _ := l.log.term(l.committed)
+	l.net.send(r.From, &message{
+		kind: kindReadReply, term: l.term, asker: r.Epoch, question: r.Question, readIndex: l.committed, readTerm: term,
+	})
+}
+
+// refuseAll answers the local reads of a leader that resigns. A follower asks the next leader by itself.
+func (l *leaderReads) refuseAll() {
+	for _, r := range l.waiting {
+		if r.From == "" {
+			l.reject(r.ID, l.notLeader())
+		}
+	}
+}
+
+// forwardedReads holds the reads for which a follower asks its leader. One question serves all reads that came before it.
+type forwardedReads struct {
+	*state
+	net   *messenger
+	timer *electionTimer
+
+	part.Questions
+}
+
+func (f *forwardedReads) restart() { f.Questions = part.NewQuestions(f.rand.Uint64()) }
+
+// awaits reports whether an answer is to a question that this incarnation has sent.
+//
+// Suppose that b sends question 1, restarts, and sends a new question 1. The first answer would miss the writes in between.
+func (f *forwardedReads) awaits(reply *message) bool { return f.Known(reply.asker, reply.question) }
+
+// flush puts the reads of the batch to the leader.
+func (f *forwardedReads) flush() {
+	fresh := f.Fresh()
+	if fresh {
+		f.askLeader()
+	}
+}
+
+func (f *forwardedReads) askLeader() {
+	question, ok := f.Ask(f.now + f.cfg.HeartbeatInterval)
+	if ok && f.leader != "" && f.role != Leader {
+		f.wakeLeader()
+		f.net.send(f.leader, &message{kind: kindRead, term: f.term, asker: f.Epoch, question: question})
+	}
+}
+
+// wakeLeader asks the leader of a quiet group for a heartbeat. The follower campaigns if none comes in time.
+func (f *forwardedReads) wakeLeader() {
+	if !f.timer.quiet {
+		return
+	}
+	f.timer.wake()
+	if f.leader != "" {
+		f.net.send(f.leader, &message{kind: kindRead, term: f.term, asker: f.Epoch})
+	}
+}
+
+// tick asks again, because messages are lost and leaders change, and gives up in the end. lead is nil unless this node has been
+// elected meanwhile.
+func (f *forwardedReads) tick(lead *leadership) {
+	switch {
+	case f.now < f.Due:
+		return
+	case lead != nil:
+		f.Expired(never, func(id uint64) { lead.read(part.Read{ID: id}) })
+	default:
+		f.Expired(f.now, func(id uint64) { f.reject(id, f.notLeader()) })
+	}
+	f.askLeader()
 }

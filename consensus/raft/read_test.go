@@ -19,7 +19,7 @@ func TestLeaseEndsInTime(t *testing.T) {
 	require.Empty(t, g.mail)
 	g.cut["a"] = true
 	lease := testTimeout * 8 / 12
-	began := a.lead.contact.At
+	began := a.server.lead.contact.At
 	for id := uint64(2); a.role == Leader; id++ {
 		before := len(find[consensus.ReadAt](a))
 		a.Read(g.now, id)
@@ -122,14 +122,14 @@ func TestReadBeforeOwnTermCommits(t *testing.T) {
 	var held []mail
 	g.lose = func(m mail) bool {
 		// Answers to b's appends reach it without what they say of the log.
-		if m.to == "b" && m.kind() == kindAppendReply && m.decode().index > 2 {
+		if m.to == "b" && m.kind() == kindAppendReply && m.decode().matchIndex > 2 {
 			held = append(held, m)
 			return true
 		}
 		return false
 	}
 	g.now = g.now.Add(3 * testTimeout)
-	b.timer.due = b.elapsed()
+	b.server.timer.due = b.elapsed()
 	b.Tick(g.now)
 	b.ready()
 	g.deliver()

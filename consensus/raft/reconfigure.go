@@ -2,282 +2,166 @@ package raft
 
 import (
 	"fmt"
-	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// ConfigChanged is an event: the configuration that this node uses has changed, as it does when its entry is appended
-// (§6), or that configuration has been committed.
-type ConfigChanged struct {
-	Index     uint64 // the index of its entry; the snapshot's index if it came with a snapshot
-	Members   Membership
-	Committed bool
+// Reconfigure changes the members. The answer is a Done with the id, when the new configuration is committed. Only one
+// change runs at a time, and none before the leader has committed an entry of its term. Otherwise two majorities that
+// do not meet could come about (raft-dev, "bug in single-server membership changes", 2015).
+//
+// A node is fit if it has answered lately and has applied the log. New voters are learners until they are fit. If one of them
+// does not answer for four election time-outs, the change is withdrawn, with ErrNotCaughtUp. If no majority of the next voters is
+// fit within two election time-outs, the change is refused, with coterie.ErrNoQuorum. A new witness is not fit, because it gets
+// the log only as a member. If that majority needs a voter whose address changes, the leader tries the address first: see
+// [Node.Move].
+func (c *Core) Reconfigure(now time.Time, id uint64, change Change) {
+	c.enter(now)
+	defer c.checkInvariants()
+	c.server.reconfigure(id, change, 0)
 }
 
-// Introduced is an event: the members and their newest known addresses. It comes after each ConfigChanged, and when the
-// leader sends members that this node's log does not have yet. Use Introduced only to reach the members.
-type Introduced struct {
-	Members Membership
-}
-
-// introduce sends the members and their addresses to a peer that has not answered in this term. The peer may have
-// joined with an empty log, or its log may not name this leader. It could not answer then.
-func (c *Core) introduce(p *peer) {
-	for i := range c.conf.Members {
-		if c.conf.Members[i].Address != "" {
-			m := message{kind: kindIntroduce, term: c.term, members: c.conf.Membership}
-			c.stamp(&m)
-			c.trace(TraceSend, &m, p.id)
-			c.out.SendEarly(p.id, c.encode(&m)) // as appends are, which must not overtake it
+// Promote makes a learner that has caught up a voter. If the learner has the log, the call waits up to two election time-outs
+// for its state machine. The answer is a Done with the id.
+func (c *Core) Promote(now time.Time, id uint64, learner coterie.NodeID) {
+	c.enter(now)
+	defer c.checkInvariants()
+	m, ok := c.conf.Find(learner)
+	if c.server.lead != nil {
+		if !ok || m.Role != Learner {
+			c.finish(id, fmt.Errorf("%w: %s is no learner", ErrInvalidChange, learner))
+			return
+		}
+		if !c.server.lead.peers.caughtUp(c.server.lead.peers.find(learner)) {
+			c.finish(id, ErrNotCaughtUp)
 			return
 		}
 	}
+	c.server.reconfigure(id, Change{Set: []Member{{ID: learner, Priority: m.Priority}}}, c.now+2*c.cfg.ElectionTimeout)
 }
 
-func (c *Core) handleIntroduce(from coterie.NodeID, m *message) {
-	if m.term == 0 { // the sender need not be a leader, see warnFounder and survey
-		c.meetStranger(from, m)
+// reconfigure begins a change. If until is not 0, the new voters must be fit by then.
+func (s *server) reconfigure(id uint64, change Change, until instant) {
+	l := s.lead
+	switch {
+	case l == nil:
+		s.finish(id, s.notLeader())
+		return
+	case l.change.undoneBy(change):
+		s.appendMembers(l.change.undo(id))
+		return
+	case !l.mayChangeMembers():
+		s.finish(id, ErrBusy)
 		return
 	}
-	if c.lead != nil {
+	var next Membership
+	change, err := s.conf.arrivals.resolve(change, s.conf.Membership)
+	if err == nil {
+		next, err = change.apply(s.conf.Membership)
+	}
+	if err != nil || next.Equal(s.conf.Membership) {
+		s.finish(id, err)
 		return
 	}
-	c.adoptIdentity(m)
-	if c.news.newIntroduction(m.members) {
-		c.locate(m.members)
-	}
-	if _, member := m.members.Find(c.cfg.ID); !member && !m.members.Joint() {
-		c.follow.expelled = true
-		c.abandonProposals()
-	}
+	l.noteWork()
+	s.appendMembers(l.change.begin(id, change, next, until))
 }
 
-// appendMembers appends a configuration and uses it from then on.
-func (c *Core) appendMembers(m Membership) {
-	e := consensus.Entry{Term: c.term, Internal: true, Command: encodeMembership(m)}
-	c.log.append(e)
-	c.apply.pending += len(e.Command)
-	c.metrics.ConfigChanges++
-	c.adopt(c.log.last())
-	if !m.Joint() && c.lead.change.wish == nil {
-		c.lead.change.index = c.log.last()
-	}
-}
-
-// adopt uses the configuration that the entry at an index holds, which has been checked.
-func (c *Core) adopt(index uint64) {
-	members, err := decodeMembership(c.log.at(index).Command)
-	if err != nil {
-		panic(fmt.Sprintf("raft: configuration entry %d in the log: %v", index, err))
-	}
-	c.conf.push(&c.base, configuration{index, members})
-	c.adoptNewest()
-}
-
-// adoptNewest uses the newest configuration in the log.
-func (c *Core) adoptNewest() {
-	c.conf.useNewest(&c.base)
-	c.findSelf()
-	c.greetMembers()
-	c.announceMembers()
-	if c.lead != nil {
-		c.rebuildPeers()
-	} else if c.clock.started && (c.timer.due == never) == c.mayLead {
-		c.resetTimeout()
-	}
-}
-
-// findSelf finds out the role of this node in its configuration. A node that a configuration removes may be the only
-// holder of that configuration. Until the configuration is committed, the node must still be able to lead (thesis
-// §4.2.2).
-func (c *Core) findSelf() {
-	c.witness = c.conf.isWitness(c.cfg.ID) || c.lacksCommands()
-	c.mayLead = c.conf.elects(c.cfg.ID)
-	if c.conf.index > c.committed && !c.mayLead {
-		c.mayLead = c.conf.previous(&c.base).elects(c.cfg.ID)
-	}
-	// A voter of a recovery takes the new identity before it gets the new configuration.
-	c.mayLead = c.mayLead && !c.witness && c.ident.folder.lost == 0 && (c.group() == 0 || c.group() == c.conf.Identity)
-}
-
-// lacksCommands reports whether this disk may hold entries without their commands, because the node received them as a
-// witness. Only a snapshot repairs such a disk. The disk and the configuration together decide what the node does:
-//
-//	configuration   disk             Core.witness   leads, applies   acknowledges
-//	witness         any              true           no               yes, and counts for no copy
-//	other role      has commands     false          by its role      yes
-//	other role      lacks commands   true           no               no, see withholdsAcks
-func (c *Core) lacksCommands() bool {
-	return c.base.index > 0 && c.base.snapshot.Name == "" ||
-		c.log.last() > c.base.index && c.base.members.isWitness(c.cfg.ID) ||
-		c.conf.hadWitness(c.cfg.ID)
-}
-
-// withholdsAcks reports whether this node is no witness any more, but still has the disk of one. It votes and sends
-// refusals. It acknowledges nothing, because a leader would count a copy that does not exist.
-func (c *Core) withholdsAcks() bool {
-	if !c.witness || c.conf.isWitness(c.cfg.ID) {
+// mayChangeMembers reports whether the leader may begin a change of members. Otherwise two majorities might not meet.
+func (l *leadership) mayChangeMembers() bool {
+	switch {
+	case !l.configCommitted(), l.conf.Joint():
+		// Suppose that a, of a, b and c, adds d and then e before b and c know of it. Then a, d and e commit, while b and c
+		// elect another leader.
+		return false
+	case !l.peers.committedOwnEntry():
+		// Suppose that a, of a, b, c and d, has appended the addition of e. The next leader, b, commits the removal of a with c.
+		// Then d and e elect a, which replaces that committed entry.
 		return false
 	}
-	// Until its removal is committed, a witness answers as one: the leader may need it for a proof, and counts it for no copy.
-	_, member := c.conf.Find(c.cfg.ID)
-	return member || !c.membersAt(c.committed).isWitness(c.cfg.ID)
+	return !l.handover.pending() && l.change.id == 0
 }
 
-// rebuildPeers makes the leader's peers the members of the configuration. A new or returned member begins a new
-// membership: answers from a former membership do not count. A removed member gets the log until it knows of its removal.
-func (c *Core) rebuildPeers() {
-	l := c.lead
-	old := l.peers
-	l.peers, l.self = nil, nil
-	add := func(m Member, outgoing bool) {
-		p := l.find(m.ID)
-		if p == nil {
-			i := slices.IndexFunc(old, func(p *peer) bool { return p.id == m.ID && !p.seat.leaving })
-			if i >= 0 {
-				p = old[i]
-				p.seat.vacate()
-			} else {
-				p = c.newPeer(m.ID)
-			}
-			l.peers = append(l.peers, p)
+// autoPromotion returns the configuration in which a fit learner with Member.AutoPromote is a voter, or nil.
+func (l *leadership) autoPromotion() *Membership {
+	if !l.mayChangeMembers() {
+		return nil
+	}
+	for _, p := range l.peers.all {
+		m, ok := l.conf.Find(p.id)
+		if !ok || m.Role != Learner || !m.AutoPromote || !l.peers.fit(p) {
+			continue
 		}
-		p.seat.add(m, outgoing)
-		if m.ID == c.cfg.ID {
-			l.self = p
-			p.round = l.round
+		m.Role = Voter
+		m.AutoPromote = false
+		next, err := Change{Set: []Member{m}}.apply(l.conf.Membership)
+		if err == nil && l.peers.feasible(next) == nil {
+			l.metrics.Promotions++
+			return new(l.conf.stepTo(next))
 		}
 	}
-	for _, m := range c.conf.Members {
-		add(m, false)
-	}
-	for _, m := range c.conf.Outgoing {
-		add(m, true)
-	}
-	if c.conf.index > c.committed { // the change may need the former members, if a new one loses its disk
-		for _, m := range c.former().Members {
-			if l.find(m.ID) == nil && !slices.ContainsFunc(old, func(p *peer) bool { return p.id == m.ID }) {
-				old = append(old, c.newPeer(m.ID))
-			}
-		}
-	}
-	for _, p := range old {
-		if l.find(p.id) == nil && p.id != c.cfg.ID {
-			p.seat.leave(c.now + 4*c.cfg.ElectionTimeout)
-			l.peers = append(l.peers, p)
-		}
-	}
-	for _, p := range old {
-		if p.transfer != nil && l.find(p.id) != p { // the peer has a new membership, so its old transfer ends
-			c.release(p.transfer.base.snapshot.Name)
-		}
-	}
-	voters := c.conf.System().Nodes()
-	l.alone = len(voters) == 1 && voters[0] == c.cfg.ID
-	c.extendContact()
+	return nil
 }
 
-// newPeer begins a membership.
-func (c *Core) newPeer(id coterie.NodeID) *peer {
-	return &peer{
-		id: id, seat: seat{since: c.conf.index}, next: c.log.last() + 1,
-		inflight:  window{limit: c.cfg.MaxInflightBytes},
-		presence:  presence{heard: c.now},
-		logPace:   logPace{goal: c.committed, goalRound: c.lead.round + 1},
-		applyPace: applyPace{goal: c.apply.applied, goalAt: c.now, metAt: long},
-	}
-}
-
-// dropPeer ends what is done for a former member.
-func (c *Core) dropPeer(p *peer) {
-	c.lead.peers = slices.DeleteFunc(c.lead.peers, func(q *peer) bool { return q == p })
-	c.depart(p.id)
-	if p.transfer != nil {
-		c.release(p.transfer.base.snapshot.Name)
-	}
-}
-
-// depart tells the application that a former member needs nothing more.
-func (c *Core) depart(id coterie.NodeID) {
-	if _, member := c.conf.Find(id); !member && !c.conf.Joint() {
-		c.out.Emit(Departed{ID: id})
-	}
-}
-
-// departFormer does that on a follower for the nodes that the committed configuration has lost. A log that is catching up says
-// nothing on that: a node that an old entry removes may be a member again, and even the leader.
-func (c *Core) departFormer() {
-	if c.outdated() {
+// appendMembers appends the configuration that a part of the leader has returned, unless that is nil.
+func (s *server) appendMembers(m *Membership) {
+	if m == nil {
 		return
 	}
-	for i := range c.news.agreed.Members {
-		if id := c.news.agreed.Members[i].ID; c.lead == nil && len(c.conf.Members) > 0 {
-			c.depart(id)
-		}
-	}
-	c.news.agreed = c.conf.Membership
+	s.appendOwn(consensus.Entry{Term: s.term, Internal: true, Command: encodeMembership(*m)})
+	s.metrics.ConfigChanges++
+	s.noteConfiguration(s.log.last())
+	s.useNewestMembers()
+	s.lead.change.appended()
 }
 
-// outdated reports whether the leader has a newer configuration than this log.
-func (c *Core) outdated() bool { return c.conf.index < c.follow.epoch }
+// useNewestMembers uses the newest configuration in the log, committed or not (§6).
+func (s *server) useNewestMembers() {
+	s.conf.useNewest(&s.base)
+	s.findSelf(s.outer.admitsAsLeader())
+	s.outer.membersChanged()
+	s.news.announceMembers(s.follow.lacksConfig())
+	if s.lead != nil {
+		s.lead.rebuildPeers()
+	} else if s.timer.running() != s.mayLead {
+		s.timer.reset()
+	}
+}
 
 // afterCommit runs the steps that wait for a configuration to be committed. The present leader follows a joint
 // configuration with the new configuration alone (§6). A leader that is no voter any more steps down.
-func (c *Core) afterCommit() {
-	if c.conf.index > c.committed {
+func (s *server) afterCommit() {
+	if !s.configCommitted() {
 		return
 	}
-	if c.news.newCommit(c.conf.index) {
-		c.departFormer()
-		if c.lead != nil && c.group() == 0 && c.conf.Identity != 0 {
-			c.takeIdentity(c.conf.Identity)
+	if s.news.owesCommit() {
+		// In a log that is catching up, a node that an old entry removes may be a member again, and even the leader.
+		if !s.follow.lacksConfig() {
+			s.news.announceDepartures()
 		}
-		c.findSelf()
-		c.out.Emit(ConfigChanged{Index: c.conf.index, Members: c.conf.clone(), Committed: true})
+		s.outer.membersCommitted()
+		s.findSelf(s.outer.admitsAsLeader())
+		s.news.announceCommit()
 	}
-	l := c.lead
+	l := s.lead
 	if l == nil {
 		return
 	}
-	if c.conf.Joint() {
-		if c.committed >= l.begin {
-			c.appendMembers(Membership{Members: c.conf.Members, Identity: c.conf.Identity})
+	if s.conf.Joint() {
+		if l.peers.committedOwnEntry() { // see mayChangeMembers
+			s.appendMembers(&Membership{Members: s.conf.Members, Identity: s.conf.Identity})
 		}
 		return
 	}
-	if l.change.id != 0 && l.change.index != 0 && l.change.index <= c.committed {
-		c.finish(l.change.id, nil)
-		l.change = pendingChange{}
-	}
-	if !c.mayLead && c.committed >= l.begin {
+	l.change.answerIfCommitted()
+	if !s.mayLead && l.peers.committedOwnEntry() {
 		// The others need not wait for an election timeout: the furthest campaigns at once.
-		if next := c.furthest(); next != "" {
-			c.send(next, &message{kind: kindTimeoutNow, term: c.term})
+		if next := l.peers.furthest(); next != "" {
+			s.net.send(next, &message{kind: kindTimeoutNow, term: s.term})
 		}
-		c.becomeFollower(c.term, "")
-		c.abandonProposals()
-	}
-}
-
-// outside reports whether this node knows that it was removed.
-func (c *Core) outside() bool {
-	if c.follow.expelled {
-		return true
-	}
-	_, member := c.conf.Find(c.cfg.ID)
-	return !member && !c.conf.Joint() && c.conf.index > 0 && c.conf.index <= c.committed && len(c.conf.Members) > 0 &&
-		c.lead == nil && !c.outdated()
-}
-
-// abandonProposals rejects the uncommitted proposals of a node that is no member any more, because it will not learn
-// their outcome.
-func (c *Core) abandonProposals() {
-	for i := c.committed; i < c.log.last(); i++ {
-		if e := c.log.at(i + 1); e.ID != 0 {
-			c.reject(e.ID, coterie.ErrUnknownOutcome)
-			e.ID = 0
-		}
+		s.becomeFollower(s.term, "")
+		s.abandonProposals()
 	}
 }

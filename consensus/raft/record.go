@@ -11,7 +11,6 @@ import (
 type journal struct {
 	records uint64 // the number of records so far, replayed or saved
 	marks   []mark // the records that hold entries, oldest first
-	dirty   bool   // the term or the vote is in no record yet
 }
 
 // mark stands for consecutive records with entries: number is the first record, and last is the end of the log after them.
@@ -35,10 +34,7 @@ func (j *journal) addEntries(last uint64) {
 }
 
 // addState counts a record that holds the term and the vote.
-func (j *journal) addState() {
-	j.records++
-	j.dirty = false
-}
+func (j *journal) addState() { j.records++ }
 
 // release gives up the records of the entries through needless, in a log that ends at last. It returns how many of the newest
 // records must stay, at least one.
@@ -54,115 +50,124 @@ func (j *journal) release(needless, last uint64) (keep int) {
 	return int(j.records - j.marks[0].number + 1)
 }
 
-// save appends a record after which the log ends at last.
-func (c *Core) save(record []byte, last uint64) {
-	c.out.Save(record)
-	c.journal.addEntries(last)
+// saveEntries appends a record after which the log ends at last.
+func (s *state) saveEntries(record []byte, last uint64) {
+	s.out.Save(record)
+	s.journal.addEntries(last)
 }
 
 // saveState makes term and vote durable, both or neither.
-func (c *Core) saveState() {
-	m := message{kind: kindState, term: c.term, vote: c.vote}
-	c.out.Save(m.encode(nil))
-	c.journal.addState()
+func (s *state) saveState() {
+	m := message{kind: kindState, term: s.term, vote: s.vote}
+	s.out.Save(m.encode(nil))
+	s.journal.addState()
+	s.markSaved()
 }
 
 // saveBase makes the base of the log durable and releases the records that are not needed any more. These are the
 // records before the first record with an entry after the log's start. Term and vote are in the base, so that it can be
 // the oldest record.
-func (c *Core) saveBase() {
+func (s *state) saveBase() {
 	m := message{
-		kind: kindBase, term: c.term, vote: c.vote, index: c.base.index, at: c.base.term,
-		members: c.base.members, snap: c.base.snapshot,
+		kind: kindBase, term: s.term, vote: s.vote, snapIndex: s.base.index, snapTerm: s.base.term,
+		members: s.base.members, snap: s.base.snapshot,
 	}
-	if c.ident.folder.Starts > 0 {
-		m.modern, m.group, m.folder = true, c.group(), &c.ident.folder
+	if s.folder.enrolled() {
+		m.modern = true
+		m.group = uint64(s.folder.Group)
+		m.folder = s.folder
 	}
-	c.out.Save(m.encode(nil))
-	c.journal.addState()
-	c.out.Keep(c.journal.release(min(c.log.start, c.base.index), c.log.last()))
+	s.out.Save(m.encode(nil))
+	s.journal.addState()
+	s.markSaved()
+	s.out.Keep(s.journal.release(min(s.log.start, s.base.index), s.log.last()))
 }
 
 // Replay takes back one record. The first record may come from the middle of a history: its entries then begin a new
 // log.
 func (c *Core) Replay(record []byte) error {
+	if err := c.replay(record); err != nil {
+		return fmt.Errorf("record %d: %w", c.journal.records+1, err)
+	}
+	return nil
+}
+
+func (s *state) replay(record []byte) error {
 	var m message
 	if err := m.decode(record); err != nil {
-		return fmt.Errorf("record %d: %w", c.journal.records+1, err)
+		return err
 	}
-	var err error
 	switch m.kind {
 	case kindState:
-		c.term, c.vote = m.term, m.vote
+		s.restoreTerm(m.term, m.vote)
+		s.journal.addState()
 	case kindAppend:
-		err = c.replayAppend(&m)
+		if err := s.replayAppend(&m); err != nil {
+			return err
+		}
+		if m.term > s.term {
+			s.restoreTerm(m.term, "")
+		}
+		s.journal.addEntries(s.log.last())
 	case kindBase:
-		err = c.replayBase(&m)
+		voterless := len(m.members.Members) > 0 && len(m.members.Voters()) == 0
+		if m.term < m.snapTerm || voterless {
+			return m.wrong("makes no sense")
+		}
+		if err := s.folder.restore(m.folder, s.cfg.ID); err != nil {
+			return err
+		}
+		s.restoreTerm(m.term, m.vote)
+		s.replayBase(base{m.snapIndex, m.snapTerm, m.members, m.snap, true})
+		s.journal.addState()
 	default:
-		err = m.wrong("is no record")
-	}
-	if err != nil {
-		return fmt.Errorf("record %d: %w", c.journal.records+1, err)
-	}
-	if m.kind == kindAppend {
-		c.journal.addEntries(c.log.last())
-	} else {
-		c.journal.addState()
+		return m.wrong("is no record")
 	}
 	return nil
 }
 
 // replayAppend repeats what storeEntries did: the log of that time ended with the record's entries.
-func (c *Core) replayAppend(m *message) error {
+func (l *logState) replayAppend(m *message) error {
 	entries := make([]consensus.Entry, m.count)
 	if err := m.readEntries(entries); err != nil {
 		return err
 	}
-	if m.index > c.log.last() || m.index < c.log.start {
-		// The entries between were in records that are forgotten, because a base further on takes their place. If there
-		// is none, boot finds that out.
-		c.log.reset(m.index, m.at)
+	if m.prevIndex > l.log.last() || m.prevIndex < l.log.start {
+		// The entries between were in records that are released, because a base further on takes their place. If there
+		// is none, server.restore finds that out.
+		l.log.reset(m.prevIndex, m.prevTerm)
 	}
-	c.log.truncate(m.index)
-	c.conf.truncate(m.index)
+	l.log.truncate(m.prevIndex)
+	l.conf.truncate(m.prevIndex)
+	copy(l.log.room(len(entries)), entries)
+	l.log.extend(len(entries))
 	for i := range entries {
-		if e := &entries[i]; e.Internal && len(e.Command) > 0 {
-			members, err := decodeMembership(e.Command)
-			if err != nil {
-				return err
-			}
-			c.conf.push(&c.base, configuration{m.index + 1 + uint64(i), members})
+		if isConfiguration(&entries[i]) {
+			l.noteConfiguration(m.prevIndex + 1 + uint64(i))
 		}
 	}
-	copy(c.log.room(len(entries)), entries)
-	c.log.extend(len(entries))
-	if m.term > c.term {
-		c.term, c.vote = m.term, ""
-	}
-	c.conf.useNewest(&c.base)
+	l.conf.useNewest(&l.base)
 	return nil
 }
 
 // replayBase repeats a compaction or an installation: the log goes on behind the snapshot if it agrees with it.
-func (c *Core) replayBase(m *message) error {
-	if m.term < m.at || len(m.members.Members) > 0 && len(m.members.Voters()) == 0 {
-		return m.wrong("makes no sense")
+func (l *logState) replayBase(b base) {
+	l.base = b
+	if b.index >= l.log.start && !l.log.matches(b.index, b.term) {
+		l.log.reset(b.index, b.term)
+		l.conf.truncate(0)
 	}
-	c.term, c.vote = m.term, m.vote
-	c.base = base{m.index, m.at, m.members, m.snap, true}
-	if m.folder != nil {
-		if err := m.folder.memory.Check(c.cfg.ID); err != nil {
-			return err
-		}
-		c.ident.folder = *m.folder
-	}
-	if m.index >= c.log.start && !c.log.matches(m.index, m.at) {
-		c.log.reset(m.index, m.at)
-		c.conf.logged = nil
-	}
-	c.conf.compact(m.index)
-	c.conf.useNewest(&c.base)
-	return nil
+	l.conf.compact(b.index)
+	l.conf.useNewest(&l.base)
+}
+
+// endReplay reports whether the journal had no base, so that the members come from the Config.
+func (l *logState) endReplay() (fresh bool) {
+	fresh = !l.base.known
+	l.base.known = true
+	l.conf.useNewest(&l.base)
+	l.dropUnfitTail()
+	return fresh
 }
 
 // dropUnfitTail cuts the replayed log before the base if no follower must get these entries. Such a follower gets the snapshot.
@@ -170,12 +175,12 @@ func (c *Core) replayBase(m *message) error {
 //     record that the journal has already released.
 //   - A former kv.Config.Validate may have judged the entries. A follower that was down would judge them by the new one, and
 //     lose a write that the snapshot has.
-func (c *Core) dropUnfitTail() {
-	for i := c.base.index; i > c.log.start; i-- {
-		e := c.log.at(i)
+func (l *logState) dropUnfitTail() {
+	for i := l.base.index; i > l.log.start; i-- {
+		e := l.log.at(i)
 		stripped := !e.Internal && len(e.Command) == 0
-		if stripped || c.cfg.revalidated {
-			c.log.compact(c.base.index)
+		if stripped || l.cfg.revalidated {
+			l.log.compact(l.base.index)
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 )
@@ -16,25 +17,54 @@ import (
 // log with nothing newer than its own. Thus no folder with another history gets the identity.
 
 const (
-	recoveryTerms    = 1 << 20 // how far UnsafeRecover jumps ahead
-	recoveryPatience = 5       // election time-outs for each of the two steps
-	recoveryGrace    = 2       // election time-outs until a member that the call does not name counts as lost
+	recoveryTerms = 1 << 20 // how far UnsafeRecover jumps ahead
+	recoveryGrace = 2       // election time-outs until a member that the call does not name counts as lost
 )
 
-// recovery is a call of UnsafeRecover in progress.
+// recovery is a call of UnsafeRecover in progress. Until it is decided, it has changed nothing on any node.
 type recovery struct {
-	id              uint64
-	next            Membership
-	others          []survivor // the named voters, without this node
-	bystanders      []survivor // the members that the call does not name; none after the first step
-	term            uint64     // the term in the questions of the survey
-	decided         bool       // the first step is over
-	began           instant
-	askAt, deadline instant
+	*state
+	net       *messenger
+	timer     *electionTimer
+	admission *admission
+	ident     *identity
+
+	id         uint64
+	next       Membership
+	others     []survivor // the named voters, without this node
+	bystanders []survivor // the members that the call does not name; none after the first step
+	surveyTerm uint64     // the term in the questions of the survey
+	decided    bool       // the first step is over
+	pace       part.SurveyTimer
 }
 
 // parting is the last entry of the former cluster in the log of a node that has recovered.
-type parting struct{ group, index, term uint64 }
+type parting struct {
+	group uint64
+	last  position
+}
+
+// support says whether this node leads, and with whom.
+type support uint8
+
+const (
+	notLeading  support = iota
+	leadsAlone          // it is the only voter
+	confirmed           // a quorum has answered a recent round
+	unconfirmed         // answers from a lost disk can keep a leader in its place, but they confirm nothing
+)
+
+func (s *server) support() support {
+	switch {
+	case s.lead == nil:
+		return notLeading
+	case s.lead.peers.alone:
+		return leadsAlone
+	case s.now < s.lead.contact.At+s.cfg.ElectionTimeout:
+		return confirmed
+	}
+	return unconfirmed
+}
 
 // UnsafeRecover makes the given voters the whole cluster: for a cluster that has lost its majority for good. Entries that only
 // the lost nodes held are lost. If a majority of the old cluster runs again, there are two clusters. Call it on one of the voters,
@@ -63,70 +93,82 @@ type parting struct{ group, index, term uint64 }
 func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()
-	next, err := c.survivors(voters)
-	if err == nil && (c.recovery != nil || c.leadsMajority() && !c.recovered(next)) {
-		err = ErrBusy
-	}
-	if err != nil {
+	r, err := newRecovery(&c.admission, &c.server.timer, id, voters)
+	switch {
+	case err != nil:
 		c.finish(id, err)
-		return
+	case c.recovery != nil, c.server.support() == confirmed && !r.repeats(confirmed):
+		c.finish(id, ErrBusy)
+	default:
+		c.recovery = r
+		c.server.noteWork()
+		c.proceedRecovery()
 	}
-	r := &recovery{id: id, next: next, term: c.term + recoveryTerms, began: c.now, deadline: c.now + recoveryPatience*c.cfg.ElectionTimeout}
+}
+
+func newRecovery(a *admission, timer *electionTimer, id uint64, voters []coterie.NodeID) (*recovery, error) {
+	r := &recovery{
+		state: a.state, net: a.net, timer: timer, admission: a, ident: &a.ident,
+		id: id, surveyTerm: a.term + recoveryTerms, pace: part.NewSurveyTimer(a.now, a.cfg.ElectionTimeout),
+	}
+	next, err := r.survivors(voters)
+	if err != nil {
+		return nil, err
+	}
+	r.next = next
 	for _, v := range next.Voters() {
-		if v != c.cfg.ID {
-			r.others = append(r.others, survivor{id: v, heard: long})
+		if v != r.cfg.ID {
+			r.others = append(r.others, newSurvivor(v))
 		}
 	}
-	for _, m := range c.knownMembers() {
+	for _, m := range r.knownMembers() {
 		if !next.has(m.ID) && findSurvivor(r.bystanders, m.ID) == nil {
-			r.bystanders = append(r.bystanders, survivor{id: m.ID, heard: long})
+			r.bystanders = append(r.bystanders, newSurvivor(m.ID))
 		}
 	}
-	c.recovery = r
-	c.noteWork()
-	c.proceedRecovery()
+	return r, nil
 }
 
 // knownMembers lists the members, each with its newest role first. A removal that is not committed may never be.
-func (c *Core) knownMembers() []Member {
-	return slices.Concat(c.conf.Members, c.conf.Outgoing, c.former().Members)
+func (r *recovery) knownMembers() []Member {
+	return slices.Concat(r.conf.Members, r.conf.Outgoing, r.committedMembers().Members)
 }
 
 // lastRole returns this node as its newest configuration had it. Even a removed node can have the newest log that remains.
-func (c *Core) lastRole() (self Member, ok bool) {
-	for _, conf := range slices.Backward(c.conf.logged) {
-		if self, ok = conf.Find(c.cfg.ID); ok {
+func (r *recovery) lastRole() (self Member, ok bool) {
+	for _, conf := range slices.Backward(r.conf.logged) {
+		if self, ok = conf.Find(r.cfg.ID); ok {
 			return self, true
 		}
 	}
-	return c.base.members.Find(c.cfg.ID)
+	return r.base.members.Find(r.cfg.ID)
 }
 
 // survivors returns the configuration of the named voters.
-func (c *Core) survivors(voters []coterie.NodeID) (next Membership, err error) {
-	known := c.knownMembers()
-	if self, ok := c.lastRole(); ok {
+func (r *recovery) survivors(voters []coterie.NodeID) (next Membership, err error) {
+	known := r.knownMembers()
+	if self, ok := r.lastRole(); ok {
 		known = append(known, self)
 	}
 	for _, v := range voters {
 		i := slices.IndexFunc(known, func(m Member) bool { return m.ID == v })
 		switch {
-		case i < 0 && v == c.cfg.ID:
+		case i < 0 && v == r.cfg.ID:
 			return next, fmt.Errorf("%w: %s is no member; stop it, and recover on another node", ErrInvalidChange, v)
 		case i < 0:
 			return next, fmt.Errorf("%w: %s does not know %s as a member; if %[3]s was added lately, recover on %[3]s; "+
-				"if it was removed, leave it out", ErrInvalidChange, c.cfg.ID, v)
+				"if it was removed, leave it out", ErrInvalidChange, r.cfg.ID, v)
 		}
 		m := known[i]
-		if m.Role == Witness || v == c.cfg.ID && c.witness {
+		if m.Role == Witness || (v == r.cfg.ID && r.witness) {
 			return next, errWitness(v)
 		}
 		m.Role = Voter
 		next.Members = append(next.Members, m)
 	}
 	sortMembers(next.Members)
-	if !next.has(c.cfg.ID) {
-		return next, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, c.cfg.ID)
+	if !next.has(r.cfg.ID) {
+		return next, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, r.cfg.ID)
 	}
 	if err := next.System().Err(); err != nil {
 		return next, fmt.Errorf("%w: %w", ErrInvalidChange, err)
@@ -138,44 +180,27 @@ func errWitness(id coterie.NodeID) error {
 	return fmt.Errorf("%w: %s is no member that holds data; leave it out", ErrInvalidChange, id)
 }
 
-// recovered reports whether an earlier call has made these voters a cluster, and the cluster has a leader.
-func (c *Core) recovered(next Membership) bool {
-	return c.led() && !c.doubtsMajority() && (c.ident.parting != nil || c.ident.folder.former != 0 && len(next.Members) > 1) &&
-		slices.Equal(c.conf.Voters(), next.Voters())
-}
-
-// led reports whether this node leads, or has heard a leader lately.
-func (c *Core) led() bool { return c.leader != "" && c.protectsLeader() }
-
-// leadsMajority reports whether other voters have confirmed this leader lately. Answers from a lost disk can keep a leader in its
-// place, but they confirm nothing.
-func (c *Core) leadsMajority() bool {
-	return c.lead != nil && !c.lead.alone && c.now < c.lead.contact.At+c.cfg.ElectionTimeout
-}
-
-// doubtsMajority reports whether this node leads, but lacks the confirmation that it needs from other voters.
-func (c *Core) doubtsMajority() bool { return c.lead != nil && !c.lead.alone && !c.leadsMajority() }
-
-// proceedRecovery does what is due in a recovery.
+// proceedRecovery takes the steps of a recovery that are due.
 func (c *Core) proceedRecovery() {
 	r := c.recovery
-	err := c.obstacle()
-	if err == nil && !r.decided {
-		if err = c.decide(); err != nil {
+	obstacle := r.obstacle(c.server.support())
+	if obstacle == nil && !r.decided {
+		repeated := r.repeats(c.server.support())
+		if err := r.checkDisks(repeated); err != nil {
 			c.endRecovery(err)
 			return
 		}
-		err = c.obstacle()
-	}
-	switch {
-	case err == nil || c.now >= r.deadline:
-		c.endRecovery(err)
-	case c.now >= r.askAt:
-		r.askAt = c.now + c.cfg.ElectionTimeout/4
-		for _, s := range slices.Concat(r.others, r.bystanders) {
-			c.survey(s)
+		if !repeated {
+			c.forceMembers()
 		}
+		r.beginSecondStep()
+		obstacle = r.obstacle(c.server.support())
 	}
+	if obstacle == nil || c.now >= r.pace.Deadline() {
+		c.endRecovery(obstacle)
+		return
+	}
+	r.surveyAll()
 }
 
 func (c *Core) endRecovery(err error) {
@@ -183,30 +208,75 @@ func (c *Core) endRecovery(err error) {
 	c.recovery = nil
 }
 
-// obstacle returns why the present step of a recovery cannot end yet.
-func (c *Core) obstacle() error {
+// forceMembers makes the named voters the cluster, and campaigns among them.
+func (c *Core) forceMembers() {
 	r := c.recovery
-	silent, busy := c.silentAndBusy(r.others)
-	absent, busyToo := c.silentAndBusy(r.bystanders)
-	switch busy = append(busy, busyToo...); {
+	r.renameCluster()
+	// A term that no lost node has reached, so that none of its entries is taken for an entry of the new cluster.
+	c.server.becomeFollower(c.term+recoveryTerms, "")
+	entries := r.firstEntries()
+	record := message{kind: kindAppend, term: c.term, prevIndex: c.log.last(), prevTerm: c.log.lastTerm(), count: len(entries)}
+	c.server.net.stamp(&record)
+	for _, e := range entries {
+		record.body = appendEntry(record.body, &e, c.term)
+		c.appendOwn(e)
+	}
+	c.noteConfiguration(c.log.last())
+	c.server.useNewestMembers()
+	c.saveEntries(record.encode(nil), c.log.last())
+	c.server.timer.dropPromise()
+	for _, s := range r.others {
+		r.sendIdentity(s)
+	}
+	c.server.becomeCandidate(true)
+}
+
+func (r *recovery) due() instant { return min(r.pace.Due(), r.pace.Deadline()) }
+
+func (r *recovery) beginSecondStep() {
+	r.bystanders = nil
+	r.decided = true
+	r.pace.BeginStep(r.now)
+	r.pace.AskNow(r.now)
+}
+
+// repeats reports whether an earlier call has made these voters a cluster, and the cluster has a leader. The call changes nothing then.
+func (r *recovery) repeats(s support) bool {
+	works := r.timer.hasLeader() && s != unconfirmed
+	sinceStart := r.ident.parting != nil
+	// A single voter that has restarted may run on a copy of its folder. With the old identity, the copy could mix with the original.
+	beforeStart := r.ident.folder.former != 0 && len(r.next.Members) > 1
+	return works && (sinceStart || beforeStart) && slices.Equal(r.conf.Voters(), r.next.Voters())
+}
+
+// obstacle returns why the present step of a recovery cannot end yet.
+//
+// Suppose that an operator recovers on a, while b and c still work. There would be two clusters, and both would take writes.
+func (r *recovery) obstacle(s support) error {
+	silent, busy := r.silentAndBusy(r.others)
+	absent, busyToo := r.silentAndBusy(r.bystanders)
+	busy = append(busy, busyToo...)
+	// This node may have started just now, or its group was quiet. The grace ends before the deadline.
+	inGrace := r.now < r.pace.After(recoveryGrace)
+	absentMatter := len(absent) > 0 && !r.namesMajority()
+	switch {
 	case r.decided && len(silent) > 0:
 		return fmt.Errorf("raft: recovery: %v do not answer any more; repeat the call: %w", silent, coterie.ErrUnknownOutcome)
-	case r.decided && len(r.others) > 0 && !c.led():
+	case r.decided && len(r.others) > 0 && !r.timer.hasLeader():
 		return fmt.Errorf("raft: recovery: the voters have not elected a leader yet; repeat the call: %w", coterie.ErrUnknownOutcome)
 	case len(silent) > 0:
 		return fmt.Errorf("raft: recovery: %v do not answer; start them, or leave them out; "+
 			"a node that has missed an earlier recovery needs Config.Join and an empty folder: %w", silent, coterie.ErrNoQuorum)
-	case r.decided, c.recovered(r.next):
+	case r.decided, r.repeats(s):
 		return nil
-	case c.isMajority(r.bystanders):
+	case r.isMajority(r.bystanders):
 		return fmt.Errorf("%w: the majority is not lost: members that the call does not name have answered, and are a majority", ErrBusy)
-	case c.now < r.began+recoveryGrace*c.cfg.ElectionTimeout && (len(absent) > 0 && !c.namesMajority() || c.doubtsMajority()):
-		// This node may have started just now, or its group was quiet. The grace ends before the deadline.
+	case inGrace && (absentMatter || s == unconfirmed):
 		return fmt.Errorf("%w: the other members may still answer", ErrBusy)
-	case c.lead != nil && !c.leadsMajority():
+	case s == leadsAlone, s == unconfirmed: // the busy members follow this node
 		return nil
-	case c.led():
-		return fmt.Errorf("%w: the cluster has a leader, %s; if it cannot commit, recover on that node", ErrBusy, c.leader)
+	case r.timer.hasLeader():
+		return fmt.Errorf("%w: the cluster has a leader, %s; if it cannot commit, recover on that node", ErrBusy, r.leader)
 	case len(busy) > 0:
 		return fmt.Errorf("%w: %v have a leader, recover too, or run an earlier release and have newer entries", ErrBusy, busy)
 	}
@@ -215,94 +285,57 @@ func (c *Core) obstacle() error {
 
 // namesMajority reports whether the named voters with sound disks are a majority. The other members can then have neither a leader
 // nor a committed entry that the survey of the named voters would miss.
-func (c *Core) namesMajority() bool {
-	self := survivor{id: c.cfg.ID, heard: c.now, lost: c.ident.folder.lost != 0 || c.empty()}
-	return c.isMajority(append(slices.Clone(c.recovery.others), self))
+func (r *recovery) namesMajority() bool {
+	self := newSurvivor(r.cfg.ID)
+	self.Hear(r.now, part.SurveyAnswer{Lost: r.ident.folder.lost != 0 || r.ident.empty()})
+	return r.isMajority(append(slices.Clone(r.others), self))
 }
 
-// decide ends the first step: it makes the named voters the cluster, unless an earlier call has done so.
-func (c *Core) decide() error {
-	r := c.recovery
+// checkDisks refuses voters that could elect no leader, and a recovery that would replace the data with an empty log.
+func (r *recovery) checkDisks(repeated bool) error {
 	var lost []coterie.NodeID
 	for _, s := range r.others {
-		if s.lost {
-			lost = append(lost, s.id)
+		if s.Lost {
+			lost = append(lost, s.ID)
 		}
 	}
 	if 2*len(lost) > len(r.next.Members) { // they would vote for no node, see disk.go
 		return fmt.Errorf("%w: %v have empty or older disks; leave them out; after the recovery empty their folders again, and add them",
 			ErrInvalidChange, lost)
 	}
-	if !c.recovered(r.next) {
-		if id := c.heldBack(); id != "" {
-			return fmt.Errorf("%w: %s has an empty folder, but %s belongs to a cluster; recover on %[3]s", ErrInvalidChange, c.cfg.ID, id)
-		}
-		c.ident.parting = &parting{c.group(), c.log.last(), c.log.lastTerm()}
-		c.renameCluster(&r.next)
-		// A term that no lost node has reached, so that none of its entries is taken for one of this.
-		c.becomeFollower(c.term+recoveryTerms, "")
-		c.appendAsFollower(c.firstEntries()...)
-		c.timer.heard = long
-		for _, s := range r.others {
-			c.sendIdentity(s)
-		}
-		c.elect(true)
+	if id := r.admission.bootstrap.blocker(); id != "" && !repeated {
+		return fmt.Errorf("%w: %s has an empty folder, but %s belongs to a cluster; recover on %[3]s", ErrInvalidChange, r.cfg.ID, id)
 	}
-	r.bystanders = nil
-	r.decided, r.askAt, r.deadline = true, c.now, c.now+recoveryPatience*c.cfg.ElectionTimeout
 	return nil
 }
 
 // firstEntries returns the entries with which the recovered cluster begins. The gap goes first, because a voter that has the
 // configuration may lead.
-func (c *Core) firstEntries() (entries []consensus.Entry) {
-	outdated := slices.ContainsFunc(c.recovery.others, func(s survivor) bool { return !replica.IsCurrent(c.peers.Peers, s.id) })
-	if c.cfg.driven && c.cfg.gap != nil {
-		if outdated {
-			c.out.Emit(replica.Warning{Text: "raft: a voter of the recovery runs an earlier release, so revisions and fencing tokens may repeat"})
-		} else {
-			entries = append(entries, consensus.Entry{Term: c.term, Command: c.cfg.gap})
-		}
+func (r *recovery) firstEntries() (entries []consensus.Entry) {
+	switch {
+	case !r.cfg.driven || r.cfg.gap == nil:
+	case r.allKnowGap():
+		entries = append(entries, consensus.Entry{Term: r.term, Command: r.cfg.gap})
+	default:
+		r.out.Emit(replica.Warning{Text: "raft: a voter of the recovery runs an earlier release, so revisions and fencing tokens may repeat"})
 	}
-	return append(entries, consensus.Entry{Term: c.term, Internal: true, Command: encodeMembership(c.recovery.next)})
-}
-
-// appendAsFollower appends entries to the log of a node that does not lead, in one record. The last one is a configuration.
-func (c *Core) appendAsFollower(entries ...consensus.Entry) {
-	m := message{kind: kindAppend, term: c.term, index: c.log.last(), at: c.log.lastTerm(), count: len(entries)}
-	c.stamp(&m)
-	for _, e := range entries {
-		m.body = appendEntry(m.body, &e, c.term)
-		c.log.append(e)
-		c.apply.pending += len(e.Command)
-	}
-	c.adopt(c.log.last())
-	c.save(m.encode(nil), c.log.last())
+	return append(entries, consensus.Entry{Term: r.term, Internal: true, Command: encodeMembership(r.next)})
 }
 
 // renameCluster draws a new identity, unless one of the voters does not know identities yet.
-func (c *Core) renameCluster(next *Membership) {
-	for i := range next.Members {
-		if id := next.Members[i].ID; id != c.cfg.ID && c.group() == 0 && c.conf.Identity == 0 && !c.knows(id) {
-			return
-		}
+func (r *recovery) renameCluster() {
+	r.ident.markParting()
+	if slices.ContainsFunc(r.next.Members, r.admission.mayRunRelease1) {
+		return
 	}
-	next.Identity = uint64(greeting.Draw(&c.rand))
-	c.ident.folder.lost = 0 // there is no better copy any more
-	c.takeIdentity(next.Identity)
+	r.next.Identity = uint64(greeting.Draw(&r.rand))
+	r.ident.endLoss() // there is no better copy any more
+	r.admission.takeIdentity(r.next.Identity)
 }
 
 // sendIdentity gives the new identity to a voter of the former cluster.
-func (c *Core) sendIdentity(s survivor) {
-	if s.group != 0 && s.group != c.group() && c.conf.Identity == c.group() {
-		c.sendAs(s.group, s.id, &message{kind: kindIntroduce, term: c.term, members: c.conf.Membership})
-	}
-}
-
-// adoptIdentity takes the new identity from a recovery that names this node as a voter.
-func (c *Core) adoptIdentity(m *message) {
-	member, ok := m.members.Find(c.cfg.ID)
-	if ok && member.Role == Voter && c.group() != 0 && m.group == c.group() && m.members.Identity != 0 && m.members.Identity != c.group() {
-		c.takeIdentity(m.members.Identity)
+func (r *recovery) sendIdentity(s survivor) {
+	if r.inFormerCluster(s) && r.conf.Identity == r.ident.group() {
+		r.net.sendAs(uint64(s.Group), s.ID, &message{kind: kindIntroduce, term: r.term, members: r.conf.Membership})
 	}
 }

@@ -86,11 +86,11 @@ func TestRecoveredClusterGrows(t *testing.T) {
 		b.crash()
 		a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "b"}}})
 		g.lose = func(mail) bool {
-			require.True(t, b.committed == 0 || b.group() == a.group(), "another cluster could continue these data")
+			require.True(t, b.committed == 0 || b.admission.ident.group() == a.admission.ident.group(), "another cluster could continue these data")
 			return false
 		}
 		require.NoError(t, a.await(2))
-		require.Equal(t, a.group(), b.group())
+		require.Equal(t, a.admission.ident.group(), b.admission.ident.group())
 		require.Equal(t, []string{"x", "y"}, b.applied)
 	}
 }
@@ -98,11 +98,11 @@ func TestRecoveredClusterGrows(t *testing.T) {
 func TestRecoveryNamesASilentVoter(t *testing.T) {
 	g, a, _ := bereft(t)
 	g.advance(3 * testTimeout)
-	former, last := a.group(), a.log.last()
+	former, last := a.admission.ident.group(), a.log.last()
 	err := a.recover(1, "a", "b", "c")
 	require.ErrorIs(t, err, coterie.ErrNoQuorum)
 	require.ErrorContains(t, err, "[c] do not answer")
-	require.Equal(t, former, a.group())
+	require.Equal(t, former, a.admission.ident.group())
 	require.Equal(t, last, a.log.last())
 }
 
@@ -131,10 +131,10 @@ func TestRecoveryRefusesADeposedLeader(t *testing.T) {
 // TestRecoveryComparesCommittedEntries: as in figure 8, the log with the newer last term can lack a committed entry.
 func TestRecoveryComparesCommittedEntries(t *testing.T) {
 	_, a, _ := bereft(t)
-	a.recovery = &recovery{}
+	a.recovery = &recovery{state: a.state}
 	last := a.log.last()
-	require.NoError(t, a.covers(parting{index: last, term: a.term}, "b", &message{index: last, at: a.term, commit: last, hint: a.term}))
-	require.ErrorContains(t, a.covers(parting{index: last, term: a.term}, "b", &message{index: last, at: a.term - 1, commit: last, hint: a.term - 1}), "b has committed")
+	require.NoError(t, a.recovery.covers(position{index: last, term: a.term}, "b", &message{kind: kindSurveyReply, lastIndex: last, lastTerm: a.term, commit: last, commitTerm: a.term}))
+	require.ErrorContains(t, a.recovery.covers(position{index: last, term: a.term}, "b", &message{kind: kindSurveyReply, lastIndex: last, lastTerm: a.term - 1, commit: last, commitTerm: a.term - 1}), "b has committed")
 }
 
 func TestRecoveryWithEmptyVoters(t *testing.T) {
@@ -157,12 +157,12 @@ func TestRepeatedRecoveryChangesNothing(t *testing.T) {
 	g, a, b := bereft(t)
 	g.advance(3 * testTimeout)
 	require.NoError(t, a.recover(1, "a", "b"))
-	group := a.group()
+	group := a.admission.ident.group()
 	require.NoError(t, a.recover(2, "a", "b"))
 	require.NoError(t, b.recover(3, "a", "b"))
 	require.ErrorIs(t, b.recover(4, "b"), ErrBusy, "the cluster has a leader")
 	g.commit("y")
-	require.Equal(t, []uint64{group, group}, []uint64{a.group(), b.group()})
+	require.Equal(t, []uint64{group, group}, []uint64{a.admission.ident.group(), b.admission.ident.group()})
 }
 
 // TestInterruptedRecoveryIsRepeated: b has answered, and then hears nothing of the new identity.
@@ -171,7 +171,7 @@ func TestInterruptedRecoveryIsRepeated(t *testing.T) {
 	g.advance(3 * testTimeout)
 	g.lose = func(m mail) bool { return m.kind() == kindIntroduce }
 	require.ErrorIs(t, a.recover(1, "a", "b"), coterie.ErrUnknownOutcome)
-	require.NotEqual(t, a.group(), b.group())
+	require.NotEqual(t, a.admission.ident.group(), b.admission.ident.group())
 	g.lose = nil
 	a.crash()
 	require.NoError(t, a.recover(2, "a", "b"))
@@ -230,13 +230,13 @@ func TestEmptyNodeAsksBeforeItRecovers(t *testing.T) {
 func TestRecoveryRefusesAHealthyCluster(t *testing.T) {
 	g := newGroup(t, 3, func(c *Config) { c.QuiesceAfter = testTimeout })
 	a, b := g.elect("a"), g.nodes["b"]
-	former := a.group()
+	former := a.admission.ident.group()
 	g.advance(10 * testTimeout)
-	require.True(t, a.timer.quiet)
+	require.True(t, a.server.timer.quiet)
 	require.ErrorIs(t, a.recover(1, "a"), ErrBusy, "the leader of a quiet group")
 	b.crash()
 	require.ErrorIs(t, b.recover(2, "b"), ErrBusy, "a follower that has just started")
-	require.Equal(t, []uint64{former, former}, []uint64{a.group(), b.group()})
+	require.Equal(t, []uint64{former, former}, []uint64{a.admission.ident.group(), b.admission.ident.group()})
 }
 
 // TestRecoveryRefusesAMajorityWithoutALeader: all nodes have just started, and a start script repeats the call.
@@ -244,12 +244,12 @@ func TestRecoveryRefusesAMajorityWithoutALeader(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
 	g.commit("x")
-	former := a.group()
+	former := a.admission.ident.group()
 	for _, id := range g.ids {
 		g.nodes[id].crash()
 	}
 	require.ErrorContains(t, a.recover(1, "a"), "the majority is not lost")
-	require.Equal(t, former, a.group())
+	require.Equal(t, former, a.admission.ident.group())
 }
 
 // TestRecoveryAsksAMemberThatItWasRemoving: a has appended the removal of b while it was cut off, and b has a later write.
@@ -277,7 +277,7 @@ func TestRemovedNodeWithTheNewestLogRecovers(t *testing.T) {
 	c.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"b"}})
 	require.NoError(t, c.await(1))
 	g.advance(testTimeout)
-	require.True(t, b.outside())
+	require.True(t, b.server.follow.removed())
 	g.cut = map[coterie.NodeID]bool{"c": true, "d": true, "e": true}
 	g.advance(3 * testTimeout)
 	require.ErrorContains(t, a.recover(1, "a", "b"), "recover on b")
@@ -425,10 +425,10 @@ func TestSurveyGivesItsAddress(t *testing.T) {
 func TestTwoRecoveriesAtOnceChangeNothing(t *testing.T) {
 	g, a, b := bereft(t)
 	g.advance(3 * testTimeout)
-	former := a.group()
+	former := a.admission.ident.group()
 	b.UnsafeRecover(g.now, 1, []coterie.NodeID{"a", "b"})
 	require.ErrorIs(t, a.recover(1, "a", "b"), ErrBusy)
-	require.Equal(t, []uint64{former, former}, []uint64{a.group(), b.group()})
+	require.Equal(t, []uint64{former, former}, []uint64{a.admission.ident.group(), b.admission.ident.group()})
 }
 
 // TestRecoveryWithAVoterOfRelease2: such a node takes the survey for an ordinary pre-vote.
@@ -437,11 +437,11 @@ func TestRecoveryWithAVoterOfRelease2(t *testing.T) {
 	g.advance(3 * testTimeout)
 	g.lose = func(x mail) bool {
 		m := x.decode()
-		if m.kind != kindVote || !m.pre || !m.forced {
+		if !m.survey {
 			return false
 		}
-		m.forced = false
-		g.post(mail{x.from, x.to, m.encode(g.nodes[x.from].peers.Envelope(nil))})
+		m.survey = false
+		g.post(mail{x.from, x.to, m.encode(g.nodes[x.from].admission.peers.Envelope(nil))})
 		return true
 	}
 	require.NoError(t, a.recover(1, "a", "b"))
@@ -483,7 +483,7 @@ func TestForgottenFolderNeverAnswers(t *testing.T) {
 		} else {
 			run()
 			require.Error(t, a.recover(2, "a", "b"))
-			require.NotEqual(t, a.group(), b.group())
+			require.NotEqual(t, a.admission.ident.group(), b.admission.ident.group())
 		}
 		require.Empty(t, find[consensus.ReadAt](b))
 	}
@@ -495,7 +495,7 @@ func TestLateMessagesOfTheFormerClusterBindNoEmptyNode(t *testing.T) {
 		g := newGroup(t, 3, nil)
 		a, c := g.elect("a"), g.nodes["c"]
 		g.commit("x")
-		a.peers.Renew()
+		a.admission.peers.Renew()
 		a.ready()
 		queued := slices.DeleteFunc(slices.Clone(g.hello), func(m mail) bool { return m.to != "c" })
 		g.lose = func(m mail) bool {
@@ -524,7 +524,7 @@ func TestLateMessagesOfTheFormerClusterBindNoEmptyNode(t *testing.T) {
 		a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "c"}}})
 		require.NoError(t, a.await(2))
 		g.advance(testTimeout)
-		require.Equal(t, a.group(), c.group())
+		require.Equal(t, a.admission.ident.group(), c.admission.ident.group())
 		require.Equal(t, []string{"x", "y", "z"}, c.applied)
 	}
 }

@@ -36,7 +36,7 @@ func TestRepairTakesOneRoundATerm(t *testing.T) {
 					terms = tc.follower
 				}
 				g.nodes[id].fill(append([]uint64{1}, terms...))
-				g.nodes[id].becomeFollower(9, "")
+				g.nodes[id].server.becomeFollower(9, "")
 			}
 			g.cut["b"] = true
 			a := g.elect("a")

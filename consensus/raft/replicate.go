@@ -2,245 +2,244 @@ package raft
 
 import (
 	"math"
-	"math/bits"
+	"slices"
 
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
-// replicate is the leader's end of a batch. New entries become records and messages of the same bytes. Peers that lag
-// get the entries that they lack. Every peer with a message due gets one.
-func (c *Core) replicate() {
-	l := c.lead
-	l.batches = l.batches[:0]
-	c.answerReads()
-	if l.saved < c.log.last() {
-		c.noteWork()
-	}
-	if l.beat || l.saved < c.log.last() || c.someLag() {
-		c.newRound()
-	}
-	c.saveNew()
-	for _, p := range l.peers {
-		p.sentNow = false
-		if p != l.self {
-			c.feed(p)
-		}
-	}
-	if l.beat {
-		for _, p := range l.peers {
-			if p != l.self && !p.sentNow {
-				c.heartbeat(p)
-			}
-		}
-		l.beat = false
-		l.beatDue = c.nextBeat()
-	}
-	if !c.timer.quiet {
-		c.hurryCommit()
-	}
-	clear(l.batches)
-	l.confirmAlone(c)
+// replicator is the sender of AppendEntries. It encodes each run of entries once, for the journal and for all peers.
+// It sends no entry after saved, so the entries after saved exist nowhere else.
+type replicator struct {
+	*state
+	net       *messenger
+	outer     questions
+	mode      *quietMode
+	peers     *tracker
+	spool     *spooledLog
+	snapshots *snapshotSender
+
+	saved   uint64  // the entries through it are in records
+	batches []batch // the appends that were encoded since the last saveNew
 }
 
-// nextBeat returns the time of the next heartbeat. It is a multiple of the interval, the same for all groups of a
-// process, so that their heartbeats to one peer go out together.
-func (c *Core) nextBeat() instant {
-	interval := c.timer.patience(c.cfg.HeartbeatInterval)
-	at := c.now + interval
-	return at - instant(c.clock.time(at).UnixNano()%int64(interval))
+// batch is an encoded append.
+type batch struct {
+	prev, last uint64
+	bytes      int
+	stripped   bool
+	payload    []byte
 }
 
-// confirmAlone lets a leader that is a quorum by itself answer its reads: no other node would confirm its round.
-func (l *leadership) confirmAlone(c *Core) {
-	if l.alone && l.contact.Confirmed < l.round {
-		c.confirm()
-	}
-}
+// hasNew reports whether the log has entries without a record.
+func (r *replicator) hasNew() bool { return r.saved < r.log.last() }
 
 // someLag reports whether some peer would be sent entries now.
-func (c *Core) someLag() bool {
-	for _, p := range c.lead.peers {
-		if p != c.lead.self && p.next <= c.lead.saved && c.maySend(p) {
+func (r *replicator) someLag() bool {
+	for _, p := range r.peers.all {
+		if p != r.peers.self && r.maySend(p) {
 			return true
 		}
 	}
 	return false
 }
 
-// hurryCommit makes peers learn soon of newly committed entries. The next entries would tell them; without new entries
-// a heartbeat tells them.
-func (c *Core) hurryCommit() {
-	l := c.lead
-	for _, p := range l.peers {
-		if p != l.self && p.committed < c.committed && p.match > p.committed {
-			l.beatDue = min(l.beatDue, c.now+c.cfg.HeartbeatInterval/8)
-			return
+// broadcast saves the new entries, and sends each peer the entries that it lacks. With beat, the other peers get a heartbeat.
+func (r *replicator) broadcast(beat bool) {
+	r.saveNew()
+	for _, p := range r.peers.all {
+		p.beginBatch()
+		if p != r.peers.self && r.maySend(p) {
+			r.sendEntries(p)
 		}
 	}
+	if beat {
+		for _, p := range r.peers.all {
+			if p != r.peers.self && !p.sentNow {
+				r.sendHeartbeat(p)
+			}
+		}
+	}
+	clear(r.batches)
 }
 
-// saveNew makes records of the entries that have none, and sends itself how far they will be durable.
-func (c *Core) saveNew() {
-	l := c.lead
-	if l.saved == c.log.last() {
+// saveNew makes records of the entries that have none. The leader acknowledges them by a message to itself, after the sync.
+//
+// Suppose that a counted its unsaved copy of entry 7, committed it with b, and crashed. Then a could elect c, which lacks entry 7.
+func (r *replicator) saveNew() {
+	r.batches = r.batches[:0] // their headers are outdated
+	if !r.hasNew() {
 		return
 	}
-	for l.saved < c.log.last() {
-		b := c.encodeAppend(&c.log, l.saved, false, math.MaxInt)
-		c.save(b.payload[greeting.EnvelopeBytes:], b.last)
-		l.saved = b.last
+	for r.hasNew() {
+		b := r.encode(&r.log, r.saved, false, math.MaxInt)
+		r.saveEntries(b.payload[greeting.EnvelopeBytes:], b.last)
+		r.saved = b.last
 	}
-	own := message{kind: kindAppendReply, term: c.term, index: l.saved, round: l.round, epoch: c.conf.index}
-	c.send(c.cfg.ID, &own)
+	own := message{kind: kindAppendReply, term: r.term, matchIndex: r.saved, round: r.peers.round, configIndex: r.conf.index}
+	r.net.send(r.cfg.ID, &own)
 }
 
-// maySend reports whether the limits let another message of entries go to a peer.
-func (c *Core) maySend(p *peer) bool {
-	switch p.mode {
-	case probing:
+// maySend reports whether a peer lacks entries, and the flow control permits another append.
+func (r *replicator) maySend(p *peer) bool {
+	switch {
+	case p.next > r.saved, p.mode == installing:
+		return false
+	case p.mode == probing:
 		return !p.probeSent
-	case replicating:
-		return p.inflight.open(c.cfg.MaxInflightMessages, c.cfg.MaxInflightBytes)
-	case installing:
 	}
-	return false
+	return p.inflight.open(r.cfg.MaxInflightMessages, r.cfg.MaxInflightBytes)
 }
 
-// feed sends a peer the entries it lacks, ahead of its answers. They promise nothing that rests on this node's disk,
-// so that they leave before they are durable here (thesis §10.2.1).
-func (c *Core) feed(p *peer) {
-	l := c.lead
-	if p.next < c.conf.index && p.next <= l.saved && p.inflight.empty() && c.maySend(p) {
-		c.introduce(p) // the entries that come now may hold addresses that the members have left
+// sendEntries is the leader's rule of figure 2 for a peer that lags: it gets the entries from nextIndex on. They promise nothing
+// about this node's disk, so they leave before they are durable here (thesis §10.2.1).
+func (r *replicator) sendEntries(p *peer) {
+	if p.next < r.conf.index && p.inflight.empty() {
+		r.introduce(p) // the entries that come now may hold addresses that the members have left
 	}
-	for p.next <= l.saved && c.maySend(p) {
-		if p.next <= c.startFor(p) {
-			c.beginTransfer(p)
+	for r.maySend(p) {
+		if p.next <= r.spool.startFor(p) {
+			r.snapshots.begin(p)
 			return
 		}
-		log := c.logFor(p)
+		log := r.spool.logFor(p)
 		if log == nil {
 			return
 		}
-		// A witness must know that it is one when it gets entries without data: entries before its membership keep theirs.
-		b := c.encodeAppend(log, p.next-1, p.seat.witness && p.next > p.seat.since, c.sender.Bytes(p.id, math.MaxInt))
-		c.traceAppend(b.payload, p.id)
-		if c.syncsFirst(p) {
-			c.out.Send(p.id, b.payload)
-		} else {
-			c.out.SendEarly(p.id, b.payload)
-		}
-		p.sentNow, p.committed = true, min(c.committed, b.last)
-		if p.mode == probing {
-			p.probeSent = true
-			return
-		}
-		p.next = b.last + 1
-		p.inflight.add(b.last, b.bytes)
+		b := r.encode(log, p.next-1, p.getsNoCommands(), r.snapshots.pieces.Bytes(p.id, math.MaxInt))
+		early := p.next > 1 || !r.outer.syncsFirstEntry()
+		r.net.sendAppend(p.id, b.payload, early)
+		p.sentEntries(&b, r.committed)
 	}
 }
 
-// heartbeat sends an append without entries. It says what precedes the next entry, so that a peer that lost some
+// sendHeartbeat sends an append without entries. It names the entry before nextIndex, so a peer that has missed an append
 // refuses it. A peer that needs a snapshot is asked for nothing.
-func (c *Core) heartbeat(p *peer) {
+func (r *replicator) sendHeartbeat(p *peer) {
 	prev := p.next - 1
-	if p.mode == installing || prev < c.startFor(p) {
-		if p.mode != installing {
-			c.beginTransfer(p)
-		}
-		c.refreshSnapshot(p)
+	if p.mode == installing || prev < r.spool.startFor(p) {
+		r.snapshots.refresh(p)
 		prev = 0
 	}
 	if p.match == 0 || p.presence.silent { // its disk can have been wiped since it answered, and its config file can be old
-		c.introduce(p)
+		r.introduce(p)
 	}
-	l := c.lead
-	p.sentNow, p.probeSent = true, true
-	p.committed = min(c.committed, prev)
-	for i := range l.batches {
-		if b := &l.batches[i]; b.prev == prev && b.last == prev {
-			c.traceAppend(b.payload, p.id)
-			c.out.SendEarly(p.id, b.payload)
-			return
-		}
-	}
-	m := c.appendMessage(prev)
-	b := batch{prev: prev, last: prev, payload: c.encode(&m)}
-	l.batches = append(l.batches, b)
-	c.traceAppend(b.payload, p.id)
-	c.out.SendEarly(p.id, b.payload)
+	p.sentHeartbeat(min(r.committed, prev))
+	r.net.sendAppend(p.id, r.encodeHeartbeat(prev), true)
 }
 
-// appendMessage returns an AppendEntries without its entries.
-func (c *Core) appendMessage(prev uint64) message {
+// introduce sends the members and their addresses to a peer that has not answered in this term. The peer may have
+// joined with an empty log, or its log may not name this leader. It could not answer then.
+func (r *replicator) introduce(p *peer) {
+	if slices.ContainsFunc(r.conf.Members, func(m Member) bool { return m.Address != "" }) {
+		// The appends leave early too, and must not overtake it.
+		r.net.sendEarly(p.id, &message{kind: kindIntroduce, term: r.term, members: r.conf.Membership})
+	}
+}
+
+// handleRefusal moves next back to where the logs may agree (§5.3). The follower's hint lets it skip whole terms.
+func (r *replicator) handleRefusal(p *peer, m *message) {
+	if !p.awaitsRefusal(m.refusedIndex) {
+		return
+	}
+	r.metrics.Refusals++
+	if m.agreeIndex == 0 && p.match == 0 && !p.seat.witness { // it would replay the whole log
+		p.setFloor(r.witnessedUntil(p.id, r.spool.start()))
+	}
+	// An entry cannot agree if its term is later than the term of the follower's entry at the hint.
+	agree := min(m.agreeIndex, m.refusedIndex-1)
+	for agree > p.match && agree > r.spool.start() && r.spool.termOf(agree) > m.agreeTerm {
+		agree--
+	}
+	p.probe(max(agree, p.match) + 1)
+	// A follower whose state machine is slow refuses again and again.
+	p.inflight.narrow(r.snapshots.pieces.Bytes(p.id, r.cfg.MaxMessageBytes))
+}
+
+// updateFlow decides how the leader sends to a peer that has accepted an append, and measures how far the peer is behind.
+func (r *replicator) updateFlow(p *peer, m *message) {
+	if p.mode == installing && p.match >= min(p.transfer.base.index, r.spool.startFor(p)) {
+		r.snapshots.end(p)
+	}
+	p.accepted()
+	r.peers.measure(p, m)
+	p.catchUp.setLoading(m.hasApplied && m.applied == 0)
+	needsSpool := p.catchUp.loading && r.spool.enabled()
+	if p.mode == replicating && p.logPace.current && !needsSpool {
+		p.catchUp.end()
+	}
+}
+
+// header returns an AppendEntries without its entries.
+func (r *replicator) header(prev uint64) message {
 	m := message{
-		kind: kindAppend, term: c.term, index: prev, commit: c.committed, round: c.lead.round, epoch: c.conf.index,
-		quiet: c.timer.quiet, free: !c.cfg.LeaseReads,
+		kind: kindAppend, term: r.term, prevIndex: prev, commit: r.committed, round: r.peers.round, configIndex: r.conf.index,
+		quiet: r.mode.quiet, leaseless: !r.cfg.LeaseReads,
 	}
 	if prev > 0 {
-		m.at = c.sentTerm(prev)
+		m.prevTerm = r.spool.termOf(prev)
 	}
-	c.stamp(&m)
+	r.net.stamp(&m)
 	return m
+}
+
+func (r *replicator) encodeHeartbeat(prev uint64) []byte {
+	for i := range r.batches {
+		if b := &r.batches[i]; b.prev == prev && b.last == prev {
+			return b.payload
+		}
+	}
+	m := r.header(prev)
+	payload := r.net.encode(&m)
+	r.batches = append(r.batches, batch{prev: prev, last: prev, payload: payload})
+	return payload
 }
 
 // strippedSize is the least number of bytes that an entry without its command counts, in the limits on messages and on
 // bytes in flight.
 const strippedSize = 8
 
-// encodeAppend returns an append of the entries after prev, as many as a message holds. It reuses the bytes that were
+// encode returns an append of the entries after prev, as many as a message holds. It reuses the bytes that were
 // already encoded in this Ready: peers in step, and the journal, get the same bytes. A witness gets entries without
 // their commands. fit bounds the encoded entries, for a transport that has refused a message.
-func (c *Core) encodeAppend(log *entryLog, prev uint64, stripped bool, fit int) batch {
-	l := c.lead
-	for i := range l.batches {
-		if b := &l.batches[i]; b.prev == prev && b.last > prev && b.stripped == stripped && len(b.payload) <= fit {
+func (r *replicator) encode(log *entryLog, prev uint64, stripped bool, fit int) batch {
+	for i := range r.batches {
+		if b := &r.batches[i]; b.prev == prev && b.last > prev && b.stripped == stripped && len(b.payload) <= fit {
 			return *b
 		}
 	}
-	last, bytes, size := prev, 0, 0
+	last := prev
+	bytes := 0
+	size := 0
 	for last < log.last() {
 		e := log.at(last + 1)
 		n := len(e.Command)
 		counted := n
 		if stripped && !e.Internal {
-			n, counted = 0, strippedSize
+			n = 0
+			counted = strippedSize
 		}
-		if last > prev && (bytes+counted > c.cfg.MaxMessageBytes || size+n > fit) {
+		if last > prev && (bytes+counted > r.cfg.MaxMessageBytes || size+n > fit) {
 			break
 		}
 		last++
 		bytes += counted
-		size += n + uvarintLen((c.term-e.Term)<<1) + uvarintLen(uint64(n))
+		size += n + uvarintLen((r.term-e.Term)<<1) + uvarintLen(uint64(n))
 	}
-	m := c.appendMessage(prev)
+	m := r.header(prev)
 	m.count = int(last - prev)
-	payload := appendHeader(m.header(c.peers.Envelope(make([]byte, 0, greeting.EnvelopeBytes+m.headerLen()+size))), &m)
+	payload := r.net.labels.envelope(make([]byte, 0, greeting.EnvelopeBytes+m.headerLen()+size))
+	payload = appendHeader(m.header(payload), &m)
 	for entries := range log.runs(prev, last) {
 		for i := range entries {
 			if stripped && !entries[i].Internal {
-				payload = appendEntry(payload, &consensus.Entry{Term: entries[i].Term}, c.term)
+				payload = appendEntry(payload, &consensus.Entry{Term: entries[i].Term}, r.term)
 				continue
 			}
-			payload = appendEntry(payload, &entries[i], c.term)
+			payload = appendEntry(payload, &entries[i], r.term)
 		}
 	}
 	b := batch{prev, last, bytes, stripped, payload}
-	l.batches = append(l.batches, b)
+	r.batches = append(r.batches, b)
 	return b
-}
-
-func uvarintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
-
-// headerLen is how many bytes an append has before its entries.
-func (m *message) headerLen() int {
-	n := 3 // format, kind and quiet
-	if m.modern {
-		n += 8
-	}
-	for _, v := range [...]uint64{m.term, m.index, m.at, m.commit, m.round, m.epoch, uint64(m.count)} {
-		n += uvarintLen(v)
-	}
-	return n
 }

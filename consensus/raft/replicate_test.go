@@ -11,7 +11,7 @@ import (
 
 // accepted returns the answer of a follower in term 1 that has and has applied the log through an index.
 func accepted(index, round uint64) message {
-	return message{kind: kindAppendReply, term: 1, index: index, hint: index + 1, round: round, epoch: 1}
+	return message{kind: kindAppendReply, term: 1, matchIndex: index, hasApplied: true, applied: index, round: round, configIndex: 1}
 }
 
 func TestLeaderGoesBackOnlyForARefusalThatIsNews(t *testing.T) {
@@ -31,9 +31,9 @@ func TestLeaderGoesBackOnlyForARefusalThatIsNews(t *testing.T) {
 			a.propose(1, "in")
 			a.propose(2, "flight")
 			require.Equal(t, PeerMetrics{ID: "b", Mode: "replicate", Match: 2, Next: 5, InflightBytes: 8}, a.progress("b"))
-			a.hear("b", message{kind: kindAppendReply, term: 1, refused: true, index: tc.index, hint: 1, at: 1, round: tc.round, epoch: 1})
+			a.hear("b", message{kind: kindAppendReply, term: 1, refused: true, refusedIndex: tc.index, agreeIndex: 1, agreeTerm: 1, round: tc.round, configIndex: 1})
 			require.Equal(t, tc.refusals, a.Metrics().Refusals)
-			require.Len(t, g.take(kindClaim, "b"), tc.claims)
+			require.Len(t, g.take(kindVerifyMatch, "b"), tc.claims)
 		})
 	}
 }
@@ -101,7 +101,7 @@ func TestAddressesPrecedeEachFlightOfOldEntries(t *testing.T) {
 		a.hear("c", answer)
 		return len(g.take(kindIntroduce, "c"))
 	}
-	refusal := message{kind: kindAppendReply, term: 1, refused: true, index: 5, hint: 1, at: 1, epoch: 1}
+	refusal := message{kind: kindAppendReply, term: 1, refused: true, refusedIndex: 5, agreeIndex: 1, agreeTerm: 1, configIndex: 1}
 	require.Equal(t, 1, introductions(refusal))
 	require.Zero(t, introductions(refusal), "the probe is in flight")
 	require.Equal(t, 1, introductions(accepted(2, 0)))
@@ -147,7 +147,7 @@ func TestReadsAfterTheLeaseAreAnsweredInOrder(t *testing.T) {
 func TestBrokenProgressOfAPeerPanics(t *testing.T) {
 	for _, tc := range []struct{ match, next uint64 }{{1, 1}, {1, 3}} {
 		g, a, _ := settled(t, 3, nil)
-		p := a.lead.find("b")
+		p := a.server.lead.peers.find("b")
 		p.match, p.next = tc.match, tc.next
 		require.Panics(t, func() { a.Tick(g.now) }, "%+v", tc)
 	}

@@ -26,9 +26,9 @@ func (m *member) hear(from coterie.NodeID, msg message) {
 	m.g.greet()
 	sender := m.g.nodes[from]
 	if !msg.modern {
-		sender.stamp(&msg)
+		sender.server.net.stamp(&msg)
 	}
-	require.NoError(m.g.t, m.Core.Step(m.g.now, from, msg.encode(sender.peers.Envelope(nil))))
+	require.NoError(m.g.t, m.Core.Step(m.g.now, from, msg.encode(sender.admission.peers.Envelope(nil))))
 	m.ready()
 }
 
@@ -119,5 +119,5 @@ func entryOf(m Membership) consensus.Entry {
 // firstChunk returns the first piece of a snapshot that ends with entry 5 of term 1.
 func firstChunk(term uint64, members Membership) message {
 	file := consensus.Snapshot{Size: 2}
-	return message{kind: kindSnapshot, term: term, index: 5, at: 1, members: members, snap: file, body: []byte("x")}
+	return message{kind: kindSnapshot, term: term, snapIndex: 5, snapTerm: 1, members: members, snap: file, chunk: []byte("x")}
 }

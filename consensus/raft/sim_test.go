@@ -130,7 +130,7 @@ func (s *simCluster) add(id coterie.NodeID, join bool) {
 		if err != nil {
 			panic(err)
 		}
-		core.ident.legacy = s.o.old
+		core.admission.ident.legacy = s.o.old
 		n := &simNode{s: s, id: id, core: core, regs: map[string]string{}, reads: map[uint64]simRead{}}
 		n.seen = seenLog{terms: []uint64{0}, hashes: []uint64{0}}
 		s.nodes[id] = n
@@ -197,7 +197,7 @@ func (n *simNode) apply(e consensus.Committed) {
 		if entry.Internal {
 			continue
 		}
-		if strings.HasPrefix(string(entry.Command), foreignPrefix) {
+		if strings.HasPrefix(string(entry.Command), swarmtest.ForeignPrefix) {
 			n.s.Broken("%s applies %q of another cluster", n.id, entry.Command)
 		}
 		r := bytes.SplitN(entry.Command, []byte("="), 2)
@@ -454,7 +454,9 @@ func (s *simCluster) disturb() {
 // formed reports whether the disk of every first member counts. Until then the cluster bears no fault: a new disk cannot be
 // told from a wiped one.
 func (s *simCluster) formed() bool {
-	return !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.ident.folder.Starts == 0 || n.core.ident.folder.lost != 0 })
+	return !slices.ContainsFunc(s.order, func(n *simNode) bool {
+		return n.core.admission.ident.folder.Starts == 0 || n.core.admission.ident.folder.lost != 0
+	})
 }
 
 // caughtUp reports whether every member has all that is decided.
@@ -473,7 +475,7 @@ func (s *simCluster) describe() string {
 	for _, n := range s.order {
 		c := n.core
 		text += fmt.Sprintf("\n%s: %v lost %x term %d leader %q vote %q log %d..%d committed %d applied %d base %d members %v @%d",
-			n.id, c.role, c.ident.folder.lost, c.term, c.leader, c.vote, c.log.start, c.log.last(), c.committed, n.index, c.base.index, c.conf.Membership, c.conf.index)
+			n.id, c.role, c.admission.ident.folder.lost, c.term, c.leader, c.vote, c.log.start, c.log.last(), c.committed, n.index, c.base.index, c.conf.Membership, c.conf.index)
 		for _, p := range c.Metrics().Peers {
 			text += fmt.Sprintf("\n   %+v", p)
 		}

@@ -81,7 +81,8 @@ func (s *simCluster) strike() (struck bool, err error) {
 	s.Rand.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
 	for _, from := range s.IDs {
 		for _, to := range s.IDs {
-			if from != to && !within([]coterie.NodeID{from, to}, voters[:majority]) && s.Rand.Float64() < b.cuts {
+			spared := slices.Contains(voters[:majority], from) && slices.Contains(voters[:majority], to)
+			if from != to && !spared && s.Rand.Float64() < b.cuts {
 				s.Cut(from, to)
 			}
 		}
@@ -96,7 +97,7 @@ func (s *simCluster) strike() (struck bool, err error) {
 			// One election without a split vote: the news of the crash, two rounds of votes, the first entry and the write. Under
 			// load each sync may wait for another.
 			limit = swarmTimeout/2 + 9*b.delay + 9*b.sync
-			if !s.nodes[voters[0]].core.timer.leaderFree {
+			if !s.nodes[voters[0]].core.server.timer.leaseless {
 				limit += swarmTimeout // the lease must end first
 			}
 		}

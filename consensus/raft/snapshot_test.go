@@ -20,7 +20,7 @@ var errAny = errors.New("any")
 func TestSnapshotAgainstLogSuffix(t *testing.T) {
 	data := []byte("snapshot\n")
 	snap := message{
-		kind: kindSnapshot, term: 3, index: 4, at: 2, body: data,
+		kind: kindSnapshot, term: 3, snapIndex: 4, snapTerm: 2, chunk: data,
 		snap: consensus.Snapshot{Name: "theirs", Size: int64(len(data)), Checksum: xxhash.Sum64(data)},
 	}
 	for name, tc := range map[string]struct {
@@ -41,7 +41,7 @@ func TestSnapshotAgainstLogSuffix(t *testing.T) {
 			g := newGroup(t, 3, nil)
 			b := g.nodes["b"]
 			b.fill(tc.terms)
-			b.commitTo(tc.committed)
+			b.server.commitTo(tc.committed)
 			b.ready()
 			s := snap
 			s.members = b.conf.Membership
@@ -97,7 +97,7 @@ func TestCompactionRemembersTheVote(t *testing.T) {
 	g.deliver()
 	g.heartbeat("a")
 	c := g.nodes["c"]
-	ask := message{kind: kindVote, term: 9, index: 99, at: 8, forced: true}
+	ask := message{kind: kindVote, term: 9, lastIndex: 99, lastTerm: 8, forced: true}
 	require.NoError(t, c.Step(g.now, "b", ask.encode(nil)))
 	c.ready()
 	c.snapshot()
@@ -111,7 +111,7 @@ func TestCompactionRemembersTheVote(t *testing.T) {
 func TestVoterRefusesSnapshotWithoutData(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	b := g.nodes["b"]
-	m := message{kind: kindSnapshot, term: 3, index: 4, at: 2, members: b.conf.Membership}
+	m := message{kind: kindSnapshot, term: 3, snapIndex: 4, snapTerm: 2, members: b.conf.Membership}
 	require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
 	b.ready()
 	require.Zero(t, b.base.index)
@@ -137,7 +137,7 @@ func TestSnapshotReplacesConfigurationsOfAnotherHistory(t *testing.T) {
 	require.Equal(t, other, b.conf.Membership)
 	data := []byte("s\n")
 	snap := message{
-		kind: kindSnapshot, term: 3, index: 4, at: 2, body: data, members: b.base.members,
+		kind: kindSnapshot, term: 3, snapIndex: 4, snapTerm: 2, chunk: data, members: b.base.members,
 		snap: consensus.Snapshot{Name: "s", Size: int64(len(data)), Checksum: xxhash.Sum64(data)},
 	}
 	require.NoError(t, b.Step(g.now, "a", snap.encode(nil)))
@@ -163,7 +163,7 @@ func TestSnapshotResumesAfterLoss(t *testing.T) {
 		if m.kind() == kindSnapshot || m.kind() == kindSnapshotReply {
 			n++
 			if m.kind() == kindSnapshot {
-				offsets[m.decode().hint]++
+				offsets[m.decode().offset]++
 			}
 			return n%5 == 0
 		}
@@ -191,7 +191,7 @@ func TestSnapshotReplacedWhileItTravels(t *testing.T) {
 	g.lose = func(m mail) bool { return m.kind() == kindSnapshot }
 	g.heartbeat("a")
 	g.heartbeat("a")
-	require.Equal(t, installing, a.lead.find("c").mode)
+	require.Equal(t, installing, a.server.lead.peers.find("c").mode)
 	a.propose(100, "more")
 	g.deliver()
 	a.snapshot()
@@ -246,7 +246,7 @@ func TestBrokenChunksAreTriedAgain(t *testing.T) {
 	require.Equal(t, Leader, a.role)
 	a.files[a.base.snapshot.Name] = file
 	c := g.nodes["c"]
-	c.ChunkWritten(g.now, c.recv.ID, errAny)
+	c.ChunkWritten(g.now, c.server.recv.ID, errAny)
 	g.advance(10 * testTimeout)
 	require.Equal(t, a.applied, c.applied)
 }
@@ -303,9 +303,9 @@ func TestJoinerTakesNoSnapshotWithoutMembers(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.add(Config{ID: "d", Join: true, ElectionTimeout: testTimeout, HeartbeatInterval: testTimeout / 10, TrailingEntries: -1})
 	d := g.nodes["d"]
-	d.becomeFollower(1, "a")
+	d.server.becomeFollower(1, "a")
 	d.fill([]uint64{1, 1, 1})
-	d.commitTo(2)
+	d.server.commitTo(2)
 	d.ready()
 	d.files["early"] = nil
 	d.Compact(g.now, 2, consensus.Snapshot{Name: "early"})

@@ -4,70 +4,113 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
-// spooledLog continues the log of a leader backwards, on the disk. It is empty on other nodes, and in a Core without a Node.
+// spooledLog decides which old entries a node keeps for its peers. It continues the log of a leader backwards, on the disk, without
+// a gap. That part is empty on other nodes, and in a Core without a Node.
 type spooledLog struct {
+	*state
 	part.Spool
-	terms termRuns // of the entries from the start of the spool on
-	state part.State
+	terms   termRuns   // the terms of the entries from the start of the spool on
+	machine part.State // the size of the state machine
+
+	// While this node leads:
+	peers  *tracker
+	sender *replicator // a segment is encoded as an append
+}
+
+func newSpooledLog(st *state, seed uint64, durable bool) spooledLog {
+	return spooledLog{
+		state:   st,
+		Spool:   part.Spool{Out: &st.out, Seed: seed, Memory: st.cfg.MaxLogBytes},
+		machine: part.State{Durable: durable},
+	}
+}
+
+func (s *spooledLog) attach(peers *tracker, sender *replicator) {
+	s.peers = peers
+	s.sender = sender
+}
+
+// detach deletes the spool of a leader that resigns.
+func (s *spooledLog) detach() {
+	s.attach(nil, nil)
+	s.tend()
 }
 
 // restartPatience is for how many election time-outs a peer may be silent in the middle of catching up.
 const restartPatience = 30
 
-func (c *Core) spools() bool { return c.cfg.demands || c.cfg.driven }
+func (s *spooledLog) enabled() bool { return s.cfg.demands || s.cfg.driven }
 
-// logStart returns the index after which a leader can send entries.
-func (c *Core) logStart() uint64 { return c.spool.Start(c.log.start) }
+// start returns the index after which a leader can send entries.
+func (s *spooledLog) start() uint64 { return s.Start(s.log.start) }
 
-// sentTerm returns the term of an entry from logStart on.
-func (c *Core) sentTerm(index uint64) uint64 {
-	if term, ok := c.log.term(index); ok {
+// startFor returns the index after which a peer can get the log as entries.
+func (s *spooledLog) startFor(p *peer) uint64 {
+	if p.seat.witness {
+		return max(s.log.start, p.floor)
+	}
+	return max(s.start(), p.floor)
+}
+
+// termOf returns the term of an entry from start on.
+func (s *spooledLog) termOf(index uint64) uint64 {
+	if term, ok := s.log.term(index); ok {
 		return term
 	}
-	return c.spool.terms.at(index)
+	return s.terms.at(index)
 }
 
 // needOf returns the index after which a peer needs the log, if the leader keeps the log for it. The memory is about to
 // release the entries through cut.
-func (c *Core) needOf(p *peer, cut uint64) (after uint64, kept bool) {
-	if p == c.lead.self || p.seat.witness || p.seat.leaving {
+func (s *spooledLog) needOf(p *peer, cut uint64) (after uint64, kept bool) {
+	if p == s.peers.self || p.seat.witness || p.seat.leaving {
 		return 0, false
 	}
-	after, begun := p.match, p.match >= c.logStart()
+	after = p.match
+	begun := p.match >= s.start()
 	if p.transfer != nil {
-		after, begun = max(after, p.transfer.base.index), p.transfer.Offset() > 0
-	} else if p.match == 0 && !p.behind {
-		after = min(p.next-1, c.lead.inherited) // a guess, for a peer that has not answered this leader
+		after = max(after, p.transfer.base.index)
+		begun = p.transfer.Offset() > 0
+	} else if p.match == 0 && !p.catchUp.active {
+		after = min(p.next-1, s.peers.inherited) // a guess, for a peer that has not answered this leader
 	}
-	silence := p.presence.silence(c.now)
-	answers := silence <= 2*c.cfg.ElectionTimeout && !p.presence.closed
+	answers := !s.peers.absent(p) && !p.presence.closed
 	switch {
-	case after < c.logStart(): // it needs a newer snapshot
-		return max(c.base.index, c.logStart()), p.behind && answers
-	case p.behind:
-		return after, answers || (begun && c.spools() && silence <= restartPatience*c.cfg.ElectionTimeout)
-	case after >= cut || !c.spools() || !c.spool.Large(c.spool.state) || c.cfg.TrailingEntries < defaultTrailingEntries:
+	case after < s.start(): // it needs a newer snapshot
+		return max(s.base.index, s.start()), p.catchUp.active && answers
+	case p.catchUp.active:
+		mayRestart := begun && s.enabled() && p.presence.silence(s.now) <= restartPatience*s.cfg.ElectionTimeout
+		return after, answers || mayRestart
+	case after >= cut || !s.enabled():
+		return 0, false
+	case !s.Large(s.machine) || s.cfg.TrailingEntries < defaultTrailingEntries: // a snapshot is cheap, or the user prefers it
 		return 0, false
 	}
-	return after, answers || c.spool.Bytes()+int64(c.log.cost(max(after, c.log.start), cut)) <= int64(c.cfg.TrailingBytes)
+	return after, answers || s.Bytes()+int64(s.log.cost(max(after, s.log.start), cut)) <= int64(s.cfg.TrailingBytes)
 }
 
 // need is the least needOf of all peers, or the highest number if there is none. For deserving, see part.Spool.Regulate.
-func (c *Core) need(cut uint64) (after uint64, deserving coterie.NodeID) {
+func (s *spooledLog) need(cut uint64) (after uint64, deserving coterie.NodeID) {
 	after = math.MaxUint64
-	if c.lead == nil {
+	if s.peers == nil {
 		return after, ""
 	}
-	for _, p := range c.lead.peers {
-		if index, kept := c.needOf(p, cut); kept {
-			after = min(after, index)
-			if p.behind && !p.outrun && c.advances(p) {
+	for _, p := range s.peers.all {
+		index, kept := s.needOf(p, cut)
+		if !kept {
+			continue
+		}
+		after = min(after, index)
+		if p.catchUp.active && !p.catchUp.outrun {
+			p.catchUp.noteProgress(stride{p.match, p.snapshotOffset(), s.now})
+			if s.advances(p) {
 				deserving = p.id
 			}
 		}
@@ -76,18 +119,129 @@ func (c *Core) need(cut uint64) (after uint64, deserving coterie.NodeID) {
 }
 
 // advances reports whether a peer is catching up. The times to write and to restore a snapshot count, because they show nothing.
-func (c *Core) advances(p *peer) bool {
-	var offset int64
-	if p.transfer != nil {
-		offset = p.transfer.Offset()
+func (s *spooledLog) advances(p *peer) bool {
+	unwritten := s.base.index < s.start() || replica.IsStub(s.base.snapshot.Name)
+	waits := p.match < s.start() && p.snapshotOffset() == 0 && unwritten
+	moves := s.now-p.catchUp.stride.at <= 2*s.cfg.ElectionTimeout
+	return !s.peers.absent(p) && (waits || p.catchUp.loading || moves)
+}
+
+// tailStart returns the index after which the log is kept when a snapshot takes the place of the entries up to another index. It
+// keeps a tail for followers that are a little late. A Core without a spool also keeps the entries behind an older snapshot that is on its way to a
+// peer, until that peer has caught up. Without them the peer would need one snapshot after the other while the cluster writes.
+func (s *spooledLog) tailStart(index uint64, idle bool) uint64 {
+	wanted := index
+	tailBytes := s.cfg.TrailingBytes
+	if !s.enabled() {
+		wanted, _ = s.need(index)
 	}
-	unwritten := c.base.index < c.logStart() || replica.IsStub(c.base.snapshot.Name)
-	waits := p.match < c.logStart() && offset == 0 && unwritten
-	if s := &p.stride; p.match > s.match || offset > s.offset {
-		*s = stride{p.match, offset, c.now}
+	if s.cfg.demands && idle && !s.anyPeerLacks(index) {
+		tailBytes = min(tailBytes, s.cfg.MaxLogBytes/slowFraction)
 	}
-	lately := 2 * c.cfg.ElectionTimeout
-	return p.presence.silence(c.now) <= lately && (waits || p.loading || c.now-p.stride.at <= lately)
+	start := index
+	bytes := 0
+	for start > s.log.start {
+		bytes += len(s.log.at(start).Command)
+		tail := index-start < uint64(max(s.cfg.TrailingEntries, 0)) && bytes <= tailBytes
+		if !tail && (start <= wanted || bytes > s.cfg.MaxLogBytes) {
+			break
+		}
+		start--
+	}
+	return start
+}
+
+// anyPeerLacks reports whether this node leads, and a peer may lack the entry at an index.
+func (s *spooledLog) anyPeerLacks(index uint64) bool {
+	return s.peers != nil && slices.ContainsFunc(s.peers.all, func(p *peer) bool { return p.match < index && !p.catchUp.active })
+}
+
+// cutLogThrough releases entries from the memory. The entries that a peer needs go to the spool.
+func (s *spooledLog) cutLogThrough(through uint64) {
+	if through <= s.log.start {
+		return
+	}
+	after, _ := s.need(through)
+	if s.enabled() {
+		s.Release(after)
+		s.Add(max(after, s.log.start), through, func(prev uint64) ([]byte, uint64) { return s.encodeSegment(prev, through) })
+	}
+	s.log.compact(through)
+	s.tend()
+}
+
+// encodeSegment returns an append with the entries after prev, and at most through an index.
+func (s *spooledLog) encodeSegment(prev, through uint64) (data []byte, last uint64) {
+	m := s.sender.header(prev)
+	bytes := 0
+	s.terms.add(prev, m.prevTerm)
+	for last = prev; last < through && bytes <= s.SegmentBytes(); {
+		last++
+		bytes += costOf(s.log.at(last))
+		s.terms.add(last, s.log.at(last).Term)
+	}
+	m.count = int(last - prev)
+	data = appendHeader(m.header(make([]byte, 0, bytes)), &m)
+	for i := prev; i < last; i++ {
+		data = appendEntry(data, s.log.at(i+1), s.term)
+	}
+	return data, last
+}
+
+// tend releases the segments that the peers have got, and sets the pace of the writers.
+func (s *spooledLog) tend() {
+	if !s.Active() {
+		return
+	}
+	after, deserving := s.need(s.log.start)
+	if after == math.MaxUint64 {
+		s.Clear()
+		s.terms = nil
+		return
+	}
+	s.Release(after)
+	exhausted := s.Regulate(s.machine, deserving)
+	if exhausted {
+		for _, p := range s.peers.all {
+			if p.match < s.log.start {
+				p.catchUp.markOutrun()
+			}
+		}
+	}
+}
+
+// logFor returns the log that has the next entry for a peer, or nil while the disk reads it.
+func (s *spooledLog) logFor(p *peer) *entryLog {
+	if p.next > s.log.start {
+		p.catchUp.setSegment(nil)
+		return &s.log
+	}
+	if segment := p.catchUp.segment; segment != nil && segment.start < p.next && p.next <= segment.last() {
+		return segment
+	}
+	data := s.Get(p.next)
+	if data == nil {
+		return nil
+	}
+	var m message
+	err := m.decode(data)
+	segment := new(entryLog)
+	segment.reset(m.prevIndex, m.prevTerm)
+	if err = cmp.Or(err, m.readEntries(segment.room(m.count))); err != nil {
+		panic(fmt.Sprintf("raft: a segment of the spool has its checksum, but: %v", err))
+	}
+	segment.extend(m.count)
+	p.catchUp.setSegment(segment)
+	return segment
+}
+
+// catchUp follows a peer that is behind the log in memory.
+type catchUp struct {
+	active  bool      // the peer has needed a snapshot, and has not caught up since
+	loading bool      // the peer's state machine restores a snapshot
+	outrun  bool      // this incarnation of the peer has used up the budget of a spool
+	segment *entryLog // the part of the spool that the peer is getting; may be nil
+	stride  stride
 }
 
 // stride is the last progress of a peer.
@@ -97,75 +251,20 @@ type stride struct {
 	at     instant
 }
 
-// cutLogThrough releases entries from the memory. The entries that a peer needs go to the spool.
-func (c *Core) cutLogThrough(through uint64) {
-	if through <= c.log.start {
-		return
-	}
-	if after, _ := c.need(through); c.spools() {
-		c.spool.Release(after)
-		c.spool.Add(max(after, c.log.start), through, func(prev uint64) ([]byte, uint64) { return c.encodeSegment(prev, through) })
-	}
-	c.log.compact(through)
-	c.tendSpool()
-}
+func (c *catchUp) begin()                       { c.active = true }
+func (c *catchUp) end()                         { c.active = false }
+func (c *catchUp) markOutrun()                  { c.outrun = true }
+func (c *catchUp) setLoading(loading bool)      { c.loading = loading }
+func (c *catchUp) setSegment(segment *entryLog) { c.segment = segment }
 
-// encodeSegment returns an append with the entries after prev, and at most through an index.
-func (c *Core) encodeSegment(prev, through uint64) (data []byte, last uint64) {
-	m, bytes := c.appendMessage(prev), 0
-	c.spool.terms.add(prev, m.at)
-	for last = prev; last < through && bytes <= c.spool.SegmentBytes(); {
-		last++
-		bytes += costOf(c.log.at(last))
-		c.spool.terms.add(last, c.log.at(last).Term)
-	}
-	m.count = int(last - prev)
-	data = appendHeader(m.header(make([]byte, 0, bytes)), &m)
-	for i := prev; i < last; i++ {
-		data = appendEntry(data, c.log.at(i+1), c.term)
-	}
-	return data, last
-}
-
-// tendSpool releases the segments that the peers have got, and sets the pace of the writers.
-func (c *Core) tendSpool() {
-	if !c.spool.Active() {
-		return
-	}
-	after, deserving := c.need(c.log.start)
-	if after == math.MaxUint64 {
-		c.spool.Clear()
-		c.spool.terms = nil
-		return
-	}
-	c.spool.Release(after)
-	if c.spool.Regulate(c.spool.state, deserving) {
-		for _, p := range c.lead.peers {
-			p.outrun = p.outrun || p.match < c.log.start
-		}
+func (c *catchUp) noteProgress(s stride) {
+	if s.match > c.stride.match || s.offset > c.stride.offset {
+		c.stride = s
 	}
 }
 
-// logFor returns the log that has the next entry for a peer, or nil while the disk reads it.
-func (c *Core) logFor(p *peer) *entryLog {
-	if p.next > c.log.start {
-		p.segment = nil
-		return &c.log
-	}
-	if s := p.segment; s != nil && s.start < p.next && p.next <= s.last() {
-		return s
-	}
-	data := c.spool.Get(p.next)
-	if data == nil {
-		return nil
-	}
-	var m message
-	err := m.decode(data)
-	p.segment = new(entryLog)
-	p.segment.reset(m.index, m.at)
-	if err = cmp.Or(err, m.readEntries(p.segment.room(m.count))); err != nil {
-		panic(fmt.Sprintf("raft: a segment of the spool has its checksum, but: %v", err))
-	}
-	p.segment.extend(m.count)
-	return p.segment
+// restart gives a new incarnation of the peer a new budget.
+func (c *catchUp) restart() {
+	c.outrun = false
+	c.stride = stride{}
 }

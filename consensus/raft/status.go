@@ -62,22 +62,24 @@ type PeerMetrics struct {
 
 // Metrics returns a copy of the node's counters.
 func (c *Core) Metrics() Metrics {
-	m := Metrics{Counters: c.metrics}
-	m.Role, m.Term, m.Leader = c.role, c.term, c.leader
-	m.LastIndex, m.FirstIndex, m.CommitIndex, m.AppliedIndex = c.log.last(), c.log.start+1, c.committed, c.apply.applied
-	m.PendingBytes, m.UnappliedBytes = c.apply.pending, c.apply.unapplied.Bytes
-	m.DiskLost = c.ident.folder.lost != 0
-	m.SpoolBytes, m.Problem = c.spool.Bytes(), c.problem()
-	m.Members = c.conf.clone()
-	if c.lead != nil {
-		for _, p := range c.lead.peers {
-			if p != c.lead.self {
-				pm := PeerMetrics{ID: p.id, Mode: p.mode.String(), Match: p.match, Next: p.next, InflightBytes: p.inflight.bytes}
-				if p.transfer != nil {
-					pm.SnapshotOffset = p.transfer.Offset()
-				}
-				m.Peers = append(m.Peers, pm)
-			}
+	m := Metrics{
+		Role: c.role, Term: c.term, Leader: c.leader, Members: c.conf.clone(), DiskLost: c.admission.diskLoss() != 0,
+		LastIndex: c.log.last(), FirstIndex: c.log.start + 1, CommitIndex: c.committed, AppliedIndex: c.apply.applied,
+		PendingBytes: c.apply.pending, UnappliedBytes: c.apply.unapplied.Bytes, SpoolBytes: c.server.spool.Bytes(),
+		Counters: c.metrics,
+	}
+	if !c.server.timer.hasLeader() {
+		m.Problem = c.admission.problem(c.server.election.attempts)
+	}
+	if c.server.lead == nil {
+		return m
+	}
+	for _, p := range c.server.lead.peers.all {
+		if p != c.server.lead.peers.self {
+			m.Peers = append(m.Peers, PeerMetrics{
+				ID: p.id, Mode: p.mode.String(), Match: p.match, Next: p.next,
+				InflightBytes: p.inflight.bytes, SnapshotOffset: p.snapshotOffset(),
+			})
 		}
 	}
 	return m

@@ -5,178 +5,191 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/quorum"
 )
 
-// The survey of a recovery asks the other members how far their logs are, and whether they have a leader. Its question is a forced
-// pre-vote. A node of release 1 or 2 answers it as any pre-vote: it grants it if its log is not newer. Other nodes answer by
-// kindStanding, which also names their last committed entry.
+// The survey of a recovery asks the other members how far their logs are, and whether they have a leader. Its question is a marked
+// pre-vote, so that nodes of all releases answer it.
 
 // survivor is the last answer of a member to the survey.
 type survivor struct {
-	id    coterie.NodeID
-	heard instant
-	group uint64
-	busy  bool // it has a leader, or surveys too; in release 1 or 2: it has refused
-	lost  bool // its disk does not count
-	exact bool // it answers by kindStanding
+	part.Survivor
+	exact bool // it answers by kindSurveyReply
+}
+
+func newSurvivor(id coterie.NodeID) survivor { return survivor{Survivor: part.NewSurvivor(id)} }
+
+func (s *survivor) hear(now instant, m *message) {
+	s.exact = m.kind == kindSurveyReply
+	unexplained := m.refused && m.lost == 0 // see answeredAsPreVote
+	s.Hear(now, part.SurveyAnswer{Group: greeting.ID(m.group), Busy: m.busy || unexplained, Lost: m.lost != 0})
+}
+
+// inFormerCluster reports whether a member has answered with another identity than this node's.
+func (r *recovery) inFormerCluster(s survivor) bool {
+	return s.Group != 0 && s.Group != r.ident.folder.Group
 }
 
 func findSurvivor(all []survivor, id coterie.NodeID) *survivor {
-	if i := slices.IndexFunc(all, func(s survivor) bool { return s.id == id }); i >= 0 {
+	if i := slices.IndexFunc(all, func(s survivor) bool { return s.ID == id }); i >= 0 {
 		return &all[i]
 	}
 	return nil
 }
 
 // silentAndBusy returns the members that have not answered lately, and the members that are busy.
-func (c *Core) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID) {
+func (r *recovery) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID) {
 	for _, s := range all {
 		switch {
-		case c.now-s.heard > c.cfg.ElectionTimeout, c.recovery.decided && s.group != 0 && s.group != c.group():
-			silent = append(silent, s.id)
-		case s.busy:
-			busy = append(busy, s.id)
+		case s.Silent(r.now, r.cfg.ElectionTimeout), r.decided && r.inFormerCluster(s):
+			silent = append(silent, s.ID)
+		case s.Busy:
+			busy = append(busy, s.ID)
 		}
 	}
 	return silent, busy
 }
 
 // isMajority reports whether a majority of the voters is among these members, has answered at any time, and has sound disks.
-func (c *Core) isMajority(all []survivor) bool {
-	sound := quorum.NewTally(c.conf.System(), 0)
+func (r *recovery) isMajority(all []survivor) bool {
+	sound := quorum.NewTally(r.conf.System(), 0)
 	for _, s := range all {
-		sound.Add(s.id, s.heard != long && !s.lost)
+		sound.Add(s.ID, s.CanVote())
 	}
 	return sound.Outcome() == quorum.Won
 }
 
-// survey asks a member how far its log is, in the name of each cluster that the member may belong to. Each interrupted recovery
-// leaves one more of them in the log.
-func (c *Core) survey(s survivor) {
-	if s.heard == long && c.log.last() > 0 && c.group() == c.conf.Identity {
-		// The member may have missed the addition of this node, and needs an address to answer.
-		c.send(s.id, &message{kind: kindIntroduce, members: c.conf.Membership})
+// surveyAll repeats the question four times in an election time-out.
+func (r *recovery) surveyAll() {
+	if r.now < r.pace.Due() {
+		return
 	}
-	groups := []uint64{c.group(), c.ident.folder.former, s.group, c.base.members.Identity}
-	for _, conf := range c.conf.logged {
-		groups = append(groups, conf.Identity)
-	}
-	for i, group := range groups {
-		if slices.Contains(groups[:i], group) || i > 0 && group == 0 {
-			continue
-		}
-		if last, ok := c.lastOf(group); ok {
-			m := message{kind: kindVote, term: c.recovery.term, pre: true, forced: true, index: last.index, at: last.term}
-			c.sendAs(group, s.id, &m)
-		}
+	r.pace.Asked(r.now)
+	for _, s := range slices.Concat(r.others, r.bystanders) {
+		r.survey(s)
 	}
 }
 
-// meetStranger takes the address of a member that is missing from this log. The sender is no leader, so its other addresses may
-// be old. A node with an empty log takes nothing, because the sender may belong to another cluster.
-func (c *Core) meetStranger(from coterie.NodeID, m *message) {
-	if stranger, ok := m.members.Find(from); ok && c.log.last() > 0 && !c.conf.has(from) && !c.news.introduced.has(from) {
-		members := append(slices.Clone(c.news.addresses(c.conf.Membership).Members), stranger)
-		sortMembers(members)
-		c.locate(Membership{Members: members, Identity: c.conf.Identity})
+// survey asks a member how far its log is, in the name of each cluster that the member may belong to. Each interrupted recovery
+// leaves one more of them in the log.
+func (r *recovery) survey(s survivor) {
+	if !s.Answered() && r.log.last() > 0 && r.ident.group() == r.conf.Identity {
+		// The member may have missed the addition of this node, and needs an address to answer.
+		r.net.send(s.ID, &message{kind: kindIntroduce, members: r.conf.Membership})
+	}
+	groups := []uint64{r.ident.group(), r.ident.folder.former, uint64(s.Group), r.base.members.Identity}
+	for _, conf := range r.conf.logged {
+		groups = append(groups, conf.Identity)
+	}
+	for i, group := range groups {
+		if slices.Contains(groups[:i], group) || (i > 0 && group == 0) {
+			continue
+		}
+		if last, ok := r.lastOf(group); ok {
+			m := message{kind: kindVote, term: r.surveyTerm, pre: true, survey: true, lastIndex: last.index, lastTerm: last.term}
+			r.net.sendAs(group, s.ID, &m)
+		}
 	}
 }
 
 // lastOf returns the last entry of this log that a node of a cluster can have. For a former cluster that is the entry before
 // the recovery; ok is false if this node no longer knows that entry.
-func (c *Core) lastOf(group uint64) (last parting, ok bool) {
-	before := c.base.members.Identity
-	for _, conf := range c.conf.logged {
+func (r *recovery) lastOf(group uint64) (last position, ok bool) {
+	before := r.base.members.Identity
+	for _, conf := range r.conf.logged {
 		if before == group && conf.Identity != group && group != 0 {
 			index := conf.index - 1
-			if c.termAt(index) == c.termAt(conf.index) { // the gap belongs to the recovery
-				if index == c.base.index {
+			if r.termAt(index) == r.termAt(conf.index) { // the gap belongs to the recovery
+				if index == r.base.index {
 					break
 				}
 				index--
 			}
-			return parting{group, index, c.termAt(index)}, true
+			return position{index, r.termAt(index)}, true
 		}
 		before = conf.Identity
 	}
-	if group == 0 || group == c.group() || group == c.conf.Identity {
-		return parting{group, c.log.last(), c.log.lastTerm()}, true
+	if r.isPresent(group) {
+		return r.lastPosition(), true
 	}
-	if c.ident.parting != nil && c.ident.parting.group == group {
-		return *c.ident.parting, true
+	if r.ident.parting != nil && r.ident.parting.group == group {
+		return r.ident.parting.last, true
 	}
-	return parting{}, false
+	return position{}, false
 }
 
-// sendAs sends a message in the name of a cluster.
-func (c *Core) sendAs(group uint64, to coterie.NodeID, m *message) {
-	m.modern, m.group = c.modern(), group
-	c.trace(TraceSend, m, to)
-	c.out.Send(to, c.encode(m))
+// isPresent reports whether a message with this label can come from the present cluster of this node.
+func (r *recovery) isPresent(group uint64) bool {
+	return group == 0 || group == r.ident.group() || group == r.conf.Identity
 }
 
 // answerSurvey tells a recovering node how far this log is.
 func (c *Core) answerSurvey(to coterie.NodeID) {
-	c.noteWork() // a quiet group must find out whether it has a leader
+	c.server.noteWork() // a quiet group must find out whether it has a leader
+	surveysToo := c.recovery != nil && !c.recovery.decided
 	m := message{
-		kind: kindStanding, term: c.term, index: c.log.last(), at: c.log.lastTerm(), commit: c.committed, hint: c.termAt(c.committed),
-		refused: c.led() || c.recovery != nil && !c.recovery.decided, lost: c.ident.folder.lost, witness: c.witness, modern: true,
+		kind: kindSurveyReply, modern: true, term: c.term, lastIndex: c.log.last(), lastTerm: c.log.lastTerm(),
+		commit: c.committed, commitTerm: c.termAt(c.committed),
+		busy: c.server.timer.hasLeader() || surveysToo, lost: c.admission.diskLoss(), witness: c.witness,
 	}
-	if c.empty() {
-		m.lost = 1
+	if c.admission.ident.empty() {
+		m.lost = emptyDisk
 	}
-	c.send(to, &m)
+	c.server.net.send(to, &m)
 }
 
-// hearSurvivor looks for an answer to the survey in a message. A named voter may answer from a former cluster.
-func (c *Core) hearSurvivor(from coterie.NodeID, m *message) {
-	r := c.recovery
+// handleAnswer looks for an answer to the survey in a message. A named voter may answer from a former cluster.
+// An error ends the recovery.
+func (r *recovery) handleAnswer(from coterie.NodeID, m *message) error {
 	s := findSurvivor(r.others, from)
 	named := s != nil
-	if !named && (m.group == 0 || m.group == c.group() || m.group == c.conf.Identity) {
+	if !named && r.isPresent(m.group) {
 		s = findSurvivor(r.bystanders, from)
 	}
-	last, ok := c.lastOf(m.group)
+	last, ok := r.lastOf(m.group)
 	switch {
 	case s == nil || !ok:
-		return
-	case m.kind == kindStanding && m.witness && named && !r.decided:
-		c.endRecovery(errWitness(from))
-		return
-	case m.kind == kindStanding:
-		if err := c.covers(last, from, m); err != nil && !m.refused {
-			if r.decided { // ErrInvalidChange would promise that nothing has changed
-				err = fmt.Errorf("raft: recovery: an answer came after the new identity (%s): %w", err.Error(), coterie.ErrUnknownOutcome)
-			}
-			c.endRecovery(err)
-			return
-		} else if err != nil && m.group != c.group() {
-			return // it must not get the identity
-		}
-		*s = survivor{id: from, heard: c.now, group: m.group, busy: m.refused, lost: m.lost != 0, exact: true}
-	case m.kind == kindVoteReply && m.pre && !s.exact && (m.refused || m.term == r.term):
-		*s = survivor{id: from, heard: c.now, group: m.group, busy: m.refused && m.lost == 0, lost: m.lost != 0}
+		return nil
+	case r.answeredAsPreVote(s, m):
+	case m.kind != kindSurveyReply:
+		return nil
+	case m.witness && named && !r.decided:
+		return errWitness(from)
 	default:
-		return
+		switch err := r.covers(last, from, m); {
+		case err == nil:
+		case !m.busy && r.decided: // ErrInvalidChange would promise that nothing has changed
+			return fmt.Errorf("raft: recovery: an answer came after the new identity (%s): %w", err.Error(), coterie.ErrUnknownOutcome)
+		case !m.busy:
+			return err
+		case m.group != r.ident.group():
+			return nil // it has another history, so it must not get the identity
+		}
 	}
-	if r.decided && (s.exact || !s.busy) {
-		c.sendIdentity(*s)
+	s.hear(r.now, m)
+	covered := s.exact || !s.Busy // the refusal of an earlier release may stand for newer entries
+	if r.decided && covered {
+		r.sendIdentity(*s)
 	}
+	return nil
 }
 
-// covers returns an error if the log of a member has something that this log, through its last entry, lacks. An entry that the
-// member does not know as committed may be committed all the same. So its log must not be more up to date (§5.4.1).
-func (c *Core) covers(last parting, member coterie.NodeID, m *message) error {
+// covers returns an error if the log of a member has something that this log, through its last entry, lacks.
+//
+// Suppose that the lost leader has committed entry 7 with b, and b does not know of the commit. A recovery on a would drop that
+// acknowledged entry, although a copy remains. So the log of b must not be more up to date (§5.4.1).
+func (r *recovery) covers(last position, member coterie.NodeID, m *message) error {
 	switch {
-	case c.recovery.decided && m.group == c.group(): // it may lead by now
-	case m.witness && !c.recovery.decided: // it has no command to save
-	case m.at > last.term || m.at == last.term && m.index > last.index:
+	case r.decided && m.group == r.ident.group(): // it may lead by now
+	case m.witness && !r.decided: // it has no command to save
+	case !last.atLeast(m.position()):
 		return fmt.Errorf("%w: the log of %s ends with entry %d of term %d, the log of %s with entry %d of term %d; "+
-			"recover on %[2]s, or stop it to give up its entries", ErrInvalidChange, member, m.index, m.at, c.cfg.ID, last.index, last.term)
-	case m.commit > last.index || m.commit >= c.base.index && c.termAt(m.commit) != m.hint:
+			"recover on %[2]s, or stop it to give up its entries", ErrInvalidChange, member, m.lastIndex, m.lastTerm, r.cfg.ID, last.index, last.term)
+	case m.commit > last.index, m.commit >= r.base.index && r.termAt(m.commit) != m.commitTerm:
 		return fmt.Errorf("%w: %s has committed entry %d of term %d, which %s lacks; stop %[5]s, and recover on %[2]s without it",
-			ErrInvalidChange, member, m.commit, m.hint, c.cfg.ID)
+			ErrInvalidChange, member, m.commit, m.commitTerm, r.cfg.ID)
 	}
 	return nil
 }

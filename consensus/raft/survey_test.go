@@ -10,25 +10,25 @@ import (
 
 func TestOnlyANamedVoterTakesANewIdentity(t *testing.T) {
 	_, _, b := settled(t, 3, nil)
-	former, records := b.group(), len(b.journal)
+	former, records := b.admission.ident.group(), len(b.journal)
 	asLearner := cluster(7, "a", "b")
 	asLearner.Members[1].Role = Learner
 	for _, members := range []Membership{cluster(7, "a"), asLearner, cluster(0, "a", "b"), cluster(former, "a", "b")} {
 		b.hear("a", message{kind: kindIntroduce, term: 1, members: members})
-		require.Equal(t, former, b.group(), members)
+		require.Equal(t, former, b.admission.ident.group(), members)
 		require.Len(t, b.journal, records, members)
 	}
 	b.hear("a", message{kind: kindIntroduce, term: 1, members: cluster(7, "a", "b")})
-	require.EqualValues(t, 7, b.group())
+	require.EqualValues(t, 7, b.admission.ident.group())
 
 	b = newGroup(t, 3, nil).nodes["b"]
 	b.hear("a", message{kind: kindIntroduce, term: 1, members: cluster(7, "a", "b")})
-	require.Zero(t, b.group(), "an empty node was no voter of the former cluster")
+	require.Zero(t, b.admission.ident.group(), "an empty node was no voter of the former cluster")
 }
 
 func TestLateAnswerToASurveyDeposesNoLeader(t *testing.T) {
 	_, a, _ := settled(t, 3, nil)
-	a.hear("b", message{kind: kindStanding, term: 2})
+	a.hear("b", message{kind: kindSurveyReply, term: 2})
 	require.Equal(t, Leader, a.Metrics().Role)
 }
 
@@ -52,14 +52,14 @@ func TestLastDiskCountsAfterARecovery(t *testing.T) {
 
 func TestMendingNodeWithDataKeepsItsClusterAfterARecovery(t *testing.T) {
 	g, b, _ := mending(t)
-	a, former := g.nodes["a"], b.group()
+	a, former := g.nodes["a"], b.admission.ident.group()
 	g.cut["a"] = true
 	g.advance(3 * testTimeout)
 	require.NoError(t, a.recover(1, "a"))
 	g.cut["a"] = false
 	a.change(Change{Set: []Member{{ID: "b", Role: Learner}}})
 	g.advance(3 * testTimeout)
-	require.Equal(t, former, b.group())
+	require.Equal(t, former, b.admission.ident.group())
 }
 
 func TestAnswerFromAnUnknownClusterIsSilence(t *testing.T) {
@@ -72,7 +72,7 @@ func TestAnswerFromAnUnknownClusterIsSilence(t *testing.T) {
 		g.cut["b"] = true
 		g.advance(3 * testTimeout)
 		a.UnsafeRecover(g.now, 2, []coterie.NodeID{"a", "b"})
-		a.hear("b", message{kind: kindStanding, modern: true, group: 7})
+		a.hear("b", message{kind: kindSurveyReply, modern: true, group: 7})
 		require.ErrorIs(t, a.await(2), coterie.ErrNoQuorum)
 	}
 }
@@ -82,35 +82,35 @@ func deciding(t *testing.T, lost func(mail) bool) (g *group, a, b *member) {
 	t.Helper()
 	g, a, b = bereft(t)
 	g.advance(3 * testTimeout)
-	former := a.group()
+	former := a.admission.ident.group()
 	g.lose = lost
 	a.UnsafeRecover(g.now, 1, []coterie.NodeID{"a", "b"})
 	g.advance(recoveryGrace * testTimeout)
-	require.NotEqual(t, former, a.group())
+	require.NotEqual(t, former, a.admission.ident.group())
 	return g, a, b
 }
 
 func TestVoterThatShowsANewerLogLateGetsNoIdentity(t *testing.T) {
 	for _, witness := range []bool{false, true} {
 		g, a, b := deciding(t, ofKind(kindIntroduce))
-		a.hear("b", message{kind: kindStanding, term: 1, index: 99, at: 1, witness: witness})
+		a.hear("b", message{kind: kindSurveyReply, term: 1, lastIndex: 99, lastTerm: 1, witness: witness})
 		require.Empty(t, g.take(kindIntroduce, "b"))
 		err := a.await(1)
 		require.ErrorContains(t, err, "the log of b ends with entry 99")
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 		require.NotErrorIs(t, err, ErrInvalidChange, "the node has changed")
-		require.NotEqual(t, a.group(), b.group())
+		require.NotEqual(t, a.admission.ident.group(), b.admission.ident.group())
 	}
 }
 
 func TestDecidedRecoverySendsNoNeedlessMessage(t *testing.T) {
 	g, a, b := deciding(t, func(x mail) bool { return x.kind() == kindVote && !x.decode().pre })
-	require.Equal(t, a.group(), b.group())
+	require.Equal(t, a.admission.ident.group(), b.admission.ident.group())
 	a.tick(testTimeout / 4)
 	require.Zero(t, g.count(kindVote, "c"), "c is no member")
 	require.Empty(t, g.take(kindIntroduce, "b"), "b has answered, so it has the address")
-	for _, group := range []uint64{b.group(), 0} {
-		a.hear("b", message{kind: kindStanding, modern: true, group: group})
+	for _, group := range []uint64{b.admission.ident.group(), 0} {
+		a.hear("b", message{kind: kindSurveyReply, modern: true, group: group})
 		require.Empty(t, g.take(kindIntroduce, "b"), "b is not in the former cluster")
 	}
 }
@@ -131,7 +131,7 @@ func TestSurveyAsksInTheNameOfTheFolderAndOfTheLog(t *testing.T) {
 		return groups
 	}
 	require.Equal(t, []uint64{0}, survey())
-	leader := message{kind: kindAppend, modern: true, group: 7, term: 1, epoch: 1}
+	leader := message{kind: kindAppend, modern: true, group: 7, term: 1, configIndex: 1}
 	b.hear("a", carrying(leader, entryOf(cluster(7, "a", "b", "c"))))
 	require.Equal(t, []uint64{0, 7}, survey())
 	leader.group, leader.commit = 8, 1

@@ -2,74 +2,102 @@ package raft
 
 import "time"
 
-// nodeClock converts between the caller's time and instants.
-type nodeClock struct {
-	started bool      // the Core has had its first input
-	origin  time.Time // the time of the first input, which is instant 0
-}
-
-func (c *nodeClock) instant(t time.Time) instant { return t.Sub(c.origin) }
-func (c *nodeClock) time(at instant) time.Time   { return c.origin.Add(at) }
-
 // electionTimer decides when a node campaigns, and when it may vote against its leader. due is never on a leader, and on a node
 // that must not lead.
 type electionTimer struct {
+	*state
 	quietMode
-	due        instant // the time of the next campaign
-	timeout    instant // this node's election time-out, drawn again at every change
-	heard      instant // the time of the leader's last message; soon after it no other node gets a vote (thesis §4.2.3)
-	leaderFree bool    // the leader has said that it never answers reads by lease
-	orphaned   bool    // the connection from the last leader has closed; since then this node has heard no leader, nor given way
+	due       instant // the time of the next campaign
+	timeout   instant // this node's election time-out, drawn again at every change
+	heard     instant // the time of the leader's last message, which begins the promise
+	leaseless bool    // the leader has said that it never answers reads by lease
+	orphaned  bool    // the connection from the last leader has closed; since then this node has heard no leader, nor given way
 }
+
+// reset draws a new election time-out (§5.2): between one and two of the configured one, and half of one more
+// for every voter that is preferred to this node.
+func (t *electionTimer) reset() {
+	least := t.cfg.ElectionTimeout
+	t.timeout = least + time.Duration(t.rand.Uint64()%uint64(least))
+	if me, ok := t.conf.Find(t.cfg.ID); ok {
+		for i := range t.conf.Members {
+			if m := &t.conf.Members[i]; m.Role == Voter && m.Priority > me.Priority {
+				t.timeout += least / 2
+			}
+		}
+	}
+	t.due = never
+	if t.mayLead {
+		t.due = t.now + t.timeout
+	}
+}
+
+func (t *electionTimer) running() bool { return t.due != never }
+func (t *electionTimer) stop()         { t.due = never }
+func (t *electionTimer) expire()       { t.due = t.now }
 
 // postpone sets the time of the next campaign, if the timer runs.
 func (t *electionTimer) postpone(due instant) {
-	if t.due != never {
+	if t.running() {
 		t.due = due
 	}
 }
 
 // heardLeader notes a message of the leader. The wait for the next message begins again; in a quiet group it is long.
-func (t *electionTimer) heardLeader(now instant, quiet bool) {
-	t.heard, t.orphaned, t.quiet = now, false, quiet
-	t.postpone(now + t.patience(t.timeout))
+func (t *electionTimer) heardLeader(quiet bool) {
+	t.heard = t.now
+	t.orphaned = false
+	t.setQuiet(quiet)
+	t.postpone(t.now + t.patience(t.timeout))
 }
+
+func (t *electionTimer) setLeaseless(leaseless bool) { t.leaseless = leaseless }
 
 // lostLeader notes that the leader's connection has closed. The campaign comes soon, but after the end of a possible lease.
-func (t *electionTimer) lostLeader(now instant, electionTimeout time.Duration) {
+func (t *electionTimer) lostLeader() {
 	t.orphaned = true
-	t.leaveQuiet()
-	if t.leaderFree {
-		t.heard = long
+	t.setQuiet(false)
+	if t.leaseless {
+		t.dropPromise()
 	}
-	t.postpone(max(now, t.heard+electionTimeout) + t.timeout/orphanFactor)
+	t.postpone(max(t.now, t.heard+t.cfg.ElectionTimeout) + t.timeout/orphanFactor)
 }
 
-// promised reports whether the leader's last message is less than an election time-out old.
-func (t *electionTimer) promised(now instant, electionTimeout time.Duration) bool {
-	return now < t.heard+t.patience(electionTimeout)
+// endRace notes that this node no longer races the other orphans of its last leader, see meetRival.
+func (t *electionTimer) endRace() { t.orphaned = false }
+
+// wake ends the quiet mode of a follower. The leader gets a whole time-out to answer.
+func (t *electionTimer) wake() {
+	t.setQuiet(false)
+	t.heard = t.now
+	t.reset()
 }
 
-// resetTimeout draws a new election time-out (§5.2): between one and two of the configured one, and half of one more
-// for every voter that is preferred to this node.
-func (c *Core) resetTimeout() {
-	et := c.cfg.ElectionTimeout
-	c.timer.timeout = et + time.Duration(c.rand.Uint64()%uint64(et))
-	if me, ok := c.conf.Find(c.cfg.ID); ok {
-		for i := range c.conf.Members {
-			if m := &c.conf.Members[i]; m.Role == Voter && m.Priority > me.Priority {
-				c.timer.timeout += et / 2
-			}
-		}
-	}
-	c.timer.due = never
-	if c.mayLead {
-		c.timer.due = c.now + c.timer.timeout
+// protectsLeader reports whether this node leads, or has heard its leader within the least election time-out (thesis §4.2.3).
+// For so long it has promised to elect no other node.
+//
+// Suppose that b answers a heartbeat of a, which gives a its lease. If b now elected c, then c could commit a write, while a
+// still answers reads without it.
+func (t *electionTimer) protectsLeader() bool {
+	return t.role == Leader || t.now < t.heard+t.patience(t.cfg.ElectionTimeout)
+}
+
+// forbidsVote reports whether the promise of protectsLeader applies to a request. A leader that hands over has voided its lease.
+func (t *electionTimer) forbidsVote(request *message) bool {
+	return !request.forced && t.protectsLeader()
+}
+
+// hasLeader reports whether this node leads, or has heard a leader lately.
+func (t *electionTimer) hasLeader() bool { return t.leader != "" && t.protectsLeader() }
+
+// keepFormerPromise keeps the longest promise that the previous incarnation can have made. Its time-out may have been longer.
+//
+// Suppose that b gives a its lease, and restarts at once. If b had forgotten that, it could elect c while the lease lasts.
+func (t *electionTimer) keepFormerPromise(timeout time.Duration) {
+	if t.term > 0 {
+		t.heard = max(0, timeout-t.cfg.ElectionTimeout)
 	}
 }
 
-// protectsLeader reports whether the node must not help to depose its leader: it has heard from it within the least election
-// timeout (thesis §4.2.3), or leads itself. Lease reads rest on this, and nodes that come back do no harm by it.
-func (c *Core) protectsLeader() bool {
-	return c.lead != nil || c.timer.promised(c.now, c.cfg.ElectionTimeout)
-}
+// dropPromise is for a node that knows that no lease rests on its promise.
+func (t *electionTimer) dropPromise() { t.heard = long }

@@ -64,97 +64,100 @@ type TraceMessage struct {
 // kindGreeting stands for a greeting in traces. No message has this kind.
 const kindGreeting kind = 0
 
-// traced is the state that the observer has seen, so that no change goes unreported.
-type traced struct {
-	role    State
-	term    uint64
-	message *message // has been received, and is reported once its term has been adopted
-	from    coterie.NodeID
+// tracer calls Config.Trace. It remembers the role and the term that the observer has seen, so that no change goes unreported.
+type tracer struct {
+	*state
+	seenRole State
+	seenTerm uint64
+	received *message // is reported once its term has been adopted
+	from     coterie.NodeID
 }
 
-// trace tells the observer of an event, if there is one.
-func (c *Core) trace(kind TraceKind, m *message, peer coterie.NodeID) {
-	if c.cfg.Trace == nil {
+// event reports a step that has no message.
+func (t *tracer) event(kind TraceKind) { t.message(kind, nil, "") }
+
+func (t *tracer) message(kind TraceKind, m *message, peer coterie.NodeID) {
+	if t.cfg.Trace == nil {
 		return
 	}
 	if kind == TraceInit {
-		c.traced = traced{role: c.role, term: c.term}
+		*t = tracer{state: t.state, seenRole: t.role, seenTerm: t.term}
 	}
-	c.traceNews()
-	if kind != TraceBecome {
-		c.callTrace(kind, m, peer)
+	t.catchUp()
+	t.call(kind, m, peer)
+}
+
+// receiving notes a message for the next catchUp.
+func (t *tracer) receiving(m *message, from coterie.NodeID) {
+	if t.cfg.Trace != nil {
+		t.received = m
+		t.from = from
 	}
 }
 
-// traceReceive notes a message that is being received.
-func (c *Core) traceReceive(m *message, from coterie.NodeID) {
-	if c.cfg.Trace != nil {
-		c.traced.message, c.traced.from = m, from
-	}
-}
-
-// traceNews tells the observer of the message that is being received, and of another role or term. A node that leads or
+// catchUp reports the message that is being received, and another role or term. A node that leads or
 // campaigns ceases to do so before it receives a message of a newer term.
-func (c *Core) traceNews() {
-	if c.cfg.Trace == nil {
+func (t *tracer) catchUp() {
+	if t.cfg.Trace == nil {
 		return
 	}
 	become := func() {
-		c.traced.role, c.traced.term = c.role, c.term
-		c.callTrace(TraceBecome, nil, c.leader)
+		t.seenRole = t.role
+		t.seenTerm = t.term
+		t.call(TraceBecome, nil, t.leader)
 	}
-	if c.role != c.traced.role {
+	if t.role != t.seenRole {
 		become()
 	}
-	if m := c.traced.message; m != nil {
-		c.traced.message = nil
-		c.callTrace(TraceReceive, m, c.traced.from)
+	if m := t.received; m != nil {
+		t.received = nil
+		t.call(TraceReceive, m, t.from)
 	}
-	if c.term != c.traced.term {
+	if t.term != t.seenTerm {
 		become()
 	}
 }
 
-func (c *Core) callTrace(kind TraceKind, m *message, peer coterie.NodeID) {
+func (t *tracer) call(kind TraceKind, m *message, peer coterie.NodeID) {
 	e := TraceEvent{
-		Kind: kind, Node: c.cfg.ID, Term: c.term, Vote: c.vote, Role: c.role, Leader: c.leader,
-		LastIndex: c.log.last(), LastTerm: c.log.lastTerm(), CommitIndex: c.committed, Members: c.conf.Membership,
+		Kind: kind, Node: t.cfg.ID, Term: t.term, Vote: t.vote, Role: t.role, Leader: t.leader,
+		LastIndex: t.log.last(), LastTerm: t.log.lastTerm(), CommitIndex: t.committed, Members: t.conf.Membership,
 		Peer: peer,
 	}
 	if m != nil && m.kind == kindGreeting {
 		e.Message = &TraceMessage{Type: "Greeting"}
 	} else if m != nil {
 		e.Message = &TraceMessage{
-			Type: m.kind.String(), Term: m.term, Index: m.index, LogTerm: m.at, Commit: m.commit, Entries: m.entries,
-			Pre: m.pre, Reject: m.refused,
+			Type: m.kind.String(), Term: m.term, Index: m.position().index, LogTerm: m.position().term, Commit: m.commit, Entries: m.entries,
+			Pre: m.pre, Reject: m.refused || m.busy,
 		}
 	}
-	c.cfg.Trace(e)
+	t.cfg.Trace(e)
 }
 
-// traceReady ends a batch. The greetings in it were made by another package.
-func (c *Core) traceReady(ready coterie.Ready) {
-	if c.cfg.Trace == nil || !c.clock.started {
+// ready ends a batch. The greetings in it were made by another package.
+func (t *tracer) ready(ready coterie.Ready) {
+	if t.cfg.Trace == nil {
 		return
 	}
 	for _, e := range ready.Send {
 		if greeting.Is(e.Payload) {
-			c.traceGreeting(TraceSend, e.To)
+			t.greeting(TraceSend, e.To)
 		}
 	}
-	c.trace(TraceReady, nil, "")
+	t.event(TraceReady)
 }
 
-// traceGreeting tells of a message that is no part of Raft: nodes tell each other who they are.
-func (c *Core) traceGreeting(kind TraceKind, peer coterie.NodeID) {
-	if c.cfg.Trace != nil {
-		c.trace(kind, &message{kind: kindGreeting}, peer)
+// greeting tells of a message that is no part of Raft: nodes tell each other who they are.
+func (t *tracer) greeting(kind TraceKind, peer coterie.NodeID) {
+	if t.cfg.Trace != nil {
+		t.message(kind, &message{kind: kindGreeting}, peer)
 	}
 }
 
-// traceAppend tells of an append that has been encoded already.
-func (c *Core) traceAppend(payload []byte, to coterie.NodeID) {
-	if c.cfg.Trace == nil {
+// sentAppend tells of an append that has been encoded already.
+func (t *tracer) sentAppend(payload []byte, to coterie.NodeID) {
+	if t.cfg.Trace == nil {
 		return
 	}
 	var m message
@@ -163,6 +166,6 @@ func (c *Core) traceAppend(payload []byte, to coterie.NodeID) {
 	}
 	m.entries = make([]consensus.Entry, m.count)
 	if m.readEntries(m.entries) == nil {
-		c.trace(TraceSend, &m, to)
+		t.message(TraceSend, &m, to)
 	}
 }

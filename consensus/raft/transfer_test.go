@@ -15,7 +15,7 @@ import (
 func TestRestartedVoterGetsNoHandoverBeforeItHasApplied(t *testing.T) {
 	g, a, _ := settled(t, 3, nil)
 	loading := accepted(1, 0)
-	loading.hint = 1
+	loading.applied = 0
 	a.hear("b", loading)
 	a.Transfer(g.now, 1, "b")
 	a.ready()

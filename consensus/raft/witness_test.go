@@ -94,7 +94,7 @@ func TestAnswerToAQuestionNotAskedIsIgnored(t *testing.T) {
 	g.elect("a")
 	b := g.nodes["b"]
 	b.Read(g.now, 5)
-	m := message{kind: kindReadReply, term: b.term, epoch: b.ask.Epoch, round: 99, index: 1, at: 1}
+	m := message{kind: kindReadReply, term: b.term, asker: b.server.ask.Epoch, question: 99, readIndex: 1, readTerm: 1}
 	require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
 	require.NotPanics(t, func() { b.ready() })
 	require.Empty(t, find[consensus.ReadAt](b))
@@ -121,20 +121,20 @@ func TestSnapshotOfAnEarlierSessionIsReleased(t *testing.T) {
 	a.ready()
 	g.deliver()
 	g.heartbeat("a")
-	require.NotNil(t, a.lead.find("d").transfer)
+	require.NotNil(t, a.server.lead.peers.find("d").transfer)
 	a.propose(300, "y")
 	g.deliver()
 	g.heartbeat("a")
 	a.snapshot() // the one under way is kept for d alone now
 	g.deliver()
-	require.NotEmpty(t, a.lead.retired)
+	require.NotEmpty(t, a.server.lead.snapshots.retired)
 	a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "d"}}})
 	a.ready()
 	g.deliver()
 	g.lose = nil
 	g.advance(10 * testTimeout)
 	require.Equal(t, a.applied, g.nodes["d"].applied)
-	require.Empty(t, a.lead.retired)
+	require.Empty(t, a.server.lead.snapshots.retired)
 	require.Len(t, a.files, 1)
 }
 
@@ -154,7 +154,7 @@ func rejoined(t *testing.T, crash bool) *group {
 		} else { // a leader of release 1 takes it as a voter at once
 			next, err := change.apply(a.conf.Membership)
 			require.NoError(t, err)
-			a.appendMembers(next)
+			a.server.appendMembers(&next)
 		}
 		a.ready()
 		g.deliver()
@@ -214,8 +214,8 @@ func TestWitnessDiskTakesNoSnapshotOfLess(t *testing.T) {
 	offer := func(index uint64) int {
 		term, _ := a.log.term(index)
 		m := message{
-			kind: kindSnapshot, term: a.term, index: index, at: term, epoch: a.conf.index, members: a.membersAt(index),
-			snap: consensus.Snapshot{Name: "s", Size: 4, Checksum: xxhash.Sum64String("x\ny\n")}, body: []byte("x\ny\n"),
+			kind: kindSnapshot, term: a.term, snapIndex: index, snapTerm: term, configIndex: a.conf.index, members: a.membersAt(index),
+			snap: consensus.Snapshot{Name: "s", Size: 4, Checksum: xxhash.Sum64String("x\ny\n")}, chunk: []byte("x\ny\n"),
 		}
 		require.NoError(t, w.Step(g.now, "a", m.encode(nil)))
 		w.ready()
@@ -245,7 +245,7 @@ func TestNewerSnapshotTakesThePlaceOfOneNotBegun(t *testing.T) {
 		g.deliver()
 		g.advance(3 * testTimeout)
 	}
-	p := a.lead.find("c")
+	p := a.server.lead.peers.find("c")
 	require.Equal(t, installing, p.mode)
 	require.Equal(t, a.base.index, p.transfer.base.index)
 	require.Len(t, a.files, 1, "the old one is kept for nobody")

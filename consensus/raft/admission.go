@@ -1,0 +1,225 @@
+package raft
+
+import (
+	"math/bits"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// admission is the outer layer. Raft assumes that a name stands for one member of one cluster, and that a disk forgets nothing.
+// Operators break both assumptions. So admission decides which messages reach the server, and answers the server's questions.
+//
+//	identity.go    which cluster does a node belong to?
+//	bootstrap.go   may a node with an empty folder create a cluster?
+//	gate.go        is the sender the incarnation that has greeted, on its known disk?
+//	disk.go        when does a wiped or older disk count again?
+//	recover.go     which nodes go on after the loss of a majority?
+//
+// Each change of the folder is saved and announced in the same batch.
+type admission struct {
+	*state
+	net *messenger
+
+	ident     identity
+	bootstrap bootstrap
+	peers     gate
+	roll      part.RollCall // the members that have spoken while no leader was known
+	renewedIn uint64        // the term in which this leader has asked all members for their version a second time
+}
+
+func (a *admission) assemble(st *state, net *messenger) {
+	*a = admission{
+		state:     st,
+		net:       net,
+		ident:     identity{state: st},
+		bootstrap: bootstrap{state: st, ident: &a.ident},
+		peers:     gate{maxCommand: st.cfg.MaxCommandBytes, leastTimeout: st.cfg.ElectionTimeout},
+	}
+}
+
+// start begins to greet, after the replay.
+func (a *admission) start() {
+	a.peers.open(&a.cfg)
+	a.introduceSelf()
+	if a.ident.group() != 0 {
+		a.out.Emit(consensus.Upgraded{Version: greeting.Version})
+	}
+}
+
+// publishFolder saves a change of the folder, and tells the members.
+func (a *admission) publishFolder() {
+	a.saveBase()
+	a.findSelf(a.admitsAsLeader())
+	a.introduceSelf()
+}
+
+// enroll gives an empty disk its identity. The copies on the disk of a founder of the cluster count at once.
+func (a *admission) enroll(founder bool) {
+	a.ident.enroll(founder)
+	a.publishFolder()
+}
+
+// takeIdentity stores the identity of the cluster. From then on this node refuses other clusters.
+func (a *admission) takeIdentity(group uint64) {
+	if a.ident.group() == 0 {
+		a.out.Emit(consensus.Upgraded{Version: greeting.Version})
+	}
+	a.ident.join(group)
+	a.bootstrap.end()
+	a.publishFolder()
+}
+
+// noteSender notes the leader or candidate of a node without an identity, and reports whether it has replaced another one.
+func (a *admission) noteSender(from coterie.NodeID, m *message) (replaced bool) {
+	if !m.kind.leads() {
+		return false
+	}
+	if a.log.last() == 0 {
+		a.copyFormat(from, m)
+	}
+	return a.ident.noteCaller(from, m.group)
+}
+
+// prepareForLog marks an empty disk as lost before it gets entries or a snapshot. The node cannot know whether it had a disk before.
+func (a *admission) prepareForLog(m *message) {
+	if m.modern && a.ident.empty() {
+		a.enroll(false)
+	}
+}
+
+// admitsAsLeader implements questions.
+func (a *admission) admitsAsLeader() bool {
+	if a.diskLoss() != 0 {
+		return false // A candidate votes for itself, see abstains.
+	}
+	// A voter of a recovery takes the new identity before it gets the new configuration. If it led in between, the new cluster
+	// would have the old members.
+	return a.ident.group() == 0 || a.ident.group() == a.conf.Identity
+}
+
+func (a *admission) mayCampaign() bool     { return a.bootstrap.mayCampaign() }
+func (a *admission) mayBootstrap() bool    { return a.bootstrap.blocker() == "" }
+func (a *admission) syncsFirstEntry() bool { return a.bootstrap.syncsFirstEntry() }
+func (a *admission) diskLoss() uint64      { return a.ident.folder.lost }
+
+// leaseTimeout is the shortest election time-out of all members.
+//
+// Suppose that the leader a has 5 s, and b and c have 1 s. They could elect another leader while a lease of 5 s lasts.
+func (a *admission) leaseTimeout() time.Duration { return a.peers.leastTimeout }
+
+// firstMembers draws the identity of a new cluster.
+func (a *admission) firstMembers() *Membership {
+	if a.log.last() > 0 || !a.ident.modern() {
+		return nil
+	}
+	return a.withNewIdentity()
+}
+
+func (a *admission) withNewIdentity() *Membership {
+	members := a.conf.clone()
+	members.Identity = uint64(greeting.Draw(&a.rand))
+	return &members
+}
+
+func (a *admission) label(k kind) (modern bool, group uint64) {
+	return a.ident.modern(), a.ident.groupFor(k)
+}
+func (a *admission) envelope(b []byte) []byte { return a.peers.Envelope(b) }
+
+// campaigned tells the application that there is no leader: at the 5th campaign in a row, the 10th, the 20th and so on.
+func (a *admission) campaigned(attempts uint64, expelled bool) {
+	if attempts%5 == 0 && bits.OnesCount64(attempts/5) == 1 {
+		e := Leaderless{Attempts: attempts, Removed: expelled, Problem: a.problem(attempts)}
+		for _, id := range a.conf.System().Nodes() {
+			if _, heard := a.peers.Find(id); !heard && id != a.cfg.ID {
+				e.Unheard = append(e.Unheard, id)
+			}
+		}
+		a.out.Emit(e)
+	}
+	a.bootstrap.reportBlocker()
+}
+
+// problem explains why a Node has no leader after so many campaigns.
+func (a *admission) problem(attempts uint64) string {
+	if !a.cfg.driven {
+		return ""
+	}
+	return a.roll.Explain(a.now, part.Standstill{
+		Self: a.cfg.ID, Voters: a.conf.System(), Peers: a.peers.Gate,
+		Lost:      func(id coterie.NodeID) bool { return id == a.cfg.ID && a.ident.folder.lost != 0 },
+		Campaigns: attempts > 1, Timeout: a.cfg.ElectionTimeout,
+	})
+}
+
+// votingForSelf makes a candidate with an empty disk a founder.
+func (a *admission) votingForSelf() {
+	if a.ident.empty() {
+		a.enroll(true)
+	}
+}
+
+// voted makes a node with an empty disk a founder, if it has voted for one.
+func (a *admission) voted(request *message) {
+	if request.modern && a.ident.empty() {
+		a.enroll(request.lastIndex == 0)
+	}
+}
+
+// refusedPreVote tells a node that wants to create a cluster that this node's cluster lists it.
+func (a *admission) refusedPreVote(candidate coterie.NodeID, request *message) {
+	listed := a.ident.group() != 0 && a.conf.Identity == a.ident.group() && a.conf.has(candidate)
+	if request.createsCluster() && listed {
+		a.net.send(candidate, &message{kind: kindIntroduce, members: a.conf.Membership})
+	}
+}
+
+// followed takes the identity of the leader when it is time. configCommitted speaks of the leader's newest configuration.
+func (a *admission) followed(group uint64, configCommitted bool) {
+	if a.ident.group() == 0 && group != 0 && a.ident.mayJoin(group, configCommitted) {
+		a.takeIdentity(group)
+	}
+}
+
+// membersChanged greets the members of the newest configuration.
+func (a *admission) membersChanged() {
+	var few [16]coterie.NodeID
+	ids := few[:0]
+	for _, members := range [][]Member{a.conf.Members, a.conf.Outgoing} {
+		for i := range members {
+			ids = append(ids, members[i].ID)
+		}
+	}
+	a.peers.Greet(ids...)
+	a.reportVersions()
+}
+
+// membersCommitted lets a leader take the identity that it has committed.
+func (a *admission) membersCommitted() {
+	if a.role == Leader && a.ident.group() == 0 && a.conf.Identity != 0 {
+		a.takeIdentity(a.conf.Identity)
+	}
+}
+
+// handleIntroduce takes a list of members that the log may lack.
+func (c *Core) handleIntroduce(from coterie.NodeID, m *message) {
+	if m.introducesPeer() {
+		c.server.news.introduceSender(from, m.members)
+		return
+	}
+	if c.server.lead != nil {
+		return
+	}
+	if c.admission.ident.renamedBy(m) {
+		c.admission.takeIdentity(m.members.Identity)
+	}
+	c.server.news.introduceMembers(m.members)
+	if !m.members.Joint() && !m.members.has(c.cfg.ID) {
+		c.server.follow.setExpelled(true)
+		c.abandonProposals()
+	}
+}

@@ -1,0 +1,178 @@
+package raft
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// A node with an empty folder cannot tell a new cluster from a wiped disk. So it asks the other Config.Voters, by its greeting
+// and by each pre-vote. While one of them belongs to a cluster, the node neither founds a cluster nor votes for a founder. A
+// voter that never answers delays nothing.
+
+// foundingPatience is how many election time-outs an answer holds a founder back, if the cluster does not list the founder. The
+// next pre-vote, which renews the answer, comes within two.
+const foundingPatience = 5
+
+// bootstrap decides whether a node with an empty log may create a cluster. It is empty once the node has a cluster. It stores
+// nothing: a restart asks again.
+type bootstrap struct {
+	*state
+	ident *identity
+
+	sightings []sighting // at most one for each node of Config.Voters
+	outsider  sighting   // the latest node outside Config.Voters that has called this node for its cluster
+	reported  bool       // ClusterExists has been emitted
+	until     instant    // with Config.Join: the end of the permission that Found gave
+}
+
+// sighting says that a node belongs to an existing cluster.
+type sighting struct {
+	id    coterie.NodeID
+	group uint64
+	until instant // this node waits until then; never if the cluster lists this node
+}
+
+// Found lets a node with Config.Join begin a cluster of Config.Voters. The node campaigns at once. The permission lasts for one
+// election time-out, or until a restart, so repeat the call until there is a leader. A campaign that began in time may still win.
+// A node that has a log, or is missing from Voters, ignores the call.
+//
+// Call it on one node, and only while every voter is known to have an empty log: the others vote for the founder,
+// although they have Config.Join. The call fails for five election time-outs after a leader or candidate outside Voters has called
+// this node for its cluster, because that cluster may have grown from this node.
+func (c *Core) Found(now time.Time) error {
+	c.enter(now)
+	defer c.checkInvariants()
+	if c.cfg.founders == nil || c.log.last() > 0 || c.admission.ident.group() != 0 {
+		return nil
+	}
+	b := &c.admission.bootstrap
+	paused := !b.permitted()
+	if err := b.permit(); err != nil {
+		return err
+	}
+	c.setFirstMembers(*c.cfg.founders)
+	c.server.useNewestMembers()
+	if paused && c.mayLead && c.role == Follower {
+		c.server.timer.expire()
+	}
+	return nil
+}
+
+// permit lets a node with Config.Join create a cluster, for one election time-out.
+func (b *bootstrap) permit() error {
+	if err := b.cfg.founders.sound(); err != nil {
+		return fmt.Errorf("raft: Config.Voters and Witnesses: %w", err)
+	}
+	if b.now < b.outsider.until {
+		return fmt.Errorf("raft: node %s has a cluster that lists this node, so this node founds none", b.outsider.id)
+	}
+	b.until = b.now + b.cfg.ElectionTimeout
+	return nil
+}
+
+func (b *bootstrap) permitted() bool { return b.now < b.until }
+
+func (b *bootstrap) end() { *b = bootstrap{state: b.state, ident: b.ident} }
+
+// possible reports whether this node could still create a cluster.
+func (b *bootstrap) possible() bool {
+	return b.log.last() == 0 && b.ident.group() == 0 && len(b.conf.Members) > 0
+}
+
+// mayCampaign reports false for a node with Config.Join that would create a cluster without permission.
+//
+// Suppose that a gets the permission and is cut off, and b and c create the cluster. Later c is wiped. With an endless
+// permission, a and c could create a second cluster.
+func (b *bootstrap) mayCampaign() bool { return !b.cfg.join || !b.possible() || b.permitted() }
+
+// syncsFirstEntry reports whether entry 1 begins a cluster that Found has permitted. It must then wait for the leader's sync.
+//
+// Suppose that the leader crashes, and entry 1 is only on a node that has not voted. That node cannot campaign, and its
+// entry forbids another call of Found.
+func (b *bootstrap) syncsFirstEntry() bool { return b.cfg.founders != nil && b.ident.group() == 0 }
+
+// blocker returns a node whose cluster keeps this node from creating one, "" if there is none.
+//
+// Suppose that a and b start on unmounted volumes, while c has the data. If they elected each other, they would serve an empty
+// state in the place of the cluster.
+func (b *bootstrap) blocker() coterie.NodeID {
+	for _, s := range b.sightings {
+		if b.now < s.until && b.possible() {
+			return s.id
+		}
+	}
+	return ""
+}
+
+// reportBlocker tells the application once why this node creates no cluster.
+func (b *bootstrap) reportBlocker() {
+	if id := b.blocker(); id != "" && !b.reported {
+		b.reported = true
+		b.out.Emit(ClusterExists{ID: id})
+	}
+}
+
+// createsCluster reports whether the candidate of a request would be the first leader of a cluster.
+func (m *message) createsCluster() bool { return m.lastIndex == 0 && m.group == 0 }
+
+// concerns reports whether observe may learn from a message.
+func (b *bootstrap) concerns(from coterie.NodeID, m *message) bool {
+	return b.fromOutsider(from, m) || (m.kind != kindAppend && b.possible())
+}
+
+// fromOutsider reports whether a message is the call of a cluster that Config.Voters does not lead to.
+//
+// Suppose that a cluster has grown from the only voter a, and a is wiped. The caller of Found asks only a, and would create a
+// second cluster.
+func (b *bootstrap) fromOutsider(from coterie.NodeID, m *message) bool {
+	return b.cfg.founders != nil && m.group != 0 && m.kind.leads() && !b.cfg.founders.has(from)
+}
+
+// observe looks for an existing cluster in a message, before the message can be refused as foreign.
+func (b *bootstrap) observe(from coterie.NodeID, m *message) {
+	if b.fromOutsider(from, m) {
+		b.outsider = b.sighted(from, m.group)
+	}
+	switch {
+	case !b.possible():
+	case m.introducesPeer() && m.members.has(b.cfg.ID):
+		b.add(sighting{from, m.group, never})
+	case m.kind == kindVoteReply && m.refused:
+		if m.group != 0 || b.ident.showsRelease1Data(m) {
+			b.add(b.sighted(from, m.group))
+		}
+	}
+}
+
+// observeGreeting looks for an existing cluster in a greeting. The voter may also have lost its cluster.
+func (b *bootstrap) observeGreeting(from coterie.NodeID, group uint64) {
+	if !b.possible() {
+		return
+	}
+	b.sightings = slices.DeleteFunc(b.sightings, func(s sighting) bool { return s.id == from && s.group != group })
+	if group != 0 {
+		b.add(b.sighted(from, group))
+	}
+}
+
+func (b *bootstrap) sighted(id coterie.NodeID, group uint64) sighting {
+	return sighting{id, group, b.now + foundingPatience*b.cfg.ElectionTimeout}
+}
+
+func (b *bootstrap) add(s sighting) {
+	if !b.conf.has(s.id) {
+		return
+	}
+	i := slices.IndexFunc(b.sightings, func(known sighting) bool { return known.id == s.id })
+	if i < 0 {
+		b.sightings = append(b.sightings, s)
+		return
+	}
+	if b.sightings[i].group == s.group {
+		s.until = max(s.until, b.sightings[i].until)
+	}
+	b.sightings[i] = s
+}

@@ -1,0 +1,63 @@
+package raft
+
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// Release 1 knows neither identities nor greetings. Its cluster gets an identity by a configuration entry, as soon as all its members
+// have greeted. Until then messages and records have the first format, so that each node can go back.
+
+// modern reports whether this node writes and sends formatModern: its cluster has an identity, or is about to begin.
+func (id *identity) modern() bool {
+	if id.group() != 0 || id.conf.Identity != 0 || id.folder.lost != 0 {
+		return true
+	}
+	return id.log.last() == 0 && !id.legacy
+}
+
+func (id *identity) setLegacy(legacy bool) { id.legacy = legacy }
+
+// copyFormat lets a node with an empty log use the format of a leader or candidate.
+func (a *admission) copyFormat(from coterie.NodeID, m *message) {
+	if a.conf.Identity == 0 && from != a.cfg.ID {
+		a.ident.setLegacy(!m.modern)
+		a.reportVersions()
+	}
+}
+
+// showsRelease1Data reports whether the sender of an answer has a log without an identity. An empty node would have copied the
+// format of the question.
+func (id *identity) showsRelease1Data(answer *message) bool { return !answer.modern && !id.legacy }
+
+// firstIdentity returns the configuration that gives a cluster of release 1 its identity, or nil.
+//
+// Suppose that b greets, and then goes back to release 1, which says nothing. It could not read that entry. So the leader asks
+// all members a second time.
+func (a *admission) firstIdentity() *Membership {
+	if a.conf.Identity != 0 || !a.peers.All(greeting.Version) {
+		return nil
+	}
+	if a.renewedIn != a.term {
+		a.renewedIn = a.term
+		a.peers.Renew()
+		return nil
+	}
+	return a.withNewIdentity()
+}
+
+// mayRunRelease1 reports whether a member may be unable to read an identity.
+func (a *admission) mayRunRelease1(m Member) bool {
+	if m.ID == a.cfg.ID || a.ident.group() != 0 || a.conf.Identity != 0 {
+		return false
+	}
+	g, _ := a.peers.Find(m.ID)
+	return g.Version == 0
+}
+
+// resendLog is for a peer that cannot be asked by kindVerifyMatch. It gets the log again from where it is.
+func (p *peer) resendLog() {
+	p.match = 0
+	p.mode = probing
+	p.inflight.clear()
+}

@@ -1,0 +1,267 @@
+package raft
+
+import (
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/snap"
+)
+
+// server is the inner layer: Raft as the paper and the thesis describe it. It takes each message for the message of a member on
+// its own disk. The outer layer sees to that, and the server knows it only as an outerLayer.
+//
+// The methods of server are the rules of figure 2, and the steps that concern several parts. No part calls the server.
+type server struct {
+	*state
+	outer outerLayer
+	net   messenger
+	trace tracer
+	news  announcer
+	kept  arena // small entries of the log; not the messenger's arena, so that they keep no sent message alive
+
+	timer    electionTimer
+	election election
+	follow   follower
+	lead     *leadership // nil unless this node leads
+	ask      forwardedReads
+
+	// Snapshots (§7).
+	schedule snapshotSchedule
+	spool    spooledLog
+	pieces   snap.Sender // outlasts a leadership, because reads of the disk do
+	recv     snapshotReceiver
+}
+
+// outerLayer is the seam between the two layers. Its implementation, admission, gives the reason for each answer.
+type outerLayer interface {
+	questions
+	notices
+	labeler
+}
+
+// questions are the points at which the outer layer restricts the protocol. A leader has one more: diskProver.acceptAnswer.
+type questions interface {
+	admitsAsLeader() bool           // may this node lead, if its configuration says so?
+	mayCampaign() bool              // may it begin an election now?
+	mayBootstrap() bool             // may a node with an empty log be elected?
+	abstains(request *message) bool // must this node withhold its vote?
+	diskLoss() uint64               // the mark on its answers; 0 if they count
+	syncsFirstEntry() bool          // must entry 1 be durable before it is sent?
+	leaseTimeout() time.Duration    // how long do the promises of all members last?
+	firstMembers() *Membership      // does a new leader begin with a configuration entry? nil if not
+}
+
+// notices tell the outer layer of steps of the protocol.
+type notices interface {
+	campaigned(attempts uint64, expelled bool) // a pre-vote begins
+	votingForSelf()                            // this node is about to vote for itself
+	voted(request *message)
+	refusedPreVote(candidate coterie.NodeID, request *message)
+	followed(group uint64, configCommitted bool) // an append or a snapshot of the leader has been handled
+	membersChanged()
+	membersCommitted()
+}
+
+// assemble connects the parts. durable says whether the state machine keeps its state on disk.
+func (s *server) assemble(st *state, outer outerLayer, seed uint64, durable bool) {
+	*s = server{
+		state:    st,
+		outer:    outer,
+		net:      messenger{env: &st.env, labels: outer, trace: &s.trace},
+		trace:    tracer{state: st},
+		news:     announcer{state: st, trace: &s.trace},
+		timer:    electionTimer{state: st, due: never, heard: long},
+		election: election{state: st, net: &s.net, timer: &s.timer},
+		follow:   follower{state: st, net: &s.net},
+		ask:      forwardedReads{state: st, net: &s.net, timer: &s.timer},
+		schedule: snapshotSchedule{state: st},
+		spool:    newSpooledLog(st, seed, durable),
+		recv:     snapshotReceiver{state: st, net: &s.net},
+	}
+}
+
+// restore sets the volatile state after the replay. promised is the election time-out of the previous incarnation.
+func (s *server) restore(promised time.Duration) {
+	if s.log.start > s.base.index {
+		panic("raft: the journal lacks the entries between the snapshot and the log")
+	}
+	s.timer.keepFormerPromise(promised)
+	s.resumeAtBase()
+	s.rebased()
+	s.ask.restart()
+	s.trace.event(TraceInit)
+}
+
+// step hands a message to its rule. compareTerms has accepted it. payload is its encoding, without the envelope.
+func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
+	switch m.kind {
+	case kindAppend:
+		s.handleAppend(from, m, payload)
+	case kindAppendReply:
+		s.handleAppendReply(from, m)
+	case kindVote:
+		s.handleVote(from, m)
+	case kindVoteReply:
+		s.handleVoteReply(from, m)
+	case kindSnapshot:
+		s.handleSnapshot(from, m)
+	case kindSnapshotReply:
+		if s.lead != nil {
+			s.lead.snapshots.handleReply(from, m)
+		}
+	case kindTimeoutNow: // the end of a leadership transfer (thesis §3.10)
+		if from == s.leader && s.lead == nil && s.mayLead {
+			s.becomeCandidate(true)
+		}
+	case kindRead:
+		s.handleRead(from, m)
+	case kindReadReply:
+		s.handleReadReply(m)
+	default: // the other kinds belong to the outer layer
+	}
+}
+
+// check refuses a message that no correct node sends, before anything has changed. The entries of an append are decoded into
+// the room behind the log, where the common case needs them.
+func (s *server) check(from coterie.NodeID, m *message) error {
+	switch m.kind {
+	case kindState, kindBase:
+		return m.wrong("is a record, not a message")
+	case kindAppend, kindSnapshot:
+		switch entry := m.position(); {
+		case from == s.cfg.ID:
+			return m.wrong("from the node itself")
+		case m.term == 0:
+			return m.wrong("of term 0")
+		case entry.index == 0 && entry.term != 0:
+			return m.wrong("names a term of entry 0")
+		case m.term == s.term && s.role == Leader:
+			return m.wrong("from a second leader of the term")
+		}
+	case kindVote, kindVerifyMatch, kindDiskRestored:
+		if from == s.cfg.ID {
+			return m.wrong("from the node itself")
+		}
+	default:
+	}
+	if m.count == 0 {
+		return nil
+	}
+	if m.count > manyEntries {
+		if err := m.skim(); err != nil {
+			return err
+		}
+	}
+	m.body = s.kept.own(s.now, m.body)
+	m.entries = s.log.room(m.count)
+	return m.readEntries(m.entries)
+}
+
+// compareTerms applies the rules of figure 2 on terms (§5.1), and reports whether the message goes on to its own rule.
+// A later term makes this node a follower. A message of an earlier term is refused.
+//
+// Suppose that a led term 1, and b has committed entry 7 with c in term 2. If c took a late append of a, it would replace entry 7.
+func (s *server) compareTerms(from coterie.NodeID, m *message) bool {
+	switch {
+	case m.term == s.term, m.outsideTerms():
+		return true
+	case m.term > s.term && m.kind == kindVote && s.timer.forbidsVote(m):
+		s.metrics.VotesIgnored++
+		return false
+	case m.term > s.term:
+		leader := coterie.NodeID("")
+		if m.kind.carriesLog() {
+			leader = from
+		}
+		s.becomeFollower(m.term, leader)
+		return true
+	}
+	// Silence would be safe. But a deposed leader, or a leader behind this node's term, must learn of the newer
+	// term. Otherwise a node that campaigned while it was cut off could never rejoin.
+	switch {
+	case m.kind.carriesLog():
+		s.net.send(from, &message{kind: kindAppendReply, term: s.term, refused: true})
+	case m.kind == kindVote:
+		s.net.send(from, &message{kind: kindVoteReply, term: s.term, refused: true})
+	}
+	return m.kind == kindRead // the answer to a read does not depend on the term of the asker
+}
+
+// outsideTerms reports whether the rules on terms do not apply to a message.
+func (m *message) outsideTerms() bool {
+	switch m.kind {
+	case kindReadReply: // a read index that a leader has confirmed stays right
+		return true
+	case kindVote: // a pre-vote names a term that has not begun
+		return m.pre
+	case kindVoteReply:
+		return m.pre && !m.refused
+	default:
+		return m.introducesPeer()
+	}
+}
+
+// tick applies the rules on time-outs. It reports whether a heartbeat of this leader has become due.
+func (s *server) tick() (heartbeat bool) {
+	l := s.lead
+	if l == nil {
+		// Figure 2: a follower or a candidate begins an election when its time-out has passed.
+		if s.now >= s.timer.due {
+			s.campaign()
+		}
+		return false
+	}
+	heartbeat = l.tick()
+	if heartbeat {
+		s.appendMembers(l.change.proceed())
+		s.appendMembers(l.autoPromotion())
+	}
+	return heartbeat
+}
+
+// propose is the leader's rule of figure 2 for the command of a client. The driver answers the client after the entry is applied.
+func (s *server) propose(id uint64, command []byte) {
+	switch {
+	case s.follow.removed():
+		s.reject(id, ErrRemoved)
+	case s.lead == nil:
+		s.noteWork()
+		s.reject(id, s.notLeader())
+	case s.lead.handover.target != "":
+		s.reject(id, &coterie.NotLeaderError{Leader: s.lead.handover.target})
+	case s.apply.full(len(command), s.cfg.MaxPendingBytes):
+		s.reject(id, coterie.ErrOverloaded)
+	default:
+		s.metrics.Proposals++
+		s.appendOwn(consensus.Entry{ID: id, Term: s.term, Command: command})
+		if !s.cfg.driven {
+			s.out.Emit(consensus.Appended{ID: id, Index: s.log.last(), Term: s.term})
+		}
+	}
+}
+
+// flush ends a batch. It encodes the messages of the batch once for all peers.
+func (s *server) flush() {
+	if s.lead != nil {
+		s.lead.replicate()
+	}
+	if s.follow.ack.due {
+		s.follow.sendReply(s.outer.diskLoss())
+	}
+	s.ask.flush()
+	// Figure 2: the term and the vote are durable before an answer leaves. The host sends only after the sync.
+	// Suppose that b votes for a, and restarts without a record of it. Then b could elect c in the same term.
+	if s.unsaved {
+		s.saveState()
+	}
+	s.emitCommitted()
+}
+
+// due returns the time of the next tick.
+func (s *server) due() instant {
+	if s.lead != nil {
+		return min(s.lead.due(), s.ask.Due)
+	}
+	return min(s.timer.due, s.ask.Due)
+}
