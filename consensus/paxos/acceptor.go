@@ -1,8 +1,13 @@
 package paxos
 
-import (
-	"github.com/coterie-go/coterie"
-)
+import "github.com/coterie-go/coterie"
+
+// acceptor decides on promises and votes. It votes only in the promised ballot, and only for values that the same batch or an
+// earlier batch saves.
+type acceptor struct {
+	*state
+	ack ack
+}
 
 // ack is the one answer to the leader for all Accepts of a batch.
 type ack struct {
@@ -12,138 +17,160 @@ type ack struct {
 	spans  []span
 }
 
-// promise raises the promised ballot. The batch saves the promise before any answer leaves.
-func (c *Core) promise(ballot Ballot) {
-	c.promised, c.records.promiseUnsaved = ballot, true
-	c.timer.reported = 0
-	if c.cfg.driven {
-		c.timer.fruitless++
+// promisedHigher reports whether this node must refuse a ballot (P1a).
+//
+// Suppose that b promises ballot 2 to c and reports no value. Then c is free to propose y. If b still accepted x from a in
+// ballot 1, both values could be chosen.
+func (a *acceptor) promisedHigher(b Ballot) bool { return b.Less(a.promised) }
+
+// owesLease reports whether this node must ignore the ballot of a candidate, because it leads or has heard its leader lately.
+// See Chandra, Griesemer and Redstone, Paxos Made Live, 2007, §5.2. The rule also keeps a returning node from deposing the leader.
+//
+// Suppose that b answers a heartbeat of a, and then promises c. Then c commits a write, while a answers reads from its lease
+// without that write.
+func (a *acceptor) owesLease(candidate coterie.NodeID) bool {
+	if candidate == a.leader {
+		return false
 	}
+	return a.lead != nil || a.timer.leaderIsRecent(a.now)
+}
+
+// wouldPromise is the answer to a poll.
+func (a *acceptor) wouldPromise(from coterie.NodeID, poll *message) bool {
+	if !a.promised.Less(poll.ballot) || a.owesLease(from) || a.outer.abstains() {
+		return false
+	}
+	// A node should catch up first if it lacks many slots, or slots that are gone from this log.
+	return a.log.start <= poll.chosen && a.chosen <= poll.chosen+uint64(a.cfg.Alpha)
+}
+
+// handlePoll says whether this node would promise. It promises nothing.
+func (s *server) handlePoll(from coterie.NodeID, m *message) {
+	willing := s.acceptor.wouldPromise(from, m)
+	if s.lead == nil {
+		s.fetcher.noteChosen(from, m.chosen)
+	} else if !willing {
+		s.lead.requestBeat() // the leader's heartbeats do not seem to reach the sender
+	}
+	s.outer.polled(from, m)
+	through := s.chosen
+	if m.ballot == s.promised || !s.member() {
+		through = s.delivery.loaded // a leader probes this node, which is of no use until it has applied the log
+	}
+	s.net.send(from, &message{kind: kindPromise, poll: true, willing: willing, ballot: m.ballot, first: m.first, chosen: through})
+}
+
+// handlePrepare is phase 1b: the acceptor promises unless it has promised a higher ballot, and reports the values that it
+// has accepted from the slot on.
+func (s *server) handlePrepare(from coterie.NodeID, m *message) {
+	if m.poll {
+		s.handlePoll(from, m)
+		return
+	}
+	switch {
+	case s.outer.abstains():
+		return // this node may have promised a higher ballot, and forgotten it
+	case s.acceptor.promisedHigher(m.ballot):
+		s.net.refuse(from)
+		return
+	case s.promised.Less(m.ballot):
+		if s.acceptor.owesLease(from) {
+			s.metrics.Ignored++
+			return
+		}
+		s.promise(m.ballot)
+		s.becomeFollower("")
+	}
+	s.timer.hearPrepare(s.now, m.first)
+	s.net.report(from, message{kind: kindPromise, willing: true}, m.first)
 }
 
 // handleAccept is phase 2b: the acceptor accepts unless it has promised a higher ballot.
-func (c *Core) handleAccept(from coterie.NodeID, m *message, payload []byte) {
-	if m.ballot.Less(c.promised) {
-		c.refuse(from)
+func (s *server) handleAccept(from coterie.NodeID, m *message, payload []byte) {
+	if s.acceptor.promisedHigher(m.ballot) {
+		s.net.refuse(from)
 		return
 	}
-	if c.promised.Less(m.ballot) {
-		c.promise(m.ballot)
-		c.becomeFollower(from)
+	if s.promised.Less(m.ballot) {
+		s.promise(m.ballot)
+		s.becomeFollower(from)
 	}
-	c.heardLeader(from)
-	if c.folder.unsure {
-		c.hear(from, m.ballot, m.chosen) // an unsure node only learns
-		return
+	s.heardLeader(from)
+	if !s.outer.abstains() {
+		s.acceptor.accept(m, payload)
 	}
-	if !c.ack.due || c.ack.ballot != m.ballot {
-		c.ack = ack{due: true, ballot: m.ballot, spans: c.ack.spans[:0]}
-	}
-	c.ack.round = max(c.ack.round, m.round)
-	if m.count > 0 {
-		c.acceptRun(m, payload)
-	}
-	c.hear(from, m.ballot, m.chosen)
+	s.learnFromLeader(from, m.ballot, m.chosen)
 }
 
-// acceptRun accepts a run of slots. It ignores a run that lies too far ahead, as if the message were lost, so that a
-// node that is far behind holds no more than the others. So does a node whose state machine lags.
-// It also ignores a run of a deposed leader that contradicts a
-// chosen value.
-func (c *Core) acceptRun(m *message, payload []byte) {
-	last := m.first + uint64(m.count) - 1
-	if last > c.chosen+2*uint64(c.cfg.Alpha) || c.applyLags() {
-		return
+// accept takes an Accept of the promised ballot. The answer leaves at the end of the batch.
+func (a *acceptor) accept(m *message, payload []byte) {
+	a.ack.echo(m.ballot, m.round)
+	if m.count > 0 && a.hasRoomFor(m.last()) {
+		a.acceptRun(m, payload)
 	}
-	news := m.first == c.log.last()+1 && len(m.metas) == 0
-	if news {
-		c.log.extend(m.entries, c.log.era(m.ballot))
-		for i := range m.entries {
-			c.delivery.pending += len(m.entries[i].Command)
-		}
-		for i := m.first; i <= last && c.told.covers(i, m.ballot); i++ {
-			s, _ := c.log.at(i)
-			s.state = chosen
-		}
+}
+
+// hasRoomFor reports whether this node accepts slots through last. Otherwise the message counts as lost. So a node that is far
+// behind, or whose state machine lags, holds no more than the others.
+func (a *acceptor) hasRoomFor(last uint64) bool {
+	return last <= a.chosen+2*uint64(a.cfg.Alpha) && !a.applyLags()
+}
+
+// acceptRun stores a run of slots, and votes for it.
+func (a *acceptor) acceptRun(m *message, payload []byte) {
+	if m.first == a.log.last()+1 && len(m.metas) == 0 {
+		a.appendRun(m)
+		a.saveRun(m, payload)
 	} else {
-		var ok bool
-		if news, ok = c.acceptOver(m); !ok {
+		news, ok := a.acceptOver(m)
+		if !ok {
 			return
 		}
-	}
-	if news {
-		for i := range m.entries {
-			if e := &m.entries[i]; e.Internal {
-				c.retireDisks(m.first+uint64(i), e.Command)
-			}
-		}
-		c.save(payload, last)
-		if m.ballot == c.promised {
-			c.records.promiseUnsaved = false // this record holds the promise too
+		if news {
+			a.saveRun(m, payload)
 		}
 	}
-	if n := len(c.ack.spans); n > 0 && c.ack.spans[n-1].last+1 == m.first {
-		c.ack.spans[n-1].last = last
-		return
-	}
-	c.ack.spans = append(c.ack.spans, span{m.first, last})
+	a.ack.add(span{m.first, m.last()})
 }
 
-// acceptOver accepts a run of slots that may already hold values.
-func (c *Core) acceptOver(m *message) (news, ok bool) {
-	of := c.log.era(m.ballot)
+// saveRun makes an Accept its own record.
+func (a *acceptor) saveRun(m *message, payload []byte) {
 	for i := range m.entries {
-		n := m.first + uint64(i)
-		s, _ := c.log.get(n)
-		if s == nil {
-			news = news || n > c.log.last()
-			continue
-		}
-		if s.state == chosen && c.log.ballot(s.origin) != m.meta(i).origin {
-			return false, false
-		}
-		news = news || s.state == empty || s.ballot != of
-	}
-	for i := range m.entries {
-		if n := m.first + uint64(i); news && n > c.log.start {
-			v := m.value(i)
-			c.put(n, &v)
+		if e := &m.entries[i]; e.Internal {
+			a.outer.acceptedInternal(m.first+uint64(i), e.Command)
 		}
 	}
-	return news, true
-}
-
-// put stores an accepted or chosen value in a slot after the log's start.
-func (c *Core) put(i uint64, v *value) {
-	c.log.grow(i)
-	s, e := c.log.at(i)
-	s.votes = 0
-	if s.state == chosen {
-		s.ballot = c.log.era(v.ballot) // its value stays
-		return
-	}
-	if origin := c.log.era(v.origin); s.state == empty || s.origin != origin {
-		if e.ID != 0 {
-			// Another value was proposed in its place. A later ballot may still come back to it.
-			c.reject(e.ID, coterie.ErrUnknownOutcome)
-		}
-		c.delivery.pending += len(v.entry.Command) - len(e.Command)
-		*e = v.entry
-		s.origin = origin
-	}
-	s.state, s.ballot = v.state, c.log.era(v.ballot)
-	if c.told.covers(i, v.ballot) {
-		s.state = chosen
+	a.save(payload, m.last())
+	if m.ballot == a.promised {
+		a.records.promiseSaved() // this record holds the promise too
 	}
 }
 
 // flushAck answers the leader at the end of a batch, when all that was accepted is being saved.
-func (c *Core) flushAck() {
-	if !c.ack.due {
+func (a *acceptor) flushAck() {
+	if !a.ack.due {
 		return
 	}
-	c.ack.due = false
-	if c.ack.ballot == c.promised {
-		c.send(c.ack.ballot.Node, &message{kind: kindAccepted, ballot: c.ack.ballot, round: c.ack.round, chosen: c.chosen, spans: c.ack.spans})
+	a.ack.close()
+	if a.ack.ballot == a.promised {
+		a.net.send(a.ack.ballot.Node, &message{kind: kindAccepted, ballot: a.ack.ballot, round: a.ack.round, chosen: a.chosen, spans: a.ack.spans})
 	}
 }
+
+// echo makes an answer to a round due. It drops the votes of another ballot.
+func (k *ack) echo(ballot Ballot, round uint64) {
+	if !k.due || k.ballot != ballot {
+		*k = ack{due: true, ballot: ballot, spans: k.spans[:0]}
+	}
+	k.round = max(k.round, round)
+}
+
+func (k *ack) add(slots span) {
+	if n := len(k.spans); n > 0 && k.spans[n-1].last+1 == slots.first {
+		k.spans[n-1].last = slots.last
+		return
+	}
+	k.spans = append(k.spans, slots)
+}
+
+func (k *ack) close() { k.due = false }

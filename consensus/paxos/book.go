@@ -59,8 +59,11 @@ func (b *book) keep(now instant, out *coterie.Outbox, id coterie.NodeID) {
 	if l.gone {
 		out.Emit(located{{id, l.address}})
 	}
-	l.needed, l.gone = now, false
+	l.needed = now
+	l.gone = false
 }
+
+func (b *book) setSource(id coterie.NodeID) { b.source = id }
 
 // locate gives the transport the addresses of the members, but not the address of the source. That address may be older than
 // the address at which the source has just answered, and the node would never get the rest of the log.
@@ -68,7 +71,8 @@ func (b *book) locate(now instant, out *coterie.Outbox, members []Member) {
 	members = slices.Clone(members)
 	for i := range members {
 		if members[i].ID == b.source {
-			members[i].Address, b.withheld = "", true
+			members[i].Address = ""
+			b.withheld = true
 		}
 	}
 	b.enter(now, out, members)
@@ -101,25 +105,33 @@ func (b *book) depart(now instant, out *coterie.Outbox, members []coterie.NodeID
 }
 
 // locateAll names the addresses in the replayed log. The Node must have the newest ones before it dials any.
-func (c *Core) locateAll() {
+func (b *book) locateAll(now instant, out *coterie.Outbox, confs configurations) {
 	newest := replica.Logged{}
-	for _, conf := range c.confs {
+	for _, conf := range confs {
 		for _, m := range conf.members {
 			newest[m.ID] = cmp.Or(m.Address, newest[m.ID])
 		}
 	}
-	c.out.Emit(newest)
-	for _, conf := range c.confs {
-		c.book.locate(c.now, &c.out, conf.members)
+	out.Emit(newest)
+	for _, conf := range confs {
+		b.locate(now, out, conf.members)
+	}
+}
+
+// handleAddress takes the address of the leader, unless this node's log is as new as the leader's log.
+func (s *server) handleAddress(from coterie.NodeID, m *message) {
+	if from == m.ballot.Node && !m.ballot.Less(s.promised) && m.chosen > s.chosen {
+		s.book.enter(s.now, &s.out, m.confs[0].members)
+		s.out.Emit(located(m.confs[0].members))
 	}
 }
 
 // flushBook updates the transport's addresses at the end of a batch. No node departs during a change of the members.
-func (c *Core) flushBook() {
-	if c.book.source != "" && !c.learning() {
-		c.book.caughtUp(c.now, &c.out, c.confs.newest().members)
+func (s *server) flushBook() {
+	if s.book.source != "" && !s.fetcher.learning() {
+		s.book.caughtUp(s.now, &s.out, s.confs.newest().members)
 	}
-	if c.now >= c.book.due && (c.lead == nil || c.lead.change == nil) {
-		c.book.depart(c.now, &c.out, c.memberIDs(), c.cfg.ElectionTimeout)
+	if s.now >= s.book.due && (s.lead == nil || s.lead.change == nil) {
+		s.book.depart(s.now, &s.out, s.memberIDs(), s.cfg.ElectionTimeout)
 	}
 }

@@ -50,7 +50,7 @@ func TestPiecesOfASnapshotTravelTogether(t *testing.T) {
 				continue
 			}
 			next = append(next, n.receive("b", message{
-				kind: kindSnapshot, ballot: Ballot{3, "b"}, chosen: 100, confs: []savedConf{{0, []Member{{ID: "a"}, {ID: "b"}}}},
+				kind: kindSnapshot, ballot: Ballot{3, "b"}, through: 100, confs: []savedConf{{0, []Member{{ID: "a"}, {ID: "b"}}}},
 				snap: consensus.Snapshot{Name: "s", Size: size, Checksum: 1}, offset: m.offset, body: []byte("x"),
 			})...)
 			for w, ok := n.lastWrite(); ok; w, ok = n.lastWrite() {
@@ -72,9 +72,9 @@ func TestLongPromiseIsWaitedFor(t *testing.T) {
 	b := n.candidate("b")
 	part := func(slot, next uint64) message {
 		l := slotLog{start: slot - 1}
-		l.extend([]consensus.Entry{{Command: []byte("x")}}, l.era(Ballot{1, "c"}))
+		l.extend([]consensus.Entry{{Command: []byte("x")}}, l.ballotRef(Ballot{1, "c"}))
 		s, e := l.at(slot)
-		return message{kind: kindPromise, willing: true, ballot: b, first: slot, round: next, count: 1, body: l.appendReport(nil, s, e)}
+		return message{kind: kindPromise, willing: true, ballot: b, first: slot, next: next, count: 1, body: l.appendReport(nil, s, e)}
 	}
 	for slot := uint64(1); slot < 12; slot++ {
 		n.after(600 * time.Millisecond)
@@ -88,7 +88,7 @@ func TestLongPromiseIsWaitedFor(t *testing.T) {
 	for first := uint64(1); first < 12; first++ {
 		acceptor.after(600 * time.Millisecond)
 		require.Len(t, acceptor.receive("a", message{kind: kindPrepare, ballot: b, first: first}), 1, "part %d", first)
-		require.Nil(t, acceptor.bid)
+		require.Nil(t, acceptor.candidacy)
 	}
 }
 

@@ -1,9 +1,7 @@
 package paxos
 
 import (
-	"cmp"
-	"math"
-	"math/rand/v2"
+	"fmt"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -13,13 +11,9 @@ import (
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
-// instant is a point of the node's monotonic clock, counted from its first Tick.
-type instant = part.Instant
-
-const (
-	never = part.Never
-	long  = part.Long
-)
+// A Core has two layers. The inner layer is the protocol of the papers: server.go says where each rule is. It assumes that a name
+// always means the same disk and the same cluster. The outer layer makes that true: see admission.go and recover.go.
+// The inner layer knows the outer layer only through the interfaces of layers.go.
 
 // Core is one node of Multi-Paxos, proposer, acceptor and learner in one: a consensus.Core. Its invariants, held
 // between calls:
@@ -33,62 +27,13 @@ const (
 //
 // A Core is not safe for concurrent use.
 type Core struct {
-	cfg  Config
-	rand rand.PCG
-	out  coterie.Outbox
+	*state
+	server    server
+	admission admission
+	recovery  recovery
+	diagnosis diagnosis
 
-	// The acceptor. Its state is durable.
-	promised Ballot
-	log      slotLog
-	base     base
-	records  records
-
-	// The learner.
-	chosen   uint64 // every slot through this slot is chosen
-	told     notice
-	delivery delivery
-	behind   pull
-	recv     receiving
-	server   snapshotServer
-	spool    spooledLog
-
-	// The proposer.
-	round  uint64         // the highest round that this node has seen
-	bid    *bid           // this node's present ballot; nil unless the node is a candidate or the leader
-	lead   *leadership    // nil unless the node is the leader
-	leader coterie.NodeID // "" if no leader is known
-	timer  electionTimer
-	roll   part.RollCall
-	polls  uint64 // since this node last had a leader that could commit
-
-	// The cluster, see reconfigure.go, identity.go and disk.go.
-	confs    configurations
-	book     book
-	folder   folder
-	peers    *greeting.Gate // nil before boot
-	settings memberSettings
-	disk     diskCheck
-	founding founding
-	recovery *recovery // nil unless UnsafeRecover is in progress
-	summons  summons
-
-	origin time.Time // the time of the first Tick
-	now    instant
-
-	ask     part.Questions // the reads that wait for the leader's answer
-	ack     ack
-	in      message // the message that Step handles
-	fit     int     // bounds the encoded values of a message, for a transport that has refused one
-	arena   []byte  // the memory in which small messages are encoded
-	metrics Counters
-}
-
-// base is the state before the log: a snapshot and its last slot.
-type base struct {
-	slot     uint64
-	snapshot consensus.Snapshot // Name is empty if there is none
-	known    bool               // a record holds this base
-	damaged  bool               // the snapshot's file could not be read
+	in message // the message that Step handles
 }
 
 // NewCore returns the Core of one node, to be given its records by Replay and then its first Tick.
@@ -101,59 +46,21 @@ func NewCore(cfg Config) (*Core, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Core{
-		confs: configurations{conf}, timer: newElectionTimer(cfg.ElectionTimeout), book: newBook(cfg.Voters),
-		server: snapshotServer{linger: 2 * cfg.ElectionTimeout}, settings: newMemberSettings(&cfg),
-		disk: diskCheck{met: map[coterie.NodeID]acquaintance{}}, founding: founding{due: never}, fit: math.MaxInt,
-	}
-	c.spool = spooledLog{
-		Spool: part.Spool{Out: &c.out, Seed: cfg.Seed, Memory: max(4*cfg.TrailingBytes, int(cmp.Or(cfg.Driver.SnapshotBytes, 64<<20)))},
-		state: part.State{Durable: replica.Find(cfg.StateMachine).Durable != nil}, pupils: map[coterie.NodeID]*pupil{},
-		outrun: map[coterie.NodeID]greeting.ID{},
-	}
-	cfg.StateMachine, cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.Voters = nil, nil, nil, nil, nil
-	cfg.TLS, cfg.Log, cfg.Driver = nil, nil, consensus.Config{}
-	c.cfg = cfg
-	c.rand.Seed(cfg.Seed, 0x7061786f73)
+	c := new(Core)
+	c.state = newState(cfg, conf, &outerParts{&c.admission, &c.recovery, &c.diagnosis})
+	c.server = newServer(c.state, &cfg)
+	c.admission = newAdmission(&c.server, &cfg)
+	c.recovery = newRecovery(&c.server, c.admission.disk, &cfg)
+	c.diagnosis = diagnosis{identity: c.admission.identity, disk: c.admission.disk, recovery: &c.recovery}
 	return c, nil
 }
 
-func (c *Core) booted() bool { return c.peers != nil }
-
 // boot is the first Tick: the journal has been read.
 func (c *Core) boot(now time.Time) {
-	c.origin = now
-	c.chosen = c.base.slot
-	c.spool.state.Note(c.base.snapshot)
-	c.trimReplayed()
-	if c.log.start > c.base.slot {
-		panic("paxos: the journal lacks the slots between the snapshot and the log")
-	}
-	c.delivery.skipTo(c.base.slot, &c.log)
-	if !c.base.known {
-		c.base.known = true
-		c.saveBase()
-	}
-	if !c.promised.IsZero() {
-		// After a restart the node has forgotten whether it had just heard from a leader. It therefore keeps the
-		// longest promise that it may have made: to take part in no other node's ballot.
-		c.timer.heard = 0
-	}
-	if c.base.snapshot.Name != "" {
-		c.out.Emit(consensus.Installed{Index: c.base.slot, Snapshot: c.base.snapshot})
-	}
-	c.behind.due = never
-	c.ask = part.NewQuestions(c.rand.Uint64())
-	c.configured()
-	c.advance()
-	if c.cfg.driven {
-		c.locateAll()
-	}
-	c.identify()
-	c.becomeFollower("")
-	if ids := c.memberIDs(); len(ids) == 1 && ids[0] == c.cfg.ID {
-		c.timer.due = c.now // no other node can lead
-	}
+	c.server.restore()
+	c.start(now)
+	c.admission.beginIncarnation()
+	c.server.beginFollowing()
 }
 
 // enter begins every input. It advances the clock. A leader that may have lost its quorum resigns before it does anything else.
@@ -161,30 +68,27 @@ func (c *Core) enter(now time.Time) {
 	if !c.booted() {
 		c.boot(now)
 	}
-	if at := now.Sub(c.origin); at > c.now {
-		c.now = at
-	}
-	if c.lead != nil && c.now >= c.lead.contact.Until {
-		c.metrics.Resigned++
-		c.becomeFollower("")
+	c.advanceClock(now)
+	if c.lead != nil && c.lead.lostQuorum() {
+		c.server.resign()
 	}
 }
 
 // Step takes one message from another node, or from itself. A node counts its own votes by messages to itself.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
-		return c.handleGreeting(now, from, payload)
+		return c.stepGreeting(now, from, payload)
 	}
 	payload, tag := greeting.Unwrap(payload)
 	m := &c.in
 	if err := m.decode(payload, c.promised); err != nil {
 		return err
 	}
-	if m.kind == kindSurvey || m.kind == kindStanding {
+	if m.kind == kindSurvey || m.kind == kindSurveyReply {
 		return c.stepRecovery(now, from, m)
 	}
-	recovers := c.transfersRecovery(from, m)
-	if !recovers && !c.belongs(from, m) {
+	recovers := c.recovery.transfers(from, m)
+	if !recovers && !c.admission.belongs(from, m) {
 		return nil
 	}
 	if err := c.check(from, m); err != nil {
@@ -192,45 +96,36 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	c.enter(now)
 	defer c.checkInvariants()
-	c.book.keep(c.now, &c.out, from)
-	c.founding.noteInvitation(m)
-	if c.leader == "" && c.confs.newest().has(from) {
-		c.roll.Hear(c.now, from)
-	}
-	if recovers || (!c.frozen() && c.passes(from, tag, m)) {
-		c.dispatch(from, m, payload)
+	c.server.book.keep(c.now, &c.out, from)
+	c.admission.disk.founding.noteInvitation(m)
+	c.diagnosis.hear(from)
+	switch {
+	case recovers:
+		c.server.step(from, m, payload)
+	case c.recovery.frozen(), !c.admission.admit(from, tag, m):
+	// The message is dropped, as if it were lost.
+	case m.kind == kindDiskRestored:
+		c.admission.handleDiskRestored(from, m)
+	default:
+		c.server.step(from, m, payload)
 	}
 	return nil
 }
 
-// dispatch hands a message that counts to its part of the protocol.
-func (c *Core) dispatch(from coterie.NodeID, m *message, payload []byte) {
-	c.round = max(c.round, m.ballot.Round)
-	switch m.kind {
-	case kindPrepare:
-		c.handlePrepare(from, m)
-	case kindPromise:
-		c.handlePromise(from, m)
-	case kindAccept:
-		c.handleAccept(from, m, payload)
-	case kindAccepted:
-		c.handleAccepted(from, m)
-	case kindRefused:
-		c.handleRefused(from, m)
-	case kindLearn:
-		c.handleLearn(from, m)
-	case kindChosen:
-		c.handleChosen(from, m, payload)
-	case kindSnapshot:
-		c.handleSnapshot(from, m)
-	case kindRead:
-		c.handleRead(from, m)
-	case kindReadReply:
-		c.handleReadReply(m)
-	case kindWhole:
-		c.handleWhole(from, m)
-	case kindState, kindBase, kindFolder, kindSurvey, kindStanding:
+func (c *Core) stepGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
+	c.enter(now)
+	defer c.checkInvariants()
+	return c.admission.handleGreeting(from, payload)
+}
+
+func (c *Core) stepRecovery(now time.Time, from coterie.NodeID, m *message) error {
+	if err := m.readValues(); err != nil {
+		return err
 	}
+	c.enter(now)
+	defer c.checkInvariants()
+	c.recovery.step(from, m)
+	return nil
 }
 
 // check refuses a message that no correct node sends, before anything has changed.
@@ -251,7 +146,7 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 		if len(m.confs) == 0 || from == c.cfg.ID {
 			return m.wrong("makes no sense")
 		}
-	case kindPromise, kindAccepted, kindRefused, kindLearn, kindChosen, kindRead, kindReadReply, kindWhole, kindSurvey, kindStanding:
+	case kindPromise, kindAccepted, kindRefused, kindLearn, kindChosen, kindRead, kindReadReply, kindDiskRestored, kindSurvey, kindSurveyReply:
 	}
 	switch m.kind {
 	case kindPromise, kindAccept, kindChosen:
@@ -264,52 +159,84 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 	}
 }
 
-// contradicts returns an error for a message that would change a chosen value: a node has lost its disk, or is
-// Byzantine.
-func (c *Core) contradicts(m *message) error {
-	for i := range m.metas {
-		s, _ := c.log.get(m.first + uint64(i))
-		// Else it may be legitimate: acceptors hold what was never chosen, and deposed leaders propose it.
-		if v := &m.metas[i]; s != nil && s.state == chosen && v.state == chosen && c.log.ballot(s.origin) != v.origin {
-			return m.wrong("contradicts what is chosen")
-		}
-	}
-	return nil
-}
-
 // Tick lets time pass: heartbeats, ballots and every time-out.
 func (c *Core) Tick(now time.Time) {
 	c.enter(now)
 	defer c.checkInvariants()
-	switch {
-	case c.lead != nil:
-		c.tickLeader()
-	case c.now >= c.timer.due:
-		c.campaign()
-	case c.bid != nil && c.now >= c.bid.retry:
-		c.repeatPrepare()
-	}
-	c.tickLearner()
-	c.tickReads()
-	if c.now >= c.founding.due {
-		c.tickFounding()
-	}
+	c.server.tick()
+	c.admission.disk.tickFounding()
 }
 
 // Propose queues a command if this node leads.
 func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.enter(now)
 	switch {
-	case c.settings.tooLarge(command):
-		c.reject(id, c.settings.errTooLarge(command))
+	case c.admission.settings.tooLarge(command):
+		c.reject(id, c.admission.settings.errTooLarge(command))
 	case c.lead == nil:
 		c.reject(id, c.notLeader())
 	case c.delivery.overloaded(len(command), c.cfg.MaxPendingBytes):
 		c.reject(id, coterie.ErrOverloaded)
 	default:
 		c.metrics.Proposals++
-		c.lead.queue = append(c.lead.queue, consensus.Entry{ID: id, Term: c.bid.ballot.Round, Command: command})
-		c.delivery.pending += len(command)
+		c.lead.enqueue(id, command)
+	}
+}
+
+// Read asks for a slot fit for a linearizable read. A leader confirms by a round of messages that it leads, or knows it
+// by its lease; another node asks the leader.
+func (c *Core) Read(now time.Time, id uint64) {
+	c.enter(now)
+	defer c.checkInvariants()
+	switch {
+	case c.lead != nil:
+		c.metrics.Reads++
+		c.lead.read(part.Read{ID: id})
+	case c.leader == "":
+		c.reject(id, c.notLeader())
+	default:
+		c.metrics.Reads++
+		c.server.reads.add(id)
+	}
+}
+
+// Reconfigure replaces the members. The answer is a Done with the id. It comes when the new configuration decides and
+// needs the former members no more. The new configuration decides Alpha slots after the slot in which it is chosen. The
+// leader fills the slots between them with no-ops if need be. As each slot has one configuration, the old and the new
+// one need not meet. Before anything is proposed, the new members must answer and apply the log: otherwise the answer is
+// ErrNotCaughtUp. An empty address keeps the present address of a member.
+// The quorums of the next configuration must also consist of members that have answered lately and applied the log.
+func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
+	c.enter(now)
+	if err := c.server.reconfigure(id, members); err != nil {
+		c.out.Emit(Done{ID: id, Err: err})
+	}
+}
+
+// UnsafeRecover makes the given voters the whole cluster: for a cluster that has lost its quorum for good, or runs on copies of
+// different times. Values that only the lost nodes held are lost. If a quorum of the old cluster runs again, there are two clusters.
+// Call it on one of the voters, and only when the lost nodes can never come back. The answer is a Done with the id.
+//
+// The node collects the values of all members that answer, and emits [consensus.SnapshotDue]. The cluster gets
+// a new identity, and the named voters fetch that snapshot. All other nodes of the old cluster are refused: start them with Config.Join and
+// empty folders, and add them again.
+//
+// On a Node, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] continue after a gap of
+// 100,000,000, as after a restore. That does not cover another recovery that these voters have missed.
+//
+// These errors come within five election time-outs, and mean that nothing has changed:
+//   - coterie.ErrNoQuorum names the voters that do not answer. A node of release 3 or earlier never answers, and its values are lost.
+//   - ErrInvalidChange names a running member with a newer snapshot, on which the call belongs, or voters without quorums.
+//   - ErrBusy says that the cluster has a leader or a quorum without the named voters, or that another recovery is in progress.
+//
+// The result is nil once the voters have a leader. If a voter fails in between, the error is coterie.ErrUnknownOutcome: repeat the
+// call on the same node. The call changes nothing while exactly these voters have a leader, unless there is only one voter.
+// The recovery goes on after the context of [Node.UnsafeRecover] has ended.
+func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) {
+	c.enter(now)
+	defer c.checkInvariants()
+	if err := c.recovery.begin(id, voters); err != nil {
+		c.out.Emit(Done{ID: id, Err: err})
 	}
 }
 
@@ -317,80 +244,77 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
 	c.delivery.apply(index)
-	if c.behind.paused && !c.applyLags() {
-		c.behind.paused = false
-		c.learn()
+	c.server.fetcher.resume()
+}
+
+// Compact does log compaction: it puts a snapshot in the place of the slots through index. It keeps a tail before the
+// snapshot for nodes that are a little late. A snapshot that could not be read may be replaced at the same slot.
+func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot) {
+	c.enter(now)
+	defer c.checkInvariants()
+	if !c.mayRebase(index) {
+		c.out.Emit(replica.Refused{Name: snapshot.Name})
+		c.out.Emit(consensus.Superseded{Name: snapshot.Name})
+		return
 	}
+	old := c.base
+	oldConfs := c.savedConfs(old.slot)
+	c.server.useSnapshot(index, snapshot)
+	if c.recovery.awaitsSnapshot(index) {
+		c.recovery.beginCluster()
+	} else {
+		c.server.compact(old.slot)
+	}
+	c.metrics.Compactions++
+	c.server.supplier.snapshots.retire(c.now, &c.out, old, oldConfs)
+}
+
+// ChunkRead sends a piece that was asked for.
+func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
+	c.enter(now)
+	c.server.supplier.chunkRead(id, data, err)
+}
+
+// ChunkWritten goes on with the snapshot that is coming in, or installs it.
+func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
+	c.enter(now)
+	defer c.checkInvariants()
+	c.server.chunkWritten(id, err)
+}
+
+// TooLarge says that the transport has refused a message of so many bytes. It reports whether the batches and the pieces of snapshots for
+// that node are shorter from now on. It is meant for host.Config.TooLarge.
+func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
+	return c.server.supplier.shorten(to, bytes)
+}
+
+// Replay restores one record. The first base replaces the history of the records before it.
+func (c *Core) Replay(record []byte) error {
+	var m message
+	err := m.decode(record, c.promised)
+	if err == nil {
+		err = c.admission.replay(&m)
+	}
+	if err != nil {
+		return fmt.Errorf("record %d: %w", c.records.count+1, err)
+	}
+	return nil
 }
 
 // Ready ends a batch. It encodes the messages of the batch once for all acceptors.
 func (c *Core) Ready() coterie.Ready {
-	if c.booted() {
-		if c.recovery != nil {
-			c.proceedRecovery()
-		}
-		if c.lead != nil {
-			c.propose()
-		}
-		c.flushAck()
-		c.flushAsked()
-		if c.records.promiseUnsaved {
-			c.saveState()
-		}
-		c.metrics.Committed += c.delivery.emit(&c.out, &c.log, c.chosen, c.cfg.MaxUnapplied)
-		c.flushBook()
-		c.delivery.emitLeader(&c.out, consensus.Leader{ID: c.leader, Term: c.promised.Round})
-		c.flushGate()
-		c.wake()
+	if !c.booted() {
+		return c.out.Take()
 	}
-	ready := c.out.Take()
-	if c.booted() {
-		c.peers.Seal(ready.Send)
+	if c.recovery.call != nil {
+		c.recovery.proceed()
 	}
-	return ready
-}
-
-// wake asks for the next Tick.
-func (c *Core) wake() {
-	at := c.timer.due
-	switch {
-	case c.lead != nil:
-		at = min(c.lead.beatDue, c.lead.contact.Until)
-	case c.bid != nil:
-		at = min(at, c.bid.retry)
-	}
-	at = min(at, c.ask.Due, c.behind.due, c.founding.due, c.server.due())
-	if c.recovery != nil {
-		at = min(at, c.recovery.askAt)
-	}
-	if at != never {
+	c.server.flush()
+	c.admission.flushGate()
+	if at := min(c.server.due(), c.admission.disk.founding.due, c.recovery.due()); at != never {
 		c.out.Wake(c.origin.Add(at))
 	}
-}
-
-func (c *Core) reject(id uint64, err error) {
-	c.metrics.Rejected++
-	c.out.Emit(consensus.Rejected{ID: id, Err: err})
-}
-
-func (c *Core) notLeader() error { return &coterie.NotLeaderError{Leader: c.leader} }
-
-// send encodes a message that leaves when the batch is durable.
-func (c *Core) send(to coterie.NodeID, m *message) { c.out.Send(to, c.encode(m)) }
-
-// arenaSize is the piece of memory that small messages share.
-const arenaSize = 4096
-
-// encode puts a small message, in its envelope, into the arena. Messages share the arena, but no byte of it is used twice.
-func (c *Core) encode(m *message) []byte {
-	m.group = c.folder.Group
-	if cap(c.arena)-len(c.arena) < 128 {
-		c.arena = make([]byte, 0, arenaSize)
-	}
-	begin := len(c.arena)
-	b := m.encode(c.peers.Envelope(c.arena))
-	if cap(b) == cap(c.arena) {
-		c.arena = b
-	} // else the message was too long for the arena, and has memory of its own
-	return b[begin:len(b):len(b)]
+	ready := c.out.Take()
+	c.admission.peers.Seal(ready.Send)
+	return ready
 }

@@ -47,7 +47,7 @@ func TestAppliedNeitherGoesBackNorBeyondTheCommittedSlots(t *testing.T) {
 func TestSmallMessagesShareTheirAllocations(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	m := heartbeatOf(leaderB, 1)
-	require.Zero(t, testing.AllocsPerRun(1000, func() { n.encode(&m) }))
+	require.Zero(t, testing.AllocsPerRun(1000, func() { n.net.encode(&m) }))
 }
 
 // The simulations rely on these panics.

@@ -17,6 +17,9 @@ type delivery struct {
 	leader    consensus.Leader // the last event of this type
 }
 
+// addPending counts the bytes of commands that enter the queue or the log. They are negative for commands that are dropped.
+func (d *delivery) addPending(bytes int) { d.pending += bytes }
+
 // overloaded reports whether a new command would bring the pending bytes over the limit. A single command always fits.
 func (d *delivery) overloaded(bytes, limit int) bool { return d.pending > 0 && d.pending+bytes > limit }
 
@@ -63,7 +66,9 @@ func (d *delivery) apply(index uint64) {
 
 // skipTo continues after a snapshot that ends with the slot. The node must not lead, because the queue is not counted.
 func (d *delivery) skipTo(slot uint64, log *slotLog) {
-	d.emitted, d.applied, d.pending = slot, slot, 0
+	d.emitted = slot
+	d.applied = slot
+	d.pending = 0
 	d.unapplied.Clear()
 	for i := slot + 1; i <= log.last(); i++ {
 		_, e := log.at(i)

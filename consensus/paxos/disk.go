@@ -1,6 +1,7 @@
 package paxos
 
 import (
+	"math/bits"
 	"slices"
 
 	"github.com/coterie-go/coterie"
@@ -19,14 +20,7 @@ import (
 //
 // A node that has lost its disk counts again after a renewal, see renew.go. Two calls of Reconfigure do the same: one without
 // it, and then one with it. The members
-// forget the disk of a node that is removed. A member that has missed both calls accepts the disk by its proof, see hearNomination.
-
-// foundingPatience is for how many election timeouts a new node waits for the other first voters.
-const foundingPatience = 60
-
-// outsiderPatience is for how many campaigns an outsider may be silent. A campaign comes within two election timeouts, so the
-// founding begins within ten.
-const outsiderPatience = 4
+// forget the disk of a node that is removed. A member that has missed both calls accepts the disk by its proof, see handleNomination.
 
 // Unsure is an event: this node takes no part in ballots, because its disk is new, or may have been replaced. It needs a greeting
 // of these members, or, if it has lost data, a leader: see the package comment. The event comes again,
@@ -37,14 +31,23 @@ type Unsure struct {
 }
 
 // diskCheck collects the other nodes' verdicts on this node's disk. It remembers at most maxMet nodes.
+// The node votes only while no member knows another disk of it, or after a proof.
 type diskCheck struct {
-	met       map[coterie.NodeID]acquaintance
+	*identity
+	stepDown func() // ends this node's ballot
+
+	founding  founding
+	met       map[coterie.NodeID]greeter
 	nominated nomination
 	waits     uint64 // the election time-outs in which this node was unsure
 }
 
-// acquaintance is this node's knowledge of a node that has greeted it.
-type acquaintance struct {
+func newDiskCheck(id *identity, stepDown func()) *diskCheck {
+	return &diskCheck{identity: id, stepDown: stepDown, founding: founding{due: never}, met: map[coterie.NodeID]greeter{}}
+}
+
+// greeter is this node's knowledge of a node that has greeted it.
+type greeter struct {
 	fits    bool          // its settings fit
 	verdict greeting.Disk // its verdict on this node's disk; UnknownDisk if it has given none
 	lists   bool          // it has greeted this new node of its own accord, as it greets the members of its cluster
@@ -53,7 +56,7 @@ type acquaintance struct {
 }
 
 // confirms reports whether the node has never met another disk under this node's name.
-func (a acquaintance) confirms() bool {
+func (a greeter) confirms() bool {
 	return a.verdict == greeting.FirstDisk || a.verdict == greeting.SameDisk
 }
 
@@ -67,29 +70,18 @@ type nomination struct {
 const maxMet = 1024
 
 // note takes the report of a greeting. The argument isNew is the result of Core.isNew.
-func (d *diskCheck) note(r greeting.Report, isNew bool) {
+func (d *diskCheck) note(r greeting.Report) {
 	if len(d.met) >= maxMet {
 		clear(d.met)
 	}
 	old := d.met[r.Peer]
-	met := acquaintance{fits: r.Err == nil || r.Foreign, verdict: old.verdict} // a foreign node's messages name its cluster
+	met := greeter{fits: r.Err == nil || r.Foreign, verdict: old.verdict} // a foreign node's messages name its cluster
 	met.first = r.Disk == greeting.FirstDisk || (old.first && r.Disk == greeting.SameDisk)
-	met.lists = old.lists || isNew && r.Asks
+	met.lists = old.lists || (d.isNew() && r.Asks)
 	if r.Ours != greeting.UnknownDisk {
 		met.verdict = r.Ours
 	}
 	d.met[r.Peer] = met
-}
-
-// askAgain counts one more greeting to an outsider. It reports false when the outsider has been silent for too long.
-func (d *diskCheck) askAgain(id coterie.NodeID) bool {
-	met := d.met[id]
-	if met.asked >= outsiderPatience {
-		return false
-	}
-	met.asked++
-	d.met[id] = met
-	return true
 }
 
 // forgetVerdicts lets the members judge the disk again.
@@ -97,6 +89,79 @@ func (d *diskCheck) forgetVerdicts() {
 	for id, met := range d.met {
 		met.verdict = greeting.UnknownDisk
 		d.met[id] = met
+	}
+}
+
+func (d *diskCheck) forgetAll() { clear(d.met) }
+
+// tellUnsure emits Unsure at each election timeout whose number is a power of two.
+func (d *diskCheck) tellUnsure() {
+	if !d.folder.unsure {
+		return
+	}
+	d.waits++
+	if bits.OnesCount64(d.waits) != 1 {
+		return
+	}
+	e := Unsure{Lost: d.knowsOfLoss()}
+	for _, m := range d.confs.newest().members {
+		if m.ID != d.cfg.ID && !d.met[m.ID].confirms() {
+			e.Members = append(e.Members, m.ID)
+		}
+	}
+	d.out.Emit(e)
+}
+
+// judge acts on the members' verdicts on this node's disk.
+func (d *diskCheck) judge() {
+	switch {
+	case !d.folder.unsure && d.reportedLost():
+		d.metrics.DiskLosses++
+		d.stepDown()
+		d.markLost()
+	case d.folder.unsure && d.confirmedByAll():
+		d.markSure()
+	}
+}
+
+// reportedLost reports whether a member has known another or a newer disk of this node. One member is enough.
+//
+// Suppose that b restarts while c is down, chooses x with a, and is then restored from an older copy. Only a can tell that b lacks x.
+func (d *diskCheck) reportedLost() bool {
+	return slices.ContainsFunc(d.confs.newest().members, func(m Member) bool { return m.ID != d.cfg.ID && d.met[m.ID].verdict.Lost() })
+}
+
+// confirmedByAll reports whether an unsure node may vote without a proof. A quorum of confirmations is not enough.
+//
+// Suppose that a and b have chosen x before c ever ran, and b is wiped. Then c confirms the disk of b, as it has met no other.
+// If that were enough, b and c would choose another value.
+func (d *diskCheck) confirmedByAll() bool {
+	for _, m := range d.confs.newest().members {
+		if m.ID != d.cfg.ID && !d.givenUp(m.ID) && !d.confirmedBy(m.ID) {
+			return false
+		}
+	}
+	return d.folder.Starts > 0
+}
+
+// confirmedBy reports whether a member accepts this node's disk. Before the cluster has an identity, the member must be new too.
+func (d *diskCheck) confirmedBy(id coterie.NodeID) bool {
+	if met := d.met[id]; !met.fits || !met.confirms() {
+		return false
+	}
+	return d.group() != 0 || d.says(id, voters)
+}
+
+// knowsOfLoss reports whether a member has known another disk of this node.
+func (d *diskCheck) knowsOfLoss() bool {
+	return d.metrics.DiskLosses > 0 || slices.ContainsFunc(d.confs.newest().members, func(m Member) bool { return d.met[m.ID].verdict.Lost() })
+}
+
+// handleNomination proves this node's disk if a poll comes from Reconfigure.
+func (d *diskCheck) handleNomination(from coterie.NodeID, poll *message) {
+	slot := d.nominate(poll, d.confs.newest())
+	if d.group() != 0 && d.removedAt(slot) && !d.pollMayPredateLoss(from) {
+		d.proveDisk(slot)
 	}
 }
 
@@ -108,159 +173,43 @@ func (d *diskCheck) nominate(poll *message, newest *configuration) uint64 {
 	return d.nominated.chosen
 }
 
-// wait counts an election time-out, and reports whether its number is a power of two.
-func (d *diskCheck) wait() bool {
-	d.waits++
-	return d.waits&(d.waits-1) == 0
+// removedAt reports whether this node has learned all slots through the given one, and is no member after it.
+// Only Reconfigure polls such a node. All slots on which a former disk can have voted are chosen then.
+//
+// Suppose that b has accepted x in slot 7, is wiped, and has learned the slots through 6 as a member. If any poll let b vote again,
+// its promise would hide x.
+func (d *diskCheck) removedAt(slot uint64) bool {
+	conf := d.confs.newest()
+	if len(conf.members) == 0 || d.member() {
+		return false
+	}
+	return d.chosen >= slot && conf.from <= slot+1
 }
 
-// founding is a new node's wait for the other first voters. The node asks the absent voters once more before it gives up.
-type founding struct {
-	due        instant     // when to take the next step; never if the node does not wait
-	askedAgain bool        // the absent voters have got their last greeting
-	gaveUp     bool        // the cluster begins without the absent voters
-	invited    greeting.ID // the last cluster that has asked this node to take part in a ballot
-}
-
-func (f *founding) askAgain(until instant) { f.askedAgain, f.due = true, until }
-
-func (f *founding) giveUp() { f.gaveUp, f.due = true, never }
-
-func (f *founding) noteInvitation(m *message) {
-	if m.invites() && m.group != 0 {
-		f.invited = m.group
-	}
-}
-
-// uninvited reports whether a message comes from a cluster that has not invited this node.
-func (f *founding) uninvited(m *message) bool {
-	return m.group != 0 && m.group != f.invited && !m.invites()
-}
-
-// tellUnsure emits Unsure at each election timeout whose number is a power of two.
-func (c *Core) tellUnsure() {
-	if !c.folder.unsure || !c.disk.wait() {
-		return
-	}
-	e := Unsure{Lost: c.knowsOfLoss()}
-	for _, m := range c.confs.newest().members {
-		if m.ID != c.cfg.ID && !c.disk.met[m.ID].confirms() {
-			e.Members = append(e.Members, m.ID)
-		}
-	}
-	c.out.Emit(e)
-}
-
-// judgeDisk looks at what the members have said of this node's disk.
-func (c *Core) judgeDisk() {
-	lost := false
-	sure := c.folder.Starts > 0
-	for _, m := range c.confs.newest().members {
-		if m.ID == c.cfg.ID {
-			continue
-		}
-		met, ok := c.disk.met[m.ID]
-		lost = lost || met.verdict.Lost()
-		switch {
-		case !ok && c.founding.gaveUp:
-			// It has not answered for long.
-		case met.asked >= outsiderPatience && c.outsider(m.ID):
-			// It has fallen silent, and knew nothing of this node.
-		case !met.fits, !met.confirms():
-			sure = false
-		case c.folder.Group == 0:
-			sure = sure && c.says(m.ID, voters)
-		}
-	}
-	switch {
-	case lost && !c.folder.unsure:
-		c.metrics.DiskLosses++
-		c.becomeFollower("")
-		c.folder.unsure = true
-		if c.folder.Starts > 0 {
-			// The promises of the former incarnation must not count when this one does, and no restart may end the loss.
-			c.folder.Disk = 0
-			c.folder.Start(&c.rand)
-		}
-		c.enroll()
-	case sure && c.folder.unsure:
-		c.folder.unsure = false
-		c.enroll()
-	}
-}
-
-// outsider reports whether a first voter of this new node has answered from a cluster that does not list this node.
-func (c *Core) outsider(id coterie.NodeID) bool {
-	met, ok := c.disk.met[id]
-	return ok && c.isNew() && !met.lists && met.verdict == greeting.UnknownDisk && !c.says(id, voters)
-}
-
-// askOutsiders greets again while an outsider holds this node back, because an outsider speaks only when it is asked.
-func (c *Core) askOutsiders() {
-	for _, id := range c.book.contacts {
-		if c.folder.unsure && c.outsider(id) && c.disk.askAgain(id) {
-			c.peers.Renew()
-			c.judgeDisk()
-		}
-	}
-}
-
-// tickFounding begins a cluster without the first voters that do not answer. It asks them once more before.
-func (c *Core) tickFounding() {
-	switch {
-	case !c.folder.unsure || !c.isNew():
-		c.founding.due = never
-	case !c.founding.askedAgain:
-		c.peers.Renew()
-		c.founding.askAgain(c.now + 2*c.cfg.ElectionTimeout)
-	default:
-		c.founding.giveUp()
-		if c.folder.Starts == 0 {
-			c.enroll()
-		}
-		c.judgeDisk()
-	}
-}
-
-// hearNomination proves this node's disk if a poll comes from Reconfigure. Only that call polls a node which is no member after the
-// sender's last chosen slot. All slots on which a former disk can have voted are chosen then, and this node has learned them.
-func (c *Core) hearNomination(from coterie.NodeID, m *message) {
-	conf := c.confs.newest()
-	slot := c.disk.nominate(m, conf)
-	if len(conf.members) == 0 || c.member() || c.chosen < slot || conf.from > slot+1 || c.folder.Group == 0 {
-		return
-	}
-	// A leader that has counted a former disk of this node knows that disk. The poll is then older than the loss.
-	if c.folder.unsure && !c.disk.met[from].confirms() {
-		return
-	}
-	c.proveDisk(slot)
+// pollMayPredateLoss reports whether the sender of a poll may have counted a former disk of this node.
+//
+// Suppose that a polls d and adds it, and d votes and is wiped. While d learns the log from before its addition, a late copy of the
+// poll arrives. It must not let d vote. The sign is that a knows the former disk.
+func (d *diskCheck) pollMayPredateLoss(from coterie.NodeID) bool {
+	return d.folder.unsure && !d.met[from].confirms()
 }
 
 // forgetUnsure keeps a node with a lost disk from remembering the first folder that it meets of another such node. Both may run
 // on unmounted volumes. It would take the other node's own disk for a loss.
-func (c *Core) forgetUnsure() {
-	if !c.folder.unsure || !c.knowsOfLoss() {
+func (d *diskCheck) forgetUnsure() {
+	if !d.folder.unsure || !d.knowsOfLoss() {
 		return
 	}
-	for id, met := range c.disk.met {
-		if met.first && c.says(id, unsure) {
-			c.peers.Recall(id, greeting.Folder{})
+	for id, met := range d.met {
+		if met.first && d.says(id, unsure) {
+			d.peers.Recall(id, greeting.Folder{})
 		}
 	}
 }
 
-// knowsOfLoss reports whether a member has known another disk of this node.
-func (c *Core) knowsOfLoss() bool {
-	return c.metrics.DiskLosses > 0 || slices.ContainsFunc(c.confs.newest().members, func(m Member) bool { return c.disk.met[m.ID].verdict.Lost() })
-}
-
 // proveDisk lets the disk count. No former disk has voted on a slot after the given one.
-func (c *Core) proveDisk(slot uint64) {
-	c.peers.Prove(slot)
-	c.disk.forgetVerdicts()
-	if c.folder.unsure {
-		c.folder.unsure = false
-		c.enroll()
-	}
+func (d *diskCheck) proveDisk(slot uint64) {
+	d.peers.Prove(slot)
+	d.forgetVerdicts()
+	d.markSure()
 }

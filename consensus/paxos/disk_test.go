@@ -31,7 +31,7 @@ func TestWritesSurviveALostDisk(t *testing.T) {
 			require.True(t, s.RestoreDisk("b", disk))
 			s.Restart("b")
 			s.pass(t, time.Second)
-			require.True(t, s.nodes["b"].core.folder.unsure)
+			require.True(t, s.nodes["b"].core.admission.folder.unsure)
 			require.Equal(t, before, s.Acked, "a alone is no majority, and b does not count")
 			s.Crash("a")
 			s.Restart("c")
@@ -52,9 +52,9 @@ func TestWritesSurviveALostDisk(t *testing.T) {
 				s.pass(t, 2*time.Second)
 			}
 			reconfigure("a", "c")
-			require.True(t, s.nodes["b"].core.folder.unsure)
+			require.True(t, s.nodes["b"].core.admission.folder.unsure)
 			reconfigure("a", "b", "c")
-			require.False(t, s.nodes["b"].core.folder.unsure, s.describe())
+			require.False(t, s.nodes["b"].core.admission.folder.unsure, s.describe())
 			s.Crash("a")
 			acked := s.Acked
 			s.pass(t, 3*time.Second)
@@ -104,7 +104,7 @@ func TestNewClusterBeginsWithoutAnAbsentNode(t *testing.T) {
 	require.Len(t, s.leading(), 1)
 	s.Restart("c")
 	s.pass(t, 10*timeout)
-	require.False(t, s.nodes["c"].core.folder.unsure, s.describe())
+	require.False(t, s.nodes["c"].core.admission.folder.unsure, s.describe())
 	require.True(t, s.caughtUp())
 }
 
@@ -114,8 +114,8 @@ func TestUnsureNodeTellsForWhomItWaits(t *testing.T) {
 	n.journal, n.group, n.silent = nil, 0, "c"
 	n.friends = map[coterie.NodeID]*greeting.Peers{}
 	n.boot()
-	require.True(t, n.folder.unsure)
+	require.True(t, n.admission.folder.unsure)
 	n.after(3 * time.Second)
 	require.Contains(t, n.events, Unsure{Members: []coterie.NodeID{"b", "c"}})
-	require.Nil(t, n.bid)
+	require.Nil(t, n.candidacy)
 }

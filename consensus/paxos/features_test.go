@@ -101,7 +101,7 @@ func TestPaper3MembersChangeAlphaLater(t *testing.T) {
 	n.Propose(n.now, 9, []byte("x"))
 	n.ready()
 	require.EqualValues(t, 9, n.lead.next, "phase 1 is not done for the new members")
-	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.bid.promiseOf("d").next})
+	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.candidacy.promiseOf("d").next})
 	require.EqualValues(t, 10, n.lead.next)
 	vote("b", 9, 9, 8)
 	require.EqualValues(t, 8, n.chosen, "b is no member any more")

@@ -24,7 +24,7 @@ func (n *lone) restartUnsure(group greeting.ID, through uint64, conf savedConf) 
 	n.t.Helper()
 	f := folder{Folder: greeting.Folder{Group: group, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}}, unsure: true}
 	n.journal = [][]byte{
-		encoded(message{kind: kindBase, start: through, chosen: through, confs: []savedConf{conf}}),
+		encoded(message{kind: kindBase, start: through, through: through, confs: []savedConf{conf}}),
 		encoded(message{kind: kindFolder, folder: &f}),
 	}
 	n.silent = "c"

@@ -24,8 +24,8 @@ func goldenMessages() []message {
 	confs := []savedConf{{0, members}, {300, members[:1]}}
 	snap := consensus.Snapshot{Name: "snap", Size: 300, Checksum: 0x0123456789abcdef}
 	l := slotLog{}
-	l.extend([]consensus.Entry{{Command: []byte("own")}}, l.era(b))
-	l.extend([]consensus.Entry{{Internal: true}}, l.era(older))
+	l.extend([]consensus.Entry{{Command: []byte("own")}}, l.ballotRef(b))
+	l.extend([]consensus.Entry{{Internal: true}}, l.ballotRef(older))
 	s1, e1 := l.at(1)
 	s2, e2 := l.at(2)
 	run := appendOlder(appendOwn(nil, e1), e2, older)
@@ -34,17 +34,17 @@ func goldenMessages() []message {
 	report = l.appendReport(append(report, headEmpty), s2, e2)
 	return []message{
 		{kind: kindPrepare, ballot: b, poll: true, first: 12, chosen: 11},
-		{kind: kindPromise, ballot: b, willing: true, first: 12, chosen: 13, start: 3, round: 15, count: 3, body: report},
+		{kind: kindPromise, ballot: b, willing: true, first: 12, chosen: 13, start: 3, next: 15, count: 3, body: report},
 		{kind: kindAccept, ballot: b, first: 12, chosen: 11, round: 9, count: 2, body: run},
 		{kind: kindAccepted, ballot: b, chosen: 11, round: 9, spans: []span{{14, 300}, {12, 12}}},
 		{kind: kindRefused, ballot: b, chosen: 11},
-		{kind: kindLearn, ballot: b, first: 12, start: 400, offset: 200},
+		{kind: kindLearn, ballot: b, first: 12, through: 400, offset: 200},
 		{kind: kindChosen, ballot: b, first: 12, chosen: 20, count: 2, body: run},
-		{kind: kindSnapshot, ballot: b, chosen: 400, confs: confs, snap: snap, offset: 200, body: []byte("piece")},
-		{kind: kindRead, ballot: b, epoch: 1 << 40, round: 3},
-		{kind: kindReadReply, ballot: b, willing: true, epoch: 1 << 40, round: 3, chosen: 20},
+		{kind: kindSnapshot, ballot: b, through: 400, confs: confs, snap: snap, offset: 200, body: []byte("piece")},
+		{kind: kindRead, ballot: b, epoch: 1 << 40, question: 3},
+		{kind: kindReadReply, ballot: b, leading: true, epoch: 1 << 40, question: 3, chosen: 20},
 		{kind: kindState, ballot: b, chosen: 20},
-		{kind: kindBase, ballot: b, start: 392, chosen: 400, confs: confs, snap: snap},
+		{kind: kindBase, ballot: b, start: 392, through: 400, confs: confs, snap: snap},
 	}
 }
 
@@ -160,7 +160,7 @@ func FuzzStep(f *testing.F) {
 		now := time.Unix(0, 0)
 		core.Tick(now)
 		if role%2 == 1 {
-			core.prepare()
+			core.server.prepare()
 			promise := message{kind: kindPromise, willing: true, ballot: core.promised, first: 1}
 			_ = core.Step(now, "a", promise.encode(nil))
 			_ = core.Step(now, "b", promise.encode(nil))

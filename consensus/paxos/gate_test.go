@@ -32,7 +32,7 @@ func TestFounderFollowsNoForeignLeader(t *testing.T) {
 	n.journal, n.group, n.friends = nil, 0, map[coterie.NodeID]*greeting.Peers{}
 	n.settings = []greeting.Setting{greeting.Equal(voters, "a b c")}
 	n.boot()
-	require.False(t, n.folder.unsure)
+	require.False(t, n.admission.folder.unsure)
 	foreign := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
 	foreign.Say(greeting.Folder{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
 	n.friends["b"] = foreign
@@ -61,10 +61,10 @@ func TestLostDiskProcedureWhileAMemberIsDown(t *testing.T) {
 	s.Wipe("d")
 	s.Restart("d")
 	s.pass(t, 2*time.Second)
-	require.True(t, s.nodes["d"].core.folder.unsure)
+	require.True(t, s.nodes["d"].core.admission.folder.unsure)
 	reconfigure("a", "b", "c", "e")
 	reconfigure("a", "b", "c", "d", "e")
-	require.False(t, s.nodes["d"].core.folder.unsure, s.describe())
+	require.False(t, s.nodes["d"].core.admission.folder.unsure, s.describe())
 
 	s.Crash("a")
 	s.Crash("b")
@@ -98,8 +98,8 @@ func TestOtherQuorumsAreRefused(t *testing.T) {
 		}
 	})
 	s.pass(t, time.Second)
-	require.ErrorContains(t, s.nodes["a"].core.peers.Refusal("c"), "Quorums")
-	require.NoError(t, s.nodes["a"].core.peers.Refusal("b"))
+	require.ErrorContains(t, s.nodes["a"].core.admission.peers.Refusal("c"), "Quorums")
+	require.NoError(t, s.nodes["a"].core.admission.peers.Refusal("b"))
 
 	s = still(t, func(_ coterie.NodeID, cfg *Config) { cfg.Quorums = nil })
 	s.pass(t, 2*time.Second)
@@ -146,7 +146,7 @@ func TestRestartsDoNotEndALoss(t *testing.T) {
 	restart()
 	for range 12 {
 		restart()
-		require.True(t, s.nodes["c"].core.folder.unsure)
+		require.True(t, s.nodes["c"].core.admission.folder.unsure)
 	}
 }
 
@@ -155,8 +155,8 @@ func TestReconfigureWaitsForTheGreetingOfANewMember(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.leads("b")
 	conf := n.confs[len(n.confs)-1]
-	p := &probe{conf: conf, nominees: []nominee{{id: "a", ready: true}, {id: "b", ready: true}, {id: "c", ready: true, added: true}}}
-	require.True(t, n.Core.ready(p))
-	n.peers.Greet("a", "b")
-	require.False(t, n.Core.ready(p))
+	p := &probe{state: n.state, conf: conf, nominees: []nominee{{id: "a", ready: true}, {id: "b", ready: true}, {id: "c", ready: true, added: true}}}
+	require.True(t, p.ready())
+	n.admission.peers.Greet("a", "b")
+	require.False(t, p.ready())
 }

@@ -146,13 +146,13 @@ func (n *lone) after(d time.Duration) {
 func (n *lone) candidate(others ...coterie.NodeID) Ballot {
 	n.t.Helper()
 	n.after(3 * time.Second)
-	require.True(n.t, n.bid.poll)
-	poll := n.bid.ballot
+	require.True(n.t, n.candidacy.poll)
+	poll := n.candidacy.ballot
 	for _, id := range others {
 		n.receive(id, message{kind: kindPromise, poll: true, willing: true, ballot: poll, first: 1})
 	}
-	require.False(n.t, n.bid.poll)
-	return n.bid.ballot
+	require.False(n.t, n.candidacy.poll)
+	return n.candidacy.ballot
 }
 
 func acceptOf(ballot Ballot, slot uint64, command string) message {
@@ -176,7 +176,7 @@ func promiseOf(ballot Ballot, slot uint64, accepted Ballot, command string) mess
 }
 
 func slot1(l *slotLog, b Ballot) slot {
-	return slot{state: accepted, ballot: l.era(b), origin: l.era(b)}
+	return slot{state: accepted, ballot: l.ballotRef(b), origin: l.ballotRef(b)}
 }
 
 // Promises are counted by node and ballot: a network that repeats and delays every answer makes no quorum

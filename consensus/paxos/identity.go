@@ -15,9 +15,7 @@ import (
 )
 
 // A cluster has an identity, so that two clusters never mix, even if an address or a config file is wrong. The first leader of
-// a new cluster draws it, and it is the first value of the log. A cluster of release 1 gets one as soon as all its members have
-// greeted with a version that knows identities. Until then nodes write only records that release 1 reads. Nodes of release 1 pass
-// the value over, because it begins like a configuration without members.
+// a new cluster draws it, and it is the first value of the log. For older clusters, see release1.go.
 
 // growRemedy is for operators who have written more Voters into their config files to make a cluster grow.
 const growRemedy = "make the one cluster grow by a node of the other: start that node with Config.Join and an empty folder, then call " +
@@ -60,200 +58,216 @@ func readFolder(r *wire.Reader, settled bool) *folder {
 	return f
 }
 
+// identity says which cluster and which disk a node has, and tells the members. Only its methods change the folder.
+// Once the folder names a cluster, only a recovery gives it another one.
+type identity struct {
+	*state
+	folder   folder
+	peers    *greeting.Gate // nil before boot
+	settings memberSettings
+	contacts []coterie.NodeID // the nodes in Config.Voters, sorted
+}
+
+func (i *identity) group() greeting.ID { return i.folder.Group }
+
+func (i *identity) envelope(b []byte) []byte { return i.peers.Envelope(b) }
+
+func (i *identity) leaseTime() time.Duration { return i.settings.leaseTime }
+
+func (i *identity) refusal(id coterie.NodeID) error { return i.peers.Refusal(id) }
+
+// abstains reports whether this node must neither promise nor accept, because it may have lost a disk.
+//
+// Suppose that b promises ballot 2 to c, and is wiped. If b then accepted x from a in ballot 1, x would be chosen.
+// But c has heard of no value, and gets y chosen.
+func (i *identity) abstains() bool { return i.folder.unsure }
+
 // identify begins an incarnation, and greets the members.
-func (c *Core) identify() {
-	c.timer.former = c.folder.timeout
-	c.peers = greeting.NewGate(greeting.Config{ID: c.cfg.ID, Retry: c.cfg.ElectionTimeout, Remedy: growRemedy})
-	c.greetMembers()
-	if c.folder.Group != 0 || c.folder.Starts > 0 {
-		c.folder.Start(&c.rand)
-		c.saveFolder()
+func (i *identity) identify() {
+	i.timer.setFormerTimeout(i.folder.timeout)
+	i.peers = greeting.NewGate(greeting.Config{ID: i.cfg.ID, Retry: i.cfg.ElectionTimeout, Remedy: growRemedy})
+	i.greetMembers()
+	if i.folder.Group != 0 || i.folder.Starts > 0 {
+		i.folder.Start(&i.rand)
+		i.saveFolder()
 	} else {
-		c.folder.Folder = greeting.Passing(&c.rand)
-		c.folder.unsure = c.isNew() && c.promised.IsZero() && c.log.last() == 0 && len(c.memberIDs()) > 1
+		i.folder.Folder = greeting.Passing(&i.rand)
+		i.folder.unsure = i.mayBeWiped()
 	}
-	if c.folder.unsure && c.isNew() {
-		c.founding.due = foundingPatience * c.cfg.ElectionTimeout
+	i.introduce()
+	i.peers.Restore(i.folder.memory)
+	i.reviewGreetings()
+	if i.folder.Group != 0 {
+		i.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
-	c.introduce()
-	c.peers.Restore(c.folder.memory)
-	c.reviewGreetings()
-	if c.folder.Group != 0 {
-		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
-	}
+}
+
+// mayBeWiped reports whether this node is an empty first voter with peers. It cannot tell a new cluster from a lost disk.
+//
+// Suppose that b and c are wiped while a is down. If they voted at once, they would begin a second cluster without the data of a.
+func (i *identity) mayBeWiped() bool {
+	blank := i.promised.IsZero() && i.log.last() == 0
+	return blank && i.isNew() && len(i.memberIDs()) > 1
 }
 
 // isNew reports whether this node knows of no chosen value, and is named by its config as a first voter.
-func (c *Core) isNew() bool {
-	return c.folder.Group == 0 && c.chosen == 0 && !c.cfg.Join && len(c.confs[0].members) > 0
+func (i *identity) isNew() bool {
+	return i.folder.Group == 0 && i.chosen == 0 && !i.cfg.Join && len(i.confs[0].members) > 0
 }
 
+// awaitsFounders reports whether this new node still needs the word of the other first voters.
+func (i *identity) awaitsFounders() bool { return i.folder.unsure && i.isNew() }
+
 // introduce sends this node's identity and settings to the members.
-func (c *Core) introduce() {
-	settings := slices.Clone(c.settings.own)
-	if c.isNew() {
+func (i *identity) introduce() {
+	settings := slices.Clone(i.settings.own)
+	if i.isNew() {
 		var names []string
-		for _, m := range c.confs[0].members {
+		for _, m := range i.confs[0].members {
 			names = append(names, string(m.ID))
 		}
 		settings = append(settings, greeting.Equal(voters, strings.Join(names, " ")))
 	}
-	if c.folder.unsure {
+	if i.folder.unsure {
 		settings = append(settings, greeting.Least(unsure, 1))
 	}
-	for _, conf := range c.active() {
+	for _, conf := range i.active() {
 		settings = append(settings, conf.print().setting())
 	}
-	c.peers.Say(c.folder.Folder, false, settings...) // an unsure node stays stale for its peers until it is nominated again
+	i.peers.Say(i.folder.Folder, false, settings...) // an unsure node stays stale for its peers until it is nominated again
 }
 
 // says reports whether a node names a setting.
-func (c *Core) says(id coterie.NodeID, setting string) bool {
-	g, _ := c.peers.Find(id)
+func (i *identity) says(id coterie.NodeID, setting string) bool {
+	g, _ := i.peers.Find(id)
 	return slices.ContainsFunc(g.Settings, func(s greeting.Setting) bool { return s.Name == setting })
+}
+
+// incarnationOf returns the incarnation in the last greeting of a member, or 0.
+func (i *identity) incarnationOf(id coterie.NodeID) greeting.ID {
+	if g, _ := i.peers.Find(id); len(g.Incarnations) > 0 {
+		return g.Incarnations[0]
+	}
+	return 0
 }
 
 // greetMembers greets the members in force and those that Reconfigure asks. The folders of all others are forgotten, so that a
 // node that was removed may come back with another disk.
-func (c *Core) greetMembers() {
-	ids := c.memberIDs()
-	if c.lead != nil && c.lead.change != nil && c.lead.change.probe != nil {
-		for _, m := range c.lead.change.probe.conf.members {
+func (i *identity) greetMembers() {
+	ids := i.memberIDs()
+	if i.lead != nil && i.lead.probing() {
+		for _, m := range i.lead.change.probe.conf.members {
 			ids = append(ids, m.ID)
 		}
 	}
 	if len(ids) == 0 {
-		ids = c.book.contacts
+		ids = i.contacts
 	}
-	if c.booted() { // else boot does it
-		c.peers.Greet(ids...)
-		c.reviewGreetings()
-	}
-}
-
-// handleGreeting takes the greeting of another node.
-func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
-	c.enter(now)
-	defer c.checkInvariants()
-	r, err := c.peers.Step(from, payload, c.chosen, &c.out)
-	if err != nil || r.Peer == "" {
-		return err
-	}
-	c.disk.note(r, c.isNew())
-	if r.News || r.Foreign || (r.Answers && c.cfg.driven) {
-		c.out.Emit(r)
-	}
-	c.reviewGreetings()
-	if c.folder.Starts == 0 && c.isNew() && c.peers.All(greeting.Version) {
-		c.enroll()
-	}
-	c.judgeDisk()
-	c.forgetUnsure()
-	return nil
-}
-
-// belongs reports whether a message may count:
-//   - A new first voter listens to an existing cluster only after that cluster has invited it. Otherwise one wrong address would
-//     give it the log and the identity of a foreign cluster.
-//   - Any other node without an identity, because it joins or has data of release 1, takes part in any cluster.
-//   - A node with an identity takes only answers and questions from a node without one, which is a member that does not know the
-//     identity yet.
-func (c *Core) belongs(from coterie.NodeID, m *message) bool {
-	if from == c.cfg.ID {
-		return true
-	}
-	own := c.folder.Group
-	stranger := c.isNew() && c.founding.uninvited(m)
-	if !stranger && (own == m.group || own == 0 || m.group == 0 && !m.leads()) {
-		return true
-	}
-	c.metrics.Foreign++
-	return false
-}
-
-// proposeIdentity proposes an identity for a cluster that has none.
-func (c *Core) proposeIdentity() {
-	l := c.lead
-	switch {
-	case c.folder.Group != 0:
-		c.peers.Settle()
-		if c.settings.rules.Due(c.peers.Peers) {
-			c.out.Emit(replica.Agreed{})
-		}
-	case l.named || l.change != nil || len(c.active()) > 1 || !c.current():
-	case l.inherited > 0 && !c.peers.All(greeting.Version): // a member may run release 1
-	default:
-		l.named = true
-		c.enqueue(c.identityValue(greeting.Draw(&c.rand)))
+	if i.booted() { // else boot does it
+		i.peers.Greet(ids...)
+		i.reviewGreetings()
 	}
 }
 
-// identityValue is 0, for no members | identity | Alpha | the configuration in force.
-func (c *Core) identityValue(group greeting.ID) []byte {
-	conf := c.active()[0]
-	b := wire.AppendUint64(wire.AppendUvarint(nil, 0), uint64(group))
-	return appendMembers(wire.AppendUvarint(wire.AppendUvarint(b, uint64(c.cfg.Alpha)), conf.from), conf.members)
+// reviewGreetings takes the limits and the versions from the newest greetings.
+func (i *identity) reviewGreetings() {
+	i.settings.measure(i.peers, i.memberIDs())
+	i.settings.rules.Report(i.peers.Without, nil)
+	if i.cfg.driven {
+		i.out.Emit(replica.FindOutdated(i.peers.Peers, i.folder.Starts > 0))
+	}
 }
 
-// adoptIdentity takes up the identity that was chosen for the cluster. The first one counts. The value also names the
-// members, for a node whose first Voters differ from the cluster's.
-func (c *Core) adoptIdentity(r *wire.Reader) {
-	id, alpha, from := greeting.ID(r.Uint64()), r.Uvarint(), readNumber(r)
-	members := readMembers(r)
-	if r.Done() != nil || id == 0 || len(members) == 0 {
-		return
+// flushGate sends the greetings that are due, and saves the folders that they have shown.
+func (i *identity) flushGate() {
+	m, changed := i.peers.Flush(i.origin.Add(i.now), &i.out)
+	if changed {
+		i.folder.memory = m
+		i.saveFolder()
 	}
-	same := func(a, b Member) bool { return a.ID == b.ID }
-	if !slices.EqualFunc(c.confs.newest().members, members, same) {
-		conf, err := newConfiguration(from, members, c.cfg.Quorums)
-		if err != nil {
-			return
-		}
-		c.confs = configurations{conf}
-		c.configured()
-	}
-	c.setIdentity(id, alpha)
 }
 
 // setIdentity notes the identity of the cluster, as the log or a snapshot has it. The first one counts.
-func (c *Core) setIdentity(id greeting.ID, alpha uint64) {
-	if id == 0 || c.folder.Group != 0 {
+func (i *identity) setIdentity(id greeting.ID, alpha uint64) {
+	if id == 0 || i.folder.Group != 0 {
 		return
 	}
-	c.folder.Group, c.folder.alpha = id, alpha
-	if c.booted() { // else boot does the rest
-		c.enroll()
-		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
+	i.folder.Group = id
+	i.folder.alpha = alpha
+	if i.booted() { // else boot does the rest
+		i.enroll()
+		i.out.Emit(consensus.Upgraded{Version: greeting.Version})
+	}
+}
+
+// rename gives the folder the identity of a recovered cluster. No better disk exists there, so this one counts.
+func (i *identity) rename(group greeting.ID) {
+	if i.folder.Group == 0 {
+		i.out.Emit(consensus.Upgraded{Version: greeting.Version})
+	}
+	i.folder.Group = group
+	i.folder.alpha = uint64(i.cfg.Alpha)
+	i.folder.unsure = false
+	i.folder.Start(&i.rand)
+	i.peers.Greet()
+}
+
+// replayRename takes the identity in the record of a base. It differs from the folder's after a recovery, if a crash has cut off
+// the next record.
+func (i *identity) replayRename(group greeting.ID) {
+	if group != 0 && i.folder.Group != 0 && group != i.folder.Group {
+		i.folder.Group = group
+		i.folder.unsure = false
+	}
+}
+
+// markLost makes this node abstain.
+func (i *identity) markLost() {
+	i.folder.unsure = true
+	if i.folder.Starts > 0 {
+		// The promises of the former incarnation must not count when this one does, and no restart may end the loss.
+		i.folder.Disk = 0
+		i.folder.Start(&i.rand)
+	}
+	i.enroll()
+}
+
+// markSure lets this node vote.
+func (i *identity) markSure() {
+	if i.folder.unsure {
+		i.folder.unsure = false
+		i.enroll()
 	}
 }
 
 // enroll gives the folder an identity of its own.
-func (c *Core) enroll() {
-	if c.folder.Starts == 0 {
-		c.folder.Start(&c.rand)
+func (i *identity) enroll() {
+	if i.folder.Starts == 0 {
+		i.folder.Start(&i.rand)
 	}
-	c.saveFolder()
-	c.introduce()
-	c.reviewGreetings()
+	i.saveFolder()
+	i.introduce()
+	i.reviewGreetings()
 }
 
 // saveFolder makes the folder's identity durable. Nodes of release 1 cannot read this record.
-func (c *Core) saveFolder() {
-	if c.folder.Disk == 0 {
+func (i *identity) saveFolder() {
+	if i.folder.Disk == 0 {
 		return
 	}
-	c.folder.timeout, c.folder.quorums = c.cfg.ElectionTimeout, c.confs.newest().print()
-	m := message{kind: kindFolder, folder: &c.folder}
-	c.records.save(&c.out, m.encode(nil))
+	i.folder.timeout = i.cfg.ElectionTimeout
+	i.folder.quorums = i.confs.newest().print()
+	m := message{kind: kindFolder, folder: &i.folder}
+	i.records.save(&i.out, m.encode(nil))
 }
 
 // replayFolder restores a record of saveFolder.
-func (c *Core) replayFolder(f *folder) error {
-	if err := errors.Join(f.memory.Check(c.cfg.ID), c.checkAlpha(f.alpha), c.checkQuorums(f.quorums)); err != nil {
+func (i *identity) replayFolder(f *folder) error {
+	if err := errors.Join(f.memory.Check(i.cfg.ID), i.cfg.checkAlpha(f.alpha), i.cfg.checkQuorums(f.quorums)); err != nil {
 		return err
 	}
-	if c.base.known {
-		c.folder = *f
+	if i.base.known {
+		i.folder = *f
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 	}
 
 	n.silent = ""
-	for i := 0; i < 150 && n.folder.Group == 0; i++ { // it is greeted again, more and more rarely
+	for i := 0; i < 150 && n.admission.folder.Group == 0; i++ { // it is greeted again, more and more rarely
 		n.after(n.Core.cfg.HeartbeatInterval)
 		vote := message{kind: kindAccepted, ballot: b, chosen: 1, round: n.lead.round}
 		if n.lead.next > 2 {
@@ -76,26 +76,26 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 		}
 		n.receive("b", vote)
 	}
-	require.NotZero(t, n.folder.Group)
+	require.NotZero(t, n.admission.folder.Group)
 	require.Contains(t, n.events, consensus.Upgraded{Version: greeting.Version})
-	group := n.folder.Group
+	group := n.admission.folder.Group
 	n.group, n.friends = group, map[coterie.NodeID]*greeting.Peers{}
 	n.crash()
-	require.Equal(t, group, n.folder.Group)
+	require.Equal(t, group, n.admission.folder.Group)
 	require.Contains(t, n.events, consensus.Upgraded{Version: greeting.Version})
 	n.Core.cfg.TrailingEntries = -1
 	n.Applied(n.now, n.chosen)
 	n.Compact(n.now, n.chosen, consensus.Snapshot{Name: "s", Size: 1})
 	n.ready()
 	n.crash()
-	require.Equal(t, group, n.folder.Group, "after the log was compacted")
+	require.Equal(t, group, n.admission.folder.Group, "after the log was compacted")
 }
 
 // Alpha decides when a change of members comes into force, so that it must be the same on every node, and for ever.
 func TestAlphaIsOfTheCluster(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
-	n.folder.alpha = uint64(n.Core.cfg.Alpha)
-	n.saveFolder()
+	n.admission.folder.alpha = uint64(n.Core.cfg.Alpha)
+	n.admission.saveFolder()
 	n.ready()
 	cfg := n.cfg
 	cfg.Alpha = 8

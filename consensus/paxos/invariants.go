@@ -15,7 +15,7 @@ func (c *Core) checkInvariants() {
 			c.log.start, c.base.slot, d.applied, d.emitted, c.chosen, c.log.last()))
 	}
 	if l := c.lead; l != nil {
-		if c.bid == nil || c.bid.ballot != c.promised {
+		if c.candidacy == nil || c.candidacy.ballot != c.promised {
 			panic(fmt.Sprintf("paxos: leads, but promised %v", c.promised))
 		}
 		if l.next > c.chosen+uint64(c.cfg.Alpha)+1 || l.next <= c.chosen {

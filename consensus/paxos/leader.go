@@ -1,19 +1,10 @@
 package paxos
 
 import (
-	"slices"
-
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 )
-
-// peer is a leader's state for one member, itself included.
-type peer struct {
-	id    coterie.NodeID
-	round uint64 // the newest of the leader's rounds that the member has answered
-	knows uint64 // the member knows that all slots through this slot are chosen
-}
 
 // sent records when the slots through last went out.
 type sent struct {
@@ -21,197 +12,135 @@ type sent struct {
 	at   instant
 }
 
-// leadership is the state of a leader beside its ballot.
+// leadership is phase 2 of a ballot. It proposes each slot once and in order, and chosen < next <= chosen + Alpha + 1.
 type leadership struct {
-	peers     []*peer
-	self      *peer             // nil if the leader is no member
+	tracker
 	next      uint64            // the first slot that is not proposed yet in this ballot
-	free      *configuration    // the last configuration for which phase 1 was found to be done
+	prepared  *configuration    // the last configuration for which phase 1 was found to be done
 	inherited uint64            // the last slot of which anything was known when the leadership began
 	queue     []consensus.Entry // commands without a slot
-	change    *change
-	renewal   renewal
-	unsettled bool   // a configuration is new, and its members may not know so
-	sent      []sent // the runs of slots that may have to be sent again, oldest first
-	told      uint64 // the last chosen slot that all acceptors were told of
-	named     bool   // the leader has proposed an identity for the cluster
+	sent      []sent            // the runs of slots that may have to be sent again, oldest first
+	announced uint64            // the last chosen slot that all acceptors were told of
 
-	// A round is a number that every Accept carries and every answer echoes. An answer of a phase 2 quorum to a round
-	// proves that no phase 1 quorum had promised a higher ballot when the round began.
-	round   uint64
-	contact part.Contact // the leader's contact with a phase 2 quorum
-	alone   bool         // the leader is a quorum
-	rounds  func(coterie.NodeID) uint64
-	knows   func(coterie.NodeID) uint64
+	change    *change // nil unless a call of Reconfigure waits
+	unsettled bool    // a configuration is new, and its members may not know so
 
-	beat    bool // a heartbeat to all is due
+	beat    bool // a heartbeat to all is due at the end of the batch
 	beatDue instant
 	reads   part.Reads // in the order of their rounds
-
-	addressDue   instant // when to look for silent peers again
-	addressRound uint64  // the round at the last look
 }
 
-// becomeLeader begins phase 2.
-func (c *Core) becomeLeader() {
-	l := &leadership{
-		next: c.chosen + 1, inherited: max(c.log.last(), c.bid.last, c.chosen), beat: true, beatDue: c.now,
-		contact: part.NewContact(c.now, c.cfg.ElectionTimeout),
+// newLeadership continues the node's candidacy, which has completed phase 1.
+func newLeadership(st *state) *leadership {
+	return &leadership{
+		tracker:   tracker{state: st, ballot: st.candidacy.ballot, contact: part.NewContact(st.now, st.cfg.ElectionTimeout)},
+		next:      st.chosen + 1,
+		inherited: max(st.log.last(), st.candidacy.last, st.chosen),
+		unsettled: true, // the former leader may have begun a change
+		beat:      true,
+		beatDue:   st.now,
 	}
-	l.rounds = func(id coterie.NodeID) uint64 {
-		if p := l.find(id); p != nil {
-			return p.round
-		}
-		return 0
-	}
-	l.knows = func(id coterie.NodeID) uint64 {
-		switch p := l.find(id); p {
-		case nil:
-			return 0
-		case l.self:
-			return c.chosen
-		default:
-			return p.knows
-		}
-	}
-	l.unsettled = true // its predecessor may have begun a change
-	c.lead, c.leader = l, c.cfg.ID
-	c.timer.stop()
-	c.recv.end()
-	c.metrics.Elections++
-	c.rebuildPeers()
-	c.proposeIdentity()
 }
 
-func (l *leadership) find(id coterie.NodeID) *peer {
-	for _, p := range l.peers {
-		if p.id == id {
-			return p
-		}
-	}
-	return nil
+// enqueue proposes a command at the end of the batch, or as soon as a slot is free.
+func (l *leadership) enqueue(id uint64, command []byte) {
+	l.queue = append(l.queue, consensus.Entry{ID: id, Term: l.ballot.Round, Command: command})
+	l.delivery.addPending(len(command))
 }
 
-// rebuildPeers makes the leader's peers the members of the configurations in force.
-func (c *Core) rebuildPeers() {
-	l := c.lead
-	if l == nil {
-		return
-	}
-	old := l.peers
-	l.peers, l.self = nil, nil
-	for _, id := range c.memberIDs() {
-		p := &peer{id: id}
-		for _, o := range old {
-			if o.id == id {
-				p = o
-			}
-		}
-		l.peers = append(l.peers, p)
-		if id == c.cfg.ID {
-			l.self, p.round = p, l.round
-		}
-	}
-	l.alone = true
-	for _, conf := range c.active() {
-		l.alone = l.alone && conf.accepts.Len() > 0 && conf.accepts.IsQuorum(conf.accepts.Set(c.cfg.ID))
-	}
-	c.extend()
+// enqueueInternal proposes a value of the protocol's own.
+func (l *leadership) enqueueInternal(value []byte) {
+	l.queue = append(l.queue, consensus.Entry{Term: l.ballot.Round, Internal: true, Command: value})
+	l.delivery.addPending(len(value))
 }
 
-// tickLeader does the leader's periodic work, once in a heartbeat interval.
-func (c *Core) tickLeader() {
-	l := c.lead
-	if c.now < l.beatDue {
+// skipChosen passes the slots that this leader has learned from other nodes.
+func (l *leadership) skipChosen() { l.next = max(l.next, l.chosen+1) }
+
+// tick does the leader's periodic work, once in a heartbeat interval.
+func (l *leadership) tick() {
+	if l.now < l.beatDue {
 		return
 	}
 	l.beat = true
-	l.beatDue = c.now + c.cfg.HeartbeatInterval
-	if !c.phase1DoneAll() {
-		c.repeatPrepare()
+	l.beatDue = l.now + l.cfg.HeartbeatInterval
+	if !l.phase1DoneAll() {
+		l.candidacy.repeatPrepare()
 	}
-	c.probeMembers()
-	c.proposeIdentity()
-	c.renewDisks()
-	c.resend()
-	c.tellAddress()
+	l.probeMembers()
+	l.outer.leaderTicked()
+	l.resend()
+	l.tellAddress()
 }
 
-// tellAddress sends the leader's address to the peers that have answered no round for an election timeout. Such a peer
-// may have missed the addition or the move of this node. It could then neither answer nor ask for the log. The message is a
-// piece of a snapshot without bytes, which releases 1 and 2 ignore.
-func (c *Core) tellAddress() {
-	l := c.lead
-	if c.now < l.addressDue {
-		return
-	}
-	conf := c.confs.newest()
-	i := slices.IndexFunc(conf.members, func(m Member) bool { return m.ID == c.cfg.ID && m.Address != "" })
-	if i >= 0 && conf.from > 0 { // each node has the first addresses from its own Config
-		m := message{kind: kindSnapshot, ballot: c.bid.ballot, chosen: c.chosen, confs: []savedConf{{conf.from, conf.members[i : i+1]}}}
-		for _, p := range l.peers {
-			if p != l.self && p.round <= l.addressRound {
-				c.send(p.id, &m)
-			}
-		}
-	}
-	l.addressDue, l.addressRound = c.now+c.cfg.ElectionTimeout, l.round
-}
+func (l *leadership) requestBeat() { l.beat = true }
 
-// handleAddress takes the address of the leader, unless this node's log is as new as the leader's log.
-func (c *Core) handleAddress(from coterie.NodeID, m *message) {
-	if from == m.ballot.Node && !m.ballot.Less(c.promised) && m.chosen > c.chosen {
-		c.book.enter(c.now, &c.out, m.confs[0].members)
-		c.out.Emit(located(m.confs[0].members))
-	}
+// sendBeat sends every acceptor a heartbeat with the last chosen slot and the round.
+func (l *leadership) sendBeat() {
+	m := message{kind: kindAccept, ballot: l.ballot, first: l.next, chosen: l.chosen, round: l.round}
+	l.toPeers(l.net.encode(&m))
+	l.beat = false
+	l.announced = l.chosen
+	l.beatDue = l.now + l.cfg.HeartbeatInterval
 }
 
 // phase1DoneAll reports whether phase 1 is done for all configurations in force.
-func (c *Core) phase1DoneAll() bool {
-	for _, conf := range c.active() {
-		if conf != c.lead.free && !c.phase1Done(conf) {
+func (l *leadership) phase1DoneAll() bool {
+	for _, conf := range l.active() {
+		if conf != l.prepared && !l.candidacy.phase1Done(conf) {
 			return false
 		}
 	}
 	return true
 }
 
-func (c *Core) newRound() {
-	l := c.lead
-	l.round++
-	if l.self != nil {
-		l.self.round = l.round
-	}
-	l.contact.Began(l.round, c.now, c.cfg.ElectionTimeout)
+// current reports whether the leader knows all that was chosen before its ballot: all that phase 1 has found, for all
+// configurations in force, is chosen now.
+//
+// Suppose that a and b choose x, and a answers the client and fails. The new leader b has accepted x, but does not know that x is chosen.
+// A read at the last chosen slot of b would miss x.
+func (l *leadership) current() bool {
+	return l.chosen >= max(l.inherited, l.candidacy.last) && l.phase1DoneAll()
 }
 
-// confirm notes the newest round that a phase 2 quorum has answered. When that round began, no phase 1 quorum had
-// promised a higher ballot to another node, because the two quorums would meet.
-func (c *Core) confirm() {
-	l := c.lead
-	round := l.round
-	for _, conf := range c.active() {
-		round = min(round, conf.accepts.Committed(l.rounds))
+// deposedBy reports whether a slot has another chosen value than this leader has proposed there. Only a higher ballot can cause that.
+//
+// Suppose that a proposes x in slot 5, and only b accepts it. The other three members choose y, and a learns y.
+// The next heartbeat of a would say that slot 5 is chosen, and b would apply x.
+func (l *leadership) deposedBy(m *message) bool {
+	for i := range m.entries {
+		n := m.first + uint64(i)
+		if n >= l.next {
+			return false
+		}
+		if s, _ := l.log.get(n); s != nil && s.state == accepted && l.log.ballot(s.origin) != m.meta(i).origin {
+			return true
+		}
 	}
-	if l.contact.Confirm(round) {
-		c.polls = 0
-		c.extend()
-		c.answerReads()
-	}
+	return false
 }
 
-// extend sets when the leader must resign, from its last contact with a quorum.
-func (c *Core) extend() {
-	if l := c.lead; l.alone {
-		l.contact.Until = never
-	} else {
-		l.contact.Extend(c.now, c.cfg.ElectionTimeout)
+// stepDown answers all calls that wait. The node is a follower already, so that the errors name the next leader.
+func (l *leadership) stepDown() {
+	l.abandonProposals()
+	for i := range l.queue {
+		l.delivery.addPending(-len(l.queue[i].Command))
+		if l.queue[i].ID != 0 {
+			l.reject(l.queue[i].ID, l.notLeader())
+		}
 	}
-}
-
-// leased reports whether no other node can lead yet: a phase 2 quorum has promised so, each for its own election timeout.
-func (c *Core) leased() bool {
-	l := c.lead
-	lease := c.settings.leaseTime
-	return l.alone || lease > 0 && l.contact.Leased(c.now, lease, c.cfg.ClockDrift)
+	for _, r := range l.reads {
+		if r.From == "" {
+			l.reject(r.ID, l.notLeader())
+		}
+		// Another node asks the next leader of its own accord.
+	}
+	if ch := l.change; ch != nil {
+		err := coterie.ErrUnknownOutcome
+		if ch.probe != nil {
+			err = l.notLeader() // nothing was proposed
+			l.withdraw()
+		}
+		l.out.Emit(Done{ID: ch.id, Err: err})
+	}
 }

@@ -18,7 +18,7 @@ func TestSnapshotGoesOnFromAnotherNode(t *testing.T) {
 	ballot := Ballot{3, "b"}
 	piece := func(size int64, sum, offset uint64, data string) message {
 		return message{
-			kind: kindSnapshot, ballot: ballot, chosen: 100, confs: []savedConf{{0, []Member{{ID: "a"}, {ID: "b"}, {ID: "c"}}}},
+			kind: kindSnapshot, ballot: ballot, through: 100, confs: []savedConf{{0, []Member{{ID: "a"}, {ID: "b"}, {ID: "c"}}}},
 			snap: consensus.Snapshot{Name: "s", Size: size, Checksum: sum}, offset: offset, body: []byte(data),
 		}
 	}
@@ -55,6 +55,7 @@ func TestSnapshotGoesOnFromAnotherNode(t *testing.T) {
 	}
 	require.NotEmpty(t, asked)
 	require.Zero(t, asked[0].offset, "it asks for the beginning of c's")
+	require.Zero(t, asked[0].extraAnswers)
 	n.receive("c", piece(8, 2, 0, "dcba"))
 	require.Zero(t, written())
 	n.receive("c", piece(8, 2, 4, "efgh"))
@@ -69,7 +70,7 @@ func TestFullDiskIsTriedInTime(t *testing.T) {
 	n.receive("b", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
 	for range 3 {
 		n.receive("b", message{
-			kind: kindSnapshot, ballot: ballot, chosen: 100, confs: []savedConf{{0, []Member{{ID: "a"}, {ID: "b"}, {ID: "c"}}}},
+			kind: kindSnapshot, ballot: ballot, through: 100, confs: []savedConf{{0, []Member{{ID: "a"}, {ID: "b"}, {ID: "c"}}}},
 			snap: consensus.Snapshot{Name: "s", Size: 8, Checksum: 1}, body: []byte("abcd"),
 		})
 		write, ok := n.events[len(n.events)-1].(consensus.WriteChunk)
@@ -78,7 +79,7 @@ func TestFullDiskIsTriedInTime(t *testing.T) {
 		n.ChunkWritten(n.now, write.ID, errors.New("no space left on device"))
 		n.ready()
 		learns := func() int {
-			return len(slices.DeleteFunc(n.answers(), func(m message) bool { return m.kind != kindLearn || m.offset != 0 }))
+			return len(slices.DeleteFunc(n.answers(), func(m message) bool { return m.kind != kindLearn || m.offset != 0 || m.extraAnswers != 0 }))
 		}
 		require.Zero(t, learns())
 		n.receive("b", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
@@ -102,7 +103,7 @@ func TestSnapshotShorterThanAskedFor(t *testing.T) {
 	n.Compact(n.now, 1, consensus.Snapshot{Name: "s", Size: 4, Checksum: 1})
 	n.ready()
 	n.events = nil
-	n.receive("c", message{kind: kindLearn, first: 1, start: 1, offset: 6})
+	n.receive("c", message{kind: kindLearn, first: 1, through: 1, offset: 6})
 	require.Contains(t, n.events, consensus.ReadChunk{ID: 1, Name: "s", Offset: 0, Limit: 4})
 }
 
@@ -173,11 +174,11 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 				continue
 			}
 			through := map[coterie.NodeID]uint64{"b": 100, "c": 90}[e.To]
-			if ask.start != through {
+			if ask.through != through {
 				ask.offset = 0
 			}
 			n.receive(e.To, message{
-				kind: kindSnapshot, ballot: Ballot{3, "b"}, chosen: through, confs: []savedConf{{0, []Member{{ID: "b"}, {ID: "c"}}}},
+				kind: kindSnapshot, ballot: Ballot{3, "b"}, through: through, confs: []savedConf{{0, []Member{{ID: "b"}, {ID: "c"}}}},
 				snap: consensus.Snapshot{Name: "s", Size: 60, Checksum: through}, offset: ask.offset, body: []byte("x"),
 			})
 		}
@@ -194,10 +195,10 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	require.GreaterOrEqual(t, n.chosen, uint64(90), "the transfer has begun anew again and again")
 
 	n = join()
-	for n.recv.Written() < 20 {
+	for n.server.fetcher.recv.Written() < 20 {
 		tick(n, "")
 	}
-	gone := n.behind.from
+	gone := n.server.fetcher.from
 	for range 1000 {
 		tick(n, gone)
 	}

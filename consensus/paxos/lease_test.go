@@ -37,9 +37,9 @@ func TestLeaseIsNotInherited(t *testing.T) {
 	n.reconfigure(5, "a", "d", "e")
 	accepted("b", 1, 1, 0)
 	accepted("b", 2, 8, 8)
-	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.bid.promiseOf("d").next})
+	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.candidacy.promiseOf("d").next})
 	require.EqualValues(t, 8, n.chosen)
-	require.True(t, n.current(), "the leader knows all there is")
+	require.True(t, n.lead.current(), "the leader knows all there is")
 
 	// What d has promised does not keep it from electing another.
 	d := newLone(t, "d", "a", "e")

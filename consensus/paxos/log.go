@@ -10,13 +10,22 @@ import (
 // slot is the node's state of one instance of Paxos. The value itself is in entries.
 type slot struct {
 	votes  quorum.Set // on the leader: the acceptors that have accepted the value in its ballot
-	ballot era        // the ballot in which this node accepted the value
-	origin era        // the ballot in which the value was first proposed; with the slot's number it names the value
+	ballot ballotRef  // the ballot in which this node accepted the value
+	origin ballotRef  // the ballot in which the value was first proposed; with the slot's number it names the value
 	state  slotState
 }
 
-// era is a ballot by its place in the log's list of them: slots are many, and ballots few.
-type era uint32
+// set notes another ballot of the slot. The votes of the former ballot do not count in it.
+func (s *slot) set(state slotState, ballot, origin ballotRef) {
+	*s = slot{state: state, ballot: ballot, origin: origin}
+}
+
+func (s *slot) choose() { s.state = chosen }
+
+func (s *slot) addVote(voter quorum.Set) { s.votes |= voter }
+
+// ballotRef is a ballot by its place in the log's list of them: slots are many, and ballots few.
+type ballotRef uint32
 
 type slotState uint8
 
@@ -36,18 +45,27 @@ type slotLog struct {
 	ballots []Ballot
 }
 
-// era returns the place of a ballot in the list, where it is put if it is new.
-func (l *slotLog) era(b Ballot) era {
+// logOfRun returns a log with the values of a decoded message, to encode them again.
+func logOfRun(m *message) *slotLog {
+	log := &slotLog{start: m.first - 1, entries: m.entries, slots: make([]slot, m.count)}
+	for i := range log.slots {
+		log.slots[i].origin = log.ballotRef(m.meta(i).origin)
+	}
+	return log
+}
+
+// ballotRef returns the place of a ballot in the list, where it is put if it is new.
+func (l *slotLog) ballotRef(b Ballot) ballotRef {
 	for i, of := range slices.Backward(l.ballots) {
 		if of == b {
-			return era(i)
+			return ballotRef(i)
 		}
 	}
 	l.ballots = append(l.ballots, b)
-	return era(len(l.ballots) - 1)
+	return ballotRef(len(l.ballots) - 1)
 }
 
-func (l *slotLog) ballot(e era) Ballot { return l.ballots[e] }
+func (l *slotLog) ballot(e ballotRef) Ballot { return l.ballots[e] }
 
 // maxBallotList is the length of the list of ballots at which trimBallots removes the unused ballots.
 const maxBallotList = 256
@@ -60,7 +78,8 @@ func (l *slotLog) trimBallots() {
 	l.ballots = nil
 	for i := range l.slots {
 		if s := &l.slots[i]; s.state != empty {
-			s.ballot, s.origin = l.era(old[s.ballot]), l.era(old[s.origin])
+			s.ballot = l.ballotRef(old[s.ballot])
+			s.origin = l.ballotRef(old[s.origin])
 		}
 	}
 }
@@ -87,18 +106,22 @@ func (l *slotLog) grow(last uint64) {
 	}
 	n := int(last - l.start)
 	if n > cap(l.slots) {
-		room := max(2*len(l.slots), n, 8)
-		entries, slots := make([]consensus.Entry, len(l.entries), room), make([]slot, len(l.slots), room)
-		copy(entries, l.entries)
-		copy(slots, l.slots)
-		l.entries, l.slots, l.dead = entries, slots, 0
+		l.reallocate(max(2*len(l.slots), n, 8))
 	}
 	// The memory beyond the end was never used, because the log never gets shorter there.
-	l.entries, l.slots = l.entries[:n], l.slots[:n]
+	l.entries = l.entries[:n]
+	l.slots = l.slots[:n]
+}
+
+// reallocate moves the log to new memory. Committed events may still share the old memory.
+func (l *slotLog) reallocate(capacity int) {
+	l.entries = append(make([]consensus.Entry, 0, capacity), l.entries...)
+	l.slots = append(make([]slot, 0, capacity), l.slots...)
+	l.dead = 0
 }
 
 // extend appends values that are accepted in a ballot, which proposes them first.
-func (l *slotLog) extend(entries []consensus.Entry, of era) {
+func (l *slotLog) extend(entries []consensus.Entry, of ballotRef) {
 	had := len(l.slots)
 	l.grow(l.last() + uint64(len(entries)))
 	copy(l.entries[had:], entries)
@@ -124,14 +147,25 @@ func (l *slotLog) compact(through uint64) {
 		return
 	}
 	n := int(through - l.start)
-	l.entries, l.slots = l.entries[n:], l.slots[n:]
+	l.entries = l.entries[n:]
+	l.slots = l.slots[n:]
 	l.start = through
 	l.dead += n
 	if l.dead > len(l.slots) {
-		room := len(l.slots) + len(l.slots)/4 + 8
-		entries, slots := make([]consensus.Entry, len(l.entries), room), make([]slot, len(l.slots), room)
-		copy(entries, l.entries)
-		copy(slots, l.slots)
-		l.entries, l.slots, l.dead = entries, slots, 0
+		l.reallocate(len(l.slots) + len(l.slots)/4 + 8)
 	}
+}
+
+// runOf returns the last slot of the run from first on whose slots have the same state and the same votes.
+func (l *slotLog) runOf(first, limit uint64) uint64 {
+	s, _ := l.at(first)
+	last := first
+	for last < limit {
+		t, _ := l.at(last + 1)
+		if t.state != s.state || t.votes != s.votes {
+			break
+		}
+		last++
+	}
+	return last
 }

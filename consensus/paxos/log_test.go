@@ -30,7 +30,7 @@ func TestLogAgreesWithAMap(t *testing.T) {
 					entries[i].Command = fmt.Append(nil, last)
 					model[last] = held{b, fmt.Sprint(last)}
 				}
-				l.extend(entries, l.era(b))
+				l.extend(entries, l.ballotRef(b))
 			},
 			"grow": func(t *rapid.T) {
 				through := rapid.Uint64Range(0, last+5).Draw(t, "through")

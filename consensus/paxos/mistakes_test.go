@@ -5,72 +5,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
-// foreignPrefix begins the ids of the nodes of another cluster, and is their only command.
-const foreignPrefix = "x/"
-
-// foreignNode is the application of a node of another cluster.
-type foreignNode struct {
-	s    *simCluster
-	id   coterie.NodeID
-	next uint64
-}
-
-// Event applies entries and checks that they are the cluster's own.
-func (n *foreignNode) Event(_ time.Time, event any) {
-	e, ok := event.(consensus.Committed)
-	if !ok {
-		return
-	}
-	for _, entry := range e.Entries {
-		if !entry.Internal && string(entry.Command) != foreignPrefix {
-			n.s.Broken("%s applies %q of another cluster", n.id, entry.Command)
-		}
-	}
-	last := e.Index + uint64(len(e.Entries)) - 1
-	_ = n.s.Do(n.id, func(now time.Time, core coterie.Core) { core.(*Core).Applied(now, last) })
-}
-
 // addForeigners starts a second cluster, whose nodes have the same names and write all the time.
 func (s *simCluster) addForeigners() {
-	for _, name := range s.IDs {
-		id := foreignPrefix + name
-		s.foreign = append(s.foreign, id)
-		err := s.Add(id, sim.Node{Name: name, New: func(incarnation uint64) (coterie.Core, sim.App) {
-			cfg := s.cfg
-			cfg.ID, cfg.Seed = name, s.o.Seed*31+incarnation*17+xxhash.Sum64String(string(id))
-			core, err := NewCore(cfg)
-			if err != nil {
-				panic(err)
-			}
-			return core, &foreignNode{s: s, id: id}
-		}})
-		if err != nil {
-			panic(err)
-		}
-	}
-	s.Every(20*time.Millisecond, func() {
-		for _, id := range s.foreign {
-			n, up := s.App(id).(*foreignNode)
-			if !up {
-				continue
-			}
-			_ = s.Do(id, func(now time.Time, core coterie.Core) {
-				if c := core.(*Core); c.lead != nil {
-					n.next++
-					c.Propose(now, n.next, []byte(foreignPrefix))
-				}
-			})
-		}
-	})
+	s.foreign = swarmtest.AddForeigners(s.Cluster, func(name coterie.NodeID, seed uint64) (*Core, error) {
+		cfg := s.cfg
+		cfg.ID = name
+		cfg.Seed = seed
+		return NewCore(cfg)
+	}, func(c *Core) bool { return c.lead != nil })
 }
 
 // TestSwarmOfOperatorsMistakes adds to all other faults a wiped or an older disk, full disks, far links, election timeouts that
@@ -97,7 +46,7 @@ func TestSwarmOfOperatorsMistakes(t *testing.T) {
 				runs++
 				for _, n := range s.nodes {
 					foreign += n.core.metrics.Foreign
-					if n.core.folder.unsure {
+					if n.core.admission.folder.unsure {
 						lost++
 					}
 				}

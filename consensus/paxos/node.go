@@ -14,7 +14,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
-	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Node is a running member of a cluster, and a coterie.Replica of its state machine. The Driver in it has the calls
@@ -140,7 +139,7 @@ func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 // See [Core.UnsafeRecover] for the risks and the errors.
 func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) error {
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) {
-		core.settings.gap = replica.StampGap(core.settings.gap, *n.clock)
+		core.recovery.stampGap(*n.clock)
 		core.UnsafeRecover(now, id, voters)
 	})
 }

@@ -1,7 +1,6 @@
 package paxos_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -14,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/consensus/paxos"
-	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
@@ -27,8 +26,7 @@ type counter = swarmtest.Sum
 // leaderOf waits until a node has committed something, and returns it.
 func leaderOf(t *testing.T, nodes ...*paxos.Node) *paxos.Node {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := replicatest.Context(t)
 	for {
 		for _, n := range nodes {
 			_, err := n.Propose(ctx, []byte("0"))
@@ -44,31 +42,19 @@ func leaderOf(t *testing.T, nodes ...*paxos.Node) *paxos.Node {
 // sumAt reads the counter. It retries, because a busy machine can depose the leader.
 func sumAt(t *testing.T, n *paxos.Node) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for ; ; time.Sleep(5 * time.Millisecond) {
-		if sum, err := n.Read(ctx, nil); !errors.Is(err, coterie.ErrNotLeader) || ctx.Err() != nil {
-			require.NoError(t, err)
-			return string(sum)
-		}
-	}
+	sum, err := replicatest.Read(replicatest.Context(t), n)
+	require.NoError(t, err)
+	return sum
 }
 
 // TestNodeSurvivesRestartsOnDisk runs three nodes over TLS, restarts each from its disk, and makes others the members.
 func TestNodeSurvivesRestartsOnDisk(t *testing.T) {
-	ca, err := transport.NewThrowawayCA()
-	require.NoError(t, err)
-	dir := t.TempDir()
-	address := map[coterie.NodeID]string{}
-	for _, id := range []coterie.NodeID{"a", "b", "c", "d"} {
-		address[id] = testkit.Address(t)
-	}
+	l := replicatest.NewLoopback(t, "a", "b", "c", "d")
+	address := l.Address
 	start := func(id coterie.NodeID, join bool) *paxos.Node {
-		identity, err := ca.Identity(id)
-		require.NoError(t, err)
 		n, err := paxos.Start(paxos.Config{
-			ID: id, Voters: map[coterie.NodeID]string{"a": address["a"], "b": address["b"], "c": address["c"]}, Join: join,
-			Listen: address[id], Dir: filepath.Join(dir, string(id)), TLS: identity, StateMachine: &counter{}, Alpha: 64,
+			ID: id, Voters: l.Voters("a", "b", "c"), Join: join,
+			Listen: address[id], Dir: l.Dir(id), TLS: l.TLS(id), StateMachine: &counter{}, Alpha: 64,
 			ElectionTimeout: 400 * time.Millisecond, TrailingEntries: -1,
 		})
 		require.NoError(t, err)

@@ -90,7 +90,7 @@ func TestSilentNomineeDoesNotCount(t *testing.T) {
 func (n *lone) install(members ...Member) string {
 	n.t.Helper()
 	n.receive("b", message{
-		kind: kindSnapshot, chosen: 100, confs: []savedConf{{0, members}},
+		kind: kindSnapshot, through: 100, confs: []savedConf{{0, members}},
 		snap: consensus.Snapshot{Name: "s", Size: 1, Checksum: 1}, body: []byte("x"),
 	})
 	w, ok := n.lastWrite()
@@ -166,14 +166,14 @@ func TestDamagedFormerSnapshotIsNotServed(t *testing.T) {
 		n.ready()
 		n.Applied(n.now, slot)
 		n.Compact(n.now, slot, consensus.Snapshot{Name: name, Size: 4})
-		n.receive("c", message{kind: kindLearn, first: 1, start: 1})
+		n.receive("c", message{kind: kindLearn, first: 1, through: 1})
 	}
 	compact(1, "old")
 	n.Compact(n.now, 1, consensus.Snapshot{Name: "needless", Size: 4})
 	compact(2, "new")
 	require.Subset(t, n.events, []any{replica.Refused{Name: "needless"}, consensus.Superseded{Name: "needless"}})
 	n.ChunkRead(n.now, 1, nil, consensus.ErrCorruptSnapshot)
-	n.receive("c", message{kind: kindLearn, first: 1, start: 1})
+	n.receive("c", message{kind: kindLearn, first: 1, through: 1})
 	require.Contains(t, n.events, consensus.Superseded{Name: "old"})
 	require.Contains(t, n.events, consensus.ReadChunk{ID: 2, Name: "new", Limit: 4})
 }
@@ -181,7 +181,7 @@ func TestDamagedFormerSnapshotIsNotServed(t *testing.T) {
 func TestEmptyNodesFoundNoSecondCluster(t *testing.T) {
 	s := still(t, nil)
 	s.pass(t, 2*time.Second)
-	group := s.nodes["a"].core.folder.Group
+	group := s.nodes["a"].core.admission.folder.Group
 	for _, id := range s.IDs[1:] {
 		s.Crash(id)
 		require.True(t, s.Wipe(id))
@@ -191,7 +191,7 @@ func TestEmptyNodesFoundNoSecondCluster(t *testing.T) {
 	require.NoError(t, s.World.Run(3*foundingPatience*s.cfg.ElectionTimeout))
 	require.Empty(t, s.leading())
 	for _, id := range s.IDs {
-		require.Equal(t, group, s.nodes[id].core.folder.Group)
+		require.Equal(t, group, s.nodes[id].core.admission.folder.Group)
 	}
 }
 
@@ -204,7 +204,7 @@ func TestFounderTakesNothingFromAForeignCluster(t *testing.T) {
 	n.after(2 * foundingPatience * time.Second)
 	n.after(3 * time.Second)
 	offer := message{
-		kind: kindSnapshot, group: cluster + 1, chosen: 100, confs: []savedConf{{0, []Member{{ID: "b"}}}},
+		kind: kindSnapshot, group: cluster + 1, through: 100, confs: []savedConf{{0, []Member{{ID: "b"}}}},
 		snap: consensus.Snapshot{Name: "s", Size: 1, Checksum: 1}, body: []byte("x"),
 	}
 	require.NoError(t, n.Step(n.now, "b", offer.encode(nil)))
@@ -216,19 +216,19 @@ func TestFounderTakesNothingFromAForeignCluster(t *testing.T) {
 	right.Say(greeting.Folder{Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
 	n.friends["b"] = right
 	n.crash()
-	require.Equal(t, greeting.FirstDisk, n.peers.Disk("b"))
+	require.Equal(t, greeting.FirstDisk, n.admission.peers.Disk("b"))
 }
 
 // A late founder meets its cluster before it knows the identity. It still recognises a member that loses its disk.
 func TestLateFounderRemembersTheDisks(t *testing.T) {
 	s := still(t, nil)
 	s.Crash("c")
-	require.NoError(t, s.RunUntil(func() bool { return s.nodes["a"].core.folder.Group != 0 }, time.Minute))
+	require.NoError(t, s.RunUntil(func() bool { return s.nodes["a"].core.admission.folder.Group != 0 }, time.Minute))
 	s.Restart("c")
 	require.NoError(t, s.World.Run(time.Second))
 	for _, id := range s.IDs[:2] {
-		stored := s.nodes["c"].core.folder.memory.AppendFolders(nil)
-		require.Contains(t, string(stored), string(s.nodes[id].core.folder.Append(nil)))
+		stored := s.nodes["c"].core.admission.folder.memory.AppendFolders(nil)
+		require.Contains(t, string(stored), string(s.nodes[id].core.admission.folder.Append(nil)))
 	}
 }
 
@@ -239,10 +239,11 @@ func TestOldAddressWaitsUntilTheNodeHasCaughtUp(t *testing.T) {
 	for slot := uint64(1); slot <= 3; slot++ {
 		l := slotLog{start: slot - 1}
 		value := appendMembers(nil, []Member{{ID: "a"}, {"b", fmt.Sprint("b:", slot)}, {"c", fmt.Sprint("c:", slot)}})
-		l.extend([]consensus.Entry{{Term: 3, Internal: true, Command: value}}, l.era(Ballot{3, "b"}))
-		teacher := Core{log: l, chosen: 3, cfg: n.Core.cfg, folder: n.folder}
-		teacher.peers = greeting.NewGate(greeting.Config{ID: "b"}) // its envelopes name no incarnation
-		run, _ := teacher.encodeRun(&teacher.log, kindChosen, Ballot{3, "b"}, slot, slot)
+		l.extend([]consensus.Entry{{Term: 3, Internal: true, Command: value}}, l.ballotRef(Ballot{3, "b"}))
+		source := testState(t)
+		source.log = l
+		source.chosen = 3
+		run, _ := source.net.encodeRun(&l, kindChosen, Ballot{3, "b"}, slot, slot)
 		require.Empty(t, book["b"])
 		require.NoError(t, n.Step(n.now, "b", run))
 		n.events = nil
@@ -262,7 +263,7 @@ func TestRemovedNodeIsAddedAgain(t *testing.T) {
 	for _, wiped := range []bool{false, true} {
 		s := still(t, nil)
 		s.pass(t, time.Second)
-		group := s.nodes["a"].core.folder.Group
+		group := s.nodes["a"].core.admission.folder.Group
 		s.reconfigure("a", "b")
 		s.pass(t, time.Second)
 		s.Crash("c")
@@ -275,7 +276,7 @@ func TestRemovedNodeIsAddedAgain(t *testing.T) {
 		s.reconfigure("a", "b", "c")
 		s.pass(t, 2*time.Second)
 		require.NotZero(t, s.nodes["c"].core.metrics.Installs)
-		require.Equal(t, group, s.nodes["c"].core.folder.Group)
+		require.Equal(t, group, s.nodes["c"].core.admission.folder.Group)
 		s.Crash("a")
 		acked := s.Acked
 		s.pass(t, 2*time.Second)

@@ -36,13 +36,13 @@ func TestPromiseCountsOnlyWithAllItsParts(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	b := n.candidate("b")
 	head, tail := promiseOf(b, 1, Ballot{1, "b"}, "x"), message{kind: kindPromise, willing: true, ballot: b, first: 2}
-	head.round = 2
+	head.next = 2
 	n.receive("b", tail)
 	n.receive("b", head)
 	require.False(t, n.Metrics().Leads)
 	n.receive("b", tail)
 	require.True(t, n.Metrics().Leads)
-	require.Empty(t, n.bid.values, "the leader releases the reports that it has proposed")
+	require.Empty(t, n.candidacy.values, "the leader releases the reports that it has proposed")
 }
 
 func TestRepeatedPrepareSkipsTheChosenSlots(t *testing.T) {

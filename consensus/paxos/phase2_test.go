@@ -84,7 +84,7 @@ func TestLeaderGoesOnBehindTheSlotsThatItLearns(t *testing.T) {
 // appendChosenReport appends a chosen slot to the body of a promise.
 func appendChosenReport(body []byte, origin Ballot, command string) []byte {
 	var l slotLog
-	return l.appendReport(body, &slot{state: chosen, origin: l.era(origin)}, &consensus.Entry{Command: []byte(command)})
+	return l.appendReport(body, &slot{state: chosen, origin: l.ballotRef(origin)}, &consensus.Entry{Command: []byte(command)})
 }
 
 func TestPendingBytesEndWithTheCommitOrTheRefusal(t *testing.T) {

@@ -18,6 +18,7 @@ var ErrNotCaughtUp = errors.New("paxos: a new member has not caught up")
 // probe finds out, before a configuration is proposed, whether its members run and have applied the chosen slots. A wrong name
 // or address would otherwise end the cluster, because no quorum could take the change back.
 type probe struct {
+	*state
 	conf     *configuration
 	nominees []nominee
 	until    instant // when to give up
@@ -42,133 +43,120 @@ type nominee struct {
 // patience is how many election time-outs a new member may make no progress.
 const patience = 4
 
-func (c *Core) newProbe(conf *configuration) *probe {
-	p := &probe{conf: conf, until: c.now + patience*c.cfg.ElectionTimeout}
-	now := c.active()[0]
-	moves := func(m Member) bool { return part.Untried(now.address(m.ID), m.Address, c.book.configured[m.ID]) }
+// newProbe returns the probe of a configuration. configured holds the addresses in Config.Voters.
+func newProbe(st *state, conf *configuration, configured map[coterie.NodeID]string) *probe {
+	p := &probe{state: st, conf: conf, until: st.now + patience*st.cfg.ElectionTimeout}
+	present := p.active()[0]
+	moves := func(m Member) bool { return part.Untried(present.address(m.ID), m.Address, configured[m.ID]) }
 	// The leader cannot try its own address. If the leader moves, every member that moves with it must therefore answer.
-	leaderMoves := conf.has(c.cfg.ID) && moves(Member{c.cfg.ID, conf.address(c.cfg.ID)})
+	leaderMoves := conf.has(p.cfg.ID) && moves(Member{p.cfg.ID, conf.address(p.cfg.ID)})
 	for _, m := range conf.members {
-		n := nominee{id: m.ID, added: !now.has(m.ID), needed: !now.has(m.ID) || leaderMoves && moves(m), before: c.chosen}
-		n.ready = m.ID == c.cfg.ID
+		n := nominee{id: m.ID, added: !present.has(m.ID), needed: !present.has(m.ID) || leaderMoves && moves(m), before: p.chosen}
+		n.ready = m.ID == p.cfg.ID
 		if !n.ready && moves(m) {
 			// A question in this batch would leave before the transport hears of the address, over the old connection.
-			n.at, p.trial = c.now+c.cfg.HeartbeatInterval, true
+			n.at = p.now + p.cfg.HeartbeatInterval
+			p.trial = true
 		}
 		p.nominees = append(p.nominees, n)
-	}
-	if p.trial {
-		c.lead.contact.Outlast(p.until, c.cfg.ElectionTimeout)
 	}
 	return p
 }
 
-// probeMembers asks the nominees, and proposes the change or gives it up.
-func (c *Core) probeMembers() {
-	ch := c.lead.change
-	if ch == nil || ch.probe == nil {
-		return
-	}
-	p := ch.probe
+// expireAnswers ends the readiness of the nominees that have fallen silent.
+func (p *probe) expireAnswers() {
 	for i := range p.nominees {
-		if n := &p.nominees[i]; n.ready && n.id != c.cfg.ID && c.now > n.heard+c.cfg.ElectionTimeout {
+		if n := &p.nominees[i]; n.id != p.cfg.ID && p.now > n.heard+p.cfg.ElectionTimeout {
 			n.ready = false
 		}
 	}
-	switch {
-	case c.ready(p):
-		ch.probe = nil
-		c.queueChange()
-		return
-	case c.now >= p.until:
-		c.lead.change = nil
-		err := p.err(c.now - c.cfg.ElectionTimeout)
-		if p.trial {
-			err = fmt.Errorf("%w; check the new addresses, and start the nodes there first", err)
-		}
-		for _, m := range p.conf.members {
-			if refusal := c.peers.Refusal(m.ID); refusal != nil {
-				err = fmt.Errorf("%w; %w", err, refusal)
-			}
-		}
-		c.withdraw()
-		c.out.Emit(Done{ID: ch.id, Err: err})
-		return
-	}
+}
+
+// ask sends the questions that are due.
+func (p *probe) ask(ballot Ballot) {
 	for i := range p.nominees {
 		n := &p.nominees[i]
-		if n.id == c.cfg.ID || c.now < n.at || n.open && c.now < n.at+c.cfg.ElectionTimeout/2 {
+		due := n.at
+		if n.open {
+			due += p.cfg.ElectionTimeout / 2
+		}
+		if n.id == p.cfg.ID || p.now < due {
 			continue
 		}
 		if !n.open { // else the same question is repeated, so that a slow answer counts
-			n.asked = c.chosen
+			n.asked = p.chosen
 		}
-		n.open, n.at = true, c.now
-		c.send(n.id, &message{kind: kindPrepare, poll: true, ballot: c.bid.ballot, first: n.asked + 1, chosen: c.chosen})
+		n.open = true
+		n.at = p.now
+		p.net.send(n.id, &message{kind: kindPrepare, poll: true, ballot: ballot, first: n.asked + 1, chosen: p.chosen})
 	}
 }
 
-// withdraw tells the transport that the members stay as they were.
-func (c *Core) withdraw() {
-	c.out.Emit(Nominated{Members: slices.Clone(c.confs.newest().members)})
-	c.greetMembers()
-}
-
-// handleNominee takes the answer to a question of probeMembers.
-func (c *Core) handleNominee(from coterie.NodeID, m *message) {
-	ch := c.lead.change
-	if ch == nil || ch.probe == nil {
-		return
-	}
-	i := slices.IndexFunc(ch.probe.nominees, func(n nominee) bool { return n.id == from })
+// hear takes an answer, and reports whether it belongs to an open question.
+func (p *probe) hear(from coterie.NodeID, m *message) bool {
+	i := slices.IndexFunc(p.nominees, func(n nominee) bool { return n.id == from })
 	if i < 0 {
-		return
+		return false
 	}
-	n := &ch.probe.nominees[i]
+	n := &p.nominees[i]
 	if !n.open || m.first != n.asked+1 {
-		return // the answer is late
+		return false
 	}
-	n.open, n.heard = false, c.now
+	n.open = false
+	n.heard = p.now
 	if m.chosen > n.knows && !n.ready {
-		ch.probe.until = c.now + patience*c.cfg.ElectionTimeout
+		p.until = p.now + patience*p.cfg.ElectionTimeout
 	}
-	n.ready = n.ready && m.chosen >= n.knows || m.chosen >= n.before // after a restart it may be loading again
+	stillReady := n.ready && m.chosen >= n.knows // after a restart it may be loading again
+	n.ready = stillReady || m.chosen >= n.before
 	n.knows = max(n.knows, m.chosen)
 	n.before = n.asked
-	if c.ready(ch.probe) {
-		c.probeMembers()
-	}
+	return true
 }
 
 // ready reports whether all needed nominees are ready, and the ready nominees can elect and replicate. A member that is
 // unsure of its disk can do neither.
-func (c *Core) ready(p *probe) bool {
+//
+// Suppose that a adds b, whose address is mistyped. The new configuration needs both nodes, so no quorum could remove b again.
+func (p *probe) ready() bool {
 	read, write := p.conf.quorums.Read(), p.conf.quorums.Write()
 	var elects, accepts quorum.Set
 	for i := range p.nominees {
 		n := &p.nominees[i]
-		g, greeted := c.peers.Find(n.id)
-		if n.ready && n.added && !greeted && c.folder.Group != 0 {
-			return false // only its greeting says whether it is unsure
-		}
-		if n.ready && c.says(n.id, unsure) {
-			if n.added && g.Gated() {
-				return false // one of the next questions makes it sure, see hearNomination
+		if !n.ready {
+			if n.needed {
+				return false
 			}
 			continue
 		}
-		if n.ready {
+		switch p.outer.nomineeVote(n.id, n.added) {
+		case voteCounts:
 			elects |= read.Set(n.id)
 			accepts |= write.Set(n.id)
-		} else if n.needed {
+		case votePending:
 			return false
+		case voteIgnored:
 		}
 	}
 	return read.IsQuorum(elects) && write.IsQuorum(accepts)
 }
 
-// err names the nominees that are not ready. A nominee is silent if it has not answered since an instant.
-func (p *probe) err(since instant) error {
+// err says why the probe has failed.
+func (p *probe) err() error {
+	err := p.errNotReady(p.now - p.cfg.ElectionTimeout)
+	if p.trial {
+		err = fmt.Errorf("%w; check the new addresses, and start the nodes there first", err)
+	}
+	for _, m := range p.conf.members {
+		if refusal := p.outer.refusal(m.ID); refusal != nil {
+			err = fmt.Errorf("%w; %w", err, refusal)
+		}
+	}
+	return err
+}
+
+// errNotReady names the nominees that are not ready. A nominee is silent if it has not answered since an instant.
+func (p *probe) errNotReady(since instant) error {
 	var silent, late []coterie.NodeID
 	for i := range p.nominees {
 		switch n := &p.nominees[i]; {

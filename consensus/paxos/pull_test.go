@@ -31,14 +31,14 @@ func TestLaggardWaitsTwoRoundTripsUnlessAnAnswerIsMissing(t *testing.T) {
 }
 
 func TestNodeOfRelease1IsAskedForOneAnswerAtATime(t *testing.T) {
-	for silent, offset := range map[coterie.NodeID]uint64{"b": 0, "c": 1} {
+	for silent, extraAnswers := range map[coterie.NodeID]uint64{"b": 0, "c": 1} {
 		n := newLone(t, "a", "b", "c")
 		n.silent = silent
 		n.legacy()
 		n.receive("b", heartbeatOf(leaderB, 9))
 		n.after(n.sleep())
 		n.receive("b", chosenOf(leaderB, 2, "y"))
-		require.Equal(t, offset, n.sentTo("b", kindLearn)[0].offset)
+		require.Equal(t, extraAnswers, n.sentTo("b", kindLearn)[0].extraAnswers)
 	}
 }
 

@@ -60,7 +60,7 @@ func TestAnswerToAFormerIncarnationServesNoRead(t *testing.T) {
 		n.receive("b", heartbeatOf(leaderB, 0))
 		n.reads()
 		question := n.sentTo("b", kindRead)[0]
-		return message{kind: kindReadReply, ballot: leaderB, willing: true, epoch: question.epoch, round: question.round}
+		return message{kind: kindReadReply, ballot: leaderB, leading: true, epoch: question.epoch, question: question.question}
 	}
 	former := ask()
 	n.crash()

@@ -1,17 +1,13 @@
 package paxos
 
-import (
-	"fmt"
-
-	"github.com/coterie-go/coterie"
-)
+import "github.com/coterie-go/coterie"
 
 // records numbers the records of the journal, and knows which of them are still needed.
 // The marks are sorted by number, and the first mark is a base.
 type records struct {
 	count          uint64 // the records so far, replayed or saved
 	marks          []mark
-	promiseUnsaved bool // no record holds Core.promised yet
+	promiseUnsaved bool // no record holds the promised ballot yet
 }
 
 // mark describes a record that holds slots or a base.
@@ -26,6 +22,12 @@ func (r *records) save(out *coterie.Outbox, record []byte) {
 	out.Save(record)
 	r.count++
 }
+
+func (r *records) countReplayed() { r.count++ }
+
+func (r *records) promiseChanged() { r.promiseUnsaved = true }
+
+func (r *records) promiseSaved() { r.promiseUnsaved = false }
 
 // markSlots notes that the newest record holds slots through last.
 func (r *records) markSlots(last uint64) {
@@ -56,182 +58,135 @@ func (r *records) release(out *coterie.Outbox, start uint64) {
 }
 
 // save makes a record of a message that holds slots.
-func (c *Core) save(record []byte, last uint64) {
-	c.records.save(&c.out, record)
-	c.records.markSlots(last)
+func (s *state) save(record []byte, last uint64) {
+	s.records.save(&s.out, record)
+	s.records.markSlots(last)
 }
 
 // saveState makes the promise durable, and the slot through which all slots are chosen.
-func (c *Core) saveState() {
-	m := message{kind: kindState, group: c.folder.Group, ballot: c.promised, chosen: c.chosen}
-	c.records.save(&c.out, m.encode(nil))
-	c.records.promiseUnsaved = false
+func (s *state) saveState() {
+	m := message{kind: kindState, group: s.outer.group(), ballot: s.promised, chosen: s.chosen}
+	s.records.save(&s.out, m.encode(nil))
+	s.records.promiseSaved()
 }
 
 // saveBase makes the base of the log durable, and releases the records that are not needed any more.
-func (c *Core) saveBase() {
+func (s *state) saveBase() {
 	m := message{
-		kind: kindBase, group: c.folder.Group, ballot: c.promised, start: c.log.start, chosen: c.base.slot, confs: c.savedConfs(c.base.slot),
-		snap: c.base.snapshot,
+		kind: kindBase, group: s.outer.group(), ballot: s.promised, start: s.log.start, through: s.base.slot, confs: s.savedConfs(s.base.slot),
+		snap: s.base.snapshot,
 	}
-	c.records.save(&c.out, m.encode(nil))
-	c.records.promiseUnsaved = false
-	c.records.markBase()
-	c.saveFolder() // the former record of the folder precedes the base, and may be released
-	c.records.release(&c.out, c.log.start)
+	s.records.save(&s.out, m.encode(nil))
+	s.records.promiseSaved()
+	s.records.markBase()
+	s.outer.baseSaved()
+	s.records.release(&s.out, s.log.start)
 }
 
-// savedConfs returns the configurations that the slots through the given one contain, beginning with the configuration
-// that decides on the next slot.
-func (c *Core) savedConfs(slot uint64) []savedConf {
-	var confs []savedConf
-	for i, conf := range c.confs {
-		if i > 0 && conf.from > slot+uint64(c.cfg.Alpha) {
-			break
-		}
-		if i+1 < len(c.confs) && c.confs[i+1].from <= slot+1 {
-			continue
-		}
-		confs = append(confs, savedConf{conf.from, conf.members})
-	}
-	return confs
-}
-
-func (c *Core) restoreConfs(saved []savedConf) ([]*configuration, error) {
-	var confs []*configuration
-	for i, s := range saved {
-		conf, err := newConfiguration(s.from, s.members, c.cfg.Quorums)
-		if err != nil {
-			return nil, fmt.Errorf("paxos: configuration from slot %d: %w", s.from, err)
-		}
-		if i > 0 && s.from < saved[i-1].from {
-			return nil, fmt.Errorf("paxos: configuration from slot %d after one from slot %d", s.from, saved[i-1].from)
-		}
-		confs = append(confs, conf)
-	}
-	if len(confs) == 0 {
-		return nil, fmt.Errorf("paxos: no configuration")
-	}
-	return confs, nil
-}
-
-// Replay restores one record. The first base replaces the history of the records before it.
-func (c *Core) Replay(record []byte) error {
-	var m message
-	err := m.decode(record, c.promised)
-	if err == nil {
-		err = c.replay(&m)
-	}
-	if err != nil {
-		return fmt.Errorf("record %d: %w", c.records.count+1, err)
-	}
-	return nil
-}
-
-func (c *Core) replay(m *message) error {
+// replayRecordRecord restores the protocol's share of a record.
+func (s *state) replayRecord(m *message) error {
 	switch m.kind {
 	case kindAccept, kindChosen:
-		if err := m.readValues(); err != nil {
-			return err
-		}
-		if m.count == 0 {
-			return m.wrong("is a record without slots")
-		}
-		if m.kind == kindChosen && m.chosen == 0 { // see noteAlpha
-			if err := c.checkAlpha(m.round); err != nil {
-				return err
-			}
-		}
+		// The caller has decoded the values.
 	case kindBase:
-		confs, err := c.restoreConfs(m.confs)
+		confs, err := s.restoreConfs(m.confs)
 		if err != nil {
 			return err
 		}
-		c.promised = m.ballot
-		c.base = base{slot: m.chosen, snapshot: m.snap, known: true}
-		c.confs = confs
-		if m.group != 0 && c.folder.Group != 0 && m.group != c.folder.Group { // a recovery; a crash may have cut off its next record
-			c.folder.Group, c.folder.unsure = m.group, false
-		}
-		c.log.compact(m.start)
+		s.promised = m.ballot
+		s.setBase(base{slot: m.through, snapshot: m.snap, known: true}, confs)
+		s.log.compact(m.start)
 	case kindState:
-		if c.base.known {
-			c.promised = m.ballot
-			c.replayChosen(m.chosen)
+		if s.base.known {
+			s.promised = m.ballot
+			s.replayChosen(m.chosen)
 		}
-	case kindFolder:
-		if err := c.replayFolder(m.folder); err != nil {
-			return err
-		}
+	case kindFolder: // the outer layer has read it
 	default:
 		return m.wrong("is no record")
 	}
-	c.records.count++
+	s.records.countReplayed()
 	switch {
-	case !c.base.known:
+	case !s.base.known:
 	case m.kind == kindBase:
-		c.records.markBase()
+		s.records.markBase()
 	case m.kind == kindAccept, m.kind == kindChosen:
-		c.replayRun(m)
+		s.replayRun(m)
 	}
 	return nil
 }
 
 // replayRun repeats the effect of acceptRun, accept or handleChosen, and marks the slots that the message reports as
 // chosen.
-func (c *Core) replayRun(m *message) {
-	last := m.first + uint64(m.count) - 1
-	c.records.markSlots(last)
+func (s *state) replayRun(m *message) {
+	last := m.last()
+	s.records.markSlots(last)
 	if m.kind == kindAccept {
-		if c.promised.Less(m.ballot) {
-			c.promised = m.ballot
+		if s.promised.Less(m.ballot) {
+			s.promised = m.ballot
 		}
-		c.told.follow(m.ballot)
+		s.told.follow(m.ballot)
 	}
-	if far := 2 * uint64(c.cfg.Alpha); m.first > c.log.last()+1+far {
+	if far := 2 * uint64(s.cfg.Alpha); m.first > s.log.last()+1+far {
 		// A node holds no slot so far beyond what it knows to be chosen: the records of those between are gone because
 		// a base further on takes their place. If there is none, boot finds that out.
-		c.log.compact(m.first - 1 - far)
+		s.log.compact(m.first - 1 - far)
 	}
 	for i := range m.entries {
 		n := m.first + uint64(i)
-		if n <= c.log.start {
+		if n <= s.log.start {
 			continue
 		}
 		v := m.value(i)
 		if m.kind == kindChosen {
-			c.learnValue(n, &v)
+			s.learnValue(n, &v)
 		} else {
-			c.put(n, &v)
+			s.put(n, &v)
 		}
 	}
 	if m.kind == kindAccept {
-		c.told.extend(&c.log, c.log.start, m.chosen)
+		s.told.extend(&s.log, s.log.start, m.chosen)
+	}
+}
+
+// endReplay continues after the base. The slots behind it are found to be chosen again.
+func (s *state) endReplay() {
+	s.trimReplayed()
+	if s.log.start > s.base.slot {
+		panic("paxos: the journal lacks the slots between the snapshot and the log")
+	}
+	s.resumeAtBase()
+	if !s.base.known {
+		s.setBase(base{known: true}, s.confs)
+		s.saveBase()
+	}
+	if !s.promised.IsZero() {
+		s.timer.assumeLeaderAtStart()
 	}
 }
 
 // replayChosen marks the slots that were chosen when the state was saved. The earlier records hold their values. No
 // other record marks the last slots of a ballot, because heartbeats are not saved.
-func (c *Core) replayChosen(through uint64) {
-	for i := max(c.chosen, c.log.start) + 1; i <= min(through, c.log.last()); i++ {
-		if s, _ := c.log.at(i); s.state == accepted {
-			s.state = chosen
+func (l *logState) replayChosen(through uint64) {
+	for i := max(l.chosen, l.log.start) + 1; i <= min(through, l.log.last()); i++ {
+		if s, _ := l.log.at(i); s.state == accepted {
+			s.choose()
 		}
 	}
-	c.chosen = through // the next record continues here; boot counts again
+	l.chosen = through // the next record continues here; boot counts again
 }
 
 // trimReplayed cuts the head of the log through the last slot before the base that is not marked as chosen. All these
 // slots are chosen, but the remaining records may lack their values.
-func (c *Core) trimReplayed() {
-	start := c.log.start
-	for i := start + 1; i <= min(c.base.slot, c.log.last()); i++ {
-		if s, _ := c.log.at(i); s.state != chosen {
+func (l *logState) trimReplayed() {
+	start := l.log.start
+	for i := start + 1; i <= min(l.base.slot, l.log.last()); i++ {
+		if s, _ := l.log.at(i); s.state != chosen {
 			start = i
 		}
 	}
-	if c.log.last() < c.base.slot {
-		start = c.base.slot
+	if l.log.last() < l.base.slot {
+		start = l.base.slot
 	}
-	c.log.compact(start)
+	l.log.compact(start)
 }

@@ -7,9 +7,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/quorum"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // stage is a step of a recovery. The new cluster begins with a snapshot and no log. So no node ever replays the former members
@@ -22,238 +21,253 @@ const (
 	spreading              // it has the new members; the other voters fetch the snapshot
 )
 
-const (
-	recoveryPatience = 5 // election time-outs that a named voter may be silent
-	recoveryGrace    = 3 // election time-outs in which the members may still elect a leader, or answer
-)
+// recoveryGrace is for how many election time-outs the members may still elect a leader, or answer.
+const recoveryGrace = 3
 
-// recovery is a call of UnsafeRecover in progress.
+// recovery is a node's share in UnsafeRecover: it either runs a call, or takes part in the call of another node.
+// The log changes only after the node has left the former cluster.
 type recovery struct {
-	id        uint64
-	stage     stage
-	next      *configuration
-	survivors []*survivor // all other members
-	found     bid         // the reported values
-	began     instant     // the start of the survey, and later the time at which all voters had the snapshot
-	askAt     instant
+	*identity
+	server *server
+	disk   *diskCheck
+
+	call          *survey // nil unless a call is in progress on this node
+	participation participation
+	gap           []byte // the first command after a recovery; may be nil
 }
 
-// UnsafeRecover makes the given voters the whole cluster: for a cluster that has lost its quorum for good, or runs on copies of
-// different times. Values that only the lost nodes held are lost. If a quorum of the old cluster runs again, there are two clusters.
-// Call it on one of the voters, and only when the lost nodes can never come back. The answer is a Done with the id.
-//
-// The node collects the values of all members that answer, and emits [consensus.SnapshotDue]. The cluster gets
-// a new identity, and the named voters fetch that snapshot. All other nodes of the old cluster are refused: start them with Config.Join and
-// empty folders, and add them again.
-//
-// On a Node, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] continue after a gap of
-// 100,000,000, as after a restore. That does not cover another recovery that these voters have missed.
-//
-// These errors come within five election time-outs, and mean that nothing has changed:
-//   - coterie.ErrNoQuorum names the voters that do not answer. A node of release 3 or earlier never answers, and its values are lost.
-//   - ErrInvalidChange names a running member with a newer snapshot, on which the call belongs, or voters without quorums.
-//   - ErrBusy says that the cluster has a leader or a quorum without the named voters, or that another recovery is in progress.
-//
-// The result is nil once the voters have a leader. If a voter fails in between, the error is coterie.ErrUnknownOutcome: repeat the
-// call on the same node. The call changes nothing while exactly these voters have a leader, unless there is only one voter.
-// The recovery goes on after the context of [Node.UnsafeRecover] has ended.
-func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) {
-	c.enter(now)
-	defer c.checkInvariants()
-	next, err := c.survivingMembers(voters)
-	if err == nil && (c.recovery != nil || c.frozen()) {
-		err = fmt.Errorf("%w: another recovery is in progress", ErrBusy)
+func newRecovery(s *server, disk *diskCheck, cfg *Config) recovery {
+	r := recovery{identity: disk.identity, server: s, disk: disk}
+	if cfg.driven {
+		r.gap = replica.GapEntry(cfg.StateMachine)
 	}
+	return r
+}
+
+func (r *recovery) stampGap(clock func() time.Time) { r.gap = replica.StampGap(r.gap, clock) }
+
+// begin starts a call.
+func (r *recovery) begin(id uint64, voters []coterie.NodeID) error {
+	next, err := r.survivingMembers(voters)
 	if err != nil {
-		c.out.Emit(Done{ID: id, Err: err})
-		return
+		return err
 	}
-	r := &recovery{id: id, next: next, began: c.now, found: bid{values: map[uint64]value{}}}
-	for _, other := range c.memberIDs() {
-		if other != c.cfg.ID {
-			r.survivors = append(r.survivors, &survivor{id: other, named: next.has(other), heard: long, next: c.chosen + 1})
-		}
+	if r.call != nil || r.frozen() {
+		return fmt.Errorf("%w: another recovery is in progress", ErrBusy)
 	}
-	c.recovery, c.summons = r, summons{}
+	r.call = newSurvey(r.state, id, next, r.server.supplier.spool.logStart)
+	r.participation = participation{}
+	return nil
 }
 
 // survivingMembers returns the configuration of the named voters.
-func (c *Core) survivingMembers(voters []coterie.NodeID) (*configuration, error) {
+func (r *recovery) survivingMembers(voters []coterie.NodeID) (*configuration, error) {
 	var members []Member
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(voters))) {
-		if !slices.Contains(c.memberIDs(), id) {
-			return nil, fmt.Errorf("%w: %s does not know %s as a member; leave it out, or recover on another node", ErrInvalidChange, c.cfg.ID, id)
+		if !slices.Contains(r.memberIDs(), id) {
+			return nil, fmt.Errorf("%w: %s does not know %s as a member; leave it out, or recover on another node", ErrInvalidChange, r.cfg.ID, id)
 		}
-		members = append(members, Member{id, cmp.Or(c.confs.newest().address(id), c.active()[0].address(id))})
+		members = append(members, Member{id, cmp.Or(r.confs.newest().address(id), r.active()[0].address(id))})
 	}
-	next, err := newConfiguration(0, members, c.cfg.Quorums)
+	next, err := newConfiguration(0, members, r.cfg.Quorums)
 	switch {
-	case !slices.Contains(voters, c.cfg.ID):
-		return nil, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, c.cfg.ID)
-	case c.log.last() == 0:
-		return nil, fmt.Errorf("%w: %s has an empty folder; recover on a node with data", ErrInvalidChange, c.cfg.ID)
+	case !slices.Contains(voters, r.cfg.ID):
+		return nil, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, r.cfg.ID)
+	case r.log.last() == 0:
+		return nil, fmt.Errorf("%w: %s has an empty folder; recover on a node with data", ErrInvalidChange, r.cfg.ID)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrInvalidChange, err)
 	}
 	return next, nil
 }
 
-func (c *Core) endRecovery(err error) {
-	c.out.Emit(Done{ID: c.recovery.id, Err: err})
-	c.recovery = nil
+func (r *recovery) end(err error) {
+	r.out.Emit(Done{ID: r.call.id, Err: err})
+	r.call = nil
 }
 
-// proceedRecovery does what is due in a recovery.
-func (c *Core) proceedRecovery() {
-	r := c.recovery
-	if c.now >= r.askAt {
-		r.askAt = c.now + c.cfg.ElectionTimeout/4
-		for _, s := range r.survivors {
-			c.survey(s)
-		}
-		if r.stage == capturing && c.delivery.emitted == c.chosen {
-			c.out.Emit(consensus.SnapshotDue{})
-		}
+func (r *recovery) due() instant {
+	if r.call == nil {
+		return never
 	}
-	switch r.stage {
+	return r.call.pace.Due()
+}
+
+// proceed takes the steps of the call that are due.
+func (r *recovery) proceed() {
+	r.call.repeat()
+	switch r.call.stage {
 	case surveying:
-		c.concludeSurvey()
+		lost, err := r.call.conclude()
+		if err != nil {
+			r.end(err)
+		} else if lost {
+			r.chooseFound()
+		}
 	case capturing:
 	case spreading:
-		c.awaitVoters()
-	}
-}
-
-// led reports whether this node has a leader that can commit, other than a lone one. With flexible quorums a node may win each
-// election, and resign a time-out later.
-func (c *Core) led() bool {
-	if c.lead != nil {
-		return len(c.lead.peers) > 1 && c.now < c.lead.contact.At+c.cfg.ElectionTimeout
-	}
-	return c.leader != "" && c.timer.leaderIsRecent(c.now) && c.timer.leaderLasts()
-}
-
-func (c *Core) concludeSurvey() {
-	r, timeout := c.recovery, c.cfg.ElectionTimeout
-	if c.now < r.began+recoveryGrace*timeout {
-		return
-	}
-	var silent, busy, sound []coterie.NodeID
-	reporting := false
-	for _, s := range r.survivors {
-		switch answers := c.now-s.heard <= timeout; {
-		case answers && s.busy:
-			busy = append(busy, s.id)
-		case answers && !s.complete:
-			reporting = true
-		case !answers && s.named:
-			silent = append(silent, s.id)
-		case s.sound && !s.named:
-			sound = append(sound, s.id)
+		done, err := r.call.awaitVoters()
+		if done {
+			r.end(err)
 		}
 	}
-	var err error
-	switch conf := c.active()[0]; {
-	case silent != nil:
-		err = fmt.Errorf("paxos: recovery: %v do not answer; start or upgrade them, or leave them out: %w", silent, coterie.ErrNoQuorum)
-	case c.led() && slices.Equal(conf.members, r.next.members): // an earlier call may have left a voter behind
-		r.stage = spreading
-		return
-	case c.led():
-		err = fmt.Errorf("%w: the cluster has a leader, %s", ErrBusy, c.leader)
-	case busy != nil:
-		err = fmt.Errorf("%w: %v have a leader, or take part in another recovery", ErrBusy, busy)
-	case reporting:
-		return
-	case isQuorum(conf.quorums.Read(), sound) && isQuorum(conf.accepts, sound):
-		err = fmt.Errorf("%w: the quorum is not lost: %v have answered, and the call does not name them", ErrBusy, sound)
-	default:
-		c.chooseFound()
-		return
-	}
-	if c.now >= r.began+recoveryPatience*timeout {
-		c.endRecovery(err)
-	}
-}
-
-func isQuorum(system quorum.System, ids []coterie.NodeID) bool {
-	return system.IsQuorum(system.Set(ids...))
 }
 
 // chooseFound takes the values that phase 1 would propose as chosen, and one more slot for the gap.
-func (c *Core) chooseFound() {
-	r := c.recovery
-	c.becomeFollower("")
-	c.recv.end()
-	// The identity comes first. After a crash, the former cluster may choose other values in these slots.
-	group := greeting.Draw(&c.rand)
-	if c.folder.Group != 0 {
-		group = c.folder.Group&lineage | group&^lineage
+func (r *recovery) chooseFound() {
+	r.server.becomeFollower("")
+	r.server.fetcher.recv.end()
+	// The identity comes first. Suppose that the node saved the values, crashed, and came back in the former cluster.
+	// That cluster could choose other values in these slots.
+	group := greeting.Draw(&r.rand)
+	if r.folder.Group != 0 {
+		group = r.folder.Group&lineage | group&^lineage
 	}
-	c.rename(group)
-	c.enroll()
-	c.round = max(c.round, c.promised.Round) + 1
-	r.found.ballot = Ballot{c.round, c.cfg.ID}
-	c.promise(r.found.ballot)
-	c.bid = &r.found
-	first, last := c.chosen+1, max(r.found.last, c.log.last())+1
+	r.leaveCluster(group)
+	r.enroll()
+	r.seeRound(r.promised)
+	r.promiseNextBallot()
+	found := &r.call.found
+	first := r.chosen + 1
+	last := max(found.last, r.log.last()) + 1
 	for i := first; i <= last; i++ {
-		v := c.recover(i)
-		if i == last && c.settings.gap != nil {
-			v.entry.Internal, v.entry.Command = false, c.settings.gap
+		v := found.valueFor(i, &r.log, r.promised)
+		if i == last && r.gap != nil {
+			v.entry.Internal = false
+			v.entry.Command = r.gap
 		}
-		c.learnValue(i, &v)
+		r.learnValue(i, &v)
 	}
-	c.bid = nil
 	for first <= last {
 		var record []byte
-		record, first = c.encodeRun(&c.log, kindChosen, c.promised, first, last)
-		c.save(record[greeting.EnvelopeBytes:], first-1)
+		record, first = r.net.encodeRun(&r.log, kindChosen, r.promised, first, last)
+		r.save(record[greeting.EnvelopeBytes:], first-1)
 	}
-	c.advance()
-	r.stage = capturing
-	r.survivors = slices.DeleteFunc(r.survivors, func(s *survivor) bool { return !s.named })
+	r.server.advance()
+	r.call.beginCapturing()
 }
 
-// beginAgain makes the newest snapshot the beginning of the recovered cluster.
-func (c *Core) beginAgain() {
-	r := c.recovery
-	r.stage, r.began = spreading, c.now
-	r.next.from = c.chosen + 1
-	c.confs = configurations{r.next}
-	c.log.compact(c.chosen)
-	c.spool.Clear()
-	c.saveBase()
-	c.configured()
-	c.timer.due = c.now
+// awaitsSnapshot reports whether a snapshot that ends with the slot holds all values of the recovery.
+func (r *recovery) awaitsSnapshot(slot uint64) bool { return r.isAt(capturing) && slot == r.chosen }
+
+func (r *recovery) isAt(s stage) bool { return r.call != nil && r.call.stage == s }
+
+// beginCluster makes the newest snapshot the beginning of the recovered cluster.
+func (r *recovery) beginCluster() {
+	r.call.beginSpreading()
+	r.replaceConfigurations(r.call.next)
+	r.log.compact(r.chosen)
+	r.server.supplier.spool.Clear()
+	r.saveBase()
+	r.server.configured()
+	r.timer.fireAt(r.now)
 }
 
-// rename gives the folder the identity of a recovered cluster. No better disk exists there, so this one counts.
-func (c *Core) rename(group greeting.ID) {
-	if c.folder.Group == 0 {
-		c.out.Emit(consensus.Upgraded{Version: greeting.Version})
+// leaveCluster takes the identity of a recovered cluster, and forgets all that the former members have said.
+func (r *recovery) leaveCluster(group greeting.ID) {
+	r.rename(group)
+	r.participation = participation{}
+	r.told.reset()
+	r.server.fetcher.reset()
+	r.disk.forgetAll()
+}
+
+// joinCluster ends this node's participation, if a received snapshot is of the recovered cluster.
+func (r *recovery) joinCluster(group greeting.ID) {
+	if r.participation.awaits(group) {
+		r.leaveCluster(group)
 	}
-	c.folder.Group, c.folder.alpha, c.folder.unsure = group, uint64(c.cfg.Alpha), false
-	c.folder.Start(&c.rand)
-	c.summons, c.told, c.behind = summons{}, notice{}, pull{due: never}
-	c.peers.Greet()
-	clear(c.disk.met)
 }
 
-func (c *Core) awaitVoters() {
-	r, patience := c.recovery, recoveryPatience*c.cfg.ElectionTimeout
-	for _, s := range r.survivors {
-		if s.group == c.folder.Group {
-			continue
+// participation is the state of a voter that the recovery of another node has named.
+type participation struct {
+	from  coterie.NodeID
+	until instant
+	group greeting.ID // the identity of the recovered cluster; 0 until its snapshot is ready
+}
+
+func (p *participation) awaits(group greeting.ID) bool { return p.group != 0 && p.group == group }
+
+// extend takes a further question of the recovery.
+func (p *participation) extend(until instant, m *message) {
+	p.until = until
+	if m.snapshotReady {
+		p.group = m.group
+	}
+}
+
+// frozen reports whether a recovery keeps this node out of the protocol.
+//
+// Suppose that b has reported its values to the recovery of a. Then c returns, and chooses x with b.
+// The snapshot of a would replace x, although a client has its acknowledgement.
+func (r *recovery) frozen() bool {
+	return r.now < r.participation.until || r.isAt(capturing)
+}
+
+// transfers reports whether a message belongs to the transfer of the snapshot from the new identity to the former one.
+func (r *recovery) transfers(from coterie.NodeID, m *message) bool {
+	switch m.kind {
+	case kindLearn:
+		return r.isAt(spreading) && r.call.next.has(from) && r.related(m.group) && m.first <= r.call.logStart()
+	case kindSnapshot:
+		return r.participation.awaits(m.group) && from == r.participation.from && r.frozen()
+	default:
+		return false
+	}
+}
+
+// lineage holds the bits of an identity that a recovery keeps. So a repeated call reaches the voters that the first one has left
+// behind, but no foreign cluster.
+const lineage greeting.ID = 0xffffffff << 32
+
+// related reports whether an identity may be of this cluster, before or after a recovery.
+//
+// Suppose that a wrong address leads the recovery of another cluster to this node. Its snapshot would replace this node's data.
+func (r *recovery) related(group greeting.ID) bool {
+	return group == 0 || r.folder.Group == 0 || group&lineage == r.folder.Group&lineage
+}
+
+// step takes a message of a recovery. These messages bypass the gate, because its verdicts may be the reason for the recovery.
+func (r *recovery) step(from coterie.NodeID, m *message) {
+	switch {
+	case from == r.cfg.ID || !r.related(m.group):
+		r.metrics.Foreign++
+	case m.kind == kindSurvey:
+		r.handleSurvey(from, m)
+	case r.call != nil:
+		if err := r.call.handleReply(from, m); err != nil {
+			r.end(err)
 		}
-		if r.began = c.now; c.now-s.heard > patience || s.busy {
-			c.endRecovery(fmt.Errorf("paxos: recovery: %s does not take part any more; repeat the call, or leave it out: %w", s.id, coterie.ErrUnknownOutcome))
+	}
+}
+
+func (r *recovery) handleSurvey(from coterie.NodeID, m *message) {
+	r.server.book.keep(r.now, &r.out, from)
+	recovered := m.snapshotReady && m.group == r.group()
+	busy := !recovered && r.mustDecline(from, m)
+	if m.enlists && !busy && !recovered {
+		if !r.frozen() {
+			r.server.becomeFollower("")
+			r.participation = participation{from: from}
 		}
-		return
+		r.participation.extend(r.now+recoveryGrace*r.cfg.ElectionTimeout, m)
+		if m.snapshotReady {
+			r.server.fetcher.lag(from, m.through)
+		}
 	}
-	if c.leader != "" {
-		c.endRecovery(nil)
-	} else if c.now-r.began > patience {
-		c.endRecovery(fmt.Errorf("paxos: recovery: the voters have not elected a leader yet; repeat the call: %w", coterie.ErrUnknownOutcome))
+	r.net.report(from, message{kind: kindSurveyReply, busy: busy, canVote: !r.abstains() && r.member()}, m.first)
+}
+
+// mustDecline reports whether this node stays out of the recovery of another node.
+func (r *recovery) mustDecline(from coterie.NodeID, m *message) bool {
+	switch {
+	case r.led():
+		// Suppose that a is only cut off from the leader. Its recovery would take this node out of a working cluster.
+		return true
+	case r.call != nil, r.frozen() && r.participation.from != from:
+		// Suppose that a and c both name b. If b took part in both calls, each would begin a cluster.
+		return true
 	}
+	// Suppose that this node has accepted values since its report. The snapshot lacks them, or would continue with them.
+	return m.snapshotReady && r.log.last() >= m.through
 }

@@ -22,6 +22,6 @@ func TestCrashInARecoveryLeavesNoValueUnderTheFormerIdentity(t *testing.T) {
 	for whole := n.journal; before <= len(whole); before++ {
 		n.journal = slices.Clone(whole[:before])
 		n.crash()
-		require.True(t, n.chosen == 0 || n.folder.Group != cluster, "after %d records", before)
+		require.True(t, n.chosen == 0 || n.admission.folder.Group != cluster, "after %d records", before)
 	}
 }

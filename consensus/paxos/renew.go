@@ -6,7 +6,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -16,93 +15,136 @@ import (
 //  2. A quorum without that member chooses all slots before the new configuration. The former disk has voted on no later slot.
 //  3. The member learns these slots, and the leader tells it that it counts.
 //
-// The former disk may also have promised a higher ballot, and that promise may still be on its way. The new disk would break it.
-// So no other ballot outlives a renewal: a node must learn of the configuration before it can propose there, and then gives up
-// its ballot. Release 3 lacks this rule, so there is no renewal until all members are upgraded.
+// A renewal covers only the incarnations that the leader had met before its proposal. Each leadership begins without one.
 type renewal struct {
-	unsure   map[coterie.NodeID]greeting.ID // the incarnations that the leader had met before its proposal
+	*identity
+	unsure   map[coterie.NodeID]greeting.ID // the incarnations that the renewal covers
 	since    instant                        // since when these are unsure
 	proposed bool                           // the configuration is not chosen yet
 	from     uint64                         // its first slot; 0 until it is chosen
 }
 
-// renewDisks takes the next step of a renewal, at each heartbeat.
-func (c *Core) renewDisks() {
-	l := c.lead
-	r := &l.renewal
-	if !c.cfg.driven || r.proposed || l.change != nil || len(c.active()) > 1 || !c.current() {
+func (r *renewal) restart(members map[coterie.NodeID]greeting.ID) {
+	*r = renewal{identity: r.identity, unsure: members, since: r.now}
+}
+
+// covers reports whether this renewal can restore the disks of these incarnations.
+//
+// Suppose that a renewal restores b, which then accepts x and is wiped again. The same renewal would let b vote without x.
+func (r *renewal) covers(incarnations map[coterie.NodeID]greeting.ID) bool {
+	for id, incarnation := range incarnations {
+		if r.unsure[id] != incarnation {
+			return false
+		}
+	}
+	return true
+}
+
+// proceed takes the next step of a renewal, at each heartbeat.
+func (r *renewal) proceed() {
+	if !r.cfg.driven || r.proposed || !r.lead.membersStable() {
 		return
 	}
-	present := c.unsureMembers()
-	for id, incarnation := range present {
-		if r.unsure[id] != incarnation {
-			*r = renewal{unsure: present, since: c.now}
-		}
+	present := r.unsureMembers()
+	if !r.covers(present) {
+		r.restart(present)
 	}
 	switch {
 	case len(present) == 0:
-		*r = renewal{}
+		r.restart(nil)
 	case r.from != 0:
 		for _, id := range slices.Sorted(maps.Keys(present)) {
-			c.send(id, &message{kind: kindWhole, ballot: c.bid.ballot, chosen: r.from - 1, epoch: uint64(present[id])})
+			r.net.send(id, &message{kind: kindDiskRestored, ballot: r.candidacy.ballot, chosen: r.from - 1, incarnation: present[id]})
 		}
-	case c.now-r.since < c.cfg.ElectionTimeout: // a late first voter needs only the greetings
-	case len(c.peers.Without(replica.Current.Name)) == 0:
+	case r.now-r.since < r.cfg.ElectionTimeout: // a late first voter needs only the greetings
+	case r.allKnowRenewals():
 		r.proposed = true
-		value := appendMembers(nil, c.confs.newest().members)
+		value := appendMembers(nil, r.confs.newest().members)
 		for _, id := range slices.Sorted(maps.Keys(r.unsure)) {
-			g, _ := c.peers.Find(id)
+			g, _ := r.peers.Find(id)
 			value = wire.AppendUint64(wire.AppendString(value, id), uint64(g.Disk))
 		}
-		c.enqueue(value)
+		r.lead.enqueueInternal(value)
 	}
 }
 
-// retireDisks takes a value of the protocol's own that this node accepts or learns. In a renewal, the names and the new disks
-// follow the members. Each later quorum has an acceptor of that value, which refuses the former disks.
-func (c *Core) retireDisks(slot uint64, value []byte) {
-	r := wire.NewReader(value)
-	if len(value) == 0 || !c.booted() || len(readMembers(&r)) == 0 {
-		return
-	}
-	for r.Err() == nil && r.Len() > 0 {
-		id, disk := coterie.NodeID(r.String()), greeting.ID(r.Uint64())
-		c.peers.Retire(id, disk, slot)
+// noteChosen takes the configuration that this leader has proposed.
+func (r *renewal) noteChosen(conf *configuration) {
+	if r.proposed {
+		r.proposed = false
+		r.from = conf.from
 	}
 }
 
 // unsureMembers returns the incarnation of each member of this cluster that only learns.
-func (c *Core) unsureMembers() (found map[coterie.NodeID]greeting.ID) {
-	for _, m := range c.confs.newest().members {
-		g, _ := c.peers.Find(m.ID)
-		if !c.says(m.ID, unsure) || g.Group == 0 || c.peers.Refusal(m.ID) != nil {
+func (r *renewal) unsureMembers() (found map[coterie.NodeID]greeting.ID) {
+	for _, m := range r.confs.newest().members {
+		g, _ := r.peers.Find(m.ID)
+		if !r.says(m.ID, unsure) || g.Group == 0 || r.peers.Refusal(m.ID) != nil {
 			continue
 		}
 		if found == nil {
 			found = map[coterie.NodeID]greeting.ID{}
 		}
-		found[m.ID] = c.incarnationOf(m.ID)
+		found[m.ID] = r.incarnationOf(m.ID)
 	}
 	return found
 }
 
-// noteRenewal takes a renewal that was chosen in a slot, before it is adopted.
-func (c *Core) noteRenewal(slot uint64, conf *configuration) {
-	s, e := c.log.at(slot)
-	c.retireDisks(slot, e.Command)
-	switch {
-	case c.bid == nil:
-	case c.lead == nil || c.log.ballot(s.origin) != c.bid.ballot:
-		c.becomeFollower("")
-	case c.lead.renewal.proposed:
-		c.lead.renewal.proposed, c.lead.renewal.from = false, conf.from
+// retireDisks takes a value of the protocol's own that this node accepts or learns. In a renewal, the names and the new disks
+// follow the members. Each later quorum has an acceptor of that value, which refuses the former disks.
+func (i *identity) retireDisks(slot uint64, value []byte) {
+	r := wire.NewReader(value)
+	if len(value) == 0 || !i.booted() || len(readMembers(&r)) == 0 {
+		return
+	}
+	for r.Err() == nil && r.Len() > 0 {
+		id := coterie.NodeID(r.String())
+		disk := greeting.ID(r.Uint64())
+		i.peers.Retire(id, disk, slot)
 	}
 }
 
-// handleWhole ends the loss of this node's disk, once the node has caught up.
-func (c *Core) handleWhole(from coterie.NodeID, m *message) {
-	meant := c.folder.unsure && c.folder.Group != 0 && greeting.ID(m.epoch) == c.folder.Incarnations[0]
-	if meant && from == c.leader && m.ballot == c.promised && c.chosen >= m.chosen {
-		c.proveDisk(m.chosen)
+// noteRenewal takes a renewal that was chosen in a slot, before it is adopted.
+func (a *admission) noteRenewal(slot uint64, conf *configuration) {
+	s, e := a.log.at(slot)
+	a.retireDisks(slot, e.Command)
+	switch {
+	case a.candidacy == nil:
+	case a.ballotSurvivesRenewal(a.log.ballot(s.origin)):
+		a.renewal.noteChosen(conf)
+	default:
+		a.server.becomeFollower("")
 	}
+}
+
+// ballotSurvivesRenewal reports whether this node keeps its ballot at a renewal that the ballot origin has proposed.
+// Every node learns of a configuration before it can propose there, so no other ballot outlives a renewal.
+//
+// Suppose that b promises ballot 9 to c, and is wiped. The leader of ballot 8 renews the disk, and gets x chosen with the vote of b.
+// If c still counted the old promise, it could complete phase 1 without hearing of x.
+func (a *admission) ballotSurvivesRenewal(origin Ballot) bool {
+	return a.lead != nil && origin == a.lead.ballot
+}
+
+// handleDiskRestored ends the loss of this node's disk.
+func (a *admission) handleDiskRestored(from coterie.NodeID, m *message) {
+	a.seeRound(m.ballot)
+	if a.abstains() && a.group() != 0 && a.restoresDisk(from, m) {
+		a.disk.proveDisk(m.chosen)
+	}
+}
+
+// restoresDisk reports whether the leader's word lets this node vote again.
+func (i *identity) restoresDisk(from coterie.NodeID, m *message) bool {
+	switch {
+	case m.incarnation != i.folder.Incarnations[0]:
+		// Suppose that b is restored, accepts x, and is wiped again. A late copy of the message would let b vote without x.
+		return false
+	case from != i.leader || m.ballot != i.promised:
+		// Suppose that the leader of ballot 8 rests on the promise of the former disk. Without that promise, b could vote in ballot 7.
+		return false
+	}
+	// Suppose that the former disk has helped to choose x in slot 7. Until b has learned that slot, its promise would hide x.
+	return i.chosen >= m.chosen
 }

@@ -21,11 +21,11 @@ func renewalOfE() consensus.Entry {
 // The new disk may acknowledge writes of which this node hears nothing. With the former disk it could then choose other values.
 func TestAcceptorOfARenewalRefusesTheFormerDisk(t *testing.T) {
 	n := newLone(t, "a", "b", "c", "d", "e")
-	require.Equal(t, greeting.Open, n.peers.Verdict("e"))
+	require.Equal(t, greeting.Open, n.admission.peers.Verdict("e"))
 	n.receive("b", message{kind: kindAccept, ballot: leaderB, first: 1, count: 1, body: appendOwn(nil, new(renewalOfE()))})
-	require.Equal(t, greeting.Stale, n.peers.Verdict("e"))
+	require.Equal(t, greeting.Stale, n.admission.peers.Verdict("e"))
 	n.crash()
-	require.Equal(t, greeting.Stale, n.peers.Verdict("e"))
+	require.Equal(t, greeting.Stale, n.admission.peers.Verdict("e"))
 }
 
 // The former disk of e has promised the ballot of a. Its new disk may since have chosen values with b and c in a lower ballot. If
@@ -33,7 +33,7 @@ func TestAcceptorOfARenewalRefusesTheFormerDisk(t *testing.T) {
 func TestPromiseOfALostDiskDoesNotOutliveItsRenewal(t *testing.T) {
 	for _, delayed := range []bool{false, true} {
 		n := newLone(t, "a", "b", "c", "d", "e")
-		n.round = leaderB.Round
+		n.highestRound = leaderB.Round
 		promise := promiseOf(n.candidate("d", "e"), 1, Ballot{}, "")
 		if !delayed {
 			n.receive("e", promise)
@@ -48,13 +48,13 @@ func TestPromiseOfALostDiskDoesNotOutliveItsRenewal(t *testing.T) {
 func TestLostDiskCountsOnlyAfterItHasCaughtUp(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.receive("b", heartbeatOf(leaderB, 0))
-	n.folder.unsure = true
-	whole := message{kind: kindWhole, ballot: leaderB, chosen: 1, epoch: uint64(n.folder.Incarnations[0])}
+	n.admission.folder.unsure = true
+	whole := message{kind: kindDiskRestored, ballot: leaderB, chosen: 1, incarnation: n.admission.folder.Incarnations[0]}
 	n.receive("b", whole)
 	require.True(t, n.Metrics().Unsure)
 	n.receive("b", chosenOf(leaderB, 1, "x"))
 	late := whole
-	late.epoch++
+	late.incarnation++
 	n.receive("b", late)
 	require.True(t, n.Metrics().Unsure, "the proof of an earlier loss")
 	n.receive("b", whole)
@@ -73,8 +73,8 @@ func TestSwarmOfRenewals(t *testing.T) {
 		s.Every(50*time.Millisecond, func() {
 			victim := s.AnyID()
 			for id, n := range s.nodes {
-				known := id == victim || n.core.booted() && n.core.peers.Known(victim).Disk == s.nodes[victim].core.folder.Disk
-				if !s.Up(id) || n.core.folder.unsure || n.core.folder.Group == 0 || !known {
+				known := id == victim || n.core.booted() && n.core.admission.peers.Known(victim).Disk == s.nodes[victim].core.admission.folder.Disk
+				if !s.Up(id) || n.core.admission.folder.unsure || n.core.admission.folder.Group == 0 || !known {
 					return
 				}
 			}

@@ -54,33 +54,48 @@ func (r *reporter) report(event any) {
 // leaderless is an event with Metrics.Problem. It comes at the 4th time-out without a leader, the 8th and so on.
 type leaderless string
 
-func (c *Core) reportLeaderless() {
-	c.polls++
-	if c.cfg.driven && c.polls >= 4 && bits.OnesCount64(c.polls) == 1 {
-		c.out.Emit(leaderless(c.problem()))
+// diagnosis tells the operator why a node has no leader. No decision of the protocol depends on it.
+type diagnosis struct {
+	*identity
+	disk     *diskCheck
+	recovery *recovery
+	roll     part.RollCall
+}
+
+// hear notes a message of a node.
+func (d *diagnosis) hear(from coterie.NodeID) {
+	if d.leader == "" && d.confs.newest().has(from) {
+		d.roll.Hear(d.now, from)
+	}
+}
+
+func (d *diagnosis) reportLeaderless() {
+	d.countPoll()
+	if d.cfg.driven && d.polls >= 4 && bits.OnesCount64(d.polls) == 1 {
+		d.out.Emit(leaderless(d.problem()))
 	}
 }
 
 // problem explains why this node has no leader, or returns "".
-func (c *Core) problem() string {
+func (d *diagnosis) problem() string {
 	switch {
-	case !c.booted() || (c.leader != "" && c.polls < 4):
+	case !d.booted() || (d.leader != "" && d.polls < 4):
 		return ""
-	case c.frozen():
-		return fmt.Sprintf("a recovery waits for the snapshot of %s: if that lasts, read the log of that node", cmp.Or(c.summons.from, c.cfg.ID))
-	case !c.member():
+	case d.recovery.frozen():
+		return fmt.Sprintf("a recovery waits for the snapshot of %s: if that lasts, read the log of that node", cmp.Or(d.recovery.participation.from, d.cfg.ID))
+	case !d.member():
 		return "this node is no member: call Reconfigure with it"
-	case c.folder.unsure && !c.knowsOfLoss() && c.isNew():
+	case d.awaitsFounders() && !d.disk.knowsOfLoss():
 		return "this node is new, and waits for the other first voters: start them, or check their addresses"
 	}
-	lost := func(id coterie.NodeID) bool { return c.says(id, unsure) || (id == c.cfg.ID && c.folder.unsure) }
-	voters := c.active()[0].accepts
-	if isQuorum(voters, slices.DeleteFunc(c.memberIDs(), lost)) {
-		voters = c.active()[0].quorums.Read()
+	lost := func(id coterie.NodeID) bool { return d.says(id, unsure) || (id == d.cfg.ID && d.folder.unsure) }
+	voters := d.active()[0].accepts
+	if isQuorum(voters, slices.DeleteFunc(d.memberIDs(), lost)) {
+		voters = d.active()[0].quorums.Read()
 	}
-	return c.roll.Explain(c.now, part.Standstill{
-		Self: c.cfg.ID, Voters: voters, Peers: c.peers, Campaigns: c.polls > 1 && !c.folder.unsure,
-		Timeout: c.cfg.ElectionTimeout,
+	return d.roll.Explain(d.now, part.Standstill{
+		Self: d.cfg.ID, Voters: voters, Peers: d.peers, Campaigns: d.polls > 1 && !d.folder.unsure,
+		Timeout: d.cfg.ElectionTimeout,
 		Lost:    lost,
 	})
 }

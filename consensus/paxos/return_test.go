@@ -110,14 +110,14 @@ func TestFounderWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
 		}
 		n.boot()
 		pass(20)
-		require.True(t, n.folder.unsure)
+		require.True(t, n.admission.folder.unsure)
 		n.silent = "c"
 		if listed {
 			pass(2 * foundingPatience)
-			require.True(t, n.folder.unsure, "the cluster of c may have counted on a's former disk")
+			require.True(t, n.admission.folder.unsure, "the cluster of c may have counted on a's former disk")
 			continue
 		}
 		pass(10)
-		require.NotNil(t, n.bid)
+		require.NotNil(t, n.candidacy)
 	}
 }

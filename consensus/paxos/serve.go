@@ -15,7 +15,7 @@ import (
 type snapshotServer struct {
 	sender    snap.Sender
 	linger    time.Duration // how long a snapshot stays after a request for a piece
-	baseUntil instant       // until then another node counts as fetching the snapshot of Core.base
+	baseUntil instant       // until then another node counts as fetching the snapshot of the base
 	former    []serving     // sorted by until
 }
 
@@ -30,7 +30,8 @@ type serving struct {
 func (s *snapshotServer) choose(now instant, current base, slot uint64) base {
 	of := current
 	if i := slices.IndexFunc(s.former, func(f serving) bool { return f.base.slot == slot }); i >= 0 {
-		of, s.former[i].until = s.former[i].base, now+s.linger
+		of = s.former[i].base
+		s.former[i].until = now + s.linger
 		slices.SortStableFunc(s.former, func(a, b serving) int { return int(a.until - b.until) })
 	}
 	if of.slot == current.slot {
@@ -82,63 +83,115 @@ func (s *snapshotServer) expire(now instant, out *coterie.Outbox) {
 	}
 }
 
+// supplier answers the fetchers of other nodes, from the log, the spool or a snapshot. It sends only chosen values.
+type supplier struct {
+	*state
+	snapshots snapshotServer
+	spool     spooledLog
+}
+
+func newSupplier(st *state, cfg *Config) supplier {
+	return supplier{state: st, snapshots: snapshotServer{linger: 2 * cfg.ElectionTimeout}, spool: newSpooledLog(st, cfg)}
+}
+
+// tick releases the snapshots and segments that no node asks for any more.
+func (s *supplier) tick() {
+	s.snapshots.expire(s.now, &s.out)
+	s.spool.tend()
+}
+
+// handleLearn answers with values that are chosen, or a piece of the snapshot in their place.
+func (s *supplier) handleLearn(from coterie.NodeID, m *message) {
+	switch {
+	case m.first > s.chosen || from == s.cfg.ID:
+	case m.first > s.spool.logStart():
+		s.spool.noteStraggler(from, m.first-1, 0, "")
+		s.spool.sendChosen(from, m.first, min(m.extraAnswers+1, maxBurst))
+	default:
+		s.serve(from, m.through, int64(m.offset))
+	}
+}
+
 // serve reads a piece of the snapshot that is on its way to the other node, or of the newest.
-func (c *Core) serve(to coterie.NodeID, slot uint64, offset int64) {
-	of := c.server.choose(c.now, c.base, slot)
+func (s *supplier) serve(to coterie.NodeID, slot uint64, offset int64) {
+	of := s.snapshots.choose(s.now, s.base, slot)
 	if of.slot != slot || offset >= of.snapshot.Size {
 		offset = 0
 	}
-	c.notePupil(to, of.slot, offset, of.snapshot.Name)
+	s.spool.noteStraggler(to, of.slot, offset, of.snapshot.Name)
 	// The other node takes the length of the first piece for all pieces.
-	sender := &c.server.sender
-	if p, ok := sender.Serve(to, snap.File(of.snapshot), offset, sender.Bytes(to, c.cfg.SnapshotChunkBytes)); ok {
-		c.metrics.ChunksSent++
-		c.out.Emit(consensus.ReadChunk{ID: p.ID, Name: p.File.Name, Offset: p.Offset, Limit: p.Length})
+	sender := &s.snapshots.sender
+	p, ok := sender.Serve(to, snap.File(of.snapshot), offset, sender.Bytes(to, s.cfg.SnapshotChunkBytes))
+	if ok {
+		s.metrics.ChunksSent++
+		s.out.Emit(consensus.ReadChunk{ID: p.ID, Name: p.File.Name, Offset: p.Offset, Limit: p.Length})
 	}
 }
 
-// TooLarge says that the transport has refused a message of so many bytes. It reports whether the batches and the pieces of snapshots for
-// that node are shorter from now on. It is meant for host.Config.TooLarge.
-func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
-	shorter = c.server.sender.Refused(to, bytes) && bytes/2 < max(c.cfg.SnapshotChunkBytes, c.cfg.MaxMessageBytes)
-	c.fit = c.server.sender.Bytes(to, c.fit)
-	return shorter
+// shorten implements Core.TooLarge.
+func (s *supplier) shorten(to coterie.NodeID, bytes int) (shorter bool) {
+	sender := &s.snapshots.sender
+	shorter = sender.Refused(to, bytes)
+	s.net.limitValues(sender.Bytes(to, s.net.fit))
+	return shorter && bytes/2 < max(s.cfg.SnapshotChunkBytes, s.cfg.MaxMessageBytes)
 }
 
-// ChunkRead sends a piece that was asked for.
-func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
-	c.enter(now)
-	if c.spool.Owns(id) {
-		c.spool.ChunkRead(id, data, err)
-		c.resumeTeaching()
+// chunkRead sends a piece that was asked for.
+func (s *supplier) chunkRead(id uint64, data []byte, err error) {
+	if s.spool.Owns(id) {
+		s.spool.ChunkRead(id, data, err)
+		s.spool.resumeAnswers()
 		return
 	}
-	p, ok := c.server.sender.Done(id)
+	p, ok := s.snapshots.sender.Done(id)
 	if !ok {
 		return
 	}
-	current := p.File.Name == c.base.snapshot.Name
-	former := c.server.find(p.File.Name)
+	current := p.File.Name == s.base.snapshot.Name
+	former := s.snapshots.find(p.File.Name)
 	switch {
 	case err != nil || len(data) == 0: // damaged or gone: the other node asks again, and gets the newest snapshot
 		if !replica.IsStub(p.File.Name) {
-			c.metrics.ChunkErrors++
+			s.metrics.ChunkErrors++
 		}
-		c.base.damaged = c.base.damaged || current // the driver writes a replacement
+		if current {
+			s.markBaseDamaged() // the driver writes a replacement
+		}
 		if former >= 0 {
-			c.server.release(&c.out, former)
+			s.snapshots.release(&s.out, former)
 		}
 	case current:
-		c.sendPiece(p, c.base, c.savedConfs(c.base.slot), data)
+		s.sendPiece(p, s.base, s.savedConfs(s.base.slot), data)
 	case former >= 0:
-		c.sendPiece(p, c.server.former[former].base, c.server.former[former].confs, data)
+		s.sendPiece(p, s.snapshots.former[former].base, s.snapshots.former[former].confs, data)
 	}
 }
 
-func (c *Core) sendPiece(p snap.Piece, of base, confs []savedConf, data []byte) {
+func (s *supplier) sendPiece(p snap.Piece, of base, confs []savedConf, data []byte) {
 	m := message{
-		kind: kindSnapshot, group: c.folder.Group, ballot: c.promised, chosen: of.slot, confs: confs, snap: of.snapshot,
+		kind: kindSnapshot, group: s.outer.group(), ballot: s.promised, through: of.slot, confs: confs, snap: of.snapshot,
 		offset: uint64(p.Offset), body: data,
 	}
-	c.out.Send(p.To, m.encode(make([]byte, 0, len(data)+512)))
+	s.out.Send(p.To, m.encode(make([]byte, 0, len(data)+512)))
+}
+
+// tail returns the slot after which the log is kept, for a snapshot that ends with index. The new snapshot replaces a
+// snapshot that ends with the slot fetched. Another node may be about to ask for the slots after fetched.
+func (s *supplier) tail(index, fetched uint64) uint64 {
+	after := index - min(index, uint64(max(s.cfg.TrailingEntries, 0)))
+	bytes := s.cfg.TrailingBytes
+	if s.snapshots.servesBase(s.now) && !s.cfg.driven { // a Node has the spool
+		after = min(after, fetched)
+		bytes *= 4
+	}
+	start := index
+	for start > max(after, s.log.start) {
+		_, e := s.log.at(start)
+		bytes -= len(e.Command)
+		if bytes < 0 {
+			break
+		}
+		start--
+	}
+	return start
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/quorumsum"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -22,7 +21,6 @@ type memberSettings struct {
 	ownMaxCommand int                // this node's Config.MaxCommandBytes
 	maxCommand    int                // the least Config.MaxCommandBytes of the members
 	leaseTime     time.Duration      // the least Config.ElectionTimeout of the members; 0 until each member has reported it
-	gap           []byte             // the first command after a recovery; may be nil
 }
 
 func newMemberSettings(cfg *Config) memberSettings {
@@ -30,20 +28,19 @@ func newMemberSettings(cfg *Config) memberSettings {
 		greeting.Equal("Alpha", cfg.Alpha), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes),
 	}
-	var gap []byte
 	if cfg.driven {
 		own = append(own, replica.Current)
-		gap = replica.GapEntry(cfg.StateMachine)
 	}
 	return memberSettings{
 		own: append(own, replica.Shared(cfg.StateMachine)...), rules: replica.RulesOf(cfg.StateMachine),
-		ownMaxCommand: cfg.MaxCommandBytes, maxCommand: cfg.MaxCommandBytes, gap: gap,
+		ownMaxCommand: cfg.MaxCommandBytes, maxCommand: cfg.MaxCommandBytes,
 	}
 }
 
 // measure finds the least limits of all members.
 func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID) {
-	s.maxCommand, s.leaseTime = s.ownMaxCommand, 0
+	s.maxCommand = s.ownMaxCommand
+	s.leaseTime = 0
 	if least := peers.Least("MaxCommandBytes"); least > 0 {
 		s.maxCommand = int(least)
 	}
@@ -57,15 +54,6 @@ func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID)
 	}
 }
 
-// reviewGreetings takes the limits and the versions from the newest greetings.
-func (c *Core) reviewGreetings() {
-	c.settings.measure(c.peers, c.memberIDs())
-	c.settings.rules.Report(c.peers.Without, nil)
-	if c.cfg.driven {
-		c.out.Emit(replica.FindOutdated(c.peers.Peers, c.folder.Starts > 0))
-	}
-}
-
 // tooLarge reports whether some member would refuse the command.
 func (s *memberSettings) tooLarge(command []byte) bool {
 	return len(command) > s.maxCommand && consensus.CommandBytes(command) > s.maxCommand
@@ -75,28 +63,15 @@ func (s *memberSettings) errTooLarge(command []byte) error {
 	return fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, consensus.CommandBytes(command), s.maxCommand)
 }
 
-// Config.Alpha and Config.Quorums determine the nodes that decide on a slot. They must therefore be equal on all nodes,
-// and must not change at a restart.
-
 // checkAlpha compares a stored Alpha with the Config. 0 is none.
-func (c *Core) checkAlpha(stored uint64) error {
-	if stored != 0 && stored != uint64(c.cfg.Alpha) {
-		return fmt.Errorf("paxos: Config.Alpha is %d, but %d in this cluster: give it the former value", c.cfg.Alpha, stored)
+//
+// Suppose that slot 5 holds new members, and a node restarts with Alpha 8 in the place of 4. It lets the old members decide on
+// slot 9, while the other nodes let the new members decide.
+func (cfg Config) checkAlpha(stored uint64) error {
+	if stored != 0 && stored != uint64(cfg.Alpha) {
+		return fmt.Errorf("paxos: Config.Alpha is %d, but %d in this cluster: give it the former value", cfg.Alpha, stored)
 	}
 	return nil
-}
-
-// noteAlpha stores Alpha beside a chosen configuration, while the folder has no record for it. Release 1 must be able to
-// read the record, so it repeats the chosen slot, with Alpha in the field of the round. Only this record names no last
-// chosen slot.
-func (c *Core) noteAlpha(slot uint64) {
-	if c.folder.alpha != 0 {
-		return
-	}
-	s, e := c.log.at(slot)
-	m := message{kind: kindChosen, ballot: c.promised, first: slot, round: uint64(c.cfg.Alpha), count: 1}
-	m.body = appendOlder(nil, e, c.log.ballot(s.origin))
-	c.save(m.encode(nil), slot)
 }
 
 // quorumPrint identifies the quorums that Config.Quorums gives for some members.
@@ -114,7 +89,7 @@ func (c *configuration) print() quorumPrint {
 	for i, m := range c.members {
 		ids[i] = m.ID
 	}
-	c.sum = quorumsum.Of(c.quorums, ids)
+	c.sum = greeting.QuorumChecksum(c.quorums.Read(), c.quorums.Write(), ids)
 	return quorumPrint{c.members, c.sum}
 }
 
@@ -128,8 +103,10 @@ func (p quorumPrint) setting() greeting.Setting {
 }
 
 // checkQuorums compares a stored print with the Config.
-func (c *Core) checkQuorums(stored quorumPrint) error {
-	conf, err := newConfiguration(0, stored.members, c.cfg.Quorums)
+//
+// Suppose that two of five nodes choose x, and the cluster restarts with majorities. The other three complete phase 1 without x.
+func (cfg Config) checkQuorums(stored quorumPrint) error {
+	conf, err := newConfiguration(0, stored.members, cfg.Quorums)
 	if err != nil {
 		return fmt.Errorf("paxos: Config.Quorums for the members %v: %w", stored.members, err)
 	}

@@ -212,7 +212,7 @@ func (s *simCluster) check() error {
 	var group greeting.ID
 	for _, id := range s.IDs {
 		n := s.nodes[id]
-		if g := n.core.folder.Group; g != 0 && group != 0 && g != group {
+		if g := n.core.admission.folder.Group; g != 0 && group != 0 && g != group {
 			s.Broken("%s is of cluster %v, another node of %v", id, g, group)
 		} else if g != 0 {
 			group = g
@@ -361,9 +361,9 @@ func (s *simCluster) describe() string {
 	for _, id := range s.IDs {
 		c := s.nodes[id].core
 		text += fmt.Sprintf("\n%s: promised %v leader %q log %d..%d base %d chosen %d emitted %d behind %+v", id, c.promised, c.leader,
-			c.log.start, c.log.last(), c.base.slot, c.chosen, c.delivery.emitted, c.behind)
-		if c.bid != nil {
-			text += fmt.Sprintf("\n   bid %v poll %t last %d promises %v", c.bid.ballot, c.bid.poll, c.bid.last, c.bid.promises)
+			c.log.start, c.log.last(), c.base.slot, c.chosen, c.delivery.emitted, c.server.fetcher)
+		if c.candidacy != nil {
+			text += fmt.Sprintf("\n   bid %v poll %t last %d promises %v", c.candidacy.ballot, c.candidacy.poll, c.candidacy.last, c.candidacy.promises)
 		}
 		if c.lead != nil {
 			text += fmt.Sprintf("\n   next %d inherited %d queue %d", c.lead.next, c.lead.inherited, len(c.lead.queue))

@@ -13,7 +13,7 @@ import (
 // pieceOf is one of the two bytes of a snapshot through slot 100.
 func pieceOf(offset uint64) message {
 	return message{
-		kind: kindSnapshot, ballot: leaderB, chosen: 100, confs: []savedConf{{0, []Member{{"a", "a:1"}, {"b", "b:1"}, {"c", "c:1"}}}},
+		kind: kindSnapshot, ballot: leaderB, through: 100, confs: []savedConf{{0, []Member{{"a", "a:1"}, {"b", "b:1"}, {"c", "c:1"}}}},
 		snap: consensus.Snapshot{Name: "s", Size: 2, Checksum: 1}, offset: offset, body: []byte("x"),
 	}
 }
@@ -119,7 +119,7 @@ func (n *lone) compactAs(name string, e consensus.Entry) {
 func TestReplacedSnapshotStaysOnlyWhileANodeFetchesIt(t *testing.T) {
 	n := compacting(t)
 	n.compactAs("fetched", consensus.Entry{})
-	n.receive("c", message{kind: kindLearn, first: 1, start: 7, offset: 2})
+	n.receive("c", message{kind: kindLearn, first: 1, through: 7, offset: 2})
 	read := emitted[consensus.ReadChunk](n.events)[0]
 	require.Zero(t, read.Offset, "c has a part of another snapshot")
 	n.ChunkRead(n.now, read.ID, []byte("abcd"), nil)

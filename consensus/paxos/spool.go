@@ -8,21 +8,34 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // spooledLog continues the log backwards, on the disk, for the nodes that learn from this node. A Core without a Node has none.
+// The spool ends where the log in memory starts.
 type spooledLog struct {
+	*state
 	part.Spool
-	state  part.State
-	pupils map[coterie.NodeID]*pupil
-	outrun map[coterie.NodeID]greeting.ID // the incarnations that have used up a budget
+	machine    part.State
+	stragglers map[coterie.NodeID]*straggler
+	outrun     map[coterie.NodeID]greeting.ID // the incarnations that have used up a budget
 }
 
-// pupil is a node that has asked for chosen slots or for a snapshot.
-type pupil struct {
+func newSpooledLog(st *state, cfg *Config) spooledLog {
+	return spooledLog{
+		state:      st,
+		Spool:      part.Spool{Out: &st.out, Seed: cfg.Seed, Memory: max(4*cfg.TrailingBytes, int(cmp.Or(cfg.Driver.SnapshotBytes, 64<<20)))},
+		machine:    part.State{Durable: replica.Find(cfg.StateMachine).Durable != nil},
+		stragglers: map[coterie.NodeID]*straggler{},
+		outrun:     map[coterie.NodeID]greeting.ID{},
+	}
+}
+
+// straggler is a node that has asked for chosen slots or for a snapshot.
+type straggler struct {
 	after    uint64 // it has the slots through this slot, or is fetching a snapshot of them
 	offset   int64  // in that snapshot
 	asked    instant
@@ -32,145 +45,138 @@ type pupil struct {
 	waits    uint64 // the answers that it gets when the disk has read a segment
 }
 
-// pupilPatience is for how many election time-outs a pupil may be silent, for example during a restart.
-const pupilPatience = 30
+// stragglerPatience is for how many election time-outs a straggler may be silent, for example during a restart.
+const stragglerPatience = 30
 
-func (c *Core) logStart() uint64 { return c.spool.Start(c.log.start) }
+func (s *spooledLog) logStart() uint64 { return s.Start(s.log.start) }
 
-// notePupil takes a question for slots, or for the named snapshot.
-// The wait for a whole snapshot counts as progress, because the pupil is not to blame for it.
-func (c *Core) notePupil(id coterie.NodeID, after uint64, offset int64, snapshot string) {
-	if !c.cfg.driven {
+func (s *spooledLog) noteSnapshot(snapshot consensus.Snapshot) { s.machine.Note(snapshot) }
+
+func (s *spooledLog) forgetStragglers() { clear(s.stragglers) }
+
+// noteStraggler takes a question for slots, or for the named snapshot.
+// The wait for a whole snapshot counts as progress, because the straggler is not to blame for it.
+func (s *spooledLog) noteStraggler(id coterie.NodeID, after uint64, offset int64, snapshot string) {
+	if !s.cfg.driven {
 		return
 	}
-	p := c.spool.pupils[id]
+	p := s.stragglers[id]
 	if p == nil {
-		p = new(pupil)
-		c.spool.pupils[id] = p
+		p = new(straggler)
+		s.stragglers[id] = p
 	}
 	if after > p.after || offset > p.offset || replica.IsStub(snapshot) {
-		p.advanced = c.now
+		p.advanced = s.now
 	}
-	p.after, p.offset, p.asked = after, offset, c.now
+	p.after = after
+	p.offset = offset
+	p.asked = s.now
 	p.fetched = p.fetched || snapshot != ""
 }
 
-// need returns the slot after which a pupil needs the log, or the highest number if none does.
+// need returns the slot after which a straggler needs the log, or the highest number if none does.
 // For deserving, see part.Spool.Regulate.
-func (c *Core) need() (after uint64, deserving coterie.NodeID) {
+func (s *spooledLog) need() (after uint64, deserving coterie.NodeID) {
 	after = math.MaxUint64
-	for id, p := range c.spool.pupils {
-		if c.now-p.asked > pupilPatience*c.cfg.ElectionTimeout || p.after < c.logStart() || c.hasCaughtUp(id) {
-			delete(c.spool.pupils, id)
+	for id, p := range s.stragglers {
+		if s.now-p.asked > stragglerPatience*s.cfg.ElectionTimeout || p.after < s.logStart() || s.hasCaughtUp(id) {
+			delete(s.stragglers, id)
 			continue
 		}
 		after = min(after, p.after)
-		last, outrun := c.spool.outrun[id]
-		outrun = outrun && last == c.incarnationOf(id)
-		if c.lead != nil && p.fetched && !outrun && c.now-p.advanced <= 3*c.cfg.ElectionTimeout {
+		last, outrun := s.outrun[id]
+		outrun = outrun && last == s.outer.incarnationOf(id)
+		if s.lead != nil && p.fetched && !outrun && s.now-p.advanced <= 3*s.cfg.ElectionTimeout {
 			deserving = max(deserving, id)
 		}
 	}
 	return after, deserving
 }
 
-// hasCaughtUp reports whether a pupil has stopped asking, and follows the Accepts of this leader.
-func (c *Core) hasCaughtUp(id coterie.NodeID) bool {
-	p := c.spool.pupils[id]
-	return c.lead != nil && c.now-p.asked > 2*c.cfg.ElectionTimeout && c.lead.knows(id) > max(p.after, c.log.start)
+// hasCaughtUp reports whether a straggler has stopped asking, and follows the Accepts of this leader.
+func (s *spooledLog) hasCaughtUp(id coterie.NodeID) bool {
+	p := s.stragglers[id]
+	return s.lead != nil && s.now-p.asked > 2*s.cfg.ElectionTimeout && s.lead.knows(id) > max(p.after, s.log.start)
 }
 
-// cutLogThrough releases slots from the memory. The slots that a pupil needs go to the spool.
-func (c *Core) cutLogThrough(through uint64) {
-	if c.recv.base.known {
-		clear(c.spool.pupils) // the driver writes one file at a time, and the incoming snapshot replaces this log
-	}
-	after, _ := c.need()
-	c.spool.Release(after)
-	c.spool.Add(max(after, c.log.start), through, func(prev uint64) ([]byte, uint64) {
+// cutLogThrough releases slots from the memory. The slots that a straggler needs go to the spool.
+func (s *spooledLog) cutLogThrough(through uint64) {
+	after, _ := s.need()
+	s.Release(after)
+	s.Add(max(after, s.log.start), through, func(prev uint64) ([]byte, uint64) {
 		last := prev
-		for bytes := 0; last < through && bytes <= c.spool.SegmentBytes(); last++ {
-			_, e := c.log.at(last + 1)
+		for bytes := 0; last < through && bytes <= s.SegmentBytes(); last++ {
+			_, e := s.log.at(last + 1)
 			bytes += len(e.Command) + valueBytes
 		}
-		return c.encodeSlots(&c.log, kindChosen, c.promised, prev+1, last+1, c.spool.SegmentBytes()), last
+		return s.net.encodeSlots(&s.log, kindChosen, s.promised, prev+1, last+1, s.SegmentBytes()), last
 	})
-	c.log.compact(through)
-	c.tendSpool()
+	s.log.compact(through)
+	s.tend()
 }
 
-// tendSpool releases the segments that the pupils have got, and sets the pace of the writers.
-func (c *Core) tendSpool() {
-	if !c.spool.Active() {
+// tend releases the segments that the stragglers have got, and sets the pace of the writers.
+func (s *spooledLog) tend() {
+	if !s.Active() {
 		return
 	}
-	after, deserving := c.need()
+	after, deserving := s.need()
 	if after == math.MaxUint64 {
-		c.spool.Clear()
+		s.Clear()
 		return
 	}
-	c.spool.Release(after)
-	if c.spool.Regulate(c.spool.state, deserving) {
-		for id := range c.spool.pupils {
-			c.spool.outrun[id] = c.incarnationOf(id)
+	s.Release(after)
+	outrun := s.Regulate(s.machine, deserving)
+	if outrun {
+		for id := range s.stragglers {
+			s.outrun[id] = s.outer.incarnationOf(id)
 		}
 	}
 }
 
-// incarnationOf returns the incarnation in the last greeting of a member, or 0.
-func (c *Core) incarnationOf(id coterie.NodeID) greeting.ID {
-	if g, _ := c.peers.Find(id); len(g.Incarnations) > 0 {
-		return g.Incarnations[0]
-	}
-	return 0
-}
-
-// teach sends the chosen values from a slot on, in at most so many answers.
-func (c *Core) teach(to coterie.NodeID, first, answers uint64) {
+// sendChosen sends the chosen values from a slot on, in at most so many answers.
+func (s *spooledLog) sendChosen(to coterie.NodeID, first, answers uint64) {
 	var log *slotLog
-	for ; answers > 0 && first <= c.chosen; answers-- {
+	for ; answers > 0 && first <= s.chosen; answers-- {
 		if log == nil || first > log.last() {
-			log = c.logWith(first)
+			log = s.logWith(first)
 		}
 		if log == nil {
-			p := c.spool.pupils[to]
-			p.next, p.waits = first, answers
+			p := s.stragglers[to]
+			p.next = first
+			p.waits = answers
 			return
 		}
 		var payload []byte
-		payload, first = c.encodeRun(log, kindChosen, c.promised, first, min(c.chosen, log.last()))
-		c.out.Send(to, payload)
+		payload, first = s.net.encodeRun(log, kindChosen, s.promised, first, min(s.chosen, log.last()))
+		s.out.Send(to, payload)
 	}
 }
 
-// resumeTeaching sends the answers that have waited for the disk.
-func (c *Core) resumeTeaching() {
-	for _, id := range slices.Sorted(maps.Keys(c.spool.pupils)) {
-		p := c.spool.pupils[id]
+// resumeAnswers sends the answers that have waited for the disk.
+func (s *spooledLog) resumeAnswers() {
+	for _, id := range slices.Sorted(maps.Keys(s.stragglers)) {
+		p := s.stragglers[id]
 		answers := p.waits
 		p.waits = 0
-		if p.next > c.logStart() {
-			c.teach(id, p.next, answers)
+		if p.next > s.logStart() {
+			s.sendChosen(id, p.next, answers)
 		}
 	}
 }
 
 // logWith returns the log that has a chosen slot, or nil while the disk reads it.
-func (c *Core) logWith(first uint64) *slotLog {
-	if first > c.log.start {
-		return &c.log
+func (s *spooledLog) logWith(first uint64) *slotLog {
+	if first > s.log.start {
+		return &s.log
 	}
-	data, _ := greeting.Unwrap(c.spool.Get(first))
+	data, _ := greeting.Unwrap(s.Get(first))
 	if data == nil {
 		return nil
 	}
 	var m message
-	if err := cmp.Or(m.decode(data, c.promised), m.readValues()); err != nil {
+	if err := cmp.Or(m.decode(data, s.promised), m.readValues()); err != nil {
 		panic(fmt.Sprintf("paxos: a segment of the spool has its checksum, but: %v", err))
 	}
-	log := &slotLog{start: m.first - 1, entries: m.entries, slots: make([]slot, m.count)}
-	for i := range log.slots {
-		log.slots[i].origin = log.era(m.meta(i).origin)
-	}
-	return log
+	return logOfRun(&m)
 }

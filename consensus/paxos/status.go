@@ -59,6 +59,7 @@ func (c *Core) Metrics() Metrics {
 		Ballot: c.promised, Leader: c.leader, Leads: c.lead != nil, LastSlot: c.log.last(), FirstSlot: c.log.start + 1,
 		Chosen: c.chosen, Applied: c.delivery.applied, PendingBytes: c.delivery.pending, UnappliedBytes: c.delivery.unapplied.Bytes,
 		Members: slices.Clone(conf.members), MembersFrom: conf.from, Counters: c.metrics,
-		Cluster: c.folder.Group.String(), Unsure: c.folder.unsure, SpoolBytes: c.spool.Bytes(), Problem: c.problem(),
+		Cluster: c.admission.folder.Group.String(), Unsure: c.admission.folder.unsure,
+		SpoolBytes: c.server.supplier.spool.Bytes(), Problem: c.diagnosis.problem(),
 	}
 }

@@ -3,138 +3,205 @@ package paxos
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
-// The messages of a recovery do not pass the gate, because its verdicts may be the reason for the recovery. Both have the
-// encoding of a promise:
-//
-//	field     kindSurvey                                  kindStanding
-//	first     the first slot to report; 0 for none        as in a promise, with the values
-//	willing   the receiver is summoned                    the sender's disk counts
-//	poll      the snapshot through chosen is ready        the sender has a leader, or takes part in another recovery
+// survey is a call of UnsafeRecover in progress, with the answers of the other members. Its stage never goes back.
+type survey struct {
+	*state
+	logStart func() uint64 // the last slot that this node can send only in a snapshot
 
-// lineage holds the bits of an identity that a recovery keeps. So a repeated call reaches the voters that the first one has left
-// behind, but no foreign cluster.
-const lineage greeting.ID = 0xffffffff << 32
+	id        uint64
+	stage     stage
+	next      *configuration
+	survivors []*survivor // all other members; from the stage capturing on, only the named voters
+	found     reports
+	pace      part.SurveyTimer
+}
 
 // survivor is the last answer of a member to the survey.
 type survivor struct {
-	id       coterie.NodeID
-	named    bool
-	heard    instant
-	group    greeting.ID
+	part.Survivor
+	named    bool   // it is a voter of the recovered cluster
 	next     uint64 // the first slot that it has not reported
-	complete bool
-	busy     bool
-	sound    bool
+	complete bool   // it has reported all its slots
 }
 
-// summons is the state of a voter that the recovery of another node has named. The voter takes part in no ballot meanwhile,
-// because the snapshot would replace the values of that ballot.
-type summons struct {
-	from  coterie.NodeID
-	until instant
-	group greeting.ID // the identity of the recovered cluster; 0 until its snapshot is ready
-}
-
-// frozen reports whether a recovery keeps this node out of the protocol.
-func (c *Core) frozen() bool {
-	return c.now < c.summons.until || (c.recovery != nil && c.recovery.stage == capturing)
-}
-
-// transfersRecovery reports whether a message belongs to the transfer of the snapshot from the new identity to the former one.
-func (c *Core) transfersRecovery(from coterie.NodeID, m *message) bool {
-	if r := c.recovery; r != nil && m.kind == kindLearn {
-		return r.stage == spreading && r.next.has(from) && c.related(m.group) && m.first <= c.logStart()
+func newSurvey(st *state, id uint64, next *configuration, logStart func() uint64) *survey {
+	v := &survey{state: st, logStart: logStart, id: id, next: next, pace: part.NewSurveyTimer(st.now, st.cfg.ElectionTimeout)}
+	for _, other := range st.memberIDs() {
+		if other != st.cfg.ID {
+			v.survivors = append(v.survivors, &survivor{Survivor: part.NewSurvivor(other), named: next.has(other), next: st.chosen + 1})
+		}
 	}
-	return m.kind == kindSnapshot && c.summons.group != 0 && m.group == c.summons.group && from == c.summons.from && c.frozen()
+	return v
 }
 
-func (c *Core) related(group greeting.ID) bool {
-	return group == 0 || c.folder.Group == 0 || group&lineage == c.folder.Group&lineage
+// repeat asks the members and the application again, if that is due.
+func (v *survey) repeat() {
+	if v.now < v.pace.Due() {
+		return
+	}
+	v.pace.Asked(v.now)
+	for _, s := range v.survivors {
+		v.ask(s)
+	}
+	if v.stage == capturing && v.delivery.emitted == v.chosen {
+		v.out.Emit(consensus.SnapshotDue{})
+	}
 }
 
-func (c *Core) survey(s *survivor) {
-	r := c.recovery
-	m := message{kind: kindSurvey, ballot: c.promised, poll: r.stage == spreading, chosen: c.logStart()}
-	collects := r.stage == surveying && c.now >= r.began+recoveryGrace*c.cfg.ElectionTimeout && !c.led() &&
-		!slices.ContainsFunc(r.survivors, func(s *survivor) bool { return s.busy && c.now-s.heard <= c.cfg.ElectionTimeout })
-	m.willing = s.named && (collects || r.stage != surveying)
+func (v *survey) ask(s *survivor) {
+	m := message{kind: kindSurvey, ballot: v.promised, snapshotReady: v.stage == spreading, through: v.logStart()}
+	collects := v.mayCollect()
+	m.enlists = s.named && (collects || v.stage != surveying)
 	if collects && !s.complete {
-		m.first = s.next
+		m.first = s.next // 0 asks for no values
 	}
-	c.send(s.id, &m)
+	v.net.send(s.ID, &m)
 }
 
-func (c *Core) stepRecovery(now time.Time, from coterie.NodeID, m *message) error {
-	if err := m.readValues(); err != nil {
-		return err
+// mayCollect reports whether the survey may freeze the named voters, and ask for values.
+//
+// Suppose that the call comes during an ordinary election. If the voters froze at once, the call itself would keep the cluster
+// from finding its leader.
+func (v *survey) mayCollect() bool {
+	if v.stage != surveying || v.now < v.pace.After(recoveryGrace) || v.led() {
+		return false
 	}
-	c.enter(now)
-	defer c.checkInvariants()
-	switch {
-	case from == c.cfg.ID || !c.related(m.group):
-		c.metrics.Foreign++
-	case m.kind == kindSurvey:
-		c.handleSurvey(from, m)
-	case c.recovery != nil:
-		c.handleStanding(from, m)
+	return !slices.ContainsFunc(v.survivors, func(s *survivor) bool { return s.Busy && !s.Silent(v.now, v.cfg.ElectionTimeout) })
+}
+
+// led reports whether this node has a leader that can commit, other than a lone one. With flexible quorums a node may win each
+// election, and resign a time-out later.
+func (s *state) led() bool {
+	if s.lead != nil {
+		return len(s.lead.peers) > 1 && s.now < s.lead.contact.At+s.cfg.ElectionTimeout
+	}
+	return s.leader != "" && s.timer.leaderIsRecent(s.now) && s.timer.leaderLasts()
+}
+
+// handleReply takes the answer of a member. An error ends the call.
+func (v *survey) handleReply(from coterie.NodeID, m *message) error {
+	i := slices.IndexFunc(v.survivors, func(s *survivor) bool { return s.ID == from })
+	if i < 0 {
+		return nil
+	}
+	s := v.survivors[i]
+	s.Hear(v.now, part.SurveyAnswer{Group: m.group, Busy: m.busy, Lost: !m.canVote})
+	v.seeRound(m.ballot)
+	if s.Busy {
+		// Its values may still change.
+		s.complete = false
+		s.next = v.chosen + 1
+	}
+	if v.stage != surveying || s.Busy || s.complete || m.first != s.next {
+		return nil
+	}
+	if v.cannotMerge(m) {
+		return fmt.Errorf("%w: %s has newer data than %s, which ends with slot %d; recover on %[2]s, or stop it to give up its values",
+			ErrInvalidChange, from, v.cfg.ID, v.chosen)
+	}
+	for i := range m.entries {
+		v.found.keep(m.first+uint64(i), m.value(i))
+	}
+	s.next = m.next
+	s.complete = m.next == 0
+	if !s.complete {
+		v.ask(s)
 	}
 	return nil
 }
 
-func (c *Core) handleSurvey(from coterie.NodeID, m *message) {
-	c.book.keep(c.now, &c.out, from)
-	recovered := m.poll && m.group == c.folder.Group
-	outrun := m.poll && c.log.last() >= m.chosen // it has accepted values since the survey
-	busy := !recovered && (c.led() || c.recovery != nil || outrun || (c.frozen() && c.summons.from != from))
-	if m.willing && !busy && !recovered {
-		if !c.frozen() {
-			c.becomeFollower("")
-			c.summons = summons{from: from}
-		}
-		c.summons.until = c.now + recoveryGrace*c.cfg.ElectionTimeout
-		if m.poll {
-			c.summons.group = m.group
-			c.lag(from, m.chosen)
-		}
+// cannotMerge reports whether a member has data that its report cannot add to this node's log.
+//
+// Suppose that b has recovered without a, and has chosen new values since. Under the two identities the same slots hold two histories.
+// A recovery on a would mix them, or drop the newer one.
+func (v *survey) cannotMerge(reply *message) bool {
+	if reply.omitsCompacted() {
+		return true
 	}
-	c.report(from, message{kind: kindStanding, poll: busy, willing: !c.folder.unsure && c.member()}, m.first)
+	parted := reply.group != 0 && reply.group != v.outer.group()
+	return parted && (reply.count > 0 || reply.chosen >= v.chosen)
 }
 
-func (c *Core) handleStanding(from coterie.NodeID, m *message) {
-	r := c.recovery
-	i := slices.IndexFunc(r.survivors, func(s *survivor) bool { return s.id == from })
-	if i < 0 {
-		return
+// conclude reports whether the quorum is lost, and all values are collected. An error ends the call.
+func (v *survey) conclude() (lost bool, err error) {
+	if v.now < v.pace.After(recoveryGrace) {
+		return false, nil
 	}
-	s := r.survivors[i]
-	s.heard, s.group, s.busy, s.sound = c.now, m.group, m.poll, m.willing
-	c.round = max(c.round, m.ballot.Round)
-	if s.busy {
-		s.complete, s.next = false, c.chosen+1 // its values may still change
-	}
-	if r.stage != surveying || s.busy || s.complete || m.first != s.next {
-		return
-	}
-	// Under another identity the same slots hold another history.
-	parted := m.group != 0 && m.group != c.folder.Group
-	if m.start >= m.first || (parted && (m.count > 0 || m.chosen >= c.chosen)) {
-		c.endRecovery(fmt.Errorf("%w: %s has newer data than %s, which ends with slot %d; recover on %[2]s, or stop it to give up its values",
-			ErrInvalidChange, from, c.cfg.ID, c.chosen))
-		return
-	}
-	for i := range m.entries {
-		if v := m.value(i); v.state != empty {
-			r.found.keep(m.first+uint64(i), &v)
+	var silent, busy, sound []coterie.NodeID
+	reporting := false
+	for _, s := range v.survivors {
+		switch answers := !s.Silent(v.now, v.cfg.ElectionTimeout); {
+		case answers && s.Busy:
+			busy = append(busy, s.ID)
+		case answers && !s.complete:
+			reporting = true
+		case !answers && s.named:
+			silent = append(silent, s.ID)
+		case s.CanVote() && !s.named:
+			sound = append(sound, s.ID)
 		}
 	}
-	s.next, s.complete = m.round, m.round == 0
-	if !s.complete {
-		c.survey(s)
+	switch conf := v.active()[0]; {
+	case silent != nil:
+		err = fmt.Errorf("paxos: recovery: %v do not answer; start or upgrade them, or leave them out: %w", silent, coterie.ErrNoQuorum)
+	case v.led() && slices.Equal(conf.members, v.next.members): // an earlier call may have left a voter behind
+		v.stage = spreading
+		return false, nil
+	case v.led():
+		err = fmt.Errorf("%w: the cluster has a leader, %s", ErrBusy, v.leader)
+	case busy != nil:
+		err = fmt.Errorf("%w: %v have a leader, or take part in another recovery", ErrBusy, busy)
+	case reporting:
+		return false, nil
+	case conf.worksWith(sound):
+		err = fmt.Errorf("%w: the quorum is not lost: %v have answered, and the call does not name them", ErrBusy, sound)
+	default:
+		return true, nil
 	}
+	if v.now < v.pace.Deadline() {
+		return false, nil // the obstacle may pass
+	}
+	return false, err
+}
+
+// worksWith reports whether these members can elect a leader and choose values by themselves.
+//
+// Suppose that a recovers alone while b and c run. Then b and c would continue the former cluster beside the new one.
+func (c *configuration) worksWith(ids []coterie.NodeID) bool {
+	return isQuorum(c.quorums.Read(), ids) && isQuorum(c.accepts, ids)
+}
+
+func (v *survey) beginCapturing() {
+	v.stage = capturing
+	v.survivors = slices.DeleteFunc(v.survivors, func(s *survivor) bool { return !s.named })
+}
+
+func (v *survey) beginSpreading() {
+	v.stage = spreading
+	v.pace.BeginStep(v.now)
+	v.next.from = v.chosen + 1
+}
+
+// awaitVoters reports whether the call has ended, and its result.
+func (v *survey) awaitVoters() (done bool, err error) {
+	for _, s := range v.survivors {
+		if s.Group == v.outer.group() {
+			continue
+		}
+		v.pace.BeginStep(v.now) // the wait for a leader begins when all voters have the snapshot
+		if s.Busy || s.Silent(v.now, part.RecoveryPatience*v.cfg.ElectionTimeout) {
+			return true, fmt.Errorf("paxos: recovery: %s does not take part any more; repeat the call, or leave it out: %w", s.ID, coterie.ErrUnknownOutcome)
+		}
+		return false, nil
+	}
+	if v.leader == "" && v.now > v.pace.Deadline() {
+		return true, fmt.Errorf("paxos: recovery: the voters have not elected a leader yet; repeat the call: %w", coterie.ErrUnknownOutcome)
+	}
+	return v.leader != "", nil
 }

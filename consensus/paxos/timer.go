@@ -23,7 +23,9 @@ func newElectionTimer(least time.Duration) electionTimer {
 }
 
 // draw draws a new time-out, and restarts the timer.
+// The node calls it whenever its leader may have changed.
 func (t *electionTimer) draw(now instant, source *rand.PCG) {
+	t.since = now
 	t.timeout = t.least + time.Duration(source.Uint64()%uint64(t.least))
 	t.restart(now)
 }
@@ -35,11 +37,32 @@ func (t *electionTimer) restart(now instant) {
 	t.due = now + t.timeout<<min(max(t.fruitless-patience, 0), doublings)
 }
 
-func (t *electionTimer) stop() { t.due, t.fruitless = never, 0 }
+func (t *electionTimer) stop() {
+	t.due = never
+	t.fruitless = 0
+}
+
+func (t *electionTimer) fireAt(at instant) { t.due = at }
+
+// notePromise notes that this node has promised another ballot. Only a Node backs off.
+func (t *electionTimer) notePromise(backsOff bool) {
+	t.reported = 0
+	if backsOff {
+		t.fruitless++
+	}
+}
+
+// assumeLeaderAtStart keeps the lease that the former incarnation may have granted.
+//
+// Suppose that the lease of a rests on b, and b restarts. If b promised c at once, c could commit a write that the reads of a miss.
+func (t *electionTimer) assumeLeaderAtStart() { t.heard = 0 }
+
+func (t *electionTimer) setFormerTimeout(timeout time.Duration) { t.former = timeout }
 
 // hearLeader notes a message of the leader.
 func (t *electionTimer) hearLeader(now instant) {
-	t.heard, t.fruitless = now, 0
+	t.heard = now
+	t.fruitless = 0
 	t.restart(now)
 }
 

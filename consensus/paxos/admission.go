@@ -1,0 +1,224 @@
+package paxos
+
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// admission decides which nodes take part in the protocol, this node included. It passes a promise or a vote to the server only
+// if the sender is of this cluster, and runs on the disk that this node knows.
+type admission struct {
+	*identity
+	server  *server
+	disk    *diskCheck
+	renewal renewal
+	named   bool // this leader has proposed an identity for the cluster
+}
+
+func newAdmission(s *server, cfg *Config) admission {
+	id := &identity{state: s.state, settings: newMemberSettings(cfg), contacts: s.book.contacts}
+	return admission{identity: id, server: s, disk: newDiskCheck(id, func() { s.becomeFollower("") }), renewal: renewal{identity: id}}
+}
+
+// replay restores a record in both layers.
+func (a *admission) replay(m *message) error {
+	if err := m.readRecordValues(); err != nil {
+		return err
+	}
+	if err := a.cfg.checkAlpha(m.alpha); err != nil {
+		return err
+	}
+	if m.kind == kindFolder {
+		if err := a.replayFolder(m.folder); err != nil {
+			return err
+		}
+	}
+	if err := a.replayRecord(m); err != nil {
+		return err
+	}
+	if m.kind == kindBase {
+		a.replayRename(m.group)
+	}
+	return nil
+}
+
+func (a *admission) beginIncarnation() {
+	a.identify()
+	if a.awaitsFounders() {
+		a.disk.founding.waitUntil(foundingPatience * a.cfg.ElectionTimeout)
+	}
+}
+
+// handleGreeting takes the greeting of another node.
+func (a *admission) handleGreeting(from coterie.NodeID, payload []byte) error {
+	r, err := a.peers.Step(from, payload, a.chosen, &a.out)
+	if err != nil || r.Peer == "" {
+		return err
+	}
+	a.disk.note(r)
+	if part.Reportable(r, a.cfg.driven) {
+		a.out.Emit(r)
+	}
+	a.reviewGreetings()
+	if a.folder.Starts == 0 && a.isNew() && a.allKnowIdentities() {
+		a.enroll()
+	}
+	a.disk.judge()
+	a.disk.forgetUnsure()
+	return nil
+}
+
+// belongs reports whether a message comes from this node's cluster. It counts the other messages.
+func (a *admission) belongs(from coterie.NodeID, m *message) bool {
+	if from == a.cfg.ID || a.takesCluster(m) {
+		return true
+	}
+	a.metrics.Foreign++
+	return false
+}
+
+// takesCluster reports whether this node listens to the cluster that a message names.
+func (a *admission) takesCluster(m *message) bool {
+	switch {
+	case a.group() != 0:
+		return part.OfCluster(a.group(), m.group, m.directs())
+	case a.isNew():
+		return !a.disk.founding.uninvited(m)
+	}
+	return true // the node joins, or has data of release 1
+}
+
+// gatePolicy names the messages that pass before their sender is Open. None of them counts in a quorum.
+var gatePolicy = greeting.Policy[*folder, *message]{Stale: castsNoVote, Recovering: castsNoVote, Unjudged: bringsAddress}
+
+// castsNoVote reports whether a node that has lost its disk may send the message. It may learn, read, and tell Reconfigure how far it is.
+//
+// Suppose that a and b have chosen x, and b is wiped. With the promise of b, c would complete phase 1 without hearing of x.
+func castsNoVote(_ *folder, _ coterie.NodeID, m *message) bool {
+	if m.kind == kindPromise {
+		return m.poll
+	}
+	return m.kind == kindLearn || m.kind == kindRead
+}
+
+// bringsAddress reports whether this node takes the leader's address from a message, before the leader has greeted.
+//
+// Suppose that d is added while c is down, and becomes the leader. Without the address, c could never ask d for its greeting.
+func bringsAddress(own *folder, _ coterie.NodeID, m *message) bool {
+	return m.onlyAddress() && (own.Group != 0 || own.Starts == 0)
+}
+
+// admit reports whether the gate lets a message in.
+func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) bool {
+	sender, ok := gatePolicy.Admit(a.peers, &a.folder, from, tag, m)
+	if sender.Lost() {
+		m.willing = false // its promise would not count, so it must not decide a poll
+	}
+	if sender == greeting.Refused {
+		a.metrics.Foreign++
+	}
+	return ok
+}
+
+func (a *admission) nomineeVote(id coterie.NodeID, added bool) voteState {
+	_, greeted := a.peers.Find(id)
+	switch {
+	case added && !greeted && a.group() != 0:
+		return votePending // only its greeting says whether it is unsure
+	case !a.says(id, unsure):
+		return voteCounts
+	case added && a.provesDiskByPoll(id):
+		return votePending // one of the next questions makes it sure, see handleNomination
+	}
+	return voteIgnored
+}
+
+func (a *admission) renewing() bool { return a.renewal.proposed }
+
+func (a *admission) polled(from coterie.NodeID, poll *message) { a.disk.handleNomination(from, poll) }
+
+func (a *admission) elected() {
+	a.named = false
+	a.renewal.restart(nil)
+	a.proposeIdentity()
+}
+
+func (a *admission) leaderTicked() {
+	a.proposeIdentity()
+	a.renewal.proceed()
+}
+
+func (a *admission) acceptedInternal(slot uint64, value []byte) { a.retireDisks(slot, value) }
+
+func (a *admission) configurationChosen(slot uint64, conf *configuration, renews bool) {
+	a.noteAlpha(slot)
+	if renews {
+		a.noteRenewal(slot, conf)
+	}
+}
+
+func (a *admission) peersChanged() { a.greetMembers() }
+
+func (a *admission) membersChanged() {
+	if !a.booted() {
+		return // beginIncarnation follows
+	}
+	a.greetMembers()
+	a.saveFolder()
+	a.introduce()
+	a.disk.judge()
+}
+
+// baseSaved saves the folder again, because its former record precedes the base.
+func (a *admission) baseSaved() { a.saveFolder() }
+
+func (a *admission) installed(group greeting.ID) { a.setIdentity(group, uint64(a.cfg.Alpha)) }
+
+// proposeIdentity proposes an identity for a cluster that has none.
+func (a *admission) proposeIdentity() {
+	switch {
+	case a.folder.Group != 0:
+		a.peers.Settle()
+		agreed := a.settings.rules.Due(a.peers.Peers)
+		if agreed {
+			a.out.Emit(replica.Agreed{})
+		}
+	case !a.named && a.lead.membersStable() && !a.mayHaveRelease1():
+		a.named = true
+		a.lead.enqueueInternal(a.identityValue(greeting.Draw(&a.rand)))
+	}
+}
+
+// identityValue is 0, for no members | identity | Alpha | the configuration in force.
+func (a *admission) identityValue(group greeting.ID) []byte {
+	conf := a.active()[0]
+	b := wire.AppendUint64(wire.AppendUvarint(nil, 0), uint64(group))
+	return appendMembers(wire.AppendUvarint(wire.AppendUvarint(b, uint64(a.cfg.Alpha)), conf.from), conf.members)
+}
+
+// identityChosen takes up the identity that was chosen for the cluster. The first one counts. The value also names the
+// members, for a node whose first Voters differ from the cluster's.
+func (a *admission) identityChosen(r *wire.Reader) {
+	id := greeting.ID(r.Uint64())
+	alpha := r.Uvarint()
+	from := readNumber(r)
+	members := readMembers(r)
+	if r.Done() != nil || id == 0 || len(members) == 0 {
+		return
+	}
+	same := func(a, b Member) bool { return a.ID == b.ID }
+	if !slices.EqualFunc(a.confs.newest().members, members, same) {
+		conf, err := newConfiguration(from, members, a.cfg.Quorums)
+		if err != nil {
+			return
+		}
+		a.replaceConfigurations(conf)
+		a.server.configured()
+	}
+	a.setIdentity(id, alpha)
+}

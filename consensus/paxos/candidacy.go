@@ -1,0 +1,194 @@
+package paxos
+
+import (
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/quorum"
+)
+
+// candidacy is a ballot of this node. It begins as a poll whether the members would promise, and becomes phase 1 for all
+// slots from one on. While the node leads, it holds the results of phase 1.
+// An acceptor counts once, and only after all parts of its promise have come.
+type candidacy struct {
+	*state
+	reports
+	ballot   Ballot
+	poll     bool
+	tally    quorum.Tally // the answers to the poll
+	from     uint64       // the first slot of phase 1
+	promises []promise
+
+	retry instant       // when to ask the silent acceptors again
+	pause time.Duration // the time from asked to retry; at least two round trips once a round trip is measured
+	asked instant       // when the last question left
+}
+
+// promise is the progress of an acceptor's answer to phase 1. A long answer comes in parts.
+type promise struct {
+	id   coterie.NodeID
+	next uint64 // the slot with which the next part begins
+	done bool
+}
+
+// newPoll returns a poll for the next ballot of this node.
+func newPoll(st *state) *candidacy {
+	electors := st.configAt(st.chosen + 1).quorums.Read()
+	return &candidacy{state: st, ballot: st.nextBallot(), poll: true, tally: quorum.NewTally(electors, 1), retry: never}
+}
+
+// newPhase1 returns phase 1 of the ballot that this node has just promised to itself.
+func newPhase1(st *state) *candidacy {
+	c := &candidacy{state: st, ballot: st.promised, from: st.chosen + 1}
+	c.retryAfter(st.cfg.HeartbeatInterval)
+	return c
+}
+
+func (c *candidacy) promiseOf(id coterie.NodeID) *promise {
+	for i := range c.promises {
+		if c.promises[i].id == id {
+			return &c.promises[i]
+		}
+	}
+	c.promises = append(c.promises, promise{id: id, next: c.from})
+	return &c.promises[len(c.promises)-1]
+}
+
+// answeredBy reports whether a Promise answers the present question.
+//
+// Suppose that b promises ballot 1 to a, and the message is delayed. Then b and c choose x in ballot 2. If a counted the old
+// promise for its ballot 3, it would hear nothing of x, and propose another value.
+func (c *candidacy) answeredBy(m *message) bool { return c.ballot == m.ballot && c.poll == m.poll }
+
+// countWilling counts an answer to the poll.
+func (c *candidacy) countWilling(from coterie.NodeID, willing bool) quorum.Outcome {
+	return c.tally.Add(from, willing)
+}
+
+// continuedBy reports whether a message is the next part of a promise.
+//
+// Suppose that a part which reports x in slot 3 is lost. If a later part completed the promise, slot 3 would seem free.
+func (p *promise) continuedBy(m *message) bool { return !p.done && m.first == p.next }
+
+// takePart takes the next part of a promise, and asks for the rest.
+func (c *candidacy) takePart(p *promise, m *message) {
+	for i := range m.entries {
+		if n := m.first + uint64(i); n > c.chosen && !c.hasProposed(n) {
+			c.keep(n, m.value(i))
+		}
+	}
+	// A long promise takes many round trips, and may take longer than a time-out.
+	c.retryAfter(max(c.cfg.HeartbeatInterval, 2*(c.now-c.asked)))
+	if c.lead == nil {
+		c.timer.restart(c.now)
+	}
+	if m.next == 0 {
+		p.done = true
+		return
+	}
+	p.next = m.next
+	c.ask(p)
+}
+
+func (c *candidacy) ask(p *promise) {
+	c.net.send(p.id, &message{kind: kindPrepare, ballot: c.ballot, first: p.next, chosen: c.chosen})
+}
+
+func (c *candidacy) retryAfter(pause time.Duration) {
+	c.pause = pause
+	c.asked = c.now
+	c.retry = c.now + pause
+}
+
+// repeatPrepare repeats Prepare to the acceptors that have not answered.
+func (c *candidacy) repeatPrepare() {
+	if c.now < c.retry {
+		return
+	}
+	c.retryAfter(min(2*c.pause, c.cfg.ElectionTimeout/2))
+	for _, id := range c.memberIDs() {
+		p := c.promiseOf(id)
+		if !p.done && id != c.cfg.ID {
+			// Slots that are chosen or proposed by now need no phase 1. Their values may even be gone there.
+			p.next = max(p.next, c.chosen+1)
+			if c.lead != nil {
+				p.next = max(p.next, c.lead.next)
+			}
+			c.ask(p)
+		}
+	}
+}
+
+// phase1Done reports whether a phase 1 quorum of a configuration has promised this node's ballot.
+//
+// Suppose that d, e and f replace a, b and c, and that d and e choose x. The promises of a and b say nothing of x.
+// So each configuration needs a quorum of its own.
+func (c *candidacy) phase1Done(conf *configuration) bool {
+	if len(conf.members) == 0 {
+		return false
+	}
+	read := conf.quorums.Read()
+	var promised quorum.Set
+	for i := range c.promises {
+		if p := &c.promises[i]; p.done {
+			promised |= read.Set(p.id)
+		}
+	}
+	return read.IsQuorum(promised)
+}
+
+// reports holds the values that the acceptors have reported. No other reported value of a slot outranks the kept value.
+// The zero value is empty.
+type reports struct {
+	values map[uint64]value // by slot
+	last   uint64           // the last slot of which a value was reported
+}
+
+// outranks reports whether a proposer must prefer this value of a slot to another value (P2c).
+//
+// Suppose that only a accepts x in ballot 1, and that b and c choose y in ballot 2. Ballot 3 hears of both values from a and b.
+// If it proposed x, the slot would get a second chosen value.
+func (v meta) outranks(other meta) bool {
+	switch {
+	case v.state == empty, other.state == chosen:
+		return false
+	case v.state == chosen, other.state == empty:
+		return true
+	}
+	return other.ballot.Less(v.ballot)
+}
+
+func (r *reports) keep(slot uint64, v value) {
+	if !v.outranks(r.values[slot].meta) {
+		return
+	}
+	if r.values == nil {
+		r.values = map[uint64]value{}
+	}
+	r.values[slot] = v
+	r.last = max(r.last, slot)
+}
+
+func (r *reports) release(slot uint64) { delete(r.values, slot) }
+
+// valueFor returns the value that a ballot must propose in a slot. The log stands for this node's own report.
+// A slot without any value is free, and gets a no-op (Lamport 2001, §3).
+func (r *reports) valueFor(slot uint64, log *slotLog, ballot Ballot) value {
+	var v value
+	if s, e := log.get(slot); s != nil && s.state != empty {
+		v = value{meta{s.state, log.ballot(s.ballot), log.ballot(s.origin)}, *e}
+	}
+	if reported := r.values[slot]; reported.outranks(v.meta) {
+		v = reported
+	}
+	if v.state == empty {
+		return noop(ballot)
+	}
+	return v
+}
+
+// noop is the value of a slot without a command.
+func noop(b Ballot) value {
+	return value{meta{accepted, b, b}, consensus.Entry{Term: b.Round, Internal: true}}
+}

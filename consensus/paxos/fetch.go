@@ -1,0 +1,171 @@
+package paxos
+
+import (
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// A node that lacks chosen values asks another node for them. If that node has compacted its log, it answers with the snapshot in
+// their place. The node that asks keeps the state of the transfer. A question asks for several answers, so that a distant node
+// catches up faster than its cluster writes.
+
+// fetcher asks for the chosen slots that this node lacks. It asks one node at a time, and receives at most one snapshot.
+type fetcher struct {
+	*state
+	from    coterie.NodeID // the node that is asked
+	through uint64         // the last slot that another node has reported as chosen
+	due     instant        // when to ask
+	heard   instant        // when from was selected, or last sent something that was missing
+
+	asked  instant       // when the newest question left
+	wait   time.Duration // the wait for an answer, until the question is repeated
+	burst  int           // answers that a question asks for
+	left   int           // answers to the newest question that have not come
+	paused bool          // the next question waits for the state machine
+
+	recv receiving
+}
+
+// maxBurst is how many answers a question may ask for. Each has Config.MaxMessageBytes.
+const maxBurst = 16
+
+// reset forgets which slots the other nodes have reported.
+func (f *fetcher) reset() { *f = fetcher{state: f.state, due: never, recv: f.recv} }
+
+func (f *fetcher) lacksSlots() bool { return f.through > f.chosen }
+
+// noteChosen takes the last chosen slot of another node.
+func (f *fetcher) noteChosen(from coterie.NodeID, through uint64) {
+	if through > f.chosen {
+		f.lag(from, through)
+	}
+}
+
+// lag notes that another node knows more chosen slots. The missing slots may still be in flight. The node asks the
+// leader for them, or else the first node that reported them, until that node falls silent.
+func (f *fetcher) lag(from coterie.NodeID, through uint64) {
+	if !f.learning() {
+		f.due = f.now + f.cfg.HeartbeatInterval/4
+		f.wait = f.cfg.HeartbeatInterval
+	}
+	if from == f.leader || !f.hasSource() {
+		f.from = from
+		f.heard = f.now
+	}
+	f.through = max(f.through, through)
+}
+
+// learning reports whether this node is asking for something that is missing.
+func (f *fetcher) learning() bool { return f.due != never && f.through > f.chosen }
+
+// hasSource reports whether this node is learning from a node that has not fallen silent.
+func (f *fetcher) hasSource() bool { return f.learning() && f.now < f.heard+f.cfg.ElectionTimeout }
+
+// noteGap repeats the question soon, because an answer of the asked node is late or lost.
+func (f *fetcher) noteGap(from coterie.NodeID) {
+	if from == f.from {
+		f.due = min(f.due, f.now+f.cfg.HeartbeatInterval/4)
+	}
+}
+
+func (f *fetcher) stopIfCaughtUp() {
+	if !f.lacksSlots() {
+		f.due = never
+	}
+}
+
+func (f *fetcher) tick() {
+	if f.now < f.due {
+		return
+	}
+	if f.left > 0 { // the answers are lost, or the link is slower than it seemed
+		f.burst /= 2
+		f.wait = min(2*f.wait, 2*f.cfg.ElectionTimeout)
+	}
+	f.learn()
+}
+
+// resume asks the question that has waited for the state machine.
+func (f *fetcher) resume() {
+	if f.paused && !f.applyLags() {
+		f.paused = false
+		f.learn()
+	}
+}
+
+// learn asks for the first slots that are missing, or for the rest of a snapshot.
+func (f *fetcher) learn() {
+	switch {
+	case f.through <= f.chosen:
+		f.due = never
+		return
+	case f.recv.base.slot > f.chosen:
+		f.fetch()
+		return
+	case f.applyLags(): // a rare question keeps the log at the other node
+		f.burst = 1
+		f.left = 0
+		f.paused = true
+		f.due = f.asked + f.cfg.ElectionTimeout
+		if f.now < f.due {
+			return
+		}
+	}
+	f.burst = max(f.burst, 1)
+	if !f.outer.answersInBursts(f.from) {
+		f.burst = 1
+	}
+	f.left = f.burst
+	f.asked = f.now
+	f.due = f.now + f.wait
+	f.metrics.Learns++
+	f.net.send(f.from, &message{kind: kindLearn, ballot: f.promised, first: f.chosen + 1, extraAnswers: uint64(f.burst - 1)})
+}
+
+// paceQuestions asks the next question when all answers to the last one have come, which end with the slot that the other node knows
+// through. A question asks for so many answers that they come within a small part of an election timeout: more would
+// delay the leader's heartbeats.
+func (f *fetcher) paceQuestions(from coterie.NodeID, through uint64) {
+	if from == f.from && !f.recv.Writing() {
+		f.recv.end() // the other node has the values: no snapshot is needed
+	}
+	took := f.now - f.asked
+	f.from = from
+	f.heard = f.now
+	f.wait = min(max(2*took, f.cfg.HeartbeatInterval), 2*f.cfg.ElectionTimeout)
+	f.due = f.now + f.wait
+	f.left--
+	if f.left > 0 && f.chosen < through {
+		return
+	}
+	switch {
+	case took < f.cfg.ElectionTimeout/4:
+		f.burst = min(2*f.burst, maxBurst)
+	case took > f.cfg.ElectionTimeout/2:
+		f.burst /= 2
+	}
+	f.learn()
+}
+
+// inquire asks all nodes that this node knows of for chosen slots. A node that joins thus catches up before it is
+// added. A new member also learns of its membership if the nodes that decided on it are gone by now.
+func (f *fetcher) inquire(contacts []coterie.NodeID) {
+	if f.hasSource() {
+		return
+	}
+	ids := slices.Clone(contacts)
+	for _, conf := range f.confs {
+		for _, m := range conf.members {
+			ids = append(ids, m.ID)
+		}
+	}
+	slices.Sort(ids)
+	m := message{kind: kindLearn, ballot: f.promised, first: f.chosen + 1}
+	for _, id := range slices.Compact(ids) {
+		if id != f.cfg.ID {
+			f.net.send(id, &m)
+		}
+	}
+}

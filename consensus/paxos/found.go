@@ -1,0 +1,94 @@
+package paxos
+
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// foundingPatience is for how many election timeouts a new node waits for the other first voters.
+const foundingPatience = 60
+
+// outsiderPatience is for how many campaigns an outsider may be silent. A campaign comes within two election timeouts, so the
+// founding begins within ten.
+const outsiderPatience = 4
+
+// founding is a new node's wait for the other first voters. The node asks the absent voters once more before it gives up.
+type founding struct {
+	due        instant     // when to take the next step; never if the node does not wait
+	askedAgain bool        // the absent voters have got their last greeting
+	gaveUp     bool        // the cluster begins without the absent voters
+	invited    greeting.ID // the last cluster that has asked this node to take part in a ballot
+}
+
+func (f *founding) waitUntil(at instant) { f.due = at }
+
+func (f *founding) askAgain(until instant) {
+	f.askedAgain = true
+	f.due = until
+}
+
+func (f *founding) giveUp() {
+	f.gaveUp = true
+	f.due = never
+}
+
+func (f *founding) noteInvitation(m *message) {
+	if m.invites() && m.group != 0 {
+		f.invited = m.group
+	}
+}
+
+// uninvited reports whether a message comes from a cluster that has not invited this node.
+//
+// Suppose that a new node asks its first voters for chosen slots, and one wrong address leads to another cluster.
+// The answer would give the node the log and the identity of that cluster.
+func (f *founding) uninvited(m *message) bool {
+	return m.group != 0 && m.group != f.invited && !m.invites()
+}
+
+// givenUp reports whether the cluster begins without a first voter. Either it never answered, or it knew nothing of this node
+// and has fallen silent.
+func (d *diskCheck) givenUp(id coterie.NodeID) bool {
+	met, ok := d.met[id]
+	if !ok {
+		return d.founding.gaveUp
+	}
+	return met.asked >= outsiderPatience && d.outsider(id)
+}
+
+// outsider reports whether a first voter of this new node has answered from a cluster that does not list this node.
+func (d *diskCheck) outsider(id coterie.NodeID) bool {
+	met, ok := d.met[id]
+	return ok && d.isNew() && !met.lists && met.verdict == greeting.UnknownDisk && !d.says(id, voters)
+}
+
+// askOutsiders greets again while an outsider holds this node back, because an outsider speaks only when it is asked.
+func (d *diskCheck) askOutsiders() {
+	for _, id := range d.contacts {
+		met := d.met[id]
+		if d.folder.unsure && d.outsider(id) && met.asked < outsiderPatience {
+			met.asked++
+			d.met[id] = met
+			d.peers.Renew()
+			d.judge()
+		}
+	}
+}
+
+// tickFounding begins a cluster without the first voters that do not answer. It asks them once more before.
+func (d *diskCheck) tickFounding() {
+	switch {
+	case d.now < d.founding.due:
+	case !d.awaitsFounders():
+		d.founding.waitUntil(never)
+	case !d.founding.askedAgain:
+		d.peers.Renew()
+		d.founding.askAgain(d.now + 2*d.cfg.ElectionTimeout)
+	default:
+		d.founding.giveUp()
+		if d.folder.Starts == 0 {
+			d.enroll()
+		}
+		d.judge()
+	}
+}

@@ -1,0 +1,83 @@
+package paxos
+
+import (
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// outerLayer is all that the protocol knows of identities, lost disks, recoveries and older releases.
+type outerLayer interface {
+	labels
+	questions
+	hooks
+}
+
+// labels name the origin of each message and record.
+type labels interface {
+	group() greeting.ID       // the identity of the cluster; 0 while it is unknown
+	envelope(b []byte) []byte // appends the envelope that names this incarnation
+}
+
+// questions change nothing. No question asks whether a peer's vote counts, because Core.Step drops the votes that do not.
+type questions interface {
+	abstains() bool                                      // must this node neither promise nor accept?
+	frozen() bool                                        // must it stay out of the protocol altogether?
+	leaseTime() time.Duration                            // how long do the promises of all members last? 0 if that is unknown
+	renewing() bool                                      // is a configuration of the outer layer waiting to be chosen?
+	nomineeVote(id coterie.NodeID, added bool) voteState // would this node's votes count in the next configuration?
+	refusal(id coterie.NodeID) error                     // why are the messages of this node refused?
+	incarnationOf(id coterie.NodeID) greeting.ID         // which run of this node has greeted last?
+	answersInBursts(id coterie.NodeID) bool              // can one Learn ask this node for several answers?
+}
+
+// voteState says whether the votes of a node count.
+type voteState uint8
+
+const (
+	voteCounts  voteState = iota
+	voteIgnored           // the node only learns
+	votePending           // the answer is about to come or to change
+)
+
+// hooks tell the outer layer of steps of the protocol. The outer layer may call the server from a hook.
+type hooks interface {
+	timedOut(campaigns bool)                                           // the election timer has fired
+	polled(from coterie.NodeID, poll *message)                         // a poll has come, and its answer is decided
+	elected()                                                          // this node has completed phase 1
+	leaderTicked()                                                     // the leader's heartbeat is due
+	acceptedInternal(slot uint64, value []byte)                        // this node has accepted a value that is no command
+	identityChosen(value *wire.Reader)                                 // a value without members is chosen
+	configurationChosen(slot uint64, conf *configuration, renews bool) // the configuration is about to be adopted
+	membersChanged()                                                   // the newest configuration has changed
+	peersChanged()                                                     // the members in force or the nominees may have changed
+	baseSaved()                                                        // the earlier records are about to be released
+	installing(group greeting.ID)                                      // a received snapshot has replaced the log, and is about to be saved
+	installed(group greeting.ID)                                       // that snapshot is saved, and its members are adopted
+}
+
+// outerParts implements outerLayer. The admission does most of that alone.
+type outerParts struct {
+	*admission
+	recovery  *recovery
+	diagnosis *diagnosis
+}
+
+func (o *outerParts) frozen() bool { return o.recovery.frozen() }
+
+func (o *outerParts) timedOut(campaigns bool) {
+	if !campaigns {
+		o.disk.askOutsiders()
+		o.disk.tellUnsure()
+	}
+	if campaigns || o.disk.knowsOfLoss() {
+		o.diagnosis.reportLeaderless()
+	}
+}
+
+func (o *outerParts) installing(group greeting.ID) {
+	o.forgetFoldersOfRelease2()
+	o.recovery.joinCluster(group)
+}

@@ -1,0 +1,40 @@
+package paxos
+
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// Release 1 has neither greetings nor identities. Its cluster gets an identity as soon as all members have greeted. Until then the
+// nodes write only records that release 1 reads. Release 1 skips the value with the identity, which begins like a configuration
+// without members.
+
+// allKnowIdentities reports whether every member has greeted, and so runs a later release.
+func (i *identity) allKnowIdentities() bool { return i.peers.All(greeting.Version) }
+
+// mayHaveRelease1 reports whether the leader must wait with the identity. Only a cluster that had a log before can be that old.
+//
+// Suppose that a and b are upgraded, and choose an identity. Every message then names it, and c on release 1 can read none of them.
+func (i *identity) mayHaveRelease1() bool { return i.lead.inherited > 0 && !i.allKnowIdentities() }
+
+// answersInBursts reports false for a node of release 1, which ignores message.extraAnswers.
+func (i *identity) answersInBursts(id coterie.NodeID) bool {
+	g, _ := i.peers.Find(id)
+	return g.Version != 0
+}
+
+// noteAlpha stores Alpha beside a chosen configuration, while the folder has no record for it. Release 1 must be able to
+// read the record, so it repeats the chosen slot, with Alpha in the field of the round. Only this record names no last
+// chosen slot.
+func (i *identity) noteAlpha(slot uint64) {
+	if i.folder.alpha != 0 {
+		return
+	}
+	s, e := i.log.at(slot)
+	m := message{kind: kindChosen, ballot: i.promised, first: slot, alpha: uint64(i.cfg.Alpha), count: 1}
+	m.body = appendOlder(nil, e, i.log.ballot(s.origin))
+	i.save(m.encode(nil), slot)
+}
+
+// holdsAlpha reports whether a run of slots may be the record of noteAlpha.
+func (m *message) holdsAlpha() bool { return m.kind == kindChosen && m.chosen == 0 }

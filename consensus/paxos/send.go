@@ -1,0 +1,115 @@
+package paxos
+
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// messenger encodes and sends the messages of a node. It never writes to the bytes of a message again.
+type messenger struct {
+	*state
+	fit   int    // bounds the encoded values of a message, for a transport that has refused one
+	arena []byte // the memory in which small messages are encoded
+}
+
+func (n *messenger) limitValues(bytes int) { n.fit = bytes }
+
+// send encodes a message that leaves when the batch is durable.
+func (n *messenger) send(to coterie.NodeID, m *message) { n.out.Send(to, n.encode(m)) }
+
+// toMembers sends a message to all other members of the configurations in force.
+func (n *messenger) toMembers(m *message) {
+	payload := n.encode(m)
+	for _, id := range n.memberIDs() {
+		if id != n.cfg.ID {
+			n.out.Send(id, payload)
+		}
+	}
+}
+
+// refuse tells that a higher ballot was promised.
+func (n *messenger) refuse(to coterie.NodeID) {
+	n.send(to, &message{kind: kindRefused, ballot: n.promised, chosen: n.chosen})
+}
+
+// arenaSize is the piece of memory that small messages share.
+const arenaSize = 4096
+
+// encode puts a small message, in its envelope, into the arena. Messages share the arena, but no byte of it is used twice.
+func (n *messenger) encode(m *message) []byte {
+	m.group = n.outer.group()
+	if cap(n.arena)-len(n.arena) < 128 {
+		n.arena = make([]byte, 0, arenaSize)
+	}
+	begin := len(n.arena)
+	b := m.encode(n.outer.envelope(n.arena))
+	if cap(b) == cap(n.arena) {
+		n.arena = b
+	} // else the message was too long for the arena, and has memory of its own
+	return b[begin:len(b):len(b)]
+}
+
+// report completes an answer with the slots from one on, as many as a message holds, and sends it.
+func (n *messenger) report(to coterie.NodeID, m message, first uint64) {
+	m.group = n.outer.group()
+	m.ballot = n.promised
+	m.first = first
+	m.chosen = n.chosen
+	m.start = n.log.start
+	if first > n.log.start {
+		bytes := 0
+		for i := first; i <= n.log.last(); i++ {
+			s, e := n.log.at(i)
+			full := bytes+len(e.Command) > n.cfg.MaxMessageBytes || len(m.body)+len(e.Command) > n.fit
+			if (m.count > 0 && full) || m.count >= 1<<16 {
+				m.next = i
+				break
+			}
+			bytes += len(e.Command)
+			m.body = n.log.appendReport(m.body, s, e)
+			m.count++
+		}
+	}
+	n.out.Send(to, m.encode(make([]byte, 0, len(m.body)+128)))
+}
+
+// valueBytes is about the size of a value without its command and its ballots.
+const valueBytes = 5
+
+// encodeRun encodes as many of the slots as a message holds, and returns the first slot that is left.
+func (n *messenger) encodeRun(log *slotLog, k kind, ballot Ballot, first, last uint64) (payload []byte, next uint64) {
+	bytes, size := 0, 0
+	of := log.ballotRef(ballot)
+	for next = first; next <= last; next++ {
+		s, e := log.at(next)
+		if next > first && (bytes+len(e.Command) > n.cfg.MaxMessageBytes || size+len(e.Command) > n.fit) {
+			break
+		}
+		bytes += len(e.Command)
+		size += len(e.Command) + valueBytes
+		if s.origin != of {
+			size += len(log.ballot(s.origin).Node) + 11
+		}
+	}
+	return n.encodeSlots(log, k, ballot, first, next, size), next
+}
+
+// encodeSlots encodes the slots from first on and before next, which take about size bytes.
+func (n *messenger) encodeSlots(log *slotLog, k kind, ballot Ballot, first, next uint64, size int) []byte {
+	m := message{kind: k, ballot: ballot, first: first, chosen: n.chosen, count: int(next - first)}
+	if n.lead != nil {
+		m.round = n.lead.round
+	}
+	b := n.outer.envelope(make([]byte, 0, greeting.EnvelopeBytes+size+72+len(ballot.Node)))
+	b = m.appendRunHeader(header(b, k, n.outer.group(), ballot))
+	of := log.ballotRef(ballot)
+	for i := first; i < next; i++ {
+		s, e := log.at(i)
+		if s.origin == of {
+			b = appendOwn(b, e)
+		} else {
+			b = appendOlder(b, e, log.ballot(s.origin))
+		}
+	}
+	return b
+}
