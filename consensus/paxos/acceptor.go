@@ -148,9 +148,6 @@ func (a *acceptor) saveRun(m *message, payload []byte) {
 
 // flushAck answers the leader at the end of a batch, when all that was accepted is being saved.
 func (a *acceptor) flushAck() {
-	if !a.ack.due {
-		return
-	}
 	a.ack.close()
 	if a.ack.ballot == a.promised {
 		a.net.send(a.ack.ballot.Node, &message{kind: kindAccepted, ballot: a.ack.ballot, round: a.ack.round, chosen: a.chosen, spans: a.ack.spans})

@@ -17,7 +17,7 @@ import (
 
 // Core is one node of Multi-Paxos, proposer, acceptor and learner in one: a consensus.Core. Its invariants, held
 // between calls:
-//   - applied <= emitted <= chosen, and every slot through Core.chosen has a chosen value (Lamport 2001, §3)
+//   - applied <= emitted <= chosen, and every slot through chosen has a chosen value (Lamport 2001, §3)
 //   - the ballot promised never goes back, and no slot was accepted in a higher one (P1a)
 //   - the value of a chosen slot never changes (P2)
 //   - a leader leads the ballot that it has promised
@@ -102,8 +102,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	switch {
 	case recovers:
 		c.server.step(from, m, payload)
-	case c.recovery.frozen(), !c.admission.admit(from, tag, m):
-	// The message is dropped, as if it were lost.
+	case c.recovery.frozen(), !c.admission.admit(from, tag, m): // dropped, as if it were lost
 	case m.kind == kindDiskRestored:
 		c.admission.handleDiskRestored(from, m)
 	default:

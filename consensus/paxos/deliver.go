@@ -26,7 +26,8 @@ func (d *delivery) overloaded(bytes, limit int) bool { return d.pending > 0 && d
 // emit emits the entries through the slot chosen, as far as the limit on unapplied bytes allows. It returns their number.
 func (d *delivery) emit(out *coterie.Outbox, log *slotLog, chosen uint64, maxUnapplied int) uint64 {
 	after := d.emitted
-	through, bytes := after, 0
+	through := after
+	bytes := 0
 	for through < chosen {
 		_, e := log.at(through + 1)
 		n := len(e.Command)

@@ -69,7 +69,7 @@ type nomination struct {
 // maxMet bounds how many nodes are remembered. Nodes that were reached by a wrong address are among them.
 const maxMet = 1024
 
-// note takes the report of a greeting. The argument isNew is the result of Core.isNew.
+// note takes the report of a greeting.
 func (d *diskCheck) note(r greeting.Report) {
 	if len(d.met) >= maxMet {
 		clear(d.met)

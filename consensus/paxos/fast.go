@@ -93,7 +93,8 @@ func (s *FastSynod) Propose(now time.Time, value []byte) error {
 		return s.synod.Propose(now, value)
 	}
 	if s.want == nil {
-		s.want, s.due = value, now.Add(s.synod.cfg.Timeout)
+		s.want = value
+		s.due = now.Add(s.synod.cfg.Timeout)
 		payload := encodeFast(fastPropose, value)
 		for _, id := range s.fast.Nodes() {
 			s.synod.out.Send(id, payload)
@@ -157,7 +158,8 @@ func (s *FastSynod) handlePromise(from coterie.NodeID, m synodMessage) {
 		return
 	}
 	if m.ballot != s.ballot {
-		s.ballot, s.promises = m.ballot, votes{}
+		s.ballot = m.ballot
+		s.promises = votes{}
 	}
 	s.promises[from] = Proposal{m.accepted, m.value}
 	s.synod.proposer.highest = s.promises.choose(s.fast)

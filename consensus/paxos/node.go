@@ -67,7 +67,10 @@ func Start(cfg Config) (*Node, error) {
 // node returns the settings of a Node apart from its Core.
 func (cfg Config) node() consensus.NodeConfig {
 	d := cfg.Driver
-	d.Transport, d.Journal, d.Snapshots, d.StateMachine = cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.StateMachine
+	d.Transport = cfg.Transport
+	d.Journal = cfg.Journal
+	d.Snapshots = cfg.Snapshots
+	d.StateMachine = cfg.StateMachine
 	full := cfg.withDefaults()
 	return consensus.NodeConfig{
 		Protocol: "paxos", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,

@@ -83,7 +83,7 @@ func (s *state) saveBase() {
 	s.records.release(&s.out, s.log.start)
 }
 
-// replayRecordRecord restores the protocol's share of a record.
+// replayRecord restores the protocol's share of a record.
 func (s *state) replayRecord(m *message) error {
 	switch m.kind {
 	case kindAccept, kindChosen:
@@ -116,7 +116,7 @@ func (s *state) replayRecord(m *message) error {
 	return nil
 }
 
-// replayRun repeats the effect of acceptRun, accept or handleChosen, and marks the slots that the message reports as
+// replayRun repeats the effect of acceptRun, sendAccept or handleChosen, and marks the slots that the message reports as
 // chosen.
 func (s *state) replayRun(m *message) {
 	last := m.last()

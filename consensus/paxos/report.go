@@ -82,7 +82,8 @@ func (d *diagnosis) problem() string {
 	case !d.booted() || (d.leader != "" && d.polls < 4):
 		return ""
 	case d.recovery.frozen():
-		return fmt.Sprintf("a recovery waits for the snapshot of %s: if that lasts, read the log of that node", cmp.Or(d.recovery.participation.from, d.cfg.ID))
+		source := cmp.Or(d.recovery.participation.from, d.cfg.ID)
+		return fmt.Sprintf("a recovery waits for the snapshot of %s: if that lasts, read the log of that node", source)
 	case !d.member():
 		return "this node is no member: call Reconfigure with it"
 	case d.awaitsFounders() && !d.disk.knowsOfLoss():

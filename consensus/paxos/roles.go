@@ -22,7 +22,8 @@ type Acceptor struct {
 
 // Restore sets the state that a former incarnation had.
 func (a *Acceptor) Restore(promised Ballot, accepted Proposal) {
-	a.promised, a.accepted = promised, accepted
+	a.promised = promised
+	a.accepted = accepted
 }
 
 // State returns the state that must be durable: the highest ballot promised, and the newest proposal accepted. The
@@ -44,7 +45,8 @@ func (a *Acceptor) Accept(p Proposal) bool {
 	if p.Ballot.Less(a.promised) || p.Ballot.IsZero() {
 		return false
 	}
-	a.promised, a.accepted = p.Ballot, p
+	a.promised = p.Ballot
+	a.accepted = p
 	return true
 }
 
@@ -76,7 +78,9 @@ func (p *Proposer) After(b Ballot) { p.round = max(p.round, b.Round) }
 func (p *Proposer) Begin(value []byte) Ballot {
 	p.round++
 	b := Ballot{p.round, p.id}
-	p.own, p.highest, p.proposal = value, Proposal{}, Proposal{}
+	p.own = value
+	p.highest = Proposal{}
+	p.proposal = Proposal{}
 	p.promises = quorum.NewTally(p.quorums.Read(), b.Round)
 	return b
 }
@@ -155,7 +159,11 @@ func (l *Learner) Accepted(from coterie.NodeID, p Proposal) (chosen bool) {
 }
 
 // Learn takes a chosen value from another learner.
-func (l *Learner) Learn(value []byte) { l.chosen, l.value, l.ballots = true, value, nil }
+func (l *Learner) Learn(value []byte) {
+	l.chosen = true
+	l.value = value
+	l.ballots = nil
+}
 
 // Chosen returns the chosen value, if it is known.
 func (l *Learner) Chosen() (value []byte, ok bool) { return l.value, l.chosen }

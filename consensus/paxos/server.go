@@ -105,7 +105,9 @@ func (s *server) flush() {
 	if s.lead != nil {
 		s.lead.propose()
 	}
-	s.acceptor.flushAck()
+	if s.acceptor.ack.due {
+		s.acceptor.flushAck()
+	}
 	s.reads.flush()
 	if s.records.promiseUnsaved {
 		s.saveState()

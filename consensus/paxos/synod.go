@@ -168,7 +168,8 @@ func (s *Synod) Propose(now time.Time, value []byte) error {
 	if len(value) == 0 {
 		return errors.New("paxos: the value is empty")
 	}
-	s.want, s.wants = value, true
+	s.want = value
+	s.wants = true
 	s.begin(now)
 	return nil
 }
@@ -178,7 +179,8 @@ func (s *Synod) Propose(now time.Time, value []byte) error {
 // (CASSANDRA-12126).
 func (s *Synod) Read(now time.Time) {
 	s.late = s.busy
-	s.reads, s.wants = true, true
+	s.reads = true
+	s.wants = true
 	s.begin(now)
 }
 
@@ -191,7 +193,8 @@ func (s *Synod) begin(now time.Time) {
 	if s.busy {
 		return
 	}
-	s.busy, s.late = true, false
+	s.busy = true
+	s.late = false
 	s.due = now.Add(s.timeout())
 	b := s.proposer.Begin(s.want)
 	// The ballot must never be used again, also if none of the acceptors is this node.
@@ -314,7 +317,9 @@ func (s *Synod) phase2(now time.Time, p Proposal) {
 		return
 	}
 	if p.Value == nil {
-		s.busy, s.wants, s.tries = false, s.want != nil, 0
+		s.busy = false
+		s.wants = s.want != nil
+		s.tries = 0
 		if s.reads {
 			s.reads = false
 			s.out.Emit(Unchosen{})
@@ -339,7 +344,10 @@ func (s *Synod) chosen(value []byte) {
 	if !s.told || s.reads || s.wants {
 		s.out.Emit(Chosen{value})
 	}
-	s.told, s.reads, s.wants, s.busy = true, false, false, false
+	s.told = true
+	s.reads = false
+	s.wants = false
+	s.busy = false
 }
 
 // Tick begins the next ballot if the last ballot has failed.

@@ -42,7 +42,7 @@ var shared = []string{
 var elevated = map[string]int{
 	"internal/testkit/replicatest": 3, // it gives Nodes their transports and journals
 
-	"quorum/abd": 3, "crdt/gossip": 3, "internal/replica": 3, "internal/gated": 3, "internal/quorumsum": 2,
+	"quorum/abd": 3, "crdt/gossip": 3, "internal/replica": 3, "internal/gated": 3,
 }
 
 // pkg is one directory of Go files.

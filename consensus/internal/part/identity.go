@@ -3,7 +3,7 @@ package part
 import "github.com/coterie-go/coterie/internal/greeting"
 
 // OfCluster reports whether a node of the cluster own takes a message that names a cluster, or 0 for none.
-// directs says that the receiver would follow the message: it would vote, promise or change its log.
+// The argument directs says that the receiver would follow the message: it would vote, promise or change its log.
 //
 // Suppose that two clusters each have a node b, and a wrong address leads a leader to the other b. If that b followed, its log
 // would mix two histories. A sender without an identity may be such a leader too. It may also be a member that has yet to learn
