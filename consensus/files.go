@@ -18,15 +18,15 @@ import (
 // SnapshotFiles does the work with files that a Core asks for by events. It is for a Core in a loop of your own; a
 // Driver does this work itself. It is for one goroutine. Close it.
 type SnapshotFiles struct {
-	node  coterie.NodeID
-	store coterie.Snapshots
-	clerk *snap.Clerk
-	saves atomic.Uint64
+	node   coterie.NodeID
+	store  coterie.Snapshots
+	pieces *snap.PieceIO
+	saves  atomic.Uint64
 }
 
 // NewSnapshotFiles returns the files of a node.
 func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFiles {
-	return &SnapshotFiles{node: node, store: store, clerk: snap.NewClerk(folder(store))}
+	return &SnapshotFiles{node: node, store: store, pieces: snap.NewPieceIO(folder(store))}
 }
 
 // Handle serves the events ReadChunk, WriteChunk and Superseded, and ignores every other event. If the Core waits for an
@@ -35,13 +35,13 @@ func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFil
 func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core), err error) {
 	switch e := event.(type) {
 	case ReadChunk:
-		data, err := f.clerk.Read(e.Name, e.Offset, e.Limit)
+		data, err := f.pieces.Read(e.Name, e.Offset, e.Limit)
 		return func(now time.Time, core Core) { core.ChunkRead(now, e.ID, data, err) }, nil
 	case WriteChunk:
-		err := f.clerk.Write(snap.File(e.Snapshot), e.Offset, e.Data)
+		err := f.pieces.Write(snap.File(e.Snapshot), e.Offset, e.Data)
 		return func(now time.Time, core Core) { core.ChunkWritten(now, e.ID, err) }, nil
 	case Superseded:
-		return nil, f.clerk.Remove(e.Name)
+		return nil, f.pieces.Remove(e.Name)
 	}
 	return nil, nil
 }
@@ -75,4 +75,4 @@ func (f *SnapshotFiles) RemoveOthers(named string) error {
 }
 
 // Close lets the open files go, and gives up the snapshot in transfer.
-func (f *SnapshotFiles) Close() { f.clerk.Close() }
+func (f *SnapshotFiles) Close() { f.pieces.Close() }

@@ -81,10 +81,9 @@ type Applier struct {
 	comparison *comparison // nil before the first request
 	onDigest   func(entry []byte)
 
-	clerk       *snap.Clerk // only runner.files uses it
-	writeFailed bool        // the last piece could not be written; only runner.files uses it
-	warnings    notice.Limiter
-	stopping    atomic.Bool // a snapshot in progress is given up
+	pieces   pieces
+	warnings notice.Limiter
+	stopping atomic.Bool // a snapshot in progress is given up
 }
 
 // New returns an Applier that has performed no event. It refuses the folder of a state machine of another kind,
@@ -94,14 +93,15 @@ func New(cfg Config) (*Applier, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Folder.Package, err)
 	}
-	a := &Applier{cfg: cfg, clerk: snap.NewClerk(cfg.Folder)}
+	a := &Applier{cfg: cfg, pieces: pieces{PieceIO: snap.NewPieceIO(cfg.Folder)}}
 	if names, err = a.readKind(names); err != nil {
 		return nil, err
 	}
 	if names, err = a.readSettings(names); err != nil {
 		return nil, err
 	}
-	if a.orphans, err = a.readDatabase(names); err != nil {
+	a.orphans, err = a.readDatabase(names)
+	if err != nil {
 		return nil, err
 	}
 	if cfg.Simulator != nil {
@@ -111,7 +111,10 @@ func New(cfg Config) (*Applier, error) {
 		a.runner = a.threads
 	}
 	a.keeper = keeper{
-		after: a.After, remove: a.remove, emptyLog: cfg.SnapshotsEmptyLog, attested: cfg.Machine.Byzantine, stubs: cfg.Machine.Durable != nil,
+		after:    a.After,
+		attested: cfg.Machine.Byzantine,
+		stubs:    cfg.Machine.Durable != nil,
+		catalog:  catalog{remove: a.remove, emptyLog: cfg.SnapshotsEmptyLog},
 	}
 	return a, nil
 }
@@ -131,13 +134,13 @@ func (a *Applier) handle(event any) (err error) {
 	case func():
 		e()
 	case Consent:
-		a.ticker.consent = e
+		a.ticker.setConsent(e)
 	case Agreed:
-		a.ticker.agreed = &e
+		a.ticker.agree(e)
 	case Warning:
 		a.warn(e)
 	case Refused:
-		a.keeper.refused(e.Name)
+		a.keeper.catalog.refuse(e.Name)
 	case failure:
 		err = e.err
 	default:
@@ -147,11 +150,20 @@ func (a *Applier) handle(event any) (err error) {
 		return r.diverged
 	}
 	a.warnUnproven()
-	if a.labels != nil && err == nil && a.cfg.Machine.Index > 0 && !a.cfg.Machine.results.onTrial() {
+	if a.labels != nil && err == nil && a.folderAccepted() {
 		a.storeLabels()
 		err = a.removeResults()
 	}
 	return err
+}
+
+// folderAccepted reports whether the labels may name the present state machine and its settings.
+//
+// Suppose that a node stored a new ValidateVersion at its start, and that the replay then refuted that version.
+// The next start would see no change, and would replay without a trial. It would drop acknowledged writes.
+func (a *Applier) folderAccepted() bool {
+	m := a.cfg.Machine
+	return m.Index > 0 && !m.results.onTrial()
 }
 
 // idle follows each batch of events.
@@ -190,8 +202,9 @@ type inline struct {
 }
 
 func (s *inline) put(event any) {
-	if s.queue = append(s.queue, event); len(s.queue) > 1 {
-		return
+	s.queue = append(s.queue, event)
+	if len(s.queue) > 1 {
+		return // the loop of an outer call performs the event
 	}
 	for i := 0; i < len(s.queue); i++ {
 		if err := s.applier.handle(s.queue[i]); err != nil {

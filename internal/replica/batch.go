@@ -1,10 +1,8 @@
 package replica
 
 import (
-	"bytes"
 	"fmt"
 	"io"
-	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -12,21 +10,6 @@ import (
 )
 
 // This file holds the methods of a Machine for an application that is a consensus.Batcher, or consensus.Durable.
-
-// batches is the position of such an application.
-type batches struct {
-	// ended is the index of the last batch. After a restart it is ahead of Machine.Index, and the entries through it are skipped.
-	ended   uint64
-	failure error // final
-
-	// The other fields are for a durable application.
-	database  uint64                // the id in its receipts; 0 before Resume
-	claim     func() error          // precedes the first receipt; may be nil
-	restoring bool                  // a Restore at ended+1 has begun, and has not ended
-	stored    answers               // for the entries that are skipped
-	answers   []byte                // the answers in the batch in progress
-	frozen    func(io.Writer) error // the result of the last Freeze, until Releaser
-}
 
 const mismatchRemedy = "the database and the folder of a node belong together; " +
 	"bring back both from the same time, or empty both and let the node join again"
@@ -42,17 +25,13 @@ func (m *Machine) Resume(database uint64) (found uint64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("%s: state machine: %w", m.protocol, err)
 	}
-	m.batches = batches{database: database, ended: newest.index, restoring: newest.restoring, stored: answers}
-	if newest.restoring {
-		m.batches.ended--
-	}
-	if newest.database != 0 {
-		m.batches.database = newest.database
-	}
+	m.batches.resume(newest, answers, database)
 	return newest.database, nil
 }
 
 // Skips reports whether the application has applied the next entry already, before a restart.
+//
+// Suppose that its database has stored entry 9, and the journal names snapshot 5. The replay would apply the entries 6 to 9 twice.
 func (m *Machine) Skips() bool { return m.Index < m.batches.ended }
 
 // Reached returns the last entry that a durable application has begun to apply, also before a restart.
@@ -67,6 +46,9 @@ func (m *Machine) Reached() uint64 {
 func (m *Machine) current() bool { return !m.Skips() && !m.batches.restoring }
 
 // holds reports whether a durable application needs no snapshot for the log through an index.
+//
+// Only then can a stub be restored. Suppose that the log was compacted through 9, and an operator brings back the database of
+// entry 5. The node would go on without the entries 6 to 9.
 func (m *Machine) holds(index uint64) bool { return m.Durable != nil && index <= m.batches.ended }
 
 // Recall returns the result of ask, which asks the application about its state at the present entry. For an entry that
@@ -75,16 +57,19 @@ func (m *Machine) Recall(question uint64, ask func() []byte) []byte {
 	if m.Durable == nil {
 		return ask()
 	}
-	b, a := &m.batches, answer{index: m.Index + 1, question: uint32(question)}
-	if !m.Skips() {
-		a.result = ask()
-		b.answers = a.append(b.answers)
-	} else if stored, found := b.stored.take(a.index); found && stored.question == a.question {
-		a.result = bytes.Clone(stored.result) // a session may keep it for long
+	b := &m.batches
+	a := answer{index: m.Index + 1, question: uint32(question)}
+	if m.Skips() {
+		result, ok := b.replay(a.index, a.question)
+		if !ok {
+			m.mismatch()
+		}
+		a.result = result
 	} else {
-		m.mismatch()
+		a.result = ask()
+		b.record(a)
 	}
-	m.sinceBytes += int64(len(a.result)) // so that the receipts have a bound
+	m.growth.addBytes(len(a.result)) // so that the receipts have a bound
 	return a.result
 }
 
@@ -95,7 +80,8 @@ func (m *Machine) applyDurably(e coterie.Entry) []byte {
 // endEntry follows each entry. An error is final.
 func (m *Machine) endEntry() error {
 	if m.Skips() {
-		if _, unused := m.batches.stored.take(m.Index + 1); unused {
+		_, unused := m.batches.stored.take(m.Index + 1)
+		if unused { // the application has answered a question that this log does not ask
 			m.mismatch()
 		}
 	}
@@ -109,7 +95,7 @@ func (m *Machine) mismatch() {
 // fail keeps the first error of the application.
 func (m *Machine) fail(err error) {
 	if m.batches.failure == nil {
-		m.batches.failure = fmt.Errorf("%s: state machine at entry %d: %w", m.protocol, m.Index+1, err)
+		m.batches.fail(fmt.Errorf("%s: state machine at entry %d: %w", m.protocol, m.Index+1, err))
 	}
 }
 
@@ -119,32 +105,33 @@ func (m *Machine) endBatch() error {
 	if m.EndBatch == nil || b.failure != nil || m.Skips() {
 		return b.failure
 	}
-	b.stored = nil
+	b.endReplay()
 	switch {
 	case m.Index == b.ended:
 	case b.restoring:
 		m.fail(fmt.Errorf("a crash has interrupted its Restore, and the log has no snapshot to repeat it; %s", mismatchRemedy))
-	case m.store(m.Index, false) == nil:
-		b.ended = m.Index
+	default:
+		err := m.store(m.Index)
+		if err == nil {
+			b.endAt(m.Index)
+		}
 	}
 	return b.failure
 }
 
 // store calls EndBatch. An error is final.
-func (m *Machine) store(index uint64, restoring bool) (err error) {
+func (m *Machine) store(index uint64) error {
 	b := &m.batches
-	if claim := b.claim; claim != nil {
-		b.claim, err = nil, claim()
-	}
+	err := b.claimOnce()
 	var encoded []byte
 	if m.Durable != nil {
-		encoded, b.answers = receipt{b.database, index, restoring, b.answers}.encode(), nil
+		encoded = b.takeReceipt(index)
 	}
 	if err == nil {
 		err = m.EndBatch(index, encoded)
 	}
 	if err != nil {
-		b.failure = fmt.Errorf("%s: state machine: batch through entry %d: %w", m.protocol, index, err)
+		b.fail(fmt.Errorf("%s: state machine: batch through entry %d: %w", m.protocol, index, err))
 	}
 	return b.failure
 }
@@ -157,13 +144,13 @@ func (m *Machine) replace(index uint64, r io.Reader) error {
 	}
 	b := &m.batches
 	if m.EndBatch != nil {
-		b.ended = max(index, 1) - 1
+		b.endAt(max(index, 1) - 1)
 	}
 	if m.Durable == nil {
 		return m.app.Restore(r)
 	}
-	b.restoring = true
-	if err := m.store(index, true); err != nil {
+	b.beginRestore()
+	if err := m.store(index); err != nil {
 		return err
 	}
 	if err := m.Durable.SyncBatches(0); err != nil {
@@ -172,29 +159,17 @@ func (m *Machine) replace(index uint64, r io.Reader) error {
 	if err := m.app.Restore(r); err != nil {
 		return err
 	}
-	b.restoring = false
+	b.endRestore()
 	return m.Durable.SyncBatches(0) // Restore may write files beside the batches, which the next receipt must not overtake
 }
 
 // Releaser returns the function that ends the use of the last Freeze. Any goroutine may call that function. A database keeps
 // a frozen state until it is written. So if no write has begun, the function begins a write that fails.
 func (m *Machine) Releaser() (release func()) {
-	write := m.batches.frozen
-	m.batches.frozen = nil
+	write := m.batches.takeFrozen()
 	return func() {
 		if write != nil {
 			_ = write(writerFunc(func([]byte) (int, error) { return 0, coterie.ErrClosed })) // nobody wants the state
 		}
-	}
-}
-
-// once returns a function that calls write only at its first call.
-func once(write func(io.Writer) error) func(io.Writer) error {
-	var called atomic.Bool
-	return func(w io.Writer) error {
-		if called.Swap(true) {
-			return coterie.ErrClosed
-		}
-		return write(w)
 	}
 }

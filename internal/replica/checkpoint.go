@@ -18,21 +18,40 @@ type checkpoints struct {
 }
 
 // Hurry makes the next checkpoint a snapshot. An entry of the log must cause the call, so that all replicas make it.
-func (m *Machine) Hurry() { m.checkpoints.hurried = true }
+func (m *Machine) Hurry() { m.checkpoints.hurry() }
 
 // Checkpoint notes that the Core asks for a snapshot, and reports whether to take it. Before the first epoch it always reports
 // true, because a replica of an earlier release may need the attestation.
 func (m *Machine) Checkpoint() (take bool) {
-	c := m.checkpoints
+	c := &m.checkpoints
 	bytes := max(c.bytes, m.CheckpointBytes) // a batch can overshoot, and reads have no entries
-	m.checkpoints = checkpoints{last: m.Index, skipped: c.skipped + bytes}
-	if m.CheckpointBytes <= 0 || m.Epoch == 0 || c.hurried {
-		return true
-	}
-	stride := m.size / bytes
-	if stride < 2 || c.skipped+2*bytes > 2*m.size { // a faulty leader could choose its entries so that no multiple counts
-		return true
-	}
-	shift := bits.Len64((m.Index - c.last) * uint64(stride) >> 1)
-	return c.last>>shift != m.Index>>shift
+	maySkip := m.CheckpointBytes > 0 && m.Epoch != 0
+	take = !maySkip || c.takes(m.Index, bytes, m.size)
+	c.pass(m.Index, bytes)
+	return take
 }
+
+// takes reports whether a state of a size takes a snapshot at the checkpoint that follows so many bytes of log.
+func (c *checkpoints) takes(index uint64, bytes, size int64) bool {
+	stride := size / bytes
+	if c.hurried || stride < 2 || c.logTooLong(bytes, size) {
+		return true
+	}
+	shift := bits.Len64((index - c.last) * uint64(stride) >> 1)
+	return c.last>>shift != index>>shift
+}
+
+// logTooLong reports whether the log would have more than twice the size of the state at the next checkpoint.
+//
+// Suppose that a faulty leader varies its entries so that no checkpoint passes its multiple. No replica would compact its log.
+func (c *checkpoints) logTooLong(bytes, size int64) bool { return c.skipped+2*bytes > 2*size }
+
+func (c *checkpoints) pass(index uint64, bytes int64) {
+	*c = checkpoints{last: index, skipped: c.skipped + bytes}
+}
+
+func (c *checkpoints) addEntry(size int) { c.bytes += int64(size) }
+
+func (c *checkpoints) hurry() { c.hurried = true }
+
+func (c *checkpoints) captured() { c.skipped = 0 }

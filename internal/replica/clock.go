@@ -51,7 +51,8 @@ const (
 
 // Read returns the log's clock at now, by this node's wall clock.
 func (c *Clock) Read(now time.Time, wall int64) int64 {
-	if wall = c.believe(now, wall); wall >= c.stamp-int64(maxAhead) {
+	wall = c.believe(now, wall)
+	if wall >= c.stamp-int64(maxAhead) {
 		return max(wall, c.stamp)
 	}
 	ran := c.ran(now)
@@ -61,7 +62,7 @@ func (c *Clock) Read(now time.Time, wall int64) int64 {
 // believe returns the wall clock, without a leap that is on probation.
 func (c *Clock) believe(now time.Time, wall int64) int64 {
 	expected := c.trusted.stamp + int64(c.trusted.ran(now))
-	if !c.trusted.at.IsZero() && wall-max(expected, c.stamp+int64(c.ran(now))) > int64(maxLeap) {
+	if c.leaps(now, wall, expected) {
 		if c.leapt.IsZero() {
 			c.leapt = now
 		}
@@ -69,8 +70,21 @@ func (c *Clock) believe(now time.Time, wall int64) int64 {
 			return expected
 		}
 	}
-	c.trusted, c.leapt = reading{wall, now}, time.Time{}
+	c.trusted = reading{wall, now}
+	c.leapt = time.Time{}
 	return wall
+}
+
+// leaps reports whether the wall clock is far ahead of both its expected time and the log's clock.
+//
+// Suppose that a leader's wall clock is a year ahead for a minute. One entry with that stamp would end all leases and sessions,
+// and the log's clock could not go back.
+func (c *Clock) leaps(now time.Time, wall, expected int64) bool {
+	if c.trusted.at.IsZero() {
+		return false
+	}
+	logClock := c.stamp + int64(c.ran(now))
+	return wall-max(expected, logClock) > int64(maxLeap)
 }
 
 // See notes the stamp of an entry.
@@ -83,7 +97,9 @@ func (c *Clock) See(now time.Time, stamp int64) {
 	case c.pace.at.IsZero(), (time.Duration(stamp-c.pace.stamp) - ran).Abs() > maxAhead:
 		c.pace = c.reading
 	case ran >= inStep:
-		c.pace, c.trusted, c.leapt = c.reading, c.reading, time.Time{}
+		c.pace = c.reading
+		c.trusted = c.reading
+		c.leapt = time.Time{}
 	}
 }
 
@@ -132,7 +148,8 @@ func (c *SharedClock) Read() time.Time { return c.by((*Clock).Read) }
 func (c *SharedClock) Stamp() time.Time { return c.by((*Clock).Stamp) }
 
 func (c *SharedClock) by(method func(c *Clock, now time.Time, wall int64) int64) time.Time {
-	now, wall := c.now(), StampOf(c.wall())
+	now := c.now()
+	wall := StampOf(c.wall())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return time.Unix(0, method(&c.clock, now, wall))

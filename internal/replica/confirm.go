@@ -18,13 +18,29 @@ const divergedVersion = "diverged"
 var errDiverged = errors.New(ValidateVersion + ` has changed before this replica had applied its whole log, and its state differs ` +
 	`from the leader's: see "Change Validate" in docs/groups.md`)
 
+func (r *results) markWarned() { r.warned = true }
+
+func (r *results) comparisonBegun() { r.compareDue = false }
+
+func (r *results) comparisonFailed() { r.compareDue = true }
+
+func (r *results) prove() { r.unproven = false }
+
+func (r *results) refute(cause error) { r.diverged = cause }
+
+// outlivesRestart reports whether a restart would bring back a refuted state unnoticed. The folder must then be marked.
+//
+// Suppose that the folder names the new version, or has a snapshot of the wrong state. The replica stops, and is started again.
+// It would not repeat the trial, and would serve the wrong state. The former version would not correct that folder either.
+func (r *results) outlivesRestart() bool { return !r.onTrial() || r.kept }
+
 // warnUnproven reports an unproven state once, because a restart can interrupt the comparison.
 func (a *Applier) warnUnproven() {
 	r := a.cfg.Machine.results
 	if r == nil || !r.unproven || r.warned {
 		return
 	}
-	r.warned = true
+	r.markWarned()
 	a.cfg.Log.Warn("the new Validate has decided entries of the former version; if it is looser, compare the states of the replicas",
 		"node", a.cfg.Node)
 }
@@ -40,10 +56,10 @@ func (a *Applier) compareAfterChange() {
 	if _, leads, _ := a.cfg.Leader.State(); !leads {
 		return
 	}
-	r.compareDue = false
+	r.comparisonBegun()
 	a.runner.background(func() {
 		if err := a.cfg.Leader.Compare(context.Background()); err != nil { // it also returns when the node stops
-			a.After(time.Second, func() { r.compareDue = true })
+			a.After(time.Second, r.comparisonFailed)
 		}
 	})
 }
@@ -56,16 +72,14 @@ func (a *Applier) confirm(peer coterie.NodeID, equal bool) {
 		return
 	}
 	if equal {
-		r.unproven = false
+		r.prove()
 		return
 	}
-	// A restart would not repeat the trial if the folder names the new version, or has a snapshot of the wrong state. The former
-	// version would not correct such a folder either.
-	if !r.onTrial() || r.kept {
+	if r.outlivesRestart() {
 		settings := Settings(maps.Clone(m.Settings()))
 		settings[ValidateVersion] = divergedVersion
 		a.labels = []label{{settingsFile, settings.Append([]byte{settingsFormat})}}
 		a.storeLabels()
 	}
-	r.diverged = fmt.Errorf("%s: compared with %s: %w", a.cfg.Folder.Package, peer, errDiverged)
+	r.refute(fmt.Errorf("%s: compared with %s: %w", a.cfg.Folder.Package, peer, errDiverged))
 }

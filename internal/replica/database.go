@@ -42,7 +42,8 @@ func IsStub(name string) bool { return strings.HasPrefix(name, stubPrefix) }
 
 // readDatabase resumes a durable application, and checks that it belongs to the folder. It returns the names of the other files.
 func (a *Applier) readDatabase(names []string) (others []string, err error) {
-	m, pkg := a.cfg.Machine, a.cfg.Folder.Package
+	m := a.cfg.Machine
+	pkg := a.cfg.Folder.Package
 	if m.EndBatch != nil && (a.cfg.Header == nil || m.Byzantine) {
 		return nil, fmt.Errorf("%s: a state machine with the method EndBatch needs a protocol with one log and crash faults, such as raft: %w", pkg, errors.ErrUnsupported)
 	}
@@ -66,18 +67,26 @@ func (a *Applier) readDatabase(names []string) (others []string, err error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case found != 0 && found != named:
+	case foreignDatabase(found, named):
 		return nil, fmt.Errorf("%s: wrong folder: the state machine has the database %016x, and the snapshots lack the file %s%016[2]x; %[4]s",
 			pkg, found, databasePrefix, mismatchRemedy)
 	case named == 0: // see storeLabels for the time
-		m.batches.claim = func() error { return a.storeLabel(label{name: fmt.Sprintf("%s%016x", databasePrefix, id)}) }
+		m.batches.claimBy(func() error { return a.storeLabel(label{name: fmt.Sprintf("%s%016x", databasePrefix, id)}) })
 	}
 	return others, nil
 }
 
+// foreignDatabase reports whether the id in the receipts belongs to another folder. An empty database has the id 0.
+//
+// Suppose that a node gets the database of another cluster, which is at entry 9. The node would take that state for the state of
+// its own stub at entry 9.
+func foreignDatabase(found, named uint64) bool { return found != 0 && found != named }
+
 // captureStub returns the function that makes the applied entries durable, and then writes a stub.
 func (a *Applier) captureStub() (write func(io.Writer) error, _ error) {
-	m, header, release := a.cfg.Machine, a.cfg.Header(), a.keeper.released
+	m := a.cfg.Machine
+	header := a.cfg.Header()
+	release := a.keeper.catalog.released
 	m.captured()
 	return func(w io.Writer) error {
 		if err := m.Durable.SyncBatches(release); err != nil { // a second sync could succeed although the data is lost
@@ -119,10 +128,15 @@ func (a *Applier) companion(index uint64, whole string) []byte {
 	}
 	stub, err := io.ReadAll(file)
 	_ = file.Close() // read only: nothing is lost
-	if n := len(stub) - 8; err != nil || n < 0 || xxhash.Sum64(stub[:n]) != binary.BigEndian.Uint64(stub[n:]) {
+	if err != nil || !intactStub(stub) {
 		return nil
 	}
 	return stub
+}
+
+func intactStub(stub []byte) bool {
+	n := len(stub) - 8
+	return n >= 0 && xxhash.Sum64(stub[:n]) == binary.BigEndian.Uint64(stub[n:])
 }
 
 // restoreStub restores the protocol's header, if the application has the state that the stub lacks.

@@ -34,6 +34,30 @@ type comparison struct {
 	done        chan struct{} // closed when own or err is set
 }
 
+// awaits reports whether the proposer's digest for an index belongs to this comparison, which may be nil.
+//
+// Suppose that the log has requests at 5 and 8, and then the digest for 5. A replica that compared it with its own digest for 8
+// would report a divergence of equal replicas.
+func (c *comparison) awaits(index uint64) bool {
+	return c != nil && c.index == index && c.theirs == nil
+}
+
+func (c *comparison) setTheirs(peer coterie.NodeID, digest []byte) {
+	c.peer = peer
+	c.theirs = bytes.Clone(digest)
+}
+
+// setOwn ends the hashing. The digest is ignored after an error.
+func (c *comparison) setOwn(digest []byte, err error) {
+	c.err = err
+	if err == nil {
+		c.own = digest
+	}
+	close(c.done)
+}
+
+func (c *comparison) giveUp() { c.givenUp.Store(true) }
+
 // Compare takes an entry that is no command of the application, and reports whether it belongs to a comparison. Call it
 // within Machine.Advance.
 func (a *Applier) Compare(entry []byte) (ours bool) { return a.CompareAt(a.cfg.Machine.Index+1, entry) }
@@ -50,20 +74,23 @@ func (a *Applier) CompareAt(at uint64, entry []byte) (ours bool) {
 		return true
 	}
 	r := wire.NewReader(rest)
-	index, peer, digest := r.Uvarint(), coterie.NodeID(r.String()), r.Fixed(sha256.Size)
-	if c := a.comparison; r.Done() == nil && c != nil && c.index == index && c.theirs == nil {
-		c.peer, c.theirs = peer, bytes.Clone(digest)
-		a.judge(c)
+	index := r.Uvarint()
+	peer := coterie.NodeID(r.String())
+	digest := r.Fixed(sha256.Size)
+	if c := a.comparison; r.Done() == nil && c.awaits(index) {
+		c.setTheirs(peer, digest)
+		a.reportComparison(c)
 	}
 	return true
 }
 
 func (a *Applier) beginDigest(index uint64) {
 	if a.comparison != nil {
-		a.comparison.givenUp.Store(true)
+		a.comparison.giveUp()
 	}
 	c := &comparison{index: index, tell: a.onDigest, done: make(chan struct{})}
-	a.comparison, a.onDigest = c, nil
+	a.comparison = c
+	a.onDigest = nil
 	write, err := a.cfg.Machine.Freeze()
 	release := a.cfg.Machine.Releaser()
 	a.runner.background(func() {
@@ -78,15 +105,14 @@ func (a *Applier) beginDigest(index uint64) {
 			}))
 		}
 		a.Put(func() {
-			if c.err = err; err == nil {
-				c.own = sum.Sum(nil)
-			} else if !c.givenUp.Load() {
+			if err != nil && !c.givenUp.Load() {
 				a.cfg.Log.Warn("no digest, so this replica is not compared", "node", a.cfg.Node, "index", c.index, "err", err)
 			}
-			if close(c.done); c.tell != nil && err == nil {
+			c.setOwn(sum.Sum(nil), err)
+			if c.tell != nil && err == nil {
 				c.tell(a.digestEntry(c))
 			}
-			a.judge(c)
+			a.reportComparison(c)
 		})
 	})
 }
@@ -95,8 +121,8 @@ type writerFunc func(p []byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// judge reports the result once both digests are known.
-func (a *Applier) judge(c *comparison) {
+// reportComparison reports the result once both digests are known.
+func (a *Applier) reportComparison(c *comparison) {
 	if c.own == nil || c.theirs == nil {
 		return
 	}

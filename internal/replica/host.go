@@ -40,10 +40,9 @@ func (t *threads) after(d time.Duration, f func()) { time.AfterFunc(d, f) }
 func (t *threads) background(f func())             { t.wg.Go(f) }
 func (t *threads) files(f func())                  { t.pieces.Put(f) }
 
-// Host replays the journal into a Core, and starts its host. It refuses an empty journal beside snapshots: a node that
-// started on it would vote again, and remove the snapshots.
+// Host replays the journal into a Core, and starts its host. It refuses an empty journal beside snapshots.
 func Host[C coterie.Core](a *Applier, core C, cfg host.Config) (*host.Host[C], error) {
-	cfg.Journal = wholeJournal{cfg.Journal, a.orphans, !a.cfg.Machine.current(), a.cfg.LogMissing}
+	cfg.Journal = checkedJournal{cfg.Journal, a.orphans, !a.cfg.Machine.current(), a.cfg.LogMissing}
 	h, err := host.Start(core, cfg)
 	if err != nil {
 		return nil, err
@@ -53,28 +52,38 @@ func Host[C coterie.Core](a *Applier, core C, cfg host.Config) (*host.Host[C], e
 	return h, nil
 }
 
-// wholeJournal is a journal that is not replayed if the snapshots beside it show that its records are gone.
-type wholeJournal struct {
+// checkedJournal is a journal that is not replayed if the snapshots beside it show that its records are gone.
+type checkedJournal struct {
 	coterie.Journal
 	snapshots []string
 	applied   bool // a durable state machine has entries
 	missing   error
 }
 
-func (j wholeJournal) Replay(f func(record []byte) error) error {
+func (j checkedJournal) Replay(f func(record []byte) error) error {
 	records := 0
 	err := j.Journal.Replay(func(record []byte) error {
 		records++
 		return f(record)
 	})
+	if err != nil || records > 0 {
+		return err
+	}
+	return j.checkNew()
+}
+
+// checkNew returns an error unless an empty journal belongs to a new node.
+//
+// Suppose that a node has voted, and restarts while the disk of its journal is not mounted.
+// It would start without its promises, and would remove its snapshots as orphans.
+func (j checkedJournal) checkNew() error {
 	switch {
-	case err != nil || records > 0:
 	case len(j.snapshots) > 0:
 		return fmt.Errorf("%w: the journal is empty, but there are snapshots: %q", j.missing, j.snapshots)
 	case j.applied:
 		return fmt.Errorf("%w: the journal is empty, but the state machine has applied entries; %s", j.missing, mismatchRemedy)
 	}
-	return err
+	return nil
 }
 
 // Restore restores the snapshot that the journal names, and removes all other snapshots. The Core's first Tick names it
@@ -88,7 +97,7 @@ func Restore[Installed any](a *Applier) error {
 		err = a.handle(event)
 	}
 	if err == nil {
-		err = a.RemoveOrphans(a.keeper.newest().name)
+		err = a.RemoveOrphans(a.keeper.catalog.newest().name)
 	}
 	if err != nil {
 		return errors.Join(err, t.host.Close())
@@ -129,7 +138,7 @@ func (a *Applier) applyAll() error {
 }
 
 func (a *Applier) serveFiles() {
-	defer a.clerk.Close()
+	defer a.pieces.Close()
 	var taken []any
 	for {
 		taken = a.threads.pieces.Take(taken)

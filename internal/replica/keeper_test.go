@@ -16,11 +16,11 @@ import (
 func offering(t *testing.T) (k *keeper, wait func()) {
 	t.Helper()
 	var timers []func()
-	k = &keeper{stubs: true, remove: func(string) {}, after: func(_ time.Duration, f func()) { timers = append(timers, f) }}
+	k = &keeper{stubs: true, catalog: catalog{remove: func(string) {}}, after: func(_ time.Duration, f func()) { timers = append(timers, f) }}
 	k.installed(stubPrefix+"1", 1)
-	require.False(t, k.reports(stubPrefix+"1"), "a stub is no damage")
+	require.False(t, k.catalog.markReported(stubPrefix+"1"), "a stub is no damage")
 	k.unreadable(stubPrefix + "1")
-	require.True(t, k.begins(1, false, false))
+	require.True(t, k.begin(1, false, false))
 	require.False(t, k.writesStub(true))
 	require.True(t, k.written("whole", 1, nil))
 	return k, func() {
@@ -36,71 +36,71 @@ func TestNoStubReplacesASnapshotThatTravels(t *testing.T) {
 	k, wait := offering(t)
 	for piece := range int64(5) {
 		k.demand()
-		require.False(t, k.begins(2, true, false))
-		k.pieceRead(piece + 1)
+		require.False(t, k.begin(2, true, false))
+		k.offer.pieceRead(piece + 1)
 		wait()
 	}
-	k.pieceRead(5) // the peer is stuck
+	k.offer.pieceRead(5) // the peer is stuck
 	wait()
-	require.True(t, k.begins(2, false, false))
+	require.True(t, k.begin(2, false, false))
 	require.True(t, k.writesStub(false))
 }
 
 func TestLongLogEndsTheWaitOnceTheTransferHasBegun(t *testing.T) {
 	k, _ := offering(t)
-	k.overdue()
-	require.False(t, k.begins(2, true, false))
-	k.pieceRead(1)
-	k.overdue()
-	require.True(t, k.begins(2, true, false))
+	k.offer.overdue()
+	require.False(t, k.begin(2, true, false))
+	k.offer.pieceRead(1)
+	k.offer.overdue()
+	require.True(t, k.begin(2, true, false))
 }
 
 func TestRefusedStubIsRepeatedOnlyAfterAPause(t *testing.T) {
 	k, wait := offering(t)
 	wait()
-	require.True(t, k.begins(2, false, false))
+	require.True(t, k.begin(2, false, false))
 	require.True(t, k.written(stubPrefix+"2", 2, nil))
-	k.supersede(stubPrefix + "2")
-	require.False(t, k.begins(2, false, false))
+	k.catalog.supersede(stubPrefix + "2")
+	require.False(t, k.begin(2, false, false))
 	wait()
-	require.True(t, k.begins(2, false, false))
+	require.True(t, k.begin(2, false, false))
 }
 
 // The next stub can be written before the refusal of a stub arrives. A restart then needs the receipts behind the old snapshot.
 func TestRefusedStubReleasesNoReceipts(t *testing.T) {
-	k := &keeper{stubs: true, remove: func(string) {}}
+	k := &keeper{stubs: true, catalog: catalog{remove: func(string) {}}}
 	k.installed("whole", 1)
-	k.add(stubPrefix+"5", 5)
-	k.add(stubPrefix+"9", 9)
-	k.supersede(stubPrefix + "5")
-	require.EqualValues(t, 1, k.released)
+	k.catalog.add(stubPrefix+"5", 5)
+	k.catalog.add(stubPrefix+"9", 9)
+	k.catalog.supersede(stubPrefix + "5")
+	require.EqualValues(t, 1, k.catalog.released)
 
-	k.supersede("whole") // the core has taken the second stub
-	k.add(stubPrefix+"12", 12)
-	k.supersede(stubPrefix + "9")
-	require.EqualValues(t, 9, k.released)
+	k.catalog.supersede("whole") // the core has taken the second stub
+	k.catalog.add(stubPrefix+"12", 12)
+	k.catalog.supersede(stubPrefix + "9")
+	require.EqualValues(t, 9, k.catalog.released)
 }
 
 // A node that joins a Raft cluster of release 1 refuses its snapshots until it knows the members. Its journal then names none.
 func TestRefusedFirstStubsReleaseNoReceipts(t *testing.T) {
-	k := &keeper{stubs: true, remove: func(string) {}}
+	k := &keeper{stubs: true, catalog: catalog{remove: func(string) {}}}
 	refuse := func(name string) {
-		k.refused(name)
-		k.supersede(name)
+		k.catalog.refuse(name)
+		k.catalog.supersede(name)
 	}
-	k.add("first", 5)
-	k.add("second", 9)
+	k.catalog.add("first", 5)
+	k.catalog.add("second", 9)
 	refuse("first")
 	refuse("second")
-	k.add("third", 12)
-	k.add("fourth", 15)
+	k.catalog.add("third", 12)
+	k.catalog.add("fourth", 15)
 	refuse("third")
-	require.Zero(t, k.released)
+	require.Zero(t, k.catalog.released)
 
-	k.add("fifth", 20)
-	k.supersede("fourth")
-	require.EqualValues(t, 15, k.released)
-	require.Equal(t, []keptFile{{name: "fifth", index: 20}}, k.files)
+	k.catalog.add("fifth", 20)
+	k.catalog.supersede("fourth")
+	require.EqualValues(t, 15, k.catalog.released)
+	require.Equal(t, []keptFile{{name: "fifth", index: 20}}, k.catalog.files)
 }
 
 // The Core answers the error with a new snapshot, which may supersede the file before the reading goroutine goes on.
@@ -114,7 +114,7 @@ func TestDamageIsLoggedAlthoughTheFileIsSupersededAtOnce(t *testing.T) {
 	a.keeper.installed("gone", 1)
 	a.ReadPiece("gone", 0, 1, func(_ []byte, err error) {
 		require.Error(t, err)
-		a.keeper.add("new", 2)
+		a.keeper.catalog.add("new", 2)
 		a.Put(func() { a.Supersede("gone") })
 	})
 	require.Equal(t, 1, strings.Count(log.String(), "damaged or gone"))

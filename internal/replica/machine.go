@@ -11,23 +11,6 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Spacing says how much of the log lies between two snapshots.
-type Spacing struct {
-	// Bytes rises to the size of the last snapshot, so that snapshots cost no more writes than the log does. If it is
-	// not positive, bytes do not count.
-	Bytes   int64
-	Most    int64 // the limit of that rise; 0 is none
-	Entries int   // if positive, so many entries make a snapshot due too
-}
-
-// After returns the bytes of log that follow a snapshot of a size, until the next snapshot is due.
-func (s Spacing) After(size int64) int64 {
-	if s.Most > 0 {
-		size = min(size, s.Most)
-	}
-	return max(s.Bytes, size)
-}
-
 // Machine is an application and its position in the log. It is deterministic, and not safe for concurrent use.
 type Machine struct {
 	Methods
@@ -41,17 +24,12 @@ type Machine struct {
 	reads    []read    // their index is not applied yet
 	last     time.Time // the time of the last entry that the application has got
 
-	sinceBytes   int64 // applied since the last snapshot
-	sinceEntries int
-	size         int64 // the size of the last snapshot
-	checkpoints  checkpoints
-	batches      batches
-	results      *results // nil unless the application has a ValidateVersion
-
-	// Commands before the entry with the limits were decided by this node's configuration, which may differ in a replay. So
-	// a snapshot follows that entry.
-	settled   bool // the state has had the limits of this node from the log
-	unsettled bool // commands came before, and no snapshot has followed
+	growth      growth
+	limits      limitSource
+	size        int64 // the size of the last snapshot
+	checkpoints checkpoints
+	batches     batches
+	results     *results // nil unless the application has a ValidateVersion
 }
 
 type read struct{ id, index uint64 }
@@ -91,9 +69,8 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 			return err
 		}
 		m.Index++
-		m.sinceEntries++
-		m.sinceBytes += int64(size)
-		m.checkpoints.bytes += int64(size)
+		m.growth.addEntry(size)
+		m.checkpoints.addEntry(size)
 		if err := m.results.reach(m.Index); err != nil {
 			return fmt.Errorf("%s: %w", m.protocol, err)
 		}
@@ -121,17 +98,23 @@ func (m *Machine) ApplyUnordered(unique uint64, command []byte) (result []byte) 
 }
 
 func (m *Machine) apply(e coterie.Entry) (result []byte) {
-	if m.last = e.Time; m.Durable != nil {
+	m.last = e.Time
+	if m.Durable != nil {
 		result = m.applyDurably(e)
 	} else {
 		result = m.app.Apply(e)
 	}
 	m.results.add(m.Epoch, e.Time, result)
-	if !m.settled && m.Settle != nil && !m.Byzantine && len(e.Command) > 0 && m.current() {
-		m.settled = m.Settle() == nil
-		m.unsettled = m.unsettled || !m.settled
+	if m.awaitsLimits() && len(e.Command) > 0 {
+		m.limits.applied(m.Settle() == nil)
 	}
 	return result
+}
+
+// awaitsLimits reports whether the Machine looks for the entry with its limits. A Byzantine replica does not, because it
+// takes snapshots only at the checkpoints of its group.
+func (m *Machine) awaitsLimits() bool {
+	return !m.limits.logged && m.Settle != nil && !m.Byzantine && m.current()
 }
 
 // Query asks the application.
@@ -175,13 +158,16 @@ func (m *Machine) TickAt(ticked time.Time) time.Time {
 // SnapshotDue reports whether enough was applied since the last snapshot.
 func (m *Machine) SnapshotDue() bool {
 	s := &m.Spacing
-	if m.settled && m.unsettled {
+	if m.limits.needsSnapshot() {
 		return s.Entries > 0 || s.Bytes > 0
 	}
-	return s.Entries > 0 && m.sinceEntries >= s.Entries || s.Bytes > 0 && m.sinceBytes >= s.After(m.size)
+	return m.growth.reaches(s, m.size)
 }
 
 // replaying reports whether the state is not yet fit for a snapshot.
+//
+// Suppose that a durable application is at entry 9, and the replay at entry 5. A snapshot would have the index 5 and the state of 9.
+// A peer that installed it would apply the entries 6 to 9 twice.
 func (m *Machine) replaying() bool { return !m.current() || m.results.proving() }
 
 // Freeze freezes the state of the application, and returns the function that writes it.
@@ -192,9 +178,9 @@ func (m *Machine) Freeze() (write func(io.Writer) error, err error) {
 	if m.replaying() {
 		return nil, fmt.Errorf("%w: the node replays its log", coterie.ErrOverloaded)
 	}
-	if write, err = m.app.Snapshot(); err == nil && m.Durable != nil {
-		write = once(write)
-		m.batches.frozen = write
+	write, err = m.app.Snapshot()
+	if err == nil && m.Durable != nil {
+		write = m.batches.freeze(write)
 	}
 	return write, err
 }
@@ -216,8 +202,9 @@ func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error
 
 // captured begins the count for the next snapshot.
 func (m *Machine) captured() {
-	m.sinceBytes, m.sinceEntries, m.checkpoints.skipped = 0, 0, 0
-	m.unsettled = m.unsettled && !m.settled
+	m.growth = growth{}
+	m.checkpoints.captured()
+	m.limits.captured()
 	m.results.captured(m.Index)
 }
 
@@ -236,7 +223,9 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 			return fmt.Errorf("%s: state machine restored at %d: %w", m.protocol, index, err)
 		}
 	}
-	m.Index, m.sinceBytes, m.sinceEntries, m.checkpoints = index, 0, 0, checkpoints{last: index}
-	m.settled, m.unsettled = m.Settle != nil && m.current() && m.Settle() == nil, false
+	m.Index = index
+	m.growth = growth{}
+	m.checkpoints = checkpoints{last: index}
+	m.limits = limitSource{logged: m.Settle != nil && m.current() && m.Settle() == nil}
 	return cmp.Or(m.results.restored(index), m.endBatch())
 }

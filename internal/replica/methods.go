@@ -100,9 +100,11 @@ func Find(machine any) (m Methods) {
 		m.ClockAhead = x.ClockAhead
 	}
 	if x, ok := machine.(upgrader); ok {
-		m.Rules, m.Upgrade = x.Rules(), x.Upgrade
+		m.Rules = x.Rules()
+		m.Upgrade = x.Upgrade
 	} else if x, ok := machine.(bareUpgrader); ok && x.RulesFor(machine) > 0 {
-		m.Rules, m.Upgrade = x.RulesFor(machine), x.Upgrade
+		m.Rules = x.RulesFor(machine)
+		m.Upgrade = x.Upgrade
 	}
 	if x, ok := machine.(advancer); ok {
 		m.AdvanceSnapshot = x.AdvanceSnapshot

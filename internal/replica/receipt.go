@@ -71,7 +71,9 @@ func (list *answers) take(index uint64) (answer, bool) {
 			if a.index > index {
 				return answer{}, false
 			}
-			if (*list)[0] = (*list)[0][len((*list)[0])-r.Len():]; a.index == index {
+			consumed := len((*list)[0]) - r.Len()
+			(*list)[0] = (*list)[0][consumed:]
+			if a.index == index {
 				return a, true
 			}
 		}
@@ -91,7 +93,8 @@ func readReceipts(stored [][]byte) (newest receipt, all answers, err error) {
 		case i > 0 && r.database != newest.database:
 			return r, nil, errors.New("the receipts are from two nodes")
 		}
-		newest, all = r, append(all, r.answers)
+		newest = r
+		all = append(all, r.answers)
 	}
 	return newest, all, nil
 }

@@ -64,11 +64,11 @@ type results struct {
 	sum   uint64
 	marks []mark // the places at which a replay may begin, oldest first
 
-	former  *formerRun // nil after a crash
-	change  string     // describes a new ValidateVersion while it is on trial
-	differs bool       // the new version has failed its trial
-	started time.Time  // the beginning of this run
-	whole   bool       // this run has applied all entries that earlier runs have applied
+	former   *formerRun // nil after a crash
+	change   string     // describes a new ValidateVersion while it is on trial
+	differs  bool       // the new version has failed its trial
+	started  time.Time  // the beginning of this run
+	replayed bool       // this run has applied all entries that earlier runs have applied
 
 	compareDue bool  // the version has changed, and this node has not yet begun a comparison of the states
 	unproven   bool  // part 2 had entries, and no comparison has confirmed the state since
@@ -81,7 +81,22 @@ type results struct {
 func (r *results) onTrial() bool { return r != nil && r.change != "" }
 
 // proving reports whether the state may differ from the state of the last run. No snapshot must keep such a state.
-func (r *results) proving() bool { return r.onTrial() && !r.whole }
+//
+// Suppose that the new version drops an acknowledged write, a snapshot follows, and then the trial fails.
+// A start with the former version would restore that snapshot, and would lack the write.
+func (r *results) proving() bool { return r.onTrial() && !r.replayed }
+
+// complete reports whether the checksum covers all entries that this folder has ever applied, under a proven version.
+//
+// Suppose that a run has acknowledged entry 9, and the next run is closed while it replays entry 5.
+// Its checksum would admit a new version without a comparison of the results 6 to 9.
+func (r *results) complete() bool { return r != nil && r.replayed && !r.onTrial() }
+
+// beginTrial puts a new version on trial. The text describes the change.
+func (r *results) beginTrial(change string) {
+	r.change = change
+	r.compareDue = true
+}
 
 // add takes the result of an entry, with its epoch and its time.
 func (r *results) add(epoch uint64, at time.Time, result []byte) {
@@ -90,8 +105,8 @@ func (r *results) add(epoch uint64, at time.Time, result []byte) {
 	}
 	r.sum = 31*r.sum + xxhash.Sum64(result)
 	switch {
-	case !r.whole: // after a crash, only a new entry shows that the replay is over
-		r.whole = r.former == nil && at.After(r.started)
+	case !r.replayed: // after a crash, only a new entry shows that the replay is over
+		r.replayed = r.former == nil && at.After(r.started)
 	case !r.onTrial():
 	case r.beforeChange(epoch, at):
 		r.unproven = true
@@ -104,8 +119,11 @@ func (r *results) add(epoch uint64, at time.Time, result []byte) {
 // beforeChange reports whether the former version has written an entry. The time of the start alone does not show that,
 // because the other nodes may have started earlier.
 func (r *results) beforeChange(epoch uint64, at time.Time) bool {
+	if at.Before(r.former.closed) {
+		return true
+	}
 	sameLeader := epoch == r.former.epoch
-	return at.Before(r.former.closed) || sameLeader && !at.After(r.started)
+	return sameLeader && !at.After(r.started)
 }
 
 // reach follows each move of the Machine's index. It returns an error if a new version has failed its trial.
@@ -113,8 +131,8 @@ func (r *results) reach(index uint64) error {
 	if r == nil || r.former == nil {
 		return nil
 	}
-	if end := r.former.marks[len(r.former.marks)-1]; !r.whole && index >= end.index {
-		r.whole = true
+	if end := r.former.marks[len(r.former.marks)-1]; !r.replayed && index >= end.index {
+		r.replayed = true
 		r.differs = r.onTrial() && r.sum != end.sum
 	}
 	if r.differs && r.unproven {
@@ -158,10 +176,11 @@ func (a *Applier) followResults(own Settings, fresh bool) {
 	if _, has := own[ValidateVersion]; !has || m.Durable != nil { // a durable state machine does not repeat its results
 		return
 	}
-	m.results = &results{started: a.wall(), whole: fresh}
+	var former *formerRun
 	if a.staleResults {
-		m.results.former = a.loadResults()
+		former = a.loadResults()
 	}
+	m.results = &results{started: a.wall(), replayed: fresh, former: former}
 }
 
 // wall reads the clock by which this node would stamp entries.
@@ -205,7 +224,7 @@ func (a *Applier) removeResults() error {
 // storeResults follows the last entry of a run.
 func (a *Applier) storeResults() {
 	m := a.cfg.Machine
-	if m.results == nil || !m.results.whole || m.results.onTrial() || m.Index == 0 {
+	if !m.results.complete() || m.Index == 0 {
 		return
 	}
 	marks := append(slices.Clone(m.results.marks), mark{m.Index, m.results.sum})

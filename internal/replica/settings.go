@@ -102,7 +102,8 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 	if a.cfg.Machine.Settings == nil || a.cfg.Simulator != nil {
 		return others, nil
 	}
-	own, stored := Settings(a.cfg.Machine.Settings()), Settings{}
+	own := Settings(a.cfg.Machine.Settings())
+	stored := Settings{}
 	if slices.Contains(names, settingsFile) {
 		if stored, err = LoadSettings(a.cfg.Folder.Files); sealed.Mismatch(err) {
 			return nil, fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
@@ -143,8 +144,7 @@ func (a *Applier) admitChange(name, former, value string) error {
 	case results.former == nil:
 		return fmt.Errorf("%s, and the last run has left no results to compare: %s", change, validateRemedy)
 	}
-	results.change = change
-	results.compareDue = true
+	results.beginTrial(change)
 	return nil
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -29,10 +28,6 @@ func (a *Applier) RemoveOrphans(named string) error {
 	a.orphans = nil
 	return cmp.Or(a.cfg.Folder.RemoveOrphans(names, named), a.removeResults())
 }
-
-// Expect makes ReadPiece compare a snapshot with its size and checksum. Call it for an installed snapshot before the Core
-// can ask for a piece. Any goroutine may call it.
-func (a *Applier) Expect(file snap.File) { a.runner.files(func() { a.clerk.Expect(file) }) }
 
 // Install restores the state from a snapshot, which holds the log through an index.
 func (a *Applier) Install(index uint64, file snap.File) error {
@@ -69,63 +64,16 @@ func (a *Applier) spaceBy(file snap.File) {
 
 // Supersede removes a snapshot that no record names any more, or gives up its transfer. It must come through Put, so that
 // an earlier Install has read the file.
-func (a *Applier) Supersede(name string) { a.keeper.supersede(name) }
+func (a *Applier) Supersede(name string) { a.keeper.catalog.supersede(name) }
 
 func (a *Applier) remove(name string) {
 	if a.keeper.stubs && !IsStub(name) {
 		a.remove(stubPrefix + name)
 	}
 	a.runner.files(func() {
-		if err := a.clerk.Discard(name); err != nil && a.warnings.Due("remove") {
+		if err := a.pieces.Discard(name); err != nil && a.warnings.Due("remove") {
 			a.cfg.Log.Warn("superseded snapshot stays", "node", a.cfg.Node, "err", err)
 		}
-	})
-}
-
-// ReadPiece reads a piece of a snapshot for a peer. A damaged snapshot is logged and replaced. Any goroutine may call
-// ReadPiece, and another one calls answer.
-func (a *Applier) ReadPiece(name string, offset int64, limit int, answer func(data []byte, err error)) {
-	a.runner.files(func() {
-		data, err := []byte(nil), errStub
-		if !IsStub(name) {
-			data, err = a.clerk.Read(name, offset, limit)
-		}
-		if err != nil {
-			a.Put(func() { a.reportDamage(name, err) }) // before the answer, which may make the Core supersede the file
-		}
-		answer(data, err)
-		if err == nil {
-			if a.keeper.stubs { // it never changes
-				a.Put(func() { a.keeper.pieceRead(offset + int64(len(data))) })
-			}
-			return
-		}
-		a.Put(func() { a.keeper.unreadable(name) }) // after the answer: the Core accepts the replacement because of the error
-	})
-}
-
-func (a *Applier) reportDamage(name string, err error) {
-	if a.keeper.reports(name) {
-		a.cfg.Log.Error("snapshot is damaged or gone; a new snapshot replaces it; check the disk", "node", a.cfg.Node, "name", name, "err", err)
-	}
-}
-
-// SpoolPrefix begins the names of the files in which a Core keeps the log for a peer.
-const SpoolPrefix = "spool-"
-
-// WritePiece writes a piece of an incoming snapshot. Any goroutine may call it, and another one calls answer.
-func (a *Applier) WritePiece(file snap.File, offset int64, data []byte, answer func(err error)) {
-	a.runner.files(func() {
-		err := a.clerk.Write(file, offset, data)
-		cause := err != nil && (offset == 0 || !a.writeFailed) // the pieces after a failed piece fail only because of it
-		if a.writeFailed = err != nil; cause && a.warnings.Due("write") {
-			text := "incoming snapshot cannot be written, so this node stays behind; check the disk"
-			if strings.HasPrefix(file.Name, SpoolPrefix) {
-				text = "the log for a peer cannot be written; check the disk"
-			}
-			a.cfg.Log.Warn(text, "node", a.cfg.Node, "err", err)
-		}
-		answer(err)
 	})
 }
 
@@ -152,18 +100,20 @@ func (a *Applier) Snapshot(ctx context.Context) error {
 
 // capture starts a snapshot if one is due, or if the user waits on done.
 func (a *Applier) capture(done chan<- error) {
-	m, k, asked := a.cfg.Machine, &a.keeper, done != nil
-	if m.Spacing.Bytes > 0 && m.sinceBytes/transferSpacings > m.Spacing.Bytes {
-		k.overdue()
+	m := a.cfg.Machine
+	k := &a.keeper
+	asked := done != nil
+	if m.Spacing.Bytes > 0 && m.growth.bytes/transferSpacings > m.Spacing.Bytes {
+		k.offer.overdue()
 	}
-	if a.cfg.Compact == nil || m.replaying() || !k.begins(m.Index, !a.Hold && m.SnapshotDue(), asked) {
-		switch {
-		case asked && m.replaying():
-			done <- fmt.Errorf("%w: the node replays its log", coterie.ErrOverloaded)
-		case asked && k.writing:
-			done <- fmt.Errorf("%w: a snapshot is being written", coterie.ErrOverloaded)
-		case asked:
-			done <- nil
+	begun := false
+	if a.cfg.Compact != nil && !m.replaying() {
+		logGrown := !a.Hold && m.SnapshotDue()
+		begun = k.begin(m.Index, logGrown, asked)
+	}
+	if !begun {
+		if asked {
+			done <- a.whyNoSnapshot()
 		}
 		return
 	}
@@ -175,7 +125,8 @@ func (a *Applier) capture(done chan<- error) {
 				done <- err
 			}
 		}
-		if !k.written(file.Name, index, err) {
+		compact := k.written(file.Name, index, err)
+		if !compact {
 			answer()
 			return
 		}
@@ -185,6 +136,17 @@ func (a *Applier) capture(done chan<- error) {
 	})
 }
 
+// whyNoSnapshot answers a user whose snapshot has not begun. It returns nil if none is needed.
+func (a *Applier) whyNoSnapshot() error {
+	switch {
+	case a.cfg.Machine.replaying():
+		return fmt.Errorf("%w: the node replays its log", coterie.ErrOverloaded)
+	case a.keeper.writing:
+		return fmt.Errorf("%w: a snapshot is being written", coterie.ErrOverloaded)
+	}
+	return nil
+}
+
 // SnapshotNow writes a snapshot of the present state, and passes the result to compact. It is for a Core that spaces its
 // snapshots itself, and needs an answer to each request.
 func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
@@ -192,7 +154,7 @@ func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
 	a.save(false, func(file snap.File, err error) {
 		a.noteSnapshot(err)
 		if err == nil {
-			a.keeper.add(file.Name, index)
+			a.keeper.catalog.add(file.Name, index)
 			a.Expect(file)
 		}
 		compact(file, err)
@@ -207,9 +169,11 @@ func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 		}
 		then(file, err)
 	}
-	capture, prefix := a.cfg.Capture, ""
+	capture := a.cfg.Capture
+	prefix := ""
 	if stub {
-		capture, prefix = a.captureStub, stubPrefix
+		capture = a.captureStub
+		prefix = stubPrefix
 	} else if a.keeper.stubs {
 		a.cfg.Log.Info("a peer needs a whole snapshot", "node", a.cfg.Node, "index", a.cfg.Machine.Index)
 	}
@@ -220,25 +184,17 @@ func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 		finish(snap.File{}, err)
 		return
 	}
-	name, release := a.newName(prefix), a.cfg.Machine.Releaser()
+	name := a.keeper.newName(prefix, a.cfg.Node, a.cfg.Machine.Index, a.cfg.Incarnation)
+	release := a.cfg.Machine.Releaser()
 	saveCompanion := a.captureCompanion(name)
 	a.runner.background(func() {
 		file, err := a.cfg.Folder.Save(name, write, a.stopping.Load)
-		if release(); err == nil {
+		release()
+		if err == nil {
 			saveCompanion()
 		}
 		a.Put(func() { finish(file, err) })
 	})
-}
-
-// newName returns a name that no kept snapshot has, even if an earlier incarnation had the same Config.Incarnation.
-func (a *Applier) newName(prefix string) string {
-	for {
-		a.keeper.serial++
-		if name := prefix + SnapshotName(a.cfg.Node, a.cfg.Machine.Index, a.cfg.Incarnation, a.keeper.serial); a.keeper.find(name) < 0 {
-			return name
-		}
-	}
 }
 
 type snapshotFailures struct {
@@ -255,9 +211,11 @@ func (a *Applier) SnapshotFailures() (count uint64, problem string) {
 }
 
 func (a *Applier) noteSnapshot(err error) {
-	var f snapshotFailures
-	if f.count, _ = a.SnapshotFailures(); err != nil {
-		f = snapshotFailures{f.count + 1, err.Error()}
+	count, _ := a.SnapshotFailures()
+	f := snapshotFailures{count: count}
+	if err != nil {
+		f.count++
+		f.problem = err.Error()
 	}
 	a.failures.Store(&f)
 }

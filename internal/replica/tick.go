@@ -24,7 +24,9 @@ type Leader struct {
 // they would, the replica proposes its limits, even if it does not lead. A group without a leader gives it to one replica.
 type Consent bool
 
-// ticker is the state of those proposals.
+// ticker decides when the Applier proposes an entry of its own.
+//
+// Invariant: at most one such proposal waits for its answer.
 type ticker struct {
 	consent Consent
 	agreed  *Agreed   // nil before that event
@@ -34,17 +36,62 @@ type ticker struct {
 	ahead   time.Time // since this time of the log's clock, that clock is ahead of the wall clock; zero if it is not
 }
 
-// staysAhead reports whether the log's clock has been ahead for the time of probation. A machine may boot with a stale wall
-// clock, which must not pass for the correction of a leap.
-func (t *ticker) staysAhead(clock time.Time, by time.Duration) bool {
-	if by <= aheadTick {
-		t.ahead = time.Time{}
+// duties are the kinds of entries that this node may propose now.
+type duties struct{ limits, rules, ticks bool }
+
+func (t *ticker) setConsent(c Consent) { t.consent = c }
+
+func (t *ticker) agree(a Agreed) { t.agreed = &a }
+
+// duties takes the results of Leader.State.
+func (t *ticker) duties(leads, upgraded bool) duties {
+	if t.pending {
+		return duties{}
+	}
+	leadsUpgraded := leads && upgraded
+	return duties{limits: t.maySetLimits(leadsUpgraded), rules: t.maySwitchRules(leadsUpgraded), ticks: leads}
+}
+
+// maySetLimits reports whether this node may propose its limits.
+//
+// Suppose that a leader proposed them while b runs a release without that command. Then b would keep the limits of its Config.
+// It could refuse a write that the others accept.
+func (t *ticker) maySetLimits(leadsUpgraded bool) bool { return leadsUpgraded || bool(t.consent) }
+
+// maySwitchRules reports whether this node may propose the command that switches new rules on.
+//
+// Suppose that a proposed it while b runs a state machine without these rules. Then b would stop at that entry, or diverge after it.
+func (t *ticker) maySwitchRules(leadsUpgraded bool) bool {
+	if t.agreed == nil {
 		return false
 	}
-	if t.ahead.IsZero() {
+	return leadsUpgraded || t.agreed.Leaderless
+}
+
+// proposed takes the result of Leader.Propose.
+func (t *ticker) proposed(clock time.Time, err error) {
+	t.last = clock
+	t.pending = err == nil
+}
+
+func (t *ticker) answered() { t.pending = false }
+
+// observe notes by how much the log's clock is ahead of the wall clock.
+func (t *ticker) observe(clock time.Time, ahead time.Duration) {
+	switch {
+	case ahead <= aheadTick:
+		t.ahead = time.Time{}
+	case t.ahead.IsZero():
 		t.ahead = clock
 	}
-	return clock.Sub(t.ahead) >= probation
+}
+
+// staysAhead reports whether the log's clock has been ahead for the time of probation.
+//
+// Suppose that a leader boots with a stale wall clock, which is set right a minute later. Without the wait, it would tell the
+// application that the log's clock has leapt, although that clock is right.
+func (t *ticker) staysAhead(clock time.Time) bool {
+	return !t.ahead.IsZero() && clock.Sub(t.ahead) >= probation
 }
 
 // longestTimer is when a deadline is looked at again at the latest, because the wall clock may have jumped.
@@ -55,7 +102,7 @@ const longestTimer = 10 * time.Second
 const aheadTick = time.Minute
 
 // Answered says that the proposal of Leader.Propose has its answer. Any goroutine may call it.
-func (a *Applier) Answered() { a.Put(func() { a.ticker.pending = false }) }
+func (a *Applier) Answered() { a.Put(a.ticker.answered) }
 
 // tick proposes the limits or the rules of the application, or a tick, if this node may and one is due. Else it sets a timer.
 func (a *Applier) tick() {
@@ -64,61 +111,64 @@ func (a *Applier) tick() {
 		return // before the clocks are read: this runs for every batch
 	}
 	clock, leads, upgraded := a.cfg.Leader.State()
-	settles, upgrades := leads && upgraded || bool(t.consent), t.agreed != nil && (leads && upgraded || t.agreed.Leaderless)
-	if t.pending || !leads && !settles && !upgrades {
+	may := t.duties(leads, upgraded)
+	if may == (duties{}) {
 		return
 	}
-	command, at := a.next(clock, settles, upgrades, leads)
+	command, at := a.next(clock, may)
 	if at.IsZero() {
 		return
 	}
 	if wait := at.Sub(clock); wait > 0 {
-		a.arm(at, wait)
+		t.arm(at, wait, a.After)
 		return
 	}
-	t.last = clock
-	t.pending = a.cfg.Leader.Propose(command) == nil
+	err := a.cfg.Leader.Propose(command)
+	t.proposed(clock, err)
 }
 
 // next returns the next proposal and its time. The limits go first.
-func (a *Applier) next(clock time.Time, settles, upgrades, ticks bool) (command []byte, at time.Time) {
+func (a *Applier) next(clock time.Time, may duties) (command []byte, at time.Time) {
 	a.lock()
 	defer a.unlock()
 	m := a.cfg.Machine
-	if settles && m.Settle != nil {
+	if may.limits && m.Settle != nil {
 		command = m.Settle()
 	}
-	if command == nil && upgrades && m.Upgrade != nil {
+	if command == nil && may.rules && m.Upgrade != nil {
 		command = m.Upgrade()
 	}
 	if command != nil {
 		return command, a.ticker.last.Add(minTick)
 	}
-	if !ticks || m.Deadline == nil {
+	if !may.ticks || m.Deadline == nil {
 		return nil, time.Time{}
 	}
 	ahead := clock.Sub(a.cfg.Leader.Wall())
-	if a.ticker.staysAhead(clock, ahead) && m.ClockAhead != nil {
+	a.ticker.observe(clock, ahead)
+	if a.ticker.staysAhead(clock) && m.ClockAhead != nil {
 		if command = m.ClockAhead(ahead); command != nil {
 			return command, a.ticker.last.Add(minTick)
 		}
 	}
 	at = m.TickAt(a.ticker.last)
-	mark := slices.MaxFunc([]time.Time{a.ticker.last, m.last}, time.Time.Compare).Add(aheadTick)
-	if (at.IsZero() || mark.Before(at)) && ahead > aheadTick {
-		at = mark
+	if ahead <= aheadTick {
+		return nil, at
+	}
+	latest := slices.MaxFunc([]time.Time{a.ticker.last, m.last}, time.Time.Compare).Add(aheadTick)
+	if at.IsZero() || latest.Before(at) {
+		at = latest
 	}
 	return nil, at
 }
 
 // arm sets a timer, unless an earlier timer is set. Thus a deadline that keeps moving away costs few timers.
-func (a *Applier) arm(at time.Time, wait time.Duration) {
-	t := &a.ticker
+func (t *ticker) arm(at time.Time, wait time.Duration, after timer) {
 	if !t.armed.IsZero() && !at.Before(t.armed) {
 		return
 	}
 	t.armed = at
-	a.After(min(wait, longestTimer), func() {
+	after(min(wait, longestTimer), func() {
 		if t.armed.Equal(at) {
 			t.armed = time.Time{}
 		}

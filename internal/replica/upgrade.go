@@ -2,7 +2,6 @@ package replica
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 
 	"github.com/coterie-go/coterie"
@@ -35,7 +34,10 @@ func (u *Upgrade) Announce(settings ...greeting.Setting) []greeting.Setting {
 }
 
 // NewTerm makes the entry due once more, because the last term may have lost it.
-func (u *Upgrade) NewTerm() { u.renewed, u.done = false, false }
+func (u *Upgrade) NewTerm() {
+	u.renewed = false
+	u.done = false
+}
 
 // Due reports whether the leader must append the entry now. It returns true once in a term. The peers are all other members.
 func (u *Upgrade) Due(peers *greeting.Peers) bool { return u.DueWithout(peers, nil) }
@@ -49,7 +51,9 @@ func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) 
 		u.renewed = false
 		return false
 	}
-	if !u.renewed { // a member may have gone back to the old version since its greeting
+	if !u.renewed {
+		// Suppose that b has announced the ability, and has gone back to the old version since. It could not read the entry.
+		// So only a new greeting counts.
 		u.renewed = true
 		peers.Renew()
 		if !peers.All(greeting.Version) {
@@ -92,7 +96,8 @@ func (f *FirstLimits) Pending() bool { return f.command != nil }
 // command, and at each later call. A group without commands has no data that an earlier release must read. So a member that has not
 // greeted yet counts as able, as in Raft and Paxos.
 func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
-	command, f.command = f.command, nil
+	command = f.command
+	f.command = nil
 	if command == nil {
 		return nil
 	}
@@ -102,26 +107,4 @@ func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
 		}
 	}
 	return command
-}
-
-// Current is the setting of a Node after release 3. It joins fragments, and in Raft and Paxos it knows [GapEntry].
-var Current = greeting.Least("coterie.release", 4)
-
-// IsCurrent reports whether a peer has announced [Current].
-func IsCurrent(peers *greeting.Peers, id coterie.NodeID) bool {
-	g, _ := peers.Find(id)
-	return slices.ContainsFunc(g.Settings, func(s greeting.Setting) bool { return s.Name == Current.Name })
-}
-
-// Outdated is an event: it names a member that lacks [Current], or none. A Core emits it whenever that may have changed.
-type Outdated struct{ Peer coterie.NodeID }
-
-// FindOutdated takes whether all members greet, which release 1 does not. If they do, a silent member is only down.
-func FindOutdated(peers *greeting.Peers, allGreet bool) Outdated {
-	for _, id := range peers.Without(Current.Name) {
-		if _, greeted := peers.Find(id); greeted || !allGreet {
-			return Outdated{id}
-		}
-	}
-	return Outdated{}
 }

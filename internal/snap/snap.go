@@ -1,5 +1,5 @@
 // Package snap stores the snapshots of a replicated state machine and sends them between nodes. A [Folder] writes the
-// files, and compares them with their description in the journal. A [Clerk] reads and writes the pieces of a snapshot.
+// files, and compares them with their description in the journal. A [PieceIO] reads and writes the pieces of a snapshot.
 //
 // A [Sender] and a [Receiver] are the two ends of a transfer inside a coterie.Core. They hold its state and its rules. The
 // protocol encodes the messages, emits the events, and chooses the snapshot. Times count as in a [Window].

@@ -88,11 +88,11 @@ func TestSaveThatIsGivenUpLeavesNothing(t *testing.T) {
 	f.mustHave(t)
 }
 
-func TestClerkRefusesWhatDoesNotFit(t *testing.T) {
+func TestPieceIORefusesWhatDoesNotFit(t *testing.T) {
 	content := []byte("0123456789")
 	s := File{Name: "s", Size: 10, Checksum: xxhash.Sum64(content)}
 	f := newFolder()
-	c := NewClerk(f)
+	c := NewPieceIO(f)
 	defer c.Close()
 	begin := func() { require.NoError(t, c.Write(s, 0, content[:4])) }
 	wrong := s
@@ -142,7 +142,7 @@ func TestClerkRefusesWhatDoesNotFit(t *testing.T) {
 
 func TestDiscardLeavesNothing(t *testing.T) {
 	f := newFolder()
-	c := NewClerk(f)
+	c := NewPieceIO(f)
 	defer c.Close()
 	s := File{Name: "s", Size: 10, Checksum: xxhash.Sum64String("0123456789")}
 	require.NoError(t, c.Write(s, 0, []byte("01234")))
@@ -156,11 +156,11 @@ func TestDiscardLeavesNothing(t *testing.T) {
 }
 
 // The last piece shows a flipped bit, wherever the transfer began, and whatever other transfers read meanwhile.
-func TestClerkComparesAnExpectedSnapshot(t *testing.T) {
+func TestPieceIOComparesAnExpectedSnapshot(t *testing.T) {
 	for _, offsets := range [][]int64{{0, 2, 4}, {4}, {0, 2, 0, 4}, {0, 1, 3, 2, 4}} {
 		for content, want := range map[string]error{"abcdef": nil, "abcDef": errCorrupt, "abcde": errCorrupt} {
 			f := newFolder()
-			c := NewClerk(f)
+			c := NewPieceIO(f)
 			c.Expect(mustSave(t, f, "s", "abcdef"))
 			mustSave(t, f, "s", content)
 			for _, at := range offsets[:len(offsets)-1] {

@@ -9,7 +9,7 @@ import (
 )
 
 // TestOnePackageAppliesEntries looks for the traces of a second runtime: a coterie.Entry that is made for a state
-// machine, a type assertion for an optional method, or a clerk of snapshots.
+// machine, a type assertion for an optional method, or the I/O for pieces of snapshots.
 func TestOnePackageAppliesEntries(t *testing.T) {
 	inRuntime := map[string]bool{}
 	for _, p := range load(t) {
@@ -19,7 +19,7 @@ func TestOnePackageAppliesEntries(t *testing.T) {
 		for base, f := range p.files {
 			ast.Inspect(f, func(n ast.Node) bool {
 				switch duty := dutyOf(n); {
-				case duty == "", duty == "snap.NewClerk" && p.path == "consensus" && base == "files.go": // for a user's own loop
+				case duty == "", duty == "snap.NewPieceIO" && p.path == "consensus" && base == "files.go": // for a user's own loop
 				case duty == "coterie.Entry" && p.path == "consensus/embed" && base == "snapshot.go": // a machine hands a setting to its own part
 				case p.path == "internal/replica":
 					inRuntime[duty] = true
@@ -30,7 +30,7 @@ func TestOnePackageAppliesEntries(t *testing.T) {
 			})
 		}
 	}
-	for _, duty := range []string{"coterie.Entry", "snap.NewClerk", "CheckCommand"} {
+	for _, duty := range []string{"coterie.Entry", "snap.NewPieceIO", "CheckCommand"} {
 		if !inRuntime[duty] {
 			t.Errorf("internal/replica has no %s: the test looks for the wrong thing", duty)
 		}
@@ -47,8 +47,8 @@ func dutyOf(n ast.Node) (duty string) {
 			return "coterie.Entry"
 		}
 	case *ast.CallExpr:
-		if types.ExprString(n.Fun) == "snap.NewClerk" {
-			return "snap.NewClerk"
+		if types.ExprString(n.Fun) == "snap.NewPieceIO" {
+			return "snap.NewPieceIO"
 		}
 	case *ast.TypeAssertExpr:
 		if n.Type == nil || !strings.Contains(strings.ToLower(types.ExprString(n.X)), "machine") {

@@ -8,16 +8,16 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Clerk reads and writes the pieces of snapshots that are sent between nodes. Only one goroutine may use it.
-type Clerk struct {
+// PieceIO reads and writes the pieces of snapshots that are sent between nodes. Only one goroutine may use it.
+type PieceIO struct {
 	folder  Folder
 	readers []*reader         // those last used, oldest first
 	writer  *writer           // the snapshot in progress; nil if there is none
 	checks  map[string]*check // by name
 }
 
-// NewClerk returns a Clerk for a folder.
-func NewClerk(f Folder) *Clerk { return &Clerk{folder: f, checks: map[string]*check{}} }
+// NewPieceIO returns a PieceIO for a folder.
+func NewPieceIO(f Folder) *PieceIO { return &PieceIO{folder: f, checks: map[string]*check{}} }
 
 // reader is an open snapshot and the offset of its next byte. A peer asks for the pieces in order.
 type reader struct {
@@ -35,7 +35,7 @@ type writer struct {
 	file     io.WriteCloser
 }
 
-func (c *Clerk) wrong(name string, offset int64, err error) error {
+func (c *PieceIO) wrong(name string, offset int64, err error) error {
 	return fmt.Errorf("%s: snapshot %s at %d: %w", c.folder.Package, name, offset, err)
 }
 
@@ -47,11 +47,11 @@ type check struct {
 }
 
 // Expect makes Read compare a snapshot with its size and checksum, until Remove.
-func (c *Clerk) Expect(s File) { c.checks[s.Name] = &check{snapshot: s, hash: xxhash.New()} }
+func (c *PieceIO) Expect(s File) { c.checks[s.Name] = &check{snapshot: s, hash: xxhash.New()} }
 
 // Read returns limit bytes at an offset. It returns fewer only at the end. If an expected snapshot is damaged, Read returns
 // an error, at the latest for the last piece.
-func (c *Clerk) Read(name string, offset int64, limit int) ([]byte, error) {
+func (c *PieceIO) Read(name string, offset int64, limit int) ([]byte, error) {
 	data, err := c.read(name, offset, limit)
 	k := c.checks[name]
 	if err != nil || k == nil {
@@ -69,7 +69,7 @@ func (c *Clerk) Read(name string, offset int64, limit int) ([]byte, error) {
 }
 
 // sum adds a piece to the checksum, and compares the checksum at the last piece.
-func (c *Clerk) sum(k *check, offset int64, data []byte) error {
+func (c *PieceIO) sum(k *check, offset int64, data []byte) error {
 	end := offset + int64(len(data))
 	if offset == 0 {
 		k.summed = 0
@@ -100,7 +100,7 @@ func (c *Clerk) sum(k *check, offset int64, data []byte) error {
 	return nil
 }
 
-func (c *Clerk) read(name string, offset int64, limit int) ([]byte, error) {
+func (c *PieceIO) read(name string, offset int64, limit int) ([]byte, error) {
 	if offset < 0 || limit < 0 {
 		return nil, c.wrong(name, offset, fmt.Errorf("%d bytes", limit))
 	}
@@ -123,7 +123,7 @@ func (c *Clerk) read(name string, offset int64, limit int) ([]byte, error) {
 }
 
 // reader removes and returns an open reader with that name and offset, or opens a new one.
-func (c *Clerk) reader(name string, offset int64) (*reader, error) {
+func (c *PieceIO) reader(name string, offset int64) (*reader, error) {
 	for i, r := range c.readers {
 		if r.name == name && r.offset == offset {
 			c.readers = append(c.readers[:i], c.readers[i+1:]...)
@@ -153,7 +153,7 @@ func (c *Clerk) reader(name string, offset int64) (*reader, error) {
 // Write appends a piece to the snapshot in progress. The piece at offset 0 starts the snapshot again. When the last
 // piece is written and the checksum is right, the snapshot becomes durable. After an error the whole snapshot is
 // deleted.
-func (c *Clerk) Write(s File, offset int64, data []byte) error {
+func (c *PieceIO) Write(s File, offset int64, data []byte) error {
 	if err := c.append(s, offset, data); err != nil {
 		c.abort()
 		return c.wrong(s.Name, offset, err)
@@ -161,7 +161,7 @@ func (c *Clerk) Write(s File, offset int64, data []byte) error {
 	return nil
 }
 
-func (c *Clerk) append(s File, offset int64, data []byte) error {
+func (c *PieceIO) append(s File, offset int64, data []byte) error {
 	if offset == 0 {
 		c.abort()
 		file, err := c.folder.Files.Create(s.Name)
@@ -194,7 +194,7 @@ func (c *Clerk) append(s File, offset int64, data []byte) error {
 	return w.file.Close()
 }
 
-func (c *Clerk) abort() {
+func (c *PieceIO) abort() {
 	if c.writer != nil {
 		c.folder.abort(c.writer.snapshot.Name, c.writer.file)
 		c.writer = nil
@@ -202,7 +202,7 @@ func (c *Clerk) abort() {
 }
 
 // Discard deletes the snapshot of that name, whether it is complete or still in progress.
-func (c *Clerk) Discard(name string) error {
+func (c *PieceIO) Discard(name string) error {
 	if c.writer != nil && c.writer.snapshot.Name == name {
 		c.abort()
 	}
@@ -210,7 +210,7 @@ func (c *Clerk) Discard(name string) error {
 }
 
 // Remove deletes a snapshot that no record names any more.
-func (c *Clerk) Remove(name string) error {
+func (c *PieceIO) Remove(name string) error {
 	kept := c.readers[:0]
 	for _, r := range c.readers {
 		if r.name == name {
@@ -226,7 +226,7 @@ func (c *Clerk) Remove(name string) error {
 }
 
 // Close closes all open files and discards the snapshot in progress.
-func (c *Clerk) Close() {
+func (c *PieceIO) Close() {
 	c.abort()
 	for _, r := range c.readers {
 		_ = r.file.Close() // read only: nothing is lost

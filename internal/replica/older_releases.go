@@ -1,0 +1,30 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// Current is the setting of a Node after release 3. It joins fragments, and in Raft and Paxos it knows [GapEntry].
+var Current = greeting.Least("coterie.release", 4)
+
+// IsCurrent reports whether a peer has announced [Current].
+func IsCurrent(peers *greeting.Peers, id coterie.NodeID) bool {
+	g, _ := peers.Find(id)
+	return slices.ContainsFunc(g.Settings, func(s greeting.Setting) bool { return s.Name == Current.Name })
+}
+
+// Outdated is an event: it names a member that lacks [Current], or none. A Core emits it whenever that may have changed.
+type Outdated struct{ Peer coterie.NodeID }
+
+// FindOutdated takes whether all members greet, which release 1 does not. If they do, a silent member is only down.
+func FindOutdated(peers *greeting.Peers, allGreet bool) Outdated {
+	for _, id := range peers.Without(Current.Name) {
+		if _, greeted := peers.Find(id); greeted || !allGreet {
+			return Outdated{id}
+		}
+	}
+	return Outdated{}
+}

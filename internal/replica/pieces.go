@@ -1,0 +1,73 @@
+package replica
+
+import (
+	"strings"
+
+	"github.com/coterie-go/coterie/internal/snap"
+)
+
+// pieces reads and writes the snapshots that travel. Only the functions of runner.files use it.
+type pieces struct {
+	*snap.PieceIO
+	lastFailed bool // the last piece could not be written
+}
+
+// write also reports whether an error is a cause of its own. The pieces after a failed piece fail only because of it.
+func (p *pieces) write(file snap.File, offset int64, data []byte) (isCause bool, err error) {
+	followsFailure := offset != 0 && p.lastFailed
+	err = p.Write(file, offset, data)
+	p.lastFailed = err != nil
+	return p.lastFailed && !followsFailure, err
+}
+
+// Expect makes ReadPiece compare a snapshot with its size and checksum. Call it for an installed snapshot before the Core
+// can ask for a piece. Any goroutine may call it.
+func (a *Applier) Expect(file snap.File) { a.runner.files(func() { a.pieces.Expect(file) }) }
+
+// ReadPiece reads a piece of a snapshot for a peer. A damaged snapshot is logged and replaced. Any goroutine may call
+// ReadPiece, and another one calls answer.
+func (a *Applier) ReadPiece(name string, offset int64, limit int, answer func(data []byte, err error)) {
+	a.runner.files(func() {
+		var data []byte
+		err := errStub
+		if !IsStub(name) {
+			data, err = a.pieces.Read(name, offset, limit)
+		}
+		if err != nil {
+			a.Put(func() { a.reportDamage(name, err) }) // before the answer, which may make the Core supersede the file
+		}
+		answer(data, err)
+		if err == nil {
+			if a.keeper.stubs { // it never changes
+				a.Put(func() { a.keeper.offer.pieceRead(offset + int64(len(data))) })
+			}
+			return
+		}
+		a.Put(func() { a.keeper.unreadable(name) }) // after the answer: the Core accepts the replacement because of the error
+	})
+}
+
+func (a *Applier) reportDamage(name string, err error) {
+	first := a.keeper.catalog.markReported(name)
+	if first {
+		a.cfg.Log.Error("snapshot is damaged or gone; a new snapshot replaces it; check the disk", "node", a.cfg.Node, "name", name, "err", err)
+	}
+}
+
+// SpoolPrefix begins the names of the files in which a Core keeps the log for a peer.
+const SpoolPrefix = "spool-"
+
+// WritePiece writes a piece of an incoming snapshot. Any goroutine may call it, and another one calls answer.
+func (a *Applier) WritePiece(file snap.File, offset int64, data []byte, answer func(err error)) {
+	a.runner.files(func() {
+		isCause, err := a.pieces.write(file, offset, data)
+		if isCause && a.warnings.Due("write") {
+			text := "incoming snapshot cannot be written, so this node stays behind; check the disk"
+			if strings.HasPrefix(file.Name, SpoolPrefix) {
+				text = "the log for a peer cannot be written; check the disk"
+			}
+			a.cfg.Log.Warn(text, "node", a.cfg.Node, "err", err)
+		}
+		answer(err)
+	})
+}
