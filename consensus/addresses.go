@@ -46,22 +46,66 @@ func (b ownBook) LocatePeer(id coterie.NodeID, addresses []string, _ bool) error
 
 // place is where one member may be.
 type place struct {
-	candidates []string   // the committed address, then the configured one
-	first      int        // the index of the candidate that is dialled first
-	conn       *witnessed // the newest
+	candidates []string     // the committed address, then the configured one
+	first      int          // the index of the candidate that is dialled first
+	conn       *watchedConn // the newest
 	made       time.Time
 	met        bool // the right node was there
 	tries      int  // connections before that, in quick succession
 }
 
-// witnessed is a connection that notes whether it has ended before any answer. Such a connection proves nothing: a
+func (p *place) meet() {
+	p.met = true
+	p.tries = 0
+}
+
+func (p *place) refuse() {
+	if len(p.candidates) > 1 && p.conn != nil {
+		_ = p.conn.Close() // Dial is called again, and sees that the connection did not last
+		p.conn = nil
+	}
+}
+
+// mayBeForeign reports whether the member has answered several connections, and has never greeted.
+//
+// Suppose that the address leads to another cluster, in which a node has the name of this node. Each connection would cut off that node.
+func (p *place) mayBeForeign() bool { return !p.met && p.tries >= ungreetedTries*len(p.candidates) }
+
+// beginDial returns the candidate that gets the head start, or an error if the node must pause.
+func (p *place) beginDial(greets bool) (first int, err error) {
+	if p.conn != nil && p.conn.unanswered() {
+		p.conn = nil
+		p.tries = max(p.tries-1, 0)
+	}
+	since := time.Since(p.made)
+	if greets && p.mayBeForeign() && since < ungreetedPause {
+		return 0, fmt.Errorf("the node at %q has never greeted: is it of another cluster? The next attempt is in %v",
+			p.candidates, (ungreetedPause - since).Round(time.Second))
+	}
+	if since < proven {
+		p.first = (p.first + 1) % len(p.candidates)
+	} else {
+		p.tries = 0 // the last connection may have lasted
+	}
+	return p.first, nil
+}
+
+func (p *place) connected(conn net.Conn, candidate int) net.Conn {
+	p.conn = &watchedConn{Conn: conn}
+	p.made = time.Now()
+	p.first = candidate
+	p.tries++
+	return p.conn
+}
+
+// watchedConn is a connection that notes whether it has ended before any answer. Such a connection proves nothing: a
 // proxy accepts and closes connections while its node starts.
-type witnessed struct {
+type watchedConn struct {
 	net.Conn
 	answered, failed atomic.Bool
 }
 
-func (w *witnessed) Read(b []byte) (int, error) {
+func (w *watchedConn) Read(b []byte) (int, error) {
 	n, err := w.Conn.Read(b)
 	if n > 0 {
 		w.answered.Store(true)
@@ -69,29 +113,28 @@ func (w *witnessed) Read(b []byte) (int, error) {
 	return n, w.note(err)
 }
 
-func (w *witnessed) Write(b []byte) (int, error) {
+func (w *watchedConn) Write(b []byte) (int, error) {
 	n, err := w.Conn.Write(b)
 	return n, w.note(err)
 }
 
-func (w *witnessed) note(err error) error {
+func (w *watchedConn) note(err error) error {
 	if err != nil {
 		w.failed.Store(true)
 	}
 	return err
 }
 
-func (w *witnessed) unanswered() bool { return w.failed.Load() && !w.answered.Load() }
+func (w *watchedConn) unanswered() bool { return w.failed.Load() && !w.answered.Load() }
 
 const (
 	// headStart is how long the first candidate has until the next one is dialled too.
 	headStart = 300 * time.Millisecond
 	// proven is how long a connection must last to show that the right node is at its end.
 	proven = 10 * time.Second
-	// strangerTries and strangerPause bound how often a node is dialled that answers connections but never greets. It may belong to
-	// another cluster, in which a node has the name of this one: each connection cuts off that node.
-	strangerTries = 3
-	strangerPause = 30 * time.Second
+	// ungreetedTries and ungreetedPause bound how often a node is dialled that answers connections but never greets.
+	ungreetedTries = 3
+	ungreetedPause = 30 * time.Second
 )
 
 func newAddresses(configured map[coterie.NodeID]string) *addresses {
@@ -122,7 +165,7 @@ func (a *addresses) meet(id coterie.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if p := a.places[id]; p != nil {
-		p.met, p.tries = true, 0
+		p.meet()
 	}
 }
 
@@ -136,9 +179,8 @@ func (a *addresses) remove(id coterie.NodeID) {
 func (a *addresses) refuse(id coterie.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if p := a.places[id]; p != nil && len(p.candidates) > 1 && p.conn != nil {
-		_ = p.conn.Close() // Dial is called again, and sees that the connection did not last
-		p.conn = nil
+	if p := a.places[id]; p != nil {
+		p.refuse()
 	}
 }
 
@@ -155,30 +197,18 @@ func (a *addresses) dial(ctx context.Context, address string) (net.Conn, error) 
 		a.mu.Unlock()
 		return a.dialer.DialContext(ctx, "tcp", address)
 	}
-	if p.conn != nil && p.conn.unanswered() {
-		p.conn, p.tries = nil, max(p.tries-1, 0)
-	}
-	since := time.Since(p.made)
-	if a.greets && !p.met && p.tries >= strangerTries*len(p.candidates) && since < strangerPause {
-		a.mu.Unlock()
-		return nil, fmt.Errorf("the node at %q has never greeted: is it of another cluster? The next attempt is in %v",
-			p.candidates, (strangerPause - since).Round(time.Second))
-	}
-	if since < proven {
-		p.first = (p.first + 1) % len(p.candidates)
-	} else {
-		p.tries = 0 // the last connection may have lasted
-	}
-	first := p.first
+	first, err := p.beginDial(a.greets)
 	a.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
 	conn, at, err := a.race(ctx, p.candidates, first)
 	if err != nil {
 		return nil, err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	p.conn, p.made, p.first, p.tries = &witnessed{Conn: conn}, time.Now(), at, p.tries+1
-	return p.conn, nil
+	return p.connected(conn, at), nil
 }
 
 // race dials the candidates one after the other, each with a head start, and returns the first connection.
@@ -191,7 +221,8 @@ func (a *addresses) race(ctx context.Context, candidates []string, first int) (n
 		err  error
 	}
 	results := make(chan result, len(candidates))
-	begun, ended := 0, 0
+	begun := 0
+	ended := 0
 	begin := func() {
 		at := (first + begun) % len(candidates)
 		begun++

@@ -87,7 +87,7 @@ func TestStrangerIsDialledRarely(t *testing.T) {
 	address, accepted := listener(t)
 	a := newAddresses(map[coterie.NodeID]string{"b": address})
 	a.greets = true
-	for range strangerTries {
+	for range ungreetedTries {
 		conn, err := a.dial(ctx, address)
 		require.NoError(t, err)
 		_ = conn.Close()
@@ -118,10 +118,10 @@ func TestConnectionWithoutAnAnswerProvesNothing(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, answer, string(got))
 	}
-	for range 3 * strangerTries {
+	for range 3 * ungreetedTries {
 		connect("")
 	}
-	for range strangerTries {
+	for range ungreetedTries {
 		connect("welcome")
 	}
 	_, err := a.dial(t.Context(), address)

@@ -22,8 +22,14 @@ func (a *applier) init(cfg Config, run replica.Config) (err error) {
 	a.machine = NewMachine(MachineConfig{
 		StateMachine: cfg.StateMachine, SnapshotBytes: cfg.SnapshotBytes, SnapshotEntries: cfg.SnapshotEntries,
 	})
-	run.Machine, run.Folder, run.LogMissing, run.Log = a.machine.app, folder(cfg.Snapshots), ErrLogMissing, cfg.Log
-	run.Event, run.Capture, run.Restore, run.Compact = a.perform, a.machine.capture, a.machine.Restore, a.compact
+	run.Machine = a.machine.app
+	run.Folder = folder(cfg.Snapshots)
+	run.LogMissing = ErrLogMissing
+	run.Log = cfg.Log
+	run.Event = a.perform
+	run.Capture = a.machine.capture
+	run.Restore = a.machine.Restore
+	run.Compact = a.compact
 	run.Header = a.machine.framedHeader
 	a.Applier, err = replica.New(run)
 	return err
@@ -95,20 +101,35 @@ func (a *applier) compact(index uint64, file snap.File, done func()) {
 	})
 }
 
-// check asks the state machine about a proposal. If the nodes trust each other, only the leader may refuse a command,
-// because it may run a newer version than this node.
+// check asks the state machine about a proposal.
 func (a *applier) check(e *envelope, status func() coterie.Status) error {
-	if e.kind == kindRestore || e.skipped() && !a.machine.app.Byzantine {
+	if !a.needsCheck(e) {
 		return nil
 	}
 	err := a.machine.app.CheckUnlessTick(e.body)
 	if err == nil {
 		return nil
 	}
-	if s := status(); s.Leader != s.ID && !a.machine.app.Byzantine {
+	if s := status(); !a.mayRefuse(s) {
 		return &coterie.NotLeaderError{Leader: s.Leader}
 	}
 	return fmt.Errorf("consensus: %w", err)
+}
+
+// needsCheck reports whether the body of an envelope is checked as a command of the application.
+func (a *applier) needsCheck(e *envelope) bool {
+	if e.skipped() {
+		return a.machine.app.Byzantine // elsewhere the body belongs to a comparison of the states
+	}
+	return e.kind != kindRestore
+}
+
+// mayRefuse reports whether this node may give a final refusal. If the nodes trust each other, only the leader may.
+//
+// Suppose that the leader runs a newer version, and a client sends a new command to a follower.
+// The follower would refuse a command that the leader accepts, and the client would not try again.
+func (a *applier) mayRefuse(s coterie.Status) bool {
+	return s.Leader == s.ID || a.machine.app.Byzantine
 }
 
 // ownEnvelope returns the envelope of a command that the runtime proposes.

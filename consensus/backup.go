@@ -9,7 +9,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"sync/atomic"
-	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/dump"
@@ -28,22 +27,24 @@ const maxRestoreBytes = 64 << 30
 // The function that Snapshot returns may run beside the function of another snapshot. The View writes the whole state, once.
 // Sessions and members are not a part of the backup.
 func (d *driver) Freeze(ctx context.Context) (backup.View, error) {
-	f, wall := &frozen{kind: dump.Tag(dumpKind, d.run.machine.app.Kind)}, replica.StampOf(d.cfg.Clock())
+	f := &frozen{kind: dump.Tag(dumpKind, d.run.machine.app.Kind)}
+	wall := replica.StampOf(d.cfg.Clock())
 	var left atomic.Bool // by the caller or by the applying goroutine; after an error the later one releases the state
 	err := d.inspect(ctx, func(m *Machine) (err error) {
 		f.index = m.app.Base + m.app.Index
-		d.mu.Lock()
-		now := max(m.now, d.desk.clock.Read(time.Now(), wall))
-		d.mu.Unlock()
+		now := max(m.now, d.intake.readClock(wall))
 		f.clock = wire.AppendVarint(wire.AppendVarint(nil, now), now-wall)
 		f.write, err = m.app.Freeze()
-		if f.release = m.app.Releaser(); left.Swap(true) {
+		f.release = m.app.Releaser()
+		callerLeft := left.Swap(true)
+		if callerLeft {
 			f.release()
 		}
 		return err
 	})
 	if err != nil {
-		if left.Swap(true) {
+		applierLeft := left.Swap(true)
+		if applierLeft {
 			f.release()
 		}
 		return nil, err
@@ -68,7 +69,8 @@ type frozen struct {
 
 func (f *frozen) Write(ctx context.Context, _ uint64, w io.Writer) (through uint64, err error) {
 	write := f.write
-	if f.write = nil; write == nil {
+	f.write = nil
+	if write == nil {
 		return 0, fmt.Errorf("consensus: a view is written only once: %w", coterie.ErrClosed)
 	}
 	return 0, dump.Write(w, dump.Header{Kind: f.kind, Through: f.index}, func(frames io.Writer) error {
@@ -181,9 +183,12 @@ func (m *Machine) checkEmpty() error {
 	return nil
 }
 
-// noteCommand follows each command of the application.
+// noteCommand follows each command of the application. It ends an upload if the state is no longer empty.
+//
+// Suppose that a write is acknowledged between two pieces of a restore. The last piece would replace the state, and lose that write.
 func (m *Machine) noteCommand() {
-	if m.used = true; m.upload.Idle() {
+	m.used = true
+	if m.upload.Idle() {
 		return
 	}
 	inUse := m.app.Recall(0, func() []byte { return wire.AppendBool(nil, m.checkEmpty() != nil) })
@@ -211,7 +216,9 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 	first := true
 	h, err := dump.Read(whole, dumpKind, func(_ dump.Header, frame *wire.Reader) {
 		if first {
-			then, lead, first = frame.Varint(), frame.Varint(), false
+			then = frame.Varint()
+			lead = frame.Varint()
+			first = false
 		} else {
 			frame.Rest()
 		}
@@ -220,7 +227,9 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 	if err = cmp.Or(err, overflow); err != nil {
 		return fmt.Errorf("consensus: restore: %w", err), nil
 	}
-	m.used, m.app.Base, m.now = true, base, max(m.now, then, m.now+lead)
+	m.used = true
+	m.app.Base = base
+	m.now = max(m.now, then, m.now+lead)
 	if m.app.Skips() {
 		return nil, nil
 	}

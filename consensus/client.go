@@ -85,7 +85,8 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 			TLSClientConfig: cfg.TLS, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute,
 		}}
 	}
-	c.target, c.probes = c.nodes[0], make(map[coterie.NodeID]*probe)
+	c.target = c.nodes[0]
+	c.probes = make(map[coterie.NodeID]*probe)
 	err := retry(ctx, func() error {
 		_, err := c.call(ctx, ask{verb: verbStatus})
 		return err
@@ -193,7 +194,8 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 		b, err := send(ctx, target, a)
 		if c.unlisted(err) {
 			if fb, failure := c.askForward(ctx, target, a); !errors.Is(failure, rpc.ErrUnknownMethod) { // else an earlier release
-				b, err = fb, failure
+				b = fb
+				err = failure
 			}
 		}
 		next := c.next(target, err)
@@ -246,7 +248,10 @@ func (c *Client) next(asked coterie.NodeID, err error) coterie.NodeID {
 
 // unanswered reports whether the asked node gave no clear answer.
 func unanswered(err error) bool {
-	return errors.Is(err, errUnreachable) || errors.Is(err, coterie.ErrUnknownOutcome) && !errors.Is(err, ErrResultTooLarge)
+	if errors.Is(err, errUnreachable) {
+		return true
+	}
+	return errors.Is(err, coterie.ErrUnknownOutcome) && !errors.Is(err, ErrResultTooLarge)
 }
 
 // verb is the kind of a request to a replica.

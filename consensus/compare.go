@@ -49,10 +49,10 @@ func (d *driver) CompareStates(ctx context.Context) error {
 // skippedEnvelope returns the envelope of an entry that no release gives to the state machine: it belongs to the session 0,
 // which is never open.
 func skippedEnvelope(body []byte) *envelope {
-	return &envelope{kind: kindOf, tag: Tag{Seq: 1, Low: 1}, body: body}
+	return &envelope{kind: kindSession, tag: Tag{Seq: 1, Low: 1}, body: body}
 }
 
-func (e *envelope) skipped() bool { return e.kind == kindOf && e.tag.Session == 0 }
+func (e *envelope) skipped() bool { return e.kind == kindSession && e.tag.Session == 0 }
 
 func (d *driver) diverged(index uint64, peer coterie.NodeID) { d.show(Diverged{index, peer}) }
 

@@ -42,18 +42,22 @@ func (d *directory) learn(now time.Time, members iter.Seq2[coterie.NodeID, strin
 	d.compare(now, all)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.checkPlace(now, all)
+	reached := d.displacement.learn(now, d.self, all)
+	if reached && d.displacement.mayAwaitAnswer() {
+		d.displacement.awaitAnswer(d.endDisplacement)
+	}
 	for id, logged := range members {
-		if d.displacement.withholds(id, logged) {
-			logged = ""
-		}
+		logged = d.displacement.filter(id, logged)
 		address := cmp.Or(logged, d.first[id], d.configured[id])
-		if first, known := d.first[id]; id == d.self || known && address == first {
+		first, known := d.first[id]
+		unchanged := known && address == first
+		if id == d.self || unchanged {
 			continue
 		}
 		// At the start either the config file or the log may be the older one, so the transport tries both.
 		former := cmp.Or(d.first[id], d.configured[id])
-		d.locate(id, address, address != former && (d.started || former == ""))
+		logIsNewer := d.started || former == ""
+		d.locate(id, address, logIsNewer && address != former)
 	}
 	d.started = true
 	d.mark()
@@ -77,6 +81,72 @@ func (d *directory) forget(id coterie.NodeID) {
 		delete(d.first, id)
 		_ = d.book.LocatePeer(id, nil, false) // the transport is closed, or has reported the error before
 	}
+}
+
+// compare takes the newest addresses of the replayed log. Later calls do nothing.
+func (d *directory) compare(now time.Time, logged map[coterie.NodeID]string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	displaced := d.displacement.begin(now, d.self, d.configured, logged)
+	if !displaced {
+		return
+	}
+	d.log.Warn("the log has other addresses than the Config; this node may be a copy, so it dials only the members in its Config",
+		"node", d.self, "logged", logged)
+	if d.displacement.mayHaveOldConfig() {
+		d.displacement.awaitAnswer(d.endDisplacement)
+	}
+}
+
+// mark saves the mark. The caller holds d.mu.
+func (d *directory) mark() {
+	if err := d.displacement.saveMark(d.self, d.configured); err != nil {
+		d.log.Warn("the folder cannot note the addresses of the Config; keep these addresses up to date", "node", d.self, "err", err)
+	}
+}
+
+// markStart follows the start of the driver, because a refused folder must stay unchanged.
+func (d *directory) markStart() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.displacement.setRunning(true)
+	d.mark()
+}
+
+func (d *directory) endDisplacement() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := &d.displacement
+	if p.lasts {
+		return
+	}
+	for id, logged := range p.withheld {
+		if id != d.self {
+			d.log.Info("no peer answers at its configured address, so this node dials the address in its log too", "node", d.self, "peer", id)
+			d.locate(id, logged, true)
+		}
+	}
+	p.end()
+	d.mark()
+}
+
+// answered notes that a peer has heard this node.
+func (d *directory) answered() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	changed := d.displacement.keep()
+	if changed {
+		d.mark()
+	}
+}
+
+// Close keeps the directory from changing the transport later.
+func (d *directory) Close() error {
+	d.mu.Lock()
+	d.displacement.setRunning(false)
+	d.mu.Unlock()
+	d.answered()
+	return nil
 }
 
 // directed gives a transport the address of a member that the transport does not know. With only a method SetPeer, nothing else

@@ -18,7 +18,8 @@ import (
 // addresses. The cluster then knows the node at its present address, which it never does for a copy.
 //
 // The Config may also be only old, and then all nodes would wait for each other. A mark in the folder tells the two cases apart.
-// Releases 1 to 3 wrote no mark. Without one, a node that does not listen at its configured address needs no leader to reach it.
+//
+// The mutex of the directory guards a displacement. The argument peers of its methods holds the configured addresses of the other nodes.
 type displacement struct {
 	own, listen string                    // the addresses of this node in its Config
 	configured  map[coterie.NodeID]string // with this node
@@ -38,90 +39,117 @@ type displacement struct {
 // answerTime is how long a running peer may need to answer, with the pauses between the attempts to connect.
 const answerTime = 5 * time.Second
 
-// withholds reports whether the node must not dial the logged address of a member.
-func (p *displacement) withholds(id coterie.NodeID, logged string) bool {
-	if p.former[logged] {
-		p.withheld[id] = logged
-	} else if logged != "" {
-		delete(p.withheld, id)
-	}
-	return p.former[logged]
-}
-
-// compare takes the newest addresses of the replayed log. Only its first call counts.
-func (d *directory) compare(now time.Time, logged map[coterie.NodeID]string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	p := &d.displacement
+// begin takes the newest addresses of the replayed log, and reports whether the node becomes displaced. Later calls do nothing.
+func (p *displacement) begin(now time.Time, self coterie.NodeID, peers, logged map[coterie.NodeID]string) (displaced bool) {
 	if !p.start.IsZero() {
-		return
+		return false
 	}
 	p.start = now
-	p.logged, p.withheld = map[coterie.NodeID]string{}, map[coterie.NodeID]string{}
+	p.withheld = map[coterie.NodeID]string{}
+	p.logged = map[coterie.NodeID]string{}
 	maps.Copy(p.logged, logged)
-	switch marked := p.found.describes(logged); {
-	case marked && len(p.found.Former) > 0 && maps.Equal(p.configured, p.found.Configured):
-		// The copies may have committed some of their own addresses since. The others still lead to the originals.
-		p.former, p.resumed = maps.Clone(p.found.Former), true
-	case marked && p.found.permits(d.self, p.configured), !d.allDiffer(logged), listensAt(p.listen, logged[d.self]):
-		return
-	default:
+	switch {
+	case p.wasDisplaced():
+		p.former = maps.Clone(p.found.Former)
+		p.resumed = true
+	case p.mayBeCopy(self, peers):
 		p.former = map[string]bool{}
 	}
-	d.log.Warn("the log has other addresses than the Config; this node may be a copy, so it dials only the members in its Config",
-		"node", d.self, "logged", logged)
-	if p.found.Configured == nil && !listensAt(p.listen, p.own) {
-		p.timer = time.AfterFunc(answerTime, d.endDisplacement)
-	}
+	return p.displaced()
 }
 
-// checkPlace takes the members of an event. The caller holds d.mu.
-func (d *directory) checkPlace(now time.Time, members map[coterie.NodeID]string) {
-	p := &d.displacement
-	if !now.Equal(p.start) {
-		maps.Copy(p.logged, members)
-	}
-	switch {
-	case p.former == nil, p.resumed && now.Equal(p.start):
-	case now.Equal(p.start):
-		for _, logged := range members {
-			p.former[logged] = logged != ""
-		}
-	default:
-		if members[d.self] != "" { // an event without this node may name only the leader
-			p.dropRemoved(members)
-		}
-		if p.timer == nil && !p.lasts {
-			p.timer = time.AfterFunc(answerTime, d.endDisplacement)
-		}
-	}
+func (p *displacement) displaced() bool { return p.former != nil }
+
+// wasDisplaced reports whether the last run was displaced, under the same Config.
+//
+// Suppose that the copies have committed the new address of a, but not yet the address of b, and that a restarts.
+// Its Config and its log agree on one address, so without the mark it would dial the original b.
+func (p *displacement) wasDisplaced() bool {
+	return p.found.describes(p.logged) && len(p.found.Former) > 0 && maps.Equal(p.configured, p.found.Configured)
 }
 
-// mark saves the knowledge for the next start. The caller holds d.mu.
-func (d *directory) mark() {
-	p := &d.displacement
-	// The Snapshots of the caller get a further file only if the listener does not tell a copy from its original.
-	needed := p.file.dir != "" || p.listen == "" || p.found.Configured != nil || p.former != nil || d.allDiffer(p.logged)
+// mayBeCopy reports whether nothing shows that this node is the member that its log describes.
+//
+// Suppose that a copy of a starts in a restore drill, and dials the original b. Then b would take it for a later start of a.
+// From then on the original a would pass for an older copy, and would lose its vote.
+func (p *displacement) mayBeCopy(self coterie.NodeID, peers map[coterie.NodeID]string) bool {
+	if p.found.describes(p.logged) && p.found.permits(self, p.configured) {
+		return false
+	}
+	return p.allDiffer(self, peers) && !listensAt(p.listen, p.logged[self])
+}
+
+// learn takes the members of an event. It reports whether the event shows that a leader has reached the displaced node.
+func (p *displacement) learn(now time.Time, self coterie.NodeID, members map[coterie.NodeID]string) (reached bool) {
+	if replayed := now.Equal(p.start); replayed {
+		if p.displaced() && !p.resumed {
+			for _, logged := range members {
+				p.former[logged] = logged != ""
+			}
+		}
+		return false
+	}
+	maps.Copy(p.logged, members)
+	if p.displaced() && members[self] != "" { // an event without this node may name only the leader
+		p.dropRemoved(members)
+	}
+	return p.displaced()
+}
+
+// filter returns the logged address of a member, or "" if the node must not dial it.
+func (p *displacement) filter(id coterie.NodeID, logged string) string {
+	if p.former[logged] {
+		p.withheld[id] = logged
+		return ""
+	}
+	if logged != "" {
+		delete(p.withheld, id)
+	}
+	return logged
+}
+
+// mayAwaitAnswer reports whether the wait for a peer at the configured addresses has neither begun nor ended.
+func (p *displacement) mayAwaitAnswer() bool { return p.timer == nil && !p.lasts }
+
+func (p *displacement) awaitAnswer(timeout func()) { p.timer = time.AfterFunc(answerTime, timeout) }
+
+// keep makes the present state last, and reports whether that is a change.
+func (p *displacement) keep() (changed bool) {
+	if p.timer != nil {
+		p.timer.Stop()
+	}
+	changed = !p.lasts
+	p.lasts = true
+	return changed
+}
+
+func (p *displacement) end() { p.former = nil }
+
+func (p *displacement) setRunning(running bool) { p.running = running }
+
+// saveMark saves the knowledge for the next start.
+func (p *displacement) saveMark(self coterie.NodeID, peers map[coterie.NodeID]string) error {
 	m := placeMark{Configured: p.configured, Logged: p.logged}
-	if p.former != nil && !p.lasts { // the node does not know yet what it is
+	if p.displaced() && !p.lasts { // the node does not know yet whether it is a copy
 		m = p.found
 	} else if len(p.withheld) > 0 {
 		m.Former = p.former
 	}
-	if !p.running || !needed || len(d.configured) == 0 || m.Configured == nil {
-		return
+	if !p.running || m.Configured == nil || !p.needsMark(self, peers) {
+		return nil
 	}
-	if err := p.file.save(m); err != nil {
-		d.log.Warn("the folder cannot note the addresses of the Config; keep these addresses up to date", "node", d.self, "err", err)
-	}
+	return p.file.save(m)
 }
 
-// markStart follows the start of the driver, because a refused folder must stay unchanged.
-func (d *directory) markStart() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.displacement.running = true
-	d.mark()
+func (p *displacement) needsMark(self coterie.NodeID, peers map[coterie.NodeID]string) bool {
+	switch {
+	case len(peers) == 0:
+		return false
+	case p.file.dir != "", p.found.Configured != nil:
+		return true
+	}
+	// The Snapshots of the caller get a further file only if the listener does not tell a copy from its original.
+	return p.listen == "" || p.displaced() || p.allDiffer(self, peers)
 }
 
 // dropRemoved frees the addresses of the nodes that are no members any more. The operator may add a new node there.
@@ -134,15 +162,16 @@ func (p *displacement) dropRemoved(members map[coterie.NodeID]string) {
 	}
 }
 
-func (d *directory) allDiffer(logged map[coterie.NodeID]string) bool {
-	p := &d.displacement
-	for id, address := range d.configured {
-		if logged[id] == address {
+// allDiffer reports whether the Config and the log agree on no address.
+func (p *displacement) allDiffer(self coterie.NodeID, peers map[coterie.NodeID]string) bool {
+	for id, address := range peers {
+		if p.logged[id] == address {
 			return false
 		}
 	}
-	own := logged[d.self]
-	placed := p.own != "" || (p.listen != "" && len(d.configured) > 0) // the Config says where the cluster is
+	own := p.logged[self]
+	listensAmongPeers := p.listen != "" && len(peers) > 0
+	placed := p.own != "" || listensAmongPeers // the Config says where the cluster is
 	return own != "" && placed && own != p.own
 }
 
@@ -168,44 +197,4 @@ func listensAt(listen, address string) bool {
 		network, ok := a.(*net.IPNet)
 		return ok && slices.ContainsFunc(found, network.IP.Equal)
 	})
-}
-
-func (d *directory) endDisplacement() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	p := &d.displacement
-	if p.lasts {
-		return
-	}
-	for id, logged := range p.withheld {
-		if id != d.self {
-			d.log.Info("no peer answers at its configured address, so this node dials the address in its log too", "node", d.self, "peer", id)
-			d.locate(id, logged, true)
-		}
-	}
-	p.former = nil
-	d.mark()
-}
-
-// answered notes that a peer has heard this node.
-func (d *directory) answered() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	p := &d.displacement
-	if p.timer != nil {
-		p.timer.Stop()
-	}
-	if !p.lasts {
-		p.lasts = true
-		d.mark()
-	}
-}
-
-// Close keeps the directory from changing the transport later.
-func (d *directory) Close() error {
-	d.mu.Lock()
-	d.displacement.running = false
-	d.mu.Unlock()
-	d.answered()
-	return nil
 }

@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -43,44 +41,22 @@ type driver struct {
 
 	fit   fit
 	pacer *replica.Pacer
-	used  atomic.Bool // the state machine has got a command or a snapshot
 
 	meter   meter
 	calls   calls
-	waiters sync.Pool  // holds *waiter
-	mu      sync.Mutex // guards desk and refusal
-	desk    *desk[*waiter]
-	refusal error // why nothing is accepted any more; nil while it is
+	waiters sync.Pool // holds *waiter
+	intake  intake
+	view    clusterView
+	applied progress
 
-	done    batch[*waiter]                 // the last batch, whose slices are used again; of the host's goroutine
-	drain   func(now time.Time, core Core) // hands the batch to the core
-	applied atomic.Uint64                  // for the core
-	clock   atomic.Int64                   // the log's, as applied
-	telling atomic.Bool                    // a call that tells the core of applied is in progress
-	tell    func(now time.Time, core Core) // that call
-
-	status struct {
-		sync.Mutex
-		leader    coterie.NodeID
-		term      uint64
-		committed uint64
-		reign     context.Context // ends when there is another leader or term, or the driver stops
-		endReign  context.CancelFunc
-	}
+	done  batch[*waiter]                 // the last batch, whose slices are used again; of the host's goroutine
+	drain func(now time.Time, core Core) // hands the batch to the core
+	tell  func(now time.Time, core Core) // tells the core the applied index
 
 	answers []answered // only the applying goroutine uses it
 
 	closing  sync.Once
 	closeErr error
-}
-
-// waiter is a call that waits for an answer. Waiters are reused.
-type waiter struct {
-	answer chan Outcome  // holds one, so that answering never blocks; nil if nobody waits for an entry of the driver's own
-	tick   bool          // such an entry, of which only one is proposed at a time
-	began  time.Duration // the time of a caller's proposal, by meter.now
-
-	inspect func(*Machine) error // for a read: runs in place of the query
 }
 
 var errStopped = fmt.Errorf("consensus: %w", coterie.ErrClosed)
@@ -104,10 +80,13 @@ func (d *driver) start(core Core, cfg Config) error {
 	d.cfg = cfg
 	d.id = cfg.Transport.LocalID()
 	d.pacer = replica.NewPacer()
-	d.desk = newDesk[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)
-	d.drain, d.tell, d.meter.started = d.drainBatch, d.tellApplied, time.Now()
+	d.intake = intake{requests: newRequests[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)}
+	d.meter = meter{started: time.Now()}
+	// A method value allocates, so these two are made once.
+	d.drain = d.drainBatch
+	d.tell = d.tellApplied
 	d.waiters.New = func() any { return &waiter{answer: make(chan Outcome, 1)} }
-	d.status.reign, d.status.endReign = context.WithCancel(context.Background())
+	d.view.setLeader(Leader{})
 	d.run = applier{applied: d.answerApplied, post: func(f func(time.Time, Core)) {
 		_ = d.host.Post(f) // ended: nobody asks
 	}}
@@ -118,8 +97,9 @@ func (d *driver) start(core Core, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	if d.comparer, _ = core.(comparer); d.comparer == nil {
-		d.run.machine.compare = d.run.Compare
+	d.comparer, _ = core.(comparer)
+	if d.comparer == nil {
+		d.run.machine.compareBy(d.run.Compare)
 	}
 	link := cfg.Transport
 	if cfg.members != nil {
@@ -135,8 +115,8 @@ func (d *driver) start(core Core, cfg Config) error {
 	if err := replica.Restore[Installed](d.run.Applier); err != nil {
 		return err
 	}
-	if settle := d.run.machine.app.Settle; settle != nil && !d.used.Load() && d.fit.outdated.Load() != nil {
-		d.desk.limits = settle()
+	if settle := d.run.machine.app.Settle; settle != nil && !d.applied.used.Load() && d.fit.knowsReleases() {
+		d.intake.setLimits(settle())
 	}
 	if cfg.Forward != nil {
 		d.forward = newForwarder(forwardLink{fragment.New(cfg.Forward), &d.fit}, d)
@@ -151,9 +131,7 @@ func (d *driver) handle(now time.Time, event any) {
 	shown := true // to Config.Event
 	switch e := event.(type) {
 	case Committed:
-		d.status.Lock()
-		d.status.committed = e.Index + uint64(len(e.Entries)) - 1
-		d.status.Unlock()
+		d.view.commit(e.Index + uint64(len(e.Entries)) - 1)
 		shown = false
 	case Rejected:
 		d.reject(e)
@@ -161,31 +139,19 @@ func (d *driver) handle(now time.Time, event any) {
 	case ReadAt, ReadChunk, WriteChunk, replica.Agreed:
 		shown = false
 	case replica.Outdated:
-		d.fit.outdated.Store(&e)
+		d.fit.setOutdated(e)
 		shown = false
 	case replica.Pace:
 		d.pacer.Set(e)
 		shown = false
 	case Installed:
-		d.status.Lock()
-		d.status.committed = max(d.status.committed, e.Index)
-		d.status.Unlock()
+		d.view.install(e.Index)
 	case Done:
 		d.calls.Answer(e.ID, e.Err)
-	case Upgraded:
-		d.mu.Lock()
-		d.desk.upgraded = true
-		d.mu.Unlock()
-	case replica.Unanimous:
-		d.mu.Lock()
-		d.desk.unanimous = true
-		d.mu.Unlock()
+	case Upgraded, replica.Unanimous:
+		d.intake.observe(event)
 	case Leader:
-		d.status.Lock()
-		d.status.leader, d.status.term = e.ID, e.Term
-		d.status.endReign()
-		d.status.reign, d.status.endReign = context.WithCancel(context.Background())
-		d.status.Unlock()
+		d.view.setLeader(e)
 	}
 	d.run.route(event)
 	if shown && d.cfg.Event != nil {
@@ -196,46 +162,23 @@ func (d *driver) handle(now time.Time, event any) {
 // drainBatch hands the core all that has been asked since the last time.
 func (d *driver) drainBatch(now time.Time, core Core) {
 	wall := replica.StampOf(d.cfg.Clock())
-	d.mu.Lock()
-	if d.desk.onlyReads() {
-		// Reads wait for no disk. A busy node would therefore serve them one by one, with a round of its goroutines for
-		// each. Callers that are about to ask go first.
-		d.mu.Unlock()
-		runtime.Gosched()
-		d.mu.Lock()
-	}
-	d.desk.clock.See(now, d.clock.Load())
-	if !d.used.Load() && (d.desk.upgraded || d.fit.allCurrent()) {
-		d.desk.beginWithLimits(new(waiter))
-	}
-	if d.desk.needsEpoch() {
-		d.desk.beginEpoch(rand.Uint64(), new(waiter))
-	}
-	b := d.desk.take(now, wall, d.done)
-	d.mu.Unlock()
-	for _, p := range b.proposals {
-		core.Propose(now, p.id, b.buf[p.begin:p.end:p.end])
-	}
+	b := d.intake.take(now, wall, d.done, &d.applied, &d.fit)
+	b.proposeTo(now, core)
 	if b.readID != 0 {
-		// The time is read again, because some of these reads were asked after the host had read now. A pause in
-		// between may have been longer than the lease that held then.
+		// Suppose that the process pauses after the host has read now, another leader commits a write, and a read joins this batch.
+		// By the old time the lease would still hold, and the read would miss the write. So the time is read again.
 		core.Read(time.Now(), b.readID)
 	}
 	d.done = batch[*waiter]{proposals: b.proposals}
 }
 
 func (d *driver) tellApplied(now time.Time, core Core) {
-	d.telling.Store(false) // before the load, so that a later Apply reports again
-	core.Applied(now, d.applied.Load())
+	core.Applied(now, d.applied.report())
 }
 
 func (d *driver) reject(e Rejected) {
-	d.mu.Lock()
-	who, ok := d.desk.answered(e.ID)
-	reads := d.desk.answeredRead(e.ID)
-	d.desk.rejected(e.ID)
-	d.mu.Unlock()
-	if ok {
+	who, reads := d.intake.rejected(e.ID)
+	if who != nil {
 		d.answer(who, Outcome{ID: e.ID, Err: e.Err})
 	}
 	for _, r := range reads {
@@ -260,7 +203,7 @@ func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	if err == nil || !callopt.Forwards(ctx) {
 		return o.Result, err
 	}
-	result, failure := d.passOn(ctx, err, ask{verb: verbPropose, body: command})
+	result, failure := d.forwardToLeader(ctx, err, ask{verb: verbPropose, body: command})
 	if errors.Is(failure, errUnreachable) { // nothing was done, and the caller knows only the errors of coterie.Replica
 		failure = fmt.Errorf("%w: %w", err, failure)
 	}
@@ -273,9 +216,9 @@ func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte
 	if tag.Low == 0 || tag.Low > tag.Seq {
 		return nil, fmt.Errorf("consensus: Tag.Low %d is not from 1 to Tag.Seq %d", tag.Low, tag.Seq)
 	}
-	o, err := d.propose(ctx, &envelope{kind: kindOf, tag: tag, body: command})
+	o, err := d.propose(ctx, &envelope{kind: kindSession, tag: tag, body: command})
 	if err != nil {
-		return d.passOn(ctx, err, ask{verb: verbPropose, tag: tag, body: command})
+		return d.forwardToLeader(ctx, err, ask{verb: verbPropose, tag: tag, body: command})
 	}
 	return o.Result, nil
 }
@@ -286,7 +229,7 @@ func (d *driver) OpenSession(ctx context.Context) (id uint64, err error) {
 	if err == nil {
 		return o.Index, nil
 	}
-	answer, err := d.passOn(ctx, err, ask{verb: verbOpen})
+	answer, err := d.forwardToLeader(ctx, err, ask{verb: verbOpen})
 	if err != nil {
 		return 0, err
 	}
@@ -297,7 +240,7 @@ func (d *driver) OpenSession(ctx context.Context) (id uint64, err error) {
 func (d *driver) EndSession(ctx context.Context, id uint64) error {
 	_, err := d.propose(ctx, &envelope{kind: kindEnd, tag: Tag{Session: id}})
 	if err != nil {
-		_, err = d.passOn(ctx, err, ask{verb: verbEnd, id: id})
+		_, err = d.forwardToLeader(ctx, err, ask{verb: verbEnd, id: id})
 	}
 	return err
 }
@@ -318,7 +261,7 @@ func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
 		}
 	}
 	w := d.waiters.Get().(*waiter)
-	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the desk before its answer, or by abandon
+	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the intake before its answer, or by abandon
 	w.began = d.meter.now()
 	id, err := d.ask(e, w, callopt.IsSecret(ctx))
 	if err != nil {
@@ -337,9 +280,7 @@ func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, er
 	select {
 	case o = <-w.answer:
 	case <-ctx.Done():
-		d.mu.Lock()
-		waited, handed := d.desk.abandon(id)
-		d.mu.Unlock()
+		waited, handed := d.intake.abandon(id)
 		switch {
 		case waited && handed:
 			err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ctx.Err())
@@ -357,30 +298,14 @@ func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, er
 
 // ask adds a proposal to the batch. The first of a batch makes the host drain it.
 func (d *driver) ask(e *envelope, w *waiter, secret bool) (id uint64, err error) {
-	d.mu.Lock()
-	if err = d.refusal; err == nil {
-		err = d.desk.room(len(e.body) + maxHeader)
-	}
+	id, first, err := d.intake.propose(e, w, secret)
 	if err != nil {
-		d.mu.Unlock()
 		return 0, err
 	}
-	first := d.desk.empty()
-	d.isolate(secret)
-	id = d.desk.propose(e, w)
-	d.isolate(secret)
-	d.mu.Unlock()
 	if first {
 		_ = d.host.Post(d.drain) // if it has ended, everyone who waits is told
 	}
 	return id, nil
-}
-
-// isolate begins an epoch. An entry between two such calls has an epoch of its own, so no other entry reveals its Unique.
-func (d *driver) isolate(secret bool) {
-	if secret && d.desk.upgraded && !d.desk.unanimous {
-		d.desk.propose(&envelope{kind: kindEpoch, epoch: epochOf(rand.Uint64())}, new(waiter)) // the global source is unpredictable
-	}
 }
 
 // Read answers a query linearizably. All reads that wait for one round of the core share it. If ctx ends first the
@@ -395,19 +320,11 @@ func (d *driver) read(ctx context.Context, query []byte, inspect func(*Machine) 
 	}
 	w := d.waiters.Get().(*waiter)
 	w.inspect = inspect
-	d.mu.Lock()
-	err := d.refusal
-	if err == nil {
-		err = d.desk.room(len(query))
-	}
+	first, err := d.intake.read(query, w)
 	if err != nil {
-		d.mu.Unlock()
 		d.waiters.Put(w)
 		return nil, err
 	}
-	first := d.desk.empty()
-	d.desk.read(query, w)
-	d.mu.Unlock()
 	if first {
 		_ = d.host.Post(d.drain) // if it has ended, everyone who waits is told
 	}
@@ -437,13 +354,7 @@ func (d *driver) do(ctx context.Context, f func(now time.Time, core Core)) error
 func (d *driver) Snapshot(ctx context.Context) error { return d.run.Snapshot(ctx) }
 
 // Status returns this node's present view of the cluster.
-func (d *driver) Status() coterie.Status {
-	d.status.Lock()
-	defer d.status.Unlock()
-	return coterie.Status{
-		ID: d.id, Leader: d.status.leader, Term: d.status.term, Committed: d.status.committed, Applied: d.applied.Load(),
-	}
-}
+func (d *driver) Status() coterie.Status { return d.view.status(d.id, &d.applied) }
 
 // Done is closed when the driver has stopped, by Close or by itself.
 func (d *driver) Done() <-chan struct{} { return d.run.Done() }
@@ -463,9 +374,13 @@ func (d *driver) CloseWith(own []io.Closer) error {
 		err := d.halt()
 		own = append(d.own, own...)
 		if errors.Is(err, host.ErrJournalStuck) {
-			own = slices.DeleteFunc(own, func(c io.Closer) bool { _, journal := c.(coterie.Journal); return journal })
+			own = slices.DeleteFunc(own, func(c io.Closer) bool {
+				_, journal := c.(coterie.Journal)
+				return journal
+			})
 		}
-		if d.closeErr = err; len(own) > 0 {
+		d.closeErr = err
+		if len(own) > 0 {
 			d.closeErr = errors.Join(err, closeAll(own))
 		}
 	})
@@ -473,21 +388,12 @@ func (d *driver) CloseWith(own []io.Closer) error {
 }
 
 func (d *driver) halt() error {
-	d.refuse(errStopped)
+	d.intake.refuse(errStopped)
 	d.unwatch()
 	if d.forward != nil {
 		_ = d.forward.close() // forwarded calls in flight get no answer
 	}
 	return d.run.Close()
-}
-
-// refuse makes the driver accept nothing more.
-func (d *driver) refuse(err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.refusal == nil {
-		d.refusal = err
-	}
 }
 
 // NewSession opens a session, by which proposals are tried again without being applied twice. It reaches the leader from any

@@ -118,8 +118,8 @@ func TestProposeAndReadFromManyGoroutines(t *testing.T) {
 		synctest.Wait()
 		status := r.Status()
 		assert.Equal(t, coterie.Status{ID: "a", Leader: "a", Term: 1, Committed: 3200, Applied: 3200}, status)
-		assert.Equal(t, 0, r.desk.count)
-		assert.Equal(t, 0, r.desk.bytes)
+		assert.Equal(t, 0, r.intake.requests.count)
+		assert.Equal(t, 0, r.intake.requests.bytes)
 		r.mustDo(t, func(s *solo) { assert.Equal(t, uint64(3200), s.applied[len(s.applied)-1]) })
 		_, err := r.Read(t.Context(), []byte("?"))
 		assert.ErrorContains(t, err, `query "?"`)
@@ -140,7 +140,7 @@ func TestProposeWhoseContextEnds(t *testing.T) {
 		// What was forsaken is committed all the same, and the next answers go to whom they belong.
 		r.mustDo(t, (*solo).release)
 		assert.Equal(t, 3, r.mustPropose(t, 2))
-		assert.Equal(t, 0, r.desk.count)
+		assert.Equal(t, 0, r.intake.requests.count)
 
 		_, err = r.Propose(ctx, []byte("1"))
 		require.Equal(t, context.DeadlineExceeded, err, "nothing left this node")
@@ -164,7 +164,7 @@ func TestProposeForsakenBeforeItIsHandedOver(t *testing.T) {
 		command[0] = '?' // it is the caller's again
 		close(release)
 		assert.Equal(t, 2, r.mustPropose(t, 2))
-		assert.Equal(t, 0, r.desk.count)
+		assert.Equal(t, 0, r.intake.requests.count)
 	})
 }
 
@@ -181,7 +181,7 @@ func TestRejected(t *testing.T) {
 			require.ErrorAs(t, err, &not)
 			assert.Equal(t, coterie.NodeID("b"), not.Leader)
 		}
-		assert.Equal(t, 0, r.desk.count)
+		assert.Equal(t, 0, r.intake.requests.count)
 	})
 }
 

@@ -15,7 +15,7 @@ type kind byte
 
 const (
 	kindPlain   kind = iota + 1 // a command of no session
-	kindOf                      // a command of a session
+	kindSession                 // a command of a session
 	kindOpen                    // opens a session, named by the unique number of this entry, or by its index
 	kindEnd                     // ends a session
 	kindTick                    // moves the log's clock on
@@ -32,11 +32,11 @@ const maxKind = byte(kindGap)
 type envelope struct {
 	kind   kind
 	stamp  int64  // Unix nanoseconds
-	tag    Tag    // in a kindOf; a kindEnd has only the Session
+	tag    Tag    // in a kindSession; a kindEnd has only the Session
 	limits limits // the bounds in a kindOpen or a kindLimits
 	epoch  uint64 // in a kindEpoch: a random number
 	gap    uint64 // in a kindGap
-	body   []byte // in a kindPlain, kindOf or kindRestore
+	body   []byte // in a kindPlain, kindSession or kindRestore
 }
 
 // Tag names one command of a session, so that it is applied once however often it is proposed.
@@ -53,7 +53,7 @@ type limits struct {
 	bytes int
 }
 
-// The encoding is kind | stamp (8 bytes) | kindOf: session, seq, seq-low; kindOpen: limits; kindEnd: session;
+// The encoding is kind | stamp (8 bytes) | kindSession: session, seq, seq-low; kindOpen: limits; kindEnd: session;
 // kindLimits: limits, proof; kindEpoch: epoch (8 bytes); kindGap: gap | body.
 // The stamp has a fixed place, so that a batch is stamped when it leaves.
 
@@ -63,7 +63,7 @@ func (e *envelope) append(b []byte) []byte {
 	b = append(b, byte(e.kind))
 	b = wire.AppendUint64(b, uint64(e.stamp))
 	switch e.kind {
-	case kindOf:
+	case kindSession:
 		b = wire.AppendUvarint(b, e.tag.Session)
 		b = wire.AppendUvarint(b, e.tag.Seq)
 		b = wire.AppendUvarint(b, e.tag.Seq-e.tag.Low)
@@ -143,8 +143,9 @@ func decode(b []byte) (envelope, error) {
 	switch e.kind {
 	case kindPlain, kindRestore:
 		e.body = r.Rest()
-	case kindOf:
-		e.tag.Session, e.tag.Seq = r.Uvarint(), r.Uvarint()
+	case kindSession:
+		e.tag.Session = r.Uvarint()
+		e.tag.Seq = r.Uvarint()
 		behind := r.Uvarint()
 		if behind >= e.tag.Seq {
 			r.Fail("sequence number %d with %d below it", e.tag.Seq, behind)
@@ -159,7 +160,8 @@ func decode(b []byte) (envelope, error) {
 	case kindEnd:
 		e.tag.Session = r.Uvarint()
 	case kindEpoch:
-		if e.epoch = r.Uint64(); e.epoch == 0 {
+		e.epoch = r.Uint64()
+		if e.epoch == 0 {
 			r.Fail("epoch 0")
 		}
 	case kindGap:

@@ -23,16 +23,13 @@ type fit struct {
 	taken    atomic.Int64                     // the transport takes payloads of this size
 }
 
-// unsplit returns a member that joins no fragments, or "".
-func (f *fit) unsplit() coterie.NodeID {
-	if o := f.outdated.Load(); o != nil {
-		return o.Peer
-	}
-	return ""
-}
+func (f *fit) setOutdated(o replica.Outdated) { f.outdated.Store(&o) }
 
-// allCurrent reports whether the core has said that no member runs an earlier release.
-func (f *fit) allCurrent() bool { return f.outdated.Load() != nil && f.unsplit() == "" }
+// assume notes a size that the transport is known to take.
+func (f *fit) assume(bytes int) { f.taken.Store(int64(bytes)) }
+
+// knowsReleases reports whether the core tells which members run an earlier release.
+func (f *fit) knowsReleases() bool { return f.outdated.Load() != nil }
 
 func (f *fit) check(t coterie.Transport, commandBytes int) error {
 	if commandBytes+maxFrame <= leastPayload {
@@ -46,31 +43,11 @@ func (f *fit) checkLong(t coterie.Transport, commandBytes int) error {
 	if int64(bytes) <= f.taken.Load() {
 		return nil
 	}
-	peer := f.unsplit()
-	switch {
-	case peer == "" && (bytes <= fragment.MaxPayload || fragment.Fits(t, t.LocalID(), bytes)):
-	case peer == "":
-		return fmt.Errorf("consensus: a command of %d bytes is %w for the transport, and for fragments", commandBytes, coterie.ErrTooLarge)
-	case fragment.Fits(t, peer, 2*bytes): // growing commands need few probes
-		f.taken.Store(2 * int64(bytes))
-	case fragment.Fits(t, peer, bytes):
-		f.taken.Store(int64(bytes))
-	default:
-		return fmt.Errorf("consensus: a command of %d bytes is %w for the transport, and %s joins no fragments; upgrade that node",
-			commandBytes, coterie.ErrTooLarge, peer)
+	if peer := f.unsplit(); peer != "" {
+		return f.checkUnsplit(t, peer, commandBytes)
 	}
-	return nil
-}
-
-// forwardLink splits the forwarded calls and their answers. Unless all members are known to join them, the caller gets the error instead.
-type forwardLink struct {
-	*fragment.Transport
-	fit *fit
-}
-
-func (l forwardLink) Send(to coterie.NodeID, payload []byte) error {
-	if !l.fit.allCurrent() {
-		return l.Transport.Transport.Send(to, payload)
+	if bytes <= fragment.MaxPayload || fragment.Fits(t, t.LocalID(), bytes) {
+		return nil
 	}
-	return l.Transport.Send(to, payload)
+	return fmt.Errorf("consensus: a command of %d bytes is %w for the transport, and for fragments", commandBytes, coterie.ErrTooLarge)
 }

@@ -23,14 +23,14 @@ type forwarder struct {
 	replica Replica
 	inlet   inlet.Inlet // holds the handler of the endpoint
 
-	mu       sync.Mutex // guards what follows
-	closed   bool
-	endpoint *rpc.Endpoint // nil until it is needed
-	server   *rpc.Server   // likewise
-	leader   coterie.NodeID
-	client   *rpc.Client // connected to leader, the node that was asked last; nil before the first call
-	reign    context.Context
-	answered bool // leader has sent a payload in this reign
+	mu         sync.Mutex // guards what follows
+	closed     bool
+	endpoint   *rpc.Endpoint // nil until it is needed
+	server     *rpc.Server   // likewise
+	leader     coterie.NodeID
+	client     *rpc.Client // connected to leader, the node that was asked last; nil before the first call
+	leadership context.Context
+	answered   bool // leader has sent a payload in this leadership
 }
 
 const (
@@ -77,7 +77,8 @@ func (f *forwarder) open() error {
 		return fmt.Errorf("consensus: Config.Forward: %w", err)
 	}
 	Serve(server, f.replica)
-	f.server, f.endpoint = server, rpc.NewEndpoint(relay{f.link, &f.inlet}, server)
+	f.server = server
+	f.endpoint = rpc.NewEndpoint(relay{f.link, &f.inlet}, server)
 	return nil
 }
 
@@ -93,14 +94,15 @@ func (f *forwarder) receive(from coterie.NodeID, payload []byte) {
 
 // to returns the client of a leader. The client of the former leader needs no Close: it holds only its calls, which end
 // with their contexts.
-func (f *forwarder) to(reign context.Context, leader coterie.NodeID) (*rpc.Client, error) {
+func (f *forwarder) to(leadership context.Context, leader coterie.NodeID) (*rpc.Client, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.open(); err != nil {
 		return nil, err
 	}
-	if f.reign != reign {
-		f.reign, f.answered = reign, false // the same leader may have restarted with an earlier release
+	if f.leadership != leadership {
+		f.leadership = leadership
+		f.answered = false // the same leader may have restarted with an earlier release
 	}
 	if f.client != nil && f.leader == leader {
 		return f.client, nil
@@ -112,7 +114,8 @@ func (f *forwarder) to(reign context.Context, leader coterie.NodeID) (*rpc.Clien
 	if err != nil {
 		return nil, fmt.Errorf("consensus: forward to %s: %w", leader, err)
 	}
-	f.leader, f.client = leader, c
+	f.leader = leader
+	f.client = c
 	return c, nil
 }
 
@@ -127,7 +130,8 @@ func (f *forwarder) close() error {
 	f.link.Receive(nil)
 	f.mu.Lock()
 	f.closed = true
-	endpoint, server := f.endpoint, f.server
+	endpoint := f.endpoint
+	server := f.server
 	f.mu.Unlock()
 	if endpoint == nil {
 		return nil
@@ -141,15 +145,13 @@ type hereKey struct{}
 
 func here(ctx context.Context) context.Context { return context.WithValue(ctx, hereKey{}, true) }
 
-// passOn sends a request that this node has refused to the leader. It returns the error of the refusal if there is no
+// forwardToLeader sends a request that this node has refused to the leader. It returns the error of the refusal if there is no
 // other node to ask. It waits as long as this node knows of no other leader.
-func (d *driver) passOn(ctx context.Context, refused error, a ask) ([]byte, error) {
+func (d *driver) forwardToLeader(ctx context.Context, refused error, a ask) ([]byte, error) {
 	if !errors.Is(refused, coterie.ErrNotLeader) || ctx.Value(hereKey{}) != nil {
 		return nil, refused
 	}
-	d.status.Lock()
-	leader, reign := d.status.leader, d.status.reign
-	d.status.Unlock()
+	leader, leadership := d.currentLeader()
 	if leader == "" || leader == d.id {
 		return nil, refused
 	}
@@ -157,7 +159,7 @@ func (d *driver) passOn(ctx context.Context, refused error, a ask) ([]byte, erro
 		d.warnOfForward(leader, errNoForward)
 		return nil, fmt.Errorf("%w; %w", refused, errNoForward)
 	}
-	client, err := d.forward.to(reign, leader)
+	client, err := d.forward.to(leadership, leader)
 	if err != nil {
 		return nil, err
 	}
@@ -170,7 +172,7 @@ func (d *driver) passOn(ctx context.Context, refused error, a ask) ([]byte, erro
 	}
 	during, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(reign, cancel)()
+	defer context.AfterFunc(leadership, cancel)()
 	answer, err := askRPC(during, client, leader, a)
 	if err != nil && ctx.Err() != nil && d.forward.silent() {
 		if !errors.Is(err, coterie.ErrUnknownOutcome) {

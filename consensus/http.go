@@ -161,14 +161,17 @@ func respond(w http.ResponseWriter, result []byte, err error) {
 		_, _ = w.Write(result) // the client has gone
 		return
 	}
-	name, status := "other", http.StatusUnprocessableEntity
+	name := "other"
+	status := http.StatusUnprocessableEntity
 	for _, f := range faults {
 		if errors.Is(err, f.err) {
-			name, status = f.name, f.status
+			name = f.name
+			status = f.status
 			break
 		}
 	}
-	if w.Header().Set(headerError, name); status == http.StatusUnauthorized {
+	w.Header().Set(headerError, name)
+	if status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
 	for _, cause := range causesOf(err) {

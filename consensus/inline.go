@@ -37,7 +37,7 @@ type Inline struct {
 	cfg         InlineConfig
 	incarnation uint64
 	run         applier
-	desk        *desk[func(Outcome)]
+	requests    *requests[func(Outcome)]
 	done        batch[func(Outcome)]
 	status      coterie.Status
 	now         time.Time // the time of the newest event or call
@@ -56,7 +56,7 @@ func NewInline(cfg InlineConfig) *Inline {
 	}
 	n := &Inline{
 		cfg: cfg, incarnation: cfg.World.Incarnation(cfg.ID), status: coterie.Status{ID: cfg.ID},
-		desk: newDesk[func(Outcome)](cfg.MaxPending, cfg.MaxPendingBytes),
+		requests: newRequests[func(Outcome)](cfg.MaxPending, cfg.MaxPendingBytes),
 	}
 	n.run = applier{post: n.do, applied: n.answerApplied}
 	n.must(n.run.init(cfg.Config, replica.Config{
@@ -99,7 +99,8 @@ func (n *Inline) Status() coterie.Status { return n.status }
 func (n *Inline) Propose(tag Tag, command []byte, done func(Outcome)) {
 	e := envelope{kind: kindPlain, body: command}
 	if tag != (Tag{}) {
-		e.kind, e.tag = kindOf, tag
+		e.kind = kindSession
+		e.tag = tag
 	}
 	n.propose(&e, done)
 }
@@ -115,12 +116,12 @@ func (n *Inline) EndSession(id uint64, done func(Outcome)) {
 }
 
 func (n *Inline) propose(e *envelope, done func(Outcome)) {
-	if err := cmp.Or(n.run.check(e, n.Status), n.desk.room(len(e.body)+maxHeader)); err != nil {
+	if err := cmp.Or(n.run.check(e, n.Status), n.requests.room(len(e.body)+maxHeader)); err != nil {
 		done(Outcome{Err: err})
 		return
 	}
-	first := n.desk.empty()
-	n.desk.propose(e, done)
+	first := n.requests.empty()
+	n.requests.propose(e, done)
 	if first {
 		n.do(n.drain)
 	}
@@ -128,12 +129,12 @@ func (n *Inline) propose(e *envelope, done func(Outcome)) {
 
 // Read answers a query linearizably by calling done.
 func (n *Inline) Read(query []byte, done func(Outcome)) {
-	if err := n.desk.room(len(query)); err != nil {
+	if err := n.requests.room(len(query)); err != nil {
 		done(Outcome{Err: err})
 		return
 	}
-	first := n.desk.empty()
-	n.desk.read(query, done)
+	first := n.requests.empty()
+	n.requests.read(query, done)
 	if first {
 		n.do(n.drain)
 	}
@@ -142,14 +143,12 @@ func (n *Inline) Read(query []byte, done func(Outcome)) {
 func (n *Inline) drain(now time.Time, core Core) {
 	n.now = now
 	wall := replica.StampOf(n.cfg.Clock())
-	if n.desk.needsEpoch() {
+	if n.requests.needsEpoch() {
 		// As random as this incarnation: a simulation with the same seed repeats it.
-		n.desk.beginEpoch(xxhash.Sum64String(fmt.Sprint(n.cfg.ID, n.incarnation, wall)), func(Outcome) {})
+		n.requests.beginEpoch(xxhash.Sum64String(fmt.Sprint(n.cfg.ID, n.incarnation, wall)), func(Outcome) {})
 	}
-	b := n.desk.take(now, wall, n.done)
-	for _, p := range b.proposals {
-		core.Propose(now, p.id, b.buf[p.begin:p.end:p.end])
-	}
+	b := n.requests.take(now, wall, n.done)
+	b.proposeTo(now, core)
 	if b.readID != 0 {
 		core.Read(now, b.readID)
 	}
@@ -169,11 +168,10 @@ func (n *Inline) Event(now time.Time, event any) {
 		n.must(n.run.RemoveOrphans(e.Snapshot.Name))
 		n.status.Committed = max(n.status.Committed, e.Index)
 	case Leader:
-		n.status.Leader, n.status.Term = e.ID, e.Term
-	case Upgraded:
-		n.desk.upgraded = true
-	case replica.Unanimous:
-		n.desk.unanimous = true
+		n.status.Leader = e.ID
+		n.status.Term = e.Term
+	case Upgraded, replica.Unanimous:
+		n.requests.preamble.observe(event)
 	}
 	n.run.route(event)
 	if n.cfg.Event != nil {
@@ -190,7 +188,7 @@ func (n *Inline) must(err error) {
 // answerApplied tells the core the last applied entry, and gives the proposers their outcomes.
 func (n *Inline) answerApplied(outcomes []Outcome) {
 	n.status.Applied = n.run.machine.Index()
-	n.desk.clock.See(n.now, n.run.machine.now)
+	n.requests.clock.See(n.now, n.run.machine.now)
 	if !n.telling {
 		n.telling = true
 		n.do(func(now time.Time, core Core) {
@@ -199,24 +197,26 @@ func (n *Inline) answerApplied(outcomes []Outcome) {
 		})
 	}
 	for _, o := range outcomes {
-		if done, ok := n.desk.answered(o.ID); ok {
+		done, ok := n.requests.answered(o.ID)
+		if ok {
 			done(o)
 		}
 	}
 }
 
 func (n *Inline) reject(e Rejected) {
-	n.desk.rejected(e.ID)
-	if done, ok := n.desk.answered(e.ID); ok {
+	n.requests.preamble.rejected(e.ID)
+	done, ok := n.requests.answered(e.ID)
+	if ok {
 		done(Outcome{ID: e.ID, Err: e.Err})
 	}
-	for _, r := range n.desk.answeredRead(e.ID) {
+	for _, r := range n.requests.answeredRead(e.ID) {
 		r.who(Outcome{Err: e.Err})
 	}
 }
 
 func (n *Inline) answerRead(id uint64) {
-	for _, r := range n.desk.answeredRead(id) {
+	for _, r := range n.requests.answeredRead(id) {
 		result, err := n.run.machine.Query(r.query)
 		r.who(Outcome{Result: result, Err: err})
 	}
@@ -224,7 +224,8 @@ func (n *Inline) answerRead(id uint64) {
 
 // leaderState is replica.Leader.State.
 func (n *Inline) leaderState() (clock time.Time, leads, upgraded bool) {
-	return logTime(n.desk.clock.Read(n.now, replica.StampOf(n.cfg.Clock()))), n.status.Leader == n.cfg.ID, n.desk.upgraded
+	stamp := n.requests.clock.Read(n.now, replica.StampOf(n.cfg.Clock()))
+	return logTime(stamp), n.status.Leader == n.cfg.ID, n.requests.preamble.upgraded
 }
 
 // proposeOwn is replica.Leader.Propose.

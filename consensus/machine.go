@@ -59,6 +59,9 @@ func NewMachine(cfg MachineConfig) *Machine {
 	return &Machine{app: replica.NewMachine("consensus", cfg.StateMachine, spacing), sessions: newSessions()}
 }
 
+// compareBy makes the replica take part in comparisons of the states.
+func (m *Machine) compareBy(compare func(entry []byte) (ours bool)) { m.compare = compare }
+
 // Index is the index of the last entry applied.
 func (m *Machine) Index() uint64 { return m.app.Index }
 
@@ -74,13 +77,15 @@ func (m *Machine) Sessions() int { return m.sessions.order.Len() }
 func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
 	m.outcomes = m.outcomes[:0]
 	err = m.app.Advance(c.Index, len(c.Entries), func(i int) (size int, final error) {
-		e, index := &c.Entries[i], c.Index+uint64(i)
+		e := &c.Entries[i]
+		index := c.Index + uint64(i)
 		var o Outcome
 		if !e.Internal {
 			o, final = m.applyCommand(index, e.Command)
 		}
 		if e.ID != 0 {
-			o.ID, o.Index = e.ID, cmp.Or(o.Index, index)
+			o.ID = e.ID
+			o.Index = cmp.Or(o.Index, index)
 			m.outcomes = append(m.outcomes, o)
 		}
 		return len(e.Command) + entryOverhead, final
@@ -110,12 +115,13 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 	case kindPlain:
 		o.Result = m.app.Apply(m.now, e.body)
 		m.noteCommand()
-	case kindOf:
-		if e.skipped() && m.compare != nil && m.compare(e.body) {
-			break
-		}
-		if e.skipped() { // a Byzantine group fills its log with such entries when it needs a snapshot
-			m.app.Hurry()
+	case kindSession:
+		if e.skipped() {
+			compared := m.compare != nil && m.compare(e.body)
+			if compared {
+				break
+			}
+			m.app.Hurry() // a Byzantine group fills its log with such entries when it needs a snapshot
 		}
 		o.Result, o.Err = m.sessions.apply(e.tag, m.now, m.app, e.body)
 		m.noteCommand()
@@ -245,7 +251,8 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 		return err
 	}
 	in := wire.NewStream(nil, header)
-	at, now := in.Uvarint(), int64(in.Uvarint())
+	at := in.Uvarint()
+	now := int64(in.Uvarint())
 	table := readSessions(&in)
 	var epoch, base uint64
 	var upload dump.Upload
@@ -253,9 +260,10 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 		epoch = in.Uint64()
 	}
 	if in.More() {
-		base, upload = in.Uvarint(), dump.ReadUpload(&in)
+		base = in.Uvarint()
+		upload = dump.ReadUpload(&in)
 	}
-	table.fixed = in.More() && in.Bool()
+	table.readFixed(&in)
 	if now < 0 || at != index {
 		in.Fail("state through %d where %d was expected", at, index)
 	}
@@ -268,7 +276,11 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	if err := m.app.Restore(index, rest); err != nil {
 		return err
 	}
-	m.app.Epoch, m.app.Base = epoch, base
-	m.now, m.sessions, m.upload, m.used = now, table, upload, true
+	m.app.Epoch = epoch
+	m.app.Base = base
+	m.now = now
+	m.sessions = table
+	m.upload = upload
+	m.used = true
 	return nil
 }

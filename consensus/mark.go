@@ -33,8 +33,11 @@ func (m *placeMark) describes(logged map[coterie.NodeID]string) bool {
 
 // permits reports whether the node has worked in its cluster under a Config. A copy would have another address of its own there.
 func (m *placeMark) permits(self coterie.NodeID, configured map[coterie.NodeID]string) bool {
+	if len(m.Former) > 0 {
+		return false
+	}
 	sameNode := configured[self] != "" && configured[self] == m.Configured[self]
-	return len(m.Former) == 0 && (sameNode || maps.Equal(configured, m.Configured))
+	return sameNode || maps.Equal(configured, m.Configured)
 }
 
 // The file of a mark is: format | JSON.

@@ -42,14 +42,6 @@ func (m *meter) end(began time.Duration, err error) {
 func (d *driver) DriverMetrics() DriverMetrics {
 	m := DriverMetrics{Failed: d.meter.failed.Load(), CommitLatency: d.meter.latency.Snapshot(), Host: d.host.Metrics()}
 	m.SnapshotFailures, m.SnapshotProblem = d.run.SnapshotFailures()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	now := d.meter.now()
-	m.Pending, m.PendingBytes = d.desk.count, d.desk.bytes
-	for _, s := range d.desk.slots {
-		if s.id != 0 && s.waiting && s.who.answer != nil {
-			m.OldestAge = max(m.OldestAge, now-s.who.began)
-		}
-	}
+	m.Pending, m.PendingBytes, m.OldestAge = d.intake.backlog(&d.meter)
 	return m
 }

@@ -125,14 +125,16 @@ func (i *interest) add(span Span, s sleeper) *interest {
 
 func (i *interest) rotateRight() *interest {
 	top := i.left
-	i.left, top.right = top.right, i
+	i.left = top.right
+	top.right = i
 	i.update()
 	return top.update()
 }
 
 func (i *interest) rotateLeft() *interest {
 	top := i.right
-	i.right, top.left = top.left, i
+	i.right = top.left
+	top.left = i
 	i.update()
 	return top.update()
 }
@@ -147,7 +149,8 @@ func (i *interest) remove(span Span, s sleeper) *interest {
 	case c > 0:
 		i.right = i.right.remove(span, s)
 	default:
-		if delete(i.sleepers, s); len(i.sleepers) == 0 {
+		delete(i.sleepers, s)
+		if len(i.sleepers) == 0 {
 			return joinInterests(i.left, i.right)
 		}
 	}

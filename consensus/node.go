@@ -106,7 +106,7 @@ func StartNode[C Core](core C, cfg NodeConfig) (*Driver[C], error) {
 		runs.members.markStart()
 	}
 	if cfg.Driver.Transport == nil {
-		d.fit.taken.Store(int64(cfg.MaxPayload))
+		d.fit.assume(cfg.MaxPayload)
 	}
 	return d, nil
 }
@@ -153,11 +153,13 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		if err != nil {
 			return d, own, err
 		}
-		d.Transport, book = t, ownBook{places, t}
+		d.Transport = t
+		book = ownBook{places, t}
 		own = append([]io.Closer{t}, own...)
 		if cfg.Forward {
 			mux := transport.NewMux(t)
-			d.Transport, d.Forward = mux.Channel(0), mux.Channel(1)
+			d.Transport = mux.Channel(0)
+			d.Forward = mux.Channel(1)
 		}
 	}
 	if book != nil && cfg.Addresses != nil {
@@ -170,13 +172,14 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 
 func (cfg NodeConfig) directory(book transport.PeerLocator, peers map[coterie.NodeID]string, files coterie.Snapshots) *directory {
 	d := newDirectory(cfg.ID, book, peers, cfg.Log)
-	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: cfg.Listen, configured: maps.Clone(cfg.Peers)}
-	d.displacement.file, d.displacement.found = openMark(cfg.Dir, files)
+	listen := cfg.Listen
 	if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {
-		d.displacement.listen = l.Addr().String()
+		listen = l.Addr().String()
 	} else if cfg.Driver.Transport == nil {
-		d.displacement.listen = cfg.listen()
+		listen = cfg.listen()
 	}
+	file, found := openMark(cfg.Dir, files)
+	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: listen, configured: maps.Clone(cfg.Peers), file: file, found: found}
 	return d
 }
 

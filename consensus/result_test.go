@@ -83,7 +83,7 @@ func TestPlainProposeIsForwardedOnlyOnRequest(t *testing.T) {
 		result, err := a.Propose(callopt.Forward(t.Context()), []byte("2"))
 		require.NoError(t, err)
 		assert.Equal(t, "2", string(result))
-		leader.refuse(errStopped)
+		leader.intake.refuse(errStopped)
 		_, err = a.Propose(callopt.Forward(t.Context()), []byte("2"))
 		require.ErrorIs(t, err, coterie.ErrNotLeader, "the caller may try again")
 		require.NotErrorIs(t, err, coterie.ErrClosed)

@@ -186,8 +186,8 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	if err == nil {
 		return answer, nil
 	}
-	failure := (*rpc.Error)(nil)
-	switch errors.As(err, &failure); {
+	failure, _ := errors.AsType[*rpc.Error](err)
+	switch {
 	case failure != nil && failure.Code == rpc.TooLarge && errors.Is(failure, coterie.ErrUnknownOutcome):
 		// The answer is too large, and would be so in every further try.
 		if a.verb == verbPropose {

@@ -130,10 +130,11 @@ func retry(ctx context.Context, try func() error) error {
 	pauses := backoff.Policy{First: 3 * time.Millisecond, Longest: 300 * time.Millisecond}
 	for earlier := 0; ; earlier++ {
 		err := try()
+		// Suppose that a try is applied without an answer, and the next try is refused. The last error alone would deny the write.
 		unknown = unknown || errors.Is(err, coterie.ErrUnknownOutcome)
 		again := retryable(err)
-		if cause != nil && ctx.Err() != nil && (errors.Is(err, ctx.Err()) || again) && !errors.Is(err, errUnanswered) {
-			err = fmt.Errorf("%w: %w", cause, ctx.Err()) // this one had no time to find out
+		if cause != nil && cutShort(ctx, err) {
+			err = fmt.Errorf("%w: %w", cause, ctx.Err())
 		}
 		cause = err
 		if again && ctx.Err() == nil {
@@ -150,6 +151,14 @@ func retry(ctx context.Context, try func() error) error {
 		}
 		return err
 	}
+}
+
+// cutShort reports whether the context ended before a try could find its own cause of failure.
+func cutShort(ctx context.Context, err error) bool {
+	if ctx.Err() == nil || errors.Is(err, errUnanswered) {
+		return false
+	}
+	return errors.Is(err, ctx.Err()) || retryable(err)
 }
 
 // retryable reports whether another try may fare better.

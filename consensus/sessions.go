@@ -32,6 +32,9 @@ type sessions struct {
 	bytes  int // the size of all results
 }
 
+// session deduplicates the commands of one client.
+//
+// Invariant: each applied command is below low, or has its answer in the window.
 type session struct {
 	id     uint64
 	active int64 // log time of the last use
@@ -43,6 +46,52 @@ type session struct {
 type answer struct {
 	applied bool
 	result  []byte
+}
+
+func (s *session) touch(now int64) { s.active = now }
+
+// forgotten reports whether the session no longer knows if a command was applied. Such a command must be refused.
+//
+// Suppose that command 3 is applied, the client acknowledges it, and a delayed retry of 3 enters the log. It would be applied twice.
+func (s *session) forgotten(seq uint64) bool { return seq < s.low }
+
+// beyondWindow reports whether a command is too far ahead of the oldest unacknowledged command.
+//
+// Suppose that a client sends the number 2^40. Each replica would grow the window until its memory ends, and again after a restart.
+func (s *session) beyondWindow(seq uint64) bool { return seq-s.low >= sessionWindow }
+
+// applied returns the result of a command within the window, if an earlier entry had the same command.
+//
+// Suppose that a leader commits a command, and crashes before it answers. The client retries, so the log has the command twice.
+func (s *session) applied(seq uint64) (result []byte, ok bool) {
+	at := int(seq - s.low)
+	if at >= len(s.window) {
+		return nil, false
+	}
+	return s.window[at].result, s.window[at].applied
+}
+
+func (s *session) record(seq uint64, result []byte) {
+	at := int(seq - s.low)
+	for len(s.window) <= at {
+		s.window = append(s.window, answer{})
+	}
+	s.window[at] = answer{applied: true, result: result}
+}
+
+// acknowledge forgets the results below low, and returns their size.
+func (s *session) acknowledge(low uint64) (bytes int) {
+	if low <= s.low {
+		return 0
+	}
+	n := int(min(low-s.low, uint64(len(s.window))))
+	for i := range n {
+		bytes += len(s.window[i].result)
+	}
+	clear(s.window[:n])
+	s.window = s.window[n:]
+	s.low = low
+	return bytes
 }
 
 func newSessions() *sessions {
@@ -65,7 +114,8 @@ func (t *sessions) open(id uint64, l limits, now int64) uint64 {
 
 // fix sets the limits until the next call.
 func (t *sessions) fix(l limits) {
-	t.limits, t.fixed = l, true
+	t.limits = l
+	t.fixed = true
 	t.shrink()
 }
 
@@ -106,42 +156,24 @@ func (t *sessions) apply(tag Tag, now int64, app *replica.Machine, command []byt
 		return nil, fmt.Errorf("%w: session %d", ErrSessionExpired, tag.Session)
 	}
 	s := el.Value.(*session)
-	s.active = now
+	s.touch(now)
 	t.order.MoveToBack(el)
-	t.acknowledge(s, tag.Low)
+	t.bytes -= s.acknowledge(tag.Low)
 	switch {
-	case tag.Seq < s.low:
+	case s.forgotten(tag.Seq):
 		return nil, fmt.Errorf("consensus: command %d of session %d was given up: %w", tag.Seq, s.id, coterie.ErrUnknownOutcome)
-	case tag.Seq-s.low >= sessionWindow:
+	case s.beyondWindow(tag.Seq):
 		return nil, fmt.Errorf("consensus: command %d of session %d, of which %d is the oldest unacknowledged: %w",
 			tag.Seq, s.id, s.low, coterie.ErrOverloaded)
 	}
-	at := int(tag.Seq - s.low)
-	for len(s.window) <= at {
-		s.window = append(s.window, answer{})
-	}
-	if a := s.window[at]; a.applied {
-		return a.result, nil
+	if result, applied := s.applied(tag.Seq); applied {
+		return result, nil
 	}
 	result := app.Apply(now, command)
-	s.window[at] = answer{applied: true, result: result}
+	s.record(tag.Seq, result)
 	t.bytes += len(result)
 	t.shrink()
 	return result, nil
-}
-
-// acknowledge forgets the results below low.
-func (t *sessions) acknowledge(s *session, low uint64) {
-	if low <= s.low {
-		return
-	}
-	n := int(min(low-s.low, uint64(len(s.window))))
-	for i := range n {
-		t.bytes -= len(s.window[i].result)
-	}
-	clear(s.window[:n])
-	s.window = s.window[n:]
-	s.low = low
 }
 
 // append encodes the table. Equal tables give equal bytes.
@@ -195,3 +227,6 @@ func readSessions(r *wire.Stream) *sessions {
 	}
 	return t
 }
+
+// readFixed decodes the last field of the header of a snapshot, which only format 4 has.
+func (t *sessions) readFixed(r *wire.Stream) { t.fixed = r.More() && r.Bool() }

@@ -304,7 +304,7 @@ func TestGapStopsTheReplica(t *testing.T) {
 func TestMalformedCommandChangesNothing(t *testing.T) {
 	state := new(tally)
 	m := NewMachine(MachineConfig{StateMachine: state})
-	for i, command := range [][]byte{nil, {}, {0}, {byte(kindPlain)}, {byte(kindOf), 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 1}, {byte(kindPlain), 0x80, 0, 0, 0, 0, 0, 0, 0}} {
+	for i, command := range [][]byte{nil, {}, {0}, {byte(kindPlain)}, {byte(kindSession), 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 1}, {byte(kindPlain), 0x80, 0, 0, 0, 0, 0, 0, 0}} {
 		out, err := m.Apply(Committed{uint64(i + 1), []Entry{{ID: 1, Command: command}}})
 		require.NoError(t, err)
 		require.ErrorIs(t, out[0].Err, wire.ErrMalformed)
@@ -353,7 +353,7 @@ func drawEnvelope(t *rapid.T) envelope {
 	switch e.kind {
 	case kindPlain, kindRestore:
 		e.body = rapid.SliceOf(rapid.Byte()).Draw(t, "body")
-	case kindOf:
+	case kindSession:
 		e.tag.Session = rapid.Uint64().Draw(t, "session")
 		e.tag.Seq = rapid.Uint64Min(1).Draw(t, "seq")
 		e.tag.Low = rapid.Uint64Range(1, e.tag.Seq).Draw(t, "low")
@@ -394,7 +394,7 @@ func TestEnvelopeRoundTrip(t *testing.T) {
 }
 
 func FuzzDecodeEnvelope(f *testing.F) {
-	for _, e := range []envelope{{kind: kindPlain, body: []byte("x")}, {kind: kindOf, tag: Tag{300, 7, 5}, body: []byte("y")}, {kind: kindOpen, limits: limits{1, 2, 3}}, {kind: kindEnd, tag: Tag{Session: 1}}, {kind: kindTick}} {
+	for _, e := range []envelope{{kind: kindPlain, body: []byte("x")}, {kind: kindSession, tag: Tag{300, 7, 5}, body: []byte("y")}, {kind: kindOpen, limits: limits{1, 2, 3}}, {kind: kindEnd, tag: Tag{Session: 1}}, {kind: kindTick}} {
 		f.Add(e.append(nil))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -414,8 +414,8 @@ func sampleMachine(t require.TestingT) *Machine {
 	entries := []Entry{
 		{Internal: true},
 		{Command: (&envelope{kind: kindOpen, stamp: 1000, limits: limits{1 << 40, 10, 1000}}).append(nil)},
-		{Command: (&envelope{kind: kindOf, stamp: 2000, tag: Tag{2, 1, 1}, body: []byte("40")}).append(nil)},
-		{Command: (&envelope{kind: kindOf, stamp: 1500, tag: Tag{2, 3, 1}, body: []byte("2")}).append(nil)},
+		{Command: (&envelope{kind: kindSession, stamp: 2000, tag: Tag{2, 1, 1}, body: []byte("40")}).append(nil)},
+		{Command: (&envelope{kind: kindSession, stamp: 1500, tag: Tag{2, 3, 1}, body: []byte("2")}).append(nil)},
 		{Command: (&envelope{kind: kindOpen, stamp: 3000, limits: limits{1 << 40, 10, 1000}}).append(nil)},
 	}
 	_, err := m.Apply(Committed{1, entries})
@@ -465,7 +465,7 @@ func TestGolden(t *testing.T) {
 	var got strings.Builder
 	for _, e := range []envelope{
 		{kind: kindPlain, stamp: 1, body: []byte("plain")},
-		{kind: kindOf, stamp: 2, tag: Tag{300, 7, 5}, body: []byte("of a session")},
+		{kind: kindSession, stamp: 2, tag: Tag{300, 7, 5}, body: []byte("of a session")},
 		{kind: kindOpen, stamp: 3, limits: limits{1000, 20, 30}},
 		{kind: kindEnd, stamp: 4, tag: Tag{Session: 300}},
 		{kind: kindTick, stamp: 1 << 62},

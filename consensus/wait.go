@@ -48,26 +48,24 @@ type Waiter interface {
 // They also go elsewhere at once when the rpc.Server shuts down.
 func Watchable(replica Replica, store Waitable) Waiter {
 	w := &watchable{Replica: replica, store: store}
-	w.reigning, _ = replica.(reigning)
+	w.leaderWatcher, _ = replica.(leaderWatcher)
 	return w
 }
 
 type watchable struct {
 	Replica
-	store    Waitable
-	reigning reigning // nil if the replica cannot tell
+	store         Waitable
+	leaderWatcher leaderWatcher // nil if the replica cannot tell
 }
 
-// reigning is a Driver, and each Node that embeds one.
-type reigning interface {
-	// reign returns the leader, empty if there is none, and a context that ends when there is another one.
-	reign() (coterie.NodeID, context.Context)
+// leaderWatcher is a Driver, and each Node that embeds one.
+type leaderWatcher interface {
+	// currentLeader returns the leader, empty if there is none, and a context that ends when there is another one.
+	currentLeader() (coterie.NodeID, context.Context)
 }
 
-func (d *driver) reign() (coterie.NodeID, context.Context) {
-	d.status.Lock()
-	defer d.status.Unlock()
-	return d.status.leader, d.status.reign
+func (d *driver) currentLeader() (coterie.NodeID, context.Context) {
+	return d.view.currentLeader()
 }
 
 // WaitLeader returns the leader as soon as this node knows one. A new cluster has none until its first election, so Propose
@@ -75,13 +73,13 @@ func (d *driver) reign() (coterie.NodeID, context.Context) {
 // coterie.ErrClosed.
 func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 	for {
-		leader, reign := d.reign()
-		if reign.Err() == nil && leader != "" {
+		leader, leadership := d.currentLeader()
+		if leadership.Err() == nil && leader != "" {
 			return leader, nil
 		}
 		select {
-		case <-reign.Done():
-			if _, next := d.reign(); next == reign { // the driver stops
+		case <-leadership.Done():
+			if _, next := d.currentLeader(); next == leadership { // the driver stops
 				return "", coterie.ErrClosed
 			}
 		case <-ctx.Done():
@@ -121,7 +119,8 @@ func (w *watchable) await(ctx context.Context, q Question) (answer, rest []byte)
 		return answer, nil
 	}
 	defer rpc.Waiting(ctx)()
-	news, me := w.store.News(), make(sleeper, 1)
+	news := w.store.News()
+	me := make(sleeper, 1)
 	news.add(me, keys)
 	defer func() { news.remove(me, keys) }()
 	end := time.Now().Add(q.Patience())
@@ -131,10 +130,12 @@ func (w *watchable) await(ctx context.Context, q Question) (answer, rest []byte)
 		// Again after each change of keys: a change before News knew the keys has not woken this call.
 		for same := false; !same; {
 			var next []Span
-			if answer, done, next = q.Look(); done {
+			answer, done, next = q.Look()
+			if done {
 				return answer, nil
 			}
-			if same = slices.Equal(next, keys); !same {
+			same = slices.Equal(next, keys)
+			if !same {
 				news.remove(me, keys)
 				news.add(me, next)
 				keys = next
@@ -162,21 +163,21 @@ func (w *watchable) await(ctx context.Context, q Question) (answer, rest []byte)
 
 // stopped reports whether the replica has ended, so that no other leader will come.
 func (w *watchable) stopped() bool {
-	_, reign := w.reigning.reign()
-	return reign.Err() != nil
+	_, leadership := w.leaderWatcher.currentLeader()
+	return leadership.Err() != nil
 }
 
 // limit sets the timer for the end of a wait, which is soon if there is no leader. The result is closed when the leader
 // changes.
 func (w *watchable) limit(timer *time.Timer, end time.Time) <-chan struct{} {
-	if w.reigning == nil {
+	if w.leaderWatcher == nil {
 		return nil
 	}
-	leader, reign := w.reigning.reign()
+	leader, leadership := w.leaderWatcher.currentLeader()
 	left := time.Until(end)
 	if leader == "" {
 		left = min(left, withoutLeader)
 	}
 	timer.Reset(left)
-	return reign.Done()
+	return leadership.Done()
 }

@@ -9,11 +9,11 @@
 // the entries that have a receipt, and the Applier gives the Core stubs in the place of snapshots.
 //
 // The Applier and the Machine do the I/O and call the application. Their parts hold the state and make the decisions:
-//   - keeper: when a snapshot begins. Its catalog says when a file is removed, and its offer protects a snapshot that travels.
-//   - ticker: when the node proposes a tick, its limits or new rules.
-//   - growth, limitSource and checkpoints: when the log needs a snapshot.
-//   - batches: which entries a durable application has, and their answers.
-//   - results and comparison: whether the state equals the state of the last run, and of a peer.
+//   - The keeper decides when a snapshot begins. Its catalog says when a file is removed, and its offer protects a snapshot that travels.
+//   - The ticker decides when the node proposes a tick, its limits or new rules.
+//   - The growth, the limitSource and the checkpoints say when the log needs a snapshot.
+//   - The batches know which entries a durable application has, and their answers.
+//   - The results and the comparison tell whether the state equals the state of the last run, and of a peer.
 //
 // A protocol keeps the parts that differ: its entries, its sessions, the header of its snapshots, and its waiting calls.
 // It passes them in a [Config], and starts a Node in these steps:

@@ -102,7 +102,7 @@ const longestTimer = 10 * time.Second
 const aheadTick = time.Minute
 
 // Answered says that the proposal of Leader.Propose has its answer. Any goroutine may call it.
-func (a *Applier) Answered() { a.Put(a.ticker.answered) }
+func (a *Applier) Answered() { a.Put(func() { a.ticker.answered() }) }
 
 // tick proposes the limits or the rules of the application, or a tick, if this node may and one is due. Else it sets a timer.
 func (a *Applier) tick() {

@@ -1,4 +1,4 @@
-// Package testkit holds the helpers that the tests of many packages share: golden files, pinned explorations, free
+// Package testkit holds the helpers that the tests of many packages share. These are golden files, pinned explorations, free
 // addresses, a listener and a log in memory, and the commands of the HTTP manual.
 // Larger helpers stand in the folders below it.
 //

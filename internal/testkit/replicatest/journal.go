@@ -18,24 +18,24 @@ type Journal struct {
 // Hang blocks each Append until resume is called.
 func (j *Journal) Hang() (resume func()) {
 	resumed := make(chan struct{})
-	fault := func([][]byte) error {
+	j.setFault(func([][]byte) error {
 		<-resumed
 		return nil
-	}
-	j.fault.Store(&fault)
+	})
 	return func() { close(resumed) }
 }
 
 // Fail makes Append return err if the records contain a text. With an empty text, each Append fails.
 func (j *Journal) Fail(text string, err error) {
-	fault := func(records [][]byte) error {
+	j.setFault(func(records [][]byte) error {
 		if bytes.Contains(bytes.Join(records, nil), []byte(text)) {
 			return err
 		}
 		return nil
-	}
-	j.fault.Store(&fault)
+	})
 }
+
+func (j *Journal) setFault(fault func(records [][]byte) error) { j.fault.Store(&fault) }
 
 // Append implements coterie.Journal.
 func (j *Journal) Append(records ...[]byte) error {

@@ -1,0 +1,58 @@
+package consensus
+
+import (
+	"fmt"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
+)
+
+// Releases 1 to 3 join no fragments.
+
+// unsplit returns a member that joins no fragments, or "".
+func (f *fit) unsplit() coterie.NodeID {
+	if o := f.outdated.Load(); o != nil {
+		return o.Peer
+	}
+	return ""
+}
+
+// allCurrent reports whether the core has said that no member runs an earlier release.
+func (f *fit) allCurrent() bool { return f.knowsReleases() && f.unsplit() == "" }
+
+// checkUnsplit returns an error unless a command reaches such a member in one payload.
+//
+// Suppose that the leader needs b for a majority, and appends a longer command. Neither that entry nor a later entry could be committed.
+func (f *fit) checkUnsplit(t coterie.Transport, peer coterie.NodeID, commandBytes int) error {
+	bytes := commandBytes + maxFrame
+	switch {
+	case fragment.Fits(t, peer, 2*bytes): // growing commands need few probes
+		f.taken.Store(2 * int64(bytes))
+	case fragment.Fits(t, peer, bytes):
+		f.taken.Store(int64(bytes))
+	default:
+		return fmt.Errorf("consensus: a command of %d bytes is %w for the transport, and %s joins no fragments; upgrade that node",
+			commandBytes, coterie.ErrTooLarge, peer)
+	}
+	return nil
+}
+
+// forwardLink splits the forwarded calls and their answers. Unless all members are known to join them, the caller gets the error instead.
+type forwardLink struct {
+	*fragment.Transport
+	fit *fit
+}
+
+func (l forwardLink) Send(to coterie.NodeID, payload []byte) error {
+	if !l.fit.allCurrent() {
+		return l.Transport.Transport.Send(to, payload)
+	}
+	return l.Transport.Send(to, payload)
+}
+
+// mayHaveOldConfig reports whether a displaced node may dial its logged addresses without waiting for a leader.
+//
+// Releases 1 to 3 wrote no mark. Suppose that such a cluster has moved, and restarts with its old Configs. All nodes would wait for each other.
+func (p *displacement) mayHaveOldConfig() bool {
+	return p.found.Configured == nil && !listensAt(p.listen, p.own)
+}

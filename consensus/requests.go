@@ -1,0 +1,267 @@
+package consensus
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
+)
+
+// requests holds the calls that wait for an answer; W is the type of a waiter. It also gathers the next batch: all requests
+// since the last batch was handed to the core. The driver and the simulator share it. It is as deterministic as its
+// calls.
+//
+// Invariant: the id of a pending proposal is found in slots[id mod len(slots)].
+type requests[W any] struct {
+	maxCount int
+	maxBytes int
+
+	slots  []slot[W] // a power of two, at most half of it used
+	lastID uint64
+	handed uint64 // the ids up to this one have been handed to the core
+	count  int    // the number of proposals and reads that wait
+	bytes  int    // their size
+
+	batch batch[W]
+	reads map[uint64][]read[W] // by the id of the core's read that serves them
+
+	clock    replica.Clock
+	preamble preamble
+}
+
+type slot[W any] struct {
+	id      uint64 // 0 if free
+	bytes   int
+	waiting bool // false once the caller has given up
+	who     W
+}
+
+// batch is the set of requests that the core gets at one time. Its envelopes are in one buffer, which is never reused.
+type batch[W any] struct {
+	buf       []byte
+	proposals []proposal
+	reads     []read[W]
+	readID    uint64
+}
+
+func (b *batch[W]) proposeTo(now time.Time, core Core) {
+	for _, p := range b.proposals {
+		core.Propose(now, p.id, b.buf[p.begin:p.end:p.end])
+	}
+}
+
+type proposal struct {
+	id         uint64
+	begin, end int // the bounds of the envelope in buf
+}
+
+type read[W any] struct {
+	who   W
+	query []byte
+}
+
+func newRequests[W any](maxCount, maxBytes int) *requests[W] {
+	return &requests[W]{
+		maxCount: maxCount,
+		maxBytes: maxBytes,
+		slots:    make([]slot[W], 64),
+		reads:    make(map[uint64][]read[W]),
+	}
+}
+
+// room returns an error unless a further call of n bytes may wait. A single call always may.
+func (q *requests[W]) room(n int) error {
+	full := q.count >= q.maxCount || q.bytes+n > q.maxBytes
+	if full && q.count > 0 {
+		return fmt.Errorf("%w: %d proposals and reads of %d bytes wait", coterie.ErrOverloaded, q.count, q.bytes)
+	}
+	return nil
+}
+
+// empty reports whether nothing has been asked since the last take.
+func (q *requests[W]) empty() bool { return len(q.batch.proposals) == 0 && len(q.batch.reads) == 0 }
+
+// onlyReads reports whether there is nothing but reads to take.
+func (q *requests[W]) onlyReads() bool { return len(q.batch.proposals) == 0 && len(q.batch.reads) > 0 }
+
+// propose adds a proposal to the batch.
+func (q *requests[W]) propose(e *envelope, who W) (id uint64) {
+	id = q.newID()
+	begin := len(q.batch.buf)
+	q.batch.buf = e.append(q.batch.buf)
+	n := len(q.batch.buf) - begin
+	*q.slot(id) = slot[W]{id: id, bytes: n, waiting: true, who: who}
+	q.count++
+	q.bytes += n
+	q.batch.proposals = append(q.batch.proposals, proposal{id, begin, len(q.batch.buf)})
+	return id
+}
+
+// proposeFirst puts a proposal before the batch.
+func (q *requests[W]) proposeFirst(e *envelope, who W) (id uint64) {
+	id = q.propose(e, who)
+	all := q.batch.proposals
+	added := all[len(all)-1]
+	copy(all[1:], all)
+	all[0] = added
+	return id
+}
+
+// needsEpoch reports whether beginEpoch must precede the next take.
+func (q *requests[W]) needsEpoch() bool { return q.preamble.needsEpoch() && len(q.batch.proposals) > 0 }
+
+// beginEpoch puts an epoch before the batch.
+func (q *requests[W]) beginEpoch(random uint64, who W) {
+	id := q.proposeFirst(q.preamble.epoch(random), who)
+	q.preamble.epochProposed(id)
+}
+
+// beginWithLimits puts the limits before the first batch of a new cluster.
+func (q *requests[W]) beginWithLimits(who W) {
+	if !q.preamble.needsLimits() || len(q.batch.proposals) == 0 {
+		return
+	}
+	first := q.batch.proposals[0]
+	id := first.id
+	if !q.preamble.isLimits(q.batch.buf[first.begin:first.end]) { // the runtime may have been faster
+		id = q.proposeFirst(ownEnvelope(q.preamble.limits), who)
+	}
+	q.preamble.limitsProposed(id)
+}
+
+// read adds a query to the batch.
+func (q *requests[W]) read(query []byte, who W) {
+	begin := len(q.batch.buf)
+	q.batch.buf = append(q.batch.buf, query...)
+	q.count++
+	q.bytes += len(query)
+	q.batch.reads = append(q.batch.reads, read[W]{who, q.batch.buf[begin:len(q.batch.buf):len(q.batch.buf)]})
+}
+
+// take stamps the batch and starts the next one, with the slices of a batch that is done with.
+func (q *requests[W]) take(now time.Time, wall int64, done batch[W]) batch[W] {
+	stamp := q.clock.Stamp(now, wall)
+	taken := q.batch
+	clear(done.proposals)
+	// A buffer of the last one's size saves its growth, unless that was a burst.
+	q.batch = batch[W]{buf: make([]byte, 0, min(len(taken.buf), maxBufferHint)), proposals: done.proposals[:0]}
+	kept := taken.proposals[:0]
+	for _, p := range taken.proposals {
+		s := q.slot(p.id)
+		if !s.waiting {
+			q.free(s) // withdrawn before it was handed over
+			continue
+		}
+		setStamp(taken.buf[p.begin:p.end], stamp)
+		kept = append(kept, p)
+	}
+	taken.proposals = kept
+	if len(taken.reads) > 0 {
+		taken.readID = q.newID()
+		q.reads[taken.readID] = taken.reads
+	}
+	q.handed = q.lastID
+	return taken
+}
+
+const maxBufferHint = 64 << 10
+
+// answered removes the waiter of the proposal and returns it. ok is false if there is none.
+func (q *requests[W]) answered(id uint64) (who W, ok bool) {
+	s := q.slot(id)
+	if s.id != id || id == 0 {
+		return who, false
+	}
+	who = s.who
+	ok = s.waiting
+	q.free(s)
+	return who, ok
+}
+
+// abandon notes that no call waits for the proposal any more. waited is false if it has been answered. A proposal that
+// was not handed to the core yet never will be.
+func (q *requests[W]) abandon(id uint64) (waited, handed bool) {
+	s := q.slot(id)
+	if s.id != id || !s.waiting {
+		return false, true
+	}
+	var none W
+	s.who = none
+	s.waiting = false
+	return true, q.mayBeApplied(id)
+}
+
+// mayBeApplied reports whether the core has got a proposal. A call that ends early must then report an unknown outcome.
+//
+// Suppose that a caller's context ends while its entry is being replicated. After a plain error the caller would propose the
+// command again, and both entries could be applied.
+func (q *requests[W]) mayBeApplied(id uint64) bool { return id <= q.handed }
+
+// answeredRead takes out the reads that the core's read serves.
+func (q *requests[W]) answeredRead(id uint64) []read[W] {
+	reads := q.reads[id]
+	delete(q.reads, id)
+	q.release(reads)
+	return reads
+}
+
+func (q *requests[W]) release(reads []read[W]) {
+	q.count -= len(reads)
+	for i := range reads {
+		q.bytes -= len(reads[i].query)
+	}
+}
+
+// clear removes all waiting calls.
+func (q *requests[W]) clear(proposer func(who W, handed bool), reader func(who W)) {
+	for i := range q.slots {
+		if s := &q.slots[i]; s.id != 0 {
+			if s.waiting {
+				proposer(s.who, q.mayBeApplied(s.id))
+			}
+			q.free(s)
+		}
+	}
+	for _, r := range q.batch.reads {
+		reader(r.who)
+	}
+	q.release(q.batch.reads)
+	for id := range q.reads {
+		for _, r := range q.answeredRead(id) {
+			reader(r.who)
+		}
+	}
+	q.batch = batch[W]{}
+}
+
+func (q *requests[W]) free(s *slot[W]) {
+	q.count--
+	q.bytes -= s.bytes
+	*s = slot[W]{}
+}
+
+func (q *requests[W]) slot(id uint64) *slot[W] { return &q.slots[id&uint64(len(q.slots)-1)] }
+
+// newID returns the next id whose slot is free.
+func (q *requests[W]) newID() uint64 {
+	if 2*q.count >= len(q.slots) {
+		q.grow()
+	}
+	for {
+		q.lastID++
+		if q.slot(q.lastID).id == 0 {
+			return q.lastID
+		}
+	}
+}
+
+func (q *requests[W]) grow() {
+	old := q.slots
+	q.slots = make([]slot[W], 2*len(old))
+	for i := range old {
+		if id := old[i].id; id != 0 {
+			*q.slot(id) = old[i]
+		}
+	}
+}
